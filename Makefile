@@ -5,13 +5,13 @@ SHELL := /bin/bash
 GO ?= go
 TOOL := $(GO) tool -modfile=internal/tools/go.mod
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
-LDFLAGS := -s -w -X github.com/covey-dev/covey/node/cli.version=$(VERSION)
+LDFLAGS := -s -w -X github.com/covey-dev/covey/cmd/covey/cli.version=$(VERSION)
 # The race detector needs a C compiler; without one the tests run without it.
 RACE ?= $(if $(shell command -v $${CC:-gcc} 2>/dev/null || command -v clang 2>/dev/null),-race,)
 TESTFLAGS ?=
 # Their tests start processes and hold elections in real time. Two such packages beside
 # each other are more than two cores can take, so they are tested one at a time.
-REALTIME := ./cluster/... ./events/... ./executor/... ./node/... ./plugins/plugintest/... ./plugins/runtime/...
+REALTIME := ./cluster/... ./events/... ./executor/... ./node/... ./cmd/... ./test/... ./plugins/plugintest/... ./plugins/runtime/...
 EXAMPLES := $(notdir $(wildcard plugins/examples/*))
 
 .DEFAULT_GOAL := help
@@ -56,20 +56,20 @@ demo: build examples ## three nodes on loopback, a photograph through each, the 
 	@KEEP=$(KEEP) scripts/demo
 
 bench: build examples ## the benchmark table (QUICK=1 for four minutes, PARTS=calls,runtimes for some of it)
-	$(GO) run ./internal/loadgen/bench $(if $(QUICK),-quick) $(if $(PARTS),-parts $(PARTS))
+	$(GO) run ./cmd/covey-bench $(if $(QUICK),-quick) $(if $(PARTS),-parts $(PARTS))
 
 sim: ## simulate placement at 1,000 nodes (QUICK=1: a small part, in two minutes; HUGE=1: 10,000 nodes too)
-	$(GO) run ./scheduler/sim/cmd $(if $(QUICK),-quick,-write docs/scheduling.md) $(if $(HUGE),-huge)
+	$(GO) run ./cmd/covey-sim $(if $(QUICK),-quick,-write docs/scheduling.md) $(if $(HUGE),-huge)
 
 validate: ## compare the simulator with five real nodes; takes six minutes
-	COVEY_VALIDATE=$(CURDIR)/docs/scheduling.md $(GO) test -count=1 -v -run '^TestSimulatorAgreesWithRealNodes$$' ./node/e2e
+	COVEY_VALIDATE=$(CURDIR)/docs/scheduling.md $(GO) test -count=1 -v -run '^TestSimulatorAgreesWithRealNodes$$' ./test/e2e
 
 # COVEY_STORM_TIME is how long each of the two clusters is in it; see docs/contributing.md.
 storm: ## no event is lost while nodes are killed, stopped and cut off; as root, takes ten minutes
-	COVEY_STORM_TIME=$${COVEY_STORM_TIME:-4m} $(GO) test -timeout 48h -count=1 -v ./node/e2e/storm
+	COVEY_STORM_TIME=$${COVEY_STORM_TIME:-4m} $(GO) test -timeout 48h -count=1 -v ./test/chaos
 
 soak: ## the reliability rows at their full counts, and a storm of eight hours (COVEY_STORM_TIME=1h: of two)
-	COVEY_STORM_TIME= COVEY_SOAK=1 $(GO) test -timeout 24h -count=1 ./cluster/... ./executor/... ./node/...
+	COVEY_STORM_TIME= COVEY_SOAK=1 $(GO) test -timeout 24h -count=1 ./cluster/... ./executor/... ./node/... ./cmd/... ./test/...
 	COVEY_STORM_TIME=$${COVEY_STORM_TIME:-4h} $(MAKE) storm
 
 clean: ## remove what was built

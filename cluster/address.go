@@ -11,7 +11,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/gossip"
-	"github.com/covey-dev/covey/cluster/group"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 )
 
@@ -89,12 +89,12 @@ func machineAddress() string {
 func (c *Cluster) tls() *tls.Config { return c.creds.TLS(c.cfg.Clock.Now) }
 
 // identify names the node behind a certificate, and refuses removed ones.
-func (c *Cluster) identify(leaf *x509.Certificate) (group.NodeID, error) {
+func (c *Cluster) identify(leaf *x509.Certificate) (raftgroup.NodeID, error) {
 	node, err := c.creds.Identify(leaf)
 	if err != nil {
 		return "", err
 	}
-	return group.NodeID(node), c.admit(node)
+	return raftgroup.NodeID(node), c.admit(node)
 }
 
 // admit refuses removed nodes. Others are welcome even if this node has not
@@ -119,7 +119,7 @@ func (c *Cluster) Dial(ctx context.Context, node state.NodeID, proto string) (ne
 	}
 	var errs []error
 	for _, address := range addresses {
-		conn, err := c.mux.Dial(ctx, address, proto, group.NodeID(node))
+		conn, err := c.mux.Dial(ctx, address, proto, raftgroup.NodeID(node))
 		if err == nil {
 			return conn, nil
 		}
@@ -160,26 +160,26 @@ func (c *Cluster) addresses(node state.NodeID) []string {
 type addressBook struct {
 	view    *state.View
 	gossip  uint64
-	servers []group.Server
+	servers []raftgroup.Server
 }
 
 // servers returns the members as Raft may use them. Who is a member comes from
 // the state alone; gossip may only know a newer address.
-func (c *Cluster) servers() []group.Server {
+func (c *Cluster) servers() []raftgroup.Server {
 	view, generation := c.View(), c.gossip.Generation()
 	if b := c.book.Load(); b != nil && b.view == view && b.gossip == generation {
 		return b.servers
 	}
 	peers := c.gossip.Peers()
 	members := view.Members()
-	servers := make([]group.Server, 0, len(members))
+	servers := make([]raftgroup.Server, 0, len(members))
 	for _, m := range members {
 		addr := peerAddress(m, peers)
 		if m.ID == c.id.ID {
 			addr = c.peerAddress
 		}
-		servers = append(servers, group.Server{
-			ID: group.NodeID(m.ID), Addr: addr, Avoid: m.Draining || addr == "",
+		servers = append(servers, raftgroup.Server{
+			ID: raftgroup.NodeID(m.ID), Addr: addr, Avoid: m.Draining || addr == "",
 			Prefer: m.Role == clusterpb.Role_ROLE_VOTER,
 		})
 	}

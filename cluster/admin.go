@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/group"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 )
 
@@ -97,7 +97,7 @@ func (c *Cluster) Leave(ctx context.Context) error {
 		return fmt.Errorf("leave cluster: %w", err)
 	}
 	pause := newPause(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
-	for c.group.RoleOf(group.NodeID(c.id.ID)) == group.Voter || c.votes() {
+	for c.group.RoleOf(raftgroup.NodeID(c.id.ID)) == raftgroup.Voter || c.votes() {
 		if !pause.wait(ctx) {
 			return fmt.Errorf("leave cluster: no other node takes this one's vote: %w", ctx.Err())
 		}

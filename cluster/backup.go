@@ -11,7 +11,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/group"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 )
 
@@ -48,7 +48,7 @@ func Restore(_ context.Context, cfg Config, r io.Reader) (*InitResult, error) {
 
 // RecoverReport tells what Recover found and did, or would do.
 type RecoverReport struct {
-	group.RecoverReport
+	raftgroup.RecoverReport
 	// Removed are the other members of the old Raft configuration. Their ids are
 	// burned: those that still live must be wiped and join anew, because their logs
 	// may hold another end of the story.
@@ -85,7 +85,7 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 	if err != nil {
 		return nil, err
 	}
-	self := group.NodeID(id.ID)
+	self := raftgroup.NodeID(id.ID)
 	// The state machine that the log is replayed into is used up; its copy on disk
 	// goes with it.
 	scratch, err := os.MkdirTemp(dir.path, "recover-*")
@@ -98,9 +98,9 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 		return nil, err
 	}
 	defer machine.Close()
-	inner, err := group.Recover(ctx, group.RecoverConfig{
+	inner, err := raftgroup.Recover(ctx, raftgroup.RecoverConfig{
 		Dir: dir.file(raftDir), ID: self, Advertise: address,
-		Voters: []group.Server{{ID: self, Addr: address}}, FSM: machine,
+		Voters: []raftgroup.Server{{ID: self, Addr: address}}, FSM: machine,
 		Backup: dir.file("raft-backup-" + time.Now().UTC().Format("20060102T150405.000")),
 		DryRun: dryRun, Logger: cfg.Logger,
 	})

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/trust"
+	"github.com/covey-dev/covey/cluster/pki"
 )
 
 // keepCertificate renews the certificate in time, until ctx ends.
@@ -79,11 +79,11 @@ func (c *Cluster) renew(ctx context.Context) error {
 
 // renewWith makes a new key, has it signed and puts it to use.
 func (c *Cluster) renewWith(sign func(*clusterpb.RenewRequest) ([]byte, error)) error {
-	key, err := trust.NewKey()
+	key, err := pki.NewKey()
 	if err != nil {
 		return err
 	}
-	csr, err := trust.NewRequest(key, c.id.ID)
+	csr, err := pki.NewRequest(key, c.id.ID)
 	if err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func (c *Cluster) renewWith(sign func(*clusterpb.RenewRequest) ([]byte, error)) 
 	if err != nil {
 		return err
 	}
-	identity, err := trust.NewIdentity(key, certificate)
+	identity, err := pki.NewIdentity(key, certificate)
 	if err != nil {
 		return err
 	}
@@ -122,7 +122,7 @@ func (c *Cluster) renewAt(ctx context.Context, address string, req *clusterpb.Re
 // certificates, but not those of removed nodes: they have nothing to say here.
 func (c *Cluster) renewConfig() *tls.Config {
 	authority := c.creds.Authority()
-	config := trust.JoinClientConfig(authority.Hash(), authority.Cluster(), joinProto)
+	config := pki.JoinClientConfig(authority.Hash(), authority.Cluster(), joinProto)
 	verify := config.VerifyConnection
 	config.VerifyConnection = func(s tls.ConnectionState) error {
 		if err := verify(s); err != nil {
@@ -178,7 +178,7 @@ func callJoin(ctx context.Context, address string, config *tls.Config, call func
 	// Connected here and not by gRPC, which would hide why it failed.
 	tlsConn, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
-		if errors.Is(err, trust.ErrWrongCA) || errors.Is(err, trust.ErrNotOurs) {
+		if errors.Is(err, pki.ErrWrongCA) || errors.Is(err, pki.ErrNotOurs) {
 			return fmt.Errorf("call %s: %w: %w", address, ErrForeign, err)
 		}
 		return fmt.Errorf("call %s: %w: %w", address, ErrUnreachable, err)

@@ -15,9 +15,9 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/gossip"
-	"github.com/covey-dev/covey/cluster/group"
+	"github.com/covey-dev/covey/cluster/pki"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/cluster/trust"
 )
 
 // Cluster is this node's part of a cluster. It is safe for concurrent use.
@@ -27,11 +27,11 @@ type Cluster struct {
 	dir   *dataDir
 	id    identity
 	boot  uint64
-	creds *trust.Credentials
+	creds *pki.Credentials
 
 	machine *machine
-	mux     *group.Mux
-	group   *group.Group
+	mux     *raftgroup.Mux
+	group   *raftgroup.Group
 	gossip  *gossip.Gossip
 	conns   *connections
 	reads   *readBatch
@@ -102,7 +102,7 @@ func (c *Cluster) openDir() (func() error, error) {
 	if c.id, err = dir.identity(); err != nil {
 		return fail(err)
 	}
-	if c.creds, err = trust.OpenCredentials(dir.file(keysDir)); err != nil {
+	if c.creds, err = pki.OpenCredentials(dir.file(keysDir)); err != nil {
 		return fail(err)
 	}
 	if c.creds.Identity().Node() != c.id.ID || c.creds.Authority().Cluster() != c.id.Cluster {
@@ -150,7 +150,7 @@ func (c *Cluster) openPeerPort() (func() error, error) {
 	if err := c.renewBySelf(); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
-	c.mux, err = group.NewMux(group.MuxConfig{
+	c.mux, err = raftgroup.NewMux(raftgroup.MuxConfig{
 		Listener: l, TLS: c.tls, Identify: c.identify, Dial: c.cfg.Dial, Logger: c.cfg.Logger, Registerer: c.cfg.Registerer,
 	})
 	if err != nil {
@@ -184,21 +184,21 @@ func (c *Cluster) openGossip() (func() error, error) {
 
 // openGroup joins Raft, or founds it if this node is the cluster's first.
 func (c *Cluster) openGroup() (func() error, error) {
-	cfg := group.DefaultConfig()
+	cfg := raftgroup.DefaultConfig()
 	cfg.Name, cfg.Dir = "control", c.dir.file(raftDir)
-	cfg.ID, cfg.Advertise = group.NodeID(c.id.ID), c.peerAddress
+	cfg.ID, cfg.Advertise = raftgroup.NodeID(c.id.ID), c.peerAddress
 	cfg.FSM, cfg.Mux = c.machine, c.mux
 	cfg.Servers, cfg.BeforeChange, cfg.AfterChange = c.servers, c.beforeChange, c.afterChange
 	cfg.Exit, cfg.Timings, cfg.Limits, cfg.Disk = c.cfg.Exit, c.cfg.Timings.Raft, c.cfg.Limits, c.cfg.Disk
 	cfg.Logger, cfg.Registerer = c.cfg.Logger, c.cfg.Registerer
-	g, err := group.Open(cfg)
+	g, err := raftgroup.Open(cfg)
 	if err != nil {
 		return nil, err
 	}
 	c.group = g
 	c.reads = newReadBatch(c.readLeader)
 	if c.dir.founding() {
-		if err := g.Bootstrap(); err != nil && !errors.Is(err, group.ErrBootstrapped) {
+		if err := g.Bootstrap(); err != nil && !errors.Is(err, raftgroup.ErrBootstrapped) {
 			return nil, errors.Join(err, g.Close())
 		}
 	}
@@ -226,11 +226,11 @@ func (c *Cluster) Run(ctx context.Context) error {
 	if !c.running.CompareAndSwap(false, true) {
 		return errors.New("run cluster: already run")
 	}
-	rpc, err := c.mux.Listen(rpcProto, group.MembersOnly)
+	rpc, err := c.mux.Listen(rpcProto, raftgroup.MembersOnly)
 	if err != nil {
 		return fmt.Errorf("run cluster: %w", err)
 	}
-	join, err := c.mux.Listen(joinProto, group.AnyPeer)
+	join, err := c.mux.Listen(joinProto, raftgroup.AnyPeer)
 	if err != nil {
 		return errors.Join(fmt.Errorf("run cluster: %w", err), rpc.Close())
 	}
@@ -366,7 +366,7 @@ func (c *Cluster) Conn(_ context.Context, node state.NodeID) (*grpc.ClientConn, 
 // Listen returns the listener of a protocol on the peer port. Its connections
 // are mutually authenticated; group.PeerOf tells the other end.
 func (c *Cluster) Listen(proto string) (net.Listener, error) {
-	return c.mux.Listen(proto, group.MembersOnly)
+	return c.mux.Listen(proto, raftgroup.MembersOnly)
 }
 
 // AnnounceWarm tells the other nodes that a version is warm here, or no longer;

@@ -11,7 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/gossip"
-	"github.com/covey-dev/covey/cluster/group"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/clock"
 )
@@ -49,8 +49,8 @@ type Config struct {
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 
 	Timings Timings
-	Limits  group.Limits
-	Disk    group.DiskConfig
+	Limits  raftgroup.Limits
+	Disk    raftgroup.DiskConfig
 	Clock   clock.Clock
 	Logger  zerolog.Logger
 	// Registerer gets the metrics; nil leaves them unregistered.
@@ -80,7 +80,7 @@ type NodeInfo struct {
 
 // Timings are the intervals of the cluster's parts.
 type Timings struct {
-	Raft   group.Timings
+	Raft   raftgroup.Timings
 	Gossip gossip.Timings
 	// Retry is the first wait between two attempts to reach a leader or a peer; it
 	// doubles up to RetryMax.
@@ -107,7 +107,7 @@ type Timings struct {
 // DefaultTimings are for real networks.
 func DefaultTimings() Timings {
 	return Timings{
-		Raft:      group.DefaultTimings(),
+		Raft:      raftgroup.DefaultTimings(),
 		Gossip:    gossip.DefaultTimings(),
 		Retry:     100 * time.Millisecond,
 		RetryMax:  3 * time.Second,
@@ -146,8 +146,8 @@ func DefaultConfig() Config {
 		Peer:    Endpoint{Bind: ":7071"},
 		Gossip:  Endpoint{Bind: ":7072"},
 		Timings: DefaultTimings(),
-		Limits:  group.DefaultLimits(),
-		Disk:    group.DefaultDisk(),
+		Limits:  raftgroup.DefaultLimits(),
+		Disk:    raftgroup.DefaultDisk(),
 		Clock:   clock.System{},
 		Logger:  zerolog.Nop(),
 	}

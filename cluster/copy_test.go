@@ -12,7 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/group"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 )
 
@@ -53,7 +53,7 @@ func testMachine(t *testing.T, dir string) *machine {
 }
 
 // apply applies a command and fails the test if the state refuses it.
-func apply(t *testing.T, m *machine, index group.Index, data []byte) {
+func apply(t *testing.T, m *machine, index raftgroup.Index, data []byte) {
 	t.Helper()
 	a := m.Apply(index, data).(applied)
 	if a.err != nil {
@@ -78,7 +78,7 @@ func TestCopySurvivesTheEndOfTheProcess(t *testing.T) {
 	m := testMachine(t, dir)
 	apply(t, m, 3, foundCommand(t))
 	for i := range uint32(50) {
-		apply(t, m, group.Index(10+2*i), limitsCommand(t, "app", i))
+		apply(t, m, raftgroup.Index(10+2*i), limitsCommand(t, "app", i))
 	}
 	// No Close: the process was killed.
 	again := testMachine(t, dir)
@@ -100,7 +100,7 @@ func TestCopyBecomesASnapshotInTime(t *testing.T) {
 	apply(t, m, 1, foundCommand(t))
 	m.copy.limit = 2000
 	for i := range uint32(500) {
-		apply(t, m, group.Index(2+i), limitsCommand(t, fmt.Sprintf("app-%d", i%7), i))
+		apply(t, m, raftgroup.Index(2+i), limitsCommand(t, fmt.Sprintf("app-%d", i%7), i))
 	}
 	m.copy.limit = 2000
 	info, err := os.Stat(filepath.Join(dir, copyJournalFile))
@@ -129,7 +129,7 @@ func TestDamagedCopyIsAnOlderState(t *testing.T) {
 		if i == 10 {
 			m.copy.rewrite(11, m.View())
 		}
-		apply(t, m, group.Index(2+i), limitsCommand(t, "app", i+1))
+		apply(t, m, raftgroup.Index(2+i), limitsCommand(t, "app", i+1))
 		hashes[m.View().Hash()] = true
 	}
 	read := func(name string) []byte {
@@ -155,9 +155,9 @@ func TestDamagedCopyIsAnOlderState(t *testing.T) {
 		// It goes on from there as if nothing had happened.
 		position, _ := got.Position()
 		if got.View().ClusterID() == "" {
-			apply(t, got, group.Index(position+1), foundCommand(t))
+			apply(t, got, raftgroup.Index(position+1), foundCommand(t))
 		}
-		apply(t, got, group.Index(position+2), limitsCommand(t, "after", 1))
+		apply(t, got, raftgroup.Index(position+2), limitsCommand(t, "after", 1))
 		if again := testMachine(t, other); again.View().Hash() != got.View().Hash() {
 			t.Errorf("%s: copy is not usable any more", name)
 		}

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/group"
+	"github.com/covey-dev/covey/cluster/pki"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/cluster/trust"
 )
 
 // handOver sends the voters' keys to a node and returns when they are on its
@@ -21,7 +21,7 @@ func (c *Cluster) handOver(ctx context.Context, node state.NodeID) error {
 	if m := c.View().Member(node); m == nil {
 		return fmt.Errorf("node %s: %w", node, ErrUnknownNode)
 	}
-	key, kek, err := trust.MarshalCustody(custody)
+	key, kek, err := pki.MarshalCustody(custody)
 	if err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func (c *Cluster) handOver(ctx context.Context, node state.NodeID) error {
 }
 
 // takeCustody stores the voters' keys before this node votes.
-func (c *Cluster) takeCustody(custody trust.Custody) error {
+func (c *Cluster) takeCustody(custody pki.Custody) error {
 	if err := c.creds.TakeCustody(custody); err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func (c *Cluster) wipeDue(grace time.Duration) bool {
 	view := c.View()
 	self := view.Member(c.id.ID)
 	if self == nil || self.Role == clusterpb.Role_ROLE_VOTER ||
-		c.group.RoleOf(group.NodeID(c.id.ID)) == group.Voter {
+		c.group.RoleOf(raftgroup.NodeID(c.id.ID)) == raftgroup.Voter {
 		return false
 	}
 	for _, m := range view.Members() {

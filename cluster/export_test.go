@@ -4,17 +4,17 @@ import (
 	"context"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/cluster/trust"
 )
 
 // JoinAs asks to join under any id and key, as a machine that lies would.
 func JoinAs(ctx context.Context, cfg Config, text string, id state.NodeID) error {
-	token, err := trust.ParseJoinToken(text)
+	token, err := pki.ParseJoinToken(text)
 	if err != nil {
 		return err
 	}
-	key, err := trust.NewKey()
+	key, err := pki.NewKey()
 	if err != nil {
 		return err
 	}

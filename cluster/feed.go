@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/group"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 )
 
@@ -30,7 +30,7 @@ const (
 func (c *Cluster) feedTo(req *clusterpb.FollowRequest, stream grpc.ServerStreamingServer[clusterpb.FollowResponse]) error {
 	node, _ := PeerID(stream.Context())
 	epoch := *c.epoch.Load()
-	if epoch == "" || c.group.RoleOf(group.NodeID(c.id.ID)) == group.Observer {
+	if epoch == "" || c.group.RoleOf(raftgroup.NodeID(c.id.ID)) == raftgroup.Observer {
 		return fmt.Errorf("feed commands: %w", ErrNotHere)
 	}
 	after, snapshot := state.Index(req.GetAfter()), req.GetEpoch() != epoch
@@ -59,17 +59,17 @@ func (c *Cluster) feedTo(req *clusterpb.FollowRequest, stream grpc.ServerStreami
 }
 
 // nextBatch waits for commands, at most Timings.Idle.
-func (c *Cluster) nextBatch(ctx context.Context, after state.Index) (group.Batch, error) {
+func (c *Cluster) nextBatch(ctx context.Context, after state.Index) (raftgroup.Batch, error) {
 	poll, cancel := context.WithTimeout(ctx, c.cfg.Timings.Idle)
 	defer cancel()
-	batch, err := c.group.Follow(poll, group.Index(after), feedBatch)
+	batch, err := c.group.Follow(poll, raftgroup.Index(after), feedBatch)
 	if err != nil {
-		return group.Batch{}, fromGroup(err)
+		return raftgroup.Batch{}, fromGroup(err)
 	}
 	return batch, ctx.Err()
 }
 
-func (c *Cluster) feedStep(epoch string, through state.Index, batch group.Batch) *clusterpb.FollowResponse {
+func (c *Cluster) feedStep(epoch string, through state.Index, batch raftgroup.Batch) *clusterpb.FollowResponse {
 	leader, _ := c.group.Leader()
 	step := &clusterpb.FollowResponse{Leader: string(leader), Index: uint64(through), Epoch: epoch}
 	for _, e := range batch.Entries {

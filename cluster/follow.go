@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/group"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 )
 
@@ -72,7 +72,7 @@ func (c *Cluster) needsFeed() bool {
 		return false
 	}
 	leader, _ := c.group.Leader()
-	return leader == "" || c.group.RoleOf(group.NodeID(c.id.ID)) == group.Observer
+	return leader == "" || c.group.RoleOf(raftgroup.NodeID(c.id.ID)) == raftgroup.Observer
 }
 
 // pickSource returns a Raft member to follow, another than the last one if there
@@ -174,7 +174,7 @@ func (in *intake) take(step *clusterpb.FollowResponse) error {
 		return fmt.Errorf("feed of epoch %s without a snapshot: %w", step.GetEpoch(), ErrNotHere)
 	}
 	for _, e := range step.GetEntries() {
-		answer, ok := in.c.machine.Apply(group.Index(e.GetIndex()), e.GetData()).(applied)
+		answer, ok := in.c.machine.Apply(raftgroup.Index(e.GetIndex()), e.GetData()).(applied)
 		if ok && answer.err != nil && !errors.Is(answer.err, state.ErrIndex) {
 			return fmt.Errorf("follow: %w: %w", ErrTooNew, answer.err)
 		}

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/protobuf/encoding/protodelim"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/cluster/trust"
 )
 
 const (
@@ -90,7 +90,7 @@ func found(cfg Config, view *state.View) (*InitResult, error) {
 		if err := view.Refound(id.Cluster).Snapshot(&b); err != nil {
 			return nil, err
 		}
-		if err := trust.WriteFile(dir.file(restoreFile), b.Bytes()); err != nil {
+		if err := pki.WriteFile(dir.file(restoreFile), b.Bytes()); err != nil {
 			return nil, err
 		}
 	}
@@ -100,7 +100,7 @@ func found(cfg Config, view *state.View) (*InitResult, error) {
 	if err := dir.setEpoch(uuid.NewString()); err != nil {
 		return nil, err
 	}
-	if err := trust.WriteFile(dir.file(foundingFile), nil); err != nil {
+	if err := pki.WriteFile(dir.file(foundingFile), nil); err != nil {
 		return nil, err
 	}
 	// Last: before it, the directory is nobody's.
@@ -108,22 +108,22 @@ func found(cfg Config, view *state.View) (*InitResult, error) {
 }
 
 // foundKeys makes the authority and the first node's certificate.
-func foundKeys(dir *dataDir, now time.Time) (identity, *trust.Authority, error) {
-	fail := func(err error) (identity, *trust.Authority, error) { return identity{}, nil, err }
+func foundKeys(dir *dataDir, now time.Time) (identity, *pki.Authority, error) {
+	fail := func(err error) (identity, *pki.Authority, error) { return identity{}, nil, err }
 	cluster := state.ClusterID(uuid.NewString())
-	authority, err := trust.NewAuthority(cluster, now)
+	authority, err := pki.NewAuthority(cluster, now)
 	if err != nil {
 		return fail(err)
 	}
-	key, err := trust.NewKey()
+	key, err := pki.NewKey()
 	if err != nil {
 		return fail(err)
 	}
-	node, err := trust.BirthID(&key.PublicKey)
+	node, err := pki.BirthID(&key.PublicKey)
 	if err != nil {
 		return fail(err)
 	}
-	csr, err := trust.NewRequest(key, node)
+	csr, err := pki.NewRequest(key, node)
 	if err != nil {
 		return fail(err)
 	}
@@ -131,20 +131,20 @@ func foundKeys(dir *dataDir, now time.Time) (identity, *trust.Authority, error) 
 	if err != nil {
 		return fail(err)
 	}
-	own, err := trust.NewIdentity(key, certificate)
+	own, err := pki.NewIdentity(key, certificate)
 	if err != nil {
 		return fail(err)
 	}
-	_, err = trust.CreateCredentials(dir.file(keysDir), authority, own, trust.NewSymmetricKey(), trust.NewSymmetricKey())
+	_, err = pki.CreateCredentials(dir.file(keysDir), authority, own, pki.NewSymmetricKey(), pki.NewSymmetricKey())
 	return identity{ID: node, Cluster: cluster, Created: now}, authority, err
 }
 
 // firstCommands returns what the first leadership commits, and fills in the
 // secrets of the tokens.
-func firstCommands(cfg Config, authority *trust.Authority, result *InitResult) ([]*clusterpb.Command, error) {
+func firstCommands(cfg Config, authority *pki.Authority, result *InitResult) ([]*clusterpb.Command, error) {
 	result.AdminToken = cfg.AdminToken
 	if result.AdminToken == "" {
-		result.AdminToken = "covey_" + trust.NewSecret()
+		result.AdminToken = "covey_" + pki.NewSecret()
 	}
 	commands := []*clusterpb.Command{
 		{Op: &clusterpb.Command_FoundCluster{FoundCluster: &clusterpb.FoundCluster{
@@ -172,10 +172,10 @@ func firstCommands(cfg Config, authority *trust.Authority, result *InitResult) (
 }
 
 // newJoinToken makes a join token and the command that lets it open something.
-func newJoinToken(authority *trust.Authority, addresses []string, expires time.Time, uses int) (string, *clusterpb.Command) {
-	token := trust.JoinToken{
+func newJoinToken(authority *pki.Authority, addresses []string, expires time.Time, uses int) (string, *clusterpb.Command) {
+	token := pki.JoinToken{
 		CAHash: authority.Hash(), Cluster: authority.Cluster(), Addresses: addresses,
-		ID: state.TokenID(ulid.Make().String()), Secret: trust.NewSecret(),
+		ID: state.TokenID(ulid.Make().String()), Secret: pki.NewSecret(),
 	}
 	return token.String(), &clusterpb.Command{Op: &clusterpb.Command_PutToken{PutToken: &clusterpb.PutToken{
 		Token: &clusterpb.Token{
@@ -199,7 +199,7 @@ func (d *dataDir) setPending(commands []*clusterpb.Command) error {
 			return fmt.Errorf("write pending commands: %w", err)
 		}
 	}
-	return trust.WriteFile(d.file(pendingFile), b.Bytes())
+	return pki.WriteFile(d.file(pendingFile), b.Bytes())
 }
 
 // pending reads what setPending wrote; ok is false if there is nothing to do.

@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/covey-dev/covey/cluster/group"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 )
 
@@ -17,10 +17,10 @@ func GroupDir(dataDir, name string) string { return filepath.Join(dataDir, "raft
 // same peer port, among the same members, with the control group's voters preferred. The
 // caller adds what is replicated, and may change timings and limits. The group must be
 // closed before the cluster.
-func (c *Cluster) GroupConfig(name string) group.Config {
-	cfg := group.DefaultConfig()
+func (c *Cluster) GroupConfig(name string) raftgroup.Config {
+	cfg := raftgroup.DefaultConfig()
 	cfg.Name, cfg.Dir = name, GroupDir(c.cfg.DataDir, name)
-	cfg.ID, cfg.Advertise = group.NodeID(c.id.ID), c.peerAddress
+	cfg.ID, cfg.Advertise = raftgroup.NodeID(c.id.ID), c.peerAddress
 	cfg.Mux, cfg.Servers, cfg.Beside = c.mux, c.servers, c.group
 	cfg.Exit, cfg.Timings, cfg.Disk = c.cfg.Exit, c.cfg.Timings.Raft, c.cfg.Disk
 	cfg.Logger, cfg.Registerer = c.cfg.Logger, c.cfg.Registerer

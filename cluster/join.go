@@ -11,8 +11,8 @@ import (
 	"os"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/cluster/trust"
 )
 
 // joiningFile holds the key of a node that is not a member yet.
@@ -34,7 +34,7 @@ func join(ctx context.Context, cfg Config, text string) error {
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
-	token, err := trust.ParseJoinToken(text)
+	token, err := pki.ParseJoinToken(text)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrBadCredential, err)
 	}
@@ -90,22 +90,22 @@ func (d *dataDir) joiningKey() (*ecdsa.PrivateKey, error) {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read key of an interrupted join: %w", err)
 	}
-	key, err := trust.NewKey()
+	key, err := pki.NewKey()
 	if err != nil {
 		return nil, err
 	}
 	if der, err = x509.MarshalECPrivateKey(key); err != nil {
 		return nil, fmt.Errorf("marshal node key: %w", err)
 	}
-	return key, trust.WriteFile(path, der)
+	return key, pki.WriteFile(path, der)
 }
 
-func joinRequest(cfg Config, token trust.JoinToken, key *ecdsa.PrivateKey) (*clusterpb.JoinRequest, error) {
-	node, err := trust.BirthID(&key.PublicKey)
+func joinRequest(cfg Config, token pki.JoinToken, key *ecdsa.PrivateKey) (*clusterpb.JoinRequest, error) {
+	node, err := pki.BirthID(&key.PublicKey)
 	if err != nil {
 		return nil, err
 	}
-	csr, err := trust.NewRequest(key, node)
+	csr, err := pki.NewRequest(key, node)
 	if err != nil {
 		return nil, err
 	}
@@ -128,14 +128,14 @@ func joinRequest(cfg Config, token trust.JoinToken, key *ecdsa.PrivateKey) (*clu
 
 // askToJoin tries each address of the token once. ErrForeign only comes back if
 // nobody else answered: an address may have passed to another cluster since.
-func askToJoin(ctx context.Context, cfg Config, token trust.JoinToken, req *clusterpb.JoinRequest) (*clusterpb.JoinResponse, error) {
+func askToJoin(ctx context.Context, cfg Config, token pki.JoinToken, req *clusterpb.JoinRequest) (*clusterpb.JoinResponse, error) {
 	var errs, foreign []error
 	for _, address := range token.Addresses {
 		var res *clusterpb.JoinResponse
 		err := func() error {
 			ctx, cancel := context.WithTimeout(ctx, cfg.Timings.Propose)
 			defer cancel()
-			config := trust.JoinClientConfig(token.CAHash, token.Cluster, joinProto)
+			config := pki.JoinClientConfig(token.CAHash, token.Cluster, joinProto)
 			return callJoin(ctx, address, config, func(client clusterpb.JoinServiceClient) (err error) {
 				res, err = client.Join(ctx, req)
 				return err
@@ -159,15 +159,15 @@ func askToJoin(ctx context.Context, cfg Config, token trust.JoinToken, req *clus
 }
 
 // become checks the answer and writes the new member's directory.
-func (d *dataDir) become(cfg Config, token trust.JoinToken, key *ecdsa.PrivateKey, req *clusterpb.JoinRequest, res *clusterpb.JoinResponse) error {
-	authority, err := trust.ParseAuthority(res.GetAuthority(), nil)
+func (d *dataDir) become(cfg Config, token pki.JoinToken, key *ecdsa.PrivateKey, req *clusterpb.JoinRequest, res *clusterpb.JoinResponse) error {
+	authority, err := pki.ParseAuthority(res.GetAuthority(), nil)
 	if err != nil {
 		return err
 	}
 	if authority.Hash() != token.CAHash || authority.Cluster() != token.Cluster {
 		return fmt.Errorf("answer is of another authority: %w", ErrForeign)
 	}
-	own, err := trust.NewIdentity(key, res.GetCertificate())
+	own, err := pki.NewIdentity(key, res.GetCertificate())
 	if err != nil {
 		return err
 	}
@@ -175,7 +175,7 @@ func (d *dataDir) become(cfg Config, token trust.JoinToken, key *ecdsa.PrivateKe
 	if own.Node() != node {
 		return fmt.Errorf("certificate names node %s: %w", own.Node(), ErrForeign)
 	}
-	if _, err := trust.CreateCredentials(d.file(keysDir), authority, own, res.GetGossipKey(), nil); err != nil {
+	if _, err := pki.CreateCredentials(d.file(keysDir), authority, own, res.GetGossipKey(), nil); err != nil {
 		return err
 	}
 	var peers []knownPeer

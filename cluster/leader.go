@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/group"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 )
 
@@ -87,11 +87,11 @@ func (c *Cluster) reconcileRoles(ctx context.Context) {
 	}
 }
 
-func roleOf(r group.Role) clusterpb.Role {
+func roleOf(r raftgroup.Role) clusterpb.Role {
 	switch r {
-	case group.Voter:
+	case raftgroup.Voter:
 		return clusterpb.Role_ROLE_VOTER
-	case group.Standby:
+	case raftgroup.Standby:
 		return clusterpb.Role_ROLE_STANDBY
 	default:
 		return clusterpb.Role_ROLE_OBSERVER
@@ -102,10 +102,10 @@ func roleOf(r group.Role) clusterpb.Role {
 func (c *Cluster) reconcileKeys(ctx context.Context, keyed map[state.NodeID]bool) {
 	for _, m := range c.group.Members() {
 		id := state.NodeID(m.ID)
-		if m.Role != group.Voter {
+		if m.Role != raftgroup.Voter {
 			delete(keyed, id)
 		}
-		if m.Role != group.Voter || keyed[id] || ctx.Err() != nil {
+		if m.Role != raftgroup.Voter || keyed[id] || ctx.Err() != nil {
 			continue
 		}
 		if err := c.handOver(ctx, id); err != nil {
@@ -147,8 +147,8 @@ func commonLevel(view *state.View) uint32 {
 
 // beforeChange runs on the leader before Raft changes a node's role: nobody votes
 // without the voters' keys, or they could be lost with the other voters.
-func (c *Cluster) beforeChange(ctx context.Context, change group.Change) error {
-	if change.To != group.Voter {
+func (c *Cluster) beforeChange(ctx context.Context, change raftgroup.Change) error {
+	if change.To != raftgroup.Voter {
 		return nil
 	}
 	if err := c.handOver(ctx, state.NodeID(change.Server.ID)); err != nil {
@@ -158,7 +158,7 @@ func (c *Cluster) beforeChange(ctx context.Context, change group.Change) error {
 }
 
 // afterChange wakes the reconciliation, which records the role.
-func (c *Cluster) afterChange(context.Context, group.Change) { wake(c.reconcile) }
+func (c *Cluster) afterChange(context.Context, raftgroup.Change) { wake(c.reconcile) }
 
 // wake sends a signal that is not lost and never blocks; the channel has capacity
 // 1.
@@ -173,7 +173,7 @@ func wake(signal chan struct{}) {
 func (c *Cluster) voters() int {
 	n := 0
 	for _, m := range c.group.Members() {
-		if m.Role == group.Voter {
+		if m.Role == raftgroup.Voter {
 			n++
 		}
 	}

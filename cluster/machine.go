@@ -9,7 +9,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/group"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 )
 
@@ -31,7 +31,7 @@ type machine struct {
 	halted   error         // A snapshot that cannot be read; guarded by mu.
 }
 
-var _ group.FSM = (*machine)(nil)
+var _ raftgroup.FSM = (*machine)(nil)
 
 // applied is what Apply answers to a proposer.
 type applied struct {
@@ -73,7 +73,7 @@ func (m *machine) Position() (state.Index, <-chan struct{}) {
 }
 
 // Apply implements group.FSM.
-func (m *machine) Apply(index group.Index, data []byte) any {
+func (m *machine) Apply(index raftgroup.Index, data []byte) any {
 	m.apply.Lock()
 	defer m.apply.Unlock()
 	i := state.Index(index)
@@ -108,7 +108,7 @@ func (m *machine) skipTo(index state.Index) {
 
 // Snapshot implements group.FSM. A halted state must not become a snapshot: it
 // would lack the commands that it could not apply.
-func (m *machine) Snapshot() (group.Snapshot, error) {
+func (m *machine) Snapshot() (raftgroup.Snapshot, error) {
 	if err := m.Halted(); err != nil {
 		return nil, fmt.Errorf("capture state: %w", err)
 	}
@@ -116,7 +116,7 @@ func (m *machine) Snapshot() (group.Snapshot, error) {
 }
 
 // Restore implements group.FSM. A snapshot that the state has passed is ignored.
-func (m *machine) Restore(index group.Index, r io.Reader) error {
+func (m *machine) Restore(index raftgroup.Index, r io.Reader) error {
 	m.apply.Lock()
 	defer m.apply.Unlock()
 	if position, _ := m.Position(); state.Index(index) <= position && position > 0 {
@@ -176,7 +176,7 @@ func (m *machine) Close() error {
 // has to be copied or released.
 type captured struct{ view *state.View }
 
-var _ group.Snapshot = captured{}
+var _ raftgroup.Snapshot = captured{}
 
 func (c captured) Write(w io.Writer) error { return c.view.Snapshot(w) }
 

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/group"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 )
 
@@ -33,11 +33,11 @@ func TestMachineTakesEachCommandOnce(t *testing.T) {
 	m := testMachine(t, t.TempDir())
 	commands := [][]byte{foundCommand(t), limitsCommand(t, "app", 1), limitsCommand(t, "app", 2)}
 	for i, c := range commands {
-		apply(t, m, group.Index(i+1), c)
+		apply(t, m, raftgroup.Index(i+1), c)
 	}
 	want := m.View().Hash()
 	for i, c := range commands {
-		if a := m.Apply(group.Index(i+1), c).(applied); !errors.Is(a.err, state.ErrIndex) {
+		if a := m.Apply(raftgroup.Index(i+1), c).(applied); !errors.Is(a.err, state.ErrIndex) {
 			t.Errorf("command %d again: %v, want ErrIndex", i+1, a.err)
 		}
 	}
@@ -103,7 +103,7 @@ func TestR18UnknownCommandHaltsAndServes(t *testing.T) {
 		t.Fatalf("newer command: %v, want ErrTooNew", a.err)
 	}
 	for i := range 3 {
-		if a := m.Apply(group.Index(4+i), limitsCommand(t, "app", 9)).(applied); a.err == nil {
+		if a := m.Apply(raftgroup.Index(4+i), limitsCommand(t, "app", 9)).(applied); a.err == nil {
 			t.Error("halted machine applies the next command: it would have skipped one")
 		}
 	}

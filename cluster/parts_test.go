@@ -21,7 +21,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/group"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 )
 
@@ -131,10 +131,10 @@ func TestOutcomeOfAFailedProposal(t *testing.T) {
 		retry, sent bool
 	}{
 		{"not leader", &notLeaderError{}, true, false},
-		{"lost on the way", fromGroup(fmt.Errorf("x: %w", group.ErrOutcomeUnknown)), true, true},
-		{"overloaded", fromGroup(group.ErrOverloaded), false, false},
-		{"disk full", fromGroup(group.ErrDiskLow), false, false},
-		{"too large", fromGroup(group.ErrTooLarge), false, false},
+		{"lost on the way", fromGroup(fmt.Errorf("x: %w", raftgroup.ErrOutcomeUnknown)), true, true},
+		{"overloaded", fromGroup(raftgroup.ErrOverloaded), false, false},
+		{"disk full", fromGroup(raftgroup.ErrDiskLow), false, false},
+		{"too large", fromGroup(raftgroup.ErrTooLarge), false, false},
 		{"connection refused", fmt.Errorf("x: %w", ErrUnreachable), true, false},
 		{"broken connection", status.Error(codes.Unavailable, "x"), true, true},
 		{"timeout", status.Error(codes.DeadlineExceeded, "x"), true, true},

@@ -18,7 +18,7 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/clustertest"
-	"github.com/covey-dev/covey/cluster/group"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 )
 
@@ -144,7 +144,7 @@ func TestOtherPackagesTalkOverThePeerPort(t *testing.T) {
 	go func() {
 		c, err := l.Accept()
 		if err == nil {
-			if id, ok := group.PeerOf(c); !ok || string(id) != string(a.ID()) {
+			if id, ok := raftgroup.PeerOf(c); !ok || string(id) != string(a.ID()) {
 				err = fmt.Errorf("listener saw %s", id)
 			}
 			_, werr := io.WriteString(c, "hello")

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/peer"
 
-	"github.com/covey-dev/covey/cluster/group"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 )
 
@@ -45,7 +45,7 @@ type peerInfo struct {
 func (peerInfo) AuthType() string { return "covey" }
 
 func (peerCredentials) handshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	node, _ := group.PeerOf(conn) // Empty for a machine that wants to join.
+	node, _ := raftgroup.PeerOf(conn) // Empty for a machine that wants to join.
 	return conn, peerInfo{
 		CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity},
 		node:           state.NodeID(node),

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/group"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 )
 
@@ -122,15 +122,15 @@ func fromStatus(err error) error {
 
 // fromGroup turns an error of the Raft group into one of ours.
 func fromGroup(err error) error {
-	if e, ok := errors.AsType[*group.NotLeaderError](err); ok {
+	if e, ok := errors.AsType[*raftgroup.NotLeaderError](err); ok {
 		return &notLeaderError{leader: state.NodeID(e.ID)}
 	}
 	for _, k := range []struct{ from, to error }{
-		{group.ErrOutcomeUnknown, ErrOutcomeUnknown},
-		{group.ErrOverloaded, ErrOverloaded},
-		{group.ErrDiskLow, ErrDiskFull},
-		{group.ErrTooLarge, ErrTooLarge},
-		{group.ErrClosed, ErrClosed},
+		{raftgroup.ErrOutcomeUnknown, ErrOutcomeUnknown},
+		{raftgroup.ErrOverloaded, ErrOverloaded},
+		{raftgroup.ErrDiskLow, ErrDiskFull},
+		{raftgroup.ErrTooLarge, ErrTooLarge},
+		{raftgroup.ErrClosed, ErrClosed},
 	} {
 		if errors.Is(err, k.from) {
 			return &remoteError{text: err.Error(), kind: k.to}

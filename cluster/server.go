@@ -7,8 +7,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/cluster/trust"
 )
 
 // controlServer answers the other members. The interceptors of the gRPC server
@@ -63,7 +63,7 @@ func (s *controlServer) TakeCustody(ctx context.Context, req *clusterpb.TakeCust
 	if m := s.c.View().Member(node); m == nil || m.Role != clusterpb.Role_ROLE_VOTER {
 		return nil, fmt.Errorf("take keys from %s, which is no voter: %w", node, ErrDenied)
 	}
-	custody, err := trust.ParseCustody(req.GetAuthorityKey(), req.GetKek())
+	custody, err := pki.ParseCustody(req.GetAuthorityKey(), req.GetKek())
 	if err != nil {
 		return nil, err
 	}

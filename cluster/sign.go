@@ -7,8 +7,8 @@ import (
 	"fmt"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/cluster/trust"
 )
 
 // introductionsMax bounds the members that a new one is told; it learns the rest
@@ -80,7 +80,7 @@ func (c *Cluster) signHere(ctx context.Context, req *clusterpb.SignRequest) ([]b
 // take a member's place with a token.
 func (c *Cluster) signJoin(ctx context.Context, req *clusterpb.JoinRequest) ([]byte, error) {
 	node := state.NodeID(req.GetMember().GetId())
-	if err := trust.CheckBirth(req.GetCsr(), node); err != nil {
+	if err := pki.CheckBirth(req.GetCsr(), node); err != nil {
 		return nil, fmt.Errorf("join: %w: %w", ErrBadCredential, err)
 	}
 	// A token may be a moment old, and revoked a moment ago.
@@ -127,7 +127,7 @@ func (c *Cluster) signRenewal(req *clusterpb.RenewRequest) ([]byte, error) {
 func (c *Cluster) issue(csr []byte, node state.NodeID) ([]byte, error) {
 	certificate, err := c.creds.Authority().Sign(csr, node, c.cfg.Clock.Now())
 	switch {
-	case errors.Is(err, trust.ErrNoAuthority):
+	case errors.Is(err, pki.ErrNoAuthority):
 		return nil, fmt.Errorf("sign: %w", ErrNotHere)
 	case err != nil:
 		return nil, fmt.Errorf("sign: %w: %w", ErrBadCredential, err)

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/group"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 )
 
@@ -20,7 +20,7 @@ type Status struct {
 	Members, Alive, Voters, VotersAlive, Standbys int
 	// Index is the position of this node's state; Raft describes its group.
 	Index state.Index
-	Raft  group.Stats
+	Raft  raftgroup.Stats
 	// FeatureLevel is the cluster's.
 	FeatureLevel uint32
 	// ClockOffset is how far this node's clock is behind the others'.

@@ -1,6 +1,6 @@
 // Package events is the event plane as the rest of Covey sees it: the names and
 // limits of queues, streams and spaces, and the narrow interfaces to whatever keeps
-// them. Package events/raftlog is the implementation that every cluster has.
+// them. Package events/broker is the implementation that every cluster has.
 //
 // # The model
 //

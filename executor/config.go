@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
-	"github.com/covey-dev/covey/executor/hosts"
+	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/plugins"
@@ -35,7 +35,7 @@ type Config struct {
 	// for "go", an archive for other runtimes. The executor closes the file. Required.
 	Code func(ctx context.Context, digest string) (*os.File, error)
 	// Runtimes are what this node hosts besides "go"; see hosts.Detect.
-	Runtimes []hosts.Runtime
+	Runtimes []runtimes.Runtime
 	// Host serves what functions ask of the platform; the key says who asks. Nil
 	// refuses all of it.
 	Host func(ctx context.Context, caller Key, call *plugins.HostCall) (*plugins.HostReply, error)

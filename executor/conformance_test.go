@@ -18,7 +18,7 @@ import (
 	"testing/fstest"
 	"time"
 
-	"github.com/covey-dev/covey/executor/hosts"
+	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/plugins"
@@ -54,7 +54,7 @@ func TestHostedConformance(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = file.Close() })
 	hosted := hostedRuntime{
-		Runtime: hosts.Runtime{Name: "test", Program: file, Args: []string{"conformance", program.ArgRuntime}},
+		Runtime: runtimes.Runtime{Name: "test", Program: file, Args: []string{"conformance", program.ArgRuntime}},
 		code:    fstest.MapFS{"unused": {}},
 	}
 	hosted.run(t)
@@ -62,7 +62,7 @@ func TestHostedConformance(t *testing.T) {
 
 // hostedRuntime is a runtime under test, with the conformance program for it.
 type hostedRuntime struct {
-	hosts.Runtime
+	runtimes.Runtime
 	code    fs.FS
 	handler string
 	env     map[string]string // beside that of a case
@@ -77,7 +77,7 @@ func (h hostedRuntime) run(t *testing.T) {
 	var versions atomic.Uint64
 	var callers sync.Map // plugins.HostHandler by version
 	e := newReal(t, newSandbox(t), func(cfg *Config) {
-		cfg.Node, cfg.Runtimes = "node-7", []hosts.Runtime{h.Runtime}
+		cfg.Node, cfg.Runtimes = "node-7", []runtimes.Runtime{h.Runtime}
 		cfg.Code = func(context.Context, string) (*os.File, error) { return os.Open(path) }
 		cfg.Host = func(ctx context.Context, caller Key, call *plugins.HostCall) (*plugins.HostReply, error) {
 			serve, ok := callers.Load(caller.Version)

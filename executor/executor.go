@@ -17,8 +17,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/covey-dev/covey/executor/hosts"
-	"github.com/covey-dev/covey/internal/pace"
+	"github.com/covey-dev/covey/executor/runtimes"
+	"github.com/covey-dev/covey/internal/startlimit"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -37,7 +37,7 @@ const (
 type Executor struct {
 	cfg    Config
 	launch launcher
-	hosts  *hosts.Pool // nil with a launcher that needs none
+	hosts  *runtimes.Pool // nil with a launcher that needs none
 	logs   *logStore
 	m      *metrics
 	log    zerolog.Logger
@@ -77,7 +77,7 @@ func New(cfg Config) (*Executor, error) {
 	if err != nil {
 		return nil, err
 	}
-	pool, err := hosts.New(hosts.Config{
+	pool, err := runtimes.New(runtimes.Config{
 		DataDir: cfg.DataDir, Sandbox: cfg.Sandbox, Code: cfg.Code, Runtimes: cfg.Runtimes, Logger: cfg.Logger,
 	})
 	if err != nil {
@@ -91,7 +91,7 @@ func New(cfg Config) (*Executor, error) {
 		return nil, err
 	}
 	e.hosts = pool
-	e.pressure = pace.NewPressure("/proc", runtime.NumCPU()).Measure
+	e.pressure = startlimit.NewPressure("/proc", runtime.NumCPU()).Measure
 	return e, nil
 }
 
@@ -107,7 +107,7 @@ func newExecutor(cfg Config, launch launcher) (*Executor, error) {
 		logs:   logs,
 		log:    cfg.Logger.With().Str("component", "executor").Logger(),
 		memory: &ledger{budget: cfg.Memory},
-		turns:  turnstile{limit: pace.NewLimit(cfg.Starts)},
+		turns:  turnstile{limit: startlimit.NewLimit(cfg.Starts)},
 		boot:   bootID(),
 		wake:   make(chan struct{}, 1),
 	}
@@ -313,7 +313,7 @@ func (e *Executor) Reconcile(specs []Spec) {
 func (e *Executor) Prepare(ctx context.Context, spec *Spec) error {
 	if spec.Runtime != runtimeGo {
 		if e.hosts == nil {
-			return hosts.ErrRuntime
+			return runtimes.ErrRuntime
 		}
 		return e.hosts.Prepare(ctx, spec.Runtime, spec.Digest, spec.Handler)
 	}

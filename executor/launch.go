@@ -13,7 +13,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/covey-dev/covey/executor/hosts"
+	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -28,7 +28,7 @@ const runtimeGo = "go"
 type processLauncher struct {
 	sandbox *sandbox.Sandbox
 	code    func(ctx context.Context, digest string) (*os.File, error)
-	hosts   *hosts.Pool
+	hosts   *runtimes.Pool
 	host    func(ctx context.Context, caller Key, call *plugins.HostCall) (*plugins.HostReply, error)
 	maxBody int
 	dir     string // for go-plugin's own files

@@ -10,7 +10,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/covey-dev/covey/executor/hosts"
+	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/plugins/plugintest"
 )
 
@@ -69,7 +69,7 @@ func TestRuntimesConformance(t *testing.T) {
 
 // detected returns the machine's runtimes by name; the covey binary is built for those
 // that it hosts itself.
-func detected(t *testing.T) map[string]hosts.Runtime {
+func detected(t *testing.T) map[string]runtimes.Runtime {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "covey")
 	goBuild(t, path, "../cmd/covey")
@@ -78,13 +78,13 @@ func detected(t *testing.T) map[string]hosts.Runtime {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = program.Close() })
-	found, err := hosts.Detect(t.Context(), hosts.DetectConfig{
-		DataDir: t.TempDir(), Sandbox: newSandbox(t), Program: program, Sources: hosts.Sources(), Logger: zerolog.New(zerolog.NewTestWriter(t)),
+	found, err := runtimes.Detect(t.Context(), runtimes.DetectConfig{
+		DataDir: t.TempDir(), Sandbox: newSandbox(t), Program: program, Sources: runtimes.Sources(), Logger: zerolog.New(zerolog.NewTestWriter(t)),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	have := map[string]hosts.Runtime{}
+	have := map[string]runtimes.Runtime{}
 	for _, rt := range found {
 		have[rt.Name] = rt
 	}

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/covey-dev/covey/executor/hosts"
+	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
@@ -67,12 +67,12 @@ type crashRig struct {
 	*Executor
 	runDir string // where the sandbox keeps private directories
 	cgroup string // the name of the cgroup below which those of instances are
-	hosted map[string]hosts.Runtime
+	hosted map[string]runtimes.Runtime
 }
 
-func newCrashRig(t *testing.T, have map[string]hosts.Runtime) *crashRig {
+func newCrashRig(t *testing.T, have map[string]runtimes.Runtime) *crashRig {
 	t.Helper()
-	var runtimes []hosts.Runtime
+	var runtimes []runtimes.Runtime
 	for _, rt := range have {
 		runtimes = append(runtimes, rt)
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/fairshare"
-	"github.com/covey-dev/covey/internal/pace"
+	"github.com/covey-dev/covey/internal/startlimit"
 )
 
 // turnstile lets instances start a few at a time. Among versions that wait for a turn
@@ -15,7 +15,7 @@ import (
 // starts of one function do not stand before the single one of another.
 type turnstile struct {
 	mu      sync.Mutex
-	limit   pace.Limit            // guarded by mu
+	limit   startlimit.Limit      // guarded by mu
 	running int                   // guarded by mu; turns that are taken
 	queued  int                   // guarded by mu; turns that are waited for
 	lines   []*line               // guarded by mu; of versions that wait, in order of arrival

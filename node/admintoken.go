@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/covey-dev/covey/node/access"
+	"github.com/covey-dev/covey/node/auth"
 )
 
 // AdminTokenFile is the file in the data directory that `covey start --init`
@@ -21,7 +21,7 @@ func adminTokenFor(dataDir string) (string, error) {
 	if token, err := ReadAdminToken(dataDir); err == nil && token != "" {
 		return token, nil
 	}
-	token := access.NewSecret()
+	token := auth.NewSecret()
 	f, err := os.OpenFile(filepath.Join(dataDir, AdminTokenFile), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
 		return "", fmt.Errorf("write admin token: %w", err)

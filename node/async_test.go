@@ -12,7 +12,7 @@ import (
 
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/nodetest"
+	"github.com/covey-dev/covey/test/nodetest"
 )
 
 func TestAsynchronousCallsRunAndCallBack(t *testing.T) {

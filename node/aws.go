@@ -3,19 +3,19 @@ package node
 import (
 	"net/http"
 
-	"github.com/covey-dev/covey/node/access"
-	"github.com/covey-dev/covey/node/access/sigv4"
+	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/node/api"
-	"github.com/covey-dev/covey/node/bucket"
-	"github.com/covey-dev/covey/node/publish"
-	"github.com/covey-dev/covey/node/s3"
-	"github.com/covey-dev/covey/node/sqs"
+	"github.com/covey-dev/covey/node/api/aws/s3"
+	"github.com/covey-dev/covey/node/api/aws/sqs"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv4"
 )
 
 // awsServices are the services of AWS's that the API port has besides Lambda.
 func (n *Node) awsServices() (map[string]http.Handler, error) {
-	requests := &access.Requests{
-		Known: func() access.Known { return n.cluster.View() }, DayKey: n.keyring.DayKey, Clock: n.cfg.Clock,
+	requests := &auth.Requests{
+		Known: func() auth.Known { return n.cluster.View() }, DayKey: n.keyring.DayKey, Clock: n.cfg.Clock,
 	}
 	objects, err := s3.New(s3.Config{
 		Objects: bucket.New(n.events, n.blobs, n.cfg.Clock), Buckets: s3.Sources{Control: control{n.cluster}}, Admit: requests.Object,

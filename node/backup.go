@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster"
-	"github.com/covey-dev/covey/cluster/group"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/events/raftlog"
+	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/internal/blob"
 )
 
@@ -194,7 +194,7 @@ func restoreRest(ctx context.Context, cfg Config, in *tar.Reader) error {
 			return nil
 		}
 		if head.Name == backupEvents {
-			if err := raftlog.Restore(cluster.GroupDir(cfg.DataDir, eventsGroup), in); err != nil {
+			if err := broker.Restore(cluster.GroupDir(cfg.DataDir, eventsGroup), in); err != nil {
 				return err
 			}
 			continue
@@ -232,9 +232,9 @@ func Recover(ctx context.Context, cfg Config, dryRun bool) (*cluster.RecoverRepo
 // recoverEvents makes this node the only voter of the events group as well. A node that
 // had no copy of the event plane begins with an empty one.
 func recoverEvents(ctx context.Context, cfg Config, report *cluster.RecoverReport) error {
-	kept, err := raftlog.Recover(ctx, raftlog.RecoverConfig{
+	kept, err := broker.Recover(ctx, broker.RecoverConfig{
 		Dir: cluster.GroupDir(cfg.DataDir, eventsGroup), Backup: report.Backup + "-" + eventsGroup,
-		Self: group.Server{ID: report.New[0].ID, Addr: report.New[0].Addr}, Logger: cfg.Logger,
+		Self: raftgroup.Server{ID: report.New[0].ID, Addr: report.New[0].Addr}, Logger: cfg.Logger,
 	})
 	if err == nil && !kept {
 		cfg.Logger.Warn().Msg("this node had no events: queues, streams, objects and tables begin empty")

@@ -15,7 +15,7 @@ import (
 
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/nodetest"
+	"github.com/covey-dev/covey/test/nodetest"
 )
 
 // TestObjectsOutliveTheNodeThatTookThem stores an object through one node with a client

@@ -93,7 +93,7 @@ type Config struct {
 	// Clock is the wall clock; nil means the machine's.
 	Clock clock.Clock
 	// Exit ends the process with the given code when the disk hangs under a
-	// leader (see cluster/group). Nil means os.Exit; tests replace it.
+	// leader (see cluster/raftgroup). Nil means os.Exit; tests replace it.
 	Exit func(code int)
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/api"
-	"github.com/covey-dev/covey/node/usage"
+	"github.com/covey-dev/covey/node/telemetry/usage"
 )
 
 // control is the cluster as the API sees it: the same calls, with the errors

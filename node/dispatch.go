@@ -7,17 +7,17 @@ import (
 	"net/netip"
 	"strings"
 
+	"github.com/covey-dev/covey/events/async"
+	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/events/trigger/ticks"
 	"github.com/covey-dev/covey/internal/blob"
-	"github.com/covey-dev/covey/internal/outbound"
-	"github.com/covey-dev/covey/node/async"
-	"github.com/covey-dev/covey/node/dispatch"
-	"github.com/covey-dev/covey/node/ticks"
+	"github.com/covey-dev/covey/internal/egress"
 )
 
 // openDispatch makes what works events off on this node, and what accepts calls that
 // nobody waits for.
 func (n *Node) openDispatch(context.Context) error {
-	out := outbound.DefaultConfig()
+	out := egress.DefaultConfig()
 	for _, text := range n.cfg.AllowOutbound {
 		network, err := netip.ParsePrefix(text)
 		if err != nil {
@@ -25,7 +25,7 @@ func (n *Node) openDispatch(context.Context) error {
 		}
 		out.Allowed = append(out.Allowed, network)
 	}
-	sender, err := outbound.New(out)
+	sender, err := egress.New(out)
 	if err != nil {
 		return err
 	}

@@ -11,10 +11,10 @@ import (
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/events/raftlog"
+	"github.com/covey-dev/covey/events/broker"
+	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/events/trigger/attach"
 	"github.com/covey-dev/covey/internal/blob"
-	"github.com/covey-dev/covey/node/attach"
-	"github.com/covey-dev/covey/node/triggers"
 )
 
 const (
@@ -27,8 +27,8 @@ const (
 // openEvents opens this node's part of the event plane. It lives on the cluster's peer
 // port, so it is closed before the cluster.
 func (n *Node) openEvents(context.Context) error {
-	n.book = triggers.NewBook(n.cluster.View)
-	cfg := raftlog.Config{
+	n.book = trigger.NewBook(n.cluster.View)
+	cfg := broker.Config{
 		Group: n.cluster.GroupConfig(eventsGroup), Policy: n.book.Policy, Founds: n.cluster.FoundsEvents, Live: n.livePeers,
 		Reach: func(ctx context.Context, node string) (*grpc.ClientConn, error) {
 			return n.cluster.Reach(ctx, state.NodeID(node))
@@ -39,9 +39,9 @@ func (n *Node) openEvents(context.Context) error {
 		},
 		Clock: n.cfg.Clock,
 	}
-	raftlog.Tune(&cfg.Group)
+	broker.Tune(&cfg.Group)
 	cfg.Group.OwnLog = func() bool { return n.cluster.View().FeatureLevel() >= state.EventsLogLevel }
-	p, err := raftlog.Open(cfg)
+	p, err := broker.Open(cfg)
 	if err != nil {
 		return err
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/node/invoke"
-	"github.com/covey-dev/covey/node/usage"
+	"github.com/covey-dev/covey/node/telemetry/usage"
 	"github.com/covey-dev/covey/scheduler"
 )
 

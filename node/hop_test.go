@@ -14,8 +14,8 @@ import (
 
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/nodetest"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
+	"github.com/covey-dev/covey/test/nodetest"
 )
 
 // hosts are clients of the node that runs a function and of one that does not: a

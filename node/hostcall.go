@@ -4,16 +4,16 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/executor"
-	"github.com/covey-dev/covey/node/access"
-	"github.com/covey-dev/covey/node/access/sigv4"
 	"github.com/covey-dev/covey/node/api"
-	"github.com/covey-dev/covey/node/bucket"
-	"github.com/covey-dev/covey/node/hostcall"
-	"github.com/covey-dev/covey/node/publish"
-	"github.com/covey-dev/covey/node/s3"
-	"github.com/covey-dev/covey/node/sqs"
-	"github.com/covey-dev/covey/node/table"
+	"github.com/covey-dev/covey/node/api/aws/s3"
+	"github.com/covey-dev/covey/node/api/aws/sqs"
+	"github.com/covey-dev/covey/node/api/hostcall"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -37,7 +37,7 @@ func (n *Node) openHostCalls(context.Context) error {
 func (n *Node) functionServices(publisher *publish.Publisher, objects *bucket.Store) (map[string]http.Handler, error) {
 	s3Service, err := s3.New(s3.Config{
 		Objects: objects, Buckets: s3.Sources{Control: control{n.cluster}}, Patience: api.DefaultConfig().BodyTimeout, Logger: n.log,
-		Admit: func(r *http.Request) (access.Principal, *sigv4.Body, error) {
+		Admit: func(r *http.Request) (auth.Principal, *sigv4.Body, error) {
 			return hostcall.Principal(r.Context()), sigv4.UnsignedBody(r), nil
 		},
 	})
@@ -46,7 +46,7 @@ func (n *Node) functionServices(publisher *publish.Publisher, objects *bucket.St
 	}
 	sqsService, err := sqs.New(sqs.Config{
 		Queues: n.events, Publisher: publisher, View: n.cluster.View, Clock: n.cfg.Clock, Logger: n.log,
-		Admit: func(r *http.Request, _ string, read func() ([]byte, error)) (access.Principal, []byte, error) {
+		Admit: func(r *http.Request, _ string, read func() ([]byte, error)) (auth.Principal, []byte, error) {
 			body, err := read()
 			return hostcall.Principal(r.Context()), body, err
 		},

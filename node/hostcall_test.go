@@ -11,8 +11,8 @@ import (
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
-	"github.com/covey-dev/covey/node/nodetest"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
+	"github.com/covey-dev/covey/test/nodetest"
 )
 
 func nested(t *testing.T, in program.Input) string {

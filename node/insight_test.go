@@ -10,8 +10,8 @@ import (
 
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/nodetest"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
+	"github.com/covey-dev/covey/test/nodetest"
 )
 
 // TestEveryNodeTellsWhatHappenedAnywhere asks each node for the record, the log

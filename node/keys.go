@@ -8,11 +8,11 @@ import (
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/cluster/trust"
-	"github.com/covey-dev/covey/node/access"
-	"github.com/covey-dev/covey/node/access/sigv4"
 	"github.com/covey-dev/covey/node/api"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/nodepb"
 )
 
@@ -33,7 +33,7 @@ var _ api.AccessKeys = accessKeys{}
 // Seal implements api.AccessKeys.
 func (a accessKeys) Seal(ctx context.Context, id state.TokenID, secret string) ([]byte, error) {
 	if kek := a.node.cluster.KEK(); kek != nil {
-		return trust.Seal(kek, access.SealName(id), []byte(secret))
+		return pki.Seal(kek, auth.SealName(id), []byte(secret))
 	}
 	var sealed []byte
 	err := a.askVoters(ctx, func(ctx context.Context, voter nodepb.KeysClient) (bool, error) {
@@ -54,14 +54,14 @@ func (a accessKeys) DayKey(ctx context.Context, key *state.Token, day string) (s
 
 // source is what the keyring asks when it does not know.
 func (a accessKeys) source(ctx context.Context, key *state.Token, day string) (sigv4.Key, error) {
-	if !access.UsefulDay(day, a.node.cfg.Clock.Now()) {
-		return sigv4.Key{}, access.ErrUnknownKey // its signature is refused anyway
+	if !auth.UsefulDay(day, a.node.cfg.Clock.Now()) {
+		return sigv4.Key{}, auth.ErrUnknownKey // its signature is refused anyway
 	}
 	if kek := a.node.cluster.KEK(); kek != nil {
 		return dayKey(kek, key, day)
 	}
 	var out sigv4.Key
-	answer := access.ErrNoKeeper
+	answer := auth.ErrNoKeeper
 	err := a.askVoters(ctx, func(ctx context.Context, voter nodepb.KeysClient) (bool, error) {
 		reply, err := voter.Day(ctx, &nodepb.DayRequest{Id: string(key.ID), Day: day})
 		if err != nil {
@@ -76,11 +76,11 @@ func (a accessKeys) source(ctx context.Context, key *state.Token, day string) (s
 			answer = nil
 			return true, nil
 		case nodepb.DayOutcome_DAY_OUTCOME_LOST:
-			answer = access.ErrLostKey
+			answer = auth.ErrLostKey
 			return true, nil
 		default:
 			// Another voter may have applied more of the log.
-			answer = access.ErrUnknownKey
+			answer = auth.ErrUnknownKey
 			return false, nil
 		}
 	})
@@ -89,7 +89,7 @@ func (a accessKeys) source(ctx context.Context, key *state.Token, day string) (s
 		return out, nil
 	case err != nil:
 		// Whoever did not answer may know the key that the others do not know yet.
-		return sigv4.Key{}, fmt.Errorf("ask for access key %s: %w: %w", key.ID, access.ErrNoKeeper, err)
+		return sigv4.Key{}, fmt.Errorf("ask for access key %s: %w: %w", key.ID, auth.ErrNoKeeper, err)
 	}
 	return sigv4.Key{}, fmt.Errorf("ask for access key %s: %w", key.ID, answer)
 }
@@ -154,9 +154,9 @@ func (n *Node) sweepKeys(ctx context.Context) error {
 
 // dayKey opens an access key's secret and derives the key of a day.
 func dayKey(kek []byte, key *state.Token, day string) (sigv4.Key, error) {
-	secret, err := trust.Unseal(kek, access.SealName(key.ID), key.Sealed)
+	secret, err := pki.Unseal(kek, auth.SealName(key.ID), key.Sealed)
 	if err != nil {
-		return sigv4.Key{}, fmt.Errorf("access key %s: %w: %w", key.ID, access.ErrLostKey, err)
+		return sigv4.Key{}, fmt.Errorf("access key %s: %w: %w", key.ID, auth.ErrLostKey, err)
 	}
 	return sigv4.DayKey(string(secret), day), nil
 }
@@ -174,7 +174,7 @@ func (s *keyServer) Seal(_ context.Context, req *nodepb.SealRequest) (*nodepb.Se
 	if kek == nil {
 		return nil, fmt.Errorf("seal: %w", cluster.ErrNotHere)
 	}
-	sealed, err := trust.Seal(kek, access.SealName(state.TokenID(req.GetId())), []byte(req.GetSecret()))
+	sealed, err := pki.Seal(kek, auth.SealName(state.TokenID(req.GetId())), []byte(req.GetSecret()))
 	if err != nil {
 		return nil, err
 	}
@@ -189,8 +189,8 @@ func (s *keyServer) Day(_ context.Context, req *nodepb.DayRequest) (*nodepb.DayR
 		return nil, fmt.Errorf("derive key: %w", cluster.ErrNotHere)
 	}
 	now := s.node.cfg.Clock.Now()
-	token, err := access.FindKey(s.node.cluster.View(), req.GetId(), now)
-	if err != nil || !access.UsefulDay(req.GetDay(), now) {
+	token, err := auth.FindKey(s.node.cluster.View(), req.GetId(), now)
+	if err != nil || !auth.UsefulDay(req.GetDay(), now) {
 		return &nodepb.DayReply{Outcome: nodepb.DayOutcome_DAY_OUTCOME_UNKNOWN}, nil
 	}
 	key, err := dayKey(kek, token, req.GetDay())

@@ -18,9 +18,9 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/loopback"
 	corenode "github.com/covey-dev/covey/node"
-	"github.com/covey-dev/covey/node/access/sigv4/sigv4test"
+	"github.com/covey-dev/covey/node/auth/sigv4/sigv4test"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/nodetest"
+	"github.com/covey-dev/covey/test/nodetest"
 )
 
 // newKey makes an access key through a node.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/covey-dev/covey/internal/loopback"
 	"github.com/covey-dev/covey/node"
-	"github.com/covey-dev/covey/node/nodetest"
+	"github.com/covey-dev/covey/test/nodetest"
 )
 
 // config is a node on loopback that founds a cluster.

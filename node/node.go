@@ -17,24 +17,24 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster"
-	"github.com/covey-dev/covey/events/raftlog"
+	"github.com/covey-dev/covey/events/async"
+	"github.com/covey-dev/covey/events/broker"
+	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/events/table"
+	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/executor"
-	"github.com/covey-dev/covey/executor/hosts"
+	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/blob"
 	"github.com/covey-dev/covey/internal/clock"
-	"github.com/covey-dev/covey/node/access"
 	"github.com/covey-dev/covey/node/api"
-	"github.com/covey-dev/covey/node/async"
-	"github.com/covey-dev/covey/node/dispatch"
-	"github.com/covey-dev/covey/node/hostcall"
+	"github.com/covey-dev/covey/node/api/hostcall"
+	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/invoke"
-	"github.com/covey-dev/covey/node/link"
+	"github.com/covey-dev/covey/node/invoke/peer"
 	"github.com/covey-dev/covey/node/nodepb"
-	"github.com/covey-dev/covey/node/publish"
-	"github.com/covey-dev/covey/node/table"
-	"github.com/covey-dev/covey/node/triggers"
-	"github.com/covey-dev/covey/node/usage"
+	"github.com/covey-dev/covey/node/telemetry/usage"
 	"github.com/covey-dev/covey/scheduler"
 	"github.com/covey-dev/covey/scheduler/assign"
 )
@@ -60,20 +60,20 @@ type Node struct {
 
 	cluster  *cluster.Cluster
 	sandbox  *sandbox.Sandbox
-	runtimes []hosts.Runtime
+	runtimes []runtimes.Runtime
 	blobs    *blob.Store
-	events   *raftlog.Plane
-	book     *triggers.Book
+	events   *broker.Plane
+	book     *trigger.Book
 	dispatch *dispatch.Dispatcher
 	async    *async.Calls
 	// hostCalls serves what functions ask for.
 	hostCalls *hostcall.Server
 	sched     *scheduler.Scheduler
 	exec      *executor.Executor
-	link      *link.Link
+	link      *peer.Link
 	path      *invoke.Path
 	records   *invoke.Records
-	keyring   *access.Keyring
+	keyring   *auth.Keyring
 	meter     *usage.Meter
 	journal   *usage.Journal
 	api       *api.Server
@@ -121,7 +121,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		registry: cfg.Registry, records: invoke.NewRecords(recordsKept), meter: usage.NewMeter(), lease: newLease(),
 		changed: make(chan struct{}, 1),
 	}
-	n.keyring = access.NewKeyring(accessKeys{n}.source)
+	n.keyring = auth.NewKeyring(accessKeys{n}.source)
 	n.peers.Store(&[]cluster.Peer{})
 	for _, open := range []func(context.Context) error{
 		n.openMetrics, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openEvents, n.openBlobs,
@@ -168,7 +168,7 @@ func (n *Node) openMetrics(context.Context) error {
 // openSandbox comes first: it ends what an earlier daemon left running.
 func (n *Node) openSandbox(context.Context) error {
 	cfg := sandbox.DefaultConfig()
-	cfg.DataDir, cfg.Links, cfg.Logger = n.cfg.DataDir, hosts.Links(n.cfg.DataDir, hosts.Sources()), n.cfg.Logger
+	cfg.DataDir, cfg.Links, cfg.Logger = n.cfg.DataDir, runtimes.Links(n.cfg.DataDir, runtimes.Sources()), n.cfg.Logger
 	sb, err := sandbox.New(cfg)
 	if err != nil {
 		return fmt.Errorf("prepare sandbox: %w", err)
@@ -215,7 +215,7 @@ func (n *Node) clusterConfig() (cluster.Config, error) {
 	}
 	c.Info = cluster.NodeInfo{
 		OS: runtime.GOOS, Arch: runtime.GOARCH, CPUs: runtime.NumCPU(),
-		MemoryBytes: uint64(n.memory()), Runtimes: hosts.Names(n.runtimes), SandboxLevel: int(n.sandbox.Level()),
+		MemoryBytes: uint64(n.memory()), Runtimes: runtimes.Names(n.runtimes), SandboxLevel: int(n.sandbox.Level()),
 		Labels: n.cfg.Labels,
 	}
 	c.OnWarm, c.OnPeers = n.onWarm, n.onPeers
@@ -325,13 +325,13 @@ func (n *Node) openLink(context.Context) error {
 		return fmt.Errorf("listen for the peer link: %w", err)
 	}
 	n.onClose("peer link listener", func() error { _ = l.Close(); return nil })
-	cfg := link.DefaultConfig()
+	cfg := peer.DefaultConfig()
 	cfg.Self, cfg.Listener, cfg.PeerID, cfg.Handler = n.cluster.ID(), l, peerOf, n.serveLink
 	cfg.Dial = n.dialLink
 	cfg.OnState = n.sched.SetLink
 	cfg.BodyMax = int(n.cfg.MaxBody) + 64<<10
 	cfg.Logger, cfg.Registerer = n.cfg.Logger, n.registry
-	if n.link, err = link.New(cfg); err != nil {
+	if n.link, err = peer.New(cfg); err != nil {
 		return err
 	}
 	n.path, err = invoke.NewPath(invoke.Config{

@@ -9,7 +9,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/node/invoke"
-	"github.com/covey-dev/covey/node/link"
+	"github.com/covey-dev/covey/node/invoke/peer"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/scheduler"
@@ -20,14 +20,14 @@ import (
 const answerRoom = 2 * time.Second
 
 // remote is the peer link as the invocation path uses it.
-type remote struct{ link *link.Link }
+type remote struct{ link *peer.Link }
 
 var _ invoke.Remote = remote{}
 
 // Call implements invoke.Remote.
 func (r remote) Call(ctx context.Context, node state.NodeID, call *invoke.Call) (*invoke.Response, *scheduler.Load, error) {
 	req := call.Request
-	out := link.Call{
+	out := peer.Call{
 		Invoke: frame.Invoke{
 			RequestID: req.ID, Attempt: call.Attempt,
 			App: string(call.Version.App), Function: string(call.Version.Function), Version: uint64(call.Version.Number),
@@ -66,7 +66,7 @@ func (r remote) Call(ctx context.Context, node state.NodeID, call *invoke.Call) 
 
 // received turns another node's reply, which may be nil beside a function's
 // error, into a Response.
-func received(node state.NodeID, call *invoke.Call, reply *link.Reply, fe *plugins.FunctionError) *invoke.Response {
+func received(node state.NodeID, call *invoke.Call, reply *peer.Reply, fe *plugins.FunctionError) *invoke.Response {
 	resp := &invoke.Response{RequestID: call.Request.ID, Version: call.Version, Node: node, FunctionError: fe}
 	if reply == nil {
 		return resp
@@ -86,7 +86,7 @@ func received(node state.NodeID, call *invoke.Call, reply *link.Reply, fe *plugi
 }
 
 // serveLink runs a call that another node sent here. It is the link's handler.
-func (n *Node) serveLink(ctx context.Context, _ state.NodeID, in *link.Call) (*link.Reply, error) {
+func (n *Node) serveLink(ctx context.Context, _ state.NodeID, in *peer.Call) (*peer.Reply, error) {
 	req := &invoke.Request{
 		ID: in.RequestID, App: in.App, Function: in.Function, Body: in.Body, ContentType: in.ContentType,
 		Trace: in.Trace, Depth: in.Depth, WantLogs: in.WantLogs, Attributes: attributeMap(in.Attributes),
@@ -97,19 +97,19 @@ func (n *Node) serveLink(ctx context.Context, _ state.NodeID, in *link.Call) (*l
 		},
 		Request: req, Attempt: in.Attempt, Deadline: in.Deadline, Must: in.Must,
 	})
-	reply := &link.Reply{Load: &load}
+	reply := &peer.Reply{Load: &load}
 	if resp == nil {
 		return reply, err
 	}
 	reply.Body, reply.Stream, reply.ContentType, reply.Status = resp.Body, resp.Stream, resp.ContentType, uint16(resp.Status)
 	reply.Attributes, reply.Cold, reply.LogTail = resp.Headers, resp.Cold, resp.LogTail
-	reply.Steps = make([]link.Step, len(resp.Steps))
+	reply.Steps = make([]peer.Step, len(resp.Steps))
 	for i, s := range resp.Steps {
-		reply.Steps[i] = link.Step{Name: s.Name, Took: s.Took}
+		reply.Steps[i] = peer.Step{Name: s.Name, Took: s.Took}
 	}
 	u := resp.Usage
-	reply.Usage = link.Usage{Billed: u.Billed, Init: u.Init, CPU: u.CPU, MemoryLimit: u.MemoryLimit, MemoryPeak: u.MemoryPeak}
-	reply.OnRelease(func(*link.Reply) { resp.Release() })
+	reply.Usage = peer.Usage{Billed: u.Billed, Init: u.Init, CPU: u.CPU, MemoryLimit: u.MemoryLimit, MemoryPeak: u.MemoryPeak}
+	reply.OnRelease(func(*peer.Reply) { resp.Release() })
 	if err == nil && resp.FunctionError != nil {
 		err = resp.FunctionError
 	}

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/nodetest"
+	"github.com/covey-dev/covey/test/nodetest"
 )
 
 func TestEveryNodeHasTheCodeOfLiveVersionsBeforeACall(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/node/nodepb"
-	"github.com/covey-dev/covey/node/usage"
+	"github.com/covey-dev/covey/node/telemetry/usage"
 )
 
 // questions answers other nodes about this one.

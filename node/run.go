@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/covey-dev/covey/cluster/group"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 )
 
@@ -135,7 +135,7 @@ var errNoPeer = errors.New("connection is not from a member")
 
 // peerOf tells which node is at the other end of a connection to this node.
 func peerOf(conn net.Conn) (state.NodeID, error) {
-	id, ok := group.PeerOf(conn)
+	id, ok := raftgroup.PeerOf(conn)
 	if !ok {
 		return "", errNoPeer
 	}

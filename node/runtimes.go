@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/covey-dev/covey/executor/hosts"
+	"github.com/covey-dev/covey/executor/runtimes"
 )
 
 // openRuntimes finds out what this machine can host, before the cluster is told.
@@ -18,8 +18,8 @@ func (n *Node) openRuntimes(ctx context.Context) error {
 		return fmt.Errorf("open program of runtimes: %w", err)
 	}
 	n.onClose("program of runtimes", program.Close)
-	n.runtimes, err = hosts.Detect(ctx, hosts.DetectConfig{
-		DataDir: n.cfg.DataDir, Sandbox: n.sandbox, Program: program, Sources: hosts.Sources(), Logger: n.log,
+	n.runtimes, err = runtimes.Detect(ctx, runtimes.DetectConfig{
+		DataDir: n.cfg.DataDir, Sandbox: n.sandbox, Program: program, Sources: runtimes.Sources(), Logger: n.log,
 	})
 	if err != nil {
 		return fmt.Errorf("detect runtimes: %w", err)

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/nodetest"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
+	"github.com/covey-dev/covey/test/nodetest"
 )
 
 // TestTopShowsTheWholeClusterThroughAnyNode calls a function through each node and

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/nodetest"
+	"github.com/covey-dev/covey/test/nodetest"
 )
 
 // An event goes all the way: from a topic through its trigger to the function, and the

@@ -10,7 +10,7 @@ import (
 
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/nodetest"
+	"github.com/covey-dev/covey/test/nodetest"
 )
 
 // TestEventsReachTheFunctionsThatWantThem sends events to a bus, lets a schedule fire,

@@ -12,7 +12,7 @@ import (
 	"github.com/covey-dev/covey/node/api"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/nodepb"
-	"github.com/covey-dev/covey/node/usage"
+	"github.com/covey-dev/covey/node/telemetry/usage"
 )
 
 // Usage implements api.Operations: the committed hours, and what the live nodes

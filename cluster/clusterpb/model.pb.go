@@ -1432,7 +1432,7 @@ type Token struct {
 	// Nodes that joined with it, if uses is bounded.
 	UsedBy []string `protobuf:"bytes,10,rep,name=used_by,json=usedBy,proto3" json:"used_by,omitempty"`
 	// The secret of an access key, encrypted with the key-encryption key; see
-	// cluster/trust. Access keys only.
+	// cluster/pki. Access keys only.
 	Sealed        []byte `protobuf:"bytes,11,opt,name=sealed,proto3" json:"sealed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -8,7 +8,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/covey-dev/covey/node/cli"
+	"github.com/covey-dev/covey/cmd/covey/cli"
 )
 
 func main() {

@@ -8,7 +8,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/events"
-	"github.com/covey-dev/covey/events/raftlog"
+	"github.com/covey-dev/covey/events/broker"
 )
 
 // Plane is an event plane under test.
@@ -20,17 +20,17 @@ type Plane interface {
 	PoliciesChanged()
 }
 
-var _ Plane = (*raftlog.Solo)(nil)
+var _ Plane = (*broker.Solo)(nil)
 
 // New returns an event plane of its own, synced to a temporary file and closed with the
 // test. Policy tells how each queue is handed out and how long each stream keeps its
 // records; nil means that queues are handed out only to those who name them.
-func New(t testing.TB, policy func(name string) events.Policy) *raftlog.Solo {
+func New(t testing.TB, policy func(name string) events.Policy) *broker.Solo {
 	t.Helper()
 	if policy == nil {
 		policy = func(string) events.Policy { return events.Policy{} }
 	}
-	s, err := raftlog.OpenSolo(filepath.Join(t.TempDir(), "events.db"), policy, zerolog.New(zerolog.NewTestWriter(t)))
+	s, err := broker.OpenSolo(filepath.Join(t.TempDir(), "events.db"), policy, zerolog.New(zerolog.NewTestWriter(t)))
 	if err != nil {
 		t.Fatal(err)
 	}

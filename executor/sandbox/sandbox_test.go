@@ -19,7 +19,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"
 
-	"github.com/covey-dev/covey/internal/forks"
+	"github.com/covey-dev/covey/internal/etxtbsy"
 )
 
 // The tests named TestModes… run in every mode that a user can have, and once
@@ -224,7 +224,7 @@ func TestModesScriptByDescriptor(t *testing.T) {
 		if err := os.WriteFile(path, []byte("#!/bin/sh\necho $1 from $0\n"), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		forks.Settle(path)
+		etxtbsy.Settle(path)
 		code, err := os.Open(path)
 		if err != nil {
 			t.Fatal(err)

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/covey-dev/covey/internal/forks"
+	"github.com/covey-dev/covey/internal/etxtbsy"
 )
 
 // blobMode lets every user execute a blob through an inherited descriptor. The
@@ -122,7 +122,7 @@ func (st *stage) commit(d Digest) error {
 		st.discard()
 		return fmt.Errorf("commit blob %s: %w", d, diskError(err))
 	}
-	forks.Settle(st.file.Name())
+	etxtbsy.Settle(st.file.Name())
 	if err := s.publish(d, st.file.Name()); err != nil {
 		return fmt.Errorf("commit blob %s: %w", d, diskError(err))
 	}

@@ -13,7 +13,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/covey-dev/covey/internal/durable"
+	"github.com/covey-dev/covey/internal/fsync"
 )
 
 // compactFree is the part of a file that must be free for it to be worth a rewrite.
@@ -120,7 +120,7 @@ func Replace(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return fmt.Errorf("replace file: %w", err)
 	}
-	if err := durable.Names(filepath.Dir(to)); err != nil {
+	if err := fsync.Names(filepath.Dir(to)); err != nil {
 		return fmt.Errorf("replace %s: %w", to, err)
 	}
 	return nil

@@ -38,7 +38,7 @@ func sources(t *testing.T) []source {
 		switch {
 		case err != nil:
 			return err
-		case d.IsDir() && (d.Name() == "testdata" || d.Name() == ".git" || d.Name() == "build"):
+		case d.IsDir() && (d.Name() == "testdata" || d.Name() == ".git" || p == filepath.Join(root, "build")):
 			return filepath.SkipDir
 		case d.IsDir() || filepath.Ext(p) != ".go":
 			return nil

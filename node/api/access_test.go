@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/node/access"
+	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -32,7 +32,7 @@ func TestEveryRouteNeedsAToken(t *testing.T) {
 		if rt.open != nil {
 			continue
 		}
-		for name, token := range map[string]string{"none": "", "unknown": access.NewSecret(), "not one": "x"} {
+		for name, token := range map[string]string{"none": "", "unknown": auth.NewSecret(), "not one": "x"} {
 			w := do(s, method(rt), example(rt.path, "default"), token, "{}")
 			if strings.HasPrefix(rt.path, "/2015-03-31/") { // whose clients know 403 only
 				if w.Code != http.StatusForbidden || w.Header().Get("X-Covey-Error") != string(wire.CodeUnauthenticated) {
@@ -62,12 +62,12 @@ func TestEveryRouteNeedsItsScope(t *testing.T) {
 			s := newServer(t, n)
 			for _, tc := range []struct {
 				scope clusterpb.Scope
-				may   []access.Action
+				may   []auth.Action
 			}{
-				{clusterpb.Scope_SCOPE_READ, []access.Action{access.Read}},
-				{clusterpb.Scope_SCOPE_INVOKE, []access.Action{access.Invoke}},
-				{clusterpb.Scope_SCOPE_DEPLOY, []access.Action{access.Read, access.Invoke, access.Deploy}},
-				{clusterpb.Scope_SCOPE_ADMIN, []access.Action{access.Read, access.Invoke, access.Deploy, access.Admin}},
+				{clusterpb.Scope_SCOPE_READ, []auth.Action{auth.Read}},
+				{clusterpb.Scope_SCOPE_INVOKE, []auth.Action{auth.Invoke}},
+				{clusterpb.Scope_SCOPE_DEPLOY, []auth.Action{auth.Read, auth.Invoke, auth.Deploy}},
+				{clusterpb.Scope_SCOPE_ADMIN, []auth.Action{auth.Read, auth.Invoke, auth.Deploy, auth.Admin}},
 			} {
 				token := n.token("probe-"+scopeName(tc.scope), "", tc.scope)
 				allowed := false

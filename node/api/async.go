@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/node/async"
+	"github.com/covey-dev/covey/events/async"
+	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/dispatch"
 )
 
 // Async takes the calls that nobody waits for; [async.Calls] is the real one.

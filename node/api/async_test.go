@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/events"
-	"github.com/covey-dev/covey/node/async"
+	"github.com/covey-dev/covey/events/async"
+	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/dispatch"
 	"github.com/covey-dev/covey/node/invoke"
 )
 

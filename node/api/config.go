@@ -16,11 +16,11 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/internal/clock"
-	"github.com/covey-dev/covey/node/access/sigv4"
+	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
-	"github.com/covey-dev/covey/node/table"
 )
 
 // The view types of the management routes, which [Operations] fills in.

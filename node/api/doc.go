@@ -1,7 +1,7 @@
 // Package api is the front door of a node: HTTP for people, for their tools and
 // for the programs that call functions. Any node answers any request.
 //
-// It authenticates and authorises (with node/access), reads the request within
+// It authenticates and authorises (with node/auth), reads the request within
 // its limits, hands an invocation to an [Invoker], and turns what comes back
 // into an answer. Three dialects invoke: the native one under /v1, Lambda's
 // Invoke, and OpenFaaS's /function. Everything else under /v1 manages the

@@ -15,13 +15,13 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/async"
+	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/internal/blob"
-	"github.com/covey-dev/covey/node/access"
-	"github.com/covey-dev/covey/node/access/sigv4"
-	"github.com/covey-dev/covey/node/async"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
-	"github.com/covey-dev/covey/node/publish"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -84,13 +84,13 @@ func outcomeOf(err error) outcome {
 		err error
 		outcome
 	}{
-		{access.ErrNoToken, outcome{status: http.StatusUnauthorized, code: wire.CodeUnauthenticated, resend: wire.ResendNo}},
-		{access.ErrBadToken, outcome{status: http.StatusUnauthorized, code: wire.CodeUnauthenticated, resend: wire.ResendNo}},
-		{access.ErrUnknownKey, outcome{status: http.StatusForbidden, code: wire.CodeUnauthenticated, resend: wire.ResendNo}},
-		{access.ErrExpiredKey, outcome{status: http.StatusForbidden, code: wire.CodeUnauthenticated, resend: wire.ResendNo}},
-		{access.ErrLostKey, outcome{status: http.StatusForbidden, code: wire.CodeUnauthenticated, resend: wire.ResendNo}},
-		{access.ErrNoKeeper, outcome{status: http.StatusServiceUnavailable, code: wire.CodeUnavailable, resend: wire.ResendSafe, retryAfter: time.Second}},
-		{access.ErrDenied, outcome{status: http.StatusForbidden, code: wire.CodeDenied, resend: wire.ResendNo}},
+		{auth.ErrNoToken, outcome{status: http.StatusUnauthorized, code: wire.CodeUnauthenticated, resend: wire.ResendNo}},
+		{auth.ErrBadToken, outcome{status: http.StatusUnauthorized, code: wire.CodeUnauthenticated, resend: wire.ResendNo}},
+		{auth.ErrUnknownKey, outcome{status: http.StatusForbidden, code: wire.CodeUnauthenticated, resend: wire.ResendNo}},
+		{auth.ErrExpiredKey, outcome{status: http.StatusForbidden, code: wire.CodeUnauthenticated, resend: wire.ResendNo}},
+		{auth.ErrLostKey, outcome{status: http.StatusForbidden, code: wire.CodeUnauthenticated, resend: wire.ResendNo}},
+		{auth.ErrNoKeeper, outcome{status: http.StatusServiceUnavailable, code: wire.CodeUnavailable, resend: wire.ResendSafe, retryAfter: time.Second}},
+		{auth.ErrDenied, outcome{status: http.StatusForbidden, code: wire.CodeDenied, resend: wire.ResendNo}},
 		{invoke.ErrNotFound, outcome{status: http.StatusNotFound, code: wire.CodeNotFound, resend: wire.ResendNo}},
 		{state.ErrNoFunction, outcome{status: http.StatusNotFound, code: wire.CodeNotFound, resend: wire.ResendNo}},
 		{state.ErrNoVersion, outcome{status: http.StatusNotFound, code: wire.CodeNotFound, resend: wire.ResendNo}},

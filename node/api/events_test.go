@@ -18,9 +18,9 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/eventstest"
+	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/publish"
 )
 
 // newEventServer has a real event plane on one disk, and sources of the app default: the

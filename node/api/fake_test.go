@@ -19,8 +19,8 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/node/access"
-	"github.com/covey-dev/covey/node/access/sigv4"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
 )
@@ -151,8 +151,8 @@ func (n *fakeNode) must(cmd *clusterpb.Command) {
 
 // token adds an API token and returns its secret.
 func (n *fakeNode) token(id, app string, scopes ...clusterpb.Scope) string {
-	secret := access.NewSecret()
-	hash := access.HashOf(secret)
+	secret := auth.NewSecret()
+	hash := auth.HashOf(secret)
 	n.must(&clusterpb.Command{Op: &clusterpb.Command_PutToken{PutToken: &clusterpb.PutToken{Token: &clusterpb.Token{
 		Id: id, Hash: hash[:], Kind: clusterpb.TokenKind_TOKEN_KIND_API, Scopes: scopes, App: app,
 	}}}})

@@ -8,7 +8,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/node/attach"
+	"github.com/covey-dev/covey/events/trigger/attach"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"net/http"
 
-	"github.com/covey-dev/covey/node/access"
+	"github.com/covey-dev/covey/node/auth"
 )
 
 // readyz serves GET /readyz: 200 when this node should get requests, 503 when
@@ -53,6 +53,6 @@ func writeChecks(text *bytes.Buffer, checks []Check, details bool) {
 // mayReadCluster reports whether a request to an open route carries a token that
 // may read the cluster. A bad token is as good as none.
 func (s *Server) mayReadCluster(r *http.Request) bool {
-	who, err := access.Authenticate(s.cfg.Control.View(), header(r, "Authorization"), s.cfg.Clock.Now())
-	return err == nil && who.Allows(access.Read, access.Cluster) == nil
+	who, err := auth.Authenticate(s.cfg.Control.View(), header(r, "Authorization"), s.cfg.Clock.Now())
+	return err == nil && who.Allows(auth.Read, auth.Cluster) == nil
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/node/access"
+	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
 )
@@ -98,12 +98,12 @@ func (a *attributed) setAttribute(name, value string) {
 }
 
 // admit authenticates and authorises, before a byte of the body is read.
-func (in *invocation) admit() (access.Principal, error) {
-	who, err := access.Authenticate(in.s.cfg.Control.View(), header(in.r, "Authorization"), in.s.cfg.Clock.Now())
+func (in *invocation) admit() (auth.Principal, error) {
+	who, err := auth.Authenticate(in.s.cfg.Control.View(), header(in.r, "Authorization"), in.s.cfg.Clock.Now())
 	if err != nil {
 		return who, err
 	}
-	if err := who.Allows(access.Invoke, in.app); err != nil {
+	if err := who.Allows(auth.Invoke, in.app); err != nil {
 		return who, err
 	}
 	if in.s.draining.Load() {
@@ -122,7 +122,7 @@ func (in *invocation) take() error {
 
 // read prepares the request, with the body, which a signature may have needed
 // before.
-func (in *invocation) read(who access.Principal) (*attributed, error) {
+func (in *invocation) read(who auth.Principal) (*attributed, error) {
 	if in.sc == nil {
 		if err := in.take(); err != nil {
 			return nil, err

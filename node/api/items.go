@@ -13,8 +13,8 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/table"
 )
 
 // tableOf is the table of a path.

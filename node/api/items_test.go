@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/table"
 )
 
 func TestItemsAreWrittenReadAndWatched(t *testing.T) {

@@ -15,9 +15,9 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/cloudevent"
 	"github.com/covey-dev/covey/events/eventspb"
-	"github.com/covey-dev/covey/events/machine"
+	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/events/store"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/publish"
 )
 
 // Events is the event plane as this package needs it.
@@ -272,7 +272,7 @@ func (s *Server) eventOf(ctx context.Context, m *eventspb.Message, room *room) w
 		ID: m.GetId(), Key: m.GetKey(), ContentType: m.GetContentType(), Attributes: m.GetAttributes(),
 		Time: time.UnixMilli(m.GetTimeUnixMs()).UTC(),
 	}
-	if m.GetContentType() == machine.ChangeType {
+	if m.GetContentType() == store.ChangeType {
 		e.ContentType, e.Text = "application/json", changeText(m.GetBody())
 		return e
 	}

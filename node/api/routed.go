@@ -9,12 +9,12 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/events/shape"
+	"github.com/covey-dev/covey/events/format"
+	"github.com/covey-dev/covey/events/trigger/paths"
 	"github.com/covey-dev/covey/events/webhook"
-	"github.com/covey-dev/covey/node/access"
+	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
-	"github.com/covey-dev/covey/node/paths"
 )
 
 // routedPrefix is before the app's name in the paths of routes that people made.
@@ -114,7 +114,7 @@ func (in *invocation) answerRoute(to *paths.Match, path string) {
 			return
 		}
 	}
-	reply, err := shape.ParseResponse(body)
+	reply, err := format.ParseResponse(body)
 	if err != nil {
 		in.fail(outcome{status: http.StatusBadGateway, code: wire.CodeFunctionError, detail: err.Error(), resend: wire.ResendNo}, err)
 		return
@@ -161,7 +161,7 @@ func (in *invocation) callRoute(to *paths.Match, path string) (*invoke.Response,
 	if to.Trigger.GetFormat() == "lambda" {
 		remote, _, _ := net.SplitHostPort(in.r.RemoteAddr) // none, if it is no address
 		req.ContentType = "application/json"
-		req.Body, err = shape.HTTP(shape.Origin{Region: "covey", Account: string(in.app)}, shape.Request{
+		req.Body, err = format.HTTP(format.Origin{Region: "covey", Account: string(in.app)}, format.Request{
 			ID: in.id, Route: to.Route, API: string(in.app), Method: in.r.Method, Path: path, Query: in.r.URL.RawQuery,
 			Protocol: in.r.Proto, Host: in.r.Host, SourceIP: remote, Header: withoutToken(in.r.Header), Parameters: to.Parameters,
 			Time: in.begin, Body: in.body,
@@ -187,7 +187,7 @@ func withoutToken(h http.Header) http.Header {
 }
 
 // admitRoute checks the caller as the route wants it, and takes the body in.
-func (in *invocation) admitRoute(t *clusterpb.Trigger) (who access.Principal, err error) {
+func (in *invocation) admitRoute(t *clusterpb.Trigger) (who auth.Principal, err error) {
 	if private(t) {
 		if who, err = in.admit(); err != nil {
 			return who, err

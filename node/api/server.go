@@ -11,8 +11,8 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/events/trigger/paths"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/paths"
 )
 
 // Server answers HTTP on one node. Make it with [New]; it is safe for

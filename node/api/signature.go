@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/covey-dev/covey/node/access"
-	"github.com/covey-dev/covey/node/access/sigv4"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
 )
@@ -20,16 +20,16 @@ const lambdaService = "lambda"
 // AWS's clients do not send the body's hash along for Lambda, so their signature
 // can only be checked once the body is here. Somebody who knows a valid key's id
 // without its secret can thus make a node read a body; it is bounded like all.
-func (in *invocation) admitLambda() (access.Principal, error) {
+func (in *invocation) admitLambda() (auth.Principal, error) {
 	if !sigv4.Signed(in.r) {
 		return in.admit()
 	}
-	nobody, now := access.Principal{}, in.s.cfg.Clock.Now()
+	nobody, now := auth.Principal{}, in.s.cfg.Clock.Now()
 	claim, err := sigv4.Parse(in.r, lambdaService, now)
 	if err != nil {
 		return nobody, err
 	}
-	key, err := access.FindKey(in.s.cfg.Control.View(), claim.KeyID, now)
+	key, err := auth.FindKey(in.s.cfg.Control.View(), claim.KeyID, now)
 	if err != nil {
 		return nobody, err
 	}
@@ -49,8 +49,8 @@ func (in *invocation) admitLambda() (access.Principal, error) {
 	if err := claim.VerifyBody(day, in.body); err != nil {
 		return nobody, err
 	}
-	who := access.HolderOf(key)
-	return who, who.Allows(access.Invoke, in.app)
+	who := auth.HolderOf(key)
+	return who, who.Allows(auth.Invoke, in.app)
 }
 
 // lambdaStranger gives the failure to authenticate AWS's name, status and words.
@@ -62,12 +62,12 @@ func lambdaStranger(err error, o outcome) (outcome, string) {
 	}
 	kind := sigv4.UnrecognizedClient
 	switch {
-	case errors.Is(err, access.ErrNoToken):
+	case errors.Is(err, auth.ErrNoToken):
 		kind, o.detail = sigv4.MissingToken, "Missing Authentication Token"
-	case errors.Is(err, access.ErrExpiredKey):
+	case errors.Is(err, auth.ErrExpiredKey):
 		kind, o.detail = sigv4.ExpiredToken, "The security token included in the request is expired"
-	case errors.Is(err, access.ErrLostKey):
-		o.detail = "The security token included in the request is invalid: " + access.ErrLostKey.Error() + "; create another one."
+	case errors.Is(err, auth.ErrLostKey):
+		o.detail = "The security token included in the request is invalid: " + auth.ErrLostKey.Error() + "; create another one."
 	default:
 		o.detail = "The security token included in the request is invalid."
 	}

@@ -17,8 +17,8 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/node/access"
-	"github.com/covey-dev/covey/node/access/sigv4/sigv4test"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv4/sigv4test"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
 )
@@ -146,7 +146,7 @@ func TestSignaturesAreRefusedInAWSsWords(t *testing.T) {
 		refusedLambda(t, do(s, "POST", lambda, "", "x"), http.StatusForbidden, "MissingAuthenticationTokenException", "Missing Authentication Token")
 	})
 	t.Run("wrong bearer token", func(t *testing.T) {
-		refusedLambda(t, do(s, "POST", lambda, access.NewSecret(), "x"), http.StatusForbidden, unknown, "is invalid.")
+		refusedLambda(t, do(s, "POST", lambda, auth.NewSecret(), "x"), http.StatusForbidden, unknown, "is invalid.")
 	})
 	t.Run("half a header", func(t *testing.T) {
 		refusedLambda(t, do(s, "POST", lambda, "", "x", "Authorization", "AWS4-HMAC-SHA256 Credential=a"), http.StatusForbidden,
@@ -161,9 +161,9 @@ func TestSignaturesAreRefusedInAWSsWords(t *testing.T) {
 	t.Run("no voter", func(t *testing.T) {
 		n := newFakeNode(t)
 		sig := sigv4test.Signer{ID: "CVKATEST", Secret: n.accessKey("CVKATEST", "", nil, clusterpb.Scope_SCOPE_INVOKE), At: now}
-		n.dayErr = fmt.Errorf("ask: %w", access.ErrNoKeeper)
+		n.dayErr = fmt.Errorf("ask: %w", auth.ErrNoKeeper)
 		refusedLambda(t, signed(newServer(t, n), sig, lambda, "x"), http.StatusServiceUnavailable, "ServiceException", "no voter answered")
-		n.dayErr = fmt.Errorf("ask: %w", access.ErrLostKey)
+		n.dayErr = fmt.Errorf("ask: %w", auth.ErrLostKey)
 		refusedLambda(t, signed(newServer(t, n), sig, lambda, "x"), http.StatusForbidden, unknown, "create another one")
 	})
 	t.Run("revoked", func(t *testing.T) {

@@ -6,9 +6,9 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/node/attach"
+	"github.com/covey-dev/covey/events/trigger/attach"
+	"github.com/covey-dev/covey/events/trigger/definition"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/definition"
 )
 
 // eventsKnown refuses sources and triggers before they are proposed while nodes of

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/node/access"
+	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
 )
@@ -97,7 +97,7 @@ func (s *Server) usage(c *call) error {
 		query.App = string(c.who.App)
 	}
 	if !c.who.Sees(state.AppName(query.App)) {
-		return access.ErrDenied
+		return auth.ErrDenied
 	}
 	var err error
 	if query.Since, err = s.queryTime(c, "since"); err != nil {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/node/access"
+	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -80,8 +80,8 @@ func (s *Server) newSecret(c *call, in *wire.TokenRequest, token *clusterpb.Toke
 		if len(in.Scopes) == 0 {
 			return "", badRequest("scopes: at least one of read, invoke, deploy, admin is needed")
 		}
-		secret := access.NewSecret()
-		hash := access.HashOf(secret)
+		secret := auth.NewSecret()
+		hash := auth.HashOf(secret)
 		in.Kind = wire.KindAPI
 		token.Id, token.Hash, token.Kind = newID(), hash[:], clusterpb.TokenKind_TOKEN_KIND_API
 		return secret, nil
@@ -93,7 +93,7 @@ func (s *Server) newSecret(c *call, in *wire.TokenRequest, token *clusterpb.Toke
 		if len(in.Scopes) == 0 {
 			in.Scopes = []string{wire.ScopeInvoke}
 		}
-		id, secret := access.NewAccessKey()
+		id, secret := auth.NewAccessKey()
 		sealed, err := s.cfg.AccessKeys.Seal(c.r.Context(), id, secret)
 		if err != nil {
 			return "", err

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/covey-dev/covey/internal/pace"
+	"github.com/covey-dev/covey/internal/startlimit"
 	"github.com/covey-dev/covey/scheduler/sim/workload"
 )
 
@@ -152,7 +152,7 @@ func Run(cfg Config) (*Report, error) {
 	for i := range s.nodes {
 		s.nodes[i] = node{
 			id: int32(i), cpus: float64(cfg.CPUs), up: true, budget: cfg.Memory,
-			pools: make([]*pool, len(s.functions)), turns: turns{limit: pace.NewLimit(max(2, cfg.CPUs))},
+			pools: make([]*pool, len(s.functions)), turns: turns{limit: startlimit.NewLimit(max(2, cfg.CPUs))},
 		}
 	}
 	entries := cfg.Entries

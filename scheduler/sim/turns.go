@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/fairshare"
-	"github.com/covey-dev/covey/internal/pace"
+	"github.com/covey-dev/covey/internal/startlimit"
 )
 
 const (
@@ -18,7 +18,7 @@ const (
 // in package executor: as many as the processors have room for, those functions first
 // that had the fewest turns of late.
 type turns struct {
-	limit   pace.Limit
+	limit   startlimit.Limit
 	shares  fairshare.Shares[int32]
 	holding []*instance // in the order in which their turns came
 	waiting []*instance

@@ -1,0 +1,462 @@
+package raftgroup
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+)
+
+// diskRecord is a record whose state is in a file after each Apply.
+type diskRecord struct {
+	*record
+	path string
+
+	mu       sync.Mutex
+	fail     error // what Apply answers
+	applied  int   // entries since the start
+	restored int
+}
+
+// openDiskRecord resumes the file.
+func openDiskRecord(t testing.TB, r *record, path string) *diskRecord {
+	t.Helper()
+	d := &diskRecord{record: r, path: path}
+	b, err := os.ReadFile(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return d
+	}
+	if err == nil {
+		err = json.Unmarshal(b, &r.state)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return d
+}
+
+func (d *diskRecord) save(s recordState) error {
+	b, err := json.Marshal(s)
+	return errors.Join(err, os.WriteFile(d.path+".new", b, 0o600), os.Rename(d.path+".new", d.path))
+}
+
+func (d *diskRecord) Applied() Index { return d.record.read().Index }
+
+func (d *diskRecord) Sync() error { return d.save(d.record.read()) }
+
+func (d *diskRecord) Apply(entries []Entry) ([]any, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.fail != nil {
+		return nil, d.fail
+	}
+	results := make([]any, len(entries))
+	for i, e := range entries {
+		results[i] = d.record.Apply(e.Index, e.Data)
+	}
+	d.applied += len(entries)
+	return results, nil
+}
+
+func (d *diskRecord) Copy() (Copy, error) {
+	s := d.record.read()
+	b, err := json.Marshal(s)
+	return diskCopy{s.Index, bytes.NewReader(b)}, err
+}
+
+func (d *diskRecord) Restore(index Index, r io.Reader) error {
+	if err := d.record.Restore(index, r); err != nil {
+		return err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.restored++
+	return d.save(d.record.read())
+}
+
+func (d *diskRecord) refuse(err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.fail = err
+}
+
+func (d *diskRecord) counts() (applied, restored int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.applied, d.restored
+}
+
+type diskCopy struct {
+	index Index
+	*bytes.Reader
+}
+
+func (c diskCopy) Index() Index { return c.index }
+func (c diskCopy) Size() int64  { return int64(c.Len()) }
+func (c diskCopy) Close() error { return nil }
+
+// disks finds the state of each node since its last start.
+type disks struct {
+	mu sync.Mutex
+	by map[NodeID]*diskRecord
+}
+
+func (d *disks) of(nd *node) *diskRecord {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.by[nd.id]
+}
+
+// newDiskVoters makes voters whose state is on disk, with a log that is cut soon.
+func newDiskVoters(t *testing.T, n int) (*world, *disks) {
+	t.Helper()
+	d := &disks{by: map[NodeID]*diskRecord{}}
+	return newVoters(t, n, d.tune(t)), d
+}
+
+// tune has a node keep its state on disk.
+func (d *disks) tune(t *testing.T) func(*Config) {
+	return func(c *Config) {
+		r := openDiskRecord(t, c.FSM.(*record), filepath.Join(filepath.Dir(c.Dir), "state"))
+		c.FSM, c.DiskFSM = nil, r
+		c.Limits.SnapshotEntries, c.Limits.TrailingEntries = 50, 10
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.by[c.ID] = r
+	}
+}
+
+// load proposes until the returned function is called, which tells how often.
+func (w *world) load() (stop func() int) {
+	ctx, cancel := context.WithCancel(w.t.Context())
+	var wg sync.WaitGroup
+	n := 0
+	wg.Go(func() {
+		for ; ctx.Err() == nil && n < 20_000; n++ {
+			w.propose(fmt.Sprintf("load=%d", n))
+		}
+	})
+	return func() int {
+		cancel()
+		wg.Wait()
+		return n
+	}
+}
+
+func TestOnlyWhatIsNotOnDiskIsAppliedAgain(t *testing.T) {
+	t.Parallel()
+	w, states := newDiskVoters(t, 1)
+	nd := w.nodes[0]
+	for i := range 30 {
+		if i == 20 {
+			if err := states.of(nd).Sync(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		w.propose(fmt.Sprintf("a=%d", i))
+	}
+	before := nd.fsm.read()
+	nd.kill()
+	nd.start()
+	w.propose("a=last")
+	if after := nd.fsm.read(); after.Count != before.Count+1 {
+		t.Errorf("the state has %d entries, before the last it had %d", after.Count, before.Count)
+	}
+	if applied, restored := states.of(nd).counts(); applied != 10+1 || restored != 0 {
+		t.Errorf("applied %d entries again, restored %d times", applied-1, restored)
+	}
+	if len(nd.fsm.errs) > 0 {
+		t.Error(nd.fsm.errs)
+	}
+}
+
+// TestLogMovesUnderLoad has members give their logs files of their own while entries come,
+// and go on with them after a restart.
+func TestLogMovesUnderLoad(t *testing.T) {
+	t.Parallel()
+	var allowed atomic.Bool
+	d := &disks{by: map[NodeID]*diskRecord{}}
+	w := newVoters(t, 3, func(c *Config) {
+		d.tune(t)(c)
+		onDisk(c)
+		c.OwnLog = allowed.Load
+	})
+	stop := w.load()
+	allowed.Store(true)
+	for _, nd := range w.nodes {
+		eventually(t, time.Minute, "a log of its own", func() error {
+			if !nd.group.file.moved() {
+				return errors.New("it has not moved")
+			}
+			return nil
+		})
+	}
+	if stop() == 0 {
+		t.Error("there was no load")
+	}
+	for _, nd := range w.nodes {
+		nd.kill()
+		nd.start()
+		if !nd.group.file.moved() {
+			t.Errorf("%s looks for its log in the old place", nd.id)
+		}
+		w.propose("since=" + string(nd.id))
+	}
+	w.agree(w.nodes...)
+	for _, nd := range w.nodes {
+		if len(nd.fsm.errs) > 0 {
+			t.Error(nd.fsm.errs)
+		}
+	}
+}
+
+func TestFarBehindMemberGetsTheStateUnderLoad(t *testing.T) {
+	t.Parallel()
+	w, states := newDiskVoters(t, 3)
+	late := w.others(w.leader())[0]
+	late.kill()
+	stop := w.load()
+	eventually(t, time.Minute, "a log that was cut", func() error {
+		first, err := w.leader().group.store.FirstIndex()
+		if err == nil && Index(first) <= late.fsm.read().Index+1 {
+			err = fmt.Errorf("the log begins at %d", first)
+		}
+		return err
+	})
+	late.start()
+	eventually(t, time.Minute, "the state", func() error {
+		if _, restored := states.of(late).counts(); restored == 0 {
+			return errors.New("nothing was restored")
+		}
+		return nil
+	})
+	if stop() == 0 {
+		t.Error("there was no load")
+	}
+	w.agree(w.nodes...)
+	// The marker is written once the state is in its place, which agree sees before.
+	eventually(t, time.Minute, "a marker instead of the state", func() error {
+		meta, err := late.group.snapshots.newest()
+		if err == nil && meta.Size != headerSize {
+			err = fmt.Errorf("the state is kept twice: a snapshot of %d bytes", meta.Size)
+		}
+		return err
+	})
+	// What was installed survives a restart.
+	late.kill()
+	late.start()
+	w.propose("a=1")
+	w.agree(w.nodes...)
+	if len(late.fsm.errs) > 0 {
+		t.Error(late.fsm.errs)
+	}
+}
+
+func TestMemberWhoseStateFailsHandsOver(t *testing.T) {
+	t.Parallel()
+	w, states := newDiskVoters(t, 3)
+	w.propose("a=1")
+	old := w.leader()
+	states.of(old).refuse(errors.New("a disk of the old sort"))
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	if _, _, err := old.group.Propose(ctx, []byte("a=2")); !errors.Is(err, ErrOutcomeUnknown) || !errors.Is(err, ErrHalted) {
+		t.Errorf("proposal: %v", err)
+	}
+	if err := old.group.Halted(); !errors.Is(err, ErrHalted) {
+		t.Errorf("halted: %v", err)
+	}
+	if err := old.group.Compact(ctx); err == nil {
+		t.Error("a halted member cut its log")
+	}
+	eventually(t, time.Minute, "another leader", func() error {
+		for _, nd := range w.others(old) {
+			if nd.group.IsLeader() {
+				return nil
+			}
+		}
+		return errors.New("nobody else leads")
+	})
+	w.propose("a=3")
+	w.agree(w.others(old)...)
+	// With a better disk it goes on where it stopped.
+	old.kill()
+	old.start()
+	w.agree(w.nodes...)
+}
+
+func TestStateWaitsForRoom(t *testing.T) {
+	t.Parallel()
+	w, states := newDiskVoters(t, 1)
+	w.propose("a=1")
+	nd := w.nodes[0]
+	states.of(nd).refuse(fmt.Errorf("write: %w", syscall.ENOSPC))
+	answer := make(chan error, 1)
+	go func() { // ends with the answer
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		_, _, err := nd.group.Propose(ctx, []byte("a=2"))
+		answer <- err
+	}()
+	eventually(t, time.Minute, "the entry on its way", func() error {
+		if nd.group.Stats().Commit <= nd.group.Applied() {
+			return errors.New("nothing waits")
+		}
+		return nil
+	})
+	states.of(nd).refuse(nil)
+	if err := <-answer; err != nil || nd.fsm.get("a") != "2" {
+		t.Errorf("after there was room: %v, a=%s", err, nd.fsm.get("a"))
+	}
+}
+
+func TestStateOnDiskMovesToANewGroup(t *testing.T) {
+	t.Parallel()
+	old, _ := newDiskVoters(t, 1)
+	for i := range 80 {
+		old.propose(fmt.Sprintf("a=%d", i))
+	}
+	index, r, err := old.nodes[0].group.OpenSnapshot(t.Context(), true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	backup, err := io.ReadAll(r)
+	if err := errors.Join(err, r.Close()); err != nil {
+		t.Fatal(err)
+	}
+	w, _ := newDiskVoters(t, 3)
+	if err := w.leader().group.Install(t.Context(), int64(len(backup)), bytes.NewReader(backup)); err != nil {
+		t.Fatal(err)
+	}
+	if got := w.propose("b=1"); got <= index {
+		t.Errorf("the new group goes on at %d, the state ends at %d", got, index)
+	}
+	w.agree(w.nodes...)
+	if got := w.nodes[2].fsm.get("a"); got != "79" {
+		t.Errorf("a is %q", got)
+	}
+}
+
+// received makes the directory of a member that crashed after it had received a state and
+// before the state on disk was replaced by it.
+func received(t *testing.T, kind string, in, at Index) (snapshots, *diskRecord) {
+	t.Helper()
+	dir := t.TempDir()
+	fsm := openDiskRecord(t, newRecord(), filepath.Join(dir, "state"))
+	s, err := openSnapshots(dir, fsm, hclog.NewNullLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, transport := raft.NewInmemTransport("a")
+	sink, err := s.Create(raft.SnapshotVersionMax, uint64(at), 1, raft.Configuration{}, 1, transport)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = sink.Write(header(kind, in))
+	if err == nil && kind == wholeState {
+		err = json.NewEncoder(sink).Encode(recordState{Count: 7})
+	}
+	if err := errors.Join(err, sink.Close()); err != nil {
+		t.Fatal(err)
+	}
+	return s, fsm
+}
+
+func TestCrashWhileAStateIsInstalled(t *testing.T) {
+	t.Parallel()
+	// The copy was made a little later than the snapshot that it was sent for.
+	s, fsm := received(t, wholeState, 12, 9)
+	b := newDiskBridge(fsm, nil, s.mark)
+	if err := b.resume(s); err != nil {
+		t.Fatal(err)
+	}
+	if applied, _ := b.progress(); applied != 12 || fsm.read().Count != 7 {
+		t.Errorf("resumed at %d: %+v", applied, fsm.read())
+	}
+	if meta, err := s.newest(); err != nil || meta.Size != headerSize || meta.Index != 9 {
+		t.Errorf("snapshot %+v, %v", meta, err)
+	}
+	if err := newDiskBridge(fsm, nil, s.mark).resume(s); err != nil || fsm.restored != 1 {
+		t.Errorf("the second start restored %d times: %v", fsm.restored, err)
+	}
+}
+
+func TestLostStateIsNotTakenForAnEmptyOne(t *testing.T) {
+	t.Parallel()
+	s, fsm := received(t, markedState, 9, 9)
+	if err := newDiskBridge(fsm, nil, s.mark).resume(s); !errors.Is(err, ErrDamaged) {
+		t.Errorf("resumed without the state: %v", err)
+	}
+}
+
+func TestRecoverKeepsTheStateOnDisk(t *testing.T) {
+	t.Parallel()
+	w := newVoters(t, 1, func(c *Config) {
+		onDisk(c)
+		c.DiskFSM = openDiskRecord(t, c.FSM.(*record), filepath.Join(filepath.Dir(c.Dir), "state"))
+		c.FSM = nil
+	})
+	nd := w.nodes[0]
+	for i := range 10 {
+		w.propose(fmt.Sprintf("a=%d", i))
+	}
+	if err := nd.group.Compact(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	w.propose("a=last")
+	before := nd.fsm.read()
+	nd.kill()
+	report, err := Recover(t.Context(), RecoverConfig{
+		Dir: nd.dir, ID: nd.id, Advertise: nd.addr, Voters: []Server{{ID: nd.id, Addr: nd.addr}},
+		DiskFSM: openDiskRecord(t, newRecord(), filepath.Join(filepath.Dir(nd.dir), "state")),
+		Backup:  filepath.Join(t.TempDir(), "backup"),
+	})
+	if err != nil || !report.Done {
+		t.Fatalf("recover: %+v, %v", report, err)
+	}
+	nd.start()
+	w.leader()
+	if after := nd.fsm.read(); after.Hash != before.Hash {
+		t.Errorf("%d entries became %d", before.Count, after.Count)
+	}
+	w.propose("alive=1")
+}
+
+// A large snapshot is synced while Raft writes it, wherever it does.
+func TestSnapshotOfSeveralSyncsIsWhole(t *testing.T) {
+	t.Parallel()
+	s, err := openSnapshots(t.TempDir(), nil, hclog.NewNullLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, transport := raft.NewInmemTransport("a")
+	sink, err := s.Create(raft.SnapshotVersionMax, 9, 1, raft.Configuration{}, 1, transport)
+	if err != nil {
+		t.Fatal(err)
+	}
+	state := bytes.Repeat([]byte("state"), syncEvery/2)
+	_, err = io.Copy(sink, bytes.NewReader(state))
+	if err := errors.Join(err, sink.Close()); err != nil {
+		t.Fatal(err)
+	}
+	_, r, err := s.Open(sink.ID())
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := io.ReadAll(r)
+	if err := errors.Join(err, r.Close()); err != nil || !bytes.Equal(got, state) {
+		t.Errorf("%d of %d bytes, or others: %v", len(got), len(state), err)
+	}
+}

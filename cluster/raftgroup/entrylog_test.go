@@ -1,0 +1,314 @@
+package raftgroup
+
+import (
+	"bytes"
+	"errors"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/hashicorp/raft"
+)
+
+// shelf is an entryLog, and what should be in it.
+type shelf struct {
+	*entryLog
+	t     *testing.T
+	first uint64
+	held  [][]byte
+}
+
+func newShelf(t *testing.T) *shelf {
+	t.Helper()
+	s := &shelf{t: t, first: 1}
+	dir := filepath.Join(t.TempDir(), "odd [1]")
+	s.must(os.Mkdir(dir, 0o700))
+	s.open(dir)
+	t.Cleanup(func() { _ = s.Close() })
+	return s
+}
+
+func (s *shelf) must(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *shelf) open(dir string) {
+	s.t.Helper()
+	var err error
+	s.entryLog, err = openEntries(dir)
+	s.must(err)
+}
+
+// add appends a batch and notes it if that succeeded.
+func (s *shelf) add(size, n int) error {
+	logs := make([]*raft.Log, n)
+	for i := range logs {
+		index := s.first + uint64(len(s.held)+i)
+		logs[i] = &raft.Log{Index: index, Term: index / 10, Type: raft.LogConfiguration, Data: bytes.Repeat([]byte{byte(index)}, size), Extensions: []byte("more")}
+	}
+	err := s.StoreLogs(logs)
+	if err == nil {
+		for _, l := range logs {
+			s.held = append(s.held, l.Data)
+		}
+	}
+	return err
+}
+
+// check compares what is in the log with what should be. Entries from before the first may
+// be there again after a restart.
+func (s *shelf) check() {
+	s.t.Helper()
+	first, err := s.FirstIndex()
+	s.must(err)
+	last, err := s.LastIndex()
+	s.must(err)
+	if len(s.held) == 0 {
+		return
+	}
+	if first > s.first || last != s.first+uint64(len(s.held))-1 {
+		s.t.Fatalf("entries %d to %d, want %d from %d on", first, last, len(s.held), s.first)
+	}
+	for i, want := range s.held {
+		var l raft.Log
+		index := s.first + uint64(i)
+		s.must(s.GetLog(index, &l))
+		if !bytes.Equal(l.Data, want) || l.Index != index || l.Term != index/10 || l.Type != raft.LogConfiguration || string(l.Extensions) != "more" {
+			s.t.Fatalf("entry %d is another: %d bytes, term %d", index, len(l.Data), l.Term)
+		}
+	}
+	if err := s.GetLog(last+1, &raft.Log{}); !errors.Is(err, raft.ErrLogNotFound) {
+		s.t.Fatalf("an entry behind the last: %v", err)
+	}
+}
+
+func TestEntriesAreWhatWasStored(t *testing.T) {
+	t.Parallel()
+	seed := rand.Uint64()
+	t.Log("seed", seed)
+	random := rand.New(rand.NewPCG(seed, 0))
+	s := newShelf(t)
+	for range 60 {
+		switch n := len(s.held); {
+		case random.IntN(3) > 0 || n < 2:
+			s.must(s.add(random.IntN(segmentBytes/8), 1+random.IntN(4)))
+		case random.IntN(3) == 0:
+			cut := random.IntN(n)
+			first, err := s.FirstIndex()
+			s.must(err)
+			s.must(s.DeleteRange(first, s.first+uint64(cut)))
+			s.first, s.held = s.first+uint64(cut)+1, s.held[cut+1:]
+		case random.IntN(2) == 0:
+			cut := 1 + random.IntN(n-1)
+			s.must(s.DeleteRange(s.first+uint64(cut), s.first+uint64(n)-1))
+			s.held = s.held[:cut]
+			s.check()
+			s.must(s.add(10, 1)) // before that, a restart finds what was cut off
+		default:
+			s.must(s.Close())
+			s.open(s.dir)
+		}
+		s.check()
+	}
+}
+
+func TestEntriesGoOnBehindAnInstalledState(t *testing.T) {
+	t.Parallel()
+	s := newShelf(t)
+	_, err := s.tail(1) // for an entry that never came
+	s.must(err)
+	s.first = 7
+	s.must(s.add(100, 3))
+	s.check()
+	s.first, s.held = 1000, nil
+	s.covered = func() (uint64, error) { return 998, nil }
+	if s.add(100, 1) == nil {
+		t.Error("entries were given up that no snapshot has")
+	}
+	s.first, s.held = 7, make([][]byte, 3)
+	if last, err := s.LastIndex(); last != 9 || err != nil {
+		t.Errorf("after the refusal the last is %d, %v", last, err)
+	}
+	s.first, s.held = 1000, nil
+	s.covered = func() (uint64, error) { return 999, nil }
+	s.must(s.add(100, 3))
+	s.check()
+	s.must(s.Close())
+	s.open(s.dir)
+	s.check()
+	if err := s.GetLog(8, &raft.Log{}); !errors.Is(err, raft.ErrLogNotFound) {
+		t.Errorf("an entry from before: %v", err)
+	}
+}
+
+func TestEntriesAreReplacedWithAllBehind(t *testing.T) {
+	t.Parallel()
+	s := newShelf(t)
+	s.must(s.add(100, 5))
+	s.held = s.held[:2]
+	s.must(s.add(20, 1))
+	s.check()
+}
+
+// TestCrashCutsOffTheLastWriteOnly has the file end, or hold something else, at many places
+// of the last write.
+func TestCrashCutsOffTheLastWriteOnly(t *testing.T) {
+	t.Parallel()
+	s := newShelf(t)
+	s.must(s.add(100, 3))
+	synced := s.segments[0].ends[2]
+	s.must(s.add(40, 2))
+	whole, err := os.ReadFile(s.segments[0].file.Name())
+	s.must(err)
+	name := filepath.Base(s.segments[0].file.Name())
+	for at := synced; at < int64(len(whole)); at += 7 {
+		damaged := slices.Clone(whole)
+		damaged[at] ^= 1
+		for _, left := range [][]byte{whole[:at], damaged, append(whole[:at:at], make([]byte, 4096)...)} {
+			crashed := &shelf{t: t, first: 1, held: slices.Clone(s.held[:3])}
+			dir := t.TempDir()
+			s.must(os.WriteFile(filepath.Join(dir, name), left, 0o600))
+			crashed.open(dir)
+			last, err := crashed.LastIndex()
+			s.must(err)
+			if last == 4 && at >= s.segments[0].ends[3] {
+				crashed.held = append(crashed.held, s.held[3])
+			}
+			crashed.check()
+			// What is written next is not followed by what was left.
+			s.must(crashed.add(10, 1))
+			s.must(crashed.Close())
+			crashed.open(dir)
+			crashed.check()
+			s.must(crashed.Close())
+		}
+	}
+}
+
+func TestDamageBeforeTheLastFileIsRefused(t *testing.T) {
+	t.Parallel()
+	s := newShelf(t)
+	s.must(s.add(segmentBytes, 1))
+	s.must(s.add(10, 1))
+	_, err := s.segments[0].file.WriteAt([]byte{0}, 5000)
+	s.must(err)
+	if err := s.GetLog(1, &raft.Log{}); !errors.Is(err, ErrDamaged) {
+		t.Errorf("read: %v", err)
+	}
+	s.must(s.Close())
+	if _, err := openEntries(s.dir); !errors.Is(err, ErrDamaged) {
+		t.Errorf("opened: %v", err)
+	}
+}
+
+// TestFailedWriteLeavesNothing has a write fail because the file is closed under it.
+func TestFailedWriteLeavesNothing(t *testing.T) {
+	t.Parallel()
+	s := newShelf(t)
+	s.must(s.add(100, 2))
+	tail := s.segments[0]
+	path, open := tail.file.Name(), tail.file
+	readOnly, err := os.Open(path)
+	s.must(err)
+	tail.file = readOnly
+	if s.add(100, 1) == nil {
+		t.Fatal("written to a file that cannot be")
+	}
+	s.must(errors.Join(readOnly.Close(), os.WriteFile(path, append(must(os.ReadFile(path))(t), "half an entry"...), 0o600)))
+	tail.file = open
+	s.check()
+	s.must(s.add(1, 1))
+	s.check()
+	s.must(s.Close())
+	s.open(s.dir)
+	s.check()
+	if s.torn {
+		t.Error("something is left of the failed write")
+	}
+}
+
+// TestLogMovesToFilesOfItsOwn moves the entries of a group's file, after a crash while they
+// moved.
+func TestLogMovesToFilesOfItsOwn(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	old, err := openFile(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := uint64(7); i < 207; i++ {
+		if err := old.StoreLog(&raft.Log{Index: i, Term: 3, Data: []byte{byte(i)}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := errors.Join(old.SetUint64([]byte("term"), 3), old.Close()); err != nil {
+		t.Fatal(err)
+	}
+	// Of a move that did not end.
+	if err := os.Mkdir(filepath.Join(dir, entriesDir), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	half, err := openEntries(filepath.Join(dir, entriesDir))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(half.StoreLog(&raft.Log{Index: 7, Term: 3}), half.Close()); err != nil {
+		t.Fatal(err)
+	}
+	for _, move := range []bool{false, true, false} {
+		log, err := openLog(dir)
+		if err == nil && move {
+			err = log.move()
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		first, _ := log.FirstIndex()
+		last, _ := log.LastIndex()
+		term, _ := log.GetUint64([]byte("term"))
+		if first != 7 || last != 206 || term != 3 {
+			t.Errorf("entries %d to %d, term %d", first, last, term)
+		}
+		for i := first; i <= last; i++ {
+			var l raft.Log
+			if err := log.GetLog(i, &l); err != nil || l.Term != 3 || !bytes.Equal(l.Data, []byte{byte(i)}) {
+				t.Fatalf("entry %d: %v, %v", i, l, err)
+			}
+		}
+		if err := log.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	// The earlier release does not take the empty file for the log.
+	if old, err = openFile(dir); err != nil {
+		t.Fatal(err)
+	}
+	if first, err := old.FirstIndex(); first != elsewhere || err != nil {
+		t.Errorf("its log begins at %d: %v", first, err)
+	}
+	if err := old.Close(); err != nil {
+		t.Fatal(err)
+	}
+	// Nor does this one take a directory that is gone for an empty log.
+	if err := os.RemoveAll(filepath.Join(dir, entriesDir)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := openLog(dir); !errors.Is(err, ErrDamaged) {
+		t.Errorf("opened without its entries: %v", err)
+	}
+}
+
+func must[T any](v T, err error) func(*testing.T) T {
+	return func(t *testing.T) T {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return v
+	}
+}

@@ -1,0 +1,120 @@
+package raftgroup
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// liveState reads a copy of a DiskFSM's state, behind a header.
+type liveState struct {
+	copy Copy
+	open *atomic.Int32
+
+	begin  sync.Once
+	r      *io.PipeReader
+	w      *io.PipeWriter
+	ended  chan struct{} // closed when the goroutine that writes has ended
+	closed sync.Once
+	err    error
+}
+
+// openLive begins a copy; open counts it until it is closed.
+func openLive(fsm DiskFSM, open *atomic.Int32) (*liveState, error) {
+	c, err := fsm.Copy()
+	if err != nil {
+		return nil, fmt.Errorf("copy state: %w", err)
+	}
+	open.Add(1)
+	l := &liveState{copy: c, open: open, ended: make(chan struct{})}
+	l.r, l.w = io.Pipe()
+	return l, nil
+}
+
+func (l *liveState) size() int64 { return headerSize + l.copy.Size() }
+
+// Read implements io.Reader.
+func (l *liveState) Read(p []byte) (int, error) {
+	l.begin.Do(func() { go l.write() }) // Close waits for it
+	return l.r.Read(p)
+}
+
+// write ends when all is read, or with Close.
+func (l *liveState) write() {
+	defer close(l.ended)
+	_, err := l.w.Write(header(wholeState, l.copy.Index()))
+	if err == nil {
+		_, err = l.copy.WriteTo(l.w)
+	}
+	_ = l.w.CloseWithError(err)
+}
+
+// Close implements io.Closer.
+func (l *liveState) Close() error {
+	l.closed.Do(func() {
+		l.begin.Do(func() { close(l.ended) })
+		_ = l.r.Close()
+		<-l.ended
+		l.err = l.copy.Close()
+		l.open.Add(-1)
+	})
+	return l.err
+}
+
+// mark replaces a stored state by a marker at the same place of the log: the FSM has it,
+// and two would take twice the room.
+func (s snapshots) mark(meta *raft.SnapshotMeta) error {
+	<-time.After(2 * time.Millisecond) // the store names snapshots by the millisecond
+	// The store wants a transport to write addresses as releases before it did.
+	_, legacy := raft.NewInmemTransport("")
+	sink, err := s.Create(meta.Version, meta.Index, meta.Term, meta.Configuration, meta.ConfigurationIndex, legacy)
+	if err != nil {
+		return fmt.Errorf("mark snapshot: %w", err)
+	}
+	if err := marker(s.disk.Applied()).Persist(sink); err != nil {
+		return fmt.Errorf("mark snapshot: %w", errors.Join(err, sink.Cancel()))
+	}
+	if err := sink.Close(); err != nil {
+		return fmt.Errorf("mark snapshot: %w", err)
+	}
+	return nil
+}
+
+// resume makes sure at start that the state on disk is what the newest snapshot says. One
+// that was received is taken over now if a crash came between.
+func (b *diskBridge) resume(s snapshots) error {
+	meta, err := s.newest()
+	if err != nil || meta == nil {
+		return err
+	}
+	_, r, err := s.FileSnapshotStore.Open(meta.ID)
+	if err != nil {
+		return fmt.Errorf("%w: read snapshot %s: %w", ErrDamaged, meta.ID, err)
+	}
+	defer r.Close()
+	kind, index, err := readHeader(r)
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	has := b.fsm.Applied()
+	switch {
+	case kind == markedState && has < index:
+		return fmt.Errorf("%w: the state on disk ends at %d, but its snapshot says %d", ErrDamaged, has, index)
+	case kind == markedState:
+		return nil
+	case has >= max(index, Index(meta.Index)):
+		return s.mark(meta)
+	}
+	whole := io.MultiReader(bytes.NewReader(header(kind, index)), r)
+	if err := b.install(&snapshotReader{index: Index(meta.Index), meta: meta}, whole); err != nil {
+		return err
+	}
+	b.advance(b.fsm.Applied(), 0, 0)
+	return nil
+}

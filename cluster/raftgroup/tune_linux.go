@@ -1,0 +1,25 @@
+package raftgroup
+
+import (
+	"net"
+
+	"golang.org/x/sys/unix"
+)
+
+// tuneConn sets what the standard library does not: see userTimeout. A failure
+// only means that a dead link is noticed later.
+func tuneConn(c net.Conn) {
+	tcp, ok := c.(*net.TCPConn)
+	if !ok {
+		return
+	}
+	_ = tcp.SetKeepAliveConfig(keepAlive)
+	raw, err := tcp.SyscallConn()
+	if err != nil {
+		return
+	}
+	_ = raw.Control(func(fd uintptr) {
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT,
+			int(userTimeout.Milliseconds()))
+	})
+}

@@ -1,0 +1,144 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/cmd/covey-bench/loadgen"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+const (
+	// eventBytes is the content of each event.
+	eventBytes = 1 << 10
+	// batchEvents is how many a client that gathers them sends at once.
+	batchEvents = 100
+)
+
+// events measures how many events are accepted, which is when a majority has them on
+// disk, on this cluster and on one node alone, and how long one takes to its function.
+func (b *bench) events(ctx context.Context) (err error) {
+	if err := b.accepted(ctx, b.cluster, "on three nodes"); err != nil {
+		return err
+	}
+	if err := b.delivery(ctx); err != nil {
+		return err
+	}
+	dir, err := b.folder("alone")
+	if err != nil {
+		return err
+	}
+	alone, err := startCluster(ctx, b.covey, dir, 1)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, alone.stop()) }()
+	return b.accepted(ctx, alone, "on one node")
+}
+
+// accepted measures a queue that nobody reads: one event per request, and many.
+func (b *bench) accepted(ctx context.Context, on *nodes, where string) error {
+	const queue = "accepted"
+	if _, err := on.client.PutSource(ctx, "default", "queue", queue, wire.SourceSpec{}, 0); err != nil {
+		return err
+	}
+	// The events group is founded a moment after the cluster.
+	if err := accepting(ctx, on, queue); err != nil {
+		return err
+	}
+	batch := eventBatch(eventBytes)
+	rows := []struct {
+		name            string
+		callers, events int
+		run             func(callers int) (loadgen.Result, error)
+	}{
+		{"accepted_single", 64, 1, func(callers int) (loadgen.Result, error) {
+			return loadgen.Run(ctx, loadgen.Load{
+				Addr: on.members[0].api, Path: "/v1/apps/default/sources/queue/" + queue + "/events",
+				Body: make([]byte, eventBytes), WantBody: -1, Callers: callers, Duration: b.plan.each,
+				Header: []string{"Authorization: Bearer " + on.token, "Content-Type: application/octet-stream"},
+			})
+		}},
+		{"accepted_batch", 8, batchEvents, func(callers int) (loadgen.Result, error) {
+			return loadgen.Measure(ctx, callers, b.plan.each, func() error {
+				_, err := on.client.Publish(ctx, "default", "queue", queue, batch...)
+				return err
+			})
+		}},
+	}
+	rates, p50, p99 := make([][]float64, len(rows)), make([][]float64, len(rows)), make([][]float64, len(rows))
+	for range b.plan.rounds {
+		for i, x := range rows {
+			r, err := x.run(x.callers)
+			if err == nil && r.Errors > 0 {
+				err = fmt.Errorf("%d of %d requests failed, the first: %w", r.Errors, r.Errors+r.Calls, r.FirstError)
+			}
+			if err != nil {
+				return fmt.Errorf("%s %s: %w", x.name, where, err)
+			}
+			rates[i] = append(rates[i], r.PerSecond()*float64(x.events))
+			p50[i], p99[i] = append(p50[i], micros(r.P50)/1000), append(p99[i], micros(r.P99)/1000)
+		}
+	}
+	for i, x := range rows {
+		b.report.add(row{
+			Name: x.name, Callers: x.callers, Bytes: eventBytes, Unit: "events/s", Value: median(rates[i]),
+			p50: median(p50[i]), p99: median(p99[i]), spread: [2]float64{quantile(rates[i], 0), quantile(rates[i], 1)},
+			note: fmt.Sprintf("%s, %d per request", where, x.events),
+		})
+	}
+	return on.client.DeleteSource(ctx, "default", "queue", queue, false)
+}
+
+// eventBatch makes events with so many bytes each.
+func eventBatch(bytes int) []wire.Publication {
+	batch := make([]wire.Publication, batchEvents)
+	for i := range batch {
+		batch[i].ContentType, batch[i].Text = "text/plain", strings.Repeat("e", bytes)
+	}
+	return batch
+}
+
+// delivery measures the way of single events through an idle cluster: from a topic to a
+// function and, with the record of the call, to a receiver.
+func (b *bench) delivery(ctx context.Context) error {
+	cl := b.cluster.client
+	if err := b.cluster.deploy(ctx, "heard", b.echo, wire.FunctionSpec{Concurrency: 64}); err != nil {
+		return err
+	}
+	for kind, name := range map[string]string{"topic": "said", "queue": "done"} {
+		if _, err := cl.PutSource(ctx, "default", kind, name, wire.SourceSpec{}, 0); err != nil {
+			return err
+		}
+	}
+	spec := wire.TriggerSpec{Function: "heard", Topic: "said", OnSuccess: "queue/done"}
+	if _, err := cl.PutTrigger(ctx, "default", "said", spec, 0); err != nil {
+		return err
+	}
+	var took []float64
+	const warming = 10 // events that start instances, on whichever node works them off
+	for i := range b.plan.events + warming {
+		begun := time.Now()
+		if _, err := cl.Publish(ctx, "default", "topic", "said", wire.Publication{Event: wire.Event{Text: "{}"}}); err != nil {
+			return err
+		}
+		got, err := cl.Receive(ctx, "default", "done", wire.ReceiveRequest{WaitMS: 10_000})
+		if err != nil || len(got) == 0 {
+			return fmt.Errorf("event %d: no record within 10s: %w", i, err)
+		}
+		if i >= warming {
+			took = append(took, micros(time.Since(begun))/1000)
+		}
+		if err := cl.Settle(ctx, "default", "done", wire.Settlement{Claim: got[0].Claim, Verdict: "done"}); err != nil {
+			return err
+		}
+	}
+	b.report.add(row{
+		Name: "event_round_trip", Callers: 1, Bytes: 2, Unit: "ms", Value: median(took), p50: median(took), p99: quantile(took, 0.99),
+		note: "publish, run the function, receive the record of it: three commits by a majority",
+	})
+	return nil
+}

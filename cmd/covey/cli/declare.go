@@ -1,0 +1,203 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/events/trigger/definition"
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// declaration is what has to change so that a function has the triggers that its
+// covey.yaml declares. It is made before the deploy, so that people see it first, and
+// carried out after it, because a trigger needs its function.
+type declaration struct {
+	app, function string
+	sources       []change
+	triggers      []change
+	// extra are triggers of the function that the file does not have.
+	extra []string
+}
+
+// change is one thing to put; nothing is done about what is the same already.
+type change struct {
+	name string // of a source, KIND/NAME
+	word string // "new", "changed" or "same"
+	text string // for people
+	// route is the trigger's, if it has one.
+	route string
+	put   func(ctx context.Context, c *client.Client) (warnings []string, err error)
+}
+
+// declare compares a manifest with the cluster.
+func declare(ctx context.Context, c *client.Client, m *manifest.Manifest, app, function string) (*declaration, error) {
+	d := &declaration{app: app, function: function}
+	existing, err := c.Triggers(ctx, app, "")
+	if errors.Is(err, client.ErrNotFound) && len(m.Triggers)+len(m.Sources) == 0 {
+		return d, nil // a node of an older release, which has no triggers
+	}
+	if err != nil {
+		return nil, fmt.Errorf("list triggers: %w", err)
+	}
+	for _, t := range existing {
+		runs, _, _ := strings.Cut(t.Function, ":")
+		_, declared := m.Triggers[t.Name]
+		switch {
+		case declared && runs != function:
+			return nil, usagef("the app %s has a trigger %s already, of the function %s: choose another name", app, t.Name, runs)
+		case !declared && runs == function:
+			d.extra = append(d.extra, t.Name)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(m.Triggers)) {
+		spec := m.Triggers[name]
+		spec.Function = function + spec.Function
+		if err := d.trigger(existing, name, spec); err != nil {
+			return nil, usagef("trigger %s: %w", name, err)
+		}
+	}
+	return d, d.declareSources(ctx, c, m)
+}
+
+// trigger plans one trigger. Both sides are brought to the same form, with defaults.
+func (d *declaration) trigger(existing []wire.Trigger, name string, spec wire.TriggerSpec) error {
+	parsed, err := definition.Parse(d.app, name, &spec)
+	if err != nil {
+		return err
+	}
+	wanted := definition.Show(parsed).TriggerSpec
+	ch := change{name: name, word: "new", text: triggerText(&wanted), route: wanted.Route, put: func(ctx context.Context, c *client.Client) ([]string, error) {
+		t, err := c.PutTrigger(ctx, d.app, name, spec, 0)
+		return t.Warnings, err
+	}}
+	for _, t := range existing {
+		if t.Name == name {
+			ch.word = "changed"
+			if reflect.DeepEqual(t.TriggerSpec, wanted) {
+				ch.word = "same"
+			}
+		}
+	}
+	d.triggers = append(d.triggers, ch)
+	return nil
+}
+
+// declareSources plans the sources that the file describes, and those that its triggers
+// name and that do not exist.
+func (d *declaration) declareSources(ctx context.Context, c *client.Client, m *manifest.Manifest) error {
+	needed := maps.Clone(m.Sources)
+	if needed == nil {
+		needed = map[string]wire.SourceSpec{}
+	}
+	for _, t := range m.Triggers {
+		for _, name := range sourcesOf(&t) {
+			if _, ok := needed[name]; !ok {
+				needed[name] = wire.SourceSpec{}
+			}
+		}
+	}
+	if len(needed) == 0 {
+		return nil
+	}
+	existing, err := c.Sources(ctx, d.app, "")
+	if err != nil {
+		return fmt.Errorf("list sources: %w", err)
+	}
+	known := map[string]wire.SourceSpec{}
+	for _, s := range existing {
+		known[s.Kind+"/"+s.Name] = s.SourceSpec
+	}
+	for _, name := range slices.Sorted(maps.Keys(needed)) {
+		kind, rest, _ := strings.Cut(name, "/")
+		spec := needed[name]
+		key := state.SourceKey{Kind: state.SourceKind(kind), App: state.AppName(d.app), Name: rest}
+		ch := change{name: name, word: "new", put: func(ctx context.Context, c *client.Client) ([]string, error) {
+			_, err := c.PutSource(ctx, d.app, kind, rest, spec, 0)
+			return nil, err
+		}}
+		if old, ok := known[name]; ok {
+			ch.word = "changed"
+			_, described := m.Sources[name]
+			if !described || old == definition.ShowSource(definition.ParseSource(key, &spec)).SourceSpec {
+				ch.word = "same"
+			}
+		}
+		d.sources = append(d.sources, ch)
+	}
+	return nil
+}
+
+// sourcesOf are the sources that a trigger names, as KIND/NAME: where its events come
+// from, and where its records go.
+func sourcesOf(t *wire.TriggerSpec) []string {
+	var all []string
+	if kind, name, ok := strings.Cut(fromText(t), " "); ok && slices.Contains(state.SourceKinds(), state.SourceKind(kind)) {
+		all = append(all, kind+"/"+name)
+	}
+	for _, to := range []string{t.OnSuccess, t.OnFailure} {
+		if kind, _, _ := strings.Cut(to, "/"); slices.Contains(state.SourceKinds(), state.SourceKind(kind)) {
+			all = append(all, to)
+		}
+	}
+	return all
+}
+
+// show tells what is going to happen.
+func (d *declaration) show(a *app, prune bool) {
+	for _, s := range d.sources {
+		if s.word != "same" {
+			a.say("%s %s", s.word, s.name)
+		}
+	}
+	for _, t := range d.triggers {
+		a.say("%s trigger %s: %s", t.word, t.name, t.text)
+	}
+	for _, name := range d.extra {
+		if prune {
+			a.say("trigger %s is not in %s: it is going to be deleted", name, manifest.FileName)
+		} else {
+			a.say("trigger %s is not in %s: it stays; --prune deletes it", name, manifest.FileName)
+		}
+	}
+}
+
+// carryOut makes the changes, sources first.
+func (d *declaration) carryOut(ctx context.Context, a *app, c *client.Client, prune bool) error {
+	done := 0
+	for _, ch := range append(slices.Clone(d.sources), d.triggers...) {
+		if ch.word == "same" {
+			continue
+		}
+		warnings, err := ch.put(ctx, c)
+		if err != nil {
+			return fmt.Errorf("the function is deployed, but not its trigger or source %s: %w", ch.name, err)
+		}
+		for _, w := range warnings {
+			a.say("warning: trigger %s: %s", ch.name, w)
+		}
+		if ch.route != "" {
+			a.say("%s answers at %s", ch.name, routeAddress(c, d.app, ch.route))
+		}
+		done++
+	}
+	if prune {
+		for _, name := range d.extra {
+			if err := c.DeleteTrigger(ctx, d.app, name); err != nil && !errors.Is(err, client.ErrNotFound) {
+				return fmt.Errorf("the function is deployed, but the trigger %s is still there: %w", name, err)
+			}
+			done++
+		}
+	}
+	if done > 0 {
+		a.say("%s/%s has the triggers of its %s", d.app, d.function, manifest.FileName)
+	}
+	return nil
+}

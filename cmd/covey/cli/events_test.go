@@ -1,0 +1,229 @@
+package cli
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rogpeppe/go-internal/testscript"
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/broker"
+	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/events/bucket/buckettest"
+	"github.com/covey-dev/covey/events/publish"
+	tables "github.com/covey-dev/covey/events/table"
+	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/node/api"
+	"github.com/covey-dev/covey/node/api/aws/s3"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv4"
+)
+
+// control is the real state machine without Raft.
+type control struct {
+	store *state.Store
+	mu    sync.Mutex
+	index state.Index // guarded by mu
+}
+
+func (c *control) View() *state.View                               { return c.store.View() }
+func (c *control) Consistent(context.Context) (*state.View, error) { return c.store.View(), nil }
+
+func (c *control) Propose(_ context.Context, cmd *clusterpb.Command) (*clusterpb.Result, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.index++
+	cmd.Level, cmd.TimeUnixMs = 1, time.Now().UnixMilli()
+	data, err := state.Encode(cmd)
+	if err != nil {
+		return nil, err
+	}
+	return c.store.Apply(c.index, data)
+}
+
+// Put takes code, and forgets it: nothing runs here.
+func (c *control) Put(_ context.Context, r io.Reader) (string, int64, error) {
+	sum := sha256.New()
+	n, err := io.Copy(sum, r)
+	return "sha256:" + hex.EncodeToString(sum.Sum(nil)), n, err
+}
+
+// idle stands in for what no script here asks for.
+type idle struct {
+	api.Invoker
+	api.AccessKeys
+	api.Async
+}
+
+type operations struct{ api.Operations }
+
+// eventCluster gives a script a cluster whose definitions and events are real: the API,
+// the state machine and an event plane on one disk. Only functions do not run.
+func eventCluster(env *testscript.Env) error {
+	address, token, stop, err := startEvents(filepath.Join(env.WorkDir, ".events"))
+	if err != nil {
+		return err
+	}
+	env.Defer(func() {
+		if err := stop(); err != nil {
+			panic(err)
+		}
+	})
+	env.Setenv("COVEY_ADDR", address)
+	env.Setenv("COVEY_TOKEN", token)
+	return nil
+}
+
+// startEvents starts such a cluster; functions are deployed that do nothing.
+func startEvents(file string, functions ...string) (address, token string, stop func() error, err error) {
+	c := &control{store: state.New()}
+	token = auth.NewSecret()
+	hash := auth.HashOf(token)
+	commands := []*clusterpb.Command{
+		{Op: &clusterpb.Command_FoundCluster{FoundCluster: &clusterpb.FoundCluster{ClusterId: "c", FeatureLevel: state.FeatureLevel}}},
+		{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
+			Id: "n1", Name: "one", ApiAddress: "127.0.0.1:1", PeerAddress: "127.0.0.1:2", GossipAddress: "127.0.0.1:3",
+			Os: "linux", Arch: "amd64", Cpus: 2, MemoryBytes: 1 << 30, Runtimes: []string{"python"}, FeatureLevel: state.FeatureLevel,
+		}}}},
+		{Op: &clusterpb.Command_PutToken{PutToken: &clusterpb.PutToken{Token: &clusterpb.Token{
+			Id: "admin", Hash: hash[:], Kind: clusterpb.TokenKind_TOKEN_KIND_API, Scopes: []clusterpb.Scope{clusterpb.Scope_SCOPE_ADMIN},
+		}}}},
+	}
+	for _, name := range functions {
+		commands = append(commands, &clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{
+			App: "default", Name: name, Config: state.WithDefaults(&clusterpb.VersionConfig{
+				Runtime: "python", Artifacts: []*clusterpb.Artifact{{Digest: hex.EncodeToString(hash[:])}},
+			}),
+		}}})
+	}
+	for _, cmd := range commands {
+		result, err := c.Propose(context.Background(), cmd)
+		if err == nil {
+			err = state.Refused(result)
+		}
+		if err != nil {
+			return "", "", nil, err
+		}
+	}
+	policy := func(string) events.Policy { return events.Policy{Keep: time.Hour} }
+	plane, err := broker.OpenSolo(file, policy, zerolog.Nop())
+	if err != nil {
+		return "", "", nil, err
+	}
+	cfg := api.DefaultConfig()
+	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations, cfg.AccessKeys = c, c, idle{}, operations{}, idle{}
+	cfg.Async = idle{}
+	cfg.Events, cfg.Publisher = plane, publish.New(plane, nil, c, clock.System{})
+	cfg.Tables = tables.New(plane, clock.System{})
+	requests := &auth.Requests{Known: func() auth.Known { return c.View() }, Clock: clock.System{}}
+	objects, err := s3.New(s3.Config{
+		Objects: bucket.New(plane, buckettest.NewBlobs(), clock.System{}), Buckets: s3.Sources{Control: c}, Admit: requests.Object, Patience: time.Minute,
+	})
+	if err != nil {
+		return "", "", nil, err
+	}
+	cfg.Services = map[string]http.Handler{sigv4.ServiceS3: objects}
+	cfg.Registry = prometheus.NewRegistry()
+	s, err := api.New(cfg)
+	if err != nil {
+		return "", "", nil, err
+	}
+	server := httptest.NewServer(s)
+	return server.URL, token, func() error {
+		server.Close()
+		return plane.Close()
+	}, nil
+}
+
+// wantsEvents tells the scripts that are about events by their names.
+func wantsEvents(env *testscript.Env) bool {
+	return strings.HasPrefix(filepath.Base(env.WorkDir), "script-events")
+}
+
+// word is an argument as a shell reads it, with or without quotes.
+var word = regexp.MustCompile(`'[^']*'|[^ ]+`)
+
+// TestTheGuidesToEventsHold runs the commands of the guides, in order, and reads their
+// files.
+func TestTheGuidesToEventsHold(t *testing.T) {
+	t.Parallel()
+	for _, guide := range []struct {
+		name            string
+		commands, files int // at least
+	}{{"events.md", 20, 8}, {"buckets.md", 5, 0}, {"tables.md", 7, 0}} {
+		t.Run(guide.name, func(t *testing.T) {
+			t.Parallel()
+			commands, files := followGuide(t, filepath.Join("../../../docs", guide.name))
+			if commands < guide.commands || files < guide.files {
+				t.Errorf("the guide shows %d commands and %d files only", commands, files)
+			}
+		})
+	}
+}
+
+func followGuide(t *testing.T, path string) (commands, files int) {
+	t.Helper()
+	guide, err := os.ReadFile(path)
+	picture := filepath.Join(t.TempDir(), "cat.jpg")
+	if err := errors.Join(err, os.WriteFile(picture, []byte("a cat"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	address, token, stop, err := startEvents(filepath.Join(t.TempDir(), "events"), "pack", "bill")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if err := stop(); err != nil {
+			t.Error(err)
+		}
+	}()
+	settings := map[string]string{"COVEY_ADDR": address, "COVEY_TOKEN": token}
+	for i, block := range strings.Split(string(guide), "```") {
+		language, text, _ := strings.Cut(block, "\n")
+		switch {
+		case i%2 == 0: // between the blocks
+		case language == "yaml":
+			files++
+			if _, err := manifest.Parse("the guide", []byte(text)); err != nil {
+				t.Errorf("%s\n%v", text, err)
+			}
+		case language == "sh": // blocks of "bash" need functions that run; test/e2e has those
+			for line := range strings.Lines(text) {
+				commands++
+				var out strings.Builder
+				env := Env{Stdin: strings.NewReader(""), Stdout: &out, Stderr: &out, LookupEnv: func(name string) (string, bool) {
+					value, ok := settings[name]
+					return value, ok
+				}}
+				args := word.FindAllString(strings.TrimSpace(line), -1)
+				for i := range args {
+					args[i] = strings.Trim(args[i], "'")
+					if args[i] == "cat.jpg" {
+						args[i] = picture
+					}
+				}
+				if code := Run(t.Context(), env, args[1:]); code != ExitOK {
+					t.Errorf("%sexit code %d: %s", line, code, out.String())
+				}
+			}
+		}
+	}
+	return commands, files
+}

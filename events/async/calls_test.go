@@ -1,0 +1,273 @@
+package async
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/cluster/state/statetest"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/eventstest"
+	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/egress"
+	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
+)
+
+// office is the whole way of asynchronous calls over a real event plane, with one
+// function "f" that does what the test says.
+type office struct {
+	t     *testing.T
+	calls *Calls
+
+	mu    sync.Mutex
+	blobs map[string][]byte // guarded by mu
+	work  func(ctx context.Context, req *invoke.Request) (*invoke.Response, error)
+}
+
+func open(t *testing.T, work func(ctx context.Context, req *invoke.Request) (*invoke.Response, error)) *office {
+	t.Helper()
+	o := &office{t: t, blobs: map[string][]byte{}, work: work}
+	store := statetest.New(t)
+	store.Node("n")
+	store.Deploy("default", "f", nil)
+	plane := eventstest.New(t, func(string) events.Policy { return events.Policy{Serve: true, Batch: 1, InFlight: 4, Attempts: 9} })
+	rules := func(string) *dispatch.Rule {
+		return &dispatch.Rule{
+			App: "default", Function: "f", KeepResult: time.Hour, Retry: dispatch.Retry{Attempts: 2, Least: time.Millisecond, Most: time.Millisecond},
+			Check: func(m *eventspb.Message) error {
+				if string(m.GetBody()) == "nonsense" {
+					return errors.New("it makes no sense")
+				}
+				return nil
+			},
+		}
+	}
+	var err error
+	o.calls, err = New(Config{
+		Log: plane, Store: plane, Inspector: plane, Blobs: o, View: store.View, Rules: rules, Clock: clock.System{},
+		Fresh: func(context.Context) (*state.View, error) { return store.View(), nil },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg := dispatch.DefaultConfig()
+	cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = plane, plane, o, o, o
+	cfg.Rules = rules
+	cfg.Exists = func(string, dispatch.Destination) bool { return true }
+	cfg.Ordered = func(string, string) bool { return false }
+	cfg.Registerer, cfg.Logger = prometheus.NewRegistry(), zerolog.New(zerolog.NewTestWriter(t))
+	d, err := dispatch.New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan error, 1)
+	go func() { ended <- d.Run(ctx) }()
+	t.Cleanup(func() {
+		cancel()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	})
+	return o
+}
+
+// Invoke implements dispatch.Invoker.
+func (o *office) Invoke(ctx context.Context, req *invoke.Request) (*invoke.Response, error) {
+	return o.work(ctx, req)
+}
+
+// Send implements dispatch.Sender.
+func (o *office) Send(context.Context, *http.Request) (*egress.Answer, error) {
+	return &egress.Answer{Status: http.StatusOK}, nil
+}
+
+// Put implements dispatch.Blobs.
+func (o *office) Put(_ context.Context, r io.Reader) (string, int64, error) {
+	body, err := io.ReadAll(r)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	digest := fmt.Sprintf("%064d", len(o.blobs))
+	o.blobs[digest] = body
+	return digest, int64(len(body)), err
+}
+
+// Open implements dispatch.Blobs.
+func (o *office) Open(_ context.Context, digest string) (io.ReadCloser, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return io.NopCloser(bytes.NewReader(o.blobs[digest])), nil
+}
+
+func (o *office) accept(id string, change func(*dispatch.Call)) string {
+	o.t.Helper()
+	call := &dispatch.Call{Request: invoke.Request{ID: id, App: "default", Function: "f", Body: []byte("event")}}
+	if change != nil {
+		change(call)
+	}
+	id, err := o.calls.Accept(o.t.Context(), call)
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	return id
+}
+
+// until waits for a call to get into a state.
+func (o *office) until(id, status string) *Status {
+	o.t.Helper()
+	var s *Status
+	var err error
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); <-time.After(5 * time.Millisecond) {
+		if s, err = o.calls.Status(o.t.Context(), "default", id); err == nil && s.Status == status {
+			return s
+		}
+	}
+	o.t.Fatalf("%s is %+v, %v, want it %s", id, s, err, status)
+	return nil
+}
+
+func echo(_ context.Context, req *invoke.Request) (*invoke.Response, error) {
+	return &invoke.Response{Body: req.Body, ContentType: "text/plain"}, nil
+}
+
+func TestAcceptedCallRunsAndIsKnownAfterwards(t *testing.T) {
+	t.Parallel()
+	o := open(t, echo)
+	large := strings.Repeat("x", events.BodyMax+1)
+	for id, body := range map[string]string{"small": "event", "large": large} {
+		o.accept(id, func(c *dispatch.Call) { c.Body = []byte(body) })
+		s := o.until(id, dispatch.StatusSucceeded)
+		r, err := o.calls.Answer(t.Context(), &s.Result)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, err := io.ReadAll(r)
+		if err = errors.Join(err, r.Close()); err != nil || string(got) != body || s.Bytes != int64(len(body)) || s.ContentType != "text/plain" {
+			t.Errorf("%s: %d bytes, %v, status %+v", id, len(got), err, s)
+		}
+	}
+	if _, err := o.calls.Status(t.Context(), "other", "small"); !errors.Is(err, events.ErrNotFound) {
+		t.Errorf("another app sees the call: %v", err)
+	}
+	all, more, err := o.calls.List(t.Context(), "default", Query{Most: 10})
+	if err != nil || more || len(all) != 2 {
+		t.Errorf("list %+v, %v, %v", all, more, err)
+	}
+}
+
+func TestFailedCallSaysWhy(t *testing.T) {
+	t.Parallel()
+	o := open(t, func(context.Context, *invoke.Request) (*invoke.Response, error) {
+		return &invoke.Response{FunctionError: &plugins.FunctionError{Type: "Boom", Message: "no"}}, nil
+	})
+	o.accept("r1", nil)
+	if s := o.until("r1", dispatch.StatusFailed); s.Attempts != 2 || !strings.Contains(s.Reason, "Boom") {
+		t.Errorf("status %+v", s)
+	}
+}
+
+func TestCallsThatCannotSucceedAreRefusedAtOnce(t *testing.T) {
+	t.Parallel()
+	o := open(t, echo)
+	_, err := o.calls.Accept(t.Context(), &dispatch.Call{Request: invoke.Request{ID: "r", App: "default", Function: "g"}})
+	if !errors.Is(err, invoke.ErrNotFound) {
+		t.Errorf("unknown function: %v", err)
+	}
+	_, err = o.calls.Accept(t.Context(), &dispatch.Call{Request: invoke.Request{ID: "r", App: "default", Function: "f"}, Callback: "file:///etc/passwd"})
+	if !errors.Is(err, ErrCallback) {
+		t.Errorf("bad callback: %v", err)
+	}
+	_, err = o.calls.Accept(t.Context(), &dispatch.Call{Request: invoke.Request{ID: "r", App: "default", Function: "f", Body: []byte("nonsense")}})
+	if !errors.Is(err, ErrRefused) {
+		t.Errorf("event against the schema: %v", err)
+	}
+}
+
+func TestRepeatedCallIsTheFirstOne(t *testing.T) {
+	t.Parallel()
+	o := open(t, echo)
+	once := func(c *dispatch.Call) { c.Dedup = "once" }
+	if first, second := o.accept("r1", once), o.accept("r2", once); first != "r1" || second != "r1" {
+		t.Errorf("accepted as %s and %s", first, second)
+	}
+}
+
+func TestCancelledCallsStopOrNeverRun(t *testing.T) {
+	t.Parallel()
+	var ran sync.Map
+	o := open(t, func(ctx context.Context, req *invoke.Request) (*invoke.Response, error) {
+		ran.Store(req.ID, true)
+		<-ctx.Done()
+		return nil, invoke.ErrCanceled
+	})
+	// Four run at once; the others wait.
+	for i := range 6 {
+		o.accept(fmt.Sprint("r", i), nil)
+	}
+	for i := range 4 {
+		o.until(fmt.Sprint("r", i), StatusRunning)
+	}
+	for _, id := range []string{"r5", "r0"} {
+		if err := o.calls.Cancel(t.Context(), "default", id); err != nil {
+			t.Fatal(err)
+		}
+		o.until(id, dispatch.StatusCancelled)
+	}
+	if _, ok := ran.Load("r5"); ok {
+		t.Error("a call ran although it was cancelled while it waited")
+	}
+	if err := o.calls.Cancel(t.Context(), "default", "r5"); !errors.Is(err, events.ErrNotFound) {
+		t.Errorf("cancelled again: %v", err)
+	}
+}
+
+func TestCallIsToldApartFromOtherMessagesWithItsID(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct{ name, queue string }{
+		{"another app's call", events.Name(events.KindAsync, "other", "f")},
+		{"an event of the same app", events.Name(events.KindQueue, "default", "q")},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
+			o := open(t, func(ctx context.Context, _ *invoke.Request) (*invoke.Response, error) {
+				<-ctx.Done()
+				return nil, invoke.ErrCanceled
+			})
+			// It is there first, and waits.
+			other := &eventspb.Append{
+				Queue: tc.queue, Message: events.Encode(&eventspb.Message{Id: "r"}),
+				NotBeforeUnixMs: time.Now().Add(time.Hour).UnixMilli(),
+			}
+			if _, err := o.calls.cfg.Store.Commit(t.Context(), &eventspb.Txn{Appends: []*eventspb.Append{other}}); err != nil {
+				t.Fatal(err)
+			}
+			if err := o.calls.Cancel(t.Context(), "default", "r"); !errors.Is(err, events.ErrNotFound) {
+				t.Errorf("cancel before there is a call: %v", err)
+			}
+			o.accept("r", nil)
+			o.until("r", StatusRunning)
+			if err := o.calls.Cancel(t.Context(), "default", "r"); err != nil {
+				t.Fatal(err)
+			}
+			o.until("r", dispatch.StatusCancelled)
+			left, err := o.calls.cfg.Inspector.Browse(t.Context(), &eventspb.BrowseRequest{Queue: tc.queue})
+			if err != nil || len(left.GetMessages()) != 1 {
+				t.Errorf("the other queue has %v, %v", left, err)
+			}
+		})
+	}
+}

@@ -1,0 +1,186 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+)
+
+const (
+	// restoreFile holds a backup that the first leadership installs.
+	restoreFile = "restore"
+	// copyChunk is how much of a copy travels at once.
+	copyChunk = 1 << 20
+	// restorePause is the wait after an attempt to install a backup that failed.
+	restorePause = time.Second
+)
+
+// Backup writes all queues, streams and items, as of a moment that is no earlier than the
+// call. Restore takes it. After an error the writer may have got a part.
+func (p *Plane) Backup(ctx context.Context, w io.Writer) error {
+	for s := p.finder.search(); ; {
+		written := &counter{w: w}
+		_, err := s.next(ctx)
+		if err == nil {
+			err = fromStatus(p.copyFrom(ctx, s.node, written))
+		}
+		if err == nil {
+			return nil
+		}
+		if written.n > 0 || !errors.Is(err, events.ErrUnavailable) && !lost(err) || !s.missed(ctx, err) {
+			return fmt.Errorf("back up events: %w", err)
+		}
+	}
+}
+
+// counter counts what is written.
+type counter struct {
+	w io.Writer
+	n int64
+}
+
+// Write implements io.Writer.
+func (c *counter) Write(b []byte) (int, error) {
+	n, err := c.w.Write(b)
+	c.n += int64(n)
+	return n, err
+}
+
+// copyFrom writes the state of a node, which must be the leader.
+func (p *Plane) copyFrom(ctx context.Context, node string, w io.Writer) error {
+	if node == string(p.cfg.Group.ID) {
+		return toStatus(p.copyOwn(ctx, w))
+	}
+	conn, err := p.cfg.Reach(ctx, node)
+	if err != nil {
+		return &notLeaderError{}
+	}
+	stream, err := eventspb.NewCopiesClient(conn).Copy(ctx, &eventspb.CopyRequest{})
+	if err != nil {
+		return err
+	}
+	for {
+		chunk, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if _, err := w.Write(chunk.GetData()); err != nil {
+			return err
+		}
+	}
+}
+
+// copyOwn writes this node's state if it leads.
+func (p *Plane) copyOwn(ctx context.Context, w io.Writer) error {
+	l, err := p.leadership()
+	if err != nil {
+		return err
+	}
+	if err := l.proposer.current(ctx); err != nil {
+		return err
+	}
+	_, r, err := p.group.OpenSnapshot(ctx, true)
+	if err != nil {
+		return err
+	}
+	_, err = io.CopyBuffer(struct{ io.Writer }{w}, r, make([]byte, copyChunk))
+	return errors.Join(err, r.Close())
+}
+
+// copies serves copies of the state to other nodes.
+type copies struct {
+	eventspb.UnimplementedCopiesServer
+	plane *Plane
+}
+
+// Copy implements eventspb.CopiesServer.
+func (c *copies) Copy(_ *eventspb.CopyRequest, stream grpc.ServerStreamingServer[eventspb.CopyResponse]) error {
+	return toStatus(c.plane.copyOwn(stream.Context(), chunks{stream}))
+}
+
+// chunks sends what is written.
+type chunks struct {
+	stream grpc.ServerStreamingServer[eventspb.CopyResponse]
+}
+
+// Write implements io.Writer.
+func (c chunks) Write(b []byte) (int, error) {
+	if err := c.stream.Send(&eventspb.CopyResponse{Data: b}); err != nil {
+		return 0, err
+	}
+	return len(b), nil
+}
+
+// Restore keeps what Backup wrote for the first leadership of a new cluster. Dir is that
+// of the group, which must not have been opened.
+func Restore(dir string, r io.Reader) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return fmt.Errorf("restore events: %w", err)
+	}
+	part := filepath.Join(dir, restoreFile+".part")
+	f, err := os.OpenFile(part, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	if err != nil {
+		return fmt.Errorf("restore events: %w", err)
+	}
+	_, err = io.Copy(f, r)
+	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
+		err = os.Rename(part, filepath.Join(dir, restoreFile))
+	}
+	if err != nil {
+		return fmt.Errorf("restore events: %w", err)
+	}
+	return nil
+}
+
+// installRestored gives the group the state of a backup before anybody is served; false
+// means that the leadership ended meanwhile.
+func (p *Plane) installRestored(ctx context.Context) bool {
+	for {
+		err := p.tryInstall(ctx)
+		if err == nil {
+			return true
+		}
+		if ctx.Err() != nil {
+			return false
+		}
+		p.log.Error().Err(err).Msg("restored events not installed")
+		select {
+		case <-time.After(restorePause):
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+func (p *Plane) tryInstall(ctx context.Context) error {
+	path := filepath.Join(p.cfg.Group.Dir, restoreFile)
+	f, err := os.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	if err := p.group.Install(ctx, info.Size(), f); err != nil {
+		return err
+	}
+	return os.Remove(path)
+}

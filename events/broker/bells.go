@@ -1,0 +1,41 @@
+package broker
+
+import "sync"
+
+// bells wake those who wait for a stream's next record.
+type bells struct {
+	mu    sync.Mutex
+	rings map[string]chan struct{}
+}
+
+func newBells() *bells { return &bells{rings: make(map[string]chan struct{})} }
+
+// wait returns a channel that is closed at the next ring. Take it before reading, or a
+// record in between is missed.
+func (b *bells) wait(stream string) <-chan struct{} {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.rings[stream] == nil {
+		b.rings[stream] = make(chan struct{})
+	}
+	return b.rings[stream]
+}
+
+func (b *bells) ring(stream string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if ring := b.rings[stream]; ring != nil {
+		close(ring)
+		delete(b.rings, stream)
+	}
+}
+
+// ringAll is for changes that name no stream: items that expired.
+func (b *bells) ringAll() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, ring := range b.rings {
+		close(ring)
+	}
+	clear(b.rings)
+}

@@ -1,0 +1,285 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+)
+
+const (
+	// renewEvery is the time between two renewals of what is at work.
+	renewEvery = servedLease / 4
+	// leaseSlack is how much longer than the leader a node waits for an answer.
+	leaseSlack = 5 * time.Second
+)
+
+// Client is a node's way to the event plane, wherever the leader is. It is safe for
+// concurrent use.
+type Client struct {
+	finder *finder
+	held   *holdings
+	log    zerolog.Logger
+	// settles and others go separately, so that producers do not hold consumers up.
+	settles, others *outbox
+}
+
+var (
+	_ events.Log       = (*Client)(nil)
+	_ events.Store     = (*Client)(nil)
+	_ events.Inspector = (*Client)(nil)
+)
+
+func newClient(r route, log zerolog.Logger) *Client {
+	f := &finder{route: r}
+	return &Client{finder: f, held: newHoldings(), log: log, settles: newOutbox(f), others: newOutbox(f)}
+}
+
+// close ends what is on its way.
+func (c *Client) close() {
+	c.settles.close()
+	c.others.close()
+}
+
+// Commit implements events.Store.
+func (c *Client) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
+	out, err := c.commit(ctx, txn)
+	if err != nil {
+		return nil, fmt.Errorf("commit events: %w", err)
+	}
+	return out, nil
+}
+
+// commit also forgets the claims that a transaction ended.
+func (c *Client) commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
+	if len(txn.GetFeeds())+len(txn.GetTrims()) > 0 {
+		return nil, fmt.Errorf("%w: feeds and trims are the leader's", events.ErrInvalid)
+	}
+	events.Mark(ctx, txn)
+	box := c.others
+	if relieves([]*eventspb.Txn{txn}) {
+		box = c.settles
+	}
+	out, err := box.send(ctx, txn)
+	if len(txn.GetSettles()) == 0 || err != nil && !errors.Is(err, events.ErrClaimLost) {
+		return out, err
+	}
+	for _, s := range txn.GetSettles() {
+		if err == nil {
+			c.held.drop(context.Canceled, s.GetClaim())
+		} else if len(txn.GetSettles()) == 1 {
+			c.held.drop(events.ErrClaimLost, s.GetClaim())
+		}
+	}
+	return out, err
+}
+
+// Append implements events.Log.
+func (c *Client) Append(ctx context.Context, messages ...*eventspb.Append) ([]*eventspb.Receipt, error) {
+	if len(messages) == 0 {
+		return nil, nil
+	}
+	out, err := c.commit(ctx, &eventspb.Txn{Appends: messages})
+	if err != nil {
+		return nil, fmt.Errorf("append events: %w", err)
+	}
+	return out.GetReceipts(), nil
+}
+
+// Settle implements events.Log.
+func (c *Client) Settle(ctx context.Context, settles ...*eventspb.Settle) error {
+	if len(settles) == 0 {
+		return nil
+	}
+	if _, err := c.commit(ctx, &eventspb.Txn{Settles: settles}); err != nil {
+		return fmt.Errorf("settle messages: %w", err)
+	}
+	return nil
+}
+
+// Lease implements events.Log.
+func (c *Client) Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*events.Work, error) {
+	wait := min(time.Duration(req.GetWaitMs())*time.Millisecond, events.WaitMax)
+	ctx, cancel := context.WithTimeout(ctx, wait+leaseSlack)
+	defer cancel()
+	var works []*events.Work
+	err := c.finder.ask(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
+		res, err := leader.Lease(ctx, req)
+		if err == nil {
+			works = c.held.take(res, req.GetQueue() == "")
+		}
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("lease messages: %w", err)
+	}
+	return works, nil
+}
+
+// Extend implements events.Log.
+func (c *Client) Extend(ctx context.Context, claim *eventspb.Claim, lease time.Duration) error {
+	until := time.Now().Add(lease)
+	res, err := c.renew(ctx, &eventspb.RenewRequest{Claims: []*eventspb.Claim{claim}, LeaseMs: max(lease.Milliseconds(), 1)})
+	if err == nil && len(res.GetLost()) > 0 {
+		err = events.ErrClaimLost
+	}
+	if err != nil {
+		return fmt.Errorf("extend claim: %w", err)
+	}
+	c.held.extend(claim, until)
+	return nil
+}
+
+func (c *Client) renew(ctx context.Context, req *eventspb.RenewRequest) (res *eventspb.RenewResponse, err error) {
+	err = c.finder.ask(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
+		res, err = leader.Renew(ctx, req)
+		return err
+	})
+	return res, err
+}
+
+// keep renews what is at work until ctx ends. A node without work asks nobody.
+func (c *Client) keep(ctx context.Context) {
+	for {
+		claims, others := c.held.renewals()
+		if len(claims) == 0 && !others {
+			select {
+			case <-c.held.more:
+			case <-ctx.Done():
+				return
+			}
+		}
+		if len(claims) > 0 {
+			c.renewAll(ctx, claims)
+		}
+		select {
+		case <-time.After(renewEvery):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// renewAll asks once for all claims, and tells the workers what was lost.
+func (c *Client) renewAll(ctx context.Context, claims []*eventspb.Claim) {
+	ctx, cancel := context.WithTimeout(ctx, servedLease)
+	defer cancel()
+	res, err := c.renew(ctx, &eventspb.RenewRequest{Claims: claims})
+	if err != nil {
+		// The work goes on: a leader that comes back asks what is here.
+		c.log.Debug().Err(err).Msg("claims not renewed")
+		return
+	}
+	c.held.drop(events.ErrClaimLost, res.GetLost()...)
+	c.held.cancel(res.GetCancelled()...)
+}
+
+// Read implements events.Log.
+func (c *Client) Read(ctx context.Context, req *eventspb.ReadRequest) (res *eventspb.ReadResponse, err error) {
+	ctx, cancel := context.WithTimeout(ctx, min(time.Duration(req.GetWaitMs())*time.Millisecond, events.WaitMax)+askTimeout)
+	defer cancel()
+	err = c.finder.ask(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
+		res, err = leader.Read(ctx, req)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read stream %s: %w", req.GetStream(), err)
+	}
+	return res, nil
+}
+
+// Get implements events.Store.
+func (c *Client) Get(ctx context.Context, space, key string) (item *eventspb.Item, err error) {
+	err = c.finder.ask(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
+		res, err := leader.Get(ctx, &eventspb.GetRequest{Space: space, Key: key})
+		item = res.GetItem()
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("get item of %s: %w", space, err)
+	}
+	return item, nil
+}
+
+// Range implements events.Store.
+func (c *Client) Range(ctx context.Context, req *eventspb.RangeRequest) (res *eventspb.RangeResponse, err error) {
+	err = c.finder.ask(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
+		res, err = leader.Range(ctx, req)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list items of %s: %w", req.GetSpace(), err)
+	}
+	return res, nil
+}
+
+// Inspect implements events.Inspector.
+func (c *Client) Inspect(ctx context.Context, prefix string) (res *eventspb.InspectResponse, err error) {
+	err = c.finder.ask(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
+		res, err = leader.Inspect(ctx, &eventspb.InspectRequest{Prefix: prefix})
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("inspect events: %w", err)
+	}
+	return res, nil
+}
+
+// Browse implements events.Inspector.
+func (c *Client) Browse(ctx context.Context, req *eventspb.BrowseRequest) (res *eventspb.BrowseResponse, err error) {
+	err = c.finder.ask(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
+		res, err = leader.Browse(ctx, req)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("browse queue: %w", err)
+	}
+	return res, nil
+}
+
+// Cancel implements events.Inspector.
+func (c *Client) Cancel(ctx context.Context, prefix, id string) (found *eventspb.Stored, err error) {
+	err = c.finder.ask(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
+		res, err := leader.Cancel(ctx, &eventspb.CancelRequest{Prefix: prefix, Id: id})
+		found = res.GetMessage()
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("cancel message: %w", err)
+	}
+	return found, nil
+}
+
+// Blobs yields every blob that messages and items name, by its SHA-256 in hex. The last
+// pair may hold an error, after which nothing is known of the others.
+func (c *Client) Blobs(ctx context.Context) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		for after := ""; ; {
+			var page []string
+			err := c.finder.ask(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
+				res, err := leader.Blobs(ctx, &eventspb.BlobsRequest{After: after})
+				page = res.GetDigests()
+				return err
+			})
+			if err != nil {
+				yield("", fmt.Errorf("list blobs of events: %w", err))
+				return
+			}
+			for _, digest := range page {
+				if !yield(digest, nil) {
+					return
+				}
+				after = digest
+			}
+			if len(page) == 0 {
+				return
+			}
+		}
+	}
+}

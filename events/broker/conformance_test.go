@@ -1,0 +1,44 @@
+package broker_test
+
+import (
+	"testing"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventstest"
+)
+
+// viaNode is a fleet's event plane as one of its nodes reaches it.
+type viaNode struct {
+	*member
+	fleet *fleet
+}
+
+// PoliciesChanged implements eventstest.Plane.
+func (v viaNode) PoliciesChanged() { v.fleet.policiesChanged() }
+
+func conforms(t *testing.T, nodes int) {
+	eventstest.Conformance(t, func(t *testing.T, policy func(string) events.Policy) eventstest.Plane {
+		f := newFleet(t, nodes, plan{policy: policy, calm: true})
+		leader, err := f.leader()
+		if err != nil {
+			t.Fatal(err)
+		}
+		via := leader
+		for _, n := range f.Up() {
+			if n != leader {
+				via = n
+			}
+		}
+		return viaNode{f.plane(via), f}
+	})
+}
+
+func TestOneMemberConforms(t *testing.T) {
+	t.Parallel()
+	conforms(t, 1)
+}
+
+func TestThreeMembersConform(t *testing.T) {
+	t.Parallel()
+	conforms(t, 3)
+}

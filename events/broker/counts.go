@@ -1,0 +1,54 @@
+package broker
+
+import (
+	"sync"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// countsMax bounds the queues that have numbers of their own. Those beyond share one.
+const countsMax = 200
+
+// otherQueues is the label of the queues beyond countsMax.
+const otherQueues = "other"
+
+// counts are what happened to messages under this node's leaderships.
+type counts struct {
+	deliveries, retries, dead *prometheus.CounterVec
+
+	mu    sync.Mutex
+	named map[string]bool
+}
+
+func newCounts() *counts {
+	counter := func(name, help string) *prometheus.CounterVec {
+		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: "covey_events_" + name, Help: help}, []string{"queue"})
+	}
+	return &counts{
+		deliveries: counter("deliveries_total", "Messages handed out by this node as the events leader."),
+		retries:    counter("retries_total", "Messages that have to be tried again."),
+		dead:       counter("dead_letters_total", "Messages that were given up."),
+		named:      make(map[string]bool),
+	}
+}
+
+// label returns the queue's name, or the one that all others share.
+func (c *counts) label(queue string) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.named[queue] {
+		if len(c.named) >= countsMax {
+			return otherQueues
+		}
+		c.named[queue] = true
+	}
+	return queue
+}
+
+func (c *counts) delivered(queue string, n int) {
+	c.deliveries.WithLabelValues(c.label(queue)).Add(float64(n))
+}
+
+func (c *counts) retried(queue string) { c.retries.WithLabelValues(c.label(queue)).Inc() }
+
+func (c *counts) died(queue string) { c.dead.WithLabelValues(c.label(queue)).Inc() }

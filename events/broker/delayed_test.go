@@ -1,0 +1,78 @@
+package broker_test
+
+import (
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/broker"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/eventstest"
+	"github.com/covey-dev/covey/internal/clock"
+)
+
+// delayed appends messages to a queue that may be handed out after so many milliseconds.
+func delayed(t *testing.T, plane eventstest.Plane, queue string, after ...int) {
+	t.Helper()
+	now := time.Now()
+	for i, ms := range after {
+		_, err := plane.Append(t.Context(), &eventspb.Append{
+			Queue: queue, Message: events.Encode(&eventspb.Message{Id: string(rune('a' + i))}),
+			NotBeforeUnixMs: now.Add(time.Duration(ms) * time.Millisecond).UnixMilli(),
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// handedOut waits a while for so many messages of a queue.
+func handedOut(t *testing.T, plane eventstest.Plane, queue string, want int) {
+	t.Helper()
+	for got := 0; got < want; {
+		works, err := plane.Lease(t.Context(), &eventspb.LeaseRequest{Queue: queue, Max: 10, WaitMs: 20_000, LeaseMs: time.Hour.Milliseconds()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(works) == 0 {
+			t.Fatalf("%d of %d messages were handed out, and no more came", got, want)
+		}
+		for _, w := range works {
+			got += len(w.Tasks)
+		}
+	}
+}
+
+func TestMessagesDueOneMillisecondApartAreAllHandedOut(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		plane := eventstest.New(t, nil)
+		const queue = "queue/app/late"
+		delayed(t, plane, queue, 500, 501)
+		handedOut(t, plane, queue, 2)
+	})
+}
+
+func TestDelayedMessagesSurviveAClockThatIsSetBack(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var wall clock.Skewed
+		policy := func(string) events.Policy { return events.Policy{} }
+		plane, err := broker.OpenSoloBy(filepath.Join(t.TempDir(), "events.db"), policy, zerolog.Nop(), &wall)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer plane.Close()
+		const queue = "queue/app/late"
+		wall.Skew(5 * time.Second)
+		delayed(t, plane, queue, 5100)
+		handedOut(t, plane, queue, 1)
+		wall.Skew(0)
+		delayed(t, plane, queue, 1000)
+		handedOut(t, plane, queue, 1)
+	})
+}

@@ -1,0 +1,199 @@
+package broker
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/store"
+)
+
+const (
+	// feedMax and feedBytes bound the records that are looked at in one step.
+	feedMax, feedBytes = 512, 512 << 10
+	// feedBehind is how many records a subscription may have passed without a word in the
+	// log, if it wants none of them.
+	feedBehind = 1000
+	// feedPause is the wait after a step that failed.
+	feedPause = 200 * time.Millisecond
+)
+
+// feeder copies the records of streams to the queues that subscribe to them. What a
+// queue wants is the policy's to say.
+type feeder struct {
+	machine *store.Machine
+	policy  func(queue string) events.Policy
+	writer  *writer
+	stamp   func(*eventspb.Txn) *eventspb.Txn
+	report  func(error)
+	wake    chan struct{} // capacity 1
+
+	mu      sync.Mutex
+	streams map[string]bool // that may have something new
+	all     bool
+	settle  bool // passed is to be written down
+
+	// passed is how far subscriptions have come beyond what is written, because they
+	// wanted nothing. Owned by run.
+	passed map[pair]passage
+}
+
+// pair is a subscription's name.
+type pair struct{ stream, queue string }
+
+// passage is a way that a subscription went without leaving a mark: from what is
+// written, to where. A replay changes what is written, and the passage is void.
+type passage struct{ from, to uint64 }
+
+func newFeeder(l *leader) *feeder {
+	return &feeder{
+		machine: l.machine, policy: l.cfg.policy, writer: l.writer, report: l.leases.report,
+		stamp: func(txn *eventspb.Txn) *eventspb.Txn { txn.TimeUnixMs = l.cfg.clock.Now().UnixMilli(); return txn },
+		wake:  make(chan struct{}, 1), streams: make(map[string]bool), all: true, passed: make(map[pair]passage),
+	}
+}
+
+// stir says that a stream has new records.
+func (f *feeder) stir(stream string) {
+	f.mu.Lock()
+	f.streams[stream] = true
+	f.mu.Unlock()
+	signal(f.wake)
+}
+
+func (f *feeder) stirAll() {
+	f.mu.Lock()
+	f.all = true
+	f.mu.Unlock()
+	signal(f.wake)
+}
+
+// writeDown has the positions written that are only remembered, so that streams can be
+// trimmed.
+func (f *feeder) writeDown() {
+	f.mu.Lock()
+	f.all, f.settle = true, true
+	f.mu.Unlock()
+	signal(f.wake)
+}
+
+// signal wakes whoever waits, now or later; the channel has capacity 1.
+func signal(wake chan struct{}) {
+	select {
+	case wake <- struct{}{}:
+	default:
+	}
+}
+
+// run feeds until ctx ends.
+func (f *feeder) run(ctx context.Context) {
+	for {
+		f.mu.Lock()
+		streams, all, settle := f.streams, f.all, f.settle
+		f.streams, f.all, f.settle = make(map[string]bool), false, false
+		f.mu.Unlock()
+		if len(streams) > 0 || all {
+			if err := f.step(ctx, func(stream string) bool { return all || streams[stream] }, settle); err != nil {
+				if ctx.Err() != nil {
+					return
+				}
+				f.report(err)
+				f.stirAll()
+				select {
+				case <-time.After(feedPause):
+				case <-ctx.Done():
+				}
+			}
+		}
+		select {
+		case <-f.wake:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// step moves every subscription of the streams on by some records. If there are more,
+// it stirs the stream again.
+func (f *feeder) step(ctx context.Context, wanted func(stream string) bool, settle bool) error {
+	subscriptions, err := f.machine.Subscriptions()
+	if err != nil {
+		return err
+	}
+	read := f.reader()
+	var txns []*eventspb.Txn
+	for _, s := range subscriptions {
+		if !wanted(s.Stream) {
+			continue
+		}
+		feed, err := f.feed(s, read)
+		if err != nil {
+			return err
+		}
+		if feed == nil {
+			continue
+		}
+		if feed.GetTo() < s.Last {
+			f.stir(s.Stream)
+		}
+		key := pair{s.Stream, s.Queue}
+		if len(feed.GetAccepted()) == 0 && !settle && feed.GetTo() < s.Position+feedBehind {
+			f.passed[key] = passage{s.Position, feed.GetTo()}
+			continue
+		}
+		delete(f.passed, key)
+		txns = append(txns, f.stamp(&eventspb.Txn{Feeds: []*eventspb.Feed{feed}}))
+	}
+	_, err = f.writer.commit(ctx, txns...)
+	return err
+}
+
+// reader returns a function that reads records once for all subscriptions that are at
+// the same position.
+func (f *feeder) reader() func(stream string, from uint64) ([]*eventspb.Record, uint64, error) {
+	type place struct {
+		stream string
+		from   uint64
+	}
+	type page struct {
+		records []*eventspb.Record
+		next    uint64
+	}
+	pages := make(map[place]page)
+	return func(stream string, from uint64) ([]*eventspb.Record, uint64, error) {
+		at := place{stream, from}
+		if p, ok := pages[at]; ok {
+			return p.records, p.next, nil
+		}
+		records, next, err := f.machine.Records(stream, from, feedMax, feedBytes)
+		if err == nil {
+			pages[at] = page{records, next}
+		}
+		return records, next, err
+	}
+}
+
+// feed returns the next step of a subscription, or nil if there is none to make.
+func (f *feeder) feed(s store.Subscription, read func(string, uint64) ([]*eventspb.Record, uint64, error)) (*eventspb.Feed, error) {
+	from := s.Position
+	if p := f.passed[pair{s.Stream, s.Queue}]; p.from == from && p.to > from {
+		from = p.to
+	}
+	policy := f.policy(s.Queue)
+	if from >= s.Last && from == s.Position || policy.Unknown {
+		return nil, nil
+	}
+	records, next, err := read(s.Stream, from+1)
+	if err != nil || next <= s.Position+1 {
+		return nil, err
+	}
+	feed := &eventspb.Feed{Stream: s.Stream, Queue: s.Queue, From: s.Position, To: next - 1}
+	for _, r := range records {
+		if policy.Accept == nil || policy.Accept(r.GetMessage()) {
+			feed.Accepted = append(feed.Accepted, r.GetPosition())
+		}
+	}
+	return feed, nil
+}

@@ -1,0 +1,85 @@
+package broker
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/covey-dev/covey/events"
+)
+
+// TestBatchesGrowWhileOthersAreOnTheirWay adds things that are as large as they say, in
+// parts of a full batch, and lets nothing arrive before all have come.
+func TestBatchesGrowWhileOthersAreOnTheirWay(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name  string
+		parts []int // of a hundred
+		left  [][]int
+		last  [][]int // after the others have arrived
+	}{
+		{"small", []int{1, 2, 3}, [][]int{{1}}, [][]int{{2, 3}}},
+		{"full", []int{1, 60, 50, 40}, [][]int{{1}, {60}}, [][]int{{50, 40}}},
+		{"many", []int{100, 100, 100, 100, 100, 100}, [][]int{{100}, {100}, {100}, {100}}, [][]int{{100}, {100}}},
+		{"larger than a batch", []int{170, 1}, [][]int{{170}}, [][]int{{1}}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				batches, arrive := make(chan []int, 10), make(chan struct{})
+				g := &gatherer[int]{carry: func(batch []int) {
+					batches <- batch
+					<-arrive
+				}}
+				for _, part := range c.parts {
+					if err := g.add(sized[int]{part, part * batchBytes / 100}); err != nil {
+						t.Fatal(err)
+					}
+					synctest.Wait()
+				}
+				check := func(when string, want [][]int) {
+					t.Helper()
+					var got [][]int
+					for len(batches) > 0 {
+						got = append(got, <-batches)
+					}
+					if diff := cmp.Diff(want, got); diff != "" {
+						t.Errorf("%s: %s", when, diff)
+					}
+				}
+				check("on their way", c.left)
+				close(arrive)
+				g.close()
+				g.wg.Wait()
+				check("after them", c.last)
+			})
+		})
+	}
+}
+
+func TestGathererHoldsOnlySoMuch(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		arrive := make(chan struct{})
+		g := &gatherer[int]{carry: func([]int) { <-arrive }}
+		add := func(when string, want error, size int) {
+			t.Helper()
+			if err := g.add(sized[int]{size: size}); !errors.Is(err, want) {
+				t.Errorf("%s: got %v, want %v", when, err, want)
+			}
+			synctest.Wait()
+		}
+		for range flights {
+			add("on its way", nil, waitingBytes)
+		}
+		add("waits", nil, waitingBytes-1)
+		add("too much", events.ErrOverloaded, 2)
+		add("the rest", nil, 1)
+		close(arrive)
+		g.close()
+		add("after the end", events.ErrUnavailable, 1)
+		g.wg.Wait()
+	})
+}

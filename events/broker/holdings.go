@@ -1,0 +1,149 @@
+package broker
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+)
+
+// holdings are the claims that this node has.
+type holdings struct {
+	// more wakes the renewal: the first claim has come. Capacity 1.
+	more chan struct{}
+
+	mu sync.Mutex
+	// term is the newest leadership that was told what is here. What an older one hands
+	// out comes too late: the new one does not know of it.
+	term uint64
+	held map[spot]*held
+}
+
+// spot is a message's place.
+type spot struct {
+	queue string
+	seq   uint64
+}
+
+// held is one claim.
+type held struct {
+	claim *eventspb.Claim
+	// until is when the claim ends; zero if it is renewed as long as it is here.
+	until time.Time
+	void  context.CancelCauseFunc // nil with until
+}
+
+func newHoldings() *holdings {
+	return &holdings{more: make(chan struct{}, 1), held: make(map[spot]*held)}
+}
+
+func spotOf(c *eventspb.Claim) spot { return spot{c.GetQueue(), c.GetSeq()} }
+
+// take accepts what a leadership handed out; renewed says that this node keeps the
+// claims. It returns nil if the leadership is over.
+func (h *holdings) take(res *eventspb.LeaseResponse, renewed bool) []*events.Work {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if res.GetTerm() < h.term {
+		return nil
+	}
+	var works []*events.Work
+	for _, b := range res.GetBatches() {
+		w := &events.Work{Queue: b.GetQueue()}
+		for _, d := range b.GetDeliveries() {
+			task, one := &events.Task{Delivery: d}, &held{claim: d.GetClaim()}
+			if renewed {
+				task.Void, one.void = context.WithCancelCause(context.Background())
+			} else {
+				one.until = time.UnixMilli(d.GetUntilUnixMs())
+			}
+			h.held[spotOf(d.GetClaim())] = one
+			w.Tasks = append(w.Tasks, task)
+		}
+		works = append(works, w)
+	}
+	signal(h.more)
+	return works
+}
+
+// tell returns all claims to a new leader, and takes nothing from older ones from then
+// on.
+func (h *holdings) tell(term uint64) []*eventspb.Held {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.term = max(h.term, term)
+	h.sweepLocked()
+	all := make([]*eventspb.Held, 0, len(h.held))
+	for _, one := range h.held {
+		pb := &eventspb.Held{Claim: one.claim}
+		if !one.until.IsZero() {
+			pb.UntilUnixMs = one.until.UnixMilli()
+		}
+		all = append(all, pb)
+	}
+	return all
+}
+
+// sweepLocked forgets claims whose time is over.
+func (h *holdings) sweepLocked() {
+	now := time.Now()
+	for s, one := range h.held {
+		if !one.until.IsZero() && one.until.Before(now) {
+			delete(h.held, s)
+		}
+	}
+}
+
+// renewals returns the claims that are to be renewed, and whether there are any others.
+func (h *holdings) renewals() (claims []*eventspb.Claim, others bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.sweepLocked()
+	for _, one := range h.held {
+		if one.until.IsZero() {
+			claims = append(claims, one.claim)
+		} else {
+			others = true
+		}
+	}
+	return claims, others
+}
+
+// extend notes that a claim lasts longer.
+func (h *holdings) extend(c *eventspb.Claim, until time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if one := h.held[spotOf(c)]; one != nil && one.claim.GetAttempt() == c.GetAttempt() && !one.until.IsZero() {
+		one.until = until
+	}
+}
+
+// drop forgets claims that are over, and tells those who work on them why.
+func (h *holdings) drop(cause error, claims ...*eventspb.Claim) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, c := range claims {
+		one := h.held[spotOf(c)]
+		if one == nil || one.claim.GetAttempt() != c.GetAttempt() {
+			continue
+		}
+		delete(h.held, spotOf(c))
+		if one.void != nil {
+			one.void(cause)
+		}
+	}
+}
+
+// cancel tells those who work on a message that somebody wants them to stop. The claim
+// stays theirs.
+func (h *holdings) cancel(claims ...*eventspb.Claim) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, c := range claims {
+		if one := h.held[spotOf(c)]; one != nil && one.void != nil {
+			one.void(events.ErrCancelled)
+		}
+	}
+}

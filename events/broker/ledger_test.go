@@ -1,0 +1,343 @@
+package broker_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/clustertest"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+)
+
+const (
+	orders  = "queue/shop/orders"  // appended to directly, some with a key
+	news    = "topic/shop/news"    // subscribed to by two queues
+	letters = "trigger/shop/post"  // gets all news
+	alarms  = "trigger/shop/alarm" // gets every other
+)
+
+// ledger knows what was accepted and what arrived.
+type ledger struct {
+	mu       sync.Mutex
+	accepted map[string]bool // "queue id"
+	offered  map[string]bool // the same, accepted or not
+	arrived  map[string]int  // how often
+	last     map[string]int  // by "queue key", the greatest number that was worked off
+	wrong    []string
+}
+
+func newLedger() *ledger {
+	return &ledger{
+		accepted: map[string]bool{}, offered: map[string]bool{}, arrived: map[string]int{}, last: map[string]int{},
+	}
+}
+
+func (l *ledger) note(in map[string]bool, queues []string, id string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, q := range queues {
+		in[q+" "+id] = true
+	}
+}
+
+// arrive notes a delivery. It reports whether a newer message of the same key was worked
+// off before: only a claim that is void may come so late.
+func (l *ledger) arrive(task *events.Task) (late bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	queue, m := task.GetClaim().GetQueue(), task.GetMessage()
+	l.arrived[queue+" "+m.GetId()]++
+	n, _ := strconv.Atoi(string(m.GetBody()))
+	return n <= l.last[queue+" "+m.GetKey()]
+}
+
+// done notes that a message was worked off, with a claim that was good.
+func (l *ledger) done(task *events.Task, late bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	queue, m := task.GetClaim().GetQueue(), task.GetMessage()
+	if late {
+		l.wrong = append(l.wrong, fmt.Sprintf("%s was worked off in %s after a newer one of its key", m.GetId(), queue))
+	}
+	n, _ := strconv.Atoi(string(m.GetBody()))
+	key := queue + " " + m.GetKey()
+	l.last[key] = max(l.last[key], n)
+}
+
+// missing returns how much was accepted and has not arrived.
+func (l *ledger) missing() (n int, example string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for id := range l.accepted {
+		if l.arrived[id] == 0 {
+			n++
+			example = id
+		}
+	}
+	return n, example
+}
+
+// check fails the test for everything that is not as it should be.
+func (l *ledger) check(t *testing.T) {
+	t.Helper()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for id := range l.arrived {
+		if !l.offered[id] {
+			t.Errorf("%s arrived and was never sent", id)
+		}
+	}
+	for _, text := range l.wrong {
+		t.Error(text)
+	}
+	twice := 0
+	for _, n := range l.arrived {
+		if n > 1 {
+			twice++
+		}
+	}
+	t.Logf("%d accepted, %d arrived, %d of them more than once", len(l.accepted), len(l.arrived), twice)
+}
+
+// ledgerPolicy accepts every other piece of news as an alarm.
+func ledgerPolicy(name string) events.Policy {
+	p := events.Policy{Serve: true, Lease: 2 * time.Second, Attempts: 1000}
+	if name == alarms {
+		p.Accept = func(m *eventspb.Message) bool { n, _ := strconv.Atoi(string(m.GetBody())); return n%2 == 0 }
+	}
+	return p
+}
+
+// produceMax bounds what one producer sends, so that a busy machine gets through it.
+const produceMax = 60
+
+// produce sends messages through a node that is up until ctx ends, one after another, so
+// that those of a key have an order.
+func (f *fleet) produce(ctx context.Context, l *ledger, name string) {
+	for n := 1; ctx.Err() == nil && n <= clustertest.Times(produceMax, 1e9); n++ {
+		id := fmt.Sprint(name, "-", n)
+		a := &eventspb.Append{Dedup: id, Message: events.Encode(&eventspb.Message{
+			Id: id, Key: fmt.Sprint(name, ".", n%4), Body: []byte(strconv.Itoa(n)),
+		})}
+		queues := []string{orders}
+		if a.Queue = orders; n%3 == 0 {
+			a.Queue, a.Stream, queues = "", news, []string{letters}
+			if n%2 == 0 {
+				queues = append(queues, alarms)
+			}
+		}
+		l.note(l.offered, queues, id)
+		// Until it is accepted: whoever gives up must not go on with the next of the key.
+		for ctx.Err() == nil {
+			plane := f.someone()
+			if plane == nil {
+				continue
+			}
+			try, cancel := context.WithTimeout(ctx, 3*time.Second)
+			_, err := plane.Append(try, a)
+			cancel()
+			if err == nil {
+				l.note(l.accepted, queues, id)
+				break
+			}
+		}
+	}
+}
+
+// consume works messages off through a node until ctx ends.
+func (f *fleet) consume(ctx context.Context, l *ledger) {
+	for ctx.Err() == nil {
+		plane := f.someone()
+		if plane == nil {
+			continue
+		}
+		works, err := plane.Lease(ctx, &eventspb.LeaseRequest{Max: 16, WaitMs: 1000})
+		if err != nil {
+			continue
+		}
+		var tasks []*events.Task
+		for _, w := range works {
+			tasks = append(tasks, w.Tasks...)
+		}
+		plane.workOff(ctx, l, tasks)
+	}
+}
+
+// workOff settles messages together, or one by one if a claim among them is void.
+func (m *member) workOff(ctx context.Context, l *ledger, tasks []*events.Task) {
+	settles, late := make([]*eventspb.Settle, len(tasks)), make([]bool, len(tasks))
+	for i, task := range tasks {
+		settles[i], late[i] = &eventspb.Settle{Claim: task.GetClaim(), Verdict: eventspb.Verdict_VERDICT_DONE}, l.arrive(task)
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	err := m.Settle(ctx, settles...)
+	for i, task := range tasks {
+		if err == nil || errors.Is(err, events.ErrClaimLost) && m.Settle(ctx, settles[i]) == nil {
+			l.done(task, late[i])
+		}
+	}
+}
+
+// someone returns the plane of a node that is up, or nil.
+func (f *fleet) someone() *member {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var up []*member
+	for _, m := range f.planes {
+		select {
+		case <-m.done:
+		default:
+			up = append(up, m)
+		}
+	}
+	if len(up) == 0 {
+		return nil
+	}
+	return up[rand.IntN(len(up))]
+}
+
+// work runs producers and consumers while do does its worst, and then waits until all
+// that was accepted has arrived.
+func (f *fleet) work(t *testing.T, do func()) *ledger {
+	t.Helper()
+	l := newLedger()
+	if _, err := f.plane(f.Up()[0]).Commit(t.Context(), &eventspb.Txn{Subscribes: []*eventspb.Subscribe{
+		{Stream: news, Queue: letters}, {Stream: news, Queue: alarms},
+	}}); err != nil {
+		t.Fatal(err)
+	}
+	producing, stop := context.WithCancel(t.Context())
+	consuming, finish := context.WithCancel(t.Context())
+	var producers, consumers sync.WaitGroup
+	defer consumers.Wait()
+	defer finish()
+	for i := range 8 {
+		producers.Go(func() { f.produce(producing, l, fmt.Sprint("p", i)) })
+	}
+	for range 4 {
+		consumers.Go(func() { f.consume(consuming, l) })
+	}
+	do()
+	stop()
+	producers.Wait()
+	clustertest.Eventually(t, 90*time.Second, "deliver what was accepted", func() error {
+		if n, example := l.missing(); n > 0 {
+			return fmt.Errorf("%d messages have not arrived, one is %s", n, example)
+		}
+		return nil
+	})
+	l.check(t)
+	return l
+}
+
+// TestNothingIsLostWhateverBreaks breaks a cluster of three at random under load. The seed
+// can be given in COVEY_SEED.
+func TestNothingIsLostWhateverBreaks(t *testing.T) {
+	t.Parallel()
+	seed := uint64(time.Now().UnixNano())
+	if text := os.Getenv("COVEY_SEED"); text != "" {
+		var err error
+		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
+			t.Fatal(err)
+		}
+	}
+	t.Logf("COVEY_SEED=%d", seed)
+	chance := rand.New(rand.NewPCG(seed, 0))
+	f := newFleet(t, 3, plan{policy: ledgerPolicy})
+	f.work(t, func() {
+		for range clustertest.Times(5, 500) {
+			f.pause(t, chance)
+			f.breakSomething(t, chance)
+		}
+		f.pause(t, chance)
+	})
+}
+
+// pause lets the load run for a moment.
+func (f *fleet) pause(t *testing.T, chance *rand.Rand) {
+	select {
+	case <-time.After(time.Duration(200+chance.IntN(800)) * time.Millisecond):
+	case <-t.Context().Done():
+	}
+}
+
+// breakSomething breaks one thing and mends it before it returns.
+func (f *fleet) breakSomething(t *testing.T, chance *rand.Rand) {
+	t.Helper()
+	var victim *clustertest.Node
+	clustertest.Eventually(t, time.Minute, "find the leader", func() (err error) {
+		victim, err = f.leader()
+		return err
+	})
+	what := chance.IntN(4)
+	if what == 3 {
+		victim = f.Up()[chance.IntN(3)]
+	}
+	switch what {
+	case 0:
+		t.Logf("node %d hands over", victim.Number)
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		if err := f.plane(victim).TransferLeadership(ctx); err != nil {
+			t.Logf("not handed over: %v", err)
+		}
+	case 1:
+		t.Logf("node %d is cut off", victim.Number)
+		f.Isolate(victim)
+		f.pause(t, chance)
+		f.Heal(victim)
+	default:
+		t.Logf("node %d dies", victim.Number)
+		f.kill(victim)
+		f.pause(t, chance)
+		victim.Start()
+		victim.AwaitReady()
+	}
+}
+
+// TestNothingIsLostWhileTheClusterGrows adds members under load.
+func TestNothingIsLostWhileTheClusterGrows(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, plan{policy: ledgerPolicy})
+	l := f.work(t, func() {
+		f.grow(3)
+		f.grow(5)
+	})
+	if n := len(l.accepted); n == 0 {
+		t.Error("nothing was accepted")
+	}
+}
+
+func TestABackupHoldsTheEventPlane(t *testing.T) {
+	t.Parallel()
+	old := newFleet(t, 1, plan{policy: served})
+	m := old.plane(old.Up()[0])
+	if _, err := m.Append(t.Context(), message(orders, "kept", "")); err != nil {
+		t.Fatal(err)
+	}
+	var backup bytes.Buffer
+	if err := m.Backup(t.Context(), &backup); err != nil {
+		t.Fatal(err)
+	}
+	restored := newFleet(t, 1, plan{policy: served, backup: &backup})
+	task := works(t, restored.plane(restored.Up()[0]), 1)[0]
+	if got := task.GetMessage().GetId(); got != "kept" {
+		t.Errorf("the restored plane has %s, want kept", got)
+	}
+	settle(t, restored.plane(restored.Up()[0]), task)
+	if _, err := restored.plane(restored.Up()[0]).Append(t.Context(), message(orders, "new", "")); err != nil {
+		t.Fatal(err)
+	}
+	if got := works(t, restored.plane(restored.Up()[0]), 1)[0].GetMessage().GetId(); got != "new" {
+		t.Errorf("the restored plane hands out %s, want new", got)
+	}
+}

@@ -1,0 +1,91 @@
+package broker
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/covey-dev/covey/events/eventspb"
+)
+
+// depths are how full queues are, told by the leader when somebody asks.
+type depths struct {
+	plane            *Plane
+	messages, oldest *prometheus.Desc
+}
+
+var _ prometheus.Collector = (*depths)(nil)
+
+func newDepths(p *Plane) *depths {
+	return &depths{
+		plane:    p,
+		messages: prometheus.NewDesc("covey_events_messages", "Messages of a queue, by place. Told by the events leader.", []string{"queue", "place"}, nil),
+		oldest:   prometheus.NewDesc("covey_events_oldest_seconds", "Age of the oldest message that is not dead.", []string{"queue"}, nil),
+	}
+}
+
+// Describe implements prometheus.Collector.
+func (d *depths) Describe(ch chan<- *prometheus.Desc) {
+	ch <- d.messages
+	ch <- d.oldest
+}
+
+// Collect implements prometheus.Collector. Of more queues than countsMax the fullest have
+// numbers of their own.
+func (d *depths) Collect(ch chan<- prometheus.Metric) {
+	l := d.plane.leading.Load()
+	if l == nil {
+		return
+	}
+	now := l.cfg.clock.Now().UnixMilli()
+	all, err := l.machine.Inspect("", now)
+	if err != nil {
+		l.leases.report(err)
+		return
+	}
+	slices.SortFunc(all.GetQueues(), func(a, b *eventspb.QueueInfo) int { return cmp.Compare(total(b), total(a)) })
+	for i, q := range all.GetQueues() {
+		if i >= countsMax {
+			break
+		}
+		for place, n := range map[string]uint64{"ready": q.GetReady(), "delayed": q.GetDelayed(), "dead": q.GetDead()} {
+			ch <- prometheus.MustNewConstMetric(d.messages, prometheus.GaugeValue, float64(n), q.GetQueue(), place)
+		}
+		age := 0.0
+		if q.GetOldestUnixMs() != 0 {
+			age = float64(max(now-q.GetOldestUnixMs(), 0)) / 1000
+		}
+		ch <- prometheus.MustNewConstMetric(d.oldest, prometheus.GaugeValue, age, q.GetQueue())
+	}
+}
+
+func total(q *eventspb.QueueInfo) uint64 { return q.GetReady() + q.GetDelayed() + q.GetDead() }
+
+// collectors are all metrics of the plane that are not the group's own.
+func (p *Plane) collectors() []prometheus.Collector {
+	return []prometheus.Collector{p.counts.deliveries, p.counts.retries, p.counts.dead, p.gauges}
+}
+
+// registerMetrics registers with the group's registerer, if there is one.
+func (p *Plane) registerMetrics() error {
+	p.gauges = newDepths(p)
+	if p.cfg.Group.Registerer == nil {
+		return nil
+	}
+	var errs []error
+	for _, c := range p.collectors() {
+		errs = append(errs, p.cfg.Group.Registerer.Register(c))
+	}
+	return errors.Join(errs...)
+}
+
+func (p *Plane) unregisterMetrics() {
+	if p.cfg.Group.Registerer == nil {
+		return
+	}
+	for _, c := range p.collectors() {
+		p.cfg.Group.Registerer.Unregister(c)
+	}
+}

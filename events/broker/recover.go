@@ -1,0 +1,74 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/store"
+)
+
+// foundFile tells a node to found the group although the cluster once decided for another.
+const foundFile = "found"
+
+// RecoverConfig says how to repair the event plane of a cluster that lost its quorum for
+// good. The daemon must be stopped.
+type RecoverConfig struct {
+	// Dir is the group's directory.
+	Dir string
+	// Self is this node, with its peer address.
+	Self raftgroup.Server
+	// Backup is where the directory is copied to first. It must not exist.
+	Backup string
+	Logger zerolog.Logger
+}
+
+// Recover makes this node the only voter of the events group. It reports whether the node
+// had events; if not, the group begins anew.
+func Recover(ctx context.Context, cfg RecoverConfig) (kept bool, err error) {
+	if kept, err = holdsGroup(ctx, cfg); err == nil && !kept {
+		err = errors.Join(os.MkdirAll(cfg.Dir, 0o700), os.WriteFile(filepath.Join(cfg.Dir, foundFile), nil, 0o600))
+	} else if err == nil {
+		err = rewriteGroup(ctx, cfg)
+	}
+	if err != nil {
+		return kept, fmt.Errorf("recover events: %w", err)
+	}
+	return kept, nil
+}
+
+// holdsGroup tells a member from a node that only waited to become one.
+func holdsGroup(ctx context.Context, cfg RecoverConfig) (bool, error) {
+	if !raftgroup.HasState(cfg.Dir) {
+		return false, nil
+	}
+	report, err := raftgroup.Recover(ctx, cfg.group(nil))
+	if err != nil {
+		return false, err
+	}
+	return report.Last > 0 || report.Snapshot > 0, nil
+}
+
+func rewriteGroup(ctx context.Context, cfg RecoverConfig) error {
+	m, err := store.Open(filepath.Join(cfg.Dir, stateFile))
+	if err != nil {
+		return err
+	}
+	nobody := func([]*eventspb.Txn, []*eventspb.TxnResult) {}
+	_, err = raftgroup.Recover(ctx, cfg.group(replica{machine: m, learn: nobody}))
+	return errors.Join(err, m.Close())
+}
+
+// group returns the configuration of a repair, or of a look without a state.
+func (c *RecoverConfig) group(state raftgroup.DiskFSM) raftgroup.RecoverConfig {
+	return raftgroup.RecoverConfig{
+		Dir: c.Dir, ID: c.Self.ID, Advertise: c.Self.Addr, Voters: []raftgroup.Server{c.Self},
+		DiskFSM: state, DryRun: state == nil, Backup: c.Backup, Logger: c.Logger,
+	}
+}

@@ -1,0 +1,80 @@
+package broker_test
+
+import (
+	"fmt"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/clustertest"
+	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/broker"
+	"github.com/covey-dev/covey/events/eventspb"
+)
+
+// TestTheLastNodeKeepsItsEvents loses two of three disks for good.
+func TestTheLastNodeKeepsItsEvents(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 3, plan{policy: served})
+	left, err := f.leader() // whose disk has all that was accepted
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := f.plane(left).Append(t.Context(), message(orders, "kept", "")); err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range f.Up() {
+		f.kill(n)
+	}
+	report, err := cluster.Recover(t.Context(), left.Config(), false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	kept, err := broker.Recover(t.Context(), broker.RecoverConfig{
+		Dir: cluster.GroupDir(left.Dir(), "events"), Backup: filepath.Join(left.Dir(), "old-events"),
+		Self: raftgroup.Server{ID: report.New[0].ID, Addr: report.New[0].Addr}, Logger: zerolog.Nop(),
+	})
+	if err != nil || !kept {
+		t.Fatalf("recover: kept %v, %v", kept, err)
+	}
+	left.Start()
+	left.AwaitReady()
+	if got := works(t, f.plane(left), 1)[0].GetMessage().GetId(); got != "kept" {
+		t.Errorf("the node that is left has %s, want kept", got)
+	}
+	if _, err := f.plane(left).Append(t.Context(), message(orders, "new", "")); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestAMessageThatEndsTheOnlyNodeDies is about a leader that is lost with the memory of
+// what it handed out.
+func TestAMessageThatEndsTheOnlyNodeDies(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, plan{policy: func(string) events.Policy {
+		return events.Policy{Serve: true, Attempts: 2, Lease: time.Minute}
+	}})
+	node := f.Up()[0]
+	if _, err := f.plane(node).Append(t.Context(), message(orders, "poison", "")); err != nil {
+		t.Fatal(err)
+	}
+	for attempt := uint32(1); attempt <= 2; attempt++ {
+		if got := works(t, f.plane(node), 1)[0].GetClaim().GetAttempt(); got != attempt {
+			t.Errorf("attempt %d is counted as %d", attempt, got)
+		}
+		f.kill(node)
+		node.Start()
+		node.AwaitReady()
+	}
+	clustertest.Eventually(t, time.Minute, "give the message up", func() error {
+		res, err := f.plane(node).Browse(t.Context(), &eventspb.BrowseRequest{Queue: orders, Dead: true, Max: 10})
+		if err == nil && len(res.GetMessages()) != 1 {
+			err = fmt.Errorf("there are %d dead letters, want 1", len(res.GetMessages()))
+		}
+		return err
+	})
+}

@@ -1,0 +1,185 @@
+package broker
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+
+	"github.com/covey-dev/covey/events/eventspb"
+)
+
+// server answers nodes, with whatever leadership this one has.
+type server struct {
+	eventspb.UnimplementedEventsServer
+
+	// leader returns the present leadership, or a *notLeaderError.
+	leader func() (*leader, error)
+	// caller returns the node that asks.
+	caller func(context.Context) string
+	// held is what this node itself has at work.
+	held *holdings
+}
+
+var _ eventspb.EventsServer = (*server)(nil)
+
+// answer runs f on the leadership and makes errors fit for the way back.
+func answer[R any](s *server, f func(l *leader) (R, error)) (R, error) {
+	l, err := s.leader()
+	if err != nil {
+		var none R
+		return none, toStatus(err)
+	}
+	res, err := f(l)
+	return res, toStatus(unavailable(err))
+}
+
+// Commit implements eventspb.EventsServer.
+func (s *server) Commit(ctx context.Context, req *eventspb.CommitRequest) (*eventspb.CommitResponse, error) {
+	return answer(s, func(l *leader) (*eventspb.CommitResponse, error) {
+		results, err := l.commit(ctx, req.GetTxns())
+		return &eventspb.CommitResponse{Results: results}, err
+	})
+}
+
+// Lease implements eventspb.EventsServer.
+func (s *server) Lease(ctx context.Context, req *eventspb.LeaseRequest) (*eventspb.LeaseResponse, error) {
+	return answer(s, func(l *leader) (*eventspb.LeaseResponse, error) {
+		batches, err := l.leases.lease(ctx, s.caller(ctx), req)
+		return &eventspb.LeaseResponse{Batches: batches, Term: l.cfg.term}, err
+	})
+}
+
+// Renew implements eventspb.EventsServer.
+func (s *server) Renew(ctx context.Context, req *eventspb.RenewRequest) (*eventspb.RenewResponse, error) {
+	return answer(s, func(l *leader) (*eventspb.RenewResponse, error) {
+		var res *eventspb.RenewResponse
+		err := l.leases.ask(ctx, func() { res = l.leases.renew(s.caller(ctx), req) })
+		if err != nil {
+			return nil, err // the request may still be looked at
+		}
+		return res, nil
+	})
+}
+
+// Read implements eventspb.EventsServer.
+func (s *server) Read(ctx context.Context, req *eventspb.ReadRequest) (*eventspb.ReadResponse, error) {
+	return answer(s, func(l *leader) (*eventspb.ReadResponse, error) { return l.read(ctx, req) })
+}
+
+// Get implements eventspb.EventsServer.
+func (s *server) Get(ctx context.Context, req *eventspb.GetRequest) (*eventspb.GetResponse, error) {
+	return answer(s, func(l *leader) (*eventspb.GetResponse, error) {
+		if err := l.proposer.current(ctx); err != nil {
+			return nil, err
+		}
+		item, err := l.machine.Item(req.GetSpace(), req.GetKey())
+		return &eventspb.GetResponse{Item: item}, err
+	})
+}
+
+// Range implements eventspb.EventsServer.
+func (s *server) Range(ctx context.Context, req *eventspb.RangeRequest) (*eventspb.RangeResponse, error) {
+	return answer(s, func(l *leader) (*eventspb.RangeResponse, error) {
+		if err := l.proposer.current(ctx); err != nil {
+			return nil, err
+		}
+		return l.machine.Range(req)
+	})
+}
+
+// Inspect implements eventspb.EventsServer.
+func (s *server) Inspect(ctx context.Context, req *eventspb.InspectRequest) (*eventspb.InspectResponse, error) {
+	return answer(s, func(l *leader) (*eventspb.InspectResponse, error) { return l.inspect(ctx, req.GetPrefix()) })
+}
+
+// Browse implements eventspb.EventsServer.
+func (s *server) Browse(ctx context.Context, req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, error) {
+	return answer(s, func(l *leader) (*eventspb.BrowseResponse, error) { return l.browse(ctx, req) })
+}
+
+// Cancel implements eventspb.EventsServer.
+func (s *server) Cancel(ctx context.Context, req *eventspb.CancelRequest) (*eventspb.CancelResponse, error) {
+	return answer(s, func(l *leader) (*eventspb.CancelResponse, error) {
+		found, err := l.cancel(ctx, req.GetPrefix(), req.GetId())
+		return &eventspb.CancelResponse{Message: found}, err
+	})
+}
+
+// blobsPage is how many names of blobs travel at once.
+const blobsPage = 10_000
+
+// Blobs implements eventspb.EventsServer.
+func (s *server) Blobs(ctx context.Context, req *eventspb.BlobsRequest) (*eventspb.BlobsResponse, error) {
+	return answer(s, func(l *leader) (*eventspb.BlobsResponse, error) {
+		if err := l.proposer.current(ctx); err != nil {
+			return nil, err
+		}
+		digests, err := l.machine.Blobs(req.GetAfter(), blobsPage)
+		return &eventspb.BlobsResponse{Digests: digests}, err
+	})
+}
+
+// Holding implements eventspb.EventsServer: what every node answers a new leader.
+func (s *server) Holding(_ context.Context, req *eventspb.HoldingRequest) (*eventspb.HoldingResponse, error) {
+	return &eventspb.HoldingResponse{Held: s.held.tell(req.GetTerm())}, nil
+}
+
+// direct is a client of the server in the same process.
+type direct struct{ server eventspb.EventsServer }
+
+var _ eventspb.EventsClient = direct{}
+
+// Commit implements eventspb.EventsClient.
+func (d direct) Commit(ctx context.Context, req *eventspb.CommitRequest, _ ...grpc.CallOption) (*eventspb.CommitResponse, error) {
+	return d.server.Commit(ctx, req)
+}
+
+// Lease implements eventspb.EventsClient.
+func (d direct) Lease(ctx context.Context, req *eventspb.LeaseRequest, _ ...grpc.CallOption) (*eventspb.LeaseResponse, error) {
+	return d.server.Lease(ctx, req)
+}
+
+// Renew implements eventspb.EventsClient.
+func (d direct) Renew(ctx context.Context, req *eventspb.RenewRequest, _ ...grpc.CallOption) (*eventspb.RenewResponse, error) {
+	return d.server.Renew(ctx, req)
+}
+
+// Read implements eventspb.EventsClient.
+func (d direct) Read(ctx context.Context, req *eventspb.ReadRequest, _ ...grpc.CallOption) (*eventspb.ReadResponse, error) {
+	return d.server.Read(ctx, req)
+}
+
+// Get implements eventspb.EventsClient.
+func (d direct) Get(ctx context.Context, req *eventspb.GetRequest, _ ...grpc.CallOption) (*eventspb.GetResponse, error) {
+	return d.server.Get(ctx, req)
+}
+
+// Range implements eventspb.EventsClient.
+func (d direct) Range(ctx context.Context, req *eventspb.RangeRequest, _ ...grpc.CallOption) (*eventspb.RangeResponse, error) {
+	return d.server.Range(ctx, req)
+}
+
+// Inspect implements eventspb.EventsClient.
+func (d direct) Inspect(ctx context.Context, req *eventspb.InspectRequest, _ ...grpc.CallOption) (*eventspb.InspectResponse, error) {
+	return d.server.Inspect(ctx, req)
+}
+
+// Browse implements eventspb.EventsClient.
+func (d direct) Browse(ctx context.Context, req *eventspb.BrowseRequest, _ ...grpc.CallOption) (*eventspb.BrowseResponse, error) {
+	return d.server.Browse(ctx, req)
+}
+
+// Cancel implements eventspb.EventsClient.
+func (d direct) Cancel(ctx context.Context, req *eventspb.CancelRequest, _ ...grpc.CallOption) (*eventspb.CancelResponse, error) {
+	return d.server.Cancel(ctx, req)
+}
+
+// Holding implements eventspb.EventsClient.
+func (d direct) Holding(ctx context.Context, req *eventspb.HoldingRequest, _ ...grpc.CallOption) (*eventspb.HoldingResponse, error) {
+	return d.server.Holding(ctx, req)
+}
+
+// Blobs implements eventspb.EventsClient.
+func (d direct) Blobs(ctx context.Context, req *eventspb.BlobsRequest, _ ...grpc.CallOption) (*eventspb.BlobsResponse, error) {
+	return d.server.Blobs(ctx, req)
+}

@@ -1,0 +1,119 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/store"
+	"github.com/covey-dev/covey/internal/clock"
+)
+
+// Solo is the event plane of a single process, without Raft: everything is synced to
+// one disk. It is for tests and tools; a cluster that may grow uses Open.
+type Solo struct {
+	*Client
+
+	machine *store.Machine
+	leader  *leader
+	stop    context.CancelFunc
+	tasks   sync.WaitGroup
+	once    sync.Once
+	err     error
+}
+
+// OpenSolo opens the state in a file, or makes it. Policy tells how queues are handed
+// out; see events.Policy. Close ends it.
+func OpenSolo(path string, policy func(name string) events.Policy, log zerolog.Logger) (*Solo, error) {
+	return openSolo(path, policy, log, clock.System{})
+}
+
+func openSolo(path string, policy func(name string) events.Policy, log zerolog.Logger, clk clock.Clock) (*Solo, error) {
+	m, err := store.Open(path)
+	if err != nil {
+		return nil, fmt.Errorf("open the event plane: %w", err)
+	}
+	disk := &onDisk{machine: m}
+	s := &Solo{machine: m}
+	s.leader = newLeader(leaderConfig{
+		policy: policy, clock: clk, log: log, counts: newCounts(), term: 1,
+		journal: path + "." + journalFile,
+		recover: func(context.Context, func(string, []*eventspb.Held)) {},
+	}, m, disk)
+	disk.learn = s.leader.learn
+	srv := &server{
+		leader: func() (*leader, error) { return s.leader, nil },
+		caller: func(context.Context) string { return soloNode },
+	}
+	s.Client = newClient(toSelf{direct{srv}}, log)
+	srv.held = s.held
+	ctx, stop := context.WithCancel(context.Background())
+	s.stop = stop
+	s.tasks.Go(func() { s.leader.run(ctx) })
+	s.tasks.Go(func() { s.keep(ctx) })
+	return s, nil
+}
+
+// PoliciesChanged has the policies of all queues asked for again.
+func (s *Solo) PoliciesChanged() { s.leader.policiesChanged() }
+
+// Close ends all calls and closes the file. It is idempotent.
+func (s *Solo) Close() error {
+	s.once.Do(func() {
+		s.stop()
+		s.Client.close()
+		s.tasks.Wait()
+		s.err = s.machine.Close()
+	})
+	return s.err
+}
+
+// soloNode is the name of the only node.
+const soloNode = "solo"
+
+// toSelf is the way to the only node.
+type toSelf struct{ service direct }
+
+var _ route = toSelf{}
+
+func (t toSelf) reach(context.Context, string) (eventspb.EventsClient, error) { return t.service, nil }
+
+func (t toSelf) guess() string { return soloNode }
+
+// onDisk commits to one file. Its entries go through their encoding, as those of a log
+// would.
+type onDisk struct {
+	machine *store.Machine
+	learn   func([]*eventspb.Txn, []*eventspb.TxnResult)
+	mu      sync.Mutex // one entry at a time, in order
+}
+
+var _ proposer = (*onDisk)(nil)
+
+func (d *onDisk) propose(_ context.Context, txns []*eventspb.Txn, _ bool) ([]*eventspb.TxnResult, error) {
+	data, err := store.Encode(txns)
+	if err != nil {
+		return nil, err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	entry, err := store.Decode(d.machine.Applied()+1, data)
+	if err != nil {
+		return nil, err
+	}
+	results, err := d.machine.Apply([]store.Entry{entry})
+	if err != nil {
+		return nil, err
+	}
+	if err := d.machine.Sync(); err != nil {
+		return nil, fmt.Errorf("%w: %w", events.ErrOutcomeUnknown, err)
+	}
+	d.learn(entry.Txns, results[0])
+	return results[0], nil
+}
+
+func (d *onDisk) current(context.Context) error { return nil }

@@ -1,0 +1,98 @@
+package broker_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/clustertest"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+)
+
+// served hands every queue to whoever asks. Claims last, because a busy machine may hold
+// their renewal up.
+func served(string) events.Policy { return events.Policy{Serve: true, Lease: time.Minute} }
+
+// message is an event that can be appended again after an unknown outcome.
+func message(queue, id, key string) *eventspb.Append {
+	return &eventspb.Append{Queue: queue, Dedup: id, Message: events.Encode(&eventspb.Message{Id: id, Key: key, Body: []byte(id)})}
+}
+
+// works takes n messages at a node.
+func works(t *testing.T, m *member, n int) []*events.Task {
+	t.Helper()
+	var tasks []*events.Task
+	clustertest.Eventually(t, time.Minute, "get messages", func() error {
+		got, err := m.Lease(t.Context(), &eventspb.LeaseRequest{Max: int32(n - len(tasks)), WaitMs: 500})
+		for _, w := range got {
+			tasks = append(tasks, w.Tasks...)
+		}
+		if err == nil && len(tasks) < n {
+			err = fmt.Errorf("got %d messages, want %d", len(tasks), n)
+		}
+		return err
+	})
+	return tasks
+}
+
+func TestTransfersStartNoJobTwice(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 3, plan{policy: served})
+	const jobs = 9
+	var batch []*eventspb.Append
+	for i := range jobs {
+		batch = append(batch, message("async/shop/slow", fmt.Sprint("job-", i), ""))
+	}
+	planes := f.Up()
+	if _, err := f.plane(planes[0]).Append(t.Context(), batch...); err != nil {
+		t.Fatal(err)
+	}
+	var running []*events.Task
+	for _, n := range planes {
+		running = append(running, works(t, f.plane(n), jobs/len(planes))...)
+	}
+	for i := range 20 {
+		var before *clustertest.Node
+		clustertest.Eventually(t, time.Minute, "hand the leadership over", func() (err error) {
+			if before, err = f.leader(); err != nil {
+				return err
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			defer cancel()
+			return f.plane(before).TransferLeadership(ctx)
+		})
+		// What is new comes at once, and what is at work does not.
+		id := fmt.Sprint("new-", i)
+		if _, err := f.plane(before).Append(t.Context(), message("async/shop/quick", id, "")); err != nil {
+			t.Fatal(err)
+		}
+		for _, task := range works(t, f.plane(planes[i%len(planes)]), 1) {
+			if got := task.GetMessage().GetId(); got != id {
+				t.Fatalf("after transfer %d %s was handed out, want %s", i, got, id)
+			}
+			settle(t, f.plane(planes[i%len(planes)]), task)
+		}
+	}
+	for i, task := range running {
+		if err := context.Cause(task.Void); err != nil {
+			t.Errorf("the claim on %s was lost: %v", task.GetMessage().GetId(), err)
+		}
+		settle(t, f.plane(planes[i/(jobs/len(planes))]), task)
+	}
+	got, err := f.plane(planes[0]).Lease(t.Context(), &eventspb.LeaseRequest{Max: jobs, WaitMs: 100})
+	if err != nil || len(got) > 0 {
+		t.Fatalf("after all was done %v, %v was handed out", got, err)
+	}
+}
+
+// settle ends a claim, again if nobody knows whether that has happened.
+func settle(t *testing.T, m *member, task *events.Task) {
+	t.Helper()
+	err := m.Settle(t.Context(), &eventspb.Settle{Claim: task.GetClaim(), Verdict: eventspb.Verdict_VERDICT_DONE})
+	if err != nil && !errors.Is(err, events.ErrOutcomeUnknown) {
+		t.Fatalf("settle %s: %v", task.GetMessage().GetId(), err)
+	}
+}

@@ -1,0 +1,88 @@
+package broker
+
+import (
+	"bytes"
+	"context"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+)
+
+// slowLog is a proposer that notes which transactions come together, by their dedup.
+type slowLog struct {
+	mu       sync.Mutex
+	together [][]string
+}
+
+func (p *slowLog) propose(_ context.Context, txns []*eventspb.Txn, _ bool) ([]*eventspb.TxnResult, error) {
+	time.Sleep(time.Second)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var all []string
+	for _, txn := range txns {
+		all = append(all, txn.GetDedup())
+	}
+	p.together = append(p.together, all)
+	return make([]*eventspb.TxnResult, len(txns)), nil
+}
+
+func (p *slowLog) current(context.Context) error { return nil }
+
+func TestWhatCameTogetherIsProposedTogether(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		p := &slowLog{}
+		w := newWriter(p)
+		large := []*eventspb.Append{{Message: bytes.Repeat([]byte("x"), batchBytes*2/5)}}
+		var commits sync.WaitGroup
+		for _, call := range [][]string{{"first"}, {"other"}, {"a", "b"}} {
+			commits.Go(func() {
+				var txns []*eventspb.Txn
+				for _, dedup := range call {
+					txns = append(txns, &eventspb.Txn{Appends: large, Dedup: dedup})
+				}
+				if results, err := w.commit(t.Context(), txns...); err != nil || len(results) != len(call) {
+					t.Errorf("%v: %v, %v", call, results, err)
+				}
+			})
+			synctest.Wait()
+		}
+		commits.Wait()
+		w.close()
+		if !slices.ContainsFunc(p.together, func(batch []string) bool { return slices.Contains(batch, "a") && slices.Contains(batch, "b") }) {
+			t.Errorf("proposed as %v", p.together)
+		}
+	})
+}
+
+func TestPurgeThatNobodyWaitsForStopsNoQueue(t *testing.T) {
+	t.Parallel()
+	s, err := OpenSolo(filepath.Join(t.TempDir(), "events.db"), func(string) events.Policy { return events.Policy{Serve: true} }, zerolog.Nop())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	const q = "async/shop/f"
+	if _, err := s.Append(t.Context(), &eventspb.Append{Queue: q, Message: events.Encode(&eventspb.Message{Id: "a"})}); err != nil {
+		t.Fatal(err)
+	}
+	busy := make(chan struct{})
+	s.leader.leases.post(func() { <-busy })
+	over, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := s.leader.commit(over, []*eventspb.Txn{{Purges: []*eventspb.Purge{{Queue: q, Seqs: []uint64{99}}}}}); err == nil {
+		t.Error("a purge that nobody waits for has an answer")
+	}
+	close(busy)
+	if works, err := s.Lease(t.Context(), &eventspb.LeaseRequest{Max: 1, WaitMs: 10_000}); err != nil || len(works) != 1 {
+		t.Errorf("handed out %v, %v", works, err)
+	}
+}

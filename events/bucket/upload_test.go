@@ -1,0 +1,152 @@
+package bucket_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/events/eventspb"
+)
+
+func (f *fixture) begin(key string) *bucket.Upload {
+	f.t.Helper()
+	u, err := f.Begin(context.Background(), pictures, &eventspb.Upload{Key: key, Metadata: map[string]string{"k": "v"}})
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	u, err = f.Upload(context.Background(), pictures, key, u.ID)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return u
+}
+
+func (f *fixture) part(u *bucket.Upload, number int, content []byte) bucket.Part {
+	f.t.Helper()
+	o, err := f.PutPart(context.Background(), pictures, u, number, bytes.NewReader(content), nil)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return bucket.Part{Number: number, ETag: o.GetEtag()}
+}
+
+func TestPartsBecomeOneObject(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	u := f.begin("film")
+	first, last := random(bucket.PartMin), random(10)
+	parts := []bucket.Part{f.part(u, 2, first), f.part(u, 10, last)}
+	f.part(u, 3, []byte("not wanted"))
+	f.part(u, 2, first) // sent again
+	if _, err := f.Get(t.Context(), pictures, "film"); !errors.Is(err, bucket.ErrNotFound) {
+		t.Errorf("before it is complete: %v", err)
+	}
+	done, err := f.Complete(t.Context(), pictures, u, parts, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := f.Get(t.Context(), pictures, "film")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !strings.HasSuffix(got.GetEtag(), "-2") || got.GetEtag() != done.GetEtag() || got.GetMetadata()["k"] != "v" {
+		t.Errorf("got %v", got)
+	}
+	if !bytes.Equal(f.read(got, 0, got.GetBytes()), append(first, last...)) {
+		t.Error("the content is not that of the parts")
+	}
+	if over := f.read(got, bucket.PartMin-2, 5); !bytes.Equal(over, append(first[bucket.PartMin-2:], last[:3]...)) {
+		t.Errorf("across the parts: %x", over)
+	}
+	if len(f.items.Changes("bucket/default/pictures")) != 1 {
+		t.Error("it was not told once")
+	}
+	if _, err := f.Complete(t.Context(), pictures, u, parts, nil); !errors.Is(err, bucket.ErrBadPart) && !errors.Is(err, bucket.ErrNoUpload) {
+		t.Errorf("again: %v", err)
+	}
+	if _, err := f.PutPart(t.Context(), pictures, u, 1, strings.NewReader("late"), nil); !errors.Is(err, bucket.ErrNoUpload) {
+		t.Errorf("a late part: %v", err)
+	}
+	if n := len(f.items.Named()); n != 2 {
+		t.Errorf("%d blobs are named, want the object's two", n)
+	}
+}
+
+func TestUploadsAreRefusedWhatIsNotThere(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	u := f.begin("film")
+	small, other := f.part(u, 1, []byte("small")), f.part(u, 2, []byte("other"))
+	for _, tc := range []struct {
+		name  string
+		parts []bucket.Part
+		want  error
+	}{
+		{"none", nil, bucket.ErrBadPart},
+		{"order", []bucket.Part{other, small}, bucket.ErrPartOrder},
+		{"twice", []bucket.Part{small, small}, bucket.ErrSmallPart},
+		{"small", []bucket.Part{small, other}, bucket.ErrSmallPart},
+		{"absent", []bucket.Part{{Number: 3, ETag: small.ETag}}, bucket.ErrBadPart},
+		{"changed", []bucket.Part{{Number: 1, ETag: other.ETag}}, bucket.ErrBadPart},
+	} {
+		if _, err := f.Complete(t.Context(), pictures, u, tc.parts, nil); !errors.Is(err, tc.want) {
+			t.Errorf("%s: got %v, want %v", tc.name, err, tc.want)
+		}
+	}
+	if _, err := f.Upload(t.Context(), pictures, "other", u.ID); !errors.Is(err, bucket.ErrNoUpload) {
+		t.Errorf("another key: %v", err)
+	}
+	if err := f.Abort(t.Context(), pictures, u); err != nil {
+		t.Fatal(err)
+	}
+	if left, err := f.Uploads(t.Context(), pictures, ""); err != nil || len(left) != 0 {
+		t.Errorf("left: %v, %v", left, err)
+	}
+	if empty, err := f.Empty(t.Context(), pictures); err != nil || !empty {
+		t.Errorf("the bucket is not empty: %v", err)
+	}
+	if err := f.Abort(t.Context(), pictures, u); !errors.Is(err, bucket.ErrNoUpload) {
+		t.Errorf("again: %v", err)
+	}
+}
+
+// TestManyPiecesAreJoined completes an upload that has more pieces than an item can
+// list.
+func TestManyPiecesAreJoined(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.SetPieces(2<<20, 4)
+	u := f.begin("film")
+	content := random(3*bucket.PartMin + 7)
+	var parts []bucket.Part
+	for i := range 4 {
+		parts = append(parts, f.part(u, i+1, content[i*bucket.PartMin:min((i+1)*bucket.PartMin, len(content))]))
+	}
+	done, err := f.Complete(t.Context(), pictures, u, parts, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if n := len(done.GetPieces()); n != 4 {
+		t.Errorf("%d pieces", n)
+	}
+	if !bytes.Equal(f.read(done, 0, done.GetBytes()), content) {
+		t.Error("the content is not that of the parts")
+	}
+}
+
+func TestContentIsCutIntoPieces(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.SetPieces(10<<10, 4)
+	want := random(31 << 10)
+	o := f.put("x", want)
+	if len(o.GetPieces()) != 4 || !bytes.Equal(f.read(o, 0, o.GetBytes()), want) || !bytes.Equal(f.read(o, 15<<10, 10<<10), want[15<<10:25<<10]) {
+		t.Errorf("%d pieces", len(o.GetPieces()))
+	}
+	if _, err := f.Put(t.Context(), pictures, "y", bytes.NewReader(random(41<<10)), bucket.Write{}); !errors.Is(err, bucket.ErrTooLarge) {
+		t.Errorf("too many pieces: %v", err)
+	}
+}

@@ -1,0 +1,230 @@
+package dispatch
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/format"
+	"github.com/covey-dev/covey/node/invoke"
+)
+
+// closing is the end of a claim with all that is written together with it.
+type closing struct {
+	settle  *eventspb.Settle
+	appends []*eventspb.Append
+	puts    []*eventspb.Put
+	// void ends when there is nothing left to settle.
+	void context.Context
+}
+
+// close says how each task is to be settled. Tasks whose claims are void are not.
+func (j *job) close(ctx context.Context) []closing {
+	var all []closing
+	now := j.d.cfg.Clock.Now()
+	for i, t := range j.tasks {
+		o := &j.outcomes[i]
+		if o.kind == void {
+			j.d.metrics.lost.WithLabelValues(j.queue).Inc()
+			continue
+		}
+		c := closing{settle: j.verdict(t.Delivery, o, now), void: t.Void}
+		if final(c.settle) && !o.unwanted {
+			if err := j.followed(ctx, &c, t, o); err != nil {
+				// What follows cannot be kept. The message stays, and says why.
+				j.d.log.Warn().Err(err).Str("queue", j.queue).Str("invocation", t.GetMessage().GetId()).Msg("what follows an event cannot be stored")
+				c = closing{void: t.Void, settle: &eventspb.Settle{
+					Claim: t.GetClaim(), Verdict: eventspb.Verdict_VERDICT_RETRY, Reason: err.Error(),
+					NotBeforeUnixMs: now.Add(j.rule.Retry.pause(t.GetClaim().GetAttempt())).UnixMilli(),
+				}}
+			}
+		}
+		all = append(all, c)
+	}
+	return all
+}
+
+func final(s *eventspb.Settle) bool {
+	return s.GetVerdict() == eventspb.Verdict_VERDICT_DONE || s.GetVerdict() == eventspb.Verdict_VERDICT_DEAD
+}
+
+// reasonMax is how much a message keeps of why it failed.
+const reasonMax = 4 << 10
+
+// verdict turns an outcome into the settlement of the claim, by the queue's rule.
+func (j *job) verdict(t *eventspb.Delivery, o *outcome, now time.Time) *eventspb.Settle {
+	// A function can say anything, at any length.
+	reason := strings.ToValidUTF8(o.reason[:min(len(o.reason), reasonMax)], "\uFFFD")
+	s := &eventspb.Settle{Claim: t.GetClaim(), Reason: reason}
+	attempt := t.GetClaim().GetAttempt()
+	switch o.kind {
+	case succeeded, cancelled:
+		s.Verdict, o.condition = eventspb.Verdict_VERDICT_DONE, format.Success
+	case interrupted:
+		s.Verdict = eventspb.Verdict_VERDICT_RETRY
+	case idled:
+		s.Verdict = eventspb.Verdict_VERDICT_RELEASE
+		if j.d.draining.Err() == nil { // else another node can have it at once
+			s.NotBeforeUnixMs = now.Add(max(o.after, idle(now.Sub(time.UnixMilli(t.GetMessage().GetTimeUnixMs()))))).UnixMilli()
+		}
+	case failed:
+		if int(attempt) < j.rule.Retry.Attempts {
+			s.Verdict = eventspb.Verdict_VERDICT_RETRY
+			s.NotBeforeUnixMs = now.Add(max(o.after, j.rule.Retry.pause(attempt))).UnixMilli()
+			break
+		}
+		fallthrough
+	default:
+		s.Verdict = eventspb.Verdict_VERDICT_DEAD
+		if o.condition == "" {
+			o.condition = format.RetriesExhausted
+		}
+	}
+	return s
+}
+
+// followTries is how often a store that does not take what follows is asked again. The
+// function would run once more for it.
+const followTries = 6
+
+// followed is follow with patience.
+func (j *job) followed(ctx context.Context, c *closing, t *events.Task, o *outcome) error {
+	for n := uint32(1); ; n++ {
+		next := *c
+		err := j.follow(ctx, &next, t.Delivery, o)
+		if err == nil {
+			*c = next
+			return nil
+		}
+		if n == followTries || !sleep(ctx, again(n)) {
+			return err
+		}
+	}
+}
+
+// follow adds what comes after a message that is done or given up: its result, its
+// callback, and the record for a destination.
+func (j *job) follow(ctx context.Context, c *closing, t *eventspb.Delivery, o *outcome) error {
+	now := j.d.cfg.Clock.Now()
+	if o.next != nil {
+		c.appends = append(c.appends, o.next)
+	}
+	if j.rule.KeepResult > 0 {
+		put, err := j.result(ctx, t, o, now)
+		if err != nil {
+			return err
+		}
+		c.puts = append(c.puts, put)
+	}
+	if o.kind == cancelled || depthOf(t.GetMessage()) > invoke.MaxDepth {
+		return nil // a record of the end of a loop would go on with it
+	}
+	if url := t.GetMessage().GetAttributes()[attrCallback]; url != "" {
+		m, err := j.callback(ctx, url, t, o, now)
+		if err != nil {
+			return err
+		}
+		c.appends = append(c.appends, m)
+	}
+	to := j.rule.OnFailure
+	if o.kind == succeeded {
+		to = j.rule.OnSuccess
+	}
+	if to == nil {
+		return nil
+	}
+	body, err := recordOf(j.rule, t, o, now)
+	if err != nil {
+		return fmt.Errorf("make the record for %s %s: %w", to.Kind, to.Name, err)
+	}
+	m, err := j.d.message(ctx, t.GetMessage(), "application/json", body, now)
+	if err != nil {
+		return err
+	}
+	m.Attributes[events.AttrSource] = "lambda"
+	m.Attributes[events.AttrType] = "Lambda Function Invocation Result - Failure"
+	if o.kind == succeeded {
+		m.Attributes[events.AttrType] = "Lambda Function Invocation Result - Success"
+	}
+	c.appends = append(c.appends, j.d.forward(j.rule.App, j.rule.Function, *to, m))
+	return nil
+}
+
+// result stores what became of the message, for those who ask by its id.
+func (j *job) result(ctx context.Context, t *eventspb.Delivery, o *outcome, now time.Time) (*eventspb.Put, error) {
+	res := resultOf(j.rule, t, o, now)
+	put := &eventspb.Put{Space: ResultSpace(j.rule.App), Key: t.GetMessage().GetId(), ExpiresUnixMs: now.Add(j.rule.KeepResult).UnixMilli()}
+	if o.answer != nil {
+		res.Body, res.Bytes = o.answer.body, int64(len(o.answer.body))
+		if len(res.Body) > resultInline {
+			digest, _, err := j.d.cfg.Blobs.Put(ctx, bytes.NewReader(res.Body))
+			if err != nil {
+				return nil, fmt.Errorf("store the function's answer: %w", err)
+			}
+			res.Body, res.Blob, put.Blobs = nil, digest, []string{digest}
+		}
+	}
+	value, err := json.Marshal(res)
+	if err != nil {
+		return nil, fmt.Errorf("encode result: %w", err)
+	}
+	put.Value = value
+	return put, nil
+}
+
+// callback is the request that tells a URL what the function answered, in the way of
+// OpenFaaS.
+func (j *job) callback(ctx context.Context, url string, t *eventspb.Delivery, o *outcome, now time.Time) (*eventspb.Append, error) {
+	body, contentType, status, took := []byte(nil), "", 500, time.Duration(0)
+	if a := o.answer; a != nil {
+		body, contentType, took = a.body, a.contentType, a.took
+		switch {
+		case a.failure != nil:
+			body, contentType = failureBody(a.failure), "application/json"
+		case a.status != 0:
+			status = a.status
+		default:
+			status = 200
+		}
+	}
+	m, err := j.d.message(ctx, t.GetMessage(), contentType, body, now)
+	if err != nil {
+		return nil, err
+	}
+	for name, value := range map[string]string{
+		"X-Call-Id": t.GetMessage().GetId(), "X-Function-Name": j.rule.Function, "X-Function-Status": strconv.Itoa(status),
+		"X-Duration-Seconds": strconv.FormatFloat(took.Seconds(), 'f', 6, 64),
+	} {
+		m.Attributes[attrHeader+name] = value
+	}
+	return j.d.forward(j.rule.App, j.rule.Function, Destination{Kind: ToURL, Name: url}, m), nil
+}
+
+// message makes a message that follows from another one, with a large content in the
+// blob store.
+func (d *Dispatcher) message(ctx context.Context, after *eventspb.Message, contentType string, body []byte, now time.Time) (*eventspb.Message, error) {
+	m := &eventspb.Message{
+		Id: ulid.MustNew(ulid.Timestamp(now), ulid.DefaultEntropy()).String(), ContentType: contentType, TimeUnixMs: now.UnixMilli(),
+		Body: body, Attributes: map[string]string{events.AttrDepth: depthText(depthOf(after) + 1)},
+	}
+	if trace := after.GetAttributes()[events.AttrTrace]; trace != "" {
+		m.Attributes[events.AttrTrace] = trace
+	}
+	if len(body) <= events.BodyMax {
+		return m, nil
+	}
+	digest, size, err := d.cfg.Blobs.Put(ctx, bytes.NewReader(body))
+	if err != nil {
+		return nil, fmt.Errorf("store what follows the event: %w", err)
+	}
+	m.Body, m.Blob, m.BlobBytes = nil, digest, size
+	return m, nil
+}

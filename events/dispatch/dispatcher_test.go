@@ -1,0 +1,392 @@
+package dispatch
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/egress"
+	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
+)
+
+const asyncF = "async/default/f"
+
+// bench is a dispatcher over a plane in memory, with functions that do what the test says.
+type bench struct {
+	*plane
+	d     *Dispatcher
+	rule  *Rule
+	rules map[string]*Rule
+
+	mu    sync.Mutex
+	calls []*invoke.Request // guarded by mu
+	sent  []*http.Request   // guarded by mu
+	blobs map[string][]byte // guarded by mu
+
+	invoke func(ctx context.Context, req *invoke.Request) (*invoke.Response, error)
+	answer func(*http.Request) (*egress.Answer, error)
+	exists func(Destination) bool
+}
+
+// Invoke implements Invoker.
+func (b *bench) Invoke(ctx context.Context, req *invoke.Request) (*invoke.Response, error) {
+	b.mu.Lock()
+	b.calls = append(b.calls, req)
+	b.mu.Unlock()
+	return b.invoke(ctx, req)
+}
+
+// Send implements Sender.
+func (b *bench) Send(_ context.Context, req *http.Request) (*egress.Answer, error) {
+	b.mu.Lock()
+	b.sent = append(b.sent, req)
+	b.mu.Unlock()
+	return b.answer(req)
+}
+
+// Put implements Blobs.
+func (b *bench) Put(_ context.Context, r io.Reader) (string, int64, error) {
+	body, err := io.ReadAll(r)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	digest := fmt.Sprint("blob", len(b.blobs))
+	b.blobs[digest] = body
+	return digest, int64(len(body)), err
+}
+
+// Open implements Blobs.
+func (b *bench) Open(_ context.Context, digest string) (io.ReadCloser, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	body, ok := b.blobs[digest]
+	if !ok {
+		return nil, errors.New("no such blob")
+	}
+	return io.NopCloser(bytes.NewReader(body)), nil
+}
+
+// requests are what the functions were invoked with so far.
+func (b *bench) requests() []*invoke.Request {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.Clone(b.calls)
+}
+
+func (b *bench) invoked() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.calls)
+}
+
+// run runs a dispatcher in fake time; the test ends it by returning.
+func run(t *testing.T, test func(t *testing.T, b *bench)) {
+	t.Helper()
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		b := &bench{plane: newPlane(), rule: &Rule{App: "default", Function: "f", Retry: DefaultRetry(), KeepResult: time.Hour}, blobs: map[string][]byte{}}
+		b.rules = map[string]*Rule{asyncF: b.rule}
+		b.invoke = func(context.Context, *invoke.Request) (*invoke.Response, error) {
+			return &invoke.Response{Body: []byte(`"ok"`)}, nil
+		}
+		b.answer = func(*http.Request) (*egress.Answer, error) { return &egress.Answer{Status: 200}, nil }
+		b.exists = func(Destination) bool { return true }
+		cfg := DefaultConfig()
+		cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = b.plane, b.plane, b, b, b
+		cfg.Rules = func(queue string) *Rule { return b.rules[queue] }
+		cfg.Exists = func(_ string, to Destination) bool { return b.exists(to) }
+		cfg.Ordered = func(_, queue string) bool { return queue == "ordered" }
+		cfg.Registerer = prometheus.NewRegistry()
+		d, err := New(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		b.d = d
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := make(chan error, 1)
+		go func() { ended <- d.Run(ctx) }()
+		test(t, b)
+		cancel()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// call accepts an asynchronous call of f.
+func (b *bench) call(t *testing.T, id string, change func(*Call)) {
+	t.Helper()
+	c := &Call{Request: invoke.Request{ID: id, App: "default", Function: "f", Body: []byte(`{"n":1}`), ContentType: "application/json"}}
+	if change != nil {
+		change(c)
+	}
+	b.accept(t, c.Message(time.Now()))
+}
+
+// accept puts the message of a call into the queue of f.
+func (b *bench) accept(t *testing.T, m *eventspb.Message) {
+	t.Helper()
+	if _, err := b.Append(t.Context(), &eventspb.Append{Queue: "async/default/f", Message: events.Encode(m)}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// result is what is kept of a call.
+func (b *bench) result(t *testing.T, id string) *Result {
+	t.Helper()
+	b.plane.mu.Lock()
+	defer b.plane.mu.Unlock()
+	put := b.items[ResultSpace("default")+id]
+	if put == nil {
+		t.Fatalf("no result for %s", id)
+	}
+	r, err := ReadResult(&eventspb.Item{Key: id, Value: put.GetValue()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+func TestSuccessIsSettledWithItsResult(t *testing.T) {
+	run(t, func(t *testing.T, b *bench) {
+		b.call(t, "r1", func(c *Call) {
+			c.Qualifier, c.Trace, c.Caller, c.Key, c.Depth = "beta", "00-trace", "token", "k", 2
+			c.Attributes = map[string]string{"width": "200", attrCallback: "http://forged"}
+		})
+		synctest.Wait()
+		if left := b.left(asyncF); len(left) != 0 {
+			t.Fatalf("left: %v", left)
+		}
+		req := b.requests()[0]
+		if req.ID != "r1" || req.Qualifier != "beta" || req.Trace != "00-trace" || req.Caller != "token" || req.Key != "k" || req.Depth != 2 || req.Queue != asyncF {
+			t.Errorf("request %+v", req)
+		}
+		if len(req.Attributes) != 1 || req.Attributes["width"] != "200" {
+			t.Errorf("attributes %v", req.Attributes)
+		}
+		if r := b.result(t, "r1"); r.Status != StatusSucceeded || string(r.Body) != `"ok"` || r.Attempts != 1 {
+			t.Errorf("result %+v", r)
+		}
+	})
+}
+
+func TestFailuresAreTriedAgainAndThenDead(t *testing.T) {
+	run(t, func(t *testing.T, b *bench) {
+		b.invoke = func(context.Context, *invoke.Request) (*invoke.Response, error) {
+			return &invoke.Response{FunctionError: &plugins.FunctionError{Type: "Boom", Message: "no"}}, nil
+		}
+		b.rule.OnFailure = &Destination{Kind: ToTopic, Name: "failures"}
+		begun := time.Now()
+		b.call(t, "r1", nil)
+		time.Sleep(5 * time.Minute)
+		synctest.Wait()
+		left := b.left(asyncF)
+		if len(left) != 1 || left[0].GetPlace() != eventspb.Place_PLACE_DEAD || !strings.Contains(left[0].GetReason(), "Boom") {
+			t.Fatalf("left: %v", left)
+		}
+		if b.invoked() != 3 || b.requests()[2].Earlier != 2 {
+			t.Errorf("%d calls, the last %+v", b.invoked(), b.requests()[b.invoked()-1])
+		}
+		if r := b.result(t, "r1"); r.Status != StatusFailed || r.Attempts != 3 || !strings.Contains(string(r.Error), "Boom") || r.Finished.Sub(begun) > time.Minute {
+			t.Errorf("result %+v after %v", r, r.Finished.Sub(begun))
+		}
+		told := b.streams["topic/default/failures"]
+		if len(told) != 1 {
+			t.Fatalf("the topic has %v", told)
+		}
+		var doc struct {
+			RequestContext struct {
+				RequestID, Condition   string
+				ApproximateInvokeCount int
+			}
+			ResponsePayload struct{ ErrorType string }
+			RequestPayload  struct{ N int }
+		}
+		if err := json.Unmarshal(told[0].GetBody(), &doc); err != nil {
+			t.Fatal(err)
+		}
+		if c := doc.RequestContext; c.RequestID != "r1" || c.Condition != "RetriesExhausted" || c.ApproximateInvokeCount != 3 || doc.ResponsePayload.ErrorType != "Boom" || doc.RequestPayload.N != 1 {
+			t.Errorf("record %s", told[0].GetBody())
+		}
+		if told[0].GetAttributes()[events.AttrDepth] != "1" {
+			t.Errorf("attributes %v, want the depth to grow", told[0].GetAttributes())
+		}
+	})
+}
+
+func TestAnswersDecideAboutRepetition(t *testing.T) {
+	for _, c := range []struct {
+		name  string
+		resp  *invoke.Response
+		err   error
+		calls int
+		least time.Duration // how long until the second call
+	}{
+		{"bad request", &invoke.Response{Status: 400}, nil, 1, 0},
+		{"request timeout", &invoke.Response{Status: 408}, nil, 3, 0},
+		{"retry after", &invoke.Response{Status: 429, Headers: plugins.Attributes{frame.Attribute{Name: "retry-after", Value: "90"}}}, nil, 3, 90 * time.Second},
+		{"server error", &invoke.Response{Status: 503}, nil, 3, 0},
+		{"timeout", nil, invoke.ErrTimeout, 3, 0},
+		{"lost node", nil, &invoke.UnknownOutcomeError{Err: io.EOF}, 3, 0},
+		{"loop", nil, invoke.ErrTooDeep, 1, 0},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			run(t, func(t *testing.T, b *bench) {
+				var times []time.Time
+				b.invoke = func(context.Context, *invoke.Request) (*invoke.Response, error) {
+					times = append(times, time.Now())
+					return c.resp, c.err
+				}
+				b.call(t, "r1", nil)
+				time.Sleep(10 * time.Minute)
+				synctest.Wait()
+				left := b.left(asyncF)
+				if len(times) != c.calls || len(left) != 1 || left[0].GetPlace() != eventspb.Place_PLACE_DEAD || left[0].GetReason() == "" {
+					t.Fatalf("called %d times, left %v", len(times), left)
+				}
+				if len(times) > 1 && times[1].Sub(times[0]) < c.least {
+					t.Errorf("the second call came after %v", times[1].Sub(times[0]))
+				}
+			})
+		})
+	}
+}
+
+func TestCallsThatDidNotStartCountAsNothing(t *testing.T) {
+	run(t, func(t *testing.T, b *bench) {
+		begun := time.Now()
+		b.invoke = func(context.Context, *invoke.Request) (*invoke.Response, error) {
+			switch since := time.Since(begun); {
+			case since < 5*time.Minute:
+				return nil, &invoke.BusyError{RetryAfter: time.Second}
+			case since < 10*time.Minute:
+				return nil, &invoke.StartError{Reason: "no node can run it"}
+			}
+			return &invoke.Response{}, nil
+		}
+		b.call(t, "r1", nil)
+		time.Sleep(15 * time.Minute)
+		synctest.Wait()
+		if r := b.result(t, "r1"); r.Status != StatusSucceeded || r.Attempts != 1 || r.Finished.Sub(begun) > 12*time.Minute {
+			t.Errorf("result %+v", r)
+		}
+		if n := b.invoked(); n > 200 {
+			t.Errorf("asked %d times in 10 minutes", n)
+		}
+	})
+}
+
+func TestOldMessagesAreGivenUp(t *testing.T) {
+	run(t, func(t *testing.T, b *bench) {
+		b.rule.OnFailure = &Destination{Kind: ToQueue, Name: "late"}
+		b.invoke = func(context.Context, *invoke.Request) (*invoke.Response, error) {
+			return nil, &invoke.StartError{Reason: "broken deploy"}
+		}
+		b.call(t, "r1", nil)
+		time.Sleep(b.rule.Retry.MaxAge + time.Hour)
+		synctest.Wait()
+		left := b.left(asyncF)
+		if len(left) != 1 || left[0].GetPlace() != eventspb.Place_PLACE_DEAD || !strings.Contains(left[0].GetReason(), "broken deploy") {
+			t.Fatalf("left: %v", left)
+		}
+		if late := b.left("queue/default/late"); len(late) != 1 || !strings.Contains(string(late[0].GetMessage().GetBody()), `"condition":"EventAgeExceeded"`) {
+			t.Errorf("the destination has %v", late)
+		}
+	})
+}
+
+func TestLostClaimEndsTheInvocationAndSettlesNothing(t *testing.T) {
+	for _, cause := range []error{events.ErrClaimLost, events.ErrCancelled} {
+		t.Run(cause.Error(), func(t *testing.T) {
+			run(t, func(t *testing.T, b *bench) {
+				stopped := false
+				b.invoke = func(ctx context.Context, _ *invoke.Request) (*invoke.Response, error) {
+					<-ctx.Done()
+					stopped = true
+					return nil, fmt.Errorf("%w: %w", invoke.ErrCanceled, ctx.Err())
+				}
+				b.call(t, "r1", nil)
+				synctest.Wait()
+				b.lose("r1", cause)
+				synctest.Wait()
+				left := b.left(asyncF)
+				if !stopped {
+					t.Fatal("the invocation goes on")
+				}
+				if errors.Is(cause, events.ErrClaimLost) && (len(left) != 1 || left[0].GetAttempt() != 2) {
+					t.Errorf("left: %v, want it for another node", left)
+				}
+				if errors.Is(cause, events.ErrCancelled) && (len(left) != 0 || b.result(t, "r1").Status != StatusCancelled) {
+					t.Errorf("left: %v, want it gone", left)
+				}
+			})
+		})
+	}
+}
+
+func TestLoopsEndAsDeadLetters(t *testing.T) {
+	run(t, func(t *testing.T, b *bench) {
+		// The function's success calls it again, and so does its failure.
+		b.rule.OnSuccess = &Destination{Kind: ToFunction, Name: "f"}
+		b.rule.OnFailure = b.rule.OnSuccess
+		b.call(t, "r1", nil)
+		time.Sleep(time.Hour)
+		synctest.Wait()
+		if n := b.invoked(); n != invoke.MaxDepth+1 {
+			t.Errorf("called %d times, want %d", n, invoke.MaxDepth+1)
+		}
+		left := b.left(asyncF)
+		if len(left) != 1 || left[0].GetPlace() != eventspb.Place_PLACE_DEAD || !strings.Contains(left[0].GetReason(), "loop") {
+			t.Errorf("left: %v, want one dead letter that speaks of a loop", left)
+		}
+	})
+}
+
+func TestSlowSettlementIsRepeatedWithoutRunningAgain(t *testing.T) {
+	run(t, func(t *testing.T, b *bench) {
+		refusals := 5
+		b.fail = func(*eventspb.Txn) error {
+			if refusals--; refusals >= 0 {
+				return events.ErrUnavailable
+			}
+			return nil
+		}
+		b.call(t, "r1", nil)
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		if left := b.left(asyncF); len(left) != 0 || b.invoked() != 1 {
+			t.Errorf("left %v after %d calls", left, b.invoked())
+		}
+	})
+}
+
+func TestStopHandsWorkBack(t *testing.T) {
+	run(t, func(t *testing.T, b *bench) {
+		b.invoke = func(ctx context.Context, _ *invoke.Request) (*invoke.Response, error) {
+			return nil, &invoke.BusyError{RetryAfter: time.Second}
+		}
+		b.call(t, "r1", nil)
+		synctest.Wait()
+		b.d.Drain()
+		synctest.Wait()
+		left := b.left(asyncF)
+		if len(left) != 1 || left[0].GetAttempt() != 1 || left[0].GetNotBeforeUnixMs() != 0 {
+			t.Errorf("left %v, want it to be had by another node at once", left)
+		}
+	})
+}

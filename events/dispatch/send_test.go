@@ -1,0 +1,122 @@
+package dispatch
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/egress"
+	"github.com/covey-dev/covey/node/invoke"
+)
+
+const sendF = "send/default/f"
+
+func TestCallbackIsSentUntilItArrives(t *testing.T) {
+	run(t, func(t *testing.T, b *bench) {
+		b.answer = func(req *http.Request) (*egress.Answer, error) {
+			b.mu.Lock()
+			defer b.mu.Unlock()
+			if len(b.sent) < 3 {
+				return &egress.Answer{Status: http.StatusBadGateway}, nil
+			}
+			return &egress.Answer{Status: http.StatusOK}, nil
+		}
+		b.call(t, "r1", func(c *Call) { c.Callback = "https://example.com/done" })
+		time.Sleep(10 * time.Minute)
+		synctest.Wait()
+		if len(b.sent) != 3 || len(b.left(sendF)) != 0 || b.invoked() != 1 {
+			t.Fatalf("sent %d times, left %v", len(b.sent), b.left(sendF))
+		}
+		last := b.sent[2]
+		body, err := io.ReadAll(last.Body)
+		if err != nil || string(body) != `"ok"` {
+			t.Errorf("body %q, %v", body, err)
+		}
+		for name, want := range map[string]string{"X-Call-Id": "r1", "X-Function-Name": "f", "X-Function-Status": "200", "X-Retry": "2", "X-Retry-Max": "4"} {
+			if got := last.Header.Get(name); got != want {
+				t.Errorf("%s is %q, want %q", name, got, want)
+			}
+		}
+	})
+}
+
+func TestForbiddenCallbackIsADeadLetterAtOnce(t *testing.T) {
+	run(t, func(t *testing.T, b *bench) {
+		b.answer = func(*http.Request) (*egress.Answer, error) { return nil, egress.ErrForbidden }
+		b.call(t, "r1", func(c *Call) { c.Callback = "http://169.254.169.254/" })
+		synctest.Wait()
+		left := b.left(sendF)
+		if len(b.sent) != 1 || len(left) != 1 || left[0].GetPlace() != eventspb.Place_PLACE_DEAD || !strings.Contains(left[0].GetReason(), "not public") {
+			t.Errorf("sent %d times, left %v", len(b.sent), left)
+		}
+	})
+}
+
+func TestMissingDestinationWaitsAndThenIsADeadLetter(t *testing.T) {
+	for _, comes := range []bool{true, false} {
+		t.Run(map[bool]string{true: "made in time", false: "never made"}[comes], func(t *testing.T) {
+			run(t, func(t *testing.T, b *bench) {
+				begun := time.Now()
+				b.exists = func(Destination) bool { return comes && time.Since(begun) > time.Second }
+				b.rule.OnSuccess = &Destination{Kind: ToBus, Name: "main"}
+				b.call(t, "r1", nil)
+				time.Sleep(time.Hour)
+				synctest.Wait()
+				told, left := b.streams["bus/default/main"], b.left(sendF)
+				if comes && (len(told) != 1 || len(left) != 0 || told[0].GetAttributes()[events.AttrSource] != "lambda" || told[0].GetAttributes()[attrTo] != "") {
+					t.Errorf("the bus has %v, left %v", told, left)
+				}
+				if !comes && (len(told) != 0 || len(left) != 1 || !strings.Contains(left[0].GetReason(), "bus main does not exist")) {
+					t.Errorf("the bus has %v, left %v", told, left)
+				}
+				if b.invoked() != 1 {
+					t.Errorf("the function ran %d times", b.invoked())
+				}
+			})
+		})
+	}
+}
+
+func TestRecordsKeepTheOrderOfAnOrderedQueue(t *testing.T) {
+	run(t, func(t *testing.T, b *bench) {
+		for queue, key := range map[string]string{"ordered": events.KeyOrdered, "other": ""} {
+			b.rule.OnSuccess = &Destination{Kind: ToQueue, Name: queue}
+			b.call(t, "call-"+queue, nil)
+			synctest.Wait()
+			if left := b.left("queue/default/" + queue); len(left) != 1 || left[0].GetMessage().GetKey() != key {
+				t.Errorf("the queue %s has %v, want a message with the key %q", queue, left, key)
+			}
+		}
+	})
+}
+
+func TestLargeContentsGoThroughTheBlobStore(t *testing.T) {
+	run(t, func(t *testing.T, b *bench) {
+		large := strings.Repeat("x", events.BodyMax+1)
+		b.blobs["in"] = []byte(large)
+		b.invoke = func(_ context.Context, req *invoke.Request) (*invoke.Response, error) {
+			return &invoke.Response{Body: req.Body}, nil
+		}
+		b.rule.OnSuccess = &Destination{Kind: ToQueue, Name: "done"}
+		call := (&Call{Request: invoke.Request{ID: "r1", App: "default", Function: "f"}}).Message(time.Now())
+		call.Blob, call.BlobBytes = "in", int64(len(large))
+		b.accept(t, call)
+		synctest.Wait()
+		r := b.result(t, "r1")
+		if string(b.blobs[r.Blob]) != large || r.Bytes != int64(len(large)) || len(r.Body) != 0 {
+			t.Errorf("result of %d bytes in %q", r.Bytes, r.Blob)
+		}
+		if put := b.items[ResultSpace("default")+"r1"]; len(put.GetBlobs()) != 1 {
+			t.Errorf("the item keeps %v alive", put.GetBlobs())
+		}
+		if done := b.left("queue/default/done"); len(done) != 1 || len(b.blobs[done[0].GetMessage().GetBlob()]) < 2*len(large) {
+			t.Errorf("the destination has %v", done)
+		}
+	})
+}

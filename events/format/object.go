@@ -1,0 +1,83 @@
+package format
+
+import (
+	"fmt"
+	"net/url"
+	"strings"
+	"time"
+)
+
+// Object is a change to an object in a bucket.
+type Object struct {
+	Event     string // such as ObjectCreated:Put or ObjectRemoved:Delete
+	Bucket    string
+	Key       string
+	Size      int64
+	ETag      string // without quotes
+	VersionID string
+	Revision  uint64 // grows with each change of the key
+	Time      time.Time
+
+	Trigger   string // the name of the trigger that matched
+	RequestID string
+	SourceIP  string
+	Principal string // who changed it
+}
+
+type s3Record struct {
+	EventVersion string            `json:"eventVersion"`
+	EventSource  string            `json:"eventSource"`
+	AWSRegion    string            `json:"awsRegion"`
+	EventTime    string            `json:"eventTime"`
+	EventName    string            `json:"eventName"`
+	UserIdentity s3Principal       `json:"userIdentity"`
+	Request      map[string]string `json:"requestParameters"`
+	Response     map[string]string `json:"responseElements"`
+	S3           s3Entity          `json:"s3"`
+}
+
+type s3Principal struct {
+	PrincipalID string `json:"principalId"`
+}
+
+type s3Entity struct {
+	SchemaVersion   string   `json:"s3SchemaVersion"`
+	ConfigurationID string   `json:"configurationId"`
+	Bucket          s3Bucket `json:"bucket"`
+	Object          s3Object `json:"object"`
+}
+
+type s3Bucket struct {
+	Name          string      `json:"name"`
+	OwnerIdentity s3Principal `json:"ownerIdentity"`
+	ARN           string      `json:"arn"`
+}
+
+type s3Object struct {
+	Key       string `json:"key"`
+	Size      int64  `json:"size,omitempty"`
+	ETag      string `json:"eTag,omitempty"`
+	VersionID string `json:"versionId,omitempty"`
+	Sequencer string `json:"sequencer"`
+}
+
+// S3 returns changes of objects as Lambda gets them from S3. Keys are encoded as
+// in a URL's query, as S3 does it: a space is a plus sign.
+func S3(from Origin, objects []Object) ([]byte, error) {
+	return encodeRecords(objects, func(o Object) s3Record {
+		return s3Record{
+			EventVersion: "2.1", EventSource: "aws:s3", AWSRegion: from.Region, EventTime: stamp(o.Time), EventName: o.Event,
+			UserIdentity: s3Principal{o.Principal},
+			Request:      map[string]string{"sourceIPAddress": o.SourceIP},
+			Response:     map[string]string{"x-amz-request-id": o.RequestID},
+			S3: s3Entity{
+				SchemaVersion: "1.0", ConfigurationID: o.Trigger,
+				Bucket: s3Bucket{Name: o.Bucket, OwnerIdentity: s3Principal{from.Account}, ARN: from.arn("s3", o.Bucket)},
+				Object: s3Object{
+					Key: strings.ReplaceAll(url.QueryEscape(o.Key), "%2F", "/"), Size: o.Size, ETag: o.ETag,
+					VersionID: o.VersionID, Sequencer: fmt.Sprintf("%018X", o.Revision),
+				},
+			},
+		}
+	})
+}

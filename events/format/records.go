@@ -1,0 +1,193 @@
+package format
+
+import (
+	"crypto/md5" //nolint:gosec // the shape wants it, as a checksum
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"time"
+)
+
+type sqsRecord struct {
+	MessageID         string                  `json:"messageId"`
+	ReceiptHandle     string                  `json:"receiptHandle"`
+	Body              string                  `json:"body"`
+	Attributes        map[string]string       `json:"attributes"`
+	MessageAttributes map[string]sqsAttribute `json:"messageAttributes"`
+	MD5OfBody         string                  `json:"md5OfBody"`
+	EventSource       string                  `json:"eventSource"`
+	EventSourceARN    string                  `json:"eventSourceARN"`
+	AWSRegion         string                  `json:"awsRegion"`
+}
+
+type sqsAttribute struct {
+	StringValue      string   `json:"stringValue"`
+	StringListValues []string `json:"stringListValues"`
+	BinaryListValues []string `json:"binaryListValues"`
+	DataType         string   `json:"dataType"`
+}
+
+// SQS returns messages of a queue as Lambda gets them from SQS. A body that is not
+// UTF-8, which SQS would refuse, comes in base64, and the message attribute
+// Content-Transfer-Encoding says so.
+func SQS(from Origin, messages []Message) ([]byte, error) {
+	return encodeRecords(messages, func(m Message) sqsRecord {
+		body, encoded := text(m.Body)
+		sum := md5.Sum([]byte(body)) //nolint:gosec // see the import
+		r := sqsRecord{
+			MessageID: m.ID, ReceiptHandle: m.ID + "#" + strconv.Itoa(m.Attempt), Body: body,
+			Attributes: map[string]string{
+				"ApproximateReceiveCount":          strconv.Itoa(m.Attempt),
+				"SentTimestamp":                    millis(m.Time),
+				"SenderId":                         from.Account,
+				"ApproximateFirstReceiveTimestamp": millis(m.FirstAttempt),
+			},
+			MessageAttributes: map[string]sqsAttribute{},
+			MD5OfBody:         hex.EncodeToString(sum[:]),
+			EventSource:       "aws:sqs", EventSourceARN: from.arn("sqs", m.Source), AWSRegion: from.Region,
+		}
+		if m.Key != "" {
+			r.Attributes["MessageGroupId"] = m.Key
+			r.Attributes["MessageDeduplicationId"] = m.ID
+			r.Attributes["SequenceNumber"] = strconv.FormatUint(m.Position, 10)
+		}
+		for name, v := range m.Attributes {
+			r.MessageAttributes[name] = sqsString(v)
+		}
+		if encoded {
+			r.MessageAttributes["Content-Transfer-Encoding"] = sqsString("base64")
+		}
+		return r
+	})
+}
+
+func sqsString(v string) sqsAttribute {
+	return sqsAttribute{StringValue: v, StringListValues: []string{}, BinaryListValues: []string{}, DataType: "String"}
+}
+
+type snsRecord struct {
+	EventSource          string     `json:"EventSource"`
+	EventVersion         string     `json:"EventVersion"`
+	EventSubscriptionARN string     `json:"EventSubscriptionArn"`
+	SNS                  snsMessage `json:"Sns"`
+}
+
+type snsMessage struct {
+	Type              string                  `json:"Type"`
+	MessageID         string                  `json:"MessageId"`
+	TopicARN          string                  `json:"TopicArn"`
+	Subject           *string                 `json:"Subject"`
+	Message           string                  `json:"Message"`
+	Timestamp         string                  `json:"Timestamp"`
+	SignatureVersion  string                  `json:"SignatureVersion"`
+	Signature         string                  `json:"Signature"`
+	SigningCertURL    string                  `json:"SigningCertUrl"`
+	UnsubscribeURL    string                  `json:"UnsubscribeUrl"`
+	MessageAttributes map[string]snsAttribute `json:"MessageAttributes"`
+}
+
+type snsAttribute struct {
+	Type  string `json:"Type"`
+	Value string `json:"Value"`
+}
+
+// SNS returns messages of a topic as Lambda gets them from SNS; subscription is
+// the subscriber's name there. They are not signed: nobody else can send them. A
+// body that is not UTF-8 comes in base64, as in SQS.
+func SNS(from Origin, subscription string, messages []Message) ([]byte, error) {
+	return encodeRecords(messages, func(m Message) snsRecord {
+		body, encoded := text(m.Body)
+		topic := from.arn("sns", m.Source)
+		r := snsRecord{
+			EventSource: "aws:sns", EventVersion: "1.0", EventSubscriptionARN: topic + ":" + subscription,
+			SNS: snsMessage{
+				Type: "Notification", MessageID: m.ID, TopicARN: topic, Message: body,
+				Timestamp: stamp(m.Time), SignatureVersion: "1", MessageAttributes: map[string]snsAttribute{},
+			},
+		}
+		if m.Subject != "" {
+			r.SNS.Subject = &m.Subject
+		}
+		for name, v := range m.Attributes {
+			r.SNS.MessageAttributes[name] = snsAttribute{Type: "String", Value: v}
+		}
+		if encoded {
+			r.SNS.MessageAttributes["Content-Transfer-Encoding"] = snsAttribute{Type: "String", Value: "base64"}
+		}
+		return r
+	})
+}
+
+type kinesisRecord struct {
+	Kinesis           kinesisData `json:"kinesis"`
+	EventSource       string      `json:"eventSource"`
+	EventVersion      string      `json:"eventVersion"`
+	EventID           string      `json:"eventID"`
+	EventName         string      `json:"eventName"`
+	InvokeIdentityARN string      `json:"invokeIdentityArn"`
+	AWSRegion         string      `json:"awsRegion"`
+	EventSourceARN    string      `json:"eventSourceARN"`
+}
+
+type kinesisData struct {
+	SchemaVersion  string  `json:"kinesisSchemaVersion"`
+	PartitionKey   string  `json:"partitionKey"`
+	SequenceNumber string  `json:"sequenceNumber"`
+	Data           []byte  `json:"data"`
+	Arrival        float64 `json:"approximateArrivalTimestamp"`
+}
+
+// Kinesis returns messages of a stream as Lambda gets them from Kinesis. What
+// ParseFailures returns for them are sequence numbers: their positions.
+func Kinesis(from Origin, messages []Message) ([]byte, error) {
+	return encodeRecords(messages, func(m Message) kinesisRecord {
+		position := strconv.FormatUint(m.Position, 10)
+		return kinesisRecord{
+			Kinesis: kinesisData{
+				SchemaVersion: "1.0", PartitionKey: m.Key, SequenceNumber: position,
+				Data: append([]byte{}, m.Body...), Arrival: seconds(m.Time),
+			},
+			EventSource: "aws:kinesis", EventVersion: "1.0", EventName: "aws:kinesis:record",
+			EventID:           "shardId-000000000000:" + position,
+			InvokeIdentityARN: "arn:aws:iam::" + from.Account + ":role/covey",
+			AWSRegion:         from.Region, EventSourceARN: from.arn("kinesis", "stream/"+m.Source),
+		}
+	})
+}
+
+func seconds(t time.Time) float64 { return float64(t.UnixMilli()) / 1000 }
+
+type busEvent struct {
+	Version    string          `json:"version"`
+	ID         string          `json:"id"`
+	DetailType string          `json:"detail-type"`
+	Source     string          `json:"source"`
+	Account    string          `json:"account"`
+	Time       string          `json:"time"`
+	Region     string          `json:"region"`
+	Resources  []string        `json:"resources"`
+	Detail     json.RawMessage `json:"detail"`
+}
+
+// EventBridge returns an event of a bus: Type becomes detail-type, and Body, which
+// must be JSON, detail. Patterns are written for this shape.
+func EventBridge(from Origin, m Message) ([]byte, error) {
+	if !json.Valid(m.Body) {
+		return nil, fmt.Errorf("event %s: its body is not JSON, which an event of a bus must be", m.ID)
+	}
+	return encode(busEvent{
+		Version: "0", ID: m.ID, DetailType: m.Type, Source: m.Source, Account: from.Account, Region: from.Region,
+		Time: m.Time.UTC().Format(time.RFC3339), Resources: []string{}, Detail: m.Body,
+	})
+}
+
+// Scheduled returns what EventBridge sends when a schedule is due: m.Source is the
+// schedule's name and m.Time its tick. A schedule with an input of its own sends
+// just that.
+func Scheduled(from Origin, m Message) ([]byte, error) {
+	return encode(busEvent{
+		Version: "0", ID: m.ID, DetailType: "Scheduled Event", Source: "aws.events", Account: from.Account, Region: from.Region,
+		Time: m.Time.UTC().Format(time.RFC3339), Resources: []string{from.arn("events", "rule/"+m.Source)}, Detail: json.RawMessage("{}"),
+	})
+}

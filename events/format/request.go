@@ -1,0 +1,142 @@
+package format
+
+import (
+	"encoding/base64"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+)
+
+// Request is an HTTP request for a function.
+type Request struct {
+	ID         string
+	Route      string // as in the route table, such as GET /orders/{id}; empty: $default
+	API        string // the name of the app or of the function whose URL it is
+	Method     string
+	Path       string // as sent, still encoded
+	Query      string // as sent, without the question mark
+	Protocol   string // such as HTTP/1.1
+	Host       string
+	SourceIP   string
+	Header     http.Header
+	Parameters map[string]string // of the path
+	Time       time.Time
+	Body       []byte
+}
+
+type httpEvent struct {
+	Version         string            `json:"version"`
+	RouteKey        string            `json:"routeKey"`
+	RawPath         string            `json:"rawPath"`
+	RawQueryString  string            `json:"rawQueryString"`
+	Cookies         []string          `json:"cookies,omitempty"`
+	Headers         map[string]string `json:"headers"`
+	Query           map[string]string `json:"queryStringParameters,omitempty"`
+	RequestContext  httpContext       `json:"requestContext"`
+	PathParameters  map[string]string `json:"pathParameters,omitempty"`
+	Body            string            `json:"body,omitempty"`
+	IsBase64Encoded bool              `json:"isBase64Encoded"`
+}
+
+type httpContext struct {
+	AccountID    string          `json:"accountId"`
+	APIID        string          `json:"apiId"`
+	DomainName   string          `json:"domainName"`
+	DomainPrefix string          `json:"domainPrefix"`
+	HTTP         httpDescription `json:"http"`
+	RequestID    string          `json:"requestId"`
+	RouteKey     string          `json:"routeKey"`
+	Stage        string          `json:"stage"`
+	Time         string          `json:"time"`
+	TimeEpoch    int64           `json:"timeEpoch"`
+}
+
+type httpDescription struct {
+	Method    string `json:"method"`
+	Path      string `json:"path"`
+	Protocol  string `json:"protocol"`
+	SourceIP  string `json:"sourceIp"`
+	UserAgent string `json:"userAgent"`
+}
+
+const defaultRoute = "$default"
+
+// HTTP returns a request as API Gateway's payload format 2.0 has it, which is that
+// of function URLs too: header names in lower case, what comes several times
+// joined by commas, cookies apart, and bodies that are not text in base64.
+func HTTP(from Origin, r Request) ([]byte, error) {
+	headers, cookies := httpHeaders(r)
+	domain, _, _ := strings.Cut(r.Host, ":")
+	prefix, _, _ := strings.Cut(domain, ".")
+	route := r.Route
+	if route == "" {
+		route = defaultRoute
+	}
+	e := httpEvent{
+		Version: "2.0", RouteKey: route, RawPath: r.Path, RawQueryString: r.Query, Cookies: cookies, Headers: headers,
+		Query: queryParameters(r.Query), PathParameters: r.Parameters,
+		RequestContext: httpContext{
+			AccountID: from.Account, APIID: r.API, DomainName: domain, DomainPrefix: prefix, RequestID: r.ID,
+			RouteKey: route, Stage: defaultRoute, Time: r.Time.UTC().Format("02/Jan/2006:15:04:05 -0700"), TimeEpoch: r.Time.UnixMilli(),
+			HTTP: httpDescription{
+				Method: r.Method, Path: r.Path, Protocol: r.Protocol, SourceIP: r.SourceIP, UserAgent: headers["user-agent"],
+			},
+		},
+	}
+	if e.IsBase64Encoded = len(r.Body) > 0 && !textual(headers["content-type"], r.Body); e.IsBase64Encoded {
+		e.Body = base64.StdEncoding.EncodeToString(r.Body)
+	} else {
+		e.Body = string(r.Body)
+	}
+	return encode(e)
+}
+
+func httpHeaders(r Request) (headers map[string]string, cookies []string) {
+	headers = make(map[string]string, len(r.Header)+1)
+	// Sorted, so that names that differ only in case always join the same way.
+	for _, name := range slices.Sorted(maps.Keys(r.Header)) {
+		lower, joined := strings.ToLower(name), strings.Join(r.Header[name], ",")
+		if lower == "cookie" {
+			for _, line := range r.Header[name] {
+				for cookie := range strings.SplitSeq(line, ";") {
+					cookies = append(cookies, strings.TrimSpace(cookie))
+				}
+			}
+			continue
+		}
+		if before, ok := headers[lower]; ok {
+			joined = before + "," + joined
+		}
+		headers[lower] = joined
+	}
+	if r.Host != "" {
+		headers["host"] = r.Host
+	}
+	return headers, cookies
+}
+
+func queryParameters(query string) map[string]string {
+	values, _ := url.ParseQuery(query) // what cannot be read is left out; it stays in rawQueryString
+	parameters := make(map[string]string, len(values))
+	for name, v := range values {
+		parameters[name] = strings.Join(v, ",")
+	}
+	return parameters
+}
+
+// textual reports whether a body goes into the event as it is.
+func textual(contentType string, body []byte) bool {
+	if !utf8.Valid(body) {
+		return false
+	}
+	t, _, _ := strings.Cut(strings.ToLower(contentType), ";")
+	switch t = strings.TrimSpace(t); t {
+	case "", "application/json", "application/javascript", "application/xml":
+		return true
+	}
+	return strings.HasPrefix(t, "text/") || strings.HasSuffix(t, "+json") || strings.HasSuffix(t, "+xml")
+}

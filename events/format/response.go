@@ -1,0 +1,121 @@
+package format
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+)
+
+var errReply = errors.New("the function's reply is no HTTP response")
+
+// Response is what a function's reply says to the browser.
+type Response struct {
+	Status int
+	Header http.Header // cookies are among them
+	Body   []byte
+}
+
+// ParseResponse reads the reply of a function that answers HTTP as API Gateway
+// does. A JSON object with statusCode is a response. Any other JSON is the body of
+// one with status 200: a string its text, the rest as it is. A reply that is
+// neither is an error, which the caller gets as 502.
+func ParseResponse(reply []byte) (Response, error) {
+	reply = bytes.TrimSpace(reply)
+	var r struct {
+		StatusCode        json.RawMessage            `json:"statusCode"`
+		Headers           map[string]json.RawMessage `json:"headers"`
+		MultiValueHeaders map[string][]string        `json:"multiValueHeaders"`
+		Cookies           []string                   `json:"cookies"`
+		Body              *string                    `json:"body"`
+		IsBase64Encoded   bool                       `json:"isBase64Encoded"`
+	}
+	if !json.Valid(reply) && len(reply) > 0 {
+		return Response{}, fmt.Errorf("%w: it is not JSON", errReply)
+	}
+	if !bytes.HasPrefix(reply, []byte("{")) || !hasMember(reply, "statusCode") {
+		return plainResponse(reply), nil
+	}
+	if err := json.Unmarshal(reply, &r); err != nil {
+		return Response{}, fmt.Errorf("%w: %w", errReply, err)
+	}
+	out := Response{Header: http.Header{}}
+	// Some functions write "200".
+	if err := json.Unmarshal(bytes.Trim(r.StatusCode, `"`), &out.Status); err != nil || out.Status < 200 || out.Status > 599 {
+		return Response{}, fmt.Errorf("%w: statusCode is %s, not a number from 200 to 599", errReply, r.StatusCode)
+	}
+	for name, raw := range r.Headers {
+		out.add(name, scalar(raw))
+	}
+	for name, values := range r.MultiValueHeaders {
+		delete(out.Header, http.CanonicalHeaderKey(name)) // the list has the single value too
+		out.add(name, values...)
+	}
+	out.add("Set-Cookie", r.Cookies...)
+	if err := out.checkHeader(); err != nil {
+		return Response{}, err
+	}
+	if r.Body == nil {
+		return out, nil
+	}
+	out.Body = []byte(*r.Body)
+	if r.IsBase64Encoded {
+		body, err := base64.StdEncoding.DecodeString(*r.Body)
+		if err != nil {
+			return Response{}, fmt.Errorf("%w: its body claims to be base64: %w", errReply, err)
+		}
+		out.Body = body
+	}
+	return out, nil
+}
+
+func plainResponse(reply []byte) Response {
+	out := Response{Status: 200, Header: http.Header{"Content-Type": {"application/json"}}, Body: reply}
+	if bytes.HasPrefix(reply, []byte(`"`)) {
+		out.Body = []byte(scalar(reply))
+	}
+	return out
+}
+
+func hasMember(object []byte, name string) bool {
+	var members map[string]json.RawMessage
+	return json.Unmarshal(object, &members) == nil && members[name] != nil
+}
+
+// scalar returns a JSON value as the text of a header: strings without quotes.
+func scalar(raw json.RawMessage) string {
+	var s string
+	if json.Unmarshal(raw, &s) == nil {
+		return s
+	}
+	return string(raw)
+}
+
+func (r *Response) add(name string, values ...string) {
+	if len(values) > 0 {
+		key := http.CanonicalHeaderKey(name)
+		r.Header[key] = append(r.Header[key], values...)
+	}
+}
+
+// checkHeader refuses what would break out of its header.
+func (r *Response) checkHeader() error {
+	for name, values := range r.Header {
+		if name == "" || strings.ContainsFunc(name, notInName) {
+			return fmt.Errorf("%w: %q cannot be a header's name", errReply, name)
+		}
+		for _, v := range values {
+			if strings.ContainsAny(v, "\r\n\x00") {
+				return fmt.Errorf("%w: the value of header %s has a line break or a NUL", errReply, name)
+			}
+		}
+	}
+	return nil
+}
+
+func notInName(r rune) bool {
+	return r <= ' ' || r > '~' || strings.ContainsRune(`"(),/:;<=>?@[\]{}`, r)
+}

@@ -1,0 +1,229 @@
+package publish_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/cluster/state/statetest"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/internal/clock"
+)
+
+// plane notes what is appended, and keeps contents in memory.
+type plane struct {
+	appended []*eventspb.Append
+	dedup    string // the last transaction's
+	contents map[string][]byte
+	full     error // the blob store's answer
+}
+
+func (p *plane) Commit(_ context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
+	p.appended = append(p.appended, txn.GetAppends()...)
+	p.dedup = txn.GetDedup()
+	return &eventspb.Outcome{Receipts: make([]*eventspb.Receipt, len(txn.GetAppends()))}, nil
+}
+
+// last returns what was appended last, and its message.
+func (p *plane) last(t *testing.T) (*eventspb.Append, *eventspb.Message) {
+	t.Helper()
+	a, m := p.appended[len(p.appended)-1], &eventspb.Message{}
+	if err := proto.Unmarshal(a.GetMessage(), m); err != nil {
+		t.Fatal(err)
+	}
+	return a, m
+}
+
+func (p *plane) Put(_ context.Context, r io.Reader) (string, int64, error) {
+	if p.full != nil {
+		return "", 0, p.full
+	}
+	content, err := io.ReadAll(r)
+	p.contents["digest"] = content
+	return "digest", int64(len(content)), err
+}
+
+func (p *plane) Open(_ context.Context, digest string) (io.ReadCloser, error) {
+	return io.NopCloser(bytes.NewReader(p.contents[digest])), nil
+}
+
+func open(t *testing.T) (*publish.Publisher, *plane) {
+	t.Helper()
+	store := statetest.New(t)
+	store.Source(&clusterpb.Source{Kind: "queue", App: "shop", Name: "orders", DelayMs: 5000})
+	store.Source(&clusterpb.Source{Kind: "queue", App: "shop", Name: "steps", Ordered: true})
+	store.Source(&clusterpb.Source{Kind: "topic", App: "shop", Name: "news"})
+	store.Source(&clusterpb.Source{Kind: "table", App: "shop", Name: "totals"})
+	p := &plane{contents: map[string][]byte{}}
+	return publish.New(p, p, store, clock.System{}), p
+}
+
+func source(kind state.SourceKind, name string) state.SourceKey {
+	return state.SourceKey{Kind: kind, App: "shop", Name: name}
+}
+
+func TestEventsGoWhereTheirSourceHasThem(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name          string
+		to            state.SourceKey
+		event         publish.Event
+		queue, stream string
+		key           string
+		late          time.Duration
+	}{
+		{name: "topic", to: source(state.TopicSource, "news"), event: publish.Event{Key: "k"}, stream: "topic/shop/news", key: "k"},
+		{name: "queue", to: source(state.QueueSource, "orders"), queue: "queue/shop/orders"},
+		{name: "queue's own delay", to: source(state.QueueSource, "orders"), event: publish.Event{Delay: -1}, queue: "queue/shop/orders", late: 5 * time.Second},
+		{name: "delay", to: source(state.QueueSource, "orders"), event: publish.Event{Delay: time.Minute}, queue: "queue/shop/orders", late: time.Minute},
+		{name: "ordered queue", to: source(state.QueueSource, "steps"), queue: "queue/shop/steps", key: events.KeyOrdered},
+		{name: "ordered queue with a key", to: source(state.QueueSource, "steps"), event: publish.Event{Key: "k"}, queue: "queue/shop/steps", key: "k"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			p, plane := open(t)
+			if _, err := p.Publish(t.Context(), c.to, c.event); err != nil {
+				t.Fatal(err)
+			}
+			a, m := plane.last(t)
+			if a.GetQueue() != c.queue || a.GetStream() != c.stream || m.GetKey() != c.key || m.GetId() == "" {
+				t.Errorf("appended %v", a)
+			}
+			late := time.Duration(0)
+			if a.GetNotBeforeUnixMs() != 0 {
+				late = time.Duration(a.GetNotBeforeUnixMs()-m.GetTimeUnixMs()) * time.Millisecond
+			}
+			if late != c.late {
+				t.Errorf("late by %v, want %v", late, c.late)
+			}
+		})
+	}
+}
+
+// late is a node that has heard of nothing yet.
+type late struct{ *statetest.Cluster }
+
+func (l late) View() *state.View { return state.New().View() }
+
+func TestSourceThatAnotherNodeMadeIsFound(t *testing.T) {
+	t.Parallel()
+	store := statetest.New(t)
+	store.Source(&clusterpb.Source{Kind: "topic", App: "shop", Name: "news"})
+	plane := &plane{}
+	p := publish.New(plane, plane, late{store}, clock.System{})
+	if _, err := p.Publish(t.Context(), source(state.TopicSource, "news"), publish.Event{}); err != nil || len(plane.appended) != 1 {
+		t.Errorf("%d appended, %v", len(plane.appended), err)
+	}
+}
+
+// TestRequestHappensOnce looks at what marks it: nodes of older releases, and dedups of
+// single events, need marks on each event.
+func TestRequestHappensOnce(t *testing.T) {
+	t.Parallel()
+	store := statetest.New(t)
+	store.Source(&clusterpb.Source{Kind: "topic", App: "shop", Name: "news"})
+	for _, c := range []struct {
+		name    string
+		control publish.Control
+		second  publish.Event
+		whole   bool
+		each    []string // how their marks end
+	}{
+		{"new", store, publish.Event{}, true, []string{"", ""}},
+		{"old nodes", late{store}, publish.Event{}, false, []string{"/2/r1/0", "/2/r1/1"}},
+		{"own dedup", store, publish.Event{Dedup: "own"}, false, []string{"/2/r1/0", "own"}},
+	} {
+		plane := &plane{}
+		p := publish.New(plane, plane, c.control, clock.System{})
+		if _, err := p.PublishOnce(t.Context(), "r1", source(state.TopicSource, "news"), publish.Event{}, c.second); err != nil {
+			t.Fatal(err)
+		}
+		if strings.HasSuffix(plane.dedup, "/2/r1") != c.whole {
+			t.Errorf("%s: the transaction is marked by %q", c.name, plane.dedup)
+		}
+		for i, want := range c.each {
+			if got := plane.appended[i].GetDedup(); !strings.HasSuffix(got, want) || want == "" && got != "" {
+				t.Errorf("%s: event %d is marked by %q, want %q", c.name, i, got, want)
+			}
+		}
+	}
+}
+
+func TestWhatCannotBePublishedIsRefusedAsAWhole(t *testing.T) {
+	t.Parallel()
+	full := errors.New("the disk is full")
+	for _, c := range []struct {
+		name  string
+		to    state.SourceKey
+		event publish.Event
+		want  error
+	}{
+		{name: "table", to: source(state.TableSource, "totals"), want: publish.ErrKind},
+		{name: "no source", to: source(state.TopicSource, "none"), want: publish.ErrNoSource},
+		{name: "key that is no text", to: source(state.TopicSource, "news"), event: publish.Event{Key: "\xff"}, want: events.ErrInvalid},
+		{name: "attribute that is no text", to: source(state.TopicSource, "news"), event: publish.Event{Attributes: map[string]string{"a": "\xff"}}, want: events.ErrInvalid},
+		{name: "content that cannot be stored", to: source(state.TopicSource, "news"), event: publish.Event{Body: make([]byte, events.BodyMax+1)}, want: full},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			p, plane := open(t)
+			plane.full = full
+			if _, err := p.Publish(t.Context(), c.to, publish.Event{}, c.event); !errors.Is(err, c.want) {
+				t.Errorf("got %v, want %v", err, c.want)
+			}
+			if len(plane.appended) > 0 {
+				t.Errorf("appended %v", plane.appended)
+			}
+		})
+	}
+}
+
+func TestContentsComeBack(t *testing.T) {
+	t.Parallel()
+	p, plane := open(t)
+	for _, size := range []int{10, events.BodyMax + 1} {
+		body := []byte(strings.Repeat("x", size))
+		if _, err := p.Publish(t.Context(), source(state.TopicSource, "news"), publish.Event{Body: body}); err != nil {
+			t.Fatal(err)
+		}
+		body[0] = 'y' // the caller's again
+		_, m := plane.last(t)
+		got, err := p.Content(t.Context(), m, events.BodyMax+1)
+		if err != nil || string(got) != strings.Repeat("x", size) {
+			t.Errorf("%d bytes came back as %d, %v", size, len(got), err)
+		}
+		if _, err := p.Content(t.Context(), m, events.BodyMax); (size > events.BodyMax) != errors.Is(err, publish.ErrTooLarge) {
+			t.Errorf("%d bytes, a bound of %d: %v", size, events.BodyMax, err)
+		}
+	}
+}
+
+// TestLargeContentsFitTogether publishes more than one transaction may have.
+func TestLargeContentsFitTogether(t *testing.T) {
+	t.Parallel()
+	p, plane := open(t)
+	all := make([]publish.Event, 10)
+	for i := range all {
+		all[i].Body = make([]byte, 50_000)
+	}
+	if _, err := p.Publish(t.Context(), source(state.TopicSource, "news"), all...); err != nil {
+		t.Fatal(err)
+	}
+	size := 0
+	for _, a := range plane.appended {
+		size += len(a.GetMessage())
+	}
+	if len(plane.appended) != len(all) || size < 250_000 || size > 400_000 {
+		t.Errorf("%d messages of %d bytes", len(plane.appended), size)
+	}
+}

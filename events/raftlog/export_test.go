@@ -1,4 +1,0 @@
-package raftlog
-
-// OpenSoloBy is OpenSolo with a clock that can be wrong.
-var OpenSoloBy = openSolo

@@ -1,0 +1,55 @@
+package store
+
+import (
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/store/storepb"
+)
+
+// repeated returns the receipt of an append that happened before, or nil. owner is the id
+// of the queue or stream.
+func (d *draft) repeated(owner uint64, dedup string) *eventspb.Receipt {
+	if dedup == "" {
+		return nil
+	}
+	k := &storepb.Known{}
+	if !d.read(known, under(owner, dedup), k) {
+		return nil
+	}
+	return &eventspb.Receipt{Seq: k.GetSeq(), Id: k.GetId(), Duplicate: true}
+}
+
+// remember keeps a receipt for the window, if the append shall not happen twice.
+func (d *draft) remember(owner uint64, dedup string, r *eventspb.Receipt) *eventspb.Receipt {
+	if dedup != "" {
+		d.know(under(owner, dedup), &storepb.Known{Seq: r.GetSeq(), Id: r.GetId()})
+	}
+	return r
+}
+
+func (d *draft) know(key []byte, k *storepb.Known) {
+	d.write(known, key, k)
+	d.put(expiry, expiryKey(d.state.GetTimeUnixMs()+events.DedupWindow.Milliseconds(), expiresKnown, key), nothing)
+}
+
+// nobody is the owner of dedups of whole transactions. No queue or stream has that id.
+const nobody = 0
+
+// repeatedAll returns the receipts of a transaction that happened before, or nil.
+func (d *draft) repeatedAll(dedup string) []*eventspb.Receipt {
+	k := &storepb.Known{}
+	if dedup == "" || !d.read(known, under(nobody, dedup), k) {
+		return nil
+	}
+	for _, r := range k.GetReceipts() {
+		r.Duplicate = true
+	}
+	return k.GetReceipts()
+}
+
+// rememberAll keeps a transaction's receipts for the window.
+func (d *draft) rememberAll(dedup string, all []*eventspb.Receipt) {
+	if dedup != "" {
+		d.know(under(nobody, dedup), &storepb.Known{Receipts: all})
+	}
+}

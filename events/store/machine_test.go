@@ -1,0 +1,75 @@
+package store
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+)
+
+// lab is a machine whose log a test writes.
+type lab struct {
+	*Machine
+	t     testing.TB
+	index uint64
+	ms    int64
+}
+
+func newLab(t testing.TB) *lab {
+	t.Helper()
+	m, err := Open(filepath.Join(t.TempDir(), "state.db"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = m.Close() })
+	return &lab{Machine: m, t: t, ms: 1_000_000}
+}
+
+// apply applies one entry and returns its results.
+func (l *lab) apply(txns ...*eventspb.Txn) []*eventspb.TxnResult {
+	l.t.Helper()
+	l.index++
+	l.ms++
+	for _, txn := range txns {
+		txn.TimeUnixMs = l.ms
+	}
+	res, err := l.Apply([]Entry{{Index: l.index, Txns: txns}})
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	return res[0]
+}
+
+// do applies one transaction that must be accepted.
+func (l *lab) do(txn *eventspb.Txn) *eventspb.Outcome {
+	l.t.Helper()
+	res := l.apply(txn)[0]
+	if res.GetOutcome() == nil {
+		l.t.Fatalf("refused: %v", res.GetRefusal())
+	}
+	return res.GetOutcome()
+}
+
+func to(queue, id string) *eventspb.Append {
+	return &eventspb.Append{Queue: queue, Message: events.Encode(&eventspb.Message{Id: id, Body: []byte("body of " + id)})}
+}
+
+func settle(queue string, seq uint64, attempt uint32, v eventspb.Verdict) *eventspb.Settle {
+	return &eventspb.Settle{Claim: &eventspb.Claim{Queue: queue, Seq: seq, Attempt: attempt}, Verdict: v, Reason: "because"}
+}
+
+func TestMessageWaitsUntilItIsSettled(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	out := l.do(&eventspb.Txn{Appends: []*eventspb.Append{to("q", "a"), to("q", "b")}})
+	first := out.GetReceipts()[0].GetSeq()
+	got, err := l.Waiting("q", 0, 10)
+	if err != nil || len(got) != 2 || got[0].GetSeq() != first || string(got[1].GetMessage().GetBody()) != "body of b" {
+		t.Fatalf("waiting: %v, %v", got, err)
+	}
+	l.do(&eventspb.Txn{Settles: []*eventspb.Settle{settle("q", first, 1, eventspb.Verdict_VERDICT_DONE)}})
+	if got, err = l.Waiting("q", 0, 10); err != nil || len(got) != 1 || got[0].GetMessage().GetId() != "b" {
+		t.Fatalf("after settling: %v, %v", got, err)
+	}
+}

@@ -1,0 +1,147 @@
+package store
+
+import (
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/store/storepb"
+)
+
+// chunk bounds what one part of a transaction does to messages that it does not name.
+const chunk = 10_000
+
+// enqueue adds a message at the end of a queue.
+func (d *draft) enqueue(a *eventspb.Append, l *storepb.Label) *eventspb.Receipt {
+	q := d.queue(a.GetQueue())
+	if r := d.repeated(q.GetId(), a.GetDedup()); r != nil {
+		return r
+	}
+	h := &storepb.Head{
+		Id: l.GetId(), Key: l.GetKey(), AcceptedUnixMs: d.state.GetTimeUnixMs(), Blob: l.GetBlob(),
+		Attempt: 1, NotBeforeUnixMs: max(a.GetNotBeforeUnixMs(), 0), ExpiresUnixMs: l.GetExpiresUnixMs(),
+	}
+	value := d.pack(h, a.GetMessage())
+	d.keepBlobs(h.GetBlob())
+	q.Last++
+	d.shelve(q.GetWaiting(), q.GetLast(), h, value)
+	return d.remember(q.GetId(), a.GetDedup(), &eventspb.Receipt{Seq: q.GetLast(), Id: l.GetId()})
+}
+
+// settle ends a claim that was found good.
+func (d *draft) settle(s *eventspb.Settle, c claimed) {
+	q, seq, h, msg := d.queue(s.GetClaim().GetQueue()), s.GetClaim().GetSeq(), c.head, c.msg
+	switch s.GetVerdict() {
+	case eventspb.Verdict_VERDICT_DONE:
+		d.unshelve(q.GetWaiting(), seq, h)
+		d.letGo(h)
+	case eventspb.Verdict_VERDICT_DEAD:
+		d.unshelve(q.GetWaiting(), seq, h)
+		h.NotBeforeUnixMs, h.Reason = 0, s.GetReason()
+		d.shelve(q.GetDead(), seq, h, append(d.withHead(h, len(msg)), msg...))
+	case eventspb.Verdict_VERDICT_RETRY:
+		h.Attempt++
+		h.Reason = s.GetReason()
+		if h.Lost++; !s.GetLost() {
+			h.Lost = 0
+		}
+		d.postpone(q.GetWaiting(), seq, h, msg, s.GetNotBeforeUnixMs())
+	case eventspb.Verdict_VERDICT_RELEASE:
+		if s.GetReason() != "" {
+			h.Reason = s.GetReason()
+		}
+		d.postpone(q.GetWaiting(), seq, h, msg, s.GetNotBeforeUnixMs())
+	}
+}
+
+// postpone writes a message again, with another time.
+func (d *draft) postpone(s *storepb.Shelf, seq uint64, h *storepb.Head, msg []byte, notBefore int64) {
+	d.untime(s, seq, h.GetNotBeforeUnixMs())
+	h.NotBeforeUnixMs = max(notBefore, 0)
+	d.time(s, seq, h.GetNotBeforeUnixMs())
+	d.put(messages, slot(s.GetId(), seq), append(d.withHead(h, len(msg)), msg...))
+}
+
+// purge removes messages and returns how many. All of them go by taking the shelf away:
+// only those that stay have to be touched.
+func (d *draft) purge(p *eventspb.Purge) uint64 {
+	if d.findQueue(p.GetQueue()) == nil {
+		return 0
+	}
+	q := d.queue(p.GetQueue())
+	shelf := q.GetWaiting()
+	if p.GetDead() {
+		shelf = q.GetDead()
+	}
+	before := shelf.GetCount()
+	if len(p.GetSeqs()) > 0 {
+		for _, seq := range p.GetSeqs() {
+			if h, _ := d.message(shelf.GetId(), seq); h != nil {
+				d.unshelve(shelf, seq, h)
+				d.letGo(h)
+			}
+		}
+		return before - shelf.GetCount()
+	}
+	fresh := d.newShelf(p.GetQueue(), p.GetDead())
+	for _, seq := range p.GetExcept() {
+		if h, msg := d.message(shelf.GetId(), seq); h != nil {
+			value := append(d.withHead(h, len(msg)), msg...)
+			d.unshelve(shelf, seq, h)
+			d.shelve(fresh, seq, h, value)
+		}
+	}
+	d.forget(shelf)
+	if p.GetDead() {
+		q.Dead = fresh
+	} else {
+		q.Waiting = fresh
+	}
+	return before - fresh.GetCount()
+}
+
+// redrive moves dead letters to the end of the queue. They get new places, so that no old
+// claim fits them.
+func (d *draft) redrive(r *eventspb.Redrive) uint64 {
+	if d.findQueue(r.GetQueue()) == nil {
+		return 0
+	}
+	q := d.queue(r.GetQueue())
+	seqs := r.GetSeqs()
+	if len(seqs) == 0 {
+		d.each(messages, number(nil, q.GetDead().GetId()), nil, func(key, _ []byte) bool {
+			seq, _ := cutNumber(key[8:])
+			seqs = append(seqs, seq)
+			return len(seqs) < chunk
+		})
+	}
+	moved := uint64(0)
+	for _, seq := range seqs {
+		h, msg := d.message(q.GetDead().GetId(), seq)
+		if h == nil {
+			continue
+		}
+		d.unshelve(q.GetDead(), seq, h)
+		h.Attempt, h.Lost, h.Reason, h.ExpiresUnixMs = 1, 0, "", 0
+		q.Last++
+		d.shelve(q.GetWaiting(), q.GetLast(), h, append(d.withHead(h, len(msg)), msg...))
+		moved++
+	}
+	return moved
+}
+
+// dropQueue forgets a queue and ends the subscriptions that fill it.
+func (d *draft) dropQueue(name string) {
+	q := d.findQueue(name)
+	if q == nil {
+		return
+	}
+	d.state.Floor = max(d.state.GetFloor(), q.GetLast())
+	d.forget(q.GetWaiting())
+	d.forget(q.GetDead())
+	d.heads[headKey{queues, name}] = &head{changed: true}
+	d.removeCursors(func(_, queue string) bool { return queue == name })
+}
+
+// forget leaves a shelf to the sweeper.
+func (d *draft) forget(s *storepb.Shelf) {
+	d.remove(owners, number(nil, s.GetId()))
+	d.discard(s.GetId(), storepb.Litter_KIND_SHELF)
+}

@@ -1,0 +1,82 @@
+package store
+
+import (
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/store/storepb"
+)
+
+// Item returns an item, or nil.
+func (m *Machine) Item(space, key string) (found *eventspb.Item, err error) {
+	err = m.read(func(v *view) {
+		found = v.item(v.space(space).GetId(), key).GetItem()
+	})
+	return found, err
+}
+
+// Range returns items in the order of their keys, at most 1,000 of them and about 4 MiB.
+func (m *Machine) Range(req *eventspb.RangeRequest) (*eventspb.RangeResponse, error) {
+	res, bytes := &eventspb.RangeResponse{}, 0
+	err := m.read(func(v *view) {
+		id := v.space(req.GetSpace()).GetId()
+		// The next key after one is itself with a zero byte.
+		from := under(id, "")
+		if req.GetAfter() != "" {
+			from = append(under(id, req.GetAfter()), 0)
+		}
+		v.each(items, under(id, req.GetPrefix()), from, func(key, value []byte) bool {
+			if len(res.GetItems()) >= min(max(int(req.GetMax()), 1), 1000) || bytes > 4<<20 {
+				res.More = true
+				return false
+			}
+			i := &storepb.Item{}
+			v.read(items, key, i)
+			if req.GetKeysOnly() {
+				i.Item.Value = nil
+			}
+			bytes += len(i.GetItem().GetValue())
+			res.Items = append(res.Items, i.GetItem())
+			return true
+		})
+	})
+	return res, err
+}
+
+// NextExpiry returns when there is something to expire or to clear away, which the next
+// entry at or after that time does. The leader commits an empty transaction for it.
+func (m *Machine) NextExpiry() (ms int64, ok bool, err error) {
+	err = m.read(func(v *view) {
+		v.each(litter, nil, nil, func(_, _ []byte) bool {
+			ms, ok = v.state().GetTimeUnixMs(), true
+			return false
+		})
+		v.each(expiry, nil, nil, func(key, _ []byte) bool {
+			if n, _ := cutNumber(key); !ok || int64(n) < ms {
+				ms, ok = int64(n), true
+			}
+			return false
+		})
+	})
+	return ms, ok, err
+}
+
+// HasBlob reports whether a message or an item names a blob, by its SHA-256 in hex.
+func (m *Machine) HasBlob(digest string) (ok bool, err error) {
+	err = m.read(func(v *view) { ok = v.has(blobs, []byte(digest)) })
+	return ok, err
+}
+
+// Blobs returns blobs that messages and items name, by their SHA-256 in hex, in order and
+// behind one.
+func (m *Machine) Blobs(after string, max int) (found []string, err error) {
+	from := append([]byte(after), 0)
+	if after == "" {
+		from = nil
+	}
+	err = m.read(func(v *view) {
+		v.each(blobs, nil, from, func(key, _ []byte) bool {
+			found = append(found, string(key))
+			return len(found) < max
+		})
+	})
+	return found, err
+}

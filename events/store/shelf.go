@@ -1,0 +1,104 @@
+package store
+
+import (
+	"encoding/binary"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/events/store/storepb"
+)
+
+// nothing is the value of keys that say all themselves. It is not nil, because a nil value
+// is what an absent key has.
+var nothing = []byte{}
+
+// withHead begins a value: the head's length and the head, with room for the message.
+func (v *view) withHead(h *storepb.Head, room int) []byte {
+	size := proto.Size(h)
+	value := binary.AppendUvarint(make([]byte, 0, binary.MaxVarintLen32+size+room), uint64(size))
+	value, err := proto.MarshalOptions{Deterministic: true, UseCachedSize: true}.MarshalAppend(value, h)
+	if err != nil {
+		v.fail(err)
+	}
+	return value
+}
+
+// pack makes the value of a new message, and notes in the head how large it is.
+func (v *view) pack(h *storepb.Head, msg []byte) []byte {
+	h.Bytes = uint64(len(msg))
+	return append(v.withHead(h, len(msg)), msg...)
+}
+
+// unpack is the inverse: the head, and the message in its encoding, which is empty if it
+// lies in a stream.
+func (v *view) unpack(b bucket, value []byte) (*storepb.Head, []byte) {
+	h := &storepb.Head{}
+	size, n := binary.Uvarint(value)
+	if n <= 0 || size > uint64(len(value)-n) {
+		v.damaged(b, errShort)
+		return h, nil
+	}
+	end := n + int(size)
+	if err := proto.Unmarshal(value[n:end], h); err != nil {
+		v.damaged(b, err)
+	}
+	return h, value[end:]
+}
+
+// message returns what lies on a shelf, or nil.
+func (v *view) message(shelf, seq uint64) (*storepb.Head, []byte) {
+	value := v.buckets[messages].Get(slot(shelf, seq))
+	if value == nil {
+		return nil, nil
+	}
+	return v.unpack(messages, value)
+}
+
+// shelve adds a message to a shelf, with all that leads to it. What it holds on to, its
+// blob or its record, is counted by those who bring it.
+func (d *draft) shelve(s *storepb.Shelf, seq uint64, h *storepb.Head, value []byte) {
+	d.put(messages, slot(s.GetId(), seq), value)
+	d.put(ids, idKey(h.GetId(), s.GetId(), seq), nothing)
+	if h.GetKey() != "" {
+		d.put(order, orderKey(s.GetId(), h.GetKey(), seq), nothing)
+	}
+	d.time(s, seq, h.GetNotBeforeUnixMs())
+	s.Count++
+	s.Bytes += h.GetBytes()
+}
+
+// unshelve is the inverse of shelve.
+func (d *draft) unshelve(s *storepb.Shelf, seq uint64, h *storepb.Head) {
+	d.remove(messages, slot(s.GetId(), seq))
+	d.remove(ids, idKey(h.GetId(), s.GetId(), seq))
+	if h.GetKey() != "" {
+		d.remove(order, orderKey(s.GetId(), h.GetKey(), seq))
+	}
+	d.untime(s, seq, h.GetNotBeforeUnixMs())
+	s.Count--
+	s.Bytes -= h.GetBytes()
+}
+
+// time notes when a message may be handed out, if it has such a time.
+func (d *draft) time(s *storepb.Shelf, seq uint64, ms int64) {
+	if ms > 0 {
+		d.put(due, dueKey(ms, s.GetId(), seq), nothing)
+		s.Timed++
+	}
+}
+
+func (d *draft) untime(s *storepb.Shelf, seq uint64, ms int64) {
+	if ms > 0 {
+		d.remove(due, dueKey(ms, s.GetId(), seq))
+		s.Timed--
+	}
+}
+
+// letGo gives up what a message held on to: the record that it came from, or a blob.
+func (d *draft) letGo(h *storepb.Head) {
+	if h.GetStream() != 0 {
+		d.unuse(h.GetStream(), h.GetPosition())
+		return
+	}
+	d.releaseBlobs(h.GetBlob())
+}

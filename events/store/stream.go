@@ -1,0 +1,142 @@
+package store
+
+import (
+	"encoding/binary"
+	"sort"
+
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/store/storepb"
+)
+
+// record adds a message at the end of a stream.
+func (d *draft) record(name string, l *storepb.Label, msg []byte, dedup string) *eventspb.Receipt {
+	s := d.stream(name)
+	if r := d.repeated(s.GetId(), dedup); r != nil {
+		return r
+	}
+	h := &storepb.Head{
+		Id: l.GetId(), Key: l.GetKey(), AcceptedUnixMs: d.state.GetTimeUnixMs(), Blob: l.GetBlob(),
+		ExpiresUnixMs: l.GetExpiresUnixMs(),
+	}
+	value := d.pack(h, msg)
+	d.keepBlobs(h.GetBlob())
+	s.Last++
+	s.Bytes += h.GetBytes()
+	d.put(records, slot(s.GetId(), s.GetLast()), value)
+	return d.remember(s.GetId(), dedup, &eventspb.Receipt{Seq: s.GetLast(), Id: l.GetId()})
+}
+
+// recordAt returns a record, or nil.
+func (v *view) recordAt(stream, position uint64) (*storepb.Head, []byte) {
+	value := v.buckets[records].Get(slot(stream, position))
+	if value == nil {
+		return nil, nil
+	}
+	return v.unpack(records, value)
+}
+
+// since returns the position of the first record that is not older than a time, or the
+// one after the last.
+func (v *view) since(s *storepb.Stream, ms int64) uint64 {
+	n := int(s.GetLast() + 1 - s.GetFirst())
+	return s.GetFirst() + uint64(sort.Search(n, func(i int) bool {
+		h, _ := v.recordAt(s.GetId(), s.GetFirst()+uint64(i))
+		return h.GetAcceptedUnixMs() >= ms
+	}))
+}
+
+// feed copies accepted records to a queue and moves its subscription on. It returns how
+// many there were; none if somebody else moved the subscription.
+func (d *draft) feed(f *eventspb.Feed) uint64 {
+	key := cursorKey(f.GetStream(), f.GetQueue())
+	position, ok := d.cursor(key)
+	s := d.findStream(f.GetStream())
+	if !ok || position != f.GetFrom() || s == nil || f.GetTo() > s.GetLast() || f.GetTo() <= position {
+		return 0
+	}
+	added := uint64(0)
+	for _, p := range f.GetAccepted() {
+		if p <= position || p > f.GetTo() {
+			continue
+		}
+		h, _ := d.recordAt(s.GetId(), p)
+		if h == nil {
+			continue
+		}
+		q := d.queue(f.GetQueue())
+		h.Attempt, h.Blob, h.Stream, h.Position = 1, "", s.GetId(), p
+		d.use(s.GetId(), p)
+		q.Last++
+		d.shelve(q.GetWaiting(), q.GetLast(), h, d.withHead(h, 0))
+		added++
+	}
+	d.put(cursors, key, number(nil, f.GetTo()))
+	return added
+}
+
+// use counts a message of a queue that shares a record.
+func (d *draft) use(stream, position uint64) {
+	key, u := slot(stream, position), &storepb.Uses{}
+	d.read(uses, key, u)
+	u.Count++
+	d.write(uses, key, u)
+}
+
+// unuse is the inverse; with its last use a record goes that its stream is rid of.
+func (d *draft) unuse(stream, position uint64) {
+	key, u := slot(stream, position), &storepb.Uses{}
+	d.read(uses, key, u)
+	if u.Count--; u.GetCount() > 0 {
+		d.write(uses, key, u)
+		return
+	}
+	d.remove(uses, key)
+	if u.GetTrimmed() {
+		d.dropRecord(stream, position)
+	}
+}
+
+// dropRecord removes a record, or marks it if queues still need it.
+func (d *draft) dropRecord(stream, position uint64) (size uint64) {
+	h, _ := d.recordAt(stream, position)
+	if h == nil {
+		return 0
+	}
+	key, u := slot(stream, position), &storepb.Uses{}
+	if d.read(uses, key, u) {
+		u.Trimmed = true
+		d.write(uses, key, u)
+		return h.GetBytes()
+	}
+	d.remove(records, key)
+	d.releaseBlobs(h.GetBlob())
+	return h.GetBytes()
+}
+
+// trim removes old records that every subscription has passed.
+func (d *draft) trim(t *eventspb.Trim) {
+	if d.findStream(t.GetStream()) == nil {
+		return
+	}
+	s := d.stream(t.GetStream())
+	end := min(t.GetBefore(), s.GetLast()+1, s.GetFirst()+chunk)
+	d.each(cursors, text(nil, t.GetStream()), nil, func(_, value []byte) bool {
+		end = min(end, binary.BigEndian.Uint64(value)+1)
+		return true
+	})
+	for ; s.GetFirst() < end; s.First++ {
+		s.Bytes -= d.dropRecord(s.GetId(), s.GetFirst())
+	}
+}
+
+// dropStream forgets a stream and its subscriptions. Queues keep what they have.
+func (d *draft) dropStream(name string) {
+	s := d.findStream(name)
+	if s == nil {
+		return
+	}
+	d.state.Floor = max(d.state.GetFloor(), s.GetLast())
+	d.discard(s.GetId(), storepb.Litter_KIND_STREAM)
+	d.heads[headKey{streams, name}] = &head{changed: true}
+	d.removeCursors(func(stream, _ string) bool { return stream == name })
+}

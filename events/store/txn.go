@@ -1,0 +1,81 @@
+package store
+
+import (
+	"github.com/covey-dev/covey/events/eventspb"
+)
+
+// entry applies the transactions of one entry, each for itself.
+func (d *draft) entry(e Entry) []*eventspb.TxnResult {
+	results := make([]*eventspb.TxnResult, len(e.Txns))
+	for i, txn := range e.Txns {
+		d.state.TimeUnixMs = max(d.state.GetTimeUnixMs(), txn.GetTimeUnixMs())
+		if i == 0 {
+			d.cause = nil // nobody makes time pass
+			d.expire()
+			d.sweep()
+		}
+		// Nothing is written before all is checked: there is no way back for one
+		// transaction among many.
+		if refusal := d.check(txn); refusal != nil {
+			results[i] = &eventspb.TxnResult{Result: &eventspb.TxnResult_Refusal{Refusal: refusal}}
+			continue
+		}
+		results[i] = &eventspb.TxnResult{Result: &eventspb.TxnResult_Outcome{Outcome: d.run(txn)}}
+	}
+	d.state.Applied = e.Index
+	return results
+}
+
+// run changes what a transaction names, in the order of its fields.
+func (d *draft) run(txn *eventspb.Txn) *eventspb.Outcome {
+	if all := d.repeatedAll(txn.GetDedup()); all != nil {
+		return &eventspb.Outcome{Receipts: all}
+	}
+	out := &eventspb.Outcome{}
+	d.cause = txn.GetCause()
+	for i, s := range txn.GetSettles() {
+		d.settle(s, d.claimed[i])
+	}
+	if len(txn.GetPuts())+len(txn.GetDeletes()) > 0 {
+		d.state.Revision++
+		out.Revision = d.state.GetRevision()
+	}
+	for _, p := range txn.GetPuts() {
+		d.putItem(p)
+	}
+	for _, r := range txn.GetDeletes() {
+		d.deleteItem(r)
+	}
+	for i, a := range txn.GetAppends() {
+		if a.GetQueue() != "" {
+			out.Receipts = append(out.Receipts, d.enqueue(a, d.labels[i]))
+		} else {
+			out.Receipts = append(out.Receipts, d.record(a.GetStream(), d.labels[i], a.GetMessage(), a.GetDedup()))
+		}
+	}
+	d.rememberAll(txn.GetDedup(), out.GetReceipts())
+	for _, s := range txn.GetSubscribes() {
+		d.subscribe(s)
+	}
+	for _, u := range txn.GetUnsubscribes() {
+		d.unsubscribe(u)
+	}
+	for _, p := range txn.GetPurges() {
+		out.Moved += d.purge(p)
+	}
+	for _, r := range txn.GetRedrives() {
+		out.Moved += d.redrive(r)
+	}
+	for _, drop := range txn.GetDrops() {
+		d.dropQueue(drop.GetQueue())
+		d.dropStream(drop.GetStream())
+		d.dropSpace(drop.GetSpace())
+	}
+	for _, f := range txn.GetFeeds() {
+		out.Moved += d.feed(f)
+	}
+	for _, t := range txn.GetTrims() {
+		d.trim(t)
+	}
+	return out
+}

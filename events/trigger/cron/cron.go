@@ -1,0 +1,136 @@
+package cron
+
+import (
+	"math/bits"
+	"time"
+)
+
+// cron is a parsed cron expression. Each set has a bit for each value.
+type cron struct {
+	loc                  *time.Location
+	minutes, hours       uint64
+	months               uint64
+	years                [4]uint64 // from firstYear on
+	days                 days
+	weekdays             weekdays
+	eitherDay, everyHour bool
+}
+
+// The years that AWS accepts.
+const firstYear, lastYear = 1970, 2199
+
+// days are days of a month.
+type days struct {
+	set               uint64
+	nearest           uint64 // 15W: the working day nearest to it
+	last, lastWorking bool   // L, LW
+}
+
+// weekdays are days of a week; Sunday is 0.
+type weekdays struct {
+	set  uint64
+	last uint64    // FRIL: the last in the month
+	nth  [6]uint64 // FRI#2 is in nth[2]
+}
+
+func has(set uint64, v int) bool { return set&(1<<v) != 0 }
+
+func (c *cron) next(after time.Time) time.Time {
+	local := after.In(c.loc)
+	if c.everyHour {
+		return c.nextByElapsed(local)
+	}
+	// In the order of the clock, the instants never go back; so the first one that
+	// is after the given time is the next, and earlier clock times need no look.
+	wall := showing(local)
+	for date := c.nextDate(wall); !date.IsZero(); date = c.nextDate(date.AddDate(0, 0, 1)) {
+		for hour := range 24 {
+			if !has(c.hours, hour) || date.Add(time.Duration(hour+1)*time.Hour).Before(wall) {
+				continue
+			}
+			for rest := c.minutes; rest != 0; rest &= rest - 1 {
+				minute := bits.TrailingZeros64(rest)
+				t := instant(date.Add(time.Duration(hour*60+minute)*time.Minute), c.loc)
+				if t.After(after) {
+					return t
+				}
+			}
+		}
+	}
+	return time.Time{}
+}
+
+// nextByElapsed goes from minute to minute, over changes of the clock too.
+func (c *cron) nextByElapsed(t time.Time) time.Time {
+	t = t.Add(time.Minute - time.Duration(t.Second())*time.Second - time.Duration(t.Nanosecond()))
+	for {
+		date := c.nextDate(showing(t))
+		if date.IsZero() {
+			return date
+		}
+		if date.After(showing(t)) {
+			t = instant(date, c.loc)
+		}
+		for ; showing(t).Day() == date.Day(); t = t.Add(time.Minute) {
+			if has(c.minutes, t.Minute()) {
+				return t
+			}
+		}
+	}
+}
+
+// nextDate returns midnight of the first matching date from wall's on, in UTC, or
+// zero.
+func (c *cron) nextDate(wall time.Time) time.Time {
+	y, m, d := wall.Date()
+	for y <= lastYear {
+		if y < firstYear || !has(c.years[(y-firstYear)/64], (y-firstYear)%64) {
+			y, m, d = max(y+1, firstYear), time.January, 1
+			continue
+		}
+		if has(c.months, int(m)) {
+			first := int(time.Date(y, m, 1, 0, 0, 0, 0, time.UTC).Weekday())
+			for length := monthLength(y, m); d <= length; d++ {
+				if c.matchDay(d, length, (first+d-1)%7) {
+					return time.Date(y, m, d, 0, 0, 0, 0, time.UTC)
+				}
+			}
+		}
+		if m, d = m+1, 1; m > time.December {
+			y, m = y+1, time.January
+		}
+	}
+	return time.Time{}
+}
+
+func monthLength(y int, m time.Month) int { return time.Date(y, m+1, 0, 0, 0, 0, 0, time.UTC).Day() }
+
+func (c *cron) matchDay(d, length, weekday int) bool {
+	day, ofWeek := c.days.match(d, length, weekday), c.weekdays.match(d, length, weekday)
+	if c.eitherDay {
+		return day || ofWeek
+	}
+	return day && ofWeek
+}
+
+func (s *days) match(d, length, weekday int) bool {
+	if has(s.set, d) || s.last && d == length {
+		return true
+	}
+	if weekday == 0 || weekday == 6 {
+		return false
+	}
+	// Working days stand in for a weekend beside them, within the month.
+	if s.lastWorking && (d == length || weekday == 5 && d >= length-2) {
+		return true
+	}
+	return has(s.nearest, d) ||
+		weekday == 5 && has(s.nearest, d+1) && d+1 <= length || // Saturday the d+1st
+		weekday == 5 && d+2 == length && has(s.nearest, length) || // Sunday at the end
+		weekday == 1 && d > 1 && has(s.nearest, d-1) || // Sunday the d-1st
+		weekday == 1 && d == 3 && has(s.nearest, 1) // Saturday the 1st
+}
+
+func (s *weekdays) match(d, length, weekday int) bool {
+	return has(s.set, weekday) || has(s.nth[(d+6)/7], weekday) || has(s.last, weekday) && d > length-7
+}

@@ -1,0 +1,191 @@
+package cron
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// part describes one of the fields of a cron expression.
+type part struct {
+	name      string
+	low, high int
+	names     string // three letters for each value, from low on
+}
+
+const (
+	monthNames   = "JANFEBMARAPRMAYJUNJULAUGSEPOCTNOVDEC"
+	weekdayNames = "SUNMONTUEWEDTHUFRISAT"
+)
+
+func parseCron(expr string, loc *time.Location) (*cron, error) {
+	fields := strings.Fields(strings.ToUpper(expr))
+	aws := len(fields) == 6
+	if !aws && len(fields) != 5 {
+		return nil, fmt.Errorf("has %d fields; cron has 5 (minute hour day month weekday), AWS's cron(…) 6 with the year", len(fields))
+	}
+	if aws && (fields[2] == "?") == (fields[4] == "?") {
+		return nil, errors.New("with a year, exactly one of day and weekday must be ?")
+	}
+	c := &cron{loc: loc}
+	var errs [6]error
+	c.minutes, errs[0] = part{"minute", 0, 59, ""}.parse(fields[0])
+	c.hours, errs[1] = part{"hour", 0, 23, ""}.parse(fields[1])
+	errs[2] = c.days.parse(fields[2])
+	c.months, errs[3] = part{"month", 1, 12, monthNames}.parse(fields[3])
+	errs[4] = c.weekdays.parse(fields[4], aws)
+	if aws {
+		errs[5] = c.parseYears(fields[5])
+	} else {
+		c.years = [4]uint64{^uint64(0), ^uint64(0), ^uint64(0), ^uint64(0)}
+	}
+	c.everyHour = c.hours == 1<<24-1
+	c.eitherDay = !strings.ContainsAny(fields[2][:1]+fields[4][:1], "*?")
+	return c, errors.Join(errs[:]...)
+}
+
+// parse reads a list of values, ranges and steps. A value with a step goes on to
+// the highest: 5/15 is 5-59/15.
+func (p part) parse(field string) (uint64, error) {
+	var set uint64
+	for entry := range strings.SplitSeq(field, ",") {
+		low, high, step, err := p.entry(entry)
+		if err != nil {
+			return 0, err
+		}
+		for v := low; v <= high; v += step {
+			set |= 1 << v
+		}
+	}
+	return set, nil
+}
+
+func (p part) entry(entry string) (low, high, step int, err error) {
+	span, every, stepped := strings.Cut(entry, "/")
+	step = 1
+	if stepped {
+		if step, err = strconv.Atoi(every); err != nil || step < 1 || step > p.high {
+			return 0, 0, 0, fmt.Errorf("%s: %q has a step that is not from 1 to %d", p.name, entry, p.high)
+		}
+	}
+	if span == "*" {
+		return p.low, p.high, step, nil
+	}
+	from, to, isRange := strings.Cut(span, "-")
+	if low, err = p.value(from); err != nil {
+		return 0, 0, 0, err
+	}
+	high = low
+	if isRange {
+		if high, err = p.value(to); err != nil {
+			return 0, 0, 0, err
+		}
+	} else if stepped {
+		high = p.high
+	}
+	if high < low {
+		return 0, 0, 0, fmt.Errorf("%s: %s ends before it starts; write it as two ranges", p.name, span)
+	}
+	return low, high, step, nil
+}
+
+func (p part) value(s string) (int, error) {
+	if at := strings.Index(p.names, s); len(s) == 3 && at >= 0 && at%3 == 0 {
+		return p.low + at/3, nil
+	}
+	v, err := strconv.Atoi(s)
+	if err != nil || v < p.low || v > p.high {
+		return 0, fmt.Errorf("%s: %q is not from %d to %d", p.name, s, p.low, p.high)
+	}
+	return v, nil
+}
+
+func (s *days) parse(field string) error {
+	day := part{"day", 1, 31, ""}
+	if field == "?" {
+		field = "*"
+	}
+	for entry := range strings.SplitSeq(field, ",") {
+		switch number, working := strings.CutSuffix(entry, "W"); {
+		case entry == "L":
+			s.last = true
+		case entry == "LW":
+			s.lastWorking = true
+		case working:
+			v, err := day.value(number)
+			if err != nil {
+				return err
+			}
+			s.nearest |= 1 << v
+		default:
+			set, err := day.parse(entry)
+			if err != nil {
+				return err
+			}
+			s.set |= set
+		}
+	}
+	return nil
+}
+
+func (s *weekdays) parse(field string, aws bool) error {
+	weekday := part{"weekday", 0, 7, weekdayNames}
+	if aws {
+		weekday.low = 1 // Sunday
+	}
+	// index turns a value as written into one with Sunday as 0.
+	index := func(v int) int { return (v - weekday.low) % 7 }
+	if field == "?" {
+		field = "*"
+	}
+	for entry := range strings.SplitSeq(field, ",") {
+		name, nth, numbered := strings.Cut(entry, "#")
+		name, last := strings.CutSuffix(name, "L")
+		if !numbered && !last {
+			set, err := weekday.parse(entry)
+			if err != nil {
+				return err
+			}
+			for v := range 8 {
+				if has(set, v) {
+					s.set |= 1 << index(v)
+				}
+			}
+			continue
+		}
+		if last && name == "" {
+			s.set |= 1 << 6 // Saturday is the last of the week, says AWS
+			continue
+		}
+		v, err := weekday.value(name)
+		if err != nil {
+			return err
+		}
+		n, err := strconv.Atoi(nth)
+		switch {
+		case last && !numbered:
+			s.last |= 1 << index(v)
+		case numbered && !last && err == nil && n >= 1 && n <= 5:
+			s.nth[n] |= 1 << index(v)
+		case numbered:
+			return fmt.Errorf("weekday: %q is not like FRI#2, from 1 to 5", entry)
+		}
+	}
+	return nil
+}
+
+func (c *cron) parseYears(field string) error {
+	year := part{"year", firstYear, lastYear, ""}
+	for entry := range strings.SplitSeq(field, ",") {
+		low, high, step, err := year.entry(entry)
+		if err != nil {
+			return err
+		}
+		for v := low - firstYear; v <= high-firstYear; v += step {
+			c.years[v/64] |= 1 << (v % 64)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,150 @@
+// Package cron says when a schedule is due. It knows no clock: times come in,
+// ticks come out, and every node computes the same ones.
+//
+// An expression is one of
+//
+//	30 2 * * 1-5           five fields of cron: minute, hour, day, month, weekday (0 or 7 is Sunday)
+//	cron(30 2 ? * 2-6 *)   the same as AWS writes it: with a year, and Sunday is 1
+//	@hourly @daily @weekly @monthly @yearly
+//	rate(5 minutes)        at multiples of the interval since 1970, in UTC
+//	at(2026-12-24T18:00:00)
+//
+// Days may also be L (the last), LW (the last from Monday to Friday) and 15W (the
+// nearest such day to the 15th, in its month); weekdays FRI#2 (the second Friday) and
+// FRIL (the last). If both day and weekday are given, one of them is enough, as in
+// cron; AWS's form wants a question mark for one of the two.
+//
+// When clocks change: an expression that names hours runs once for each local time. If
+// that time is skipped, it runs when the gap ends, once for all that was skipped; if it
+// comes twice, it runs the first time. An expression for every hour, like */10 * * * *,
+// follows the time that passes: it loses no run and gets none extra.
+package cron
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+	_ "time/tzdata" // machines without a database of time zones are common
+)
+
+// Schedule is a parsed expression. It is immutable and safe for concurrent use.
+type Schedule struct {
+	ticks interface {
+		// next returns the first tick after a time, the zero time for none.
+		next(after time.Time) time.Time
+	}
+}
+
+// Parse reads an expression. zone is a name such as Europe/Berlin; empty means UTC.
+// An expression that never comes true is an error.
+func Parse(expr, zone string) (*Schedule, error) {
+	if zone == "Local" {
+		return nil, errors.New(`time zone "Local" differs from node to node; name one, such as Europe/Berlin`)
+	}
+	loc, err := time.LoadLocation(zone)
+	if err != nil {
+		return nil, fmt.Errorf("time zone %q: %w", zone, err)
+	}
+	s, err := parse(strings.TrimSpace(expr), loc)
+	if err != nil {
+		return nil, fmt.Errorf("schedule %q: %w", expr, err)
+	}
+	if s.Next(time.Unix(0, 0)).IsZero() {
+		return nil, fmt.Errorf("schedule %q: there is no such day", expr)
+	}
+	return s, nil
+}
+
+func parse(expr string, loc *time.Location) (*Schedule, error) {
+	switch expr {
+	case "@hourly":
+		expr = "0 * * * *"
+	case "@daily", "@midnight":
+		expr = "0 0 * * *"
+	case "@weekly":
+		expr = "0 0 * * 0"
+	case "@monthly":
+		expr = "0 0 1 * *"
+	case "@yearly", "@annually":
+		expr = "0 0 1 1 *"
+	}
+	kind, arg, ok := strings.Cut(strings.TrimSuffix(expr, ")"), "(")
+	if !ok {
+		c, err := parseCron(expr, loc)
+		return &Schedule{c}, err
+	}
+	switch {
+	case !strings.HasSuffix(expr, ")"):
+		return nil, errors.New("the closing parenthesis is missing")
+	case kind == "cron":
+		c, err := parseCron(arg, loc)
+		return &Schedule{c}, err
+	case kind == "rate":
+		r, err := parseRate(arg)
+		return &Schedule{r}, err
+	case kind == "at":
+		t, err := time.Parse("2006-01-02T15:04:05", arg)
+		if err != nil {
+			return nil, errors.New("at wants a local time such as 2026-12-24T18:00:00")
+		}
+		return &Schedule{at(instant(t, loc))}, nil
+	}
+	return nil, fmt.Errorf("%q is unknown; use cron, rate or at", kind)
+}
+
+// Next returns the first tick after a time, or the zero time if there is none.
+func (s *Schedule) Next(after time.Time) time.Time { return s.ticks.next(after) }
+
+type at time.Time
+
+func (a at) next(after time.Time) time.Time {
+	if time.Time(a).After(after) {
+		return time.Time(a)
+	}
+	return time.Time{}
+}
+
+type rate time.Duration
+
+func parseRate(arg string) (rate, error) {
+	const usage = "rate wants a number and a unit, such as 30 seconds, 5 minutes, 1 hour or 7 days"
+	fields := strings.Fields(arg)
+	if len(fields) != 2 {
+		return 0, errors.New(usage)
+	}
+	units := map[string]time.Duration{"second": time.Second, "minute": time.Minute, "hour": time.Hour, "day": 24 * time.Hour}
+	n, err := strconv.Atoi(fields[0])
+	unit, ok := units[strings.TrimSuffix(fields[1], "s")]
+	if err != nil || !ok || n < 1 {
+		return 0, errors.New(usage)
+	}
+	if most := 10 * 365 * 24 * time.Hour; time.Duration(n) > most/unit {
+		return 0, errors.New("is longer than ten years")
+	}
+	return rate(time.Duration(n) * unit), nil
+}
+
+func (r rate) next(after time.Time) time.Time {
+	every := int64(time.Duration(r) / time.Second)
+	since := after.Unix() // rounded down, also before 1970
+	n := since / every
+	if since%every < 0 {
+		n--
+	}
+	return time.Unix((n+1)*every, 0).UTC()
+}
+
+// Jitter returns by how much the run of a tick is put off, from 0 to under most. It
+// depends on nothing but its arguments: a new leader puts off by the same, and
+// schedules with the same expression spread.
+func Jitter(name string, tick time.Time, most time.Duration) time.Duration {
+	if most <= 0 {
+		return 0
+	}
+	sum := sha256.Sum256(binary.BigEndian.AppendUint64([]byte(name), uint64(tick.Unix())))
+	return time.Duration(binary.BigEndian.Uint64(sum[:8]) % uint64(most))
+}

@@ -1,0 +1,101 @@
+package paths_test
+
+import (
+	"errors"
+	"net/http"
+	"testing"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/cluster/state/statetest"
+	"github.com/covey-dev/covey/events/trigger/paths"
+)
+
+func route(name, path string, change func(*clusterpb.Trigger)) *clusterpb.Trigger {
+	t := &clusterpb.Trigger{
+		App: "shop", Name: name, Function: "pack",
+		From: &clusterpb.Trigger_Route{Route: &clusterpb.Route{Method: "POST", Path: path, Auth: "open"}},
+	}
+	if change != nil {
+		change(t)
+	}
+	return t
+}
+
+func TestRoutesFollowTheDefinitions(t *testing.T) {
+	t.Parallel()
+	store := statetest.New(t)
+	store.Node("n")
+	store.Deploy("shop", "pack", nil)
+	var book paths.Book
+	if _, err := book.Find(store.View(), "shop", "POST", "/orders/7"); !errors.Is(err, paths.ErrNotFound) {
+		t.Errorf("no routes: %v", err)
+	}
+
+	store.Trigger(route("order", "/orders/{id}", nil))
+	m, err := book.Find(store.View(), "shop", "POST", "/orders/7")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if m.Trigger.GetName() != "order" || m.Route != "POST /orders/{id}" || m.Parameters["id"] != "7" {
+		t.Errorf("found %s, %s, %v", m.Trigger.GetName(), m.Route, m.Parameters)
+	}
+	if method := (*paths.MethodError)(nil); !errors.As(lookup(&book, store, "shop", "GET"), &method) {
+		t.Error("a wrong method finds the route, or does not say so")
+	}
+	if err := lookup(&book, store, "bank", "POST"); !errors.Is(err, paths.ErrNotFound) {
+		t.Errorf("another app: %v", err)
+	}
+
+	store.Trigger(route("order", "/orders/{id}", func(t *clusterpb.Trigger) { t.Disabled = true }))
+	if err := lookup(&book, store, "shop", "POST"); !errors.Is(err, paths.ErrNotFound) {
+		t.Errorf("a disabled route: %v", err)
+	}
+}
+
+func lookup(book *paths.Book, store *statetest.Cluster, app state.AppName, method string) error {
+	_, err := book.Find(store.View(), app, method, "/orders/7")
+	return err
+}
+
+func TestEachRouteHasItsOwnRulesForOtherSites(t *testing.T) {
+	t.Parallel()
+	store := statetest.New(t)
+	store.Node("n")
+	store.Deploy("shop", "pack", nil)
+	store.Trigger(route("shared", "/shared", func(t *clusterpb.Trigger) {
+		t.GetRoute().Cors = &clusterpb.Cors{Origins: []string{"https://a.example"}}
+	}))
+	store.Trigger(route("own", "/own", nil))
+	var book paths.Book
+	for path, allowed := range map[string]string{"/shared": "https://a.example", "/own": ""} {
+		m, err := book.Find(store.View(), "shop", "POST", path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		response := http.Header{}
+		m.AllowOrigin(http.Header{"Origin": {"https://a.example"}}, response)
+		if got := response.Get("Access-Control-Allow-Origin"); got != allowed {
+			t.Errorf("%s allows %q, want %q", path, got, allowed)
+		}
+	}
+}
+
+func TestBodiesMeetTheSchema(t *testing.T) {
+	t.Parallel()
+	store := statetest.New(t)
+	store.Node("n")
+	store.Deploy("shop", "pack", nil)
+	store.Trigger(route("order", "/orders/{id}", func(t *clusterpb.Trigger) { t.Schema = `{"required":["total"]}` }))
+	var book paths.Book
+	m, err := book.Find(store.View(), "shop", "POST", "/orders/7")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := m.Check([]byte(`{"total":1}`)); err != nil {
+		t.Error(err)
+	}
+	if m.Check([]byte(`{}`)) == nil {
+		t.Error("a body without what the schema requires is accepted")
+	}
+}

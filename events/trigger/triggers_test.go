@@ -1,0 +1,202 @@
+package trigger
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/cluster/state/statetest"
+	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/store"
+)
+
+// shop is a control state with an app "shop", its function "pack" and a source of each
+// kind, named after its kind.
+type shop struct {
+	t     *testing.T
+	store *statetest.Cluster
+	book  *Book
+}
+
+func newShop(t *testing.T) *shop {
+	t.Helper()
+	s := &shop{t: t, store: statetest.New(t)}
+	s.book = NewBook(s.store.View)
+	s.store.Node("n")
+	s.store.Deploy("shop", "pack", nil)
+	for _, kind := range state.SourceKinds() {
+		s.store.Source(&clusterpb.Source{Kind: string(kind), App: "shop", Name: string(kind)})
+	}
+	return s
+}
+
+// trigger makes a trigger "t" of the function on a source.
+func (s *shop) trigger(kind state.SourceKind, change func(*clusterpb.Trigger)) {
+	s.t.Helper()
+	t := &clusterpb.Trigger{App: "shop", Name: "t", Function: "pack", From: statetest.On(kind, string(kind))}
+	if change != nil {
+		change(t)
+	}
+	s.store.Trigger(t)
+}
+
+func TestPoliciesFollowTheDefinitions(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	if p := s.book.Policy("queue/shop/queue"); p.Unknown || p.Serve || p.Lease != state.DefaultLease || p.Attempts != state.DefaultReceives {
+		t.Errorf("queue without a trigger: %+v", p)
+	}
+	if p := s.book.Policy("trigger/shop/t"); !p.Unknown || p.Serve {
+		t.Errorf("trigger that is not known: %+v", p)
+	}
+	if p := s.book.Policy("topic/shop/none"); !p.Unknown {
+		t.Errorf("topic that is not known: %+v", p)
+	}
+	if p := s.book.Policy("stream/shop/stream"); p.Keep != state.DefaultKeep {
+		t.Errorf("stream: %+v", p)
+	}
+	if p := s.book.Policy("async/shop/pack"); !p.Serve || p.InFlight != 4*ahead || p.Batch != 1 {
+		t.Errorf("async calls: %+v", p)
+	}
+	s.trigger(state.QueueSource, func(t *clusterpb.Trigger) { t.Batch, t.WindowMs, t.InFlight = 10, 500, 20 })
+	if p := s.book.Policy("queue/shop/queue"); !p.Serve || p.Batch != 10 || p.Window != 500*time.Millisecond || p.InFlight != 20 || p.Lease != 0 {
+		t.Errorf("queue with a trigger: %+v", p)
+	}
+	s.trigger(state.QueueSource, func(t *clusterpb.Trigger) { t.Batch = 10 })
+	if p := s.book.Policy("queue/shop/queue"); p.InFlight != 4*ahead*10 {
+		t.Errorf("queue without a bound: %+v", p)
+	}
+	s.trigger(state.QueueSource, func(t *clusterpb.Trigger) { t.Disabled = true })
+	if p := s.book.Policy("queue/shop/queue"); p.Serve || p.Unknown {
+		t.Errorf("disabled trigger: %+v", p)
+	}
+}
+
+func TestRulesFollowTheDefinitions(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	if r := s.book.Rule("async/shop/pack"); r.Function != "pack" || r.KeepResult != KeepResults || r.Retry != dispatch.DefaultRetry() {
+		t.Errorf("async calls without settings: %+v", r)
+	}
+	if r := s.book.Rule("trigger/shop/t"); r != nil {
+		t.Errorf("trigger that is not known: %+v", r)
+	}
+	s.trigger(state.TopicSource, func(t *clusterpb.Trigger) {
+		t.OnFailure = &clusterpb.Destination{Kind: "queue", Name: "queue"}
+		t.Retry = &clusterpb.Retry{Attempts: 7}
+	})
+	first := s.book.Rule("trigger/shop/t")
+	if first.Retry.Attempts != 7 || *first.OnFailure != (dispatch.Destination{Kind: "queue", Name: "queue"}) || first.OnSuccess != nil {
+		t.Errorf("rule %+v", first)
+	}
+	if s.book.Rule("trigger/shop/t") != first {
+		t.Error("a rule is made anew although nothing changed")
+	}
+	if !s.book.Exists("shop", *first.OnFailure) || s.book.Exists("shop", dispatch.Destination{Kind: "bus", Name: "none"}) || !s.book.Exists("shop", dispatch.Destination{Kind: "function", Name: "pack:live"}) {
+		t.Error("destinations are not told apart")
+	}
+}
+
+// put is a record of an item that was written.
+func put(t *testing.T, key string, value []byte) *eventspb.Message {
+	t.Helper()
+	body, err := proto.Marshal(&eventspb.Change{Key: key, New: &eventspb.Item{Key: key, Value: value, Revision: 7}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &eventspb.Message{Id: "m1", Key: key, ContentType: store.ChangeType, Body: body, TimeUnixMs: 1000}
+}
+
+func object(t *testing.T) []byte {
+	t.Helper()
+	body, err := proto.Marshal(&eventspb.Object{Bytes: 2048, Etag: "e", Origin: "Put"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return body
+}
+
+func TestTriggersWantOnlyWhatTheyDescribe(t *testing.T) {
+	t.Parallel()
+	order := &eventspb.Message{Id: "m1", Body: []byte(`{"total":120}`), Attributes: map[string]string{"type": "order.paid", "source": "web"}}
+	for _, c := range []struct {
+		name  string
+		kind  state.SourceKind
+		m     *eventspb.Message
+		set   func(*clusterpb.Trigger)
+		wants bool
+	}{
+		{"pattern on the content", state.BusSource, order, matching(`{"source":["web"],"detail":{"total":[{"numeric":[">",100]}]}}`), true},
+		{"another source", state.BusSource, order, matching(`{"source":["shop"]}`), false},
+		{"type", state.TopicSource, order, matching(`{"detail-type":[{"prefix":"order."}]}`), true},
+		{"content elsewhere", state.TopicSource, &eventspb.Message{Blob: "x"}, matching(`{"detail":{"total":[1]}}`), true},
+		{"suffix", state.BucketSource, put(t, "a/cat.png", object(t)), func(t *clusterpb.Trigger) { t.Suffix = ".png" }, true},
+		{"prefix", state.BucketSource, put(t, "a/cat.png", object(t)), func(t *clusterpb.Trigger) { t.Prefix = "b/" }, false},
+		{"change", state.BucketSource, put(t, "a", object(t)), func(t *clusterpb.Trigger) { t.Changes = []string{"removed"} }, false},
+		{"size", state.BucketSource, put(t, "a", object(t)), matching(`{"detail":{"object":{"size":[{"numeric":[">",2000]}]}}}`), true},
+		{"new value", state.TableSource, put(t, "a", []byte(`{"n":1}`)), matching(`{"detail":{"new":{"n":[2]}}}`), false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			s := newShop(t)
+			s.trigger(c.kind, c.set)
+			p := s.book.Policy("trigger/shop/t")
+			if p.Accept == nil || p.Accept(c.m) != c.wants {
+				t.Errorf("wants it: %v", !c.wants)
+			}
+		})
+	}
+}
+
+func matching(text string) func(*clusterpb.Trigger) {
+	return func(t *clusterpb.Trigger) { t.Pattern = text }
+}
+
+func TestPayloadsHaveTheirFormat(t *testing.T) {
+	t.Parallel()
+	plain := &eventspb.Message{Id: "m1", Key: "k", Body: []byte(`{"n":1}`), ContentType: "application/json", TimeUnixMs: 1000, Attributes: map[string]string{"type": "t1", "depth": "1"}}
+	for _, c := range []struct {
+		kind   state.SourceKind
+		format string
+		batch  uint32
+		m      *eventspb.Message
+		want   string
+	}{
+		{state.TopicSource, "raw", 1, plain, `{"n":1}`},
+		{state.TopicSource, "raw", 5, plain, `[{"n":1}]`},
+		{state.BucketSource, "raw", 1, put(t, "cat.png", object(t)), `"key":"cat.png"`},
+		{state.TableSource, "raw", 1, put(t, "k", []byte(`5`)), `"new":5`},
+		{state.QueueSource, "lambda", 1, plain, `"eventSource":"aws:sqs"`},
+		{state.TopicSource, "lambda", 1, plain, `"EventSource":"aws:sns"`},
+		{state.StreamSource, "lambda", 1, plain, `"eventSource":"aws:kinesis"`},
+		{state.BusSource, "lambda", 1, plain, `"detail-type":"t1"`},
+		{state.BucketSource, "lambda", 1, put(t, "cat.png", object(t)), `"eventName":"ObjectCreated:Put"`},
+		{state.TableSource, "lambda", 1, put(t, "k", []byte(`5`)), `"eventName":"INSERT"`},
+		{state.TopicSource, "cloudevents", 1, plain, `"source":"/apps/shop/topic/topic"`},
+		{state.BucketSource, "cloudevents", 5, put(t, "cat.png", object(t)), `"type":"covey.bucket.created"`},
+	} {
+		t.Run(fmt.Sprintf("%s of %s by %d", c.format, c.kind, c.batch), func(t *testing.T) {
+			t.Parallel()
+			s := newShop(t)
+			s.trigger(c.kind, func(t *clusterpb.Trigger) { t.Format, t.Batch = c.format, c.batch })
+			queue := "trigger/shop/t"
+			if c.kind == state.QueueSource {
+				queue = "queue/shop/queue"
+			}
+			got, err := s.book.Rule(queue).Payload(queue, []*eventspb.Delivery{{Message: c.m, Claim: &eventspb.Claim{Seq: 3, Attempt: 1}}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if !json.Valid(got.Body) || !strings.Contains(string(got.Body), c.want) || got.Attributes["depth"] != "" {
+				t.Errorf("got %s with %v, want %s in it", got.Body, got.Attributes, c.want)
+			}
+		})
+	}
+}

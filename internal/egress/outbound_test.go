@@ -1,0 +1,99 @@
+package egress
+
+import (
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"net/url"
+	"strings"
+	"testing"
+)
+
+func TestGuardLetsOnlyPublicAndAllowedAddressesPass(t *testing.T) {
+	t.Parallel()
+	g := &guard{allowed: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}, special: special()}
+	for ip, pass := range map[string]bool{
+		"1.1.1.1": true, "2606:4700::1111": true, "10.1.2.3": true, "::ffff:10.1.2.3": true,
+		"10.2.0.1": false, "127.0.0.1": false, "::1": false, "::ffff:127.0.0.1": false, "0.0.0.0": false, "::": false,
+		"169.254.169.254": false, "fe80::1": false, "fe80::1%eth0": false, "fd00:ec2::254": false, "192.168.0.1": false, "172.16.9.9": false,
+		"100.100.100.200": false, "224.0.0.1": false, "255.255.255.255": false, "64:ff9b::7f00:1": false, "2002:7f00:1::": false,
+	} {
+		err := g.check(netip.MustParseAddr(ip))
+		if (err == nil) != pass || (err != nil && !errors.Is(err, ErrForbidden)) {
+			t.Errorf("%s: %v, want it to pass: %v", ip, err, pass)
+		}
+	}
+}
+
+func newClient(t *testing.T, allowed ...string) *Client {
+	t.Helper()
+	cfg := DefaultConfig()
+	cfg.AnswerMax = 8
+	for _, a := range allowed {
+		cfg.Allowed = append(cfg.Allowed, netip.MustParsePrefix(a))
+	}
+	c, err := New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	return c
+}
+
+func request(t *testing.T, to string) *http.Request {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, to, strings.NewReader("event"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return req
+}
+
+func TestLoopbackIsReachedOnlyIfAllowed(t *testing.T) {
+	t.Parallel()
+	served := make(chan struct{}, 8)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		served <- struct{}{}
+		_, _ = w.Write([]byte("0123456789"))
+	}))
+	t.Cleanup(server.Close)
+	// By name too: the address counts, not what it was called.
+	for _, to := range []string{server.URL, strings.Replace(server.URL, "127.0.0.1", "localhost", 1)} {
+		if _, err := newClient(t).Send(t.Context(), request(t, to)); !errors.Is(err, ErrForbidden) {
+			t.Errorf("%s: got %v, want it to be forbidden", to, err)
+		}
+	}
+	if len(served) > 0 {
+		t.Error("a forbidden request arrived")
+	}
+	answer, err := newClient(t, "127.0.0.0/8").Send(t.Context(), request(t, server.URL))
+	if err != nil || answer.Status != http.StatusOK || string(answer.Body) != "01234567" {
+		t.Errorf("got %+v, %v, want the answer cut at its limit", answer, err)
+	}
+}
+
+func TestRedirectsAreNotFollowed(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		http.Redirect(w, r, "/elsewhere", http.StatusTemporaryRedirect)
+	}))
+	t.Cleanup(server.Close)
+	answer, err := newClient(t, "127.0.0.0/8").Send(t.Context(), request(t, server.URL))
+	if err != nil || answer.Status != http.StatusTemporaryRedirect {
+		t.Errorf("got %+v, %v, want the redirect itself", answer, err)
+	}
+}
+
+func TestUnfitURLsAreRefused(t *testing.T) {
+	t.Parallel()
+	for _, text := range []string{"file:///etc/passwd", "/relative", "http://", "https://user:secret@example.com/", "gopher://example.com"} {
+		u, err := url.Parse(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := CheckURL(u); !errors.Is(err, ErrForbidden) {
+			t.Errorf("%s: got %v", text, err)
+		}
+	}
+}

@@ -1,0 +1,5 @@
+//go:build !linux
+
+package etxtbsy
+
+func awaitWriters(string) {}

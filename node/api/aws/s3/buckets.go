@@ -1,0 +1,193 @@
+package s3
+
+import (
+	"encoding/xml"
+	"errors"
+	"io"
+	"net/http"
+
+	"github.com/covey-dev/covey/node/auth"
+)
+
+// region is what clients are told when they ask where a bucket is: nowhere in
+// particular, which S3 writes as an empty text and means us-east-1.
+const region = "us-east-1"
+
+// maxDocument bounds the documents that clients send: a thousand long keys.
+const maxDocument = 4 << 20
+
+type bucketsBody struct {
+	XMLName xml.Name      `xml:"http://s3.amazonaws.com/doc/2006-03-01/ ListAllMyBucketsResult"`
+	Owner   owner         `xml:"Owner"`
+	Buckets []bucketEntry `xml:"Buckets>Bucket"`
+}
+
+type owner struct {
+	ID          string `xml:"ID"`
+	DisplayName string `xml:"DisplayName"`
+}
+
+type bucketEntry struct {
+	Name         string `xml:"Name"`
+	CreationDate string `xml:"CreationDate"`
+}
+
+func (c *call) owner() owner { return owner{ID: c.at.App, DisplayName: c.at.App} }
+
+func (c *call) listBuckets() error {
+	out := bucketsBody{Owner: c.owner()}
+	for _, b := range c.cfg.Buckets.List(c.at.App) {
+		out.Buckets = append(out.Buckets, bucketEntry{Name: b.Name, CreationDate: stamp(b.Created)})
+	}
+	c.reply(http.StatusOK, out)
+	return nil
+}
+
+// createBucket makes a bucket. Its document says where in the world, which is of no
+// meaning here.
+func (c *call) createBucket() error {
+	if _, err := io.Copy(io.Discard, io.LimitReader(c.body, maxDocument)); err != nil {
+		return err
+	}
+	if err := c.cfg.Buckets.Create(c.ctx(), c.at.App, c.at.Name); err != nil {
+		return err
+	}
+	c.w.Header().Set("Location", "/"+c.at.Name)
+	return c.empty(http.StatusOK)
+}
+
+func (c *call) headBucket() error {
+	c.w.Header().Set("X-Amz-Bucket-Region", region)
+	return c.empty(http.StatusOK)
+}
+
+func (c *call) deleteBucket() error {
+	empty, err := c.cfg.Objects.Empty(c.ctx(), c.at)
+	if err != nil {
+		return err
+	}
+	if !empty {
+		return errNotEmpty
+	}
+	if err := c.cfg.Buckets.Delete(c.ctx(), c.at.App, c.at.Name); err != nil {
+		return err
+	}
+	return c.empty(http.StatusNoContent)
+}
+
+func (c *call) location() error {
+	c.reply(http.StatusOK, struct {
+		XMLName xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ LocationConstraint"`
+	}{})
+	return nil
+}
+
+// versioning says that it was never turned on.
+func (c *call) versioning() error {
+	c.reply(http.StatusOK, struct {
+		XMLName xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ VersioningConfiguration"`
+	}{})
+	return nil
+}
+
+// document reads a client's document. It is proven before it is looked at.
+func (c *call) document(into any) error {
+	check, err := c.checksums(c.body)
+	if err != nil {
+		return err
+	}
+	raw, err := io.ReadAll(io.LimitReader(check, maxDocument+1))
+	if err != nil {
+		return err
+	}
+	if len(raw) > maxDocument {
+		return errXML
+	}
+	if err := check.verify(nil); err != nil {
+		return err
+	}
+	if err := xml.Unmarshal(raw, into); err != nil {
+		return errXML
+	}
+	return nil
+}
+
+type deleteBody struct {
+	Quiet   bool `xml:"Quiet"`
+	Objects []struct {
+		Key       string `xml:"Key"`
+		VersionID string `xml:"VersionId"`
+	} `xml:"Object"`
+}
+
+type deletedBody struct {
+	XMLName xml.Name     `xml:"http://s3.amazonaws.com/doc/2006-03-01/ DeleteResult"`
+	Deleted []deletedKey `xml:"Deleted"`
+	Errors  []keyError   `xml:"Error"`
+}
+
+type deletedKey struct {
+	Key string `xml:"Key"`
+}
+
+type keyError struct {
+	Key     string `xml:"Key"`
+	Code    string `xml:"Code"`
+	Message string `xml:"Message"`
+}
+
+// deletesMax is how many objects one request may delete.
+const deletesMax = 1000
+
+func (c *call) deleteObjects() error {
+	var in deleteBody
+	if err := c.document(&in); err != nil {
+		return err
+	}
+	if len(in.Objects) == 0 || len(in.Objects) > deletesMax {
+		return errXML
+	}
+	var out deletedBody
+	keys := make([]string, 0, len(in.Objects))
+	for _, o := range in.Objects {
+		if o.VersionID != "" && o.VersionID != "null" {
+			out.Errors = append(out.Errors, keyError{o.Key, "NotImplemented", "Buckets have no versions."})
+			continue
+		}
+		keys = append(keys, o.Key)
+	}
+	if err := c.cfg.Objects.Delete(c.ctx(), c.at, keys...); err != nil {
+		return err
+	}
+	if !in.Quiet {
+		for _, key := range keys {
+			out.Deleted = append(out.Deleted, deletedKey{key})
+		}
+	}
+	c.reply(http.StatusOK, out)
+	return nil
+}
+
+func (c *call) deleteObject() error {
+	condition, err := c.condition()
+	if err != nil {
+		return err
+	}
+	if condition == nil {
+		err = c.cfg.Objects.Delete(c.ctx(), c.at, c.key)
+	} else {
+		err = c.cfg.Objects.Remove(c.ctx(), c.at, c.key, condition)
+	}
+	if err != nil {
+		return err
+	}
+	return c.empty(http.StatusNoContent)
+}
+
+// mayRead makes sure of what copying needs besides writing.
+func (c *call) mayRead() error {
+	if err := c.who.Allows(auth.Read, appName(c.at.App)); err != nil {
+		return errors.Join(err)
+	}
+	return nil
+}

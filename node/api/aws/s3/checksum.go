@@ -1,0 +1,105 @@
+package s3
+
+import (
+	"crypto/md5"  //nolint:gosec // what S3's clients send; it protects nothing here
+	"crypto/sha1" //nolint:gosec // likewise
+	"crypto/sha256"
+	"encoding/base64"
+	"hash"
+	"hash/crc32"
+	"hash/crc64"
+	"io"
+	"net/http"
+	"strings"
+
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/node/auth/sigv4"
+)
+
+// checksumPrefix begins the headers and trailers with checksums.
+const checksumPrefix = "X-Amz-Checksum-"
+
+// nvme is the polynomial of CRC-64/NVME, reversed as hash/crc64 wants it.
+const nvme = 0x9a6c9329ac4bc9b5
+
+// newChecksum returns the hash of S3's name for it, or nil.
+func newChecksum(algorithm string) hash.Hash {
+	switch algorithm {
+	case "crc32":
+		return crc32.NewIEEE()
+	case "crc32c":
+		return crc32.New(crc32.MakeTable(crc32.Castagnoli))
+	case "crc64nvme":
+		return crc64.New(crc64.MakeTable(nvme))
+	case "sha1":
+		return sha1.New() //nolint:gosec // see above
+	case "sha256":
+		return sha256.New()
+	}
+	return nil
+}
+
+// checked reads a body and compares it with what its sender says of it.
+type checked struct {
+	io.Reader
+	body *sigv4.Body
+	// md5 and sum are nil if the client sent none.
+	md5, sum hash.Hash
+	wantMD5  string
+	// name is the algorithm's. want is empty if it comes as a trailer.
+	name, want string
+}
+
+// checksums prepares to check a body against Content-MD5 and one x-amz-checksum-…, given
+// as a header or announced as a trailer.
+func (c *call) checksums(body *sigv4.Body) (*checked, error) {
+	k := &checked{Reader: body, body: body, wantMD5: c.r.Header.Get("Content-Md5")}
+	var into []io.Writer
+	if k.wantMD5 != "" {
+		k.md5 = md5.New() //nolint:gosec // see above
+		into = append(into, k.md5)
+	}
+	for name, values := range c.r.Header {
+		if algorithm, ok := strings.CutPrefix(name, checksumPrefix); ok && newChecksum(strings.ToLower(algorithm)) != nil {
+			if k.name != "" {
+				return nil, refuse(http.StatusBadRequest, "InvalidRequest", "Expecting a single x-amz-checksum- header. Multiple checksum types are not allowed.")
+			}
+			k.name, k.want = strings.ToLower(algorithm), values[0]
+		}
+	}
+	if trailer := c.r.Header.Get("X-Amz-Trailer"); k.name == "" && trailer != "" {
+		k.name, _ = strings.CutPrefix(strings.ToLower(trailer), strings.ToLower(checksumPrefix))
+		if newChecksum(k.name) == nil {
+			return nil, refuse(http.StatusBadRequest, "InvalidRequest", "The value specified in the x-amz-trailer header is not supported")
+		}
+	}
+	if k.name != "" {
+		k.sum = newChecksum(k.name)
+		into = append(into, k.sum)
+	}
+	if len(into) > 0 {
+		k.Reader = io.TeeReader(body, io.MultiWriter(into...))
+	}
+	return k, nil
+}
+
+// verify compares once all was read, and notes the checksum in o if there is one.
+func (k *checked) verify(o *eventspb.Object) error {
+	if k.md5 != nil && base64.StdEncoding.EncodeToString(k.md5.Sum(nil)) != k.wantMD5 {
+		return errDigest
+	}
+	if k.sum == nil {
+		return nil
+	}
+	want, got := k.want, base64.StdEncoding.EncodeToString(k.sum.Sum(nil))
+	if want == "" {
+		want = k.body.Trailer.Get(checksumPrefix + k.name)
+	}
+	if want != got {
+		return errDigest
+	}
+	if o != nil {
+		o.ChecksumAlgorithm, o.Checksum = k.name, got
+	}
+	return nil
+}

@@ -1,0 +1,214 @@
+package s3
+
+import (
+	"context"
+	"encoding/xml"
+	"errors"
+	"io"
+	"net/http"
+	"os"
+	"strconv"
+	"time"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/internal/blob"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv4"
+)
+
+// Errors that what implements [Buckets] returns.
+var (
+	// ErrBucketExists says that there is a bucket of that name.
+	ErrBucketExists = errors.New("the bucket exists")
+	// ErrBucketName says that a bucket cannot have that name.
+	ErrBucketName = errors.New("the bucket's name is not valid")
+	// ErrUnavailable says that the cluster cannot answer now.
+	ErrUnavailable = errors.New("the cluster cannot answer now")
+	// ErrInUse says that a bucket has triggers, which must go first.
+	ErrInUse = errors.New("triggers use the bucket")
+)
+
+// refusal is an error as S3 names it.
+type refusal struct {
+	status        int
+	code, message string
+}
+
+func (e *refusal) Error() string { return e.message }
+
+func refuse(status int, code, message string) error { return &refusal{status, code, message} }
+
+func invalidArgument(message string) error {
+	return refuse(http.StatusBadRequest, "InvalidArgument", message)
+}
+
+func notImplemented(what string) error {
+	return refuse(http.StatusNotImplemented, "NotImplemented", "A header or parameter you provided implies functionality that is not implemented: "+what)
+}
+
+var (
+	errMethod      = refuse(http.StatusMethodNotAllowed, "MethodNotAllowed", "The specified method is not allowed against this resource.")
+	errNoBucket    = refuse(http.StatusNotFound, "NoSuchBucket", "The specified bucket does not exist.")
+	errNotEmpty    = refuse(http.StatusConflict, "BucketNotEmpty", "The bucket you tried to delete is not empty.")
+	errACL         = refuse(http.StatusBadRequest, "AccessControlListNotSupported", "Buckets have no ACLs: who may is a matter of access keys.")
+	errXML         = refuse(http.StatusBadRequest, "MalformedXML", "The XML you provided was not well-formed or did not validate against our published schema.")
+	errRange       = refuse(http.StatusRequestedRangeNotSatisfiable, "InvalidRange", "The requested range is not satisfiable.")
+	errDigest      = refuse(http.StatusBadRequest, "BadDigest", "The Content-MD5 or checksum value that you specified did not match what the server received.")
+	errNotModified = refuse(http.StatusNotModified, "NotModified", "The object was not modified.")
+)
+
+// known is how errors of other packages appear. The first that matches counts.
+func known() []struct {
+	err    error
+	status int
+	code   string
+} {
+	return []struct {
+		err    error
+		status int
+		code   string
+	}{
+		{bucket.ErrNotFound, http.StatusNotFound, "NoSuchKey"},
+		{bucket.ErrNoUpload, http.StatusNotFound, "NoSuchUpload"},
+		{bucket.ErrBadPart, http.StatusBadRequest, "InvalidPart"},
+		{bucket.ErrPartOrder, http.StatusBadRequest, "InvalidPartOrder"},
+		{bucket.ErrSmallPart, http.StatusBadRequest, "EntityTooSmall"},
+		{bucket.ErrPartNumber, http.StatusBadRequest, "InvalidArgument"},
+		{bucket.ErrBadKey, http.StatusBadRequest, "InvalidArgument"},
+		{bucket.ErrText, http.StatusBadRequest, "InvalidArgument"},
+		{bucket.ErrMetadata, http.StatusBadRequest, "MetadataTooLarge"},
+		{bucket.ErrTooLarge, http.StatusBadRequest, "EntityTooLarge"},
+		{bucket.ErrPrecondition, http.StatusPreconditionFailed, "PreconditionFailed"},
+		{bucket.ErrConflict, http.StatusConflict, "ConditionalRequestConflict"},
+		{ErrBucketExists, http.StatusConflict, "BucketAlreadyOwnedByYou"},
+		{ErrBucketName, http.StatusBadRequest, "InvalidBucketName"},
+		{ErrInUse, http.StatusConflict, "OperationAborted"},
+		{auth.ErrDenied, http.StatusForbidden, "AccessDenied"},
+		{auth.ErrNoToken, http.StatusForbidden, "AccessDenied"},
+		{auth.ErrBadToken, http.StatusForbidden, "InvalidToken"},
+		{auth.ErrUnknownKey, http.StatusForbidden, "InvalidAccessKeyId"},
+		{auth.ErrExpiredKey, http.StatusBadRequest, "ExpiredToken"},
+		{auth.ErrLostKey, http.StatusForbidden, "InvalidAccessKeyId"},
+		{blob.ErrNoSpace, http.StatusInsufficientStorage, "InsufficientStorage"},
+		{events.ErrDiskFull, http.StatusInsufficientStorage, "InsufficientStorage"},
+		{io.ErrUnexpectedEOF, http.StatusBadRequest, "IncompleteBody"},
+		{os.ErrDeadlineExceeded, http.StatusBadRequest, "RequestTimeout"},
+		// What a client may simply send again.
+		{auth.ErrNoKeeper, http.StatusServiceUnavailable, "ServiceUnavailable"},
+		{events.ErrUnavailable, http.StatusServiceUnavailable, "ServiceUnavailable"},
+		{events.ErrOutcomeUnknown, http.StatusServiceUnavailable, "ServiceUnavailable"},
+		{events.ErrOverloaded, http.StatusServiceUnavailable, "SlowDown"},
+		{blob.ErrNotDurable, http.StatusServiceUnavailable, "ServiceUnavailable"},
+		{blob.ErrBusy, http.StatusServiceUnavailable, "SlowDown"},
+		{ErrUnavailable, http.StatusServiceUnavailable, "ServiceUnavailable"},
+		{context.Canceled, 499, "RequestCanceled"}, // nobody reads it
+	}
+}
+
+// refusalOf is the one place where an error becomes S3's. What it does not know is
+// internal, without a word of the cause.
+func refusalOf(err error) *refusal {
+	if e, ok := errors.AsType[*refusal](err); ok {
+		return e
+	}
+	if e, ok := errors.AsType[*sigv4.Error](err); ok {
+		return signatureRefusal(e)
+	}
+	for _, k := range known() {
+		if errors.Is(err, k.err) {
+			return &refusal{k.status, k.code, k.err.Error()}
+		}
+	}
+	return &refusal{http.StatusInternalServerError, "InternalError", "We encountered an internal error. The node's log has the cause, under the request id."}
+}
+
+// signatureRefusal gives a refusal of a signature the code that S3's clients know.
+func signatureRefusal(e *sigv4.Error) *refusal {
+	switch e.Code {
+	case sigv4.InvalidSignature:
+		return &refusal{http.StatusForbidden, "SignatureDoesNotMatch", e.Message}
+	case sigv4.IncompleteSignature:
+		return &refusal{http.StatusBadRequest, "AuthorizationHeaderMalformed", e.Message}
+	case sigv4.UnrecognizedClient:
+		return &refusal{http.StatusForbidden, "InvalidToken", e.Message}
+	case sigv4.Skewed, sigv4.ExpiredURL:
+		return &refusal{http.StatusForbidden, string(e.Code), e.Message}
+	default:
+		return &refusal{http.StatusBadRequest, string(e.Code), e.Message}
+	}
+}
+
+// errorBody is the document of an error.
+type errorBody struct {
+	XMLName   xml.Name `xml:"Error"`
+	Code      string   `xml:"Code"`
+	Message   string   `xml:"Message"`
+	Resource  string   `xml:"Resource"`
+	RequestID string   `xml:"RequestId"`
+}
+
+// discardMax bounds what is taken in of a refused body: clients that send it without
+// asking look for an answer only then.
+const discardMax = 16 << 20
+
+// fail answers with an error. One that comes after the answer has begun cuts it, so that
+// no client takes it for whole.
+func (c *call) fail(err error) {
+	e := refusalOf(err)
+	if e.status == http.StatusInternalServerError {
+		c.log.Error().Err(err).Str("invocation", c.id).Str("path", c.r.URL.Path).Msg("bucket request failed inside")
+	}
+	if c.status == statusBegun {
+		c.status = e.status
+		if e.status != 499 {
+			c.log.Warn().Err(err).Str("invocation", c.id).Msg("object broke off while it was read")
+		}
+		panic(http.ErrAbortHandler) // net/http's own way to cut an answer short
+	}
+	c.status = e.status
+	if c.r.Header.Get("Expect") != "" {
+		// Who asked first is not told to go on. AWS's clients then count on a connection
+		// that ends.
+		c.w.Header().Set("Connection", "close")
+	} else if c.r.ContentLength != 0 {
+		_, _ = io.CopyN(io.Discard, c.r.Body, discardMax) // a client that left shows when it is answered
+	}
+	if e.status == http.StatusServiceUnavailable {
+		c.w.Header().Set("Retry-After", "1")
+	}
+	if e.status != http.StatusNotModified {
+		for _, name := range storedHeaders() { // those of an object that is not sent
+			c.w.Header().Del(name)
+		}
+	}
+	if e.status == http.StatusNotModified || c.r.Method == http.MethodHead {
+		c.w.WriteHeader(e.status)
+		return
+	}
+	c.reply(e.status, errorBody{Code: e.code, Message: e.message, Resource: c.r.URL.Path, RequestID: c.id})
+}
+
+// reply answers with a document.
+func (c *call) reply(status int, document any) {
+	raw, err := xml.Marshal(document)
+	if err != nil {
+		raw = nil // its types are ours and can be written
+	}
+	raw = append([]byte(xml.Header), raw...)
+	c.w.Header().Set("Content-Type", "application/xml")
+	c.w.Header().Set("Content-Length", strconv.Itoa(len(raw)))
+	c.status = status
+	c.w.WriteHeader(status)
+	_, _ = c.w.Write(raw) // a client that left needs no answer
+}
+
+// empty answers without a document.
+func (c *call) empty(status int) error {
+	c.status = status
+	c.w.WriteHeader(status)
+	return nil
+}
+
+// stamp writes a time as S3's documents have it.
+func stamp(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }

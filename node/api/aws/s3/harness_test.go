@@ -1,0 +1,137 @@
+package s3_test
+
+import (
+	"context"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/events/bucket/buckettest"
+	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/node/api/aws/s3"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv4"
+)
+
+// buckets is a directory in memory.
+type buckets struct {
+	mu    sync.Mutex
+	names []string // APP/NAME
+}
+
+func (b *buckets) Has(_ context.Context, app, name string) (bool, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.Contains(b.names, app+"/"+name), nil
+}
+
+func (b *buckets) List(app string) []s3.BucketInfo {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	var found []s3.BucketInfo
+	for _, full := range b.names {
+		if name, ok := strings.CutPrefix(full, app+"/"); ok {
+			found = append(found, s3.BucketInfo{Name: name, Created: time.Now()})
+		}
+	}
+	return found
+}
+
+func (b *buckets) Create(_ context.Context, app, name string) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if slices.Contains(b.names, app+"/"+name) {
+		return s3.ErrBucketExists
+	}
+	b.names = append(b.names, app+"/"+name)
+	return nil
+}
+
+func (b *buckets) Delete(_ context.Context, app, name string) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.names = slices.DeleteFunc(b.names, func(s string) bool { return s == app+"/"+name })
+	return nil
+}
+
+// keys are the access keys of a test: the id is the secret too.
+type keys map[state.TokenID]*state.Token
+
+func (k keys) Token(id state.TokenID) *state.Token { return k[id] }
+
+func (k keys) TokenByHash(hash [32]byte) *state.Token {
+	for _, t := range k {
+		if t.Hash == hash {
+			return t
+		}
+	}
+	return nil
+}
+
+// The access keys: one may everything, one reads, one is confined to another app.
+const (
+	adminKey  = "CVKAADMIN"
+	readerKey = "CVKAREADER"
+	shopKey   = "CVKASHOP"
+)
+
+type server struct {
+	t     testing.TB
+	url   string
+	host  string
+	items *buckettest.Items
+	blobs *buckettest.Blobs
+}
+
+func newServer(t testing.TB) *server {
+	key := func(id state.TokenID, app state.AppName, scope clusterpb.Scope) *state.Token {
+		return &state.Token{ID: id, App: app, Kind: clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY, Scopes: []clusterpb.Scope{scope}}
+	}
+	known := keys{
+		adminKey:  key(adminKey, "", clusterpb.Scope_SCOPE_ADMIN),
+		readerKey: key(readerKey, "", clusterpb.Scope_SCOPE_READ),
+		shopKey:   key(shopKey, "shop", clusterpb.Scope_SCOPE_DEPLOY),
+		"bearer": {
+			ID: "bearer", Kind: clusterpb.TokenKind_TOKEN_KIND_API, Hash: auth.HashOf("bearer"),
+			Scopes: []clusterpb.Scope{clusterpb.Scope_SCOPE_DEPLOY},
+		},
+	}
+	requests := &auth.Requests{
+		Known: func() auth.Known { return known }, Clock: clock.System{},
+		DayKey: func(_ context.Context, k *state.Token, day string) (sigv4.Key, error) {
+			return sigv4.DayKey(string(k.ID), day), nil
+		},
+	}
+	s := &server{t: t, items: buckettest.NewItems(), blobs: buckettest.NewBlobs()}
+	h, err := s3.New(s3.Config{
+		Objects: bucket.New(s.items, s.blobs, clock.System{}), Buckets: &buckets{}, Admit: requests.Object,
+		Patience: time.Minute, Logger: zerolog.New(zerolog.NewTestWriter(t)),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	srv := httptest.NewServer(h)
+	t.Cleanup(srv.Close)
+	s.url, s.host = srv.URL, strings.TrimPrefix(srv.URL, "http://")
+	return s
+}
+
+// minio returns a client of MinIO's with an access key.
+func (s *server) minio(key string) *minio.Client {
+	s.t.Helper()
+	c, err := minio.New(s.host, &minio.Options{Creds: credentials.NewStaticV4(key, key, "")})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return c
+}

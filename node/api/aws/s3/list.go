@@ -1,0 +1,135 @@
+package s3
+
+import (
+	"encoding/base64"
+	"encoding/xml"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/covey-dev/covey/events/bucket"
+)
+
+// listBody is the document of both versions of a listing.
+type listBody struct {
+	XMLName      xml.Name     `xml:"http://s3.amazonaws.com/doc/2006-03-01/ ListBucketResult"`
+	Name         string       `xml:"Name"`
+	Prefix       string       `xml:"Prefix"`
+	Delimiter    string       `xml:"Delimiter,omitempty"`
+	MaxKeys      int          `xml:"MaxKeys"`
+	EncodingType string       `xml:"EncodingType,omitempty"`
+	IsTruncated  bool         `xml:"IsTruncated"`
+	Contents     []entry      `xml:"Contents"`
+	Prefixes     []prefixBody `xml:"CommonPrefixes"`
+
+	// Version 1.
+	Marker     *string `xml:"Marker"`
+	NextMarker string  `xml:"NextMarker,omitempty"`
+	// Version 2.
+	KeyCount   *int   `xml:"KeyCount"`
+	StartAfter string `xml:"StartAfter,omitempty"`
+	Token      string `xml:"ContinuationToken,omitempty"`
+	NextToken  string `xml:"NextContinuationToken,omitempty"`
+}
+
+type entry struct {
+	Key          string `xml:"Key"`
+	LastModified string `xml:"LastModified"`
+	ETag         string `xml:"ETag"`
+	Size         int64  `xml:"Size"`
+	Owner        *owner `xml:"Owner"`
+	StorageClass string `xml:"StorageClass"`
+}
+
+type prefixBody struct {
+	Prefix string `xml:"Prefix"`
+}
+
+// encoder returns how keys are written: as they are, or as in a URL, which XML has no
+// trouble with.
+func (c *call) encoder() (encode func(string) string, kind string, err error) {
+	switch c.param("encoding-type") {
+	case "":
+		return func(s string) string { return s }, "", nil
+	case "url":
+		return func(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "%2F", "/") }, "url", nil
+	}
+	return nil, "", invalidArgument("Invalid Encoding Method specified in Request")
+}
+
+// count reads a parameter that bounds a page.
+func (c *call) count(name string, most int) (int, error) {
+	text := c.param(name)
+	if text == "" {
+		return most, nil
+	}
+	n, err := strconv.Atoi(text)
+	if err != nil || n < 0 {
+		return 0, invalidArgument("Argument " + name + " must be an integer between 0 and 2147483647")
+	}
+	return min(n, most), nil
+}
+
+func (c *call) listObjects() error {
+	encode, kind, err := c.encoder()
+	if err != nil {
+		return err
+	}
+	limit, err := c.count("max-keys", bucket.ListMax)
+	if err != nil {
+		return err
+	}
+	req := bucket.ListRequest{Prefix: c.param("prefix"), Delimiter: c.param("delimiter"), Max: limit}
+	out := listBody{
+		Name: c.at.Name, Prefix: encode(req.Prefix), Delimiter: encode(req.Delimiter), MaxKeys: limit, EncodingType: kind,
+	}
+	second := c.param("list-type") == "2"
+	if second {
+		req.After, out.Token = c.param("start-after"), c.param("continuation-token")
+		out.StartAfter = encode(req.After)
+		if out.Token != "" {
+			after, err := base64.RawURLEncoding.DecodeString(out.Token)
+			if err != nil {
+				return invalidArgument("The continuation token provided is incorrect")
+			}
+			req.After = string(after)
+		}
+	} else {
+		req.After = c.param("marker")
+		marker := encode(req.After)
+		out.Marker = &marker
+	}
+	if !utf8.ValidString(req.Prefix + req.Delimiter + req.After) {
+		return invalidArgument("prefix, delimiter and marker must be UTF-8")
+	}
+	l, err := c.cfg.Objects.List(c.ctx(), c.at, req)
+	if err != nil {
+		return err
+	}
+	out.IsTruncated = l.Next != ""
+	if second {
+		count := len(l.Objects) + len(l.Prefixes)
+		out.KeyCount = &count
+		out.NextToken = base64.RawURLEncoding.EncodeToString([]byte(l.Next))
+	} else if req.Delimiter != "" {
+		out.NextMarker = encode(l.Next) // without a delimiter the last key is the marker
+	}
+	var who *owner
+	if !second || c.param("fetch-owner") == "true" {
+		o := c.owner()
+		who = &o
+	}
+	for _, o := range l.Objects {
+		out.Contents = append(out.Contents, entry{
+			Key: encode(o.Key), LastModified: stamp(o.Modified), ETag: `"` + o.GetEtag() + `"`, Size: o.GetBytes(),
+			Owner: who, StorageClass: "STANDARD",
+		})
+	}
+	for _, p := range l.Prefixes {
+		out.Prefixes = append(out.Prefixes, prefixBody{encode(p)})
+	}
+	c.reply(http.StatusOK, out)
+	return nil
+}

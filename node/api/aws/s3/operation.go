@@ -1,0 +1,180 @@
+package s3
+
+import (
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/node/auth"
+)
+
+// operation is one of S3's.
+type operation struct {
+	name   string
+	action auth.Action
+	run    func(*call) error
+}
+
+// Prefix begins the paths that name an app: /s3/APP/BUCKET/KEY.
+const Prefix = "/s3/"
+
+func appName(app string) state.AppName { return state.AppName(app) }
+
+// locate finds out which bucket and object a request is about.
+func (c *call) locate() error {
+	query, err := url.ParseQuery(c.r.URL.RawQuery)
+	if err != nil {
+		return invalidArgument("the query string is malformed")
+	}
+	c.query = query
+	c.at.App = string(c.who.App)
+	if c.at.App == "" {
+		c.at.App = string(state.DefaultApp)
+	}
+	path := strings.TrimPrefix(c.r.URL.Path, "/")
+	if rest, ok := strings.CutPrefix(c.r.URL.Path, Prefix); ok { // no bucket has so short a name
+		c.at.App, path, _ = strings.Cut(rest, "/")
+	} else if name := hostBucket(c.r.Host); name != "" {
+		c.at.Name, c.key = name, path
+		return nil
+	}
+	c.at.Name, c.key, _ = strings.Cut(path, "/")
+	return nil
+}
+
+// hostBucket returns the bucket that a host name begins with: BUCKET.s3.DOMAIN, as with
+// AWS, or BUCKET.localhost.
+func hostBucket(host string) string {
+	if name, _, err := net.SplitHostPort(host); err == nil {
+		host = name
+	}
+	if name, ok := strings.CutSuffix(host, ".localhost"); ok && name != "s3" {
+		return strings.TrimSuffix(name, ".s3")
+	}
+	if i := strings.LastIndex(host, ".s3."); i > 0 {
+		return host[:i]
+	}
+	return ""
+}
+
+// has reports whether the query has a parameter, with or without a value.
+func (c *call) has(name string) bool { return c.query[name] != nil }
+
+func (c *call) param(name string) string { return url.Values(c.query).Get(name) }
+
+// operation tells what a request asks for: by its method, by whether it names an object,
+// and by what S3 calls subresources.
+func (c *call) operation() (operation, error) {
+	for name := range c.query {
+		if slices.Contains(unsupportedParameters(), name) {
+			return operation{}, notImplemented("?" + name)
+		}
+	}
+	switch {
+	case c.at.Name == "":
+		if c.r.Method == http.MethodGet {
+			return operation{"ListBuckets", auth.Read, (*call).listBuckets}, nil
+		}
+	case c.key == "":
+		return c.bucketOperation()
+	default:
+		return c.objectOperation()
+	}
+	return operation{}, errMethod
+}
+
+func (c *call) bucketOperation() (operation, error) {
+	switch c.r.Method {
+	case http.MethodPut:
+		return operation{"CreateBucket", auth.Deploy, (*call).createBucket}, nil
+	case http.MethodDelete:
+		return operation{"DeleteBucket", auth.Deploy, (*call).deleteBucket}, nil
+	case http.MethodHead:
+		return operation{"HeadBucket", auth.Read, (*call).headBucket}, nil
+	case http.MethodPost:
+		if c.has("delete") {
+			return operation{"DeleteObjects", auth.Invoke, (*call).deleteObjects}, nil
+		}
+	case http.MethodGet:
+		switch {
+		case c.has("location"):
+			return operation{"GetBucketLocation", auth.Read, (*call).location}, nil
+		case c.has("versioning"):
+			return operation{"GetBucketVersioning", auth.Read, (*call).versioning}, nil
+		case c.has("uploads"):
+			return operation{"ListMultipartUploads", auth.Read, (*call).listUploads}, nil
+		case c.param("list-type") == "2":
+			return operation{"ListObjectsV2", auth.Read, (*call).listObjects}, nil
+		}
+		return operation{"ListObjects", auth.Read, (*call).listObjects}, nil
+	}
+	return operation{}, errMethod
+}
+
+func (c *call) objectOperation() (operation, error) {
+	upload, copied := c.has("uploadId"), c.r.Header.Get("X-Amz-Copy-Source") != ""
+	switch c.r.Method {
+	case http.MethodPut:
+		switch {
+		case upload && copied:
+			return operation{"UploadPartCopy", auth.Invoke, (*call).copyPart}, nil
+		case upload:
+			return operation{"UploadPart", auth.Invoke, (*call).uploadPart}, nil
+		case copied:
+			return operation{"CopyObject", auth.Invoke, (*call).copyObject}, nil
+		}
+		return operation{"PutObject", auth.Invoke, (*call).putObject}, nil
+	case http.MethodGet:
+		if upload {
+			return operation{"ListParts", auth.Read, (*call).listParts}, nil
+		}
+		return operation{"GetObject", auth.Read, (*call).getObject}, nil
+	case http.MethodHead:
+		return operation{"HeadObject", auth.Read, (*call).getObject}, nil
+	case http.MethodDelete:
+		if upload {
+			return operation{"AbortMultipartUpload", auth.Invoke, (*call).abortUpload}, nil
+		}
+		return operation{"DeleteObject", auth.Invoke, (*call).deleteObject}, nil
+	case http.MethodPost:
+		switch {
+		case c.has("uploads"):
+			return operation{"CreateMultipartUpload", auth.Invoke, (*call).createUpload}, nil
+		case upload:
+			return operation{"CompleteMultipartUpload", auth.Invoke, (*call).completeUpload}, nil
+		}
+	}
+	return operation{}, errMethod
+}
+
+// unsupportedParameters are subresources that would change the meaning of a request.
+func unsupportedParameters() []string {
+	return []string{
+		"accelerate", "acl", "analytics", "attributes", "cors", "encryption", "intelligent-tiering", "inventory", "legal-hold",
+		"lifecycle", "logging", "metrics", "notification", "object-lock", "ownershipControls", "policy", "policyStatus",
+		"publicAccessBlock", "replication", "requestPayment", "restore", "retention", "select", "session", "tagging", "torrent",
+		"versionId", "versions", "website",
+	}
+}
+
+// refuseUnsupported refuses headers that ask for what an object would not get.
+func refuseUnsupported(h http.Header) error {
+	for name, values := range h {
+		switch {
+		case !strings.HasPrefix(name, "X-Amz-"):
+		case name == "X-Amz-Acl":
+			if values[0] != "private" && values[0] != "bucket-owner-full-control" {
+				return errACL
+			}
+		case strings.HasPrefix(name, "X-Amz-Grant-"):
+			return errACL
+		case strings.HasPrefix(name, "X-Amz-Server-Side-Encryption"), strings.HasPrefix(name, "X-Amz-Object-Lock-"),
+			name == "X-Amz-Tagging", name == "X-Amz-Website-Redirect-Location", name == "X-Amz-Write-Offset-Bytes":
+			return notImplemented(strings.ToLower(name))
+		}
+	}
+	return nil
+}

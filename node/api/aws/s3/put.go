@@ -1,0 +1,133 @@
+package s3
+
+import (
+	"encoding/xml"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/covey-dev/covey/events/bucket"
+)
+
+// metadataPrefix begins the headers with a writer's notes.
+const metadataPrefix = "X-Amz-Meta-"
+
+// storedHeaders are kept with an object and given back to its readers.
+func storedHeaders() []string {
+	return []string{"Content-Type", "Content-Encoding", "Content-Disposition", "Content-Language", "Cache-Control", "Expires"}
+}
+
+// notes returns the headers and metadata that a request gives an object.
+func notes(h http.Header) (headers, metadata map[string]string) {
+	headers, metadata = map[string]string{}, map[string]string{}
+	for _, name := range storedHeaders() {
+		value := h.Get(name)
+		if name == "Content-Encoding" {
+			value = contentEncoding(value)
+		}
+		if value != "" {
+			headers[name] = value
+		}
+	}
+	for name, values := range h {
+		if note, ok := strings.CutPrefix(name, metadataPrefix); ok {
+			metadata[strings.ToLower(note)] = strings.Join(values, ",")
+		}
+	}
+	return headers, metadata
+}
+
+// contentEncoding leaves out the encoding that is only for the way here.
+func contentEncoding(value string) string {
+	var kept []string
+	for one := range strings.SplitSeq(value, ",") {
+		if one = strings.TrimSpace(one); one != "aws-chunked" && one != "" {
+			kept = append(kept, one)
+		}
+	}
+	return strings.Join(kept, ",")
+}
+
+func (c *call) putObject() error {
+	condition, err := c.condition()
+	if err != nil {
+		return err
+	}
+	body, err := c.checksums(c.body)
+	if err != nil {
+		return err
+	}
+	w := bucket.Write{If: condition, Check: body.verify}
+	w.Headers, w.Metadata = notes(c.r.Header)
+	o, err := c.cfg.Objects.Put(c.ctx(), c.at, c.key, body, w)
+	if err != nil {
+		return err
+	}
+	c.stored(o)
+	return c.empty(http.StatusOK)
+}
+
+// stored tells the ETag and the checksum of what was written.
+func (c *call) stored(o *bucket.Object) {
+	c.w.Header().Set("ETag", `"`+o.GetEtag()+`"`)
+	if o.GetChecksum() != "" {
+		c.w.Header().Set(checksumPrefix+o.GetChecksumAlgorithm(), o.GetChecksum())
+		c.w.Header().Set("X-Amz-Checksum-Type", "FULL_OBJECT")
+	}
+}
+
+// source finds the object that a copy is made of: BUCKET/KEY of the same app.
+func (c *call) source() (*bucket.Object, error) {
+	if err := c.mayRead(); err != nil {
+		return nil, err
+	}
+	path, query, _ := strings.Cut(c.r.Header.Get("X-Amz-Copy-Source"), "?")
+	path, err := url.PathUnescape(strings.TrimPrefix(path, "/"))
+	name, key, ok := strings.Cut(path, "/")
+	if err != nil || !ok || query != "" && query != "versionId=null" {
+		return nil, invalidArgument("Copy Source must mention the source bucket and key: sourcebucket/sourcekey")
+	}
+	from := bucket.Bucket{App: c.at.App, Name: name}
+	if ok, err := c.cfg.Buckets.Has(c.ctx(), from.App, from.Name); err != nil || !ok {
+		if err == nil {
+			err = errNoBucket
+		}
+		return nil, err
+	}
+	o, err := c.cfg.Objects.Get(c.ctx(), from, key)
+	if err != nil {
+		return nil, err
+	}
+	return o, copyCondition(c.r.Header, o)
+}
+
+type copyBody struct {
+	XMLName      xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ CopyObjectResult"`
+	LastModified string   `xml:"LastModified"`
+	ETag         string   `xml:"ETag"`
+}
+
+func (c *call) copyObject() error {
+	o, err := c.source()
+	if err != nil {
+		return err
+	}
+	condition, err := c.condition()
+	if err != nil {
+		return err
+	}
+	w := bucket.Write{Headers: o.GetHeaders(), Metadata: o.GetMetadata(), If: condition}
+	switch directive := c.r.Header.Get("X-Amz-Metadata-Directive"); directive {
+	case "", "COPY":
+	case "REPLACE":
+		w.Headers, w.Metadata = notes(c.r.Header)
+	default:
+		return invalidArgument("Unknown metadata directive.")
+	}
+	done, err := c.cfg.Objects.Copy(c.ctx(), o, c.at, c.key, &w)
+	if err != nil {
+		return err
+	}
+	c.reply(http.StatusOK, copyBody{LastModified: stamp(done.Modified), ETag: `"` + done.GetEtag() + `"`})
+	return nil
+}

@@ -1,0 +1,168 @@
+package sqs
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/node/auth"
+)
+
+// Queues is the part of the event plane that queues need.
+type Queues interface {
+	Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*events.Work, error)
+	Extend(ctx context.Context, claim *eventspb.Claim, lease time.Duration) error
+	Settle(ctx context.Context, settles ...*eventspb.Settle) error
+	Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error)
+	Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error)
+}
+
+// Admit finds out who sends a request, and reads its body with read.
+// [access.Requests.Signed] is one.
+type Admit func(r *http.Request, service string, read func() ([]byte, error)) (auth.Principal, []byte, error)
+
+// Config is what a Handler needs; all of it but Logger is required.
+type Config struct {
+	Queues    Queues
+	Publisher *publish.Publisher
+	View      func() *state.View
+	Admit     Admit
+	Clock     clock.Clock
+	Logger    zerolog.Logger
+}
+
+// Handler answers requests to SQS. It is safe for concurrent use.
+type Handler struct {
+	cfg Config
+	log zerolog.Logger
+}
+
+var _ http.Handler = (*Handler)(nil)
+
+// New returns a handler, or an error if something is missing.
+func New(cfg Config) (*Handler, error) {
+	if cfg.Queues == nil || cfg.Publisher == nil || cfg.View == nil || cfg.Admit == nil || cfg.Clock == nil {
+		return nil, errors.New("configure sqs: Queues, Publisher, View, Admit and Clock are required")
+	}
+	return &Handler{cfg: cfg, log: cfg.Logger.With().Str("component", "sqs").Logger()}, nil
+}
+
+// Service is the name that requests are signed for.
+const Service = "sqs"
+
+// maxBody bounds a request: ten messages of the greatest size that SQS has, in base64.
+const maxBody = 4 << 20
+
+// call is one request.
+type call struct {
+	*Handler
+	r    *http.Request
+	who  auth.Principal
+	id   string
+	in   input
+	base string // of queue URLs
+}
+
+func (c *call) ctx() context.Context { return c.r.Context() }
+
+// operation answers a request; its result is a pointer to a struct that both protocols
+// can write.
+type operation func(*call) (any, error)
+
+func operations() map[string]operation {
+	return map[string]operation{
+		"SendMessage": (*call).send, "SendMessageBatch": (*call).sendBatch,
+		"ReceiveMessage": (*call).receive,
+		"DeleteMessage":  (*call).remove, "DeleteMessageBatch": (*call).removeBatch,
+		"ChangeMessageVisibility": (*call).hide, "ChangeMessageVisibilityBatch": (*call).hideBatch,
+		"GetQueueUrl": (*call).queueURL, "GetQueueAttributes": (*call).attributes,
+		"ListQueues": (*call).list, "PurgeQueue": (*call).purge,
+	}
+}
+
+// ServeHTTP answers one request.
+func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	c := &call{Handler: h, r: r, id: ulid.Make().String(), base: "http://" + r.Host}
+	if r.TLS != nil {
+		c.base = "https://" + r.Host
+	}
+	read := func() ([]byte, error) { return io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody)) }
+	who, body, err := h.cfg.Admit(r, Service, read)
+	p := protocolOf(r)
+	if err != nil {
+		p.fail(w, c, err)
+		return
+	}
+	// A receiver may wait longer than bodies may take to arrive. It fails only where there
+	// are no deadlines, as in some tests.
+	_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
+	c.who = who
+	name, err := p.parse(r, body, &c.in)
+	if err != nil {
+		p.fail(w, c, err)
+		return
+	}
+	op := operations()[name]
+	if op == nil {
+		p.fail(w, c, errOperation)
+		return
+	}
+	out, err := op(c)
+	if err != nil {
+		p.fail(w, c, err)
+		return
+	}
+	p.answer(w, c, name, out)
+}
+
+// queue finds the queue that a request is about, and sees whether its sender may use it.
+func (c *call) queue() (state.SourceKey, *clusterpb.Source, error) {
+	path := strings.Trim(c.in.QueueURL, "/")
+	if _, rest, ok := strings.Cut(path, "://"); ok {
+		_, path, _ = strings.Cut(rest, "/")
+	}
+	account, name, ok := strings.Cut(path, "/")
+	if !ok || c.in.QueueURL == "" {
+		return state.SourceKey{}, nil, errNoQueue
+	}
+	return c.find(account, name)
+}
+
+func (c *call) find(account, name string) (state.SourceKey, *clusterpb.Source, error) {
+	key := state.SourceKey{Kind: state.QueueSource, App: c.app(account), Name: name}
+	if err := c.who.Allows(auth.Invoke, key.App); err != nil {
+		return key, nil, err
+	}
+	source := c.cfg.View().Source(key)
+	if source == nil {
+		return key, nil, errNoQueue
+	}
+	return key, source, nil
+}
+
+// app is the one that an account stands for.
+func (c *call) app(account string) state.AppName {
+	if account != "" && (len(account) != 12 || strings.Trim(account, "0123456789") != "") {
+		return state.AppName(account)
+	}
+	if c.who.App != "" {
+		return c.who.App
+	}
+	return state.DefaultApp
+}
+
+func (c *call) url(key state.SourceKey) string {
+	return c.base + "/" + string(key.App) + "/" + key.Name
+}

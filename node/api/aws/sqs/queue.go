@@ -1,0 +1,94 @@
+package sqs
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/node/auth"
+)
+
+type urlBody struct {
+	QueueURL string `json:"QueueUrl" xml:"QueueUrl"`
+}
+
+func (c *call) queueURL() (any, error) {
+	key, _, err := c.find(c.in.Owner, c.in.QueueName)
+	return &urlBody{c.url(key)}, err
+}
+
+type listBody struct {
+	URLs []string `json:"QueueUrls,omitempty" xml:"QueueUrl"`
+}
+
+func (c *call) list() (any, error) {
+	app := c.app("")
+	if err := c.who.Allows(auth.Invoke, app); err != nil {
+		return nil, err
+	}
+	out := &listBody{}
+	for _, source := range c.cfg.View().Sources(app, state.QueueSource) {
+		if strings.HasPrefix(source.GetName(), c.in.Prefix) {
+			out.URLs = append(out.URLs, c.url(state.SourceKeyOf(source)))
+		}
+	}
+	return out, nil
+}
+
+type attributesBody struct {
+	Attributes pairs `json:"Attributes,omitempty" xml:"Attribute"`
+}
+
+func (c *call) attributes() (any, error) {
+	key, source, err := c.queue()
+	if err != nil {
+		return nil, err
+	}
+	found, err := c.cfg.Queues.Inspect(c.ctx(), key.String())
+	if err != nil {
+		return nil, err
+	}
+	info := &eventspb.QueueInfo{} // a queue that never had a message is not known there
+	for _, q := range found.GetQueues() {
+		if q.GetQueue() == key.String() {
+			info = q
+		}
+	}
+	number := func(n uint64) string { return strconv.FormatUint(n, 10) }
+	all := map[string]string{
+		"ApproximateNumberOfMessages":           number(info.GetReady()),
+		"ApproximateNumberOfMessagesNotVisible": number(info.GetLeased()),
+		"ApproximateNumberOfMessagesDelayed":    number(info.GetDelayed()),
+		"CreatedTimestamp":                      number(uint64(source.GetCreatedUnixMs()) / 1000),
+		"LastModifiedTimestamp":                 number(uint64(source.GetUpdatedUnixMs()) / 1000),
+		"VisibilityTimeout":                     number(source.GetLeaseMs() / 1000),
+		"DelaySeconds":                          number(source.GetDelayMs() / 1000),
+		"MaximumMessageSize":                    number(contentMax),
+		"QueueArn":                              "arn:aws:sqs:us-east-1:" + string(key.App) + ":" + key.Name,
+	}
+	if source.GetOrdered() {
+		all["FifoQueue"] = "true"
+	}
+	return &attributesBody{only(all, c.in.AttributeNames)}, nil
+}
+
+// purgeStep is how many messages the event plane removes in one transaction at most.
+const purgeStep = 10_000
+
+// purge takes the scope that it takes everywhere: events that were accepted are lost.
+func (c *call) purge() (any, error) {
+	key, _, err := c.queue()
+	if err == nil {
+		err = c.who.Allows(auth.Deploy, key.App)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for {
+		out, err := c.cfg.Queues.Commit(c.ctx(), &eventspb.Txn{Purges: []*eventspb.Purge{{Queue: key.String()}}})
+		if err != nil || out.GetMoved() < purgeStep {
+			return &empty{}, err
+		}
+	}
+}

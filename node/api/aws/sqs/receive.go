@@ -1,0 +1,219 @@
+package sqs
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/publish"
+)
+
+// Bounds of SQS's.
+const (
+	receiveMax = 10
+	waitMax    = 20
+	hideMax    = 12 * 60 * 60
+	// contentMax is the largest message that is given to a receiver.
+	contentMax = 1 << 20
+)
+
+// unreadPause is how long a message rests whose content could not be read. Without it a
+// receiver that asks again would get it again at once.
+const unreadPause = 5 * time.Second
+
+type receivedBody struct {
+	Messages []received `json:"Messages,omitempty" xml:"Message"`
+}
+
+type received struct {
+	MessageID         string `json:"MessageId" xml:"MessageId"`
+	Receipt           string `json:"ReceiptHandle" xml:"ReceiptHandle"`
+	BodySum           string `json:"MD5OfBody" xml:"MD5OfBody"`
+	Body              string `json:"Body" xml:"Body"`
+	Attributes        pairs  `json:"Attributes,omitempty" xml:"Attribute"`
+	AttributesSum     string `json:"MD5OfMessageAttributes,omitempty" xml:"MD5OfMessageAttributes,omitempty"`
+	MessageAttributes named  `json:"MessageAttributes,omitempty" xml:"MessageAttribute"`
+}
+
+func (c *call) receive() (any, error) {
+	key, source, err := c.queue()
+	if err != nil {
+		return nil, err
+	}
+	limit, wait, hidden := orElse(c.in.Max, 1), orElse(c.in.Wait, 0), orElse(c.in.Visibility, 0)
+	if limit < 1 || limit > receiveMax || wait < 0 || wait > waitMax || hidden < 0 || hidden > hideMax {
+		return nil, invalid("MaxNumberOfMessages must be 1 to 10, WaitTimeSeconds 0 to 20 and VisibilityTimeout 0 to 43200.")
+	}
+	lease := int64(source.GetLeaseMs())
+	if c.in.Visibility != nil {
+		lease = max(int64(hidden)*1000, 1) // 0 would mean the default
+	}
+	works, err := c.cfg.Queues.Lease(c.ctx(), &eventspb.LeaseRequest{Queue: key.String(), Max: int32(limit), WaitMs: int64(wait) * 1000, LeaseMs: lease})
+	if err != nil {
+		return nil, err
+	}
+	out := &receivedBody{}
+	for _, work := range works {
+		for _, task := range work.Tasks {
+			m, err := c.message(task.Delivery)
+			if err != nil {
+				c.keep(task.Delivery, err)
+				continue
+			}
+			out.Messages = append(out.Messages, m)
+		}
+	}
+	return out, nil
+}
+
+// keep holds back a message that cannot be given to its receiver: for good if it is too
+// large, else for a while.
+func (c *call) keep(d *eventspb.Delivery, cause error) {
+	s := &eventspb.Settle{Claim: d.GetClaim(), Verdict: eventspb.Verdict_VERDICT_RELEASE, Reason: cause.Error()}
+	if errors.Is(cause, publish.ErrTooLarge) {
+		s.Verdict = eventspb.Verdict_VERDICT_DEAD
+		s.Reason = fmt.Sprintf("it has %d bytes, and receivers by SQS's API get %d at most", d.GetMessage().GetBlobBytes(), contentMax)
+	} else {
+		s.NotBeforeUnixMs = c.cfg.Clock.Now().Add(unreadPause).UnixMilli()
+	}
+	err := c.cfg.Queues.Settle(c.ctx(), s) // if that fails, it comes back when its time is over
+	if c.ctx().Err() == nil {
+		c.log.Warn().Err(errors.Join(cause, err)).Str("invocation", c.id).Str("message", d.GetMessage().GetId()).Msg("message cannot be given to its receiver")
+	}
+}
+
+// message shows a delivery with the attributes that were asked for.
+func (c *call) message(d *eventspb.Delivery) (received, error) {
+	m := d.GetMessage()
+	body, err := c.cfg.Publisher.Content(c.ctx(), m, contentMax)
+	if err != nil {
+		return received{}, fmt.Errorf("read message: %w", err)
+	}
+	about := map[string]string{
+		"SenderId": m.GetAttributes()[events.AttrCaller], "SentTimestamp": strconv.FormatInt(m.GetTimeUnixMs(), 10),
+		"ApproximateReceiveCount": strconv.FormatUint(uint64(d.GetClaim().GetAttempt()), 10),
+		// The time of the first one is not kept; this is the earliest that it can have been.
+		"ApproximateFirstReceiveTimestamp": strconv.FormatInt(m.GetTimeUnixMs(), 10),
+	}
+	if m.GetKey() != "" {
+		about["MessageGroupId"] = m.GetKey()
+		about["SequenceNumber"] = fmt.Sprintf("%020d", d.GetClaim().GetSeq())
+	}
+	attributes := only(fromEvent(m.GetAttributes()), c.in.MessageAttributeNames)
+	return received{
+		MessageID: m.GetId(), Receipt: receiptOf(d.GetClaim()), Body: string(body), BodySum: sumOf(string(body)),
+		Attributes:        only(about, append(c.in.AttributeNames, c.in.SystemAttributeNames...)),
+		MessageAttributes: attributes, AttributesSum: sumOfAttributes(attributes),
+	}, nil
+}
+
+// receiptOf and claimOf are each other's inverse. The queue is named beside.
+func receiptOf(claim *eventspb.Claim) string {
+	return strconv.FormatUint(claim.GetSeq(), 10) + "." + strconv.FormatUint(uint64(claim.GetAttempt()), 10)
+}
+
+func claimOf(queue, receipt string) (*eventspb.Claim, error) {
+	first, second, _ := strings.Cut(receipt, ".")
+	seq, err := strconv.ParseUint(first, 10, 64)
+	attempt, bad := strconv.ParseUint(second, 10, 32)
+	if err != nil || bad != nil {
+		return nil, errReceipt
+	}
+	return &eventspb.Claim{Queue: queue, Seq: seq, Attempt: uint32(attempt)}, nil
+}
+
+// eachEntry does something with the receipt of each entry of a batch.
+func (c *call) eachEntry(do func(*call, entry) error) ([]done, []failed, error) {
+	entries, err := c.entries()
+	if err != nil {
+		return nil, nil, err
+	}
+	var good []done
+	var bad []failed
+	for _, e := range entries {
+		if err := do(c, e); err != nil {
+			bad = append(bad, failure(e.ID, err))
+			continue
+		}
+		good = append(good, done{e.ID})
+	}
+	return good, bad, nil
+}
+
+type done struct {
+	ID string `json:"Id" xml:"Id"`
+}
+
+type empty struct{}
+
+func (c *call) remove() (any, error) { return &empty{}, c.removeOne(c.in.entry) }
+
+// removeOne deletes a message. One that was deleted, or handed out again, is no error, as
+// with SQS: its receiver has done what it could.
+func (c *call) removeOne(e entry) error {
+	key, _, err := c.queue()
+	if err != nil {
+		return err
+	}
+	claim, err := claimOf(key.String(), e.Receipt)
+	if err != nil {
+		return err
+	}
+	err = c.cfg.Queues.Settle(c.ctx(), &eventspb.Settle{Claim: claim, Verdict: eventspb.Verdict_VERDICT_DONE})
+	if errors.Is(err, events.ErrClaimLost) {
+		return nil
+	}
+	return err
+}
+
+func (c *call) removeBatch() (any, error) {
+	good, bad, err := c.eachEntry((*call).removeOne)
+	return &struct {
+		Successful []done   `json:"Successful" xml:"DeleteMessageBatchResultEntry"`
+		Failed     []failed `json:"Failed,omitempty" xml:"BatchResultErrorEntry"`
+	}{good, bad}, err
+}
+
+func (c *call) hide() (any, error) { return &empty{}, c.hideOne(c.in.entry) }
+
+// hideOne sets how long a message is its receiver's, from now. With 0 it is given back,
+// or is a dead letter if that was the last time.
+func (c *call) hideOne(e entry) error {
+	key, source, err := c.queue()
+	if err != nil {
+		return err
+	}
+	claim, err := claimOf(key.String(), e.Receipt)
+	if err != nil {
+		return err
+	}
+	seconds := orElse(e.Visibility, -1)
+	if seconds < 0 || seconds > hideMax {
+		return invalid("VisibilityTimeout must be 0 to 43200.")
+	}
+	if seconds > 0 {
+		err = c.cfg.Queues.Extend(c.ctx(), claim, time.Duration(seconds)*time.Second)
+	} else {
+		s := &eventspb.Settle{Claim: claim, Verdict: eventspb.Verdict_VERDICT_RETRY, Reason: "its receiver gave it back"}
+		if claim.GetAttempt() >= source.GetReceives() {
+			s.Verdict = eventspb.Verdict_VERDICT_DEAD
+		}
+		err = c.cfg.Queues.Settle(c.ctx(), s)
+	}
+	if errors.Is(err, events.ErrClaimLost) {
+		return errNotInFlight
+	}
+	return err
+}
+
+func (c *call) hideBatch() (any, error) {
+	good, bad, err := c.eachEntry((*call).hideOne)
+	return &struct {
+		Successful []done   `json:"Successful" xml:"ChangeMessageVisibilityBatchResultEntry"`
+		Failed     []failed `json:"Failed,omitempty" xml:"BatchResultErrorEntry"`
+	}{good, bad}, err
+}

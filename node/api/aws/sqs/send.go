@@ -1,0 +1,136 @@
+package sqs
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/publish"
+)
+
+// sent answers for one message.
+type sent struct {
+	ID            string `json:"Id,omitempty" xml:"Id,omitempty"`
+	MessageID     string `json:"MessageId" xml:"MessageId"`
+	BodySum       string `json:"MD5OfMessageBody" xml:"MD5OfMessageBody"`
+	AttributesSum string `json:"MD5OfMessageAttributes,omitempty" xml:"MD5OfMessageAttributes,omitempty"`
+	Sequence      string `json:"SequenceNumber,omitempty" xml:"SequenceNumber,omitempty"`
+}
+
+// delayMax is SQS's longest delay.
+const delayMax = 900
+
+func (c *call) send() (any, error) {
+	key, _, err := c.queue()
+	if err != nil {
+		return nil, err
+	}
+	all, err := c.publish(key, c.in.entry)
+	if err != nil {
+		return nil, err
+	}
+	return &all[0], nil
+}
+
+type sentBatch struct {
+	Successful []sent   `json:"Successful" xml:"SendMessageBatchResultEntry"`
+	Failed     []failed `json:"Failed,omitempty" xml:"BatchResultErrorEntry"`
+}
+
+// failed is an entry of a batch that came to nothing.
+type failed struct {
+	ID          string `json:"Id" xml:"Id"`
+	Code        string `json:"Code" xml:"Code"`
+	Message     string `json:"Message" xml:"Message"`
+	SenderFault bool   `json:"SenderFault" xml:"SenderFault"`
+}
+
+func failure(id string, err error) failed {
+	e := refusalOf(err)
+	return failed{ID: id, Code: e.code, Message: e.message, SenderFault: e.status < 500}
+}
+
+// batchMax is how many entries a batch may have.
+const batchMax = 10
+
+// entries checks what all batches have in common.
+func (c *call) entries() ([]entry, error) {
+	seen := map[string]bool{}
+	for _, e := range c.in.Entries {
+		if e.ID == "" || seen[e.ID] {
+			return nil, refuse(400, "BatchEntryIdsNotDistinct", "The entries of a batch must have distinct Ids.")
+		}
+		seen[e.ID] = true
+	}
+	switch n := len(c.in.Entries); {
+	case n == 0:
+		return nil, refuse(400, "EmptyBatchRequest", "There should be at least one entry in the request.")
+	case n > batchMax:
+		return nil, refuse(400, "TooManyEntriesInBatchRequest", "Maximum number of entries per request are 10.")
+	}
+	return c.in.Entries, nil
+}
+
+// sendBatch stores all messages of a batch at once: either all succeed or the request
+// fails.
+func (c *call) sendBatch() (any, error) {
+	key, _, err := c.queue()
+	if err != nil {
+		return nil, err
+	}
+	entries, err := c.entries()
+	if err != nil {
+		return nil, err
+	}
+	all, err := c.publish(key, entries...)
+	if err != nil {
+		return nil, err
+	}
+	for i := range all {
+		all[i].ID = entries[i].ID
+	}
+	return &sentBatch{Successful: all}, nil
+}
+
+// publish stores messages.
+func (c *call) publish(key state.SourceKey, entries ...entry) ([]sent, error) {
+	out := make([]publish.Event, len(entries))
+	for i, e := range entries {
+		if e.Body == "" {
+			return nil, refuse(400, "MissingParameter", "The request must contain the parameter MessageBody.")
+		}
+		if len(e.Body) > contentMax {
+			return nil, invalid("One or more parameters are invalid. Reason: Message must be shorter than 1048576 bytes.")
+		}
+		if err := checkAttributes(e.MessageAttributes); err != nil {
+			return nil, err
+		}
+		out[i] = publish.Event{
+			Key: e.Group, ContentType: "text/plain; charset=utf-8", Body: []byte(e.Body), Dedup: e.Dedup, Delay: -1,
+			Attributes: events.FromOutside(string(c.who.ID), toEvent(e.MessageAttributes)),
+		}
+		if e.Delay != nil {
+			if *e.Delay < 0 || *e.Delay > delayMax {
+				return nil, invalid("Value for parameter DelaySeconds is invalid. Reason: DelaySeconds must be >= 0 and <= 900.")
+			}
+			out[i].Delay = time.Duration(*e.Delay) * time.Second
+		}
+	}
+	receipts, err := c.cfg.Publisher.Publish(c.ctx(), key, out...)
+	if err != nil {
+		return nil, err
+	}
+	all := make([]sent, len(entries))
+	for i, e := range entries {
+		all[i] = sent{MessageID: receipts[i].GetId(), BodySum: sumOf(e.Body), AttributesSum: sumOfAttributes(e.MessageAttributes)}
+		if e.Group != "" {
+			all[i].Sequence = sequence(receipts[i])
+		}
+	}
+	return all, nil
+}
+
+// sequence is a place in a queue as a text that sorts.
+func sequence(r *eventspb.Receipt) string { return fmt.Sprintf("%020d", r.GetSeq()) }

@@ -1,0 +1,241 @@
+package sqs_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/cluster/state/statetest"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/eventstest"
+	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/node/api/aws/sqs"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv4"
+)
+
+// adminKey is the access key of the tests; its secret is the same text.
+const adminKey = "CVKAADMIN"
+
+// defined is a control state with a queue that hands each message out twice.
+func defined(t testing.TB) *statetest.Cluster {
+	c := statetest.New(t)
+	c.Source(&clusterpb.Source{Kind: "queue", App: "default", Name: "orders", Receives: 2})
+	return c
+}
+
+// known is a cluster's access keys: one.
+type known struct{}
+
+func (known) TokenByHash([32]byte) *state.Token { return nil }
+
+func (known) Token(id state.TokenID) *state.Token {
+	if id != adminKey {
+		return nil
+	}
+	return &state.Token{ID: id, Kind: clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY, Scopes: []clusterpb.Scope{clusterpb.Scope_SCOPE_DEPLOY}}
+}
+
+// lost is a blob store that cannot read what it has.
+type lost struct{ publish.Blobs }
+
+func (lost) Open(context.Context, string) (io.ReadCloser, error) {
+	return nil, errors.New("no node has it")
+}
+
+// start serves the queue "orders". With open set, everybody is let in, as a function is.
+func start(t testing.TB, open bool) (string, *eventstest.Plane) {
+	t.Helper()
+	plane, store := eventstest.Plane(eventstest.New(t, nil)), defined(t)
+	requests := &auth.Requests{
+		Known: func() auth.Known { return known{} }, Clock: clock.System{},
+		DayKey: func(_ context.Context, k *state.Token, day string) (sigv4.Key, error) {
+			return sigv4.DayKey(string(k.ID), day), nil
+		},
+	}
+	admit := requests.Signed
+	if open {
+		admit = func(_ *http.Request, _ string, read func() ([]byte, error)) (auth.Principal, []byte, error) {
+			body, err := read()
+			return auth.Function("default", "f"), body, err
+		}
+	}
+	h, err := sqs.New(sqs.Config{
+		Queues: plane, Publisher: publish.New(plane, lost{}, store, clock.System{}), View: store.View, Admit: admit,
+		Clock: clock.System{}, Logger: zerolog.New(zerolog.NewTestWriter(t)),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	srv := httptest.NewServer(h)
+	t.Cleanup(srv.Close)
+	return srv.URL, &plane
+}
+
+// TestBoto3UsesQueues runs AWS's own client, as Debian packages it: it speaks the older
+// protocol.
+func TestBoto3UsesQueues(t *testing.T) {
+	t.Parallel()
+	const python = "/usr/bin/python3"
+	if err := exec.Command(python, "-c", "import boto3").Run(); err != nil {
+		if os.Getenv("CI") == "true" {
+			t.Fatalf("CI must have boto3: %v", err)
+		}
+		t.Skipf("boto3: %v (Debian's package python3-boto3)", err)
+	}
+	url, _ := start(t, false)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, python, "-I", filepath.Join("testdata", "queue.py"), url, adminKey)
+	cmd.Env = []string{"PATH=/usr/bin:/bin", "HOME=" + t.TempDir(), "LC_ALL=C.UTF-8", "AWS_EC2_METADATA_DISABLED=true"}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+}
+
+// post calls an operation in the JSON protocol.
+func post(t *testing.T, url, operation, in string) (status int, out map[string]any) {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), "POST", url, strings.NewReader(in))
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.Header.Set("X-Amz-Target", "AmazonSQS."+operation)
+	req.Header.Set("Content-Type", "application/x-amz-json-1.0")
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = resp.Body.Close() }()
+	raw, err := io.ReadAll(resp.Body)
+	if err == nil {
+		err = json.NewDecoder(bytes.NewReader(raw)).Decode(&out)
+	}
+	if err != nil {
+		t.Fatalf("%s answered %q: %v", operation, raw, err)
+	}
+	return resp.StatusCode, out
+}
+
+func TestMessagesThatAreGivenBackTooOftenAreDeadLetters(t *testing.T) {
+	t.Parallel()
+	url, plane := start(t, true)
+	queue := `"QueueUrl":"` + url + `/123456789012/orders"`
+	if status, out := post(t, url, "SendMessage", `{`+queue+`,"MessageBody":"x"}`); status != 200 || out["MD5OfMessageBody"] != "9dd4e461268c8034f5c8564e155c67a6" {
+		t.Fatalf("send: %d %v", status, out)
+	}
+	for range 2 {
+		_, out := post(t, url, "ReceiveMessage", `{`+queue+`,"WaitTimeSeconds":10}`)
+		messages, _ := out["Messages"].([]any)
+		if len(messages) != 1 {
+			t.Fatalf("received %v", out)
+		}
+		receipt, _ := messages[0].(map[string]any)["ReceiptHandle"].(string)
+		if status, out := post(t, url, "ChangeMessageVisibility", `{`+queue+`,"VisibilityTimeout":0,"ReceiptHandle":"`+receipt+`"}`); status != 200 {
+			t.Fatalf("give back: %d %v", status, out)
+		}
+	}
+	found, err := (*plane).Inspect(t.Context(), "queue/default/orders")
+	if err != nil || len(found.GetQueues()) != 1 || found.GetQueues()[0].GetDead() != 1 {
+		t.Errorf("the queue is %v, %v", found, err)
+	}
+}
+
+func TestMessageThatCannotBeGivenDoesNotHoldTheOthersBack(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name   string
+		size   int64
+		place  eventspb.Place
+		reason string
+	}{
+		{"too large", 1<<20 + 1, eventspb.Place_PLACE_DEAD, "it has 1048577 bytes, and receivers by SQS's API get 1048576 at most"},
+		{"unreadable", 1 << 20, eventspb.Place_PLACE_DELAYED, "read message: open the event's content: no node has it"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			const queue = "queue/default/orders"
+			url, plane := start(t, true)
+			var all []*eventspb.Append
+			for _, m := range []*eventspb.Message{{Id: "a", Body: []byte("x")}, {Id: "b", Blob: strings.Repeat("ab", 32), BlobBytes: c.size}, {Id: "c", Body: []byte("y")}} {
+				all = append(all, &eventspb.Append{Queue: queue, Message: events.Encode(m)})
+			}
+			if _, err := (*plane).Append(t.Context(), all...); err != nil {
+				t.Fatal(err)
+			}
+			status, out := post(t, url, "ReceiveMessage", `{"QueueUrl":"`+url+`/default/orders","MaxNumberOfMessages":10,"WaitTimeSeconds":10}`)
+			if messages, _ := out["Messages"].([]any); status != 200 || len(messages) != 2 {
+				t.Errorf("received %d %v, want a and c", status, out)
+			}
+			page, err := (*plane).Browse(t.Context(), &eventspb.BrowseRequest{Id: "b"})
+			if err != nil || len(page.GetMessages()) != 1 {
+				t.Fatalf("got %v, %v", page, err)
+			}
+			if m := page.GetMessages()[0]; m.GetPlace() != c.place || m.GetAttempt() != 1 || m.GetReason() != c.reason {
+				t.Errorf("got %v, want %v: %s", m, c.place, c.reason)
+			}
+		})
+	}
+}
+
+func TestSendersCannotHaveAnswersSentElsewhere(t *testing.T) {
+	t.Parallel()
+	url, plane := start(t, true)
+	if status, out := post(t, url, "SendMessage", `{"QueueUrl":"`+url+`/default/orders","MessageBody":"x","MessageAttributes":{
+		"covey-callback":{"DataType":"String","StringValue":"https://example.com/"}}}`); status != 200 {
+		t.Fatalf("send: %d %v", status, out)
+	}
+	page, err := (*plane).Browse(t.Context(), &eventspb.BrowseRequest{Queue: "queue/default/orders", Max: 1})
+	if err != nil || len(page.GetMessages()) != 1 {
+		t.Fatalf("got %v, %v", page, err)
+	}
+	if all := page.GetMessages()[0].GetMessage().GetAttributes(); len(all) != 1 || all[events.AttrCaller] != "f" {
+		t.Errorf("the message has %v", all)
+	}
+}
+
+func TestWhoMayOnlyInvokeCannotPurge(t *testing.T) {
+	t.Parallel()
+	url, _ := start(t, true)
+	if status, out := post(t, url, "PurgeQueue", `{"QueueUrl":"`+url+`/default/orders"}`); status != http.StatusForbidden {
+		t.Errorf("got %d %v", status, out)
+	}
+}
+
+func TestRefusalsHaveTheNamesThatClientsKnow(t *testing.T) {
+	t.Parallel()
+	url, _ := start(t, true)
+	for _, tc := range []struct{ operation, in, want string }{
+		{"SendMessage", `{"QueueUrl":"http://x/default/nothing","MessageBody":"x"}`, "QueueDoesNotExist"},
+		{"SendMessage", `{"MessageBody":"x"}`, "QueueDoesNotExist"},
+		{"SendMessage", `{"QueueUrl":"http://x/default/orders"}`, "MissingParameter"},
+		{"SendMessage", `{"QueueUrl":"http://x/default/orders","MessageBody":"x","DelaySeconds":901}`, "InvalidParameterValue"},
+		{"SendMessage", `{"QueueUrl":"http://x/default/orders","MessageBody":"x","MessageAttributes":{"a":{"DataType":"Text","StringValue":"x"}}}`, "InvalidParameterValue"},
+		{"SendMessage", `{"QueueUrl":"http://x/default/orders","MessageBody":"x","MessageGroupId":"` + strings.Repeat("x", 5000) + `"}`, "InvalidParameterValue"},
+		{"SendMessageBatch", `{"QueueUrl":"http://x/default/orders"}`, "EmptyBatchRequest"},
+		{"ReceiveMessage", `{"QueueUrl":"http://x/default/orders","MaxNumberOfMessages":11}`, "InvalidParameterValue"},
+		{"ReceiveMessage", `{"QueueUrl":`, "InvalidParameterValue"},
+		{"DeleteQueue", `{"QueueUrl":"http://x/default/orders"}`, "InvalidAction"},
+	} {
+		status, out := post(t, url, tc.operation, tc.in)
+		if status != 400 || out["__type"] != "com.amazonaws.sqs#"+tc.want {
+			t.Errorf("%s %s: %d %v, want %s", tc.operation, tc.in, status, out, tc.want)
+		}
+	}
+}

@@ -1,0 +1,134 @@
+package hostcall
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
+)
+
+type principalKey struct{}
+
+// Principal is the function that a request to Config.Services comes from. Outside of such
+// requests it is one that may do nothing.
+func Principal(ctx context.Context) auth.Principal {
+	who, _ := ctx.Value(principalKey{}).(auth.Principal)
+	return who
+}
+
+// aws has a request of an AWS client answered by the service that it is for.
+func (s *Server) aws(ctx context.Context, r *request) (*plugins.HostReply, error) {
+	method, uri, _ := strings.Cut(r.Target, " ")
+	who := auth.Function(state.AppName(r.caller.App), r.caller.String())
+	req, err := http.NewRequestWithContext(context.WithValue(ctx, principalKey{}, who), method, "http://localhost"+uri, bytes.NewReader(r.Body))
+	if err != nil {
+		return nil, problem(frame.ErrorInvalid, "%v", err)
+	}
+	req.RequestURI = uri
+	for _, a := range r.Attributes {
+		switch {
+		case strings.HasPrefix(a.Name, frame.OptionPrefix):
+		case strings.EqualFold(a.Name, "Host"):
+			req.Host = a.Value
+		default:
+			req.Header.Add(a.Name, a.Value)
+		}
+	}
+	out := &recorder{header: http.Header{}, most: s.cfg.MaxBody + answerSlack}
+	service := serviceOf(req)
+	switch handler := s.cfg.Services[service]; {
+	case service == "lambda":
+		s.awsLambda(ctx, r, req, out)
+	case handler == nil:
+		fail(out, http.StatusNotImplemented, "NotImplemented", "there is no service "+strconv.Quote(service)+" here")
+	default:
+		if err := serve(handler, out, req); err != nil {
+			return nil, err
+		}
+	}
+	if out.overflowed {
+		out = &recorder{header: http.Header{}, most: answerSlack}
+		fail(out, http.StatusRequestEntityTooLarge, "EntityTooLarge", "the answer has more than one call carries; ask for a part of it")
+	}
+	return out.reply(method), nil
+}
+
+// serve runs a handler as an http.Server does: handlers cut an answer short by a panic, which would end the node here.
+func serve(h http.Handler, w http.ResponseWriter, r *http.Request) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("the answer broke off: %v", p)
+		}
+	}()
+	h.ServeHTTP(w, r)
+	return nil
+}
+
+// answerSlack is what an answer may have beyond the content that it carries, and what clients read at once: 8 MiB of an
+// object unless they are told otherwise.
+const answerSlack = 4 << 20
+
+// serviceOf reads for which service a request was signed.
+func serviceOf(r *http.Request) string {
+	_, scope, _ := strings.Cut(r.Header.Get("Authorization"), "Credential=")
+	scope, _, _ = strings.Cut(scope, ",")
+	// KEY/DAY/REGION/SERVICE/aws4_request
+	if parts := strings.Split(strings.TrimSpace(scope), "/"); len(parts) >= 5 {
+		return parts[len(parts)-2]
+	}
+	return "s3" // presigned, or anonymous
+}
+
+// recorder keeps an answer for a function, up to a size.
+type recorder struct {
+	header     http.Header
+	sent       http.Header // as it was when the status was written
+	status     int
+	body       bytes.Buffer
+	most       int64
+	overflowed bool
+}
+
+var _ http.ResponseWriter = (*recorder)(nil)
+
+func (w *recorder) Header() http.Header { return w.header }
+
+func (w *recorder) WriteHeader(status int) {
+	if w.status == 0 && status >= http.StatusOK { // the others are about the connection
+		w.status, w.sent = status, w.header.Clone()
+	}
+}
+
+var errOverflow = errors.New("the answer is too large for a host call")
+
+func (w *recorder) Write(p []byte) (int, error) {
+	w.WriteHeader(http.StatusOK)
+	if int64(w.body.Len()+len(p)) > w.most {
+		w.overflowed = true
+		return 0, errOverflow
+	}
+	return w.body.Write(p)
+}
+
+func (w *recorder) reply(method string) *plugins.HostReply {
+	w.WriteHeader(http.StatusOK)
+	reply := facts(frame.OptionStatus, strconv.Itoa(w.status))
+	if method != http.MethodHead {
+		w.sent.Del("Content-Length") // whoever sends it counts
+		reply.Body = w.body.Bytes()
+	}
+	for name, values := range w.sent {
+		for _, value := range values {
+			reply.Attributes = append(reply.Attributes, frame.Attribute{Name: name, Value: value})
+		}
+	}
+	return reply
+}

@@ -1,0 +1,59 @@
+package hostcall
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/events/table"
+	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
+)
+
+// failures says which type of failure a function sees for an error.
+var failures = []struct {
+	err  error
+	kind string
+}{
+	{invoke.ErrNotFound, frame.ErrorNotFound},
+	{publish.ErrNoSource, frame.ErrorNotFound},
+	{table.ErrNotFound, frame.ErrorNotFound},
+	{bucket.ErrNotFound, frame.ErrorNotFound},
+	{table.ErrConflict, frame.ErrorConflict},
+	{bucket.ErrPrecondition, frame.ErrorConflict},
+	{bucket.ErrConflict, frame.ErrorConflict},
+	{table.ErrTooLarge, frame.ErrorTooLarge},
+	{bucket.ErrTooLarge, frame.ErrorTooLarge},
+	{table.ErrBadKey, frame.ErrorInvalid},
+	{bucket.ErrBadKey, frame.ErrorInvalid},
+	{bucket.ErrText, frame.ErrorInvalid},
+	{bucket.ErrMetadata, frame.ErrorInvalid},
+	{publish.ErrKind, frame.ErrorInvalid},
+	{events.ErrInvalid, frame.ErrorInvalid},
+	{events.ErrOutcomeUnknown, frame.ErrorOutcomeUnknown},
+}
+
+// failure gives an error the type that a function can branch on. After the errors that
+// wrap plugins.ErrNotStarted the function may try again.
+func failure(err error) error {
+	if err == nil || errors.Is(err, plugins.ErrNotStarted) {
+		return err
+	}
+	if _, typed := errors.AsType[*frame.Failure](err); typed {
+		return err
+	}
+	for _, f := range failures {
+		if errors.Is(err, f.err) {
+			return problem(f.kind, "%v", err)
+		}
+	}
+	for _, nothing := range []error{events.ErrUnavailable, events.ErrOverloaded, events.ErrDiskFull} {
+		if errors.Is(err, nothing) {
+			return fmt.Errorf("%w: %w", plugins.ErrNotStarted, err)
+		}
+	}
+	return err
+}

@@ -1,0 +1,125 @@
+package hostcall
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/table"
+	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
+)
+
+// item serves get, put, delete and list.
+func (s *Server) item(ctx context.Context, r *request) (*plugins.HostReply, error) {
+	in, key, err := r.source(state.TableSource, state.BucketSource)
+	if err != nil {
+		return nil, err
+	}
+	if s.cfg.View().Source(in) == nil {
+		return nil, problem(frame.ErrorNotFound, "app %s has no %s %s", in.App, in.Kind, in.Name)
+	}
+	var serve func(context.Context, *request, string, string) (*plugins.HostReply, error)
+	if in.Kind == state.TableSource {
+		serve = map[string]func(context.Context, *request, string, string) (*plugins.HostReply, error){
+			frame.OpGet: s.getItem, frame.OpPut: s.putItem, frame.OpDelete: s.deleteItem, frame.OpList: s.listItems,
+		}[r.Op]
+	} else {
+		serve = map[string]func(context.Context, *request, string, string) (*plugins.HostReply, error){
+			frame.OpGet: s.getObject, frame.OpPut: s.putObject, frame.OpDelete: s.deleteObject, frame.OpList: s.listObjects,
+		}[r.Op]
+	}
+	return serve(ctx, r, in.Name, key)
+}
+
+func (r *request) table(name string) table.Table { return table.Table{App: r.caller.App, Name: name} }
+
+// expected is the revision that an item must have, or nil.
+func (r *request) expected() (*uint64, error) {
+	n, err := r.number(frame.OptionRevision, -1)
+	if err != nil || n < 0 {
+		return nil, err
+	}
+	revision := uint64(n)
+	return &revision, nil
+}
+
+func (s *Server) getItem(ctx context.Context, r *request, name, key string) (*plugins.HostReply, error) {
+	item, err := s.cfg.Tables.Get(ctx, r.table(name), key)
+	if err != nil {
+		return nil, err
+	}
+	reply := facts(
+		frame.OptionRevision, decimal(item.GetRevision()), frame.OptionModified, decimal(uint64(item.GetModifiedUnixMs())),
+		frame.OptionSize, decimal(uint64(len(item.GetValue()))),
+	)
+	reply.Body = item.GetValue()
+	return reply, nil
+}
+
+func (s *Server) putItem(ctx context.Context, r *request, name, key string) (*plugins.HostReply, error) {
+	var w table.Write
+	var err error
+	if w.If, err = r.expected(); err != nil {
+		return nil, err
+	}
+	if w.TTL, err = r.millis(frame.OptionTTL, 0); err != nil {
+		return nil, err
+	}
+	// After a timeout the table may still write, and then the memory is another call's.
+	revision, err := s.cfg.Tables.Put(ctx, r.table(name), key, bytes.Clone(r.Body), w)
+	if err != nil {
+		return nil, err
+	}
+	return facts(frame.OptionRevision, decimal(revision)), nil
+}
+
+func (s *Server) deleteItem(ctx context.Context, r *request, name, key string) (*plugins.HostReply, error) {
+	revision, err := r.expected()
+	if err != nil {
+		return nil, err
+	}
+	return facts(), s.cfg.Tables.Delete(ctx, r.table(name), key, revision)
+}
+
+// pageBytes is about how many bytes of values one page has; JSON makes a third more of it.
+const pageBytes = 1 << 20
+
+func (s *Server) listItems(ctx context.Context, r *request, name, prefix string) (*plugins.HostReply, error) {
+	most, err := r.number(frame.OptionMax, table.ListMax)
+	if err != nil {
+		return nil, err
+	}
+	items, more, err := s.cfg.Tables.List(ctx, r.table(name), prefix, r.options[frame.OptionAfter], int(min(most, table.ListMax)))
+	if err != nil {
+		return nil, err
+	}
+	page := frame.ItemPage{Items: []frame.PageItem{}}
+	bytes := 0
+	for i, item := range items {
+		page.Items = append(page.Items, frame.PageItem{
+			Key: item.GetKey(), Revision: item.GetRevision(), Modified: item.GetModifiedUnixMs(),
+			Size: int64(len(item.GetValue())), Value: item.GetValue(),
+		})
+		if bytes += len(item.GetValue()); bytes > pageBytes && i < len(items)-1 {
+			more = true
+			break
+		}
+	}
+	if more && len(page.Items) > 0 {
+		page.Next = page.Items[len(page.Items)-1].Key
+	}
+	return pageReply(&page)
+}
+
+func pageReply(page *frame.ItemPage) (*plugins.HostReply, error) {
+	body, err := json.Marshal(page)
+	if err != nil {
+		return nil, fmt.Errorf("encode page: %w", err)
+	}
+	reply := &plugins.HostReply{Body: body}
+	reply.ContentType = "application/json"
+	return reply, nil
+}

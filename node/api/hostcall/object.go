@@ -1,0 +1,115 @@
+package hostcall
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
+)
+
+// headerType is where objects keep their content type, as S3's clients send it.
+const headerType = "Content-Type"
+
+func (r *request) bucket(name string) bucket.Bucket {
+	return bucket.Bucket{App: r.caller.App, Name: name}
+}
+
+// condition is what an object must meet to be written, or nil.
+func (r *request) condition() (bucket.Condition, error) {
+	want, err := r.expected()
+	if want == nil || err != nil {
+		return nil, err
+	}
+	return func(old *bucket.Object) error {
+		if old == nil && *want == 0 || old != nil && old.Revision == *want {
+			return nil
+		}
+		return bucket.ErrPrecondition
+	}, nil
+}
+
+func (s *Server) getObject(ctx context.Context, r *request, name, key string) (*plugins.HostReply, error) {
+	o, err := s.cfg.Buckets.Get(ctx, r.bucket(name), key)
+	if err != nil {
+		return nil, err
+	}
+	offset, err := r.number(frame.OptionOffset, 0)
+	if err != nil {
+		return nil, err
+	}
+	offset = min(offset, o.GetBytes())
+	length, err := r.number(frame.OptionLength, o.GetBytes())
+	if err != nil {
+		return nil, err
+	}
+	length = min(length, o.GetBytes()-offset)
+	if length > s.cfg.MaxBody {
+		return nil, problem(frame.ErrorTooLarge, "the object has %d bytes; one call carries %d, so read it in parts", o.GetBytes(), s.cfg.MaxBody)
+	}
+	reply := facts(
+		frame.OptionRevision, decimal(o.Revision), frame.OptionModified, decimal(uint64(o.Modified.UnixMilli())),
+		frame.OptionSize, decimal(uint64(o.GetBytes())),
+	)
+	for name, value := range o.GetMetadata() {
+		reply.Attributes = append(reply.Attributes, frame.Attribute{Name: name, Value: value})
+	}
+	reply.ContentType = o.GetHeaders()[headerType]
+	reply.Body = make([]byte, length)
+	if length == 0 {
+		return reply, nil
+	}
+	content := s.cfg.Buckets.Read(ctx, o, offset, length)
+	defer content.Close()
+	if _, err := io.ReadFull(content, reply.Body); err != nil {
+		return nil, fmt.Errorf("read object: %w", err)
+	}
+	return reply, nil
+}
+
+func (s *Server) putObject(ctx context.Context, r *request, name, key string) (*plugins.HostReply, error) {
+	condition, err := r.condition()
+	if err != nil {
+		return nil, err
+	}
+	w := bucket.Write{Metadata: r.attributes, If: condition}
+	if r.ContentType != "" {
+		w.Headers = map[string]string{headerType: r.ContentType}
+	}
+	o, err := s.cfg.Buckets.Put(ctx, r.bucket(name), key, bytes.NewReader(r.Body), w)
+	if err != nil {
+		return nil, err
+	}
+	return facts(frame.OptionRevision, decimal(o.Revision), frame.OptionSize, decimal(uint64(o.GetBytes()))), nil
+}
+
+func (s *Server) deleteObject(ctx context.Context, r *request, name, key string) (*plugins.HostReply, error) {
+	condition, err := r.condition()
+	if err != nil {
+		return nil, err
+	}
+	return facts(), s.cfg.Buckets.Remove(ctx, r.bucket(name), key, condition)
+}
+
+func (s *Server) listObjects(ctx context.Context, r *request, name, prefix string) (*plugins.HostReply, error) {
+	most, err := r.number(frame.OptionMax, bucket.ListMax)
+	if err != nil {
+		return nil, err
+	}
+	found, err := s.cfg.Buckets.List(ctx, r.bucket(name), bucket.ListRequest{
+		Prefix: prefix, After: r.options[frame.OptionAfter], Max: int(min(max(most, 1), bucket.ListMax)),
+	})
+	if err != nil {
+		return nil, err
+	}
+	page := frame.ItemPage{Items: []frame.PageItem{}, Next: found.Next}
+	for _, o := range found.Objects {
+		page.Items = append(page.Items, frame.PageItem{
+			Key: o.Key, Revision: o.Revision, Modified: o.Modified.UnixMilli(), Size: o.GetBytes(),
+		})
+	}
+	return pageReply(&page)
+}

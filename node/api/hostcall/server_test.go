@@ -1,0 +1,229 @@
+package hostcall
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state/statetest"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/events/bucket/buckettest"
+	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/eventstest"
+	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/events/table"
+	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
+)
+
+// nest is a Server over a real event plane. It stands in for the functions too.
+type nest struct {
+	*Server
+	t     *testing.T
+	store *statetest.Cluster
+	plane eventstest.Plane
+	calls []*dispatch.Call
+}
+
+// depth is that of every call that runs here.
+const depth = 3
+
+func open(t *testing.T) *nest {
+	t.Helper()
+	store := statetest.New(t)
+	for _, source := range []*clusterpb.Source{
+		{App: "shop", Kind: "queue", Name: "orders"},
+		{App: "shop", Kind: "topic", Name: "news"},
+		{App: "shop", Kind: "table", Name: "totals"},
+		{App: "shop", Kind: "bucket", Name: "pictures"},
+		{App: "bank", Kind: "table", Name: "accounts"},
+	} {
+		store.Source(source)
+	}
+	n := &nest{t: t, store: store, plane: eventstest.New(t, func(string) events.Policy { return events.Policy{} })}
+	var err error
+	n.Server, err = New(Config{
+		Invoker: n, Calls: n, Publisher: publish.New(n.plane, noBlobs{}, store, clock.System{}),
+		Tables:  table.New(n.plane, clock.System{}),
+		Buckets: bucket.New(n.plane, buckettest.NewBlobs(), clock.System{}), View: store.View, MaxBody: 6 << 20,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return n
+}
+
+type noBlobs struct{}
+
+func (noBlobs) Put(context.Context, io.Reader) (string, int64, error) {
+	return "", 0, errors.New("the test has no large contents")
+}
+
+func (noBlobs) Open(context.Context, string) (io.ReadCloser, error) { return nil, errors.New("none") }
+
+func (n *nest) Invoke(_ context.Context, req *invoke.Request) (*invoke.Response, error) {
+	if req.Function == "other" {
+		return &invoke.Response{FunctionError: &plugins.FunctionError{Type: "NoWings", Message: "cannot fly"}}, nil
+	}
+	return nil, fmt.Errorf("%w %s/%s", invoke.ErrNotFound, req.App, req.Function)
+}
+
+func (n *nest) Depth(string) uint8 { return depth }
+
+func (n *nest) Accept(_ context.Context, call *dispatch.Call) (string, error) {
+	n.calls = append(n.calls, call)
+	return call.ID, nil
+}
+
+// ask makes a host call as a function of app shop. Options are pairs.
+func (n *nest) ask(op, target, body string, options ...string) (*plugins.HostReply, error) {
+	call := &plugins.HostCall{Body: []byte(body)}
+	call.Op, call.Target, call.RequestID = op, target, "r"
+	for i := 0; i < len(options); i += 2 {
+		call.Attributes = append(call.Attributes, frame.Attribute{Name: options[i], Value: options[i+1]})
+	}
+	return n.Serve(n.t.Context(), executor.Key{App: "shop", Function: "f", Version: 1}, call)
+}
+
+func (n *nest) must(op, target, body string, options ...string) *plugins.HostReply {
+	n.t.Helper()
+	reply, err := n.ask(op, target, body, options...)
+	if err != nil {
+		n.t.Fatalf("%s %s: %v", op, target, err)
+	}
+	return reply
+}
+
+// wantFailure checks what the function can branch on.
+func (n *nest) wantFailure(kind string, err error) {
+	n.t.Helper()
+	if f, ok := errors.AsType[*frame.Failure](err); !ok || f.Type != kind || f.Kind != frame.KindPlatform {
+		n.t.Errorf("got %v, want a failure of type %s", err, kind)
+	}
+}
+
+func TestEventsSayWhatCausedThem(t *testing.T) {
+	t.Parallel()
+	n := open(t)
+	reply := n.must(frame.OpSend, "queue/orders", "one egg", frame.OptionKey, "k", frame.OptionTrace, "00-t", "colour", "brown", events.AttrDepth, "0", events.AttrCaller, "root")
+	works, err := n.plane.Lease(t.Context(), &eventspb.LeaseRequest{Queue: "queue/shop/orders", Max: 1, WaitMs: 20_000})
+	if err != nil || len(works) != 1 {
+		t.Fatalf("got %d batches, %v", len(works), err)
+	}
+	m := works[0].Tasks[0].GetMessage()
+	if string(m.GetBody()) != "one egg" || m.GetKey() != "k" || m.GetId() != reply.Attributes.Get(frame.OptionID) {
+		t.Errorf("got %v", m)
+	}
+	want := map[string]string{"colour": "brown", events.AttrDepth: "4", events.AttrTrace: "00-t", events.AttrCaller: "shop/f:1"}
+	if diff := cmp.Diff(want, m.GetAttributes()); diff != "" {
+		t.Errorf("attributes (-want +got):\n%s", diff)
+	}
+	n.must(frame.OpPut, "table/totals/egg", "1")
+	changes, err := n.plane.Read(t.Context(), &eventspb.ReadRequest{Stream: "table/shop/totals", Max: 1})
+	if err != nil || len(changes.GetRecords()) != 1 || changes.GetRecords()[0].GetMessage().GetAttributes()[events.AttrDepth] != "4" {
+		t.Errorf("the change of a table: %v, %v", changes, err)
+	}
+}
+
+func TestSubmittedCallsAreDeeper(t *testing.T) {
+	t.Parallel()
+	n := open(t)
+	reply := n.must(frame.OpSubmit, "report:live", "today", frame.OptionDedup, "d", "colour", "brown")
+	if len(n.calls) != 1 || reply.Attributes.Get(frame.OptionID) != n.calls[0].ID {
+		t.Fatalf("got %v for %v", reply.Attributes, n.calls)
+	}
+	c := n.calls[0]
+	if c.App != "shop" || c.Function != "report" || c.Qualifier != "live" || c.Depth != depth+1 || c.Dedup != "d" || c.Attributes["colour"] != "brown" {
+		t.Errorf("got %+v", c)
+	}
+}
+
+func TestItemsOfTablesAndBuckets(t *testing.T) {
+	t.Parallel()
+	n := open(t)
+	for _, store := range []string{"table/totals/", "bucket/pictures/"} {
+		_, err := n.ask(frame.OpGet, store+"a/1", "")
+		n.wantFailure(frame.ErrorNotFound, err)
+		revision := n.must(frame.OpPut, store+"a/1", "one", frame.OptionRevision, "0").Attributes.Get(frame.OptionRevision)
+		_, err = n.ask(frame.OpPut, store+"a/1", "two", frame.OptionRevision, "0")
+		n.wantFailure(frame.ErrorConflict, err)
+		got := n.must(frame.OpGet, store+"a/1", "")
+		if string(got.Body) != "one" || got.Attributes.Get(frame.OptionRevision) != revision || got.Attributes.Get(frame.OptionSize) != "3" {
+			t.Errorf("%s: got %s with %v", store, got.Body, got.Attributes)
+		}
+		n.must(frame.OpPut, store+"a/2", "two")
+		n.must(frame.OpPut, store+"b", "three")
+		var keys []string
+		for after := ""; ; {
+			var page frame.ItemPage
+			reply := n.must(frame.OpList, store+"a/", "", frame.OptionMax, "1", frame.OptionAfter, after)
+			if err := json.Unmarshal(reply.Body, &page); err != nil {
+				t.Fatal(err)
+			}
+			for _, i := range page.Items {
+				keys = append(keys, i.Key)
+			}
+			if after = page.Next; after == "" {
+				break
+			}
+		}
+		if strings.Join(keys, " ") != "a/1 a/2" {
+			t.Errorf("%s: listed %q", store, keys)
+		}
+		_, err = n.ask(frame.OpDelete, store+"a/1", "", frame.OptionRevision, "999999")
+		n.wantFailure(frame.ErrorConflict, err)
+		n.must(frame.OpDelete, store+"a/1", "", frame.OptionRevision, revision)
+		_, err = n.ask(frame.OpGet, store+"a/1", "")
+		n.wantFailure(frame.ErrorNotFound, err)
+	}
+}
+
+func TestObjectsAreReadInParts(t *testing.T) {
+	t.Parallel()
+	n := open(t)
+	n.must(frame.OpPut, "bucket/pictures/p", "0123456789", "note", "x")
+	for _, tc := range []struct{ offset, length, want string }{{"2", "3", "234"}, {"8", "100", "89"}, {"10", "1", ""}, {"50", "1", ""}} {
+		got := n.must(frame.OpGet, "bucket/pictures/p", "", frame.OptionOffset, tc.offset, frame.OptionLength, tc.length)
+		if string(got.Body) != tc.want || got.Attributes.Get("note") != "x" || got.Attributes.Get(frame.OptionSize) != "10" {
+			t.Errorf("from %s on: got %q with %v", tc.offset, got.Body, got.Attributes)
+		}
+	}
+}
+
+func TestFunctionsReachNothingElse(t *testing.T) {
+	t.Parallel()
+	n := open(t)
+	for _, tc := range []struct{ op, target, kind string }{
+		{frame.OpInvoke, "bank/transfer", frame.ErrorInvalid},
+		{frame.OpInvoke, "nobody", frame.ErrorNotFound},
+		{frame.OpSubmit, "bank/transfer", frame.ErrorInvalid},
+		{frame.OpSend, "queue/bank/orders", frame.ErrorInvalid},
+		{frame.OpSend, "queue/none", frame.ErrorNotFound},
+		{frame.OpSend, "table/totals", frame.ErrorInvalid},
+		{frame.OpSend, "", frame.ErrorInvalid},
+		{frame.OpGet, "table/accounts/1", frame.ErrorNotFound},
+		{frame.OpGet, "async/f/1", frame.ErrorInvalid},
+		{frame.OpPut, "table/totals/", frame.ErrorInvalid},
+		{frame.OpPut, "bucket/pictures/", frame.ErrorInvalid},
+		{"sing", "a song", frame.ErrorUnknownOperation},
+	} {
+		_, err := n.ask(tc.op, tc.target, "")
+		if f, ok := errors.AsType[*frame.Failure](err); !ok || f.Type != tc.kind {
+			t.Errorf("%s %q: got %v, want %s", tc.op, tc.target, err, tc.kind)
+		}
+	}
+	_, err := n.ask(frame.OpList, "table/totals/", "", frame.OptionMax, "many")
+	n.wantFailure(frame.ErrorInvalid, err)
+}

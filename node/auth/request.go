@@ -1,0 +1,84 @@
+package auth
+
+import (
+	"context"
+	"net/http"
+	"strings"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/node/auth/sigv4"
+)
+
+// Known is what requests are authenticated by. [state.View] is one.
+type Known interface {
+	Keys
+	Tokens
+}
+
+// Requests finds out who sends requests to services of AWS's.
+type Requests struct {
+	// Known returns the newest tokens and access keys.
+	Known func() Known
+	// DayKey is [Keyring.DayKey].
+	DayKey func(ctx context.Context, key *state.Token, day string) (sigv4.Key, error)
+	Clock  clock.Clock
+}
+
+// Object authenticates a request to S3, signed or with a bearer token, by its head. The
+// body is what it carries; it is proven once it was read to its end.
+func (q *Requests) Object(r *http.Request) (Principal, *sigv4.Body, error) {
+	if header := r.Header.Get("Authorization"); header != "" && !strings.HasPrefix(header, "AWS") {
+		who, err := Authenticate(q.Known(), header, q.Clock.Now())
+		return who, sigv4.UnsignedBody(r), err
+	}
+	who, claim, day, err := q.signer(r, sigv4.ServiceS3)
+	if err != nil {
+		return Principal{}, nil, err
+	}
+	return who, claim.Body(day), nil
+}
+
+// Signed authenticates a request to another service, whose clients sign the body as a
+// whole. It reads it with read, which bounds it, once the head shows that the access key
+// exists.
+func (q *Requests) Signed(r *http.Request, service string, read func() ([]byte, error)) (Principal, []byte, error) {
+	who, claim, day, err := q.signer(r, service)
+	if err != nil {
+		return Principal{}, nil, err
+	}
+	body, err := read()
+	if err != nil {
+		return Principal{}, nil, err
+	}
+	if err := claim.VerifyBody(day, body); err != nil {
+		return Principal{}, nil, err
+	}
+	return who, body, nil
+}
+
+// signer returns who has the access key that a request names. For S3 that proves the
+// head; for others VerifyBody does.
+func (q *Requests) signer(r *http.Request, service string) (Principal, *sigv4.Claim, sigv4.Key, error) {
+	fail := func(err error) (Principal, *sigv4.Claim, sigv4.Key, error) { return Principal{}, nil, sigv4.Key{}, err }
+	if !sigv4.Signed(r) {
+		return fail(ErrNoToken)
+	}
+	now := q.Clock.Now()
+	claim, err := sigv4.Parse(r, service, now)
+	if err != nil {
+		return fail(err)
+	}
+	key, err := FindKey(q.Known(), claim.KeyID, now)
+	if err != nil {
+		return fail(err)
+	}
+	day, err := q.DayKey(r.Context(), key, claim.Day)
+	if err != nil {
+		return fail(err)
+	}
+	if err := claim.VerifyHead(day); err != nil {
+		return fail(err)
+	}
+	return HolderOf(key), claim, day, nil
+}

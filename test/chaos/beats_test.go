@@ -1,0 +1,65 @@
+package chaos
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/chaos/history"
+)
+
+// listener is the function that all schedules call.
+const listener = "listen"
+
+// periods are those of the schedules, in seconds. They have nothing in common, so that the
+// ticks come one by one. Ten missed ticks are made up for: more time than any outage takes.
+var periods = []int64{37, 41, 43, 47, 53, 59}
+
+// beat is a schedule.
+type beat struct {
+	name   string
+	period int64
+	// since is when it was made: later ticks are promised.
+	since time.Time
+}
+
+// beats makes the schedules.
+func (c *cluster) beats(cl *client.Client) (all []beat) {
+	c.t.Helper()
+	for _, period := range periods {
+		b := beat{name: fmt.Sprintf("beat-%d", period), period: period}
+		_, err := cl.PutTrigger(c.t.Context(), "default", b.name, wire.TriggerSpec{
+			Function: listener, Schedule: fmt.Sprintf("rate(%d seconds)", period), Misfire: "all",
+			Input: `{"id":"` + b.name + `"}`, Retry: patiently(),
+		}, 0)
+		if err != nil {
+			c.t.Fatalf("make schedule %s: %v", b.name, err)
+		}
+		// PutTrigger returns the time of its answer; and another node may not know it yet.
+		c.await(b.name+" is known", func() error {
+			made, err := cl.Trigger(c.t.Context(), "default", b.name)
+			if err == nil {
+				b.since = made.Created
+			}
+			return err
+		})
+		all = append(all, b)
+	}
+	return all
+}
+
+// ticks are all up to a time, as events that the platform promised.
+func (b *beat) ticks(until time.Time) (all []history.Sent) {
+	for n := b.since.Unix()/b.period + 1; n*b.period <= until.Unix(); n++ {
+		at := time.Unix(n*b.period, 0)
+		all = append(all, history.Sent{
+			ID: tickID(b.name, at.UTC().Format(time.RFC3339)), Source: "schedule/" + b.name, Subscribers: []string{listener},
+			Began: at, Ended: at, Accepted: true, Once: true,
+		})
+	}
+	return all
+}
+
+// tickID names a tick by its schedule and the time that it was due at, as events have it.
+func tickID(name, at string) string { return name + "@" + at }

@@ -1,0 +1,154 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	corenode "github.com/covey-dev/covey/node"
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/nodetest"
+)
+
+// patience bounds every wait for the cluster. How fast it is, other tests look at.
+const patience = 5 * time.Minute
+
+// cluster is a number of nodes on a network of their own.
+type cluster struct {
+	t       *testing.T
+	net     *network
+	journal *journal
+	// bin has the programs, which are what users run, and logs the logs of the nodes.
+	bin, logs string
+	nodes     []*machine
+	token     string
+}
+
+// newCluster founds a cluster and waits until all of its nodes are in it.
+func newCluster(t *testing.T, n int, logs string, j *journal) *cluster {
+	t.Helper()
+	c := &cluster{t: t, net: newNetwork(t, netip.AddrFrom4([4]byte{10, 99, 0, 1})), journal: j, bin: t.TempDir(), logs: logs}
+	if err := nodetest.Build(c.bin, "cmd/covey", "test/chaos/subscriber"); err != nil {
+		t.Fatal(err)
+	}
+	for i := range n {
+		c.nodes = append(c.nodes, newMachine(c, i+1))
+	}
+	first := c.nodes[0]
+	if err := first.start("--init"); err != nil {
+		t.Fatal(err)
+	}
+	c.await("the first node is ready", func() error { return c.ready(first) })
+	var err error
+	if c.token, err = corenode.ReadAdminToken(first.dir); err != nil {
+		t.Fatal(err)
+	}
+	join, err := c.client(first).CreateJoinToken(t.Context(), wire.JoinTokenRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range c.nodes[1:] {
+		if err := m.start("--join", join.Token); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.awaitWhole()
+	return c
+}
+
+// await calls check until it returns nil, and fails the test with its last error.
+func (c *cluster) await(what string, check func() error) {
+	c.t.Helper()
+	nodetest.Await(c.t, patience, func() error {
+		if err := check(); err != nil {
+			return fmt.Errorf("%s: %w", what, err)
+		}
+		return nil
+	})
+}
+
+// awaitWhole waits until every node is ready and sees all others and three voters.
+func (c *cluster) awaitWhole() {
+	c.t.Helper()
+	clients := make([]*client.Client, len(c.nodes))
+	for i, m := range c.nodes {
+		clients[i] = c.client(m)
+	}
+	c.await("the cluster is whole", func() error {
+		for i, m := range c.nodes {
+			if err := c.ready(m); err != nil {
+				return err
+			}
+			ctx, cancel := context.WithTimeout(c.t.Context(), 5*time.Second)
+			s, err := clients[i].Status(ctx)
+			cancel()
+			if err != nil {
+				return err
+			}
+			if !s.Quorum || s.Leader == "" || s.Voters != 3 || s.Alive != len(c.nodes) {
+				return fmt.Errorf("%s sees %d voters, %d alive, leader %q, quorum %v", m.name, s.Voters, s.Alive, s.Leader, s.Quorum)
+			}
+		}
+		return nil
+	})
+}
+
+func (c *cluster) ready(m *machine) error {
+	_, err := c.ask(m, "/readyz?verbose")
+	return err
+}
+
+// ask gets a page from one node.
+func (c *cluster) ask(m *machine, path string) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+m.api()+path, nil)
+	if err != nil {
+		return "", err
+	}
+	req.Header.Set("Authorization", "Bearer "+c.token)
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return "", err
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(io.LimitReader(resp.Body, 4<<20))
+	if err == nil && resp.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s%s: %s: %s", m.name, path, resp.Status, text)
+	}
+	return string(text), err
+}
+
+// eventsLeader finds the node that leads the event plane: only that one knows how full the
+// queues are.
+func (c *cluster) eventsLeader() (*machine, error) {
+	for _, m := range c.nodes {
+		if text, err := c.ask(m, "/metrics"); err == nil && strings.Contains(text, "\ncovey_events_oldest_seconds{") {
+			return m, nil
+		}
+	}
+	return nil, errors.New("no node leads the event plane")
+}
+
+// client returns an admin's client for the given nodes.
+func (c *cluster) client(nodes ...*machine) *client.Client {
+	c.t.Helper()
+	cfg := client.DefaultConfig()
+	cfg.Token = c.token
+	for _, m := range nodes {
+		cfg.Addresses = append(cfg.Addresses, m.api())
+	}
+	cl, err := client.New(cfg)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	c.t.Cleanup(cl.Close)
+	return cl
+}

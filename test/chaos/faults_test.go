@@ -1,0 +1,218 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// clock is how times are printed, here and in package history.
+const clock = "15:04:05.000"
+
+// journal is what was done to the nodes, and what they did by themselves.
+type journal struct {
+	mu     sync.Mutex
+	lines  []string       // guarded by mu
+	faults map[string]int // guarded by mu; how many there were
+}
+
+func (j *journal) note(format string, args ...any) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.lines = append(j.lines, time.Now().Format(clock)+" "+fmt.Sprintf(format, args...))
+}
+
+// end is what happened last: more than a cluster needs to get over it.
+func (j *journal) end() string {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return strings.Join(j.lines[max(0, len(j.lines)-60):], "\n")
+}
+
+// fault notes that one has begun.
+func (j *journal) fault(name, what string, length time.Duration) {
+	j.note("%s: %s, for %v", name, what, length.Round(time.Millisecond))
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.faults[name]++
+}
+
+// counts tells how many faults there were of each kind.
+func (j *journal) counts() string {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	var all []string
+	for _, name := range slices.Sorted(maps.Keys(j.faults)) {
+		all = append(all, fmt.Sprintf("%d %s", j.faults[name], name))
+	}
+	return strings.Join(all, ", ")
+}
+
+// fault does something bad to a cluster and undoes it after a while. Others may do the same
+// to the same node meanwhile.
+type fault struct {
+	name string
+	// most is how long it lasts at most.
+	most time.Duration
+	// begin returns what undoes it, and what it did.
+	begin func(s *sky) (undo func(), what string)
+}
+
+// sky is what faults fall from.
+type sky struct {
+	cluster *cluster
+	rand    *rand.Rand
+}
+
+// faults are all that a storm has, or those that COVEY_STORM_FAULTS names.
+func faults(t *testing.T) []fault {
+	t.Helper()
+	all := []fault{
+		{"kill", 5 * time.Second, kill},
+		{"blackout", 2 * time.Second, blackout},
+		{"pause", 15 * time.Second, halt},
+		{"cut", 15 * time.Second, part},
+		{"mute", 10 * time.Second, mute},
+		{"full", 12 * time.Second, full},
+		{"transfer", 0, transfer},
+	}
+	if chosen := os.Getenv("COVEY_STORM_FAULTS"); chosen != "" {
+		all = slices.DeleteFunc(all, func(f fault) bool { return !slices.Contains(strings.Split(chosen, ","), f.name) })
+	}
+	if len(all) == 0 {
+		t.Fatal("no fault has such a name")
+	}
+	return all
+}
+
+// blow lets faults happen, one after another with some calm between, until ctx ends. When
+// it returns all are undone.
+func (s *sky) blow(ctx context.Context, all []fault) {
+	for ctx.Err() == nil {
+		f := all[s.rand.IntN(len(all))]
+		length := time.Duration(s.rand.Int64N(int64(f.most) + 1))
+		calm := time.Duration(s.rand.Int64N(int64(8 * time.Second)))
+		undo, what := f.begin(s)
+		s.cluster.journal.fault(f.name, what, length)
+		wait(ctx, length)
+		undo()
+		s.cluster.journal.note("%s: over", f.name)
+		wait(ctx, calm)
+	}
+}
+
+func wait(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
+
+// victim is any node, but half of the time the one that leads the event plane.
+func (s *sky) victim() *machine {
+	m, leads := s.cluster.nodes[s.rand.IntN(len(s.cluster.nodes))], s.rand.IntN(2) == 0
+	if leads {
+		if leader, err := s.cluster.eventsLeader(); err == nil {
+			return leader
+		}
+	}
+	return m
+}
+
+// kill ends a daemon as a power cut would, and starts it again.
+func kill(s *sky) (func(), string) {
+	m := s.victim()
+	m.end(syscall.SIGKILL)
+	return func() { s.start(m) }, m.name
+}
+
+func (s *sky) start(m *machine) {
+	if err := m.start(); err != nil && !errors.Is(err, errRuns) {
+		s.cluster.t.Error(err)
+	}
+}
+
+// blackout kills all nodes at once.
+func blackout(s *sky) (func(), string) {
+	var ends sync.WaitGroup
+	for _, m := range s.cluster.nodes {
+		ends.Go(func() { m.end(syscall.SIGKILL) })
+	}
+	ends.Wait()
+	return func() {
+		for _, m := range s.cluster.nodes {
+			s.start(m)
+		}
+	}, "everywhere"
+}
+
+// halt stops a daemon in the midst of whatever it does.
+func halt(s *sky) (func(), string) {
+	m := s.victim()
+	m.signal(syscall.SIGSTOP)
+	return func() { m.signal(syscall.SIGCONT) }, m.name
+}
+
+// part divides the nodes into two that do not reach each other.
+func part(s *sky) (func(), string) {
+	one, other, names := s.divide()
+	there, back := s.cluster.net.cut(one, other), s.cluster.net.cut(other, one)
+	return func() { there(); back() }, names
+}
+
+// mute lets some nodes hear the others, but not be heard.
+func mute(s *sky) (func(), string) {
+	one, other, names := s.divide()
+	return s.cluster.net.cut(one, other), names
+}
+
+// divide chooses between one node and half of them, a victim among them.
+func (s *sky) divide() (one, other []netip.Addr, names string) {
+	size := 1 + s.rand.IntN(len(s.cluster.nodes)/2)
+	first := s.victim()
+	one, names = append(one, first.addr), first.name
+	for _, i := range s.rand.Perm(len(s.cluster.nodes)) {
+		switch m := s.cluster.nodes[i]; {
+		case m == first:
+		case len(one) < size:
+			one, names = append(one, m.addr), names+" and "+m.name
+		default:
+			other = append(other, m.addr)
+		}
+	}
+	return one, other, names + " from the others"
+}
+
+// full takes the room of a node's disk away.
+func full(s *sky) (func(), string) {
+	m := s.victim()
+	if err := m.fillDisk(); err != nil {
+		s.cluster.t.Error(err)
+	}
+	return func() {
+		if err := m.resizeDisk(diskBytes); err != nil {
+			s.cluster.t.Error(err)
+		}
+	}, m.name
+}
+
+// transfer has the leader of the event plane leave in order, which hands its leadership
+// over.
+func transfer(s *sky) (func(), string) {
+	m, err := s.cluster.eventsLeader()
+	if err != nil {
+		return func() {}, "nobody, for " + err.Error()
+	}
+	m.end(syscall.SIGTERM)
+	return func() { s.start(m) }, "from " + m.name
+}

@@ -1,0 +1,208 @@
+package chaos
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// machine is one node: a network namespace, a small disk, and a daemon that is started
+// again when it ends by itself, as a service manager would.
+type machine struct {
+	name    string
+	addr    netip.Addr
+	program string
+	dir     string   // the data directory, on a disk of its own
+	log     string   // what the daemon wrote, over all its starts
+	journal *journal // is told what nobody asked for
+
+	ns   *os.File
+	out  *os.File
+	done sync.WaitGroup
+
+	mu      sync.Mutex
+	up      bool          // guarded by mu; a daemon is wanted
+	proc    *exec.Cmd     // guarded by mu; the newest one, which may have ended
+	gone    chan struct{} // guarded by mu; closed when proc has ended
+	crashes []string      // guarded by mu
+}
+
+const (
+	// diskBytes is the size of a node's disk, which grows by 5 MB a minute. Memory is taken
+	// only for what is in it.
+	diskBytes = 4 << 30
+	// diskWatchdog is the exit code of a daemon whose disk hung, or so it seemed to it.
+	diskWatchdog = 70
+	// restartPause is what the service manager waits, as in docs/operations.md.
+	restartPause = 2 * time.Second
+	apiPort      = 7070
+)
+
+// errRuns says that a daemon is there.
+var errRuns = errors.New("it runs already")
+
+// newMachine prepares a node without starting it.
+func newMachine(c *cluster, number int) *machine {
+	t, name := c.t, fmt.Sprintf("node-%d", number)
+	t.Helper()
+	m := &machine{
+		name: name, addr: netip.AddrFrom4([4]byte{10, 99, 0, byte(10 + number)}), program: filepath.Join(c.bin, "covey"),
+		dir: filepath.Join(t.TempDir(), "data"), log: filepath.Join(c.logs, name+".log"), journal: c.journal,
+	}
+	err := os.Mkdir(m.dir, 0o700)
+	if err == nil {
+		err = unix.Mount("tmpfs", m.dir, "tmpfs", 0, fmt.Sprintf("mode=700,size=%d", diskBytes))
+	}
+	if err == nil {
+		t.Cleanup(func() { _ = unix.Unmount(m.dir, unix.MNT_DETACH) }) // the instances' views of it end a moment later
+		m.out, err = os.OpenFile(m.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	}
+	if err == nil {
+		m.ns, err = c.net.join(name, m.addr)
+	}
+	if err != nil {
+		t.Fatalf("prepare %s: %v", name, err)
+	}
+	t.Cleanup(func() {
+		m.end(syscall.SIGKILL)
+		m.done.Wait()
+		c.net.leave(name)
+		_, _ = m.ns.Close(), m.out.Close()
+	})
+	return m
+}
+
+func (m *machine) api() string { return fmt.Sprintf("%s:%d", m.addr, apiPort) }
+
+// start starts the daemon, which the flags let found or join a cluster.
+func (m *machine) start(flags ...string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.up {
+		return fmt.Errorf("start %s: %w", m.name, errRuns)
+	}
+	m.up = true
+	return m.launchLocked(flags...)
+}
+
+func (m *machine) launchLocked(flags ...string) error {
+	host := m.addr.String()
+	cmd := exec.Command(m.program, append([]string{
+		"start", "--name", m.name, "--data-dir", m.dir, "--advertise", host, "--api", m.api(),
+		"--peer", host + ":7071", "--gossip", host + ":7072", "--memory", "2GiB", "--log-format", "json",
+	}, flags...)...)
+	for _, pair := range os.Environ() {
+		if !strings.HasPrefix(pair, "COVEY_") { // what would select another cluster
+			cmd.Env = append(cmd.Env, pair)
+		}
+	}
+	cmd.Stdout, cmd.Stderr = m.out, m.out
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if err := startIn(m.ns, cmd); err != nil {
+		return fmt.Errorf("start %s: %w", m.name, err)
+	}
+	gone := make(chan struct{})
+	m.proc, m.gone = cmd, gone
+	m.done.Go(func() {
+		err := cmd.Wait()
+		close(gone)
+		if m.crashed(cmd, err) {
+			<-time.After(restartPause)
+			m.restart(cmd)
+		}
+	})
+	return nil
+}
+
+// crashed tells whether a daemon that is gone was wanted, and notes why it ended.
+func (m *machine) crashed(cmd *exec.Cmd, err error) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.up || m.proc != cmd {
+		return false
+	}
+	m.journal.note("%s ended by itself: %v", m.name, err)
+	if cmd.ProcessState.ExitCode() != diskWatchdog && !m.lackedRoom() {
+		m.crashes = append(m.crashes, fmt.Sprintf("%s %s ended by itself: %v", time.Now().Format(clock), m.name, err))
+	}
+	return true
+}
+
+// lackedRoom tells whether the last daemon could not start because of a full disk. One that
+// runs has to live with that.
+func (m *machine) lackedRoom() bool {
+	text, err := os.ReadFile(m.log)
+	at := bytes.LastIndex(text, []byte("\ncovey: start node: "))
+	return err == nil && at > bytes.LastIndex(text, []byte(" is ready, API on ")) && bytes.Contains(text[at:], []byte(syscall.ENOSPC.Error()))
+}
+
+// restart starts a daemon in the place of one that crashed, unless somebody was faster.
+func (m *machine) restart(crashed *exec.Cmd) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.up && m.proc == crashed {
+		if err := m.launchLocked(); err != nil {
+			m.crashes = append(m.crashes, err.Error())
+		}
+	}
+}
+
+// end ends the daemon and waits until it is gone. SIGTERM has it leave in order.
+func (m *machine) end(signal syscall.Signal) {
+	m.mu.Lock()
+	m.up = false
+	cmd, gone := m.proc, m.gone
+	m.mu.Unlock()
+	if cmd == nil {
+		return
+	}
+	_ = cmd.Process.Signal(signal) // it may have ended before
+	select {
+	case <-gone:
+	case <-time.After(time.Minute):
+		m.journal.note("%s does not end within a minute of %s", m.name, signal)
+		_ = cmd.Process.Kill()
+		<-gone
+	}
+}
+
+// signal sends a signal to the daemon if there is one.
+func (m *machine) signal(s syscall.Signal) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.up {
+		_ = m.proc.Process.Signal(s) // likewise
+	}
+}
+
+// fillDisk leaves the disk as it is, but without any room.
+func (m *machine) fillDisk() error {
+	var err error
+	for range 10 { // the daemon may write between the two calls
+		var st unix.Statfs_t
+		if err = unix.Statfs(m.dir, &st); err != nil {
+			return fmt.Errorf("fill the disk of %s: %w", m.name, err)
+		}
+		if err = m.resizeDisk(int64(st.Blocks-st.Bfree) * st.Bsize); err == nil {
+			return nil
+		}
+	}
+	return err
+}
+
+func (m *machine) resizeDisk(size int64) error {
+	if err := unix.Mount("", m.dir, "", unix.MS_REMOUNT, fmt.Sprintf("size=%d", size)); err != nil {
+		return fmt.Errorf("resize the disk of %s: %w", m.name, err)
+	}
+	return nil
+}

@@ -1,0 +1,63 @@
+package chaos
+
+import (
+	"errors"
+	"flag"
+	"os"
+	"os/exec"
+	"runtime"
+	"syscall"
+	"testing"
+)
+
+// insideVariable tells the test binary that it is in namespaces of its own.
+const insideVariable = "STORM_INSIDE"
+
+// errOutside is why there are no namespaces, if there are none.
+var errOutside error
+
+func TestMain(m *testing.M) {
+	flag.Parse()
+	if os.Getenv(insideVariable) == "" {
+		var code int
+		if code, errOutside = enter(); errOutside == nil {
+			os.Exit(code)
+		}
+	}
+	go spawn()
+	os.Exit(m.Run())
+}
+
+// enter runs this program again in new namespaces, which end with it.
+func enter() (code int, err error) {
+	runtime.LockOSThread() // the child ends with the thread that started it
+	defer runtime.UnlockOSThread()
+	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
+	cmd.Env = append(os.Environ(), insideVariable+"=1")
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
+	err = cmd.Run()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		return max(exit.ExitCode(), 1), nil
+	}
+	return 0, err
+}
+
+// needTools skips a test that cannot have namespaces, or what connects them, but fails it in
+// CI, which has all.
+func needTools(t *testing.T) {
+	t.Helper()
+	err := errOutside
+	for _, tool := range []string{"ip", "nft"} {
+		if _, missing := exec.LookPath(tool); err == nil {
+			err = missing
+		}
+	}
+	switch {
+	case err == nil:
+	case os.Getenv("CI") == "true":
+		t.Fatalf("a storm needs root, iproute2 and nftables, and CI must not skip it: %v", err)
+	default:
+		t.Skipf("a storm needs root, iproute2 and nftables: %v", err)
+	}
+}

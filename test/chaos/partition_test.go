@@ -1,0 +1,91 @@
+package chaos
+
+import (
+	"errors"
+	"net"
+	"net/netip"
+	"os"
+	"testing"
+	"time"
+)
+
+// A storm whose cuts let everything pass would prove nothing.
+func TestCutLosesWhatGoesOneWay(t *testing.T) {
+	needTools(t)
+	n := newNetwork(t, netip.MustParseAddr("10.98.0.1"))
+	one, other := newPeer(t, n, "one", "10.98.0.2"), newPeer(t, n, "other", "10.98.0.3")
+	talk := func(want bool) {
+		t.Helper()
+		if err := one.send(other); err != nil {
+			t.Fatal(err)
+		}
+		if got := other.hears(t, want); got != want {
+			t.Errorf("one is heard by the other: %v, want %v", got, want)
+		}
+		if err := other.send(one); err != nil {
+			t.Fatal(err)
+		}
+		if !one.hears(t, true) {
+			t.Error("the other is not heard any more")
+		}
+	}
+	talk(true)
+	first := n.cut(one.addresses(), other.addresses())
+	second := n.cut(one.addresses(), other.addresses())
+	talk(false)
+	first()
+	talk(false) // one fault is over, another one is not
+	second()
+	talk(true)
+}
+
+// peer is a socket in a namespace of its own.
+type peer struct {
+	addr netip.AddrPort
+	conn *net.UDPConn
+}
+
+func newPeer(t *testing.T, n *network, name, addr string) *peer {
+	t.Helper()
+	p := &peer{addr: netip.AddrPortFrom(netip.MustParseAddr(addr), 7)}
+	ns, err := n.join(name, p.addr.Addr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = ns.Close() })
+	err = away(func() (err error) {
+		if err = enterNamespace(ns); err == nil {
+			p.conn, err = net.ListenUDP("udp4", net.UDPAddrFromAddrPort(p.addr))
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = p.conn.Close() })
+	return p
+}
+
+func (p *peer) addresses() []netip.Addr { return []netip.Addr{p.addr.Addr()} }
+
+func (p *peer) send(to *peer) error {
+	_, err := p.conn.WriteToUDPAddrPort([]byte("hello"), to.addr)
+	return err
+}
+
+// hears waits long for what should come, and not for long for what should not.
+func (p *peer) hears(t *testing.T, expected bool) bool {
+	t.Helper()
+	wait := 200 * time.Millisecond
+	if expected {
+		wait = time.Minute
+	}
+	if err := p.conn.SetReadDeadline(time.Now().Add(wait)); err != nil {
+		t.Fatal(err)
+	}
+	_, _, err := p.conn.ReadFromUDPAddrPort(make([]byte, 16))
+	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Fatal(err)
+	}
+	return err == nil
+}

@@ -1,0 +1,282 @@
+package chaos
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"text/tabwriter"
+	"time"
+
+	"github.com/covey-dev/covey/events/trigger/ticks"
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/chaos/history"
+	"github.com/covey-dev/covey/test/chaos/report"
+	"github.com/covey-dev/covey/test/nodetest"
+)
+
+// atOnce is how many faults there may be at a time. With more, three nodes have no majority
+// most of the time, and few events get in.
+const atOnce = 2
+
+// Three nodes are in a short storm whenever tests run.
+func TestThreeNodesLoseNoEventInAStorm(t *testing.T) { weather(t, 3, 20*time.Second) }
+
+func TestFiveNodesLoseNoEventInAStorm(t *testing.T) { weather(t, 5, 0) }
+
+// settings are those that the environment gives. The length is without the forming of the
+// cluster and the calm after it; if there is none, there is no storm.
+func settings(t *testing.T, usual time.Duration) (seed uint64, length time.Duration) {
+	t.Helper()
+	seed, length = rand.Uint64(), usual
+	var errs [2]error
+	if text := os.Getenv("COVEY_STORM_SEED"); text != "" {
+		seed, errs[0] = strconv.ParseUint(text, 10, 64)
+	}
+	if text := os.Getenv("COVEY_STORM_TIME"); text != "" {
+		length, errs[1] = time.ParseDuration(text)
+	}
+	if err := errors.Join(errs[:]...); err != nil {
+		t.Fatal(err)
+	}
+	if length <= 0 {
+		t.Skip("takes minutes: run make storm")
+	}
+	return seed, length
+}
+
+// weather is one storm over so many nodes, and the calm after it.
+func weather(t *testing.T, nodes int, usual time.Duration) {
+	seed, length := settings(t, usual)
+	needTools(t)
+	logs, err := os.MkdirTemp("", "covey-storm-logs-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	j := &journal{faults: map[string]int{}}
+	t.Logf("COVEY_STORM_SEED=%d, for %v", seed, length)
+	t.Cleanup(func() {
+		if !t.Failed() {
+			_ = os.RemoveAll(logs)
+			return
+		}
+		t.Logf("COVEY_STORM_SEED=%d; the last that was done to the nodes:\n%s", seed, j.end())
+		t.Logf("the logs of the nodes are in %s; their ends:\n%s", logs, ends(logs))
+	})
+	functions := newCollector(t) // first: sandboxes show what was there when their node started
+	c := newCluster(t, nodes, logs, j)
+	cl := c.client(c.nodes...)
+	c.deploy(cl, functions.path)
+	beats := c.beats(cl)
+
+	l := startLoad(c, cl, seed)
+	defer l.finish()
+	ctx, stop := context.WithTimeout(t.Context(), length)
+	defer stop()
+	all := faults(t)
+	var skies sync.WaitGroup
+	for i := range atOnce {
+		s := &sky{cluster: c, rand: rand.New(rand.NewPCG(seed, uint64(i)))}
+		skies.Go(func() { s.blow(ctx, all) })
+	}
+	skies.Wait()
+	j.note("calm")
+	calm := time.Now()
+	sent := l.finish()
+	c.awaitWhole()
+	h := c.settle(cl, functions, sent, beats)
+	took := time.Since(calm).Round(time.Second)
+	c.judge(h)
+	t.Logf("%d nodes, %v: %s; settled %v later\n%s", nodes, length, j.counts(), took, table(h))
+}
+
+// ends are the last lines of all logs in a folder.
+func ends(folder string) string {
+	var b strings.Builder
+	paths, _ := filepath.Glob(filepath.Join(folder, "*")) // the pattern is right
+	for _, path := range paths {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			text = []byte(err.Error())
+		}
+		lines := strings.Split(strings.TrimSpace(string(text)), "\n")
+		fmt.Fprintf(&b, "%s:\n%s\n", filepath.Base(path), strings.Join(lines[max(0, len(lines)-10):], "\n"))
+	}
+	return b.String()
+}
+
+// deploy makes the functions, the sources and the triggers.
+func (c *cluster) deploy(cl *client.Client, socket string) {
+	c.t.Helper()
+	program := filepath.Join(c.bin, "subscriber")
+	spec := wire.FunctionSpec{
+		MemoryBytes: 64 << 20, TimeoutMS: 10_000, Concurrency: 16, Env: map[string]string{report.SocketVariable: socket},
+	}
+	nodetest.Deploy(c.t, cl, listener, program, spec)
+	for _, s := range sources() {
+		if s.kind != "async" && s.kind != "route" {
+			if _, err := cl.PutSource(c.t.Context(), "default", s.kind, s.name, wire.SourceSpec{}, 0); err != nil {
+				c.t.Fatal(err)
+			}
+		}
+		for _, name := range s.subscribers {
+			nodetest.Deploy(c.t, cl, name, program, spec)
+			if _, err := cl.PutTrigger(c.t.Context(), "default", name, s.trigger(name), 0); err != nil {
+				c.t.Fatalf("make trigger %s: %v", name, err)
+			}
+		}
+	}
+}
+
+// settle waits until every queue is worked off and nothing accepted is missing, and returns
+// all that was seen. What is still missing in the end, the rules will tell.
+func (c *cluster) settle(cl *client.Client, functions *collector, sent []history.Sent, beats []beat) *history.History {
+	deadline := time.Now().Add(patience)
+	pause := time.NewTicker(500 * time.Millisecond)
+	defer pause.Stop()
+	for {
+		h := &history.History{}
+		err := c.waiting(cl)
+		if err == nil {
+			h.Dead, err = c.deadLetters(cl)
+		}
+		h.Arrivals = functions.seen()
+		h.Sent = slices.Clone(sent)
+		for _, b := range beats { // they go on, so none has arrived that is not in here
+			h.Sent = append(h.Sent, b.ticks(time.Now())...)
+		}
+		if n, example := h.Missing(); err == nil && n > 0 {
+			err = fmt.Errorf("%d events are missing: %s", n, example)
+		}
+		if err == nil {
+			return h
+		}
+		if time.Now().After(deadline) {
+			c.t.Errorf("after %v of calm: %v", patience, err)
+			return h
+		}
+		<-pause.C
+	}
+}
+
+// waiting says what is not worked off.
+func (c *cluster) waiting(cl *client.Client) error {
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	backlog, err := cl.Backlog(ctx, "default")
+	if err != nil {
+		return err
+	}
+	var left []string
+	for _, q := range backlog.Queues {
+		if n := q.Ready + q.Delayed + q.Leased; n > 0 {
+			left = append(left, fmt.Sprintf("%s/%s has %d ready, %d delayed, %d at work", q.Kind, q.Name, q.Ready, q.Delayed, q.Leased))
+		}
+	}
+	for _, s := range backlog.Streams {
+		for name, at := range s.Triggers {
+			if at < s.Last {
+				left = append(left, fmt.Sprintf("%s is at %d of %d in %s/%s", name, at, s.Last, s.Kind, s.Name))
+			}
+		}
+	}
+	if len(left) > 0 {
+		return errors.New(strings.Join(left, "; "))
+	}
+	return nil
+}
+
+// deadLetters reads all that were given up.
+func (c *cluster) deadLetters(cl *client.Client) (dead []history.Letter, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	defer cancel()
+	backlog, err := cl.Backlog(ctx, "default")
+	if err != nil {
+		return nil, err
+	}
+	for _, q := range backlog.Queues {
+		query := client.BrowseQuery{Dead: true, Max: 1000}
+		for more := q.Dead > 0; more; {
+			page, err := cl.Browse(ctx, "default", q.Kind, q.Name, query)
+			if err != nil {
+				return nil, err
+			}
+			for _, m := range page.Items {
+				dead = append(dead, c.letter(q, &m))
+				query.After = m.Seq
+			}
+			more = page.More
+		}
+	}
+	return dead, nil
+}
+
+func (c *cluster) letter(q wire.QueueStatus, m *wire.StoredEvent) history.Letter {
+	l := history.Letter{Subscriber: q.Name, Reason: m.Reason}
+	for _, s := range sources() {
+		if s.kind == q.Kind && s.name == q.Name { // of a queue, which has the subscriber's letters
+			l.Subscriber = s.subscribers[0]
+		}
+	}
+	// Changes are told as the API tells them, not as functions get them.
+	var e struct {
+		ID  string                 `json:"id"`
+		Key string                 `json:"key"`
+		New *struct{ Text string } `json:"new"`
+	}
+	text := m.Content()
+	err := json.Unmarshal(text, &e)
+	if e.New != nil {
+		err = json.Unmarshal([]byte(e.New.Text), &e)
+	}
+	if l.ID = cmp.Or(e.ID, e.Key); err != nil || l.ID == "" {
+		c.t.Errorf("a dead letter of %s/%s is %q: %v", q.Kind, q.Name, text, err)
+	}
+	if at := m.Attributes[ticks.AttrTick]; at != "" {
+		l.Subscriber, l.ID = listener, tickID(l.ID, at)
+	}
+	return l
+}
+
+// judge fails the test for each rule that was broken, with the story of the first.
+func (c *cluster) judge(h *history.History) {
+	found := h.Check()
+	for _, p := range found[:min(len(found), 20)] {
+		c.t.Error(p)
+		for _, id := range p.Events {
+			c.t.Log(h.Story(id))
+		}
+	}
+	if len(found) > 20 {
+		c.t.Errorf("and %d problems more", len(found)-20)
+	}
+	for _, m := range c.nodes {
+		m.mu.Lock()
+		for _, text := range m.crashes {
+			c.t.Error(text)
+		}
+		m.mu.Unlock()
+	}
+}
+
+// table tells what became of the events of each source.
+func table(h *history.History) string {
+	var b strings.Builder
+	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', tabwriter.AlignRight)
+	fmt.Fprintln(w, "source\taccepted\trefused\tdelivered\tdoubles\tdead letters\t")
+	for _, t := range h.Tallies() {
+		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%d\t%d\t\n", t.Source, t.Accepted, t.Refused, t.Delivered, t.Doubles, t.Dead)
+	}
+	_ = w.Flush() // to memory
+	return b.String()
+}

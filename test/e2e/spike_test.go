@@ -1,0 +1,74 @@
+package e2e
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/e2e/ledger"
+)
+
+// TestSpikeReachesTheLimitWithoutTheLeader sends 500 concurrent calls at once to a
+// sleeping function that nobody has called before, through all of five nodes. The
+// function's own names for its instances show that it grows to its limit and not
+// beyond. No call fails, although none is sent again, and the nodes start the
+// instances without a write of the leader for each.
+func TestSpikeReachesTheLimitWithoutTheLeader(t *testing.T) {
+	t.Parallel()
+	const callers, limit = 500, 100
+	c := newCluster(t, 5)
+	c.awaitWhole(3, formTime) // who votes is written down too
+	queue := uint32(callers)
+	c.deploy("spike", wire.FunctionSpec{
+		Max: limit, Concurrency: callers / limit, Queue: &queue, MemoryBytes: 32 << 20, TimeoutMS: 120_000, StartTimeoutMS: 120_000,
+	})
+	awaitShares(t, c)
+	written := func() uint64 {
+		s, err := c.status(c.leader())
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s.Index
+	}
+	before := written()
+	l := startLoadOf(c, c.once(), ledger.Order{Op: ledger.OpNote, HoldMS: 1000}, callers, "spike")
+	defer l.finish()
+	await(t, 2*time.Minute, "the function grows to its limit", func() error {
+		if n := l.instances(); n < limit {
+			return fmt.Errorf("%d instances have answered", n)
+		}
+		return nil
+	})
+	writes := written() - before
+	entries := l.finish()
+	failed := 0
+	for _, e := range entries {
+		if e.err == nil {
+			continue
+		}
+		if failed++; failed <= 5 {
+			t.Errorf("%s failed: %v", e.id, e.err)
+		}
+	}
+	if n := l.instances(); n > limit {
+		t.Errorf("%d instances, %d are allowed", n, limit)
+	}
+	t.Logf("%d calls, %d failed, %d writes", len(entries), failed, writes)
+	if writes > limit/4 {
+		t.Errorf("%d writes while %d instances started", writes, limit)
+	}
+}
+
+// instances counts those that have answered.
+func (l *load) instances() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	seen := map[string]bool{}
+	for _, e := range l.entries {
+		if e.err == nil {
+			seen[e.execution().Instance] = true
+		}
+	}
+	return len(seen)
+}
