@@ -100,7 +100,7 @@ func (c *Cluster) identify(leaf *x509.Certificate) (raftgroup.NodeID, error) {
 // admit refuses removed nodes. Others are welcome even if this node has not
 // heard of them yet: the authority signed for them, and the state may lag.
 func (c *Cluster) admit(node state.NodeID) error {
-	if c.machine.View().Removed(node) {
+	if c.fsm.View().Removed(node) {
 		return fmt.Errorf("node %s: %w", node, ErrRemoved)
 	}
 	return nil

@@ -29,7 +29,7 @@ type Cluster struct {
 	boot  uint64
 	creds *pki.Credentials
 
-	machine *machine
+	fsm     *fsm
 	mux     *raftgroup.Mux
 	group   *raftgroup.Group
 	gossip  *gossip.Gossip
@@ -43,7 +43,7 @@ type Cluster struct {
 	feedLeader  atomic.Pointer[state.NodeID] // The leader as the feed says; observers only.
 	book        atomic.Pointer[addressBook]
 	clocks      clockCheck
-	custodyAt   atomic.Int64 // When custody was taken, Unix nanoseconds.
+	caKeysAt    atomic.Int64 // When custody was taken, Unix nanoseconds.
 
 	// reconcile and peersChanged wake loops of Run; capacity 1, a wake-up that
 	// finds one full is not lost.
@@ -119,7 +119,7 @@ func (c *Cluster) openDir() (func() error, error) {
 	c.dir = dir
 	c.cfg.Logger = c.cfg.Logger.With().Str("node", string(c.id.ID)).Logger()
 	c.log = c.cfg.Logger.With().Str("component", "cluster").Logger()
-	c.custodyAt.Store(time.Now().UnixNano())
+	c.caKeysAt.Store(time.Now().UnixNano())
 	return dir.Close, nil
 }
 
@@ -132,7 +132,7 @@ func (c *Cluster) openMachine() (func() error, error) {
 	if founded := m.View().ClusterID(); founded != "" && founded != c.id.Cluster {
 		return nil, errors.Join(fmt.Errorf("state is of cluster %s: %w", founded, ErrForeign), m.Close())
 	}
-	c.machine = m
+	c.fsm = m
 	return m.Close, nil
 }
 
@@ -187,7 +187,7 @@ func (c *Cluster) openGroup() (func() error, error) {
 	cfg := raftgroup.DefaultConfig()
 	cfg.Name, cfg.Dir = "control", c.dir.file(raftDir)
 	cfg.ID, cfg.Advertise = raftgroup.NodeID(c.id.ID), c.peerAddress
-	cfg.FSM, cfg.Mux = c.machine, c.mux
+	cfg.FSM, cfg.Mux = c.fsm, c.mux
 	cfg.Servers, cfg.BeforeChange, cfg.AfterChange = c.servers, c.beforeChange, c.afterChange
 	cfg.Exit, cfg.Timings, cfg.Limits, cfg.Disk = c.cfg.Exit, c.cfg.Timings.Raft, c.cfg.Limits, c.cfg.Disk
 	cfg.Logger, cfg.Registerer = c.cfg.Logger, c.cfg.Registerer
@@ -197,7 +197,7 @@ func (c *Cluster) openGroup() (func() error, error) {
 	}
 	c.group = g
 	c.reads = newReadBatch(c.readLeader)
-	if c.dir.founding() {
+	if c.dir.bootstrapping() {
 		if err := g.Bootstrap(); err != nil && !errors.Is(err, raftgroup.ErrBootstrapped) {
 			return nil, errors.Join(err, g.Close())
 		}
@@ -254,7 +254,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	tasks.Go(func() error { return serve(c.joiners, join) })
 	for _, task := range []func(context.Context) error{
 		c.group.Run, c.gossip.Run, c.follow, c.watchState, c.watchPeers, c.keepMember,
-		c.keepCustody, c.keepCertificate, c.compareClocks,
+		c.wipeCAKeys, c.keepCertificate, c.compareClocks,
 	} {
 		tasks.Go(func() error { return task(work) })
 	}
@@ -275,14 +275,14 @@ func serve(s *grpc.Server, l net.Listener) error {
 // goodbye makes an orderly end quick for the others. Each step is bounded and may
 // fail: the others find out by themselves.
 func (c *Cluster) goodbye() {
-	ctx, cancel := context.WithTimeout(context.Background(), c.cfg.Timings.Goodbye)
+	ctx, cancel := context.WithTimeout(context.Background(), c.cfg.Timings.LeaveTimeout)
 	defer cancel()
 	if c.group.IsLeader() && c.voters() > 1 {
 		if err := c.group.TransferLeadership(ctx, ""); err != nil {
 			c.log.Info().Err(err).Msg("leadership not handed over")
 		}
 	}
-	if err := c.gossip.Leave(c.cfg.Timings.Goodbye); err != nil {
+	if err := c.gossip.Leave(c.cfg.Timings.LeaveTimeout); err != nil {
 		c.log.Debug().Err(err).Msg("gossip goodbye not heard")
 	}
 }
@@ -296,7 +296,7 @@ func (c *Cluster) Close() error {
 		c.members.Stop()
 		c.joiners.Stop()
 		c.closeErr = errors.Join(
-			c.group.Close(), c.gossip.Close(), c.conns.Close(), c.mux.Close(), c.machine.Close(), c.dir.Close(),
+			c.group.Close(), c.gossip.Close(), c.conns.Close(), c.mux.Close(), c.fsm.Close(), c.dir.Close(),
 		)
 	})
 	return c.closeErr
@@ -322,12 +322,12 @@ func (c *Cluster) PeerAddress() string { return c.peerAddress }
 func (c *Cluster) GossipAddress() string { return c.gossip.Address() }
 
 // View returns this node's copy of the state. It never blocks.
-func (c *Cluster) View() *state.View { return c.machine.View() }
+func (c *Cluster) View() *state.View { return c.fsm.View() }
 
 // Changed returns a channel that is closed at the next change of the state. Take
 // it before the View that it belongs to, or a change in between is missed.
 func (c *Cluster) Changed() <-chan struct{} {
-	_, changed := c.machine.Position()
+	_, changed := c.fsm.Position()
 	return changed
 }
 

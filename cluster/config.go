@@ -100,24 +100,24 @@ type Timings struct {
 	Clock time.Duration
 	// Renew is how often the age of the certificate is looked at.
 	Renew time.Duration
-	// Goodbye bounds each step of an orderly end.
-	Goodbye time.Duration
+	// LeaveTimeout bounds each step of an orderly end.
+	LeaveTimeout time.Duration
 }
 
 // DefaultTimings are for real networks.
 func DefaultTimings() Timings {
 	return Timings{
-		Raft:      raftgroup.DefaultTimings(),
-		Gossip:    gossip.DefaultTimings(),
-		Retry:     100 * time.Millisecond,
-		RetryMax:  3 * time.Second,
-		RPC:       5 * time.Second,
-		Propose:   8 * time.Second,
-		Idle:      5 * time.Second,
-		Reconcile: 5 * time.Second,
-		Clock:     30 * time.Second,
-		Renew:     time.Hour,
-		Goodbye:   2 * time.Second,
+		Raft:         raftgroup.DefaultTimings(),
+		Gossip:       gossip.DefaultTimings(),
+		Retry:        100 * time.Millisecond,
+		RetryMax:     3 * time.Second,
+		RPC:          5 * time.Second,
+		Propose:      8 * time.Second,
+		Idle:         5 * time.Second,
+		Reconcile:    5 * time.Second,
+		Clock:        30 * time.Second,
+		Renew:        time.Hour,
+		LeaveTimeout: 2 * time.Second,
 	}
 }
 
@@ -136,7 +136,7 @@ func FastTimings() Timings {
 	t.RPC = 2 * time.Second
 	t.Idle, t.Reconcile = 300*time.Millisecond, 100*time.Millisecond
 	t.Clock = time.Second
-	t.Goodbye = 500 * time.Millisecond
+	t.LeaveTimeout = 500 * time.Millisecond
 	return t
 }
 
@@ -184,7 +184,7 @@ func (c *Config) Validate() error {
 		{"Reconcile", t.Reconcile},
 		{"Clock", t.Clock},
 		{"Renew", t.Renew},
-		{"Goodbye", t.Goodbye},
+		{"Goodbye", t.LeaveTimeout},
 	} {
 		if d.d <= 0 {
 			bad("Timings.%s is %v, not above 0", d.name, d.d)

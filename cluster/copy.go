@@ -36,7 +36,7 @@ const (
 	copyRetry = 10 * time.Second
 )
 
-// localCopy is the node's own copy of the state on disk: a snapshot and the
+// localState is the node's own copy of the state on disk: a snapshot and the
 // commands after it. Raft's log is no substitute, even on a voter: after a restart
 // only a leader can tell which of its entries are committed, and a node must serve
 // reads without one.
@@ -46,7 +46,7 @@ const (
 // cut the copy may be a little older.
 //
 // All methods are called under the machine's apply lock.
-type localCopy struct {
+type localState struct {
 	dir     string
 	log     zerolog.Logger
 	journal *os.File // Nil while broken.
@@ -59,11 +59,11 @@ type localCopy struct {
 
 // openCopy loads the copy into an empty store and returns the position it reaches.
 // What cannot be read is left out: the node catches up from others.
-func openCopy(dir string, store *state.Store, log zerolog.Logger) (*localCopy, state.Index, error) {
+func openCopy(dir string, store *state.Store, log zerolog.Logger) (*localState, state.Index, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, 0, fmt.Errorf("open copy of the state: %w", err)
 	}
-	c := &localCopy{dir: dir, log: log, limit: journalMin}
+	c := &localState{dir: dir, log: log, limit: journalMin}
 	position, err := c.loadSnapshot(store)
 	if err != nil {
 		log.Warn().Err(err).Msg("copy of the state is unreadable")
@@ -90,7 +90,7 @@ func openCopy(dir string, store *state.Store, log zerolog.Logger) (*localCopy, s
 	return c, position, nil
 }
 
-func (c *localCopy) path(name string) string { return filepath.Join(c.dir, name) }
+func (c *localState) path(name string) string { return filepath.Join(c.dir, name) }
 
 func seekEnd(f *os.File) error {
 	_, err := f.Seek(0, io.SeekEnd)
@@ -99,7 +99,7 @@ func seekEnd(f *os.File) error {
 
 // setAside takes an unreadable copy out of the way; the snapshot stays for whoever
 // wants to know.
-func (c *localCopy) setAside() error {
+func (c *localState) setAside() error {
 	err := os.Rename(c.path(copySnapshotFile), c.path(copySnapshotFile+".unreadable"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -111,7 +111,7 @@ func (c *localCopy) setAside() error {
 }
 
 // loadSnapshot restores the snapshot, if there is one.
-func (c *localCopy) loadSnapshot(store *state.Store) (state.Index, error) {
+func (c *localState) loadSnapshot(store *state.Store) (state.Index, error) {
 	f, err := os.Open(c.path(copySnapshotFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
@@ -139,7 +139,7 @@ func (c *localCopy) loadSnapshot(store *state.Store) (state.Index, error) {
 
 // loadJournal applies the journal's commands and returns the position reached and
 // the size of the journal's good part.
-func (c *localCopy) loadJournal(store *state.Store, position state.Index) (state.Index, int64, error) {
+func (c *localState) loadJournal(store *state.Store, position state.Index) (state.Index, int64, error) {
 	f, err := os.Open(c.path(copyJournalFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return position, 0, nil
@@ -203,7 +203,7 @@ func appendCommand(b []byte, index state.Index, data []byte) []byte {
 func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
 // append notes a command that led to view.
-func (c *localCopy) append(index state.Index, data []byte, view *state.View) {
+func (c *localState) append(index state.Index, data []byte, view *state.View) {
 	if c.journal == nil || c.size >= c.limit {
 		c.rewrite(index, view)
 		return
@@ -217,7 +217,7 @@ func (c *localCopy) append(index state.Index, data []byte, view *state.View) {
 }
 
 // rewrite replaces the copy by a snapshot of view.
-func (c *localCopy) rewrite(index state.Index, view *state.View) {
+func (c *localState) rewrite(index state.Index, view *state.View) {
 	if c.closed || time.Now().Before(c.retry) {
 		return
 	}
@@ -241,7 +241,7 @@ func (c *localCopy) rewrite(index state.Index, view *state.View) {
 	c.limit = max(journalMin, int64(b.Len()))
 }
 
-func (c *localCopy) emptyJournal() error {
+func (c *localState) emptyJournal() error {
 	if c.journal == nil {
 		f, err := os.OpenFile(c.path(copyJournalFile), os.O_CREATE|os.O_RDWR, 0o600)
 		if err != nil {
@@ -255,7 +255,7 @@ func (c *localCopy) emptyJournal() error {
 
 // fail gives the journal up until a snapshot can be written: a gap in it would
 // become a wrong state.
-func (c *localCopy) fail(err error) {
+func (c *localState) fail(err error) {
 	if c.journal != nil {
 		c.log.Warn().Err(err).Msg("copy of the state cannot be written")
 		_ = c.journal.Close()
@@ -266,7 +266,7 @@ func (c *localCopy) fail(err error) {
 
 // Close makes the copy durable and closes it. What is applied after it is not
 // written. It is idempotent.
-func (c *localCopy) Close() error {
+func (c *localState) Close() error {
 	c.closed = true
 	if c.journal == nil {
 		return nil

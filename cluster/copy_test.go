@@ -42,7 +42,7 @@ func limitsCommand(t testing.TB, app string, n uint32) []byte {
 }
 
 // testMachine opens a machine in a directory; it closes with the test.
-func testMachine(t *testing.T, dir string) *machine {
+func testMachine(t *testing.T, dir string) *fsm {
 	t.Helper()
 	m, err := newMachine(dir, zerolog.Nop())
 	if err != nil {
@@ -53,7 +53,7 @@ func testMachine(t *testing.T, dir string) *machine {
 }
 
 // apply applies a command and fails the test if the state refuses it.
-func apply(t *testing.T, m *machine, index raftgroup.Index, data []byte) {
+func apply(t *testing.T, m *fsm, index raftgroup.Index, data []byte) {
 	t.Helper()
 	a := m.Apply(index, data).(applied)
 	if a.err != nil {
@@ -64,7 +64,7 @@ func apply(t *testing.T, m *machine, index raftgroup.Index, data []byte) {
 	}
 }
 
-func limitOf(m *machine, app string) uint32 {
+func limitOf(m *fsm, app string) uint32 {
 	a := m.View().App(state.AppName(app))
 	if a == nil || a.Limits == nil {
 		return 0

@@ -11,10 +11,10 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// handOver sends the voters' keys to a node and returns when they are on its
+// sendCAKeys sends the voters' keys to a node and returns when they are on its
 // disk. It runs on the leader.
-func (c *Cluster) handOver(ctx context.Context, node state.NodeID) error {
-	custody, ok := c.creds.Custody()
+func (c *Cluster) sendCAKeys(ctx context.Context, node state.NodeID) error {
+	custody, ok := c.creds.CAKeys()
 	if !ok {
 		return fmt.Errorf("this voter has no keys to hand over: %w", ErrNotHere)
 	}
@@ -38,17 +38,17 @@ func (c *Cluster) handOver(ctx context.Context, node state.NodeID) error {
 }
 
 // takeCustody stores the voters' keys before this node votes.
-func (c *Cluster) takeCustody(custody pki.Custody) error {
+func (c *Cluster) takeCustody(custody pki.CAKeys) error {
 	if err := c.creds.TakeCustody(custody); err != nil {
 		return err
 	}
-	c.custodyAt.Store(time.Now().UnixNano())
+	c.caKeysAt.Store(time.Now().UnixNano())
 	return nil
 }
 
-// keepCustody wipes the voters' keys on a node that votes no more. A standby that
+// wipeCAKeys wipes the voters' keys on a node that votes no more. A standby that
 // was handed them and is about to vote keeps them for a while.
-func (c *Cluster) keepCustody(ctx context.Context) error {
+func (c *Cluster) wipeCAKeys(ctx context.Context) error {
 	grace := c.cfg.Timings.Raft.Stable + 4*c.cfg.Timings.Raft.Reconcile
 	tick := time.NewTicker(grace)
 	defer tick.Stop()
@@ -73,10 +73,10 @@ func (c *Cluster) keepCustody(ctx context.Context) error {
 // and Raft say that it has no vote, there are others who do, and the hand-over is
 // not recent. The last voter never wipes.
 func (c *Cluster) wipeDue(grace time.Duration) bool {
-	if _, held := c.creds.Custody(); !held || c.dir.founding() {
+	if _, held := c.creds.CAKeys(); !held || c.dir.bootstrapping() {
 		return false
 	}
-	if time.Since(time.Unix(0, c.custodyAt.Load())) < grace {
+	if time.Since(time.Unix(0, c.caKeysAt.Load())) < grace {
 		return false
 	}
 	view := c.View()

@@ -156,10 +156,10 @@ func (d *dataDir) setEpoch(epoch string) error {
 	return pki.WriteFile(d.file(epochFile), []byte(epoch+"\n"))
 }
 
-// founding reports whether the cluster's first commands are still to be
+// bootstrapping reports whether the cluster's first commands are still to be
 // committed. Only then may this node bootstrap Raft: a node that lost its log
 // must never begin a second one.
-func (d *dataDir) founding() bool {
+func (d *dataDir) bootstrapping() bool {
 	_, err := os.Stat(d.file(foundingFile))
 	return err == nil
 }

@@ -81,12 +81,12 @@ func (c *Cluster) feedStep(epoch string, through state.Index, batch raftgroup.Ba
 // feedSnapshot sends the present state and returns its position. It needs no
 // snapshot of Raft's: a view never changes, so it is one already.
 func (c *Cluster) feedSnapshot(stream grpc.ServerStreamingServer[clusterpb.FollowResponse], epoch string) (state.Index, error) {
-	if err := c.machine.Halted(); err != nil {
+	if err := c.fsm.Halted(); err != nil {
 		return 0, fmt.Errorf("feed a snapshot: %w: %w", ErrNotHere, err)
 	}
 	// The position first: the view may only be newer, and what a snapshot already
 	// holds is ignored when it comes again.
-	position, _ := c.machine.Position()
+	position, _ := c.fsm.Position()
 	view := c.View()
 	if position == 0 {
 		return 0, fmt.Errorf("feed a snapshot: nothing is committed: %w", ErrNotHere)

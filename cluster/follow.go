@@ -127,14 +127,14 @@ func (c *Cluster) followFrom(ctx context.Context, source state.NodeID) error {
 	watchdog := time.AfterFunc(limit, func() { cancel(fmt.Errorf("source %s is silent: %w", source, ErrUnreachable)) })
 	defer watchdog.Stop()
 
-	position, _ := c.machine.Position()
+	position, _ := c.fsm.Position()
 	stream, err := clusterpb.NewControlServiceClient(conn).Follow(ctx, &clusterpb.FollowRequest{
 		After: uint64(position), Epoch: *c.epoch.Load(),
 	})
 	if err != nil {
 		return fromStatus(err)
 	}
-	in := &intake{c: c}
+	in := &feedReader{c: c}
 	defer in.close()
 	leaderless := 0
 	for {
@@ -157,15 +157,15 @@ func (c *Cluster) followFrom(ctx context.Context, source state.NodeID) error {
 	}
 }
 
-// intake turns the steps of a feed into the state.
-type intake struct {
+// feedReader turns the steps of a feed into the state.
+type feedReader struct {
 	c *Cluster
 	// snapshot collects the parts of a snapshot: in a file, because it may be
 	// larger than what an observer should hold twice.
 	snapshot *os.File
 }
 
-func (in *intake) take(step *clusterpb.FollowResponse) error {
+func (in *feedReader) take(step *clusterpb.FollowResponse) error {
 	if chunk := step.GetSnapshot(); chunk != nil {
 		return in.takeChunk(step, chunk)
 	}
@@ -174,16 +174,16 @@ func (in *intake) take(step *clusterpb.FollowResponse) error {
 		return fmt.Errorf("feed of epoch %s without a snapshot: %w", step.GetEpoch(), ErrNotHere)
 	}
 	for _, e := range step.GetEntries() {
-		answer, ok := in.c.machine.Apply(raftgroup.Index(e.GetIndex()), e.GetData()).(applied)
+		answer, ok := in.c.fsm.Apply(raftgroup.Index(e.GetIndex()), e.GetData()).(applied)
 		if ok && answer.err != nil && !errors.Is(answer.err, state.ErrIndex) {
 			return fmt.Errorf("follow: %w: %w", ErrTooNew, answer.err)
 		}
 	}
-	in.c.machine.skipTo(state.Index(step.GetIndex()))
+	in.c.fsm.skipTo(state.Index(step.GetIndex()))
 	return nil
 }
 
-func (in *intake) takeChunk(step *clusterpb.FollowResponse, chunk *clusterpb.SnapshotChunk) error {
+func (in *feedReader) takeChunk(step *clusterpb.FollowResponse, chunk *clusterpb.SnapshotChunk) error {
 	if in.snapshot == nil {
 		f, err := os.CreateTemp(in.c.dir.file(copyDir), "feed-*")
 		if err != nil {
@@ -208,10 +208,10 @@ func (in *intake) takeChunk(step *clusterpb.FollowResponse, chunk *clusterpb.Sna
 // back; another history replaces it.
 func (c *Cluster) adopt(index state.Index, epoch string, snapshot io.Reader) error {
 	same := epoch == *c.epoch.Load()
-	if position, _ := c.machine.Position(); same && index <= position {
+	if position, _ := c.fsm.Position(); same && index <= position {
 		return nil
 	}
-	if err := c.machine.replace(index, snapshot); err != nil {
+	if err := c.fsm.replace(index, snapshot); err != nil {
 		return err
 	}
 	if !same {
@@ -226,7 +226,7 @@ func (c *Cluster) adopt(index state.Index, epoch string, snapshot io.Reader) err
 }
 
 // close drops a snapshot that is done or unfinished.
-func (in *intake) close() {
+func (in *feedReader) close() {
 	if in.snapshot != nil {
 		_ = in.snapshot.Close()
 		_ = os.Remove(in.snapshot.Name())

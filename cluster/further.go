@@ -27,12 +27,12 @@ func (c *Cluster) GroupConfig(name string) raftgroup.Config {
 	return cfg
 }
 
-// FoundsEvents reports whether this node founds the events group. It waits until the
+// BootstrapsEvents reports whether this node founds the events group. It waits until the
 // cluster has decided that.
-func (c *Cluster) FoundsEvents(ctx context.Context) (bool, error) {
+func (c *Cluster) BootstrapsEvents(ctx context.Context) (bool, error) {
 	for {
-		_, changed := c.machine.Position()
-		if founder := c.View().EventsFounder(); founder != "" {
+		_, changed := c.fsm.Position()
+		if founder := c.View().EventsBootstrapNode(); founder != "" {
 			return founder == c.id.ID, nil
 		}
 		select {

@@ -108,7 +108,7 @@ func (c *Cluster) reconcileKeys(ctx context.Context, keyed map[state.NodeID]bool
 		if m.Role != raftgroup.Voter || keyed[id] || ctx.Err() != nil {
 			continue
 		}
-		if err := c.handOver(ctx, id); err != nil {
+		if err := c.sendCAKeys(ctx, id); err != nil {
 			c.log.Debug().Err(err).Str("peer", string(id)).Msg("keys not handed over")
 			continue
 		}
@@ -129,7 +129,7 @@ func (c *Cluster) reconcileLevel(ctx context.Context) {
 // reconcileEvents decides once who founds the events group: this node, as it is up and
 // votes.
 func (c *Cluster) reconcileEvents(ctx context.Context) {
-	if view := c.View(); view.FeatureLevel() >= state.EventsLevel && view.EventsFounder() == "" {
+	if view := c.View(); view.FeatureLevel() >= state.EventsLevel && view.EventsBootstrapNode() == "" {
 		c.proposeOwn(ctx, &clusterpb.Command{Op: &clusterpb.Command_FoundEvents{
 			FoundEvents: &clusterpb.FoundEvents{Node: string(c.id.ID)},
 		}}, "founder of the events group not decided")
@@ -151,7 +151,7 @@ func (c *Cluster) beforeChange(ctx context.Context, change raftgroup.Change) err
 	if change.To != raftgroup.Voter {
 		return nil
 	}
-	if err := c.handOver(ctx, state.NodeID(change.Server.ID)); err != nil {
+	if err := c.sendCAKeys(ctx, state.NodeID(change.Server.ID)); err != nil {
 		return fmt.Errorf("hand over keys: %w", err)
 	}
 	return nil

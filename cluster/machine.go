@@ -13,13 +13,13 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// machine is the bridge from the sources of committed commands to the state.
+// fsm is the bridge from the sources of committed commands to the state.
 // There are two: Raft, on voters and standbys, and the feed, on observers. A node
 // that changes its role gets some commands from both, so the machine keeps its
 // own position in the log and ignores what it has passed.
-type machine struct {
+type fsm struct {
 	store *state.Store
-	copy  *localCopy
+	copy  *localState
 	log   zerolog.Logger
 
 	// apply serialises the sources.
@@ -31,7 +31,7 @@ type machine struct {
 	halted   error         // A snapshot that cannot be read; guarded by mu.
 }
 
-var _ raftgroup.FSM = (*machine)(nil)
+var _ raftgroup.FSM = (*fsm)(nil)
 
 // applied is what Apply answers to a proposer.
 type applied struct {
@@ -41,8 +41,8 @@ type applied struct {
 
 // newMachine loads the node's own copy of the state, so that it can serve before
 // anybody else was reached.
-func newMachine(dir string, log zerolog.Logger) (*machine, error) {
-	m := &machine{store: state.New(), log: log, changed: make(chan struct{})}
+func newMachine(dir string, log zerolog.Logger) (*fsm, error) {
+	m := &fsm{store: state.New(), log: log, changed: make(chan struct{})}
 	c, position, err := openCopy(dir, m.store, log)
 	if err != nil {
 		return nil, err
@@ -52,10 +52,10 @@ func newMachine(dir string, log zerolog.Logger) (*machine, error) {
 }
 
 // View returns the state after the last command.
-func (m *machine) View() *state.View { return m.store.View() }
+func (m *fsm) View() *state.View { return m.store.View() }
 
 // Halted returns why the node no longer follows the log, or nil.
-func (m *machine) Halted() error {
+func (m *fsm) Halted() error {
 	if err := m.store.Halted(); err != nil {
 		return err
 	}
@@ -66,14 +66,14 @@ func (m *machine) Halted() error {
 
 // Position returns the index up to which the log is in the state, and a channel
 // that is closed when it moves.
-func (m *machine) Position() (state.Index, <-chan struct{}) {
+func (m *fsm) Position() (state.Index, <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.position, m.changed
 }
 
 // Apply implements group.FSM.
-func (m *machine) Apply(index raftgroup.Index, data []byte) any {
+func (m *fsm) Apply(index raftgroup.Index, data []byte) any {
 	m.apply.Lock()
 	defer m.apply.Unlock()
 	i := state.Index(index)
@@ -98,7 +98,7 @@ func (m *machine) Apply(index raftgroup.Index, data []byte) any {
 }
 
 // skipTo notes that the log holds nothing for the state up to an index.
-func (m *machine) skipTo(index state.Index) {
+func (m *fsm) skipTo(index state.Index) {
 	m.apply.Lock()
 	defer m.apply.Unlock()
 	if position, _ := m.Position(); index > position && m.Halted() == nil {
@@ -108,7 +108,7 @@ func (m *machine) skipTo(index state.Index) {
 
 // Snapshot implements group.FSM. A halted state must not become a snapshot: it
 // would lack the commands that it could not apply.
-func (m *machine) Snapshot() (raftgroup.Snapshot, error) {
+func (m *fsm) Snapshot() (raftgroup.Snapshot, error) {
 	if err := m.Halted(); err != nil {
 		return nil, fmt.Errorf("capture state: %w", err)
 	}
@@ -116,7 +116,7 @@ func (m *machine) Snapshot() (raftgroup.Snapshot, error) {
 }
 
 // Restore implements group.FSM. A snapshot that the state has passed is ignored.
-func (m *machine) Restore(index raftgroup.Index, r io.Reader) error {
+func (m *fsm) Restore(index raftgroup.Index, r io.Reader) error {
 	m.apply.Lock()
 	defer m.apply.Unlock()
 	if position, _ := m.Position(); state.Index(index) <= position && position > 0 {
@@ -136,13 +136,13 @@ func (m *machine) Restore(index raftgroup.Index, r io.Reader) error {
 
 // replace takes a snapshot whatever the position was: the log has another
 // history since a recovery.
-func (m *machine) replace(index state.Index, r io.Reader) error {
+func (m *fsm) replace(index state.Index, r io.Reader) error {
 	m.apply.Lock()
 	defer m.apply.Unlock()
 	return m.restoreLocked(index, r)
 }
 
-func (m *machine) restoreLocked(index state.Index, r io.Reader) error {
+func (m *fsm) restoreLocked(index state.Index, r io.Reader) error {
 	if err := m.store.Restore(r); err != nil {
 		return fmt.Errorf("restore state at %d: %w", index, err)
 	}
@@ -157,7 +157,7 @@ func (m *machine) restoreLocked(index state.Index, r io.Reader) error {
 }
 
 // advance moves the position and wakes everybody who waits for it.
-func (m *machine) advance(index state.Index) {
+func (m *fsm) advance(index state.Index) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.position = index
@@ -166,7 +166,7 @@ func (m *machine) advance(index state.Index) {
 }
 
 // Close writes what is left to the node's copy.
-func (m *machine) Close() error {
+func (m *fsm) Close() error {
 	m.apply.Lock()
 	defer m.apply.Unlock()
 	return m.copy.Close()

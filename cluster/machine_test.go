@@ -13,7 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-func snapshotOf(t *testing.T, m *machine) *bytes.Buffer {
+func snapshotOf(t *testing.T, m *fsm) *bytes.Buffer {
 	t.Helper()
 	s, err := m.Snapshot()
 	if err != nil {

@@ -60,7 +60,7 @@ func describes(m *state.Member, d *clusterpb.Member) bool {
 func (c *Cluster) keepMember(ctx context.Context) error {
 	pause := newPause(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
 	for {
-		_, changed := c.machine.Position()
+		_, changed := c.fsm.Position()
 		m := c.View().Member(c.id.ID)
 		if m != nil && !describes(m, c.describe()) {
 			if err := c.record(ctx, c.describe()); err != nil {
@@ -97,7 +97,7 @@ func (c *Cluster) record(ctx context.Context, member *clusterpb.Member) error {
 // itself.
 func (c *Cluster) watchState(ctx context.Context) error {
 	for {
-		_, changed := c.machine.Position()
+		_, changed := c.fsm.Position()
 		view := c.View()
 		if view.Removed(c.id.ID) && !c.group.IsLeader() {
 			return fmt.Errorf("node %s: %w", c.id.ID, ErrRemoved)

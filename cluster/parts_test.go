@@ -284,7 +284,7 @@ func TestPendingCommandsRoundTrip(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if d.founding() {
+	if d.bootstrapping() {
 		t.Error("still founding")
 	}
 }

@@ -161,7 +161,7 @@ func hinted(err error) state.NodeID {
 
 // proposeHere commits a command on the leader.
 func (c *Cluster) proposeHere(ctx context.Context, command *clusterpb.Command) (*clusterpb.Result, error) {
-	if err := c.machine.Halted(); err != nil {
+	if err := c.fsm.Halted(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrTooNew, err)
 	}
 	data, err := state.Encode(command)
@@ -241,11 +241,11 @@ func (c *Cluster) anyVoter() state.NodeID {
 // awaitPosition waits until this node's state has reached an index.
 func (c *Cluster) awaitPosition(ctx context.Context, index state.Index) error {
 	for {
-		position, changed := c.machine.Position()
+		position, changed := c.fsm.Position()
 		if position >= index {
 			return nil
 		}
-		if err := c.machine.Halted(); err != nil {
+		if err := c.fsm.Halted(); err != nil {
 			return fmt.Errorf("%w: %w", ErrTooNew, err)
 		}
 		select {
@@ -262,7 +262,7 @@ func (c *Cluster) awaitPosition(ctx context.Context, index state.Index) error {
 // that ctx ended.
 func (c *Cluster) awaitFounded(ctx context.Context) bool {
 	for {
-		_, changed := c.machine.Position()
+		_, changed := c.fsm.Position()
 		if c.View().ClusterID() != "" {
 			return true
 		}

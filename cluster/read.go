@@ -98,7 +98,7 @@ func (c *Cluster) readLeader(ctx context.Context) (state.Index, error) {
 	if _, err := c.group.ReadIndex(ctx); err != nil {
 		return 0, fromGroup(err)
 	}
-	position, _ := c.machine.Position()
+	position, _ := c.fsm.Position()
 	return position, nil
 }
 

@@ -75,7 +75,7 @@ func (s *controlServer) TakeCustody(ctx context.Context, req *clusterpb.TakeCust
 
 // Check implements clusterpb.ControlServiceServer.
 func (s *controlServer) Check(context.Context, *clusterpb.CheckRequest) (*clusterpb.CheckResponse, error) {
-	position, _ := s.c.machine.Position()
+	position, _ := s.c.fsm.Position()
 	return &clusterpb.CheckResponse{
 		TimeUnixNs:   s.c.cfg.Clock.Now().UnixNano(),
 		FeatureLevel: state.FeatureLevel,

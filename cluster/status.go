@@ -33,11 +33,11 @@ type Status struct {
 
 // Status returns a description that was true a moment ago. It never waits.
 func (c *Cluster) Status() Status {
-	position, _ := c.machine.Position()
+	position, _ := c.fsm.Position()
 	s := Status{
 		Cluster: c.id.Cluster, Node: c.id.ID, Leader: c.Leader(), Index: position,
 		Raft: c.group.Stats(), FeatureLevel: c.View().FeatureLevel(), ClockOffset: c.ClockOffset(),
-		CertificateExpires: c.creds.Identity().Expires(), Halted: c.machine.Halted(),
+		CertificateExpires: c.creds.Identity().Expires(), Halted: c.fsm.Halted(),
 	}
 	for _, p := range c.Peers() {
 		s.Members++
@@ -65,4 +65,4 @@ func (s *Status) Quorum() bool { return s.Leader != "" }
 
 // Halted returns why this node no longer follows the log, or nil. A halted node
 // serves reads of its last state and should not be sent new work.
-func (c *Cluster) Halted() error { return c.machine.Halted() }
+func (c *Cluster) Halted() error { return c.fsm.Halted() }

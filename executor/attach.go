@@ -83,7 +83,7 @@ func (a *attachment) runner(p process) func(ctx context.Context) {
 		var socket insideSocket
 		client, err := plugins.Attach(ctx, plugins.AttachConfig{
 			Process:   p,
-			Stdout:    &heldLine{ctx: ctx, rest: line},
+			Stdout:    &handshakeReader{ctx: ctx, rest: line},
 			Translate: func(path string) string { return socket.open(p.Pid(), path) },
 			TempDir:   a.dir,
 		})
@@ -139,15 +139,15 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// heldLine is a reader of the handshake line that ends when the instance does.
-type heldLine struct {
+// handshakeReader is a reader of the handshake line that ends when the instance does.
+type handshakeReader struct {
 	ctx  context.Context
 	rest []byte
 }
 
 // Read gives the line away once and then waits: go-plugin takes the end of
 // standard output for the end of the process.
-func (h *heldLine) Read(b []byte) (int, error) {
+func (h *handshakeReader) Read(b []byte) (int, error) {
 	if len(h.rest) > 0 {
 		n := copy(b, h.rest)
 		h.rest = h.rest[n:]

@@ -137,7 +137,7 @@ func TestHeldLineEndsWithItsProcess(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		h := &heldLine{ctx: ctx, rest: []byte("line\n")}
+		h := &handshakeReader{ctx: ctx, rest: []byte("line\n")}
 		var text string
 		if _, err := fmt.Fscanln(h, &text); err != nil || text != "line" {
 			t.Errorf("read %q, %v", text, err)

@@ -9,43 +9,43 @@ import (
 // processor is one whole processor in what wanted counts.
 const processor = 1000
 
-// wanted counts the processors that calls and starts want, in thousandths. It
+// cpuDemand counts the processors that calls and starts want, in thousandths. It
 // changes with each call, where a measurement of the kernel would be a moment old
 // and would count other programs that no placement can move.
-type wanted struct{ calls, starts atomic.Int64 }
+type cpuDemand struct{ calls, starts atomic.Int64 }
 
 // call adds what a call wants, or takes it back.
-func (w *wanted) call(thousandths int64) {
+func (w *cpuDemand) call(thousandths int64) {
 	if thousandths != 0 {
 		w.calls.Add(thousandths)
 	}
 }
 
 // crowd is how many times the processors of this machine are wanted by calls.
-func (w *wanted) crowd() float64 {
+func (w *cpuDemand) crowd() float64 {
 	return float64(w.calls.Load()) / float64(processor*runtime.NumCPU())
 }
 
 // processors is the count, rounded.
-func (w *wanted) processors() int {
+func (w *cpuDemand) processors() int {
 	return int((w.calls.Load() + w.starts.Load() + processor/2) / processor)
 }
 
-// computes is the part of their time for which the calls of a version use a
+// cpuFraction is the part of their time for which the calls of a version use a
 // processor, in thousandths, as a moving average. Until one has told, calls count
 // for nothing: how many of them run is known anyway.
-type computes struct {
+type cpuFraction struct {
 	mean  float64
 	known bool
 }
 
 // part returns it.
-func (c *computes) part() int64 { return int64(c.mean) }
+func (c *cpuFraction) part() int64 { return int64(c.mean) }
 
 // observe learns from a call that ended by itself, while calls wanted so many
 // times the processors that there are. Beside others a call takes longer and
 // seems to compute less. One that does not tell its processor time teaches nothing.
-func (c *computes) observe(cpu, took time.Duration, crowd float64) {
+func (c *cpuFraction) observe(cpu, took time.Duration, crowd float64) {
 	if cpu <= 0 || took <= 0 {
 		return
 	}

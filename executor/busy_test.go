@@ -9,7 +9,7 @@ import (
 
 func TestCallsCountForWhatTheyCompute(t *testing.T) {
 	t.Parallel()
-	var c computes
+	var c cpuFraction
 	if c.part() != 0 {
 		t.Errorf("an unknown version counts for %d", c.part())
 	}
@@ -40,7 +40,7 @@ func TestBusyCountsAllVersionsAndIsZeroAgain(t *testing.T) {
 		calls := []<-chan error{r.start(t.Context(), spec, "first")}
 		p := (*r.pools.Load())[spec.Key]
 		p.mu.Lock()
-		p.computes = computes{mean: processor, known: true}
+		p.cpuFraction = cpuFraction{mean: processor, known: true}
 		p.mu.Unlock()
 		for range 3 {
 			calls = append(calls, r.start(t.Context(), spec, "more"))
@@ -50,7 +50,7 @@ func TestBusyCountsAllVersionsAndIsZeroAgain(t *testing.T) {
 		if got := r.Load(other.Key).Busy; got != 3 {
 			t.Errorf("%d processors are wanted, want those of three calls", got)
 		}
-		if got, want := r.wanted.crowd(), 3/float64(runtime.NumCPU()); got != want {
+		if got, want := r.cpuDemand.crowd(), 3/float64(runtime.NumCPU()); got != want {
 			t.Errorf("crowd is %v, want %v", got, want)
 		}
 		close(b.open)
@@ -61,7 +61,7 @@ func TestBusyCountsAllVersionsAndIsZeroAgain(t *testing.T) {
 		}
 		synctest.Wait()
 		time.Sleep(2 * startBurst)
-		if n := r.wanted.calls.Load() + r.wanted.starts.Load(); n != 0 {
+		if n := r.cpuDemand.calls.Load() + r.cpuDemand.starts.Load(); n != 0 {
 			t.Errorf("%d thousandths are wanted after all calls", n)
 		}
 	})

@@ -23,8 +23,8 @@ type slot struct {
 	// call is filled for each call, so that a warm call allocates none.
 	call  plugins.Call
 	limit *limit
-	// gate is what the call has to leave at its end, nil for most.
-	gate *gate
+	// functionLimiter is what the call has to leave at its end, nil for most.
+	functionLimiter *functionLimiter
 	// wants is the part of a processor that the call counts for, and cpu what it
 	// said at its end to have used.
 	wants int64

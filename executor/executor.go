@@ -46,24 +46,24 @@ type Executor struct {
 
 	// pools is replaced whole under mu, so that a warm call finds its pool
 	// without a lock.
-	pools  atomic.Pointer[map[Key]*pool]
-	gates  gates
-	mu     sync.Mutex      // guards writes of pools; locked before a pool's own
-	ctx    context.Context // ended when Run ends; the parent of starts
-	cancel context.CancelFunc
-	life   sync.Mutex     // orders the last wg.Go before wg.Wait
-	wg     sync.WaitGroup // every goroutine of every instance
+	pools            atomic.Pointer[map[Key]*pool]
+	functionLimiters functionLimiters
+	mu               sync.Mutex      // guards writes of pools; locked before a pool's own
+	ctx              context.Context // ended when Run ends; the parent of starts
+	cancel           context.CancelFunc
+	life             sync.Mutex     // orders the last wg.Go before wg.Wait
+	wg               sync.WaitGroup // every goroutine of every instance
 
-	memory *ledger
-	turns  turnstile // bounds how many instances use the processor to start
+	memory     *memoryBudget
+	startSlots startLimiter // bounds how many instances use the processor to start
 	// pressure measures the processors for the turnstile; nil leaves it at its base.
 	pressure func(now time.Time) (float64, bool)
 	serial   atomic.Uint64 // numbers the instances of this life of the daemon
 	boot     string        // tells instances of different lives apart in the logs
 
-	wake   chan struct{} // tells Run that a pool's warmth or demand has changed
-	hunger atomic.Bool   // the Scale hook refused an instance to waiting calls
-	wanted wanted        // processors, by what runs and starts
+	wake       chan struct{} // tells Run that a pool's warmth or demand has changed
+	scaleRetry atomic.Bool   // the Scale hook refused an instance to waiting calls
+	cpuDemand  cpuDemand     // processors, by what runs and starts
 	// contended is what was logged last; only Run's goroutine touches it.
 	contended bool
 }
@@ -102,14 +102,14 @@ func newExecutor(cfg Config, launch launcher) (*Executor, error) {
 		return nil, err
 	}
 	e := &Executor{
-		cfg:    cfg,
-		launch: launch,
-		logs:   logs,
-		log:    cfg.Logger.With().Str("component", "executor").Logger(),
-		memory: &ledger{budget: cfg.Memory},
-		turns:  turnstile{limit: startlimit.NewLimit(cfg.Starts)},
-		boot:   bootID(),
-		wake:   make(chan struct{}, 1),
+		cfg:        cfg,
+		launch:     launch,
+		logs:       logs,
+		log:        cfg.Logger.With().Str("component", "executor").Logger(),
+		memory:     &memoryBudget{budget: cfg.Memory},
+		startSlots: startLimiter{limit: startlimit.NewLimit(cfg.Starts)},
+		boot:       bootID(),
+		wake:       make(chan struct{}, 1),
 	}
 	e.pools.Store(&map[Key]*pool{})
 	e.ctx, e.cancel = context.WithCancel(context.Background())
@@ -186,7 +186,7 @@ func (e *Executor) Invoke(ctx context.Context, spec *Spec, req *Request) (*Respo
 		if err != nil {
 			return nil, err
 		}
-		g.slot.gate = entered // left when the slot is released
+		g.slot.functionLimiter = entered // left when the slot is released
 		if err := entered.confirm(); err != nil {
 			p.release(g.slot, time.Now(), 0)
 			return nil, err
@@ -301,7 +301,7 @@ func (e *Executor) Reconcile(specs []Spec) {
 			p.retire()
 		}
 	}
-	e.serveGates()
+	e.serveLimiters()
 	if e.hosts != nil {
 		e.hosts.Want(runtimes)
 	}
@@ -377,12 +377,12 @@ func poll(ctx context.Context, every time.Duration, done func() bool) error {
 func (e *Executor) Load(key Key) Load {
 	p := (*e.pools.Load())[key]
 	if p == nil {
-		return Load{Busy: e.wanted.processors()}
+		return Load{Busy: e.cpuDemand.processors()}
 	}
 	l := p.load()
-	l.Busy = e.wanted.processors()
+	l.Busy = e.cpuDemand.processors()
 	if p.spec.Load().Reserved {
-		g := e.gates.of(e, key)
+		g := e.functionLimiters.of(e, key)
 		l.Entered, l.Waiting = int(g.running.Load()), int(g.waiting.Load())
 	}
 	return l

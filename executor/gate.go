@@ -14,45 +14,45 @@ import (
 // function names a function, of which a gate counts all versions.
 type function struct{ app, name string }
 
-// gates are this node's parts of reserved concurrency. One is made with the first call
+// functionLimiters are this node's parts of reserved concurrency. One is made with the first call
 // of a function that has a share, and stays: what it counts must not be forgotten while
 // a call is under way, and it is small.
-type gates struct {
+type functionLimiters struct {
 	mu  sync.Mutex
-	all map[function]*gate // guarded by mu
+	all map[function]*functionLimiter // guarded by mu
 }
 
 // of returns the gate of a key's function.
-func (gs *gates) of(e *Executor, key Key) *gate {
+func (gs *functionLimiters) of(e *Executor, key Key) *functionLimiter {
 	fn := function{key.App, key.Function}
 	gs.mu.Lock()
 	defer gs.mu.Unlock()
 	g := gs.all[fn]
 	if g == nil {
 		if gs.all == nil {
-			gs.all = map[function]*gate{}
+			gs.all = map[function]*functionLimiter{}
 		}
-		g = &gate{e: e, fn: fn}
+		g = &functionLimiter{e: e, fn: fn}
 		gs.all[fn] = g
 	}
 	return g
 }
 
 // list returns all gates.
-func (gs *gates) list() []*gate {
+func (gs *functionLimiters) list() []*functionLimiter {
 	gs.mu.Lock()
 	defer gs.mu.Unlock()
-	list := make([]*gate, 0, len(gs.all))
+	list := make([]*functionLimiter, 0, len(gs.all))
 	for _, g := range gs.all {
 		list = append(list, g)
 	}
 	return list
 }
 
-// gate lets no more calls of a function into instances than this node's share of its
+// functionLimiter lets no more calls of a function into instances than this node's share of its
 // reserved concurrency. Whoever is let in counts until its slot is free again, which
 // after a timeout is when the instance is gone.
-type gate struct {
+type functionLimiter struct {
 	e  *Executor
 	fn function
 
@@ -65,7 +65,7 @@ type gate struct {
 
 // shareLocked asks for the share of this moment. It is asked under the lock, so that a
 // share cannot be given up between the answer and the decision made by it.
-func (g *gate) shareLocked() (int, error) {
+func (g *functionLimiter) shareLocked() (int, error) {
 	if g.e.cfg.Share == nil {
 		return 0, ErrReserved
 	}
@@ -73,7 +73,7 @@ func (g *gate) shareLocked() (int, error) {
 }
 
 // share is the share of this moment, 0 when no call may begin.
-func (g *gate) share() int {
+func (g *functionLimiter) share() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	share, err := g.shareLocked()
@@ -84,7 +84,7 @@ func (g *gate) share() int {
 }
 
 // enter lets a call in, at once or after a wait in order. At most room calls wait.
-func (g *gate) enter(ctx context.Context, deadline time.Time, room int) error {
+func (g *functionLimiter) enter(ctx context.Context, deadline time.Time, room int) error {
 	g.mu.Lock()
 	share, err := g.shareLocked()
 	switch {
@@ -109,7 +109,7 @@ func (g *gate) enter(ctx context.Context, deadline time.Time, room int) error {
 }
 
 // await waits for a call's turn.
-func (g *gate) await(ctx context.Context, deadline time.Time, turn chan error) error {
+func (g *functionLimiter) await(ctx context.Context, deadline time.Time, turn chan error) error {
 	var expired <-chan time.Time
 	if !deadline.IsZero() {
 		timer := time.NewTimer(time.Until(deadline))
@@ -141,7 +141,7 @@ func (g *gate) await(ctx context.Context, deadline time.Time, turn chan error) e
 
 // confirm asks again, when a call that was let in has its slot: it may have waited for
 // a start for longer than a share is good for. It may be called on a nil gate.
-func (g *gate) confirm() error {
+func (g *functionLimiter) confirm() error {
 	if g == nil {
 		return nil
 	}
@@ -160,7 +160,7 @@ func (g *gate) confirm() error {
 }
 
 // leave ends a call that was let in. It may be called on a nil gate.
-func (g *gate) leave() {
+func (g *functionLimiter) leave() {
 	if g == nil {
 		return
 	}
@@ -171,7 +171,7 @@ func (g *gate) leave() {
 }
 
 // serve lets in whoever waits and may, and sends everybody away when nobody may.
-func (g *gate) serve() {
+func (g *functionLimiter) serve() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if len(g.queue) == 0 {
@@ -194,13 +194,13 @@ func (g *gate) serve() {
 	g.waiting.Store(int32(len(g.queue)))
 }
 
-func (g *gate) refuse(reason string) {
+func (g *functionLimiter) refuse(reason string) {
 	g.e.m.refused.WithLabelValues(g.fn.app+"/"+g.fn.name, reason).Inc()
 }
 
 // enter takes a call's part of reserved concurrency. The gate is nil for a function
 // that reserves nothing.
-func (e *Executor) enter(ctx context.Context, spec *Spec, req *Request) (*gate, error) {
+func (e *Executor) enter(ctx context.Context, spec *Spec, req *Request) (*functionLimiter, error) {
 	if !spec.Reserved {
 		return nil, nil
 	}
@@ -209,13 +209,13 @@ func (e *Executor) enter(ctx context.Context, spec *Spec, req *Request) (*gate, 
 		// As in a pool's queue: beyond a whole call in front of it there is little hope.
 		deadline = time.Now().Add(spec.Timeout + e.cfg.StartTimeout)
 	}
-	g := e.gates.of(e, spec.Key)
+	g := e.functionLimiters.of(e, spec.Key)
 	return g, g.enter(ctx, deadline, spec.Queue)
 }
 
-// serveGates lets in whoever waits for a share that has grown, or was lost.
-func (e *Executor) serveGates() {
-	for _, g := range e.gates.list() {
+// serveLimiters lets in whoever waits for a share that has grown, or was lost.
+func (e *Executor) serveLimiters() {
+	for _, g := range e.functionLimiters.list() {
 		if g.waiting.Load() > 0 {
 			g.serve()
 		}
@@ -226,7 +226,7 @@ func (e *Executor) serveGates() {
 // concurrency here. Whoever is let in later is so by the share that Config.Share
 // returns after this call.
 func (e *Executor) Reserved(app, name string) int {
-	g := e.gates.of(e, Key{App: app, Function: name})
+	g := e.functionLimiters.of(e, Key{App: app, Function: name})
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return int(g.running.Load())

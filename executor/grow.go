@@ -43,7 +43,7 @@ func (p *pool) grow() {
 			starved := p.queue.n > 0 && p.probingLocked(now)
 			p.mu.Unlock()
 			if starved {
-				p.e.hungry()
+				p.e.retryScale()
 			}
 			return
 		}
@@ -51,7 +51,7 @@ func (p *pool) grow() {
 			in := p.scaleInputLocked(now)
 			p.mu.Unlock()
 			if !p.e.scale(in) {
-				p.e.hungry()
+				p.e.retryScale()
 				return
 			}
 			p.mu.Lock()
@@ -75,7 +75,7 @@ func (p *pool) shortLocked(now time.Time) bool {
 func (p *pool) scaleInputLocked(now time.Time) ScaleInput {
 	in := ScaleInput{
 		Key: p.key, Load: p.load(), Concurrency: p.spec.Load().concurrency(),
-		Run: p.meanRun, Cold: p.meanCold, Lost: p.lost, Crowded: p.e.wanted.crowd() >= 1,
+		Run: p.meanRun, Cold: p.meanCold, Lost: p.lost, Crowded: p.e.cpuDemand.crowd() >= 1,
 	}
 	if w := p.queue.head; w != nil {
 		in.Waited = now.Sub(w.since)
@@ -110,7 +110,7 @@ func (p *pool) confirm(in *instance) bool {
 	spec := p.spec.Load()
 	pending := int(p.starting.Load()) - 1 // without this one
 	alone := p.ready.Load() == 0 && pending == 0
-	floor := int(p.ready.Load())+pending < p.leastLocked(time.Now()) || in.ahead
+	floor := int(p.ready.Load())+pending < p.leastLocked(time.Now()) || in.prewarms
 	waiting := p.queue.n > pending*spec.concurrency()
 	if !floor && waiting && !alone && p.queue.n <= spec.Queue+pending*spec.concurrency() {
 		ask := p.scaleInputLocked(time.Now())
@@ -133,8 +133,8 @@ func (p *pool) confirm(in *instance) bool {
 	return false
 }
 
-// welcome puts a started instance into service: waiting calls first.
-func (p *pool) welcome(in *instance) {
+// markReady puts a started instance into service: waiting calls first.
+func (p *pool) markReady(in *instance) {
 	now := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -147,7 +147,7 @@ func (p *pool) welcome(in *instance) {
 	p.ready.Add(1)
 	p.meanCold = average(p.meanCold, now.Sub(in.asked))
 	p.lost = 0
-	p.starved = time.Time{}
+	p.memoryDeniedUntil = time.Time{}
 	// Calls that wait get their slots under the same lock under which the start
 	// stops counting as room in the queue: nobody can slip in between.
 	for i := range in.spec.concurrency() {

@@ -126,7 +126,7 @@ type instance struct {
 	busy     int
 	calls    uint64    // all that it got so far
 	served   bool      // completed a call
-	ahead    bool      // started ahead of a call that has not come yet
+	prewarms bool      // started ahead of a call that has not come yet
 	until    time.Time // until when that call is expected
 	yielding bool      // ends for another version once its calls have ended
 	lastUsed time.Time
@@ -193,7 +193,7 @@ func (in *instance) supervise() {
 	p := in.p
 	defer in.cancel()
 	if err := in.start(); err != nil {
-		in.bury(in.startFailed(err))
+		in.removeDead(in.startFailed(err))
 		return
 	}
 	var helpers sync.WaitGroup
@@ -202,7 +202,7 @@ func (in *instance) supervise() {
 	if in.ready != nil {
 		helpers.Go(func() { in.ready(helped) })
 	}
-	p.welcome(in)
+	p.markReady(in)
 	select {
 	case <-in.plane.Done():
 	case <-in.process.Done():
@@ -215,7 +215,7 @@ func (in *instance) supervise() {
 	in.finish(how, why)
 	release()
 	helpers.Wait()
-	in.bury(nil)
+	in.removeDead(nil)
 }
 
 // finish ends process and data plane, and learns how the process ended.
@@ -260,9 +260,9 @@ func (in *instance) finish(how endKind, why string) {
 	in.observePeak(in.exit.Peak)
 }
 
-// bury takes a dead instance out of its pool. cause is what waiting calls are
+// removeDead takes a dead instance out of its pool. cause is what waiting calls are
 // told if it was their only hope.
-func (in *instance) bury(cause error) {
+func (in *instance) removeDead(cause error) {
 	p := in.p
 	p.mu.Lock()
 	// An instance that came up but never completed a call is as bad as one that

@@ -11,14 +11,14 @@ const (
 	// maintainEvery is how often Run looks for instances to end or to start.
 	// Idle times are kept to this precision.
 	maintainEvery = 200 * time.Millisecond
-	// hungryEvery is how often the Scale hook is asked again while calls wait
+	// scaleRetryEvery is how often the Scale hook is asked again while calls wait
 	// that it did not start an instance for.
-	hungryEvery = 5 * time.Millisecond
+	scaleRetryEvery = 5 * time.Millisecond
 )
 
-// hungry asks Run to ask the hook again soon.
-func (e *Executor) hungry() {
-	if !e.hunger.Swap(true) {
+// retryScale asks Run to ask the hook again soon.
+func (e *Executor) retryScale() {
+	if !e.scaleRetry.Swap(true) {
 		e.poke()
 	}
 }
@@ -27,7 +27,7 @@ func (e *Executor) hungry() {
 func (e *Executor) maintain(ctx context.Context) {
 	slow := time.NewTicker(maintainEvery)
 	defer slow.Stop()
-	fast := time.NewTimer(hungryEvery)
+	fast := time.NewTimer(scaleRetryEvery)
 	defer fast.Stop()
 	for {
 		select {
@@ -35,27 +35,27 @@ func (e *Executor) maintain(ctx context.Context) {
 			return
 		case <-e.wake:
 			e.announce()
-			if e.hunger.Load() {
-				fast.Reset(hungryEvery)
+			if e.scaleRetry.Load() {
+				fast.Reset(scaleRetryEvery)
 			}
 		case <-fast.C:
 			// Cleared before the pools are asked, so that a refusal while they
 			// are is not lost.
-			e.hunger.Store(false)
+			e.scaleRetry.Store(false)
 			for _, p := range *e.pools.Load() {
 				if p.queued.Load() > 0 {
 					p.grow()
 				}
 			}
 		case <-slow.C:
-			e.tend()
+			e.maintainOnce()
 		}
 	}
 }
 
-// tend ends what is idle for too long, starts what is missing of the warm
+// maintainOnce ends what is idle for too long, starts what is missing of the warm
 // minimum, watches memory and forgets pools that nobody uses.
-func (e *Executor) tend() {
+func (e *Executor) maintainOnce() {
 	now := time.Now()
 	var unused []*pool
 	for _, p := range *e.pools.Load() {
@@ -72,7 +72,7 @@ func (e *Executor) tend() {
 	e.measure(now)
 	e.tidyMemory(now)
 	e.announce()
-	e.serveGates()
+	e.serveLimiters()
 	e.logs.closeIdle(now)
 	if len(unused) > 0 {
 		e.dropPools(unused)
@@ -86,7 +86,7 @@ func (e *Executor) measure(now time.Time) {
 	if e.pressure != nil {
 		pressure, ok = e.pressure(now)
 	}
-	e.turns.observe(pressure, ok, now)
+	e.startSlots.observe(pressure, ok, now)
 }
 
 // tidyMemory forgets who waited for memory, and logs when the first begins to wait
@@ -129,7 +129,7 @@ func (p *pool) reap(now time.Time) {
 	defer p.mu.Unlock()
 	spec := p.spec.Load()
 	for in := range p.all {
-		if in.ahead && in.idleLocked() && now.After(in.until) && int(p.ready.Load()) > spec.Min {
+		if in.prewarms && in.idleLocked() && now.After(in.until) && int(p.ready.Load()) > spec.Min {
 			p.evictLocked(in, evictUnused)
 		}
 	}

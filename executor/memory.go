@@ -11,10 +11,10 @@ import (
 	"github.com/covey-dev/covey/internal/keepalive"
 )
 
-// ledger shares the node's memory among instances. Each one takes its limit from
+// memoryBudget shares the node's memory among instances. Each one takes its limit from
 // the decision to start it until nothing of it is left, so that the instances of
 // a node can never need more than the budget. Idle ones are what gives way.
-type ledger struct {
+type memoryBudget struct {
 	budget int64
 
 	mu     sync.Mutex
@@ -34,7 +34,7 @@ type ledger struct {
 
 // reserve takes n bytes for key. Without them it tells whether it is for key to
 // make room, and not for another version that waits and has had less.
-func (l *ledger) reserve(key Key, n int64, now time.Time) (taken, next bool) {
+func (l *memoryBudget) reserve(key Key, n int64, now time.Time) (taken, next bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.shares.Before(key, float64(n), now) {
@@ -50,7 +50,7 @@ func (l *ledger) reserve(key Key, n int64, now time.Time) (taken, next bool) {
 }
 
 // release gives n bytes back that key had.
-func (l *ledger) release(key Key, n int64, yielded bool, now time.Time) {
+func (l *memoryBudget) release(key Key, n int64, yielded bool, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.used -= n
@@ -62,13 +62,13 @@ func (l *ledger) release(key Key, n int64, yielded bool, now time.Time) {
 
 // want says that calls of key wait for n bytes; 0 takes that back. It has to be
 // repeated every second.
-func (l *ledger) want(key Key, n int64, now time.Time) {
+func (l *memoryBudget) want(key Key, n int64, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.wantLocked(key, n, now)
 }
 
-func (l *ledger) wantLocked(key Key, n int64, now time.Time) {
+func (l *memoryBudget) wantLocked(key Key, n int64, now time.Time) {
 	if n > 0 || l.contended.Load() > 0 {
 		l.shares.Want(key, float64(n), now)
 		l.contended.Store(int32(l.shares.Waiting(now)))
@@ -76,7 +76,7 @@ func (l *ledger) wantLocked(key Key, n int64, now time.Time) {
 }
 
 // tidy forgets those who neither hold nor want anything any more.
-func (l *ledger) tidy(now time.Time) {
+func (l *memoryBudget) tidy(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.shares.Forget(now)
@@ -84,7 +84,7 @@ func (l *ledger) tidy(now time.Time) {
 }
 
 // next returns the version that waits and has had the least.
-func (l *ledger) next(now time.Time) (Key, bool) {
+func (l *memoryBudget) next(now time.Time) (Key, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	key, wants := l.shares.First(now)
@@ -93,7 +93,7 @@ func (l *ledger) next(now time.Time) (Key, bool) {
 
 // yields tells whether an instance of key, with n bytes, should end for a version
 // that waits and has had less. No more do than that one needs.
-func (l *ledger) yields(key Key, n int64, now time.Time) bool {
+func (l *memoryBudget) yields(key Key, n int64, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	_, wants := l.shares.First(now)
@@ -106,17 +106,19 @@ func (l *ledger) yields(key Key, n int64, now time.Time) bool {
 }
 
 // inUse returns what is reserved, which is 0 only when no instance is left.
-func (l *ledger) inUse() int64 {
+func (l *memoryBudget) inUse() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.used
 }
 
 // clock is the keep-alive policy's.
-func (l *ledger) clock() keepalive.Clock { return keepalive.Clock(math.Float64frombits(l.aged.Load())) }
+func (l *memoryBudget) clock() keepalive.Clock {
+	return keepalive.Clock(math.Float64frombits(l.aged.Load()))
+}
 
 // evicted tells the policy what the instance was worth that gave way.
-func (l *ledger) evicted(priority float64) {
+func (l *memoryBudget) evicted(priority float64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.aging.Evicted(priority)

@@ -177,7 +177,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 		gauge(m.limit, l.Queue, fn)
 		gauge(m.inFlight, l.InFlight, fn)
 	}
-	for _, g := range m.e.gates.list() {
+	for _, g := range m.e.functionLimiters.list() {
 		fn := g.fn.app + "/" + g.fn.name
 		gauge(m.share, g.share(), fn)
 		gauge(m.entered, int(g.running.Load()), fn)
@@ -192,7 +192,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 	gauge(m.reserved, int(m.e.memory.inUse()))
 	gauge(m.budget, int(m.e.cfg.Memory))
-	limit, queued := m.e.turns.figures()
+	limit, queued := m.e.startSlots.figures()
 	gauge(m.startLimit, limit)
 	gauge(m.startQueue, queued)
 	gauge(m.memoryQueue, int(m.e.memory.contended.Load()))

@@ -31,22 +31,22 @@ type pool struct {
 	// warm is what OnWarm was told last; only Run's goroutine touches it.
 	warm bool
 
-	mu       sync.Mutex
-	closed   error                  // guarded by mu; why the pool takes no calls
-	retired  bool                   // guarded by mu; instances end when they run out of work
-	slots    []*slot                // guarded by mu; the free ones, the latest used last
-	all      map[*instance]struct{} // guarded by mu; every instance that is not dead
-	queue    waitQueue              // guarded by mu
-	failing  backoff                // guarded by mu
-	ahead    ahead                  // guarded by mu; instances that were asked for before calls
-	starved  time.Time              // guarded by mu; until then memory is not asked for again, zero when it was there
-	meanRun  time.Duration          // guarded by mu; moving average, 0 while unknown
-	meanCold time.Duration          // guarded by mu; moving average, 0 while unknown
-	lost     time.Duration          // guarded by mu; see ScaleInput.Lost
-	computes computes               // guarded by mu; what part of their time calls compute
+	mu                sync.Mutex
+	closed            error                  // guarded by mu; why the pool takes no calls
+	retired           bool                   // guarded by mu; instances end when they run out of work
+	slots             []*slot                // guarded by mu; the free ones, the latest used last
+	all               map[*instance]struct{} // guarded by mu; every instance that is not dead
+	queue             waitQueue              // guarded by mu
+	failing           backoff                // guarded by mu
+	prewarms          prewarms               // guarded by mu; instances that were asked for before calls
+	memoryDeniedUntil time.Time              // guarded by mu; until then memory is not asked for again, zero when it was there
+	meanRun           time.Duration          // guarded by mu; moving average, 0 while unknown
+	meanCold          time.Duration          // guarded by mu; moving average, 0 while unknown
+	lost              time.Duration          // guarded by mu; see ScaleInput.Lost
+	cpuFraction       cpuFraction            // guarded by mu; what part of their time calls compute
 
-	rhythm  rhythm // guarded by mu
-	waiters waiters
+	arrivalStats arrivalStats // guarded by mu
+	waiters      waiters
 }
 
 // newPool returns an empty pool; instances come with calls, or with Min.
@@ -86,13 +86,13 @@ func (p *pool) acquire(ctx context.Context, deadline time.Time, patient bool) (g
 func (p *pool) takeLocked(s *slot) {
 	s.in.busy++
 	s.in.calls++
-	s.wants = p.computes.part()
-	p.e.wanted.call(s.wants)
+	s.wants = p.cpuFraction.part()
+	p.e.cpuDemand.call(s.wants)
 	p.inFlight.Add(1)
-	if !p.rhythm.idle.IsZero() {
-		p.rhythm.began()
+	if !p.arrivalStats.idle.IsZero() {
+		p.arrivalStats.began()
 	}
-	if s.in.ahead {
+	if s.in.prewarms {
 		p.settleGuessLocked(s.in, true)
 	}
 	p.free.Store(int32(len(p.slots)))
@@ -137,14 +137,16 @@ func (p *pool) roomLocked(spec *Spec) int {
 // mayStartLocked tells whether the hard limits allow one more instance.
 func (p *pool) mayStartLocked(spec *Spec, now time.Time) bool {
 	count := int(p.ready.Load() + p.starting.Load())
-	starved := (count > 0 || p.queue.patient > 0) && now.Before(p.starved)
+	starved := (count > 0 || p.queue.patient > 0) && now.Before(p.memoryDeniedUntil)
 	// After memory was missing, one start at a time finds out whether it still is.
 	starved = starved || p.probingLocked(now) && p.starting.Load() > 0
 	return p.closed == nil && (spec.Max == 0 || count < spec.Max) && !p.failing.active(now) && !starved
 }
 
 // probingLocked tells whether memory was missing a moment ago.
-func (p *pool) probingLocked(now time.Time) bool { return now.Before(p.starved.Add(probeFor)) }
+func (p *pool) probingLocked(now time.Time) bool {
+	return now.Before(p.memoryDeniedUntil.Add(probeFor))
+}
 
 // await waits for the grant of a queued call.
 func (p *pool) await(ctx context.Context, deadline time.Time, w *waiter) (grant, error) {
@@ -201,16 +203,16 @@ func (p *pool) leave(w *waiter) grant {
 // waiting call, or to the free ones. took is the run time of a call that ended
 // by itself, from which the pool learns, or 0.
 func (p *pool) release(s *slot, now time.Time, took time.Duration) {
-	in, entered, cpu := s.in, s.gate, s.cpu
-	s.gate, s.cpu = nil, 0 // before the slot is somebody else's
+	in, entered, cpu := s.in, s.functionLimiter, s.cpu
+	s.functionLimiter, s.cpu = nil, 0 // before the slot is somebody else's
 	p.mu.Lock()
 	in.busy--
-	p.computes.observe(cpu, took, p.e.wanted.crowd())
-	p.e.wanted.call(-s.wants)
+	p.cpuFraction.observe(cpu, took, p.e.cpuDemand.crowd())
+	p.e.cpuDemand.call(-s.wants)
 	in.lastUsed = now
 	in.clock = p.e.memory.clock()
 	if p.inFlight.Add(-1) == 0 {
-		p.rhythm.ended(now, took)
+		p.arrivalStats.ended(now, took)
 	}
 	if took > 0 {
 		in.served = true

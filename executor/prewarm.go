@@ -6,28 +6,28 @@ import (
 	"github.com/covey-dev/covey/internal/keepalive"
 )
 
-// rhythm is what a pool knows of its version's arrivals. The pool's lock guards it.
-type rhythm struct {
+// arrivalStats is what a pool knows of its version's arrivals. The pool's lock guards it.
+type arrivalStats struct {
 	arrivals keepalive.Arrivals
 	// idle is when the last call ended, zero while one runs.
 	idle time.Time
 	// woken is the idle time's beginning that the running calls ended.
 	woken time.Time
-	// ahead tells that an instance was started for the call that is expected next.
-	ahead bool
+	// prewarms tells that an instance was started for the call that is expected next.
+	prewarms bool
 }
 
 // ended learns from a call that took so long and after which none is left.
-func (r *rhythm) ended(now time.Time, took time.Duration) {
+func (r *arrivalStats) ended(now time.Time, took time.Duration) {
 	if !r.woken.IsZero() {
 		r.arrivals.Observe(now.Add(-took).Sub(r.woken))
 		r.woken = time.Time{}
 	}
-	r.idle, r.ahead = now, false
+	r.idle, r.prewarms = now, false
 }
 
 // began notes that a call ended the idle time.
-func (r *rhythm) began() {
+func (r *arrivalStats) began() {
 	r.woken, r.idle = r.idle, time.Time{}
 }
 
@@ -37,8 +37,8 @@ func (r *rhythm) began() {
 func (p *pool) prewarm(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	r, spec := &p.rhythm, p.spec.Load()
-	if r.idle.IsZero() || r.ahead || p.retired || len(p.all) > 0 {
+	r, spec := &p.arrivalStats, p.spec.Load()
+	if r.idle.IsZero() || r.prewarms || p.retired || len(p.all) > 0 {
 		return
 	}
 	w, regular := r.arrivals.Expect()
@@ -46,10 +46,10 @@ func (p *pool) prewarm(now time.Time) {
 	if !regular || since < w.From || since > w.To || !p.mayStartLocked(spec, now) || !p.e.spare(spec.Memory) {
 		return
 	}
-	r.ahead = true
+	r.prewarms = true
 	p.startLocked(spec, now)
 	for in := range p.all { // the only one
-		in.ahead, in.until = true, r.idle.Add(w.To)
+		in.prewarms, in.until = true, r.idle.Add(w.To)
 	}
 	p.e.log.Debug().Str("function", p.key.String()).Time("expected_until", r.idle.Add(w.To)).
 		Msg("instance is started ahead of its call")
@@ -57,17 +57,17 @@ func (p *pool) prewarm(now time.Time) {
 
 // spare tells whether memory is free, and a turn to start, without anybody missing it.
 func (e *Executor) spare(memory int64) bool {
-	limit, queued := e.turns.figures()
+	limit, queued := e.startSlots.figures()
 	return limit > 0 && queued == 0 && e.memory.contended.Load() == 0 &&
 		e.memory.inUse()+memory <= e.memory.budget
 }
 
 // settleGuessLocked counts an instance that was started ahead, once.
 func (p *pool) settleGuessLocked(in *instance, used bool) {
-	if !in.ahead {
+	if !in.prewarms {
 		return
 	}
-	in.ahead = false
+	in.prewarms = false
 	result := "wasted"
 	if used {
 		result = "used"

@@ -30,13 +30,13 @@ func (in *instance) start() error {
 	if err := e.launch.compile(in.ctx, in.spec); err != nil {
 		return fmt.Errorf("launch: %w", err)
 	}
-	if err := e.turns.enter(in.ctx, p.key); err != nil {
+	if err := e.startSlots.enter(in.ctx, p.key); err != nil {
 		return err
 	}
-	e.wanted.starts.Add(processor)
+	e.cpuDemand.starts.Add(processor)
 	leave := func() {
-		e.wanted.starts.Add(-processor)
-		e.turns.leave(p.key)
+		e.cpuDemand.starts.Add(-processor)
+		e.startSlots.leave(p.key)
 	}
 	burst := time.AfterFunc(startBurst, leave)
 	defer func() {

@@ -10,10 +10,10 @@ import (
 	"github.com/covey-dev/covey/internal/startlimit"
 )
 
-// turnstile lets instances start a few at a time. Among versions that wait for a turn
+// startLimiter lets instances start a few at a time. Among versions that wait for a turn
 // the one goes first that has used the fewest turns of late, so that the thousand
 // starts of one function do not stand before the single one of another.
-type turnstile struct {
+type startLimiter struct {
 	mu      sync.Mutex
 	limit   startlimit.Limit      // guarded by mu
 	running int                   // guarded by mu; turns that are taken
@@ -25,12 +25,12 @@ type turnstile struct {
 
 // line is the starts of one version that wait for their turn.
 type line struct {
-	key   Key
-	turns []chan struct{} // closed when the turn has come
+	key        Key
+	startSlots []chan struct{} // closed when the turn has come
 }
 
 // enter waits for a turn to start an instance of key, which leave gives back.
-func (g *turnstile) enter(ctx context.Context, key Key) error {
+func (g *startLimiter) enter(ctx context.Context, key Key) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func (g *turnstile) enter(ctx context.Context, key Key) error {
 }
 
 // leave gives a turn back.
-func (g *turnstile) leave(key Key) {
+func (g *startLimiter) leave(key Key) {
 	now := time.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -70,7 +70,7 @@ func (g *turnstile) leave(key Key) {
 }
 
 // observe takes a measurement of the processors, which ok says is one.
-func (g *turnstile) observe(pressure float64, ok bool, now time.Time) {
+func (g *startLimiter) observe(pressure float64, ok bool, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if ok {
@@ -82,39 +82,39 @@ func (g *turnstile) observe(pressure float64, ok bool, now time.Time) {
 }
 
 // figures returns the limit, and how many starts wait for their turn.
-func (g *turnstile) figures() (limit, queued int) {
+func (g *startLimiter) figures() (limit, queued int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.limit.Now(time.Now()), g.queued
 }
 
-func (g *turnstile) takeLocked(key Key, now time.Time) {
+func (g *startLimiter) takeLocked(key Key, now time.Time) {
 	g.running++
 	g.shares.Hold(key, 1, now)
 }
 
-func (g *turnstile) queueLocked(key Key, turn chan struct{}) {
+func (g *startLimiter) queueLocked(key Key, turn chan struct{}) {
 	g.queued++
 	g.crowded = true
 	for _, l := range g.lines {
 		if l.key == key {
-			l.turns = append(l.turns, turn)
+			l.startSlots = append(l.startSlots, turn)
 			return
 		}
 	}
-	g.lines = append(g.lines, &line{key: key, turns: []chan struct{}{turn}})
+	g.lines = append(g.lines, &line{key: key, startSlots: []chan struct{}{turn}})
 }
 
 // dequeueLocked takes a turn out of its line. It reports false when it is not
 // there, because it has come.
-func (g *turnstile) dequeueLocked(key Key, turn chan struct{}) bool {
+func (g *startLimiter) dequeueLocked(key Key, turn chan struct{}) bool {
 	for i, l := range g.lines {
-		at := slices.Index(l.turns, turn)
+		at := slices.Index(l.startSlots, turn)
 		if l.key != key || at < 0 {
 			continue
 		}
-		l.turns = slices.Delete(l.turns, at, at+1)
-		if len(l.turns) == 0 {
+		l.startSlots = slices.Delete(l.startSlots, at, at+1)
+		if len(l.startSlots) == 0 {
 			g.lines = slices.Delete(g.lines, i, i+1)
 		}
 		g.queued--
@@ -124,7 +124,7 @@ func (g *turnstile) dequeueLocked(key Key, turn chan struct{}) bool {
 }
 
 // serveLocked gives out the turns that are free.
-func (g *turnstile) serveLocked(now time.Time) {
+func (g *startLimiter) serveLocked(now time.Time) {
 	for g.queued > 0 && g.running < g.limit.Now(now) {
 		key, _ := g.shares.Least(func(yield func(Key) bool) {
 			for _, l := range g.lines {
@@ -134,7 +134,7 @@ func (g *turnstile) serveLocked(now time.Time) {
 			}
 		}, now)
 		at := slices.IndexFunc(g.lines, func(l *line) bool { return l.key == key })
-		turn := g.lines[at].turns[0]
+		turn := g.lines[at].startSlots[0]
 		g.dequeueLocked(key, turn)
 		g.takeLocked(key, now)
 		close(turn)

@@ -117,7 +117,7 @@ func TestStartsFollowThePressureOfTheProcessors(t *testing.T) {
 func TestTurnThatNobodyWaitsForAnyMoreIsNotLost(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		g := turnstile{limit: startlimit.NewLimit(1)}
+		g := startLimiter{limit: startlimit.NewLimit(1)}
 		key := func(i int) Key { return Key{App: "a", Function: fmt.Sprint(i), Version: 1} }
 		if err := g.enter(t.Context(), key(0)); err != nil {
 			t.Fatal(err)

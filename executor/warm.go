@@ -7,8 +7,8 @@ import "time"
 // them, and from the last one to the first calls.
 const aheadFor = 30 * time.Second
 
-// ahead is how many instances a version shall have before it is called.
-type ahead struct {
+// prewarms is how many instances a version shall have before it is called.
+type prewarms struct {
 	instances int
 	until     time.Time
 }
@@ -22,7 +22,7 @@ func (e *Executor) Warm(spec *Spec, n int) error {
 		return err
 	}
 	p.mu.Lock()
-	p.ahead = ahead{instances: n, until: time.Now().Add(aheadFor)}
+	p.prewarms = prewarms{instances: n, until: time.Now().Add(aheadFor)}
 	p.retired = false
 	p.mu.Unlock()
 	p.ensureMin()
@@ -32,8 +32,8 @@ func (e *Executor) Warm(spec *Spec, n int) error {
 // leastLocked is how many instances are kept without any call.
 func (p *pool) leastLocked(now time.Time) int {
 	least := p.spec.Load().Min
-	if now.Before(p.ahead.until) {
-		least = max(least, p.ahead.instances)
+	if now.Before(p.prewarms.until) {
+		least = max(least, p.prewarms.instances)
 	}
 	return least
 }

@@ -13,7 +13,7 @@ const (
 // starveLocked notes that there was no memory for in. If calls go on waiting, or
 // the warm minimum is missing, the version stands in line for it.
 func (p *pool) starveLocked(in *instance, now time.Time) {
-	p.starved = now.Add(starvedPause)
+	p.memoryDeniedUntil = now.Add(starvedPause)
 	spec := p.spec.Load()
 	if p.queue.patient > 0 || int(p.ready.Load()) < spec.Min {
 		p.e.memory.want(p.key, in.spec.Memory, now)
@@ -32,7 +32,7 @@ func (e *Executor) feed() {
 		return
 	}
 	p.mu.Lock()
-	p.starved = now // it may try at once, with one start
+	p.memoryDeniedUntil = now // it may try at once, with one start
 	p.mu.Unlock()
 	p.grow()
 	p.ensureMin()

@@ -13,8 +13,8 @@ import (
 // answer" than waits.
 const askTimeout = 2 * time.Second
 
-// answerer is a node that answers questions: this one, or another over gRPC.
-type answerer interface {
+// peerClient is a node that answers questions: this one, or another over gRPC.
+type peerClient interface {
 	Usage(ctx context.Context, req *nodepb.UsageRequest) (*nodepb.UsageReply, error)
 	Explain(ctx context.Context, req *nodepb.ExplainRequest) (*nodepb.ExplainReply, error)
 	Status(ctx context.Context, req *nodepb.StatusRequest) (*nodepb.StatusReply, error)
@@ -22,8 +22,8 @@ type answerer interface {
 }
 
 var (
-	_ answerer = (*questions)(nil)
-	_ answerer = otherNode{}
+	_ peerClient = (*peerServer)(nil)
+	_ peerClient = otherNode{}
 )
 
 // otherNode asks over gRPC.
@@ -47,13 +47,13 @@ func (o otherNode) Traffic(ctx context.Context, req *nodepb.TrafficRequest) (*no
 
 // ask puts a question to every member at once, this node included, and returns
 // once all have answered or failed. It calls do on a goroutine per node.
-func (n *Node) ask(ctx context.Context, do func(ctx context.Context, m *state.Member, a answerer) error) {
+func (n *Node) ask(ctx context.Context, do func(ctx context.Context, m *state.Member, a peerClient) error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, m := range n.cluster.View().Members() {
 		wg.Go(func() {
-			a, err := n.answerer(ctx, m.ID)
+			a, err := n.peerClient(ctx, m.ID)
 			if err == nil {
 				err = do(ctx, m, a)
 			}
@@ -65,9 +65,9 @@ func (n *Node) ask(ctx context.Context, do func(ctx context.Context, m *state.Me
 	wg.Wait()
 }
 
-func (n *Node) answerer(ctx context.Context, id state.NodeID) (answerer, error) {
+func (n *Node) peerClient(ctx context.Context, id state.NodeID) (peerClient, error) {
 	if id == n.cluster.ID() {
-		return &questions{node: n}, nil
+		return &peerServer{node: n}, nil
 	}
 	conn, err := n.cluster.Conn(ctx, id)
 	if err != nil {

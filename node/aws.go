@@ -25,7 +25,7 @@ func (n *Node) awsServices() (map[string]http.Handler, error) {
 		return nil, err
 	}
 	queues, err := sqs.New(sqs.Config{
-		Queues: n.events, Publisher: publish.New(n.events, contents{n.blobs}, control{n.cluster}, n.cfg.Clock), View: n.cluster.View,
+		Queues: n.events, Publisher: publish.New(n.events, contentStore{n.blobs}, control{n.cluster}, n.cfg.Clock), View: n.cluster.View,
 		Admit: requests.Signed, Clock: n.cfg.Clock, Logger: n.log,
 	})
 	if err != nil {

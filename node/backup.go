@@ -77,7 +77,7 @@ func (n *Node) backup(ctx context.Context, w io.Writer) error {
 // before and after, because messages come and go meanwhile.
 func (n *Node) backupEvents(ctx context.Context, out *tar.Writer) (named map[string]bool, err error) {
 	named = make(map[string]bool)
-	if n.cluster.View().EventsFounder() == "" {
+	if n.cluster.View().EventsBootstrapNode() == "" {
 		return named, nil
 	}
 	scratch, err := os.CreateTemp(n.cfg.DataDir, "backup-*")

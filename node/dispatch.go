@@ -31,22 +31,22 @@ func (n *Node) openDispatch(context.Context) error {
 	}
 	n.onClose("outbound requests", func() error { sender.Close(); return nil })
 	cfg := dispatch.DefaultConfig()
-	cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = n.events, n.events, n.path, contents{n.blobs}, sender
-	cfg.Rules, cfg.Exists, cfg.Ordered, cfg.BodyMax = n.book.Rule, n.book.Exists, n.book.Ordered, n.cfg.MaxBody
+	cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = n.events, n.events, n.path, contentStore{n.blobs}, sender
+	cfg.Rules, cfg.Exists, cfg.Ordered, cfg.BodyMax = n.triggers.Rule, n.triggers.Exists, n.triggers.Ordered, n.cfg.MaxBody
 	cfg.Logger, cfg.Registerer, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
 	if n.dispatch, err = dispatch.New(cfg); err != nil {
 		return err
 	}
 	n.async, err = async.New(async.Config{
-		Log: n.events, Store: n.events, Inspector: n.events, Blobs: contents{n.blobs},
-		View: n.cluster.View, Fresh: n.cluster.Consistent, Rules: n.book.Rule, Clock: n.cfg.Clock,
+		Log: n.events, Store: n.events, Inspector: n.events, Blobs: contentStore{n.blobs},
+		View: n.cluster.View, Fresh: n.cluster.Consistent, Rules: n.triggers.Rule, Clock: n.cfg.Clock,
 	})
 	return err
 }
 
 // fireSchedules is the control leader's part of the event plane.
 func (n *Node) fireSchedules(ctx context.Context) {
-	t := &ticks.Ticker{Plane: n.events, View: n.cluster.View, Clock: n.cfg.Clock, Logger: n.log}
+	t := &ticks.Runner{Plane: n.events, View: n.cluster.View, Clock: n.cfg.Clock, Logger: n.log}
 	t.Run(ctx)
 }
 
@@ -54,17 +54,17 @@ func (n *Node) fireSchedules(ctx context.Context) {
 // blob store's.
 const digestPrefix = "sha256:"
 
-// contents are the contents of events that are too large for the event plane.
-type contents struct{ store *blob.Store }
+// contentStore are the contents of events that are too large for the event plane.
+type contentStore struct{ store *blob.Store }
 
 // Put implements dispatch.Blobs.
-func (c contents) Put(ctx context.Context, r io.Reader) (digest string, size int64, err error) {
+func (c contentStore) Put(ctx context.Context, r io.Reader) (digest string, size int64, err error) {
 	d, size, err := c.store.Put(ctx, r)
 	return strings.TrimPrefix(d.String(), digestPrefix), size, err
 }
 
 // Open implements dispatch.Blobs.
-func (c contents) Open(ctx context.Context, digest string) (io.ReadCloser, error) {
+func (c contentStore) Open(ctx context.Context, digest string) (io.ReadCloser, error) {
 	d, err := blob.ParseDigest(digestPrefix + digest)
 	if err != nil {
 		return nil, err

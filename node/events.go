@@ -27,9 +27,9 @@ const (
 // openEvents opens this node's part of the event plane. It lives on the cluster's peer
 // port, so it is closed before the cluster.
 func (n *Node) openEvents(context.Context) error {
-	n.book = trigger.NewBook(n.cluster.View)
+	n.triggers = trigger.NewBook(n.cluster.View)
 	cfg := broker.Config{
-		Group: n.cluster.GroupConfig(eventsGroup), Policy: n.book.Policy, Founds: n.cluster.FoundsEvents, Live: n.livePeers,
+		Group: n.cluster.GroupConfig(eventsGroup), Policy: n.triggers.Policy, Founds: n.cluster.BootstrapsEvents, Live: n.livePeers,
 		Reach: func(ctx context.Context, node string) (*grpc.ClientConn, error) {
 			return n.cluster.Reach(ctx, state.NodeID(node))
 		},
@@ -54,7 +54,7 @@ func (n *Node) openEvents(context.Context) error {
 // followTriggers is the control leader's part of the event plane: it keeps subscriptions in
 // step with the triggers.
 func (n *Node) followTriggers(ctx context.Context) {
-	k := attach.Keeper{Plane: n.events, View: n.cluster.View, Fresh: n.cluster.Consistent, Logger: n.log}
+	k := attach.Syncer{Plane: n.events, View: n.cluster.View, Fresh: n.cluster.Consistent, Logger: n.log}
 	k.Run(ctx)
 }
 
@@ -99,7 +99,7 @@ func (n *Node) eventDigests(ctx context.Context) iter.Seq2[string, error] {
 // eventBlobs are the blobs that messages and items name. The events leader knows them:
 // this node may have no copy of the event plane.
 func (n *Node) eventBlobs(ctx context.Context) (iter.Seq[blob.Digest], error) {
-	if n.cluster.View().EventsFounder() == "" {
+	if n.cluster.View().EventsBootstrapNode() == "" {
 		return func(func(blob.Digest) bool) {}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, blobsTimeout)

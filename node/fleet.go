@@ -52,7 +52,7 @@ func (n *Node) applyFleet(view *state.View) {
 		n.link.Forget(gone.ID)
 	}
 	n.exec.Reconcile(n.specs(view))
-	n.blobs.Kick()
+	n.blobs.Wake()
 }
 
 // specs are the versions that may run here. A draining node wants none, so that
@@ -110,7 +110,7 @@ func (n *Node) shouldStart(in executor.ScaleInput) bool {
 	return scheduler.ShouldStart(scheduler.ScaleInput{
 		Queued: in.Queued, InFlight: in.InFlight, Instances: in.Instances, Starting: in.Starting,
 		Concurrency: in.Concurrency, Max: in.Max, Service: in.Run, Cold: in.Cold,
-		Lost: in.Lost, Crowded: in.Crowded,
+		Lost: in.Lost, Overloaded: in.Crowded,
 	})
 }
 

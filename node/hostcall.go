@@ -19,7 +19,7 @@ import (
 
 // openHostCalls makes what serves functions that ask something of the platform.
 func (n *Node) openHostCalls(context.Context) error {
-	publisher := publish.New(n.events, contents{n.blobs}, control{n.cluster}, n.cfg.Clock)
+	publisher := publish.New(n.events, contentStore{n.blobs}, control{n.cluster}, n.cfg.Clock)
 	objects := bucket.New(n.events, n.blobs, n.cfg.Clock)
 	services, err := n.functionServices(publisher, objects)
 	if err != nil {

@@ -98,7 +98,7 @@ func (n *Node) settledShares() []settledShare {
 	var settled []settledShare
 	for _, r := range n.cluster.View().Reservations() {
 		p := r.Place(n.cluster.ID())
-		if p.Withheld > 0 && n.exec.Reserved(string(r.Function.App), string(r.Function.Name)) <= p.Share {
+		if p.Releasing > 0 && n.exec.Reserved(string(r.Function.App), string(r.Function.Name)) <= p.Share {
 			settled = append(settled, settledShare{r.Function, p.Since})
 		}
 	}

@@ -62,8 +62,8 @@ type Node struct {
 	sandbox  *sandbox.Sandbox
 	runtimes []runtimes.Runtime
 	blobs    *blob.Store
-	events   *broker.Plane
-	book     *trigger.Book
+	events   *broker.Broker
+	triggers *trigger.Bindings
 	dispatch *dispatch.Dispatcher
 	async    *async.Calls
 	// hostCalls serves what functions ask for.
@@ -274,7 +274,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 		return err
 	}
 	n.cluster.LeaderWork(n.lead)
-	nodepb.RegisterQuestionsServer(n.cluster, &questions{node: n})
+	nodepb.RegisterQuestionsServer(n.cluster, &peerServer{node: n})
 	nodepb.RegisterInstancesServer(n.cluster, &warmer{node: n})
 	nodepb.RegisterKeysServer(n.cluster, &keyServer{node: n})
 	n.log = n.log.With().Str("node", string(n.cluster.ID())).Logger()
@@ -368,7 +368,7 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Listener = n.listener
 	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations = control{n.cluster}, uploads{n.blobs, n.cluster}, n.path, operations{n}
 	cfg.AccessKeys, cfg.Async = accessKeys{n}, n.async
-	cfg.Events, cfg.Publisher = n.events, publish.New(n.events, contents{n.blobs}, control{n.cluster}, n.cfg.Clock)
+	cfg.Events, cfg.Publisher = n.events, publish.New(n.events, contentStore{n.blobs}, control{n.cluster}, n.cfg.Clock)
 	cfg.MaxBody, cfg.DrainTimeout = n.cfg.MaxBody, n.cfg.DrainTimeout
 	cfg.Logger, cfg.Registry, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
 	cfg.Tables = table.New(n.events, n.cfg.Clock)

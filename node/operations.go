@@ -34,7 +34,7 @@ func (o operations) Nodes(ctx context.Context) []api.NodeStatus {
 	leader, alive := n.cluster.Leader(), n.alive()
 	var mu sync.Mutex // guards answers
 	answers := map[state.NodeID]*nodepb.StatusReply{}
-	n.ask(ctx, func(ctx context.Context, m *state.Member, q answerer) error {
+	n.ask(ctx, func(ctx context.Context, m *state.Member, q peerClient) error {
 		reply, err := q.Status(ctx, &nodepb.StatusRequest{})
 		if err != nil {
 			return err
@@ -155,7 +155,7 @@ func (o operations) Remove(ctx context.Context, node state.NodeID) error {
 func (o operations) Explain(ctx context.Context, requestID string) (*invoke.Record, error) {
 	var mu sync.Mutex // guards found
 	var found *invoke.Record
-	o.node.ask(ctx, func(ctx context.Context, _ *state.Member, q answerer) error {
+	o.node.ask(ctx, func(ctx context.Context, _ *state.Member, q peerClient) error {
 		reply, err := q.Explain(ctx, &nodepb.ExplainRequest{RequestId: requestID})
 		if err != nil || !reply.GetFound() {
 			return err

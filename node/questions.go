@@ -13,14 +13,14 @@ import (
 	"github.com/covey-dev/covey/node/telemetry/usage"
 )
 
-// questions answers other nodes about this one.
-type questions struct {
+// peerServer answers other nodes about this one.
+type peerServer struct {
 	nodepb.UnimplementedQuestionsServer
 	node *Node
 }
 
 // Logs implements nodepb.QuestionsServer.
-func (q *questions) Logs(req *nodepb.LogsRequest, stream grpc.ServerStreamingServer[nodepb.LogLine]) error {
+func (q *peerServer) Logs(req *nodepb.LogsRequest, stream grpc.ServerStreamingServer[nodepb.LogLine]) error {
 	query := executor.LogQuery{
 		App: req.GetApp(), Function: req.GetFunction(), RequestID: req.GetRequestId(),
 		Tail: int(req.GetTail()), Follow: req.GetFollow(),
@@ -45,7 +45,7 @@ func textOf(line executor.LogLine) string {
 }
 
 // Usage implements nodepb.QuestionsServer.
-func (q *questions) Usage(_ context.Context, req *nodepb.UsageRequest) (*nodepb.UsageReply, error) {
+func (q *peerServer) Usage(_ context.Context, req *nodepb.UsageRequest) (*nodepb.UsageReply, error) {
 	reply := &nodepb.UsageReply{}
 	for _, r := range q.node.journal.Rows(req.GetApp()) {
 		reply.Rows = append(reply.Rows, rowToPB(r))
@@ -62,7 +62,7 @@ func rowToPB(r usage.Row) *nodepb.UsageRow {
 }
 
 // Explain implements nodepb.QuestionsServer.
-func (q *questions) Explain(_ context.Context, req *nodepb.ExplainRequest) (*nodepb.ExplainReply, error) {
+func (q *peerServer) Explain(_ context.Context, req *nodepb.ExplainRequest) (*nodepb.ExplainReply, error) {
 	record, ok := q.node.records.Find(req.GetRequestId())
 	if !ok {
 		return &nodepb.ExplainReply{}, nil
@@ -75,7 +75,7 @@ func (q *questions) Explain(_ context.Context, req *nodepb.ExplainRequest) (*nod
 }
 
 // Ping implements nodepb.QuestionsServer.
-func (q *questions) Ping(context.Context, *nodepb.PingRequest) (*nodepb.PingReply, error) {
+func (q *peerServer) Ping(context.Context, *nodepb.PingRequest) (*nodepb.PingReply, error) {
 	reply := &nodepb.PingReply{}
 	for _, s := range q.node.settledShares() {
 		reply.Settled = append(reply.Settled, &nodepb.SettledShare{
@@ -86,7 +86,7 @@ func (q *questions) Ping(context.Context, *nodepb.PingRequest) (*nodepb.PingRepl
 }
 
 // Status implements nodepb.QuestionsServer.
-func (q *questions) Status(context.Context, *nodepb.StatusRequest) (*nodepb.StatusReply, error) {
+func (q *peerServer) Status(context.Context, *nodepb.StatusRequest) (*nodepb.StatusReply, error) {
 	return q.node.selfStatus(), nil
 }
 

@@ -88,7 +88,7 @@ func (w *topWatch) look(ctx context.Context) {
 	w.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, w.patience)
 	defer cancel()
-	w.node.ask(ctx, func(ctx context.Context, m *state.Member, a answerer) error {
+	w.node.ask(ctx, func(ctx context.Context, m *state.Member, a peerClient) error {
 		w.mu.Lock()
 		n := w.nodes[m.ID]
 		w.mu.Unlock()
@@ -132,7 +132,7 @@ func (n *watched) take(reply *nodepb.TrafficReply) {
 }
 
 // Traffic implements nodepb.QuestionsServer.
-func (q *questions) Traffic(_ context.Context, req *nodepb.TrafficRequest) (*nodepb.TrafficReply, error) {
+func (q *peerServer) Traffic(_ context.Context, req *nodepb.TrafficRequest) (*nodepb.TrafficReply, error) {
 	n := q.node
 	since := req.GetSince()
 	if req.GetBoot() != n.cluster.Boot() {

@@ -39,7 +39,7 @@ func (o operations) Usage(ctx context.Context, query api.UsageQuery) (api.UsageR
 	}
 	var mu sync.Mutex // guards add and answered
 	answered := map[state.NodeID]bool{}
-	n.ask(ctx, func(ctx context.Context, m *state.Member, a answerer) error {
+	n.ask(ctx, func(ctx context.Context, m *state.Member, a peerClient) error {
 		reply, err := a.Usage(ctx, &nodepb.UsageRequest{App: query.App})
 		if err != nil {
 			return err

@@ -93,7 +93,7 @@ func (n *Node) warmPlan(ctx context.Context, ver *state.Version, like []state.Ve
 	view := n.cluster.View()
 	var mu sync.Mutex
 	has := map[state.NodeID]int{}
-	n.ask(ctx, func(ctx context.Context, m *state.Member, a answerer) error {
+	n.ask(ctx, func(ctx context.Context, m *state.Member, a peerClient) error {
 		reply, err := a.Status(ctx, &nodepb.StatusRequest{})
 		if err != nil {
 			return err

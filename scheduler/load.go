@@ -57,9 +57,9 @@ type ScaleInput struct {
 	// Lost is how long calls have waited for a slot altogether since the version got
 	// its newest instance.
 	Lost time.Duration
-	// Crowded says that running calls want all processors of the node already. Another
+	// Overloaded says that running calls want all processors of the node already. Another
 	// instance would then share them, and serve nobody sooner.
-	Crowded bool
+	Overloaded bool
 }
 
 // ShouldStart reports whether another instance is worth its start: without one, calls
@@ -80,7 +80,7 @@ func ShouldStart(in ScaleInput) bool {
 	if slots == 0 {
 		return true
 	}
-	if in.Crowded {
+	if in.Overloaded {
 		return false
 	}
 	if in.Service == 0 {

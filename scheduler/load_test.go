@@ -26,8 +26,8 @@ func TestShouldStart(t *testing.T) {
 		{"many slots drain a queue", ScaleInput{Queued: 8, InFlight: 10, Instances: 10, Service: ms, Cold: 8 * ms}, false},
 		{"a few slots do not", ScaleInput{Queued: 8, InFlight: 2, Instances: 2, Service: ms, Cold: 8 * ms}, true},
 		{"short waits add up", ScaleInput{Queued: 1, InFlight: 1, Instances: 1, Service: ms, Cold: 5 * ms, Lost: 5 * ms}, true},
-		{"no processor is left for another", ScaleInput{Queued: 20, InFlight: 1, Instances: 1, Service: 20 * ms, Cold: 5 * ms, Crowded: true}, false},
-		{"the first starts all the same", ScaleInput{Queued: 1, Crowded: true}, true},
+		{"no processor is left for another", ScaleInput{Queued: 20, InFlight: 1, Instances: 1, Service: 20 * ms, Cold: 5 * ms, Overloaded: true}, false},
+		{"the first starts all the same", ScaleInput{Queued: 1, Overloaded: true}, true},
 		{"no call has ended yet", ScaleInput{Queued: 1, InFlight: 8, Instances: 8, Cold: 5 * ms}, true},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -26,9 +26,9 @@ type Query struct {
 	// Exclude lists the nodes that were tried and cannot run the call. This node is in
 	// it when its own executor refused.
 	Exclude []state.NodeID
-	// Crowded lists the nodes that refused with ErrCrowded. The call may go back to
+	// Overloaded lists the nodes that refused with ErrOverloaded. The call may go back to
 	// one of them, which then must keep it.
-	Crowded []state.NodeID
+	Overloaded []state.NodeID
 	// Now is the time; it must not run backwards by much.
 	Now time.Time
 }
@@ -76,9 +76,9 @@ type Decision struct {
 	Node   state.NodeID
 	Local  bool
 	Reason Reason
-	// Must tells the node to keep the call even when its processors are busy,
+	// Force tells the node to keep the call even when its processors are busy,
 	// because every other one is thought to be worse.
-	Must bool
+	Force bool
 
 	function *function
 	index    int32
@@ -142,14 +142,14 @@ func (p *placement) decide() (Decision, error) {
 	if p.q.Key != 0 && p.q.Hops < p.s.cfg.Forwards && p.q.Version.Config.GetAffinity() {
 		if index, ok := p.home(here); ok {
 			d := p.to(index, ReasonKey)
-			d.Must = true // it has to go there whoever else does
+			d.Force = true // it has to go there whoever else does
 			return d, nil
 		}
 	}
 	if here && p.q.Local.Free > 0 && p.q.Local.Busy < p.cpus(self.index) {
 		return p.to(self.index, ReasonWarm), nil
 	}
-	if len(p.q.Crowded) > 0 {
+	if len(p.q.Overloaded) > 0 {
 		if d, ok := p.settle(here); ok {
 			return d, nil
 		}
@@ -167,7 +167,7 @@ func (p *placement) decide() (Decision, error) {
 	}
 	if index, reason, ok := p.choose(here); ok {
 		d := p.to(index, reason)
-		d.Must = !p.worthAsking(here)
+		d.Force = !p.worthAsking(here)
 		return d, nil
 	}
 	index, full, ok := p.any()
@@ -178,14 +178,14 @@ func (p *placement) decide() (Decision, error) {
 	}
 	if ok {
 		d := p.to(index, ReasonOnly)
-		d.Must = true
+		d.Force = true
 		return d, nil
 	}
 	// What is left was asked before and is believed full. The belief may be old.
-	for _, id := range p.q.Crowded {
+	for _, id := range p.q.Overloaded {
 		if index, ok := p.returnable(id); ok {
 			d := p.to(index, ReasonLastHop)
-			d.Must = true
+			d.Force = true
 			return d, nil
 		}
 	}
@@ -223,7 +223,7 @@ func (p *placement) open(index int32) bool {
 		return false
 	}
 	n := p.t.nodes[index]
-	return n.routable() && !slices.Contains(p.q.Exclude, n.id) && !slices.Contains(p.q.Crowded, n.id)
+	return n.routable() && !slices.Contains(p.q.Exclude, n.id) && !slices.Contains(p.q.Overloaded, n.id)
 }
 
 // takeToken uses up the newest idle token that still counts.

@@ -453,7 +453,7 @@ func TestBurstFillsEveryPlace(t *testing.T) {
 					break
 				}
 				s.Sent(d) // stays open when it is accepted
-				i := slices.IndexFunc(a.Places, func(p state.Place) bool { return p.Node == d.Node })
+				i := slices.IndexFunc(a.Places, func(p state.NodeShare) bool { return p.Node == d.Node })
 				if room[i] > 0 {
 					room[i]--
 					accepted++

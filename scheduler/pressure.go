@@ -63,7 +63,7 @@ func (p *placement) worthAsking(here bool) bool {
 	if p.f.tookLocked() < hops*float64(p.s.cfg.HopCost) {
 		return false
 	}
-	if len(p.f.order) > 2+len(p.q.Exclude)+len(p.q.Crowded) {
+	if len(p.f.order) > 2+len(p.q.Exclude)+len(p.q.Overloaded) {
 		return true // most are up
 	}
 	places := 0
@@ -86,7 +86,7 @@ func (p *placement) worthAsking(here bool) bool {
 // the call, is weighed against a start. It reports false when nobody may have the call any
 // more.
 func (p *placement) settle(here bool) (Decision, bool) {
-	last := p.q.Hops >= p.s.cfg.Forwards || len(p.q.Crowded) >= p.s.cfg.Asks
+	last := p.q.Hops >= p.s.cfg.Forwards || len(p.q.Overloaded) >= p.s.cfg.Asks
 	if !last {
 		if index, ok := p.nextWarm(); ok {
 			return p.to(index, ReasonChoice), true
@@ -100,7 +100,7 @@ func (p *placement) settle(here bool) (Decision, bool) {
 			p.offer(&start, p.s.self.index, ReasonKept, true)
 		}
 	}
-	for _, id := range p.q.Crowded {
+	for _, id := range p.q.Overloaded {
 		index, ok := p.returnable(id)
 		switch {
 		case !ok:
@@ -111,7 +111,7 @@ func (p *placement) settle(here bool) (Decision, bool) {
 		}
 	}
 	// The others know the ring too, so that what is started there will be found.
-	window := max(p.spread, 1<<len(p.q.Crowded))
+	window := max(p.spread, 1<<len(p.q.Overloaded))
 	p.f.refreshLocked(p.s, p.t, p.q.Version, p.q.Assignment, window)
 	window = min(window, len(p.f.order))
 	for range min(choices, window) {
@@ -142,7 +142,7 @@ func (p *placement) offer(o *option, index int32, reason Reason, must bool) {
 		return
 	}
 	*o = option{Decision: p.to(index, reason), cost: cost}
-	o.Must = must
+	o.Force = must
 }
 
 // startWeight and busyPower say what a start counts against waiting: the first on a node with

@@ -63,14 +63,14 @@ func TestAfterRefusalsTheLeastBusyKeepsTheCall(t *testing.T) {
 		busy[d.Node] = 30 - 20*i
 		crowded = append(crowded, d.Node)
 	}
-	d := mustPlace(t, s, Query{Version: v, Crowded: crowded, Local: Load{Busy: 50, Full: true}})
-	if !d.Must || busy[d.Node] != 10 {
-		t.Errorf("the call went to %s of %v, must %v", d.Node, busy, d.Must)
+	d := mustPlace(t, s, Query{Version: v, Overloaded: crowded, Local: Load{Busy: 50, Full: true}})
+	if !d.Force || busy[d.Node] != 10 {
+		t.Errorf("the call went to %s of %v, must %v", d.Node, busy, d.Force)
 	}
 	// That one has died meanwhile, or has no memory: the other is left.
-	d2 := mustPlace(t, s, Query{Version: v, Crowded: crowded, Exclude: []state.NodeID{d.Node}, Local: Load{Busy: 50, Full: true}})
-	if !d2.Must || busy[d2.Node] != 30 {
-		t.Errorf("then it went to %s of %v, must %v", d2.Node, busy, d2.Must)
+	d2 := mustPlace(t, s, Query{Version: v, Overloaded: crowded, Exclude: []state.NodeID{d.Node}, Local: Load{Busy: 50, Full: true}})
+	if !d2.Force || busy[d2.Node] != 30 {
+		t.Errorf("then it went to %s of %v, must %v", d2.Node, busy, d2.Force)
 	}
 }
 
@@ -81,7 +81,7 @@ func TestCrowdedNodeThatCannotKeepTheCallIsNotTheEnd(t *testing.T) {
 	refuse(s, mustPlace(t, s, Query{Version: v}), 3)
 	gone := []state.NodeID{home} // crowded when asked, and out of memory when told to keep it
 	for range 50 {
-		d := mustPlace(t, s, Query{Version: v, Hops: 1, Crowded: gone, Exclude: gone, Local: Load{Full: true}})
+		d := mustPlace(t, s, Query{Version: v, Hops: 1, Overloaded: gone, Exclude: gone, Local: Load{Full: true}})
 		if d.Local || d.Node == home {
 			t.Fatalf("went to %s although ten nodes have room", d.Node)
 		}
@@ -95,8 +95,8 @@ func TestFullNodesAreAskedAgainBeforeACallIsSentAway(t *testing.T) {
 	d := mustPlace(t, s, Query{Version: v, Exclude: []state.NodeID{nodeID(0)}})
 	s.Sent(d)
 	s.Done(d, Outcome{Refused: true, Load: &Load{Instances: 1, Full: true}}, start)
-	q := Query{Version: v, Crowded: []state.NodeID{d.Node}, Exclude: []state.NodeID{nodeID(0)}, Local: Load{Full: true}}
-	if got := mustPlace(t, s, q); got.Node != d.Node || !got.Must {
+	q := Query{Version: v, Overloaded: []state.NodeID{d.Node}, Exclude: []state.NodeID{nodeID(0)}, Local: Load{Full: true}}
+	if got := mustPlace(t, s, q); got.Node != d.Node || !got.Force {
 		t.Errorf("got %+v: a slot may have come free there", got)
 	}
 }
@@ -110,8 +110,8 @@ func TestAskingEndsWithANodeThatMust(t *testing.T) {
 	}
 	var crowded []state.NodeID
 	for {
-		d := mustPlace(t, s, Query{Version: v, Crowded: crowded, Local: Load{Busy: 50, Full: true}})
-		if d.Must {
+		d := mustPlace(t, s, Query{Version: v, Overloaded: crowded, Local: Load{Busy: 50, Full: true}})
+		if d.Force {
 			break
 		}
 		refuse(s, d, 3)
@@ -136,13 +136,13 @@ func TestStartsGoBeyondTheNodesThatAreCrowded(t *testing.T) {
 	}
 	var crowded []state.NodeID
 	for range s.cfg.Asks {
-		d := mustPlace(t, s, Query{Version: v, Crowded: crowded, Local: Load{Busy: 50, Full: true}})
+		d := mustPlace(t, s, Query{Version: v, Overloaded: crowded, Local: Load{Busy: 50, Full: true}})
 		refuse(s, d, 50)
 		crowded = append(crowded, d.Node)
 	}
 	starts := 0
 	for range 100 {
-		if d := mustPlace(t, s, Query{Version: v, Crowded: crowded, Local: Load{Busy: 50, Full: true}}); !warm[d.Node] {
+		if d := mustPlace(t, s, Query{Version: v, Overloaded: crowded, Local: Load{Busy: 50, Full: true}}); !warm[d.Node] {
 			starts++
 		}
 	}
@@ -156,16 +156,16 @@ func TestShortCallsAndLonelyNodesAreNotAsked(t *testing.T) {
 	s := newTest(t, 10)
 	v, _ := awayFrom(t, s)
 	d := mustPlace(t, s, Query{Version: v})
-	if d.Must {
+	if d.Force {
 		t.Error("a call that has other places to go must be kept")
 	}
 	only := version("only", 1)
-	if d := mustPlace(t, s, Query{Version: only, Assignment: assign(only, 3)}); !d.Must {
+	if d := mustPlace(t, s, Query{Version: only, Assignment: assign(only, 3)}); !d.Force {
 		t.Error("the only node that may run the call might refuse it")
 	}
 	s.Sent(d)
 	s.Done(d, Outcome{Took: 10 * time.Microsecond, Load: &Load{Instances: 1}}, start)
-	if d := mustPlace(t, s, Query{Version: v}); !d.Must {
+	if d := mustPlace(t, s, Query{Version: v}); !d.Force {
 		t.Error("asking would take longer than the call")
 	}
 }

@@ -190,7 +190,7 @@ func BenchmarkPlaceAgain(b *testing.B) {
 				d := mustPlace(b, s, q)
 				s.Sent(d)
 				s.Done(d, Outcome{Refused: true, Load: &Load{InFlight: 1, Instances: 1, Busy: 4}}, start)
-				q.Crowded = append(q.Crowded, d.Node)
+				q.Overloaded = append(q.Overloaded, d.Node)
 			}
 			b.ReportAllocs()
 			for b.Loop() {

@@ -27,8 +27,8 @@ const (
 // key: AES-256.
 const SymmetricKeySize = 32
 
-// Custody is what only voters hold. Its zero value is "nothing held".
-type Custody struct {
+// CAKeys is what only voters hold. Its zero value is "nothing held".
+type CAKeys struct {
 	AuthorityKey *ecdsa.PrivateKey
 	KEK          []byte // Key-encryption key for secrets in the replicated state.
 }
@@ -75,7 +75,7 @@ func CreateCredentials(dir string, authority *Authority, identity *Identity, gos
 		return nil, err
 	}
 	if authority.CanSign() {
-		if err := c.TakeCustody(Custody{AuthorityKey: authority.key, KEK: kek}); err != nil {
+		if err := c.TakeCustody(CAKeys{AuthorityKey: authority.key, KEK: kek}); err != nil {
 			return nil, err
 		}
 	}
@@ -191,16 +191,16 @@ func (c *Credentials) SetIdentity(identity *Identity) error {
 	return WriteFile(filepath.Join(c.dir, nodeCertFile), encodeCert(identity.Certificate()))
 }
 
-// Custody returns the voters' keys; ok is false where this node has none.
-func (c *Credentials) Custody() (custody Custody, ok bool) {
+// CAKeys returns the voters' keys; ok is false where this node has none.
+func (c *Credentials) CAKeys() (custody CAKeys, ok bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return Custody{AuthorityKey: c.authority.key, KEK: c.kek}, c.authority.key != nil
+	return CAKeys{AuthorityKey: c.authority.key, KEK: c.kek}, c.authority.key != nil
 }
 
 // TakeCustody stores the voters' keys. A key that does not belong to the
 // cluster's authority is refused with ErrWrongCA.
-func (c *Credentials) TakeCustody(custody Custody) error {
+func (c *Credentials) TakeCustody(custody CAKeys) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if custody.AuthorityKey == nil || len(custody.KEK) != SymmetricKeySize {
@@ -238,7 +238,7 @@ func (c *Credentials) DropCustody() error {
 
 // MarshalCustody returns the authority's key as bytes that ParseCustody reads,
 // for the hand-over inside a mutually authenticated connection.
-func MarshalCustody(custody Custody) (authorityKey, kek []byte, err error) {
+func MarshalCustody(custody CAKeys) (authorityKey, kek []byte, err error) {
 	der, err := x509.MarshalECPrivateKey(custody.AuthorityKey)
 	if err != nil {
 		return nil, nil, fmt.Errorf("marshal authority key: %w", err)
@@ -247,12 +247,12 @@ func MarshalCustody(custody Custody) (authorityKey, kek []byte, err error) {
 }
 
 // ParseCustody reads what MarshalCustody wrote.
-func ParseCustody(authorityKey, kek []byte) (Custody, error) {
+func ParseCustody(authorityKey, kek []byte) (CAKeys, error) {
 	key, err := x509.ParseECPrivateKey(authorityKey)
 	if err != nil {
-		return Custody{}, fmt.Errorf("%w: %w", ErrBadRequest, err)
+		return CAKeys{}, fmt.Errorf("%w: %w", ErrBadRequest, err)
 	}
-	return Custody{AuthorityKey: key, KEK: kek}, nil
+	return CAKeys{AuthorityKey: key, KEK: kek}, nil
 }
 
 // encodeCert returns a certificate in PEM.

@@ -31,7 +31,7 @@ func WriteFile(path string, data []byte) (err error) {
 	if err := os.Rename(f.Name(), path); err != nil {
 		return err
 	}
-	return fsync.Names(filepath.Dir(path))
+	return fsync.SyncDir(filepath.Dir(path))
 }
 
 // wipeFile overwrites a file before it removes it. On file systems that write
@@ -53,5 +53,5 @@ func wipeFile(path string) error {
 	if err := errors.Join(werr, f.Sync(), f.Close(), os.Remove(path)); err != nil {
 		return fmt.Errorf("wipe %s: %w", path, err)
 	}
-	return fsync.Names(filepath.Dir(path))
+	return fsync.SyncDir(filepath.Dir(path))
 }

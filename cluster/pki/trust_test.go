@@ -228,10 +228,10 @@ func TestCustodyIsHandedOverAndWiped(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, ok := standby.Custody(); ok {
+	if _, ok := standby.CAKeys(); ok {
 		t.Fatal("standby has custody before it was handed over")
 	}
-	custody, _ := voter.Custody()
+	custody, _ := voter.CAKeys()
 	der, sent, err := MarshalCustody(custody)
 	if err != nil {
 		t.Fatal(err)
@@ -247,7 +247,7 @@ func TestCustodyIsHandedOverAndWiped(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, ok := reopened.Custody(); !ok || string(reopened.KEK()) != string(kek) {
+	if _, ok := reopened.CAKeys(); !ok || string(reopened.KEK()) != string(kek) {
 		t.Fatal("keys are not on the new voter's disk")
 	}
 	for range 2 { // Wiping is idempotent.
@@ -273,10 +273,10 @@ func TestCustodyOfAnotherClusterIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	other := newAuthority(t, "c")
-	if err := c.TakeCustody(Custody{AuthorityKey: other.key, KEK: NewSymmetricKey()}); !errors.Is(err, ErrWrongCA) {
+	if err := c.TakeCustody(CAKeys{AuthorityKey: other.key, KEK: NewSymmetricKey()}); !errors.Is(err, ErrWrongCA) {
 		t.Errorf("error is %v, want ErrWrongCA", err)
 	}
-	if err := c.TakeCustody(Custody{AuthorityKey: a.key}); !errors.Is(err, ErrBadRequest) {
+	if err := c.TakeCustody(CAKeys{AuthorityKey: a.key}); !errors.Is(err, ErrBadRequest) {
 		t.Errorf("without KEK: error is %v, want ErrBadRequest", err)
 	}
 	if c.Authority().CanSign() {

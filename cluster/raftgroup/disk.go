@@ -75,16 +75,16 @@ func (w *diskWatch) DeleteRange(first, last uint64) error {
 
 // Set implements raft.StableStore.
 func (w *diskWatch) Set(key, val []byte) error {
-	return w.insist(func() error { return w.LogStore.Set(key, val) })
+	return w.retryUntilSpace(func() error { return w.LogStore.Set(key, val) })
 }
 
 // SetUint64 implements raft.StableStore.
 func (w *diskWatch) SetUint64(key []byte, val uint64) error {
-	return w.insist(func() error { return w.LogStore.SetUint64(key, val) })
+	return w.retryUntilSpace(func() error { return w.LogStore.SetUint64(key, val) })
 }
 
-// insist repeats a write that met a full disk until it succeeds or the watch ends.
-func (w *diskWatch) insist(write func() error) error {
+// retryUntilSpace repeats a write that met a full disk until it succeeds or the watch ends.
+func (w *diskWatch) retryUntilSpace(write func() error) error {
 	return w.room(func() error { return w.try(write) }, w.stop)
 }
 

@@ -46,10 +46,10 @@ type Copy interface {
 
 // diskBridge is Raft's state machine over a DiskFSM.
 type diskBridge struct {
-	*tally
+	*applyProgress
 	fsm DiskFSM
-	// insist repeats a write until there is room for it.
-	insist func(write func() error) error
+	// retryUntilSpace repeats a write until there is room for it.
+	retryUntilSpace func(write func() error) error
 	// mark makes a marker of a snapshot whose state is in the FSM now.
 	mark func(*raft.SnapshotMeta) error
 
@@ -62,7 +62,7 @@ var _ raft.BatchingFSM = (*diskBridge)(nil)
 
 func newDiskBridge(fsm DiskFSM, insist func(func() error) error, mark func(*raft.SnapshotMeta) error) *diskBridge {
 	return &diskBridge{
-		tally: newTally(fsm.Applied()), fsm: fsm, insist: insist, mark: mark, halted: make(chan struct{}),
+		applyProgress: newTally(fsm.Applied()), fsm: fsm, retryUntilSpace: insist, mark: mark, halted: make(chan struct{}),
 	}
 }
 
@@ -102,7 +102,7 @@ func (b *diskBridge) ApplyBatch(logs []*raft.Log) []any {
 	var answers []any
 	err := b.stopped()
 	if err == nil && len(entries) > 0 {
-		err = b.insist(func() (err error) {
+		err = b.retryUntilSpace(func() (err error) {
 			answers, err = b.fsm.Apply(entries)
 			return err
 		})
@@ -226,9 +226,9 @@ func (g *Group) Halted() error {
 	return g.disk.stopped()
 }
 
-// retreat keeps a halted member from leading: it would accept what it cannot answer. It
+// stepDownLoop keeps a halted member from leading: it would accept what it cannot answer. It
 // ends with ctx.
-func (g *Group) retreat(ctx context.Context) error {
+func (g *Group) stepDownLoop(ctx context.Context) error {
 	if g.disk == nil {
 		return nil
 	}

@@ -94,7 +94,7 @@ func openEntries(dir string) (*entryLog, error) {
 		if len(l.segments[0].ends) > 0 {
 			l.first = l.segments[0].first
 		}
-		if err := errors.Join(l.segments[n-1].file.Sync(), fsync.Names(dir)); err != nil {
+		if err := errors.Join(l.segments[n-1].file.Sync(), fsync.SyncDir(dir)); err != nil {
 			return nil, errors.Join(fmt.Errorf("open log: %w", err), l.Close())
 		}
 	}
@@ -310,7 +310,7 @@ func (l *entryLog) tail(next uint64) (*segment, error) {
 	if err != nil {
 		return nil, fmt.Errorf("begin a file of the log: %w", err)
 	}
-	if err := fsync.Names(l.dir); err != nil {
+	if err := fsync.SyncDir(l.dir); err != nil {
 		return nil, errors.Join(fmt.Errorf("begin a file of the log: %w", err), file.Close(), os.Remove(file.Name()))
 	}
 	s := &segment{file: file, first: next}
@@ -373,7 +373,7 @@ func (l *entryLog) drop(i int) error {
 	if l.segments = slices.Delete(l.segments, i, i+1); len(l.segments) == 0 {
 		l.first = 0
 	}
-	return errors.Join(s.file.Close(), fsync.Names(l.dir))
+	return errors.Join(s.file.Close(), fsync.SyncDir(l.dir))
 }
 
 // Close closes the files.

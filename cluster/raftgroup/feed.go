@@ -34,7 +34,7 @@ type Batch struct {
 // of data, or one entry.
 func (g *Group) Follow(ctx context.Context, after Index, maxBytes int) (Batch, error) {
 	for {
-		applied, changed := g.tally.progress()
+		applied, changed := g.applyProgress.progress()
 		if applied > after {
 			batch, err := g.read(after, applied, maxBytes)
 			if err != nil {

@@ -103,7 +103,7 @@ func (s *fileStore) move() error {
 		return nil
 	}
 	dir := filepath.Join(s.dir, entriesDir)
-	if err := errors.Join(os.MkdirAll(dir, 0o700), fsync.Names(s.dir)); err != nil {
+	if err := errors.Join(os.MkdirAll(dir, 0o700), fsync.SyncDir(s.dir)); err != nil {
 		return err
 	}
 	own, err := openEntries(dir)

@@ -8,9 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// tally remembers how far the state got, which Raft's own applied index does not
+// applyProgress remembers how far the state got, which Raft's own applied index does not
 // tell: that one counts what was handed over, not what was done.
-type tally struct {
+type applyProgress struct {
 	mu      sync.Mutex
 	applied Index
 	bytes   int64         // applied since the last snapshot
@@ -18,13 +18,13 @@ type tally struct {
 	changed chan struct{} // closed and replaced when applied moves
 }
 
-func newTally(applied Index) *tally {
-	return &tally{applied: applied, changed: make(chan struct{})}
+func newTally(applied Index) *applyProgress {
+	return &applyProgress{applied: applied, changed: make(chan struct{})}
 }
 
 // advance records that the state includes index, with so many entries more, and
 // wakes everybody who waits.
-func (t *tally) advance(index Index, entries uint64, size int64) {
+func (t *applyProgress) advance(index Index, entries uint64, size int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.applied = index
@@ -35,21 +35,21 @@ func (t *tally) advance(index Index, entries uint64, size int64) {
 }
 
 // progress returns the applied index and a channel that is closed when it moves.
-func (t *tally) progress() (Index, <-chan struct{}) {
+func (t *applyProgress) progress() (Index, <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.applied, t.changed
 }
 
 // sinceSnapshot returns what gathered since the last snapshot was started.
-func (t *tally) sinceSnapshot() (entries uint64, bytes int64) {
+func (t *applyProgress) sinceSnapshot() (entries uint64, bytes int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.count, t.bytes
 }
 
 // saved begins to count anew.
-func (t *tally) saved() {
+func (t *applyProgress) saved() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.count, t.bytes = 0, 0
@@ -57,7 +57,7 @@ func (t *tally) saved() {
 
 // bridge is Raft's state machine: it passes everything to the injected FSM.
 type bridge struct {
-	*tally
+	*applyProgress
 	fsm FSM
 }
 

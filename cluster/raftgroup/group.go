@@ -23,17 +23,17 @@ type Group struct {
 	log     zerolog.Logger
 	metrics *groupMetrics
 
-	fsm       raft.FSM
-	disk      *diskBridge // fsm, if it is one
-	tally     *tally      // how far fsm is
-	space     *diskSpace
-	watch     *diskWatch
-	store     *logCache
-	file      *fileStore // below watch
-	snapshots snapshots
-	addresses *addresses
-	transport *transport
-	raft      *raft.Raft
+	fsm           raft.FSM
+	disk          *diskBridge    // fsm, if it is one
+	applyProgress *applyProgress // how far fsm is
+	space         *diskSpace
+	watch         *diskWatch
+	store         *logCache
+	file          *fileStore // below watch
+	snapshots     snapshots
+	addresses     *addresses
+	transport     *transport
+	raft          *raft.Raft
 
 	proposals chan struct{} // one token per client proposal in flight
 	system    chan struct{} // one per other proposal
@@ -165,19 +165,19 @@ func (g *Group) openStores() error {
 func (g *Group) openState() error {
 	if g.cfg.DiskFSM == nil {
 		b := newBridge(g.cfg.FSM)
-		g.fsm, g.tally = b, b.tally
+		g.fsm, g.applyProgress = b, b.applyProgress
 		return nil
 	}
-	b := newDiskBridge(g.cfg.DiskFSM, g.insist, g.snapshots.mark)
+	b := newDiskBridge(g.cfg.DiskFSM, g.retryUntilSpace, g.snapshots.mark)
 	if err := b.resume(g.snapshots); err != nil {
 		return err
 	}
-	g.fsm, g.disk, g.tally = b, b, b.tally
+	g.fsm, g.disk, g.applyProgress = b, b, b.applyProgress
 	return nil
 }
 
-// insist repeats a write to the state until the disk has room or the group is closed.
-func (g *Group) insist(write func() error) error { return g.watch.room(write, g.closing) }
+// retryUntilSpace repeats a write to the state until the disk has room or the group is closed.
+func (g *Group) retryUntilSpace(write func() error) error { return g.watch.room(write, g.closing) }
 
 // closeStores ends the watch first, so that nothing waits for room.
 func (g *Group) closeStores() error {
@@ -260,7 +260,7 @@ func (g *Group) Run(ctx context.Context) error {
 	})
 	work.Go(func() error { return g.leading.run(ctx, g.whenLeading) })
 	work.Go(func() error { return g.snapshotLoop(ctx) })
-	work.Go(func() error { return g.retreat(ctx) })
+	work.Go(func() error { return g.stepDownLoop(ctx) })
 	work.Go(func() error { return g.serveStats(ctx, stats) })
 	if err := work.Wait(); err != nil && !errors.Is(err, context.Canceled) {
 		return fmt.Errorf("run group %s: %w", g.cfg.Name, err)

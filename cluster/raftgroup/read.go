@@ -86,7 +86,7 @@ func (g *Group) committedInTerm() bool {
 func (g *Group) waitApplied(ctx context.Context, index Index) error {
 	target := index
 	for {
-		applied, changed := g.tally.progress()
+		applied, changed := g.applyProgress.progress()
 		if target = g.lastSeen(applied, target); applied >= target {
 			return nil
 		}
@@ -120,7 +120,7 @@ func (g *Group) lastSeen(applied, index Index) Index {
 // must have been committed. A follower uses it to read its leader's write.
 func (g *Group) WaitApplied(ctx context.Context, index Index) error {
 	for {
-		applied, changed := g.tally.progress()
+		applied, changed := g.applyProgress.progress()
 		if applied >= index || Index(g.raft.CommitIndex()) >= index && g.lastSeen(applied, index) <= applied {
 			return nil
 		}
@@ -136,6 +136,6 @@ func (g *Group) WaitApplied(ctx context.Context, index Index) error {
 
 // Applied returns the index up to which this node's FSM has seen the log.
 func (g *Group) Applied() Index {
-	applied, _ := g.tally.progress()
+	applied, _ := g.applyProgress.progress()
 	return applied
 }

@@ -26,7 +26,7 @@ func (g *Group) snapshotLoop(ctx context.Context) error {
 			return nil
 		}
 		g.moveLog(ctx)
-		entries, bytes := g.tally.sinceSnapshot()
+		entries, bytes := g.applyProgress.sinceSnapshot()
 		if entries < g.cfg.Limits.SnapshotEntries && bytes < g.cfg.Limits.SnapshotBytes {
 			continue
 		}
@@ -47,7 +47,7 @@ func (g *Group) moveLog(ctx context.Context) {
 	if g.cfg.OwnLog == nil || g.file.moved() || !g.cfg.OwnLog() {
 		return
 	}
-	if entries, _ := g.tally.sinceSnapshot(); entries > 0 {
+	if entries, _ := g.applyProgress.sinceSnapshot(); entries > 0 {
 		if err := g.Compact(ctx); err != nil {
 			g.log.Debug().Err(err).Msg("the log moves later")
 			return

@@ -138,7 +138,7 @@ func (t *transport) heartbeat(rpc raft.RPC) {
 		return
 	case <-timer.C:
 	}
-	if t.vouch(rpc) {
+	if t.confirmAlive(rpc) {
 		return
 	}
 	select {
@@ -148,8 +148,8 @@ func (t *transport) heartbeat(rpc raft.RPC) {
 	}
 }
 
-// vouch answers a heartbeat if it would change nothing.
-func (t *transport) vouch(rpc raft.RPC) bool {
+// confirmAlive answers a heartbeat if it would change nothing.
+func (t *transport) confirmAlive(rpc raft.RPC) bool {
 	r := t.raft.Load()
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
 	if r == nil || !ok || !follows(*r, req) {

@@ -110,7 +110,7 @@ func TestTransportVouchesForTrueFollowersOnly(t *testing.T) {
 				tr.watch(tt.raft)
 			}
 			answer := make(chan raft.RPCResponse, 1)
-			if got := tr.vouch(raft.RPC{Command: tt.cmd, RespChan: answer}); got != tt.want {
+			if got := tr.confirmAlive(raft.RPC{Command: tt.cmd, RespChan: answer}); got != tt.want {
 				t.Fatalf("vouched %v, want %v", got, tt.want)
 			}
 			if !tt.want {

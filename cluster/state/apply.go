@@ -8,9 +8,9 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// draft is a view under construction: a copy whose trees are replaced, never
+// txn is a view under construction: a copy whose trees are replaced, never
 // changed, so that the view it started from stays as it is.
-type draft struct{ *View }
+type txn struct{ *View }
 
 // apply returns the view after a command, and its result. A refused command
 // moves only the index, the time and the window of remembered outcomes.
@@ -18,7 +18,7 @@ func (v *View) apply(index Index, cmd *clusterpb.Command) (*View, *clusterpb.Res
 	base := *v
 	base.index = index
 	base.timeMs = max(v.timeMs, cmd.GetTimeUnixMs())
-	draft{&base}.forget()
+	txn{&base}.forget()
 	if res := base.repeated(cmd.GetId()); res != nil {
 		return &base, res
 	}
@@ -27,9 +27,9 @@ func (v *View) apply(index Index, cmd *clusterpb.Command) (*View, *clusterpb.Res
 	// refused next is thrown away with whatever run had begun.
 	next := base
 	res := &clusterpb.Result{}
-	refusal := draft{&next}.admit(cmd)
+	refusal := txn{&next}.admit(cmd)
 	if refusal == nil {
-		refusal = draft{&next}.run(cmd, res)
+		refusal = txn{&next}.run(cmd, res)
 	}
 	if refusal != nil {
 		next = base
@@ -37,7 +37,7 @@ func (v *View) apply(index Index, cmd *clusterpb.Command) (*View, *clusterpb.Res
 	}
 	res.Index = uint64(index)
 	if id := cmd.GetId(); id != "" && len(id) <= maxID {
-		d := draft{&next}
+		d := txn{&next}
 		d.remember(&outcome{id: id, timeMs: next.timeMs, result: res})
 		d.forget()
 	}
@@ -45,7 +45,7 @@ func (v *View) apply(index Index, cmd *clusterpb.Command) (*View, *clusterpb.Res
 }
 
 // admit holds the rules that are the same for every command.
-func (d draft) admit(cmd *clusterpb.Command) *clusterpb.Refusal {
+func (d txn) admit(cmd *clusterpb.Command) *clusterpb.Refusal {
 	if len(cmd.GetId()) > maxID {
 		return invalid("command id has %d bytes, at most %d are allowed", len(cmd.GetId()), maxID)
 	}
@@ -63,10 +63,10 @@ func (d draft) admit(cmd *clusterpb.Command) *clusterpb.Refusal {
 }
 
 // run is one long switch, because it is the table of all commands.
-func (d draft) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refusal {
+func (d txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refusal {
 	switch op := cmd.GetOp().(type) {
 	case *clusterpb.Command_FoundCluster:
-		return d.foundCluster(op.FoundCluster)
+		return d.initCluster(op.FoundCluster)
 	case *clusterpb.Command_PutMember:
 		return d.putMember(op.PutMember.GetMember())
 	case *clusterpb.Command_RemoveMember:
@@ -117,9 +117,9 @@ func (d draft) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Ref
 	}
 }
 
-// foundCluster is the one command that an empty state takes. Its level becomes
+// initCluster is the one command that an empty state takes. Its level becomes
 // the cluster's: a young cluster need not wait for nodes of older releases.
-func (d draft) foundCluster(op *clusterpb.FoundCluster) *clusterpb.Refusal {
+func (d txn) initCluster(op *clusterpb.FoundCluster) *clusterpb.Refusal {
 	if d.clusterID != "" {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "the cluster %s is founded already", d.clusterID)
 	}
@@ -136,7 +136,7 @@ func (d draft) foundCluster(op *clusterpb.FoundCluster) *clusterpb.Refusal {
 // raiseFeatureLevel is refused while any member knows less, draining, silent or
 // not: it would halt when it comes back. The operator upgrades or removes it.
 // Raising to the present level is fine, as a proposer may repeat itself.
-func (d draft) raiseFeatureLevel(level uint32) *clusterpb.Refusal {
+func (d txn) raiseFeatureLevel(level uint32) *clusterpb.Refusal {
 	if level < d.level {
 		return invalid("the feature level is %d already and cannot fall to %d", d.level, level)
 	}
@@ -152,7 +152,7 @@ func (d draft) raiseFeatureLevel(level uint32) *clusterpb.Refusal {
 
 // foundEvents decides for ever: two founders would be two groups, each with events that
 // the other does not have.
-func (d draft) foundEvents(node NodeID) *clusterpb.Refusal {
+func (d txn) foundEvents(node NodeID) *clusterpb.Refusal {
 	if refusal := d.eventsAllowed(); refusal != nil {
 		return refusal
 	}
@@ -168,7 +168,7 @@ func (d draft) foundEvents(node NodeID) *clusterpb.Refusal {
 
 // putLimits replaces all limits of an app. Functions that exceed new ones stay;
 // limits are looked at when something is deployed or invoked.
-func (d draft) putLimits(op *clusterpb.PutLimits) *clusterpb.Refusal {
+func (d txn) putLimits(op *clusterpb.PutLimits) *clusterpb.Refusal {
 	if err := checkApp(op.GetApp()); err != nil {
 		return invalid("%v", err)
 	}
@@ -188,7 +188,7 @@ func (d draft) putLimits(op *clusterpb.PutLimits) *clusterpb.Refusal {
 }
 
 // setApp stores an app, or drops it if nothing holds it any more.
-func (d draft) setApp(a *App) {
+func (d txn) setApp(a *App) {
 	if a.Functions == 0 && proto.Size(a.Limits) == 0 {
 		d.apps, _, _ = d.apps.Delete([]byte(a.Name))
 		return
@@ -197,7 +197,7 @@ func (d draft) setApp(a *App) {
 }
 
 // countFunctions changes the number of functions of an app by n.
-func (d draft) countFunctions(name AppName, n int) {
+func (d txn) countFunctions(name AppName, n int) {
 	app := App{Name: name, Created: d.Time(), Limits: &clusterpb.Limits{}}
 	if old := d.App(name); old != nil {
 		app = *old

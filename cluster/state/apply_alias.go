@@ -9,7 +9,7 @@ import (
 // putAlias makes or moves an alias. With an expected revision it is a
 // compare-and-set; an alias that should have a revision and does not exist was
 // deleted by someone else, so it is not made again.
-func (d draft) putAlias(op *clusterpb.PutAlias, res *clusterpb.Result) *clusterpb.Refusal {
+func (d txn) putAlias(op *clusterpb.PutAlias, res *clusterpb.Result) *clusterpb.Refusal {
 	key := FunctionKey{App: AppName(op.GetApp()), Name: FunctionName(op.GetFunction())}
 	a := aliasFromPB(op.GetAlias())
 	old := d.Function(key.App, key.Name)
@@ -80,7 +80,7 @@ func checkRevision(a *Alias, expected uint64) *clusterpb.Refusal {
 
 // moveAlias puts an alias into a function that may be changed and returns its
 // revision. A version that loses its last name may be dropped by a later deploy.
-func (d draft) moveAlias(f *Function, a *Alias) uint64 {
+func (d txn) moveAlias(f *Function, a *Alias) uint64 {
 	a.Revision, a.Updated = 1, d.Time()
 	if old := f.Alias(a.Name); old != nil {
 		a.Revision = old.Revision + 1
@@ -91,7 +91,7 @@ func (d draft) moveAlias(f *Function, a *Alias) uint64 {
 
 // deleteAlias removes any alias but Live. The versions that it named stay until
 // a deploy prunes them.
-func (d draft) deleteAlias(op *clusterpb.DeleteAlias) *clusterpb.Refusal {
+func (d txn) deleteAlias(op *clusterpb.DeleteAlias) *clusterpb.Refusal {
 	key := FunctionKey{App: AppName(op.GetApp()), Name: FunctionName(op.GetFunction())}
 	name := AliasName(op.GetName())
 	old := d.Function(key.App, key.Name)

@@ -9,10 +9,10 @@ import (
 
 // putAssignments checks each assignment against the state as it is now, which
 // may have moved since the plan was made, and skips those that do not hold.
-func (d draft) putAssignments(op *clusterpb.PutAssignments, res *clusterpb.Result) *clusterpb.Refusal {
+func (d txn) putAssignments(op *clusterpb.PutAssignments, res *clusterpb.Result) *clusterpb.Refusal {
 	for _, p := range op.GetPut() {
 		a := assignmentFromPB(p)
-		slices.SortFunc(a.Places, func(x, y Place) int { return cmp.Compare(x.Node, y.Node) })
+		slices.SortFunc(a.Places, func(x, y NodeShare) int { return cmp.Compare(x.Node, y.Node) })
 		if why := d.checkAssignment(a); why != "" {
 			res.Skipped = append(res.Skipped, clip(a.Version.String())+": "+why)
 			continue
@@ -27,18 +27,18 @@ func (d draft) putAssignments(op *clusterpb.PutAssignments, res *clusterpb.Resul
 
 // setAssignment replaces the version's assignment as a whole: places are cut
 // together, so they are never changed one by one.
-func (d draft) setAssignment(a *Assignment) {
+func (d txn) setAssignment(a *Assignment) {
 	d.assignments, _, _ = d.assignments.Insert(appendVersionKey(nil, a.Version), a)
 }
 
 // dropAssignment does nothing if there is none, so that dropping may be repeated.
-func (d draft) dropAssignment(key VersionKey) {
+func (d txn) dropAssignment(key VersionKey) {
 	d.assignments, _, _ = d.assignments.Delete(appendVersionKey(nil, key))
 }
 
 // checkAssignment returns why an assignment does not hold, or "". Sums are made
 // in 64 bits: a place holds up to 32, and there may be many.
-func (d draft) checkAssignment(a *Assignment) string {
+func (d txn) checkAssignment(a *Assignment) string {
 	v := d.Version(a.Version)
 	if v == nil {
 		return "no such version"
@@ -71,7 +71,7 @@ func (d draft) checkAssignment(a *Assignment) string {
 // checkPlace returns why one place does not hold, or "". A node that drains or
 // left since the plan was made fails the whole assignment: the planner sees the
 // same view soon and cuts again, which is better than a share that nobody has.
-func (d draft) checkPlace(p Place, cfg *clusterpb.VersionConfig) string {
+func (d txn) checkPlace(p NodeShare, cfg *clusterpb.VersionConfig) string {
 	m := d.Member(p.Node)
 	switch {
 	case m == nil:

@@ -19,7 +19,7 @@ func noVersion(k VersionKey) *clusterpb.Refusal {
 // deploy makes the next version. All checks come before the first change, so that
 // a refusal needs no undoing; the code itself was stored before the command was
 // proposed, and is only named here.
-func (d draft) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Refusal {
+func (d txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Refusal {
 	if err := checkFunctionKey(op.GetApp(), op.GetName()); err != nil {
 		return invalid("%v", err)
 	}
@@ -56,7 +56,7 @@ func (d draft) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Re
 
 // functionToDeploy returns a function that may be changed, and whether it is
 // new. A name that was used before goes on counting.
-func (d draft) functionToDeploy(key FunctionKey) (f *Function, fresh bool) {
+func (d txn) functionToDeploy(key FunctionKey) (f *Function, fresh bool) {
 	if old := d.Function(key.App, key.Name); old != nil {
 		return old.clone(), false
 	}
@@ -69,7 +69,7 @@ func (d draft) functionToDeploy(key FunctionKey) (f *Function, fresh bool) {
 
 // checkDeploy holds what depends on the state: the expected version, limits,
 // and that some member is able to run the code.
-func (d draft) checkDeploy(op *clusterpb.Deploy, f *Function, fresh bool) *clusterpb.Refusal {
+func (d txn) checkDeploy(op *clusterpb.Deploy, f *Function, fresh bool) *clusterpb.Refusal {
 	cfg := op.GetConfig()
 	if want := op.GetExpectedVersion(); want != 0 && want != uint64(f.LastVersion) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT,
@@ -108,7 +108,7 @@ func (d draft) checkDeploy(op *clusterpb.Deploy, f *Function, fresh bool) *clust
 
 // runnable reports whether any member is able to run it. Draining ones count:
 // draining passes.
-func (d draft) runnable(cfg *clusterpb.VersionConfig) bool {
+func (d txn) runnable(cfg *clusterpb.VersionConfig) bool {
 	for m := range all(d.members, "") {
 		if m.Eligible(cfg) {
 			return true
@@ -120,11 +120,11 @@ func (d draft) runnable(cfg *clusterpb.VersionConfig) bool {
 // assignFirst cuts the shares of a new version that has a max, so that it can
 // run from its first moment on. The state does not know who is alive; the
 // leader's planner does, and corrects.
-func (d draft) assignFirst(v *Version) {
+func (d txn) assignFirst(v *Version) {
 	if v.Config.GetMax() == 0 {
 		return
 	}
-	if places := Cut(v, d.eligible(v.Config), nil, 0); len(places) > 0 {
+	if places := Split(v, d.eligible(v.Config), nil, 0); len(places) > 0 {
 		d.setAssignment(&Assignment{Version: v.Key, Places: places})
 	}
 }
@@ -132,7 +132,7 @@ func (d draft) assignFirst(v *Version) {
 // pruneVersions drops the oldest versions that no alias names, down to
 // KeepVersions in all. The new version is never among them: it is the newest.
 // Nodes finish what runs of a dropped version with the copy that they hold.
-func (d draft) pruneVersions(f *Function) {
+func (d txn) pruneVersions(f *Function) {
 	excess := len(f.Versions) - KeepVersions
 	f.Versions = slices.DeleteFunc(f.Versions, func(v *Version) bool {
 		if excess <= 0 || f.Named(v.Key.Number) {
@@ -146,7 +146,7 @@ func (d draft) pruneVersions(f *Function) {
 
 // deleteFunction leaves the last number behind. If numbers began anew, a node
 // that is behind could serve old code under the name of a new version.
-func (d draft) deleteFunction(op *clusterpb.DeleteFunction) *clusterpb.Refusal {
+func (d txn) deleteFunction(op *clusterpb.DeleteFunction) *clusterpb.Refusal {
 	key := FunctionKey{App: AppName(op.GetApp()), Name: FunctionName(op.GetName())}
 	f := d.Function(key.App, key.Name)
 	if f == nil {
@@ -166,14 +166,14 @@ func (d draft) deleteFunction(op *clusterpb.DeleteFunction) *clusterpb.Refusal {
 	}
 	d.dropReservation(key)
 	d.functions, _, _ = d.functions.Delete(functionKey(key))
-	d.retired, _, _ = d.retired.Insert(functionKey(key), &retired{key: key, last: f.LastVersion})
+	d.retired, _, _ = d.retired.Insert(functionKey(key), &deletedFunction{key: key, last: f.LastVersion})
 	d.countFunctions(key.App, -1)
 	return nil
 }
 
 // deleteVersion keeps every alias valid: what one names cannot go. As Live names
 // some version always, a function never loses its last one.
-func (d draft) deleteVersion(key VersionKey) *clusterpb.Refusal {
+func (d txn) deleteVersion(key VersionKey) *clusterpb.Refusal {
 	old := d.Function(key.App, key.Function)
 	if old == nil {
 		return noFunction(key.FunctionKey())
@@ -193,7 +193,7 @@ func (d draft) deleteVersion(key VersionKey) *clusterpb.Refusal {
 }
 
 // setFunction stores a function that no view has seen yet.
-func (d draft) setFunction(f *Function) {
+func (d txn) setFunction(f *Function) {
 	d.functions, _, _ = d.functions.Insert(functionKey(f.Key()), f)
 }
 

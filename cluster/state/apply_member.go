@@ -9,7 +9,7 @@ func noMember(id NodeID) *clusterpb.Refusal {
 
 // putMember adds a node or renews what is known about it. A removed id stays
 // out whatever it says: a wiped or stolen disk must not vote twice.
-func (d draft) putMember(p *clusterpb.Member) *clusterpb.Refusal {
+func (d txn) putMember(p *clusterpb.Member) *clusterpb.Refusal {
 	if err := checkMember(p, d.level); err != nil {
 		return invalid("%v", err)
 	}
@@ -36,7 +36,7 @@ func (d draft) putMember(p *clusterpb.Member) *clusterpb.Refusal {
 // removeMember is an operator's act. Removing twice is one removal, so that an
 // unanswered request may be sent again. Places of the node stay in assignments
 // until the planner cuts them anew; a place of a node that is gone harms nobody.
-func (d draft) removeMember(id NodeID) *clusterpb.Refusal {
+func (d txn) removeMember(id NodeID) *clusterpb.Refusal {
 	m := d.Member(id)
 	if m == nil {
 		if d.Removed(id) {
@@ -53,7 +53,7 @@ func (d draft) removeMember(id NodeID) *clusterpb.Refusal {
 
 // setRole only writes down what the control group decided; it moves no vote.
 // Unknown roles are refused: a later release raises the feature level for one.
-func (d draft) setRole(id NodeID, role clusterpb.Role) *clusterpb.Refusal {
+func (d txn) setRole(id NodeID, role clusterpb.Role) *clusterpb.Refusal {
 	switch role {
 	case clusterpb.Role_ROLE_OBSERVER, clusterpb.Role_ROLE_STANDBY, clusterpb.Role_ROLE_VOTER:
 	default:
@@ -63,12 +63,12 @@ func (d draft) setRole(id NodeID, role clusterpb.Role) *clusterpb.Refusal {
 }
 
 // setDraining leaves assignments to the planner, which sees the new view.
-func (d draft) setDraining(id NodeID, draining bool) *clusterpb.Refusal {
+func (d txn) setDraining(id NodeID, draining bool) *clusterpb.Refusal {
 	return d.changeMember(id, func(m *Member) { m.Draining = draining })
 }
 
 // changeMember changes a copy: older views share the member that was.
-func (d draft) changeMember(id NodeID, change func(*Member)) *clusterpb.Refusal {
+func (d txn) changeMember(id NodeID, change func(*Member)) *clusterpb.Refusal {
 	old := d.Member(id)
 	if old == nil {
 		return noMember(id)
@@ -79,7 +79,7 @@ func (d draft) changeMember(id NodeID, change func(*Member)) *clusterpb.Refusal 
 	return nil
 }
 
-func (d draft) setMember(m *Member) {
+func (d txn) setMember(m *Member) {
 	d.members, _, _ = d.members.Insert([]byte(m.ID), m)
 }
 
@@ -106,7 +106,7 @@ func checkMember(m *clusterpb.Member, level uint32) error {
 }
 
 // eligible returns the members that may be given a share of a version, by id.
-func (d draft) eligible(cfg *clusterpb.VersionConfig) []NodeID {
+func (d txn) eligible(cfg *clusterpb.VersionConfig) []NodeID {
 	var ids []NodeID
 	for m := range all(d.members, "") {
 		if !m.Draining && m.Eligible(cfg) {

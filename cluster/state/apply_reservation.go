@@ -8,7 +8,7 @@ import (
 
 // putReservations checks each change against the state as it is now, which may have
 // moved since the plan was made, and skips those that do not hold.
-func (d draft) putReservations(op *clusterpb.PutReservations, res *clusterpb.Result) *clusterpb.Refusal {
+func (d txn) putReservations(op *clusterpb.PutReservations, res *clusterpb.Result) *clusterpb.Refusal {
 	for _, c := range op.GetChanges() {
 		key := FunctionKey{App: AppName(c.GetApp()), Name: FunctionName(c.GetFunction())}
 		shares := make([]ShareChange, 0, len(c.GetShares()))
@@ -23,7 +23,7 @@ func (d draft) putReservations(op *clusterpb.PutReservations, res *clusterpb.Res
 }
 
 // changeReservation returns why a change does not hold, or "".
-func (d draft) changeReservation(key FunctionKey, shares []ShareChange) string {
+func (d txn) changeReservation(key FunctionKey, shares []ShareChange) string {
 	f := d.Function(key.App, key.Name)
 	if f == nil || f.Reserved() == 0 {
 		return "nothing is reserved"
@@ -52,7 +52,7 @@ func (d draft) changeReservation(key FunctionKey, shares []ShareChange) string {
 // from its first moment on, and a number that was lowered holds at once. All else is
 // for the planner, which knows who is alive. A function that reserves nothing any more
 // has no reservation.
-func (d draft) fitReservation(f *Function) {
+func (d txn) fitReservation(f *Function) {
 	key := f.Key()
 	if f.Reserved() == 0 {
 		d.dropReservation(key)
@@ -80,7 +80,7 @@ func (d draft) fitReservation(f *Function) {
 }
 
 // staying yields the members that do not drain.
-func (d draft) staying(yield func(*Member) bool) {
+func (d txn) staying(yield func(*Member) bool) {
 	for m := range all(d.members, "") {
 		if !m.Draining && !yield(m) {
 			return
@@ -91,7 +91,7 @@ func (d draft) staying(yield func(*Member) bool) {
 // reservationOf returns a copy of the function's reservation that may be changed,
 // with the timeouts of today's versions. A version may go while its calls run, so
 // that the longest timeout never falls.
-func (d draft) reservationOf(f *Function) *Reservation {
+func (d txn) reservationOf(f *Function) *Reservation {
 	r := Reservation{Function: f.Key()}
 	if old := d.Reservation(f.Key()); old != nil {
 		r = *old
@@ -102,10 +102,10 @@ func (d draft) reservationOf(f *Function) *Reservation {
 	return &r
 }
 
-func (d draft) setReservation(r *Reservation) {
+func (d txn) setReservation(r *Reservation) {
 	d.reservations, _, _ = d.reservations.Insert(functionKey(r.Function), r)
 }
 
-func (d draft) dropReservation(key FunctionKey) {
+func (d txn) dropReservation(key FunctionKey) {
 	d.reservations, _, _ = d.reservations.Delete(functionKey(key))
 }

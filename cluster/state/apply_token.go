@@ -20,7 +20,7 @@ func noToken(id TokenID) *clusterpb.Refusal {
 }
 
 // putToken never replaces: a token that changes under its bearer is a new one.
-func (d draft) putToken(p *clusterpb.Token) *clusterpb.Refusal {
+func (d txn) putToken(p *clusterpb.Token) *clusterpb.Refusal {
 	if err := checkToken(p); err != nil {
 		return invalid("%v", err)
 	}
@@ -44,7 +44,7 @@ func (d draft) putToken(p *clusterpb.Token) *clusterpb.Refusal {
 
 // revokeToken removes the token at once and for good. A second revocation finds
 // nothing and says so, since ids are typed by people.
-func (d draft) revokeToken(id TokenID) *clusterpb.Refusal {
+func (d txn) revokeToken(id TokenID) *clusterpb.Refusal {
 	k := d.Token(id)
 	if k == nil {
 		return noToken(id)
@@ -55,7 +55,7 @@ func (d draft) revokeToken(id TokenID) *clusterpb.Refusal {
 
 // useJoinToken spends a use. A node whose join broke off tries again with the
 // same id, and pays once.
-func (d draft) useJoinToken(op *clusterpb.UseJoinToken) *clusterpb.Refusal {
+func (d txn) useJoinToken(op *clusterpb.UseJoinToken) *clusterpb.Refusal {
 	if err := checkID("node", op.GetNode()); err != nil {
 		return invalid("%v", err)
 	}
@@ -82,7 +82,7 @@ func (d draft) useJoinToken(op *clusterpb.UseJoinToken) *clusterpb.Refusal {
 
 // expireTokens drops tokens that expired long ago. It looks at all tokens, which
 // are few, and only when one is added.
-func (d draft) expireTokens() {
+func (d txn) expireTokens() {
 	before := d.Time().Add(-keepExpired)
 	for k := range all(d.tokens, "") {
 		if k.Expired(before) {
@@ -92,14 +92,14 @@ func (d draft) expireTokens() {
 }
 
 // setToken keeps both tables of tokens in step.
-func (d draft) setToken(k *Token) {
+func (d txn) setToken(k *Token) {
 	d.tokens, _, _ = d.tokens.Insert([]byte(k.ID), k)
 	if k.hashed() {
 		d.tokenHashes, _, _ = d.tokenHashes.Insert(k.Hash[:], k)
 	}
 }
 
-func (d draft) dropToken(k *Token) {
+func (d txn) dropToken(k *Token) {
 	d.tokens, _, _ = d.tokens.Delete([]byte(k.ID))
 	if k.hashed() {
 		d.tokenHashes, _, _ = d.tokenHashes.Delete(k.Hash[:])

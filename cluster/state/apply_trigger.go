@@ -10,7 +10,7 @@ import (
 )
 
 // eventsAllowed refuses what nodes of older releases do not know.
-func (d draft) eventsAllowed() *clusterpb.Refusal {
+func (d txn) eventsAllowed() *clusterpb.Refusal {
 	if d.level < EventsLevel {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LEVEL,
 			"events need feature level %d, the cluster is at %d: upgrade its nodes", EventsLevel, d.level)
@@ -19,7 +19,7 @@ func (d draft) eventsAllowed() *clusterpb.Refusal {
 }
 
 // putSource keeps the message of the command: nobody else has it.
-func (d draft) putSource(op *clusterpb.PutSource, res *clusterpb.Result) *clusterpb.Refusal {
+func (d txn) putSource(op *clusterpb.PutSource, res *clusterpb.Result) *clusterpb.Refusal {
 	if refusal := d.eventsAllowed(); refusal != nil {
 		return refusal
 	}
@@ -66,7 +66,7 @@ func checkPut(name string, exists bool, revision uint64, op interface {
 
 // deleteSource drops the definition. What the event plane holds of it is dropped by the
 // proposer, afterwards.
-func (d draft) deleteSource(op *clusterpb.DeleteSource) *clusterpb.Refusal {
+func (d txn) deleteSource(op *clusterpb.DeleteSource) *clusterpb.Refusal {
 	key := SourceKey{Kind: SourceKind(op.GetKind()), App: AppName(op.GetApp()), Name: op.GetName()}
 	if d.Source(key) == nil {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "no source %q", clip(key.String()))
@@ -86,7 +86,7 @@ func (d draft) deleteSource(op *clusterpb.DeleteSource) *clusterpb.Refusal {
 
 // needed refuses to delete what triggers are bound to, or have as a destination. kind
 // and name are the destination's.
-func (d draft) needed(what string, bound []*clusterpb.Trigger, app AppName, kind, name string) *clusterpb.Refusal {
+func (d txn) needed(what string, bound []*clusterpb.Trigger, app AppName, kind, name string) *clusterpb.Refusal {
 	var names []string
 	for _, t := range bound {
 		names = append(names, t.GetName())
@@ -107,7 +107,7 @@ func (d draft) needed(what string, bound []*clusterpb.Trigger, app AppName, kind
 
 // putTrigger checks that function and source exist, so that no trigger leads nowhere.
 // Destinations may come later: two functions can have each other.
-func (d draft) putTrigger(op *clusterpb.PutTrigger, res *clusterpb.Result) *clusterpb.Refusal {
+func (d txn) putTrigger(op *clusterpb.PutTrigger, res *clusterpb.Result) *clusterpb.Refusal {
 	if refusal := d.eventsAllowed(); refusal != nil {
 		return refusal
 	}
@@ -141,7 +141,7 @@ func (d draft) putTrigger(op *clusterpb.PutTrigger, res *clusterpb.Result) *clus
 
 // checkBinding checks both ends of a trigger, and that nobody else has a place that only
 // one can have.
-func (d draft) checkBinding(t *clusterpb.Trigger) *clusterpb.Refusal {
+func (d txn) checkBinding(t *clusterpb.Trigger) *clusterpb.Refusal {
 	app := AppName(t.GetApp())
 	if fn := (FunctionKey{App: app, Name: FunctionName(t.GetFunction())}); fn.Name != "" && d.Function(fn.App, fn.Name) == nil {
 		return noFunction(fn)
@@ -166,7 +166,7 @@ func (d draft) checkBinding(t *clusterpb.Trigger) *clusterpb.Refusal {
 	return nil
 }
 
-func (d draft) deleteTrigger(op *clusterpb.DeleteTrigger) *clusterpb.Refusal {
+func (d txn) deleteTrigger(op *clusterpb.DeleteTrigger) *clusterpb.Refusal {
 	t := d.Trigger(AppName(op.GetApp()), op.GetName())
 	name := clip(op.GetApp() + "/" + op.GetName())
 	if t == nil {
@@ -180,18 +180,18 @@ func (d draft) deleteTrigger(op *clusterpb.DeleteTrigger) *clusterpb.Refusal {
 	return nil
 }
 
-func (d draft) setSource(s *clusterpb.Source) {
+func (d txn) setSource(s *clusterpb.Source) {
 	d.sources, _, _ = d.sources.Insert(appendSourceKey(nil, SourceKeyOf(s)), s)
 }
 
-func (d draft) setTrigger(t *clusterpb.Trigger) {
+func (d txn) setTrigger(t *clusterpb.Trigger) {
 	d.triggers, _, _ = d.triggers.Insert(triggerKey(t), t)
 	for _, key := range bindings(t) {
 		d.bound, _, _ = d.bound.Insert(key, t)
 	}
 }
 
-func (d draft) dropTrigger(t *clusterpb.Trigger) {
+func (d txn) dropTrigger(t *clusterpb.Trigger) {
 	d.triggers, _, _ = d.triggers.Delete(triggerKey(t))
 	for _, key := range bindings(t) {
 		d.bound, _, _ = d.bound.Delete(key)

@@ -15,11 +15,11 @@ type Assignment struct {
 	// Everywhere lets eligible nodes without a place run it too.
 	Everywhere bool
 	// Places is ascending by node.
-	Places []Place
+	Places []NodeShare
 }
 
-// Place is one node's share.
-type Place struct {
+// NodeShare is one node's share.
+type NodeShare struct {
 	Node NodeID
 	// Max instances may exist there; 0 means bounded by memory only.
 	Max int
@@ -30,10 +30,10 @@ type Place struct {
 }
 
 // Place returns the node's place.
-func (a *Assignment) Place(node NodeID) (Place, bool) {
-	i, ok := slices.BinarySearchFunc(a.Places, node, func(p Place, n NodeID) int { return cmp.Compare(p.Node, n) })
+func (a *Assignment) Place(node NodeID) (NodeShare, bool) {
+	i, ok := slices.BinarySearchFunc(a.Places, node, func(p NodeShare, n NodeID) int { return cmp.Compare(p.Node, n) })
 	if !ok {
-		return Place{}, false
+		return NodeShare{}, false
 	}
 	return a.Places[i], true
 }
@@ -57,7 +57,7 @@ func (a *Assignment) PB() *clusterpb.Assignment {
 func assignmentFromPB(p *clusterpb.Assignment) *Assignment {
 	a := &Assignment{Version: KeyOf(p.GetVersion()), Everywhere: p.GetEverywhere()}
 	for _, pl := range p.GetPlaces() {
-		a.Places = append(a.Places, Place{
+		a.Places = append(a.Places, NodeShare{
 			Node: NodeID(pl.GetNode()), Max: int(pl.GetMax()), Queue: int(pl.GetQueue()), Provisioned: int(pl.GetProvisioned()),
 		})
 	}

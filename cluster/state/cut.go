@@ -7,7 +7,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Cut divides a version's max and queue, and least provisioned instances, over
+// Split divides a version's max and queue, and least provisioned instances, over
 // the nodes that may run it, and returns the places ascending by node.
 //
 // Shares of max differ by at most one; with fewer instances than nodes some
@@ -19,42 +19,42 @@ import (
 // functions would crowd on the same nodes.
 //
 // Cut is part of the replicated behaviour, because a deploy uses it.
-func Cut(v *Version, nodes []NodeID, prev []Place, least int) []Place {
+func Split(v *Version, nodes []NodeID, prev []NodeShare, least int) []NodeShare {
 	if len(nodes) == 0 {
 		return nil
 	}
 	// All further steps work in the order of preference and break ties by it; the
 	// order of the argument never matters.
 	order := preference(v.Hash, nodes)
-	before := make(map[NodeID]Place, len(prev))
+	before := make(map[NodeID]NodeShare, len(prev))
 	for _, p := range prev {
 		before[p.Node] = p
 	}
-	places := make([]Place, len(order))
+	places := make([]NodeShare, len(order))
 	for i, n := range order {
 		places[i].Node = n
 	}
 
 	limit := int(v.Config.GetMax())
-	spread(places, limit, func(p *Place) *int { return &p.Max },
-		func(p Place) (int, int) { return 1, before[p.Node].Max })
+	spread(places, limit, func(p *NodeShare) *int { return &p.Max },
+		func(p NodeShare) (int, int) { return 1, before[p.Node].Max })
 	if limit > 0 {
-		places = slices.DeleteFunc(places, func(p Place) bool { return p.Max == 0 })
+		places = slices.DeleteFunc(places, func(p NodeShare) bool { return p.Max == 0 })
 		least = min(least, limit)
 	}
 	// A node with a greater share of max has room for the greater share of
 	// provisioned ones, so it comes first.
-	spread(places, least, func(p *Place) *int { return &p.Provisioned },
-		func(p Place) (int, int) { return p.Max, before[p.Node].Provisioned })
+	spread(places, least, func(p *NodeShare) *int { return &p.Provisioned },
+		func(p NodeShare) (int, int) { return p.Max, before[p.Node].Provisioned })
 	if limit > 0 {
 		cutQueue(places, int(v.Config.GetQueue()), limit)
 	} else {
-		places = slices.DeleteFunc(places, func(p Place) bool { return p.Provisioned == 0 })
+		places = slices.DeleteFunc(places, func(p NodeShare) bool { return p.Provisioned == 0 })
 		for i := range places {
 			places[i].Queue = int(v.Config.GetQueue())
 		}
 	}
-	slices.SortFunc(places, func(a, b Place) int { return cmp.Compare(a.Node, b.Node) })
+	slices.SortFunc(places, func(a, b NodeShare) int { return cmp.Compare(a.Node, b.Node) })
 	return places
 }
 
@@ -87,7 +87,7 @@ func preference(hash uint64, nodes []NodeID) []NodeID {
 // spread divides total evenly. The remainder goes, one each, to the places with
 // the greatest room, then to those that had more than the even share, then in
 // the order given.
-func spread(places []Place, total int, field func(*Place) *int, rank func(Place) (room, had int)) {
+func spread(places []NodeShare, total int, field func(*NodeShare) *int, rank func(NodeShare) (room, had int)) {
 	if len(places) == 0 {
 		return
 	}
@@ -112,7 +112,7 @@ func spread(places []Place, total int, field func(*Place) *int, rank func(Place)
 
 // cutQueue divides the queue in proportion to max; what rounding leaves over
 // goes by largest remainder.
-func cutQueue(places []Place, queue, limit int) {
+func cutQueue(places []NodeShare, queue, limit int) {
 	left := queue
 	remainder := make([]int, len(places))
 	first := make([]int, len(places))

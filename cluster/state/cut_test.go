@@ -28,14 +28,14 @@ func nodeIDs(n int) []NodeID {
 func TestCutKeepsTheWholeOfSmallLimits(t *testing.T) {
 	t.Parallel()
 	// Fewer instances than nodes: some nodes get none, the sum stays whole.
-	places := Cut(cutVersion(2, 5, 1), nodeIDs(10), nil, 1)
+	places := Split(cutVersion(2, 5, 1), nodeIDs(10), nil, 1)
 	if len(places) != 2 || places[0].Max != 1 || places[0].Queue+places[1].Queue != 5 || places[0].Provisioned+places[1].Provisioned != 1 {
 		t.Fatalf("places are %+v", places)
 	}
-	if got := Cut(cutVersion(2, 5, 1), nil, nil, 1); got != nil {
+	if got := Split(cutVersion(2, 5, 1), nil, nil, 1); got != nil {
 		t.Fatalf("without nodes places are %+v", got)
 	}
-	free := Cut(cutVersion(0, 5, 3), nodeIDs(2), nil, 3)
+	free := Split(cutVersion(0, 5, 3), nodeIDs(2), nil, 3)
 	if len(free) != 2 || free[0].Max != 0 || free[0].Queue != 5 || free[0].Provisioned+free[1].Provisioned != 3 {
 		t.Fatalf("without a max places are %+v", free)
 	}
@@ -46,7 +46,7 @@ func TestCutSpreadsFunctionsOverNodes(t *testing.T) {
 	used := map[NodeID]int{}
 	for i := range 300 {
 		v := newVersion(FunctionKey{"shop", FunctionName(fmt.Sprint("f", i))}, &clusterpb.Version{Number: 1, Config: &clusterpb.VersionConfig{Max: 1}})
-		used[Cut(v, nodeIDs(10), nil, 0)[0].Node]++
+		used[Split(v, nodeIDs(10), nil, 0)[0].Node]++
 	}
 	for n, c := range used {
 		if c < 10 || c > 60 {
@@ -72,22 +72,22 @@ func TestCutProperties(t *testing.T) {
 		all := nodeIDs(12)
 		before := rapid.SliceOfDistinct(rapid.SampledFrom(all), func(n NodeID) NodeID { return n }).Draw(t, "before")
 		nodes := rapid.SliceOfDistinct(rapid.SampledFrom(all), func(n NodeID) NodeID { return n }).Draw(t, "nodes")
-		prev := Cut(v, before, nil, int(least))
-		places := Cut(v, nodes, prev, int(least))
+		prev := Split(v, before, nil, int(least))
+		places := Split(v, nodes, prev, int(least))
 		checkCut(t, v, nodes, places)
-		if again := Cut(v, nodes, places, int(least)); !slices.Equal(again, places) {
+		if again := Split(v, nodes, places, int(least)); !slices.Equal(again, places) {
 			t.Fatalf("cutting again moved\n%+v to\n%+v", places, again)
 		}
 		slices.Reverse(nodes)
-		if other := Cut(v, nodes, prev, int(least)); !slices.Equal(other, places) {
+		if other := Split(v, nodes, prev, int(least)); !slices.Equal(other, places) {
 			t.Fatal("the order of the nodes matters")
 		}
 	})
 }
 
-func checkCut(t *rapid.T, v *Version, nodes []NodeID, places []Place) {
+func checkCut(t *rapid.T, v *Version, nodes []NodeID, places []NodeShare) {
 	limit, queue, least := int(v.Config.GetMax()), int(v.Config.GetQueue()), int(v.Config.GetMin())
-	var sum Place
+	var sum NodeShare
 	most, fewest := 0, 1<<30
 	for i, p := range places {
 		sum.Max, sum.Queue, sum.Provisioned = sum.Max+p.Max, sum.Queue+p.Queue, sum.Provisioned+p.Provisioned
@@ -120,11 +120,11 @@ func TestCutMovesLittleWhenANodeGoes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := cutVersion(rapid.Uint32Range(1, 60).Draw(t, "max"), 100, 0)
 		nodes := nodeIDs(rapid.IntRange(2, 12).Draw(t, "nodes"))
-		prev := Cut(v, nodes, nil, 0)
+		prev := Split(v, nodes, nil, 0)
 		gone := rapid.SampledFrom(nodes).Draw(t, "gone")
-		next := Cut(v, slices.DeleteFunc(nodes, func(n NodeID) bool { return n == gone }), prev, 0)
+		next := Split(v, slices.DeleteFunc(nodes, func(n NodeID) bool { return n == gone }), prev, 0)
 		for _, p := range prev {
-			i := slices.IndexFunc(next, func(q Place) bool { return q.Node == p.Node })
+			i := slices.IndexFunc(next, func(q NodeShare) bool { return q.Node == p.Node })
 			if p.Node != gone && (i < 0 || next[i].Max < p.Max) {
 				t.Fatalf("%s lost instances when %s went:\n%+v\n%+v", p.Node, gone, prev, next)
 			}

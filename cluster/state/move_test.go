@@ -56,7 +56,7 @@ func TestRebalancingMovesNoMoreThanItMust(t *testing.T) {
 			Number: 1, Config: config(limited(uint32(total), 64)),
 		})
 		nodes := map[NodeID]bool{}
-		var places []Place
+		var places []NodeShare
 		before := map[NodeID]int{}
 		for range rapid.IntRange(1, 30).Draw(t, "changes") {
 			n := NodeID(fmt.Sprint("n", rapid.IntRange(1, 12).Draw(t, "node")))
@@ -71,7 +71,7 @@ func TestRebalancingMovesNoMoreThanItMust(t *testing.T) {
 				list = append(list, n)
 			}
 			slices.Sort(list)
-			places = Cut(v, list, places, 0)
+			places = Split(v, list, places, 0)
 			after := map[NodeID]int{}
 			for _, p := range places {
 				after[p.Node] = p.Max

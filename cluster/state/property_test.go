@@ -52,7 +52,7 @@ func drawCommand(t *rapid.T) *clusterpb.Command {
 			DeleteAlias: &clusterpb.DeleteAlias{App: "shop", Function: fn, Name: "beta"},
 		}}
 	case 10:
-		cmd = putAssignment(&Assignment{Version: key(fn, VersionNumber(number)), Places: []Place{{Node: NodeID(node), Max: int(small), Queue: 3}}})
+		cmd = putAssignment(&Assignment{Version: key(fn, VersionNumber(number)), Places: []NodeShare{{Node: NodeID(node), Max: int(small), Queue: 3}}})
 	case 11:
 		cmd = joinToken("t-"+node, small, time.Duration(small)*time.Minute)
 	case 12:
@@ -250,7 +250,7 @@ func checkReservations(t *rapid.T, v *View) {
 		shares := 0
 		for _, p := range r.Places {
 			shares += p.Share
-			if p.bound() == 0 || (p.Withheld > 0) != (p.Since > 0) {
+			if p.bound() == 0 || (p.Releasing > 0) != (p.Since > 0) {
 				t.Fatalf("%s has the place %+v", f.Key(), p)
 			}
 		}

@@ -25,15 +25,15 @@ type ReservedPlace struct {
 	Node NodeID
 	// Share is how many executions may run there at once.
 	Share int
-	// Withheld is what the node had beyond its share and may not know to be gone.
+	// Releasing is what the node had beyond its share and may not know to be gone.
 	// Nobody else gets it until that is settled.
-	Withheld int
+	Releasing int
 	// Since is the index at which Withheld last grew, 0 while nothing is withheld.
 	Since Index
 }
 
 // bound is what may run there at most, whatever the node knows.
-func (p ReservedPlace) bound() int { return p.Share + p.Withheld }
+func (p ReservedPlace) bound() int { return p.Share + p.Releasing }
 
 // ShareChange sets one node's share. Settled, if it is the place's Since, says that
 // the node certainly uses no more than the share it has had since then.
@@ -98,7 +98,7 @@ func CutReserved(f *Function, r *Reservation, nodes []NodeID, settled func(Reser
 		p := r.Place(node)
 		c := ShareChange{Node: node}
 		bound := p.bound()
-		if p.Withheld > 0 && settled(p) {
+		if p.Releasing > 0 && settled(p) {
 			c.Settled, bound = p.Since, p.Share
 		}
 		c.Share = min(want[node], bound)
@@ -138,12 +138,12 @@ func evenShares(f *Function, r *Reservation, nodes []NodeID, total int) map[Node
 	if len(nodes) == 0 {
 		return r.shares()
 	}
-	places := make([]Place, len(nodes))
+	places := make([]NodeShare, len(nodes))
 	for i, n := range preference(VersionKey{App: f.App, Function: f.Name}.Hash(), nodes) {
 		places[i].Node = n
 	}
-	spread(places, total, func(p *Place) *int { return &p.Max },
-		func(p Place) (int, int) { return 1, r.Place(p.Node).bound() })
+	spread(places, total, func(p *NodeShare) *int { return &p.Max },
+		func(p NodeShare) (int, int) { return 1, r.Place(p.Node).bound() })
 	want := make(map[NodeID]int, len(places))
 	for _, p := range places {
 		want[p.Node] = p.Max
@@ -178,9 +178,9 @@ func (r *Reservation) with(changes []ShareChange, total int, index Index) (*Rese
 			}
 			bound = p.Share
 		}
-		n := ReservedPlace{Node: c.Node, Share: c.Share, Withheld: max(bound, c.Share) - c.Share}
+		n := ReservedPlace{Node: c.Node, Share: c.Share, Releasing: max(bound, c.Share) - c.Share}
 		switch {
-		case n.Withheld == 0:
+		case n.Releasing == 0:
 		case c.Share < p.Share:
 			n.Since = index
 		default:
@@ -223,7 +223,7 @@ func (r *Reservation) toPB() *clusterpb.Reservation {
 	}
 	for _, pl := range r.Places {
 		p.Places = append(p.Places, &clusterpb.ReservedPlace{
-			Node: string(pl.Node), Share: uint32(pl.Share), Withheld: uint32(pl.Withheld), Since: uint64(pl.Since),
+			Node: string(pl.Node), Share: uint32(pl.Share), Withheld: uint32(pl.Releasing), Since: uint64(pl.Since),
 		})
 	}
 	return p
@@ -236,7 +236,7 @@ func reservationFromPB(p *clusterpb.Reservation) *Reservation {
 	}
 	for _, pl := range p.GetPlaces() {
 		r.set(ReservedPlace{
-			Node: NodeID(pl.GetNode()), Share: int(pl.GetShare()), Withheld: int(pl.GetWithheld()), Since: Index(pl.GetSince()),
+			Node: NodeID(pl.GetNode()), Share: int(pl.GetShare()), Releasing: int(pl.GetWithheld()), Since: Index(pl.GetSince()),
 		})
 	}
 	return r

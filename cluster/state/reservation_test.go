@@ -37,8 +37,8 @@ func (l *lab) places() string {
 	var words []string
 	for _, p := range r.Places {
 		w := fmt.Sprintf("%s:%d", p.Node, p.Share)
-		if p.Withheld > 0 {
-			w += fmt.Sprintf("+%d", p.Withheld)
+		if p.Releasing > 0 {
+			w += fmt.Sprintf("+%d", p.Releasing)
 		}
 		words = append(words, w)
 	}

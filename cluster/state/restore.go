@@ -53,7 +53,7 @@ func (v *View) Refound(id ClusterID) *View {
 	next.sources, next.triggers, next.bound = v.sources, v.triggers, v.bound
 	for k := range all(v.tokens, "") {
 		if k.Kind == clusterpb.TokenKind_TOKEN_KIND_API {
-			draft{next}.setToken(k)
+			txn{next}.setToken(k)
 		}
 	}
 	return next
@@ -104,7 +104,7 @@ func (d *snapshotReader) read() (*View, error) {
 		if err := unknownIn(rec); err != nil {
 			return nil, err
 		}
-		if err := (draft{v}).load(rec); err != nil {
+		if err := (txn{v}).load(rec); err != nil {
 			return nil, err
 		}
 	}
@@ -164,7 +164,7 @@ func unknownIn(rec *clusterpb.SnapshotRecord) error {
 
 // load puts one record into its table. It checks what the code elsewhere relies
 // on, so that a damaged snapshot cannot make a later command panic.
-func (d draft) load(rec *clusterpb.SnapshotRecord) error {
+func (d txn) load(rec *clusterpb.SnapshotRecord) error {
 	switch r := rec.GetRecord().(type) {
 	case *clusterpb.SnapshotRecord_Member:
 		d.setMember(memberFromPB(r.Member))
@@ -181,7 +181,7 @@ func (d draft) load(rec *clusterpb.SnapshotRecord) error {
 	case *clusterpb.SnapshotRecord_Retired:
 		key := FunctionKey{App: AppName(r.Retired.GetApp()), Name: FunctionName(r.Retired.GetName())}
 		last := VersionNumber(r.Retired.GetLastVersion())
-		d.retired, _, _ = d.retired.Insert(functionKey(key), &retired{key: key, last: last})
+		d.retired, _, _ = d.retired.Insert(functionKey(key), &deletedFunction{key: key, last: last})
 	case *clusterpb.SnapshotRecord_Assignment:
 		d.setAssignment(assignmentFromPB(r.Assignment))
 	case *clusterpb.SnapshotRecord_Reservation:
@@ -211,7 +211,7 @@ func (d draft) load(rec *clusterpb.SnapshotRecord) error {
 
 // loadFunction checks what lookups rely on: order for binary search, a version
 // for Newest, and that no alias leads nowhere.
-func (d draft) loadFunction(p *clusterpb.Function) error {
+func (d txn) loadFunction(p *clusterpb.Function) error {
 	f := functionFromPB(p)
 	ok := len(f.Versions) > 0 && f.Alias(Live) != nil
 	for i, v := range f.Versions {

@@ -128,7 +128,7 @@ func openGolden(t *testing.T, level string, golden func(testing.TB) *lab) {
 	if r := got.Reservation(FunctionKey{"shop", "till"}); level == "3" && (r == nil || r.Longest != DefaultTimeout || r.Place("n1").Share != 1 || r.Place("n1").Since == 0) {
 		t.Fatalf("the file lost the reservation: %+v", r)
 	}
-	if level == "4" && (got.EventsFounder() != "n1" || got.QueueTrigger("shop", "orders").GetOnFailure().GetName() != "lost" || len(got.Sources("shop", "")) != 2) {
+	if level == "4" && (got.EventsBootstrapNode() != "n1" || got.QueueTrigger("shop", "orders").GetOnFailure().GetName() != "lost" || len(got.Sources("shop", "")) != 2) {
 		t.Fatal("the file lost a source or a trigger")
 	}
 }

@@ -190,10 +190,10 @@ func TestTheEventsGroupIsFoundedOnce(t *testing.T) {
 	l.no(foundEvents("n3"), clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "n3")
 	l.ok(foundEvents("n2"))
 	l.no(foundEvents("n1"), clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "n2")
-	if got := l.view().EventsFounder(); got != "n2" {
+	if got := l.view().EventsBootstrapNode(); got != "n2" {
 		t.Fatalf("node %q founds the events group, want n2", got)
 	}
-	if got := l.view().Refound("other").EventsFounder(); got != "" {
+	if got := l.view().Refound("other").EventsBootstrapNode(); got != "" {
 		t.Fatalf("a restored cluster has the founder %q of the old one", got)
 	}
 }

@@ -88,7 +88,7 @@ func (s *UsageSpan) toPB() *clusterpb.UsageSpan {
 
 // recordUsage counts a report once. A boot that is older than all those kept
 // counts as a repetition: it is too late to tell.
-func (d draft) recordUsage(op *clusterpb.RecordUsage, res *clusterpb.Result) *clusterpb.Refusal {
+func (d txn) recordUsage(op *clusterpb.RecordUsage, res *clusterpb.Result) *clusterpb.Refusal {
 	node := NodeID(op.GetNode())
 	if d.Member(node) == nil {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "node %q is not a member", node)
@@ -118,7 +118,7 @@ func (d draft) recordUsage(op *clusterpb.RecordUsage, res *clusterpb.Result) *cl
 }
 
 // markUsage notes the report and says whether it is new.
-func (d draft) markUsage(node NodeID, boot, seq uint64) bool {
+func (d txn) markUsage(node NodeID, boot, seq uint64) bool {
 	key := markKey(node, boot)
 	prefix := string(node) + "/"
 	if m, ok := d.marks.Get(key); ok {
@@ -147,7 +147,7 @@ func (d draft) markUsage(node NodeID, boot, seq uint64) bool {
 }
 
 // addUsage merges a span into the one of the same time and function.
-func (d draft) addUsage(s *UsageSpan) {
+func (d txn) addUsage(s *UsageSpan) {
 	key := usageKey(s)
 	if old, ok := d.usage.Get(key); ok {
 		s = &UsageSpan{Start: s.Start, Length: s.Length, Usage: sumUsage(old.Usage, s.Usage)}
@@ -157,7 +157,7 @@ func (d draft) addUsage(s *UsageSpan) {
 
 // ageUsage merges old hours into days and drops old days. Only the oldest spans
 // are looked at, so it costs nothing while nothing has aged.
-func (d draft) ageUsage() {
+func (d txn) ageUsage() {
 	hours, days := d.timeMs-keepHours.Milliseconds(), d.timeMs-keepDays.Milliseconds()
 	for s := range all(d.usage, "h") {
 		if millis(s.Start) >= hours {

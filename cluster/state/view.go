@@ -29,7 +29,7 @@ type View struct {
 	apps      *iradix.Tree[*App]
 	functions *iradix.Tree[*Function]
 	// retired holds the last number of functions that were deleted.
-	retired     *iradix.Tree[*retired]
+	retired     *iradix.Tree[*deletedFunction]
 	assignments *iradix.Tree[*Assignment]
 	// reservations holds those of functions whose live version reserves something.
 	reservations *iradix.Tree[*Reservation]
@@ -49,8 +49,8 @@ type View struct {
 	recent   *iradix.Tree[*outcome]
 }
 
-// retired remembers a deleted function.
-type retired struct {
+// deletedFunction remembers a deleted function.
+type deletedFunction struct {
 	key  FunctionKey
 	last VersionNumber
 }
@@ -62,7 +62,7 @@ func newView() *View {
 		removed:      iradix.New[*Tombstone](),
 		apps:         iradix.New[*App](),
 		functions:    iradix.New[*Function](),
-		retired:      iradix.New[*retired](),
+		retired:      iradix.New[*deletedFunction](),
 		assignments:  iradix.New[*Assignment](),
 		reservations: iradix.New[*Reservation](),
 		sources:      iradix.New[*clusterpb.Source](),
@@ -89,9 +89,9 @@ func (v *View) ClusterID() ClusterID { return v.clusterID }
 // FeatureLevel is the highest level of commands that may be proposed.
 func (v *View) FeatureLevel() uint32 { return v.level }
 
-// EventsFounder is the node that founds the events group, or has founded it; empty until
+// EventsBootstrapNode is the node that founds the events group, or has founded it; empty until
 // it is decided.
-func (v *View) EventsFounder() NodeID { return v.eventsFounder }
+func (v *View) EventsBootstrapNode() NodeID { return v.eventsFounder }
 
 // Function returns a function, or nil. It does not allocate.
 func (v *View) Function(app AppName, name FunctionName) *Function {
@@ -221,10 +221,10 @@ func (v *View) Digests() iter.Seq[string] {
 // false means that the version may not run there (now). Whether the node is
 // able to run it is Member.Eligible's answer, and whether it drains Member's,
 // not this one's. It does not allocate.
-func (v *View) Share(key VersionKey, node NodeID) (Place, bool) {
+func (v *View) Share(key VersionKey, node NodeID) (NodeShare, bool) {
 	ver := v.Version(key)
 	if ver == nil {
-		return Place{}, false
+		return NodeShare{}, false
 	}
 	a := v.Assignment(key)
 	if a != nil {
@@ -233,9 +233,9 @@ func (v *View) Share(key VersionKey, node NodeID) (Place, bool) {
 		}
 	}
 	if ver.Config.GetMax() > 0 || (a != nil && !a.Everywhere) {
-		return Place{}, false
+		return NodeShare{}, false
 	}
-	return Place{Node: node, Queue: int(ver.Config.GetQueue())}, true
+	return NodeShare{Node: node, Queue: int(ver.Config.GetQueue())}, true
 }
 
 // limits returns the limits of an app, of which an unknown one has none.

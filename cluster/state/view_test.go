@@ -101,7 +101,7 @@ func TestShareFollowsAssignmentAndMax(t *testing.T) {
 	}
 	l.ok(member("n1"))
 	l.ok(member("n2"))
-	a := &Assignment{Version: key("lim", 1), Places: []Place{{Node: "n2", Max: 1, Queue: 8}}}
+	a := &Assignment{Version: key("lim", 1), Places: []NodeShare{{Node: "n2", Max: 1, Queue: 8}}}
 	l.ok(putAssignment(a))
 	if p, ok := l.view().Share(key("lim", 1), "n2"); !ok || p.Max != 1 || p.Queue != 8 {
 		t.Fatalf("the share is %+v, %v", p, ok)
@@ -124,20 +124,20 @@ func TestAssignmentsAreCheckedAgainWhenApplied(t *testing.T) {
 	cases := []struct {
 		fn         string
 		everywhere bool
-		places     []Place
+		places     []NodeShare
 		words      string
 	}{
-		{"lim", false, []Place{{Node: "n1", Max: 3}, {Node: "n2", Max: 2}}, "more instances than max"},
-		{"lim", false, []Place{{Node: "n1", Max: 2, Queue: 5}, {Node: "n2", Max: 2, Queue: 4}}, "more waiting"},
-		{"lim", false, []Place{{Node: "n1", Max: 1, Queue: 9}}, "more waiting"},
-		{"lim", false, []Place{{Node: "n1", Max: 1}, {Node: "n1", Max: 1}}, "two places"},
-		{"lim", false, []Place{{Node: "n1"}}, "does not fit max"},
-		{"lim", false, []Place{{Node: "n1", Max: 1, Provisioned: 2}}, "more provisioned"},
+		{"lim", false, []NodeShare{{Node: "n1", Max: 3}, {Node: "n2", Max: 2}}, "more instances than max"},
+		{"lim", false, []NodeShare{{Node: "n1", Max: 2, Queue: 5}, {Node: "n2", Max: 2, Queue: 4}}, "more waiting"},
+		{"lim", false, []NodeShare{{Node: "n1", Max: 1, Queue: 9}}, "more waiting"},
+		{"lim", false, []NodeShare{{Node: "n1", Max: 1}, {Node: "n1", Max: 1}}, "two places"},
+		{"lim", false, []NodeShare{{Node: "n1"}}, "does not fit max"},
+		{"lim", false, []NodeShare{{Node: "n1", Max: 1, Provisioned: 2}}, "more provisioned"},
 		{"lim", true, nil, "everywhere"},
-		{"lim", false, []Place{{Node: "n9", Max: 1}}, "not a member"},
-		{"lim", false, []Place{{Node: "n3", Max: 1}}, "draining"},
-		{"lim", false, []Place{{Node: "pi", Max: 1}}, "cannot run it"},
-		{"free", true, []Place{{Node: "n1", Provisioned: 3}}, "more provisioned than the version asks for"},
+		{"lim", false, []NodeShare{{Node: "n9", Max: 1}}, "not a member"},
+		{"lim", false, []NodeShare{{Node: "n3", Max: 1}}, "draining"},
+		{"lim", false, []NodeShare{{Node: "pi", Max: 1}}, "cannot run it"},
+		{"free", true, []NodeShare{{Node: "n1", Provisioned: 3}}, "more provisioned than the version asks for"},
 		{"none", false, nil, "no such version"},
 	}
 	for _, c := range cases {
@@ -150,7 +150,7 @@ func TestAssignmentsAreCheckedAgainWhenApplied(t *testing.T) {
 			t.Errorf("%+v: a skipped assignment was stored", c.places)
 		}
 	}
-	good := &Assignment{Version: key("free", 1), Everywhere: true, Places: []Place{
+	good := &Assignment{Version: key("free", 1), Everywhere: true, Places: []NodeShare{
 		{Node: "n1", Queue: 128, Provisioned: 1}, {Node: "n2", Queue: 128, Provisioned: 1},
 	}}
 	if res := l.ok(putAssignment(good)); len(res.GetSkipped()) != 0 || !l.view().Assignment(key("free", 1)).Equal(good) {

@@ -39,14 +39,14 @@ func (v *View) repeated(id string) *clusterpb.Result {
 }
 
 // remember adds an outcome.
-func (d draft) remember(o *outcome) {
+func (d txn) remember(o *outcome) {
 	d.outcomes, _, _ = d.outcomes.Insert([]byte(o.id), o)
 	d.recent, _, _ = d.recent.Insert(appendBigEndian(nil, o.result.GetIndex()), o)
 }
 
 // forget drops outcomes that are too old or too many. It depends on state time
 // and the log alone, so all replicas forget alike.
-func (d draft) forget() {
+func (d txn) forget() {
 	for {
 		key, o, ok := d.recent.Root().Minimum()
 		if !ok || (d.recent.Len() <= windowCount && o.timeMs >= d.timeMs-windowTime.Milliseconds()) {

@@ -27,7 +27,7 @@ const (
 
 // Backup writes all queues, streams and items, as of a moment that is no earlier than the
 // call. Restore takes it. After an error the writer may have got a part.
-func (p *Plane) Backup(ctx context.Context, w io.Writer) error {
+func (p *Broker) Backup(ctx context.Context, w io.Writer) error {
 	for s := p.finder.search(); ; {
 		written := &counter{w: w}
 		_, err := s.next(ctx)
@@ -57,7 +57,7 @@ func (c *counter) Write(b []byte) (int, error) {
 }
 
 // copyFrom writes the state of a node, which must be the leader.
-func (p *Plane) copyFrom(ctx context.Context, node string, w io.Writer) error {
+func (p *Broker) copyFrom(ctx context.Context, node string, w io.Writer) error {
 	if node == string(p.cfg.Group.ID) {
 		return toStatus(p.copyOwn(ctx, w))
 	}
@@ -84,7 +84,7 @@ func (p *Plane) copyFrom(ctx context.Context, node string, w io.Writer) error {
 }
 
 // copyOwn writes this node's state if it leads.
-func (p *Plane) copyOwn(ctx context.Context, w io.Writer) error {
+func (p *Broker) copyOwn(ctx context.Context, w io.Writer) error {
 	l, err := p.leadership()
 	if err != nil {
 		return err
@@ -103,7 +103,7 @@ func (p *Plane) copyOwn(ctx context.Context, w io.Writer) error {
 // copies serves copies of the state to other nodes.
 type copies struct {
 	eventspb.UnimplementedCopiesServer
-	plane *Plane
+	plane *Broker
 }
 
 // Copy implements eventspb.CopiesServer.
@@ -147,7 +147,7 @@ func Restore(dir string, r io.Reader) error {
 
 // installRestored gives the group the state of a backup before anybody is served; false
 // means that the leadership ended meanwhile.
-func (p *Plane) installRestored(ctx context.Context) bool {
+func (p *Broker) installRestored(ctx context.Context) bool {
 	for {
 		err := p.tryInstall(ctx)
 		if err == nil {
@@ -165,7 +165,7 @@ func (p *Plane) installRestored(ctx context.Context) bool {
 	}
 }
 
-func (p *Plane) tryInstall(ctx context.Context) error {
+func (p *Broker) tryInstall(ctx context.Context) error {
 	path := filepath.Join(p.cfg.Group.Dir, restoreFile)
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {

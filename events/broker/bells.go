@@ -2,17 +2,17 @@ package broker
 
 import "sync"
 
-// bells wake those who wait for a stream's next record.
-type bells struct {
+// notifier wake those who wait for a stream's next record.
+type notifier struct {
 	mu    sync.Mutex
 	rings map[string]chan struct{}
 }
 
-func newBells() *bells { return &bells{rings: make(map[string]chan struct{})} }
+func newBells() *notifier { return &notifier{rings: make(map[string]chan struct{})} }
 
 // wait returns a channel that is closed at the next ring. Take it before reading, or a
 // record in between is missed.
-func (b *bells) wait(stream string) <-chan struct{} {
+func (b *notifier) wait(stream string) <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.rings[stream] == nil {
@@ -21,7 +21,7 @@ func (b *bells) wait(stream string) <-chan struct{} {
 	return b.rings[stream]
 }
 
-func (b *bells) ring(stream string) {
+func (b *notifier) ring(stream string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if ring := b.rings[stream]; ring != nil {
@@ -31,7 +31,7 @@ func (b *bells) ring(stream string) {
 }
 
 // ringAll is for changes that name no stream: items that expired.
-func (b *bells) ringAll() {
+func (b *notifier) ringAll() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, ring := range b.rings {

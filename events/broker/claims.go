@@ -20,9 +20,9 @@ const (
 	expiredReason = "expired"
 )
 
-// claim is one message that is out of reach: handed out, or about to be ended.
-type claim struct {
-	line    *line
+// messageLease is one message that is out of reach: handed out, or about to be ended.
+type messageLease struct {
+	line    *queueState
 	seq     uint64
 	attempt uint32
 	lost    uint32 // nodes that the message took along before
@@ -36,12 +36,12 @@ type claim struct {
 	ending bool
 }
 
-func (c *claim) pb() *eventspb.Claim {
+func (c *messageLease) pb() *eventspb.Claim {
 	return &eventspb.Claim{Queue: c.line.name, Seq: c.seq, Attempt: c.attempt}
 }
 
 // claimHeap has the claim that ends first at its top.
-type claimHeap []*claim
+type claimHeap []*messageLease
 
 var _ heap.Interface = (*claimHeap)(nil)
 
@@ -59,7 +59,7 @@ func (h claimHeap) Swap(i, j int) {
 
 // Push implements heap.Interface.
 func (h *claimHeap) Push(x any) {
-	c := x.(*claim)
+	c := x.(*messageLease)
 	c.place = len(*h)
 	*h = append(*h, c)
 }
@@ -75,14 +75,14 @@ func (h *claimHeap) Pop() any {
 }
 
 // hold notes that a message is out of reach.
-func (l *leases) hold(c *claim) {
+func (l *leases) hold(c *messageLease) {
 	c.line.claims[c.seq] = c
 	heap.Push(&l.ending, c)
 	l.shares.Hold(c.line.name, 1, l.now())
 }
 
 // drop forgets a claim. What its message or its key held back may come next.
-func (l *leases) drop(c *claim) {
+func (l *leases) drop(c *messageLease) {
 	if c.line.claims[c.seq] != c {
 		return
 	}
@@ -132,7 +132,7 @@ func (l *leases) renew(node string, req *eventspb.RenewRequest) *eventspb.RenewR
 }
 
 // adopt takes over a claim of an earlier leadership, or returns nil if it is void.
-func (l *leases) adopt(node string, held *eventspb.Held) *claim {
+func (l *leases) adopt(node string, held *eventspb.Held) *messageLease {
 	pb := held.GetClaim()
 	q := l.line(pb.GetQueue())
 	if q.claims[pb.GetSeq()] != nil {
@@ -144,7 +144,7 @@ func (l *leases) adopt(node string, held *eventspb.Held) *claim {
 		return nil
 	}
 	q.forget(pb.GetSeq())
-	c := &claim{
+	c := &messageLease{
 		line: q, seq: pb.GetSeq(), attempt: pb.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(), node: node,
 		until: l.now().Add(l.lasting(q.policy, 0, q.policy.Serve)),
 	}
@@ -158,9 +158,9 @@ func (l *leases) adopt(node string, held *eventspb.Held) *claim {
 // expire ends the claims that nobody renewed: another attempt, or a dead letter when
 // the message took too many nodes along.
 func (l *leases) expire(now time.Time) {
-	var over []*claim
+	var over []*messageLease
 	for len(l.ending) > 0 && !l.ending[0].until.After(now) {
-		c := heap.Pop(&l.ending).(*claim)
+		c := heap.Pop(&l.ending).(*messageLease)
 		if !c.ending {
 			over = append(over, c)
 		} else {
@@ -174,7 +174,7 @@ func (l *leases) expire(now time.Time) {
 }
 
 // lose ends the claim of a node that was lost.
-func (l *leases) lose(c *claim) {
+func (l *leases) lose(c *messageLease) {
 	s := &eventspb.Settle{Claim: c.pb(), Verdict: eventspb.Verdict_VERDICT_RETRY, Lost: true, Reason: "its node was lost"}
 	if c.node != "" {
 		s.Reason = "node " + c.node + " was lost with it"
@@ -194,7 +194,7 @@ func (l *leases) lose(c *claim) {
 
 // finish settles a message for the leader itself. Its claim stays until the log has the
 // answer, see learn; without one the state is asked after a while.
-func (l *leases) finish(c *claim, s *eventspb.Settle) {
+func (l *leases) finish(c *messageLease, s *eventspb.Settle) {
 	c.ending = true
 	c.until = l.now().Add(finishPause)
 	if c.place >= 0 {
@@ -211,7 +211,7 @@ const finishPause = 2 * time.Second
 
 // recheck drops a claim whose end was not heard of; if the message is still there, it
 // is looked at anew.
-func (l *leases) recheck(c *claim) {
+func (l *leases) recheck(c *messageLease) {
 	l.drop(c)
-	l.again(c.line, c.seq)
+	l.rescan(c.line, c.seq)
 }

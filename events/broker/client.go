@@ -24,10 +24,10 @@ const (
 // concurrent use.
 type Client struct {
 	finder *finder
-	held   *holdings
+	held   *localLeases
 	log    zerolog.Logger
 	// settles and others go separately, so that producers do not hold consumers up.
-	settles, others *outbox
+	settles, others *commitClient
 }
 
 var (

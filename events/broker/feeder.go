@@ -20,10 +20,10 @@ const (
 	feedPause = 200 * time.Millisecond
 )
 
-// feeder copies the records of streams to the queues that subscribe to them. What a
+// fanout copies the records of streams to the queues that subscribe to them. What a
 // queue wants is the policy's to say.
-type feeder struct {
-	machine *store.Machine
+type fanout struct {
+	machine *store.Store
 	policy  func(queue string) events.Policy
 	writer  *writer
 	stamp   func(*eventspb.Txn) *eventspb.Txn
@@ -37,33 +37,33 @@ type feeder struct {
 
 	// passed is how far subscriptions have come beyond what is written, because they
 	// wanted nothing. Owned by run.
-	passed map[pair]passage
+	passed map[pair]copyRange
 }
 
 // pair is a subscription's name.
 type pair struct{ stream, queue string }
 
-// passage is a way that a subscription went without leaving a mark: from what is
+// copyRange is a way that a subscription went without leaving a mark: from what is
 // written, to where. A replay changes what is written, and the passage is void.
-type passage struct{ from, to uint64 }
+type copyRange struct{ from, to uint64 }
 
-func newFeeder(l *leader) *feeder {
-	return &feeder{
+func newFeeder(l *leader) *fanout {
+	return &fanout{
 		machine: l.machine, policy: l.cfg.policy, writer: l.writer, report: l.leases.report,
 		stamp: func(txn *eventspb.Txn) *eventspb.Txn { txn.TimeUnixMs = l.cfg.clock.Now().UnixMilli(); return txn },
-		wake:  make(chan struct{}, 1), streams: make(map[string]bool), all: true, passed: make(map[pair]passage),
+		wake:  make(chan struct{}, 1), streams: make(map[string]bool), all: true, passed: make(map[pair]copyRange),
 	}
 }
 
-// stir says that a stream has new records.
-func (f *feeder) stir(stream string) {
+// notify says that a stream has new records.
+func (f *fanout) notify(stream string) {
 	f.mu.Lock()
 	f.streams[stream] = true
 	f.mu.Unlock()
 	signal(f.wake)
 }
 
-func (f *feeder) stirAll() {
+func (f *fanout) notifyAll() {
 	f.mu.Lock()
 	f.all = true
 	f.mu.Unlock()
@@ -72,7 +72,7 @@ func (f *feeder) stirAll() {
 
 // writeDown has the positions written that are only remembered, so that streams can be
 // trimmed.
-func (f *feeder) writeDown() {
+func (f *fanout) writeDown() {
 	f.mu.Lock()
 	f.all, f.settle = true, true
 	f.mu.Unlock()
@@ -88,7 +88,7 @@ func signal(wake chan struct{}) {
 }
 
 // run feeds until ctx ends.
-func (f *feeder) run(ctx context.Context) {
+func (f *fanout) run(ctx context.Context) {
 	for {
 		f.mu.Lock()
 		streams, all, settle := f.streams, f.all, f.settle
@@ -100,7 +100,7 @@ func (f *feeder) run(ctx context.Context) {
 					return
 				}
 				f.report(err)
-				f.stirAll()
+				f.notifyAll()
 				select {
 				case <-time.After(feedPause):
 				case <-ctx.Done():
@@ -117,7 +117,7 @@ func (f *feeder) run(ctx context.Context) {
 
 // step moves every subscription of the streams on by some records. If there are more,
 // it stirs the stream again.
-func (f *feeder) step(ctx context.Context, wanted func(stream string) bool, settle bool) error {
+func (f *fanout) step(ctx context.Context, wanted func(stream string) bool, settle bool) error {
 	subscriptions, err := f.machine.Subscriptions()
 	if err != nil {
 		return err
@@ -136,11 +136,11 @@ func (f *feeder) step(ctx context.Context, wanted func(stream string) bool, sett
 			continue
 		}
 		if feed.GetTo() < s.Last {
-			f.stir(s.Stream)
+			f.notify(s.Stream)
 		}
 		key := pair{s.Stream, s.Queue}
 		if len(feed.GetAccepted()) == 0 && !settle && feed.GetTo() < s.Position+feedBehind {
-			f.passed[key] = passage{s.Position, feed.GetTo()}
+			f.passed[key] = copyRange{s.Position, feed.GetTo()}
 			continue
 		}
 		delete(f.passed, key)
@@ -152,7 +152,7 @@ func (f *feeder) step(ctx context.Context, wanted func(stream string) bool, sett
 
 // reader returns a function that reads records once for all subscriptions that are at
 // the same position.
-func (f *feeder) reader() func(stream string, from uint64) ([]*eventspb.Record, uint64, error) {
+func (f *fanout) reader() func(stream string, from uint64) ([]*eventspb.Record, uint64, error) {
 	type place struct {
 		stream string
 		from   uint64
@@ -176,7 +176,7 @@ func (f *feeder) reader() func(stream string, from uint64) ([]*eventspb.Record, 
 }
 
 // feed returns the next step of a subscription, or nil if there is none to make.
-func (f *feeder) feed(s store.Subscription, read func(string, uint64) ([]*eventspb.Record, uint64, error)) (*eventspb.Feed, error) {
+func (f *fanout) feed(s store.Subscription, read func(string, uint64) ([]*eventspb.Record, uint64, error)) (*eventspb.Feed, error) {
 	from := s.Position
 	if p := f.passed[pair{s.Stream, s.Queue}]; p.from == from && p.to > from {
 		from = p.to

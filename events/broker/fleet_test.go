@@ -43,7 +43,7 @@ type plan struct {
 
 // member is a running plane.
 type member struct {
-	*broker.Plane
+	*broker.Broker
 	stop context.CancelFunc
 	done chan struct{} // closed when Run has returned
 }
@@ -95,7 +95,7 @@ func (f *fleet) awaitVoters(want int) {
 // open is called with each cluster before it runs.
 func (f *fleet) open(c *cluster.Cluster) {
 	cfg := broker.Config{
-		Group: c.GroupConfig("events"), Policy: f.policy, Founds: c.FoundsEvents, Clock: clock.System{},
+		Group: c.GroupConfig("events"), Policy: f.policy, Founds: c.BootstrapsEvents, Clock: clock.System{},
 		Live: func() (live []string) {
 			for _, p := range c.Peers() {
 				if p.Alive {
@@ -130,7 +130,7 @@ func (f *fleet) open(c *cluster.Cluster) {
 	}
 	p.Register(c)
 	ctx, stop := context.WithCancel(context.Background())
-	m := &member{Plane: p, stop: stop, done: make(chan struct{})}
+	m := &member{Broker: p, stop: stop, done: make(chan struct{})}
 	f.mu.Lock()
 	f.planes[c.ID()] = m
 	f.mu.Unlock()

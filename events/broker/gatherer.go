@@ -20,9 +20,9 @@ const (
 // errClosed is what those get who come too late.
 var errClosed = fmt.Errorf("%w: this way to it is closed", events.ErrUnavailable)
 
-// gatherer makes batches of what comes: while one is on its way, the next one grows. That
+// batcher makes batches of what comes: while one is on its way, the next one grows. That
 // is what makes a synced write cheap, so another one leaves meanwhile only if it is full.
-type gatherer[T any] struct {
+type batcher[T any] struct {
 	// carry takes a batch where it belongs. It may run several times at once.
 	carry func(batch []T)
 	wg    sync.WaitGroup // the flights
@@ -41,7 +41,7 @@ type sized[T any] struct {
 }
 
 // add takes something, or says why not.
-func (g *gatherer[T]) add(x sized[T]) error {
+func (g *batcher[T]) add(x sized[T]) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.closed {
@@ -60,14 +60,14 @@ func (g *gatherer[T]) add(x sized[T]) error {
 }
 
 // fly carries one batch after another until none is due.
-func (g *gatherer[T]) fly() {
+func (g *batcher[T]) fly() {
 	for batch := g.take(); len(batch) > 0; batch = g.take() {
 		g.carry(batch)
 	}
 }
 
 // take removes the next batch from what waits. When there is none, the flight ends.
-func (g *gatherer[T]) take() (batch []T) {
+func (g *batcher[T]) take() (batch []T) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if len(g.waiting) == 0 || g.flying > 1 && g.bytes < batchBytes {
@@ -88,7 +88,7 @@ func (g *gatherer[T]) take() (batch []T) {
 }
 
 // close refuses more. What was taken is carried on; see wg.
-func (g *gatherer[T]) close() {
+func (g *batcher[T]) close() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.closed = true

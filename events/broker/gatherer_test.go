@@ -29,7 +29,7 @@ func TestBatchesGrowWhileOthersAreOnTheirWay(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				batches, arrive := make(chan []int, 10), make(chan struct{})
-				g := &gatherer[int]{carry: func(batch []int) {
+				g := &batcher[int]{carry: func(batch []int) {
 					batches <- batch
 					<-arrive
 				}}
@@ -63,7 +63,7 @@ func TestGathererHoldsOnlySoMuch(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		arrive := make(chan struct{})
-		g := &gatherer[int]{carry: func([]int) { <-arrive }}
+		g := &batcher[int]{carry: func([]int) { <-arrive }}
 		add := func(when string, want error, size int) {
 			t.Helper()
 			if err := g.add(sized[int]{size: size}); !errors.Is(err, want) {

@@ -16,8 +16,8 @@ import (
 // grantBytes bounds what is handed out in one answer.
 const grantBytes = 1 << 20
 
-// asker is a node that waits for work.
-type asker struct {
+// leaseRequest is a node that waits for work.
+type leaseRequest struct {
 	node  string
 	queue string // empty means any that is served
 	// room is how many messages it takes, and batches how many batches.
@@ -30,7 +30,7 @@ type asker struct {
 
 // lease hands out messages, waiting for some.
 func (l *leases) lease(ctx context.Context, node string, req *eventspb.LeaseRequest) ([]*eventspb.Batch, error) {
-	a := &asker{
+	a := &leaseRequest{
 		node: node, queue: req.GetQueue(), room: max(int(req.GetMax()), 1), batches: int(req.GetBatches()),
 		lease: time.Duration(req.GetLeaseMs()) * time.Millisecond, answer: make(chan []*eventspb.Batch, 1),
 	}
@@ -55,7 +55,7 @@ func (l *leases) lease(ctx context.Context, node string, req *eventspb.LeaseRequ
 	}
 	left := make(chan struct{})
 	l.post(func() {
-		l.askers = slices.DeleteFunc(l.askers, func(b *asker) bool { return a == b })
+		l.askers = slices.DeleteFunc(l.askers, func(b *leaseRequest) bool { return a == b })
 		if ctx.Err() != nil {
 			l.takeBack(a)
 		}
@@ -75,7 +75,7 @@ func (l *leases) lease(ctx context.Context, node string, req *eventspb.LeaseRequ
 }
 
 // takeBack ends the claims of an asker that went away before it got them.
-func (l *leases) takeBack(a *asker) {
+func (l *leases) takeBack(a *leaseRequest) {
 	select {
 	case got := <-a.answer:
 		for _, b := range got {
@@ -84,7 +84,7 @@ func (l *leases) takeBack(a *asker) {
 				if c := q.claims[d.GetClaim().GetSeq()]; c != nil && c.attempt == d.GetClaim().GetAttempt() {
 					l.journal.ended(d.GetClaim())
 					l.drop(c)
-					l.again(q, c.seq)
+					l.rescan(q, c.seq)
 				}
 			}
 		}
@@ -114,7 +114,7 @@ func (l *leases) serve(now time.Time) (early bool) {
 		}
 	}
 	l.report(l.journal.write(l.atWork)) // before anybody gets what may end this process
-	l.askers = slices.DeleteFunc(l.askers, func(a *asker) bool {
+	l.askers = slices.DeleteFunc(l.askers, func(a *leaseRequest) bool {
 		if len(a.got) == 0 {
 			return false
 		}
@@ -126,7 +126,7 @@ func (l *leases) serve(now time.Time) (early bool) {
 
 // nextBatch returns the next batch for an asker: of the queue that it names, or of the
 // one that has had the least of all nodes' time.
-func (l *leases) nextBatch(a *asker, now time.Time) (b *eventspb.Batch, early bool) {
+func (l *leases) nextBatch(a *leaseRequest, now time.Time) (b *eventspb.Batch, early bool) {
 	if a.queue != "" {
 		return l.batch(l.line(a.queue), a, now)
 	}
@@ -150,7 +150,7 @@ func (l *leases) nextBatch(a *asker, now time.Time) (b *eventspb.Batch, early bo
 }
 
 // batch hands messages of a queue out, if there are any that may go.
-func (l *leases) batch(q *line, a *asker, now time.Time) (b *eventspb.Batch, early bool) {
+func (l *leases) batch(q *queueState, a *leaseRequest, now time.Time) (b *eventspb.Batch, early bool) {
 	n := a.room
 	if a.queue == "" {
 		n = min(n, max(q.policy.Batch, 1))
@@ -180,7 +180,7 @@ func (l *leases) batch(q *line, a *asker, now time.Time) (b *eventspb.Batch, ear
 		}
 		size := proto.Size(s.GetMessage())
 		q.ready, q.bytes = q.ready[1:], q.bytes-size
-		c := &claim{
+		c := &messageLease{
 			line: q, seq: s.GetSeq(), attempt: s.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(),
 			node: a.node, until: until,
 		}
@@ -201,7 +201,7 @@ func (l *leases) batch(q *line, a *asker, now time.Time) (b *eventspb.Batch, ear
 }
 
 // gathers reports whether a batch should wait for more messages.
-func (l *leases) gathers(q *line, n int, now time.Time) bool {
+func (l *leases) gathers(q *queueState, n int, now time.Time) bool {
 	if len(q.ready) == 0 || q.full(n) {
 		q.since = time.Time{}
 		return false

@@ -9,8 +9,8 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// holdings are the claims that this node has.
-type holdings struct {
+// localLeases are the claims that this node has.
+type localLeases struct {
 	// more wakes the renewal: the first claim has come. Capacity 1.
 	more chan struct{}
 
@@ -18,32 +18,32 @@ type holdings struct {
 	// term is the newest leadership that was told what is here. What an older one hands
 	// out comes too late: the new one does not know of it.
 	term uint64
-	held map[spot]*held
+	held map[messageRef]*localLease
 }
 
-// spot is a message's place.
-type spot struct {
+// messageRef is a message's place.
+type messageRef struct {
 	queue string
 	seq   uint64
 }
 
-// held is one claim.
-type held struct {
+// localLease is one claim.
+type localLease struct {
 	claim *eventspb.Claim
 	// until is when the claim ends; zero if it is renewed as long as it is here.
 	until time.Time
 	void  context.CancelCauseFunc // nil with until
 }
 
-func newHoldings() *holdings {
-	return &holdings{more: make(chan struct{}, 1), held: make(map[spot]*held)}
+func newHoldings() *localLeases {
+	return &localLeases{more: make(chan struct{}, 1), held: make(map[messageRef]*localLease)}
 }
 
-func spotOf(c *eventspb.Claim) spot { return spot{c.GetQueue(), c.GetSeq()} }
+func spotOf(c *eventspb.Claim) messageRef { return messageRef{c.GetQueue(), c.GetSeq()} }
 
 // take accepts what a leadership handed out; renewed says that this node keeps the
 // claims. It returns nil if the leadership is over.
-func (h *holdings) take(res *eventspb.LeaseResponse, renewed bool) []*events.Work {
+func (h *localLeases) take(res *eventspb.LeaseResponse, renewed bool) []*events.Work {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if res.GetTerm() < h.term {
@@ -53,7 +53,7 @@ func (h *holdings) take(res *eventspb.LeaseResponse, renewed bool) []*events.Wor
 	for _, b := range res.GetBatches() {
 		w := &events.Work{Queue: b.GetQueue()}
 		for _, d := range b.GetDeliveries() {
-			task, one := &events.Task{Delivery: d}, &held{claim: d.GetClaim()}
+			task, one := &events.Task{Delivery: d}, &localLease{claim: d.GetClaim()}
 			if renewed {
 				task.Void, one.void = context.WithCancelCause(context.Background())
 			} else {
@@ -70,7 +70,7 @@ func (h *holdings) take(res *eventspb.LeaseResponse, renewed bool) []*events.Wor
 
 // tell returns all claims to a new leader, and takes nothing from older ones from then
 // on.
-func (h *holdings) tell(term uint64) []*eventspb.Held {
+func (h *localLeases) tell(term uint64) []*eventspb.Held {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.term = max(h.term, term)
@@ -87,7 +87,7 @@ func (h *holdings) tell(term uint64) []*eventspb.Held {
 }
 
 // sweepLocked forgets claims whose time is over.
-func (h *holdings) sweepLocked() {
+func (h *localLeases) sweepLocked() {
 	now := time.Now()
 	for s, one := range h.held {
 		if !one.until.IsZero() && one.until.Before(now) {
@@ -97,7 +97,7 @@ func (h *holdings) sweepLocked() {
 }
 
 // renewals returns the claims that are to be renewed, and whether there are any others.
-func (h *holdings) renewals() (claims []*eventspb.Claim, others bool) {
+func (h *localLeases) renewals() (claims []*eventspb.Claim, others bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.sweepLocked()
@@ -112,7 +112,7 @@ func (h *holdings) renewals() (claims []*eventspb.Claim, others bool) {
 }
 
 // extend notes that a claim lasts longer.
-func (h *holdings) extend(c *eventspb.Claim, until time.Time) {
+func (h *localLeases) extend(c *eventspb.Claim, until time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if one := h.held[spotOf(c)]; one != nil && one.claim.GetAttempt() == c.GetAttempt() && !one.until.IsZero() {
@@ -121,7 +121,7 @@ func (h *holdings) extend(c *eventspb.Claim, until time.Time) {
 }
 
 // drop forgets claims that are over, and tells those who work on them why.
-func (h *holdings) drop(cause error, claims ...*eventspb.Claim) {
+func (h *localLeases) drop(cause error, claims ...*eventspb.Claim) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, c := range claims {
@@ -138,7 +138,7 @@ func (h *holdings) drop(cause error, claims ...*eventspb.Claim) {
 
 // cancel tells those who work on a message that somebody wants them to stop. The claim
 // stays theirs.
-func (h *holdings) cancel(claims ...*eventspb.Claim) {
+func (h *localLeases) cancel(claims ...*eventspb.Claim) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, c := range claims {

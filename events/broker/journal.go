@@ -45,7 +45,7 @@ func openJournal(path string) (*journal, []*eventspb.Claim, error) {
 // readJournal returns the claims that were handed out and not given back. The last one may
 // be cut off.
 func readJournal(data []byte) []*eventspb.Claim {
-	open := make(map[spot]*eventspb.Claim)
+	open := make(map[messageRef]*eventspb.Claim)
 	for r := bytes.NewReader(data); ; {
 		h := &eventspb.Held{}
 		if protodelim.UnmarshalFrom(r, h) != nil {

@@ -34,18 +34,18 @@ type leaderConfig struct {
 // nothing of Raft.
 type leader struct {
 	cfg      leaderConfig
-	machine  *store.Machine
+	machine  *store.Store
 	proposer proposer
 	writer   *writer
 	leases   *leases
-	feeder   *feeder
-	bells    *bells
+	fanout   *fanout
+	notifier *notifier
 }
 
-func newLeader(cfg leaderConfig, m *store.Machine, p proposer) *leader {
-	l := &leader{cfg: cfg, machine: m, proposer: p, writer: newWriter(p), bells: newBells()}
+func newLeader(cfg leaderConfig, m *store.Store, p proposer) *leader {
+	l := &leader{cfg: cfg, machine: m, proposer: p, writer: newWriter(p), notifier: newBells()}
 	l.leases = newLeases(l)
-	l.feeder = newFeeder(l)
+	l.fanout = newFeeder(l)
 	return l
 }
 
@@ -54,7 +54,7 @@ func (l *leader) run(ctx context.Context) {
 	var tasks sync.WaitGroup
 	l.leases.ctx = ctx
 	tasks.Go(func() { l.leases.run(ctx) })
-	tasks.Go(func() { l.feeder.run(ctx) })
+	tasks.Go(func() { l.fanout.run(ctx) })
 	tasks.Go(func() { l.keepUp(ctx) })
 	l.cfg.recover(ctx, func(node string, held []*eventspb.Held) {
 		l.leases.post(func() {
@@ -69,22 +69,22 @@ func (l *leader) run(ctx context.Context) {
 	tasks.Wait()
 }
 
-// learn takes note of applied transactions, see leases.learn.
-func (l *leader) learn(txns []*eventspb.Txn, results []*eventspb.TxnResult) {
-	l.leases.post(func() { l.leases.learn(txns, results) })
+// onApplied takes note of applied transactions, see leases.learn.
+func (l *leader) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnResult) {
+	l.leases.post(func() { l.leases.onApplied(txns, results) })
 	for i, txn := range txns {
 		if results[i].GetOutcome() == nil {
 			continue
 		}
-		for _, stream := range told(txn) {
-			l.bells.ring(stream)
-			l.feeder.stir(stream)
+		for _, stream := range changedStreams(txn) {
+			l.notifier.ring(stream)
+			l.fanout.notify(stream)
 		}
 	}
 }
 
-// told returns the streams that a transaction added records to.
-func told(txn *eventspb.Txn) (streams []string) {
+// changedStreams returns the streams that a transaction added records to.
+func changedStreams(txn *eventspb.Txn) (streams []string) {
 	for _, a := range txn.GetAppends() {
 		if a.GetStream() != "" {
 			streams = append(streams, a.GetStream())
@@ -109,16 +109,16 @@ func told(txn *eventspb.Txn) (streams []string) {
 // policiesChanged has the policies looked at again.
 func (l *leader) policiesChanged() {
 	l.leases.post(l.leases.refresh)
-	l.feeder.stirAll()
+	l.fanout.notifyAll()
 }
 
 // commit applies transactions that nodes sent.
 func (l *leader) commit(ctx context.Context, txns []*eventspb.Txn) ([]*eventspb.TxnResult, error) {
 	own := make([]*eventspb.Txn, len(txns))
 	for i, txn := range txns {
-		own[i] = l.own(txn)
+		own[i] = l.sanitize(txn)
 		if len(txn.GetPurges()) > 0 {
-			thaw, err := l.freeze(ctx, own[i])
+			thaw, err := l.pauseDelivery(ctx, own[i])
 			if err != nil {
 				return nil, err
 			}
@@ -128,9 +128,9 @@ func (l *leader) commit(ctx context.Context, txns []*eventspb.Txn) ([]*eventspb.
 	return l.writer.commit(ctx, own...)
 }
 
-// own is a transaction with the leader's clock and without what only leaders may do.
+// sanitize is a transaction with the leader's clock and without what only leaders may do.
 // What it holds is shared, and not changed.
-func (l *leader) own(txn *eventspb.Txn) *eventspb.Txn {
+func (l *leader) sanitize(txn *eventspb.Txn) *eventspb.Txn {
 	return &eventspb.Txn{
 		Conditions: txn.GetConditions(), Settles: txn.GetSettles(), Puts: txn.GetPuts(), Deletes: txn.GetDeletes(),
 		Appends: txn.GetAppends(), Subscribes: txn.GetSubscribes(), Unsubscribes: txn.GetUnsubscribes(),
@@ -139,11 +139,11 @@ func (l *leader) own(txn *eventspb.Txn) *eventspb.Txn {
 	}
 }
 
-// freeze keeps messages that a transaction purges from being handed out meanwhile, and
+// pauseDelivery keeps messages that a transaction purges from being handed out meanwhile, and
 // leaves those out that are at work.
-func (l *leader) freeze(ctx context.Context, txn *eventspb.Txn) (thaw func(), err error) {
+func (l *leader) pauseDelivery(ctx context.Context, txn *eventspb.Txn) (thaw func(), err error) {
 	purges := make([]*eventspb.Purge, len(txn.GetPurges()))
-	var frozen []*line
+	var frozen []*queueState
 	thaw = func() {
 		l.leases.post(func() {
 			for _, q := range frozen {
@@ -161,7 +161,7 @@ func (l *leader) freeze(ctx context.Context, txn *eventspb.Txn) (thaw func(), er
 			q := l.leases.line(p.GetQueue())
 			q.frozen++
 			frozen = append(frozen, q)
-			purges[i] = spare(p, q.claims)
+			purges[i] = withoutLeased(p, q.claims)
 		}
 	})
 	if err != nil {
@@ -172,8 +172,8 @@ func (l *leader) freeze(ctx context.Context, txn *eventspb.Txn) (thaw func(), er
 	return thaw, nil
 }
 
-// spare returns a purge without the messages that are at work.
-func spare(p *eventspb.Purge, claims map[uint64]*claim) *eventspb.Purge {
+// withoutLeased returns a purge without the messages that are at work.
+func withoutLeased(p *eventspb.Purge, claims map[uint64]*messageLease) *eventspb.Purge {
 	own := &eventspb.Purge{Queue: p.GetQueue()}
 	if len(p.GetSeqs()) == 0 {
 		for seq := range claims {
@@ -243,7 +243,7 @@ func (l *leader) read(ctx context.Context, req *eventspb.ReadRequest) (*eventspb
 	wait := time.NewTimer(min(time.Duration(req.GetWaitMs())*time.Millisecond, events.WaitMax))
 	defer wait.Stop()
 	for {
-		rung := l.bells.wait(req.GetStream())
+		rung := l.notifier.wait(req.GetStream())
 		records, next, err := l.machine.Records(req.GetStream(), from, max(int(req.GetMax()), 1), grantBytes)
 		if err != nil || len(records) > 0 {
 			return &eventspb.ReadResponse{Records: records, Next: next}, err

@@ -2,9 +2,9 @@ package broker
 
 import "github.com/covey-dev/covey/events/eventspb"
 
-// learn takes note of applied transactions. It is called in the order of the log,
+// onApplied takes note of applied transactions. It is called in the order of the log,
 // before anybody hears of the results.
-func (l *leases) learn(txns []*eventspb.Txn, results []*eventspb.TxnResult) {
+func (l *leases) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnResult) {
 	for i, txn := range txns {
 		if r := results[i].GetRefusal(); r != nil {
 			l.refused(txn, r)
@@ -105,5 +105,5 @@ func (l *leases) settled(s *eventspb.Settle) {
 	if ms := s.GetNotBeforeUnixMs(); ms != 0 {
 		l.expect(ms)
 	}
-	l.again(q, seq)
+	l.rescan(q, seq)
 }

@@ -21,7 +21,7 @@ import (
 // holding anybody up. All others send it functions. Those who apply the log do so
 // before a change is answered, so whoever has heard of a change finds it respected.
 type leases struct {
-	machine *store.Machine
+	machine *store.Store
 	policy  func(queue string) events.Policy
 	writer  *writer
 	now     func() time.Time
@@ -38,14 +38,14 @@ type leases struct {
 	ended bool
 
 	// Owned by run.
-	lines map[string]*line
+	lines map[string]*queueState
 	// active are served queues that may have something to hand out.
-	active map[string]*line
+	active map[string]*queueState
 	shares fairshare.Shares[string]
-	askers []*asker
+	askers []*leaseRequest
 	ending claimHeap
 	// gathering are queues whose batch waits for more.
-	gathering map[string]*line
+	gathering map[string]*queueState
 	// due is how far messages with a time were looked at, next when there are more.
 	due  store.DuePoint
 	next int64
@@ -68,7 +68,7 @@ func newLeases(l *leader) *leases {
 		machine: l.machine, policy: l.cfg.policy, writer: l.writer, now: l.cfg.clock.Now, log: l.cfg.log, counts: l.cfg.counts,
 		path: l.cfg.journal,
 		wake: make(chan struct{}, 1), done: make(chan struct{}),
-		lines: make(map[string]*line), active: make(map[string]*line), gathering: make(map[string]*line),
+		lines: make(map[string]*queueState), active: make(map[string]*queueState), gathering: make(map[string]*queueState),
 	}
 }
 
@@ -121,7 +121,7 @@ func (l *leases) run(ctx context.Context) {
 		}
 		now := l.now()
 		l.expire(now)
-		l.ripen(now)
+		l.releaseDelayed(now)
 		l.gathered(now)
 		early := l.serve(now)
 		timer.Reset(l.pause(now))
@@ -198,14 +198,14 @@ func (l *leases) refresh() {
 }
 
 // activate says that a queue may have something to hand out.
-func (l *leases) activate(q *line) {
+func (l *leases) activate(q *queueState) {
 	if q.policy.Serve && l.lines[q.name] == q { // or it was dropped
 		l.active[q.name] = q
 	}
 }
 
-// ripen finds the messages whose time has come.
-func (l *leases) ripen(now time.Time) {
+// releaseDelayed finds the messages whose time has come.
+func (l *leases) releaseDelayed(now time.Time) {
 	if now.UnixMilli() < l.due.Ms-1 {
 		// The clock was set back: what was due a moment ago is not any more.
 		l.due = store.DuePoint{Ms: now.UnixMilli() + 1}
@@ -218,7 +218,7 @@ func (l *leases) ripen(now time.Time) {
 		found, err := l.machine.Due(now.UnixMilli(), l.due, lookTurn)
 		l.report(err)
 		for _, d := range found {
-			l.again(l.line(d.Queue), d.Seq)
+			l.rescan(l.line(d.Queue), d.Seq)
 			l.due = d
 		}
 		if len(found) < lookTurn {

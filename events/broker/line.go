@@ -17,9 +17,9 @@ const (
 	lookMax, lookTurn = 32, 2048
 )
 
-// line is what the leader knows about one queue: who has what, and what comes next.
+// queueState is what the leader knows about one queue: who has what, and what comes next.
 // Messages are read when somebody wants them, so that a long queue costs no memory.
-type line struct {
+type queueState struct {
 	name   string
 	policy events.Policy
 	// old is the last message that the leadership found. See leases.open.
@@ -34,7 +34,7 @@ type line struct {
 	// ready are messages that can be handed out.
 	ready  []*eventspb.Stored
 	bytes  int // of ready
-	claims map[uint64]*claim
+	claims map[uint64]*messageLease
 	// since is when the first of a batch began to wait for more; zero if none does.
 	since time.Time
 	// keyed says that messages with a key were seen.
@@ -44,17 +44,17 @@ type line struct {
 }
 
 // line returns what is known about a queue, which is little for a new one.
-func (l *leases) line(name string) *line {
+func (l *leases) line(name string) *queueState {
 	q := l.lines[name]
 	if q == nil {
-		q = &line{name: name, policy: l.policy(name), more: true, claims: make(map[uint64]*claim)}
+		q = &queueState{name: name, policy: l.policy(name), more: true, claims: make(map[uint64]*messageLease)}
 		l.lines[name] = q
 	}
 	return q
 }
 
 // restart has all messages looked at again that may be handed out.
-func (l *leases) restart(q *line) {
+func (l *leases) restart(q *queueState) {
 	q.cursor, q.more, q.back, q.ready, q.bytes = 0, true, nil, nil, 0
 	if !l.open {
 		q.cursor = q.old
@@ -63,7 +63,7 @@ func (l *leases) restart(q *line) {
 }
 
 // forget removes a message from those that can be handed out.
-func (q *line) forget(seq uint64) {
+func (q *queueState) forget(seq uint64) {
 	i := slices.IndexFunc(q.ready, func(s *eventspb.Stored) bool { return s.GetSeq() == seq })
 	if i >= 0 {
 		q.bytes -= proto.Size(q.ready[i].GetMessage())
@@ -71,8 +71,8 @@ func (q *line) forget(seq uint64) {
 	}
 }
 
-// again has a message looked at once more.
-func (l *leases) again(q *line, seq uint64) {
+// rescan has a message looked at once more.
+func (l *leases) rescan(q *queueState, seq uint64) {
 	if seq <= q.cursor && (l.open || seq > q.old) {
 		heap.Push(&q.back, seq)
 	}
@@ -80,34 +80,34 @@ func (l *leases) again(q *line, seq uint64) {
 }
 
 // unblock has the first message of a key looked at.
-func (l *leases) unblock(q *line, key string) {
+func (l *leases) unblock(q *queueState, key string) {
 	if key == "" {
 		return
 	}
 	seq, ok, err := l.machine.Head(q.name, key)
 	l.report(err)
 	if ok {
-		l.again(q, seq)
+		l.rescan(q, seq)
 	}
 }
 
 // full reports whether there is enough for a batch of n.
-func (q *line) full(n int) bool { return len(q.ready) >= n || q.bytes >= grantBytes }
+func (q *queueState) full(n int) bool { return len(q.ready) >= n || q.bytes >= grantBytes }
 
 // fill reads until n messages can be handed out, or there are no more. It reports
 // whether it stopped early, to give others their turn.
-func (l *leases) fill(q *line, n int, now time.Time) (early bool) {
+func (l *leases) fill(q *queueState, n int, now time.Time) (early bool) {
 	for looked := 0; !q.full(n); {
 		if looked >= lookTurn {
 			return true
 		}
-		found := l.look(q)
+		found := l.scan(q)
 		if len(found) == 0 && len(q.back) == 0 && !q.more {
 			return false
 		}
 		looked += max(len(found), 1)
 		for _, s := range found {
-			if l.fit(q, s, now) {
+			if l.deliverable(q, s, now) {
 				q.ready = append(q.ready, s)
 				q.bytes += proto.Size(s.GetMessage())
 			}
@@ -116,8 +116,8 @@ func (l *leases) fill(q *line, n int, now time.Time) (early bool) {
 	return false
 }
 
-// look reads some messages that may be fit.
-func (l *leases) look(q *line) []*eventspb.Stored {
+// scan reads some messages that may be fit.
+func (l *leases) scan(q *queueState) []*eventspb.Stored {
 	if len(q.back) > 0 {
 		s, err := l.machine.Message(q.name, heap.Pop(&q.back).(uint64))
 		l.report(err)
@@ -139,9 +139,9 @@ func (l *leases) look(q *line) []*eventspb.Stored {
 	return found
 }
 
-// fit reports whether a message can be handed out now. What is not fit comes back by
+// deliverable reports whether a message can be handed out now. What is not fit comes back by
 // itself: see ripen, unblock and learn.
-func (l *leases) fit(q *line, s *eventspb.Stored, now time.Time) bool {
+func (l *leases) deliverable(q *queueState, s *eventspb.Stored, now time.Time) bool {
 	ms := now.UnixMilli()
 	if q.claims[s.GetSeq()] != nil || s.GetNotBeforeUnixMs() > ms {
 		return false
@@ -151,7 +151,7 @@ func (l *leases) fit(q *line, s *eventspb.Stored, now time.Time) bool {
 	}
 	key := s.GetMessage().GetKey()
 	if e := s.GetMessage().GetExpiresUnixMs(); e != 0 && e <= ms {
-		l.bury(q, s)
+		l.deadLetter(q, s)
 		return false
 	}
 	if key == "" {
@@ -163,9 +163,9 @@ func (l *leases) fit(q *line, s *eventspb.Stored, now time.Time) bool {
 	return ok && head == s.GetSeq()
 }
 
-// bury makes a message whose time is over a dead letter.
-func (l *leases) bury(q *line, s *eventspb.Stored) {
-	c := &claim{line: q, seq: s.GetSeq(), attempt: s.GetAttempt(), key: s.GetMessage().GetKey(), until: l.now()}
+// deadLetter makes a message whose time is over a dead letter.
+func (l *leases) deadLetter(q *queueState, s *eventspb.Stored) {
+	c := &messageLease{line: q, seq: s.GetSeq(), attempt: s.GetAttempt(), key: s.GetMessage().GetKey(), until: l.now()}
 	l.hold(c)
 	l.finish(c, &eventspb.Settle{Claim: c.pb(), Verdict: eventspb.Verdict_VERDICT_DEAD, Reason: expiredReason})
 }

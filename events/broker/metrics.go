@@ -10,16 +10,16 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// depths are how full queues are, told by the leader when somebody asks.
-type depths struct {
-	plane            *Plane
+// depthCollector are how full queues are, told by the leader when somebody asks.
+type depthCollector struct {
+	plane            *Broker
 	messages, oldest *prometheus.Desc
 }
 
-var _ prometheus.Collector = (*depths)(nil)
+var _ prometheus.Collector = (*depthCollector)(nil)
 
-func newDepths(p *Plane) *depths {
-	return &depths{
+func newDepths(p *Broker) *depthCollector {
+	return &depthCollector{
 		plane:    p,
 		messages: prometheus.NewDesc("covey_events_messages", "Messages of a queue, by place. Told by the events leader.", []string{"queue", "place"}, nil),
 		oldest:   prometheus.NewDesc("covey_events_oldest_seconds", "Age of the oldest message that is not dead.", []string{"queue"}, nil),
@@ -27,14 +27,14 @@ func newDepths(p *Plane) *depths {
 }
 
 // Describe implements prometheus.Collector.
-func (d *depths) Describe(ch chan<- *prometheus.Desc) {
+func (d *depthCollector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- d.messages
 	ch <- d.oldest
 }
 
 // Collect implements prometheus.Collector. Of more queues than countsMax the fullest have
 // numbers of their own.
-func (d *depths) Collect(ch chan<- prometheus.Metric) {
+func (d *depthCollector) Collect(ch chan<- prometheus.Metric) {
 	l := d.plane.leading.Load()
 	if l == nil {
 		return
@@ -64,12 +64,12 @@ func (d *depths) Collect(ch chan<- prometheus.Metric) {
 func total(q *eventspb.QueueInfo) uint64 { return q.GetReady() + q.GetDelayed() + q.GetDead() }
 
 // collectors are all metrics of the plane that are not the group's own.
-func (p *Plane) collectors() []prometheus.Collector {
+func (p *Broker) collectors() []prometheus.Collector {
 	return []prometheus.Collector{p.counts.deliveries, p.counts.retries, p.counts.dead, p.gauges}
 }
 
 // registerMetrics registers with the group's registerer, if there is one.
-func (p *Plane) registerMetrics() error {
+func (p *Broker) registerMetrics() error {
 	p.gauges = newDepths(p)
 	if p.cfg.Group.Registerer == nil {
 		return nil
@@ -81,7 +81,7 @@ func (p *Plane) registerMetrics() error {
 	return errors.Join(errs...)
 }
 
-func (p *Plane) unregisterMetrics() {
+func (p *Broker) unregisterMetrics() {
 	if p.cfg.Group.Registerer == nil {
 		return
 	}

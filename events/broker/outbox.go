@@ -14,19 +14,19 @@ import (
 	"github.com/covey-dev/covey/events/store"
 )
 
-// outbox sends transactions to the leader, many in one request. It looks for the leader as
+// commitClient sends transactions to the leader, many in one request. It looks for the leader as
 // long as callers wait, and tells them apart from those whose answer was lost.
-type outbox struct {
+type commitClient struct {
 	finder  *finder
 	ctx     context.Context
 	cancel  context.CancelFunc
-	letters gatherer[*letter]
+	letters batcher[*pendingCommit]
 	mu      sync.Mutex // guards what letters say
 }
 
-// letter is one transaction on its way. Its fields belong to the outbox's mutex until
+// pendingCommit is one transaction on its way. Its fields belong to the outbox's mutex until
 // done is closed.
-type letter struct {
+type pendingCommit struct {
 	txn *eventspb.Txn
 	// sent says that the leader may have it now, unsure that one may have had it before.
 	sent, unsure bool
@@ -37,22 +37,22 @@ type letter struct {
 	done   chan struct{}
 }
 
-func newOutbox(f *finder) *outbox {
+func newOutbox(f *finder) *commitClient {
 	ctx, cancel := context.WithCancel(context.Background())
-	o := &outbox{finder: f, ctx: ctx, cancel: cancel}
+	o := &commitClient{finder: f, ctx: ctx, cancel: cancel}
 	o.letters.carry = o.carry
 	return o
 }
 
 // close ends all requests.
-func (o *outbox) close() {
+func (o *commitClient) close() {
 	o.letters.close()
 	o.cancel()
 	o.letters.wg.Wait()
 }
 
 // send commits a transaction and returns its outcome.
-func (o *outbox) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
+func (o *commitClient) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
 	// A text that is not UTF-8 would otherwise keep all from going that travel with it.
 	data, err := proto.Marshal(txn)
 	if err != nil {
@@ -64,8 +64,8 @@ func (o *outbox) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("%w: %w", events.ErrUnavailable, err)
 	}
-	l := &letter{txn: txn, done: make(chan struct{})}
-	if err := o.letters.add(sized[*letter]{l, len(data)}); err != nil {
+	l := &pendingCommit{txn: txn, done: make(chan struct{})}
+	if err := o.letters.add(sized[*pendingCommit]{l, len(data)}); err != nil {
 		return nil, err
 	}
 	select {
@@ -91,7 +91,7 @@ func (o *outbox) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome
 
 // leave withdraws a letter. The error says whether it was sent; nil means that the
 // answer has just come.
-func (o *outbox) leave(ctx context.Context, l *letter) error {
+func (o *commitClient) leave(ctx context.Context, l *pendingCommit) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	select {
@@ -107,14 +107,14 @@ func (o *outbox) leave(ctx context.Context, l *letter) error {
 }
 
 // carry sends a batch until it is answered, or nobody waits for it.
-func (o *outbox) carry(batch []*letter) {
+func (o *commitClient) carry(batch []*pendingCommit) {
 	for s := o.finder.search(); len(batch) > 0; {
 		batch = o.try(s, batch)
 	}
 }
 
 // try sends letters once and returns those that have to be sent again.
-func (o *outbox) try(s *search, batch []*letter) []*letter {
+func (o *commitClient) try(s *search, batch []*pendingCommit) []*pendingCommit {
 	client, err := s.next(o.ctx)
 	if err == nil {
 		txns, sent := o.seal(batch)
@@ -142,7 +142,7 @@ func (o *outbox) try(s *search, batch []*letter) []*letter {
 }
 
 // seal marks letters as sent and drops those that nobody waits for.
-func (o *outbox) seal(batch []*letter) (txns []*eventspb.Txn, sent []*letter) {
+func (o *commitClient) seal(batch []*pendingCommit) (txns []*eventspb.Txn, sent []*pendingCommit) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, l := range batch {
@@ -155,7 +155,7 @@ func (o *outbox) seal(batch []*letter) (txns []*eventspb.Txn, sent []*letter) {
 	return txns, sent
 }
 
-func (o *outbox) deliver(batch []*letter, results []*eventspb.TxnResult) {
+func (o *commitClient) deliver(batch []*pendingCommit, results []*eventspb.TxnResult) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for i, l := range batch {
@@ -165,7 +165,7 @@ func (o *outbox) deliver(batch []*letter, results []*eventspb.TxnResult) {
 }
 
 // judge ends the letters that an error is the last word on, and returns the others.
-func (o *outbox) judge(batch []*letter, err error) (again []*letter) {
+func (o *commitClient) judge(batch []*pendingCommit, err error) (again []*pendingCommit) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, l := range batch {
@@ -196,7 +196,7 @@ func (o *outbox) judge(batch []*letter, err error) (again []*letter) {
 }
 
 // fail ends letters whose outbox is closed.
-func (o *outbox) fail(batch []*letter, err error) {
+func (o *commitClient) fail(batch []*pendingCommit, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, l := range batch {

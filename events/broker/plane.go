@@ -33,13 +33,13 @@ const (
 	goodbye = 2 * time.Second
 )
 
-// Plane is this node's part of the event plane: its Client, and its member of the group.
-type Plane struct {
+// Broker is this node's part of the event plane: its Client, and its member of the group.
+type Broker struct {
 	*Client
 
 	cfg     Config
 	log     zerolog.Logger
-	machine *store.Machine
+	machine *store.Store
 	group   *raftgroup.Group
 	server  *server
 	counts  *counts
@@ -53,7 +53,7 @@ type Plane struct {
 
 // Open opens this node's state and joins the group, as an empty member if the node is
 // new. Run does the rest; the caller closes the plane, before the peer port.
-func Open(cfg Config) (*Plane, error) {
+func Open(cfg Config) (*Broker, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
@@ -64,11 +64,11 @@ func Open(cfg Config) (*Plane, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the event plane: %w", err)
 	}
-	p := &Plane{cfg: cfg, machine: m, counts: newCounts(), log: cfg.Group.Logger.With().Str("component", "events").Logger()}
+	p := &Broker{cfg: cfg, machine: m, counts: newCounts(), log: cfg.Group.Logger.With().Str("component", "events").Logger()}
 	p.server = &server{leader: p.leadership, caller: p.caller}
 	p.Client = newClient((*paths)(p), p.log)
 	p.server.held = p.held
-	cfg.Group.DiskFSM = replica{machine: m, learn: p.learn}
+	cfg.Group.DiskFSM = replica{machine: m, onApplied: p.onApplied}
 	if p.group, err = raftgroup.Open(cfg.Group); err != nil {
 		return nil, errors.Join(fmt.Errorf("open the event plane: %w", err), m.Close())
 	}
@@ -80,14 +80,14 @@ func Open(cfg Config) (*Plane, error) {
 }
 
 // Register offers the event plane to the other nodes. Call it before they are served.
-func (p *Plane) Register(r grpc.ServiceRegistrar) {
+func (p *Broker) Register(r grpc.ServiceRegistrar) {
 	eventspb.RegisterEventsServer(r, p.server)
 	eventspb.RegisterCopiesServer(r, &copies{plane: p})
 }
 
 // Run does this node's part of the work until ctx ends, hands the leadership over and
 // returns when all of it has ended. It may be called once.
-func (p *Plane) Run(ctx context.Context) error {
+func (p *Broker) Run(ctx context.Context) error {
 	work, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	tasks, work := errgroup.WithContext(work)
@@ -111,7 +111,7 @@ func (p *Plane) Run(ctx context.Context) error {
 
 // found founds the group if that is this node's to do. A node that has done it finds the
 // group there.
-func (p *Plane) found(ctx context.Context) error {
+func (p *Broker) found(ctx context.Context) error {
 	again := filepath.Join(p.cfg.Group.Dir, foundFile)
 	_, err := os.Stat(again)
 	founds := err == nil
@@ -130,7 +130,7 @@ func (p *Plane) found(ctx context.Context) error {
 }
 
 // handOver lets another node lead before this one goes.
-func (p *Plane) handOver() {
+func (p *Broker) handOver() {
 	others := 0
 	for _, m := range p.group.Members() {
 		if m.Role == raftgroup.Voter && m.ID != p.cfg.Group.ID {
@@ -149,7 +149,7 @@ func (p *Plane) handOver() {
 
 // Close ends all calls and frees everything; it may be called before, during and after
 // Run, and twice.
-func (p *Plane) Close() error {
+func (p *Broker) Close() error {
 	p.closeOnce.Do(func() {
 		p.unregisterMetrics()
 		p.Client.close()
@@ -159,38 +159,38 @@ func (p *Plane) Close() error {
 }
 
 // PoliciesChanged has the policies asked for again, if this node leads.
-func (p *Plane) PoliciesChanged() {
+func (p *Broker) PoliciesChanged() {
 	if l := p.leading.Load(); l != nil {
 		l.policiesChanged()
 	}
 }
 
 // Leader returns the node that leads the event plane, as far as this one knows, or "".
-func (p *Plane) Leader() string {
+func (p *Broker) Leader() string {
 	id, _ := p.group.Leader()
 	return string(id)
 }
 
 // TransferLeadership lets another node lead, if this one does.
-func (p *Plane) TransferLeadership(ctx context.Context) error {
+func (p *Broker) TransferLeadership(ctx context.Context) error {
 	return p.group.TransferLeadership(ctx, "")
 }
 
 // Halted returns why this node applies no events any more, or nil.
-func (p *Plane) Halted() error { return p.group.Halted() }
+func (p *Broker) Halted() error { return p.group.Halted() }
 
 // Role returns this node's part in the group.
-func (p *Plane) Role() raftgroup.Role { return p.group.RoleOf(p.cfg.Group.ID) }
+func (p *Broker) Role() raftgroup.Role { return p.group.RoleOf(p.cfg.Group.ID) }
 
-// learn passes on what was applied, if this node leads.
-func (p *Plane) learn(txns []*eventspb.Txn, results []*eventspb.TxnResult) {
+// onApplied passes on what was applied, if this node leads.
+func (p *Broker) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnResult) {
 	if l := p.leading.Load(); l != nil {
-		l.learn(txns, results)
+		l.onApplied(txns, results)
 	}
 }
 
 // lead is one leadership.
-func (p *Plane) lead(ctx context.Context) {
+func (p *Broker) lead(ctx context.Context) {
 	if !p.installRestored(ctx) {
 		return
 	}
@@ -207,7 +207,7 @@ func (p *Plane) lead(ctx context.Context) {
 }
 
 // leadership returns the present one, or who leads instead.
-func (p *Plane) leadership() (*leader, error) {
+func (p *Broker) leadership() (*leader, error) {
 	if l := p.leading.Load(); l != nil {
 		return l, nil
 	}
@@ -219,7 +219,7 @@ func (p *Plane) leadership() (*leader, error) {
 }
 
 // caller returns the node that asks; a call without one comes from this node.
-func (p *Plane) caller(ctx context.Context) string {
+func (p *Broker) caller(ctx context.Context) string {
 	if node := p.cfg.Caller(ctx); node != "" {
 		return node
 	}
@@ -235,7 +235,7 @@ const (
 
 // askAll asks every live node what it has at work, until all have answered or recoverMost
 // is over.
-func (p *Plane) askAll(ctx context.Context, term uint64, heard func(string, []*eventspb.Held)) {
+func (p *Broker) askAll(ctx context.Context, term uint64, heard func(string, []*eventspb.Held)) {
 	ctx, cancel := context.WithTimeout(ctx, recoverMost)
 	defer cancel()
 	var questions sync.WaitGroup
@@ -259,7 +259,7 @@ func (p *Plane) askAll(ctx context.Context, term uint64, heard func(string, []*e
 	questions.Wait()
 }
 
-func (p *Plane) askHolding(ctx context.Context, node string, term uint64) ([]*eventspb.Held, error) {
+func (p *Broker) askHolding(ctx context.Context, node string, term uint64) ([]*eventspb.Held, error) {
 	client, err := (*paths)(p).reach(ctx, node)
 	if err != nil {
 		return nil, err
@@ -271,7 +271,7 @@ func (p *Plane) askHolding(ctx context.Context, node string, term uint64) ([]*ev
 }
 
 // paths is the plane as the way to the nodes.
-type paths Plane
+type paths Broker
 
 var _ route = (*paths)(nil)
 
@@ -311,4 +311,4 @@ func (p *paths) guess() string {
 	return likely[rand.IntN(len(likely))]
 }
 
-var _ events.Log = (*Plane)(nil)
+var _ events.Log = (*Broker)(nil)

@@ -61,7 +61,7 @@ func rewriteGroup(ctx context.Context, cfg RecoverConfig) error {
 		return err
 	}
 	nobody := func([]*eventspb.Txn, []*eventspb.TxnResult) {}
-	_, err = raftgroup.Recover(ctx, cfg.group(replica{machine: m, learn: nobody}))
+	_, err = raftgroup.Recover(ctx, cfg.group(replica{machine: m, onApplied: nobody}))
 	return errors.Join(err, m.Close())
 }
 

@@ -14,9 +14,9 @@ import (
 
 // replica is the state as the Raft group applies its log to it.
 type replica struct {
-	machine *store.Machine
-	// learn hears of what was applied, in order and before those who proposed it.
-	learn func([]*eventspb.Txn, []*eventspb.TxnResult)
+	machine *store.Store
+	// onApplied hears of what was applied, in order and before those who proposed it.
+	onApplied func([]*eventspb.Txn, []*eventspb.TxnResult)
 }
 
 var _ raftgroup.DiskFSM = replica{}
@@ -45,7 +45,7 @@ func (r replica) Apply(entries []raftgroup.Entry) ([]any, error) {
 	for i, txns := range results {
 		answers[i] = txns
 		if len(txns) > 0 {
-			r.learn(decoded[i].Txns, txns)
+			r.onApplied(decoded[i].Txns, txns)
 		}
 	}
 	return answers, nil

@@ -17,7 +17,7 @@ type server struct {
 	// caller returns the node that asks.
 	caller func(context.Context) string
 	// held is what this node itself has at work.
-	held *holdings
+	held *localLeases
 }
 
 var _ eventspb.EventsServer = (*server)(nil)

@@ -13,12 +13,12 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 )
 
-// Solo is the event plane of a single process, without Raft: everything is synced to
+// SingleNode is the event plane of a single process, without Raft: everything is synced to
 // one disk. It is for tests and tools; a cluster that may grow uses Open.
-type Solo struct {
+type SingleNode struct {
 	*Client
 
-	machine *store.Machine
+	machine *store.Store
 	leader  *leader
 	stop    context.CancelFunc
 	tasks   sync.WaitGroup
@@ -28,23 +28,23 @@ type Solo struct {
 
 // OpenSolo opens the state in a file, or makes it. Policy tells how queues are handed
 // out; see events.Policy. Close ends it.
-func OpenSolo(path string, policy func(name string) events.Policy, log zerolog.Logger) (*Solo, error) {
+func OpenSolo(path string, policy func(name string) events.Policy, log zerolog.Logger) (*SingleNode, error) {
 	return openSolo(path, policy, log, clock.System{})
 }
 
-func openSolo(path string, policy func(name string) events.Policy, log zerolog.Logger, clk clock.Clock) (*Solo, error) {
+func openSolo(path string, policy func(name string) events.Policy, log zerolog.Logger, clk clock.Clock) (*SingleNode, error) {
 	m, err := store.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("open the event plane: %w", err)
 	}
 	disk := &onDisk{machine: m}
-	s := &Solo{machine: m}
+	s := &SingleNode{machine: m}
 	s.leader = newLeader(leaderConfig{
 		policy: policy, clock: clk, log: log, counts: newCounts(), term: 1,
 		journal: path + "." + journalFile,
 		recover: func(context.Context, func(string, []*eventspb.Held)) {},
 	}, m, disk)
-	disk.learn = s.leader.learn
+	disk.onApplied = s.leader.onApplied
 	srv := &server{
 		leader: func() (*leader, error) { return s.leader, nil },
 		caller: func(context.Context) string { return soloNode },
@@ -59,10 +59,10 @@ func openSolo(path string, policy func(name string) events.Policy, log zerolog.L
 }
 
 // PoliciesChanged has the policies of all queues asked for again.
-func (s *Solo) PoliciesChanged() { s.leader.policiesChanged() }
+func (s *SingleNode) PoliciesChanged() { s.leader.policiesChanged() }
 
 // Close ends all calls and closes the file. It is idempotent.
-func (s *Solo) Close() error {
+func (s *SingleNode) Close() error {
 	s.once.Do(func() {
 		s.stop()
 		s.Client.close()
@@ -87,9 +87,9 @@ func (t toSelf) guess() string { return soloNode }
 // onDisk commits to one file. Its entries go through their encoding, as those of a log
 // would.
 type onDisk struct {
-	machine *store.Machine
-	learn   func([]*eventspb.Txn, []*eventspb.TxnResult)
-	mu      sync.Mutex // one entry at a time, in order
+	machine   *store.Store
+	onApplied func([]*eventspb.Txn, []*eventspb.TxnResult)
+	mu        sync.Mutex // one entry at a time, in order
 }
 
 var _ proposer = (*onDisk)(nil)
@@ -112,7 +112,7 @@ func (d *onDisk) propose(_ context.Context, txns []*eventspb.Txn, _ bool) ([]*ev
 	if err := d.machine.Sync(); err != nil {
 		return nil, fmt.Errorf("%w: %w", events.ErrOutcomeUnknown, err)
 	}
-	d.learn(entry.Txns, results[0])
+	d.onApplied(entry.Txns, results[0])
 	return results[0], nil
 }
 

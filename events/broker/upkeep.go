@@ -51,8 +51,8 @@ func (l *leader) expireItems(ctx context.Context) error {
 		if !ok || ms > now {
 			if expired {
 				// Items may have told a stream, and nobody knows which.
-				l.bells.ringAll()
-				l.feeder.stirAll()
+				l.notifier.ringAll()
+				l.fanout.notifyAll()
 			}
 			return nil
 		}
@@ -65,7 +65,7 @@ func (l *leader) expireItems(ctx context.Context) error {
 
 // tidy trims streams, and finds messages that expired in queues that nobody works off.
 func (l *leader) tidy(ctx context.Context) error {
-	l.feeder.writeDown()
+	l.fanout.writeDown()
 	now := l.cfg.clock.Now()
 	all, err := l.machine.Inspect("", now.UnixMilli())
 	if err != nil {
@@ -119,7 +119,7 @@ func (l *leases) sweep(queue string) {
 	for _, s := range found {
 		if e := s.GetMessage().GetExpiresUnixMs(); e != 0 && e <= now && q.claims[s.GetSeq()] == nil && (l.open || s.GetSeq() > q.old) {
 			q.forget(s.GetSeq())
-			l.bury(q, s)
+			l.deadLetter(q, s)
 		}
 	}
 }

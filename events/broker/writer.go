@@ -22,7 +22,7 @@ const (
 type writer struct {
 	// settled ends messages, appended brings new ones. They do not wait for each other,
 	// or producers could keep consumers from ever catching up.
-	settled, appended *lane
+	settled, appended *batchProposer
 }
 
 func newWriter(p proposer) *writer {
@@ -59,15 +59,15 @@ func relieves(txns []*eventspb.Txn) bool {
 	return true
 }
 
-// lane is one line of transactions before the proposer. What came in one call is proposed
+// batchProposer is one line of transactions before the proposer. What came in one call is proposed
 // together: half of it could be applied, and the other half refused by a leadership that ends,
 // and whoever sent it would not know what to send again.
-type lane struct {
+type batchProposer struct {
 	proposer proposer
 	urgent   bool
 	ctx      context.Context
 	cancel   context.CancelFunc
-	calls    gatherer[*call]
+	calls    batcher[*call]
 }
 
 // call is one commit. The results are there when done is closed.
@@ -78,23 +78,23 @@ type call struct {
 	done    chan struct{}
 }
 
-func newLane(p proposer, urgent bool) *lane {
+func newLane(p proposer, urgent bool) *batchProposer {
 	ctx, cancel := context.WithCancel(context.Background())
-	l := &lane{proposer: p, urgent: urgent, ctx: ctx, cancel: cancel}
+	l := &batchProposer{proposer: p, urgent: urgent, ctx: ctx, cancel: cancel}
 	l.calls.carry = l.carry
 	return l
 }
 
 // close lets what was taken be answered: after the end of a leadership that is quick, and
 // more is certain than if nobody waited.
-func (l *lane) close() {
+func (l *batchProposer) close() {
 	l.calls.close()
 	l.calls.wg.Wait()
 	l.cancel()
 }
 
 // commit takes all transactions or none, and waits for the results or for the end of ctx.
-func (l *lane) commit(ctx context.Context, txns []*eventspb.Txn) ([]*eventspb.TxnResult, error) {
+func (l *batchProposer) commit(ctx context.Context, txns []*eventspb.Txn) ([]*eventspb.TxnResult, error) {
 	size := 0
 	for _, txn := range txns {
 		n := proto.Size(txn)
@@ -116,7 +116,7 @@ func (l *lane) commit(ctx context.Context, txns []*eventspb.Txn) ([]*eventspb.Tx
 }
 
 // carry proposes a batch and hands the results out.
-func (l *lane) carry(batch []*call) {
+func (l *batchProposer) carry(batch []*call) {
 	var txns []*eventspb.Txn
 	for _, c := range batch {
 		txns = append(txns, c.txns...)

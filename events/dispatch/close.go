@@ -22,8 +22,8 @@ type closing struct {
 	settle  *eventspb.Settle
 	appends []*eventspb.Append
 	puts    []*eventspb.Put
-	// void ends when there is nothing left to settle.
-	void context.Context
+	// leaseLost ends when there is nothing left to settle.
+	leaseLost context.Context
 }
 
 // close says how each task is to be settled. Tasks whose claims are void are not.
@@ -32,16 +32,16 @@ func (j *job) close(ctx context.Context) []closing {
 	now := j.d.cfg.Clock.Now()
 	for i, t := range j.tasks {
 		o := &j.outcomes[i]
-		if o.kind == void {
+		if o.kind == leaseLost {
 			j.d.metrics.lost.WithLabelValues(j.queue).Inc()
 			continue
 		}
-		c := closing{settle: j.verdict(t.Delivery, o, now), void: t.Void}
+		c := closing{settle: j.verdict(t.Delivery, o, now), leaseLost: t.Void}
 		if final(c.settle) && !o.unwanted {
 			if err := j.followed(ctx, &c, t, o); err != nil {
 				// What follows cannot be kept. The message stays, and says why.
 				j.d.log.Warn().Err(err).Str("queue", j.queue).Str("invocation", t.GetMessage().GetId()).Msg("what follows an event cannot be stored")
-				c = closing{void: t.Void, settle: &eventspb.Settle{
+				c = closing{leaseLost: t.Void, settle: &eventspb.Settle{
 					Claim: t.GetClaim(), Verdict: eventspb.Verdict_VERDICT_RETRY, Reason: err.Error(),
 					NotBeforeUnixMs: now.Add(j.rule.Retry.pause(t.GetClaim().GetAttempt())).UnixMilli(),
 				}}
@@ -70,7 +70,7 @@ func (j *job) verdict(t *eventspb.Delivery, o *outcome, now time.Time) *eventspb
 		s.Verdict, o.condition = eventspb.Verdict_VERDICT_DONE, format.Success
 	case interrupted:
 		s.Verdict = eventspb.Verdict_VERDICT_RETRY
-	case idled:
+	case notStarted:
 		s.Verdict = eventspb.Verdict_VERDICT_RELEASE
 		if j.d.draining.Err() == nil { // else another node can have it at once
 			s.NotBeforeUnixMs = now.Add(max(o.after, idle(now.Sub(time.UnixMilli(t.GetMessage().GetTimeUnixMs()))))).UnixMilli()

@@ -17,7 +17,7 @@ type Dispatcher struct {
 	cfg     Config
 	log     zerolog.Logger
 	metrics *metrics
-	places  *places
+	slots   *slots
 	// draining ends when this node takes no more work.
 	draining context.Context
 	drain    context.CancelFunc
@@ -28,9 +28,9 @@ func New(cfg Config) (*Dispatcher, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("configure dispatcher: %w", err)
 	}
-	d := &Dispatcher{cfg: cfg, log: cfg.Logger.With().Str("component", "dispatch").Logger(), places: newPlaces(cfg.Places)}
+	d := &Dispatcher{cfg: cfg, log: cfg.Logger.With().Str("component", "dispatch").Logger(), slots: newPlaces(cfg.Places)}
 	d.draining, d.drain = context.WithCancel(context.Background())
-	m, err := newMetrics(cfg.Registerer, d.places)
+	m, err := newMetrics(cfg.Registerer, d.slots)
 	if err != nil {
 		return nil, fmt.Errorf("register dispatcher metrics: %w", err)
 	}
@@ -54,7 +54,7 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 	defer context.AfterFunc(d.draining, stop)()
 	var down outage
 	for failures := uint32(0); ; {
-		free := d.places.wait(taking)
+		free := d.slots.wait(taking)
 		if free == 0 {
 			return nil
 		}
@@ -62,9 +62,9 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 			Max: int32(free), Batches: batchesAtOnce, WaitMs: events.WaitMax.Milliseconds(),
 		})
 		for _, w := range works {
-			d.places.take(len(w.Tasks))
+			d.slots.take(len(w.Tasks))
 			jobs.Go(func() {
-				defer d.places.give(len(w.Tasks))
+				defer d.slots.give(len(w.Tasks))
 				d.work(ctx, w)
 			})
 		}
@@ -142,7 +142,7 @@ func (d *Dispatcher) work(ctx context.Context, w *events.Work) {
 	j := &job{d: d, queue: w.Queue, kind: kind, tasks: w.Tasks, outcomes: make([]outcome, len(w.Tasks))}
 	if j.rule = d.cfg.Rules(w.Queue); j.rule == nil {
 		j.rule = &Rule{App: app, Retry: DefaultRetry()}
-		j.all(outcome{kind: idled, reason: "this node does not know what the queue is for"})
+		j.all(outcome{kind: notStarted, reason: "this node does not know what the queue is for"})
 	} else {
 		j.run(ctx)
 	}

@@ -49,7 +49,7 @@ func (j *job) run(ctx context.Context) {
 	}
 	j.give(ctx, given)
 	for _, i := range given { // what was cancelled or lost meanwhile overrules the rest
-		if e, over := ended(j.tasks[i].Void); over && (e.kind == void || j.outcomes[i].kind != succeeded) {
+		if e, over := ended(j.tasks[i].Void); over && (e.kind == leaseLost || j.outcomes[i].kind != succeeded) {
 			j.outcomes[i] = e
 		}
 	}
@@ -60,7 +60,7 @@ func (j *job) run(ctx context.Context) {
 func (j *job) give(ctx context.Context, given []int) {
 	req, err := j.request(given...)
 	if err != nil {
-		given = slices.DeleteFunc(slices.Clone(given), j.unfit)
+		given = slices.DeleteFunc(slices.Clone(given), j.cannotEncode)
 		if len(given) == 0 {
 			return
 		}
@@ -86,9 +86,9 @@ func (j *job) give(ctx context.Context, given []int) {
 	}
 }
 
-// unfit gives up a task that no input can be made of, so that it does not take the rest of
+// cannotEncode gives up a task that no input can be made of, so that it does not take the rest of
 // its batch along.
-func (j *job) unfit(i int) bool {
+func (j *job) cannotEncode(i int) bool {
 	_, err := j.request(i)
 	if err != nil {
 		j.outcomes[i] = noInput(err)
@@ -97,7 +97,7 @@ func (j *job) unfit(i int) bool {
 }
 
 func noInput(err error) outcome {
-	return outcome{kind: hopeless, reason: fmt.Sprintf("make the function's input: %v", err)}
+	return outcome{kind: permanent, reason: fmt.Sprintf("make the function's input: %v", err)}
 }
 
 // admit fetches a message's content and reports whether the function may see it.
@@ -124,14 +124,14 @@ func (j *job) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 		return tooDeep(), false
 	}
 	if err := j.d.fetch(ctx, m); err != nil {
-		return outcome{kind: idled, reason: err.Error()}, false
+		return outcome{kind: notStarted, reason: err.Error()}, false
 	}
 	if j.rule.Wants != nil && !j.rule.Wants(m) {
 		return outcome{kind: succeeded, unwanted: true}, false
 	}
 	if j.rule.Check != nil {
 		if err := j.rule.Check(m); err != nil {
-			return outcome{kind: hopeless, reason: err.Error()}, false
+			return outcome{kind: permanent, reason: err.Error()}, false
 		}
 	}
 	return outcome{}, true
@@ -198,7 +198,7 @@ func (j *job) invoke(ctx context.Context, req *invoke.Request, given []int) outc
 	hold := Retry{Least: holdLeast, Most: holdMost}
 	for start, n := time.Now(), uint32(1); ; n++ {
 		o := j.once(wanted, req)
-		if o.kind != idled || o.after == 0 || time.Since(start) > holdLimit {
+		if o.kind != notStarted || o.after == 0 || time.Since(start) > holdLimit {
 			if ctx.Err() != nil && o.kind == failed {
 				return outcome{kind: interrupted, reason: "its node stopped while it ran"}
 			}

@@ -13,7 +13,7 @@ type metrics struct {
 	lost    *prometheus.CounterVec
 }
 
-func newMetrics(r prometheus.Registerer, p *places) (*metrics, error) {
+func newMetrics(r prometheus.Registerer, p *slots) (*metrics, error) {
 	m := &metrics{
 		settled: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "covey_dispatch_settled_total", Help: "Messages that this node worked on, by queue and what became of them: done, retry, release or dead.",

@@ -25,10 +25,10 @@ const (
 	succeeded kind = iota
 	// failed counts as an attempt and is tried again.
 	failed
-	// idled certainly did not start, and counts as nothing.
-	idled
-	// hopeless would fail again in the same way.
-	hopeless
+	// notStarted certainly did not start, and counts as nothing.
+	notStarted
+	// permanent would fail again in the same way.
+	permanent
 	// refused is a message that the function was not given: it is too old, was tried too
 	// often, or came out of a loop.
 	refused
@@ -36,8 +36,8 @@ const (
 	interrupted
 	// cancelled was ended by somebody who does not want it any more.
 	cancelled
-	// void has lost its claim: another node has the message, or nobody needs it.
-	void
+	// leaseLost has lost its claim: another node has the message, or nobody needs it.
+	leaseLost
 )
 
 // outcome is what became of one message, for now.
@@ -89,11 +89,11 @@ func judge(resp *invoke.Response, err error) outcome {
 	_, notUp := errors.AsType[*invoke.StartError](err)
 	switch {
 	case errors.Is(err, frame.ErrTooLarge) && errors.Is(err, plugins.ErrNotStarted):
-		return outcome{kind: hopeless, reason: err.Error(), large: true}
+		return outcome{kind: permanent, reason: err.Error(), large: true}
 	case isBusy:
-		return outcome{kind: idled, reason: err.Error(), after: busy.RetryAfter}
+		return outcome{kind: notStarted, reason: err.Error(), after: busy.RetryAfter}
 	case notUp, errors.Is(err, invoke.ErrDraining), errors.Is(err, plugins.ErrNotStarted):
-		return outcome{kind: idled, reason: err.Error()}
+		return outcome{kind: notStarted, reason: err.Error()}
 	case errors.Is(err, invoke.ErrTooDeep):
 		return tooDeep()
 	default:
@@ -125,13 +125,13 @@ func judgeStatus(status int, after string) outcome {
 	if status >= http.StatusInternalServerError || status == http.StatusRequestTimeout || status == http.StatusTooManyRequests {
 		return outcome{kind: failed, reason: answered(status), after: retryAfter(after)}
 	}
-	return outcome{kind: hopeless, reason: answered(status)}
+	return outcome{kind: permanent, reason: answered(status)}
 }
 
 // sendFailed is the outcome of a request that got no answer.
 func sendFailed(err error) outcome {
 	if errors.Is(err, egress.ErrForbidden) {
-		return outcome{kind: hopeless, reason: err.Error()}
+		return outcome{kind: permanent, reason: err.Error()}
 	}
 	return outcome{kind: failed, reason: err.Error()}
 }
@@ -175,5 +175,5 @@ func ended(task context.Context) (outcome, bool) {
 	if errors.Is(context.Cause(task), events.ErrCancelled) {
 		return outcome{kind: cancelled, reason: "it was cancelled"}, true
 	}
-	return outcome{kind: void}, true
+	return outcome{kind: leaseLost}, true
 }

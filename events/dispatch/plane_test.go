@@ -27,9 +27,9 @@ type plane struct {
 
 type entry struct {
 	*eventspb.Stored
-	void   context.Context
-	lose   context.CancelCauseFunc
-	leased bool
+	leaseLost context.Context
+	lose      context.CancelCauseFunc
+	leased    bool
 }
 
 func newPlane() *plane {
@@ -107,8 +107,8 @@ func (p *plane) leaseLocked(most int) (works []*events.Work, next time.Time) {
 				}
 			case len(w.Tasks) < min(p.batch, most):
 				e.leased = true
-				e.void, e.lose = context.WithCancelCause(context.Background())
-				w.Tasks = append(w.Tasks, &events.Task{Void: e.void, Delivery: &eventspb.Delivery{
+				e.leaseLost, e.lose = context.WithCancelCause(context.Background())
+				w.Tasks = append(w.Tasks, &events.Task{Void: e.leaseLost, Delivery: &eventspb.Delivery{
 					Claim: &eventspb.Claim{Queue: queue, Seq: e.GetSeq(), Attempt: e.GetAttempt()}, Message: e.GetMessage(), LastReason: e.GetReason(),
 				}})
 			}

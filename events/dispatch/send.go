@@ -106,7 +106,7 @@ func (d *Dispatcher) post(ctx context.Context, url string, t *events.Task) outco
 	m := t.GetMessage()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(m.GetBody()))
 	if err != nil {
-		return outcome{kind: hopeless, reason: err.Error()}
+		return outcome{kind: permanent, reason: err.Error()}
 	}
 	for name, value := range m.GetAttributes() {
 		if name, ok := strings.CutPrefix(name, attrHeader); ok {
@@ -132,7 +132,7 @@ func (d *Dispatcher) post(ctx context.Context, url string, t *events.Task) outco
 	case answer.Status < http.StatusMultipleChoices:
 		return outcome{kind: succeeded}
 	case answer.Status < http.StatusBadRequest:
-		return outcome{kind: hopeless, reason: answered(answer.Status) + ", and redirects are not followed"}
+		return outcome{kind: permanent, reason: answered(answer.Status) + ", and redirects are not followed"}
 	default:
 		return judgeStatus(answer.Status, answer.Header.Get("Retry-After"))
 	}

@@ -37,7 +37,7 @@ func (d *Dispatcher) settle(ctx context.Context, queue string, all []closing) {
 		// What follows will never be taken. It must not keep the message alive.
 		d.log.Error().Err(err).Str("queue", queue).Msg("what follows an event was refused")
 		bare := &eventspb.Settle{Claim: all[0].settle.GetClaim(), Verdict: eventspb.Verdict_VERDICT_DEAD, Reason: "what follows it was refused: " + err.Error()}
-		d.settle(ctx, queue, []closing{{settle: bare, void: all[0].void}})
+		d.settle(ctx, queue, []closing{{settle: bare, leaseLost: all[0].leaseLost}})
 	default:
 		d.log.Warn().Err(err).Str("queue", queue).Int("messages", len(all)).Msg("events could not be settled")
 	}
@@ -85,7 +85,7 @@ func (d *Dispatcher) apply(ctx context.Context, txn *eventspb.Txn) error {
 // over tells that all claims are known to be lost.
 func over(all []closing) bool {
 	for _, c := range all {
-		if o, ended := ended(c.void); !ended || o.kind != void {
+		if o, ended := ended(c.leaseLost); !ended || o.kind != leaseLost {
 			return false
 		}
 	}

@@ -20,12 +20,12 @@ type Plane interface {
 	PoliciesChanged()
 }
 
-var _ Plane = (*broker.Solo)(nil)
+var _ Plane = (*broker.SingleNode)(nil)
 
 // New returns an event plane of its own, synced to a temporary file and closed with the
 // test. Policy tells how each queue is handed out and how long each stream keeps its
 // records; nil means that queues are handed out only to those who name them.
-func New(t testing.TB, policy func(name string) events.Policy) *broker.Solo {
+func New(t testing.TB, policy func(name string) events.Policy) *broker.SingleNode {
 	t.Helper()
 	if policy == nil {
 		policy = func(string) events.Policy { return events.Policy{} }

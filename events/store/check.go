@@ -16,7 +16,7 @@ import (
 
 // check says why a transaction is refused, or nil. What it lets through cannot fail any
 // more, but for the disk.
-func (d *draft) check(txn *eventspb.Txn) *eventspb.Refusal {
+func (d *writeTxn) check(txn *eventspb.Txn) *eventspb.Refusal {
 	if err := cmp.Or(valid(txn), d.readLabels(txn)); err != nil {
 		return &eventspb.Refusal{Code: eventspb.RefusalCode_REFUSAL_CODE_INVALID, Message: err.Error()}
 	}
@@ -58,7 +58,7 @@ func short(item *eventspb.Item) *eventspb.Item {
 }
 
 // holds tests a condition and returns the item that it is about.
-func (d *draft) holds(c *eventspb.Condition) (*eventspb.Item, bool) {
+func (d *writeTxn) holds(c *eventspb.Condition) (*eventspb.Item, bool) {
 	var item *eventspb.Item
 	if s := d.findSpace(c.GetSpace()); s != nil {
 		item = d.item(s.GetId(), c.GetKey()).GetItem()
@@ -86,14 +86,14 @@ type claimed struct {
 }
 
 // isClaimed reports whether the transaction settles a message already. There are few.
-func (d *draft) isClaimed(c *eventspb.Claim) bool {
+func (d *writeTxn) isClaimed(c *eventspb.Claim) bool {
 	return slices.ContainsFunc(d.claimed, func(o claimed) bool {
 		return o.claim.GetSeq() == c.GetSeq() && o.claim.GetQueue() == c.GetQueue()
 	})
 }
 
 // good returns the message of a claim if it still waits with the claim's attempt.
-func (d *draft) good(c *eventspb.Claim) (*storepb.Head, []byte) {
+func (d *writeTxn) good(c *eventspb.Claim) (*storepb.Head, []byte) {
 	q := d.findQueue(c.GetQueue())
 	if q == nil {
 		return nil, nil
@@ -173,7 +173,7 @@ func validItem(space, key, emit string, blobs ...string) error {
 }
 
 // readLabels reads and checks what is needed of the messages that a transaction brings.
-func (d *draft) readLabels(txn *eventspb.Txn) error {
+func (d *writeTxn) readLabels(txn *eventspb.Txn) error {
 	d.labels = d.labels[:0]
 	for i, a := range txn.GetAppends() {
 		l := &storepb.Label{}

@@ -21,7 +21,7 @@ type Copy struct {
 }
 
 // Copy begins a copy. It stays what it is, whatever is applied or replaced meanwhile.
-func (m *Machine) Copy() (*Copy, error) {
+func (m *Store) Copy() (*Copy, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if errors.Is(m.halted, errClosed) {
@@ -56,7 +56,7 @@ func (c *Copy) WriteTo(w io.Writer) (int64, error) { return c.tx.WriteTo(w) }
 func (c *Copy) Close() error { return errors.Join(c.tx.Rollback(), c.file.done()) }
 
 // WriteTo writes the whole state while entries are applied.
-func (m *Machine) WriteTo(w io.Writer) (int64, error) {
+func (m *Store) WriteTo(w io.Writer) (int64, error) {
 	c, err := m.Copy()
 	if err != nil {
 		return 0, err
@@ -67,7 +67,7 @@ func (m *Machine) WriteTo(w io.Writer) (int64, error) {
 
 // Replace replaces the whole state by one that was written by WriteTo, all or nothing, and
 // ends a halt. The state counts as including every entry up to index.
-func (m *Machine) Replace(index uint64, r io.Reader) error {
+func (m *Store) Replace(index uint64, r io.Reader) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	tmp := m.path + ".new"

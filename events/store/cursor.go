@@ -27,7 +27,7 @@ func (v *view) position(value []byte) uint64 {
 }
 
 // subscribe begins a subscription, or moves one.
-func (d *draft) subscribe(s *eventspb.Subscribe) {
+func (d *writeTxn) subscribe(s *eventspb.Subscribe) {
 	key := cursorKey(s.GetStream(), s.GetQueue())
 	if d.has(cursors, key) && !s.GetReplay() {
 		return
@@ -44,12 +44,12 @@ func (d *draft) subscribe(s *eventspb.Subscribe) {
 }
 
 // unsubscribe ends a subscription.
-func (d *draft) unsubscribe(u *eventspb.Unsubscribe) {
+func (d *writeTxn) unsubscribe(u *eventspb.Unsubscribe) {
 	d.remove(cursors, cursorKey(u.GetStream(), u.GetQueue()))
 }
 
 // removeCursors ends all subscriptions that match.
-func (d *draft) removeCursors(match func(stream, queue string) bool) {
+func (d *writeTxn) removeCursors(match func(stream, queue string) bool) {
 	var gone [][]byte
 	d.each(cursors, nil, nil, func(key, _ []byte) bool {
 		if stream, queue := cutText(key); match(stream, string(queue)) {

@@ -8,7 +8,7 @@ import (
 
 // repeated returns the receipt of an append that happened before, or nil. owner is the id
 // of the queue or stream.
-func (d *draft) repeated(owner uint64, dedup string) *eventspb.Receipt {
+func (d *writeTxn) repeated(owner uint64, dedup string) *eventspb.Receipt {
 	if dedup == "" {
 		return nil
 	}
@@ -20,14 +20,14 @@ func (d *draft) repeated(owner uint64, dedup string) *eventspb.Receipt {
 }
 
 // remember keeps a receipt for the window, if the append shall not happen twice.
-func (d *draft) remember(owner uint64, dedup string, r *eventspb.Receipt) *eventspb.Receipt {
+func (d *writeTxn) remember(owner uint64, dedup string, r *eventspb.Receipt) *eventspb.Receipt {
 	if dedup != "" {
 		d.know(under(owner, dedup), &storepb.Known{Seq: r.GetSeq(), Id: r.GetId()})
 	}
 	return r
 }
 
-func (d *draft) know(key []byte, k *storepb.Known) {
+func (d *writeTxn) know(key []byte, k *storepb.Known) {
 	d.write(known, key, k)
 	d.put(expiry, expiryKey(d.state.GetTimeUnixMs()+events.DedupWindow.Milliseconds(), expiresKnown, key), nothing)
 }
@@ -36,7 +36,7 @@ func (d *draft) know(key []byte, k *storepb.Known) {
 const nobody = 0
 
 // repeatedAll returns the receipts of a transaction that happened before, or nil.
-func (d *draft) repeatedAll(dedup string) []*eventspb.Receipt {
+func (d *writeTxn) repeatedAll(dedup string) []*eventspb.Receipt {
 	k := &storepb.Known{}
 	if dedup == "" || !d.read(known, under(nobody, dedup), k) {
 		return nil
@@ -48,7 +48,7 @@ func (d *draft) repeatedAll(dedup string) []*eventspb.Receipt {
 }
 
 // rememberAll keeps a transaction's receipts for the window.
-func (d *draft) rememberAll(dedup string, all []*eventspb.Receipt) {
+func (d *writeTxn) rememberAll(dedup string, all []*eventspb.Receipt) {
 	if dedup != "" {
 		d.know(under(nobody, dedup), &storepb.Known{Receipts: all})
 	}

@@ -16,11 +16,11 @@ var stateKey = []byte("state")
 // deterministic keeps the contents of all members alike.
 var deterministic = proto.MarshalOptions{Deterministic: true}
 
-// draft is the state while entries are applied to it, in one transaction of the file.
+// writeTxn is the state while entries are applied to it, in one transaction of the file.
 // Heads of queues, streams and spaces are loaded once, however many messages they get.
 // After an error the whole transaction is thrown away, so that nothing in between has to
 // look at it.
-type draft struct {
+type writeTxn struct {
 	view
 	tx    *bbolt.Tx
 	size  int // about how much was written
@@ -47,8 +47,8 @@ type head struct {
 }
 
 // begin loads the state.
-func begin(tx *bbolt.Tx) *draft {
-	d := &draft{view: look(tx), tx: tx, heads: make(map[headKey]*head)}
+func begin(tx *bbolt.Tx) *writeTxn {
+	d := &writeTxn{view: look(tx), tx: tx, heads: make(map[headKey]*head)}
 	if d.err != nil {
 		return d
 	}
@@ -61,7 +61,7 @@ func begin(tx *bbolt.Tx) *draft {
 }
 
 // apply applies the entries that are not in the state yet.
-func (d *draft) apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
+func (d *writeTxn) apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
 	results := make([][]*eventspb.TxnResult, len(entries))
 	for i, e := range entries {
 		if d.err == nil && e.Index > d.state.GetApplied() {
@@ -72,14 +72,14 @@ func (d *draft) apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
 }
 
 // cancel throws the transaction away, if it has not ended.
-func (d *draft) cancel() {
+func (d *writeTxn) cancel() {
 	if d.tx != nil {
 		_ = d.tx.Rollback() // its error says that it has
 	}
 }
 
 // end writes what changed in memory only, and returns the first error.
-func (d *draft) end() error {
+func (d *writeTxn) end() error {
 	if d.err != nil {
 		return d.err
 	}
@@ -98,14 +98,14 @@ func (d *draft) end() error {
 }
 
 // put stores a value, which must not be changed afterwards.
-func (d *draft) put(b bucket, key, value []byte) {
+func (d *writeTxn) put(b bucket, key, value []byte) {
 	d.size += len(key) + len(value)
 	if err := d.buckets[b].Put(key, value); err != nil {
 		d.fail(fmt.Errorf("write to %s: %w", bucketNames[b], err))
 	}
 }
 
-func (d *draft) remove(b bucket, key []byte) {
+func (d *writeTxn) remove(b bucket, key []byte) {
 	d.size += len(key)
 	if err := d.buckets[b].Delete(key); err != nil {
 		d.fail(fmt.Errorf("delete from %s: %w", bucketNames[b], err))
@@ -113,10 +113,10 @@ func (d *draft) remove(b bucket, key []byte) {
 }
 
 // write stores a message.
-func (d *draft) write(b bucket, key []byte, msg proto.Message) { d.put(b, key, d.encode(msg)) }
+func (d *writeTxn) write(b bucket, key []byte, msg proto.Message) { d.put(b, key, d.encode(msg)) }
 
 // encode returns a message in the form that all members store.
-func (d *draft) encode(msg proto.Message) []byte {
+func (d *writeTxn) encode(msg proto.Message) []byte {
 	data, err := deterministic.Marshal(msg)
 	if err != nil {
 		d.fail(fmt.Errorf("encode %s: %w", msg.ProtoReflect().Descriptor().Name(), err))
@@ -125,13 +125,13 @@ func (d *draft) encode(msg proto.Message) []byte {
 }
 
 // newID returns an id that nothing had before.
-func (d *draft) newID() uint64 {
+func (d *writeTxn) newID() uint64 {
 	d.state.LastId++
 	return d.state.LastId
 }
 
 // head returns what is known under a name, loading it if need be.
-func (d *draft) head(kind bucket, name string) *head {
+func (d *writeTxn) head(kind bucket, name string) *head {
 	key := headKey{kind, name}
 	h := d.heads[key]
 	if h != nil {
@@ -157,13 +157,13 @@ func (d *draft) head(kind bucket, name string) *head {
 }
 
 // find returns a head that is only looked at, or nil.
-func find[M proto.Message](d *draft, kind bucket, name string) M {
+func find[M proto.Message](d *writeTxn, kind bucket, name string) M {
 	msg, _ := d.head(kind, name).msg.(M)
 	return msg
 }
 
 // change returns a head that will be changed, making it if there is none.
-func change[M proto.Message](d *draft, kind bucket, name string, born func() M) M {
+func change[M proto.Message](d *writeTxn, kind bucket, name string, born func() M) M {
 	h := d.head(kind, name)
 	if h.msg == nil {
 		h.msg = born()
@@ -172,21 +172,21 @@ func change[M proto.Message](d *draft, kind bucket, name string, born func() M) 
 	return h.msg.(M)
 }
 
-func (d *draft) findQueue(name string) *storepb.Queue {
+func (d *writeTxn) findQueue(name string) *storepb.Queue {
 	return find[*storepb.Queue](d, queues, name)
 }
 
-func (d *draft) findStream(name string) *storepb.Stream {
+func (d *writeTxn) findStream(name string) *storepb.Stream {
 	return find[*storepb.Stream](d, streams, name)
 }
 
-func (d *draft) findSpace(name string) *storepb.Space {
+func (d *writeTxn) findSpace(name string) *storepb.Space {
 	return find[*storepb.Space](d, spaces, name)
 }
 
 // queue returns a queue to be changed. Places go on after those of any queue that was
 // dropped, so that an old claim never fits a new message.
-func (d *draft) queue(name string) *storepb.Queue {
+func (d *writeTxn) queue(name string) *storepb.Queue {
 	return change(d, queues, name, func() *storepb.Queue {
 		return &storepb.Queue{
 			Id: d.newID(), Last: d.state.GetFloor(), Waiting: d.newShelf(name, false), Dead: d.newShelf(name, true),
@@ -195,14 +195,14 @@ func (d *draft) queue(name string) *storepb.Queue {
 }
 
 // newShelf makes an empty shelf for a queue.
-func (d *draft) newShelf(queue string, dead bool) *storepb.Shelf {
+func (d *writeTxn) newShelf(queue string, dead bool) *storepb.Shelf {
 	s := &storepb.Shelf{Id: d.newID()}
 	d.write(owners, number(nil, s.GetId()), &storepb.Owner{Queue: queue, Dead: dead})
 	return s
 }
 
 // stream returns a stream to be changed.
-func (d *draft) stream(name string) *storepb.Stream {
+func (d *writeTxn) stream(name string) *storepb.Stream {
 	return change(d, streams, name, func() *storepb.Stream {
 		floor := d.state.GetFloor()
 		return &storepb.Stream{Id: d.newID(), First: floor + 1, Last: floor}
@@ -210,7 +210,7 @@ func (d *draft) stream(name string) *storepb.Stream {
 }
 
 // space returns a space to be changed.
-func (d *draft) space(name string) *storepb.Space {
+func (d *writeTxn) space(name string) *storepb.Space {
 	return change(d, spaces, name, func() *storepb.Space {
 		s := &storepb.Space{Id: d.newID()}
 		d.write(owners, number(nil, s.GetId()), &storepb.Owner{Space: name})

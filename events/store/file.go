@@ -70,10 +70,10 @@ func openFile(path string) (*file, uint64, error) {
 }
 
 // draft begins a transaction. There is one at a time.
-func (f *file) draft() *draft {
+func (f *file) draft() *writeTxn {
 	tx, err := f.Begin(true)
 	if err != nil {
-		return &draft{view: view{err: err}}
+		return &writeTxn{view: view{err: err}}
 	}
 	return begin(tx)
 }

@@ -11,7 +11,7 @@ const maturedMax = 10_000
 // Inspect describes queues and streams whose names begin with a prefix. Messages at work
 // count as ready: the leader knows better. Nothing is counted for it but the messages
 // whose time has come, and beyond 10,000 of them some pass for delayed.
-func (m *Machine) Inspect(prefix string, nowMs int64) (*eventspb.InspectResponse, error) {
+func (m *Store) Inspect(prefix string, nowMs int64) (*eventspb.InspectResponse, error) {
 	res := &eventspb.InspectResponse{}
 	err := m.read(func(v *view) {
 		matured, seen := make(map[uint64]uint64), 0
@@ -20,7 +20,7 @@ func (m *Machine) Inspect(prefix string, nowMs int64) (*eventspb.InspectResponse
 			if seen++; p.Ms > nowMs || seen > maturedMax {
 				return false
 			}
-			matured[p.shelf]++
+			matured[p.messageList]++
 			return true
 		})
 		v.each(queues, []byte(prefix), nil, func(key, _ []byte) bool {

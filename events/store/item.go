@@ -19,7 +19,7 @@ func (v *view) item(space uint64, key string) *storepb.Item {
 }
 
 // putItem stores an item, under the revision of the transaction.
-func (d *draft) putItem(p *eventspb.Put) {
+func (d *writeTxn) putItem(p *eventspb.Put) {
 	space := d.space(p.GetSpace())
 	old := d.item(space.GetId(), p.GetKey())
 	item := &eventspb.Item{
@@ -41,7 +41,7 @@ func (d *draft) putItem(p *eventspb.Put) {
 }
 
 // deleteItem removes an item if there is one.
-func (d *draft) deleteItem(r *eventspb.Delete) {
+func (d *writeTxn) deleteItem(r *eventspb.Delete) {
 	if d.findSpace(r.GetSpace()) == nil {
 		return
 	}
@@ -53,7 +53,7 @@ func (d *draft) deleteItem(r *eventspb.Delete) {
 }
 
 // dropSpace forgets a space. Nobody is told of its items.
-func (d *draft) dropSpace(name string) {
+func (d *writeTxn) dropSpace(name string) {
 	s := d.findSpace(name)
 	if s == nil {
 		return
@@ -64,7 +64,7 @@ func (d *draft) dropSpace(name string) {
 }
 
 // clearItem removes an item and gives up what it held on to.
-func (d *draft) clearItem(space *storepb.Space, old *storepb.Item) {
+func (d *writeTxn) clearItem(space *storepb.Space, old *storepb.Item) {
 	key := under(space.GetId(), old.GetItem().GetKey())
 	d.remove(items, key)
 	if ms := old.GetItem().GetExpiresUnixMs(); ms > 0 {
@@ -76,7 +76,7 @@ func (d *draft) clearItem(space *storepb.Space, old *storepb.Item) {
 
 // tell adds a change to a stream, if one wants to hear of it. Messages of one key keep
 // their order, so subscribers see an item's changes as they happened.
-func (d *draft) tell(stream string, change *eventspb.Change) {
+func (d *writeTxn) tell(stream string, change *eventspb.Change) {
 	if stream == "" {
 		return
 	}
@@ -93,7 +93,7 @@ const ChangeType = "application/x-covey-change"
 
 // changeID makes an id that every member finds by itself: a ULID of the state's time, whose
 // random part is drawn from a counter.
-func (d *draft) changeID() string {
+func (d *writeTxn) changeID() string {
 	var id ulid.ULID
 	sum := sha256.Sum256(number(nil, d.newID()))
 	_ = id.SetTime(uint64(d.state.GetTimeUnixMs()))

@@ -16,28 +16,28 @@ var errClosed = errors.New("the events' state is closed")
 // one write long, and less costs a write of the same pages again.
 const unsynced = 1 << 20
 
-// Machine is the state of the events group on this node's disk. Safe for concurrent use.
+// Store is the state of the events group on this node's disk. Safe for concurrent use.
 //
 // What is applied goes into one transaction of the file, the draft, which everybody reads,
 // and reaches the disk with many others. Until then the log has it.
-type Machine struct {
+type Store struct {
 	path    string
 	applied atomic.Uint64
 
 	mu     sync.Mutex // guards the rest, and is held to read the draft
 	halted error
 	file   *file
-	draft  *draft
+	draft  *writeTxn
 	late   []Entry // what is in the draft, to do it again after the disk refused it
 }
 
 // Open opens the file, or makes it. One process at a time can have it open.
-func Open(path string) (*Machine, error) {
+func Open(path string) (*Store, error) {
 	f, applied, err := openFile(path)
 	if err != nil {
 		return nil, err
 	}
-	m := &Machine{path: path, file: f, draft: f.draft()}
+	m := &Store{path: path, file: f, draft: f.draft()}
 	m.applied.Store(applied)
 	return m, nil
 }
@@ -46,7 +46,7 @@ func Open(path string) (*Machine, error) {
 // can be read then; see Sync for when they are on disk. Entries that were applied before
 // have no results. After an error nothing was changed, and the same entries can be applied
 // again: it is the disk's, or a *HaltError after which there is no going on.
-func (m *Machine) Apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
+func (m *Store) Apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.halted != nil {
@@ -75,7 +75,7 @@ func (m *Machine) Apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
 }
 
 // Sync returns when all that was applied is on disk.
-func (m *Machine) Sync() error {
+func (m *Store) Sync() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.sync(); err != nil {
@@ -84,7 +84,7 @@ func (m *Machine) Sync() error {
 	return nil
 }
 
-func (m *Machine) sync() error {
+func (m *Store) sync() error {
 	if len(m.late) == 0 {
 		return nil
 	}
@@ -96,7 +96,7 @@ func (m *Machine) sync() error {
 }
 
 // redo begins a new draft with what is not on disk.
-func (m *Machine) redo() error {
+func (m *Store) redo() error {
 	m.draft.cancel()
 	m.draft = m.file.draft()
 	_, err := m.draft.apply(m.late)
@@ -107,7 +107,7 @@ func (m *Machine) redo() error {
 }
 
 // Halt ends the applying: Apply returns the error from now on. Reads go on.
-func (m *Machine) Halt(err error) {
+func (m *Store) Halt(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.halted == nil {
@@ -116,17 +116,17 @@ func (m *Machine) Halt(err error) {
 }
 
 // Halted returns why nothing is applied any more, or nil.
-func (m *Machine) Halted() error {
+func (m *Store) Halted() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.halted
 }
 
 // Applied returns the index of the last entry that is in the state.
-func (m *Machine) Applied() uint64 { return m.applied.Load() }
+func (m *Store) Applied() uint64 { return m.applied.Load() }
 
 // Close puts all on disk and closes the file, when the last copy of it has ended.
-func (m *Machine) Close() error {
+func (m *Store) Close() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if errors.Is(m.halted, errClosed) {
@@ -139,7 +139,7 @@ func (m *Machine) Close() error {
 }
 
 // read runs f on one consistent state.
-func (m *Machine) read(f func(v *view)) error {
+func (m *Store) read(f func(v *view)) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if errors.Is(m.halted, errClosed) {

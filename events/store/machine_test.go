@@ -10,7 +10,7 @@ import (
 
 // lab is a machine whose log a test writes.
 type lab struct {
-	*Machine
+	*Store
 	t     testing.TB
 	index uint64
 	ms    int64
@@ -23,7 +23,7 @@ func newLab(t testing.TB) *lab {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = m.Close() })
-	return &lab{Machine: m, t: t, ms: 1_000_000}
+	return &lab{Store: m, t: t, ms: 1_000_000}
 }
 
 // apply applies one entry and returns its results.

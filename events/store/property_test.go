@@ -170,7 +170,7 @@ func sorted[V any](m map[string]V) func(func(string, V) bool) {
 }
 
 // dump returns all that the file holds.
-func dump(t fataler, m *Machine) map[string]string {
+func dump(t fataler, m *Store) map[string]string {
 	found := map[string]string{}
 	if err := m.Sync(); err != nil {
 		t.Fatalf("sync: %v", err)
@@ -191,7 +191,7 @@ func dump(t fataler, m *Machine) map[string]string {
 
 type fataler interface{ Fatalf(string, ...any) }
 
-func reopen(t fataler, path string) *Machine {
+func reopen(t fataler, path string) *Store {
 	m, err := Open(path)
 	if err != nil {
 		t.Fatalf("open: %v", err)
@@ -264,7 +264,7 @@ func must[T any](t fataler) func(T, error) T {
 }
 
 // compare looks at everything that can be read.
-func compare(t *rapid.T, m *Machine, want *model) {
+func compare(t *rapid.T, m *Store, want *model) {
 	for _, name := range someQueues {
 		q := want.queues[name]
 		if q == nil {
@@ -351,7 +351,7 @@ func compareRecord(t *rapid.T, got *eventspb.Record, want *modelRecord) {
 }
 
 // compareCounts holds the kept counters against what is there.
-func compareCounts(t *rapid.T, m *Machine, want *model) {
+func compareCounts(t *rapid.T, m *Store, want *model) {
 	info := must[*eventspb.InspectResponse](t)(m.Inspect("", want.now))
 	if len(info.GetQueues()) != len(want.queues) || len(info.GetStreams()) != len(want.streams) {
 		t.Fatalf("%v, want %d queues and %d streams", info, len(want.queues), len(want.streams))
@@ -397,7 +397,7 @@ func compareCounts(t *rapid.T, m *Machine, want *model) {
 // again applies the log to what a crash would leave, to another machine, in one piece, with
 // a restart and repeated entries, and then copies the state to a third: all must hold the
 // same.
-func again(t *rapid.T, m *Machine, log []Entry, path string) {
+func again(t *rapid.T, m *Store, log []Entry, path string) {
 	left, err := os.ReadFile(m.path)
 	if err != nil {
 		t.Fatalf("read: %v", err)
@@ -456,7 +456,7 @@ func again(t *rapid.T, m *Machine, log []Entry, path string) {
 
 // clean lets the sweeper end, compares the blobs, and then drops everything: nothing may be
 // left.
-func clean(t *rapid.T, m *Machine, want *model) {
+func clean(t *rapid.T, m *Store, want *model) {
 	index := m.Applied()
 	apply := func(txn *eventspb.Txn) {
 		index++

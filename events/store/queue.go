@@ -9,7 +9,7 @@ import (
 const chunk = 10_000
 
 // enqueue adds a message at the end of a queue.
-func (d *draft) enqueue(a *eventspb.Append, l *storepb.Label) *eventspb.Receipt {
+func (d *writeTxn) enqueue(a *eventspb.Append, l *storepb.Label) *eventspb.Receipt {
 	q := d.queue(a.GetQueue())
 	if r := d.repeated(q.GetId(), a.GetDedup()); r != nil {
 		return r
@@ -26,7 +26,7 @@ func (d *draft) enqueue(a *eventspb.Append, l *storepb.Label) *eventspb.Receipt 
 }
 
 // settle ends a claim that was found good.
-func (d *draft) settle(s *eventspb.Settle, c claimed) {
+func (d *writeTxn) settle(s *eventspb.Settle, c claimed) {
 	q, seq, h, msg := d.queue(s.GetClaim().GetQueue()), s.GetClaim().GetSeq(), c.head, c.msg
 	switch s.GetVerdict() {
 	case eventspb.Verdict_VERDICT_DONE:
@@ -52,7 +52,7 @@ func (d *draft) settle(s *eventspb.Settle, c claimed) {
 }
 
 // postpone writes a message again, with another time.
-func (d *draft) postpone(s *storepb.Shelf, seq uint64, h *storepb.Head, msg []byte, notBefore int64) {
+func (d *writeTxn) postpone(s *storepb.Shelf, seq uint64, h *storepb.Head, msg []byte, notBefore int64) {
 	d.untime(s, seq, h.GetNotBeforeUnixMs())
 	h.NotBeforeUnixMs = max(notBefore, 0)
 	d.time(s, seq, h.GetNotBeforeUnixMs())
@@ -61,7 +61,7 @@ func (d *draft) postpone(s *storepb.Shelf, seq uint64, h *storepb.Head, msg []by
 
 // purge removes messages and returns how many. All of them go by taking the shelf away:
 // only those that stay have to be touched.
-func (d *draft) purge(p *eventspb.Purge) uint64 {
+func (d *writeTxn) purge(p *eventspb.Purge) uint64 {
 	if d.findQueue(p.GetQueue()) == nil {
 		return 0
 	}
@@ -99,7 +99,7 @@ func (d *draft) purge(p *eventspb.Purge) uint64 {
 
 // redrive moves dead letters to the end of the queue. They get new places, so that no old
 // claim fits them.
-func (d *draft) redrive(r *eventspb.Redrive) uint64 {
+func (d *writeTxn) redrive(r *eventspb.Redrive) uint64 {
 	if d.findQueue(r.GetQueue()) == nil {
 		return 0
 	}
@@ -128,7 +128,7 @@ func (d *draft) redrive(r *eventspb.Redrive) uint64 {
 }
 
 // dropQueue forgets a queue and ends the subscriptions that fill it.
-func (d *draft) dropQueue(name string) {
+func (d *writeTxn) dropQueue(name string) {
 	q := d.findQueue(name)
 	if q == nil {
 		return
@@ -141,7 +141,7 @@ func (d *draft) dropQueue(name string) {
 }
 
 // forget leaves a shelf to the sweeper.
-func (d *draft) forget(s *storepb.Shelf) {
+func (d *writeTxn) forget(s *storepb.Shelf) {
 	d.remove(owners, number(nil, s.GetId()))
 	d.discard(s.GetId(), storepb.Litter_KIND_SHELF)
 }

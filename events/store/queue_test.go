@@ -35,7 +35,7 @@ func TestDroppedQueueOfManyMessagesIsClearedAwayBitByBit(t *testing.T) {
 	if entries < 2 || entries == 10 {
 		t.Errorf("cleared in %d entries", entries)
 	}
-	if left := len(dump(t, l.Machine)); left != 6 {
+	if left := len(dump(t, l.Store)); left != 6 {
 		// State, queue, two shelves, the new message and its id.
 		t.Errorf("%d keys are left", left)
 	}
@@ -87,7 +87,7 @@ func TestRecordOutlivesItsStreamWhileAQueueNeedsIt(t *testing.T) {
 		t.Fatalf("the other queue has %v, %v", got, err)
 	}
 	l.do(&eventspb.Txn{Settles: []*eventspb.Settle{settle("r", 1, 1, eventspb.Verdict_VERDICT_DONE)}})
-	for key := range dump(t, l.Machine) {
+	for key := range dump(t, l.Store) {
 		if key[:7] == "records" {
 			t.Errorf("%s is left", key)
 		}

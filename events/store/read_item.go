@@ -6,7 +6,7 @@ import (
 )
 
 // Item returns an item, or nil.
-func (m *Machine) Item(space, key string) (found *eventspb.Item, err error) {
+func (m *Store) Item(space, key string) (found *eventspb.Item, err error) {
 	err = m.read(func(v *view) {
 		found = v.item(v.space(space).GetId(), key).GetItem()
 	})
@@ -14,7 +14,7 @@ func (m *Machine) Item(space, key string) (found *eventspb.Item, err error) {
 }
 
 // Range returns items in the order of their keys, at most 1,000 of them and about 4 MiB.
-func (m *Machine) Range(req *eventspb.RangeRequest) (*eventspb.RangeResponse, error) {
+func (m *Store) Range(req *eventspb.RangeRequest) (*eventspb.RangeResponse, error) {
 	res, bytes := &eventspb.RangeResponse{}, 0
 	err := m.read(func(v *view) {
 		id := v.space(req.GetSpace()).GetId()
@@ -43,7 +43,7 @@ func (m *Machine) Range(req *eventspb.RangeRequest) (*eventspb.RangeResponse, er
 
 // NextExpiry returns when there is something to expire or to clear away, which the next
 // entry at or after that time does. The leader commits an empty transaction for it.
-func (m *Machine) NextExpiry() (ms int64, ok bool, err error) {
+func (m *Store) NextExpiry() (ms int64, ok bool, err error) {
 	err = m.read(func(v *view) {
 		v.each(litter, nil, nil, func(_, _ []byte) bool {
 			ms, ok = v.state().GetTimeUnixMs(), true
@@ -60,14 +60,14 @@ func (m *Machine) NextExpiry() (ms int64, ok bool, err error) {
 }
 
 // HasBlob reports whether a message or an item names a blob, by its SHA-256 in hex.
-func (m *Machine) HasBlob(digest string) (ok bool, err error) {
+func (m *Store) HasBlob(digest string) (ok bool, err error) {
 	err = m.read(func(v *view) { ok = v.has(blobs, []byte(digest)) })
 	return ok, err
 }
 
 // Blobs returns blobs that messages and items name, by their SHA-256 in hex, in order and
 // behind one.
-func (m *Machine) Blobs(after string, max int) (found []string, err error) {
+func (m *Store) Blobs(after string, max int) (found []string, err error) {
 	from := append([]byte(after), 0)
 	if after == "" {
 		from = nil

@@ -18,7 +18,7 @@ type LastPlace struct {
 
 // Queues returns the last place of every queue. All messages behind it are newer than the
 // call.
-func (m *Machine) Queues() (found []LastPlace, err error) {
+func (m *Store) Queues() (found []LastPlace, err error) {
 	err = m.read(func(v *view) {
 		v.each(queues, nil, nil, func(key, _ []byte) bool {
 			found = append(found, LastPlace{Queue: string(key), Seq: v.queue(string(key)).GetLast()})
@@ -30,15 +30,15 @@ func (m *Machine) Queues() (found []LastPlace, err error) {
 
 // Waiting returns messages of a queue that are not dead, in order and behind a place,
 // whether their time has come or not. Who has them is not known here.
-func (m *Machine) Waiting(queue string, after uint64, max int) (found []*eventspb.Stored, err error) {
+func (m *Store) Waiting(queue string, after uint64, max int) (found []*eventspb.Stored, err error) {
 	err = m.read(func(v *view) {
-		found = v.shelf(queue, v.queue(queue).GetWaiting(), after, max)
+		found = v.messageList(queue, v.queue(queue).GetWaiting(), after, max)
 	})
 	return found, err
 }
 
-// shelf returns what lies on a shelf behind a place.
-func (v *view) shelf(queue string, s *storepb.Shelf, after uint64, max int) (found []*eventspb.Stored) {
+// messageList returns what lies on a shelf behind a place.
+func (v *view) messageList(queue string, s *storepb.Shelf, after uint64, max int) (found []*eventspb.Stored) {
 	if s == nil || max <= 0 {
 		return nil
 	}
@@ -71,7 +71,7 @@ func (v *view) stored(queue string, seq uint64, value []byte) *eventspb.Stored {
 }
 
 // Message returns a message that is not dead, or nil.
-func (m *Machine) Message(queue string, seq uint64) (found *eventspb.Stored, err error) {
+func (m *Store) Message(queue string, seq uint64) (found *eventspb.Stored, err error) {
 	err = m.read(func(v *view) {
 		shelf := v.queue(queue).GetWaiting().GetId()
 		if value := v.buckets[messages].Get(slot(shelf, seq)); value != nil {
@@ -83,7 +83,7 @@ func (m *Machine) Message(queue string, seq uint64) (found *eventspb.Stored, err
 
 // Find returns a message by its id, dead or not, or nil. Only queues whose names begin with
 // the prefix count. If several of them have it, any counts, one where it is not dead first.
-func (m *Machine) Find(prefix, id string) (found *eventspb.Stored, err error) {
+func (m *Store) Find(prefix, id string) (found *eventspb.Stored, err error) {
 	err = m.read(func(v *view) {
 		named := text(nil, id)
 		v.each(ids, named, nil, func(key, _ []byte) bool {
@@ -112,7 +112,7 @@ func (m *Machine) Find(prefix, id string) (found *eventspb.Stored, err error) {
 
 // Head returns the place of the first message with a key that is not dead: the only one
 // with this key that may be handed out.
-func (m *Machine) Head(queue, key string) (seq uint64, ok bool, err error) {
+func (m *Store) Head(queue, key string) (seq uint64, ok bool, err error) {
 	err = m.read(func(v *view) {
 		prefix := text(number(nil, v.queue(queue).GetWaiting().GetId()), key)
 		v.each(order, prefix, nil, func(key, _ []byte) bool {
@@ -126,29 +126,29 @@ func (m *Machine) Head(queue, key string) (seq uint64, ok bool, err error) {
 
 // DuePoint is a message with a time before which it is not handed out.
 type DuePoint struct {
-	Ms    int64
-	Queue string
-	Seq   uint64
-	shelf uint64
+	Ms          int64
+	Queue       string
+	Seq         uint64
+	messageList uint64
 }
 
 // Due returns messages whose time has come, in the order of their times and behind a
 // point; the zero DuePoint is before all. They stay due until they are settled.
-func (m *Machine) Due(nowMs int64, after DuePoint, max int) (found []DuePoint, err error) {
+func (m *Store) Due(nowMs int64, after DuePoint, max int) (found []DuePoint, err error) {
 	err = m.read(func(v *view) {
-		from := dueKey(after.Ms, after.shelf, after.Seq)
+		from := dueKey(after.Ms, after.messageList, after.Seq)
 		queues := make(map[uint64]string)
 		v.each(due, nil, from, func(key, _ []byte) bool {
 			p := duePoint(key)
 			if p.Ms > nowMs || len(found) >= max {
 				return false
 			}
-			name, ok := queues[p.shelf]
+			name, ok := queues[p.messageList]
 			if !ok {
 				owner := &storepb.Owner{}
-				v.read(owners, number(nil, p.shelf), owner)
+				v.read(owners, number(nil, p.messageList), owner)
 				name = owner.GetQueue()
-				queues[p.shelf] = name
+				queues[p.messageList] = name
 			}
 			// Without a name the queue was emptied or dropped.
 			if p.Queue = name; name != "" && !bytes.Equal(key, from) {
@@ -165,12 +165,12 @@ func duePoint(key []byte) DuePoint {
 	ms, rest := cutNumber(key)
 	shelf, rest := cutNumber(rest)
 	seq, _ := cutNumber(rest)
-	return DuePoint{Ms: int64(ms), Seq: seq, shelf: shelf}
+	return DuePoint{Ms: int64(ms), Seq: seq, messageList: shelf}
 }
 
 // NextDue returns the first time after nowMs at which a message may be handed out that
 // may not be before.
-func (m *Machine) NextDue(nowMs int64) (ms int64, ok bool, err error) {
+func (m *Store) NextDue(nowMs int64) (ms int64, ok bool, err error) {
 	err = m.read(func(v *view) {
 		v.each(due, nil, dueKey(nowMs+1, 0, 0), func(key, _ []byte) bool {
 			ms, ok = duePoint(key).Ms, true
@@ -181,7 +181,7 @@ func (m *Machine) NextDue(nowMs int64) (ms int64, ok bool, err error) {
 }
 
 // Browse lists messages of a queue, or finds one by its id.
-func (m *Machine) Browse(req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, error) {
+func (m *Store) Browse(req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, error) {
 	if req.GetId() != "" {
 		found, err := m.Find(req.GetPrefix(), req.GetId())
 		if found == nil || err != nil {
@@ -196,7 +196,7 @@ func (m *Machine) Browse(req *eventspb.BrowseRequest) (*eventspb.BrowseResponse,
 		if req.GetDead() {
 			shelf = v.queue(req.GetQueue()).GetDead()
 		}
-		res.Messages = v.shelf(req.GetQueue(), shelf, req.GetAfter(), want+1)
+		res.Messages = v.messageList(req.GetQueue(), shelf, req.GetAfter(), want+1)
 	})
 	size := 0
 	for i, s := range res.GetMessages() {

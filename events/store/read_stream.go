@@ -8,7 +8,7 @@ import (
 
 // Records returns records of a stream from a position on, at most max and, beyond the
 // first one, maxBytes; next is where to go on. Positions before the oldest record mean it.
-func (m *Machine) Records(stream string, from uint64, max, maxBytes int) (found []*eventspb.Record, next uint64, err error) {
+func (m *Store) Records(stream string, from uint64, max, maxBytes int) (found []*eventspb.Record, next uint64, err error) {
 	next = from
 	err = m.read(func(v *view) {
 		s := v.stream(stream)
@@ -38,7 +38,7 @@ func (m *Machine) Records(stream string, from uint64, max, maxBytes int) (found 
 
 // PositionAt returns the position of the first record that is not older than a time, or
 // the one that the next record will have.
-func (m *Machine) PositionAt(stream string, timeMs int64) (position uint64, err error) {
+func (m *Store) PositionAt(stream string, timeMs int64) (position uint64, err error) {
 	err = m.read(func(v *view) {
 		if s := v.stream(stream); s != nil {
 			position = v.since(s, timeMs)
@@ -55,7 +55,7 @@ type Subscription struct {
 }
 
 // Subscriptions returns all of them, those of a stream together.
-func (m *Machine) Subscriptions() (found []Subscription, err error) {
+func (m *Store) Subscriptions() (found []Subscription, err error) {
 	err = m.read(func(v *view) {
 		last := make(map[string]uint64)
 		v.each(cursors, nil, nil, func(key, value []byte) bool {

@@ -56,7 +56,7 @@ func (v *view) message(shelf, seq uint64) (*storepb.Head, []byte) {
 
 // shelve adds a message to a shelf, with all that leads to it. What it holds on to, its
 // blob or its record, is counted by those who bring it.
-func (d *draft) shelve(s *storepb.Shelf, seq uint64, h *storepb.Head, value []byte) {
+func (d *writeTxn) shelve(s *storepb.Shelf, seq uint64, h *storepb.Head, value []byte) {
 	d.put(messages, slot(s.GetId(), seq), value)
 	d.put(ids, idKey(h.GetId(), s.GetId(), seq), nothing)
 	if h.GetKey() != "" {
@@ -68,7 +68,7 @@ func (d *draft) shelve(s *storepb.Shelf, seq uint64, h *storepb.Head, value []by
 }
 
 // unshelve is the inverse of shelve.
-func (d *draft) unshelve(s *storepb.Shelf, seq uint64, h *storepb.Head) {
+func (d *writeTxn) unshelve(s *storepb.Shelf, seq uint64, h *storepb.Head) {
 	d.remove(messages, slot(s.GetId(), seq))
 	d.remove(ids, idKey(h.GetId(), s.GetId(), seq))
 	if h.GetKey() != "" {
@@ -80,14 +80,14 @@ func (d *draft) unshelve(s *storepb.Shelf, seq uint64, h *storepb.Head) {
 }
 
 // time notes when a message may be handed out, if it has such a time.
-func (d *draft) time(s *storepb.Shelf, seq uint64, ms int64) {
+func (d *writeTxn) time(s *storepb.Shelf, seq uint64, ms int64) {
 	if ms > 0 {
 		d.put(due, dueKey(ms, s.GetId(), seq), nothing)
 		s.Timed++
 	}
 }
 
-func (d *draft) untime(s *storepb.Shelf, seq uint64, ms int64) {
+func (d *writeTxn) untime(s *storepb.Shelf, seq uint64, ms int64) {
 	if ms > 0 {
 		d.remove(due, dueKey(ms, s.GetId(), seq))
 		s.Timed--
@@ -95,7 +95,7 @@ func (d *draft) untime(s *storepb.Shelf, seq uint64, ms int64) {
 }
 
 // letGo gives up what a message held on to: the record that it came from, or a blob.
-func (d *draft) letGo(h *storepb.Head) {
+func (d *writeTxn) letGo(h *storepb.Head) {
 	if h.GetStream() != 0 {
 		d.unuse(h.GetStream(), h.GetPosition())
 		return

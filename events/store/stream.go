@@ -9,7 +9,7 @@ import (
 )
 
 // record adds a message at the end of a stream.
-func (d *draft) record(name string, l *storepb.Label, msg []byte, dedup string) *eventspb.Receipt {
+func (d *writeTxn) record(name string, l *storepb.Label, msg []byte, dedup string) *eventspb.Receipt {
 	s := d.stream(name)
 	if r := d.repeated(s.GetId(), dedup); r != nil {
 		return r
@@ -47,7 +47,7 @@ func (v *view) since(s *storepb.Stream, ms int64) uint64 {
 
 // feed copies accepted records to a queue and moves its subscription on. It returns how
 // many there were; none if somebody else moved the subscription.
-func (d *draft) feed(f *eventspb.Feed) uint64 {
+func (d *writeTxn) feed(f *eventspb.Feed) uint64 {
 	key := cursorKey(f.GetStream(), f.GetQueue())
 	position, ok := d.cursor(key)
 	s := d.findStream(f.GetStream())
@@ -75,7 +75,7 @@ func (d *draft) feed(f *eventspb.Feed) uint64 {
 }
 
 // use counts a message of a queue that shares a record.
-func (d *draft) use(stream, position uint64) {
+func (d *writeTxn) use(stream, position uint64) {
 	key, u := slot(stream, position), &storepb.Uses{}
 	d.read(uses, key, u)
 	u.Count++
@@ -83,7 +83,7 @@ func (d *draft) use(stream, position uint64) {
 }
 
 // unuse is the inverse; with its last use a record goes that its stream is rid of.
-func (d *draft) unuse(stream, position uint64) {
+func (d *writeTxn) unuse(stream, position uint64) {
 	key, u := slot(stream, position), &storepb.Uses{}
 	d.read(uses, key, u)
 	if u.Count--; u.GetCount() > 0 {
@@ -97,7 +97,7 @@ func (d *draft) unuse(stream, position uint64) {
 }
 
 // dropRecord removes a record, or marks it if queues still need it.
-func (d *draft) dropRecord(stream, position uint64) (size uint64) {
+func (d *writeTxn) dropRecord(stream, position uint64) (size uint64) {
 	h, _ := d.recordAt(stream, position)
 	if h == nil {
 		return 0
@@ -114,7 +114,7 @@ func (d *draft) dropRecord(stream, position uint64) (size uint64) {
 }
 
 // trim removes old records that every subscription has passed.
-func (d *draft) trim(t *eventspb.Trim) {
+func (d *writeTxn) trim(t *eventspb.Trim) {
 	if d.findStream(t.GetStream()) == nil {
 		return
 	}
@@ -130,7 +130,7 @@ func (d *draft) trim(t *eventspb.Trim) {
 }
 
 // dropStream forgets a stream and its subscriptions. Queues keep what they have.
-func (d *draft) dropStream(name string) {
+func (d *writeTxn) dropStream(name string) {
 	s := d.findStream(name)
 	if s == nil {
 		return

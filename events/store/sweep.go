@@ -12,7 +12,7 @@ import (
 const sweepMax = 1000
 
 // expire removes items and dedups whose time has come.
-func (d *draft) expire() {
+func (d *writeTxn) expire() {
 	var gone [][]byte
 	now := number(nil, uint64(d.state.GetTimeUnixMs())+1)
 	d.each(expiry, nil, nil, func(key, _ []byte) bool {
@@ -33,7 +33,7 @@ func (d *draft) expire() {
 }
 
 // expireItem removes an item and tells the stream that it named.
-func (d *draft) expireItem(key []byte) {
+func (d *writeTxn) expireItem(key []byte) {
 	old := &storepb.Item{}
 	id, _ := cutNumber(key)
 	owner := &storepb.Owner{}
@@ -47,12 +47,12 @@ func (d *draft) expireItem(key []byte) {
 }
 
 // discard leaves all that lies under an id to sweep.
-func (d *draft) discard(id uint64, kind storepb.Litter_Kind) {
+func (d *writeTxn) discard(id uint64, kind storepb.Litter_Kind) {
 	d.write(litter, number(nil, id), &storepb.Litter{Kind: kind})
 }
 
 // sweep clears a little of what was discarded.
-func (d *draft) sweep() {
+func (d *writeTxn) sweep() {
 	key, _ := d.buckets[litter].Cursor().First()
 	if key == nil {
 		return
@@ -75,7 +75,7 @@ func (d *draft) sweep() {
 }
 
 // some returns the first keys of a bucket under an id, from a place on.
-func (d *draft) some(b bucket, id, from uint64) (keys [][]byte) {
+func (d *writeTxn) some(b bucket, id, from uint64) (keys [][]byte) {
 	d.each(b, number(nil, id), slot(id, from), func(key, _ []byte) bool {
 		keys = append(keys, key)
 		return len(keys) < sweepMax
@@ -83,7 +83,7 @@ func (d *draft) some(b bucket, id, from uint64) (keys [][]byte) {
 	return keys
 }
 
-func (d *draft) sweepShelf(id uint64) (done bool) {
+func (d *writeTxn) sweepShelf(id uint64) (done bool) {
 	keys := d.some(messages, id, 0)
 	shelf := &storepb.Shelf{Id: id} // its counters interest nobody any more
 	for _, key := range keys {
@@ -96,7 +96,7 @@ func (d *draft) sweepShelf(id uint64) (done bool) {
 	return len(keys) < sweepMax
 }
 
-func (d *draft) sweepStream(id uint64, l *storepb.Litter) (done bool) {
+func (d *writeTxn) sweepStream(id uint64, l *storepb.Litter) (done bool) {
 	keys := d.some(records, id, l.GetNext())
 	for _, key := range keys {
 		position, _ := cutNumber(key[8:])
@@ -109,7 +109,7 @@ func (d *draft) sweepStream(id uint64, l *storepb.Litter) (done bool) {
 	return len(keys) < sweepMax
 }
 
-func (d *draft) sweepSpace(id uint64) (done bool) {
+func (d *writeTxn) sweepSpace(id uint64) (done bool) {
 	keys := d.some(items, id, 0)
 	space := &storepb.Space{Id: id}
 	for _, key := range keys {

@@ -5,7 +5,7 @@ import (
 )
 
 // entry applies the transactions of one entry, each for itself.
-func (d *draft) entry(e Entry) []*eventspb.TxnResult {
+func (d *writeTxn) entry(e Entry) []*eventspb.TxnResult {
 	results := make([]*eventspb.TxnResult, len(e.Txns))
 	for i, txn := range e.Txns {
 		d.state.TimeUnixMs = max(d.state.GetTimeUnixMs(), txn.GetTimeUnixMs())
@@ -27,7 +27,7 @@ func (d *draft) entry(e Entry) []*eventspb.TxnResult {
 }
 
 // run changes what a transaction names, in the order of its fields.
-func (d *draft) run(txn *eventspb.Txn) *eventspb.Outcome {
+func (d *writeTxn) run(txn *eventspb.Txn) *eventspb.Outcome {
 	if all := d.repeatedAll(txn.GetDedup()); all != nil {
 		return &eventspb.Outcome{Receipts: all}
 	}

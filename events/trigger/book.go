@@ -12,14 +12,14 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// Book looks definitions up in the newest view. Safe for concurrent use.
-type Book struct {
+// Bindings looks definitions up in the newest view. Safe for concurrent use.
+type Bindings struct {
 	view func() *state.View
-	page atomic.Pointer[page]
+	page atomic.Pointer[cache]
 }
 
-// page holds what was made of triggers, until a source or a trigger changes.
-type page struct {
+// cache holds what was made of triggers, until a source or a trigger changes.
+type cache struct {
 	view     *state.View
 	bindings sync.Map // *clusterpb.Trigger → *binding
 }
@@ -33,20 +33,20 @@ type binding struct {
 }
 
 // NewBook returns a Book that reads what view returns.
-func NewBook(view func() *state.View) *Book { return &Book{view: view} }
+func NewBook(view func() *state.View) *Bindings { return &Bindings{view: view} }
 
 // open returns the page that fits a view.
-func (b *Book) open(view *state.View) *page {
+func (b *Bindings) open(view *state.View) *cache {
 	p := b.page.Load()
 	if p == nil || !p.view.SameTriggers(view) {
-		p = &page{view: view}
+		p = &cache{view: view}
 		b.page.Store(p) // a lost race costs one more page
 	}
 	return p
 }
 
 // bind makes a trigger ready, or finds it so.
-func (b *Book) bind(view *state.View, t *clusterpb.Trigger) *binding {
+func (b *Bindings) bind(view *state.View, t *clusterpb.Trigger) *binding {
 	p := b.open(view)
 	if found, ok := p.bindings.Load(t); ok {
 		return found.(*binding)
@@ -79,7 +79,7 @@ func trigger(view *state.View, queue string) (t *clusterpb.Trigger, kind events.
 
 // Rule returns how a queue is worked off, or nil if this node does not know. It is
 // dispatch.Config.Rules.
-func (b *Book) Rule(queue string) *dispatch.Rule {
+func (b *Bindings) Rule(queue string) *dispatch.Rule {
 	view := b.view()
 	t, kind := trigger(view, queue)
 	if t == nil {
@@ -92,7 +92,7 @@ func (b *Book) Rule(queue string) *dispatch.Rule {
 }
 
 // Exists tells whether an app has a destination. It is dispatch.Config.Exists.
-func (b *Book) Exists(app string, to dispatch.Destination) bool {
+func (b *Bindings) Exists(app string, to dispatch.Destination) bool {
 	if to.Kind == dispatch.ToFunction {
 		name, _, _ := strings.Cut(to.Name, ":")
 		return b.view().Function(state.AppName(app), state.FunctionName(name)) != nil
@@ -102,6 +102,6 @@ func (b *Book) Exists(app string, to dispatch.Destination) bool {
 
 // Ordered tells whether a queue keeps all its messages in order. It is
 // dispatch.Config.Ordered.
-func (b *Book) Ordered(app, queue string) bool {
+func (b *Bindings) Ordered(app, queue string) bool {
 	return b.view().Source(state.SourceKey{Kind: state.QueueSource, App: state.AppName(app), Name: queue}).GetOrdered()
 }

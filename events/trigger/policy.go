@@ -27,7 +27,7 @@ const lossesSpared = 3
 
 // Policy says how the events leader treats a queue or a stream. It is the source of
 // events.Policy.
-func (b *Book) Policy(name string) events.Policy {
+func (b *Bindings) Policy(name string) events.Policy {
 	view := b.view()
 	kind, app, rest, err := events.Split(name)
 	if err != nil {
@@ -44,7 +44,7 @@ func (b *Book) Policy(name string) events.Policy {
 }
 
 // queue is the policy of a queue that may have a trigger.
-func (b *Book) queue(view *state.View, kind events.Kind, key state.SourceKey, name string) events.Policy {
+func (b *Bindings) queue(view *state.View, kind events.Kind, key state.SourceKey, name string) events.Policy {
 	var p events.Policy
 	if kind == events.KindQueue {
 		source := view.Source(key)
@@ -75,7 +75,7 @@ func (b *Book) queue(view *state.View, kind events.Kind, key state.SourceKey, na
 }
 
 // bindOnce is bind for triggers that may have been made up for the question.
-func (b *Book) bindOnce(view *state.View, t *clusterpb.Trigger) *binding {
+func (b *Bindings) bindOnce(view *state.View, t *clusterpb.Trigger) *binding {
 	if t.GetName() == "" {
 		return newBinding(t)
 	}

@@ -22,7 +22,7 @@ import (
 type shop struct {
 	t     *testing.T
 	store *statetest.Cluster
-	book  *Book
+	book  *Bindings
 }
 
 func newShop(t *testing.T) *shop {

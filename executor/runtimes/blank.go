@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// blanksReady is how many processes of a runtime wait while the runtime is in use.
+	// warmPoolSize is how many processes of a runtime wait while the runtime is in use.
 	// One idle Python takes some 8 MiB; a burst beyond them starts processes of its own.
-	blanksReady = 2
+	warmPoolSize = 2
 	// refillAfter is how long a Pool rests after a blank was taken, because somebody
 	// waits for what the blank is becoming, and nobody for the next blank.
 	refillAfter = 25 * time.Millisecond
@@ -24,9 +24,9 @@ const (
 	blankRetry = 5 * time.Second
 )
 
-// blank is a process of a runtime that is no function yet, and its ends of
+// prewarmed is a process of a runtime that is no function yet, and its ends of
 // everything.
-type blank struct {
+type prewarmed struct {
 	process        *sandbox.Process
 	conn           *net.UnixConn
 	stdout, stderr *os.File // what it prints; read ends
@@ -34,8 +34,8 @@ type blank struct {
 
 // start starts a process of a runtime. paths are what it is to see besides the
 // runtime's own files.
-func (p *Pool) start(ctx context.Context, rt *Runtime, paths ...string) (_ *blank, err error) {
-	b := &blank{}
+func (p *Pool) start(ctx context.Context, rt *Runtime, paths ...string) (_ *prewarmed, err error) {
+	b := &prewarmed{}
 	var theirs [3]*os.File
 	defer func() {
 		for _, f := range theirs {
@@ -81,7 +81,7 @@ func blankEnvironment() []string {
 }
 
 // discard ends a blank that nobody takes.
-func (b *blank) discard() {
+func (b *prewarmed) discard() {
 	if b.process != nil {
 		b.process.Kill()
 	}
@@ -95,7 +95,7 @@ func (b *blank) discard() {
 	}
 }
 
-func (b *blank) dead() bool {
+func (b *prewarmed) dead() bool {
 	select {
 	case <-b.process.Done():
 		return true
@@ -104,21 +104,21 @@ func (b *blank) dead() bool {
 	}
 }
 
-// shelf has the blanks of one runtime.
-type shelf struct {
+// warmPool has the blanks of one runtime.
+type warmPool struct {
 	pool *Pool
 	rt   *Runtime
 	wake chan struct{} // capacity 1: something below has changed
 
 	mu     sync.Mutex
 	wanted bool
-	ready  []*blank
+	ready  []*prewarmed
 	taken  time.Time // when the last one was
 	failed bool      // the last start did; logged once
 }
 
 // want says whether blanks are wanted.
-func (s *shelf) want(wanted bool) {
+func (s *warmPool) want(wanted bool) {
 	s.mu.Lock()
 	changed := s.wanted != wanted
 	s.wanted = wanted
@@ -128,7 +128,7 @@ func (s *shelf) want(wanted bool) {
 	}
 }
 
-func (s *shelf) poke() {
+func (s *warmPool) poke() {
 	select {
 	case s.wake <- struct{}{}:
 	default:
@@ -136,7 +136,7 @@ func (s *shelf) poke() {
 }
 
 // take returns a waiting blank, or nil.
-func (s *shelf) take() *blank {
+func (s *warmPool) take() *prewarmed {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.taken = time.Now()
@@ -153,7 +153,7 @@ func (s *shelf) take() *blank {
 }
 
 // keep has the shelf filled while blanks are wanted, and empty else. It ends with ctx.
-func (s *shelf) keep(ctx context.Context) {
+func (s *warmPool) keep(ctx context.Context) {
 	defer s.clear()
 	for {
 		wait, idle := s.next()
@@ -176,7 +176,7 @@ func (s *shelf) keep(ctx context.Context) {
 }
 
 // next says how long to wait before another blank is made, or that none is needed.
-func (s *shelf) next() (wait time.Duration, idle bool) {
+func (s *warmPool) next() (wait time.Duration, idle bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.wanted {
@@ -186,7 +186,7 @@ func (s *shelf) next() (wait time.Duration, idle bool) {
 		s.ready = nil
 		return 0, true
 	}
-	if len(s.ready) >= blanksReady {
+	if len(s.ready) >= warmPoolSize {
 		return 0, true
 	}
 	if len(s.ready) == 0 {
@@ -196,7 +196,7 @@ func (s *shelf) next() (wait time.Duration, idle bool) {
 }
 
 // add makes a blank. It returns how long to wait before the next one.
-func (s *shelf) add(ctx context.Context) time.Duration {
+func (s *warmPool) add(ctx context.Context) time.Duration {
 	b, err := s.pool.start(ctx, s.rt)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -213,7 +213,7 @@ func (s *shelf) add(ctx context.Context) time.Duration {
 }
 
 // clear ends what waits.
-func (s *shelf) clear() {
+func (s *warmPool) clear() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, b := range s.ready {

@@ -49,12 +49,12 @@ func (c *Config) Validate() error {
 
 // Pool has processes and code ready. It is safe for concurrent use.
 type Pool struct {
-	cfg    Config
-	log    zerolog.Logger
-	trees  *trees
-	shelfs map[string]*shelf // by runtime; not changed after New
-	serial atomic.Uint64
-	work   sync.WaitGroup // blanks being ended
+	cfg       Config
+	log       zerolog.Logger
+	codeCache *codeCache
+	shelfs    map[string]*warmPool // by runtime; not changed after New
+	serial    atomic.Uint64
+	work      sync.WaitGroup // blanks being ended
 
 	ctx    context.Context // ended when Run ends; the parent of preparations
 	cancel context.CancelFunc
@@ -67,15 +67,15 @@ func New(cfg Config) (*Pool, error) {
 		return nil, fmt.Errorf("runtimes configuration: %w", err)
 	}
 	p := &Pool{
-		cfg: cfg, log: cfg.Logger.With().Str("component", "hosts").Logger(), shelfs: map[string]*shelf{},
+		cfg: cfg, log: cfg.Logger.With().Str("component", "hosts").Logger(), shelfs: map[string]*warmPool{},
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	for i := range cfg.Runtimes {
 		rt := &cfg.Runtimes[i]
-		p.shelfs[rt.Name] = &shelf{pool: p, rt: rt, wake: make(chan struct{}, 1)}
+		p.shelfs[rt.Name] = &warmPool{pool: p, rt: rt, wake: make(chan struct{}, 1)}
 	}
 	var err error
-	p.trees, err = newTrees(filepath.Join(cfg.DataDir, "trees"), cfg.Code, p.log)
+	p.codeCache, err = newTrees(filepath.Join(cfg.DataDir, "trees"), cfg.Code, p.log)
 	return p, err
 }
 
@@ -92,7 +92,7 @@ func (p *Pool) Run(ctx context.Context) {
 	keepers.Wait()
 	p.cancel()
 	p.work.Wait()
-	p.trees.work.Wait()
+	p.codeCache.work.Wait()
 }
 
 // Want says which runtimes are in use, so that processes of these, and of no others,
@@ -138,23 +138,23 @@ func (p *Pool) Take(ctx context.Context, runtime, digest, handler string, memory
 		return nil, fmt.Errorf("%w: %q", ErrRuntime, runtime)
 	}
 	begun := time.Now()
-	t, err := p.trees.hold(ctx, digest)
+	t, err := p.codeCache.hold(ctx, digest)
 	if err != nil {
 		return nil, err
 	}
 	if s.rt.Compiles {
 		if err := p.prepared(ctx, s.rt, t, handler); err != nil {
-			p.trees.release(t)
+			p.codeCache.release(t)
 			return nil, err
 		}
 	}
 	fetched := time.Since(begun)
-	var b *blank
+	var b *prewarmed
 	for range maxDead {
-		if b, err = p.blankFor(ctx, s, t); err != nil {
+		if b, err = p.processFor(ctx, s, t); err != nil {
 			break
 		}
-		if err = p.furnish(b, t, runtime, memory); err == nil {
+		if err = p.setup(b, t, runtime, memory); err == nil {
 			break
 		}
 		b.discard()
@@ -163,25 +163,25 @@ func (p *Pool) Take(ctx context.Context, runtime, digest, handler string, memory
 		}
 	}
 	if err != nil {
-		p.trees.release(t)
+		p.codeCache.release(t)
 		return nil, err
 	}
 	h := &Host{
 		Process: b.process, Conn: b.conn, Stdout: b.stdout, Stderr: b.stderr, Code: t.path,
-		Fetched: fetched, Spawned: time.Since(begun) - fetched, release: func() { p.trees.release(t) },
+		Fetched: fetched, Spawned: time.Since(begun) - fetched, release: func() { p.codeCache.release(t) },
 	}
 	if p.cfg.Sandbox.Shows() {
 		h.Code = sandbox.TaskDir
-		if p.trees.cache(t, runtime) != "" {
+		if p.codeCache.cache(t, runtime) != "" {
 			h.Cache = sandbox.CacheDir
 		}
 	}
 	return h, nil
 }
 
-// blankFor returns a process for the tree: a waiting one where it can be shown the
+// processFor returns a process for the tree: a waiting one where it can be shown the
 // code, else a new one that is started with it.
-func (p *Pool) blankFor(ctx context.Context, s *shelf, t *tree) (*blank, error) {
+func (p *Pool) processFor(ctx context.Context, s *warmPool, t *codeDir) (*prewarmed, error) {
 	if !p.cfg.Sandbox.Shows() {
 		return p.start(ctx, s.rt, t.path)
 	}
@@ -191,8 +191,8 @@ func (p *Pool) blankFor(ctx context.Context, s *shelf, t *tree) (*blank, error) 
 	return p.start(ctx, s.rt)
 }
 
-// furnish gives a process what depends on the function.
-func (p *Pool) furnish(b *blank, t *tree, runtime string, memory int64) error {
+// setup gives a process what depends on the function.
+func (p *Pool) setup(b *prewarmed, t *codeDir, runtime string, memory int64) error {
 	if err := b.process.Limit(memory); err != nil {
 		return err
 	}
@@ -204,7 +204,7 @@ func (p *Pool) furnish(b *blank, t *tree, runtime string, memory int64) error {
 	if opt := filepath.Join(t.path, "opt"); isDir(opt) {
 		places = append(places, sandbox.Place{Source: opt, Target: sandbox.OptDir})
 	}
-	if cache := p.trees.cache(t, runtime); cache != "" {
+	if cache := p.codeCache.cache(t, runtime); cache != "" {
 		places = append(places, sandbox.Place{Source: cache, Target: sandbox.CacheDir})
 	}
 	return b.process.Show(places...)

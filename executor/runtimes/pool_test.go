@@ -142,7 +142,7 @@ func eventually(t *testing.T, check func() error) {
 }
 
 // waiting is how many blanks wait.
-func (s *shelf) waiting() int {
+func (s *warmPool) waiting() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.ready)
@@ -178,8 +178,8 @@ func TestBlanksWaitWhileTheRuntimeIsWanted(t *testing.T) {
 	s := p.shelfs["test"]
 	p.Want(map[string]bool{"test": true})
 	full := func() error {
-		if n := s.waiting(); n != blanksReady {
-			return fmt.Errorf("%d blanks wait, want %d", n, blanksReady)
+		if n := s.waiting(); n != warmPoolSize {
+			return fmt.Errorf("%d blanks wait, want %d", n, warmPoolSize)
 		}
 		return nil
 	}
@@ -212,7 +212,7 @@ func TestTakePassesOverBlanksThatDied(t *testing.T) {
 	p.Want(map[string]bool{"test": true})
 	if p.cfg.Sandbox.Shows() {
 		eventually(t, func() error {
-			if s.waiting() != blanksReady {
+			if s.waiting() != warmPoolSize {
 				return errors.New("not full")
 			}
 			return nil
@@ -244,8 +244,8 @@ func TestTakeRefuses(t *testing.T) {
 			t.Errorf("digest %q was taken", digest)
 		}
 	}
-	if len(p.trees.all) != 0 {
-		t.Errorf("%d trees are left", len(p.trees.all))
+	if len(p.codeCache.all) != 0 {
+		t.Errorf("%d trees are left", len(p.codeCache.all))
 	}
 }
 

@@ -33,11 +33,11 @@ func (p *Pool) Prepare(ctx context.Context, runtime, digest, handler string) err
 	if s == nil {
 		return fmt.Errorf("%w: %q", ErrRuntime, runtime)
 	}
-	t, err := p.trees.hold(ctx, digest)
+	t, err := p.codeCache.hold(ctx, digest)
 	if err != nil {
 		return err
 	}
-	defer p.trees.release(t)
+	defer p.codeCache.release(t)
 	return p.prepared(ctx, s.rt, t, handler)
 }
 
@@ -51,13 +51,13 @@ func (p *Pool) Compile(ctx context.Context, runtime, digest, handler string) err
 
 // prepared returns when the tree is prepared for a runtime, whoever does it. When ctx
 // ends before, the work goes on for the next who asks.
-func (p *Pool) prepared(ctx context.Context, rt *Runtime, t *tree, handler string) error {
+func (p *Pool) prepared(ctx context.Context, rt *Runtime, t *codeDir, handler string) error {
 	if !rt.Prepares || !p.cfg.Sandbox.Shows() {
 		return nil
 	}
-	mine, done := p.trees.claim(t, rt.Name)
+	mine, done := p.codeCache.claim(t, rt.Name)
 	if mine {
-		p.trees.work.Go(func() { p.prepare(rt, t, handler) })
+		p.codeCache.work.Go(func() { p.prepare(rt, t, handler) })
 	}
 	select {
 	case <-done:
@@ -68,7 +68,7 @@ func (p *Pool) prepared(ctx context.Context, rt *Runtime, t *tree, handler strin
 }
 
 // prepare fulfils a claim.
-func (p *Pool) prepare(rt *Runtime, t *tree, handler string) {
+func (p *Pool) prepare(rt *Runtime, t *codeDir, handler string) {
 	begun := time.Now()
 	path, err := p.compute(rt, t, handler)
 	event := p.log.Debug()
@@ -76,11 +76,11 @@ func (p *Pool) prepare(rt *Runtime, t *tree, handler string) {
 		event = p.log.Warn().Err(err)
 	}
 	event.Str("runtime", rt.Name).Str("digest", t.digest).Float64("took_ms", time.Since(begun).Seconds()*1e3).Msg("code prepared")
-	p.trees.settle(t, rt.Name, path)
+	p.codeCache.settle(t, rt.Name, path)
 }
 
 // compute runs a process that fills a folder, and returns the folder.
-func (p *Pool) compute(rt *Runtime, t *tree, handler string) (path string, err error) {
+func (p *Pool) compute(rt *Runtime, t *codeDir, handler string) (path string, err error) {
 	ctx, cancel := context.WithTimeout(p.ctx, prepareTimeout)
 	defer cancel()
 	path = t.path + "." + rt.Name + "-" + strconv.FormatUint(p.serial.Add(1), 10)
@@ -113,7 +113,7 @@ func (p *Pool) compute(rt *Runtime, t *tree, handler string) (path string, err e
 }
 
 // prepare tells the process what to do and waits for its end.
-func (b *blank) prepare(ctx context.Context, handler string) error {
+func (b *prewarmed) prepare(ctx context.Context, handler string) error {
 	conn := plugins.NewConn(b.conn, plugins.ConnConfig{})
 	defer conn.Close()
 	if err := conn.Setup(&plugins.Setup{
@@ -134,7 +134,7 @@ func (b *blank) prepare(ctx context.Context, handler string) error {
 }
 
 // said returns the end of what a dead process printed.
-func (b *blank) said() string {
+func (b *prewarmed) said() string {
 	_ = b.stderr.SetReadDeadline(time.Now().Add(time.Second))
 	text, _ := io.ReadAll(io.LimitReader(b.stderr, 64<<10)) // what could be read is better than nothing
 	return string(text[max(0, len(text)-saidMax):])

@@ -22,26 +22,26 @@ import (
 // unpacked again more often, more takes disk from the blob store.
 const keptBytes = 2 << 30
 
-// trees are folders of unpacked code. They are emptied when the daemon starts, so
+// codeCache are folders of unpacked code. They are emptied when the daemon starts, so
 // that what a disk has done to them meanwhile does not matter: the archives are
 // verified when they are opened.
-type trees struct {
+type codeCache struct {
 	dir  string
 	code func(ctx context.Context, digest string) (*os.File, error)
 	log  zerolog.Logger
 
 	work  sync.WaitGroup // unpacking; bounded by unpackTimeout
 	mu    sync.Mutex
-	all   map[string]*tree // by digest
-	clock uint64           // counts releases
+	all   map[string]*codeDir // by digest
+	clock uint64              // counts releases
 }
 
 // unpackTimeout bounds fetching and unpacking an archive. Only a disk that hangs, or
 // owners of the code that do not answer, need more.
 const unpackTimeout = 5 * time.Minute
 
-// tree is one archive, unpacked.
-type tree struct {
+// codeDir is one archive, unpacked.
+type codeDir struct {
 	digest string
 	path   string
 	ready  chan struct{} // closed when size and err are set
@@ -57,14 +57,14 @@ type tree struct {
 }
 
 // newTrees empties dir.
-func newTrees(dir string, code func(context.Context, string) (*os.File, error), log zerolog.Logger) (*trees, error) {
+func newTrees(dir string, code func(context.Context, string) (*os.File, error), log zerolog.Logger) (*codeCache, error) {
 	if err := removeAll(dir); err != nil {
 		return nil, fmt.Errorf("empty code directory: %w", err)
 	}
 	if err := os.MkdirAll(dir, 0o711); err != nil {
 		return nil, fmt.Errorf("make code directory: %w", err)
 	}
-	return &trees{dir: dir, code: code, log: log, all: map[string]*tree{}}, nil
+	return &codeCache{dir: dir, code: code, log: log, all: map[string]*codeDir{}}, nil
 }
 
 // removeAll deletes a directory with trees in it, whose folders are read-only.
@@ -86,14 +86,14 @@ func removeAll(dir string) error {
 
 // hold returns the tree of a digest, unpacked, for release to give back. Callers that
 // want the same one share the work, which goes on when one of them leaves.
-func (ts *trees) hold(ctx context.Context, digest string) (*tree, error) {
+func (ts *codeCache) hold(ctx context.Context, digest string) (*codeDir, error) {
 	if digest == "" || strings.ContainsAny(digest, "/.") {
 		return nil, fmt.Errorf("digest %q names no code", digest)
 	}
 	ts.mu.Lock()
 	t := ts.all[digest]
 	if t == nil {
-		t = &tree{
+		t = &codeDir{
 			digest: digest, path: filepath.Join(ts.dir, digest), ready: make(chan struct{}),
 			caches: map[string]string{}, claims: map[string]chan struct{}{},
 		}
@@ -118,7 +118,7 @@ func (ts *trees) hold(ctx context.Context, digest string) (*tree, error) {
 
 // fill unpacks, and gives its hold back. A failure is told to everybody who waits, and
 // forgotten.
-func (ts *trees) fill(ctx context.Context, t *tree) {
+func (ts *codeCache) fill(ctx context.Context, t *codeDir) {
 	ctx, cancel := context.WithTimeout(ctx, unpackTimeout)
 	defer cancel()
 	t.size, t.err = ts.unpack(ctx, t)
@@ -131,7 +131,7 @@ func (ts *trees) fill(ctx context.Context, t *tree) {
 	ts.release(t)
 }
 
-func (ts *trees) unpack(ctx context.Context, t *tree) (int64, error) {
+func (ts *codeCache) unpack(ctx context.Context, t *codeDir) (int64, error) {
 	code, err := ts.code(ctx, t.digest)
 	if err != nil {
 		return 0, fmt.Errorf("open code: %w", err)
@@ -176,7 +176,7 @@ func survey(dir string) (size int64, programs []string, err error) {
 }
 
 // release gives back what hold returned.
-func (ts *trees) release(t *tree) {
+func (ts *codeCache) release(t *codeDir) {
 	ts.mu.Lock()
 	ts.clock++
 	t.holds--
@@ -187,9 +187,9 @@ func (ts *trees) release(t *tree) {
 
 // trim deletes trees that nobody holds, those that were used longest ago first, until
 // the rest is within keptBytes.
-func (ts *trees) trim() {
+func (ts *codeCache) trim() {
 	ts.mu.Lock()
-	var idle []*tree
+	var idle []*codeDir
 	var kept int64
 	for _, t := range ts.all {
 		if t.holds == 0 {
@@ -197,7 +197,7 @@ func (ts *trees) trim() {
 			kept += t.size
 		}
 	}
-	slices.SortFunc(idle, func(a, b *tree) int { return int(int64(a.used) - int64(b.used)) })
+	slices.SortFunc(idle, func(a, b *codeDir) int { return int(int64(a.used) - int64(b.used)) })
 	var gone []string
 	for _, t := range idle {
 		if kept <= keptBytes {
@@ -225,7 +225,7 @@ func (ts *trees) trim() {
 }
 
 // cache returns the folder that was prepared for a runtime, or "".
-func (ts *trees) cache(t *tree, runtime string) string {
+func (ts *codeCache) cache(t *codeDir, runtime string) string {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	return t.caches[runtime]
@@ -234,7 +234,7 @@ func (ts *trees) cache(t *tree, runtime string) string {
 // claim reports whether the caller shall prepare the tree for a runtime, because nobody
 // has tried. done is closed when whoever it is has settled. The caller's claim holds
 // the tree until then.
-func (ts *trees) claim(t *tree, runtime string) (mine bool, done <-chan struct{}) {
+func (ts *codeCache) claim(t *codeDir, runtime string) (mine bool, done <-chan struct{}) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	if claim := t.claims[runtime]; claim != nil {
@@ -248,7 +248,7 @@ func (ts *trees) claim(t *tree, runtime string) (mine bool, done <-chan struct{}
 
 // settle ends a claim. An empty path says that there is no cache, and never will be:
 // what failed once will fail again.
-func (ts *trees) settle(t *tree, runtime, path string) {
+func (ts *codeCache) settle(t *codeDir, runtime, path string) {
 	ts.mu.Lock()
 	if path != "" {
 		t.caches[runtime] = path

@@ -94,7 +94,7 @@ func TestTrimKeepsWhatIsHeld(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	held := map[string]*tree{}
+	held := map[string]*codeDir{}
 	for d := range folders {
 		if held[d], err = ts.hold(t.Context(), d); err != nil {
 			t.Fatal(err)

@@ -88,7 +88,7 @@ func BenchmarkShow(b *testing.B) {
 // berthReady is the condition of a node that is not in the middle of a burst.
 func berthReady(s *Sandbox) func() error {
 	return func() error {
-		if len(s.berths.ready) < berthsReady/2 {
+		if len(s.jailPool.ready) < jailsReady/2 {
 			return errors.New("berths are still being made")
 		}
 		return nil

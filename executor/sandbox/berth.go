@@ -14,10 +14,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// berth is what one instance owns besides its processes: a slot, the private
+// jail is what one instance owns besides its processes: a slot, the private
 // directory, a cgroup and a network namespace. Directory and cgroup are used
 // once; about the namespace see netns.go.
-type berth struct {
+type jail struct {
 	slot   uint32
 	dir    string
 	cgroup *cgroup  // nil where there are none
@@ -25,13 +25,13 @@ type berth struct {
 	parked *Process // nil where none can be; it owns the berth then
 }
 
-// berths makes berths ahead of need. Making one takes the kernel longer than
+// jailPool makes berths ahead of need. Making one takes the kernel longer than
 // all the rest of a start.
-type berths struct {
+type jailPool struct {
 	sandbox *Sandbox
 	network bool
 
-	ready  chan *berth
+	ready  chan *jail
 	latest atomic.Int64  // when a berth was taken last, in Unix nanoseconds
 	few    chan struct{} // wakes fill from its rest when few are ready
 	failed chan error    // for takers, while making fails
@@ -40,9 +40,9 @@ type berths struct {
 	done   sync.WaitGroup
 }
 
-// berthsReady covers a burst of starts. An idle berth costs the kernel about
+// jailsReady covers a burst of starts. An idle berth costs the kernel about
 // 100 KB, most of it for the network namespace.
-const berthsReady = 8
+const jailsReady = 8
 
 // refillAfter is how long fill rests after a start. Making a berth and starting
 // an instance want the same locks of the kernel (those of cgroups and of network
@@ -50,27 +50,27 @@ const berthsReady = 8
 // When half of the berths are gone it is a burst, and resting would delay it.
 const refillAfter = 25 * time.Millisecond
 
-// startBerths gives the sandbox its berths. It makes a first one to see whether it
+// startJailPool gives the sandbox its berths. It makes a first one to see whether it
 // can be done, with a network namespace in it if network is set.
-func (s *Sandbox) startBerths(network bool) error {
-	b := &berths{
-		sandbox: s, network: network, ready: make(chan *berth, berthsReady), few: make(chan struct{}, 1),
-		failed: make(chan error), stop: make(chan struct{}), used: make(chan *os.File, berthsReady),
+func (s *Sandbox) startJailPool(network bool) error {
+	b := &jailPool{
+		sandbox: s, network: network, ready: make(chan *jail, jailsReady), few: make(chan struct{}, 1),
+		failed: make(chan error), stop: make(chan struct{}), used: make(chan *os.File, jailsReady),
 	}
-	s.berths = b
+	s.jailPool = b
 	first := make(chan error, 1)
 	ownThread(&b.done, func() { b.fill(first) })
 	err := <-first
 	if err != nil {
 		b.close()
-		s.berths = nil
+		s.jailPool = nil
 	}
 	return err
 }
 
 // fill ends with close. It runs on a thread of its own, which moves from one new
 // network namespace to the next.
-func (b *berths) fill(first chan<- error) {
+func (b *jailPool) fill(first chan<- error) {
 	next, err := b.makeParked()
 	first <- err
 	if err != nil {
@@ -100,7 +100,7 @@ func (b *berths) fill(first chan<- error) {
 }
 
 // makeParked makes a berth with a stage in it, where stages can be parked.
-func (b *berths) makeParked() (*berth, error) {
+func (b *jailPool) makeParked() (*jail, error) {
 	next, err := b.make()
 	if err != nil || !b.sandbox.mode.template {
 		return next, err
@@ -111,8 +111,8 @@ func (b *berths) makeParked() (*berth, error) {
 	return next, nil
 }
 
-// makeBare makes a berth without a stage, for an instance that cannot be parked.
-func (b *berths) makeBare() (next *berth, err error) {
+// newJail makes a berth without a stage, for an instance that cannot be parked.
+func (b *jailPool) newJail() (next *jail, err error) {
 	var done sync.WaitGroup
 	ownThread(&done, func() { next, err = b.make() })
 	done.Wait()
@@ -120,7 +120,7 @@ func (b *berths) makeBare() (next *berth, err error) {
 }
 
 // drop gives back a berth that was not used.
-func (b *berths) drop(old *berth) {
+func (b *jailPool) drop(old *jail) {
 	if old.parked != nil {
 		old.parked.Kill()
 		return
@@ -130,12 +130,12 @@ func (b *berths) drop(old *berth) {
 
 // rest returns when it is time to make another berth, or with false when there
 // shall be no more.
-func (b *berths) rest() bool {
+func (b *jailPool) rest() bool {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
 		wait := refillAfter - time.Since(time.Unix(0, b.latest.Load()))
-		if len(b.ready) < berthsReady/2 || wait <= 0 || wait > refillAfter { // the clock was set back
+		if len(b.ready) < jailsReady/2 || wait <= 0 || wait > refillAfter { // the clock was set back
 			return true
 		}
 		timer.Reset(wait)
@@ -150,9 +150,9 @@ func (b *berths) rest() bool {
 
 // take returns a berth, waiting for one if none is ready. A first error may be
 // older than what has been given back since; a second one is fresh.
-func (b *berths) take() (next *berth, err error) {
+func (b *jailPool) take() (next *jail, err error) {
 	b.latest.Store(time.Now().UnixNano())
-	if len(b.ready) <= berthsReady/2 {
+	if len(b.ready) <= jailsReady/2 {
 		select {
 		case b.few <- struct{}{}:
 		default:
@@ -174,7 +174,7 @@ func (b *berths) take() (next *berth, err error) {
 }
 
 // close ends the making and discards what was not used.
-func (b *berths) close() {
+func (b *jailPool) close() {
 	close(b.stop)
 	b.done.Wait()
 	for {
@@ -190,13 +190,13 @@ func (b *berths) close() {
 }
 
 // make runs on a thread of its own; see freshNet.
-func (b *berths) make() (*berth, error) {
+func (b *jailPool) make() (*jail, error) {
 	s := b.sandbox
 	slot, err := s.slots.take()
 	if err != nil {
 		return nil, err
 	}
-	next := &berth{slot: slot}
+	next := &jail{slot: slot}
 	if err := s.makeDir(next); err != nil {
 		b.discard(next)
 		return nil, err
@@ -215,7 +215,7 @@ func (b *berths) make() (*berth, error) {
 }
 
 // makeDir makes the private directory.
-func (s *Sandbox) makeDir(b *berth) error {
+func (s *Sandbox) makeDir(b *jail) error {
 	dir := filepath.Join(s.runDir, strconv.FormatUint(uint64(b.slot), 36))
 	dirs := []string{dir}
 	if !s.mode.namespaces {
@@ -237,7 +237,7 @@ func (s *Sandbox) makeDir(b *berth) error {
 }
 
 // discard gives back what a berth holds; nil is fine.
-func (b *berths) discard(old *berth) {
+func (b *jailPool) discard(old *jail) {
 	if old == nil {
 		return
 	}

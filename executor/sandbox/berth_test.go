@@ -9,10 +9,10 @@ import (
 )
 
 // restingBerths returns berths of which n are ready and one was taken just now.
-func restingBerths(n int) *berths {
-	b := &berths{ready: make(chan *berth, berthsReady), few: make(chan struct{}, 1), stop: make(chan struct{})}
+func restingBerths(n int) *jailPool {
+	b := &jailPool{ready: make(chan *jail, jailsReady), few: make(chan struct{}, 1), stop: make(chan struct{})}
 	for range n + 1 {
-		b.ready <- &berth{}
+		b.ready <- &jail{}
 	}
 	_, _ = b.take() // cannot fail while one is ready
 	return b
@@ -25,9 +25,9 @@ func TestBerthsAreMadeAfterTheStartThatTookOne(t *testing.T) {
 		ready int
 		want  time.Duration
 	}{
-		{"quiet", berthsReady - 1, refillAfter},
-		{"half is left", berthsReady / 2, refillAfter},
-		{"burst", berthsReady/2 - 1, 0},
+		{"quiet", jailsReady - 1, refillAfter},
+		{"half is left", jailsReady / 2, refillAfter},
+		{"burst", jailsReady/2 - 1, 0},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
@@ -48,7 +48,7 @@ func TestBerthsAreMadeAfterTheStartThatTookOne(t *testing.T) {
 func TestBerthsBeginningBurstEndsTheRest(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := restingBerths(berthsReady / 2)
+		b := restingBerths(jailsReady / 2)
 		began := time.Now()
 		done := make(chan bool)
 		go func() { done <- b.rest() }()
@@ -63,7 +63,7 @@ func TestBerthsBeginningBurstEndsTheRest(t *testing.T) {
 func TestBerthsStopEndsTheRest(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := restingBerths(berthsReady - 1)
+		b := restingBerths(jailsReady - 1)
 		done := make(chan bool)
 		go func() { done <- b.rest() }()
 		synctest.Wait()

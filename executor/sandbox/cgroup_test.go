@@ -183,7 +183,7 @@ func TestVersion2KillsAndRemoves(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		b, err := s.berths.take()
+		b, err := s.jailPool.take()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -44,7 +44,7 @@ func (s *Sandbox) warn(format string, args ...any) {
 
 // describe sets the description after the mode was chosen, and logs it once.
 func (s *Sandbox) describe(failed []error) {
-	network := s.berths.network || s.mode.userns
+	network := s.jailPool.network || s.mode.userns
 	memory := s.tree.version != 0
 	d := &s.about
 	d.Level = s.mode.level(network, memory)

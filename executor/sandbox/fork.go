@@ -58,7 +58,7 @@ func (s *Sandbox) run(p *Process, pl *plan) error {
 	}
 	// The stage has its copies; with ours gone, its death ends the wait below.
 	pl.close()
-	p.berth.cgroup.closeJoin()
+	p.jail.cgroup.closeJoin()
 	if pl.park {
 		p.received = len(pl.files)
 		err = p.awaitGreeting(pair[0], pl.script)

@@ -58,7 +58,7 @@ func TestModesHideTheDaemonAndOthers(t *testing.T) {
 		if s.mode.namespaces && (r.Processes != 2 || r.Pid != 2 || r.Hostname != hostname) {
 			t.Errorf("sees %d processes, is number %d on %q", r.Processes, r.Pid, r.Hostname)
 		}
-		if s.mode.uids && (r.UID < int(s.cfg.UIDBase) || r.GID != r.UID || r.UID == int(s.slots.uid(other.berth.slot))) {
+		if s.mode.uids && (r.UID < int(s.cfg.UIDBase) || r.GID != r.UID || r.UID == int(s.slots.uid(other.jail.slot))) {
 			t.Errorf("user %d, group %d", r.UID, r.GID)
 		}
 	})

@@ -38,11 +38,11 @@ const markerName = "COVEY_SANDBOX"
 // mark is the environment variable of a process. A colon ends the daemon's part,
 // a slash the slot's, so that no mark is the beginning of another.
 func (s *Sandbox) mark(p *Process) string {
-	return markerName + "=" + s.id + ":" + filepath.Base(p.berth.dir) + "/"
+	return markerName + "=" + s.id + ":" + filepath.Base(p.jail.dir) + "/"
 }
 
-// leftovers is the content of leftoverFile.
-type leftovers struct {
+// orphans is the content of leftoverFile.
+type orphans struct {
 	RunDir  string   `json:"run_dir"`
 	Cgroups []string `json:"cgroups,omitempty"`
 	// Loose says that instances may have outlived the daemon, for want of a pid
@@ -130,7 +130,7 @@ func (s *Sandbox) removeRunDir() {
 
 // saveLeftovers notes what the next daemon has to undo if this one is killed.
 func (s *Sandbox) saveLeftovers() error {
-	left := leftovers{RunDir: s.runDir, Loose: !s.mode.namespaces}
+	left := orphans{RunDir: s.runDir, Loose: !s.mode.namespaces}
 	for _, dir := range s.tree.dirs {
 		left.Cgroups = append(left.Cgroups, dir)
 	}
@@ -208,8 +208,8 @@ func tryLock(runDir string) (*os.File, error) {
 	return lock, nil
 }
 
-func readNote(path string) (leftovers, error) {
-	var left leftovers
+func readNote(path string) (orphans, error) {
+	var left orphans
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return left, err
@@ -224,7 +224,7 @@ func readNote(path string) (leftovers, error) {
 }
 
 // undo does what the daemon that left would have done in Close.
-func (s *Sandbox) undo(left leftovers) {
+func (s *Sandbox) undo(left orphans) {
 	ended := false
 	for _, dir := range left.Cgroups {
 		ended = removeCgroups(dir) || ended
@@ -267,7 +267,7 @@ func (s *Sandbox) endOrphans(parent string) {
 }
 
 // endLoose finds instances by their mark, and by their user id where each had one.
-func (s *Sandbox) endLoose(left leftovers) bool {
+func (s *Sandbox) endLoose(left orphans) bool {
 	ended := endProcesses(func(pid int) bool { return hasEnv(pid, markerName+"="+s.id+":") })
 	if len(left.OwnUIDs) != 3 {
 		return ended

@@ -17,7 +17,7 @@ import (
 
 // freshNet moves the calling thread into a network namespace without sockets,
 // preferably a used one, and returns a descriptor of it.
-func (b *berths) freshNet() (*os.File, error) {
+func (b *jailPool) freshNet() (*os.File, error) {
 	for {
 		select {
 		case ns := <-b.used:

@@ -39,18 +39,18 @@ func TestNetworkNamespaceServesAgainOnlyWhenEmpty(t *testing.T) {
 		return link
 	}
 	seen := map[string]int{}
-	for range 4 * berthsReady {
+	for range 4 * jailsReady {
 		c := startChild(t, s, "exit3")
-		if c.berth.net == nil {
+		if c.jail.net == nil {
 			t.Fatal("no network namespace")
 		}
-		seen[inode(c.berth.net)]++
+		seen[inode(c.jail.net)]++
 		c.Kill()
 	}
-	if len(seen) > 3*berthsReady {
-		t.Errorf("%d namespaces for %d instances that opened no socket", len(seen), 4*berthsReady)
+	if len(seen) > 3*jailsReady {
+		t.Errorf("%d namespaces for %d instances that opened no socket", len(seen), 4*jailsReady)
 	}
-	b := &berths{sandbox: s, used: make(chan *os.File, 2)}
+	b := &jailPool{sandbox: s, used: make(chan *os.File, 2)}
 	done := make(chan string, 2)
 	ownThread(&b.done, func() {
 		first, err := newNetNamespace()

@@ -37,7 +37,7 @@ func parkable(spec *Spec) bool {
 
 // park starts a stage in the berth, which belongs to the stage's Process then, also
 // after an error.
-func (s *Sandbox) park(b *berth) error {
+func (s *Sandbox) park(b *jail) error {
 	p := s.newProcess(b)
 	if err := s.enter(); err != nil {
 		p.release()
@@ -74,10 +74,10 @@ func (p *Process) awaitGreeting(fd int, script *script) error {
 	return err
 }
 
-// awaitOrder adds the steps by which a parked stage waits for its order and goes on
+// awaitExec adds the steps by which a parked stage waits for its order and goes on
 // with the script that comes with it. When the daemon has closed its end instead,
 // nothing was received, and the stage is done.
-func (p *plan) awaitOrder() {
+func (p *plan) awaitExec() {
 	s := p.script
 	const most = 4 + parkedFiles // descriptors: script, output, errors, code, files
 	control := s.put(make([]byte, unix.CmsgSpace(4*most)))
@@ -101,7 +101,7 @@ func (s *Sandbox) order(p *Process, spec *Spec, probe bool) error {
 		return errParkedGone
 	}
 	defer unix.Close(report)
-	err := p.berth.cgroup.limit(spec.Memory, spec.Pids)
+	err := p.jail.cgroup.limit(spec.Memory, spec.Pids)
 	var script *script
 	if err == nil {
 		script, err = s.send(p, report, spec, probe)
@@ -120,11 +120,11 @@ func (s *Sandbox) order(p *Process, spec *Spec, probe bool) error {
 
 // send writes the order and hands it to the stage with the instance's descriptors.
 func (s *Sandbox) send(p *Process, report int, spec *Spec, probe bool) (*script, error) {
-	pl := s.planFor(p.berth, spec)
+	pl := s.planFor(p.jail, spec)
 	pl.probe = probe
 	pl.environment(s.mark(p))
 	pl.script = newScriptAt(orderBase)
-	files, err := pl.obey(p.received, s.null)
+	files, err := pl.placeFiles(p.received, s.null)
 	if err != nil {
 		return nil, err
 	}
@@ -148,9 +148,9 @@ func (s *Sandbox) send(p *Process, report int, spec *Spec, probe bool) (*script,
 	return pl.script, os.NewSyscallError("sendmsg", err)
 }
 
-// obey writes the order and returns the descriptors that go with it, in order,
+// placeFiles writes the order and returns the descriptors that go with it, in order,
 // behind the script itself; the stage gets them under the numbers from received on.
-func (p *plan) obey(received int, null *os.File) ([]*os.File, error) {
+func (p *plan) placeFiles(received int, null *os.File) ([]*os.File, error) {
 	s := p.script
 	files := []*os.File{null, null}
 	if p.spec.Stdout != nil {

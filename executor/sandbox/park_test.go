@@ -55,7 +55,7 @@ func parkedSandbox(t *testing.T) *Sandbox {
 // takeParked returns a parked stage, which the test drops.
 func takeParked(t *testing.T, s *Sandbox) *Process {
 	t.Helper()
-	b, err := s.berths.take()
+	b, err := s.jailPool.take()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,7 +119,7 @@ func TestStartPassesOverStagesThatDied(t *testing.T) {
 	for _, p := range parked {
 		<-p.Done()
 	}
-	for range berthsReady + 1 {
+	for range jailsReady + 1 {
 		if st := startChild(t, s, "exit3").wait(t); st.Code != 3 {
 			t.Fatalf("got %+v", st)
 		}

@@ -254,7 +254,7 @@ func (p *plan) become() error {
 	// The greeting carries the sender's process id, as the daemon sees it.
 	s.sys("greet the daemon", unix.SYS_WRITE, uintptr(p.report), s.str("H"), 1)
 	if p.park {
-		p.awaitOrder()
+		p.awaitExec()
 	} else {
 		p.exec()
 	}

@@ -17,7 +17,7 @@ import (
 // methods are safe for concurrent use and may be called after it has ended.
 type Process struct {
 	sandbox *Sandbox
-	berth   *berth
+	jail    *jail
 
 	stage     int // child of the daemon: process 1 of the instance, or the code itself
 	stageFD   int // pidfd of stage
@@ -41,7 +41,7 @@ func (p *Process) Pid() int { return p.pid }
 // Dir returns the private directory: writable for the instance, at the same path
 // inside and outside, and removed after the end. Sockets that the daemon is to
 // reach belong here.
-func (p *Process) Dir() string { return p.berth.dir }
+func (p *Process) Dir() string { return p.jail.dir }
 
 // Done is closed when no process of the instance is left. State is final then;
 // the private directory may exist a moment longer.
@@ -125,8 +125,8 @@ func (p *Process) reap() {
 	}
 	final := State{Exited: true, Code: -1}
 	final.CPUTime, _ = p.cpuTime()
-	if p.berth.cgroup != nil {
-		final.Peak, final.OOM = p.berth.cgroup.peak(), p.berth.cgroup.oom()
+	if p.jail.cgroup != nil {
+		final.Peak, final.OOM = p.jail.cgroup.peak(), p.jail.cgroup.oom()
 	}
 	p.sweep()
 	var usage unix.Rusage
@@ -151,7 +151,7 @@ func (p *Process) reap() {
 	// The stage's usage includes all descendants that were waited for.
 	used := time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 	final.CPUTime = max(final.CPUTime, used, p.state.CPUTime)
-	if p.berth.cgroup == nil {
+	if p.jail.cgroup == nil {
 		final.Peak = max(p.state.Peak, usage.Maxrss*1024)
 	}
 	p.state = final
@@ -175,14 +175,14 @@ func (p *Process) sweep() {
 		return
 	}
 	_ = unix.Kill(-p.stage, unix.SIGKILL)
-	if p.berth.cgroup != nil {
-		for _, dir := range p.berth.cgroup.dirs {
+	if p.jail.cgroup != nil {
+		for _, dir := range p.jail.cgroup.dirs {
 			endCgroup(dir)
 		}
 	}
 	match := func(pid int) bool { return pid != p.stage && hasEnv(pid, p.sandbox.mark(p)) }
 	if p.sandbox.mode.uids {
-		uid := p.sandbox.slots.uid(p.berth.slot)
+		uid := p.sandbox.slots.uid(p.jail.slot)
 		match = func(pid int) bool { return pid != p.stage && ownedBy(pid, uid) }
 	}
 	endProcesses(match)
@@ -197,7 +197,7 @@ func (p *Process) release() {
 	if report := p.takeReport(); report >= 0 {
 		_ = unix.Close(report)
 	}
-	s.berths.discard(p.berth)
+	s.jailPool.discard(p.jail)
 	s.mu.Lock()
 	delete(s.living, p)
 	s.mu.Unlock()

@@ -18,21 +18,21 @@ import (
 // Sandbox starts instances, confined as well as this machine can. It is safe for
 // concurrent use.
 type Sandbox struct {
-	cfg    Config
-	log    zerolog.Logger
-	id     string // names the data directory where a path cannot
-	runDir string
-	lock   *os.File // of runDir
-	mode   mode
-	tree   cgroupTree
-	layout rootLayout
-	filter []unix.SockFilter
-	null   *os.File
-	launch *launcher
-	visit  *visitor // with a template only
-	berths *berths
-	slots  *slots
-	about  Description
+	cfg      Config
+	log      zerolog.Logger
+	id       string // names the data directory where a path cannot
+	runDir   string
+	lock     *os.File // of runDir
+	mode     mode
+	tree     cgroupTree
+	layout   rootLayout
+	filter   []unix.SockFilter
+	null     *os.File
+	launch   *launcher
+	visit    *nsThread // with a template only
+	jailPool *jailPool
+	slots    *slots
+	about    Description
 
 	mu     sync.Mutex
 	living map[*Process]struct{}
@@ -122,10 +122,10 @@ func (s *Sandbox) tryMode(m mode, stage []byte) error {
 		}
 	}
 	// In a user namespace the clone call makes the network namespace too.
-	err = s.startBerths(m.namespaces && !m.userns)
+	err = s.startJailPool(m.namespaces && !m.userns)
 	if err != nil && m.namespaces && !m.userns {
 		s.warn("functions share the host's network: %v", err)
-		err = s.startBerths(false)
+		err = s.startJailPool(false)
 	}
 	if err != nil {
 		return err
@@ -143,9 +143,9 @@ func (s *Sandbox) tryMode(m mode, stage []byte) error {
 
 // dropMode undoes tryMode.
 func (s *Sandbox) dropMode() {
-	if s.berths != nil {
-		s.berths.close()
-		s.berths = nil
+	if s.jailPool != nil {
+		s.jailPool.close()
+		s.jailPool = nil
 	}
 	if s.visit != nil {
 		s.visit.close()
@@ -207,7 +207,7 @@ func (s *Sandbox) start(spec *Spec, probe bool) (*Process, error) {
 	defer s.running.Done()
 	setDefaults(spec)
 	for {
-		b, err := s.berths.take()
+		b, err := s.jailPool.take()
 		switch {
 		case err != nil:
 			return nil, err
@@ -216,7 +216,7 @@ func (s *Sandbox) start(spec *Spec, probe bool) (*Process, error) {
 		case !parkable(spec):
 			// Its directory and cgroup go with it, and a new berth is made.
 			b.parked.Kill()
-			if b, err = s.berths.makeBare(); err != nil {
+			if b, err = s.jailPool.newJail(); err != nil {
 				return nil, err
 			}
 			return s.startIn(b, spec, probe)
@@ -228,13 +228,13 @@ func (s *Sandbox) start(spec *Spec, probe bool) (*Process, error) {
 	}
 }
 
-func (s *Sandbox) newProcess(b *berth) *Process {
-	return &Process{sandbox: s, berth: b, done: make(chan struct{}), gone: make(chan struct{}), exit: -1, report: -1}
+func (s *Sandbox) newProcess(b *jail) *Process {
+	return &Process{sandbox: s, jail: b, done: make(chan struct{}), gone: make(chan struct{}), exit: -1, report: -1}
 }
 
 // startIn runs the stage. The Process owns the berth afterwards; on failure the
 // berth is discarded here.
-func (s *Sandbox) startIn(b *berth, spec *Spec, probe bool) (_ *Process, err error) {
+func (s *Sandbox) startIn(b *jail, spec *Spec, probe bool) (_ *Process, err error) {
 	p := s.newProcess(b)
 	defer func() {
 		if err != nil {
@@ -259,7 +259,7 @@ func (s *Sandbox) startIn(b *berth, spec *Spec, probe bool) (_ *Process, err err
 }
 
 // planFor returns what is to be done in a berth, before the first step of it.
-func (s *Sandbox) planFor(b *berth, spec *Spec) *plan {
+func (s *Sandbox) planFor(b *jail, spec *Spec) *plan {
 	pl := &plan{
 		mode: s.mode, spec: spec, dir: b.dir, uid: s.slots.uid(b.slot), layout: &s.layout,
 		filter: s.filter, cgroup: b.cgroup,

@@ -28,14 +28,14 @@ func (p *Process) Show(places ...Place) error {
 // Share is Show for a directory that the instance may write to: it is given to the
 // instance's user. The caller must trust nothing that it finds there later.
 func (p *Process) Share(place Place) error {
-	if err := p.sandbox.giveAll(place.Source, p.berth); err != nil {
+	if err := p.sandbox.giveAll(place.Source, p.jail); err != nil {
 		return fmt.Errorf("share %s: %w", place.Source, err)
 	}
 	return p.mount([]Place{place}, unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
 }
 
 // giveAll gives a directory with everything in it to the berth's user.
-func (s *Sandbox) giveAll(dir string, b *berth) error {
+func (s *Sandbox) giveAll(dir string, b *jail) error {
 	if !s.mode.uids {
 		return nil
 	}
@@ -86,15 +86,15 @@ func (p *Process) mount(places []Place, attrs uint64) error {
 // It fails when the instance uses more already. Without a memory cgroup it does
 // nothing: watch Memory there.
 func (p *Process) Limit(memory int64) error {
-	if err := p.berth.cgroup.limitMemory(memory); err != nil {
+	if err := p.jail.cgroup.limitMemory(memory); err != nil {
 		return fmt.Errorf("limit memory to %d bytes: %w", memory, err)
 	}
 	return nil
 }
 
-// visitor is a thread that goes into instances' mount namespaces. The namespace of
+// nsThread is a thread that goes into instances' mount namespaces. The namespace of
 // an instance that ends meanwhile lives on until the thread has left it.
-type visitor struct {
+type nsThread struct {
 	requests chan func()
 	home     *os.File      // the daemon's own mount namespace
 	ended    chan struct{} // closed when the thread has ended
@@ -102,8 +102,8 @@ type visitor struct {
 }
 
 // startVisitor returns once the thread is ready.
-func startVisitor() (*visitor, error) {
-	v := &visitor{requests: make(chan func()), ended: make(chan struct{})}
+func startVisitor() (*nsThread, error) {
+	v := &nsThread{requests: make(chan func()), ended: make(chan struct{})}
 	ready := make(chan error, 1)
 	ownThread(&v.done, func() {
 		defer close(v.ended)
@@ -128,7 +128,7 @@ func startVisitor() (*visitor, error) {
 }
 
 // run calls f in the instance's mount namespace. f must only make system calls.
-func (v *visitor) run(p *Process, f func() error) error {
+func (v *nsThread) run(p *Process, f func() error) error {
 	done := make(chan error, 1)
 	request := func() {
 		err := v.enter(p)
@@ -151,7 +151,7 @@ func (v *visitor) run(p *Process, f func() error) error {
 }
 
 // enter moves the calling thread into the instance's mount namespace.
-func (v *visitor) enter(p *Process) error {
+func (v *nsThread) enter(p *Process) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.reaped {
@@ -165,7 +165,7 @@ func (v *visitor) enter(p *Process) error {
 }
 
 // close ends the thread.
-func (v *visitor) close() {
+func (v *nsThread) close() {
 	close(v.requests)
 	v.done.Wait()
 }

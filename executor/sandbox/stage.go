@@ -28,10 +28,10 @@ import (
 // own text and wraps it in an ELF header: no compiler, no blob in the repository,
 // no second file to install.
 
-// stage is never called: it is the text that stageELF copies.
+// shim is never called: it is the text that stageELF copies.
 //
 //lint:ignore U1000 the assembly needs the declaration
-func stage()
+func shim()
 
 // stageAddr returns the address of stage's first instruction. (The Go value of
 // an assembly function is the address of a wrapper.)

@@ -24,8 +24,8 @@ func (p *Process) Memory() (int64, error) {
 	if p.reaped {
 		return 0, os.ErrProcessDone
 	}
-	if p.berth.cgroup != nil {
-		return p.berth.cgroup.memory()
+	if p.jail.cgroup != nil {
+		return p.jail.cgroup.memory()
 	}
 	var sum int64
 	for _, pid := range p.processes() {
@@ -49,8 +49,8 @@ func (p *Process) Peak() int64 {
 }
 
 func (p *Process) peakLocked() int64 {
-	if p.berth.cgroup != nil {
-		return p.berth.cgroup.peak()
+	if p.jail.cgroup != nil {
+		return p.jail.cgroup.peak()
 	}
 	peak := p.state.Peak
 	for _, pid := range p.processes() {
@@ -76,8 +76,8 @@ func (p *Process) CPUTime() time.Duration {
 // the CPU clock of the code's process, which is exact but leaves out children
 // that it has started.
 func (p *Process) cpuTime() (time.Duration, error) {
-	if p.berth.cgroup != nil {
-		if t, err := p.berth.cgroup.cpu(); err == nil {
+	if p.jail.cgroup != nil {
+		if t, err := p.jail.cgroup.cpu(); err == nil {
 			return t, nil
 		}
 	}

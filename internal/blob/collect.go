@@ -24,7 +24,7 @@ func (s *Store) collectLoop(ctx context.Context) {
 		if _, err := s.Collect(ctx); err != nil {
 			s.log.Warn().Err(err).Msg("unnamed blobs not collected")
 		}
-		if _, err := s.DropSurplus(ctx); err != nil && ctx.Err() == nil {
+		if _, err := s.PruneReplicas(ctx); err != nil && ctx.Err() == nil {
 			s.log.Debug().Err(err).Msg("surplus blobs not all deleted")
 		}
 	}

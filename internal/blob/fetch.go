@@ -108,7 +108,7 @@ type pulling struct {
 	store  *Store
 	digest Digest
 	buf    []byte
-	stage  *stage
+	stage  *tempBlob
 	size   int64 // known once stage is not nil
 }
 

@@ -27,7 +27,7 @@ type receive struct {
 	last atomic.Int64
 
 	mu    sync.Mutex
-	stage *stage // nil before the first chunk and after the end
+	stage *tempBlob // nil before the first chunk and after the end
 	ended bool
 }
 

@@ -19,9 +19,9 @@ const blobMode = 0o555
 // free space.
 const spaceCheckEvery = 4 << 20
 
-// stage is a blob being written. One goroutine at a time uses it, and ends it
+// tempBlob is a blob being written. One goroutine at a time uses it, and ends it
 // with commit or discard.
-type stage struct {
+type tempBlob struct {
 	store *Store
 	file  File
 	hash  hash.Hash
@@ -31,7 +31,7 @@ type stage struct {
 }
 
 // newStage begins a blob of about want bytes; 0 when unknown.
-func (s *Store) newStage(want int64) (*stage, error) {
+func (s *Store) newStage(want int64) (*tempBlob, error) {
 	s.mu.Lock()
 	closed := s.closed
 	s.mu.Unlock()
@@ -48,7 +48,7 @@ func (s *Store) newStage(want int64) (*stage, error) {
 	if err != nil {
 		return nil, fmt.Errorf("stage blob: %w", diskError(err))
 	}
-	return &stage{store: s, file: f, hash: sha256.New(), checked: want}, nil
+	return &tempBlob{store: s, file: f, hash: sha256.New(), checked: want}, nil
 }
 
 // checkSpace keeps blobs from taking the last space. It is a courtesy to others on
@@ -68,7 +68,7 @@ func (s *Store) checkSpace(want int64) error {
 }
 
 // Write appends p and hashes it.
-func (st *stage) Write(p []byte) (int, error) {
+func (st *tempBlob) Write(p []byte) (int, error) {
 	if st.size+int64(len(p)) > st.store.cfg.SizeMax {
 		return 0, fmt.Errorf("stage blob: %w", ErrTooLarge)
 	}
@@ -87,10 +87,10 @@ func (st *stage) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-func (st *stage) digest() Digest { return Digest(st.hash.Sum(nil)) }
+func (st *tempBlob) digest() Digest { return Digest(st.hash.Sum(nil)) }
 
 // discard throws the staged bytes away.
-func (st *stage) discard() {
+func (st *tempBlob) discard() {
 	_ = st.file.Close()
 	if err := st.store.fs.Remove(st.file.Name()); err != nil {
 		// The next Open sweeps it.
@@ -102,7 +102,7 @@ func (st *stage) discard() {
 // there already. The order matters: the bytes reach the disk before the name
 // does, so a crash in between leaves nothing half visible; the name reaches the
 // disk before the caller hears of it. The stage is ended either way.
-func (st *stage) commit(d Digest) error {
+func (st *tempBlob) commit(d Digest) error {
 	s := st.store
 	if err := matches(st.hash, d); err != nil {
 		st.discard()

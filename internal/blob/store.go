@@ -166,9 +166,9 @@ func (s *Store) index() error {
 	return nil
 }
 
-// Kick makes a running store look at once for blobs that it should own. Call it
+// Wake makes a running store look at once for blobs that it should own. Call it
 // when the cluster names a new digest or the members change.
-func (s *Store) Kick() {
+func (s *Store) Wake() {
 	select {
 	case s.kicked <- struct{}{}:
 	default: // one look is already due

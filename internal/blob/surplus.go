@@ -11,11 +11,11 @@ import (
 // hasBatch bounds the digests of one question to a node.
 const hasBatch = 1000
 
-// DropSurplus deletes copies that this node does not own and that all owners have, and
+// PruneReplicas deletes copies that this node does not own and that all owners have, and
 // returns how many: those that came through this node when they were put, and those that
 // it owned before the members changed. What [Config.Everywhere] names stays. Run calls it
 // with each collection.
-func (s *Store) DropSurplus(ctx context.Context) (dropped int, err error) {
+func (s *Store) PruneReplicas(ctx context.Context) (dropped int, err error) {
 	if s.cfg.Everywhere == nil {
 		return 0, nil
 	}

@@ -20,14 +20,14 @@ func TestCopiesThatNobodyNeedsGo(t *testing.T) {
 	c.name(o, k)
 	drop := func(want int) {
 		t.Helper()
-		if n, err := e.DropSurplus(t.Context()); err != nil || n != want {
+		if n, err := e.PruneReplicas(t.Context()); err != nil || n != want {
 			t.Errorf("dropped %d, %v, want %d", n, err, want)
 		}
 	}
 	drop(0) // the third owner has none yet
 	c.repairAll(t)
 	c.setDown(true, "b")
-	if n, err := e.DropSurplus(t.Context()); err == nil || n != 0 {
+	if n, err := e.PruneReplicas(t.Context()); err == nil || n != 0 {
 		t.Errorf("with an owner that does not answer: dropped %d, %v", n, err)
 	}
 	c.setDown(false, "b")

@@ -176,8 +176,8 @@ func TestRunKeepsTheStoreUp(t *testing.T) {
 			t.Error("not repaired at the interval")
 		}
 		c.name(second)
-		c.stores["c"].Kick()
-		c.stores["c"].Kick()
+		c.stores["c"].Wake()
+		c.stores["c"].Wake()
 		synctest.Wait()
 		if !c.stores["c"].present(second) {
 			t.Error("not repaired when kicked")

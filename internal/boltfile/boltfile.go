@@ -120,7 +120,7 @@ func Replace(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return fmt.Errorf("replace file: %w", err)
 	}
-	if err := fsync.Names(filepath.Dir(to)); err != nil {
+	if err := fsync.SyncDir(filepath.Dir(to)); err != nil {
 		return fmt.Errorf("replace %s: %w", to, err)
 	}
 	return nil

@@ -7,9 +7,9 @@ import (
 	"os"
 )
 
-// Names returns when the names in a directory are on disk, so that a file that was made,
+// SyncDir returns when the names in a directory are on disk, so that a file that was made,
 // renamed or removed there still is after a crash. What the files hold is synced by itself.
-func Names(dir string) error {
+func SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err == nil {
 		err = errors.Join(d.Sync(), d.Close())

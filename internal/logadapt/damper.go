@@ -17,14 +17,14 @@ const (
 	dampKinds = 1024
 )
 
-// damper thins out what a library repeats. Safe for concurrent use.
-type damper struct {
+// repeatFilter thins out what a library repeats. Safe for concurrent use.
+type repeatFilter struct {
 	mu    sync.Mutex
 	kinds map[string]*rate.Sometimes // guarded by mu; message and peer
 }
 
 // pass reports whether a message is to be logged.
-func (d *damper) pass(msg string, args []any) bool {
+func (d *repeatFilter) pass(msg string, args []any) bool {
 	kind := msg
 	for i := 0; i+1 < len(args); i += 2 {
 		if args[i] == "peer" || args[i] == "id" {

@@ -21,7 +21,7 @@ type HCLog struct {
 	out  zerolog.Logger // with them
 	name string
 	args []any
-	damp *damper // shared by everything derived from one NewHCLog
+	damp *repeatFilter // shared by everything derived from one NewHCLog
 }
 
 var _ hclog.Logger = (*HCLog)(nil)
@@ -30,10 +30,10 @@ var _ hclog.Logger = (*HCLog)(nil)
 // messages that repeat for one peer it writes the first three and then one in
 // thirty seconds.
 func NewHCLog(base zerolog.Logger, name string) *HCLog {
-	return build(base, name, nil, &damper{})
+	return build(base, name, nil, &repeatFilter{})
 }
 
-func build(base zerolog.Logger, name string, args []any, damp *damper) *HCLog {
+func build(base zerolog.Logger, name string, args []any, damp *repeatFilter) *HCLog {
 	ctx := base.With()
 	if name != "" {
 		ctx = ctx.Str("library", name)

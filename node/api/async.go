@@ -22,8 +22,8 @@ type Async interface {
 	List(ctx context.Context, app string, q async.Query) (calls []async.Status, more bool, err error)
 }
 
-// later has a call stored instead of run, and returns its id.
-func (in *invocation) later(req *attributed) (string, error) {
+// enqueue has a call stored instead of run, and returns its id.
+func (in *invocation) enqueue(req *attributed) (string, error) {
 	call := &dispatch.Call{Request: req.Request, Callback: header(in.r, wire.HeaderCallback), Dedup: header(in.r, wire.HeaderIdempotencyKey)}
 	if call.Dedup == "" && (header(in.r, wire.HeaderRequestID) == in.id || header(in.r, "X-Call-Id") == in.id) {
 		call.Dedup = "id:" + in.id // who sends a call again keeps its id
@@ -73,7 +73,7 @@ func (in *invocation) laterOpenFaaS() (string, error) {
 		return "", err
 	}
 	req.Attributes = HTTPAttributes(in.r, "/"+in.r.PathValue("path"))
-	return in.later(req)
+	return in.enqueue(req)
 }
 
 // getInvocation serves GET …/invocations/{id}.

@@ -19,7 +19,7 @@ func (s *Server) uploadCode(c *call) error {
 	if c.r.ContentLength == 0 {
 		return badRequest("the body is empty")
 	}
-	body := &patientReader{c: c, r: http.MaxBytesReader(c.w, c.r.Body, s.cfg.MaxCode), wait: s.cfg.BodyTimeout}
+	body := &idleTimeoutReader{c: c, r: http.MaxBytesReader(c.w, c.r.Body, s.cfg.MaxCode), wait: s.cfg.BodyTimeout}
 	digest, size, err := s.cfg.Code.Put(c.r.Context(), body)
 	if body.err != nil {
 		// What the store makes of it matters less than that the body broke off.
@@ -34,16 +34,16 @@ func (s *Server) uploadCode(c *call) error {
 	return c.reply(http.StatusCreated, wire.Upload{Digest: digest, Size: size})
 }
 
-// patientReader gives a long body a new deadline with each part, so that it may
+// idleTimeoutReader gives a long body a new deadline with each part, so that it may
 // take as long as it keeps coming, and remembers how reading failed.
-type patientReader struct {
+type idleTimeoutReader struct {
 	c    *call
 	r    io.Reader
 	wait time.Duration
 	err  error
 }
 
-func (p *patientReader) Read(buf []byte) (int, error) {
+func (p *idleTimeoutReader) Read(buf []byte) (int, error) {
 	readUntil(p.c.w, time.Now().Add(p.wait))
 	n, err := p.r.Read(buf)
 	if errors.Is(err, io.EOF) {

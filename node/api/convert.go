@@ -142,7 +142,7 @@ func sharesOf(view *state.View, f *state.Function) []wire.Share {
 	}
 	shares := make([]wire.Share, 0, len(r.Places))
 	for _, p := range r.Places {
-		s := wire.Share{Node: string(p.Node), Share: p.Share, Withheld: p.Withheld}
+		s := wire.Share{Node: string(p.Node), Share: p.Share, Withheld: p.Releasing}
 		if m := view.Member(p.Node); m != nil {
 			s.Name = m.Name
 		}

@@ -81,7 +81,7 @@ func (in *invocation) callNative() (*invoke.Response, error) {
 		}
 	}
 	if async {
-		in.id, err = in.later(req)
+		in.id, err = in.enqueue(req)
 		return nil, err
 	}
 	return in.s.cfg.Invoker.Invoke(r.Context(), &req.Request)

@@ -88,7 +88,7 @@ func (in *invocation) callLambda() (*invoke.Response, error) {
 		req.setAttribute(AttributeClientContext, clientContext)
 	}
 	if kind == "Event" {
-		in.id, err = in.later(req)
+		in.id, err = in.enqueue(req)
 		return nil, err
 	}
 	return in.s.cfg.Invoker.Invoke(in.r.Context(), &req.Request)

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// quick answers small calls and events on the connections of clients by itself, and leaves
+// fastListener answers small calls and events on the connections of clients by itself, and leaves
 // everything else to net/http: it is the listener of the http.Server, and gives it
 // each connection on which something else came, with what was read of it.
 //
@@ -17,7 +17,7 @@ import (
 // client that leaves, which costs more than a warm call has to spare. Quick watches
 // only calls that take long. What a request is, net/http's own parser decides; a
 // client that repeats the head of its request is understood without asking it.
-type quick struct {
+type fastListener struct {
 	s     *Server
 	inner net.Listener
 
@@ -33,10 +33,10 @@ type quick struct {
 	open map[*quickConn]struct{} // guarded by mu
 }
 
-var _ net.Listener = (*quick)(nil)
+var _ net.Listener = (*fastListener)(nil)
 
-func newQuick(s *Server, inner net.Listener) *quick {
-	q := &quick{
+func newQuick(s *Server, inner net.Listener) *fastListener {
+	q := &fastListener{
 		s: s, inner: inner, others: make(chan *replayed), failed: make(chan error), done: make(chan struct{}),
 		open: map[*quickConn]struct{}{},
 	}
@@ -45,7 +45,7 @@ func newQuick(s *Server, inner net.Listener) *quick {
 }
 
 // accept takes connections until the listener is closed.
-func (q *quick) accept() {
+func (q *fastListener) accept() {
 	for {
 		c, err := q.inner.Accept()
 		if err == nil {
@@ -61,7 +61,7 @@ func (q *quick) accept() {
 }
 
 // Accept returns the next connection that needs net/http.
-func (q *quick) Accept() (net.Conn, error) {
+func (q *fastListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-q.others:
 		return c, nil
@@ -73,16 +73,16 @@ func (q *quick) Accept() (net.Conn, error) {
 }
 
 // Close stops accepting. Connections go on until shutdown.
-func (q *quick) Close() error {
+func (q *fastListener) Close() error {
 	q.once.Do(func() { close(q.done) })
 	return q.inner.Close()
 }
 
 // Addr is the listener's.
-func (q *quick) Addr() net.Addr { return q.inner.Addr() }
+func (q *fastListener) Addr() net.Addr { return q.inner.Addr() }
 
 // serve runs one connection until it ends or is net/http's.
-func (q *quick) serve(nc net.Conn) {
+func (q *fastListener) serve(nc net.Conn) {
 	c := newQuickConn(q.s, nc)
 	q.mu.Lock()
 	q.open[c] = struct{}{}
@@ -102,7 +102,7 @@ func (q *quick) serve(nc net.Conn) {
 }
 
 // abort ends everything at once. A nil quick has nothing to end.
-func (q *quick) abort() {
+func (q *fastListener) abort() {
 	if q == nil {
 		return
 	}
@@ -114,7 +114,7 @@ func (q *quick) abort() {
 
 // shutdown closes connections without a call at once, the others after it, and
 // those that are left when ctx ends. It returns when all have ended.
-func (q *quick) shutdown(ctx context.Context) {
+func (q *fastListener) shutdown(ctx context.Context) {
 	if q == nil {
 		return
 	}
@@ -125,7 +125,7 @@ func (q *quick) shutdown(ctx context.Context) {
 	stop()
 }
 
-func (q *quick) each(do func(*quickConn)) {
+func (q *fastListener) each(do func(*quickConn)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for c := range q.open {

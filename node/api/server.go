@@ -24,7 +24,7 @@ type Server struct {
 	metrics *metrics
 	scratch sync.Pool // of *scratch
 	buffers buffers
-	routes  paths.Book
+	routes  paths.Router
 	// invocations are the handlers of the fast path, by the mux's patterns.
 	invocations map[string]func(*Server, http.ResponseWriter, *http.Request)
 
@@ -117,7 +117,7 @@ func (s *Server) Run(ctx context.Context) error {
 	listener := newListener(s.cfg.Listener, limits{
 		total: s.cfg.MaxConns, perIP: s.cfg.MaxConnsPerIP, write: s.cfg.WriteTimeout, tls: s.cfg.TLS != nil,
 	}, s.metrics)
-	var front *quick
+	var front *fastListener
 	if s.cfg.TLS == nil {
 		front = newQuick(s, listener)
 	}

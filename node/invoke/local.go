@@ -16,7 +16,7 @@ import (
 var errNotHere = fmt.Errorf("version may not run on this node: %w", plugins.ErrNotStarted)
 
 // errCrowded sends a call back that may find a better place.
-var errCrowded = fmt.Errorf("%w: %w", scheduler.ErrCrowded, plugins.ErrNotStarted)
+var errCrowded = fmt.Errorf("%w: %w", scheduler.ErrOverloaded, plugins.ErrNotStarted)
 
 // Serve runs a call that another node sent here, on this node or not at all, and
 // tells this node's load for the version.

@@ -213,7 +213,7 @@ func TestCrowdedNodeRefusesWhatItNeedNotKeep(t *testing.T) {
 		w.load, call.Must = c.load, c.must
 		resp, load, err := w.path.Serve(t.Context(), call)
 		resp.Release()
-		if (err == nil) != c.want || (err != nil && (!errors.Is(err, scheduler.ErrCrowded) || !errors.Is(err, plugins.ErrNotStarted))) {
+		if (err == nil) != c.want || (err != nil && (!errors.Is(err, scheduler.ErrOverloaded) || !errors.Is(err, plugins.ErrNotStarted))) {
 			t.Errorf("%s: got %v", c.name, err)
 		}
 		if load.Busy != c.load.Busy {

@@ -51,7 +51,7 @@ func (r *run) attempt(ctx context.Context) (*Response, error) {
 		case refused:
 		}
 		last = err
-		if errors.Is(err, scheduler.ErrCrowded) {
+		if errors.Is(err, scheduler.ErrOverloaded) {
 			crowded = append(crowded, d.Node)
 			continue
 		}
@@ -89,7 +89,7 @@ func (r *run) wait(ctx context.Context, last error, number uint32) (*Response, e
 func (r *run) place(hops int, exclude, crowded []state.NodeID) (scheduler.Decision, error) {
 	r.query = scheduler.Query{
 		Version: r.target.version, Assignment: r.target.assignment,
-		Local: r.path.load(r.target), Hops: hops, Key: r.key, Exclude: exclude, Crowded: crowded, Now: time.Now(),
+		Local: r.path.load(r.target), Hops: hops, Key: r.key, Exclude: exclude, Overloaded: crowded, Now: time.Now(),
 	}
 	return r.path.cfg.Placer.Place(&r.query)
 }
@@ -161,7 +161,7 @@ func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*R
 	}
 	r.call = Call{
 		Version: r.target.version.Key, Request: r.req, Attempt: r.req.Earlier + number,
-		Deadline: r.deadline, Must: d.Must, Wait: r.patient,
+		Deadline: r.deadline, Must: d.Force, Wait: r.patient,
 	}
 	var resp *Response
 	var load *scheduler.Load

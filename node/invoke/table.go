@@ -124,7 +124,7 @@ func reservedFor(view *state.View, ver *state.Version) bool {
 }
 
 // capped leaves a place no more instances than its share of reserved concurrency fills.
-func capped(p state.Place, share int, cfg *clusterpb.VersionConfig) state.Place {
+func capped(p state.NodeShare, share int, cfg *clusterpb.VersionConfig) state.NodeShare {
 	slots := max(int(cfg.GetConcurrency()), 1)
 	most := (share + slots - 1) / slots
 	if p.Max == 0 || p.Max > most {

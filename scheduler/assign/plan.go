@@ -72,11 +72,11 @@ func (p *planner) version(v *state.Version, least int) (Change, bool) {
 	if !limited && least == 0 {
 		return Change{Version: v.Key}, old != nil
 	}
-	var prev []state.Place
+	var prev []state.NodeShare
 	if old != nil {
 		prev = old.Places
 	}
-	places := state.Cut(v, p.nodes(v.Config, old), prev, least)
+	places := state.Split(v, p.nodes(v.Config, old), prev, least)
 	if len(places) == 0 {
 		// No place is what a missing assignment means for a version with a
 		// max; for one without it means everywhere, which is right as well.

@@ -151,7 +151,7 @@ func checkVersion(t *rapid.T, s *scenario, view *state.View, live map[state.Node
 		}
 		return
 	}
-	var sum state.Place
+	var sum state.NodeShare
 	for _, p := range a.Places {
 		sum.Max, sum.Queue, sum.Provisioned = sum.Max+p.Max, sum.Queue+p.Queue, sum.Provisioned+p.Provisioned
 		if m := view.Member(p.Node); m == nil || m.Draining || !m.Eligible(v.Config) {
@@ -196,7 +196,7 @@ func TestCommandsKeepTheirBounds(t *testing.T) {
 		key := state.VersionKey{App: "a", Function: "f", Number: state.VersionNumber(i + 1)}
 		c := Change{Version: key}
 		if i%2 == 0 {
-			c.Put = &state.Assignment{Version: key, Places: make([]state.Place, 100)}
+			c.Put = &state.Assignment{Version: key, Places: make([]state.NodeShare, 100)}
 		}
 		changes = append(changes, c)
 	}
@@ -218,7 +218,7 @@ func TestCommandsKeepTheirBounds(t *testing.T) {
 	if Commands(nil) != nil {
 		t.Fatal("no change makes a command")
 	}
-	one := Change{Put: &state.Assignment{Places: make([]state.Place, batchPlaces+1)}}
+	one := Change{Put: &state.Assignment{Places: make([]state.NodeShare, batchPlaces+1)}}
 	if got := len(Commands([]Change{one, one})); got != 2 {
 		t.Fatalf("two changes above the bound make %d commands", got)
 	}

@@ -104,7 +104,7 @@ func (w *waits) observe(view *state.View, now time.Time) (due bool) {
 	seen := make(map[wait]time.Time)
 	for _, r := range view.Reservations() {
 		for _, p := range r.Places {
-			if p.Withheld == 0 {
+			if p.Releasing == 0 {
 				continue
 			}
 			key := wait{r.Function, p.Node, p.Since}
@@ -118,7 +118,7 @@ func (w *waits) observe(view *state.View, now time.Time) (due bool) {
 	w.first = seen
 	for _, r := range view.Reservations() {
 		for _, p := range r.Places {
-			due = due || (p.Withheld > 0 && w.settled(r, p, now))
+			due = due || (p.Releasing > 0 && w.settled(r, p, now))
 		}
 	}
 	return due

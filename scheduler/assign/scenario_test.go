@@ -127,8 +127,8 @@ func (s *scenario) shares() string {
 		fmt.Fprintf(&b, "%s:", r.Function)
 		for _, p := range r.Places {
 			fmt.Fprintf(&b, " %s %d", p.Node, p.Share)
-			if p.Withheld > 0 {
-				fmt.Fprintf(&b, "(+%d withheld)", p.Withheld)
+			if p.Releasing > 0 {
+				fmt.Fprintf(&b, "(+%d withheld)", p.Releasing)
 			}
 		}
 		b.WriteString("\n")
@@ -139,7 +139,7 @@ func (s *scenario) shares() string {
 // giveUp has a node say that it uses no more than its shares.
 func (s *scenario) giveUp(node string) {
 	for _, r := range s.store.View().Reservations() {
-		if p := r.Place(state.NodeID(node)); p.Withheld > 0 {
+		if p := r.Place(state.NodeID(node)); p.Releasing > 0 {
 			s.settled[wait{r.Function, p.Node, p.Since}] = true
 		}
 	}

@@ -93,13 +93,13 @@ func (p *covey) place(s *Sim, c *call) int32 {
 	e := p.entries[c.entry]
 	d, err := e.sched.Place(&scheduler.Query{
 		Version: p.versions[c.fn], Local: s.peek(&s.nodes[c.entry], c.fn),
-		Hops: hops, Exclude: p.exclude, Crowded: p.crowded, Now: p.time(s.now),
+		Hops: hops, Exclude: p.exclude, Overloaded: p.crowded, Now: p.time(s.now),
 	})
 	if err != nil {
 		return nowhere
 	}
 	e.sched.Sent(d)
-	c.note, c.must = d, d.Must
+	c.note, c.must = d, d.Force
 	return p.index[d.Node]
 }
 

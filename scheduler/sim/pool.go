@@ -107,7 +107,7 @@ func (s *Sim) grow(p *pool) {
 		if exists && (s.now < p.starved || !scheduler.ShouldStart(scheduler.ScaleInput{
 			Queued: p.queue.len(), InFlight: p.inFlight, Instances: len(p.all), Starting: p.starting,
 			Concurrency: f.concurrency, Service: time.Duration(p.meanRun), Cold: time.Duration(p.meanCold), Lost: time.Duration(p.lost),
-			Crowded: float64(p.node.calls) >= p.node.cpus,
+			Overloaded: float64(p.node.calls) >= p.node.cpus,
 		})) {
 			return
 		}

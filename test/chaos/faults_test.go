@@ -65,11 +65,11 @@ type fault struct {
 	// most is how long it lasts at most.
 	most time.Duration
 	// begin returns what undoes it, and what it did.
-	begin func(s *sky) (undo func(), what string)
+	begin func(s *nemesis) (undo func(), what string)
 }
 
-// sky is what faults fall from.
-type sky struct {
+// nemesis is what faults fall from.
+type nemesis struct {
 	cluster *cluster
 	rand    *rand.Rand
 }
@@ -95,9 +95,9 @@ func faults(t *testing.T) []fault {
 	return all
 }
 
-// blow lets faults happen, one after another with some calm between, until ctx ends. When
+// inject lets faults happen, one after another with some calm between, until ctx ends. When
 // it returns all are undone.
-func (s *sky) blow(ctx context.Context, all []fault) {
+func (s *nemesis) inject(ctx context.Context, all []fault) {
 	for ctx.Err() == nil {
 		f := all[s.rand.IntN(len(all))]
 		length := time.Duration(s.rand.Int64N(int64(f.most) + 1))
@@ -119,7 +119,7 @@ func wait(ctx context.Context, d time.Duration) {
 }
 
 // victim is any node, but half of the time the one that leads the event plane.
-func (s *sky) victim() *machine {
+func (s *nemesis) victim() *machine {
 	m, leads := s.cluster.nodes[s.rand.IntN(len(s.cluster.nodes))], s.rand.IntN(2) == 0
 	if leads {
 		if leader, err := s.cluster.eventsLeader(); err == nil {
@@ -130,20 +130,20 @@ func (s *sky) victim() *machine {
 }
 
 // kill ends a daemon as a power cut would, and starts it again.
-func kill(s *sky) (func(), string) {
+func kill(s *nemesis) (func(), string) {
 	m := s.victim()
 	m.end(syscall.SIGKILL)
 	return func() { s.start(m) }, m.name
 }
 
-func (s *sky) start(m *machine) {
+func (s *nemesis) start(m *machine) {
 	if err := m.start(); err != nil && !errors.Is(err, errRuns) {
 		s.cluster.t.Error(err)
 	}
 }
 
 // blackout kills all nodes at once.
-func blackout(s *sky) (func(), string) {
+func blackout(s *nemesis) (func(), string) {
 	var ends sync.WaitGroup
 	for _, m := range s.cluster.nodes {
 		ends.Go(func() { m.end(syscall.SIGKILL) })
@@ -157,27 +157,27 @@ func blackout(s *sky) (func(), string) {
 }
 
 // halt stops a daemon in the midst of whatever it does.
-func halt(s *sky) (func(), string) {
+func halt(s *nemesis) (func(), string) {
 	m := s.victim()
 	m.signal(syscall.SIGSTOP)
 	return func() { m.signal(syscall.SIGCONT) }, m.name
 }
 
 // part divides the nodes into two that do not reach each other.
-func part(s *sky) (func(), string) {
+func part(s *nemesis) (func(), string) {
 	one, other, names := s.divide()
 	there, back := s.cluster.net.cut(one, other), s.cluster.net.cut(other, one)
 	return func() { there(); back() }, names
 }
 
 // mute lets some nodes hear the others, but not be heard.
-func mute(s *sky) (func(), string) {
+func mute(s *nemesis) (func(), string) {
 	one, other, names := s.divide()
 	return s.cluster.net.cut(one, other), names
 }
 
 // divide chooses between one node and half of them, a victim among them.
-func (s *sky) divide() (one, other []netip.Addr, names string) {
+func (s *nemesis) divide() (one, other []netip.Addr, names string) {
 	size := 1 + s.rand.IntN(len(s.cluster.nodes)/2)
 	first := s.victim()
 	one, names = append(one, first.addr), first.name
@@ -194,7 +194,7 @@ func (s *sky) divide() (one, other []netip.Addr, names string) {
 }
 
 // full takes the room of a node's disk away.
-func full(s *sky) (func(), string) {
+func full(s *nemesis) (func(), string) {
 	m := s.victim()
 	if err := m.fillDisk(); err != nil {
 		s.cluster.t.Error(err)
@@ -208,7 +208,7 @@ func full(s *sky) (func(), string) {
 
 // transfer has the leader of the event plane leave in order, which hands its leadership
 // over.
-func transfer(s *sky) (func(), string) {
+func transfer(s *nemesis) (func(), string) {
 	m, err := s.cluster.eventsLeader()
 	if err != nil {
 		return func() {}, "nobody, for " + err.Error()

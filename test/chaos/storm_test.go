@@ -30,9 +30,9 @@ import (
 const atOnce = 2
 
 // Three nodes are in a short storm whenever tests run.
-func TestThreeNodesLoseNoEventInAStorm(t *testing.T) { weather(t, 3, 20*time.Second) }
+func TestThreeNodesLoseNoEventInAStorm(t *testing.T) { runChaos(t, 3, 20*time.Second) }
 
-func TestFiveNodesLoseNoEventInAStorm(t *testing.T) { weather(t, 5, 0) }
+func TestFiveNodesLoseNoEventInAStorm(t *testing.T) { runChaos(t, 5, 0) }
 
 // settings are those that the environment gives. The length is without the forming of the
 // cluster and the calm after it; if there is none, there is no storm.
@@ -55,8 +55,8 @@ func settings(t *testing.T, usual time.Duration) (seed uint64, length time.Durat
 	return seed, length
 }
 
-// weather is one storm over so many nodes, and the calm after it.
-func weather(t *testing.T, nodes int, usual time.Duration) {
+// runChaos is one storm over so many nodes, and the calm after it.
+func runChaos(t *testing.T, nodes int, usual time.Duration) {
 	seed, length := settings(t, usual)
 	needTools(t)
 	logs, err := os.MkdirTemp("", "covey-storm-logs-")
@@ -86,8 +86,8 @@ func weather(t *testing.T, nodes int, usual time.Duration) {
 	all := faults(t)
 	var skies sync.WaitGroup
 	for i := range atOnce {
-		s := &sky{cluster: c, rand: rand.New(rand.NewPCG(seed, uint64(i)))}
-		skies.Go(func() { s.blow(ctx, all) })
+		s := &nemesis{cluster: c, rand: rand.New(rand.NewPCG(seed, uint64(i)))}
+		skies.Go(func() { s.inject(ctx, all) })
 	}
 	skies.Wait()
 	j.note("calm")

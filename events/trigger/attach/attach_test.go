@@ -22,14 +22,14 @@ type cluster struct {
 	t     *testing.T
 	store *statetest.Cluster
 	plane eventstest.Plane
-	Keeper
+	Syncer
 }
 
 func newCluster(t *testing.T) *cluster {
 	t.Helper()
 	keep := func(string) events.Policy { return events.Policy{Keep: time.Hour} }
 	c := &cluster{t: t, store: statetest.New(t), plane: eventstest.New(t, keep)}
-	c.Keeper = Keeper{Plane: c.plane, View: c.store.View, Fresh: func(context.Context) (*state.View, error) { return c.store.View(), nil }}
+	c.Syncer = Syncer{Plane: c.plane, View: c.store.View, Fresh: func(context.Context) (*state.View, error) { return c.store.View(), nil }}
 	c.store.Deploy("shop", "f", nil)
 	return c
 }

@@ -24,8 +24,8 @@ type Plane interface {
 	Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error)
 }
 
-// Keeper compares definitions and event plane. All fields are required.
-type Keeper struct {
+// Syncer compares definitions and event plane. All fields are required.
+type Syncer struct {
 	Plane Plane
 	View  func() *state.View
 	// Fresh returns a state that holds every write acknowledged before the call.
@@ -35,7 +35,7 @@ type Keeper struct {
 
 // Run compares after each change of a definition, and now and then, until ctx ends. A
 // failure is tried again at the next look.
-func (k *Keeper) Run(ctx context.Context) {
+func (k *Syncer) Run(ctx context.Context) {
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
 	var done *state.View // what the event plane fits
@@ -62,7 +62,7 @@ func (k *Keeper) Run(ctx context.Context) {
 
 // Sync compares once and changes what differs. The event plane is looked at first: what
 // it has by then and the newest state does not define was deleted.
-func (k *Keeper) Sync(ctx context.Context) error {
+func (k *Syncer) Sync(ctx context.Context) error {
 	found, err := k.Plane.Inspect(ctx, "")
 	if err != nil {
 		return fmt.Errorf("inspect the event plane: %w", err)

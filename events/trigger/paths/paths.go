@@ -25,11 +25,11 @@ var (
 	ErrPath = route.ErrPath
 )
 
-// Book holds the routes of all apps. The zero value is ready; it is safe for concurrent
+// Router holds the routes of all apps. The zero value is ready; it is safe for concurrent
 // use.
-type Book struct{ page atomic.Pointer[page] }
+type Router struct{ page atomic.Pointer[cache] }
 
-type page struct {
+type cache struct {
 	view *state.View
 	apps sync.Map // state.AppName → *app
 }
@@ -61,7 +61,7 @@ type Match struct {
 
 // Find returns the route for a method and a path, which is as it was sent, without the
 // app's prefix. Errors are those above, and *MethodError.
-func (b *Book) Find(view *state.View, name state.AppName, method, path string) (*Match, error) {
+func (b *Router) Find(view *state.View, name state.AppName, method, path string) (*Match, error) {
 	a, err := b.app(view, name)
 	if err != nil {
 		return nil, err
@@ -75,10 +75,10 @@ func (b *Book) Find(view *state.View, name state.AppName, method, path string) (
 
 // app returns the routes of an app. A definition that cannot be read here, which one of a
 // newer release may be, makes all of them fail rather than some in silence.
-func (b *Book) app(view *state.View, name state.AppName) (*app, error) {
+func (b *Router) app(view *state.View, name state.AppName) (*app, error) {
 	p := b.page.Load()
 	if p == nil || !p.view.SameTriggers(view) {
-		p = &page{view: view}
+		p = &cache{view: view}
 		b.page.Store(p) // a lost race costs one more page
 	}
 	if found, ok := p.apps.Load(name); ok {

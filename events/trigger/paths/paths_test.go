@@ -27,7 +27,7 @@ func TestRoutesFollowTheDefinitions(t *testing.T) {
 	store := statetest.New(t)
 	store.Node("n")
 	store.Deploy("shop", "pack", nil)
-	var book paths.Book
+	var book paths.Router
 	if _, err := book.Find(store.View(), "shop", "POST", "/orders/7"); !errors.Is(err, paths.ErrNotFound) {
 		t.Errorf("no routes: %v", err)
 	}
@@ -53,7 +53,7 @@ func TestRoutesFollowTheDefinitions(t *testing.T) {
 	}
 }
 
-func lookup(book *paths.Book, store *statetest.Cluster, app state.AppName, method string) error {
+func lookup(book *paths.Router, store *statetest.Cluster, app state.AppName, method string) error {
 	_, err := book.Find(store.View(), app, method, "/orders/7")
 	return err
 }
@@ -67,7 +67,7 @@ func TestEachRouteHasItsOwnRulesForOtherSites(t *testing.T) {
 		t.GetRoute().Cors = &clusterpb.Cors{Origins: []string{"https://a.example"}}
 	}))
 	store.Trigger(route("own", "/own", nil))
-	var book paths.Book
+	var book paths.Router
 	for path, allowed := range map[string]string{"/shared": "https://a.example", "/own": ""} {
 		m, err := book.Find(store.View(), "shop", "POST", path)
 		if err != nil {
@@ -87,7 +87,7 @@ func TestBodiesMeetTheSchema(t *testing.T) {
 	store.Node("n")
 	store.Deploy("shop", "pack", nil)
 	store.Trigger(route("order", "/orders/{id}", func(t *clusterpb.Trigger) { t.Schema = `{"required":["total"]}` }))
-	var book paths.Book
+	var book paths.Router
 	m, err := book.Find(store.View(), "shop", "POST", "/orders/7")
 	if err != nil {
 		t.Fatal(err)

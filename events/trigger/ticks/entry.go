@@ -98,7 +98,7 @@ func (e *entry) ready(tick time.Time) time.Time {
 }
 
 // fire fires the ticks that are due, and finds out when the next one is.
-func (e *entry) fire(ctx context.Context, t *Ticker, now time.Time) error {
+func (e *entry) fire(ctx context.Context, t *Runner, now time.Time) error {
 	if e.last.IsZero() {
 		if err := e.learn(ctx, t.Plane); err != nil {
 			return err
@@ -134,7 +134,7 @@ func (e *entry) fire(ctx context.Context, t *Ticker, now time.Time) error {
 }
 
 // record writes a tick and its event, unless another node has done it.
-func (e *entry) record(ctx context.Context, t *Ticker, tick, now time.Time) error {
+func (e *entry) record(ctx context.Context, t *Runner, tick, now time.Time) error {
 	name := e.trigger.GetApp() + "/" + e.trigger.GetName()
 	txn := &eventspb.Txn{
 		Conditions: []*eventspb.Condition{{

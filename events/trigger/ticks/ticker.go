@@ -33,8 +33,8 @@ type Plane interface {
 	Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error)
 }
 
-// Ticker fires the schedules of a cluster. All fields are required.
-type Ticker struct {
+// Runner fires the schedules of a cluster. All fields are required.
+type Runner struct {
 	Plane  Plane
 	View   func() *state.View
 	Clock  clock.Clock
@@ -42,10 +42,10 @@ type Ticker struct {
 }
 
 // Run fires schedules until ctx ends. It is for one node at a time, and may run again.
-func (t *Ticker) Run(ctx context.Context) {
-	r := &round{Ticker: t, entries: map[string]*entry{}}
+func (t *Runner) Run(ctx context.Context) {
+	r := &round{Runner: t, entries: map[string]*entry{}}
 	for {
-		next := r.look(ctx)
+		next := r.tick(ctx)
 		timer := time.NewTimer(min(max(next.Sub(t.Clock.Now()), lookLeast), lookMost))
 		select {
 		case <-ctx.Done():
@@ -59,14 +59,14 @@ func (t *Ticker) Run(ctx context.Context) {
 // round is one leadership. Only Run's goroutine changes it, except for the entries that
 // are being fired.
 type round struct {
-	*Ticker
+	*Runner
 	seen    *state.View
 	entries map[string]*entry // by app and name
 	failing bool
 }
 
-// look fires what is due and returns when to look again.
-func (r *round) look(ctx context.Context) time.Time {
+// tick fires what is due and returns when to look again.
+func (r *round) tick(ctx context.Context) time.Time {
 	if view := r.View(); !view.SameTriggers(r.seen) {
 		r.read(view)
 	}
@@ -87,7 +87,7 @@ func (r *round) look(ctx context.Context) time.Time {
 		firing.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, patience)
 			defer cancel()
-			err := e.fire(ctx, r.Ticker, now)
+			err := e.fire(ctx, r.Runner, now)
 			if err != nil {
 				e.due = now.Add(lookMost)
 			}

@@ -63,7 +63,7 @@ func (w *tower) schedule(expression string, change func(*clusterpb.Trigger)) {
 
 // lead runs a ticker until the function that it returns is called.
 func (w *tower) lead() (stop func()) {
-	ticker := &Ticker{Plane: w, View: w.store.View, Clock: clock.System{}, Logger: zerolog.New(zerolog.NewTestWriter(w.t))}
+	ticker := &Runner{Plane: w, View: w.store.View, Clock: clock.System{}, Logger: zerolog.New(zerolog.NewTestWriter(w.t))}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	go func() { ticker.Run(ctx); close(ended) }()

@@ -85,7 +85,7 @@ func TestPokeEndsThePauseBetweenAttempts(t *testing.T) {
 		a.peers["b"].poked <- struct{}{}
 	}
 	b := n.start(t, "b", echo)
-	a.Poke("b")
+	a.Wake("b")
 	st.wait(t, "b:true")
 	mustCall(t, a, "b")
 

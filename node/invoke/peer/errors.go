@@ -112,7 +112,7 @@ var refusals = [...]struct {
 	{ErrDraining, codeDraining},
 	{ErrUnknownVersion, codeUnknown},
 	{scheduler.ErrHops, codeHops},
-	{scheduler.ErrCrowded, codeCrowded},
+	{scheduler.ErrOverloaded, codeCrowded},
 	{scheduler.ErrNowhere, codeNowhere},
 }
 

@@ -140,9 +140,9 @@ func (l *Link) Up(node state.NodeID) bool {
 	return p != nil && p.pick() != nil
 }
 
-// Poke tells that a node is back, by whatever is known of it elsewhere: a broken
+// Wake tells that a node is back, by whatever is known of it elsewhere: a broken
 // link to it is tried again now and not when its pause ends.
-func (l *Link) Poke(node state.NodeID) {
+func (l *Link) Wake(node state.NodeID) {
 	l.mu.RLock()
 	p := l.peers[node]
 	l.mu.RUnlock()

@@ -47,8 +47,8 @@ func (l *Link) serve(ctx context.Context, conn net.Conn) {
 		return
 	}
 	defer l.leave(session)
-	l.Poke(from) // who calls is there
-	if err := l.greet(session); err != nil {
+	l.Wake(from) // who calls is there
+	if err := l.handshake(session); err != nil {
 		_ = session.Close()
 	}
 	if err := session.Run(); err != nil {
@@ -56,8 +56,8 @@ func (l *Link) serve(ctx context.Context, conn net.Conn) {
 	}
 }
 
-// greet says HELLO, and DRAIN when that is the state of things.
-func (l *Link) greet(s *frame.Session) error {
+// handshake says HELLO, and DRAIN when that is the state of things.
+func (l *Link) handshake(s *frame.Session) error {
 	if err := s.Send(frame.Hello, l.greeting(), nil); err != nil {
 		return err
 	}

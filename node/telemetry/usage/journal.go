@@ -220,7 +220,7 @@ func (j *Journal) rewrite() error {
 		return fmt.Errorf("replace usage journal: %w", err)
 	}
 	j.size = n
-	return fsync.Names(filepath.Dir(j.path))
+	return fsync.SyncDir(filepath.Dir(j.path))
 }
 
 // write appends hours to f, one line each, syncs and closes it.

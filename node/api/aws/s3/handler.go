@@ -101,7 +101,7 @@ func (c *call) ctx() context.Context { return c.r.Context() }
 // ServeHTTP answers one request.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	begin := time.Now()
-	body := &patient{r: r.Body, control: http.NewResponseController(w), wait: h.cfg.Patience}
+	body := &idleTimeoutReader{r: r.Body, control: http.NewResponseController(w), wait: h.cfg.Patience}
 	r = r.WithContext(r.Context()) // a copy: net/http looks at the body of its own when it ends
 	r.Body = io.NopCloser(body)
 	c := &call{Handler: h, w: w, r: r, id: ulid.Make().String(), status: http.StatusOK}
@@ -151,15 +151,15 @@ func (c *call) serve() (name string, err error) {
 	return op.name, op.run(c)
 }
 
-// patient gives a body a new deadline with each part of it, so that it may take as long
+// idleTimeoutReader gives a body a new deadline with each part of it, so that it may take as long
 // as it keeps coming.
-type patient struct {
+type idleTimeoutReader struct {
 	r       io.Reader
 	control *http.ResponseController
 	wait    time.Duration
 }
 
-func (p *patient) Read(buf []byte) (int, error) {
+func (p *idleTimeoutReader) Read(buf []byte) (int, error) {
 	// It fails only where there are no deadlines, as in some tests.
 	_ = p.control.SetReadDeadline(time.Now().Add(p.wait))
 	n, err := p.r.Read(buf)
