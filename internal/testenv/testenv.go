@@ -1,0 +1,69 @@
+// Package testenv lets a test declare what it needs from the machine, and wait for a
+// condition without sleeping. Only tests and test support import it.
+//
+// A test that needs root, a third-party program or a real server is an integration
+// test, and its name starts with "TestIntegration". `make test` leaves those out and
+// `make test-integration` runs them. Tests named "TestSoak…" run only in `make soak`.
+package testenv
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+// Root declares that the test needs root. See [Missing] for what happens without it.
+func Root(t testing.TB) {
+	t.Helper()
+	Integration(t)
+	if os.Geteuid() != 0 {
+		Missing(t, "root")
+	}
+}
+
+// Program declares that the test needs a program, and returns its path. If probe is
+// given, the program must also succeed with those arguments:
+//
+//	python := testenv.Program(t, "/usr/bin/python3", "-c", "import boto3")
+//
+// See [Missing] for what happens without the program.
+func Program(t testing.TB, name string, probe ...string) string {
+	t.Helper()
+	Integration(t)
+	path, err := exec.LookPath(name)
+	if err == nil && len(probe) > 0 {
+		err = exec.CommandContext(t.Context(), path, probe...).Run()
+	}
+	if err != nil {
+		Missing(t, fmt.Sprintf("%s %s (%v)", name, strings.Join(probe, " "), err))
+	}
+	return path
+}
+
+// Integration fails a test that `make test` would run. Call it before looking for a
+// requirement, so that a misnamed test also fails on machines that meet it.
+func Integration(t testing.TB) {
+	t.Helper()
+	for _, prefix := range []string{"TestIntegration", "TestSoak", "Benchmark"} {
+		if strings.HasPrefix(t.Name(), prefix) {
+			return
+		}
+	}
+	t.Fatalf("%s needs more than Go, make and git: start its name with TestIntegration", t.Name())
+}
+
+// Missing ends a test whose requirement the machine does not meet. The test fails if
+// the variable CI is set, and is skipped otherwise.
+func Missing(t testing.TB, requirement string) {
+	t.Helper()
+	const format = "needs %s; scripts/install-test-deps installs the programs that tests use"
+	if os.Getenv("CI") != "" {
+		t.Fatalf(format, requirement)
+	}
+	t.Skipf(format, requirement)
+}
+
+// Soak reports whether tests should run at full size, as they do in `make soak`.
+func Soak() bool { return os.Getenv("COVEY_SOAK") != "" }
