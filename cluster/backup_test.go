@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clustertest"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 func TestBackupBecomesANewCluster(t *testing.T) {
@@ -120,7 +121,7 @@ func TestRecoverFromLostQuorum(t *testing.T) {
 	if clustertest.LimitOf(view, "kept") != 4 {
 		t.Error("recovery lost the state")
 	}
-	clustertest.Eventually(t, 20*time.Second, "burn the lost nodes", func() error {
+	testenv.Eventually(t, "burn the lost nodes", func() error {
 		for n := range lost {
 			if !survivor.Cluster().View().Removed(n) {
 				return fmt.Errorf("node %s is not removed", n)
@@ -131,7 +132,7 @@ func TestRecoverFromLostQuorum(t *testing.T) {
 	// One of them turns out to live. It must not bring the old cluster back.
 	back := fleet.Nodes()[0]
 	back.Start()
-	clustertest.Eventually(t, 20*time.Second, "be alone", func() error {
+	testenv.Eventually(t, "be alone", func() error {
 		if leader := back.Cluster().Leader(); leader != "" {
 			return fmt.Errorf("burned node names leader %s", leader)
 		}

@@ -12,12 +12,13 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clustertest"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // TestR1NodesStartedAtOnceAreOneCluster: one founds, four join at the same time.
 func TestR1NodesStartedAtOnceAreOneCluster(t *testing.T) {
 	t.Parallel()
-	for range clustertest.Times(1, 100) {
+	for range testenv.Size(1, 100) {
 		fleet := clustertest.New(t)
 		first := fleet.Found()
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)

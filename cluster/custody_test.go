@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/clustertest"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // holdsKeys reports whether the voters' keys lie in a node's directory.
@@ -37,7 +38,7 @@ func TestKeysFollowTheVote(t *testing.T) {
 		}
 		return nil
 	}
-	clustertest.Eventually(t, 20*time.Second, "keys with the voters only", check)
+	testenv.Eventually(t, "keys with the voters only", check)
 
 	leader := fleet.Leader()
 	var voter *clustertest.Node
@@ -49,14 +50,14 @@ func TestKeysFollowTheVote(t *testing.T) {
 	if err := leader.Cluster().SetDraining(ctx, voter.Cluster().ID(), true); err != nil {
 		t.Fatal(err)
 	}
-	clustertest.Eventually(t, 30*time.Second, "move the vote away", func() error {
+	testenv.Eventually(t, "move the vote away", func() error {
 		if m := leader.Cluster().View().Member(voter.Cluster().ID()); m.Role == clusterpb.Role_ROLE_VOTER {
 			return errors.New("draining node still votes")
 		}
 		return nil
 	})
 	fleet.AwaitSettled()
-	clustertest.Eventually(t, 20*time.Second, "keys moved with the vote", check)
+	testenv.Eventually(t, "keys moved with the vote", check)
 	if voter.Cluster().KEK() != nil {
 		t.Error("demoted node still holds the key-encryption key in memory")
 	}
@@ -92,7 +93,7 @@ func TestCertificatesRenewThemselves(t *testing.T) {
 	for _, n := range fleet.Nodes() {
 		n.Clock.Skew(21 * 24 * time.Hour)
 	}
-	clustertest.Eventually(t, 20*time.Second, "renew", func() error {
+	testenv.Eventually(t, "renew", func() error {
 		for _, n := range fleet.Nodes() {
 			if !n.Cluster().Status().CertificateExpires.After(before[n.Number].Add(20 * 24 * time.Hour)) {
 				return fmt.Errorf("node %d has its old certificate", n.Number)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clustertest"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // registerOp is one operation on the register that the histories are about.
@@ -80,7 +81,7 @@ func (h *history) grow(t *testing.T, when string) {
 	t.Helper()
 	const enough = 5
 	reads, writes := h.size()
-	clustertest.Eventually(t, time.Minute, "read and write "+when, func() error {
+	testenv.Eventually(t, "read and write "+when, func() error {
 		r, w := h.size()
 		if r-reads < enough || w-writes < enough {
 			return fmt.Errorf("%d reads and %d writes since", r-reads, w-writes)
@@ -113,7 +114,7 @@ func TestR3ReadsAreLinearizable(t *testing.T) {
 			}
 		})
 	}
-	for range clustertest.Times(2, 30) {
+	for range testenv.Size(2, 30) {
 		h.grow(t, "before the cut")
 		leader := fleet.Leader()
 		fleet.Isolate(leader)

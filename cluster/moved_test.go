@@ -10,6 +10,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clustertest"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // TestNodesThatAllMovedMeetByWhatWasWrittenDown restarts both nodes elsewhere, also
@@ -32,7 +33,7 @@ func TestNodesThatAllMovedMeetByWhatWasWrittenDown(t *testing.T) {
 			b.AwaitReady()
 			writeDown(t, nodes[0], b.Cluster())
 			nodes[0].Start()
-			clustertest.Eventually(t, 20*time.Second, "meet", func() error {
+			testenv.Eventually(t, "meet", func() error {
 				for _, n := range nodes {
 					for _, p := range n.Cluster().Peers() {
 						if !p.Alive {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/clustertest"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // TestObserversFollowAndServe is the life of a node beyond voters and standbys: it
@@ -20,7 +21,7 @@ func TestObserversFollowAndServe(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	defer cancel()
 	var observer *clustertest.Node
-	clustertest.Eventually(t, 20*time.Second, "have an observer", func() error {
+	testenv.Eventually(t, "have an observer", func() error {
 		standbys := 0
 		for _, m := range fleet.Nodes()[0].Cluster().View().Members() {
 			if m.Role == clusterpb.Role_ROLE_STANDBY {
@@ -87,7 +88,7 @@ func TestLostVoterIsReplaced(t *testing.T) {
 	}
 	id := lost.Cluster().ID()
 	lost.Kill()
-	clustertest.Eventually(t, 30*time.Second, "replace the lost voter", func() error {
+	testenv.Eventually(t, "replace the lost voter", func() error {
 		view := leader.Cluster().View()
 		if view.Member(id).Role == clusterpb.Role_ROLE_VOTER {
 			return errors.New("lost node still votes")

@@ -20,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clustertest"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // told is what a node was told through its callbacks.
@@ -57,7 +58,7 @@ func TestPeersAndWarmSetsAreTold(t *testing.T) {
 		return all["node-a"]
 	}
 	b.Cluster().AnnounceWarm(42, true)
-	clustertest.Eventually(t, 20*time.Second, "hear of the warm function", func() error {
+	testenv.Eventually(t, "hear of the warm function", func() error {
 		to := at()
 		to.mu.Lock()
 		defer to.mu.Unlock()
@@ -70,7 +71,7 @@ func TestPeersAndWarmSetsAreTold(t *testing.T) {
 		return nil
 	})
 	b.Kill()
-	clustertest.Eventually(t, 20*time.Second, "hear of the death", func() error {
+	testenv.Eventually(t, "hear of the death", func() error {
 		for _, p := range a.Peers() {
 			if p.ID == id && p.Alive {
 				return errors.New("killed node is seen alive")
@@ -214,9 +215,9 @@ func TestR17LeadershipFlaps(t *testing.T) {
 	fleet.AwaitSettled()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 	defer cancel()
-	for round := range clustertest.Times(5, 200) {
+	for round := range testenv.Size(5, 200) {
 		old := fleet.Leader()
-		clustertest.Eventually(t, 20*time.Second, "hand over", func() error {
+		testenv.Eventually(t, "hand over", func() error {
 			if !old.Cluster().IsLeader() {
 				return nil
 			}
@@ -229,7 +230,7 @@ func TestR17LeadershipFlaps(t *testing.T) {
 		}
 	}
 	fleet.AwaitSameState()
-	if runs.Load() < int64(clustertest.Times(5, 200)) {
+	if runs.Load() < int64(testenv.Size(5, 200)) {
 		t.Errorf("leader work ran %d times", runs.Load())
 	}
 	// Two leaderships may overlap for a lease, when the old one cannot know yet.

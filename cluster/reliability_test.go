@@ -10,6 +10,7 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clustertest"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // TestR2RebootOfAllNodesEndsInOneCluster: every start binds new ports, so each
@@ -22,7 +23,7 @@ func TestR2RebootOfAllNodesEndsInOneCluster(t *testing.T) {
 	before := fleet.Nodes()[0].Cluster().ClusterID()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 	defer cancel()
-	for round := range clustertest.Times(2, 50) {
+	for round := range testenv.Size(2, 50) {
 		app := fmt.Sprintf("round-%d", round)
 		if err := clustertest.PutLimits(ctx, fleet.Nodes()[round%3], app, 7); err != nil {
 			t.Fatalf("round %d: write: %v", round, err)
@@ -70,7 +71,7 @@ func TestR14KilledNodeReturnsOnAnotherAddress(t *testing.T) {
 		if err := clustertest.PutLimits(ctx, victim, "back", uint32(i+1)); err != nil {
 			t.Fatalf("write through the returned node: %v", err)
 		}
-		clustertest.Eventually(t, 20*time.Second, "record the new address", func() error {
+		testenv.Eventually(t, "record the new address", func() error {
 			for _, n := range fleet.Nodes() {
 				m := n.Cluster().View().Member(id)
 				if m == nil || m.PeerAddress != victim.Cluster().PeerAddress() {
@@ -145,7 +146,7 @@ func TestR3StaleLeaderServesNoConsistentRead(t *testing.T) {
 			others = append(others, n)
 		}
 	}
-	clustertest.Eventually(t, 20*time.Second, "write without the old leader", func() error {
+	testenv.Eventually(t, "write without the old leader", func() error {
 		short, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
 		return clustertest.PutLimits(short, others[0], "x", 2)
@@ -158,7 +159,7 @@ func TestR3StaleLeaderServesNoConsistentRead(t *testing.T) {
 		t.Errorf("isolated leader: %v, want ErrNoLeader", err)
 	}
 	fleet.Heal(old)
-	clustertest.Eventually(t, 20*time.Second, "catch up after the cut", func() error {
+	testenv.Eventually(t, "catch up after the cut", func() error {
 		if got := clustertest.LimitOf(old.Cluster().View(), "x"); got != 2 {
 			return fmt.Errorf("healed leader reads %d", got)
 		}
@@ -184,12 +185,12 @@ func TestR16OneWayCutIsSurvived(t *testing.T) {
 	fleet.CutOneWay(leader, follower)
 	// Writes go on, also through the half-deaf node, and it sees them: by another
 	// leader or by the feed.
-	clustertest.Eventually(t, 20*time.Second, "write through the cut node", func() error {
+	testenv.Eventually(t, "write through the cut node", func() error {
 		short, cancel := context.WithTimeout(ctx, 3*time.Second)
 		defer cancel()
 		return clustertest.PutLimits(short, follower, "x", 3)
 	})
-	clustertest.Eventually(t, 20*time.Second, "see the write behind the cut", func() error {
+	testenv.Eventually(t, "see the write behind the cut", func() error {
 		for _, n := range fleet.Nodes() {
 			if got := clustertest.LimitOf(n.Cluster().View(), "x"); got != 3 {
 				return fmt.Errorf("node %d reads %d", n.Number, got)
@@ -208,7 +209,7 @@ func TestClockOfTheLeaderIsWatched(t *testing.T) {
 	fleet := clustertest.Start(t, 3)
 	old := fleet.Leader()
 	old.Clock.Skew(-time.Minute)
-	clustertest.Eventually(t, 20*time.Second, "lose the leadership to a right clock", func() error {
+	testenv.Eventually(t, "lose the leadership to a right clock", func() error {
 		if old.Cluster().IsLeader() {
 			return errors.New("still leads")
 		}
@@ -275,7 +276,7 @@ func TestQuorumIsNotRemovedByMistake(t *testing.T) {
 	}
 	dead, live := rest[0].Cluster().ID(), rest[1].Cluster().ID()
 	rest[0].Kill()
-	clustertest.Eventually(t, 20*time.Second, "notice the dead node", func() error {
+	testenv.Eventually(t, "notice the dead node", func() error {
 		for _, p := range leader.Cluster().Peers() {
 			if p.ID == dead && p.Alive {
 				return errors.New("still seen alive")

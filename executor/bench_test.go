@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -78,7 +79,7 @@ func running(b *testing.B, e *Executor) *Executor {
 	ended := make(chan error, 1)
 	go func() { ended <- e.Run(ctx) }()
 	b.Cleanup(func() { cancel(); <-ended })
-	eventually(b, func() error {
+	testenv.Poll(b, func() error {
 		if phase(e.phase.Load()) != phaseRunning {
 			return io.ErrNoProgress
 		}
@@ -132,7 +133,7 @@ func BenchmarkColdStart(b *testing.B) {
 		resp.Release()
 		b.StopTimer()
 		(*e.pools.Load())[spec.Key].retire()
-		eventually(b, func() error {
+		testenv.Poll(b, func() error {
 			if n := len(e.Instances()); n > 0 {
 				return fmt.Errorf("%d instances are left", n)
 			}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
 )
@@ -103,7 +104,7 @@ func TestLogsOutliveTheirRealInstance(t *testing.T) {
 			t.Errorf("right after %s its log is %q", id, got)
 		}
 	}
-	eventually(t, func() error {
+	testenv.Poll(t, func() error {
 		if n := len(e.Instances()); n != 0 {
 			return fmt.Errorf("%d instances are left", n)
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
 )
@@ -72,27 +73,13 @@ func newReal(t testing.TB, box *sandbox.Sandbox, change func(*Config)) *Executor
 			t.Errorf("Run returned %v", err)
 		}
 	})
-	eventually(t, func() error {
+	testenv.Poll(t, func() error {
 		if phase(e.phase.Load()) != phaseRunning {
 			return errors.New("not running")
 		}
 		return nil
 	})
 	return e
-}
-
-// eventually polls until check succeeds.
-func eventually(t testing.TB, check func() error) {
-	t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for err := check(); err != nil; err = check() {
-		if time.Now().After(deadline) {
-			t.Fatalf("gave up: %v", err)
-		}
-		<-tick.C
-	}
 }
 
 func realSpec(name string, change ...func(*Spec)) *Spec {
@@ -152,7 +139,7 @@ func TestLimitsHoldOnRealProcesses(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, func() error {
+	testenv.Poll(t, func() error {
 		mu.Lock()
 		defer mu.Unlock()
 		if held != 8 || full != 128 {
@@ -168,7 +155,7 @@ func TestLimitsHoldOnRealProcesses(t *testing.T) {
 	if ok != 72 {
 		t.Errorf("%d calls succeeded, want 72", ok)
 	}
-	eventually(t, func() error {
+	testenv.Poll(t, func() error {
 		if all := e.Instances(); len(all) > 0 {
 			return fmt.Errorf("%d instances are left", len(all))
 		}
@@ -246,7 +233,7 @@ func TestStoppedProcessFailsItsHealthCheck(t *testing.T) {
 	if err := syscall.Kill(all[0].Pid, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() error {
+	testenv.Poll(t, func() error {
 		if all := e.Instances(); len(all) > 0 {
 			return fmt.Errorf("instances %+v are left", all)
 		}

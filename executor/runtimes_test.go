@@ -11,13 +11,15 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/executor/runtimes"
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins/plugintest"
 )
 
-// TestRuntimesConformance runs the suite against every runtime that the machine has, on
+// TestIntegrationRuntimesConformance runs the suite against every runtime that the machine has, on
 // the real executor. On a machine that lacks a runtime it says so; in CI it fails.
-func TestRuntimesConformance(t *testing.T) {
+func TestIntegrationRuntimesConformance(t *testing.T) {
 	t.Parallel()
+	testenv.Root(t)
 	have := detected(t)
 	programs := t.TempDir() // those that are compiled
 	goBuild(t, filepath.Join(programs, "native/conformance"), "../plugins/runtime/stdio/testdata/conformance")
@@ -55,11 +57,8 @@ func TestRuntimesConformance(t *testing.T) {
 		}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			switch {
-			case tc.Name == "" && os.Getenv("CI") != "":
-				t.Fatal("this machine cannot host the runtime")
-			case tc.Name == "":
-				t.Skip("this machine cannot host the runtime")
+			if tc.Name == "" {
+				testenv.Missing(t, "an interpreter for "+tc.name)
 			}
 			tc.hostedRuntime.code = os.DirFS(tc.code)
 			tc.run(t)

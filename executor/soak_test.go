@@ -15,6 +15,7 @@ import (
 
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
 )
@@ -25,7 +26,7 @@ import (
 // of `make soak` has ten thousand of them.
 func TestCrashesLeaveNothingBehind(t *testing.T) {
 	cycles := 60
-	if os.Getenv("COVEY_SOAK") != "" {
+	if testenv.Soak() {
 		cycles = 10_000
 	}
 	have := detected(t)
@@ -151,7 +152,7 @@ func (r *crashRig) settled(t *testing.T) leftovers {
 	t.Helper()
 	var now leftovers
 	same := 0
-	eventually(t, func() error {
+	testenv.Poll(t, func() error {
 		runtime.GC()
 		var m runtime.MemStats
 		runtime.ReadMemStats(&m)

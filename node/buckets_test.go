@@ -13,6 +13,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/nodetest"
@@ -41,14 +42,14 @@ func TestObjectsOutliveTheNodeThatTookThem(t *testing.T) {
 	content := make([]byte, 3<<20)
 	_, _ = rand.NewChaCha8([32]byte{1}).Read(content)
 	first := s3(c.Nodes[2])
-	nodetest.Await(t, time.Minute, func() error {
+	testenv.Poll(t, func() error {
 		err := first.MakeBucket(ctx, "photos", minio.MakeBucketOptions{})
 		if minio.ToErrorResponse(err).Code == "BucketAlreadyOwnedByYou" {
 			return nil // the answer of a try before was lost
 		}
 		return err
 	})
-	nodetest.Await(t, time.Minute, func() error {
+	testenv.Poll(t, func() error {
 		_, err := first.PutObject(ctx, "photos", "cat", bytes.NewReader(content), int64(len(content)), minio.PutObjectOptions{})
 		return err
 	})
@@ -76,5 +77,5 @@ func TestObjectsOutliveTheNodeThatTookThem(t *testing.T) {
 		t.Errorf("the bucket's events are %+v, %v", page, err)
 	}
 	c.Nodes[2].Stop()
-	nodetest.Await(t, time.Minute, func() error { return read(c.Nodes[0]) })
+	testenv.Poll(t, func() error { return read(c.Nodes[0]) })
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
@@ -23,7 +24,7 @@ import (
 func hosts(t *testing.T, c *nodetest.Cluster, function string) map[string]*client.Client {
 	t.Helper()
 	found := map[string]*client.Client{}
-	nodetest.Await(t, 20*time.Second, func() error {
+	testenv.Poll(t, func() error {
 		for _, n := range c.Nodes {
 			cl := c.Client(n)
 			t.Cleanup(cl.Close)

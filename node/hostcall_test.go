@@ -6,8 +6,8 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
@@ -102,7 +102,7 @@ func TestFunctionsKeepDataAndSendEvents(t *testing.T) {
 		run := func(in program.Input) (out program.Output) {
 			t.Helper()
 			// A node may hear of a source a moment after its maker had an answer.
-			nodetest.Await(t, time.Minute, func() error {
+			testenv.Poll(t, func() error {
 				reply, err := at.Invoke(t.Context(), order("f", in))
 				if err != nil {
 					return err

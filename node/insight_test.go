@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
@@ -45,7 +46,7 @@ func TestEveryNodeTellsWhatHappenedAnywhere(t *testing.T) {
 			if hop := last.Node != record.Entry; hop != (entry == "hop") || strings.Contains(steps, "hop") != hop {
 				t.Errorf("%s entered at %s and ran on %s: %s", entry, record.Entry, last.Node, steps)
 			}
-			nodetest.Await(t, 20*time.Second, func() error { // lines travel beside the answer
+			testenv.Poll(t, func() error { // lines travel beside the answer
 				for _, function := range []string{"f", ""} { // by name, and among all of the app
 					text := ""
 					for line, err := range cl.Logs(t.Context(), wire.LogQuery{App: "default", Function: function, RequestID: id}) {

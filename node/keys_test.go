@@ -17,6 +17,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/loopback"
+	"github.com/covey-dev/covey/internal/testenv"
 	corenode "github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/auth/sigv4/sigv4test"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -63,7 +64,7 @@ func signedCall(t testing.TB, n *nodetest.Node, key sigv4test.Signer) (status in
 // awaitCall waits until a node answers a signed call with a status.
 func awaitCall(t testing.TB, n *nodetest.Node, key sigv4test.Signer, want int) {
 	t.Helper()
-	nodetest.Await(t, 20*time.Second, func() error {
+	testenv.Poll(t, func() error {
 		if got, kind := signedCall(t, n, key); got != want {
 			return fmt.Errorf("%s answers %d %s, want %d", n.Config.Name, got, kind, want)
 		}
@@ -89,7 +90,7 @@ func TestAccessKeysWorkOnNodesThatHoldNoSecrets(t *testing.T) {
 			t.Errorf("%s takes a wrong secret with %d %s", n.Config.Name, status, kind)
 		}
 	}
-	nodetest.Await(t, 20*time.Second, func() error {
+	testenv.Poll(t, func() error {
 		if standby.Cluster().View().Token(state.TokenID(fresh.ID)) == nil {
 			return errors.New("the standby does not know the new key yet")
 		}
@@ -110,7 +111,7 @@ func TestAccessKeysWorkOnNodesThatHoldNoSecrets(t *testing.T) {
 
 	cl := c.Client(voter)
 	defer cl.Close()
-	nodetest.Await(t, 30*time.Second, func() error { return cl.RevokeToken(t.Context(), known.ID) })
+	testenv.Poll(t, func() error { return cl.RevokeToken(t.Context(), known.ID) })
 	awaitCall(t, standby, known, http.StatusForbidden)
 	awaitCall(t, voter, known, http.StatusForbidden)
 	awaitCall(t, standby, fresh, http.StatusNotFound)

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/nodetest"
@@ -25,7 +25,7 @@ func TestWorkFollowsTheLabelsOfNodes(t *testing.T) {
 		t.Helper()
 		cl := c.Client(first)
 		defer cl.Close()
-		nodetest.Await(t, 60*time.Second, func() error {
+		testenv.Poll(t, func() error {
 			nodes, err := cl.Nodes(t.Context())
 			if err != nil {
 				return err
@@ -42,7 +42,7 @@ func TestWorkFollowsTheLabelsOfNodes(t *testing.T) {
 		t.Helper()
 		for _, entry := range []*nodetest.Node{first, second} {
 			cl := c.Client(entry)
-			nodetest.Await(t, 60*time.Second, func() error {
+			testenv.Poll(t, func() error {
 				reply, err := cl.Invoke(t.Context(), &client.Call{Function: "picky", Body: []byte("{}")})
 				if err != nil {
 					return err

@@ -3,11 +3,11 @@ package node_test
 import (
 	"context"
 	"fmt"
-	"os"
 	"testing"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
@@ -21,7 +21,7 @@ import (
 func TestVoterThatWasReplacedReturnsWithItsID(t *testing.T) {
 	t.Parallel()
 	absence := 4 * time.Second
-	if os.Getenv("COVEY_SOAK") != "" {
+	if testenv.Soak() {
 		absence = 5 * time.Minute
 	}
 	c := nodetest.Start(t, 4)
@@ -41,7 +41,7 @@ func TestVoterThatWasReplacedReturnsWithItsID(t *testing.T) {
 	}
 	off.Stop()
 	gone := time.Now()
-	nodetest.Await(t, 30*time.Second+absence, func() error {
+	testenv.Within(t, 30*time.Second+absence, "the absence ends", func() error {
 		view := rest[0].Cluster().View()
 		voters := 0
 		for _, m := range view.Members() {
@@ -64,11 +64,11 @@ func TestVoterThatWasReplacedReturnsWithItsID(t *testing.T) {
 	}
 	cl := c.Client(off)
 	defer cl.Close()
-	nodetest.Await(t, 20*time.Second, func() error {
+	testenv.Poll(t, func() error {
 		_, err := cl.Invoke(t.Context(), order("later", program.Input{Op: program.OpEcho}))
 		return err
 	})
-	nodetest.Await(t, 20*time.Second, func() error {
+	testenv.Poll(t, func() error {
 		for _, p := range rest[0].Cluster().Peers() {
 			if p.ID == id && p.Alive {
 				return nil
@@ -115,7 +115,7 @@ func TestProvisionedInstancesMoveWithTheNodes(t *testing.T) {
 // nodes and none on others.
 func awaitSpread(t *testing.T, cl *client.Client, want map[string]bool) {
 	t.Helper()
-	nodetest.Await(t, 60*time.Second, func() error {
+	testenv.Poll(t, func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		nodes, err := cl.Nodes(ctx)

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
@@ -64,7 +65,7 @@ func TestNewVersionIsWarmWhereTheOldOneIs(t *testing.T) {
 	spec.Min = 3
 	v := deploy(t, c, "steady", "conformance", spec)
 	var old map[string]int
-	nodetest.Await(t, 60*time.Second, func() (err error) {
+	testenv.Poll(t, func() (err error) {
 		if old, err = warmOn(t.Context(), cl, "steady", v.Number); err == nil && len(old) != 3 {
 			err = fmt.Errorf("warm on %v, want three nodes", old)
 		}
@@ -178,7 +179,7 @@ func (tr *traffic) call(ctx context.Context, entry *nodetest.Node) error {
 func (tr *traffic) flow(t *testing.T) {
 	t.Helper()
 	from := tr.calls.Load()
-	nodetest.Await(t, 60*time.Second, func() error {
+	testenv.Poll(t, func() error {
 		if n := tr.calls.Load() - from; n < 40 {
 			return fmt.Errorf("%d calls", n)
 		}
@@ -195,7 +196,7 @@ func (tr *traffic) turn(t *testing.T, move func() (*wire.Alias, error), old, nex
 	if err != nil {
 		t.Fatal(err)
 	}
-	nodetest.Await(t, 60*time.Second, func() error {
+	testenv.Poll(t, func() error {
 		for _, n := range tr.cluster.Nodes {
 			a := n.Cluster().View().Function("default", "steady").Alias(state.Live)
 			if a.Revision < alias.Revision {
@@ -216,7 +217,7 @@ func TestNoCallFailsWhileVersionsChange(t *testing.T) {
 	v := deploy(t, c, "steady", "conformance", steady())
 	tr := &traffic{cluster: c}
 	tr.epoch(v.Number)
-	nodetest.Await(t, 60*time.Second, func() error { // every node has heard of it
+	testenv.Poll(t, func() error { // every node has heard of it
 		for _, n := range c.Nodes {
 			if n.Cluster().View().Function("default", "steady") == nil {
 				return errors.New("not everywhere")

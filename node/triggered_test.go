@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/nodetest"
 )
@@ -41,7 +42,7 @@ func TestAnEventRunsItsFunctionAndIsToldOf(t *testing.T) {
 		t.Fatal(err)
 	}
 	var got []wire.Received
-	nodetest.Await(t, time.Minute, func() error {
+	testenv.Poll(t, func() error {
 		if got, err = cl.Receive(ctx, "default", "done", wire.ReceiveRequest{WaitMS: 1000}); err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/nodetest"
@@ -49,7 +50,7 @@ func TestEventsReachTheFunctionsThatWantThem(t *testing.T) {
 		}
 	}
 	want := []int{0, 50, 150, 150}
-	nodetest.Await(t, time.Minute, func() error {
+	testenv.Poll(t, func() error {
 		page, err := cl.Browse(ctx, "default", "queue", "done", client.BrowseQuery{})
 		if err != nil {
 			return err

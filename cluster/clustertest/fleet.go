@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // Fleet is a cluster under test. Its nodes are stopped when the test ends.
@@ -103,7 +104,7 @@ func (f *Fleet) Found() *Node {
 func (f *Fleet) Join() *Node {
 	f.t.Helper()
 	var token string
-	Eventually(f.t, 20*time.Second, "create a join token", func() (err error) {
+	testenv.Eventually(f.t, "create a join token", func() (err error) {
 		up := f.Up()
 		if len(up) == 0 {
 			return errors.New("no node is up")
@@ -162,7 +163,7 @@ func (f *Fleet) Up() []*Node {
 func (f *Fleet) Leader() *Node {
 	f.t.Helper()
 	var leader *Node
-	Eventually(f.t, time.Minute, "agree on a leader", func() error {
+	testenv.Eventually(f.t, "agree on a leader", func() error {
 		leader = nil
 		up := f.Up()
 		for _, n := range up {
@@ -188,7 +189,7 @@ func (f *Fleet) Leader() *Node {
 // below seven, then five.
 func (f *Fleet) AwaitSettled() {
 	f.t.Helper()
-	Eventually(f.t, time.Minute, "settle roles", f.settled)
+	testenv.Eventually(f.t, "settle roles", f.settled)
 }
 
 func (f *Fleet) settled() error {
@@ -234,7 +235,7 @@ func wantVoters(members int) int {
 func (f *Fleet) AwaitSameState() string {
 	f.t.Helper()
 	var hash string
-	Eventually(f.t, 20*time.Second, "have the same state", func() error {
+	testenv.Eventually(f.t, "have the same state", func() error {
 		hash = ""
 		for _, n := range f.Up() {
 			h := n.Cluster().View().Hash()
@@ -277,32 +278,6 @@ func (f *Fleet) CutOneWay(from, to *Node) { f.net.oneWay(from.link, to.link, tru
 
 // MendOneWay ends CutOneWay.
 func (f *Fleet) MendOneWay(from, to *Node) { f.net.oneWay(from.link, to.link, false) }
-
-// Eventually polls until check returns nil, and fails the test with its last
-// error when the time is over.
-func Eventually(t testing.TB, within time.Duration, what string, check func() error) {
-	t.Helper()
-	deadline := time.Now().Add(within)
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: not within %v: %v", what, within, err)
-		}
-		<-time.After(10 * time.Millisecond)
-	}
-}
-
-// Times returns the count of a soak run if COVEY_SOAK is set, else the reduced
-// one.
-func Times(reduced, full int) int {
-	if os.Getenv("COVEY_SOAK") != "" {
-		return full
-	}
-	return reduced
-}
 
 // PutLimits writes through a node, as a command that is easy to see again, and
 // returns its error.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -125,47 +126,32 @@ func (m *member) sees(id state.NodeID, alive bool) error {
 	return nil
 }
 
-func eventually(t *testing.T, what string, check func() error) {
-	t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: %v", what, err)
-		}
-		<-time.After(5 * time.Millisecond)
-	}
-}
-
 func TestNodesFindEachOtherAndNoticeDeath(t *testing.T) {
 	t.Parallel()
 	a, b, c := start(t, "a"), start(t, "b"), start(t, "c")
 	b.learn("a", a.Address())
 	c.learn("a", a.Address())
-	eventually(t, "find each other", func() error {
+	testenv.Eventually(t, "find each other", func() error {
 		return errors.Join(a.sees("b", true), b.sees("c", true), c.sees("b", true))
 	})
 	if p, _ := c.Peer("b"); p.Meta.GetPeerAddress() != "peer-of-b" || p.Address != b.Address() {
 		t.Errorf("c knows of b %+v", p)
 	}
 	b.SetMeta(&clusterpb.GossipMeta{Name: "b", Draining: true})
-	eventually(t, "pass new metadata on", func() error {
+	testenv.Eventually(t, "pass new metadata on", func() error {
 		if p, _ := a.Peer("b"); !p.Meta.GetDraining() {
 			return errors.New("a does not know that b drains")
 		}
 		return nil
 	})
 	b.stop()
-	eventually(t, "notice the death", func() error {
+	testenv.Eventually(t, "notice the death", func() error {
 		return errors.Join(a.sees("b", false), c.sees("b", false))
 	})
 	if err := c.Leave(time.Second); err != nil {
 		t.Errorf("leave: %v", err)
 	}
-	eventually(t, "notice the goodbye", func() error { return a.sees("c", false) })
+	testenv.Eventually(t, "notice the goodbye", func() error { return a.sees("c", false) })
 }
 
 // TestR14HighestBootWins: a node that was killed comes back on another address
@@ -175,11 +161,11 @@ func TestR14HighestBootWins(t *testing.T) {
 	a := start(t, "a")
 	b := start(t, "b", func(c *Config) { c.Timings.Probe = time.Minute })
 	b.learn("a", a.Address())
-	eventually(t, "find each other", func() error { return errors.Join(a.sees("b", true), b.sees("a", true)) })
+	testenv.Eventually(t, "find each other", func() error { return errors.Join(a.sees("b", true), b.sees("a", true)) })
 	// The second boot starts while the first is up: the worst case for a name.
 	again := start(t, "b", func(c *Config) { c.Boot = 2 })
 	again.learn("a", a.Address())
-	eventually(t, "see the second boot", func() error {
+	testenv.Eventually(t, "see the second boot", func() error {
 		if p, _ := a.Peer("b"); p.Boot != 2 || !p.Alive || p.Address != again.Address() {
 			return fmt.Errorf("a sees %+v", p)
 		}
@@ -187,7 +173,7 @@ func TestR14HighestBootWins(t *testing.T) {
 	})
 	b.stop()
 	// The death of the first boot is old news.
-	eventually(t, "hear of the first boot's death", func() error {
+	testenv.Eventually(t, "hear of the first boot's death", func() error {
 		for _, n := range a.list.Members() {
 			if n.Name == nodeName("b", 1) {
 				return errors.New("first boot still listed")
@@ -210,9 +196,9 @@ func TestR15IslandsMerge(t *testing.T) {
 	// Stale seeds: nobody answers there any more.
 	a.learn("c", "127.0.0.1:1")
 	c.learn("a", "127.0.0.1:1")
-	eventually(t, "form islands", func() error { return errors.Join(a.sees("b", true), c.sees("d", true)) })
+	testenv.Eventually(t, "form islands", func() error { return errors.Join(a.sees("b", true), c.sees("d", true)) })
 	d.learn("a", a.Address())
-	eventually(t, "merge", func() error {
+	testenv.Eventually(t, "merge", func() error {
 		return errors.Join(a.sees("d", true), b.sees("c", true), c.sees("b", true), d.sees("a", true))
 	})
 }
@@ -230,7 +216,7 @@ func TestR15ClustersNeverMerge(t *testing.T) {
 	}
 	a.learn("b", label.Address())
 	a.learn("c", key.Address())
-	eventually(t, "see the friend", func() error { return a.sees("d", true) })
+	testenv.Eventually(t, "see the friend", func() error { return a.sees("d", true) })
 	for _, id := range []state.NodeID{"b", "c"} {
 		if _, ok := a.Peer(id); ok {
 			t.Errorf("a knows %s of another cluster", id)
@@ -246,7 +232,7 @@ func TestRemovedNodesAreForgotten(t *testing.T) {
 	a, b := start(t, "a"), start(t, "b")
 	b.learn("a", a.Address())
 	b.AnnounceWarm(7, true)
-	eventually(t, "hear of b", func() error {
+	testenv.Eventually(t, "hear of b", func() error {
 		if !a.isWarm("b", 7) {
 			return errors.New("7 is not warm on b")
 		}
@@ -255,7 +241,7 @@ func TestRemovedNodesAreForgotten(t *testing.T) {
 	a.mu.Lock()
 	a.gone["b"] = true
 	a.mu.Unlock()
-	eventually(t, "forget b", func() error {
+	testenv.Eventually(t, "forget b", func() error {
 		if _, ok := a.Peer("b"); ok || a.isWarm("b", 7) {
 			return errors.New("b is still known")
 		}
@@ -270,14 +256,14 @@ func TestWarmSetsSpread(t *testing.T) {
 	c.learn("b", b.Address())
 	a.AnnounceWarm(1, true)
 	a.AnnounceWarm(2, true)
-	eventually(t, "learn what is warm", func() error {
+	testenv.Eventually(t, "learn what is warm", func() error {
 		if !c.isWarm("a", 1) || !c.isWarm("a", 2) || !b.isWarm("a", 1) {
 			return errors.New("1 and 2 are not known to be warm on a")
 		}
 		return nil
 	})
 	a.AnnounceWarm(1, false)
-	eventually(t, "learn what is cold", func() error {
+	testenv.Eventually(t, "learn what is cold", func() error {
 		if c.isWarm("a", 1) || b.isWarm("a", 1) {
 			return errors.New("1 is still thought to be warm")
 		}
@@ -286,7 +272,7 @@ func TestWarmSetsSpread(t *testing.T) {
 	// A node that comes late learns everything from whomever it calls.
 	late := start(t, "d")
 	late.learn("c", c.Address())
-	eventually(t, "learn late", func() error {
+	testenv.Eventually(t, "learn late", func() error {
 		if !late.isWarm("a", 2) || late.isWarm("a", 1) {
 			return errors.New("late node does not know what is warm")
 		}

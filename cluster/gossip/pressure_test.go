@@ -2,20 +2,16 @@ package gossip
 
 import (
 	"context"
-	"os"
 	"runtime"
 	"sync"
 	"testing"
 	"time"
 )
 
-// TestMembersUnderCPUPressure: in real time, with every processor taken several
+// TestSoakMembersUnderCPUPressure: in real time, with every processor taken several
 // times over by others, members are not taken for dead. It depends on the machine
 // by its nature, so it runs in the soak only.
-func TestMembersUnderCPUPressure(t *testing.T) {
-	if os.Getenv("COVEY_SOAK") == "" {
-		t.Skip("set COVEY_SOAK=1 to put real members under CPU pressure")
-	}
+func TestSoakMembersUnderCPUPressure(t *testing.T) {
 	s := newSwarm(t, swarmSize(t), newNetwork(3, 0), DefaultTimings())
 	defer s.close()
 	if err := await(10*time.Minute, s.together); err != nil {

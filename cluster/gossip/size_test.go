@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // swarmSize is how many members the tests of size start; the measurements in
@@ -22,7 +24,7 @@ func swarmSize(t *testing.T) int {
 		}
 		return n
 	}
-	if os.Getenv("COVEY_SOAK") != "" {
+	if testenv.Soak() {
 		return 200
 	}
 	return 40

@@ -7,13 +7,15 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // TestCloseAnswersEverybody: proposals and reads hammer the group while it closes.
 // Raft forgets what is queued when it stops, so nothing may be queued then.
 func TestCloseAnswersEverybody(t *testing.T) {
 	t.Parallel()
-	for range times(3, 50) {
+	for range testenv.Size(3, 50) {
 		w := newWorld(t, 1, nil)
 		g := w.nodes[0].group
 		var callers sync.WaitGroup

@@ -12,6 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // watched is a disk watch over a faulty store, with an exit that is counted.
@@ -161,7 +163,7 @@ func TestR5ReserveIsGivenUpAndTakenBack(t *testing.T) {
 	path := filepath.Join(w.dir, reserveFile)
 	exists := func(want bool) {
 		t.Helper()
-		eventually(t, time.Minute, "the reserve file", func() error {
+		testenv.Eventually(t, "the reserve file", func() error {
 			info, err := os.Stat(path)
 			switch {
 			case want && err != nil:
@@ -177,7 +179,7 @@ func TestR5ReserveIsGivenUpAndTakenBack(t *testing.T) {
 	}
 	exists(true)
 	w.free.Store(0)
-	eventually(t, time.Minute, "the watermark", func() error {
+	testenv.Eventually(t, "the watermark", func() error {
 		if !w.space.low.Load() {
 			return errors.New("not low")
 		}
@@ -205,9 +207,9 @@ func TestR5GroupsShareOneReserve(t *testing.T) {
 	t.Parallel()
 	w := newWatched(t, nil)
 	path := filepath.Join(w.dir, reserveFile)
-	eventually(t, time.Minute, "the reserve file", func() error { _, err := os.Stat(path); return err })
+	testenv.Eventually(t, "the reserve file", func() error { _, err := os.Stat(path); return err })
 	w.free.Store(0)
-	eventually(t, time.Minute, "the watermark", func() error {
+	testenv.Eventually(t, "the watermark", func() error {
 		if !w.space.low.Load() {
 			return errors.New("not low")
 		}

@@ -17,6 +17,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // diskRecord is a record whose state is in a file after each Apply.
@@ -196,7 +198,7 @@ func TestLogMovesUnderLoad(t *testing.T) {
 	stop := w.load()
 	allowed.Store(true)
 	for _, nd := range w.nodes {
-		eventually(t, time.Minute, "a log of its own", func() error {
+		testenv.Eventually(t, "a log of its own", func() error {
 			if !nd.group.file.moved() {
 				return errors.New("it has not moved")
 			}
@@ -228,7 +230,7 @@ func TestFarBehindMemberGetsTheStateUnderLoad(t *testing.T) {
 	late := w.others(w.leader())[0]
 	late.kill()
 	stop := w.load()
-	eventually(t, time.Minute, "a log that was cut", func() error {
+	testenv.Eventually(t, "a log that was cut", func() error {
 		first, err := w.leader().group.store.FirstIndex()
 		if err == nil && Index(first) <= late.fsm.read().Index+1 {
 			err = fmt.Errorf("the log begins at %d", first)
@@ -236,7 +238,7 @@ func TestFarBehindMemberGetsTheStateUnderLoad(t *testing.T) {
 		return err
 	})
 	late.start()
-	eventually(t, time.Minute, "the state", func() error {
+	testenv.Eventually(t, "the state", func() error {
 		if _, restored := states.of(late).counts(); restored == 0 {
 			return errors.New("nothing was restored")
 		}
@@ -247,7 +249,7 @@ func TestFarBehindMemberGetsTheStateUnderLoad(t *testing.T) {
 	}
 	w.agree(w.nodes...)
 	// The marker is written once the state is in its place, which agree sees before.
-	eventually(t, time.Minute, "a marker instead of the state", func() error {
+	testenv.Eventually(t, "a marker instead of the state", func() error {
 		meta, err := late.group.snapshots.newest()
 		if err == nil && meta.Size != headerSize {
 			err = fmt.Errorf("the state is kept twice: a snapshot of %d bytes", meta.Size)
@@ -281,7 +283,7 @@ func TestMemberWhoseStateFailsHandsOver(t *testing.T) {
 	if err := old.group.Compact(ctx); err == nil {
 		t.Error("a halted member cut its log")
 	}
-	eventually(t, time.Minute, "another leader", func() error {
+	testenv.Eventually(t, "another leader", func() error {
 		for _, nd := range w.others(old) {
 			if nd.group.IsLeader() {
 				return nil
@@ -310,7 +312,7 @@ func TestStateWaitsForRoom(t *testing.T) {
 		_, _, err := nd.group.Propose(ctx, []byte("a=2"))
 		answer <- err
 	}()
-	eventually(t, time.Minute, "the entry on its way", func() error {
+	testenv.Eventually(t, "the entry on its way", func() error {
 		if nd.group.Stats().Commit <= nd.group.Applied() {
 			return errors.New("nothing waits")
 		}

@@ -28,36 +28,10 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/covey-dev/covey/internal/loopback"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-// soak says whether the reliability table's own counts are run, by `make soak`.
-func soak() bool { return os.Getenv("COVEY_SOAK") != "" }
-
-// times returns the full count under soak, else the reduced one.
-func times(reduced, full int) int {
-	if soak() {
-		return full
-	}
-	return reduced
-}
-
-// eventually polls until check returns nil, and reports its last error.
-func eventually(t testing.TB, within time.Duration, what string, check func() error) {
-	t.Helper()
-	deadline := time.Now().Add(within)
-	var err error
-	for {
-		if err = check(); err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: not within %v: %v", what, within, err)
-		}
-		<-time.After(10 * time.Millisecond)
-	}
-}
 
 // authority signs the certificates of one test cluster.
 type authority struct {
@@ -297,7 +271,7 @@ func newVoters(t testing.TB, n int, tune func(*Config)) *world {
 	})
 	for _, nd := range w.nodes[1:] {
 		s := Server{ID: nd.id, Addr: nd.addr}
-		eventually(t, time.Minute, "a vote for "+string(nd.id), func() error {
+		testenv.Eventually(t, "a vote for "+string(nd.id), func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 			defer cancel()
 			g := w.leader().group
@@ -474,7 +448,7 @@ func (w *world) heal() {
 func (w *world) leader() *node {
 	w.t.Helper()
 	var found *node
-	eventually(w.t, time.Minute, "a leader", func() error {
+	testenv.Eventually(w.t, "a leader", func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		err := errors.New("nobody leads")
@@ -496,7 +470,7 @@ func (w *world) leader() *node {
 func (w *world) propose(data string) Index {
 	w.t.Helper()
 	var index Index
-	eventually(w.t, time.Minute, "a commit", func() error {
+	testenv.Eventually(w.t, "a commit", func() error {
 		err := errors.New("nobody leads")
 		for _, nd := range w.nodes {
 			if nd.group == nil || !nd.group.IsLeader() {
@@ -516,7 +490,7 @@ func (w *world) propose(data string) Index {
 // agree waits until the given nodes have the same state.
 func (w *world) agree(nodes ...*node) {
 	w.t.Helper()
-	eventually(w.t, time.Minute, "the same state everywhere", func() error {
+	testenv.Eventually(w.t, "the same state everywhere", func() error {
 		first := nodes[0].fsm.read()
 		for _, nd := range nodes[1:] {
 			if s := nd.fsm.read(); s.Hash != first.Hash || s.Count != first.Count {

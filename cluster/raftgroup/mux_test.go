@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // newTestMux serves on loopback as a node of the authority's cluster.
@@ -303,7 +305,7 @@ func TestMuxDropsWhatNobodyAccepts(t *testing.T) {
 		defer c.Close()
 		conns = append(conns, c)
 	}
-	eventually(t, time.Minute, "one of two closed", func() error {
+	testenv.Eventually(t, "one of two closed", func() error {
 		for _, c := range conns {
 			_ = c.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
 			if _, err := c.Read(make([]byte, 1)); errors.Is(err, io.EOF) {

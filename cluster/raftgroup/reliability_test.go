@@ -18,6 +18,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/covey-dev/covey/internal/boltfile"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // The tests of this file are named after the rows of the reliability table. Their
@@ -25,7 +26,7 @@ import (
 
 func TestR1OnlyBootstrapFounds(t *testing.T) {
 	t.Parallel()
-	for range times(1, 100) {
+	for range testenv.Size(1, 100) {
 		func() {
 			w := &world{t: t, ca: newAuthority(t), cut: map[[2]string]bool{}, conns: map[*link]struct{}{}}
 			defer w.close()
@@ -43,7 +44,7 @@ func TestR1OnlyBootstrapFounds(t *testing.T) {
 			if err := w.nodes[0].group.Bootstrap(); !errors.Is(err, ErrBootstrapped) {
 				t.Errorf("second bootstrap: %v", err)
 			}
-			eventually(t, time.Minute, "one group of five", func() error {
+			testenv.Eventually(t, "one group of five", func() error {
 				for _, nd := range w.nodes {
 					if id, _ := nd.group.Leader(); id == "" {
 						return fmt.Errorf("%s knows no leader", nd.id)
@@ -58,7 +59,7 @@ func TestR1OnlyBootstrapFounds(t *testing.T) {
 func TestR2RebootOfAllNodes(t *testing.T) {
 	t.Parallel()
 	w := newVoters(t, 3, onDisk)
-	for i := range times(2, 50) {
+	for i := range testenv.Size(2, 50) {
 		w.propose(fmt.Sprintf("boot=%d", i))
 		for _, nd := range w.nodes {
 			nd.kill()
@@ -81,7 +82,7 @@ func TestR2RebootOfAllNodes(t *testing.T) {
 func TestR3StaleLeaderServesNoReads(t *testing.T) {
 	t.Parallel()
 	w := newVoters(t, 3, nil)
-	for range times(1, 20) {
+	for range testenv.Size(1, 20) {
 		history := contend(t, w, func() {
 			old := w.leader()
 			w.isolate(old)
@@ -249,7 +250,7 @@ func TestR5LowDiskRefusesClientsOnly(t *testing.T) {
 	})
 	g := w.nodes[0].group
 	propose := func() error { _, _, err := g.Propose(t.Context(), []byte("a=1")); return err }
-	eventually(t, time.Minute, "refusal", func() error {
+	testenv.Eventually(t, "refusal", func() error {
 		if err := propose(); !errors.Is(err, ErrDiskLow) {
 			return fmt.Errorf("error %w", err)
 		}
@@ -259,7 +260,7 @@ func TestR5LowDiskRefusesClientsOnly(t *testing.T) {
 		t.Errorf("the cluster's own write: %v", err)
 	}
 	free.Store(1 << 30)
-	eventually(t, time.Minute, "acceptance", propose)
+	testenv.Eventually(t, "acceptance", propose)
 }
 
 // burst fills a log store with n bytes in batches and truncates it.
@@ -305,7 +306,7 @@ func TestR6CommitStaysCheapAfterBurst(t *testing.T) {
 	if err := store.DeleteRange(1, 1<<31); err != nil {
 		t.Fatal(err)
 	}
-	burst(t, store, times(8<<20, 1<<30))
+	burst(t, store, testenv.Size(8<<20, 1<<30))
 	if got := perCommit(1 << 40); got > 2*baseline {
 		t.Errorf("a commit writes %d bytes after the burst, %d before", got, baseline)
 	}
@@ -318,7 +319,7 @@ func TestR7LargeLogOpensFast(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	burst(t, store, times(12<<20, 1<<30))
+	burst(t, store, testenv.Size(12<<20, 1<<30))
 	if err := store.Sync(); err != nil {
 		t.Fatal(err)
 	}
@@ -330,7 +331,7 @@ func TestR7LargeLogOpensFast(t *testing.T) {
 		t.Fatal(err)
 	}
 	start := time.Now()
-	if err := boltfile.Compact(filepath.Join(copied, logFile), int64(times(4<<20, compactAbove))); err != nil {
+	if err := boltfile.Compact(filepath.Join(copied, logFile), int64(testenv.Size(4<<20, compactAbove))); err != nil {
 		t.Fatal(err)
 	}
 	reopened, err := openFile(copied)
@@ -360,7 +361,7 @@ func TestR8FollowerFarBehindCatchesUpUnderLoad(t *testing.T) {
 		c.Limits.SnapshotEntries, c.Limits.TrailingEntries = trailing, trailing
 	})
 	behind := w.others(w.leader())[0]
-	for range times(1, 5) {
+	for range testenv.Size(1, 5) {
 		behind.kill()
 		for i := range 10 * trailing {
 			w.propose(fmt.Sprintf("k%d=1", i%7))
@@ -380,7 +381,7 @@ func TestR8FollowerFarBehindCatchesUpUnderLoad(t *testing.T) {
 				}
 			}
 		})
-		eventually(t, time.Minute, "the follower to catch up", func() error {
+		testenv.Eventually(t, "the follower to catch up", func() error {
 			if a, b := behind.group.Applied(), w.leader().group.Applied(); a+5 < b {
 				return fmt.Errorf("applied %d of %d", a, b)
 			}
@@ -407,7 +408,7 @@ func TestR8LogIsBoundedInBytes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, time.Minute, "compaction", func() error {
+	testenv.Eventually(t, "compaction", func() error {
 		first, err := g.store.FirstIndex()
 		if last := g.raft.LastIndex(); err != nil || last-first > 14 {
 			return fmt.Errorf("entries %d to %d are kept, %w", first, last, err)
@@ -461,7 +462,7 @@ func TestR9LargeStateIsInstalledWhileClientsRetry(t *testing.T) {
 	from := newWorld(t, 1, nil)
 	from.propose("kept=yes")
 	from.nodes[0].fsm.mu.Lock()
-	from.nodes[0].fsm.ballast = int64(times(4<<20, 1<<30))
+	from.nodes[0].fsm.ballast = int64(testenv.Size(4<<20, 1<<30))
 	from.nodes[0].fsm.mu.Unlock()
 	source := from.nodes[0].group
 	if err := source.Compact(t.Context()); err != nil {
@@ -489,7 +490,7 @@ func TestR9LargeStateIsInstalledWhileClientsRetry(t *testing.T) {
 	}
 	// A machine that is too busy to answer heartbeats may lose its leadership on the
 	// way; the operator's command then repeats the installation.
-	eventually(t, 10*time.Minute, "installation", func() error {
+	testenv.Within(t, 10*time.Minute, "installation", func() error {
 		_, backup, err := source.OpenSnapshot(t.Context(), false)
 		if err != nil {
 			return err
@@ -589,7 +590,7 @@ func TestR10RecoverRefusesNonsense(t *testing.T) {
 
 func TestR12DeadVotersAreReplacedOneByOne(t *testing.T) {
 	t.Parallel()
-	nodes := times(4, 7)
+	nodes := testenv.Size(4, 7)
 	w := newWorld(t, nodes, nil)
 	voters := votersWanted(nodes)
 	w.settle(voters, min(standbysMax, nodes-voters))
@@ -619,7 +620,7 @@ func TestR12DeadVotersAreReplacedOneByOne(t *testing.T) {
 // settle waits until so many members have each role.
 func (w *world) settle(voters, standbys int) {
 	w.t.Helper()
-	eventually(w.t, 40*time.Second, "the roles to settle", func() error {
+	testenv.Eventually(w.t, "the roles to settle", func() error {
 		members := w.leader().group.Members()
 		v, s := 0, 0
 		for _, m := range members {
@@ -649,7 +650,7 @@ func TestR17LeadershipFlaps(t *testing.T) {
 			<-ctx.Done()
 		})
 	}
-	want := times(4, 200)
+	want := testenv.Size(4, 200)
 	for range want {
 		from := w.leader()
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -660,7 +661,7 @@ func TestR17LeadershipFlaps(t *testing.T) {
 		}
 	}
 	w.propose("a=1")
-	eventually(t, time.Minute, "one work for one leader", func() error {
+	testenv.Eventually(t, "one work for one leader", func() error {
 		if n, total := running.Load(), runs.Load(); n != 1 || int(total) < want/2 {
 			return fmt.Errorf("%d running, %d were run", n, total)
 		}
@@ -675,7 +676,7 @@ func TestR22OverloadIsRefusedAndCostsNoLeader(t *testing.T) {
 	leader := w.leader()
 	term := leader.group.Stats().Term
 	var ok, refused atomic.Int64
-	ctx, cancel := context.WithTimeout(t.Context(), time.Duration(times(1, 600))*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Duration(testenv.Size(1, 600))*time.Second)
 	defer cancel()
 	var wg sync.WaitGroup
 	for range 48 { // three times the limit

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // electionsAfterStalls stalls writes for a second, round by round, on the given
@@ -58,7 +60,7 @@ func TestHeartbeats(t *testing.T) {
 			// itself every time, so one round without is enough.
 			var n uint64
 			for range 4 {
-				n = electionsAfterStalls(t, times(1, 20), tt.vouchAfter, tt.pick)
+				n = electionsAfterStalls(t, testenv.Size(1, 20), tt.vouchAfter, tt.pick)
 				if (n > 0) == tt.elections {
 					return
 				}

@@ -23,6 +23,7 @@ import (
 	"github.com/covey-dev/covey/events/eventstest"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -130,14 +131,13 @@ func (o *office) accept(id string, change func(*dispatch.Call)) string {
 func (o *office) until(id, status string) *Status {
 	o.t.Helper()
 	var s *Status
-	var err error
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); <-time.After(5 * time.Millisecond) {
-		if s, err = o.calls.Status(o.t.Context(), "default", id); err == nil && s.Status == status {
-			return s
+	testenv.Eventually(o.t, id+" becomes "+status, func() (err error) {
+		if s, err = o.calls.Status(o.t.Context(), "default", id); err == nil && s.Status != status {
+			return fmt.Errorf("it is %+v", s)
 		}
-	}
-	o.t.Fatalf("%s is %+v, %v, want it %s", id, s, err, status)
-	return nil
+		return err
+	})
+	return s
 }
 
 func echo(_ context.Context, req *invoke.Request) (*invoke.Response, error) {

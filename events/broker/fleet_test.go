@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 func TestMain(m *testing.M) { clustertest.RunMain(m) }
@@ -77,7 +78,7 @@ func (f *fleet) grow(n int) {
 // awaitVoters waits until the events group has so many voters, and a leader.
 func (f *fleet) awaitVoters(want int) {
 	f.t.Helper()
-	clustertest.Eventually(f.t, time.Minute, "settle the events group", func() error {
+	testenv.Eventually(f.t, "settle the events group", func() error {
 		voters := 0
 		for _, node := range f.Up() {
 			if f.plane(node).Role() == raftgroup.Voter {

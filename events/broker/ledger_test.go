@@ -15,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clustertest"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 const (
@@ -122,7 +123,7 @@ const produceMax = 60
 // produce sends messages through a node that is up until ctx ends, one after another, so
 // that those of a key have an order.
 func (f *fleet) produce(ctx context.Context, l *ledger, name string) {
-	for n := 1; ctx.Err() == nil && n <= clustertest.Times(produceMax, 1e9); n++ {
+	for n := 1; ctx.Err() == nil && n <= testenv.Size(produceMax, 1_000_000_000); n++ {
 		id := fmt.Sprint(name, "-", n)
 		a := &eventspb.Append{Dedup: id, Message: events.Encode(&eventspb.Message{
 			Id: id, Key: fmt.Sprint(name, ".", n%4), Body: []byte(strconv.Itoa(n)),
@@ -229,7 +230,7 @@ func (f *fleet) work(t *testing.T, do func()) *ledger {
 	do()
 	stop()
 	producers.Wait()
-	clustertest.Eventually(t, 90*time.Second, "deliver what was accepted", func() error {
+	testenv.Within(t, 90*time.Second, "deliver what was accepted", func() error {
 		if n, example := l.missing(); n > 0 {
 			return fmt.Errorf("%d messages have not arrived, one is %s", n, example)
 		}
@@ -254,7 +255,7 @@ func TestNothingIsLostWhateverBreaks(t *testing.T) {
 	chance := rand.New(rand.NewPCG(seed, 0))
 	f := newFleet(t, 3, plan{policy: ledgerPolicy})
 	f.work(t, func() {
-		for range clustertest.Times(5, 500) {
+		for range testenv.Size(5, 500) {
 			f.pause(t, chance)
 			f.breakSomething(t, chance)
 		}
@@ -274,7 +275,7 @@ func (f *fleet) pause(t *testing.T, chance *rand.Rand) {
 func (f *fleet) breakSomething(t *testing.T, chance *rand.Rand) {
 	t.Helper()
 	var victim *clustertest.Node
-	clustertest.Eventually(t, time.Minute, "find the leader", func() (err error) {
+	testenv.Eventually(t, "find the leader", func() (err error) {
 		victim, err = f.leader()
 		return err
 	})

@@ -9,11 +9,11 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster"
-	"github.com/covey-dev/covey/cluster/clustertest"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // TestTheLastNodeKeepsItsEvents loses two of three disks for good.
@@ -70,7 +70,7 @@ func TestAMessageThatEndsTheOnlyNodeDies(t *testing.T) {
 		node.Start()
 		node.AwaitReady()
 	}
-	clustertest.Eventually(t, time.Minute, "give the message up", func() error {
+	testenv.Eventually(t, "give the message up", func() error {
 		res, err := f.plane(node).Browse(t.Context(), &eventspb.BrowseRequest{Queue: orders, Dead: true, Max: 10})
 		if err == nil && len(res.GetMessages()) != 1 {
 			err = fmt.Errorf("there are %d dead letters, want 1", len(res.GetMessages()))

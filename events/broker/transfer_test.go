@@ -10,6 +10,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clustertest"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // served hands every queue to whoever asks. Claims last, because a busy machine may hold
@@ -25,7 +26,7 @@ func message(queue, id, key string) *eventspb.Append {
 func works(t *testing.T, m *member, n int) []*events.Task {
 	t.Helper()
 	var tasks []*events.Task
-	clustertest.Eventually(t, time.Minute, "get messages", func() error {
+	testenv.Eventually(t, "get messages", func() error {
 		got, err := m.Lease(t.Context(), &eventspb.LeaseRequest{Max: int32(n - len(tasks)), WaitMs: 500})
 		for _, w := range got {
 			tasks = append(tasks, w.Tasks...)
@@ -56,7 +57,7 @@ func TestTransfersStartNoJobTwice(t *testing.T) {
 	}
 	for i := range 20 {
 		var before *clustertest.Node
-		clustertest.Eventually(t, time.Minute, "hand the leadership over", func() (err error) {
+		testenv.Eventually(t, "hand the leadership over", func() (err error) {
 			if before, err = f.leader(); err != nil {
 				return err
 			}

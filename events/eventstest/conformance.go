@@ -2,6 +2,7 @@ package eventstest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // patience bounds every wait of the suite. It is long, because tests share processors.
@@ -164,23 +166,15 @@ func (b *bench) dead(queue string) []*eventspb.Stored {
 	return res.GetMessages()
 }
 
-// eventually waits until there is no complaint.
+// eventually polls until complaint returns "".
 func (b *bench) eventually(complaint func() string) {
 	b.Helper()
-	for end := time.Now().Add(patience); ; {
-		text := complaint()
-		if text == "" {
-			return
+	testenv.Poll(b, func() error {
+		if text := complaint(); text != "" {
+			return errors.New(text)
 		}
-		if time.Now().After(end) {
-			b.Fatal(text)
-		}
-		select {
-		case <-time.After(10 * time.Millisecond):
-		case <-b.ctx.Done():
-			b.Fatal(text)
-		}
-	}
+		return nil
+	})
 }
 
 // texts returns the bodies of tasks.

@@ -20,6 +20,7 @@ import (
 
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
 )
@@ -128,19 +129,6 @@ func become(t *testing.T, h *Host) *plugins.Conn {
 	return conn
 }
 
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for err := check(); err != nil; err = check() {
-		if time.Now().After(deadline) {
-			t.Fatalf("gave up: %v", err)
-		}
-		<-tick.C
-	}
-}
-
 // waiting is how many blanks wait.
 func (s *warmPool) waiting() int {
 	s.mu.Lock()
@@ -169,11 +157,12 @@ func TestTakeGivesAProcessThatSeesTheCode(t *testing.T) {
 	}
 }
 
-func TestBlanksWaitWhileTheRuntimeIsWanted(t *testing.T) {
+func TestIntegrationBlanksWaitWhileTheRuntimeIsWanted(t *testing.T) {
 	t.Parallel()
+	testenv.Root(t)
 	p := newPool(t, hello())
 	if !p.cfg.Sandbox.Shows() {
-		t.Skip("processes are not started ahead without a template")
+		testenv.Missing(t, "mount namespaces")
 	}
 	s := p.shelfs["test"]
 	p.Want(map[string]bool{"test": true})
@@ -183,7 +172,7 @@ func TestBlanksWaitWhileTheRuntimeIsWanted(t *testing.T) {
 		}
 		return nil
 	}
-	eventually(t, full)
+	testenv.Poll(t, full)
 	s.mu.Lock()
 	first := s.ready[0].process
 	s.mu.Unlock()
@@ -195,9 +184,9 @@ func TestBlanksWaitWhileTheRuntimeIsWanted(t *testing.T) {
 	if h.Process != first {
 		t.Error("another process was taken than the one that waited longest")
 	}
-	eventually(t, full)
+	testenv.Poll(t, full)
 	p.Want(nil)
-	eventually(t, func() error {
+	testenv.Poll(t, func() error {
 		if n := s.waiting(); n != 0 {
 			return fmt.Errorf("%d blanks are left", n)
 		}
@@ -211,7 +200,7 @@ func TestTakePassesOverBlanksThatDied(t *testing.T) {
 	s := p.shelfs["test"]
 	p.Want(map[string]bool{"test": true})
 	if p.cfg.Sandbox.Shows() {
-		eventually(t, func() error {
+		testenv.Poll(t, func() error {
 			if s.waiting() != warmPoolSize {
 				return errors.New("not full")
 			}
@@ -249,11 +238,12 @@ func TestTakeRefuses(t *testing.T) {
 	}
 }
 
-func TestPrepareLeavesACacheThatInstancesSee(t *testing.T) {
+func TestIntegrationPrepareLeavesACacheThatInstancesSee(t *testing.T) {
 	t.Parallel()
+	testenv.Root(t)
 	p := newPool(t, hello())
 	if !p.cfg.Sandbox.Shows() {
-		t.Skip("nothing is prepared without a template")
+		testenv.Missing(t, "mount namespaces")
 	}
 	for range 2 { // the second does nothing
 		if err := p.Prepare(t.Context(), "test", "d1", ""); err != nil {
@@ -281,11 +271,12 @@ func TestPrepareLeavesACacheThatInstancesSee(t *testing.T) {
 	}
 }
 
-func TestStartsOfCompiledCodeWaitForIt(t *testing.T) {
+func TestIntegrationStartsOfCompiledCodeWaitForIt(t *testing.T) {
 	t.Parallel()
+	testenv.Root(t)
 	p := newPool(t, hello(), func(rt *Runtime) { rt.Compiles = true })
 	if !p.cfg.Sandbox.Shows() {
-		t.Skip("nothing is prepared without a template")
+		testenv.Missing(t, "mount namespaces")
 	}
 	over, cancel := context.WithCancel(t.Context())
 	cancel()

@@ -7,7 +7,8 @@ import (
 	"os"
 	"os/exec"
 	"testing"
-	"time"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // BenchmarkStart is one start of a small program, from the call to the program's
@@ -42,7 +43,7 @@ func BenchmarkStart(b *testing.B) {
 				}
 				b.StopTimer()
 				p.Kill()
-				eventually(b, 2*time.Second, berthReady(s))
+				testenv.Poll(b, berthReady(s))
 				b.StartTimer()
 			}
 		})
@@ -78,7 +79,7 @@ func BenchmarkShow(b *testing.B) {
 				}
 				b.StopTimer()
 				p.Kill()
-				eventually(b, 2*time.Second, berthReady(s))
+				testenv.Poll(b, berthReady(s))
 				b.StartTimer()
 			}
 		})

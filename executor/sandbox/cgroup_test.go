@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 func TestParseCgroupMounts(t *testing.T) {
@@ -160,11 +162,11 @@ func TestVersion2IsPrepared(t *testing.T) {
 	}
 }
 
-// TestVersion2KillsAndRemoves uses the machine's own version 2 hierarchy, which
+// TestIntegrationVersion2KillsAndRemoves uses the machine's own version 2 hierarchy, which
 // needs no controller for this.
-func TestVersion2KillsAndRemoves(t *testing.T) {
+func TestIntegrationVersion2KillsAndRemoves(t *testing.T) {
 	t.Parallel()
-	needRoot(t)
+	testenv.Root(t)
 	mounts, err := cgroupMounts()
 	if err != nil {
 		t.Fatal(err)
@@ -198,7 +200,7 @@ func TestVersion2KillsAndRemoves(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, time.Minute, func() error {
+		testenv.Poll(t, func() error {
 			if len(cgroupPids(c.dirs[""])) < 2 {
 				return errors.New("not in the cgroup yet")
 			}

@@ -15,9 +15,10 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // daemonConfig is the Config of a child that plays the daemon; it gets the data
@@ -76,11 +77,11 @@ func startDaemon(t *testing.T, program, dataDir string, mode int, more ...string
 	return cmd, bufio.NewReader(out)
 }
 
-// TestNothingSurvivesKillOfDaemon is row R19: the child ignores SIGTERM, forks
+// TestIntegrationNothingSurvivesKillOfDaemon is row R19: the child ignores SIGTERM, forks
 // twice, starts sessions, closes its descriptors and sheds its mark.
-func TestNothingSurvivesKillOfDaemon(t *testing.T) {
+func TestIntegrationNothingSurvivesKillOfDaemon(t *testing.T) {
 	t.Parallel()
-	needRoot(t)
+	testenv.Root(t)
 	for i, m := range modesFor(os.Geteuid()) {
 		if !endsAll(m) {
 			continue
@@ -95,7 +96,7 @@ func TestNothingSurvivesKillOfDaemon(t *testing.T) {
 				t.Fatalf("daemon in mode %q says %q, %v", m.name, line, err)
 			}
 			// The daemon itself has the token too.
-			eventually(t, time.Minute, func() error {
+			testenv.Poll(t, func() error {
 				if n := len(withToken(token)); n < 3 {
 					return fmt.Errorf("%d processes, want daemon, code and lingering grandchild", n)
 				}
@@ -106,7 +107,7 @@ func TestNothingSurvivesKillOfDaemon(t *testing.T) {
 			}
 			_ = cmd.Wait()
 			if m.namespaces {
-				eventually(t, time.Minute, noneWithToken(token))
+				testenv.Poll(t, noneWithToken(token))
 			}
 			// Without a pid namespace, the next daemon ends the rest.
 			cfg := DefaultConfig()
@@ -115,7 +116,7 @@ func TestNothingSurvivesKillOfDaemon(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, time.Minute, noneWithToken(token))
+			testenv.Poll(t, noneWithToken(token))
 			if err := s.Close(); err != nil {
 				t.Error(err)
 			}
@@ -189,9 +190,9 @@ func childLeaks() {
 	answer([]leakReport{before, after})
 }
 
-func TestNothingLeaks(t *testing.T) {
+func TestIntegrationNothingLeaks(t *testing.T) {
 	t.Parallel()
-	needRoot(t)
+	testenv.Root(t)
 	for i, m := range modesFor(os.Geteuid()) {
 		t.Run(strings.ReplaceAll(m.name, " ", "_"), func(t *testing.T) {
 			t.Parallel()
@@ -232,11 +233,11 @@ func childDescribe() {
 // nobody is the user of the tests without root.
 const nobody = 65534
 
-// TestUnprivilegedRunsTheSuite runs this package's tests once more as a user who
+// TestIntegrationUnprivilegedRunsTheSuite runs this package's tests once more as a user who
 // is nobody, by descriptor, because the test binary is in a private directory.
-func TestUnprivilegedRunsTheSuite(t *testing.T) {
+func TestIntegrationUnprivilegedRunsTheSuite(t *testing.T) {
 	t.Parallel()
-	needRoot(t)
+	testenv.Root(t)
 	exe, err := os.Open("/proc/self/exe")
 	if err != nil {
 		t.Fatal(err)

@@ -16,6 +16,8 @@ import (
 
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 func TestUnreadableNoteIsReportedAndHarmless(t *testing.T) {
@@ -51,12 +53,12 @@ func TestUnreadableNoteIsReportedAndHarmless(t *testing.T) {
 	}
 }
 
-// TestOrphansOfDeadDaemonsAreRemoved wipes the data directory of a killed daemon,
+// TestIntegrationOrphansOfDeadDaemonsAreRemoved wipes the data directory of a killed daemon,
 // so that only another one can clean up, and kills a second that is spared because
 // its user lives.
-func TestOrphansOfDeadDaemonsAreRemoved(t *testing.T) {
+func TestIntegrationOrphansOfDeadDaemonsAreRemoved(t *testing.T) {
 	t.Parallel()
-	needRoot(t)
+	testenv.Root(t)
 	start := func(kind string) (*exec.Cmd, string, string) {
 		dataDir := filepath.Join(t.TempDir(), "data")
 		cmd, out := startDaemon(t, "daemon", dataDir, 0, "orphan-"+kind+strconv.Itoa(os.Getpid()))
@@ -77,7 +79,7 @@ func TestOrphansOfDeadDaemonsAreRemoved(t *testing.T) {
 	}
 	_ = dead.Wait()
 	// The last children may hold the lock for a moment.
-	eventually(t, time.Minute, func() error {
+	testenv.Poll(t, func() error {
 		newSandbox(t)
 		for _, path := range []string{deadRun, deadCgroup} {
 			if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {

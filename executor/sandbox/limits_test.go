@@ -10,11 +10,13 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
-func TestMemoryLimitShowsAsOOM(t *testing.T) {
+func TestIntegrationMemoryLimitShowsAsOOM(t *testing.T) {
 	t.Parallel()
-	needRoot(t)
+	testenv.Root(t)
 	s := newSandbox(t)
 	if s.tree.version == 0 {
 		t.Fatal("no memory cgroup on this machine")
@@ -75,9 +77,9 @@ func TestModesCPUTimeIsReported(t *testing.T) {
 	})
 }
 
-func TestProcessesAreLimited(t *testing.T) {
+func TestIntegrationProcessesAreLimited(t *testing.T) {
 	t.Parallel()
-	needRoot(t)
+	testenv.Root(t)
 	s := newSandbox(t)
 	r := reportOf[map[string]any](t, s, "forks", func(spec *Spec) { spec.Pids = 40 })
 	if n, _ := r["started"].(float64); n < 5 || n > 40 {
@@ -100,9 +102,9 @@ func TestModesDescriptorsAreLimited(t *testing.T) {
 	})
 }
 
-func TestTmpIsLimitedAndGone(t *testing.T) {
+func TestIntegrationTmpIsLimitedAndGone(t *testing.T) {
 	t.Parallel()
-	needRoot(t)
+	testenv.Root(t)
 	s := newSandbox(t)
 	c := startChild(t, s, "shell", func(spec *Spec) {
 		spec.Code, spec.Path, spec.TmpSize = nil, "/bin/sh", 1<<20

@@ -44,18 +44,6 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// needRoot skips a test that needs root, but not where skipping would go unseen.
-func needRoot(t testing.TB) {
-	t.Helper()
-	if os.Geteuid() == 0 {
-		return
-	}
-	if os.Getenv("CI") == "true" {
-		t.Fatal("this test needs root, and CI must run it")
-	}
-	t.Skip("needs root")
-}
-
 // newSandbox returns a sandbox of the given modes, or of the machine's best, and
 // closes it with the test.
 func newSandbox(t testing.TB, modes ...mode) *Sandbox {
@@ -193,22 +181,6 @@ func reportOf[T any](t testing.TB, s *Sandbox, program string, change ...func(*S
 		t.Fatalf("report of %s: %v in %q", program, err, text)
 	}
 	return v
-}
-
-// eventually polls until f returns nil, and fails with its last error.
-func eventually(t testing.TB, limit time.Duration, f func() error) {
-	t.Helper()
-	deadline := time.Now().Add(limit)
-	for {
-		err := f()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("after %v: %v", limit, err)
-		}
-		<-time.After(5 * time.Millisecond)
-	}
 }
 
 // withToken returns the living processes whose command line contains token.

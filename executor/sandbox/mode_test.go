@@ -5,6 +5,8 @@ package sandbox
 import (
 	"strings"
 	"testing"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 func TestModesAreOrderedByLevel(t *testing.T) {
@@ -63,10 +65,10 @@ func TestModesDescribeThemselves(t *testing.T) {
 	})
 }
 
-// TestFallsBackWhenAModeDoesNotWork gives a machine's best mode a step that fails.
-func TestFallsBackWhenAModeDoesNotWork(t *testing.T) {
+// TestIntegrationFallsBackWhenAModeDoesNotWork gives a machine's best mode a step that fails.
+func TestIntegrationFallsBackWhenAModeDoesNotWork(t *testing.T) {
 	t.Parallel()
-	needRoot(t)
+	testenv.Root(t)
 	impossible := mode{name: "impossible", userns: true, namespaces: true, uids: true, template: true, seccomp: true}
 	s := newSandbox(t, append([]mode{impossible}, modesFor(0)...)...)
 	if s.mode.name != modesFor(0)[0].name {

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 func TestNoSockets(t *testing.T) {
@@ -25,11 +27,11 @@ func TestNoSockets(t *testing.T) {
 	}
 }
 
-// TestNetworkNamespaceServesAgainOnlyWhenEmpty watches which namespaces instances
+// TestIntegrationNetworkNamespaceServesAgainOnlyWhenEmpty watches which namespaces instances
 // get after others that did and did not leave a socket behind.
-func TestNetworkNamespaceServesAgainOnlyWhenEmpty(t *testing.T) {
+func TestIntegrationNetworkNamespaceServesAgainOnlyWhenEmpty(t *testing.T) {
 	t.Parallel()
-	needRoot(t)
+	testenv.Root(t)
 	s := newSandbox(t)
 	inode := func(f *os.File) string {
 		link, err := os.Readlink("/proc/self/fd/" + itoa(f))

@@ -9,9 +9,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 func TestParkableIsWhatAnOrderCanSay(t *testing.T) {
@@ -44,10 +45,10 @@ func TestParkableIsWhatAnOrderCanSay(t *testing.T) {
 // parkedSandbox returns a sandbox that parks its stages.
 func parkedSandbox(t *testing.T) *Sandbox {
 	t.Helper()
-	needRoot(t)
+	testenv.Root(t)
 	s := newSandbox(t)
 	if !s.mode.template {
-		t.Skip("stages are parked in a template only")
+		testenv.Missing(t, "mount namespaces")
 	}
 	return s
 }
@@ -66,7 +67,7 @@ func takeParked(t *testing.T, s *Sandbox) *Process {
 	return b.parked
 }
 
-func TestParkedStageBecomesTheInstance(t *testing.T) {
+func TestIntegrationParkedStageBecomesTheInstance(t *testing.T) {
 	t.Parallel()
 	s := parkedSandbox(t)
 	p := takeParked(t, s)
@@ -92,7 +93,7 @@ func TestParkedStageBecomesTheInstance(t *testing.T) {
 	}
 }
 
-func TestParkedStageReportsWhatTheKernelRefuses(t *testing.T) {
+func TestIntegrationParkedStageReportsWhatTheKernelRefuses(t *testing.T) {
 	t.Parallel()
 	s := parkedSandbox(t)
 	_, err := s.Start(t.Context(), Spec{Instance: "x", Path: "/no/such/program"})
@@ -106,10 +107,10 @@ func TestParkedStageReportsWhatTheKernelRefuses(t *testing.T) {
 	}
 }
 
-func TestStartPassesOverStagesThatDied(t *testing.T) {
+func TestIntegrationStartPassesOverStagesThatDied(t *testing.T) {
 	t.Parallel()
 	s := parkedSandbox(t)
-	eventually(t, time.Minute, berthReady(s))
+	testenv.Poll(t, berthReady(s))
 	s.mu.Lock()
 	parked := slices.Collect(maps.Keys(s.living))
 	for _, p := range parked {
@@ -126,7 +127,7 @@ func TestStartPassesOverStagesThatDied(t *testing.T) {
 	}
 }
 
-func TestLimitsOfItsOwnAreKept(t *testing.T) {
+func TestIntegrationLimitsOfItsOwnAreKept(t *testing.T) {
 	t.Parallel()
 	s := parkedSandbox(t)
 	c := startChild(t, s, "shell", func(spec *Spec) {
@@ -138,7 +139,7 @@ func TestLimitsOfItsOwnAreKept(t *testing.T) {
 	}
 }
 
-func TestOrderAfterCloseIsRefused(t *testing.T) {
+func TestIntegrationOrderAfterCloseIsRefused(t *testing.T) {
 	t.Parallel()
 	s := parkedSandbox(t)
 	p := takeParked(t, s)

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/covey-dev/covey/internal/etxtbsy"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // The tests named TestModes… run in every mode that a user can have, and once
@@ -262,8 +263,9 @@ func TestModesReadPaths(t *testing.T) {
 	})
 }
 
-func TestLinksLeadToWhatIsShown(t *testing.T) {
+func TestIntegrationLinksLeadToWhatIsShown(t *testing.T) {
 	t.Parallel()
+	testenv.Root(t)
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "file"), nil, 0o644); err != nil {
 		t.Fatal(err)
@@ -276,7 +278,7 @@ func TestLinksLeadToWhatIsShown(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = s.Close() })
 	if !s.mode.namespaces {
-		t.Skip("needs a root directory of its own")
+		testenv.Missing(t, "mount namespaces")
 	}
 	for _, shown := range []bool{true, false} {
 		r := reportOf[spyReport](t, s, "spy", func(spec *Spec) {
@@ -375,9 +377,9 @@ func TestOneSandboxPerDataDirectory(t *testing.T) {
 	}
 }
 
-func TestUserIDsRunOut(t *testing.T) {
+func TestIntegrationUserIDsRunOut(t *testing.T) {
 	t.Parallel()
-	needRoot(t)
+	testenv.Root(t)
 	cfg := DefaultConfig()
 	cfg.DataDir, cfg.UIDCount = t.TempDir(), 2
 	s, err := New(cfg)

@@ -13,7 +13,7 @@ func TestWrittenProgramsCanBeExecuted(t *testing.T) {
 	t.Parallel()
 	program, err := os.ReadFile("/bin/true")
 	if err != nil {
-		t.Skip("no program to copy: ", err)
+		t.Fatal(err)
 	}
 	stop := make(chan struct{})
 	var others sync.WaitGroup

@@ -47,7 +47,7 @@ var arrows = map[string][]string{
 	"plugins/sdk":             {"plugins/frame"},
 	"plugins/runtime":         {"plugins/sdk", "plugins/frame", "plugins/plugintest"},
 	"plugins/frame":           {},
-	"plugins/plugintest":      {"plugins"},
+	"plugins/plugintest":      {"plugins", "internal/testenv"},
 	"plugins/examples":        {"plugins/sdk", "plugins/plugintest"},
 	"cluster/clustertest":     {"cluster", "internal"},
 }

@@ -21,6 +21,12 @@ func Eventually(t testing.TB, what string, check func() error) {
 	Within(t, Timeout, what, check)
 }
 
+// Poll is [Eventually] for a check whose errors need no introduction.
+func Poll(t testing.TB, check func() error) {
+	t.Helper()
+	Eventually(t, "poll", check)
+}
+
 // Until is [Eventually] for a condition that has no error to report.
 func Until(t testing.TB, what string, condition func() bool) {
 	t.Helper()

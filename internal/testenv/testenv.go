@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -42,6 +43,19 @@ func Program(t testing.TB, name string, probe ...string) string {
 	return path
 }
 
+// Dependency declares that the test needs a third-party package that
+// scripts/install-test-deps downloads, and returns its directory. See [Missing] for
+// what happens without it.
+func Dependency(t testing.TB, name string) string {
+	t.Helper()
+	Integration(t)
+	dir := filepath.Join("/usr/local/share/covey-test", name)
+	if _, err := os.Stat(dir); err != nil {
+		Missing(t, dir)
+	}
+	return dir
+}
+
 // Integration fails a test that `make test` would run. Call it before looking for a
 // requirement, so that a misnamed test also fails on machines that meet it.
 func Integration(t testing.TB) {
@@ -63,6 +77,14 @@ func Missing(t testing.TB, requirement string) {
 		t.Fatalf(format, requirement)
 	}
 	t.Skipf(format, requirement)
+}
+
+// Size returns full in `make soak` and short otherwise.
+func Size[T any](short, full T) T {
+	if Soak() {
+		return full
+	}
+	return short
 }
 
 // Soak reports whether tests should run at full size, as they do in `make soak`.

@@ -6,6 +6,8 @@ import (
 	"net"
 	"sync"
 	"testing"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // frames builds a byte stream.
@@ -57,7 +59,7 @@ func TestBrokenPeerEndsSession(t *testing.T) {
 					answer.Release()
 				}
 			})
-			eventually(t, func() error {
+			testenv.Poll(t, func() error {
 				if s.InFlight() == 0 {
 					return errors.New("call 1 has not begun")
 				}
@@ -95,7 +97,7 @@ func TestLateFramesAreSkipped(t *testing.T) {
 		}
 		answer.Release()
 	})
-	eventually(t, func() error {
+	testenv.Poll(t, func() error {
 		if client.InFlight() == 0 {
 			return errors.New("the call has not begun")
 		}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync"
 	"testing"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // socketLanes makes lanes to an echo over one first connection, as a node and an instance do.
@@ -98,7 +100,7 @@ func TestBrokenLaneIsReplaced(t *testing.T) {
 	}
 	lanes.Put(first)
 	_ = first.Close()
-	eventually(t, func() error {
+	testenv.Poll(t, func() error {
 		s, err := lanes.Get(t.Context())
 		if err != nil || s == nil || s == first {
 			return errors.Join(errors.New("no new lane"), err)

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // run starts a session on c and ends it with the test.
@@ -61,24 +63,6 @@ func pair(t testing.TB, client, server SessionConfig) (c, s *Session) {
 // echo answers with head and body of the call.
 func echo(in *Incoming) {
 	_ = in.Answer(ResultReply, Raw(in.Head()), in.Body())
-}
-
-// eventually polls check until it succeeds.
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-		<-tick.C
-	}
 }
 
 func TestCallEchoes(t *testing.T) {
@@ -169,7 +153,7 @@ func TestCancelReachesHandler(t *testing.T) {
 	if err := <-ended; !errors.Is(err, context.Canceled) {
 		t.Errorf("the handler's context ended with %v", err)
 	}
-	eventually(t, func() error {
+	testenv.Poll(t, func() error {
 		if n := server.Serving(); n != 0 {
 			return fmt.Errorf("%d calls are still served", n)
 		}
@@ -213,7 +197,7 @@ func TestRefusalsDoNotStart(t *testing.T) {
 			server: SessionConfig{Handler: func(in *Incoming) { <-in.Context().Done() }, MaxIncoming: 1},
 			before: func(t *testing.T, c, s *Session) {
 				_, _ = c.w.Message(Header{Type: InvokeCall, ID: 1 << 40}, nil, nil)
-				eventually(t, func() error {
+				testenv.Poll(t, func() error {
 					if s.Serving() == 0 {
 						return errors.New("the first call has not arrived")
 					}
@@ -299,7 +283,7 @@ func TestUnsentCallDidNotStart(t *testing.T) {
 	errs := make([]error, 2)
 	for i, size := range []int{1, 4 << 20} {
 		wg.Go(func() { _, errs[i] = client.Call(t.Context(), InvokeCall, nil, make([]byte, size)) })
-		eventually(t, func() error {
+		testenv.Poll(t, func() error {
 			if n := client.InFlight(); n != i+1 {
 				return fmt.Errorf("%d calls in flight, want %d", n, i+1)
 			}
@@ -307,7 +291,7 @@ func TestUnsentCallDidNotStart(t *testing.T) {
 		})
 		if i == 0 {
 			// The small call is in the socket before the large one follows it.
-			eventually(t, func() error {
+			testenv.Poll(t, func() error {
 				client.w.mu.Lock()
 				defer client.w.mu.Unlock()
 				if client.w.flushed == 0 {
@@ -344,7 +328,7 @@ func TestHoldKeepsCallsWaiting(t *testing.T) {
 			answer.Release()
 		})
 	}
-	eventually(t, func() error {
+	testenv.Poll(t, func() error {
 		if n := server.Serving(); n != 2 {
 			return fmt.Errorf("%d calls arrived, want 2", n)
 		}

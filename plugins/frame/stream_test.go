@@ -7,6 +7,8 @@ import (
 	"io"
 	"sync"
 	"testing"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // streaming answers with n bytes in pieces of the given size, then fails if it should.
@@ -82,7 +84,7 @@ func TestStreamWaitsForReader(t *testing.T) {
 	if !ok {
 		t.Fatalf("the stream is a %T", answer.Stream)
 	}
-	eventually(t, func() error {
+	testenv.Poll(t, func() error {
 		stream.mu.Lock()
 		defer stream.mu.Unlock()
 		if stream.queued < window {

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
 	"github.com/google/go-cmp/cmp"
@@ -62,13 +63,13 @@ func cases() []testCase {
 	}
 }
 
-// Run runs every case as a subtest of t.
+// Run runs every case that applies to the target as a subtest of t.
 func Run(t *testing.T, target Target) {
 	for _, c := range append(cases(), platformCases()...) {
+		if target.lacks(c.needs) {
+			continue
+		}
 		t.Run(c.name, func(t *testing.T) {
-			if target.lacks(c.needs) {
-				t.Skipf("the host lacks: %s", c.needs)
-			}
 			t.Parallel()
 			c.run(t, target)
 		})
@@ -130,24 +131,6 @@ func mustWorkAgain(t *testing.T, f Function) {
 	t.Helper()
 	if got := mustInvoke(t, f, 1000, program.Input{Op: program.OpEcho, Data: "still here"}); got.Data != "still here" {
 		t.Errorf("afterwards: got %q", got.Data)
-	}
-}
-
-// eventually polls check until it succeeds.
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	deadline := time.Now().Add(patience)
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("gave up after %v: %v", patience, err)
-		}
-		<-tick.C
 	}
 }
 
@@ -413,7 +396,7 @@ func testLogs(t *testing.T, target Target) {
 		mustInvoke(t, f, i, program.Input{Op: program.OpLog, Data: fmt.Sprintf("egg %d\nwith a second line", i)})
 	}
 	for i := range 2 {
-		eventually(t, func() error {
+		testenv.Poll(t, func() error {
 			got, err := f.Logs(requestID(t, i))
 			if err != nil {
 				return err

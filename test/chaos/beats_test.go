@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/chaos/history"
@@ -37,7 +38,7 @@ func (c *cluster) beats(cl *client.Client) (all []beat) {
 			c.t.Fatalf("make schedule %s: %v", b.name, err)
 		}
 		// PutTrigger returns the time of its answer; and another node may not know it yet.
-		c.await(b.name+" is known", func() error {
+		testenv.Within(c.t, patience, b.name+" is known", func() error {
 			made, err := cl.Trigger(c.t.Context(), "default", b.name)
 			if err == nil {
 				b.since = made.Created

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	corenode "github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -45,7 +46,7 @@ func newCluster(t *testing.T, n int, logs string, j *journal) *cluster {
 	if err := first.start("--init"); err != nil {
 		t.Fatal(err)
 	}
-	c.await("the first node is ready", func() error { return c.ready(first) })
+	testenv.Within(c.t, patience, "the first node is ready", func() error { return c.ready(first) })
 	var err error
 	if c.token, err = corenode.ReadAdminToken(first.dir); err != nil {
 		t.Fatal(err)
@@ -63,17 +64,6 @@ func newCluster(t *testing.T, n int, logs string, j *journal) *cluster {
 	return c
 }
 
-// await calls check until it returns nil, and fails the test with its last error.
-func (c *cluster) await(what string, check func() error) {
-	c.t.Helper()
-	nodetest.Await(c.t, patience, func() error {
-		if err := check(); err != nil {
-			return fmt.Errorf("%s: %w", what, err)
-		}
-		return nil
-	})
-}
-
 // awaitWhole waits until every node is ready and sees all others and three voters.
 func (c *cluster) awaitWhole() {
 	c.t.Helper()
@@ -81,7 +71,7 @@ func (c *cluster) awaitWhole() {
 	for i, m := range c.nodes {
 		clients[i] = c.client(m)
 	}
-	c.await("the cluster is whole", func() error {
+	testenv.Within(c.t, patience, "the cluster is whole", func() error {
 		for i, m := range c.nodes {
 			if err := c.ready(m); err != nil {
 				return err

@@ -74,7 +74,7 @@ type nemesis struct {
 	rand    *rand.Rand
 }
 
-// faults are all that a storm has, or those that COVEY_STORM_FAULTS names.
+// faults are all that a storm has, or those that COVEY_CHAOS_FAULTS names.
 func faults(t *testing.T) []fault {
 	t.Helper()
 	all := []fault{
@@ -86,7 +86,7 @@ func faults(t *testing.T) []fault {
 		{"full", 12 * time.Second, full},
 		{"transfer", 0, transfer},
 	}
-	if chosen := os.Getenv("COVEY_STORM_FAULTS"); chosen != "" {
+	if chosen := os.Getenv("COVEY_CHAOS_FAULTS"); chosen != "" {
 		all = slices.DeleteFunc(all, func(f fault) bool { return !slices.Contains(strings.Split(chosen, ","), f.name) })
 	}
 	if len(all) == 0 {

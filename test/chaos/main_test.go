@@ -8,10 +8,12 @@ import (
 	"runtime"
 	"syscall"
 	"testing"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // insideVariable tells the test binary that it is in namespaces of its own.
-const insideVariable = "STORM_INSIDE"
+const insideVariable = "CHAOS_INSIDE"
 
 // errOutside is why there are no namespaces, if there are none.
 var errOutside error
@@ -43,21 +45,13 @@ func enter() (code int, err error) {
 	return 0, err
 }
 
-// needTools skips a test that cannot have namespaces, or what connects them, but fails it in
-// CI, which has all.
+// needTools declares the need for network namespaces and the programs that connect them.
 func needTools(t *testing.T) {
 	t.Helper()
-	err := errOutside
-	for _, tool := range []string{"ip", "nft"} {
-		if _, missing := exec.LookPath(tool); err == nil {
-			err = missing
-		}
-	}
-	switch {
-	case err == nil:
-	case os.Getenv("CI") == "true":
-		t.Fatalf("a storm needs root, iproute2 and nftables, and CI must not skip it: %v", err)
-	default:
-		t.Skipf("a storm needs root, iproute2 and nftables: %v", err)
+	testenv.Root(t)
+	testenv.Program(t, "ip")
+	testenv.Program(t, "nft")
+	if errOutside != nil {
+		testenv.Missing(t, "network namespaces ("+errOutside.Error()+")")
 	}
 }

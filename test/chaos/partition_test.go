@@ -10,7 +10,7 @@ import (
 )
 
 // A storm whose cuts let everything pass would prove nothing.
-func TestCutLosesWhatGoesOneWay(t *testing.T) {
+func TestIntegrationCutLosesWhatGoesOneWay(t *testing.T) {
 	needTools(t)
 	n := newNetwork(t, netip.MustParseAddr("10.98.0.1"))
 	one, other := newPeer(t, n, "one", "10.98.0.2"), newPeer(t, n, "other", "10.98.0.3")

@@ -30,9 +30,9 @@ import (
 const atOnce = 2
 
 // Three nodes are in a short storm whenever tests run.
-func TestThreeNodesLoseNoEventInAStorm(t *testing.T) { runChaos(t, 3, 20*time.Second) }
+func TestIntegrationThreeNodesLoseNoEvent(t *testing.T) { runChaos(t, 3, 20*time.Second) }
 
-func TestFiveNodesLoseNoEventInAStorm(t *testing.T) { runChaos(t, 5, 0) }
+func TestSoakFiveNodesLoseNoEvent(t *testing.T) { runChaos(t, 5, 4*time.Minute) }
 
 // settings are those that the environment gives. The length is without the forming of the
 // cluster and the calm after it; if there is none, there is no storm.
@@ -40,17 +40,14 @@ func settings(t *testing.T, usual time.Duration) (seed uint64, length time.Durat
 	t.Helper()
 	seed, length = rand.Uint64(), usual
 	var errs [2]error
-	if text := os.Getenv("COVEY_STORM_SEED"); text != "" {
+	if text := os.Getenv("COVEY_CHAOS_SEED"); text != "" {
 		seed, errs[0] = strconv.ParseUint(text, 10, 64)
 	}
-	if text := os.Getenv("COVEY_STORM_TIME"); text != "" {
+	if text := os.Getenv("COVEY_CHAOS_TIME"); text != "" {
 		length, errs[1] = time.ParseDuration(text)
 	}
 	if err := errors.Join(errs[:]...); err != nil {
 		t.Fatal(err)
-	}
-	if length <= 0 {
-		t.Skip("takes minutes: run make storm")
 	}
 	return seed, length
 }
@@ -64,13 +61,13 @@ func runChaos(t *testing.T, nodes int, usual time.Duration) {
 		t.Fatal(err)
 	}
 	j := &journal{faults: map[string]int{}}
-	t.Logf("COVEY_STORM_SEED=%d, for %v", seed, length)
+	t.Logf("COVEY_CHAOS_SEED=%d, for %v", seed, length)
 	t.Cleanup(func() {
 		if !t.Failed() {
 			_ = os.RemoveAll(logs)
 			return
 		}
-		t.Logf("COVEY_STORM_SEED=%d; the last that was done to the nodes:\n%s", seed, j.end())
+		t.Logf("COVEY_CHAOS_SEED=%d; the last that was done to the nodes:\n%s", seed, j.end())
 		t.Logf("the logs of the nodes are in %s; their ends:\n%s", logs, ends(logs))
 	})
 	functions := newCollector(t) // first: sandboxes show what was there when their node started

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/nodetest"
 )
@@ -23,20 +24,6 @@ const (
 	awsPython = "/usr/bin/python3"
 	awsCLI    = "/usr/bin/aws"
 )
-
-// needAWS skips a test that needs a client of AWS's, but fails it in CI, which
-// installs them.
-func needAWS(t *testing.T, command string, check ...string) {
-	t.Helper()
-	err := exec.Command(command, check...).Run()
-	if err == nil {
-		return
-	}
-	if os.Getenv("CI") == "true" {
-		t.Fatalf("CI must have %s: %v", command, err)
-	}
-	t.Skipf("%s %s: %v (Debian's packages python3-boto3 and awscli)", command, strings.Join(check, " "), err)
-}
 
 // accessKey makes an access key with the command that an operator uses.
 func (c *cluster) accessKey(args ...string) (id, secret string) {
@@ -116,10 +103,10 @@ func (got invoked) compare(t *testing.T, want invoked) {
 	}
 }
 
-// TestBoto3Invokes runs AWS's own Python client against a node.
-func TestBoto3Invokes(t *testing.T) {
+// TestIntegrationBoto3Invokes runs AWS's own Python client against a node.
+func TestIntegrationBoto3Invokes(t *testing.T) {
 	t.Parallel()
-	needAWS(t, awsPython, "-c", "import boto3")
+	testenv.Program(t, awsPython, "-c", "import boto3")
 	c := awsCluster(t)
 	id, secret := c.accessKey()
 	readID, readSecret := c.accessKey("--scope", "read")
@@ -209,11 +196,11 @@ func awsEnvironment(t *testing.T, more ...string) []string {
 	}, more...)
 }
 
-// TestAWSCommandInvokes runs AWS's command line against a node, with the lines that
+// TestIntegrationAWSCommandInvokes runs AWS's command line against a node, with the lines that
 // `covey token create` prints for a shell.
-func TestAWSCommandInvokes(t *testing.T) {
+func TestIntegrationAWSCommandInvokes(t *testing.T) {
 	t.Parallel()
-	needAWS(t, awsCLI, "--version")
+	testenv.Program(t, awsCLI, "--version")
 	c := awsCluster(t)
 	id, secret := c.accessKey("--description", "aws cli")
 	aws := func(secret string, args ...string) (answer map[string]any, payload, failure string) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -17,7 +18,7 @@ import (
 func TestEveryCallIsAccountedForWhileNodesAreKilled(t *testing.T) {
 	t.Parallel()
 	rounds := 1
-	if soak() {
+	if testenv.Soak() {
 		rounds = 20
 	}
 	u := newUnderLoad(t)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/e2e/ledger"
@@ -16,7 +17,7 @@ import (
 func TestDeployOutlivesTheNodeThatTookIt(t *testing.T) {
 	t.Parallel()
 	rounds := 3
-	if soak() {
+	if testenv.Soak() {
 		rounds = 100
 	}
 	c := newCluster(t, 3)

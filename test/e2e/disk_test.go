@@ -12,15 +12,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/e2e/ledger"
 )
 
-// TestR5FullDiskRefusesChangesAndHeals is row R5: with a full disk functions go on
+// TestIntegrationFullDiskRefusesChangesAndHeals is row R5: with a full disk functions go on
 // and changes are refused with 507; once there is space again, changes work
 // without a restart.
-func TestR5FullDiskRefusesChangesAndHeals(t *testing.T) {
-	needRoot(t)
+func TestIntegrationFullDiskRefusesChangesAndHeals(t *testing.T) {
+	testenv.Root(t)
 	t.Parallel()
 	n := newNode(t, "node-1")
 	if err := os.Mkdir(n.dir, 0o700); err != nil {

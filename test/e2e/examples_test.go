@@ -20,6 +20,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -27,10 +28,11 @@ import (
 // examples are the functions that plugins/examples has for each kind of trigger.
 const examples = "../../plugins/examples/"
 
-// TestExamplesOfEventsWorkTogether deploys each example from its folder, triggers
+// TestIntegrationExamplesOfEventsWorkTogether deploys each example from its folder, triggers
 // included, and has something happen for each of them.
-func TestExamplesOfEventsWorkTogether(t *testing.T) {
+func TestIntegrationExamplesOfEventsWorkTogether(t *testing.T) {
 	t.Parallel()
+	testenv.Integration(t)
 	c := newCluster(t, 1)
 	node, cl := c.nodes[0], c.client()
 	have, err := c.list(node)
@@ -38,7 +40,7 @@ func TestExamplesOfEventsWorkTogether(t *testing.T) {
 		t.Fatal(err)
 	}
 	if runtimes := fmt.Sprint(have[0].Runtimes); !strings.Contains(runtimes, "python") || !strings.Contains(runtimes, "nodejs") {
-		t.Skipf("the machine hosts only %s", runtimes)
+		testenv.Missing(t, "Python and Node.js")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()

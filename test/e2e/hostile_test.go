@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/e2e/ledger"
 )
@@ -43,7 +44,7 @@ func processesWith(text string) []int {
 func TestHostileChildDiesWithTheDaemon(t *testing.T) {
 	t.Parallel()
 	rounds := 2
-	if soak() {
+	if testenv.Soak() {
 		rounds = 100
 	}
 	c := newCluster(t, 1)

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/test/nodetest"
 )
 
@@ -62,21 +63,6 @@ func build() (dir string, err error) {
 	return dir, nil
 }
 
-// soak tells whether the long counts are asked for.
-func soak() bool { return os.Getenv("COVEY_SOAK") != "" }
-
-// needRoot skips a test that needs root, but fails it in CI, where root is.
-func needRoot(t *testing.T) {
-	t.Helper()
-	if os.Geteuid() == 0 {
-		return
-	}
-	if os.Getenv("CI") == "true" {
-		t.Fatal("this test needs root, and CI must not skip it")
-	}
-	t.Skip("needs root")
-}
-
 // starts are the processes to be started by spawn.
 var starts = make(chan func())
 
@@ -97,28 +83,9 @@ func startProcess(cmd *exec.Cmd) error {
 	return <-done
 }
 
-// busy is the least time that await gives: how fast things are is a matter of soaks,
-// which have the machine to themselves.
-const busy = time.Minute
-
-// await calls check until it returns nil, and fails the test with its last error
-// after the given time.
-func await(t testing.TB, most time.Duration, what string, check func() error) {
+// await polls like [testenv.Eventually]. A soak run has the machine to itself, so there
+// the cluster must also meet a promised time below [testenv.Timeout].
+func await(t testing.TB, promised time.Duration, what string, check func() error) {
 	t.Helper()
-	if !soak() {
-		most = max(most, busy)
-	}
-	deadline := time.Now().Add(most)
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: not within %v: %v", what, most, err)
-		}
-		<-tick.C
-	}
+	testenv.Within(t, testenv.Size(max(promised, testenv.Timeout), promised), what, check)
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/e2e/ledger"
@@ -178,7 +179,7 @@ func TestR3ResumedLeaderServesNoStaleRead(t *testing.T) {
 	v1 := c.deploy("noted", wire.FunctionSpec{})
 	c.awaitWhole(3, formTime)
 	rounds := 2
-	if soak() {
+	if testenv.Soak() {
 		rounds = 50
 	}
 	for range rounds {

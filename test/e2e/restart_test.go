@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/e2e/ledger"
 )
@@ -76,7 +77,7 @@ func (c *cluster) runsThere(t *testing.T, n *node) {
 func TestR2RebootOfAllNodesKeepsTheCluster(t *testing.T) {
 	t.Parallel()
 	rounds := 2
-	if soak() {
+	if testenv.Soak() {
 		rounds = 50
 	}
 	c := newCluster(t, 3)

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/scheduler/sim"
@@ -125,13 +126,13 @@ func simulated(t *testing.T, w workload.Workload, policy string) float64 {
 	return sum / seeds
 }
 
-// TestSimulatorAgreesWithRealNodes calls sleeping functions on five nodes as a trace
+// TestIntegrationSimulatorAgreesWithRealNodes calls sleeping functions on five nodes as a trace
 // says, placed by several policies at once, and compares the cold calls with what the
 // simulator expects. A short trace shows the order of the policies; `make validate`
 // plays a long one, demands figures within three points, and writes them down.
-func TestSimulatorAgreesWithRealNodes(t *testing.T) {
+func TestIntegrationSimulatorAgreesWithRealNodes(t *testing.T) {
 	t.Parallel()
-	needRoot(t)
+	testenv.Root(t)
 	document := os.Getenv("COVEY_VALIDATE")
 	length := 25 * time.Second
 	if document != "" {

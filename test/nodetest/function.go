@@ -9,8 +9,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -60,7 +60,7 @@ func AwaitCode(t testing.TB, v *wire.Version, dataDirs ...string) {
 	if !ok {
 		t.Fatalf("digest %q", v.Spec.Artifacts[0].Digest)
 	}
-	Await(t, 20*time.Second, func() error {
+	testenv.Poll(t, func() error {
 		for _, dir := range dataDirs {
 			if _, err := os.Stat(filepath.Join(dir, "blobs", "objects", digest[:2], digest)); err != nil {
 				return err

@@ -19,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/loopback"
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/client"
 )
@@ -130,7 +131,7 @@ func (c *Cluster) running() *Node {
 func (c *Cluster) Leader() *Node {
 	c.t.Helper()
 	var leader *Node
-	Await(c.t, patience, func() error {
+	testenv.Poll(c.t, func() error {
 		for _, n := range c.Nodes {
 			if n.Running() && n.Cluster().Leader() == n.Cluster().ID() {
 				leader = n
@@ -145,7 +146,7 @@ func (c *Cluster) Leader() *Node {
 // AwaitVoters waits until so many members vote.
 func (c *Cluster) AwaitVoters(want int) {
 	c.t.Helper()
-	Await(c.t, patience, func() error {
+	testenv.Poll(c.t, func() error {
 		voters := 0
 		for _, m := range c.running().Cluster().View().Members() {
 			if m.Role == clusterpb.Role_ROLE_VOTER {
@@ -201,7 +202,7 @@ func (n *Node) Start() {
 	case <-time.After(patience):
 		n.t.Fatalf("%s has no state after %v", n.Config.Name, patience)
 	}
-	Await(n.t, 20*time.Second, func() error {
+	testenv.Poll(n.t, func() error {
 		conn, err := net.Dial("tcp", n.Config.API)
 		if err == nil {
 			err = conn.Close()
@@ -235,24 +236,5 @@ func (n *Node) Stop() {
 		}
 	case <-time.After(30 * time.Second):
 		n.t.Errorf("%s did not stop within 30 s", n.Config.Name)
-	}
-}
-
-// Await calls check until it returns nil, and fails the test with its last error
-// after the given time.
-func Await(t testing.TB, most time.Duration, check func() error) {
-	t.Helper()
-	deadline := time.Now().Add(most)
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("after %v: %v", most, err)
-		}
-		<-tick.C
 	}
 }

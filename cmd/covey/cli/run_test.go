@@ -12,7 +12,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // shared is a buffer that the command writes while the test reads.
@@ -45,9 +46,7 @@ type served struct {
 // startRun runs a folder until the test ends.
 func startRun(t *testing.T, files map[string]string) *served {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("without root the sandbox may refuse instances")
-	}
+	testenv.Root(t)
 	s := &served{t: t, dir: t.TempDir(), stderr: &shared{}}
 	for name, content := range files {
 		s.save(name, content)
@@ -102,22 +101,15 @@ func (s *served) call(event string) (int, string) {
 	return resp.StatusCode, string(body)
 }
 
-// await polls until check returns nil.
+// await polls until check returns nil. A failure shows what the command printed.
 func (s *served) await(check func() error) {
 	s.t.Helper()
-	deadline, tick := time.After(30*time.Second), time.NewTicker(20*time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := check()
-		if err == nil {
-			return
+	testenv.Poll(s.t, func() error {
+		if err := check(); err != nil {
+			return fmt.Errorf("%w\n%s", err, s.stderr)
 		}
-		select {
-		case <-deadline:
-			s.t.Fatalf("%v\n%s", err, s.stderr)
-		case <-tick.C:
-		}
-	}
+		return nil
+	})
 }
 
 // awaitAnswer waits for the function to be another one.
@@ -149,7 +141,7 @@ func (s *served) awaitVersion(n int) {
 	s.awaitSaid(fmt.Sprintf("version %d is in place", n))
 }
 
-func TestRunFollowsTheFiles(t *testing.T) {
+func TestIntegrationRunFollowsTheFiles(t *testing.T) {
 	t.Parallel()
 	s := startRun(t, map[string]string{"f": "#!/bin/sh\necho one\n"})
 	s.awaitAnswer("one\n")
@@ -174,7 +166,7 @@ func TestRunFollowsTheFiles(t *testing.T) {
 	}
 }
 
-func TestRunMakesNoVersionOfFilesThatAreLeftOut(t *testing.T) {
+func TestIntegrationRunMakesNoVersionOfFilesThatAreLeftOut(t *testing.T) {
 	t.Parallel()
 	builds := filepath.Join(t.TempDir(), "builds")
 	s := startRun(t, map[string]string{
@@ -196,7 +188,7 @@ func TestRunMakesNoVersionOfFilesThatAreLeftOut(t *testing.T) {
 	s.awaitVersion(2)
 }
 
-func TestRunBuildsOnceForEachSave(t *testing.T) {
+func TestIntegrationRunBuildsOnceForEachSave(t *testing.T) {
 	t.Parallel()
 	builds := filepath.Join(t.TempDir(), "builds")
 	s := startRun(t, map[string]string{
@@ -217,7 +209,7 @@ func TestRunBuildsOnceForEachSave(t *testing.T) {
 	}
 }
 
-func TestRunShowsCallsAndLogs(t *testing.T) {
+func TestIntegrationRunShowsCallsAndLogs(t *testing.T) {
 	t.Parallel()
 	s := startRun(t, map[string]string{"f": "#!/bin/sh\necho noted >&2\nread x && [ $x = good ] && echo fine\n"})
 	if status, got := s.call("good\n"); status != http.StatusOK || got != "fine\n" {

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -49,21 +51,14 @@ func newScreen(t *testing.T) *screen {
 // await waits for a text on the screen.
 func (s *screen) await(t *testing.T, want string) {
 	t.Helper()
-	deadline, tick := time.After(30*time.Second), time.NewTicker(5*time.Millisecond)
-	defer tick.Stop()
-	for {
+	testenv.Poll(t, func() error {
 		s.mu.Lock()
-		text := s.text
-		s.mu.Unlock()
-		if strings.Contains(text, want) {
-			return
+		defer s.mu.Unlock()
+		if !strings.Contains(s.text, want) {
+			return fmt.Errorf("the screen has no %q:\n%s", want, s.text)
 		}
-		select {
-		case <-deadline:
-			t.Fatalf("the screen has no %q:\n%s", want, text)
-		case <-tick.C:
-		}
-	}
+		return nil
+	})
 }
 
 func TestScreenFollowsReportsKeysAndSize(t *testing.T) {

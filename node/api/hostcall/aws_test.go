@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -24,6 +23,7 @@ import (
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/blob"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/api/aws/s3"
 	"github.com/covey-dev/covey/node/api/aws/sqs"
 	"github.com/covey-dev/covey/node/auth"
@@ -78,13 +78,11 @@ func (n *nest) services() map[string]http.Handler {
 	return map[string]http.Handler{sigv4.ServiceS3: objects, sqs.Service: queues}
 }
 
-// TestFunctionsWrittenForAWSFindTheirServices runs a function that uses boto3, in the
+// TestIntegrationFunctionsWrittenForAWSFindTheirServices runs a function that uses boto3, in the
 // runtime's own process.
-func TestFunctionsWrittenForAWSFindTheirServices(t *testing.T) {
+func TestIntegrationFunctionsWrittenForAWSFindTheirServices(t *testing.T) {
 	t.Parallel()
-	if err := exec.CommandContext(t.Context(), "python3", "-c", "import boto3").Run(); err != nil {
-		t.Skip("this machine has no boto3")
-	}
+	testenv.Program(t, "/usr/bin/python3", "-c", "import boto3")
 	n := open(t)
 	n.cfg.Services = n.services()
 	code, err := filepath.Abs("testdata/boto3")

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
@@ -93,7 +94,7 @@ func TestPokeEndsThePauseBetweenAttempts(t *testing.T) {
 	n.setCut(true)
 	st.wait(t, "b:false")
 	n.setCut(false)
-	waitFor(t, func() error {
+	testenv.Poll(t, func() error {
 		r, err := b.Call(t.Context(), "a", newCall("x"))
 		r.Release()
 		return err
@@ -144,7 +145,7 @@ func TestPeerThatVanishedBreaksTheLink(t *testing.T) {
 		}
 		st.wait(t, "b:false")
 		frozen.Store(false)
-		waitFor(t, func() error {
+		testenv.Poll(t, func() error {
 			r, err := a.Call(t.Context(), "b", newCall("x"))
 			r.Release()
 			return err
@@ -211,7 +212,7 @@ func TestCutAtEveryByte(t *testing.T) {
 				left.Store(1 << 40)
 				// Wait until the link is back: whatever the other side read has been served
 				// or dropped by then.
-				waitFor(t, func() error {
+				testenv.Poll(t, func() error {
 					r, err := a.Call(t.Context(), "b", newCall("hello"))
 					r.Release()
 					return err

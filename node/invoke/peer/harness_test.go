@@ -15,6 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/scheduler"
 )
@@ -193,7 +194,7 @@ func (n *network) startStoppable(t testing.TB, id state.NodeID, handler Handler,
 		})
 	}
 	t.Cleanup(stop)
-	waitFor(t, func() error {
+	testenv.Poll(t, func() error {
 		l.mu.RLock()
 		defer l.mu.RUnlock()
 		if l.ctx == nil {
@@ -236,28 +237,12 @@ func (s *states) last() string {
 
 func (s *states) wait(t testing.TB, want string) {
 	t.Helper()
-	waitFor(t, func() error {
+	testenv.Poll(t, func() error {
 		if got := s.last(); got != want {
 			return fmt.Errorf("last state is %q, want %q", got, want)
 		}
 		return nil
 	})
-}
-
-// waitFor polls until check is content.
-func waitFor(t testing.TB, check func() error) {
-	t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("still not after a minute: %v", err)
-		}
-		<-time.After(time.Millisecond)
-	}
 }
 
 func newCall(body string) *Call {

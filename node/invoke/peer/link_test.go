@@ -15,6 +15,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/scheduler"
@@ -318,7 +319,7 @@ func TestTooManyCallsAreRefused(t *testing.T) {
 			}
 		})
 	}
-	waitFor(t, func() error {
+	testenv.Poll(t, func() error {
 		if seen.n.Load() < 2 {
 			return errors.New("not both serving")
 		}

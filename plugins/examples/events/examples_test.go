@@ -15,6 +15,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest"
 	"github.com/covey-dev/covey/plugins/runtime/nodejs"
@@ -24,6 +25,7 @@ import (
 // start runs an example in its runtime, with a platform in memory.
 func start(t *testing.T, name string, host plugins.HostHandler) plugintest.Function {
 	t.Helper()
+	testenv.Integration(t)
 	dir := t.TempDir()
 	code, runtime := filepath.Join(dir, "task"), filepath.Join(dir, "runtime")
 	files, interpreters, probe, command := python.Files(), python.Interpreters(), python.Probe, python.Command
@@ -45,10 +47,7 @@ func start(t *testing.T, name string, host plugins.HostHandler) plugintest.Funct
 		process := plugintest.Process{Command: command(path, runtime), Setup: &plugins.Setup{Code: code}}
 		return plugintest.ProcessTarget(process).Start(t, plugintest.Options{Host: host})
 	}
-	if os.Getenv("CI") == "true" {
-		t.Fatal("the machine has no interpreter for " + name)
-	}
-	t.Skip("the machine has no interpreter for " + name)
+	testenv.Missing(t, "an interpreter for "+name)
 	return nil
 }
 
@@ -92,8 +91,8 @@ func wantJSON(t *testing.T, what string, got []byte, want string) {
 	}
 }
 
-// TestOrderIsWorkedOffByThree gives each of them the order twice, as may happen.
-func TestOrderIsWorkedOffByThree(t *testing.T) {
+// TestIntegrationOrderIsWorkedOffByThree gives each of them the order twice, as may happen.
+func TestIntegrationOrderIsWorkedOffByThree(t *testing.T) {
 	t.Parallel()
 	p := &plugintest.Platform{}
 	p.Put("table/stock/nest box", []byte(`{"left":10,"orders":["A-1"]}`))
@@ -117,8 +116,8 @@ func TestOrderIsWorkedOffByThree(t *testing.T) {
 	wantJSON(t, "parcel", sent[0].Body, `{"order":"A-1007","to":"Hedge 4, 12345 Meadow","size":"large"}`)
 }
 
-// TestReadingsAreAddedUpBySensor sends thousands of readings in batches, some of them twice.
-func TestReadingsAreAddedUpBySensor(t *testing.T) {
+// TestIntegrationReadingsAreAddedUpBySensor sends thousands of readings in batches, some of them twice.
+func TestIntegrationReadingsAreAddedUpBySensor(t *testing.T) {
 	t.Parallel()
 	type reading struct {
 		Sensor string  `json:"sensor"`
@@ -163,7 +162,7 @@ func TestReadingsAreAddedUpBySensor(t *testing.T) {
 	}
 }
 
-func TestLowerPriceIsTold(t *testing.T) {
+func TestIntegrationLowerPriceIsTold(t *testing.T) {
 	t.Parallel()
 	p := &plugintest.Platform{}
 	f := start(t, "price-alert", p.Host)
@@ -177,7 +176,7 @@ func TestLowerPriceIsTold(t *testing.T) {
 	wantJSON(t, "notification", sent[0].Body, `{"item":"nest box","text":"nest box costs 19.99 instead of 24.00"}`)
 }
 
-func TestNightlyReportListsWhatRunsOut(t *testing.T) {
+func TestIntegrationNightlyReportListsWhatRunsOut(t *testing.T) {
 	t.Parallel()
 	p := &plugintest.Platform{PageSize: 50}
 	want := "item,left\r\n"
@@ -195,7 +194,7 @@ func TestNightlyReportListsWhatRunsOut(t *testing.T) {
 	}
 }
 
-func TestPushToTheMainBranchIsBuilt(t *testing.T) {
+func TestIntegrationPushToTheMainBranchIsBuilt(t *testing.T) {
 	t.Parallel()
 	p := &plugintest.Platform{}
 	f := start(t, "github-webhook", p.Host)
@@ -217,9 +216,9 @@ func TestPushToTheMainBranchIsBuilt(t *testing.T) {
 	wantJSON(t, "build", sent[0].Body, `{"repository":"birds/nest","commit":"59b20b8d5c6ff8d09518454d4dd8b7b30f095ab5"}`)
 }
 
-// TestPhotoBecomesAThumbnail runs both functions: the one that hears of the photo, and the
+// TestIntegrationPhotoBecomesAThumbnail runs both functions: the one that hears of the photo, and the
 // one that it calls.
-func TestPhotoBecomesAThumbnail(t *testing.T) {
+func TestIntegrationPhotoBecomesAThumbnail(t *testing.T) {
 	t.Parallel()
 	program := filepath.Join(t.TempDir(), "thumbnail")
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", program, "../thumbnail").CombinedOutput(); err != nil {

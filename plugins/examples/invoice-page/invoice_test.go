@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest"
 	"github.com/covey-dev/covey/plugins/runtime/nodejs"
@@ -17,15 +18,13 @@ import (
 // interpreter finds Node.js, or skips the test; in CI it must be there.
 func interpreter(t *testing.T) string {
 	t.Helper()
+	testenv.Integration(t)
 	for _, path := range nodejs.Interpreters() {
 		if probe := nodejs.Probe(path); exec.Command(probe[0], probe[1:]...).Run() == nil {
 			return path
 		}
 	}
-	if os.Getenv("CI") == "true" {
-		t.Fatal("no Node.js of version 18 or newer")
-	}
-	t.Skip("no Node.js of version 18 or newer")
+	testenv.Missing(t, "Node.js 18 or newer")
 	return ""
 }
 
@@ -46,8 +45,8 @@ func install(t *testing.T) (code, runtime string) {
 	return code, runtime
 }
 
-// TestUnits runs the function's own tests, as its author would.
-func TestUnits(t *testing.T) {
+// TestIntegrationUnits runs the function's own tests, as its author would.
+func TestIntegrationUnits(t *testing.T) {
 	t.Parallel()
 	node := interpreter(t)
 	code, _ := install(t)
@@ -58,8 +57,8 @@ func TestUnits(t *testing.T) {
 	}
 }
 
-// TestInRuntime runs the function as a node does.
-func TestInRuntime(t *testing.T) {
+// TestIntegrationInRuntime runs the function as a node does.
+func TestIntegrationInRuntime(t *testing.T) {
 	t.Parallel()
 	node := interpreter(t)
 	code, runtime := install(t)

@@ -6,12 +6,12 @@ import (
 	"context"
 	"errors"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest"
 	"github.com/covey-dev/covey/plugins/runtime/command"
@@ -30,12 +30,7 @@ func TestMain(m *testing.M) {
 // function starts the runtime with the function.
 func function(t *testing.T) plugintest.Function {
 	t.Helper()
-	if _, err := exec.LookPath("pdftotext"); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("pdftotext is missing; install poppler-utils")
-		}
-		t.Skip("pdftotext is missing; install poppler-utils")
-	}
+	testenv.Program(t, "pdftotext")
 	code, err := filepath.Abs(".")
 	if err != nil {
 		t.Fatal(err)
@@ -61,7 +56,7 @@ func invoke(t *testing.T, f plugintest.Function, event []byte, attributes plugin
 	return string(reply.Body), nil
 }
 
-func TestTextOfPDF(t *testing.T) {
+func TestIntegrationTextOfPDF(t *testing.T) {
 	t.Parallel()
 	f := function(t)
 	event, err := os.ReadFile("testdata/two-pages.pdf")
@@ -94,7 +89,7 @@ func TestTextOfPDF(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoPDFHasATypedError(t *testing.T) {
+func TestIntegrationWhatIsNoPDFHasATypedError(t *testing.T) {
 	t.Parallel()
 	_, err := invoke(t, function(t), []byte("a quail"), nil)
 	var failed *plugins.FunctionError

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest"
 	"github.com/covey-dev/covey/plugins/runtime/python"
@@ -24,12 +25,7 @@ const interpreter = "/usr/bin/python3"
 func install(t *testing.T) string {
 	t.Helper()
 	probe := python.Probe(interpreter)
-	if out, err := exec.Command(probe[0], probe[1:]...).CombinedOutput(); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatalf("%v\n%s", err, out)
-		}
-		t.Skipf("needs Python 3.9: %v", err)
-	}
+	testenv.Program(t, probe[0], probe[1:]...)
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, python.Files()); err != nil {
 		t.Fatal(err)
@@ -37,8 +33,8 @@ func install(t *testing.T) string {
 	return dir
 }
 
-// TestUnits runs the example's own tests, as its author would.
-func TestUnits(t *testing.T) {
+// TestIntegrationUnits runs the example's own tests, as its author would.
+func TestIntegrationUnits(t *testing.T) {
 	t.Parallel()
 	cmd := exec.CommandContext(t.Context(), interpreter, "-B", "-m", "unittest")
 	cmd.Env = []string{"PYTHONPATH=" + filepath.Join(install(t), "lib")}
@@ -56,8 +52,8 @@ type sums struct {
 	Total    *sums
 }
 
-// TestLargeFile runs the function in its runtime with about as large a file as a call may have.
-func TestLargeFile(t *testing.T) {
+// TestIntegrationLargeFile runs the function in its runtime with about as large a file as a call may have.
+func TestIntegrationLargeFile(t *testing.T) {
 	t.Parallel()
 	file, want := generate(6<<20 - 100)
 	code, err := filepath.Abs(".")

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/plugintest"
@@ -63,27 +64,12 @@ func gone(t *testing.T, pid string) {
 	if err != nil || n <= 1 {
 		t.Fatalf("%q is no process", pid)
 	}
-	eventually(t, func() error {
+	testenv.Poll(t, func() error {
 		if err := syscall.Kill(n, 0); err == nil {
 			return fmt.Errorf("process %d is still there", n)
 		}
 		return nil
 	})
-}
-
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(patience); ; <-tick.C {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-	}
 }
 
 func TestInputAndOutput(t *testing.T) {

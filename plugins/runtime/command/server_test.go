@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/plugintest"
@@ -203,7 +204,7 @@ func TestServersThatHangUp(t *testing.T) {
 	if !errors.As(err, &failed) || failed.Type != "NoAnswer" || !failed.Unhandled || !strings.Contains(failed.Stack, "hanging up") {
 		t.Errorf("got %v, want an unhandled *FunctionError of type NoAnswer with what the server wrote", err)
 	}
-	eventually(t, func() error {
+	testenv.Poll(t, func() error {
 		lines, err := f.Logs("")
 		if err == nil && !slices.ContainsFunc(lines, func(l plugins.LogLine) bool { return l.Message == "listening" }) {
 			return fmt.Errorf("the lines are %+v", lines)

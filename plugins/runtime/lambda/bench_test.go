@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // settle waits until the process has done what it does before it is needed: until it uses the processor no more.
@@ -66,11 +68,11 @@ func programs(b *testing.B, run func(b *testing.B, code, handler string)) {
 		run(b, build(b, "github.com/covey-dev/covey/plugins/examples/lambda-conformance"), "")
 	})
 	b.Run("python", func(b *testing.B) {
-		need(b, "python3")
+		testenv.Program(b, "python3")
 		run(b, folder(b, "python"), "lambda_function.lambda_handler")
 	})
 	b.Run("node", func(b *testing.B) {
-		need(b, "node")
+		testenv.Program(b, "node")
 		run(b, folder(b, "node"), "index.handler")
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/plugintest"
 	"github.com/covey-dev/covey/plugins/runtime/lambda"
@@ -49,18 +50,6 @@ func target(t *testing.T, setup *covey.Setup, lacks ...plugintest.Capability) pl
 	return out
 }
 
-// need skips a test that needs a program which the machine lacks. Where everything is tested, nothing may lack.
-func need(t testing.TB, program string) {
-	t.Helper()
-	if _, err := exec.LookPath(program); err == nil {
-		return
-	}
-	if os.Getenv("CI") == "true" {
-		t.Fatalf("this machine has no %s", program)
-	}
-	t.Skipf("this machine has no %s", program)
-}
-
 // folder returns a folder of testdata as a package's.
 func folder(t testing.TB, name string) string {
 	t.Helper()
@@ -89,17 +78,17 @@ func TestGoConforms(t *testing.T) {
 	plugintest.Run(t, target(t, &covey.Setup{Code: code}))
 }
 
-func TestPythonConforms(t *testing.T) {
+func TestIntegrationPythonConforms(t *testing.T) {
 	t.Parallel()
-	need(t, "python3")
+	testenv.Program(t, "python3")
 	setup := &covey.Setup{Code: folder(t, "python"), Handler: "lambda_function.lambda_handler"}
 	// AWS's Python runtime does not stream either.
 	plugintest.Run(t, target(t, setup, plugintest.TellsReturnedErrors, plugintest.Streams))
 }
 
-func TestNodeConforms(t *testing.T) {
+func TestIntegrationNodeConforms(t *testing.T) {
 	t.Parallel()
-	need(t, "node")
+	testenv.Program(t, "node")
 	setup := &covey.Setup{
 		Code: folder(t, "node"), Handler: "index.handler",
 		Env: frame.Attributes{{Name: "AWS_EXECUTION_ENV", Value: "AWS_Lambda_nodejs20.x"}},

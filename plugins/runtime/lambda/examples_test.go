@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // example is the folder of an example as a package's.
@@ -32,9 +34,9 @@ func TestExampleInGo(t *testing.T) {
 	}
 }
 
-func TestExampleInPython(t *testing.T) {
+func TestIntegrationExampleInPython(t *testing.T) {
 	t.Parallel()
-	need(t, "python3")
+	testenv.Program(t, "python3")
 	b := startWith(t, setupOf(example(t, "lambda-python"), ""))
 	for body, want := range map[string]string{
 		"item,count,price\nnest,2,1.50\negg,12,0.20\nnest,1,1.40\n": `200 {"rows": 3, "items": [{"item": "egg", "count": 12, "total": "2.40"}, {"item": "nest", "count": 3, "total": "4.40"}]}`,
@@ -57,9 +59,9 @@ func TestExampleInPython(t *testing.T) {
 	}
 }
 
-func TestExampleInNode(t *testing.T) {
+func TestIntegrationExampleInNode(t *testing.T) {
 	t.Parallel()
-	need(t, "node")
+	testenv.Program(t, "node")
 	b := startWith(t, setupOf(example(t, "lambda-node"), "index.handler"))
 	reply, err := b.conn.Invoke(t.Context(), newCall("a", []byte(`{"queryStringParameters":{"count":"x"}}`)))
 	if err != nil {

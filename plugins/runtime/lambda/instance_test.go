@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
@@ -98,7 +99,7 @@ func (b *blank) lines(requestID string) []plugins.LogLine {
 // reported waits until all that a call left in the log is there.
 func (b *blank) reported(t testing.TB, requestID string) {
 	t.Helper()
-	eventually(t, func() error {
+	testenv.Poll(t, func() error {
 		if !strings.Contains(b.output.String(), `"REPORT RequestId: `+requestID+`\u0009`) {
 			return errors.New("no REPORT of " + requestID)
 		}
@@ -170,24 +171,6 @@ func write(t testing.TB, files map[string]string) string {
 	return code
 }
 
-// eventually polls check until it succeeds.
-func eventually(t testing.TB, check func() error) {
-	t.Helper()
-	deadline := time.Now().Add(patience)
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("gave up after %v: %v", patience, err)
-		}
-		<-tick.C
-	}
-}
-
 // puppet is an instance whose program does nothing: the test speaks to the Runtime API in its place.
 type puppet struct {
 	*blank
@@ -216,7 +199,7 @@ func startPuppet(t *testing.T, change func(*covey.Setup)) *puppet {
 	if err := p.conn.Setup(setup); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() error {
+	testenv.Poll(t, func() error {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			return err

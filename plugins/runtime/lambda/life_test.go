@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
@@ -31,14 +32,14 @@ var timeZero time.Time
 // pythonSetup is a package of one Python file.
 func pythonSetup(t testing.TB, source string, env ...string) *covey.Setup {
 	t.Helper()
-	need(t, "python3")
+	testenv.Program(t, "python3")
 	return setupOf(write(t, map[string]string{"app.py": source}), "app.handler", env...)
 }
 
 // nodeSetup is a package of one JavaScript file.
 func nodeSetup(t testing.TB, name, source string, env ...string) *covey.Setup {
 	t.Helper()
-	need(t, "node")
+	testenv.Program(t, "node")
 	return setupOf(write(t, map[string]string{name: source}), "app.handler", env...)
 }
 
@@ -63,7 +64,7 @@ func TestCallLeavesLambdasLines(t *testing.T) {
 	}
 }
 
-func TestOutputStandsBetweenACallsLines(t *testing.T) {
+func TestIntegrationOutputStandsBetweenACallsLines(t *testing.T) {
 	t.Parallel()
 	b := startWith(t, pythonSetup(t, `
 import sys
@@ -87,7 +88,7 @@ def handler(event, context):
 	}
 }
 
-func TestLinesInLambdasJSONFormatAreTranslated(t *testing.T) {
+func TestIntegrationLinesInLambdasJSONFormatAreTranslated(t *testing.T) {
 	t.Parallel()
 	b := startWith(t, pythonSetup(t, `
 import json, logging
@@ -125,7 +126,7 @@ def handler(event, context):
 	find(`{"level": "INFO", "nothing": "else"}`)
 }
 
-func TestTextFormatIsLeftAlone(t *testing.T) {
+func TestIntegrationTextFormatIsLeftAlone(t *testing.T) {
 	t.Parallel()
 	python := pythonSetup(t, "import logging\ndef handler(event, context):\n    logging.getLogger().warning('careful')\n", "AWS_LAMBDA_LOG_FORMAT=Text")
 	node := nodeSetup(t, "app.js", "exports.handler = async () => { console.warn('careful'); };", "AWS_LAMBDA_LOG_FORMAT=Text")
@@ -139,7 +140,7 @@ func TestTextFormatIsLeftAlone(t *testing.T) {
 	}
 }
 
-func TestExitDuringACallEndsTheInstance(t *testing.T) {
+func TestIntegrationExitDuringACallEndsTheInstance(t *testing.T) {
 	t.Parallel()
 	for source, want := range map[string]int{
 		"import sys\ndef handler(event, context):\n    sys.exit(7)\n":                                 7,
@@ -157,7 +158,7 @@ func TestExitDuringACallEndsTheInstance(t *testing.T) {
 	}
 }
 
-func TestExitBetweenCallsStartsTheProgramAgain(t *testing.T) {
+func TestIntegrationExitBetweenCallsStartsTheProgramAgain(t *testing.T) {
 	t.Parallel()
 	b := startWith(t, nodeSetup(t, "app.cjs", `
 exports.handler = (event, context, callback) => {
@@ -168,7 +169,7 @@ exports.handler = (event, context, callback) => {
 	seen := map[string]bool{}
 	for i := range 5 {
 		seen[string(b.invoke(t, fmt.Sprint("call-", i), []byte(`{"leave":true}`)))] = true
-		eventually(t, func() error {
+		testenv.Poll(t, func() error {
 			if n := strings.Count(b.output.String(), "exit status 3 between calls"); n < i+1 {
 				return fmt.Errorf("%d exits", n)
 			}
@@ -180,7 +181,7 @@ exports.handler = (event, context, callback) => {
 	}
 }
 
-func TestProgramThatLeavesByItselfEndsTheInstance(t *testing.T) {
+func TestIntegrationProgramThatLeavesByItselfEndsTheInstance(t *testing.T) {
 	t.Parallel()
 	b := startWith(t, pythonSetup(t, "import os, threading\nthreading.Timer(0.1, os._exit, [5]).start()\ndef handler(event, context):\n    pass\n"))
 	if _, err := b.conn.Ready(t.Context()); err != nil {
@@ -210,7 +211,7 @@ func TestExitDuringInitShowsWhatItSaid(t *testing.T) {
 	}
 }
 
-func TestInitErrorsOfOurClients(t *testing.T) {
+func TestIntegrationInitErrorsOfOurClients(t *testing.T) {
 	t.Parallel()
 	cases := map[string]struct {
 		setup         *covey.Setup
@@ -239,7 +240,7 @@ func TestInitErrorsOfOurClients(t *testing.T) {
 	}
 }
 
-func TestHandlersInJavaScript(t *testing.T) {
+func TestIntegrationHandlersInJavaScript(t *testing.T) {
 	t.Parallel()
 	cases := map[string]struct{ file, source, want string }{
 		"async":         {"app.mjs", "export const handler = async (e) => ({ n: e.n + 1 });", `{"n":2}`},
@@ -269,7 +270,7 @@ func TestHandlersInJavaScript(t *testing.T) {
 	}
 }
 
-func TestFailuresInJavaScript(t *testing.T) {
+func TestIntegrationFailuresInJavaScript(t *testing.T) {
 	t.Parallel()
 	cases := map[string]struct{ source, typ, message string }{
 		"callback":      {"exports.handler = (e, c, done) => done(new TypeError('x'));", "TypeError", "x"},
@@ -297,7 +298,7 @@ func TestFailuresInJavaScript(t *testing.T) {
 	}
 }
 
-func TestContextOfPython(t *testing.T) {
+func TestIntegrationContextOfPython(t *testing.T) {
 	t.Parallel()
 	b := startWith(t, pythonSetup(t, `
 import decimal, os
@@ -318,7 +319,7 @@ def handler(event, context):
 	}
 }
 
-func TestUsageOfTheProgramIsReported(t *testing.T) {
+func TestIntegrationUsageOfTheProgramIsReported(t *testing.T) {
 	t.Parallel()
 	b := startWith(t, pythonSetup(t, "def handler(event, context):\n    x = bytearray(b'x') * (64 << 20)\n    for i in range(1000000): pass\n    return len(x)\n"))
 	ctx := t.Context()
@@ -332,12 +333,12 @@ func TestUsageOfTheProgramIsReported(t *testing.T) {
 	}
 }
 
-func TestNobodyOutlivesTheHost(t *testing.T) {
+func TestIntegrationNobodyOutlivesTheHost(t *testing.T) {
 	t.Parallel()
 	b := startWith(t, pythonSetup(t, "import os\ndef handler(event, context):\n    return os.getpid()\n"))
 	pid := string(b.invoke(t, "a", nil))
 	_ = b.cmd.Process.Kill()
-	eventually(t, func() error {
+	testenv.Poll(t, func() error {
 		status, err := os.ReadFile(filepath.Join("/proc", pid, "stat"))
 		if err == nil && !strings.Contains(string(status), ") Z ") {
 			return fmt.Errorf("the program lives: %s", status)

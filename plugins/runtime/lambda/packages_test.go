@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
@@ -49,9 +50,9 @@ func TestBootstrapWithoutItsModeRuns(t *testing.T) {
 	}
 }
 
-func TestPreparedPythonModulesAreUsed(t *testing.T) {
+func TestIntegrationPreparedPythonModulesAreUsed(t *testing.T) {
 	t.Parallel()
-	need(t, "python3")
+	testenv.Program(t, "python3")
 	code := write(t, map[string]string{
 		"app.py":          "import pkg.part\ndef handler(event, context):\n    return pkg.part.VALUE\n",
 		"pkg/__init__.py": "", "pkg/part.py": "VALUE = 1\n", "broken.py": "def (:\n", "empty.txt": "",
@@ -74,10 +75,10 @@ func TestPreparedPythonModulesAreUsed(t *testing.T) {
 	}
 }
 
-func TestModulesOfLayersAreFound(t *testing.T) {
+func TestIntegrationModulesOfLayersAreFound(t *testing.T) {
 	t.Parallel()
-	need(t, "python3")
-	need(t, "node")
+	testenv.Program(t, "python3")
+	testenv.Program(t, "node")
 	code := write(t, map[string]string{
 		"app.py":                    "import shared\ndef handler(event, context):\n    return shared.NAME\n",
 		"app.js":                    "const shared = require('shared'); exports.handler = async () => shared.name;",
@@ -94,16 +95,11 @@ func TestModulesOfLayersAreFound(t *testing.T) {
 	}
 }
 
-// TestAWSClientForPython runs a package that contains AWS's own client, if one can be had: installed for the
-// machine's Python, or with pip's --target in the folder that the variable names.
-func TestAWSClientForPython(t *testing.T) {
+// The package brings AWS's own runtime interface client for Python.
+func TestIntegrationAWSClientForPython(t *testing.T) {
 	t.Parallel()
-	need(t, "python3")
-	from := os.Getenv("COVEY_TEST_AWSLAMBDARIC")
-	cmd := exec.CommandContext(t.Context(), "/usr/bin/env", "-i", "PATH=/usr/local/bin:/usr/bin:/bin", "PYTHONPATH="+from, "python3", "-c", "import awslambdaric, runtime_client")
-	if err := cmd.Run(); err != nil {
-		t.Skip("awslambdaric is not there; pip install --target FOLDER awslambdaric, and set COVEY_TEST_AWSLAMBDARIC to FOLDER")
-	}
+	testenv.Program(t, "python3")
+	from := testenv.Dependency(t, "awslambdaric")
 	setup := pythonSetup(t, `
 import logging, sys
 def handler(event, context):
@@ -131,14 +127,11 @@ def handler(event, context):
 	}
 }
 
-// TestAWSClientForJava runs a package for Java, if AWS's client and the library that handlers are written with are in the
-// folder that the variable names.
-func TestAWSClientForJava(t *testing.T) {
+// The package brings AWS's own runtime interface client for Java.
+func TestIntegrationAWSClientForJava(t *testing.T) {
 	t.Parallel()
-	from := os.Getenv("COVEY_TEST_LAMBDA_JAVA")
-	if _, err := exec.LookPath("javac"); from == "" || err != nil {
-		t.Skip("no javac, or COVEY_TEST_LAMBDA_JAVA does not name a folder with the jars of aws-lambda-java-runtime-interface-client")
-	}
+	testenv.Program(t, "javac")
+	from := testenv.Dependency(t, "lambda-java")
 	code := write(t, map[string]string{"example/Handler.java": `package example;
 import com.amazonaws.services.lambda.runtime.*;
 import java.util.Map;
@@ -168,9 +161,9 @@ public class Handler implements RequestHandler<Map<String, Object>, String> {
 	}
 }
 
-func TestAWSClientOfAPackageIsPreferred(t *testing.T) {
+func TestIntegrationAWSClientOfAPackageIsPreferred(t *testing.T) {
 	t.Parallel()
-	need(t, "node")
+	testenv.Program(t, "node")
 	// A stand-in with the official package's layout: the real one is compiled when it is installed.
 	setup := nodeSetup(t, "app.js", "exports.handler = async () => 'ours';")
 	bin := filepath.Join(setup.Code, "node_modules/aws-lambda-ric/bin")
@@ -203,9 +196,9 @@ const api = 'http://' + process.env.AWS_LAMBDA_RUNTIME_API + '/2018-06-01/runtim
 	}
 }
 
-func TestPythonTakesSeveralCallsAtOnce(t *testing.T) {
+func TestIntegrationPythonTakesSeveralCallsAtOnce(t *testing.T) {
 	t.Parallel()
-	need(t, "python3")
+	testenv.Program(t, "python3")
 	setup := pythonSetup(t, "import threading\nmet = threading.Barrier(8)\ndef handler(event, context):\n    met.wait()\n    return context.aws_request_id\n")
 	setup.Concurrency = 8
 	setup.Env = append(setup.Env, frame.Attribute{Name: "AWS_EXECUTION_ENV", Value: "AWS_Lambda_python3.11"})

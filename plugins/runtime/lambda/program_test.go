@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins/frame"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
@@ -77,11 +78,9 @@ func TestRuntimeIsToldInEitherVariable(t *testing.T) {
 	}
 }
 
-func TestJavaWithoutItsClientSaysWhatToAdd(t *testing.T) {
+func TestIntegrationJavaWithoutItsClientSaysWhatToAdd(t *testing.T) {
 	t.Parallel()
-	if _, err := interpreter("java"); err != nil {
-		t.Skip(err)
-	}
+	testenv.Program(t, "/usr/bin/java")
 	setup := &covey.Setup{Code: files(t, "example/Handler.class"), Handler: "example.Handler::handleRequest", Memory: 512 << 20}
 	_, err := choose(setup, t.TempDir())
 	if err == nil || !strings.Contains(err.Error(), "aws-lambda-java-runtime-interface-client") {

@@ -10,16 +10,16 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 )
 
 // js is a function of one CommonJS file.
 func js(text string) map[string]string { return map[string]string{"index.js": text} }
 
-// TestEventsAndAnswers covers what a handler gets for an input and what its value becomes.
-func TestEventsAndAnswers(t *testing.T) {
+// TestIntegrationEventsAndAnswers covers what a handler gets for an input and what its value becomes.
+func TestIntegrationEventsAndAnswers(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`
 		const kind = (v) => Buffer.isBuffer(v) ? 'bytes' : v === null ? 'null' : typeof v;
@@ -75,8 +75,8 @@ func TestEventsAndAnswers(t *testing.T) {
 	}
 }
 
-// TestErrors covers what becomes of what a handler throws.
-func TestErrors(t *testing.T) {
+// TestIntegrationErrors covers what becomes of what a handler throws.
+func TestIntegrationErrors(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`
 		const { CoveyError } = require('covey');
@@ -129,7 +129,7 @@ func TestErrors(t *testing.T) {
 	}
 }
 
-func TestCallbacks(t *testing.T) {
+func TestIntegrationCallbacks(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`exports.handler = (event, context, callback) => {
 		setTimeout(() => event.fail ? callback(new Error('told')) : callback(null, { n: event.n }), 1);
@@ -143,8 +143,8 @@ func TestCallbacks(t *testing.T) {
 	}
 }
 
-// TestErrorOutsideCallEndsProcess has code run wild after its call, while another call runs.
-func TestErrorOutsideCallEndsProcess(t *testing.T) {
+// TestIntegrationErrorOutsideCallEndsProcess has code run wild after its call, while another call runs.
+func TestIntegrationErrorOutsideCallEndsProcess(t *testing.T) {
 	t.Parallel()
 	for _, wild := range []string{`throw new Error('wild')`, `Promise.reject(new Error('wild'))`} {
 		i := start(t, js(`exports.handler = ({ wait }) => {
@@ -169,8 +169,8 @@ func TestErrorOutsideCallEndsProcess(t *testing.T) {
 	}
 }
 
-// TestFunctionMayCatchItself has a function with a handler of its own for what nobody caught.
-func TestFunctionMayCatchItself(t *testing.T) {
+// TestIntegrationFunctionMayCatchItself has a function with a handler of its own for what nobody caught.
+func TestIntegrationFunctionMayCatchItself(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`
 		let caught = 0;
@@ -182,7 +182,7 @@ func TestFunctionMayCatchItself(t *testing.T) {
 	}
 }
 
-func TestStreams(t *testing.T) {
+func TestIntegrationStreams(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`
 		const { Readable } = require('stream');
@@ -218,9 +218,9 @@ func TestStreams(t *testing.T) {
 	}
 }
 
-// TestStreamIsPaced reads nothing of an endless stream: the function may run ahead by the window, no more, and
+// TestIntegrationStreamIsPaced reads nothing of an endless stream: the function may run ahead by the window, no more, and
 // stops when the reader goes away.
-func TestStreamIsPaced(t *testing.T) {
+func TestIntegrationStreamIsPaced(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`
 		let made = 0, ended = false, aborted = false;
@@ -261,7 +261,7 @@ func TestStreamIsPaced(t *testing.T) {
 	}
 	_ = reply.Stream.Close()
 	reply.Release()
-	eventually(t, func() error {
+	testenv.Poll(t, func() error {
 		if s := watch(); !s.Ended || !s.Aborted {
 			return fmt.Errorf("the function goes on: %+v", s)
 		}
@@ -269,7 +269,7 @@ func TestStreamIsPaced(t *testing.T) {
 	})
 }
 
-func TestLargeBodies(t *testing.T) {
+func TestIntegrationLargeBodies(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`exports.handler = (event, context) => context.payload;`))
 	for _, size := range []int{1, 16 << 10, 64 << 10, 1<<20 - 1, 1 << 20, 1<<20 + 1, 6 << 20} {
@@ -285,21 +285,5 @@ func TestLargeBodies(t *testing.T) {
 			})
 		}
 		wg.Wait()
-	}
-}
-
-// eventually polls check until it succeeds.
-func eventually(t testing.TB, check func() error) {
-	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(patience); ; <-tick.C {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"testing/fstest"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest"
 	"github.com/covey-dev/covey/plugins/runtime/nodejs"
@@ -17,6 +18,7 @@ import (
 // interpreter finds Node.js, or skips the test; in CI it must be there. COVEY_TEST_NODE names another one to test with.
 func interpreter(t testing.TB) string {
 	t.Helper()
+	testenv.Integration(t)
 	candidates := nodejs.Interpreters()
 	if other := os.Getenv("COVEY_TEST_NODE"); other != "" {
 		candidates = []string{other}
@@ -26,10 +28,7 @@ func interpreter(t testing.TB) string {
 			return path
 		}
 	}
-	if os.Getenv("CI") == "true" {
-		t.Fatal("no Node.js of version 18 or newer")
-	}
-	t.Skip("no Node.js of version 18 or newer")
+	testenv.Missing(t, "Node.js 18 or newer")
 	return ""
 }
 
@@ -58,7 +57,7 @@ func process(t testing.TB, code string) plugintest.Process {
 	return plugintest.Process{Command: nodejs.Command(interpreter(t), install(t)), Setup: &plugins.Setup{Code: path}}
 }
 
-func TestConformance(t *testing.T) {
+func TestIntegrationConformance(t *testing.T) {
 	t.Parallel()
 	for _, form := range []string{"cjs", "esm"} {
 		t.Run(form, func(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/nodejs"
@@ -22,8 +23,8 @@ import (
 	"github.com/hashicorp/go-plugin"
 )
 
-// TestHandlersAreFound covers the forms in which a function's code may come, with the SDK and without.
-func TestHandlersAreFound(t *testing.T) {
+// TestIntegrationHandlersAreFound covers the forms in which a function's code may come, with the SDK and without.
+func TestIntegrationHandlersAreFound(t *testing.T) {
 	t.Parallel()
 	const script, module = `const { log } = require('covey'); exports.handler = () => typeof log.info;`,
 		`import covey, { log } from 'covey'; export const handler = () => covey.log === log && typeof log.info;`
@@ -71,8 +72,8 @@ func TestHandlersAreFound(t *testing.T) {
 	}
 }
 
-// TestSDKIsFoundBesideTheRuntime has the code beside the runtime, as the sandbox does.
-func TestSDKIsFoundBesideTheRuntime(t *testing.T) {
+// TestIntegrationSDKIsFoundBesideTheRuntime has the code beside the runtime, as the sandbox does.
+func TestIntegrationSDKIsFoundBesideTheRuntime(t *testing.T) {
 	t.Parallel()
 	dir := install(t)
 	code := filepath.Join(filepath.Dir(dir), "task")
@@ -87,7 +88,7 @@ func TestSDKIsFoundBesideTheRuntime(t *testing.T) {
 	}
 }
 
-func TestFailedStartSaysWhy(t *testing.T) {
+func TestIntegrationFailedStartSaysWhy(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name, handler, kind, message, stack string
@@ -127,8 +128,8 @@ func TestFailedStartSaysWhy(t *testing.T) {
 	}
 }
 
-// TestLogLinesKnowTheirCall has two calls at once print in turns, with every means of printing.
-func TestLogLinesKnowTheirCall(t *testing.T) {
+// TestIntegrationLogLinesKnowTheirCall has two calls at once print in turns, with every means of printing.
+func TestIntegrationLogLinesKnowTheirCall(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`
 		const covey = require('covey');
@@ -187,8 +188,8 @@ func TestLogLinesKnowTheirCall(t *testing.T) {
 	}
 }
 
-// TestAttach lets go-plugin attach to a running instance.
-func TestAttach(t *testing.T) {
+// TestIntegrationAttach lets go-plugin attach to a running instance.
+func TestIntegrationAttach(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`
 		const { CoveyError } = require('covey');
@@ -243,8 +244,8 @@ func TestAttach(t *testing.T) {
 	}
 }
 
-// TestUnknownPlugin asks an unchanged go-plugin client for what the process has not.
-func TestUnknownPlugin(t *testing.T) {
+// TestIntegrationUnknownPlugin asks an unchanged go-plugin client for what the process has not.
+func TestIntegrationUnknownPlugin(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`exports.handler = () => 1;`))
 	line, err := bufio.NewReader(i.stdout).ReadString('\n')
@@ -271,8 +272,8 @@ type unixAddr string
 func (a unixAddr) Network() string { return "unix" }
 func (a unixAddr) String() string  { return string(a) }
 
-// TestDrainFinishesCalls drains while calls run and one has a large answer to send.
-func TestDrainFinishesCalls(t *testing.T) {
+// TestIntegrationDrainFinishesCalls drains while calls run and one has a large answer to send.
+func TestIntegrationDrainFinishesCalls(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`exports.handler = ({ n }) => new Promise((r) => setTimeout(r, 30, Buffer.alloc(n)));`))
 	if _, _, err := i.invoke(t, plugins.Call{Body: []byte(`{"n":1}`)}); err != nil {
@@ -287,7 +288,7 @@ func TestDrainFinishesCalls(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, func() error {
+	testenv.Poll(t, func() error {
 		if i.conn.InFlight() < 2 {
 			return errors.New("the calls have not begun")
 		}
@@ -302,8 +303,8 @@ func TestDrainFinishesCalls(t *testing.T) {
 	}
 }
 
-// TestBlankEnds covers the ends of a process that never became a function.
-func TestBlankEnds(t *testing.T) {
+// TestIntegrationBlankEnds covers the ends of a process that never became a function.
+func TestIntegrationBlankEnds(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*instance){
 		"connection closed": func(i *instance) { _ = i.conn.Close() },
@@ -320,7 +321,7 @@ func TestBlankEnds(t *testing.T) {
 	}
 }
 
-func TestRefusesToRunByHand(t *testing.T) {
+func TestIntegrationRefusesToRunByHand(t *testing.T) {
 	t.Parallel()
 	args := nodejs.Command(interpreter(t), install(t))
 	for _, c := range []struct {
@@ -336,8 +337,8 @@ func TestRefusesToRunByHand(t *testing.T) {
 	}
 }
 
-// TestDataPlaneIsNotInherited has the function start a program.
-func TestDataPlaneIsNotInherited(t *testing.T) {
+// TestIntegrationDataPlaneIsNotInherited has the function start a program.
+func TestIntegrationDataPlaneIsNotInherited(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`
 		const { execFileSync, spawnSync } = require('child_process');
@@ -349,8 +350,8 @@ func TestDataPlaneIsNotInherited(t *testing.T) {
 	}
 }
 
-// TestEnvironment covers variables that mean something to Node itself.
-func TestEnvironment(t *testing.T) {
+// TestIntegrationEnvironment covers variables that mean something to Node itself.
+func TestIntegrationEnvironment(t *testing.T) {
 	t.Parallel()
 	i := blank(t, plugins.ConnConfig{})
 	lib := folder(t, map[string]string{"shared.js": `exports.value = 'from NODE_PATH';`})
@@ -365,8 +366,8 @@ func TestEnvironment(t *testing.T) {
 	}
 }
 
-// TestPreparing fills a cache and serves from it, read-only and empty.
-func TestPreparing(t *testing.T) {
+// TestIntegrationPreparing fills a cache and serves from it, read-only and empty.
+func TestIntegrationPreparing(t *testing.T) {
 	t.Parallel()
 	code := folder(t, map[string]string{
 		"index.js": `let n = 0; exports.handler = async () => (await import('./part.mjs')).kind + ++n; exports.other = () => { ` + strings.Repeat("n++; ", 1000) + `};`,
@@ -395,7 +396,7 @@ func TestPreparing(t *testing.T) {
 	}
 }
 
-func TestStatsSayWhatACallTook(t *testing.T) {
+func TestIntegrationStatsSayWhatACallTook(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`
 		const until = Date.now() + 20; while (Date.now() < until);
@@ -412,8 +413,8 @@ func TestStatsSayWhatACallTook(t *testing.T) {
 	}
 }
 
-// TestHostCalls covers what the conformance suite does not: kinds of bodies, large ones, cancellation, and the stub.
-func TestHostCalls(t *testing.T) {
+// TestIntegrationHostCalls covers what the conformance suite does not: kinds of bodies, large ones, cancellation, and the stub.
+func TestIntegrationHostCalls(t *testing.T) {
 	t.Parallel()
 	cancelled := make(chan struct{})
 	i := blank(t, plugins.ConnConfig{Host: func(ctx context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {

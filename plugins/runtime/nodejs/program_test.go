@@ -16,8 +16,8 @@ import (
 	"github.com/covey-dev/covey/plugins/runtime/nodejs"
 )
 
-// TestProgram runs the tests of the program's own parts, which are in JavaScript.
-func TestProgram(t *testing.T) {
+// TestIntegrationProgram runs the tests of the program's own parts, which are in JavaScript.
+func TestIntegrationProgram(t *testing.T) {
 	t.Parallel()
 	path := interpreter(t)
 	dir := filepath.Join(filepath.Dir(install(t)), "test")
@@ -99,8 +99,8 @@ func gobRequests(t *testing.T) string {
 	return hex.EncodeToString(b.Bytes())
 }
 
-// TestGobAnswers reads with encoding/gob what the program writes.
-func TestGobAnswers(t *testing.T) {
+// TestIntegrationGobAnswers reads with encoding/gob what the program writes.
+func TestIntegrationGobAnswers(t *testing.T) {
 	t.Parallel()
 	cmd := exec.Command(interpreter(t), "-e", `
 		const { Writer } = require('./gob.js'), w = new Writer(), long = Buffer.alloc(1000, 'x');
@@ -131,7 +131,7 @@ func TestGobAnswers(t *testing.T) {
 	}
 }
 
-func TestProbeTellsVersions(t *testing.T) {
+func TestIntegrationProbeTellsVersions(t *testing.T) {
 	t.Parallel()
 	probe := nodejs.Probe(interpreter(t))
 	out, err := exec.Command(probe[0], probe[1:]...).Output()

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/python"
@@ -153,25 +154,7 @@ func want(t *testing.T, r reply, body string) {
 	}
 }
 
-// eventually polls check until it succeeds.
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	deadline := time.Now().Add(patience)
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("gave up after %v: %v", patience, err)
-		}
-		<-tick.C
-	}
-}
-
-func TestEventIsWhatTheContentTypeSays(t *testing.T) {
+func TestIntegrationEventIsWhatTheContentTypeSays(t *testing.T) {
 	t.Parallel()
 	f := become(t, "main.describe", nil, nil)
 	for _, c := range []struct{ contentType, payload, typ, repr string }{
@@ -200,7 +183,7 @@ func TestEventIsWhatTheContentTypeSays(t *testing.T) {
 	}
 }
 
-func TestRawHandlerGetsBytes(t *testing.T) {
+func TestIntegrationRawHandlerGetsBytes(t *testing.T) {
 	t.Parallel()
 	f := become(t, "main.describe_raw", nil, nil)
 	want(t, f.must(`{"a":1}`), `{"type":"bytes","repr":"b'{\"a\":1}'","payload":"{\"a\":1}"}`)
@@ -210,7 +193,7 @@ func TestRawHandlerGetsBytes(t *testing.T) {
 	}
 }
 
-func TestAnswersBecomeBytes(t *testing.T) {
+func TestIntegrationAnswersBecomeBytes(t *testing.T) {
 	t.Parallel()
 	f := become(t, "main.answers", nil, nil)
 	for _, c := range []struct{ kind, body, contentType string }{
@@ -236,7 +219,7 @@ func TestAnswersBecomeBytes(t *testing.T) {
 	}
 }
 
-func TestAnswerCarriesStatusAndAttributes(t *testing.T) {
+func TestIntegrationAnswerCarriesStatusAndAttributes(t *testing.T) {
 	t.Parallel()
 	r := become(t, "main.beside", nil, nil).must("null")
 	if r.ContentType != "text/html" || r.Status != 201 || r.Attributes.Get("Location") != "/nest" || r.body != "<p>" {
@@ -247,7 +230,7 @@ func TestAnswerCarriesStatusAndAttributes(t *testing.T) {
 	}
 }
 
-func TestGeneratorStreamsValues(t *testing.T) {
+func TestIntegrationGeneratorStreamsValues(t *testing.T) {
 	t.Parallel()
 	r := become(t, "main.objects", nil, nil).must("null")
 	want(t, r, "{\"n\":1}\ntext\nbytes")
@@ -259,8 +242,8 @@ func TestGeneratorStreamsValues(t *testing.T) {
 	}
 }
 
-// TestStreamIsPacedAndClosed checks that a generator does not run ahead of its reader, and learns when that is gone.
-func TestStreamIsPacedAndClosed(t *testing.T) {
+// TestIntegrationStreamIsPacedAndClosed checks that a generator does not run ahead of its reader, and learns when that is gone.
+func TestIntegrationStreamIsPacedAndClosed(t *testing.T) {
 	t.Parallel()
 	for handler, closed := range map[string]string{"main.endless_or_state": "sync", "main.endless_async": "async"} {
 		t.Run(closed, func(t *testing.T) {
@@ -287,12 +270,12 @@ func TestStreamIsPacedAndClosed(t *testing.T) {
 			}
 			_ = answer.Stream.Close()
 			answer.Release()
-			eventually(t, func() error { return produced(`"closed":["` + closed + `"]`) })
+			testenv.Poll(t, func() error { return produced(`"closed":["` + closed + `"]`) })
 		})
 	}
 }
 
-func TestUnhandledErrorShowsTheHandlersTraceback(t *testing.T) {
+func TestIntegrationUnhandledErrorShowsTheHandlersTraceback(t *testing.T) {
 	t.Parallel()
 	f := become(t, "main.deep", nil, nil)
 	_, err := f.invoke(t.Context(), "", "null")
@@ -305,7 +288,7 @@ func TestUnhandledErrorShowsTheHandlersTraceback(t *testing.T) {
 	}
 }
 
-func TestInitFailureIsShown(t *testing.T) {
+func TestIntegrationInitFailureIsShown(t *testing.T) {
 	t.Parallel()
 	for handler, texts := range map[string][2]string{
 		"broken.handler":    {"SyntaxError", "def handler(event, context)"},
@@ -334,18 +317,18 @@ func TestInitFailureIsShown(t *testing.T) {
 	}
 }
 
-func TestModuleInFolder(t *testing.T) {
+func TestIntegrationModuleInFolder(t *testing.T) {
 	t.Parallel()
 	want(t, become(t, "tools/deep.handler", nil, nil).must("null"), `{"name":"tools.deep"}`)
 }
 
-func TestHandlerRunsOnTheMainThread(t *testing.T) {
+func TestIntegrationHandlerRunsOnTheMainThread(t *testing.T) {
 	t.Parallel()
 	want(t, become(t, "main.where", nil, nil).must("null"), `{"thread":true,"twigs":12,"covey":false}`)
 	want(t, become(t, "main.instance", nil, nil).must("null"), `{"main":true}`)
 }
 
-func TestPrintsLeaveBeforeTheAnswer(t *testing.T) {
+func TestIntegrationPrintsLeaveBeforeTheAnswer(t *testing.T) {
 	t.Parallel()
 	f := become(t, "main.prints", nil, nil)
 	f.must("1")
@@ -353,7 +336,7 @@ func TestPrintsLeaveBeforeTheAnswer(t *testing.T) {
 	if _, err := io.ReadFull(f.stdout, got); err != nil || string(got) != "out 1\nno newline" {
 		t.Errorf("got %q, %v", got, err)
 	}
-	eventually(t, func() error {
+	testenv.Poll(t, func() error {
 		if s := f.stderr.String(); s != "err 1\n" {
 			return fmt.Errorf("standard error %q", s)
 		}
@@ -361,12 +344,12 @@ func TestPrintsLeaveBeforeTheAnswer(t *testing.T) {
 	})
 }
 
-func TestLoggingWritesTheNodesLines(t *testing.T) {
+func TestIntegrationLoggingWritesTheNodesLines(t *testing.T) {
 	t.Parallel()
 	f := become(t, "main.logs", nil, nil)
 	f.must("null")
 	var lines []plugins.LogLine
-	eventually(t, func() error {
+	testenv.Poll(t, func() error {
 		lines = lines[:0]
 		long := 0
 		for line := range strings.Lines(f.stderr.String()) {
@@ -390,12 +373,12 @@ func TestLoggingWritesTheNodesLines(t *testing.T) {
 	}
 }
 
-func TestChildrenDoNotInheritTheDataPlane(t *testing.T) {
+func TestIntegrationChildrenDoNotInheritTheDataPlane(t *testing.T) {
 	t.Parallel()
 	want(t, become(t, "main.inherited", nil, nil).must("null"), "closed")
 }
 
-func TestExitStatusOfAHandlerIsTheProcesses(t *testing.T) {
+func TestIntegrationExitStatusOfAHandlerIsTheProcesses(t *testing.T) {
 	t.Parallel()
 	f := become(t, "main.exits", nil, nil)
 	_, err := f.invoke(t.Context(), "application/json", "3")
@@ -409,8 +392,8 @@ func TestExitStatusOfAHandlerIsTheProcesses(t *testing.T) {
 	}
 }
 
-// TestCallsWaitForTheirTurn sends more calls than the function takes at once.
-func TestCallsWaitForTheirTurn(t *testing.T) {
+// TestIntegrationCallsWaitForTheirTurn sends more calls than the function takes at once.
+func TestIntegrationCallsWaitForTheirTurn(t *testing.T) {
 	t.Parallel()
 	f := become(t, "main.slow", nil, nil)
 	var wg sync.WaitGroup
@@ -427,7 +410,7 @@ func TestCallsWaitForTheirTurn(t *testing.T) {
 	wg.Wait()
 }
 
-func TestHandlersThatTurnOutToBeAsync(t *testing.T) {
+func TestIntegrationHandlersThatTurnOutToBeAsync(t *testing.T) {
 	t.Parallel()
 	want(t, become(t, "main.hidden", nil, nil).must("null"), `{"id":"call-1","main":false}`)
 	want(t, become(t, "main.hidden_stream", nil, nil).must("null"), "{\"n\":0}\n{\"n\":1}\n{\"n\":2}\n")
@@ -445,7 +428,7 @@ func testCancelled(t *testing.T, handler string, host plugins.HostHandler, state
 	if _, err := f.invoke(ctx, "", "null"); !errors.Is(err, context.Canceled) {
 		t.Fatalf("got %v", err)
 	}
-	eventually(t, func() error {
+	testenv.Poll(t, func() error {
 		if r := f.must(`"state"`); r.body != state {
 			return fmt.Errorf("got %s", r.body)
 		}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/plugintest"
@@ -21,12 +22,7 @@ const interpreter = "/usr/bin/python3"
 func needPython(t testing.TB) {
 	t.Helper()
 	probe := python.Probe(interpreter)
-	if out, err := exec.Command(probe[0], probe[1:]...).CombinedOutput(); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatalf("%s: %v\n%s", interpreter, err, out)
-		}
-		t.Skipf("needs Python 3.9 at %s: %v", interpreter, err)
-	}
+	testenv.Program(t, probe[0], probe[1:]...)
 }
 
 // installed is the folder with the runtime, which all tests of this package share.
@@ -77,14 +73,14 @@ func target(t *testing.T, folder, handler string) plugintest.Target {
 	})
 }
 
-// TestConformance runs the whole suite against a function with plain handlers.
-func TestConformance(t *testing.T) {
+// TestIntegrationConformance runs the whole suite against a function with plain handlers.
+func TestIntegrationConformance(t *testing.T) {
 	t.Parallel()
 	plugintest.Run(t, target(t, "conformance", ""))
 }
 
-// TestConformanceOfAsyncHandlers runs it against one with an async handler.
-func TestConformanceOfAsyncHandlers(t *testing.T) {
+// TestIntegrationConformanceOfAsyncHandlers runs it against one with an async handler.
+func TestIntegrationConformanceOfAsyncHandlers(t *testing.T) {
 	t.Parallel()
 	plugintest.Run(t, target(t, "conformance", "coroutine.handler"))
 }

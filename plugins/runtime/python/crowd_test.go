@@ -15,9 +15,9 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// TestCrowd has many callers do everything at once: small and large bodies, streams that are read or given up, host
+// TestIntegrationCrowd has many callers do everything at once: small and large bodies, streams that are read or given up, host
 // calls, failures, and calls that are cancelled while they run.
-func TestCrowd(t *testing.T) {
+func TestIntegrationCrowd(t *testing.T) {
 	t.Parallel()
 	for _, handler := range []string{"mixed.handler", "mixed.coroutine"} {
 		for _, concurrency := range []int{1, 8} {

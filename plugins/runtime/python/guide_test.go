@@ -12,9 +12,9 @@ import (
 	"github.com/covey-dev/covey/plugins/plugintest"
 )
 
-// TestGuideRuns runs every program of the guide's part on Python: the handlers in the runtime, and the unit test
+// TestIntegrationGuideRuns runs every program of the guide's part on Python: the handlers in the runtime, and the unit test
 // against the first of them.
-func TestGuideRuns(t *testing.T) {
+func TestIntegrationGuideRuns(t *testing.T) {
 	t.Parallel()
 	guide, err := os.ReadFile("../../../docs/functions/python.md")
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/python"
@@ -39,7 +40,7 @@ func (f *function) ended() (int, string) {
 // exit status tells.
 func (f *function) drain() { _ = f.conn.Drain() }
 
-func TestProbeAndInterpreters(t *testing.T) {
+func TestIntegrationProbeAndInterpreters(t *testing.T) {
 	t.Parallel()
 	needPython(t)
 	for _, path := range python.Interpreters() {
@@ -54,7 +55,7 @@ func TestProbeAndInterpreters(t *testing.T) {
 	}
 }
 
-func TestDrainEndsTheProcessAfterItsCalls(t *testing.T) {
+func TestIntegrationDrainEndsTheProcessAfterItsCalls(t *testing.T) {
 	t.Parallel()
 	for _, handler := range []string{"main.host", "main.host_thread"} {
 		t.Run(handler, func(t *testing.T) {
@@ -84,7 +85,7 @@ func TestDrainEndsTheProcessAfterItsCalls(t *testing.T) {
 					r.Release()
 				})
 			}
-			eventually(t, func() error {
+			testenv.Poll(t, func() error {
 				if n := started.Load(); n != 2 {
 					return fmt.Errorf("%d calls have begun", n)
 				}
@@ -100,7 +101,7 @@ func TestDrainEndsTheProcessAfterItsCalls(t *testing.T) {
 	}
 }
 
-func TestIdleProcessIsDrained(t *testing.T) {
+func TestIntegrationIdleProcessIsDrained(t *testing.T) {
 	t.Parallel()
 	for _, handler := range []string{"main.slow", "main.hidden", "main.instance"} {
 		f := become(t, handler, nil, nil)
@@ -113,7 +114,7 @@ func TestIdleProcessIsDrained(t *testing.T) {
 	}
 }
 
-func TestEndOfStreamEndsTheProcessAtOnce(t *testing.T) {
+func TestIntegrationEndOfStreamEndsTheProcessAtOnce(t *testing.T) {
 	t.Parallel()
 	for _, handler := range []string{"main.slow", "main.hidden_wait", "main.endless_async"} {
 		f := become(t, handler, nil, nil)
@@ -135,7 +136,7 @@ func TestEndOfStreamEndsTheProcessAtOnce(t *testing.T) {
 	}
 }
 
-func TestBlankEndsWhenNobodyNeedsIt(t *testing.T) {
+func TestIntegrationBlankEndsWhenNobodyNeedsIt(t *testing.T) {
 	t.Parallel()
 	b := startBlank(t, install(t))
 	defer b.stop()
@@ -147,7 +148,7 @@ func TestBlankEndsWhenNobodyNeedsIt(t *testing.T) {
 	}
 }
 
-func TestProcessWithoutDataPlaneSaysSo(t *testing.T) {
+func TestIntegrationProcessWithoutDataPlaneSaysSo(t *testing.T) {
 	t.Parallel()
 	command := python.Command(interpreter, install(t))
 	out, err := exec.Command(command[0], command[1:]...).CombinedOutput()
@@ -157,8 +158,8 @@ func TestProcessWithoutDataPlaneSaysSo(t *testing.T) {
 	}
 }
 
-// TestMalformedFramesEndTheProcess sends what no honest node sends.
-func TestMalformedFramesEndTheProcess(t *testing.T) {
+// TestIntegrationMalformedFramesEndTheProcess sends what no honest node sends.
+func TestIntegrationMalformedFramesEndTheProcess(t *testing.T) {
 	t.Parallel()
 	header := func(h frame.Header, rest string) string { return string(h.AppendTo(nil)) + rest }
 	for name, bytes := range map[string]string{
@@ -208,7 +209,7 @@ func otherFunction(_ context.Context, call *plugins.HostCall) (*plugins.HostRepl
 	return reply, nil
 }
 
-func TestHostCallsFromEverywhere(t *testing.T) {
+func TestIntegrationHostCallsFromEverywhere(t *testing.T) {
 	t.Parallel()
 	for _, handler := range []string{"main.host", "main.host_blocking", "main.host_thread"} {
 		t.Run(handler, func(t *testing.T) {
@@ -223,7 +224,7 @@ func TestHostCallsFromEverywhere(t *testing.T) {
 	want(t, become(t, "main.host_own_loop", otherFunction, nil).must("null"), `{"n":9}`)
 }
 
-func TestHostCallsDuringInit(t *testing.T) {
+func TestIntegrationHostCallsDuringInit(t *testing.T) {
 	t.Parallel()
 	f := become(t, "eager.handler", otherFunctionOnce, nil)
 	want(t, f.must("null"), `{"early":{"for":"eager"},"threaded":[{"for":"thread"}]}`)
@@ -234,7 +235,7 @@ func otherFunctionOnce(_ context.Context, call *plugins.HostCall) (*plugins.Host
 	return &plugins.HostReply{Body: append([]byte(nil), call.Body...)}, nil
 }
 
-func TestHostCallEndsWithItsCall(t *testing.T) {
+func TestIntegrationHostCallEndsWithItsCall(t *testing.T) {
 	t.Parallel()
 	testCancelled(t, "main.waits_for_host", func(ctx context.Context, _ *plugins.HostCall) (*plugins.HostReply, error) {
 		<-ctx.Done()
@@ -242,8 +243,8 @@ func TestHostCallEndsWithItsCall(t *testing.T) {
 	}, `["Cancelled"]`)
 }
 
-// TestPreparedBytecodeIsUsed changes the code behind a cache's back, which a node never does, to see which is run.
-func TestPreparedBytecodeIsUsed(t *testing.T) {
+// TestIntegrationPreparedBytecodeIsUsed changes the code behind a cache's back, which a node never does, to see which is run.
+func TestIntegrationPreparedBytecodeIsUsed(t *testing.T) {
 	t.Parallel()
 	dir := install(t)
 	code := t.TempDir()
@@ -271,7 +272,7 @@ func TestPreparedBytecodeIsUsed(t *testing.T) {
 	}
 }
 
-func TestGoPluginAttaches(t *testing.T) {
+func TestIntegrationGoPluginAttaches(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ handler, payload, output, failure string }{
 		{"main.slow", "0", "slept", `"x"`},
@@ -321,8 +322,8 @@ func TestGoPluginAttaches(t *testing.T) {
 	}
 }
 
-// TestGoPluginCarriesLargeValues needs yamux's windows in both directions.
-func TestGoPluginCarriesLargeValues(t *testing.T) {
+// TestIntegrationGoPluginCarriesLargeValues needs yamux's windows in both directions.
+func TestIntegrationGoPluginCarriesLargeValues(t *testing.T) {
 	t.Parallel()
 	f := become(t, "main.describe_raw", nil, nil)
 	a, err := plugins.Attach(t.Context(), plugins.AttachConfig{Process: f, Stdout: f.stdout, TempDir: t.TempDir()})

@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// TestAsyncioHasTLS checks that asyncio finds ssl although a blank loads the one without the other.
-func TestAsyncioHasTLS(t *testing.T) {
+// TestIntegrationAsyncioHasTLS checks that asyncio finds ssl although a blank loads the one without the other.
+func TestIntegrationAsyncioHasTLS(t *testing.T) {
 	t.Parallel()
 	certificate, key := selfSigned(t)
 	f := become(t, "tls.handler", nil, nil)

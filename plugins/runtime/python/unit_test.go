@@ -45,8 +45,8 @@ func golden() map[string][]byte {
 	}
 }
 
-// TestUnits runs the tests that are written in Python, against the files as a node unpacks them.
-func TestUnits(t *testing.T) {
+// TestIntegrationUnits runs the tests that are written in Python, against the files as a node unpacks them.
+func TestIntegrationUnits(t *testing.T) {
 	t.Parallel()
 	dir := install(t)
 	messages := make(map[string]string)

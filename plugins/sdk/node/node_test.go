@@ -7,19 +7,14 @@ import (
 	"testing"
 	"testing/fstest"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins/sdk/node"
 )
 
-// TestSDK runs the SDK's tests with it installed as npm would. The SDK inside of a function is tested with the runtime.
-func TestSDK(t *testing.T) {
+// TestIntegrationSDK runs the SDK's tests with it installed as npm would. The SDK inside of a function is tested with the runtime.
+func TestIntegrationSDK(t *testing.T) {
 	t.Parallel()
-	interpreter, err := exec.LookPath("node")
-	if err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("no Node.js")
-		}
-		t.Skip("no Node.js")
-	}
+	interpreter := testenv.Program(t, "node")
 	dir := t.TempDir()
 	if err := os.CopyFS(filepath.Join(dir, "node_modules"), node.Files()); err != nil {
 		t.Fatal(err)

@@ -2,26 +2,21 @@ package python_test
 
 import (
 	"io/fs"
-	"os"
 	"os/exec"
 	"strings"
 	"testing"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins/sdk/python"
 )
 
 // interpreter is the Python that Debian installs.
 const interpreter = "/usr/bin/python3"
 
-// TestUnits runs the SDK's own tests, which are written in Python.
-func TestUnits(t *testing.T) {
+// TestIntegrationUnits runs the SDK's own tests, which are written in Python.
+func TestIntegrationUnits(t *testing.T) {
 	t.Parallel()
-	if _, err := os.Stat(interpreter); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(err)
-		}
-		t.Skipf("needs Python: %v", err)
-	}
+	testenv.Program(t, interpreter)
 	cmd := exec.CommandContext(t.Context(), interpreter, "-S", "-B", "-W", "error", "-m", "unittest", "discover", "-s", "tests")
 	cmd.Env = []string{}
 	out, err := cmd.CombinedOutput()

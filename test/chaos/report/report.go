@@ -3,7 +3,7 @@
 package report
 
 // SocketVariable names the environment variable with the path of the test's socket.
-const SocketVariable = "STORM_SOCKET"
+const SocketVariable = "CHAOS_SOCKET"
 
 // Call is one call of a function.
 type Call struct {

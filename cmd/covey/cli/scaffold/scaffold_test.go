@@ -12,6 +12,7 @@ import (
 
 	"github.com/covey-dev/covey/cmd/covey/cli/build"
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 func TestThereIsATemplateForEachRuntime(t *testing.T) {
@@ -23,18 +24,6 @@ func TestThereIsATemplateForEachRuntime(t *testing.T) {
 	if !slices.Equal(names, manifest.Runtimes()) {
 		t.Errorf("templates for %v", names)
 	}
-}
-
-// need skips on a machine without a program, but not where all must run.
-func need(t *testing.T, program string) {
-	t.Helper()
-	if _, err := exec.LookPath(program); err == nil {
-		return
-	}
-	if os.Getenv("CI") != "" {
-		t.Fatalf("%s is not installed", program)
-	}
-	t.Skipf("%s is not installed", program)
 }
 
 // workspace lets a new module find the SDK in this repository, where a user's
@@ -53,12 +42,12 @@ func workspace(t *testing.T, dir string) string {
 	return file
 }
 
-func TestEachTemplatePassesItsOwnTestAndCanBeDeployed(t *testing.T) {
+func TestIntegrationEachTemplatePassesItsOwnTestAndCanBeDeployed(t *testing.T) {
 	t.Parallel()
 	for _, tmpl := range Templates() {
 		t.Run(tmpl.Runtime, func(t *testing.T) {
 			t.Parallel()
-			need(t, tmpl.Test[0])
+			testenv.Program(t, tmpl.Test[0])
 			dir := filepath.Join(t.TempDir(), "made")
 			if err := tmpl.Make(dir, Function{Name: "Try-it", App: "birds"}); err != nil {
 				t.Fatal(err)

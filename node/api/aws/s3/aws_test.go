@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 // The clients of AWS as Debian packages them, which is what CI installs.
@@ -17,16 +19,10 @@ const (
 	awsCLI    = "/usr/bin/aws"
 )
 
-// run runs a client of AWS's. It skips the test if the client is not installed, but
-// fails it in CI.
+// run runs one of AWS's clients. The command check must succeed if it is installed.
 func run(t *testing.T, check []string, command ...string) string {
 	t.Helper()
-	if err := exec.Command(check[0], check[1:]...).Run(); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatalf("CI must have %v: %v", check, err)
-		}
-		t.Skipf("%v: %v (Debian's packages python3-boto3 and awscli)", check, err)
-	}
+	testenv.Program(t, check[0], check[1:]...)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
@@ -44,13 +40,13 @@ func run(t *testing.T, check []string, command ...string) string {
 	return out.String()
 }
 
-func TestBoto3KeepsObjects(t *testing.T) {
+func TestIntegrationBoto3KeepsObjects(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	t.Log(run(t, []string{awsPython, "-c", "import boto3"}, awsPython, "-I", filepath.Join("testdata", "objects.py"), s.url, adminKey))
 }
 
-func TestAWSCommandSyncsAFolder(t *testing.T) {
+func TestIntegrationAWSCommandSyncsAFolder(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	aws := func(args ...string) string {

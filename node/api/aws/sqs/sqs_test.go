@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -25,6 +24,7 @@ import (
 	"github.com/covey-dev/covey/events/eventstest"
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/api/aws/sqs"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
@@ -88,17 +88,11 @@ func start(t testing.TB, open bool) (string, *eventstest.Plane) {
 	return srv.URL, &plane
 }
 
-// TestBoto3UsesQueues runs AWS's own client, as Debian packages it: it speaks the older
+// TestIntegrationBoto3UsesQueues runs AWS's own client, as Debian packages it: it speaks the older
 // protocol.
-func TestBoto3UsesQueues(t *testing.T) {
+func TestIntegrationBoto3UsesQueues(t *testing.T) {
 	t.Parallel()
-	const python = "/usr/bin/python3"
-	if err := exec.Command(python, "-c", "import boto3").Run(); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatalf("CI must have boto3: %v", err)
-		}
-		t.Skipf("boto3: %v (Debian's package python3-boto3)", err)
-	}
+	python := testenv.Program(t, "/usr/bin/python3", "-c", "import boto3")
 	url, _ := start(t, false)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
