@@ -22,7 +22,8 @@ func (g *Group) Members() []Member {
 		if s.Suffrage == raft.Voter {
 			role = Voter
 		}
-		members = append(members, Member{ID: NodeID(s.ID), Addr: string(s.Address), Role: role})
+		_, addr := splitAddr(s.Address)
+		members = append(members, Member{ID: NodeID(s.ID), Addr: addr, Role: role})
 	}
 	return members
 }
@@ -54,7 +55,7 @@ func (g *Group) RoleOf(id NodeID) Role {
 // is committed.
 func (g *Group) AddStandby(ctx context.Context, s Server) error {
 	return g.changeRole(ctx, s, max(Standby, g.RoleOf(s.ID)), func(wait time.Duration) raft.IndexFuture {
-		return g.raft.AddNonvoter(raft.ServerID(s.ID), raft.ServerAddress(s.Addr), 0, wait)
+		return g.raft.AddNonvoter(raft.ServerID(s.ID), joinAddr(s.ID, s.Addr), 0, wait)
 	})
 }
 
@@ -62,7 +63,7 @@ func (g *Group) AddStandby(ctx context.Context, s Server) error {
 // that has caught up: a voter that is behind cannot help to commit.
 func (g *Group) AddVoter(ctx context.Context, s Server) error {
 	return g.changeRole(ctx, s, Voter, func(wait time.Duration) raft.IndexFuture {
-		return g.raft.AddVoter(raft.ServerID(s.ID), raft.ServerAddress(s.Addr), 0, wait)
+		return g.raft.AddVoter(raft.ServerID(s.ID), joinAddr(s.ID, s.Addr), 0, wait)
 	})
 }
 

@@ -166,7 +166,8 @@ func members(c raft.Configuration) []Member {
 		if s.Suffrage == raft.Voter {
 			role = Voter
 		}
-		out = append(out, Member{ID: NodeID(s.ID), Addr: string(s.Address), Role: role})
+		_, addr := splitAddr(s.Address)
+		out = append(out, Member{ID: NodeID(s.ID), Addr: addr, Role: role})
 	}
 	return out
 }

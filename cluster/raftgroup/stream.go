@@ -68,8 +68,9 @@ func (advertised) Network() string { return "tcp" }
 // String implements net.Addr.
 func (a advertised) String() string { return string(a) }
 
-// joinAddr packs a node's id into the address that Raft's transport dials. An id
-// holds no "@".
+// joinAddr packs a node's id, which contains no "@", into its Raft address. Raft rejects
+// two members with one address, so this also lets a reinstalled machine join while its
+// old identity is still a member.
 func joinAddr(id NodeID, addr string) raft.ServerAddress {
 	return raft.ServerAddress(string(id) + "@" + addr)
 }
