@@ -125,7 +125,8 @@ func DefaultTimings() Timings {
 // cluster of three forms within a second or two.
 func FastTimings() Timings {
 	t := DefaultTimings()
-	t.Raft.Heartbeat, t.Raft.Election, t.Raft.Lease = 300*time.Millisecond, 300*time.Millisecond, 240*time.Millisecond
+	// Nodes that share a machine stall each other, which must not depose a leader.
+	t.Raft.Heartbeat, t.Raft.Election, t.Raft.Lease = time.Second, time.Second, time.Second
 	t.Raft.Dial = time.Second
 	t.Raft.Health, t.Raft.Reconcile = 200*time.Millisecond, 200*time.Millisecond
 	t.Raft.Stable, t.Raft.Replace = 300*time.Millisecond, 3*time.Second

@@ -112,7 +112,7 @@ func TestCertificatesRenewThemselves(t *testing.T) {
 // by themselves, the others from them.
 func TestClusterReturnsAfterTwoMonthsOff(t *testing.T) {
 	t.Parallel()
-	fleet := clustertest.Start(t, 2, clustertest.FixedPorts(),
+	fleet := clustertest.Start(t, 2,
 		clustertest.Tune(func(c *cluster.Config) { c.Timings.Renew = 100 * time.Millisecond }))
 	for _, n := range fleet.Nodes() {
 		n.Stop()

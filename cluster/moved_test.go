@@ -13,15 +13,15 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// TestNodesThatAllMovedMeetByWhatWasWrittenDown restarts both nodes elsewhere, also
+// TestAddressChangeOfAllNodesHealsThroughPeersFile restarts both nodes elsewhere, also
 // after their certificates have ended. Only peers.json of one of them says where the
 // other is now, as it does when gossip brought news that could not be committed.
-func TestNodesThatAllMovedMeetByWhatWasWrittenDown(t *testing.T) {
+func TestAddressChangeOfAllNodesHealsThroughPeersFile(t *testing.T) {
 	t.Parallel()
 	for name, later := range map[string]time.Duration{"soon": 0, "after the certificates": 60 * 24 * time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			fleet := clustertest.Start(t, 2)
+			fleet := clustertest.Start(t, 2, clustertest.NewPorts())
 			fleet.AwaitSettled()
 			nodes := fleet.Nodes()
 			for _, n := range nodes {
@@ -51,11 +51,11 @@ func TestNodesThatAllMovedMeetByWhatWasWrittenDown(t *testing.T) {
 	}
 }
 
-// TestWhereAnAbsentNodeWasOutlivesAStart starts a node while the other is away: what
+// TestAddressChangeOfAbsentNodeSurvivesRestart starts a node while the other is away: what
 // was written down about that one is still there at the next start.
-func TestWhereAnAbsentNodeWasOutlivesAStart(t *testing.T) {
+func TestAddressChangeOfAbsentNodeSurvivesRestart(t *testing.T) {
 	t.Parallel()
-	fleet := clustertest.Start(t, 2)
+	fleet := clustertest.Start(t, 2, clustertest.NewPorts())
 	fleet.AwaitSettled()
 	a, b := fleet.Nodes()[0], fleet.Nodes()[1]
 	b.Kill()

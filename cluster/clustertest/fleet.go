@@ -32,9 +32,8 @@ type Fleet struct {
 	net  *network
 	log  zerolog.Logger
 	// onOpen is called with each cluster between Open and Run.
-	onOpen func(*cluster.Cluster)
-	// fixed keeps each node's ports over restarts.
-	fixed bool
+	onOpen   func(*cluster.Cluster)
+	newPorts bool
 
 	mu    sync.Mutex
 	nodes []*Node
@@ -46,9 +45,13 @@ type Option func(*Fleet)
 // Tune lets f change the configuration of each node before each start.
 func Tune(f func(*cluster.Config)) Option { return func(fl *Fleet) { fl.tune = f } }
 
-// FixedPorts makes every node keep the ports of its first start. Without it each
-// start binds new ones.
-func FixedPorts() Option { return func(fl *Fleet) { fl.fixed = true } }
+// NewPorts makes a node bind new ports at each start.
+//
+// Name such a test TestAddressChange…, so that scripts/test runs it without the race
+// detector. When a member's address changes, hashicorp/raft 1.7.3 rewrites the member
+// under a lock that its updateLastAppended does not take. That function reads only the
+// id, which stays the same, but the detector fails every test that is running.
+func NewPorts() Option { return func(fl *Fleet) { fl.newPorts = true } }
 
 // OnOpen lets f register services and leader work with each node that is started
 // from then on, between Open and Run.

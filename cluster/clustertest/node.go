@@ -42,7 +42,7 @@ func (n *Node) Config() cluster.Config {
 	cfg.Name = "node-" + string(rune('a'+n.Number%26))
 	cfg.Peer.Bind, cfg.Gossip.Bind = "127.0.0.1:0", "127.0.0.1:0"
 	n.mu.Lock()
-	if n.fleet.fixed {
+	if !n.fleet.newPorts {
 		if n.ports[0] == "" {
 			n.ports = [2]string{loopback.Address(n.fleet.t), loopback.Address(n.fleet.t)}
 		}
@@ -68,7 +68,7 @@ func (n *Node) Config() cluster.Config {
 	return cfg
 }
 
-// Start opens and runs the node, on new ports.
+// Start opens and runs the node.
 func (n *Node) Start() {
 	n.fleet.t.Helper()
 	if err := n.TryStart(); err != nil {

@@ -129,7 +129,7 @@ func TestUnknownServersChangeNothing(t *testing.T) {
 
 func TestProberTellsSilenceFromHealth(t *testing.T) {
 	t.Parallel()
-	w := newVoters(t, 3, nil)
+	w := newVoters(t, 3, stableLeader)
 	w.propose("a=1")
 	leader := w.leader()
 	dead := w.others(leader)[0]

@@ -338,7 +338,11 @@ func TestStateOnDiskMovesToANewGroup(t *testing.T) {
 	if err := errors.Join(err, r.Close()); err != nil {
 		t.Fatal(err)
 	}
-	w, _ := newDiskVoters(t, 3)
+	tune := (&disks{by: map[NodeID]*diskRecord{}}).tune(t)
+	w := newVoters(t, 3, func(c *Config) {
+		stableLeader(c)
+		tune(c)
+	})
 	if err := w.leader().group.Install(t.Context(), int64(len(backup)), bytes.NewReader(backup)); err != nil {
 		t.Fatal(err)
 	}

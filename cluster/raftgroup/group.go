@@ -224,6 +224,20 @@ func (g *Group) Bootstrap() error {
 	if err != nil {
 		return fmt.Errorf("bootstrap group %s: %w", g.cfg.Name, err)
 	}
+	return g.campaign()
+}
+
+// campaign starts an election now: the only voter has no leader to wait for. The library
+// has no call for that, but a follower checks for a leader at once when its heartbeat
+// timeout shrinks.
+func (g *Group) campaign() error {
+	usual := g.raft.ReloadableConfig()
+	longer := usual
+	longer.HeartbeatTimeout++
+	longer.ElectionTimeout++
+	if err := errors.Join(g.raft.ReloadConfig(longer), g.raft.ReloadConfig(usual)); err != nil {
+		return fmt.Errorf("start the first election of %s: %w", g.cfg.Name, err)
+	}
 	return nil
 }
 

@@ -30,7 +30,7 @@ func TestGroupReplicates(t *testing.T) {
 
 func TestFollowerNamesTheLeader(t *testing.T) {
 	t.Parallel()
-	w := newVoters(t, 3, nil)
+	w := newVoters(t, 3, stableLeader)
 	leader := w.leader()
 	follower := w.others(leader)[0]
 	testenv.Eventually(t, "the leader's name", func() error {
@@ -65,7 +65,7 @@ func TestLeaderKilledAnotherTakesOver(t *testing.T) {
 
 func TestTransferLeadership(t *testing.T) {
 	t.Parallel()
-	w := newVoters(t, 3, nil)
+	w := newVoters(t, 3, stableLeader)
 	from := w.leader()
 	to := w.others(from)[1]
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -191,6 +191,7 @@ func TestChangesHaveHooksAndOneAtATime(t *testing.T) {
 	)
 	refuse := errors.New("keys not handed over")
 	w := newWorld(t, 3, func(c *Config) {
+		stableLeader(c)
 		c.ManualMembership = true
 		c.BeforeChange = func(_ context.Context, ch Change) error {
 			mu.Lock()

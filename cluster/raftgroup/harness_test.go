@@ -188,11 +188,17 @@ func (f frozen) Release() {}
 // fastTimings are short, but leave room for the race detector on a shared core.
 func fastTimings() Timings {
 	return Timings{
-		Heartbeat: 300 * time.Millisecond, Election: 300 * time.Millisecond, Lease: 240 * time.Millisecond,
+		Heartbeat: time.Second, Election: time.Second, Lease: time.Second,
 		RPC: 3 * time.Second, Dial: time.Second,
 		Health: 200 * time.Millisecond, Reconcile: 200 * time.Millisecond,
-		Stable: 200 * time.Millisecond, Replace: 800 * time.Millisecond,
+		Stable: 200 * time.Millisecond, Replace: 3 * time.Second,
 	}
+}
+
+// stableLeader is for tests that are not about elections: the first leader stays in
+// office however busy the machine is.
+func stableLeader(c *Config) {
+	c.Timings.Heartbeat, c.Timings.Election, c.Timings.Lease = 10*time.Second, 10*time.Second, 10*time.Second
 }
 
 // world is a set of nodes on loopback with one group, and the links between them.

@@ -70,7 +70,7 @@ func TestR2RebootOfAllNodes(t *testing.T) {
 		}
 		w.propose("whole=1")
 		w.agree(w.nodes...)
-		if took := time.Since(start); took > 30*time.Second {
+		if took := time.Since(start); testenv.Soak() && took > 30*time.Second {
 			t.Errorf("reboot %d: whole only after %v", i, took)
 		}
 		if got := w.nodes[0].fsm.get("boot"); got != strconv.Itoa(i) {
@@ -202,7 +202,7 @@ func TestR4LeaderWithHangingDiskIsReplaced(t *testing.T) {
 	w.nodes = w.others(old)
 	w.propose("c=1")
 	w.nodes = all
-	if took := time.Since(start); took > 15*time.Second {
+	if took := time.Since(start); testenv.Soak() && took > 15*time.Second {
 		t.Errorf("a new leader only after %v", took)
 	}
 	release()
@@ -339,7 +339,7 @@ func TestR7LargeLogOpensFast(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer reopened.Close()
-	if took := time.Since(start); took > 10*time.Second {
+	if took := time.Since(start); testenv.Soak() && took > 10*time.Second {
 		t.Errorf("opened in %v", took)
 	}
 	info, err := os.Stat(filepath.Join(copied, logFile))
@@ -634,6 +634,13 @@ func (w *world) settle(voters, standbys int) {
 		if v != voters || s != standbys || v+s != len(members) {
 			return fmt.Errorf("members %v", members)
 		}
+		// The leader lists a change before it is committed.
+		for _, nd := range w.nodes {
+			isMember := slices.ContainsFunc(members, func(m Member) bool { return m.ID == nd.id })
+			if seen := nd.group.Members(); isMember && !slices.Equal(seen, members) {
+				return fmt.Errorf("%s lists %v, the leader %v", nd.id, seen, members)
+			}
+		}
 		return nil
 	})
 }
@@ -671,7 +678,12 @@ func TestR17LeadershipFlaps(t *testing.T) {
 
 func TestR22OverloadIsRefusedAndCostsNoLeader(t *testing.T) {
 	t.Parallel()
-	w := newVoters(t, 3, func(c *Config) { c.Limits.Proposals = 16 })
+	w := newVoters(t, 3, func(c *Config) {
+		c.Limits.Proposals = 16
+		if !testenv.Soak() { // only an idle machine can blame an election on the overload
+			stableLeader(c)
+		}
+	})
 	w.propose("a=1")
 	leader := w.leader()
 	term := leader.group.Stats().Term

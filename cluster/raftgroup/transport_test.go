@@ -13,22 +13,26 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// electionsAfterStalls stalls writes for a second, round by round, on the given
-// nodes at once, and returns how many elections followed. The timings are the
-// production ones.
+// electionsAfterStalls stalls the disks of the given nodes for 2.5 leases per round and
+// counts the elections that follow. Outside a soak run all timings are four times the
+// defaults, so that a busy machine causes no election of its own.
 func electionsAfterStalls(t *testing.T, rounds int, vouchAfter time.Duration, pick func(w *world, leader *node) []*node) uint64 {
 	t.Helper()
-	f := newFaults()
+	f, scale := newFaults(), testenv.Size[time.Duration](4, 1)
 	w := newVoters(t, 3, func(c *Config) {
 		f.tune(c)
 		c.Timings = DefaultTimings()
+		c.Timings.Heartbeat *= scale
+		c.Timings.Election *= scale
+		c.Timings.Lease *= scale
+		c.Disk.StallMax *= scale
 		c.vouchAfter = vouchAfter
 	})
 	w.propose("a=0")
 	before := w.leader().group.Stats().Term
 	for range rounds {
 		for _, nd := range pick(w, w.leader()) {
-			f.of(nd).stall(time.Second)
+			f.of(nd).stall(scale * time.Second)
 		}
 		w.propose("a=1")
 	}
@@ -56,16 +60,10 @@ func TestHeartbeats(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			// A starved machine holds elections of its own now and then, the stall
-			// itself every time, so one round without is enough.
-			var n uint64
-			for range 4 {
-				n = electionsAfterStalls(t, testenv.Size(1, 20), tt.vouchAfter, tt.pick)
-				if (n > 0) == tt.elections {
-					return
-				}
+			n := electionsAfterStalls(t, testenv.Size(1, 20), tt.vouchAfter, tt.pick)
+			if (n > 0) != tt.elections {
+				t.Errorf("%d elections after the stalls, want some: %v", n, tt.elections)
 			}
-			t.Errorf("%d elections after one-second stalls, want some: %v", n, tt.elections)
 		})
 	}
 }
