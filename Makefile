@@ -1,47 +1,39 @@
-# `make` prints this list. Every target runs from a fresh clone; go, make and git
-# are all it needs. COVEY_* variables are described in docs/operations.md.
+# `make` lists the targets. They need Go, make and git, unless they say otherwise.
 
 SHELL := /bin/bash
 GO ?= go
 TOOL := $(GO) tool -modfile=internal/tools/go.mod
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 LDFLAGS := -s -w -X github.com/covey-dev/covey/cmd/covey/cli.version=$(VERSION)
-# The race detector needs a C compiler; without one the tests run without it.
-RACE ?= $(if $(shell command -v $${CC:-gcc} 2>/dev/null || command -v clang 2>/dev/null),-race,)
-TESTFLAGS ?=
-# Their tests start processes and hold elections in real time. Two such packages beside
-# each other are more than two cores can take, so they are tested one at a time.
-REALTIME := ./cluster/... ./events/... ./executor/... ./node/... ./cmd/... ./test/... ./plugins/plugintest/... ./plugins/runtime/...
-EXAMPLES := $(notdir $(wildcard plugins/examples/*))
+# One set of build flags for every target, so that they share compiled packages.
+export CGO_ENABLED := 0
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
+export GO
 
 .DEFAULT_GOAL := help
-.PHONY: help build examples test check generate demo bench sim validate storm soak clean
+.PHONY: help build examples test test-integration check generate demo bench sim validate chaos soak clean
 
 help: ## print this list
-	@grep -hE '^[a-z]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 12
+	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 18
 
 build: ## build bin/covey, one static binary
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/covey ./cmd/covey
+	$(GO) build -ldflags '$(LDFLAGS)' -o bin/covey ./cmd/covey
 
 examples: ## build the example functions into build/functions
 	@mkdir -p build/functions
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o build/functions/ ./plugins/examples/...
+	$(GO) build -ldflags '-s -w' -o build/functions/ ./plugins/examples/...
 
-# Of the packages that are tested one at a time, go list -export compiles what it can
-# with all cores before; go test -p 1 would compile on one.
-test: ## run all tests
-	@[ -n "$(RACE)" ] || echo "no C compiler found: testing without the race detector"
-	@rest=$$($(GO) list ./... | grep -vxFf <($(GO) list $(REALTIME))); status=0; \
-	$(GO) test $(RACE) -shuffle=on -timeout 20m $(TESTFLAGS) $$rest || status=1; \
-	$(GO) list $(RACE) -test -export $(REALTIME) >/dev/null; \
-	$(GO) test $(RACE) -shuffle=on -timeout 20m -p 1 $(TESTFLAGS) $(REALTIME) || status=1; \
-	exit $$status
+test: ## run the tests that need only Go (RACE=1 adds the race detector, which needs a C compiler)
+	@scripts/test unit
+
+test-integration: ## run the tests that need root or other programs (run scripts/install-test-deps first)
+	@scripts/test integration
 
 check: ## formatting, vet, staticcheck, house rules, generated code is current
 	@out=$$($(TOOL) gofumpt -l $$(git ls-files '*.go' ':!*.pb.go')); [ -z "$$out" ] || { echo "run gofumpt on:"; echo "$$out"; exit 1; }
 	$(GO) vet ./...
 	$(TOOL) staticcheck ./...
-	$(GO) test ./internal/repotest
+	$(GO) test -count=1 ./internal/repotest
 	$(MAKE) generate
 	git diff --exit-code
 
@@ -64,13 +56,15 @@ sim: ## simulate placement at 1,000 nodes (QUICK=1: a small part, in two minutes
 validate: ## compare the simulator with five real nodes; takes six minutes
 	COVEY_VALIDATE=$(CURDIR)/docs/scheduling.md $(GO) test -count=1 -v -run '^TestSimulatorAgreesWithRealNodes$$' ./test/e2e
 
-# COVEY_STORM_TIME is how long each of the two clusters is in it; see docs/contributing.md.
-storm: ## no event is lost while nodes are killed, stopped and cut off; as root, takes ten minutes
-	COVEY_STORM_TIME=$${COVEY_STORM_TIME:-4m} $(GO) test -timeout 48h -count=1 -v ./test/chaos
+chaos: ## check that no event is lost while nodes are killed, paused and partitioned (root, ten minutes)
+	COVEY_CHAOS_TIME=$${COVEY_CHAOS_TIME:-4m} $(GO) test -timeout 48h -count=1 -v ./test/chaos
 
-soak: ## the reliability rows at their full counts, and a storm of eight hours (COVEY_STORM_TIME=1h: of two)
-	COVEY_STORM_TIME= COVEY_SOAK=1 $(GO) test -timeout 24h -count=1 ./cluster/... ./executor/... ./node/... ./cmd/... ./test/...
-	COVEY_STORM_TIME=$${COVEY_STORM_TIME:-4h} $(MAKE) storm
+soak: ## run the tests at full size, then eight hours of chaos (root; COVEY_CHAOS_TIME=1h makes it two)
+	COVEY_SOAK=1 $(GO) test -timeout 24h -count=1 -p 1 ./cluster/... ./events/... ./executor/... ./node/... ./test/e2e
+	COVEY_CHAOS_TIME=$${COVEY_CHAOS_TIME:-4h} $(MAKE) chaos
 
 clean: ## remove what was built
 	rm -rf bin build
+
+build/tools/gotestsum: internal/tools/go.mod
+	$(GO) build -modfile=$< -o $@ gotest.tools/gotestsum

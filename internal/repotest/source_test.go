@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -32,6 +33,14 @@ type source struct {
 // sources parses every Go file of the repository that a person wrote.
 func sources(t *testing.T) []source {
 	t.Helper()
+	all, err := parseSources()
+	if err != nil || len(all) == 0 {
+		t.Fatalf("found %d Go files: %v", len(all), err)
+	}
+	return all
+}
+
+var parseSources = sync.OnceValues(func() ([]source, error) {
 	root := filepath.Join("..", "..")
 	var all []source
 	err := filepath.WalkDir(root, func(p string, d fs.DirEntry, err error) error {
@@ -59,14 +68,8 @@ func sources(t *testing.T) []source {
 		all = append(all, source{path: rel, text: string(text), fset: fset, file: file})
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(all) == 0 {
-		t.Fatal("no Go files found")
-	}
-	return all
-}
+	return all, err
+})
 
 func (s source) test() bool { return strings.HasSuffix(s.path, "_test.go") }
 

@@ -38,11 +38,12 @@ func TestEveryCallIsAccountedForWhileNodesAreKilled(t *testing.T) {
 		for _, victim := range order {
 			k := killing{node: victim, id: u.ids[victim], begun: time.Now()}
 			u.books.killKeeping(victim)
-			k.end = time.Now()
-			kills = append(kills, k)
-			took := controlWritesReturn(t, u.cluster, k.end)
+			took := controlWritesReturn(t, u.cluster, time.Now())
 			victim.start()
 			back := time.Now()
+			// A peer may still write a call to the dead node before it sees the link close.
+			k.end = back
+			kills = append(kills, k)
 			if id := freshID(t, u.cluster, victim); id != u.ids[victim] {
 				t.Fatalf("%s came back as %s, was %s", victim.name, id, u.ids[victim])
 			}

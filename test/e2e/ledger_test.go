@@ -124,7 +124,7 @@ func (l *load) ranOn(id string, after time.Time) error {
 	return fmt.Errorf("no call ran on %s since %s", id, after.Format(time.TimeOnly))
 }
 
-// killing is one kill -9, from before the signal to when the process was gone.
+// killing is one kill -9, from before the signal until it can no longer affect a call.
 type killing struct {
 	node       *node
 	id         string

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -18,16 +17,7 @@ import (
 // The programs under test, built once before the first test.
 var coveyBin, functionBin string
 
-// atOnce is how many tests run at a time, whatever the number of CPUs: they wait
-// for timeouts of the cluster most of the time.
-const atOnce = "6"
-
 func TestMain(m *testing.M) {
-	flag.Parse()
-	if err := parallel(); err != nil {
-		fmt.Fprintln(os.Stderr, "e2e:", err)
-		os.Exit(1)
-	}
 	dir, err := build()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "e2e:", err)
@@ -39,16 +29,6 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, "e2e:", err)
 	}
 	os.Exit(code)
-}
-
-// parallel sets how many tests run at a time unless the command line did.
-func parallel() error {
-	given := false
-	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "test.parallel" })
-	if given {
-		return nil
-	}
-	return flag.Set("test.parallel", atOnce)
 }
 
 // build compiles the programs: what is tested here is what users run.

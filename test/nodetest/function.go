@@ -19,7 +19,7 @@ import (
 // shipped: static, and without the race detector. It is for TestMain, so that
 // tests share what it builds.
 func Build(dir string, packages ...string) error {
-	args := []string{"build", "-trimpath", "-o", dir + string(filepath.Separator)}
+	args := []string{"build", "-trimpath", "-ldflags=-s -w", "-o", dir + string(filepath.Separator)}
 	for _, p := range packages {
 		args = append(args, "github.com/covey-dev/covey/"+p)
 	}

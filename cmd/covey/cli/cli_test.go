@@ -18,6 +18,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -33,11 +34,23 @@ func TestMain(m *testing.M) {
 // UPDATE_SCRIPTS=1.
 func TestScripts(t *testing.T) {
 	t.Parallel()
+	runScripts(t, "testdata")
+}
+
+// TestIntegrationScripts runs the command lines that start functions.
+func TestIntegrationScripts(t *testing.T) {
+	t.Parallel()
+	testenv.Root(t)
+	testenv.Program(t, "/usr/bin/python3")
+	testenv.Program(t, "/usr/bin/node")
+	runScripts(t, "testdata/integration")
+}
+
+func runScripts(t *testing.T, dir string) {
 	testscript.Run(t, testscript.Params{
-		Dir:           "testdata",
+		Dir:           dir,
 		UpdateScripts: os.Getenv("UPDATE_SCRIPTS") != "",
 		Cmds:          map[string]func(*testscript.TestScript, bool, []string){"exits": exits},
-		Condition:     condition,
 		Setup: func(env *testscript.Env) error {
 			server := httptest.NewServer(fakeCluster())
 			env.Defer(server.Close)
@@ -62,24 +75,6 @@ func TestScripts(t *testing.T) {
 			return nil
 		},
 	})
-}
-
-// condition is [has:NAME]: the machine has a program, or for "root" the test is
-// root. In CI it must.
-func condition(name string) (bool, error) {
-	what, ok := strings.CutPrefix(name, "has:")
-	if !ok {
-		return false, fmt.Errorf("unknown condition %q", name)
-	}
-	has := os.Geteuid() == 0
-	if what != "root" {
-		_, err := exec.LookPath(what)
-		has = err == nil
-	}
-	if !has && os.Getenv("CI") != "" {
-		return false, fmt.Errorf("this machine has no %s", what)
-	}
-	return has, nil
 }
 
 // exits runs a command and wants its exit code: exits CODE COMMAND [ARG...].
