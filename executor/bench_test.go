@@ -35,16 +35,18 @@ type instantInstance struct {
 	once  sync.Once
 }
 
-func (p *instantInstance) Ready(context.Context) (plugins.Hello, error) { return plugins.Hello{}, nil }
-func (p *instantInstance) Drain() error                                 { return nil }
-func (p *instantInstance) Done() <-chan struct{}                        { return p.gone }
-func (p *instantInstance) Close() error                                 { return nil }
-func (p *instantInstance) Pid() int                                     { return 1 }
-func (p *instantInstance) State() sandbox.State                         { return sandbox.State{} }
-func (p *instantInstance) Kill()                                        { p.once.Do(func() { close(p.gone) }) }
-func (p *instantInstance) Memory() (int64, error)                       { return 0, nil }
-func (p *instantInstance) Peak() int64                                  { return 0 }
-func (p *instantInstance) CPUTime() time.Duration                       { return 0 }
+func (p *instantInstance) Ready(context.Context) error { return nil }
+func (p *instantInstance) Drain()                      {}
+func (p *instantInstance) Wait()                       {}
+func (p *instantInstance) Ping(context.Context) error  { return nil }
+func (p *instantInstance) Done() <-chan struct{}       { return p.gone }
+func (p *instantInstance) Close() error                { return nil }
+func (p *instantInstance) Pid() int                    { return 1 }
+func (p *instantInstance) State() sandbox.State        { return sandbox.State{} }
+func (p *instantInstance) Kill()                       { p.once.Do(func() { close(p.gone) }) }
+func (p *instantInstance) Memory() (int64, error)      { return 0, nil }
+func (p *instantInstance) Peak() int64                 { return 0 }
+func (p *instantInstance) CPUTime() time.Duration      { return 0 }
 
 func (p *instantInstance) Invoke(context.Context, *plugins.Call) (*plugins.Reply, error) {
 	return p.reply, nil

@@ -17,6 +17,9 @@ import (
 const (
 	// maxLine is where a line of output is cut into two.
 	maxLine = 16 << 10
+	// readSize times maxReads is twice the capacity of a pipe. A reader stops there, so that
+	// a function that prints without pause cannot hold up calls and log queries.
+	readSize, maxReads = 8 << 10, 16
 	// tailBytes is how much of a failed start's output goes into its error.
 	tailBytes = 4 << 10
 )
@@ -101,6 +104,8 @@ func (l *instanceLog) write(stream string, raw [][]byte) {
 			l.plain.Store(true)
 		case parsed.RequestID != "":
 			line.RequestID = parsed.RequestID
+		case line.RequestID != "": // like a plain line, it does not name its request
+			l.plain.Store(true)
 		}
 		lines = append(lines, line)
 	}
@@ -136,8 +141,8 @@ type output struct {
 	stream string
 	r      *os.File
 	conn   syscall.RawConn
-	// handshake, if set, gets every line until it reports that one was not output.
-	handshake func(line []byte) bool
+	// handshake, if set, gets every line until it has found go-plugin's handshake.
+	handshake plugins.HandshakeFilter
 
 	mu   sync.Mutex
 	buf  []byte // guarded by mu; read space
@@ -147,7 +152,7 @@ type output struct {
 
 // open makes a pipe for one stream and returns the end that the instance writes
 // to, which the caller closes once the instance has it.
-func (l *instanceLog) open(stream string, handshake func([]byte) bool) (*os.File, error) {
+func (l *instanceLog) open(stream string, handshake plugins.HandshakeFilter) (*os.File, error) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("open pipe for %s: %w", stream, err)
@@ -159,7 +164,7 @@ func (l *instanceLog) open(stream string, handshake func([]byte) bool) (*os.File
 }
 
 // adopt takes over the read end of a pipe that the instance writes one stream to.
-func (l *instanceLog) adopt(stream string, r *os.File, handshake func([]byte) bool) error {
+func (l *instanceLog) adopt(stream string, r *os.File, handshake plugins.HandshakeFilter) error {
 	conn, err := r.SyscallConn()
 	if err != nil {
 		return fmt.Errorf("read pipe of %s: %w", stream, errors.Join(err, r.Close()))
@@ -168,12 +173,39 @@ func (l *instanceLog) adopt(stream string, r *os.File, handshake func([]byte) bo
 	return nil
 }
 
+// writer returns an output that has no pipe and is filled through Write.
+func (l *instanceLog) writer(stream string) *output { return &output{l: l, stream: stream} }
+
+// Write logs output that a plugin sent over gRPC. After finish it discards b.
+func (o *output) Write(b []byte) (int, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !o.done {
+		o.fileLocked(b)
+	}
+	return len(b), nil
+}
+
 // run reads until every writer is gone or the pipe is closed.
 func (o *output) run() {
-	_ = o.conn.Read(func(fd uintptr) bool { return o.drain(int(fd)) })
+	var empty, ended bool
+	read := func(fd uintptr) bool {
+		empty, ended = o.drain(int(fd))
+		return !empty
+	}
+	for !ended {
+		if o.conn.Read(read) != nil {
+			break
+		}
+	}
 	// On a busy machine close may have lost patience before this goroutine had its
 	// first turn.
 	o.pump()
+	o.finish()
+}
+
+// finish logs an incomplete last line and accepts no more output.
+func (o *output) finish() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.rest) > 0 {
@@ -187,29 +219,29 @@ func (o *output) pump() {
 	_ = o.conn.Control(func(fd uintptr) { o.drain(int(fd)) })
 }
 
-// drain reads until the pipe is empty, and reports whether it has ended.
-func (o *output) drain(fd int) bool {
+// drain reads until the pipe is empty or has ended, at most maxReads times.
+func (o *output) drain(fd int) (empty, ended bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.buf == nil {
-		o.buf = make([]byte, 8<<10)
+		o.buf = make([]byte, readSize)
 	}
 	// done stops a reader that comes after the pipe was closed, whose number may
 	// be another file by then.
-	for !o.done {
+	for reads := 0; reads < maxReads && !o.done; reads++ {
 		n, err := syscall.Read(fd, o.buf)
 		switch {
 		case errors.Is(err, syscall.EINTR):
 		case errors.Is(err, syscall.EAGAIN):
 			o.buf = nil // thousands of silent instances must not hold memory
-			return false
+			return true, false
 		case err != nil || n <= 0:
-			return true
+			return false, true
 		default:
 			o.fileLocked(o.buf[:n])
 		}
 	}
-	return true
+	return false, o.done
 }
 
 // fileLocked cuts output into lines and hands the whole ones on.
@@ -228,9 +260,14 @@ func (o *output) fileLocked(b []byte) {
 		}
 		line := bytes.TrimSuffix(text[:n], []byte("\r"))
 		text = text[next:]
-		if o.handshake != nil && o.handshake(line) {
-			o.handshake = nil
-			continue
+		if o.handshake != nil {
+			var found bool
+			if line, found = o.handshake(line); found {
+				o.handshake = nil
+				if len(line) == 0 {
+					continue
+				}
+			}
 		}
 		lines = append(lines, line)
 	}

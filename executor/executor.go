@@ -73,10 +73,6 @@ func New(cfg Config) (*Executor, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("executor configuration: %w", err)
 	}
-	dir, err := attachDir(cfg.DataDir)
-	if err != nil {
-		return nil, err
-	}
 	pool, err := runtimes.New(runtimes.Config{
 		DataDir: cfg.DataDir, Sandbox: cfg.Sandbox, Code: cfg.Code, Runtimes: cfg.Runtimes, Logger: cfg.Logger,
 	})
@@ -84,7 +80,7 @@ func New(cfg Config) (*Executor, error) {
 		return nil, err
 	}
 	e, err := newExecutor(cfg, &processLauncher{
-		sandbox: cfg.Sandbox, code: cfg.Code, hosts: pool, host: cfg.Host, maxBody: cfg.MaxBody, dir: dir,
+		sandbox: cfg.Sandbox, code: cfg.Code, hosts: pool, host: cfg.Host, maxBody: cfg.MaxBody,
 		health: defaultHealth(), log: cfg.Logger,
 	})
 	if err != nil {

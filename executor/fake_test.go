@@ -27,6 +27,8 @@ type fakeLauncher struct {
 	mu       sync.Mutex
 	started  []*fakeInstance // guarded by mu
 	handler  func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Reply, error)
+	health   health
+	ping     func(context.Context) error
 	initTime time.Duration
 	compiles time.Duration // how long that takes
 }
@@ -63,7 +65,7 @@ func (l *fakeLauncher) launch(ctx context.Context, in *instance) (*launched, err
 			return nil, err
 		}
 	}
-	return &launched{process: fakeProcess{f}, plane: fakePlane{f}, close: func() { f.set(func() { f.closed = true }) }}, nil
+	return &launched{process: fakeProcess{f}, plane: fakePlane{f}, health: l.health, close: func() { f.set(func() { f.closed = true }) }}, nil
 }
 
 func (l *fakeLauncher) compile(context.Context, *Spec) error {
@@ -132,7 +134,7 @@ func (p fakeProcess) Memory() (int64, error) {
 	return p.memory, nil
 }
 
-func (p fakeProcess) Kill() {
+func (p fakePlane) Kill() {
 	p.set(func() { p.killed = true })
 	p.exit(sandbox.State{Code: -1, Signal: syscall.SIGKILL})
 }
@@ -142,30 +144,33 @@ type fakePlane struct{ *fakeInstance }
 func (p fakePlane) Done() <-chan struct{} { return p.gone }
 func (p fakePlane) Close() error          { return nil }
 
-func (p fakePlane) Drain() error {
+func (p fakePlane) Wait() {}
+
+func (p fakePlane) Ping(ctx context.Context) error { return p.l.ping(ctx) }
+
+func (p fakePlane) Drain() {
 	p.set(func() { p.drained = true })
 	if p.drains {
 		p.exit(sandbox.State{})
 	}
-	return nil
 }
 
-func (p fakePlane) Ready(ctx context.Context) (plugins.Hello, error) {
+func (p fakePlane) Ready(ctx context.Context) error {
 	died := notStarted(&plugins.ExitError{Cause: plugins.ErrClosed})
 	select {
 	case <-p.gone:
-		return plugins.Hello{}, died
+		return died
 	default:
 	}
 	timer := time.NewTimer(p.l.initTime)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
-		return plugins.Hello{}, p.readyErr
+		return p.readyErr
 	case <-p.gone:
-		return plugins.Hello{}, died
+		return died
 	case <-ctx.Done():
-		return plugins.Hello{}, fmt.Errorf("wait for READY: %w", context.Cause(ctx))
+		return fmt.Errorf("wait for READY: %w", context.Cause(ctx))
 	}
 }
 

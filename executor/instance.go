@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -37,28 +36,28 @@ type process interface {
 	Pid() int
 	Done() <-chan struct{}
 	State() sandbox.State
-	Kill()
 	Memory() (int64, error)
 	Peak() int64
 	CPUTime() time.Duration
 }
 
-// plane is the data plane to an instance; *plugins.Conn is the real one.
+// plane calls and stops an instance; *plugins.Client is the real one.
 type plane interface {
-	Ready(ctx context.Context) (plugins.Hello, error)
+	Ready(ctx context.Context) error
 	Invoke(ctx context.Context, call *plugins.Call) (*plugins.Reply, error)
-	Drain() error
+	Ping(ctx context.Context) error
 	Done() <-chan struct{}
+	Drain()
+	Kill()
 	Close() error
+	Wait()
 }
 
 // launched is a started instance in its parts.
 type launched struct {
 	process process
 	plane   plane
-	// ready, if set, runs once the instance takes calls, off their path. ctx ends
-	// when the process is gone.
-	ready func(ctx context.Context)
+	health  health
 	// fetch and spawn are how long it took to have the code, and the process.
 	fetch, spawn time.Duration
 	// close frees what belongs to the instance beside process and plane, after
@@ -191,30 +190,23 @@ func (in *instance) idleLocked() bool { return in.state == StateReady && in.busy
 // supervise is the life of an instance. It returns when nothing of it is left.
 func (in *instance) supervise() {
 	p := in.p
-	defer in.cancel()
+	defer func() {
+		in.cancel()
+		if in.launched != nil {
+			in.plane.Wait()
+		}
+	}()
 	if err := in.start(); err != nil {
 		in.removeDead(in.startFailed(err))
 		return
 	}
-	var helpers sync.WaitGroup
-	helped, release := context.WithCancel(context.Background())
-	defer release()
-	if in.ready != nil {
-		helpers.Go(func() { in.ready(helped) })
-	}
 	p.markReady(in)
-	select {
-	case <-in.plane.Done():
-	case <-in.process.Done():
-	case <-in.ctx.Done():
-	}
+	in.watch()
 	p.mu.Lock()
 	p.detachLocked(in)
 	how, why := in.how, in.why
 	p.mu.Unlock()
 	in.finish(how, why)
-	release()
-	helpers.Wait()
 	in.removeDead(nil)
 }
 
@@ -224,7 +216,8 @@ func (in *instance) finish(how endKind, why string) {
 	switch {
 	case why == "":
 		grace = exitGrace // it went away by itself
-	case how == endGraceful && in.plane.Drain() == nil:
+	case how == endGraceful:
+		in.plane.Drain()
 		grace = drainGrace
 	}
 	if grace > 0 {
@@ -241,7 +234,7 @@ func (in *instance) finish(how endKind, why string) {
 	}
 	// In every case, and also after a good exit: the process may have left others
 	// running. It returns when all of them are gone.
-	in.process.Kill()
+	in.plane.Kill()
 	// The plane then ends by itself, which tells it which calls had started.
 	timer := time.NewTimer(exitGrace)
 	select {

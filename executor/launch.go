@@ -19,19 +19,17 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// runtimeGo hosts binaries built with the Go SDK, or any other program that
-// speaks the frames on descriptor 3. All other runtimes are package hosts'.
+// runtimeGo runs a static binary directly: one built with the Go SDK, or a stock gRPC
+// plugin. Package runtimes provides all other runtimes.
 const runtimeGo = "go"
 
-// processLauncher starts instances as sandboxed processes with a data plane on
-// descriptor 3.
+// processLauncher starts instances through go-plugin, as sandboxed processes.
 type processLauncher struct {
 	sandbox *sandbox.Sandbox
 	code    func(ctx context.Context, digest string) (*os.File, error)
 	hosts   *runtimes.Pool
 	host    func(ctx context.Context, caller Key, call *plugins.HostCall) (*plugins.HostReply, error)
 	maxBody int
-	dir     string // for go-plugin's own files
 	health  health
 	log     zerolog.Logger
 	buffers frame.Pool
@@ -40,7 +38,7 @@ type processLauncher struct {
 var (
 	_ launcher = (*processLauncher)(nil)
 	_ process  = (*sandbox.Process)(nil)
-	_ plane    = (*plugins.Conn)(nil)
+	_ plane    = (*plugins.Client)(nil)
 )
 
 // spawned is an instance's process and what belongs to it.
@@ -60,40 +58,48 @@ func (l *processLauncher) compile(ctx context.Context, spec *Spec) error {
 	return l.hosts.Compile(ctx, spec.Runtime, spec.Digest, spec.Handler)
 }
 
-// launch brings up a process that becomes the instance. Its output goes to the
-// instance's log from here on.
+// launch has go-plugin start the instance's process and negotiate its protocol. From
+// here on, the process's output goes to the instance's log.
 func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, error) {
-	att := newAttachment(l, in)
-	start := l.become
+	spawn := l.become
 	if in.spec.Runtime == runtimeGo {
-		start = l.execute
+		spawn = l.execute
 	}
-	sp, err := start(ctx, in, att)
-	if err != nil {
-		return nil, errors.Join(err, in.log.abort())
+	var sp *spawned
+	var readers sync.WaitGroup
+	stdout, stderr := in.log.writer(StreamStdout), in.log.writer(StreamStderr)
+	config := plugins.ClientConfig{
+		ConnConfig:  plugins.ConnConfig{Logger: l.log, MaxBody: l.maxBody, Pool: &l.buffers},
+		FlushOutput: in.log.pump, Stdout: stdout, Stderr: stderr, TempDir: l.sandbox.TempDir(),
+		Spawn: func(ctx context.Context, filter plugins.HandshakeFilter) (_ plugins.Spawned, err error) {
+			if sp, err = spawn(ctx, in, filter); err != nil {
+				return plugins.Spawned{}, err
+			}
+			for _, o := range in.log.outputs {
+				readers.Go(o.run)
+			}
+			return plugins.Spawned{Process: sp.process, Conn: sp.conn, Setup: sp.setup}, nil
+		},
 	}
-	config := plugins.ConnConfig{Logger: l.log, MaxBody: l.maxBody, Pool: &l.buffers}
 	if l.host != nil {
 		key := in.spec.Key
 		config.Host = func(ctx context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {
 			return l.host(ctx, key, call)
 		}
 	}
-	var readers sync.WaitGroup
-	for _, o := range in.log.outputs {
-		readers.Go(o.run)
-	}
-	conn := plugins.NewConn(sp.conn, config)
-	if sp.setup != nil {
-		_ = conn.Setup(sp.setup) // a process that cannot be told never gets ready, and says why
+	client, err := plugins.Start(ctx, config)
+	if err != nil {
+		return nil, errors.Join(err, in.log.abort())
 	}
 	return &launched{
 		process: sp.process,
-		plane:   conn,
-		ready:   att.runner(sp.process),
+		plane:   client,
+		health:  l.health,
 		fetch:   sp.fetch,
 		spawn:   sp.spawn,
 		close: func() {
+			stdout.finish()
+			stderr.finish()
 			in.log.close(&readers)
 			if sp.release != nil {
 				sp.release()
@@ -104,7 +110,7 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 
 // execute starts the function's own program. It is one straight line: what each
 // step opens is closed by the steps after it, or when one of them fails.
-func (l *processLauncher) execute(ctx context.Context, in *instance, att *attachment) (*spawned, error) {
+func (l *processLauncher) execute(ctx context.Context, in *instance, filter plugins.HandshakeFilter) (*spawned, error) {
 	begun := time.Now()
 	code, err := l.code(ctx, in.spec.Digest)
 	if err != nil {
@@ -117,7 +123,7 @@ func (l *processLauncher) execute(ctx context.Context, in *instance, att *attach
 		return nil, fmt.Errorf("open data plane: %w", err)
 	}
 	defer theirs.Close() // the process has its own copy
-	stdout, err := in.log.open(StreamStdout, att.handshake)
+	stdout, err := in.log.open(StreamStdout, filter)
 	if err != nil {
 		return nil, errors.Join(err, ours.Close())
 	}
@@ -132,6 +138,7 @@ func (l *processLauncher) execute(ctx context.Context, in *instance, att *attach
 		Code:     code,
 		Args:     []string{in.spec.Function},
 		Env:      environment(in.spec),
+		DirEnv:   plugins.SocketDirKey,
 		Files:    []*os.File{theirs},
 		Stdout:   stdout,
 		Stderr:   stderr,
@@ -145,7 +152,7 @@ func (l *processLauncher) execute(ctx context.Context, in *instance, att *attach
 }
 
 // become takes a process of the version's runtime and says whom it is to become.
-func (l *processLauncher) become(ctx context.Context, in *instance, att *attachment) (*spawned, error) {
+func (l *processLauncher) become(ctx context.Context, in *instance, filter plugins.HandshakeFilter) (*spawned, error) {
 	spec := in.spec
 	if level := l.sandbox.Level(); level < spec.MinLevel {
 		return nil, fmt.Errorf("%w: %v is demanded, this node has %v", sandbox.ErrLevel, spec.MinLevel, level)
@@ -154,7 +161,7 @@ func (l *processLauncher) become(ctx context.Context, in *instance, att *attachm
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(in.log.adopt(StreamStdout, h.Stdout, att.handshake), in.log.adopt(StreamStderr, h.Stderr, nil)); err != nil {
+	if err := errors.Join(in.log.adopt(StreamStdout, h.Stdout, filter), in.log.adopt(StreamStderr, h.Stderr, nil)); err != nil {
 		h.Process.Kill()
 		h.Release()
 		return nil, errors.Join(err, h.Conn.Close())
@@ -175,20 +182,14 @@ func (l *processLauncher) limitsMemory() bool {
 	return l.sandbox.Level() >= sandbox.LevelLimited
 }
 
-// environment is what a program built with an SDK finds in its environment: what
-// every function finds, and what go-plugin's handshake wants.
+// environment is the function's environment plus go-plugin's handshake variables.
 func environment(spec *Spec) []string {
-	cookie := plugins.Handshake()
-	return append(functionEnvironment(spec),
-		cookie.MagicCookieKey+"="+cookie.MagicCookieValue,
-		"PLUGIN_PROTOCOL_VERSIONS="+strconv.FormatUint(uint64(cookie.ProtocolVersion), 10),
-	)
+	return append(functionEnvironment(spec), plugins.Environment()...)
 }
 
 // functionEnvironment is what a function finds in its environment: who it is, its own
 // variables, and defaults. Ours win over its own, its own over the defaults.
 func functionEnvironment(spec *Spec) []string {
-	cookie := plugins.Handshake()
 	ours := map[string]string{
 		"COVEY_APP":                   spec.App,
 		"COVEY_FUNCTION":              spec.Function,
@@ -205,7 +206,7 @@ func functionEnvironment(spec *Spec) []string {
 		env = append(env, name+"="+value)
 	}
 	for name, value := range spec.Env {
-		if _, taken := ours[name]; !taken && name != cookie.MagicCookieKey && name != "PLUGIN_PROTOCOL_VERSIONS" {
+		if _, taken := ours[name]; !taken && !plugins.ReservedVariable(name) {
 			env = append(env, name+"="+value)
 		}
 	}

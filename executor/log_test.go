@@ -1,6 +1,7 @@
 package executor
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/covey-dev/covey/plugins"
 )
 
 func testStore(t testing.TB, change func(*Config)) *logStore {
@@ -293,7 +296,7 @@ func TestIdleLogFilesAreClosed(t *testing.T) {
 }
 
 // opened returns a log whose standard output is a pipe that the test writes to.
-func opened(t *testing.T, s *logStore, handshake func([]byte) bool) (*instanceLog, *os.File, *sync.WaitGroup) {
+func opened(t *testing.T, s *logStore, handshake plugins.HandshakeFilter) (*instanceLog, *os.File, *sync.WaitGroup) {
 	t.Helper()
 	l := s.instance(testSpec().Key, "i-1", true)
 	w, err := l.open(StreamStdout, handshake)
@@ -343,15 +346,15 @@ func TestOutputIsCutIntoLines(t *testing.T) {
 		{"in pieces", []string{"a", "b", "c\nd"}, []string{"abc", "d"}},
 		{"too long", []string{long + "\nshort\n"}, []string{long[:maxLine], long[maxLine:], "short"}},
 		{"not text", []string{"\xff\xfe\n"}, []string{"\uFFFD"}},
-		{"handshake after a line", []string{"early\n1|1|unix|/x|netrpc|\nlate\n"}, []string{"early", "late"}},
+		{"handshake after a line", []string{"early\nHANDSHAKE\nlate\n"}, []string{"early", "late"}},
+		{"handshake after half a line", []string{"earlyHANDSHAKE\nHANDSHAKE\n"}, []string{"early", "HANDSHAKE"}},
 		{"nothing", nil, nil},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			s := testStore(t, nil)
-			a := newAttachment(&processLauncher{}, nil)
-			l, w, readers := opened(t, s, a.handshake)
+			l, w, readers := opened(t, s, func(line []byte) ([]byte, bool) { return bytes.CutSuffix(line, []byte("HANDSHAKE")) })
 			for _, text := range c.writes {
 				if _, err := w.WriteString(text); err != nil {
 					t.Fatal(err)

@@ -51,8 +51,7 @@ func TestCrashesLeaveNothingBehind(t *testing.T) {
 	r.mustEcho(t, quiet, "after all")
 	after := r.settled(t)
 	t.Logf("before %+v, after %d crashes %+v", before, cycles, after)
-	// The quiet function's instance is attached by go-plugin meanwhile, which takes a few
-	// descriptors and goroutines. One leaked per crash would be more.
+	// A few descriptors and goroutines come and go. One leaked per crash would be more.
 	if after.processes > before.processes || after.descriptors > before.descriptors+16 ||
 		after.cgroups > before.cgroups || after.directories > before.directories || after.goroutines > before.goroutines+30 {
 		t.Errorf("before %+v, after %+v", before, after)

@@ -1,6 +1,7 @@
 package executor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -61,7 +62,7 @@ func (in *instance) start() error {
 	if in.launched, err = e.launch.launch(ctx, in); err != nil {
 		return fmt.Errorf("launch: %w", err)
 	}
-	if _, err = in.plane.Ready(ctx); err != nil {
+	if err = in.plane.Ready(ctx); err != nil {
 		if ctx.Err() != nil {
 			err = context.Cause(ctx)
 		}
@@ -70,6 +71,9 @@ func (in *instance) start() error {
 			why = err.Error()
 		}
 		in.finish(endNow, why)
+		if why == "" {
+			return cmp.Or(plugins.CookieError(in.log.tail()), err)
+		}
 		return err
 	}
 	p.m.starts.WithLabelValues("ok").Inc()

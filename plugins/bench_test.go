@@ -13,7 +13,7 @@ import (
 )
 
 // spawn starts bin without tidying up, for benchmarks.
-func spawn(b *testing.B, bin, dir string) (*exec.Cmd, *Conn) {
+func spawn(b *testing.B, bin string) (*exec.Cmd, *Conn) {
 	b.Helper()
 	local, remote, err := Pair()
 	if err != nil {
@@ -22,8 +22,7 @@ func spawn(b *testing.B, bin, dir string) (*exec.Cmd, *Conn) {
 	defer remote.Close()
 	cmd := exec.Command(bin)
 	cmd.ExtraFiles = []*os.File{remote}
-	handshake := Handshake()
-	cmd.Env = []string{handshake.MagicCookieKey + "=" + handshake.MagicCookieValue, SocketDirKey + "=" + dir}
+	cmd.Env = Environment()
 	if err := cmd.Start(); err != nil {
 		b.Fatal(err)
 	}
@@ -48,11 +47,11 @@ func buildEcho(b *testing.B) string {
 
 // BenchmarkColdStart measures from before the exec to the first reply.
 func BenchmarkColdStart(b *testing.B) {
-	bin, dir := buildEcho(b), b.TempDir()
+	bin := buildEcho(b)
 	var took []time.Duration
 	for b.Loop() {
 		began := time.Now()
-		cmd, c := spawn(b, bin, dir)
+		cmd, c := spawn(b, bin)
 		reply, err := c.Invoke(b.Context(), &Call{Body: []byte("hi")})
 		if err != nil {
 			b.Fatal(err)
@@ -74,7 +73,7 @@ func BenchmarkInvoke(b *testing.B) {
 	for _, callers := range []int{1, 16, 64} {
 		for _, size := range []int{100, 10 << 10, 1 << 20} {
 			b.Run(fmt.Sprintf("callers=%d/bytes=%d", callers, size), func(b *testing.B) {
-				cmd, c := spawn(b, bin, b.TempDir())
+				cmd, c := spawn(b, bin)
 				if _, err := c.Ready(b.Context()); err != nil {
 					b.Fatal(err)
 				}

@@ -10,8 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // Hello is what an instance said about itself before READY.
@@ -58,6 +59,7 @@ type Conn struct {
 	lanes   *frame.Lanes
 	wg      sync.WaitGroup
 	ready   chan struct{} // closed by READY
+	pong    chan struct{} // signaled by PONG
 	closed  atomic.Bool   // Close was called
 
 	mu      sync.Mutex
@@ -66,6 +68,8 @@ type Conn struct {
 	initErr error // why READY will never come
 	drained bool
 }
+
+var _ protocol = (*Conn)(nil)
 
 // Pair makes the two ends of a data plane: the connection for NewConn, and the file that the process
 // inherits as descriptor 3. The caller closes the file once the process has started.
@@ -79,7 +83,7 @@ func NewConn(c *net.UnixConn, cfg ConnConfig) *Conn {
 	if cfg.Pool == nil {
 		cfg.Pool = new(frame.Pool)
 	}
-	conn := &Conn{cfg: cfg, ready: make(chan struct{})}
+	conn := &Conn{cfg: cfg, ready: make(chan struct{}), pong: make(chan struct{}, 1)}
 	conn.lanes = frame.NewLanes(frame.LanesConfig{Open: conn.openLane, Max: cfg.MaxLanes})
 	config := conn.sessionConfig()
 	config.Control = conn.control
@@ -119,6 +123,11 @@ func (c *Conn) control(h frame.Header, payload []byte) error {
 			return fmt.Errorf("%w: READY out of order", frame.ErrProtocol)
 		}
 		close(c.ready)
+	case frame.Pong:
+		select {
+		case c.pong <- struct{}{}:
+		default:
+		}
 	case frame.Drain:
 		c.drained = true
 	case frame.ErrorReply:
@@ -245,6 +254,24 @@ func newSession(c *net.UnixConn, config frame.SessionConfig) *frame.Session {
 		return frame.NewSession(c, config)
 	}
 	return frame.NewSession(socket, config)
+}
+
+// Ping checks that the instance still answers. It must not overlap another Ping or Close.
+func (c *Conn) Ping(ctx context.Context) error {
+	select {
+	case <-c.pong: // a late answer to an earlier ping
+	default:
+	}
+	// Send may block if the instance has stopped reading. If it fails, the session ends.
+	c.wg.Go(func() { _ = c.session.Send(frame.Ping, nil, nil) })
+	select {
+	case <-c.pong:
+		return nil
+	case <-c.session.Done():
+		return fmt.Errorf("ping: %w", c.session.Err())
+	case <-ctx.Done():
+		return fmt.Errorf("ping: %w", context.Cause(ctx))
+	}
 }
 
 // Drain tells the instance to take no further calls and to exit once the running ones have ended. It does

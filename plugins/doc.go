@@ -1,11 +1,11 @@
-// Package plugins is the boundary between a node and the processes that run functions, seen from the node.
+// Package plugins is the node's side of the boundary to the processes that run functions.
 //
-// Two lanes lead to a plugin process. Calls travel as frames on a socket that the process inherits as
-// descriptor 3 ([Conn], wire format in plugins/frame). go-plugin owns the process beside it: handshake,
-// health and graceful stop over net/rpc on a Unix socket of the plugin's own ([Attach]); it attaches off the
-// path, so that a call never waits for it.
+// Every such process is a go-plugin plugin. A [Client] has go-plugin start it, check its
+// handshake and stop it. The protocol version that go-plugin negotiates selects how calls
+// travel: over gRPC to a stock plugin (plugins/grpcplugin), or as frames on an inherited
+// socket to our SDKs and runtimes ([Conn], plugins/frame).
 //
-// The package promises that an error tells whether the call certainly did not start ([ErrNotStarted]), and
-// that a process which dies becomes one named error. It starts no process, limits nothing and imports
-// nothing else of ours; executor does that. The other side is plugins/sdk/go.
+// Errors tell whether a call certainly did not start ([ErrNotStarted]), and a process that
+// dies becomes an [ExitError]. The package trusts nothing that a process sends. Sandboxing
+// and timeouts are the executor's job.
 package plugins

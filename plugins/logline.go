@@ -3,6 +3,8 @@ package plugins
 import (
 	"bytes"
 	"encoding/json"
+	"regexp"
+	"strings"
 	"time"
 )
 
@@ -18,12 +20,18 @@ type LogLine struct {
 	Fields json.RawMessage
 }
 
-// ParseLogLine reads one line of an instance's output: hclog JSON (the SDK's and go-plugin's format), or
-// anything else, which becomes the Message. now is the time of a line that does not give its own.
+// textLevel matches the start of a line in hclog's text format, or of log.Print("[WARN] …").
+var textLevel = regexp.MustCompile(`^(?:\d{4}[-/]\S+ (?:\d\d:\S+ )?)?\[(TRACE|DEBUG|INFO|WARN|ERROR)\] +`)
+
+// ParseLogLine parses one line of an instance's output, in hclog's JSON or text format. Any other
+// line becomes the Message. now is the time of a line that has no JSON timestamp.
 func ParseLogLine(line []byte, now time.Time) LogLine {
 	line = bytes.TrimRight(line, "\r\n")
 	plain := LogLine{Time: now, Message: string(line)}
 	if len(line) == 0 || line[0] != '{' {
+		if m := textLevel.FindStringSubmatch(plain.Message); m != nil {
+			plain.Level, plain.Message = strings.ToLower(m[1]), plain.Message[len(m[0]):]
+		}
 		return plain
 	}
 	var fields map[string]json.RawMessage

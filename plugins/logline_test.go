@@ -16,6 +16,9 @@ func TestParseLogLine(t *testing.T) {
 		want       LogLine
 	}{
 		{"plain", "hello\r\n", LogLine{Time: now, Message: "hello"}},
+		{"hclog text", "2020-01-01T00:00:00.250Z [WARN]  low: left=3", LogLine{Time: now, Level: "warn", Message: "low: left=3"}},
+		{"standard log", "2020/01/01 00:00:00 [ERROR] none", LogLine{Time: now, Level: "error", Message: "none"}},
+		{"level in the middle", "3 [ERROR] lines", LogLine{Time: now, Message: "3 [ERROR] lines"}},
 		{"empty", "", LogLine{Time: now}},
 		{"broken JSON", `{"@message":`, LogLine{Time: now, Message: `{"@message":`}},
 		{"other JSON", `{"msg":"x"}`, LogLine{Time: now, Message: `{"msg":"x"}`}},

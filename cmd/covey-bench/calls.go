@@ -186,7 +186,6 @@ func micros(d time.Duration) float64 { return float64(d.Nanoseconds()) / 1000 }
 type plugin struct {
 	proc *proc
 	conn *plugins.Conn
-	dir  string
 }
 
 // startPlugin executes a function and returns once it is ready.
@@ -196,17 +195,12 @@ func startPlugin(program string) (*plugin, error) {
 		return nil, err
 	}
 	defer remote.Close()
-	dir, err := os.MkdirTemp("", "covey-plugin-")
-	if err != nil {
-		return nil, err
-	}
-	handshake := plugins.Handshake()
 	cmd := exec.Command(program)
 	cmd.ExtraFiles = []*os.File{remote}
-	cmd.Env = []string{handshake.MagicCookieKey + "=" + handshake.MagicCookieValue, plugins.SocketDirKey + "=" + dir}
-	p := &plugin{dir: dir}
+	cmd.Env = plugins.Environment()
+	p := &plugin{}
 	if p.proc, err = start(cmd); err != nil {
-		return nil, errors.Join(err, os.RemoveAll(dir))
+		return nil, err
 	}
 	p.conn = plugins.NewConn(local, plugins.ConnConfig{})
 	return p, nil
@@ -227,7 +221,6 @@ func (p *plugin) call(ctx context.Context, body []byte) error {
 func (p *plugin) close() {
 	_ = p.conn.Close()
 	p.proc.kill()
-	_ = os.RemoveAll(p.dir)
 }
 
 // cpu is the plugin's own; the caller's is the generator's.

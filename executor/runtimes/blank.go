@@ -61,23 +61,14 @@ func (p *Pool) start(ctx context.Context, rt *Runtime, paths ...string) (_ *prew
 	}
 	b.process, err = p.cfg.Sandbox.Start(ctx, sandbox.Spec{
 		Instance: fmt.Sprintf("blank-%s-%d", rt.Name, p.serial.Add(1)), Code: rt.Program, Path: rt.Path, Args: rt.Args,
-		Env: blankEnvironment(), Files: theirs[:1], Stdout: theirs[1], Stderr: theirs[2], ReadPaths: paths,
+		Env: append(plugins.Environment(), "PATH=/usr/local/bin:/usr/bin:/bin", "LANG=C.UTF-8"), DirEnv: plugins.SocketDirKey,
+		Files: theirs[:1], Stdout: theirs[1], Stderr: theirs[2], ReadPaths: paths,
 		Pids: rt.Pids,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("start runtime %s: %w", rt.Name, err)
 	}
 	return b, nil
-}
-
-// blankEnvironment is what a process finds before it knows whom it serves.
-func blankEnvironment() []string {
-	cookie := plugins.Handshake()
-	return []string{
-		cookie.MagicCookieKey + "=" + cookie.MagicCookieValue,
-		fmt.Sprintf("PLUGIN_PROTOCOL_VERSIONS=%d", cookie.ProtocolVersion),
-		"PATH=/usr/local/bin:/usr/bin:/bin", "LANG=C.UTF-8",
-	}
 }
 
 // discard ends a blank that nobody takes.

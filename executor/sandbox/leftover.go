@@ -22,6 +22,7 @@ import (
 const (
 	stageFile = ".stage" // the program of stage.go
 	rootDir   = ".root"  // an empty directory to build roots on
+	tempDir   = ".tmp"   // see Sandbox.TempDir
 	noteFile  = ".note"  // a copy of leftoverFile
 	lockFile  = ".lock"  // locked while the daemon lives
 )
@@ -82,6 +83,9 @@ func (s *Sandbox) makeRunDir(stage []byte) error {
 	if err := os.MkdirAll(filepath.Join(dir, rootDir), 0o711); err != nil {
 		return err
 	}
+	if err := os.MkdirAll(s.TempDir(), 0o700); err != nil {
+		return err
+	}
 	if err := os.Chmod(dir, 0o711); err != nil {
 		return err
 	}
@@ -90,6 +94,10 @@ func (s *Sandbox) makeRunDir(stage []byte) error {
 	}
 	return writeProgram(filepath.Join(dir, stageFile), stage, 0o700)
 }
+
+// TempDir returns a scratch directory for the daemon, on the same mount as the private
+// directories. Close removes it, or the next daemon does after a crash.
+func (s *Sandbox) TempDir() string { return filepath.Join(s.runDir, tempDir) }
 
 // lockRunDir tells other daemons that this run directory is in use. One that looks
 // for orphans may hold the lock for a moment.

@@ -320,6 +320,9 @@ func (p *plan) environment(marker string) {
 		return false
 	}
 	p.env = append(p.env, p.spec.Env...)
+	if p.spec.DirEnv != "" {
+		p.env = append(p.env, p.spec.DirEnv+"="+p.dir)
+	}
 	if !has("HOME") {
 		p.env = append(p.env, "HOME="+p.dir)
 	}

@@ -47,6 +47,8 @@ type Spec struct {
 	// Env is the whole environment. Start adds HOME and TMPDIR where missing,
 	// and nothing of the daemon's own environment.
 	Env []string
+	// DirEnv, if set, names one more variable, whose value is the private directory.
+	DirEnv string
 
 	// Files become descriptors 3, 4, … of the program. Nothing else is
 	// inherited. The caller closes its copies after Start.

@@ -47,6 +47,9 @@ func (*Sandbox) Describe() Description { return Description{} }
 // Start returns ErrUnsupported.
 func (*Sandbox) Start(context.Context, Spec) (*Process, error) { return nil, ErrUnsupported }
 
+// TempDir returns nothing.
+func (*Sandbox) TempDir() string { return "" }
+
 // Shows returns false.
 func (*Sandbox) Shows() bool { return false }
 

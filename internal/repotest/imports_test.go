@@ -48,7 +48,8 @@ var arrows = map[string][]string{
 	"plugins/runtime":         {"plugins/sdk", "plugins/frame", "plugins/plugintest"},
 	"plugins/frame":           {},
 	"plugins/plugintest":      {"plugins", "internal/testenv"},
-	"plugins/examples":        {"plugins/sdk", "plugins/plugintest"},
+	"plugins/examples":        {"plugins/sdk", "plugins/grpcplugin", "plugins/plugintest"},
+	"plugins/grpcplugin":      {},
 	"cluster/clustertest":     {"cluster", "internal"},
 }
 

@@ -18,6 +18,9 @@ const MaxHead = 1<<16 - 1
 // ProtocolVersion is the version of this wire format that the package speaks.
 const ProtocolVersion = 1
 
+// Handshake is the go-plugin handshake that a process prints on stdout to select frames on descriptor 3.
+const Handshake = "1|2|fd|3|frames\n"
+
 // Type says what a frame means.
 type Type uint8
 
@@ -49,12 +52,17 @@ const (
 	Drain
 	// SetupFrame tells a runtime's process which function it becomes; see [Setup].
 	SetupFrame
+	// Ping is the node's health check.
+	Ping
+	// Pong answers a Ping.
+	Pong
 
 	typeEnd
 )
 
 var typeNames = [typeEnd]string{
 	"INVALID", "HELLO", "READY", "INVOKE", "CHUNK", "CREDIT", "CANCEL", "RESULT", "ERROR", "REFUSED", "HOSTCALL", "HOSTREPLY", "DRAIN", "SETUP",
+	"PING", "PONG",
 }
 
 // String returns the name that the documents use.

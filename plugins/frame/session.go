@@ -27,7 +27,7 @@ type SessionConfig struct {
 	// refuses them.
 	// The Incoming, its head and its body are invalid once Handler returns.
 	Handler func(*Incoming)
-	// Control receives HELLO, READY, DRAIN, and an ERROR that answers no call (id 0), on the reading
+	// Control receives HELLO, READY, DRAIN, PING, PONG, and an ERROR that answers no call (id 0), on the reading
 	// goroutine: it must not block or keep payload. An error ends the session. Nil ignores them.
 	Control func(h Header, payload []byte) error
 	// Hold keeps calls that come in waiting until [Session.Admit].
@@ -162,7 +162,7 @@ func (s *Session) Serving() int {
 	return len(s.served)
 }
 
-// Send writes a frame that belongs to no call: HELLO, SETUP, READY, DRAIN, or an ERROR with body. An error
+// Send writes a frame that belongs to no call: HELLO, SETUP, READY, DRAIN, PING, PONG, or an ERROR with body. An error
 // means that the peer did not get the whole frame. A peer that got it and went away at once is none.
 func (s *Session) Send(t Type, head Appender, body []byte) error {
 	if end, err := s.w.Message(Header{Type: t}, head, body); err != nil && !s.w.Sent(end) {

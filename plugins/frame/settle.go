@@ -11,6 +11,11 @@ type CanceledError struct {
 	settled <-chan struct{}
 }
 
+// Canceled returns the error for an abandoned call that has ended once settled is closed.
+func Canceled(cause error, settled <-chan struct{}) *CanceledError {
+	return &CanceledError{Cause: cause, settled: settled}
+}
+
 // Error names the cause.
 func (e *CanceledError) Error() string { return "wait for answer: " + e.Cause.Error() }
 

@@ -87,8 +87,7 @@ func (f *processFunction) instance() (*plugins.Conn, *exec.Cmd, error) {
 	defer remote.Close()
 	cmd := exec.Command(f.process.Command[0], f.process.Command[1:]...)
 	cmd.ExtraFiles = []*os.File{remote}
-	handshake := plugins.Handshake()
-	cmd.Env = append([]string{handshake.MagicCookieKey + "=" + handshake.MagicCookieValue}, f.process.Env...)
+	cmd.Env = append(plugins.Environment(), f.process.Env...)
 	if f.process.Setup == nil {
 		for k, v := range f.options.Env {
 			cmd.Env = append(cmd.Env, k+"="+v)

@@ -22,9 +22,8 @@ func open(b testing.TB, s *plugins.Setup, output io.Writer) (*plugins.Conn, *exe
 	}
 	defer remote.Close()
 	cmd := exec.Command(os.Args[0])
-	handshake := plugins.Handshake()
 	cmd.Env = []string{
-		envBeRuntime + "=1", "TMPDIR=" + b.TempDir(), "PATH=" + os.Getenv("PATH"), handshake.MagicCookieKey + "=" + handshake.MagicCookieValue,
+		envBeRuntime + "=1", "TMPDIR=" + b.TempDir(), "PATH=" + os.Getenv("PATH"), "COVEY_PLUGIN=1",
 	}
 	cmd.ExtraFiles, cmd.Stderr = []*os.File{remote}, output
 	if err := cmd.Start(); err != nil {

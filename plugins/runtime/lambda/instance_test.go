@@ -60,8 +60,7 @@ func startBlank(t testing.TB) *blank {
 	process := host(t, nil)
 	cmd := exec.Command(process.Command[0])
 	cmd.ExtraFiles = []*os.File{remote}
-	handshake := plugins.Handshake()
-	cmd.Env = append(process.Env, handshake.MagicCookieKey+"="+handshake.MagicCookieValue)
+	cmd.Env = append(process.Env, "COVEY_PLUGIN=1")
 	b := &blank{cmd: cmd}
 	cmd.Stderr = &b.output
 	if err := cmd.Start(); err != nil {

@@ -27,10 +27,7 @@ type instance struct {
 	done   chan struct{} // closed when the process has ended
 }
 
-var _ plugins.ProcessHandle = (*instance)(nil)
-
-func (i *instance) Pid() int              { return i.cmd.Process.Pid }
-func (i *instance) Done() <-chan struct{} { return i.done }
+func (i *instance) Pid() int { return i.cmd.Process.Pid }
 
 // blank starts a process that waits for SETUP.
 func blank(t testing.TB, cfg plugins.ConnConfig) *instance {
@@ -54,8 +51,7 @@ func blankIn(t testing.TB, interpreter, dir string, cfg plugins.ConnConfig) *ins
 	i := &instance{cmd: exec.Command(args[0], args[1:]...), stdout: stdout, done: make(chan struct{})}
 	i.cmd.ExtraFiles = []*os.File{remote}
 	i.cmd.Stdout, i.cmd.Stderr = output, &i.stderr
-	handshake := plugins.Handshake()
-	i.cmd.Env = []string{handshake.MagicCookieKey + "=" + handshake.MagicCookieValue, plugins.SocketDirKey + "=" + t.TempDir()}
+	i.cmd.Env = plugins.Environment()
 	if err := i.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

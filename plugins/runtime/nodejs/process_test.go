@@ -19,8 +19,6 @@ import (
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/nodejs"
-	"github.com/hashicorp/go-hclog"
-	"github.com/hashicorp/go-plugin"
 )
 
 // TestIntegrationHandlersAreFound covers the forms in which a function's code may come, with the SDK and without.
@@ -188,89 +186,16 @@ func TestIntegrationLogLinesKnowTheirCall(t *testing.T) {
 	}
 }
 
-// TestIntegrationAttach lets go-plugin attach to a running instance.
-func TestIntegrationAttach(t *testing.T) {
-	t.Parallel()
-	i := start(t, js(`
-		const { CoveyError } = require('covey');
-		exports.handler = async (event) => {
-			if (event.error) throw new CoveyError('NotFound', 'no bird');
-			if (event.stream) return (async function* () { yield 'a'; yield 'b'; })();
-			return event;
-		};`))
-	if _, _, err := i.invoke(t, plugins.Call{}); err != nil {
-		t.Fatal(err)
-	}
-	a, err := plugins.Attach(t.Context(), plugins.AttachConfig{Process: i, Stdout: i.stdout, TempDir: t.TempDir()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := a.Ping(); err != nil {
-		t.Error(err)
-	}
-	f, err := a.Function()
-	if err != nil {
-		t.Fatal(err)
-	}
-	// More than a window of yamux, both ways.
-	long := `"` + strings.Repeat("quail ", 200_000) + `"`
-	for range 2 {
-		if got, err := f.Invoke([]byte(long)); err != nil || len(got) != len(long)-2 {
-			t.Errorf("got %d bytes, %v", len(got), err)
-		}
-	}
-	if got, err := f.Invoke([]byte(`{"stream":1}`)); err != nil || string(got) != "ab" {
-		t.Errorf("stream: %q, %v", got, err)
-	}
-	if _, err := f.Invoke([]byte(`{"error":1}`)); err == nil || !strings.Contains(err.Error(), "NotFound: no bird") {
-		t.Errorf("got %v, want the function's error", err)
-	}
-	second, err := a.Function()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got, err := second.Invoke(nil); err != nil || string(got) != "{}" {
-		t.Errorf("second: %q, %v", got, err)
-	}
-	_, _ = f.Close(), second.Close()
-	if err := a.Quit(); err != nil {
-		t.Error(err)
-	}
-	if status := i.wait(t); status != 0 {
-		t.Errorf("exit status %d: %s", status, i.stderr.String())
-	}
-	if err := a.Close(); err != nil {
-		t.Error(err)
-	}
-}
-
-// TestIntegrationUnknownPlugin asks an unchanged go-plugin client for what the process has not.
-func TestIntegrationUnknownPlugin(t *testing.T) {
+func TestIntegrationHandshakeAndPing(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`exports.handler = () => 1;`))
-	line, err := bufio.NewReader(i.stdout).ReadString('\n')
-	if err != nil || !strings.HasPrefix(line, "1|1|unix|/") {
+	if line, err := bufio.NewReader(i.stdout).ReadString('\n'); line != frame.Handshake {
 		t.Fatalf("handshake %q, %v", line, err)
 	}
-	client := plugin.NewClient(&plugin.ClientConfig{
-		HandshakeConfig: plugins.Handshake(), Plugins: plugins.Plugins(), Logger: hclog.NewNullLogger(),
-		Reattach: &plugin.ReattachConfig{Protocol: plugin.ProtocolNetRPC, Addr: unixAddr(strings.Split(line, "|")[3]), Pid: i.Pid()},
-	})
-	protocol, err := client.Client()
-	if err != nil {
-		t.Fatal(err)
+	if err := i.conn.Ping(t.Context()); err != nil {
+		t.Error(err)
 	}
-	if _, err := protocol.Dispense("unheard of"); err == nil {
-		t.Error("dispensed an unknown plugin")
-	}
-	client.Kill()
-	i.wait(t)
 }
-
-type unixAddr string
-
-func (a unixAddr) Network() string { return "unix" }
-func (a unixAddr) String() string  { return string(a) }
 
 // TestIntegrationDrainFinishesCalls drains while calls run and one has a large answer to send.
 func TestIntegrationDrainFinishesCalls(t *testing.T) {

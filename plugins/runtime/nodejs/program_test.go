@@ -1,8 +1,6 @@
 package nodejs_test
 
 import (
-	"bytes"
-	"encoding/gob"
 	"encoding/hex"
 	"encoding/json"
 	"os"
@@ -76,59 +74,7 @@ func goldens(t *testing.T) map[string]string {
 	for name, m := range messages {
 		golden[name] = hex.EncodeToString(m.AppendTo(nil))
 	}
-	golden["gobRequests"] = gobRequests(t)
 	return golden
-}
-
-// gobRequests are what a client of net/rpc sends.
-func gobRequests(t *testing.T) string {
-	t.Helper()
-	type Request struct {
-		ServiceMethod string
-		Seq           uint64
-	}
-	var b bytes.Buffer
-	encoder := gob.NewEncoder(&b)
-	for _, v := range []any{
-		Request{"Control.Ping", 0}, true, Request{"Dispenser.Dispense", 300}, "function", Request{"Plugin.Invoke", 1 << 40}, bytes.Repeat([]byte("x"), 1000),
-	} {
-		if err := encoder.Encode(v); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return hex.EncodeToString(b.Bytes())
-}
-
-// TestIntegrationGobAnswers reads with encoding/gob what the program writes.
-func TestIntegrationGobAnswers(t *testing.T) {
-	t.Parallel()
-	cmd := exec.Command(interpreter(t), "-e", `
-		const { Writer } = require('./gob.js'), w = new Writer(), long = Buffer.alloc(1000, 'x');
-		for (const [method, seq, error, reply] of [['Control.Ping', 0, '', undefined], ['Dispense', 300, '', 1 << 20], ['Invoke', 2 ** 40, 'broken', long]])
-			process.stdout.write(Buffer.concat([w.response(method, seq, error), w.reply(reply)]));`)
-	cmd.Dir = install(t)
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	type Response struct {
-		ServiceMethod string
-		Seq           uint64
-		Error         string
-	}
-	var headers [3]Response
-	var empty struct{}
-	var id uint32
-	var long []byte
-	decoder := gob.NewDecoder(bytes.NewReader(out))
-	for _, v := range []any{&headers[0], &empty, &headers[1], &id, &headers[2], &long} {
-		if err := decoder.Decode(v); err != nil {
-			t.Fatalf("%T: %v", v, err)
-		}
-	}
-	if want := [3]Response{{"Control.Ping", 0, ""}, {"Dispense", 300, ""}, {"Invoke", 1 << 40, "broken"}}; headers != want || id != 1<<20 || len(long) != 1000 {
-		t.Errorf("got %+v, %d, %d bytes", headers, id, len(long))
-	}
 }
 
 func TestIntegrationProbeTellsVersions(t *testing.T) {

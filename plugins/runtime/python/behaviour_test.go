@@ -34,11 +34,6 @@ type function struct {
 	calls  int
 }
 
-var _ plugins.ProcessHandle = (*function)(nil)
-
-func (f *function) Pid() int              { return f.cmd.Process.Pid }
-func (f *function) Done() <-chan struct{} { return f.done }
-
 // lockedBuffer collects output that is looked at while it comes in.
 type lockedBuffer struct {
 	mu sync.Mutex
@@ -74,7 +69,7 @@ func become(t *testing.T, handler string, host plugins.HostHandler, change func(
 	command := python.Command(interpreter, dir)
 	f := &function{t: t, cmd: exec.Command(command[0], command[1:]...), stdout: stdout, done: make(chan struct{})}
 	f.cmd.ExtraFiles = []*os.File{remote}
-	f.cmd.Env = []string{"COVEY_PLUGIN=1", "PATH=/usr/bin:/bin", plugins.SocketDirKey + "=" + t.TempDir()}
+	f.cmd.Env = []string{"COVEY_PLUGIN=1", "PATH=/usr/bin:/bin"}
 	f.cmd.Stdout, f.cmd.Stderr = output, &f.stderr
 	if err := f.cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -332,8 +327,8 @@ func TestIntegrationPrintsLeaveBeforeTheAnswer(t *testing.T) {
 	t.Parallel()
 	f := become(t, "main.prints", nil, nil)
 	f.must("1")
-	got := make([]byte, len("out 1\nno newline"))
-	if _, err := io.ReadFull(f.stdout, got); err != nil || string(got) != "out 1\nno newline" {
+	got := make([]byte, len(frame.Handshake+"out 1\nno newline"))
+	if _, err := io.ReadFull(f.stdout, got); err != nil || string(got) != frame.Handshake+"out 1\nno newline" {
 		t.Errorf("got %q, %v", got, err)
 	}
 	testenv.Poll(t, func() error {

@@ -33,7 +33,7 @@ func (f *function) ended() (int, string) {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	return f.cmd.ProcessState.ExitCode(), string(out)
+	return f.cmd.ProcessState.ExitCode(), strings.TrimPrefix(string(out), frame.Handshake)
 }
 
 // drain asks the process to end. A process that does so before the call has returned makes it fail, so that only the
@@ -272,77 +272,15 @@ func TestIntegrationPreparedBytecodeIsUsed(t *testing.T) {
 	}
 }
 
-func TestIntegrationGoPluginAttaches(t *testing.T) {
+func TestIntegrationAnswersPing(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct{ handler, payload, output, failure string }{
-		{"main.slow", "0", "slept", `"x"`},
-		{"main.instance", "0", `{"main":true}`, ""},
-		{"main.objects", "0", "{\"n\":1}\ntext\nbytes", ""},
-		{"main.deep", "", "", "0"},
-	} {
-		t.Run(c.handler, func(t *testing.T) {
-			t.Parallel()
-			f := become(t, c.handler, nil, nil)
-			if _, err := f.conn.Ready(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-			a, err := plugins.Attach(t.Context(), plugins.AttachConfig{Process: f, Stdout: f.stdout, TempDir: t.TempDir()})
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := a.Ping(); err != nil {
-				t.Error(err)
-			}
-			client, err := a.Function()
-			if err != nil {
-				t.Fatal(err)
-			}
-			if c.output != "" {
-				if got, err := client.Invoke([]byte(c.payload)); err != nil || string(got) != c.output {
-					t.Errorf("got %q, %v", got, err)
-				}
-			}
-			if c.failure != "" {
-				if _, err := client.Invoke([]byte(c.failure)); err == nil || !strings.Contains(fmt.Sprint(err), "Error: ") {
-					t.Errorf("got %v, want the function's error", err)
-				}
-			}
-			_ = client.Close()
-			if err := a.Quit(); err != nil {
-				t.Error(err)
-			}
-			<-f.done
-			if code := f.cmd.ProcessState.ExitCode(); code != 0 {
-				t.Errorf("exit status %d", code)
-			}
-			if err := a.Close(); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-}
-
-// TestIntegrationGoPluginCarriesLargeValues needs yamux's windows in both directions.
-func TestIntegrationGoPluginCarriesLargeValues(t *testing.T) {
-	t.Parallel()
-	f := become(t, "main.describe_raw", nil, nil)
-	a, err := plugins.Attach(t.Context(), plugins.AttachConfig{Process: f, Stdout: f.stdout, TempDir: t.TempDir()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	client, err := a.Function()
-	if err != nil {
-		t.Fatal(err)
-	}
-	payload := strings.Repeat("x", 2<<20)
-	got, err := client.Invoke([]byte(payload))
-	if err != nil || len(got) < 2*len(payload) {
-		t.Errorf("got %d bytes, %v", len(got), err)
-	}
-	_ = client.Close()
-	_ = a.Quit()
-	<-f.done
-	if err := a.Close(); err != nil {
-		t.Error(err)
+	for _, handler := range []string{"main.slow", "main.instance"} {
+		f := become(t, handler, nil, nil)
+		if _, err := f.conn.Ready(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if err := f.conn.Ping(t.Context()); err != nil {
+			t.Errorf("%s: %v", handler, err)
+		}
 	}
 }

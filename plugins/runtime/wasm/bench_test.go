@@ -26,14 +26,13 @@ func blank(b *testing.B, kind string) (*plugins.Conn, *exec.Cmd) {
 	}
 	defer remote.Close()
 	cmd := exec.Command(os.Args[0])
-	handshake := plugins.Handshake()
 	// In a sandbox it is in memory.
 	private, err := os.MkdirTemp("/dev/shm", "wasm")
 	if err != nil {
 		private = b.TempDir()
 	}
 	b.Cleanup(func() { _ = os.RemoveAll(private) })
-	cmd.Env = []string{envBeRuntime + "=" + kind, "TMPDIR=" + private, handshake.MagicCookieKey + "=" + handshake.MagicCookieValue}
+	cmd.Env = []string{envBeRuntime + "=" + kind, "TMPDIR=" + private, "COVEY_PLUGIN=1"}
 	cmd.ExtraFiles, cmd.Stderr = []*os.File{remote}, os.Stderr
 	if err := cmd.Start(); err != nil {
 		b.Fatal(err)

@@ -3,8 +3,6 @@
 package covey
 
 import (
-	"bytes"
-	"context"
 	"fmt"
 	"io"
 	"runtime/debug"
@@ -16,12 +14,11 @@ import (
 
 // exchange is how a call came and its answer goes.
 type exchange struct {
-	in        *frame.Incoming
-	stream    *frame.StreamWriter // set by the first Write of a streamed output
-	collected *bytes.Buffer       // takes a streamed output where there is no frame to stream it in
-	began     time.Time
-	usedCPU   time.Duration // by other processes, for this call
-	usedPeak  uint64
+	in       *frame.Incoming
+	stream   *frame.StreamWriter // set by the first Write of a streamed output
+	began    time.Time
+	usedCPU  time.Duration // by other processes, for this call
+	usedPeak uint64
 }
 
 // handle serves one INVOKE frame.
@@ -43,16 +40,6 @@ func (r *runtime) handle(in *frame.Incoming) {
 	c.payload = in.TakeBody()
 	output, err := c.invoke()
 	c.finish(output, err)
-}
-
-// handlePlain serves a call that came over net/rpc, without the data plane and what it carries.
-func (r *runtime) handlePlain(payload []byte) ([]byte, error) {
-	c := &call{Context: context.Background(), runtime: r, payload: payload, exchange: exchange{collected: new(bytes.Buffer)}}
-	output, err := c.invoke()
-	if c.collected.Len() > 0 {
-		output = c.collected.Bytes()
-	}
-	return output, err
 }
 
 // invoke runs the handler and turns a panic into an error.
@@ -77,7 +64,6 @@ func (c *call) invoke() (output []byte, err error) {
 // finish sends the answer. An answer that cannot be sent means that the node is gone, and the process ends.
 func (c *call) finish(output []byte, err error) {
 	switch {
-	case c.in == nil: // It came over net/rpc.
 	case err != nil && c.stream != nil:
 		_ = c.stream.Fail(failureOf(err))
 	case err != nil:
@@ -127,9 +113,6 @@ var _ io.Writer = (*streamWriter)(nil)
 // Write sends p at once. The first Write fixes content type, status and attributes.
 func (w *streamWriter) Write(p []byte) (int, error) {
 	c := (*call)(w)
-	if c.collected != nil {
-		return c.collected.Write(p)
-	}
 	if c.stream == nil {
 		stream, err := c.in.Stream(frame.ResultReply, &c.result)
 		if err != nil {

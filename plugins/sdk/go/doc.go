@@ -16,5 +16,5 @@
 // instance: package variables last for one call, and OnInit's functions run before each.
 //
 // A cold start waits for this package, so it links no RPC framework and does little before the first call:
-// beside the data plane it serves go-plugin's net/rpc protocol, from when the instance is ready.
+// it prints go-plugin's handshake and then speaks plugins/frame. For a stock gRPC plugin, see plugins/grpcplugin.
 package covey

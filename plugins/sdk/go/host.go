@@ -62,9 +62,6 @@ var errDone = errors.New("done")
 
 // setUp waits for SETUP and becomes what it says.
 func (r *runtime) setUp(become func(context.Context, *Setup) (RuntimeHandler, error)) error {
-	if r.session == nil {
-		return errors.New("a runtime needs the data plane on descriptor 3")
-	}
 	r.read()
 	var setup *Setup
 	select {
@@ -92,12 +89,10 @@ func (r *runtime) setUp(become func(context.Context, *Setup) (RuntimeHandler, er
 
 // initFailed reports a failed initialisation to the node.
 func (r *runtime) initFailed(err error) error {
-	if r.session != nil {
-		failure := failureOf(err)
-		failure.Kind = frame.KindInit
-		// If this does not arrive, the exit of the process says the same.
-		_ = r.session.Send(frame.ErrorReply, nil, failure.AppendTo(nil))
-		r.session.Flush()
-	}
+	failure := failureOf(err)
+	failure.Kind = frame.KindInit
+	// If this does not arrive, the exit of the process says the same.
+	_ = r.session.Send(frame.ErrorReply, nil, failure.AppendTo(nil))
+	r.session.Flush()
 	return fmt.Errorf("initialise: %w", err)
 }

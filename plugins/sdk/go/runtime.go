@@ -25,8 +25,6 @@ const (
 	agent       = "covey-sdk-go/1"
 	// maxPayload is more than any node sends; the node's own limit is what counts.
 	maxPayload = 1 << 30
-	// controlDelay keeps what go-plugin needs out of the way of a cold start.
-	controlDelay = 10 * time.Millisecond
 	// maxLanes is more than any node opens.
 	maxLanes = 64
 )
@@ -45,7 +43,7 @@ type runtime struct {
 	started time.Time // when Serve was called
 
 	pool    frame.Pool
-	socket  *frame.Socket // nil without a data plane
+	socket  *frame.Socket
 	session *frame.Session
 	reader  sync.Once
 	ended   chan error  // gets the session's end once
@@ -101,17 +99,10 @@ func (r *runtime) serve(o *options) error {
 		return err
 	}
 	r.initTime.Store(int64(time.Since(r.started)))
-	if r.session != nil {
-		if err := r.session.Send(frame.Ready, nil, nil); err != nil {
-			return err
-		}
-		r.admit()
+	if err := r.session.Send(frame.Ready, nil, nil); err != nil {
+		return err
 	}
-	control := newControl(r)
-	// The first call may be here already, and go-plugin is in no hurry.
-	listen := time.AfterFunc(controlDelay, control.serve)
-	defer listen.Stop()
-	defer control.close()
+	r.admit()
 	select {
 	case err := <-r.ended:
 		// The node is gone or wants no more of us, and nobody waits for what still runs.
@@ -128,11 +119,11 @@ func (r *runtime) serve(o *options) error {
 	}
 }
 
-// open greets the node. Without a data plane (a plain go-plugin client started us) it does nothing.
+// open prints go-plugin's handshake and greets the node.
 func (r *runtime) open() error {
-	var st syscall.Stat_t
-	if err := syscall.Fstat(dataPlaneFD, &st); err != nil || st.Mode&syscall.S_IFMT != syscall.S_IFSOCK {
-		return nil
+	// Not through os.Stdout, which the function may have replaced.
+	if _, err := syscall.Write(syscall.Stdout, []byte(frame.Handshake)); err != nil {
+		return fmt.Errorf("print handshake: %w", err)
 	}
 	conn, err := frame.FileConn(os.NewFile(dataPlaneFD, "data-plane"))
 	if err != nil {
@@ -212,6 +203,8 @@ func (r *runtime) control(h frame.Header, payload []byte) error {
 		}
 		r.session.SetPeerWindow(int(hello.Window))
 		r.maxOutput.Store(int64(hello.MaxBody))
+	case h.Type == frame.Ping:
+		return r.session.Send(frame.Pong, nil, nil)
 	case h.Type == frame.Drain:
 		r.drain()
 	case h.Type == frame.SetupFrame:
@@ -278,24 +271,11 @@ func (r *runtime) runLane(l *lane) {
 // drain refuses further calls and ends the process when the running ones have ended. The node drains each
 // lane too, in order with the calls on it, so that none is lost between.
 func (r *runtime) drain() {
-	if r.session != nil {
-		r.session.Drain()
-	}
+	r.session.Drain()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.draining = true
 	r.quitIfIdleLocked()
-}
-
-// quitWhenIdle is drain for a client that does not drain the lanes itself.
-func (r *runtime) quitWhenIdle() {
-	r.mu.Lock()
-	lanes := r.lanes
-	r.mu.Unlock()
-	for _, l := range lanes {
-		r.drainLane(l)
-	}
-	r.drain()
 }
 
 func (r *runtime) drainLane(l *lane) {
@@ -314,7 +294,7 @@ func (r *runtime) leave() {
 }
 
 func (r *runtime) quitIfIdleLocked() {
-	if !r.draining || r.session != nil && r.session.Serving() > 0 {
+	if !r.draining || r.session.Serving() > 0 {
 		return
 	}
 	for _, l := range r.lanes {
@@ -327,9 +307,6 @@ func (r *runtime) quitIfIdleLocked() {
 
 // flush waits until every answer was written.
 func (r *runtime) flush() {
-	if r.session == nil {
-		return
-	}
 	r.session.Flush()
 	r.mu.Lock()
 	lanes := r.lanes
@@ -341,9 +318,6 @@ func (r *runtime) flush() {
 
 // hostCall asks the node for something.
 func (r *runtime) hostCall(ctx context.Context, request *frame.HostRequest, payload []byte) (*answer, error) {
-	if r.session == nil {
-		return nil, errNoCall
-	}
 	r.read()
 	got, err := r.session.Call(ctx, frame.HostCallRequest, request, payload)
 	if err != nil {

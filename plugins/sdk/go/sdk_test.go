@@ -21,7 +21,7 @@ import (
 )
 
 // The process as a whole is tested by plugins/plugintest, which drives plugins/examples/conformance, and by
-// plugins, which attaches go-plugin to examples. Here are the parts that need no process.
+// executor, which starts it through go-plugin. Here are the parts that need no process.
 
 // TestFunctionsLinkLittle holds the promise that a cold start waits for: none of these may come back through
 // an innocent import.
@@ -37,7 +37,7 @@ func TestFunctionsLinkLittle(t *testing.T) {
 			t.Errorf("a function links %s", banned)
 		}
 	}
-	allowed := []string{"github.com/covey-dev/covey/plugins/", "github.com/hashicorp/yamux"}
+	allowed := []string{"github.com/covey-dev/covey/plugins/"}
 	for _, dep := range deps {
 		if !strings.Contains(dep, ".") || strings.HasPrefix(dep, "vendor/") {
 			continue // The standard library.
@@ -155,7 +155,7 @@ func TestLogLines(t *testing.T) {
 func TestPanicBecomesError(t *testing.T) {
 	t.Parallel()
 	r := &runtime{run: func(*call) ([]byte, error) { panic("fell") }}
-	if _, err := r.handlePlain(nil); err == nil || failureOf(err).Kind != frame.KindUnhandled {
+	if _, err := (&call{runtime: r}).invoke(); err == nil || failureOf(err).Kind != frame.KindUnhandled {
 		t.Errorf("got %v", err)
 	}
 }

@@ -45,4 +45,4 @@ function writeLog(line) {
 	writeAll(stderr, line);
 }
 
-module.exports = { replace, writeAll, writeLog };
+module.exports = { replace, writeLog };

@@ -8,9 +8,9 @@ const maxPayload = 1 << 20;
 
 const types = {
 	hello: 1, ready: 2, invoke: 3, chunk: 4, credit: 5, cancel: 6, result: 7, error: 8, refused: 9, hostCall: 10, hostReply: 11,
-	drain: 12, setup: 13,
+	drain: 12, setup: 13, ping: 14, pong: 15,
 };
-const lastType = 13;
+const lastType = types.pong;
 
 const flags = { more: 1, stream: 2, end: 4, lane: 8, answer: 16 };
 

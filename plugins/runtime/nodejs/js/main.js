@@ -12,8 +12,8 @@ const { rehearse } = require('./rehearse.js');
 
 const dataPlane = 3;
 const readBuffer = 64 << 10;
-// controlDelay keeps what go-plugin needs out of the way of a cold start, in milliseconds.
-const controlDelay = 10;
+// The go-plugin handshake that selects frames on descriptor 3.
+const handshake = '1|2|fd|3|frames\n';
 
 function die(message, status) {
 	fs.writeSync(2, `covey: ${message}\n`);
@@ -47,10 +47,7 @@ function main() {
 		},
 	});
 	const output = new Output(dataPlane, socket);
-	const runtime = new Runtime(output, {
-		exit: (status) => process.exit(status),
-		ready: () => setTimeout(() => require('./control.js').serve(runtime), controlDelay).unref(),
-	});
+	const runtime = new Runtime(output, { exit: (status) => process.exit(status) });
 	const receive = (n, buffer) => {
 		try {
 			runtime.session.push(buffer, n);
@@ -66,6 +63,7 @@ function main() {
 	socket.on('error', () => {}); // 'close' follows.
 	process.on('exit', () => output.flush());
 	shared.host = runtime.host();
+	fs.writeSync(1, handshake);
 	runtime.hello();
 	output.flush();
 	replaceConsole();

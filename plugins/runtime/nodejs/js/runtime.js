@@ -28,7 +28,7 @@ class Runtime {
 	#initTime = 0; // milliseconds, taken by the first answer
 	#stage;
 
-	// stage is where it plays: exit(status) ends the process, and ready() is called once it is ready for calls.
+	// stage is where it plays: exit(status) ends the process, and ready(), if given, is called once it is ready for calls.
 	constructor(output, stage) {
 		this.session = new Session(output, this);
 		this.handler = undefined;
@@ -117,7 +117,7 @@ class Runtime {
 		for (const call of this.#held.splice(0)) {
 			call.run();
 		}
-		this.#stage.ready();
+		this.#stage.ready?.();
 	}
 
 	#initFailed(err) {

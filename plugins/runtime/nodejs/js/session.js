@@ -118,6 +118,9 @@ class Session {
 				this.#answer(header, buffer, start, body, end);
 			}
 			break;
+		case types.ping:
+			this.output.message(types.pong, 0, null, null);
+			break;
 		case types.hello:
 		case types.drain:
 		case types.setup:

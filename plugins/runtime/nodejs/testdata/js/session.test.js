@@ -88,7 +88,7 @@ test('what no honest node sends is refused', () => {
 		'chunk with a head': [large[0], frame(types.chunk, 0, 2, Buffer.from('0'), Buffer.from('1'))],
 		'credit without amount': [frame(types.credit, 0, 1, none, none)],
 		'head of garbage': [frame(types.invoke, 0, 1, Buffer.alloc(20, 0xff), none)],
-		'unknown type': [frame(14, 0, 1, none, none)],
+		'unknown type': [frame(16, 0, 1, none, none)],
 		'type zero': [frame(0, 0, 1, none, none)],
 		'payload too long': [Buffer.from([1, 0, 16, 0, 3, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0])],
 		'head too long': [Buffer.from([1, 0, 0, 0, 3, 0, 2, 0, 1, 0, 0, 0, 0, 0, 0, 0])],

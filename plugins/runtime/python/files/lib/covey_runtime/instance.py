@@ -64,7 +64,8 @@ class Instance:
         start_new_thread(self._watch, ())
 
     def greet(self):
-        """Send HELLO."""
+        """Print go-plugin's handshake and send HELLO."""
+        os.write(1, wire.HANDSHAKE)
         self.first.send(wire.HELLO, 0, 0, wire.greeting(WINDOW, AGENT))
 
     def wait_for_setup(self):
@@ -264,6 +265,8 @@ class Instance:
             self._open_lane()
         elif type_ == wire.HELLO:
             self.window, self.max_output = wire.parse_greeting(payload[:head])
+        elif type_ == wire.PING:
+            conn.send(wire.PONG, 0, 0)
         elif type_ == wire.SETUP:
             if self.setup is not None:
                 raise wire.ProtocolError("SETUP out of order")
@@ -406,12 +409,6 @@ class Instance:
     def drain(self, conn):
         """Take no further calls on a connection."""
         conn.draining = True
-        self.check_drained()
-
-    def drain_all(self):
-        """Take no further calls anywhere; for a go-plugin client, which knows no lanes."""
-        for conn in self.connections():
-            conn.draining = True
         self.check_drained()
 
     def check_drained(self):

@@ -23,7 +23,7 @@ def main():
     # Only now, because the modules of the runtime need some of those.
     import covey
 
-    from . import aio, become, control, failure  # noqa: F401
+    from . import aio, become, failure  # noqa: F401
     from .host import Node
     from .instance import Instance
 
@@ -37,7 +37,6 @@ def main():
     preload.warm_up()
     instance = Instance(sock)
     covey._host._node = Node(instance)
-    attach = control.start_later(instance)
     # What the blank has loaded stays for ever; the function's collections need not look at it again.
     gc.collect()
     gc.freeze()
@@ -48,7 +47,6 @@ def main():
         if setup is None:
             instance.leave_at_once(0)
         serve = _become(instance, setup, time.perf_counter())
-        attach()
         serve()
     except SystemExit as exc:
         instance.exit(exc)

@@ -7,11 +7,14 @@ HEADER_SIZE = HEADER.size
 MAX_PAYLOAD = 1 << 20
 MAX_HEAD = (1 << 16) - 1
 VERSION = 1
+# The go-plugin handshake that selects frames on descriptor 3.
+HANDSHAKE = b"1|2|fd|3|frames\n"
 # More than any node sends; the node's own limit is what counts.
 MAX_BODY = 1 << 30
 
 HELLO, READY, INVOKE, CHUNK, CREDIT, CANCEL, RESULT, ERROR, REFUSED, HOSTCALL, HOSTREPLY, DRAIN, SETUP = range(1, 14)
-LAST_TYPE = SETUP
+PING, PONG = 14, 15
+LAST_TYPE = PONG
 
 MORE, STREAM, END, LANE, ANSWER = 1, 2, 4, 8, 16
 
