@@ -9,7 +9,7 @@ import (
 
 	"github.com/covey-dev/covey/events/async"
 	"github.com/covey-dev/covey/events/dispatch"
-	"github.com/covey-dev/covey/events/trigger/ticks"
+	"github.com/covey-dev/covey/events/trigger/cron"
 	"github.com/covey-dev/covey/internal/blob"
 	"github.com/covey-dev/covey/internal/egress"
 )
@@ -46,7 +46,7 @@ func (n *Node) openDispatch(context.Context) error {
 
 // fireSchedules is the control leader's part of the event plane.
 func (n *Node) fireSchedules(ctx context.Context) {
-	t := &ticks.Runner{Plane: n.events, View: n.cluster.View, Clock: n.cfg.Clock, Logger: n.log}
+	t := &cron.Runner{Plane: n.events, View: n.cluster.View, Clock: n.cfg.Clock, Logger: n.log}
 	t.Run(ctx)
 }
 

@@ -13,7 +13,6 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/events/trigger"
-	"github.com/covey-dev/covey/events/trigger/attach"
 	"github.com/covey-dev/covey/internal/blob"
 )
 
@@ -27,7 +26,7 @@ const (
 // openEvents opens this node's part of the event plane. It lives on the cluster's peer
 // port, so it is closed before the cluster.
 func (n *Node) openEvents(context.Context) error {
-	n.triggers = trigger.NewBook(n.cluster.View)
+	n.triggers = trigger.NewBindings(n.cluster.View)
 	cfg := broker.Config{
 		Group: n.cluster.GroupConfig(eventsGroup), Policy: n.triggers.Policy, Founds: n.cluster.BootstrapsEvents, Live: n.livePeers,
 		Reach: func(ctx context.Context, node string) (*grpc.ClientConn, error) {
@@ -54,7 +53,7 @@ func (n *Node) openEvents(context.Context) error {
 // followTriggers is the control leader's part of the event plane: it keeps subscriptions in
 // step with the triggers.
 func (n *Node) followTriggers(ctx context.Context) {
-	k := attach.Syncer{Plane: n.events, View: n.cluster.View, Fresh: n.cluster.Consistent, Logger: n.log}
+	k := trigger.Syncer{Plane: n.events, View: n.cluster.View, Fresh: n.cluster.Consistent, Logger: n.log}
 	k.Run(ctx)
 }
 

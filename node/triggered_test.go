@@ -31,7 +31,7 @@ func TestAnEventRunsItsFunctionAndIsToldOf(t *testing.T) {
 	}
 	for name, spec := range map[string]wire.TriggerSpec{
 		"sales": {Function: "echo", Topic: "sales", OnSuccess: "queue/done"},
-		"page":  {Function: "echo", Route: "POST /page/{id}", Auth: "open"},
+		"page":  {Function: "echo", Route: "POST /page/{id}", Auth: "public"},
 	} {
 		if _, err := cl.PutTrigger(ctx, "default", name, spec, 0); err != nil {
 			t.Fatal(err)

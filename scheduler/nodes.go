@@ -173,8 +173,8 @@ func (t *table) able(cfg *clusterpb.VersionConfig) bits {
 	for _, a := range cfg.GetArtifacts() {
 		fmt.Fprintf(&key, "|%s/%s", a.GetOs(), a.GetArch())
 	}
-	for _, name := range slices.Sorted(maps.Keys(cfg.GetPlace())) {
-		fmt.Fprintf(&key, "|%s=%s", name, cfg.GetPlace()[name])
+	for _, name := range slices.Sorted(maps.Keys(cfg.GetNodeSelector())) {
+		fmt.Fprintf(&key, "|%s=%s", name, cfg.GetNodeSelector()[name])
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -241,7 +241,7 @@ func TestOnlyNodesWithTheLabelsRunAVersion(t *testing.T) {
 	label(3, "hdd")
 	s.SetNodes(nodes)
 	v := version("f", 0)
-	v.Config.Place = map[string]string{"disk": "ssd"}
+	v.Config.NodeSelector = map[string]string{"disk": "ssd"}
 	for range 20 {
 		if d := mustPlace(t, s, Query{Version: v}); d.Node != nodeID(2) {
 			t.Fatalf("placed on %s", d.Node)

@@ -36,7 +36,7 @@ type Source struct {
 	Description string `protobuf:"bytes,4,opt,name=description,proto3" json:"description,omitempty"`
 	// How long records stay at least; they can be read again and replayed so long. Not
 	// for queues.
-	KeepMs uint64 `protobuf:"varint,5,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`
+	RetentionMs uint64 `protobuf:"varint,5,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
 	// Tables: how long an item lives that was put without saying so. 0 means for ever.
 	TtlMs uint64 `protobuf:"varint,6,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	// Queues: messages without a key are handed out one after another, too.
@@ -45,8 +45,8 @@ type Source struct {
 	DelayMs uint64 `protobuf:"varint,8,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
 	// Queues that people receive from: how long a message is theirs, and how often it is
 	// handed out before it becomes a dead letter.
-	LeaseMs  uint64 `protobuf:"varint,9,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
-	Receives uint32 `protobuf:"varint,10,opt,name=receives,proto3" json:"receives,omitempty"`
+	VisibilityTimeoutMs uint64 `protobuf:"varint,9,opt,name=visibility_timeout_ms,json=visibilityTimeoutMs,proto3" json:"visibility_timeout_ms,omitempty"`
+	MaxReceives         uint32 `protobuf:"varint,10,opt,name=max_receives,json=maxReceives,proto3" json:"max_receives,omitempty"`
 	// Set by the state machine. Revision is the log index of the last change.
 	Revision      uint64 `protobuf:"varint,14,opt,name=revision,proto3" json:"revision,omitempty"`
 	CreatedUnixMs int64  `protobuf:"varint,15,opt,name=created_unix_ms,json=createdUnixMs,proto3" json:"created_unix_ms,omitempty"`
@@ -113,9 +113,9 @@ func (x *Source) GetDescription() string {
 	return ""
 }
 
-func (x *Source) GetKeepMs() uint64 {
+func (x *Source) GetRetentionMs() uint64 {
 	if x != nil {
-		return x.KeepMs
+		return x.RetentionMs
 	}
 	return 0
 }
@@ -141,16 +141,16 @@ func (x *Source) GetDelayMs() uint64 {
 	return 0
 }
 
-func (x *Source) GetLeaseMs() uint64 {
+func (x *Source) GetVisibilityTimeoutMs() uint64 {
 	if x != nil {
-		return x.LeaseMs
+		return x.VisibilityTimeoutMs
 	}
 	return 0
 }
 
-func (x *Source) GetReceives() uint32 {
+func (x *Source) GetMaxReceives() uint32 {
 	if x != nil {
-		return x.Receives
+		return x.MaxReceives
 	}
 	return 0
 }
@@ -210,10 +210,10 @@ type Trigger struct {
 	Batch    uint32 `protobuf:"varint,25,opt,name=batch,proto3" json:"batch,omitempty"`
 	WindowMs uint64 `protobuf:"varint,26,opt,name=window_ms,json=windowMs,proto3" json:"window_ms,omitempty"`
 	// How many events are at work at once in the cluster; 0 means no bound.
-	InFlight  uint32       `protobuf:"varint,27,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
-	Retry     *Retry       `protobuf:"bytes,28,opt,name=retry,proto3" json:"retry,omitempty"`
-	OnSuccess *Destination `protobuf:"bytes,29,opt,name=on_success,json=onSuccess,proto3" json:"on_success,omitempty"`
-	OnFailure *Destination `protobuf:"bytes,30,opt,name=on_failure,json=onFailure,proto3" json:"on_failure,omitempty"`
+	MaxConcurrency uint32       `protobuf:"varint,27,opt,name=max_concurrency,json=maxConcurrency,proto3" json:"max_concurrency,omitempty"`
+	Retry          *Retry       `protobuf:"bytes,28,opt,name=retry,proto3" json:"retry,omitempty"`
+	OnSuccess      *Destination `protobuf:"bytes,29,opt,name=on_success,json=onSuccess,proto3" json:"on_success,omitempty"`
+	OnFailure      *Destination `protobuf:"bytes,30,opt,name=on_failure,json=onFailure,proto3" json:"on_failure,omitempty"`
 	// JSON Schema that an event must meet. What does not becomes a dead letter, or is
 	// refused where somebody waits for the answer.
 	Schema string `protobuf:"bytes,31,opt,name=schema,proto3" json:"schema,omitempty"`
@@ -394,9 +394,9 @@ func (x *Trigger) GetWindowMs() uint64 {
 	return 0
 }
 
-func (x *Trigger) GetInFlight() uint32 {
+func (x *Trigger) GetMaxConcurrency() uint32 {
 	if x != nil {
-		return x.InFlight
+		return x.MaxConcurrency
 	}
 	return 0
 }
@@ -648,7 +648,7 @@ type Route struct {
 	// "/orders/{id}"; a last part "{rest+}" takes what remains. "$default" takes what no
 	// other route does.
 	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	// "private" asks for a token that may invoke, "open" for nothing, "webhook" for a
+	// "private" asks for a token that may invoke, "public" for nothing, "webhook" for a
 	// signature.
 	Auth    string   `protobuf:"bytes,3,opt,name=auth,proto3" json:"auth,omitempty"`
 	Webhook *Webhook `protobuf:"bytes,4,opt,name=webhook,proto3" json:"webhook,omitempty"`
@@ -805,7 +805,7 @@ type Cors struct {
 	Headers       []string `protobuf:"bytes,3,rep,name=headers,proto3" json:"headers,omitempty"`
 	Expose        []string `protobuf:"bytes,4,rep,name=expose,proto3" json:"expose,omitempty"`
 	Credentials   bool     `protobuf:"varint,5,opt,name=credentials,proto3" json:"credentials,omitempty"`
-	MaxAgeS       uint32   `protobuf:"varint,6,opt,name=max_age_s,json=maxAgeS,proto3" json:"max_age_s,omitempty"`
+	MaxAgeMs      uint64   `protobuf:"varint,6,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -875,9 +875,9 @@ func (x *Cors) GetCredentials() bool {
 	return false
 }
 
-func (x *Cors) GetMaxAgeS() uint32 {
+func (x *Cors) GetMaxAgeMs() uint64 {
 	if x != nil {
-		return x.MaxAgeS
+		return x.MaxAgeMs
 	}
 	return 0
 }
@@ -985,9 +985,9 @@ type Retry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// All attempts, the first one included.
 	Attempts uint32 `protobuf:"varint,1,opt,name=attempts,proto3" json:"attempts,omitempty"`
-	// The pause after a failure grows from the least to the greatest.
-	LeastMs       uint64 `protobuf:"varint,2,opt,name=least_ms,json=leastMs,proto3" json:"least_ms,omitempty"`
-	MostMs        uint64 `protobuf:"varint,3,opt,name=most_ms,json=mostMs,proto3" json:"most_ms,omitempty"`
+	// The delay before a retry grows from the minimum to the maximum.
+	MinBackoffMs  uint64 `protobuf:"varint,2,opt,name=min_backoff_ms,json=minBackoffMs,proto3" json:"min_backoff_ms,omitempty"`
+	MaxBackoffMs  uint64 `protobuf:"varint,3,opt,name=max_backoff_ms,json=maxBackoffMs,proto3" json:"max_backoff_ms,omitempty"`
 	MaxAgeMs      uint64 `protobuf:"varint,4,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1030,16 +1030,16 @@ func (x *Retry) GetAttempts() uint32 {
 	return 0
 }
 
-func (x *Retry) GetLeastMs() uint64 {
+func (x *Retry) GetMinBackoffMs() uint64 {
 	if x != nil {
-		return x.LeastMs
+		return x.MinBackoffMs
 	}
 	return 0
 }
 
-func (x *Retry) GetMostMs() uint64 {
+func (x *Retry) GetMaxBackoffMs() uint64 {
 	if x != nil {
-		return x.MostMs
+		return x.MaxBackoffMs
 	}
 	return 0
 }
@@ -1110,22 +1110,22 @@ var File_cluster_clusterpb_events_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\n" +
-	"\x1ecluster/clusterpb/events.proto\x12\x10covey.cluster.v1\"\xec\x02\n" +
+	"\x1ecluster/clusterpb/events.proto\x12\x10covey.cluster.v1\"\x96\x03\n" +
 	"\x06Source\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03app\x18\x02 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12 \n" +
-	"\vdescription\x18\x04 \x01(\tR\vdescription\x12\x17\n" +
-	"\akeep_ms\x18\x05 \x01(\x04R\x06keepMs\x12\x15\n" +
+	"\vdescription\x18\x04 \x01(\tR\vdescription\x12!\n" +
+	"\fretention_ms\x18\x05 \x01(\x04R\vretentionMs\x12\x15\n" +
 	"\x06ttl_ms\x18\x06 \x01(\x04R\x05ttlMs\x12\x18\n" +
 	"\aordered\x18\a \x01(\bR\aordered\x12\x19\n" +
-	"\bdelay_ms\x18\b \x01(\x04R\adelayMs\x12\x19\n" +
-	"\blease_ms\x18\t \x01(\x04R\aleaseMs\x12\x1a\n" +
-	"\breceives\x18\n" +
-	" \x01(\rR\breceives\x12\x1a\n" +
+	"\bdelay_ms\x18\b \x01(\x04R\adelayMs\x122\n" +
+	"\x15visibility_timeout_ms\x18\t \x01(\x04R\x13visibilityTimeoutMs\x12!\n" +
+	"\fmax_receives\x18\n" +
+	" \x01(\rR\vmaxReceives\x12\x1a\n" +
 	"\brevision\x18\x0e \x01(\x04R\brevision\x12&\n" +
 	"\x0fcreated_unix_ms\x18\x0f \x01(\x03R\rcreatedUnixMs\x12&\n" +
-	"\x0fupdated_unix_ms\x18\x10 \x01(\x03R\rupdatedUnixMs\"\xca\a\n" +
+	"\x0fupdated_unix_ms\x18\x10 \x01(\x03R\rupdatedUnixMs\"\xd6\a\n" +
 	"\aTrigger\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
@@ -1144,8 +1144,8 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\achanges\x18\x17 \x03(\tR\achanges\x12\x16\n" +
 	"\x06format\x18\x18 \x01(\tR\x06format\x12\x14\n" +
 	"\x05batch\x18\x19 \x01(\rR\x05batch\x12\x1b\n" +
-	"\twindow_ms\x18\x1a \x01(\x04R\bwindowMs\x12\x1b\n" +
-	"\tin_flight\x18\x1b \x01(\rR\binFlight\x12-\n" +
+	"\twindow_ms\x18\x1a \x01(\x04R\bwindowMs\x12'\n" +
+	"\x0fmax_concurrency\x18\x1b \x01(\rR\x0emaxConcurrency\x12-\n" +
 	"\x05retry\x18\x1c \x01(\v2\x17.covey.cluster.v1.RetryR\x05retry\x12<\n" +
 	"\n" +
 	"on_success\x18\x1d \x01(\v2\x1d.covey.cluster.v1.DestinationR\tonSuccess\x12<\n" +
@@ -1181,14 +1181,15 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\aWebhook\x12\x16\n" +
 	"\x06scheme\x18\x01 \x01(\tR\x06scheme\x12\x18\n" +
 	"\asecrets\x18\x02 \x03(\tR\asecrets\x12\x16\n" +
-	"\x06header\x18\x03 \x01(\tR\x06header\"\xaa\x01\n" +
+	"\x06header\x18\x03 \x01(\tR\x06header\"\xac\x01\n" +
 	"\x04Cors\x12\x18\n" +
 	"\aorigins\x18\x01 \x03(\tR\aorigins\x12\x18\n" +
 	"\amethods\x18\x02 \x03(\tR\amethods\x12\x18\n" +
 	"\aheaders\x18\x03 \x03(\tR\aheaders\x12\x16\n" +
 	"\x06expose\x18\x04 \x03(\tR\x06expose\x12 \n" +
-	"\vcredentials\x18\x05 \x01(\bR\vcredentials\x12\x1a\n" +
-	"\tmax_age_s\x18\x06 \x01(\rR\amaxAgeS\"\xc1\x01\n" +
+	"\vcredentials\x18\x05 \x01(\bR\vcredentials\x12\x1c\n" +
+	"\n" +
+	"max_age_ms\x18\x06 \x01(\x04R\bmaxAgeMs\"\xc1\x01\n" +
 	"\x0eStaticResponse\x12\x16\n" +
 	"\x06status\x18\x01 \x01(\rR\x06status\x12G\n" +
 	"\aheaders\x18\x02 \x03(\v2-.covey.cluster.v1.StaticResponse.HeadersEntryR\aheaders\x12\x12\n" +
@@ -1197,11 +1198,11 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\f\n" +
 	"\n" +
-	"AsyncCalls\"u\n" +
+	"AsyncCalls\"\x8d\x01\n" +
 	"\x05Retry\x12\x1a\n" +
-	"\battempts\x18\x01 \x01(\rR\battempts\x12\x19\n" +
-	"\bleast_ms\x18\x02 \x01(\x04R\aleastMs\x12\x17\n" +
-	"\amost_ms\x18\x03 \x01(\x04R\x06mostMs\x12\x1c\n" +
+	"\battempts\x18\x01 \x01(\rR\battempts\x12$\n" +
+	"\x0emin_backoff_ms\x18\x02 \x01(\x04R\fminBackoffMs\x12$\n" +
+	"\x0emax_backoff_ms\x18\x03 \x01(\x04R\fmaxBackoffMs\x12\x1c\n" +
 	"\n" +
 	"max_age_ms\x18\x04 \x01(\x04R\bmaxAgeMs\"5\n" +
 	"\vDestination\x12\x12\n" +

@@ -451,7 +451,7 @@ type VersionConfig struct {
 	Concurrency uint32 `protobuf:"varint,5,opt,name=concurrency,proto3" json:"concurrency,omitempty"`
 	// Waiting invocations in the whole cluster when max is set, else per node;
 	// absent means the default, 0 means that nothing waits.
-	Queue *uint32 `protobuf:"varint,6,opt,name=queue,proto3,oneof" json:"queue,omitempty"`
+	MaxQueued *uint32 `protobuf:"varint,6,opt,name=max_queued,json=maxQueued,proto3,oneof" json:"max_queued,omitempty"`
 	// Instances kept warm in the whole cluster.
 	Min uint32 `protobuf:"varint,7,opt,name=min,proto3" json:"min,omitempty"`
 	// Instances in the whole cluster; 0 means bounded by memory only.
@@ -477,7 +477,7 @@ type VersionConfig struct {
 	// version that "live" names decides.
 	Rate *Rate `protobuf:"bytes,19,opt,name=rate,proto3" json:"rate,omitempty"`
 	// Labels that a node must have, with these values, to run this version.
-	Place map[string]string `protobuf:"bytes,20,rep,name=place,proto3" json:"place,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	NodeSelector map[string]string `protobuf:"bytes,20,rep,name=node_selector,json=nodeSelector,proto3" json:"node_selector,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Calls with the same key go to the same node while it may run this version.
 	Affinity      bool `protobuf:"varint,21,opt,name=affinity,proto3" json:"affinity,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -549,9 +549,9 @@ func (x *VersionConfig) GetConcurrency() uint32 {
 	return 0
 }
 
-func (x *VersionConfig) GetQueue() uint32 {
-	if x != nil && x.Queue != nil {
-		return *x.Queue
+func (x *VersionConfig) GetMaxQueued() uint32 {
+	if x != nil && x.MaxQueued != nil {
+		return *x.MaxQueued
 	}
 	return 0
 }
@@ -647,9 +647,9 @@ func (x *VersionConfig) GetRate() *Rate {
 	return nil
 }
 
-func (x *VersionConfig) GetPlace() map[string]string {
+func (x *VersionConfig) GetNodeSelector() map[string]string {
 	if x != nil {
-		return x.Place
+		return x.NodeSelector
 	}
 	return nil
 }
@@ -1846,15 +1846,16 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x02os\x18\x01 \x01(\tR\x02os\x12\x12\n" +
 	"\x04arch\x18\x02 \x01(\tR\x04arch\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12\x12\n" +
-	"\x04size\x18\x04 \x01(\x04R\x04size\"\xea\a\n" +
+	"\x04size\x18\x04 \x01(\x04R\x04size\"\x95\b\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x18\n" +
 	"\ahandler\x18\x02 \x01(\tR\ahandler\x12!\n" +
 	"\fmemory_bytes\x18\x03 \x01(\x04R\vmemoryBytes\x12\x1d\n" +
 	"\n" +
 	"timeout_ms\x18\x04 \x01(\x04R\ttimeoutMs\x12 \n" +
-	"\vconcurrency\x18\x05 \x01(\rR\vconcurrency\x12\x19\n" +
-	"\x05queue\x18\x06 \x01(\rH\x00R\x05queue\x88\x01\x01\x12\x10\n" +
+	"\vconcurrency\x18\x05 \x01(\rR\vconcurrency\x12\"\n" +
+	"\n" +
+	"max_queued\x18\x06 \x01(\rH\x00R\tmaxQueued\x88\x01\x01\x12\x10\n" +
 	"\x03min\x18\a \x01(\rR\x03min\x12\x10\n" +
 	"\x03max\x18\b \x01(\rR\x03max\x12\x1e\n" +
 	"\vidle_ttl_ms\x18\t \x01(\x04R\tidleTtlMs\x12:\n" +
@@ -1871,20 +1872,19 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x10start_timeout_ms\x18\x10 \x01(\x04R\x0estartTimeoutMs\x12\x1a\n" +
 	"\breserved\x18\x11 \x01(\rR\breserved\x12=\n" +
 	"\vprovisioned\x18\x12 \x03(\v2\x1b.covey.cluster.v1.ProvisionR\vprovisioned\x12*\n" +
-	"\x04rate\x18\x13 \x01(\v2\x16.covey.cluster.v1.RateR\x04rate\x12@\n" +
-	"\x05place\x18\x14 \x03(\v2*.covey.cluster.v1.VersionConfig.PlaceEntryR\x05place\x12\x1a\n" +
+	"\x04rate\x18\x13 \x01(\v2\x16.covey.cluster.v1.RateR\x04rate\x12V\n" +
+	"\rnode_selector\x18\x14 \x03(\v21.covey.cluster.v1.VersionConfig.NodeSelectorEntryR\fnodeSelector\x12\x1a\n" +
 	"\baffinity\x18\x15 \x01(\bR\baffinity\x1a6\n" +
 	"\bEnvEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a8\n" +
-	"\n" +
-	"PlaceEntry\x12\x10\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
+	"\x11NodeSelectorEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\b\n" +
-	"\x06_queue\"\x87\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
+	"\v_max_queued\"\x87\x01\n" +
 	"\tProvision\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x12\x1f\n" +
 	"\vfrom_minute\x18\x02 \x01(\rR\n" +
@@ -2043,7 +2043,7 @@ var file_cluster_clusterpb_model_proto_goTypes = []any{
 	nil,                   // 20: covey.cluster.v1.Member.LabelsEntry
 	nil,                   // 21: covey.cluster.v1.VersionConfig.EnvEntry
 	nil,                   // 22: covey.cluster.v1.VersionConfig.LabelsEntry
-	nil,                   // 23: covey.cluster.v1.VersionConfig.PlaceEntry
+	nil,                   // 23: covey.cluster.v1.VersionConfig.NodeSelectorEntry
 }
 var file_cluster_clusterpb_model_proto_depIdxs = []int32{
 	0,  // 0: covey.cluster.v1.Member.role:type_name -> covey.cluster.v1.Role
@@ -2053,7 +2053,7 @@ var file_cluster_clusterpb_model_proto_depIdxs = []int32{
 	4,  // 4: covey.cluster.v1.VersionConfig.artifacts:type_name -> covey.cluster.v1.Artifact
 	6,  // 5: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision
 	7,  // 6: covey.cluster.v1.VersionConfig.rate:type_name -> covey.cluster.v1.Rate
-	23, // 7: covey.cluster.v1.VersionConfig.place:type_name -> covey.cluster.v1.VersionConfig.PlaceEntry
+	23, // 7: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
 	5,  // 8: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
 	8,  // 9: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
 	9,  // 10: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias

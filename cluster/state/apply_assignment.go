@@ -60,7 +60,7 @@ func (d txn) checkAssignment(a *Assignment) string {
 	switch {
 	case instances > uint64(v.Config.GetMax()):
 		return "more instances than max"
-	case limited && queue > uint64(v.Config.GetQueue()):
+	case limited && queue > uint64(v.Config.GetMaxQueued()):
 		return "more waiting than queue"
 	case provisioned > uint64(MostProvisioned(v.Config)):
 		return "more provisioned than the version asks for"
@@ -84,7 +84,7 @@ func (d txn) checkPlace(p NodeShare, cfg *clusterpb.VersionConfig) string {
 		return "node " + string(p.Node) + " has a share that does not fit max"
 	case cfg.GetMax() > 0 && p.Provisioned > p.Max:
 		return "node " + string(p.Node) + " has more provisioned than its share"
-	case p.Queue > int(cfg.GetQueue()):
+	case p.Queue > int(cfg.GetMaxQueued()):
 		return "node " + string(p.Node) + " has more waiting than queue"
 	}
 	return ""

@@ -96,7 +96,7 @@ func (d txn) checkDeploy(op *clusterpb.Deploy, f *Function, fresh bool) *cluster
 		return refuse(limit, "timeout_ms is %d, app %s allows %d", cfg.GetTimeoutMs(), f.App, limits.GetTimeoutMs())
 	case d.members.Len() > 0 && !d.runnable(cfg):
 		labels := ""
-		if len(cfg.GetPlace()) > 0 {
+		if len(cfg.GetNodeSelector()) > 0 {
 			labels = ", the labels of place"
 		}
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NO_NODE,

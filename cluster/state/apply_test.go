@@ -97,7 +97,7 @@ func TestInvalidDeploysAreRefusedWithEveryProblem(t *testing.T) {
 	}{
 		{"runtime", func(c *clusterpb.VersionConfig) { c.Runtime = "" }},
 		{"concurrency is 0", func(c *clusterpb.VersionConfig) { c.Concurrency = 0 }},
-		{"queue is missing", func(c *clusterpb.VersionConfig) { c.Queue = nil }},
+		{"max_queued is missing", func(c *clusterpb.VersionConfig) { c.MaxQueued = nil }},
 		{"more than max", func(c *clusterpb.VersionConfig) { c.Max, c.Min = 2, 3 }},
 		{"artifacts: 0", func(c *clusterpb.VersionConfig) { c.Artifacts = nil }},
 		{"not a sha256", func(c *clusterpb.VersionConfig) { c.Artifacts[0].Digest = "abc" }},
@@ -449,7 +449,7 @@ func TestPlacementNeedsItsFeatureLevel(t *testing.T) {
 	labels := func(m *clusterpb.Member) {
 		m.FeatureLevel, m.Labels = FeatureLevel, map[string]string{"disk": "ssd"}
 	}
-	place := func(c *clusterpb.VersionConfig) { c.Place = map[string]string{"disk": "ssd"} }
+	place := func(c *clusterpb.VersionConfig) { c.NodeSelector = map[string]string{"disk": "ssd"} }
 	affine := func(c *clusterpb.VersionConfig) { c.Affinity = true }
 	l := newLab(t)
 	l.ok(member("n1", func(m *clusterpb.Member) { m.FeatureLevel = FeatureLevel }))
@@ -482,7 +482,7 @@ func TestNodeLabelsAreBounded(t *testing.T) {
 		`value "x=y"`:   {"disk": "x=y"},
 		"want at most ": {"disk": strings.Repeat("x", maxName+1)},
 	} {
-		l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.Place = labels }), codeInvalid, words)
+		l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.NodeSelector = labels }), codeInvalid, words)
 		l.no(member("n2", func(m *clusterpb.Member) { m.FeatureLevel, m.Labels = FeatureLevel, labels }), codeInvalid, words)
 	}
 	l.ok(member("n2", func(m *clusterpb.Member) {

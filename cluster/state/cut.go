@@ -47,11 +47,11 @@ func Split(v *Version, nodes []NodeID, prev []NodeShare, least int) []NodeShare 
 	spread(places, least, func(p *NodeShare) *int { return &p.Provisioned },
 		func(p NodeShare) (int, int) { return p.Max, before[p.Node].Provisioned })
 	if limit > 0 {
-		cutQueue(places, int(v.Config.GetQueue()), limit)
+		cutQueue(places, int(v.Config.GetMaxQueued()), limit)
 	} else {
 		places = slices.DeleteFunc(places, func(p NodeShare) bool { return p.Provisioned == 0 })
 		for i := range places {
-			places[i].Queue = int(v.Config.GetQueue())
+			places[i].Queue = int(v.Config.GetMaxQueued())
 		}
 	}
 	slices.SortFunc(places, func(a, b NodeShare) int { return cmp.Compare(a.Node, b.Node) })

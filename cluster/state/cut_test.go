@@ -13,7 +13,7 @@ import (
 
 func cutVersion(limit, queue, least uint32) *Version {
 	return newVersion(FunctionKey{"shop", "cart"}, &clusterpb.Version{Number: 1, Config: &clusterpb.VersionConfig{
-		Max: limit, Queue: proto.Uint32(queue), Min: least,
+		Max: limit, MaxQueued: proto.Uint32(queue), Min: least,
 	}})
 }
 
@@ -86,7 +86,7 @@ func TestCutProperties(t *testing.T) {
 }
 
 func checkCut(t *rapid.T, v *Version, nodes []NodeID, places []NodeShare) {
-	limit, queue, least := int(v.Config.GetMax()), int(v.Config.GetQueue()), int(v.Config.GetMin())
+	limit, queue, least := int(v.Config.GetMax()), int(v.Config.GetMaxQueued()), int(v.Config.GetMin())
 	var sum NodeShare
 	most, fewest := 0, 1<<30
 	for i, p := range places {

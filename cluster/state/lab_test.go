@@ -110,7 +110,7 @@ func config(change ...func(*clusterpb.VersionConfig)) *clusterpb.VersionConfig {
 func digest(s string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(s))) }
 
 func limited(n, queue uint32) func(*clusterpb.VersionConfig) {
-	return func(c *clusterpb.VersionConfig) { c.Max, c.Queue = n, proto.Uint32(queue) }
+	return func(c *clusterpb.VersionConfig) { c.Max, c.MaxQueued = n, proto.Uint32(queue) }
 }
 
 func member(id string, change ...func(*clusterpb.Member)) *clusterpb.Command {
@@ -181,7 +181,10 @@ func accessKey(id string, ttl time.Duration, change ...func(*clusterpb.Token)) *
 }
 
 func putSource(kind SourceKind, name string, change ...func(*clusterpb.Source)) *clusterpb.Command {
-	s := SourceWithDefaults(&clusterpb.Source{Kind: string(kind), App: "shop", Name: name})
+	s := &clusterpb.Source{Kind: string(kind), App: "shop", Name: name, RetentionMs: 86_400_000}
+	if kind == QueueSource {
+		s.RetentionMs, s.VisibilityTimeoutMs, s.MaxReceives = 0, 30_000, 5
+	}
 	for _, f := range change {
 		f(s)
 	}
@@ -200,10 +203,11 @@ func foundEvents(node string) *clusterpb.Command {
 
 // putTrigger binds a function to a source, unless the changes say otherwise.
 func putTrigger(name, fn string, kind SourceKind, source string, change ...func(*clusterpb.Trigger)) *clusterpb.Command {
-	t := TriggerWithDefaults(&clusterpb.Trigger{
+	t := &clusterpb.Trigger{
 		App: "shop", Name: name, Function: fn,
+		Format: "raw", Batch: 1, Retry: &clusterpb.Retry{Attempts: 3, MinBackoffMs: 10_000, MaxBackoffMs: 120_000, MaxAgeMs: 21_600_000},
 		From: &clusterpb.Trigger_Source{Source: &clusterpb.SourceRef{Kind: string(kind), Name: source}},
-	})
+	}
 	for _, f := range change {
 		f(t)
 	}

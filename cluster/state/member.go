@@ -57,7 +57,7 @@ func (m *Member) Eligible(cfg *clusterpb.VersionConfig) bool {
 
 // placed reports whether the node has the labels that a version asks for.
 func (m *Member) placed(cfg *clusterpb.VersionConfig) bool {
-	for name, value := range cfg.GetPlace() {
+	for name, value := range cfg.GetNodeSelector() {
 		if has, ok := m.Labels[name]; !ok || has != value {
 			return false
 		}

@@ -15,7 +15,7 @@ const MaxNodeLabels = 32
 // PlacementLevel do not know. They stop at a command that holds it, so that a
 // proposer must not even propose it to a cluster below that level.
 func NeedsPlacement(cfg *clusterpb.VersionConfig) bool {
-	return len(cfg.GetPlace()) > 0 || cfg.GetAffinity()
+	return len(cfg.GetNodeSelector()) > 0 || cfg.GetAffinity()
 }
 
 // placement checks which nodes a version asks for.
@@ -25,7 +25,7 @@ func (p *problems) placement(cfg *clusterpb.VersionConfig, level uint32) {
 	}
 	p.check(level >= PlacementLevel, "place and affinity need feature level %d, the cluster is at %d: upgrade its nodes",
 		PlacementLevel, level)
-	p.nodeLabels("place", cfg.GetPlace())
+	p.nodeLabels("node_selector", cfg.GetNodeSelector())
 }
 
 // nodeLabels says which of some labels are not well formed. The order of messages

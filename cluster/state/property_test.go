@@ -39,7 +39,7 @@ func drawCommand(t *rapid.T) *clusterpb.Command {
 		cmd = deploy(fn, limited(small, 10), func(c *clusterpb.VersionConfig) {
 			c.Min, c.Env = small/2, map[string]string{"A": fn, "B": node, "C": "3"}
 			if number == 1 {
-				c.Affinity, c.Place = small > 3, map[string]string{"disk": fn}
+				c.Affinity, c.NodeSelector = small > 3, map[string]string{"disk": fn}
 			}
 		})
 	case 7:

@@ -3,9 +3,6 @@ package state
 import (
 	"fmt"
 	"slices"
-	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
@@ -44,43 +41,7 @@ func SourceKeyOf(s *clusterpb.Source) SourceKey {
 	return SourceKey{Kind: SourceKind(s.GetKind()), App: AppName(s.GetApp()), Name: s.GetName()}
 }
 
-// Defaults that SourceWithDefaults fills in.
-const (
-	// DefaultKeep is for streams and buses, which people read again.
-	DefaultKeep = 24 * time.Hour
-	// DefaultKeepOther is for all others: long enough for somebody who looks.
-	DefaultKeepOther = 5 * time.Minute
-	DefaultLease     = 30 * time.Second
-	DefaultReceives  = 5
-)
-
-// Bounds of sources; see CheckFunctionName for names.
-const (
-	maxSources = 50_000
-	maxKeep    = 365 * 24 * time.Hour
-	minKeep    = time.Second
-	maxTTL     = 10 * maxKeep
-	maxDelay   = 7 * 24 * time.Hour
-	// SQS' longest.
-	maxLease    = 12 * time.Hour
-	maxReceives = 1000
-)
-
-// SourceWithDefaults returns a copy with every field set that may be left out. The
-// proposer of a PutSource calls it.
-func SourceWithDefaults(s *clusterpb.Source) *clusterpb.Source {
-	c := proto.CloneOf(s)
-	switch SourceKind(c.GetKind()) {
-	case QueueSource:
-		c.LeaseMs = orDefault(c.LeaseMs, uint64(DefaultLease.Milliseconds()))
-		c.Receives = orDefault(c.Receives, DefaultReceives)
-	case StreamSource, BusSource:
-		c.KeepMs = orDefault(c.KeepMs, uint64(DefaultKeep.Milliseconds()))
-	default:
-		c.KeepMs = orDefault(c.KeepMs, uint64(DefaultKeepOther.Milliseconds()))
-	}
-	return c
-}
+const maxSources = 50_000
 
 // CheckSourceName says what is wrong with the name of a source or a trigger. Buckets'
 // names may have dots, as may those of ordered queues in SQS.
@@ -92,7 +53,7 @@ func CheckSourceName(name string) error {
 	return nil
 }
 
-// validateSource reports every problem of a source at once.
+// validateSource checks the names. Package events/trigger validates the settings.
 func validateSource(s *clusterpb.Source) error {
 	p := new(problems)
 	kind := SourceKind(s.GetKind())
@@ -100,18 +61,6 @@ func validateSource(s *clusterpb.Source) error {
 	p.add(checkApp(s.GetApp()))
 	p.add(CheckSourceName(s.GetName()))
 	p.text("description", s.GetDescription())
-	if kind == QueueSource {
-		p.check(s.GetKeepMs() == 0, "keep_ms: a queue keeps messages until they are worked off")
-		between(p, "delay_ms", s.GetDelayMs(), 0, uint64(maxDelay.Milliseconds()))
-		between(p, "lease_ms", s.GetLeaseMs(), 1, uint64(maxLease.Milliseconds()))
-		between(p, "receives", s.GetReceives(), 1, maxReceives)
-	} else {
-		between(p, "keep_ms", s.GetKeepMs(), uint64(minKeep.Milliseconds()), uint64(maxKeep.Milliseconds()))
-		p.check(!s.GetOrdered() && s.GetDelayMs() == 0 && s.GetLeaseMs() == 0 && s.GetReceives() == 0,
-			"ordered, delay_ms, lease_ms and receives are for queues")
-	}
-	p.check(s.GetTtlMs() == 0 || kind == TableSource, "ttl_ms is for tables")
-	between(p, "ttl_ms", s.GetTtlMs(), 0, uint64(maxTTL.Milliseconds()))
 	return p.err()
 }
 

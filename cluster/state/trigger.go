@@ -3,7 +3,6 @@ package state
 import (
 	"iter"
 	"slices"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -13,45 +12,6 @@ import (
 // EventsLevel is the feature level from which on there are sources and triggers: nodes
 // below it stop at a command that names one, so it must not even be proposed.
 const EventsLevel uint32 = 4
-
-// Defaults that TriggerWithDefaults fills in.
-const (
-	DefaultAttempts   = 3
-	DefaultLeastPause = 10 * time.Second
-	DefaultMostPause  = 2 * time.Minute
-	DefaultMaxAge     = 6 * time.Hour
-	DefaultFormat     = "raw"
-)
-
-// TriggerWithDefaults returns a copy with every field set that may be left out. The
-// proposer of a PutTrigger calls it.
-func TriggerWithDefaults(t *clusterpb.Trigger) *clusterpb.Trigger {
-	c := proto.CloneOf(t)
-	c.Format = orDefault(c.Format, DefaultFormat)
-	c.Batch = orDefault(c.Batch, 1)
-	if c.Retry == nil {
-		c.Retry = new(clusterpb.Retry)
-	}
-	c.Retry.Attempts = orDefault(c.Retry.Attempts, DefaultAttempts)
-	c.Retry.LeastMs = orDefault(c.Retry.LeastMs, uint64(DefaultLeastPause.Milliseconds()))
-	c.Retry.MostMs = orDefault(c.Retry.MostMs, max(c.Retry.LeastMs, uint64(DefaultMostPause.Milliseconds())))
-	c.Retry.MaxAgeMs = orDefault(c.Retry.MaxAgeMs, uint64(DefaultMaxAge.Milliseconds()))
-	if s := c.GetSchedule(); s != nil {
-		s.Misfire = orDefault(s.Misfire, "once")
-	}
-	if r := c.GetRoute(); r != nil {
-		r.Auth = orDefault(r.Auth, "private")
-	}
-	return c
-}
-
-// DefaultAsync is the trigger that a function's asynchronous calls have while nobody
-// made one.
-func DefaultAsync(fn FunctionKey) *clusterpb.Trigger {
-	return TriggerWithDefaults(&clusterpb.Trigger{
-		App: string(fn.App), Function: string(fn.Name), From: &clusterpb.Trigger_Async{Async: new(clusterpb.AsyncCalls)},
-	})
-}
 
 // Trigger returns a trigger, or nil. It does not allocate.
 func (v *View) Trigger(app AppName, name string) *clusterpb.Trigger {
@@ -78,7 +38,7 @@ func (v *View) QueueTrigger(app AppName, queue string) *clusterpb.Trigger {
 }
 
 // AsyncTrigger returns the trigger with the settings of a function's asynchronous
-// calls, or nil: then DefaultAsync holds. It does not allocate.
+// calls, or nil: then the defaults apply. It does not allocate.
 func (v *View) AsyncTrigger(fn FunctionKey) *clusterpb.Trigger {
 	return v.boundTo(boundAsync, fn.App, string(fn.Name))
 }
@@ -153,14 +113,48 @@ func bindings(t *clusterpb.Trigger) [][]byte {
 		}
 	case *clusterpb.Trigger_Async:
 		from = boundAsync + "/" + app + "/" + t.GetFunction()
-	case *clusterpb.Trigger_Schedule:
-		from = boundSchedule + "/" + app + "/" + name
-	case *clusterpb.Trigger_Route:
-		from = boundRoute + "/" + app + "/" + name
+	default:
+		// Other kinds are indexed under the name of their field, such as boundSchedule.
+		m := t.ProtoReflect()
+		if field := m.WhichOneof(m.Descriptor().Oneofs().ByName("from")); field != nil {
+			from = string(field.Name()) + "/" + app + "/" + name
+		}
 	}
 	keys := [][]byte{[]byte(from)}
 	if t.GetFunction() != "" {
 		keys = append(keys, []byte(boundFunction+"/"+app+"/"+t.GetFunction()+"/"+name))
 	}
 	return keys
+}
+
+const (
+	maxTriggers = 50_000
+	// maxTriggerBytes bounds one trigger, because every node keeps all of them in memory.
+	maxTriggerBytes = 512 << 10
+)
+
+// validateTrigger checks what the state itself relies on: names and size. The proposer
+// validates the settings with package events/trigger, whose rules may change between
+// releases without making replicas diverge.
+func validateTrigger(t *clusterpb.Trigger) error {
+	p := new(problems)
+	p.add(checkApp(t.GetApp()))
+	p.add(CheckSourceName(t.GetName()))
+	p.text("description", t.GetDescription())
+	answers := t.GetRoute().GetResponse() != nil
+	if t.GetFunction() != "" {
+		p.add(CheckFunctionName(FunctionName(t.GetFunction())))
+		p.check(!answers, "a route that answers by itself has no function")
+	} else {
+		p.check(answers, "function is missing")
+	}
+	p.check(t.GetQualifier() == "" || t.GetQualifier() == Latest || isWord(t.GetQualifier(), maxAlias),
+		"qualifier %q is neither a version nor an alias", clip(t.GetQualifier()))
+	p.check(t.GetFrom() != nil, "the event source is missing")
+	if s := t.GetSource(); s != nil {
+		p.check(slices.Contains(SourceKinds(), SourceKind(s.GetKind())), "source.kind %q is not a kind of source", clip(s.GetKind()))
+		p.add(CheckSourceName(s.GetName()))
+	}
+	p.check(proto.Size(t) <= maxTriggerBytes, "the trigger is larger than %d bytes", maxTriggerBytes)
+	return p.err()
 }

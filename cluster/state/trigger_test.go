@@ -108,22 +108,16 @@ func TestTriggersThatLeadNowhereAreRefused(t *testing.T) {
 	l.no(putTrigger("a", "none", QueueSource, "orders"), codeNotFound, "no function")
 	l.no(putTrigger("a", "pack", QueueSource, "none"), codeNotFound, "no source")
 	for words, change := range map[string]func(*clusterpb.Trigger){
-		"function is missing":   func(t *clusterpb.Trigger) { t.Function = "" },
-		"where the events come": func(t *clusterpb.Trigger) { t.From = nil },
-		"format is":             func(t *clusterpb.Trigger) { t.Format = "xml" },
-		"on_failure.kind":       func(t *clusterpb.Trigger) { t.OnFailure = &clusterpb.Destination{Kind: "x", Name: "y"} },
-		"retry.most_ms":         func(t *clusterpb.Trigger) { t.Retry.MostMs = 1 },
-		"pattern has":           func(t *clusterpb.Trigger) { t.Pattern = strings.Repeat("x", maxDocument+1) },
-		"belongs to the auth":   func(t *clusterpb.Trigger) { routeTo("/")(t); t.GetRoute().Auth = "webhook" },
+		"function is missing":     func(t *clusterpb.Trigger) { t.Function = "" },
+		"event source is missing": func(t *clusterpb.Trigger) { t.From = nil },
+		"is larger than":          func(t *clusterpb.Trigger) { t.Pattern = strings.Repeat("x", maxTriggerBytes) },
 		"has no function": func(t *clusterpb.Trigger) {
 			routeTo("/")(t)
 			t.GetRoute().Response = &clusterpb.StaticResponse{Status: 200}
 		},
-		"changes names something t": func(t *clusterpb.Trigger) { t.Changes = []string{"created", "created", "created"} },
 	} {
 		l.no(putTrigger("a", "pack", QueueSource, "orders", change), codeInvalid, words)
 	}
-	l.no(putSource(TopicSource, "x", func(s *clusterpb.Source) { s.Ordered = true }), codeInvalid, "are for queues")
 	l.no(putSource("cloud", "x"), codeInvalid, "not a kind")
 	l.no(putSource(QueueSource, "a/b"), codeInvalid, "name")
 }

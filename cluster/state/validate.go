@@ -65,8 +65,8 @@ func WithDefaults(cfg *clusterpb.VersionConfig) *clusterpb.VersionConfig {
 	c.Concurrency = orDefault(c.Concurrency, DefaultConcurrency)
 	c.IdleTtlMs = orDefault(c.IdleTtlMs, uint64(DefaultIdleTTL.Milliseconds()))
 	c.StartTimeoutMs = orDefault(c.StartTimeoutMs, uint64(DefaultStartTimeout.Milliseconds()))
-	if c.Queue == nil {
-		c.Queue = proto.Uint32(DefaultQueue)
+	if c.MaxQueued == nil {
+		c.MaxQueued = proto.Uint32(DefaultQueue)
 	}
 	return c
 }
@@ -89,8 +89,8 @@ func validate(cfg *clusterpb.VersionConfig, level uint32) error {
 	between(p, "memory_bytes", cfg.GetMemoryBytes(), minMemory, maxMemory)
 	between(p, "timeout_ms", cfg.GetTimeoutMs(), 1, uint64(maxTimeout.Milliseconds()))
 	between(p, "concurrency", cfg.GetConcurrency(), 1, maxConcurrency)
-	p.check(cfg.Queue != nil, "queue is missing")
-	between(p, "queue", cfg.GetQueue(), 0, maxQueue)
+	p.check(cfg.MaxQueued != nil, "max_queued is missing")
+	between(p, "max_queued", cfg.GetMaxQueued(), 0, maxQueue)
 	between(p, "max", cfg.GetMax(), 0, maxInstances)
 	between(p, "min", cfg.GetMin(), 0, maxInstances)
 	p.check(cfg.GetMax() == 0 || cfg.GetMin() <= cfg.GetMax(),
@@ -184,4 +184,11 @@ func (p *problems) artifacts(list []*clusterpb.Artifact) {
 // invalid is the refusal of a command that its sender must change.
 func invalid(format string, args ...any) *clusterpb.Refusal {
 	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_INVALID, format, args...)
+}
+
+// add notes a problem that somebody else found.
+func (p *problems) add(err error) {
+	if err != nil {
+		p.found = append(p.found, err)
+	}
 }

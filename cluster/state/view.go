@@ -235,7 +235,7 @@ func (v *View) Share(key VersionKey, node NodeID) (NodeShare, bool) {
 	if ver.Config.GetMax() > 0 || (a != nil && !a.Everywhere) {
 		return NodeShare{}, false
 	}
-	return NodeShare{Node: node, Queue: int(ver.Config.GetQueue())}, true
+	return NodeShare{Node: node, Queue: int(ver.Config.GetMaxQueued())}, true
 }
 
 // limits returns the limits of an app, of which an unknown one has none.

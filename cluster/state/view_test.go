@@ -88,7 +88,7 @@ func TestReadPathDoesNotAllocate(t *testing.T) {
 func TestShareFollowsAssignmentAndMax(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	l.ok(deploy("free", func(c *clusterpb.VersionConfig) { c.Queue = proto.Uint32(5) }))
+	l.ok(deploy("free", func(c *clusterpb.VersionConfig) { c.MaxQueued = proto.Uint32(5) }))
 	l.ok(deploy("lim", limited(1, 8)))
 	if p, ok := l.view().Share(key("free", 1), "n1"); !ok || p.Max != 0 || p.Queue != 5 {
 		t.Fatalf("without max and assignment the share is %+v, %v", p, ok)

@@ -1,8 +1,9 @@
-// Package trigger says what the definitions of sources and triggers mean for the event
-// plane and for those who work events off: which queue belongs to which function, which
-// records a trigger wants, what the function gets, and how often it is tried.
+// Package trigger defines the kinds of event sources and what their triggers do.
 //
-// It reads the control state's view and nothing else, so every node has the same answers
-// without asking. What is expensive to make, such as a parsed pattern, is kept for as
-// long as the definition stays.
+// Each kind has one file, which declares its settings, whether it subscribes to a stream
+// and how its events are encoded. Flags, covey.yaml, validation, the API's types and the
+// reference documentation all derive from these declarations; see [Kinds].
+//
+// At run time, [Bindings] tells the broker and the dispatcher how to treat each queue,
+// [Router] matches HTTP requests to routes, and [Syncer] maintains subscriptions.
 package trigger

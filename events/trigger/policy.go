@@ -35,7 +35,7 @@ func (b *Bindings) Policy(name string) events.Policy {
 	}
 	switch kind {
 	case events.KindSend:
-		return events.Policy{Serve: true, Batch: 1, InFlight: view.MemberCount() * unmeasured, Attempts: state.DefaultAttempts + lossesSpared}
+		return events.Policy{Serve: true, Batch: 1, InFlight: view.MemberCount() * unmeasured, Attempts: defaultAttempts + lossesSpared}
 	case events.KindAsync, events.KindTrigger, events.KindQueue:
 		return b.queue(view, kind, state.SourceKey{Kind: state.QueueSource, App: state.AppName(app), Name: rest}, name)
 	default:
@@ -51,9 +51,9 @@ func (b *Bindings) queue(view *state.View, kind events.Kind, key state.SourceKey
 		if source == nil {
 			return events.Policy{Unknown: true}
 		}
-		p.Lease, p.Attempts = millis(source.GetLeaseMs()), int(source.GetReceives())
+		p.Lease, p.Attempts = millis(source.GetVisibilityTimeoutMs()), int(source.GetMaxReceives())
 	}
-	t, _ := trigger(view, name)
+	t, _ := b.trigger(view, name)
 	if t == nil {
 		p.Unknown = kind == events.KindTrigger
 		return p
@@ -63,7 +63,7 @@ func (b *Bindings) queue(view *state.View, kind events.Kind, key state.SourceKey
 		return events.Policy{Unknown: true}
 	}
 	p.Serve, p.Accept, p.Lease = !t.GetDisabled(), made.accept, 0
-	p.Batch, p.Window, p.InFlight = int(t.GetBatch()), millis(t.GetWindowMs()), int(t.GetInFlight())
+	p.Batch, p.Window, p.InFlight = int(t.GetBatch()), millis(t.GetWindowMs()), int(t.GetMaxConcurrency())
 	p.Attempts = int(t.GetRetry().GetAttempts()) + lossesSpared
 	if p.InFlight == 0 {
 		p.InFlight = bound(view, t)
@@ -111,7 +111,7 @@ func stream(view *state.View, key state.SourceKey) events.Policy {
 	if source == nil {
 		return events.Policy{Unknown: true}
 	}
-	return events.Policy{Keep: millis(source.GetKeepMs())}
+	return events.Policy{Keep: millis(source.GetRetentionMs())}
 }
 
 func millis(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }

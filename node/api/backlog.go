@@ -33,13 +33,13 @@ func (s *Server) receive(c *call) error {
 	if err != nil {
 		return err
 	}
-	if in.Max < 1 || in.WaitMS < 0 || in.LeaseMS < 0 {
-		return badRequest("max must be from 1 on, wait_ms and lease_ms not negative")
+	if in.Max < 1 || in.WaitMS < 0 || in.VisibilityTimeoutMS < 0 {
+		return badRequest("max must be from 1 on, wait_ms and visibility_timeout_ms not negative")
 	}
 	ctx, cancel := s.patient(c)
 	defer cancel()
 	works, err := s.cfg.Events.Lease(ctx, &eventspb.LeaseRequest{
-		Queue: key.String(), Max: min(in.Max, defaultListed), WaitMs: min(in.WaitMS, events.WaitMax.Milliseconds()), LeaseMs: in.LeaseMS,
+		Queue: key.String(), Max: min(in.Max, defaultListed), WaitMs: min(in.WaitMS, events.WaitMax.Milliseconds()), LeaseMs: in.VisibilityTimeoutMS,
 	})
 	if err != nil {
 		return err
@@ -302,7 +302,7 @@ func (s *Server) move(c *call, done string, txn func(queue string, in *wire.Sele
 }
 
 // follow has the event plane follow a changed definition; nil is no change. If that fails
-// now, attach.Keeper does it later.
+// now, trigger.Syncer does it later.
 func (s *Server) follow(c *call, txn *eventspb.Txn) {
 	if s.cfg.Events == nil || txn == nil {
 		return

@@ -17,9 +17,9 @@ import (
 func configOf(spec *wire.FunctionSpec) *clusterpb.VersionConfig {
 	cfg := &clusterpb.VersionConfig{
 		Runtime: spec.Runtime, Handler: spec.Handler, MemoryBytes: spec.MemoryBytes, TimeoutMs: spec.TimeoutMS,
-		StartTimeoutMs: spec.StartTimeoutMS, Concurrency: spec.Concurrency, Queue: spec.Queue, Min: spec.Min, Max: spec.Max,
+		StartTimeoutMs: spec.StartTimeoutMS, Concurrency: spec.Concurrency, MaxQueued: spec.MaxQueued, Min: spec.Min, Max: spec.Max,
 		IdleTtlMs: spec.IdleTTLMS, Env: spec.Env, Idempotent: spec.Idempotent, MinSandbox: spec.MinSandbox,
-		Place: spec.Place, Affinity: spec.Affinity, Labels: spec.Labels, Description: spec.Description, Reserved: spec.Reserved,
+		NodeSelector: spec.NodeSelector, Affinity: spec.Affinity, Labels: spec.Labels, Description: spec.Description, Reserved: spec.Reserved,
 	}
 	if cfg.GetRuntime() == "" {
 		cfg.Runtime = "go"
@@ -42,11 +42,11 @@ func specOf(cfg *clusterpb.VersionConfig) wire.FunctionSpec {
 		Runtime: cfg.GetRuntime(), Handler: cfg.GetHandler(), MemoryBytes: cfg.GetMemoryBytes(), TimeoutMS: cfg.GetTimeoutMs(),
 		StartTimeoutMS: cfg.GetStartTimeoutMs(), Concurrency: cfg.GetConcurrency(), Min: cfg.GetMin(), Max: cfg.GetMax(),
 		IdleTTLMS: cfg.GetIdleTtlMs(), Idempotent: cfg.GetIdempotent(), MinSandbox: cfg.GetMinSandbox(),
-		Place: maps.Clone(cfg.GetPlace()), Affinity: cfg.GetAffinity(), Labels: maps.Clone(cfg.GetLabels()),
+		NodeSelector: maps.Clone(cfg.GetNodeSelector()), Affinity: cfg.GetAffinity(), Labels: maps.Clone(cfg.GetLabels()),
 		Description: cfg.GetDescription(), Artifacts: []wire.Artifact{}, Reserved: cfg.GetReserved(),
 	}
-	queue := cfg.GetQueue()
-	spec.Queue = &queue
+	queue := cfg.GetMaxQueued()
+	spec.MaxQueued = &queue
 	if env := cfg.GetEnv(); len(env) > 0 {
 		spec.Env = make(map[string]string, len(env))
 		for name := range env {
@@ -142,7 +142,7 @@ func sharesOf(view *state.View, f *state.Function) []wire.Share {
 	}
 	shares := make([]wire.Share, 0, len(r.Places))
 	for _, p := range r.Places {
-		s := wire.Share{Node: string(p.Node), Share: p.Share, Withheld: p.Releasing}
+		s := wire.Share{Node: string(p.Node), Share: p.Share, Releasing: p.Releasing}
 		if m := view.Member(p.Node); m != nil {
 			s.Name = m.Name
 		}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/events/trigger/attach"
+	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -149,7 +149,7 @@ func (s *Server) deleteFunction(c *call) error {
 		return err
 	}
 	if len(triggers) > 0 {
-		s.follow(c, attach.Delete(triggers...))
+		s.follow(c, trigger.DeleteTxn(triggers...))
 	}
 	return c.done()
 }

@@ -2445,7 +2445,7 @@ components:
         timeout_ms: {type: integer, minimum: 0}
         start_timeout_ms: {type: integer, minimum: 0}
         concurrency: {type: integer, minimum: 0}
-        queue: {type: integer, minimum: 0}
+        max_queued: {type: integer, minimum: 0}
         min: {type: integer, minimum: 0}
         max: {type: integer, minimum: 0}
         reserved: {type: integer, minimum: 0}
@@ -2455,7 +2455,7 @@ components:
         env: {type: object, additionalProperties: {type: string}}
         idempotent: {type: boolean}
         min_sandbox: {type: integer, minimum: 0}
-        place: {type: object, additionalProperties: {type: string}}
+        node_selector: {type: object, additionalProperties: {type: string}}
         affinity: {type: boolean}
         labels: {type: object, additionalProperties: {type: string}}
         description: {type: string}
@@ -2496,7 +2496,7 @@ components:
         timeout_ms: {type: integer, minimum: 0}
         start_timeout_ms: {type: integer, minimum: 0}
         concurrency: {type: integer, minimum: 0}
-        queue: {type: integer, minimum: 0}
+        max_queued: {type: integer, minimum: 0}
         min: {type: integer, minimum: 0}
         max: {type: integer, minimum: 0}
         reserved: {type: integer, minimum: 0}
@@ -2506,7 +2506,7 @@ components:
         env: {type: object, additionalProperties: {type: string}}
         idempotent: {type: boolean}
         min_sandbox: {type: integer, minimum: 0}
-        place: {type: object, additionalProperties: {type: string}}
+        node_selector: {type: object, additionalProperties: {type: string}}
         affinity: {type: boolean}
         labels: {type: object, additionalProperties: {type: string}}
         description: {type: string}
@@ -2702,7 +2702,7 @@ components:
         node: {type: string}
         name: {type: string}
         share: {type: integer}
-        withheld: {type: integer}
+        releasing: {type: integer}
     Status:
       type: object
       required: [cluster_id, node, name, role, quorum, voters, standbys, observers, alive, index, feature_level, apps, functions, build, started]
@@ -2859,13 +2859,15 @@ components:
     SourceSpec:
       type: object
       properties:
-        description: {type: string}
-        keep_ms: {type: integer, minimum: 0}
-        ttl_ms: {type: integer, minimum: 0}
-        ordered: {type: boolean}
-        delay_ms: {type: integer, minimum: 0}
-        lease_ms: {type: integer, minimum: 0}
-        receives: {type: integer, minimum: 0}
+        # Begin generated source settings.
+        ordered: {"description":"Deliver messages in order even if they have no key.","type":"boolean"}
+        delay_ms: {"description":"How long to delay the delivery of a new message (at most 168h).","maximum":604800000,"minimum":0,"type":"integer"}
+        visibility_timeout_ms: {"description":"How long a received message stays hidden from other consumers (default 30s; at most 12h).","maximum":43200000,"minimum":0,"type":"integer"}
+        max_receives: {"description":"Number of times a client can receive a message before it is dead-lettered (default 5; at most 1000).","maximum":1000,"minimum":1,"type":"integer"}
+        description: {"description":"Free-form description.","type":"string"}
+        retention_ms: {"description":"How long events are retained for reading and replay (at least 1s; at most 8760h).","maximum":31536000000,"minimum":1000,"type":"integer"}
+        item_ttl_ms: {"description":"Lifetime of items that are written without a TTL (at most 87600h).","maximum":315360000000,"minimum":0,"type":"integer"}
+        # End generated settings.
     Source:
       type: object
       required: [kind, app, name, revision, created, updated]
@@ -2873,13 +2875,15 @@ components:
         kind: {type: string}
         app: {type: string}
         name: {type: string}
-        description: {type: string}
-        keep_ms: {type: integer, minimum: 0}
-        ttl_ms: {type: integer, minimum: 0}
-        ordered: {type: boolean}
-        delay_ms: {type: integer, minimum: 0}
-        lease_ms: {type: integer, minimum: 0}
-        receives: {type: integer, minimum: 0}
+        # Begin generated source settings.
+        ordered: {"description":"Deliver messages in order even if they have no key.","type":"boolean"}
+        delay_ms: {"description":"How long to delay the delivery of a new message (at most 168h).","maximum":604800000,"minimum":0,"type":"integer"}
+        visibility_timeout_ms: {"description":"How long a received message stays hidden from other consumers (default 30s; at most 12h).","maximum":43200000,"minimum":0,"type":"integer"}
+        max_receives: {"description":"Number of times a client can receive a message before it is dead-lettered (default 5; at most 1000).","maximum":1000,"minimum":1,"type":"integer"}
+        description: {"description":"Free-form description.","type":"string"}
+        retention_ms: {"description":"How long events are retained for reading and replay (at least 1s; at most 8760h).","maximum":31536000000,"minimum":1000,"type":"integer"}
+        item_ttl_ms: {"description":"Lifetime of items that are written without a TTL (at most 87600h).","maximum":315360000000,"minimum":0,"type":"integer"}
+        # End generated settings.
         revision: {type: integer, minimum: 0}
         created: {type: string, format: date-time}
         updated: {type: string, format: date-time}
@@ -2887,115 +2891,112 @@ components:
     TriggerSpec:
       type: object
       properties:
-        function: {type: string, description: "NAME[:QUALIFIER]"}
-        description: {type: string}
-        disabled: {type: boolean}
-        queue: {type: string}
-        topic: {type: string}
-        bus: {type: string}
-        stream: {type: string}
-        bucket: {type: string}
-        table: {type: string}
-        schedule: {type: string, examples: ["rate(5 minutes)", "cron(0 2 * * ? *)", "0 2 * * *"]}
-        route: {type: string, examples: ["GET /orders/{id}"]}
-        async: {type: boolean}
-        zone: {type: string}
-        jitter_ms: {type: integer, minimum: 0}
-        misfire: {type: string, enum: [once, skip, all]}
-        no_overlap: {type: boolean}
-        input: {type: string}
-        auth: {type: string, enum: [private, open, webhook]}
-        webhook: {$ref: "#/components/schemas/Webhook"}
-        cors: {$ref: "#/components/schemas/CORS"}
-        response: {$ref: "#/components/schemas/StaticResponse"}
-        pattern: {type: object, description: An EventBridge pattern.}
-        prefix: {type: string}
-        suffix: {type: string}
-        changes: {type: array, items: {type: string, enum: [created, removed]}}
-        schema: {description: A JSON Schema.}
-        start: {type: string, description: "now, all or a time"}
-        format: {type: string, enum: [raw, lambda, cloudevents]}
-        batch: {type: integer, minimum: 0}
-        window_ms: {type: integer, minimum: 0}
-        in_flight: {type: integer, minimum: 0}
-        retry: {$ref: "#/components/schemas/Retry"}
-        on_success: {type: string, description: "KIND/NAME or a URL"}
-        on_failure: {type: string, description: "KIND/NAME or a URL"}
+        # Begin generated trigger settings.
+        function: {"description":"Function to call: NAME[:QUALIFIER].","type":"string"}
+        queue: {"description":"Name of the queue that supplies the events.","type":"string"}
+        pattern: {"description":"EventBridge pattern that an event must match.","type":["object","boolean"]}
+        batch: {"description":"Maximum number of events per call (default 1; at most 10000).","maximum":10000,"minimum":1,"type":"integer"}
+        window_ms: {"description":"How long to wait for a batch to fill (at most 5m).","maximum":300000,"minimum":0,"type":"integer"}
+        format: {"description":"Event format that the function receives (raw, lambda, cloudevents; default raw).","enum":["raw","lambda","cloudevents"],"type":"string"}
+        max_concurrency: {"description":"Maximum number of events in progress across the cluster (at most 1000000).","maximum":1000000,"minimum":1,"type":"integer"}
+        attempts: {"description":"Number of attempts before an event is dead-lettered (default 3; at most 1000).","maximum":1000,"minimum":1,"type":"integer"}
+        min_backoff_ms: {"description":"Minimum delay before a retry (default 10s; at most 24h).","maximum":86400000,"minimum":0,"type":"integer"}
+        max_backoff_ms: {"description":"Maximum delay before a retry (default 2m; at most 24h).","maximum":86400000,"minimum":0,"type":"integer"}
+        max_age_ms: {"description":"Age at which an event is dead-lettered (default 6h; at most 8760h).","maximum":31536000000,"minimum":0,"type":"integer"}
+        on_success: {"description":"Destination for a record of each processed event: KIND/NAME or a URL.","type":"string"}
+        on_failure: {"description":"Destination for a record of each failed event: KIND/NAME or a URL.","type":"string"}
+        schema: {"description":"JSON Schema that each event must satisfy.","type":["object","boolean"]}
+        disabled: {"description":"Create the trigger in the disabled state.","type":"boolean"}
+        description: {"description":"Free-form description.","type":"string"}
+        topic: {"description":"Name of the topic that supplies the events.","type":"string"}
+        start: {"description":"Where the subscription starts: now, all or an RFC 3339 time (default now).","type":"string"}
+        bus: {"description":"Name of the bus that supplies the events.","type":"string"}
+        stream: {"description":"Name of the stream that supplies the events.","type":"string"}
+        bucket: {"description":"Name of the bucket that supplies the events.","type":"string"}
+        prefix: {"description":"Match only keys with this prefix.","type":"string"}
+        suffix: {"description":"Match only keys with this suffix.","type":"string"}
+        changes: {"description":"Match only these types of change (created, removed).","items":{"enum":["created","removed"],"type":"string"},"type":"array"}
+        table: {"description":"Name of the table that supplies the events.","type":"string"}
+        schedule: {"description":"When to run: a cron expression, rate(5 minutes) or at(2026-12-24T18:00:00).","type":"string"}
+        zone: {"description":"Time zone of the schedule, such as Europe/Berlin (default UTC).","type":"string"}
+        jitter_ms: {"description":"Maximum random delay added to each run (at most 24h).","maximum":86400000,"minimum":0,"type":"integer"}
+        misfire: {"description":"What to do with missed runs (once, skip, all; default once).","enum":["once","skip","all"],"type":"string"}
+        no_overlap: {"description":"Skip a run while the previous one is still running.","type":"boolean"}
+        input: {"description":"JSON text to send instead of a description of the run.","type":"string"}
+        route: {"description":"Requests to serve: [METHOD ]PATH, or $default for all that match no other route.","type":"string"}
+        auth: {"description":"Whether requests need a token, nothing or a signature (private, public, webhook; default private).","enum":["private","public","webhook"],"type":"string"}
+        webhook: {"description":"Signature scheme of the webhook (github, stripe, hmac).","enum":["github","stripe","hmac"],"type":"string"}
+        webhook_secret: {"description":"Environment variables of the function that hold the signing keys.","items":{"type":"string"},"type":"array"}
+        webhook_header: {"description":"Header that carries an hmac signature.","type":"string"}
+        cors: {"description":"Origins that may send cross-origin requests, or * for all.","items":{"type":"string"},"type":"array"}
+        cors_methods: {"description":"Methods allowed in cross-origin requests.","items":{"type":"string"},"type":"array"}
+        cors_headers: {"description":"Headers allowed in cross-origin requests.","items":{"type":"string"},"type":"array"}
+        cors_expose: {"description":"Response headers that other origins may read.","items":{"type":"string"},"type":"array"}
+        cors_credentials: {"description":"Allow credentials in cross-origin requests.","type":"boolean"}
+        cors_max_age_ms: {"description":"How long browsers may cache a preflight response (at least 1s; at most 8760h).","maximum":31536000000,"minimum":1000,"type":"integer"}
+        response_status: {"description":"Status of a static response, sent instead of calling a function (at least 200; at most 599).","maximum":599,"minimum":200,"type":"integer"}
+        response_headers: {"additionalProperties":{"type":"string"},"description":"Headers of the static response.","type":"object"}
+        response_body: {"description":"Body of the static response.","type":"string"}
+        async: {"description":"Use the function's queue of asynchronous calls.","type":"boolean"}
+        # End generated settings.
     Trigger:
       type: object
       required: [app, name, revision, created, updated]
       properties:
         app: {type: string}
         name: {type: string}
-        function: {type: string, description: "NAME[:QUALIFIER]"}
-        description: {type: string}
-        disabled: {type: boolean}
-        queue: {type: string}
-        topic: {type: string}
-        bus: {type: string}
-        stream: {type: string}
-        bucket: {type: string}
-        table: {type: string}
-        schedule: {type: string, examples: ["rate(5 minutes)", "cron(0 2 * * ? *)", "0 2 * * *"]}
-        route: {type: string, examples: ["GET /orders/{id}"]}
-        async: {type: boolean}
-        zone: {type: string}
-        jitter_ms: {type: integer, minimum: 0}
-        misfire: {type: string, enum: [once, skip, all]}
-        no_overlap: {type: boolean}
-        input: {type: string}
-        auth: {type: string, enum: [private, open, webhook]}
-        webhook: {$ref: "#/components/schemas/Webhook"}
-        cors: {$ref: "#/components/schemas/CORS"}
-        response: {$ref: "#/components/schemas/StaticResponse"}
-        pattern: {type: object, description: An EventBridge pattern.}
-        prefix: {type: string}
-        suffix: {type: string}
-        changes: {type: array, items: {type: string, enum: [created, removed]}}
-        schema: {description: A JSON Schema.}
-        start: {type: string, description: "now, all or a time"}
-        format: {type: string, enum: [raw, lambda, cloudevents]}
-        batch: {type: integer, minimum: 0}
-        window_ms: {type: integer, minimum: 0}
-        in_flight: {type: integer, minimum: 0}
-        retry: {$ref: "#/components/schemas/Retry"}
-        on_success: {type: string, description: "KIND/NAME or a URL"}
-        on_failure: {type: string, description: "KIND/NAME or a URL"}
+        # Begin generated trigger settings.
+        function: {"description":"Function to call: NAME[:QUALIFIER].","type":"string"}
+        queue: {"description":"Name of the queue that supplies the events.","type":"string"}
+        pattern: {"description":"EventBridge pattern that an event must match.","type":["object","boolean"]}
+        batch: {"description":"Maximum number of events per call (default 1; at most 10000).","maximum":10000,"minimum":1,"type":"integer"}
+        window_ms: {"description":"How long to wait for a batch to fill (at most 5m).","maximum":300000,"minimum":0,"type":"integer"}
+        format: {"description":"Event format that the function receives (raw, lambda, cloudevents; default raw).","enum":["raw","lambda","cloudevents"],"type":"string"}
+        max_concurrency: {"description":"Maximum number of events in progress across the cluster (at most 1000000).","maximum":1000000,"minimum":1,"type":"integer"}
+        attempts: {"description":"Number of attempts before an event is dead-lettered (default 3; at most 1000).","maximum":1000,"minimum":1,"type":"integer"}
+        min_backoff_ms: {"description":"Minimum delay before a retry (default 10s; at most 24h).","maximum":86400000,"minimum":0,"type":"integer"}
+        max_backoff_ms: {"description":"Maximum delay before a retry (default 2m; at most 24h).","maximum":86400000,"minimum":0,"type":"integer"}
+        max_age_ms: {"description":"Age at which an event is dead-lettered (default 6h; at most 8760h).","maximum":31536000000,"minimum":0,"type":"integer"}
+        on_success: {"description":"Destination for a record of each processed event: KIND/NAME or a URL.","type":"string"}
+        on_failure: {"description":"Destination for a record of each failed event: KIND/NAME or a URL.","type":"string"}
+        schema: {"description":"JSON Schema that each event must satisfy.","type":["object","boolean"]}
+        disabled: {"description":"Create the trigger in the disabled state.","type":"boolean"}
+        description: {"description":"Free-form description.","type":"string"}
+        topic: {"description":"Name of the topic that supplies the events.","type":"string"}
+        start: {"description":"Where the subscription starts: now, all or an RFC 3339 time (default now).","type":"string"}
+        bus: {"description":"Name of the bus that supplies the events.","type":"string"}
+        stream: {"description":"Name of the stream that supplies the events.","type":"string"}
+        bucket: {"description":"Name of the bucket that supplies the events.","type":"string"}
+        prefix: {"description":"Match only keys with this prefix.","type":"string"}
+        suffix: {"description":"Match only keys with this suffix.","type":"string"}
+        changes: {"description":"Match only these types of change (created, removed).","items":{"enum":["created","removed"],"type":"string"},"type":"array"}
+        table: {"description":"Name of the table that supplies the events.","type":"string"}
+        schedule: {"description":"When to run: a cron expression, rate(5 minutes) or at(2026-12-24T18:00:00).","type":"string"}
+        zone: {"description":"Time zone of the schedule, such as Europe/Berlin (default UTC).","type":"string"}
+        jitter_ms: {"description":"Maximum random delay added to each run (at most 24h).","maximum":86400000,"minimum":0,"type":"integer"}
+        misfire: {"description":"What to do with missed runs (once, skip, all; default once).","enum":["once","skip","all"],"type":"string"}
+        no_overlap: {"description":"Skip a run while the previous one is still running.","type":"boolean"}
+        input: {"description":"JSON text to send instead of a description of the run.","type":"string"}
+        route: {"description":"Requests to serve: [METHOD ]PATH, or $default for all that match no other route.","type":"string"}
+        auth: {"description":"Whether requests need a token, nothing or a signature (private, public, webhook; default private).","enum":["private","public","webhook"],"type":"string"}
+        webhook: {"description":"Signature scheme of the webhook (github, stripe, hmac).","enum":["github","stripe","hmac"],"type":"string"}
+        webhook_secret: {"description":"Environment variables of the function that hold the signing keys.","items":{"type":"string"},"type":"array"}
+        webhook_header: {"description":"Header that carries an hmac signature.","type":"string"}
+        cors: {"description":"Origins that may send cross-origin requests, or * for all.","items":{"type":"string"},"type":"array"}
+        cors_methods: {"description":"Methods allowed in cross-origin requests.","items":{"type":"string"},"type":"array"}
+        cors_headers: {"description":"Headers allowed in cross-origin requests.","items":{"type":"string"},"type":"array"}
+        cors_expose: {"description":"Response headers that other origins may read.","items":{"type":"string"},"type":"array"}
+        cors_credentials: {"description":"Allow credentials in cross-origin requests.","type":"boolean"}
+        cors_max_age_ms: {"description":"How long browsers may cache a preflight response (at least 1s; at most 8760h).","maximum":31536000000,"minimum":1000,"type":"integer"}
+        response_status: {"description":"Status of a static response, sent instead of calling a function (at least 200; at most 599).","maximum":599,"minimum":200,"type":"integer"}
+        response_headers: {"additionalProperties":{"type":"string"},"description":"Headers of the static response.","type":"object"}
+        response_body: {"description":"Body of the static response.","type":"string"}
+        async: {"description":"Use the function's queue of asynchronous calls.","type":"boolean"}
+        # End generated settings.
         revision: {type: integer, minimum: 0}
         created: {type: string, format: date-time}
         updated: {type: string, format: date-time}
         warnings: {type: array, items: {type: string}}
-    Retry:
-      type: object
-      properties:
-        attempts: {type: integer, minimum: 0}
-        least_ms: {type: integer, minimum: 0}
-        most_ms: {type: integer, minimum: 0}
-        max_age_ms: {type: integer, minimum: 0}
-    Webhook:
-      type: object
-      required: [scheme, secrets]
-      properties:
-        scheme: {type: string, enum: [github, stripe, hmac]}
-        secrets: {type: array, items: {type: string}}
-        header: {type: string}
-    CORS:
-      type: object
-      required: [origins]
-      properties:
-        origins: {type: array, items: {type: string}}
-        methods: {type: array, items: {type: string}}
-        headers: {type: array, items: {type: string}}
-        expose: {type: array, items: {type: string}}
-        credentials: {type: boolean}
-        max_age_seconds: {type: integer, minimum: 0}
-    StaticResponse:
-      type: object
-      required: [status]
-      properties:
-        status: {type: integer, minimum: 200, maximum: 599}
-        headers: {type: object, additionalProperties: {type: string}}
-        body: {type: string}
     Switch:
       type: object
       required: [on]
@@ -3048,7 +3049,7 @@ components:
       properties:
         max: {type: integer, minimum: 0}
         wait_ms: {type: integer, minimum: 0}
-        lease_ms: {type: integer, minimum: 0}
+        visibility_timeout_ms: {type: integer, minimum: 0}
     Received:
       type: object
       required: [claim, attempt, until]

@@ -10,7 +10,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/format"
-	"github.com/covey-dev/covey/events/trigger/paths"
+	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/events/webhook"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -61,14 +61,14 @@ func (s *Server) routed(w http.ResponseWriter, r *http.Request) {
 
 // noRoute says why there is no route.
 func (in *invocation) noRoute(err error) error {
-	wrong, method := errors.AsType[*paths.MethodError](err)
+	wrong, method := errors.AsType[*trigger.MethodError](err)
 	switch {
 	case method:
 		in.w.Header().Set("Allow", strings.Join(wrong.Allow, ", "))
 		return refusal(http.StatusMethodNotAllowed, wire.CodeMethod, wrong.Error())
-	case errors.Is(err, paths.ErrNotFound):
+	case errors.Is(err, trigger.ErrNotFound):
 		return notFound("the app " + string(in.app) + " has no route for this path")
-	case errors.Is(err, paths.ErrPath):
+	case errors.Is(err, trigger.ErrPath):
 		return badRequest(err.Error())
 	}
 	return err
@@ -92,7 +92,7 @@ func copyHeader(to, from http.Header) {
 }
 
 // answerRoute calls the function of a route and answers as it says.
-func (in *invocation) answerRoute(to *paths.Match, path string) {
+func (in *invocation) answerRoute(to *trigger.Match, path string) {
 	resp, err := in.callRoute(to, path)
 	if err == nil && resp.FunctionError != nil && !private(to.Trigger) {
 		err = resp.FunctionError
@@ -133,7 +133,9 @@ func (in *invocation) answerRoute(to *paths.Match, path string) {
 	in.count(reply.Status)
 }
 
-func private(t *clusterpb.Trigger) bool { return t.GetRoute().GetAuth() == "private" }
+func private(t *clusterpb.Trigger) bool {
+	return t.GetRoute().GetAuth() != "public" && t.GetRoute().GetWebhook() == nil
+}
 
 // forStrangers leaves out of an outcome what is for the people of the app: who calls a
 // public route learns neither what the function printed nor where it broke.
@@ -145,7 +147,7 @@ func forStrangers(t *clusterpb.Trigger, o outcome) outcome {
 }
 
 // callRoute checks who is asking and what, and invokes the function.
-func (in *invocation) callRoute(to *paths.Match, path string) (*invoke.Response, error) {
+func (in *invocation) callRoute(to *trigger.Match, path string) (*invoke.Response, error) {
 	who, err := in.admitRoute(to.Trigger)
 	if err != nil {
 		return nil, err

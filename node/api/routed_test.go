@@ -22,13 +22,13 @@ func newRouteServer(t *testing.T) (*Server, *fakeNode) {
 	s := newServer(t, n)
 	for name, spec := range map[string]string{
 		"private": `{"function":"echo","route":"GET /private"}`,
-		"open":    `{"function":"echo","route":"GET /orders/{id}","auth":"open","cors":{"origins":["https://a.example"]}}`,
-		"post":    `{"function":"echo","route":"POST /orders","auth":"open","schema":{"type":"object","required":["total"]}}`,
-		"lambda":  `{"function":"echo","route":"/files/{path+}","auth":"open","format":"lambda"}`,
-		"hook":    `{"function":"echo","route":"POST /hook","webhook":{"scheme":"github","secrets":["NONE","SECRET"]}}`,
-		"robots":  `{"route":"/robots.txt","auth":"open","response":{"status":203,"headers":{"X-A":"b"},"body":"no"}}`,
-		"staff":   `{"route":"/staff","response":{"status":200,"body":"for staff only"}}`,
-		"off":     `{"function":"echo","route":"/off","auth":"open","disabled":true}`,
+		"open":    `{"function":"echo","route":"GET /orders/{id}","auth":"public","cors":["https://a.example"]}`,
+		"post":    `{"function":"echo","route":"POST /orders","auth":"public","schema":{"type":"object","required":["total"]}}`,
+		"lambda":  `{"function":"echo","route":"/files/{path+}","auth":"public","format":"lambda"}`,
+		"hook":    `{"function":"echo","route":"POST /hook","webhook":"github","webhook_secret":["NONE","SECRET"]}`,
+		"robots":  `{"route":"/robots.txt","auth":"public","response_status":203,"response_headers":{"X-A":"b"},"response_body":"no"}`,
+		"staff":   `{"route":"/staff","response_status":200,"response_body":"for staff only"}`,
+		"off":     `{"function":"echo","route":"/off","auth":"public","disabled":true}`,
 	} {
 		into[wire.Trigger](t, do(s, "PUT", "/v1/apps/default/triggers/"+name, n.deployer, spec), http.StatusOK)
 	}

@@ -45,8 +45,8 @@ func (s *Server) noNode(err error, cfg *clusterpb.VersionConfig) error {
 	if remedy := remedies[cfg.GetRuntime()]; remedy != "" && runtime {
 		text += "; " + remedy
 	}
-	if len(cfg.GetPlace()) > 0 && strings.Contains(reasons, "label ") {
-		text += "; labels are given to a node by covey start --label NAME=VALUE"
+	if len(cfg.GetNodeSelector()) > 0 && strings.Contains(reasons, "label ") {
+		text += "; labels are given to a node by covey start --node-label NAME=VALUE"
 	}
 	return refusal(http.StatusUnprocessableEntity, wire.CodeNoNode, text)
 }
@@ -113,8 +113,8 @@ func lack(m *state.Member, cfg *clusterpb.VersionConfig) string {
 // mislabelled says which labels that a version asks for a node does not have.
 func mislabelled(m *state.Member, cfg *clusterpb.VersionConfig) string {
 	var wrong []string
-	for _, name := range slices.Sorted(maps.Keys(cfg.GetPlace())) {
-		want := cfg.GetPlace()[name]
+	for _, name := range slices.Sorted(maps.Keys(cfg.GetNodeSelector())) {
+		want := cfg.GetNodeSelector()[name]
 		has, ok := m.Labels[name]
 		switch {
 		case !ok:

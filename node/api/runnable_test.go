@@ -58,16 +58,16 @@ func TestDeployThatNoNodeHasTheLabelsForSaysWhichLack(t *testing.T) {
 	n := newFakeNode(t)
 	n.label("two", map[string]string{"disk": "hdd", "zone": "a"})
 	s := newServer(t, n)
-	w := do(s, "PUT", echoPath, n.deployer, deployable("go", `"place":{"disk":"ssd","zone":"a"},`))
+	w := do(s, "PUT", echoPath, n.deployer, deployable("go", `"node_selector":{"disk":"ssd","zone":"a"},`))
 	refused(t, w, http.StatusUnprocessableEntity, wire.CodeNoNode)
 	want := "no node can run it; one: no label disk=ssd, no label zone=a; two: label disk=hdd, and the function wants disk=ssd; " +
-		"labels are given to a node by covey start --label NAME=VALUE"
+		"labels are given to a node by covey start --node-label NAME=VALUE"
 	if !strings.Contains(w.Body.String(), want) {
 		t.Errorf("got %s\nwant %s", w.Body, want)
 	}
 	n.label("two", map[string]string{"disk": "ssd", "zone": "a"})
-	w = do(s, "PUT", echoPath, n.deployer, deployable("go", `"place":{"disk":"ssd"},"affinity":true,`))
-	if got := w.Body.String(); w.Code != http.StatusCreated || !strings.Contains(got, `"place":{"disk":"ssd"},"affinity":true`) ||
+	w = do(s, "PUT", echoPath, n.deployer, deployable("go", `"node_selector":{"disk":"ssd"},"affinity":true,`))
+	if got := w.Body.String(); w.Code != http.StatusCreated || !strings.Contains(got, `"node_selector":{"disk":"ssd"},"affinity":true`) ||
 		!strings.Contains(got, "only 1 of 2 nodes can run it (two); one: no label disk=ssd") {
 		t.Errorf("status %d: %s", w.Code, got)
 	}

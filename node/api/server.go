@@ -11,7 +11,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/covey-dev/covey/events/trigger/paths"
+	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -24,7 +24,7 @@ type Server struct {
 	metrics *metrics
 	scratch sync.Pool // of *scratch
 	buffers buffers
-	routes  paths.Router
+	routes  trigger.Router
 	// invocations are the handlers of the fast path, by the mux's patterns.
 	invocations map[string]func(*Server, http.ResponseWriter, *http.Request)
 

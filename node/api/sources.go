@@ -3,11 +3,12 @@ package api
 import (
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/events/trigger/attach"
-	"github.com/covey-dev/covey/events/trigger/definition"
+	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -34,7 +35,11 @@ func sourceKey(c *call) state.SourceKey {
 
 // sourceView shows a source with its triggers.
 func sourceView(view *state.View, s *clusterpb.Source) wire.Source {
-	out := definition.ShowSource(s)
+	out := wire.Source{
+		Kind: s.GetKind(), App: s.GetApp(), Name: s.GetName(), Revision: s.GetRevision(),
+		Created: time.UnixMilli(s.GetCreatedUnixMs()).UTC(), Updated: time.UnixMilli(s.GetUpdatedUnixMs()).UTC(),
+	}
+	trigger.SourceValues(s).CopyTo(&out.SourceSpec)
 	for t := range view.SourceTriggers(state.SourceKeyOf(s)) {
 		out.Triggers = append(out.Triggers, t.GetName())
 	}
@@ -90,7 +95,10 @@ func (s *Server) putSource(c *call) error {
 		return err
 	}
 	key := sourceKey(c)
-	source := definition.ParseSource(key, &in)
+	source, err := trigger.ParseSource(key, setting.StructOf(&in))
+	if err != nil {
+		return badRequest(err.Error())
+	}
 	result, err := s.propose(c, &clusterpb.Command{Op: &clusterpb.Command_PutSource{PutSource: &clusterpb.PutSource{
 		Source: source, ExpectedRevision: expected,
 	}}})
@@ -102,7 +110,7 @@ func (s *Server) putSource(c *call) error {
 	out := sourceView(view, source)
 	out.Revision, out.Created, out.Updated = result.GetRevision(), now, now
 	if old := view.Source(key); old != nil {
-		out.Created = definition.ShowSource(old).Created
+		out.Created = sourceView(view, old).Created
 	}
 	c.w.Header().Set("ETag", revisionTag(out.Revision))
 	return c.reply(http.StatusOK, out)
@@ -122,7 +130,7 @@ func (s *Server) deleteSource(c *call) error {
 	if err != nil {
 		return err
 	}
-	s.follow(c, attach.DeleteSource(key, triggers...))
+	s.follow(c, trigger.DeleteSourceTxn(key, triggers...))
 	s.log.Info().Str("source", key.String()).Str("by", string(c.who.ID)).Msg("source deleted")
 	return c.done()
 }

@@ -2,15 +2,28 @@ package api
 
 import (
 	"net/http"
+	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/events/trigger/attach"
-	"github.com/covey-dev/covey/events/trigger/definition"
+	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
 )
+
+// triggerView converts a trigger to its API form, defaults included.
+func triggerView(t *clusterpb.Trigger) wire.Trigger {
+	out := wire.Trigger{
+		App: t.GetApp(), Name: t.GetName(), Revision: t.GetRevision(),
+		Created: time.UnixMilli(t.GetCreatedUnixMs()).UTC(), Updated: time.UnixMilli(t.GetUpdatedUnixMs()).UTC(),
+	}
+	out.Function = strings.TrimSuffix(t.GetFunction()+":"+t.GetQualifier(), ":")
+	trigger.Values(t).CopyTo(&out.TriggerSpec)
+	return out
+}
 
 // listTriggers serves GET /v1/triggers and GET /v1/apps/{app}/triggers; ?function= leaves
 // those of one function.
@@ -23,7 +36,7 @@ func (s *Server) listTriggers(c *call) error {
 	out := wire.List[wire.Trigger]{Items: []wire.Trigger{}}
 	for _, t := range view.Triggers(state.AppName(c.r.PathValue("app"))) {
 		if c.who.Sees(state.AppName(t.GetApp())) && (function == "" || function == t.GetFunction()) {
-			out.Items = append(out.Items, definition.Show(t))
+			out.Items = append(out.Items, triggerView(t))
 		}
 	}
 	return c.reply(http.StatusOK, out)
@@ -50,7 +63,7 @@ func (s *Server) getTrigger(c *call) error {
 		return err
 	}
 	c.w.Header().Set("ETag", revisionTag(t.GetRevision()))
-	return c.reply(http.StatusOK, definition.Show(t))
+	return c.reply(http.StatusOK, triggerView(t))
 }
 
 // putTrigger serves PUT on a trigger: it is made, or replaced as a whole.
@@ -63,7 +76,7 @@ func (s *Server) putTrigger(c *call) error {
 	if err != nil {
 		return err
 	}
-	t, err := definition.Parse(string(appOf(c.r)), c.r.PathValue("trigger"), &in)
+	t, err := trigger.Parse(string(appOf(c.r)), c.r.PathValue("trigger"), in.Function, setting.StructOf(&in))
 	if err != nil {
 		return badRequest(err.Error())
 	}
@@ -76,7 +89,7 @@ func (s *Server) saveTrigger(c *call, t *clusterpb.Trigger, expected uint64) err
 		return err
 	}
 	view := s.cfg.Control.View()
-	if err := definition.CheckAgainst(view, t); err != nil {
+	if err := trigger.CheckAgainst(view, t); err != nil {
 		return refusal(http.StatusConflict, wire.CodeConflict, err.Error())
 	}
 	result, err := s.propose(c, &clusterpb.Command{Op: &clusterpb.Command_PutTrigger{PutTrigger: &clusterpb.PutTrigger{
@@ -86,13 +99,13 @@ func (s *Server) saveTrigger(c *call, t *clusterpb.Trigger, expected uint64) err
 		return err
 	}
 	// Answered from what was proposed: the state here may be a moment behind.
-	out, now := definition.Show(t), s.cfg.Clock.Now().UTC()
+	out, now := triggerView(t), s.cfg.Clock.Now().UTC()
 	out.Revision, out.Created, out.Updated = result.GetRevision(), now, now
 	if old := view.Trigger(state.AppName(out.App), out.Name); old != nil {
-		out.Created = definition.Show(old).Created
+		out.Created = triggerView(old).Created
 	}
-	out.Warnings = definition.Warnings(view, t)
-	s.follow(c, attach.Change(view.Trigger(state.AppName(out.App), out.Name), t))
+	out.Warnings = trigger.Warnings(view, t)
+	s.follow(c, trigger.ChangeTxn(view.Trigger(state.AppName(out.App), out.Name), t))
 	s.log.Info().Str("trigger", out.App+"/"+out.Name).Str("function", t.GetFunction()).Str("by", string(c.who.ID)).Msg("trigger saved")
 	c.w.Header().Set("ETag", revisionTag(out.Revision))
 	return c.reply(http.StatusOK, out)
@@ -130,11 +143,11 @@ func (s *Server) replay(c *call) error {
 	if s.cfg.Events == nil {
 		return errNoEvents
 	}
-	from, err := definition.ParseStart(in.From)
+	from, err := trigger.ParseStart(in.From)
 	if err != nil || from == 0 {
 		return badRequest("from: want all, or a time such as 2026-12-24T18:00:00Z")
 	}
-	txn := attach.Replay(t, from)
+	txn := trigger.ReplayTxn(t, from)
 	if txn == nil {
 		return badRequest("only events of topics, buses, streams, buckets and tables are kept")
 	}
@@ -163,7 +176,7 @@ func (s *Server) deleteTrigger(c *call) error {
 		return err
 	}
 	if old != nil {
-		s.follow(c, attach.Delete(old))
+		s.follow(c, trigger.DeleteTxn(old))
 	}
 	s.log.Info().Str("trigger", app+"/"+name).Str("by", string(c.who.ID)).Msg("trigger deleted")
 	return c.done()

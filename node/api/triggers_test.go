@@ -21,7 +21,7 @@ func TestSourcesAreMadeChangedAndDeleted(t *testing.T) {
 	n := newFakeNode(t)
 	s := newServer(t, n)
 	made := into[wire.Source](t, do(s, "PUT", ordersPath, n.deployer, `{"ordered":true}`), http.StatusOK)
-	if !made.Ordered || made.LeaseMS != 30000 || made.Revision == 0 {
+	if !made.Ordered || made.VisibilityTimeoutMS != 30000 || made.Revision == 0 {
 		t.Errorf("made %+v", made)
 	}
 	w := do(s, "GET", ordersPath, n.reader, "")
@@ -31,7 +31,7 @@ func TestSourcesAreMadeChangedAndDeleted(t *testing.T) {
 	tag := w.Header().Get("ETag")
 	into[wire.Source](t, do(s, "PUT", ordersPath, n.deployer, `{}`, "If-Match", tag), http.StatusOK)
 	refused(t, do(s, "PUT", ordersPath, n.deployer, `{}`, "If-Match", tag), http.StatusPreconditionFailed, wire.CodePrecondition)
-	refused(t, do(s, "PUT", ordersPath, n.deployer, `{"keep_ms":1000}`), http.StatusBadRequest, wire.CodeBadRequest)
+	refused(t, do(s, "PUT", ordersPath, n.deployer, `{"retention_ms":1000}`), http.StatusBadRequest, wire.CodeBadRequest)
 	refused(t, do(s, "PUT", ordersPath, n.reader, `{}`), http.StatusForbidden, wire.CodeDenied)
 	refused(t, do(s, "GET", "/v1/apps/default/sources/topic/orders", n.reader, ""), http.StatusNotFound, wire.CodeNotFound)
 
@@ -57,7 +57,7 @@ func TestTriggersBindFunctionsToSources(t *testing.T) {
 	do(s, "PUT", ordersPath, n.deployer, `{}`)
 	made := into[wire.Trigger](t, do(s, "PUT", packPath, n.deployer,
 		`{"function":"echo:1","queue":"orders","batch":10,"pattern":{"detail":{"total":[{"numeric":[">",5]}]}},"on_failure":"topic/lost"}`), http.StatusOK)
-	if made.Queue != "orders" || made.Function != "echo:1" || made.Retry.Attempts != 3 || made.Format != "raw" ||
+	if made.Queue != "orders" || made.Function != "echo:1" || made.Attempts != 3 || made.Format != "raw" ||
 		len(made.Warnings) != 1 || !strings.Contains(made.Warnings[0], "there is no topic lost yet") {
 		t.Errorf("made %+v", made)
 	}
@@ -92,19 +92,19 @@ func TestMistakesInTriggersAreToldBeforeAnythingChanges(t *testing.T) {
 	n := newFakeNode(t)
 	s := newServer(t, n)
 	for body, words := range map[string]string{
-		`{"function":"echo"}`:                                                          "nothing says where",
-		`{"function":"echo","queue":"a","topic":"b"}`:                                  "one place",
-		`{"function":"echo","bus":"a","pattern":{"x":1}}`:                              "pattern: ",
-		`{"function":"echo","bus":"a","pattern":{"total":[5]}}`:                        "an event has no field",
-		`{"function":"echo","async":true,"on_failure":"lost"}`:                         "want function/NAME",
-		`{"function":"echo","async":true,"zone":"UTC","batch":3}`:                      "zone has a meaning for schedules only",
-		`{"function":"echo","stream":"a","start":"yesterday"}`:                         "start: ",
-		`{"function":"echo","route":"GET /x","retry":{"attempts":3}}`:                  "retry has a meaning",
-		`{"function":"echo","route":"x"}`:                                              "route ",
-		`{"function":"echo","stream":"a","window_ms":100}`:                             "set batch",
-		`{"function":"echo","route":"/x","webhook":{"scheme":"github"}}`:               "secrets",
-		`{"function":"echo:beta","async":true}`:                                        "alias",
-		`{"function":"echo","route":"/x","cors":{"origins":["*"],"credentials":true}}`: "name the origins",
+		`{"function":"echo"}`:                                                   "no event source",
+		`{"function":"echo","queue":"a","topic":"b"}`:                           "only one event source",
+		`{"function":"echo","bus":"a","pattern":{"x":1}}`:                       "pattern: ",
+		`{"function":"echo","bus":"a","pattern":{"total":[5]}}`:                 "an event has no field",
+		`{"function":"echo","async":true,"on_failure":"lost"}`:                  "want function/NAME",
+		`{"function":"echo","async":true,"zone":"UTC","batch":3}`:               "zone does not apply to async, only to schedule",
+		`{"function":"echo","stream":"a","start":"yesterday"}`:                  "start: ",
+		`{"function":"echo","route":"GET /x","attempts":3}`:                     "attempts does not apply",
+		`{"function":"echo","route":"x"}`:                                       "route ",
+		`{"function":"echo","stream":"a","window_ms":100}`:                      "set batch",
+		`{"function":"echo","route":"/x","webhook":"github"}`:                   "secrets",
+		`{"function":"echo:beta","async":true}`:                                 "alias",
+		`{"function":"echo","route":"/x","cors":["*"],"cors_credentials":true}`: "name the origins",
 	} {
 		w := do(s, "PUT", packPath, n.deployer, body)
 		if w.Code/100 != 4 || !strings.Contains(w.Body.String(), words) {

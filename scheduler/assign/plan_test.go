@@ -161,8 +161,8 @@ func checkVersion(t *rapid.T, s *scenario, view *state.View, live map[state.Node
 			t.Fatalf("%s has a place on the silent node %s", v.Key, p.Node)
 		}
 	}
-	if limit > 0 && (a.Everywhere || sum.Max != limit || sum.Queue != int(v.Config.GetQueue())) {
-		t.Fatalf("%s: shares %+v, max %d, queue %d", v.Key, sum, limit, v.Config.GetQueue())
+	if limit > 0 && (a.Everywhere || sum.Max != limit || sum.Queue != int(v.Config.GetMaxQueued())) {
+		t.Fatalf("%s: shares %+v, max %d, queue %d", v.Key, sum, limit, v.Config.GetMaxQueued())
 	}
 	if limit == 0 && (!a.Everywhere || sum.Max != 0) {
 		t.Fatalf("%s has no max, its assignment is %+v", v.Key, a)

@@ -58,7 +58,7 @@ func TestWindowsOpenAndCloseByTheClockOfTheirZone(t *testing.T) {
 // deployWindow deploys a function with a window of UTC.
 func (s *scenario) deployWindow(name string, count, from, to uint32) error {
 	cfg := state.WithDefaults(&clusterpb.VersionConfig{
-		Runtime: "go", Queue: proto.Uint32(10), Artifacts: []*clusterpb.Artifact{{Digest: digestOfTests}},
+		Runtime: "go", MaxQueued: proto.Uint32(10), Artifacts: []*clusterpb.Artifact{{Digest: digestOfTests}},
 		Provisioned: []*clusterpb.Provision{{Count: count, FromMinute: from, ToMinute: to}},
 	})
 	_, err := s.do(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{App: "shop", Name: name, Config: cfg}}})

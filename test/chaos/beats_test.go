@@ -32,7 +32,7 @@ func (c *cluster) beats(cl *client.Client) (all []beat) {
 		b := beat{name: fmt.Sprintf("beat-%d", period), period: period}
 		_, err := cl.PutTrigger(c.t.Context(), "default", b.name, wire.TriggerSpec{
 			Function: listener, Schedule: fmt.Sprintf("rate(%d seconds)", period), Misfire: "all",
-			Input: `{"id":"` + b.name + `"}`, Retry: patiently(),
+			Input: `{"id":"` + b.name + `"}`, Attempts: attempts, MinBackoffMS: minBackoffMS, MaxBackoffMS: maxBackoffMS,
 		}, 0)
 		if err != nil {
 			c.t.Fatalf("make schedule %s: %v", b.name, err)

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/covey-dev/covey/events/trigger/ticks"
+	"github.com/covey-dev/covey/events/trigger/cron"
 	"github.com/covey-dev/covey/test/chaos/history"
 	"github.com/covey-dev/covey/test/chaos/report"
 )
@@ -154,7 +154,7 @@ func arrivals(call *report.Call) ([]history.Arrival, error) {
 		if id == "" {
 			return nil, fmt.Errorf("event %d has no id", i)
 		}
-		if at := call.Attributes[ticks.AttrTick]; at != "" {
+		if at := call.Attributes[cron.AttrTick]; at != "" {
 			id = tickID(id, at)
 		}
 		all[i] = history.Arrival{

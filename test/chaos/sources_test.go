@@ -58,7 +58,7 @@ func sources() []*source {
 
 // trigger binds a subscriber to the source.
 func (s *source) trigger(subscriber string) wire.TriggerSpec {
-	spec := wire.TriggerSpec{Function: subscriber, Retry: patiently()}
+	spec := wire.TriggerSpec{Function: subscriber, Attempts: attempts, MinBackoffMS: minBackoffMS, MaxBackoffMS: maxBackoffMS}
 	switch s.kind {
 	case "queue":
 		spec.Queue = s.name
@@ -75,7 +75,7 @@ func (s *source) trigger(subscriber string) wire.TriggerSpec {
 	case "async":
 		spec.Async = true
 	case "route":
-		spec.Route, spec.Retry = "POST /"+s.name, nil
+		spec = wire.TriggerSpec{Function: spec.Function, Route: "POST /" + s.name}
 	}
 	if choosy(subscriber) {
 		spec.Pattern = json.RawMessage(`{"detail":{"even":[true]}}`)
@@ -83,9 +83,8 @@ func (s *source) trigger(subscriber string) wire.TriggerSpec {
 	return spec
 }
 
-// patiently has what fails tried again soon and often, so that little is given up and
-// little has to be waited for at the end.
-func patiently() *wire.Retry { return &wire.Retry{Attempts: attempts, LeastMS: 100, MostMS: 2000} }
+// Short backoffs let retries finish within the test.
+const minBackoffMS, maxBackoffMS = 100, 2000
 
 func publish(ctx context.Context, p *publisher, e *event) error {
 	_, err := p.client.Publish(ctx, "default", p.source.kind, p.source.name, wire.Publication{

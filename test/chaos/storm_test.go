@@ -17,7 +17,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/covey-dev/covey/events/trigger/ticks"
+	"github.com/covey-dev/covey/events/trigger/cron"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/chaos/history"
@@ -239,7 +239,7 @@ func (c *cluster) letter(q wire.QueueStatus, m *wire.StoredEvent) history.Letter
 	if l.ID = cmp.Or(e.ID, e.Key); err != nil || l.ID == "" {
 		c.t.Errorf("a dead letter of %s/%s is %q: %v", q.Kind, q.Name, text, err)
 	}
-	if at := m.Attributes[ticks.AttrTick]; at != "" {
+	if at := m.Attributes[cron.AttrTick]; at != "" {
 		l.Subscriber, l.ID = listener, tickID(l.ID, at)
 	}
 	return l

@@ -110,7 +110,7 @@ func (c *cluster) fill(old *release) map[string]string {
 	queue := uint32(3)
 	for _, spec := range []wire.FunctionSpec{
 		{Idempotent: true, Env: map[string]string{"GREETING": "hello"}, Labels: map[string]string{"team": "birds"}},
-		{MemoryBytes: 64 << 20, TimeoutMS: 5000, StartTimeoutMS: 7000, Concurrency: 4, Queue: &queue, Max: 4, IdleTTLMS: 60_000},
+		{MemoryBytes: 64 << 20, TimeoutMS: 5000, StartTimeoutMS: 7000, Concurrency: 4, MaxQueued: &queue, Max: 4, IdleTTLMS: 60_000},
 		{Idempotent: true, MinSandbox: 1, Description: "the newest"},
 	} {
 		nodetest.Deploy(t, cl, "noted", old.function, spec)

@@ -27,7 +27,7 @@ func TestReservedIsNeverExceeded(t *testing.T) {
 	t.Parallel()
 	const reserved = 4
 	c := newCluster(t, 3)
-	spec := wire.FunctionSpec{Reserved: reserved, TimeoutMS: 3000, Queue: new(uint32), Concurrency: 2}
+	spec := wire.FunctionSpec{Reserved: reserved, TimeoutMS: 3000, MaxQueued: new(uint32), Concurrency: 2}
 	c.deploy("till", spec)
 	c.awaitWhole(3, formTime)
 	b := openBooks(t, c.nodes...)
@@ -101,7 +101,7 @@ func (c *cluster) sharesOn(reserved int, ids map[*node]string, without ...*node)
 	sum := 0
 	for _, s := range f.Shares {
 		sum += s.Share
-		if s.Withheld > 0 || slices.ContainsFunc(without, func(n *node) bool { return ids[n] == s.Node }) {
+		if s.Releasing > 0 || slices.ContainsFunc(without, func(n *node) bool { return ids[n] == s.Node }) {
 			return fmt.Errorf("shares are %+v", f.Shares)
 		}
 	}

@@ -178,9 +178,9 @@ func deploySleepers(t *testing.T, c *cluster, policies []replayed) {
 	for _, p := range policies {
 		for fn := range sleepers {
 			for name, at := range p.copies(fn) {
-				spec.Place = nil
+				spec.NodeSelector = nil
 				if at >= 0 {
-					spec.Place = map[string]string{"slot": strconv.Itoa(at)}
+					spec.NodeSelector = map[string]string{"slot": strconv.Itoa(at)}
 				}
 				if _, err := cl.Deploy(t.Context(), "default", name, wire.DeployRequest{FunctionSpec: spec}); err != nil {
 					t.Fatalf("deploy %s: %v", name, err)

@@ -21,7 +21,7 @@ func TestSpikeReachesTheLimitWithoutTheLeader(t *testing.T) {
 	c.awaitWhole(3, formTime) // who votes is written down too
 	queue := uint32(callers)
 	c.deploy("spike", wire.FunctionSpec{
-		Max: limit, Concurrency: callers / limit, Queue: &queue, MemoryBytes: 32 << 20, TimeoutMS: 120_000, StartTimeoutMS: 120_000,
+		Max: limit, Concurrency: callers / limit, MaxQueued: &queue, MemoryBytes: 32 << 20, TimeoutMS: 120_000, StartTimeoutMS: 120_000,
 	})
 	awaitShares(t, c)
 	written := func() uint64 {

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 )
@@ -72,17 +74,16 @@ func (c *Cluster) Deploy(app, name string, config *clusterpb.VersionConfig) {
 	c.Do(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{App: app, Name: name, Config: state.WithDefaults(config)}}})
 }
 
-// Source makes or changes a queue, topic or another source. What it leaves out has its
-// default.
+// Source makes or changes a queue, topic or another source. It applies no defaults.
 func (c *Cluster) Source(s *clusterpb.Source) {
 	c.t.Helper()
-	c.Do(&clusterpb.Command{Op: &clusterpb.Command_PutSource{PutSource: &clusterpb.PutSource{Source: state.SourceWithDefaults(s)}}})
+	c.Do(&clusterpb.Command{Op: &clusterpb.Command_PutSource{PutSource: &clusterpb.PutSource{Source: proto.CloneOf(s)}}})
 }
 
-// Trigger makes or changes a trigger. What it leaves out has its default.
+// Trigger makes or changes a trigger. It applies no defaults.
 func (c *Cluster) Trigger(t *clusterpb.Trigger) {
 	c.t.Helper()
-	c.Do(&clusterpb.Command{Op: &clusterpb.Command_PutTrigger{PutTrigger: &clusterpb.PutTrigger{Trigger: state.TriggerWithDefaults(t)}}})
+	c.Do(&clusterpb.Command{Op: &clusterpb.Command_PutTrigger{PutTrigger: &clusterpb.PutTrigger{Trigger: proto.CloneOf(t)}}})
 }
 
 // On is where a trigger's events come from, if that is a source with a name.

@@ -153,7 +153,7 @@ func (a *app) settings(root *cobra.Command) {
 	f.StringVarP(&a.output, "output", "o", "table", "output format: table or json")
 	f.StringVar(&a.config, "config", "", "file with settings, in YAML, named as the flags are")
 	for _, name := range []string{"addr", "token-file", "ca", "data-dir", "app", "output", "config"} {
-		setting(root.PersistentFlags(), name)
+		configurable(root.PersistentFlags(), name)
 	}
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
 }

@@ -9,9 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
-	"github.com/covey-dev/covey/events/trigger/definition"
+	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -60,34 +59,26 @@ func declare(ctx context.Context, c *client.Client, m *manifest.Manifest, app, f
 	for _, name := range slices.Sorted(maps.Keys(m.Triggers)) {
 		spec := m.Triggers[name]
 		spec.Function = function + spec.Function
-		if err := d.trigger(existing, name, spec); err != nil {
-			return nil, usagef("trigger %s: %w", name, err)
-		}
+		d.trigger(existing, name, spec)
 	}
 	return d, d.declareSources(ctx, c, m)
 }
 
-// trigger plans one trigger. Both sides are brought to the same form, with defaults.
-func (d *declaration) trigger(existing []wire.Trigger, name string, spec wire.TriggerSpec) error {
-	parsed, err := definition.Parse(d.app, name, &spec)
-	if err != nil {
-		return err
-	}
-	wanted := definition.Show(parsed).TriggerSpec
-	ch := change{name: name, word: "new", text: triggerText(&wanted), route: wanted.Route, put: func(ctx context.Context, c *client.Client) ([]string, error) {
+// trigger plans one trigger.
+func (d *declaration) trigger(existing []wire.Trigger, name string, spec wire.TriggerSpec) {
+	ch := change{name: name, word: "new", text: triggerText(&spec), route: spec.Route, put: func(ctx context.Context, c *client.Client) ([]string, error) {
 		t, err := c.PutTrigger(ctx, d.app, name, spec, 0)
 		return t.Warnings, err
 	}}
 	for _, t := range existing {
 		if t.Name == name {
 			ch.word = "changed"
-			if reflect.DeepEqual(t.TriggerSpec, wanted) {
+			if reflect.DeepEqual(t.TriggerSpec, spec) {
 				ch.word = "same"
 			}
 		}
 	}
 	d.triggers = append(d.triggers, ch)
-	return nil
 }
 
 // declareSources plans the sources that the file describes, and those that its triggers
@@ -118,7 +109,6 @@ func (d *declaration) declareSources(ctx context.Context, c *client.Client, m *m
 	for _, name := range slices.Sorted(maps.Keys(needed)) {
 		kind, rest, _ := strings.Cut(name, "/")
 		spec := needed[name]
-		key := state.SourceKey{Kind: state.SourceKind(kind), App: state.AppName(d.app), Name: rest}
 		ch := change{name: name, word: "new", put: func(ctx context.Context, c *client.Client) ([]string, error) {
 			_, err := c.PutSource(ctx, d.app, kind, rest, spec, 0)
 			return nil, err
@@ -126,7 +116,7 @@ func (d *declaration) declareSources(ctx context.Context, c *client.Client, m *m
 		if old, ok := known[name]; ok {
 			ch.word = "changed"
 			_, described := m.Sources[name]
-			if !described || old == definition.ShowSource(definition.ParseSource(key, &spec)).SourceSpec {
+			if !described || reflect.DeepEqual(old, spec) {
 				ch.word = "same"
 			}
 		}
@@ -139,11 +129,11 @@ func (d *declaration) declareSources(ctx context.Context, c *client.Client, m *m
 // from, and where its records go.
 func sourcesOf(t *wire.TriggerSpec) []string {
 	var all []string
-	if kind, name, ok := strings.Cut(fromText(t), " "); ok && slices.Contains(state.SourceKinds(), state.SourceKind(kind)) {
-		all = append(all, kind+"/"+name)
+	if k, name := eventSource(t); k.HasSource() {
+		all = append(all, k.Name+"/"+name)
 	}
 	for _, to := range []string{t.OnSuccess, t.OnFailure} {
-		if kind, _, _ := strings.Cut(to, "/"); slices.Contains(state.SourceKinds(), state.SourceKind(kind)) {
+		if kind, _, _ := strings.Cut(to, "/"); trigger.Lookup(kind).HasSource() {
 			all = append(all, to)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 
 // deployment is what the flags of `covey deploy` say.
 type deployment struct {
-	configuration
-	code
+	function  functionFlags
+	platforms []string
 	warmUp
 	keepLive bool
 	prune    bool
@@ -49,13 +49,12 @@ version before had.`,
   covey deploy report ./report --runtime python --handler main.handler
   covey deploy legacy function.zip --handler lambda_function.lambda_handler
   covey deploy hello ./hello --warm auto      # live moves once the new version is warm
-  covey deploy report ./report --place disk=ssd
+  covey deploy report ./report --node-selector disk=ssd
   covey deploy hello ./hello --platform linux/amd64,linux/arm64`,
 		Args: between(1, 2, "a NAME, unless covey.yaml has it, and a PATH"),
 		RunE: func(cmd *cobra.Command, args []string) error { return a.deploy(cmd, d, args) },
 	}
-	d.configuration.flags(cmd)
-	d.code.flags(cmd)
+	d.function.register(cmd)
 	d.warmUp.flags(cmd)
 	cmd.Flags().BoolVar(&d.keepLive, "keep-live", false, `leave the alias "live" where it is`)
 	cmd.Flags().BoolVar(&d.prune, "prune", false, "delete triggers of the function that its covey.yaml does not have")
@@ -72,18 +71,15 @@ func (a *app) deploy(cmd *cobra.Command, d *deployment, args []string) error {
 	if err := d.warmUp.check(); err != nil {
 		return err
 	}
-	src, err := build.Load(args[len(args)-1])
+	src, err := d.function.load(args[len(args)-1])
 	if err != nil {
-		return inputError(err)
+		return err
 	}
 	app, name, err := a.nameOf(cmd, args[:len(args)-1], src)
 	if err != nil {
 		return err
 	}
-	spec, err := d.spec(cmd.Flags(), src.Manifest)
-	if err != nil {
-		return err
-	}
+	spec := src.Manifest.Spec()
 	c, err := a.connect(cmd)
 	if err != nil {
 		return err
@@ -101,7 +97,7 @@ func (a *app) deploy(cmd *cobra.Command, d *deployment, args []string) error {
 		return fmt.Errorf("build: %w", err)
 	}
 	defer os.RemoveAll(dir)
-	code, err := src.Make(cmd.Context(), d.options(a, dir))
+	code, err := src.Make(cmd.Context(), build.Options{Platforms: d.platforms, Output: a.env.Stderr, Dir: dir})
 	if err != nil {
 		return inputError(err)
 	}

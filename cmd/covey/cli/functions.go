@@ -136,13 +136,13 @@ func (a *app) specRows(t *table, s *wire.FunctionSpec) {
 	if r := s.Rate; r != nil {
 		t.row("rate", fmt.Sprintf("%d a second at each node, at most %d at once", r.PerSecond, max(r.Burst, r.PerSecond)))
 	}
-	if s.Queue != nil {
-		t.row("queue", *s.Queue)
+	if s.MaxQueued != nil {
+		t.row("queue", *s.MaxQueued)
 	}
 	t.row("idempotent", s.Idempotent)
 	t.row("least sandbox", sandbox.Level(s.MinSandbox))
-	if len(s.Place) > 0 {
-		t.row("nodes with", labelText(s.Place))
+	if len(s.NodeSelector) > 0 {
+		t.row("nodes with", labelText(s.NodeSelector))
 	}
 	if s.Affinity {
 		t.row("affinity", "calls with the same key go to the same node")
@@ -227,7 +227,7 @@ func (a *app) showShares(shares []wire.Share) error {
 	}
 	t := newTable("NODE", "RESERVED", "WITHHELD")
 	for _, s := range shares {
-		t.row(cmp.Or(s.Name, s.Node), s.Share, s.Withheld)
+		t.row(cmp.Or(s.Name, s.Node), s.Share, s.Releasing)
 	}
 	return t.write(a.env.Stdout)
 }

@@ -9,7 +9,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/internal/setting"
 )
 
 // printJSON writes a value for programs.
@@ -106,7 +106,7 @@ func (b *bytesValue) Type() string { return "size" }
 
 // Set reads a size. Units are powers of 1024, with or without the "i".
 func (b *bytesValue) Set(text string) error {
-	n, err := manifest.ParseSize(text)
+	n, err := setting.ParseBytes(text)
 	if err != nil {
 		return err
 	}
@@ -124,5 +124,15 @@ func millis(d time.Duration) string {
 		return strconv.FormatFloat(ms, 'f', 1, 64) + " ms"
 	default:
 		return strconv.FormatFloat(ms, 'f', 3, 64) + " ms"
+	}
+}
+
+// settingRows adds a row for each setting, with its value from spec, a pointer to an API type.
+func settingRows(t *table, settings setting.List, spec any) {
+	fields := setting.StructOf(spec)
+	for _, s := range settings {
+		if fields.Has(s) && fields.Read(s) == nil {
+			t.row(strings.ReplaceAll(s.Flag(), "-", " "), s.Get())
+		}
 	}
 }

@@ -1,10 +1,7 @@
 package cli
 
 import (
-	"bufio"
-	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 )
@@ -33,24 +30,4 @@ func labelText(labels map[string]string) string {
 		items = append(items, name+"="+labels[name])
 	}
 	return strings.Join(items, ",")
-}
-
-// readLines returns the lines of an env file but empty ones and comments.
-func readLines(path string) ([]string, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, fmt.Errorf("read env file: %w", err)
-	}
-	defer f.Close()
-	var lines []string
-	s := bufio.NewScanner(f)
-	for s.Scan() {
-		if line := strings.TrimSpace(s.Text()); line != "" && !strings.HasPrefix(line, "#") {
-			lines = append(lines, line)
-		}
-	}
-	if err := s.Err(); err != nil {
-		return nil, fmt.Errorf("read env file %s: %w", path, err)
-	}
-	return lines, nil
 }

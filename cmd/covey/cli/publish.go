@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -29,7 +30,7 @@ func (a *app) publishCommand(kind string) *cobra.Command {
 	if kind == "queue" {
 		word, short = "send", "Send a message"
 	}
-	_, example := sourceWords(kind)
+	example := trigger.Lookup(kind).Example
 	cmd := &cobra.Command{
 		Use: word + " [APP/]NAME", Short: short,
 		Long: short + `. The content comes from -d, from the file of -f, or from standard input when that is
@@ -122,7 +123,7 @@ handed out again. With --keep they come back when their time is over.`,
 			if err != nil {
 				return err
 			}
-			in.WaitMS, in.LeaseMS = max(wait.Milliseconds(), 0), max(lease.Milliseconds(), 0)
+			in.WaitMS, in.VisibilityTimeoutMS = max(wait.Milliseconds(), 0), max(lease.Milliseconds(), 0)
 			messages, err := c.Receive(cmd.Context(), app, name, in)
 			if err != nil {
 				return fmt.Errorf("receive from %s: %w", args[0], err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -22,7 +23,7 @@ func (a *app) readCommand(kind string) *cobra.Command {
 	var query client.ReadQuery
 	var since time.Duration
 	var follow bool
-	_, example := sourceWords(kind)
+	example := trigger.Lookup(kind).Example
 	cmd := &cobra.Command{
 		Use: "read [APP/]NAME", Short: "Read events that are kept, without taking them from anybody",
 		Example: "  covey " + kind + " read " + example + " --max 10\n  covey " + kind + " read " + example + " --since 1h --follow -o json",

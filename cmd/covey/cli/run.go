@@ -24,12 +24,11 @@ import (
 
 // localRun is what the flags of `covey run` say.
 type localRun struct {
-	configuration
-	code
-	event invocation
-	once  bool
-	port  uint16
-	debug bool
+	function functionFlags
+	event    invocation
+	once     bool
+	port     uint16
+	debug    bool
 }
 
 // runCommand is `covey run`.
@@ -52,8 +51,7 @@ input, prints the answer, and ends; exit code 8 means that the function failed.`
 		Args: exactly(1, "PATH"),
 		RunE: func(cmd *cobra.Command, args []string) error { return a.runLocal(cmd, l, args[0]) },
 	}
-	l.configuration.flags(cmd)
-	l.code.flags(cmd)
+	l.function.register(cmd)
 	f := cmd.Flags()
 	f.BoolVar(&l.once, "once", false, "call the function one time and end")
 	f.StringVarP(&l.event.data, "data", "d", "", "the event of --once")
@@ -104,20 +102,17 @@ type made struct {
 
 // build makes the code anew, into dir.
 func (w *workbench) build(ctx context.Context, dir string) (*made, error) {
-	src, err := build.Load(w.path)
+	src, err := w.l.function.load(w.path)
 	if err != nil {
-		return nil, inputError(err)
+		return nil, err
 	}
 	w.app, w.name = w.a.appName, first(src.Manifest.Name, "function")
 	if src.Manifest.App != "" && !w.cmd.Flags().Changed("app") {
 		w.app = src.Manifest.App
 	}
 	w.builds = src.Manifest.Build != ""
-	m := &made{}
-	if m.spec, err = w.l.spec(w.cmd.Flags(), src.Manifest); err != nil {
-		return nil, err
-	}
-	if m.code, err = src.Make(ctx, w.l.options(w.a, dir)); err != nil {
+	m := &made{spec: src.Manifest.Spec()}
+	if m.code, err = src.Make(ctx, build.Options{Output: w.a.env.Stderr, Dir: dir}); err != nil {
 		return nil, inputError(err)
 	}
 	return m, nil

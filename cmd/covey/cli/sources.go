@@ -8,27 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
-
-// sourceWords say what each kind of source is, for its help.
-func sourceWords(kind string) (short, example string) {
-	switch kind {
-	case "queue":
-		return "messages that one worker works off", "orders"
-	case "topic":
-		return "events that every trigger gets", "sales"
-	case "bus":
-		return "events that triggers choose by patterns", "shop"
-	case "stream":
-		return "records in order, kept and read again", "clicks"
-	case "bucket":
-		return "objects, by S3's API", "photos"
-	default:
-		return "items by key that tell of their changes", "users"
-	}
-}
 
 func plural(kind string) string {
 	if strings.HasSuffix(kind, "s") {
@@ -40,48 +23,15 @@ func plural(kind string) string {
 // sourceCommand is `covey queue`, `covey topic` and so on: what all kinds have, and what
 // this one has besides.
 func (a *app) sourceCommand(kind string, more ...*cobra.Command) *cobra.Command {
-	what, _ := sourceWords(kind)
-	cmd := &cobra.Command{Use: kind, Short: strings.ToUpper(kind[:1]) + plural(kind)[1:] + ": " + what, Args: none}
+	cmd := &cobra.Command{Use: kind, Short: "Manage " + plural(kind) + ": " + trigger.Lookup(kind).Summary, Args: none}
 	cmd.AddCommand(a.sourceCreateCommand(kind), a.sourceListCommand(kind), a.sourceShowCommand(kind), a.sourceDeleteCommand(kind))
 	cmd.AddCommand(more...)
 	return cmd
 }
 
-// sourceFlags are the settings that some kind of source has.
-type sourceFlags struct {
-	description  string
-	keep, ttl    time.Duration
-	ordered      bool
-	delay, lease time.Duration
-	receives     uint32
-}
-
-func (f *sourceFlags) register(cmd *cobra.Command, kind string) {
-	flags := cmd.Flags()
-	flags.StringVar(&f.description, "description", "", "a line for people")
-	switch kind {
-	case "queue":
-		flags.BoolVar(&f.ordered, "ordered", false, "hand messages without a key out one after another, too")
-		flags.DurationVar(&f.delay, "delay", 0, "hold each message back that does not say how long")
-		flags.DurationVar(&f.lease, "lease", 0, "how long a received message is the receiver's (default 30s)")
-		flags.Uint32Var(&f.receives, "receives", 0, "how often a message is received before it is a dead letter (default 5)")
-		return
-	case "table":
-		flags.DurationVar(&f.ttl, "ttl", 0, "how long items live that do not say so (default for ever)")
-	}
-	flags.DurationVar(&f.keep, "keep", 0, "how long events can be read again and replayed (default 24h for streams and buses, else 5m)")
-}
-
-func (f *sourceFlags) spec() wire.SourceSpec {
-	return wire.SourceSpec{
-		Description: f.description, KeepMS: milliseconds(f.keep), TTLMS: milliseconds(f.ttl), Ordered: f.ordered,
-		DelayMS: milliseconds(f.delay), LeaseMS: milliseconds(f.lease), Receives: f.receives,
-	}
-}
-
 func (a *app) sourceCreateCommand(kind string) *cobra.Command {
-	f := &sourceFlags{}
-	_, example := sourceWords(kind)
+	var flags settingFlags
+	example := trigger.Lookup(kind).Example
 	cmd := &cobra.Command{
 		Use: "create [APP/]NAME", Aliases: []string{"set"}, Short: "Make a " + kind + ", or replace its settings",
 		Example: "  covey " + kind + " create " + example,
@@ -91,12 +41,13 @@ func (a *app) sourceCreateCommand(kind string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			for _, d := range []time.Duration{f.keep, f.ttl, f.delay, f.lease} {
-				if d < 0 {
-					return usagef("a time must not be negative")
-				}
+			settings := trigger.Lookup(kind).SourceSettings()
+			if err := settings.Read(flags); err != nil {
+				return &usageError{err}
 			}
-			source, err := c.PutSource(cmd.Context(), app, kind, name, f.spec(), 0)
+			var spec wire.SourceSpec
+			settings.CopyTo(&spec)
+			source, err := c.PutSource(cmd.Context(), app, kind, name, spec, 0)
 			if err != nil {
 				return fmt.Errorf("create %s %s: %w", kind, args[0], err)
 			}
@@ -107,7 +58,7 @@ func (a *app) sourceCreateCommand(kind string) *cobra.Command {
 			return err
 		}),
 	}
-	f.register(cmd, kind)
+	flags = addSettings(cmd, trigger.Lookup(kind).SourceSettings())
 	return cmd
 }
 
@@ -149,7 +100,7 @@ func (a *app) sourceListCommand(kind string) *cobra.Command {
 }
 
 func (a *app) sourceShowCommand(kind string) *cobra.Command {
-	_, example := sourceWords(kind)
+	example := trigger.Lookup(kind).Example
 	return &cobra.Command{
 		Use: "show [APP/]NAME", Aliases: []string{"describe"}, Short: "Show a " + kind + " and what it holds",
 		Example: "  covey " + kind + " show " + example,
@@ -181,20 +132,7 @@ func (a *app) sourceShowCommand(kind string) *cobra.Command {
 
 // sourceRows shows the settings of a source.
 func sourceRows(t *table, s *wire.Source) {
-	if s.Description != "" {
-		t.row("description", s.Description)
-	}
-	if s.Kind == "queue" {
-		t.row("ordered", s.Ordered)
-		t.row("delay", span(s.DelayMS))
-		t.row("received for", span(s.LeaseMS))
-		t.row("received", fmt.Sprintf("%d times at most", s.Receives))
-	} else {
-		t.row("kept for", span(s.KeepMS))
-	}
-	if s.TTLMS > 0 {
-		t.row("items live for", span(s.TTLMS))
-	}
+	settingRows(t, trigger.Lookup(s.Kind).SourceSettings(), &s.SourceSpec)
 	t.row("triggers", strings.Join(s.Triggers, ","))
 	t.row("updated", s.Updated)
 }
@@ -216,20 +154,9 @@ func backlogRows(t *table, b *wire.Backlog, kind, name string) {
 	}
 }
 
-// span shows milliseconds as people write them: 24h, not 24h0m0s.
-func span(ms uint64) string {
-	text := (time.Duration(ms) * time.Millisecond).String()
-	for _, end := range []string{"m0s", "h0m"} {
-		if strings.HasSuffix(text, end) {
-			text = text[:len(text)-2]
-		}
-	}
-	return text
-}
-
 func (a *app) sourceDeleteCommand(kind string) *cobra.Command {
 	var triggers bool
-	_, example := sourceWords(kind)
+	example := trigger.Lookup(kind).Example
 	cmd := &cobra.Command{
 		Use: "delete [APP/]NAME", Aliases: sourceAliases(kind, "rm", "remove"), Short: "Delete a " + kind + " and all that it holds",
 		Example: "  covey " + kind + " delete " + example + "\n  covey " + kind + " delete " + example + " --triggers",

@@ -46,7 +46,7 @@ func (d *daemon) identityFlags(f *pflag.FlagSet) {
 	f.StringVar(&d.cfg.Gossip, "gossip", d.cfg.Gossip, "HOST:PORT of gossip, TCP and UDP")
 	f.StringVar(&d.cfg.Advertise, "advertise", d.cfg.Advertise, "host that others reach this node at, without a port")
 	for _, name := range []string{"name", "peer", "gossip", "advertise"} {
-		setting(f, name)
+		configurable(f, name)
 	}
 }
 
@@ -54,8 +54,8 @@ func (d *daemon) identityFlags(f *pflag.FlagSet) {
 func (d *daemon) logFlags(f *pflag.FlagSet) {
 	f.StringVar(&d.logLevel, "log-level", "info", "least level of log lines: debug, info, warn or error")
 	f.StringVar(&d.logFormat, "log-format", "auto", "log lines as json or for people as text; auto is text on a terminal")
-	setting(f, "log-level")
-	setting(f, "log-format")
+	configurable(f, "log-level")
+	configurable(f, "log-format")
 }
 
 // flags are those of `covey start`, but for founding and joining.
@@ -71,7 +71,7 @@ func (d *daemon) flags(f *pflag.FlagSet) {
 	f.StringSliceVar(&d.cfg.AllowOutbound, "allow-outbound", nil, "network, such as 10.0.0.0/8, that callbacks and destinations may reach although it is not public, may be repeated")
 	f.StringSliceVar(&d.labels, "label", nil, "label NAME=VALUE for functions that ask for it, may be repeated")
 	for _, name := range []string{"api", "tls-cert", "tls-key", "drain-timeout", "memory", "max-body", "allow-outbound", "label"} {
-		setting(f, name)
+		configurable(f, name)
 	}
 }
 
@@ -123,7 +123,7 @@ With --init it founds a cluster, leaves the admin token in admin.token in the da
 directory, and prints the command that other machines join with. With --join it
 joins one. With neither it goes on with what the data directory holds.
 
-Functions that ask for a label run on nodes that have it (covey deploy --place).
+Functions that ask for a label run on nodes that have it (covey deploy --node-selector).
 A node started with other labels than before loses the work that no longer fits.`,
 		Example: `  covey start --init
   covey start --join TOKEN
@@ -142,7 +142,7 @@ A node started with other labels than before loses the work that no longer fits.
 	d.flags(cmd.Flags())
 	cmd.Flags().BoolVar(&d.cfg.Init, "init", false, "found a new cluster")
 	cmd.Flags().StringVar(&d.cfg.Join, "join", "", "token to join a cluster with, or @FILE that holds it")
-	setting(cmd.Flags(), "join")
+	configurable(cmd.Flags(), "join")
 	return cmd
 }
 

@@ -1,6 +1,8 @@
 package wire
 
-import "time"
+import (
+	"time"
+)
 
 // Event is what happened, with its content.
 type Event struct {
@@ -66,8 +68,8 @@ type ReceiveRequest struct {
 	// Max messages, 1 by default; the request waits up to WaitMS for the first.
 	Max    int32 `json:"max,omitempty"`
 	WaitMS int64 `json:"wait_ms,omitempty"`
-	// LeaseMS is how long they are the receiver's; default is the queue's.
-	LeaseMS int64 `json:"lease_ms,omitempty"`
+	// VisibilityTimeoutMS is how long they are the receiver's; default is the queue's.
+	VisibilityTimeoutMS int64 `json:"visibility_timeout_ms,omitempty"`
 }
 
 // Received is a message that is the receiver's until it is settled or its time is over.

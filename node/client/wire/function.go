@@ -1,6 +1,8 @@
 package wire
 
-import "time"
+import (
+	"time"
+)
 
 // Redacted stands in for the value of an environment variable, which is shown
 // to nobody once it is deployed.
@@ -29,9 +31,9 @@ type FunctionSpec struct {
 	StartTimeoutMS uint64 `json:"start_timeout_ms,omitempty"`
 	// Concurrency is how many calls an instance takes at once; default 1.
 	Concurrency uint32 `json:"concurrency,omitempty"`
-	// Queue is how many calls may wait, in the whole cluster when Max is set and
+	// MaxQueued is how many calls may wait, in the whole cluster when Max is set and
 	// per node otherwise; absent means 128, and 0 that none may.
-	Queue *uint32 `json:"queue,omitempty"`
+	MaxQueued *uint32 `json:"max_queued,omitempty"`
 	// Min and Max bound the instances in the whole cluster; a Max of 0 means as
 	// many as memory holds.
 	Min uint32 `json:"min,omitempty"`
@@ -52,8 +54,8 @@ type FunctionSpec struct {
 	Idempotent bool `json:"idempotent,omitempty"`
 	// MinSandbox is the least sandbox level of a node that may run this.
 	MinSandbox uint32 `json:"min_sandbox,omitempty"`
-	// Place is the labels that a node must have to run this, with their values.
-	Place map[string]string `json:"place,omitempty"`
+	// NodeSelector is the labels that a node must have to run this, with their values.
+	NodeSelector map[string]string `json:"node_selector,omitempty"`
 	// Affinity sends calls with the same key to the same node, while that may run
 	// this.
 	Affinity    bool              `json:"affinity,omitempty"`
@@ -178,9 +180,9 @@ type Share struct {
 	Name string `json:"name"`
 	// Share is how many calls may run there at once.
 	Share int `json:"share"`
-	// Withheld is what the node had beyond that and may still use: nobody else gets
+	// Releasing is what the node had beyond that and may still use: nobody else gets
 	// it until the node says so, or until calls that began there must be over.
-	Withheld int `json:"withheld,omitempty"`
+	Releasing int `json:"releasing,omitempty"`
 }
 
 // Placement is what a node does for a function now.

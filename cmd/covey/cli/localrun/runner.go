@@ -273,8 +273,8 @@ func (r *Runner) version(code *build.Code, spec wire.FunctionSpec, digest string
 	if s.Memory == 0 {
 		s.Memory = state.DefaultMemory
 	}
-	if spec.Queue != nil {
-		s.Queue = int(*spec.Queue)
+	if spec.MaxQueued != nil {
+		s.Queue = int(*spec.MaxQueued)
 	}
 	if r.cfg.Warm {
 		s.Min = max(s.Min, 1)

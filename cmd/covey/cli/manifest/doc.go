@@ -1,8 +1,7 @@
-// Package manifest reads covey.yaml, the file in a function's folder that says
-// what the function is: its name, its runtime, its limits, what of the folder is
-// packed. docs/covey.schema.json describes the same file to editors, and a test
-// holds the two together.
+// Package manifest reads covey.yaml, which describes a function and its triggers.
+// docs/covey.schema.json and docs/reference/covey-yaml.md are generated from the settings
+// declared here and in package trigger.
 //
-// Reading is strict, because a misspelt key would otherwise be a default in
-// silence: every problem of a file is reported at once, each with its line.
+// Parsing is strict, so that a misspelled key cannot silently select a default. All
+// problems in a file are reported at once, each with its line.
 package manifest

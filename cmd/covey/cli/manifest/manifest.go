@@ -1,13 +1,13 @@
 package manifest
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"slices"
-	"time"
 
-	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -27,47 +27,50 @@ const (
 // Runtimes lists their names, in the order that people are shown.
 func Runtimes() []string { return []string{Go, Python, NodeJS, Lambda, Exec, Wasm} }
 
-// Manifest is what a covey.yaml says. A field that it does not mention is zero,
-// which stands for the default.
+// Manifest is the content of a covey.yaml. A zero field selects the default. Settings
+// documents each field.
 type Manifest struct {
-	// Name and App are the function's; App may be empty.
-	Name, App   string
-	Description string
-	// Runtime is one of Runtimes, or empty: then the folder's files tell.
-	Runtime string
-	// Handler names the entry point in the runtime's own form.
-	Handler string
+	Name, App string
+	// FunctionSpec lacks the artifacts and the rate limit; see Spec.
+	wire.FunctionSpec
+	RateLimit wire.Rate
 
-	// Memory is bytes.
-	Memory                         uint64
-	Timeout, StartTimeout, IdleTTL time.Duration
-	Concurrency, Min, Max          uint32
-	Reserved                       uint32
-	Provisioned                    []wire.Provision
-	Rate                           *wire.Rate
-	// Queue is nil when it is not mentioned: no queue at all is a choice.
-	Queue      *uint32
-	MinSandbox sandbox.Level
-	Idempotent bool
-	Env        map[string]string
-	Labels     map[string]string
-	// Place is the labels that a node must have; Affinity sends calls with the same
-	// key to the same node.
-	Place    map[string]string
-	Affinity bool
+	Build, Code      string
+	Include, Exclude []string
 
-	// Build is a shell command that is run in the folder before it is packed.
-	Build string
-	// Code is the file or folder, within the function's folder, that is deployed;
-	// empty means the folder itself.
-	Code string
-	// Triggers are what the function runs because of, by name. Their Function is empty, or a
-	// qualifier with the colon before it. Sources are settings, by KIND/NAME.
+	// Triggers are keyed by name, and Sources by KIND/NAME. Both include their defaults.
+	// A trigger's Function is empty or ":QUALIFIER", because the name can come from the
+	// command line.
 	Triggers map[string]wire.TriggerSpec
 	Sources  map[string]wire.SourceSpec
+}
 
-	// Include and Exclude are patterns for package archive.
-	Include, Exclude []string
+// Spec returns the function's settings in the form that the API takes.
+func (m *Manifest) Spec() wire.FunctionSpec {
+	spec := m.FunctionSpec
+	if m.RateLimit.PerSecond > 0 {
+		spec.Rate = new(m.RateLimit)
+	}
+	return spec
+}
+
+// Override replaces settings with the values in flags. Maps are merged by name.
+func (m *Manifest) Override(flags setting.Input) error {
+	if flags.Has(m.provisioned()) {
+		m.Provisioned = nil
+	}
+	return cmp.Or(m.Settings().Read(flags), m.checkNodeSelector(), m.check())
+}
+
+// check validates the rules that involve several settings.
+func (m *Manifest) check() error {
+	if m.Max > 0 && m.Min > m.Max {
+		return fmt.Errorf("min (%d) is greater than max (%d)", m.Min, m.Max)
+	}
+	if m.RateLimit.Burst > 0 && m.RateLimit.PerSecond == 0 {
+		return errors.New("burst requires a rate")
+	}
+	return nil
 }
 
 // Load reads a file. The error for a file that says something wrong is made of

@@ -8,11 +8,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -29,14 +30,15 @@ timeout: 1m30s
 startTimeout: 5s
 idleTTL: 10m
 concurrency: 4
-queue: 0
+maxQueued: 0
 min: 1
 max: 8
 reserved: 12
 provisioned:
   - {count: 4, from: "08:00", to: "18:00", days: mon-fri, zone: Europe/Berlin}
   - count: 1
-rate: {perSecond: 100, burst: 200}
+rate: 100
+burst: 200
 idempotent: true
 minSandbox: isolated
 env:
@@ -45,7 +47,7 @@ env:
   NAME: quail
   EMPTY: ""
 labels: {team: birds}
-place: {disk: ssd, rack: 7}
+nodeSelector: {disk: ssd, rack: 7}
 affinity: true
 include: ["*.py", vendor]
 exclude: tests/
@@ -56,11 +58,11 @@ triggers:
     bus: shop
     pattern: {detail-type: [order.placed], detail: {total: [{numeric: [">", 5]}]}}
   nightly: {schedule: 0 2 * * *, zone: Europe/Berlin, noOverlap: true, jitter: 5m}
-  hook: {route: POST /github, webhook: github, secret: GITHUB_SECRET, cors: "https://a.example"}
+  hook: {route: POST /github, webhook: github, webhookSecret: GITHUB_SECRET, cors: "https://a.example"}
   calls: {async: true, maxAge: 1h}
 sources:
   queue/orders: {ordered: true, delay: 5s}
-  stream/clicks: {keep: 72h}
+  stream/clicks: {retention: 72h}
 `
 
 func TestParse(t *testing.T) {
@@ -74,27 +76,36 @@ func TestParse(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := &Manifest{
-		Name: "resize", App: "shop", Description: "makes pictures small", Runtime: Python, Handler: "main.handler",
-		Build: "pip install -t vendor -r requirements.txt", Code: "dist",
-		Memory: 512 << 20, Timeout: 90 * time.Second, StartTimeout: 5 * time.Second, IdleTTL: 10 * time.Minute,
-		Concurrency: 4, Queue: new(uint32), Min: 1, Max: 8, Reserved: 12, Rate: &wire.Rate{PerSecond: 100, Burst: 200},
-		Provisioned: []wire.Provision{{Count: 4, From: "08:00", To: "18:00", Days: "mon-fri", Zone: "Europe/Berlin"}, {Count: 1}},
-		Idempotent:  true, MinSandbox: sandbox.LevelIsolated,
-		Env:   map[string]string{"LEVEL": "3", "DEBUG": "false", "NAME": "quail", "EMPTY": ""},
-		Place: map[string]string{"disk": "ssd", "rack": "7"}, Affinity: true,
-		Labels: map[string]string{"team": "birds"}, Include: []string{"*.py", "vendor"}, Exclude: []string{"tests/"},
+		Name: "resize", App: "shop", Build: "pip install -t vendor -r requirements.txt", Code: "dist",
+		Include: []string{"*.py", "vendor"}, Exclude: []string{"tests/"}, RateLimit: wire.Rate{PerSecond: 100, Burst: 200},
+		FunctionSpec: wire.FunctionSpec{
+			Description: "makes pictures small", Runtime: Python, Handler: "main.handler",
+			MemoryBytes: 512 << 20, TimeoutMS: 90_000, StartTimeoutMS: 5000, IdleTTLMS: 600_000,
+			Concurrency: 4, MaxQueued: new(uint32), Min: 1, Max: 8, Reserved: 12,
+			Provisioned: []wire.Provision{{Count: 4, From: "08:00", To: "18:00", Days: "mon-fri", Zone: "Europe/Berlin"}, {Count: 1}},
+			Idempotent:  true, MinSandbox: uint32(sandbox.LevelIsolated),
+			Env:          map[string]string{"LEVEL": "3", "DEBUG": "false", "NAME": "quail", "EMPTY": ""},
+			NodeSelector: map[string]string{"disk": "ssd", "rack": "7"}, Affinity: true, Labels: map[string]string{"team": "birds"},
+		},
 		Triggers: map[string]wire.TriggerSpec{
-			"pack":    {Queue: "orders", Batch: 10, WindowMS: 1000, OnFailure: "topic/lost", Retry: &wire.Retry{Attempts: 5}},
+			"pack":    {Queue: "orders", Batch: 10, WindowMS: 1000, OnFailure: "topic/lost", Attempts: 5},
 			"thumbs":  {Bucket: "photos", Suffix: ".jpg", Changes: []string{"created"}, Function: ":live"},
 			"bill":    {Bus: "shop", Pattern: json.RawMessage(`{"detail":{"total":[{"numeric":["\u003e",5]}]},"detail-type":["order.placed"]}`)},
 			"nightly": {Schedule: "0 2 * * *", Zone: "Europe/Berlin", NoOverlap: true, JitterMS: 300_000},
 			"hook": {
-				Route: "POST /github", Webhook: &wire.Webhook{Scheme: "github", Secrets: []string{"GITHUB_SECRET"}},
-				CORS: &wire.CORS{Origins: []string{"https://a.example"}},
+				Route: "POST /github", Webhook: "github", WebhookSecret: []string{"GITHUB_SECRET"}, CORS: []string{"https://a.example"},
 			},
-			"calls": {Async: true, Retry: &wire.Retry{MaxAgeMS: 3_600_000}},
+			"calls": {Async: true, MaxAgeMS: 3_600_000},
 		},
-		Sources: map[string]wire.SourceSpec{"queue/orders": {Ordered: true, DelayMS: 5000}, "stream/clicks": {KeepMS: 72 * 3_600_000}},
+		Sources: map[string]wire.SourceSpec{"queue/orders": {Ordered: true, DelayMS: 5000, VisibilityTimeoutMS: 30_000, MaxReceives: 5}, "stream/clicks": {RetentionMS: 72 * 3_600_000}},
+	}
+	for name, spec := range want.Triggers {
+		withDefaults, err := trigger.Parse("", name, "", setting.StructOf(&spec))
+		if err != nil {
+			t.Fatal(err)
+		}
+		trigger.Values(withDefaults).CopyTo(&spec)
+		want.Triggers[name] = spec
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
@@ -118,7 +129,7 @@ memory: lots
 runtime: pyton
 max: 1
 min: -2
-queue: many
+maxQueued: many
 idempotent: sometimes
 minSandbox: strong
 env:
@@ -135,21 +146,21 @@ zzz: 1
 	want := `covey.yaml:1: name: function name "a/b": want 1 to 63 letters, digits, '-' or '_', with a letter or digit at both ends
 covey.yaml:2: unknown key "memmory", did you mean "memory"?
 covey.yaml:3: unknown key "start_timeout", did you mean "startTimeout"?
-covey.yaml:4: timeout: 30 has no unit: write 30s for seconds, or a unit of ms, m or h
+covey.yaml:4: timeout: 30 has no unit: write 30s for seconds, or use ms, m or h
 covey.yaml:5: memory: "lots" is not a size such as 256MiB
-covey.yaml:6: runtime: there is no runtime "pyton", did you mean "python"?
-covey.yaml:8: min: must be a whole number from 0 on
-covey.yaml:9: queue: must be a whole number from 0 on
+covey.yaml:6: runtime: unknown value "pyton", did you mean "python"?
+covey.yaml:8: min: must be an integer, 0 or greater
+covey.yaml:9: maxQueued: must be an integer, 0 or greater
 covey.yaml:10: idempotent: must be true or false
 covey.yaml:11: minSandbox: unknown sandbox level "strong" (none, hidden, isolated, limited)
-covey.yaml:14: "9" is not a variable that can be set: use letters, digits and '_'
-covey.yaml:15: LIST must have one piece of text as its value; write "" for none
-covey.yaml:16: code: "../x" leads outside of the folder
-covey.yaml:17: "name" is here a second time, first in line 1
-covey.yaml:18: handler has no value: give one or delete the line
-covey.yaml:19: include: each pattern must be text: write "5", with the quotes
-covey.yaml:20: description: must be text: write "2026", with the quotes
-covey.yaml:21: unknown key "zzz"; there are affinity, app, build, code, concurrency, description, env, exclude, handler, idempotent, idleTTL, include, labels, max, memory, min, minSandbox, name, place, provisioned, queue, rate, reserved, runtime, sources, startTimeout, timeout, triggers`
+covey.yaml:14: "9" is not a valid variable name: use letters, digits and '_'
+covey.yaml:15: LIST must be a string; write "" for an empty one
+covey.yaml:16: code: "../x" is outside the function's directory
+covey.yaml:17: duplicate key "name", first used on line 1
+covey.yaml:18: handler has no value: add one or delete the line
+covey.yaml:19: include: an item must be a string: write "5", with the quotes
+covey.yaml:20: description: must be a string: write "2026", with the quotes
+covey.yaml:21: unknown key "zzz"; choose from affinity, app, build, burst, code, concurrency, description, env, exclude, handler, idempotent, idleTTL, include, labels, max, maxQueued, memory, min, minSandbox, name, nodeSelector, provisioned, rate, reserved, runtime, sources, startTimeout, timeout, triggers`
 	if err == nil {
 		t.Fatal("it passes")
 	}
@@ -167,16 +178,16 @@ func TestParseRefusesOtherDocuments(t *testing.T) {
 	for text, want := range map[string]string{
 		"name: a\n  b: c\n":    "f:2: ",
 		"- a\n":                "f:1: the file must be a mapping",
-		"a: 1\n---\nb: 2\n":    "f: holds more than one document",
-		"env: 5\n":             "f:1: this must be a mapping",
-		"min: 3\nmax: 2\n":     "f:1: min is 3, more than max",
-		"? [a]\n: b\n":         "a key must be a word",
-		"timeout: 100us\n":     "is not a time",
-		"timeout: 0s\n":        "whole milliseconds",
+		"a: 1\n---\nb: 2\n":    "f: contains more than one",
+		"env: 5\n":             "f:1: env must be a mapping",
+		"min: 3\nmax: 2\n":     "f:1: min (3) is greater than max",
+		"? [a]\n: b\n":         "a key must be a non-empty",
+		"timeout: 100us\n":     "is not a duration",
+		"timeout: 0s\n":        "is 0",
 		"memory: 0\n":          "is 0",
 		"memory: 9999999999G":  "is not a size",
 		"name: \"\"\n":         "is empty",
-		"concurrency: 0\n":     "from 1 on",
+		"concurrency: 0\n":     "1 or greater",
 		"env: &e {A: 1}\nx: 1": "unknown key",
 	} {
 		if _, err := Parse("f", []byte(text)); err == nil || !strings.Contains(err.Error(), want) {
@@ -229,13 +240,13 @@ sources:
   queue/orders: {ordered: 1}
   orders: {}
 `))
-	want := `covey.yaml:2: trigger a: queue and topic: a trigger has one place where its events come from
+	want := `covey.yaml:2: trigger a: queue and topic: a trigger has only one event source
 covey.yaml:5: trigger b: unknown key "batches", did you mean "batch"?
 covey.yaml:6: trigger c: schedule "rate(5 minuets)": rate wants a number and a unit, such as 30 seconds, 5 minutes, 1 hour or 7 days
-covey.yaml:7: trigger d must be a mapping: lines like "name: hello"
+covey.yaml:7: trigger d must be a mapping of keys to values
 covey.yaml:8: trigger e f: name "e f": want 1 to 63 letters, digits, '-', '_' or '.', with a letter or digit at both ends
 covey.yaml:10: source queue/orders: ordered: must be true or false
-covey.yaml:11: source orders: the name must be queue/, topic/, bus/, stream/, bucket/ or table/NAME`
+covey.yaml:11: source orders: the key must be KIND/NAME, such as queue/orders`
 	if err == nil || err.Error() != want {
 		t.Errorf("got\n%v\nwant\n%s", err, want)
 	}
@@ -249,19 +260,18 @@ func TestGuaranteesReportTheirLines(t *testing.T) {
   - count: 1
     zones: UTC
   - 5
-rate:
-  burst: 4
+burst: 4
 `))
-	want := `covey.yaml:2: provisioned: count must be a whole number from 1 on
-covey.yaml:3: provisioned: from and to go together
-covey.yaml:5: provisioned: unknown key "zones"
-covey.yaml:6: each window must be a mapping: lines like "name: hello"
-covey.yaml:8: rate: needs perSecond`
+	want := `covey.yaml:1: burst requires a rate
+covey.yaml:2: provisioned window: count: must be an integer, 1 or greater
+covey.yaml:3: provisioned window: from and to go together
+covey.yaml:5: provisioned window: unknown key "zones", did you mean "zone"?
+covey.yaml:6: provisioned window must be a mapping of keys to values`
 	if err == nil || err.Error() != want {
 		t.Errorf("got\n%v\nwant\n%s", err, want)
 	}
 	m, err := Parse("covey.yaml", []byte("provisioned: 3\nrate: 10\n"))
-	if err != nil || len(m.Provisioned) != 1 || m.Provisioned[0].Count != 3 || m.Rate.PerSecond != 10 {
+	if err != nil || len(m.Provisioned) != 1 || m.Provisioned[0].Count != 3 || m.Spec().Rate.PerSecond != 10 {
 		t.Errorf("the short forms are %+v: %v", m, err)
 	}
 }

@@ -2,13 +2,22 @@ package manifest
 
 import (
 	"bytes"
+	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"strconv"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // parser collects problems while it fills in a manifest.
@@ -35,10 +44,9 @@ func Parse(name string, text []byte) (*Manifest, error) {
 		return nil, p.syntax(err)
 	}
 	if err := d.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		return nil, &Problem{File: name, Text: "holds more than one document: leave one"}
+		return nil, &Problem{File: name, Text: "contains more than one YAML document"}
 	}
-	p.mapping(document.Content[0], "the file", p.field)
-	p.together(document.Content[0])
+	p.function(document.Content[0])
 	if len(p.problems) > 0 {
 		return nil, join(p.problems)
 	}
@@ -62,18 +70,18 @@ func (p *parser) syntax(err error) error {
 func (p *parser) mapping(n *yaml.Node, what string, each func(key, value *yaml.Node)) {
 	n = follow(n)
 	if n.Kind != yaml.MappingNode {
-		p.bad(n, "%s must be a mapping: lines like \"name: hello\"", what)
+		p.bad(n, "%s must be a mapping of keys to values", what)
 		return
 	}
 	seen := map[string]int{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key, value := follow(n.Content[i]), follow(n.Content[i+1])
 		if key.Kind != yaml.ScalarNode || key.Value == "" {
-			p.bad(key, "a key must be a word")
+			p.bad(key, "a key must be a non-empty string")
 			continue
 		}
 		if line := seen[key.Value]; line > 0 {
-			p.bad(key, "%q is here a second time, first in line %d", key.Value, line)
+			p.bad(key, "duplicate key %q, first used on line %d", key.Value, line)
 			continue
 		}
 		seen[key.Value] = key.Line
@@ -89,24 +97,210 @@ func follow(n *yaml.Node) *yaml.Node {
 	return n
 }
 
-// field reads one key of the file.
-func (p *parser) field(key, value *yaml.Node) {
-	read := fields()[key.Value]
-	switch {
-	case read == nil:
-		p.bad(key, "unknown key %q%s", key.Value, suggestion(key.Value))
-	case value.ShortTag() == "!!null":
-		p.bad(key, "%s has no value: give one or delete the line", key.Value)
-	default:
-		if err := read(p, value); err != nil {
-			p.bad(value, "%s: %v", key.Value, err)
-		}
+// function reads the top level of the file.
+func (p *parser) function(n *yaml.Node) {
+	settings := p.m.Settings()
+	top, _ := p.section(n, "", settings, "provisioned", "triggers", "sources")
+	if err := p.m.check(); err != nil {
+		p.bad(n, "%v", err)
+	}
+	if err := p.m.checkNodeSelector(); err != nil {
+		p.bad(top["nodeSelector"], "%v", err)
+	}
+	if n := top["provisioned"]; n != nil {
+		p.provisioned(n)
+	}
+	if n := top["triggers"]; n != nil {
+		p.m.Triggers = map[string]wire.TriggerSpec{}
+		p.mapping(n, "triggers", p.trigger)
+	}
+	if n := top["sources"]; n != nil {
+		p.m.Sources = map[string]wire.SourceSpec{}
+		p.mapping(n, "sources", p.source)
 	}
 }
 
-// together checks what single keys do not show.
-func (p *parser) together(document *yaml.Node) {
-	if m := &p.m; m.Max > 0 && m.Min > m.Max {
-		p.bad(document, "min is %d, more than max, which is %d", m.Min, m.Max)
+// provisioned reads a number of instances or a list of windows.
+func (p *parser) provisioned(n *yaml.Node) {
+	if n.Kind != yaml.SequenceNode {
+		p.m.Provisioned = make([]wire.Provision, 1)
+		if decode(windowSettings(&p.m.Provisioned[0])[0], n) != nil {
+			p.bad(n, "provisioned: must be a positive number of instances or a list of windows")
+		}
+		return
 	}
+	for _, item := range n.Content {
+		var w wire.Provision
+		_, ok := p.section(item, "provisioned window", windowSettings(&w))
+		if err := w.Check(); ok && err != nil {
+			p.bad(item, "provisioned window: %v", err)
+		}
+		p.m.Provisioned = append(p.m.Provisioned, w)
+	}
+}
+
+func (p *parser) trigger(key, value *yaml.Node) {
+	var alias string
+	in, ok := p.section(value, "trigger "+key.Value, append(trigger.AllSettings(), aliasSetting(&alias)))
+	if !ok {
+		return
+	}
+	t, err := trigger.Parse("", key.Value, "", in)
+	if err := errors.Join(state.CheckSourceName(key.Value), err); err != nil {
+		p.badEntry(key, "trigger", err)
+		return
+	}
+	spec := wire.TriggerSpec{Function: strings.TrimSuffix(":"+alias, ":")}
+	trigger.Values(t).CopyTo(&spec)
+	p.m.Triggers[key.Value] = spec
+}
+
+func (p *parser) source(key, value *yaml.Node) {
+	in, ok := p.section(value, "source "+key.Value, trigger.AllSourceSettings())
+	if !ok {
+		return
+	}
+	kind, name, ok := strings.Cut(key.Value, "/")
+	if !ok {
+		p.bad(key, "source %s: the key must be KIND/NAME, such as queue/%[1]s", key.Value)
+		return
+	}
+	s, err := trigger.ParseSource(state.SourceKey{Kind: state.SourceKind(kind), Name: name}, in)
+	if err != nil {
+		p.badEntry(key, "source", err)
+		return
+	}
+	var spec wire.SourceSpec
+	trigger.SourceValues(s).CopyTo(&spec)
+	p.m.Sources[key.Value] = spec
+}
+
+// badEntry reports each line of a joined error as its own problem.
+func (p *parser) badEntry(key *yaml.Node, what string, err error) {
+	for line := range strings.SplitSeq(err.Error(), "\n") {
+		p.bad(key, "%s %s: %s", what, key.Value, line)
+	}
+}
+
+// values is a setting.Input backed by a YAML mapping.
+type values map[string]*yaml.Node
+
+func (v values) Has(s setting.Setting) bool   { return v[s.Name] != nil }
+func (v values) Read(s setting.Setting) error { return decode(s, v[s.Name]) }
+func (values) Spell(s setting.Setting) string { return s.Name }
+
+// section reads a mapping into settings and reports whether it had no problems. The
+// caller reads the nested keys itself. what names the section, or is empty at the top level.
+func (p *parser) section(n *yaml.Node, what string, settings setting.List, nested ...string) (values, bool) {
+	known := slices.Clone(nested)
+	for _, s := range settings {
+		if !s.NoFile {
+			known = append(known, s.Name)
+		}
+	}
+	slices.Sort(known)
+	found, before, prefix := values{}, len(p.problems), strings.TrimPrefix(what+": ", ": ")
+	p.mapping(n, cmp.Or(what, "the file"), func(key, value *yaml.Node) {
+		s, _ := settings.Find(key.Value)
+		switch {
+		case !slices.Contains(known, key.Value):
+			p.bad(key, "%sunknown key %q%s", prefix, key.Value, setting.Suggest(key.Value, known))
+			return
+		case value.ShortTag() == "!!null":
+			p.bad(key, "%s%s has no value: add one or delete the line", prefix, key.Value)
+			return
+		case slices.Contains(nested, key.Value):
+		case s.Type() == "map":
+			p.pairs(s, value)
+		default:
+			if err := cmp.Or(decode(s, value), s.Check()); err != nil {
+				p.bad(value, "%s%s: %v", prefix, key.Value, err)
+			}
+		}
+		found[key.Value] = value
+	})
+	return found, len(p.problems) == before
+}
+
+// pairs reads a map and reports problems on the line of each entry. Numbers and booleans
+// are taken as written.
+func (p *parser) pairs(s setting.Setting, n *yaml.Node) {
+	m := map[string]string{}
+	p.mapping(n, s.Name, func(key, value *yaml.Node) {
+		if s.Validate != nil {
+			if err := s.Validate(key.Value); err != nil {
+				p.bad(key, "%v", err)
+			}
+		}
+		if value.Kind != yaml.ScalarNode || value.ShortTag() == "!!null" {
+			// The message omits the value, which may be a secret.
+			p.bad(key, `%s must be a string; write "" for an empty one`, key.Value)
+		}
+		m[key.Value] = value.Value
+	})
+	*s.Value.(*map[string]string) = m
+}
+
+// decode stores a YAML value in a setting.
+func decode(s setting.Setting, n *yaml.Node) error {
+	switch s.Type() {
+	case "map":
+		return n.Decode(s.Value)
+	case "list":
+		return decodeList(s.Value.(*[]string), n)
+	case "json":
+		var v any
+		if err := n.Decode(&v); err != nil {
+			return err
+		}
+		raw, err := json.Marshal(v)
+		if err != nil {
+			return fmt.Errorf("cannot be converted to JSON: %w", err)
+		}
+		return s.Set(string(raw))
+	case "bool":
+		if n.ShortTag() != "!!bool" {
+			return errors.New("must be true or false")
+		}
+	case "int":
+		if n.ShortTag() != "!!int" || s.Set(n.Value) != nil || s.Min > 0 && !s.IsSet() {
+			return fmt.Errorf("must be an integer, %d or greater", s.Min)
+		}
+	case "string":
+		if err := checkString(n); err != nil {
+			return err
+		}
+	default:
+		if s.Set(n.Value) == nil && !s.IsSet() {
+			return errors.New("is 0: delete the line to use the default")
+		}
+	}
+	return s.Set(n.Value)
+}
+
+// decodeList accepts a list of strings or a single string.
+func decodeList(to *[]string, n *yaml.Node) error {
+	items := []*yaml.Node{n}
+	if n.Kind == yaml.SequenceNode {
+		items = n.Content
+	}
+	for _, item := range items {
+		if err := checkString(follow(item)); err != nil {
+			return fmt.Errorf("an item %w", err)
+		}
+		*to = append(*to, follow(item).Value)
+	}
+	return nil
+}
+
+func checkString(n *yaml.Node) error {
+	switch {
+	case n.Kind != yaml.ScalarNode:
+		return errors.New("must be a string")
+	case n.ShortTag() != "!!str":
+		return fmt.Errorf("must be a string: write %q, with the quotes", n.Value)
+	case n.Value == "":
+		return errors.New("is empty: delete the line to use the default")
+	}
+	return nil
 }

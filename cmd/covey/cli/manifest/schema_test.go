@@ -3,7 +3,6 @@ package manifest
 import (
 	"encoding/json"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -11,6 +10,8 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"go.yaml.in/yaml/v3"
 	"pgregory.net/rapid"
+
+	"github.com/covey-dev/covey/internal/setting"
 )
 
 const schemaFile = "../../../../docs/covey.schema.json"
@@ -32,34 +33,6 @@ func document(t interface{ Fatal(args ...any) }, text string) any {
 	return out
 }
 
-func TestSchemaDescribesEveryKey(t *testing.T) {
-	t.Parallel()
-	raw, err := os.ReadFile(schemaFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var schema struct {
-		Properties map[string]struct {
-			Description string
-			Enum        []string
-		}
-	}
-	if err := json.Unmarshal(raw, &schema); err != nil {
-		t.Fatal(err)
-	}
-	if got, want := slices.Sorted(maps.Keys(schema.Properties)), slices.Sorted(maps.Keys(fields())); !slices.Equal(got, want) {
-		t.Errorf("the schema has %v, the parser %v", got, want)
-	}
-	for key, property := range schema.Properties {
-		if property.Description == "" {
-			t.Errorf("%s has no description", key)
-		}
-	}
-	if got := schema.Properties["runtime"].Enum; !slices.Equal(got, Runtimes()) {
-		t.Errorf("the schema's runtimes are %v", got)
-	}
-}
-
 // TestSchemaAndParserAgree draws files out of good and bad values.
 func TestSchemaAndParserAgree(t *testing.T) {
 	t.Parallel()
@@ -73,7 +46,7 @@ func TestSchemaAndParserAgree(t *testing.T) {
 		"64MiB", "64 mb", "1g", "0MiB", "64Mib", "64MM", "30s", "1m30s", "500ms", "0s", "0h0m", "1.5s", ".5s", "-5s", "100us", "1d",
 		"../x", "a/../b", "/x", "a/b", "a..b", "ä",
 	}
-	keys := slices.Sorted(maps.Keys(fields()))
+	keys := slices.Sorted(maps.Keys(fileSchema()["properties"].(setting.Schema)))
 	check := func(t *rapid.T, text string) {
 		_, parsed := Parse("f", []byte(text))
 		valid := schema.Validate(document(t, text))

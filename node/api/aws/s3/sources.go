@@ -10,6 +10,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/trigger"
 )
 
 // Control is the part of the control state that has the definitions of buckets.
@@ -59,7 +60,7 @@ func (s Sources) Create(ctx context.Context, app, name string) error {
 	if !s3Name.MatchString(name) {
 		return ErrBucketName
 	}
-	source := state.SourceWithDefaults(&clusterpb.Source{Kind: string(state.BucketSource), App: app, Name: name})
+	source := trigger.SourceWithDefaults(&clusterpb.Source{Kind: string(state.BucketSource), App: app, Name: name})
 	return s.propose(ctx, &clusterpb.Command{Op: &clusterpb.Command_PutSource{PutSource: &clusterpb.PutSource{Source: source, CreateOnly: true}}})
 }
 

@@ -62,7 +62,7 @@ func (c *call) attributes() (any, error) {
 		"ApproximateNumberOfMessagesDelayed":    number(info.GetDelayed()),
 		"CreatedTimestamp":                      number(uint64(source.GetCreatedUnixMs()) / 1000),
 		"LastModifiedTimestamp":                 number(uint64(source.GetUpdatedUnixMs()) / 1000),
-		"VisibilityTimeout":                     number(source.GetLeaseMs() / 1000),
+		"VisibilityTimeout":                     number(source.GetVisibilityTimeoutMs() / 1000),
 		"DelaySeconds":                          number(source.GetDelayMs() / 1000),
 		"MaximumMessageSize":                    number(contentMax),
 		"QueueArn":                              "arn:aws:sqs:us-east-1:" + string(key.App) + ":" + key.Name,

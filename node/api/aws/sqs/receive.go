@@ -48,7 +48,7 @@ func (c *call) receive() (any, error) {
 	if limit < 1 || limit > receiveMax || wait < 0 || wait > waitMax || hidden < 0 || hidden > hideMax {
 		return nil, invalid("MaxNumberOfMessages must be 1 to 10, WaitTimeSeconds 0 to 20 and VisibilityTimeout 0 to 43200.")
 	}
-	lease := int64(source.GetLeaseMs())
+	lease := int64(source.GetVisibilityTimeoutMs())
 	if c.in.Visibility != nil {
 		lease = max(int64(hidden)*1000, 1) // 0 would mean the default
 	}
@@ -199,7 +199,7 @@ func (c *call) hideOne(e entry) error {
 		err = c.cfg.Queues.Extend(c.ctx(), claim, time.Duration(seconds)*time.Second)
 	} else {
 		s := &eventspb.Settle{Claim: claim, Verdict: eventspb.Verdict_VERDICT_RETRY, Reason: "its receiver gave it back"}
-		if claim.GetAttempt() >= source.GetReceives() {
+		if claim.GetAttempt() >= source.GetMaxReceives() {
 			s.Verdict = eventspb.Verdict_VERDICT_DEAD
 		}
 		err = c.cfg.Queues.Settle(c.ctx(), s)

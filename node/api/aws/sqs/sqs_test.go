@@ -36,7 +36,7 @@ const adminKey = "CVKAADMIN"
 // defined is a control state with a queue that hands each message out twice.
 func defined(t testing.TB) *statetest.Cluster {
 	c := statetest.New(t)
-	c.Source(&clusterpb.Source{Kind: "queue", App: "default", Name: "orders", Receives: 2})
+	c.Source(&clusterpb.Source{Kind: "queue", App: "default", Name: "orders", MaxReceives: 2, VisibilityTimeoutMs: 30_000})
 	return c
 }
 

@@ -2,6 +2,6 @@ name: github-webhook
 runtime: nodejs
 env: {GITHUB_SECRET: change-me}
 triggers:
-  github: {route: POST /github, webhook: github, secret: GITHUB_SECRET, format: lambda}
+  github: {route: POST /github, webhook: github, webhookSecret: GITHUB_SECRET, format: lambda}
 sources:
   queue/builds: {}

@@ -3,5 +3,5 @@ runtime: python
 triggers:
   readings: {stream: readings, start: all, batch: 100, window: 1s}
 sources:
-  stream/readings: {keep: 72h}
+  stream/readings: {retention: 72h}
   table/sensors: {}

@@ -1,4 +1,4 @@
-package ticks
+package cron
 
 import (
 	"context"

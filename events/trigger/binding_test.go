@@ -28,11 +28,11 @@ type shop struct {
 func newShop(t *testing.T) *shop {
 	t.Helper()
 	s := &shop{t: t, store: statetest.New(t)}
-	s.book = NewBook(s.store.View)
+	s.book = NewBindings(s.store.View)
 	s.store.Node("n")
 	s.store.Deploy("shop", "pack", nil)
 	for _, kind := range state.SourceKinds() {
-		s.store.Source(&clusterpb.Source{Kind: string(kind), App: "shop", Name: string(kind)})
+		s.store.Source(SourceWithDefaults(&clusterpb.Source{Kind: string(kind), App: "shop", Name: string(kind)}))
 	}
 	return s
 }
@@ -44,13 +44,13 @@ func (s *shop) trigger(kind state.SourceKind, change func(*clusterpb.Trigger)) {
 	if change != nil {
 		change(t)
 	}
-	s.store.Trigger(t)
+	s.store.Trigger(WithDefaults(t))
 }
 
 func TestPoliciesFollowTheDefinitions(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
-	if p := s.book.Policy("queue/shop/queue"); p.Unknown || p.Serve || p.Lease != state.DefaultLease || p.Attempts != state.DefaultReceives {
+	if p := s.book.Policy("queue/shop/queue"); p.Unknown || p.Serve || p.Lease != 30*time.Second || p.Attempts != 5 {
 		t.Errorf("queue without a trigger: %+v", p)
 	}
 	if p := s.book.Policy("trigger/shop/t"); !p.Unknown || p.Serve {
@@ -59,13 +59,13 @@ func TestPoliciesFollowTheDefinitions(t *testing.T) {
 	if p := s.book.Policy("topic/shop/none"); !p.Unknown {
 		t.Errorf("topic that is not known: %+v", p)
 	}
-	if p := s.book.Policy("stream/shop/stream"); p.Keep != state.DefaultKeep {
+	if p := s.book.Policy("stream/shop/stream"); p.Keep != 24*time.Hour {
 		t.Errorf("stream: %+v", p)
 	}
 	if p := s.book.Policy("async/shop/pack"); !p.Serve || p.InFlight != 4*ahead || p.Batch != 1 {
 		t.Errorf("async calls: %+v", p)
 	}
-	s.trigger(state.QueueSource, func(t *clusterpb.Trigger) { t.Batch, t.WindowMs, t.InFlight = 10, 500, 20 })
+	s.trigger(state.QueueSource, func(t *clusterpb.Trigger) { t.Batch, t.WindowMs, t.MaxConcurrency = 10, 500, 20 })
 	if p := s.book.Policy("queue/shop/queue"); !p.Serve || p.Batch != 10 || p.Window != 500*time.Millisecond || p.InFlight != 20 || p.Lease != 0 {
 		t.Errorf("queue with a trigger: %+v", p)
 	}

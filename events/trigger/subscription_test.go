@@ -1,4 +1,4 @@
-package attach
+package trigger
 
 import (
 	"context"
@@ -36,7 +36,7 @@ func newCluster(t *testing.T) *cluster {
 
 func (c *cluster) source(kind state.SourceKind, name string) {
 	c.t.Helper()
-	c.store.Source(&clusterpb.Source{Kind: string(kind), App: "shop", Name: name})
+	c.store.Source(SourceWithDefaults(&clusterpb.Source{Kind: string(kind), App: "shop", Name: name}))
 }
 
 func (c *cluster) trigger(name string, kind state.SourceKind, source string) *clusterpb.Trigger {
@@ -179,17 +179,17 @@ func TestOnlyANewSourceChangesSubscriptions(t *testing.T) {
 	from := func(kind, name string) *clusterpb.Trigger {
 		return &clusterpb.Trigger{App: "shop", Name: "a", From: &clusterpb.Trigger_Source{Source: &clusterpb.SourceRef{Kind: kind, Name: name}}}
 	}
-	if txn := Change(from("topic", "x"), from("topic", "x")); txn != nil {
+	if txn := ChangeTxn(from("topic", "x"), from("topic", "x")); txn != nil {
 		t.Errorf("the same source: %v", txn)
 	}
-	if txn := Change(nil, from("queue", "x")); txn != nil {
+	if txn := ChangeTxn(nil, from("queue", "x")); txn != nil {
 		t.Errorf("a queue: %v", txn)
 	}
 	want := &eventspb.Txn{
 		Unsubscribes: []*eventspb.Unsubscribe{{Stream: "topic/shop/x", Queue: "trigger/shop/a"}},
 		Subscribes:   []*eventspb.Subscribe{{Stream: "bus/shop/y", Queue: "trigger/shop/a", From: &eventspb.Subscribe_Now{Now: true}}},
 	}
-	if txn := Change(from("topic", "x"), from("bus", "y")); !proto.Equal(txn, want) {
+	if txn := ChangeTxn(from("topic", "x"), from("bus", "y")); !proto.Equal(txn, want) {
 		t.Errorf("a new source: %v", txn)
 	}
 }

@@ -1,14 +1,11 @@
-// Package attach keeps the event plane in step with the definitions of sources and
-// triggers: a trigger of a topic, bus, stream, bucket or table has a subscription, and
-// what belongs to something that was deleted goes.
-//
-// Whoever changes a definition does its part at once (Change), so that a trigger misses
-// nothing from the moment that its maker has an answer. The Keeper, which runs on the
-// control leader, makes up for those that could not: a node died in between, or the event
-// plane had no leader.
-package attach
+package trigger
 
 import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/rs/zerolog"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -26,7 +23,7 @@ func queueOf(t *clusterpb.Trigger) string {
 // they are, and the rest has no source.
 func streamOf(t *clusterpb.Trigger) string {
 	s := t.GetSource()
-	if s == nil || s.GetKind() == string(state.QueueSource) {
+	if s == nil || !kindOf(t).Subscribes {
 		return ""
 	}
 	return events.Name(events.Kind(s.GetKind()), t.GetApp(), s.GetName())
@@ -47,9 +44,9 @@ func subscribe(t *clusterpb.Trigger, now bool) *eventspb.Subscribe {
 	return s
 }
 
-// Change returns what the event plane has to do when a trigger was made or changed; nil
+// ChangeTxn returns what the event plane has to do when a trigger was made or changed; nil
 // means nothing. old is nil for a new one.
-func Change(old, t *clusterpb.Trigger) *eventspb.Txn {
+func ChangeTxn(old, t *clusterpb.Trigger) *eventspb.Txn {
 	if proto.Equal(old.GetSource(), t.GetSource()) && old != nil {
 		return nil
 	}
@@ -66,9 +63,9 @@ func Change(old, t *clusterpb.Trigger) *eventspb.Txn {
 	return txn
 }
 
-// Replay has a trigger get the events since a time in Unix milliseconds again; nil if its
+// ReplayTxn has a trigger get the events since a time in Unix milliseconds again; nil if its
 // source keeps none.
-func Replay(t *clusterpb.Trigger, since int64) *eventspb.Txn {
+func ReplayTxn(t *clusterpb.Trigger, since int64) *eventspb.Txn {
 	if streamOf(t) == "" {
 		return nil
 	}
@@ -77,8 +74,8 @@ func Replay(t *clusterpb.Trigger, since int64) *eventspb.Txn {
 	}}}
 }
 
-// Delete returns what the event plane has to do when triggers were deleted.
-func Delete(all ...*clusterpb.Trigger) *eventspb.Txn {
+// DeleteTxn returns what the event plane has to do when triggers were deleted.
+func DeleteTxn(all ...*clusterpb.Trigger) *eventspb.Txn {
 	txn := new(eventspb.Txn)
 	for _, t := range all {
 		if stream := streamOf(t); stream != "" {
@@ -89,10 +86,10 @@ func Delete(all ...*clusterpb.Trigger) *eventspb.Txn {
 	return txn
 }
 
-// DeleteSource returns what the event plane has to do when a source was deleted, and
+// DeleteSourceTxn returns what the event plane has to do when a source was deleted, and
 // triggers with it.
-func DeleteSource(key state.SourceKey, triggers ...*clusterpb.Trigger) *eventspb.Txn {
-	txn := Delete(triggers...)
+func DeleteSourceTxn(key state.SourceKey, triggers ...*clusterpb.Trigger) *eventspb.Txn {
+	txn := DeleteTxn(triggers...)
 	if key.Kind == state.QueueSource {
 		txn.Drops = append(txn.Drops, &eventspb.Drop{Queue: key.String()})
 	} else {
@@ -107,9 +104,9 @@ func differences(view *state.View, found *eventspb.InspectResponse) []*eventspb.
 	var txns []*eventspb.Txn
 	has := map[[2]string]bool{} // stream and queue
 	for _, st := range found.GetStreams() {
-		key, ok := sourceOf(st.GetStream())
+		key, ok := parseSourceKey(st.GetStream())
 		if ok && view.Source(key) == nil {
-			txns = append(txns, unchanged(DeleteSource(key), st.GetStream(), st.GetNewest()))
+			txns = append(txns, unchanged(DeleteSourceTxn(key), st.GetStream(), st.GetNewest()))
 			continue
 		}
 		for _, cursor := range st.GetCursors() {
@@ -126,7 +123,7 @@ func differences(view *state.View, found *eventspb.InspectResponse) []*eventspb.
 	for _, q := range found.GetQueues() {
 		kind, app, name, err := events.Split(q.GetQueue())
 		gone := err == nil && kind == events.KindTrigger && view.Trigger(state.AppName(app), name) == nil
-		if key, ok := sourceOf(q.GetQueue()); gone || ok && view.Source(key) == nil {
+		if key, ok := parseSourceKey(q.GetQueue()); gone || ok && view.Source(key) == nil {
 			drop := &eventspb.Txn{Drops: []*eventspb.Drop{{Queue: q.GetQueue()}}}
 			txns = append(txns, unchanged(drop, q.GetQueue(), q.GetNewest()))
 		}
@@ -148,8 +145,8 @@ func unchanged(txn *eventspb.Txn, name string, newest uint64) *eventspb.Txn {
 	return txn
 }
 
-// sourceOf reads the name of a source; other names are of triggers and functions.
-func sourceOf(name string) (key state.SourceKey, ok bool) {
+// parseSourceKey reads the name of a source; other names are of triggers and functions.
+func parseSourceKey(name string) (key state.SourceKey, ok bool) {
 	kind, app, rest, err := events.Split(name)
 	if err != nil {
 		return key, false
@@ -160,4 +157,74 @@ func sourceOf(name string) (key state.SourceKey, ok bool) {
 		}
 	}
 	return key, false
+}
+
+const (
+	// lookEvery is how soon a changed definition is seen.
+	lookEvery = time.Second
+	// checkEvery is how often everything is compared although nothing changed.
+	checkEvery = 5 * time.Minute
+)
+
+// Plane is the part of the event plane that is kept in step.
+type Plane interface {
+	Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error)
+	Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error)
+}
+
+// Syncer repairs subscriptions. The API commits a ChangeTxn right after it saves a
+// trigger, but the node may fail in between. The Syncer runs on the control leader and
+// applies the missed changes. All fields are required.
+type Syncer struct {
+	Plane Plane
+	View  func() *state.View
+	// Fresh returns a state that holds every write acknowledged before the call.
+	Fresh  func(ctx context.Context) (*state.View, error)
+	Logger zerolog.Logger
+}
+
+// Run compares after each change of a definition, and now and then, until ctx ends. A
+// failure is tried again at the next look.
+func (k *Syncer) Run(ctx context.Context) {
+	tick := time.NewTicker(lookEvery)
+	defer tick.Stop()
+	var done *state.View // what the event plane fits
+	var at time.Time
+	failing := false
+	for {
+		view := k.View()
+		if !view.SameTriggers(done) || time.Since(at) > checkEvery {
+			err := k.Sync(ctx)
+			if err == nil {
+				done, at = view, time.Now()
+			} else if !failing && ctx.Err() == nil {
+				k.Logger.Warn().Err(err).Msg("the event plane does not follow the triggers yet")
+			}
+			failing = err != nil
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+	}
+}
+
+// Sync compares once and changes what differs. The event plane is looked at first: what
+// it has by then and the newest state does not define was deleted.
+func (k *Syncer) Sync(ctx context.Context) error {
+	found, err := k.Plane.Inspect(ctx, "")
+	if err != nil {
+		return fmt.Errorf("inspect the event plane: %w", err)
+	}
+	view, err := k.Fresh(ctx)
+	if err != nil {
+		return fmt.Errorf("read the newest definitions: %w", err)
+	}
+	for _, txn := range differences(view, found) {
+		if _, err := k.Plane.Commit(ctx, txn); err != nil {
+			return fmt.Errorf("follow the definitions: %w", err)
+		}
+	}
+	return nil
 }

@@ -1,4 +1,4 @@
-package paths_test
+package trigger_test
 
 import (
 	"errors"
@@ -8,13 +8,14 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cluster/state/statetest"
-	"github.com/covey-dev/covey/events/trigger/paths"
+	"github.com/covey-dev/covey/events/route"
+	"github.com/covey-dev/covey/events/trigger"
 )
 
-func route(name, path string, change func(*clusterpb.Trigger)) *clusterpb.Trigger {
+func post(name, path string, change func(*clusterpb.Trigger)) *clusterpb.Trigger {
 	t := &clusterpb.Trigger{
 		App: "shop", Name: name, Function: "pack",
-		From: &clusterpb.Trigger_Route{Route: &clusterpb.Route{Method: "POST", Path: path, Auth: "open"}},
+		From: &clusterpb.Trigger_Route{Route: &clusterpb.Route{Method: "POST", Path: path, Auth: "public"}},
 	}
 	if change != nil {
 		change(t)
@@ -27,12 +28,12 @@ func TestRoutesFollowTheDefinitions(t *testing.T) {
 	store := statetest.New(t)
 	store.Node("n")
 	store.Deploy("shop", "pack", nil)
-	var book paths.Router
-	if _, err := book.Find(store.View(), "shop", "POST", "/orders/7"); !errors.Is(err, paths.ErrNotFound) {
+	var book trigger.Router
+	if _, err := book.Find(store.View(), "shop", "POST", "/orders/7"); !errors.Is(err, route.ErrNotFound) {
 		t.Errorf("no routes: %v", err)
 	}
 
-	store.Trigger(route("order", "/orders/{id}", nil))
+	store.Trigger(post("order", "/orders/{id}", nil))
 	m, err := book.Find(store.View(), "shop", "POST", "/orders/7")
 	if err != nil {
 		t.Fatal(err)
@@ -40,20 +41,20 @@ func TestRoutesFollowTheDefinitions(t *testing.T) {
 	if m.Trigger.GetName() != "order" || m.Route != "POST /orders/{id}" || m.Parameters["id"] != "7" {
 		t.Errorf("found %s, %s, %v", m.Trigger.GetName(), m.Route, m.Parameters)
 	}
-	if method := (*paths.MethodError)(nil); !errors.As(lookup(&book, store, "shop", "GET"), &method) {
+	if method := (*route.MethodError)(nil); !errors.As(lookup(&book, store, "shop", "GET"), &method) {
 		t.Error("a wrong method finds the route, or does not say so")
 	}
-	if err := lookup(&book, store, "bank", "POST"); !errors.Is(err, paths.ErrNotFound) {
+	if err := lookup(&book, store, "bank", "POST"); !errors.Is(err, route.ErrNotFound) {
 		t.Errorf("another app: %v", err)
 	}
 
-	store.Trigger(route("order", "/orders/{id}", func(t *clusterpb.Trigger) { t.Disabled = true }))
-	if err := lookup(&book, store, "shop", "POST"); !errors.Is(err, paths.ErrNotFound) {
+	store.Trigger(post("order", "/orders/{id}", func(t *clusterpb.Trigger) { t.Disabled = true }))
+	if err := lookup(&book, store, "shop", "POST"); !errors.Is(err, route.ErrNotFound) {
 		t.Errorf("a disabled route: %v", err)
 	}
 }
 
-func lookup(book *paths.Router, store *statetest.Cluster, app state.AppName, method string) error {
+func lookup(book *trigger.Router, store *statetest.Cluster, app state.AppName, method string) error {
 	_, err := book.Find(store.View(), app, method, "/orders/7")
 	return err
 }
@@ -63,11 +64,11 @@ func TestEachRouteHasItsOwnRulesForOtherSites(t *testing.T) {
 	store := statetest.New(t)
 	store.Node("n")
 	store.Deploy("shop", "pack", nil)
-	store.Trigger(route("shared", "/shared", func(t *clusterpb.Trigger) {
+	store.Trigger(post("shared", "/shared", func(t *clusterpb.Trigger) {
 		t.GetRoute().Cors = &clusterpb.Cors{Origins: []string{"https://a.example"}}
 	}))
-	store.Trigger(route("own", "/own", nil))
-	var book paths.Router
+	store.Trigger(post("own", "/own", nil))
+	var book trigger.Router
 	for path, allowed := range map[string]string{"/shared": "https://a.example", "/own": ""} {
 		m, err := book.Find(store.View(), "shop", "POST", path)
 		if err != nil {
@@ -86,8 +87,8 @@ func TestBodiesMeetTheSchema(t *testing.T) {
 	store := statetest.New(t)
 	store.Node("n")
 	store.Deploy("shop", "pack", nil)
-	store.Trigger(route("order", "/orders/{id}", func(t *clusterpb.Trigger) { t.Schema = `{"required":["total"]}` }))
-	var book paths.Router
+	store.Trigger(post("order", "/orders/{id}", func(t *clusterpb.Trigger) { t.Schema = `{"required":["total"]}` }))
+	var book trigger.Router
 	m, err := book.Find(store.View(), "shop", "POST", "/orders/7")
 	if err != nil {
 		t.Fatal(err)

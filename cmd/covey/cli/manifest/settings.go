@@ -1,0 +1,167 @@
+package manifest
+
+import (
+	"fmt"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// Settings declares the settings of a function, bound to m. They are the top-level keys
+// of covey.yaml and, unless marked NoFlag, flags of `covey deploy` and `covey run`. The
+// cluster applies the defaults and the upper bounds.
+func (m *Manifest) Settings() setting.List {
+	millis := func(d time.Duration) string { return setting.Millis(d.Milliseconds()).String() }
+	return setting.List{
+		{
+			Name: "name", Value: &m.Name, NoFlag: true, Validate: checkName, Help: "name of the function",
+			Keywords: setting.Schema{"maxLength": 63, "pattern": "^[A-Za-z0-9]([A-Za-z0-9_-]*[A-Za-z0-9])?$"},
+		},
+		{
+			Name: "app", Value: &m.App, NoFlag: true, Validate: checkApp, Help: "app that the function belongs to",
+			Keywords: setting.Schema{"maxLength": 63, "pattern": "^[a-z0-9]([a-z0-9-]*[a-z0-9])?$"},
+		},
+		{Name: "description", Value: &m.Description, Help: "free-form description"},
+		{Name: "labels", Value: &m.Labels, Help: "labels for your own use"},
+
+		{Name: "runtime", Value: &m.Runtime, Choices: Runtimes(), Help: "runtime of the function"},
+		{Name: "handler", Value: &m.Handler, Help: "entry point: module.function for python and lambda, file.export for nodejs, a command for exec"},
+		{Name: "build", Value: &m.Build, NoFlag: true, Max: 64 << 10, Help: "shell command to run in the directory before it is packaged"},
+		{
+			Name: "code", Value: &m.Code, NoFlag: true, Validate: checkPath, Help: "file or subdirectory to deploy instead of the whole directory",
+			Keywords: setting.Schema{"not": setting.Schema{"pattern": `^/|(^|/)\.\.(/|$)`}},
+		},
+		{Name: "include", Value: &m.Include, NoFlag: true, Help: "files to package, as .gitignore patterns (default all)"},
+		{Name: "exclude", Value: &m.Exclude, NoFlag: true, Help: "files to leave out, in addition to those in .coveyignore"},
+		{
+			Name: "env", Value: &m.Env, Validate: checkVariable, Help: "environment variables",
+			Keywords: setting.Schema{"propertyNames": setting.Schema{"pattern": variable.String()}},
+		},
+
+		{Name: "memory", Value: (*setting.Bytes)(&m.MemoryBytes), Default: setting.Bytes(state.DefaultMemory).String(), Help: "memory limit of each instance"},
+		{Name: "timeout", Value: (*setting.Millis)(&m.TimeoutMS), Default: millis(state.DefaultTimeout), Help: "maximum run time of a call, up to 15m"},
+		{Name: "startTimeout", Value: (*setting.Millis)(&m.StartTimeoutMS), Default: millis(state.DefaultStartTimeout), Help: "maximum time for an instance to start"},
+		{Name: "idleTTL", Value: (*setting.Millis)(&m.IdleTTLMS), Default: millis(state.DefaultIdleTTL), Help: "how long an idle instance is kept"},
+		{Name: "idempotent", Value: &m.Idempotent, Help: "allow a call to be retried when its outcome is unknown"},
+
+		{Name: "concurrency", Value: &m.Concurrency, Min: 1, Default: strconv.Itoa(state.DefaultConcurrency), Help: "number of calls that one instance handles at a time"},
+		{Name: "min", Value: &m.Min, Help: "number of instances to keep warm across the cluster"},
+		{Name: "max", Value: &m.Max, Help: "maximum number of instances across the cluster (default limited by memory)"},
+		{Name: "maxQueued", Value: &m.MaxQueued, Default: strconv.Itoa(state.DefaultQueue), Help: "maximum number of calls waiting for an instance; 0 disables waiting"},
+		{Name: "reserved", Value: &m.Reserved, Help: "maximum number of concurrent calls across the cluster (default unlimited)"},
+		m.provisioned(),
+		{Name: "rate", Value: &m.RateLimit.PerSecond, Min: 1, Help: "maximum calls per second that each node accepts"},
+		{Name: "burst", Value: &m.RateLimit.Burst, Min: 1, Help: "number of calls that the rate limit admits at once"},
+
+		{Name: "minSandbox", Value: m.sandboxLevel(), Default: "none", Choices: []string{"none", "hidden", "isolated", "limited"}, Help: "minimum sandbox level of a node that runs the function"},
+		{
+			Name: "nodeSelector", Value: &m.NodeSelector, Help: "labels that a node must have to run the function",
+			Keywords: setting.Schema{
+				"maxProperties":        state.MaxNodeLabels,
+				"propertyNames":        setting.Schema{"pattern": "^[A-Za-z0-9_./-]{1,63}$"},
+				"additionalProperties": setting.Schema{"type": []string{"string", "number", "boolean"}, "pattern": "^[A-Za-z0-9_./-]{0,63}$"},
+			},
+		},
+		{Name: "affinity", Value: &m.Affinity, Help: "send calls with the same key to the same node"},
+	}
+}
+
+// aliasSetting is the one trigger key that exists only in covey.yaml.
+func aliasSetting(alias *string) setting.Setting {
+	return setting.Setting{Name: "alias", Value: alias, Default: "live", Help: "alias or version to call"}
+}
+
+func windowSettings(w *wire.Provision) setting.List {
+	return setting.List{
+		{Name: "count", Value: &w.Count, Min: 1, Help: "number of instances across the cluster; if windows overlap, the largest applies"},
+		{Name: "from", Value: &w.From, Help: "start time, such as 08:00 (default all day)", Keywords: setting.Schema{"pattern": "^([01][0-9]|2[0-3]):[0-5][0-9]$"}},
+		{Name: "to", Value: &w.To, Help: "end time, on the next day if it is before the start", Keywords: setting.Schema{"pattern": "^(([01][0-9]|2[0-3]):[0-5][0-9]|24:00)$"}},
+		{Name: "days", Value: &w.Days, Help: "days on which the window starts, such as mon-fri or sat+sun (default every day)"},
+		{Name: "zone", Value: &w.Zone, Default: "UTC", Help: "time zone, such as Europe/Berlin"},
+	}
+}
+
+// provisioned declares the command-line form of a window. parser.provisioned reads the
+// YAML form.
+func (m *Manifest) provisioned() setting.Setting {
+	add := func(text string) error {
+		var w wire.Provision
+		for part := range strings.SplitSeq("count="+text, ",") {
+			name, value, _ := strings.Cut(part, "=")
+			s, ok := windowSettings(&w).Find(name)
+			if !ok {
+				return fmt.Errorf("%q must start with from=, to=, days= or zone=; join several days with '+'", part)
+			}
+			if err := s.Set(value); err != nil {
+				return fmt.Errorf("%s %w", name, err)
+			}
+		}
+		m.Provisioned = append(m.Provisioned, w)
+		return w.Check()
+	}
+	return setting.Setting{
+		Name: "provisioned", Value: setting.Text{Get: func() string { return "" }, Set: add}, NoFile: true,
+		Help: "instances to keep warm on a schedule: COUNT[,from=08:00,to=18:00,days=mon-fri,zone=UTC] (repeatable)",
+	}
+}
+
+func (m *Manifest) sandboxLevel() setting.Text {
+	return setting.Text{
+		Get: func() string { return sandbox.Level(m.MinSandbox).String() },
+		Set: func(text string) error {
+			level, err := sandbox.ParseLevel(text)
+			m.MinSandbox = uint32(level)
+			return err
+		},
+	}
+}
+
+func (m *Manifest) checkNodeSelector() error {
+	if n := len(m.NodeSelector); n > state.MaxNodeLabels {
+		return fmt.Errorf("the node selector has %d labels; the limit is %d", n, state.MaxNodeLabels)
+	}
+	for _, name := range slices.Sorted(maps.Keys(m.NodeSelector)) {
+		if err := state.CheckNodeLabel(name, m.NodeSelector[name]); err != nil {
+			return fmt.Errorf("node selector: %w", err)
+		}
+	}
+	return nil
+}
+
+func checkName(s string) error { return state.CheckFunctionName(state.FunctionName(s)) }
+
+func checkApp(s string) error { return state.CheckAppName(state.AppName(s)) }
+
+// CheckRuntime says that there is no such runtime, and which one was meant.
+func CheckRuntime(s string) error {
+	if slices.Contains(Runtimes(), s) {
+		return nil
+	}
+	return fmt.Errorf("there is no runtime %q%s", s, setting.Suggest(s, Runtimes()))
+}
+
+func checkPath(s string) error {
+	if path.IsAbs(s) || slices.Contains(strings.Split(s, "/"), "..") {
+		return fmt.Errorf("%q is outside the function's directory", s)
+	}
+	return nil
+}
+
+// variable is a name that every shell and runtime can set and read.
+var variable = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
+
+func checkVariable(name string) error {
+	if !variable.MatchString(name) {
+		return fmt.Errorf("%q is not a valid variable name: use letters, digits and '_'", name)
+	}
+	return nil
+}

@@ -1,0 +1,29 @@
+package trigger
+
+import (
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/internal/setting"
+)
+
+// asyncKind configures the queue that every function has for asynchronous calls.
+func asyncKind() Kind {
+	return Kind{
+		Name:    "async",
+		Summary: "retries and destinations for a function's asynchronous calls",
+		Example: "true",
+		trigger: asyncSettings,
+	}
+}
+
+func asyncSettings(t *clusterpb.Trigger) setting.List {
+	selected := t.GetAsync() != nil
+	t.From = &clusterpb.Trigger_Async{Async: new(clusterpb.AsyncCalls)}
+	return append(setting.List{
+		{Name: "async", Value: &selected, Help: "use the function's queue of asynchronous calls"},
+	}, deliverySettings(t)...)
+}
+
+// defaultAsync returns the trigger that applies to functions without an async trigger.
+func defaultAsync() *clusterpb.Trigger {
+	return WithDefaults(&clusterpb.Trigger{From: &clusterpb.Trigger_Async{Async: new(clusterpb.AsyncCalls)}})
+}

@@ -1,0 +1,61 @@
+package trigger
+
+import (
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/format"
+)
+
+// bucketKind emits an event for each object that is created or removed.
+func bucketKind() Kind {
+	return Kind{
+		Name:       "bucket",
+		Summary:    "objects, accessible through the S3 API",
+		Example:    "photos",
+		Subscribes: true,
+		source:     retention("5m"),
+		trigger:    changeSettings,
+		content: changeContent(func(t resolved, m *eventspb.Message, c *eventspb.Change) any {
+			return objectDetail(objectOf(t, m, c))
+		}),
+		lambda: func(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
+			return format.S3(origin(t), each(t, batch, func(t resolved, d *eventspb.Delivery) format.Object {
+				return objectOf(t, d.GetMessage(), changeOf(d.GetMessage()))
+			}))
+		},
+	}
+}
+
+// objectOf reads the change of an object.
+func objectOf(t resolved, m *eventspb.Message, c *eventspb.Change) format.Object {
+	o := format.Object{
+		Bucket: t.sourceName(), Key: c.GetKey(), Time: time.UnixMilli(m.GetTimeUnixMs()), Trigger: t.GetName(), RequestID: m.GetId(),
+		Event: "ObjectRemoved:Delete", Revision: c.GetOld().GetRevision(),
+	}
+	if c.GetExpired() {
+		o.Event = "LifecycleExpiration:Delete"
+	}
+	if c.GetNew() == nil {
+		return o
+	}
+	object := new(eventspb.Object)
+	if proto.Unmarshal(c.GetNew().GetValue(), object) != nil {
+		object.Reset() // the rest of the event still holds
+	}
+	o.Event, o.Revision = "ObjectCreated:"+object.GetOrigin(), c.GetNew().GetRevision()
+	o.Size, o.ETag = object.GetBytes(), object.GetEtag()
+	return o
+}
+
+// objectDetail is an object's change as EventBridge tells it.
+func objectDetail(o format.Object) any {
+	object := map[string]any{"key": o.Key, "sequencer": o.Revision}
+	if !strings.HasPrefix(o.Event, "ObjectRemoved") {
+		object["size"], object["etag"] = o.Size, o.ETag
+	}
+	return map[string]any{"bucket": map[string]string{"name": o.Bucket}, "object": object, "reason": o.Event}
+}

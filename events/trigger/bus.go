@@ -1,0 +1,50 @@
+package trigger
+
+import (
+	"encoding/json"
+	"fmt"
+
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/format"
+)
+
+// busKind corresponds to Amazon EventBridge.
+func busKind() Kind {
+	return Kind{
+		Name:       "bus",
+		Summary:    "events that triggers select by pattern",
+		Example:    "shop",
+		Subscribes: true,
+		source:     retention("24h"),
+		trigger:    consumerSettings,
+		lambda:     eventBridge,
+	}
+}
+
+func eventBridge(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
+	return oneByOne(t, batch, document)
+}
+
+// document is what a trigger's pattern is matched against: the event as EventBridge has
+// it, whatever its source.
+func document(t resolved, m *eventspb.Message) ([]byte, error) {
+	sm := message(t, &eventspb.Delivery{Message: m})
+	sm.Source = busSource(t, m)
+	if len(sm.Body) == 0 || !json.Valid(sm.Body) {
+		text, err := json.Marshal(string(sm.Body))
+		if err != nil {
+			return nil, fmt.Errorf("encode content: %w", err)
+		}
+		sm.Body = text
+	}
+	return format.EventBridge(origin(t), sm)
+}
+
+// busSource is who sent an event of a bus.
+func busSource(t resolved, m *eventspb.Message) string {
+	if s := m.GetAttributes()[events.AttrSource]; s != "" {
+		return s
+	}
+	return "covey." + t.kind.Name + "." + t.sourceName()
+}

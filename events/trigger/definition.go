@@ -1,0 +1,182 @@
+package trigger
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/route"
+	"github.com/covey-dev/covey/internal/setting"
+)
+
+// Parse builds a trigger from user input, validates it and applies the defaults. function
+// is NAME[:QUALIFIER]. Every trigger must pass through Parse before it is proposed: the
+// state machine checks only names, references and size.
+func Parse(app, name, function string, in setting.Input) (*clusterpb.Trigger, error) {
+	k, err := Select(in)
+	if err != nil {
+		return nil, err
+	}
+	t := &clusterpb.Trigger{App: app, Name: name}
+	t.Function, t.Qualifier, _ = strings.Cut(function, ":")
+	settings := k.bind(t)
+	if err := k.read(in, settings, Kind.Settings); err != nil {
+		return nil, err
+	}
+	if !settings[0].IsSet() {
+		return nil, fmt.Errorf("%s must not be empty or false", in.Spell(settings[0]))
+	}
+	t = WithDefaults(t)
+	err = checkDelivery(t)
+	if k.validate != nil {
+		err = errors.Join(err, k.validate(t))
+	}
+	return t, err
+}
+
+// Select returns the kind that the input names. It must name exactly one.
+func Select(in setting.Input) (Kind, error) {
+	var selected Kind
+	var all, found []string
+	for _, k := range Kinds() {
+		s := k.Settings()[0]
+		all = append(all, in.Spell(s))
+		if in.Has(s) {
+			selected, found = k, append(found, in.Spell(s))
+		}
+	}
+	switch len(found) {
+	case 0:
+		return Kind{}, fmt.Errorf("no event source: set one of %s", strings.Join(all, ", "))
+	case 1:
+		return selected, nil
+	}
+	return Kind{}, fmt.Errorf("%s: a trigger has only one event source", strings.Join(found, " and "))
+}
+
+// read reads a kind's own settings and rejects those of other kinds.
+func (k Kind) read(in setting.Input, own setting.List, settings func(Kind) setting.List) error {
+	errs := []error{own.Read(in)}
+	for _, s := range union(settings) {
+		if _, ok := own.Find(s.Name); ok || !in.Has(s) {
+			continue
+		}
+		var kinds []string
+		for _, other := range Kinds() {
+			if _, ok := settings(other).Find(s.Name); ok {
+				kinds = append(kinds, other.Name)
+			}
+		}
+		errs = append(errs, fmt.Errorf("%s does not apply to %s, only to %s", in.Spell(s), k.Name, strings.Join(kinds, ", ")))
+	}
+	return errors.Join(errs...)
+}
+
+// WithDefaults returns a copy of t with the defaults applied.
+func WithDefaults(t *clusterpb.Trigger) *clusterpb.Trigger {
+	t = proto.CloneOf(t)
+	k := kindOf(t)
+	// Every kind gets the consumer defaults, because a trigger whose kind was changed may
+	// still have events in its queue.
+	settings := append(k.bind(t), consumerSettings(t)...)
+	if k.normalize != nil {
+		k.normalize(t)
+	}
+	if r := t.GetRetry(); r.GetMaxBackoffMs() == 0 && r.GetMinBackoffMs() > defaultMaxBackoff {
+		r.MaxBackoffMs = r.GetMinBackoffMs()
+	}
+	settings.SetDefaults()
+	return t
+}
+
+// Values returns the settings of a copy of t. The first one names its event source.
+func Values(t *clusterpb.Trigger) setting.List { return kindOf(t).bind(proto.CloneOf(t)) }
+
+// ParseSource builds a source from user input, validates it and applies the defaults.
+func ParseSource(key state.SourceKey, in setting.Input) (*clusterpb.Source, error) {
+	k := Lookup(string(key.Kind))
+	if !k.HasSource() {
+		return nil, fmt.Errorf("unknown kind of source %q: want one of %v", key.Kind, state.SourceKinds())
+	}
+	s := &clusterpb.Source{Kind: k.Name, App: string(key.App), Name: key.Name}
+	if err := errors.Join(state.CheckSourceName(key.Name), k.read(in, k.bindSource(s), Kind.SourceSettings)); err != nil {
+		return nil, err
+	}
+	return SourceWithDefaults(s), nil
+}
+
+// SourceWithDefaults returns a copy of s with the defaults applied.
+func SourceWithDefaults(s *clusterpb.Source) *clusterpb.Source {
+	s = proto.CloneOf(s)
+	Lookup(s.GetKind()).bindSource(s).SetDefaults()
+	return s
+}
+
+// SourceValues returns the settings of a copy of s.
+func SourceValues(s *clusterpb.Source) setting.List {
+	return Lookup(s.GetKind()).bindSource(proto.CloneOf(s))
+}
+
+// CheckAgainst says what of the present state a trigger does not go together with, beyond
+// what the state machine refuses by itself.
+func CheckAgainst(view *state.View, t *clusterpb.Trigger) error {
+	if t.GetRoute() != nil {
+		routes := []route.Route{routeOf(t)}
+		for other := range view.Routes(state.AppName(t.GetApp())) {
+			if other.GetName() != t.GetName() {
+				routes = append(routes, routeOf(other))
+			}
+		}
+		if _, err := route.New(routes, nil); err != nil {
+			return err
+		}
+	}
+	if t.GetFunction() == "" || view.Function(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction())) == nil {
+		return nil // the state machine says so
+	}
+	if _, err := view.Resolve(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0); err != nil {
+		return fmt.Errorf("function %s:%s: %w", t.GetFunction(), t.GetQualifier(), err)
+	}
+	return nil
+}
+
+// Warnings tells what a trigger names and does not exist yet. That is allowed, because
+// things can be made in any order.
+func Warnings(view *state.View, t *clusterpb.Trigger) []string {
+	var all []string
+	app := state.AppName(t.GetApp())
+	for _, at := range []struct {
+		field string
+		to    *clusterpb.Destination
+	}{{"on_success", t.GetOnSuccess()}, {"on_failure", t.GetOnFailure()}} {
+		if !destinationExists(view, app, at.to) {
+			all = append(all, fmt.Sprintf("%s: there is no %s %s yet", at.field, at.to.GetKind(), at.to.GetName()))
+		}
+	}
+	if w := t.GetRoute().GetWebhook(); w != nil {
+		v, err := view.Resolve(app, state.FunctionName(t.GetFunction()), t.GetQualifier(), 0)
+		for _, name := range w.GetSecrets() {
+			if err == nil && v.Config.GetEnv()[name] == "" {
+				all = append(all, fmt.Sprintf("webhook: the function has no variable %s yet: requests are refused", name))
+			}
+		}
+	}
+	return all
+}
+
+// destinationExists reports whether a destination can be sent to. No destination and URLs always
+// can.
+func destinationExists(view *state.View, app state.AppName, to *clusterpb.Destination) bool {
+	switch to.GetKind() {
+	case "", "url":
+		return true
+	case "function":
+		name, _, _ := strings.Cut(to.GetName(), ":")
+		return view.Function(app, state.FunctionName(name)) != nil
+	}
+	return view.Source(state.SourceKey{Kind: state.SourceKind(to.GetKind()), App: app, Name: to.GetName()}) != nil
+}

@@ -1,0 +1,37 @@
+package trigger
+
+import (
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/format"
+	"github.com/covey-dev/covey/internal/setting"
+)
+
+// queueKind needs no subscription: its one trigger consumes the queue itself.
+func queueKind() Kind {
+	return Kind{
+		Name:    "queue",
+		Summary: "messages, each processed by one consumer",
+		Example: "orders",
+		source:  queueSettings,
+		trigger: consumerSettings,
+		lambda: func(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
+			return format.SQS(origin(t), each(t, batch, message))
+		},
+	}
+}
+
+func queueSettings(s *clusterpb.Source) setting.List {
+	return setting.List{
+		{Name: "ordered", Value: &s.Ordered, Help: "deliver messages in order even if they have no key"},
+		{Name: "delay", Value: duration(&s.DelayMs), Max: 7 * setting.Day, Help: "how long to delay the delivery of a new message"},
+		{
+			Name: "visibilityTimeout", Value: duration(&s.VisibilityTimeoutMs), Default: "30s", Max: 12 * setting.Hour,
+			Help: "how long a received message stays hidden from other consumers",
+		},
+		{
+			Name: "maxReceives", Value: &s.MaxReceives, Default: "5", Min: 1, Max: 1000,
+			Help: "number of times a client can receive a message before it is dead-lettered",
+		},
+	}
+}

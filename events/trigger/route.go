@@ -1,0 +1,127 @@
+package trigger
+
+import (
+	"cmp"
+	"errors"
+	"net/http"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/events/route"
+	"github.com/covey-dev/covey/events/webhook"
+	"github.com/covey-dev/covey/internal/setting"
+)
+
+// routeKind has no queue: the API finds the trigger with a Router and calls the function
+// while the client waits.
+func routeKind() Kind {
+	return Kind{
+		Name:      "route",
+		Summary:   "serve HTTP requests with a function",
+		Example:   "GET /orders/{id}",
+		trigger:   routeSettings,
+		normalize: normalizeRoute,
+		validate:  validateRoute,
+	}
+}
+
+func routeSettings(t *clusterpb.Trigger) setting.List {
+	r := cmp.Or(t.GetRoute(), new(clusterpb.Route))
+	t.From = &clusterpb.Trigger_Route{Route: r}
+	r.Webhook = cmp.Or(r.Webhook, new(clusterpb.Webhook))
+	r.Cors = cmp.Or(r.Cors, new(clusterpb.Cors))
+	r.Response = cmp.Or(r.Response, new(clusterpb.StaticResponse))
+	return setting.List{
+		{Name: "route", Value: methodAndPath(r), Help: "requests to serve: [METHOD ]PATH, or $default for all that match no other route"},
+		{Name: "auth", Value: &r.Auth, Default: "private", Choices: []string{"private", "public", "webhook"}, Help: "whether requests need a token, nothing or a signature"},
+		{Name: "webhook", Value: &r.Webhook.Scheme, Choices: []string{"github", "stripe", "hmac"}, Help: "signature scheme of the webhook"},
+		{Name: "webhookSecret", Value: &r.Webhook.Secrets, Help: "environment variables of the function that hold the signing keys"},
+		{Name: "webhookHeader", Value: &r.Webhook.Header, Help: "header that carries an hmac signature"},
+		{Name: "cors", Value: &r.Cors.Origins, Help: "origins that may send cross-origin requests, or * for all"},
+		{Name: "corsMethods", Value: &r.Cors.Methods, Help: "methods allowed in cross-origin requests"},
+		{Name: "corsHeaders", Value: &r.Cors.Headers, Help: "headers allowed in cross-origin requests"},
+		{Name: "corsExpose", Value: &r.Cors.Expose, Help: "response headers that other origins may read"},
+		{Name: "corsCredentials", Value: &r.Cors.Credentials, Help: "allow credentials in cross-origin requests"},
+		{Name: "corsMaxAge", Value: duration(&r.Cors.MaxAgeMs), Min: setting.Second, Max: 365 * setting.Day, Help: "how long browsers may cache a preflight response"},
+		// A trigger in covey.yaml always has a function, so it cannot have a static response.
+		{Name: "responseStatus", Value: &r.Response.Status, Min: 200, Max: 599, NoFile: true, Help: "status of a static response, sent instead of calling a function"},
+		{Name: "responseHeaders", Value: &r.Response.Headers, Max: maxBody, NoFile: true, Help: "headers of the static response"},
+		{Name: "responseBody", Value: &r.Response.Body, Max: maxBody, NoFile: true, Help: "body of the static response"},
+		formatSetting(t),
+	}
+}
+
+func methodAndPath(r *clusterpb.Route) setting.Text {
+	return setting.Text{
+		Get: func() string { return strings.TrimSpace(r.GetMethod() + " " + r.GetPath()) },
+		Set: func(text string) error {
+			r.Method, r.Path = "", text
+			if method, path, ok := strings.Cut(text, " "); ok {
+				r.Method, r.Path = strings.ToUpper(method), strings.TrimSpace(path)
+			}
+			return nil
+		},
+	}
+}
+
+// normalizeRoute removes the messages that stayed empty, because the presence of each one
+// enables a feature.
+func normalizeRoute(t *clusterpb.Trigger) {
+	r := t.GetRoute()
+	if proto.Size(r.Webhook) == 0 {
+		r.Webhook = nil
+	} else {
+		r.Auth = cmp.Or(r.Auth, "webhook")
+	}
+	if proto.Size(r.Cors) == 0 {
+		r.Cors = nil
+	}
+	if proto.Size(r.Response) == 0 {
+		r.Response = nil
+	} else {
+		r.Response.Status = cmp.Or(r.Response.Status, http.StatusOK)
+	}
+}
+
+func validateRoute(t *clusterpb.Trigger) error {
+	r := t.GetRoute()
+	_, pathErr := route.New([]route.Route{routeOf(t)}, corsOf(r))
+	var err error
+	switch w := r.GetWebhook(); {
+	case (r.GetAuth() == "webhook") != (w != nil):
+		err = errors.New(`the webhook settings and auth "webhook" must be used together`)
+	case w != nil && r.GetResponse() != nil:
+		err = errors.New("a webhook cannot have a static response")
+	case w != nil:
+		// The names stand in for the secrets, which may arrive with a later version.
+		_, err = webhook.New(webhook.Config{Scheme: webhook.Scheme(w.GetScheme()), Header: w.GetHeader(), Secrets: w.GetSecrets()})
+	}
+	return errors.Join(pathErr, err)
+}
+
+// routeOf returns a trigger as package route has it. The target is the trigger's name.
+func routeOf(t *clusterpb.Trigger) route.Route {
+	r := t.GetRoute()
+	out := route.Route{Method: r.GetMethod(), Path: r.GetPath(), Target: t.GetName()}
+	if a := r.GetResponse(); a != nil {
+		out.Static = &route.Static{Status: int(a.GetStatus()), Header: http.Header{}, Body: []byte(a.GetBody())}
+		for name, value := range a.GetHeaders() {
+			out.Static.Header.Set(name, value)
+		}
+	}
+	return out
+}
+
+// corsOf returns what other sites may do with a route, or nil.
+func corsOf(r *clusterpb.Route) *route.CORS {
+	c := r.GetCors()
+	if c == nil {
+		return nil
+	}
+	return &route.CORS{
+		Origins: c.GetOrigins(), Methods: c.GetMethods(), Headers: c.GetHeaders(), Expose: c.GetExpose(),
+		Credentials: c.GetCredentials(), MaxAge: millis(c.GetMaxAgeMs()),
+	}
+}

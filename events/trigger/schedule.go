@@ -1,0 +1,72 @@
+package trigger
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/format"
+	"github.com/covey-dev/covey/events/trigger/cron"
+	"github.com/covey-dev/covey/internal/setting"
+)
+
+// scheduleKind has no source: cron.Runner appends each run to the trigger's queue.
+func scheduleKind() Kind {
+	return Kind{
+		Name:    "schedule",
+		Summary: "run a function at fixed times",
+		Example: "rate(5 minutes)",
+		trigger: scheduleSettings,
+		validate: func(t *clusterpb.Trigger) error {
+			_, err := cron.Parse(t.GetSchedule().GetExpression(), t.GetSchedule().GetZone())
+			return err
+		},
+		content: scheduledEvent,
+		lambda: func(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
+			return oneByOne(t, batch, func(t resolved, m *eventspb.Message) ([]byte, error) {
+				body, _ := content(t, m)
+				return body, nil
+			})
+		},
+	}
+}
+
+func scheduleSettings(t *clusterpb.Trigger) setting.List {
+	s := cmp.Or(t.GetSchedule(), new(clusterpb.Schedule))
+	t.From = &clusterpb.Trigger_Schedule{Schedule: s}
+	return append(setting.List{
+		{Name: "schedule", Value: &s.Expression, Help: "when to run: a cron expression, rate(5 minutes) or at(2026-12-24T18:00:00)"},
+		{Name: "zone", Value: &s.Zone, Help: "time zone of the schedule, such as Europe/Berlin (default UTC)"},
+		{Name: "jitter", Value: duration(&s.JitterMs), Max: setting.Day, Help: "maximum random delay added to each run"},
+		{Name: "misfire", Value: &s.Misfire, Default: "once", Choices: []string{"once", "skip", "all"}, Help: "what to do with missed runs"},
+		{Name: "noOverlap", Value: &s.NoOverlap, Help: "skip a run while the previous one is still running"},
+		{Name: "input", Value: &s.Input, Max: maxBody, Validate: checkInput, Help: "JSON text to send instead of a description of the run"},
+		formatSetting(t),
+	}, deliverySettings(t)...)
+}
+
+func checkInput(text string) error {
+	if !json.Valid([]byte(text)) {
+		return errors.New("must be valid JSON")
+	}
+	return nil
+}
+
+// scheduledEvent describes a run as EventBridge does, unless the schedule has its own input.
+func scheduledEvent(t resolved, m *eventspb.Message) []byte {
+	if t.GetSchedule().GetInput() != "" {
+		return nil
+	}
+	at, err := time.Parse(time.RFC3339, m.GetAttributes()[cron.AttrTick])
+	if err != nil {
+		at = time.UnixMilli(m.GetTimeUnixMs())
+	}
+	body, err := format.Scheduled(origin(t), format.Message{ID: m.GetId(), Source: t.GetName(), Time: at})
+	if err != nil {
+		return nil // it holds names and times only, which always encode
+	}
+	return body
+}

@@ -1,0 +1,187 @@
+package trigger
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/events/pattern"
+	"github.com/covey-dev/covey/events/schema"
+	"github.com/covey-dev/covey/internal/setting"
+)
+
+// This file declares the settings that several kinds share.
+
+// defaultAttempts also applies to records that are sent to URLs.
+const defaultAttempts = 3
+
+const defaultMaxBackoff = 2 * setting.Minute
+
+// maxBody bounds a payload that is stored in a trigger.
+const maxBody = 64 << 10
+
+func duration(ms *uint64) *setting.Millis { return (*setting.Millis)(ms) }
+
+func descriptionSetting(text *string) setting.Setting {
+	return setting.Setting{Name: "description", Value: text, Help: "free-form description"}
+}
+
+// retention declares the one setting that all sources with a stream have.
+func retention(byDefault string) func(*clusterpb.Source) setting.List {
+	return func(s *clusterpb.Source) setting.List {
+		return setting.List{{
+			Name: "retention", Value: duration(&s.RetentionMs), Default: byDefault, Min: setting.Second, Max: 365 * setting.Day,
+			Help: "how long events are retained for reading and replay",
+		}}
+	}
+}
+
+// commonSettings apply to every trigger.
+func commonSettings(t *clusterpb.Trigger) setting.List {
+	return setting.List{
+		{Name: "schema", Value: (*setting.JSON)(&t.Schema), Validate: checkSchema, Help: "JSON Schema that each event must satisfy"},
+		{Name: "disabled", Value: &t.Disabled, Help: "create the trigger in the disabled state"},
+		descriptionSetting(&t.Description),
+	}
+}
+
+func formatSetting(t *clusterpb.Trigger) setting.Setting {
+	return setting.Setting{
+		Name: "format", Value: &t.Format, Default: "raw", Choices: []string{"raw", "lambda", "cloudevents"},
+		Help: "event format that the function receives",
+	}
+}
+
+// consumerSettings apply to triggers that consume messages from a source.
+func consumerSettings(t *clusterpb.Trigger) setting.List {
+	return append(setting.List{
+		{Name: "pattern", Value: (*setting.JSON)(&t.Pattern), Validate: checkPattern, Help: "EventBridge pattern that an event must match"},
+		{Name: "batch", Value: &t.Batch, Default: "1", Min: 1, Max: 10_000, Help: "maximum number of events per call"},
+		{Name: "window", Value: duration(&t.WindowMs), Max: 5 * setting.Minute, Help: "how long to wait for a batch to fill"},
+		formatSetting(t),
+	}, deliverySettings(t)...)
+}
+
+// changeSettings apply to triggers whose events are changes to keys.
+func changeSettings(t *clusterpb.Trigger) setting.List {
+	return append(setting.List{
+		{Name: "prefix", Value: &t.Prefix, Help: "match only keys with this prefix"},
+		{Name: "suffix", Value: &t.Suffix, Help: "match only keys with this suffix"},
+		{Name: "changes", Value: &t.Changes, Choices: []string{"created", "removed"}, Help: "match only these types of change"},
+	}, consumerSettings(t)...)
+}
+
+// deliverySettings apply to triggers whose events are queued and retried.
+func deliverySettings(t *clusterpb.Trigger) setting.List {
+	r := cmp.Or(t.Retry, new(clusterpb.Retry))
+	t.Retry = r
+	return setting.List{
+		{Name: "maxConcurrency", Value: &t.MaxConcurrency, Min: 1, Max: 1_000_000, Help: "maximum number of events in progress across the cluster"},
+		{Name: "attempts", Value: &r.Attempts, Default: strconv.Itoa(defaultAttempts), Min: 1, Max: 1000, Help: "number of attempts before an event is dead-lettered"},
+		{Name: "minBackoff", Value: duration(&r.MinBackoffMs), Default: "10s", Max: setting.Day, Help: "minimum delay before a retry"},
+		{Name: "maxBackoff", Value: duration(&r.MaxBackoffMs), Default: setting.Millis(defaultMaxBackoff).String(), Max: setting.Day, Help: "maximum delay before a retry"},
+		{Name: "maxAge", Value: duration(&r.MaxAgeMs), Default: "6h", Max: 365 * setting.Day, Help: "age at which an event is dead-lettered"},
+		{Name: "onSuccess", Value: destinationValue(&t.OnSuccess), Help: "destination for a record of each processed event: KIND/NAME or a URL"},
+		{Name: "onFailure", Value: destinationValue(&t.OnFailure), Help: "destination for a record of each failed event: KIND/NAME or a URL"},
+	}
+}
+
+// checkDelivery checks the rules that involve several shared settings.
+func checkDelivery(t *clusterpb.Trigger) error {
+	if t.GetWindowMs() != 0 && t.GetBatch() < 2 {
+		return errors.New("a window has no effect on single events: set batch to 2 or more")
+	}
+	if r := t.GetRetry(); r.GetMaxBackoffMs() < r.GetMinBackoffMs() {
+		return fmt.Errorf("the maximum backoff (%v) is less than the minimum (%v)", millis(r.GetMaxBackoffMs()), millis(r.GetMinBackoffMs()))
+	}
+	return nil
+}
+
+func checkSchema(text string) error {
+	_, err := schema.Compile([]byte(text))
+	return err
+}
+
+// envelope are the fields that every event has when a pattern is matched against it.
+var envelope = []string{"version", "id", "detail-type", "source", "account", "time", "region", "resources", "detail"}
+
+// checkPattern also refuses a pattern that no event could match because it looks for the
+// content beside "detail", an easy mistake that nothing else would tell of.
+func checkPattern(text string) error {
+	if _, err := pattern.Parse([]byte(text)); err != nil {
+		return err
+	}
+	var fields map[string]json.RawMessage
+	if err := json.Unmarshal([]byte(text), &fields); err != nil {
+		return err
+	}
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		if name != "$or" && !slices.Contains(envelope, name) {
+			return fmt.Errorf(`an event has no field %q: its content is under "detail", as in {"detail": {%q: …}}`, name, name)
+		}
+	}
+	return nil
+}
+
+func startSetting(t *clusterpb.Trigger) setting.Setting {
+	get := func() string {
+		switch t.GetStartUnixMs() {
+		case 0:
+			return "now"
+		case 1:
+			return "all"
+		}
+		return time.UnixMilli(t.GetStartUnixMs()).UTC().Format(time.RFC3339Nano)
+	}
+	set := func(text string) (err error) {
+		t.StartUnixMs, err = ParseStart(text)
+		return err
+	}
+	return setting.Setting{Name: "start", Value: setting.Text{Get: get, Set: set}, Default: "now", Help: "where the subscription starts: now, all or an RFC 3339 time"}
+}
+
+// ParseStart reads where a subscription begins, as clusterpb.Trigger has it.
+func ParseStart(text string) (unixMs int64, err error) {
+	switch text {
+	case "", "now":
+		return 0, nil
+	case "all":
+		return 1, nil
+	}
+	at, err := time.Parse(time.RFC3339, text)
+	if err != nil {
+		return 0, fmt.Errorf("%q is not now, all or a time such as 2026-12-24T18:00:00Z", text)
+	}
+	return max(at.UnixMilli(), 1), nil
+}
+
+func destinationValue(to **clusterpb.Destination) setting.Text {
+	get := func() string {
+		if kind := (*to).GetKind(); kind != "" && kind != "url" {
+			return kind + "/" + (*to).GetName()
+		}
+		return (*to).GetName()
+	}
+	set := func(text string) error {
+		kind, name, _ := strings.Cut(text, "/")
+		if kind == "https:" || kind == "http:" {
+			if u, err := url.Parse(text); err != nil || u.Host == "" || u.User != nil {
+				return errors.New("the URL must have a host and no user name or password")
+			}
+			kind, name = "url", text
+		} else if name == "" || !slices.Contains([]string{"function", "queue", "topic", "bus", "stream"}, kind) {
+			return fmt.Errorf("%q: want function/NAME, queue/NAME, topic/NAME, bus/NAME, stream/NAME or a URL", text)
+		}
+		*to = &clusterpb.Destination{Kind: kind, Name: name}
+		return nil
+	}
+	return setting.Text{Get: get, Set: set}
+}

@@ -1,0 +1,69 @@
+package trigger
+
+import (
+	"strconv"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/format"
+	"github.com/covey-dev/covey/internal/setting"
+)
+
+// tableKind emits an event with the old and new value for each change to an item.
+func tableKind() Kind {
+	return Kind{
+		Name:       "table",
+		Summary:    "key-value items with a change feed",
+		Example:    "users",
+		Subscribes: true,
+		source:     tableSettings,
+		trigger:    changeSettings,
+		content: changeContent(func(t resolved, m *eventspb.Message, c *eventspb.Change) any {
+			return rowDetail(rowOf(t.sourceName(), m, c))
+		}),
+		lambda: func(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
+			return format.DynamoDB(origin(t), each(t, batch, func(t resolved, d *eventspb.Delivery) format.Change {
+				return rowOf(t.sourceName(), d.GetMessage(), changeOf(d.GetMessage()))
+			}))
+		},
+		lambdaID: func(d *eventspb.Delivery) string {
+			return strconv.FormatUint(rowOf("", d.GetMessage(), changeOf(d.GetMessage())).Revision, 10)
+		},
+	}
+}
+
+func tableSettings(s *clusterpb.Source) setting.List {
+	return append(retention("5m")(s),
+		setting.Setting{Name: "itemTTL", Value: duration(&s.TtlMs), Max: 3650 * setting.Day, Help: "lifetime of items that are written without a TTL"})
+}
+
+// rowOf reads the change of a table's item.
+func rowOf(table string, m *eventspb.Message, c *eventspb.Change) format.Change {
+	r := format.Change{
+		ID: m.GetId(), Table: table, Key: c.GetKey(), Time: time.UnixMilli(m.GetTimeUnixMs()), Expired: c.GetExpired(),
+		Revision: max(c.GetNew().GetRevision(), c.GetOld().GetRevision()),
+	}
+	if c.GetOld() != nil {
+		r.Old = append([]byte{}, c.GetOld().GetValue()...)
+	}
+	if c.GetNew() != nil {
+		r.New = append([]byte{}, c.GetNew().GetValue()...)
+	}
+	return r
+}
+
+// rowDetail is a change to a table as patterns and plain functions see it.
+func rowDetail(r format.Change) any {
+	d := map[string]any{"table": r.Table, "key": r.Key, "revision": r.Revision}
+	if r.Old != nil {
+		d["old"] = value(r.Old)
+	}
+	if r.New != nil {
+		d["new"] = value(r.New)
+	}
+	if r.Expired {
+		d["expired"] = true
+	}
+	return d
+}

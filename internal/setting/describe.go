@@ -1,0 +1,128 @@
+package setting
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"strings"
+)
+
+// Schema is a JSON Schema.
+type Schema = map[string]any
+
+// Usage returns the help text, followed by the choices, bounds and default in parentheses.
+func (s Setting) Usage() string {
+	var notes []string
+	if s.Choices != nil {
+		notes = append(notes, strings.Join(s.Choices, ", "))
+	}
+	if s.Default != "" {
+		notes = append(notes, "default "+s.Default)
+	}
+	for i, n := range []uint64{s.Min, s.Max} {
+		bound := map[string]any{"int": n, "duration": Millis(n), "size": Bytes(n)}[s.Type()]
+		if bound != nil && n > 1 {
+			notes = append(notes, fmt.Sprint([]string{"at least ", "at most "}[i], bound))
+		}
+	}
+	if len(notes) == 0 {
+		return s.Help
+	}
+	return s.Help + " (" + strings.Join(notes, "; ") + ")"
+}
+
+// Sentence returns Usage as a sentence, for documentation.
+func (s Setting) Sentence() string { return strings.ToUpper(s.Help[:1]) + s.Usage()[1:] + "." }
+
+// APISchema describes the setting's JSON field.
+func (s Setting) APISchema() Schema {
+	out := Schema{"type": "string"}
+	if s.Choices != nil {
+		out["enum"] = s.Choices
+	}
+	switch s.Type() {
+	case "bool":
+		out["type"] = "boolean"
+	case "int", "duration", "size":
+		out = Schema{"type": "integer", "minimum": s.Min, "maximum": cmp.Or(s.Max, math.MaxUint32)}
+	case "list":
+		out = Schema{"type": "array", "items": out}
+	case "map":
+		out = Schema{"type": "object", "additionalProperties": out}
+	case "json":
+		out["type"] = []string{"object", "boolean"}
+	}
+	out["description"] = s.Sentence()
+	return out
+}
+
+// FileSchema describes the setting's YAML key. YAML has units, and it allows a single
+// string in place of a list.
+func (s Setting) FileSchema() Schema {
+	out := s.APISchema()
+	switch s.Type() {
+	case "string":
+		out["minLength"] = 1
+	case "duration":
+		out = Schema{"type": "string", "pattern": durationSyntax.String(), "not": Schema{"pattern": "^[0.hms]*$"}}
+	case "size":
+		out = Schema{"type": []string{"integer", "string"}, "minimum": 1, "pattern": "^0*[1-9][0-9]{0,9} *([kKmMgG]([iI]?[bB])?|[bB])?$"}
+	case "list":
+		item := out["items"].(Schema)
+		item["minLength"] = 1
+		out = Schema{"oneOf": []Schema{item, {"type": "array", "items": item}}}
+	case "map":
+		out["propertyNames"] = Schema{"minLength": 1}
+		out["additionalProperties"] = Schema{"type": []string{"string", "number", "boolean"}}
+	}
+	out["description"] = s.Sentence()
+	maps.Copy(out, s.Keywords)
+	return out
+}
+
+// Suggest returns the end of an error message about an unknown word: the closest known
+// word, or all of them if none is close.
+func Suggest(word string, known []string) string {
+	plain := func(s string) string { return strings.NewReplacer("_", "", "-", "").Replace(strings.ToLower(s)) }
+	if len(word) > 100 {
+		word = word[:100] // nothing that long is near to anything
+	}
+	best, least := "", 1+len(word)/3
+	for _, k := range known {
+		if d := distance(plain(word), plain(k)); d <= least && (best == "" || d < distance(plain(word), plain(best))) {
+			best = k
+		}
+	}
+	if best != "" {
+		return fmt.Sprintf(", did you mean %q?", best)
+	}
+	return "; choose from " + strings.Join(known, ", ")
+}
+
+// distance counts the letters to insert, delete or change between two words, and
+// neighbours to swap.
+func distance(a, b string) int {
+	rows := make([][]int, len(a)+1)
+	for i := range rows {
+		rows[i] = make([]int, len(b)+1)
+		rows[i][0] = i
+	}
+	for j := range rows[0] {
+		rows[0][j] = j
+	}
+	for i := 1; i <= len(a); i++ {
+		for j := 1; j <= len(b); j++ {
+			change := rows[i-1][j-1]
+			if a[i-1] != b[j-1] {
+				change++
+			}
+			least := min(change, rows[i-1][j]+1, rows[i][j-1]+1)
+			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
+				least = min(least, rows[i-2][j-2]+1)
+			}
+			rows[i][j] = least
+		}
+	}
+	return rows[len(a)][len(b)]
+}

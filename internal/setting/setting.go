@@ -1,0 +1,293 @@
+// Package setting declares user-facing settings. One declaration gives a setting its
+// YAML key, flag, JSON field, default, validation, schema and help text.
+//
+// A Setting points to the variable that holds its value. The zero value means "not set".
+package setting
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Limits that apply to every setting of a type. Every node keeps settings in memory.
+const (
+	maxText     = 1024
+	maxDocument = 64 << 10
+	maxItems    = 64
+)
+
+// Setting declares one setting and binds it to a variable.
+type Setting struct {
+	// Name is the YAML key, in camel case. The other spellings derive from it.
+	Name string
+	// Help is a lower-case phrase without a full stop.
+	Help string
+	// Value is a *string, *bool, *uint32, *[]string, *map[string]string, *Millis, *Bytes,
+	// *JSON or Text. Use **uint32 when 0 differs from "not set".
+	Value any
+	// Default is written as on the command line.
+	Default string
+	// Min and Max bound a number in its own unit. For text, Max is the length in bytes.
+	// For a map, it is the total length of names and values.
+	Min, Max uint64
+	// Choices lists the allowed values of a string or of a list's items.
+	Choices []string
+	// Validate is an extra check of a string, a JSON document or each name in a map.
+	Validate func(string) error
+	// Keywords are added to the JSON Schema. They describe what Validate accepts.
+	Keywords Schema
+	// NoFlag and NoFile keep a setting off the command line or out of covey.yaml.
+	NoFlag, NoFile bool
+}
+
+// Millis is a duration in milliseconds. Users write it with a unit, except in JSON.
+type Millis uint64
+
+// Units for the bounds of a Millis setting.
+const (
+	Second = 1000
+	Minute = 60 * Second
+	Hour   = 60 * Minute
+	Day    = 24 * Hour
+)
+
+// String omits units that are zero: 24h, not 24h0m0s.
+func (m Millis) String() string {
+	text := (time.Duration(m) * time.Millisecond).String()
+	for _, end := range []string{"m0s", "h0m"} {
+		if strings.HasSuffix(text, end) {
+			text = text[:len(text)-2]
+		}
+	}
+	return text
+}
+
+// Bytes is a size. Users may write it with a unit, except in JSON.
+type Bytes uint64
+
+// String uses the largest unit that represents b exactly.
+func (b Bytes) String() string {
+	unit := ""
+	for _, next := range []string{"KiB", "MiB", "GiB"} {
+		if b > 0 && b%1024 == 0 {
+			b, unit = b/1024, next
+		}
+	}
+	return strconv.FormatUint(uint64(b), 10) + unit
+}
+
+// JSON is a JSON document, stored without white space.
+type JSON string
+
+// Text is a value that users write as a string but that is stored in another form.
+type Text struct {
+	Get func() string
+	Set func(string) error
+}
+
+var wordBoundary = regexp.MustCompile(`([a-z])([A-Z])`)
+
+// Flag returns the name of the command-line flag, such as min-backoff.
+func (s Setting) Flag() string {
+	return strings.ToLower(wordBoundary.ReplaceAllString(s.Name, "$1-$2"))
+}
+
+// Field returns the name of the JSON field, such as min_backoff_ms.
+func (s Setting) Field() string {
+	name := strings.ReplaceAll(s.Flag(), "-", "_")
+	switch s.Value.(type) {
+	case *Millis:
+		return name + "_ms"
+	case *Bytes:
+		return name + "_bytes"
+	}
+	return name
+}
+
+// Type names the type of the value for help texts.
+func (s Setting) Type() string {
+	switch s.Value.(type) {
+	case *bool:
+		return "bool"
+	case *uint32, **uint32:
+		return "int"
+	case *Millis:
+		return "duration"
+	case *Bytes:
+		return "size"
+	case *[]string:
+		return "list"
+	case *map[string]string:
+		return "map"
+	case *JSON:
+		return "json"
+	}
+	return "string"
+}
+
+// Get returns the current value.
+func (s Setting) Get() any {
+	if t, ok := s.Value.(Text); ok {
+		return t.Get()
+	}
+	return reflect.ValueOf(s.Value).Elem().Interface()
+}
+
+// IsSet reports whether the value differs from its type's zero value.
+func (s Setting) IsSet() bool { return !reflect.ValueOf(s.Get()).IsZero() }
+
+// Set parses text as it is written on the command line. It adds to lists and maps.
+func (s Setting) Set(text string) (err error) {
+	switch v := s.Value.(type) {
+	case Text:
+		err = v.Set(text)
+	case *string:
+		*v = text
+	case *bool:
+		if *v, err = strconv.ParseBool(text); err != nil {
+			return errors.New("must be true or false")
+		}
+	case *uint32:
+		*v, err = parseCount(text)
+	case **uint32:
+		*v = new(uint32)
+		**v, err = parseCount(text)
+	case *Millis:
+		*v, err = parseMillis(text)
+	case *Bytes:
+		*v, err = ParseBytes(text)
+	case *[]string:
+		*v = append(*v, strings.Split(text, ",")...)
+	case *map[string]string:
+		name, value, ok := strings.Cut(text, "=")
+		if !ok || name == "" {
+			return errors.New("must be NAME=VALUE") // The text may be a secret.
+		}
+		if *v == nil {
+			*v = map[string]string{}
+		}
+		(*v)[name] = value
+	case *JSON:
+		var compact bytes.Buffer
+		if err := json.Compact(&compact, []byte(text)); err != nil {
+			return fmt.Errorf("invalid JSON: %w", err)
+		}
+		*v = JSON(compact.String())
+	}
+	return err
+}
+
+func parseCount(text string) (uint32, error) {
+	n, err := strconv.ParseUint(text, 10, 32)
+	if err != nil {
+		return 0, errors.New("must be a non-negative integer")
+	}
+	return uint32(n), nil
+}
+
+// durationSyntax is the subset of Go's syntax that the JSON Schema also describes.
+var durationSyntax = regexp.MustCompile(`^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$`)
+
+func parseMillis(text string) (Millis, error) {
+	if text == "0" {
+		return 0, nil
+	}
+	if durationSyntax.MatchString(text + "h") {
+		return 0, fmt.Errorf("%s has no unit: write %[1]ss for seconds, or use ms, m or h", text)
+	}
+	d, err := time.ParseDuration(text)
+	if err != nil || !durationSyntax.MatchString(text) {
+		return 0, fmt.Errorf("%q is not a duration such as 30s, 1m30s or 500ms", text)
+	}
+	if d%time.Millisecond != 0 {
+		return 0, fmt.Errorf("%q is not a whole number of milliseconds", text)
+	}
+	return Millis(d.Milliseconds()), nil
+}
+
+// ParseBytes parses "256MiB", "256M", "1GiB" or a number of bytes. Units are powers of
+// 1024, with or without the "i".
+func ParseBytes(text string) (Bytes, error) {
+	digits := strings.TrimRight(text, "KMGTiBbkmgt ")
+	n, err := strconv.ParseUint(digits, 10, 63)
+	shift, ok := map[string]int{
+		"": 0, "b": 0, "k": 10, "kb": 10, "kib": 10, "m": 20, "mb": 20, "mib": 20, "g": 30, "gb": 30, "gib": 30,
+	}[strings.ToLower(strings.TrimSpace(text[len(digits):]))]
+	if err != nil || !ok || n > (1<<62)>>shift {
+		return 0, fmt.Errorf("%q is not a size such as 256MiB", text)
+	}
+	return Bytes(n << shift), nil
+}
+
+// Check validates the current value. A setting that is not set is valid.
+func (s Setting) Check() error {
+	if !s.IsSet() {
+		return nil
+	}
+	switch v := s.Get().(type) {
+	case uint32:
+		return checkRange(s, v)
+	case *uint32:
+		return checkRange(s, *v)
+	case Millis:
+		return checkRange(s, v)
+	case Bytes:
+		return checkRange(s, v)
+	case string:
+		return s.checkTexts(maxText, v)
+	case JSON:
+		return s.checkTexts(maxDocument, string(v))
+	case []string:
+		if len(v) > maxItems {
+			return fmt.Errorf("has %d items; the limit is %d", len(v), maxItems)
+		}
+		return s.checkTexts(maxText, v...)
+	case map[string]string:
+		var total uint64
+		for name, value := range v {
+			total += uint64(len(name) + len(value))
+		}
+		if s.Max > 0 && total > s.Max {
+			return fmt.Errorf("has %d bytes; the limit is %d", total, s.Max)
+		}
+		return s.checkTexts(maxText, slices.Sorted(maps.Keys(v))...)
+	}
+	return nil
+}
+
+func checkRange[T ~uint32 | ~uint64](s Setting, n T) error {
+	switch {
+	case uint64(n) < s.Min:
+		return fmt.Errorf("must be at least %v", T(s.Min))
+	case s.Max > 0 && uint64(n) > s.Max:
+		return fmt.Errorf("must be at most %v", T(s.Max))
+	}
+	return nil
+}
+
+func (s Setting) checkTexts(limit uint64, texts ...string) error {
+	limit = cmp.Or(s.Max, limit)
+	for _, text := range texts {
+		switch {
+		case uint64(len(text)) > limit:
+			return fmt.Errorf("has %d bytes; the limit is %d", len(text), limit)
+		case s.Choices != nil && !slices.Contains(s.Choices, text):
+			return fmt.Errorf("unknown value %q%s", text, Suggest(text, s.Choices))
+		case s.Validate != nil:
+			if err := s.Validate(text); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

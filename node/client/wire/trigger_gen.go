@@ -1,0 +1,120 @@
+// Code generated from the settings in events/trigger by make generate. DO NOT EDIT.
+
+package wire
+
+import "encoding/json"
+
+// TriggerSpec holds the settings of a trigger. It must name exactly one event source.
+// A zero field selects the default.
+type TriggerSpec struct {
+	// Function to call: NAME[:QUALIFIER].
+	Function string `json:"function,omitempty"`
+	// Name of the queue that supplies the events.
+	Queue string `json:"queue,omitempty"`
+	// EventBridge pattern that an event must match.
+	Pattern json.RawMessage `json:"pattern,omitempty"`
+	// Maximum number of events per call (default 1; at most 10000).
+	Batch uint32 `json:"batch,omitempty"`
+	// How long to wait for a batch to fill (at most 5m).
+	WindowMS uint64 `json:"window_ms,omitempty"`
+	// Event format that the function receives (raw, lambda, cloudevents; default raw).
+	Format string `json:"format,omitempty"`
+	// Maximum number of events in progress across the cluster (at most 1000000).
+	MaxConcurrency uint32 `json:"max_concurrency,omitempty"`
+	// Number of attempts before an event is dead-lettered (default 3; at most 1000).
+	Attempts uint32 `json:"attempts,omitempty"`
+	// Minimum delay before a retry (default 10s; at most 24h).
+	MinBackoffMS uint64 `json:"min_backoff_ms,omitempty"`
+	// Maximum delay before a retry (default 2m; at most 24h).
+	MaxBackoffMS uint64 `json:"max_backoff_ms,omitempty"`
+	// Age at which an event is dead-lettered (default 6h; at most 8760h).
+	MaxAgeMS uint64 `json:"max_age_ms,omitempty"`
+	// Destination for a record of each processed event: KIND/NAME or a URL.
+	OnSuccess string `json:"on_success,omitempty"`
+	// Destination for a record of each failed event: KIND/NAME or a URL.
+	OnFailure string `json:"on_failure,omitempty"`
+	// JSON Schema that each event must satisfy.
+	Schema json.RawMessage `json:"schema,omitempty"`
+	// Create the trigger in the disabled state.
+	Disabled bool `json:"disabled,omitempty"`
+	// Free-form description.
+	Description string `json:"description,omitempty"`
+	// Name of the topic that supplies the events.
+	Topic string `json:"topic,omitempty"`
+	// Where the subscription starts: now, all or an RFC 3339 time (default now).
+	Start string `json:"start,omitempty"`
+	// Name of the bus that supplies the events.
+	Bus string `json:"bus,omitempty"`
+	// Name of the stream that supplies the events.
+	Stream string `json:"stream,omitempty"`
+	// Name of the bucket that supplies the events.
+	Bucket string `json:"bucket,omitempty"`
+	// Match only keys with this prefix.
+	Prefix string `json:"prefix,omitempty"`
+	// Match only keys with this suffix.
+	Suffix string `json:"suffix,omitempty"`
+	// Match only these types of change (created, removed).
+	Changes []string `json:"changes,omitempty"`
+	// Name of the table that supplies the events.
+	Table string `json:"table,omitempty"`
+	// When to run: a cron expression, rate(5 minutes) or at(2026-12-24T18:00:00).
+	Schedule string `json:"schedule,omitempty"`
+	// Time zone of the schedule, such as Europe/Berlin (default UTC).
+	Zone string `json:"zone,omitempty"`
+	// Maximum random delay added to each run (at most 24h).
+	JitterMS uint64 `json:"jitter_ms,omitempty"`
+	// What to do with missed runs (once, skip, all; default once).
+	Misfire string `json:"misfire,omitempty"`
+	// Skip a run while the previous one is still running.
+	NoOverlap bool `json:"no_overlap,omitempty"`
+	// JSON text to send instead of a description of the run.
+	Input string `json:"input,omitempty"`
+	// Requests to serve: [METHOD ]PATH, or $default for all that match no other route.
+	Route string `json:"route,omitempty"`
+	// Whether requests need a token, nothing or a signature (private, public, webhook; default private).
+	Auth string `json:"auth,omitempty"`
+	// Signature scheme of the webhook (github, stripe, hmac).
+	Webhook string `json:"webhook,omitempty"`
+	// Environment variables of the function that hold the signing keys.
+	WebhookSecret []string `json:"webhook_secret,omitempty"`
+	// Header that carries an hmac signature.
+	WebhookHeader string `json:"webhook_header,omitempty"`
+	// Origins that may send cross-origin requests, or * for all.
+	CORS []string `json:"cors,omitempty"`
+	// Methods allowed in cross-origin requests.
+	CORSMethods []string `json:"cors_methods,omitempty"`
+	// Headers allowed in cross-origin requests.
+	CORSHeaders []string `json:"cors_headers,omitempty"`
+	// Response headers that other origins may read.
+	CORSExpose []string `json:"cors_expose,omitempty"`
+	// Allow credentials in cross-origin requests.
+	CORSCredentials bool `json:"cors_credentials,omitempty"`
+	// How long browsers may cache a preflight response (at least 1s; at most 8760h).
+	CORSMaxAgeMS uint64 `json:"cors_max_age_ms,omitempty"`
+	// Status of a static response, sent instead of calling a function (at least 200; at most 599).
+	ResponseStatus uint32 `json:"response_status,omitempty"`
+	// Headers of the static response.
+	ResponseHeaders map[string]string `json:"response_headers,omitempty"`
+	// Body of the static response.
+	ResponseBody string `json:"response_body,omitempty"`
+	// Use the function's queue of asynchronous calls.
+	Async bool `json:"async,omitempty"`
+}
+
+// SourceSpec holds the settings of a source. A zero field selects the default.
+type SourceSpec struct {
+	// Deliver messages in order even if they have no key.
+	Ordered bool `json:"ordered,omitempty"`
+	// How long to delay the delivery of a new message (at most 168h).
+	DelayMS uint64 `json:"delay_ms,omitempty"`
+	// How long a received message stays hidden from other consumers (default 30s; at most 12h).
+	VisibilityTimeoutMS uint64 `json:"visibility_timeout_ms,omitempty"`
+	// Number of times a client can receive a message before it is dead-lettered (default 5; at most 1000).
+	MaxReceives uint32 `json:"max_receives,omitempty"`
+	// Free-form description.
+	Description string `json:"description,omitempty"`
+	// How long events are retained for reading and replay (at least 1s; at most 8760h).
+	RetentionMS uint64 `json:"retention_ms,omitempty"`
+	// Lifetime of items that are written without a TTL (at most 87600h).
+	ItemTTLMS uint64 `json:"item_ttl_ms,omitempty"`
+}
