@@ -1,10 +1,9 @@
-// Package webhook checks that a request comes from who shares a secret with us:
-// the HMAC-SHA256 signatures of GitHub, of Stripe, and of the many who sign the
-// body in a header of their own.
+// Package webhook verifies the HMAC-SHA256 signatures of webhooks from GitHub, from
+// Stripe, and from any sender that signs the body in a custom header.
 //
-// A valid signature does not say that a request is new. Stripe's carries a time,
-// which bounds how late it can be sent again; the others have to be told apart by
-// an id, such as X-GitHub-Delivery.
+// A valid signature does not rule out a replay. Stripe's includes a timestamp, which
+// limits the replay window. For other senders, deduplicate by an id such as
+// X-GitHub-Delivery.
 package webhook
 
 import (
@@ -27,31 +26,32 @@ type Scheme string
 const (
 	GitHub Scheme = "github" // X-Hub-Signature-256: sha256=HEX
 	Stripe Scheme = "stripe" // Stripe-Signature: t=SECONDS,v1=HEX
-	HMAC   Scheme = "hmac"   // Config.Header: HEX or base64, also behind sha256=
+	HMAC   Scheme = "hmac"   // Config.Header: HEX or base64, optionally prefixed with sha256=
 )
 
-// Why a request was refused. None of them tells more than the sender knows.
+// Reasons for rejecting a request. They reveal nothing that the sender does not already
+// know.
 var (
 	ErrUnsigned  = errors.New("the request is not signed")
 	ErrMalformed = errors.New("the signature cannot be read")
 	ErrExpired   = errors.New("the signature's time is too far from now")
-	ErrMismatch  = errors.New("the signature does not fit the body and any of the secrets")
+	ErrMismatch  = errors.New("the signature does not match the body under any configured secret")
 )
 
 // Config says what to expect from a sender.
 type Config struct {
 	Scheme Scheme
-	// Header is where the signature is, for HMAC only.
+	// Header names the header that holds the signature. Only the HMAC scheme uses it.
 	Header string
-	// Secrets are those that may have signed: while a secret is being changed, the
-	// old one and the new one.
+	// Secrets lists the accepted signing keys. During a rotation it holds both the old
+	// and the new key.
 	Secrets []string
-	// Tolerance is how far Stripe's time may be from ours, either way; 5 minutes if
-	// zero. Too high, and who has seen a request can send it again for longer.
+	// Tolerance is how far Stripe's timestamp may differ from the local clock. Zero
+	// means 5 minutes. A higher value widens the replay window.
 	Tolerance time.Duration
 }
 
-// Verifier checks requests of one sender. It is safe for concurrent use.
+// Verifier checks the requests of one sender. It is safe for concurrent use.
 type Verifier struct {
 	scheme    Scheme
 	header    string
@@ -59,7 +59,7 @@ type Verifier struct {
 	tolerance time.Duration
 }
 
-// New returns a verifier, or everything that is wrong with the config.
+// New returns a verifier, or an error that lists every problem with c.
 func New(c Config) (*Verifier, error) {
 	v := &Verifier{scheme: c.Scheme, header: c.Header, tolerance: c.Tolerance}
 	var errs []error
@@ -70,23 +70,23 @@ func New(c Config) (*Verifier, error) {
 		v.header = "Stripe-Signature"
 	case HMAC:
 		if c.Header == "" {
-			errs = append(errs, errors.New("header: say which one has the signature"))
+			errs = append(errs, errors.New("header: name the header that holds the signature"))
 		}
 	default:
 		errs = append(errs, fmt.Errorf("scheme %q: use github, stripe or hmac", c.Scheme))
 	}
 	if c.Tolerance < 0 {
-		errs = append(errs, errors.New("tolerance: is below zero"))
+		errs = append(errs, errors.New("tolerance: must not be negative"))
 	}
 	if v.tolerance == 0 {
 		v.tolerance = 5 * time.Minute
 	}
 	if len(c.Secrets) == 0 {
-		errs = append(errs, errors.New("secrets: there is none, so anybody could sign"))
+		errs = append(errs, errors.New("secrets: at least one is required"))
 	}
 	for i, s := range c.Secrets {
 		if s == "" {
-			errs = append(errs, fmt.Errorf("secrets: number %d is empty, so anybody could sign", i+1))
+			errs = append(errs, fmt.Errorf("secrets: number %d is empty", i+1))
 		}
 		v.secrets = append(v.secrets, []byte(s))
 	}
@@ -96,15 +96,15 @@ func New(c Config) (*Verifier, error) {
 	return v, nil
 }
 
-// Verify checks the signature of a request's whole body, exactly as it came. The
-// error is, or wraps, one of this package's.
+// Verify checks the signature over the raw request body. Its error matches one of this
+// package's sentinels.
 func (v *Verifier) Verify(header http.Header, body []byte, now time.Time) error {
 	values := header.Values(v.header)
 	switch {
 	case len(values) == 0 || values[0] == "":
 		return fmt.Errorf("%w: header %s is missing", ErrUnsigned, v.header)
 	case len(values) > 1:
-		return fmt.Errorf("%w: header %s is there %d times", ErrMalformed, v.header, len(values))
+		return fmt.Errorf("%w: header %s appears %d times", ErrMalformed, v.header, len(values))
 	case v.scheme == Stripe:
 		return v.verifyStripe(values[0], body, now)
 	}
@@ -119,8 +119,8 @@ func (v *Verifier) Verify(header http.Header, body []byte, now time.Time) error 
 	return v.compare([][]byte{sum}, body)
 }
 
-// maxSignatures is how many signatures of one request are looked at. Stripe sends
-// one for each secret of its own.
+// maxSignatures limits how many signatures of a request are checked. Stripe sends one
+// per active secret.
 const maxSignatures = 8
 
 func (v *Verifier) verifyStripe(value string, body []byte, now time.Time) error {
@@ -144,15 +144,15 @@ func (v *Verifier) verifyStripe(value string, body []byte, now time.Time) error 
 	if err := v.compare(sums, []byte(stamp+"."), body); err != nil {
 		return err
 	}
-	// Only now is the time the sender's.
+	// The timestamp can be trusted only after the signature has matched.
 	if d := now.Sub(time.Unix(seconds, 0)); d > v.tolerance || d < -v.tolerance {
 		return fmt.Errorf("%w: by more than %v", ErrExpired, v.tolerance)
 	}
 	return nil
 }
 
-// compare takes as long whether a signature fits or not, and whichever secret it
-// fits.
+// compare takes the same time whether or not a signature matches, and whichever secret
+// it matches.
 func (v *Verifier) compare(sums [][]byte, signed ...[]byte) error {
 	match := false
 	for _, secret := range v.secrets {

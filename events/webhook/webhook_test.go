@@ -43,7 +43,7 @@ func ExampleVerifier_Verify() {
 	fmt.Println(v.Verify(header, []byte("Hello, World"), time.Now()))
 	// Output:
 	// <nil>
-	// the signature does not fit the body and any of the secrets
+	// the signature does not match the body under any configured secret
 }
 
 func TestEachSchemeAcceptsItsSendersAndNobodyElse(t *testing.T) {
@@ -95,12 +95,12 @@ func TestEachSchemeAcceptsItsSendersAndNobodyElse(t *testing.T) {
 func TestNewRefusesWhatAnybodyCouldSign(t *testing.T) {
 	t.Parallel()
 	_, err := webhook.New(webhook.Config{Scheme: "sha1", Secrets: []string{"a", ""}, Tolerance: -1})
-	for _, want := range []string{"use github, stripe or hmac", "number 2 is empty", "below zero"} {
+	for _, want := range []string{"use github, stripe or hmac", "number 2 is empty", "must not be negative"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q in it", err, want)
 		}
 	}
-	if _, err := webhook.New(webhook.Config{Scheme: webhook.HMAC}); err == nil || !strings.Contains(err.Error(), "header") || !strings.Contains(err.Error(), "there is none") {
+	if _, err := webhook.New(webhook.Config{Scheme: webhook.HMAC}); err == nil || !strings.Contains(err.Error(), "header") || !strings.Contains(err.Error(), "at least one") {
 		t.Errorf("got %v", err)
 	}
 }
