@@ -14,25 +14,25 @@ import (
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // instantLauncher starts instances that answer at once, so that a benchmark sees
 // the executor alone.
-type instantLauncher struct{ reply plugins.Reply }
+type instantLauncher struct{}
 
 func (l *instantLauncher) compile(context.Context, *Spec) error { return nil }
 
 func (l *instantLauncher) launch(context.Context, *instance) (*launched, error) {
-	p := &instantInstance{reply: &l.reply, gone: make(chan struct{})}
+	p := &instantInstance{gone: make(chan struct{})}
 	return &launched{process: p, plane: p}, nil
 }
 
 func (l *instantLauncher) limitsMemory() bool { return true }
 
 type instantInstance struct {
-	reply *plugins.Reply
-	gone  chan struct{}
-	once  sync.Once
+	gone chan struct{}
+	once sync.Once
 }
 
 func (p *instantInstance) Ready(context.Context) error { return nil }
@@ -48,8 +48,8 @@ func (p *instantInstance) Memory() (int64, error)      { return 0, nil }
 func (p *instantInstance) Peak() int64                 { return 0 }
 func (p *instantInstance) CPUTime() time.Duration      { return 0 }
 
-func (p *instantInstance) Invoke(context.Context, *plugins.Call) (*plugins.Reply, error) {
-	return p.reply, nil
+func (p *instantInstance) Invoke(context.Context, *plugins.Call) (*plugins.Result, error) {
+	return new(plugins.Result), nil
 }
 
 // BenchmarkWarmInvoke measures a call of a warm version: what the executor adds
@@ -93,7 +93,7 @@ func running(b *testing.B, e *Executor) *Executor {
 func benchmarkCallers(b *testing.B, e *Executor, spec *Spec, size int) {
 	for _, callers := range []int{1, 16, 64} {
 		b.Run(fmt.Sprintf("callers=%d", callers), func(b *testing.B) {
-			req := &Request{ID: "01JBENCH0000000000000000", Body: make([]byte, size)}
+			req := &plugins.Call{Invoke: frame.Invoke{RequestID: "01JBENCH0000000000000000"}, Body: make([]byte, size)}
 			call := func() {
 				resp, err := e.Invoke(context.Background(), spec, req)
 				if err != nil {

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/plugins"
-	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // cancelGrace is how long a function may go on with a call whose caller is gone
@@ -66,7 +65,7 @@ const reasonTimeout = "call exceeded its time limit"
 
 // run hands the call to the slot's instance and waits for the answer. It gives
 // the slot back in the end, which for a stream is when its reader is done.
-func (s *slot) run(ctx context.Context, g grant, req *Request) (*Response, error) {
+func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Result, error) {
 	in, began := s.in, time.Now()
 	if err := ctx.Err(); err != nil {
 		in.p.release(s, began, 0)
@@ -85,15 +84,18 @@ func (s *slot) run(ctx context.Context, g grant, req *Request) (*Response, error
 	}
 	// Armed before the call leaves, so that there is no moment without a limit.
 	s.fill(req, remaining)
-	in.log.begin(&req.ID)
+	in.log.begin(&req.RequestID)
 	s.arm(remaining, reasonTimeout)
-	reply, err := in.plane.Invoke(ctx, &s.call)
+	resp, err := in.plane.Invoke(ctx, &s.call)
 	took := time.Since(began)
 
-	resp := &Response{Instance: in.id, Cold: g.cold, reply: reply}
-	resp.Steps = in.steps(g, took)
-	resp.Usage = Usage{
-		Key: in.p.key, RequestID: req.ID, Cold: g.cold, Billed: ceilMillisecond(took),
+	if err != nil {
+		resp = new(plugins.Result) // a failed call has a cost too
+	}
+	resp.Instance, resp.Cold = in.id, g.cold
+	in.addSteps(resp, g, took)
+	resp.Usage = plugins.Usage{
+		App: in.p.key.App, Function: in.p.key.Function, Cold: g.cold, Billed: ceilMillisecond(took),
 		MemoryLimit: in.spec.Memory, BytesIn: int64(len(req.Body)),
 	}
 	if g.first {
@@ -101,13 +103,12 @@ func (s *slot) run(ctx context.Context, g grant, req *Request) (*Response, error
 	}
 	if err != nil {
 		err = s.fail(ctx, err, took)
-		return s.failed(resp, err)
+		return s.failed(resp, took, err)
 	}
-	resp.ContentType, resp.Status, resp.Attributes = reply.ContentType, int(reply.Status), reply.Attributes
-	resp.use(in, g, reply.Stats, took)
+	in.observe(resp, g, took)
 	s.cpu = resp.Usage.CPU
-	if reply.Stream != nil {
-		resp.Stream = &stream{s: s, inner: reply.Stream, ctx: ctx, began: began, usage: resp.Usage}
+	if resp.Stream != nil {
+		resp.Stream = &stream{s: s, inner: resp.Stream, ctx: ctx, began: began, usage: resp.Usage}
 		return resp, nil
 	}
 	if !s.disarm() {
@@ -116,70 +117,68 @@ func (s *slot) run(ctx context.Context, g grant, req *Request) (*Response, error
 		resp.Release()
 		<-in.dead
 		in.p.release(s, time.Now(), 0)
-		return s.failed(resp, ErrTimeout)
+		return s.failed(resp, took, ErrTimeout)
 	}
 	in.p.release(s, began.Add(took), max(took, 1))
-	resp.Body, resp.Usage.BytesOut = reply.Body, int64(len(reply.Body))
+	resp.Usage.BytesOut = int64(len(resp.Body))
 	in.p.e.count(in.p, &resp.Usage, took, nil)
 	return resp, nil
 }
 
-// fill writes the call's head. The struct is the slot's: the data plane does not
-// keep it after Invoke.
-func (s *slot) fill(req *Request, remaining time.Duration) {
-	key := s.in.p.key
-	s.call = plugins.Call{
-		Invoke: frame.Invoke{
-			RequestID: req.ID, Attempt: max(req.Attempt, 1), Remaining: remaining,
-			App: key.App, Function: key.Function, Version: key.Version, Node: s.in.p.e.cfg.Node,
-			ContentType: req.ContentType, Trace: req.Trace, Depth: req.Depth, Attributes: req.Attributes,
-		},
-		Body: req.Body,
-	}
+// fill copies the call into the slot and adds what only the executor knows. The data plane
+// does not keep the copy after Invoke.
+func (s *slot) fill(call *plugins.Call, remaining time.Duration) {
+	key, c := s.in.p.key, &s.call
+	*c = *call
+	c.App, c.Function, c.Version, c.Node = key.App, key.Function, key.Version, s.in.p.e.cfg.Node
+	c.Attempt, c.Remaining = max(call.Attempt, 1), remaining
 }
 
-// steps splits the time before the answer.
-func (in *instance) steps(g grant, took time.Duration) Steps {
-	st := Steps{Queue: g.waited, Run: took}
-	if !g.cold {
-		return st
-	}
-	// The wait may be longer than the start, when that was decided late or had to wait
-	// for its turn, or shorter, when it was decided for somebody else.
+// addSteps breaks down the time until the result arrived.
+func (in *instance) addSteps(r *plugins.Result, g grant, took time.Duration) {
+	// A call may wait longer than the start took, if the start was delayed, or less, if the
+	// instance was started for another call. Each step counts only as far as the call waited.
+	queued := g.waited
 	part := func(d time.Duration) time.Duration {
-		d = min(max(d, 0), st.Queue)
-		st.Queue -= d
+		d = min(max(d, 0), queued)
+		queued -= d
 		return d
 	}
-	st.Handshake = part(in.readyAt.Sub(in.began) - in.fetch - in.spawn)
-	st.Spawn = part(in.spawn)
-	st.Fetch = part(in.fetch)
-	return st
+	var ready, spawn, fetch time.Duration
+	if g.cold {
+		ready, spawn, fetch = part(in.readyAt.Sub(in.began)-in.fetch-in.spawn), part(in.spawn), part(in.fetch)
+	}
+	if queued > 0 {
+		r.AddStep(plugins.StepQueue, queued)
+	}
+	if g.cold {
+		initTime := min(max(r.Stats.Init, 0), ready)
+		r.AddStep(plugins.StepFetch, fetch)
+		r.AddStep(plugins.StepSpawn, spawn)
+		r.AddStep(plugins.StepHandshake, ready-initTime)
+		r.AddStep(plugins.StepInit, initTime)
+	}
+	r.AddStep(plugins.StepRun, took)
 }
 
-// use adds what the instance says about itself.
-func (r *Response) use(in *instance, g grant, stats plugins.Stats, took time.Duration) {
-	in.observePeak(int64(min(stats.PeakMemory, 1<<62)))
+// observe records what the instance measured itself.
+func (in *instance) observe(r *plugins.Result, g grant, took time.Duration) {
+	in.observePeak(int64(min(r.Stats.PeakMemory, 1<<62)))
 	r.Usage.MemoryPeak = in.peak.Load()
-	r.Usage.CPU = min(max(stats.CPU, 0), took*time.Duration(runtime.NumCPU()))
-	if r.Cold && stats.Init > 0 {
-		r.Steps.Init = min(stats.Init, r.Steps.Handshake)
-		r.Steps.Handshake -= r.Steps.Init
-	}
+	r.Usage.CPU = min(max(r.Stats.CPU, 0), took*time.Duration(runtime.NumCPU()))
 	if g.first {
-		in.p.e.m.started(in.spec.Runtime, &r.Steps)
+		in.p.e.m.started(in.spec.Runtime, r.Steps)
 	}
 }
 
 // failed finishes the response of a call that went wrong.
-func (s *slot) failed(resp *Response, err error) (*Response, error) {
-	resp.Body, resp.Stream, resp.reply = nil, nil, nil
+func (s *slot) failed(resp *plugins.Result, took time.Duration, err error) (*plugins.Result, error) {
 	if errors.Is(err, plugins.ErrNotStarted) {
 		return nil, err
 	}
 	resp.Usage.Failed = true
 	resp.Usage.MemoryPeak = s.in.peak.Load()
-	s.in.p.e.count(s.in.p, &resp.Usage, resp.Steps.Run, err)
+	s.in.p.e.count(s.in.p, &resp.Usage, took, err)
 	return resp, err
 }
 

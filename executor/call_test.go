@@ -14,7 +14,7 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-type handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Reply, error)
+type handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error)
 
 // withHandler makes every instance run h.
 func withHandler(h handler) func(*Config, *fakeLauncher) {
@@ -22,7 +22,7 @@ func withHandler(h handler) func(*Config, *fakeLauncher) {
 }
 
 // hang ignores its context, as a bad function does.
-func hang(_ context.Context, f *fakeInstance, _ *plugins.Call) (*plugins.Reply, error) {
+func hang(_ context.Context, f *fakeInstance, _ *plugins.Call) (*plugins.Result, error) {
 	<-f.gone
 	return nil, plugins.ErrClosed
 }
@@ -85,7 +85,7 @@ func TestTimeoutOfOneCallIsTheExitOfOthersInTheInstance(t *testing.T) {
 }
 
 func TestCrashFailsOnlyTheCallsOfTheInstance(t *testing.T) {
-	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Reply, error) {
+	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 		if call.RequestID == "bad" {
 			f.exit(sandbox.State{Code: 3})
 		}
@@ -128,7 +128,7 @@ func TestDeathOfAnIdleInstanceIsNotSeenByCallers(t *testing.T) {
 }
 
 func TestFunctionErrorLeavesTheInstanceWarm(t *testing.T) {
-	onFakes(t, withHandler(func(context.Context, *fakeInstance, *plugins.Call) (*plugins.Reply, error) {
+	onFakes(t, withHandler(func(context.Context, *fakeInstance, *plugins.Call) (*plugins.Result, error) {
 		return nil, &plugins.FunctionError{Type: "Bad", Message: "no"}
 	}), func(t *testing.T, r *rig) {
 		for range 3 {
@@ -156,7 +156,7 @@ func TestFunctionErrorLeavesTheInstanceWarm(t *testing.T) {
 }
 
 func TestRefusalOfAnInstanceIsPassedOn(t *testing.T) {
-	onFakes(t, withHandler(func(context.Context, *fakeInstance, *plugins.Call) (*plugins.Reply, error) {
+	onFakes(t, withHandler(func(context.Context, *fakeInstance, *plugins.Call) (*plugins.Result, error) {
 		return nil, notStarted(errInjected)
 	}), func(t *testing.T, r *rig) {
 		resp, err := r.Invoke(t.Context(), testSpec(), request("r"))
@@ -171,7 +171,7 @@ func TestRefusalOfAnInstanceIsPassedOn(t *testing.T) {
 
 func TestCancellationReachesTheInstance(t *testing.T) {
 	cleanup := 300 * time.Millisecond
-	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Reply, error) {
+	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 		if call.RequestID == "next" {
 			return echo(ctx, f, call)
 		}
@@ -226,17 +226,17 @@ func TestInstanceThatIgnoresCancellationIsEnded(t *testing.T) {
 
 // streaming answers with the given reader as a stream.
 func streaming(inner io.Reader, settled chan struct{}) handler {
-	return func(context.Context, *fakeInstance, *plugins.Call) (*plugins.Reply, error) {
-		return &plugins.Reply{Stream: &fakeStream{Reader: inner, settled: settled}}, nil
+	return func(context.Context, *fakeInstance, *plugins.Call) (*plugins.Result, error) {
+		return &plugins.Result{Stream: &fakeStream{Reader: inner, settled: settled}}, nil
 	}
 }
 
 func TestStreamHoldsItsSlotUntilTheEnd(t *testing.T) {
-	var metered []Usage
+	var metered []plugins.Usage
 	var mu sync.Mutex
 	onFakes(t, func(cfg *Config, l *fakeLauncher) {
 		l.handler = streaming(strings.NewReader("one two"), nil)
-		cfg.Meter = func(u Usage) {
+		cfg.Meter = func(u plugins.Usage) {
 			mu.Lock()
 			defer mu.Unlock()
 			metered = append(metered, u)
@@ -300,8 +300,8 @@ func (e endless) Read([]byte) (int, error) {
 }
 
 func TestTimeoutEndsAStream(t *testing.T) {
-	onFakes(t, withHandler(func(_ context.Context, f *fakeInstance, _ *plugins.Call) (*plugins.Reply, error) {
-		return &plugins.Reply{Stream: &fakeStream{Reader: endless{f.gone}}}, nil
+	onFakes(t, withHandler(func(_ context.Context, f *fakeInstance, _ *plugins.Call) (*plugins.Result, error) {
+		return &plugins.Result{Stream: &fakeStream{Reader: endless{f.gone}}}, nil
 	}), func(t *testing.T, r *rig) {
 		resp, err := r.Invoke(t.Context(), testSpec(func(s *Spec) { s.Timeout = time.Second }), request("r"))
 		if err != nil {
@@ -360,7 +360,7 @@ type deafPlane struct {
 
 func (p deafPlane) Done() <-chan struct{} { return p.broken }
 
-func (p deafPlane) Invoke(context.Context, *plugins.Call) (*plugins.Reply, error) {
+func (p deafPlane) Invoke(context.Context, *plugins.Call) (*plugins.Result, error) {
 	close(p.broken)
 	return nil, &plugins.ExitError{Cause: plugins.ErrClosed}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -43,7 +44,7 @@ type Config struct {
 	// often and must be quick and must not call the executor. It is not asked
 	// where no instance exists, or where calls would be refused otherwise. Nil
 	// always starts one.
-	Scale func(ScaleInput) bool
+	Scale func(capacity.ScaleInput) bool
 	// Share returns how many calls of a function this node may run at once now, or
 	// why none may begin, as an error that wraps plugins.ErrNotStarted. It is asked
 	// for functions whose Spec says Reserved, under a lock: it must be quick and must
@@ -54,7 +55,7 @@ type Config struct {
 	OnWarm func(key Key, warm bool)
 	// Meter gets the final figures of every call that reached an instance, on
 	// the goroutine of the call. It must not block. May be nil.
-	Meter func(Usage)
+	Meter func(plugins.Usage)
 
 	// Memory is the budget in bytes that the limits of all living instances
 	// share; default four fifths of the machine's. Too small a budget ends idle

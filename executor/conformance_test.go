@@ -169,22 +169,9 @@ func (s *Spec) sized(memory int64) *Spec {
 	return s
 }
 
-// Invoke runs the call through the executor and hands its response on as a reply.
-func (f *target) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Reply, error) {
-	resp, err := f.e.Invoke(ctx, f.spec, &Request{
-		ID: call.RequestID, Attempt: call.Attempt, Body: call.Body, ContentType: call.ContentType,
-		Trace: call.Trace, Depth: call.Depth, Attributes: call.Attributes,
-	})
-	if err != nil {
-		return nil, err
-	}
-	reply := &plugins.Reply{Body: resp.Body, Stream: resp.Stream}
-	if resp.Stream == nil {
-		reply.Body = append([]byte(nil), resp.Body...)
-		resp.Release()
-	}
-	reply.ContentType, reply.Attributes = resp.ContentType, resp.Attributes
-	return reply, nil
+// Invoke runs the call through the executor.
+func (f *target) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
+	return f.e.Invoke(ctx, f.spec, call)
 }
 
 // Logs returns the kept lines of one request.

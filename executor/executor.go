@@ -18,6 +18,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/executor/runtimes"
+	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/startlimit"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -154,12 +155,14 @@ func (e *Executor) close() {
 // in one that it starts, or after a wait in the version's queue. It returns when
 // the answer (or the first byte of a stream) is here. ctx and the request's
 // deadline bound wait and run together; the end of ctx is passed on to the
-// instance.
+// instance. A call that reached an instance has a result even if it failed, which
+// reports its usage. The instance's log keeps a pointer to the call's RequestID, so
+// the caller must never overwrite that field.
 //
 // Errors that wrap plugins.ErrNotStarted: the call did not start. Otherwise:
 // *plugins.FunctionError from the function, ErrTimeout, *plugins.ExitError when
 // the instance died during the call, or ctx's error.
-func (e *Executor) Invoke(ctx context.Context, spec *Spec, req *Request) (*Response, error) {
+func (e *Executor) Invoke(ctx context.Context, spec *Spec, req *plugins.Call) (*plugins.Result, error) {
 	// A slot can turn out to be dead before its instance's end was noticed.
 	// Then the call did not start, and another slot is tried.
 	for attempt := 0; ; attempt++ {
@@ -370,10 +373,10 @@ func poll(ctx context.Context, every time.Duration, done func() bool) error {
 
 // Load returns how busy a version is here. It takes no lock; the figures are
 // each exact but may be a moment apart. A version never called here is all zero.
-func (e *Executor) Load(key Key) Load {
+func (e *Executor) Load(key Key) capacity.Load {
 	p := (*e.pools.Load())[key]
 	if p == nil {
-		return Load{Busy: e.cpuDemand.processors()}
+		return capacity.Load{Busy: e.cpuDemand.processors()}
 	}
 	l := p.load()
 	l.Busy = e.cpuDemand.processors()

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -19,7 +21,7 @@ func TestLimitsHoldUnderABurst(t *testing.T) {
 		t.Run(fmt.Sprintf("scale hook says %v", scale), func(t *testing.T) {
 			var b *barrier
 			onFakes(t, func(cfg *Config, l *fakeLauncher) {
-				cfg.Scale = func(ScaleInput) bool { return scale }
+				cfg.Scale = func(capacity.ScaleInput) bool { return scale }
 				b = newBarrier()
 				l.handler, l.initTime = b.handle, 3*time.Millisecond
 			}, func(t *testing.T, r *rig) {
@@ -44,7 +46,7 @@ func TestLimitsHoldUnderABurst(t *testing.T) {
 				}
 				time.Sleep(time.Second)
 				synctest.Wait()
-				want := Load{Instances: 8, InFlight: 8, Queued: 64, Max: 8, Queue: 64}
+				want := capacity.Load{Instances: 8, InFlight: 8, Queued: 64, Max: 8, Queue: 64}
 				if got := r.Load(spec.Key); got != want {
 					t.Errorf("load while held is %+v, want %+v", got, want)
 				}
@@ -91,7 +93,7 @@ func TestCallsShareAWarmInstance(t *testing.T) {
 func TestStepsAddUpToTheTimeSpent(t *testing.T) {
 	onFakes(t, func(_ *Config, l *fakeLauncher) {
 		l.initTime = 40 * time.Millisecond
-		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Reply, error) {
+		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 			time.Sleep(25*time.Millisecond + time.Microsecond)
 			reply, err := echo(ctx, f, call)
 			reply.Stats = plugins.Stats{Init: 30 * time.Millisecond, CPU: 5 * time.Millisecond, PeakMemory: 7 << 20}
@@ -103,12 +105,14 @@ func TestStepsAddUpToTheTimeSpent(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer resp.Release()
-		want := Steps{Handshake: 10 * time.Millisecond, Init: 30 * time.Millisecond, Run: 25*time.Millisecond + time.Microsecond}
-		if resp.Steps != want {
+		want := []plugins.Step{
+			{Name: "fetch"}, {Name: "spawn"}, {Name: "handshake", Took: 10 * time.Millisecond}, {Name: "init", Took: 30 * time.Millisecond}, {Name: "run", Took: 25*time.Millisecond + time.Microsecond},
+		}
+		if !slices.Equal(resp.Steps, want) {
 			t.Errorf("steps are %+v, want %+v", resp.Steps, want)
 		}
-		usage := Usage{
-			Key: testSpec().Key, RequestID: "r-1", Cold: true, Init: 40 * time.Millisecond,
+		usage := plugins.Usage{
+			App: testSpec().App, Function: testSpec().Function, Cold: true, Init: 40 * time.Millisecond,
 			Billed: 26 * time.Millisecond, CPU: 5 * time.Millisecond,
 			MemoryLimit: 128 << 20, MemoryPeak: 7 << 20, BytesIn: 3, BytesOut: 3,
 		}

@@ -26,7 +26,7 @@ type fakeLauncher struct {
 
 	mu       sync.Mutex
 	started  []*fakeInstance // guarded by mu
-	handler  func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Reply, error)
+	handler  func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error)
 	health   health
 	ping     func(context.Context) error
 	initTime time.Duration
@@ -177,7 +177,7 @@ func (p fakePlane) Ready(ctx context.Context) error {
 func notStarted(err error) error { return fmt.Errorf("%w: %w", err, plugins.ErrNotStarted) }
 
 // Invoke runs the handler, and loses the call when the process ends first.
-func (p fakePlane) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Reply, error) {
+func (p fakePlane) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
 	select {
 	case <-p.gone:
 		return nil, notStarted(&plugins.ExitError{Cause: plugins.ErrClosed})
@@ -186,7 +186,7 @@ func (p fakePlane) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Rep
 	p.set(func() { p.calls++; p.running++; p.most = max(p.most, p.running) })
 	settled := make(chan struct{})
 	type result struct {
-		reply *plugins.Reply
+		reply *plugins.Result
 		err   error
 	}
 	// The handler may go on after its caller has left, as in a real process.
@@ -221,8 +221,8 @@ func (c canceledCall) Unwrap() error            { return c.error }
 func (c canceledCall) Settled() <-chan struct{} { return c.settled }
 
 // echo answers with the call's body.
-func echo(_ context.Context, _ *fakeInstance, call *plugins.Call) (*plugins.Reply, error) {
-	return &plugins.Reply{Body: call.Body, Result: frame.Result{ContentType: call.ContentType}}, nil
+func echo(_ context.Context, _ *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+	return &plugins.Result{Body: call.Body, Result: frame.Result{ContentType: call.ContentType}}, nil
 }
 
 // rig is an executor that runs on fakes.
@@ -311,7 +311,9 @@ func testSpec(change ...func(*Spec)) *Spec {
 	return s
 }
 
-func request(id string) *Request { return &Request{ID: id, Body: []byte(id)} }
+func request(id string) *plugins.Call {
+	return &plugins.Call{Invoke: frame.Invoke{RequestID: id}, Body: []byte(id)}
+}
 
 // call invokes and checks that the answer is the request's own.
 func (r *rig) call(ctx context.Context, spec *Spec, id string) error {
@@ -335,7 +337,7 @@ type barrier struct {
 
 func newBarrier() *barrier { return &barrier{open: make(chan struct{})} }
 
-func (b *barrier) handle(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Reply, error) {
+func (b *barrier) handle(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 	b.count(1)
 	defer b.count(-1)
 	select {

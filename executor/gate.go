@@ -200,7 +200,7 @@ func (g *functionLimiter) refuse(reason string) {
 
 // enter takes a call's part of reserved concurrency. The gate is nil for a function
 // that reserves nothing.
-func (e *Executor) enter(ctx context.Context, spec *Spec, req *Request) (*functionLimiter, error) {
+func (e *Executor) enter(ctx context.Context, spec *Spec, req *plugins.Call) (*functionLimiter, error) {
 	if !spec.Reserved {
 		return nil, nil
 	}

@@ -143,7 +143,7 @@ func TestShareIsAskedForAgainAfterAStart(t *testing.T) {
 			onFakes(t, func(c *Config, l *fakeLauncher) {
 				withShare(2, &s, newBarrier())(c, l)
 				l.initTime = 5 * time.Second
-				l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Reply, error) {
+				l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 					ran.Add(1)
 					return echo(ctx, f, call)
 				}
@@ -229,7 +229,7 @@ func TestShareHoldsUnderEverything(t *testing.T) {
 		}
 		return sum
 	}
-	handle := func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Reply, error) {
+	handle := func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 		if n := count(f, 1); n > 4 {
 			t.Errorf("%d calls run, shares never passed 4", n)
 		}

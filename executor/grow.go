@@ -5,6 +5,8 @@ import (
 	"errors"
 	"strconv"
 	"time"
+
+	"github.com/covey-dev/covey/internal/capacity"
 )
 
 // startLocked decides to start an instance, which is then done on a goroutine of
@@ -72,19 +74,15 @@ func (p *pool) shortLocked(now time.Time) bool {
 
 // scaleInputLocked gathers what the Scale hook is asked about, so that the hook
 // itself runs without the lock.
-func (p *pool) scaleInputLocked(now time.Time) ScaleInput {
-	in := ScaleInput{
-		Key: p.key, Load: p.load(), Concurrency: p.spec.Load().concurrency(),
-		Run: p.meanRun, Cold: p.meanCold, Lost: p.lost, Crowded: p.e.cpuDemand.crowd() >= 1,
+func (p *pool) scaleInputLocked(now time.Time) capacity.ScaleInput {
+	return capacity.ScaleInput{
+		Load: p.load(), Concurrency: p.spec.Load().concurrency(),
+		Service: p.meanRun, Cold: p.meanCold, Lost: p.lost, Overloaded: p.e.cpuDemand.crowd() >= 1,
 	}
-	if w := p.queue.head; w != nil {
-		in.Waited = now.Sub(w.since)
-	}
-	return in
 }
 
 // scale asks the hook.
-func (e *Executor) scale(in ScaleInput) bool {
+func (e *Executor) scale(in capacity.ScaleInput) bool {
 	return e.cfg.Scale == nil || e.cfg.Scale(in)
 }
 

@@ -41,7 +41,7 @@ func TestHealthCheckEndsOnlyUnhealthyInstances(t *testing.T) {
 func TestHealthCheckSparesABusyInstance(t *testing.T) {
 	onFakes(t, func(_ *Config, l *fakeLauncher) {
 		l.health, l.ping = defaultHealth(), neverAnswer
-		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Reply, error) {
+		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 			<-time.After(29 * time.Second)
 			return echo(ctx, f, call)
 		}

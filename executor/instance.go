@@ -44,7 +44,7 @@ type process interface {
 // plane calls and stops an instance; *plugins.Client is the real one.
 type plane interface {
 	Ready(ctx context.Context) error
-	Invoke(ctx context.Context, call *plugins.Call) (*plugins.Reply, error)
+	Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error)
 	Ping(ctx context.Context) error
 	Done() <-chan struct{}
 	Drain()

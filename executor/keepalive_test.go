@@ -42,7 +42,7 @@ func TestIdleInstancesGoAfterTheirOwnTime(t *testing.T) {
 }
 
 func TestInstanceWithWorkIsNeverReaped(t *testing.T) {
-	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Reply, error) {
+	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 		time.Sleep(time.Minute)
 		return echo(ctx, f, call)
 	}), func(t *testing.T, r *rig) {
@@ -160,7 +160,7 @@ func TestMinimumDoesNotGiveWay(t *testing.T) {
 }
 
 func TestInstanceOverItsMemoryIsEnded(t *testing.T) {
-	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, _ *plugins.Call) (*plugins.Reply, error) {
+	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, _ *plugins.Call) (*plugins.Result, error) {
 		f.set(func() { f.memory = 1 << 40 })
 		<-ctx.Done()
 		return nil, ctx.Err()

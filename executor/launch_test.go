@@ -128,8 +128,8 @@ func logged(t *testing.T, e *Executor, key Key, id string) (out []string) {
 
 func TestRealCallsAreMetered(t *testing.T) {
 	t.Parallel()
-	metered := make(chan Usage, 1)
-	e := newReal(t, newSandbox(t), func(cfg *Config) { cfg.Meter = func(u Usage) { metered <- u } })
+	metered := make(chan plugins.Usage, 1)
+	e := newReal(t, newSandbox(t), func(cfg *Config) { cfg.Meter = func(u plugins.Usage) { metered <- u } })
 	binary(t, "conformance")
 	spec := realSpec("conformance").sized(0)
 	req := operation(t, "r", program.Input{Op: program.OpAllocate, N: 32 << 20})
@@ -143,7 +143,7 @@ func TestRealCallsAreMetered(t *testing.T) {
 		t.Errorf("metered %+v, response says %+v", u, resp.Usage)
 	}
 	switch {
-	case u.Key != spec.Key, u.RequestID != "r", u.Failed, !u.Cold, u.MemoryLimit != spec.Memory:
+	case u.App != spec.App, u.Function != spec.Function, u.Failed, !u.Cold, u.MemoryLimit != spec.Memory:
 		t.Errorf("metered %+v", u)
 	case u.Init <= 0, u.Billed <= 0, u.Billed%time.Millisecond != 0, u.CPU <= 0:
 		t.Errorf("times are %+v", u)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -123,12 +124,11 @@ func (m *metrics) pool(key Key) *poolMetrics {
 }
 
 // started observes the steps of a start.
-func (m *metrics) started(runtime string, st *Steps) {
-	for _, step := range []struct {
-		name string
-		took time.Duration
-	}{{"fetch", st.Fetch}, {"spawn", st.Spawn}, {"handshake", st.Handshake}, {"init", st.Init}} {
-		m.startSteps.WithLabelValues(runtime, step.name).Observe(step.took.Seconds())
+func (m *metrics) started(runtime string, steps []plugins.Step) {
+	for _, step := range steps {
+		if step.Cold() {
+			m.startSteps.WithLabelValues(runtime, step.Name).Observe(step.Took.Seconds())
+		}
 	}
 }
 
@@ -163,7 +163,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v int, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(v), labels...)
 	}
-	loads := map[string]Load{}
+	loads := map[string]capacity.Load{}
 	for key, p := range *m.e.pools.Load() {
 		fn := key.App + "/" + key.Function
 		l, sum := p.load(), loads[fn]
@@ -200,7 +200,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 }
 
 // count records a finished call and passes its usage to the meter.
-func (e *Executor) count(p *pool, u *Usage, took time.Duration, err error) {
+func (e *Executor) count(p *pool, u *plugins.Usage, took time.Duration, err error) {
 	p.m.duration.Observe(took.Seconds())
 	switch {
 	case err == nil:

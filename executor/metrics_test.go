@@ -102,10 +102,10 @@ func TestOutcomesAreTold(t *testing.T) {
 	}{
 		{"ok", echo},
 		{"timeout", hang},
-		{"function_error", func(context.Context, *fakeInstance, *plugins.Call) (*plugins.Reply, error) {
+		{"function_error", func(context.Context, *fakeInstance, *plugins.Call) (*plugins.Result, error) {
 			return nil, &plugins.FunctionError{}
 		}},
-		{"lost", func(ctx context.Context, f *fakeInstance, _ *plugins.Call) (*plugins.Reply, error) {
+		{"lost", func(ctx context.Context, f *fakeInstance, _ *plugins.Call) (*plugins.Result, error) {
 			f.exit(stateOf(1))
 			<-ctx.Done()
 			return nil, ctx.Err()

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -368,9 +369,9 @@ func (p *pool) dropIfUnused() bool {
 }
 
 // load returns the figures of Load without taking the lock.
-func (p *pool) load() Load {
+func (p *pool) load() capacity.Load {
 	spec := p.spec.Load()
-	return Load{
+	return capacity.Load{
 		Instances: int(p.ready.Load()), Starting: int(p.starting.Load()),
 		Free: int(p.free.Load()), InFlight: int(p.inFlight.Load()), Queued: int(p.queued.Load()),
 		Max: spec.Max, Queue: spec.Queue,

@@ -13,12 +13,13 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/plugins"
 )
 
 func TestQueueIsServedInOrder(t *testing.T) {
 	var order []string
-	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Reply, error) {
+	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 		order = append(order, call.RequestID) // one call at a time
 		time.Sleep(time.Millisecond)
 		return echo(ctx, f, call)
@@ -172,13 +173,14 @@ func TestNewSharesTakeEffectAtOnce(t *testing.T) {
 
 func TestScaleHookIsAskedAgainWhileCallsWait(t *testing.T) {
 	var b *barrier
-	var asked []ScaleInput
+	var asked []capacity.ScaleInput
 	onFakes(t, func(cfg *Config, l *fakeLauncher) {
 		b = newBarrier()
 		l.handler, l.initTime = b.handle, 4*time.Millisecond
-		cfg.Scale = func(in ScaleInput) bool {
+		began := time.Now()
+		cfg.Scale = func(in capacity.ScaleInput) bool {
 			asked = append(asked, in)
-			return in.Waited > 50*time.Millisecond
+			return time.Since(began) > 60*time.Millisecond
 		}
 	}, func(t *testing.T, r *rig) {
 		spec := testSpec()
@@ -212,7 +214,7 @@ func TestStartsThatAreNotNeededAnyMoreDoNotHappen(t *testing.T) {
 	onFakes(t, func(cfg *Config, l *fakeLauncher) {
 		cfg.Starts = 2
 		l.initTime = 20 * time.Millisecond
-		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Reply, error) {
+		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 			time.Sleep(time.Millisecond)
 			return echo(ctx, f, call)
 		}
@@ -301,7 +303,7 @@ func TestAccountsBalance(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRig(t, func(_ *Config, l *fakeLauncher) {
 				l.initTime = 2 * time.Millisecond
-				l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Reply, error) {
+				l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 					time.Sleep(3 * time.Millisecond)
 					return echo(ctx, f, call)
 				}

@@ -19,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
 )
 
@@ -89,13 +90,13 @@ func realSpec(name string, change ...func(*Spec)) *Spec {
 }
 
 // operation makes a request of the conformance program.
-func operation(t testing.TB, id string, in program.Input) *Request {
+func operation(t testing.TB, id string, in program.Input) *plugins.Call {
 	t.Helper()
 	body, err := json.Marshal(in)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &Request{ID: id, Body: body}
+	return &plugins.Call{Invoke: frame.Invoke{RequestID: id}, Body: body}
 }
 
 // The fifth point of "Done when" of issue 2, on real processes: the handlers are

@@ -73,7 +73,7 @@ func TestCompilingMayTakeLongerThanAStart(t *testing.T) {
 
 func TestFailedStartDoesNotHarmCallsThatOthersCanServe(t *testing.T) {
 	onFakes(t, func(_ *Config, l *fakeLauncher) {
-		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Reply, error) {
+		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 			time.Sleep(10 * time.Millisecond)
 			return echo(ctx, f, call)
 		}
@@ -101,7 +101,7 @@ func TestFailedStartDoesNotHarmCallsThatOthersCanServe(t *testing.T) {
 func TestCrashLoopBacksOffAndSaysWhy(t *testing.T) {
 	healthy := false
 	onFakes(t, func(_ *Config, l *fakeLauncher) {
-		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Reply, error) {
+		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 			if !healthy {
 				f.exit(stateOf(9))
 				<-ctx.Done()

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"io"
 	"time"
+
+	"github.com/covey-dev/covey/plugins"
 )
 
 // stream passes a streamed answer on, and keeps the slot until its end. Like any
@@ -14,7 +16,7 @@ type stream struct {
 	inner io.ReadCloser
 	ctx   context.Context // the call's
 	began time.Time
-	usage Usage
+	usage plugins.Usage
 	err   error // how it ended; nil while it goes on
 }
 

@@ -15,7 +15,7 @@ import (
 
 // slow answers after a while.
 func slow(took time.Duration) handler {
-	return func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Reply, error) {
+	return func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 		timer := time.NewTimer(took)
 		defer timer.Stop()
 		select {

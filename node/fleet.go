@@ -8,7 +8,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/node/invoke"
-	"github.com/covey-dev/covey/node/telemetry/usage"
+	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/scheduler"
 )
 
@@ -105,19 +105,12 @@ func versionKey(key executor.Key) state.VersionKey {
 	return state.VersionKey{App: state.AppName(key.App), Function: state.FunctionName(key.Function), Number: state.VersionNumber(key.Version)}
 }
 
-// shouldStart is the scheduler's rule, asked by the executor.
-func (n *Node) shouldStart(in executor.ScaleInput) bool {
-	return scheduler.ShouldStart(scheduler.ScaleInput{
-		Queued: in.Queued, InFlight: in.InFlight, Instances: in.Instances, Starting: in.Starting,
-		Concurrency: in.Concurrency, Max: in.Max, Service: in.Run, Cold: in.Cold,
-		Lost: in.Lost, Overloaded: in.Crowded,
-	})
+// metered adds a finished call to this node's usage.
+func (n *Node) metered(u plugins.Usage) {
+	n.meter.Add(u, time.Now())
 }
 
-// metered adds a finished call to this node's usage.
-func (n *Node) metered(u executor.Usage) {
-	n.meter.Add(usage.Sample{
-		App: u.Key.App, Function: u.Key.Function, Failed: u.Failed, Cold: u.Cold, Init: u.Init,
-		Billed: u.Billed, CPU: u.CPU, Memory: u.MemoryLimit, BytesIn: u.BytesIn, BytesOut: u.BytesOut,
-	}, time.Now())
+// serveLink is the peer link's handler. The link is created before the path that it calls.
+func (n *Node) serveLink(ctx context.Context, from state.NodeID, call *plugins.Call) (*plugins.Result, error) {
+	return n.path.Serve(ctx, from, call)
 }

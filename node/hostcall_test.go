@@ -10,7 +10,7 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
 	"github.com/covey-dev/covey/test/nodetest"
 )
@@ -76,10 +76,10 @@ func TestFunctionsThatInvokeEachOtherWithoutEndAreStopped(t *testing.T) {
 	if reply, err := cl.Invoke(t.Context(), order("f", nest(8))); err != nil || !bytes.Contains(reply.Body, []byte("bottom")) {
 		t.Errorf("8 deep: %v", err)
 	}
-	_, err := cl.Invoke(t.Context(), order("f", nest(invoke.MaxDepth+1)))
+	_, err := cl.Invoke(t.Context(), order("f", nest(plugins.MaxDepth+1)))
 	answer, ok := errors.AsType[*client.Error](err)
 	if !ok || answer.Problem.Error == nil || !strings.Contains(answer.Problem.Error.Message, "depth") {
-		t.Errorf("%d deep: %v", invoke.MaxDepth+1, err)
+		t.Errorf("%d deep: %v", plugins.MaxDepth+1, err)
 	}
 }
 

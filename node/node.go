@@ -296,7 +296,7 @@ func (n *Node) openExecutor(context.Context) error {
 	cfg := executor.DefaultConfig()
 	cfg.DataDir, cfg.Node, cfg.Sandbox = n.cfg.DataDir, string(n.cluster.ID()), n.sandbox
 	cfg.Code, cfg.Runtimes = codeStore{n.blobs}.open, n.runtimes
-	cfg.Host, cfg.Scale, cfg.OnWarm, cfg.Meter = n.hostCall, n.shouldStart, n.announceWarm, n.metered
+	cfg.Host, cfg.Scale, cfg.OnWarm, cfg.Meter = n.hostCall, scheduler.ShouldStart, n.announceWarm, n.metered
 	cfg.Share = n.reservedShare
 	cfg.Memory, cfg.MaxBody = n.memory(), int(n.cfg.MaxBody)
 	cfg.Logger, cfg.Registerer, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
@@ -335,7 +335,7 @@ func (n *Node) openLink(context.Context) error {
 		return err
 	}
 	n.path, err = invoke.NewPath(invoke.Config{
-		Self: n.cluster.ID(), View: n.cluster.View, Fresh: n.cluster.Consistent, Placer: n.sched, Local: n.exec, Remote: remote{n.link},
+		Self: n.cluster.ID(), View: n.cluster.View, Fresh: n.cluster.Consistent, Placer: n.sched, Local: n.exec, Remote: n.link,
 		Draining: n.draining.Load, Records: n.records, Logs: n.logTail, Clock: n.cfg.Clock,
 	})
 	if err != nil {

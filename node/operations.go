@@ -17,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/node/nodepb"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // clockWarning is the difference of clocks that people are told about.
@@ -173,7 +174,7 @@ func (o operations) Explain(ctx context.Context, requestID string) (*invoke.Reco
 		return nil
 	})
 	if found == nil {
-		return nil, fmt.Errorf("%w: no node remembers request %s; nodes keep the last %d", invoke.ErrNotFound, requestID, recordsKept)
+		return nil, fmt.Errorf("%w: no node remembers request %s; nodes keep the last %d", plugins.ErrNotFound, requestID, recordsKept)
 	}
 	return found, nil
 }

@@ -1,8 +1,14 @@
 package plugins
 
 import (
+	"fmt"
 	"io"
+	"slices"
+	"time"
 
+	"github.com/oklog/ulid/v2"
+
+	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
@@ -12,30 +18,195 @@ type Attributes = frame.Attributes
 // Stats are what the instance measured itself about one call.
 type Stats = frame.Stats
 
-// Call is one invocation on its way to an instance. Remaining, if not zero, may be less than
-// the context allows, never more.
+// MaxDepth is the longest chain of invocations that may lead to a call. A longer chain is
+// treated as a loop. AWS Lambda has the same limit.
+const MaxDepth = 16
+
+// Call is one invocation, from the API that accepts it to the instance that runs it. Every
+// entry point builds it with [NewCall] and then sets the options it supports.
 type Call struct {
+	// Invoke is the part that the function sees. The platform sets its Attempt, Version,
+	// Node and Remaining for each attempt.
 	frame.Invoke
-	// Body must not change before Invoke returns.
+	// Body is the event. It must not change until the invocation returns.
 	Body []byte
+
+	// Qualifier is a version number, an alias or "$LATEST". Empty means the alias "live".
+	Qualifier string
+	// Key groups related calls: they get the same version of a weighted alias and, if the
+	// version asks for affinity, the same node. It is optional.
+	Key string
+	// Caller is the ID of the token, or the name of the function, that made the call.
+	Caller string
+	// Queue is the queue that delivered the event. It is empty for a synchronous call.
+	Queue string
+	// Earlier is the number of attempts in previous deliveries. Attempt continues from it.
+	Earlier uint32
+	// Deadline is when the caller gives up. If it is zero, only the version's timeout applies.
+	// It is a field because a context with a deadline would cost a timer per call.
+	Deadline time.Time
+	// WantLogs asks for Result.LogTail.
+	WantLogs bool
+
+	// Force tells an overloaded node to accept the call anyway.
+	Force bool
+	// Wait lets the call queue for memory on its entry node after every node has refused it.
+	Wait bool
 }
 
-// Reply is the answer of an instance. Body is valid until Release; what Parse gave (content type,
-// attributes, stats) stays valid.
-type Reply struct {
+// NewCall returns a call of app's function, generating a request ID if id is empty. It
+// returns a value so that the caller can keep the call in pooled memory.
+func NewCall(id, app, function, contentType string, body []byte) Call {
+	if id == "" {
+		id = ulid.Make().String()
+	}
+	return Call{Invoke: frame.Invoke{RequestID: id, App: app, Function: function, ContentType: contentType}, Body: body}
+}
+
+// AddAttribute appends an attribute for the function.
+func (c *Call) AddAttribute(name, value string) {
+	c.Attributes = append(c.Attributes, frame.Attribute{Name: name, Value: value})
+}
+
+// SetAttributes replaces the call's attributes with those in m, in no particular order.
+func (c *Call) SetAttributes(m map[string]string) {
+	c.Attributes = slices.Grow(Attributes(nil), len(m))
+	for name, value := range m {
+		c.AddAttribute(name, value)
+	}
+}
+
+// Result is the outcome of a Call. The connection to the instance or peer creates it, and
+// each layer on the way back adds what it knows. The final recipient must call Release.
+type Result struct {
+	// Result is the part that the function sets. Its Attributes become HTTP response
+	// headers; a name may repeat, as Set-Cookie does.
 	frame.Result
-	// Body is the output, unless Stream is set.
+	// Body is the output, unless Stream is set. It is valid until Release.
 	Body []byte
-	// Stream is set when the function streams its output. Reading blocks for it; a read error that is a
-	// *FunctionError or *ExitError tells how the function ended. It must be read to its end or closed. Closed
-	// before its end, its method Settled() <-chan struct{} tells when the instance is done with the call.
+	// Stream is the output of a function that streams. The call keeps its slot, and its timeout
+	// keeps running, until the stream ends or is closed. A *FunctionError or *ExitError from Read
+	// says how the function failed. A Conn's stream also has a method Settled() <-chan struct{},
+	// which reports when the instance has finished a call whose stream was closed early.
 	Stream io.ReadCloser
+	// FunctionError is set by the invocation path when the function itself failed. The layers
+	// below it return that failure as an error.
+	FunctionError *FunctionError
 
-	answer frame.Answer
+	// Version, Node and Instance identify what ran the call. Instance is not sent between nodes.
+	Version        uint64
+	Node, Instance string
+	// Cold reports that the call waited for an instance to start.
+	Cold bool
+	// Attempts is how many times the call may have run, not counting Call.Earlier.
+	Attempts int
+	// Steps break down the call's duration, in order.
+	Steps []Step
+	// Usage is what the call consumed. For a stream it covers the time until the first byte.
+	Usage Usage
+	// LogTail is the end of the call's log, if Call.WantLogs was set.
+	LogTail []byte
+	// Load is the load that a peer reported with its result or refusal, or nil.
+	Load *capacity.Load
+
+	steps    [4]Step      // backs Steps, so that a warm call does not allocate them
+	answer   frame.Answer // owns Body
+	release  func()
+	released bool
 }
 
-// Release returns the buffers of the reply. It must be called exactly once, after the Stream is closed.
-func (r *Reply) Release() { r.answer.Release() }
+// Release closes Stream and frees Body; the other fields stay valid. It may be called more
+// than once, and on a nil Result.
+func (r *Result) Release() {
+	if r == nil || r.released {
+		return
+	}
+	r.released = true
+	if r.Stream != nil {
+		_ = r.Stream.Close() // the caller no longer wants the output
+	}
+	r.answer.Release()
+	r.Body = nil
+	if r.release != nil {
+		r.release()
+	}
+}
+
+// OnRelease makes Release call f, after any function that was registered earlier.
+func (r *Result) OnRelease(f func()) {
+	if earlier := r.release; earlier != nil {
+		r.release = func() { earlier(); f() }
+		return
+	}
+	r.release = f
+}
+
+// ReadAll returns the whole output, which is valid until Release. It fails if a stream is
+// longer than limit bytes.
+func (r *Result) ReadAll(limit int64) ([]byte, error) {
+	if r.Stream == nil {
+		return r.Body, nil
+	}
+	body, err := io.ReadAll(io.LimitReader(r.Stream, limit+1))
+	if err != nil {
+		return nil, fmt.Errorf("read streamed response: %w", err)
+	}
+	if int64(len(body)) > limit {
+		return nil, fmt.Errorf("streamed response exceeds %d bytes", limit)
+	}
+	return body, nil
+}
+
+// AddStep appends a step.
+func (r *Result) AddStep(name string, took time.Duration) {
+	if r.Steps == nil {
+		r.Steps = r.steps[:0]
+	}
+	r.Steps = append(r.Steps, Step{name, took})
+}
+
+// Step is one part of an invocation's duration.
+type Step struct {
+	Name string        `json:"name"`
+	Took time.Duration `json:"took_ns"`
+}
+
+// The names of steps, in the order in which they are reported.
+const (
+	StepPlace     = "place"     // choosing a node, including failed attempts
+	StepQueue     = "queue"     // waiting for a free slot
+	StepFetch     = "fetch"     // fetching and unpacking the code
+	StepSpawn     = "spawn"     // creating the process
+	StepHandshake = "handshake" // waiting for the process to be ready, excluding StepInit
+	StepInit      = "init"      // the function's own initialization
+	StepRun       = "run"       // until the result, or the first byte of a stream
+	StepHop       = "hop"       // the round trip to another node
+)
+
+// Cold reports whether the step is part of a cold start.
+func (s Step) Cold() bool {
+	return s.Name == StepFetch || s.Name == StepSpawn || s.Name == StepHandshake || s.Name == StepInit
+}
+
+// Usage is what one call consumed. Its JSON form is part of an invocation's record.
+type Usage struct {
+	// App, Function, Failed and Cold classify the call for the meter of the node that ran it.
+	// They are not sent between nodes.
+	App, Function string `json:"-"`
+	Failed, Cold  bool   `json:"-"`
+
+	// Billed is the run time, rounded up to a millisecond.
+	Billed time.Duration `json:"billed_ns"`
+	// Init is the duration of a cold start. If several calls waited for it, only one is charged.
+	Init time.Duration `json:"init_ns"`
+	// CPU is the processor time that the instance reported, capped at what the machine could supply.
+	CPU time.Duration `json:"cpu_ns"`
+	// MemoryLimit and MemoryPeak are in bytes. The peak covers the instance's life so far.
+	MemoryLimit int64 `json:"memory_limit_bytes"`
+	MemoryPeak  int64 `json:"memory_peak_bytes"`
+	// BytesIn and BytesOut are the sizes of the event and the output.
+	BytesIn, BytesOut int64 `json:"-"`
+}
 
 // HostCall is a function's request to its node. The identity of the function is the Conn that it came on.
 type HostCall struct {

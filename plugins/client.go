@@ -58,7 +58,7 @@ type ClientConfig struct {
 
 // protocol carries calls to an instance. [Conn] documents the methods.
 type protocol interface {
-	Invoke(ctx context.Context, call *Call) (*Reply, error)
+	Invoke(ctx context.Context, call *Call) (*Result, error)
 	Ping(ctx context.Context) error
 	Done() <-chan struct{}
 	Close() error

@@ -187,7 +187,7 @@ func (c *Conn) Ready(ctx context.Context) (Hello, error) {
 // reads it once it is ready, which spares a cold start one wake-up; if the instance dies first, the error
 // wraps ErrNotStarted. call.Remaining is lowered to ctx's deadline if it has one. When ctx ends the instance
 // is told to cancel and a *CanceledError is returned, but the instance may still be busy with the call.
-func (c *Conn) Invoke(ctx context.Context, call *Call) (*Reply, error) {
+func (c *Conn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 	if deadline, ok := ctx.Deadline(); ok {
 		if left := time.Until(deadline); call.Remaining == 0 || left < call.Remaining {
 			call.Remaining = left
@@ -213,7 +213,7 @@ func (c *Conn) Invoke(ctx context.Context, call *Call) (*Reply, error) {
 	if err != nil {
 		return nil, c.callError(ctx, err)
 	}
-	reply := &Reply{answer: answer, Body: answer.Body}
+	reply := &Result{answer: answer, Body: answer.Body}
 	if err := answerError(&answer, &reply.Result); err != nil {
 		answer.Release()
 		return nil, err

@@ -126,7 +126,7 @@ func failure(err error) *frame.Failure {
 	return &frame.Failure{Kind: frame.KindPlatform, Type: "HostCallFailed", Message: err.Error()}
 }
 
-// replyStream is a Reply's Stream: it names errors and gives its lane back.
+// replyStream is a Result's Stream: it names errors and gives its lane back.
 type replyStream struct {
 	io.ReadCloser
 	conn *Conn
@@ -169,8 +169,8 @@ func (s *replyStream) Close() error {
 }
 
 // streamed makes the reply of an answer that streams.
-func (c *Conn) streamed(answer frame.Answer, lane *frame.Session) (*Reply, error) {
-	reply := &Reply{answer: answer, Stream: &replyStream{ReadCloser: answer.Stream, conn: c, lane: lane}}
+func (c *Conn) streamed(answer frame.Answer, lane *frame.Session) (*Result, error) {
+	reply := &Result{answer: answer, Stream: &replyStream{ReadCloser: answer.Stream, conn: c, lane: lane}}
 	if err := reply.Parse(answer.Head); err != nil {
 		_ = reply.Stream.Close()
 		answer.Release()

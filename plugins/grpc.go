@@ -155,7 +155,7 @@ func (c *grpcConn) open(ctx context.Context, client *plugin.Client, r *sandboxRu
 //
 // The RPC outlives a canceled ctx. gRPC never tells a client when a canceled handler has
 // returned, so canceling it would let the handler run on beside the next call, with no timeout.
-func (c *grpcConn) Invoke(ctx context.Context, call *Call) (*Reply, error) {
+func (c *grpcConn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 	if len(call.Body) > c.cfg.MaxBody {
 		return nil, fmt.Errorf("%w: %w: body of %d bytes, %d allowed", ErrNotStarted, frame.ErrTooLarge, len(call.Body), c.cfg.MaxBody)
 	}
@@ -165,7 +165,7 @@ func (c *grpcConn) Invoke(ctx context.Context, call *Call) (*Reply, error) {
 		RequestId: validText(call.RequestID), DeadlineUnixMs: deadline.UnixMilli(), Attempt: call.Attempt,
 		Trace: validText(call.Trace), PlatformAddress: c.platform.address,
 	}
-	var reply *Reply
+	var reply *Result
 	var err error
 	settled := make(chan struct{})
 	if !c.startCall(func() {
@@ -193,7 +193,7 @@ func (c *grpcConn) startCall(call func()) bool {
 	return true
 }
 
-func (c *grpcConn) invoke(req *functionpb.InvokeRequest, deadline time.Time) (*Reply, error) {
+func (c *grpcConn) invoke(req *functionpb.InvokeRequest, deadline time.Time) (*Result, error) {
 	ctx, cancel := context.WithDeadline(context.Background(), deadline)
 	defer cancel()
 	began := time.Now()
@@ -216,7 +216,7 @@ func (c *grpcConn) invoke(req *functionpb.InvokeRequest, deadline time.Time) (*R
 	case len(resp.GetPayload()) > c.cfg.MaxBody:
 		return nil, &FunctionError{Type: "ResponseTooLarge", Message: fmt.Sprintf("output of %d bytes, %d allowed", len(resp.GetPayload()), c.cfg.MaxBody)}
 	}
-	reply := &Reply{Body: resp.GetPayload()}
+	reply := &Result{Body: resp.GetPayload()}
 	reply.ContentType, reply.Attributes = resp.GetContentType(), attributeList(resp.GetAttributes())
 	reply.Status = uint16(min(resp.GetStatus(), math.MaxUint16))
 	reply.Stats = c.stats(began)

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/capacity"
 )
 
 // keyed is a query with a key, for a version that wants affinity.
@@ -55,7 +56,7 @@ func TestCallsWithAKeyKeepTheirNode(t *testing.T) {
 	other.SetNodes(members(10))
 	for key, home := range before {
 		q := keyed(key)
-		q.Local = Load{Instances: 1, Free: 1}
+		q.Local = capacity.Load{Instances: 1, Free: 1}
 		if d := mustPlace(t, s, q); d.Node != home {
 			t.Fatalf("key %d moved from %s to %s", key, home, d.Node)
 		}
@@ -115,7 +116,7 @@ func TestKeyCountsOnlyWithAffinity(t *testing.T) {
 	t.Parallel()
 	s := newTest(t, 10)
 	v, _ := awayFrom(t, s)
-	d := mustPlace(t, s, Query{Version: v, Key: 7, Local: Load{Instances: 1, Free: 1}})
+	d := mustPlace(t, s, Query{Version: v, Key: 7, Local: capacity.Load{Instances: 1, Free: 1}})
 	if !d.Local || d.Reason != ReasonWarm {
 		t.Errorf("got %+v", d)
 	}

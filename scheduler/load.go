@@ -1,38 +1,23 @@
 package scheduler
 
-import "time"
+import (
+	"time"
 
-// Load is what one node knows exactly about one version on itself. It travels
-// back with each reply.
-type Load struct {
-	// InFlight calls run, Queued calls wait.
-	InFlight, Queued int
-	// Free is the number of warm slots that could take a call at once.
-	Free int
-	// Instances are ready, Starting are not yet.
-	Instances, Starting int
-	// Busy is how many calls and starts of all versions want the node's processors;
-	// zero also stands for "not told", and then only the version's own load counts.
-	Busy int
-	// Full says that the next call would be refused.
-	Full bool
-	// Idle is the number of idle tokens that come with this load: slots that the
-	// node offers to the receiver of the load and to nobody else for the moment.
-	Idle int
-}
+	"github.com/covey-dev/covey/internal/capacity"
+)
 
 // ShouldTake reports whether a node that was sent a call keeps it: its processors
 // and its instances have room, or it has no instance, which the sender will have
 // known, or the sender's decision says that it must. A refusal costs the call
 // a round trip, and tells the sender what is going on here.
-func ShouldTake(l Load, cpus int, must bool) bool {
+func ShouldTake(l capacity.Load, cpus int, must bool) bool {
 	return must || (l.Busy < max(cpus, 1) && (l.Free > 0 || l.Instances == 0))
 }
 
 // Outcome is what a call taught.
 type Outcome struct {
 	// Load of the node that answered, nil when it did not.
-	Load *Load
+	Load *capacity.Load
 	// Took is the time the function ran; zero when it did not.
 	Took time.Duration
 	// Cold is what the start cost, zero for a warm call.
@@ -41,33 +26,12 @@ type Outcome struct {
 	Refused bool
 }
 
-// ScaleInput is what a node knows when a call finds no free slot.
-type ScaleInput struct {
-	// Queued calls wait, that one included; InFlight calls run.
-	Queued, InFlight int
-	// Instances are ready, Starting are not yet; each runs Concurrency calls.
-	Instances, Starting, Concurrency int
-	// Max instances may exist here by this node's share; 0 means no limit but
-	// memory, which is the executor's to know.
-	Max int
-	// Service is the mean run time of the version, zero when unknown.
-	Service time.Duration
-	// Cold is the expected cost of a start, zero when unknown.
-	Cold time.Duration
-	// Lost is how long calls have waited for a slot altogether since the version got
-	// its newest instance.
-	Lost time.Duration
-	// Overloaded says that running calls want all processors of the node already. Another
-	// instance would then share them, and serve nobody sooner.
-	Overloaded bool
-}
-
 // ShouldStart reports whether another instance is worth its start: without one, calls
 // have waited and will wait longer altogether than a start takes. So short waits that
 // come again and again are ended by an instance too, and never cost more than twice what
 // knowing the future would. Starting instances count as capacity, so that a burst
 // starts what it needs and no more. It is a pure function.
-func ShouldStart(in ScaleInput) bool {
+func ShouldStart(in capacity.ScaleInput) bool {
 	concurrency := max(in.Concurrency, 1)
 	if in.Queued <= 0 || (in.Max > 0 && in.Instances+in.Starting >= in.Max) {
 		return false

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/capacity"
 )
 
 // Query asks where one call should go.
@@ -15,7 +16,7 @@ type Query struct {
 	Version    *state.Version
 	Assignment *state.Assignment
 	// Local is this node's own load for the version, exact.
-	Local Load
+	Local capacity.Load
 	// Hops is how often the call was sent to another node so far, refused attempts
 	// included but for those of crowded nodes. Zero says that the call entered the
 	// cluster here.

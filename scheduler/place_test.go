@@ -10,13 +10,14 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/capacity"
 )
 
 func TestFreeWarmSlotHereGoesFirst(t *testing.T) {
 	t.Parallel()
 	s := newTest(t, 10)
 	v, _ := awayFrom(t, s)
-	d := mustPlace(t, s, Query{Version: v, Local: Load{Instances: 1, Free: 1}})
+	d := mustPlace(t, s, Query{Version: v, Local: capacity.Load{Instances: 1, Free: 1}})
 	if !d.Local || d.Reason != ReasonWarm {
 		t.Errorf("got %+v, want this node", d)
 	}
@@ -122,7 +123,7 @@ func TestLessLoadedOfTwoIsChosen(t *testing.T) {
 	s := newTest(t, 3)
 	v := version("pair", 4)
 	a := assign(v, 1, 2)
-	busy := Outcome{Load: &Load{InFlight: 1, Queued: 5, Instances: 1}, Took: time.Second}
+	busy := Outcome{Load: &capacity.Load{InFlight: 1, Queued: 5, Instances: 1}, Took: time.Second}
 	for range 40 { // until node 1 has been chosen once, to report from there
 		d := mustPlace(t, s, Query{Version: v, Assignment: a})
 		s.Sent(d)
@@ -159,7 +160,7 @@ func TestRefusalSendsTheNextCallElsewhere(t *testing.T) {
 	a := assign(v, 1, 2)
 	d := mustPlace(t, s, Query{Version: v, Assignment: a})
 	s.Sent(d)
-	s.Done(d, Outcome{Refused: true, Load: &Load{Full: true, Instances: 1}}, start)
+	s.Done(d, Outcome{Refused: true, Load: &capacity.Load{Full: true, Instances: 1}}, start)
 	for range 20 {
 		if got := mustPlace(t, s, Query{Version: v, Assignment: a}); got.Node == d.Node {
 			t.Fatal("the full node was chosen at once again")
@@ -179,7 +180,7 @@ func TestEveryNodeWithRoomIsFoundInTwoForwards(t *testing.T) {
 	s := newTest(t, 3)
 	v := version("f", 3)
 	a := assign(v, 0, 1, 2)
-	full := Load{Instances: 1, InFlight: 1, Queued: 1, Full: true}
+	full := capacity.Load{Instances: 1, InFlight: 1, Queued: 1, Full: true}
 	q := Query{Version: v, Assignment: a, Local: full, Now: start}
 	seen := map[state.NodeID]bool{}
 	for q.Hops = 0; q.Hops < 2; q.Hops++ {
@@ -201,7 +202,7 @@ func TestNodeWithoutShareOnlyForwards(t *testing.T) {
 	v := version("elsewhere", 2)
 	a := assign(v, 2, 3)
 	for hops := range 2 {
-		d := mustPlace(t, s, Query{Version: v, Assignment: a, Hops: hops, Local: Load{Free: 1}})
+		d := mustPlace(t, s, Query{Version: v, Assignment: a, Hops: hops, Local: capacity.Load{Free: 1}})
 		if d.Local {
 			t.Fatalf("hop %d ran here", hops)
 		}
@@ -288,7 +289,7 @@ func TestDrainingNodeForwards(t *testing.T) {
 	m.Draining = true
 	nodes[0].Member = &m
 	s.SetNodes(nodes)
-	if d := mustPlace(t, s, Query{Version: version("f", 0), Local: Load{Free: 1}}); d.Local {
+	if d := mustPlace(t, s, Query{Version: version("f", 0), Local: capacity.Load{Free: 1}}); d.Local {
 		t.Error("a draining node kept the call")
 	}
 }
@@ -297,10 +298,10 @@ func TestReceiverKeepsWhatItCanTake(t *testing.T) {
 	t.Parallel()
 	s := newTest(t, 10)
 	v, _ := awayFrom(t, s)
-	if d := mustPlace(t, s, Query{Version: v, Hops: 1, Local: Load{InFlight: 1, Instances: 1}}); d.Reason != ReasonKept {
+	if d := mustPlace(t, s, Query{Version: v, Hops: 1, Local: capacity.Load{InFlight: 1, Instances: 1}}); d.Reason != ReasonKept {
 		t.Errorf("a receiver with room sent the call to %s (%s)", d.Node, d.Reason)
 	}
-	if d := mustPlace(t, s, Query{Version: v, Hops: 1, Local: Load{Full: true}}); d.Local {
+	if d := mustPlace(t, s, Query{Version: v, Hops: 1, Local: capacity.Load{Full: true}}); d.Local {
 		t.Error("a full receiver with a forward left kept the call")
 	}
 }
@@ -345,7 +346,7 @@ func TestPlaceKeepsItsRules(t *testing.T) {
 		for range rapid.IntRange(1, 30).Draw(r, "calls") {
 			now = now.Add(time.Duration(rapid.IntRange(0, 1000).Draw(r, "ms")) * time.Millisecond)
 			q := Query{Version: v, Assignment: a, Hops: rapid.IntRange(0, 3).Draw(r, "hops"), Now: now}
-			q.Local = Load{Free: rapid.IntRange(0, 1).Draw(r, "free"), Full: rapid.Bool().Draw(r, "full")}
+			q.Local = capacity.Load{Free: rapid.IntRange(0, 1).Draw(r, "free"), Full: rapid.Bool().Draw(r, "full")}
 			for i := range n {
 				if rapid.IntRange(0, 3).Draw(r, "exclude") == 0 {
 					q.Exclude = append(q.Exclude, nodeID(i))
@@ -365,7 +366,7 @@ func TestPlaceKeepsItsRules(t *testing.T) {
 				s.Sent(d)
 				if rapid.Bool().Draw(r, "done") {
 					out := Outcome{Took: time.Millisecond, Refused: rapid.Bool().Draw(r, "refused")}
-					out.Load = &Load{InFlight: rapid.IntRange(0, 9).Draw(r, "load"), Idle: rapid.IntRange(0, 2).Draw(r, "idle")}
+					out.Load = &capacity.Load{InFlight: rapid.IntRange(0, 9).Draw(r, "load"), Idle: rapid.IntRange(0, 2).Draw(r, "idle")}
 					s.Done(d, out, now)
 				}
 			}
@@ -446,7 +447,7 @@ func TestBurstFillsEveryPlace(t *testing.T) {
 		}
 		accepted := 0
 		for range total + 50 {
-			q := Query{Version: v, Assignment: a, Local: Load{Full: room[0] == 0}, Now: start}
+			q := Query{Version: v, Assignment: a, Local: capacity.Load{Full: room[0] == 0}, Now: start}
 			for {
 				d, err := s.Place(&q)
 				if err != nil {
@@ -459,7 +460,7 @@ func TestBurstFillsEveryPlace(t *testing.T) {
 					accepted++
 					break
 				}
-				s.Done(d, Outcome{Refused: true, Load: &Load{Full: true}}, start)
+				s.Done(d, Outcome{Refused: true, Load: &capacity.Load{Full: true}}, start)
 				if q.Exclude = append(q.Exclude, d.Node); !d.Local {
 					q.Hops++
 				}

@@ -5,22 +5,23 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/capacity"
 )
 
 func TestShouldTake(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name string
-		load Load
+		load capacity.Load
 		must bool
 		want bool
 	}{
-		{"free slot and processor", Load{Free: 1, Instances: 1, Busy: 1}, false, true},
-		{"no load told of", Load{}, false, true},
-		{"processors busy", Load{Free: 1, Instances: 1, Busy: 2}, false, false},
-		{"instances busy", Load{Instances: 1, InFlight: 1, Busy: 1}, false, false},
-		{"nothing here yet", Load{Busy: 1}, false, true},
-		{"it must", Load{Instances: 1, InFlight: 1, Busy: 9}, true, true},
+		{"free slot and processor", capacity.Load{Free: 1, Instances: 1, Busy: 1}, false, true},
+		{"no load told of", capacity.Load{}, false, true},
+		{"processors busy", capacity.Load{Free: 1, Instances: 1, Busy: 2}, false, false},
+		{"instances busy", capacity.Load{Instances: 1, InFlight: 1, Busy: 1}, false, false},
+		{"nothing here yet", capacity.Load{Busy: 1}, false, true},
+		{"it must", capacity.Load{Instances: 1, InFlight: 1, Busy: 9}, true, true},
 	} {
 		if got := ShouldTake(c.load, 2, c.must); got != c.want {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
@@ -31,18 +32,18 @@ func TestShouldTake(t *testing.T) {
 // refuse lets a node refuse a call and tell that it is busy.
 func refuse(s *Scheduler, d Decision, busy int) {
 	s.Sent(d)
-	s.Done(d, Outcome{Refused: true, Load: &Load{Instances: 1, InFlight: 1, Busy: busy}}, start)
+	s.Done(d, Outcome{Refused: true, Load: &capacity.Load{Instances: 1, InFlight: 1, Busy: busy}}, start)
 }
 
 func TestWarmSlotOnABusyNodeIsNotTakenBlindly(t *testing.T) {
 	t.Parallel()
 	s := newTest(t, 20)
 	v, _ := awayFrom(t, s)
-	if d := mustPlace(t, s, Query{Version: v, Local: Load{Free: 1, Instances: 1, Busy: 1}}); !d.Local {
+	if d := mustPlace(t, s, Query{Version: v, Local: capacity.Load{Free: 1, Instances: 1, Busy: 1}}); !d.Local {
 		t.Errorf("with a processor free the call left for %s", d.Node)
 	}
 	s.SetWarm(nodeID(5), v.Hash, true)
-	if d := mustPlace(t, s, Query{Version: v, Local: Load{Free: 1, Instances: 1, Busy: 40}}); d.Local {
+	if d := mustPlace(t, s, Query{Version: v, Local: capacity.Load{Free: 1, Instances: 1, Busy: 40}}); d.Local {
 		t.Error("the call stayed on a node that is twenty times overbooked")
 	}
 }
@@ -55,7 +56,7 @@ func TestAfterRefusalsTheLeastBusyKeepsTheCall(t *testing.T) {
 	busy := map[state.NodeID]int{}
 	for i := range 2 {
 		// Each is asked when the other cannot be.
-		d := mustPlace(t, s, Query{Version: v, Exclude: crowded, Local: Load{Busy: 50, Full: true}})
+		d := mustPlace(t, s, Query{Version: v, Exclude: crowded, Local: capacity.Load{Busy: 50, Full: true}})
 		if d.Local {
 			t.Fatalf("attempt %d stayed here", i)
 		}
@@ -63,12 +64,12 @@ func TestAfterRefusalsTheLeastBusyKeepsTheCall(t *testing.T) {
 		busy[d.Node] = 30 - 20*i
 		crowded = append(crowded, d.Node)
 	}
-	d := mustPlace(t, s, Query{Version: v, Overloaded: crowded, Local: Load{Busy: 50, Full: true}})
+	d := mustPlace(t, s, Query{Version: v, Overloaded: crowded, Local: capacity.Load{Busy: 50, Full: true}})
 	if !d.Force || busy[d.Node] != 10 {
 		t.Errorf("the call went to %s of %v, must %v", d.Node, busy, d.Force)
 	}
 	// That one has died meanwhile, or has no memory: the other is left.
-	d2 := mustPlace(t, s, Query{Version: v, Overloaded: crowded, Exclude: []state.NodeID{d.Node}, Local: Load{Busy: 50, Full: true}})
+	d2 := mustPlace(t, s, Query{Version: v, Overloaded: crowded, Exclude: []state.NodeID{d.Node}, Local: capacity.Load{Busy: 50, Full: true}})
 	if !d2.Force || busy[d2.Node] != 30 {
 		t.Errorf("then it went to %s of %v, must %v", d2.Node, busy, d2.Force)
 	}
@@ -81,7 +82,7 @@ func TestCrowdedNodeThatCannotKeepTheCallIsNotTheEnd(t *testing.T) {
 	refuse(s, mustPlace(t, s, Query{Version: v}), 3)
 	gone := []state.NodeID{home} // crowded when asked, and out of memory when told to keep it
 	for range 50 {
-		d := mustPlace(t, s, Query{Version: v, Hops: 1, Overloaded: gone, Exclude: gone, Local: Load{Full: true}})
+		d := mustPlace(t, s, Query{Version: v, Hops: 1, Overloaded: gone, Exclude: gone, Local: capacity.Load{Full: true}})
 		if d.Local || d.Node == home {
 			t.Fatalf("went to %s although ten nodes have room", d.Node)
 		}
@@ -94,8 +95,8 @@ func TestFullNodesAreAskedAgainBeforeACallIsSentAway(t *testing.T) {
 	v := version("f", 0)
 	d := mustPlace(t, s, Query{Version: v, Exclude: []state.NodeID{nodeID(0)}})
 	s.Sent(d)
-	s.Done(d, Outcome{Refused: true, Load: &Load{Instances: 1, Full: true}}, start)
-	q := Query{Version: v, Overloaded: []state.NodeID{d.Node}, Exclude: []state.NodeID{nodeID(0)}, Local: Load{Full: true}}
+	s.Done(d, Outcome{Refused: true, Load: &capacity.Load{Instances: 1, Full: true}}, start)
+	q := Query{Version: v, Overloaded: []state.NodeID{d.Node}, Exclude: []state.NodeID{nodeID(0)}, Local: capacity.Load{Full: true}}
 	if got := mustPlace(t, s, q); got.Node != d.Node || !got.Force {
 		t.Errorf("got %+v: a slot may have come free there", got)
 	}
@@ -110,7 +111,7 @@ func TestAskingEndsWithANodeThatMust(t *testing.T) {
 	}
 	var crowded []state.NodeID
 	for {
-		d := mustPlace(t, s, Query{Version: v, Overloaded: crowded, Local: Load{Busy: 50, Full: true}})
+		d := mustPlace(t, s, Query{Version: v, Overloaded: crowded, Local: capacity.Load{Busy: 50, Full: true}})
 		if d.Force {
 			break
 		}
@@ -136,13 +137,13 @@ func TestStartsGoBeyondTheNodesThatAreCrowded(t *testing.T) {
 	}
 	var crowded []state.NodeID
 	for range s.cfg.Asks {
-		d := mustPlace(t, s, Query{Version: v, Overloaded: crowded, Local: Load{Busy: 50, Full: true}})
+		d := mustPlace(t, s, Query{Version: v, Overloaded: crowded, Local: capacity.Load{Busy: 50, Full: true}})
 		refuse(s, d, 50)
 		crowded = append(crowded, d.Node)
 	}
 	starts := 0
 	for range 100 {
-		if d := mustPlace(t, s, Query{Version: v, Overloaded: crowded, Local: Load{Busy: 50, Full: true}}); !warm[d.Node] {
+		if d := mustPlace(t, s, Query{Version: v, Overloaded: crowded, Local: capacity.Load{Busy: 50, Full: true}}); !warm[d.Node] {
 			starts++
 		}
 	}
@@ -164,7 +165,7 @@ func TestShortCallsAndLonelyNodesAreNotAsked(t *testing.T) {
 		t.Error("the only node that may run the call might refuse it")
 	}
 	s.Sent(d)
-	s.Done(d, Outcome{Took: 10 * time.Microsecond, Load: &Load{Instances: 1}}, start)
+	s.Done(d, Outcome{Took: 10 * time.Microsecond, Load: &capacity.Load{Instances: 1}}, start)
 	if d := mustPlace(t, s, Query{Version: v}); !d.Force {
 		t.Error("asking would take longer than the call")
 	}
@@ -176,7 +177,7 @@ func TestNodeThatAnsweredIsKnownToBeWarm(t *testing.T) {
 	v, home := awayFrom(t, s)
 	d := mustPlace(t, s, Query{Version: v, Exclude: []state.NodeID{home}})
 	s.Sent(d)
-	s.Done(d, Outcome{Took: time.Second, Load: &Load{Instances: 1}}, start)
+	s.Done(d, Outcome{Took: time.Second, Load: &capacity.Load{Instances: 1}}, start)
 	for range 20 { // before any gossip, and although its home is another one
 		if got := mustPlace(t, s, Query{Version: v}); got.Node != d.Node {
 			t.Fatalf("the next call went to %s, %s has an instance", got.Node, d.Node)

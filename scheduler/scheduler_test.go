@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/capacity"
 )
 
 func TestConfigReportsEveryProblem(t *testing.T) {
@@ -136,7 +137,7 @@ func TestConcurrentUse(t *testing.T) {
 				}
 				if err == nil {
 					s.Sent(d)
-					s.Done(d, Outcome{Took: time.Millisecond, Load: &Load{Idle: 1}}, start)
+					s.Done(d, Outcome{Took: time.Millisecond, Load: &capacity.Load{Idle: 1}}, start)
 				}
 				s.SetWarm(nodeID(i%8), v.Hash, i%3 == 0)
 				s.SetLink(nodeID(1+i%7), i%2 == 0)
@@ -162,7 +163,7 @@ func BenchmarkPlace(b *testing.B) {
 		}
 		d := mustPlace(b, s, Query{Version: all[i]})
 		s.Sent(d)
-		s.Done(d, Outcome{Took: time.Millisecond, Load: &Load{InFlight: 2, Instances: 2}}, start)
+		s.Done(d, Outcome{Took: time.Millisecond, Load: &capacity.Load{InFlight: 2, Instances: 2}}, start)
 	}
 	b.ReportAllocs()
 	q := Query{Now: start}
@@ -189,7 +190,7 @@ func BenchmarkPlaceAgain(b *testing.B) {
 			for range refused {
 				d := mustPlace(b, s, q)
 				s.Sent(d)
-				s.Done(d, Outcome{Refused: true, Load: &Load{InFlight: 1, Instances: 1, Busy: 4}}, start)
+				s.Done(d, Outcome{Refused: true, Load: &capacity.Load{InFlight: 1, Instances: 1, Busy: 4}}, start)
 				q.Overloaded = append(q.Overloaded, d.Node)
 			}
 			b.ReportAllocs()
@@ -230,7 +231,7 @@ func BenchmarkPlaceByKey(b *testing.B) {
 func BenchmarkCallCycle(b *testing.B) {
 	s := newTest(b, 1000)
 	v := version("f", 0)
-	load := &Load{InFlight: 2, Instances: 2}
+	load := &capacity.Load{InFlight: 2, Instances: 2}
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
 		q := Query{Version: v, Now: start}

@@ -15,7 +15,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
-	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // ErrCallback is wrapped by the refusal of a URL that no answer can be sent to.
@@ -57,8 +57,8 @@ const freshTimeout = time.Second
 
 // Accept stores a call and returns its id, which is that of an earlier call with the same
 // Dedup. It returns once a majority has the call on disk. An unknown function is
-// invoke.ErrNotFound. The call's memory is the caller's again when Accept returns.
-func (c *Calls) Accept(ctx context.Context, call *dispatch.Call) (id string, err error) {
+// plugins.ErrNotFound. The call's memory is the caller's again when Accept returns.
+func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id string, err error) {
 	if err := c.known(ctx, call); err != nil {
 		return "", err
 	}
@@ -93,7 +93,7 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Call) (id string, err
 
 // known refuses calls of functions that do not exist. One may have been deployed through
 // another node a moment ago, so the newest state is looked at before a caller is told.
-func (c *Calls) known(ctx context.Context, call *dispatch.Call) error {
+func (c *Calls) known(ctx context.Context, call *dispatch.Submission) error {
 	resolve := func(view *state.View) error {
 		_, err := view.Resolve(state.AppName(call.App), state.FunctionName(call.Function), call.Qualifier, 0)
 		return err
@@ -109,7 +109,7 @@ func (c *Calls) known(ctx context.Context, call *dispatch.Call) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%w %s/%s: %w", invoke.ErrNotFound, call.App, call.Function, err)
+	return fmt.Errorf("%w %s/%s: %w", plugins.ErrNotFound, call.App, call.Function, err)
 }
 
 // Answer opens what the function answered. Close it.

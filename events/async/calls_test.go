@@ -24,8 +24,8 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/internal/testenv"
-	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // office is the whole way of asynchronous calls over a real event plane, with one
@@ -36,10 +36,10 @@ type office struct {
 
 	mu    sync.Mutex
 	blobs map[string][]byte // guarded by mu
-	work  func(ctx context.Context, req *invoke.Request) (*invoke.Response, error)
+	work  func(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
 }
 
-func open(t *testing.T, work func(ctx context.Context, req *invoke.Request) (*invoke.Response, error)) *office {
+func open(t *testing.T, work func(ctx context.Context, req *plugins.Call) (*plugins.Result, error)) *office {
 	t.Helper()
 	o := &office{t: t, blobs: map[string][]byte{}, work: work}
 	store := statetest.New(t)
@@ -88,7 +88,7 @@ func open(t *testing.T, work func(ctx context.Context, req *invoke.Request) (*in
 }
 
 // Invoke implements dispatch.Invoker.
-func (o *office) Invoke(ctx context.Context, req *invoke.Request) (*invoke.Response, error) {
+func (o *office) Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
 	return o.work(ctx, req)
 }
 
@@ -114,9 +114,9 @@ func (o *office) Open(_ context.Context, digest string) (io.ReadCloser, error) {
 	return io.NopCloser(bytes.NewReader(o.blobs[digest])), nil
 }
 
-func (o *office) accept(id string, change func(*dispatch.Call)) string {
+func (o *office) accept(id string, change func(*dispatch.Submission)) string {
 	o.t.Helper()
-	call := &dispatch.Call{Request: invoke.Request{ID: id, App: "default", Function: "f", Body: []byte("event")}}
+	call := &dispatch.Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: id, App: "default", Function: "f"}, Body: []byte("event")}}
 	if change != nil {
 		change(call)
 	}
@@ -140,8 +140,8 @@ func (o *office) until(id, status string) *Status {
 	return s
 }
 
-func echo(_ context.Context, req *invoke.Request) (*invoke.Response, error) {
-	return &invoke.Response{Body: req.Body, ContentType: "text/plain"}, nil
+func echo(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
+	return &plugins.Result{Result: frame.Result{ContentType: "text/plain"}, Body: req.Body}, nil
 }
 
 func TestAcceptedCallRunsAndIsKnownAfterwards(t *testing.T) {
@@ -149,7 +149,7 @@ func TestAcceptedCallRunsAndIsKnownAfterwards(t *testing.T) {
 	o := open(t, echo)
 	large := strings.Repeat("x", events.BodyMax+1)
 	for id, body := range map[string]string{"small": "event", "large": large} {
-		o.accept(id, func(c *dispatch.Call) { c.Body = []byte(body) })
+		o.accept(id, func(c *dispatch.Submission) { c.Body = []byte(body) })
 		s := o.until(id, dispatch.StatusSucceeded)
 		r, err := o.calls.Answer(t.Context(), &s.Result)
 		if err != nil {
@@ -171,8 +171,8 @@ func TestAcceptedCallRunsAndIsKnownAfterwards(t *testing.T) {
 
 func TestFailedCallSaysWhy(t *testing.T) {
 	t.Parallel()
-	o := open(t, func(context.Context, *invoke.Request) (*invoke.Response, error) {
-		return &invoke.Response{FunctionError: &plugins.FunctionError{Type: "Boom", Message: "no"}}, nil
+	o := open(t, func(context.Context, *plugins.Call) (*plugins.Result, error) {
+		return &plugins.Result{FunctionError: &plugins.FunctionError{Type: "Boom", Message: "no"}}, nil
 	})
 	o.accept("r1", nil)
 	if s := o.until("r1", dispatch.StatusFailed); s.Attempts != 2 || !strings.Contains(s.Reason, "Boom") {
@@ -183,15 +183,15 @@ func TestFailedCallSaysWhy(t *testing.T) {
 func TestCallsThatCannotSucceedAreRefusedAtOnce(t *testing.T) {
 	t.Parallel()
 	o := open(t, echo)
-	_, err := o.calls.Accept(t.Context(), &dispatch.Call{Request: invoke.Request{ID: "r", App: "default", Function: "g"}})
-	if !errors.Is(err, invoke.ErrNotFound) {
+	_, err := o.calls.Accept(t.Context(), &dispatch.Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: "r", App: "default", Function: "g"}}})
+	if !errors.Is(err, plugins.ErrNotFound) {
 		t.Errorf("unknown function: %v", err)
 	}
-	_, err = o.calls.Accept(t.Context(), &dispatch.Call{Request: invoke.Request{ID: "r", App: "default", Function: "f"}, Callback: "file:///etc/passwd"})
+	_, err = o.calls.Accept(t.Context(), &dispatch.Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: "r", App: "default", Function: "f"}}, Callback: "file:///etc/passwd"})
 	if !errors.Is(err, ErrCallback) {
 		t.Errorf("bad callback: %v", err)
 	}
-	_, err = o.calls.Accept(t.Context(), &dispatch.Call{Request: invoke.Request{ID: "r", App: "default", Function: "f", Body: []byte("nonsense")}})
+	_, err = o.calls.Accept(t.Context(), &dispatch.Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: "r", App: "default", Function: "f"}, Body: []byte("nonsense")}})
 	if !errors.Is(err, ErrRefused) {
 		t.Errorf("event against the schema: %v", err)
 	}
@@ -200,7 +200,7 @@ func TestCallsThatCannotSucceedAreRefusedAtOnce(t *testing.T) {
 func TestRepeatedCallIsTheFirstOne(t *testing.T) {
 	t.Parallel()
 	o := open(t, echo)
-	once := func(c *dispatch.Call) { c.Dedup = "once" }
+	once := func(c *dispatch.Submission) { c.Dedup = "once" }
 	if first, second := o.accept("r1", once), o.accept("r2", once); first != "r1" || second != "r1" {
 		t.Errorf("accepted as %s and %s", first, second)
 	}
@@ -209,10 +209,10 @@ func TestRepeatedCallIsTheFirstOne(t *testing.T) {
 func TestCancelledCallsStopOrNeverRun(t *testing.T) {
 	t.Parallel()
 	var ran sync.Map
-	o := open(t, func(ctx context.Context, req *invoke.Request) (*invoke.Response, error) {
-		ran.Store(req.ID, true)
+	o := open(t, func(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
+		ran.Store(req.RequestID, true)
 		<-ctx.Done()
-		return nil, invoke.ErrCanceled
+		return nil, plugins.ErrCanceled
 	})
 	// Four run at once; the others wait.
 	for i := range 6 {
@@ -243,9 +243,9 @@ func TestCallIsToldApartFromOtherMessagesWithItsID(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			o := open(t, func(ctx context.Context, _ *invoke.Request) (*invoke.Response, error) {
+			o := open(t, func(ctx context.Context, _ *plugins.Call) (*plugins.Result, error) {
 				<-ctx.Done()
-				return nil, invoke.ErrCanceled
+				return nil, plugins.ErrCanceled
 			})
 			// It is there first, and waits.
 			other := &eventspb.Append{

@@ -12,7 +12,6 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
-	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -58,16 +57,16 @@ func TestOnlyNamedMessagesOfABatchAreTriedAgain(t *testing.T) {
 	} {
 		t.Run(c.answer, func(t *testing.T) {
 			run(t, func(t *testing.T, b *bench) {
-				b.invoke = func(_ context.Context, req *invoke.Request) (*invoke.Response, error) {
+				b.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 					if b.invoked() > 1 {
-						return &invoke.Response{}, nil
+						return &plugins.Result{}, nil
 					}
-					return &invoke.Response{Body: []byte(c.answer)}, nil
+					return &plugins.Result{Body: []byte(c.answer)}, nil
 				}
 				b.batches(t, nil)
 				time.Sleep(time.Second / 10)
 				synctest.Wait()
-				if string(b.requests()[0].Body) != "a,b,c" || b.requests()[0].ID != "a" {
+				if string(b.requests()[0].Body) != "a,b,c" || b.requests()[0].RequestID != "a" {
 					t.Fatalf("first call %+v", b.requests()[0])
 				}
 				time.Sleep(time.Minute)
@@ -111,11 +110,11 @@ func TestRefusedMessageDoesNotHoldItsBatchBack(t *testing.T) {
 
 func TestBatchThatNoCallCanCarryIsSplit(t *testing.T) {
 	run(t, func(t *testing.T, b *bench) {
-		b.invoke = func(_ context.Context, req *invoke.Request) (*invoke.Response, error) {
+		b.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 			if ids := string(req.Body); strings.Contains(ids, ",") || ids == "b" {
 				return nil, fmt.Errorf("%w: %w", plugins.ErrNotStarted, frame.ErrTooLarge)
 			}
-			return &invoke.Response{}, nil
+			return &plugins.Result{}, nil
 		}
 		b.batches(t, nil)
 		synctest.Wait()
@@ -128,7 +127,7 @@ func TestBatchThatNoCallCanCarryIsSplit(t *testing.T) {
 
 func TestLongReasonIsCut(t *testing.T) {
 	run(t, func(t *testing.T, b *bench) {
-		b.invoke = func(context.Context, *invoke.Request) (*invoke.Response, error) {
+		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
 			return nil, errors.New(strings.Repeat("\xff", 1<<20))
 		}
 		b.batches(t, func(r *Rule) { r.Retry.Attempts = 1 })
@@ -187,9 +186,9 @@ func TestMessageWithoutAnInputDoesNotTakeItsBatchAlong(t *testing.T) {
 
 func TestBatchWithAVoidClaimSettlesTheOthers(t *testing.T) {
 	run(t, func(t *testing.T, b *bench) {
-		b.invoke = func(context.Context, *invoke.Request) (*invoke.Response, error) {
+		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
 			b.lose("b", events.ErrClaimLost)
-			return &invoke.Response{}, nil
+			return &plugins.Result{}, nil
 		}
 		b.batches(t, nil)
 		synctest.Wait()
@@ -202,7 +201,7 @@ func TestBatchWithAVoidClaimSettlesTheOthers(t *testing.T) {
 func TestPlacesBoundTheWork(t *testing.T) {
 	run(t, func(t *testing.T, b *bench) {
 		running, most := 0, 0
-		b.invoke = func(context.Context, *invoke.Request) (*invoke.Response, error) {
+		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
 			b.mu.Lock()
 			running++
 			most = max(most, running)
@@ -211,7 +210,7 @@ func TestPlacesBoundTheWork(t *testing.T) {
 			b.mu.Lock()
 			running--
 			b.mu.Unlock()
-			return &invoke.Response{}, nil
+			return &plugins.Result{}, nil
 		}
 		for i := range 3000 {
 			b.call(t, fmt.Sprint("r", i), nil)

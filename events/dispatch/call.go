@@ -1,13 +1,13 @@
 package dispatch
 
 import (
-	"maps"
+	"cmp"
 	"strconv"
 	"time"
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
-	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // The attributes that carry an asynchronous call's settings. Functions do not see them,
@@ -23,9 +23,9 @@ const (
 	attrHeader = "covey-header-"
 )
 
-// Call is an asynchronous call before it is accepted.
-type Call struct {
-	invoke.Request
+// Submission is a call to be run asynchronously, with its delivery options.
+type Submission struct {
+	plugins.Call
 	// Callback is a URL that gets the outcome; may be empty.
 	Callback string
 	// Dedup makes a repetition within events.DedupWindow lead to the first call; may be
@@ -34,12 +34,12 @@ type Call struct {
 }
 
 // Message is what waits in the function's queue. The request needs an id.
-func (c *Call) Message(now time.Time) *eventspb.Message {
+func (c *Submission) Message(now time.Time) *eventspb.Message {
 	m := &eventspb.Message{
-		Id: c.ID, ContentType: c.ContentType, Body: c.Body, TimeUnixMs: now.UnixMilli(), Attributes: maps.Clone(c.Attributes),
+		Id: c.RequestID, ContentType: c.ContentType, Body: c.Body, TimeUnixMs: now.UnixMilli(), Attributes: map[string]string{},
 	}
-	if m.Attributes == nil {
-		m.Attributes = map[string]string{}
+	for _, a := range c.Attributes {
+		m.Attributes[a.Name] = a.Value
 	}
 	for name, value := range map[string]string{
 		attrQualifier: c.Qualifier, attrKey: c.Key, attrCallback: c.Callback,
@@ -54,27 +54,20 @@ func (c *Call) Message(now time.Time) *eventspb.Message {
 	return m
 }
 
-// requestOf is the invocation that a message asks for.
-func requestOf(m *eventspb.Message) *invoke.Request {
-	req := &invoke.Request{
-		ID: m.GetId(), Body: m.GetBody(), ContentType: m.GetContentType(),
-		Qualifier: m.GetAttributes()[attrQualifier], Trace: m.GetAttributes()[events.AttrTrace],
-		Caller: m.GetAttributes()[events.AttrCaller], Key: m.GetAttributes()[attrKey], Depth: depthOf(m),
-	}
-	if req.Key == "" {
-		req.Key = m.GetKey()
-	}
-	for name, value := range m.GetAttributes() {
+// callOf returns the call that delivers m to the rule's function.
+func callOf(rule *Rule, m *eventspb.Message) *plugins.Call {
+	call := plugins.NewCall(m.GetId(), rule.App, rule.Function, m.GetContentType(), m.GetBody())
+	attrs := m.GetAttributes()
+	call.Qualifier, call.Key = cmp.Or(rule.Qualifier, attrs[attrQualifier]), cmp.Or(attrs[attrKey], m.GetKey())
+	call.Trace, call.Caller, call.Depth = attrs[events.AttrTrace], attrs[events.AttrCaller], depthOf(m)
+	for name, value := range attrs {
 		switch name {
 		case attrQualifier, attrKey, attrCallback, events.AttrTrace, events.AttrCaller, events.AttrDepth:
-			continue
+		default:
+			call.AddAttribute(name, value)
 		}
-		if req.Attributes == nil {
-			req.Attributes = map[string]string{}
-		}
-		req.Attributes[name] = value
 	}
-	return req
+	return &call
 }
 
 // depthOf is how many invocations led to a message. What does not fit a request's depth
@@ -86,7 +79,7 @@ func depthOf(m *eventspb.Message) uint8 {
 	}
 	n, err := strconv.ParseUint(text, 10, 8)
 	if err != nil {
-		return invoke.MaxDepth + 1
+		return plugins.MaxDepth + 1
 	}
 	return uint8(n)
 }

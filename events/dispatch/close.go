@@ -14,7 +14,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
-	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // closing is the end of a claim with all that is written together with it.
@@ -124,7 +124,7 @@ func (j *job) follow(ctx context.Context, c *closing, t *eventspb.Delivery, o *o
 		}
 		c.puts = append(c.puts, put)
 	}
-	if o.kind == cancelled || depthOf(t.GetMessage()) > invoke.MaxDepth {
+	if o.kind == cancelled || depthOf(t.GetMessage()) > plugins.MaxDepth {
 		return nil // a record of the end of a loop would go on with it
 	}
 	if url := t.GetMessage().GetAttributes()[attrCallback]; url != "" {

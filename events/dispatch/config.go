@@ -13,12 +13,12 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
-	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
 )
 
-// Invoker runs functions; [invoke.Path] is the real one.
+// Invoker runs functions anywhere in the cluster.
 type Invoker interface {
-	Invoke(ctx context.Context, req *invoke.Request) (*invoke.Response, error)
+	Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
 }
 
 // Blobs keeps contents that are too large for a message.

@@ -20,7 +20,6 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/egress"
-	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -35,17 +34,17 @@ type bench struct {
 	rules map[string]*Rule
 
 	mu    sync.Mutex
-	calls []*invoke.Request // guarded by mu
+	calls []*plugins.Call   // guarded by mu
 	sent  []*http.Request   // guarded by mu
 	blobs map[string][]byte // guarded by mu
 
-	invoke func(ctx context.Context, req *invoke.Request) (*invoke.Response, error)
+	invoke func(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
 	answer func(*http.Request) (*egress.Answer, error)
 	exists func(Destination) bool
 }
 
 // Invoke implements Invoker.
-func (b *bench) Invoke(ctx context.Context, req *invoke.Request) (*invoke.Response, error) {
+func (b *bench) Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
 	b.mu.Lock()
 	b.calls = append(b.calls, req)
 	b.mu.Unlock()
@@ -82,7 +81,7 @@ func (b *bench) Open(_ context.Context, digest string) (io.ReadCloser, error) {
 }
 
 // requests are what the functions were invoked with so far.
-func (b *bench) requests() []*invoke.Request {
+func (b *bench) requests() []*plugins.Call {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Clone(b.calls)
@@ -101,8 +100,8 @@ func run(t *testing.T, test func(t *testing.T, b *bench)) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &bench{plane: newPlane(), rule: &Rule{App: "default", Function: "f", Retry: DefaultRetry(), KeepResult: time.Hour}, blobs: map[string][]byte{}}
 		b.rules = map[string]*Rule{asyncF: b.rule}
-		b.invoke = func(context.Context, *invoke.Request) (*invoke.Response, error) {
-			return &invoke.Response{Body: []byte(`"ok"`)}, nil
+		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
+			return &plugins.Result{Body: []byte(`"ok"`)}, nil
 		}
 		b.answer = func(*http.Request) (*egress.Answer, error) { return &egress.Answer{Status: 200}, nil }
 		b.exists = func(Destination) bool { return true }
@@ -129,9 +128,9 @@ func run(t *testing.T, test func(t *testing.T, b *bench)) {
 }
 
 // call accepts an asynchronous call of f.
-func (b *bench) call(t *testing.T, id string, change func(*Call)) {
+func (b *bench) call(t *testing.T, id string, change func(*Submission)) {
 	t.Helper()
-	c := &Call{Request: invoke.Request{ID: id, App: "default", Function: "f", Body: []byte(`{"n":1}`), ContentType: "application/json"}}
+	c := &Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: id, App: "default", Function: "f", ContentType: "application/json"}, Body: []byte(`{"n":1}`)}}
 	if change != nil {
 		change(c)
 	}
@@ -164,19 +163,19 @@ func (b *bench) result(t *testing.T, id string) *Result {
 
 func TestSuccessIsSettledWithItsResult(t *testing.T) {
 	run(t, func(t *testing.T, b *bench) {
-		b.call(t, "r1", func(c *Call) {
+		b.call(t, "r1", func(c *Submission) {
 			c.Qualifier, c.Trace, c.Caller, c.Key, c.Depth = "beta", "00-trace", "token", "k", 2
-			c.Attributes = map[string]string{"width": "200", attrCallback: "http://forged"}
+			c.SetAttributes(map[string]string{"width": "200", attrCallback: "http://forged"})
 		})
 		synctest.Wait()
 		if left := b.left(asyncF); len(left) != 0 {
 			t.Fatalf("left: %v", left)
 		}
 		req := b.requests()[0]
-		if req.ID != "r1" || req.Qualifier != "beta" || req.Trace != "00-trace" || req.Caller != "token" || req.Key != "k" || req.Depth != 2 || req.Queue != asyncF {
+		if req.RequestID != "r1" || req.Qualifier != "beta" || req.Trace != "00-trace" || req.Caller != "token" || req.Key != "k" || req.Depth != 2 || req.Queue != asyncF {
 			t.Errorf("request %+v", req)
 		}
-		if len(req.Attributes) != 1 || req.Attributes["width"] != "200" {
+		if len(req.Attributes) != 1 || req.Attributes.Get("width") != "200" {
 			t.Errorf("attributes %v", req.Attributes)
 		}
 		if r := b.result(t, "r1"); r.Status != StatusSucceeded || string(r.Body) != `"ok"` || r.Attempts != 1 {
@@ -187,8 +186,8 @@ func TestSuccessIsSettledWithItsResult(t *testing.T) {
 
 func TestFailuresAreTriedAgainAndThenDead(t *testing.T) {
 	run(t, func(t *testing.T, b *bench) {
-		b.invoke = func(context.Context, *invoke.Request) (*invoke.Response, error) {
-			return &invoke.Response{FunctionError: &plugins.FunctionError{Type: "Boom", Message: "no"}}, nil
+		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
+			return &plugins.Result{FunctionError: &plugins.FunctionError{Type: "Boom", Message: "no"}}, nil
 		}
 		b.rule.OnFailure = &Destination{Kind: ToTopic, Name: "failures"}
 		begun := time.Now()
@@ -232,23 +231,23 @@ func TestFailuresAreTriedAgainAndThenDead(t *testing.T) {
 func TestAnswersDecideAboutRepetition(t *testing.T) {
 	for _, c := range []struct {
 		name  string
-		resp  *invoke.Response
+		resp  *plugins.Result
 		err   error
 		calls int
 		least time.Duration // how long until the second call
 	}{
-		{"bad request", &invoke.Response{Status: 400}, nil, 1, 0},
-		{"request timeout", &invoke.Response{Status: 408}, nil, 3, 0},
-		{"retry after", &invoke.Response{Status: 429, Headers: plugins.Attributes{frame.Attribute{Name: "retry-after", Value: "90"}}}, nil, 3, 90 * time.Second},
-		{"server error", &invoke.Response{Status: 503}, nil, 3, 0},
-		{"timeout", nil, invoke.ErrTimeout, 3, 0},
-		{"lost node", nil, &invoke.UnknownOutcomeError{Err: io.EOF}, 3, 0},
-		{"loop", nil, invoke.ErrTooDeep, 1, 0},
+		{"bad request", &plugins.Result{Result: frame.Result{Status: 400}}, nil, 1, 0},
+		{"request timeout", &plugins.Result{Result: frame.Result{Status: 408}}, nil, 3, 0},
+		{"retry after", &plugins.Result{Result: frame.Result{Status: 429, Attributes: plugins.Attributes{frame.Attribute{Name: "retry-after", Value: "90"}}}}, nil, 3, 90 * time.Second},
+		{"server error", &plugins.Result{Result: frame.Result{Status: 503}}, nil, 3, 0},
+		{"timeout", nil, plugins.ErrTimeout, 3, 0},
+		{"lost node", nil, &plugins.UnknownOutcomeError{Err: io.EOF}, 3, 0},
+		{"loop", nil, plugins.ErrTooDeep, 1, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			run(t, func(t *testing.T, b *bench) {
 				var times []time.Time
-				b.invoke = func(context.Context, *invoke.Request) (*invoke.Response, error) {
+				b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
 					times = append(times, time.Now())
 					return c.resp, c.err
 				}
@@ -270,14 +269,14 @@ func TestAnswersDecideAboutRepetition(t *testing.T) {
 func TestCallsThatDidNotStartCountAsNothing(t *testing.T) {
 	run(t, func(t *testing.T, b *bench) {
 		begun := time.Now()
-		b.invoke = func(context.Context, *invoke.Request) (*invoke.Response, error) {
+		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
 			switch since := time.Since(begun); {
 			case since < 5*time.Minute:
-				return nil, &invoke.BusyError{RetryAfter: time.Second}
+				return nil, &plugins.BusyError{RetryAfter: time.Second}
 			case since < 10*time.Minute:
-				return nil, &invoke.StartError{Reason: "no node can run it"}
+				return nil, &plugins.StartError{Reason: "no node can run it"}
 			}
-			return &invoke.Response{}, nil
+			return &plugins.Result{}, nil
 		}
 		b.call(t, "r1", nil)
 		time.Sleep(15 * time.Minute)
@@ -294,8 +293,8 @@ func TestCallsThatDidNotStartCountAsNothing(t *testing.T) {
 func TestOldMessagesAreGivenUp(t *testing.T) {
 	run(t, func(t *testing.T, b *bench) {
 		b.rule.OnFailure = &Destination{Kind: ToQueue, Name: "late"}
-		b.invoke = func(context.Context, *invoke.Request) (*invoke.Response, error) {
-			return nil, &invoke.StartError{Reason: "broken deploy"}
+		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
+			return nil, &plugins.StartError{Reason: "broken deploy"}
 		}
 		b.call(t, "r1", nil)
 		time.Sleep(b.rule.Retry.MaxAge + time.Hour)
@@ -315,10 +314,10 @@ func TestLostClaimEndsTheInvocationAndSettlesNothing(t *testing.T) {
 		t.Run(cause.Error(), func(t *testing.T) {
 			run(t, func(t *testing.T, b *bench) {
 				stopped := false
-				b.invoke = func(ctx context.Context, _ *invoke.Request) (*invoke.Response, error) {
+				b.invoke = func(ctx context.Context, _ *plugins.Call) (*plugins.Result, error) {
 					<-ctx.Done()
 					stopped = true
-					return nil, fmt.Errorf("%w: %w", invoke.ErrCanceled, ctx.Err())
+					return nil, fmt.Errorf("%w: %w", plugins.ErrCanceled, ctx.Err())
 				}
 				b.call(t, "r1", nil)
 				synctest.Wait()
@@ -347,8 +346,8 @@ func TestLoopsEndAsDeadLetters(t *testing.T) {
 		b.call(t, "r1", nil)
 		time.Sleep(time.Hour)
 		synctest.Wait()
-		if n := b.invoked(); n != invoke.MaxDepth+1 {
-			t.Errorf("called %d times, want %d", n, invoke.MaxDepth+1)
+		if n := b.invoked(); n != plugins.MaxDepth+1 {
+			t.Errorf("called %d times, want %d", n, plugins.MaxDepth+1)
 		}
 		left := b.left(asyncF)
 		if len(left) != 1 || left[0].GetPlace() != eventspb.Place_PLACE_DEAD || !strings.Contains(left[0].GetReason(), "loop") {
@@ -377,8 +376,8 @@ func TestSlowSettlementIsRepeatedWithoutRunningAgain(t *testing.T) {
 
 func TestStopHandsWorkBack(t *testing.T) {
 	run(t, func(t *testing.T, b *bench) {
-		b.invoke = func(ctx context.Context, _ *invoke.Request) (*invoke.Response, error) {
-			return nil, &invoke.BusyError{RetryAfter: time.Second}
+		b.invoke = func(ctx context.Context, _ *plugins.Call) (*plugins.Result, error) {
+			return nil, &plugins.BusyError{RetryAfter: time.Second}
 		}
 		b.call(t, "r1", nil)
 		synctest.Wait()

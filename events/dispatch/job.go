@@ -12,7 +12,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
-	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // job is one batch of a queue while this node works on it.
@@ -120,7 +120,7 @@ func (j *job) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 			reason += ", and failed before: " + last
 		}
 		return outcome{kind: refused, condition: format.EventAgeExceeded, reason: reason}, false
-	case j.kind != events.KindSend && depthOf(m) > invoke.MaxDepth:
+	case j.kind != events.KindSend && depthOf(m) > plugins.MaxDepth:
 		return tooDeep(), false
 	}
 	if err := j.d.fetch(ctx, m); err != nil {
@@ -157,17 +157,13 @@ func (d *Dispatcher) fetch(ctx context.Context, m *eventspb.Message) error {
 
 // request makes the invocation of some of the tasks. It runs under the id of the first
 // message, so that a repetition is known by it.
-func (j *job) request(given ...int) (*invoke.Request, error) {
+func (j *job) request(given ...int) (*plugins.Call, error) {
 	batch := make([]*eventspb.Delivery, len(given))
 	for i, at := range given {
 		batch[i] = j.tasks[at].Delivery
 	}
-	first := batch[0].GetMessage()
-	req := requestOf(first)
-	req.App, req.Function, req.Queue = j.rule.App, j.rule.Function, j.queue
-	if j.rule.Qualifier != "" {
-		req.Qualifier = j.rule.Qualifier
-	}
+	req := callOf(j.rule, batch[0].GetMessage())
+	req.Queue = j.queue
 	for _, b := range batch {
 		req.Depth = max(req.Depth, depthOf(b.GetMessage()))
 		req.Earlier = max(req.Earlier, b.GetClaim().GetAttempt()-1)
@@ -179,7 +175,8 @@ func (j *job) request(given ...int) (*invoke.Request, error) {
 	if err != nil {
 		return nil, err
 	}
-	req.Body, req.ContentType, req.Attributes = p.Body, p.ContentType, p.Attributes
+	req.Body, req.ContentType = p.Body, p.ContentType
+	req.SetAttributes(p.Attributes)
 	return req, nil
 }
 
@@ -192,7 +189,7 @@ const (
 )
 
 // invoke runs the function, waiting for a while if it is busy.
-func (j *job) invoke(ctx context.Context, req *invoke.Request, given []int) outcome {
+func (j *job) invoke(ctx context.Context, req *plugins.Call, given []int) outcome {
 	wanted, cancel := j.wanted(ctx, given)
 	defer cancel()
 	hold := Retry{Least: holdLeast, Most: holdMost}
@@ -219,7 +216,7 @@ func (d *Dispatcher) hold(ctx context.Context, pause time.Duration) bool {
 }
 
 // once invokes the function once and keeps of the answer what is needed later.
-func (j *job) once(ctx context.Context, req *invoke.Request) outcome {
+func (j *job) once(ctx context.Context, req *plugins.Call) outcome {
 	start := time.Now()
 	resp, err := j.d.cfg.Invoker.Invoke(ctx, req)
 	defer resp.Release()
@@ -228,10 +225,10 @@ func (j *job) once(ctx context.Context, req *invoke.Request) outcome {
 		return o
 	}
 	o.answer = &answer{
-		version: uint64(resp.Version.Number), status: resp.Status, contentType: resp.ContentType,
-		failure: resp.FunctionError, node: string(resp.Node), took: time.Since(start),
+		version: resp.Version, status: int(resp.Status), contentType: resp.ContentType,
+		failure: resp.FunctionError, node: resp.Node, took: time.Since(start),
 	}
-	body, err := resp.Whole(j.d.cfg.BodyMax)
+	body, err := resp.ReadAll(j.d.cfg.BodyMax)
 	switch {
 	case err != nil && o.kind == succeeded:
 		return outcome{kind: failed, reason: err.Error()}

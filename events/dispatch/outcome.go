@@ -13,7 +13,6 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/internal/egress"
-	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -81,20 +80,20 @@ type answer struct {
 }
 
 // judge is the rule of repetition for what nobody waits for.
-func judge(resp *invoke.Response, err error) outcome {
+func judge(resp *plugins.Result, err error) outcome {
 	if err == nil {
 		return judgeAnswer(resp)
 	}
-	busy, isBusy := errors.AsType[*invoke.BusyError](err)
-	_, notUp := errors.AsType[*invoke.StartError](err)
+	busy, isBusy := errors.AsType[*plugins.BusyError](err)
+	_, notUp := errors.AsType[*plugins.StartError](err)
 	switch {
 	case errors.Is(err, frame.ErrTooLarge) && errors.Is(err, plugins.ErrNotStarted):
 		return outcome{kind: permanent, reason: err.Error(), large: true}
 	case isBusy:
 		return outcome{kind: notStarted, reason: err.Error(), after: busy.RetryAfter}
-	case notUp, errors.Is(err, invoke.ErrDraining), errors.Is(err, plugins.ErrNotStarted):
+	case notUp, errors.Is(err, plugins.ErrDraining), errors.Is(err, plugins.ErrNotStarted):
 		return outcome{kind: notStarted, reason: err.Error()}
-	case errors.Is(err, invoke.ErrTooDeep):
+	case errors.Is(err, plugins.ErrTooDeep):
 		return tooDeep()
 	default:
 		// Timeouts and lost instances may have run; an unknown function may be deployed again.
@@ -105,18 +104,18 @@ func judge(resp *invoke.Response, err error) outcome {
 func tooDeep() outcome {
 	return outcome{
 		kind: refused, condition: recursion,
-		reason: fmt.Sprintf("%v: it came out of more than %d invocations, one after another, most likely in a loop", invoke.ErrTooDeep, invoke.MaxDepth),
+		reason: fmt.Sprintf("%v: it came out of more than %d invocations, one after another, most likely in a loop", plugins.ErrTooDeep, plugins.MaxDepth),
 	}
 }
 
-func judgeAnswer(resp *invoke.Response) outcome {
+func judgeAnswer(resp *plugins.Result) outcome {
 	switch {
 	case resp.FunctionError != nil:
 		return outcome{kind: failed, reason: resp.FunctionError.Error()}
 	case resp.Status < http.StatusBadRequest:
 		return outcome{kind: succeeded}
 	default:
-		return judgeStatus(resp.Status, headerOf(resp.Headers, "Retry-After"))
+		return judgeStatus(int(resp.Status), headerOf(resp.Attributes, "Retry-After"))
 	}
 }
 

@@ -12,7 +12,8 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/egress"
-	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 const sendF = "send/default/f"
@@ -27,7 +28,7 @@ func TestCallbackIsSentUntilItArrives(t *testing.T) {
 			}
 			return &egress.Answer{Status: http.StatusOK}, nil
 		}
-		b.call(t, "r1", func(c *Call) { c.Callback = "https://example.com/done" })
+		b.call(t, "r1", func(c *Submission) { c.Callback = "https://example.com/done" })
 		time.Sleep(10 * time.Minute)
 		synctest.Wait()
 		if len(b.sent) != 3 || len(b.left(sendF)) != 0 || b.invoked() != 1 {
@@ -49,7 +50,7 @@ func TestCallbackIsSentUntilItArrives(t *testing.T) {
 func TestForbiddenCallbackIsADeadLetterAtOnce(t *testing.T) {
 	run(t, func(t *testing.T, b *bench) {
 		b.answer = func(*http.Request) (*egress.Answer, error) { return nil, egress.ErrForbidden }
-		b.call(t, "r1", func(c *Call) { c.Callback = "http://169.254.169.254/" })
+		b.call(t, "r1", func(c *Submission) { c.Callback = "http://169.254.169.254/" })
 		synctest.Wait()
 		left := b.left(sendF)
 		if len(b.sent) != 1 || len(left) != 1 || left[0].GetPlace() != eventspb.Place_PLACE_DEAD || !strings.Contains(left[0].GetReason(), "not public") {
@@ -100,11 +101,11 @@ func TestLargeContentsGoThroughTheBlobStore(t *testing.T) {
 	run(t, func(t *testing.T, b *bench) {
 		large := strings.Repeat("x", events.BodyMax+1)
 		b.blobs["in"] = []byte(large)
-		b.invoke = func(_ context.Context, req *invoke.Request) (*invoke.Response, error) {
-			return &invoke.Response{Body: req.Body}, nil
+		b.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
+			return &plugins.Result{Body: req.Body}, nil
 		}
 		b.rule.OnSuccess = &Destination{Kind: ToQueue, Name: "done"}
-		call := (&Call{Request: invoke.Request{ID: "r1", App: "default", Function: "f"}}).Message(time.Now())
+		call := (&Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: "r1", App: "default", Function: "f"}}}).Message(time.Now())
 		call.Blob, call.BlobBytes = "in", int64(len(large))
 		b.accept(t, call)
 		synctest.Wait()

@@ -11,11 +11,12 @@ import (
 	"github.com/covey-dev/covey/events/async"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // Async takes the calls that nobody waits for; [async.Calls] is the real one.
 type Async interface {
-	Accept(ctx context.Context, call *dispatch.Call) (id string, err error)
+	Accept(ctx context.Context, call *dispatch.Submission) (id string, err error)
 	Status(ctx context.Context, app, id string) (*async.Status, error)
 	Answer(ctx context.Context, r *dispatch.Result) (io.ReadCloser, error)
 	Cancel(ctx context.Context, app, id string) error
@@ -23,8 +24,8 @@ type Async interface {
 }
 
 // enqueue has a call stored instead of run, and returns its id.
-func (in *invocation) enqueue(req *attributed) (string, error) {
-	call := &dispatch.Call{Request: req.Request, Callback: header(in.r, wire.HeaderCallback), Dedup: header(in.r, wire.HeaderIdempotencyKey)}
+func (in *invocation) enqueue(req *plugins.Call) (string, error) {
+	call := &dispatch.Submission{Call: *req, Callback: header(in.r, wire.HeaderCallback), Dedup: header(in.r, wire.HeaderIdempotencyKey)}
 	if call.Dedup == "" && (header(in.r, wire.HeaderRequestID) == in.id || header(in.r, "X-Call-Id") == in.id) {
 		call.Dedup = "id:" + in.id // who sends a call again keeps its id
 	}
@@ -72,7 +73,7 @@ func (in *invocation) laterOpenFaaS() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	req.Attributes = HTTPAttributes(in.r, "/"+in.r.PathValue("path"))
+	req.SetAttributes(HTTPAttributes(in.r, "/"+in.r.PathValue("path")))
 	return in.enqueue(req)
 }
 

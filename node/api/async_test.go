@@ -13,22 +13,23 @@ import (
 	"github.com/covey-dev/covey/events/async"
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // fakeCalls remembers what it accepted. The calls are done at once, with their event as
 // the answer.
 type fakeCalls struct {
 	mu       sync.Mutex
-	accepted []dispatch.Call // guarded by mu
+	accepted []dispatch.Submission // guarded by mu
 	refuse   error
 }
 
-func (f *fakeCalls) Accept(_ context.Context, call *dispatch.Call) (string, error) {
+func (f *fakeCalls) Accept(_ context.Context, call *dispatch.Submission) (string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if call.Function == "missing" {
-		return "", fmt.Errorf("%w: %s", invoke.ErrNotFound, call.Function)
+		return "", fmt.Errorf("%w: %s", plugins.ErrNotFound, call.Function)
 	}
 	if f.refuse != nil {
 		return "", f.refuse
@@ -36,14 +37,14 @@ func (f *fakeCalls) Accept(_ context.Context, call *dispatch.Call) (string, erro
 	kept := *call
 	kept.Body = bytes.Clone(call.Body)
 	f.accepted = append(f.accepted, kept)
-	return call.ID, nil
+	return call.RequestID, nil
 }
 
 func (f *fakeCalls) Status(_ context.Context, app, id string) (*async.Status, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range f.accepted {
-		if c.ID == id && c.App == app {
+		if c.RequestID == id && c.App == app {
 			return &async.Status{ID: id, Result: dispatch.Result{Function: c.Function, Status: dispatch.StatusSucceeded, Attempts: 1, Body: c.Body, Bytes: int64(len(c.Body)), ContentType: c.ContentType}}, nil
 		}
 	}
@@ -61,7 +62,7 @@ func (f *fakeCalls) Cancel(ctx context.Context, app, id string) error {
 
 func (f *fakeCalls) List(ctx context.Context, app string, _ async.Query) (all []async.Status, more bool, err error) {
 	for _, c := range f.accepted {
-		if s, err := f.Status(ctx, app, c.ID); err == nil {
+		if s, err := f.Status(ctx, app, c.RequestID); err == nil {
 			all = append(all, *s)
 		}
 	}
@@ -73,31 +74,31 @@ func TestCallsThatNobodyWaitsForAreStored(t *testing.T) {
 	for _, c := range []struct {
 		name, path string
 		header     []string
-		want       dispatch.Call // Request.ID is the id that was given
+		want       dispatch.Submission // Request.ID is the id that was given
 		body       string
 	}{
 		{
 			"native", "/v1/functions/echo/invocations?async=true&qualifier=beta",
 			[]string{wire.HeaderRequestID, "r1", wire.HeaderCallback, "https://example.com"},
-			dispatch.Call{Request: invoke.Request{ID: "r1", App: "default", Function: "echo", Qualifier: "beta"}, Callback: "https://example.com", Dedup: "id:r1"},
+			dispatch.Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: "r1", App: "default", Function: "echo"}, Qualifier: "beta"}, Callback: "https://example.com", Dedup: "id:r1"},
 			`{"id":"r1"}`,
 		},
 		{
 			"native by header", "/v1/apps/billing/functions/charge/invocations",
 			[]string{wire.HeaderRequestID, "r1", wire.HeaderAsync, "true", wire.HeaderIdempotencyKey, "once"},
-			dispatch.Call{Request: invoke.Request{ID: "r1", App: "billing", Function: "charge"}, Dedup: "once"},
+			dispatch.Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: "r1", App: "billing", Function: "charge"}}, Dedup: "once"},
 			`{"id":"r1"}`,
 		},
 		{
 			"lambda", "/2015-03-31/functions/echo:beta/invocations",
 			[]string{wire.HeaderRequestID, "r1", "X-Amz-Invocation-Type", "Event"},
-			dispatch.Call{Request: invoke.Request{ID: "r1", App: "default", Function: "echo", Qualifier: "beta"}, Dedup: "id:r1"},
+			dispatch.Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: "r1", App: "default", Function: "echo"}, Qualifier: "beta"}, Dedup: "id:r1"},
 			"",
 		},
 		{
 			"openfaas", "/async-function/charge.billing/sub/path",
 			[]string{"X-Call-Id", "r1", wire.HeaderCallback, "https://example.com"},
-			dispatch.Call{Request: invoke.Request{ID: "r1", App: "billing", Function: "charge"}, Callback: "https://example.com", Dedup: "id:r1"},
+			dispatch.Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: "r1", App: "billing", Function: "charge"}}, Callback: "https://example.com", Dedup: "id:r1"},
 			"",
 		},
 	} {
@@ -109,7 +110,7 @@ func TestCallsThatNobodyWaitsForAreStored(t *testing.T) {
 				t.Fatalf("got %d %s", w.Code, w.Body)
 			}
 			got := n.calls.accepted[0]
-			if got.ID != c.want.ID || got.App != c.want.App || got.Function != c.want.Function || got.Qualifier != c.want.Qualifier ||
+			if got.RequestID != c.want.RequestID || got.App != c.want.App || got.Function != c.want.Function || got.Qualifier != c.want.Qualifier ||
 				got.Callback != c.want.Callback || got.Dedup != c.want.Dedup || string(got.Body) != "event" || got.Caller != "invoker" {
 				t.Errorf("stored %+v, want %+v", got, c.want)
 			}

@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // scratch is the memory of one invocation that is used again by a later one:
 // the request as the path takes it, a small body, and text being built.
 type scratch struct {
-	req   attributed
+	req   plugins.Call
 	small [smallBody]byte
 	text  []byte
 }

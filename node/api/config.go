@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // The view types of the management routes, which [Operations] fills in.
@@ -64,7 +65,7 @@ type Code interface {
 
 // Invoker runs functions.
 type Invoker interface {
-	Invoke(ctx context.Context, req *invoke.Request) (*invoke.Response, error)
+	Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
 }
 
 // Operations is what operators ask of a cluster beyond its control state.
@@ -85,7 +86,7 @@ type Operations interface {
 	// Top yields what the cluster did in each interval, as it ends.
 	Top(ctx context.Context, query TopQuery) iter.Seq[Top]
 	// Explain finds an invocation's record on whichever node it entered, or
-	// returns an error that is [invoke.ErrNotFound].
+	// returns an error that is [plugins.ErrNotFound].
 	Explain(ctx context.Context, requestID string) (*invoke.Record, error)
 	// JoinToken returns a token for nodes to join with; uses 0 means any number.
 	JoinToken(ctx context.Context, ttl time.Duration, uses int) (string, error)

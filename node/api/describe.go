@@ -7,17 +7,17 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // describe sets the headers that say where the call ran and what it took. All
 // values are cut from one string, and their slices from one array, because each
 // allocation here is paid by every warm call. A negative length leaves
 // Content-Length to net/http.
-func (in *invocation) describe(h http.Header, resp *invoke.Response, length int) {
+func (in *invocation) describe(h http.Header, resp *plugins.Result, length int) {
 	var ends [3]int
 	b := in.sc.text[:0]
-	b = appendVersion(b, resp)
+	b = in.appendVersion(b, resp)
 	ends[0] = len(b)
 	b = appendTiming(b, resp.Steps, time.Since(in.begin))
 	ends[1] = len(b)
@@ -29,7 +29,7 @@ func (in *invocation) describe(h http.Header, resp *invoke.Response, length int)
 	text := string(b)
 
 	values := new([7]string)
-	values[0], values[1], values[2] = in.id, text[:ends[0]], string(resp.Node)
+	values[0], values[1], values[2] = in.id, text[:ends[0]], resp.Node
 	values[3], values[4] = start(resp.Cold), text[ends[0]:ends[1]]
 	h[wire.HeaderRequestID] = values[0:1:1]
 	h[wire.HeaderVersion] = values[1:2:2]
@@ -54,7 +54,7 @@ func (in *invocation) describe(h http.Header, resp *invoke.Response, length int)
 
 // contentType never lets net/http guess: what a function answers must not become
 // HTML because it looks like it.
-func contentType(resp *invoke.Response) string {
+func contentType(resp *plugins.Result) string {
 	if resp.ContentType == "" {
 		return "application/octet-stream"
 	}
@@ -69,16 +69,16 @@ func start(cold bool) string {
 }
 
 // appendVersion writes what VersionKey.String returns, without its string.
-func appendVersion(b []byte, resp *invoke.Response) []byte {
-	b = append(b, resp.Version.App...)
+func (in *invocation) appendVersion(b []byte, resp *plugins.Result) []byte {
+	b = append(b, in.app...)
 	b = append(b, '/')
-	b = append(b, resp.Version.Function...)
+	b = append(b, in.name...)
 	b = append(b, ':')
-	return strconv.AppendUint(b, uint64(resp.Version.Number), 10)
+	return strconv.AppendUint(b, resp.Version, 10)
 }
 
 // appendTiming writes Server-Timing: each step and the total, in milliseconds.
-func appendTiming(b []byte, steps []invoke.Step, total time.Duration) []byte {
+func appendTiming(b []byte, steps []plugins.Step, total time.Duration) []byte {
 	for _, step := range steps {
 		b = append(b, step.Name...)
 		b = append(b, ";dur="...)

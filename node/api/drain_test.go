@@ -19,7 +19,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
 )
 
 func TestMain(m *testing.M) {
@@ -33,7 +33,7 @@ func TestDrainFinishesOpenCallsAndRefusesNewOnes(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
 	started, finish := make(chan struct{}), make(chan struct{})
-	n.invoke = func(_ context.Context, req *invoke.Request) (*invoke.Response, error) {
+	n.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 		close(started)
 		<-finish
 		return answer(req, []byte("done")), nil
@@ -184,7 +184,7 @@ func TestDrainTimeoutEndsWhatIsLeft(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
 	started := make(chan struct{})
-	n.invoke = func(ctx context.Context, _ *invoke.Request) (*invoke.Response, error) {
+	n.invoke = func(ctx context.Context, _ *plugins.Call) (*plugins.Result, error) {
 		close(started)
 		<-ctx.Done()
 		return nil, ctx.Err()

@@ -21,7 +21,6 @@ import (
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -91,12 +90,12 @@ func outcomeOf(err error) outcome {
 		{auth.ErrLostKey, outcome{status: http.StatusForbidden, code: wire.CodeUnauthenticated, resend: wire.ResendNo}},
 		{auth.ErrNoKeeper, outcome{status: http.StatusServiceUnavailable, code: wire.CodeUnavailable, resend: wire.ResendSafe, retryAfter: time.Second}},
 		{auth.ErrDenied, outcome{status: http.StatusForbidden, code: wire.CodeDenied, resend: wire.ResendNo}},
-		{invoke.ErrNotFound, outcome{status: http.StatusNotFound, code: wire.CodeNotFound, resend: wire.ResendNo}},
+		{plugins.ErrNotFound, outcome{status: http.StatusNotFound, code: wire.CodeNotFound, resend: wire.ResendNo}},
 		{state.ErrNoFunction, outcome{status: http.StatusNotFound, code: wire.CodeNotFound, resend: wire.ResendNo}},
 		{state.ErrNoVersion, outcome{status: http.StatusNotFound, code: wire.CodeNotFound, resend: wire.ResendNo}},
 		{state.ErrNoAlias, outcome{status: http.StatusNotFound, code: wire.CodeNotFound, resend: wire.ResendNo}},
-		{invoke.ErrTooDeep, outcome{status: http.StatusBadRequest, code: wire.CodeTooDeep, resend: wire.ResendNo}},
-		{invoke.ErrDraining, outcome{status: http.StatusServiceUnavailable, code: wire.CodeDraining, resend: wire.ResendSafe, retryAfter: time.Second}},
+		{plugins.ErrTooDeep, outcome{status: http.StatusBadRequest, code: wire.CodeTooDeep, resend: wire.ResendNo}},
+		{plugins.ErrDraining, outcome{status: http.StatusServiceUnavailable, code: wire.CodeDraining, resend: wire.ResendSafe, retryAfter: time.Second}},
 		// Nobody took the command, so nothing was changed.
 		{cluster.ErrNoLeader, outcome{status: http.StatusServiceUnavailable, code: wire.CodeNoQuorum, resend: wire.ResendSafe, retryAfter: time.Second}},
 		{ErrNoQuorum, outcome{status: http.StatusServiceUnavailable, code: wire.CodeNoQuorum, resend: wire.ResendIfIdempotent, retryAfter: time.Second}},
@@ -123,10 +122,10 @@ func outcomeOf(err error) outcome {
 		{async.ErrRefused, outcome{status: http.StatusBadRequest, code: wire.CodeBadRequest, resend: wire.ResendNo}},
 		{async.ErrCallback, outcome{status: http.StatusBadRequest, code: wire.CodeBadRequest, resend: wire.ResendNo}},
 		// The instance is ended by now, and had the whole time it is allowed.
-		{invoke.ErrTimeout, outcome{status: http.StatusGatewayTimeout, code: wire.CodeTimeout, resend: wire.ResendNo}},
+		{plugins.ErrTimeout, outcome{status: http.StatusGatewayTimeout, code: wire.CodeTimeout, resend: wire.ResendNo}},
 		{os.ErrDeadlineExceeded, outcome{status: http.StatusRequestTimeout, code: wire.CodeRequestTimeout, resend: wire.ResendNo}},
 		{context.DeadlineExceeded, outcome{status: http.StatusGatewayTimeout, code: wire.CodeTimeout, resend: wire.ResendNo}},
-		{invoke.ErrCanceled, outcome{status: statusClientGone, code: wire.CodeCanceled, resend: wire.ResendNo}},
+		{plugins.ErrCanceled, outcome{status: statusClientGone, code: wire.CodeCanceled, resend: wire.ResendNo}},
 		{context.Canceled, outcome{status: statusClientGone, code: wire.CodeCanceled, resend: wire.ResendNo}},
 		{frame.ErrTooLarge, outcome{status: http.StatusRequestEntityTooLarge, code: wire.CodeTooLarge, resend: wire.ResendNo}},
 		{plugins.ErrNotStarted, outcome{status: http.StatusServiceUnavailable, code: wire.CodeUnavailable, resend: wire.ResendSafe, retryAfter: time.Second}},
@@ -156,16 +155,16 @@ func knownByType(err error) (outcome, bool) {
 			detail: "the body is larger than " + strconv.FormatInt(e.Limit, 10) + " bytes",
 		}, true
 	}
-	if e, ok := errors.AsType[*invoke.BusyError](err); ok {
+	if e, ok := errors.AsType[*plugins.BusyError](err); ok {
 		return outcome{
 			status: http.StatusTooManyRequests, code: wire.CodeBusy, detail: e.Error(), resend: wire.ResendSafe,
 			retryAfter: max(e.RetryAfter, time.Second),
 		}, true
 	}
-	if e, ok := errors.AsType[*invoke.StartError](err); ok {
+	if e, ok := errors.AsType[*plugins.StartError](err); ok {
 		return outcome{status: http.StatusServiceUnavailable, code: wire.CodeStartFailed, detail: e.Error(), resend: wire.ResendNo}, true
 	}
-	if e, ok := errors.AsType[*invoke.UnknownOutcomeError](err); ok {
+	if e, ok := errors.AsType[*plugins.UnknownOutcomeError](err); ok {
 		return outcome{status: http.StatusBadGateway, code: wire.CodeUnknownOutcome, detail: e.Error(), resend: wire.ResendIfIdempotent}, true
 	}
 	if e, ok := errors.AsType[*plugins.FunctionError](err); ok {

@@ -23,6 +23,8 @@ import (
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // fakeNode stands in for a node: its control state is the real state machine
@@ -39,7 +41,7 @@ type fakeNode struct {
 
 	propose   error                    // what Propose fails with
 	seen      func(*clusterpb.Command) // gets what is proposed; may be nil
-	invoke    func(ctx context.Context, req *invoke.Request) (*invoke.Response, error)
+	invoke    func(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
 	logs      func(ctx context.Context, query LogQuery) iter.Seq2[LogLine, error]
 	top       func(ctx context.Context, query TopQuery) iter.Seq[Top]
 	explain   func(id string) (*invoke.Record, error)
@@ -74,7 +76,7 @@ func (n *fakeNode) Explain(_ context.Context, id string) (*invoke.Record, error)
 }
 func (n *fakeNode) Backup(_ context.Context, w io.Writer) error { return n.backup(w) }
 
-func (n *fakeNode) Invoke(ctx context.Context, req *invoke.Request) (*invoke.Response, error) {
+func (n *fakeNode) Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
 	return n.invoke(ctx, req)
 }
 
@@ -219,7 +221,7 @@ func newFakeNodeAt(t testing.TB, level uint32) *fakeNode {
 		return func(func(LogLine, error) bool) {}
 	}
 	n.top = func(context.Context, TopQuery) iter.Seq[Top] { return func(func(Top) bool) {} }
-	n.explain = func(string) (*invoke.Record, error) { return nil, invoke.ErrNotFound }
+	n.explain = func(string) (*invoke.Record, error) { return nil, plugins.ErrNotFound }
 	n.backup = func(w io.Writer) error {
 		_, err := io.WriteString(w, "backup")
 		return err
@@ -228,15 +230,15 @@ func newFakeNodeAt(t testing.TB, level uint32) *fakeNode {
 }
 
 // echo answers with the body it got, as version 1 of whatever was called.
-func echo(_ context.Context, req *invoke.Request) (*invoke.Response, error) {
+func echo(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 	return answer(req, req.Body), nil
 }
 
-func answer(req *invoke.Request, body []byte) *invoke.Response {
-	return &invoke.Response{
-		RequestID: req.ID, Body: body, ContentType: req.ContentType, Node: testNode, Attempts: 1,
-		Version: state.VersionKey{App: state.AppName(req.App), Function: state.FunctionName(req.Function), Number: 1},
-		Steps:   []invoke.Step{{Name: "queue", Took: 1500 * time.Nanosecond}, {Name: "run", Took: 2 * time.Millisecond}},
+func answer(req *plugins.Call, body []byte) *plugins.Result {
+	return &plugins.Result{
+		Result: frame.Result{ContentType: req.ContentType},
+		Body:   body, Node: testNode, Attempts: 1, Version: 1,
+		Steps: []plugins.Step{{Name: "queue", Took: 1500 * time.Nanosecond}, {Name: "run", Took: 2 * time.Millisecond}},
 	}
 }
 

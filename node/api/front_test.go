@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // The front suite: what a front door must get right on the wire, whatever
@@ -84,11 +84,11 @@ func TestClientGoneCancelsTheCall(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
 	started, canceled := make(chan struct{}), make(chan struct{})
-	n.invoke = func(ctx context.Context, _ *invoke.Request) (*invoke.Response, error) {
+	n.invoke = func(ctx context.Context, _ *plugins.Call) (*plugins.Result, error) {
 		close(started)
 		<-ctx.Done()
 		close(canceled)
-		return nil, invoke.ErrCanceled
+		return nil, plugins.ErrCanceled
 	}
 	_, address, _ := listen(t, n)
 	c := dial(t, address)
@@ -106,7 +106,7 @@ func TestLongCallOutlivesTheBodyDeadline(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
 	const limit = 500 * time.Millisecond
-	n.invoke = func(ctx context.Context, req *invoke.Request) (*invoke.Response, error) {
+	n.invoke = func(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
 		select {
 		case <-time.After(3 * limit):
 			return answer(req, []byte("done")), nil
@@ -131,7 +131,7 @@ func TestStreamedAnswerArrivesAsItIsMade(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
 	parts, source := io.Pipe()
-	n.invoke = func(_ context.Context, req *invoke.Request) (*invoke.Response, error) {
+	n.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 		resp := answer(req, nil)
 		resp.Stream, resp.ContentType = parts, "text/event-stream"
 		return resp, nil
@@ -165,7 +165,7 @@ func TestStreamedAnswerArrivesAsItIsMade(t *testing.T) {
 func TestBrokenStreamIsCutShort(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
-	n.invoke = func(_ context.Context, req *invoke.Request) (*invoke.Response, error) {
+	n.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 		resp := answer(req, nil)
 		resp.Stream = io.NopCloser(io.MultiReader(strings.NewReader("half"), failing{}))
 		return resp, nil
@@ -238,7 +238,7 @@ func TestSmugglingIsRefused(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
 	var calls atomic.Int32
-	n.invoke = func(ctx context.Context, req *invoke.Request) (*invoke.Response, error) {
+	n.invoke = func(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
 		calls.Add(1)
 		return echo(ctx, req)
 	}
@@ -390,7 +390,7 @@ func TestSlowClientsAreCutOff(t *testing.T) {
 		t.Parallel()
 		n := newFakeNode(t)
 		ended := make(chan error, 1)
-		n.invoke = func(_ context.Context, req *invoke.Request) (*invoke.Response, error) {
+		n.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 			resp := answer(req, nil)
 			resp.Stream = &endless{ended: ended}
 			return resp, nil

@@ -11,7 +11,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // invocation is one call on its way through the front. It lives on the stack of
@@ -45,7 +45,7 @@ func (s *Server) invokeNative(w http.ResponseWriter, r *http.Request) {
 
 // callNative does everything of a native call up to the answer, which is nil for a call
 // that nobody waits for.
-func (in *invocation) callNative() (*invoke.Response, error) {
+func (in *invocation) callNative() (*plugins.Result, error) {
 	r := in.r
 	who, err := in.admit()
 	if err != nil {
@@ -77,24 +77,14 @@ func (in *invocation) callNative() (*invoke.Response, error) {
 	}
 	for name, values := range r.Header {
 		if attribute, ok := strings.CutPrefix(name, wire.HeaderAttributePrefix); ok && len(values) > 0 {
-			req.setAttribute(strings.ToLower(attribute), values[0])
+			req.AddAttribute(strings.ToLower(attribute), values[0])
 		}
 	}
 	if async {
 		in.id, err = in.enqueue(req)
 		return nil, err
 	}
-	return in.s.cfg.Invoker.Invoke(r.Context(), &req.Request)
-}
-
-// attributed adds attributes to a request that most requests do not have.
-type attributed struct{ invoke.Request }
-
-func (a *attributed) setAttribute(name, value string) {
-	if a.Attributes == nil {
-		a.Attributes = map[string]string{}
-	}
-	a.Attributes[name] = value
+	return in.s.cfg.Invoker.Invoke(r.Context(), req)
 }
 
 // admit authenticates and authorises, before a byte of the body is read.
@@ -107,7 +97,7 @@ func (in *invocation) admit() (auth.Principal, error) {
 		return who, err
 	}
 	if in.s.draining.Load() {
-		return who, invoke.ErrDraining
+		return who, plugins.ErrDraining
 	}
 	return who, nil
 }
@@ -122,24 +112,21 @@ func (in *invocation) take() error {
 
 // read prepares the request, with the body, which a signature may have needed
 // before.
-func (in *invocation) read(who auth.Principal) (*attributed, error) {
+func (in *invocation) read(who auth.Principal) (*plugins.Call, error) {
 	if in.sc == nil {
 		if err := in.take(); err != nil {
 			return nil, err
 		}
 	}
 	req := &in.sc.req
-	req.Request = invoke.Request{
-		ID: in.id, App: string(in.app), Function: string(in.name), Body: in.body,
-		ContentType: header(in.r, "Content-Type"), Trace: traceparent(in.r), Caller: string(who.ID),
-		Key: header(in.r, wire.HeaderKey),
-	}
+	*req = plugins.NewCall(in.id, string(in.app), string(in.name), header(in.r, "Content-Type"), in.body)
+	req.Trace, req.Caller, req.Key = traceparent(in.r), string(who.ID), header(in.r, wire.HeaderKey)
 	return req, nil
 }
 
 // repeatable refuses a call that is sent again after an unknown outcome, unless
 // every version that it may reach declares itself idempotent.
-func (in *invocation) repeatable(req *attributed) error {
+func (in *invocation) repeatable(req *plugins.Call) error {
 	view := in.s.cfg.Control.View()
 	for _, pick := range []float64{0, 1} { // the two ends of a weighted pair
 		v, err := view.Resolve(in.app, in.name, req.Qualifier, pick)
@@ -163,7 +150,7 @@ func (in *invocation) done() {
 	if len(in.body) > smallBody {
 		in.s.buffers.put(in.body)
 	}
-	in.sc.req.Request = invoke.Request{}
+	in.sc.req = plugins.Call{}
 	in.s.scratch.Put(in.sc)
 }
 
@@ -195,7 +182,7 @@ func (in *invocation) count(status int) {
 }
 
 // answer sends what the function answered.
-func (in *invocation) answer(resp *invoke.Response) {
+func (in *invocation) answer(resp *plugins.Result) {
 	defer resp.Release()
 	if resp.FunctionError != nil {
 		o := functionOutcome(resp.FunctionError)
@@ -222,13 +209,13 @@ func (in *invocation) answer(resp *invoke.Response) {
 
 // functionHeaders applies what the function asked for in its HTTP answer, and
 // returns the status. It cannot speak in the platform's name.
-func (in *invocation) functionHeaders(resp *invoke.Response) int {
+func (in *invocation) functionHeaders(resp *plugins.Result) int {
 	h := in.w.Header()
-	for i, a := range resp.Headers {
+	for i, a := range resp.Attributes {
 		name := http.CanonicalHeaderKey(a.Name)
 		switch {
 		case ReservedHeader(name):
-		case resp.Headers[:i].Get(a.Name) != "":
+		case resp.Attributes[:i].Get(a.Name) != "":
 			h[name] = append(h[name], a.Value)
 		default: // what the function says replaces what was there
 			h[name] = []string{a.Value}
@@ -237,7 +224,7 @@ func (in *invocation) functionHeaders(resp *invoke.Response) int {
 	if resp.Status < 200 || resp.Status > 599 {
 		return http.StatusOK
 	}
-	return resp.Status
+	return int(resp.Status)
 }
 
 // ReservedHeader tells the headers that describe the connection or carry the

@@ -16,8 +16,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 const native = "/v1/functions/echo/invocations"
@@ -25,8 +25,8 @@ const native = "/v1/functions/echo/invocations"
 func TestInvokeAnswersWithBodyAndFacts(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
-	var got invoke.Request
-	n.invoke = func(_ context.Context, req *invoke.Request) (*invoke.Response, error) {
+	var got plugins.Call
+	n.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 		got = *req
 		got.Body = []byte(string(req.Body))
 		resp := answer(req, []byte("pong"))
@@ -44,10 +44,12 @@ func TestInvokeAnswersWithBodyAndFacts(t *testing.T) {
 		t.Errorf("deadline in %v", left)
 	}
 	got.Deadline = time.Time{}
-	want := invoke.Request{
-		ID: "my-id.1", App: "billing", Function: "charge", Qualifier: "live", Body: []byte("ping"), ContentType: "text/plain",
-		Trace: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", Caller: "invoker", WantLogs: true,
-		Attributes: map[string]string{"width": "200"},
+	want := plugins.Call{
+		Invoke: frame.Invoke{
+			RequestID: "my-id.1", App: "billing", Function: "charge", ContentType: "text/plain", Trace: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
+			Attributes: plugins.Attributes{{Name: "width", Value: "200"}},
+		},
+		Qualifier: "live", Body: []byte("ping"), Caller: "invoker", WantLogs: true,
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("request differs:\n%s", diff)
@@ -77,20 +79,20 @@ func TestInvokeMapsErrors(t *testing.T) {
 		retry  string
 		lambda string
 	}{
-		{"unknown function", fmt.Errorf("x: %w", invoke.ErrNotFound), 404, wire.CodeNotFound, wire.ResendNo, "", "ResourceNotFoundException"},
-		{"busy", &invoke.BusyError{Function: "f", RetryAfter: 1200 * time.Millisecond}, 429, wire.CodeBusy, wire.ResendSafe, "2", "TooManyRequestsException"},
-		{"start failed", &invoke.StartError{Reason: "exit 1"}, 503, wire.CodeStartFailed, wire.ResendNo, "", "ServiceException"},
-		{"unknown outcome", &invoke.UnknownOutcomeError{Err: io.EOF}, 502, wire.CodeUnknownOutcome, wire.ResendIfIdempotent, "", "ServiceException"},
-		{"timeout", invoke.ErrTimeout, 504, wire.CodeTimeout, wire.ResendNo, "", "ServiceException"},
-		{"draining", invoke.ErrDraining, 503, wire.CodeDraining, wire.ResendSafe, "1", "ServiceException"},
-		{"too deep", invoke.ErrTooDeep, 400, wire.CodeTooDeep, wire.ResendNo, "", "RecursiveInvocationException"},
+		{"unknown function", fmt.Errorf("x: %w", plugins.ErrNotFound), 404, wire.CodeNotFound, wire.ResendNo, "", "ResourceNotFoundException"},
+		{"busy", &plugins.BusyError{Function: "f", RetryAfter: 1200 * time.Millisecond}, 429, wire.CodeBusy, wire.ResendSafe, "2", "TooManyRequestsException"},
+		{"start failed", &plugins.StartError{Reason: "exit 1"}, 503, wire.CodeStartFailed, wire.ResendNo, "", "ServiceException"},
+		{"unknown outcome", &plugins.UnknownOutcomeError{Err: io.EOF}, 502, wire.CodeUnknownOutcome, wire.ResendIfIdempotent, "", "ServiceException"},
+		{"timeout", plugins.ErrTimeout, 504, wire.CodeTimeout, wire.ResendNo, "", "ServiceException"},
+		{"draining", plugins.ErrDraining, 503, wire.CodeDraining, wire.ResendSafe, "1", "ServiceException"},
+		{"too deep", plugins.ErrTooDeep, 400, wire.CodeTooDeep, wire.ResendNo, "", "RecursiveInvocationException"},
 		{"not started", fmt.Errorf("x: %w", plugins.ErrNotStarted), 503, wire.CodeUnavailable, wire.ResendSafe, "1", "ServiceException"},
 		{"internal", errors.New("dial 10.0.0.7: secret"), 500, wire.CodeInternal, wire.ResendIfIdempotent, "", "ServiceException"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			n := newFakeNode(t)
-			n.invoke = func(context.Context, *invoke.Request) (*invoke.Response, error) { return nil, tc.err }
+			n.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) { return nil, tc.err }
 			s := newServer(t, n)
 			w := do(s, "POST", native, n.invoker, "x", wire.HeaderRequestID, "id1")
 			var p wire.Problem
@@ -123,7 +125,7 @@ func TestInvokeMapsErrors(t *testing.T) {
 func TestFunctionErrorIsToldApart(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
-	n.invoke = func(_ context.Context, req *invoke.Request) (*invoke.Response, error) {
+	n.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 		resp := answer(req, nil)
 		resp.FunctionError = &plugins.FunctionError{Type: "Oops", Message: "it broke", Stack: "a\nb\n", Unhandled: true}
 		return resp, nil
@@ -206,12 +208,12 @@ func TestInvalidRequestIDIsReplaced(t *testing.T) {
 func TestOpenFaaSCallSeesTheRequest(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
-	var got invoke.Request
-	n.invoke = func(_ context.Context, req *invoke.Request) (*invoke.Response, error) {
+	var got plugins.Call
+	n.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 		got = *req
 		resp := answer(req, []byte("made"))
 		resp.Status = http.StatusCreated
-		resp.Headers = plugins.Attributes{
+		resp.Attributes = plugins.Attributes{
 			{Name: "location", Value: "/x"},
 			{Name: "X-Covey-Node", Value: "forged"},
 			{Name: "Connection", Value: "close"},
@@ -225,19 +227,23 @@ func TestOpenFaaSCallSeesTheRequest(t *testing.T) {
 	if w.Code != http.StatusCreated || w.Body.String() != "made" {
 		t.Fatalf("%d %q", w.Code, w.Body)
 	}
-	if got.App != "billing" || got.Function != "charge" || got.ID != "11111111-2222-3333-4444-555555555555" {
+	if got.App != "billing" || got.Function != "charge" || got.RequestID != "11111111-2222-3333-4444-555555555555" {
 		t.Errorf("request %+v", got)
 	}
 	want := map[string]string{
 		AttributeMethod: "PUT", AttributePath: "/a/b", AttributeQuery: "x=1", AttributeHost: "example.com",
 		AttributeRemote: "192.0.2.1", AttributeHeaderPrefix + "x-custom": "v",
 	}
-	if diff := cmp.Diff(want, got.Attributes); diff != "" {
+	attributes := map[string]string{}
+	for _, a := range got.Attributes {
+		attributes[a.Name] = a.Value
+	}
+	if diff := cmp.Diff(want, attributes); diff != "" {
 		t.Errorf("attributes differ:\n%s", diff)
 	}
 	h := w.Header()
 	if h.Get("Location") != "/x" || h.Get(wire.HeaderNode) != testNode || h.Get("Connection") != "" ||
-		h.Get("X-Call-Id") != got.ID || h.Get("X-Duration-Seconds") == "" || h.Get("X-Start-Time") == "" ||
+		h.Get("X-Call-Id") != got.RequestID || h.Get("X-Duration-Seconds") == "" || h.Get("X-Start-Time") == "" ||
 		!slices.Equal(h["Set-Cookie"], []string{"a=1", "b=2"}) {
 		t.Errorf("headers %v", h)
 	}
@@ -246,8 +252,8 @@ func TestOpenFaaSCallSeesTheRequest(t *testing.T) {
 func TestLambdaDialect(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
-	n.invoke = func(_ context.Context, req *invoke.Request) (*invoke.Response, error) {
-		resp := answer(req, []byte(req.Attributes[AttributeClientContext]+req.Qualifier))
+	n.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
+		resp := answer(req, []byte(req.Attributes.Get(AttributeClientContext)+req.Qualifier))
 		if req.WantLogs {
 			resp.LogTail = []byte("tail")
 		}

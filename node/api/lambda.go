@@ -11,7 +11,6 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -49,7 +48,7 @@ func (s *Server) invokeLambda(w http.ResponseWriter, r *http.Request) {
 
 // callLambda does everything of an Invoke up to the answer, which is nil for a
 // dry run and for a call that nobody waits for.
-func (in *invocation) callLambda() (*invoke.Response, error) {
+func (in *invocation) callLambda() (*plugins.Result, error) {
 	app, name, qualifier, err := lambdaName(in.r.PathValue("name"))
 	if err != nil {
 		return nil, err
@@ -85,21 +84,21 @@ func (in *invocation) callLambda() (*invoke.Response, error) {
 		if err != nil {
 			return nil, err
 		}
-		req.setAttribute(AttributeClientContext, clientContext)
+		req.AddAttribute(AttributeClientContext, clientContext)
 	}
 	if kind == "Event" {
 		in.id, err = in.enqueue(req)
 		return nil, err
 	}
-	return in.s.cfg.Invoker.Invoke(in.r.Context(), &req.Request)
+	return in.s.cfg.Invoker.Invoke(in.r.Context(), req)
 }
 
 // answerLambda sends a whole answer: Lambda's Invoke does not stream, and says
 // in a header whether the function failed.
-func (in *invocation) answerLambda(resp *invoke.Response) {
+func (in *invocation) answerLambda(resp *plugins.Result) {
 	h := in.w.Header()
 	h["X-Amzn-Requestid"] = []string{in.id}
-	h["X-Amz-Executed-Version"] = []string{strconv.FormatUint(uint64(resp.Version.Number), 10)}
+	h["X-Amz-Executed-Version"] = []string{strconv.FormatUint(resp.Version, 10)}
 	body := resp.Body
 	switch {
 	case resp.FunctionError != nil:

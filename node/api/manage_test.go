@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // into decodes a good answer.
@@ -256,10 +257,10 @@ func TestNodesAreFoundByIDOrName(t *testing.T) {
 func TestExplainHidesOtherApps(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
-	record := invoke.Record{RequestID: "r1", App: "default", Function: "echo", Entry: testNode, Attempts: []invoke.AttemptRecord{{Node: testNode, Reason: "warm", Steps: []invoke.Step{{Name: "run", Took: 1}}}}}
+	record := invoke.Record{RequestID: "r1", App: "default", Function: "echo", Entry: testNode, Attempts: []invoke.AttemptRecord{{Node: testNode, Reason: "warm", Steps: []plugins.Step{{Name: "run", Took: 1}}}}}
 	n.explain = func(id string) (*invoke.Record, error) {
 		if id != "r1" {
-			return nil, invoke.ErrNotFound
+			return nil, plugins.ErrNotFound
 		}
 		return &record, nil
 	}
@@ -335,9 +336,9 @@ func TestUnknownPathsAndMethods(t *testing.T) {
 func TestMetricsKeepTheirNamesAndBoundTheirLabels(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
-	n.invoke = func(ctx context.Context, req *invoke.Request) (*invoke.Response, error) {
+	n.invoke = func(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
 		if n.View().Function(state.AppName(req.App), state.FunctionName(req.Function)) == nil {
-			return nil, invoke.ErrNotFound
+			return nil, plugins.ErrNotFound
 		}
 		return echo(ctx, req)
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // Attributes of a call that came in OpenFaaS's way. Headers follow under
@@ -53,7 +53,7 @@ func (in *invocation) openFaaSName() {
 }
 
 // callOpenFaaS does everything of a call up to the answer.
-func (in *invocation) callOpenFaaS() (*invoke.Response, error) {
+func (in *invocation) callOpenFaaS() (*plugins.Result, error) {
 	who, err := in.admit()
 	if err != nil {
 		return nil, err
@@ -62,8 +62,8 @@ func (in *invocation) callOpenFaaS() (*invoke.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	req.Attributes = HTTPAttributes(in.r, "/"+in.r.PathValue("path"))
-	return in.s.cfg.Invoker.Invoke(in.r.Context(), &req.Request)
+	req.SetAttributes(HTTPAttributes(in.r, "/"+in.r.PathValue("path")))
+	return in.s.cfg.Invoker.Invoke(in.r.Context(), req)
 }
 
 // callID is the request id of an OpenFaaS caller, who has his own header for it.

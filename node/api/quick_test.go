@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -17,7 +16,7 @@ import (
 func TestOneConnectionTakesAllKindsOfRequests(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
-	n.invoke = func(ctx context.Context, req *invoke.Request) (*invoke.Response, error) {
+	n.invoke = func(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
 		if string(req.Body) == "slow" { // long enough for the client to be watched
 			<-time.After(3 * watchAfter)
 		}
@@ -70,7 +69,7 @@ func TestOneConnectionTakesAllKindsOfRequests(t *testing.T) {
 func TestAnswersOfAllFormsEndWhereTheyShould(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
-	n.invoke = func(_ context.Context, req *invoke.Request) (*invoke.Response, error) {
+	n.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 		resp := answer(req, []byte("body"))
 		switch string(req.Body) {
 		case "none":
@@ -80,9 +79,9 @@ func TestAnswersOfAllFormsEndWhereTheyShould(t *testing.T) {
 		case "large":
 			resp.Body = []byte(strings.Repeat("x", 3*flushAt))
 		case "split":
-			resp.Headers = plugins.Attributes{{Name: "X-Mine", Value: "a\r\nX-Forged: b"}, {Name: "X Bad", Value: "c"}}
+			resp.Attributes = plugins.Attributes{{Name: "X-Mine", Value: "a\r\nX-Forged: b"}, {Name: "X Bad", Value: "c"}}
 		case "error":
-			return nil, invoke.ErrNotFound
+			return nil, plugins.ErrNotFound
 		}
 		return resp, nil
 	}

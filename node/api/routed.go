@@ -14,7 +14,7 @@ import (
 	"github.com/covey-dev/covey/events/webhook"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // routedPrefix is before the app's name in the paths of routes that people made.
@@ -147,7 +147,7 @@ func forStrangers(t *clusterpb.Trigger, o outcome) outcome {
 }
 
 // callRoute checks who is asking and what, and invokes the function.
-func (in *invocation) callRoute(to *trigger.Match, path string) (*invoke.Response, error) {
+func (in *invocation) callRoute(to *trigger.Match, path string) (*plugins.Result, error) {
 	who, err := in.admitRoute(to.Trigger)
 	if err != nil {
 		return nil, err
@@ -171,13 +171,13 @@ func (in *invocation) callRoute(to *trigger.Match, path string) (*invoke.Respons
 		if err != nil {
 			return nil, err
 		}
-		return in.s.cfg.Invoker.Invoke(in.r.Context(), &req.Request)
+		return in.s.cfg.Invoker.Invoke(in.r.Context(), req)
 	}
-	req.Attributes = HTTPAttributes(in.r, path)
+	req.SetAttributes(HTTPAttributes(in.r, path))
 	for name, value := range to.Parameters {
-		req.setAttribute(AttributeParameterPrefix+strings.ToLower(name), value)
+		req.AddAttribute(AttributeParameterPrefix+strings.ToLower(name), value)
 	}
-	return in.s.cfg.Invoker.Invoke(in.r.Context(), &req.Request)
+	return in.s.cfg.Invoker.Invoke(in.r.Context(), req)
 }
 
 // withoutToken leaves out what opens this cluster.
@@ -197,7 +197,7 @@ func (in *invocation) admitRoute(t *clusterpb.Trigger) (who auth.Principal, err 
 		return who, in.take()
 	}
 	if in.s.draining.Load() {
-		return who, invoke.ErrDraining
+		return who, plugins.ErrDraining
 	}
 	if err := in.take(); err != nil {
 		return who, err

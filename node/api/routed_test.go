@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -38,14 +37,14 @@ func newRouteServer(t *testing.T) (*Server, *fakeNode) {
 func TestRoutesLeadToTheirFunctions(t *testing.T) {
 	t.Parallel()
 	s, n := newRouteServer(t)
-	var seen invoke.Request
-	n.invoke = func(ctx context.Context, req *invoke.Request) (*invoke.Response, error) {
+	var seen plugins.Call
+	n.invoke = func(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
 		seen = *req
 		return echo(ctx, req)
 	}
 	w := do(s, "GET", "/app/default/orders/a%20b?x=1", "", "", "Origin", "https://a.example")
-	if w.Code != http.StatusOK || seen.Function != "echo" || seen.Attributes[AttributePath] != "/orders/a%20b" ||
-		seen.Attributes["http-parameter-id"] != "a b" || seen.Attributes[AttributeQuery] != "x=1" {
+	if w.Code != http.StatusOK || seen.Function != "echo" || seen.Attributes.Get(AttributePath) != "/orders/a%20b" ||
+		seen.Attributes.Get("http-parameter-id") != "a b" || seen.Attributes.Get(AttributeQuery) != "x=1" {
 		t.Errorf("status %d, the function got %+v", w.Code, seen)
 	}
 	if got := w.Header().Get("Access-Control-Allow-Origin"); got != "https://a.example" {
@@ -94,14 +93,14 @@ func TestRoutesLetInWhomTheySay(t *testing.T) {
 func TestStrangersLearnNothingOfFailures(t *testing.T) {
 	t.Parallel()
 	s, n := newRouteServer(t)
-	for _, fail := range []func(context.Context, *invoke.Request) (*invoke.Response, error){
-		func(_ context.Context, req *invoke.Request) (*invoke.Response, error) {
+	for _, fail := range []func(context.Context, *plugins.Call) (*plugins.Result, error){
+		func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 			resp := answer(req, nil)
 			resp.FunctionError = &plugins.FunctionError{Type: "Boom", Message: "hunter2", Stack: "hunter2.go:7"}
 			return resp, nil
 		},
-		func(context.Context, *invoke.Request) (*invoke.Response, error) {
-			return nil, &invoke.StartError{Function: "default/echo:1", Reason: "it printed: hunter2"}
+		func(context.Context, *plugins.Call) (*plugins.Result, error) {
+			return nil, &plugins.StartError{Function: "default/echo:1", Reason: "it printed: hunter2"}
 		},
 	} {
 		n.invoke = fail
@@ -117,7 +116,7 @@ func TestStrangersLearnNothingOfFailures(t *testing.T) {
 func TestRoutesSpeakAPIGateway(t *testing.T) {
 	t.Parallel()
 	s, n := newRouteServer(t)
-	n.invoke = func(_ context.Context, req *invoke.Request) (*invoke.Response, error) {
+	n.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 		var in struct {
 			RawPath        string
 			PathParameters map[string]string
@@ -138,7 +137,7 @@ func TestRoutesSpeakAPIGateway(t *testing.T) {
 	if w.Code != http.StatusCreated || w.Body.String() != "a/b" || w.Header().Get("X-Path") != "/files/a/b" || w.Header().Get("Set-Cookie") != "a=b" {
 		t.Errorf("%d %v %s", w.Code, w.Header(), w.Body)
 	}
-	n.invoke = func(_ context.Context, req *invoke.Request) (*invoke.Response, error) {
+	n.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 		return answer(req, []byte("no json")), nil
 	}
 	refused(t, do(s, "GET", "/app/default/files/a", "", ""), http.StatusBadGateway, wire.CodeFunctionError)

@@ -8,7 +8,7 @@ import (
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // lambdaService is the service that signatures on Lambda's routes are for.
@@ -41,7 +41,7 @@ func (in *invocation) admitLambda() (auth.Principal, error) {
 		return nobody, err
 	}
 	if in.s.draining.Load() {
-		return nobody, invoke.ErrDraining
+		return nobody, plugins.ErrDraining
 	}
 	if err := in.take(); err != nil {
 		return nobody, err

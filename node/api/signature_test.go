@@ -20,7 +20,7 @@ import (
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4/sigv4test"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
 )
 
 const lambda = "/2015-03-31/functions/echo/invocations"
@@ -60,7 +60,7 @@ func TestSignedRequestsInvoke(t *testing.T) {
 	n := newFakeNode(t)
 	sig := sigv4test.Signer{ID: "CVKATEST", Secret: n.accessKey("CVKATEST", "", nil, clusterpb.Scope_SCOPE_INVOKE), At: time.Now()}
 	var caller string
-	n.invoke = func(ctx context.Context, req *invoke.Request) (*invoke.Response, error) {
+	n.invoke = func(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
 		caller = req.Caller
 		return echo(ctx, req)
 	}
@@ -111,7 +111,7 @@ func TestSignaturesAreRefusedInAWSsWords(t *testing.T) {
 	ended := sigv4test.Signer{ID: "CVKAENDED", At: now, Secret: n.accessKey("CVKAENDED", "", func(k *clusterpb.Token) { k.ExpiresUnixMs = past }, clusterpb.Scope_SCOPE_INVOKE)}
 	reader := sigv4test.Signer{ID: "CVKAREAD", Secret: n.accessKey("CVKAREAD", "", nil, clusterpb.Scope_SCOPE_READ), At: now}
 	billing := sigv4test.Signer{ID: "CVKABILL", Secret: n.accessKey("CVKABILL", "billing", nil, clusterpb.Scope_SCOPE_INVOKE), At: now}
-	n.invoke = func(context.Context, *invoke.Request) (*invoke.Response, error) {
+	n.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
 		t.Error("a refused call was placed")
 		return nil, errors.New("placed")
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // signOfLife is how often a followed log sends an empty line when nothing was
@@ -169,7 +169,7 @@ func topQuery(c *call) (TopQuery, error) {
 // as none to a caller who is confined.
 func (s *Server) explain(c *call) error {
 	record, err := s.cfg.Operations.Explain(c.r.Context(), c.r.PathValue("request"))
-	if errors.Is(err, invoke.ErrNotFound) || err == nil && !c.who.Sees(state.AppName(record.App)) {
+	if errors.Is(err, plugins.ErrNotFound) || err == nil && !c.who.Sees(state.AppName(record.App)) {
 		return notFound("no live node remembers this request")
 	}
 	if err != nil {

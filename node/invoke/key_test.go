@@ -7,6 +7,8 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // split makes a second version and gives it a part of the calls of "live".
@@ -27,7 +29,7 @@ func TestCallsWithTheSameKeyGetTheSameVersion(t *testing.T) {
 	versions := func() (of [keys]state.VersionNumber, second int) {
 		w.t.Helper()
 		for i := range keys {
-			r := &run{path: w.path, req: &Request{App: "default", Function: "f", Key: fmt.Sprint("customer-", i)}}
+			r := &run{path: w.path, call: plugins.Call{Invoke: frame.Invoke{App: "default", Function: "f"}, Key: fmt.Sprint("customer-", i)}}
 			for again := range 3 {
 				_, v, err := r.resolve(t.Context())
 				if err != nil {
@@ -62,7 +64,7 @@ func TestCallsWithTheSameKeyGetTheSameVersion(t *testing.T) {
 func TestRecordTellsThatACallHadAKeyAndNotWhich(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, nil)
-	if _, err := w.invoke(&Request{ID: "r1", Key: "customer-17"}); err != nil {
+	if _, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{RequestID: "r1"}, Key: "customer-17"}); err != nil {
 		t.Fatal(err)
 	}
 	rec, ok := w.path.cfg.Records.Find("r1")

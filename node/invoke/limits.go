@@ -7,6 +7,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // limits enforces what an app may do on this node, calls per second and calls at
@@ -36,7 +37,7 @@ func (l *limits) allow(t *target) error {
 		l.rates.Store(key, f)
 	}
 	if !f.bucket.Allow() {
-		return &BusyError{Function: t.name, Reason: "the function's rate limit on this node is reached", RetryAfter: retryAfter}
+		return &plugins.BusyError{Function: t.name, Reason: "the function's rate limit on this node is reached", RetryAfter: retryAfter}
 	}
 	return nil
 }
@@ -60,11 +61,11 @@ func (l *limits) enter(app *state.App, function string) (func(), error) {
 	}
 	a := l.of(app)
 	if a.rate != nil && !a.rate.Allow() {
-		return nil, &BusyError{Function: function, Reason: "the app's rate limit on this node is reached", RetryAfter: retryAfter}
+		return nil, &plugins.BusyError{Function: function, Reason: "the app's rate limit on this node is reached", RetryAfter: retryAfter}
 	}
 	if most := int64(app.Limits.GetConcurrency()); most > 0 && a.running.Add(1) > most {
 		a.running.Add(-1)
-		return nil, &BusyError{Function: function, Reason: "the app's concurrency limit on this node is reached", RetryAfter: retryAfter}
+		return nil, &plugins.BusyError{Function: function, Reason: "the app's concurrency limit on this node is reached", RetryAfter: retryAfter}
 	} else if most == 0 {
 		return nil, nil
 	}

@@ -8,17 +8,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/oklog/ulid/v2"
-
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/scheduler"
 )
-
-// MaxDepth is how many invocations deep functions may call each other before it
-// is taken for a loop. AWS Lambda stops at the same number.
-const MaxDepth = 16
 
 // maxWait is what a call may spend besides running (queues, starts, other
 // attempts) when its caller sets no deadline.
@@ -33,31 +29,16 @@ type Placer interface {
 
 // Local runs calls on this node; [executor.Executor] is the real one.
 type Local interface {
-	Invoke(ctx context.Context, spec *executor.Spec, req *executor.Request) (*executor.Response, error)
-	Load(key executor.Key) executor.Load
+	Invoke(ctx context.Context, spec *executor.Spec, req *plugins.Call) (*plugins.Result, error)
+	Load(key executor.Key) capacity.Load
 }
 
 // Remote runs calls on other nodes. Its errors are the ones that [Path.Serve]
 // returned there, or wrap plugins.ErrNotStarted when the call certainly did not
-// start; any other error leaves the outcome unknown. The load is nil when the
-// node did not answer.
+// start; any other error leaves the outcome unknown. If the node responded, there
+// is a result even with an error, and it carries the node's load.
 type Remote interface {
-	Call(ctx context.Context, node state.NodeID, call *Call) (*Response, *scheduler.Load, error)
-}
-
-// Call is one attempt on its way to the node that shall run it.
-type Call struct {
-	Version state.VersionKey
-	Request *Request
-	// Attempt counts from 1 and grows only when an earlier one may have run.
-	Attempt uint32
-	// Deadline is when the entry node gives up. It travels beside the context,
-	// whose own deadline would cost a timer per call; zero means none.
-	Deadline time.Time
-	// Must tells the node to keep the call although it is crowded.
-	Must bool
-	// Wait lets the call wait for memory on this node. It does not travel.
-	Wait bool
+	Call(ctx context.Context, node state.NodeID, call *plugins.Call) (*plugins.Result, error)
 }
 
 // Config is what a Path works with. All fields are required but Logs.
@@ -119,11 +100,11 @@ func (p *Path) Traffic() *Traffic { return p.traffic }
 
 // Invoke runs one invocation that entered the cluster on this node, on whichever
 // node the scheduler chooses, and blocks until it is over or ctx ends. A
-// function that fails is a Response with FunctionError; every error is the
+// function that fails is a result with FunctionError; every error is the
 // platform's. The caller must Release the response.
-func (p *Path) Invoke(ctx context.Context, req *Request) (*Response, error) {
+func (p *Path) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
 	start := time.Now()
-	r := &run{path: p, req: req, start: start}
+	r := &run{path: p, call: *call, start: start}
 	resp, err := r.invoke(ctx)
 	rec := r.record(resp, err)
 	if r.target != nil {
@@ -136,28 +117,23 @@ func (p *Path) Invoke(ctx context.Context, req *Request) (*Response, error) {
 // run is one invocation while it is under way.
 type run struct {
 	path     *Path
-	req      *Request
+	call     plugins.Call // a copy, which each attempt updates
 	start    time.Time
 	target   *target
-	key      uint64    // hash of the request's key, 0 for none
-	deadline time.Time // when this node gives up
+	key      uint64 // hash of the request's key, 0 for none
 	attempts []AttemptRecord
-	patient  bool // no other node is left: wait here
 
-	// What is handed to the placer and to the place, kept here because it would
-	// otherwise be allocated by itself.
+	// query is a field so that it needs no allocation of its own.
 	query scheduler.Query
-	call  Call
 }
 
-func (r *run) invoke(ctx context.Context) (*Response, error) {
+func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 	p := r.path
-	r.prepare()
 	if p.cfg.Draining() {
-		return nil, ErrDraining
+		return nil, plugins.ErrDraining
 	}
-	if r.req.Depth > MaxDepth {
-		return nil, ErrTooDeep
+	if r.call.Depth > plugins.MaxDepth {
+		return nil, plugins.ErrTooDeep
 	}
 	view, ver, err := r.resolve(ctx)
 	if err != nil {
@@ -171,7 +147,7 @@ func (r *run) invoke(ctx context.Context) (*Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.deadline = r.giveUp()
+	r.call.Deadline = r.giveUp()
 	resp, err := r.attempt(ctx)
 	if err != nil {
 		if leave != nil {
@@ -179,7 +155,9 @@ func (r *run) invoke(ctx context.Context) (*Response, error) {
 		}
 		return nil, r.explain(ctx, err)
 	}
-	resp.leave = leave
+	if leave != nil {
+		resp.OnRelease(leave)
+	}
 	return resp, nil
 }
 
@@ -191,15 +169,15 @@ const freshTimeout = time.Second
 // caller is told that it does not exist, the newest state is looked at; without a
 // quorum, what this node knows has to do.
 func (r *run) resolve(ctx context.Context) (*state.View, *state.Version, error) {
-	app, name, pick := state.AppName(r.req.App), state.FunctionName(r.req.Function), 0.0
-	if r.req.Key == "" {
+	app, name, pick := state.AppName(r.call.App), state.FunctionName(r.call.Function), 0.0
+	if r.call.Key == "" {
 		pick = rand.Float64()
 	} else {
-		r.key = keyOf(r.req.App, r.req.Function, r.req.Key)
+		r.key = keyOf(r.call.App, r.call.Function, r.call.Key)
 		pick = pickOf(r.key)
 	}
 	view := r.path.cfg.View()
-	ver, err := view.Resolve(app, name, r.req.Qualifier, pick)
+	ver, err := view.Resolve(app, name, r.call.Qualifier, pick)
 	if err == nil {
 		return view, ver, nil
 	}
@@ -207,34 +185,18 @@ func (r *run) resolve(ctx context.Context) (*state.View, *state.Version, error) 
 	defer cancel()
 	if fresh, ferr := r.path.cfg.Fresh(ctx); ferr == nil && fresh.Index() > view.Index() {
 		view = fresh
-		if ver, err = view.Resolve(app, name, r.req.Qualifier, pick); err == nil {
+		if ver, err = view.Resolve(app, name, r.call.Qualifier, pick); err == nil {
 			return view, ver, nil
 		}
 	}
-	return nil, nil, fmt.Errorf("%w %s/%s: %w", ErrNotFound, r.req.App, r.req.Function, err)
-}
-
-// prepare fills in what the caller left open, in a copy: requests are not
-// changed.
-func (r *run) prepare() {
-	if r.req.ID != "" && r.req.App != "" {
-		return
-	}
-	req := *r.req
-	if req.ID == "" {
-		req.ID = ulid.MustNew(ulid.Timestamp(r.start), ulid.DefaultEntropy()).String()
-	}
-	if req.App == "" {
-		req.App = string(state.DefaultApp)
-	}
-	r.req = &req
+	return nil, nil, fmt.Errorf("%w %s/%s: %w", plugins.ErrNotFound, r.call.App, r.call.Function, err)
 }
 
 // giveUp is when this node gives up: the caller's time, or enough for the
 // function's own timeout after a wait.
 func (r *run) giveUp() time.Time {
 	d := r.start.Add(r.target.timeout + maxWait)
-	if own := r.req.Deadline; !own.IsZero() && own.Before(d) {
+	if own := r.call.Deadline; !own.IsZero() && own.Before(d) {
 		return own
 	}
 	return d
@@ -242,7 +204,7 @@ func (r *run) giveUp() time.Time {
 
 // over reports that nobody waits for an answer any more.
 func (r *run) over(ctx context.Context) bool {
-	return ctx.Err() != nil || !time.Now().Before(r.deadline)
+	return ctx.Err() != nil || !time.Now().Before(r.call.Deadline)
 }
 
 // explain turns an error of the parts into what it means for the caller.
@@ -251,15 +213,15 @@ func (r *run) explain(ctx context.Context, err error) error {
 	crash, crashing := errors.AsType[*executor.CrashLoopError](err)
 	switch {
 	case notUp:
-		return &StartError{Function: r.target.name, Reason: withLog(start.Reason, start.Log)}
+		return &plugins.StartError{Function: r.target.name, Reason: withLog(start.Reason, start.Log)}
 	case crashing:
-		return &StartError{Function: r.target.name, Reason: crash.Error()}
-	case errors.Is(err, ErrTimeout), !r.over(ctx):
+		return &plugins.StartError{Function: r.target.name, Reason: crash.Error()}
+	case errors.Is(err, plugins.ErrTimeout), !r.over(ctx):
 		return err
 	case errors.Is(ctx.Err(), context.Canceled):
-		return fmt.Errorf("%w: %w", ErrCanceled, err)
+		return fmt.Errorf("%w: %w", plugins.ErrCanceled, err)
 	default:
-		return fmt.Errorf("%w after %v: %w", ErrTimeout, time.Since(r.start).Round(time.Millisecond), err)
+		return fmt.Errorf("%w after %v: %w", plugins.ErrTimeout, time.Since(r.start).Round(time.Millisecond), err)
 	}
 }
 
@@ -273,12 +235,12 @@ func withLog(reason, log string) string {
 }
 
 // record is what this invocation leaves behind for `covey explain`.
-func (r *run) record(resp *Response, err error) Record {
+func (r *run) record(resp *plugins.Result, err error) Record {
 	took := time.Since(r.start)
 	rec := Record{
-		RequestID: r.req.ID, App: r.req.App, Function: r.req.Function, Caller: r.req.Caller, Queue: r.req.Queue, Earlier: r.req.Earlier,
+		RequestID: r.call.RequestID, App: r.call.App, Function: r.call.Function, Caller: r.call.Caller, Queue: r.call.Queue, Earlier: r.call.Earlier,
 		Entry: r.path.cfg.Self, Start: r.path.cfg.Clock.Now().Add(-took), Took: took,
-		BytesIn: int64(len(r.req.Body)), Keyed: r.req.Key != "", Attempts: r.attempts, Outcome: "ok",
+		BytesIn: int64(len(r.call.Body)), Keyed: r.call.Key != "", Attempts: r.attempts, Outcome: "ok",
 	}
 	if r.target != nil {
 		rec.Version = uint64(r.target.version.Key.Number)

@@ -16,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/cluster/state/statetest"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -33,9 +34,9 @@ type world struct {
 	sched *scheduler.Scheduler
 
 	mu       sync.Mutex
-	local    func(req *executor.Request) (*executor.Response, error)
-	remote   func(node state.NodeID, call *Call) (*Response, *scheduler.Load, error)
-	load     executor.Load
+	local    func(req *plugins.Call) (*plugins.Result, error)
+	remote   func(node state.NodeID, call *plugins.Call) (*plugins.Result, error)
+	load     capacity.Load
 	asked    []string // the nodes asked, in order, with the attempt
 	draining bool
 	behind   *state.View // what this node knows, if it is not the newest
@@ -52,9 +53,9 @@ func (w *world) view() *state.View {
 func newWorld(t *testing.T, config *clusterpb.VersionConfig) *world {
 	t.Helper()
 	w := &world{t: t, store: statetest.New(t)}
-	w.local = func(*executor.Request) (*executor.Response, error) { return answer("local"), nil }
-	w.remote = func(node state.NodeID, _ *Call) (*Response, *scheduler.Load, error) {
-		return &Response{Node: node, Body: []byte("remote")}, nil, nil
+	w.local = func(*plugins.Call) (*plugins.Result, error) { return answer("local"), nil }
+	w.remote = func(node state.NodeID, _ *plugins.Call) (*plugins.Result, error) {
+		return &plugins.Result{Body: []byte("remote")}, nil
 	}
 	for _, id := range []state.NodeID{self, "node-b", "node-c"} {
 		w.store.Node(id)
@@ -84,12 +85,12 @@ func newWorld(t *testing.T, config *clusterpb.VersionConfig) *world {
 	return w
 }
 
-func answer(body string) *executor.Response {
-	return &executor.Response{Body: []byte(body), Steps: executor.Steps{Run: time.Millisecond}}
+func answer(body string) *plugins.Result {
+	return &plugins.Result{Body: []byte(body), Steps: []plugins.Step{{Name: plugins.StepRun, Took: time.Millisecond}}}
 }
 
 // Invoke implements Local.
-func (w *world) Invoke(_ context.Context, _ *executor.Spec, req *executor.Request) (*executor.Response, error) {
+func (w *world) Invoke(_ context.Context, _ *executor.Spec, req *plugins.Call) (*plugins.Result, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.asked = append(w.asked, fmt.Sprintf("%s/%d", self, req.Attempt))
@@ -97,22 +98,23 @@ func (w *world) Invoke(_ context.Context, _ *executor.Spec, req *executor.Reques
 }
 
 // Load implements Local.
-func (w *world) Load(executor.Key) executor.Load {
+func (w *world) Load(executor.Key) capacity.Load {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.load
 }
 
 // Call implements Remote.
-func (w *world) Call(_ context.Context, node state.NodeID, call *Call) (*Response, *scheduler.Load, error) {
+func (w *world) Call(_ context.Context, node state.NodeID, call *plugins.Call) (*plugins.Result, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.asked = append(w.asked, fmt.Sprintf("%s/%d", node, call.Attempt))
 	return w.remote(node, call)
 }
 
-func (w *world) invoke(req *Request) (*Response, error) {
+func (w *world) invoke(req *plugins.Call) (*plugins.Result, error) {
 	w.t.Helper()
+	req.App = "default"
 	if req.Function == "" {
 		req.Function = "f"
 	}
@@ -124,12 +126,12 @@ func (w *world) invoke(req *Request) (*Response, error) {
 func TestWarmCallRunsHere(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, nil)
-	w.load = executor.Load{Instances: 1, Free: 1}
-	resp, err := w.invoke(&Request{ID: "r1", WantLogs: true})
+	w.load = capacity.Load{Instances: 1, Free: 1}
+	resp, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{RequestID: "r1"}, WantLogs: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if string(resp.Body) != "local" || resp.Node != self || resp.Cold || resp.Attempts != 1 || string(resp.LogTail) != "log line\n" {
+	if string(resp.Body) != "local" || resp.Node != string(self) || resp.Cold || resp.Attempts != 1 || string(resp.LogTail) != "log line\n" {
 		t.Errorf("unexpected response %+v", resp)
 	}
 	rec, ok := w.path.cfg.Records.Find("r1")
@@ -148,16 +150,16 @@ func TestWarmCallRunsHere(t *testing.T) {
 func TestRefusedCallIsSentElsewhereAsTheSameAttempt(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, nil)
-	w.load = executor.Load{Instances: 1, Free: 1}
-	w.local = func(*executor.Request) (*executor.Response, error) { return nil, executor.ErrQueueFull }
+	w.load = capacity.Load{Instances: 1, Free: 1}
+	w.local = func(*plugins.Call) (*plugins.Result, error) { return nil, executor.ErrQueueFull }
 	refusals := 0
-	w.remote = func(node state.NodeID, _ *Call) (*Response, *scheduler.Load, error) {
+	w.remote = func(node state.NodeID, _ *plugins.Call) (*plugins.Result, error) {
 		if refusals++; refusals == 1 {
-			return nil, &scheduler.Load{Full: true}, executor.ErrQueueFull
+			return &plugins.Result{Load: &capacity.Load{Full: true}}, executor.ErrQueueFull
 		}
-		return &Response{Node: node}, nil, nil
+		return &plugins.Result{}, nil
 	}
-	resp, err := w.invoke(&Request{})
+	resp, err := w.invoke(&plugins.Call{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -176,20 +178,20 @@ func TestRefusedCallIsSentElsewhereAsTheSameAttempt(t *testing.T) {
 func TestCrowdedNodesKeepTheCallWhenTheyMust(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, nil)
-	w.load = executor.Load{Instances: 1, InFlight: 1, Queued: 50, Busy: 9}
-	w.remote = func(node state.NodeID, call *Call) (*Response, *scheduler.Load, error) {
-		load := &scheduler.Load{Instances: 1, InFlight: 1, Busy: 2}
-		if !call.Must {
-			return nil, load, errCrowded
+	w.load = capacity.Load{Instances: 1, InFlight: 1, Queued: 50, Busy: 9}
+	w.remote = func(node state.NodeID, call *plugins.Call) (*plugins.Result, error) {
+		load := &capacity.Load{Instances: 1, InFlight: 1, Busy: 2}
+		if !call.Force {
+			return &plugins.Result{Load: load}, errCrowded
 		}
-		return &Response{Node: node}, load, nil
+		return &plugins.Result{Load: load}, nil
 	}
-	resp, err := w.invoke(&Request{ID: "r"})
+	resp, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{RequestID: "r"}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	rec, _ := w.path.cfg.Records.Find("r")
-	if resp.Node == self || resp.Attempts != 1 || len(rec.Attempts) < 2 || rec.Attempts[0].Started {
+	if resp.Node == string(self) || resp.Attempts != 1 || len(rec.Attempts) < 2 || rec.Attempts[0].Started {
 		t.Errorf("asked %v: want another asked, and then one told to keep the call", w.asked)
 	}
 }
@@ -197,27 +199,26 @@ func TestCrowdedNodesKeepTheCallWhenTheyMust(t *testing.T) {
 func TestCrowdedNodeRefusesWhatItNeedNotKeep(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, nil)
-	v := w.store.View().Functions("")[0].Versions[0]
-	call := &Call{Version: v.Key, Request: &Request{ID: "r", App: "default", Function: "f"}}
+	call := &plugins.Call{Invoke: frame.Invoke{RequestID: "r", App: "default", Function: "f", Version: 1}}
 	for _, c := range []struct {
 		name string
-		load executor.Load
+		load capacity.Load
 		must bool
 		want bool
 	}{
-		{"free", executor.Load{Instances: 1, Free: 1, Busy: 1}, false, true},
-		{"no slot", executor.Load{Instances: 1, InFlight: 1, Busy: 1}, false, false},
-		{"no processor", executor.Load{Instances: 1, Free: 1, Busy: 2}, false, false},
-		{"must", executor.Load{Instances: 1, InFlight: 1, Busy: 7}, true, true},
+		{"free", capacity.Load{Instances: 1, Free: 1, Busy: 1}, false, true},
+		{"no slot", capacity.Load{Instances: 1, InFlight: 1, Busy: 1}, false, false},
+		{"no processor", capacity.Load{Instances: 1, Free: 1, Busy: 2}, false, false},
+		{"must", capacity.Load{Instances: 1, InFlight: 1, Busy: 7}, true, true},
 	} {
-		w.load, call.Must = c.load, c.must
-		resp, load, err := w.path.Serve(t.Context(), call)
+		w.load, call.Force = c.load, c.must
+		resp, err := w.path.Serve(t.Context(), "node-b", call)
 		resp.Release()
 		if (err == nil) != c.want || (err != nil && (!errors.Is(err, scheduler.ErrOverloaded) || !errors.Is(err, plugins.ErrNotStarted))) {
 			t.Errorf("%s: got %v", c.name, err)
 		}
-		if load.Busy != c.load.Busy {
-			t.Errorf("%s: told busy %d, is %d", c.name, load.Busy, c.load.Busy)
+		if resp.Load.Busy != c.load.Busy {
+			t.Errorf("%s: told busy %d, is %d", c.name, resp.Load.Busy, c.load.Busy)
 		}
 	}
 }
@@ -225,12 +226,12 @@ func TestCrowdedNodeRefusesWhatItNeedNotKeep(t *testing.T) {
 func TestFullClusterIsBusy(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, nil)
-	w.local = func(*executor.Request) (*executor.Response, error) { return nil, executor.ErrQueueFull }
-	w.remote = func(state.NodeID, *Call) (*Response, *scheduler.Load, error) {
-		return nil, &scheduler.Load{Full: true}, executor.ErrQueueFull
+	w.local = func(*plugins.Call) (*plugins.Result, error) { return nil, executor.ErrQueueFull }
+	w.remote = func(state.NodeID, *plugins.Call) (*plugins.Result, error) {
+		return &plugins.Result{Load: &capacity.Load{Full: true}}, executor.ErrQueueFull
 	}
-	_, err := w.invoke(&Request{ID: "r"})
-	busy, ok := errors.AsType[*BusyError](err)
+	_, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{RequestID: "r"}})
+	busy, ok := errors.AsType[*plugins.BusyError](err)
 	if !ok || busy.RetryAfter <= 0 {
 		t.Fatalf("got %v, want a BusyError with advice", err)
 	}
@@ -245,16 +246,16 @@ func TestFullClusterIsBusy(t *testing.T) {
 func TestCallWaitsHereWhenNoNodeHasMemory(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, nil)
-	w.local = func(req *executor.Request) (*executor.Response, error) {
+	w.local = func(req *plugins.Call) (*plugins.Result, error) {
 		if req.Wait {
 			return answer("waited"), nil
 		}
 		return nil, executor.ErrNoCapacity
 	}
-	w.remote = func(state.NodeID, *Call) (*Response, *scheduler.Load, error) {
-		return nil, &scheduler.Load{}, executor.ErrNoCapacity
+	w.remote = func(state.NodeID, *plugins.Call) (*plugins.Result, error) {
+		return &plugins.Result{Load: &capacity.Load{}}, executor.ErrNoCapacity
 	}
-	resp, err := w.invoke(&Request{ID: "r"})
+	resp, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{RequestID: "r"}})
 	if err != nil || string(resp.Body) != "waited" {
 		t.Fatalf("got %+v, %v", resp, err)
 	}
@@ -263,8 +264,8 @@ func TestCallWaitsHereWhenNoNodeHasMemory(t *testing.T) {
 	if last.Reason != "wait" || last.Node != self || len(rec.Attempts) < 2 {
 		t.Errorf("attempts %+v: want the others asked before this node waits", rec.Attempts)
 	}
-	w.local = func(*executor.Request) (*executor.Response, error) { return nil, executor.ErrNoCapacity }
-	if _, err := w.invoke(&Request{}); !errors.As(err, new(*BusyError)) {
+	w.local = func(*plugins.Call) (*plugins.Result, error) { return nil, executor.ErrNoCapacity }
+	if _, err := w.invoke(&plugins.Call{}); !errors.As(err, new(*plugins.BusyError)) {
 		t.Errorf("in vain: got %v", err)
 	}
 }
@@ -278,7 +279,7 @@ func TestUnknownOutcomeIsRepeatedOnlyIfIdempotent(t *testing.T) {
 		t.Run(fmt.Sprintf("idempotent=%v", idempotent), func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t, &clusterpb.VersionConfig{Idempotent: idempotent})
-			w.load = executor.Load{Instances: 1, Free: 1}
+			w.load = capacity.Load{Instances: 1, Free: 1}
 			failures := 1
 			lose := func() error {
 				if failures--; failures >= 0 {
@@ -286,15 +287,15 @@ func TestUnknownOutcomeIsRepeatedOnlyIfIdempotent(t *testing.T) {
 				}
 				return nil
 			}
-			w.local = func(*executor.Request) (*executor.Response, error) {
+			w.local = func(*plugins.Call) (*plugins.Result, error) {
 				if err := lose(); err != nil {
 					return nil, err
 				}
 				return answer("again"), nil
 			}
-			resp, err := w.invoke(&Request{})
+			resp, err := w.invoke(&plugins.Call{})
 			if !idempotent {
-				unknown, ok := errors.AsType[*UnknownOutcomeError](err)
+				unknown, ok := errors.AsType[*plugins.UnknownOutcomeError](err)
 				if !ok || !errors.Is(unknown, errLost) || len(w.asked) != 1 {
 					t.Fatalf("got %v after asking %v, want an unknown outcome after one", err, w.asked)
 				}
@@ -310,8 +311,8 @@ func TestUnknownOutcomeIsRepeatedOnlyIfIdempotent(t *testing.T) {
 func TestAttemptsGoOnFromEarlierOnes(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, nil)
-	w.load = executor.Load{Instances: 1, Free: 1}
-	resp, err := w.invoke(&Request{ID: "r", Queue: "queue/default/q", Earlier: 4})
+	w.load = capacity.Load{Instances: 1, Free: 1}
+	resp, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{RequestID: "r"}, Queue: "queue/default/q", Earlier: 4})
 	if err != nil || resp.Attempts != 1 || w.asked[0] != "node-a/5" {
 		t.Fatalf("got %v after asking %v, want the function to see its fifth attempt", err, w.asked)
 	}
@@ -323,10 +324,10 @@ func TestAttemptsGoOnFromEarlierOnes(t *testing.T) {
 func TestPoisonousEventStopsBeingRepeated(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, &clusterpb.VersionConfig{Idempotent: true})
-	w.local = func(*executor.Request) (*executor.Response, error) { return nil, errLost }
-	w.remote = func(state.NodeID, *Call) (*Response, *scheduler.Load, error) { return nil, nil, errLost }
-	_, err := w.invoke(&Request{})
-	if _, ok := errors.AsType[*UnknownOutcomeError](err); !ok || len(w.asked) != maxUnknown+1 {
+	w.local = func(*plugins.Call) (*plugins.Result, error) { return nil, errLost }
+	w.remote = func(state.NodeID, *plugins.Call) (*plugins.Result, error) { return nil, errLost }
+	_, err := w.invoke(&plugins.Call{})
+	if _, ok := errors.AsType[*plugins.UnknownOutcomeError](err); !ok || len(w.asked) != maxUnknown+1 {
 		t.Errorf("got %v after asking %v, want an unknown outcome after %d", err, w.asked, maxUnknown+1)
 	}
 }
@@ -334,7 +335,7 @@ func TestPoisonousEventStopsBeingRepeated(t *testing.T) {
 func TestFunctionErrorIsAnAnswer(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, nil)
-	w.load = executor.Load{Instances: 1, Free: 1}
+	w.load = capacity.Load{Instances: 1, Free: 1}
 	for _, c := range []struct {
 		err  error
 		want plugins.FunctionError
@@ -342,8 +343,8 @@ func TestFunctionErrorIsAnAnswer(t *testing.T) {
 		{&plugins.FunctionError{Type: "Bad", Message: "input"}, plugins.FunctionError{Type: "Bad", Message: "input"}},
 		{&plugins.ExitError{Cause: io.EOF}, plugins.FunctionError{Type: "Runtime.ExitError", Message: (&plugins.ExitError{Cause: io.EOF}).Error(), Unhandled: true}},
 	} {
-		w.local = func(*executor.Request) (*executor.Response, error) { return answer(""), c.err }
-		resp, err := w.invoke(&Request{})
+		w.local = func(*plugins.Call) (*plugins.Result, error) { return answer(""), c.err }
+		resp, err := w.invoke(&plugins.Call{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -361,7 +362,7 @@ func TestFinalErrorsAreNotRepeated(t *testing.T) {
 		err  error
 		is   func(error) bool
 	}{
-		{"timeout", executor.ErrTimeout, func(err error) bool { return errors.Is(err, ErrTimeout) }},
+		{"timeout", executor.ErrTimeout, func(err error) bool { return errors.Is(err, plugins.ErrTimeout) }},
 		{"init", &executor.StartError{Key: key, Reason: "bad config", Log: "traceback", Err: &plugins.InitError{}}, isStart("traceback")},
 		{"too large", fmt.Errorf("%w: %w", frame.ErrTooLarge, plugins.ErrNotStarted), func(err error) bool { return errors.Is(err, frame.ErrTooLarge) }},
 		{"crash loop", &executor.CrashLoopError{Key: key, Reason: "segfault"}, isStart("segfault")},
@@ -369,9 +370,9 @@ func TestFinalErrorsAreNotRepeated(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t, &clusterpb.VersionConfig{Idempotent: true})
-			w.load = executor.Load{Instances: 1, Free: 1}
-			w.local = func(*executor.Request) (*executor.Response, error) { return nil, c.err }
-			_, err := w.invoke(&Request{})
+			w.load = capacity.Load{Instances: 1, Free: 1}
+			w.local = func(*plugins.Call) (*plugins.Result, error) { return nil, c.err }
+			_, err := w.invoke(&plugins.Call{})
 			if !c.is(err) || len(w.asked) != 1 {
 				t.Errorf("got %v after asking %v", err, w.asked)
 			}
@@ -381,7 +382,7 @@ func TestFinalErrorsAreNotRepeated(t *testing.T) {
 
 func isStart(text string) func(error) bool {
 	return func(err error) bool {
-		start, ok := errors.AsType[*StartError](err)
+		start, ok := errors.AsType[*plugins.StartError](err)
 		return ok && strings.Contains(start.Reason, text)
 	}
 }
@@ -389,17 +390,17 @@ func isStart(text string) func(error) bool {
 func TestNoOtherNodeIsAskedAfterTheDeadline(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, nil)
-	w.load = executor.Load{Instances: 1, Free: 1}
+	w.load = capacity.Load{Instances: 1, Free: 1}
 	deadline := time.Now().Add(20 * time.Millisecond)
-	w.local = func(req *executor.Request) (*executor.Response, error) {
+	w.local = func(req *plugins.Call) (*plugins.Result, error) {
 		if !req.Deadline.Equal(deadline) {
 			t.Errorf("the executor got the deadline %v, want %v", req.Deadline, deadline)
 		}
 		<-time.After(time.Until(deadline))
 		return nil, fmt.Errorf("waited: %w: %w", context.DeadlineExceeded, plugins.ErrNotStarted)
 	}
-	_, err := w.invoke(&Request{Deadline: deadline})
-	if !errors.Is(err, ErrTimeout) || len(w.asked) != 1 {
+	_, err := w.invoke(&plugins.Call{Deadline: deadline})
+	if !errors.Is(err, plugins.ErrTimeout) || len(w.asked) != 1 {
 		t.Errorf("got %v after asking %v", err, w.asked)
 	}
 }
@@ -407,17 +408,17 @@ func TestNoOtherNodeIsAskedAfterTheDeadline(t *testing.T) {
 func TestRefusalsBeforePlacement(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, nil)
-	if _, err := w.invoke(&Request{Function: "nope"}); !errors.Is(err, ErrNotFound) {
+	if _, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{Function: "nope"}}); !errors.Is(err, plugins.ErrNotFound) {
 		t.Errorf("unknown function: %v", err)
 	}
-	if _, err := w.invoke(&Request{Qualifier: "7"}); !errors.Is(err, ErrNotFound) {
+	if _, err := w.invoke(&plugins.Call{Qualifier: "7"}); !errors.Is(err, plugins.ErrNotFound) {
 		t.Errorf("unknown version: %v", err)
 	}
-	if _, err := w.invoke(&Request{Depth: MaxDepth + 1}); !errors.Is(err, ErrTooDeep) {
+	if _, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{Depth: plugins.MaxDepth + 1}}); !errors.Is(err, plugins.ErrTooDeep) {
 		t.Errorf("too deep: %v", err)
 	}
 	w.draining = true
-	if _, err := w.invoke(&Request{}); !errors.Is(err, ErrDraining) {
+	if _, err := w.invoke(&plugins.Call{}); !errors.Is(err, plugins.ErrDraining) {
 		t.Errorf("draining: %v", err)
 	}
 	if len(w.asked) != 0 {
@@ -428,13 +429,13 @@ func TestRefusalsBeforePlacement(t *testing.T) {
 func TestNameDeployedElsewhereAMomentAgoIsFound(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, nil)
-	w.load = executor.Load{Instances: 1, Free: 1}
+	w.load = capacity.Load{Instances: 1, Free: 1}
 	w.behind = state.New().View()
-	if _, err := w.invoke(&Request{}); err != nil {
+	if _, err := w.invoke(&plugins.Call{}); err != nil {
 		t.Errorf("with a quorum: %v", err)
 	}
 	w.noQuorum = errors.New("no leader")
-	if _, err := w.invoke(&Request{}); !errors.Is(err, ErrNotFound) {
+	if _, err := w.invoke(&plugins.Call{}); !errors.Is(err, plugins.ErrNotFound) {
 		t.Errorf("without a quorum: %v, want what this node knows", err)
 	}
 }
@@ -442,7 +443,7 @@ func TestNameDeployedElsewhereAMomentAgoIsFound(t *testing.T) {
 func TestServeRefusesWhatThisNodeDoesNotKnow(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, nil)
-	_, _, err := w.path.Serve(t.Context(), &Call{Version: state.VersionKey{App: "default", Function: "f", Number: 9}, Request: &Request{}})
+	_, err := w.path.Serve(t.Context(), "node-b", &plugins.Call{Invoke: frame.Invoke{App: "default", Function: "f", Version: 9}})
 	if !errors.Is(err, plugins.ErrNotStarted) {
 		t.Errorf("got %v, want a refusal that may be sent elsewhere", err)
 	}
@@ -451,13 +452,13 @@ func TestServeRefusesWhatThisNodeDoesNotKnow(t *testing.T) {
 func TestDepthIsKnownWhileACallRuns(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, nil)
-	w.load = executor.Load{Instances: 1, Free: 1}
+	w.load = capacity.Load{Instances: 1, Free: 1}
 	var during uint8
-	w.local = func(req *executor.Request) (*executor.Response, error) {
-		during = w.path.Depth(req.ID)
+	w.local = func(req *plugins.Call) (*plugins.Result, error) {
+		during = w.path.Depth(req.RequestID)
 		return answer(""), nil
 	}
-	if _, err := w.invoke(&Request{ID: "deep", Depth: 3}); err != nil {
+	if _, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{RequestID: "deep", Depth: 3}}); err != nil {
 		t.Fatal(err)
 	}
 	if after := w.path.Depth("deep"); during != 3 || after != 0 {
@@ -468,17 +469,17 @@ func TestDepthIsKnownWhileACallRuns(t *testing.T) {
 func TestAppLimitsBound(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, nil)
-	w.load = executor.Load{Instances: 1, Free: 1}
+	w.load = capacity.Load{Instances: 1, Free: 1}
 	w.store.Do(&clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{App: "default", Limits: &clusterpb.Limits{Concurrency: 1}}}})
-	first, err := w.path.Invoke(t.Context(), &Request{Function: "f"})
+	first, err := w.path.Invoke(t.Context(), &plugins.Call{Invoke: frame.Invoke{App: "default", Function: "f"}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := w.invoke(&Request{}); err == nil {
+	if _, err := w.invoke(&plugins.Call{}); err == nil {
 		t.Error("a second call ran at the same time")
 	}
 	first.Release()
-	if _, err := w.invoke(&Request{}); err != nil {
+	if _, err := w.invoke(&plugins.Call{}); err != nil {
 		t.Errorf("after the first call's release: %v", err)
 	}
 }
@@ -498,11 +499,14 @@ func TestRecordsForgetTheOldest(t *testing.T) {
 
 func BenchmarkInvokeLocal(b *testing.B) {
 	w := newWorld(&testing.T{}, nil)
-	w.load = executor.Load{Instances: 1, Free: 1}
-	resp := answer("ok")
-	w.local = func(*executor.Request) (*executor.Response, error) { return resp, nil }
+	w.load = capacity.Load{Instances: 1, Free: 1}
+	w.local = func(*plugins.Call) (*plugins.Result, error) {
+		resp := new(plugins.Result)
+		resp.AddStep(plugins.StepRun, time.Millisecond)
+		return resp, nil
+	}
 	ctx := context.Background()
-	req := &Request{ID: "r", App: "default", Function: "f"}
+	req := &plugins.Call{Invoke: frame.Invoke{RequestID: "r", App: "default", Function: "f"}}
 	b.ReportAllocs()
 	for b.Loop() {
 		w.asked = w.asked[:0]

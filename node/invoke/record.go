@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // Record is what a node remembers of an invocation, for `covey explain`: where
@@ -29,7 +30,7 @@ type Record struct {
 	BytesIn  int64           `json:"bytes_in"`
 	BytesOut int64           `json:"bytes_out"`
 	Attempts []AttemptRecord `json:"attempts"`
-	Usage    Usage           `json:"usage"`
+	Usage    plugins.Usage   `json:"usage"`
 }
 
 // AttemptRecord is one sending of the call to one node.
@@ -39,8 +40,8 @@ type AttemptRecord struct {
 	Reason string `json:"reason"`
 	Cold   bool   `json:"cold"`
 	// Steps are the parts of this attempt's time, in order.
-	Steps []Step        `json:"steps"`
-	Took  time.Duration `json:"took_ns"`
+	Steps []plugins.Step `json:"steps"`
+	Took  time.Duration  `json:"took_ns"`
 	// Error is why the attempt failed; empty when it answered. Started tells
 	// whether the function may have begun to run all the same.
 	Error   string `json:"error,omitempty"`

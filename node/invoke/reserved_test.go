@@ -8,7 +8,9 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
-	"github.com/covey-dev/covey/scheduler"
+	"github.com/covey-dev/covey/internal/capacity"
+	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 var fKey = state.FunctionKey{App: "default", Name: "f"}
@@ -28,9 +30,9 @@ func TestReservedFunctionRunsOnlyWhereItHasAShare(t *testing.T) {
 			t.Errorf("on %s: %v %+v, the share is on %s", m.ID, ok, spec, holder)
 		}
 	}
-	w.load = executor.Load{Instances: 1, Free: 1}
+	w.load = capacity.Load{Instances: 1, Free: 1}
 	for range 20 {
-		if _, err := w.invoke(&Request{}); err != nil {
+		if _, err := w.invoke(&plugins.Call{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -57,12 +59,12 @@ func TestInstancesAreNoMoreThanTheShareFills(t *testing.T) {
 func TestFullSharesAreRefusedAsBusy(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, &clusterpb.VersionConfig{Reserved: 3})
-	w.local = func(*executor.Request) (*executor.Response, error) { return nil, executor.ErrReserved }
-	w.remote = func(state.NodeID, *Call) (*Response, *scheduler.Load, error) {
-		return nil, &scheduler.Load{Full: true}, executor.ErrReserved
+	w.local = func(*plugins.Call) (*plugins.Result, error) { return nil, executor.ErrReserved }
+	w.remote = func(state.NodeID, *plugins.Call) (*plugins.Result, error) {
+		return &plugins.Result{Load: &capacity.Load{Full: true}}, executor.ErrReserved
 	}
-	_, err := w.invoke(&Request{})
-	busy, ok := errors.AsType[*BusyError](err)
+	_, err := w.invoke(&plugins.Call{})
+	busy, ok := errors.AsType[*plugins.BusyError](err)
 	if !ok || busy.RetryAfter <= 0 || !strings.Contains(busy.Error(), "reserved concurrency") {
 		t.Errorf("got %v", err)
 	}
@@ -76,15 +78,15 @@ func TestLoadLeavesOutWhatTheShareDoesNotAllow(t *testing.T) {
 	w := newWorld(t, &clusterpb.VersionConfig{Reserved: 6, Concurrency: 8})
 	at := w.path.tables.find(w.store.View(), w.version())
 	for _, tc := range []struct {
-		has  executor.Load
+		has  capacity.Load
 		free int
 		full bool
 	}{
-		{executor.Load{Instances: 1, Free: 8}, 2, false},
-		{executor.Load{Instances: 1, Free: 7, InFlight: 1, Entered: 1}, 1, false},
+		{capacity.Load{Instances: 1, Free: 8}, 2, false},
+		{capacity.Load{Instances: 1, Free: 7, InFlight: 1, Entered: 1}, 1, false},
 		// Another version of the function has the rest.
-		{executor.Load{Instances: 1, Free: 7, InFlight: 1, Entered: 2, Waiting: 3}, 0, false},
-		{executor.Load{Instances: 1, Free: 7, InFlight: 1, Entered: 2, Waiting: state.DefaultQueue}, 0, true},
+		{capacity.Load{Instances: 1, Free: 7, InFlight: 1, Entered: 2, Waiting: 3}, 0, false},
+		{capacity.Load{Instances: 1, Free: 7, InFlight: 1, Entered: 2, Waiting: state.DefaultQueue}, 0, true},
 	} {
 		w.load = tc.has
 		if got := w.path.load(at); got.Free != tc.free || got.Full != tc.full || got.Queued != tc.has.Waiting {
@@ -96,21 +98,21 @@ func TestLoadLeavesOutWhatTheShareDoesNotAllow(t *testing.T) {
 func TestRateBoundsTheCallsThatEnterHere(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, &clusterpb.VersionConfig{Rate: &clusterpb.Rate{PerSecond: 1, Burst: 3}})
-	w.load = executor.Load{Instances: 1, Free: 1}
+	w.load = capacity.Load{Instances: 1, Free: 1}
 	refused := 0
 	var last error
 	for range 100 { // far fewer than a second each, and if not, the first three still pass
-		if _, err := w.invoke(&Request{}); err != nil {
+		if _, err := w.invoke(&plugins.Call{}); err != nil {
 			refused, last = refused+1, err
 		}
 	}
-	busy, ok := errors.AsType[*BusyError](last)
+	busy, ok := errors.AsType[*plugins.BusyError](last)
 	if !ok || refused == 0 || refused > 97 || !strings.Contains(busy.Reason, "rate limit") || busy.RetryAfter <= 0 {
 		t.Errorf("%d of 100 calls were refused, the last with %v", refused, last)
 	}
 	// Calls that other nodes let in are not counted again here.
-	call := &Call{Version: w.version().Key, Request: &Request{ID: "r"}, Attempt: 1}
-	if _, _, err := w.path.Serve(t.Context(), call); err != nil {
+	call := &plugins.Call{Invoke: frame.Invoke{RequestID: "r", App: "default", Function: "f", Version: 1, Attempt: 1}}
+	if _, err := w.path.Serve(t.Context(), "node-b", call); err != nil {
 		t.Errorf("a call from another node: %v", err)
 	}
 }

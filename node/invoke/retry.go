@@ -8,6 +8,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/scheduler"
@@ -27,7 +28,7 @@ const (
 )
 
 // attempt sends the call until a node has answered it, or no other may be tried.
-func (r *run) attempt(ctx context.Context) (*Response, error) {
+func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
 	var exclude, crowded []state.NodeID
 	var last error
 	hops, number := 0, uint32(1)
@@ -39,13 +40,12 @@ func (r *run) attempt(ctx context.Context) (*Response, error) {
 		resp, err := r.send(ctx, d, number)
 		switch r.judge(ctx, err) {
 		case answered:
-			resp.Attempts = int(number)
 			return resp, nil
 		case final:
 			return nil, err
 		case unknown:
 			if !r.target.idempotent || number > maxUnknown {
-				return nil, &UnknownOutcomeError{Function: r.target.name, Err: err}
+				return nil, &plugins.UnknownOutcomeError{Function: r.target.name, Err: err}
 			}
 			number++
 		case refused:
@@ -67,20 +67,19 @@ func (r *run) attempt(ctx context.Context) (*Response, error) {
 // missing it waits here, in line with the other functions, for its turn to have
 // some. Without that, one function with many calls would keep the others out for as
 // long as they go on.
-func (r *run) wait(ctx context.Context, last error, number uint32) (*Response, error) {
+func (r *run) wait(ctx context.Context, last error, number uint32) (*plugins.Result, error) {
 	if !errors.Is(last, executor.ErrNoCapacity) || r.target.spec == nil || r.over(ctx) {
 		return nil, r.nowhere(last)
 	}
-	r.patient = true
+	r.call.Wait = true
 	resp, err := r.send(ctx, scheduler.Decision{Node: r.path.cfg.Self, Local: true, Reason: scheduler.ReasonWait}, number)
 	switch r.judge(ctx, err) {
 	case answered:
-		resp.Attempts = int(number)
 		return resp, nil
 	case final:
 		return nil, err
 	case unknown:
-		return nil, &UnknownOutcomeError{Function: r.target.name, Err: err}
+		return nil, &plugins.UnknownOutcomeError{Function: r.target.name, Err: err}
 	default:
 		return nil, r.nowhere(err)
 	}
@@ -111,7 +110,7 @@ func (r *run) judge(ctx context.Context, err error) verdict {
 	switch {
 	case err == nil:
 		return answered
-	case r.over(ctx), errors.Is(err, ErrTimeout):
+	case r.over(ctx), errors.Is(err, plugins.ErrTimeout):
 		return final
 	case startFailed && isInit(start), crashing:
 		return final // it would fail in the same way elsewhere
@@ -143,35 +142,34 @@ func (r *run) nowhere(last error) error {
 	if last != nil {
 		reason = last.Error()
 	}
-	return &BusyError{Function: r.target.name, Reason: reason, RetryAfter: retryAfter}
+	return &plugins.BusyError{Function: r.target.name, Reason: reason, RetryAfter: retryAfter}
 }
 
 // history is the memory for the record of a call that one attempt answers, which
 // most do.
 type history struct {
 	attempts [1]AttemptRecord
-	steps    [4]Step
+	steps    [4]plugins.Step
 }
 
 // send makes one attempt and keeps its record.
-func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*Response, error) {
+func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*plugins.Result, error) {
 	p, begun := r.path, time.Now()
-	if !r.patient { // that was not the placer's choice
+	if !r.call.Wait { // that was not the placer's choice
 		p.cfg.Placer.Sent(d)
 	}
-	r.call = Call{
-		Version: r.target.version.Key, Request: r.req, Attempt: r.req.Earlier + number,
-		Deadline: r.deadline, Must: d.Force, Wait: r.patient,
-	}
-	var resp *Response
-	var load *scheduler.Load
+	r.call.Version, r.call.Attempt, r.call.Force = uint64(r.target.version.Key.Number), r.call.Earlier+number, d.Force
+	var resp *plugins.Result
+	var load *capacity.Load
 	var err error
 	if d.Local {
 		resp, err = p.local(ctx, r.target, &r.call)
-		l := p.load(r.target)
-		load = &l
+		load = new(p.load(r.target))
 	} else {
-		resp, load, err = p.cfg.Remote.Call(ctx, d.Node, &r.call)
+		if resp, err = p.cfg.Remote.Call(ctx, d.Node, &r.call); resp != nil {
+			load = resp.Load
+		}
+		resp, err = classify(resp, err)
 	}
 	took := time.Since(begun)
 	out := scheduler.Outcome{Load: load, Refused: errors.Is(err, plugins.ErrNotStarted)}
@@ -180,15 +178,24 @@ func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*R
 	if err != nil {
 		rec.Error, rec.Started = err.Error(), !out.Refused
 	} else {
-		out.Took, out.Cold = resp.times()
-		resp.Steps = slices.Insert(resp.Steps, 0, Step{"place", begun.Sub(r.start)})
+		resp.Version, resp.Node, resp.Attempts = r.call.Version, string(d.Node), int(number)
+		hop := took
+		for _, s := range resp.Steps {
+			hop -= s.Took
+			if s.Cold() {
+				out.Cold += s.Took
+			} else if s.Name == plugins.StepRun {
+				out.Took = s.Took
+			}
+		}
+		resp.Steps = slices.Insert(resp.Steps, 0, plugins.Step{Name: plugins.StepPlace, Took: begun.Sub(r.start)})
 		if !d.Local {
-			resp.Steps = append(resp.Steps, Step{"hop", took - resp.inner()})
+			resp.AddStep(plugins.StepHop, hop)
 		}
 		// A copy: the record outlives the response by far.
 		rec.Cold, rec.Steps = resp.Cold, append(h.steps[:0], resp.Steps...)
 	}
-	if !r.patient {
+	if !r.call.Wait {
 		p.cfg.Placer.Done(d, out, begun.Add(took))
 	}
 	if r.attempts == nil {
@@ -196,27 +203,4 @@ func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*R
 	}
 	r.attempts = append(r.attempts, rec)
 	return resp, err
-}
-
-// times are the run time and the cost of the start, for the scheduler.
-func (r *Response) times() (ran, cold time.Duration) {
-	for _, s := range r.Steps {
-		switch s.Name {
-		case "run":
-			ran = s.Took
-		case "fetch", "spawn", "handshake", "init", "start": // the last is that of older nodes
-			cold += s.Took
-		}
-	}
-	return ran, cold
-}
-
-// inner is the part of the time that was spent on the node that ran the call.
-func (r *Response) inner() (sum time.Duration) {
-	for _, s := range r.Steps {
-		if s.Name != "place" {
-			sum += s.Took
-		}
-	}
-	return sum
 }

@@ -141,16 +141,16 @@ func (c *counters) read() Counts {
 }
 
 // entered counts a call that entered here and is over.
-func (c *counters) entered(r *run, resp *Response, err error, took time.Duration) {
+func (c *counters) entered(r *run, resp *plugins.Result, err error, took time.Duration) {
 	c.times.add(took)
-	if resp != nil && resp.FunctionError != nil || err != nil && !errors.Is(err, ErrCanceled) {
+	if resp != nil && resp.FunctionError != nil || err != nil && !errors.Is(err, plugins.ErrCanceled) {
 		c.errors.Add(1)
 	}
 	if resp != nil {
 		if resp.Cold {
 			c.cold.Add(1)
 		}
-		if resp.Node != r.path.cfg.Self {
+		if resp.Node != string(r.path.cfg.Self) {
 			c.forwarded.Add(1)
 		}
 	}

@@ -11,9 +11,9 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/plugins"
-	"github.com/covey-dev/covey/scheduler"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // deploy makes one more version of f.
@@ -27,33 +27,33 @@ func (w *world) deploy(name string) {
 func TestTrafficCountsCallsByOutcomeAndPlace(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, nil)
-	w.load = executor.Load{Instances: 1, Free: 1} // so that calls are tried here first
+	w.load = capacity.Load{Instances: 1, Free: 1} // so that calls are tried here first
 	call := func(wantErr bool) {
 		t.Helper()
-		resp, err := w.invoke(&Request{Function: "f"})
+		resp, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{Function: "f"}})
 		if (err != nil) != wantErr {
 			t.Fatalf("got %v", err)
 		}
 		resp.Release()
 	}
 	call(false)
-	w.local = func(*executor.Request) (*executor.Response, error) {
+	w.local = func(*plugins.Call) (*plugins.Result, error) {
 		r := answer("local")
 		r.Cold = true
 		return r, nil
 	}
 	call(false)
-	w.local = func(*executor.Request) (*executor.Response, error) {
+	w.local = func(*plugins.Call) (*plugins.Result, error) {
 		return nil, &plugins.FunctionError{Type: "Oops"}
 	}
 	call(false)
-	w.local = func(*executor.Request) (*executor.Response, error) { return nil, plugins.ErrNotStarted }
+	w.local = func(*plugins.Call) (*plugins.Result, error) { return nil, plugins.ErrNotStarted }
 	call(false) // runs elsewhere
-	w.remote = func(state.NodeID, *Call) (*Response, *scheduler.Load, error) { return nil, nil, errors.New("broken") }
+	w.remote = func(state.NodeID, *plugins.Call) (*plugins.Result, error) { return nil, errors.New("broken") }
 	call(true)
-	w.local = func(*executor.Request) (*executor.Response, error) { return nil, context.Canceled }
-	if _, _, err := w.path.Serve(t.Context(), &Call{
-		Version: state.VersionKey{App: "default", Function: "f", Number: 1}, Request: &Request{ID: "from elsewhere"},
+	w.local = func(*plugins.Call) (*plugins.Result, error) { return nil, context.Canceled }
+	if _, err := w.path.Serve(t.Context(), "node-b", &plugins.Call{
+		Invoke: frame.Invoke{App: "default", Function: "f", Version: 1, RequestID: "from elsewhere"},
 	}); err == nil {
 		t.Fatal("no error")
 	}
@@ -77,7 +77,7 @@ func TestSampleTellsWhatChanged(t *testing.T) {
 	w.deploy("g")
 	call := func(name string) {
 		t.Helper()
-		resp, err := w.invoke(&Request{Function: name})
+		resp, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{Function: name}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -140,7 +140,7 @@ func TestTrafficForgetsWhatIsDeleted(t *testing.T) {
 	for i := range n {
 		name := fmt.Sprint("g", i)
 		w.deploy(name)
-		if _, err := w.invoke(&Request{Function: name}); err != nil {
+		if _, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{Function: name}}); err != nil {
 			t.Fatal(err)
 		}
 		w.store.Do(&clusterpb.Command{Op: &clusterpb.Command_DeleteFunction{DeleteFunction: &clusterpb.DeleteFunction{App: "default", Name: name}}})
@@ -152,7 +152,7 @@ func TestTrafficForgetsWhatIsDeleted(t *testing.T) {
 	}
 	traffic.mu.Unlock()
 	for i := range 3 { // f:1 is deleted once f:2 is live
-		if _, err := w.invoke(&Request{Function: "f"}); err != nil {
+		if _, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{Function: "f"}}); err != nil {
 			t.Fatal(err)
 		}
 		w.deploy("f")
@@ -168,7 +168,7 @@ func TestTrafficForgetsWhatIsDeleted(t *testing.T) {
 // TestCountingAllocatesNothing is not parallel: it measures the whole process.
 func TestCountingAllocatesNothing(t *testing.T) {
 	r := &run{path: &Path{cfg: Config{Self: self}}, attempts: make([]AttemptRecord, 2)}
-	resp := &Response{Node: "node-b", Cold: true}
+	resp := &plugins.Result{Node: "node-b", Cold: true}
 	var c counters
 	if n := testing.AllocsPerRun(100, func() {
 		c.entered(r, resp, nil, 3*time.Millisecond)
@@ -181,7 +181,7 @@ func TestCountingAllocatesNothing(t *testing.T) {
 // BenchmarkCount is what counting adds to a call.
 func BenchmarkCount(b *testing.B) {
 	r := &run{path: &Path{cfg: Config{Self: self}}}
-	resp := &Response{Node: self}
+	resp := &plugins.Result{Node: string(self)}
 	var c counters
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {

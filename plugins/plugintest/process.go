@@ -55,7 +55,7 @@ type processFunction struct {
 var _ Function = (*processFunction)(nil)
 
 // Invoke runs one call and ends the process if its deadline passes.
-func (f *processFunction) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Reply, error) {
+func (f *processFunction) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
 	conn, cmd, err := f.instance()
 	if err != nil {
 		return nil, err

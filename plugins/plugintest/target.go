@@ -23,7 +23,7 @@ type Options struct {
 // Function is the program under test as its host runs it. When its process has ended, the next Invoke starts another.
 type Function interface {
 	// Invoke runs one call. The host ends the instance if ctx's deadline passes.
-	Invoke(ctx context.Context, call *plugins.Call) (*plugins.Reply, error)
+	Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error)
 	// Logs returns the lines that were logged so far under a request id.
 	Logs(requestID string) ([]plugins.LogLine, error)
 }

@@ -3,6 +3,7 @@ package sim
 import (
 	"time"
 
+	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/scheduler"
 )
 
@@ -147,8 +148,8 @@ func (p *central) place(s *Sim, c *call) int32 {
 // applied to the cluster as if it were one node.
 func (p *central) worth(s *Sim, fn int32) bool {
 	f, g := &p.fns[fn], &s.functions[fn]
-	return scheduler.ShouldStart(scheduler.ScaleInput{
-		Queued: f.queue.len(), InFlight: f.inFlight, Instances: f.instances, Starting: f.starting,
+	return scheduler.ShouldStart(capacity.ScaleInput{
+		Load:        capacity.Load{Queued: f.queue.len(), InFlight: f.inFlight, Instances: f.instances, Starting: f.starting},
 		Concurrency: g.concurrency, Service: time.Duration(f.meanRun), Cold: time.Duration(g.cold), Lost: time.Duration(f.lost),
 	})
 }

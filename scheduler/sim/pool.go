@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/scheduler"
 )
 
@@ -47,7 +48,7 @@ type instance struct {
 }
 
 // load is what a node tells about one function on itself.
-type load = scheduler.Load
+type load = capacity.Load
 
 func (s *Sim) pool(n *node, fn int32) *pool {
 	p := n.pools[fn]
@@ -104,10 +105,9 @@ func (s *Sim) grow(p *pool) {
 	f := &s.functions[p.fn]
 	for p.queue.len() > p.starting*f.concurrency {
 		exists := len(p.all)+p.starting > 0
-		if exists && (s.now < p.starved || !scheduler.ShouldStart(scheduler.ScaleInput{
-			Queued: p.queue.len(), InFlight: p.inFlight, Instances: len(p.all), Starting: p.starting,
-			Concurrency: f.concurrency, Service: time.Duration(p.meanRun), Cold: time.Duration(p.meanCold), Lost: time.Duration(p.lost),
-			Overloaded: float64(p.node.calls) >= p.node.cpus,
+		if exists && (s.now < p.starved || !scheduler.ShouldStart(capacity.ScaleInput{
+			Load:        capacity.Load{Queued: p.queue.len(), InFlight: p.inFlight, Instances: len(p.all), Starting: p.starting},
+			Concurrency: f.concurrency, Service: time.Duration(p.meanRun), Cold: time.Duration(p.meanCold), Lost: time.Duration(p.lost), Overloaded: float64(p.node.calls) >= p.node.cpus,
 		})) {
 			return
 		}

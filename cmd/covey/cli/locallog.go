@@ -11,6 +11,7 @@ import (
 
 	"github.com/covey-dev/covey/cmd/covey/cli/localrun"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // The colours of levels, for terminals.
@@ -117,21 +118,18 @@ func (a *app) localCall(c localrun.Call) {
 }
 
 // anatomy is where the time of a cold start went.
-func anatomy(s executor.Steps) string {
+func anatomy(steps []plugins.Step) string {
 	var parts []string
-	for _, step := range []struct {
-		name string
-		took time.Duration
-	}{{"queue", s.Queue}, {"fetch", s.Fetch}, {"spawn", s.Spawn}, {"handshake", s.Handshake}, {"init", s.Init}, {"run", s.Run}} {
-		if step.took > 0 {
-			parts = append(parts, step.name+" "+millis(step.took))
+	for _, step := range steps {
+		if step.Took > 0 {
+			parts = append(parts, step.Name+" "+millis(step.Took))
 		}
 	}
 	return strings.Join(parts, ", ")
 }
 
 // copyAnswer writes an answer, as it comes when it is a stream.
-func (a *app) copyAnswer(resp *executor.Response) error {
+func (a *app) copyAnswer(resp *plugins.Result) error {
 	if resp.Stream == nil {
 		_, err := a.env.Stdout.Write(resp.Body)
 		return err

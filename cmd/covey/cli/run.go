@@ -9,17 +9,14 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/oklog/ulid/v2"
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/covey-dev/covey/cmd/covey/cli/build"
 	"github.com/covey-dev/covey/cmd/covey/cli/localrun"
-	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/invoke"
 )
 
 // localRun is what the flags of `covey run` say.
@@ -175,10 +172,9 @@ func (w *workbench) once() error {
 	if _, err := w.renew(ctx); err != nil {
 		return err
 	}
-	id := ulid.Make().String()
-	resp, err := w.runner.Invoke(ctx, &executor.Request{
-		ID: id, Attempt: 1, Body: body, ContentType: first(contentType, "application/json"), Attributes: invoke.Attributes(given),
-	})
+	call := w.runner.NewCall("", first(contentType, "application/json"), body)
+	call.SetAttributes(given)
+	resp, err := w.runner.Invoke(ctx, call)
 	defer resp.Release()
 	if err == nil {
 		err = w.a.copyAnswer(resp)
@@ -187,7 +183,7 @@ func (w *workbench) once() error {
 		if ctx.Err() != nil {
 			return err
 		}
-		return &client.Error{Problem: localrun.Problem(err, id)}
+		return &client.Error{Problem: localrun.Problem(err, call.RequestID)}
 	}
 	return nil
 }

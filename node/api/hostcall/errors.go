@@ -8,7 +8,6 @@ import (
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/events/table"
-	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -18,7 +17,7 @@ var failures = []struct {
 	err  error
 	kind string
 }{
-	{invoke.ErrNotFound, frame.ErrorNotFound},
+	{plugins.ErrNotFound, frame.ErrorNotFound},
 	{publish.ErrNoSource, frame.ErrorNotFound},
 	{table.ErrNotFound, frame.ErrorNotFound},
 	{bucket.ErrNotFound, frame.ErrorNotFound},

@@ -5,26 +5,23 @@ import (
 	"strings"
 	"time"
 
-	"github.com/oklog/ulid/v2"
-
 	"github.com/covey-dev/covey/events/dispatch"
-	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // requestOf is the invocation that a function asks for.
-func requestOf(r *request) (*invoke.Request, error) {
+func requestOf(r *request) (*plugins.Call, error) {
 	name, qualifier, _ := strings.Cut(r.Target, ":")
 	if strings.Contains(name, "/") {
 		return nil, problem(frame.ErrorInvalid, "a function reaches functions of its own app %s only", r.caller.App)
 	}
-	return &invoke.Request{
-		App: r.caller.App, Function: name, Qualifier: qualifier,
-		// The body is only borrowed until Serve returns, which is after the call.
-		Body: r.Body, ContentType: r.ContentType, Key: r.options[frame.OptionKey], Trace: r.options[frame.OptionTrace],
-		Caller: r.caller.String(), Depth: r.depth, Attributes: r.attributes,
-	}, nil
+	// The body is borrowed until Serve returns, which is after the call ends.
+	call := plugins.NewCall("", r.caller.App, name, r.ContentType, r.Body)
+	call.Qualifier, call.Caller, call.Depth = qualifier, r.caller.String(), r.depth
+	call.Key, call.Trace = r.options[frame.OptionKey], r.options[frame.OptionTrace]
+	call.SetAttributes(r.attributes)
+	return &call, nil
 }
 
 // invoke runs another function and waits for its answer.
@@ -44,7 +41,7 @@ func (s *Server) invoke(ctx context.Context, r *request) (*plugins.HostReply, er
 		resp.Release()
 		return nil, resp.FunctionError
 	}
-	body, err := resp.Whole(s.cfg.MaxBody)
+	body, err := resp.ReadAll(s.cfg.MaxBody)
 	if err != nil {
 		resp.Release()
 		return nil, err
@@ -60,8 +57,7 @@ func (s *Server) submit(ctx context.Context, r *request) (*plugins.HostReply, er
 	if err != nil {
 		return nil, err
 	}
-	req.ID = ulid.Make().String()
-	id, err := s.cfg.Calls.Accept(ctx, &dispatch.Call{Request: *req, Dedup: r.options[frame.OptionDedup]})
+	id, err := s.cfg.Calls.Accept(ctx, &dispatch.Submission{Call: *req, Dedup: r.options[frame.OptionDedup]})
 	if err != nil {
 		return nil, err
 	}

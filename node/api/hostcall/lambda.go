@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -67,7 +66,7 @@ func failLambda(w http.ResponseWriter, err error) {
 		fail(w, http.StatusNotFound, "ResourceNotFoundException", f.Message)
 		return
 	}
-	if _, busy := errors.AsType[*invoke.BusyError](err); busy || errors.Is(failed, plugins.ErrNotStarted) {
+	if _, busy := errors.AsType[*plugins.BusyError](err); busy || errors.Is(failed, plugins.ErrNotStarted) {
 		fail(w, http.StatusTooManyRequests, "TooManyRequestsException", err.Error())
 		return
 	}

@@ -17,21 +17,20 @@ import (
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/executor"
-	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // Invoker runs functions; [invoke.Path] is the real one.
 type Invoker interface {
-	Invoke(ctx context.Context, req *invoke.Request) (*invoke.Response, error)
+	Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
 	// Depth is how many invocations led to one that runs here.
 	Depth(requestID string) uint8
 }
 
 // Calls accepts calls that nobody waits for; package async has the real one.
 type Calls interface {
-	Accept(ctx context.Context, call *dispatch.Call) (id string, err error)
+	Accept(ctx context.Context, call *dispatch.Submission) (id string, err error)
 }
 
 // Publisher takes events in; [publish.Publisher] is the real one.

@@ -23,7 +23,6 @@ import (
 	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/clock"
-	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -34,7 +33,7 @@ type nest struct {
 	t     *testing.T
 	store *statetest.Cluster
 	plane eventstest.Plane
-	calls []*dispatch.Call
+	calls []*dispatch.Submission
 }
 
 // depth is that of every call that runs here.
@@ -73,18 +72,18 @@ func (noBlobs) Put(context.Context, io.Reader) (string, int64, error) {
 
 func (noBlobs) Open(context.Context, string) (io.ReadCloser, error) { return nil, errors.New("none") }
 
-func (n *nest) Invoke(_ context.Context, req *invoke.Request) (*invoke.Response, error) {
+func (n *nest) Invoke(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 	if req.Function == "other" {
-		return &invoke.Response{FunctionError: &plugins.FunctionError{Type: "NoWings", Message: "cannot fly"}}, nil
+		return &plugins.Result{FunctionError: &plugins.FunctionError{Type: "NoWings", Message: "cannot fly"}}, nil
 	}
-	return nil, fmt.Errorf("%w %s/%s", invoke.ErrNotFound, req.App, req.Function)
+	return nil, fmt.Errorf("%w %s/%s", plugins.ErrNotFound, req.App, req.Function)
 }
 
 func (n *nest) Depth(string) uint8 { return depth }
 
-func (n *nest) Accept(_ context.Context, call *dispatch.Call) (string, error) {
+func (n *nest) Accept(_ context.Context, call *dispatch.Submission) (string, error) {
 	n.calls = append(n.calls, call)
-	return call.ID, nil
+	return call.RequestID, nil
 }
 
 // ask makes a host call as a function of app shop. Options are pairs.
@@ -141,11 +140,11 @@ func TestSubmittedCallsAreDeeper(t *testing.T) {
 	t.Parallel()
 	n := open(t)
 	reply := n.must(frame.OpSubmit, "report:live", "today", frame.OptionDedup, "d", "colour", "brown")
-	if len(n.calls) != 1 || reply.Attributes.Get(frame.OptionID) != n.calls[0].ID {
+	if len(n.calls) != 1 || reply.Attributes.Get(frame.OptionID) != n.calls[0].RequestID {
 		t.Fatalf("got %v for %v", reply.Attributes, n.calls)
 	}
 	c := n.calls[0]
-	if c.App != "shop" || c.Function != "report" || c.Qualifier != "live" || c.Depth != depth+1 || c.Dedup != "d" || c.Attributes["colour"] != "brown" {
+	if c.App != "shop" || c.Function != "report" || c.Qualifier != "live" || c.Depth != depth+1 || c.Dedup != "d" || c.Attributes.Get("colour") != "brown" {
 		t.Errorf("got %+v", c)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
@@ -19,9 +20,9 @@ func TestBrokenLinkIsReportedAtOnceAndComesBack(t *testing.T) {
 	t.Parallel()
 	n := newNetwork()
 	started := make(chan struct{}, 1)
-	n.start(t, "b", func(ctx context.Context, _ state.NodeID, c *Call) (*Reply, error) {
+	n.start(t, "b", func(ctx context.Context, _ state.NodeID, c *plugins.Call) (*plugins.Result, error) {
 		if string(c.Body) != "hang" {
-			return &Reply{Body: c.Body}, nil
+			return &plugins.Result{Body: c.Body}, nil
 		}
 		started <- struct{}{}
 		<-ctx.Done()
@@ -240,7 +241,7 @@ func messageSize(t *testing.T, direction string) int {
 	t.Helper()
 	call := newCall("hello")
 	if direction == "call" {
-		return frame.HeaderSize + len(call.AppendTo(nil)) + len(call.Body)
+		return frame.HeaderSize + len((*callHead)(call).AppendTo(nil)) + len(call.Body)
 	}
 	reply, err := echo(t.Context(), "a", call)
 	if err != nil {

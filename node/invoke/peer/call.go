@@ -7,11 +7,16 @@ import (
 	"io"
 	"time"
 
+	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
+// timeoutGrace is how long past its deadline a call waits, so that the peer's own timeout
+// error has time to arrive.
+const timeoutGrace = 2 * time.Second
+
 // call sends one call and reads the answer.
-func (p *peer) call(ctx context.Context, call *Call) (*Reply, error) {
+func (p *peer) call(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
 	c, err := p.session(ctx, call.Deadline)
 	if err != nil {
 		return nil, err
@@ -26,13 +31,16 @@ func (p *peer) call(ctx context.Context, call *Call) (*Reply, error) {
 			s = lane
 		}
 	}
-	if call.Remaining == 0 {
-		if deadline, ok := ctx.Deadline(); ok {
-			call.Remaining = max(time.Until(deadline), time.Microsecond)
-			defer func() { call.Remaining = 0 }()
-		}
+	var giveUp time.Time
+	deadline, bounded := ctx.Deadline()
+	if !call.Deadline.IsZero() {
+		deadline, bounded, giveUp = call.Deadline, true, call.Deadline.Add(timeoutGrace)
 	}
-	answer, err := s.CallUntil(ctx, call.Deadline, frame.InvokeCall, call, call.Body)
+	if bounded && call.Remaining == 0 {
+		call.Remaining = max(time.Until(deadline), time.Millisecond)
+		defer func() { call.Remaining = 0 }()
+	}
+	answer, err := s.CallUntil(ctx, giveUp, frame.InvokeCall, (*callHead)(call), call.Body)
 	if err != nil {
 		p.putLane(lane)
 		return nil, transportError(err)
@@ -71,12 +79,10 @@ func (p *peer) putLane(lane *frame.Session) {
 }
 
 // reply turns an answer into a reply and its error.
-func (p *peer) reply(answer frame.Answer, lane *frame.Session) (*Reply, error) {
-	r, ok := p.link.replies.Get().(*Reply)
-	if !ok {
-		r = new(Reply)
-	}
-	r.answer, r.lane, r.from, r.release = answer, lane, p, releaseReply
+func (p *peer) reply(answer frame.Answer, lane *frame.Session) (*plugins.Result, error) {
+	in := &received{answer: answer, lane: lane, from: p}
+	r := &in.result
+	r.OnRelease(in.release)
 	report := report{reply: r, result: answer.Type == frame.ResultReply}
 	if err := report.parse(answer.Head); err != nil {
 		r.Release()
@@ -86,7 +92,7 @@ func (p *peer) reply(answer frame.Answer, lane *frame.Session) (*Reply, error) {
 	case frame.ResultReply:
 		r.Body = answer.Body
 		if answer.Stream != nil {
-			r.Stream = &stream{inner: answer.Stream}
+			r.Stream, in.streamed = &stream{inner: answer.Stream}, true
 		}
 		return r, nil
 	case frame.RefusedReply:
@@ -107,17 +113,21 @@ func (p *peer) reply(answer frame.Answer, lane *frame.Session) (*Reply, error) {
 	return nil, fmt.Errorf("%w: a call was answered by %s", frame.ErrProtocol, answer.Type)
 }
 
-// releaseReply takes a reply back into its link's pool.
-func releaseReply(r *Reply) {
-	p := r.from
-	if r.Stream != nil {
-		_ = r.Stream.Close()
-		p.inFlight.Add(-1)
+// received holds the link's resources until a peer's result is released.
+type received struct {
+	result   plugins.Result
+	answer   frame.Answer
+	lane     *frame.Session
+	from     *peer
+	streamed bool
+}
+
+func (r *received) release() {
+	if r.streamed {
+		r.from.inFlight.Add(-1)
 	}
 	r.answer.Release()
-	p.putLane(r.lane)
-	*r = Reply{Steps: r.Steps[:0], LogTail: r.LogTail[:0]}
-	p.link.replies.Put(r)
+	r.from.putLane(r.lane)
 }
 
 // stream maps the errors of a streamed body.

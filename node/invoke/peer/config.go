@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // Handler serves a call of another node. It runs on a goroutine of the link; ctx
@@ -19,7 +20,7 @@ import (
 // its body included. A reply may come with an error too: then its load, steps and
 // usage are sent and its body is not. An error that wraps ErrNotStarted tells the
 // caller that nothing started.
-type Handler func(ctx context.Context, from state.NodeID, call *Call) (*Reply, error)
+type Handler func(ctx context.Context, from state.NodeID, call *plugins.Call) (*plugins.Result, error)
 
 // Config is what a Link needs. DefaultConfig fills in everything but the
 // required fields.

@@ -19,8 +19,8 @@ import (
 func overWire(t *testing.T, err error) error {
 	t.Helper()
 	v := encodeError(err)
-	in := report{reply: new(Reply)}
-	if err := in.parse((&report{reply: new(Reply), details: v.details}).AppendTo(nil)); err != nil {
+	in := report{reply: new(plugins.Result)}
+	if err := in.parse((&report{reply: new(plugins.Result), details: v.details}).AppendTo(nil)); err != nil {
 		t.Fatal(err)
 	}
 	if v.refusal != nil {

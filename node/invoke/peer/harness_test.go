@@ -15,9 +15,10 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
-	"github.com/covey-dev/covey/scheduler"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -206,11 +207,11 @@ func (n *network) startStoppable(t testing.TB, id state.NodeID, handler Handler,
 }
 
 // echo answers with the body, and a load that names the hops.
-func echo(_ context.Context, _ state.NodeID, c *Call) (*Reply, error) {
-	return &Reply{
+func echo(_ context.Context, _ state.NodeID, c *plugins.Call) (*plugins.Result, error) {
+	return &plugins.Result{
 		Result: frame.Result{ContentType: c.ContentType},
 		Body:   c.Body,
-		Load:   &scheduler.Load{InFlight: int(c.Hops), Free: 3, Instances: 4, Idle: 1},
+		Load:   &capacity.Load{InFlight: 1, Free: 3, Instances: 4, Idle: 1},
 	}, nil
 }
 
@@ -245,15 +246,15 @@ func (s *states) wait(t testing.TB, want string) {
 	})
 }
 
-func newCall(body string) *Call {
-	return &Call{Invoke: frame.Invoke{RequestID: "01J", App: "default", Function: "f", Version: 1, Attempt: 1}, Hops: 1, Body: []byte(body)}
+func newCall(body string) *plugins.Call {
+	return &plugins.Call{Invoke: frame.Invoke{RequestID: "01J", App: "default", Function: "f", Version: 1, Attempt: 1}, Body: []byte(body)}
 }
 
 // counter counts the calls that a handler saw.
 type counter struct{ n atomic.Int64 }
 
 func (c *counter) wrap(h Handler) Handler {
-	return func(ctx context.Context, from state.NodeID, call *Call) (*Reply, error) {
+	return func(ctx context.Context, from state.NodeID, call *plugins.Call) (*plugins.Result, error) {
 		c.n.Add(1)
 		return h(ctx, from, call)
 	}

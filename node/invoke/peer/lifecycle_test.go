@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
@@ -42,7 +43,7 @@ func TestRunEndsWithOpenCalls(t *testing.T) {
 	t.Parallel()
 	n := newNetwork()
 	started := make(chan struct{})
-	_, stopB := n.startStoppable(t, "b", func(ctx context.Context, _ state.NodeID, _ *Call) (*Reply, error) {
+	_, stopB := n.startStoppable(t, "b", func(ctx context.Context, _ state.NodeID, _ *plugins.Call) (*plugins.Result, error) {
 		close(started)
 		<-ctx.Done()
 		return nil, ctx.Err()
@@ -150,7 +151,7 @@ func TestStrangersAreTurnedAway(t *testing.T) {
 			}
 			ended := make(chan error, 1)
 			go func() { ended <- s.Run() }()
-			if _, err := s.Call(t.Context(), frame.InvokeCall, newCall(""), nil); err == nil {
+			if _, err := s.Call(t.Context(), frame.InvokeCall, (*callHead)(newCall("")), nil); err == nil {
 				t.Error("a call was answered")
 			}
 			<-ended

@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
@@ -22,8 +23,6 @@ type Link struct {
 	log     zerolog.Logger
 	metrics *metrics
 	pool    frame.Pool
-	replies sync.Pool // of *Reply
-	calls   sync.Pool // of *Call, on the serving side
 
 	draining atomic.Bool
 	tasks    sync.WaitGroup
@@ -102,7 +101,7 @@ func (l *Link) spawn(f func()) bool {
 // whenever the other node answered, errors and refusals included, and carries
 // its load then. Errors of the other node come as they were there; see
 // errors.go. A call that certainly did not start wraps ErrNotStarted.
-func (l *Link) Call(ctx context.Context, node state.NodeID, call *Call) (*Reply, error) {
+func (l *Link) Call(ctx context.Context, node state.NodeID, call *plugins.Call) (*plugins.Result, error) {
 	reply, err := l.call(ctx, node, call)
 	l.metrics.outcome(err)
 	if err != nil {
@@ -113,7 +112,7 @@ func (l *Link) Call(ctx context.Context, node state.NodeID, call *Call) (*Reply,
 
 // call checks the limits of this side around the peer's call. A streamed reply
 // counts as in flight until it is released.
-func (l *Link) call(ctx context.Context, node state.NodeID, call *Call) (*Reply, error) {
+func (l *Link) call(ctx context.Context, node state.NodeID, call *plugins.Call) (*plugins.Result, error) {
 	if len(call.Body) > l.cfg.BodyMax {
 		return nil, fmt.Errorf("%w: %d bytes, %d allowed: %w", ErrTooLarge, len(call.Body), l.cfg.BodyMax, ErrNotStarted)
 	}

@@ -15,28 +15,28 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
-	"github.com/covey-dev/covey/scheduler"
 )
 
 func TestCallCarriesEverythingBothWays(t *testing.T) {
 	t.Parallel()
 	n := newNetwork()
-	want := Reply{
+	want := plugins.Result{
 		Result:  frame.Result{ContentType: "text/plain", Status: 201, Attributes: frame.Attributes{{Name: "k", Value: "v"}}},
 		Body:    []byte("output"),
 		Cold:    true,
-		Load:    &scheduler.Load{InFlight: 1, Queued: 2, Free: 3, Instances: 4, Starting: 5, Idle: 6, Busy: 7, Full: true},
-		Steps:   []Step{{"queue", time.Millisecond}, {"run", 2 * time.Millisecond}},
-		Usage:   Usage{Billed: time.Second, Init: 2, CPU: 3 * time.Microsecond, MemoryLimit: 4, MemoryPeak: 5, BytesIn: 6, BytesOut: 7},
+		Load:    &capacity.Load{InFlight: 1, Queued: 2, Free: 3, Instances: 4, Starting: 5, Idle: 6, Busy: 7, Full: true},
+		Steps:   []plugins.Step{{Name: "queue", Took: time.Millisecond}, {Name: "run", Took: 2 * time.Millisecond}},
+		Usage:   plugins.Usage{Billed: time.Second, Init: 2, CPU: 3 * time.Microsecond, MemoryLimit: 4, MemoryPeak: 5, BytesIn: 6, BytesOut: 7},
 		LogTail: []byte("a line"),
 	}
 	want.Usage.Init = 2 * time.Microsecond
-	var got Call
+	var got plugins.Call
 	var from state.NodeID
-	n.start(t, "b", func(_ context.Context, id state.NodeID, c *Call) (*Reply, error) {
+	n.start(t, "b", func(_ context.Context, id state.NodeID, c *plugins.Call) (*plugins.Result, error) {
 		got, from = *c, id
 		got.Body = bytes.Clone(c.Body)
 		got.Deadline = time.Time{} // does not travel
@@ -46,7 +46,7 @@ func TestCallCarriesEverythingBothWays(t *testing.T) {
 	a := n.start(t, "a", echo)
 
 	call := newCall("input")
-	call.Remaining, call.Trace, call.Depth, call.WantLogs, call.Must = time.Second, "00-1", 3, true, true
+	call.Remaining, call.Trace, call.Depth, call.WantLogs, call.Force = time.Second, "00-1", 3, true, true
 	call.Attributes = frame.Attributes{{Name: "path", Value: "/x"}}
 	reply, err := a.Call(t.Context(), "b", call)
 	if err != nil {
@@ -61,7 +61,7 @@ func TestCallCarriesEverythingBothWays(t *testing.T) {
 	}
 	opts := cmp.FilterPath(func(p cmp.Path) bool {
 		switch p.Last().String() {
-		case ".load", ".release", ".answer", ".lane", ".from":
+		case ".steps", ".release", ".released", ".answer":
 			return true
 		}
 		return false
@@ -112,8 +112,8 @@ func TestBodyOverTheLimitIsRefusedHere(t *testing.T) {
 func TestRefusalCarriesTheLoad(t *testing.T) {
 	t.Parallel()
 	n := newNetwork()
-	n.start(t, "b", func(context.Context, state.NodeID, *Call) (*Reply, error) {
-		return &Reply{Load: &scheduler.Load{Queued: 9, Full: true}}, executor.ErrQueueFull
+	n.start(t, "b", func(context.Context, state.NodeID, *plugins.Call) (*plugins.Result, error) {
+		return &plugins.Result{Load: &capacity.Load{Queued: 9, Full: true}}, executor.ErrQueueFull
 	})
 	a := n.start(t, "a", echo)
 	reply, err := a.Call(t.Context(), "b", newCall("x"))
@@ -130,7 +130,7 @@ func TestCancelReachesTheHandler(t *testing.T) {
 	t.Parallel()
 	n := newNetwork()
 	started, cancelled := make(chan struct{}), make(chan error, 1)
-	n.start(t, "b", func(ctx context.Context, _ state.NodeID, _ *Call) (*Reply, error) {
+	n.start(t, "b", func(ctx context.Context, _ state.NodeID, _ *plugins.Call) (*plugins.Result, error) {
 		close(started)
 		<-ctx.Done()
 		cancelled <- ctx.Err()
@@ -155,12 +155,12 @@ func TestDeadlineTravelsAsRemainingTime(t *testing.T) {
 	t.Parallel()
 	n := newNetwork()
 	var remaining time.Duration
-	n.start(t, "b", func(_ context.Context, _ state.NodeID, c *Call) (*Reply, error) {
+	n.start(t, "b", func(_ context.Context, _ state.NodeID, c *plugins.Call) (*plugins.Result, error) {
 		remaining = c.Remaining
 		if left := time.Until(c.Deadline); left > time.Minute || left < 50*time.Second {
 			t.Errorf("the handler's deadline is in %v", left)
 		}
-		return &Reply{}, nil
+		return &plugins.Result{}, nil
 	})
 	a := n.start(t, "a", echo)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -185,7 +185,7 @@ func TestNobodyWaitsLongerThanTheDeadline(t *testing.T) {
 		n := newNetwork()
 		n.pipes = true
 		cancelled := make(chan error, 1)
-		n.start(t, "b", func(ctx context.Context, _ state.NodeID, _ *Call) (*Reply, error) {
+		n.start(t, "b", func(ctx context.Context, _ state.NodeID, _ *plugins.Call) (*plugins.Result, error) {
 			<-ctx.Done()
 			cancelled <- ctx.Err()
 			return nil, ctx.Err()
@@ -206,7 +206,7 @@ func TestNobodyWaitsLongerThanTheDeadline(t *testing.T) {
 func TestTimeoutOfTheOtherSideIsItsOwnError(t *testing.T) {
 	t.Parallel()
 	n := newNetwork()
-	n.start(t, "b", func(_ context.Context, _ state.NodeID, c *Call) (*Reply, error) {
+	n.start(t, "b", func(_ context.Context, _ state.NodeID, c *plugins.Call) (*plugins.Result, error) {
 		<-time.After(time.Until(c.Deadline))
 		return nil, executor.ErrTimeout
 	})
@@ -250,8 +250,8 @@ func TestStreamsFlowAndEnd(t *testing.T) {
 			t.Parallel()
 			n := newNetwork()
 			closed := make(chan struct{})
-			n.start(t, "b", func(context.Context, state.NodeID, *Call) (*Reply, error) {
-				return &Reply{Stream: &slowStream{n: 100, err: tc.end, closed: closed}}, nil
+			n.start(t, "b", func(context.Context, state.NodeID, *plugins.Call) (*plugins.Result, error) {
+				return &plugins.Result{Stream: &slowStream{n: 100, err: tc.end, closed: closed}}, nil
 			})
 			a := n.start(t, "a", echo)
 			reply, err := a.Call(t.Context(), "b", newCall("x"))
@@ -281,8 +281,8 @@ func TestStreamGivenUpIsCancelledThere(t *testing.T) {
 	t.Parallel()
 	n := newNetwork()
 	closed := make(chan struct{})
-	n.start(t, "b", func(context.Context, state.NodeID, *Call) (*Reply, error) {
-		return &Reply{Stream: &slowStream{n: 1 << 30, err: io.EOF, closed: closed}}, nil
+	n.start(t, "b", func(context.Context, state.NodeID, *plugins.Call) (*plugins.Result, error) {
+		return &plugins.Result{Stream: &slowStream{n: 1 << 30, err: io.EOF, closed: closed}}, nil
 	})
 	a := n.start(t, "a", echo)
 	reply, err := a.Call(t.Context(), "b", newCall("x"))
@@ -304,9 +304,9 @@ func TestTooManyCallsAreRefused(t *testing.T) {
 	n := newNetwork()
 	hold := make(chan struct{})
 	var seen counter
-	n.start(t, "b", seen.wrap(func(ctx context.Context, _ state.NodeID, _ *Call) (*Reply, error) {
+	n.start(t, "b", seen.wrap(func(ctx context.Context, _ state.NodeID, _ *plugins.Call) (*plugins.Result, error) {
 		<-hold
-		return &Reply{}, nil
+		return &plugins.Result{}, nil
 	}))
 	a := n.start(t, "a", echo, func(c *Config) { c.InFlightMax = 2 })
 	var callers sync.WaitGroup

@@ -3,116 +3,40 @@ package peer
 import (
 	"encoding/binary"
 	"fmt"
-	"io"
-	"time"
 
+	"github.com/covey-dev/covey/internal/capacity"
+	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
-	"github.com/covey-dev/covey/scheduler"
 )
 
-// Call is one invocation on its way to another node.
-type Call struct {
-	// Invoke says what to run. Remaining is the time that the function may take; zero
-	// takes the time that is left in the context. Give the context or the Deadline
-	// some more than that, or the other side's own "timed out" has no time to arrive.
-	frame.Invoke
-
-	// Hops is how often the call was sent to another node, this time included.
-	Hops uint8
-	// Deadline is when the caller stops waiting; zero leaves it to the context, which
-	// costs more. It does not travel. In a handler it is when Remaining is over.
-	Deadline time.Time
-	// WantLogs asks for Reply.LogTail.
-	WantLogs bool
-	// Must tells the node to keep the call although it is crowded. Calls of older
-	// nodes, which would not know what to do with such a refusal, always say so.
-	Must bool
-	// Body is the event. It must not change before Call returns.
-	Body []byte
-}
-
-// Step is one part of the time spent on the node that answered.
-type Step struct {
-	Name string
-	Took time.Duration
-}
-
-// Usage is what the call is charged for there.
-type Usage struct {
-	Billed, Init, CPU       time.Duration
-	MemoryLimit, MemoryPeak int64
-	BytesIn, BytesOut       int64
-}
-
-// Reply is the answer of another node. Release must be called once; nothing of
-// the Reply may be used after that but what was copied out, its strings
-// included.
-type Reply struct {
-	// Result is the function's part: content type, status, attributes, stats.
-	frame.Result
-
-	// Body is the output unless Stream is set. It is valid until Release.
-	Body []byte
-	// Stream is the output of a function that streams. It must be read to its end or
-	// closed. A read error is mapped like the error of Call.
-	Stream io.ReadCloser
-
-	// Cold says that an instance was started for the call.
-	Cold bool
-	// Load is the answering node's own for that version, nil if it did not say.
-	Load *scheduler.Load
-	// Steps are in order.
-	Steps []Step
-	Usage Usage
-	// LogTail is the end of what the call logged, if asked for.
-	LogTail []byte
-
-	// load is what Load points to when it came over the wire.
-	load    scheduler.Load
-	release func(*Reply)
-	answer  frame.Answer
-	lane    *frame.Session
-	from    *peer
-}
-
-// OnRelease makes Release call f. It is for handlers whose Body is pooled.
-func (r *Reply) OnRelease(f func(*Reply)) { r.release = f }
-
-// Release gives the reply's memory back. It must be called at most once, after
-// the Stream was read or closed. A nil Reply is fine.
-func (r *Reply) Release() {
-	if r != nil && r.release != nil {
-		r.release(r)
-	}
-}
+// callHead is the wire encoding of a call. It omits the fields that only the entry node uses.
+type callHead plugins.Call
 
 const (
 	callWantsLogs = 1 << iota
-	callAsks      // not Must
+	callForced
 )
 
-var _ frame.Appender = (*Call)(nil)
+var _ frame.Appender = (*callHead)(nil)
 
 // AppendTo appends the head of the call. The body travels beside it.
-func (c *Call) AppendTo(b []byte) []byte {
-	b = frame.AppendUint(b, uint64(c.Hops))
+func (c *callHead) AppendTo(b []byte) []byte {
 	var flags uint64
 	if c.WantLogs {
 		flags |= callWantsLogs
 	}
-	if !c.Must {
-		flags |= callAsks
+	if c.Force {
+		flags |= callForced
 	}
 	b = frame.AppendUint(b, flags)
 	return c.Invoke.AppendTo(b)
 }
 
 // parse is the inverse of AppendTo.
-func (c *Call) parse(head []byte) error {
+func (c *callHead) parse(head []byte) error {
 	d := frame.NewDecoder(head)
-	c.Hops = uint8(min(d.Uint(), 255))
 	flags := d.Uint()
-	c.WantLogs, c.Must = flags&callWantsLogs != 0, flags&callAsks == 0
+	c.WantLogs, c.Force = flags&callWantsLogs != 0, flags&callForced != 0
 	return c.ParseFrom(&d)
 }
 
@@ -125,8 +49,8 @@ const (
 // report is what a node says beside the function's answer. On the wire it has
 // its length in front, so that it may grow although the result follows it.
 type report struct {
-	reply   *Reply // never nil
-	result  bool   // the function's Result follows
+	reply   *plugins.Result // never nil
+	result  bool            // the function's Result follows
 	details frame.Attributes
 }
 
@@ -156,7 +80,7 @@ func (m *report) appendFields(b []byte) []byte {
 		flags |= replyCold
 	}
 	if load == nil {
-		load = new(scheduler.Load)
+		load = new(capacity.Load)
 	} else {
 		flags |= replyHasLoad
 	}
@@ -164,7 +88,7 @@ func (m *report) appendFields(b []byte) []byte {
 		flags |= loadFull
 	}
 	b = frame.AppendUint(b, flags)
-	for _, n := range [...]int{load.InFlight, load.Queued, load.Free, load.Instances, load.Starting, load.Idle} {
+	for _, n := range [...]int{load.InFlight, load.Queued, load.Free, load.Instances, load.Starting, load.Idle, load.Busy} {
 		b = frame.AppendUint(b, uint64(max(n, 0)))
 	}
 	b = frame.AppendUint(b, uint64(len(r.Steps)))
@@ -178,8 +102,7 @@ func (m *report) appendFields(b []byte) []byte {
 	}
 	tail := r.LogTail[max(0, len(r.LogTail)-logTailMax):]
 	b = append(binary.AppendUvarint(b, uint64(len(tail))), tail...)
-	b = frame.AppendAttributes(b, m.details)
-	return frame.AppendUint(b, uint64(max(load.Busy, 0)))
+	return frame.AppendAttributes(b, m.details)
 }
 
 // logTailMax keeps an answer's head within a frame's.
@@ -206,31 +129,28 @@ func (m *report) parse(head []byte) error {
 	return m.reply.Parse(head[width+int(n):])
 }
 
-// parseFields reads that order. What an older node did not send reads as zero.
+// parseFields reads what appendFields wrote. Missing trailing fields read as zero.
 func (m *report) parseFields(d *frame.Decoder) {
 	r := m.reply
 	flags := d.Uint()
 	r.Cold = flags&replyCold != 0
-	r.load = scheduler.Load{
+	load := capacity.Load{
 		InFlight: count(d), Queued: count(d), Free: count(d), Instances: count(d), Starting: count(d), Idle: count(d),
-		Full: flags&loadFull != 0,
+		Busy: count(d), Full: flags&loadFull != 0,
 	}
-	r.Load = nil
 	if flags&replyHasLoad != 0 {
-		r.Load = &r.load
+		r.Load = &load
 	}
 	steps := min(d.Uint(), stepMax)
-	r.Steps = r.Steps[:0]
 	for range steps {
-		r.Steps = append(r.Steps, Step{Name: d.String(), Took: d.Duration()})
+		r.AddStep(d.String(), d.Duration())
 	}
-	r.Usage = Usage{
+	r.Usage = plugins.Usage{
 		Billed: d.Duration(), Init: d.Duration(), CPU: d.Duration(),
 		MemoryLimit: size(d), MemoryPeak: size(d), BytesIn: size(d), BytesOut: size(d),
 	}
 	r.LogTail = append(r.LogTail[:0], d.String()...)
 	m.details = d.Attributes()
-	r.load.Busy = count(d)
 }
 
 // count reads a number that fits every int.

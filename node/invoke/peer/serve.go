@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
@@ -105,15 +106,8 @@ func (l *Link) handle(from state.NodeID, in *frame.Incoming) {
 		l.answerError(in, nil, ErrDraining)
 		return
 	}
-	call, ok := l.calls.Get().(*Call)
-	if !ok {
-		call = new(Call)
-	}
-	defer func() {
-		*call = Call{}
-		l.calls.Put(call)
-	}()
-	if err := call.parse(in.Head()); err != nil {
+	call := new(plugins.Call)
+	if err := (*callHead)(call).parse(in.Head()); err != nil {
 		l.answerError(in, nil, &RefusedError{Code: "malformed", Message: err.Error()})
 		return
 	}
@@ -129,6 +123,8 @@ func (l *Link) handle(from state.NodeID, in *frame.Incoming) {
 		l.answerError(in, reply, err)
 	case reply == nil:
 		l.answerError(in, nil, errors.New("handler gave no reply"))
+	case reply.FunctionError != nil:
+		l.answerError(in, reply, reply.FunctionError)
 	case reply.Stream != nil:
 		l.answerStream(in, reply)
 	default:
@@ -141,9 +137,9 @@ func (l *Link) handle(from state.NodeID, in *frame.Incoming) {
 
 // answerError ends the call with an error and what the reply says beside it. If
 // even that cannot be sent the session is gone, and with it the caller.
-func (l *Link) answerError(in *frame.Incoming, reply *Reply, err error) {
+func (l *Link) answerError(in *frame.Incoming, reply *plugins.Result, err error) {
 	if reply == nil {
-		reply = new(Reply)
+		reply = new(plugins.Result)
 	}
 	v := encodeError(err)
 	head := &report{reply: reply, details: v.details}
@@ -159,8 +155,7 @@ const streamBuffer = 32 << 10
 
 // answerStream copies the function's stream to the caller, at the pace at which
 // the caller reads.
-func (l *Link) answerStream(in *frame.Incoming, reply *Reply) {
-	defer func() { _ = reply.Stream.Close() }()
+func (l *Link) answerStream(in *frame.Incoming, reply *plugins.Result) {
 	w, err := in.Stream(frame.ResultReply, &report{reply: reply, result: true})
 	if err != nil {
 		return

@@ -14,23 +14,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-)
 
-// Sample is what one finished invocation consumed.
-type Sample struct {
-	App, Function string
-	// Failed tells that the caller got an error, the function's or ours.
-	Failed bool
-	// Cold tells that an instance was started for it, which took Init.
-	Cold bool
-	Init time.Duration
-	// Billed is the run time, rounded up to a millisecond.
-	Billed time.Duration
-	CPU    time.Duration
-	// Memory is the limit in bytes that the run time is charged at.
-	Memory            int64
-	BytesIn, BytesOut int64
-}
+	"github.com/covey-dev/covey/plugins"
+)
 
 // Row is the use of one function in one hour. All counters only grow.
 type Row struct {
@@ -77,13 +63,13 @@ func NewMeter() *Meter {
 }
 
 // Add counts one invocation that ended at now. It does not block.
-func (m *Meter) Add(s Sample, now time.Time) {
+func (m *Meter) Add(s plugins.Usage, now time.Time) {
 	c := m.counters(key{s.App, s.Function, now.Truncate(time.Hour).Unix()})
 	billed := uint64(s.Billed.Milliseconds())
 	c.invocations.Add(1)
 	c.billedMS.Add(billed)
 	c.cpuUS.Add(uint64(max(s.CPU, 0).Microseconds()))
-	c.memoryMiBMS.Add(uint64(s.Memory>>20) * billed)
+	c.memoryMiBMS.Add(uint64(s.MemoryLimit>>20) * billed)
 	c.bytesIn.Add(uint64(s.BytesIn))
 	c.bytesOut.Add(uint64(s.BytesOut))
 	if s.Failed {

@@ -15,12 +15,13 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/plugins"
 )
 
-func sample(fn string) Sample {
-	return Sample{
+func sample(fn string) plugins.Usage {
+	return plugins.Usage{
 		App: "default", Function: fn, Billed: 20 * time.Millisecond, CPU: 5 * time.Millisecond,
-		Memory: 128 << 20, BytesIn: 10, BytesOut: 20, Cold: true, Init: 3 * time.Millisecond,
+		MemoryLimit: 128 << 20, BytesIn: 10, BytesOut: 20, Cold: true, Init: 3 * time.Millisecond,
 	}
 }
 

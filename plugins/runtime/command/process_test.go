@@ -51,7 +51,7 @@ func invoke(ctx context.Context, f plugintest.Function, event string, attributes
 	return string(reply.Body), nil
 }
 
-func call(ctx context.Context, f plugintest.Function, event string, attributes ...frame.Attribute) (*plugins.Reply, error) {
+func call(ctx context.Context, f plugintest.Function, event string, attributes ...frame.Attribute) (*plugins.Result, error) {
 	c := &plugins.Call{Body: []byte(event)}
 	c.RequestID, c.Attempt, c.Attributes = "request-1", 1, attributes
 	return f.Invoke(ctx, c)

@@ -211,7 +211,7 @@ func TestStreamArrivesPieceByPiece(t *testing.T) {
 		}
 	})
 	defer program.Wait()
-	reply, err := func() (*plugins.Reply, error) {
+	reply, err := func() (*plugins.Result, error) {
 		go func() { _, _ = io.WriteString(w, "one") }()
 		return p.conn.Invoke(ctx, newCall("a", nil))
 	}()

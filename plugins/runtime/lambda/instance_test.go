@@ -270,7 +270,7 @@ func (p *puppet) respond(t *testing.T, id string, body io.Reader, header http.He
 
 // outcome is how a call ended.
 type outcome struct {
-	reply *plugins.Reply
+	reply *plugins.Result
 	body  []byte
 	err   error
 }

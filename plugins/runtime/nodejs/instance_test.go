@@ -104,7 +104,7 @@ func folder(t testing.TB, files map[string]string) string {
 }
 
 // invoke runs one call with a JSON or other payload and returns the output.
-func (i *instance) invoke(t testing.TB, call plugins.Call) (*plugins.Reply, []byte, error) {
+func (i *instance) invoke(t testing.TB, call plugins.Call) (*plugins.Result, []byte, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

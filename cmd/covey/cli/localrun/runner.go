@@ -26,6 +26,7 @@ import (
 	"github.com/covey-dev/covey/internal/archive"
 	"github.com/covey-dev/covey/internal/etxtbsy"
 	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // nodeName is what a function learns about where it runs.
@@ -160,7 +161,7 @@ func (r *Runner) run(ctx context.Context) error {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	for {
-		if _, err := r.exec.Invoke(ctx, new(executor.Spec), new(executor.Request)); !errors.Is(err, executor.ErrClosed) {
+		if _, err := r.exec.Invoke(ctx, new(executor.Spec), new(plugins.Call)); !errors.Is(err, executor.ErrClosed) {
 			return nil
 		}
 		select {
@@ -282,8 +283,13 @@ func (r *Runner) version(code *build.Code, spec wire.FunctionSpec, digest string
 	return s
 }
 
+// NewCall returns a call of the runner's function, generating a request ID if id is empty.
+func (r *Runner) NewCall(id, contentType string, body []byte) *plugins.Call {
+	return new(plugins.NewCall(id, r.cfg.App, r.cfg.Name, contentType, body))
+}
+
 // Invoke runs one call in the newest version. The answer must be released.
-func (r *Runner) Invoke(ctx context.Context, req *executor.Request) (*executor.Response, error) {
+func (r *Runner) Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
 	return r.exec.Invoke(ctx, r.spec.Load(), req)
 }
 

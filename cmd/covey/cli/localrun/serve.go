@@ -16,10 +16,9 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/node/api"
 	"github.com/covey-dev/covey/node/client/wire"
-	"github.com/covey-dev/covey/node/invoke"
+	"github.com/covey-dev/covey/plugins"
 )
 
 // maxBody is the largest event, as on a node that nobody has configured.
@@ -33,7 +32,7 @@ type Call struct {
 	Cold         bool
 	Took         time.Duration
 	Bytes        int64
-	Steps        executor.Steps
+	Steps        []plugins.Step
 	// Err is nil when the function answered.
 	Err error
 }
@@ -133,10 +132,10 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, call *Call) error 
 	if err != nil {
 		return fmt.Errorf("read event: %w", err)
 	}
-	resp, err := s.runner.Invoke(r.Context(), &executor.Request{
-		ID: call.RequestID, Attempt: 1, Body: body, ContentType: r.Header.Get("Content-Type"),
-		Trace: r.Header.Get("Traceparent"), Attributes: invoke.Attributes(attributes(r)),
-	})
+	req := s.runner.NewCall(call.RequestID, r.Header.Get("Content-Type"), body)
+	req.Trace = r.Header.Get("Traceparent")
+	req.SetAttributes(attributes(r))
+	resp, err := s.runner.Invoke(r.Context(), req)
 	if resp != nil {
 		defer resp.Release()
 		call.Cold, call.Steps = resp.Cold, resp.Steps
@@ -156,7 +155,7 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, call *Call) error 
 	h.Set(wire.HeaderRequestID, call.RequestID)
 	h.Set(wire.HeaderVersion, s.runner.spec.Load().Key.String())
 	h.Set(wire.HeaderStart, map[bool]string{true: "cold", false: "warm"}[resp.Cold])
-	if call.Status = resp.Status; call.Status < 200 || call.Status > 599 {
+	if call.Status = int(resp.Status); call.Status < 200 || call.Status > 599 {
 		call.Status = http.StatusOK
 	}
 	if resp.Stream == nil {

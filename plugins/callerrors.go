@@ -1,0 +1,62 @@
+package plugins
+
+import (
+	"errors"
+	"fmt"
+	"time"
+)
+
+// These errors are the platform's final word on a Call, after placement and retries. The
+// errors of a single instance are in errors.go.
+var (
+	// ErrNotFound means that this node does not know the function or its qualifier. A caller
+	// that has just deployed it may retry, because the node may be behind.
+	ErrNotFound = errors.New("unknown function")
+	// ErrTimeout means that the call ran out of time. Its effects are unknown.
+	ErrTimeout = errors.New("invocation timed out")
+	// ErrDraining means that this node accepts no new calls. Try another node.
+	ErrDraining = errors.New("node is draining")
+	// ErrTooDeep means that the call exceeds MaxDepth, most likely because of a loop.
+	ErrTooDeep = errors.New("invocation depth limit reached")
+	// ErrCanceled means that the caller left before the result arrived.
+	ErrCanceled = errors.New("caller is gone")
+)
+
+// BusyError means that every node that may run the function is at its limit. The call did
+// not start.
+type BusyError struct {
+	Function string
+	// Reason is why the last node refused the call.
+	Reason string
+	// RetryAfter is how long the caller should wait before retrying.
+	RetryAfter time.Duration
+}
+
+func (e *BusyError) Error() string {
+	return fmt.Sprintf("no capacity for %s: %s", e.Function, e.Reason)
+}
+
+// StartError means that no instance could be started: its initialization failed, it crashed,
+// or no node can run it. The call did not start.
+type StartError struct {
+	Function string
+	// Reason explains the failure to the function's author, and includes what the function printed.
+	Reason string
+}
+
+func (e *StartError) Error() string {
+	return fmt.Sprintf("start an instance of %s: %s", e.Function, e.Reason)
+}
+
+// UnknownOutcomeError means that the node or instance was lost during the call, and that the
+// call could not safely be retried.
+type UnknownOutcomeError struct {
+	Function string
+	Err      error
+}
+
+func (e *UnknownOutcomeError) Error() string {
+	return fmt.Sprintf("outcome of %s is unknown: %v", e.Function, e.Err)
+}
+
+func (e *UnknownOutcomeError) Unwrap() error { return e.Err }
