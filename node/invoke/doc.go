@@ -5,5 +5,5 @@
 // It never touches Raft and never waits for gossip: everything it needs to know
 // about the cluster it reads from one immutable view, so that calls keep being
 // answered while the control plane has no quorum. Failures are told apart by
-// one question, whether the call certainly did not start; see retry.go.
+// one question, whether the call certainly did not start; see attempt.go.
 package invoke
