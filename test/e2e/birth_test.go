@@ -52,7 +52,7 @@ func TestR11WipedDiskGetsANewID(t *testing.T) {
 	}
 	mustCall(t, c.client(second), "noted", ledger.Order{Op: ledger.OpNote}, nil)
 	// The old id can be removed, and is burned then.
-	c.covey("node", "remove", old, "--data-dir", c.nodes[0].dir)
+	c.covey("node", "delete", old, "--data-dir", c.nodes[0].dir)
 	await(t, 15*time.Second, "old id is gone", func() error {
 		nodes, err := c.list(second)
 		for _, n := range nodes {

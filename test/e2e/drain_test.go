@@ -24,7 +24,7 @@ func TestDrainAndStopUnderLoadFailNoCall(t *testing.T) {
 		}
 		return err
 	})
-	u.covey("node", "drain", drained.name, "--off", "--data-dir", u.nodes[0].dir)
+	u.covey("node", "resume", drained.name, "--data-dir", u.nodes[0].dir)
 	u.awaitUse(drained, time.Now())
 
 	for _, n := range u.nodes {

@@ -100,7 +100,7 @@ func TestBackupRestoresIntoANewCluster(t *testing.T) {
 	if err != nil || info.Mode().Perm()&0o077 != 0 {
 		t.Errorf("the backup, which holds secrets, has mode %v, %v", info.Mode(), err)
 	}
-	oldCluster, oldVersions := mustStatus(t, c).ClusterID, c.covey("versions", "noted", "-o", "json", "--data-dir", c.nodes[0].dir)
+	oldCluster, oldVersions := mustStatus(t, c).ClusterID, c.covey("function", "version", "list", "noted", "-o", "json", "--data-dir", c.nodes[0].dir)
 	for _, n := range c.nodes {
 		n.kill()
 		if err := os.RemoveAll(n.dir); err != nil {
@@ -126,7 +126,7 @@ func TestBackupRestoresIntoANewCluster(t *testing.T) {
 	if nodes, err := r.list(first); err != nil || len(nodes) != 2 {
 		t.Errorf("%d nodes, %v", len(nodes), err)
 	}
-	if now := r.covey("versions", "noted", "-o", "json", "--data-dir", first.dir); now != oldVersions {
+	if now := r.covey("function", "version", "list", "noted", "-o", "json", "--data-dir", first.dir); now != oldVersions {
 		t.Errorf("versions were\n%s\nand are\n%s", oldVersions, now)
 	}
 	for _, n := range r.nodes {

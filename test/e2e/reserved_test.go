@@ -51,7 +51,7 @@ func TestReservedIsNeverExceeded(t *testing.T) {
 	drained := c.nodes[1]
 	c.covey("node", "drain", drained.name, "--data-dir", c.nodes[0].dir)
 	await(t, time.Minute, "the share of "+drained.name+" is with the others", func() error { return c.sharesOn(reserved, ids, drained) })
-	c.covey("node", "drain", drained.name, "--off", "--data-dir", c.nodes[0].dir)
+	c.covey("node", "resume", drained.name, "--data-dir", c.nodes[0].dir)
 	await(t, time.Minute, drained.name+" has a share again", func() error { return c.sharesOn(reserved, ids) })
 
 	victim := c.leader()

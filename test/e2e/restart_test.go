@@ -67,7 +67,7 @@ func (c *cluster) runsThere(t *testing.T, n *node) {
 		})
 	}
 	for _, other := range rest {
-		c.covey("node", "drain", c.id(other), "--off", "--addr", n.api, "--token-file", c.nodes[0].dir+"/admin.token")
+		c.covey("node", "resume", c.id(other), "--addr", n.api, "--token-file", c.nodes[0].dir+"/admin.token")
 	}
 }
 

@@ -139,7 +139,7 @@ func TestIntegrationSimulatorAgreesWithRealNodes(t *testing.T) {
 		length = 5 * time.Minute
 	}
 	w := sleeping(length)
-	c := newClusterWith(t, simNodes, func(i int) []string { return []string{"--label", fmt.Sprintf("slot=%d", i)} })
+	c := newClusterWith(t, simNodes, func(i int) []string { return []string{"--node-label", fmt.Sprintf("slot=%d", i)} })
 	awaitShares(t, c)
 	policies := replayedPolicies()
 	deploySleepers(t, c, policies)

@@ -347,12 +347,12 @@ func (r *release) checkCommands(c *cluster, n *node) {
 	for _, command := range [][]string{
 		{"status"},
 		{"nodes"},
-		{"list"},
-		{"describe", "noted"},
+		{"function", "list"},
+		{"function", "show", "noted"},
 		{"usage"},
 		{"token", "list"},
 		{"logs", "noted"},
-		{"alias", "noted", "kept", "1"},
+		{"alias", "create", "noted", "kept", "1"},
 		{"deploy", "commanded", r.function},
 		{"invoke", "commanded", "-d", `{"op":"` + ledger.OpNote + `"}`},
 	} {

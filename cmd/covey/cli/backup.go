@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -9,21 +10,23 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/client"
 )
 
 // backupCommand is `covey backup`.
-func (a *app) backupCommand() *cobra.Command {
+func backupCommand(sess *session) *cobra.Command {
 	return &cobra.Command{
 		Use:   "backup FILE",
-		Short: "Write a backup of the cluster",
-		Long: `Backup writes the state and the code of the cluster, at one index, to a file, or to
-standard output with -. No keys are in it. The file appears when it is complete.`,
+		Short: "Back up the cluster",
+		Long: `Write a consistent backup of the cluster's state and code to FILE, or to standard output
+if FILE is -. The backup does not contain the cluster's keys. The file appears only when
+it is complete.`,
 		Example: "  covey backup covey.backup\n  covey backup - | ssh vault 'cat > covey.backup'",
 		Args:    exactly(1, "FILE"),
-		RunE: a.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			if args[0] == "-" {
-				if err := c.Backup(cmd.Context(), a.env.Stdout); err != nil {
+				if err := c.Backup(cmd.Context(), sess.env.Stdout); err != nil {
 					return fmt.Errorf("back up: %w", err)
 				}
 				return nil
@@ -32,7 +35,7 @@ standard output with -. No keys are in it. The file appears when it is complete.
 			if err != nil {
 				return fmt.Errorf("back up to %s: %w", args[0], err)
 			}
-			a.say("wrote %s (%d bytes)", args[0], size)
+			sess.say("wrote %s (%d bytes)", args[0], size)
 			return nil
 		}),
 	}
@@ -61,4 +64,100 @@ func writeWhole(path string, fill func(io.Writer) error) (size int64, err error)
 		return 0, err
 	}
 	return info.Size(), os.Rename(f.Name(), path)
+}
+
+// restoreCommand is `covey restore`. It works on a data directory, not through a
+// node: the cluster that it makes does not exist yet.
+func restoreCommand(sess *session) *cobra.Command {
+	d := newDaemon()
+	cmd := &cobra.Command{
+		Use:   "restore FILE",
+		Short: "Create a new cluster from a backup",
+		Long: `Initialize an empty data directory as the first node of a new cluster, with the
+functions, tokens and usage from a backup. If FILE is -, read standard input.
+
+The node and the cluster get new IDs. Access keys cannot be restored, because backups
+omit the key that encrypts them; the command lists the ones you need to recreate.
+Afterwards, run "covey start" and join the other machines.`,
+		Example: "  covey restore covey.backup --data-dir /var/lib/covey && covey start",
+		Args:    exactly(1, "FILE"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			cfg, err := d.config(sess)
+			if err != nil {
+				return err
+			}
+			in := sess.env.Stdin
+			if args[0] != "-" {
+				f, err := os.Open(args[0])
+				if err != nil {
+					return usagef("read backup: %w", err)
+				}
+				defer f.Close()
+				in = f
+			}
+			restored, err := node.Restore(cmd.Context(), cfg, in)
+			if err != nil {
+				return fmt.Errorf("restore: %w", err)
+			}
+			for _, k := range restored.LostKeys {
+				sess.say("access key %s (%s) was not restored because its secret cannot be decrypted; create a new one", k.ID, cmp.Or(k.Description, "no description"))
+			}
+			sess.say("restored into %s; run covey start", cfg.DataDir)
+			return nil
+		},
+	}
+	d.identityFlags(cmd.Flags())
+	d.logFlags(cmd.Flags())
+	return cmd
+}
+
+// recoverCommand is `covey recover`. It reports by default and acts with --yes,
+// because it throws away what only the lost voters had.
+func recoverCommand(sess *session) *cobra.Command {
+	d := newDaemon()
+	var apply bool
+	cmd := &cobra.Command{
+		Use:   "recover",
+		Short: "Recover a cluster that has permanently lost its quorum",
+		Long: `Make this node the only voter, using the data on its disk. Do this only if the other
+voters are permanently lost: changes that only they stored are discarded, and their
+IDs can never rejoin.
+
+Stop the surviving node with the longest log and run the command there. Without --yes,
+it is a dry run.`,
+		Example: "  covey recover --data-dir /var/lib/covey\n  covey recover --yes",
+		Args:    none,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			cfg, err := d.config(sess)
+			if err != nil {
+				return err
+			}
+			report, err := node.Recover(cmd.Context(), cfg, !apply)
+			if err != nil {
+				return fmt.Errorf("recover: %w", err)
+			}
+			if sess.json() {
+				return sess.printJSON(report)
+			}
+			t := newTable("log", fmt.Sprintf("%d to %d, term %d, snapshot at %d", report.First, report.Last, report.Term, report.Snapshot))
+			t.row("commands replayed", report.Replayed)
+			for _, id := range report.Removed {
+				t.row("retired node ID", id)
+			}
+			if report.Backup != "" {
+				t.row("old log kept in", report.Backup)
+			}
+			if err := t.write(sess.env.Stdout); err != nil {
+				return err
+			}
+			if !apply {
+				_, err = io.WriteString(sess.env.Stderr, "nothing was changed; run again with --yes to apply\n")
+			}
+			return err
+		},
+	}
+	d.identityFlags(cmd.Flags())
+	d.logFlags(cmd.Flags())
+	cmd.Flags().BoolVar(&apply, "yes", false, "apply the changes instead of doing a dry run")
+	return cmd
 }

@@ -6,12 +6,11 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strings"
+	"runtime"
+	"runtime/debug"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
-
-	"github.com/covey-dev/covey/node"
 )
 
 // Env is what a command may see of the world, so that tests can give it another.
@@ -36,11 +35,11 @@ func terminal(f any) bool {
 // Run executes one command line, without the program's name, and returns the
 // exit code. It ends early, in order, when ctx does.
 func Run(ctx context.Context, env Env, args []string) int {
-	a := &app{env: env}
-	root := a.root()
+	sess := &session{printer: printer{env: env}}
+	root := newRoot(sess)
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
-	if err != nil && !a.ran {
+	if err != nil && !sess.ran {
 		// cobra's own complaints come before any command has run.
 		if _, ok := errors.AsType[*usageError](err); !ok {
 			err = &usageError{err}
@@ -59,64 +58,43 @@ func Run(ctx context.Context, env Env, args []string) int {
 	return ExitOK
 }
 
-// app is one run of the program.
-type app struct {
-	env Env
-	// ran is set when a command's own code begins.
-	ran bool
-
-	// The settings that every command has.
-	addr    []string
-	token   string
-	tokenAt string
-	ca      string
-	dataDir string
-	appName string
-	output  string
-	config  string
-}
-
-// root builds the whole tree anew for each run: nothing outlives one.
-func (a *app) root() *cobra.Command {
+// newRoot builds the command tree. Each run gets its own, because commands hold flag values.
+func newRoot(sess *session) *cobra.Command {
 	root := &cobra.Command{
 		Use:     "covey",
 		Version: thisBuild().Version,
-		Short:   "A serverless cluster for bare machines, in one binary",
-		Long: `Covey runs functions on machines you own: one binary per machine, nothing else.
+		Short:   "A serverless cluster for your own machines, in one binary",
+		Long: `Covey runs serverless functions on your own machines, with one binary per machine.
 
-Settings come from flags, else from COVEY_... variables, else from the file given
-with --config. COVEY_ADDR and COVEY_TOKEN select the cluster; on a node itself
-neither is needed, because its data directory has both.
+Flags override COVEY_... environment variables, which override the --config file.
+COVEY_ADDR and COVEY_TOKEN select the cluster. On a node you can omit both if its
+data directory contains admin.token.
 
 ` + exitHelp,
-		Example: `  covey dev                                   # a throw-away cluster of one node
-  covey start --init                          # found a cluster
+		Example: `  covey dev                                   # run a temporary single-node cluster
+  covey start --init                          # create a cluster
   covey start --join TOKEN                    # join it from another machine
   covey deploy hello ./hello                  # build a Go function and deploy it
   covey invoke hello -d '{"name":"you"}'      # call it`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
-		Args:          cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cmd.Help()
-		},
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			if err := a.settle(cmd); err != nil {
+			if err := sess.settle(cmd); err != nil {
 				return &usageError{err}
 			}
-			a.ran = true
+			sess.ran = true
 			return nil
 		},
 	}
-	root.SetIn(a.env.Stdin)
-	root.SetOut(a.env.Stdout)
-	root.SetErr(a.env.Stderr)
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return &usageError{err} })
-	a.settings(root)
+	root.SetIn(sess.env.Stdin)
+	root.SetOut(sess.env.Stdout)
+	root.SetErr(sess.env.Stderr)
+	root.SetFlagErrorFunc(flagError)
+	sess.registerFlags(root)
 	root.AddGroup(
 		&cobra.Group{ID: "functions", Title: "Functions:"},
 		&cobra.Group{ID: "events", Title: "Events:"},
-		&cobra.Group{ID: "insight", Title: "Insight:"},
+		&cobra.Group{ID: "monitoring", Title: "Monitoring:"},
 		&cobra.Group{ID: "cluster", Title: "Cluster:"},
 	)
 	add := func(group string, commands ...*cobra.Command) {
@@ -125,60 +103,92 @@ neither is needed, because its data directory has both.
 			root.AddCommand(c)
 		}
 	}
-	add("functions", a.newCommand(), a.runCommand(), a.deployCommand(), a.invokeCommand(), a.invocationCommand(), a.listCommand(), a.describeCommand(), a.removeCommand(),
-		a.versionsCommand(), a.aliasCommand(), a.rollbackCommand())
-	add("events", a.triggerCommand(), a.scheduleCommand(), a.routeCommand(),
-		a.sourceCommand("queue", a.publishCommand("queue"), a.receiveCommand(), a.browseCommand(false), a.purgeCommand(false)),
-		a.sourceCommand("topic", a.publishCommand("topic"), a.readCommand("topic")),
-		a.sourceCommand("bus", a.publishCommand("bus"), a.readCommand("bus")),
-		a.sourceCommand("stream", a.publishCommand("stream"), a.readCommand("stream")),
-		a.sourceCommand("bucket", a.objectsCommand(), a.copyCommand(), a.catCommand(), a.removeObjectCommand()),
-		a.sourceCommand("table", a.itemsCommand(), a.getItemCommand(), a.putItemCommand(), a.unsetItemCommand(), a.watchCommand()),
-		a.dlqCommand(), a.eventsCommand())
-	add("insight", a.topCommand(), a.logsCommand(), a.explainCommand(), a.usageCommand(), a.statusCommand())
-	add("cluster", a.startCommand(), a.devCommand(), a.nodesCommand(), a.nodeCommand(), a.tokenCommand(),
-		a.backupCommand(), a.restoreCommand(), a.recoverCommand())
-	root.AddCommand(a.versionCommand(), a.runtimeCommand())
+	add("functions", newCommand(sess), runCommand(sess), deployCommand(sess))
+	add("functions", invocationCommands{sess}.commands()...)
+	add("functions", functionCommands{sess}.command(), aliasCommands{sess}.command(), aliasCommands{sess}.rollbackCommand(), appCommands{sess}.command())
+	add("events", triggerCommands{sess}.commands()...)
+	add("events", sourceCommands{sess}.commands()...)
+	add("events", objectCommands{sess}.command(), itemCommands{sess}.command(), backlogCommands{sess}.dlqCommand(),
+		group("events", "Watch events and inspect backlogs", messageCommands{sess}.tailCommand(), backlogCommands{sess}.backlogCommand()))
+	add("monitoring", topCommand(sess), logsCommand(sess), explainCommand(sess), usageCommand(sess))
+	add("cluster", startCommand(sess), devCommand(sess))
+	add("cluster", nodeCommands{sess}.commands()...)
+	add("cluster", tokenCommands{sess}.command(), backupCommand(sess), restoreCommand(sess), recoverCommand(sess))
+	root.AddCommand(versionCommand(sess), runtimeCommand())
+	walk(root, func(cmd *cobra.Command) {
+		if cmd.HasSubCommands() {
+			// cobra checks arguments only if a command is runnable.
+			cmd.Args, cmd.RunE = unknownCommand, func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+		}
+	})
 	return root
 }
 
-// settings registers what every command has.
-func (a *app) settings(root *cobra.Command) {
-	f := root.PersistentFlags()
-	f.StringSliceVar(&a.addr, "addr", nil, "API addresses of some nodes, HOST:PORT or URL, separated by commas")
-	f.StringVar(&a.tokenAt, "token-file", "", "file that holds the token (COVEY_TOKEN holds the token itself)")
-	f.StringVar(&a.ca, "ca", "", "PEM file of the authority to trust for https addresses")
-	f.StringVar(&a.dataDir, "data-dir", node.DefaultConfig().DataDir, "the node's data directory")
-	f.StringVarP(&a.appName, "app", "a", "default", "app of a function that is named without one")
-	f.StringVarP(&a.output, "output", "o", "table", "output format: table or json")
-	f.StringVar(&a.config, "config", "", "file with settings, in YAML, named as the flags are")
-	for _, name := range []string{"addr", "token-file", "ca", "data-dir", "app", "output", "config"} {
-		configurable(root.PersistentFlags(), name)
-	}
-	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
+// group returns a command that only holds subcommands.
+func group(name, short string, commands ...*cobra.Command) *cobra.Command {
+	cmd := &cobra.Command{Use: name, Short: short}
+	cmd.AddCommand(commands...)
+	return cmd
 }
 
-// json reports whether the output is for a program.
-func (a *app) json() bool { return a.output == "json" }
-
-// target reads "[APP/]NAME[:QUALIFIER]".
-func (a *app) target(arg string) (app, name, qualifier string, err error) {
-	app, name = a.appName, arg
-	if before, after, ok := strings.Cut(arg, "/"); ok {
-		app, name = before, after
+// walk visits cmd and every command below it, except hidden ones.
+func walk(cmd *cobra.Command, visit func(*cobra.Command)) {
+	if cmd.Hidden {
+		return
 	}
-	name, qualifier, _ = strings.Cut(name, ":")
-	if app == "" || name == "" || strings.Contains(name, "/") {
-		return "", "", "", usagef("%q is not a function: want [APP/]NAME[:QUALIFIER]", arg)
+	visit(cmd)
+	for _, sub := range cmd.Commands() {
+		walk(sub, visit)
 	}
-	return app, name, qualifier, nil
 }
 
-// function reads "[APP/]NAME" for commands that take no qualifier.
-func (a *app) function(arg string) (app, name string, err error) {
-	app, name, qualifier, err := a.target(arg)
-	if err == nil && qualifier != "" {
-		err = usagef("%q: a version or an alias cannot be given here", arg)
+// version is stamped in by the linker (see the Makefile) and never set otherwise.
+var version string
+
+// buildInfo is what a binary knows of itself.
+type buildInfo struct {
+	Version  string `json:"version"`
+	Revision string `json:"revision,omitempty"`
+	Modified bool   `json:"modified,omitempty"`
+	Go       string `json:"go"`
+	Platform string `json:"platform"`
+}
+
+// thisBuild asks the binary, so that it is right for `go install` too.
+func thisBuild() buildInfo {
+	b := buildInfo{Version: "unknown", Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		return b
 	}
-	return app, name, err
+	b.Version = info.Main.Version
+	if version != "" {
+		b.Version = version
+	}
+	for _, s := range info.Settings {
+		switch s.Key {
+		case "vcs.revision":
+			b.Revision = s.Value
+		case "vcs.modified":
+			b.Modified = s.Value == "true"
+		}
+	}
+	return b
+}
+
+// versionCommand is `covey version`.
+func versionCommand(sess *session) *cobra.Command {
+	return &cobra.Command{
+		Use: "version", Short: "Show the version of this binary",
+		Example: "  covey version -o json",
+		Args:    none,
+		RunE: func(*cobra.Command, []string) error {
+			b := thisBuild()
+			if sess.json() {
+				return sess.printJSON(b)
+			}
+			_, err := fmt.Fprintf(sess.env.Stdout, "covey %s %s %s\n", b.Version, b.Platform, b.Go)
+			return err
+		},
+	}
 }

@@ -1,13 +1,22 @@
 package cli
 
 import (
+	"bufio"
+	"context"
+	"errors"
 	"fmt"
+	"io"
+	"maps"
 	"os"
+	"strings"
+	"time"
 
+	"github.com/schollz/progressbar/v3"
 	"github.com/spf13/cobra"
 
 	"github.com/covey-dev/covey/cmd/covey/cli/build"
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -22,27 +31,26 @@ type deployment struct {
 
 // deployCommand is `covey deploy`. Its flags are no settings: a function's
 // configuration must not depend on the shell that it is deployed from.
-func (a *app) deployCommand() *cobra.Command {
+func deployCommand(sess *session) *cobra.Command {
 	d := &deployment{}
 	cmd := &cobra.Command{
 		Use:   "deploy [[APP/]NAME] PATH",
 		Short: "Deploy a function",
-		Long: `Deploy makes a new version of a function and moves the alias "live" to it.
+		Long: `Create a new version of a function and point the alias "live" to it.
 
-PATH is a folder, packed but for what .coveyignore names, or a file: a program,
-a .wasm module, a zip made for AWS Lambda, a single .py or .js. The folder's
-covey.yaml says what the function is; flags outdo it, and without either the files
-tell the runtime. Go main packages are built as static binaries.
+PATH is a directory or a single file: an executable, a .wasm module, a .py or .js file,
+or an AWS Lambda zip. Covey packages a directory without the files in .coveyignore, and
+builds a Go main package as a static binary. It detects the runtime unless you set one.
 
-With --warm, instances of the new version are started on as many nodes as the old one
-is warm on, and live moves when they are ready. If they do not get ready, live stays.
+The directory's covey.yaml describes the function, and flags override it. Settings are
+not inherited from the previous version: anything you leave out gets its default.
 
-The triggers of the covey.yaml are made after the version, with the sources that they
-name. Triggers of the function that it does not have are named, and deleted with --prune.
+Covey then creates the triggers in covey.yaml and any missing sources. It lists the
+function's other triggers; --prune deletes them.
 
-A version is complete in itself: what is said nowhere is the default, whatever the
-version before had.`,
-		Example: `  covey deploy ./resize                       # all of it is in ./resize/covey.yaml
+With --warm, Covey first starts the new version on as many nodes as the current one is
+warm on. If those instances fail to start, "live" does not move.`,
+		Example: `  covey deploy ./resize                       # settings come from ./resize/covey.yaml
   covey deploy hello ./hello
   covey deploy shop/resize ./resize --memory 512MiB --timeout 1m --max 8 --idempotent
   covey deploy hello ./hello --env GREETING=hi --env-file prod.env
@@ -51,22 +59,22 @@ version before had.`,
   covey deploy hello ./hello --warm auto      # live moves once the new version is warm
   covey deploy report ./report --node-selector disk=ssd
   covey deploy hello ./hello --platform linux/amd64,linux/arm64`,
-		Args: between(1, 2, "a NAME, unless covey.yaml has it, and a PATH"),
-		RunE: func(cmd *cobra.Command, args []string) error { return a.deploy(cmd, d, args) },
+		Args: between(1, 2, "an optional NAME and a PATH"),
+		RunE: func(cmd *cobra.Command, args []string) error { return deploy(sess, cmd, d, args) },
 	}
 	d.function.register(cmd)
-	d.warmUp.flags(cmd)
-	cmd.Flags().BoolVar(&d.keepLive, "keep-live", false, `leave the alias "live" where it is`)
-	cmd.Flags().BoolVar(&d.prune, "prune", false, "delete triggers of the function that its covey.yaml does not have")
-	cmd.Flags().StringSliceVar(&d.platforms, "platform", nil, "OS/ARCH to build Go for (default that of this machine's architecture)")
+	d.warmUp.register(cmd, &sess.printer)
+	cmd.Flags().BoolVar(&d.keepLive, "keep-live", false, "create the version without moving the live alias")
+	cmd.Flags().BoolVar(&d.prune, "prune", false, "delete the function's triggers that are not in covey.yaml")
+	cmd.Flags().StringSliceVar(&d.platforms, "platform", nil, "OS/ARCH targets for a Go build (default Linux on this machine's architecture)")
 	return cmd
 }
 
 // deploy builds, uploads and then names the code in a version, in this order: a
 // deploy that breaks off leaves nothing but bytes that nobody names.
-func (a *app) deploy(cmd *cobra.Command, d *deployment, args []string) error {
+func deploy(sess *session, cmd *cobra.Command, d *deployment, args []string) error {
 	if d.keepLive && d.wanted() {
-		return usagef("--warm moves live in the end, and --keep-live does not")
+		return usagef("--warm and --keep-live cannot be used together")
 	}
 	if err := d.warmUp.check(); err != nil {
 		return err
@@ -75,12 +83,12 @@ func (a *app) deploy(cmd *cobra.Command, d *deployment, args []string) error {
 	if err != nil {
 		return err
 	}
-	app, name, err := a.nameOf(cmd, args[:len(args)-1], src)
+	app, name, err := nameOf(sess, cmd, args[:len(args)-1], src)
 	if err != nil {
 		return err
 	}
 	spec := src.Manifest.Spec()
-	c, err := a.connect(cmd)
+	c, err := sess.connect(cmd)
 	if err != nil {
 		return err
 	}
@@ -90,20 +98,20 @@ func (a *app) deploy(cmd *cobra.Command, d *deployment, args []string) error {
 		if triggers, err = declare(cmd.Context(), c, src.Manifest, app, name); err != nil {
 			return err
 		}
-		triggers.show(a, d.prune)
+		triggers.show(sess, d.prune)
 	}
 	dir, err := os.MkdirTemp("", "covey-deploy-")
 	if err != nil {
 		return fmt.Errorf("build: %w", err)
 	}
 	defer os.RemoveAll(dir)
-	code, err := src.Make(cmd.Context(), build.Options{Platforms: d.platforms, Output: a.env.Stderr, Dir: dir})
+	code, err := src.Make(cmd.Context(), build.Options{Platforms: d.platforms, Output: sess.env.Stderr, Dir: dir})
 	if err != nil {
 		return inputError(err)
 	}
 	spec.Runtime, spec.Handler = code.Runtime, code.Handler
 	for _, artifact := range code.Artifacts {
-		stored, err := a.upload(cmd.Context(), c, artifact)
+		stored, err := upload(cmd.Context(), sess, c, artifact)
 		if err != nil {
 			return err
 		}
@@ -112,7 +120,7 @@ func (a *app) deploy(cmd *cobra.Command, d *deployment, args []string) error {
 	request := wire.DeployRequest{FunctionSpec: spec, KeepLive: d.keepLive}
 	var version *wire.Deployed
 	if d.wanted() {
-		version, err = a.deployWarm(cmd.Context(), c, &d.warmUp, app, name, request)
+		version, err = d.warmUp.deploy(cmd.Context(), c, app, name, request)
 	} else {
 		version, err = c.Deploy(cmd.Context(), app, name, request)
 	}
@@ -120,30 +128,130 @@ func (a *app) deploy(cmd *cobra.Command, d *deployment, args []string) error {
 		return fmt.Errorf("deploy %s/%s: %w", app, name, err)
 	}
 	for _, warning := range version.Warnings {
-		a.say("warning: %s", warning)
+		sess.say("warning: %s", warning)
 	}
-	if err := triggers.carryOut(cmd.Context(), a, c, d.prune); err != nil {
+	if err := triggers.carryOut(cmd.Context(), sess, c, d.prune); err != nil {
 		return err
 	}
-	if a.json() {
-		return a.printJSON(version)
+	if sess.json() {
+		return sess.printJSON(version)
 	}
-	_, err = fmt.Fprintf(a.env.Stdout, "%s/%s:%d\n", version.App, version.Function, version.Number)
+	_, err = fmt.Fprintf(sess.env.Stdout, "%s/%s:%d\n", version.App, version.Function, version.Number)
 	return err
 }
 
 // nameOf finds the function's name and app. For the app, the flag goes before the
 // file and the file before the shell's setting.
-func (a *app) nameOf(cmd *cobra.Command, args []string, src *build.Source) (app, name string, err error) {
+func nameOf(sess *session, cmd *cobra.Command, args []string, src *build.Source) (app, name string, err error) {
 	if m := src.Manifest; m.App != "" && !cmd.Flags().Changed("app") {
-		a.appName = m.App
+		sess.appName = m.App
 	}
 	target := src.Manifest.Name
 	if len(args) > 0 {
 		target = args[0]
 	}
 	if target == "" {
-		return "", "", usagef("%s: the function has no name: give one before the path, or write name in its %s", src.Path, manifest.FileName)
+		return "", "", usagef("%s: the function has no name: pass one before the path, or set name in %s", src.Path, manifest.FileName)
 	}
-	return a.function(target)
+	return sess.parseName(target)
+}
+
+// functionFlags override a function's covey.yaml, in `covey deploy` and `covey run`.
+type functionFlags struct {
+	settings settingFlags
+	envFile  string
+}
+
+func (f *functionFlags) register(cmd *cobra.Command) {
+	f.settings = addSettings(cmd, new(manifest.Manifest).Settings())
+	cmd.Flags().StringVar(&f.envFile, "env-file", "", "file of environment variables, one NAME=VALUE per line")
+}
+
+// load reads the function at path and applies the flags to its manifest.
+func (f *functionFlags) load(path string) (*build.Source, error) {
+	src, err := build.Load(path)
+	if err != nil {
+		return nil, inputError(err)
+	}
+	flags := maps.Clone(f.settings)
+	if f.envFile != "" {
+		lines, err := readLines(f.envFile)
+		if err != nil {
+			return nil, err
+		}
+		flags["env"] = &settingFlag{texts: append(lines, flags["env"].texts...)} // --env overrides the file.
+	}
+	if err := src.Manifest.Override(flags); err != nil {
+		return nil, &usageError{err}
+	}
+	return src, nil
+}
+
+// inputError makes a mistake in what was given one of the command line, which
+// ends the program with ExitUsage.
+func inputError(err error) error {
+	if _, ok := errors.AsType[*build.InputError](err); ok {
+		return &usageError{err}
+	}
+	return err
+}
+
+// readLines returns the lines of an env file but empty ones and comments.
+func readLines(path string) ([]string, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, fmt.Errorf("read env file: %w", err)
+	}
+	defer f.Close()
+	var lines []string
+	s := bufio.NewScanner(f)
+	for s.Scan() {
+		if line := strings.TrimSpace(s.Text()); line != "" && !strings.HasPrefix(line, "#") {
+			lines = append(lines, line)
+		}
+	}
+	if err := s.Err(); err != nil {
+		return nil, fmt.Errorf("read env file %s: %w", path, err)
+	}
+	return lines, nil
+}
+
+// upload sends one artifact, with a progress bar on a terminal.
+func upload(ctx context.Context, sess *session, c *client.Client, artifact build.Artifact) (wire.Artifact, error) {
+	info, err := os.Stat(artifact.Path)
+	if err != nil {
+		return wire.Artifact{}, fmt.Errorf("read code: %w", err)
+	}
+	open := func() (io.ReadCloser, error) {
+		f, err := os.Open(artifact.Path)
+		if err != nil || sess.json() || !terminal(sess.env.Stderr) {
+			return f, err
+		}
+		bar := progressbar.NewOptions64(info.Size(), progressbar.OptionSetWriter(sess.env.Stderr), progressbar.OptionShowBytes(true),
+			progressbar.OptionSetDescription("upload"), progressbar.OptionClearOnFinish(), progressbar.OptionThrottle(100*time.Millisecond))
+		return &measured{File: f, bar: bar}, nil
+	}
+	stored, err := c.Upload(ctx, open, info.Size())
+	if err != nil {
+		return wire.Artifact{}, fmt.Errorf("upload code: %w", err)
+	}
+	return wire.Artifact{OS: artifact.OS, Arch: artifact.Arch, Digest: stored.Digest, Size: uint64(stored.Size)}, nil
+}
+
+// measured is a file whose reading moves a progress bar. It hides the methods
+// of the file by which it could be sent past the bar.
+type measured struct {
+	*os.File
+	bar *progressbar.ProgressBar
+}
+
+func (m *measured) Read(p []byte) (int, error) {
+	n, err := m.File.Read(p)
+	_ = m.bar.Add(n) // it is for the eye alone
+	return n, err
+}
+
+// WriteTo copies by Read.
+func (m *measured) WriteTo(w io.Writer) (int64, error) {
+	return io.Copy(w, struct{ io.Reader }{m})
 }

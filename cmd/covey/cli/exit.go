@@ -36,11 +36,12 @@ const (
 )
 
 const exitHelp = `Exit codes:
-  0 done                 5 conflict
-  1 failed               6 unavailable, no quorum or no capacity
-  2 wrong command line   7 timeout
-  3 not found            8 the function failed
-  4 denied               130 interrupted`
+
+    0 success         5 conflict
+    1 failure         6 unavailable: no node, quorum or capacity
+    2 usage error     7 timeout
+    3 not found       8 the function failed
+    4 access denied   130 interrupted`
 
 // usageError is a mistake in the command line.
 type usageError struct{ err error }
@@ -89,12 +90,12 @@ func exitCode(ctx context.Context, err error) int {
 func explainFailure(w io.Writer, err error) {
 	fmt.Fprintf(w, "covey: %v\n", err)
 	if _, ok := errors.AsType[*client.UnreachableError](err); ok {
-		fmt.Fprintln(w, "Is a node running there? Name another with --addr or COVEY_ADDR; 'covey dev' starts one to try things with.")
+		fmt.Fprintln(w, "Check that a node is running there, or set --addr or COVEY_ADDR. To start a local cluster, run 'covey dev'.")
 		return
 	}
 	if errors.Is(err, raftgroup.ErrDamaged) {
-		fmt.Fprintln(w, "Put back what is missing, if there is a copy of the disk. If other nodes run, they have the data: remove this one\n"+
-			"with 'covey node remove', empty its data directory and let it join as a new node. If none does, see 'covey restore --help'.")
+		fmt.Fprintln(w, "Restore the missing files if you have a copy of the disk. Otherwise, if other nodes are running, run 'covey node delete',\n"+
+			"empty this node's data directory and join it again. If no other node is left, see 'covey restore --help'.")
 		return
 	}
 	answer, ok := errors.AsType[*client.Error](err)

@@ -18,28 +18,27 @@ import (
 const barWidth = 30
 
 // explainCommand is `covey explain`.
-func (a *app) explainCommand() *cobra.Command {
+func explainCommand(sess *session) *cobra.Command {
 	return &cobra.Command{
 		Use:   "explain REQUEST_ID",
-		Short: "Show where a call went, why there, and what took how long",
-		Long: `Explain shows the record of one call: each node that it was sent to and why there, which
-of them refused it, cold or warm, and the time of each step; the longest bar is the step to
-look at. With -o json it prints the record as it is kept.
+		Short: "Show how a call was routed and where its time went",
+		Long: `Show which nodes a call was sent to and why, whether it had a cold start, and how long
+each step took. With -o json, print the raw record.
 
-Nodes remember their newest calls only. The id is in the answer's X-Covey-Request-Id header
-and in what covey invoke -v says.`,
+Nodes keep records of recent calls only. You can find the request ID in the response
+header X-Covey-Request-Id or in the output of "covey invoke -v".`,
 		Example: `  covey explain 01JD3Y3K9V6T5R0ZC8M2B1X4QF
   covey explain 01JD3Y3K9V6T5R0ZC8M2B1X4QF -o json | jq '.attempts[-1].steps'`,
 		Args: exactly(1, "REQUEST_ID"),
-		RunE: a.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			record, err := c.Explain(cmd.Context(), args[0])
 			if err != nil {
 				return fmt.Errorf("explain %s: %w", args[0], err)
 			}
-			if a.json() {
-				return a.printJSON(record)
+			if sess.json() {
+				return sess.printJSON(record)
 			}
-			return timeline(a.env.Stdout, record, nodeNames(cmd.Context(), c))
+			return timeline(sess.env.Stdout, record, nodeNames(cmd.Context(), c))
 		}),
 	}
 }
@@ -72,17 +71,17 @@ func timeline(w io.Writer, r *wire.Record, names map[string]string) error {
 	t.row("function", fmt.Sprintf("%s/%s:%d", r.App, r.Function, r.Version))
 	t.row("caller", r.Caller)
 	if r.Queue != "" {
-		t.row("event of", fmt.Sprintf("%s, attempt %d", r.Queue, r.EarlierAttempts+1))
+		t.row("queue", fmt.Sprintf("%s, attempt %d", r.Queue, r.EarlierAttempts+1))
 	}
 	if r.Keyed {
-		t.row("key", "the call came with a key, which chooses the version of a split alias and, with affinity, the node")
+		t.row("key", "the call's key selected the version of a split alias and, with affinity, the node")
 	}
-	t.row("entered", fmt.Sprintf("%s on node %s", r.Start.Local().Format("2006-01-02 15:04:05.000"), node(r.Entry)))
+	t.row("received", fmt.Sprintf("%s on node %s", r.Start.Local().Format("2006-01-02 15:04:05.000"), node(r.Entry)))
 	t.row("outcome", fmt.Sprintf("%s after %s", r.Outcome, millis(r.Took)))
 	if r.Error != "" {
 		t.row("error", r.Error)
 	}
-	t.row("way", way(r, node))
+	t.row("path", way(r, node))
 	t.row("body", fmt.Sprintf("%s in, %s out", size(r.BytesIn), size(r.BytesOut)))
 	if r.Usage.Billed > 0 {
 		t.row("charged", fmt.Sprintf("%s billed, %s CPU, %s of %s memory", millis(r.Usage.Billed), millis(r.Usage.CPU),
@@ -102,7 +101,7 @@ func timeline(w io.Writer, r *wire.Record, names map[string]string) error {
 // way sums up the attempts in a line.
 func way(r *wire.Record, node func(string) string) string {
 	if len(r.Attempts) == 0 {
-		return "sent nowhere: it ended before a node was chosen"
+		return "not sent: the call ended before a node was chosen"
 	}
 	var refused, broken int
 	for _, at := range r.Attempts {
@@ -120,13 +119,13 @@ func way(r *wire.Record, node func(string) string) string {
 		parts = append(parts, fmt.Sprintf("%d refused", refused))
 	}
 	if broken > 0 {
-		parts = append(parts, fmt.Sprintf("%d broke off", broken))
+		parts = append(parts, fmt.Sprintf("%d interrupted", broken))
 	}
 	switch {
 	case last.Error != "":
-		parts = append(parts, "no node answered")
+		parts = append(parts, "no node responded")
 	case last.Node == r.Entry:
-		parts = append(parts, "ran where it entered")
+		parts = append(parts, "ran on the receiving node")
 	default:
 		parts = append(parts, "forwarded to node "+node(last.Node))
 	}
@@ -142,13 +141,13 @@ func showAttempt(w io.Writer, number int, at *wire.AttemptRecord, node func(stri
 	state := "warm"
 	switch {
 	case at.Error != "" && at.Started:
-		state = "broke off"
+		state = "interrupted"
 	case at.Error != "":
 		state = "refused"
 	case at.Cold:
 		state = "cold start of " + millis(coldTime(at.Steps))
 	}
-	if _, err := fmt.Fprintf(w, "\nattempt %d on node %s, %s, %s\n  why there: %s\n",
+	if _, err := fmt.Fprintf(w, "\nattempt %d on node %s, %s, %s\n  reason: %s\n",
 		number, node(at.Node), state, millis(at.Took), reasonText(at.Reason)); err != nil {
 		return err
 	}
@@ -210,15 +209,15 @@ func unexplained(at *wire.AttemptRecord) time.Duration {
 // itself.
 func reasonText(reason string) string {
 	text := map[string]string{
-		"warm":     "it had a free warm instance, and the call was there already",
-		"idle":     "it had told that an instance is idle",
-		"choice":   "the cheaper of two candidates by what was known of their load",
-		"widened":  "the usual candidates were too busy, so more nodes were looked at",
-		"kept":     "the call was there already, and there was room",
-		"last-hop": "the call may not be sent on again",
-		"only":     "no other node was left that may run it",
-		"key":      "the node that the call's key belongs to",
-		"wait":     "no node had memory for it, so it waited where it came in until somebody gave some back",
+		"warm":     "the receiving node had a free warm instance",
+		"idle":     "the node had reported an idle instance",
+		"choice":   "the better of two candidates, based on their reported load",
+		"widened":  "the usual candidates were too busy, so the scheduler considered more nodes",
+		"kept":     "the receiving node had capacity",
+		"last-hop": "the call could not be forwarded again",
+		"only":     "no other eligible node remained",
+		"key":      "the call's key maps to this node",
+		"wait":     "no node had free memory, so the call waited on the receiving node",
 	}[reason]
 	if text == "" {
 		return cell(reason)
@@ -233,15 +232,15 @@ func stepText(name string, attempt int) string {
 	}
 	return cell(map[string]string{
 		"place":     "choosing a node",
-		"queue":     "waiting for a free place",
-		"fetch":     "getting and opening the code",
-		"spawn":     "getting a process in its sandbox",
-		"handshake": "until the process answered",
-		"init":      "the function's own start-up",
+		"queue":     "waiting for a free instance",
+		"fetch":     "fetching and unpacking the code",
+		"spawn":     "starting a sandboxed process",
+		"handshake": "waiting for the process to respond",
+		"init":      "initializing the function",
 		"start":     "starting an instance",
-		"run":       "the function itself",
-		"hop":       "to the other node and back",
-		"other":     "in no step: waiting for a processor",
+		"run":       "running the function",
+		"hop":       "round trip to the other node",
+		"other":     "unattributed, such as waiting for a CPU",
 	}[name])
 }
 

@@ -32,12 +32,12 @@ func TestWaySumsUpAttempts(t *testing.T) {
 		attempts []wire.AttemptRecord
 		want     string
 	}{
-		{"here", []wire.AttemptRecord{{Node: "a"}}, "ran where it entered"},
+		{"here", []wire.AttemptRecord{{Node: "a"}}, "ran on the receiving node"},
 		{"elsewhere", []wire.AttemptRecord{{Node: "b"}}, "forwarded to node B"},
-		{"after a refusal", []wire.AttemptRecord{refused, {Node: "a"}}, "2 attempts: 1 refused, ran where it entered"},
-		{"refused by all", []wire.AttemptRecord{refused, refused}, "2 attempts: 2 refused, no node answered"},
-		{"broken", []wire.AttemptRecord{{Node: "b", Error: "reset", Started: true}}, "1 broke off, no node answered"},
-		{"nowhere", nil, "sent nowhere: it ended before a node was chosen"},
+		{"after a refusal", []wire.AttemptRecord{refused, {Node: "a"}}, "2 attempts: 1 refused, ran on the receiving node"},
+		{"refused by all", []wire.AttemptRecord{refused, refused}, "2 attempts: 2 refused, no node responded"},
+		{"broken", []wire.AttemptRecord{{Node: "b", Error: "reset", Started: true}}, "1 interrupted, no node responded"},
+		{"nowhere", nil, "not sent: the call ended before a node was chosen"},
 	} {
 		if got := way(&wire.Record{Entry: "a", Attempts: c.attempts}, strings.ToUpper); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)

@@ -1,8 +1,12 @@
 package cli
 
 import (
+	"errors"
+	"fmt"
+	"io"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -26,7 +30,8 @@ func addSettings(cmd *cobra.Command, settings setting.List) settingFlags {
 		case "bool":
 			f.NoOptDefVal, f.DefValue = "true", "false"
 		case "map":
-			f.Usage += " (`NAME=VALUE`, repeatable)"
+			flags[s.Name].typ = "NAME=VALUE"
+			f.Usage += " (repeatable)"
 		case "json":
 			f.Usage += " (or @FILE)"
 		}
@@ -81,4 +86,145 @@ func (f *settingFlag) Set(text string) error {
 // completeFlag offers fixed values to the shell.
 func completeFlag(cmd *cobra.Command, name string, values ...string) {
 	_ = cmd.RegisterFlagCompletionFunc(name, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp))
+}
+
+// The functions below register flags that several commands share. A flag has the same
+// type and meaning everywhere; only remarks in parentheses may differ.
+
+func allAppsFlag(cmd *cobra.Command, all *bool) {
+	cmd.Flags().BoolVar(all, "all", false, "include all apps")
+}
+
+func limitFlag(cmd *cobra.Command, limit *int, byDefault int) {
+	cmd.Flags().IntVar(limit, "limit", byDefault, "maximum number of results")
+}
+
+func sinceFlag(cmd *cobra.Command, since *time.Time) {
+	cmd.Flags().Var((*timeValue)(since), "since", "start time, in RFC 3339 or as a duration before now")
+}
+
+func followFlag(cmd *cobra.Command, follow *bool) {
+	cmd.Flags().BoolVarP(follow, "follow", "F", false, "keep running and print new entries as they arrive")
+}
+
+// timeValue is a flag that takes an RFC 3339 time or a duration before now.
+type timeValue time.Time
+
+func (*timeValue) String() string { return "" }
+func (*timeValue) Type() string   { return "time" }
+
+func (v *timeValue) Set(text string) error {
+	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
+		*v = timeValue(time.Now().Add(-d))
+		return nil
+	}
+	t, err := time.Parse(time.RFC3339, text)
+	if err != nil {
+		return errors.New("want a duration such as 10m or a time such as 2026-12-24T18:00:00Z")
+	}
+	*v = timeValue(t)
+	return nil
+}
+
+// bytesValue is a flag that takes "64MiB", "64M", "1GiB" or plain bytes.
+type bytesValue uint64
+
+func (b *bytesValue) String() string {
+	if *b == 0 {
+		return "0"
+	}
+	return strings.ReplaceAll(size(uint64(*b)), " ", "")
+}
+
+func (b *bytesValue) Type() string { return "size" }
+
+// Set reads a size. Units are powers of 1024, with or without the "i".
+func (b *bytesValue) Set(text string) error {
+	n, err := setting.ParseBytes(text)
+	if err != nil {
+		return err
+	}
+	*b = bytesValue(n)
+	return nil
+}
+
+// payloadFlags supply the event that a command sends.
+type payloadFlags struct {
+	data, file  string
+	contentType string
+	attributes  []string
+}
+
+func (in *payloadFlags) register(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVarP(&in.data, "data", "d", "", "the payload")
+	f.StringVarP(&in.file, "file", "f", "", "file that contains the payload, or - for standard input")
+	f.StringVar(&in.contentType, "content-type", "", "media type of the payload")
+	f.StringArrayVar(&in.attributes, "attribute", nil, "metadata to send with the payload (`NAME=VALUE`, repeatable)")
+}
+
+// read returns the payload and its media type.
+func (in *payloadFlags) read(cmd *cobra.Command) (body []byte, contentType string, err error) {
+	contentType = in.contentType
+	switch {
+	case cmd.Flags().Changed("data") && in.file != "":
+		return nil, "", usagef("--data and --file cannot be used together")
+	case cmd.Flags().Changed("data"):
+		return []byte(in.data), contentType, nil
+	case in.file != "" && in.file != "-":
+		if contentType == "" && !strings.HasSuffix(in.file, ".json") {
+			contentType = "application/octet-stream"
+		}
+		body, err = os.ReadFile(in.file)
+		if err != nil {
+			return nil, "", usagef("read event: %w", err)
+		}
+		return body, contentType, nil
+	case in.file == "" && terminal(cmd.InOrStdin()):
+		return nil, contentType, nil
+	}
+	if body, err = io.ReadAll(cmd.InOrStdin()); err != nil {
+		return nil, "", fmt.Errorf("read event from standard input: %w", err)
+	}
+	return body, contentType, nil
+}
+
+// pairs reads NAME=VALUE; a later one of a name outdoes an earlier one.
+func pairs(flag string, items []string) (map[string]string, error) {
+	if len(items) == 0 {
+		return nil, nil
+	}
+	m := make(map[string]string, len(items))
+	for _, item := range items {
+		name, value, ok := strings.Cut(item, "=")
+		if !ok || name == "" {
+			// The value may be a secret: name the flag, not what was given.
+			return nil, usagef("%s: want NAME=VALUE", flag)
+		}
+		m[name] = value
+	}
+	return m, nil
+}
+
+// exactly takes n arguments; what says which, in a complaint.
+func exactly(n int, what string) cobra.PositionalArgs {
+	return between(n, n, what)
+}
+
+// between takes from least to most arguments.
+func between(least, most int, what string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) < least || len(args) > most {
+			return usagef("%s takes %s, got %d arguments", cmd.CommandPath(), what, len(args))
+		}
+		return nil
+	}
+}
+
+// none takes no arguments.
+func none(cmd *cobra.Command, args []string) error {
+	if len(args) > 0 {
+		return usagef("%s takes no arguments, got %q", cmd.CommandPath(), args[0])
+	}
+	return nil
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"time"
@@ -11,24 +12,27 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
+// itemCommands read and write the items of a table.
+type itemCommands struct{ *session }
+
+func (g itemCommands) command() *cobra.Command {
+	return group("item", "Manage the items in a table", g.listCommand(), g.getCommand(), g.putCommand(), g.deleteCommand())
+}
+
 // itemCommand is a command on one item of a table, named by [APP/]TABLE and KEY.
-func (a *app) itemCommand(use, short, example string, args cobra.PositionalArgs, do func(cmd *cobra.Command, c *client.Client, app, table string, args []string) error) *cobra.Command {
+func (g itemCommands) itemCommand(use, short, example string, args cobra.PositionalArgs, do func(cmd *cobra.Command, c *client.Client, app, table string, args []string) error) *cobra.Command {
 	return &cobra.Command{
-		Use: use, Short: short, Example: example, Args: args, ValidArgsFunction: a.sourceNames("table"),
-		RunE: a.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			app, table, err := a.function(args[0])
-			if err != nil {
-				return err
-			}
-			return do(cmd, c, app, table, args[1:])
+		Use: use, Short: short, Example: example, Args: args, ValidArgsFunction: g.sourceNames("table"),
+		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
+			return do(cmd, c, app, name, args[1:])
 		}),
 	}
 }
 
-// itemsCommand is `covey table items`.
-func (a *app) itemsCommand() *cobra.Command {
-	return a.itemCommand("items [APP/]TABLE [PREFIX]", "List the items of a table", "  covey table items users\n  covey table items users eu/ -o json",
-		cobra.RangeArgs(1, 2), func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
+// listCommand is `covey item list`.
+func (g itemCommands) listCommand() *cobra.Command {
+	return g.itemCommand("list [APP/]TABLE [PREFIX]", "List the items in a table", "  covey item list users\n  covey item list users eu/ -o json",
+		between(1, 2, "TABLE and an optional PREFIX"), func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
 			prefix := ""
 			if len(args) > 0 {
 				prefix = args[0]
@@ -46,10 +50,7 @@ func (a *app) itemsCommand() *cobra.Command {
 				}
 				all, more = append(all, page.Items...), page.More
 			}
-			if a.json() {
-				return a.printJSON(all)
-			}
-			return t.write(a.env.Stdout)
+			return g.printTable(t, all)
 		})
 }
 
@@ -62,56 +63,56 @@ func shortValue(item *wire.Item) string {
 	return item.Text
 }
 
-// getItemCommand is `covey table get`.
-func (a *app) getItemCommand() *cobra.Command {
-	return a.itemCommand("get [APP/]TABLE KEY", "Write the value of an item to the standard output", "  covey table get users ann",
+// getCommand is `covey item get`.
+func (g itemCommands) getCommand() *cobra.Command {
+	return g.itemCommand("get [APP/]TABLE KEY", "Write an item's value to standard output", "  covey item get users ann",
 		exactly(2, "TABLE and KEY"), func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
 			value, _, err := c.Item(cmd.Context(), app, name, args[0])
 			if err != nil {
 				return fmt.Errorf("get %s of %s: %w", args[0], name, err)
 			}
-			_, err = a.env.Stdout.Write(value)
+			_, err = g.env.Stdout.Write(value)
 			return err
 		})
 }
 
 // writeFlags are the conditions of a write.
 func writeFlags(cmd *cobra.Command, w *client.ItemWrite) {
-	cmd.Flags().Uint64Var(&w.Revision, "if-revision", 0, "only if the item has this revision")
+	cmd.Flags().Uint64Var(&w.Revision, "if-revision", 0, "fail unless the item has this revision")
 }
 
-// putItemCommand is `covey table put`.
-func (a *app) putItemCommand() *cobra.Command {
+// putCommand is `covey item put`.
+func (g itemCommands) putCommand() *cobra.Command {
 	var w client.ItemWrite
-	cmd := a.itemCommand("put [APP/]TABLE KEY [VALUE]", "Write an item; without a VALUE it is the standard input",
-		"  covey table put users ann '{\"age\":7}'\n  covey table put locks job me --new --ttl 30s",
-		cobra.RangeArgs(2, 3), func(cmd *cobra.Command, c *client.Client, app, name string, args []string) (err error) {
+	cmd := g.itemCommand("put [APP/]TABLE KEY [VALUE]", "Write an item; VALUE defaults to standard input",
+		"  covey item put users ann '{\"age\":7}'\n  covey item put locks job me --if-absent --ttl 30s",
+		between(2, 3, "TABLE, KEY and an optional VALUE"), func(cmd *cobra.Command, c *client.Client, app, name string, args []string) (err error) {
 			var value []byte
 			if len(args) > 1 {
 				value = []byte(args[1])
-			} else if value, err = io.ReadAll(a.env.Stdin); err != nil {
+			} else if value, err = io.ReadAll(g.env.Stdin); err != nil {
 				return fmt.Errorf("read the value: %w", err)
 			}
 			revision, err := c.PutItem(cmd.Context(), app, name, args[0], value, w)
 			if err != nil {
 				return fmt.Errorf("put %s into %s: %w", args[0], name, err)
 			}
-			if a.json() {
-				return a.printJSON(wire.Revision{Revision: revision})
+			if g.json() {
+				return g.printJSON(wire.Revision{Revision: revision})
 			}
-			_, err = fmt.Fprintf(a.env.Stdout, "revision %d\n", revision)
+			_, err = fmt.Fprintf(g.env.Stdout, "revision %d\n", revision)
 			return err
 		})
 	writeFlags(cmd, &w)
-	cmd.Flags().BoolVar(&w.New, "new", false, "only if there is no such item")
-	cmd.Flags().DurationVar(&w.TTL, "ttl", 0, "how long it lasts (default what the table says)")
+	cmd.Flags().BoolVar(&w.New, "if-absent", false, "fail if the item already exists")
+	cmd.Flags().DurationVar(&w.TTL, "ttl", 0, "time until it expires (default the table's setting)")
 	return cmd
 }
 
-// unsetItemCommand is `covey table unset`; delete is for whole tables.
-func (a *app) unsetItemCommand() *cobra.Command {
+// deleteCommand is `covey item delete`.
+func (g itemCommands) deleteCommand() *cobra.Command {
 	var w client.ItemWrite
-	cmd := a.itemCommand("unset [APP/]TABLE KEY", "Delete an item", "  covey table unset users ann",
+	cmd := g.itemCommand("delete [APP/]TABLE KEY", "Delete an item", "  covey item delete users ann",
 		exactly(2, "TABLE and KEY"), func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
 			if err := c.DeleteItem(cmd.Context(), app, name, args[0], w); err != nil {
 				return fmt.Errorf("delete %s from %s: %w", args[0], name, err)
@@ -123,19 +124,18 @@ func (a *app) unsetItemCommand() *cobra.Command {
 }
 
 // watchCommand is `covey table watch`: the changes with the old and the new item.
-func (a *app) watchCommand() *cobra.Command {
+func (g itemCommands) watchCommand() *cobra.Command {
 	var query client.ReadQuery
-	var since time.Duration
-	cmd := a.itemCommand("watch [APP/]TABLE", "Print changes of a table as they come", "  covey table watch users\n  covey table watch users --since 1m -o json",
+	cmd := g.itemCommand("watch [APP/]TABLE", "Follow the changes to a table", "  covey table watch users\n  covey table watch users --since 1m -o json",
 		exactly(1, "TABLE"), func(cmd *cobra.Command, c *client.Client, app, name string, _ []string) error {
-			query.Since = time.Now().Add(-since)
+			query.Since = cmp.Or(query.Since, time.Now())
 			if query.From > 0 {
 				query.Since = time.Time{}
 			}
-			p := &recordPrinter{app: a}
+			p := &recordPrinter{printer: &g.printer}
 			return p.follow(cmd.Context(), c, origin{app, "table", name}, query)
 		})
-	cmd.Flags().Uint64Var(&query.From, "from", 0, "begin at this position (default with what comes)")
-	cmd.Flags().DurationVar(&since, "since", 0, "begin so long ago")
+	cmd.Flags().Uint64Var(&query.From, "from", 0, "position to start reading at (default the next change)")
+	sinceFlag(cmd, &query.Since)
 	return cmd
 }

@@ -18,51 +18,48 @@ type newFunction struct {
 }
 
 // newCommand is `covey new`.
-func (a *app) newCommand() *cobra.Command {
+func newCommand(sess *session) *cobra.Command {
 	n := &newFunction{}
 	cmd := &cobra.Command{
 		Use:   "new [APP/]NAME --runtime RUNTIME",
-		Short: "Make the folder of a new function",
-		Long: `New makes a folder with a function that works: its code, a covey.yaml, a test of its
-own that passes, and a few lines on how to go on. It overwrites nothing.`,
+		Short: "Create a function from a template",
+		Long: `Create a directory with a working function: its code, a covey.yaml, a test and a short
+README. Existing files are never overwritten.`,
 		Example: `  covey new --list
   covey new hello --runtime python
   covey new shop/resize --runtime go --dir services/resize`,
 		Args: between(0, 1, "a NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if n.list {
-				return a.listTemplates()
+				return listTemplates(sess)
 			}
-			return a.makeFunction(cmd, n, args)
+			return makeFunction(sess, cmd, n, args)
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&n.runtime, "runtime", "", "runtime of the function: "+strings.Join(manifest.Runtimes(), ", "))
-	f.StringVar(&n.dir, "dir", "", "folder to make (default NAME)")
-	f.BoolVar(&n.list, "list", false, "list what a function can begin with")
-	_ = cmd.RegisterFlagCompletionFunc("runtime", cobra.FixedCompletions(manifest.Runtimes(), cobra.ShellCompDirectiveNoFileComp))
+	f.StringVar(&n.runtime, "runtime", "", "runtime of the function ("+strings.Join(manifest.Runtimes(), ", ")+")")
+	f.StringVar(&n.dir, "dir", "", "directory to create (default NAME)")
+	f.BoolVar(&n.list, "list", false, "list the available templates")
+	completeFlag(cmd, "runtime", manifest.Runtimes()...)
 	return cmd
 }
 
 // listTemplates shows what there is.
-func (a *app) listTemplates() error {
+func listTemplates(sess *session) error {
 	templates := scaffold.Templates()
-	if a.json() {
-		return a.printJSON(templates)
-	}
-	t := newTable("RUNTIME", "WHAT", "TEST")
+	t := newTable("RUNTIME", "DESCRIPTION", "TEST")
 	for _, tmpl := range templates {
 		t.row(tmpl.Runtime, tmpl.Description, strings.Join(tmpl.Test, " "))
 	}
-	return t.write(a.env.Stdout)
+	return sess.printTable(t, templates)
 }
 
 // makeFunction writes the folder and prints where it is.
-func (a *app) makeFunction(cmd *cobra.Command, n *newFunction, args []string) error {
+func makeFunction(sess *session, cmd *cobra.Command, n *newFunction, args []string) error {
 	if len(args) == 0 {
 		return usagef("%s takes a NAME", cmd.CommandPath())
 	}
-	app, name, err := a.function(args[0])
+	app, name, err := sess.parseName(args[0])
 	if err != nil {
 		return err
 	}
@@ -70,7 +67,7 @@ func (a *app) makeFunction(cmd *cobra.Command, n *newFunction, args []string) er
 		app = "" // the default, or the shell's: neither belongs into the file
 	}
 	if n.runtime == "" {
-		return usagef("say which --runtime: %s (covey new --list tells more)", strings.Join(manifest.Runtimes(), ", "))
+		return usagef("--runtime is required: %s (see covey new --list)", strings.Join(manifest.Runtimes(), ", "))
 	}
 	tmpl, err := scaffold.Find(n.runtime)
 	if err != nil {
@@ -91,7 +88,7 @@ func (a *app) makeFunction(cmd *cobra.Command, n *newFunction, args []string) er
 	if tmpl.Fetch != nil {
 		steps = append(steps, strings.Join(tmpl.Fetch, " "))
 	}
-	a.say("next: %s", strings.Join(append(steps, strings.Join(tmpl.Test, " "), "covey run ."), ", "))
-	_, err = fmt.Fprintln(a.env.Stdout, dir)
+	sess.say("next: %s", strings.Join(append(steps, strings.Join(tmpl.Test, " "), "covey run ."), ", "))
+	_, err = fmt.Fprintln(sess.env.Stdout, dir)
 	return err
 }

@@ -4,17 +4,49 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
+	"unicode/utf8"
 
 	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
+// printer writes results to standard output and messages to standard error.
+type printer struct {
+	env    Env
+	output string // "table" or "json"
+}
+
+// json reports whether the output is for a program.
+func (p *printer) json() bool { return p.output == "json" }
+
+// noColor heeds the NO_COLOR convention.
+func (p *printer) noColor() bool {
+	value, set := p.env.LookupEnv("NO_COLOR")
+	return set && value != "" || !terminal(p.env.Stderr)
+}
+
+// say writes a message for people.
+func (p *printer) say(format string, args ...any) {
+	fmt.Fprintf(p.env.Stderr, format+"\n", args...)
+}
+
+// printTable writes t, or value if the user asked for JSON.
+func (p *printer) printTable(t *table, value any) error {
+	if p.json() {
+		return p.printJSON(value)
+	}
+	return t.write(p.env.Stdout)
+}
+
 // printJSON writes a value for programs.
-func (a *app) printJSON(value any) error {
-	e := json.NewEncoder(a.env.Stdout)
+func (p *printer) printJSON(value any) error {
+	e := json.NewEncoder(p.env.Stdout)
 	e.SetIndent("", "  ")
 	e.SetEscapeHTML(false)
 	return e.Encode(value)
@@ -69,11 +101,6 @@ func (t *table) write(w io.Writer) error {
 	return tw.Flush()
 }
 
-// say writes a message for people.
-func (a *app) say(format string, args ...any) {
-	fmt.Fprintf(a.env.Stderr, format+"\n", args...)
-}
-
 // size shows bytes as people do.
 func size[T ~int | ~int64 | ~uint64](n T) string {
 	const unit = 1024
@@ -91,28 +118,6 @@ func size[T ~int | ~int64 | ~uint64](n T) string {
 }
 
 func trimZero(s string) string { return strings.TrimSuffix(s, ".0") }
-
-// bytesValue is a flag that takes "64MiB", "64M", "1GiB" or plain bytes.
-type bytesValue uint64
-
-func (b *bytesValue) String() string {
-	if *b == 0 {
-		return "0"
-	}
-	return strings.ReplaceAll(size(uint64(*b)), " ", "")
-}
-
-func (b *bytesValue) Type() string { return "size" }
-
-// Set reads a size. Units are powers of 1024, with or without the "i".
-func (b *bytesValue) Set(text string) error {
-	n, err := setting.ParseBytes(text)
-	if err != nil {
-		return err
-	}
-	*b = bytesValue(n)
-	return nil
-}
 
 // millis shows a duration in milliseconds, with what matters of it.
 func millis(d time.Duration) string {
@@ -135,4 +140,40 @@ func settingRows(t *table, settings setting.List, spec any) {
 			t.row(strings.ReplaceAll(s.Flag(), "-", " "), s.Get())
 		}
 	}
+}
+
+// labelText writes labels as the flags take them.
+func labelText(labels map[string]string) string {
+	items := make([]string, 0, len(labels))
+	for _, name := range slices.Sorted(maps.Keys(labels)) {
+		items = append(items, name+"="+labels[name])
+	}
+	return strings.Join(items, ",")
+}
+
+func plural(kind string) string {
+	if strings.HasSuffix(kind, "s") {
+		return kind + "es"
+	}
+	return kind + "s"
+}
+
+// printEvent prints an event for people: a line of facts, and its content.
+func (p *printer) printEvent(e *wire.Event, more string) error {
+	facts := []string{e.Time.Local().Format("15:04:05.000"), e.ID}
+	if e.Key != "" {
+		facts = append(facts, "key="+e.Key)
+	}
+	for _, name := range slices.Sorted(maps.Keys(e.Attributes)) {
+		facts = append(facts, name+"="+e.Attributes[name])
+	}
+	content := string(e.Content())
+	switch {
+	case e.Size > 0:
+		content = "(" + size(e.Size) + ")"
+	case !utf8.ValidString(content):
+		content = "(" + size(len(content)) + " of binary data)"
+	}
+	_, err := fmt.Fprintf(p.env.Stdout, "%s%s\n%s\n", strings.Join(facts, " "), more, strings.TrimSuffix(content, "\n"))
+	return err
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,47 +23,43 @@ import (
 // localRun is what the flags of `covey run` say.
 type localRun struct {
 	function functionFlags
-	event    invocation
+	event    payloadFlags
 	once     bool
 	port     uint16
 	debug    bool
 }
 
 // runCommand is `covey run`.
-func (a *app) runCommand() *cobra.Command {
+func runCommand(sess *session) *cobra.Command {
 	l := &localRun{}
 	cmd := &cobra.Command{
 		Use:   "run PATH",
 		Short: "Run a function on this machine, without a cluster",
-		Long: `Run builds a function as deploy does and runs it here, in a node's executor and
-sandbox, behind an HTTP endpoint on loopback whose address it prints. When a file is
-saved, the function is built again, and further calls go to the new one. Logs and
-calls are shown on standard error.
+		Long: `Build a function and serve it on a loopback address, using the same executor and
+sandbox as a node. Covey rebuilds it whenever you save a file. Logs and calls appear on
+standard error.
 
-With --once it calls the function one time with the event of -d, -f or standard
-input, prints the answer, and ends; exit code 8 means that the function failed.`,
+With --once, Covey calls the function with the payload from --data, --file or standard
+input, prints the response and exits. Exit code 8 means that the function failed.`,
 		Example: `  covey run ./hello
   covey run ./hello --port 8080 --env GREETING=hi
   covey run ./hello --once -d '{"name":"you"}'
   covey run function.zip --runtime lambda --once -f event.json`,
 		Args: exactly(1, "PATH"),
-		RunE: func(cmd *cobra.Command, args []string) error { return a.runLocal(cmd, l, args[0]) },
+		RunE: func(cmd *cobra.Command, args []string) error { return runLocal(sess, cmd, l, args[0]) },
 	}
 	l.function.register(cmd)
 	f := cmd.Flags()
-	f.BoolVar(&l.once, "once", false, "call the function one time and end")
-	f.StringVarP(&l.event.data, "data", "d", "", "the event of --once")
-	f.StringVarP(&l.event.file, "file", "f", "", "file with the event of --once, - for standard input")
-	f.StringVar(&l.event.contentType, "content-type", "", "type of the event of --once")
-	f.StringArrayVar(&l.event.attributes, "attribute", nil, "fact for the function beside the event of --once, NAME=VALUE, may be repeated")
-	f.Uint16Var(&l.port, "port", 0, "port on loopback (default any that is free)")
-	f.BoolVar(&l.debug, "debug", false, "show what executor and sandbox say")
+	f.BoolVar(&l.once, "once", false, "print one result and exit")
+	l.event.register(cmd)
+	f.Uint16Var(&l.port, "port", 0, "loopback port to listen on (default any free port)")
+	f.BoolVar(&l.debug, "debug", false, "show debug logs of the executor and the sandbox")
 	return cmd
 }
 
-// workbench is a function being developed: where it comes from and what runs it.
-type workbench struct {
-	a    *app
+// localFunction is a function being developed: where it comes from and what runs it.
+type localFunction struct {
+	*session
 	l    *localRun
 	cmd  *cobra.Command
 	path string
@@ -75,11 +72,11 @@ type workbench struct {
 }
 
 // runLocal builds, runs, and either calls once or serves until ctx ends.
-func (a *app) runLocal(cmd *cobra.Command, l *localRun, path string) (err error) {
+func runLocal(sess *session, cmd *cobra.Command, l *localRun, path string) (err error) {
 	if !l.once && (cmd.Flags().Changed("data") || l.event.file != "") {
-		return usagef("-d and -f are for --once; without it, send events to the address that is printed")
+		return usagef("--data and --file require --once; without it, send events to the printed address")
 	}
-	w := &workbench{a: a, l: l, cmd: cmd, path: path}
+	w := &localFunction{session: sess, l: l, cmd: cmd, path: path}
 	defer func() {
 		if w.runner != nil {
 			err = errors.Join(err, w.runner.Close())
@@ -91,42 +88,33 @@ func (a *app) runLocal(cmd *cobra.Command, l *localRun, path string) (err error)
 	return w.serve()
 }
 
-// made is a function as it is on disk at one moment.
-type made struct {
+// builtFunction is a function as it is on disk at one moment.
+type builtFunction struct {
 	code *build.Code
 	spec wire.FunctionSpec
 }
 
 // build makes the code anew, into dir.
-func (w *workbench) build(ctx context.Context, dir string) (*made, error) {
+func (w *localFunction) build(ctx context.Context, dir string) (*builtFunction, error) {
 	src, err := w.l.function.load(w.path)
 	if err != nil {
 		return nil, err
 	}
-	w.app, w.name = w.a.appName, first(src.Manifest.Name, "function")
+	w.app, w.name = w.appName, cmp.Or(src.Manifest.Name, "function")
 	if src.Manifest.App != "" && !w.cmd.Flags().Changed("app") {
 		w.app = src.Manifest.App
 	}
 	w.builds = src.Manifest.Build != ""
-	m := &made{spec: src.Manifest.Spec()}
-	if m.code, err = src.Make(ctx, build.Options{Output: w.a.env.Stderr, Dir: dir}); err != nil {
+	m := &builtFunction{spec: src.Manifest.Spec()}
+	if m.code, err = src.Make(ctx, build.Options{Output: w.env.Stderr, Dir: dir}); err != nil {
 		return nil, inputError(err)
 	}
 	return m, nil
 }
 
-func first(texts ...string) string {
-	for _, t := range texts {
-		if t != "" {
-			return t
-		}
-	}
-	return ""
-}
-
 // renew builds and hands the result to the runner, which the first time starts.
 // It reports whether anything is new.
-func (w *workbench) renew(ctx context.Context) (bool, error) {
+func (w *localFunction) renew(ctx context.Context) (bool, error) {
 	dir, err := os.MkdirTemp("", "covey-build-")
 	if err != nil {
 		return false, fmt.Errorf("build: %w", err)
@@ -139,7 +127,7 @@ func (w *workbench) renew(ctx context.Context) (bool, error) {
 	if w.runner == nil {
 		w.runner, err = localrun.Start(ctx, localrun.Config{
 			App: w.app, Name: w.name, Runtime: m.code.Runtime, Program: "/proc/self/exe", Warm: !w.l.once,
-			Line: w.a.localLog(), Logger: w.logger(),
+			Line: runPrinter{&w.printer}.localLog(), Logger: w.logger(),
 		})
 		if err != nil {
 			return false, fmt.Errorf("run %s: %w", w.path, err)
@@ -149,19 +137,19 @@ func (w *workbench) renew(ctx context.Context) (bool, error) {
 }
 
 // logger is for what lies beneath the function.
-func (w *workbench) logger() zerolog.Logger {
+func (w *localFunction) logger() zerolog.Logger {
 	level := zerolog.ErrorLevel
 	if w.l.debug {
 		level = zerolog.DebugLevel
 	}
-	console := zerolog.ConsoleWriter{Out: w.a.env.Stderr, TimeFormat: time.TimeOnly, NoColor: w.a.noColor()}
+	console := zerolog.ConsoleWriter{Out: w.env.Stderr, TimeFormat: time.TimeOnly, NoColor: w.noColor()}
 	return zerolog.New(console).Level(level).With().Timestamp().Logger()
 }
 
 // once calls the function one time. Its answer alone goes to standard output.
-func (w *workbench) once() error {
+func (w *localFunction) once() error {
 	ctx := w.cmd.Context()
-	body, contentType, err := w.a.event(w.cmd, &w.l.event)
+	body, contentType, err := w.l.event.read(w.cmd)
 	if err != nil {
 		return err
 	}
@@ -172,12 +160,12 @@ func (w *workbench) once() error {
 	if _, err := w.renew(ctx); err != nil {
 		return err
 	}
-	call := w.runner.NewCall("", first(contentType, "application/json"), body)
+	call := w.runner.NewCall("", cmp.Or(contentType, "application/json"), body)
 	call.SetAttributes(given)
 	resp, err := w.runner.Invoke(ctx, call)
 	defer resp.Release()
 	if err == nil {
-		err = w.a.copyAnswer(resp)
+		err = runPrinter{&w.printer}.copyAnswer(resp)
 	}
 	if err != nil {
 		if ctx.Err() != nil {
@@ -189,7 +177,7 @@ func (w *workbench) once() error {
 }
 
 // serve answers calls and follows the files until the command is interrupted.
-func (w *workbench) serve() error {
+func (w *localFunction) serve() error {
 	ctx := w.cmd.Context()
 	watcher, err := localrun.NewWatcher(w.path)
 	if err != nil {
@@ -213,10 +201,10 @@ func (w *workbench) serve() error {
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)
 	}
-	w.a.say("%s/%s runs with %s; ^C ends it", w.app, w.name, w.runner.Runtime)
-	fmt.Fprintf(w.a.env.Stdout, "http://%s\n", l.Addr())
+	w.say("%s/%s is running on %s; press Ctrl-C to stop", w.app, w.name, w.runner.Runtime)
+	fmt.Fprintf(w.env.Stdout, "http://%s\n", l.Addr())
 	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return localrun.NewServer(w.runner, w.a.localCall).Serve(ctx, l) })
+	g.Go(func() error { return localrun.NewServer(w.runner, runPrinter{&w.printer}.localCall).Serve(ctx, l) })
 	g.Go(func() error { return w.reload(ctx, watcher, before, after) })
 	if err := g.Wait(); err != nil && !errors.Is(err, context.Canceled) {
 		return err
@@ -227,7 +215,7 @@ func (w *workbench) serve() error {
 // reload builds again whenever files change; before and after are the files around
 // the first build. A build command writes files itself: what changed during the
 // build before too is its output, and no reason for another one.
-func (w *workbench) reload(ctx context.Context, watcher *localrun.Watcher, before, after localrun.Snapshot) (err error) {
+func (w *localFunction) reload(ctx context.Context, watcher *localrun.Watcher, before, after localrun.Snapshot) (err error) {
 	var output map[string]bool
 	if w.builds {
 		output = before.Changes(after)
@@ -257,15 +245,15 @@ func (w *workbench) reload(ctx context.Context, watcher *localrun.Watcher, befor
 }
 
 // rebuild replaces the function, or says why not: the version before goes on.
-func (w *workbench) rebuild(ctx context.Context) {
+func (w *localFunction) rebuild(ctx context.Context) {
 	begin := time.Now()
 	renewed, err := w.renew(ctx)
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
-		w.a.say("%v", err)
-		w.a.say("version %d goes on", w.runner.Version())
+		w.say("%v", err)
+		w.say("still serving version %d", w.runner.Version())
 	case renewed:
-		w.a.say("version %d is in place after %s", w.runner.Version(), millis(time.Since(begin)))
+		w.say("version %d is ready after %s", w.runner.Version(), millis(time.Since(begin)))
 	}
 }

@@ -138,7 +138,7 @@ func (s *served) awaitSaid(want string) {
 // after the version's first answers.
 func (s *served) awaitVersion(n int) {
 	s.t.Helper()
-	s.awaitSaid(fmt.Sprintf("version %d is in place", n))
+	s.awaitSaid(fmt.Sprintf("version %d is ready", n))
 }
 
 func TestIntegrationRunFollowsTheFiles(t *testing.T) {
@@ -151,7 +151,7 @@ func TestIntegrationRunFollowsTheFiles(t *testing.T) {
 	// A mistake leaves what works in place, and is cured by the next save.
 	s.save("covey.yaml", "nmae: f\n")
 	s.awaitSaid("covey.yaml:1: unknown key")
-	s.awaitSaid("version 2 goes on")
+	s.awaitSaid("still serving version 2")
 	s.awaitAnswer("two\n")
 	s.save("covey.yaml", "env: {A: three}\n")
 	s.awaitVersion(3)

@@ -1,10 +1,8 @@
 package cli
 
 import (
-	"context"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -13,34 +11,43 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-func plural(kind string) string {
-	if strings.HasSuffix(kind, "s") {
-		return kind + "es"
+// sourceCommands manage queues, topics and the other event sources.
+type sourceCommands struct{ *session }
+
+// commands returns one command for each kind of source.
+func (g sourceCommands) commands() []*cobra.Command {
+	messages, backlog := messageCommands(g), backlogCommands(g)
+	var all []*cobra.Command
+	for _, k := range trigger.Kinds() {
+		if !k.HasSource() {
+			continue
+		}
+		cmd := group(k.Name, "Manage "+plural(k.Name)+": "+k.Summary,
+			g.createCommand(k.Name), g.listCommand(k.Name), g.showCommand(k.Name), g.deleteCommand(k.Name))
+		switch k.Name {
+		case "queue":
+			cmd.AddCommand(messages.publishCommand(k.Name), messages.receiveCommand(), backlog.browseCommand(false), backlog.purgeCommand(false))
+		case "bucket":
+			cmd.Long = cmd.Short + `. See "covey object" for their contents.`
+		case "table":
+			cmd.Long = cmd.Short + `. See "covey item" for their contents.`
+			cmd.AddCommand(itemCommands(g).watchCommand())
+		default:
+			cmd.AddCommand(messages.publishCommand(k.Name), messages.readCommand(k.Name))
+		}
+		all = append(all, cmd)
 	}
-	return kind + "s"
+	return all
 }
 
-// sourceCommand is `covey queue`, `covey topic` and so on: what all kinds have, and what
-// this one has besides.
-func (a *app) sourceCommand(kind string, more ...*cobra.Command) *cobra.Command {
-	cmd := &cobra.Command{Use: kind, Short: "Manage " + plural(kind) + ": " + trigger.Lookup(kind).Summary, Args: none}
-	cmd.AddCommand(a.sourceCreateCommand(kind), a.sourceListCommand(kind), a.sourceShowCommand(kind), a.sourceDeleteCommand(kind))
-	cmd.AddCommand(more...)
-	return cmd
-}
-
-func (a *app) sourceCreateCommand(kind string) *cobra.Command {
+func (g sourceCommands) createCommand(kind string) *cobra.Command {
 	var flags settingFlags
 	example := trigger.Lookup(kind).Example
 	cmd := &cobra.Command{
-		Use: "create [APP/]NAME", Aliases: []string{"set"}, Short: "Make a " + kind + ", or replace its settings",
+		Use: "create [APP/]NAME", Short: "Create a " + kind + ", or replace its settings",
 		Example: "  covey " + kind + " create " + example,
 		Args:    exactly(1, "NAME"),
-		RunE: a.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			app, name, err := a.function(args[0])
-			if err != nil {
-				return err
-			}
+		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
 			settings := trigger.Lookup(kind).SourceSettings()
 			if err := settings.Read(flags); err != nil {
 				return &usageError{err}
@@ -51,10 +58,10 @@ func (a *app) sourceCreateCommand(kind string) *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("create %s %s: %w", kind, args[0], err)
 			}
-			if a.json() {
-				return a.printJSON(source)
+			if g.json() {
+				return g.printJSON(source)
 			}
-			_, err = fmt.Fprintf(a.env.Stdout, "%s %s/%s\n", kind, source.App, source.Name)
+			_, err = fmt.Fprintf(g.env.Stdout, "%s %s/%s\n", kind, source.App, source.Name)
 			return err
 		}),
 	}
@@ -62,22 +69,14 @@ func (a *app) sourceCreateCommand(kind string) *cobra.Command {
 	return cmd
 }
 
-// sourceAliases leaves out short names that are for objects where there are any.
-func sourceAliases(kind string, names ...string) []string {
-	if kind == "bucket" {
-		return nil
-	}
-	return names
-}
-
-func (a *app) sourceListCommand(kind string) *cobra.Command {
+func (g sourceCommands) listCommand(kind string) *cobra.Command {
 	var all bool
 	cmd := &cobra.Command{
-		Use: "list", Aliases: sourceAliases(kind, "ls"), Short: "List " + plural(kind),
+		Use: "list", Short: "List " + plural(kind),
 		Example: "  covey " + kind + " list\n  covey " + kind + " list --all -o json",
 		Args:    none,
-		RunE: a.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			app := a.appName
+		RunE: g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			app := g.appName
 			if all {
 				app = ""
 			}
@@ -85,47 +84,40 @@ func (a *app) sourceListCommand(kind string) *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("list %s: %w", plural(kind), err)
 			}
-			if a.json() {
-				return a.printJSON(sources)
-			}
 			t := newTable(strings.ToUpper(kind), "TRIGGERS", "UPDATED", "DESCRIPTION")
 			for _, s := range sources {
 				t.row(s.App+"/"+s.Name, strings.Join(s.Triggers, ","), s.Updated, s.Description)
 			}
-			return t.write(a.env.Stdout)
+			return g.printTable(t, sources)
 		}),
 	}
-	cmd.Flags().BoolVar(&all, "all", false, "those of all apps")
+	allAppsFlag(cmd, &all)
 	return cmd
 }
 
-func (a *app) sourceShowCommand(kind string) *cobra.Command {
+func (g sourceCommands) showCommand(kind string) *cobra.Command {
 	example := trigger.Lookup(kind).Example
 	return &cobra.Command{
-		Use: "show [APP/]NAME", Aliases: []string{"describe"}, Short: "Show a " + kind + " and what it holds",
+		Use: "show [APP/]NAME", Short: "Show a " + kind + "'s settings and backlog",
 		Example: "  covey " + kind + " show " + example,
-		Args:    exactly(1, "NAME"), ValidArgsFunction: a.sourceNames(kind),
-		RunE: a.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			app, name, err := a.function(args[0])
-			if err != nil {
-				return err
-			}
+		Args:    exactly(1, "NAME"), ValidArgsFunction: g.sourceNames(kind),
+		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
 			source, err := c.Source(cmd.Context(), app, kind, name)
 			if err != nil {
 				return fmt.Errorf("show %s %s: %w", kind, args[0], err)
 			}
-			if a.json() {
-				return a.printJSON(source)
+			if g.json() {
+				return g.printJSON(source)
 			}
 			t := newTable(kind, source.App+"/"+source.Name)
 			sourceRows(t, source)
 			// The definition is known without the event plane; what it holds is not.
 			if backlog, err := c.Backlog(cmd.Context(), app); err != nil {
-				a.say("what it holds is not known now: %v", err)
+				g.say("backlog unavailable: %v", err)
 			} else {
 				backlogRows(t, backlog, kind, name)
 			}
-			return t.write(a.env.Stdout)
+			return t.write(g.env.Stdout)
 		}),
 	}
 }
@@ -141,7 +133,7 @@ func sourceRows(t *table, s *wire.Source) {
 func backlogRows(t *table, b *wire.Backlog, kind, name string) {
 	for _, q := range b.Queues {
 		if q.Kind == kind && q.Name == name {
-			t.row("waiting", fmt.Sprintf("%d, %d more delayed, %d at work", q.Ready, q.Delayed, q.Leased))
+			t.row("waiting", fmt.Sprintf("%d, %d delayed, %d in flight", q.Ready, q.Delayed, q.Leased))
 			t.row("dead letters", q.Dead)
 			t.row("size", size(q.Bytes))
 		}
@@ -154,60 +146,21 @@ func backlogRows(t *table, b *wire.Backlog, kind, name string) {
 	}
 }
 
-func (a *app) sourceDeleteCommand(kind string) *cobra.Command {
+func (g sourceCommands) deleteCommand(kind string) *cobra.Command {
 	var triggers bool
 	example := trigger.Lookup(kind).Example
 	cmd := &cobra.Command{
-		Use: "delete [APP/]NAME", Aliases: sourceAliases(kind, "rm", "remove"), Short: "Delete a " + kind + " and all that it holds",
+		Use: "delete [APP/]NAME", Short: "Delete a " + kind + " and its contents",
 		Example: "  covey " + kind + " delete " + example + "\n  covey " + kind + " delete " + example + " --triggers",
-		Args:    exactly(1, "NAME"), ValidArgsFunction: a.sourceNames(kind),
-		RunE: a.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			app, name, err := a.function(args[0])
-			if err != nil {
-				return err
-			}
+		Args:    exactly(1, "NAME"), ValidArgsFunction: g.sourceNames(kind),
+		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
 			if err := c.DeleteSource(cmd.Context(), app, kind, name, triggers); err != nil {
 				return fmt.Errorf("delete %s %s: %w", kind, args[0], err)
 			}
-			a.say("deleted %s %s", kind, args[0])
+			g.say("deleted %s %s", kind, args[0])
 			return nil
 		}),
 	}
-	cmd.Flags().BoolVar(&triggers, "triggers", false, "delete its triggers, too; without this they keep it")
+	cmd.Flags().BoolVar(&triggers, "triggers", false, "also delete the triggers that depend on it")
 	return cmd
-}
-
-// completionTime bounds how long a shell waits for names.
-const completionTime = 2 * time.Second
-
-// completed offers names from the cluster to the shell. Without a cluster there are none.
-func (a *app) completed(names func(ctx context.Context, c *client.Client) ([]string, error)) cobra.CompletionFunc {
-	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-		if len(args) > 0 || a.settle(cmd) != nil {
-			return nil, cobra.ShellCompDirectiveNoFileComp
-		}
-		c, err := a.connect(cmd)
-		if err != nil {
-			return nil, cobra.ShellCompDirectiveNoFileComp
-		}
-		defer c.Close()
-		ctx, cancel := context.WithTimeout(cmd.Context(), completionTime)
-		defer cancel()
-		found, err := names(ctx, c)
-		if err != nil {
-			return nil, cobra.ShellCompDirectiveNoFileComp
-		}
-		return found, cobra.ShellCompDirectiveNoFileComp
-	}
-}
-
-func (a *app) sourceNames(kind string) cobra.CompletionFunc {
-	return a.completed(func(ctx context.Context, c *client.Client) ([]string, error) {
-		sources, err := c.Sources(ctx, a.appName, kind)
-		names := make([]string, len(sources))
-		for i, s := range sources {
-			names[i] = s.Name
-		}
-		return names, err
-	})
 }

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -16,6 +18,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/covey-dev/covey/node"
+	"github.com/covey-dev/covey/plugins/runtime/command"
+	"github.com/covey-dev/covey/plugins/runtime/lambda"
+	"github.com/covey-dev/covey/plugins/runtime/wasm"
 )
 
 // joinTTL is the lifetime of the join token that a founding node prints.
@@ -41,10 +46,10 @@ func newDaemon() *daemon {
 
 // identityFlags are those that offline commands share with start.
 func (d *daemon) identityFlags(f *pflag.FlagSet) {
-	f.StringVar(&d.cfg.Name, "name", d.cfg.Name, "what people call the node")
-	f.StringVar(&d.cfg.Peer, "peer", d.cfg.Peer, "HOST:PORT that other nodes reach this one at")
-	f.StringVar(&d.cfg.Gossip, "gossip", d.cfg.Gossip, "HOST:PORT of gossip, TCP and UDP")
-	f.StringVar(&d.cfg.Advertise, "advertise", d.cfg.Advertise, "host that others reach this node at, without a port")
+	f.StringVar(&d.cfg.Name, "name", d.cfg.Name, "name of the node")
+	f.StringVar(&d.cfg.Peer, "peer", d.cfg.Peer, "HOST:PORT to listen on for other nodes")
+	f.StringVar(&d.cfg.Gossip, "gossip", d.cfg.Gossip, "HOST:PORT to listen on for gossip, over TCP and UDP")
+	f.StringVar(&d.cfg.Advertise, "advertise", d.cfg.Advertise, "host name or IP address at which other nodes reach this one")
 	for _, name := range []string{"name", "peer", "gossip", "advertise"} {
 		configurable(f, name)
 	}
@@ -52,8 +57,8 @@ func (d *daemon) identityFlags(f *pflag.FlagSet) {
 
 // logFlags are for everything that writes a node's log.
 func (d *daemon) logFlags(f *pflag.FlagSet) {
-	f.StringVar(&d.logLevel, "log-level", "info", "least level of log lines: debug, info, warn or error")
-	f.StringVar(&d.logFormat, "log-format", "auto", "log lines as json or for people as text; auto is text on a terminal")
+	f.StringVar(&d.logLevel, "log-level", "info", "minimum log level: debug, info, warn or error")
+	f.StringVar(&d.logFormat, "log-format", "auto", "log format: json, text, or auto for text on a terminal")
 	configurable(f, "log-level")
 	configurable(f, "log-format")
 }
@@ -63,24 +68,24 @@ func (d *daemon) flags(f *pflag.FlagSet) {
 	d.identityFlags(f)
 	d.logFlags(f)
 	f.StringVar(&d.cfg.API, "api", d.cfg.API, "HOST:PORT of the HTTP API")
-	f.StringVar(&d.cfg.TLSCert, "tls-cert", "", "PEM file with the certificate of the API; without one it speaks plain HTTP")
-	f.StringVar(&d.cfg.TLSKey, "tls-key", "", "PEM file with the key of the certificate")
-	f.DurationVar(&d.cfg.DrainTimeout, "drain-timeout", d.cfg.DrainTimeout, "how long a stopping node waits for open calls")
-	f.Var(&d.memory, "memory", "memory for functions on this node (default four fifths of the machine's)")
-	f.Var(&d.maxBody, "max-body", "largest request and answer of a call")
-	f.StringSliceVar(&d.cfg.AllowOutbound, "allow-outbound", nil, "network, such as 10.0.0.0/8, that callbacks and destinations may reach although it is not public, may be repeated")
-	f.StringSliceVar(&d.labels, "label", nil, "label NAME=VALUE for functions that ask for it, may be repeated")
-	for _, name := range []string{"api", "tls-cert", "tls-key", "drain-timeout", "memory", "max-body", "allow-outbound", "label"} {
+	f.StringVar(&d.cfg.TLSCert, "tls-cert", "", "PEM file with the API's certificate (default plain HTTP)")
+	f.StringVar(&d.cfg.TLSKey, "tls-key", "", "PEM file with the certificate's private key")
+	f.DurationVar(&d.cfg.DrainTimeout, "drain-timeout", d.cfg.DrainTimeout, "how long to wait for running calls during shutdown")
+	f.Var(&d.memory, "node-memory", "memory available to functions on this node (default 80% of the machine's)")
+	f.Var(&d.maxBody, "max-body", "maximum size of a call's request or response")
+	f.StringSliceVar(&d.cfg.AllowOutbound, "allow-outbound", nil, "private networks, such as 10.0.0.0/8, that callbacks and destinations may reach")
+	f.StringSliceVar(&d.labels, "node-label", nil, "label for node selectors to match (`NAME=VALUE`, repeatable)")
+	for _, name := range []string{"api", "tls-cert", "tls-key", "drain-timeout", "node-memory", "max-body", "allow-outbound", "node-label"} {
 		configurable(f, name)
 	}
 }
 
 // config completes the node's configuration from the flags.
-func (d *daemon) config(a *app) (node.Config, error) {
+func (d *daemon) config(sess *session) (node.Config, error) {
 	cfg := d.cfg
-	cfg.DataDir, cfg.Memory, cfg.MaxBody = a.dataDir, int64(d.memory), int64(d.maxBody)
+	cfg.DataDir, cfg.Memory, cfg.MaxBody = sess.dataDir, int64(d.memory), int64(d.maxBody)
 	var err error
-	if cfg.Labels, err = pairs("--label", d.labels); err != nil {
+	if cfg.Labels, err = pairs("--node-label", d.labels); err != nil {
 		return cfg, err
 	}
 	level, err := zerolog.ParseLevel(d.logLevel)
@@ -89,12 +94,12 @@ func (d *daemon) config(a *app) (node.Config, error) {
 	}
 	var out zerolog.Logger
 	switch text := d.logFormat; {
-	case text == "json", text == "auto" && !terminal(a.env.Stderr):
-		out = zerolog.New(a.env.Stderr)
+	case text == "json", text == "auto" && !terminal(sess.env.Stderr):
+		out = zerolog.New(sess.env.Stderr)
 	case text == "text", text == "auto":
-		out = zerolog.New(zerolog.ConsoleWriter{Out: a.env.Stderr, TimeFormat: time.TimeOnly, NoColor: a.noColor()})
+		out = zerolog.New(zerolog.ConsoleWriter{Out: sess.env.Stderr, TimeFormat: time.TimeOnly, NoColor: sess.noColor()})
 	default:
-		return cfg, usagef("--log-format %q is none of auto, json and text", text)
+		return cfg, usagef("--log-format %q must be auto, json or text", text)
 	}
 	cfg.Logger = out.Level(level).With().Timestamp().Logger()
 	cfg.Build, cfg.Program = thisBuild().Version, "/proc/self/exe"
@@ -104,50 +109,43 @@ func (d *daemon) config(a *app) (node.Config, error) {
 	return cfg, nil
 }
 
-// noColor heeds the NO_COLOR convention.
-func (a *app) noColor() bool {
-	value, set := a.env.LookupEnv("NO_COLOR")
-	return set && value != "" || !terminal(a.env.Stderr)
-}
-
 // startCommand is `covey start`.
-func (a *app) startCommand() *cobra.Command {
+func startCommand(sess *session) *cobra.Command {
 	d := newDaemon()
 	cmd := &cobra.Command{
 		Use:   "start",
 		Short: "Run a node",
-		Long: `Start runs a node until it gets SIGINT or SIGTERM, then drains and stops; a second
-signal ends it at once.
+		Long: `Run a node. On SIGINT or SIGTERM it drains and stops; a second signal stops it at once.
 
-With --init it founds a cluster, leaves the admin token in admin.token in the data
-directory, and prints the command that other machines join with. With --join it
-joins one. With neither it goes on with what the data directory holds.
+With --init, it creates a cluster, writes admin.token to the data directory and prints
+the command for other machines to join. With --join, it joins a cluster. With neither,
+it resumes from its data directory.
 
-Functions that ask for a label run on nodes that have it (covey deploy --node-selector).
-A node started with other labels than before loses the work that no longer fits.`,
+A function deployed with --node-selector runs only on nodes with matching labels. If you
+restart a node with different labels, it stops running functions that no longer match.`,
 		Example: `  covey start --init
   covey start --join TOKEN
   covey start --data-dir /srv/covey --api :8080 --advertise 10.0.0.7
-  covey start --label disk=ssd --label zone=a
+  covey start --node-label disk=ssd --node-label zone=a
   COVEY_JOIN=TOKEN covey start --config /etc/covey.yaml`,
 		Args: none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			cfg, err := d.config(a)
+			cfg, err := d.config(sess)
 			if err != nil {
 				return err
 			}
-			return a.run(cmd.Context(), cfg)
+			return runNode(cmd.Context(), sess, cfg)
 		},
 	}
 	d.flags(cmd.Flags())
-	cmd.Flags().BoolVar(&d.cfg.Init, "init", false, "found a new cluster")
-	cmd.Flags().StringVar(&d.cfg.Join, "join", "", "token to join a cluster with, or @FILE that holds it")
+	cmd.Flags().BoolVar(&d.cfg.Init, "init", false, "create a new cluster")
+	cmd.Flags().StringVar(&d.cfg.Join, "join", "", "token for joining an existing cluster (or @FILE)")
 	configurable(cmd.Flags(), "join")
 	return cmd
 }
 
-// run starts a node and works it until ctx ends.
-func (a *app) run(ctx context.Context, cfg node.Config) error {
+// runNode runs a node until ctx ends.
+func runNode(ctx context.Context, sess *session, cfg node.Config) error {
 	if path, ok := strings.CutPrefix(cfg.Join, "@"); ok {
 		raw, err := os.ReadFile(path)
 		if err != nil {
@@ -164,8 +162,8 @@ func (a *app) run(ctx context.Context, cfg node.Config) error {
 	}
 	beside, stop := context.WithCancel(ctx)
 	var helpers sync.WaitGroup
-	helpers.Go(func() { a.greet(beside, cfg, n) })
-	if _, set := a.env.LookupEnv("GOGC"); !set {
+	helpers.Go(func() { greet(beside, sess, cfg, n) })
+	if _, set := sess.env.LookupEnv("GOGC"); !set {
 		helpers.Go(func() { newHeap().run(beside) })
 	}
 	err = n.Run(ctx)
@@ -197,36 +195,46 @@ func leaveAddress(cfg node.Config, addr net.Addr) error {
 }
 
 // greet tells a person what to do next, once the node can answer.
-func (a *app) greet(ctx context.Context, cfg node.Config, n *node.Node) {
+func greet(ctx context.Context, sess *session, cfg node.Config, n *node.Node) {
 	select {
 	case <-n.Cluster().Ready():
 	case <-ctx.Done():
 		return
 	}
-	a.say("node %s is ready, API on %s", n.Cluster().ID(), n.APIAddr())
-	if !cfg.Init || cfg.Fast {
-		return // nobody joins a throw-away cluster
+	sess.say("node %s is ready, API on %s", n.Cluster().ID(), n.APIAddr())
+	if cfg.Fast { // covey dev
+		token, err := node.ReadAdminToken(cfg.DataDir)
+		if err != nil {
+			sess.say("read the admin token: %v", err)
+			return
+		}
+		fmt.Fprintf(sess.env.Stdout, "export COVEY_ADDR=http://%s\nexport COVEY_TOKEN=%s\n", sess.localAddress(), token)
+		return
 	}
-	a.say("admin token: %s", filepath.Join(cfg.DataDir, node.AdminTokenFile))
+	if !cfg.Init {
+		return
+	}
+	sess.say("admin token: %s", filepath.Join(cfg.DataDir, node.AdminTokenFile))
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	token, err := n.Cluster().CreateJoinToken(ctx, joinTTL, 0)
 	if err != nil {
-		a.say("create a join token later, with: covey token create --kind join (%v)", err)
+		sess.say("could not create a join token (%v); run covey token create --kind join", err)
 		return
 	}
-	fmt.Fprintf(a.env.Stdout, "covey start --join %s\n", token)
+	fmt.Fprintf(sess.env.Stdout, "covey start --join %s\n", token)
 }
 
 // devCommand is `covey dev`. Peer and gossip take any free port, so that several
 // run side by side.
-func (a *app) devCommand() *cobra.Command {
+func devCommand(sess *session) *cobra.Command {
 	d := newDaemon()
 	cmd := &cobra.Command{
 		Use:   "dev",
-		Short: "Run a throw-away cluster of one node",
-		Long: `Dev runs a cluster of one node on loopback, in a temporary directory that is
-deleted at the end. Commands reach it with the variables that it prints.`,
+		Short: "Run a temporary single-node cluster",
+		Long: `Run a single-node cluster on loopback. Its data is deleted when it stops. Once it is
+ready, it prints export lines for COVEY_ADDR and COVEY_TOKEN. Paste them into another
+terminal to use covey or curl there.`,
 		Example: "  covey dev\n  covey dev --api 127.0.0.1:8080",
 		Args:    none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -235,19 +243,49 @@ deleted at the end. Commands reach it with the variables that it prints.`,
 				return fmt.Errorf("make data directory: %w", err)
 			}
 			defer os.RemoveAll(dir)
-			a.dataDir = dir
-			cfg, err := d.config(a)
+			sess.dataDir = dir
+			cfg, err := d.config(sess)
 			if err != nil {
 				return err
 			}
 			cfg.Init, cfg.Fast = true, true
-			a.say("export COVEY_DATA_DIR=%s", dir)
-			return a.run(cmd.Context(), cfg)
+			return runNode(cmd.Context(), sess, cfg)
 		},
 	}
 	d.cfg.API, d.cfg.Peer, d.cfg.Gossip, d.cfg.Advertise = "127.0.0.1:7070", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1"
 	d.logFlags(cmd.Flags())
 	cmd.Flags().StringVar(&d.cfg.API, "api", d.cfg.API, "HOST:PORT of the HTTP API")
-	d.logLevel = "warn"
+	d.logLevel, cmd.Flag("log-level").DefValue = "warn", "warn"
 	return cmd
+}
+
+// hosted are the runtimes that this binary runs itself, each as a process that a node
+// starts in the sandbox (executor/runtimes). None of them returns.
+func hosted() map[string]func() {
+	return map[string]func(){
+		"exec":   command.Main,
+		"lambda": lambda.Main,
+		"wasm":   wasm.Main,
+	}
+}
+
+// runtimeCommand is `covey runtime`, which only nodes use.
+func runtimeCommand() *cobra.Command {
+	names := slices.Sorted(maps.Keys(hosted()))
+	return &cobra.Command{
+		Use:       "runtime NAME",
+		Short:     "Host a function in a runtime (used internally by nodes)",
+		Example:   "  covey runtime wasm",
+		Hidden:    true,
+		ValidArgs: names,
+		Args:      exactly(1, "NAME"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			run, ok := hosted()[args[0]]
+			if !ok {
+				return usagef("%q must be one of %s", args[0], strings.Join(names, ", "))
+			}
+			run()
+			return nil
+		},
+	}
 }

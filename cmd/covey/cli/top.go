@@ -15,7 +15,7 @@ import (
 )
 
 // topCommand is `covey top`.
-func (a *app) topCommand() *cobra.Command {
+func topCommand(sess *session) *cobra.Command {
 	var names []string
 	for _, s := range topSorts() {
 		names = append(names, s.name)
@@ -24,61 +24,59 @@ func (a *app) topCommand() *cobra.Command {
 	interval, order := time.Second, topOrder{}
 	cmd := &cobra.Command{
 		Use:   "top",
-		Short: "Watch the cluster: nodes, functions, rates and response times",
-		Long: `Top shows what the whole cluster does, anew at the end of each interval. Any node can
-be asked; it asks the others. One that does not answer is shown as such.
+		Short: "Show live load and latency for nodes and functions",
+		Long: `Show live activity across the cluster. Nodes that do not respond are marked.
 
-Nodes: CPU is of the whole machine, MEMORY the limits of its instances of what they may
-have together, CALLS/S what ran there. Functions: CALLS/S, ERRORS/S, COLD (calls that waited
-for an instance to start), P50 and P99 (response times, off by at most a sixteenth) are of
-the last interval and count calls that are over; WARM is instances, and how many more are
-starting, on how many nodes.
+For nodes, CPU covers the whole machine, and MEMORY compares the sum of the instances'
+limits with the node's budget. For functions, the rates, COLD (calls that waited for a
+cold start), P50 and P99 cover the calls that finished in the last interval. Percentiles
+are accurate to about 6%. WARM shows ready+starting instances and the number of nodes.
 
-Keys: q ends it, r reverses the order, and the order is by
-  c calls/s   n name   f in flight   u queued   w warm   o cold   e errors/s   5 p50   9 p99
+Press q to quit, r to reverse the order, or one of these keys to sort:
 
-Without a terminal it prints plain tables, and with -o json one line of JSON for each
-interval.`,
+    c calls/s   n name   f in flight   u queued   w warm   o cold   e errors/s   5 p50   9 p99
+
+Without a terminal, the output is plain tables. With -o json, it is one line per interval.`,
 		Example: `  covey top
   covey top --sort p99 --interval 5s
   covey top --once --interval 10s
   covey top -o json | jq .calls_per_second`,
 		Args: none,
-		RunE: a.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			if interval < 100*time.Millisecond || interval > time.Minute {
-				return usagef("--interval must be from 100ms to 1m")
+				return usagef("--interval must be between 100ms and 1m")
 			}
 			if !slices.Contains(names, order.by) {
-				return usagef("--sort %q is none of %s", order.by, strings.Join(names, ", "))
+				return usagef("--sort %q must be one of %s", order.by, strings.Join(names, ", "))
 			}
 			query := wire.TopQuery{Interval: interval}
 			if once {
 				query.Count = 1
 			}
-			if once || a.json() || !terminal(a.env.Stdout) || !terminal(a.env.Stdin) {
-				return a.printTop(cmd.Context(), c, query, order)
+			if once || sess.json() || !terminal(sess.env.Stdout) || !terminal(sess.env.Stdin) {
+				return printTop(cmd.Context(), sess, c, query, order)
 			}
-			return a.watchTop(cmd.Context(), c, query, order)
+			return watchTop(cmd.Context(), sess, c, query, order)
 		}),
 	}
 	f := cmd.Flags()
-	f.DurationVar(&interval, "interval", interval, "time between two reports, which they are about")
-	f.StringVar(&order.by, "sort", "calls", "order: "+strings.Join(names, ", "))
-	f.BoolVar(&order.reverse, "reverse", false, "the smallest first")
-	f.BoolVar(&once, "once", false, "print one report and end")
-	_ = cmd.RegisterFlagCompletionFunc("sort", cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp))
+	f.DurationVar(&interval, "interval", interval, "time between reports")
+	f.StringVar(&order.by, "sort", "calls", "column to sort by: "+strings.Join(names, ", "))
+	f.BoolVar(&order.reverse, "reverse", false, "reverse the sort order")
+	f.BoolVar(&once, "once", false, "print one result and exit")
+	completeFlag(cmd, "sort", names...)
 	return cmd
 }
 
 // printTop prints reports one below the other.
-func (a *app) printTop(ctx context.Context, c *client.Client, query wire.TopQuery, order topOrder) error {
+func printTop(ctx context.Context, sess *session, c *client.Client, query wire.TopQuery, order topOrder) error {
 	first := true
 	for top, err := range c.Top(ctx, query) {
 		if err != nil {
 			return fmt.Errorf("watch cluster: %w", err)
 		}
-		if a.json() {
-			if err := json.NewEncoder(a.env.Stdout).Encode(top); err != nil {
+		if sess.json() {
+			if err := json.NewEncoder(sess.env.Stdout).Encode(top); err != nil {
 				return err
 			}
 			continue
@@ -88,12 +86,12 @@ func (a *app) printTop(ctx context.Context, c *client.Client, query wire.TopQuer
 			text = "\n" + text
 		}
 		first = false
-		if _, err := fmt.Fprint(a.env.Stdout, text); err != nil {
+		if _, err := fmt.Fprint(sess.env.Stdout, text); err != nil {
 			return err
 		}
 	}
-	if ctx.Err() == nil && (first || query.Count == 0) && !a.json() {
-		return fmt.Errorf("the node ended the stream, as one does that stops: %w", client.ErrUnavailable)
+	if ctx.Err() == nil && (first || query.Count == 0) && !sess.json() {
+		return fmt.Errorf("the node closed the stream and may be shutting down: %w", client.ErrUnavailable)
 	}
 	return ctx.Err()
 }

@@ -46,8 +46,8 @@ type topNews struct {
 
 // watchTop draws on the terminal until a key or ctx ends it. The terminal is put
 // back whatever happens, a panic included.
-func (a *app) watchTop(ctx context.Context, c *client.Client, query wire.TopQuery, order topOrder) error {
-	in, out := a.env.Stdin.(*os.File), a.env.Stdout.(*os.File)
+func watchTop(ctx context.Context, sess *session, c *client.Client, query wire.TopQuery, order topOrder) error {
+	in, out := sess.env.Stdin.(*os.File), sess.env.Stdout.(*os.File)
 	before, err := term.MakeRaw(int(in.Fd()))
 	if err != nil {
 		return fmt.Errorf("set up terminal: %w", err)
@@ -256,7 +256,7 @@ func (s *topScreen) lines() []string {
 			foot = fmt.Sprintf("as of %s, trying again: %v", s.top.Time.Local().Format("15:04:05"), s.trouble)
 		}
 	}
-	body := []string{"Waiting for the first report, which is about a whole interval…"}
+	body := []string{"Waiting for the first report…"}
 	if s.top != nil {
 		body = topLines(s.top, s.order, s.width, max(s.height-1, 1))
 	}

@@ -58,18 +58,18 @@ func nodeColumns() []topColumn[wire.TopNode] {
 	}
 	return []topColumn[node]{
 		{"NODE", true, 0, 0, func(n node) string { return n.Name }},
-		{"STATE", true, 1, 9, topNodeState},
+		{"STATE", true, 1, 11, topNodeState},
 		{"CPU", false, 5, 4, known(func(n node) string {
 			if n.CPUPercent == nil {
 				return "-"
 			}
 			return fmt.Sprintf("%.0f%%", *n.CPUPercent)
 		})},
-		{"MEMORY", false, 7, 21, known(func(n node) string {
+		{"MEMORY", false, 7, 18, known(func(n node) string {
 			if n.MemoryBudgetBytes <= 0 {
 				return "-"
 			}
-			return size(n.MemoryUsedBytes) + " of " + size(n.MemoryBudgetBytes)
+			return size(n.MemoryUsedBytes) + "/" + size(n.MemoryBudgetBytes)
 		})},
 		{"IDLE", false, 8, 0, number(func(n node) int { return n.Idle })},
 		{"BUSY", false, 6, 0, number(func(n node) int { return n.Busy })},
@@ -85,7 +85,7 @@ func nodeColumns() []topColumn[wire.TopNode] {
 func topNodeState(n wire.TopNode) string {
 	switch {
 	case !n.Alive:
-		return "silent"
+		return "unreachable"
 	case n.Error != "":
 		return "no answer"
 	case n.Draining:
@@ -306,7 +306,7 @@ func topHeader(top *wire.Top, width int) []string {
 		}
 	}
 	if len(top.Missing) > 0 {
-		lines = append(lines, "no answer from "+strings.Join(top.Missing, ", ")+": their part lacks below")
+		lines = append(lines, "no answer from "+strings.Join(top.Missing, ", ")+": totals are incomplete")
 	}
 	if width > 0 {
 		for i := range lines {

@@ -15,22 +15,28 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
+// triggerCommands manage triggers, including schedules and routes.
+type triggerCommands struct{ *session }
+
+func (g triggerCommands) commands() []*cobra.Command {
+	return []*cobra.Command{g.triggerCommand(), g.scheduleCommand(), g.routeCommand()}
+}
+
 // triggerCommand is `covey trigger`.
-func (a *app) triggerCommand() *cobra.Command {
+func (g triggerCommands) triggerCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "trigger", Short: "Triggers: which function runs, because of what", Args: none,
-		Long: `A trigger binds a function to a queue, topic, bus, stream, bucket or table, to a
-schedule, to an HTTP route, or to the function's own asynchronous calls.
-covey deploy makes those that a covey.yaml has.`,
+		Use: "trigger", Short: "Manage triggers: call a function when events arrive",
+		Long: `A trigger calls a function for each event from a source, on a schedule or for an HTTP
+route. You can also declare triggers in covey.yaml, and "covey deploy" creates them.`,
 	}
-	cmd.AddCommand(a.triggerCreateCommand(), a.triggerListCommand("trigger"), a.triggerShowCommand("trigger"),
-		a.triggerSwitchCommand(true), a.triggerSwitchCommand(false), a.replayCommand(), a.triggerDeleteCommand("trigger"))
+	cmd.AddCommand(g.createCommand(), g.listCommand("trigger"), g.showCommand("trigger"),
+		g.switchCommand(true), g.switchCommand(false), g.replayCommand(), g.deleteCommand("trigger"))
 	return cmd
 }
 
 // scheduleCommand is `covey schedule`.
-func (a *app) scheduleCommand() *cobra.Command {
-	return a.kindCommand(trigger.Lookup("schedule"), &cobra.Command{
+func (g triggerCommands) scheduleCommand() *cobra.Command {
+	return g.kindCommand(trigger.Lookup("schedule"), &cobra.Command{
 		Use:  "create [APP/]NAME EXPRESSION FUNCTION[:QUALIFIER]",
 		Long: "Create or replace a schedule. EXPRESSION is a cron expression, rate(5 minutes) or\nat(2026-12-24T18:00:00).",
 		Example: `  covey schedule create heartbeat 'rate(5 minutes)' ping
@@ -40,8 +46,8 @@ func (a *app) scheduleCommand() *cobra.Command {
 }
 
 // routeCommand is `covey route`.
-func (a *app) routeCommand() *cobra.Command {
-	return a.kindCommand(trigger.Lookup("route"), &cobra.Command{
+func (g triggerCommands) routeCommand() *cobra.Command {
+	return g.kindCommand(trigger.Lookup("route"), &cobra.Command{
 		Use:  "create [APP/]NAME '[METHOD ]PATH' [FUNCTION[:QUALIFIER]]",
 		Long: "Create or replace a route. Every node serves it under /app/APP. A route with a static\nresponse has no function.",
 		Example: `  covey route create order 'GET /orders/{id}' orders --auth public
@@ -54,19 +60,19 @@ func (a *app) routeCommand() *cobra.Command {
 
 // kindCommand is `covey trigger` restricted to one kind. Its create command takes the
 // setting that selects the kind as the second argument.
-func (a *app) kindCommand(k trigger.Kind, create *cobra.Command) *cobra.Command {
+func (g triggerCommands) kindCommand(k trigger.Kind, create *cobra.Command) *cobra.Command {
 	flags := addSettings(create, k.Settings()[1:])
 	create.Short = "Create or replace a " + k.Name
-	create.RunE = a.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+	create.RunE = g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
 		flags[k.Name] = &settingFlag{texts: args[1:2]}
-		return a.putTrigger(cmd, c, flags, args[0], strings.Join(args[2:], ""))
+		return g.putTrigger(cmd, c, flags, args[0], strings.Join(args[2:], ""))
 	})
-	cmd := &cobra.Command{Use: k.Name, Short: "Manage " + plural(k.Name) + ": " + k.Summary, Args: none}
-	cmd.AddCommand(create, a.triggerListCommand(k.Name), a.triggerShowCommand(k.Name), a.triggerDeleteCommand(k.Name))
+	cmd := &cobra.Command{Use: k.Name, Short: "Manage " + plural(k.Name) + ": " + k.Summary}
+	cmd.AddCommand(create, g.listCommand(k.Name), g.showCommand(k.Name), g.deleteCommand(k.Name))
 	return cmd
 }
 
-func (a *app) triggerCreateCommand() *cobra.Command {
+func (g triggerCommands) createCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create [APP/]NAME FUNCTION[:QUALIFIER]", Short: "Create or replace a trigger",
 		Long: "Create or replace a trigger. Name exactly one event source, for example with --queue.\nAny setting that you leave out gets its default.",
@@ -79,18 +85,18 @@ func (a *app) triggerCreateCommand() *cobra.Command {
 	flags := addSettings(cmd, trigger.AllSettings())
 	for _, k := range trigger.Kinds() {
 		if k.HasSource() {
-			_ = cmd.RegisterFlagCompletionFunc(k.Name, a.sourceNames(k.Name))
+			_ = cmd.RegisterFlagCompletionFunc(k.Name, g.sourceNames(k.Name))
 		}
 	}
-	cmd.RunE = a.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-		return a.putTrigger(cmd, c, flags, args[0], args[1])
+	cmd.RunE = g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+		return g.putTrigger(cmd, c, flags, args[0], args[1])
 	})
 	return cmd
 }
 
 // putTrigger sends a trigger and shows what became of it.
-func (a *app) putTrigger(cmd *cobra.Command, c *client.Client, flags settingFlags, target, function string) error {
-	app, name, err := a.function(target)
+func (g triggerCommands) putTrigger(cmd *cobra.Command, c *client.Client, flags settingFlags, target, function string) error {
+	app, name, err := g.parseName(target)
 	if err != nil {
 		return err
 	}
@@ -105,15 +111,15 @@ func (a *app) putTrigger(cmd *cobra.Command, c *client.Client, flags settingFlag
 		return fmt.Errorf("create trigger %s: %w", target, err)
 	}
 	for _, warning := range t.Warnings {
-		a.say("warning: %s", warning)
+		g.say("warning: %s", warning)
 	}
-	if a.json() {
-		return a.printJSON(t)
+	if g.json() {
+		return g.printJSON(t)
 	}
 	if t.Route != "" {
-		a.say("it answers at %s", routeAddress(c, t.App, t.Route))
+		g.say("serving %s", routeAddress(c, t.App, t.Route))
 	}
-	_, err = fmt.Fprintf(a.env.Stdout, "%s/%s: %s\n", t.App, t.Name, triggerText(&t.TriggerSpec))
+	_, err = fmt.Fprintf(g.env.Stdout, "%s/%s: %s\n", t.App, t.Name, triggerText(&t.TriggerSpec))
 	return err
 }
 
@@ -132,26 +138,26 @@ func routeAddress(c *client.Client, app, path string) string {
 func triggerText(s *wire.TriggerSpec) string {
 	text := fromText(s) + " -> "
 	if s.Function == "" {
-		text += "a fixed answer"
+		text += "static response"
 	} else {
 		text += s.Function
 	}
 	if s.Disabled {
-		text += " (off)"
+		text += " (disabled)"
 	}
 	return text
 }
 
-// triggerListCommand lists the triggers that a command is about.
-func (a *app) triggerListCommand(word string) *cobra.Command {
+// listCommand lists the triggers that a command is about.
+func (g triggerCommands) listCommand(word string) *cobra.Command {
 	var all bool
 	var function string
 	cmd := &cobra.Command{
-		Use: "list", Aliases: []string{"ls"}, Short: "List " + word + "s",
+		Use: "list", Short: "List " + word + "s",
 		Example: "  covey " + word + " list\n  covey " + word + " list --function hello -o json",
 		Args:    none,
-		RunE: a.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			app := a.appName
+		RunE: g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			app := g.appName
 			if all {
 				app = ""
 			}
@@ -165,113 +171,90 @@ func (a *app) triggerListCommand(word string) *cobra.Command {
 					found = append(found, t)
 				}
 			}
-			if a.json() {
-				return a.printJSON(found)
-			}
-			t := newTable("TRIGGER", "FROM", "FUNCTION", "ON", "UPDATED")
+			t := newTable("TRIGGER", "SOURCE", "FUNCTION", "ENABLED", "UPDATED")
 			for _, f := range found {
 				t.row(f.App+"/"+f.Name, fromText(&f.TriggerSpec), f.Function, !f.Disabled, f.Updated)
 			}
-			return t.write(a.env.Stdout)
+			return g.printTable(t, found)
 		}),
 	}
-	cmd.Flags().BoolVar(&all, "all", false, "those of all apps")
-	cmd.Flags().StringVar(&function, "function", "", "only those that run this function")
+	allAppsFlag(cmd, &all)
+	cmd.Flags().StringVar(&function, "function", "", "include only this function")
 	return cmd
 }
 
-// triggerShowCommand prints a trigger as covey.yaml and the API have it, which is what a
+// showCommand prints a trigger as covey.yaml and the API have it, which is what a
 // person needs who wants to change it.
-func (a *app) triggerShowCommand(word string) *cobra.Command {
+func (g triggerCommands) showCommand(word string) *cobra.Command {
 	return &cobra.Command{
-		Use: "show [APP/]NAME", Aliases: []string{"describe"}, Short: "Show all settings of a " + word,
+		Use: "show [APP/]NAME", Short: "Show all settings of a " + word,
 		Example: "  covey " + word + " show nightly",
-		Args:    exactly(1, "NAME"), ValidArgsFunction: a.triggerNames(),
-		RunE: a.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			app, name, err := a.function(args[0])
-			if err != nil {
-				return err
-			}
+		Args:    exactly(1, "NAME"), ValidArgsFunction: g.triggerNames(),
+		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
 			t, err := c.Trigger(cmd.Context(), app, name)
 			if err != nil {
 				return fmt.Errorf("show %s: %w", args[0], err)
 			}
-			return a.printJSON(t)
+			return g.printJSON(t)
 		}),
 	}
 }
 
-func (a *app) triggerSwitchCommand(on bool) *cobra.Command {
-	word, short := "disable", "Turn a trigger off; the events of its source wait"
+func (g triggerCommands) switchCommand(on bool) *cobra.Command {
+	word, short := "disable", "Disable a trigger; events from its source are queued"
 	if on {
-		word, short = "enable", "Turn a trigger on"
+		word, short = "enable", "Enable a trigger"
 	}
 	return &cobra.Command{
 		Use: word + " [APP/]NAME", Short: short,
 		Example: "  covey trigger " + word + " nightly",
-		Args:    exactly(1, "NAME"), ValidArgsFunction: a.triggerNames(),
-		RunE: a.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			app, name, err := a.function(args[0])
-			if err != nil {
-				return err
-			}
+		Args:    exactly(1, "NAME"), ValidArgsFunction: g.triggerNames(),
+		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
 			if _, err := c.SwitchTrigger(cmd.Context(), app, name, on); err != nil {
 				return fmt.Errorf("%s %s: %w", word, args[0], err)
 			}
-			a.say("%sd %s", word, args[0])
+			g.say("%sd %s", word, args[0])
 			return nil
 		}),
 	}
 }
 
-func (a *app) replayCommand() *cobra.Command {
-	var since time.Duration
+func (g triggerCommands) replayCommand() *cobra.Command {
+	var from time.Time
 	cmd := &cobra.Command{
-		Use: "replay [APP/]NAME", Short: "Give a trigger the events that its source has kept once more",
+		Use: "replay [APP/]NAME", Short: "Replay retained events to a trigger",
 		Example: "  covey trigger replay bill --since 2h\n  covey trigger replay bill",
-		Args:    exactly(1, "NAME"), ValidArgsFunction: a.triggerNames(),
-		RunE: a.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			app, name, err := a.function(args[0])
-			if err != nil {
-				return err
-			}
-			var from time.Time
-			if since > 0 {
-				from = time.Now().Add(-since)
-			}
+		Args:    exactly(1, "NAME"), ValidArgsFunction: g.triggerNames(),
+		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
 			if err := c.Replay(cmd.Context(), app, name, from); err != nil {
 				return fmt.Errorf("replay events to %s: %w", args[0], err)
 			}
-			a.say("%s gets its events again", args[0])
+			g.say("replaying events to %s", args[0])
 			return nil
 		}),
 	}
-	cmd.Flags().DurationVar(&since, "since", 0, "only events that are not older (default all that are kept)")
+	sinceFlag(cmd, &from)
 	return cmd
 }
 
-func (a *app) triggerDeleteCommand(word string) *cobra.Command {
+func (g triggerCommands) deleteCommand(word string) *cobra.Command {
 	return &cobra.Command{
-		Use: "delete [APP/]NAME", Aliases: []string{"rm", "remove"}, Short: "Delete a " + word + " and what waits for it",
+		Use: "delete [APP/]NAME", Short: "Delete a " + word + " and any pending events",
 		Example: "  covey " + word + " delete nightly",
-		Args:    exactly(1, "NAME"), ValidArgsFunction: a.triggerNames(),
-		RunE: a.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			app, name, err := a.function(args[0])
-			if err != nil {
-				return err
-			}
+		Args:    exactly(1, "NAME"), ValidArgsFunction: g.triggerNames(),
+		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
 			if err := c.DeleteTrigger(cmd.Context(), app, name); err != nil {
 				return fmt.Errorf("delete %s: %w", args[0], err)
 			}
-			a.say("deleted %s %s", word, args[0])
+			g.say("deleted %s %s", word, args[0])
 			return nil
 		}),
 	}
 }
 
-func (a *app) triggerNames() cobra.CompletionFunc {
-	return a.completed(func(ctx context.Context, c *client.Client) ([]string, error) {
-		triggers, err := c.Triggers(ctx, a.appName, "")
+func (g triggerCommands) triggerNames() cobra.CompletionFunc {
+	return g.completed(func(ctx context.Context, c *client.Client) ([]string, error) {
+		triggers, err := c.Triggers(ctx, g.appName, "")
 		names := make([]string, len(triggers))
 		for i, t := range triggers {
 			names[i] = t.Name

@@ -16,15 +16,17 @@ import (
 
 // warmUp is what the flags say about warming a version up before an alias moves to it.
 type warmUp struct {
+	out       *printer
 	instances string
 	timeout   time.Duration
 }
 
-func (w *warmUp) flags(cmd *cobra.Command) {
+func (w *warmUp) register(cmd *cobra.Command, out *printer) {
+	w.out = out
 	f := cmd.Flags()
-	f.StringVar(&w.instances, "warm", "", "first start so many instances on each node where the alias is warm, or auto for as many as there are")
-	f.DurationVar(&w.timeout, "warm-timeout", 2*time.Minute, "how long the instances may take before the alias stays where it is")
-	_ = cmd.RegisterFlagCompletionFunc("warm", cobra.FixedCompletions([]string{"auto", "1", "2", "4"}, cobra.ShellCompDirectiveNoFileComp))
+	f.StringVar(&w.instances, "warm", "", "instances to start per node before the alias moves, or auto to match the current version")
+	f.DurationVar(&w.timeout, "warm-timeout", 2*time.Minute, "how long to wait for the --warm instances")
+	completeFlag(cmd, "warm", "auto", "1", "2", "4")
 }
 
 // wanted reports whether a warm-up was asked for.
@@ -36,7 +38,7 @@ func (w *warmUp) check() error {
 		return nil
 	}
 	if n, err := strconv.Atoi(w.instances); w.instances != "auto" && (err != nil || n < 1) {
-		return usagef("--warm %q is neither a number from 1 on nor auto", w.instances)
+		return usagef("--warm %q must be a positive number or auto", w.instances)
 	}
 	if w.timeout <= 0 {
 		return usagef("--warm-timeout must be positive")
@@ -46,7 +48,7 @@ func (w *warmUp) check() error {
 
 // run waits until a version is warm, and says on standard error how far it is each time
 // that something changes.
-func (w *warmUp) run(ctx context.Context, a *app, c *client.Client, app, name, alias string, version uint64) error {
+func (w *warmUp) run(ctx context.Context, c *client.Client, app, name, alias string, version uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, w.timeout)
 	defer cancel()
 	in := wire.WarmRequest{Alias: alias}
@@ -59,14 +61,14 @@ func (w *warmUp) run(ctx context.Context, a *app, c *client.Client, app, name, a
 		}
 		if text := strings.Join(parts, ", "); text != said {
 			said = text
-			a.say("warming up version %d: %s", version, text)
+			w.out.say("warming up version %d: %s", version, text)
 		}
 	})
 }
 
-// deployWarm deploys a version, and moves "live" to it once it is warm. When that fails,
+// deploy deploys a version, and moves "live" to it once it is warm. When that fails,
 // the version is there and "live" is where it was.
-func (a *app) deployWarm(ctx context.Context, c *client.Client, w *warmUp, app, name string, in wire.DeployRequest) (*wire.Deployed, error) {
+func (w *warmUp) deploy(ctx context.Context, c *client.Client, app, name string, in wire.DeployRequest) (*wire.Deployed, error) {
 	before, err := c.Function(ctx, app, name)
 	if errors.Is(err, client.ErrNotFound) {
 		return c.Deploy(ctx, app, name, in) // the first version, which replaces nothing
@@ -79,7 +81,7 @@ func (a *app) deployWarm(ctx context.Context, c *client.Client, w *warmUp, app, 
 	if err != nil {
 		return nil, err
 	}
-	if err := w.run(ctx, a, c, app, name, "live", version.Number); err != nil {
+	if err := w.run(ctx, c, app, name, "live", version.Number); err != nil {
 		return nil, fmt.Errorf("version %d is deployed, but live stays at version %d: %w", version.Number, before.Live, err)
 	}
 	var revision uint64
@@ -94,8 +96,8 @@ func (a *app) deployWarm(ctx context.Context, c *client.Client, w *warmUp, app, 
 	return version, nil
 }
 
-// warmAlias warms up the versions that an alias is about to get and does not have.
-func (a *app) warmAlias(ctx context.Context, c *client.Client, w *warmUp, app, name, alias string, change *wire.AliasChange) error {
+// alias warms up the versions that an alias is about to get and does not have.
+func (w *warmUp) alias(ctx context.Context, c *client.Client, app, name, alias string, change *wire.AliasChange) error {
 	f, err := c.Function(ctx, app, name)
 	if err != nil {
 		return err
@@ -113,8 +115,8 @@ func (a *app) warmAlias(ctx context.Context, c *client.Client, w *warmUp, app, n
 		if has[version] {
 			continue
 		}
-		if err := w.run(ctx, a, c, app, name, alias, version); err != nil {
-			return fmt.Errorf("%s stays where it is: version %d: %w", alias, version, err)
+		if err := w.run(ctx, c, app, name, alias, version); err != nil {
+			return fmt.Errorf("%s was not moved: version %d: %w", alias, version, err)
 		}
 	}
 	return nil

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Logger returns a logger whose lines the node files under the invocation of ctx (`covey logs --request ID`).
+// Logger returns a logger whose lines the node files under the invocation of ctx (`covey logs --request-id ID`).
 func Logger(ctx context.Context) *slog.Logger {
 	logger := slog.New(LogHandler())
 	if id := FromContext(ctx).RequestID; id != "" {

@@ -38,7 +38,7 @@ func (t *target) detect() (string, error) {
 		if t.hasGo() {
 			hint = " (there are Go files: is it package main?)"
 		}
-		return "", inputf("%s holds no function that can be recognised%s: say what it is with --runtime (%s), or as runtime in %s",
+		return "", inputf("%s contains no recognizable function%s: set --runtime (%s) or runtime in %s",
 			t.path, hint, strings.Join(manifest.Runtimes(), ", "), manifest.FileName)
 	case 1:
 		return choices[0].runtime, nil
@@ -47,7 +47,7 @@ func (t *target) detect() (string, error) {
 	for _, c := range choices {
 		reasons = append(reasons, fmt.Sprintf("%s (%s)", c.runtime, c.because))
 	}
-	return "", inputf("%s can be %s: choose with --runtime, or as runtime in %s",
+	return "", inputf("%s can be %s: choose with --runtime or set runtime in %s",
 		t.path, strings.Join(reasons, " or "), manifest.FileName)
 }
 

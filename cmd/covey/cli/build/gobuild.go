@@ -33,10 +33,10 @@ func (t *target) programs(ctx context.Context, opts Options) ([]Artifact, error)
 	platforms := opts.Platforms
 	switch {
 	case t.kind == zipped:
-		return nil, inputf("%s: the runtime go takes a Go package or a program, not a zip", t.path)
+		return nil, inputf("%s: the go runtime needs a Go package or a program, not a zip", t.path)
 	case t.kind == single && filepath.Ext(t.path) != ".go":
 		if len(platforms) > 0 {
-			return nil, inputf("--platform is for building; %s is built already", t.path)
+			return nil, inputf("--platform applies only to source code; %s is already built", t.path)
 		}
 		a, err := inspect(t.path)
 		if err != nil {
@@ -79,7 +79,7 @@ func compile(ctx context.Context, path, out, goos, goarch string) error {
 	cmd.Stdout, cmd.Stderr = &output, &output
 	err := cmd.Run()
 	if errors.Is(err, exec.ErrNotFound) {
-		return fmt.Errorf("build %s: Go is not installed here; give a built binary instead: %w", path, err)
+		return fmt.Errorf("build %s: Go is not installed; deploy a compiled binary instead: %w", path, err)
 	}
 	if err != nil {
 		return fmt.Errorf("build %s: %w\n%s", path, err, strings.TrimSpace(output.String()))

@@ -36,7 +36,7 @@ func (t *target) pythonHandler(given string) (string, error) {
 		}
 	}
 	if given == "" {
-		return "", inputf("%s: which function is called? Name it with --handler module.function, or as handler in %s", t.path, manifest.FileName)
+		return "", inputf("%s: cannot detect the handler: set --handler module.function or handler in %s", t.path, manifest.FileName)
 	}
 	module, ok := pythonModule(given)
 	if !ok {
@@ -79,7 +79,7 @@ func (t *target) nodeHandler(given string) (string, error) {
 		given = "index.handler"
 	}
 	if given == "" {
-		return "", inputf("%s: which function is called? Name it with --handler file.export, or as handler in %s", t.path, manifest.FileName)
+		return "", inputf("%s: cannot detect the handler: set --handler file.export or handler in %s", t.path, manifest.FileName)
 	}
 	file, ok := nodeFile(given)
 	if !ok {
@@ -112,7 +112,7 @@ func (t *target) lambdaHandler(given string) (string, error) {
 	if t.hasModule("index") {
 		return "index.handler", nil
 	}
-	return "", inputf("%s has no bootstrap, lambda_function.py or index.js at its top: name its handler with --handler, as on AWS Lambda", t.path)
+	return "", inputf("%s has no bootstrap, lambda_function.py or index.js at its root: set --handler, as on AWS Lambda", t.path)
 }
 
 // checkProgram wants a program where none is named. A named one may be the

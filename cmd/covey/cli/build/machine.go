@@ -26,7 +26,7 @@ func (t *target) machine() (os, arch string, err error) {
 		}
 		found, known := machine(m)
 		if !known {
-			return "", "", inputf("%s is built for %v, which no node runs on", path.Join(t.path, name), m)
+			return "", "", inputf("%s is built for %v, which Covey does not support", path.Join(t.path, name), m)
 		}
 		if arch != "" && arch != found {
 			return "", "", nil
@@ -91,14 +91,14 @@ func inspect(path string) (Artifact, error) {
 	defer f.Close() // read only: nothing can be lost
 	arch, ok := machine(f.Machine)
 	if !ok {
-		return Artifact{}, inputf("%s is built for %v, which no node runs on", path, f.Machine)
+		return Artifact{}, inputf("%s is built for %v, which Covey does not support", path, f.Machine)
 	}
 	if f.Type != elf.ET_EXEC && f.Type != elf.ET_DYN {
 		return Artifact{}, inputf("%s is not a program", path)
 	}
 	for _, p := range f.Progs {
 		if p.Type == elf.PT_INTERP {
-			return Artifact{}, inputf("%s needs a dynamic loader, which functions of the runtime go do not have: build it with CGO_ENABLED=0", path)
+			return Artifact{}, inputf("%s is dynamically linked, but the go runtime needs a static binary: build it with CGO_ENABLED=0", path)
 		}
 	}
 	return Artifact{Path: path, OS: "linux", Arch: arch}, nil

@@ -123,7 +123,7 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		return code, err
 	}
 	if len(opts.Platforms) > 0 {
-		return nil, inputf("--platform is for building Go; the runtime here is %s", code.Runtime)
+		return nil, inputf("--platform applies only to Go, but the runtime is %s", code.Runtime)
 	}
 	artifact, err := t.pack(filepath.Join(opts.Dir, "code.zip"))
 	if err != nil {

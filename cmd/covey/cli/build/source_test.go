@@ -92,14 +92,14 @@ func TestRuntimeHandlerAndMachineByTheFiles(t *testing.T) {
 		{name: "exec, two programs", files: map[string]string{"a*": "", "b*": ""}, err: "several executable files (a, b)"},
 		{name: "exec, two programs and a handler", files: map[string]string{"a*": "", "b*": ""}, opts: Options{Handler: "a -x"}, want: "exec a -x any"},
 		{name: "exec, nothing to run", files: map[string]string{"a": ""}, opts: Options{Runtime: "exec"}, err: "chmod +x"},
-		{name: "a machine that is none", files: map[string]string{"bootstrap*": native(elf.EM_SPARCV9)}, err: "EM_SPARCV9, which no node runs on"},
+		{name: "a machine that is none", files: map[string]string{"bootstrap*": native(elf.EM_SPARCV9)}, err: "EM_SPARCV9, which Covey does not support"},
 		{name: "several", files: map[string]string{"main.py": "", "index.js": "", "run*": ""}, err: "can be python (main.py) or nodejs (index.js): choose"},
-		{name: "nothing", files: map[string]string{"README": ""}, err: "no function that can be recognised: say"},
+		{name: "nothing", files: map[string]string{"README": ""}, err: "no recognizable function: set"},
 		{name: "a library", files: map[string]string{"lib.go": "package lib"}, err: "is it package main?"},
-		{name: "an empty folder", files: map[string]string{".coveyignore": ""}, opts: Options{Runtime: "exec", Handler: "/bin/cat"}, err: "there is nothing in it"},
-		{name: "a platform", files: map[string]string{"main.py": ""}, opts: Options{Platforms: []string{"linux/arm64"}}, err: "--platform is for building Go"},
+		{name: "an empty folder", files: map[string]string{".coveyignore": ""}, opts: Options{Runtime: "exec", Handler: "/bin/cat"}, err: "there are no files to deploy"},
+		{name: "a platform", files: map[string]string{"main.py": ""}, opts: Options{Platforms: []string{"linux/arm64"}}, err: "--platform applies only to Go"},
 		{name: "what is no file", files: map[string]string{}, file: "missing", err: "missing"},
-		{name: "a text", files: map[string]string{"notes": "x"}, file: "notes", err: "no function"},
+		{name: "a text", files: map[string]string{"notes": "x"}, file: "notes", err: "no recognizable function"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()

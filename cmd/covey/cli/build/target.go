@@ -59,7 +59,7 @@ func (s *Source) target() (*target, error) {
 		t.kind, t.files = single, os.DirFS(filepath.Dir(at))
 		t.names = []archive.File{{Name: filepath.Base(at), Exec: info.Mode()&0o111 != 0, Size: info.Size()}}
 		if info.Size() > archive.MaxBytes {
-			err = inputf("%s is larger than the %d MiB that a function may have", at, archive.MaxBytes>>20)
+			err = inputf("%s exceeds the size limit of %d MiB", at, archive.MaxBytes>>20)
 		}
 	}
 	if err != nil {
@@ -156,7 +156,7 @@ func (t *target) pack(out string) (Artifact, error) {
 		return a, err
 	}
 	if len(t.names) == 0 {
-		return a, inputf("%s: there is nothing in it", t.path)
+		return a, inputf("%s: there are no files to deploy", t.path)
 	}
 	if t.kind == zipped {
 		a.Path = t.path

@@ -73,7 +73,7 @@ type Runner struct {
 }
 
 // ErrNoRuntime says that this machine cannot host the function's runtime.
-var ErrNoRuntime = errors.New("this machine cannot host it")
+var ErrNoRuntime = errors.New("not available on this machine")
 
 // Start prepares a directory and starts an executor in it. The Runner must be
 // closed.
@@ -121,7 +121,7 @@ func (r *Runner) runtimes(ctx context.Context) ([]runtimes.Runtime, error) {
 		}
 	}
 	if len(detect.Sources) == 0 {
-		return nil, fmt.Errorf("runtime %s: %w: this release does not have it", r.cfg.Runtime, ErrNoRuntime)
+		return nil, fmt.Errorf("runtime %s: %w: this release does not include it", r.cfg.Runtime, ErrNoRuntime)
 	}
 	if r.cfg.Program != "" {
 		var err error
@@ -186,7 +186,7 @@ func (r *Runner) Use(ctx context.Context, code *build.Code, spec wire.FunctionSp
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if code.Runtime != r.cfg.Runtime {
-		return false, fmt.Errorf("the runtime is %s now and was %s: start anew", code.Runtime, r.cfg.Runtime)
+		return false, fmt.Errorf("the runtime changed to %s from %s; restart covey run", code.Runtime, r.cfg.Runtime)
 	}
 	artifact, err := fitting(code.Artifacts)
 	if err != nil {

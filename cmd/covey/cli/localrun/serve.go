@@ -78,7 +78,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	begin := time.Now()
 	if !ours(r) {
 		// A page in the developer's browser is not the developer.
-		s.fail(w, &call, problem(http.StatusForbidden, wire.CodeDenied, "this endpoint is for this machine alone", call.RequestID))
+		s.fail(w, &call, problem(http.StatusForbidden, wire.CodeDenied, "this endpoint accepts only local requests", call.RequestID))
 		return
 	}
 	call.Err = s.call(w, r, &call)

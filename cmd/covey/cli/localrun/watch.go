@@ -122,7 +122,7 @@ func (w *Watcher) watch(dir string) error {
 	if err := w.notify.Add(dir); err != nil {
 		hint := ""
 		if errors.Is(err, syscall.ENOSPC) {
-			hint = " (the kernel watches no more folders: raise fs.inotify.max_user_watches)"
+			hint = " (the inotify watch limit was reached: raise fs.inotify.max_user_watches)"
 		}
 		return fmt.Errorf("watch %s%s: %w", dir, hint, err)
 	}

@@ -43,8 +43,8 @@ func Templates() []Template {
 		{manifest.Go, "Go with Covey's SDK: JSON in and out, a typed error", []string{"go", "mod", "tidy"}, []string{"go", "test", "./..."}},
 		{manifest.Python, "a handler in Python: handler(event, context)", nil, []string{"python3", "-m", "unittest"}},
 		{manifest.NodeJS, "an async handler for Node.js: exports.handler", nil, []string{"node", "--test"}},
-		{manifest.Lambda, "a handler as AWS Lambda runs it, in Python", nil, []string{"python3", "-m", "unittest"}},
-		{manifest.Exec, "a shell script: the event in, the answer out", nil, []string{"sh", "test.sh"}},
+		{manifest.Lambda, "an AWS Lambda handler in Python", nil, []string{"python3", "-m", "unittest"}},
+		{manifest.Exec, "a shell script that reads stdin and writes stdout", nil, []string{"sh", "test.sh"}},
 		{manifest.Wasm, "a WebAssembly module (WASI), in Go", nil, []string{"go", "test", "./..."}},
 	}
 }
@@ -78,7 +78,7 @@ func (f Function) Ref() string {
 func (f Function) Package() string { return strings.ToLower(f.Name) }
 
 // ErrExists says that the folder is there already, and not empty.
-var ErrExists = errors.New("exists already and is not empty")
+var ErrExists = errors.New("already exists and is not empty")
 
 // Make writes the folder dir. It overwrites nothing, and what it has begun it
 // takes back when it fails.

@@ -29,7 +29,7 @@ type declaration struct {
 // change is one thing to put; nothing is done about what is the same already.
 type change struct {
 	name string // of a source, KIND/NAME
-	word string // "new", "changed" or "same"
+	word string // "new", "changed" or "unchanged"
 	text string // for people
 	// route is the trigger's, if it has one.
 	route string
@@ -40,9 +40,6 @@ type change struct {
 func declare(ctx context.Context, c *client.Client, m *manifest.Manifest, app, function string) (*declaration, error) {
 	d := &declaration{app: app, function: function}
 	existing, err := c.Triggers(ctx, app, "")
-	if errors.Is(err, client.ErrNotFound) && len(m.Triggers)+len(m.Sources) == 0 {
-		return d, nil // a node of an older release, which has no triggers
-	}
 	if err != nil {
 		return nil, fmt.Errorf("list triggers: %w", err)
 	}
@@ -51,7 +48,7 @@ func declare(ctx context.Context, c *client.Client, m *manifest.Manifest, app, f
 		_, declared := m.Triggers[t.Name]
 		switch {
 		case declared && runs != function:
-			return nil, usagef("the app %s has a trigger %s already, of the function %s: choose another name", app, t.Name, runs)
+			return nil, usagef("trigger %s/%s already belongs to function %s; choose another name", app, t.Name, runs)
 		case !declared && runs == function:
 			d.extra = append(d.extra, t.Name)
 		}
@@ -74,7 +71,7 @@ func (d *declaration) trigger(existing []wire.Trigger, name string, spec wire.Tr
 		if t.Name == name {
 			ch.word = "changed"
 			if reflect.DeepEqual(t.TriggerSpec, spec) {
-				ch.word = "same"
+				ch.word = "unchanged"
 			}
 		}
 	}
@@ -117,7 +114,7 @@ func (d *declaration) declareSources(ctx context.Context, c *client.Client, m *m
 			ch.word = "changed"
 			_, described := m.Sources[name]
 			if !described || reflect.DeepEqual(old, spec) {
-				ch.word = "same"
+				ch.word = "unchanged"
 			}
 		}
 		d.sources = append(d.sources, ch)
@@ -141,53 +138,53 @@ func sourcesOf(t *wire.TriggerSpec) []string {
 }
 
 // show tells what is going to happen.
-func (d *declaration) show(a *app, prune bool) {
+func (d *declaration) show(sess *session, prune bool) {
 	for _, s := range d.sources {
-		if s.word != "same" {
-			a.say("%s %s", s.word, s.name)
+		if s.word != "unchanged" {
+			sess.say("%s %s", s.word, s.name)
 		}
 	}
 	for _, t := range d.triggers {
-		a.say("%s trigger %s: %s", t.word, t.name, t.text)
+		sess.say("%s trigger %s: %s", t.word, t.name, t.text)
 	}
 	for _, name := range d.extra {
 		if prune {
-			a.say("trigger %s is not in %s: it is going to be deleted", name, manifest.FileName)
+			sess.say("trigger %s is not in %s and will be deleted", name, manifest.FileName)
 		} else {
-			a.say("trigger %s is not in %s: it stays; --prune deletes it", name, manifest.FileName)
+			sess.say("trigger %s is not in %s; use --prune to delete it", name, manifest.FileName)
 		}
 	}
 }
 
 // carryOut makes the changes, sources first.
-func (d *declaration) carryOut(ctx context.Context, a *app, c *client.Client, prune bool) error {
+func (d *declaration) carryOut(ctx context.Context, sess *session, c *client.Client, prune bool) error {
 	done := 0
 	for _, ch := range append(slices.Clone(d.sources), d.triggers...) {
-		if ch.word == "same" {
+		if ch.word == "unchanged" {
 			continue
 		}
 		warnings, err := ch.put(ctx, c)
 		if err != nil {
-			return fmt.Errorf("the function is deployed, but not its trigger or source %s: %w", ch.name, err)
+			return fmt.Errorf("the function was deployed, but saving %s failed: %w", ch.name, err)
 		}
 		for _, w := range warnings {
-			a.say("warning: trigger %s: %s", ch.name, w)
+			sess.say("warning: trigger %s: %s", ch.name, w)
 		}
 		if ch.route != "" {
-			a.say("%s answers at %s", ch.name, routeAddress(c, d.app, ch.route))
+			sess.say("route %s: serving %s", ch.name, routeAddress(c, d.app, ch.route))
 		}
 		done++
 	}
 	if prune {
 		for _, name := range d.extra {
 			if err := c.DeleteTrigger(ctx, d.app, name); err != nil && !errors.Is(err, client.ErrNotFound) {
-				return fmt.Errorf("the function is deployed, but the trigger %s is still there: %w", name, err)
+				return fmt.Errorf("the function was deployed, but deleting trigger %s failed: %w", name, err)
 			}
 			done++
 		}
 	}
 	if done > 0 {
-		a.say("%s/%s has the triggers of its %s", d.app, d.function, manifest.FileName)
+		sess.say("%s/%s: applied the triggers in %s", d.app, d.function, manifest.FileName)
 	}
 	return nil
 }

@@ -31,7 +31,7 @@ func variable(name string) string {
 
 // settle gives each setting that no flag was given for its value from the
 // environment or the file, and checks what all commands share.
-func (a *app) settle(cmd *cobra.Command) error {
+func (s *session) settle(cmd *cobra.Command) error {
 	settings := map[string]*pflag.Flag{}
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if _, ok := f.Annotations[settingMark]; ok {
@@ -40,20 +40,20 @@ func (a *app) settle(cmd *cobra.Command) error {
 	})
 	environment := map[string]any{}
 	for name := range settings {
-		if value, ok := a.env.LookupEnv(variable(name)); ok && value != "" {
+		if value, ok := s.env.LookupEnv(variable(name)); ok && value != "" {
 			environment[name] = value
 		}
 	}
 	// The file's own place cannot come from the file.
 	if f := settings["config"]; f != nil && !f.Changed && environment["config"] != nil {
-		a.config = fmt.Sprint(environment["config"])
+		s.config = fmt.Sprint(environment["config"])
 	}
 	k := koanf.New("\x00") // no nesting: a name is a name
-	if a.config != "" {
-		if err := k.Load(file.Provider(a.config), yaml.Parser()); err != nil {
-			return fmt.Errorf("read settings %s: %w", a.config, err)
+	if s.config != "" {
+		if err := k.Load(file.Provider(s.config), yaml.Parser()); err != nil {
+			return fmt.Errorf("read settings %s: %w", s.config, err)
 		}
-		if err := a.knownKeys(cmd, k); err != nil {
+		if err := s.knownKeys(cmd, k); err != nil {
 			return err
 		}
 	}
@@ -70,18 +70,18 @@ func (a *app) settle(cmd *cobra.Command) error {
 			errs = append(errs, fmt.Errorf("%s: %w", name, err))
 		}
 	}
-	if value, ok := a.env.LookupEnv("COVEY_TOKEN"); ok {
-		a.token = strings.TrimSpace(value)
+	if value, ok := s.env.LookupEnv("COVEY_TOKEN"); ok {
+		s.token = strings.TrimSpace(value)
 	}
-	if a.output != "table" && a.output != "json" {
-		errs = append(errs, fmt.Errorf("output: %q is neither table nor json", a.output))
+	if s.output != "table" && s.output != "json" {
+		errs = append(errs, fmt.Errorf("output: %q must be table or json", s.output))
 	}
 	return errors.Join(errs...)
 }
 
 // knownKeys refuses names in the file that are no setting of any command: a
 // typing mistake there would otherwise go unseen.
-func (a *app) knownKeys(cmd *cobra.Command, k *koanf.Koanf) error {
+func (s *session) knownKeys(cmd *cobra.Command, k *koanf.Koanf) error {
 	var known []string
 	note := func(f *pflag.Flag) {
 		if _, ok := f.Annotations[settingMark]; ok {
@@ -95,7 +95,7 @@ func (a *app) knownKeys(cmd *cobra.Command, k *koanf.Koanf) error {
 	var errs []error
 	for _, key := range k.Keys() {
 		if !slices.Contains(known, key) {
-			errs = append(errs, fmt.Errorf("read settings %s: %q is not a setting", a.config, key))
+			errs = append(errs, fmt.Errorf("read settings %s: %q is not a setting", s.config, key))
 		}
 	}
 	return errors.Join(errs...)

@@ -23,9 +23,12 @@ const (
 	grey   = "\x1b[90m"
 )
 
+// runPrinter shows the logs and calls of `covey run`.
+type runPrinter struct{ *printer }
+
 // colour wraps text, unless the terminal or the user does not want that.
-func (a *app) colour(code, text string) string {
-	if a.noColor() {
+func (out runPrinter) colour(code, text string) string {
+	if out.noColor() {
 		return text
 	}
 	return code + text + plain
@@ -33,9 +36,9 @@ func (a *app) colour(code, text string) string {
 
 // localLog shows the log of a function that runs here, to a person. With -o json
 // each line is an object.
-func (a *app) localLog() func(executor.LogLine) {
-	if a.json() {
-		e := json.NewEncoder(a.env.Stderr)
+func (out runPrinter) localLog() func(executor.LogLine) {
+	if out.json() {
+		e := json.NewEncoder(out.env.Stderr)
 		return func(line executor.LogLine) { _ = e.Encode(line) }
 	}
 	said := ""
@@ -48,22 +51,22 @@ func (a *app) localLog() func(executor.LogLine) {
 		}
 		level := strings.ToLower(line.Level)
 		shown := map[string]string{
-			"error": a.colour(red, "error"), "warn": a.colour(yellow, "warn "), "info": a.colour(blue, "info "), "debug": a.colour(grey, "debug"),
+			"error": out.colour(red, "error"), "warn": out.colour(yellow, "warn "), "info": out.colour(blue, "info "), "debug": out.colour(grey, "debug"),
 		}[level]
 		switch {
 		case line.Stream == executor.StreamPlatform:
-			shown = a.colour(yellow, "covey")
+			shown = out.colour(yellow, "covey")
 		case shown == "":
-			shown = a.colour(grey, fmt.Sprintf("%-5.5s", map[string]string{executor.StreamStdout: "out", executor.StreamStderr: "err"}[line.Stream]))
+			shown = out.colour(grey, fmt.Sprintf("%-5.5s", map[string]string{executor.StreamStdout: "out", executor.StreamStderr: "err"}[line.Stream]))
 		}
 		// Later lines of a message begin below its first.
 		text := strings.ReplaceAll(strings.TrimRight(line.Message, "\n"), "\n", "\n"+strings.Repeat(" ", 15))
-		a.say("%s %s %s%s", a.colour(grey, line.Time.Local().Format("15:04:05")), shown, text, a.fields(line.Fields))
+		out.say("%s %s %s%s", out.colour(grey, line.Time.Local().Format("15:04:05")), shown, text, out.fields(line.Fields))
 	}
 }
 
 // fields shows the further fields of a structured line.
-func (a *app) fields(raw json.RawMessage) string {
+func (out runPrinter) fields(raw json.RawMessage) string {
 	var fields map[string]any
 	if len(raw) == 0 || json.Unmarshal(raw, &fields) != nil {
 		return ""
@@ -75,14 +78,14 @@ func (a *app) fields(raw json.RawMessage) string {
 			encoded, _ := json.Marshal(fields[name]) // it was JSON a moment ago
 			value = string(encoded)
 		}
-		b.WriteString(" " + a.colour(grey, name+"=") + value)
+		b.WriteString(" " + out.colour(grey, name+"=") + value)
 	}
 	return b.String()
 }
 
 // localCall shows how a call went.
-func (a *app) localCall(c localrun.Call) {
-	if a.json() {
+func (out runPrinter) localCall(c localrun.Call) {
+	if out.json() {
 		answer := map[string]any{
 			"time": time.Now(), "request_id": c.RequestID, "method": c.Method, "path": c.Path,
 			"status": c.Status, "bytes": c.Bytes, "cold": c.Cold, "took_ns": c.Took,
@@ -90,30 +93,30 @@ func (a *app) localCall(c localrun.Call) {
 		if c.Err != nil {
 			answer["problem"] = localrun.Problem(c.Err, c.RequestID)
 		}
-		_ = json.NewEncoder(a.env.Stderr).Encode(answer) // there is nowhere else to say it
+		_ = json.NewEncoder(out.env.Stderr).Encode(answer) // there is nowhere else to say it
 		return
 	}
 	status := fmt.Sprint(c.Status)
 	if c.Status >= 400 {
-		status = a.colour(red, status)
+		status = out.colour(red, status)
 	}
 	start := "warm"
 	if c.Cold {
 		start = "cold: " + anatomy(c.Steps)
 	}
-	a.say("%s %s %s %s, %s, %s, %s", a.colour(grey, time.Now().Format("15:04:05")), a.colour(grey, "call "),
+	out.say("%s %s %s %s, %s, %s, %s", out.colour(grey, time.Now().Format("15:04:05")), out.colour(grey, "call "),
 		c.Method+" "+c.Path, status, size(c.Bytes), millis(c.Took), start)
 	if c.Err == nil {
 		return
 	}
 	p := localrun.Problem(c.Err, c.RequestID)
 	if p.Error == nil {
-		a.say("%15s%s", "", p.Detail)
+		out.say("%15s%s", "", p.Detail)
 		return
 	}
-	a.say("%15s%s: %s", "", p.Error.Type, p.Error.Message)
+	out.say("%15s%s: %s", "", p.Error.Type, p.Error.Message)
 	for _, line := range p.Error.Stack {
-		a.say("%17s%s", "", line)
+		out.say("%17s%s", "", line)
 	}
 }
 
@@ -129,11 +132,11 @@ func anatomy(steps []plugins.Step) string {
 }
 
 // copyAnswer writes an answer, as it comes when it is a stream.
-func (a *app) copyAnswer(resp *plugins.Result) error {
+func (out runPrinter) copyAnswer(resp *plugins.Result) error {
 	if resp.Stream == nil {
-		_, err := a.env.Stdout.Write(resp.Body)
+		_, err := out.env.Stdout.Write(resp.Body)
 		return err
 	}
-	_, err := io.Copy(a.env.Stdout, resp.Stream)
+	_, err := io.Copy(out.env.Stdout, resp.Stream)
 	return err
 }

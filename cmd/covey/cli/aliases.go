@@ -1,0 +1,141 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// aliasCommands manage the aliases of a function.
+type aliasCommands struct{ *session }
+
+func (g aliasCommands) command() *cobra.Command {
+	return group("alias", "Manage aliases: names that point to versions", g.createCommand(), &cobra.Command{
+		Use: "list [APP/]FUNCTION", Short: "List the aliases of a function",
+		Example: "  covey alias list hello",
+		Args:    exactly(1, "FUNCTION"), RunE: g.withName(g.listAliases),
+	}, &cobra.Command{
+		Use: "delete [APP/]FUNCTION ALIAS", Short: "Delete an alias",
+		Example: "  covey alias delete hello canary",
+		Args:    exactly(2, "FUNCTION and ALIAS"), RunE: g.withName(g.deleteAlias),
+	})
+}
+
+func (g aliasCommands) createCommand() *cobra.Command {
+	var split string
+	var warm warmUp
+	cmd := &cobra.Command{
+		Use: "create [APP/]FUNCTION ALIAS VERSION", Short: "Create an alias, or point it to another version",
+		Example: `  covey alias create hello canary 4
+  covey alias create hello live 3 --split 4=0.1  # send 10% of calls to version 4
+  covey alias create hello live 4 --warm auto    # switch once version 4 is warm`,
+		Args: exactly(3, "FUNCTION, ALIAS and VERSION"),
+		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
+			change, err := aliasChange(args[2], split)
+			if err := cmp.Or(err, warm.check()); err != nil {
+				return err
+			}
+			if warm.wanted() {
+				if err := warm.alias(cmd.Context(), c, app, name, args[1], &change); err != nil {
+					return fmt.Errorf("move alias %s: %w", args[1], err)
+				}
+			}
+			alias, err := c.PutAlias(cmd.Context(), app, name, args[1], change, 0)
+			if err != nil {
+				return fmt.Errorf("move alias %s: %w", args[1], err)
+			}
+			return g.showAlias(app, name, alias)
+		}),
+	}
+	cmd.Flags().StringVar(&split, "split", "", "send a fraction of the calls to a second version (`VERSION=WEIGHT`, between 0 and 1)")
+	warm.register(cmd, &g.printer)
+	return cmd
+}
+
+func (g aliasCommands) deleteAlias(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
+	if err := c.DeleteAlias(cmd.Context(), app, name, args[1]); err != nil {
+		return fmt.Errorf("delete alias %s: %w", args[1], err)
+	}
+	g.say("deleted alias %s of %s/%s", args[1], app, name)
+	return nil
+}
+
+// aliasChange reads VERSION and the --split flag.
+func aliasChange(version, split string) (wire.AliasChange, error) {
+	var change wire.AliasChange
+	var err error
+	if version != "$LATEST" {
+		if change.Version, err = strconv.ParseUint(version, 10, 64); err != nil || change.Version == 0 {
+			return change, usagef("%q must be a version number or $LATEST", version)
+		}
+	}
+	if split == "" {
+		return change, nil
+	}
+	other, weight, _ := strings.Cut(split, "=")
+	var bad error
+	change.Other, err = strconv.ParseUint(other, 10, 64)
+	change.OtherWeight, bad = strconv.ParseFloat(weight, 64)
+	if errors.Join(err, bad) != nil || change.OtherWeight <= 0 || change.OtherWeight >= 1 {
+		return change, usagef("--split %q must be VERSION=WEIGHT, with a weight between 0 and 1", split)
+	}
+	return change, nil
+}
+
+// listAliases prints the aliases of a function.
+func (g aliasCommands) listAliases(cmd *cobra.Command, c *client.Client, app, name string, _ []string) error {
+	aliases, err := c.Aliases(cmd.Context(), app, name)
+	if err != nil {
+		return fmt.Errorf("list aliases of %s/%s: %w", app, name, err)
+	}
+	t := newTable("ALIAS", "VERSION", "REVISION", "UPDATED")
+	for _, alias := range aliases {
+		t.row(alias.Name, aliasTarget(alias), alias.Revision, alias.Updated)
+	}
+	return g.printTable(t, aliases)
+}
+
+// showAlias prints where an alias leads now.
+func (g aliasCommands) showAlias(app, name string, alias *wire.Alias) error {
+	if g.json() {
+		return g.printJSON(alias)
+	}
+	_, err := fmt.Fprintf(g.env.Stdout, "%s/%s:%s -> %s\n", app, name, alias.Name, aliasTarget(*alias))
+	return err
+}
+
+// aliasTarget says what an alias leads to, in words.
+func aliasTarget(al wire.Alias) string {
+	if al.Other == 0 {
+		return strconv.FormatUint(al.Version, 10)
+	}
+	return fmt.Sprintf("%d, %d with weight %g", al.Version, al.Other, al.OtherWeight)
+}
+
+// rollbackCommand is `covey rollback`. Which version is "the one before" is decided
+// by the node, under the revision that it saw.
+func (g aliasCommands) rollbackCommand() *cobra.Command {
+	var request wire.RollbackRequest
+	cmd := &cobra.Command{
+		Use: "rollback [APP/]NAME", Short: "Move an alias back to an older version",
+		Example: "  covey rollback hello\n  covey rollback hello --to 2",
+		Args:    exactly(1, "NAME"),
+		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {
+			alias, err := c.Rollback(cmd.Context(), app, name, request)
+			if err != nil {
+				return fmt.Errorf("roll back %s: %w", args[0], err)
+			}
+			return g.showAlias(app, name, alias)
+		}),
+	}
+	cmd.Flags().StringVar(&request.Alias, "alias", "live", "alias to move")
+	cmd.Flags().Uint64Var(&request.Version, "to", 0, "version to roll back to (default the previous one)")
+	return cmd
+}

@@ -1,0 +1,117 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// appCommands inspect apps and set their limits.
+type appCommands struct{ *session }
+
+func (g appCommands) command() *cobra.Command {
+	return group("app", "Manage apps: groups of functions with shared limits", g.limitsCommand(), &cobra.Command{
+		Use: "list", Short: "List apps", Example: "  covey app list",
+		Args: none, RunE: g.with(g.list),
+	}, &cobra.Command{
+		Use: "show APP", Short: "Show an app and its limits", Example: "  covey app show shop",
+		Args: exactly(1, "APP"), RunE: g.with(g.show),
+	})
+}
+
+func (g appCommands) list(cmd *cobra.Command, c *client.Client, _ []string) error {
+	apps, err := c.Apps(cmd.Context())
+	if err != nil {
+		return fmt.Errorf("list apps: %w", err)
+	}
+	t := newTable("APP", "FUNCTIONS", "CREATED")
+	for _, app := range apps {
+		t.row(app.Name, app.Functions, app.Created)
+	}
+	return g.printTable(t, apps)
+}
+
+func (g appCommands) show(cmd *cobra.Command, c *client.Client, args []string) error {
+	app, err := findApp(cmd.Context(), c, args[0])
+	if err != nil {
+		return err
+	}
+	t := newTable("app", app.Name)
+	t.row("functions", app.Functions)
+	t.row("created", app.Created)
+	limitRows(t, &app.Limits)
+	return g.printTable(t, app)
+}
+
+func findApp(ctx context.Context, c *client.Client, name string) (wire.App, error) {
+	apps, err := c.Apps(ctx)
+	if err != nil {
+		return wire.App{}, fmt.Errorf("list apps: %w", err)
+	}
+	for _, app := range apps {
+		if app.Name == name {
+			return app, nil
+		}
+	}
+	return wire.App{}, fmt.Errorf("app %s: %w", name, client.ErrNotFound)
+}
+
+func limitSettings(l *wire.Limits) setting.List {
+	return setting.List{
+		{Name: "maxFunctions", Value: &l.Functions, Help: "maximum number of functions"},
+		{Name: "maxMemory", Value: (*setting.Bytes)(&l.MemoryBytes), Help: "largest memory limit that a function may request"},
+		{Name: "maxTimeout", Value: (*setting.Millis)(&l.TimeoutMS), Help: "longest timeout that a function may request"},
+		{Name: "maxCalls", Value: &l.Concurrency, Help: "maximum number of concurrent calls that each node accepts"},
+		{Name: "rate", Value: &l.InvocationsPerSecond, Help: "maximum calls per second that each node accepts"},
+		{Name: "burst", Value: &l.Burst, Help: "number of calls that the rate limit admits at once"},
+	}
+}
+
+func limitRows(t *table, l *wire.Limits) {
+	for _, s := range limitSettings(l) {
+		value := s.Get()
+		if !s.IsSet() {
+			value = ""
+		}
+		t.row(strings.ReplaceAll(s.Flag(), "-", " "), value)
+	}
+}
+
+func (g appCommands) limitsCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "limits APP", Short: "Change the limits of an app",
+		Long: `Change the limits of an app and print them. Limits that you leave out stay unchanged,
+and 0 removes a limit. You can set limits before the app's first deployment.`,
+		Example: "  covey app limits shop --max-functions 20 --max-memory 1GiB\n  covey app limits shop --rate 0",
+		Args:    exactly(1, "APP"),
+	}
+	flags := addSettings(cmd, limitSettings(new(wire.Limits)))
+	cmd.RunE = g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+		app, err := findApp(cmd.Context(), c, args[0])
+		settings := limitSettings(&app.Limits)
+		changed := slices.ContainsFunc(settings, flags.Has)
+		if err != nil && (!changed || !errors.Is(err, client.ErrNotFound)) {
+			return err
+		}
+		if err := settings.Read(flags); err != nil {
+			return &usageError{err}
+		}
+		if changed {
+			if err := c.PutLimits(cmd.Context(), args[0], app.Limits); err != nil {
+				return fmt.Errorf("set the limits of %s: %w", args[0], err)
+			}
+		}
+		t := newTable("app", args[0])
+		limitRows(t, &app.Limits)
+		return g.printTable(t, app.Limits)
+	})
+	return cmd
+}

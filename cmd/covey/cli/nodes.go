@@ -1,0 +1,194 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// nodeCommands inspect the cluster and manage its nodes.
+type nodeCommands struct{ *session }
+
+func (g nodeCommands) commands() []*cobra.Command {
+	nodes := g.listCommand()
+	nodes.Use, nodes.Short, nodes.Example = "nodes", `List nodes (short for "node list")`, "  covey nodes"
+	return []*cobra.Command{g.statusCommand(), nodes, group("node", "Manage nodes", g.listCommand(), g.showCommand(),
+		g.drainCommand(true), g.drainCommand(false), g.deleteCommand())}
+}
+
+// statusCommand is `covey status`. A missing quorum is an exit code as well as a
+// line, so that a script can wait for one.
+func (g nodeCommands) statusCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "status", Short: "Show the cluster's status",
+		Long:    `Show the cluster's status as one node sees it. Without a quorum, the exit code is 6.`,
+		Example: "  covey status\n  covey status -o json",
+		Args:    none,
+		RunE: g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			s, err := c.Status(cmd.Context())
+			if err != nil {
+				return fmt.Errorf("read status: %w", err)
+			}
+			if g.json() {
+				err = g.printJSON(s)
+			} else {
+				err = g.showStatus(s)
+			}
+			if err == nil && !s.Quorum {
+				return fmt.Errorf("the cluster has no quorum; deployed functions keep running, but changes fail: %w", client.ErrUnavailable)
+			}
+			return err
+		}),
+	}
+}
+
+// showStatus prints a status for people.
+func (g nodeCommands) showStatus(s *wire.Status) error {
+	leader := s.Leader
+	if leader == "" {
+		leader = "none"
+	}
+	t := newTable("cluster", s.ClusterID)
+	t.row("reported by", fmt.Sprintf("%s (%s), %s, up since %s", s.Name, s.Node, s.Role, cell(s.Started)))
+	t.row("leader", leader)
+	t.row("quorum", s.Quorum)
+	t.row("nodes", fmt.Sprintf("%d alive: %d voters, %d standbys, %d observers", s.Alive, s.Voters, s.Standbys, s.Observers))
+	t.row("functions", fmt.Sprintf("%d in %d apps", s.Functions, s.Apps))
+	t.row("state", fmt.Sprintf("index %d, feature level %d", s.Index, s.FeatureLevel))
+	t.row("build", s.Build)
+	for _, w := range s.Warnings {
+		t.row("warning", w)
+	}
+	return t.write(g.env.Stdout)
+}
+
+// listCommand is `covey node list`. Warnings go to standard error, where they do not
+// disturb a script that cuts columns.
+func (g nodeCommands) listCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List nodes",
+		Example: "  covey node list\n  covey node list -o json",
+		Args:    none,
+		RunE: g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			nodes, err := c.Nodes(cmd.Context())
+			if err != nil {
+				return fmt.Errorf("list nodes: %w", err)
+			}
+			if g.json() {
+				return g.printJSON(nodes)
+			}
+			if err := nodeTable(nodes...).write(g.env.Stdout); err != nil {
+				return err
+			}
+			for _, n := range nodes {
+				for _, w := range n.Warnings {
+					g.say("node %s: %s", n.Name, w)
+				}
+			}
+			return nil
+		}),
+	}
+}
+
+// nodeState is one word for what gossip and the operator say of a node.
+func nodeState(n *wire.NodeStatus) string {
+	switch {
+	case !n.Alive:
+		return "unreachable"
+	case n.Draining:
+		return "draining"
+	default:
+		return "alive"
+	}
+}
+
+func nodeRole(n *wire.NodeStatus) string {
+	if n.Leader {
+		return n.Role + " (leader)"
+	}
+	return n.Role
+}
+
+func nodeTable(nodes ...wire.NodeStatus) *table {
+	t := newTable("NAME", "ID", "STATE", "ROLE", "API", "SANDBOX", "INSTANCES", "IN FLIGHT", "QUEUED", "MEMORY", "RUNTIMES", "LABELS")
+	for _, n := range nodes {
+		memory := "-"
+		if n.MemoryBudgetBytes > 0 {
+			memory = size(n.MemoryUsedBytes) + " of " + size(n.MemoryBudgetBytes)
+		}
+		t.row(n.Name, n.ID, nodeState(&n), nodeRole(&n), n.API, n.Sandbox, n.Instances, n.InFlight, n.Queued, memory,
+			strings.Join(n.Runtimes, ","), labelText(n.Labels))
+	}
+	return t
+}
+
+func (g nodeCommands) showCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "show NODE", Short: "Show a node and its warnings",
+		Example: "  covey node show rack-2",
+		Args:    exactly(1, "a node's name or ID"),
+		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			nodes, err := c.Nodes(cmd.Context())
+			if err != nil {
+				return fmt.Errorf("list nodes: %w", err)
+			}
+			nodes = slices.DeleteFunc(nodes, func(n wire.NodeStatus) bool { return n.ID != args[0] && n.Name != args[0] })
+			switch {
+			case len(nodes) == 0:
+				return fmt.Errorf("node %s: %w", args[0], client.ErrNotFound)
+			case len(nodes) > 1:
+				return usagef("several nodes are named %s; use an ID", args[0])
+			}
+			t, list := new(table), nodeTable(nodes...).rows
+			for i, column := range list[0] {
+				t.row(strings.ToLower(column), list[1][i])
+			}
+			for _, w := range nodes[0].Warnings {
+				t.row("warning", w)
+			}
+			return g.printTable(t, nodes[0])
+		}),
+	}
+}
+
+// drainCommand is `covey node drain` or `covey node resume`.
+func (g nodeCommands) drainCommand(drain bool) *cobra.Command {
+	verb, short, result := "resume", "Put a drained node back into service", "back in service"
+	if drain {
+		verb, short, result = "drain", "Move work off a node", "draining"
+	}
+	return &cobra.Command{
+		Use: verb + " NODE", Short: short,
+		Example: "  covey node " + verb + " rack-2",
+		Args:    exactly(1, "a node's name or ID"),
+		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			if err := c.Drain(cmd.Context(), args[0], drain); err != nil {
+				return fmt.Errorf("%s node %s: %w", verb, args[0], err)
+			}
+			g.say("node %s is %s", args[0], result)
+			return nil
+		}),
+	}
+}
+
+func (g nodeCommands) deleteCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "delete NODE", Short: "Delete a node from the cluster permanently",
+		Long: `Delete a node from the cluster. Its ID can never rejoin. The machine can join again as
+a new node, with an empty data directory.`,
+		Example: "  covey node delete rack-2",
+		Args:    exactly(1, "a node's name or ID"),
+		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			if err := c.RemoveNode(cmd.Context(), args[0]); err != nil {
+				return fmt.Errorf("delete node %s: %w", args[0], err)
+			}
+			g.say("deleted node %s", args[0])
+			return nil
+		}),
+	}
+}

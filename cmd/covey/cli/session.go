@@ -1,0 +1,211 @@
+package cli
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/covey-dev/covey/node"
+	"github.com/covey-dev/covey/node/client"
+)
+
+// session holds the global settings of one run and connects commands to the cluster.
+type session struct {
+	printer
+	// ran is set once the command line is parsed. Earlier errors are usage errors.
+	ran bool
+
+	addr      []string
+	token     string
+	tokenFile string
+	ca        string
+	dataDir   string
+	appName   string
+	config    string
+}
+
+// registerFlags registers the global flags.
+func (s *session) registerFlags(root *cobra.Command) {
+	f := root.PersistentFlags()
+	f.StringSliceVar(&s.addr, "addr", nil, "API addresses of one or more nodes, as HOST:PORT or URLs, separated by commas")
+	f.StringVar(&s.tokenFile, "token-file", "", "file that contains the API token (or set COVEY_TOKEN)")
+	f.StringVar(&s.ca, "ca", "", "PEM file of the certificate authority to trust for HTTPS")
+	f.StringVar(&s.dataDir, "data-dir", node.DefaultConfig().DataDir, "the node's data directory")
+	f.StringVarP(&s.appName, "app", "a", "default", "app to use for names without an APP/ prefix")
+	f.StringVarP(&s.output, "output", "o", "table", "output format: table or json")
+	f.StringVar(&s.config, "config", "", "YAML file of settings, named after their flags")
+	for _, name := range []string{"addr", "token-file", "ca", "data-dir", "app", "output", "config"} {
+		configurable(root.PersistentFlags(), name)
+	}
+	completeFlag(root, "output", "table", "json")
+}
+
+// target reads "[APP/]NAME[:QUALIFIER]".
+func (s *session) target(arg string) (app, name, qualifier string, err error) {
+	app, name = s.appName, arg
+	if before, after, ok := strings.Cut(arg, "/"); ok {
+		app, name = before, after
+	}
+	name, qualifier, _ = strings.Cut(name, ":")
+	if app == "" || name == "" || strings.Contains(name, "/") {
+		return "", "", "", usagef("invalid name %q: want [APP/]NAME[:QUALIFIER]", arg)
+	}
+	return app, name, qualifier, nil
+}
+
+// parseName reads "[APP/]NAME" for commands that take no qualifier.
+func (s *session) parseName(arg string) (app, name string, err error) {
+	app, name, qualifier, err := s.target(arg)
+	if err == nil && qualifier != "" {
+		err = usagef("%q: this command does not accept a version or alias", arg)
+	}
+	return app, name, err
+}
+
+type runFunc = func(*cobra.Command, []string) error
+
+// with runs a command's work with a client, and ends the client.
+func (s *session) with(work func(cmd *cobra.Command, c *client.Client, args []string) error) runFunc {
+	return func(cmd *cobra.Command, args []string) error {
+		c, err := s.connect(cmd)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		return work(cmd, c, args)
+	}
+}
+
+// withName is like with, for commands whose first argument is [APP/]NAME.
+func (s *session) withName(work func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error) runFunc {
+	return func(cmd *cobra.Command, args []string) error {
+		app, name, err := s.parseName(args[0])
+		if err != nil {
+			return err
+		}
+		return s.with(func(cmd *cobra.Command, c *client.Client, args []string) error { return work(cmd, c, app, name, args) })(cmd, args)
+	}
+}
+
+// addressFile is where a running node leaves the address of its API, so that
+// commands on the same machine find it.
+const addressFile = "api.addr"
+
+// connect makes a client of the selected cluster.
+func (s *session) connect(cmd *cobra.Command) (*client.Client, error) {
+	cfg := client.DefaultConfig()
+	cfg.Addresses = s.addr
+	local := len(s.addr) == 0
+	if local {
+		cfg.Addresses = []string{s.localAddress()}
+	}
+	token, err := s.secret(local || flagGiven(cmd, "data-dir"))
+	if err != nil {
+		return nil, err
+	}
+	cfg.Token = token
+	if s.ca != "" {
+		if cfg.TLS, err = trust(s.ca); err != nil {
+			return nil, err
+		}
+	}
+	c, err := client.New(cfg)
+	if err != nil {
+		return nil, &usageError{err}
+	}
+	return c, nil
+}
+
+// flagGiven reports whether a setting was chosen, in whichever way.
+func flagGiven(cmd *cobra.Command, name string) bool {
+	f := cmd.Flags().Lookup(name)
+	return f != nil && (f.Changed || f.Value.String() != f.DefValue)
+}
+
+// localAddress is the API of the node on this machine: where it says that it
+// listens, else the usual port.
+func (s *session) localAddress() string {
+	raw, err := os.ReadFile(filepath.Join(s.dataDir, addressFile))
+	if text := strings.TrimSpace(string(raw)); err == nil && text != "" {
+		return text
+	}
+	return fmt.Sprintf("127.0.0.1:%d", node.DefaultAPIPort)
+}
+
+// secret finds the token. The admin token of the data directory is used only for
+// the node that it belongs to: it must not be sent to any address that somebody
+// happened to set.
+func (s *session) secret(ownNode bool) (string, error) {
+	if s.tokenFile != "" {
+		raw, err := os.ReadFile(s.tokenFile)
+		if err != nil {
+			return "", fmt.Errorf("read token: %w", err)
+		}
+		return strings.TrimSpace(string(raw)), nil
+	}
+	if s.token != "" || !ownNode {
+		return s.token, nil
+	}
+	token, err := node.ReadAdminToken(s.dataDir)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
+		return "", nil // the cluster will say that one is needed
+	}
+	return token, err
+}
+
+// trust makes a TLS configuration that trusts one authority.
+func trust(path string) (*tls.Config, error) {
+	pem, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("read CA file: %w", err)
+	}
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(pem) {
+		return nil, fmt.Errorf("read CA file: %s contains no certificate", path)
+	}
+	return &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}, nil
+}
+
+// completionTime bounds how long a shell waits for names.
+const completionTime = 2 * time.Second
+
+// completed offers names from the cluster to the shell. Without a cluster there are none.
+func (s *session) completed(names func(ctx context.Context, c *client.Client) ([]string, error)) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+		if len(args) > 0 || s.settle(cmd) != nil {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		c, err := s.connect(cmd)
+		if err != nil {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		defer c.Close()
+		ctx, cancel := context.WithTimeout(cmd.Context(), completionTime)
+		defer cancel()
+		found, err := names(ctx, c)
+		if err != nil {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		return found, cobra.ShellCompDirectiveNoFileComp
+	}
+}
+
+func (s *session) sourceNames(kind string) cobra.CompletionFunc {
+	return s.completed(func(ctx context.Context, c *client.Client) ([]string, error) {
+		sources, err := c.Sources(ctx, s.appName, kind)
+		names := make([]string, len(sources))
+		for i, source := range sources {
+			names[i] = source.Name
+		}
+		return names, err
+	})
+}

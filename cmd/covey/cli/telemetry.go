@@ -1,0 +1,163 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// logsCommand is `covey logs`.
+func logsCommand(sess *session) *cobra.Command {
+	var query wire.LogQuery
+	cmd := &cobra.Command{
+		Use:   "logs [[APP/]NAME]",
+		Short: "Show function logs",
+		Long: `Show the logs of one function, or of all functions in the app, oldest first. Logs remain
+available after an instance stops. With -o json, each line is a JSON object.`,
+		Example: `  covey logs hello
+  covey logs hello --follow
+  covey logs --request-id 01JD3Y3K9V6T5R0ZC8M2B1X4QF
+  covey logs hello --since 10m --tail 100`,
+		Args: between(0, 1, "NAME"),
+		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			query.App = sess.appName
+			if len(args) == 1 {
+				var err error
+				if query.App, query.Function, err = sess.parseName(args[0]); err != nil {
+					return err
+				}
+			}
+			for line, err := range c.Logs(cmd.Context(), query) {
+				if err != nil {
+					return fmt.Errorf("read logs: %w", err)
+				}
+				if err := showLine(sess, line); err != nil {
+					return err
+				}
+			}
+			return cmd.Context().Err()
+		}),
+	}
+	f := cmd.Flags()
+	followFlag(cmd, &query.Follow)
+	f.StringVar(&query.RequestID, "request-id", "", "request ID of the call (shows only its lines)")
+	f.IntVar(&query.Tail, "tail", 0, "show only this many of the latest lines (default all)")
+	sinceFlag(cmd, &query.Since)
+	return cmd
+}
+
+// showLine prints one log line; what varies in length comes last.
+func showLine(sess *session, line wire.LogLine) error {
+	if sess.json() {
+		return json.NewEncoder(sess.env.Stdout).Encode(line)
+	}
+	level := line.Level
+	if level == "" {
+		level = line.Stream
+	}
+	id := line.RequestID
+	if id == "" {
+		id = "-"
+	}
+	text := strings.ReplaceAll(line.Text, "\n", "\n  ") // a traceback, say
+	_, err := fmt.Fprintf(sess.env.Stdout, "%s %s/%s:%d %s %s %s\n", line.Time.Local().Format("2006-01-02T15:04:05.000"),
+		line.App, line.Function, line.Version, id, level, text)
+	return err
+}
+
+// usageCommand is `covey usage`.
+func usageCommand(sess *session) *cobra.Command {
+	var query wire.UsageQuery
+	var all, hourly bool
+	var perGBSecond, perMillion float64
+	cmd := &cobra.Command{
+		Use:   "usage",
+		Short: "Show resource usage and estimated cost",
+		Long: `Show the resources that each function has used, including the current hour. If you
+supply prices, Covey also estimates the cost. It warns about nodes that do not respond.`,
+		Example: `  covey usage --since 24h
+  covey usage --all -o json
+  covey usage --price-gb-second 0.0000166667 --price-million 0.20`,
+		Args: none,
+		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			query.App = sess.appName
+			if all {
+				query.App = ""
+			}
+			report, err := c.Usage(cmd.Context(), query)
+			if err != nil {
+				return fmt.Errorf("read usage: %w", err)
+			}
+			if sess.json() {
+				return sess.printJSON(report)
+			}
+			for _, node := range report.Missing {
+				sess.say("node %s did not respond, so its latest usage is missing", node)
+			}
+			return showUsage(sess, report.Rows, hourly, perGBSecond, perMillion)
+		}),
+	}
+	f := cmd.Flags()
+	f.StringVar(&query.Function, "function", "", "include only this function")
+	sinceFlag(cmd, &query.Since)
+	f.Var((*timeValue)(&query.Until), "until", "end time, in RFC 3339 or as a duration before now")
+	allAppsFlag(cmd, &all)
+	f.BoolVar(&hourly, "hourly", false, "show one row per hour")
+	f.Float64Var(&perGBSecond, "price-gb-second", 0, "price per GiB-second of memory")
+	f.Float64Var(&perMillion, "price-million", 0, "price per million calls")
+	return cmd
+}
+
+// showUsage prints rows, added up by function unless hourly is set.
+func showUsage(sess *session, rows []wire.UsageRow, hourly bool, perGBSecond, perMillion float64) error {
+	if !hourly {
+		rows = addUp(rows)
+	}
+	t := newTable("FUNCTION", "HOUR", "CALLS", "ERRORS", "COLD", "BILLED", "CPU", "GB-SECONDS", "IN", "OUT", "COST")
+	for _, r := range rows {
+		hour := "all"
+		if hourly {
+			hour = cell(r.Hour)
+		}
+		gbSeconds := float64(r.MemoryMiBMS) / 1024 / 1000
+		cost := "-"
+		if perGBSecond > 0 || perMillion > 0 {
+			cost = fmt.Sprintf("%.6f", gbSeconds*perGBSecond+float64(r.Invocations)*perMillion/1e6)
+		}
+		t.row(r.App+"/"+r.Function, hour, r.Invocations, r.Errors, r.ColdStarts, time.Duration(r.BilledMS)*time.Millisecond,
+			time.Duration(r.CPUMS)*time.Millisecond, fmt.Sprintf("%.3f", gbSeconds), size(r.BytesIn), size(r.BytesOut), cost)
+	}
+	return t.write(sess.env.Stdout)
+}
+
+// addUp merges the hours of each function, in the order of first appearance.
+func addUp(rows []wire.UsageRow) []wire.UsageRow {
+	var sums []wire.UsageRow
+	at := map[[2]string]int{}
+	for _, r := range rows {
+		key := [2]string{r.App, r.Function}
+		i, ok := at[key]
+		if !ok {
+			at[key] = len(sums)
+			sums = append(sums, r)
+			continue
+		}
+		s := &sums[i]
+		s.Invocations += r.Invocations
+		s.Errors += r.Errors
+		s.ColdStarts += r.ColdStarts
+		s.BilledMS += r.BilledMS
+		s.InitMS += r.InitMS
+		s.CPUMS += r.CPUMS
+		s.MemoryMiBMS += r.MemoryMiBMS
+		s.BytesIn += r.BytesIn
+		s.BytesOut += r.BytesOut
+	}
+	return sums
+}

@@ -1,0 +1,145 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// tokenCommands manage API tokens, join tokens and access keys.
+type tokenCommands struct{ *session }
+
+func (g tokenCommands) command() *cobra.Command {
+	cmd := &cobra.Command{Use: "token", Short: "Manage tokens and access keys"}
+	cmd.AddCommand(g.createCommand(), &cobra.Command{
+		Use: "list", Short: "List tokens, without their secrets",
+		Example: "  covey token list",
+		Args:    none,
+		RunE: g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			tokens, err := c.Tokens(cmd.Context())
+			if err != nil {
+				return fmt.Errorf("list tokens: %w", err)
+			}
+			t := newTable("ID", "KIND", "SCOPES", "APP", "EXPIRES", "DESCRIPTION")
+			for _, k := range tokens {
+				t.row(k.ID, k.Kind, strings.Join(k.Scopes, ","), k.App, k.Expires, k.Description)
+			}
+			return g.printTable(t, tokens)
+		}),
+	}, &cobra.Command{
+		Use: "delete ID", Short: "Delete a token, revoking its access immediately",
+		Example: "  covey token delete 01JD3Y3K9V6T5R0ZC8M2B1X4QF",
+		Args:    exactly(1, "the ID of a token"),
+		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			if err := c.RevokeToken(cmd.Context(), args[0]); err != nil {
+				return fmt.Errorf("delete token %s: %w", args[0], err)
+			}
+			g.say("deleted token %s", args[0])
+			return nil
+		}),
+	})
+	return cmd
+}
+
+// tokenRequest is what the flags of `covey token create` say.
+type tokenRequest struct {
+	kind        string
+	scopes      []string
+	app         string
+	ttl         time.Duration
+	forever     bool
+	uses        int
+	description string
+}
+
+// createCommand is `covey token create`. The app that a token is confined to
+// has a flag of its own: the setting "app" in a file must not confine tokens
+// that were meant for the cluster.
+func (g tokenCommands) createCommand() *cobra.Command {
+	in := &tokenRequest{}
+	cmd := &cobra.Command{
+		Use:   "create",
+		Short: "Create a token or an access key",
+		Long: `Create a token and print it to standard output. Covey cannot show it again.
+
+An API token (--kind api) grants access to the HTTP API within its scopes:
+
+    read    view functions, logs and usage
+    invoke  call functions
+    deploy  view, call and change functions
+    admin   do anything
+
+A join token (--kind join) lets machines join the cluster. An access key (--kind aws-key)
+signs requests from AWS clients. It is printed as shell exports, and its default scope
+is invoke.`,
+		Example: `  covey token create --kind join
+  covey token create --scope invoke --only-app shop --ttl 720h
+  eval "$(covey token create --kind aws-key)"`,
+		Args: none,
+		RunE: g.with(func(cmd *cobra.Command, c *client.Client, _ []string) error { return g.createToken(cmd, c, in) }),
+	}
+	f := cmd.Flags()
+	f.StringVar(&in.kind, "kind", wire.KindAPI, "kind of token: api, join or aws-key")
+	f.StringSliceVar(&in.scopes, "scope", nil, "scopes of an API token or access key: read, invoke, deploy, admin")
+	f.StringVar(&in.app, "only-app", "", "restrict the API token or access key to this app")
+	f.DurationVar(&in.ttl, "ttl", 0, "time until it expires (default 90 days, or 1 hour for a join token)")
+	f.BoolVar(&in.forever, "forever", false, "create an API token or access key that never expires")
+	f.IntVar(&in.uses, "uses", 0, "number of nodes that can use the join token (default unlimited)")
+	f.StringVar(&in.description, "description", "", "free-form description")
+	completeFlag(cmd, "kind", wire.KindAPI, wire.KindJoin, wire.KindAWSKey)
+	completeFlag(cmd, "scope", "read", "invoke", "deploy", "admin")
+	return cmd
+}
+
+// createToken makes a token of any kind and prints it alone.
+func (g tokenCommands) createToken(cmd *cobra.Command, c *client.Client, in *tokenRequest) error {
+	if in.ttl < 0 || in.uses < 0 {
+		return usagef("--ttl and --uses must not be negative")
+	}
+	seconds := int64(in.ttl / time.Second)
+	var secret string
+	var answer any
+	switch in.kind {
+	case wire.KindJoin:
+		if len(in.scopes) > 0 || in.app != "" || in.forever {
+			return usagef("--scope, --only-app and --forever apply only to API tokens and access keys")
+		}
+		token, err := c.CreateJoinToken(cmd.Context(), wire.JoinTokenRequest{TTLSeconds: seconds, Uses: in.uses})
+		if err != nil {
+			return fmt.Errorf("create join token: %w", err)
+		}
+		secret, answer = token.Token, token
+	case wire.KindAPI, wire.KindAWSKey:
+		if len(in.scopes) == 0 && in.kind == wire.KindAPI {
+			return usagef("--scope is required: read, invoke, deploy or admin")
+		}
+		if in.uses != 0 {
+			return usagef("--uses applies only to join tokens")
+		}
+		if in.forever {
+			seconds = -1
+		}
+		token, err := c.CreateToken(cmd.Context(), wire.TokenRequest{
+			Kind: in.kind, Description: in.description, Scopes: in.scopes, App: in.app, TTLSeconds: seconds,
+		})
+		if err != nil {
+			return fmt.Errorf("create token: %w", err)
+		}
+		secret, answer = token.Secret, token
+		if in.kind == wire.KindAWSKey {
+			secret = "export AWS_ACCESS_KEY_ID=" + token.ID + "\nexport AWS_SECRET_ACCESS_KEY=" + token.Secret
+		}
+	default:
+		return usagef("--kind %q must be one of api, join, aws-key", in.kind)
+	}
+	if g.json() {
+		return g.printJSON(answer)
+	}
+	_, err := fmt.Fprintln(g.env.Stdout, secret)
+	return err
+}
