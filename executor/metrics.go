@@ -76,7 +76,7 @@ func newMetrics(registerer prometheus.Registerer, e *Executor) (*metrics, error)
 		instances:   desc("instances", "Living instances by state.", "function", "state"),
 		reserved:    desc("memory_reserved_bytes", "Memory limits of all living instances."),
 		budget:      desc("memory_budget_bytes", "Memory that instances may have together."),
-		share:       desc("reserved_share", "Calls that reserved concurrency lets run here at once.", "function"),
+		share:       desc("reserved_quota", "Calls that reserved concurrency lets run here at once.", "function"),
 		entered:     desc("reserved_in_use", "Calls that reserved concurrency has let in.", "function"),
 		waiting:     desc("reserved_waiting", "Calls that wait for reserved concurrency.", "function"),
 		startLimit:  desc("start_limit", "Instances that may be starting at once, by how contended the processors are."),

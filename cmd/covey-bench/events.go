@@ -132,7 +132,7 @@ func (b *bench) delivery(ctx context.Context) error {
 		if i >= warming {
 			took = append(took, micros(time.Since(begun))/1000)
 		}
-		if err := cl.Settle(ctx, "default", "done", wire.Settlement{Claim: got[0].Claim, Verdict: "done"}); err != nil {
+		if err := cl.Settle(ctx, "default", "done", wire.Settlement{Lease: got[0].Lease, Verdict: "done"}); err != nil {
 			return err
 		}
 	}

@@ -60,7 +60,7 @@ func scheduledEvent(t resolved, m *eventspb.Message) []byte {
 	if t.GetSchedule().GetInput() != "" {
 		return nil
 	}
-	at, err := time.Parse(time.RFC3339, m.GetAttributes()[cron.AttrTick])
+	at, err := time.Parse(time.RFC3339, m.GetAttributes()[cron.AttrScheduled])
 	if err != nil {
 		at = time.UnixMilli(m.GetTimeUnixMs())
 	}

@@ -56,7 +56,7 @@ func (s *Server) receive(c *call) error {
 				continue
 			}
 			out.Items = append(out.Items, wire.Received{
-				Claim: claimText(t.GetClaim()), Attempt: t.GetClaim().GetAttempt(), Until: time.UnixMilli(t.GetUntilUnixMs()).UTC(),
+				Lease: claimText(t.GetClaim()), Attempt: t.GetClaim().GetAttempt(), Until: time.UnixMilli(t.GetUntilUnixMs()).UTC(),
 				Reason: t.GetLastReason(), Event: s.eventOf(ctx, t.GetMessage(), room),
 			})
 		}
@@ -91,7 +91,7 @@ func parseClaim(queue, text string) (*eventspb.Claim, error) {
 	seq, err := strconv.ParseUint(first, 10, 64)
 	attempt, bad := strconv.ParseUint(second, 10, 32)
 	if err != nil || bad != nil {
-		return nil, badRequest(strconv.Quote(text) + " is not a claim")
+		return nil, badRequest(strconv.Quote(text) + " is not a valid lease")
 	}
 	return &eventspb.Claim{Queue: queue, Seq: seq, Attempt: uint32(attempt)}, nil
 }
@@ -111,9 +111,9 @@ func (s *Server) settle(c *call) error {
 		"release": eventspb.Verdict_VERDICT_RELEASE, "dead": eventspb.Verdict_VERDICT_DEAD,
 	}
 	now := s.cfg.Clock.Now()
-	settles := make([]*eventspb.Settle, len(in.Claims))
-	for i, item := range in.Claims {
-		claim, err := parseClaim(key.String(), item.Claim)
+	settles := make([]*eventspb.Settle, len(in.Leases))
+	for i, item := range in.Leases {
+		claim, err := parseClaim(key.String(), item.Lease)
 		if err != nil {
 			return err
 		}

@@ -135,14 +135,14 @@ func functionOf(f *state.Function) wire.Function {
 }
 
 // sharesOf shows how a function's reserved concurrency is cut.
-func sharesOf(view *state.View, f *state.Function) []wire.Share {
+func sharesOf(view *state.View, f *state.Function) []wire.Quota {
 	r := view.Reservation(f.Key())
 	if r == nil {
 		return nil
 	}
-	shares := make([]wire.Share, 0, len(r.Places))
+	shares := make([]wire.Quota, 0, len(r.Places))
 	for _, p := range r.Places {
-		s := wire.Share{Node: string(p.Node), Share: p.Share, Releasing: p.Releasing}
+		s := wire.Quota{Node: string(p.Node), Quota: p.Share, Releasing: p.Releasing}
 		if m := view.Member(p.Node); m != nil {
 			s.Name = m.Name
 		}

@@ -122,12 +122,12 @@ func TestMessagesAreSentReceivedAndSettled(t *testing.T) {
 		t.Errorf("received %+v", m)
 	}
 	settle := func(claim, verdict string) string {
-		return `{"claims":[{"claim":"` + claim + `","verdict":"` + verdict + `","reason":"broken"}]}`
+		return `{"leases":[{"lease":"` + claim + `","verdict":"` + verdict + `","reason":"broken"}]}`
 	}
-	if w := do(s, "POST", ordersPath+"/settle", n.invoker, settle(m.Claim, "dead")); w.Code != http.StatusNoContent {
+	if w := do(s, "POST", ordersPath+"/settle", n.invoker, settle(m.Lease, "dead")); w.Code != http.StatusNoContent {
 		t.Fatalf("settle: %d %s", w.Code, w.Body)
 	}
-	refused(t, do(s, "POST", ordersPath+"/settle", n.invoker, settle(m.Claim, "done")), http.StatusConflict, wire.CodeConflict)
+	refused(t, do(s, "POST", ordersPath+"/settle", n.invoker, settle(m.Lease, "done")), http.StatusConflict, wire.CodeConflict)
 	refused(t, do(s, "POST", ordersPath+"/settle", n.invoker, settle("x", "done")), http.StatusBadRequest, wire.CodeBadRequest)
 
 	// A dead letter is seen, tried again, and purged.

@@ -121,7 +121,7 @@ func (s *Server) describe(c *call) error {
 		return err
 	}
 	out := functionOf(f)
-	out.Shares = sharesOf(s.cfg.Control.View(), f)
+	out.Quotas = sharesOf(s.cfg.Control.View(), f)
 	if live := f.Alias(state.Live); live != nil {
 		if v := f.Version(live.Version); v != nil {
 			current := versionOf(f, v)

@@ -2478,7 +2478,7 @@ components:
         aliases: {type: array, items: {$ref: "#/components/schemas/Alias"}}
         current: {$ref: "#/components/schemas/Version"}
         placements: {type: array, items: {$ref: "#/components/schemas/Placement"}}
-        shares: {type: array, items: {$ref: "#/components/schemas/Share"}}
+        quotas: {type: array, items: {$ref: "#/components/schemas/Quota"}}
     FunctionError:
       type: object
       required: [errorType, errorMessage]
@@ -2695,13 +2695,13 @@ components:
       properties:
         per_second: {type: integer, minimum: 0}
         burst: {type: integer, minimum: 0}
-    Share:
+    Quota:
       type: object
-      required: [node, name, share]
+      required: [node, name, quota]
       properties:
         node: {type: string}
         name: {type: string}
-        share: {type: integer}
+        quota: {type: integer}
         releasing: {type: integer}
     Status:
       type: object
@@ -3052,9 +3052,9 @@ components:
         visibility_timeout_ms: {type: integer, minimum: 0}
     Received:
       type: object
-      required: [claim, attempt, until]
+      required: [lease, attempt, until]
       properties:
-        claim: {type: string}
+        lease: {type: string}
         attempt: {type: integer, minimum: 0}
         until: {type: string, format: date-time}
         reason: {type: string}
@@ -3068,14 +3068,14 @@ components:
         time: {type: string, format: date-time}
     SettleRequest:
       type: object
-      required: [claims]
+      required: [leases]
       properties:
-        claims: {type: array, items: {$ref: "#/components/schemas/Settlement"}}
+        leases: {type: array, items: {$ref: "#/components/schemas/Settlement"}}
     Settlement:
       type: object
-      required: [claim, verdict]
+      required: [lease, verdict]
       properties:
-        claim: {type: string}
+        lease: {type: string}
         verdict: {type: string, enum: [done, retry, release, dead]}
         delay_ms: {type: integer, minimum: 0}
         reason: {type: string}

@@ -158,7 +158,7 @@ func TestSpecHasTheFieldsOfTheTypes(t *testing.T) {
 		wire.WarmNode{},
 		wire.Function{},
 		wire.Placement{},
-		wire.Share{},
+		wire.Quota{},
 		wire.Provision{},
 		wire.Rate{},
 		wire.Load{},

@@ -63,8 +63,8 @@ func (c *Client) Receive(ctx context.Context, app, queue string, in wire.Receive
 
 // Settle says what became of received messages. [ErrConflict] means that one of them is
 // not the caller's any more; then none was settled.
-func (c *Client) Settle(ctx context.Context, app, queue string, claims ...wire.Settlement) error {
-	return c.fetch(ctx, http.MethodPost, appPath(app, "sources", "queue", queue, "settle"), wire.SettleRequest{Claims: claims}, nil, false)
+func (c *Client) Settle(ctx context.Context, app, queue string, leases ...wire.Settlement) error {
+	return c.fetch(ctx, http.MethodPost, appPath(app, "sources", "queue", queue, "settle"), wire.SettleRequest{Leases: leases}, nil, false)
 }
 
 // Backlog counts what waits in an app.

@@ -154,7 +154,7 @@ func arrivals(call *report.Call) ([]history.Arrival, error) {
 		if id == "" {
 			return nil, fmt.Errorf("event %d has no id", i)
 		}
-		if at := call.Attributes[cron.AttrTick]; at != "" {
+		if at := call.Attributes[cron.AttrScheduled]; at != "" {
 			id = tickID(id, at)
 		}
 		all[i] = history.Arrival{

@@ -239,7 +239,7 @@ func (c *cluster) letter(q wire.QueueStatus, m *wire.StoredEvent) history.Letter
 	if l.ID = cmp.Or(e.ID, e.Key); err != nil || l.ID == "" {
 		c.t.Errorf("a dead letter of %s/%s is %q: %v", q.Kind, q.Name, text, err)
 	}
-	if at := m.Attributes[cron.AttrTick]; at != "" {
+	if at := m.Attributes[cron.AttrScheduled]; at != "" {
 		l.Subscriber, l.ID = listener, tickID(l.ID, at)
 	}
 	return l

@@ -99,14 +99,14 @@ func (c *cluster) sharesOn(reserved int, ids map[*node]string, without ...*node)
 		return err
 	}
 	sum := 0
-	for _, s := range f.Shares {
-		sum += s.Share
+	for _, s := range f.Quotas {
+		sum += s.Quota
 		if s.Releasing > 0 || slices.ContainsFunc(without, func(n *node) bool { return ids[n] == s.Node }) {
-			return fmt.Errorf("shares are %+v", f.Shares)
+			return fmt.Errorf("shares are %+v", f.Quotas)
 		}
 	}
-	if sum != reserved || len(f.Shares) != len(up) {
-		return fmt.Errorf("shares are %+v", f.Shares)
+	if sum != reserved || len(f.Quotas) != len(up) {
+		return fmt.Errorf("shares are %+v", f.Quotas)
 	}
 	return nil
 }

@@ -84,7 +84,7 @@ func (g functionCommands) showFunction(f *wire.Function) error {
 	if err := t.write(g.env.Stdout); err != nil {
 		return err
 	}
-	if err := g.showShares(f.Shares); err != nil {
+	if err := g.showQuotas(f.Quotas); err != nil {
 		return err
 	}
 	if len(f.Placements) == 0 {
@@ -197,17 +197,17 @@ func (g functionCommands) deleteCommand() *cobra.Command {
 	return cmd
 }
 
-// showShares prints how reserved concurrency is cut, if any is.
-func (g functionCommands) showShares(shares []wire.Share) error {
-	if len(shares) == 0 {
+// showQuotas prints how reserved concurrency is cut, if any is.
+func (g functionCommands) showQuotas(quotas []wire.Quota) error {
+	if len(quotas) == 0 {
 		return nil
 	}
 	if _, err := fmt.Fprintln(g.env.Stdout); err != nil {
 		return err
 	}
 	t := newTable("NODE", "QUOTA", "RELEASING")
-	for _, s := range shares {
-		t.row(cmp.Or(s.Name, s.Node), s.Share, s.Releasing)
+	for _, s := range quotas {
+		t.row(cmp.Or(s.Name, s.Node), s.Quota, s.Releasing)
 	}
 	return t.write(g.env.Stdout)
 }

@@ -136,11 +136,11 @@ redelivers them after the visibility timeout.`,
 			if err != nil || keep || len(messages) == 0 {
 				return err
 			}
-			claims := make([]wire.Settlement, len(messages))
+			leases := make([]wire.Settlement, len(messages))
 			for i, m := range messages {
-				claims[i] = wire.Settlement{Claim: m.Claim, Verdict: "done"}
+				leases[i] = wire.Settlement{Lease: m.Lease, Verdict: "done"}
 			}
-			if err := c.Settle(cmd.Context(), app, name, claims...); err != nil {
+			if err := c.Settle(cmd.Context(), app, name, leases...); err != nil {
 				return fmt.Errorf("delete the messages (they will be redelivered): %w", err)
 			}
 			return nil

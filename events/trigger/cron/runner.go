@@ -110,9 +110,9 @@ func (r *round) tick(ctx context.Context) time.Time {
 	if (failed != nil) != r.failing && ctx.Err() == nil {
 		r.failing = failed != nil
 		if r.failing {
-			r.Logger.Warn().Err(failed).Msg("schedules cannot be fired now")
+			r.Logger.Warn().Err(failed).Msg("scheduled runs are failing")
 		} else {
-			r.Logger.Info().Msg("schedules are fired again")
+			r.Logger.Info().Msg("scheduled runs resumed")
 		}
 	}
 	for _, e := range r.entries {
@@ -294,7 +294,7 @@ func (e *entry) record(ctx context.Context, t *Runner, tick, now time.Time) erro
 		}
 	}
 	if busy {
-		t.Logger.Debug().Str("trigger", name).Time("tick", tick).Msg("tick left out: the one before is not finished")
+		t.Logger.Debug().Str("trigger", name).Time("scheduled", tick).Msg("run skipped: the previous one has not finished")
 	} else {
 		txn.Appends = []*eventspb.Append{{Queue: e.queue(), Message: events.Encode(e.event(tick, now))}}
 	}
@@ -328,13 +328,13 @@ func (e *entry) busy(ctx context.Context, plane Plane) (bool, error) {
 	return false, nil
 }
 
-// AttrTick is the attribute with the time that a schedule was due at, as RFC 3339 has it.
-const AttrTick = "tick"
+// AttrScheduled is the attribute with the time that a schedule was due at, as RFC 3339 has it.
+const AttrScheduled = "scheduled"
 
 func (e *entry) event(tick, now time.Time) *eventspb.Message {
 	return &eventspb.Message{
 		Id: ulid.MustNew(ulid.Timestamp(now), ulid.DefaultEntropy()).String(), TimeUnixMs: now.UnixMilli(),
 		ContentType: "application/json", Body: []byte(e.trigger.GetSchedule().GetInput()),
-		Attributes: map[string]string{AttrTick: tick.UTC().Format(time.RFC3339), events.AttrType: "Scheduled Event"},
+		Attributes: map[string]string{AttrScheduled: tick.UTC().Format(time.RFC3339), events.AttrType: "Scheduled Event"},
 	}
 }

@@ -79,7 +79,7 @@ func (w *tower) fired() []string {
 	}
 	var all []string
 	for _, m := range page.GetMessages() {
-		at, err := time.Parse(time.RFC3339, m.GetMessage().GetAttributes()[AttrTick])
+		at, err := time.Parse(time.RFC3339, m.GetMessage().GetAttributes()[AttrScheduled])
 		if err != nil {
 			w.t.Fatal(err)
 		}

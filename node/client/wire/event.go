@@ -74,8 +74,8 @@ type ReceiveRequest struct {
 
 // Received is a message that is the receiver's until it is settled or its time is over.
 type Received struct {
-	// Claim is what the message is settled with.
-	Claim   string    `json:"claim"`
+	// Lease identifies this delivery in a Settlement.
+	Lease   string    `json:"lease"`
 	Attempt uint32    `json:"attempt"`
 	Until   time.Time `json:"until"`
 	// Reason is why the attempt before failed.
@@ -83,14 +83,14 @@ type Received struct {
 	Event
 }
 
-// SettleRequest ends claims, all or none.
+// SettleRequest ends leases, all or none.
 type SettleRequest struct {
-	Claims []Settlement `json:"claims"`
+	Leases []Settlement `json:"leases"`
 }
 
 // Settlement says what became of a received message.
 type Settlement struct {
-	Claim string `json:"claim"`
+	Lease string `json:"lease"`
 	// Verdict is "done", "retry" (after DelayMS), "release" (given back unused) or "dead".
 	Verdict string `json:"verdict"`
 	DelayMS int64  `json:"delay_ms,omitempty"`

@@ -170,16 +170,16 @@ type Function struct {
 	Current *Version `json:"current,omitempty"`
 	// Placements are the nodes that have instances now; only in a description.
 	Placements []Placement `json:"placements,omitempty"`
-	// Shares are how reserved concurrency is cut; only in a description.
-	Shares []Share `json:"shares,omitempty"`
+	// Quotas divide the reserved concurrency among nodes. Lists omit them.
+	Quotas []Quota `json:"quotas,omitempty"`
 }
 
-// Share is a node's part of a function's reserved concurrency.
-type Share struct {
+// Quota is a node's part of a function's reserved concurrency.
+type Quota struct {
 	Node string `json:"node"`
 	Name string `json:"name"`
-	// Share is how many calls may run there at once.
-	Share int `json:"share"`
+	// Quota is how many calls may run there at once.
+	Quota int `json:"quota"`
 	// Releasing is what the node had beyond that and may still use: nobody else gets
 	// it until the node says so, or until calls that began there must be over.
 	Releasing int `json:"releasing,omitempty"`
