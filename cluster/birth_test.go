@@ -15,8 +15,8 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// TestR1NodesStartedAtOnceAreOneCluster: one founds, four join at the same time.
-func TestR1NodesStartedAtOnceAreOneCluster(t *testing.T) {
+// TestNodesStartedAtOnceAreOneCluster: one founds, four join at the same time.
+func TestNodesStartedAtOnceAreOneCluster(t *testing.T) {
 	t.Parallel()
 	for range testenv.Size(1, 100) {
 		fleet := clustertest.New(t)
@@ -54,9 +54,9 @@ func TestR1NodesStartedAtOnceAreOneCluster(t *testing.T) {
 	}
 }
 
-// TestR1NothingButInitFoundsACluster: no way leads from an empty or a foreign
+// TestNothingButInitFoundsACluster: no way leads from an empty or a foreign
 // directory to a second cluster.
-func TestR1NothingButInitFoundsACluster(t *testing.T) {
+func TestNothingButInitFoundsACluster(t *testing.T) {
 	t.Parallel()
 	fleet, foreign := clustertest.New(t), clustertest.New(t)
 	first := fleet.Found()
@@ -85,9 +85,9 @@ func TestR1NothingButInitFoundsACluster(t *testing.T) {
 	}
 }
 
-// TestR1TokenOfAnotherClusterReachesNobody: a token whose address now belongs to
+// TestTokenOfAnotherClusterReachesNobody: a token whose address now belongs to
 // another cluster is noticed before the secret is sent.
-func TestR1TokenOfAnotherClusterReachesNobody(t *testing.T) {
+func TestTokenOfAnotherClusterReachesNobody(t *testing.T) {
 	t.Parallel()
 	ours, theirs := clustertest.New(t), clustertest.New(t)
 	a, b := ours.Found(), theirs.Found()
@@ -163,9 +163,9 @@ func TestDataDirectoryHasOneOwner(t *testing.T) {
 	}
 }
 
-// TestR11WipedNodeIsANewNode: the same machine with an empty disk gets a new id,
+// TestWipedNodeIsANewNode: the same machine with an empty disk gets a new id,
 // and the old one stays burned once it is removed, even with its old disk.
-func TestR11WipedNodeIsANewNode(t *testing.T) {
+func TestWipedNodeIsANewNode(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)

@@ -129,7 +129,7 @@ func (c *Cluster) reconcileLevel(ctx context.Context) {
 // reconcileEvents decides once who founds the events group: this node, as it is up and
 // votes.
 func (c *Cluster) reconcileEvents(ctx context.Context) {
-	if view := c.View(); view.FeatureLevel() >= state.EventsLevel && view.EventsBootstrapNode() == "" {
+	if c.View().EventsBootstrapNode() == "" {
 		c.proposeOwn(ctx, &clusterpb.Command{Op: &clusterpb.Command_FoundEvents{
 			FoundEvents: &clusterpb.FoundEvents{Node: string(c.id.ID)},
 		}}, "founder of the events group not decided")

@@ -90,10 +90,10 @@ func (h *history) grow(t *testing.T, when string) {
 	})
 }
 
-// TestR3ReadsAreLinearizable: clients write and read through all nodes while
+// TestReadsAreLinearizable: clients write and read through all nodes while
 // leaders are cut off; no consistent read is ever older than what was acknowledged
 // before it.
-func TestR3ReadsAreLinearizable(t *testing.T) {
+func TestReadsAreLinearizable(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 3)
 	ctx, cancel := context.WithCancel(t.Context())

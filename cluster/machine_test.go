@@ -89,9 +89,9 @@ func TestMachineRestoresForwardAndReplacesAnyway(t *testing.T) {
 	}
 }
 
-// TestR18UnknownCommandHaltsAndServes: a command of a newer release stops the
+// TestUnknownCommandHaltsAndServes: a command of a newer release stops the
 // applying, on this node for good, and never the reads.
-func TestR18UnknownCommandHaltsAndServes(t *testing.T) {
+func TestUnknownCommandHaltsAndServes(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	m := testMachine(t, dir)

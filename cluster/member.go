@@ -18,17 +18,8 @@ func (c *Cluster) describe() *clusterpb.Member {
 		ApiAddress: c.cfg.APIAdvertise, PeerAddress: c.peerAddress, GossipAddress: c.gossip.Address(),
 		Os: c.cfg.Info.OS, Arch: c.cfg.Info.Arch, Cpus: uint32(c.cfg.Info.CPUs), MemoryBytes: c.cfg.Info.MemoryBytes,
 		Runtimes: c.cfg.Info.Runtimes, SandboxLevel: uint32(c.cfg.Info.SandboxLevel),
-		Labels: c.labels(), FeatureLevel: state.FeatureLevel,
+		Labels: c.cfg.Info.Labels, FeatureLevel: state.FeatureLevel,
 	}
-}
-
-// labels returns the node's labels, or nil while nodes of an older release would stop
-// at a command that holds them.
-func (c *Cluster) labels() map[string]string {
-	if c.View().FeatureLevel() < state.PlacementLevel {
-		return nil
-	}
-	return c.cfg.Info.Labels
 }
 
 // gossipMeta returns what this node says about itself in gossip.

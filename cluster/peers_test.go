@@ -193,9 +193,9 @@ func TestNobodyTakesAMembersPlace(t *testing.T) {
 	}
 }
 
-// TestR17LeadershipFlaps: work for leaders runs on one node at a time, once per
+// TestLeadershipFlaps: work for leaders runs on one node at a time, once per
 // leadership, and the cluster takes writes afterwards.
-func TestR17LeadershipFlaps(t *testing.T) {
+func TestLeadershipFlaps(t *testing.T) {
 	t.Parallel()
 	var running, most, runs atomic.Int64
 	fleet := clustertest.New(t)

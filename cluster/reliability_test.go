@@ -13,9 +13,9 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// TestR2RebootOfAllNodesEndsInOneCluster: every start binds new ports, so each
+// TestRebootOfAllNodesEndsInOneCluster: every start binds new ports, so each
 // node also comes back on another address.
-func TestR2RebootOfAllNodesEndsInOneCluster(t *testing.T) {
+func TestRebootOfAllNodesEndsInOneCluster(t *testing.T) {
 	t.Parallel()
 	// With fixed ports, as after a power cut: nobody is left who could tell the
 	// others a new address.
@@ -126,9 +126,9 @@ func TestNoQuorumStillServes(t *testing.T) {
 	check("alone and restarted")
 }
 
-// TestR3StaleLeaderServesNoConsistentRead: the leader is cut off, another one
+// TestStaleLeaderServesNoConsistentRead: the leader is cut off, another one
 // writes, and the old one must not answer with what it still believes.
-func TestR3StaleLeaderServesNoConsistentRead(t *testing.T) {
+func TestStaleLeaderServesNoConsistentRead(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
@@ -168,9 +168,9 @@ func TestR3StaleLeaderServesNoConsistentRead(t *testing.T) {
 	fleet.AwaitSameState()
 }
 
-// TestR16OneWayCutIsSurvived: the leader cannot reach a follower, which still
+// TestOneWayCutIsSurvived: the leader cannot reach a follower, which still
 // reaches the leader.
-func TestR16OneWayCutIsSurvived(t *testing.T) {
+func TestOneWayCutIsSurvived(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)

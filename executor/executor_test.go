@@ -15,7 +15,6 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// TestLimitsHoldUnderABurst is the fifth point of "Done when" of issue 2.
 func TestLimitsHoldUnderABurst(t *testing.T) {
 	for _, scale := range []bool{false, true} {
 		t.Run(fmt.Sprintf("scale hook says %v", scale), func(t *testing.T) {

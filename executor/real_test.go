@@ -99,8 +99,7 @@ func operation(t testing.TB, id string, in program.Input) *plugins.Call {
 	return &plugins.Call{Invoke: frame.Invoke{RequestID: id}, Body: body}
 }
 
-// The fifth point of "Done when" of issue 2, on real processes: the handlers are
-// held by a host call that does not answer.
+// A host call that never returns keeps the handlers busy.
 func TestLimitsHoldOnRealProcesses(t *testing.T) {
 	t.Parallel()
 	open := make(chan struct{})

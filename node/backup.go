@@ -25,7 +25,7 @@ import (
 // last entry without which the file was cut.
 const (
 	backupState = "state"
-	// backupEvents is the event plane; backups of older releases have none.
+	// backupEvents is the event plane; it is absent until the events group has been created.
 	backupEvents = "events"
 	backupBlobs  = "blobs/"
 	backupEnd    = "end"

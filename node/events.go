@@ -39,7 +39,6 @@ func (n *Node) openEvents(context.Context) error {
 		Clock: n.cfg.Clock,
 	}
 	broker.Tune(&cfg.Group)
-	cfg.Group.OwnLog = func() bool { return n.cluster.View().FeatureLevel() >= state.EventsLogLevel }
 	p, err := broker.Open(cfg)
 	if err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 	"github.com/covey-dev/covey/test/nodetest"
 )
 
-// TestVoterThatWasReplacedReturnsWithItsID is row R12: a voter that is off for long
+// TestVoterThatWasReplacedReturnsWithItsID: a voter that is off for long
 // is replaced by a standby, and is demoted, not removed. It comes back under its
 // id, follows, and is used. Its absence is five minutes with COVEY_SOAK=1; the
 // tests' timings replace a voter after three seconds.

@@ -893,8 +893,7 @@ type DeleteFunction struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	App   string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Its triggers go with it; otherwise they keep it. Only at the feature level that
-	// knows triggers.
+	// Its triggers go with it; otherwise they keep it.
 	WithTriggers  bool `protobuf:"varint,3,opt,name=with_triggers,json=withTriggers,proto3" json:"with_triggers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

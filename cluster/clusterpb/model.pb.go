@@ -218,8 +218,7 @@ type Member struct {
 	FeatureLevel uint32 `protobuf:"varint,14,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	// State time of the first PutMember; set by the state machine.
 	JoinedUnixMs int64 `protobuf:"varint,15,opt,name=joined_unix_ms,json=joinedUnixMs,proto3" json:"joined_unix_ms,omitempty"`
-	// What its operator says of the node, for versions that ask for it. Only in a
-	// cluster of feature level 3.
+	// What its operator says of the node, for versions that ask for it.
 	Labels        map[string]string `protobuf:"bytes,16,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

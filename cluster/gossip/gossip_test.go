@@ -154,9 +154,9 @@ func TestNodesFindEachOtherAndNoticeDeath(t *testing.T) {
 	testenv.Eventually(t, "notice the goodbye", func() error { return a.sees("c", false) })
 }
 
-// TestR14HighestBootWins: a node that was killed comes back on another address
+// TestHighestBootWins: a node that was killed comes back on another address
 // while its old name is still alive or suspect.
-func TestR14HighestBootWins(t *testing.T) {
+func TestHighestBootWins(t *testing.T) {
 	t.Parallel()
 	a := start(t, "a")
 	b := start(t, "b", func(c *Config) { c.Timings.Probe = time.Minute })
@@ -186,9 +186,9 @@ func TestR14HighestBootWins(t *testing.T) {
 	}
 }
 
-// TestR15IslandsMerge: two halves that started without knowing each other find
+// TestIslandsMerge: two halves that started without knowing each other find
 // together once the state names their addresses.
-func TestR15IslandsMerge(t *testing.T) {
+func TestIslandsMerge(t *testing.T) {
 	t.Parallel()
 	a, b, c, d := start(t, "a"), start(t, "b"), start(t, "c"), start(t, "d")
 	b.learn("a", a.Address())
@@ -203,9 +203,9 @@ func TestR15IslandsMerge(t *testing.T) {
 	})
 }
 
-// TestR15ClustersNeverMerge: neither another cluster's id nor another key gets
+// TestClustersNeverMerge: neither another cluster's id nor another key gets
 // through, even at a known address.
-func TestR15ClustersNeverMerge(t *testing.T) {
+func TestClustersNeverMerge(t *testing.T) {
 	t.Parallel()
 	a := start(t, "a")
 	label := start(t, "b", func(c *Config) { c.Cluster = "other" })

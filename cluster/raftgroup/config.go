@@ -153,10 +153,9 @@ type Config struct {
 	DiskFSM DiskFSM
 	// Mux is the peer port.
 	Mux *Mux
-	// OwnLog reports whether the entries may lie in files of their own, which takes less time
-	// than a tree in one file where they are many. Earlier releases cannot open the directory
-	// then. It is asked once a second until it says so; nil is never.
-	OwnLog func() bool
+	// SegmentedLog keeps entries in append-only files, which is faster than a B-tree for a
+	// group that writes often. It cannot change after the group's directory is created.
+	SegmentedLog bool
 	// Beside is another group of this node, on the same disk, that outlives this one. They
 	// share the watermark and the reserve, and Disk must be the same. May be nil.
 	Beside *Group

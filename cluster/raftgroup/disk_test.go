@@ -52,7 +52,7 @@ func (w *watched) exited() bool {
 
 func entry(i uint64) *raft.Log { return &raft.Log{Index: i, Term: 1, Data: []byte("x")} }
 
-func TestR4WatchEndsProcessWhenWriteHangs(t *testing.T) {
+func TestWatchEndsProcessWhenWriteHangs(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newWatched(t, nil)
@@ -76,7 +76,7 @@ func TestR4WatchEndsProcessWhenWriteHangs(t *testing.T) {
 	})
 }
 
-func TestR4WatchBearsSlowWrites(t *testing.T) {
+func TestWatchBearsSlowWrites(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newWatched(t, nil)
@@ -92,7 +92,7 @@ func TestR4WatchBearsSlowWrites(t *testing.T) {
 	})
 }
 
-func TestR4WatchEndsProcessWhenDiskStaysFull(t *testing.T) {
+func TestWatchEndsProcessWhenDiskStaysFull(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newWatched(t, func(c *DiskConfig) { c.Reserve = 0 })
@@ -114,7 +114,7 @@ func TestR4WatchEndsProcessWhenDiskStaysFull(t *testing.T) {
 	})
 }
 
-func TestR5RoomClearsFullness(t *testing.T) {
+func TestRoomClearsFullness(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newWatched(t, func(c *DiskConfig) { c.Reserve = 0 })
@@ -134,7 +134,7 @@ func TestR5RoomClearsFullness(t *testing.T) {
 }
 
 // A term that cannot be stored would make Raft panic, so the write waits.
-func TestR5TermWaitsForRoom(t *testing.T) {
+func TestTermWaitsForRoom(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newWatched(t, func(c *DiskConfig) { c.Reserve = 0 })
@@ -157,7 +157,7 @@ func TestR5TermWaitsForRoom(t *testing.T) {
 	})
 }
 
-func TestR5ReserveIsGivenUpAndTakenBack(t *testing.T) {
+func TestReserveIsGivenUpAndTakenBack(t *testing.T) {
 	t.Parallel()
 	w := newWatched(t, nil)
 	path := filepath.Join(w.dir, reserveFile)
@@ -203,7 +203,7 @@ func TestR5ReserveIsGivenUpAndTakenBack(t *testing.T) {
 }
 
 // Whoever meets the full disk first gives the reserve up for all.
-func TestR5GroupsShareOneReserve(t *testing.T) {
+func TestGroupsShareOneReserve(t *testing.T) {
 	t.Parallel()
 	w := newWatched(t, nil)
 	path := filepath.Join(w.dir, reserveFile)

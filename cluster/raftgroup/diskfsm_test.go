@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -184,36 +183,18 @@ func TestOnlyWhatIsNotOnDiskIsAppliedAgain(t *testing.T) {
 	}
 }
 
-// TestLogMovesUnderLoad has members give their logs files of their own while entries come,
-// and go on with them after a restart.
-func TestLogMovesUnderLoad(t *testing.T) {
+func TestSegmentedLogSurvivesRestarts(t *testing.T) {
 	t.Parallel()
-	var allowed atomic.Bool
 	d := &disks{by: map[NodeID]*diskRecord{}}
 	w := newVoters(t, 3, func(c *Config) {
 		d.tune(t)(c)
 		onDisk(c)
-		c.OwnLog = allowed.Load
+		c.SegmentedLog = true
 	})
-	stop := w.load()
-	allowed.Store(true)
-	for _, nd := range w.nodes {
-		testenv.Eventually(t, "a log of its own", func() error {
-			if !nd.group.file.moved() {
-				return errors.New("it has not moved")
-			}
-			return nil
-		})
-	}
-	if stop() == 0 {
-		t.Error("there was no load")
-	}
+	w.propose("before=restarts")
 	for _, nd := range w.nodes {
 		nd.kill()
 		nd.start()
-		if !nd.group.file.moved() {
-			t.Errorf("%s looks for its log in the old place", nd.id)
-		}
 		w.propose("since=" + string(nd.id))
 	}
 	w.agree(w.nodes...)

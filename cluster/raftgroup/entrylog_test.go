@@ -232,74 +232,25 @@ func TestFailedWriteLeavesNothing(t *testing.T) {
 	}
 }
 
-// TestLogMovesToFilesOfItsOwn moves the entries of a group's file, after a crash while they
-// moved.
-func TestLogMovesToFilesOfItsOwn(t *testing.T) {
+func TestMisplacedEntriesAreNotMistakenForAnEmptyLog(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	old, err := openFile(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i := uint64(7); i < 207; i++ {
-		if err := old.StoreLog(&raft.Log{Index: i, Term: 3, Data: []byte{byte(i)}}); err != nil {
+	for _, segmented := range []bool{false, true} {
+		dir := t.TempDir()
+		log := must(openLog(dir, segmented))(t)
+		if err := errors.Join(log.StoreLog(&raft.Log{Index: 1, Term: 3}), log.Close()); err != nil {
 			t.Fatal(err)
 		}
-	}
-	if err := errors.Join(old.SetUint64([]byte("term"), 3), old.Close()); err != nil {
-		t.Fatal(err)
-	}
-	// Of a move that did not end.
-	if err := os.Mkdir(filepath.Join(dir, entriesDir), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	half, err := openEntries(filepath.Join(dir, entriesDir))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(half.StoreLog(&raft.Log{Index: 7, Term: 3}), half.Close()); err != nil {
-		t.Fatal(err)
-	}
-	for _, move := range []bool{false, true, false} {
-		log, err := openLog(dir)
-		if err == nil && move {
-			err = log.move()
+		// Recovery opens the store without knowing its layout.
+		log = must(openLog(dir, false))(t)
+		if last := must(log.LastIndex())(t); last != 1 {
+			t.Errorf("segmented %v: the reopened log ends at %d, want 1", segmented, last)
 		}
-		if err != nil {
+		if err := errors.Join(log.Close(), os.RemoveAll(filepath.Join(dir, entriesDir))); err != nil {
 			t.Fatal(err)
 		}
-		first, _ := log.FirstIndex()
-		last, _ := log.LastIndex()
-		term, _ := log.GetUint64([]byte("term"))
-		if first != 7 || last != 206 || term != 3 {
-			t.Errorf("entries %d to %d, term %d", first, last, term)
+		if _, err := openLog(dir, true); !errors.Is(err, ErrDamaged) {
+			t.Errorf("segmented %v: got %v, want ErrDamaged", segmented, err)
 		}
-		for i := first; i <= last; i++ {
-			var l raft.Log
-			if err := log.GetLog(i, &l); err != nil || l.Term != 3 || !bytes.Equal(l.Data, []byte{byte(i)}) {
-				t.Fatalf("entry %d: %v, %v", i, l, err)
-			}
-		}
-		if err := log.Close(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	// The earlier release does not take the empty file for the log.
-	if old, err = openFile(dir); err != nil {
-		t.Fatal(err)
-	}
-	if first, err := old.FirstIndex(); first != elsewhere || err != nil {
-		t.Errorf("its log begins at %d: %v", first, err)
-	}
-	if err := old.Close(); err != nil {
-		t.Fatal(err)
-	}
-	// Nor does this one take a directory that is gone for an empty log.
-	if err := os.RemoveAll(filepath.Join(dir, entriesDir)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := openLog(dir); !errors.Is(err, ErrDamaged) {
-		t.Errorf("opened without its entries: %v", err)
 	}
 }
 

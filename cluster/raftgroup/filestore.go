@@ -3,10 +3,8 @@ package raftgroup
 import (
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"path/filepath"
-	"sync"
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
@@ -16,51 +14,43 @@ import (
 )
 
 const (
-	// entriesDir has the log of a group whose entries lie in files of their own.
+	// entriesDir holds the log of a group with Config.SegmentedLog.
 	entriesDir = "log"
-	// elsewhere is the only entry that logFile has then. A release that looks for the log
-	// there refuses the gap before it, instead of taking the group for a new one.
-	elsewhere = 1 << 62
-	// copyBytes is how much is written at once while entries move.
-	copyBytes = 4 << 20
+	// segmentedKey marks such a group in logFile, so that a lost entriesDir is reported as
+	// damage instead of being mistaken for an empty log.
+	segmentedKey = "SegmentedLog"
 )
 
-// errHalfMoved means that only opening the store again can tell where the entries are.
-var errHalfMoved = errors.New("the log may have moved or not")
-
-// fileStore is a LogStore in files: the term and vote in one, and the entries there as well
-// until they move to an entryLog.
+// fileStore is a LogStore on disk. The term and vote are in logFile; the entries are either
+// there too or in an entryLog.
 type fileStore struct {
 	raft.StableStore
-	dir  string
-	file *raftboltdb.BoltStore
-
-	mu      sync.RWMutex // locked while the entries move
-	entries raft.LogStore
-	covered func() (uint64, error) // see entryLog
-	own     *entryLog              // where they moved to, or nil
-	lost    error                  // why nobody knows where they are; then nothing is written
+	raft.LogStore
+	file     *raftboltdb.BoltStore
+	segments *entryLog // nil if the entries are in file
 }
 
 var _ LogStore = (*fileStore)(nil)
 
-// openLog opens the store of a group, wherever its entries are.
-func openLog(dir string) (*fileStore, error) {
+// openLog opens a group's store, creating a segmented log if asked. A store that was
+// created with one always uses it.
+func openLog(dir string, segmented bool) (*fileStore, error) {
 	file, err := openFile(dir)
 	if err != nil {
 		return nil, err
 	}
-	s := &fileStore{StableStore: file, dir: dir, file: file, entries: file}
-	last, err := file.LastIndex()
-	if err == nil && last == elsewhere {
-		if _, err = os.Stat(filepath.Join(dir, entriesDir)); err == nil {
-			err = s.move()
-		} else {
-			err = fmt.Errorf("%w: %w", ErrDamaged, err)
+	s := &fileStore{StableStore: file, LogStore: file, file: file}
+	if _, err = file.Get([]byte(segmentedKey)); errors.Is(err, raftboltdb.ErrKeyNotFound) {
+		if !segmented {
+			return s, nil
 		}
+		err = s.createSegments(dir)
+	}
+	if err == nil {
+		err = s.openSegments(filepath.Join(dir, entriesDir))
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("open log of %s: %w", dir, err), s.Close())
+		return nil, errors.Join(fmt.Errorf("open log of %s: %w", dir, err), file.Close())
 	}
 	return s, nil
 }
@@ -78,153 +68,45 @@ func openFile(dir string) (*raftboltdb.BoltStore, error) {
 	return store, nil
 }
 
-// cover says how far snapshots go. Before that all gaps are accepted.
+// createSegments creates the directory before the marker, so a crash in between is harmless.
+func (s *fileStore) createSegments(dir string) error {
+	last, err := s.file.LastIndex()
+	if err != nil {
+		return err
+	}
+	if last != 0 {
+		return fmt.Errorf("%w: %s holds entries, but this group uses a segmented log", ErrDamaged, logFile)
+	}
+	if err := errors.Join(os.MkdirAll(filepath.Join(dir, entriesDir), 0o700), fsync.SyncDir(dir)); err != nil {
+		return err
+	}
+	return s.file.Set([]byte(segmentedKey), []byte{1})
+}
+
+func (s *fileStore) openSegments(dir string) error {
+	if _, err := os.Stat(dir); err != nil {
+		return fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	segments, err := openEntries(dir)
+	if err != nil {
+		return err
+	}
+	s.LogStore, s.segments = segments, segments
+	return nil
+}
+
+// cover tells the log how far snapshots reach; until then it accepts any gap. Call it
+// before Raft uses the store.
 func (s *fileStore) cover(covered func() (uint64, error)) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.covered = covered; s.own != nil {
-		s.own.covered = covered
+	if s.segments != nil {
+		s.segments.covered = covered
 	}
-}
-
-// moved reports whether the entries have files of their own.
-func (s *fileStore) moved() bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.own != nil
-}
-
-// move gives the entries files of their own, if they have none. Reads and writes wait
-// meanwhile. After an error that is not errHalfMoved all is as it was.
-func (s *fileStore) move() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.own != nil {
-		return nil
-	}
-	dir := filepath.Join(s.dir, entriesDir)
-	if err := errors.Join(os.MkdirAll(dir, 0o700), fsync.SyncDir(s.dir)); err != nil {
-		return err
-	}
-	own, err := openEntries(dir)
-	if err != nil {
-		return err
-	}
-	if err := moveEntries(s.file, own); err != nil {
-		err = errors.Join(fmt.Errorf("move entries: %w", err), own.Close())
-		if errors.Is(err, errHalfMoved) {
-			s.lost = err
-		}
-		return err
-	}
-	own.covered = s.covered
-	s.entries, s.own = own, own
-	return nil
-}
-
-// moveEntries begins anew after a crash, unless only the old ones have to be removed.
-func moveEntries(from *raftboltdb.BoltStore, to *entryLog) error {
-	first, err := from.FirstIndex()
-	if err != nil || first == elsewhere {
-		return err
-	}
-	last, err := from.LastIndex()
-	if err != nil {
-		return err
-	}
-	if last != elsewhere {
-		if err := copyEntries(from, to, first, last); err != nil {
-			return err
-		}
-		if err := from.StoreLog(&raft.Log{Index: elsewhere}); err != nil {
-			// It may be there nevertheless, and may be gone after a crash.
-			if now, look := from.LastIndex(); look != nil || now == elsewhere {
-				err = fmt.Errorf("%w: %w", errHalfMoved, err)
-			}
-			return err
-		}
-	}
-	if first > 0 {
-		// What cannot be removed now is when the store is opened next.
-		_ = from.DeleteRange(first, elsewhere-1)
-	}
-	return nil
-}
-
-// copyEntries replaces what is in a log.
-func copyEntries(from raft.LogStore, to *entryLog, first, last uint64) error {
-	if err := to.DeleteRange(0, math.MaxUint64); err != nil {
-		return err
-	}
-	var some []*raft.Log
-	size := 0
-	for i := first; first > 0 && i <= last; i++ {
-		entry := &raft.Log{}
-		err := from.GetLog(i, entry)
-		size += len(entry.Data)
-		if some = append(some, entry); errors.Is(err, raft.ErrLogNotFound) {
-			some, err = nil, nil // a gap before an installed state
-		}
-		if err == nil && (size > copyBytes || i == last) {
-			err, some, size = to.StoreLogs(some), nil, 0
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // Close closes the files.
 func (s *fileStore) Close() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.own == nil {
+	if s.segments == nil {
 		return s.file.Close()
 	}
-	return errors.Join(s.own.Close(), s.file.Close())
-}
-
-// FirstIndex implements raft.LogStore.
-func (s *fileStore) FirstIndex() (uint64, error) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.entries.FirstIndex()
-}
-
-// LastIndex implements raft.LogStore.
-func (s *fileStore) LastIndex() (uint64, error) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.entries.LastIndex()
-}
-
-// GetLog implements raft.LogStore.
-func (s *fileStore) GetLog(index uint64, l *raft.Log) error {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.entries.GetLog(index, l)
-}
-
-// StoreLog implements raft.LogStore.
-func (s *fileStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
-
-// StoreLogs implements raft.LogStore.
-func (s *fileStore) StoreLogs(logs []*raft.Log) error {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	if s.lost != nil {
-		return s.lost
-	}
-	return s.entries.StoreLogs(logs)
-}
-
-// DeleteRange implements raft.LogStore.
-func (s *fileStore) DeleteRange(first, last uint64) error {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	if s.lost != nil {
-		return s.lost
-	}
-	return s.entries.DeleteRange(first, last)
+	return errors.Join(s.segments.Close(), s.file.Close())
 }

@@ -132,7 +132,7 @@ func statProto(name string) string { return "covey-stat-" + name }
 
 // openStores builds the tower of stores: file, injected fault, watch, cache.
 func (g *Group) openStores() error {
-	file, err := openLog(g.cfg.Dir)
+	file, err := openLog(g.cfg.Dir, g.cfg.SegmentedLog)
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 
 func ready(context.Context) error { return nil }
 
-func TestR17FlappingLeadershipNeverBlocksRaft(t *testing.T) {
+func TestFlappingLeadershipNeverBlocksRaft(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := newLeadership()

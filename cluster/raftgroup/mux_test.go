@@ -156,7 +156,7 @@ func TestMuxRefusesStrangers(t *testing.T) {
 	go greet(listen(t, server, "join", AnyPeer))
 	addr := server.Addr().String()
 
-	t.Run("R1 node of another cluster", func(t *testing.T) {
+	t.Run("node of another cluster", func(t *testing.T) {
 		if _, err := dialAnd(t, newTestMux(t, newAuthority(t), "c", nil), addr, "members", "s"); err == nil {
 			t.Error("connected")
 		}
@@ -201,7 +201,7 @@ func TestMuxRefusesStrangers(t *testing.T) {
 	})
 }
 
-func TestR11AnotherNodeAtTheAddressIsRefused(t *testing.T) {
+func TestAnotherNodeAtTheAddressIsRefused(t *testing.T) {
 	t.Parallel()
 	ca := newAuthority(t)
 	server, client := newTestMux(t, ca, "new", nil), newTestMux(t, ca, "c", nil)

@@ -174,7 +174,7 @@ func members(c raft.Configuration) []Member {
 
 // open opens the stores without Raft; the returned function closes them.
 func (c *RecoverConfig) open() (LogStore, snapshots, func() error, error) {
-	logs, err := openLog(c.Dir)
+	logs, err := openLog(c.Dir, false)
 	if err != nil {
 		return nil, snapshots{}, nil, fmt.Errorf("recover: %w", err)
 	}

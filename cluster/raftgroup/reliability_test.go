@@ -21,10 +21,9 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// The tests of this file are named after the rows of the reliability table. Their
-// counts are reduced; the table's own are run with COVEY_SOAK=1.
+// These tests inject faults. COVEY_SOAK=1 runs them with larger counts.
 
-func TestR1OnlyBootstrapFounds(t *testing.T) {
+func TestOnlyBootstrapFounds(t *testing.T) {
 	t.Parallel()
 	for range testenv.Size(1, 100) {
 		func() {
@@ -56,7 +55,7 @@ func TestR1OnlyBootstrapFounds(t *testing.T) {
 	}
 }
 
-func TestR2RebootOfAllNodes(t *testing.T) {
+func TestRebootOfAllNodes(t *testing.T) {
 	t.Parallel()
 	w := newVoters(t, 3, onDisk)
 	for i := range testenv.Size(2, 50) {
@@ -79,7 +78,7 @@ func TestR2RebootOfAllNodes(t *testing.T) {
 	}
 }
 
-func TestR3StaleLeaderServesNoReads(t *testing.T) {
+func TestStaleLeaderServesNoReads(t *testing.T) {
 	t.Parallel()
 	w := newVoters(t, 3, nil)
 	for range testenv.Size(1, 20) {
@@ -171,7 +170,7 @@ func contend(t *testing.T, w *world, disturb func()) []porcupine.Operation {
 	return append(history, history0)
 }
 
-func TestR4LeaderWithHangingDiskIsReplaced(t *testing.T) {
+func TestLeaderWithHangingDiskIsReplaced(t *testing.T) {
 	t.Parallel()
 	f := newFaults()
 	w := newVoters(t, 3, func(c *Config) {
@@ -213,7 +212,7 @@ func TestR4LeaderWithHangingDiskIsReplaced(t *testing.T) {
 	w.agree(w.nodes...)
 }
 
-func TestR5FullDisksRecoverWithoutRestart(t *testing.T) {
+func TestFullDisksRecoverWithoutRestart(t *testing.T) {
 	t.Parallel()
 	f := newFaults()
 	w := newVoters(t, 3, f.tune)
@@ -240,7 +239,7 @@ func TestR5FullDisksRecoverWithoutRestart(t *testing.T) {
 	}
 }
 
-func TestR5LowDiskRefusesClientsOnly(t *testing.T) {
+func TestLowDiskRefusesClientsOnly(t *testing.T) {
 	t.Parallel()
 	var free atomic.Int64
 	free.Store(10 << 20)
@@ -283,7 +282,7 @@ func burst(t *testing.T, s raft.LogStore, bytes int) {
 	}
 }
 
-func TestR6CommitStaysCheapAfterBurst(t *testing.T) {
+func TestCommitStaysCheapAfterBurst(t *testing.T) {
 	t.Parallel()
 	store, err := openFile(t.TempDir())
 	if err != nil {
@@ -312,7 +311,7 @@ func TestR6CommitStaysCheapAfterBurst(t *testing.T) {
 	}
 }
 
-func TestR7LargeLogOpensFast(t *testing.T) {
+func TestLargeLogOpensFast(t *testing.T) {
 	t.Parallel()
 	dir, copied := t.TempDir(), t.TempDir()
 	store, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(dir, logFile), BoltOptions: boltfile.Options(), NoSync: true})
@@ -354,7 +353,7 @@ func TestR7LargeLogOpensFast(t *testing.T) {
 	}
 }
 
-func TestR8FollowerFarBehindCatchesUpUnderLoad(t *testing.T) {
+func TestFollowerFarBehindCatchesUpUnderLoad(t *testing.T) {
 	t.Parallel()
 	const trailing = 20
 	w := newVoters(t, 3, func(c *Config) {
@@ -396,7 +395,7 @@ func TestR8FollowerFarBehindCatchesUpUnderLoad(t *testing.T) {
 	}
 }
 
-func TestR8LogIsBoundedInBytes(t *testing.T) {
+func TestLogIsBoundedInBytes(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1, func(c *Config) {
 		onDisk(c)
@@ -417,7 +416,7 @@ func TestR8LogIsBoundedInBytes(t *testing.T) {
 	})
 }
 
-func TestR8UnreadableSnapshotIsRefused(t *testing.T) {
+func TestUnreadableSnapshotIsRefused(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1, onDisk)
 	nd := w.nodes[0]
@@ -445,7 +444,7 @@ func TestR8UnreadableSnapshotIsRefused(t *testing.T) {
 	if err := os.RemoveAll(filepath.Join(nd.dir, "snapshots")); err != nil {
 		t.Fatal(err)
 	}
-	store, err := openLog(nd.dir)
+	store, err := openLog(nd.dir, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -457,7 +456,7 @@ func TestR8UnreadableSnapshotIsRefused(t *testing.T) {
 	}
 }
 
-func TestR9LargeStateIsInstalledWhileClientsRetry(t *testing.T) {
+func TestLargeStateIsInstalledWhileClientsRetry(t *testing.T) {
 	t.Parallel()
 	from := newWorld(t, 1, nil)
 	from.propose("kept=yes")
@@ -517,7 +516,7 @@ func TestR9LargeStateIsInstalledWhileClientsRetry(t *testing.T) {
 	w.agree(w.nodes...)
 }
 
-func TestR10RecoverWithOneOfThreeDisks(t *testing.T) {
+func TestRecoverWithOneOfThreeDisks(t *testing.T) {
 	t.Parallel()
 	w := newVoters(t, 3, onDisk)
 	for i := range 10 {
@@ -571,7 +570,7 @@ func TestR10RecoverWithOneOfThreeDisks(t *testing.T) {
 	}
 }
 
-func TestR10RecoverRefusesNonsense(t *testing.T) {
+func TestRecoverRefusesNonsense(t *testing.T) {
 	t.Parallel()
 	me := Server{ID: "a", Addr: "127.0.0.1:1"}
 	for name, cfg := range map[string]RecoverConfig{
@@ -588,7 +587,7 @@ func TestR10RecoverRefusesNonsense(t *testing.T) {
 	}
 }
 
-func TestR12DeadVotersAreReplacedOneByOne(t *testing.T) {
+func TestDeadVotersAreReplacedOneByOne(t *testing.T) {
 	t.Parallel()
 	nodes := testenv.Size(4, 7)
 	w := newWorld(t, nodes, nil)
@@ -645,7 +644,7 @@ func (w *world) settle(voters, standbys int) {
 	})
 }
 
-func TestR17LeadershipFlaps(t *testing.T) {
+func TestLeadershipFlaps(t *testing.T) {
 	t.Parallel()
 	var runs, running atomic.Int32
 	w := newVoters(t, 3, nil)
@@ -676,7 +675,7 @@ func TestR17LeadershipFlaps(t *testing.T) {
 	})
 }
 
-func TestR22OverloadIsRefusedAndCostsNoLeader(t *testing.T) {
+func TestOverloadIsRefusedAndCostsNoLeader(t *testing.T) {
 	t.Parallel()
 	w := newVoters(t, 3, func(c *Config) {
 		c.Limits.Proposals = 16

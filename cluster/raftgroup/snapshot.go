@@ -25,7 +25,6 @@ func (g *Group) snapshotLoop(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		g.moveLog(ctx)
 		entries, bytes := g.applyProgress.sinceSnapshot()
 		if entries < g.cfg.Limits.SnapshotEntries && bytes < g.cfg.Limits.SnapshotBytes {
 			continue
@@ -38,28 +37,6 @@ func (g *Group) snapshotLoop(ctx context.Context) error {
 		if err := g.Compact(ctx); err != nil && ctx.Err() == nil {
 			g.log.Warn().Err(err).Msg("snapshot failed")
 		}
-	}
-}
-
-// moveLog gives the entries files of their own as soon as that is allowed. A snapshot first
-// leaves TrailingBytes of them at most, so that writes wait for a moment only.
-func (g *Group) moveLog(ctx context.Context) {
-	if g.cfg.OwnLog == nil || g.file.moved() || !g.cfg.OwnLog() {
-		return
-	}
-	if entries, _ := g.applyProgress.sinceSnapshot(); entries > 0 {
-		if err := g.Compact(ctx); err != nil {
-			g.log.Debug().Err(err).Msg("the log moves later")
-			return
-		}
-	}
-	switch err := g.file.move(); {
-	case err == nil:
-		g.log.Info().Msg("the log has files of its own from now on")
-	case errors.Is(err, errHalfMoved):
-		g.cfg.Exit(err)
-	default:
-		g.log.Warn().Err(err).Msg("the log moves later")
 	}
 }
 

@@ -153,9 +153,6 @@ func (d txn) raiseFeatureLevel(level uint32) *clusterpb.Refusal {
 // foundEvents decides for ever: two founders would be two groups, each with events that
 // the other does not have.
 func (d txn) foundEvents(node NodeID) *clusterpb.Refusal {
-	if refusal := d.eventsAllowed(); refusal != nil {
-		return refusal
-	}
 	if d.eventsFounder != "" {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "node %s founds the events group", d.eventsFounder)
 	}

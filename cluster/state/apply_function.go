@@ -23,7 +23,7 @@ func (d txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Refu
 	if err := checkFunctionKey(op.GetApp(), op.GetName()); err != nil {
 		return invalid("%v", err)
 	}
-	if err := validate(op.GetConfig(), d.level); err != nil {
+	if err := validate(op.GetConfig()); err != nil {
 		return invalid("%v", err)
 	}
 	key := FunctionKey{App: AppName(op.GetApp()), Name: FunctionName(op.GetName())}

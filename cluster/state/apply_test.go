@@ -116,15 +116,13 @@ func TestInvalidDeploysAreRefusedWithEveryProblem(t *testing.T) {
 	}
 }
 
-func TestSettingsOfRuntimesNeedTheirFeatureLevel(t *testing.T) {
+func TestRuntimeSettingsMayUseTheReservedPrefix(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	l.ok(member("n1"))
 	setting := func(name string) *clusterpb.Command {
 		return deploy("f", func(c *clusterpb.VersionConfig) { c.Env = map[string]string{name: "1"} })
 	}
-	l.no(setting("COVEY_EXEC_MODE"), codeInvalid, "are reserved")
-	l.raise(RuntimeSettingsLevel)
 	l.ok(setting("COVEY_EXEC_MODE"))
 	l.no(setting("COVEY_EXECUTOR"), codeInvalid, "are reserved")
 }
@@ -239,9 +237,9 @@ func TestLimitsOfAnApp(t *testing.T) {
 	}
 }
 
-// R11: the id of a removed node stays burned, so that a node with an old or a
+// The id of a removed node stays burned, so that a node with an old or a
 // wiped disk cannot come back as a second owner of the id.
-func TestR11RemovedNodeIDStaysBurned(t *testing.T) {
+func TestRemovedNodeIDStaysBurned(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	l.ok(member("n1"))
@@ -354,12 +352,10 @@ func TestTokensAreChecked(t *testing.T) {
 	l.no(put(&clusterpb.Token{Id: "b", Hash: hash, Kind: api, Scopes: []clusterpb.Scope{1}}), codeExists, "secret")
 }
 
-func TestAccessKeysNeedTheirFeatureLevel(t *testing.T) {
+func TestAccessKeysAreStoredSealed(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	l.ok(member("n1"))
-	l.no(accessKey("k", hour), codeLevel, "feature level 2")
-	l.raise(AccessKeyLevel)
 	l.ok(accessKey("k", hour))
 	l.ok(accessKey("k2", hour))
 	l.no(accessKey("k", hour), codeExists, "exists")
@@ -384,7 +380,6 @@ func TestAccessKeysNeedTheirFeatureLevel(t *testing.T) {
 func TestAccessKeysAreChecked(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	l.raise(AccessKeyLevel)
 	for words, change := range map[string]func(*clusterpb.Token){
 		"needs a scope":     func(k *clusterpb.Token) { k.Scopes = nil },
 		"uses":              func(k *clusterpb.Token) { k.Uses = 1 },
@@ -400,26 +395,10 @@ func TestAccessKeysAreChecked(t *testing.T) {
 	}
 }
 
-func TestGuaranteesNeedTheirFeatureLevel(t *testing.T) {
-	t.Parallel()
-	for _, change := range []func(*clusterpb.VersionConfig){
-		func(c *clusterpb.VersionConfig) { c.Reserved = 3 },
-		func(c *clusterpb.VersionConfig) { c.Provisioned = []*clusterpb.Provision{{Count: 2}} },
-		func(c *clusterpb.VersionConfig) { c.Rate = &clusterpb.Rate{PerSecond: 5} },
-	} {
-		l := newLab(t)
-		l.ok(member("n1"))
-		l.no(deploy("f", change), codeInvalid, "feature level 3")
-		l.raise(GuaranteesLevel)
-		l.ok(deploy("f", change))
-	}
-}
-
 func TestGuaranteesAreBounded(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	l.ok(member("n1"))
-	l.raise(GuaranteesLevel)
 	window := func(change func(*clusterpb.Provision)) func(*clusterpb.VersionConfig) {
 		return func(c *clusterpb.VersionConfig) {
 			p := &clusterpb.Provision{Count: 2, FromMinute: 480, ToMinute: 1080, Days: 0b0111110, Zone: "Europe/Berlin"}
@@ -444,19 +423,15 @@ func TestGuaranteesAreBounded(t *testing.T) {
 	}
 }
 
-func TestPlacementNeedsItsFeatureLevel(t *testing.T) {
+func TestPlacementRequiresMatchingLabels(t *testing.T) {
 	t.Parallel()
 	labels := func(m *clusterpb.Member) {
-		m.FeatureLevel, m.Labels = FeatureLevel, map[string]string{"disk": "ssd"}
+		m.Labels = map[string]string{"disk": "ssd"}
 	}
 	place := func(c *clusterpb.VersionConfig) { c.NodeSelector = map[string]string{"disk": "ssd"} }
 	affine := func(c *clusterpb.VersionConfig) { c.Affinity = true }
 	l := newLab(t)
-	l.ok(member("n1", func(m *clusterpb.Member) { m.FeatureLevel = FeatureLevel }))
-	l.no(member("n1", labels), codeInvalid, "feature level 3")
-	l.no(deploy("f", place), codeInvalid, "feature level 3")
-	l.no(deploy("f", affine), codeInvalid, "feature level 3")
-	l.raise(PlacementLevel)
+	l.ok(member("n1"))
 	l.no(deploy("f", place), codeNoNode, "the labels of place")
 	l.ok(member("n1", labels))
 	l.ok(deploy("f", place, limited(4, 4)))
@@ -474,7 +449,6 @@ func TestNodeLabelsAreBounded(t *testing.T) {
 	}
 	l := newLab(t)
 	l.ok(member("n1"))
-	l.raise(PlacementLevel)
 	for words, labels := range map[string]map[string]string{
 		"33 labels":     many,
 		`label ""`:      {"": "x"},
@@ -483,9 +457,9 @@ func TestNodeLabelsAreBounded(t *testing.T) {
 		"want at most ": {"disk": strings.Repeat("x", maxName+1)},
 	} {
 		l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.NodeSelector = labels }), codeInvalid, words)
-		l.no(member("n2", func(m *clusterpb.Member) { m.FeatureLevel, m.Labels = FeatureLevel, labels }), codeInvalid, words)
+		l.no(member("n2", func(m *clusterpb.Member) { m.Labels = labels }), codeInvalid, words)
 	}
 	l.ok(member("n2", func(m *clusterpb.Member) {
-		m.FeatureLevel, m.Labels = FeatureLevel, map[string]string{"topology.example/zone": "eu-1", "gpu": ""}
+		m.Labels = map[string]string{"topology.example/zone": "eu-1", "gpu": ""}
 	}))
 }

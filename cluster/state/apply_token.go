@@ -24,10 +24,6 @@ func (d txn) putToken(p *clusterpb.Token) *clusterpb.Refusal {
 	if err := checkToken(p); err != nil {
 		return invalid("%v", err)
 	}
-	if p.GetKind() == clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY && d.level < AccessKeyLevel {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LEVEL,
-			"access keys need feature level %d, the cluster is at %d: upgrade its nodes", AccessKeyLevel, d.level)
-	}
 	d.expireTokens()
 	k := tokenFromPB(p)
 	k.Created, k.UsedBy = d.Time(), nil

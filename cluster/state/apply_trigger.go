@@ -9,20 +9,8 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// eventsAllowed refuses what nodes of older releases do not know.
-func (d txn) eventsAllowed() *clusterpb.Refusal {
-	if d.level < EventsLevel {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LEVEL,
-			"events need feature level %d, the cluster is at %d: upgrade its nodes", EventsLevel, d.level)
-	}
-	return nil
-}
-
 // putSource keeps the message of the command: nobody else has it.
 func (d txn) putSource(op *clusterpb.PutSource, res *clusterpb.Result) *clusterpb.Refusal {
-	if refusal := d.eventsAllowed(); refusal != nil {
-		return refusal
-	}
 	s := op.GetSource()
 	if err := validateSource(s); err != nil {
 		return invalid("%v", err)
@@ -108,9 +96,6 @@ func (d txn) needed(what string, bound []*clusterpb.Trigger, app AppName, kind, 
 // putTrigger checks that function and source exist, so that no trigger leads nowhere.
 // Destinations may come later: two functions can have each other.
 func (d txn) putTrigger(op *clusterpb.PutTrigger, res *clusterpb.Result) *clusterpb.Refusal {
-	if refusal := d.eventsAllowed(); refusal != nil {
-		return refusal
-	}
 	t := op.GetTrigger()
 	if err := validateTrigger(t); err != nil {
 		return invalid("%v", err)

@@ -10,23 +10,8 @@ const (
 	everyDay      = 1<<7 - 1
 )
 
-// NeedsGuarantees reports whether a configuration has what nodes below
-// GuaranteesLevel do not know. They stop at a command that holds it, so that a
-// proposer must not even propose it to a cluster below that level.
-func NeedsGuarantees(cfg *clusterpb.VersionConfig) bool {
-	return cfg.GetReserved() > 0 || len(cfg.GetProvisioned()) > 0 || cfg.GetRate() != nil
-}
-
 // guarantees checks what the leader or the invocation path has to keep.
-func (p *problems) guarantees(cfg *clusterpb.VersionConfig, level uint32) {
-	if !NeedsGuarantees(cfg) {
-		return
-	}
-	if level < GuaranteesLevel {
-		p.check(false, "reserved, provisioned and rate need feature level %d, the cluster is at %d: upgrade its nodes",
-			GuaranteesLevel, level)
-		return
-	}
+func (p *problems) guarantees(cfg *clusterpb.VersionConfig) {
 	between(p, "reserved", cfg.GetReserved(), 0, maxReserved)
 	p.check(len(cfg.GetProvisioned()) <= maxProvisions,
 		"provisioned: %d, at most %d are allowed", len(cfg.GetProvisioned()), maxProvisions)

@@ -78,17 +78,6 @@ func (l *lab) no(cmd *clusterpb.Command, code clusterpb.RefusalCode, words strin
 	}
 }
 
-// raise brings every member and the cluster to a feature level.
-func (l *lab) raise(level uint32) {
-	l.t.Helper()
-	for _, m := range l.view().Members() {
-		l.ok(member(string(m.ID), func(p *clusterpb.Member) { p.FeatureLevel = level }))
-	}
-	l.ok(&clusterpb.Command{Op: &clusterpb.Command_RaiseFeatureLevel{
-		RaiseFeatureLevel: &clusterpb.RaiseFeatureLevel{FeatureLevel: level},
-	}})
-}
-
 func (l *lab) view() *View { return l.store.View() }
 
 func deploy(name string, change ...func(*clusterpb.VersionConfig)) *clusterpb.Command {

@@ -4,29 +4,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-
-	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
 // MaxNodeLabels bounds the labels of a node, and how many a version may ask for.
 const MaxNodeLabels = 32
-
-// NeedsPlacement reports whether a configuration has what nodes below
-// PlacementLevel do not know. They stop at a command that holds it, so that a
-// proposer must not even propose it to a cluster below that level.
-func NeedsPlacement(cfg *clusterpb.VersionConfig) bool {
-	return len(cfg.GetNodeSelector()) > 0 || cfg.GetAffinity()
-}
-
-// placement checks which nodes a version asks for.
-func (p *problems) placement(cfg *clusterpb.VersionConfig, level uint32) {
-	if !NeedsPlacement(cfg) {
-		return
-	}
-	p.check(level >= PlacementLevel, "place and affinity need feature level %d, the cluster is at %d: upgrade its nodes",
-		PlacementLevel, level)
-	p.nodeLabels("node_selector", cfg.GetNodeSelector())
-}
 
 // nodeLabels says which of some labels are not well formed. The order of messages
 // must not depend on the map's.

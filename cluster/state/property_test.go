@@ -228,8 +228,8 @@ func TestInvariantsHoldAfterAnyLog(t *testing.T) {
 		for _, k := range v.Tokens() {
 			if k.Kind != clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY {
 				hashed++
-			} else if v.FeatureLevel() < AccessKeyLevel || len(k.Sealed) == 0 {
-				t.Fatalf("access key %+v at level %d", k, v.FeatureLevel())
+			} else if len(k.Sealed) == 0 {
+				t.Fatalf("access key %+v has no secret", k)
 			}
 		}
 		if hashed != v.tokenHashes.Len() || v.outcomes.Len() != v.recent.Len() {
@@ -267,9 +267,6 @@ func checkReservations(t *rapid.T, v *View) {
 
 // checkTriggers holds the index of triggers against the triggers.
 func checkTriggers(t *rapid.T, v *View) {
-	if v.FeatureLevel() < EventsLevel && v.sources.Len()+v.triggers.Len() > 0 {
-		t.Fatalf("there are sources or triggers at level %d", v.FeatureLevel())
-	}
 	keys := 0
 	for _, tr := range v.Triggers("") {
 		if v.Function("shop", FunctionName(tr.GetFunction())) == nil {
@@ -303,7 +300,6 @@ func TestRefoundKeepsFunctionsAndDropsNodes(t *testing.T) {
 	l.ok(&clusterpb.Command{Op: &clusterpb.Command_PutToken{PutToken: &clusterpb.PutToken{Token: &clusterpb.Token{
 		Id: "api", Hash: make([]byte, 32), Kind: clusterpb.TokenKind_TOKEN_KIND_API, Scopes: []clusterpb.Scope{1},
 	}}}})
-	l.raise(AccessKeyLevel)
 	l.ok(accessKey("key", 0))
 	old := l.view()
 	v := old.Refound("other")
@@ -319,5 +315,5 @@ func TestRefoundKeepsFunctionsAndDropsNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.store, l.index = s, 0
-	l.ok(member("n9", func(m *clusterpb.Member) { m.FeatureLevel = AccessKeyLevel }))
+	l.ok(member("n9"))
 }

@@ -16,7 +16,6 @@ func reservedLab(t *testing.T, total uint32, nodes ...string) *lab {
 	for _, n := range nodes {
 		l.ok(member(n))
 	}
-	l.raise(GuaranteesLevel)
 	l.ok(deployReserved(total))
 	return l
 }
@@ -116,7 +115,7 @@ func TestSharesGrowWithTheClusterAndMoveOneByOne(t *testing.T) {
 	t.Parallel()
 	l := reservedLab(t, 6, "n1", "n2")
 	l.wantPlaces("n1:3 n2:3")
-	l.ok(member("n3", func(m *clusterpb.Member) { m.FeatureLevel = GuaranteesLevel }))
+	l.ok(member("n3"))
 	l.cut(false, "n1", "n2", "n3")
 	l.wantPlaces("n1:2+1 n2:2+1")
 	l.cut(true, "n1", "n2", "n3")

@@ -41,33 +41,12 @@ func goldenLab(t testing.TB) *lab {
 	l.ok(joinToken("join-1", 3, hour))
 	l.ok(useToken("join-1", "n5"))
 	l.ok(usage("n1", 4, 7, hourOf, "cart", 12))
-	return l
-}
-
-// goldenLab2 is the same log and what feature level 2 added.
-func goldenLab2(t testing.TB) *lab {
-	l := goldenLab(t)
-	l.raise(2)
 	l.ok(accessKey("CVKAGOLDEN0000000001", hour, func(k *clusterpb.Token) { k.App, k.Description = "shop", "ci" }))
-	return l
-}
-
-// goldenLab3 is the log of level 2 and what feature level 3 added.
-func goldenLab3(t testing.TB) *lab {
-	l := goldenLab2(t)
-	l.raise(3)
 	l.ok(deploy("till", func(c *clusterpb.VersionConfig) {
 		c.Reserved, c.Rate = 5, &clusterpb.Rate{PerSecond: 100, Burst: 200}
 		c.Provisioned = []*clusterpb.Provision{{Count: 4, FromMinute: 480, ToMinute: 1080, Days: 62, Zone: "Europe/Berlin"}}
 	}))
 	l.ok(putReservation("till", ShareChange{Node: "n1", Share: 1}))
-	return l
-}
-
-// goldenLab4 is the log of level 3 and what feature level 4 added.
-func goldenLab4(t testing.TB) *lab {
-	l := goldenLab3(t)
-	l.raise(4)
 	l.ok(putSource(QueueSource, "orders", func(s *clusterpb.Source) { s.Ordered = true }))
 	l.ok(putSource(StreamSource, "clicks"))
 	l.ok(putTrigger("pack", "cart", QueueSource, "orders", func(t *clusterpb.Trigger) {
@@ -82,10 +61,10 @@ func goldenLab4(t testing.TB) *lab {
 
 // goldens are the logs that testdata holds, one for each feature level.
 func goldens() map[string]func(testing.TB) *lab {
-	return map[string]func(testing.TB) *lab{"1": goldenLab, "2": goldenLab2, "3": goldenLab3, "4": goldenLab4}
+	return map[string]func(testing.TB) *lab{"1": goldenLab}
 }
 
-// TestGoldenSnapshotOpens reads snapshots that earlier releases wrote. A file is
+// TestGoldenSnapshotOpens reads the snapshots in testdata. Once released, a file is
 // never rewritten for a newer format: that one gets a file of its own.
 func TestGoldenSnapshotOpens(t *testing.T) {
 	t.Parallel()
@@ -122,18 +101,18 @@ func openGolden(t *testing.T, level string, golden func(testing.TB) *lab) {
 		got.retired.Len() != 1 || got.App("shop").Limits.GetFunctions() != 9 || len(got.Assignment(key("cart", 1)).Places) != 2 {
 		t.Fatal("the file lost something")
 	}
-	if key := got.Token("CVKAGOLDEN0000000001"); level == "2" && (key == nil || key.App != "shop" || string(key.Sealed) != "sealed CVKAGOLDEN0000000001") {
+	if key := got.Token("CVKAGOLDEN0000000001"); key == nil || key.App != "shop" || string(key.Sealed) != "sealed CVKAGOLDEN0000000001" {
 		t.Fatalf("the file lost the access key: %+v", key)
 	}
-	if r := got.Reservation(FunctionKey{"shop", "till"}); level == "3" && (r == nil || r.Longest != DefaultTimeout || r.Place("n1").Share != 1 || r.Place("n1").Since == 0) {
+	if r := got.Reservation(FunctionKey{"shop", "till"}); r == nil || r.Longest != DefaultTimeout || r.Place("n1").Share != 1 || r.Place("n1").Since == 0 {
 		t.Fatalf("the file lost the reservation: %+v", r)
 	}
-	if level == "4" && (got.EventsBootstrapNode() != "n1" || got.QueueTrigger("shop", "orders").GetOnFailure().GetName() != "lost" || len(got.Sources("shop", "")) != 2) {
+	if got.EventsBootstrapNode() != "n1" || got.QueueTrigger("shop", "orders").GetOnFailure().GetName() != "lost" || len(got.Sources("shop", "")) != 2 {
 		t.Fatal("the file lost a source or a trigger")
 	}
 }
 
-// TestGoldenLogReplays applies log entries that earlier releases wrote: they must
+// TestGoldenLogReplays applies the log entries in testdata: they must
 // decode for ever, and lead to the state of the golden snapshot.
 func TestGoldenLogReplays(t *testing.T) {
 	t.Parallel()
@@ -264,10 +243,10 @@ func FuzzRestore(f *testing.F) {
 // FuzzApply: no entry panics (guard would turn it into a halt that is neither
 // undecodable nor too new), and an entry applies alike on two replicas.
 func FuzzApply(f *testing.F) {
-	for _, data := range goldenLab3(f).log {
+	for _, data := range goldenLab(f).log {
 		f.Add(data)
 	}
-	base := snapshot(f, goldenLab3(f).view())
+	base := snapshot(f, goldenLab(f).view())
 	f.Fuzz(func(t *testing.T, data []byte) {
 		a, b := New(), New()
 		for _, s := range []*Store{a, b} {

@@ -11,42 +11,10 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// FeatureLevel is the highest level of commands that this release understands:
-//
-//   - 1: the first release
-//   - 2: access keys, and settings of runtimes in the environment
-//   - 3: reserved and provisioned concurrency, and rates of functions; labels of
-//     nodes, placement by them, and affinity
-//   - 4: sources and triggers
-//   - 5: the log of the events group has files of its own, and its transactions may be
-//     known by a dedup
-const FeatureLevel uint32 = 5
-
-// EventsLogLevel is the feature level from which on nodes keep the log of the events group
-// where older releases do not look for it.
-const EventsLogLevel uint32 = 5
-
-// TxnDedupLevel is the feature level from which on a transaction of events may have a dedup:
-// the members of the events group halt at one that they do not know.
-const TxnDedupLevel uint32 = 5
-
-// AccessKeyLevel is the feature level that a cluster must have before an access
-// key may be proposed: older nodes do not know what it is.
-const AccessKeyLevel uint32 = 2
-
-// RuntimeSettingsLevel is the feature level from which on a function's environment may
-// have the variables that say how its runtime treats it. Nodes of level 1 refuse all
-// that begin with COVEY_, so that a command which only some accept would part the
-// replicas.
-const RuntimeSettingsLevel uint32 = 2
-
-// GuaranteesLevel is the feature level from which on a version may have reserved and
-// provisioned concurrency and a rate: older nodes would not keep to them.
-const GuaranteesLevel uint32 = 3
-
-// PlacementLevel is the feature level from which on nodes may have labels, and versions
-// may ask for them and for affinity: older nodes would place them anywhere.
-const PlacementLevel uint32 = 3
+// FeatureLevel is the highest level of commands that this release understands. A release
+// raises it when it adds something that the previous release could not apply, and proposes
+// the addition only after the cluster has reached the new level.
+const FeatureLevel uint32 = 1
 
 // maxCommandBytes bounds one entry; the log is no place for payloads.
 const maxCommandBytes = 4 << 20

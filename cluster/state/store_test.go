@@ -12,9 +12,9 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// R18: a command that this release cannot read stops the applying, with a
+// A command that this release cannot read stops the applying, with a
 // reason, and nothing else.
-func TestR18UnreadableCommandsHaltTheStore(t *testing.T) {
+func TestUnreadableCommandsHaltTheStore(t *testing.T) {
 	t.Parallel()
 	raise := &clusterpb.Command{Level: 1, Op: &clusterpb.Command_RaiseFeatureLevel{
 		RaiseFeatureLevel: &clusterpb.RaiseFeatureLevel{FeatureLevel: FeatureLevel + 1},
@@ -63,8 +63,8 @@ func TestR18UnreadableCommandsHaltTheStore(t *testing.T) {
 	}
 }
 
-// R18: a bug in a command is a halt on every node, not a crash loop of all.
-func TestR18PanicInApplyBecomesAHalt(t *testing.T) {
+// A bug in a command is a halt on every node, not a crash loop of all.
+func TestPanicInApplyBecomesAHalt(t *testing.T) {
 	t.Parallel()
 	halt := guard(7, func() { panic("index out of range") })
 	if halt == nil || halt.Index != 7 || !strings.Contains(halt.Error(), "index out of range") {

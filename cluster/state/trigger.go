@@ -9,10 +9,6 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// EventsLevel is the feature level from which on there are sources and triggers: nodes
-// below it stop at a command that names one, so it must not even be proposed.
-const EventsLevel uint32 = 4
-
 // Trigger returns a trigger, or nil. It does not allocate.
 func (v *View) Trigger(app AppName, name string) *clusterpb.Trigger {
 	if len(app) > maxName || len(name) > maxName {

@@ -11,7 +11,6 @@ import (
 // eventLab has functions and sources at the level that knows triggers.
 func eventLab(t testing.TB) *lab {
 	l := newLab(t)
-	l.raise(EventsLevel)
 	l.ok(deploy("pack"))
 	l.ok(deploy("bill"))
 	l.ok(putSource(QueueSource, "orders"))
@@ -25,14 +24,6 @@ func names(triggers []*clusterpb.Trigger) string {
 		all = append(all, t.GetName())
 	}
 	return strings.Join(all, " ")
-}
-
-func TestSourcesAndTriggersNeedTheirFeatureLevel(t *testing.T) {
-	t.Parallel()
-	l := newLab(t)
-	l.ok(deploy("pack"))
-	l.no(putSource(QueueSource, "orders"), codeLevel, "upgrade")
-	l.no(putTrigger("t", "pack", "", "", everyMinute), codeLevel, "upgrade")
 }
 
 func TestTriggersAreFoundByWhatTheyAreBoundTo(t *testing.T) {
@@ -179,8 +170,6 @@ func TestTheEventsGroupIsFoundedOnce(t *testing.T) {
 	l := newLab(t)
 	l.ok(member("n1"))
 	l.ok(member("n2"))
-	l.no(foundEvents("n1"), clusterpb.RefusalCode_REFUSAL_CODE_LEVEL, "upgrade")
-	l.raise(EventsLevel)
 	l.no(foundEvents("n3"), clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "n3")
 	l.ok(foundEvents("n2"))
 	l.no(foundEvents("n1"), clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "n2")

@@ -79,9 +79,8 @@ func orDefault[T comparable](v, def T) T {
 	return v
 }
 
-// validate reports every problem of a configuration at once, by field name, in a
-// cluster of the given feature level. Deploy refuses exactly what it refuses.
-func validate(cfg *clusterpb.VersionConfig, level uint32) error {
+// validate reports every problem that would make a deployment of cfg invalid.
+func validate(cfg *clusterpb.VersionConfig) error {
 	p := new(problems)
 	p.check(isWord(cfg.GetRuntime(), maxName), "runtime %q is not a runtime's name", cfg.GetRuntime())
 	p.text("handler", cfg.GetHandler())
@@ -97,9 +96,9 @@ func validate(cfg *clusterpb.VersionConfig, level uint32) error {
 		"min is %d, more than max, which is %d", cfg.GetMin(), cfg.GetMax())
 	between(p, "idle_ttl_ms", cfg.GetIdleTtlMs(), 1, uint64(maxIdleTTL.Milliseconds()))
 	between(p, "start_timeout_ms", cfg.GetStartTimeoutMs(), 1, uint64(maxStart.Milliseconds()))
-	p.guarantees(cfg, level)
-	p.placement(cfg, level)
-	p.env(cfg.GetEnv(), level)
+	p.guarantees(cfg)
+	p.nodeLabels("node_selector", cfg.GetNodeSelector())
+	p.env(cfg.GetEnv())
 	p.labels(cfg.GetLabels())
 	p.artifacts(cfg.GetArtifacts())
 	return p.err()
@@ -129,14 +128,14 @@ func between[T uint32 | uint64](p *problems, field string, n, least, most T) {
 
 // env never puts a value into a message: values may be secrets. The order of
 // messages must not depend on the map's.
-func (p *problems) env(env map[string]string, level uint32) {
+func (p *problems) env(env map[string]string) {
 	size, bad, reserved := 0, "", ""
 	for k, v := range env {
 		size += len(k) + len(v)
 		switch {
 		case !isEnvName(k) || strings.ContainsRune(v, 0):
 			bad = max(bad, k)
-		case strings.HasPrefix(k, "COVEY_") && (level < RuntimeSettingsLevel || !isRuntimeSetting(k)):
+		case strings.HasPrefix(k, "COVEY_") && !isRuntimeSetting(k):
 			reserved = max(reserved, k)
 		}
 	}

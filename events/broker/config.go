@@ -54,6 +54,7 @@ func (c *Config) validate() error {
 // and fewer heartbeats, because an idle node should cost nothing. The others may take up to
 // five heartbeat timeouts to replace a dead leader, which is three seconds.
 func Tune(g *raftgroup.Config) {
+	g.SegmentedLog = true
 	g.Limits = raftgroup.Limits{
 		Proposals: 64, Reads: 4096,
 		EntryBytes: batchBytes + txnBytes + 64<<10,

@@ -12,8 +12,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"strconv"
 	"time"
 	"unicode/utf8"
 
@@ -128,28 +126,13 @@ func (p *Publisher) PublishOnce(ctx context.Context, request string, to state.So
 	}
 	txn := &eventspb.Txn{Appends: appends}
 	if request != "" {
-		p.mark(txn, fmt.Sprintf("%s@%d/%d/%s", to, source.GetCreatedUnixMs(), len(all), request))
+		txn.Dedup = fmt.Sprintf("%s@%d/%d/%s", to, source.GetCreatedUnixMs(), len(all), request)
 	}
 	out, err := p.log.Commit(ctx, txn)
 	if err != nil {
 		return nil, fmt.Errorf("publish to %s: %w", to, err)
 	}
 	return out.GetReceipts(), nil
-}
-
-// mark has a transaction happen once. Nodes of older releases know that of single messages
-// only, and messages with a dedup of their own are looked at one by one.
-func (p *Publisher) mark(txn *eventspb.Txn, dedup string) {
-	own := slices.ContainsFunc(txn.GetAppends(), func(a *eventspb.Append) bool { return a.GetDedup() != "" })
-	if !own && p.control.View().FeatureLevel() >= state.TxnDedupLevel {
-		txn.Dedup = dedup
-		return
-	}
-	for i, a := range txn.GetAppends() {
-		if a.GetDedup() == "" {
-			a.Dedup = dedup + "/" + strconv.Itoa(i)
-		}
-	}
 }
 
 // source returns a source's definition. Only for one that is not known here the cluster is

@@ -126,35 +126,18 @@ func TestSourceThatAnotherNodeMadeIsFound(t *testing.T) {
 	}
 }
 
-// TestRequestHappensOnce looks at what marks it: nodes of older releases, and dedups of
-// single events, need marks on each event.
-func TestRequestHappensOnce(t *testing.T) {
+func TestRequestIDDeduplicatesTheWholeTransaction(t *testing.T) {
 	t.Parallel()
-	store := statetest.New(t)
-	store.Source(&clusterpb.Source{Kind: "topic", App: "shop", Name: "news"})
-	for _, c := range []struct {
-		name    string
-		control publish.Control
-		second  publish.Event
-		whole   bool
-		each    []string // how their marks end
-	}{
-		{"new", store, publish.Event{}, true, []string{"", ""}},
-		{"old nodes", late{store}, publish.Event{}, false, []string{"/2/r1/0", "/2/r1/1"}},
-		{"own dedup", store, publish.Event{Dedup: "own"}, false, []string{"/2/r1/0", "own"}},
-	} {
-		plane := &plane{}
-		p := publish.New(plane, plane, c.control, clock.System{})
-		if _, err := p.PublishOnce(t.Context(), "r1", source(state.TopicSource, "news"), publish.Event{}, c.second); err != nil {
-			t.Fatal(err)
-		}
-		if strings.HasSuffix(plane.dedup, "/2/r1") != c.whole {
-			t.Errorf("%s: the transaction is marked by %q", c.name, plane.dedup)
-		}
-		for i, want := range c.each {
-			if got := plane.appended[i].GetDedup(); !strings.HasSuffix(got, want) || want == "" && got != "" {
-				t.Errorf("%s: event %d is marked by %q, want %q", c.name, i, got, want)
-			}
+	p, plane := open(t)
+	if _, err := p.PublishOnce(t.Context(), "r1", source(state.TopicSource, "news"), publish.Event{}, publish.Event{Dedup: "own"}); err != nil {
+		t.Fatal(err)
+	}
+	if !strings.HasSuffix(plane.dedup, "/2/r1") {
+		t.Errorf("the transaction's deduplication ID is %q", plane.dedup)
+	}
+	for i, want := range []string{"", "own"} {
+		if got := plane.appended[i].GetDedup(); got != want {
+			t.Errorf("event %d has deduplication ID %q, want %q", i, got, want)
 		}
 	}
 }

@@ -77,7 +77,7 @@ func startDaemon(t *testing.T, program, dataDir string, mode int, more ...string
 	return cmd, bufio.NewReader(out)
 }
 
-// TestIntegrationNothingSurvivesKillOfDaemon is row R19: the child ignores SIGTERM, forks
+// TestIntegrationNothingSurvivesKillOfDaemon: the child ignores SIGTERM, forks
 // twice, starts sessions, closes its descriptors and sheds its mark.
 func TestIntegrationNothingSurvivesKillOfDaemon(t *testing.T) {
 	t.Parallel()

@@ -39,8 +39,7 @@ type fakeNode struct {
 
 	dayErr error // what DayKey fails with
 
-	propose   error                    // what Propose fails with
-	seen      func(*clusterpb.Command) // gets what is proposed; may be nil
+	propose   error // what Propose fails with
 	invoke    func(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
 	logs      func(ctx context.Context, query LogQuery) iter.Seq2[LogLine, error]
 	top       func(ctx context.Context, query TopQuery) iter.Seq[Top]
@@ -110,9 +109,6 @@ func (n *fakeNode) JoinToken(_ context.Context, ttl time.Duration, uses int) (st
 func (n *fakeNode) Propose(_ context.Context, cmd *clusterpb.Command) (*clusterpb.Result, error) {
 	if n.propose != nil {
 		return nil, n.propose
-	}
-	if n.seen != nil {
-		n.seen(cmd)
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -194,15 +190,9 @@ const (
 
 func newFakeNode(t testing.TB) *fakeNode {
 	t.Helper()
-	return newFakeNodeAt(t, state.FeatureLevel)
-}
-
-// newFakeNodeAt returns a node of a cluster with a feature level.
-func newFakeNodeAt(t testing.TB, level uint32) *fakeNode {
-	t.Helper()
 	n := &fakeNode{t: t, store: state.New(), drained: map[state.NodeID]bool{}, secrets: map[state.TokenID]string{}}
 	n.must(&clusterpb.Command{Op: &clusterpb.Command_FoundCluster{FoundCluster: &clusterpb.FoundCluster{
-		ClusterId: "0b1c5a1e-58a0-4a2d-8f0e-1c1f3c1d2e3f", FeatureLevel: level,
+		ClusterId: "0b1c5a1e-58a0-4a2d-8f0e-1c1f3c1d2e3f", FeatureLevel: state.FeatureLevel,
 	}}})
 	n.must(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
 		Id: testNode, Name: "one", ApiAddress: "127.0.0.1:1", PeerAddress: "127.0.0.1:2", GossipAddress: "127.0.0.1:3",

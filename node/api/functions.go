@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"net/http"
 	"slices"
 	"strconv"
@@ -73,9 +72,6 @@ func (s *Server) deploy(c *call) error {
 		return err
 	}
 	cfg := state.WithDefaults(configOf(&in.FunctionSpec))
-	if err := cmp.Or(s.checkGuarantees(cfg), s.known(cfg)); err != nil {
-		return err
-	}
 	result, err := s.propose(c, &clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{
 		App: string(app), Name: name, Config: cfg, KeepLive: in.KeepLive,
 	}}})
@@ -89,16 +85,6 @@ func (s *Server) deploy(c *call) error {
 		},
 		Warnings: s.runnableWarnings(cfg),
 	})
-}
-
-// checkGuarantees refuses what nodes of older releases do not know before it is
-// proposed: they would stop at it.
-func (s *Server) checkGuarantees(cfg *clusterpb.VersionConfig) error {
-	if level := s.cfg.Control.View().FeatureLevel(); state.NeedsGuarantees(cfg) && level < state.GuaranteesLevel {
-		return refusal(http.StatusServiceUnavailable, wire.CodeUnavailable, "reserved and provisioned concurrency and rates need every node to run a release that knows them: "+
-			"see the feature level in the status")
-	}
-	return nil
 }
 
 // function finds the function of a path.
@@ -143,7 +129,7 @@ func (s *Server) deleteFunction(c *call) error {
 	key := state.FunctionKey{App: appOf(c.r), Name: state.FunctionName(c.r.PathValue("name"))}
 	triggers := slices.Collect(s.cfg.Control.View().FunctionTriggers(key))
 	_, err := s.propose(c, &clusterpb.Command{Op: &clusterpb.Command_DeleteFunction{DeleteFunction: &clusterpb.DeleteFunction{
-		App: string(appOf(c.r)), Name: c.r.PathValue("name"), WithTriggers: s.withTriggers(c),
+		App: string(appOf(c.r)), Name: c.r.PathValue("name"), WithTriggers: withTriggers(c),
 	}}})
 	if err != nil {
 		return err

@@ -20,16 +20,6 @@ var remedies = map[string]string{
 	"nodejs": "install nodejs (18 or newer) on a node and restart its daemon",
 }
 
-// known refuses a configuration that older nodes of the cluster do not know: they would
-// stop at the command.
-func (s *Server) known(cfg *clusterpb.VersionConfig) error {
-	if s.cfg.Control.View().FeatureLevel() < state.PlacementLevel && state.NeedsPlacement(cfg) {
-		return refusal(http.StatusServiceUnavailable, wire.CodeUnavailable,
-			"place and affinity need every node to run a release that knows them: see the feature level in the status")
-	}
-	return nil
-}
-
 // noNode gives the refusal of a version that no node can run a text that says
 // what each node lacks. Others it returns as they are.
 func (s *Server) noNode(err error, cfg *clusterpb.VersionConfig) error {

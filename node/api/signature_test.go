@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4/sigv4test"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -230,11 +229,6 @@ func TestAccessKeysAreMade(t *testing.T) {
 	}
 	refused(t, do(s, "POST", "/v1/tokens", n.admin, `{"kind":"join"}`), http.StatusBadRequest, wire.CodeBadRequest)
 	refused(t, do(s, "POST", "/v1/tokens", n.deployer, `{"kind":"aws-key"}`), http.StatusForbidden, wire.CodeDenied)
-	old := newFakeNode(t)
-	old.store, old.index = state.New(), 0
-	old.must(&clusterpb.Command{Op: &clusterpb.Command_FoundCluster{FoundCluster: &clusterpb.FoundCluster{ClusterId: "c", FeatureLevel: 1}}})
-	w := do(newServer(t, old), "POST", "/v1/tokens", old.token("admin", "", clusterpb.Scope_SCOPE_ADMIN), `{"kind":"aws-key"}`)
-	refused(t, w, http.StatusServiceUnavailable, wire.CodeUnavailable)
 	n.propose = ErrNoQuorum // as the seal's error
 	refused(t, do(s, "POST", "/v1/tokens", n.admin, `{"kind":"aws-key"}`), http.StatusServiceUnavailable, wire.CodeNoQuorum)
 }

@@ -12,21 +12,8 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// eventsKnown refuses sources and triggers before they are proposed while nodes of
-// older releases are there: they would stop at them.
-func (s *Server) eventsKnown() error {
-	if s.cfg.Control.View().FeatureLevel() < state.EventsLevel {
-		return refusal(http.StatusServiceUnavailable, wire.CodeUnavailable,
-			"sources and triggers need every node to run a release that knows them: see the feature level in the status")
-	}
-	return nil
-}
-
-// withTriggers reads whether a deletion may take triggers along. Below the level that
-// knows them there are none, and the field must not be proposed.
-func (s *Server) withTriggers(c *call) bool {
-	return c.r.URL.Query().Get("triggers") == "true" && s.eventsKnown() == nil
-}
+// withTriggers reports whether a deletion should also delete dependent triggers.
+func withTriggers(c *call) bool { return c.r.URL.Query().Get("triggers") == "true" }
 
 // sourceKey is the source that a path names.
 func sourceKey(c *call) state.SourceKey {
@@ -87,9 +74,6 @@ func (s *Server) putSource(c *call) error {
 	if err := c.decode(&in); err != nil {
 		return err
 	}
-	if err := s.eventsKnown(); err != nil {
-		return err
-	}
 	expected, err := expectedRevision(c)
 	if err != nil {
 		return err
@@ -119,13 +103,10 @@ func (s *Server) putSource(c *call) error {
 // deleteSource serves DELETE on a source. All that it holds goes with it, and with
 // ?triggers=true its triggers, without which it is not deleted.
 func (s *Server) deleteSource(c *call) error {
-	if err := s.eventsKnown(); err != nil {
-		return err
-	}
 	key := sourceKey(c)
 	triggers := slices.Collect(s.cfg.Control.View().SourceTriggers(key))
 	_, err := s.propose(c, &clusterpb.Command{Op: &clusterpb.Command_DeleteSource{DeleteSource: &clusterpb.DeleteSource{
-		Kind: string(key.Kind), App: string(key.App), Name: key.Name, WithTriggers: s.withTriggers(c),
+		Kind: string(key.Kind), App: string(key.App), Name: key.Name, WithTriggers: withTriggers(c),
 	}}})
 	if err != nil {
 		return err

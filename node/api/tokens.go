@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -86,10 +85,6 @@ func (s *Server) newSecret(c *call, in *wire.TokenRequest, token *clusterpb.Toke
 		token.Id, token.Hash, token.Kind = newID(), hash[:], clusterpb.TokenKind_TOKEN_KIND_API
 		return secret, nil
 	case wire.KindAWSKey:
-		if level := s.cfg.Control.View().FeatureLevel(); level < state.AccessKeyLevel {
-			return "", refusal(http.StatusServiceUnavailable, wire.CodeUnavailable,
-				"access keys need every node to run a release that knows them: see the feature level in the status")
-		}
 		if len(in.Scopes) == 0 {
 			in.Scopes = []string{wire.ScopeInvoke}
 		}

@@ -85,9 +85,6 @@ func (s *Server) putTrigger(c *call) error {
 
 // saveTrigger proposes a trigger and answers with it.
 func (s *Server) saveTrigger(c *call, t *clusterpb.Trigger, expected uint64) error {
-	if err := s.eventsKnown(); err != nil {
-		return err
-	}
 	view := s.cfg.Control.View()
 	if err := trigger.CheckAgainst(view, t); err != nil {
 		return refusal(http.StatusConflict, wire.CodeConflict, err.Error())
@@ -160,9 +157,6 @@ func (s *Server) replay(c *call) error {
 
 // deleteTrigger serves DELETE on a trigger. What waits in its queue goes with it.
 func (s *Server) deleteTrigger(c *call) error {
-	if err := s.eventsKnown(); err != nil {
-		return err
-	}
 	expected, err := expectedRevision(c)
 	if err != nil {
 		return err

@@ -7,7 +7,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -113,18 +112,5 @@ func TestMistakesInTriggersAreToldBeforeAnythingChanges(t *testing.T) {
 	}
 	if len(n.View().Triggers("")) != 0 {
 		t.Error("a trigger was made")
-	}
-}
-
-func TestOldClustersGetNoTriggers(t *testing.T) {
-	t.Parallel()
-	n := newFakeNodeAt(t, 3)
-	s := newServer(t, n)
-	refused(t, do(s, "PUT", ordersPath, n.deployer, `{}`), http.StatusServiceUnavailable, wire.CodeUnavailable)
-	refused(t, do(s, "PUT", packPath, n.deployer, `{"function":"echo","async":true}`), http.StatusServiceUnavailable, wire.CodeUnavailable)
-	var proposed *clusterpb.DeleteFunction
-	n.seen = func(cmd *clusterpb.Command) { proposed = cmd.GetDeleteFunction() }
-	if w := do(s, "DELETE", echoPath+"?triggers=true", n.deployer, ""); w.Code != http.StatusNoContent || proposed.GetWithTriggers() {
-		t.Errorf("delete: %d, proposed %v, which old nodes do not know", w.Code, proposed)
 	}
 }

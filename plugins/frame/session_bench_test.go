@@ -11,7 +11,7 @@ import (
 )
 
 // BenchmarkCall measures one echo over a socket pair with both ends in this process. cpu-µs/op is the
-// processor time of both, which is what the design's figures are about.
+// processor time of both.
 func BenchmarkCall(b *testing.B) {
 	for _, callers := range []int{1, 16, 64} {
 		for _, size := range []int{100, 10 << 10, 1 << 20} {

@@ -152,9 +152,9 @@ func TestLoopPlansAfterADeployAndThenIsQuiet(t *testing.T) {
 	})
 }
 
-// R13: shares move when the leader itself has not heard from a node for 15 s,
+// Shares move when the leader itself has not heard from a node for 15 s,
 // counted from the beginning of its leadership at the earliest.
-func TestR13LoopMovesSharesAfterSilenceOnly(t *testing.T) {
+func TestLoopMovesSharesAfterSilenceOnly(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "n1", "n2")

@@ -33,9 +33,9 @@ func TestCommandLineDeploysAndInvokes(t *testing.T) {
 	c.nodes[0].stop()
 }
 
-// TestR11WipedDiskGetsANewID is row R11: a machine that lost its disk is another
+// TestWipedDiskGetsANewID: a machine that lost its disk is another
 // node, and its old id is not taken over.
-func TestR11WipedDiskGetsANewID(t *testing.T) {
+func TestWipedDiskGetsANewID(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 2)
 	c.deploy("noted", wire.FunctionSpec{})
@@ -64,9 +64,9 @@ func TestR11WipedDiskGetsANewID(t *testing.T) {
 	})
 }
 
-// TestR1NodeOfAnotherClusterIsRefused is row R1: neither by a token nor by its
+// TestNodeOfAnotherClusterIsRefused: neither by a token nor by its
 // peers does a node of one cluster become one of another.
-func TestR1NodeOfAnotherClusterIsRefused(t *testing.T) {
+func TestNodeOfAnotherClusterIsRefused(t *testing.T) {
 	t.Parallel()
 	a, b := newCluster(t, 1), newCluster(t, 1)
 	foreign, before := b.nodes[0], b.id(b.nodes[0])

@@ -17,7 +17,7 @@ import (
 	"github.com/covey-dev/covey/test/e2e/ledger"
 )
 
-// TestIntegrationFullDiskRefusesChangesAndHeals is row R5: with a full disk functions go on
+// TestIntegrationFullDiskRefusesChangesAndHeals: with a full disk functions go on
 // and changes are refused with 507; once there is space again, changes work
 // without a restart.
 func TestIntegrationFullDiskRefusesChangesAndHeals(t *testing.T) {

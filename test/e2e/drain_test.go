@@ -9,7 +9,7 @@ import (
 // TestDrainAndStopUnderLoadFailNoCall drains a node and then stops and starts each
 // in order, as an upgrade would, while functions are called: no call fails, not
 // even of a function that may not be repeated, and each runs once. Restarted under
-// load, a node hands no call to an instance that is not ready (row R21).
+// load, a node hands no call to an instance that is not ready.
 func TestDrainAndStopUnderLoadFailNoCall(t *testing.T) {
 	t.Parallel()
 	u := newUnderLoad(t)

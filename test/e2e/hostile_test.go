@@ -38,7 +38,7 @@ func processesWith(text string) []int {
 }
 
 // TestHostileChildDiesWithTheDaemon leaves a process behind that ignores SIGTERM,
-// forked twice, is in a session of its own and closed its descriptors (row R19).
+// forked twice, is in a session of its own and closed its descriptors.
 // It is gone within 2 s of a kill -9 of the daemon where pid namespaces exist,
 // and at the daemon's next start elsewhere.
 func TestHostileChildDiesWithTheDaemon(t *testing.T) {

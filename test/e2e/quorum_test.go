@@ -171,9 +171,9 @@ func TestObserverRestartedWithoutQuorumServes(t *testing.T) {
 	}
 }
 
-// TestR3ResumedLeaderServesNoStaleRead is row R3: a leader whose machine hung
+// TestResumedLeaderServesNoStaleRead: a leader whose machine hung
 // while another was elected does not answer a read from its old state.
-func TestR3ResumedLeaderServesNoStaleRead(t *testing.T) {
+func TestResumedLeaderServesNoStaleRead(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	v1 := c.deploy("noted", wire.FunctionSpec{})

@@ -12,9 +12,9 @@ import (
 	"github.com/covey-dev/covey/test/e2e/ledger"
 )
 
-// TestR10RecoverAfterTwoOfThreeDisksAreLost is row R10: with the documented
+// TestRecoverAfterTwoOfThreeDisksAreLost: with the documented
 // command the node that is left keeps the state, and new machines join it.
-func TestR10RecoverAfterTwoOfThreeDisksAreLost(t *testing.T) {
+func TestRecoverAfterTwoOfThreeDisksAreLost(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	c.deploy("noted", wire.FunctionSpec{Env: map[string]string{"KEPT": "yes"}})

@@ -10,9 +10,9 @@ import (
 	"github.com/covey-dev/covey/test/e2e/ledger"
 )
 
-// TestR14NodeRestartedOnAnotherAddressIsFound is row R14: a node that was killed
+// TestNodeRestartedOnAnotherAddressIsFound: a node that was killed
 // and comes back with other ports is the same node, a voter, and used again.
-func TestR14NodeRestartedOnAnotherAddressIsFound(t *testing.T) {
+func TestNodeRestartedOnAnotherAddressIsFound(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	c.deploy("noted", wire.FunctionSpec{Idempotent: true})
@@ -71,10 +71,10 @@ func (c *cluster) runsThere(t *testing.T, n *node) {
 	}
 }
 
-// TestR2RebootOfAllNodesKeepsTheCluster is row R2, with row R20: all nodes are
+// TestRebootOfAllNodesKeepsTheCluster: all nodes are
 // killed at once and started at once; they are one cluster again within 30 s, and
 // instances that are to be kept warm are started without being asked for.
-func TestR2RebootOfAllNodesKeepsTheCluster(t *testing.T) {
+func TestRebootOfAllNodesKeepsTheCluster(t *testing.T) {
 	t.Parallel()
 	rounds := 2
 	if testenv.Soak() {

@@ -183,7 +183,7 @@ func showAttempt(w io.Writer, number int, at *wire.AttemptRecord, node func(stri
 func coldTime(steps []wire.Step) (sum time.Duration) {
 	for _, s := range steps {
 		switch s.Name {
-		case "fetch", "spawn", "handshake", "init", "start": // the last is that of older nodes
+		case "fetch", "spawn", "handshake", "init":
 			sum += s.Took
 		}
 	}

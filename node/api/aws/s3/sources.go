@@ -71,11 +71,8 @@ func (s Sources) Delete(ctx context.Context, app, name string) error {
 	}}})
 }
 
-// propose commits a command, unless nodes of older releases would stop at it.
+// propose commits a command.
 func (s Sources) propose(ctx context.Context, cmd *clusterpb.Command) error {
-	if s.Control.View().FeatureLevel() < state.EventsLevel {
-		return fmt.Errorf("%w: some nodes run a release that has no buckets", ErrUnavailable)
-	}
 	cmd.Id = "s3/" + ulid.Make().String()
 	result, err := s.Control.Propose(ctx, cmd)
 	if err != nil {

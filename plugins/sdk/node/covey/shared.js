@@ -13,7 +13,7 @@ if (!globalThis[key]) {
 		// host is set by the runtime and undefined in a unit test:
 		//   invoke(context, name, body, { contentType, signal }) → Promise<{ body, contentType }>
 		//   ask(context, op, target, body, { contentType, signal, attributes }) → Promise<{ body, contentType, attributes }>,
-		//   for all else; a runtime of an older release has none
+		//   for every other operation
 		//   write(line), which takes a line of the log
 		host: undefined,
 	};
