@@ -120,6 +120,7 @@ func measure(ctx context.Context, o options) (err error) {
 		{"burst of starts", b.burst},
 		{"idle", b.idle},
 		{"runtimes", b.runtimes},
+		{"grpc plugin", b.grpcPlugin},
 		{"events", b.events},
 		{"events leader kills", b.eventsLeaderKills},
 		{"growth", b.growth},

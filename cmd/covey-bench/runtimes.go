@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,12 +22,15 @@ import (
 // subject is a runtime with a small function for it, and what its bare floor is: a
 // program of the same kind that starts and ends, without node and sandbox.
 type subject struct {
+	label   string // names the rows if the runtime does not
 	runtime string
 	handler string
 	file    string // name of the one file of the code
 	code    func() ([]byte, error)
 	floor   []string
 }
+
+func (s subject) name() string { return cmp.Or(s.label, s.runtime) }
 
 // text is code that is written down here.
 func text(s string) func() ([]byte, error) { return func() ([]byte, error) { return []byte(s), nil } }
@@ -60,9 +64,20 @@ func (b *bench) subjects() []subject {
 // payload is an event of a hundred bytes that every subject takes.
 func payload() []byte { return []byte(`{"pad":"` + strings.Repeat("x", 90) + `"}`) }
 
-// runtimes measures every runtime that the nodes host: cold starts, starts per
-// second, memory of an idle instance, and warm throughput.
-func (b *bench) runtimes(ctx context.Context) (err error) {
+func (b *bench) runtimes(ctx context.Context) error {
+	return b.measureSubjects(ctx, "hello_for_runtimes", b.subjects()...)
+}
+
+// grpcPlugin measures a stock go-plugin plugin. Without the magic cookie it exits at once,
+// which makes it its own floor.
+func (b *bench) grpcPlugin(ctx context.Context) error {
+	program := filepath.Join(b.functions, "grpc-plugin")
+	return b.measureSubjects(ctx, "hello_for_grpc_plugin", subject{label: "grpc_plugin", runtime: "go", file: program, floor: []string{program}})
+}
+
+// measureSubjects measures cold starts, starts per second, idle memory and warm throughput.
+// reference names the rows of the bare HTTP server.
+func (b *bench) measureSubjects(ctx context.Context, reference string, subjects ...subject) (err error) {
 	here := b.cluster.members[0]
 	if err := b.drainOthers(ctx, true); err != nil {
 		return err
@@ -77,20 +92,20 @@ func (b *bench) runtimes(ctx context.Context) (err error) {
 		return err
 	}
 	defer hello.end()
-	warm := []target{{"hello_for_runtimes", b.http(addr, "/"), func() time.Duration { return treeCPU(hello.pid()) }}}
-	for _, s := range b.subjects() {
+	warm := []target{{reference, b.http(addr, "/"), func() time.Duration { return treeCPU(hello.pid()) }}}
+	for _, s := range subjects {
 		if !slices.Contains(hosted, s.runtime) {
 			fmt.Fprintf(os.Stderr, " (no %s here)", s.runtime)
 			continue
 		}
 		if err := b.subject(ctx, here, s); err != nil {
-			return fmt.Errorf("%s: %w", s.runtime, err)
+			return fmt.Errorf("%s: %w", s.name(), err)
 		}
-		load, err := b.warmLoad(ctx, here, "warm-"+s.runtime)
+		load, err := b.warmLoad(ctx, here, "warm-"+s.name())
 		if err != nil {
-			return fmt.Errorf("%s: %w", s.runtime, err)
+			return fmt.Errorf("%s: %w", s.name(), err)
 		}
-		warm = append(warm, target{"warm_" + s.runtime, load, func() time.Duration { return treeCPU(here.pid()) }})
+		warm = append(warm, target{"warm_" + s.name(), load, func() time.Duration { return treeCPU(here.pid()) }})
 	}
 	for _, callers := range []int{1, 16} {
 		if err := b.cell(ctx, warm, callers, 100); err != nil {
@@ -159,7 +174,7 @@ func (b *bench) subject(ctx context.Context, here *member, s subject) error {
 	defer node.Close()
 	before := children(here.pid())
 
-	colds := names("cold-"+s.runtime, b.plan.colds+1)
+	colds := names("cold-"+s.name(), b.plan.colds+1)
 	if err := b.deployAll(ctx, colds, path, spec); err != nil {
 		return err
 	}
@@ -167,13 +182,13 @@ func (b *bench) subject(ctx context.Context, here *member, s subject) error {
 	if err != nil {
 		return err
 	}
-	b.report.add(figures.rows("exec_floor_"+s.runtime, "cold_start_"+s.runtime, strings.Join(s.floor, " "))...)
+	b.report.add(figures.rows("exec_floor_"+s.name(), "cold_start_"+s.name(), strings.Join(s.floor, " "))...)
 	pss := instances(here.pid(), before)
 	b.report.add(row{
-		Name: "instance_pss_" + s.runtime, Unit: "MiB", Value: median(pss), spread: [2]float64{quantile(pss, 0), quantile(pss, 1)},
+		Name: "instance_pss_" + s.name(), Unit: "MiB", Value: median(pss), spread: [2]float64{quantile(pss, 0), quantile(pss, 1)},
 		note: fmt.Sprintf("median of %d, blanks among them", len(pss)),
 	})
-	starts := names("burst-"+s.runtime, b.plan.starts/2)
+	starts := names("burst-"+s.name(), b.plan.starts/2)
 	if err := b.deployAll(ctx, starts, path, spec); err != nil {
 		return err
 	}
@@ -181,9 +196,9 @@ func (b *bench) subject(ctx context.Context, here *member, s subject) error {
 	if err != nil {
 		return err
 	}
-	b.report.add(row{Name: "starts_per_second_" + s.runtime, Callers: starters, Unit: "starts/s", Value: rate})
+	b.report.add(row{Name: "starts_per_second_" + s.name(), Callers: starters, Unit: "starts/s", Value: rate})
 	spec.Concurrency = 16
-	if err := b.deployAll(ctx, []string{"warm-" + s.runtime}, path, spec); err != nil {
+	if err := b.deployAll(ctx, []string{"warm-" + s.name()}, path, spec); err != nil {
 		return err
 	}
 	// Instances that idle beside the next measurement would not disturb it, but take
@@ -216,6 +231,9 @@ func (b *bench) deployAll(ctx context.Context, names []string, path string, spec
 
 // pack writes the subject's archive and returns its path.
 func (b *bench) pack(s subject) (string, error) {
+	if s.runtime == "go" {
+		return s.file, nil // deployed without an archive
+	}
 	code, err := s.code()
 	if err != nil {
 		return "", err

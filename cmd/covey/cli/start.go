@@ -265,6 +265,7 @@ func hosted() map[string]func() {
 	return map[string]func(){
 		"exec":   command.Main,
 		"lambda": lambda.Main,
+		"plugin": command.PluginMain,
 		"wasm":   wasm.Main,
 	}
 }

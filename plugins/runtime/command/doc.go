@@ -31,4 +31,8 @@
 // # The platform's side
 //
 // COVEY_API is the address of a web server inside the instance that makes host calls for the program; see [api].
+//
+// # gRPC plugins
+//
+// The runtime `plugin` finds its program in the same way; see [PluginMain].
 package command

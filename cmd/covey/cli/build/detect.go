@@ -14,8 +14,11 @@ import (
 	"github.com/covey-dev/covey/internal/archive"
 )
 
-// modulePath is the module whose SDK makes a Go program a function.
-const modulePath = "github.com/covey-dev/covey"
+// A Go program that links one of these modules talks to the node itself.
+const (
+	coveyModule    = "github.com/covey-dev/covey"
+	goPluginModule = "github.com/hashicorp/go-plugin"
+)
 
 // choice is a runtime that the files speak for.
 type choice struct{ runtime, because string }
@@ -68,7 +71,12 @@ func (t *target) detectFile() []choice {
 	switch isELF := t.isELF(name); {
 	case isELF && name == bootstrap:
 		return one(manifest.Lambda)
-	case isELF && usesSDK(t.path):
+	case isELF && linksModule(t.path, goPluginModule):
+		if _, err := inspect(t.path); err != nil {
+			return one(manifest.Plugin) // A plain `go build` links gRPC programs dynamically.
+		}
+		return one(manifest.Go)
+	case isELF && linksModule(t.path, coveyModule):
 		return one(manifest.Go)
 	case isELF || t.names[0].Exec:
 		return one(manifest.Exec)
@@ -95,7 +103,11 @@ func (t *target) detectFolder() []choice {
 		return ""
 	}
 	add(manifest.Go, t.goMain())
-	add(manifest.Python, topmost(".py"))
+	if stubs := "function_pb2_grpc.py"; t.has(stubs) {
+		add(manifest.Plugin, stubs)
+	} else {
+		add(manifest.Python, topmost(".py"))
+	}
 	for _, name := range []string{"package.json", "index.js", "index.mjs", "index.cjs"} {
 		if t.has(name) {
 			add(manifest.NodeJS, name)
@@ -137,18 +149,17 @@ func (t *target) goMain() string {
 	return ""
 }
 
-// usesSDK reports whether a program is Go with our SDK in it. Any other program
-// speaks no frames, and is for the runtime exec.
-func usesSDK(path string) bool {
+// linksModule reports whether a file is a Go program that links a module.
+func linksModule(path, module string) bool {
 	info, err := buildinfo.ReadFile(path)
 	if err != nil {
 		return false
 	}
-	if info.Main.Path == modulePath {
+	if info.Main.Path == module {
 		return true
 	}
 	for _, dep := range info.Deps {
-		if dep.Path == modulePath {
+		if dep.Path == module {
 			return true
 		}
 	}

@@ -18,7 +18,7 @@ func (t *target) handler(runtime, given string) (string, error) {
 		return t.nodeHandler(given)
 	case manifest.Lambda:
 		return t.lambdaHandler(given)
-	case manifest.Exec:
+	case manifest.Exec, manifest.Plugin:
 		return given, t.checkProgram(given)
 	default:
 		return given, nil

@@ -87,6 +87,7 @@ func TestRuntimeHandlerAndMachineByTheFiles(t *testing.T) {
 		{name: "lambda, nothing known", files: map[string]string{"f.py": ""}, opts: Options{Runtime: "lambda"}, err: "as on AWS Lambda"},
 		{name: "wasm", files: map[string]string{"app.wasm": "\x00asm"}, want: "wasm  any"},
 		{name: "one wasm", files: map[string]string{"app.wasm": "\x00asm"}, file: "app.wasm", want: "wasm  any"},
+		{name: "python plugin", files: map[string]string{"serve.py*": "", "function_pb2_grpc.py": ""}, want: "plugin  any"},
 		{name: "exec", files: map[string]string{"run.sh*": "#!/bin/sh", "data.txt": ""}, want: "exec  any"},
 		{name: "exec, native", files: map[string]string{"tool*": amd64}, file: "tool", want: "exec  linux/amd64"},
 		{name: "exec, two programs", files: map[string]string{"a*": "", "b*": ""}, err: "several executable files (a, b)"},
@@ -281,10 +282,10 @@ func TestProgramsWithTheSDKAreKnown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !usesSDK(self) {
+	if !linksModule(self, coveyModule) {
 		t.Error("our own module is not recognised")
 	}
-	if usesSDK("/bin/sh") {
+	if linksModule("/bin/sh", coveyModule) {
 		t.Error("a shell is taken for a function")
 	}
 }

@@ -22,10 +22,11 @@ const (
 	Lambda = "lambda"
 	Exec   = "exec"
 	Wasm   = "wasm"
+	Plugin = "plugin"
 )
 
 // Runtimes lists their names, in the order that people are shown.
-func Runtimes() []string { return []string{Go, Python, NodeJS, Lambda, Exec, Wasm} }
+func Runtimes() []string { return []string{Go, Python, NodeJS, Lambda, Exec, Wasm, Plugin} }
 
 // Manifest is the content of a covey.yaml. A zero field selects the default. Settings
 // documents each field.

@@ -53,7 +53,7 @@ func TestIntegrationEachTemplatePassesItsOwnTestAndCanBeDeployed(t *testing.T) {
 				t.Fatal(err)
 			}
 			environment := append(os.Environ(), "GOWORK=off", "PYTHONDONTWRITEBYTECODE=1")
-			if tmpl.Runtime == manifest.Go {
+			if tmpl.Fetch != nil {
 				environment = append(environment, "GOWORK="+workspace(t, dir))
 			}
 			cmd := exec.CommandContext(t.Context(), tmpl.Test[0], tmpl.Test[1:]...)
@@ -76,7 +76,7 @@ func checkDeployable(t *testing.T, tmpl Template, dir string, environment []stri
 	if m := src.Manifest; m.Name != "Try-it" || m.App != "birds" || m.Runtime != tmpl.Runtime {
 		t.Errorf("covey.yaml says %+v", m)
 	}
-	if tmpl.Runtime == manifest.Go {
+	if tmpl.Fetch != nil {
 		// The build takes its environment from this process, which other tests
 		// share: the workspace cannot be given to it.
 		cmd := exec.CommandContext(t.Context(), "go", "vet", ".")
