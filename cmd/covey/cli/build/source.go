@@ -58,10 +58,9 @@ func Load(path string) (*Source, error) {
 	return s, nil
 }
 
-// Options say what the command line adds. What they leave out comes from the
-// manifest, and then from the files.
+// Options control a build. The runtime and the handler come from the manifest, or are
+// detected from the files.
 type Options struct {
-	Runtime, Handler string
 	// Platforms are OS/ARCH pairs to build Go for; none is Linux on this
 	// machine's architecture.
 	Platforms []string
@@ -84,23 +83,9 @@ type Artifact struct {
 	OS, Arch string
 }
 
-// known refuses a runtime that does not exist before anything is built.
-func known(runtime string) error {
-	if runtime == "" {
-		return nil
-	}
-	if err := manifest.CheckRuntime(runtime); err != nil {
-		return &InputError{err}
-	}
-	return nil
-}
-
 // Make builds and packs. Errors that are the developer's to mend are
 // *InputError, a failed build excepted.
 func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
-	if err := known(opts.Runtime); err != nil {
-		return nil, err
-	}
 	if err := s.build(ctx, opts.Output); err != nil {
 		return nil, err
 	}
@@ -109,7 +94,7 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 		return nil, err
 	}
 	defer t.close()
-	code := &Code{Runtime: first(opts.Runtime, s.Manifest.Runtime), Handler: first(opts.Handler, s.Manifest.Handler)}
+	code := &Code{Runtime: s.Manifest.Runtime, Handler: s.Manifest.Handler}
 	if code.Runtime == "" {
 		if code.Runtime, err = t.detect(); err != nil {
 			return nil, err
@@ -134,14 +119,4 @@ func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	}
 	code.Artifacts = []Artifact{artifact}
 	return code, nil
-}
-
-// first returns the first of the texts that is not empty.
-func first(texts ...string) string {
-	for _, t := range texts {
-		if t != "" {
-			return t
-		}
-	}
-	return ""
 }

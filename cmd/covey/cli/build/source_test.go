@@ -45,15 +45,26 @@ func tree(t *testing.T, files map[string]string) string {
 	return dir
 }
 
-// made loads and makes.
-func made(t *testing.T, path string, opts Options) (*Code, error) {
+// flags stand in for the command line, which overrides the manifest.
+type flags struct {
+	Runtime, Handler string
+	Platforms        []string
+}
+
+// made loads and builds a function.
+func made(t *testing.T, path string, opts flags) (*Code, error) {
 	t.Helper()
 	s, err := Load(path)
 	if err != nil {
 		return nil, err
 	}
-	opts.Dir, opts.Output = t.TempDir(), io.Discard
-	return s.Make(t.Context(), opts)
+	if opts.Runtime != "" {
+		s.Manifest.Runtime = opts.Runtime
+	}
+	if opts.Handler != "" {
+		s.Manifest.Handler = opts.Handler
+	}
+	return s.Make(t.Context(), Options{Platforms: opts.Platforms, Dir: t.TempDir(), Output: io.Discard})
 }
 
 func TestRuntimeHandlerAndMachineByTheFiles(t *testing.T) {
@@ -62,43 +73,43 @@ func TestRuntimeHandlerAndMachineByTheFiles(t *testing.T) {
 		name  string
 		files map[string]string
 		file  string // deployed instead of the folder
-		opts  Options
+		opts  flags
 		want  string // runtime, handler, machine
 		err   string
 	}{
 		{name: "python", files: map[string]string{"main.py": "", "lib/x.py": ""}, want: "python main.handler any"},
-		{name: "python, another module", files: map[string]string{"a/b.py": "", "x.py": ""}, opts: Options{Handler: "a.b.run"}, want: "python a.b.run any"},
-		{name: "python, a package", files: map[string]string{"x.py": "", "app/__init__.py": ""}, opts: Options{Handler: "app.run"}, want: "python app.run any"},
+		{name: "python, another module", files: map[string]string{"a/b.py": "", "x.py": ""}, opts: flags{Handler: "a.b.run"}, want: "python a.b.run any"},
+		{name: "python, a package", files: map[string]string{"x.py": "", "app/__init__.py": ""}, opts: flags{Handler: "app.run"}, want: "python app.run any"},
 		{name: "python, no handler", files: map[string]string{"x.py": ""}, err: "--handler module.function"},
-		{name: "python, wrong handler", files: map[string]string{"main.py": ""}, opts: Options{Handler: "mian.handler"}, err: "there is no mian.py"},
-		{name: "python, half a handler", files: map[string]string{"main.py": ""}, opts: Options{Handler: "main"}, err: "not of the form"},
+		{name: "python, wrong handler", files: map[string]string{"main.py": ""}, opts: flags{Handler: "mian.handler"}, err: "there is no mian.py"},
+		{name: "python, half a handler", files: map[string]string{"main.py": ""}, opts: flags{Handler: "main"}, err: "not of the form"},
 		{name: "python with an extension", files: map[string]string{"main.py": "", "v/_x.cpython-311-x86_64-linux-gnu.so": amd64}, want: "python main.handler linux/amd64"},
-		{name: "python, handler ignored", files: map[string]string{"main.py": "", "z.py": "", ".coveyignore": "main.py"}, opts: Options{Handler: "main.handler"}, err: "there is no main.py"},
+		{name: "python, handler ignored", files: map[string]string{"main.py": "", "z.py": "", ".coveyignore": "main.py"}, opts: flags{Handler: "main.handler"}, err: "there is no main.py"},
 		{name: "one module", files: map[string]string{"hi.py": "", "other.js": ""}, file: "hi.py", want: "python hi.handler any"},
 		{name: "nodejs", files: map[string]string{"index.mjs": ""}, want: "nodejs index.handler any"},
-		{name: "nodejs, package", files: map[string]string{"package.json": "{}", "src/app.cjs": ""}, opts: Options{Handler: "src/app.run.deep"}, want: "nodejs src/app.run.deep any"},
+		{name: "nodejs, package", files: map[string]string{"package.json": "{}", "src/app.cjs": ""}, opts: flags{Handler: "src/app.run.deep"}, want: "nodejs src/app.run.deep any"},
 		{name: "nodejs, no handler", files: map[string]string{"package.json": "{}"}, err: "--handler file.export"},
-		{name: "nodejs, wrong handler", files: map[string]string{"index.js": ""}, opts: Options{Handler: "app.handler"}, err: "there is no app.js"},
+		{name: "nodejs, wrong handler", files: map[string]string{"index.js": ""}, opts: flags{Handler: "app.handler"}, err: "there is no app.js"},
 		{name: "nodejs with native code for two machines", files: map[string]string{"index.js": "", "a.node": amd64, "b.node": arm64}, want: "nodejs index.handler any"},
 		{name: "one script", files: map[string]string{"f.js": ""}, file: "f.js", want: "nodejs f.handler any"},
 		{name: "lambda", files: map[string]string{"bootstrap*": arm64}, want: "lambda  linux/arm64"},
 		{name: "lambda, a script", files: map[string]string{"bootstrap*": "#!/bin/sh"}, want: "lambda  any"},
-		{name: "lambda, python", files: map[string]string{"lambda_function.py": ""}, opts: Options{Runtime: "lambda"}, want: "lambda lambda_function.lambda_handler any"},
-		{name: "lambda, nothing known", files: map[string]string{"f.py": ""}, opts: Options{Runtime: "lambda"}, err: "as on AWS Lambda"},
+		{name: "lambda, python", files: map[string]string{"lambda_function.py": ""}, opts: flags{Runtime: "lambda"}, want: "lambda lambda_function.lambda_handler any"},
+		{name: "lambda, nothing known", files: map[string]string{"f.py": ""}, opts: flags{Runtime: "lambda"}, err: "as on AWS Lambda"},
 		{name: "wasm", files: map[string]string{"app.wasm": "\x00asm"}, want: "wasm  any"},
 		{name: "one wasm", files: map[string]string{"app.wasm": "\x00asm"}, file: "app.wasm", want: "wasm  any"},
 		{name: "python plugin", files: map[string]string{"serve.py*": "", "function_pb2_grpc.py": ""}, want: "plugin  any"},
 		{name: "exec", files: map[string]string{"run.sh*": "#!/bin/sh", "data.txt": ""}, want: "exec  any"},
 		{name: "exec, native", files: map[string]string{"tool*": amd64}, file: "tool", want: "exec  linux/amd64"},
 		{name: "exec, two programs", files: map[string]string{"a*": "", "b*": ""}, err: "several executable files (a, b)"},
-		{name: "exec, two programs and a handler", files: map[string]string{"a*": "", "b*": ""}, opts: Options{Handler: "a -x"}, want: "exec a -x any"},
-		{name: "exec, nothing to run", files: map[string]string{"a": ""}, opts: Options{Runtime: "exec"}, err: "chmod +x"},
+		{name: "exec, two programs and a handler", files: map[string]string{"a*": "", "b*": ""}, opts: flags{Handler: "a -x"}, want: "exec a -x any"},
+		{name: "exec, nothing to run", files: map[string]string{"a": ""}, opts: flags{Runtime: "exec"}, err: "chmod +x"},
 		{name: "a machine that is none", files: map[string]string{"bootstrap*": native(elf.EM_SPARCV9)}, err: "EM_SPARCV9, which Covey does not support"},
 		{name: "several", files: map[string]string{"main.py": "", "index.js": "", "run*": ""}, err: "can be python (main.py) or nodejs (index.js): choose"},
 		{name: "nothing", files: map[string]string{"README": ""}, err: "no recognizable function: set"},
 		{name: "a library", files: map[string]string{"lib.go": "package lib"}, err: "is it package main?"},
-		{name: "an empty folder", files: map[string]string{".coveyignore": ""}, opts: Options{Runtime: "exec", Handler: "/bin/cat"}, err: "there are no files to deploy"},
-		{name: "a platform", files: map[string]string{"main.py": ""}, opts: Options{Platforms: []string{"linux/arm64"}}, err: "--platform applies only to Go"},
+		{name: "an empty folder", files: map[string]string{".coveyignore": ""}, opts: flags{Runtime: "exec", Handler: "/bin/cat"}, err: "there are no files to deploy"},
+		{name: "a platform", files: map[string]string{"main.py": ""}, opts: flags{Platforms: []string{"linux/arm64"}}, err: "--platform applies only to Go"},
 		{name: "what is no file", files: map[string]string{}, file: "missing", err: "missing"},
 		{name: "a text", files: map[string]string{"notes": "x"}, file: "notes", err: "no recognizable function"},
 	} {
@@ -133,10 +144,10 @@ func TestManifestAndFlags(t *testing.T) {
 		"secret.txt":      "",
 		"node_modules/.x": "",
 	})
-	if _, err := made(t, dir, Options{}); err == nil || !strings.Contains(err.Error(), "src/app.py") {
+	if _, err := made(t, dir, flags{}); err == nil || !strings.Contains(err.Error(), "src/app.py") {
 		t.Errorf("python: %v", err)
 	}
-	code, err := made(t, dir, Options{Runtime: "nodejs"})
+	code, err := made(t, dir, flags{Runtime: "nodejs"})
 	if err != nil || code.Runtime != "nodejs" || code.Handler != "src/app.run" {
 		t.Fatalf("%+v, %v", code, err)
 	}
@@ -146,7 +157,7 @@ func TestManifestAndFlags(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "covey.yaml"), []byte("nmae: f"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	_, err = made(t, dir, Options{})
+	_, err = made(t, dir, flags{})
 	if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), `covey.yaml:1: unknown key "nmae"`) {
 		t.Errorf("a wrong manifest: %v", err)
 	}
@@ -208,17 +219,17 @@ func TestZipIsTakenAsItIs(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := tree(t, map[string]string{"f.zip": b.String(), "bad.zip": "no zip"})
-	code, err := made(t, filepath.Join(dir, "f.zip"), Options{})
+	code, err := made(t, filepath.Join(dir, "f.zip"), flags{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if a := code.Artifacts[0]; code.Runtime != "lambda" || a.Path != filepath.Join(dir, "f.zip") || a.Arch != "arm64" {
 		t.Errorf("got %+v", code)
 	}
-	if _, err := made(t, filepath.Join(dir, "f.zip"), Options{Runtime: "go"}); err == nil {
+	if _, err := made(t, filepath.Join(dir, "f.zip"), flags{Runtime: "go"}); err == nil {
 		t.Error("a zip passes as Go")
 	}
-	_, err = made(t, filepath.Join(dir, "bad.zip"), Options{})
+	_, err = made(t, filepath.Join(dir, "bad.zip"), flags{})
 	if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), "not a zip") {
 		t.Errorf("what is no zip: %v", err)
 	}
@@ -248,13 +259,13 @@ func TestGoIsBuiltOrTaken(t *testing.T) {
 	}
 	// Without the SDK in it, a program by itself is one for exec.
 	built := code.Artifacts[0].Path
-	if alone, err := made(t, built, Options{}); err != nil || alone.Runtime != "exec" || alone.Artifacts[0].Arch != "amd64" {
+	if alone, err := made(t, built, flags{}); err != nil || alone.Runtime != "exec" || alone.Artifacts[0].Arch != "amd64" {
 		t.Errorf("%+v, %v", alone, err)
 	}
-	if alone, err := made(t, built, Options{Runtime: "go"}); err != nil || alone.Artifacts[0].Path != built {
+	if alone, err := made(t, built, flags{Runtime: "go"}); err != nil || alone.Artifacts[0].Path != built {
 		t.Errorf("%+v, %v", alone, err)
 	}
-	if _, err := made(t, dir, Options{Platforms: []string{runtime.GOARCH}}); err == nil || !strings.Contains(err.Error(), "OS/ARCH") {
+	if _, err := made(t, dir, flags{Platforms: []string{runtime.GOARCH}}); err == nil || !strings.Contains(err.Error(), "OS/ARCH") {
 		t.Errorf("half a platform: %v", err)
 	}
 }
@@ -269,7 +280,7 @@ func TestTooMuchIsSaidBeforeAnythingIsPacked(t *testing.T) {
 	if err := errors.Join(big.Truncate(251<<20), big.Close()); err != nil {
 		t.Fatal(err)
 	}
-	_, err = made(t, dir, Options{})
+	_, err = made(t, dir, flags{})
 	if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), "model.bin 251 MiB") || !strings.Contains(err.Error(), ".coveyignore") {
 		t.Errorf("got %v", err)
 	}
