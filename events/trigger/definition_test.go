@@ -6,12 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/setting"
-	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // input is a setting.Input that holds values as they are written on the command line.
@@ -35,31 +32,6 @@ func TestEveryKindAcceptsItsExampleAndDefaults(t *testing.T) {
 			if err := s.Check(); err != nil || s.Default != "" && fmt.Sprint(s.Get()) != s.Default {
 				t.Errorf("%s: %s is %v (%v), want %s", k.Name, s.Name, s.Get(), err, s.Default)
 			}
-		}
-	}
-}
-
-func TestTriggersSurviveARoundTripThroughTheAPIType(t *testing.T) {
-	t.Parallel()
-	for _, in := range []input{
-		{"queue": "orders", "batch": "10", "window": "500ms", "pattern": `{"detail": {"a": [1]}}`, "onFailure": "queue/lost", "attempts": "7"},
-		{"stream": "clicks", "start": "2026-12-24T18:00:00.25Z", "maxConcurrency": "3", "onSuccess": "https://example.org/done?x=1"},
-		{"table": "users", "prefix": "u/", "changes": "removed", "start": "all", "format": "cloudevents", "minBackoff": "1h"},
-		{"schedule": "rate(5 minutes)", "zone": "Europe/Berlin", "jitter": "9ms", "misfire": "all", "noOverlap": "true", "input": `{"x":1}`},
-		{"route": "GET /orders/{id}", "auth": "public", "cors": "https://a.example", "corsCredentials": "true"},
-		{"route": "POST /hook", "webhook": "hmac", "webhookSecret": "KEY", "webhookHeader": "X-Sign"},
-		{"route": "/robots.txt", "responseHeaders": "Content-Type=text/plain", "responseBody": "x"},
-		{"async": "true", "disabled": "true", "schema": "true"},
-	} {
-		first, err := Parse("shop", "t", "f:live", in)
-		if err != nil {
-			t.Fatalf("%v: %v", in, err)
-		}
-		var spec wire.TriggerSpec
-		Values(first).CopyTo(&spec)
-		second, err := Parse("shop", "t", "f:live", setting.StructOf(&spec))
-		if err != nil || !proto.Equal(first, second) {
-			t.Errorf("%v: got %v (%v), want %v", in, second, err, first)
 		}
 	}
 }

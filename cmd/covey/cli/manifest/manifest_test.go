@@ -275,3 +275,34 @@ covey.yaml:6: provisioned window must be a mapping of keys to values`
 		t.Errorf("the short forms are %+v: %v", m, err)
 	}
 }
+
+// A deploy sees a trigger as unchanged only if the server returns exactly what it was sent.
+func TestTriggersSurviveARoundTripThroughTheAPIType(t *testing.T) {
+	t.Parallel()
+	m, err := Parse("f", []byte(`triggers:
+  a: {queue: orders, batch: 10, window: 500ms, pattern: {detail: {a: [1]}}, onFailure: queue/lost, attempts: 7}
+  b: {stream: clicks, start: "2026-12-24T18:00:00.25Z", maxConcurrency: 3, onSuccess: "https://example.org/done?x=1"}
+  c: {table: users, prefix: u/, changes: removed, start: all, format: cloudevents, minBackoff: 1h}
+  d: {schedule: rate(5 minutes), zone: Europe/Berlin, jitter: 9ms, misfire: all, noOverlap: true, input: '{"x":1}'}
+  e: {route: "GET /orders/{id}", auth: public, cors: "https://a.example", corsCredentials: true}
+  f: {route: POST /hook, webhook: hmac, webhookSecret: KEY, webhookHeader: X-Sign}
+  g: {async: true, disabled: true, schema: true}
+`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.Triggers["static"] = wire.TriggerSpec{
+		Route: "/robots.txt", Auth: "public", Format: "raw", ResponseStatus: 200, ResponseHeaders: map[string]string{"X-A": "b"}, ResponseBody: "x",
+	}
+	for name, sent := range m.Triggers {
+		stored, err := trigger.Parse("shop", name, "", setting.StructOf(&sent))
+		if err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		var returned wire.TriggerSpec
+		trigger.Values(stored).CopyTo(&returned)
+		if diff := cmp.Diff(sent, returned); diff != "" {
+			t.Errorf("%s: %s", name, diff)
+		}
+	}
+}
