@@ -113,7 +113,7 @@ func TestBackupRestoresIntoANewCluster(t *testing.T) {
 	restore := exec.Command(coveyBin, "restore", file, "--data-dir", first.dir, "--name", first.name, "--peer", first.peer, "--gossip", first.gossip, "--advertise", "127.0.0.1")
 	restore.Env = environment()
 	out, err := restore.CombinedOutput()
-	if err != nil || !strings.Contains(string(out), "access key "+keyID+" is gone (ci)") {
+	if err != nil || !strings.Contains(string(out), "access key "+keyID+" (ci) was not restored") {
 		t.Fatalf("restore: %v\n%s", err, out)
 	}
 	first.start()
