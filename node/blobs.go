@@ -15,7 +15,7 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/blob"
-	"github.com/covey-dev/covey/node/api"
+	"github.com/covey-dev/covey/node/api/management"
 	"github.com/covey-dev/covey/node/nodepb"
 )
 
@@ -174,9 +174,9 @@ type uploads struct {
 	cluster *cluster.Cluster
 }
 
-var _ api.Code = uploads{}
+var _ management.Code = uploads{}
 
-// Put implements api.Code. A cluster that lost its quorum often lost the owners of
+// Put implements management.Code. A cluster that lost its quorum often lost the owners of
 // the code too. The quorum is then what the caller must hear of: a deploy would
 // fail wherever the code went.
 func (u uploads) Put(ctx context.Context, r io.Reader) (digest string, size int64, err error) {

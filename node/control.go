@@ -8,7 +8,7 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/node/api"
+	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/telemetry/usage"
 )
 
@@ -16,18 +16,18 @@ import (
 // that the API can tell apart.
 type control struct{ cluster *cluster.Cluster }
 
-var _ api.Control = control{}
+var _ rest.Control = control{}
 
-// View implements api.Control.
+// View implements rest.Control.
 func (c control) View() *state.View { return c.cluster.View() }
 
-// Consistent implements api.Control.
+// Consistent implements rest.Control.
 func (c control) Consistent(ctx context.Context) (*state.View, error) {
 	view, err := c.cluster.Consistent(ctx)
 	return view, controlError(err)
 }
 
-// Propose implements api.Control.
+// Propose implements rest.Control.
 func (c control) Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.Result, error) {
 	result, err := c.cluster.Propose(ctx, cmd)
 	return result, controlError(err)
@@ -38,9 +38,9 @@ func controlError(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, cluster.ErrNoLeader), errors.Is(err, cluster.ErrOutcomeUnknown):
-		return fmt.Errorf("%w: %w", api.ErrNoQuorum, err)
+		return fmt.Errorf("%w: %w", rest.ErrNoQuorum, err)
 	case errors.Is(err, cluster.ErrOverloaded):
-		return fmt.Errorf("%w: %w", api.ErrOverloaded, err)
+		return fmt.Errorf("%w: %w", rest.ErrOverloaded, err)
 	}
 	return err
 }

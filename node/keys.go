@@ -11,6 +11,7 @@ import (
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/api"
+	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/nodepb"
@@ -42,7 +43,7 @@ func (a accessKeys) Seal(ctx context.Context, id state.TokenID, secret string) (
 		return err == nil, err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("seal access key: %w: %w", api.ErrNoQuorum, err)
+		return nil, fmt.Errorf("seal access key: %w: %w", rest.ErrNoQuorum, err)
 	}
 	return sealed, nil
 }

@@ -15,21 +15,21 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
-	"github.com/covey-dev/covey/node/api"
+	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/nodepb"
 )
 
 // tailBytes is how much of a call's log goes back with its answer: Lambda's limit.
 const tailBytes = 4 << 10
 
-// Logs implements api.Operations. Without Follow the lines of all nodes that
+// Logs implements management.Operations. Without Follow the lines of all nodes that
 // answer are merged by time; with it they come as they are written. A node that
 // did not give all its lines is named in a line of its own, so that nobody takes
 // what is there for everything.
-func (o operations) Logs(ctx context.Context, query api.LogQuery) iter.Seq2[api.LogLine, error] {
-	return func(yield func(api.LogLine, error) bool) {
+func (o operations) Logs(ctx context.Context, query wire.LogQuery) iter.Seq2[wire.LogLine, error] {
+	return func(yield func(wire.LogLine, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
-		lines := make(chan api.LogLine)
+		lines := make(chan wire.LogLine)
 		var readers sync.WaitGroup
 		for _, p := range o.node.cluster.Peers() {
 			readers.Go(func() {
@@ -65,8 +65,8 @@ func (o operations) Logs(ctx context.Context, query api.LogQuery) iter.Seq2[api.
 
 // missingLogs is the line that stands for those which a node did not give. It is
 // of now, and so the last of a log that is not followed.
-func (n *Node) missingLogs(p *cluster.Peer, query api.LogQuery) api.LogLine {
-	return api.LogLine{
+func (n *Node) missingLogs(p *cluster.Peer, query wire.LogQuery) wire.LogLine {
+	return wire.LogLine{
 		Time: n.cfg.Clock.Now().UTC(), App: query.App, Function: query.Function, Node: string(p.ID), RequestID: query.RequestID,
 		Stream: executor.StreamPlatform, Level: "warn", Text: "lines of node " + p.Name + " may be missing: it did not answer",
 	}
@@ -74,12 +74,12 @@ func (n *Node) missingLogs(p *cluster.Peer, query api.LogQuery) api.LogLine {
 
 // merged collects lines in order of time and keeps the newest tail of them, all
 // if it is zero.
-func merged(lines <-chan api.LogLine, tail int) []api.LogLine {
-	var all []api.LogLine
+func merged(lines <-chan wire.LogLine, tail int) []wire.LogLine {
+	var all []wire.LogLine
 	for line := range lines {
 		all = append(all, line)
 	}
-	slices.SortStableFunc(all, func(a, b api.LogLine) int { return a.Time.Compare(b.Time) })
+	slices.SortStableFunc(all, func(a, b wire.LogLine) int { return a.Time.Compare(b.Time) })
 	if tail > 0 && len(all) > tail {
 		all = all[len(all)-tail:]
 	}
@@ -87,7 +87,7 @@ func merged(lines <-chan api.LogLine, tail int) []api.LogLine {
 }
 
 // readLogs sends one node's lines until there are no more or ctx ends.
-func (n *Node) readLogs(ctx context.Context, p *cluster.Peer, query api.LogQuery, out chan<- api.LogLine) error {
+func (n *Node) readLogs(ctx context.Context, p *cluster.Peer, query wire.LogQuery, out chan<- wire.LogLine) error {
 	if p.Self {
 		return n.readOwnLogs(ctx, query, out)
 	}
@@ -119,7 +119,7 @@ func (n *Node) readLogs(ctx context.Context, p *cluster.Peer, query api.LogQuery
 		if err != nil {
 			return err
 		}
-		line := api.LogLine{
+		line := wire.LogLine{
 			Time: time.Unix(0, l.GetTimeUnixNano()), App: l.GetApp(), Function: l.GetFunction(), Version: l.GetVersion(),
 			Node: string(p.ID), Instance: l.GetInstance(), RequestID: l.GetRequestId(), Stream: l.GetStream(), Level: l.GetLevel(), Text: l.GetText(),
 		}
@@ -129,11 +129,11 @@ func (n *Node) readLogs(ctx context.Context, p *cluster.Peer, query api.LogQuery
 	}
 }
 
-func (n *Node) readOwnLogs(ctx context.Context, query api.LogQuery, out chan<- api.LogLine) error {
+func (n *Node) readOwnLogs(ctx context.Context, query wire.LogQuery, out chan<- wire.LogLine) error {
 	return n.ownLogs(ctx, executor.LogQuery{
 		App: query.App, Function: query.Function, RequestID: query.RequestID, Since: query.Since, Tail: query.Tail, Follow: query.Follow,
 	}, func(function string, l *executor.LogLine) error {
-		line := api.LogLine{
+		line := wire.LogLine{
 			Time: l.Time, App: query.App, Function: function, Version: l.Version, Node: string(n.cluster.ID()),
 			Instance: l.Instance, RequestID: l.RequestID, Stream: l.Stream, Level: l.Level, Text: textOf(*l),
 		}
@@ -180,7 +180,7 @@ func (n *Node) ownLogs(ctx context.Context, query executor.LogQuery, add func(fu
 	return readers.Wait()
 }
 
-func send(ctx context.Context, out chan<- api.LogLine, line api.LogLine) bool {
+func send(ctx context.Context, out chan<- wire.LogLine, line wire.LogLine) bool {
 	select {
 	case out <- line:
 		return true

@@ -13,7 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor/sandbox"
-	"github.com/covey-dev/covey/node/api"
+	"github.com/covey-dev/covey/node/api/management"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/node/nodepb"
@@ -26,10 +26,10 @@ const clockWarning = 500 * time.Millisecond
 // operations is what the API asks of a node beyond the control state.
 type operations struct{ node *Node }
 
-var _ api.Operations = operations{}
+var _ management.Operations = operations{}
 
-// Nodes implements api.Operations.
-func (o operations) Nodes(ctx context.Context) []api.NodeStatus {
+// Nodes implements management.Operations.
+func (o operations) Nodes(ctx context.Context) []wire.NodeStatus {
 	n := o.node
 	members := n.cluster.View().Members()
 	leader, alive := n.cluster.Leader(), n.alive()
@@ -45,7 +45,7 @@ func (o operations) Nodes(ctx context.Context) []api.NodeStatus {
 		answers[m.ID] = reply
 		return nil
 	})
-	out := make([]api.NodeStatus, 0, len(members))
+	out := make([]wire.NodeStatus, 0, len(members))
 	for _, m := range members {
 		s := memberStatus(m)
 		s.Leader = m.ID == leader
@@ -57,13 +57,13 @@ func (o operations) Nodes(ctx context.Context) []api.NodeStatus {
 		}
 		out = append(out, s)
 	}
-	slices.SortFunc(out, func(a, b api.NodeStatus) int { return strings.Compare(a.Name+a.ID, b.Name+b.ID) })
+	slices.SortFunc(out, func(a, b wire.NodeStatus) int { return strings.Compare(a.Name+a.ID, b.Name+b.ID) })
 	return out
 }
 
 // memberStatus is what the state knows of a node.
-func memberStatus(m *state.Member) api.NodeStatus {
-	return api.NodeStatus{
+func memberStatus(m *state.Member) wire.NodeStatus {
+	return wire.NodeStatus{
 		ID: string(m.ID), Name: m.Name, Role: roleName(m.Role), Draining: m.Draining,
 		API: m.APIAddress, Peer: m.PeerAddress, Gossip: m.GossipAddress, OS: m.OS, Arch: m.Arch, CPUs: m.CPUs,
 		Runtimes: m.Runtimes, Sandbox: sandbox.Level(m.SandboxLevel).String(), MemoryBytes: int64(m.MemoryBytes), Joined: m.Joined,
@@ -76,7 +76,7 @@ func roleName(r clusterpb.Role) string {
 }
 
 // addStatus adds what only the node itself knows.
-func addStatus(s *api.NodeStatus, reply *nodepb.StatusReply) {
+func addStatus(s *wire.NodeStatus, reply *nodepb.StatusReply) {
 	s.Instances, s.InFlight, s.Queued = int(reply.GetInstances()), int(reply.GetInFlight()), int(reply.GetQueued())
 	s.MemoryUsedBytes, s.MemoryBudgetBytes = reply.GetMemoryUsedBytes(), reply.GetMemoryBudgetBytes()
 	s.Index, s.Build, s.Warnings = reply.GetStateIndex(), reply.GetBuildVersion(), reply.GetSandboxWarnings()
@@ -88,11 +88,11 @@ func addStatus(s *api.NodeStatus, reply *nodepb.StatusReply) {
 	}
 }
 
-// Status implements api.Operations.
-func (o operations) Status(ctx context.Context) api.Status {
+// Status implements management.Operations.
+func (o operations) Status(ctx context.Context) wire.Status {
 	n := o.node
 	view := n.cluster.View()
-	s := api.Status{
+	s := wire.Status{
 		ClusterID: string(n.cluster.ClusterID()), Node: string(n.cluster.ID()), Name: n.cfg.Name,
 		Leader: string(n.cluster.Leader()), Index: uint64(view.Index()), FeatureLevel: view.FeatureLevel(),
 		Apps: len(view.Apps()), Functions: len(view.Functions("")), Build: n.cfg.Build, Started: n.started,
@@ -123,7 +123,7 @@ func (o operations) Status(ctx context.Context) api.Status {
 }
 
 // warnings are for people.
-func (n *Node) warnings(s *api.Status) []string {
+func (n *Node) warnings(s *wire.Status) []string {
 	var warnings []string
 	if off := n.cluster.ClockOffset(); off.Abs() > clockWarning {
 		warnings = append(warnings, fmt.Sprintf("this node's clock differs from the others' by %v", off.Round(time.Millisecond)))
@@ -142,17 +142,17 @@ func (n *Node) warnings(s *api.Status) []string {
 
 func (n *Node) sandboxWarnings() []string { return n.sandbox.Describe().Warnings }
 
-// Drain implements api.Operations.
+// Drain implements management.Operations.
 func (o operations) Drain(ctx context.Context, node state.NodeID, on bool) error {
 	return controlError(o.node.cluster.SetDraining(ctx, node, on))
 }
 
-// Remove implements api.Operations.
+// Remove implements management.Operations.
 func (o operations) Remove(ctx context.Context, node state.NodeID) error {
 	return controlError(o.node.cluster.RemoveMember(ctx, node))
 }
 
-// Explain implements api.Operations.
+// Explain implements management.Operations.
 func (o operations) Explain(ctx context.Context, requestID string) (*invoke.Record, error) {
 	var mu sync.Mutex // guards found
 	var found *invoke.Record
@@ -179,35 +179,35 @@ func (o operations) Explain(ctx context.Context, requestID string) (*invoke.Reco
 	return found, nil
 }
 
-// JoinToken implements api.Operations.
+// JoinToken implements management.Operations.
 func (o operations) JoinToken(ctx context.Context, ttl time.Duration, uses int) (string, error) {
 	token, err := o.node.cluster.CreateJoinToken(ctx, ttl, uses)
 	return token, controlError(err)
 }
 
-// Ready implements api.Operations.
-func (o operations) Ready(context.Context) []api.Check {
+// Ready implements management.Operations.
+func (o operations) Ready(context.Context) []wire.Check {
 	n := o.node
-	checks := []api.Check{{Name: "draining", OK: !n.draining.Load(), Detail: "this node takes new work"}}
+	checks := []wire.Check{{Name: "draining", OK: !n.draining.Load(), Detail: "this node takes new work"}}
 	if n.draining.Load() {
 		checks[0].Detail = "this node is stopping"
 	}
 	member := n.cluster.View().Member(n.cluster.ID())
-	checks = append(checks, api.Check{Name: "member", OK: member != nil, Detail: "this node is in the cluster's state"})
+	checks = append(checks, wire.Check{Name: "member", OK: member != nil, Detail: "this node is in the cluster's state"})
 	if member != nil && member.Draining {
-		checks[0] = api.Check{Name: "draining", OK: false, Detail: "an operator drains this node"}
+		checks[0] = wire.Check{Name: "draining", OK: false, Detail: "an operator drains this node"}
 	}
-	halted := api.Check{Name: "state", OK: n.cluster.Halted() == nil, Detail: "this node follows the cluster's state"}
+	halted := wire.Check{Name: "state", OK: n.cluster.Halted() == nil, Detail: "this node follows the cluster's state"}
 	if err := n.cluster.Halted(); err != nil {
 		halted.Detail = err.Error()
 	}
 	// Not a reason to turn work away: known functions answer without a quorum.
-	leader := api.Check{Name: "leader", OK: true, Detail: "control writes are possible"}
+	leader := wire.Check{Name: "leader", OK: true, Detail: "control writes are possible"}
 	if n.cluster.Leader() == "" {
 		leader.Detail = "no leader is known: changes are refused, known functions go on"
 	}
 	return append(checks, halted, leader)
 }
 
-// Backup implements api.Operations.
+// Backup implements management.Operations.
 func (o operations) Backup(ctx context.Context, w io.Writer) error { return o.node.backup(ctx, w) }

@@ -7,16 +7,15 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/node/api"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
 )
 
 // report puts together what the nodes answered last.
-func (w *topWatch) report() api.Top {
+func (w *topWatch) report() wire.Top {
 	n := w.node
 	view, alive, leader := n.cluster.View(), n.alive(), n.cluster.Leader()
-	out := api.Top{
+	out := wire.Top{
 		Time: n.cfg.Clock.Now(), WindowMS: w.window.Milliseconds(), ClusterID: string(n.cluster.ClusterID()),
 		Nodes: []wire.TopNode{}, Functions: []wire.TopFunction{},
 	}

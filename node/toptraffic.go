@@ -8,16 +8,16 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
-	"github.com/covey-dev/covey/node/api"
+	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/node/nodepb"
 )
 
-// Top implements api.Operations: it asks all nodes at once for their counters, and
+// Top implements management.Operations: it asks all nodes at once for their counters, and
 // again after each interval, and yields the difference. An interval is longer when
 // a node makes it wait; the rates are of the time that really passed.
-func (o operations) Top(ctx context.Context, query api.TopQuery) iter.Seq[api.Top] {
-	return func(yield func(api.Top) bool) {
+func (o operations) Top(ctx context.Context, query wire.TopQuery) iter.Seq[wire.Top] {
+	return func(yield func(wire.Top) bool) {
 		watch := &topWatch{node: o.node, nodes: map[state.NodeID]*watched{}, patience: topPatience(query.Interval)}
 		watch.look(ctx)
 		tick := time.NewTicker(query.Interval)

@@ -9,15 +9,14 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/node/api"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/nodepb"
 	"github.com/covey-dev/covey/node/telemetry/usage"
 )
 
-// Usage implements api.Operations: the committed hours, and what the live nodes
+// Usage implements management.Operations: the committed hours, and what the live nodes
 // have metered since. Nodes that did not answer are named.
-func (o operations) Usage(ctx context.Context, query api.UsageQuery) (api.UsageReport, error) {
+func (o operations) Usage(ctx context.Context, query wire.UsageQuery) (wire.UsageReport, error) {
 	n := o.node
 	until := query.Until
 	if until.IsZero() {
@@ -52,7 +51,7 @@ func (o operations) Usage(ctx context.Context, query api.UsageQuery) (api.UsageR
 		}
 		return nil
 	})
-	report := api.UsageReport{Rows: []wire.UsageRow{}}
+	report := wire.UsageReport{Rows: []wire.UsageRow{}}
 	for _, row := range sums {
 		report.Rows = append(report.Rows, *row)
 	}

@@ -2,11 +2,13 @@ package api
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -17,34 +19,34 @@ func example(path, app string) string {
 		"{token}", "x", "{request}", "x", "{path...}", "p/q").Replace(path)
 }
 
-func method(rt route) string {
-	if rt.method == "" {
+func method(rt rest.Route) string {
+	if rt.Method == "" {
 		return http.MethodPost
 	}
-	return rt.method
+	return rt.Method
 }
 
 func TestEveryRouteNeedsAToken(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
 	s := newServer(t, n)
-	for _, rt := range routes() {
-		if rt.open != nil {
+	for _, rt := range routes(t) {
+		if rt.Public != nil {
 			continue
 		}
 		for name, token := range map[string]string{"none": "", "unknown": auth.NewSecret(), "not one": "x"} {
-			w := do(s, method(rt), example(rt.path, "default"), token, "{}")
-			if strings.HasPrefix(rt.path, "/2015-03-31/") { // whose clients know 403 only
+			w := do(s, method(rt), example(rt.Path, "default"), token, "{}")
+			if strings.HasPrefix(rt.Path, "/2015-03-31/") { // whose clients know 403 only
 				if w.Code != http.StatusForbidden || w.Header().Get("X-Covey-Error") != string(wire.CodeUnauthenticated) {
-					t.Errorf("%s with token %q: status %d, %s", rt.pattern(), name, w.Code, w.Header())
+					t.Errorf("%s with token %q: status %d, %s", rt.Pattern(), name, w.Code, w.Header())
 				}
 				continue
 			}
 			if w.Code != http.StatusUnauthorized {
-				t.Errorf("%s with token %q: status %d, want 401", rt.pattern(), name, w.Code)
+				t.Errorf("%s with token %q: status %d, want 401", rt.Pattern(), name, w.Code)
 			}
 			if w.Header().Get("Www-Authenticate") == "" {
-				t.Errorf("%s: no WWW-Authenticate", rt.pattern())
+				t.Errorf("%s: no WWW-Authenticate", rt.Pattern())
 			}
 		}
 	}
@@ -52,11 +54,11 @@ func TestEveryRouteNeedsAToken(t *testing.T) {
 
 func TestEveryRouteNeedsItsScope(t *testing.T) {
 	t.Parallel()
-	for _, rt := range routes() {
-		if rt.open != nil || rt.path == "/" {
+	for _, rt := range routes(t) {
+		if rt.Public != nil || rt.Path == "/" {
 			continue
 		}
-		t.Run(strings.ReplaceAll(rt.pattern(), "/", "_"), func(t *testing.T) {
+		t.Run(strings.ReplaceAll(rt.Pattern(), "/", "_"), func(t *testing.T) {
 			t.Parallel()
 			n := newFakeNode(t)
 			s := newServer(t, n)
@@ -69,12 +71,12 @@ func TestEveryRouteNeedsItsScope(t *testing.T) {
 				{clusterpb.Scope_SCOPE_DEPLOY, []auth.Action{auth.Read, auth.Invoke, auth.Deploy}},
 				{clusterpb.Scope_SCOPE_ADMIN, []auth.Action{auth.Read, auth.Invoke, auth.Deploy, auth.Admin}},
 			} {
-				token := n.token("probe-"+scopeName(tc.scope), "", tc.scope)
+				token := n.token(fmt.Sprint("probe-", int(tc.scope)), "", tc.scope)
 				allowed := false
 				for _, a := range tc.may {
-					allowed = allowed || a == rt.action
+					allowed = allowed || a == rt.Action
 				}
-				w := do(s, method(rt), example(rt.path, "default"), token, "{}")
+				w := do(s, method(rt), example(rt.Path, "default"), token, "{}")
 				if denied := w.Code == http.StatusForbidden; denied == allowed {
 					t.Errorf("scope %v: status %d, allowed should be %v", tc.scope, w.Code, allowed)
 				}
@@ -87,13 +89,13 @@ func TestConfinedTokenReachesItsAppOnly(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
 	s := newServer(t, n)
-	for _, rt := range routes() {
-		if rt.open != nil || rt.on == onVisible {
+	for _, rt := range routes(t) {
+		if rt.Public != nil || rt.On == rest.OnVisible {
 			continue
 		}
-		w := do(s, method(rt), example(rt.path, "default"), n.billing, "{}")
+		w := do(s, method(rt), example(rt.Path, "default"), n.billing, "{}")
 		if w.Code != http.StatusForbidden {
-			t.Errorf("%s of another app or of the cluster: status %d, want 403", rt.pattern(), w.Code)
+			t.Errorf("%s of another app or of the cluster: status %d, want 403", rt.Pattern(), w.Code)
 		}
 	}
 	if w := do(s, "POST", "/v1/apps/billing/functions/charge/invocations", n.billing, "x"); w.Code != http.StatusOK {
@@ -127,7 +129,7 @@ func TestConfinedTokenSeesItsAppOnly(t *testing.T) {
 func TestHealthNeedsNoTokenAndTellsStrangersNoDetails(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
-	n.checks = []Check{{Name: "raft", OK: false, Detail: "no leader at 10.0.0.7"}}
+	n.checks = []wire.Check{{Name: "raft", OK: false, Detail: "no leader at 10.0.0.7"}}
 	s := newServer(t, n)
 	if w := do(s, "GET", "/livez", "", ""); w.Code != http.StatusOK {
 		t.Errorf("livez: %d", w.Code)
@@ -150,4 +152,10 @@ func TestHealthNeedsNoTokenAndTellsStrangersNoDetails(t *testing.T) {
 	if w := do(s, "GET", "/readyz", "", ""); w.Code != http.StatusServiceUnavailable {
 		t.Errorf("draining node: %d", w.Code)
 	}
+}
+
+// routes returns every endpoint of the API.
+func routes(t *testing.T) []rest.Route {
+	t.Helper()
+	return newServer(t, newFakeNode(t)).router.Routes()
 }

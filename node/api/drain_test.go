@@ -73,8 +73,7 @@ func TestDrainFinishesOpenCallsAndRefusesNewOnes(t *testing.T) {
 func TestStoppingNodeAnswersWhatIsOnItsWay(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
-	s, address, stop := listen(t, n)
-	s.patience = time.Minute
+	_, address, stop := listen(t, n, func(c *Config) { c.Linger = time.Minute })
 	idle, probe := dial(t, address), dial(t, address)
 	for _, c := range []*raw{idle, probe} {
 		c.send("GET /livez HTTP/1.1\r\nHost: x\r\n\r\n")
@@ -145,8 +144,7 @@ func TestStoppingNodeAnswersWhatItDidNotNotice(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
 	reading := make(chan struct{})
-	s, address, stop := listen(t, n, func(c *Config) { c.Listener = lateListener{c.Listener, reading} })
-	s.patience = time.Millisecond
+	_, address, stop := listen(t, n, func(c *Config) { c.Listener = lateListener{c.Listener, reading} }, func(c *Config) { c.Linger = time.Millisecond })
 	c := dial(t, address)
 	c.send("%s", n.head("Content-Length: 0\r\n\r\n"))
 	<-reading
@@ -165,8 +163,7 @@ func TestStoppingNodeAnswersWhatItDidNotNotice(t *testing.T) {
 // as clients do that dial ahead.
 func TestStopDoesNotWaitForAFirstRequest(t *testing.T) {
 	t.Parallel()
-	s, address, stop := listen(t, newFakeNode(t))
-	s.patience = time.Millisecond
+	_, address, stop := listen(t, newFakeNode(t), func(c *Config) { c.Linger = time.Millisecond })
 	unused, probe := dial(t, address), dial(t, address)
 	probe.send("GET /livez HTTP/1.1\r\nHost: x\r\n\r\n") // accepted after the other
 	probe.response()
@@ -202,9 +199,9 @@ func TestDrainTimeoutEndsWhatIsLeft(t *testing.T) {
 func TestDrainEndsFollowedLogs(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
-	n.logs = func(ctx context.Context, q LogQuery) iter.Seq2[LogLine, error] {
-		return func(yield func(LogLine, error) bool) {
-			if yield(LogLine{Text: "first", Function: q.Function}, nil) && q.Follow {
+	n.logs = func(ctx context.Context, q wire.LogQuery) iter.Seq2[wire.LogLine, error] {
+		return func(yield func(wire.LogLine, error) bool) {
+			if yield(wire.LogLine{Text: "first", Function: q.Function}, nil) && q.Follow {
 				<-ctx.Done()
 			}
 		}

@@ -41,14 +41,14 @@ type fakeNode struct {
 
 	propose   error // what Propose fails with
 	invoke    func(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
-	logs      func(ctx context.Context, query LogQuery) iter.Seq2[LogLine, error]
-	top       func(ctx context.Context, query TopQuery) iter.Seq[Top]
+	logs      func(ctx context.Context, query wire.LogQuery) iter.Seq2[wire.LogLine, error]
+	top       func(ctx context.Context, query wire.TopQuery) iter.Seq[wire.Top]
 	explain   func(id string) (*invoke.Record, error)
 	backup    func(w io.Writer) error
-	checks    []Check
+	checks    []wire.Check
 	drained   map[state.NodeID]bool
 	removed   []state.NodeID
-	usageAsks []UsageQuery
+	usageAsks []wire.UsageQuery
 	uploaded  []byte
 
 	admin, deployer, invoker, reader, billing string // secrets
@@ -59,14 +59,19 @@ type fakeNode struct {
 func (n *fakeNode) View() *state.View                               { return n.store.View() }
 func (n *fakeNode) Consistent(context.Context) (*state.View, error) { return n.store.View(), n.propose }
 
-func (n *fakeNode) Nodes(context.Context) []NodeStatus { return []NodeStatus{{ID: "n1", Name: "one"}} }
+func (n *fakeNode) Nodes(context.Context) []wire.NodeStatus {
+	return []wire.NodeStatus{{ID: "n1", Name: "one"}}
+}
 
 func (n *fakeNode) Warm(_ context.Context, v *state.Version, like []state.VersionNumber, in wire.WarmRequest) wire.WarmReport {
 	return wire.WarmReport{Version: uint64(v.Key.Number), Ready: len(like) > 0, Nodes: []wire.WarmNode{{Node: "n1", Wanted: in.Instances}}}
 }
-func (n *fakeNode) Status(context.Context) Status { return Status{ClusterID: "c", Quorum: true} }
-func (n *fakeNode) Ready(context.Context) []Check { return n.checks }
-func (n *fakeNode) Logs(ctx context.Context, q LogQuery) iter.Seq2[LogLine, error] {
+
+func (n *fakeNode) Status(context.Context) wire.Status {
+	return wire.Status{ClusterID: "c", Quorum: true}
+}
+func (n *fakeNode) Ready(context.Context) []wire.Check { return n.checks }
+func (n *fakeNode) Logs(ctx context.Context, q wire.LogQuery) iter.Seq2[wire.LogLine, error] {
 	return n.logs(ctx, q)
 }
 
@@ -95,12 +100,12 @@ func (n *fakeNode) Remove(_ context.Context, id state.NodeID) error {
 	return nil
 }
 
-func (n *fakeNode) Usage(_ context.Context, q UsageQuery) (UsageReport, error) {
+func (n *fakeNode) Usage(_ context.Context, q wire.UsageQuery) (wire.UsageReport, error) {
 	n.usageAsks = append(n.usageAsks, q)
-	return UsageReport{Missing: []string{"n2"}}, nil
+	return wire.UsageReport{Missing: []string{"n2"}}, nil
 }
 
-func (n *fakeNode) Top(ctx context.Context, q TopQuery) iter.Seq[Top] { return n.top(ctx, q) }
+func (n *fakeNode) Top(ctx context.Context, q wire.TopQuery) iter.Seq[wire.Top] { return n.top(ctx, q) }
 
 func (n *fakeNode) JoinToken(_ context.Context, ttl time.Duration, uses int) (string, error) {
 	return fmt.Sprintf("K10-%v-%d", ttl, uses), nil
@@ -207,10 +212,10 @@ func newFakeNode(t testing.TB) *fakeNode {
 	n.reader = n.token("reader", "", clusterpb.Scope_SCOPE_READ)
 	n.billing = n.token("billing", "billing", clusterpb.Scope_SCOPE_ADMIN)
 	n.invoke = echo
-	n.logs = func(context.Context, LogQuery) iter.Seq2[LogLine, error] {
-		return func(func(LogLine, error) bool) {}
+	n.logs = func(context.Context, wire.LogQuery) iter.Seq2[wire.LogLine, error] {
+		return func(func(wire.LogLine, error) bool) {}
 	}
-	n.top = func(context.Context, TopQuery) iter.Seq[Top] { return func(func(Top) bool) {} }
+	n.top = func(context.Context, wire.TopQuery) iter.Seq[wire.Top] { return func(func(wire.Top) bool) {} }
 	n.explain = func(string) (*invoke.Record, error) { return nil, plugins.ErrNotFound }
 	n.backup = func(w io.Writer) error {
 		_, err := io.WriteString(w, "backup")

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -374,9 +375,9 @@ func TestSlowClientsAreCutOff(t *testing.T) {
 	t.Run("chunked body", func(t *testing.T) {
 		t.Parallel()
 		// Its length is unknown, so it gets the time of the largest one; that
-		// it is bounded at all is what perByte says.
-		if perByte(64<<10) != time.Second {
-			t.Errorf("64 KiB get %v", perByte(64<<10))
+		// it is bounded at all is what httpserver.TransferTime says.
+		if httpserver.TransferTime(64<<10) != time.Second {
+			t.Errorf("64 KiB get %v", httpserver.TransferTime(64<<10))
 		}
 	})
 	t.Run("idle", func(t *testing.T) {

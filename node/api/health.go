@@ -2,16 +2,31 @@ package api
 
 import (
 	"bytes"
+	_ "embed"
 	"net/http"
 
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/client/wire"
 )
+
+// ownRoutes lists the endpoints that describe the node itself.
+func (s *Server) ownRoutes() []rest.Route {
+	return []rest.Route{
+		{Method: "GET", Path: "/v1/openapi.yaml", Action: auth.Read, On: rest.OnVisible, Handle: s.openAPI},
+		{Method: "GET", Path: "/metrics", Action: auth.Read, On: rest.OnCluster, Handle: s.serveMetrics},
+		{Method: "GET", Path: "/livez", Public: s.livez},
+		{Method: "GET", Path: "/readyz", Public: s.readyz},
+	}
+}
 
 // readyz serves GET /readyz: 200 when this node should get requests, 503 when
 // not, and while it drains. With ?verbose it lists the checks; what is wrong in
 // each is told only to those who may read the cluster.
 func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
-	checks := append([]Check{{Name: "serving", OK: !s.draining.Load(), Detail: "draining"}}, s.cfg.Operations.Ready(r.Context())...)
+	checks := append([]wire.Check{{Name: "serving", OK: !s.drain.Started(), Detail: "draining"}}, s.cfg.Operations.Ready(r.Context())...)
 	if checks[0].OK {
 		checks[0].Detail = ""
 	}
@@ -36,7 +51,7 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 }
 
 // writeChecks lists checks in the form that Kubernetes made known.
-func writeChecks(text *bytes.Buffer, checks []Check, details bool) {
+func writeChecks(text *bytes.Buffer, checks []wire.Check, details bool) {
 	for _, check := range checks {
 		mark := "[+]"
 		if !check.OK {
@@ -53,6 +68,32 @@ func writeChecks(text *bytes.Buffer, checks []Check, details bool) {
 // mayReadCluster reports whether a request to an open route carries a token that
 // may read the cluster. A bad token is as good as none.
 func (s *Server) mayReadCluster(r *http.Request) bool {
-	who, err := auth.Authenticate(s.cfg.Control.View(), header(r, "Authorization"), s.cfg.Clock.Now())
+	who, err := auth.Authenticate(s.cfg.Control.View(), rest.Header(r, "Authorization"), s.cfg.Clock.Now())
 	return err == nil && who.Allows(auth.Read, auth.Cluster) == nil
+}
+
+// livez serves GET /livez: the process answers.
+func (s *Server) livez(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	_, _ = w.Write([]byte("ok\n"))
+}
+
+// serveMetrics serves GET /metrics.
+func (s *Server) serveMetrics(c *rest.Request) error {
+	promhttp.HandlerFor(s.cfg.Registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}).ServeHTTP(c.W, c.R)
+	return nil
+}
+
+// spec is the description of the API that users get. A test holds it against
+// the routes, both ways.
+//
+//go:embed openapi.yaml
+var spec []byte
+
+// openAPI serves GET /v1/openapi.yaml.
+func (s *Server) openAPI(c *rest.Request) error {
+	c.W.Header().Set("Content-Type", "application/yaml")
+	c.W.WriteHeader(http.StatusOK)
+	_, _ = c.W.Write(spec)
+	return nil
 }

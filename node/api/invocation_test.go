@@ -15,6 +15,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/covey-dev/covey/node/api/invocation"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -231,8 +232,8 @@ func TestOpenFaaSCallSeesTheRequest(t *testing.T) {
 		t.Errorf("request %+v", got)
 	}
 	want := map[string]string{
-		AttributeMethod: "PUT", AttributePath: "/a/b", AttributeQuery: "x=1", AttributeHost: "example.com",
-		AttributeRemote: "192.0.2.1", AttributeHeaderPrefix + "x-custom": "v",
+		invocation.AttributeMethod: "PUT", invocation.AttributePath: "/a/b", invocation.AttributeQuery: "x=1", invocation.AttributeHost: "example.com",
+		invocation.AttributeRemote: "192.0.2.1", invocation.AttributeHeaderPrefix + "x-custom": "v",
 	}
 	attributes := map[string]string{}
 	for _, a := range got.Attributes {
@@ -253,7 +254,7 @@ func TestLambdaDialect(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
 	n.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
-		resp := answer(req, []byte(req.Attributes.Get(AttributeClientContext)+req.Qualifier))
+		resp := answer(req, []byte(req.Attributes.Get(invocation.AttributeClientContext)+req.Qualifier))
 		if req.WantLogs {
 			resp.LogTail = []byte("tail")
 		}
@@ -292,33 +293,6 @@ func TestLambdaDialect(t *testing.T) {
 	w := do(s, "POST", path, n.invoker, "{}", "X-Amz-Log-Type", "Tail")
 	if w.Header().Get("X-Amz-Log-Result") != base64.StdEncoding.EncodeToString([]byte("tail")) || w.Header().Get("X-Amz-Executed-Version") != "1" {
 		t.Errorf("headers %v", w.Header())
-	}
-}
-
-func TestLambdaNameForms(t *testing.T) {
-	t.Parallel()
-	for text, want := range map[string]string{
-		"fn":                       "default fn ",
-		"fn:live":                  "default fn live",
-		"fn:$LATEST":               "default fn $LATEST",
-		"123456789012:fn":          "default fn ",
-		"123456789012:function:fn": "default fn ",
-		"arn:aws:lambda:eu-central-1:123456789012:function:fn":   "default fn ",
-		"arn:aws:lambda:eu-central-1:123456789012:function:fn:3": "default fn 3",
-		"arn:aws:lambda:eu-central-1:shop:function:fn":           "shop fn ",
-		"shop:function:fn:live":                                  "shop fn live",
-		"shop/fn":                                                "shop fn ",
-		"shop/fn:2":                                              "shop fn 2",
-	} {
-		app, name, qualifier, err := lambdaName(text)
-		if got := fmt.Sprintf("%s %s %s", app, name, qualifier); err != nil || got != want {
-			t.Errorf("%s: got %q, %v, want %q", text, got, err, want)
-		}
-	}
-	for _, text := range []string{"", "a:b:c", "arn:aws:s3:::bucket", "arn:aws:lambda:r:1:layer:x", "/fn", "shop/", "a/b/c", ":fn"} {
-		if _, name, _, err := lambdaName(text); err == nil {
-			t.Errorf("%q passes as %q", text, name)
-		}
 	}
 }
 

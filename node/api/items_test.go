@@ -8,6 +8,7 @@ import (
 
 	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -26,7 +27,7 @@ func TestItemsAreWrittenReadAndWatched(t *testing.T) {
 		status                    int
 	}{
 		{"PUT", "/team/ann", n.invoker, "8", []string{"If-None-Match", "*"}, 412},
-		{"PUT", "/team/ann", n.invoker, "8", []string{"If-Match", revisionTag(first + 9)}, 412},
+		{"PUT", "/team/ann", n.invoker, "8", []string{"If-Match", rest.RevisionTag(first + 9)}, 412},
 		{"PUT", "/team/ann", n.invoker, "8", []string{"If-None-Match", `"x"`}, 400},
 		{"PUT", "/team/ann?ttl=soon", n.invoker, "8", nil, 400},
 		{"PUT", "/team/ann", n.invoker, strings.Repeat("x", table.ValueMax+1), nil, 413},
@@ -34,7 +35,7 @@ func TestItemsAreWrittenReadAndWatched(t *testing.T) {
 		{"PUT", "/team/ann", n.reader, "8", nil, 403},
 		{"GET", "/team/ann", n.invoker, "", nil, 403},
 		{"GET", "/nobody", n.reader, "", nil, 404},
-		{"PUT", "/team/ann", n.invoker, "8", []string{"If-Match", revisionTag(first)}, 200},
+		{"PUT", "/team/ann", n.invoker, "8", []string{"If-Match", rest.RevisionTag(first)}, 200},
 		{"PUT", "/bob", n.invoker, "\xff", nil, 200},
 	} {
 		if w := do(s, tc.method, items+tc.path, tc.token, tc.body, tc.header...); w.Code != tc.status {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/plugins"
@@ -170,7 +171,7 @@ func TestBodiesAreReadStrictly(t *testing.T) {
 			t.Errorf("%s: status %d: %s", name, w.Code, w.Body)
 		}
 	}
-	refused(t, do(s, "PUT", echoPath, n.deployer, `{"description":"`+strings.Repeat("x", maxDocument)+`"}`), 413, wire.CodeTooLarge)
+	refused(t, do(s, "PUT", echoPath, n.deployer, `{"description":"`+strings.Repeat("x", rest.MaxDocument)+`"}`), 413, wire.CodeTooLarge)
 	refused(t, do(s, "PUT", echoPath, n.deployer, `{"artifacts":[{"os":"plan9","digest":"`+testDigest+`","size":1}]}`), 422, wire.CodeNoNode)
 }
 
@@ -181,8 +182,8 @@ func TestControlFailuresAreToldApart(t *testing.T) {
 		status int
 		code   wire.Code
 	}{
-		{fmt.Errorf("x: %w", ErrNoQuorum), 503, wire.CodeNoQuorum},
-		{ErrOverloaded, 429, wire.CodeOverloaded},
+		{fmt.Errorf("x: %w", rest.ErrNoQuorum), 503, wire.CodeNoQuorum},
+		{rest.ErrOverloaded, 429, wire.CodeOverloaded},
 		{cluster.ErrDiskFull, 507, wire.CodeUnavailable},
 		{cluster.ErrWouldLoseQuorum, 409, wire.CodeConflict},
 		{errors.New("secret"), 500, wire.CodeInternal},
@@ -293,7 +294,7 @@ func TestUploadAndBackup(t *testing.T) {
 	if w := do(s, "GET", "/v1/backup", n.admin, ""); w.Code != 200 || w.Body.String() != "backup" {
 		t.Errorf("backup: %d %q", w.Code, w.Body)
 	}
-	n.backup = func(io.Writer) error { return ErrNoQuorum }
+	n.backup = func(io.Writer) error { return rest.ErrNoQuorum }
 	refused(t, do(s, "GET", "/v1/backup", n.admin, ""), 503, wire.CodeNoQuorum)
 }
 

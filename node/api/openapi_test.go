@@ -53,16 +53,16 @@ func parseSpec(t *testing.T) document {
 func TestSpecDescribesTheRoutesAndNoOthers(t *testing.T) {
 	t.Parallel()
 	var served []string
-	for _, rt := range routes() {
-		path := strings.ReplaceAll(rt.path, "...}", "}")
+	for _, rt := range routes(t) {
+		path := strings.ReplaceAll(rt.Path, "...}", "}")
 		switch {
-		case rt.path == "/":
-		case rt.method == "":
+		case rt.Path == "/":
+		case rt.Method == "":
 			for _, m := range []string{"delete", "get", "head", "options", "patch", "post", "put"} {
 				served = append(served, path+" "+m)
 			}
 		default:
-			served = append(served, path+" "+strings.ToLower(rt.method))
+			served = append(served, path+" "+strings.ToLower(rt.Method))
 		}
 	}
 	var described []string
@@ -92,7 +92,7 @@ func TestSpecNamesEachPathParameterAndTellsWhatIsOpen(t *testing.T) {
 			if op.Summary == "" || len(op.Responses) == 0 {
 				t.Errorf("%s has no summary or no responses", where)
 			}
-			if open := path == "/livez" || path == "/readyz" || strings.HasPrefix(path, routedPrefix); open != (op.Security != nil && len(op.Security) == 0) {
+			if open := path == "/livez" || path == "/readyz" || strings.HasPrefix(path, "/app/"); open != (op.Security != nil && len(op.Security) == 0) {
 				t.Errorf("%s: security is %v", where, op.Security)
 			}
 			var in []string

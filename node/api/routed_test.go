@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/covey-dev/covey/node/api/invocation"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -43,8 +44,8 @@ func TestRoutesLeadToTheirFunctions(t *testing.T) {
 		return echo(ctx, req)
 	}
 	w := do(s, "GET", "/app/default/orders/a%20b?x=1", "", "", "Origin", "https://a.example")
-	if w.Code != http.StatusOK || seen.Function != "echo" || seen.Attributes.Get(AttributePath) != "/orders/a%20b" ||
-		seen.Attributes.Get("http-parameter-id") != "a b" || seen.Attributes.Get(AttributeQuery) != "x=1" {
+	if w.Code != http.StatusOK || seen.Function != "echo" || seen.Attributes.Get(invocation.AttributePath) != "/orders/a%20b" ||
+		seen.Attributes.Get("http-parameter-id") != "a b" || seen.Attributes.Get(invocation.AttributeQuery) != "x=1" {
 		t.Errorf("status %d, the function got %+v", w.Code, seen)
 	}
 	if got := w.Header().Get("Access-Control-Allow-Origin"); got != "https://a.example" {

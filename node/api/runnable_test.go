@@ -96,14 +96,3 @@ func TestDeployThatSomeNodesCanRunWarns(t *testing.T) {
 		t.Errorf("all can run it, yet %q", got.Warnings)
 	}
 }
-
-func TestNodesAreListedUpToABound(t *testing.T) {
-	t.Parallel()
-	var names []string
-	for i := range 9 {
-		names = append(names, fmt.Sprint("n", 8-i))
-	}
-	if got := listed(names); got != "n0, n1, n2, n3, n4 and 4 more" {
-		t.Error(got)
-	}
-}

@@ -8,17 +8,19 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 func TestTopStreamsReportsUntilTheyEnd(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
-	var asked TopQuery
-	n.top = func(_ context.Context, q TopQuery) iter.Seq[Top] {
+	var asked wire.TopQuery
+	n.top = func(_ context.Context, q wire.TopQuery) iter.Seq[wire.Top] {
 		asked = q
-		return func(yield func(Top) bool) {
+		return func(yield func(wire.Top) bool) {
 			for i := range q.Count {
-				if !yield(Top{InFlight: i}) {
+				if !yield(wire.Top{InFlight: i}) {
 					return
 				}
 			}
@@ -28,11 +30,11 @@ func TestTopStreamsReportsUntilTheyEnd(t *testing.T) {
 	if w.Code != http.StatusOK || w.Header().Get("Content-Type") != "application/x-ndjson" {
 		t.Fatalf("%d %v", w.Code, w.Header())
 	}
-	if asked != (TopQuery{Interval: 250 * time.Millisecond, Count: 2}) {
+	if asked != (wire.TopQuery{Interval: 250 * time.Millisecond, Count: 2}) {
 		t.Errorf("asked for %+v", asked)
 	}
 	lines := strings.Split(strings.TrimSpace(w.Body.String()), "\n")
-	var last Top
+	var last wire.Top
 	if err := json.Unmarshal([]byte(lines[len(lines)-1]), &last); err != nil || len(lines) != 2 || last.InFlight != 1 {
 		t.Errorf("%q: %v", lines, err)
 	}
@@ -66,8 +68,8 @@ func TestTopEndsWhenTheNodeDrains(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
 	watching := make(chan struct{})
-	n.top = func(ctx context.Context, _ TopQuery) iter.Seq[Top] {
-		return func(func(Top) bool) {
+	n.top = func(ctx context.Context, _ wire.TopQuery) iter.Seq[wire.Top] {
+		return func(func(wire.Top) bool) {
 			close(watching)
 			<-ctx.Done()
 		}

@@ -32,6 +32,8 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/api"
 	"github.com/covey-dev/covey/node/api/aws/s3"
+	"github.com/covey-dev/covey/node/api/invocation"
+	"github.com/covey-dev/covey/node/api/management"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 )
@@ -67,12 +69,12 @@ func (c *control) Put(_ context.Context, r io.Reader) (string, int64, error) {
 
 // idle stands in for what no script here asks for.
 type idle struct {
-	api.Invoker
+	invocation.Invoker
 	api.AccessKeys
-	api.Async
+	invocation.Async
 }
 
-type operations struct{ api.Operations }
+type operations struct{ management.Operations }
 
 // eventCluster gives a script a cluster whose definitions and events are real: the API,
 // the state machine and an event plane on one disk. Only functions do not run.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"github.com/covey-dev/covey/node/api"
+	"github.com/covey-dev/covey/node/api/invocation"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -145,7 +145,7 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, call *Call) error 
 	}
 	h := w.Header()
 	for _, a := range resp.Attributes {
-		if name := http.CanonicalHeaderKey(a.Name); !api.ReservedHeader(name) {
+		if name := http.CanonicalHeaderKey(a.Name); !invocation.ReservedHeader(name) {
 			h.Set(name, a.Value)
 		}
 	}
@@ -185,7 +185,7 @@ func (f flushing) Write(p []byte) (int, error) {
 func attributes(r *http.Request) map[string]string {
 	m := map[string]string{}
 	if !strings.HasSuffix(r.URL.Path, "/invocations") {
-		m = api.HTTPAttributes(r, r.URL.Path)
+		m = invocation.HTTPAttributes(r, r.URL.Path)
 	}
 	for name, values := range r.Header {
 		if attribute, ok := strings.CutPrefix(name, wire.HeaderAttributePrefix); ok && len(values) > 0 {

@@ -1,0 +1,300 @@
+package eventing
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// waiting are the kinds of queues in the order in which people are shown them.
+func waiting() []events.Kind {
+	return []events.Kind{events.KindQueue, events.KindTrigger, events.KindAsync, events.KindSend}
+}
+
+// receive serves POST …/receive on a queue.
+func (s *Messages) receive(c *rest.Request) error {
+	in := wire.ReceiveRequest{Max: 1}
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	key, err := s.queueOf(c)
+	if err != nil {
+		return err
+	}
+	if in.Max < 1 || in.WaitMS < 0 || in.VisibilityTimeoutMS < 0 {
+		return rest.BadRequest("max must be from 1 on, wait_ms and visibility_timeout_ms not negative")
+	}
+	ctx, cancel := c.UntilDrain()
+	defer cancel()
+	works, err := s.Events.Lease(ctx, &eventspb.LeaseRequest{
+		Queue: key.String(), Max: min(in.Max, defaultListed), WaitMs: min(in.WaitMS, events.WaitMax.Milliseconds()), LeaseMs: in.VisibilityTimeoutMS,
+	})
+	if err != nil {
+		return err
+	}
+	out := wire.List[wire.Received]{Items: []wire.Received{}}
+	// Who works a message off needs its content, so what does not fit any more is given back.
+	most := max(maxPage, s.Bodies.Max)
+	room := &room{each: most, all: most}
+	var back []*eventspb.Settle
+	for _, w := range works {
+		for _, t := range w.Tasks {
+			if t.GetMessage().GetBlobBytes() > room.all && len(out.Items) > 0 {
+				back = append(back, &eventspb.Settle{Claim: t.GetClaim(), Verdict: eventspb.Verdict_VERDICT_RELEASE})
+				continue
+			}
+			out.Items = append(out.Items, wire.Received{
+				Lease: claimText(t.GetClaim()), Attempt: t.GetClaim().GetAttempt(), Until: time.UnixMilli(t.GetUntilUnixMs()).UTC(),
+				Reason: t.GetLastReason(), Event: s.eventOf(ctx, t.GetMessage(), room),
+			})
+		}
+	}
+	if len(back) > 0 {
+		_ = s.Events.Settle(ctx, back...) // else they come back when their time is over
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+// queueOf is the queue of a path that people receive from.
+func (s *Messages) queueOf(c *rest.Request) (state.SourceKey, error) {
+	key := rest.SourceKey(c)
+	switch {
+	case s.Events == nil:
+		return key, rest.ErrNoEvents
+	case key.Kind != state.QueueSource:
+		return key, rest.BadRequest("messages are received from queues only")
+	case s.Control.View().Source(key) == nil:
+		return key, rest.NoSource(key)
+	}
+	return key, nil
+}
+
+// claimText and parseClaim are each other's inverse. The queue is in the path.
+func claimText(claim *eventspb.Claim) string {
+	return strconv.FormatUint(claim.GetSeq(), 10) + "." + strconv.FormatUint(uint64(claim.GetAttempt()), 10)
+}
+
+func parseClaim(queue, text string) (*eventspb.Claim, error) {
+	first, second, _ := strings.Cut(text, ".")
+	seq, err := strconv.ParseUint(first, 10, 64)
+	attempt, bad := strconv.ParseUint(second, 10, 32)
+	if err != nil || bad != nil {
+		return nil, rest.BadRequest(strconv.Quote(text) + " is not a valid lease")
+	}
+	return &eventspb.Claim{Queue: queue, Seq: seq, Attempt: uint32(attempt)}, nil
+}
+
+// settle serves POST …/settle on a queue.
+func (s *Messages) settle(c *rest.Request) error {
+	var in wire.SettleRequest
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	key, err := s.queueOf(c)
+	if err != nil {
+		return err
+	}
+	verdicts := map[string]eventspb.Verdict{
+		"done": eventspb.Verdict_VERDICT_DONE, "retry": eventspb.Verdict_VERDICT_RETRY,
+		"release": eventspb.Verdict_VERDICT_RELEASE, "dead": eventspb.Verdict_VERDICT_DEAD,
+	}
+	now := s.Clock.Now()
+	settles := make([]*eventspb.Settle, len(in.Leases))
+	for i, item := range in.Leases {
+		claim, err := parseClaim(key.String(), item.Lease)
+		if err != nil {
+			return err
+		}
+		settles[i] = &eventspb.Settle{Claim: claim, Verdict: verdicts[item.Verdict], Reason: item.Reason}
+		if settles[i].GetVerdict() == 0 {
+			return rest.BadRequest("verdict " + strconv.Quote(item.Verdict) + " is none of done, retry, release, dead")
+		}
+		if item.DelayMS > 0 {
+			settles[i].NotBeforeUnixMs = now.UnixMilli() + item.DelayMS
+		}
+	}
+	if err := s.Events.Settle(c.R.Context(), settles...); err != nil {
+		return err
+	}
+	return c.NoContent()
+}
+
+// backlog serves GET /v1/apps/{app}/backlog.
+func (s *Messages) backlog(c *rest.Request) error {
+	if s.Events == nil {
+		return rest.ErrNoEvents
+	}
+	out := wire.Backlog{Queues: []wire.QueueStatus{}, Streams: []wire.StreamStatus{}}
+	app := string(rest.AppOf(c.R))
+	kinds := waiting()
+	for _, kind := range state.SourceKinds() {
+		if kind != state.QueueSource {
+			kinds = append(kinds, events.Kind(kind))
+		}
+	}
+	for _, kind := range kinds {
+		found, err := s.Events.Inspect(c.R.Context(), events.Name(kind, app, ""))
+		if err != nil {
+			return fmt.Errorf("inspect the backlog: %w", err)
+		}
+		for _, q := range found.GetQueues() {
+			out.Queues = append(out.Queues, queueStatus(q))
+		}
+		for _, st := range found.GetStreams() {
+			out.Streams = append(out.Streams, streamStatus(st))
+		}
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+func queueStatus(q *eventspb.QueueInfo) wire.QueueStatus {
+	kind, _, name, _ := events.Split(q.GetQueue()) // the plane's own names
+	out := wire.QueueStatus{
+		Kind: string(kind), Name: name, Ready: q.GetReady(), Delayed: q.GetDelayed(), Leased: q.GetLeased(),
+		Dead: q.GetDead(), Bytes: q.GetBytes(),
+	}
+	if q.GetOldestUnixMs() > 0 {
+		out.Oldest = time.UnixMilli(q.GetOldestUnixMs()).UTC()
+	}
+	return out
+}
+
+func streamStatus(st *eventspb.StreamInfo) wire.StreamStatus {
+	kind, _, name, _ := events.Split(st.GetStream())
+	out := wire.StreamStatus{
+		Kind: string(kind), Name: name, First: st.GetFirst(), Last: st.GetLast(), Bytes: st.GetBytes(), Triggers: map[string]uint64{},
+	}
+	for _, cursor := range st.GetCursors() {
+		_, _, trigger, _ := events.Split(cursor.GetQueue())
+		out.Triggers[trigger] = cursor.GetPosition()
+	}
+	return out
+}
+
+// backlogOf is the queue of a path below the backlog, whoever it belongs to.
+func (s *Messages) backlogOf(c *rest.Request) (string, error) {
+	if s.Events == nil {
+		return "", rest.ErrNoEvents
+	}
+	kind, name := events.Kind(c.R.PathValue("waiting")), c.R.PathValue("queue")
+	if !slices.Contains(waiting(), kind) {
+		return "", rest.NotFound("there are no queues of this kind: want queue, trigger, async or send")
+	}
+	queue := events.Name(kind, string(rest.AppOf(c.R)), name)
+	if s.belongs(rest.AppOf(c.R), kind, name) {
+		return queue, nil
+	}
+	// What it belonged to may be gone, and its messages still there.
+	left, err := s.Events.Inspect(c.R.Context(), queue)
+	if err != nil {
+		return "", fmt.Errorf("look for the queue %s: %w", queue, err)
+	}
+	if !slices.ContainsFunc(left.GetQueues(), func(q *eventspb.QueueInfo) bool { return q.GetQueue() == queue }) {
+		return "", rest.NotFound("there is no queue " + string(kind) + "/" + name)
+	}
+	return queue, nil
+}
+
+// belongs tells whether somebody has a queue: a source, a trigger, or a function.
+func (s *Messages) belongs(app state.AppName, kind events.Kind, name string) bool {
+	view := s.Control.View()
+	switch kind {
+	case events.KindQueue:
+		return view.Source(state.SourceKey{Kind: state.QueueSource, App: app, Name: name}) != nil
+	case events.KindTrigger:
+		return view.Trigger(app, name) != nil
+	default:
+		return view.Function(app, state.FunctionName(name)) != nil
+	}
+}
+
+// browse serves GET …/backlog/{waiting}/{queue}: messages, or with ?dead=true the dead
+// letters.
+func (s *Messages) browse(c *rest.Request) error {
+	queue, err := s.backlogOf(c)
+	if err != nil {
+		return err
+	}
+	req := &eventspb.BrowseRequest{Queue: queue, Dead: c.R.URL.Query().Get("dead") == "true"}
+	if req.Max, err = listMax(c); err != nil {
+		return err
+	}
+	if text := c.R.URL.Query().Get("after"); text != "" {
+		if req.After, err = strconv.ParseUint(text, 10, 64); err != nil {
+			return rest.BadRequest("after is not a place in the queue")
+		}
+	}
+	page, err := s.Events.Browse(c.R.Context(), req)
+	if err != nil {
+		return err
+	}
+	out, room := wire.StoredEvents{Items: []wire.StoredEvent{}, More: page.GetMore()}, &room{each: maxListed, all: maxPage}
+	for _, m := range page.GetMessages() {
+		out.Items = append(out.Items, s.storedOf(c.R.Context(), m, room))
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+func (s *Messages) storedOf(ctx context.Context, m *eventspb.Stored, room *room) wire.StoredEvent {
+	out := wire.StoredEvent{
+		Seq: m.GetSeq(), Attempt: m.GetAttempt(), Reason: m.GetReason(), Node: m.GetNode(),
+		State: strings.ToLower(strings.TrimPrefix(m.GetPlace().String(), "PLACE_")), Event: s.eventOf(ctx, m.GetMessage(), room),
+	}
+	if m.GetNotBeforeUnixMs() > 0 {
+		out.NotBefore = time.UnixMilli(m.GetNotBeforeUnixMs()).UTC()
+	}
+	return out
+}
+
+// purge serves POST …/purge. What is at work stays.
+func (s *Messages) purge(c *rest.Request) error {
+	return s.move(c, "purged", func(queue string, in *wire.Selection) *eventspb.Txn {
+		return &eventspb.Txn{Purges: []*eventspb.Purge{{Queue: queue, Seqs: in.Seqs, Dead: in.Dead}}}
+	})
+}
+
+// redrive serves POST …/redrive: dead letters wait again.
+func (s *Messages) redrive(c *rest.Request) error {
+	return s.move(c, "redriven", func(queue string, in *wire.Selection) *eventspb.Txn {
+		return &eventspb.Txn{Redrives: []*eventspb.Redrive{{Queue: queue, Seqs: in.Seqs}}}
+	})
+}
+
+// moveStep is how many messages the event plane moves in one transaction at most.
+const moveStep = 10_000
+
+// move repeats a transaction until it finds less than it could take. Messages that die
+// again at once do not keep it going: they would have to do so by the thousand.
+func (s *Messages) move(c *rest.Request, done string, txn func(queue string, in *wire.Selection) *eventspb.Txn) error {
+	var in wire.Selection
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	queue, err := s.backlogOf(c)
+	if err != nil {
+		return err
+	}
+	var out wire.Moved
+	for {
+		result, err := s.Events.Commit(c.R.Context(), txn(queue, &in))
+		if err != nil {
+			return err
+		}
+		out.Moved += result.GetMoved()
+		if result.GetMoved() < moveStep || len(in.Seqs) > 0 {
+			break
+		}
+	}
+	s.Logger.Info().Str("queue", queue).Uint64("messages", out.Moved).Str("by", string(c.Caller.ID)).Msg("messages " + done)
+	return c.Reply(http.StatusOK, out)
+}

@@ -1,0 +1,193 @@
+package eventing
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/table"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// Items serves the items of tables.
+// It is safe for concurrent use. Package api documents and sets its fields.
+type Items struct {
+	Control rest.Control
+	Tables  *table.Store
+}
+
+// Routes lists the endpoints that s serves.
+func (s *Items) Routes() []rest.Route {
+	const items = "/v1/apps/{app}/tables/{table}/items"
+	return []rest.Route{
+		{Method: "GET", Path: items, Action: auth.Read, Handle: s.listItems},
+		{Method: "GET", Path: items + "/{key...}", Action: auth.Read, Handle: s.getItem},
+		{Method: "PUT", Path: items + "/{key...}", Action: auth.Invoke, Handle: s.putItem},
+		{Method: "DELETE", Path: items + "/{key...}", Action: auth.Invoke, Handle: s.deleteItem},
+	}
+}
+
+// tableOf is the table of a path.
+func (s *Items) tableOf(c *rest.Request) (table.Table, time.Duration, error) {
+	key := state.SourceKey{Kind: state.TableSource, App: rest.AppOf(c.R), Name: c.R.PathValue("table")}
+	if s.Tables == nil {
+		return table.Table{}, 0, rest.ErrNoEvents
+	}
+	source := s.Control.View().Source(key)
+	if source == nil {
+		return table.Table{}, 0, rest.NoSource(key)
+	}
+	return table.Table{App: string(key.App), Name: key.Name}, time.Duration(source.GetTtlMs()) * time.Millisecond, nil
+}
+
+// listItems serves GET …/items: those whose keys begin with ?prefix= and sort after
+// ?after=.
+func (s *Items) listItems(c *rest.Request) error {
+	in, _, err := s.tableOf(c)
+	if err != nil {
+		return err
+	}
+	most, err := listMax(c)
+	if err != nil {
+		return err
+	}
+	query := c.R.URL.Query()
+	if !utf8.ValidString(query.Get("prefix") + query.Get("after")) {
+		return rest.BadRequest("prefix and after must be UTF-8")
+	}
+	items, more, err := s.Tables.List(c.R.Context(), in, query.Get("prefix"), query.Get("after"), int(most))
+	if err != nil {
+		return err
+	}
+	out := wire.Items{Items: []wire.Item{}, More: more}
+	for _, item := range items {
+		out.Items = append(out.Items, itemOf(item))
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+// itemOf shows an item; nil is nil.
+func itemOf(item *eventspb.Item) wire.Item {
+	out := wire.Item{Key: item.GetKey(), Revision: item.GetRevision(), Modified: time.UnixMilli(item.GetModifiedUnixMs()).UTC()}
+	if utf8.Valid(item.GetValue()) {
+		out.Text = string(item.GetValue())
+	} else {
+		out.Bytes = item.GetValue()
+	}
+	if ms := item.GetExpiresUnixMs(); ms > 0 {
+		out.Expires = time.UnixMilli(ms).UTC()
+	}
+	return out
+}
+
+// getItem serves GET on an item: its value as the body, its revision as the ETag.
+func (s *Items) getItem(c *rest.Request) error {
+	in, _, err := s.tableOf(c)
+	if err != nil {
+		return err
+	}
+	item, err := s.Tables.Get(c.R.Context(), in, c.R.PathValue("key"))
+	if err != nil {
+		return itemError(err)
+	}
+	h := c.W.Header()
+	h.Set("ETag", rest.RevisionTag(item.GetRevision()))
+	h.Set("Last-Modified", time.UnixMilli(item.GetModifiedUnixMs()).UTC().Format(http.TimeFormat))
+	h.Set("Content-Type", "application/octet-stream")
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Content-Length", strconv.Itoa(len(item.GetValue())))
+	c.W.WriteHeader(http.StatusOK)
+	_, _ = c.W.Write(item.GetValue()) // a client that left needs no answer
+	return nil
+}
+
+// putItem serves PUT on an item: the body is its value. If-Match holds it to a revision,
+// If-None-Match: * to there being none; ?ttl= says how long it lasts.
+func (s *Items) putItem(c *rest.Request) error {
+	in, ttl, err := s.tableOf(c)
+	if err != nil {
+		return err
+	}
+	w := table.Write{TTL: ttl}
+	if w.If, err = expectedItem(c); err != nil {
+		return err
+	}
+	if text := c.R.URL.Query().Get("ttl"); text != "" {
+		if w.TTL, err = time.ParseDuration(text); err != nil || w.TTL < 0 {
+			return rest.BadRequest("ttl is not a duration such as 10m; 0 means for ever")
+		}
+	}
+	value, err := io.ReadAll(http.MaxBytesReader(c.W, c.R.Body, table.ValueMax))
+	if err != nil {
+		if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
+			return err
+		}
+		return rest.BodyError(err)
+	}
+	revision, err := s.Tables.Put(causedBy(c), in, c.R.PathValue("key"), value, w)
+	if err != nil {
+		return itemError(err)
+	}
+	c.W.Header().Set("ETag", rest.RevisionTag(revision))
+	return c.Reply(http.StatusOK, wire.Revision{Revision: revision})
+}
+
+// deleteItem serves DELETE on an item, with If-Match as for PUT.
+func (s *Items) deleteItem(c *rest.Request) error {
+	in, _, err := s.tableOf(c)
+	if err != nil {
+		return err
+	}
+	expected, err := expectedItem(c)
+	if err != nil {
+		return err
+	}
+	if err := s.Tables.Delete(causedBy(c), in, c.R.PathValue("key"), expected); err != nil {
+		return itemError(err)
+	}
+	return c.NoContent()
+}
+
+// causedBy has the change tell who made it.
+func causedBy(c *rest.Request) context.Context {
+	return events.WithCause(c.R.Context(), map[string]string{events.AttrCaller: string(c.Caller.ID)})
+}
+
+// expectedItem reads which revision an item must have; 0 means that there must be none.
+func expectedItem(c *rest.Request) (*uint64, error) {
+	none := strings.TrimSpace(rest.Header(c.R, "If-None-Match"))
+	if none != "" {
+		if none != "*" || rest.Header(c.R, "If-Match") != "" {
+			return nil, rest.BadRequest("If-None-Match can only be *, and goes without If-Match")
+		}
+		return new(uint64), nil
+	}
+	revision, err := rest.ExpectedRevision(c)
+	if err != nil || revision == 0 {
+		return nil, err
+	}
+	return &revision, nil
+}
+
+// itemError gives the errors of package table their status.
+func itemError(err error) error {
+	switch {
+	case errors.Is(err, table.ErrNotFound):
+		return rest.NotFound("there is no such item")
+	case errors.Is(err, table.ErrBadKey):
+		return rest.BadRequest(table.ErrBadKey.Error())
+	case errors.Is(err, table.ErrConflict):
+		return rest.Error(http.StatusPreconditionFailed, wire.CodePrecondition, table.ErrConflict.Error())
+	}
+	return err
+}

@@ -1,0 +1,346 @@
+// Package eventing serves the data of the event system over HTTP: messages, stream
+// records, dead letters and table items. Package management serves the definitions.
+package eventing
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/rs/zerolog"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/cloudevent"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/events/store"
+	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// Broker is the event plane as this package needs it.
+type Broker interface {
+	Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*events.Work, error)
+	Settle(ctx context.Context, settles ...*eventspb.Settle) error
+	Read(ctx context.Context, req *eventspb.ReadRequest) (*eventspb.ReadResponse, error)
+	Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error)
+	Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error)
+	Browse(ctx context.Context, req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, error)
+}
+
+// Publisher takes events in and knows their contents; [publish.Publisher] is the real one.
+type Publisher interface {
+	PublishOnce(ctx context.Context, request string, to state.SourceKey, all ...publish.Event) ([]*eventspb.Receipt, error)
+	Content(ctx context.Context, m *eventspb.Message, most int64) ([]byte, error)
+}
+
+// Messages serves publishing, receiving, backlogs and dead letters.
+// It is safe for concurrent use. Package api documents and sets its fields.
+type Messages struct {
+	Control   rest.Control
+	Events    Broker
+	Publisher Publisher
+	Bodies    *rest.Bodies
+	Clock     clock.Clock
+	Logger    zerolog.Logger
+}
+
+// Routes lists the endpoints that s serves.
+func (s *Messages) Routes() []rest.Route {
+	const source = "/v1/apps/{app}/sources/{kind}/{source}"
+	const waiting = "/v1/apps/{app}/backlog/{waiting}/{queue}"
+	return []rest.Route{
+		{Method: "POST", Path: source + "/events", Action: auth.Invoke, Handle: s.publishOne},
+		{Method: "POST", Path: source + "/events/batch", Action: auth.Invoke, Handle: s.publishBatch},
+		{Method: "GET", Path: source + "/events", Action: auth.Read, Handle: s.readRecords},
+		{Method: "POST", Path: source + "/receive", Action: auth.Invoke, Handle: s.receive},
+		{Method: "POST", Path: source + "/settle", Action: auth.Invoke, Handle: s.settle},
+		{Method: "GET", Path: "/v1/apps/{app}/backlog", Action: auth.Read, Handle: s.backlog},
+		{Method: "GET", Path: waiting, Action: auth.Read, Handle: s.browse},
+		{Method: "POST", Path: waiting + "/purge", Action: auth.Deploy, Handle: s.purge},
+		{Method: "POST", Path: waiting + "/redrive", Action: auth.Deploy, Handle: s.redrive},
+	}
+}
+
+const (
+	// maxBatch bounds the events of one request.
+	maxBatch = 10_000
+	// maxListed bounds the content of one event in a list, and maxPage that of all together;
+	// beyond them the size is told.
+	maxListed, maxPage = 256 << 10, 8 << 20
+	// defaultListed is how many events a list has unless more are asked for.
+	defaultListed = 100
+	maxListedMany = 1000
+)
+
+// publishOne serves POST …/events: the body is the content of one event, or a CloudEvent
+// in any of its forms. The request id makes a repetition harmless.
+func (s *Messages) publishOne(c *rest.Request) error {
+	body, err := s.Bodies.Read(c.W, c.R, nil)
+	if err != nil {
+		return err
+	}
+	defer s.Bodies.Put(body)
+	delay, err := delayOf(c)
+	if err != nil {
+		return err
+	}
+	all, err := cloudevent.Parse(c.R.Header, body)
+	if err != nil && !errors.Is(err, cloudevent.ErrNone) {
+		return rest.BadRequest(err.Error())
+	}
+	var out []publish.Event
+	for _, e := range all {
+		out = append(out, fromCloudEvent(e))
+	}
+	if errors.Is(err, cloudevent.ErrNone) {
+		out = []publish.Event{{ContentType: rest.Header(c.R, "Content-Type"), Body: body, Attributes: attributesOf(c.R)}}
+	}
+	for i := range out {
+		e := &out[i]
+		if key := rest.Header(c.R, wire.HeaderKey); key != "" {
+			e.Key = key
+		}
+		e.Delay = delay
+	}
+	return s.publish(c, out)
+}
+
+// delayOf reads ?delay=; without it the queue's own holds.
+func delayOf(c *rest.Request) (time.Duration, error) {
+	text := c.R.URL.Query().Get("delay")
+	if text == "" {
+		return -1, nil
+	}
+	d, err := time.ParseDuration(text)
+	if err != nil || d < 0 {
+		return 0, rest.BadRequest("delay is not a duration such as 30s")
+	}
+	return d, nil
+}
+
+// attributesOf reads the headers that are attributes of the event.
+func attributesOf(r *http.Request) map[string]string {
+	all := map[string]string{}
+	for name, values := range r.Header {
+		if rest, ok := strings.CutPrefix(name, wire.HeaderAttributePrefix); ok && len(values) > 0 {
+			all[strings.ToLower(rest)] = values[0]
+		}
+	}
+	if trace := rest.Header(r, "Traceparent"); trace != "" {
+		all[events.AttrTrace] = trace
+	}
+	return all
+}
+
+// fromCloudEvent keeps the id, so that a receiver can tell a repeated event by it.
+func fromCloudEvent(e cloudevent.Event) publish.Event {
+	out := publish.Event{ContentType: e.DataContentType, Body: e.Data, Attributes: map[string]string{
+		events.AttrType: e.Type, events.AttrSource: e.Source,
+	}}
+	if wire.ValidRequestID(e.ID) {
+		out.ID = e.ID
+	}
+	if out.ContentType == "" {
+		out.ContentType = "application/json"
+	}
+	if e.Subject != "" {
+		out.Attributes[events.AttrSubject] = e.Subject
+	}
+	for name, value := range e.Extensions {
+		switch name {
+		case "partitionkey":
+			out.Key = value
+		case "traceparent":
+			out.Attributes[events.AttrTrace] = value
+		default:
+			out.Attributes[name] = value
+		}
+	}
+	return out
+}
+
+// publishBatch serves POST …/events/batch.
+func (s *Messages) publishBatch(c *rest.Request) error {
+	var in wire.PublishRequest
+	if err := c.DecodeUpTo(&in, s.Bodies.Max); err != nil {
+		return err
+	}
+	if len(in.Events) == 0 || len(in.Events) > maxBatch {
+		return rest.BadRequest("events: 1 to " + strconv.Itoa(maxBatch) + " are taken at once")
+	}
+	out := make([]publish.Event, len(in.Events))
+	for i := range in.Events {
+		e := &in.Events[i]
+		out[i] = publish.Event{
+			ID: e.ID, Key: e.Key, ContentType: e.ContentType, Attributes: e.Attributes, Body: e.Content(), Delay: -1, Dedup: e.Dedup,
+		}
+		if e.ID != "" && !wire.ValidRequestID(e.ID) {
+			return rest.BadRequest("events[" + strconv.Itoa(i) + "]: the id has other characters than letters, digits, dots, underscores and hyphens, or more than 64")
+		}
+		if e.DelayMS != nil {
+			out[i].Delay = time.Duration(max(*e.DelayMS, 0)) * time.Millisecond
+		}
+	}
+	return s.publish(c, out)
+}
+
+// publish answers for what was taken.
+func (s *Messages) publish(c *rest.Request, all []publish.Event) error {
+	if s.Publisher == nil {
+		return rest.ErrNoEvents
+	}
+	for i := range all {
+		all[i].Attributes = events.FromOutside(string(c.Caller.ID), all[i].Attributes)
+	}
+	receipts, err := s.Publisher.PublishOnce(c.R.Context(), c.ID, rest.SourceKey(c), all...)
+	if err != nil {
+		return err
+	}
+	out := wire.List[wire.Published]{Items: make([]wire.Published, len(receipts))}
+	for i, r := range receipts {
+		out.Items[i] = wire.Published{ID: r.GetId(), Position: r.GetSeq(), Duplicate: r.GetDuplicate()}
+	}
+	return c.Reply(http.StatusAccepted, out)
+}
+
+// readRecords serves GET …/events: records from a position (?from=) or a time (?since=)
+// on, waiting for the first up to ?wait=.
+func (s *Messages) readRecords(c *rest.Request) error {
+	key := rest.SourceKey(c)
+	if err := s.readable(key); err != nil {
+		return err
+	}
+	req := &eventspb.ReadRequest{Stream: key.String()}
+	values := c.R.URL.Query()
+	var err error
+	if text := values.Get("from"); text != "" {
+		if req.From, err = strconv.ParseUint(text, 10, 64); err != nil {
+			return rest.BadRequest("from is not a position")
+		}
+	}
+	if req.Max, err = listMax(c); err != nil {
+		return err
+	}
+	since, err := c.QueryTime("since")
+	if err != nil {
+		return err
+	}
+	if !since.IsZero() {
+		req.SinceUnixMs = since.UnixMilli()
+	}
+	if text := values.Get("wait"); text != "" {
+		wait, err := time.ParseDuration(text)
+		if err != nil || wait < 0 {
+			return rest.BadRequest("wait is not a duration such as 20s")
+		}
+		req.WaitMs = min(wait, events.WaitMax).Milliseconds()
+	}
+	ctx, cancel := c.UntilDrain()
+	defer cancel()
+	page, err := s.Events.Read(ctx, req)
+	if err != nil {
+		return err
+	}
+	out, room := wire.StreamRecords{Items: []wire.StreamRecord{}, Next: page.GetNext()}, &room{each: maxListed, all: maxPage}
+	for _, r := range page.GetRecords() {
+		out.Items = append(out.Items, wire.StreamRecord{Position: r.GetPosition(), Event: s.eventOf(ctx, r.GetMessage(), room)})
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+// readable refuses sources that have no records.
+func (s *Messages) readable(key state.SourceKey) error {
+	switch {
+	case s.Events == nil:
+		return rest.ErrNoEvents
+	case key.Kind == state.QueueSource:
+		return rest.BadRequest("a queue has messages, not records: receive them, or look at the backlog")
+	case s.Control.View().Source(key) == nil:
+		return rest.NoSource(key)
+	}
+	return nil
+}
+
+// listMax reads ?max=.
+func listMax(c *rest.Request) (int32, error) {
+	text := c.R.URL.Query().Get("max")
+	if text == "" {
+		return defaultListed, nil
+	}
+	n, err := strconv.ParseInt(text, 10, 32)
+	if err != nil || n < 1 {
+		return 0, rest.BadRequest("max is not a number from 1 on")
+	}
+	return int32(min(n, maxListedMany)), nil
+}
+
+// room is how many bytes of contents an answer has left, and how many one event may take.
+type room struct{ each, all int64 }
+
+// eventOf shows a message. A content that cannot be had now is left out, with its size, and so
+// is one for which there is no room any more.
+func (s *Messages) eventOf(ctx context.Context, m *eventspb.Message, room *room) wire.Event {
+	e := wire.Event{
+		ID: m.GetId(), Key: m.GetKey(), ContentType: m.GetContentType(), Attributes: m.GetAttributes(),
+		Time: time.UnixMilli(m.GetTimeUnixMs()).UTC(),
+	}
+	if m.GetContentType() == store.ChangeType {
+		e.ContentType, e.Text = "application/json", changeText(m.GetBody())
+		return e
+	}
+	body, err := s.Publisher.Content(ctx, m, min(room.each, room.all))
+	room.all -= int64(len(body))
+	switch {
+	case err != nil:
+		e.Size = m.GetBlobBytes()
+	case utf8.Valid(body):
+		e.Text = string(body)
+	default:
+		e.Bytes = body
+	}
+	return e
+}
+
+// changeText tells of a changed item in JSON.
+func changeText(body []byte) string {
+	change := new(eventspb.Change)
+	if proto.Unmarshal(body, change) != nil {
+		return ""
+	}
+	out := wire.ItemChange{
+		Key: change.GetKey(), Change: changeWord(change), Expired: change.GetExpired(),
+		OldRevision: change.GetOld().GetRevision(), Revision: change.GetNew().GetRevision(),
+	}
+	if kind, _, _, err := events.Split(change.GetSpace()); err == nil && kind == events.KindTable {
+		for _, side := range []struct {
+			item *eventspb.Item
+			into **wire.Item
+		}{{change.GetOld(), &out.Old}, {change.GetNew(), &out.New}} {
+			if side.item != nil {
+				item := itemOf(side.item)
+				*side.into = &item
+			}
+		}
+	}
+	text, err := rest.EncodeLine(out)
+	if err != nil {
+		return ""
+	}
+	return strings.TrimSpace(string(text))
+}
+
+func changeWord(change *eventspb.Change) string {
+	if change.GetNew() == nil {
+		return "removed"
+	}
+	return "created"
+}

@@ -1,0 +1,114 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/covey-dev/covey/plugins"
+)
+
+// TestOneConnectionTakesAllKindsOfRequests mixes what quick answers with what it
+// leaves to net/http, in every order that matters.
+func TestOneConnectionTakesAllKindsOfRequests(t *testing.T) {
+	t.Parallel()
+	n := newFakeNode(t)
+	n.invoke = func(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
+		if string(req.Body) == "slow" { // long enough for the client to be watched
+			<-time.After(3 * watchAfter)
+		}
+		return echo(ctx, req)
+	}
+	_, address, _ := listen(t, n)
+	small := func(body string) [2]string {
+		return [2]string{n.head(fmt.Sprintf("Content-Length: %d\r\n\r\n%s", len(body), body)), body}
+	}
+	large := strings.Repeat("l", 2*maxFastRequest)
+	health := [2]string{"GET /livez HTTP/1.1\r\nHost: x\r\n\r\n", "ok\n"}
+	chunked := [2]string{n.head("Transfer-Encoding: chunked\r\n\r\n4\r\nping\r\n0\r\n\r\n"), "ping"}
+	for name, requests := range map[string][][2]string{
+		"repeated":         {small("one"), small("two"), small("three"), small("")},
+		"growing":          {small("x"), small(strings.Repeat("y", minFastBuffer)), small(strings.Repeat("z", maxFastRequest/2)), small("x")},
+		"then another":     {small("one"), health, small("two")},
+		"then a large one": {small("one"), small(large), small("two")},
+		"large first":      {small(large), small("two")},
+		"then chunked":     {small("one"), small("two"), chunked},
+		"after a long one": {small("slow"), small("two"), small("slow"), small("slow"), health},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			one, piped, slow := dial(t, address), dial(t, address), dial(t, address)
+			var all strings.Builder
+			for _, r := range requests {
+				all.WriteString(r[0])
+			}
+			piped.send("%s", all.String())
+			for i, r := range requests {
+				one.send("%s", r[0])
+				slow.send("%s", r[0][:9]) // no segment has a whole head
+				slow.send("%s", r[0][9:len(r[0])-1])
+				slow.send("%s", r[0][len(r[0])-1:])
+				for way, c := range map[string]*raw{"by itself": one, "pipelined": piped, "in pieces": slow} {
+					if resp, body := c.response(); resp.StatusCode != 200 || body != r[1] {
+						t.Fatalf("request %d %s: status %d, %d bytes, want %d", i, way, resp.StatusCode, len(body), len(r[1]))
+					}
+				}
+				if strings.HasPrefix(r[0], "POST") && strings.Contains(r[0], "chunked") {
+					return // the connection ends after each of them
+				}
+			}
+		})
+	}
+}
+
+// TestAnswersOfAllFormsEndWhereTheyShould wants each answer to be followed by the
+// next one on the same connection.
+func TestAnswersOfAllFormsEndWhereTheyShould(t *testing.T) {
+	t.Parallel()
+	n := newFakeNode(t)
+	n.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
+		resp := answer(req, []byte("body"))
+		switch string(req.Body) {
+		case "none":
+			resp.Status, resp.Body = http.StatusNoContent, nil
+		case "forbidden":
+			resp.Status = http.StatusNotModified // has no body, whatever the function thinks
+		case "large":
+			resp.Body = []byte(strings.Repeat("x", 3*flushAt))
+		case "split":
+			resp.Attributes = plugins.Attributes{{Name: "X-Mine", Value: "a\r\nX-Forged: b"}, {Name: "X Bad", Value: "c"}}
+		case "error":
+			return nil, plugins.ErrNotFound
+		}
+		return resp, nil
+	}
+	_, address, _ := listen(t, n)
+	c := dial(t, address)
+	for range 2 {
+		for _, tc := range []struct {
+			order        string
+			status, size int
+		}{{"none", 204, 0}, {"plain", 200, 4}, {"forbidden", 304, 0}, {"large", 200, 3 * flushAt}, {"split", 200, 4}, {"error", 404, -1}} {
+			c.send("%s", n.head(fmt.Sprintf("Content-Length: %d\r\n\r\n%s", len(tc.order), tc.order)))
+			resp, body := c.response()
+			if resp.StatusCode != tc.status || tc.size >= 0 && len(body) != tc.size {
+				t.Fatalf("%s: status %d with %d bytes", tc.order, resp.StatusCode, len(body))
+			}
+			if resp.Header.Get("X-Forged") != "" || resp.Header.Get("Date") == "" {
+				t.Errorf("%s: headers %v", tc.order, resp.Header)
+			}
+		}
+	}
+}
+
+// The buffer sizes of the packages httpserver and invocation. Tests send bodies on both
+// sides of each.
+const (
+	minFastBuffer, maxFastRequest = 2 << 10, 16 << 10
+	smallBody                     = 8 << 10
+	flushAt                       = 32 << 10
+	watchAfter                    = 20 * time.Millisecond // when the fast path starts to watch for a disconnect
+)

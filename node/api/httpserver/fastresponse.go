@@ -1,0 +1,155 @@
+package httpserver
+
+import (
+	"net"
+	"net/http"
+	"strconv"
+	"time"
+)
+
+// fastResponse is the response writer of a fastConn. An answer of known length
+// leaves in one piece; others are sent in chunks as they come.
+type fastResponse struct {
+	conn   net.Conn
+	header http.Header
+	status int    // 0 until the handler has set it
+	out    []byte // what was not sent yet
+	// begun says that the head is in out, or sent.
+	begun, chunked, last, silent bool
+	err                          error // why nothing more can be sent
+
+	date   []byte // the Date field of one second
+	second int64
+}
+
+var (
+	_ http.ResponseWriter = (*fastResponse)(nil)
+	_ http.Flusher        = (*fastResponse)(nil)
+)
+
+// flushAt is how much of an answer is gathered before it is sent.
+const flushAt = 32 << 10
+
+// reset prepares for the next answer.
+func (a *fastResponse) reset() {
+	clear(a.header)
+	a.status, a.out = 0, a.out[:0]
+	a.begun, a.chunked, a.last, a.silent = false, false, false, false
+}
+
+// Header returns the fields to be sent.
+func (a *fastResponse) Header() http.Header { return a.header }
+
+// WriteHeader sets the status, once.
+func (a *fastResponse) WriteHeader(status int) {
+	if a.status == 0 {
+		a.status = status
+	}
+}
+
+// SetReadDeadline does nothing: the whole request was read before the handler ran.
+func (a *fastResponse) SetReadDeadline(time.Time) error { return nil }
+
+// begin writes the head.
+func (a *fastResponse) begin() {
+	a.begun = true
+	a.WriteHeader(http.StatusOK)
+	a.out = append(a.out, "HTTP/1.1 "...)
+	a.out = strconv.AppendInt(a.out, int64(a.status), 10)
+	a.out = append(a.out, ' ')
+	a.out = append(a.out, http.StatusText(a.status)...)
+	a.out = append(a.out, "\r\n"...)
+	now := time.Now()
+	if s := now.Unix(); s != a.second {
+		a.second = s
+		a.date = append(now.UTC().AppendFormat(append(a.date[:0], "Date: "...), http.TimeFormat), "\r\n"...)
+	}
+	a.out = append(a.out, a.date...)
+	a.last = a.header.Get("Connection") == "close"
+	a.silent = a.status == http.StatusNoContent || a.status == http.StatusNotModified
+	if _, known := a.header["Content-Length"]; !known && !a.silent {
+		a.chunked = true
+		a.out = append(a.out, "Transfer-Encoding: chunked\r\n"...)
+	}
+	_ = a.header.Write((*appender)(&a.out)) // net/http's own, which lets no field break out of its line
+	a.out = append(a.out, "\r\n"...)
+}
+
+// appender lets a header be written to a slice.
+type appender []byte
+
+func (a *appender) Write(p []byte) (int, error) {
+	*a = append(*a, p...)
+	return len(p), nil
+}
+
+// WriteString spares the header a copy of each text.
+func (a *appender) WriteString(s string) (int, error) {
+	*a = append(*a, s...)
+	return len(s), nil
+}
+
+// Write adds to the body.
+func (a *fastResponse) Write(p []byte) (int, error) {
+	if !a.begun {
+		a.begin()
+	}
+	switch {
+	case a.silent:
+		return 0, http.ErrBodyNotAllowed
+	case len(p) == 0:
+		return 0, a.err
+	case a.chunked:
+		a.out = strconv.AppendInt(a.out, int64(len(p)), 16)
+		a.out = append(a.out, "\r\n"...)
+		a.out = append(a.out, p...)
+		a.out = append(a.out, "\r\n"...)
+	case len(p) >= flushAt:
+		a.send()
+		if a.err == nil {
+			_, a.err = a.conn.Write(p)
+		}
+	default:
+		a.out = append(a.out, p...)
+	}
+	if len(a.out) >= flushAt {
+		a.send()
+	}
+	return len(p), a.err
+}
+
+// Flush sends what there is.
+func (a *fastResponse) Flush() {
+	if !a.begun {
+		a.begin()
+	}
+	a.send()
+}
+
+func (a *fastResponse) send() {
+	if a.err == nil && len(a.out) > 0 {
+		_, a.err = a.conn.Write(a.out)
+	}
+	a.out = a.out[:0]
+}
+
+// finish sends the rest. Its error says that the connection ends here.
+func (a *fastResponse) finish() error {
+	if !a.begun {
+		if a.header["Content-Length"] == nil && a.status != http.StatusNoContent {
+			a.header["Content-Length"] = []string{"0"}
+		}
+		a.begin()
+	}
+	if a.chunked {
+		a.out = append(a.out, "0\r\n\r\n"...)
+	}
+	a.send()
+	if cap(a.out) > 2*flushAt {
+		a.out = nil
+	}
+	if a.last && a.err == nil {
+		a.err = net.ErrClosed
+	}
+	return a.err
+}

@@ -1,0 +1,233 @@
+// Package httpserver serves HTTP with limits on connections and slow clients, and drains
+// gracefully. Small plain-text POST requests take a fast path that bypasses net/http's
+// server (docs/adr/0014-small-calls.md).
+package httpserver
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	stdlog "log"
+	"net"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+)
+
+// Config holds a server's listener and limits. Start from [DefaultConfig].
+type Config struct {
+	// Listener accepts the connections; required for Run, which closes it.
+	Listener net.Listener
+	// TLS makes the front HTTPS; nil serves plain HTTP, which is for loopback or
+	// behind a proxy that does TLS.
+	TLS *tls.Config
+	// MaxHeader is the largest request header in bytes. Default 64 KiB.
+	MaxHeader int
+
+	// HeaderTimeout bounds the arrival of a request's header. Default 5 s. Too
+	// high lets slow clients hold connections; too low cuts off bad networks.
+	HeaderTimeout time.Duration
+	// BodyTimeout bounds the arrival of a body, besides a second for each
+	// 64 KiB of it. Default 30 s.
+	BodyTimeout time.Duration
+	// WriteTimeout bounds each write to a client that does not read, besides a
+	// second for each 64 KiB. Default 30 s.
+	WriteTimeout time.Duration
+	// IdleTimeout closes connections between requests. Default 75 s, longer
+	// than clients and balancers keep theirs, so that they are the ones to close.
+	IdleTimeout time.Duration
+	// DrainTimeout bounds how long Run waits for open requests when it ends.
+	// Default 30 s.
+	DrainTimeout time.Duration
+
+	// MaxConns and MaxConnsPerIP bound open connections; one beyond is answered
+	// 503 and closed. Defaults 16,384 and 4,096; 0 means no bound. A balancer in
+	// front is one address.
+	MaxConns, MaxConnsPerIP int
+	// Linger is how long idle connections stay open once draining has begun. A request may
+	// already be on its way on one, and closing it would leave the client unsure whether the
+	// call ran. Default 500 ms, enough for clients and load balancers to notice the drain.
+	Linger time.Duration
+}
+
+// DefaultConfig returns the default limits, without a listener.
+func DefaultConfig() Config {
+	return Config{
+		MaxHeader:     64 << 10,
+		HeaderTimeout: 5 * time.Second,
+		BodyTimeout:   30 * time.Second,
+		WriteTimeout:  30 * time.Second,
+		IdleTimeout:   75 * time.Second,
+		DrainTimeout:  30 * time.Second,
+		MaxConns:      16384,
+		MaxConnsPerIP: 4096,
+		Linger:        500 * time.Millisecond,
+	}
+}
+
+// Handler serves a server's requests.
+type Handler interface {
+	http.Handler
+	// Direct returns a handler that skips routing, for requests whose header is identical
+	// to one that matched pattern. It returns nil if such requests must be routed again.
+	Direct(pattern string) http.HandlerFunc
+}
+
+// Server accepts connections and passes their requests to a [Handler].
+type Server struct {
+	cfg     Config
+	handler Handler
+	drain   *Drain
+	log     zerolog.Logger
+	metrics *metrics
+	served  atomic.Bool
+}
+
+// New returns a server that serves nothing until [Server.Run].
+func New(cfg Config, handler Handler, drain *Drain, log zerolog.Logger) *Server {
+	return &Server{cfg: cfg, handler: handler, drain: drain, log: log, metrics: newMetrics()}
+}
+
+// Register registers the server's metrics.
+func (s *Server) Register(reg prometheus.Registerer) error {
+	return errors.Join(reg.Register(s.metrics.connections), reg.Register(s.metrics.refused))
+}
+
+// Run serves until ctx ends, then drains: it lingers, waits for open requests up
+// to DrainTimeout and closes what is left. It returns nil after an orderly end.
+// A server runs once.
+func (s *Server) Run(ctx context.Context) error {
+	if s.cfg.Listener == nil {
+		return errors.New("run api: Config.Listener is missing")
+	}
+	if s.served.Swap(true) {
+		return errors.New("run api: it has run before")
+	}
+	defer s.drain.Start()
+	srv := s.httpServer()
+	listener := newListener(s.cfg.Listener, limits{
+		total: s.cfg.MaxConns, perIP: s.cfg.MaxConnsPerIP, write: s.cfg.WriteTimeout, tls: s.cfg.TLS != nil,
+	}, s.metrics)
+	var front *fastListener
+	if s.cfg.TLS == nil {
+		front = newFastListener(s, listener)
+	}
+	stopped := make(chan error, 1) // the one result of the goroutine below
+	go func() {                    // ends when srv is closed, which every path below does
+		if s.cfg.TLS != nil {
+			stopped <- srv.ServeTLS(listener, "", "")
+			return
+		}
+		stopped <- srv.Serve(front)
+	}()
+	select {
+	case err := <-stopped:
+		_ = srv.Close()
+		front.abort()
+		return fmt.Errorf("serve api: %w", err)
+	case <-ctx.Done():
+	}
+	s.drain.Start()
+	shutdown, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.DrainTimeout)
+	defer cancel()
+	s.linger(shutdown, listener)
+	if front == nil {
+		listener.closeFresh() // Shutdown would wait five seconds for a first request
+	}
+	ended := make(chan struct{})
+	go func() { // ends with the time for shutting down, at the latest
+		defer close(ended)
+		front.shutdown(shutdown)
+	}()
+	if err := srv.Shutdown(shutdown); err != nil {
+		s.log.Warn().Err(err).Msg("closing requests that outlasted the drain")
+		_ = srv.Close()
+	}
+	<-ended
+	if err := <-stopped; !errors.Is(err, http.ErrServerClosed) {
+		return fmt.Errorf("serve api: %w", err)
+	}
+	return nil
+}
+
+// linger keeps connections for as long as it is patient, unless all go before.
+func (s *Server) linger(ctx context.Context, l *listener) {
+	left := s.cfg.Linger - time.Since(*s.drain.since.Load())
+	end := time.NewTimer(left)
+	defer end.Stop()
+	tick := time.NewTicker(10 * time.Millisecond)
+	defer tick.Stop()
+	for l.connections() > 0 {
+		select {
+		case <-tick.C:
+		case <-end.C:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// httpServer sets every limit that net/http has; by default it has none.
+func (s *Server) httpServer() *http.Server {
+	return &http.Server{
+		Handler:           s.handler,
+		TLSConfig:         s.cfg.TLS,
+		ReadHeaderTimeout: s.cfg.HeaderTimeout,
+		// Covers the body too; whoever has read it lifts the deadline, because
+		// it would otherwise end a call that runs longer.
+		ReadTimeout:    s.cfg.BodyTimeout,
+		IdleTimeout:    s.cfg.IdleTimeout,
+		MaxHeaderBytes: s.cfg.MaxHeader,
+		ErrorLog:       quietLog(s.log),
+	}
+}
+
+// quietLog takes net/http's complaints about clients at debug level: they are
+// the client's doing, and as many as it likes.
+func quietLog(log zerolog.Logger) *stdlog.Logger {
+	return stdlog.New(logWriter{log}, "", 0)
+}
+
+type logWriter struct{ log zerolog.Logger }
+
+func (w logWriter) Write(p []byte) (int, error) {
+	text := strings.TrimSpace(string(p))
+	if strings.HasPrefix(text, "http: panic serving") {
+		w.log.Error().Str("err", text).Msg("a request handler panicked")
+	} else {
+		w.log.Debug().Str("err", text).Msg("http connection")
+	}
+	return len(p), nil
+}
+
+// Drain signals to a server and its handlers that the node is stopping. It is safe for
+// concurrent use.
+type Drain struct {
+	since  atomic.Pointer[time.Time]
+	ctx    context.Context
+	cancel context.CancelFunc
+}
+
+// NewDrain returns a Drain that has not started.
+func NewDrain() *Drain {
+	ctx, cancel := context.WithCancel(context.Background())
+	return &Drain{ctx: ctx, cancel: cancel}
+}
+
+// Start begins draining, for good. It reports whether this was the first call.
+func (d *Drain) Start() bool {
+	defer d.cancel()
+	return d.since.CompareAndSwap(nil, new(time.Now()))
+}
+
+// Started reports whether draining has begun.
+func (d *Drain) Started() bool { return d.since.Load() != nil }
+
+// Notify runs f when draining begins, as [context.AfterFunc] does.
+func (d *Drain) Notify(f func()) (stop func() bool) { return context.AfterFunc(d.ctx, f) }

@@ -1,0 +1,170 @@
+package invocation
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/async"
+	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/plugins"
+)
+
+// Async takes the calls that nobody waits for; [async.Calls] is the real one.
+type Async interface {
+	Accept(ctx context.Context, call *dispatch.Submission) (id string, err error)
+	Status(ctx context.Context, app, id string) (*async.Status, error)
+	Answer(ctx context.Context, r *dispatch.Result) (io.ReadCloser, error)
+	Cancel(ctx context.Context, app, id string) error
+	List(ctx context.Context, app string, q async.Query) (calls []async.Status, more bool, err error)
+}
+
+// enqueue has a call stored instead of run, and returns its id.
+func (in *exchange) enqueue(req *plugins.Call) (string, error) {
+	call := &dispatch.Submission{Call: *req, Callback: rest.Header(in.r, wire.HeaderCallback), Dedup: rest.Header(in.r, wire.HeaderIdempotencyKey)}
+	if call.Dedup == "" && (rest.Header(in.r, wire.HeaderRequestID) == in.id || rest.Header(in.r, "X-Call-Id") == in.id) {
+		call.Dedup = "id:" + in.id // who sends a call again keeps its id
+	}
+	id, err := in.s.Async.Accept(in.r.Context(), call)
+	if err != nil {
+		return in.id, err
+	}
+	return id, nil
+}
+
+// accepted answers a call that was stored.
+func (in *exchange) accepted(id string) {
+	c := &rest.Request{W: in.w, R: in.r, ID: id}
+	h := in.w.Header()
+	h.Set(wire.HeaderRequestID, id)
+	h.Set("Location", "/v1/apps/"+string(in.app)+"/invocations/"+id)
+	_ = c.Reply(http.StatusAccepted, wire.Accepted{ID: id}) // it always encodes
+	in.count(http.StatusAccepted)
+}
+
+// invokeOpenFaaSLater serves POST /async-function/NAME[.APP][/path]: 202 without a body
+// once the call is stored.
+func (s *Handler) invokeOpenFaaSLater(w http.ResponseWriter, r *http.Request) {
+	in := exchange{s: s, w: w, r: r, begin: time.Now(), id: callID(r)}
+	defer in.done()
+	in.openFaaSName()
+	id, err := in.laterOpenFaaS()
+	if err != nil {
+		in.fail(rest.FailureOf(err), err)
+		return
+	}
+	h := w.Header()
+	h["X-Call-Id"] = []string{id}
+	h["X-Start-Time"] = []string{strconv.FormatInt(in.begin.UnixNano(), 10)}
+	w.WriteHeader(http.StatusAccepted)
+	in.count(http.StatusAccepted)
+}
+
+func (in *exchange) laterOpenFaaS() (string, error) {
+	who, err := in.admit()
+	if err != nil {
+		return "", err
+	}
+	req, err := in.read(who)
+	if err != nil {
+		return "", err
+	}
+	req.SetAttributes(HTTPAttributes(in.r, "/"+in.r.PathValue("path")))
+	return in.enqueue(req)
+}
+
+// getInvocation serves GET …/invocations/{id}.
+func (s *Handler) getInvocation(c *rest.Request) error {
+	app := rest.AppOf(c.R)
+	st, err := s.Async.Status(c.R.Context(), string(app), c.R.PathValue("id"))
+	if err != nil {
+		return err
+	}
+	return c.Reply(http.StatusOK, invocationToWire(app, st))
+}
+
+// getResult serves GET …/invocations/{id}/result: what the function answered, as it did.
+func (s *Handler) getResult(c *rest.Request) error {
+	st, err := s.Async.Status(c.R.Context(), string(rest.AppOf(c.R)), c.R.PathValue("id"))
+	if err != nil {
+		return err
+	}
+	if st.Status != dispatch.StatusSucceeded {
+		return rest.Error(http.StatusConflict, wire.CodeConflict, "there is no result: the call is "+st.Status)
+	}
+	body, err := s.Async.Answer(c.R.Context(), &st.Result)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = body.Close() }()
+	h := c.W.Header()
+	if st.ContentType != "" {
+		h.Set("Content-Type", st.ContentType)
+	}
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Content-Length", strconv.FormatInt(st.Bytes, 10))
+	c.W.WriteHeader(http.StatusOK)
+	_, _ = io.Copy(c.W, body) // a short answer breaks its length, which the client sees
+	return nil
+}
+
+// cancelInvocation serves DELETE …/invocations/{id}.
+func (s *Handler) cancelInvocation(c *rest.Request) error {
+	if err := s.Async.Cancel(c.R.Context(), string(rest.AppOf(c.R)), c.R.PathValue("id")); err != nil {
+		return err
+	}
+	return c.NoContent()
+}
+
+// cancelOpenFaaS serves DELETE /async-function/{id}. An id does not say
+// which app it is of, so only calls of the default one can be cancelled here.
+func (s *Handler) cancelOpenFaaS(c *rest.Request) error {
+	if err := s.Async.Cancel(c.R.Context(), string(state.DefaultApp), c.R.PathValue("id")); err != nil {
+		return err
+	}
+	c.W.WriteHeader(http.StatusAccepted)
+	return nil
+}
+
+// listInvocations serves GET …/invocations.
+func (s *Handler) listInvocations(c *rest.Request) error {
+	query := c.R.URL.Query()
+	q := async.Query{Function: query.Get("function"), Since: s.Clock.Now().Add(-24 * time.Hour), Most: 100}
+	if text := query.Get("limit"); text != "" {
+		n, err := strconv.Atoi(text)
+		if err != nil || n < 1 || n > async.ListMax {
+			return rest.BadRequest("limit is not a number from 1 to " + strconv.Itoa(async.ListMax))
+		}
+		q.Most = n
+	}
+	if query.Get("since") != "" {
+		at, err := c.QueryTime("since")
+		if err != nil {
+			return err
+		}
+		q.Since = at
+	}
+	app := rest.AppOf(c.R)
+	calls, more, err := s.Async.List(c.R.Context(), string(app), q)
+	if err != nil {
+		return err
+	}
+	out := wire.Invocations{More: more, List: wire.List[wire.Invocation]{Items: make([]wire.Invocation, len(calls))}}
+	for i := range calls {
+		out.Items[i] = invocationToWire(app, &calls[i])
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+func invocationToWire(app state.AppName, s *async.Status) wire.Invocation {
+	return wire.Invocation{
+		ID: s.ID, App: string(app), Function: s.Function, Version: s.Version, Status: s.Status, Attempts: s.Attempts, Reason: s.Reason,
+		Accepted: s.Accepted, Next: s.Next, Finished: s.Finished, Node: s.Node, Took: s.Took,
+		HTTPStatus: s.HTTPStatus, ContentType: s.ContentType, Bytes: s.Bytes, Error: s.Error,
+	}
+}

@@ -1,0 +1,235 @@
+package invocation
+
+import (
+	"errors"
+	"net"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/format"
+	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/events/webhook"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/plugins"
+)
+
+// routedPrefix is before the app's name in the paths of routes that people made.
+const routedPrefix = "/app/"
+
+// AttributeParameterPrefix is before the names of a path's parameters.
+const AttributeParameterPrefix = "http-parameter-"
+
+// routed serves every method on /app/{app}/…, by the routes that the app's triggers have.
+// Who may call is the trigger's choice, so nobody is asked for a token before it is found.
+func (s *Handler) routed(w http.ResponseWriter, r *http.Request) {
+	in := exchange{s: s, w: w, r: r, begin: time.Now(), id: rest.RequestID(r), app: rest.AppOf(r)}
+	defer in.done()
+	path := strings.TrimPrefix(r.URL.EscapedPath(), routedPrefix+string(in.app))
+	to, err := s.routes.Find(s.Control.View(), in.app, asked(r), path)
+	if err != nil {
+		err = in.noRoute(err)
+		in.fail(rest.FailureOf(err), err)
+		return
+	}
+	if answer, ok := to.Preflight(r, path); ok {
+		copyHeader(w.Header(), answer)
+		w.WriteHeader(http.StatusNoContent)
+		return
+	}
+	to.AllowOrigin(r.Header, w.Header())
+	if static := to.Static; static != nil {
+		if private(to.Trigger) {
+			if _, err := in.admit(); err != nil {
+				in.fail(rest.FailureOf(err), err)
+				return
+			}
+		}
+		copyHeader(w.Header(), static.Header)
+		w.WriteHeader(static.Status)
+		if r.Method != http.MethodHead {
+			_, _ = w.Write(static.Body) // a client that left needs no answer
+		}
+		return
+	}
+	in.name = state.FunctionName(to.Trigger.GetFunction())
+	in.answerRoute(to, path)
+}
+
+// noRoute says why there is no route.
+func (in *exchange) noRoute(err error) error {
+	wrong, method := errors.AsType[*trigger.MethodError](err)
+	switch {
+	case method:
+		in.w.Header().Set("Allow", strings.Join(wrong.Allow, ", "))
+		return rest.Error(http.StatusMethodNotAllowed, wire.CodeMethod, wrong.Error())
+	case errors.Is(err, trigger.ErrNotFound):
+		return rest.NotFound("the app " + string(in.app) + " has no route for this path")
+	case errors.Is(err, trigger.ErrPath):
+		return rest.BadRequest(err.Error())
+	}
+	return err
+}
+
+// asked is the method that a request is about: that of the request which a browser
+// announces, else its own.
+func asked(r *http.Request) string {
+	if r.Method == http.MethodOptions {
+		if announced := rest.Header(r, "Access-Control-Request-Method"); announced != "" {
+			return announced
+		}
+	}
+	return r.Method
+}
+
+func copyHeader(to, from http.Header) {
+	for name, values := range from {
+		to[name] = append(to[name], values...)
+	}
+}
+
+// answerRoute calls the function of a route and answers as it says.
+func (in *exchange) answerRoute(to *trigger.Match, path string) {
+	resp, err := in.callRoute(to, path)
+	if err == nil && resp.FunctionError != nil && !private(to.Trigger) {
+		err = resp.FunctionError
+		resp.Release()
+	}
+	if err != nil {
+		in.fail(forStrangers(to.Trigger, rest.FailureOf(err)), err)
+		return
+	}
+	if to.Trigger.GetFormat() != "lambda" || resp.FunctionError != nil {
+		in.answer(resp)
+		return
+	}
+	defer resp.Release()
+	body := resp.Body
+	if resp.Stream != nil {
+		if body, err = in.collect(resp.Stream); err != nil {
+			in.fail(rest.FailureOf(err), err)
+			return
+		}
+	}
+	reply, err := format.ParseResponse(body)
+	if err != nil {
+		in.fail(rest.Failure{Status: http.StatusBadGateway, Code: wire.CodeFunctionError, Detail: err.Error(), Resend: wire.ResendNo}, err)
+		return
+	}
+	h := in.w.Header()
+	for name, values := range reply.Header {
+		if !ReservedHeader(name) {
+			h[name] = values
+		}
+	}
+	in.describe(h, resp, len(reply.Body))
+	in.w.WriteHeader(reply.Status)
+	if in.r.Method != http.MethodHead {
+		_, _ = in.w.Write(reply.Body)
+	}
+	in.count(reply.Status)
+}
+
+func private(t *clusterpb.Trigger) bool {
+	return t.GetRoute().GetAuth() != "public" && t.GetRoute().GetWebhook() == nil
+}
+
+// forStrangers leaves out of an outcome what is for the people of the app: who calls a
+// public route learns neither what the function printed nor where it broke.
+func forStrangers(t *clusterpb.Trigger, o rest.Failure) rest.Failure {
+	if !private(t) && (o.Status >= http.StatusInternalServerError || o.Status == http.StatusTooManyRequests) {
+		o.Detail, o.Function = "the request failed; its id is in the app's logs", nil
+	}
+	return o
+}
+
+// callRoute checks who is asking and what, and invokes the function.
+func (in *exchange) callRoute(to *trigger.Match, path string) (*plugins.Result, error) {
+	who, err := in.admitRoute(to.Trigger)
+	if err != nil {
+		return nil, err
+	}
+	if err := to.Check(in.body); err != nil {
+		return nil, rest.BadRequest("the body does not fit: " + err.Error())
+	}
+	req, err := in.read(who)
+	if err != nil {
+		return nil, err
+	}
+	req.Qualifier = to.Trigger.GetQualifier()
+	if to.Trigger.GetFormat() == "lambda" {
+		remote, _, _ := net.SplitHostPort(in.r.RemoteAddr) // none, if it is no address
+		req.ContentType = "application/json"
+		req.Body, err = format.HTTP(format.Origin{Region: "covey", Account: string(in.app)}, format.Request{
+			ID: in.id, Route: to.Route, API: string(in.app), Method: in.r.Method, Path: path, Query: in.r.URL.RawQuery,
+			Protocol: in.r.Proto, Host: in.r.Host, SourceIP: remote, Header: withoutToken(in.r.Header), Parameters: to.Parameters,
+			Time: in.begin, Body: in.body,
+		})
+		if err != nil {
+			return nil, err
+		}
+		return in.s.Invoker.Invoke(in.r.Context(), req)
+	}
+	req.SetAttributes(HTTPAttributes(in.r, path))
+	for name, value := range to.Parameters {
+		req.AddAttribute(AttributeParameterPrefix+strings.ToLower(name), value)
+	}
+	return in.s.Invoker.Invoke(in.r.Context(), req)
+}
+
+// withoutToken leaves out what opens this cluster.
+func withoutToken(h http.Header) http.Header {
+	h = h.Clone()
+	h.Del("Authorization")
+	h.Del("Proxy-Authorization")
+	return h
+}
+
+// admitRoute checks the caller as the route wants it, and takes the body in.
+func (in *exchange) admitRoute(t *clusterpb.Trigger) (who auth.Principal, err error) {
+	if private(t) {
+		if who, err = in.admit(); err != nil {
+			return who, err
+		}
+		return who, in.take()
+	}
+	if in.s.Drain.Started() {
+		return who, plugins.ErrDraining
+	}
+	if err := in.take(); err != nil {
+		return who, err
+	}
+	if w := t.GetRoute().GetWebhook(); w != nil {
+		return who, in.verify(t, w)
+	}
+	return who, nil
+}
+
+// verify checks the signature of a webhook with the keys in the function's environment.
+func (in *exchange) verify(t *clusterpb.Trigger, w *clusterpb.Webhook) error {
+	version, err := in.s.Control.View().Resolve(in.app, in.name, t.GetQualifier(), 0)
+	if err != nil {
+		return err
+	}
+	cfg := webhook.Config{Scheme: webhook.Scheme(w.GetScheme()), Header: w.GetHeader()}
+	for _, name := range w.GetSecrets() {
+		if key := version.Config.GetEnv()[name]; key != "" {
+			cfg.Secrets = append(cfg.Secrets, key)
+		}
+	}
+	if len(cfg.Secrets) == 0 {
+		return rest.Error(http.StatusServiceUnavailable, wire.CodeUnavailable, "the function has no key to check signatures with")
+	}
+	verifier, err := webhook.New(cfg)
+	if err != nil {
+		return err
+	}
+	if err := verifier.Verify(in.r.Header, in.body, in.s.Clock.Now()); err != nil {
+		return rest.Error(http.StatusUnauthorized, wire.CodeUnauthenticated, err.Error())
+	}
+	return nil
+}

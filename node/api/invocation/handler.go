@@ -1,0 +1,266 @@
+// Package invocation turns HTTP requests into function calls. It serves the native API,
+// Lambda's Invoke, OpenFaaS's /function and the routes that apps define.
+//
+// This code is the largest single cost of a warm call, so it avoids middleware,
+// reflection and per-request closures.
+package invocation
+
+import (
+	"context"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/node/api/httpserver"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv4"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/plugins"
+)
+
+// Invoker runs functions.
+type Invoker interface {
+	Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
+}
+
+// AccessKeys derives signing keys without revealing the secrets of access keys.
+type AccessKeys interface {
+	// DayKey returns what signatures of a day (YYYYMMDD) are checked with, or
+	// [auth.ErrUnknownKey], [auth.ErrLostKey] or [auth.ErrNoKeeper].
+	DayKey(ctx context.Context, key *state.Token, day string) (sigv4.Key, error)
+}
+
+// Handler serves invocations in every dialect.
+// It is safe for concurrent use. Package api documents and sets its fields.
+type Handler struct {
+	Control    rest.Control
+	Invoker    Invoker
+	Async      Async
+	AccessKeys AccessKeys
+	Bodies     *rest.Bodies
+	Drain      *httpserver.Drain
+	Metrics    *Metrics
+	Clock      clock.Clock
+	Logger     zerolog.Logger
+
+	scratch sync.Pool // of *scratch
+	routes  trigger.Router
+}
+
+// Routes lists the endpoints that s serves.
+func (s *Handler) Routes() []rest.Route {
+	const function = "/v1/apps/{app}/functions/{name}"
+	return []rest.Route{
+		{Method: "POST", Path: "/v1/functions/{name}/invocations", Action: auth.Invoke, Invoke: s.invokeNative},
+		{Method: "POST", Path: function + "/invocations", Action: auth.Invoke, Invoke: s.invokeNative},
+		{Method: "POST", Path: "/2015-03-31/functions/{name}/invocations", Action: auth.Invoke, Invoke: s.invokeLambda},
+		{Path: "/function/{name}", Action: auth.Invoke, Invoke: s.invokeOpenFaaS},
+		{Path: "/function/{name}/{path...}", Action: auth.Invoke, Invoke: s.invokeOpenFaaS},
+		{Method: "POST", Path: "/async-function/{name}", Action: auth.Invoke, Invoke: s.invokeOpenFaaSLater},
+		{Method: "POST", Path: "/async-function/{name}/{path...}", Action: auth.Invoke, Invoke: s.invokeOpenFaaSLater},
+		{Method: "DELETE", Path: "/async-function/{id}", Action: auth.Invoke, Handle: s.cancelOpenFaaS},
+		{Method: "GET", Path: "/v1/apps/{app}/invocations", Action: auth.Read, Handle: s.listInvocations},
+		{Method: "GET", Path: "/v1/apps/{app}/invocations/{id}", Action: auth.Invoke, Handle: s.getInvocation},
+		{Method: "GET", Path: "/v1/apps/{app}/invocations/{id}/result", Action: auth.Invoke, Handle: s.getResult},
+		{Method: "DELETE", Path: "/v1/apps/{app}/invocations/{id}", Action: auth.Invoke, Handle: s.cancelInvocation},
+		{Path: routedPrefix + "{app}/{path...}", Public: s.routed},
+	}
+}
+
+// scratch is the memory of one invocation that is used again by a later one:
+// the request as the path takes it, a small body, and text being built.
+type scratch struct {
+	req   plugins.Call
+	small [smallBody]byte
+	text  []byte
+}
+
+// smallBody is the largest body that lives in the scratch. Larger ones come
+// from buffers, so that one large call does not make every scratch large.
+const smallBody = 8 << 10
+
+// exchange is one call on its way through the front. It lives on the stack of
+// its handler; everything large in it is pooled.
+type exchange struct {
+	s     *Handler
+	w     http.ResponseWriter
+	r     *http.Request
+	begin time.Time
+	id    string
+	app   state.AppName
+	name  state.FunctionName
+	sc    *scratch
+	body  []byte
+}
+
+// invokeNative serves POST /v1/[apps/{app}/]functions/{name}/invocations.
+func (s *Handler) invokeNative(w http.ResponseWriter, r *http.Request) {
+	in := exchange{s: s, w: w, r: r, begin: time.Now(), id: rest.RequestID(r), app: rest.AppOf(r), name: state.FunctionName(r.PathValue("name"))}
+	defer in.done()
+	resp, err := in.callNative()
+	switch {
+	case err != nil:
+		in.fail(rest.FailureOf(err), err)
+	case resp == nil:
+		in.accepted(in.id)
+	default:
+		in.answer(resp)
+	}
+}
+
+// callNative does everything of a native call up to the answer, which is nil for a call
+// that nobody waits for.
+func (in *exchange) callNative() (*plugins.Result, error) {
+	r := in.r
+	who, err := in.admit()
+	if err != nil {
+		return nil, err
+	}
+	req, err := in.read(who)
+	if err != nil {
+		return nil, err
+	}
+	async := rest.Header(r, wire.HeaderAsync) == "true"
+	if r.URL.RawQuery != "" {
+		query := r.URL.Query()
+		req.Qualifier = query.Get("qualifier")
+		async = async || query.Get("async") == "true"
+	}
+	if ms := rest.Header(r, wire.HeaderTimeout); ms != "" {
+		n, err := strconv.ParseInt(ms, 10, 64)
+		if err != nil || n <= 0 {
+			return nil, rest.BadRequest(wire.HeaderTimeout + " is not a positive number of milliseconds")
+		}
+		// The cap keeps the sum in range; versions run 15 minutes at most.
+		req.Deadline = in.begin.Add(time.Duration(min(n, int64(24*time.Hour/time.Millisecond))) * time.Millisecond)
+	}
+	req.WantLogs = rest.Header(r, wire.HeaderLog) == "tail"
+	if rest.Header(r, wire.HeaderResend) == wire.ResendUnknown {
+		if err := in.repeatable(req); err != nil {
+			return nil, err
+		}
+	}
+	for name, values := range r.Header {
+		if attribute, ok := strings.CutPrefix(name, wire.HeaderAttributePrefix); ok && len(values) > 0 {
+			req.AddAttribute(strings.ToLower(attribute), values[0])
+		}
+	}
+	if async {
+		in.id, err = in.enqueue(req)
+		return nil, err
+	}
+	return in.s.Invoker.Invoke(r.Context(), req)
+}
+
+// admit authenticates and authorises, before a byte of the body is read.
+func (in *exchange) admit() (auth.Principal, error) {
+	who, err := auth.Authenticate(in.s.Control.View(), rest.Header(in.r, "Authorization"), in.s.Clock.Now())
+	if err != nil {
+		return who, err
+	}
+	if err := who.Allows(auth.Invoke, in.app); err != nil {
+		return who, err
+	}
+	if in.s.Drain.Started() {
+		return who, plugins.ErrDraining
+	}
+	return who, nil
+}
+
+// take takes the body in.
+func (in *exchange) take() error {
+	if in.sc, _ = in.s.scratch.Get().(*scratch); in.sc == nil {
+		in.sc = new(scratch)
+	}
+	body, err := in.s.Bodies.Read(in.w, in.r, in.sc.small[:])
+	in.body = body
+	return err
+}
+
+// read prepares the request, with the body, which a signature may have needed
+// before.
+func (in *exchange) read(who auth.Principal) (*plugins.Call, error) {
+	if in.sc == nil {
+		if err := in.take(); err != nil {
+			return nil, err
+		}
+	}
+	req := &in.sc.req
+	*req = plugins.NewCall(in.id, string(in.app), string(in.name), rest.Header(in.r, "Content-Type"), in.body)
+	req.Trace, req.Caller, req.Key = traceparent(in.r), string(who.ID), rest.Header(in.r, wire.HeaderKey)
+	return req, nil
+}
+
+// repeatable refuses a call that is sent again after an unknown outcome, unless
+// every version that it may reach declares itself idempotent.
+func (in *exchange) repeatable(req *plugins.Call) error {
+	view := in.s.Control.View()
+	for _, pick := range []float64{0, 1} { // the two ends of a weighted pair
+		v, err := view.Resolve(in.app, in.name, req.Qualifier, pick)
+		if err != nil {
+			return err
+		}
+		if !v.Config.GetIdempotent() {
+			return rest.Error(http.StatusConflict, wire.CodeNotIdempotent,
+				"the call may have run before, and the function does not declare itself idempotent")
+		}
+	}
+	return nil
+}
+
+// done gives memory back. The path is finished with the body when Invoke has
+// returned; a body is pooled only then.
+func (in *exchange) done() {
+	if in.sc == nil {
+		return
+	}
+	if len(in.body) > smallBody {
+		in.s.Bodies.Put(in.body)
+	}
+	in.sc.req = plugins.Call{}
+	in.s.scratch.Put(in.sc)
+}
+
+// fail answers with an error and counts it.
+func (in *exchange) fail(o rest.Failure, err error) {
+	if o.Code == wire.CodeInternal {
+		in.s.Logger.Error().Err(err).Str("invocation", in.id).Msg("invocation failed inside")
+	}
+	if in.s.Drain.Started() {
+		in.w.Header().Set("Connection", "close")
+	}
+	o.Write(in.w, in.id)
+	in.countFailure(o.Status)
+}
+
+// countFailure records a call that may have named a function that is not there.
+// Such a name is the caller's choice and must not become a label.
+func (in *exchange) countFailure(status int) {
+	if in.s.Control.View().Function(in.app, in.name) == nil {
+		in.s.Metrics.invoked("", "", status, time.Since(in.begin))
+		return
+	}
+	in.count(status)
+}
+
+// count records a call of a function that exists.
+func (in *exchange) count(status int) {
+	in.s.Metrics.invoked(string(in.app), string(in.name), status, time.Since(in.begin))
+}
+
+// traceparent returns the caller's W3C trace context if it looks like one.
+func traceparent(r *http.Request) string {
+	t := rest.Header(r, "Traceparent")
+	if len(t) < 55 || len(t) > 128 || t[2] != '-' || t[35] != '-' || t[52] != '-' {
+		return ""
+	}
+	return t
+}

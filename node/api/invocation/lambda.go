@@ -1,0 +1,343 @@
+package invocation
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv4"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/plugins"
+)
+
+// maxClientContext is Lambda's limit on X-Amz-Client-Context, in base64.
+const maxClientContext = 3583
+
+// AttributeClientContext is the attribute that carries a Lambda caller's client
+// context, as the JSON that he encoded.
+const AttributeClientContext = "lambda-client-context"
+
+// invokeLambda serves Lambda's Invoke. A function's error has status 200 and a
+// header there; the platform's errors have Lambda's names.
+func (s *Handler) invokeLambda(w http.ResponseWriter, r *http.Request) {
+	in := exchange{s: s, w: w, r: r, begin: time.Now(), id: rest.RequestID(r)}
+	defer in.done()
+	resp, err := in.callLambda()
+	if err != nil {
+		in.failLambda(err)
+		return
+	}
+	if resp == nil { // a dry run, or a call that runs later
+		h := w.Header()
+		h["X-Amzn-Requestid"] = []string{in.id}
+		if rest.Header(r, "X-Amz-Invocation-Type") == "Event" {
+			w.WriteHeader(http.StatusAccepted)
+			in.count(http.StatusAccepted)
+			return
+		}
+		w.WriteHeader(http.StatusNoContent)
+		return
+	}
+	defer resp.Release()
+	in.answerLambda(resp)
+}
+
+// callLambda does everything of an Invoke up to the answer, which is nil for a
+// dry run and for a call that nobody waits for.
+func (in *exchange) callLambda() (*plugins.Result, error) {
+	app, name, qualifier, err := lambdaName(in.r.PathValue("name"))
+	if err != nil {
+		return nil, err
+	}
+	in.app, in.name = app, name
+	who, err := in.admitLambda()
+	if err != nil {
+		return nil, err
+	}
+	if q := in.r.URL.Query().Get("Qualifier"); q != "" {
+		if qualifier != "" && q != qualifier {
+			return nil, rest.BadRequest("the name and the query have different qualifiers")
+		}
+		qualifier = q
+	}
+	kind := rest.Header(in.r, "X-Amz-Invocation-Type")
+	switch kind {
+	case "", "RequestResponse", "Event":
+	case "DryRun":
+		_, err := in.s.Control.View().Resolve(app, name, qualifier, 0)
+		return nil, err
+	default:
+		return nil, rest.BadRequest("X-Amz-Invocation-Type " + strconv.Quote(kind) + " is unknown")
+	}
+	req, err := in.read(who)
+	if err != nil {
+		return nil, err
+	}
+	req.Qualifier = qualifier
+	req.WantLogs = rest.Header(in.r, "X-Amz-Log-Type") == "Tail"
+	if text := rest.Header(in.r, "X-Amz-Client-Context"); text != "" {
+		clientContext, err := decodeClientContext(text)
+		if err != nil {
+			return nil, err
+		}
+		req.AddAttribute(AttributeClientContext, clientContext)
+	}
+	if kind == "Event" {
+		in.id, err = in.enqueue(req)
+		return nil, err
+	}
+	return in.s.Invoker.Invoke(in.r.Context(), req)
+}
+
+// answerLambda sends a whole answer: Lambda's Invoke does not stream, and says
+// in a header whether the function failed.
+func (in *exchange) answerLambda(resp *plugins.Result) {
+	h := in.w.Header()
+	h["X-Amzn-Requestid"] = []string{in.id}
+	h["X-Amz-Executed-Version"] = []string{strconv.FormatUint(resp.Version, 10)}
+	body := resp.Body
+	switch {
+	case resp.FunctionError != nil:
+		h["X-Amz-Function-Error"] = []string{rest.ErrorKind(resp.FunctionError.Unhandled)}
+		body = lambdaErrorBody(resp.FunctionError)
+		h["Content-Type"] = []string{"application/json"}
+	case resp.Stream != nil:
+		whole, err := in.collect(resp.Stream)
+		if err != nil {
+			in.failLambda(err)
+			return
+		}
+		body = whole
+	}
+	if resp.ContentType == "" {
+		h["Content-Type"] = []string{"application/json"}
+	}
+	if resp.LogTail != nil {
+		h["X-Amz-Log-Result"] = []string{base64.StdEncoding.EncodeToString(resp.LogTail)}
+	}
+	in.describe(h, resp, len(body))
+	in.w.WriteHeader(http.StatusOK)
+	_, _ = in.w.Write(body) // a client that left shows in the context
+	in.count(http.StatusOK)
+}
+
+// collect reads a streamed answer whole, up to the body limit.
+func (in *exchange) collect(stream io.Reader) ([]byte, error) {
+	limit := in.s.Bodies.Max
+	body, err := io.ReadAll(io.LimitReader(stream, limit+1))
+	if err != nil {
+		return nil, err
+	}
+	if int64(len(body)) > limit {
+		return nil, &http.MaxBytesError{Limit: limit}
+	}
+	return body, nil
+}
+
+// lambdaErrorBody is the body of an answer with X-Amz-Function-Error.
+func lambdaErrorBody(e *plugins.FunctionError) []byte {
+	body, err := json.Marshal(rest.FunctionError(e))
+	if err != nil {
+		return []byte(`{"errorType":"Unhandled","errorMessage":""}`)
+	}
+	return body
+}
+
+// failLambda answers with an error in Lambda's form.
+func (in *exchange) failLambda(err error) {
+	o := rest.FailureOf(err)
+	if o.Code == wire.CodeInternal {
+		in.s.Logger.Error().Err(err).Str("invocation", in.id).Msg("invocation failed inside")
+	}
+	kind, reason := lambdaError(o)
+	if o.Code == wire.CodeUnauthenticated {
+		o, kind = lambdaStranger(err, o)
+	}
+	if o.Code == wire.CodeDenied {
+		o.Detail = "not authorized to perform: lambda:InvokeFunction on resource: " + string(in.app) + "/" + string(in.name)
+	}
+	if in.s.Drain.Started() {
+		in.w.Header().Set("Connection", "close")
+	}
+	in.discard()
+	o.WriteLambda(in.w, in.id, kind, reason)
+	in.countFailure(o.Status)
+}
+
+// discardTime bounds how long a refused body is taken in.
+const discardTime = 5 * time.Second
+
+// discard takes in what is left of a refused body, up to twice the limit. AWS's
+// clients send all of a body before they look for an answer, and would report a
+// broken connection instead of the refusal. Who asked first (Expect) is not told to
+// go on.
+func (in *exchange) discard() {
+	if in.r.ContentLength == 0 || rest.Header(in.r, "Expect") != "" {
+		return
+	}
+	rest.SetReadDeadline(in.w, time.Now().Add(discardTime))
+	_, _ = io.CopyN(io.Discard, in.r.Body, 2*in.s.Bodies.Max) // a client that left shows when it is answered
+	rest.SetReadDeadline(in.w, time.Time{})
+}
+
+// lambdaError names an outcome as Lambda does, with the reason of a refusal.
+func lambdaError(o rest.Failure) (kind, reason string) {
+	switch o.Code {
+	case wire.CodeNotFound:
+		return "ResourceNotFoundException", ""
+	case wire.CodeDenied:
+		return "AccessDeniedException", ""
+	case wire.CodeTooLarge:
+		return "RequestTooLargeException", ""
+	case wire.CodeBusy, wire.CodeOverloaded:
+		return "TooManyRequestsException", "ConcurrentInvocationLimitExceeded"
+	case wire.CodeTooDeep:
+		return "RecursiveInvocationException", ""
+	case wire.CodeConflict, wire.CodeNotIdempotent:
+		return "ResourceConflictException", ""
+	case wire.CodeBadRequest:
+		return "InvalidParameterValueException", ""
+	case wire.CodeRequestTimeout:
+		return "InvalidRequestContentException", ""
+	default:
+		return "ServiceException", ""
+	}
+}
+
+// decodeClientContext checks a client context and returns its JSON.
+func decodeClientContext(text string) (string, error) {
+	if len(text) > maxClientContext {
+		return "", rest.BadRequest("X-Amz-Client-Context is longer than 3583 bytes")
+	}
+	raw, err := base64.StdEncoding.DecodeString(text)
+	if err != nil || !json.Valid(raw) {
+		return "", rest.BadRequest("X-Amz-Client-Context is not JSON in base64")
+	}
+	return string(raw), nil
+}
+
+// lambdaName reads the forms of a name that Lambda takes: NAME, NAME:QUALIFIER,
+// ACCOUNT:NAME, ACCOUNT:function:NAME[:QUALIFIER] and a whole ARN. An account of
+// twelve digits or none means the app "default"; any other word is an app, as is
+// the part before a slash (%2F) in APP/NAME.
+func lambdaName(text string) (state.AppName, state.FunctionName, string, error) {
+	bad := func() (state.AppName, state.FunctionName, string, error) {
+		return "", "", "", rest.BadRequest("the function's name has none of the forms NAME[:QUALIFIER], APP/NAME[:QUALIFIER] or an ARN")
+	}
+	if app, rest, ok := strings.Cut(text, "/"); ok {
+		name, qualifier, _ := strings.Cut(rest, ":")
+		if app == "" || name == "" || strings.ContainsAny(rest, "/") {
+			return bad()
+		}
+		return state.AppName(app), state.FunctionName(name), qualifier, nil
+	}
+	parts := strings.Split(text, ":")
+	account := ""
+	switch {
+	case parts[0] == "arn":
+		if len(parts) < 7 || parts[2] != "lambda" || parts[5] != "function" {
+			return bad()
+		}
+		account, parts = parts[4], parts[6:]
+	case len(parts) >= 3 && parts[1] == "function":
+		account, parts = parts[0], parts[2:]
+	case len(parts) >= 2 && isAccount(parts[0]):
+		account, parts = parts[0], parts[1:]
+	}
+	if len(parts) > 2 || parts[0] == "" {
+		return bad()
+	}
+	app := state.DefaultApp
+	if account != "" && !isAccount(account) {
+		app = state.AppName(account)
+	}
+	qualifier := ""
+	if len(parts) == 2 {
+		qualifier = parts[1]
+	}
+	return app, state.FunctionName(parts[0]), qualifier, nil
+}
+
+// isAccount tells an AWS account number from a word.
+func isAccount(s string) bool {
+	if len(s) != 12 {
+		return false
+	}
+	for i := range len(s) {
+		if s[i] < '0' || s[i] > '9' {
+			return false
+		}
+	}
+	return true
+}
+
+// lambdaService is the service that signatures on Lambda's routes are for.
+const lambdaService = "lambda"
+
+// admitLambda authenticates by a signature of AWS's, or as everywhere else by a
+// bearer token, and authorises.
+//
+// AWS's clients do not send the body's hash along for Lambda, so their signature
+// can only be checked once the body is here. Somebody who knows a valid key's id
+// without its secret can thus make a node read a body; it is bounded like all.
+func (in *exchange) admitLambda() (auth.Principal, error) {
+	if !sigv4.Signed(in.r) {
+		return in.admit()
+	}
+	nobody, now := auth.Principal{}, in.s.Clock.Now()
+	claim, err := sigv4.Parse(in.r, lambdaService, now)
+	if err != nil {
+		return nobody, err
+	}
+	key, err := auth.FindKey(in.s.Control.View(), claim.KeyID, now)
+	if err != nil {
+		return nobody, err
+	}
+	day, err := in.s.AccessKeys.DayKey(in.r.Context(), key, claim.Day)
+	if err != nil {
+		return nobody, err
+	}
+	if err := claim.VerifyHead(day); err != nil {
+		return nobody, err
+	}
+	if in.s.Drain.Started() {
+		return nobody, plugins.ErrDraining
+	}
+	if err := in.take(); err != nil {
+		return nobody, err
+	}
+	if err := claim.VerifyBody(day, in.body); err != nil {
+		return nobody, err
+	}
+	who := auth.HolderOf(key)
+	return who, who.Allows(auth.Invoke, in.app)
+}
+
+// lambdaStranger gives the failure to authenticate AWS's name, status and words.
+// Its clients know no 401.
+func lambdaStranger(err error, o rest.Failure) (rest.Failure, string) {
+	o.Status = http.StatusForbidden
+	if e, ok := errors.AsType[*sigv4.Error](err); ok {
+		return o, string(e.Code)
+	}
+	kind := sigv4.UnrecognizedClient
+	switch {
+	case errors.Is(err, auth.ErrNoToken):
+		kind, o.Detail = sigv4.MissingToken, "Missing Authentication Token"
+	case errors.Is(err, auth.ErrExpiredKey):
+		kind, o.Detail = sigv4.ExpiredToken, "The security token included in the request is expired"
+	case errors.Is(err, auth.ErrLostKey):
+		o.Detail = "The security token included in the request is invalid: " + auth.ErrLostKey.Error() + "; create another one."
+	default:
+		o.Detail = "The security token included in the request is invalid."
+	}
+	return o, string(kind)
+}

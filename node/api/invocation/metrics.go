@@ -1,0 +1,88 @@
+package invocation
+
+import (
+	"errors"
+	"maps"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// Metrics are the front's numbers. The names gateway_… are OpenFaaS's, kept so
+// that existing dashboards work.
+type Metrics struct {
+	invocations *prometheus.CounterVec   // by function_name and code
+	seconds     *prometheus.HistogramVec // by function_name
+
+	// handles holds each function's metrics ready, because finding them by
+	// label costs a warm call half a microsecond. The map is never changed:
+	// writers replace it under mu.
+	mu      sync.Mutex
+	handles atomic.Pointer[map[handleKey]*handle]
+}
+
+type handleKey struct {
+	app, name string
+	status    int
+}
+
+// handle is what one function's calls with one status count into.
+type handle struct {
+	total   prometheus.Counter
+	seconds prometheus.Observer
+}
+
+// NewMetrics creates the metrics and registers them.
+func NewMetrics(reg prometheus.Registerer) (*Metrics, error) {
+	m := &Metrics{
+		invocations: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "gateway_function_invocation_total", Help: "Invocations by function and HTTP status.",
+		}, []string{"function_name", "code"}),
+		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Name: "gateway_functions_seconds", Help: "Time from the request's header to its answer, by function.",
+			// From a warm call's overhead to the longest timeout.
+			Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 300, 900},
+		}, []string{"function_name"}),
+	}
+	empty := map[handleKey]*handle{}
+	m.handles.Store(&empty)
+	var errs []error
+	for _, c := range []prometheus.Collector{m.invocations, m.seconds} {
+		errs = append(errs, reg.Register(c))
+	}
+	return m, errors.Join(errs...)
+}
+
+// invoked counts one finished call. Callers give names of functions that exist
+// only, so the number of handles is bounded by what was ever deployed here.
+func (m *Metrics) invoked(app, name string, status int, took time.Duration) {
+	key := handleKey{app: app, name: name, status: status}
+	h, ok := (*m.handles.Load())[key]
+	if !ok {
+		h = m.newHandle(key)
+	}
+	h.total.Inc()
+	h.seconds.Observe(took.Seconds())
+}
+
+// newHandle makes the metrics of a function and a status that were not seen
+// together before. It is rare, so copying the map is cheap in sum.
+func (m *Metrics) newHandle(key handleKey) *handle {
+	label := key.name + "." + key.app // OpenFaaS's form, NAME.NAMESPACE
+	if key.name == "" {
+		label = "unknown"
+	}
+	h := &handle{
+		total:   m.invocations.WithLabelValues(label, strconv.Itoa(key.status)),
+		seconds: m.seconds.WithLabelValues(label),
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	larger := maps.Clone(*m.handles.Load())
+	larger[key] = h
+	m.handles.Store(&larger)
+	return h
+}

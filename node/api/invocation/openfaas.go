@@ -1,0 +1,97 @@
+package invocation
+
+import (
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/plugins"
+)
+
+// Attributes of a call that came in OpenFaaS's way. Headers follow under
+// AttributeHeaderPrefix and their name in lower case.
+const (
+	AttributeMethod       = "http-method"
+	AttributePath         = "http-path"
+	AttributeQuery        = "http-query"
+	AttributeHost         = "http-host"
+	AttributeRemote       = "http-remote"
+	AttributeHeaderPrefix = "http-header-"
+)
+
+// invokeOpenFaaS serves any method on /function/NAME[.APP][/path]. The function
+// sees the HTTP request as attributes, and may choose status and headers.
+func (s *Handler) invokeOpenFaaS(w http.ResponseWriter, r *http.Request) {
+	in := exchange{s: s, w: w, r: r, begin: time.Now(), id: callID(r)}
+	defer in.done()
+	in.openFaaSName()
+	h := w.Header()
+	h["X-Call-Id"] = []string{in.id}
+	h["X-Start-Time"] = []string{strconv.FormatInt(in.begin.UnixNano(), 10)}
+	resp, err := in.callOpenFaaS()
+	h["X-Duration-Seconds"] = []string{strconv.FormatFloat(time.Since(in.begin).Seconds(), 'f', 6, 64)}
+	if err != nil {
+		in.fail(rest.FailureOf(err), err)
+		return
+	}
+	h["X-Served-By"] = []string{"covey"}
+	h["X-Content-Type-Options"] = []string{"nosniff"}
+	in.answer(resp)
+}
+
+// openFaaSName reads the function's name, NAME or NAME.APP.
+func (in *exchange) openFaaSName() {
+	name, app, ok := strings.Cut(in.r.PathValue("name"), ".")
+	if !ok {
+		app = string(state.DefaultApp)
+	}
+	in.app, in.name = state.AppName(app), state.FunctionName(name)
+}
+
+// callOpenFaaS does everything of a call up to the answer.
+func (in *exchange) callOpenFaaS() (*plugins.Result, error) {
+	who, err := in.admit()
+	if err != nil {
+		return nil, err
+	}
+	req, err := in.read(who)
+	if err != nil {
+		return nil, err
+	}
+	req.SetAttributes(HTTPAttributes(in.r, "/"+in.r.PathValue("path")))
+	return in.s.Invoker.Invoke(in.r.Context(), req)
+}
+
+// callID is the request id of an OpenFaaS caller, who has his own header for it.
+func callID(r *http.Request) string {
+	if id := rest.Header(r, "X-Call-Id"); id != "" && wire.ValidRequestID(id) {
+		return id
+	}
+	return rest.RequestID(r)
+}
+
+// HTTPAttributes describes an HTTP request to a function, which sees it as one on
+// the given path. The caller's token and what belongs to the connection stay here.
+func HTTPAttributes(r *http.Request, path string) map[string]string {
+	attributes := map[string]string{
+		AttributeMethod: r.Method,
+		AttributePath:   path,
+		AttributeQuery:  r.URL.RawQuery,
+		AttributeHost:   r.Host,
+	}
+	if host, _, err := net.SplitHostPort(r.RemoteAddr); err == nil {
+		attributes[AttributeRemote] = host
+	}
+	for name, values := range r.Header {
+		if name == "Authorization" || name == "Proxy-Authorization" || ReservedHeader(name) {
+			continue
+		}
+		attributes[AttributeHeaderPrefix+strings.ToLower(name)] = strings.Join(values, ", ")
+	}
+	return attributes
+}

@@ -1,0 +1,198 @@
+package invocation
+
+import (
+	"context"
+	"encoding/base64"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/plugins"
+)
+
+// answer sends what the function answered.
+func (in *exchange) answer(resp *plugins.Result) {
+	defer resp.Release()
+	if resp.FunctionError != nil {
+		o := rest.FunctionFailure(resp.FunctionError)
+		in.describe(in.w.Header(), resp, -1)
+		o.Write(in.w, in.id)
+		in.count(o.Status)
+		return
+	}
+	status := in.functionHeaders(resp)
+	if resp.Stream != nil {
+		in.describe(in.w.Header(), resp, -1)
+		in.w.WriteHeader(status)
+		in.stream(resp.Stream)
+		in.count(status)
+		return
+	}
+	in.describe(in.w.Header(), resp, len(resp.Body))
+	in.w.WriteHeader(status)
+	if len(resp.Body) > 0 && in.r.Method != http.MethodHead {
+		_, _ = in.w.Write(resp.Body) // a client that left shows in the context
+	}
+	in.count(status)
+}
+
+// functionHeaders applies what the function asked for in its HTTP answer, and
+// returns the status. It cannot speak in the platform's name.
+func (in *exchange) functionHeaders(resp *plugins.Result) int {
+	h := in.w.Header()
+	for i, a := range resp.Attributes {
+		name := http.CanonicalHeaderKey(a.Name)
+		switch {
+		case ReservedHeader(name):
+		case resp.Attributes[:i].Get(a.Name) != "":
+			h[name] = append(h[name], a.Value)
+		default: // what the function says replaces what was there
+			h[name] = []string{a.Value}
+		}
+	}
+	if resp.Status < 200 || resp.Status > 599 {
+		return http.StatusOK
+	}
+	return int(resp.Status)
+}
+
+// ReservedHeader tells the headers that describe the connection or carry the
+// platform's word.
+func ReservedHeader(canonical string) bool {
+	switch canonical {
+	case "Connection", "Keep-Alive", "Proxy-Connection", "Transfer-Encoding", "Te", "Trailer", "Upgrade",
+		"Content-Length", "Date", "Server-Timing", "Www-Authenticate":
+		return true
+	}
+	return strings.HasPrefix(canonical, "X-Covey-") || strings.HasPrefix(canonical, "X-Amz") || strings.HasPrefix(canonical, "X-Call-Id")
+}
+
+// stream copies a streamed answer, each part as soon as the function gives it.
+// An answer that breaks off is cut, so that no client takes it for whole.
+func (in *exchange) stream(body io.Reader) {
+	flusher, _ := in.w.(http.Flusher)
+	if flusher != nil {
+		flusher.Flush() // the caller learns at once that the function answers
+	}
+	buf := in.s.Bodies.Get(16 << 10)
+	defer in.s.Bodies.Put(buf)
+	for {
+		n, err := body.Read(buf)
+		if n > 0 {
+			if _, werr := in.w.Write(buf[:n]); werr != nil {
+				return
+			}
+			if flusher != nil {
+				flusher.Flush()
+			}
+		}
+		if err == nil {
+			continue
+		}
+		if err != io.EOF {
+			in.count(statusOf(in.r.Context()))
+			// net/http's own way to cut an answer short; it is not logged.
+			panic(http.ErrAbortHandler)
+		}
+		return
+	}
+}
+
+// statusOf tells a caller that left from a function that broke off.
+func statusOf(ctx context.Context) int {
+	if ctx.Err() != nil {
+		return rest.StatusClientGone
+	}
+	return http.StatusBadGateway
+}
+
+// describe sets the headers that say where the call ran and what it took. All
+// values are cut from one string, and their slices from one array, because each
+// allocation here is paid by every warm call. A negative length leaves
+// Content-Length to net/http.
+func (in *exchange) describe(h http.Header, resp *plugins.Result, length int) {
+	var ends [3]int
+	b := in.sc.text[:0]
+	b = in.appendVersion(b, resp)
+	ends[0] = len(b)
+	b = appendTiming(b, resp.Steps, time.Since(in.begin))
+	ends[1] = len(b)
+	if length >= 0 {
+		b = strconv.AppendInt(b, int64(length), 10)
+	}
+	ends[2] = len(b)
+	in.sc.text = b
+	text := string(b)
+
+	values := new([7]string)
+	values[0], values[1], values[2] = in.id, text[:ends[0]], resp.Node
+	values[3], values[4] = start(resp.Cold), text[ends[0]:ends[1]]
+	h[wire.HeaderRequestID] = values[0:1:1]
+	h[wire.HeaderVersion] = values[1:2:2]
+	h[wire.HeaderNode] = values[2:3:3]
+	h[wire.HeaderStart] = values[3:4:4]
+	h["Server-Timing"] = values[4:5:5]
+	if length >= 0 {
+		values[5] = text[ends[1]:ends[2]]
+		h["Content-Length"] = values[5:6:6]
+	}
+	if _, set := h["Content-Type"]; !set {
+		values[6] = contentType(resp)
+		h["Content-Type"] = values[6:7:7]
+	}
+	if resp.LogTail != nil {
+		h.Set(wire.HeaderLog, base64.StdEncoding.EncodeToString(resp.LogTail))
+	}
+	if in.s.Drain.Started() {
+		h.Set("Connection", "close")
+	}
+}
+
+// contentType never lets net/http guess: what a function answers must not become
+// HTML because it looks like it.
+func contentType(resp *plugins.Result) string {
+	if resp.ContentType == "" {
+		return "application/octet-stream"
+	}
+	return resp.ContentType
+}
+
+func start(cold bool) string {
+	if cold {
+		return "cold"
+	}
+	return "warm"
+}
+
+// appendVersion writes what VersionKey.String returns, without its string.
+func (in *exchange) appendVersion(b []byte, resp *plugins.Result) []byte {
+	b = append(b, in.app...)
+	b = append(b, '/')
+	b = append(b, in.name...)
+	b = append(b, ':')
+	return strconv.AppendUint(b, resp.Version, 10)
+}
+
+// appendTiming writes Server-Timing: each step and the total, in milliseconds.
+func appendTiming(b []byte, steps []plugins.Step, total time.Duration) []byte {
+	for _, step := range steps {
+		b = append(b, step.Name...)
+		b = append(b, ";dur="...)
+		b = appendMillis(b, step.Took)
+		b = append(b, ", "...)
+	}
+	b = append(b, "total;dur="...)
+	return appendMillis(b, total)
+}
+
+// appendMillis writes d in milliseconds with three decimals.
+func appendMillis(b []byte, d time.Duration) []byte {
+	us := max(d.Microseconds(), 0)
+	b = strconv.AppendInt(b, us/1000, 10)
+	us %= 1000
+	return append(b, '.', byte('0'+us/100), byte('0'+us/10%10), byte('0'+us%10))
+}

@@ -1,0 +1,171 @@
+package management
+
+import (
+	"net/http"
+	"strconv"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// listAliases serves GET …/aliases.
+func (s *Functions) listAliases(c *rest.Request) error {
+	f, err := findFunction(c)
+	if err != nil {
+		return err
+	}
+	return c.Reply(http.StatusOK, wire.List[wire.Alias]{Items: functionOf(f).Aliases})
+}
+
+// getAlias serves GET …/aliases/{alias}; the ETag is its revision.
+func (s *Functions) getAlias(c *rest.Request) error {
+	f, err := findFunction(c)
+	if err != nil {
+		return err
+	}
+	a := f.Alias(state.AliasName(c.R.PathValue("alias")))
+	if a == nil {
+		return state.ErrNoAlias
+	}
+	return s.replyAlias(c, aliasOf(a))
+}
+
+// putAlias serves PUT …/aliases/{alias}. If-Match makes it fail when somebody
+// else changed the alias since it was read.
+func (s *Functions) putAlias(c *rest.Request) error {
+	var in wire.AliasChange
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	expected, err := rest.ExpectedRevision(c)
+	if err != nil {
+		return err
+	}
+	return s.moveAlias(c, c.R.PathValue("alias"), in, expected)
+}
+
+// moveAlias proposes an alias and answers with it.
+func (s *Functions) moveAlias(c *rest.Request, name string, in wire.AliasChange, expected uint64) error {
+	result, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutAlias{PutAlias: &clusterpb.PutAlias{
+		App: string(rest.AppOf(c.R)), Function: c.R.PathValue("name"), ExpectedRevision: expected,
+		Alias: &clusterpb.Alias{
+			Name: name, Version: in.Version, Other: in.Other, OtherWeight: in.OtherWeight, Description: in.Description,
+		},
+	}}})
+	if err != nil {
+		return err
+	}
+	return s.replyAlias(c, wire.Alias{
+		Name: name, Version: result.GetVersion(), Other: in.Other, OtherWeight: in.OtherWeight,
+		Description: in.Description, Revision: result.GetRevision(), Updated: s.Clock.Now().UTC(),
+	})
+}
+
+// replyAlias answers with an alias and its ETag, which a later change can be made
+// conditional on.
+func (s *Functions) replyAlias(c *rest.Request, a wire.Alias) error {
+	c.W.Header().Set("ETag", rest.RevisionTag(a.Revision))
+	return c.Reply(http.StatusOK, a)
+}
+
+// deleteAlias serves DELETE …/aliases/{alias}.
+func (s *Functions) deleteAlias(c *rest.Request) error {
+	_, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_DeleteAlias{DeleteAlias: &clusterpb.DeleteAlias{
+		App: string(rest.AppOf(c.R)), Function: c.R.PathValue("name"), Name: c.R.PathValue("alias"),
+	}}})
+	if err != nil {
+		return err
+	}
+	return c.NoContent()
+}
+
+// rollback serves POST …/rollback: the alias goes to the version that was asked
+// for, or to the newest one that is older than what it names now. It holds only
+// if nobody moved the alias meanwhile.
+func (s *Functions) rollback(c *rest.Request) error {
+	var in wire.RollbackRequest
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	if in.Alias == "" {
+		in.Alias = string(state.Live)
+	}
+	f, err := findFunction(c)
+	if err != nil {
+		return err
+	}
+	a := f.Alias(state.AliasName(in.Alias))
+	if a == nil {
+		return state.ErrNoAlias
+	}
+	target := state.VersionNumber(in.Version)
+	if target == 0 {
+		if target = older(f, a.Version); target == 0 {
+			return rest.Error(http.StatusConflict, wire.CodeConflict, "there is no version older than "+strconv.FormatUint(uint64(a.Version), 10))
+		}
+	} else if f.Version(target) == nil {
+		return state.ErrNoVersion
+	}
+	return s.moveAlias(c, in.Alias, wire.AliasChange{Version: uint64(target), Description: a.Description}, a.Revision)
+}
+
+// older returns the newest version of f before n, or 0.
+func older(f *state.Function, n state.VersionNumber) state.VersionNumber {
+	var found state.VersionNumber
+	for _, v := range f.Versions { // ascending
+		if v.Key.Number < n {
+			found = v.Key.Number
+		}
+	}
+	return found
+}
+
+// The bounds of what one may ask to be warmed up.
+const (
+	maxWarmNodes     = 1000
+	maxWarmInstances = 1000
+)
+
+// warmVersion serves POST …/versions/{version}/warm: instances are started where the
+// alias's versions are warm, so that the alias can move to the version without a cold
+// start. It answers at once with how far they are; a caller repeats it, with the nodes
+// of the answer, until it says that they are ready.
+func (s *Functions) warmVersion(c *rest.Request) error {
+	var in wire.WarmRequest
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	number, err := versionNumber(c)
+	if err != nil {
+		return err
+	}
+	f, err := findFunction(c)
+	if err != nil {
+		return err
+	}
+	v := f.Version(number)
+	if v == nil {
+		return state.ErrNoVersion
+	}
+	if in.Alias == "" {
+		in.Alias = string(state.Live)
+	}
+	if in.Instances < 0 || in.Instances > maxWarmInstances || len(in.Nodes) > maxWarmNodes {
+		return rest.BadRequest("instances is 0 to 1000 per node, on at most 1000 nodes")
+	}
+	for _, at := range in.Nodes {
+		if at.Wanted < 0 || at.Wanted > maxWarmInstances {
+			return rest.BadRequest("wanted is 0 to 1000 per node")
+		}
+	}
+	var like []state.VersionNumber
+	if a := f.Alias(state.AliasName(in.Alias)); a != nil { // one that is yet to be made replaces nothing
+		like = append(like, a.Version)
+		if a.Other != 0 {
+			like = append(like, a.Other)
+		}
+	}
+	return c.Reply(http.StatusOK, s.Operations.Warm(c.R.Context(), v, like, in))
+}

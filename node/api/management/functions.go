@@ -1,0 +1,294 @@
+// Package management serves the endpoints that configure and inspect a cluster, with one
+// type per subject. Reads use the local state; writes go through Raft.
+package management
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// Code stores uploaded code.
+type Code interface {
+	// Put returns once the content is durable on its owners.
+	Put(ctx context.Context, r io.Reader) (digest string, size int64, err error)
+}
+
+// Functions serves apps, functions, versions, aliases and code uploads.
+// It is safe for concurrent use. Package api documents and sets its fields.
+type Functions struct {
+	Control     rest.Control
+	Code        Code
+	Operations  Operations
+	Events      Broker
+	MaxCode     int64
+	BodyTimeout time.Duration
+	Clock       clock.Clock
+	Logger      zerolog.Logger
+}
+
+// Routes lists the endpoints that s serves.
+func (s *Functions) Routes() []rest.Route {
+	const function = "/v1/apps/{app}/functions/{name}"
+	return []rest.Route{
+		{Method: "GET", Path: "/v1/apps", Action: auth.Read, On: rest.OnVisible, Handle: s.listApps},
+		{Method: "PUT", Path: "/v1/apps/{app}/limits", Action: auth.Admin, On: rest.OnCluster, Handle: s.putLimits},
+		{Method: "GET", Path: "/v1/functions", Action: auth.Read, On: rest.OnVisible, Handle: s.listFunctions},
+		{Method: "GET", Path: "/v1/apps/{app}/functions", Action: auth.Read, Handle: s.listFunctions},
+		{Method: "PUT", Path: function, Action: auth.Deploy, Handle: s.deploy},
+		{Method: "GET", Path: function, Action: auth.Read, Handle: s.describe},
+		{Method: "DELETE", Path: function, Action: auth.Deploy, Handle: s.deleteFunction},
+		{Method: "GET", Path: function + "/versions", Action: auth.Read, Handle: s.listVersions},
+		{Method: "GET", Path: function + "/versions/{version}", Action: auth.Read, Handle: s.getVersion},
+		{Method: "POST", Path: function + "/versions/{version}/warm", Action: auth.Deploy, Handle: s.warmVersion},
+		{Method: "DELETE", Path: function + "/versions/{version}", Action: auth.Deploy, Handle: s.deleteVersion},
+		{Method: "GET", Path: function + "/aliases", Action: auth.Read, Handle: s.listAliases},
+		{Method: "GET", Path: function + "/aliases/{alias}", Action: auth.Read, Handle: s.getAlias},
+		{Method: "PUT", Path: function + "/aliases/{alias}", Action: auth.Deploy, Handle: s.putAlias},
+		{Method: "DELETE", Path: function + "/aliases/{alias}", Action: auth.Deploy, Handle: s.deleteAlias},
+		{Method: "POST", Path: function + "/rollback", Action: auth.Deploy, Handle: s.rollback},
+		{Method: "POST", Path: "/v1/code", Action: auth.Deploy, On: rest.OnVisible, Handle: s.uploadCode},
+	}
+}
+
+// listApps serves GET /v1/apps: those that the caller may see.
+func (s *Functions) listApps(c *rest.Request) error {
+	view, err := c.View()
+	if err != nil {
+		return err
+	}
+	out := wire.List[wire.App]{Items: []wire.App{}}
+	for _, a := range view.Apps() {
+		if c.Caller.Sees(a.Name) {
+			out.Items = append(out.Items, appView(a))
+		}
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+// putLimits serves PUT /v1/apps/{app}/limits.
+func (s *Functions) putLimits(c *rest.Request) error {
+	var in wire.Limits
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	_, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{
+		App: c.R.PathValue("app"),
+		Limits: &clusterpb.Limits{
+			Functions: in.Functions, MemoryBytes: in.MemoryBytes, TimeoutMs: in.TimeoutMS,
+			InvocationsPerSecond: in.InvocationsPerSecond, Burst: in.Burst,
+			Concurrency: in.Concurrency, BodyBytes: in.BodyBytes,
+		},
+	}}})
+	if err != nil {
+		return err
+	}
+	return c.NoContent()
+}
+
+// listFunctions serves GET /v1/functions and GET /v1/apps/{app}/functions.
+func (s *Functions) listFunctions(c *rest.Request) error {
+	view, err := c.View()
+	if err != nil {
+		return err
+	}
+	out := wire.List[wire.Function]{Items: []wire.Function{}}
+	for _, f := range view.Functions(state.AppName(c.R.PathValue("app"))) {
+		if c.Caller.Sees(f.App) {
+			out.Items = append(out.Items, functionOf(f))
+		}
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+// deploy serves PUT on a function: a new version, to which "live" moves.
+func (s *Functions) deploy(c *rest.Request) error {
+	var in wire.DeployRequest
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	app, name := rest.AppOf(c.R), c.R.PathValue("name")
+	if err := checkProvisions(&in.FunctionSpec); err != nil {
+		return err
+	}
+	cfg := state.WithDefaults(configOf(&in.FunctionSpec))
+	result, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{
+		App: string(app), Name: name, Config: cfg, KeepLive: in.KeepLive,
+	}}})
+	if err != nil {
+		return s.noNode(err, cfg)
+	}
+	// Answered from what was proposed: the state here may be a moment behind.
+	return c.Reply(http.StatusCreated, wire.Deployed{
+		Version: wire.Version{
+			App: string(app), Function: name, Number: result.GetVersion(), Created: s.Clock.Now().UTC(), Spec: specOf(cfg),
+		},
+		Warnings: s.runnableWarnings(cfg),
+	})
+}
+
+// findFunction finds the function of a path.
+func findFunction(c *rest.Request) (*state.Function, error) {
+	view, err := c.View()
+	if err != nil {
+		return nil, err
+	}
+	f := view.Function(rest.AppOf(c.R), state.FunctionName(c.R.PathValue("name")))
+	if f == nil {
+		return nil, rest.NotFound("there is no function " + string(rest.AppOf(c.R)) + "/" + c.R.PathValue("name"))
+	}
+	return f, nil
+}
+
+// describe serves GET on a function: what it is and where it runs now.
+func (s *Functions) describe(c *rest.Request) error {
+	f, err := findFunction(c)
+	if err != nil {
+		return err
+	}
+	out := functionOf(f)
+	out.Quotas = sharesOf(s.Control.View(), f)
+	if live := f.Alias(state.Live); live != nil {
+		if v := f.Version(live.Version); v != nil {
+			current := versionOf(f, v)
+			out.Current = &current
+		}
+	}
+	for _, node := range s.Operations.Nodes(c.R.Context()) {
+		for _, load := range node.Functions {
+			if load.App == out.App && load.Function == out.Name {
+				out.Placements = append(out.Placements, wire.Placement{Node: node.ID, Name: node.Name, Sandbox: node.Sandbox, Load: load})
+			}
+		}
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+// deleteFunction serves DELETE on a function.
+func (s *Functions) deleteFunction(c *rest.Request) error {
+	key := state.FunctionKey{App: rest.AppOf(c.R), Name: state.FunctionName(c.R.PathValue("name"))}
+	triggers := slices.Collect(s.Control.View().FunctionTriggers(key))
+	_, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_DeleteFunction{DeleteFunction: &clusterpb.DeleteFunction{
+		App: string(rest.AppOf(c.R)), Name: c.R.PathValue("name"), WithTriggers: withTriggers(c),
+	}}})
+	if err != nil {
+		return err
+	}
+	if len(triggers) > 0 {
+		updateSubscriptions(c, s.Events, s.Logger, trigger.DeleteTxn(triggers...))
+	}
+	return c.NoContent()
+}
+
+// listVersions serves GET …/versions, oldest first.
+func (s *Functions) listVersions(c *rest.Request) error {
+	f, err := findFunction(c)
+	if err != nil {
+		return err
+	}
+	out := wire.List[wire.Version]{Items: []wire.Version{}}
+	for _, v := range f.Versions {
+		out.Items = append(out.Items, versionOf(f, v))
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+// versionNumber reads the version in a path.
+func versionNumber(c *rest.Request) (state.VersionNumber, error) {
+	n, err := strconv.ParseUint(c.R.PathValue("version"), 10, 64)
+	if err != nil || n == 0 {
+		return 0, rest.BadRequest("a version is a number from 1 on")
+	}
+	return state.VersionNumber(n), nil
+}
+
+// getVersion serves GET …/versions/{version}.
+func (s *Functions) getVersion(c *rest.Request) error {
+	n, err := versionNumber(c)
+	if err != nil {
+		return err
+	}
+	f, err := findFunction(c)
+	if err != nil {
+		return err
+	}
+	v := f.Version(n)
+	if v == nil {
+		return state.ErrNoVersion
+	}
+	return c.Reply(http.StatusOK, versionOf(f, v))
+}
+
+// deleteVersion serves DELETE …/versions/{version}.
+func (s *Functions) deleteVersion(c *rest.Request) error {
+	n, err := versionNumber(c)
+	if err != nil {
+		return err
+	}
+	_, err = c.Propose(&clusterpb.Command{Op: &clusterpb.Command_DeleteVersion{DeleteVersion: &clusterpb.DeleteVersion{
+		Version: &clusterpb.VersionRef{App: string(rest.AppOf(c.R)), Function: c.R.PathValue("name"), Version: uint64(n)},
+	}}})
+	if err != nil {
+		return err
+	}
+	return c.NoContent()
+}
+
+// uploadCode serves POST /v1/code: the body, whole, becomes a blob. The answer
+// comes when it is durable.
+func (s *Functions) uploadCode(c *rest.Request) error {
+	if c.R.ContentLength > s.MaxCode {
+		return &http.MaxBytesError{Limit: s.MaxCode}
+	}
+	if c.R.ContentLength == 0 {
+		return rest.BadRequest("the body is empty")
+	}
+	body := &idleTimeoutReader{c: c, r: http.MaxBytesReader(c.W, c.R.Body, s.MaxCode), wait: s.BodyTimeout}
+	digest, size, err := s.Code.Put(c.R.Context(), body)
+	if body.err != nil {
+		// What the store makes of it matters less than that the body broke off.
+		if _, ok := errors.AsType[*http.MaxBytesError](body.err); ok {
+			return body.err
+		}
+		return rest.BodyError(body.err)
+	}
+	if err != nil {
+		return fmt.Errorf("store code: %w", err)
+	}
+	return c.Reply(http.StatusCreated, wire.Upload{Digest: digest, Size: size})
+}
+
+// idleTimeoutReader gives a long body a new deadline with each part, so that it may
+// take as long as it keeps coming, and remembers how reading failed.
+type idleTimeoutReader struct {
+	c    *rest.Request
+	r    io.Reader
+	wait time.Duration
+	err  error
+}
+
+func (p *idleTimeoutReader) Read(buf []byte) (int, error) {
+	rest.SetReadDeadline(p.c.W, time.Now().Add(p.wait))
+	n, err := p.r.Read(buf)
+	if errors.Is(err, io.EOF) {
+		rest.SetReadDeadline(p.c.W, time.Time{})
+	} else if err != nil {
+		p.err = err
+	}
+	return n, err
+}

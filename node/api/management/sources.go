@@ -1,0 +1,109 @@
+package management
+
+import (
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// withTriggers reports whether a deletion should also delete dependent triggers.
+func withTriggers(c *rest.Request) bool { return c.R.URL.Query().Get("triggers") == "true" }
+
+// sourceView shows a source with its triggers.
+func sourceView(view *state.View, s *clusterpb.Source) wire.Source {
+	out := wire.Source{
+		Kind: s.GetKind(), App: s.GetApp(), Name: s.GetName(), Revision: s.GetRevision(),
+		Created: time.UnixMilli(s.GetCreatedUnixMs()).UTC(), Updated: time.UnixMilli(s.GetUpdatedUnixMs()).UTC(),
+	}
+	trigger.SourceValues(s).CopyTo(&out.SourceSpec)
+	for t := range view.SourceTriggers(state.SourceKeyOf(s)) {
+		out.Triggers = append(out.Triggers, t.GetName())
+	}
+	return out
+}
+
+// listSources serves GET /v1/sources and GET /v1/apps/{app}/sources, of one kind with
+// ?kind=.
+func (s *Triggers) listSources(c *rest.Request) error {
+	view, err := c.View()
+	if err != nil {
+		return err
+	}
+	kind := c.R.URL.Query().Get("kind")
+	out := wire.List[wire.Source]{Items: []wire.Source{}}
+	for _, source := range view.Sources(state.AppName(c.R.PathValue("app")), "") {
+		if c.Caller.Sees(state.AppName(source.GetApp())) && (kind == "" || kind == source.GetKind()) {
+			out.Items = append(out.Items, sourceView(view, source))
+		}
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+// getSource serves GET on a source.
+func (s *Triggers) getSource(c *rest.Request) error {
+	view, err := c.View()
+	if err != nil {
+		return err
+	}
+	source := view.Source(rest.SourceKey(c))
+	if source == nil {
+		return rest.NoSource(rest.SourceKey(c))
+	}
+	c.W.Header().Set("ETag", rest.RevisionTag(source.GetRevision()))
+	return c.Reply(http.StatusOK, sourceView(view, source))
+}
+
+// putSource serves PUT on a source: it is made, or its settings are replaced.
+func (s *Triggers) putSource(c *rest.Request) error {
+	var in wire.SourceSpec
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	expected, err := rest.ExpectedRevision(c)
+	if err != nil {
+		return err
+	}
+	key := rest.SourceKey(c)
+	source, err := trigger.ParseSource(key, setting.StructOf(&in))
+	if err != nil {
+		return rest.BadRequest(err.Error())
+	}
+	result, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutSource{PutSource: &clusterpb.PutSource{
+		Source: source, ExpectedRevision: expected,
+	}}})
+	if err != nil {
+		return err
+	}
+	// Answered from what was proposed: the state here may be a moment behind.
+	view, now := s.Control.View(), s.Clock.Now().UTC()
+	out := sourceView(view, source)
+	out.Revision, out.Created, out.Updated = result.GetRevision(), now, now
+	if old := view.Source(key); old != nil {
+		out.Created = sourceView(view, old).Created
+	}
+	c.W.Header().Set("ETag", rest.RevisionTag(out.Revision))
+	return c.Reply(http.StatusOK, out)
+}
+
+// deleteSource serves DELETE on a source. All that it holds goes with it, and with
+// ?triggers=true its triggers, without which it is not deleted.
+func (s *Triggers) deleteSource(c *rest.Request) error {
+	key := rest.SourceKey(c)
+	triggers := slices.Collect(s.Control.View().SourceTriggers(key))
+	_, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_DeleteSource{DeleteSource: &clusterpb.DeleteSource{
+		Kind: string(key.Kind), App: string(key.App), Name: key.Name, WithTriggers: withTriggers(c),
+	}}})
+	if err != nil {
+		return err
+	}
+	updateSubscriptions(c, s.Events, s.Logger, trigger.DeleteSourceTxn(key, triggers...))
+	s.Logger.Info().Str("source", key.String()).Str("by", string(c.Caller.ID)).Msg("source deleted")
+	return c.NoContent()
+}

@@ -1,0 +1,210 @@
+package management
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// AccessKeys encrypts the secrets of access keys.
+type AccessKeys interface {
+	// Seal encrypts a new access key's secret for the state.
+	Seal(ctx context.Context, id state.TokenID, secret string) ([]byte, error)
+}
+
+// Tokens serves API tokens, access keys and join tokens.
+// It is safe for concurrent use. Package api documents and sets its fields.
+type Tokens struct {
+	Operations Operations
+	AccessKeys AccessKeys
+	Clock      clock.Clock
+	Logger     zerolog.Logger
+}
+
+// Routes lists the endpoints that s serves.
+func (s *Tokens) Routes() []rest.Route {
+	return []rest.Route{
+		{Method: "GET", Path: "/v1/tokens", Action: auth.Admin, On: rest.OnCluster, Handle: s.listTokens},
+		{Method: "POST", Path: "/v1/tokens", Action: auth.Admin, On: rest.OnCluster, Handle: s.createToken},
+		{Method: "DELETE", Path: "/v1/tokens/{token}", Action: auth.Admin, On: rest.OnCluster, Handle: s.revokeToken},
+		{Method: "POST", Path: "/v1/join-tokens", Action: auth.Admin, On: rest.OnCluster, Handle: s.createJoinToken},
+	}
+}
+
+const (
+	// defaultTokenTTL is how long a token lives unless it was asked for longer:
+	// short enough that a forgotten one dies.
+	defaultTokenTTL = 90 * 24 * time.Hour
+	// defaultJoinTTL is shorter, because whoever holds the token becomes a node.
+	defaultJoinTTL = time.Hour
+	// maxJoinTTL bounds it.
+	maxJoinTTL = 7 * 24 * time.Hour
+)
+
+// listTokens serves GET /v1/tokens.
+func (s *Tokens) listTokens(c *rest.Request) error {
+	view, err := c.View()
+	if err != nil {
+		return err
+	}
+	out := wire.List[wire.Token]{Items: []wire.Token{}}
+	for _, t := range view.Tokens() {
+		out.Items = append(out.Items, tokenOf(t))
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+// createToken serves POST /v1/tokens. The secret is in this answer and nowhere
+// else, ever.
+func (s *Tokens) createToken(c *rest.Request) error {
+	var in wire.TokenRequest
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	now := s.Clock.Now().UTC().Truncate(time.Millisecond)
+	token := &clusterpb.Token{App: in.App, Description: in.Description}
+	secret, err := s.newSecret(c, &in, token)
+	if err != nil {
+		return err
+	}
+	for _, name := range in.Scopes {
+		scope, ok := scopeOf(name)
+		if !ok {
+			return rest.BadRequest("scopes: " + name + " is none of read, invoke, deploy, admin")
+		}
+		token.Scopes = append(token.Scopes, scope)
+	}
+	out := wire.NewToken{Secret: secret, Token: wire.Token{
+		ID: token.GetId(), Kind: in.Kind, Description: in.Description, Scopes: in.Scopes, App: in.App, Created: now,
+	}}
+	if in.TTLSeconds >= 0 {
+		ttl := time.Duration(in.TTLSeconds) * time.Second
+		if ttl == 0 {
+			ttl = defaultTokenTTL
+		}
+		out.Expires = now.Add(ttl)
+		token.ExpiresUnixMs = out.Expires.UnixMilli()
+	}
+	if _, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutToken{PutToken: &clusterpb.PutToken{Token: token}}}); err != nil {
+		return err
+	}
+	s.Logger.Info().Str("token", token.GetId()).Str("kind", in.Kind).Str("by", string(c.Caller.ID)).Strs("scopes", in.Scopes).Str("app", in.App).
+		Msg("token created")
+	return c.Reply(http.StatusCreated, out)
+}
+
+// newSecret makes the secret of a token of either kind, fills in the defaults of
+// the request, and into the token its id and what is kept of the secret.
+func (s *Tokens) newSecret(c *rest.Request, in *wire.TokenRequest, token *clusterpb.Token) (string, error) {
+	switch in.Kind {
+	case "", wire.KindAPI:
+		if len(in.Scopes) == 0 {
+			return "", rest.BadRequest("scopes: at least one of read, invoke, deploy, admin is needed")
+		}
+		secret := auth.NewSecret()
+		hash := auth.HashOf(secret)
+		in.Kind = wire.KindAPI
+		token.Id, token.Hash, token.Kind = rest.NewID(), hash[:], clusterpb.TokenKind_TOKEN_KIND_API
+		return secret, nil
+	case wire.KindAWSKey:
+		if len(in.Scopes) == 0 {
+			in.Scopes = []string{wire.ScopeInvoke}
+		}
+		id, secret := auth.NewAccessKey()
+		sealed, err := s.AccessKeys.Seal(c.R.Context(), id, secret)
+		if err != nil {
+			return "", err
+		}
+		token.Id, token.Sealed, token.Kind = string(id), sealed, clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY
+		return secret, nil
+	default:
+		return "", rest.BadRequest("kind: " + in.Kind + " is neither api nor aws-key")
+	}
+}
+
+// revokeToken serves DELETE /v1/tokens/{token}.
+func (s *Tokens) revokeToken(c *rest.Request) error {
+	id := c.R.PathValue("token")
+	if _, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_RevokeToken{RevokeToken: &clusterpb.RevokeToken{Id: id}}}); err != nil {
+		return err
+	}
+	s.Logger.Info().Str("token", id).Str("by", string(c.Caller.ID)).Msg("token revoked")
+	return c.NoContent()
+}
+
+// createJoinToken serves POST /v1/join-tokens.
+func (s *Tokens) createJoinToken(c *rest.Request) error {
+	in := wire.JoinTokenRequest{}
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	if in.TTLSeconds < 0 || in.Uses < 0 {
+		return rest.BadRequest("ttl_seconds and uses must not be negative")
+	}
+	ttl := defaultJoinTTL
+	if in.TTLSeconds > 0 {
+		ttl = min(time.Duration(in.TTLSeconds)*time.Second, maxJoinTTL)
+	}
+	token, err := s.Operations.JoinToken(c.R.Context(), ttl, in.Uses)
+	if err != nil {
+		return err
+	}
+	s.Logger.Info().Str("by", string(c.Caller.ID)).Msg("join token created")
+	return c.Reply(http.StatusCreated, wire.JoinToken{Token: token})
+}
+
+// tokenOf shows what is known of a token. The hash stays here: it opens nothing,
+// but it would let a found token be recognised.
+func tokenOf(t *state.Token) wire.Token {
+	out := wire.Token{
+		ID: string(t.ID), Kind: wire.KindAPI, Description: t.Description, App: string(t.App),
+		Created: t.Created, Expires: t.Expires, Uses: t.Uses, Used: len(t.UsedBy),
+	}
+	switch t.Kind {
+	case clusterpb.TokenKind_TOKEN_KIND_JOIN:
+		out.Kind = wire.KindJoin
+	case clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY:
+		out.Kind = wire.KindAWSKey
+	default:
+	}
+	for _, scope := range t.Scopes {
+		out.Scopes = append(out.Scopes, scopeName(scope))
+	}
+	return out
+}
+
+// scopeName and scopeOf are each other's inverse.
+func scopeName(scope clusterpb.Scope) string {
+	switch scope {
+	case clusterpb.Scope_SCOPE_READ:
+		return wire.ScopeRead
+	case clusterpb.Scope_SCOPE_INVOKE:
+		return wire.ScopeInvoke
+	case clusterpb.Scope_SCOPE_DEPLOY:
+		return wire.ScopeDeploy
+	case clusterpb.Scope_SCOPE_ADMIN:
+		return wire.ScopeAdmin
+	default:
+		return "unknown"
+	}
+}
+
+func scopeOf(name string) (clusterpb.Scope, bool) {
+	for _, scope := range []clusterpb.Scope{
+		clusterpb.Scope_SCOPE_READ, clusterpb.Scope_SCOPE_INVOKE, clusterpb.Scope_SCOPE_DEPLOY, clusterpb.Scope_SCOPE_ADMIN,
+	} {
+		if scopeName(scope) == name {
+			return scope, true
+		}
+	}
+	return 0, false
+}

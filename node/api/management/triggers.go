@@ -1,0 +1,228 @@
+package management
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/rs/zerolog"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// Broker commits the subscriptions that follow from triggers.
+type Broker interface {
+	Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error)
+}
+
+// Triggers serves the definitions of event sources and triggers.
+// It is safe for concurrent use. Package api documents and sets its fields.
+type Triggers struct {
+	Control rest.Control
+	Events  Broker
+	Clock   clock.Clock
+	Logger  zerolog.Logger
+}
+
+// Routes lists the endpoints that s serves.
+func (s *Triggers) Routes() []rest.Route {
+	const source = "/v1/apps/{app}/sources/{kind}/{source}"
+	const trigger = "/v1/apps/{app}/triggers/{trigger}"
+	return []rest.Route{
+		{Method: "GET", Path: "/v1/sources", Action: auth.Read, On: rest.OnVisible, Handle: s.listSources},
+		{Method: "GET", Path: "/v1/apps/{app}/sources", Action: auth.Read, Handle: s.listSources},
+		{Method: "GET", Path: source, Action: auth.Read, Handle: s.getSource},
+		{Method: "PUT", Path: source, Action: auth.Deploy, Handle: s.putSource},
+		{Method: "DELETE", Path: source, Action: auth.Deploy, Handle: s.deleteSource},
+		{Method: "GET", Path: "/v1/triggers", Action: auth.Read, On: rest.OnVisible, Handle: s.listTriggers},
+		{Method: "GET", Path: "/v1/apps/{app}/triggers", Action: auth.Read, Handle: s.listTriggers},
+		{Method: "GET", Path: trigger, Action: auth.Read, Handle: s.getTrigger},
+		{Method: "PUT", Path: trigger, Action: auth.Deploy, Handle: s.putTrigger},
+		{Method: "DELETE", Path: trigger, Action: auth.Deploy, Handle: s.deleteTrigger},
+		{Method: "POST", Path: trigger + "/replay", Action: auth.Deploy, Handle: s.replay},
+		{Method: "POST", Path: trigger + "/switch", Action: auth.Deploy, Handle: s.switchTrigger},
+	}
+}
+
+// triggerView converts a trigger to its API form, defaults included.
+func triggerView(t *clusterpb.Trigger) wire.Trigger {
+	out := wire.Trigger{
+		App: t.GetApp(), Name: t.GetName(), Revision: t.GetRevision(),
+		Created: time.UnixMilli(t.GetCreatedUnixMs()).UTC(), Updated: time.UnixMilli(t.GetUpdatedUnixMs()).UTC(),
+	}
+	out.Function = strings.TrimSuffix(t.GetFunction()+":"+t.GetQualifier(), ":")
+	trigger.Values(t).CopyTo(&out.TriggerSpec)
+	return out
+}
+
+// listTriggers serves GET /v1/triggers and GET /v1/apps/{app}/triggers; ?function= leaves
+// those of one function.
+func (s *Triggers) listTriggers(c *rest.Request) error {
+	view, err := c.View()
+	if err != nil {
+		return err
+	}
+	function := c.R.URL.Query().Get("function")
+	out := wire.List[wire.Trigger]{Items: []wire.Trigger{}}
+	for _, t := range view.Triggers(state.AppName(c.R.PathValue("app"))) {
+		if c.Caller.Sees(state.AppName(t.GetApp())) && (function == "" || function == t.GetFunction()) {
+			out.Items = append(out.Items, triggerView(t))
+		}
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+// trigger finds the trigger of a path.
+func (s *Triggers) trigger(c *rest.Request) (*clusterpb.Trigger, error) {
+	view, err := c.View()
+	if err != nil {
+		return nil, err
+	}
+	app, name := rest.AppOf(c.R), c.R.PathValue("trigger")
+	t := view.Trigger(app, name)
+	if t == nil {
+		return nil, rest.NotFound("there is no trigger " + string(app) + "/" + name)
+	}
+	return t, nil
+}
+
+// getTrigger serves GET on a trigger.
+func (s *Triggers) getTrigger(c *rest.Request) error {
+	t, err := s.trigger(c)
+	if err != nil {
+		return err
+	}
+	c.W.Header().Set("ETag", rest.RevisionTag(t.GetRevision()))
+	return c.Reply(http.StatusOK, triggerView(t))
+}
+
+// putTrigger serves PUT on a trigger: it is made, or replaced as a whole.
+func (s *Triggers) putTrigger(c *rest.Request) error {
+	var in wire.TriggerSpec
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	expected, err := rest.ExpectedRevision(c)
+	if err != nil {
+		return err
+	}
+	t, err := trigger.Parse(string(rest.AppOf(c.R)), c.R.PathValue("trigger"), in.Function, setting.StructOf(&in))
+	if err != nil {
+		return rest.BadRequest(err.Error())
+	}
+	return s.saveTrigger(c, t, expected)
+}
+
+// saveTrigger proposes a trigger and answers with it.
+func (s *Triggers) saveTrigger(c *rest.Request, t *clusterpb.Trigger, expected uint64) error {
+	view := s.Control.View()
+	if err := trigger.CheckAgainst(view, t); err != nil {
+		return rest.Error(http.StatusConflict, wire.CodeConflict, err.Error())
+	}
+	result, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutTrigger{PutTrigger: &clusterpb.PutTrigger{
+		Trigger: t, ExpectedRevision: expected,
+	}}})
+	if err != nil {
+		return err
+	}
+	// Answered from what was proposed: the state here may be a moment behind.
+	out, now := triggerView(t), s.Clock.Now().UTC()
+	out.Revision, out.Created, out.Updated = result.GetRevision(), now, now
+	if old := view.Trigger(state.AppName(out.App), out.Name); old != nil {
+		out.Created = triggerView(old).Created
+	}
+	out.Warnings = trigger.Warnings(view, t)
+	updateSubscriptions(c, s.Events, s.Logger, trigger.ChangeTxn(view.Trigger(state.AppName(out.App), out.Name), t))
+	s.Logger.Info().Str("trigger", out.App+"/"+out.Name).Str("function", t.GetFunction()).Str("by", string(c.Caller.ID)).Msg("trigger saved")
+	c.W.Header().Set("ETag", rest.RevisionTag(out.Revision))
+	return c.Reply(http.StatusOK, out)
+}
+
+// switchTrigger serves POST …/switch, which turns a trigger on or off and changes
+// nothing else of it.
+func (s *Triggers) switchTrigger(c *rest.Request) error {
+	in := wire.Switch{On: true}
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	old, err := s.trigger(c)
+	if err != nil {
+		return err
+	}
+	t := proto.CloneOf(old)
+	t.Disabled = !in.On
+	// Set by the state machine.
+	t.Revision, t.CreatedUnixMs, t.UpdatedUnixMs, t.BoundUnixMs = 0, 0, 0, 0
+	return s.saveTrigger(c, t, old.GetRevision())
+}
+
+// replay serves POST …/replay: the trigger gets what its source has kept since a time once
+// more, in order, and goes on from there.
+func (s *Triggers) replay(c *rest.Request) error {
+	var in wire.ReplayRequest
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	t, err := s.trigger(c)
+	if err != nil {
+		return err
+	}
+	if s.Events == nil {
+		return rest.ErrNoEvents
+	}
+	from, err := trigger.ParseStart(in.From)
+	if err != nil || from == 0 {
+		return rest.BadRequest("from: want all, or a time such as 2026-12-24T18:00:00Z")
+	}
+	txn := trigger.ReplayTxn(t, from)
+	if txn == nil {
+		return rest.BadRequest("only events of topics, buses, streams, buckets and tables are kept")
+	}
+	if _, err := s.Events.Commit(c.R.Context(), txn); err != nil {
+		return err
+	}
+	s.Logger.Info().Str("trigger", t.GetApp()+"/"+t.GetName()).Str("by", string(c.Caller.ID)).Msg("events replayed")
+	return c.NoContent()
+}
+
+// deleteTrigger serves DELETE on a trigger. What waits in its queue goes with it.
+func (s *Triggers) deleteTrigger(c *rest.Request) error {
+	expected, err := rest.ExpectedRevision(c)
+	if err != nil {
+		return err
+	}
+	app, name := string(rest.AppOf(c.R)), c.R.PathValue("trigger")
+	old := s.Control.View().Trigger(rest.AppOf(c.R), name)
+	_, err = c.Propose(&clusterpb.Command{Op: &clusterpb.Command_DeleteTrigger{DeleteTrigger: &clusterpb.DeleteTrigger{
+		App: app, Name: name, ExpectedRevision: expected,
+	}}})
+	if err != nil {
+		return err
+	}
+	if old != nil {
+		updateSubscriptions(c, s.Events, s.Logger, trigger.DeleteTxn(old))
+	}
+	s.Logger.Info().Str("trigger", app+"/"+name).Str("by", string(c.Caller.ID)).Msg("trigger deleted")
+	return c.NoContent()
+}
+
+// updateSubscriptions applies a changed definition to the broker, unless txn is nil. A
+// failure only delays the change, because [trigger.Syncer] reconciles in the background.
+func updateSubscriptions(c *rest.Request, broker Broker, log zerolog.Logger, txn *eventspb.Txn) {
+	if broker == nil || txn == nil {
+		return
+	}
+	if _, err := broker.Commit(c.R.Context(), txn); err != nil {
+		log.Warn().Err(err).Msg("subscription update postponed")
+	}
+}

@@ -1,0 +1,157 @@
+package rest
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/covey-dev/covey/node/api/httpserver"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// Bodies reads request bodies into pooled buffers. It is safe for concurrent use.
+type Bodies struct {
+	// Max is the size limit of a body, in bytes.
+	Max int64
+	// Timeout is how long a body may take to arrive, on top of [httpserver.TransferTime].
+	Timeout time.Duration
+
+	classes [maxClass - minClass + 1]sync.Pool // of *[]byte
+}
+
+// Buffers come in classes of powers of two between these.
+const (
+	minClass = 14 // 16 KiB
+	maxClass = 24 // 16 MiB
+)
+
+// class returns the pool for n bytes, or -1 when n is too large to keep.
+func class(n int64) int {
+	for c := range maxClass - minClass + 1 {
+		if n <= 1<<(minClass+c) {
+			return c
+		}
+	}
+	return -1
+}
+
+// Get returns a buffer of exactly n bytes whose content is undefined.
+func (b *Bodies) Get(n int64) []byte {
+	c := class(n)
+	if c < 0 {
+		return make([]byte, n)
+	}
+	if p, ok := b.classes[c].Get().(*[]byte); ok {
+		return (*p)[:n]
+	}
+	return make([]byte, n, 1<<(minClass+c))
+}
+
+// Put gives back what get returned. Smaller or foreign slices are left alone.
+func (b *Bodies) Put(buf []byte) {
+	n := int64(cap(buf))
+	c := class(n)
+	if c < 0 || n != 1<<(minClass+c) {
+		return
+	}
+	b.classes[c].Put(&buf)
+}
+
+var (
+	errBodyCut  = &requestError{status: http.StatusBadRequest, code: wire.CodeBadRequest, detail: "the body ends before its stated length"}
+	errBodySlow = &requestError{status: http.StatusRequestTimeout, code: wire.CodeRequestTimeout, detail: "the body did not arrive in time"}
+	errBodyBad  = &requestError{status: http.StatusBadRequest, code: wire.CodeBadRequest, detail: "the body is malformed"}
+)
+
+// Read reads the whole body into small, if it fits, or a pooled buffer. It refuses a body
+// over the limit before reading it when the length is known, so that a client
+// that waits for "100 Continue" never sends it.
+func (b *Bodies) Read(w http.ResponseWriter, r *http.Request, small []byte) ([]byte, error) {
+	n := r.ContentLength
+	switch {
+	case n == 0:
+		SetReadDeadline(w, time.Time{})
+		return nil, nil
+	case n > b.Max:
+		return nil, &http.MaxBytesError{Limit: b.Max}
+	case n < 0:
+		return b.readChunked(w, r, small)
+	}
+	if n > httpserver.MinRate {
+		SetReadDeadline(w, time.Now().Add(b.Timeout+httpserver.TransferTime(n)))
+	}
+	body := small[:min(n, int64(len(small)))]
+	if n > int64(len(small)) {
+		body = b.Get(n)
+	}
+	if _, err := io.ReadFull(r.Body, body); err != nil {
+		b.Put(body)
+		return nil, BodyError(err)
+	}
+	SetReadDeadline(w, time.Time{})
+	return body, nil
+}
+
+// readChunked reads a body of unknown length, doubling as it goes.
+func (b *Bodies) readChunked(w http.ResponseWriter, r *http.Request, small []byte) ([]byte, error) {
+	SetReadDeadline(w, time.Now().Add(b.Timeout+httpserver.TransferTime(b.Max)))
+	body := small
+	filled := 0
+	for {
+		if filled == len(body) {
+			if int64(filled) > b.Max {
+				b.Put(body)
+				return nil, &http.MaxBytesError{Limit: b.Max}
+			}
+			larger := b.Get(min(max(2*int64(filled), 1<<minClass), b.Max+1))
+			copy(larger, body[:filled])
+			b.Put(body)
+			body = larger
+		}
+		n, err := r.Body.Read(body[filled:])
+		filled += n
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			b.Put(body)
+			return nil, BodyError(err)
+		}
+	}
+	if int64(filled) > b.Max {
+		b.Put(body)
+		return nil, &http.MaxBytesError{Limit: b.Max}
+	}
+	SetReadDeadline(w, time.Time{})
+	return body[:filled], nil
+}
+
+// BodyError tells the ways a body fails to arrive apart.
+func BodyError(err error) error {
+	if timeout, ok := errors.AsType[interface {
+		error
+		Timeout() bool
+	}](err); ok && timeout.Timeout() {
+		return errBodySlow
+	}
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		return errBodyCut
+	}
+	return errBodyBad
+}
+
+// deadlines is what net/http's own response writers offer. Asserting it costs
+// no allocation, which http.NewResponseController does.
+type deadlines interface {
+	SetReadDeadline(deadline time.Time) error
+}
+
+// SetReadDeadline moves the deadline for reading the request; zero lifts it.
+func SetReadDeadline(w http.ResponseWriter, deadline time.Time) {
+	if d, ok := w.(deadlines); ok {
+		// It fails only on a connection that is gone, as reading will tell.
+		_ = d.SetReadDeadline(deadline)
+	}
+}

@@ -1,0 +1,305 @@
+package rest
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"math"
+	"net/http"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/async"
+	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/internal/blob"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv4"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
+)
+
+// StatusClientGone is nginx's number for a caller that left; only metrics and
+// logs see it.
+const StatusClientGone = 499
+
+// requestError is an error that this package itself finds.
+type requestError struct {
+	status int
+	code   wire.Code
+	detail string
+}
+
+func (e *requestError) Error() string { return e.detail }
+
+// Error is an error with its own status and code. The detail is for the caller.
+func Error(status int, code wire.Code, detail string) error {
+	return &requestError{status: status, code: code, detail: detail}
+}
+
+// BadRequest returns an error with status 400.
+func BadRequest(detail string) error {
+	return Error(http.StatusBadRequest, wire.CodeBadRequest, detail)
+}
+
+// NotFound returns an error with status 404.
+func NotFound(what string) error {
+	return Error(http.StatusNotFound, wire.CodeNotFound, what)
+}
+
+// Refusals that other packages may return to have them told apart here without
+// importing the cluster's libraries.
+var (
+	// ErrNoQuorum says that a control write is not possible now. What wraps the
+	// cluster for [Control] returns it, wrapped.
+	ErrNoQuorum = errors.New("the cluster has no quorum")
+	// ErrOverloaded says that too many control writes are waiting.
+	ErrOverloaded = errors.New("too many control writes are waiting")
+)
+
+// Failure is an error as the caller gets it.
+type Failure struct {
+	Status int
+	Code   wire.Code
+	Detail string
+	Resend wire.Resend
+	// retryAfter is rounded up to seconds for the header; 0 leaves it out.
+	retryAfter time.Duration
+	Function   *wire.FunctionError
+	unhandled  bool
+}
+
+// FailureOf is the one place where a Go error becomes a status and a code. What
+// it does not know is "internal", without a word of the cause.
+func FailureOf(err error) Failure {
+	if o, ok := knownByType(err); ok {
+		return o
+	}
+	for _, known := range []struct {
+		err error
+		Failure
+	}{
+		{auth.ErrNoToken, Failure{Status: http.StatusUnauthorized, Code: wire.CodeUnauthenticated, Resend: wire.ResendNo}},
+		{auth.ErrBadToken, Failure{Status: http.StatusUnauthorized, Code: wire.CodeUnauthenticated, Resend: wire.ResendNo}},
+		{auth.ErrUnknownKey, Failure{Status: http.StatusForbidden, Code: wire.CodeUnauthenticated, Resend: wire.ResendNo}},
+		{auth.ErrExpiredKey, Failure{Status: http.StatusForbidden, Code: wire.CodeUnauthenticated, Resend: wire.ResendNo}},
+		{auth.ErrLostKey, Failure{Status: http.StatusForbidden, Code: wire.CodeUnauthenticated, Resend: wire.ResendNo}},
+		{auth.ErrNoKeeper, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeUnavailable, Resend: wire.ResendSafe, retryAfter: time.Second}},
+		{auth.ErrDenied, Failure{Status: http.StatusForbidden, Code: wire.CodeDenied, Resend: wire.ResendNo}},
+		{plugins.ErrNotFound, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
+		{state.ErrNoFunction, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
+		{state.ErrNoVersion, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
+		{state.ErrNoAlias, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
+		{plugins.ErrTooDeep, Failure{Status: http.StatusBadRequest, Code: wire.CodeTooDeep, Resend: wire.ResendNo}},
+		{plugins.ErrDraining, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeDraining, Resend: wire.ResendSafe, retryAfter: time.Second}},
+		// Nobody took the command, so nothing was changed.
+		{cluster.ErrNoLeader, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeNoQuorum, Resend: wire.ResendSafe, retryAfter: time.Second}},
+		{ErrNoQuorum, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeNoQuorum, Resend: wire.ResendIfIdempotent, retryAfter: time.Second}},
+		{ErrOverloaded, Failure{Status: http.StatusTooManyRequests, Code: wire.CodeOverloaded, Resend: wire.ResendSafe, retryAfter: time.Second}},
+		{cluster.ErrUnknownNode, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
+		{cluster.ErrWouldLoseQuorum, Failure{Status: http.StatusConflict, Code: wire.CodeConflict, Resend: wire.ResendNo}},
+		{cluster.ErrRemoved, Failure{Status: http.StatusConflict, Code: wire.CodeConflict, Resend: wire.ResendNo}},
+		{cluster.ErrTooLarge, Failure{Status: http.StatusRequestEntityTooLarge, Code: wire.CodeTooLarge, Resend: wire.ResendNo}},
+		{cluster.ErrDiskFull, Failure{Status: http.StatusInsufficientStorage, Code: wire.CodeUnavailable, Resend: wire.ResendNo}},
+		{publish.ErrNoSource, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
+		{publish.ErrKind, Failure{Status: http.StatusBadRequest, Code: wire.CodeBadRequest, Resend: wire.ResendNo}},
+		{events.ErrNotFound, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
+		{events.ErrInvalid, Failure{Status: http.StatusBadRequest, Code: wire.CodeBadRequest, Resend: wire.ResendNo}},
+		{events.ErrClaimLost, Failure{Status: http.StatusConflict, Code: wire.CodeConflict, Resend: wire.ResendNo}},
+		{events.ErrUnavailable, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeNoQuorum, Resend: wire.ResendSafe, retryAfter: time.Second}},
+		// A repetition under the same request id adds nothing twice.
+		{events.ErrOutcomeUnknown, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeUnavailable, Resend: wire.ResendIfIdempotent, retryAfter: time.Second}},
+		{events.ErrOverloaded, Failure{Status: http.StatusTooManyRequests, Code: wire.CodeOverloaded, Resend: wire.ResendSafe, retryAfter: time.Second}},
+		{events.ErrDiskFull, Failure{Status: http.StatusInsufficientStorage, Code: wire.CodeUnavailable, Resend: wire.ResendNo}},
+		{blob.ErrNoSpace, Failure{Status: http.StatusInsufficientStorage, Code: wire.CodeUnavailable, Resend: wire.ResendNo}},
+		{blob.ErrTooLarge, Failure{Status: http.StatusRequestEntityTooLarge, Code: wire.CodeTooLarge, Resend: wire.ResendNo}},
+		{blob.ErrNotDurable, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeUnavailable, Resend: wire.ResendIfIdempotent, retryAfter: time.Second}},
+		{blob.ErrBusy, Failure{Status: http.StatusTooManyRequests, Code: wire.CodeOverloaded, Resend: wire.ResendSafe, retryAfter: time.Second}},
+		{async.ErrRefused, Failure{Status: http.StatusBadRequest, Code: wire.CodeBadRequest, Resend: wire.ResendNo}},
+		{async.ErrCallback, Failure{Status: http.StatusBadRequest, Code: wire.CodeBadRequest, Resend: wire.ResendNo}},
+		// The instance is ended by now, and had the whole time it is allowed.
+		{plugins.ErrTimeout, Failure{Status: http.StatusGatewayTimeout, Code: wire.CodeTimeout, Resend: wire.ResendNo}},
+		{os.ErrDeadlineExceeded, Failure{Status: http.StatusRequestTimeout, Code: wire.CodeRequestTimeout, Resend: wire.ResendNo}},
+		{context.DeadlineExceeded, Failure{Status: http.StatusGatewayTimeout, Code: wire.CodeTimeout, Resend: wire.ResendNo}},
+		{plugins.ErrCanceled, Failure{Status: StatusClientGone, Code: wire.CodeCanceled, Resend: wire.ResendNo}},
+		{context.Canceled, Failure{Status: StatusClientGone, Code: wire.CodeCanceled, Resend: wire.ResendNo}},
+		{frame.ErrTooLarge, Failure{Status: http.StatusRequestEntityTooLarge, Code: wire.CodeTooLarge, Resend: wire.ResendNo}},
+		{plugins.ErrNotStarted, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeUnavailable, Resend: wire.ResendSafe, retryAfter: time.Second}},
+	} {
+		if errors.Is(err, known.err) {
+			known.Detail = err.Error()
+			return known.Failure
+		}
+	}
+	return Failure{
+		Status: http.StatusInternalServerError, Code: wire.CodeInternal, Resend: wire.ResendIfIdempotent,
+		Detail: "the node's log has the cause, under the request id",
+	}
+}
+
+// knownByType handles the errors that carry data.
+func knownByType(err error) (Failure, bool) {
+	if e, ok := errors.AsType[*requestError](err); ok {
+		return Failure{Status: e.status, Code: e.code, Detail: e.detail, Resend: wire.ResendNo}, true
+	}
+	if e, ok := errors.AsType[*sigv4.Error](err); ok {
+		return Failure{Status: http.StatusForbidden, Code: wire.CodeUnauthenticated, Detail: e.Message, Resend: wire.ResendNo}, true
+	}
+	if e, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return Failure{
+			Status: http.StatusRequestEntityTooLarge, Code: wire.CodeTooLarge, Resend: wire.ResendNo,
+			Detail: "the body is larger than " + strconv.FormatInt(e.Limit, 10) + " bytes",
+		}, true
+	}
+	if e, ok := errors.AsType[*plugins.BusyError](err); ok {
+		return Failure{
+			Status: http.StatusTooManyRequests, Code: wire.CodeBusy, Detail: e.Error(), Resend: wire.ResendSafe,
+			retryAfter: max(e.RetryAfter, time.Second),
+		}, true
+	}
+	if e, ok := errors.AsType[*plugins.StartError](err); ok {
+		return Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeStartFailed, Detail: e.Error(), Resend: wire.ResendNo}, true
+	}
+	if e, ok := errors.AsType[*plugins.UnknownOutcomeError](err); ok {
+		return Failure{Status: http.StatusBadGateway, Code: wire.CodeUnknownOutcome, Detail: e.Error(), Resend: wire.ResendIfIdempotent}, true
+	}
+	if e, ok := errors.AsType[*plugins.FunctionError](err); ok {
+		return FunctionFailure(e), true
+	}
+	if e, ok := errors.AsType[*state.RefusalError](err); ok {
+		status, code := refusalStatus(e.Code)
+		return Failure{Status: status, Code: code, Detail: e.Message, Resend: wire.ResendNo}, true
+	}
+	return Failure{}, false
+}
+
+// FunctionFailure is the function's own failure. The status is 500 because a
+// caller that looks at nothing else must not take it for success; the code and
+// the header tell it apart from a failure of ours.
+func FunctionFailure(e *plugins.FunctionError) Failure {
+	return Failure{
+		Status: http.StatusInternalServerError, Code: wire.CodeFunctionError, Detail: "the function failed",
+		Resend: wire.ResendNo, Function: FunctionError(e), unhandled: e.Unhandled,
+	}
+}
+
+// FunctionError splits the stack into lines, as Lambda's clients expect it.
+func FunctionError(e *plugins.FunctionError) *wire.FunctionError {
+	f := &wire.FunctionError{Type: e.Type, Message: e.Message}
+	if e.Stack != "" {
+		f.Stack = strings.Split(strings.TrimRight(e.Stack, "\n"), "\n")
+	}
+	return f
+}
+
+// refusalStatus gives a refusal of the state machine its status and code.
+func refusalStatus(code clusterpb.RefusalCode) (int, wire.Code) {
+	switch code {
+	case clusterpb.RefusalCode_REFUSAL_CODE_INVALID:
+		return http.StatusBadRequest, wire.CodeBadRequest
+	case clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND:
+		return http.StatusNotFound, wire.CodeNotFound
+	case clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT:
+		return http.StatusPreconditionFailed, wire.CodePrecondition
+	case clusterpb.RefusalCode_REFUSAL_CODE_LIMIT:
+		return http.StatusForbidden, wire.CodeLimit
+	case clusterpb.RefusalCode_REFUSAL_CODE_NO_NODE:
+		return http.StatusUnprocessableEntity, wire.CodeNoNode
+	case clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUNDED, clusterpb.RefusalCode_REFUSAL_CODE_LEVEL:
+		return http.StatusServiceUnavailable, wire.CodeUnavailable
+	default:
+		// Exists, removed, expired, in use: the state does not allow it.
+		return http.StatusConflict, wire.CodeConflict
+	}
+}
+
+// problem is the outcome as a document.
+func (o Failure) problem(id string) wire.Problem {
+	title := http.StatusText(o.Status)
+	if o.Status == StatusClientGone {
+		title = "Client Closed Request"
+	}
+	return wire.Problem{
+		Type: "urn:covey:error:" + string(o.Code), Title: title, Status: o.Status, Detail: o.Detail,
+		Code: o.Code, RequestID: id, Resend: o.Resend, Error: o.Function,
+	}
+}
+
+// Write answers with the outcome as problem+json.
+func (o Failure) Write(w http.ResponseWriter, id string) {
+	h := w.Header()
+	o.writeHeaders(h, id)
+	h.Set("Content-Type", "application/problem+json")
+	body, err := json.Marshal(o.problem(id))
+	if err != nil {
+		body = []byte(`{"code":"internal"}`)
+	}
+	h.Set("Content-Length", strconv.Itoa(len(body)))
+	w.WriteHeader(o.Status)
+	_, _ = w.Write(body) // the client is gone; nobody is left to tell
+}
+
+// writeHeaders sets what all dialects share.
+func (o Failure) writeHeaders(h http.Header, id string) {
+	h.Set(wire.HeaderRequestID, id)
+	h.Set("X-Content-Type-Options", "nosniff")
+	if o.Function != nil {
+		h.Set(wire.HeaderFunctionError, ErrorKind(o.unhandled))
+	}
+	h.Set(wire.HeaderError, string(o.Code))
+	if o.retryAfter > 0 {
+		h.Set("Retry-After", strconv.Itoa(int(math.Ceil(o.retryAfter.Seconds()))))
+	}
+	if o.Status == http.StatusUnauthorized {
+		h.Set("Www-Authenticate", `Bearer realm="covey"`)
+	}
+}
+
+// ErrorKind is Lambda's word for an error that was returned rather than raised.
+func ErrorKind(unhandled bool) string {
+	if unhandled {
+		return "Unhandled"
+	}
+	return "Handled"
+}
+
+// WriteLambda answers with the outcome in Lambda's form.
+func (o Failure) WriteLambda(w http.ResponseWriter, id, kind, reason string) {
+	document := map[string]string{"Type": "User", "Message": o.Detail, "message": o.Detail}
+	if o.Status >= http.StatusInternalServerError {
+		document["Type"] = "Service"
+	}
+	if reason != "" {
+		document["Reason"] = reason
+	}
+	body, err := json.Marshal(document)
+	if err != nil {
+		body = []byte(`{}`)
+	}
+	h := w.Header()
+	o.writeHeaders(h, id)
+	h.Set("X-Amzn-Errortype", kind)
+	h.Set("X-Amzn-Requestid", id)
+	h.Set("Content-Type", "application/json")
+	h.Set("Content-Length", strconv.Itoa(len(body)))
+	w.WriteHeader(o.Status)
+	_, _ = w.Write(body) // a client that left shows in the context
+}
+
+// unknownOperation tells a client of AWS's that this is not for it, in a form that
+// it can show.
+func unknownOperation() Failure {
+	return Failure{
+		Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo,
+		Detail: "Of AWS's operations this cluster has Lambda's Invoke, and those of S3 and SQS on buckets and queues; its other routes take bearer tokens.",
+	}
+}
+
+// ErrNoEvents is the answer of a node whose event plane is not open.
+var ErrNoEvents = &requestError{status: http.StatusServiceUnavailable, code: wire.CodeUnavailable, detail: "the event plane is not open on this node"}

@@ -1,0 +1,243 @@
+package rest
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	jsonv2 "github.com/go-json-experiment/json"
+	"github.com/oklog/ulid/v2"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// Control reads and writes the control state.
+type Control interface {
+	// View returns the newest state applied on this node, without blocking.
+	View() *state.View
+	// Consistent returns a state at least as new as any write that was
+	// acknowledged anywhere before the call; it needs a quorum.
+	Consistent(ctx context.Context) (*state.View, error)
+	// Propose commits a command, from whichever node.
+	Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.Result, error)
+}
+
+// Request is an authenticated and authorized request, with its response writer.
+type Request struct {
+	W http.ResponseWriter
+	R *http.Request
+	// ID is the request id; see [RequestID].
+	ID     string
+	Caller auth.Principal
+
+	router *Router
+}
+
+const (
+	// MaxDocument bounds the JSON body of a management request.
+	MaxDocument = 1 << 20
+	// trusted is how much memory a body gets because its length was announced, before any of
+	// it has come.
+	trusted = 128 << 10
+)
+
+// Decode reads a strict JSON body into out: no unknown fields, no key twice, no
+// second value. What a typing mistake would otherwise drop in silence is an
+// error here. An empty body leaves out as it is.
+func (c *Request) Decode(out any) error { return c.DecodeUpTo(out, MaxDocument) }
+
+// DecodeUpTo is decode for bodies that may be larger.
+func (c *Request) DecodeUpTo(out any, most int64) error {
+	var raw bytes.Buffer
+	raw.Grow(int(min(max(c.R.ContentLength, 0), trusted)) + bytes.MinRead)
+	if _, err := raw.ReadFrom(http.MaxBytesReader(c.W, c.R.Body, most)); err != nil {
+		if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
+			return err
+		}
+		return BodyError(err)
+	}
+	SetReadDeadline(c.W, time.Time{})
+	if len(bytes.TrimSpace(raw.Bytes())) == 0 {
+		return nil
+	}
+	err := jsonv2.Unmarshal(raw.Bytes(), out, jsonv2.RejectUnknownMembers(true))
+	if unknown, ok := errors.AsType[*jsonv2.SemanticError](err); ok && errors.Is(err, jsonv2.ErrUnknownName) {
+		err = fmt.Errorf("there is no field %s", strings.TrimPrefix(string(unknown.JSONPointer), "/"))
+	}
+	if err != nil {
+		return BadRequest("the body does not fit: " + err.Error())
+	}
+	return nil
+}
+
+// QueryTime reads a time from the query: RFC 3339, or a duration back from now.
+func (c *Request) QueryTime(key string) (time.Time, error) {
+	text := c.R.URL.Query().Get(key)
+	if text == "" {
+		return time.Time{}, nil
+	}
+	if t, err := time.Parse(time.RFC3339Nano, text); err == nil {
+		return t, nil
+	}
+	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
+		return c.router.Clock.Now().Add(-d), nil
+	}
+	return time.Time{}, BadRequest(key + " is neither an RFC 3339 time nor a duration")
+}
+
+// Reply answers with JSON.
+func (c *Request) Reply(status int, body any) error {
+	raw, err := json.Marshal(body)
+	if err != nil {
+		return fmt.Errorf("encode answer: %w", err)
+	}
+	h := c.W.Header()
+	h.Set("Content-Type", "application/json")
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Cache-Control", "no-store")
+	h.Set("Content-Length", strconv.Itoa(len(raw)))
+	c.W.WriteHeader(status)
+	_, _ = c.W.Write(raw) // a client that left needs no answer
+	return nil
+}
+
+// NoContent answers a change that has nothing to say.
+func (c *Request) NoContent() error {
+	c.W.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+// View is the state that a read answers from: the newest here, or with
+// ?consistent=true one that no acknowledged write is missing from.
+func (c *Request) View() (*state.View, error) {
+	view := c.router.Control.View()
+	if c.R.URL.Query().Get("consistent") == "true" {
+		newest, err := c.router.Control.Consistent(c.R.Context())
+		if err != nil {
+			return nil, fmt.Errorf("read consistently: %w", err)
+		}
+		view = newest
+	}
+	c.W.Header().Set(wire.HeaderIndex, strconv.FormatUint(uint64(view.Index()), 10))
+	return view, nil
+}
+
+// Propose commits a command for a request. Its id is made of the request id and
+// the command, so that a client that sends its request again gets the first
+// one's result, while one that uses an id for two different things gets both.
+func (c *Request) Propose(cmd *clusterpb.Command) (*clusterpb.Result, error) {
+	content, err := proto.MarshalOptions{Deterministic: true}.Marshal(cmd)
+	if err != nil {
+		return nil, BadRequest("a name or a value cannot be stored: " + err.Error())
+	}
+	sum := sha256.Sum256(content)
+	cmd.Id = c.ID + "/" + hex.EncodeToString(sum[:8])
+	result, err := c.router.Control.Propose(c.R.Context(), cmd)
+	if err != nil {
+		return nil, err
+	}
+	if err := state.Refused(result); err != nil {
+		return nil, err
+	}
+	c.W.Header().Set(wire.HeaderIndex, strconv.FormatUint(result.GetIndex(), 10))
+	return result, nil
+}
+
+// UntilDrain is the context of a request that may wait: it ends early when the node drains.
+func (c *Request) UntilDrain() (context.Context, context.CancelFunc) {
+	SetReadDeadline(c.W, time.Time{})
+	ctx, cancel := context.WithCancel(c.R.Context())
+	stop := c.router.Drain.Notify(cancel)
+	return ctx, func() {
+		stop()
+		cancel()
+	}
+}
+
+// ExpectedRevision reads If-Match, which makes a change fail when somebody else was
+// faster; 0 means no check.
+func ExpectedRevision(c *Request) (uint64, error) {
+	tag := Header(c.R, "If-Match")
+	if tag == "" || tag == "*" {
+		return 0, nil
+	}
+	n, err := strconv.ParseUint(strings.Trim(tag, `"`), 10, 64)
+	if err != nil || n == 0 {
+		return 0, BadRequest("If-Match is not an ETag of this")
+	}
+	return n, nil
+}
+
+// RevisionTag is the ETag of what has a revision.
+func RevisionTag(revision uint64) string { return strconv.Quote(strconv.FormatUint(revision, 10)) }
+
+// AppOf is the app that a path names.
+func AppOf(r *http.Request) state.AppName {
+	if app := r.PathValue("app"); app != "" {
+		return state.AppName(app)
+	}
+	return state.DefaultApp
+}
+
+// EncodeLine is one line of NDJSON.
+func EncodeLine(line any) ([]byte, error) {
+	raw, err := json.Marshal(line)
+	return append(raw, '\n'), err
+}
+
+// RequestID returns the id that the caller chose, if it is a valid one, or a
+// fresh one. An invalid one is replaced rather than refused: callers behind
+// proxies cannot always help what is added to their requests.
+func RequestID(r *http.Request) string {
+	if id := Header(r, wire.HeaderRequestID); id != "" && wire.ValidRequestID(id) {
+		return id
+	}
+	return NewID()
+}
+
+// NewID returns a ULID. The randomness need not be secret, only different on
+// all nodes: knowing an id opens nothing.
+func NewID() string {
+	var id ulid.ULID
+	_ = id.SetTime(uint64(time.Now().UnixMilli())) // fails in the year 10889
+	hi, lo := rand.Uint64(), rand.Uint64()
+	for i := range 8 {
+		id[6+i] = byte(hi >> (8 * i))
+	}
+	id[14], id[15] = byte(lo), byte(lo>>8)
+	var text [ulid.EncodedSize]byte
+	_ = id.MarshalTextTo(text[:]) // fails for a short buffer only
+	return string(text[:])
+}
+
+// Header returns the first value of a header whose name is given in canonical
+// form; http.Header.Get would check that on each call.
+func Header(r *http.Request, canonical string) string {
+	if v := r.Header[canonical]; len(v) > 0 {
+		return v[0]
+	}
+	return ""
+}
+
+// SourceKey is the source that a path names.
+func SourceKey(c *Request) state.SourceKey {
+	return state.SourceKey{Kind: state.SourceKind(c.R.PathValue("kind")), App: AppOf(c.R), Name: c.R.PathValue("source")}
+}
+
+// NoSource returns the 404 error for a source that does not exist.
+func NoSource(key state.SourceKey) error {
+	return NotFound("there is no " + string(key.Kind) + " " + string(key.App) + "/" + key.Name)
+}

@@ -1,0 +1,251 @@
+// Package rest holds what all API endpoints share: routing, authorization, request ids,
+// bounded bodies, and the mapping from Go errors to HTTP responses.
+package rest
+
+import (
+	"errors"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/node/api/httpserver"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv4"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// Target is what a route acts on. It decides whether a token that is scoped to one app
+// may use the route.
+type Target uint8
+
+const (
+	// OnApp is the app in the path, or the default one where the path has none.
+	OnApp Target = iota
+	// OnCluster is the cluster as a whole: never for a confined token.
+	OnCluster
+	// OnVisible is whatever the caller may see: the handler filters.
+	OnVisible
+)
+
+// Route is one endpoint of the API. Exactly one of Handle, Invoke and Public is set.
+type Route struct {
+	Method string // empty matches any method
+	Path   string // an [http.ServeMux] pattern
+	Action auth.Action
+	On     Target
+	// Handle runs after the router has authorized the caller.
+	Handle func(*Request) error
+	// Invoke is on the hot path and authorizes the caller itself.
+	Invoke http.HandlerFunc
+	// Public needs no token.
+	Public http.HandlerFunc
+}
+
+// Pattern returns the route's [http.ServeMux] pattern.
+func (rt Route) Pattern() string {
+	if rt.Method == "" {
+		return rt.Path
+	}
+	return rt.Method + " " + rt.Path
+}
+
+// Router authorizes requests and dispatches them to routes. Set its fields and call
+// [Router.Mount] once; from then on it is safe for concurrent use.
+type Router struct {
+	Control Control
+	// Services maps the name of an AWS service to the handler of requests signed for it.
+	Services map[string]http.Handler
+	Drain    *httpserver.Drain
+	Clock    clock.Clock
+	Logger   zerolog.Logger
+
+	mux      http.ServeMux
+	routes   []Route
+	direct   map[string]http.HandlerFunc // the Invoke handlers, by pattern
+	requests *prometheus.CounterVec
+}
+
+// Mount installs the routes and registers the router's metric.
+func (s *Router) Mount(routes []Route, reg prometheus.Registerer) error {
+	s.routes = append(slices.Clip(routes), Route{Path: "/", Action: auth.Read, On: OnVisible, Handle: s.unknown})
+	s.direct = map[string]http.HandlerFunc{}
+	for _, rt := range s.routes {
+		switch {
+		case rt.Public != nil:
+			s.mux.Handle(rt.Pattern(), rt.Public)
+		case rt.Invoke != nil:
+			s.mux.Handle(rt.Pattern(), rt.Invoke)
+			s.direct[rt.Pattern()] = rt.Invoke
+		default:
+			s.mux.HandleFunc(rt.Pattern(), func(w http.ResponseWriter, r *http.Request) { s.manage(rt, w, r) })
+		}
+	}
+	s.requests = prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "covey_api_requests_total", Help: "Management requests by route and HTTP status.",
+	}, []string{"route", "code"})
+	return reg.Register(s.requests)
+}
+
+// Routes returns the mounted routes, including the catch-all "/".
+func (s *Router) Routes() []Route { return s.routes }
+
+// Direct implements [httpserver.Handler].
+func (s *Router) Direct(pattern string) http.HandlerFunc { return s.direct[pattern] }
+
+// ServeHTTP implements [http.Handler].
+func (s *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if h := s.service(r); h != nil {
+		if s.Drain.Started() || len(r.TransferEncoding) > 0 { // see below
+			w.Header().Set("Connection", "close")
+		}
+		h.ServeHTTP(w, r)
+		return
+	}
+	if !plainPath(r.URL) {
+		c := &Request{W: w, R: r, ID: RequestID(r)}
+		s.fail(c, Error(http.StatusBadRequest, wire.CodeBadRequest, "the path has empty, dot or control segments"))
+		return
+	}
+	if len(r.TransferEncoding) > 0 {
+		// net/http hides whether such a request had a Content-Length too. One that
+		// has both may be half of a smuggling attempt, after which the connection
+		// must end (RFC 9112, 6.1), so it ends after each of them.
+		w.Header().Set("Connection", "close")
+	}
+	s.mux.ServeHTTP(w, r)
+}
+
+// objectsPrefix begins the paths of objects that name their app.
+const objectsPrefix = "/s3/"
+
+// service returns who answers a request that is for another service of AWS's than
+// Lambda, or nil. Its path says nothing: that of an object may be any.
+func (s *Router) service(r *http.Request) http.Handler {
+	if len(s.Services) == 0 {
+		return nil
+	}
+	if strings.HasPrefix(r.URL.Path, objectsPrefix) {
+		return s.Services[sigv4.ServiceS3]
+	}
+	if !sigv4.Signed(r) {
+		return nil
+	}
+	return s.Services[sigv4.Service(r)]
+}
+
+// manage authenticates, authorises and answers one management request.
+func (s *Router) manage(rt Route, w http.ResponseWriter, r *http.Request) {
+	c := &Request{W: w, R: r, ID: RequestID(r), router: s}
+	if s.Drain.Started() {
+		w.Header().Set("Connection", "close")
+	}
+	err := s.admit(rt, c)
+	if err == nil {
+		w.Header().Set(wire.HeaderRequestID, c.ID)
+		err = rt.Handle(c)
+	}
+	if err != nil {
+		s.fail(c, err)
+		s.requests.WithLabelValues(rt.Pattern(), strconv.Itoa(FailureOf(err).Status)).Inc()
+		return
+	}
+	s.requests.WithLabelValues(rt.Pattern(), strconv.Itoa(http.StatusOK)).Inc()
+}
+
+// admit finds out who is asking and whether he may.
+func (s *Router) admit(rt Route, c *Request) error {
+	who, err := auth.Authenticate(s.Control.View(), Header(c.R, "Authorization"), s.Clock.Now())
+	if err != nil {
+		return err
+	}
+	c.Caller = who
+	if rt.Path == "/" {
+		return nil // to learn that nothing is here, any token will do
+	}
+	switch rt.On {
+	case OnVisible:
+		if !who.Any(rt.Action) {
+			return auth.ErrDenied
+		}
+		return nil
+	case OnCluster:
+		return who.Allows(rt.Action, auth.Cluster)
+	case OnApp:
+		return who.Allows(rt.Action, AppOf(c.R))
+	}
+	return auth.ErrDenied
+}
+
+// fail answers with an error, and logs those that need somebody to look.
+func (s *Router) fail(c *Request, err error) {
+	o := FailureOf(err)
+	if o.Code == wire.CodeInternal {
+		s.Logger.Error().Err(err).Str("invocation", c.ID).Str("path", c.R.URL.Path).Msg("request failed inside")
+	}
+	if errors.Is(err, auth.ErrNoToken) && sigv4.Signed(c.R) {
+		unknownOperation().WriteLambda(c.W, c.ID, "UnknownOperationException", "")
+		return
+	}
+	o.Write(c.W, c.ID)
+}
+
+// unknown answers for every path without a route: 405 where another method has
+// one, 404 elsewhere.
+func (s *Router) unknown(c *Request) error {
+	allow := ""
+	for _, method := range []string{"GET", "PUT", "POST", "DELETE"} {
+		probe := &http.Request{Method: method, URL: c.R.URL, Host: c.R.Host}
+		if _, pattern := s.mux.Handler(probe); pattern != "" && pattern != "/" {
+			if allow != "" {
+				allow += ", "
+			}
+			allow += method
+		}
+	}
+	if allow == "" {
+		return NotFound("there is nothing at this path")
+	}
+	c.W.Header().Set("Allow", allow)
+	return Error(http.StatusMethodNotAllowed, wire.CodeMethod, "this path takes "+allow)
+}
+
+// plainPath reports whether a path means what it looks like: no empty and no
+// dot segments, no control characters. ServeMux would answer those with a
+// redirect, which turns a POST into a GET in many clients.
+func plainPath(u *url.URL) bool {
+	p := u.Path
+	if p == "" || p[0] != '/' {
+		return p == "*"
+	}
+	for i := range len(p) {
+		switch c := p[i]; {
+		case c < ' ' || c == 0x7f:
+			return false
+		case c == '/' && i+1 < len(p):
+			next := p[i+1]
+			if next == '/' || next == '.' && dotSegment(p[i+1:]) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// dotSegment reports whether p starts with a segment "." or "..".
+func dotSegment(p string) bool {
+	for i := range len(p) {
+		switch {
+		case p[i] == '/':
+			return true
+		case p[i] != '.' || i > 1:
+			return false
+		}
+	}
+	return true
+}
