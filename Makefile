@@ -52,10 +52,10 @@ bench: build examples ## the benchmark table (QUICK=1 for four minutes, PARTS=ca
 	$(GO) run ./cmd/covey-bench $(if $(QUICK),-quick) $(if $(PARTS),-parts $(PARTS))
 
 sim: ## simulate placement at 1,000 nodes (QUICK=1: a small part, in two minutes; HUGE=1: 10,000 nodes too)
-	$(GO) run ./cmd/covey-sim $(if $(QUICK),-quick,-write docs/scheduling.md) $(if $(HUGE),-huge)
+	$(GO) run ./cmd/covey-sim $(if $(QUICK),-quick,-write docs/internals/scheduling.md) $(if $(HUGE),-huge)
 
 validate: ## compare the simulator with five real nodes; takes six minutes
-	COVEY_VALIDATE=$(CURDIR)/docs/scheduling.md $(GO) test -count=1 -v -run '^TestSimulatorAgreesWithRealNodes$$' ./test/e2e
+	COVEY_VALIDATE=$(CURDIR)/docs/internals/scheduling.md $(GO) test -count=1 -v -run '^TestSimulatorAgreesWithRealNodes$$' ./test/e2e
 
 chaos: ## check that no event is lost while nodes are killed, paused and partitioned (root, ten minutes)
 	COVEY_CHAOS_TIME=$${COVEY_CHAOS_TIME:-4m} $(GO) test -timeout 48h -count=1 -v ./test/chaos

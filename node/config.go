@@ -19,7 +19,7 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 )
 
-// The ports of a node; see docs/operations.md for what travels over each.
+// The ports of a node; see docs/guides/operations.md for what travels over each.
 const (
 	DefaultAPIPort    = 7070
 	DefaultPeerPort   = 7071

@@ -14,7 +14,7 @@ import (
 )
 
 // swarmSize is how many members the tests of size start; the measurements in
-// docs/gossip.md set it with COVEY_GOSSIP_MEMBERS.
+// docs/internals/gossip.md set it with COVEY_GOSSIP_MEMBERS.
 func swarmSize(t *testing.T) int {
 	t.Helper()
 	if text := os.Getenv("COVEY_GOSSIP_MEMBERS"); text != "" {

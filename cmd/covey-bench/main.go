@@ -1,4 +1,4 @@
-// Command bench measures Covey by the rules of docs/benchmarks.md: real nodes as
+// Command bench measures Covey by the rules of docs/internals/benchmarks.md: real nodes as
 // processes on loopback in their default configuration, one load generator for
 // all rows, rows alternating within one run, medians of several rounds, each
 // beside a reference from the same run. It prints a table and writes

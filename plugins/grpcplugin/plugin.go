@@ -7,7 +7,7 @@
 //	})
 //
 // It is a thin layer over functionpb/function.proto and links no other part of Covey.
-// docs/functions/grpc-plugin.md is the guide.
+// docs/guides/grpc-plugin.md is the guide.
 package grpcplugin
 
 import (

@@ -43,7 +43,7 @@ const (
 	diskBytes = 4 << 30
 	// diskWatchdog is the exit code of a daemon whose disk hung, or so it seemed to it.
 	diskWatchdog = 70
-	// restartPause is what the service manager waits, as in docs/operations.md.
+	// restartPause is what the service manager waits, as in docs/guides/operations.md.
 	restartPause = 2 * time.Second
 	apiPort      = 7070
 )

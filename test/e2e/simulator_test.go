@@ -31,7 +31,7 @@ const (
 	// sleeperTTL is how long their instances stay without a call. It is about the
 	// time between two calls of most, so that it shows who spreads them.
 	sleeperTTL = 4 * time.Second
-	// sleeperStart is about what one takes to start; see docs/benchmarks.md. It decides
+	// sleeperStart is about what one takes to start; see docs/internals/benchmarks.md. It decides
 	// whether a call that finds its instance busy waits or starts another.
 	sleeperStart = 5 * time.Millisecond
 )

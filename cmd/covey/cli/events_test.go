@@ -172,7 +172,7 @@ func TestTheGuidesToEventsHold(t *testing.T) {
 	}{{"events.md", 20, 8}, {"buckets.md", 5, 0}, {"tables.md", 7, 0}} {
 		t.Run(guide.name, func(t *testing.T) {
 			t.Parallel()
-			commands, files := followGuide(t, filepath.Join("../../../docs", guide.name))
+			commands, files := followGuide(t, filepath.Join("../../../docs/guides", guide.name))
 			if commands < guide.commands || files < guide.files {
 				t.Errorf("the guide shows %d commands and %d files only", commands, files)
 			}

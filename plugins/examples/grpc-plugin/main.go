@@ -1,5 +1,5 @@
 // Command grpc-plugin is a function written as a stock go-plugin gRPC plugin. It greets a
-// visitor and, on request, uses the rest of the platform. See docs/functions/grpc-plugin.md.
+// visitor and, on request, uses the rest of the platform. See docs/guides/grpc-plugin.md.
 //
 //	covey deploy greeter plugins/examples/grpc-plugin
 //	covey invoke greeter -d '{"name":"quail"}'

@@ -1,4 +1,4 @@
-// Command hello greets in JSON. It is the function that docs/functions/go.md builds.
+// Command hello greets in JSON. It is the function that docs/guides/go.md builds.
 package main
 
 import (

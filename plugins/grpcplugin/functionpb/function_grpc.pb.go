@@ -1,5 +1,5 @@
 // The contract between a Covey node and a function that is a go-plugin gRPC plugin.
-// docs/functions/grpc-plugin.md describes the handshake.
+// docs/guides/grpc-plugin.md describes the handshake.
 //
 // In every message the payload is field 1 and holds up to 6 MiB. All other fields
 // together hold up to 60 KiB.

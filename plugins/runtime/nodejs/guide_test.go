@@ -17,7 +17,7 @@ import (
 // against the first of them.
 func TestIntegrationGuideRuns(t *testing.T) {
 	t.Parallel()
-	guide, err := os.ReadFile("../../../docs/functions/nodejs.md")
+	guide, err := os.ReadFile("../../../docs/guides/nodejs.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,7 @@ import (
 // against the first of them.
 func TestIntegrationGuideRuns(t *testing.T) {
 	t.Parallel()
-	guide, err := os.ReadFile("../../../docs/functions/python.md")
+	guide, err := os.ReadFile("../../../docs/guides/python.md")
 	if err != nil {
 		t.Fatal(err)
 	}

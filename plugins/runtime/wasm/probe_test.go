@@ -179,7 +179,7 @@ func TestFilesOfModules(t *testing.T) {
 	}
 }
 
-// TestFunctionInGoIsAModuleAsItIs compiles the function of docs/functions/go.md.
+// TestFunctionInGoIsAModuleAsItIs compiles the function of docs/guides/go.md.
 func TestFunctionInGoIsAModuleAsItIs(t *testing.T) {
 	t.Parallel()
 	code := t.TempDir()

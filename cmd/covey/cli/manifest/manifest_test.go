@@ -201,7 +201,7 @@ func TestParseRefusesOtherDocuments(t *testing.T) {
 
 func TestTheGuideShowsAFileThatHolds(t *testing.T) {
 	t.Parallel()
-	guide, err := os.ReadFile("../../../../docs/writing-functions.md")
+	guide, err := os.ReadFile("../../../../docs/guides/writing-functions.md")
 	if err != nil {
 		t.Fatal(err)
 	}
