@@ -1,7 +1,5 @@
 package state
 
-import "strings"
-
 // Resolve finds the version that an invocation goes to. An empty qualifier means
 // Live; otherwise it is Latest, a number, or an alias. pick, in [0, 1), chooses
 // within a weighted pair: the same pick gives the same version. Resolve does not
@@ -60,15 +58,4 @@ func parseNumber(s string) (VersionNumber, bool) {
 		}
 	}
 	return VersionNumber(n), true
-}
-
-// SplitName reads the user's form of a function: "[APP/]NAME[:QUALIFIER]".
-// Without an app the default one is meant.
-func SplitName(s string) (app AppName, name FunctionName, qualifier string) {
-	app = DefaultApp
-	if a, rest, ok := strings.Cut(s, "/"); ok {
-		app, s = AppName(a), rest
-	}
-	s, qualifier, _ = strings.Cut(s, ":")
-	return app, FunctionName(s), qualifier
 }

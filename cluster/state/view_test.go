@@ -214,10 +214,6 @@ func TestVersionKeyHasOneTextForm(t *testing.T) {
 			t.Errorf("%q is accepted", s)
 		}
 	}
-	app, name, q := SplitName("cart:beta")
-	if app != DefaultApp || name != "cart" || q != "beta" {
-		t.Fatalf("cart:beta splits into %q %q %q", app, name, q)
-	}
 }
 
 func BenchmarkResolve(b *testing.B) {

@@ -157,13 +157,3 @@ func TestAuthenticateDoesNotAllocate(t *testing.T) {
 		t.Errorf("%v allocations per call", allocs)
 	}
 }
-
-func FuzzWellFormed(f *testing.F) {
-	f.Add(auth.NewSecret())
-	f.Add("covey_")
-	f.Fuzz(func(t *testing.T, text string) {
-		if auth.WellFormed(text) && !strings.HasPrefix(text, auth.Prefix) {
-			t.Errorf("%q has no prefix", text)
-		}
-	})
-}

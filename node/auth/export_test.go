@@ -1,5 +1,11 @@
 package auth
 
+import (
+	"encoding/binary"
+	"hash/crc32"
+	"strings"
+)
+
 // Kept returns how many keys the keyring remembers.
 func (r *Keyring) Kept() int {
 	r.mu.RLock()
@@ -9,3 +15,16 @@ func (r *Keyring) Kept() int {
 
 // MaxKept is the most that it remembers.
 const MaxKept = maxKept
+
+// WellFormed checks a token's prefix, length and checksum, as a leak scanner would.
+func WellFormed(text string) bool {
+	body, ok := strings.CutPrefix(text, Prefix)
+	if !ok {
+		return false
+	}
+	raw, err := encoding().DecodeString(body)
+	if err != nil || len(raw) != secretBytes+checksumBytes {
+		return false
+	}
+	return binary.BigEndian.Uint32(raw[secretBytes:]) == crc32.ChecksumIEEE(raw[:secretBytes])
+}

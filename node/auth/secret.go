@@ -6,7 +6,6 @@ import (
 	"encoding/base32"
 	"encoding/binary"
 	"hash/crc32"
-	"strings"
 )
 
 // Prefix starts every API token, so that leak scanners know one when they see
@@ -43,19 +42,4 @@ func NewSecret() string {
 	_, _ = rand.Read(raw[:secretBytes])
 	binary.BigEndian.PutUint32(raw[secretBytes:], crc32.ChecksumIEEE(raw[:secretBytes]))
 	return Prefix + encoding().EncodeToString(raw[:])
-}
-
-// WellFormed reports whether text looks like a token that NewSecret made, by
-// prefix, length and checksum: what a leak scanner needs. Whether it opens
-// anything is only known to the cluster.
-func WellFormed(text string) bool {
-	body, ok := strings.CutPrefix(text, Prefix)
-	if !ok {
-		return false
-	}
-	raw, err := encoding().DecodeString(body)
-	if err != nil || len(raw) != secretBytes+checksumBytes {
-		return false
-	}
-	return binary.BigEndian.Uint32(raw[secretBytes:]) == crc32.ChecksumIEEE(raw[:secretBytes])
 }

@@ -1,8 +1,6 @@
 package cron
 
 import (
-	"errors"
-	"fmt"
 	"slices"
 	"time"
 )
@@ -33,21 +31,6 @@ func DefaultPolicy() Policy { return Policy{Misfire: Once, Late: time.Minute, Mo
 
 // maxCatchUp bounds Policy.Most, and with it the work that Due does.
 const maxCatchUp = 1000
-
-// Validate reports every value that makes no sense.
-func (p Policy) Validate() error {
-	var errs []error
-	if p.Misfire != Skip && p.Misfire != Once && p.Misfire != All {
-		errs = append(errs, fmt.Errorf("misfire policy %q: use skip, once or all", p.Misfire))
-	}
-	if p.Late <= 0 {
-		errs = append(errs, fmt.Errorf("late: %v is not above 0", p.Late))
-	}
-	if p.Most < 1 || p.Most > maxCatchUp {
-		errs = append(errs, fmt.Errorf("most: %d is not from 1 to %d", p.Most, maxCatchUp))
-	}
-	return errors.Join(errs...)
-}
 
 // Due returns the ticks to fire now, the oldest first, given the last one that was
 // fired or, for a new schedule, when it was made. Its work does not grow with the

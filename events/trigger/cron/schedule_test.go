@@ -117,12 +117,6 @@ func TestParseSaysWhatIsWrong(t *testing.T) {
 			t.Errorf("%q in %q: got %v, want an error with %q", c.expr, c.zone, err, c.want)
 		}
 	}
-	if err := (cron.Policy{Misfire: "maybe"}).Validate(); err == nil || strings.Count(err.Error(), "\n") != 2 {
-		t.Errorf("got %v, want three errors", err)
-	}
-	if err := cron.DefaultPolicy().Validate(); err != nil {
-		t.Error(err)
-	}
 }
 
 func TestJitterSpreadsAndIsTheSameEverywhere(t *testing.T) {

@@ -18,7 +18,7 @@ func BenchmarkVerify(b *testing.B) {
 		}
 		b.Run(c.Name, func(b *testing.B) {
 			r, body, now := request(b, c.Head), c.body(), c.signed(b)
-			day := sigv4.DayKey(g.Secret, sigv4.Day(now))
+			day := sigv4.DayKey(g.Secret, now.UTC().Format("20060102"))
 			b.SetBytes(int64(len(body)))
 			b.ReportAllocs()
 			for b.Loop() {

@@ -18,9 +18,6 @@ type Key [sha256.Size]byte
 // DayKey derives the key of a day, YYYYMMDD.
 func DayKey(secret, day string) Key { return mac([]byte("AWS4"+secret), day) }
 
-// Day returns the day of a time, as signatures name it.
-func Day(t time.Time) string { return t.UTC().Format(dayForm) }
-
 // ParseDay returns the beginning of a day; ok is false for anything else.
 func ParseDay(day string) (t time.Time, ok bool) {
 	t, err := time.Parse(dayForm, day)

@@ -2,7 +2,6 @@ package workload
 
 import (
 	"math"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -36,42 +35,6 @@ func dispersion(calls []Call, length, interval time.Duration) float64 {
 	return sum / float64(len(counts)) / mean
 }
 
-func TestSpikeLeapsWithinASecond(t *testing.T) {
-	t.Parallel()
-	w := must(t)(Spike(SpikeConfig{Seed: 1, Rate: 20, At: 200 * time.Second, For: 50 * time.Second}))
-	calls := collect(t, w)
-	near(t, "calls before", between(calls, 0, 200*time.Second), 4000, 0.05)
-	near(t, "calls in the second of the rise", between(calls, 200*time.Second, 201*time.Second), 1010, 0.1)
-	near(t, "calls at the top", between(calls, 201*time.Second, 251*time.Second), 100_000, 0.02)
-	near(t, "calls after", between(calls, 252*time.Second, w.Length), 348*20, 0.05)
-	var run float64
-	for _, c := range calls {
-		run += c.Run.Seconds()
-	}
-	near(t, "mean run", run/float64(len(calls)), 0.1, 0.02)
-}
-
-func TestFlashCrowdCallsEveryFunctionAtOnce(t *testing.T) {
-	t.Parallel()
-	w := must(t)(FlashCrowd(CrowdConfig{Seed: 1}))
-	calls := collect(t, w)
-	seen := map[int]bool{}
-	for _, c := range calls {
-		seen[c.Function] = true
-		if c.At != 200*time.Second {
-			t.Fatalf("a call at %s, want all at 3m20s", c.At)
-		}
-	}
-	if len(calls) != 1000 || len(seen) != 1000 {
-		t.Errorf("%d calls of %d functions, want 1000 of 1000", len(calls), len(seen))
-	}
-	calls = collect(t, must(t)(FlashCrowd(CrowdConfig{Seed: 1, Within: time.Second, Rate: 0.5})))
-	near(t, "calls with a rate", float64(len(calls)), 1000+1000*0.5*400, 0.02)
-	if calls[0].At < 200*time.Second || calls[999].At > 202*time.Second {
-		t.Errorf("first calls from %s to %s", calls[0].At, calls[999].At)
-	}
-}
-
 func TestEveryGeneratorOffersItsLoad(t *testing.T) {
 	t.Parallel()
 	c := Config{Seed: 3, Functions: 2000, CPUs: 500, Load: 0.6, Length: 30 * time.Minute}
@@ -82,7 +45,7 @@ func TestEveryGeneratorOffersItsLoad(t *testing.T) {
 	exponential := c
 	exponential.Name, exponential.Runs = "exponential", Exponential
 	for _, w := range []Workload{
-		must(t)(Azure(c)), must(t)(HeavyTail(c)), must(t)(Markov(c)), must(t)(Cron(c)),
+		must(t)(Azure(c)), must(t)(HeavyTail(c)), must(t)(Markov(c)),
 		must(t)(Azure(swing)), must(t)(Azure(constant)), must(t)(Azure(exponential)),
 	} {
 		t.Run(w.Name, func(t *testing.T) {
@@ -156,29 +119,6 @@ func TestTimersAreRegular(t *testing.T) {
 	}
 }
 
-func TestCronTicksTogether(t *testing.T) {
-	t.Parallel()
-	w := must(t)(Cron(Config{Seed: 1, Functions: 2000, CPUs: 400, Length: 31 * time.Minute}))
-	var at []time.Duration
-	for _, c := range collect(t, w) {
-		if c.At%time.Minute == 0 {
-			at = append(at, c.At)
-		}
-	}
-	// Half of 2,000; every one of them is due at a quarter of an hour.
-	near(t, "ticks at 15 minutes", between(calls(at), 15*time.Minute, 15*time.Minute+1), 1000, 0.1)
-	near(t, "ticks at 14 minutes", between(calls(at), 14*time.Minute, 14*time.Minute+1), 333, 0.15)
-}
-
-// calls makes calls of their times.
-func calls(at []time.Duration) []Call {
-	calls := make([]Call, len(at))
-	for i := range at {
-		calls[i].At = at[i]
-	}
-	return calls
-}
-
 func TestParetoRunsHaveAHeavyTail(t *testing.T) {
 	t.Parallel()
 	c := Config{Seed: 2, CPUs: 1000}
@@ -207,44 +147,10 @@ func TestParetoRunsHaveAHeavyTail(t *testing.T) {
 	}
 }
 
-func TestMergeKeepsOrderAndFunctions(t *testing.T) {
-	t.Parallel()
-	back := must(t)(Azure(Config{Seed: 1, Functions: 100, CPUs: 50}))
-	spike := must(t)(Spike(SpikeConfig{Length: 15 * time.Minute}))
-	crowd := must(t)(FlashCrowd(CrowdConfig{Functions: 50}))
-	all := Merge("all", back, spike, crowd)
-	merged := collect(t, all)
-	if len(all.Functions) != 151 || all.Length != 15*time.Minute || all.Functions[100].Name != "spike" {
-		t.Errorf("%d functions over %s", len(all.Functions), all.Length)
-	}
-	var parts []Call
-	for i, w := range []Workload{back, spike, crowd} {
-		for _, c := range collect(t, w) {
-			c.Function += []int{0, 100, 101}[i]
-			parts = append(parts, c)
-		}
-	}
-	slices.SortStableFunc(parts, func(a, b Call) int { return int(a.At - b.At) })
-	if !slices.Equal(parts, merged) {
-		t.Error("the merge is not the sorted union of its parts")
-	}
-	if !slices.Equal(merged, collect(t, all)) {
-		t.Error("a second walk yields other calls")
-	}
-	n := 0
-	all.Calls(func(Call) bool { n++; return n < 1000 })
-	if n != 1000 {
-		t.Errorf("stopped after %d calls, want 1000", n)
-	}
-	if empty := collect(t, Merge("none")); len(empty) > 0 {
-		t.Errorf("%d calls of nothing", len(empty))
-	}
-}
-
 func TestConfigsAreChecked(t *testing.T) {
 	t.Parallel()
 	bad := Config{Functions: 3, Length: -1, CPUs: -1, Load: -1, Swing: 1, Day: -1, Timers: 2, Bursty: 2, Runs: 9, RunMax: 1, Concurrency: -1}
-	for _, make := range []func(Config) (Workload, error){Azure, HeavyTail, Markov, Cron} {
+	for _, make := range []func(Config) (Workload, error){Azure, HeavyTail, Markov} {
 		_, err := make(bad)
 		if err == nil {
 			t.Fatal("a bad configuration is taken")
@@ -254,11 +160,5 @@ func TestConfigsAreChecked(t *testing.T) {
 				t.Errorf("%q does not name %s", err, field)
 			}
 		}
-	}
-	if _, err := Spike(SpikeConfig{Rate: math.NaN()}); err == nil {
-		t.Error("a spike without a rate is taken")
-	}
-	if _, err := FlashCrowd(CrowdConfig{At: time.Hour}); err == nil {
-		t.Error("a crowd after the end is taken")
 	}
 }

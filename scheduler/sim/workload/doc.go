@@ -1,6 +1,5 @@
 // Package workload makes the calls that a simulation is driven by: generators in the
-// shape of published traces, and adverse ones (spikes, flash crowds, modulated arrivals,
-// heavy tails).
+// shape of published traces, and adverse ones (modulated arrivals, heavy tails).
 //
 // A workload is a set of functions and a sequence of calls that can be walked any
 // number of times and is the same each time, so that policies are compared on common

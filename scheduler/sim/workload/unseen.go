@@ -3,7 +3,6 @@ package workload
 import (
 	"cmp"
 	"fmt"
-	"math"
 )
 
 // HeavyTail is Azure with Pareto runs: the same functions and arrivals for the same
@@ -43,51 +42,5 @@ func Markov(c Config) (Workload, error) {
 	for _, m := range members {
 		st.pool(m, rates, levels, stays)
 	}
-	return st.workload(c.Name, c.Length), nil
-}
-
-// Cron makes half of the less popular functions timers that all tick at the same
-// instants: every minute, five minutes, or quarter of an hour, on the clock. It is
-// what schedules look like that people write.
-//
-// Timers of the configuration is the part of them, by default a half; Bursty has its
-// meaning for the others.
-func Cron(c Config) (Workload, error) {
-	c.Timers = cmp.Or(c.Timers, 0.5)
-	if err := c.Validate(); err != nil {
-		return Workload{}, fmt.Errorf("cron workload: %w", err)
-	}
-	c = c.withDefaults("cron")
-	st, rates, r := prepare(c)
-	chance := timerChance(c.Timers, rates)
-	var rest []int
-	var busy, was float64
-	for i, rate := range rates {
-		was += rate * st.functions[i].Mean.Seconds()
-		if rate > 1.0/60 || r.Float64() >= chance {
-			rest = append(rest, i)
-			continue
-		}
-		period := []float64{60, 300, 900}[r.IntN(3)]
-		busy += st.functions[i].Mean.Seconds() / period
-		st.sources = append(st.sources, source{period: period, first: period, pick: one(i)})
-	}
-	// What the timers take is not left to the others: the load is what it should be.
-	// Where timers alone exceed it, the others keep a tenth of it.
-	var others float64
-	for _, i := range rest {
-		others += rates[i] * st.functions[i].Mean.Seconds()
-	}
-	scale := math.Max(was-busy, was/10) / others
-	var poisson []int
-	for _, i := range rest {
-		rates[i] *= scale
-		if r.Float64() < c.Bursty && st.mayBurst(i, rates[i], c) {
-			st.sources = append(st.sources, st.bursts(i, rates[i]))
-		} else {
-			poisson = append(poisson, i)
-		}
-	}
-	st.pool(poisson, rates, nil, nil)
 	return st.workload(c.Name, c.Length), nil
 }
