@@ -8,6 +8,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 // tokenAddresses bounds the addresses in a join token: enough to find somebody,
@@ -96,9 +97,9 @@ func (c *Cluster) Leave(ctx context.Context) error {
 	if err := c.SetDraining(ctx, c.id.ID, true); err != nil {
 		return fmt.Errorf("leave cluster: %w", err)
 	}
-	pause := newPause(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
+	pause := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
 	for c.group.RoleOf(raftgroup.NodeID(c.id.ID)) == raftgroup.Voter || c.votes() {
-		if !pause.wait(ctx) {
+		if !pause.Wait(ctx) {
 			return fmt.Errorf("leave cluster: no other node takes this one's vote: %w", ctx.Err())
 		}
 	}

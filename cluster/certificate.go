@@ -12,11 +12,12 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/pki"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 // keepCertificate renews the certificate in time, until ctx ends.
 func (c *Cluster) keepCertificate(ctx context.Context) error {
-	pause := newPause(c.cfg.Timings.Retry, c.cfg.Timings.Renew)
+	pause := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.Renew)
 	for {
 		next := c.cfg.Timings.Renew
 		if c.renewalDue() {
@@ -24,18 +25,18 @@ func (c *Cluster) keepCertificate(ctx context.Context) error {
 			switch {
 			case err == nil:
 				c.log.Info().Time("expires", c.creds.Identity().Expires()).Msg("certificate renewed")
-				pause.reset()
+				pause.Reset()
 			case errors.Is(err, ErrRemoved):
 				return fmt.Errorf("renew certificate: %w", err)
 			default:
 				c.log.Warn().Err(err).Time("expires", c.creds.Identity().Expires()).Msg("certificate not renewed")
-				if !pause.wait(ctx) {
+				if !pause.Wait(ctx) {
 					return nil
 				}
 				continue
 			}
 		}
-		if !sleep(ctx, next) {
+		if !backoff.Sleep(ctx, next) {
 			return nil
 		}
 	}

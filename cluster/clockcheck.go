@@ -8,6 +8,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 const (
@@ -31,7 +32,7 @@ func (c *Cluster) ClockOffset() time.Duration { return time.Duration(c.clocks.of
 // compareClocks compares this node's clock with those of the voters, until ctx
 // ends.
 func (c *Cluster) compareClocks(ctx context.Context) error {
-	for sleep(ctx, c.cfg.Timings.Clock) {
+	for backoff.Sleep(ctx, c.cfg.Timings.Clock) {
 		offsets := c.clockOffsets(ctx)
 		if len(offsets) == 0 {
 			continue

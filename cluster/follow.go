@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 // silentSteps is how many steps a source may be silent, or without a leader,
@@ -25,15 +26,15 @@ const askRemovedAfter = 4
 // follow keeps the state of an observer current, and that of a Raft member that
 // Raft has lost, until ctx ends.
 func (c *Cluster) follow(ctx context.Context) error {
-	pause := newPause(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
+	pause := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
 	var last state.NodeID
 	failures := 0
 	for {
 		if !c.needsFeed() {
 			c.feedLeader.Store(nil)
-			pause.reset()
+			pause.Reset()
 			failures = 0
-			if !sleep(ctx, c.cfg.Timings.Idle/4) {
+			if !backoff.Sleep(ctx, c.cfg.Timings.Idle/4) {
 				return nil
 			}
 			continue
@@ -44,7 +45,7 @@ func (c *Cluster) follow(ctx context.Context) error {
 			start := time.Now()
 			err = c.followFrom(ctx, last)
 			if time.Since(start) > c.cfg.Timings.Idle {
-				pause.reset()
+				pause.Reset()
 				failures = 0
 			}
 		}
@@ -59,7 +60,7 @@ func (c *Cluster) follow(ctx context.Context) error {
 				}
 			}
 		}
-		if !pause.wait(ctx) {
+		if !pause.Wait(ctx) {
 			return nil
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 // joiningFile holds the key of a node that is not a member yet.
@@ -59,7 +60,7 @@ func join(ctx context.Context, cfg Config, text string) error {
 	if err != nil {
 		return err
 	}
-	pause := newPause(cfg.Timings.Retry, cfg.Timings.RetryMax)
+	pause := backoff.New(cfg.Timings.Retry, cfg.Timings.RetryMax)
 	for {
 		res, err := askToJoin(ctx, cfg, token, req)
 		if err == nil {
@@ -69,7 +70,7 @@ func join(ctx context.Context, cfg Config, text string) error {
 			return err
 		}
 		cfg.Logger.Warn().Err(err).Msg("cluster not joined yet")
-		if !pause.wait(ctx) {
+		if !pause.Wait(ctx) {
 			return errors.Join(ctx.Err(), err)
 		}
 	}

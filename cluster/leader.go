@@ -8,13 +8,14 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 // lead is the cluster's own work on the leader: it commits what the founding or a
 // recovery left to be committed, and then keeps roles, keys and the feature level
 // as they should be.
 func (c *Cluster) lead(ctx context.Context) {
-	for pause := newPause(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax); ; {
+	for pause := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax); ; {
 		err := c.commitPending(ctx)
 		if err == nil {
 			break
@@ -23,7 +24,7 @@ func (c *Cluster) lead(ctx context.Context) {
 			return
 		}
 		c.log.Warn().Err(err).Msg("first commands not committed")
-		if !pause.wait(ctx) {
+		if !pause.Wait(ctx) {
 			return
 		}
 	}

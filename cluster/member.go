@@ -9,6 +9,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 // describe returns what this node says about itself in the state.
@@ -49,19 +50,19 @@ func describes(m *state.Member, d *clusterpb.Member) bool {
 // brought another address, another release, more memory. Nodes that are not in
 // the state leave that to whoever signed their certificate.
 func (c *Cluster) keepMember(ctx context.Context) error {
-	pause := newPause(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
+	pause := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
 	for {
 		_, changed := c.fsm.Position()
 		m := c.View().Member(c.id.ID)
 		if m != nil && !describes(m, c.describe()) {
 			if err := c.record(ctx, c.describe()); err != nil {
 				c.log.Debug().Err(err).Msg("own record not yet current")
-				if !pause.wait(ctx) {
+				if !pause.Wait(ctx) {
 					return nil
 				}
 				continue
 			}
-			pause.reset()
+			pause.Reset()
 		}
 		select {
 		case <-changed:

@@ -192,27 +192,6 @@ func TestMedianOfClocks(t *testing.T) {
 	}
 }
 
-func TestPauseGrowsToItsCapAndEndsWithTheContext(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		p := newPause(100*time.Millisecond, time.Second)
-		for i := range 10 {
-			start := time.Now()
-			p.wait(t.Context())
-			least := min(100*time.Millisecond<<i, time.Second) / 2
-			if took := time.Since(start); took < least || took > 2*least {
-				t.Errorf("wait %d took %v, want between %v and %v", i, took, least, 2*least)
-			}
-		}
-		p.reset()
-		ctx, cancel := context.WithCancel(t.Context())
-		cancel()
-		if start := time.Now(); p.wait(ctx) || time.Since(start) != 0 {
-			t.Error("wait goes on after the context ended")
-		}
-	})
-}
-
 func TestDataDirKeepsWhoTheNodeIs(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "data")

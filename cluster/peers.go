@@ -8,6 +8,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/gossip"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 // peersPause is the least time between two looks at the peers: a burst of
@@ -91,7 +92,7 @@ func (c *Cluster) watchPeers(ctx context.Context) error {
 				written = known
 			}
 		}
-		if !sleep(ctx, peersPause) {
+		if !backoff.Sleep(ctx, peersPause) {
 			return nil
 		}
 	}

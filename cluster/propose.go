@@ -13,6 +13,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 // hintsMax is how many hints at the leader are followed before the next pause.
@@ -64,7 +65,7 @@ func (c *Cluster) complete(command *clusterpb.Command) *clusterpb.Command {
 func (c *Cluster) proposeUntil(ctx context.Context, command *clusterpb.Command) (*clusterpb.Result, error) {
 	// sent says that an attempt may have had an effect.
 	sent := false
-	pause := newPause(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
+	pause := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
 	var hint state.NodeID
 	hops := 0
 	for {
@@ -89,7 +90,7 @@ func (c *Cluster) proposeUntil(ctx context.Context, command *clusterpb.Command) 
 			continue
 		}
 		hint, hops = "", 0
-		if !pause.wait(ctx) {
+		if !pause.Wait(ctx) {
 			if sent {
 				return nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 			}

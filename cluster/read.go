@@ -11,6 +11,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 // Consistent returns a view that reflects every command whose Propose returned,
@@ -35,7 +36,7 @@ func (c *Cluster) Consistent(ctx context.Context) (*state.View, error) {
 
 // readIndexUntil asks for a read index until somebody answers or ctx ends.
 func (c *Cluster) readIndexUntil(ctx context.Context) (state.Index, error) {
-	pause := newPause(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
+	pause := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
 	var hint state.NodeID
 	hops := 0
 	for {
@@ -52,7 +53,7 @@ func (c *Cluster) readIndexUntil(ctx context.Context) (state.Index, error) {
 			continue
 		}
 		hint, hops = "", 0
-		if !pause.wait(ctx) {
+		if !pause.Wait(ctx) {
 			return 0, fmt.Errorf("%w: %w", ErrNoLeader, err)
 		}
 	}

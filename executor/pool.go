@@ -38,7 +38,7 @@ type pool struct {
 	slots             []*slot                // guarded by mu; the free ones, the latest used last
 	all               map[*instance]struct{} // guarded by mu; every instance that is not dead
 	queue             waitQueue              // guarded by mu
-	failing           backoff                // guarded by mu
+	failing           crashLoop              // guarded by mu
 	prewarms          prewarms               // guarded by mu; instances that were asked for before calls
 	memoryDeniedUntil time.Time              // guarded by mu; until then memory is not asked for again, zero when it was there
 	meanRun           time.Duration          // guarded by mu; moving average, 0 while unknown

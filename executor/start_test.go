@@ -154,7 +154,7 @@ func TestMinimumOfACrashingVersionBacksOff(t *testing.T) {
 
 func TestBackoffGrowsToItsLimit(t *testing.T) {
 	t.Parallel()
-	var b backoff
+	var b crashLoop
 	now := time.Now()
 	var last time.Duration
 	for i := 1; i <= 20; i++ {
@@ -184,7 +184,7 @@ func TestBackoffGrowsToItsLimit(t *testing.T) {
 
 func TestFailuresOfOneBurstCountOnce(t *testing.T) {
 	t.Parallel()
-	var b backoff
+	var b crashLoop
 	asked := time.Now()
 	for range 50 {
 		b.fail(asked.Add(time.Second), asked, "boom")

@@ -13,12 +13,14 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/internal/logadapt"
 	"github.com/hashicorp/memberlist"
 	"github.com/rs/zerolog"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/logadapt"
 )
 
 const (
@@ -241,7 +243,7 @@ func (g *Gossip) Generation() uint64 { return g.generation.Load() }
 // Run passes changes on and calls absent members until ctx ends. It does not end
 // gossip itself: the node may still want to leave.
 func (g *Gossip) Run(ctx context.Context) error {
-	wait := firstRejoin
+	wait := backoff.New(2*firstRejoin, g.cfg.Timings.Rejoin)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -250,15 +252,12 @@ func (g *Gossip) Run(ctx context.Context) error {
 			return nil
 		case <-g.signal:
 			if g.pass() {
-				wait = firstRejoin
+				wait.Reset()
 			}
 		case <-timer.C:
 			g.forgetRemoved()
 			g.rejoin(ctx)
-			wait = min(2*wait, g.cfg.Timings.Rejoin)
-			// Half the wait is random, so that nodes that lost each other at the same
-			// moment don't call at the same moments.
-			timer.Reset(wait/2 + rand.N(wait/2+1))
+			timer.Reset(wait.Next())
 		}
 	}
 }

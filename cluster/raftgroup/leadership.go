@@ -5,7 +5,8 @@ import (
 	"errors"
 	"slices"
 	"sync"
-	"time"
+
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 // leadership turns Raft's notifications into contexts. Raft blocks until its
@@ -153,9 +154,7 @@ func (g *Group) whenLeading(ctx context.Context) error {
 		}
 		// Refused for a moment, by overload or at the very start. The leadership
 		// ends the context if that is the reason.
-		select {
-		case <-time.After(g.cfg.Timings.Heartbeat / 10):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, g.cfg.Timings.Heartbeat/10) {
 			return ctx.Err()
 		}
 	}

@@ -13,6 +13,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 // PeerPolicy says what a protocol demands of the other end of a connection.
@@ -198,9 +200,7 @@ func (m *Mux) acceptLoop() {
 			}
 			// Out of descriptors, most likely: wait instead of spinning.
 			m.log.Warn().Err(err).Msg("accept failed")
-			select {
-			case <-time.After(50 * time.Millisecond):
-			case <-m.ctx.Done():
+			if !backoff.Sleep(m.ctx, 50*time.Millisecond) {
 				return
 			}
 			continue

@@ -14,6 +14,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 const (
@@ -157,9 +158,7 @@ func (p *Broker) installRestored(ctx context.Context) bool {
 			return false
 		}
 		p.log.Error().Err(err).Msg("restored events not installed")
-		select {
-		case <-time.After(restorePause):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, restorePause) {
 			return false
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 const (
@@ -158,9 +159,7 @@ func (c *Client) keep(ctx context.Context) {
 		if len(claims) > 0 {
 			c.renewAll(ctx, claims)
 		}
-		select {
-		case <-time.After(renewEvery):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, renewEvery) {
 			return
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 const (
@@ -101,10 +102,7 @@ func (f *fanout) run(ctx context.Context) {
 				}
 				f.report(err)
 				f.notifyAll()
-				select {
-				case <-time.After(feedPause):
-				case <-ctx.Done():
-				}
+				backoff.Sleep(ctx, feedPause)
 			}
 		}
 		select {

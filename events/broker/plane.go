@@ -22,6 +22,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 const (
@@ -249,10 +250,7 @@ func (p *Broker) askAll(ctx context.Context, term uint64, heard func(string, []*
 					return
 				}
 				p.log.Debug().Err(err).Str("peer", node).Msg("node does not say what it has at work")
-				select {
-				case <-time.After(recoverPause):
-				case <-ctx.Done():
-				}
+				backoff.Sleep(ctx, recoverPause)
 			}
 		})
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 // route leads to the nodes of the cluster.
@@ -44,10 +44,12 @@ type search struct {
 	finder *finder
 	node   string // who was asked
 	hops   int
-	pause  time.Duration
+	pause  backoff.Backoff
 }
 
-func (f *finder) search() *search { return &search{finder: f, pause: searchFirst} }
+func (f *finder) search() *search {
+	return &search{finder: f, pause: backoff.New(searchFirst, searchMost)}
+}
 
 // next returns the node to ask now. After an error nothing was sent.
 func (s *search) next(ctx context.Context) (eventspb.EventsClient, error) {
@@ -89,15 +91,7 @@ func (s *search) missed(ctx context.Context, err error) bool {
 		return ctx.Err() == nil
 	}
 	s.node, s.hops = "", 0
-	timer := time.NewTimer(s.pause/2 + rand.N(s.pause/2+1))
-	defer timer.Stop()
-	s.pause = min(2*s.pause, searchMost)
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return s.pause.Wait(ctx)
 }
 
 // askTimeout bounds a question whose caller has no deadline.

@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -104,7 +105,7 @@ func (j *job) followed(ctx context.Context, c *closing, t *events.Task, o *outco
 			*c = next
 			return nil
 		}
-		if n == followTries || !sleep(ctx, again(n)) {
+		if n == followTries || !backoff.Sleep(ctx, again(n)) {
 			return err
 		}
 	}

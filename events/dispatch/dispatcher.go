@@ -10,6 +10,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 // Dispatcher works messages off on one node. Make it with New, work it with Run.
@@ -76,7 +77,7 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 			continue
 		}
 		failures++
-		if !sleep(taking, again(failures)) {
+		if !backoff.Sleep(taking, again(failures)) {
 			return nil
 		}
 	}
@@ -115,18 +116,6 @@ func (o *outage) note(err error, log *zerolog.Logger) {
 func again(n uint32) time.Duration {
 	r := Retry{Least: 100 * time.Millisecond, Most: 2 * time.Second}
 	return r.pause(n)
-}
-
-// sleep waits and reports false when ctx ended before.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
 }
 
 // work runs one batch and settles it.

@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -212,7 +213,7 @@ func (d *Dispatcher) hold(ctx context.Context, pause time.Duration) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(d.draining, cancel)()
-	return sleep(ctx, pause)
+	return backoff.Sleep(ctx, pause)
 }
 
 // once invokes the function once and keeps of the answer what is needed later.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 // stopGrace is how long a node that stops goes on trying to hand its work back. The
@@ -66,7 +67,7 @@ func (d *Dispatcher) commit(ctx context.Context, all []closing) error {
 				return nil
 			}
 			return err
-		case over(all), !sleep(stopping, again(n)):
+		case over(all), !backoff.Sleep(stopping, again(n)):
 			return err
 		}
 	}

@@ -5,10 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 // Put stores what r yields and returns its digest and size once it is durable on
@@ -146,15 +147,10 @@ func refused(err error) bool {
 
 // pause waits longer from attempt to attempt, with jitter.
 func pause(ctx context.Context, attempt int) error {
-	d := 50 * time.Millisecond << min(attempt, 5)
-	timer := time.NewTimer(d/2 + rand.N(d/2))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
+	if !backoff.Sleep(ctx, backoff.Delay(50*time.Millisecond, 1600*time.Millisecond, attempt)) {
 		return ctx.Err()
 	}
+	return nil
 }
 
 // send pushes d's chunks. The receiver says which offset it wants, so a copy that

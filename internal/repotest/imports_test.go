@@ -42,7 +42,7 @@ var arrows = map[string][]string{
 	"internal/clock":          {},
 	"cmd/covey-bench/loadgen": {},
 	"cmd/covey-bench":         {"cmd/covey-bench/loadgen", "internal/archive", "node/client", "plugins", "cluster"},
-	"node/client":             {},
+	"node/client":             {"internal/backoff"},
 	"plugins/sdk":             {"plugins/frame"},
 	"plugins/runtime":         {"plugins/sdk", "plugins/frame", "plugins/plugintest"},
 	"plugins/frame":           {},

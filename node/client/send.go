@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"net/http/httptrace"
 	"strconv"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
@@ -217,9 +217,7 @@ func (c *Client) build(ctx context.Context, ep *endpoint, req *request, repeated
 func (c *Client) pause(ctx context.Context, attempt int, atLeast time.Duration) bool {
 	wait := atLeast
 	if rounds := attempt / len(c.endpoints); rounds > 0 {
-		backoff := c.cfg.BackoffMin << min(rounds-1, 16)
-		backoff = min(backoff, c.cfg.BackoffMax)
-		wait = max(wait, backoff/2+rand.N(backoff/2+1))
+		wait = max(wait, backoff.Delay(c.cfg.BackoffMin, c.cfg.BackoffMax, rounds-1))
 	}
 	if wait == 0 {
 		return true
@@ -227,14 +225,7 @@ func (c *Client) pause(ctx context.Context, attempt int, atLeast time.Duration) 
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < wait {
 		return false
 	}
-	timer := time.NewTimer(wait)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return backoff.Sleep(ctx, wait)
 }
 
 // leaving tells whether a node said that it is about to stop: it is avoided then,

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 const (
@@ -113,7 +113,7 @@ func (l *Loop) Run(ctx context.Context) {
 			return
 		default:
 			failures++
-			changed, pause = nil, backoff(failures)
+			changed, pause = nil, backoff.Delay(tick/5, backoffMax, failures-1)
 			if failures == 1 {
 				l.log.Warn().Err(err).Msg("assignments were not written, trying again")
 			}
@@ -126,7 +126,7 @@ func (l *Loop) Run(ctx context.Context) {
 			continue
 		case <-changed:
 		}
-		if !sleep(ctx, rest) {
+		if !backoff.Sleep(ctx, rest) {
 			return
 		}
 	}
@@ -236,22 +236,4 @@ func (r *run) liveness(view *state.View, now time.Time) map[state.NodeID]Livenes
 		}
 	}
 	return live
-}
-
-// backoff doubles from a fifth of a second and varies by half.
-func backoff(failures int) time.Duration {
-	d := min(backoffMax, tick/5<<min(failures-1, 10))
-	return d/2 + rand.N(d/2)
-}
-
-// sleep waits and reports false if the context ended first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
 }

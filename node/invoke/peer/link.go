@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -237,7 +238,7 @@ func (l *Link) accept(ctx context.Context) error {
 			if failures == 1 {
 				l.log.Warn().Err(err).Msg("peer connection not accepted")
 			}
-			if !sleep(ctx, min(10*time.Millisecond<<min(failures, 7), time.Second)) {
+			if !backoff.Sleep(ctx, backoff.Exponential(10*time.Millisecond, time.Second, failures)) {
 				return nil
 			}
 			continue
@@ -246,22 +247,5 @@ func (l *Link) accept(ctx context.Context) error {
 		if !l.spawn(func() { l.serve(ctx, conn) }) {
 			_ = conn.Close()
 		}
-	}
-}
-
-// sleep waits, and reports false when ctx ended first.
-func sleep(ctx context.Context, d time.Duration) bool { return sleepUntil(ctx, d, nil) }
-
-// sleepUntil is sleep that early may end.
-func sleepUntil(ctx context.Context, d time.Duration, early <-chan struct{}) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-early:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
@@ -149,7 +149,7 @@ func (p *peer) keep(slot int) {
 		c, err := p.connect()
 		if err != nil {
 			p.failed(slot, err)
-			if !sleepUntil(p.ctx, p.backoff(attempt), p.poked) {
+			if !backoff.SleepOrWake(p.ctx, p.backoff(attempt), p.poked) {
 				return
 			}
 			attempt++
@@ -162,7 +162,7 @@ func (p *peer) keep(slot int) {
 		if attempt++; time.Since(began) > p.link.cfg.BackoffMax {
 			attempt = 0
 		}
-		if attempt > 1 && !sleepUntil(p.ctx, p.backoff(attempt), p.poked) {
+		if attempt > 1 && !backoff.SleepOrWake(p.ctx, p.backoff(attempt), p.poked) {
 			return
 		}
 	}
@@ -170,8 +170,7 @@ func (p *peer) keep(slot int) {
 
 // backoff doubles from 50 ms to the configured most, with jitter.
 func (p *peer) backoff(attempt int) time.Duration {
-	d := min(50*time.Millisecond<<min(attempt, 16), p.link.cfg.BackoffMax)
-	return d/2 + rand.N(d/2+1)
+	return backoff.Delay(50*time.Millisecond, p.link.cfg.BackoffMax, attempt)
 }
 
 // await waits until the slot should have a connection: the first one when a call

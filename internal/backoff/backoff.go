@@ -1,0 +1,60 @@
+// Package backoff provides capped exponential backoff and a sleep that a context can interrupt.
+package backoff
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+)
+
+// Backoff paces one retry loop. It is not safe for concurrent use.
+type Backoff struct {
+	initial, limit time.Duration
+	retries        int
+}
+
+// New returns a Backoff whose delay doubles from initial up to limit.
+func New(initial, limit time.Duration) Backoff { return Backoff{initial: initial, limit: limit} }
+
+// Next returns the next delay, with jitter.
+func (b *Backoff) Next() time.Duration {
+	b.retries++
+	return Delay(b.initial, b.limit, b.retries-1)
+}
+
+// Wait sleeps for the next delay. It returns false if ctx ends first.
+func (b *Backoff) Wait(ctx context.Context) bool { return Sleep(ctx, b.Next()) }
+
+// Reset returns to the initial delay. Call it after a success.
+func (b *Backoff) Reset() { b.retries = 0 }
+
+// Delay returns the delay before retry n, counting from zero, with jitter.
+func Delay(initial, limit time.Duration, n int) time.Duration {
+	return Jitter(Exponential(initial, limit, n))
+}
+
+// Exponential returns initial doubled n times, capped at limit. It never overflows.
+func Exponential(initial, limit time.Duration, n int) time.Duration {
+	if n = max(n, 0); initial > limit>>n {
+		return limit
+	}
+	return initial << n
+}
+
+// Jitter returns a random duration between d/2 and d, so that callers that failed together
+// do not retry together. d must not be negative.
+func Jitter(d time.Duration) time.Duration { return d/2 + rand.N(d/2+1) }
+
+// Sleep waits for d. It returns false if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool { return SleepOrWake(ctx, d, nil) }
+
+// SleepOrWake is like Sleep, but returns true early when it receives from wake.
+func SleepOrWake(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
+	select {
+	case <-time.After(d):
+	case <-wake:
+	case <-ctx.Done():
+		return false
+	}
+	return true
+}

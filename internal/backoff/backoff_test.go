@@ -1,0 +1,38 @@
+package backoff
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestDelayGrowsToItsCapAndEndsWithTheContext(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		p := New(100*time.Millisecond, time.Second)
+		for i := range 10 {
+			start := time.Now()
+			p.Wait(t.Context())
+			least := min(100*time.Millisecond<<i, time.Second) / 2
+			if took := time.Since(start); took < least || took > 2*least {
+				t.Errorf("wait %d took %v, want between %v and %v", i, took, least, 2*least)
+			}
+		}
+		p.Reset()
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		if start := time.Now(); p.Wait(ctx) || time.Since(start) != 0 {
+			t.Error("wait goes on after the context ended")
+		}
+	})
+}
+
+func TestExponentialDoesNotOverflow(t *testing.T) {
+	t.Parallel()
+	for n, want := range map[int]time.Duration{-1: time.Second, 0: time.Second, 5: 32 * time.Second, 6: time.Minute, 40: time.Minute, 1000: time.Minute} {
+		if got := Exponential(time.Second, time.Minute, n); got != want {
+			t.Errorf("retry %d: got %v, want %v", n, got, want)
+		}
+	}
+}
