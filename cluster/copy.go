@@ -15,8 +15,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/fsync"
 )
 
 const (
@@ -230,7 +230,7 @@ func (c *localState) rewrite(index state.Index, view *state.View) {
 	}
 	// The old journal goes on meaning the same until the new snapshot is in place:
 	// what it repeats is ignored.
-	if err := pki.WriteFile(c.path(copySnapshotFile), b.Bytes()); err != nil {
+	if err := fsync.WriteFile(c.path(copySnapshotFile), b.Bytes()); err != nil {
 		c.fail(err)
 		return
 	}

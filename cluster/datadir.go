@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/fsync"
 )
 
 // dirFormat is the layout of a data directory; a greater one is refused.
@@ -122,7 +122,7 @@ func (d *dataDir) setIdentity(id identity) error {
 	if err != nil {
 		return fmt.Errorf("write identity: %w", err)
 	}
-	return pki.WriteFile(d.file(identityFile), append(data, '\n'))
+	return fsync.WriteFile(d.file(identityFile), append(data, '\n'))
 }
 
 // nextBoot counts and returns the starts of this node.
@@ -136,7 +136,7 @@ func (d *dataDir) nextBoot() (uint64, error) {
 		return 0, fmt.Errorf("read boot number: %w", err)
 	}
 	boot++
-	return boot, pki.WriteFile(d.file(bootFile), []byte(strconv.FormatUint(boot, 10)+"\n"))
+	return boot, fsync.WriteFile(d.file(bootFile), []byte(strconv.FormatUint(boot, 10)+"\n"))
 }
 
 // epoch names the history of the log that this node's state belongs to. It
@@ -153,7 +153,7 @@ func (d *dataDir) epoch() (string, error) {
 }
 
 func (d *dataDir) setEpoch(epoch string) error {
-	return pki.WriteFile(d.file(epochFile), []byte(epoch+"\n"))
+	return fsync.WriteFile(d.file(epochFile), []byte(epoch+"\n"))
 }
 
 // bootstrapping reports whether the cluster's first commands are still to be
@@ -191,5 +191,5 @@ func (d *dataDir) setPeers(peers []knownPeer) error {
 	if err != nil {
 		return fmt.Errorf("write peers: %w", err)
 	}
-	return pki.WriteFile(d.file(peersFile), append(data, '\n'))
+	return fsync.WriteFile(d.file(peersFile), append(data, '\n'))
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/fsync"
 )
 
 const (
@@ -90,7 +91,7 @@ func found(cfg Config, view *state.View) (*InitResult, error) {
 		if err := view.Refound(id.Cluster).Snapshot(&b); err != nil {
 			return nil, err
 		}
-		if err := pki.WriteFile(dir.file(restoreFile), b.Bytes()); err != nil {
+		if err := fsync.WriteFile(dir.file(restoreFile), b.Bytes()); err != nil {
 			return nil, err
 		}
 	}
@@ -100,7 +101,7 @@ func found(cfg Config, view *state.View) (*InitResult, error) {
 	if err := dir.setEpoch(uuid.NewString()); err != nil {
 		return nil, err
 	}
-	if err := pki.WriteFile(dir.file(foundingFile), nil); err != nil {
+	if err := fsync.WriteFile(dir.file(foundingFile), nil); err != nil {
 		return nil, err
 	}
 	// Last: before it, the directory is nobody's.
@@ -199,7 +200,7 @@ func (d *dataDir) setPending(commands []*clusterpb.Command) error {
 			return fmt.Errorf("write pending commands: %w", err)
 		}
 	}
-	return pki.WriteFile(d.file(pendingFile), b.Bytes())
+	return fsync.WriteFile(d.file(pendingFile), b.Bytes())
 }
 
 // pending reads what setPending wrote; ok is false if there is nothing to do.

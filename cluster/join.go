@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/fsync"
 )
 
 // joiningFile holds the key of a node that is not a member yet.
@@ -98,7 +99,7 @@ func (d *dataDir) joiningKey() (*ecdsa.PrivateKey, error) {
 	if der, err = x509.MarshalECPrivateKey(key); err != nil {
 		return nil, fmt.Errorf("marshal node key: %w", err)
 	}
-	return key, pki.WriteFile(path, der)
+	return key, fsync.WriteFile(path, der)
 }
 
 func joinRequest(cfg Config, token pki.JoinToken, key *ecdsa.PrivateKey) (*clusterpb.JoinRequest, error) {

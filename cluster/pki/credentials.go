@@ -11,6 +11,8 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+
+	"github.com/covey-dev/covey/internal/fsync"
 )
 
 // The files of a node's keys directory, all 0600.
@@ -65,10 +67,10 @@ func CreateCredentials(dir string, authority *Authority, identity *Identity, gos
 		return nil, fmt.Errorf("create credentials: %w", err)
 	}
 	c := &Credentials{dir: dir, gossipKey: gossipKey, authority: authority.WithoutKey()}
-	if err := WriteFile(filepath.Join(dir, authorityCertFile), encodeCert(authority.Certificate())); err != nil {
+	if err := fsync.WriteFile(filepath.Join(dir, authorityCertFile), encodeCert(authority.Certificate())); err != nil {
 		return nil, err
 	}
-	if err := WriteFile(filepath.Join(dir, gossipKeyFile), encodePEM("COVEY GOSSIP KEY", gossipKey)); err != nil {
+	if err := fsync.WriteFile(filepath.Join(dir, gossipKeyFile), encodePEM("COVEY GOSSIP KEY", gossipKey)); err != nil {
 		return nil, err
 	}
 	if err := c.SetIdentity(identity); err != nil {
@@ -181,14 +183,14 @@ func (c *Credentials) SetIdentity(identity *Identity) error {
 	}
 	// One file, so that a crash cannot leave a key with another's certificate.
 	both := append(encodePEM("EC PRIVATE KEY", keyDER), encodeCert(identity.Certificate())...)
-	if err := WriteFile(filepath.Join(c.dir, nodeKeyFile), both); err != nil {
+	if err := fsync.WriteFile(filepath.Join(c.dir, nodeKeyFile), both); err != nil {
 		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.identity = identity
 	// The copy without the key is for people and tools; nothing reads it back.
-	return WriteFile(filepath.Join(c.dir, nodeCertFile), encodeCert(identity.Certificate()))
+	return fsync.WriteFile(filepath.Join(c.dir, nodeCertFile), encodeCert(identity.Certificate()))
 }
 
 // CAKeys returns the voters' keys; ok is false where this node has none.
@@ -215,10 +217,10 @@ func (c *Credentials) TakeCustody(custody CAKeys) error {
 		return fmt.Errorf("take custody: %w", err)
 	}
 	// The authority's key last: its file alone says that custody is complete.
-	if err := WriteFile(filepath.Join(c.dir, kekFile), encodePEM("COVEY KEY ENCRYPTION KEY", custody.KEK)); err != nil {
+	if err := fsync.WriteFile(filepath.Join(c.dir, kekFile), encodePEM("COVEY KEY ENCRYPTION KEY", custody.KEK)); err != nil {
 		return err
 	}
-	if err := WriteFile(filepath.Join(c.dir, authorityKeyFile), encodePEM("EC PRIVATE KEY", keyDER)); err != nil {
+	if err := fsync.WriteFile(filepath.Join(c.dir, authorityKeyFile), encodePEM("EC PRIVATE KEY", keyDER)); err != nil {
 		return err
 	}
 	c.authority, c.kek = authority, custody.KEK

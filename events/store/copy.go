@@ -8,7 +8,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/covey-dev/covey/internal/boltfile"
+	"github.com/covey-dev/covey/internal/fsync"
 )
 
 // Copy is the whole state as it was at one moment.
@@ -78,7 +78,7 @@ func (m *Store) Replace(index uint64, r io.Reader) error {
 	if err := claimIndex(tmp, index); err != nil {
 		return err
 	}
-	if err := boltfile.Replace(tmp, m.path); err != nil {
+	if err := fsync.Rename(tmp, m.path); err != nil {
 		return fmt.Errorf("replace events' state: %w", err)
 	}
 	// From here on the old file is only that of those who read it.

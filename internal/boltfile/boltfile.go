@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"syscall"
 	"time"
 
@@ -63,7 +62,7 @@ func Open(path string, opts func() *bbolt.Options, above int64) (*bbolt.DB, erro
 	if err := db.Close(); err != nil {
 		return nil, fmt.Errorf("compact %s: %w", path, err)
 	}
-	if err := Replace(tmp, path); err != nil {
+	if err := fsync.Rename(tmp, path); err != nil {
 		return nil, err
 	}
 	if db, err = bbolt.Open(path, 0o600, opts()); err != nil {
@@ -113,15 +112,4 @@ func rewrite(tmp string, opts *bbolt.Options, src *bbolt.DB) error {
 		return errors.Join(err, dst.Close())
 	}
 	return errors.Join(dst.Sync(), dst.Close())
-}
-
-// Replace moves a synced file over another and makes that durable.
-func Replace(from, to string) error {
-	if err := os.Rename(from, to); err != nil {
-		return fmt.Errorf("replace file: %w", err)
-	}
-	if err := fsync.SyncDir(filepath.Dir(to)); err != nil {
-		return fmt.Errorf("replace %s: %w", to, err)
-	}
-	return nil
 }

@@ -2,14 +2,13 @@ package cli
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/client"
 )
@@ -31,39 +30,18 @@ it is complete.`,
 				}
 				return nil
 			}
-			size, err := writeWhole(args[0], func(w io.Writer) error { return c.Backup(cmd.Context(), w) })
+			err := fsync.Replace(args[0], func(w io.Writer) error { return c.Backup(cmd.Context(), w) })
 			if err != nil {
-				return fmt.Errorf("back up to %s: %w", args[0], err)
+				return fmt.Errorf("back up: %w", err)
 			}
-			sess.say("wrote %s (%d bytes)", args[0], size)
+			info, err := os.Stat(args[0])
+			if err != nil {
+				return err
+			}
+			sess.say("wrote %s (%d bytes)", args[0], info.Size())
 			return nil
 		}),
 	}
-}
-
-// writeWhole writes a file that either has all of its content, on the disk, or
-// is not there.
-func writeWhole(path string, fill func(io.Writer) error) (size int64, err error) {
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*")
-	if err != nil {
-		return 0, err
-	}
-	defer func() {
-		if err != nil {
-			_ = os.Remove(f.Name())
-		}
-	}()
-	if err := errors.Join(fill(f), f.Sync()); err != nil {
-		return 0, errors.Join(err, f.Close())
-	}
-	info, err := f.Stat()
-	if err != nil {
-		return 0, errors.Join(err, f.Close())
-	}
-	if err := f.Close(); err != nil {
-		return 0, err
-	}
-	return info.Size(), os.Rename(f.Name(), path)
 }
 
 // restoreCommand is `covey restore`. It works on a data directory, not through a

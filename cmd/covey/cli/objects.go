@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/node/client"
 )
 
@@ -130,22 +131,7 @@ func (g objectCommands) download(cmd *cobra.Command, c *client.Client, from obje
 	if info, err := os.Stat(file); err == nil && info.IsDir() {
 		file = filepath.Join(file, path.Base(from.key))
 	}
-	f, err := os.CreateTemp(filepath.Dir(file), ".covey-*")
-	if err != nil {
-		return fmt.Errorf("copy from bucket: %w", err)
-	}
-	defer func() {
-		if err != nil {
-			_ = os.Remove(f.Name())
-		}
-	}()
-	err = c.GetObject(cmd.Context(), from.app, from.bucket, from.key, f)
-	if closed := f.Close(); err == nil {
-		err = closed
-	}
-	if err == nil {
-		err = os.Rename(f.Name(), file)
-	}
+	err = fsync.Replace(file, func(w io.Writer) error { return c.GetObject(cmd.Context(), from.app, from.bucket, from.key, w) })
 	if err != nil {
 		return fmt.Errorf("copy %s from bucket %s: %w", from.key, from.bucket, err)
 	}

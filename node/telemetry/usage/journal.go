@@ -2,6 +2,7 @@ package usage
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -139,13 +140,20 @@ func (j *Journal) flush() error {
 	if len(hours) == 0 {
 		return nil
 	}
+	data, err := encode(hours)
+	if err != nil {
+		return err
+	}
 	f, err := os.OpenFile(j.path, os.O_APPEND|os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
 		return fmt.Errorf("open usage journal: %w", err)
 	}
-	n, err := write(f, hours)
-	j.size += n
-	return err
+	n, err := f.Write(data)
+	j.size += int64(n)
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return fmt.Errorf("write usage journal: %w", err)
+	}
+	return nil
 }
 
 // open groups the meter's rows by hour.
@@ -205,47 +213,29 @@ func (j *Journal) close(h Hour) {
 	j.meter.Drop(h.Start)
 }
 
-// rewrite replaces the journal by what is still needed.
+// rewrite replaces the journal with the hours that are not committed yet.
 func (j *Journal) rewrite() error {
-	tmp := j.path + ".new"
-	f, err := os.OpenFile(tmp, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return fmt.Errorf("open usage journal: %w", err)
-	}
-	n, err := write(f, slices.Concat(j.past, j.open()))
+	data, err := encode(slices.Concat(j.past, j.open()))
 	if err != nil {
 		return err
 	}
-	if err := os.Rename(tmp, j.path); err != nil {
+	if err := fsync.WriteFile(j.path, data); err != nil {
 		return fmt.Errorf("replace usage journal: %w", err)
 	}
-	j.size = n
-	return fsync.SyncDir(filepath.Dir(j.path))
+	j.size = int64(len(data))
+	return nil
 }
 
-// write appends hours to f, one line each, syncs and closes it.
-func write(f *os.File, hours []Hour) (int64, error) {
-	w := &counting{f: f}
-	enc := json.NewEncoder(w)
-	var err error
+// encode returns one line of JSON per hour.
+func encode(hours []Hour) ([]byte, error) {
+	var lines bytes.Buffer
+	enc := json.NewEncoder(&lines)
 	for _, h := range hours {
-		err = errors.Join(err, enc.Encode(h))
+		if err := enc.Encode(h); err != nil {
+			return nil, fmt.Errorf("encode usage: %w", err)
+		}
 	}
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return w.n, fmt.Errorf("write usage journal: %w", err)
-	}
-	return w.n, nil
-}
-
-type counting struct {
-	f *os.File
-	n int64
-}
-
-func (c *counting) Write(p []byte) (int, error) {
-	n, err := c.f.Write(p)
-	c.n += int64(n)
-	return n, err
+	return lines.Bytes(), nil
 }
 
 // Rows returns what is not committed yet, for one app or, with an empty app, for
