@@ -23,6 +23,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/rpcerr"
 )
 
 // delimited returns a stream of one record.
@@ -94,19 +95,22 @@ func TestReadThatGivesUpPassesItsTurnOn(t *testing.T) {
 
 func TestErrorsKeepTheirMeaningBetweenNodes(t *testing.T) {
 	t.Parallel()
-	for _, k := range errorKinds() {
-		sent := fmt.Errorf("do something: %w", k.err)
+	for _, k := range errorCodec().Kinds {
+		if k.Reason == rpcerr.NotLeader || errors.Is(k.Err, ErrClosed) {
+			continue // checked below
+		}
+		sent := fmt.Errorf("do something: %w", k.Err)
 		got := fromStatus(toStatus(sent))
-		if !errors.Is(got, k.err) || got.Error() != sent.Error() {
+		if !errors.Is(got, k.Err) || got.Error() != sent.Error() {
 			t.Errorf("%v arrives as %v", sent, got)
 		}
 		// A node in between passes it on unchanged.
-		if again := fromStatus(toStatus(got)); !errors.Is(again, k.err) {
+		if again := fromStatus(toStatus(got)); !errors.Is(again, k.Err) {
 			t.Errorf("%v arrives at the second node as %v", sent, again)
 		}
 	}
-	got, ok := errors.AsType[*notLeaderError](fromStatus(toStatus(&notLeaderError{leader: "n7"})))
-	if !ok || got.leader != "n7" {
+	got, ok := errors.AsType[*rpcerr.NotLeaderError](fromStatus(toStatus(&rpcerr.NotLeaderError{Leader: "n7"})))
+	if !ok || got.Leader != "n7" {
 		t.Errorf("hint at the leader is lost: %v", got)
 	}
 	if retry, sent := proposalFailed(fromStatus(toStatus(fmt.Errorf("ask: %w", ErrClosed)))); !retry || sent {
@@ -130,7 +134,7 @@ func TestOutcomeOfAFailedProposal(t *testing.T) {
 		err         error
 		retry, sent bool
 	}{
-		{"not leader", &notLeaderError{}, true, false},
+		{"not leader", &rpcerr.NotLeaderError{}, true, false},
 		{"lost on the way", fromGroup(fmt.Errorf("x: %w", raftgroup.ErrOutcomeUnknown)), true, true},
 		{"overloaded", fromGroup(raftgroup.ErrOverloaded), false, false},
 		{"disk full", fromGroup(raftgroup.ErrDiskLow), false, false},

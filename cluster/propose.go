@@ -14,6 +14,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/rpcerr"
 )
 
 // hintsMax is how many hints at the leader are followed before the next pause.
@@ -102,7 +103,7 @@ func (c *Cluster) proposeUntil(ctx context.Context, command *clusterpb.Command) 
 // proposalFailed says whether another attempt may succeed, and whether this one
 // may have had an effect.
 func proposalFailed(err error) (retry, sent bool) {
-	if _, ok := errors.AsType[*notLeaderError](err); ok {
+	if _, ok := errors.AsType[*rpcerr.NotLeaderError](err); ok {
 		return true, false
 	}
 	switch {
@@ -154,8 +155,8 @@ func (c *Cluster) proposeOnce(ctx context.Context, command *clusterpb.Command, h
 
 // hinted returns the leader that an error names.
 func hinted(err error) state.NodeID {
-	if e, ok := errors.AsType[*notLeaderError](err); ok {
-		return e.leader
+	if e, ok := errors.AsType[*rpcerr.NotLeaderError](err); ok {
+		return state.NodeID(e.Leader)
 	}
 	return ""
 }

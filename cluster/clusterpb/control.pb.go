@@ -24,80 +24,6 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ErrorKind classes the errors that callers act on.
-type ErrorKind int32
-
-const (
-	ErrorKind_ERROR_KIND_UNSPECIFIED     ErrorKind = 0
-	ErrorKind_ERROR_KIND_NOT_LEADER      ErrorKind = 1
-	ErrorKind_ERROR_KIND_OVERLOADED      ErrorKind = 2
-	ErrorKind_ERROR_KIND_OUTCOME_UNKNOWN ErrorKind = 3
-	ErrorKind_ERROR_KIND_DISK_FULL       ErrorKind = 4
-	ErrorKind_ERROR_KIND_REMOVED         ErrorKind = 5
-	ErrorKind_ERROR_KIND_NOT_HERE        ErrorKind = 6
-	ErrorKind_ERROR_KIND_BAD_CREDENTIAL  ErrorKind = 7
-	ErrorKind_ERROR_KIND_DENIED          ErrorKind = 8
-	ErrorKind_ERROR_KIND_NO_LEADER       ErrorKind = 9
-	ErrorKind_ERROR_KIND_TOO_LARGE       ErrorKind = 10
-)
-
-// Enum value maps for ErrorKind.
-var (
-	ErrorKind_name = map[int32]string{
-		0:  "ERROR_KIND_UNSPECIFIED",
-		1:  "ERROR_KIND_NOT_LEADER",
-		2:  "ERROR_KIND_OVERLOADED",
-		3:  "ERROR_KIND_OUTCOME_UNKNOWN",
-		4:  "ERROR_KIND_DISK_FULL",
-		5:  "ERROR_KIND_REMOVED",
-		6:  "ERROR_KIND_NOT_HERE",
-		7:  "ERROR_KIND_BAD_CREDENTIAL",
-		8:  "ERROR_KIND_DENIED",
-		9:  "ERROR_KIND_NO_LEADER",
-		10: "ERROR_KIND_TOO_LARGE",
-	}
-	ErrorKind_value = map[string]int32{
-		"ERROR_KIND_UNSPECIFIED":     0,
-		"ERROR_KIND_NOT_LEADER":      1,
-		"ERROR_KIND_OVERLOADED":      2,
-		"ERROR_KIND_OUTCOME_UNKNOWN": 3,
-		"ERROR_KIND_DISK_FULL":       4,
-		"ERROR_KIND_REMOVED":         5,
-		"ERROR_KIND_NOT_HERE":        6,
-		"ERROR_KIND_BAD_CREDENTIAL":  7,
-		"ERROR_KIND_DENIED":          8,
-		"ERROR_KIND_NO_LEADER":       9,
-		"ERROR_KIND_TOO_LARGE":       10,
-	}
-)
-
-func (x ErrorKind) Enum() *ErrorKind {
-	p := new(ErrorKind)
-	*p = x
-	return p
-}
-
-func (x ErrorKind) String() string {
-	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
-}
-
-func (ErrorKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_cluster_clusterpb_control_proto_enumTypes[0].Descriptor()
-}
-
-func (ErrorKind) Type() protoreflect.EnumType {
-	return &file_cluster_clusterpb_control_proto_enumTypes[0]
-}
-
-func (x ErrorKind) Number() protoreflect.EnumNumber {
-	return protoreflect.EnumNumber(x)
-}
-
-// Deprecated: Use ErrorKind.Descriptor instead.
-func (ErrorKind) EnumDescriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{0}
-}
-
 // JoinRequest comes from a machine that holds a join token.
 type JoinRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -1413,60 +1339,6 @@ func (x *GossipState) GetSets() []*GossipWarmSet {
 	return nil
 }
 
-// ErrorDetail goes along with an error between nodes.
-type ErrorDetail struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	Kind  ErrorKind              `protobuf:"varint,1,opt,name=kind,proto3,enum=covey.cluster.v1.ErrorKind" json:"kind,omitempty"`
-	// Node that leads, with NOT_LEADER.
-	Leader        string `protobuf:"bytes,2,opt,name=leader,proto3" json:"leader,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ErrorDetail) Reset() {
-	*x = ErrorDetail{}
-	mi := &file_cluster_clusterpb_control_proto_msgTypes[22]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ErrorDetail) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ErrorDetail) ProtoMessage() {}
-
-func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_control_proto_msgTypes[22]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
-func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{22}
-}
-
-func (x *ErrorDetail) GetKind() ErrorKind {
-	if x != nil {
-		return x.Kind
-	}
-	return ErrorKind_ERROR_KIND_UNSPECIFIED
-}
-
-func (x *ErrorDetail) GetLeader() string {
-	if x != nil {
-		return x.Leader
-	}
-	return ""
-}
-
 var File_cluster_clusterpb_control_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_control_proto_rawDesc = "" +
@@ -1558,23 +1430,7 @@ const file_cluster_clusterpb_control_proto_rawDesc = "" +
 	"\x03seq\x18\x03 \x01(\x04R\x03seq\x12 \n" +
 	"\tfunctions\x18\x04 \x03(\x06B\x02\x10\x01R\tfunctions\"B\n" +
 	"\vGossipState\x123\n" +
-	"\x04sets\x18\x01 \x03(\v2\x1f.covey.cluster.v1.GossipWarmSetR\x04sets\"V\n" +
-	"\vErrorDetail\x12/\n" +
-	"\x04kind\x18\x01 \x01(\x0e2\x1b.covey.cluster.v1.ErrorKindR\x04kind\x12\x16\n" +
-	"\x06leader\x18\x02 \x01(\tR\x06leader*\xb2\x02\n" +
-	"\tErrorKind\x12\x1a\n" +
-	"\x16ERROR_KIND_UNSPECIFIED\x10\x00\x12\x19\n" +
-	"\x15ERROR_KIND_NOT_LEADER\x10\x01\x12\x19\n" +
-	"\x15ERROR_KIND_OVERLOADED\x10\x02\x12\x1e\n" +
-	"\x1aERROR_KIND_OUTCOME_UNKNOWN\x10\x03\x12\x18\n" +
-	"\x14ERROR_KIND_DISK_FULL\x10\x04\x12\x16\n" +
-	"\x12ERROR_KIND_REMOVED\x10\x05\x12\x17\n" +
-	"\x13ERROR_KIND_NOT_HERE\x10\x06\x12\x1d\n" +
-	"\x19ERROR_KIND_BAD_CREDENTIAL\x10\a\x12\x15\n" +
-	"\x11ERROR_KIND_DENIED\x10\b\x12\x18\n" +
-	"\x14ERROR_KIND_NO_LEADER\x10\t\x12\x18\n" +
-	"\x14ERROR_KIND_TOO_LARGE\x10\n" +
-	"2\x9e\x01\n" +
+	"\x04sets\x18\x01 \x03(\v2\x1f.covey.cluster.v1.GossipWarmSetR\x04sets2\x9e\x01\n" +
 	"\vJoinService\x12E\n" +
 	"\x04Join\x12\x1d.covey.cluster.v1.JoinRequest\x1a\x1e.covey.cluster.v1.JoinResponse\x12H\n" +
 	"\x05Renew\x12\x1e.covey.cluster.v1.RenewRequest\x1a\x1f.covey.cluster.v1.RenewResponse2\xf2\x03\n" +
@@ -1598,69 +1454,65 @@ func file_cluster_clusterpb_control_proto_rawDescGZIP() []byte {
 	return file_cluster_clusterpb_control_proto_rawDescData
 }
 
-var file_cluster_clusterpb_control_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_cluster_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_cluster_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_cluster_clusterpb_control_proto_goTypes = []any{
-	(ErrorKind)(0),              // 0: covey.cluster.v1.ErrorKind
-	(*JoinRequest)(nil),         // 1: covey.cluster.v1.JoinRequest
-	(*JoinResponse)(nil),        // 2: covey.cluster.v1.JoinResponse
-	(*RenewRequest)(nil),        // 3: covey.cluster.v1.RenewRequest
-	(*RenewResponse)(nil),       // 4: covey.cluster.v1.RenewResponse
-	(*ProposeRequest)(nil),      // 5: covey.cluster.v1.ProposeRequest
-	(*ProposeResponse)(nil),     // 6: covey.cluster.v1.ProposeResponse
-	(*ReadIndexRequest)(nil),    // 7: covey.cluster.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),   // 8: covey.cluster.v1.ReadIndexResponse
-	(*FollowRequest)(nil),       // 9: covey.cluster.v1.FollowRequest
-	(*FollowResponse)(nil),      // 10: covey.cluster.v1.FollowResponse
-	(*SnapshotChunk)(nil),       // 11: covey.cluster.v1.SnapshotChunk
-	(*Entry)(nil),               // 12: covey.cluster.v1.Entry
-	(*SignRequest)(nil),         // 13: covey.cluster.v1.SignRequest
-	(*SignResponse)(nil),        // 14: covey.cluster.v1.SignResponse
-	(*TakeCustodyRequest)(nil),  // 15: covey.cluster.v1.TakeCustodyRequest
-	(*TakeCustodyResponse)(nil), // 16: covey.cluster.v1.TakeCustodyResponse
-	(*CheckRequest)(nil),        // 17: covey.cluster.v1.CheckRequest
-	(*CheckResponse)(nil),       // 18: covey.cluster.v1.CheckResponse
-	(*GossipMeta)(nil),          // 19: covey.cluster.v1.GossipMeta
-	(*GossipWarm)(nil),          // 20: covey.cluster.v1.GossipWarm
-	(*GossipWarmSet)(nil),       // 21: covey.cluster.v1.GossipWarmSet
-	(*GossipState)(nil),         // 22: covey.cluster.v1.GossipState
-	(*ErrorDetail)(nil),         // 23: covey.cluster.v1.ErrorDetail
-	(*Member)(nil),              // 24: covey.cluster.v1.Member
-	(*Command)(nil),             // 25: covey.cluster.v1.Command
-	(*Result)(nil),              // 26: covey.cluster.v1.Result
+	(*JoinRequest)(nil),         // 0: covey.cluster.v1.JoinRequest
+	(*JoinResponse)(nil),        // 1: covey.cluster.v1.JoinResponse
+	(*RenewRequest)(nil),        // 2: covey.cluster.v1.RenewRequest
+	(*RenewResponse)(nil),       // 3: covey.cluster.v1.RenewResponse
+	(*ProposeRequest)(nil),      // 4: covey.cluster.v1.ProposeRequest
+	(*ProposeResponse)(nil),     // 5: covey.cluster.v1.ProposeResponse
+	(*ReadIndexRequest)(nil),    // 6: covey.cluster.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),   // 7: covey.cluster.v1.ReadIndexResponse
+	(*FollowRequest)(nil),       // 8: covey.cluster.v1.FollowRequest
+	(*FollowResponse)(nil),      // 9: covey.cluster.v1.FollowResponse
+	(*SnapshotChunk)(nil),       // 10: covey.cluster.v1.SnapshotChunk
+	(*Entry)(nil),               // 11: covey.cluster.v1.Entry
+	(*SignRequest)(nil),         // 12: covey.cluster.v1.SignRequest
+	(*SignResponse)(nil),        // 13: covey.cluster.v1.SignResponse
+	(*TakeCustodyRequest)(nil),  // 14: covey.cluster.v1.TakeCustodyRequest
+	(*TakeCustodyResponse)(nil), // 15: covey.cluster.v1.TakeCustodyResponse
+	(*CheckRequest)(nil),        // 16: covey.cluster.v1.CheckRequest
+	(*CheckResponse)(nil),       // 17: covey.cluster.v1.CheckResponse
+	(*GossipMeta)(nil),          // 18: covey.cluster.v1.GossipMeta
+	(*GossipWarm)(nil),          // 19: covey.cluster.v1.GossipWarm
+	(*GossipWarmSet)(nil),       // 20: covey.cluster.v1.GossipWarmSet
+	(*GossipState)(nil),         // 21: covey.cluster.v1.GossipState
+	(*Member)(nil),              // 22: covey.cluster.v1.Member
+	(*Command)(nil),             // 23: covey.cluster.v1.Command
+	(*Result)(nil),              // 24: covey.cluster.v1.Result
 }
 var file_cluster_clusterpb_control_proto_depIdxs = []int32{
-	24, // 0: covey.cluster.v1.JoinRequest.member:type_name -> covey.cluster.v1.Member
-	24, // 1: covey.cluster.v1.JoinResponse.members:type_name -> covey.cluster.v1.Member
-	25, // 2: covey.cluster.v1.ProposeRequest.command:type_name -> covey.cluster.v1.Command
-	26, // 3: covey.cluster.v1.ProposeResponse.result:type_name -> covey.cluster.v1.Result
-	11, // 4: covey.cluster.v1.FollowResponse.snapshot:type_name -> covey.cluster.v1.SnapshotChunk
-	12, // 5: covey.cluster.v1.FollowResponse.entries:type_name -> covey.cluster.v1.Entry
-	1,  // 6: covey.cluster.v1.SignRequest.join:type_name -> covey.cluster.v1.JoinRequest
-	3,  // 7: covey.cluster.v1.SignRequest.renew:type_name -> covey.cluster.v1.RenewRequest
-	21, // 8: covey.cluster.v1.GossipState.sets:type_name -> covey.cluster.v1.GossipWarmSet
-	0,  // 9: covey.cluster.v1.ErrorDetail.kind:type_name -> covey.cluster.v1.ErrorKind
-	1,  // 10: covey.cluster.v1.JoinService.Join:input_type -> covey.cluster.v1.JoinRequest
-	3,  // 11: covey.cluster.v1.JoinService.Renew:input_type -> covey.cluster.v1.RenewRequest
-	5,  // 12: covey.cluster.v1.ControlService.Propose:input_type -> covey.cluster.v1.ProposeRequest
-	7,  // 13: covey.cluster.v1.ControlService.ReadIndex:input_type -> covey.cluster.v1.ReadIndexRequest
-	9,  // 14: covey.cluster.v1.ControlService.Follow:input_type -> covey.cluster.v1.FollowRequest
-	13, // 15: covey.cluster.v1.ControlService.Sign:input_type -> covey.cluster.v1.SignRequest
-	15, // 16: covey.cluster.v1.ControlService.TakeCustody:input_type -> covey.cluster.v1.TakeCustodyRequest
-	17, // 17: covey.cluster.v1.ControlService.Check:input_type -> covey.cluster.v1.CheckRequest
-	2,  // 18: covey.cluster.v1.JoinService.Join:output_type -> covey.cluster.v1.JoinResponse
-	4,  // 19: covey.cluster.v1.JoinService.Renew:output_type -> covey.cluster.v1.RenewResponse
-	6,  // 20: covey.cluster.v1.ControlService.Propose:output_type -> covey.cluster.v1.ProposeResponse
-	8,  // 21: covey.cluster.v1.ControlService.ReadIndex:output_type -> covey.cluster.v1.ReadIndexResponse
-	10, // 22: covey.cluster.v1.ControlService.Follow:output_type -> covey.cluster.v1.FollowResponse
-	14, // 23: covey.cluster.v1.ControlService.Sign:output_type -> covey.cluster.v1.SignResponse
-	16, // 24: covey.cluster.v1.ControlService.TakeCustody:output_type -> covey.cluster.v1.TakeCustodyResponse
-	18, // 25: covey.cluster.v1.ControlService.Check:output_type -> covey.cluster.v1.CheckResponse
-	18, // [18:26] is the sub-list for method output_type
-	10, // [10:18] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	22, // 0: covey.cluster.v1.JoinRequest.member:type_name -> covey.cluster.v1.Member
+	22, // 1: covey.cluster.v1.JoinResponse.members:type_name -> covey.cluster.v1.Member
+	23, // 2: covey.cluster.v1.ProposeRequest.command:type_name -> covey.cluster.v1.Command
+	24, // 3: covey.cluster.v1.ProposeResponse.result:type_name -> covey.cluster.v1.Result
+	10, // 4: covey.cluster.v1.FollowResponse.snapshot:type_name -> covey.cluster.v1.SnapshotChunk
+	11, // 5: covey.cluster.v1.FollowResponse.entries:type_name -> covey.cluster.v1.Entry
+	0,  // 6: covey.cluster.v1.SignRequest.join:type_name -> covey.cluster.v1.JoinRequest
+	2,  // 7: covey.cluster.v1.SignRequest.renew:type_name -> covey.cluster.v1.RenewRequest
+	20, // 8: covey.cluster.v1.GossipState.sets:type_name -> covey.cluster.v1.GossipWarmSet
+	0,  // 9: covey.cluster.v1.JoinService.Join:input_type -> covey.cluster.v1.JoinRequest
+	2,  // 10: covey.cluster.v1.JoinService.Renew:input_type -> covey.cluster.v1.RenewRequest
+	4,  // 11: covey.cluster.v1.ControlService.Propose:input_type -> covey.cluster.v1.ProposeRequest
+	6,  // 12: covey.cluster.v1.ControlService.ReadIndex:input_type -> covey.cluster.v1.ReadIndexRequest
+	8,  // 13: covey.cluster.v1.ControlService.Follow:input_type -> covey.cluster.v1.FollowRequest
+	12, // 14: covey.cluster.v1.ControlService.Sign:input_type -> covey.cluster.v1.SignRequest
+	14, // 15: covey.cluster.v1.ControlService.TakeCustody:input_type -> covey.cluster.v1.TakeCustodyRequest
+	16, // 16: covey.cluster.v1.ControlService.Check:input_type -> covey.cluster.v1.CheckRequest
+	1,  // 17: covey.cluster.v1.JoinService.Join:output_type -> covey.cluster.v1.JoinResponse
+	3,  // 18: covey.cluster.v1.JoinService.Renew:output_type -> covey.cluster.v1.RenewResponse
+	5,  // 19: covey.cluster.v1.ControlService.Propose:output_type -> covey.cluster.v1.ProposeResponse
+	7,  // 20: covey.cluster.v1.ControlService.ReadIndex:output_type -> covey.cluster.v1.ReadIndexResponse
+	9,  // 21: covey.cluster.v1.ControlService.Follow:output_type -> covey.cluster.v1.FollowResponse
+	13, // 22: covey.cluster.v1.ControlService.Sign:output_type -> covey.cluster.v1.SignResponse
+	15, // 23: covey.cluster.v1.ControlService.TakeCustody:output_type -> covey.cluster.v1.TakeCustodyResponse
+	17, // 24: covey.cluster.v1.ControlService.Check:output_type -> covey.cluster.v1.CheckResponse
+	17, // [17:25] is the sub-list for method output_type
+	9,  // [9:17] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_control_proto_init() }
@@ -1679,14 +1531,13 @@ func file_cluster_clusterpb_control_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_control_proto_rawDesc), len(file_cluster_clusterpb_control_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   23,
+			NumEnums:      0,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
 		GoTypes:           file_cluster_clusterpb_control_proto_goTypes,
 		DependencyIndexes: file_cluster_clusterpb_control_proto_depIdxs,
-		EnumInfos:         file_cluster_clusterpb_control_proto_enumTypes,
 		MessageInfos:      file_cluster_clusterpb_control_proto_msgTypes,
 	}.Build()
 	File_cluster_clusterpb_control_proto = out.File

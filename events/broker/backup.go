@@ -65,7 +65,7 @@ func (p *Broker) copyFrom(ctx context.Context, node string, w io.Writer) error {
 	}
 	conn, err := p.cfg.Reach(ctx, node)
 	if err != nil {
-		return &notLeaderError{}
+		return notLeader("")
 	}
 	stream, err := eventspb.NewCopiesClient(conn).Copy(ctx, &eventspb.CopyRequest{})
 	if err != nil {

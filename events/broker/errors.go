@@ -1,113 +1,44 @@
 package broker
 
 import (
-	"context"
-	"errors"
-
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/rpcerr"
 )
 
-// notLeaderError is what a node answers that does not lead. Nothing was done.
-type notLeaderError struct{ leader string }
-
-// Error names the leader.
-func (e *notLeaderError) Error() string {
-	if e.leader == "" {
-		return "node does not lead the event plane, and knows no leader"
-	}
-	return "node does not lead the event plane, " + e.leader + " does"
+// notLeader is the error of a node that does not lead the events group. leader may be empty.
+func notLeader(leader string) error {
+	return &rpcerr.NotLeaderError{Leader: leader, Err: events.ErrUnavailable}
 }
 
-// Unwrap makes it an ErrUnavailable to those who do not look for the leader.
-func (e *notLeaderError) Unwrap() error { return events.ErrUnavailable }
-
-// errorKind is one line of the table that toStatus and fromStatus share.
-type errorKind struct {
-	kind eventspb.ErrorKind
-	code codes.Code
-	err  error
+// errorCodec lists the errors that keep their identity between nodes.
+func errorCodec() rpcerr.Codec {
+	return rpcerr.Codec{Domain: "covey.events", Kinds: []rpcerr.Kind{
+		{Reason: "OUTCOME_UNKNOWN", Code: codes.Aborted, Err: events.ErrOutcomeUnknown},
+		{Reason: "OVERLOADED", Code: codes.ResourceExhausted, Err: events.ErrOverloaded},
+		{Reason: "DISK_FULL", Code: codes.ResourceExhausted, Err: events.ErrDiskFull},
+		{Reason: "NOT_FOUND", Code: codes.NotFound, Err: events.ErrNotFound},
+		{Reason: "INVALID", Code: codes.InvalidArgument, Err: events.ErrInvalid},
+		{Reason: rpcerr.NotLeader, Code: codes.Unavailable, Err: events.ErrUnavailable},
+	}}
 }
 
-// errorKinds returns the errors that keep their meaning between nodes.
-func errorKinds() []errorKind {
-	return []errorKind{
-		{eventspb.ErrorKind_ERROR_KIND_OUTCOME_UNKNOWN, codes.Aborted, events.ErrOutcomeUnknown},
-		{eventspb.ErrorKind_ERROR_KIND_OVERLOADED, codes.ResourceExhausted, events.ErrOverloaded},
-		{eventspb.ErrorKind_ERROR_KIND_DISK_FULL, codes.ResourceExhausted, events.ErrDiskFull},
-		{eventspb.ErrorKind_ERROR_KIND_NOT_FOUND, codes.NotFound, events.ErrNotFound},
-		{eventspb.ErrorKind_ERROR_KIND_INVALID, codes.InvalidArgument, events.ErrInvalid},
-		{eventspb.ErrorKind_ERROR_KIND_NOT_LEADER, codes.Unavailable, events.ErrUnavailable},
-	}
-}
-
-// toStatus turns an error into what crosses to another node.
+// toStatus converts an error for another node.
 func toStatus(err error) error {
 	if err == nil {
 		return nil
 	}
-	var detail *eventspb.ErrorDetail
-	code := codes.Internal
-	for _, k := range errorKinds() {
-		if errors.Is(err, k.err) {
-			detail, code = &eventspb.ErrorDetail{Kind: k.kind}, k.code
-			break
-		}
-	}
-	if e, ok := errors.AsType[*notLeaderError](err); ok {
-		detail.Leader = e.leader
-	}
-	if detail == nil {
-		if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-			return status.FromContextError(err).Err()
-		}
-		return status.Error(code, err.Error())
-	}
-	s, serr := status.New(code, err.Error()).WithDetails(detail)
-	if serr != nil {
-		return status.Error(code, err.Error())
-	}
-	return s.Err()
+	return errorCodec().ToStatus(err)
 }
 
-// remoteError is an error from another node: its text, and the error of ours that it
-// stands for.
-type remoteError struct {
-	text string
-	kind error
-}
-
-// Error returns the other node's text.
-func (e *remoteError) Error() string { return e.text }
-
-// Unwrap returns the error of package events.
-func (e *remoteError) Unwrap() error { return e.kind }
-
-// fromStatus turns an error from another node back. What has no kind means that the
-// answer was lost, and stays a status.
+// fromStatus converts an error from another node.
 func fromStatus(err error) error {
-	s, ok := status.FromError(err)
-	if err == nil || !ok {
-		return err
+	if err == nil {
+		return nil
 	}
-	for _, d := range s.Details() {
-		detail, ok := d.(*eventspb.ErrorDetail)
-		if !ok {
-			continue
-		}
-		if detail.GetKind() == eventspb.ErrorKind_ERROR_KIND_NOT_LEADER {
-			return &notLeaderError{leader: detail.GetLeader()}
-		}
-		for _, k := range errorKinds() {
-			if k.kind == detail.GetKind() {
-				return &remoteError{text: s.Message(), kind: k.err}
-			}
-		}
-	}
-	return err
+	return errorCodec().FromStatus(err)
 }
 
 // refusal turns an expected "no" into an error of package events.
@@ -116,8 +47,8 @@ func refusal(r *eventspb.Refusal) error {
 	case eventspb.RefusalCode_REFUSAL_CODE_CONDITION:
 		return &events.ConditionError{Index: int(r.GetCondition()), Item: r.GetItem()}
 	case eventspb.RefusalCode_REFUSAL_CODE_CLAIM:
-		return &remoteError{text: r.GetMessage(), kind: events.ErrClaimLost}
+		return rpcerr.WithMessage(events.ErrClaimLost, r.GetMessage())
 	default:
-		return &remoteError{text: r.GetMessage(), kind: events.ErrInvalid}
+		return rpcerr.WithMessage(events.ErrInvalid, r.GetMessage())
 	}
 }

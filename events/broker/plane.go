@@ -216,7 +216,7 @@ func (p *Broker) leadership() (*leader, error) {
 	if id == p.cfg.Group.ID {
 		id = "" // about to begin, or to end
 	}
-	return nil, &notLeaderError{leader: string(id)}
+	return nil, notLeader(string(id))
 }
 
 // caller returns the node that asks; a call without one comes from this node.

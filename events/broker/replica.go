@@ -10,6 +10,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store"
+	"github.com/covey-dev/covey/internal/rpcerr"
 )
 
 // replica is the state as the Raft group applies its log to it.
@@ -108,7 +109,7 @@ func (r throughRaft) current(ctx context.Context) error {
 // fromGroup turns an error of the Raft group into one of package events.
 func fromGroup(err error) error {
 	if e, ok := errors.AsType[*raftgroup.NotLeaderError](err); ok {
-		return &notLeaderError{leader: string(e.ID)}
+		return notLeader(string(e.ID))
 	}
 	for _, k := range []struct{ from, to error }{
 		{raftgroup.ErrOutcomeUnknown, events.ErrOutcomeUnknown},
@@ -118,7 +119,7 @@ func fromGroup(err error) error {
 		{raftgroup.ErrClosed, events.ErrUnavailable},
 	} {
 		if errors.Is(err, k.from) {
-			return &remoteError{text: err.Error(), kind: k.to}
+			return rpcerr.WithMessage(k.to, err.Error())
 		}
 	}
 	return err

@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/rpcerr"
 )
 
 // route leads to the nodes of the cluster.
@@ -62,7 +63,7 @@ func (s *search) next(ctx context.Context) (eventspb.EventsClient, error) {
 		s.node = s.finder.route.guess()
 	}
 	if s.node == "" {
-		return nil, &notLeaderError{}
+		return nil, notLeader("")
 	}
 	client, err := s.finder.route.reach(ctx, s.node)
 	if err != nil {
@@ -83,8 +84,8 @@ func (s *search) found() {
 func (s *search) missed(ctx context.Context, err error) bool {
 	s.finder.last.Store(nil)
 	hint := ""
-	if e, ok := errors.AsType[*notLeaderError](err); ok && e.leader != s.node {
-		hint = e.leader
+	if e, ok := errors.AsType[*rpcerr.NotLeaderError](err); ok && e.Leader != s.node {
+		hint = e.Leader
 	}
 	if s.node = hint; hint != "" && s.hops < hintsMax {
 		s.hops++

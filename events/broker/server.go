@@ -12,7 +12,7 @@ import (
 type server struct {
 	eventspb.UnimplementedEventsServer
 
-	// leader returns the present leadership, or a *notLeaderError.
+	// leader returns the present leadership, or a *rpcerr.NotLeaderError.
 	leader func() (*leader, error)
 	// caller returns the node that asks.
 	caller func(context.Context) string

@@ -79,69 +79,6 @@ func (RefusalCode) EnumDescriptor() ([]byte, []int) {
 	return file_events_eventspb_service_proto_rawDescGZIP(), []int{0}
 }
 
-// ErrorKind is what the asking node makes of an error.
-type ErrorKind int32
-
-const (
-	ErrorKind_ERROR_KIND_UNSPECIFIED ErrorKind = 0
-	// Nothing was done; another node leads, or none does.
-	ErrorKind_ERROR_KIND_NOT_LEADER      ErrorKind = 1
-	ErrorKind_ERROR_KIND_OVERLOADED      ErrorKind = 2
-	ErrorKind_ERROR_KIND_OUTCOME_UNKNOWN ErrorKind = 3
-	ErrorKind_ERROR_KIND_DISK_FULL       ErrorKind = 4
-	ErrorKind_ERROR_KIND_NOT_FOUND       ErrorKind = 5
-	ErrorKind_ERROR_KIND_INVALID         ErrorKind = 6
-)
-
-// Enum value maps for ErrorKind.
-var (
-	ErrorKind_name = map[int32]string{
-		0: "ERROR_KIND_UNSPECIFIED",
-		1: "ERROR_KIND_NOT_LEADER",
-		2: "ERROR_KIND_OVERLOADED",
-		3: "ERROR_KIND_OUTCOME_UNKNOWN",
-		4: "ERROR_KIND_DISK_FULL",
-		5: "ERROR_KIND_NOT_FOUND",
-		6: "ERROR_KIND_INVALID",
-	}
-	ErrorKind_value = map[string]int32{
-		"ERROR_KIND_UNSPECIFIED":     0,
-		"ERROR_KIND_NOT_LEADER":      1,
-		"ERROR_KIND_OVERLOADED":      2,
-		"ERROR_KIND_OUTCOME_UNKNOWN": 3,
-		"ERROR_KIND_DISK_FULL":       4,
-		"ERROR_KIND_NOT_FOUND":       5,
-		"ERROR_KIND_INVALID":         6,
-	}
-)
-
-func (x ErrorKind) Enum() *ErrorKind {
-	p := new(ErrorKind)
-	*p = x
-	return p
-}
-
-func (x ErrorKind) String() string {
-	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
-}
-
-func (ErrorKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_events_eventspb_service_proto_enumTypes[1].Descriptor()
-}
-
-func (ErrorKind) Type() protoreflect.EnumType {
-	return &file_events_eventspb_service_proto_enumTypes[1]
-}
-
-func (x ErrorKind) Number() protoreflect.EnumNumber {
-	return protoreflect.EnumNumber(x)
-}
-
-// Deprecated: Use ErrorKind.Descriptor instead.
-func (ErrorKind) EnumDescriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{1}
-}
-
 type CommitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Txns          []*Txn                 `protobuf:"bytes,1,rep,name=txns,proto3" json:"txns,omitempty"`
@@ -1627,60 +1564,6 @@ func (x *CopyResponse) GetData() []byte {
 	return nil
 }
 
-// ErrorDetail travels with the status of a failed call.
-type ErrorDetail struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	Kind  ErrorKind              `protobuf:"varint,1,opt,name=kind,proto3,enum=covey.events.v1.ErrorKind" json:"kind,omitempty"`
-	// With NOT_LEADER, the node that leads, if it is known.
-	Leader        string `protobuf:"bytes,2,opt,name=leader,proto3" json:"leader,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ErrorDetail) Reset() {
-	*x = ErrorDetail{}
-	mi := &file_events_eventspb_service_proto_msgTypes[27]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ErrorDetail) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ErrorDetail) ProtoMessage() {}
-
-func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_events_eventspb_service_proto_msgTypes[27]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
-func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_events_eventspb_service_proto_rawDescGZIP(), []int{27}
-}
-
-func (x *ErrorDetail) GetKind() ErrorKind {
-	if x != nil {
-		return x.Kind
-	}
-	return ErrorKind_ERROR_KIND_UNSPECIFIED
-}
-
-func (x *ErrorDetail) GetLeader() string {
-	if x != nil {
-		return x.Leader
-	}
-	return ""
-}
-
 var File_events_eventspb_service_proto protoreflect.FileDescriptor
 
 const file_events_eventspb_service_proto_rawDesc = "" +
@@ -1771,23 +1654,12 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\adigests\x18\x01 \x03(\tR\adigests\"\r\n" +
 	"\vCopyRequest\"\"\n" +
 	"\fCopyResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"U\n" +
-	"\vErrorDetail\x12.\n" +
-	"\x04kind\x18\x01 \x01(\x0e2\x1a.covey.events.v1.ErrorKindR\x04kind\x12\x16\n" +
-	"\x06leader\x18\x02 \x01(\tR\x06leader*y\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data*y\n" +
 	"\vRefusalCode\x12\x1c\n" +
 	"\x18REFUSAL_CODE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16REFUSAL_CODE_CONDITION\x10\x01\x12\x16\n" +
 	"\x12REFUSAL_CODE_CLAIM\x10\x02\x12\x18\n" +
-	"\x14REFUSAL_CODE_INVALID\x10\x03*\xc9\x01\n" +
-	"\tErrorKind\x12\x1a\n" +
-	"\x16ERROR_KIND_UNSPECIFIED\x10\x00\x12\x19\n" +
-	"\x15ERROR_KIND_NOT_LEADER\x10\x01\x12\x19\n" +
-	"\x15ERROR_KIND_OVERLOADED\x10\x02\x12\x1e\n" +
-	"\x1aERROR_KIND_OUTCOME_UNKNOWN\x10\x03\x12\x18\n" +
-	"\x14ERROR_KIND_DISK_FULL\x10\x04\x12\x18\n" +
-	"\x14ERROR_KIND_NOT_FOUND\x10\x05\x12\x16\n" +
-	"\x12ERROR_KIND_INVALID\x10\x062\xac\x06\n" +
+	"\x14REFUSAL_CODE_INVALID\x10\x032\xac\x06\n" +
 	"\x06Events\x12I\n" +
 	"\x06Commit\x12\x1e.covey.events.v1.CommitRequest\x1a\x1f.covey.events.v1.CommitResponse\x12F\n" +
 	"\x05Lease\x12\x1d.covey.events.v1.LeaseRequest\x1a\x1e.covey.events.v1.LeaseResponse\x12F\n" +
@@ -1815,99 +1687,96 @@ func file_events_eventspb_service_proto_rawDescGZIP() []byte {
 	return file_events_eventspb_service_proto_rawDescData
 }
 
-var file_events_eventspb_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_events_eventspb_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_events_eventspb_service_proto_goTypes = []any{
 	(RefusalCode)(0),        // 0: covey.events.v1.RefusalCode
-	(ErrorKind)(0),          // 1: covey.events.v1.ErrorKind
-	(*CommitRequest)(nil),   // 2: covey.events.v1.CommitRequest
-	(*CommitResponse)(nil),  // 3: covey.events.v1.CommitResponse
-	(*TxnResult)(nil),       // 4: covey.events.v1.TxnResult
-	(*Refusal)(nil),         // 5: covey.events.v1.Refusal
-	(*LeaseRequest)(nil),    // 6: covey.events.v1.LeaseRequest
-	(*LeaseResponse)(nil),   // 7: covey.events.v1.LeaseResponse
-	(*RenewRequest)(nil),    // 8: covey.events.v1.RenewRequest
-	(*RenewResponse)(nil),   // 9: covey.events.v1.RenewResponse
-	(*ReadRequest)(nil),     // 10: covey.events.v1.ReadRequest
-	(*ReadResponse)(nil),    // 11: covey.events.v1.ReadResponse
-	(*GetRequest)(nil),      // 12: covey.events.v1.GetRequest
-	(*GetResponse)(nil),     // 13: covey.events.v1.GetResponse
-	(*RangeRequest)(nil),    // 14: covey.events.v1.RangeRequest
-	(*RangeResponse)(nil),   // 15: covey.events.v1.RangeResponse
-	(*InspectRequest)(nil),  // 16: covey.events.v1.InspectRequest
-	(*InspectResponse)(nil), // 17: covey.events.v1.InspectResponse
-	(*BrowseRequest)(nil),   // 18: covey.events.v1.BrowseRequest
-	(*BrowseResponse)(nil),  // 19: covey.events.v1.BrowseResponse
-	(*CancelRequest)(nil),   // 20: covey.events.v1.CancelRequest
-	(*CancelResponse)(nil),  // 21: covey.events.v1.CancelResponse
-	(*HoldingRequest)(nil),  // 22: covey.events.v1.HoldingRequest
-	(*HoldingResponse)(nil), // 23: covey.events.v1.HoldingResponse
-	(*Held)(nil),            // 24: covey.events.v1.Held
-	(*BlobsRequest)(nil),    // 25: covey.events.v1.BlobsRequest
-	(*BlobsResponse)(nil),   // 26: covey.events.v1.BlobsResponse
-	(*CopyRequest)(nil),     // 27: covey.events.v1.CopyRequest
-	(*CopyResponse)(nil),    // 28: covey.events.v1.CopyResponse
-	(*ErrorDetail)(nil),     // 29: covey.events.v1.ErrorDetail
-	(*Txn)(nil),             // 30: covey.events.v1.Txn
-	(*Outcome)(nil),         // 31: covey.events.v1.Outcome
-	(*Item)(nil),            // 32: covey.events.v1.Item
-	(*Batch)(nil),           // 33: covey.events.v1.Batch
-	(*Claim)(nil),           // 34: covey.events.v1.Claim
-	(*Record)(nil),          // 35: covey.events.v1.Record
-	(*QueueInfo)(nil),       // 36: covey.events.v1.QueueInfo
-	(*StreamInfo)(nil),      // 37: covey.events.v1.StreamInfo
-	(*Stored)(nil),          // 38: covey.events.v1.Stored
+	(*CommitRequest)(nil),   // 1: covey.events.v1.CommitRequest
+	(*CommitResponse)(nil),  // 2: covey.events.v1.CommitResponse
+	(*TxnResult)(nil),       // 3: covey.events.v1.TxnResult
+	(*Refusal)(nil),         // 4: covey.events.v1.Refusal
+	(*LeaseRequest)(nil),    // 5: covey.events.v1.LeaseRequest
+	(*LeaseResponse)(nil),   // 6: covey.events.v1.LeaseResponse
+	(*RenewRequest)(nil),    // 7: covey.events.v1.RenewRequest
+	(*RenewResponse)(nil),   // 8: covey.events.v1.RenewResponse
+	(*ReadRequest)(nil),     // 9: covey.events.v1.ReadRequest
+	(*ReadResponse)(nil),    // 10: covey.events.v1.ReadResponse
+	(*GetRequest)(nil),      // 11: covey.events.v1.GetRequest
+	(*GetResponse)(nil),     // 12: covey.events.v1.GetResponse
+	(*RangeRequest)(nil),    // 13: covey.events.v1.RangeRequest
+	(*RangeResponse)(nil),   // 14: covey.events.v1.RangeResponse
+	(*InspectRequest)(nil),  // 15: covey.events.v1.InspectRequest
+	(*InspectResponse)(nil), // 16: covey.events.v1.InspectResponse
+	(*BrowseRequest)(nil),   // 17: covey.events.v1.BrowseRequest
+	(*BrowseResponse)(nil),  // 18: covey.events.v1.BrowseResponse
+	(*CancelRequest)(nil),   // 19: covey.events.v1.CancelRequest
+	(*CancelResponse)(nil),  // 20: covey.events.v1.CancelResponse
+	(*HoldingRequest)(nil),  // 21: covey.events.v1.HoldingRequest
+	(*HoldingResponse)(nil), // 22: covey.events.v1.HoldingResponse
+	(*Held)(nil),            // 23: covey.events.v1.Held
+	(*BlobsRequest)(nil),    // 24: covey.events.v1.BlobsRequest
+	(*BlobsResponse)(nil),   // 25: covey.events.v1.BlobsResponse
+	(*CopyRequest)(nil),     // 26: covey.events.v1.CopyRequest
+	(*CopyResponse)(nil),    // 27: covey.events.v1.CopyResponse
+	(*Txn)(nil),             // 28: covey.events.v1.Txn
+	(*Outcome)(nil),         // 29: covey.events.v1.Outcome
+	(*Item)(nil),            // 30: covey.events.v1.Item
+	(*Batch)(nil),           // 31: covey.events.v1.Batch
+	(*Claim)(nil),           // 32: covey.events.v1.Claim
+	(*Record)(nil),          // 33: covey.events.v1.Record
+	(*QueueInfo)(nil),       // 34: covey.events.v1.QueueInfo
+	(*StreamInfo)(nil),      // 35: covey.events.v1.StreamInfo
+	(*Stored)(nil),          // 36: covey.events.v1.Stored
 }
 var file_events_eventspb_service_proto_depIdxs = []int32{
-	30, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
-	4,  // 1: covey.events.v1.CommitResponse.results:type_name -> covey.events.v1.TxnResult
-	31, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
-	5,  // 3: covey.events.v1.TxnResult.refusal:type_name -> covey.events.v1.Refusal
+	28, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
+	3,  // 1: covey.events.v1.CommitResponse.results:type_name -> covey.events.v1.TxnResult
+	29, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
+	4,  // 3: covey.events.v1.TxnResult.refusal:type_name -> covey.events.v1.Refusal
 	0,  // 4: covey.events.v1.Refusal.code:type_name -> covey.events.v1.RefusalCode
-	32, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
-	33, // 6: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
-	34, // 7: covey.events.v1.RenewRequest.claims:type_name -> covey.events.v1.Claim
-	34, // 8: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Claim
-	34, // 9: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Claim
-	35, // 10: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
-	32, // 11: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
-	32, // 12: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
-	36, // 13: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
-	37, // 14: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
-	38, // 15: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
-	38, // 16: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
-	24, // 17: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
-	34, // 18: covey.events.v1.Held.claim:type_name -> covey.events.v1.Claim
-	1,  // 19: covey.events.v1.ErrorDetail.kind:type_name -> covey.events.v1.ErrorKind
-	2,  // 20: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
-	6,  // 21: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
-	8,  // 22: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
-	10, // 23: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
-	12, // 24: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
-	14, // 25: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
-	16, // 26: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
-	18, // 27: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
-	20, // 28: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
-	22, // 29: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
-	25, // 30: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
-	27, // 31: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
-	3,  // 32: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
-	7,  // 33: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
-	9,  // 34: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
-	11, // 35: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
-	13, // 36: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
-	15, // 37: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
-	17, // 38: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
-	19, // 39: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
-	21, // 40: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
-	23, // 41: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
-	26, // 42: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
-	28, // 43: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
-	32, // [32:44] is the sub-list for method output_type
-	20, // [20:32] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	30, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
+	31, // 6: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
+	32, // 7: covey.events.v1.RenewRequest.claims:type_name -> covey.events.v1.Claim
+	32, // 8: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Claim
+	32, // 9: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Claim
+	33, // 10: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
+	30, // 11: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
+	30, // 12: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
+	34, // 13: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
+	35, // 14: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
+	36, // 15: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
+	36, // 16: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
+	23, // 17: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
+	32, // 18: covey.events.v1.Held.claim:type_name -> covey.events.v1.Claim
+	1,  // 19: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
+	5,  // 20: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
+	7,  // 21: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
+	9,  // 22: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
+	11, // 23: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
+	13, // 24: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
+	15, // 25: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
+	17, // 26: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
+	19, // 27: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
+	21, // 28: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
+	24, // 29: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
+	26, // 30: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
+	2,  // 31: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
+	6,  // 32: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
+	8,  // 33: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
+	10, // 34: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
+	12, // 35: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
+	14, // 36: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
+	16, // 37: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
+	18, // 38: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
+	20, // 39: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
+	22, // 40: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
+	25, // 41: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
+	27, // 42: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
+	31, // [31:43] is the sub-list for method output_type
+	19, // [19:31] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_service_proto_init() }
@@ -1925,8 +1794,8 @@ func file_events_eventspb_service_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_service_proto_rawDesc), len(file_events_eventspb_service_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   28,
+			NumEnums:      1,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
