@@ -20,8 +20,6 @@ import (
 	"github.com/covey-dev/covey/events/async"
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/events/dispatch"
-	"github.com/covey-dev/covey/events/publish"
-	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/executor/runtimes"
@@ -66,6 +64,7 @@ type Node struct {
 	triggers *trigger.Bindings
 	dispatch *dispatch.Dispatcher
 	async    *async.Calls
+	services services
 	// hostCalls serves what functions ask for.
 	hostCalls *hostcall.Server
 	sched     *scheduler.Scheduler
@@ -125,7 +124,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.peers.Store(&[]cluster.Peer{})
 	for _, open := range []func(context.Context) error{
 		n.openMetrics, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openEvents, n.openBlobs,
-		n.openScheduler, n.openExecutor, n.openUsage, n.openLink, n.openDispatch, n.openHostCalls, n.openAPI,
+		n.openScheduler, n.openExecutor, n.openUsage, n.openLink, n.openDispatch, n.openServices, n.openHostCalls, n.openAPI,
 	} {
 		if err := open(ctx); err != nil {
 			return nil, errors.Join(err, n.Close())
@@ -368,14 +367,11 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Listener = n.listener
 	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations = control{n.cluster}, uploads{n.blobs, n.cluster}, n.path, operations{n}
 	cfg.AccessKeys, cfg.Async = accessKeys{n}, n.async
-	cfg.Events, cfg.Publisher = n.events, publish.New(n.events, contentStore{n.blobs}, control{n.cluster}, n.cfg.Clock)
+	cfg.Events, cfg.Publisher = n.events, n.services.publisher
 	cfg.MaxBody, cfg.DrainTimeout = n.cfg.MaxBody, n.cfg.DrainTimeout
 	cfg.Logger, cfg.Registry, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
-	cfg.Tables = table.New(n.events, n.cfg.Clock)
-	var err error
-	if cfg.Services, err = n.awsServices(); err != nil {
-		return err
-	}
+	cfg.Tables = n.services.tables
+	cfg.Services = n.services.forClients()
 	if n.cfg.TLSCert != "" {
 		cert, err := tls.LoadX509KeyPair(n.cfg.TLSCert, n.cfg.TLSKey)
 		if err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/idleio"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -258,37 +259,17 @@ func (s *Functions) uploadCode(c *rest.Request) error {
 	if c.R.ContentLength == 0 {
 		return rest.BadRequest("the body is empty")
 	}
-	body := &idleTimeoutReader{c: c, r: http.MaxBytesReader(c.W, c.R.Body, s.MaxCode), wait: s.BodyTimeout}
+	body := idleio.NewReader(c.W, http.MaxBytesReader(c.W, c.R.Body, s.MaxCode), s.BodyTimeout)
 	digest, size, err := s.Code.Put(c.R.Context(), body)
-	if body.err != nil {
+	if body.Err() != nil {
 		// What the store makes of it matters less than that the body broke off.
-		if _, ok := errors.AsType[*http.MaxBytesError](body.err); ok {
-			return body.err
+		if _, ok := errors.AsType[*http.MaxBytesError](body.Err()); ok {
+			return body.Err()
 		}
-		return rest.BodyError(body.err)
+		return rest.BodyError(body.Err())
 	}
 	if err != nil {
 		return fmt.Errorf("store code: %w", err)
 	}
 	return c.Reply(http.StatusCreated, wire.Upload{Digest: digest, Size: size})
-}
-
-// idleTimeoutReader gives a long body a new deadline with each part, so that it may
-// take as long as it keeps coming, and remembers how reading failed.
-type idleTimeoutReader struct {
-	c    *rest.Request
-	r    io.Reader
-	wait time.Duration
-	err  error
-}
-
-func (p *idleTimeoutReader) Read(buf []byte) (int, error) {
-	rest.SetReadDeadline(p.c.W, time.Now().Add(p.wait))
-	n, err := p.r.Read(buf)
-	if errors.Is(err, io.EOF) {
-		rest.SetReadDeadline(p.c.W, time.Time{})
-	} else if err != nil {
-		p.err = err
-	}
-	return n, err
 }

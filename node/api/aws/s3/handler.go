@@ -15,6 +15,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/internal/idleio"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 )
@@ -98,10 +99,17 @@ type call struct {
 
 func (c *call) ctx() context.Context { return c.r.Context() }
 
+// WithAdmit returns the same service with another way of identifying callers.
+func (h *Handler) WithAdmit(admit Admit) *Handler {
+	other := *h
+	other.cfg.Admit = admit
+	return &other
+}
+
 // ServeHTTP answers one request.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	begin := time.Now()
-	body := &idleTimeoutReader{r: r.Body, control: http.NewResponseController(w), wait: h.cfg.Patience}
+	body := idleio.NewReader(w, r.Body, h.cfg.Patience)
 	r = r.WithContext(r.Context()) // a copy: net/http looks at the body of its own when it ends
 	r.Body = io.NopCloser(body)
 	c := &call{Handler: h, w: w, r: r, id: ulid.Make().String(), status: http.StatusOK}
@@ -149,22 +157,4 @@ func (c *call) serve() (name string, err error) {
 		c.w.WriteHeader(http.StatusContinue)
 	}
 	return op.name, op.run(c)
-}
-
-// idleTimeoutReader gives a body a new deadline with each part of it, so that it may take as long
-// as it keeps coming.
-type idleTimeoutReader struct {
-	r       io.Reader
-	control *http.ResponseController
-	wait    time.Duration
-}
-
-func (p *idleTimeoutReader) Read(buf []byte) (int, error) {
-	// It fails only where there are no deadlines, as in some tests.
-	_ = p.control.SetReadDeadline(time.Now().Add(p.wait))
-	n, err := p.r.Read(buf)
-	if errors.Is(err, io.EOF) {
-		_ = p.control.SetReadDeadline(time.Time{})
-	}
-	return n, err
 }

@@ -92,6 +92,13 @@ func operations() map[string]operation {
 	}
 }
 
+// WithAdmit returns the same service with another way of identifying callers.
+func (h *Handler) WithAdmit(admit Admit) *Handler {
+	other := *h
+	other.cfg.Admit = admit
+	return &other
+}
+
 // ServeHTTP answers one request.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c := &call{Handler: h, r: r, id: ulid.Make().String(), base: "http://" + r.Host}

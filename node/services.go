@@ -1,0 +1,82 @@
+package node
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/events/table"
+	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/node/api"
+	"github.com/covey-dev/covey/node/api/aws/s3"
+	"github.com/covey-dev/covey/node/api/aws/sqs"
+	"github.com/covey-dev/covey/node/api/hostcall"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/auth/sigv4"
+	"github.com/covey-dev/covey/plugins"
+)
+
+// services are the data services that clients reach through the API, and functions through
+// host calls.
+type services struct {
+	publisher *publish.Publisher
+	buckets   *bucket.Store
+	tables    *table.Store
+	s3        *s3.Handler
+	sqs       *sqs.Handler
+}
+
+func (n *Node) openServices(context.Context) (err error) {
+	s := &n.services
+	s.publisher = publish.New(n.events, contentStore{n.blobs}, control{n.cluster}, n.cfg.Clock)
+	s.buckets = bucket.New(n.events, n.blobs, n.cfg.Clock)
+	s.tables = table.New(n.events, n.cfg.Clock)
+	requests := &auth.Requests{
+		Known: func() auth.Known { return n.cluster.View() }, DayKey: n.keyring.DayKey, Clock: n.cfg.Clock,
+	}
+	s.s3, err = s3.New(s3.Config{
+		Objects: s.buckets, Buckets: s3.Sources{Control: control{n.cluster}}, Admit: requests.Object,
+		Patience: api.DefaultConfig().BodyTimeout, Logger: n.log, Registerer: n.registry,
+	})
+	if err != nil {
+		return err
+	}
+	s.sqs, err = sqs.New(sqs.Config{
+		Queues: n.events, Publisher: s.publisher, View: n.cluster.View, Admit: requests.Signed, Clock: n.cfg.Clock, Logger: n.log,
+	})
+	return err
+}
+
+// forClients returns the AWS services of the API port, which authenticate every request.
+func (s *services) forClients() map[string]http.Handler {
+	return map[string]http.Handler{sigv4.ServiceS3: s.s3, sqs.Service: s.sqs}
+}
+
+// forFunctions returns the AWS services for host calls. A function's connection identifies
+// it, so they ignore signatures.
+func (s *services) forFunctions() map[string]http.Handler {
+	return map[string]http.Handler{
+		sigv4.ServiceS3: s.s3.WithAdmit(func(r *http.Request) (auth.Principal, *sigv4.Body, error) {
+			return hostcall.Principal(r.Context()), sigv4.UnsignedBody(r), nil
+		}),
+		sqs.Service: s.sqs.WithAdmit(func(r *http.Request, _ string, read func() ([]byte, error)) (auth.Principal, []byte, error) {
+			body, err := read()
+			return hostcall.Principal(r.Context()), body, err
+		}),
+	}
+}
+
+func (n *Node) openHostCalls(context.Context) (err error) {
+	s := &n.services
+	n.hostCalls, err = hostcall.New(hostcall.Config{
+		Invoker: n.path, Calls: n.async, Publisher: s.publisher, Tables: s.tables, Buckets: s.buckets,
+		View: n.cluster.View, Services: s.forFunctions(), MaxBody: n.cfg.MaxBody,
+	})
+	return err
+}
+
+// hostCall is the executor's way there: it is opened before what serves the calls.
+func (n *Node) hostCall(ctx context.Context, caller executor.Key, call *plugins.HostCall) (*plugins.HostReply, error) {
+	return n.hostCalls.Serve(ctx, caller, call)
+}
