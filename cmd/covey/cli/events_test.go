@@ -4,16 +4,12 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"sync"
-	"testing"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -22,7 +18,6 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/events/bucket"
@@ -157,75 +152,4 @@ func startEvents(file string, functions ...string) (address, token string, stop 
 // wantsEvents tells the scripts that are about events by their names.
 func wantsEvents(env *testscript.Env) bool {
 	return strings.HasPrefix(filepath.Base(env.WorkDir), "script-events")
-}
-
-// word is an argument as a shell reads it, with or without quotes.
-var word = regexp.MustCompile(`'[^']*'|[^ ]+`)
-
-// TestTheGuidesToEventsHold runs the commands of the guides, in order, and reads their
-// files.
-func TestTheGuidesToEventsHold(t *testing.T) {
-	t.Parallel()
-	for _, guide := range []struct {
-		name            string
-		commands, files int // at least
-	}{{"events.md", 20, 8}, {"buckets.md", 5, 0}, {"tables.md", 7, 0}} {
-		t.Run(guide.name, func(t *testing.T) {
-			t.Parallel()
-			commands, files := followGuide(t, filepath.Join("../../../docs/guides", guide.name))
-			if commands < guide.commands || files < guide.files {
-				t.Errorf("the guide shows %d commands and %d files only", commands, files)
-			}
-		})
-	}
-}
-
-func followGuide(t *testing.T, path string) (commands, files int) {
-	t.Helper()
-	guide, err := os.ReadFile(path)
-	picture := filepath.Join(t.TempDir(), "cat.jpg")
-	if err := errors.Join(err, os.WriteFile(picture, []byte("a cat"), 0o600)); err != nil {
-		t.Fatal(err)
-	}
-	address, token, stop, err := startEvents(filepath.Join(t.TempDir(), "events"), "pack", "bill")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := stop(); err != nil {
-			t.Error(err)
-		}
-	}()
-	settings := map[string]string{"COVEY_ADDR": address, "COVEY_TOKEN": token}
-	for i, block := range strings.Split(string(guide), "```") {
-		language, text, _ := strings.Cut(block, "\n")
-		switch {
-		case i%2 == 0: // between the blocks
-		case language == "yaml":
-			files++
-			if _, err := manifest.Parse("the guide", []byte(text)); err != nil {
-				t.Errorf("%s\n%v", text, err)
-			}
-		case language == "sh": // blocks of "bash" need functions that run; test/e2e has those
-			for line := range strings.Lines(text) {
-				commands++
-				var out strings.Builder
-				env := Env{Stdin: strings.NewReader(""), Stdout: &out, Stderr: &out, LookupEnv: func(name string) (string, bool) {
-					value, ok := settings[name]
-					return value, ok
-				}}
-				args := word.FindAllString(strings.TrimSpace(line), -1)
-				for i := range args {
-					args[i] = strings.Trim(args[i], "'")
-					if args[i] == "cat.jpg" {
-						args[i] = picture
-					}
-				}
-				if code := Run(t.Context(), env, args[1:]); code != ExitOK {
-					t.Errorf("%sexit code %d: %s", line, code, out.String())
-				}
-			}
-		}
-	}
-	return commands, files
 }

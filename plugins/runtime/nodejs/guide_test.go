@@ -21,7 +21,7 @@ func TestIntegrationGuideRuns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	programs := regexp.MustCompile("(?s)```js\n(.*?)```").FindAllStringSubmatch(string(guide), -1)
+	programs := regexp.MustCompile("(?s)```js(?: file=\\S+)?\n(.*?)```").FindAllStringSubmatch(string(guide), -1)
 	cases := []struct{ payload, want string }{
 		{`{"name": "quail"}`, `{"greeting":"Hello, quail!"}`},
 		{`{"from": 3}`, "3\n2\n1\n"},

@@ -20,7 +20,7 @@ func TestIntegrationGuideRuns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	programs := regexp.MustCompile("(?s)```python\n(.*?)```").FindAllSubmatch(guide, -1)
+	programs := regexp.MustCompile("(?s)```python(?: file=\\S+)?\n(.*?)```").FindAllSubmatch(guide, -1)
 	cases := []struct{ payload, want string }{
 		{`{"name": "quail"}`, `{"greeting":"Hello, quail!"}`},
 		{`{"from": 3}`, "3\n2\n1\n"},

@@ -25,7 +25,7 @@ func TestGuideBuilds(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	programs := regexp.MustCompile("(?s)```go\n(package main\n.*?)```").FindAllSubmatch(guide, -1)
+	programs := regexp.MustCompile("(?s)```go(?: file=\\S+)?\n(package main\n.*?)```").FindAllSubmatch(guide, -1)
 	if len(programs) < 3 {
 		t.Fatalf("found %d programs in the guide, want 3 at least", len(programs))
 	}
@@ -46,7 +46,7 @@ func TestGuideBuilds(t *testing.T) {
 	}
 	cmd := exec.Command("go", "vet", "-mod=mod", "./...")
 	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "GOWORK=off", "GOFLAGS=", "GOPROXY=off")
+	cmd.Env = append(os.Environ(), "GOWORK=off", "GOFLAGS=-trimpath", "GOPROXY=off")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}

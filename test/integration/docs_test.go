@@ -1,0 +1,134 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/covey-dev/covey/cmd/covey/cli"
+	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
+	"github.com/covey-dev/covey/test/nodetest"
+
+	"github.com/covey-dev/covey/internal/testenv"
+)
+
+const root = "../.."
+
+// step matches a code block with its optional expectation, or a hidden step.
+var step = regexp.MustCompile("(?s)```([^\n]*)\n(.*?)```(?:\n<!-- expect: (.*?) -->)?|<!-- test: (.*?) -->")
+
+// eachPage runs check as a parallel subtest for every page that users follow.
+func eachPage(t *testing.T, check func(t *testing.T, page string)) {
+	guides, err := filepath.Glob(root + "/docs/guides/*.md")
+	if err != nil || len(guides) == 0 {
+		t.Fatalf("found %d guides: %v", len(guides), err)
+	}
+	for _, path := range append(guides, root+"/README.md", root+"/docs/tutorial.md") {
+		t.Run(filepath.Base(path), func(t *testing.T) {
+			t.Parallel()
+			page, err := os.ReadFile(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			check(t, string(page))
+		})
+	}
+}
+
+func TestManifestsInDocsAreValid(t *testing.T) {
+	t.Parallel()
+	eachPage(t, func(t *testing.T, page string) {
+		for _, m := range step.FindAllStringSubmatch(page, -1) {
+			if !strings.HasPrefix(m[1], "yaml") {
+				continue
+			}
+			if _, err := manifest.Parse("covey.yaml", []byte(m[2])); err != nil {
+				t.Errorf("%s\n%v", m[2], err)
+			}
+		}
+	})
+}
+
+// Commands within a sentence have placeholders, so only their names and flags are checked.
+func TestCommandsInProseExist(t *testing.T) {
+	t.Parallel()
+	inline := regexp.MustCompile("`covey ([^`]+)`")
+	eachPage(t, func(t *testing.T, page string) {
+		for _, m := range inline.FindAllStringSubmatch(page, -1) {
+			var out strings.Builder
+			env := cli.Env{Stdout: &out, Stderr: &out, LookupEnv: func(string) (string, bool) { return "", false }}
+			code := cli.Run(t.Context(), env, append(strings.Fields(m[1]), "--help"))
+			// An unknown subcommand gets the help of its parent.
+			if code != cli.ExitOK || strings.Contains(out.String(), "[command]") {
+				t.Errorf("%s: exit code %d: %.200s", m[0], code, &out)
+			}
+		}
+	})
+}
+
+func TestIntegrationCommandsInDocsWork(t *testing.T) {
+	t.Parallel()
+	testenv.Root(t)
+	for _, program := range []string{"ip", "curl", "pdftotext", "/usr/bin/node"} {
+		testenv.Program(t, program)
+	}
+	testenv.Program(t, "/usr/bin/python3", "-c", "import grpc, grpc_tools")
+	bin := t.TempDir()
+	aws := testenv.Program(t, "/usr/bin/aws")
+	if err := errors.Join(nodetest.Build(bin, "cmd/covey"), os.Symlink(aws, filepath.Join(bin, "aws"))); err != nil {
+		t.Fatal(err)
+	}
+	eachPage(t, func(t *testing.T, page string) {
+		ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
+		defer cancel()
+		cmd := exec.CommandContext(ctx, "bash", "-c", script(t, page))
+		cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "COVEY_") })
+		cmd.Env = append(cmd.Env, "PATH="+bin+":"+os.Getenv("PATH"), "SCRATCH="+t.TempDir(), "GOPROXY=off", "GOSUMDB=off")
+		cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET, Setpgid: true}
+		cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Errorf("the last block failed or lacks the expected output: %v\n%s", err, out)
+		}
+	})
+}
+
+// script translates a page into bash. The script works in a copy of the checkout.
+func script(t *testing.T, page string) string {
+	lines := []string{
+		"source testdata/reader.sh",
+		`mkdir "$SCRATCH/covey"`,
+		"cp -r " + root + `/{go.mod,go.sum,LICENSE,internal,plugins} "$SCRATCH/covey"`,
+		`cd "$SCRATCH/covey"`,
+	}
+	if !strings.Contains(page, "\ncovey dev\n") {
+		lines = append(lines, "background covey dev", "use_dev")
+	}
+	quote := func(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
+	for _, m := range step.FindAllStringSubmatch(page, -1) {
+		info, code, expect, hidden := m[1], m[2], m[3], m[4]
+		_, file, _ := strings.Cut(info, " file=")
+		switch {
+		case hidden != "":
+			lines = append(lines, hidden)
+		case file != "":
+			lines = append(lines, "mkdir -p "+filepath.Dir(file), "printf %s "+quote(code)+" >"+file)
+		case info == "sh":
+			lines = append(lines, "run "+quote(code)+" "+quote(expect))
+		case info == "sh retry":
+			lines = append(lines, "retry run "+quote(code)+" "+quote(expect))
+		case info == "sh background":
+			lines = append(lines, "background "+code)
+		case regexp.MustCompile(`(?m)^(sudo )?covey `).MatchString(code):
+			t.Errorf("a block of %q has commands that the test would not run:\n%s", info, code)
+		}
+	}
+	return strings.Join(lines, "\n")
+}

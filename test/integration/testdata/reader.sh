@@ -1,0 +1,51 @@
+# What a reader does between the code blocks of a page. $SCRATCH is an empty directory.
+set -euo pipefail
+ip link set lo up
+exec 9>&1
+trap 'tail -n 10 "$SCRATCH"/*.log | cut -c -300 >&9; stop' EXIT
+
+sudo() { "$@"; } # the test is already root
+
+# background COMMAND... starts a command that keeps running.
+background() {
+	if [ "$1" = sudo ]; then shift; fi
+	log=$(mktemp "$SCRATCH/XXXX.log")
+	"$@" >"$log" 2>&1 &
+}
+
+# stop presses Ctrl-C in every other terminal.
+stop() {
+	kill $(jobs -p) 2>/dev/null || true
+	wait
+}
+
+# retry COMMAND... repeats a command until it succeeds, for up to a minute.
+retry() {
+	local deadline=$((SECONDS + 60))
+	until "$@"; do
+		[ $SECONDS -lt $deadline ] || return 1
+		sleep 0.2
+	done
+}
+
+# printed PATTERN waits until the latest background command prints a match, and repeats it.
+printed() { retry grep -oP "$1" "$log"; }
+
+# use_dev pastes the export lines of covey dev.
+use_dev() { eval "$(printed '^export COVEY_ADDR.*' && printed '^export COVEY_TOKEN.*')"; }
+
+# machine N moves to another machine, with its own address and data directory.
+machine() {
+	unset COVEY_ADDR COVEY_TOKEN
+	local ip=127.0.0.$1
+	export COVEY_NAME=node-$1 COVEY_DATA_DIR=$SCRATCH/node-$1 COVEY_ADVERTISE=$ip \
+		COVEY_API=$ip:7070 COVEY_PEER=$ip:7071 COVEY_GOSSIP=$ip:7072
+}
+
+# run COMMANDS TEXT runs a code block and checks that its output contains TEXT.
+run() {
+	printf '$ %s' "$1"
+	eval "$1" >"$SCRATCH/block.log" 2>&1
+	local status=$? # under retry, set -e is off
+	[ $status = 0 ] && { [ -z "$2" ] || grep -qaF -- "$2" "$SCRATCH/block.log"; }
+}
