@@ -5,51 +5,22 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"os"
 	"os/exec"
-	"path"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/google/go-cmp/cmp"
 )
 
 const module = "github.com/covey-dev/covey"
 
-// arrows lists, for each folder that has rules, which of our folders it may
-// import besides itself and the folders below it. A package follows the rule of
-// the longest folder that holds it. docs/architecture.md draws the same arrows.
-var arrows = map[string][]string{
-	"cmd":                     {"node", "scheduler", "executor", "events", "cluster", "plugins", "internal"},
-	"test":                    {"node", "cluster", "plugins", "internal"},
-	"node":                    {"scheduler", "executor", "events", "cluster", "plugins", "internal"},
-	"scheduler":               {"cluster/state", "cluster/clusterpb", "internal"},
-	"executor":                {"plugins", "internal"},
-	"executor/sandbox":        {"internal"},
-	"plugins":                 {"internal/capacity"},
-	"cluster":                 {"internal"},
-	"cluster/state":           {"cluster/clusterpb"},
-	"cluster/clusterpb":       {},
-	"cluster/raftgroup":       {"internal"},
-	"events":                  {"cluster", "plugins", "internal"},
-	"events/broker":           {"events", "cluster/raftgroup", "internal"},
-	"events/schema":           {},
-	"events/route":            {},
-	"events/webhook":          {},
-	"events/format":           {"events/cloudevent"},
-	"events/cloudevent":       {},
-	"events/pattern":          {},
-	"internal":                {},
-	"internal/repotest":       {},
-	"internal/clock":          {},
-	"cmd/covey-bench/loadgen": {},
-	"cmd/covey-bench":         {"cmd/covey-bench/loadgen", "internal/archive", "node/client", "plugins", "cluster"},
-	"node/client":             {"internal/backoff"},
-	"plugins/sdk":             {"plugins/frame"},
-	"plugins/runtime":         {"plugins/sdk", "plugins/frame", "plugins/plugintest"},
-	"plugins/frame":           {},
-	"plugins/plugintest":      {"plugins", "internal/testenv"},
-	"plugins/examples":        {"plugins/sdk", "plugins/grpcplugin", "plugins/plugintest"},
-	"plugins/grpcplugin":      {},
-	"cluster/clustertest":     {"cluster", "internal"},
+// The layers of the repository and of node, from the top down. A folder imports only from
+// lower layers, never from a neighbor. docs/architecture.md draws the same.
+var layers = [][][]string{
+	{{"test"}, {"cmd"}, {"node"}, {"events", "scheduler", "executor"}, {"cluster", "plugins"}, {"internal"}},
+	{{"node/api"}, {"node/auth", "node/invoke"}, {"node/telemetry", "node/client", "node/nodepb"}},
 }
 
 type pkg struct {
@@ -63,7 +34,7 @@ type pkg struct {
 	GoFiles      []string
 }
 
-// list runs go list over patterns and returns what it says of each package.
+// list runs go list over patterns and returns the packages.
 func list(t *testing.T, args ...string) []pkg {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "go", append([]string{"list", "-json"}, args...)...)
@@ -88,40 +59,75 @@ func list(t *testing.T, args ...string) []pkg {
 	}
 }
 
-// rule returns the longest folder of arrows that holds dir.
-func rule(dir string) (string, bool) {
-	for ; dir != "." && dir != "/"; dir = path.Dir(dir) {
-		if _, ok := arrows[dir]; ok {
-			return dir, true
+// layerOf returns the layer and the folder that hold dir, or -1.
+func layerOf(stack [][]string, dir string) (int, string) {
+	for i, layer := range stack {
+		for _, folder := range layer {
+			if within(dir, folder) {
+				return i, folder
+			}
 		}
 	}
-	return "", false
+	return -1, ""
+}
+
+// ownImports maps each package to the packages of this module that it imports.
+func ownImports(t *testing.T) map[string][]string {
+	t.Helper()
+	all := map[string][]string{}
+	for _, p := range list(t, "./...") {
+		imports := []string{}
+		for _, imp := range p.Imports {
+			if to, ok := strings.CutPrefix(imp, module+"/"); ok {
+				imports = append(imports, to)
+			}
+		}
+		all[strings.TrimPrefix(p.ImportPath, module+"/")] = imports
+	}
+	return all
 }
 
 func within(dir, folder string) bool { return dir == folder || strings.HasPrefix(dir, folder+"/") }
 
-func TestImportsFollowTheArrows(t *testing.T) {
+func TestImportsPointDownwards(t *testing.T) {
 	t.Parallel()
-	for _, p := range list(t, "./...") {
-		from := strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, module), "/")
-		folder, ok := rule(from)
-		if !ok {
-			t.Errorf("%s: no import rule for this folder; add one here and in docs/architecture.md", from)
-			continue
+	for from, imports := range ownImports(t) {
+		if i, _ := layerOf(layers[0], from); i < 0 {
+			t.Errorf("%s is outside the known top-level folders", from)
 		}
-		for _, imp := range p.Imports {
-			to, ours := strings.CutPrefix(imp, module+"/")
-			if !ours || within(to, folder) {
-				continue
-			}
-			if !slices.ContainsFunc(arrows[folder], func(a string) bool { return within(to, a) }) {
-				t.Errorf("%s imports %s, which the arrows do not allow", from, to)
+		for _, stack := range layers {
+			upper, home := layerOf(stack, from)
+			for _, to := range imports {
+				if lower, folder := layerOf(stack, to); lower >= 0 && folder != home && lower <= upper {
+					t.Errorf("%s imports %s, but %s is not below %s", from, to, folder, home)
+				}
 			}
 		}
 	}
 }
 
-// homes gives each third-party library the folders that may speak to it, so
+func TestEveryPackageDeclaresItsImports(t *testing.T) {
+	t.Parallel()
+	text, err := os.ReadFile("testdata/imports.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	declared := map[string][]string{}
+	for line := range strings.Lines(string(text)) {
+		if from, imports, ok := strings.Cut(line, ":"); ok && !strings.HasPrefix(line, "#") {
+			declared[from] = strings.Fields(imports)
+		}
+	}
+	actual := ownImports(t)
+	for from, imports := range actual {
+		actual[from] = slices.DeleteFunc(imports, func(to string) bool { return within(to, "internal") })
+	}
+	if diff := cmp.Diff(declared, actual); diff != "" {
+		t.Errorf("imports differ from testdata/imports.txt (-declared +actual):\n%s", diff)
+	}
+}
+
+// homes gives each third-party library the folders that may import it, so
 // that replacing one is a change in one place.
 var homes = map[string][]string{
 	"github.com/hashicorp/raft":       {"cluster"},
