@@ -9,11 +9,13 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// ReservedPrefix begins the attributes that are the platform's own settings for a message, such as where its answer goes.
+// ReservedPrefix marks the attributes that hold Covey's own settings for a message,
+// such as its callback URL.
 const ReservedPrefix = "covey-"
 
-// FromOutside returns the attributes of an event that a caller sends, who is named in them, without what is not for him to
-// say: how deep a chain of functions is, and the platform's own settings.
+// ExternalAttributes returns the attributes for an event from an external caller. It
+// records the caller and drops the attributes that callers may not set: the invocation
+// depth and the reserved ones.
 func FromOutside(caller string, attributes map[string]string) map[string]string {
 	all := map[string]string{}
 	for name, value := range attributes {
@@ -27,9 +29,10 @@ func FromOutside(caller string, attributes map[string]string) map[string]string 
 
 type causeKey struct{}
 
-// WithCause returns a context under which everything that is written says what led to it: AttrDepth, so that functions that
-// set each other off come to an end, AttrTrace and AttrCaller. It holds for messages that do not say so themselves, and
-// for the records of changed items. What ctx has as a cause already stays, unless attributes says otherwise.
+// WithCause returns a context whose writes record what caused them: AttrTrace,
+// AttrCaller and AttrDepth, which stops loops of functions that trigger each other. The
+// cause applies to item change records and to messages that do not set these attributes
+// themselves. The attributes are merged over any cause already in ctx.
 func WithCause(ctx context.Context, attributes map[string]string) context.Context {
 	if before, ok := ctx.Value(causeKey{}).(map[string]string); ok {
 		all := maps.Clone(before)
@@ -39,7 +42,8 @@ func WithCause(ctx context.Context, attributes map[string]string) context.Contex
 	return context.WithValue(ctx, causeKey{}, attributes)
 }
 
-// Mark adds the cause that ctx holds to a transaction. It is for implementations of Log and Store.
+// AddCause adds the cause in ctx to a transaction. Implementations of Log and Store
+// call it.
 func Mark(ctx context.Context, txn *eventspb.Txn) {
 	cause, _ := ctx.Value(causeKey{}).(map[string]string)
 	if len(cause) == 0 {
@@ -50,7 +54,7 @@ func Mark(ctx context.Context, txn *eventspb.Txn) {
 	}
 	before := Encode(&eventspb.Message{Attributes: cause})
 	for _, a := range txn.GetAppends() {
-		// Encoded messages that follow each other are one, in which the later attributes count.
+		// Concatenated protobuf messages decode as one, and the later attributes win.
 		a.Message = slices.Concat(before, a.GetMessage())
 	}
 }

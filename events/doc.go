@@ -1,27 +1,26 @@
-// Package events is the event plane as the rest of Covey sees it: the names and
-// limits of queues, streams and spaces, and the narrow interfaces to whatever keeps
-// them. Package events/broker is the implementation that every cluster has.
+// Package events defines the event system's interfaces and the names and limits of its
+// queues, streams and keyspaces. Package events/broker implements it.
 //
-// # The model
+// # Model
 //
-// A queue holds messages until somebody has worked them off. A message is handed out
-// under a claim, which ends with a settlement: done, to be tried again, or given up,
-// which makes it a dead letter of the same queue. A node that dies loses its claims, and
-// the messages are handed out again: delivery is at least once.
+// A queue holds messages until they are processed. A consumer leases a message and then
+// settles it as done, to be retried, or dead, which moves it to the queue's dead
+// letters. If a node dies, its leases expire and the messages are redelivered, so
+// delivery is at least once.
 //
-// A stream keeps records in order, whoever reads them. A subscription copies the records
-// of a stream to a queue, so that each subscriber works at its own pace, with its own
-// retries and its own dead letters. Topics, buses, buckets and tables are streams of
-// what happened to them.
+// A stream retains records in order, independently of its readers. A subscription
+// copies a stream's records to a queue, so each subscriber has its own pace, retries
+// and dead letters. Topics, buses, buckets and tables all publish their events to
+// streams.
 //
-// A space holds items by key. One transaction can write items, append messages and
-// settle claims: what happened and what is told of it cannot come apart.
+// A keyspace holds items by key. One transaction can write items, append messages and
+// settle leases, so a change and its event are committed atomically.
 //
-// # Promises
+// # Guarantees
 //
-// Whatever was answered without an error is on the disks of a majority. An error that
-// wraps ErrOutcomeUnknown means that nobody can tell; repeating an append with the same
-// Dedup adds nothing twice.
+// A successful write is on disk on a majority of replicas. After an error that wraps
+// ErrOutcomeUnknown, the write may or may not have been applied. Retrying an append
+// with the same Dedup key does not create a duplicate.
 //
-// The package knows neither HTTP nor how functions are run.
+// The package does not depend on HTTP or on how functions run.
 package events

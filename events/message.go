@@ -8,17 +8,18 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// Encode returns a message as an Append carries it. That is done once, by whoever accepts the event: nobody on the way to
-// the disks does it again. In texts that are not UTF-8 the wrong bytes are replaced.
+// Encode serializes a message for an Append. The node that accepts an event encodes it
+// once, and the same bytes are replicated and stored. Invalid UTF-8 in strings is
+// replaced.
 func Encode(m *eventspb.Message) []byte {
 	data, err := proto.Marshal(m)
-	if err != nil { // it has no other reason
+	if err != nil { // invalid UTF-8 is the only possible cause
 		data, _ = proto.Marshal(mended(m))
 	}
 	return data
 }
 
-// mended returns a message without wrong bytes in its texts.
+// sanitized returns a copy of m with invalid UTF-8 replaced.
 func mended(m *eventspb.Message) *eventspb.Message {
 	good := proto.CloneOf(m)
 	for _, text := range []*string{&good.Id, &good.Key, &good.ContentType, &good.Blob} {

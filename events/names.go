@@ -6,25 +6,24 @@ import (
 	"time"
 )
 
-// Kind says what a queue, a stream or a space belongs to. It is the first part of the
-// name: KIND/APP/NAME.
+// Kind identifies the purpose of a queue, stream or keyspace. It is the first part of
+// the name KIND/APP/NAME.
 type Kind string
 
 // The kinds of queues.
 const (
 	// KindAsync holds the asynchronous calls of a function.
 	KindAsync Kind = "async"
-	// KindQueue is a queue that people made.
+	// KindQueue is a user-created queue.
 	KindQueue Kind = "queue"
-	// KindTrigger holds what a trigger's source had for it.
+	// KindTrigger holds the events that a trigger received from its source.
 	KindTrigger Kind = "trigger"
-	// KindSend holds what is to be sent elsewhere on a function's behalf: callbacks, and
-	// records for destinations.
+	// KindSend holds a function's outgoing callbacks and destination records.
 	KindSend Kind = "send"
 )
 
-// The kinds of streams. Those of buckets and tables tell of changes to their items,
-// which lie in the space of the same name.
+// The kinds of streams. Bucket and table streams record changes to the items in the
+// keyspace of the same name.
 const (
 	KindTopic  Kind = "topic"
 	KindBus    Kind = "bus"
@@ -33,17 +32,17 @@ const (
 	KindTable  Kind = "table"
 )
 
-// The kinds of spaces that belong to no source.
+// The kinds of keyspaces that do not belong to a source.
 const (
-	// KindResult holds what became of asynchronous calls, by request id.
+	// KindResult holds the results of asynchronous calls, by request ID.
 	KindResult Kind = "result"
-	// KindTick holds the last firing of each schedule, by its name.
+	// KindLastRun holds the time of each schedule's last run, by schedule name.
 	KindTick Kind = "tick"
-	// KindUpload holds the parts of objects that are not complete yet.
+	// KindUpload holds the parts of incomplete multipart uploads.
 	KindUpload Kind = "upload"
 )
 
-// Name joins the parts of a name. The name may be empty where an app has only one.
+// Name returns KIND/APP/NAME. The name may be empty if an app has only one of the kind.
 func Name(kind Kind, app, name string) string {
 	return string(kind) + "/" + app + "/" + name
 }
@@ -58,31 +57,32 @@ func Split(s string) (kind Kind, app, name string, err error) {
 	return Kind(k), app, name, nil
 }
 
-// The attributes of messages that have a meaning. All others are passed on.
+// The message attributes that Covey interprets. All others are passed through.
 const (
 	// AttrType is the kind of event, such as "ObjectCreated:Put" or a CloudEvent's type.
 	AttrType = "type"
-	// AttrSource is who says so, as a URI reference.
+	// AttrSource identifies the event's producer, as a URI reference.
 	AttrSource = "source"
 	// AttrSubject is what the event is about within its source.
 	AttrSubject = "subject"
 	// AttrTrace is the W3C traceparent.
 	AttrTrace = "trace"
-	// AttrDepth counts the invocations that led to this event, so that loops end.
+	// AttrDepth counts the invocations that led to this event. It is used to stop
+	// loops.
 	AttrDepth = "depth"
 	// AttrCaller is the token or function that sent it.
 	AttrCaller = "caller"
 )
 
-// KeyOrdered is the key of messages of an ordered queue that came without one.
+// KeyOrdered is the default message key in an ordered queue.
 const KeyOrdered = "-"
 
 const (
-	// BodyMax is the largest content that a message or an item holds itself. Larger ones
-	// go to the blob store.
+	// MaxInlineBody is the largest payload stored inline in a message or item. Larger
+	// payloads go to the blob store.
 	BodyMax = 64 << 10
 	// DedupWindow is how long an Append's Dedup is remembered.
 	DedupWindow = 10 * time.Minute
-	// WaitMax bounds how long one Lease or Read waits.
+	// MaxWait limits how long one Lease or Read call waits.
 	WaitMax = 30 * time.Second
 )

@@ -18,33 +18,33 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// ErrCallback is wrapped by the refusal of a URL that no answer can be sent to.
-var ErrCallback = errors.New("the callback URL cannot be used")
+// ErrCallback is wrapped by the error for an unusable callback URL.
+var ErrCallback = errors.New("invalid callback URL")
 
-// ErrRefused is wrapped by the refusal of an event that does not meet the schema of the
-// function's asynchronous calls.
-var ErrRefused = errors.New("the event is not one for this function")
+// ErrRefused is wrapped by the error for an event that does not match the schema for
+// the function's asynchronous calls.
+var ErrRefused = errors.New("invalid event for this function")
 
-// Config is what Calls works with. All of it is required.
+// Config holds the dependencies of Calls. All fields are required.
 type Config struct {
 	Log       events.Log
 	Store     events.Store
 	Inspector events.Inspector
 	Blobs     dispatch.Blobs
 	View      func() *state.View
-	// Fresh returns a state that holds every write acknowledged before the call. It is
-	// asked for functions that View does not know.
+	// Fresh returns a view that includes every write acknowledged before the call. It
+	// is used when View lacks a function.
 	Fresh func(ctx context.Context) (*state.View, error)
-	// Rules is dispatch.Config.Rules: a call that its function must not see is refused at
-	// once.
+	// Rules is the same as dispatch.Config.Rules. It lets Accept reject invalid events
+	// up front.
 	Rules func(queue string) *dispatch.Rule
 	Clock clock.Clock
 }
 
-// Calls are the asynchronous calls of a cluster. Safe for concurrent use.
+// Calls manages a cluster's asynchronous calls. It is safe for concurrent use.
 type Calls struct{ cfg Config }
 
-// New returns the asynchronous calls of the cluster.
+// New validates cfg and returns a Calls.
 func New(cfg Config) (*Calls, error) {
 	if cfg.Log == nil || cfg.Store == nil || cfg.Inspector == nil || cfg.Blobs == nil || cfg.View == nil || cfg.Fresh == nil || cfg.Rules == nil || cfg.Clock == nil {
 		return nil, errors.New("configure asynchronous calls: every field is required")
@@ -52,12 +52,12 @@ func New(cfg Config) (*Calls, error) {
 	return &Calls{cfg: cfg}, nil
 }
 
-// freshTimeout bounds the look at the cluster's newest state for an unknown name.
+// freshTimeout limits the wait for an up-to-date view when a function is unknown.
 const freshTimeout = time.Second
 
-// Accept stores a call and returns its id, which is that of an earlier call with the same
-// Dedup. It returns once a majority has the call on disk. An unknown function is
-// plugins.ErrNotFound. The call's memory is the caller's again when Accept returns.
+// Accept stores a call on a majority of replicas and returns its ID. For a duplicate
+// Dedup key it returns the original call's ID. It returns plugins.ErrNotFound for an
+// unknown function. Accept does not retain call.
 func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id string, err error) {
 	if err := c.known(ctx, call); err != nil {
 		return "", err
@@ -80,7 +80,7 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 	if len(call.Body) > events.BodyMax {
 		digest, size, err := c.cfg.Blobs.Put(ctx, bytes.NewReader(call.Body))
 		if err != nil {
-			return "", fmt.Errorf("store the event's content: %w", err)
+			return "", fmt.Errorf("store event payload: %w", err)
 		}
 		m.Body, m.Blob, m.BlobBytes = nil, digest, size
 	}
@@ -91,8 +91,8 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 	return receipts[0].GetId(), nil
 }
 
-// known refuses calls of functions that do not exist. One may have been deployed through
-// another node a moment ago, so the newest state is looked at before a caller is told.
+// checkFunction rejects calls to functions that do not exist. The function may just
+// have been deployed through another node, so it checks a fresh view before failing.
 func (c *Calls) known(ctx context.Context, call *dispatch.Submission) error {
 	resolve := func(view *state.View) error {
 		_, err := view.Resolve(state.AppName(call.App), state.FunctionName(call.Function), call.Qualifier, 0)
@@ -112,14 +112,14 @@ func (c *Calls) known(ctx context.Context, call *dispatch.Submission) error {
 	return fmt.Errorf("%w %s/%s: %w", plugins.ErrNotFound, call.App, call.Function, err)
 }
 
-// Answer opens what the function answered. Close it.
+// OpenResponse opens the function's response body. The caller must close it.
 func (c *Calls) Answer(ctx context.Context, r *dispatch.Result) (io.ReadCloser, error) {
 	if r.Blob == "" {
 		return io.NopCloser(bytes.NewReader(r.Body)), nil
 	}
 	body, err := c.cfg.Blobs.Open(ctx, r.Blob)
 	if err != nil {
-		return nil, fmt.Errorf("open the function's answer: %w", err)
+		return nil, fmt.Errorf("open function response: %w", err)
 	}
 	return body, nil
 }

@@ -1,6 +1,6 @@
-// Package async takes the calls that nobody waits for, and tells what became of them.
+// Package async accepts asynchronous calls and reports their status.
 //
-// A call that was accepted is on the disks of a majority. It waits in the queue of its
-// function until package dispatch works it off, and can be asked for by its id until a
-// day after its end.
+// An accepted call is on disk on a majority of replicas. It waits in its function's
+// queue until package dispatch processes it. Its status is available by ID until a day
+// after it finishes.
 package async

@@ -13,24 +13,24 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// The states of a call that is not over. Those after its end are package dispatch's.
+// The states of an unfinished call. Package dispatch defines the final states.
 const (
 	StatusWaiting = "waiting"
 	StatusRunning = "running"
 )
 
-// Status is how far a call is.
+// Status describes a call's progress.
 type Status struct {
 	ID string
 	dispatch.Result
-	// Next is when a call that waits is tried, if that is later than now.
+	// Next is the time of a delayed call's next attempt.
 	Next time.Time
 }
 
-// Status finds a call by its id; events.ErrNotFound means that there is none, or none any
-// more.
+// Status looks up a call by ID. It returns events.ErrNotFound if the call is unknown or
+// its result has expired.
 func (c *Calls) Status(ctx context.Context, app, id string) (*Status, error) {
-	// A call can end between the two questions, so the first is asked again.
+	// A call can finish between the two lookups, so try twice.
 	for range 2 {
 		item, err := c.cfg.Store.Get(ctx, dispatch.ResultSpace(app), id)
 		if err != nil {
@@ -56,11 +56,11 @@ func (c *Calls) Status(ctx context.Context, app, id string) (*Status, error) {
 	return nil, fmt.Errorf("call %s: %w", id, events.ErrNotFound)
 }
 
-// queuesOf is how the names of all queues with an app's calls begin.
+// queuePrefix returns the name prefix of an app's call queues.
 func queuesOf(app string) string { return events.Name(events.KindAsync, app, "") }
 
-// statusOf reads a call that is not over, or that has no result: one whose node was lost
-// each time. It reports false for a message that is no call of the app.
+// statusOf returns the status of a call that has no result, because it is unfinished or
+// lost its node on every attempt. It returns false if m is not one of the app's calls.
 func statusOf(app string, m *eventspb.Stored) (*Status, bool) {
 	kind, in, function, err := events.Split(m.GetQueue())
 	if err != nil || kind != events.KindAsync || in != app {
@@ -81,49 +81,49 @@ func statusOf(app string, m *eventspb.Stored) (*Status, bool) {
 	return s, true
 }
 
-// Cancel ends a call: one that waits will not run, and one that runs is stopped.
-// events.ErrNotFound means that it is over, or was never there.
+// Cancel removes a waiting call or stops a running one. It returns events.ErrNotFound
+// if the call has finished or does not exist.
 func (c *Calls) Cancel(ctx context.Context, app, id string) error {
 	s, err := c.Status(ctx, app, id)
 	if err != nil {
 		return err
 	}
 	if s.Status != StatusWaiting && s.Status != StatusRunning {
-		return fmt.Errorf("call %s is over: %w", id, events.ErrNotFound)
+		return fmt.Errorf("call %s has already finished: %w", id, events.ErrNotFound)
 	}
 	found, err := c.cfg.Inspector.Cancel(ctx, queuesOf(app), id)
 	if err != nil {
 		return fmt.Errorf("cancel call %s: %w", id, err)
 	}
 	if found.GetPlace() == eventspb.Place_PLACE_LEASED {
-		return nil // whoever has it writes the result
+		return nil // the lease holder writes the result
 	}
 	put, err := dispatch.Cancelled(app, s.Function, found, c.cfg.Clock.Now())
 	if err != nil {
 		return err
 	}
 	if _, err := c.cfg.Store.Commit(ctx, &eventspb.Txn{Puts: []*eventspb.Put{put}}); err != nil {
-		return fmt.Errorf("note that %s was cancelled: %w", id, err)
+		return fmt.Errorf("record cancellation of %s: %w", id, err)
 	}
 	return nil
 }
 
-// ListMax is how many calls List returns at most.
+// MaxList is the maximum number of calls that List returns.
 const ListMax = 1000
 
 // Query selects calls.
 type Query struct {
-	// Function is empty for those of all functions.
+	// Function selects one function; empty means all.
 	Function string
-	// Since leaves out calls that were accepted earlier and are over. It goes by their ids,
-	// so those with ids of their callers' making may be missing.
+	// Since omits finished calls that were accepted earlier. The time is taken from the
+	// ID, so calls with caller-chosen IDs may be omitted too.
 	Since time.Time
-	// Most is how many to return, at most ListMax.
+	// Limit is the number of calls to return, at most MaxList.
 	Most int
 }
 
-// List returns calls of an app: first those that are not over, then the others, the
-// oldest first. More tells that there are others.
+// List returns an app's unfinished calls followed by its finished ones, oldest first,
+// and reports whether there are more.
 func (c *Calls) List(ctx context.Context, app string, q Query) (calls []Status, more bool, err error) {
 	most, function := min(max(q.Most, 1), ListMax), q.Function
 	prefix := events.Name(events.KindAsync, app, function)
@@ -151,11 +151,11 @@ func (c *Calls) List(ctx context.Context, app string, q Query) (calls []Status, 
 	return c.ended(ctx, app, q, most, calls)
 }
 
-// ended adds the calls that are over.
+// appendFinished appends the finished calls.
 func (c *Calls) ended(ctx context.Context, app string, q Query, most int, calls []Status) ([]Status, bool, error) {
 	after := ""
 	if ms := q.Since.UnixMilli(); ms > 0 {
-		var id ulid.ULID // the least one of that time
+		var id ulid.ULID // the smallest ID with that timestamp
 		if err := id.SetTime(uint64(ms)); err == nil {
 			after = id.String()
 		}

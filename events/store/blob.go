@@ -1,12 +1,12 @@
 package store
 
-// keepBlobs counts contents that name blobs; empty digests are none.
+// retainBlobs adds a reference to each blob, ignoring empty digests.
 func (d *writeTxn) keepBlobs(digests ...string) { d.countBlobs(digests, 1) }
 
-// releaseBlobs is the inverse.
+// releaseBlobs removes a reference from each blob.
 func (d *writeTxn) releaseBlobs(digests ...string) { d.countBlobs(digests, ^uint64(0)) }
 
-// countBlobs adds to the number of contents that name each blob, modulo 2^64.
+// countBlobs adds to each blob's reference count, modulo 2^64.
 func (d *writeTxn) countBlobs(digests []string, add uint64) {
 	for _, digest := range digests {
 		if digest == "" {

@@ -14,8 +14,8 @@ import (
 	"github.com/covey-dev/covey/events/store/storepb"
 )
 
-// check says why a transaction is refused, or nil. What it lets through cannot fail any
-// more, but for the disk.
+// check returns the reason to refuse a transaction, or nil. A transaction that passes
+// can only fail on a disk error.
 func (d *writeTxn) check(txn *eventspb.Txn) *eventspb.Refusal {
 	if err := cmp.Or(valid(txn), d.readLabels(txn)); err != nil {
 		return &eventspb.Refusal{Code: eventspb.RefusalCode_REFUSAL_CODE_INVALID, Message: err.Error()}
@@ -24,7 +24,7 @@ func (d *writeTxn) check(txn *eventspb.Txn) *eventspb.Refusal {
 		if item, ok := d.holds(c); !ok {
 			return &eventspb.Refusal{
 				Code: eventspb.RefusalCode_REFUSAL_CODE_CONDITION, Condition: int32(i), Item: short(item),
-				Message: fmt.Sprintf("condition %d does not hold", i),
+				Message: fmt.Sprintf("condition %d failed", i),
 			}
 		}
 	}
@@ -35,7 +35,7 @@ func (d *writeTxn) check(txn *eventspb.Txn) *eventspb.Refusal {
 		if h == nil || d.isClaimed(c) {
 			return &eventspb.Refusal{
 				Code:    eventspb.RefusalCode_REFUSAL_CODE_CLAIM,
-				Message: fmt.Sprintf("the claim on message %d of %s, attempt %d, is void", c.GetSeq(), c.GetQueue(), c.GetAttempt()),
+				Message: fmt.Sprintf("the lease on message %d of %s, attempt %d, is no longer valid", c.GetSeq(), c.GetQueue(), c.GetAttempt()),
 			}
 		}
 		d.claimed = append(d.claimed, claimed{c, h, msg})
@@ -43,11 +43,11 @@ func (d *writeTxn) check(txn *eventspb.Txn) *eventspb.Refusal {
 	return nil
 }
 
-// shownMax is the largest value of an item that a refusal shows. Many refusals travel in one
-// answer, with what others wrote.
+// maxRefusalValue is the largest item value included in a refusal. One response can
+// carry many refusals, whose size the caller does not control.
 const shownMax = 1 << 10
 
-// short leaves out a large value.
+// omitLargeValue returns item without its value if that exceeds maxRefusalValue.
 func short(item *eventspb.Item) *eventspb.Item {
 	if len(item.GetValue()) <= shownMax {
 		return item
@@ -57,7 +57,8 @@ func short(item *eventspb.Item) *eventspb.Item {
 	return item
 }
 
-// holds tests a condition and returns the item that it is about.
+// evaluate returns the item that a condition refers to and whether the condition is
+// true.
 func (d *writeTxn) holds(c *eventspb.Condition) (*eventspb.Item, bool) {
 	var item *eventspb.Item
 	if s := d.findSpace(c.GetSpace()); s != nil {
@@ -74,25 +75,26 @@ func (d *writeTxn) holds(c *eventspb.Condition) (*eventspb.Item, bool) {
 	case *eventspb.Condition_Exists:
 		return item, (item != nil) == test.Exists
 	default:
-		return item, false // valid lets none through
+		return item, false // validate rejects this case
 	}
 }
 
-// claimed is a message whose claim was found good.
+// leasedMessage is a message whose lease has been verified.
 type claimed struct {
 	claim *eventspb.Claim
 	head  *storepb.Head
 	msg   []byte
 }
 
-// isClaimed reports whether the transaction settles a message already. There are few.
+// isSettling reports whether the transaction already settles the message. The list is
+// short, so a linear search is fine.
 func (d *writeTxn) isClaimed(c *eventspb.Claim) bool {
 	return slices.ContainsFunc(d.claimed, func(o claimed) bool {
 		return o.claim.GetSeq() == c.GetSeq() && o.claim.GetQueue() == c.GetQueue()
 	})
 }
 
-// good returns the message of a claim if it still waits with the claim's attempt.
+// findLeased returns a lease's message if it is still live and on the same attempt.
 func (d *writeTxn) good(c *eventspb.Claim) (*storepb.Head, []byte) {
 	q := d.findQueue(c.GetQueue())
 	if q == nil {
@@ -112,16 +114,16 @@ func OnlyAppends(txn *eventspb.Txn) bool {
 		len(txn.GetFeeds())+len(txn.GetTrims()) == 0
 }
 
-// valid holds the rules that need no state.
+// validate runs the checks that do not depend on the state.
 func valid(txn *eventspb.Txn) error {
 	if n := len(txn.GetDedup()); n > textMax {
-		return fmt.Errorf("a dedup has %d bytes, at most %d are allowed", n, textMax)
+		return fmt.Errorf("dedup key is %d bytes; the limit is %d", n, textMax)
 	} else if n > 0 && !OnlyAppends(txn) {
-		return errors.New("it has a dedup and does more than append")
+		return errors.New("a transaction with a dedup key may only append")
 	}
 	for i, c := range txn.GetConditions() {
 		if c.GetTest() == nil {
-			return fmt.Errorf("condition %d tests nothing", i)
+			return fmt.Errorf("condition %d has no test", i)
 		}
 	}
 	for i, s := range txn.GetSettles() {
@@ -147,11 +149,11 @@ func valid(txn *eventspb.Txn) error {
 	return nil
 }
 
-// validNames refuses names that could not be stored.
+// validateNames rejects names that cannot be stored.
 func validNames(names ...string) error {
 	for _, name := range names {
 		if name == "" || len(name) > textMax {
-			return fmt.Errorf("a name has %d bytes, not 1 to %d", len(name), textMax)
+			return fmt.Errorf("name is %d bytes; it must be 1 to %d", len(name), textMax)
 		}
 	}
 	return nil
@@ -166,13 +168,13 @@ func validItem(space, key, emit string, blobs ...string) error {
 	}
 	for _, b := range blobs {
 		if !validDigest(b) {
-			return fmt.Errorf("%.80q is no SHA-256 in hex", b)
+			return fmt.Errorf("%.80q is not a hex SHA-256 digest", b)
 		}
 	}
 	return nil
 }
 
-// readLabels reads and checks what is needed of the messages that a transaction brings.
+// readEnvelopes decodes and validates the envelopes of the messages that txn appends.
 func (d *writeTxn) readLabels(txn *eventspb.Txn) error {
 	d.labels = d.labels[:0]
 	for i, a := range txn.GetAppends() {
@@ -191,19 +193,19 @@ func (d *writeTxn) readLabels(txn *eventspb.Txn) error {
 
 func validAppend(a *eventspb.Append, l *storepb.Label) error {
 	if (a.GetQueue() == "") == (a.GetStream() == "") {
-		return fmt.Errorf("it needs a queue or a stream")
+		return fmt.Errorf("exactly one of queue and stream must be set")
 	}
 	if err := validNames(a.GetQueue()+a.GetStream(), l.GetId()); err != nil {
 		return err
 	}
 	if n := max(len(l.GetKey()), len(a.GetDedup())); n > textMax {
-		return fmt.Errorf("a key or dedup has %d bytes, at most %d are allowed", n, textMax)
+		return fmt.Errorf("message key or dedup key is %d bytes; the limit is %d", n, textMax)
 	}
 	if b := l.GetBlob(); b != "" && !validDigest(b) {
-		return fmt.Errorf("%.80q is no SHA-256 in hex", b)
+		return fmt.Errorf("%.80q is not a hex SHA-256 digest", b)
 	}
 	return nil
 }
 
-// validDigest reports whether a text is a SHA-256 in lower-case hex.
+// validDigest reports whether s is a SHA-256 digest in lowercase hex.
 func validDigest(s string) bool { return len(s) == 64 && strings.Trim(s, "0123456789abcdef") == "" }

@@ -11,16 +11,16 @@ import (
 	"github.com/covey-dev/covey/internal/fsync"
 )
 
-// Copy is the whole state as it was at one moment.
+// Snapshot is a point-in-time view of the whole state.
 type Copy struct {
-	// Index is the last entry that is in it.
+	// Index is the last log entry that the snapshot includes.
 	Index uint64
 
 	tx   *bbolt.Tx
 	file *file
 }
 
-// Copy begins a copy. It stays what it is, whatever is applied or replaced meanwhile.
+// Snapshot opens a snapshot. Later calls to Apply and Replace do not affect it.
 func (m *Store) Copy() (*Copy, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -33,7 +33,7 @@ func (m *Store) Copy() (*Copy, error) {
 		tx, err = m.file.Begin(false)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("copy events' state: %w", err)
+		return nil, fmt.Errorf("snapshot event store: %w", err)
 	}
 	m.file.use()
 	c, v := &Copy{tx: tx, file: m.file}, look(tx)
@@ -41,21 +41,21 @@ func (m *Store) Copy() (*Copy, error) {
 		c.Index = v.state().GetApplied()
 	}
 	if v.err != nil {
-		return nil, errors.Join(fmt.Errorf("copy events' state: %w", v.err), c.Close())
+		return nil, errors.Join(fmt.Errorf("snapshot event store: %w", v.err), c.Close())
 	}
 	return c, nil
 }
 
-// Size is how many bytes WriteTo writes.
+// Size returns the number of bytes that WriteTo writes.
 func (c *Copy) Size() int64 { return c.tx.Size() }
 
-// WriteTo writes the state, as Replace reads it.
+// WriteTo writes the state in the format that Replace reads.
 func (c *Copy) WriteTo(w io.Writer) (int64, error) { return c.tx.WriteTo(w) }
 
-// Close ends the copy; it must be called once.
+// Close releases the snapshot. It must be called exactly once.
 func (c *Copy) Close() error { return errors.Join(c.tx.Rollback(), c.file.done()) }
 
-// WriteTo writes the whole state while entries are applied.
+// WriteTo writes a snapshot to w. Entries can be applied concurrently.
 func (m *Store) WriteTo(w io.Writer) (int64, error) {
 	c, err := m.Copy()
 	if err != nil {
@@ -65,23 +65,23 @@ func (m *Store) WriteTo(w io.Writer) (int64, error) {
 	return n, errors.Join(err, c.Close())
 }
 
-// Replace replaces the whole state by one that was written by WriteTo, all or nothing, and
-// ends a halt. The state counts as including every entry up to index.
+// Replace atomically replaces the state with one written by WriteTo, sets the applied
+// index and clears any halt.
 func (m *Store) Replace(index uint64, r io.Reader) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	tmp := m.path + ".new"
-	defer os.Remove(tmp) // there only after a failure
+	defer os.Remove(tmp) // only exists after a failure
 	if err := receive(tmp, r); err != nil {
-		return fmt.Errorf("receive events' state: %w", err)
+		return fmt.Errorf("receive event store: %w", err)
 	}
 	if err := claimIndex(tmp, index); err != nil {
 		return err
 	}
 	if err := fsync.Rename(tmp, m.path); err != nil {
-		return fmt.Errorf("replace events' state: %w", err)
+		return fmt.Errorf("replace event store: %w", err)
 	}
-	// From here on the old file is only that of those who read it.
+	// From here on, only open snapshots use the old file.
 	fresh, applied, err := openFile(m.path)
 	if err != nil {
 		m.halted = err
@@ -91,13 +91,13 @@ func (m *Store) Replace(index uint64, r io.Reader) error {
 	m.file, m.late, m.halted = fresh, nil, nil
 	m.applied.Store(applied)
 	if err := errors.Join(m.redo(), old.leave()); err != nil {
-		return fmt.Errorf("close events' state of before: %w", err)
+		return fmt.Errorf("close previous event store: %w", err)
 	}
 	return nil
 }
 
-// syncEvery is how much of a state is received between two syncs. A disk that has to write
-// all of it at once keeps the logs on it waiting.
+// syncEvery is the number of bytes received between syncs. A single large sync would
+// stall the Raft logs on the same disk.
 const syncEvery = 4 << 20
 
 // receive writes a file and syncs it.
@@ -117,7 +117,7 @@ func receive(path string, r io.Reader) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// claimIndex opens a received file, which checks it, and sets what counts as applied.
+// setAppliedIndex validates a received file by opening it, and sets its applied index.
 func claimIndex(path string, index uint64) error {
 	db, _, err := openFile(path)
 	if err != nil {

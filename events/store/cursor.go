@@ -6,10 +6,10 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// cursorKey is the key of a subscription. Those of a stream lie together.
+// cursorKey returns a subscription's key. A stream's subscriptions sort together.
 func cursorKey(stream, queue string) []byte { return append(text(nil, stream), queue...) }
 
-// cursor returns the last position that a subscription has looked at.
+// cursor returns the last position that a subscription has examined.
 func (v *view) cursor(key []byte) (uint64, bool) {
 	value := v.buckets[cursors].Get(key)
 	if value == nil {
@@ -20,13 +20,13 @@ func (v *view) cursor(key []byte) (uint64, bool) {
 
 func (v *view) position(value []byte) uint64 {
 	if len(value) != 8 {
-		v.damaged(cursors, errors.New("it is no position"))
+		v.damaged(cursors, errors.New("invalid position"))
 	}
 	position, _ := cutNumber(value)
 	return position
 }
 
-// subscribe begins a subscription, or moves one.
+// subscribe creates a subscription or moves its cursor.
 func (d *writeTxn) subscribe(s *eventspb.Subscribe) {
 	key := cursorKey(s.GetStream(), s.GetQueue())
 	if d.has(cursors, key) && !s.GetReplay() {
@@ -43,12 +43,12 @@ func (d *writeTxn) subscribe(s *eventspb.Subscribe) {
 	d.put(cursors, key, number(nil, next-1))
 }
 
-// unsubscribe ends a subscription.
+// unsubscribe removes a subscription.
 func (d *writeTxn) unsubscribe(u *eventspb.Unsubscribe) {
 	d.remove(cursors, cursorKey(u.GetStream(), u.GetQueue()))
 }
 
-// removeCursors ends all subscriptions that match.
+// removeCursors removes all matching subscriptions.
 func (d *writeTxn) removeCursors(match func(stream, queue string) bool) {
 	var gone [][]byte
 	d.each(cursors, nil, nil, func(key, _ []byte) bool {

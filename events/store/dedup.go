@@ -6,8 +6,8 @@ import (
 	"github.com/covey-dev/covey/events/store/storepb"
 )
 
-// repeated returns the receipt of an append that happened before, or nil. owner is the id
-// of the queue or stream.
+// findDuplicate returns the receipt of an earlier append with the same dedup key, or
+// nil. owner is the ID of the queue or stream.
 func (d *writeTxn) repeated(owner uint64, dedup string) *eventspb.Receipt {
 	if dedup == "" {
 		return nil
@@ -19,7 +19,7 @@ func (d *writeTxn) repeated(owner uint64, dedup string) *eventspb.Receipt {
 	return &eventspb.Receipt{Seq: k.GetSeq(), Id: k.GetId(), Duplicate: true}
 }
 
-// remember keeps a receipt for the window, if the append shall not happen twice.
+// remember stores a receipt for the dedup window if the append has a dedup key.
 func (d *writeTxn) remember(owner uint64, dedup string, r *eventspb.Receipt) *eventspb.Receipt {
 	if dedup != "" {
 		d.know(under(owner, dedup), &storepb.Known{Seq: r.GetSeq(), Id: r.GetId()})
@@ -32,10 +32,12 @@ func (d *writeTxn) know(key []byte, k *storepb.Known) {
 	d.put(expiry, expiryKey(d.state.GetTimeUnixMs()+events.DedupWindow.Milliseconds(), expiresKnown, key), nothing)
 }
 
-// nobody is the owner of dedups of whole transactions. No queue or stream has that id.
+// txnOwner is the owner ID for the dedup keys of whole transactions. No queue or stream
+// has this ID.
 const nobody = 0
 
-// repeatedAll returns the receipts of a transaction that happened before, or nil.
+// findDuplicateTxn returns the receipts of an earlier transaction with the same dedup
+// key, or nil.
 func (d *writeTxn) repeatedAll(dedup string) []*eventspb.Receipt {
 	k := &storepb.Known{}
 	if dedup == "" || !d.read(known, under(nobody, dedup), k) {
@@ -47,7 +49,7 @@ func (d *writeTxn) repeatedAll(dedup string) []*eventspb.Receipt {
 	return k.GetReceipts()
 }
 
-// rememberAll keeps a transaction's receipts for the window.
+// rememberTxn stores a transaction's receipts for the dedup window.
 func (d *writeTxn) rememberAll(dedup string, all []*eventspb.Receipt) {
 	if dedup != "" {
 		d.know(under(nobody, dedup), &storepb.Known{Receipts: all})

@@ -1,28 +1,25 @@
-// Package store is the state of the events group on disk: queues, streams and items in
-// one bbolt file, changed by the entries of the group's log and by nothing else. It is a
-// pure function of that log: it knows no clock, no chance and no configuration, so every
-// member of the group holds the same.
+// Package store is the events group's state machine. It keeps queues, streams and items
+// in one bbolt file. The state is a pure function of the Raft log: it uses no clock,
+// randomness or configuration, so all replicas are identical.
 //
-// # What is where
+// # Layout
 //
-// A queue has two shelves, one for messages that wait and one for dead letters. Shelves,
-// streams and spaces have ids that are never used twice, and all contents lie under these
-// ids in a few flat buckets. To empty or drop something is to forget its id; what lies
-// under it is cleared a little with each transaction, so that a million messages hold
-// nobody up.
+// A queue has two message lists, one for live messages and one for dead letters. Lists,
+// streams and keyspaces have IDs that are never reused, and their contents are keyed by
+// these IDs in a few flat buckets. A purge or drop only discards the ID. The contents
+// are then swept incrementally, so dropping a million messages does not block other
+// writes.
 //
-// A message that came from a stream is stored there only. The queues that have it count
-// as uses of the record, which is kept until the stream has trimmed it and the last use
-// is gone.
+// A message that came from a stream is stored only in the stream, and queues reference
+// it. The record is deleted once it has been trimmed and the last reference is gone.
 //
-// # Promises
+// # Guarantees
 //
-// Apply changes the state by all of its entries or by none. They reach the disk later, with
-// many others and together with the index of the last one: after a crash the log is applied
-// again from there, so it must be kept until Sync has returned. A transaction that is
-// refused changes nothing but the time. Reads are consistent in themselves and see all that
-// was applied.
+// Apply applies all of its entries or none. Changes are flushed to disk later in
+// batches, together with the last applied index. After a crash the log is replayed from
+// that index, so log entries must be kept until Sync returns. A refused transaction
+// only advances the time. Each read is consistent and sees every applied entry.
 //
-// Claims are not here: who works on what is in the leader's memory. A claim is good for a
-// settlement while its message waits with the claim's attempt.
+// Leases are kept in the leader's memory, not here. The store accepts a settlement as
+// long as the message is live and its attempt number matches the lease.
 package store

@@ -13,34 +13,34 @@ import (
 // stateKey is the only key in meta.
 var stateKey = []byte("state")
 
-// deterministic keeps the contents of all members alike.
+// deterministic makes all replicas store identical bytes.
 var deterministic = proto.MarshalOptions{Deterministic: true}
 
-// writeTxn is the state while entries are applied to it, in one transaction of the file.
-// Heads of queues, streams and spaces are loaded once, however many messages they get.
-// After an error the whole transaction is thrown away, so that nothing in between has to
-// look at it.
+// writeTxn applies entries within one bbolt write transaction. It caches the
+// descriptors of queues, streams and keyspaces. Any error discards the whole
+// transaction, so intermediate steps need not check for errors.
 type writeTxn struct {
 	view
 	tx    *bbolt.Tx
-	size  int // about how much was written
+	size  int // approximate bytes written
 	state *storepb.State
 	heads map[headKey]*head
-	// cause is that of the transaction that is being applied.
+	// cause holds the cause attributes of the current Txn.
 	cause map[string]string
-	// claimed is what the transaction at hand settles; check finds it, run uses it.
+	// settling holds the messages that the current Txn settles. check sets it for run.
 	claimed []claimed
-	// labels are those of the messages that it appends; check reads them, run uses them.
+	// envelopes describes the messages that the current Txn appends. check sets it for
+	// run.
 	labels []*storepb.Label
 }
 
-// headKey names what a head belongs to, by the bucket that holds it.
+// descriptorKey identifies a descriptor by bucket and name.
 type headKey struct {
 	kind bucket
 	name string
 }
 
-// head is a Queue, a Stream or a Space; nil when there is none.
+// descriptor is a cached Queue, Stream or Keyspace. msg is nil if it does not exist.
 type head struct {
 	msg     proto.Message
 	changed bool
@@ -53,7 +53,7 @@ func begin(tx *bbolt.Tx) *writeTxn {
 		return d
 	}
 	for _, b := range d.buckets {
-		// Most keys come in order: full pages instead of half empty ones.
+		// Most keys are inserted in order, so the default would leave pages half empty.
 		b.FillPercent = 0.95
 	}
 	d.state = d.view.state()
@@ -71,14 +71,14 @@ func (d *writeTxn) apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
 	return results, d.end()
 }
 
-// cancel throws the transaction away, if it has not ended.
+// rollback discards the transaction if it is still open.
 func (d *writeTxn) cancel() {
 	if d.tx != nil {
-		_ = d.tx.Rollback() // its error says that it has
+		_ = d.tx.Rollback() // fails only if already closed
 	}
 }
 
-// end writes what changed in memory only, and returns the first error.
+// flush writes the cached descriptors and state, and returns the first error.
 func (d *writeTxn) end() error {
 	if d.err != nil {
 		return d.err
@@ -115,7 +115,7 @@ func (d *writeTxn) remove(b bucket, key []byte) {
 // write stores a message.
 func (d *writeTxn) write(b bucket, key []byte, msg proto.Message) { d.put(b, key, d.encode(msg)) }
 
-// encode returns a message in the form that all members store.
+// encode marshals msg deterministically.
 func (d *writeTxn) encode(msg proto.Message) []byte {
 	data, err := deterministic.Marshal(msg)
 	if err != nil {
@@ -124,13 +124,13 @@ func (d *writeTxn) encode(msg proto.Message) []byte {
 	return data
 }
 
-// newID returns an id that nothing had before.
+// newID returns an ID that has never been used.
 func (d *writeTxn) newID() uint64 {
 	d.state.LastId++
 	return d.state.LastId
 }
 
-// head returns what is known under a name, loading it if need be.
+// descriptor returns the named descriptor, loading it if necessary.
 func (d *writeTxn) head(kind bucket, name string) *head {
 	key := headKey{kind, name}
 	h := d.heads[key]
@@ -156,13 +156,13 @@ func (d *writeTxn) head(kind bucket, name string) *head {
 	return h
 }
 
-// find returns a head that is only looked at, or nil.
+// find returns a descriptor for reading, or nil.
 func find[M proto.Message](d *writeTxn, kind bucket, name string) M {
 	msg, _ := d.head(kind, name).msg.(M)
 	return msg
 }
 
-// change returns a head that will be changed, making it if there is none.
+// forUpdate returns a descriptor for modification, creating it if necessary.
 func change[M proto.Message](d *writeTxn, kind bucket, name string, born func() M) M {
 	h := d.head(kind, name)
 	if h.msg == nil {
@@ -184,8 +184,8 @@ func (d *writeTxn) findSpace(name string) *storepb.Space {
 	return find[*storepb.Space](d, spaces, name)
 }
 
-// queue returns a queue to be changed. Places go on after those of any queue that was
-// dropped, so that an old claim never fits a new message.
+// queue returns a queue for modification. A new queue's sequence numbers start above
+// those of all dropped queues, so an old lease never matches a new message.
 func (d *writeTxn) queue(name string) *storepb.Queue {
 	return change(d, queues, name, func() *storepb.Queue {
 		return &storepb.Queue{
@@ -194,14 +194,14 @@ func (d *writeTxn) queue(name string) *storepb.Queue {
 	})
 }
 
-// newShelf makes an empty shelf for a queue.
+// newList creates an empty message list for a queue.
 func (d *writeTxn) newShelf(queue string, dead bool) *storepb.Shelf {
 	s := &storepb.Shelf{Id: d.newID()}
 	d.write(owners, number(nil, s.GetId()), &storepb.Owner{Queue: queue, Dead: dead})
 	return s
 }
 
-// stream returns a stream to be changed.
+// stream returns a stream for modification.
 func (d *writeTxn) stream(name string) *storepb.Stream {
 	return change(d, streams, name, func() *storepb.Stream {
 		floor := d.state.GetFloor()
@@ -209,7 +209,7 @@ func (d *writeTxn) stream(name string) *storepb.Stream {
 	})
 }
 
-// space returns a space to be changed.
+// keyspace returns a keyspace for modification.
 func (d *writeTxn) space(name string) *storepb.Space {
 	return change(d, spaces, name, func() *storepb.Space {
 		s := &storepb.Space{Id: d.newID()}

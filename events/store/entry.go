@@ -8,17 +8,17 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// entryFormat is the first byte of each entry: what its reader must understand. A release
-// that writes something its predecessor would take for something else raises it.
+// entryFormat is the format version in the first byte of each entry. Increment it for
+// any change that the previous release would misread.
 const entryFormat = 1
 
-// Entry is an entry of the log: transactions that are applied one after another.
+// Entry is a log entry. Its transactions are applied in order.
 type Entry struct {
 	Index uint64
 	Txns  []*eventspb.Txn
 }
 
-// Encode makes the data of an entry.
+// Encode serializes transactions as a log entry.
 func Encode(txns []*eventspb.Txn) ([]byte, error) {
 	data, err := proto.MarshalOptions{}.MarshalAppend([]byte{entryFormat}, &eventspb.CommitRequest{Txns: txns})
 	if err != nil {
@@ -30,7 +30,7 @@ func Encode(txns []*eventspb.Txn) ([]byte, error) {
 // Decode is the inverse of Encode. Its error is a *HaltError: pass it to Halt.
 func Decode(index uint64, data []byte) (Entry, error) {
 	if len(data) == 0 {
-		return Entry{}, &HaltError{Index: index, Err: fmt.Errorf("%w: it is empty", ErrUndecodable)}
+		return Entry{}, &HaltError{Index: index, Err: fmt.Errorf("%w: empty entry", ErrUndecodable)}
 	}
 	if data[0] != entryFormat {
 		return Entry{}, &HaltError{Index: index, Err: fmt.Errorf("%w: format %d", ErrTooNew, data[0])}
@@ -40,9 +40,10 @@ func Decode(index uint64, data []byte) (Entry, error) {
 		return Entry{}, &HaltError{Index: index, Err: fmt.Errorf("%w: %w", ErrUndecodable, err)}
 	}
 	for _, txn := range req.GetTxns() {
-		// A part of a kind that this release lacks would be skipped, which is divergence.
+		// Skipping an operation that this release does not know would make the replicas
+		// diverge.
 		if len(txn.ProtoReflect().GetUnknown()) > 0 {
-			return Entry{}, &HaltError{Index: index, Err: fmt.Errorf("%w: an unknown part of a transaction", ErrTooNew)}
+			return Entry{}, &HaltError{Index: index, Err: fmt.Errorf("%w: unknown transaction field", ErrTooNew)}
 		}
 	}
 	return Entry{Index: index, Txns: req.GetTxns()}, nil

@@ -6,15 +6,15 @@ import (
 )
 
 var (
-	// ErrUndecodable is wrapped by the HaltError of a damaged entry or file.
+	// ErrUndecodable is wrapped by the HaltError for a corrupt entry or file.
 	ErrUndecodable = errors.New("undecodable")
-	// ErrTooNew is wrapped by the HaltError of what a newer release wrote. The cure is to
-	// upgrade this node.
+	// ErrTooNew is wrapped by the HaltError for data written by a newer release.
+	// Upgrade the node to fix it.
 	ErrTooNew = errors.New("written by a newer release")
 )
 
-// HaltError says that a member cannot go on applying the log, where and why. It must not
-// skip the entry; reads of the last state go on.
+// HaltError reports where and why a replica had to stop applying the log. The entry
+// must not be skipped. The last state remains readable.
 type HaltError struct {
 	// Index of the entry; 0 for the file itself.
 	Index uint64
@@ -25,7 +25,7 @@ type HaltError struct {
 // Error names the entry.
 func (e *HaltError) Error() string {
 	if e.Index == 0 {
-		return fmt.Sprintf("read the events' state: %v", e.Err)
+		return fmt.Sprintf("read event store: %v", e.Err)
 	}
 	return fmt.Sprintf("apply events entry %d: %v", e.Index, e.Err)
 }

@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// fileFormat is what a reader of the file must understand.
+	// fileFormat is the version of the file layout.
 	fileFormat = 1
-	// compactAbove is from which size on a mostly empty file is rewritten when it is opened.
+	// compactAbove is the size above which a mostly empty file is compacted on open.
 	compactAbove = 256 << 20
 )
 
-// file is an open file. It is closed when nobody uses it any more and it was left: who
-// copies a large state to another member must not keep this one from getting a new one.
+// file is a reference-counted database. It closes once it has been retired and has no
+// users, so sending a large snapshot does not block installing a new one.
 type file struct {
 	*bbolt.DB
 
@@ -28,23 +28,23 @@ type file struct {
 	left  bool
 }
 
-// options are those of every opening.
+// options returns the store's bbolt options.
 func options() *bbolt.Options {
 	opts := boltfile.Options()
-	// Messages of 1 KiB fill four fifths of a page of 4 KiB, and each page is work. A file
-	// that is there keeps its own.
+	// With 1 KiB messages, a fifth of each 4 KiB page is wasted, and every page adds
+	// overhead. An existing file keeps its page size.
 	opts.PageSize = 16 << 10
-	// A file that outgrows its map must wait for all readers, and one that streams the
-	// whole state to another member takes long. Only addresses are reserved.
+	// Growing the memory map waits for all readers, including slow snapshot transfers.
+	// A large map only reserves address space.
 	opts.InitialMmapSize = mapSize
 	return opts
 }
 
-// openFile opens a file, makes what is missing in it and returns what is applied.
+// openFile opens and initializes a file, and returns its applied index.
 func openFile(path string) (*file, uint64, error) {
 	db, err := boltfile.Open(path, options, compactAbove)
 	if err != nil {
-		return nil, 0, fmt.Errorf("open events' state: %w", err)
+		return nil, 0, fmt.Errorf("open event store: %w", err)
 	}
 	state := &storepb.State{}
 	err = db.Update(func(tx *bbolt.Tx) error {
@@ -64,12 +64,12 @@ func openFile(path string) (*file, uint64, error) {
 		return d.end()
 	})
 	if err != nil {
-		return nil, 0, errors.Join(fmt.Errorf("open events' state %s: %w", path, err), db.Close())
+		return nil, 0, errors.Join(fmt.Errorf("open event store %s: %w", path, err), db.Close())
 	}
 	return &file{DB: db}, state.GetApplied(), nil
 }
 
-// draft begins a transaction. There is one at a time.
+// beginWrite starts a write transaction. Only one can be open at a time.
 func (f *file) draft() *writeTxn {
 	tx, err := f.Begin(true)
 	if err != nil {
@@ -78,7 +78,7 @@ func (f *file) draft() *writeTxn {
 	return begin(tx)
 }
 
-// use keeps the file open until done. Take it from the machine under its lock.
+// acquire keeps the file open until release is called. The caller must hold Store.mu.
 func (f *file) use() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -92,7 +92,7 @@ func (f *file) done() error {
 	return f.closeLocked()
 }
 
-// leave closes the file, now or with its last user.
+// retire closes the file as soon as it has no users.
 func (f *file) leave() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -4,13 +4,13 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// maturedMax bounds how many messages are looked at to tell which of those with a time are
-// still delayed.
+// maxDueScan limits how many due messages Inspect counts.
 const maturedMax = 10_000
 
-// Inspect describes queues and streams whose names begin with a prefix. Messages at work
-// count as ready: the leader knows better. Nothing is counted for it but the messages
-// whose time has come, and beyond 10,000 of them some pass for delayed.
+// Inspect describes the queues and streams whose names start with prefix. It reports
+// leased messages as ready, which the leader corrects. It scans only the delayed
+// messages that have become due; any beyond the first 10,000 are reported as still
+// delayed.
 func (m *Store) Inspect(prefix string, nowMs int64) (*eventspb.InspectResponse, error) {
 	res := &eventspb.InspectResponse{}
 	err := m.read(func(v *view) {

@@ -9,7 +9,7 @@ import (
 	"github.com/covey-dev/covey/events/store/storepb"
 )
 
-// item returns what is stored under a key, or nil.
+// item returns the item with the given key, or nil.
 func (v *view) item(space uint64, key string) *storepb.Item {
 	i := &storepb.Item{}
 	if !v.read(items, under(space, key), i) {
@@ -18,7 +18,7 @@ func (v *view) item(space uint64, key string) *storepb.Item {
 	return i
 }
 
-// putItem stores an item, under the revision of the transaction.
+// putItem stores an item at the transaction's revision.
 func (d *writeTxn) putItem(p *eventspb.Put) {
 	space := d.space(p.GetSpace())
 	old := d.item(space.GetId(), p.GetKey())
@@ -52,7 +52,7 @@ func (d *writeTxn) deleteItem(r *eventspb.Delete) {
 	}
 }
 
-// dropSpace forgets a space. Nobody is told of its items.
+// dropKeyspace removes a keyspace without emitting change records.
 func (d *writeTxn) dropSpace(name string) {
 	s := d.findSpace(name)
 	if s == nil {
@@ -63,7 +63,7 @@ func (d *writeTxn) dropSpace(name string) {
 	d.heads[headKey{spaces, name}] = &head{changed: true}
 }
 
-// clearItem removes an item and gives up what it held on to.
+// clearItem removes an item and releases its blobs.
 func (d *writeTxn) clearItem(space *storepb.Space, old *storepb.Item) {
 	key := under(space.GetId(), old.GetItem().GetKey())
 	d.remove(items, key)
@@ -74,8 +74,8 @@ func (d *writeTxn) clearItem(space *storepb.Space, old *storepb.Item) {
 	space.Count--
 }
 
-// tell adds a change to a stream, if one wants to hear of it. Messages of one key keep
-// their order, so subscribers see an item's changes as they happened.
+// emitChange appends a change record to the stream, if one is given. The record carries
+// the item's key, so subscribers see each item's changes in order.
 func (d *writeTxn) tell(stream string, change *eventspb.Change) {
 	if stream == "" {
 		return
@@ -87,12 +87,12 @@ func (d *writeTxn) tell(stream string, change *eventspb.Change) {
 	}), "")
 }
 
-// ChangeType is the content type of records that tell of a written item. Their body is an
+// ChangeType is the content type of item change records. Their body is an
 // eventspb.Change.
 const ChangeType = "application/x-covey-change"
 
-// changeID makes an id that every member finds by itself: a ULID of the state's time, whose
-// random part is drawn from a counter.
+// changeID returns a ULID that is the same on every replica. It uses the state's time
+// and derives the random part from a counter.
 func (d *writeTxn) changeID() string {
 	var id ulid.ULID
 	sum := sha256.Sum256(number(nil, d.newID()))

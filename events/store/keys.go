@@ -2,39 +2,39 @@ package store
 
 import "encoding/binary"
 
-// bucket is one of the flat buckets of the file. Numbers in keys are big-endian, so that
-// the order of the bytes is the order of the numbers, and texts inside a key are preceded
-// by their length.
+// bucket identifies a top-level bbolt bucket. Numbers in keys are big-endian so that
+// they sort numerically. Strings in the middle of a key are length-prefixed.
 type bucket int
 
 const (
 	meta     bucket = iota // "state" → State
 	queues                 // queue name → Queue
 	streams                // stream name → Stream
-	spaces                 // space name → Space
-	owners                 // shelf or space → Owner
-	messages               // shelf, seq → Head, Message
-	records                // stream, position → Head, Message
-	uses                   // stream, position → Uses, for records that queues share
-	ids                    // message id, shelf, seq → nothing
-	order                  // shelf, message key, seq → nothing, for messages with a key
-	due                    // time, shelf, seq → nothing, for messages with a time
+	spaces                 // keyspace name → Keyspace
+	owners                 // list or keyspace → Owner
+	messages               // list, seq → Header, Message
+	records                // stream, position → Header, Message
+	uses                   // stream, position → RefCount, for records that queues reference
+	ids                    // message ID, list, seq → empty
+	order                  // list, message key, seq → empty, for messages with a key
+	due                    // time, list, seq → empty, for delayed messages
 	cursors                // stream name, queue name → position
-	items                  // space, key → Item
-	known                  // queue, stream or nobody, dedup → Known
-	expiry                 // time, kind, key in items or known → nothing
-	blobs                  // digest → how many contents name it
-	litter                 // shelf, stream or space → Litter
+	items                  // keyspace, key → Item
+	known                  // queue, stream or txnOwner, dedup key → DedupEntry
+	expiry                 // time, kind, key in items or dedups → empty
+	blobs                  // digest → reference count
+	litter                 // list, stream or keyspace → Garbage
 	bucketCount
 )
 
-// bucketNames are in the file: never change one.
+// bucketNames are part of the file format and must not change.
 var bucketNames = [bucketCount]string{
 	"meta", "queues", "streams", "spaces", "owners", "messages", "records", "uses", "ids", "order", "due",
 	"cursors", "items", "known", "expiry", "blobs", "litter",
 }
 
-// textMax bounds names, ids, keys and dedups, so that every key fits into the file.
+// maxKeyPart limits names, IDs, keys and dedup keys so that every composite key fits in
+// bbolt.
 const textMax = 4 << 10
 
 // number appends numbers to a key.
@@ -45,12 +45,13 @@ func number(key []byte, ns ...uint64) []byte {
 	return key
 }
 
-// text appends a text that something follows.
+// text appends a length-prefixed string to a key.
 func text(key []byte, s string) []byte {
 	return append(binary.BigEndian.AppendUint16(key, uint16(len(s))), s...)
 }
 
-// cutNumber is the inverse of number for one. A short key yields 0, which is no id.
+// cutNumber removes a leading number from key. A short key yields 0, which is never a
+// valid ID.
 func cutNumber(key []byte) (uint64, []byte) {
 	if len(key) < 8 {
 		return 0, nil
@@ -67,7 +68,7 @@ func cutText(key []byte) (string, []byte) {
 	return string(key[2:n]), key[n:]
 }
 
-// slot is the key of a message or a record: where it lies, and its place there.
+// seqKey returns the key of a message in a list or a record in a stream.
 func slot(id, seq uint64) []byte { return number(make([]byte, 0, 16), id, seq) }
 
 func idKey(id string, shelf, seq uint64) []byte {
@@ -82,12 +83,13 @@ func dueKey(ms int64, shelf, seq uint64) []byte {
 	return number(make([]byte, 0, 24), uint64(max(ms, 0)), shelf, seq)
 }
 
-// under is the key of an item in its space, or of a dedup in its queue or stream.
+// scopedKey returns the key of an item in a keyspace, or of a dedup entry in a queue or
+// stream.
 func under(id uint64, key string) []byte {
 	return append(number(make([]byte, 0, len(key)+8), id), key...)
 }
 
-// The kinds of what expires.
+// The kinds of entries in the expiry bucket.
 const (
 	expiresItem  byte = 'i'
 	expiresKnown byte = 'k'

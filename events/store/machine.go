@@ -9,29 +9,30 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// errClosed is what Apply answers after Close.
-var errClosed = errors.New("the events' state is closed")
+// errClosed is returned after Close.
+var errClosed = errors.New("the event store is closed")
 
-// unsynced is how much is written to the draft before it goes to disk. More would make that
-// one write long, and less costs a write of the same pages again.
+// maxUnsynced is the number of pending bytes that triggers a commit. A larger value
+// makes each commit slow, and a smaller one rewrites the same pages more often.
 const unsynced = 1 << 20
 
-// Store is the state of the events group on this node's disk. Safe for concurrent use.
+// Store holds this node's copy of the events group's state. It is safe for concurrent
+// use.
 //
-// What is applied goes into one transaction of the file, the draft, which everybody reads,
-// and reaches the disk with many others. Until then the log has it.
+// Applied entries accumulate in one open bbolt transaction, which also serves reads.
+// Until that transaction commits, the Raft log keeps them durable.
 type Store struct {
 	path    string
 	applied atomic.Uint64
 
-	mu     sync.Mutex // guards the rest, and is held to read the draft
+	mu     sync.Mutex // guards the fields below, including reads through pending
 	halted error
 	file   *file
 	draft  *writeTxn
-	late   []Entry // what is in the draft, to do it again after the disk refused it
+	late   []Entry // the entries in pending, for replay after a failed commit
 }
 
-// Open opens the file, or makes it. One process at a time can have it open.
+// Open opens or creates the store. Only one process can have it open.
 func Open(path string) (*Store, error) {
 	f, applied, err := openFile(path)
 	if err != nil {
@@ -42,10 +43,12 @@ func Open(path string) (*Store, error) {
 	return m, nil
 }
 
-// Apply applies entries in order and returns the results of each one's transactions. All
-// can be read then; see Sync for when they are on disk. Entries that were applied before
-// have no results. After an error nothing was changed, and the same entries can be applied
-// again: it is the disk's, or a *HaltError after which there is no going on.
+// Apply applies entries in order and returns their transactions' results. The changes
+// are readable immediately and durable after Sync. Entries that were already applied
+// have no results.
+//
+// On error, nothing changes. After a disk error the same entries can be retried; a
+// *HaltError is permanent.
 func (m *Store) Apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -59,7 +62,7 @@ func (m *Store) Apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
 		if size := m.draft.size; size > unsynced {
 			err = m.sync()
 			if err != nil && size < 2*unsynced {
-				err = nil // what comes next may make room
+				err = nil // later entries may free space
 			}
 		}
 	}
@@ -68,18 +71,18 @@ func (m *Store) Apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
 			m.halted = halt
 		}
 		m.late = before
-		return nil, fmt.Errorf("apply to events' state: %w", errors.Join(err, m.redo()))
+		return nil, fmt.Errorf("apply to event store: %w", errors.Join(err, m.redo()))
 	}
 	m.applied.Store(m.draft.state.GetApplied())
 	return results, nil
 }
 
-// Sync returns when all that was applied is on disk.
+// Sync writes all applied entries to disk.
 func (m *Store) Sync() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.sync(); err != nil {
-		return fmt.Errorf("sync events' state: %w", err)
+		return fmt.Errorf("sync event store: %w", err)
 	}
 	return nil
 }
@@ -95,7 +98,7 @@ func (m *Store) sync() error {
 	return m.redo()
 }
 
-// redo begins a new draft with what is not on disk.
+// redo starts a new transaction and replays the unsynced entries into it.
 func (m *Store) redo() error {
 	m.draft.cancel()
 	m.draft = m.file.draft()
@@ -106,7 +109,7 @@ func (m *Store) redo() error {
 	return err
 }
 
-// Halt ends the applying: Apply returns the error from now on. Reads go on.
+// Halt makes all further calls to Apply fail with err. Reads still work.
 func (m *Store) Halt(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -115,17 +118,17 @@ func (m *Store) Halt(err error) {
 	}
 }
 
-// Halted returns why nothing is applied any more, or nil.
+// Halted returns the error that halted the store, or nil.
 func (m *Store) Halted() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.halted
 }
 
-// Applied returns the index of the last entry that is in the state.
+// Applied returns the index of the last applied entry.
 func (m *Store) Applied() uint64 { return m.applied.Load() }
 
-// Close puts all on disk and closes the file, when the last copy of it has ended.
+// Close syncs the store. The file is closed once all snapshots are closed.
 func (m *Store) Close() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -150,7 +153,7 @@ func (m *Store) read(f func(v *view)) error {
 		f(&v)
 	}
 	if v.err != nil {
-		return fmt.Errorf("read events' state: %w", v.err)
+		return fmt.Errorf("read event store: %w", v.err)
 	}
 	return nil
 }

@@ -2,6 +2,5 @@ package store
 
 import "math/bits"
 
-// mapSize is how large the file may become before growing it waits for readers: 64 GiB of
-// addresses, or nothing where those are scarce.
+// mapSize is the initial memory map size: 64 GiB, or 0 on 32-bit platforms.
 const mapSize = (64 << 30) * (bits.UintSize / 64)

@@ -5,7 +5,7 @@ import (
 	"github.com/covey-dev/covey/events/store/storepb"
 )
 
-// chunk bounds what one part of a transaction does to messages that it does not name.
+// maxBulk limits how many messages one redrive or trim affects, unless it lists them.
 const chunk = 10_000
 
 // enqueue adds a message at the end of a queue.
@@ -25,7 +25,7 @@ func (d *writeTxn) enqueue(a *eventspb.Append, l *storepb.Label) *eventspb.Recei
 	return d.remember(q.GetId(), a.GetDedup(), &eventspb.Receipt{Seq: q.GetLast(), Id: l.GetId()})
 }
 
-// settle ends a claim that was found good.
+// settle applies the verdict for a verified lease.
 func (d *writeTxn) settle(s *eventspb.Settle, c claimed) {
 	q, seq, h, msg := d.queue(s.GetClaim().GetQueue()), s.GetClaim().GetSeq(), c.head, c.msg
 	switch s.GetVerdict() {
@@ -51,7 +51,7 @@ func (d *writeTxn) settle(s *eventspb.Settle, c claimed) {
 	}
 }
 
-// postpone writes a message again, with another time.
+// postpone rewrites a message with a new delivery time.
 func (d *writeTxn) postpone(s *storepb.Shelf, seq uint64, h *storepb.Head, msg []byte, notBefore int64) {
 	d.untime(s, seq, h.GetNotBeforeUnixMs())
 	h.NotBeforeUnixMs = max(notBefore, 0)
@@ -59,8 +59,8 @@ func (d *writeTxn) postpone(s *storepb.Shelf, seq uint64, h *storepb.Head, msg [
 	d.put(messages, slot(s.GetId(), seq), append(d.withHead(h, len(msg)), msg...))
 }
 
-// purge removes messages and returns how many. All of them go by taking the shelf away:
-// only those that stay have to be touched.
+// purge removes messages and returns their count. A full purge replaces the list, so it
+// touches only the messages that are kept.
 func (d *writeTxn) purge(p *eventspb.Purge) uint64 {
 	if d.findQueue(p.GetQueue()) == nil {
 		return 0
@@ -97,8 +97,8 @@ func (d *writeTxn) purge(p *eventspb.Purge) uint64 {
 	return before - fresh.GetCount()
 }
 
-// redrive moves dead letters to the end of the queue. They get new places, so that no old
-// claim fits them.
+// redrive moves dead letters to the end of the queue. They get new sequence numbers so
+// that old leases cannot match them.
 func (d *writeTxn) redrive(r *eventspb.Redrive) uint64 {
 	if d.findQueue(r.GetQueue()) == nil {
 		return 0
@@ -127,7 +127,7 @@ func (d *writeTxn) redrive(r *eventspb.Redrive) uint64 {
 	return moved
 }
 
-// dropQueue forgets a queue and ends the subscriptions that fill it.
+// dropQueue removes a queue and the subscriptions that feed it.
 func (d *writeTxn) dropQueue(name string) {
 	q := d.findQueue(name)
 	if q == nil {
@@ -140,7 +140,7 @@ func (d *writeTxn) dropQueue(name string) {
 	d.removeCursors(func(_, queue string) bool { return queue == name })
 }
 
-// forget leaves a shelf to the sweeper.
+// discardList marks a message list for sweeping.
 func (d *writeTxn) forget(s *storepb.Shelf) {
 	d.remove(owners, number(nil, s.GetId()))
 	d.discard(s.GetId(), storepb.Litter_KIND_SHELF)

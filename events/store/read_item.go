@@ -13,12 +13,12 @@ func (m *Store) Item(space, key string) (found *eventspb.Item, err error) {
 	return found, err
 }
 
-// Range returns items in the order of their keys, at most 1,000 of them and about 4 MiB.
+// Range returns items in key order, up to 1,000 items or about 4 MiB.
 func (m *Store) Range(req *eventspb.RangeRequest) (*eventspb.RangeResponse, error) {
 	res, bytes := &eventspb.RangeResponse{}, 0
 	err := m.read(func(v *view) {
 		id := v.space(req.GetSpace()).GetId()
-		// The next key after one is itself with a zero byte.
+		// Appending a zero byte gives the smallest key after a given one.
 		from := under(id, "")
 		if req.GetAfter() != "" {
 			from = append(under(id, req.GetAfter()), 0)
@@ -41,8 +41,9 @@ func (m *Store) Range(req *eventspb.RangeRequest) (*eventspb.RangeResponse, erro
 	return res, err
 }
 
-// NextExpiry returns when there is something to expire or to clear away, which the next
-// entry at or after that time does. The leader commits an empty transaction for it.
+// NextExpiry returns the next time at which there is something to expire or sweep. Any
+// entry at or after that time does the work, so the leader commits an empty
+// transaction.
 func (m *Store) NextExpiry() (ms int64, ok bool, err error) {
 	err = m.read(func(v *view) {
 		v.each(litter, nil, nil, func(_, _ []byte) bool {
@@ -59,14 +60,15 @@ func (m *Store) NextExpiry() (ms int64, ok bool, err error) {
 	return ms, ok, err
 }
 
-// HasBlob reports whether a message or an item names a blob, by its SHA-256 in hex.
+// HasBlob reports whether any message or item references the blob with this hex
+// SHA-256.
 func (m *Store) HasBlob(digest string) (ok bool, err error) {
 	err = m.read(func(v *view) { ok = v.has(blobs, []byte(digest)) })
 	return ok, err
 }
 
-// Blobs returns blobs that messages and items name, by their SHA-256 in hex, in order and
-// behind one.
+// Blobs returns the sorted hex digests of referenced blobs, starting after the given
+// one.
 func (m *Store) Blobs(after string, max int) (found []string, err error) {
 	from := append([]byte(after), 0)
 	if after == "" {

@@ -10,14 +10,14 @@ import (
 	"github.com/covey-dev/covey/events/store/storepb"
 )
 
-// LastPlace is the place that a queue gave out last.
+// QueueTail is the last sequence number that a queue assigned.
 type LastPlace struct {
 	Queue string
 	Seq   uint64
 }
 
-// Queues returns the last place of every queue. All messages behind it are newer than the
-// call.
+// Queues returns the tail of every queue. Messages with higher sequence numbers arrived
+// after the call.
 func (m *Store) Queues() (found []LastPlace, err error) {
 	err = m.read(func(v *view) {
 		v.each(queues, nil, nil, func(key, _ []byte) bool {
@@ -28,8 +28,8 @@ func (m *Store) Queues() (found []LastPlace, err error) {
 	return found, err
 }
 
-// Waiting returns messages of a queue that are not dead, in order and behind a place,
-// whether their time has come or not. Who has them is not known here.
+// Waiting returns a queue's live messages after a sequence number, in order. It
+// includes delayed and leased messages.
 func (m *Store) Waiting(queue string, after uint64, max int) (found []*eventspb.Stored, err error) {
 	err = m.read(func(v *view) {
 		found = v.messageList(queue, v.queue(queue).GetWaiting(), after, max)
@@ -37,7 +37,7 @@ func (m *Store) Waiting(queue string, after uint64, max int) (found []*eventspb.
 	return found, err
 }
 
-// messageList returns what lies on a shelf behind a place.
+// messageList returns the messages in a list after a sequence number.
 func (v *view) messageList(queue string, s *storepb.Shelf, after uint64, max int) (found []*eventspb.Stored) {
 	if s == nil || max <= 0 {
 		return nil
@@ -50,7 +50,7 @@ func (v *view) messageList(queue string, s *storepb.Shelf, after uint64, max int
 	return found
 }
 
-// stored opens a message of a queue.
+// stored decodes a queued message.
 func (v *view) stored(queue string, seq uint64, value []byte) *eventspb.Stored {
 	h, data := v.unpack(messages, value)
 	if h.GetStream() != 0 {
@@ -62,7 +62,7 @@ func (v *view) stored(queue string, seq uint64, value []byte) *eventspb.Stored {
 	if err := proto.Unmarshal(data, msg); err != nil {
 		v.damaged(messages, err)
 	}
-	// A redriven message has no such time any more.
+	// Use the header's expiry time, because a redrive clears it.
 	msg.ExpiresUnixMs = h.GetExpiresUnixMs()
 	return &eventspb.Stored{
 		Queue: queue, Seq: seq, Attempt: h.GetAttempt(), Message: msg,
@@ -70,7 +70,7 @@ func (v *view) stored(queue string, seq uint64, value []byte) *eventspb.Stored {
 	}
 }
 
-// Message returns a message that is not dead, or nil.
+// Message returns a live message, or nil.
 func (m *Store) Message(queue string, seq uint64) (found *eventspb.Stored, err error) {
 	err = m.read(func(v *view) {
 		shelf := v.queue(queue).GetWaiting().GetId()
@@ -81,8 +81,8 @@ func (m *Store) Message(queue string, seq uint64) (found *eventspb.Stored, err e
 	return found, err
 }
 
-// Find returns a message by its id, dead or not, or nil. Only queues whose names begin with
-// the prefix count. If several of them have it, any counts, one where it is not dead first.
+// Find returns the message with the given ID from any queue whose name starts with
+// prefix, or nil. It prefers live messages to dead letters.
 func (m *Store) Find(prefix, id string) (found *eventspb.Stored, err error) {
 	err = m.read(func(v *view) {
 		named := text(nil, id)
@@ -91,7 +91,7 @@ func (m *Store) Find(prefix, id string) (found *eventspb.Stored, err error) {
 			seq, _ := cutNumber(rest)
 			owner := &storepb.Owner{}
 			value := v.buckets[messages].Get(slot(shelf, seq))
-			// A shelf without an owner was emptied or dropped.
+			// A list without an owner was purged or dropped.
 			if value == nil || !v.read(owners, number(nil, shelf), owner) {
 				return true
 			}
@@ -110,8 +110,8 @@ func (m *Store) Find(prefix, id string) (found *eventspb.Stored, err error) {
 	return found, err
 }
 
-// Head returns the place of the first message with a key that is not dead: the only one
-// with this key that may be handed out.
+// Head returns the sequence number of the first live message with the given key. No
+// other message with that key may be delivered.
 func (m *Store) Head(queue, key string) (seq uint64, ok bool, err error) {
 	err = m.read(func(v *view) {
 		prefix := text(number(nil, v.queue(queue).GetWaiting().GetId()), key)
@@ -124,7 +124,7 @@ func (m *Store) Head(queue, key string) (seq uint64, ok bool, err error) {
 	return seq, ok, err
 }
 
-// DuePoint is a message with a time before which it is not handed out.
+// DuePoint identifies a delayed message and its delivery time.
 type DuePoint struct {
 	Ms          int64
 	Queue       string
@@ -132,8 +132,9 @@ type DuePoint struct {
 	messageList uint64
 }
 
-// Due returns messages whose time has come, in the order of their times and behind a
-// point; the zero DuePoint is before all. They stay due until they are settled.
+// Due returns the delayed messages that are due, in time order, starting after the
+// given point. The zero DuePoint starts at the beginning. Messages stay due until they
+// are settled.
 func (m *Store) Due(nowMs int64, after DuePoint, max int) (found []DuePoint, err error) {
 	err = m.read(func(v *view) {
 		from := dueKey(after.Ms, after.messageList, after.Seq)
@@ -150,7 +151,7 @@ func (m *Store) Due(nowMs int64, after DuePoint, max int) (found []DuePoint, err
 				name = owner.GetQueue()
 				queues[p.messageList] = name
 			}
-			// Without a name the queue was emptied or dropped.
+			// An empty name means that the queue was purged or dropped.
 			if p.Queue = name; name != "" && !bytes.Equal(key, from) {
 				found = append(found, p)
 			}
@@ -168,8 +169,7 @@ func duePoint(key []byte) DuePoint {
 	return DuePoint{Ms: int64(ms), Seq: seq, messageList: shelf}
 }
 
-// NextDue returns the first time after nowMs at which a message may be handed out that
-// may not be before.
+// NextDue returns the earliest time after nowMs at which a delayed message becomes due.
 func (m *Store) NextDue(nowMs int64) (ms int64, ok bool, err error) {
 	err = m.read(func(v *view) {
 		v.each(due, nil, dueKey(nowMs+1, 0, 0), func(key, _ []byte) bool {
@@ -213,5 +213,5 @@ func (m *Store) Browse(req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, e
 	return res, err
 }
 
-// One answer to a person has so many messages, and so many bytes, at most.
+// Limits on one Browse response.
 const browseMax, browseBytes = 1000, 1 << 20

@@ -6,8 +6,9 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// Records returns records of a stream from a position on, at most max and, beyond the
-// first one, maxBytes; next is where to go on. Positions before the oldest record mean it.
+// Records returns up to max records starting at from, and the position to resume from.
+// Only the first record may exceed maxBytes. If from has been trimmed, it starts at the
+// oldest record.
 func (m *Store) Records(stream string, from uint64, max, maxBytes int) (found []*eventspb.Record, next uint64, err error) {
 	next = from
 	err = m.read(func(v *view) {
@@ -36,8 +37,8 @@ func (m *Store) Records(stream string, from uint64, max, maxBytes int) (found []
 	return found, next, err
 }
 
-// PositionAt returns the position of the first record that is not older than a time, or
-// the one that the next record will have.
+// PositionAt returns the position of the first record at or after timeMs, or the next
+// position if there is none.
 func (m *Store) PositionAt(stream string, timeMs int64) (position uint64, err error) {
 	err = m.read(func(v *view) {
 		if s := v.stream(stream); s != nil {
@@ -47,14 +48,14 @@ func (m *Store) PositionAt(stream string, timeMs int64) (position uint64, err er
 	return position, err
 }
 
-// Subscription is how far the records of a stream were copied to a queue.
+// Subscription describes the progress of copying a stream to a queue.
 type Subscription struct {
 	Stream, Queue string
-	// Position is the last one that was looked at, and Last the stream's newest.
+	// Position is the last position examined, and Last is the stream's newest.
 	Position, Last uint64
 }
 
-// Subscriptions returns all of them, those of a stream together.
+// Subscriptions returns all subscriptions, grouped by stream.
 func (m *Store) Subscriptions() (found []Subscription, err error) {
 	err = m.read(func(v *view) {
 		last := make(map[string]uint64)

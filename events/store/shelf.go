@@ -8,11 +8,12 @@ import (
 	"github.com/covey-dev/covey/events/store/storepb"
 )
 
-// nothing is the value of keys that say all themselves. It is not nil, because a nil value
-// is what an absent key has.
+// emptyValue is the value of index keys. It is not nil, because bbolt returns nil for
+// absent keys.
 var nothing = []byte{}
 
-// withHead begins a value: the head's length and the head, with room for the message.
+// withHeader returns a buffer with the length-prefixed header and spare capacity for
+// the message.
 func (v *view) withHead(h *storepb.Head, room int) []byte {
 	size := proto.Size(h)
 	value := binary.AppendUvarint(make([]byte, 0, binary.MaxVarintLen32+size+room), uint64(size))
@@ -23,14 +24,14 @@ func (v *view) withHead(h *storepb.Head, room int) []byte {
 	return value
 }
 
-// pack makes the value of a new message, and notes in the head how large it is.
+// pack returns the stored value for a new message and records its size in h.
 func (v *view) pack(h *storepb.Head, msg []byte) []byte {
 	h.Bytes = uint64(len(msg))
 	return append(v.withHead(h, len(msg)), msg...)
 }
 
-// unpack is the inverse: the head, and the message in its encoding, which is empty if it
-// lies in a stream.
+// unpack splits a stored value into the header and the encoded message. The message is
+// empty if it is stored in a stream.
 func (v *view) unpack(b bucket, value []byte) (*storepb.Head, []byte) {
 	h := &storepb.Head{}
 	size, n := binary.Uvarint(value)
@@ -45,7 +46,7 @@ func (v *view) unpack(b bucket, value []byte) (*storepb.Head, []byte) {
 	return h, value[end:]
 }
 
-// message returns what lies on a shelf, or nil.
+// message returns a message from a list, or nil.
 func (v *view) message(shelf, seq uint64) (*storepb.Head, []byte) {
 	value := v.buckets[messages].Get(slot(shelf, seq))
 	if value == nil {
@@ -54,8 +55,8 @@ func (v *view) message(shelf, seq uint64) (*storepb.Head, []byte) {
 	return v.unpack(messages, value)
 }
 
-// shelve adds a message to a shelf, with all that leads to it. What it holds on to, its
-// blob or its record, is counted by those who bring it.
+// addMessage adds a message to a list and to the indexes. The caller counts the
+// reference to its blob or record.
 func (d *writeTxn) shelve(s *storepb.Shelf, seq uint64, h *storepb.Head, value []byte) {
 	d.put(messages, slot(s.GetId(), seq), value)
 	d.put(ids, idKey(h.GetId(), s.GetId(), seq), nothing)
@@ -67,7 +68,7 @@ func (d *writeTxn) shelve(s *storepb.Shelf, seq uint64, h *storepb.Head, value [
 	s.Bytes += h.GetBytes()
 }
 
-// unshelve is the inverse of shelve.
+// removeMessage undoes addMessage.
 func (d *writeTxn) unshelve(s *storepb.Shelf, seq uint64, h *storepb.Head) {
 	d.remove(messages, slot(s.GetId(), seq))
 	d.remove(ids, idKey(h.GetId(), s.GetId(), seq))
@@ -79,7 +80,7 @@ func (d *writeTxn) unshelve(s *storepb.Shelf, seq uint64, h *storepb.Head) {
 	s.Bytes -= h.GetBytes()
 }
 
-// time notes when a message may be handed out, if it has such a time.
+// addDue indexes a message's delivery time, if it has one.
 func (d *writeTxn) time(s *storepb.Shelf, seq uint64, ms int64) {
 	if ms > 0 {
 		d.put(due, dueKey(ms, s.GetId(), seq), nothing)
@@ -94,7 +95,7 @@ func (d *writeTxn) untime(s *storepb.Shelf, seq uint64, ms int64) {
 	}
 }
 
-// letGo gives up what a message held on to: the record that it came from, or a blob.
+// releasePayload drops a message's reference to its stream record or blob.
 func (d *writeTxn) letGo(h *storepb.Head) {
 	if h.GetStream() != 0 {
 		d.unuse(h.GetStream(), h.GetPosition())

@@ -35,8 +35,8 @@ func (v *view) recordAt(stream, position uint64) (*storepb.Head, []byte) {
 	return v.unpack(records, value)
 }
 
-// since returns the position of the first record that is not older than a time, or the
-// one after the last.
+// since returns the position of the first record at or after ms, or the next position
+// if there is none.
 func (v *view) since(s *storepb.Stream, ms int64) uint64 {
 	n := int(s.GetLast() + 1 - s.GetFirst())
 	return s.GetFirst() + uint64(sort.Search(n, func(i int) bool {
@@ -45,8 +45,8 @@ func (v *view) since(s *storepb.Stream, ms int64) uint64 {
 	}))
 }
 
-// feed copies accepted records to a queue and moves its subscription on. It returns how
-// many there were; none if somebody else moved the subscription.
+// feed adds the accepted records to a queue, advances the subscription and returns the
+// number added. It does nothing if the subscription has moved.
 func (d *writeTxn) feed(f *eventspb.Feed) uint64 {
 	key := cursorKey(f.GetStream(), f.GetQueue())
 	position, ok := d.cursor(key)
@@ -74,7 +74,7 @@ func (d *writeTxn) feed(f *eventspb.Feed) uint64 {
 	return added
 }
 
-// use counts a message of a queue that shares a record.
+// retainRecord counts a queued message's reference to a record.
 func (d *writeTxn) use(stream, position uint64) {
 	key, u := slot(stream, position), &storepb.Uses{}
 	d.read(uses, key, u)
@@ -82,7 +82,7 @@ func (d *writeTxn) use(stream, position uint64) {
 	d.write(uses, key, u)
 }
 
-// unuse is the inverse; with its last use a record goes that its stream is rid of.
+// releaseRecord drops a reference. A trimmed record is deleted with its last reference.
 func (d *writeTxn) unuse(stream, position uint64) {
 	key, u := slot(stream, position), &storepb.Uses{}
 	d.read(uses, key, u)
@@ -129,7 +129,7 @@ func (d *writeTxn) trim(t *eventspb.Trim) {
 	}
 }
 
-// dropStream forgets a stream and its subscriptions. Queues keep what they have.
+// dropStream removes a stream and its subscriptions. Queues keep their messages.
 func (d *writeTxn) dropStream(name string) {
 	s := d.findStream(name)
 	if s == nil {

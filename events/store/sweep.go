@@ -7,11 +7,10 @@ import (
 	"github.com/covey-dev/covey/events/store/storepb"
 )
 
-// sweepMax bounds what one entry of the log clears beside its own work: what expired, and
-// what was left behind.
+// maxSweep limits how many expired or discarded keys each log entry cleans up.
 const sweepMax = 1000
 
-// expire removes items and dedups whose time has come.
+// expire removes expired items and dedup entries.
 func (d *writeTxn) expire() {
 	var gone [][]byte
 	now := number(nil, uint64(d.state.GetTimeUnixMs())+1)
@@ -32,7 +31,7 @@ func (d *writeTxn) expire() {
 	}
 }
 
-// expireItem removes an item and tells the stream that it named.
+// expireItem removes an item and emits a change record to its stream.
 func (d *writeTxn) expireItem(key []byte) {
 	old := &storepb.Item{}
 	id, _ := cutNumber(key)
@@ -46,12 +45,12 @@ func (d *writeTxn) expireItem(key []byte) {
 	})
 }
 
-// discard leaves all that lies under an id to sweep.
+// discard marks everything stored under an ID for sweeping.
 func (d *writeTxn) discard(id uint64, kind storepb.Litter_Kind) {
 	d.write(litter, number(nil, id), &storepb.Litter{Kind: kind})
 }
 
-// sweep clears a little of what was discarded.
+// sweep deletes one batch of discarded data.
 func (d *writeTxn) sweep() {
 	key, _ := d.buckets[litter].Cursor().First()
 	if key == nil {
@@ -74,7 +73,7 @@ func (d *writeTxn) sweep() {
 	}
 }
 
-// some returns the first keys of a bucket under an id, from a place on.
+// sweepKeys returns up to maxSweep keys under an ID, starting at from.
 func (d *writeTxn) some(b bucket, id, from uint64) (keys [][]byte) {
 	d.each(b, number(nil, id), slot(id, from), func(key, _ []byte) bool {
 		keys = append(keys, key)
@@ -85,7 +84,7 @@ func (d *writeTxn) some(b bucket, id, from uint64) (keys [][]byte) {
 
 func (d *writeTxn) sweepShelf(id uint64) (done bool) {
 	keys := d.some(messages, id, 0)
-	shelf := &storepb.Shelf{Id: id} // its counters interest nobody any more
+	shelf := &storepb.Shelf{Id: id} // its counters no longer matter
 	for _, key := range keys {
 		seq, _ := cutNumber(key[8:])
 		if h, _ := d.message(id, seq); h != nil {

@@ -4,18 +4,17 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// entry applies the transactions of one entry, each for itself.
+// entry applies each of an entry's transactions independently.
 func (d *writeTxn) entry(e Entry) []*eventspb.TxnResult {
 	results := make([]*eventspb.TxnResult, len(e.Txns))
 	for i, txn := range e.Txns {
 		d.state.TimeUnixMs = max(d.state.GetTimeUnixMs(), txn.GetTimeUnixMs())
 		if i == 0 {
-			d.cause = nil // nobody makes time pass
+			d.cause = nil // expiry has no caller
 			d.expire()
 			d.sweep()
 		}
-		// Nothing is written before all is checked: there is no way back for one
-		// transaction among many.
+		// Check everything before writing, because a single Txn cannot be rolled back.
 		if refusal := d.check(txn); refusal != nil {
 			results[i] = &eventspb.TxnResult{Result: &eventspb.TxnResult_Refusal{Refusal: refusal}}
 			continue
@@ -26,7 +25,7 @@ func (d *writeTxn) entry(e Entry) []*eventspb.TxnResult {
 	return results
 }
 
-// run changes what a transaction names, in the order of its fields.
+// run applies a transaction's operations in field order.
 func (d *writeTxn) run(txn *eventspb.Txn) *eventspb.Outcome {
 	if all := d.repeatedAll(txn.GetDedup()); all != nil {
 		return &eventspb.Outcome{Receipts: all}

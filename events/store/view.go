@@ -11,34 +11,34 @@ import (
 	"github.com/covey-dev/covey/events/store/storepb"
 )
 
-// view is the file as one of its transactions sees it. The first error is kept: whoever
-// is done with a view asks for it, and trusts nothing that was read if there is one.
+// view reads the file through one bbolt transaction. It records the first error.
+// Callers must check err when they finish, and discard their results if it is set.
 type view struct {
 	buckets [bucketCount]*bbolt.Bucket
 	err     error
 }
 
-// look finds the buckets.
+// newView opens the buckets.
 func look(tx *bbolt.Tx) view {
 	var v view
 	for i, name := range bucketNames {
 		if v.buckets[i] = tx.Bucket([]byte(name)); v.buckets[i] == nil {
-			v.fail(&HaltError{Err: fmt.Errorf("%w: there is no bucket %q", ErrUndecodable, name)})
+			v.fail(&HaltError{Err: fmt.Errorf("%w: bucket %q is missing", ErrUndecodable, name)})
 		}
 	}
 	return v
 }
 
-// fail keeps the first error.
+// fail records the first error.
 func (v *view) fail(err error) {
 	if v.err == nil {
 		v.err = err
 	}
 }
 
-var errShort = errors.New("it is cut off")
+var errShort = errors.New("truncated value")
 
-// damaged notes a value that this package cannot have written.
+// corrupt records that a stored value is invalid.
 func (v *view) damaged(b bucket, err error) {
 	v.fail(&HaltError{Err: fmt.Errorf("%w: value in %s: %w", ErrUndecodable, bucketNames[b], err)})
 }
@@ -57,8 +57,8 @@ func (v *view) read(b bucket, key []byte, msg proto.Message) bool {
 	return true
 }
 
-// each calls f for keys that begin with prefix, in order and beginning at from, until f
-// says no. f must not write to the bucket.
+// each calls f for each key with the prefix, in order starting at from, until f returns
+// false. f must not write to the bucket.
 func (v *view) each(b bucket, prefix, from []byte, f func(key, value []byte) bool) {
 	c := v.buckets[b].Cursor()
 	if bytes.Compare(from, prefix) < 0 {
@@ -71,14 +71,14 @@ func (v *view) each(b bucket, prefix, from []byte, f func(key, value []byte) boo
 	}
 }
 
-// state returns what there is once.
+// state returns the store-wide metadata.
 func (v *view) state() *storepb.State {
 	s := &storepb.State{}
 	v.read(meta, stateKey, s)
 	return s
 }
 
-// queue returns the head of a queue, or nil.
+// queue returns a queue's descriptor, or nil.
 func (v *view) queue(name string) *storepb.Queue {
 	q := &storepb.Queue{}
 	if !v.read(queues, []byte(name), q) {
@@ -87,7 +87,7 @@ func (v *view) queue(name string) *storepb.Queue {
 	return q
 }
 
-// stream returns the head of a stream, or nil.
+// stream returns a stream's descriptor, or nil.
 func (v *view) stream(name string) *storepb.Stream {
 	s := &storepb.Stream{}
 	if !v.read(streams, []byte(name), s) {
@@ -96,7 +96,7 @@ func (v *view) stream(name string) *storepb.Stream {
 	return s
 }
 
-// space returns the head of a space, or nil.
+// keyspace returns a keyspace's descriptor, or nil.
 func (v *view) space(name string) *storepb.Space {
 	s := &storepb.Space{}
 	if !v.read(spaces, []byte(name), s) {
