@@ -12,8 +12,8 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// assemble picks the named ones of an upload's parts and returns the object that they
-// make, with the ETag that S3 gives it.
+// assemble selects the requested parts and returns them with the resulting object,
+// which has an S3 multipart ETag.
 func assemble(stored []*Object, wanted []Part) ([]*Object, *eventspb.Object, error) {
 	if len(wanted) == 0 {
 		return nil, nil, ErrBadPart
@@ -48,8 +48,8 @@ func assemble(stored []*Object, wanted []Part) ([]*Object, *eventspb.Object, err
 	return picked, o, nil
 }
 
-// link gives an object the content of its parts. Nothing is copied but what is too
-// small to be in the blob store yet, and pieces of which there are too many.
+// link points an object at the data of its parts. It copies data only if a part is
+// stored inline or there are too many pieces.
 func (s *Store) link(ctx context.Context, o *eventspb.Object, parts []*Object) error {
 	if len(parts) == 1 && len(parts[0].GetPieces()) == 0 {
 		o.Body = parts[0].GetBody()
@@ -74,8 +74,7 @@ func (s *Store) link(ctx context.Context, o *eventspb.Object, parts []*Object) e
 	return s.join(ctx, o)
 }
 
-// join makes fewer and larger pieces, which needs reading all of them. Where the parts
-// began is not known any more then.
+// join rewrites the data as fewer, larger pieces. This loses the part boundaries.
 func (s *Store) join(ctx context.Context, o *eventspb.Object) error {
 	old := o.GetPieces()
 	each := (len(old) + s.piecesMax - 1) / s.piecesMax

@@ -13,24 +13,24 @@ import (
 )
 
 const (
-	// InlineMax is the largest content that an item holds itself. Larger ones would
-	// make listings and events heavy; smaller ones are not worth a file on three nodes.
+	// MaxInline is the largest object stored in its item. Larger ones would bloat
+	// listings and events, and smaller ones do not justify a file on three nodes.
 	InlineMax = 4 << 10
-	// pieceSize is that of the first pieces. A node that has none waits for one chunk
-	// only, whatever the size; a repair moves one piece after the other.
+	// pieceSize is the initial piece size. It does not affect the time to first byte,
+	// because blobs are fetched in chunks. Repair copies one piece at a time.
 	pieceSize = 64 << 20
-	// piecesPerSize is after how many pieces their size doubles, so that their list
-	// stays short for content of any size.
+	// The piece size doubles every piecesPerSize pieces, which keeps the list short for
+	// huge objects.
 	piecesPerSize = 256
-	// piecesMax bounds the list, which lies in the item.
+	// maxPieces limits the piece list, which is stored in the item.
 	piecesMax = 1000
 )
 
-// ErrTooLarge says that content is larger than an object can be.
-var ErrTooLarge = errors.New("the content is too large for one object")
+// ErrTooLarge means that the data exceeds the maximum object size.
+var ErrTooLarge = errors.New("the object is too large")
 
-// write stores content and notes in o where it is. On an error nothing names what was
-// stored, and the blob store deletes it in time.
+// write stores the data and records its location in o. After an error the stored pieces
+// are unreferenced, so the blob store eventually deletes them.
 func (s *Store) write(ctx context.Context, o *eventspb.Object, r io.Reader) error {
 	rest := bufio.NewReaderSize(r, 64<<10)
 	head, err := rest.Peek(InlineMax + 1)
@@ -38,7 +38,7 @@ func (s *Store) write(ctx context.Context, o *eventspb.Object, r io.Reader) erro
 	case errors.Is(err, io.EOF):
 		o.Body, o.Bytes = bytes.Clone(head), int64(len(head))
 		return nil
-	case err != nil: // a body that was cut short is io.ErrUnexpectedEOF
+	case err != nil: // a truncated body gives io.ErrUnexpectedEOF
 		return fmt.Errorf("read content: %w", err)
 	}
 	for {
@@ -68,7 +68,7 @@ func (s *Store) piece(ctx context.Context, r io.Reader) (*eventspb.Piece, error)
 	return &eventspb.Piece{Digest: d[:], Bytes: size}, nil
 }
 
-// blobsOf names what an object's item keeps alive.
+// blobsOf returns the digests of the blobs that an object references.
 func blobsOf(o *eventspb.Object) []string {
 	names := make([]string, len(o.GetPieces()))
 	for i, piece := range o.GetPieces() {
@@ -77,9 +77,8 @@ func blobsOf(o *eventspb.Object) []string {
 	return names
 }
 
-// Read returns length bytes of an object's content from offset on, for the caller to
-// close. The content is that of the object as it was got, whoever replaces it
-// meanwhile.
+// Read returns a reader for length bytes of o, starting at offset. The caller must
+// close it. Overwriting the object does not affect the reader.
 func (s *Store) Read(ctx context.Context, o *Object, offset, length int64) io.ReadCloser {
 	if len(o.GetPieces()) == 0 {
 		body := o.GetBody()[min(offset, int64(len(o.GetBody()))):]
@@ -88,14 +87,14 @@ func (s *Store) Read(ctx context.Context, o *Object, offset, length int64) io.Re
 	return &content{ctx: ctx, blobs: s.blobs, pieces: o.GetPieces(), skip: offset, left: length}
 }
 
-// content reads pieces one after the other.
+// pieceReader reads consecutive pieces as one stream.
 type content struct {
 	ctx    context.Context
 	blobs  Blobs
 	pieces []*eventspb.Piece
-	skip   int64 // bytes before the next one wanted
+	skip   int64 // bytes to skip before reading
 	left   int64
-	open   io.ReadCloser // the piece at hand, or nil
+	open   io.ReadCloser // the current piece, or nil
 }
 
 func (c *content) Read(p []byte) (int, error) {
@@ -132,7 +131,7 @@ func (c *content) next() error {
 	return err
 }
 
-// Close gives back the piece at hand.
+// Close closes the current piece.
 func (c *content) Close() error {
 	if c.open == nil {
 		return nil

@@ -1,12 +1,10 @@
-// Package bucket keeps objects: their content in the blob store, what is known of
-// them as items of the bucket's space in the event plane. Writing or deleting an
-// object and the record that tells of it are one transaction, so no change goes
-// untold and none is told that did not happen.
+// Package bucket stores objects. Their data lives in the blob store, and their metadata
+// in the bucket's keyspace. A write or delete commits in the same transaction as its
+// change record, so every change produces exactly one record.
 //
-// Content comes and goes as a stream of any size and is never held in memory whole.
-// Small content lies in the item itself; larger content is cut into pieces, so that a
-// node that has none of them can pass on the first byte before the last one is there.
-// A copy shares the pieces of its source.
+// Data is streamed and never held in memory in full. Small objects are stored inline.
+// Larger ones are split into pieces, so a node can start serving an object before it
+// has fetched all of it. A copy shares its source's pieces.
 //
-// Which buckets there are and who may use them is not known here.
+// Callers are responsible for checking that a bucket exists and for authorization.
 package bucket

@@ -8,40 +8,39 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// ListMax bounds one listing.
+// MaxList is the maximum page size.
 const ListMax = 1000
 
 // ListRequest selects objects by their keys.
 type ListRequest struct {
 	Prefix string
-	// Delimiter puts keys together that are the same up to its first appearance after
-	// the prefix: "/" lists a folder.
+	// Delimiter groups keys that are equal up to its first occurrence after the prefix.
+	// Use "/" to list a directory.
 	Delimiter string
-	// After is the last key or common prefix that is already known.
+	// After is the last key or common prefix of the previous page.
 	After string
-	// Max bounds objects and common prefixes together; at most [ListMax].
+	// Max limits the total of objects and common prefixes. It is capped at [MaxList].
 	Max int
 }
 
-// Listing is a page of objects, in the order of their keys.
+// Listing is a page of objects in key order.
 type Listing struct {
 	Objects []*Object
-	// Prefixes are what the delimiter put together, with the delimiter at their end.
+	// Prefixes lists the common prefixes, including the trailing delimiter.
 	Prefixes []string
-	// Next is After for the page that follows; empty on the last one.
+	// Next is the After value for the next page, or empty on the last page.
 	Next string
 }
 
-// beyond sorts after nearly every text that can follow a prefix: the greatest
-// character, a few times.
+// maxSuffix sorts after almost any string that can follow a prefix.
 const beyond = "\U0010FFFF\U0010FFFF\U0010FFFF\U0010FFFF"
 
-// firstPage is how many keys are read at first after a common prefix was passed over:
-// the next one is often close.
+// firstPage is the initial page size after skipping a common prefix. It is small
+// because the next prefix is often close.
 const firstPage = 32
 
-// List returns a page of a bucket's objects. It reads no further than the page needs,
-// however many keys a common prefix stands for.
+// List returns a page of a bucket's objects. It skips over the keys under a common
+// prefix instead of reading them all.
 func (s *Store) List(ctx context.Context, in Bucket, req ListRequest) (*Listing, error) {
 	l := lister{req: req, out: &Listing{}}
 	left := min(max(req.Max, 0), ListMax)
@@ -81,16 +80,16 @@ func (s *Store) List(ctx context.Context, in Bucket, req ListRequest) (*Listing,
 	}
 }
 
-// lister is a listing under way.
+// lister holds the state of one List call.
 type lister struct {
 	req ListRequest
 	out *Listing
-	// last is the newest key or common prefix of the page.
+	// last is the key or common prefix most recently added to the page.
 	last string
 }
 
-// start returns the key that the listing begins after. A common prefix that was the
-// last of its page stands for all its keys.
+// start returns the key to list after. If the previous page ended with a common prefix,
+// all keys under it are skipped.
 func (l *lister) start() string {
 	if l.req.After != "" && l.common(l.req.After) == l.req.After {
 		l.last = l.req.After
@@ -99,7 +98,7 @@ func (l *lister) start() string {
 	return l.req.After
 }
 
-// common returns the common prefix that a key belongs to, or nothing.
+// common returns a key's common prefix, or "".
 func (l *lister) common(key string) string {
 	rest, ok := strings.CutPrefix(key, l.req.Prefix)
 	if !ok || l.req.Delimiter == "" {

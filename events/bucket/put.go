@@ -14,30 +14,31 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// Write is what goes with an object's content.
+// WriteOptions holds the metadata and preconditions for writing an object.
 type Write struct {
-	// Headers are given back to readers; Metadata are notes of the writer's.
+	// Headers are returned to readers. Metadata is user-defined.
 	Headers, Metadata map[string]string
-	// If must hold for the object that is replaced; nil means always.
+	// If is an optional precondition on the object being replaced.
 	If Condition
-	// Check sees the object once its content was read whole and before anybody else
-	// does. It may note a checksum, and refuse.
+	// Check runs after the data is stored and before the object becomes visible. It can
+	// record a checksum or reject the write.
 	Check func(o *eventspb.Object) error
 }
 
-// Condition tells whether an object, nil when there is none, is what a writer
-// expects. It returns [ErrPrecondition] if not.
+// Condition checks the current object, which is nil if there is none. It returns
+// [ErrPrecondition] to reject the write.
 type Condition func(old *Object) error
 
-// attempts bounds how often a conditional write looks again after others were faster.
+// attempts limits how often a conditional write is tried when it races with other
+// writes.
 const attempts = 8
 
-// Put stores what body yields as an object, in place of the one that has the key.
+// Put creates or replaces an object with the data from body.
 func (s *Store) Put(ctx context.Context, in Bucket, key string, body io.Reader, w Write) (*Object, error) {
 	if err := errors.Join(checkKey(key), w.check()); err != nil {
 		return nil, err
 	}
-	if w.If != nil { // who would be refused need not send it all
+	if w.If != nil { // fail before the client uploads the body
 		if err := s.holds(ctx, in, key, w.If); err != nil {
 			return nil, err
 		}
@@ -56,12 +57,12 @@ func (s *Store) Put(ctx context.Context, in Bucket, key string, body io.Reader, 
 	return s.commit(ctx, in, key, o, w.If, &eventspb.Txn{})
 }
 
-// Copy makes an object of another one's content, from whichever bucket. Without w the
-// headers and metadata are copied too.
+// Copy creates an object that shares the data of another, which may be in any bucket.
+// If w is nil, it also copies the headers and metadata.
 func (s *Store) Copy(ctx context.Context, from *Object, in Bucket, key string, w *Write) (*Object, error) {
 	o, ok := proto.Clone(from.Object).(*eventspb.Object)
 	if !ok {
-		panic("bucket: a clone has another type")
+		panic("bucket: proto.Clone returned an unexpected type")
 	}
 	o.Origin = "Copy"
 	var condition Condition
@@ -87,13 +88,13 @@ func (w *Write) check() error {
 			}
 		}
 	}
-	if size > 2*MetadataMax { // what S3 allows for metadata, and as much for headers
+	if size > 2*MetadataMax { // S3's metadata limit, plus the same again for headers
 		return ErrMetadata
 	}
 	return nil
 }
 
-// commit writes the item in a transaction that may do more.
+// commit adds the object's item to txn and commits it.
 func (s *Store) commit(ctx context.Context, in Bucket, key string, o *eventspb.Object, condition Condition, txn *eventspb.Txn) (*Object, error) {
 	value, err := proto.Marshal(o)
 	if err != nil {
@@ -120,8 +121,8 @@ func (s *Store) Remove(ctx context.Context, in Bucket, key string, condition Con
 	return err
 }
 
-// commitIf commits once the condition holds for the object as the transaction finds
-// it.
+// commitIf checks the condition and commits txn. It retries if the object changes in
+// between.
 func (s *Store) commitIf(ctx context.Context, in Bucket, key string, condition Condition, txn *eventspb.Txn) (*eventspb.Outcome, error) {
 	given := len(txn.GetConditions())
 	for range attempts {
@@ -153,7 +154,7 @@ func (s *Store) commitIf(ctx context.Context, in Bucket, key string, condition C
 	return nil, ErrConflict
 }
 
-// holds looks at the object once.
+// checkCondition evaluates a condition against the current object.
 func (s *Store) holds(ctx context.Context, in Bucket, key string, condition Condition) error {
 	old, err := s.Get(ctx, in, key)
 	if err != nil && !errors.Is(err, ErrNotFound) {

@@ -17,31 +17,31 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 )
 
-// KeyMax is the longest key of an object in bytes, as with S3.
+// MaxKey is the maximum key length in bytes, as in S3.
 const KeyMax = 1024
 
-// MetadataMax bounds the bytes of names and values in an object's metadata.
+// MaxMetadata limits the total size of an object's metadata names and values.
 const MetadataMax = 2 << 10
 
-// Blobs is the part of the blob store that content needs. [blob.Store] is one.
+// Blobs is the subset of [blob.Store] that this package uses.
 type Blobs interface {
-	// Put returns once what r yields is durable.
+	// Put returns once the data is durable.
 	Put(ctx context.Context, r io.Reader) (blob.Digest, int64, error)
-	// Stream reads a blob from an offset on.
+	// Stream reads a blob starting at offset.
 	Stream(ctx context.Context, d blob.Digest, offset int64) (io.ReadCloser, error)
 }
 
-// Store is the objects of all buckets. It is safe for concurrent use.
+// Store holds the objects of all buckets. It is safe for concurrent use.
 type Store struct {
 	items events.Store
 	blobs Blobs
 	clock clock.Clock
-	// The constants of the same names; tests make them smaller.
+	// These default to the constants of the same names. Tests lower them.
 	pieceSize int64
 	piecesMax int
 }
 
-// New returns a store over the event plane and the blob store.
+// New returns a Store backed by the given item and blob stores.
 func New(items events.Store, blobs Blobs, clk clock.Clock) *Store {
 	return &Store{items: items, blobs: blobs, clock: clk, pieceSize: pieceSize, piecesMax: piecesMax}
 }
@@ -49,35 +49,35 @@ func New(items events.Store, blobs Blobs, clk clock.Clock) *Store {
 // Bucket names one bucket of an app.
 type Bucket struct{ App, Name string }
 
-// space is the space of the objects, and the stream that tells of them.
+// keyspace returns the name of the bucket's keyspace and change stream.
 func (b Bucket) space() string { return events.Name(events.KindBucket, b.App, b.Name) }
 
-// Object is an object as it is stored.
+// Object is a stored object.
 type Object struct {
 	*eventspb.Object
 	Key string
-	// Modified is when it was written.
+	// Modified is the time of the last write.
 	Modified time.Time
-	// Revision grows with each write.
+	// Revision increases with each write.
 	Revision uint64
 }
 
 var (
-	// ErrNotFound says that there is no such object.
+	// ErrNotFound means that the object does not exist.
 	ErrNotFound = errors.New("no such object")
-	// ErrBadKey says that a key is empty, too long, or no text.
-	ErrBadKey = fmt.Errorf("a key has 1 to %d bytes of UTF-8 and no NUL", KeyMax)
-	// ErrText says that something about an object is not UTF-8.
-	ErrText = errors.New("a header or a note of the object is not UTF-8")
-	// ErrMetadata says that an object's metadata is too large.
+	// ErrBadKey means that a key is empty, too long or not valid text.
+	ErrBadKey = fmt.Errorf("a key must be 1 to %d bytes of UTF-8 without NUL", KeyMax)
+	// ErrText means that a header or metadata entry is not valid UTF-8.
+	ErrText = errors.New("object headers and metadata must be valid UTF-8")
+	// ErrMetadata means that an object's metadata is too large.
 	ErrMetadata = fmt.Errorf("the metadata is larger than %d bytes", MetadataMax)
-	// ErrPrecondition says that the object is not what the caller expected.
+	// ErrPrecondition means that a write's condition failed.
 	ErrPrecondition = errors.New("the object is not in the expected state")
-	// ErrConflict says that others kept changing the object at the same time.
-	ErrConflict = errors.New("the object is being changed by others")
+	// ErrConflict means that a conditional write kept losing to concurrent writes.
+	ErrConflict = errors.New("the object is being modified concurrently")
 )
 
-// checkKey refuses what the event plane could not keep.
+// checkKey rejects keys that cannot be stored.
 func checkKey(key string) error {
 	if key == "" || len(key) > KeyMax || !utf8.ValidString(key) || strings.ContainsRune(key, 0) {
 		return ErrBadKey
@@ -85,7 +85,7 @@ func checkKey(key string) error {
 	return nil
 }
 
-// Get returns what is known of an object, or an error that is [ErrNotFound].
+// Get returns an object's metadata, or [ErrNotFound].
 func (s *Store) Get(ctx context.Context, in Bucket, key string) (*Object, error) {
 	if err := checkKey(key); err != nil {
 		return nil, err
@@ -100,7 +100,7 @@ func (s *Store) Get(ctx context.Context, in Bucket, key string) (*Object, error)
 	return objectOf(item)
 }
 
-// objectOf reads an item.
+// objectOf decodes the object in an item.
 func objectOf(item *eventspb.Item) (*Object, error) {
 	o := &Object{
 		Object: &eventspb.Object{}, Key: item.GetKey(),
@@ -112,12 +112,12 @@ func objectOf(item *eventspb.Item) (*Object, error) {
 	return o, nil
 }
 
-// deleteBatch bounds the deletions of one transaction: each record carries the object
-// that went.
+// deleteBatch limits the deletes per transaction, because each change record includes
+// the deleted object.
 const deleteBatch = 100
 
-// Delete deletes objects. Those that are not there are no error. After an error some
-// may be gone.
+// Delete deletes objects and ignores missing ones. If it fails, some may already have
+// been deleted.
 func (s *Store) Delete(ctx context.Context, in Bucket, keys ...string) error {
 	for len(keys) > 0 {
 		n := min(len(keys), deleteBatch)
@@ -141,7 +141,7 @@ func (s *Store) Empty(ctx context.Context, in Bucket) (bool, error) {
 	for _, space := range []string{in.space(), in.uploads()} {
 		page, err := s.items.Range(ctx, &eventspb.RangeRequest{Space: space, Max: 1, KeysOnly: true})
 		if err != nil {
-			return false, fmt.Errorf("look into bucket: %w", err)
+			return false, fmt.Errorf("check whether bucket is empty: %w", err)
 		}
 		if len(page.GetItems()) > 0 {
 			return false, nil

@@ -20,28 +20,28 @@ import (
 )
 
 const (
-	// PartsMax is the greatest number of a part.
+	// MaxParts is the highest part number.
 	PartsMax = 10000
-	// PartMin is the least size of all parts but the last.
+	// MinPartSize is the minimum size of every part except the last.
 	PartMin = 5 << 20
-	// uploadLife is how long an upload may take before it is forgotten.
+	// uploadTTL is how long an incomplete upload is kept.
 	uploadLife = 7 * 24 * time.Hour
 )
 
 var (
-	// ErrNoUpload says that there is no such upload, or no more.
-	ErrNoUpload = errors.New("no such upload; it may have been completed, aborted or forgotten")
-	// ErrBadPart says that a part is missing, or is not what the caller thinks.
-	ErrBadPart = errors.New("a part is missing or has another ETag")
-	// ErrPartOrder says that parts are not given in the order of their numbers.
+	// ErrNoUpload means that the upload does not exist.
+	ErrNoUpload = errors.New("no such upload; it may have expired or been completed or aborted")
+	// ErrBadPart means that a part is missing or its ETag does not match.
+	ErrBadPart = errors.New("a part is missing or has a different ETag")
+	// ErrPartOrder means that the parts are not sorted by number.
 	ErrPartOrder = errors.New("the parts are not in ascending order")
-	// ErrPartNumber says that a part's number is out of range.
-	ErrPartNumber = fmt.Errorf("a part has a number from 1 to %d", PartsMax)
-	// ErrSmallPart says that a part other than the last is too small.
-	ErrSmallPart = fmt.Errorf("all parts but the last have at least %d bytes", PartMin)
+	// ErrPartNumber means that a part number is out of range.
+	ErrPartNumber = fmt.Errorf("the part number must be between 1 and %d", PartsMax)
+	// ErrSmallPart means that a part other than the last is too small.
+	ErrSmallPart = fmt.Errorf("every part except the last must be at least %d bytes", PartMin)
 )
 
-// Upload is a multipart upload under way.
+// Upload is a multipart upload in progress.
 type Upload struct {
 	*eventspb.Upload
 	ID      string
@@ -57,17 +57,17 @@ type Part struct {
 	ETag   string
 }
 
-// uploads is the space of a bucket's uploads.
+// uploads returns the keyspace for a bucket's uploads.
 func (b Bucket) uploads() string { return events.Name(events.KindUpload, b.App, b.Name) }
 
-// parts is the space of an upload's parts. It is one of its own, so that they all go at
-// once.
+// parts returns the keyspace for an upload's parts. Each upload has its own, so one
+// drop removes all its parts.
 func (b Bucket) parts(id string) string { return b.uploads() + "/" + id }
 
-// partKey sorts parts by their numbers.
+// partKey returns a key that sorts by part number.
 func partKey(number int) string { return fmt.Sprintf("%05d", number) }
 
-// Begin starts a multipart upload. It is forgotten if it is not completed in a week.
+// Begin starts a multipart upload, which expires after a week.
 func (s *Store) Begin(ctx context.Context, in Bucket, upload *eventspb.Upload) (*Upload, error) {
 	w := Write{Headers: upload.GetHeaders(), Metadata: upload.GetMetadata()}
 	if err := errors.Join(checkKey(upload.GetKey()), w.check()); err != nil {
@@ -87,7 +87,7 @@ func (s *Store) Begin(ctx context.Context, in Bucket, upload *eventspb.Upload) (
 	return u, nil
 }
 
-// Upload returns an upload of an object, or an error that is [ErrNoUpload].
+// Upload returns an object's upload, or [ErrNoUpload].
 func (s *Store) Upload(ctx context.Context, in Bucket, key, id string) (*Upload, error) {
 	if _, err := ulid.ParseStrict(id); err != nil {
 		return nil, ErrNoUpload
@@ -117,7 +117,8 @@ func uploadOf(item *eventspb.Item) (*Upload, error) {
 	return u, nil
 }
 
-// Uploads returns the uploads under way for keys with a prefix, by key and age.
+// Uploads returns the uploads in progress under a key prefix, sorted by key and then
+// start time.
 func (s *Store) Uploads(ctx context.Context, in Bucket, prefix string) ([]*Upload, error) {
 	var found []*Upload
 	for after, more := "", true; more; {
@@ -141,7 +142,7 @@ func (s *Store) Uploads(ctx context.Context, in Bucket, prefix string) ([]*Uploa
 	return found, nil
 }
 
-// PutPart stores a part, in place of one with the same number.
+// PutPart stores a part, replacing any with the same number.
 func (s *Store) PutPart(ctx context.Context, in Bucket, u *Upload, number int, body io.Reader, check func(*eventspb.Object) error) (*Object, error) {
 	if number < 1 || number > PartsMax {
 		return nil, ErrPartNumber
@@ -171,7 +172,7 @@ func (s *Store) PutPart(ctx context.Context, in Bucket, u *Upload, number int, b
 	return &Object{Object: o, Modified: s.clock.Now().UTC()}, nil
 }
 
-// exists keeps a transaction from reviving an upload that has ended.
+// exists returns a condition that fails once the upload is gone.
 func (u *Upload) exists(in Bucket) *eventspb.Condition {
 	return &eventspb.Condition{Space: in.uploads(), Key: u.ID, Test: &eventspb.Condition_Revision{Revision: u.revision}}
 }
@@ -183,8 +184,8 @@ func uploadError(doing string, err error) error {
 	return fmt.Errorf("%s: %w", doing, err)
 }
 
-// Parts returns up to limit parts of an upload whose numbers are greater than after, and
-// whether there are more. The number of each is its key.
+// Parts returns up to limit parts with numbers greater than after, and reports whether
+// there are more. Each part's key is its number.
 func (s *Store) Parts(ctx context.Context, in Bucket, u *Upload, after, limit int) (parts []*Object, more bool, err error) {
 	req := &eventspb.RangeRequest{Space: in.parts(u.ID), After: partKey(after)}
 	for more = true; more && len(parts) < limit; {
@@ -206,13 +207,13 @@ func (s *Store) Parts(ctx context.Context, in Bucket, u *Upload, after, limit in
 	return parts, more, nil
 }
 
-// Number is the number of a part that [Store.Parts] returned.
+// Number returns the number of a part from [Store.Parts].
 func (o *Object) Number() int {
-	n, _ := strconv.Atoi(o.Key) // made by partKey
+	n, _ := strconv.Atoi(o.Key) // written by partKey
 	return n
 }
 
-// Abort forgets an upload and its parts.
+// Abort deletes an upload and its parts.
 func (s *Store) Abort(ctx context.Context, in Bucket, u *Upload) error {
 	_, err := s.items.Commit(ctx, u.end(in))
 	if err != nil {
@@ -221,7 +222,7 @@ func (s *Store) Abort(ctx context.Context, in Bucket, u *Upload) error {
 	return nil
 }
 
-// end is the transaction that ends an upload.
+// deleteTxn returns the transaction that deletes an upload.
 func (u *Upload) end(in Bucket) *eventspb.Txn {
 	return &eventspb.Txn{
 		Conditions: []*eventspb.Condition{u.exists(in)},
@@ -230,8 +231,8 @@ func (u *Upload) end(in Bucket) *eventspb.Txn {
 	}
 }
 
-// Complete makes an object of the parts that the caller names, in one transaction with
-// the end of the upload. Other parts are forgotten.
+// Complete atomically creates an object from the listed parts and deletes the upload.
+// Unlisted parts are discarded.
 func (s *Store) Complete(ctx context.Context, in Bucket, u *Upload, parts []Part, condition Condition) (*Object, error) {
 	stored, _, err := s.Parts(ctx, in, u, 0, PartsMax)
 	if err != nil {

@@ -1,6 +1,6 @@
-// Package cloudevent reads and writes CloudEvents 1.0 as HTTP carries them: one
-// event in headers and body (binary), one as JSON (structured), or several as a
-// JSON array (batch). It does no I/O; headers are http.Header on both sides.
+// Package cloudevent encodes and decodes CloudEvents 1.0 over HTTP in all three modes:
+// binary (headers and body), structured (a JSON object) and batch (a JSON array). It
+// does no I/O.
 package cloudevent
 
 import (
@@ -14,30 +14,30 @@ import (
 	"time"
 )
 
-// Event is one CloudEvent. ID, Source and Type are required; source and id
-// together name the event, so that a receiver can drop what comes twice.
+// Event is a CloudEvent. ID, Source and Type are required. Source and ID together
+// identify the event, which lets receivers drop duplicates.
 type Event struct {
 	ID      string
 	Source  string // a URI reference, such as /apps/shop/queues/orders
 	Type    string
 	Subject string
-	Time    time.Time // left out when zero
+	Time    time.Time // omitted if zero
 
 	DataSchema      string
-	DataContentType string // of Data; empty means JSON
-	Data            []byte // nil: the event has none
+	DataContentType string // empty means JSON
+	Data            []byte // nil if the event has no data
 
-	// Extensions are further attributes, by names of lower-case letters and digits.
-	// Numbers and booleans of other people's events are here as text.
+	// Extensions holds additional attributes, whose names consist of lowercase letters
+	// and digits. Incoming numbers and booleans are converted to strings.
 	Extensions map[string]string
 }
 
-// ErrNone says that a request carries no CloudEvent: its body is just a body.
+// ErrNone means that a request is plain HTTP and carries no CloudEvent.
 var ErrNone = errors.New("request carries no CloudEvent")
 
 const specVersion = "1.0"
 
-// Validate reports everything that makes e no CloudEvent.
+// Validate reports all the ways in which e violates the specification.
 func (e Event) Validate() error {
 	var errs []error
 	for _, a := range []struct{ name, value string }{{"id", e.ID}, {"source", e.Source}, {"type", e.Type}} {
@@ -46,14 +46,14 @@ func (e Event) Validate() error {
 		}
 	}
 	if _, err := url.Parse(e.Source); err != nil {
-		errs = append(errs, fmt.Errorf("attribute source is no URI reference: %w", err))
+		errs = append(errs, fmt.Errorf("attribute source is not a URI reference: %w", err))
 	}
 	if _, _, err := mime.ParseMediaType(e.DataContentType); err != nil && e.DataContentType != "" {
-		errs = append(errs, fmt.Errorf("attribute datacontenttype is no media type: %w", err))
+		errs = append(errs, fmt.Errorf("attribute datacontenttype is not a media type: %w", err))
 	}
 	for _, name := range slices.Sorted(maps.Keys(e.Extensions)) {
 		if !validName(name) || core(name) {
-			errs = append(errs, fmt.Errorf("extension %q: names consist of a-z and 0-9, and are not those of the specification", name))
+			errs = append(errs, fmt.Errorf("extension %q: names must consist of a-z and 0-9 and must not be reserved", name))
 		}
 	}
 	return errors.Join(errs...)
@@ -68,7 +68,7 @@ func validName(name string) bool {
 	return name != ""
 }
 
-// core reports whether a name belongs to the specification.
+// reserved reports whether the specification defines an attribute with this name.
 func core(name string) bool {
 	switch name {
 	case "id", "source", "specversion", "type", "subject", "time", "dataschema", "datacontenttype", "data":
@@ -77,8 +77,8 @@ func core(name string) bool {
 	return false
 }
 
-// attributes returns all that are set, in the order of the specification, as text.
-// The content type is not among them, because each mode has its own place for it.
+// attributes returns the attributes that are set, in specification order. It omits the
+// content type, which each mode encodes differently.
 func (e Event) attributes() [][2]string {
 	all := [][2]string{{"specversion", specVersion}, {"id", e.ID}, {"source", e.Source}, {"type", e.Type}}
 	if e.Subject != "" {
@@ -96,7 +96,7 @@ func (e Event) attributes() [][2]string {
 	return all
 }
 
-// set puts an attribute that was read where it belongs.
+// set stores a parsed attribute in the matching field.
 func (e *Event) set(name, value string) error {
 	switch name {
 	case "id":
@@ -113,7 +113,7 @@ func (e *Event) set(name, value string) error {
 		e.DataContentType = value
 	case "specversion":
 		if value != specVersion {
-			return fmt.Errorf("specversion is %q, only %s is known", value, specVersion)
+			return fmt.Errorf("specversion is %q; only %s is supported", value, specVersion)
 		}
 	case "time":
 		t, err := time.Parse(time.RFC3339, value)

@@ -8,15 +8,14 @@ import (
 	"unicode/utf8"
 )
 
-// Parse reads what a request or a response carries, in any of the three modes.
-// ErrNone means that it is no CloudEvent; any other error, that it claims to be
-// one and is not. An empty batch is no events and no error.
+// Parse decodes a request or response in any of the three modes. It returns ErrNone for
+// plain HTTP, and other errors for malformed events. An empty batch is valid.
 func Parse(header http.Header, body []byte) ([]Event, error) {
 	contentType := mediaType(header.Get("Content-Type"))
 	var e Event
 	var err error
 	switch {
-	// The batch's type starts like the other one, so it comes first.
+	// Check the batch type first, because the structured type is a prefix of it.
 	case strings.HasPrefix(contentType, "application/cloudevents-batch"):
 		if contentType != mediaType(BatchType) {
 			return nil, fmt.Errorf("CloudEvents as %s are not supported, only as JSON", contentType)
@@ -38,8 +37,8 @@ func Parse(header http.Header, body []byte) ([]Event, error) {
 	return []Event{e}, nil
 }
 
-// Binary returns e as headers and body. The caller may add headers, but must not
-// change Content-Type, which is the data's.
+// Binary encodes e as headers and a body. The caller may add headers but must not
+// change Content-Type, which describes the data.
 func (e Event) Binary() (http.Header, []byte, error) {
 	if err := e.Validate(); err != nil {
 		return nil, nil, fmt.Errorf("encode CloudEvent: %w", err)
@@ -67,10 +66,10 @@ func parseBinary(header http.Header, body []byte) (Event, error) {
 			continue
 		}
 		if !validName(name) || name == "datacontenttype" || name == "data" {
-			return Event{}, fmt.Errorf("header %s is no attribute of a CloudEvent", key)
+			return Event{}, fmt.Errorf("header %s is not a CloudEvent attribute", key)
 		}
 		if len(values) != 1 {
-			return Event{}, fmt.Errorf("header %s is there %d times", key, len(values))
+			return Event{}, fmt.Errorf("header %s appears %d times", key, len(values))
 		}
 		value, err := unescape(values[0])
 		if err != nil {
@@ -85,8 +84,8 @@ func parseBinary(header http.Header, body []byte) (Event, error) {
 
 const hexDigits = "0123456789ABCDEF"
 
-// escape encodes what a header cannot carry: all but printable ASCII, and
-// space, quote and percent.
+// escape percent-encodes spaces, quotes, percent signs and all bytes outside printable
+// ASCII.
 func escape(s string) string {
 	var out strings.Builder
 	for _, c := range []byte(s) {
@@ -101,8 +100,8 @@ func escape(s string) string {
 	return out.String()
 }
 
-// unescape decodes once, so that an encoded percent sign stays one. It accepts the
-// quoted strings of older senders, and a percent sign that encodes nothing.
+// unescape performs one round of percent-decoding. It tolerates stray percent signs and
+// the quoted strings that older senders use.
 func unescape(s string) (string, error) {
 	if len(s) >= 2 && s[0] == '"' && s[len(s)-1] == '"' {
 		s = unquote(s[1 : len(s)-1])

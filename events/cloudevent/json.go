@@ -43,8 +43,8 @@ func (e Event) Structured() ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// Batch returns events as one JSON array, to be sent as BatchType. Send batches
-// only to those who asked for them.
+// Batch encodes events as a JSON array, to be sent as BatchType. Send batches only to
+// receivers that requested them.
 func Batch(events []Event) ([]byte, error) {
 	out := []byte{'['}
 	for i, e := range events {
@@ -82,7 +82,7 @@ func parseStructured(body []byte) (Event, error) {
 			continue
 		}
 		if !validName(name) {
-			return Event{}, fmt.Errorf("attribute %q: names consist of a-z and 0-9", name)
+			return Event{}, fmt.Errorf("attribute %q: names must consist of a-z and 0-9", name)
 		}
 		value, err := scalar(raw)
 		if err != nil {
@@ -115,7 +115,7 @@ func (e *Event) readData(members map[string]json.RawMessage) error {
 	data, encoded := members["data"], members["data_base64"]
 	switch {
 	case data != nil && encoded != nil:
-		return errors.New("there are both data and data_base64")
+		return errors.New("both data and data_base64 are set")
 	case encoded != nil:
 		if err := json.Unmarshal(encoded, &e.Data); err != nil {
 			return fmt.Errorf("data_base64: %w", err)

@@ -5,27 +5,27 @@ import (
 	"time"
 )
 
-// Condition is why an asynchronous invocation ended.
+// Condition is the reason that an asynchronous invocation finished.
 type Condition string
 
-// The conditions that Lambda has.
+// The conditions that Lambda defines.
 const (
 	Success          Condition = "Success"
 	RetriesExhausted Condition = "RetriesExhausted"
 	EventAgeExceeded Condition = "EventAgeExceeded"
 )
 
-// Outcome is how an asynchronous invocation ended.
+// Outcome describes a finished asynchronous invocation.
 type Outcome struct {
 	RequestID string
 	Function  string
-	Version   string // asked for: a number, an alias or $LATEST
+	Version   string // as requested: a number, an alias or $LATEST
 	Condition Condition
 	Attempts  int
 	Time      time.Time
 	Payload   []byte
 
-	// What the last attempt answered; Status is 0 if none did.
+	// The last attempt's response. Status is 0 if there was none.
 	Status   int
 	Executed string // the version that ran
 	Error    string // Handled, Unhandled, or empty
@@ -54,8 +54,8 @@ type destinationContext struct {
 	FunctionError   string `json:"functionError,omitempty"`
 }
 
-// Destination returns the record that Lambda sends to a destination or a
-// dead-letter queue. A payload that is not JSON is in it as a string.
+// Destination returns the record that Lambda sends to a destination or dead-letter
+// queue. Non-JSON payloads are embedded as strings.
 func Destination(from Origin, o Outcome) ([]byte, error) {
 	request, err := value(o.Payload)
 	if err != nil {

@@ -1,10 +1,10 @@
-// Package format turns what happened into the payload that a function gets, and a
-// function's reply back into what it means. AWS's shapes are those of its own
-// documentation, so that functions written for Lambda read them with AWS's types.
+// Package format encodes events as function payloads and parses function responses. It
+// follows the formats that AWS documents, so Lambda functions can decode them with
+// AWS's own types.
 //
-// Its inputs are small structs that know nothing of how events are stored. The
-// shapes of queues, topics, streams, buckets and tables take several events at
-// once; those of a bus, a schedule and a request take one.
+// The inputs are small structs that are independent of event storage. The queue, topic,
+// stream, bucket and table formats hold a batch of events. The bus, schedule and HTTP
+// formats hold one.
 package format
 
 import (
@@ -20,31 +20,31 @@ import (
 	"github.com/covey-dev/covey/events/cloudevent"
 )
 
-// Message is one message of a queue, a topic, a bus, a stream or a schedule. Not
-// every shape has a place for every field.
+// Message is an event from a queue, topic, bus, stream or schedule. Not every format
+// uses every field.
 type Message struct {
 	ID          string
-	Source      string // the name of the queue, topic, stream or schedule; on a bus who sent it; in a CloudEvent a URI reference
-	Type        string // what happened, such as order.paid
+	Source      string // the source's name; the sender on a bus; a URI reference in a CloudEvent
+	Type        string // the event type, such as order.paid
 	Subject     string
 	Time        time.Time // when it was accepted
-	Key         string    // messages with the same key are in order
+	Key         string    // messages with the same key are ordered
 	Attributes  map[string]string
-	ContentType string // of Body; empty means JSON
+	ContentType string // empty means JSON
 	Body        []byte
-	Position    uint64 // in a stream, or in the order of its key
+	Position    uint64 // the stream position or sequence number
 
-	Attempt      int       // 1 at the first delivery
-	FirstAttempt time.Time // when that was
+	Attempt      int       // 1 on the first delivery
+	FirstAttempt time.Time // the time of the first delivery
 }
 
-// Origin completes the names of things to the ARNs that AWS's shapes have.
+// Origin supplies the region and account for ARNs.
 type Origin struct {
 	Region  string // such as us-east-1
 	Account string // twelve digits, or the app
 }
 
-// arn names a thing. Buckets have neither region nor account in theirs.
+// arn returns a resource's ARN. Bucket ARNs have no region or account.
 func (o Origin) arn(service, name string) string {
 	if service == "s3" {
 		return "arn:aws:s3:::" + name
@@ -52,10 +52,9 @@ func (o Origin) arn(service, name string) string {
 	return "arn:aws:" + service + ":" + o.Region + ":" + o.Account + ":" + name
 }
 
-// CloudEvent returns m as a CloudEvent. The key becomes the extension
-// partitionkey. Attributes become extensions under their names without all but
-// letters and digits, in lower case; those whose names the specification has for
-// itself are left out.
+// CloudEvent converts m to a CloudEvent. The key becomes the partitionkey extension.
+// Attributes become extensions, with names reduced to lowercase letters and digits.
+// Attributes with reserved names are dropped.
 func CloudEvent(m Message) cloudevent.Event {
 	e := cloudevent.Event{
 		ID: m.ID, Source: m.Source, Type: m.Type, Subject: m.Subject, Time: m.Time,
@@ -89,8 +88,8 @@ func extension(name string) string {
 	return name
 }
 
-// encode is json.Marshal without escapes for HTML, which would make the texts in
-// an event longer and harder to read in logs.
+// encode is json.Marshal without HTML escaping, which would make events longer and
+// harder to read in logs.
 func encode(v any) ([]byte, error) {
 	var out bytes.Buffer
 	enc := json.NewEncoder(&out)
@@ -101,7 +100,7 @@ func encode(v any) ([]byte, error) {
 	return bytes.TrimSuffix(out.Bytes(), []byte("\n")), nil
 }
 
-// records is the frame that most of AWS's shapes have.
+// records is the envelope that most AWS formats use.
 type records[T any] struct {
 	Records []T `json:"Records"`
 }
@@ -122,7 +121,8 @@ func text(body []byte) (s string, encoded bool) {
 	return base64.StdEncoding.EncodeToString(body), true
 }
 
-// value returns body itself if it is JSON, else as a JSON string; nil for none.
+// value returns body as is if it is JSON, and as a JSON string otherwise. It returns
+// nil for an empty body.
 func value(body []byte) (json.RawMessage, error) {
 	if len(body) == 0 {
 		return nil, nil
@@ -136,5 +136,5 @@ func value(body []byte) (json.RawMessage, error) {
 
 func millis(t time.Time) string { return strconv.FormatInt(t.UnixMilli(), 10) }
 
-// stamp writes times as AWS does, with milliseconds.
+// timestamp formats t as AWS does, with milliseconds.
 func stamp(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }

@@ -15,13 +15,13 @@ type Object struct {
 	Size      int64
 	ETag      string // without quotes
 	VersionID string
-	Revision  uint64 // grows with each change of the key
+	Revision  uint64 // increases with each change to the key
 	Time      time.Time
 
 	Trigger   string // the name of the trigger that matched
 	RequestID string
 	SourceIP  string
-	Principal string // who changed it
+	Principal string // the caller that made the change
 }
 
 type s3Record struct {
@@ -61,8 +61,8 @@ type s3Object struct {
 	Sequencer string `json:"sequencer"`
 }
 
-// S3 returns changes of objects as Lambda gets them from S3. Keys are encoded as
-// in a URL's query, as S3 does it: a space is a plus sign.
+// S3 encodes object changes as an S3 event. As in S3, keys are query-escaped, so a
+// space becomes a plus sign.
 func S3(from Origin, objects []Object) ([]byte, error) {
 	return encodeRecords(objects, func(o Object) s3Record {
 		return s3Record{

@@ -28,9 +28,8 @@ type sqsAttribute struct {
 	DataType         string   `json:"dataType"`
 }
 
-// SQS returns messages of a queue as Lambda gets them from SQS. A body that is not
-// UTF-8, which SQS would refuse, comes in base64, and the message attribute
-// Content-Transfer-Encoding says so.
+// SQS encodes queue messages as an SQS event. SQS allows only UTF-8, so other bodies
+// are base64-encoded and marked with a Content-Transfer-Encoding message attribute.
 func SQS(from Origin, messages []Message) ([]byte, error) {
 	return encodeRecords(messages, func(m Message) sqsRecord {
 		body, encoded := text(m.Body)
@@ -92,9 +91,9 @@ type snsAttribute struct {
 	Value string `json:"Value"`
 }
 
-// SNS returns messages of a topic as Lambda gets them from SNS; subscription is
-// the subscriber's name there. They are not signed: nobody else can send them. A
-// body that is not UTF-8 comes in base64, as in SQS.
+// SNS encodes topic messages as an SNS event for the named subscription. The messages
+// are unsigned, because only Covey delivers them. Non-UTF-8 bodies are base64-encoded
+// as in [SQS].
 func SNS(from Origin, subscription string, messages []Message) ([]byte, error) {
 	return encodeRecords(messages, func(m Message) snsRecord {
 		body, encoded := text(m.Body)
@@ -138,8 +137,8 @@ type kinesisData struct {
 	Arrival        float64 `json:"approximateArrivalTimestamp"`
 }
 
-// Kinesis returns messages of a stream as Lambda gets them from Kinesis. What
-// ParseFailures returns for them are sequence numbers: their positions.
+// Kinesis encodes stream records as a Kinesis event. Functions report failed records by
+// sequence number, which is the position.
 func Kinesis(from Origin, messages []Message) ([]byte, error) {
 	return encodeRecords(messages, func(m Message) kinesisRecord {
 		position := strconv.FormatUint(m.Position, 10)
@@ -170,11 +169,11 @@ type busEvent struct {
 	Detail     json.RawMessage `json:"detail"`
 }
 
-// EventBridge returns an event of a bus: Type becomes detail-type, and Body, which
-// must be JSON, detail. Patterns are written for this shape.
+// EventBridge encodes m as an EventBridge event, the format that patterns match. Type
+// becomes detail-type, and Body, which must be JSON, becomes detail.
 func EventBridge(from Origin, m Message) ([]byte, error) {
 	if !json.Valid(m.Body) {
-		return nil, fmt.Errorf("event %s: its body is not JSON, which an event of a bus must be", m.ID)
+		return nil, fmt.Errorf("event %s: the body of a bus event must be JSON", m.ID)
 	}
 	return encode(busEvent{
 		Version: "0", ID: m.ID, DetailType: m.Type, Source: m.Source, Account: from.Account, Region: from.Region,
@@ -182,9 +181,8 @@ func EventBridge(from Origin, m Message) ([]byte, error) {
 	})
 }
 
-// Scheduled returns what EventBridge sends when a schedule is due: m.Source is the
-// schedule's name and m.Time its tick. A schedule with an input of its own sends
-// just that.
+// Scheduled encodes an EventBridge scheduled event. m.Source is the schedule's name and
+// m.Time is the scheduled time. A schedule with a custom input sends that instead.
 func Scheduled(from Origin, m Message) ([]byte, error) {
 	return encode(busEvent{
 		Version: "0", ID: m.ID, DetailType: "Scheduled Event", Source: "aws.events", Account: from.Account, Region: from.Region,

@@ -7,14 +7,13 @@ import (
 	"slices"
 )
 
-// ParseFailures reads from a function's reply which messages of a batch failed, for
-// triggers that ask for it: {"batchItemFailures": [{"itemIdentifier": "ID"}]}. batch
-// has the ids of all messages, or the positions of those of a stream, which has to
-// be read again from the first that failed.
+// ParseFailures returns the failed messages listed in a partial batch response:
+// {"batchItemFailures": [{"itemIdentifier": "ID"}]}. batch holds the IDs of all
+// messages or, for a stream, their positions.
 //
-// As with Lambda, no reply, null, and a reply or a list that names none mean that
-// all succeeded. After an error the whole batch counts as failed: the function
-// meant something, and a message given up by mistake is lost.
+// As in Lambda, an empty response, null, or a missing or empty list means that all
+// messages succeeded. On error, the caller must fail the whole batch, because a message
+// acknowledged by mistake is lost.
 func ParseFailures(reply []byte, batch []string) (failed []string, err error) {
 	reply = bytes.TrimSpace(reply)
 	if len(reply) == 0 {

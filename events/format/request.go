@@ -14,8 +14,8 @@ import (
 // Request is an HTTP request for a function.
 type Request struct {
 	ID         string
-	Route      string // as in the route table, such as GET /orders/{id}; empty: $default
-	API        string // the name of the app or of the function whose URL it is
+	Route      string // such as GET /orders/{id}; empty means $default
+	API        string // the app or function that owns the URL
 	Method     string
 	Path       string // as sent, still encoded
 	Query      string // as sent, without the question mark
@@ -23,7 +23,7 @@ type Request struct {
 	Host       string
 	SourceIP   string
 	Header     http.Header
-	Parameters map[string]string // of the path
+	Parameters map[string]string // path parameters
 	Time       time.Time
 	Body       []byte
 }
@@ -65,9 +65,9 @@ type httpDescription struct {
 
 const defaultRoute = "$default"
 
-// HTTP returns a request as API Gateway's payload format 2.0 has it, which is that
-// of function URLs too: header names in lower case, what comes several times
-// joined by commas, cookies apart, and bodies that are not text in base64.
+// HTTP encodes a request in API Gateway's payload format 2.0, which function URLs also
+// use. Header names are lowercased, repeated values are joined with commas, cookies are
+// listed separately, and binary bodies are base64-encoded.
 func HTTP(from Origin, r Request) ([]byte, error) {
 	headers, cookies := httpHeaders(r)
 	domain, _, _ := strings.Cut(r.Host, ":")
@@ -120,7 +120,7 @@ func httpHeaders(r Request) (headers map[string]string, cookies []string) {
 }
 
 func queryParameters(query string) map[string]string {
-	values, _ := url.ParseQuery(query) // what cannot be read is left out; it stays in rawQueryString
+	values, _ := url.ParseQuery(query) // malformed pairs are dropped but remain in rawQueryString
 	parameters := make(map[string]string, len(values))
 	for name, v := range values {
 		parameters[name] = strings.Join(v, ",")
@@ -128,7 +128,7 @@ func queryParameters(query string) map[string]string {
 	return parameters
 }
 
-// textual reports whether a body goes into the event as it is.
+// textual reports whether a body can be included without base64 encoding.
 func textual(contentType string, body []byte) bool {
 	if !utf8.Valid(body) {
 		return false

@@ -10,19 +10,19 @@ import (
 	"strings"
 )
 
-var errReply = errors.New("the function's reply is no HTTP response")
+var errReply = errors.New("the function returned an invalid HTTP response")
 
-// Response is what a function's reply says to the browser.
+// Response is the HTTP response that a function returned.
 type Response struct {
 	Status int
-	Header http.Header // cookies are among them
+	Header http.Header // includes cookies
 	Body   []byte
 }
 
-// ParseResponse reads the reply of a function that answers HTTP as API Gateway
-// does. A JSON object with statusCode is a response. Any other JSON is the body of
-// one with status 200: a string its text, the rest as it is. A reply that is
-// neither is an error, which the caller gets as 502.
+// ParseResponse interprets a function's output as API Gateway does. A JSON object with
+// a statusCode describes the response. Any other JSON becomes the body of a 200
+// response, with strings unquoted. Anything else is an error, which the client sees as
+// a 502.
 func ParseResponse(reply []byte) (Response, error) {
 	reply = bytes.TrimSpace(reply)
 	var r struct {
@@ -51,7 +51,7 @@ func ParseResponse(reply []byte) (Response, error) {
 		out.add(name, scalar(raw))
 	}
 	for name, values := range r.MultiValueHeaders {
-		delete(out.Header, http.CanonicalHeaderKey(name)) // the list has the single value too
+		delete(out.Header, http.CanonicalHeaderKey(name)) // the list includes the single value
 		out.add(name, values...)
 	}
 	out.add("Set-Cookie", r.Cookies...)
@@ -65,7 +65,7 @@ func ParseResponse(reply []byte) (Response, error) {
 	if r.IsBase64Encoded {
 		body, err := base64.StdEncoding.DecodeString(*r.Body)
 		if err != nil {
-			return Response{}, fmt.Errorf("%w: its body claims to be base64: %w", errReply, err)
+			return Response{}, fmt.Errorf("%w: the body is not valid base64: %w", errReply, err)
 		}
 		out.Body = body
 	}
@@ -85,7 +85,7 @@ func hasMember(object []byte, name string) bool {
 	return json.Unmarshal(object, &members) == nil && members[name] != nil
 }
 
-// scalar returns a JSON value as the text of a header: strings without quotes.
+// scalar converts a JSON value to a header value, unquoting strings.
 func scalar(raw json.RawMessage) string {
 	var s string
 	if json.Unmarshal(raw, &s) == nil {
@@ -101,11 +101,11 @@ func (r *Response) add(name string, values ...string) {
 	}
 }
 
-// checkHeader refuses what would break out of its header.
+// checkHeader rejects names and values that would allow header injection.
 func (r *Response) checkHeader() error {
 	for name, values := range r.Header {
 		if name == "" || strings.ContainsFunc(name, notInName) {
-			return fmt.Errorf("%w: %q cannot be a header's name", errReply, name)
+			return fmt.Errorf("%w: invalid header name %q", errReply, name)
 		}
 		for _, v := range values {
 			if strings.ContainsAny(v, "\r\n\x00") {

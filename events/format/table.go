@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// Change is a change to one key of a table. Old is nil if the key is new, New if
-// it is gone.
+// Change is a change to one table item. Old is nil for an insert, and New is nil for a
+// delete.
 type Change struct {
 	ID       string
 	Table    string
@@ -18,7 +18,7 @@ type Change struct {
 	Old, New []byte
 	Revision uint64
 	Time     time.Time
-	Expired  bool // removed because its time was over, not by anybody
+	Expired  bool // deleted because its TTL expired
 }
 
 type dynamoRecord struct {
@@ -47,12 +47,12 @@ type dynamoChange struct {
 	StreamViewType string         `json:"StreamViewType"`
 }
 
-// keyAttribute is the name of the key among the attributes of an item.
+// keyAttribute is the attribute that holds an item's key.
 const keyAttribute = "key"
 
-// DynamoDB returns changes of a table as Lambda gets them from a stream of
-// DynamoDB. The item's key is the attribute "key". The fields of a value that is a
-// JSON object are attributes beside it; any other value is the attribute "value".
+// DynamoDB encodes table changes as a DynamoDB Streams event. The item's key becomes
+// the attribute "key". If the value is a JSON object, its fields become attributes. Any
+// other value becomes the attribute "value".
 func DynamoDB(from Origin, changes []Change) ([]byte, error) {
 	return encodeRecords(changes, func(c Change) dynamoRecord {
 		r := dynamoRecord{
@@ -97,7 +97,7 @@ func item(key string, value []byte) map[string]any {
 	return attributes
 }
 
-// object decodes a JSON object. Numbers keep their digits.
+// object decodes a JSON object without losing numeric precision.
 func object(data []byte) (map[string]any, bool) {
 	if !json.Valid(data) {
 		return nil, false
@@ -108,7 +108,7 @@ func object(data []byte) (map[string]any, bool) {
 	return fields, dec.Decode(&fields) == nil && fields != nil
 }
 
-// attribute returns a decoded JSON value as DynamoDB tags it with its type.
+// attribute converts a decoded JSON value to DynamoDB's type-tagged form.
 func attribute(v any) map[string]any {
 	switch v := v.(type) {
 	case nil:

@@ -7,12 +7,12 @@ import (
 	"strconv"
 )
 
-// condition is one entry of the list that a pattern has for a field.
+// condition is one entry in a pattern's list for a field.
 type condition interface {
 	holds(v value) bool
 }
 
-// The conditions. A string, true, false or null must be the same; a number equal.
+// The condition types. Strings and literals are compared exactly, and numbers by value.
 type (
 	equalText    string
 	equalLiteral string
@@ -25,7 +25,7 @@ type (
 	foldEqual  folded
 	foldPrefix folded
 	foldSuffix folded
-	wildcard   []string // what stands between the asterisks
+	wildcard   []string // the literal parts between asterisks
 	network    netip.Prefix
 	between    struct {
 		low, high         float64
@@ -47,8 +47,8 @@ func (exists) holds(value) bool           { return true }
 func hasPrefix(s []byte, p string) bool { return len(s) >= len(p) && string(s[:len(p)]) == p }
 func hasSuffix(s []byte, p string) bool { return len(s) >= len(p) && string(s[len(s)-len(p):]) == p }
 
-// exactInt is where float64 ends to tell whole numbers apart. Beyond it, as in
-// account numbers and other ids, only the same digits are equal.
+// exactInt is the limit above which float64 cannot represent every integer. Larger
+// numbers, such as IDs, match only if their digits are identical.
 const exactInt = 1 << 53
 
 func (c equalNumber) holds(v value) bool {

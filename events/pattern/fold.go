@@ -5,8 +5,8 @@ import (
 	"unicode/utf8"
 )
 
-// folded is text of which case does not matter: of each letter's forms the one
-// with the lowest code point.
+// folded is case-folded text. Each letter is stored as its variant with the lowest code
+// point.
 type folded []rune
 
 func fold(s string) folded {
@@ -17,7 +17,7 @@ func fold(s string) folded {
 	return f
 }
 
-// lowest returns the same rune for all forms of a letter.
+// foldRune maps all case variants of a letter to the same rune.
 func lowest(r rune) rune {
 	if r < utf8.RuneSelf {
 		if 'a' <= r && r <= 'z' {
@@ -32,7 +32,7 @@ func lowest(r rune) rune {
 	return least
 }
 
-// cut returns what follows f in s.
+// cut removes the prefix f from s.
 func (f folded) cut(s []byte) (rest []byte, ok bool) {
 	for _, want := range f {
 		r, size := utf8.DecodeRune(s)

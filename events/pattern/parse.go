@@ -9,10 +9,10 @@ import (
 	"strconv"
 )
 
-// maxNesting bounds the objects in objects of a pattern.
+// maxNesting limits a pattern's nesting depth.
 const maxNesting = 64
 
-// Error says which part of a pattern is wrong, and what may stand there.
+// Error identifies the invalid part of a pattern and explains what is allowed there.
 type Error struct {
 	Path   string // such as detail.total[0]; empty for the pattern as a whole
 	Reason string
@@ -29,8 +29,8 @@ func wrong(path, format string, args ...any) error {
 	return &Error{Path: path, Reason: fmt.Sprintf(format, args...)}
 }
 
-// Parse reads an event pattern. It refuses what AWS would refuse, except for
-// limits of size; the error is an *Error unless the text is not JSON.
+// Parse parses an event pattern. It rejects the same patterns as AWS, apart from size
+// limits. The error is an *Error unless data is not JSON.
 func Parse(data []byte) (*Pattern, error) {
 	dec := json.NewDecoder(bytes.NewReader(data))
 	dec.UseNumber()
@@ -39,7 +39,7 @@ func Parse(data []byte) (*Pattern, error) {
 		return nil, err
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return nil, wrong("", "something follows the object")
+		return nil, wrong("", "unexpected data after the object")
 	}
 	members, ok := tree.([]member)
 	if !ok {
@@ -52,8 +52,8 @@ func Parse(data []byte) (*Pattern, error) {
 	return &Pattern{root: root}, nil
 }
 
-// member is a field of an object in the text of a pattern. encoding/json's maps
-// would lose the order and names that occur twice.
+// member is a field of a JSON object in a pattern. Decoding into a map would lose the
+// order and hide duplicate names.
 type member struct {
 	name  string
 	value any // []member, []any, string, json.Number, bool or nil
@@ -94,7 +94,7 @@ func readMembers(dec *json.Decoder, path string, depth int) (any, error) {
 		}
 		name, _ := token.(string)
 		if seen[name] {
-			return nil, wrong(join(path, name), "is there twice; put all its values into one list")
+			return nil, wrong(join(path, name), "appears twice; put all its values in one list")
 		}
 		seen[name] = true
 		v, err := readTree(dec, join(path, name), depth+1)
@@ -137,7 +137,7 @@ func parseObject(path string, members []member) (*object, error) {
 	return o, nil
 }
 
-// parseClause adds the fields that members name to o, and says how they combine.
+// parseClause adds the members' fields to o and returns the clause that combines them.
 func (o *object) parseClause(path string, members []member) (clause, error) {
 	if len(members) == 0 {
 		return clause{}, wrong(path, "is empty; name a field, or leave it out to match everything")

@@ -10,8 +10,8 @@ import (
 
 const conditions = "prefix, suffix, equals-ignore-case, wildcard, numeric, cidr, exists, anything-but"
 
-// parseEntry reads one entry of a field's list. It returns nil for
-// {"exists": false}, which no value can meet.
+// parseEntry parses one entry of a field's list. It returns nil for {"exists": false},
+// which matches no value.
 func parseEntry(path string, entry any) (condition, error) {
 	switch v := entry.(type) {
 	case nil:
@@ -34,7 +34,7 @@ func parseEntry(path string, entry any) (condition, error) {
 func parseEqual(path string, n json.Number) (condition, error) {
 	f, err := n.Float64()
 	if err != nil {
-		return nil, wrong(path, "%s is beyond every number an event can have", n)
+		return nil, wrong(path, "%s is out of range", n)
 	}
 	return equalNumber{text: n.String(), value: f}, nil
 }
@@ -65,7 +65,7 @@ func parseCondition(path string, m member) (condition, error) {
 	return parseText(path, m)
 }
 
-// parseText reads the conditions on strings.
+// parseText parses a string condition.
 func parseText(path string, m member) (condition, error) {
 	if inner, ok := m.value.([]member); ok && (m.name == "prefix" || m.name == "suffix") {
 		if len(inner) != 1 || inner[0].name != "equals-ignore-case" {
@@ -114,7 +114,7 @@ func parseWildcard(path, s string) (condition, error) {
 		case s[i] == '\\':
 			i++
 			if i == len(s) || s[i] != '*' && s[i] != '\\' {
-				return nil, wrong(path, `has a backslash that stands neither in \* nor in \\`)
+				return nil, wrong(path, `has a backslash that is not part of \* or \\`)
 			}
 		}
 		star = false
@@ -149,7 +149,7 @@ func parseNumeric(path string, v any) (condition, error) {
 		}
 	}
 	if r.low > r.high || r.low == r.high && (r.openLow || r.openHigh) {
-		return nil, wrong(path, "holds for no number")
+		return nil, wrong(path, "matches no number")
 	}
 	return r, nil
 }
@@ -189,14 +189,14 @@ func parseAnythingBut(path string, v any) (condition, error) {
 	return not, nil
 }
 
-// parseNone reads what stands in anything-but: a condition on strings, for one
-// string or for each of a list.
+// parseNone parses a string condition nested in anything-but. The operand is a string
+// or a list of strings.
 func parseNone(path string, m member) (condition, error) {
 	var not anythingBut
 	for _, v := range listOf(m.value) {
 		s, ok := v.(string)
 		if !ok || s == "" && (m.name == "prefix" || m.name == "suffix") {
-			return nil, wrong(path, "must be a string that is not empty, or a list of such")
+			return nil, wrong(path, "must be a non-empty string or a list of them")
 		}
 		c, err := parseText(path, member{m.name, s})
 		if err != nil {

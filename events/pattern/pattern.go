@@ -1,27 +1,24 @@
-// Package pattern matches events against EventBridge event patterns, so that a
-// rule that was written for AWS selects the same events here.
+// Package pattern matches events against EventBridge event patterns, so a rule written
+// for AWS selects the same events in Covey.
 //
-// A pattern has the shape of the event. Every field it names must match; a field
-// matches if one of the values or conditions in its list does; fields that it
-// does not name are ignored:
+// A pattern mirrors the structure of the event. Every field in the pattern must match
+// one of its listed values or conditions. Other fields are ignored:
 //
 //	{"source": ["shop"], "detail": {"total": [{"numeric": [">", 100]}], "state": ["paid", "sent"]}}
 //
-// Conditions are prefix, suffix, equals-ignore-case, wildcard, numeric, cidr,
-// exists and anything-but. prefix and suffix also take {"equals-ignore-case": …};
-// anything-but takes values, or one of prefix, suffix, equals-ignore-case and
-// wildcard. "$or" holds a list of objects of which one must match.
+// The conditions are prefix, suffix, equals-ignore-case, wildcard, numeric, cidr,
+// exists and anything-but. prefix and suffix also accept {"equals-ignore-case": …}.
+// anything-but accepts values, or one of prefix, suffix, equals-ignore-case and
+// wildcard. "$or" takes a list of alternative objects.
 //
-// An array in an event stands for its elements: one of them must match. An object
-// in a pattern is met by one element, never by the fields of several together; if
-// it only demands absence, no element may have the field. As with AWS, only values
-// exist: an object, or an empty array, is no value. Unlike AWS, numbers have no
-// bounds, a dot in a name is just a dot, and of a name that occurs twice in an
-// object the last counts.
+// An array in an event matches if any element does. An object in a pattern must match a
+// single element, not fields drawn from several. If it only requires fields to be
+// absent, they must be absent from every element. As in AWS, exists applies only to
+// leaf values, not to objects or empty arrays. Unlike in AWS, numbers are not
+// range-limited, dots in names are literal, and the last of duplicate names wins.
 package pattern
 
-// maxDepth bounds how deep arrays in arrays are followed; encoding/json refuses
-// deeper documents too.
+// maxDepth limits recursion into nested arrays. encoding/json has the same limit.
 const maxDepth = 10000
 
 // Pattern is a parsed event pattern. It is immutable and safe for concurrent use.
@@ -29,9 +26,9 @@ type Pattern struct {
 	root *object
 }
 
-// Match reports whether the event, a JSON object, matches. It does not check the
-// JSON, which has happened once when the event was accepted and would have to
-// happen again for each rule: of text that is not JSON it says anything.
+// Match reports whether the event, a JSON object, matches. To avoid repeating the work
+// for every rule, it assumes that the JSON has been validated. The result for invalid
+// JSON is unspecified.
 func (p *Pattern) Match(event []byte) bool {
 	i := space(event, 0)
 	if i == len(event) || event[i] != '{' {
@@ -41,16 +38,16 @@ func (p *Pattern) Match(event []byte) bool {
 	return ok
 }
 
-// object is what a pattern demands of one object of an event.
+// object is the pattern for one JSON object in an event.
 type object struct {
-	fields []field // all that are named at this level, also within $or
+	fields []field // all fields at this level, including those in $or
 	demand clause
-	// absentOK: holds where the event has no such object. onlyAbsence: demands
-	// nothing but that fields are absent.
+	// absentOK means that a missing object matches. onlyAbsence means that the pattern
+	// only requires fields to be absent.
 	absentOK, onlyAbsence bool
 }
 
-// field is a named part of an object: conditions, or an object in turn.
+// field is the pattern for one member: either a list of conditions or a nested object.
 type field struct {
 	name     string
 	sub      *object
@@ -58,8 +55,8 @@ type field struct {
 	absentOK bool
 }
 
-// clause says which fields have to match: all of these, by their place in the
-// object's fields, and of each $or one clause.
+// clause requires all the listed fields, given as indexes into object.fields, and one
+// alternative of each $or.
 type clause struct {
 	all []int
 	ors [][]clause
@@ -88,10 +85,10 @@ func oneHolds(or []clause, met *bits) bool {
 	return false
 }
 
-// maxFields is how many fields one object of a pattern may name, $or included.
+// maxFields limits the fields in one pattern object, including those in $or.
 const maxFields = 256
 
-// bits is the set of the fields of an object that match.
+// bits is the set of an object's fields that matched.
 type bits [maxFields / 64]uint64
 
 func (b *bits) has(i int) bool { return b[i/64]&(1<<(i%64)) != 0 }
@@ -103,7 +100,7 @@ func (b *bits) put(i int, on bool) {
 	}
 }
 
-// absent returns the fields that match where the event has none of them.
+// absent returns the fields that match when missing from the event.
 func (o *object) absent() bits {
 	var met bits
 	for f := range o.fields {
@@ -112,7 +109,7 @@ func (o *object) absent() bits {
 	return met
 }
 
-// match reads the object that starts at data[i], once, and returns where it ends.
+// match matches the object at data[i] in a single pass and returns its end offset.
 func (o *object) match(data []byte, i, depth int) (ok bool, end int) {
 	met := o.absent()
 	i = space(data, i+1)
@@ -123,7 +120,7 @@ func (o *object) match(data []byte, i, depth int) (ok bool, end int) {
 		if i == len(data) {
 			break
 		}
-		value := space(data, i+1) // behind the colon
+		value := space(data, i+1) // after the colon
 		i = 0
 		for f := range o.fields {
 			if o.fields[f].name == string(name) {
@@ -147,7 +144,7 @@ func (f *field) match(data []byte, i, depth int) (ok bool, end int) {
 	return ok || !found && f.absentOK, end
 }
 
-// matchValue matches an object where the event has a value of any kind.
+// matchValue matches o against a JSON value of any type.
 func (o *object) matchValue(data []byte, i, depth int) (ok bool, end int) {
 	switch {
 	case i >= len(data) || depth > maxDepth:
@@ -173,8 +170,8 @@ func (o *object) matchValue(data []byte, i, depth int) (ok bool, end int) {
 	return one, min(i+1, len(data))
 }
 
-// matchValues tries the conditions on the value at data[i], or on each value in
-// the array there. found says whether there was any.
+// matchValues tests the conditions against the value at data[i], or against each
+// element of an array. found reports whether there was any leaf value.
 func (f *field) matchValues(data []byte, i, depth int) (found, ok bool, end int) {
 	switch {
 	case i >= len(data) || depth > maxDepth:

@@ -6,13 +6,13 @@ import (
 	"unicode/utf8"
 )
 
-// The functions here walk over JSON text that is known to be valid. On any other
-// text they still come to its end: each returns a place behind its start.
+// The functions in this file scan JSON that is known to be valid. They always advance,
+// so they terminate on invalid input too.
 
-// value is a string, a number, true, false or null of an event.
+// value is a JSON string, number, boolean or null in an event.
 type value struct {
-	str  []byte // the text of a string
-	lit  []byte // anything else, as it stands in the event
+	str  []byte // the decoded string
+	lit  []byte // the raw text of any other value
 	text bool   // str is valid
 }
 
@@ -20,7 +20,7 @@ func (v value) number() bool {
 	return len(v.lit) > 0 && (v.lit[0] == '-' || '0' <= v.lit[0] && v.lit[0] <= '9')
 }
 
-// space returns the first place from i on that holds no white space.
+// skipSpace returns the offset of the first non-whitespace byte at or after i.
 func space(data []byte, i int) int {
 	for i < len(data) && (data[i] == ' ' || data[i] == '\n' || data[i] == '\t' || data[i] == '\r') {
 		i++
@@ -28,7 +28,7 @@ func space(data []byte, i int) int {
 	return i
 }
 
-// next returns where the next member or element starts, or where the bracket is.
+// next returns the offset of the next member, element or closing bracket.
 func next(data []byte, i int) int {
 	i = space(data, i)
 	if i < len(data) && data[i] == ',' {
@@ -37,8 +37,8 @@ func next(data []byte, i int) int {
 	return i
 }
 
-// quoted returns where the string that starts at data[i] ends, and whether there
-// are escapes in it.
+// quoted returns the end offset of the string at data[i] and whether it contains
+// escapes.
 func quoted(data []byte, i int) (end int, escaped bool) {
 	for i++; i < len(data); i++ {
 		switch data[i] {
@@ -52,8 +52,7 @@ func quoted(data []byte, i int) (end int, escaped bool) {
 	return len(data), escaped
 }
 
-// text returns the text of the string at data[i]. It copies only what holds
-// escapes or is not UTF-8.
+// text decodes the string at data[i]. It allocates only for escapes or invalid UTF-8.
 func text(data []byte, i int) (s []byte, end int) {
 	end, escaped := quoted(data, i)
 	raw := data[i:end]
@@ -80,7 +79,7 @@ func read(data []byte, i int) (v value, end int) {
 	return value{lit: data[i:end]}, end
 }
 
-// skip returns where the value at data[i] ends.
+// skip returns the end offset of the value at data[i].
 func skip(data []byte, i int) int {
 	if i >= len(data) {
 		return len(data)

@@ -1,9 +1,9 @@
-// Package publish takes events of people and programs into queues, topics, buses and
-// streams, and gives their contents back.
+// Package publish writes events to queues, topics, buses and streams, and reads their
+// payloads back.
 //
-// An event that was answered for is on the disks of a majority, its content included. A
-// content that is too large for a message goes to the blob store first, so that no event
-// names one that is not there.
+// An acknowledged event and its payload are on disk on a majority of replicas. A large
+// payload is written to the blob store first, so a message never references a missing
+// blob.
 package publish
 
 import (
@@ -27,48 +27,47 @@ import (
 var (
 	// ErrNoSource means that there is no such source.
 	ErrNoSource = errors.New("no such source")
-	// ErrKind means that buckets and tables tell of changes only: nobody publishes there.
-	ErrKind = errors.New("events of buckets and tables come from their changes")
+	// ErrKind is returned for an attempt to publish to a bucket or table.
+	ErrKind = errors.New("buckets and tables only emit change events")
 )
 
-// Log is the part of the event plane that is written to.
+// Log is the part of the broker that a Publisher writes to.
 type Log interface {
 	Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error)
 }
 
-// Blobs keeps contents that are too large for a message.
+// Blobs stores payloads that are too large for a message.
 type Blobs interface {
-	// Put returns once the content is durable.
+	// Put returns once the payload is durable.
 	Put(ctx context.Context, r io.Reader) (digest string, size int64, err error)
 	Open(ctx context.Context, digest string) (io.ReadCloser, error)
 }
 
-// Control is the part of the control state that has the definitions of sources.
+// Control provides the source definitions.
 type Control interface {
 	View() *state.View
-	// Consistent returns a state that no acknowledged write is missing from.
+	// Consistent returns a view that includes every acknowledged write.
 	Consistent(ctx context.Context) (*state.View, error)
 }
 
-// Event is what somebody publishes. Its memory is the caller's again when Publish
-// returns.
+// Event is an event to publish. Publish does not retain it.
 type Event struct {
-	// ID is chosen here if it is empty.
+	// ID is generated if it is empty.
 	ID string
-	// Key puts events with the same one in order.
+	// Key orders events: those with the same key are delivered in order.
 	Key         string
 	ContentType string
-	// Attributes are events.Attr… and any others.
+	// Attributes may include the events.Attr names and custom ones.
 	Attributes map[string]string
 	Body       []byte
-	// Delay is for queues; negative means the queue's own.
+	// Delay applies only to queues. A negative value selects the queue's default.
 	Delay time.Duration
-	// Dedup makes a second event with the same one, to the same source within
-	// events.DedupWindow, disappear.
+	// Dedup suppresses later events with the same value and source for
+	// events.DedupWindow.
 	Dedup string
 }
 
-// Publisher is made with New and safe for concurrent use.
+// Publisher publishes events. It is safe for concurrent use.
 type Publisher struct {
 	log     Log
 	blobs   Blobs
@@ -81,14 +80,14 @@ func New(log Log, blobs Blobs, control Control, clock clock.Clock) *Publisher {
 	return &Publisher{log: log, blobs: blobs, control: control, clock: clock}
 }
 
-// Publish takes all events or none, and returns when they are durable. Receipts are in
-// the order of the events.
+// Publish stores the events atomically and returns their receipts, in order, once they
+// are durable.
 func (p *Publisher) Publish(ctx context.Context, to state.SourceKey, all ...Event) ([]*eventspb.Receipt, error) {
 	return p.PublishOnce(ctx, "", to, all...)
 }
 
-// PublishOnce is Publish for a request that may come again: a second one with the same id,
-// to the same source within events.DedupWindow, adds nothing and gets the same receipts.
+// PublishOnce is an idempotent Publish. Within events.DedupWindow, a retry with the
+// same request ID and source adds nothing and returns the same receipts.
 func (p *Publisher) PublishOnce(ctx context.Context, request string, to state.SourceKey, all ...Event) ([]*eventspb.Receipt, error) {
 	if to.Kind == state.BucketSource || to.Kind == state.TableSource {
 		return nil, fmt.Errorf("publish to %s: %w", to, ErrKind)
@@ -135,8 +134,8 @@ func (p *Publisher) PublishOnce(ctx context.Context, request string, to state.So
 	return out.GetReceipts(), nil
 }
 
-// source returns a source's definition. Only for one that is not known here the cluster is
-// asked: it may have been made a moment ago through another node.
+// source returns a source's definition. If the local view lacks it, source does a
+// consistent read, because another node may just have created it.
 func (p *Publisher) source(ctx context.Context, key state.SourceKey) (*clusterpb.Source, error) {
 	if source := p.control.View().Source(key); source != nil {
 		return source, nil
@@ -151,7 +150,7 @@ func (p *Publisher) source(ctx context.Context, key state.SourceKey) (*clusterpb
 	return nil, ErrNoSource
 }
 
-// check refuses an event that could not be told again as it came.
+// check rejects an event that could not be delivered unchanged.
 func check(e *Event) error {
 	for _, text := range [...]string{e.ID, e.Key, e.ContentType, e.Dedup} {
 		if !utf8.ValidString(text) {
@@ -166,12 +165,12 @@ func check(e *Event) error {
 	return nil
 }
 
-// togetherMax is how much of contents one request writes with its messages. They are one
-// transaction, which may have no more than 448 KiB with all that is said beside them.
+// maxInlineTotal limits the inline payload bytes in one request. The request is a
+// single transaction, which must fit in 448 KiB including metadata.
 const togetherMax = 320 << 10
 
-// message makes the message of an event. A content of more than most bytes goes to the blob
-// store.
+// message converts an event to a message. A payload of more than limit bytes goes to
+// the blob store.
 func (p *Publisher) message(ctx context.Context, e *Event, now time.Time, most int) (*eventspb.Message, error) {
 	if err := check(e); err != nil {
 		return nil, err
@@ -188,14 +187,14 @@ func (p *Publisher) message(ctx context.Context, e *Event, now time.Time, most i
 	}
 	digest, size, err := p.blobs.Put(ctx, bytes.NewReader(e.Body))
 	if err != nil {
-		return nil, fmt.Errorf("store the event's content: %w", err)
+		return nil, fmt.Errorf("store event payload: %w", err)
 	}
 	m.Blob, m.BlobBytes = digest, size
 	return m, nil
 }
 
-// Content returns the content of a message, from wherever it lies. ErrTooLarge is
-// returned for one with more than most bytes.
+// Payload returns a message's payload, reading it from the blob store if necessary. It
+// returns ErrTooLarge for a blob of more than limit bytes.
 func (p *Publisher) Content(ctx context.Context, m *eventspb.Message, most int64) ([]byte, error) {
 	if m.GetBlob() == "" {
 		return m.GetBody(), nil
@@ -205,15 +204,15 @@ func (p *Publisher) Content(ctx context.Context, m *eventspb.Message, most int64
 	}
 	r, err := p.blobs.Open(ctx, m.GetBlob())
 	if err != nil {
-		return nil, fmt.Errorf("open the event's content: %w", err)
+		return nil, fmt.Errorf("open event payload: %w", err)
 	}
 	defer r.Close()
 	body := make([]byte, m.GetBlobBytes())
 	if _, err := io.ReadFull(r, body); err != nil {
-		return nil, fmt.Errorf("read the event's content: %w", err)
+		return nil, fmt.Errorf("read event payload: %w", err)
 	}
 	return body, nil
 }
 
-// ErrTooLarge means that a content is larger than the caller wants to have.
-var ErrTooLarge = errors.New("the content is too large")
+// ErrTooLarge means that a payload exceeds the caller's limit.
+var ErrTooLarge = errors.New("the payload is too large")

@@ -9,29 +9,29 @@ import (
 	"time"
 )
 
-// CORS says which other sites may call an app from a browser.
+// CORS configures which origins may call an app from a browser.
 type CORS struct {
-	// Origins are such as https://example.com, https://*.example.com for all below
-	// it, or * for everybody.
+	// Origins lists the allowed origins: https://example.com, https://*.example.com for
+	// its subdomains, or * for all.
 	Origins []string
-	// Methods and Headers that requests may have; empty: those that the path has
-	// routes for, and all headers.
+	// Methods and Headers restrict requests. By default, all headers and the methods of
+	// the path's routes are allowed.
 	Methods, Headers []string
-	// Expose are headers of the response that scripts may read.
+	// Expose lists the response headers that scripts may read.
 	Expose []string
-	// Credentials lets browsers send cookies. Not together with the origin *, which
-	// would let every site act as whoever visits it.
+	// Credentials lets browsers send cookies. It cannot be combined with the origin *,
+	// which would let any site act on behalf of its visitors.
 	Credentials bool
-	// MaxAge is how long a browser may remember the answer; zero leaves it to the
-	// browser. Browsers cap it, at two hours or a day.
+	// MaxAge is how long browsers may cache a preflight response; zero uses their
+	// default. Browsers cap it at two hours or a day.
 	MaxAge time.Duration
 }
 
-// Validate reports everything that is wrong.
+// Validate reports all errors in the configuration.
 func (c *CORS) Validate() error {
 	var errs []error
 	if len(c.Origins) == 0 {
-		errs = append(errs, errors.New("cors: no origin is given"))
+		errs = append(errs, errors.New("cors: at least one origin is required"))
 	}
 	for _, o := range c.Origins {
 		if o == "*" {
@@ -43,16 +43,16 @@ func (c *CORS) Validate() error {
 		scheme, host, ok := strings.Cut(o, "://")
 		host = strings.TrimPrefix(host, "*.")
 		if !ok || scheme == "" || host == "" || strings.ContainsAny(host, "/*,? ") {
-			errs = append(errs, fmt.Errorf("cors: origin %q is not like https://example.com or https://*.example.com", o))
+			errs = append(errs, fmt.Errorf("cors: origin %q must look like https://example.com or https://*.example.com", o))
 		}
 	}
 	for _, value := range append(append(append([]string{}, c.Methods...), c.Headers...), c.Expose...) {
 		if value == "" || strings.ContainsAny(value, ", \r\n\x00") {
-			errs = append(errs, fmt.Errorf("cors: %q is no name of a method or a header", value))
+			errs = append(errs, fmt.Errorf("cors: %q is not a valid method or header name", value))
 		}
 	}
 	if c.MaxAge < 0 {
-		errs = append(errs, errors.New("cors: max age is below zero"))
+		errs = append(errs, errors.New("cors: max age is negative"))
 	}
 	return errors.Join(errs...)
 }
@@ -72,9 +72,9 @@ func (c *CORS) allows(origin string) bool {
 	return false
 }
 
-// Preflight answers a browser that asks whether it may send a request, with status
-// 204 and these headers. ok is false if the request is no such question, or the
-// table has no CORS: then it goes to its route like any other.
+// Preflight returns the headers for a 204 response to a CORS preflight request. If the
+// request is not a preflight or CORS is not configured, ok is false and the request
+// should be routed normally.
 func (t *Table) Preflight(method, path string, request http.Header) (answer http.Header, ok bool) {
 	asked := request.Get("Access-Control-Request-Method")
 	if t.cors == nil || method != http.MethodOptions || request.Get("Origin") == "" || asked == "" || checkPath(path) != nil {
@@ -82,14 +82,14 @@ func (t *Table) Preflight(method, path string, request http.Header) (answer http
 	}
 	answer = http.Header{"Vary": {"Origin, Access-Control-Request-Method, Access-Control-Request-Headers"}}
 	if !t.cors.allows(request.Get("Origin")) {
-		return answer, true // without permission, which is a no
+		return answer, true // omitting the allow headers denies the request
 	}
 	t.cors.permit(request.Get("Origin"), answer)
 	methods := t.cors.Methods
 	if len(methods) == 0 {
 		methods = t.methods(path)
 		if _, err := t.Match(asked, path); err == nil {
-			methods = []string{asked} // may be by a route for any
+			methods = []string{asked} // an ANY route may have matched
 		}
 	}
 	if len(methods) > 0 {
@@ -108,9 +108,8 @@ func (t *Table) Preflight(method, path string, request http.Header) (answer http
 	return answer, true
 }
 
-// AllowOrigin adds to a response what lets the script that sent the request read
-// it. What the function itself said about that is replaced, so that there is one
-// place to look at.
+// AllowOrigin adds the CORS headers to a response. It replaces any that the function
+// set, so the route's configuration is authoritative.
 func (t *Table) AllowOrigin(request, response http.Header) {
 	if t.cors == nil {
 		return
@@ -129,7 +128,7 @@ func (t *Table) AllowOrigin(request, response http.Header) {
 	}
 }
 
-// permit names the origin itself, never *, so that credentials work too.
+// permit echoes the origin instead of *, which does not work with credentials.
 func (c *CORS) permit(origin string, h http.Header) {
 	h.Set("Access-Control-Allow-Origin", origin)
 	if c.Credentials {

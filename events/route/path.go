@@ -7,8 +7,8 @@ import (
 	"unicode/utf8"
 )
 
-// checkPath refuses paths that a proxy, this table and a function could read
-// differently: what is let through has one meaning only.
+// checkPath rejects ambiguous paths that a proxy, the router and a function might
+// interpret differently.
 func checkPath(escaped string) error {
 	if escaped == "" || escaped[0] != '/' {
 		return fmt.Errorf("%w: it does not start with a slash", ErrPath)
@@ -33,11 +33,12 @@ func checkPath(escaped string) error {
 		}
 		text, err := url.PathUnescape(segment)
 		if err != nil || !utf8.ValidString(text) {
-			return fmt.Errorf("%w: it is not well encoded", ErrPath)
+			return fmt.Errorf("%w: it has invalid encoding", ErrPath)
 		}
-		// Some servers cut off what follows a semicolon, and then see the dots.
+		// Some servers strip everything after a semicolon, which exposes the dot
+		// segment.
 		if before, _, _ := strings.Cut(text, ";"); before == "." || before == ".." {
-			return fmt.Errorf("%w: it has a segment of dots", ErrPath)
+			return fmt.Errorf("%w: it has a dot segment", ErrPath)
 		}
 		if strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r == 0x7f || r == '/' || r == '\\' }) {
 			return fmt.Errorf("%w: it has an encoded slash, backslash or control character", ErrPath)
@@ -46,11 +47,11 @@ func checkPath(escaped string) error {
 	return nil
 }
 
-// decode returns the text of a part of a path that checkPath has accepted.
+// decode unescapes part of a path that passed checkPath.
 func decode(escaped string) string {
 	if !strings.Contains(escaped, "%") {
 		return escaped
 	}
-	text, _ := url.PathUnescape(escaped) // checkPath did it before
+	text, _ := url.PathUnescape(escaped) // validated by checkPath
 	return text
 }

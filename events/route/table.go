@@ -1,12 +1,13 @@
-// Package route finds the function that answers a request: by method and path, with
-// parameters, the most specific route first. It also answers what needs no function:
-// preflight requests of browsers, and static responses.
+// Package route matches HTTP requests to routes by method and path. It also handles
+// CORS preflight requests and static responses, which need no function.
 //
-// A path is /orders, /orders/{id}, /files/{path+}, where the last takes all that is left,
-// at least one segment, or /site/{path*}, which takes /site and /site/ too: a function with
-// such a route has a URL of its own. Segment by segment from the left, text goes before a
-// parameter, and that before {path+}; a route for the method goes before one for any.
-// The route $default takes what no other does. A GET route answers HEAD too.
+// A path can be literal (/orders) or have parameters (/orders/{id}). A final {path+}
+// matches one or more segments. A final {path*} matches zero or more, so /site/{path*}
+// also matches /site and /site/.
+//
+// The most specific route wins. Comparing segments from the left, a literal beats a
+// parameter, which beats {path+}. A specific method beats ANY. The $default route
+// matches all remaining requests, and a GET route also matches HEAD.
 package route
 
 import (
@@ -18,34 +19,34 @@ import (
 	"strings"
 )
 
-// Errors of Match.
+// Errors returned by Match.
 var (
-	ErrNotFound = errors.New("no route has this path")
-	ErrPath     = errors.New("the path is refused")
+	ErrNotFound = errors.New("no route matches this path")
+	ErrPath     = errors.New("invalid path")
 )
 
-// MethodError says that routes have the path, but not for this method.
+// MethodError means that the path has routes, but none for the request's method.
 type MethodError struct {
-	Allow []string // sorted, for the header Allow
+	Allow []string // sorted, for the Allow header
 }
 
-func (e *MethodError) Error() string { return "the path takes only " + strings.Join(e.Allow, ", ") }
+func (e *MethodError) Error() string { return "the path allows only " + strings.Join(e.Allow, ", ") }
 
-// Any is the method of routes that take every method; so is the empty one.
+// Any matches every method. An empty method is equivalent.
 const Any = "ANY"
 
-// Default is the path of the route that takes what no other does.
+// Default is the path of the fallback route.
 const Default = "$default"
 
 // Route binds a method and a path to a function, or to a static response.
 type Route struct {
 	Method string
 	Path   string
-	Target string // what the caller wants to find again, such as a function's name
+	Target string // an opaque value for the caller, such as a function name
 	Static *Static
 }
 
-// String returns the route as Lambda's events name it: GET /orders/{id}.
+// String returns the route key used in Lambda events, such as GET /orders/{id}.
 func (r *Route) String() string {
 	if r.Path == Default {
 		return Default
@@ -67,18 +68,17 @@ type Static struct {
 	Body   []byte
 }
 
-// maxParameters is how many parameters a path may have; it makes Match free of
-// allocations.
+// maxParameters limits the parameters in a path, so that Match need not allocate.
 const maxParameters = 8
 
-// Match is a route that was found, with the values of its parameters.
+// Match is a matched route with its parameter values.
 type Match struct {
 	Route  *Route
 	names  []string
 	values [maxParameters]string
 }
 
-// Parameter returns the decoded value of a parameter of the path, or "".
+// Parameter returns the decoded value of a path parameter, or "".
 func (m *Match) Parameter(name string) string {
 	if i := slices.Index(m.names, name); i >= 0 {
 		return decode(m.values[i])
@@ -105,7 +105,7 @@ type Table struct {
 	cors     *CORS
 }
 
-// node is one segment of the paths that begin alike.
+// node is one path segment in the route trie.
 type node struct {
 	text      map[string]*node
 	parameter *node
@@ -113,16 +113,15 @@ type node struct {
 	routes    []bound
 }
 
-// bound is a route with the names of its parameters, in their order.
+// leaf is a route with its parameter names in path order.
 type bound struct {
 	method string
 	route  *Route
 	names  []string
 }
 
-// New makes a table, or reports every route that is wrong or says the same as
-// another. cors may be nil: then requests of browsers from other sites get no
-// special treatment.
+// New builds a table, or reports every invalid or conflicting route. A nil cors
+// disables CORS handling.
 func New(routes []Route, cors *CORS) (*Table, error) {
 	t := &Table{cors: cors}
 	var errs []error
@@ -142,18 +141,18 @@ func New(routes []Route, cors *CORS) (*Table, error) {
 
 func (t *Table) add(r *Route) error {
 	if r.Static != nil && (r.Static.Status < 200 || r.Static.Status > 599) {
-		return fmt.Errorf("the static response's status %d is not from 200 to 599", r.Static.Status)
+		return fmt.Errorf("static response status %d must be between 200 and 599", r.Static.Status)
 	}
 	method := r.method()
 	if strings.ContainsFunc(method, func(c rune) bool { return c < 'A' || c > 'Z' }) {
-		return errors.New("a method has upper-case letters only")
+		return errors.New("the method must consist of uppercase letters")
 	}
 	if r.Path == Default {
 		if t.fallback != nil {
-			return errors.New("is there twice")
+			return errors.New("is defined twice")
 		}
 		if method != Any {
-			return errors.New("takes every method; leave the method out")
+			return errors.New("matches every method; omit the method")
 		}
 		t.fallback = r
 		return nil
@@ -173,7 +172,7 @@ func (t *Table) add(r *Route) error {
 	return nil
 }
 
-// spelledOut returns the paths that one with {name*} stands for.
+// expand returns the paths that a path ending in {name*} is shorthand for.
 func spelledOut(path string) []string {
 	before, isAll := strings.CutSuffix(path, "*}")
 	i := strings.LastIndex(before, "/{")
@@ -187,7 +186,7 @@ func spelledOut(path string) []string {
 	return all
 }
 
-// grow returns the node of a path, which it makes if it is new.
+// insert returns the node for a path, creating it if necessary.
 func (n *node) grow(path string) (end *node, names []string, err error) {
 	if !strings.HasPrefix(path, "/") {
 		return nil, nil, errors.New("the path does not start with a slash")
@@ -211,7 +210,7 @@ func (n *node) grow(path string) (end *node, names []string, err error) {
 		case !closed || name == "" || strings.ContainsAny(name, "{}+*"):
 			return nil, nil, fmt.Errorf("%s is neither {name} nor, at the end, {name+} or {name*}", segment)
 		case slices.Contains(names, name):
-			return nil, nil, fmt.Errorf("parameter %s is there twice", name)
+			return nil, nil, fmt.Errorf("parameter %s appears twice", name)
 		case len(names) == maxParameters:
 			return nil, nil, fmt.Errorf("has more than %d parameters", maxParameters)
 		case rest && i != len(segments)-1:
@@ -237,19 +236,20 @@ func child(of map[string]*node, segment string) *node {
 	return of[segment]
 }
 
-// checkText refuses text in a route that no request could have.
+// checkLiteral rejects literal segments that no request could match.
 func checkText(segment string, last bool) error {
 	if segment == "" && !last || segment == "." || segment == ".." {
-		return errors.New("the path has an empty segment or one of dots")
+		return errors.New("the path has an empty segment or a dot segment")
 	}
 	if strings.ContainsAny(segment, "{}%?#\\ ") {
-		return fmt.Errorf("segment %q: write text as it is, without encoding, and a parameter as a whole segment", segment)
+		return fmt.Errorf("segment %q: literals must not be encoded, and a parameter must be a whole segment", segment)
 	}
 	return nil
 }
 
-// Match finds the route for a request. path is as it was sent (URL.EscapedPath), so
-// that it is decoded once. Errors are ErrNotFound, *MethodError, or wrap ErrPath.
+// Match finds the route for a request. path must still be escaped (URL.EscapedPath) so
+// that it is decoded exactly once. The error is ErrNotFound, a *MethodError or a
+// wrapped ErrPath.
 func (t *Table) Match(method, path string) (Match, error) {
 	var m Match
 	if err := checkPath(path); err != nil {
@@ -267,8 +267,8 @@ func (t *Table) Match(method, path string) (Match, error) {
 	return Match{}, ErrNotFound
 }
 
-// find goes down the tree along path, and back up where a branch does not take the
-// method. depth counts the parameters so far.
+// find walks the trie along path and backtracks if a branch has no route for the
+// method. depth is the number of parameters so far.
 func (n *node) find(method, path string, depth int, m *Match) bool {
 	segment, rest, more := strings.Cut(path, "/")
 	if next := n.text[decode(segment)]; next != nil && next.follow(method, rest, more, depth, m) {
@@ -297,8 +297,8 @@ func (n *node) follow(method, rest string, more bool, depth int, m *Match) bool 
 	return n.take(method, m)
 }
 
-// take chooses among the routes that end here: for the method, then, for HEAD, the
-// one for GET, then the one for any.
+// selectRoute picks one of the node's routes. It prefers the exact method, then GET for
+// a HEAD request, then ANY.
 func (n *node) take(method string, m *Match) bool {
 	best := 0
 	for i := range n.routes {
@@ -318,7 +318,7 @@ func (n *node) take(method string, m *Match) bool {
 	return best > 0
 }
 
-// methods returns those that some route has for a path, sorted.
+// methods returns the sorted methods that have a route for the path.
 func (t *Table) methods(path string) []string {
 	all := map[string]bool{}
 	t.root.collect(path[1:], all)

@@ -10,18 +10,18 @@ import (
 	"strings"
 )
 
-// The bounds of a document. Numbers are compared exactly, which takes as much memory
-// as they have digits when written out.
+// Document limits. Numbers are compared exactly, so their memory use grows with the
+// digits and the exponent.
 const (
 	maxDepth    = 64
 	maxDigits   = 400
 	maxExponent = 400
 )
 
-// decode reads JSON into the values that the library wants.
+// decode parses JSON into the representation that the jsonschema library expects.
 func decode(text []byte, most int) (any, error) {
 	if len(text) > most {
-		return nil, fmt.Errorf("has %d bytes, more than %d", len(text), most)
+		return nil, fmt.Errorf("is %d bytes; the limit is %d", len(text), most)
 	}
 	dec := json.NewDecoder(bytes.NewReader(text))
 	dec.UseNumber()
@@ -30,7 +30,7 @@ func decode(text []byte, most int) (any, error) {
 		return nil, err
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return nil, errors.New("is not JSON: something follows the first value")
+		return nil, errors.New("is not JSON: unexpected data after the first value")
 	}
 	return v, nil
 }
@@ -39,8 +39,9 @@ func refuse(format string, args ...any) error {
 	return &Error{Problems: []Problem{{Reason: fmt.Sprintf(format, args...)}}}
 }
 
-// within adds to a refusal in which part of a value it is. Only a refusal needs to know that:
-// as many pointers as there are values would be as long as somebody likes.
+// within prepends a segment to an error's JSON pointer. Pointers are built only on
+// failure, because building one for every value would let an attacker consume unbounded
+// memory.
 func within(part string, err error) error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		p := &e.Problems[0]
@@ -96,7 +97,7 @@ func decodeObject(dec *json.Decoder, depth int) (any, error) {
 		}
 		name, _ := token.(string)
 		if _, twice := object[name]; twice {
-			return nil, within(name, refuse("is there twice"))
+			return nil, within(name, refuse("appears twice"))
 		}
 		if object[name], err = decodeValue(dec, depth+1); err != nil {
 			return nil, within(name, err)

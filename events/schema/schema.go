@@ -1,11 +1,11 @@
-// Package schema checks events against a JSON Schema before anything is started
-// for them. All drafts from 4 to 2020-12 are known, and formats are checked.
+// Package schema validates events against a JSON Schema before a function is invoked.
+// It supports drafts 4 to 2020-12 and asserts formats.
 //
-// A schema stands for itself: what it refers to must be in it, for a node does not
-// fetch addresses that somebody wrote into a schema. Events come from anybody, so
-// their size, depth and numbers are bounded, and a name must not come twice in an
-// object, since the function could read the other value than the one checked. Who may
-// write a schema may deploy functions: one made to be slow is not guarded against.
+// Schemas must be self-contained, because nodes never fetch a $ref. Events are
+// untrusted, so their size, depth and numbers are limited. Duplicate names in an object
+// are rejected, since the function might read a different value from the one validated.
+// There is no protection against deliberately slow schemas: their authors can already
+// deploy functions.
 package schema
 
 import (
@@ -16,14 +16,14 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 )
 
-// The largest texts that are looked at.
+// Size limits in bytes.
 const (
 	MaxSchema = 256 << 10
 	MaxEvent  = 6 << 20
 )
 
-// location is what a schema is called while it is compiled. A relative $ref in it
-// leads below, where nothing is; a plain name would lead into the working directory.
+// location is the schema's base URL. A relative $ref resolves to nothing under it,
+// whereas a plain name would resolve to the working directory.
 const location = "covey://schema/"
 
 // Schema is a compiled schema, safe for concurrent use.
@@ -31,7 +31,7 @@ type Schema struct {
 	compiled *jsonschema.Schema
 }
 
-// Compile reads a schema. Do it once, when a trigger is made.
+// Compile compiles a schema. Call it once per trigger and reuse the result.
 func Compile(text []byte) (*Schema, error) {
 	doc, err := decode(text, MaxSchema)
 	if err != nil {
@@ -50,25 +50,25 @@ func Compile(text []byte) (*Schema, error) {
 	return &Schema{compiled}, nil
 }
 
-// nothing is a loader that refuses. The schemas of the drafts themselves are built in.
+// denyLoader refuses to load any URL. The draft metaschemas are built in.
 type nothing struct{}
 
 func (nothing) Load(url string) (any, error) {
 	return nil, fmt.Errorf("$ref to %s: a schema may only refer to its own parts, such as #/$defs/item", url)
 }
 
-// Problem is one thing that is wrong with an event.
+// Problem is one validation failure.
 type Problem struct {
 	Pointer string // a JSON pointer to the value; empty for the event as a whole
 	Reason  string // may quote the value
 }
 
-// Error is why an event was refused.
+// Error explains why an event was rejected.
 type Error struct {
-	Problems []Problem // not more than a person would read
+	Problems []Problem // at most maxProblems
 }
 
-// The bounds of an Error: what follows is seldom of use.
+// Limits that keep an Error readable.
 const (
 	maxProblems = 10
 	maxReason   = 200
@@ -98,15 +98,14 @@ func (s *Schema) Validate(event []byte) error {
 	err = s.compiled.Validate(doc)
 	var invalid *jsonschema.ValidationError
 	if !errors.As(err, &invalid) {
-		return err // nil: the library has no other errors here
+		return err // nil, since Validate returns no other error type
 	}
 	refused := &Error{}
 	refused.add(invalid.DetailedOutput())
 	return refused
 }
 
-// add takes the innermost errors, which say what is wrong with a value; those around
-// them only say that something is.
+// add collects the leaf errors. The enclosing ones only report that a child failed.
 func (e *Error) add(unit *jsonschema.OutputUnit) {
 	for i := range unit.Errors {
 		e.add(&unit.Errors[i])

@@ -1,8 +1,8 @@
-// Package table keeps small values by key, in the event plane. Writing one and the record
-// that tells of it are one transaction, and a write can be held to the revision that its
-// writer has seen, so that nobody's change is lost.
+// Package table is a key-value store for small values. A write commits in the same
+// transaction as its change record. Writes can be conditional on a revision, which
+// prevents lost updates.
 //
-// Which tables there are and who may use them is not known here.
+// Callers are responsible for checking that a table exists and for authorization.
 package table
 
 import (
@@ -19,43 +19,44 @@ import (
 )
 
 const (
-	// KeyMax is the longest key in bytes.
+	// MaxKey is the maximum key length in bytes.
 	KeyMax = 1024
-	// ValueMax is the largest value in bytes.
+	// MaxValue is the maximum value size in bytes.
 	ValueMax = events.BodyMax
-	// ListMax bounds the items of one listing.
+	// MaxList is the maximum page size.
 	ListMax = 1000
 )
 
 var (
 	// ErrNotFound means that there is no such item.
 	ErrNotFound = errors.New("no such item")
-	// ErrBadKey means that a key is empty, too long, or no text.
-	ErrBadKey = fmt.Errorf("a key has 1 to %d bytes of UTF-8 and no NUL", KeyMax)
-	// ErrTooLarge means that a value does not fit. A bucket takes it.
-	ErrTooLarge = fmt.Errorf("a value has up to %d bytes", ValueMax)
-	// ErrConflict means that the item has another revision than the writer has seen.
-	ErrConflict = errors.New("the item was changed by somebody else")
+	// ErrBadKey means that a key is empty, too long or not valid text.
+	ErrBadKey = fmt.Errorf("a key must be 1 to %d bytes of UTF-8 without NUL", KeyMax)
+	// ErrTooLarge means that a value exceeds MaxValue. Larger values belong in a
+	// bucket.
+	ErrTooLarge = fmt.Errorf("a value must be at most %d bytes", ValueMax)
+	// ErrConflict means that the item does not have the expected revision.
+	ErrConflict = errors.New("the item does not have the expected revision")
 )
 
 // Table names one table of an app.
 type Table struct{ App, Name string }
 
-// space is the space of the items, and the stream that tells of them.
+// keyspace returns the name of the table's keyspace and change stream.
 func (t Table) space() string { return events.Name(events.KindTable, t.App, t.Name) }
 
-// Store is the items of all tables. It is safe for concurrent use.
+// Store holds the items of all tables. It is safe for concurrent use.
 type Store struct {
 	items events.Store
 	clock clock.Clock
 }
 
-// New returns a store over the event plane.
+// New returns a Store backed by items.
 func New(items events.Store, clk clock.Clock) *Store { return &Store{items: items, clock: clk} }
 
-// Write says how an item is written.
+// WriteOptions holds the options for Put.
 type Write struct {
-	// If is the revision that the item must have, 0 for none; nil means any.
+	// If, when set, is the required revision. 0 requires the item to be absent.
 	If *uint64
 	// TTL is how long the item lasts; 0 means until it is deleted.
 	TTL time.Duration
@@ -88,8 +89,8 @@ func (s *Store) Put(ctx context.Context, in Table, key string, value []byte, w W
 	return s.commit(ctx, in, key, w.If, &eventspb.Txn{Puts: []*eventspb.Put{put}})
 }
 
-// Delete removes an item that has the revision, if one is given. It is no error if there
-// is none and none was expected.
+// Delete removes an item. If revision is not nil, it must match. Otherwise, deleting a
+// missing item is not an error.
 func (s *Store) Delete(ctx context.Context, in Table, key string, revision *uint64) error {
 	_, err := s.commit(ctx, in, key, revision, &eventspb.Txn{
 		Deletes: []*eventspb.Delete{{Space: in.space(), Key: key, Emit: in.space()}},
@@ -116,8 +117,8 @@ func (s *Store) commit(ctx context.Context, in Table, key string, revision *uint
 	return outcome.GetRevision(), nil
 }
 
-// List returns up to most items whose keys begin with prefix and sort after a key, in
-// order, and whether there are more.
+// List returns up to limit items under a prefix, in key order starting after the given
+// key. It also reports whether there are more.
 func (s *Store) List(ctx context.Context, in Table, prefix, after string, most int) ([]*eventspb.Item, bool, error) {
 	page, err := s.items.Range(ctx, &eventspb.RangeRequest{
 		Space: in.space(), Prefix: prefix, After: after, Max: int32(min(max(most, 1), ListMax)),
@@ -128,7 +129,7 @@ func (s *Store) List(ctx context.Context, in Table, prefix, after string, most i
 	return page.GetItems(), page.GetMore(), nil
 }
 
-// checkKey refuses what the event plane could not keep.
+// checkKey rejects keys that cannot be stored.
 func checkKey(key string) error {
 	if key == "" || len(key) > KeyMax || !utf8.ValidString(key) || strings.ContainsRune(key, 0) {
 		return ErrBadKey

@@ -19,24 +19,26 @@ import (
 	"github.com/covey-dev/covey/events/schema"
 )
 
-// Bindings looks definitions up in the newest view. Safe for concurrent use.
+// Bindings derives queue policies and dispatch rules from the current view. It is safe
+// for concurrent use.
 type Bindings struct {
 	view  func() *state.View
 	page  atomic.Pointer[cache]
 	async *clusterpb.Trigger // see defaultAsync
 }
 
-// cache holds what was made of triggers, until a source or a trigger changes.
+// cache holds compiled triggers until a source or trigger changes.
 type cache struct {
 	view     *state.View
 	bindings sync.Map // *clusterpb.Trigger → *binding
 }
 
-// binding is a trigger, ready for use.
+// binding is a compiled trigger.
 type binding struct {
 	rule   *dispatch.Rule
 	accept func(*eventspb.Message) bool // nil accepts all
-	// err says what this node cannot read in the definition: one of a newer release.
+	// err is set if this node cannot compile the definition, which may come from a
+	// newer release.
 	err error
 }
 
@@ -45,17 +47,17 @@ func NewBindings(view func() *state.View) *Bindings {
 	return &Bindings{view: view, async: defaultAsync()}
 }
 
-// open returns the page that fits a view.
+// cacheFor returns the cache that is valid for view.
 func (b *Bindings) open(view *state.View) *cache {
 	p := b.page.Load()
 	if p == nil || !p.view.SameTriggers(view) {
 		p = &cache{view: view}
-		b.page.Store(p) // a lost race costs one more page
+		b.page.Store(p) // losing a race only rebuilds the cache
 	}
 	return p
 }
 
-// bind makes a trigger ready, or finds it so.
+// bind returns a trigger's binding, compiling it on first use.
 func (b *Bindings) bind(view *state.View, t *clusterpb.Trigger) *binding {
 	p := b.open(view)
 	if found, ok := p.bindings.Load(t); ok {
@@ -65,8 +67,7 @@ func (b *Bindings) bind(view *state.View, t *clusterpb.Trigger) *binding {
 	return found.(*binding)
 }
 
-// trigger returns the trigger that works a queue off, and whether its kind of queue needs
-// one that people made.
+// trigger returns the trigger that consumes a queue, if any, and the queue's kind.
 func (b *Bindings) trigger(view *state.View, queue string) (t *clusterpb.Trigger, kind events.Kind) {
 	kind, app, name, err := events.Split(queue)
 	if err != nil {
@@ -89,8 +90,8 @@ func (b *Bindings) trigger(view *state.View, queue string) (t *clusterpb.Trigger
 	return nil, kind
 }
 
-// Rule returns how a queue is worked off, or nil if this node does not know. It is
-// dispatch.Config.Rules.
+// Rule returns the dispatch rule for a queue, or nil if this node has none. It
+// implements dispatch.Config.Rules.
 func (b *Bindings) Rule(queue string) *dispatch.Rule {
 	view := b.view()
 	t, kind := b.trigger(view, queue)
@@ -98,26 +99,27 @@ func (b *Bindings) Rule(queue string) *dispatch.Rule {
 		return nil
 	}
 	if kind == events.KindAsync && t.GetName() == "" {
-		return newBinding(t).rule // made for this call, so it is not kept
+		return newBinding(t).rule // the default trigger is a new value each time, so do not cache it
 	}
 	return b.bind(view, t).rule
 }
 
-// Exists tells whether an app has a destination. It is dispatch.Config.Exists.
+// Exists reports whether a destination exists in an app. It implements
+// dispatch.Config.Exists.
 func (b *Bindings) Exists(app string, to dispatch.Destination) bool {
 	return destinationExists(b.view(), state.AppName(app), &clusterpb.Destination{Kind: to.Kind, Name: to.Name})
 }
 
-// Ordered tells whether a queue keeps all its messages in order. It is
+// Ordered reports whether a queue orders all its messages. It implements
 // dispatch.Config.Ordered.
 func (b *Bindings) Ordered(app, queue string) bool {
 	return b.view().Source(state.SourceKey{Kind: state.QueueSource, App: state.AppName(app), Name: queue}).GetOrdered()
 }
 
-// KeepResults is how long the outcome of an asynchronous call can be asked for.
+// ResultRetention is how long the result of an asynchronous call is kept.
 const KeepResults = 24 * time.Hour
 
-// newBinding makes a trigger ready for use.
+// newBinding compiles a trigger.
 func newBinding(t *clusterpb.Trigger) *binding {
 	r := t.GetRetry()
 	b := &binding{rule: &dispatch.Rule{
@@ -149,7 +151,7 @@ func newBinding(t *clusterpb.Trigger) *binding {
 	}
 	accept, err := filter(source)
 	if err != nil {
-		return &binding{err: err} // nobody here can say whom the events are for
+		return &binding{err: err} // without the filter, this node cannot route the events
 	}
 	b.accept, b.rule.Wants = accept, accept
 	return b
@@ -162,9 +164,9 @@ func destination(d *clusterpb.Destination) *dispatch.Destination {
 	return &dispatch.Destination{Kind: d.GetKind(), Name: d.GetName()}
 }
 
-// filter returns which events a trigger wants, or nil for all. It always answers the same
-// for the same event, but for one thing: of a content that lies in the blob store it knows
-// nothing, and lets the event pass. Whoever has fetched the content asks again.
+// filter returns a deterministic predicate for the events that a trigger selects, or
+// nil if it selects all. A pattern cannot see a payload in the blob store, so such
+// events pass. The dispatcher filters them again after fetching the payload.
 func filter(t resolved) (func(*eventspb.Message) bool, error) {
 	var tests []func(*eventspb.Message) bool
 	if t.GetPrefix() != "" || t.GetSuffix() != "" {

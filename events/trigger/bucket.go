@@ -30,7 +30,7 @@ func bucketKind() Kind {
 	}
 }
 
-// objectOf reads the change of an object.
+// objectOf decodes an object change.
 func objectOf(t resolved, m *eventspb.Message, c *eventspb.Change) format.Object {
 	o := format.Object{
 		Bucket: t.sourceName(), Key: c.GetKey(), Time: time.UnixMilli(m.GetTimeUnixMs()), Trigger: t.GetName(), RequestID: m.GetId(),
@@ -44,14 +44,14 @@ func objectOf(t resolved, m *eventspb.Message, c *eventspb.Change) format.Object
 	}
 	object := new(eventspb.Object)
 	if proto.Unmarshal(c.GetNew().GetValue(), object) != nil {
-		object.Reset() // the rest of the event still holds
+		object.Reset() // the rest of the event is still valid
 	}
 	o.Event, o.Revision = "ObjectCreated:"+object.GetOrigin(), c.GetNew().GetRevision()
 	o.Size, o.ETag = object.GetBytes(), object.GetEtag()
 	return o
 }
 
-// objectDetail is an object's change as EventBridge tells it.
+// objectDetail returns the EventBridge detail for an object change.
 func objectDetail(o format.Object) any {
 	object := map[string]any{"key": o.Key, "sequencer": o.Revision}
 	if !strings.HasPrefix(o.Event, "ObjectRemoved") {

@@ -26,8 +26,8 @@ func eventBridge(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
 	return oneByOne(t, batch, document)
 }
 
-// document is what a trigger's pattern is matched against: the event as EventBridge has
-// it, whatever its source.
+// document returns the JSON that patterns are matched against. It uses the EventBridge
+// format for every kind of source.
 func document(t resolved, m *eventspb.Message) ([]byte, error) {
 	sm := message(t, &eventspb.Delivery{Message: m})
 	sm.Source = busSource(t, m)
@@ -41,7 +41,7 @@ func document(t resolved, m *eventspb.Message) ([]byte, error) {
 	return format.EventBridge(origin(t), sm)
 }
 
-// busSource is who sent an event of a bus.
+// busSource returns the EventBridge source field for an event.
 func busSource(t resolved, m *eventspb.Message) string {
 	if s := m.GetAttributes()[events.AttrSource]; s != "" {
 		return s

@@ -121,8 +121,8 @@ func SourceValues(s *clusterpb.Source) setting.List {
 	return Lookup(s.GetKind()).bindSource(proto.CloneOf(s))
 }
 
-// CheckAgainst says what of the present state a trigger does not go together with, beyond
-// what the state machine refuses by itself.
+// CheckAgainst checks a trigger for conflicts with the current state that the state
+// machine does not detect.
 func CheckAgainst(view *state.View, t *clusterpb.Trigger) error {
 	if t.GetRoute() != nil {
 		routes := []route.Route{routeOf(t)}
@@ -136,7 +136,7 @@ func CheckAgainst(view *state.View, t *clusterpb.Trigger) error {
 		}
 	}
 	if t.GetFunction() == "" || view.Function(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction())) == nil {
-		return nil // the state machine says so
+		return nil // the state machine reports a missing function
 	}
 	if _, err := view.Resolve(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0); err != nil {
 		return fmt.Errorf("function %s:%s: %w", t.GetFunction(), t.GetQualifier(), err)
@@ -144,8 +144,8 @@ func CheckAgainst(view *state.View, t *clusterpb.Trigger) error {
 	return nil
 }
 
-// Warnings tells what a trigger names and does not exist yet. That is allowed, because
-// things can be made in any order.
+// Warnings lists the resources that a trigger refers to but that do not exist yet.
+// These are not errors, so resources can be created in any order.
 func Warnings(view *state.View, t *clusterpb.Trigger) []string {
 	var all []string
 	app := state.AppName(t.GetApp())
@@ -168,8 +168,8 @@ func Warnings(view *state.View, t *clusterpb.Trigger) []string {
 	return all
 }
 
-// destinationExists reports whether a destination can be sent to. No destination and URLs always
-// can.
+// destinationExists reports whether a destination exists. It returns true for nil and
+// for URLs.
 func destinationExists(view *state.View, app state.AppName, to *clusterpb.Destination) bool {
 	switch to.GetKind() {
 	case "", "url":

@@ -18,11 +18,11 @@ import (
 	"github.com/covey-dev/covey/events/store"
 )
 
-// Region is the region in the names that AWS's shapes have. The account is the app.
+// Region is the region used in ARNs. The app name serves as the account.
 const Region = "covey"
 
-// AttributeIDs carries the ids of a batch in the format "raw", in order and separated by
-// commas, for functions that name those which failed.
+// AttributeIDs holds the comma-separated event IDs of a raw batch, in order, so that
+// the function can report partial failures.
 const AttributeIDs = "event-ids"
 
 // resolved is a trigger together with its kind, which is looked up once.
@@ -36,7 +36,7 @@ func resolve(t *clusterpb.Trigger) resolved { return resolved{t, new(kindOf(t))}
 // sourceName returns the name of the source, or of the trigger if it has no source.
 func (t resolved) sourceName() string { return cmp.Or(t.GetSource().GetName(), t.GetName()) }
 
-// payloadOf returns what makes the input of a trigger's function.
+// payloadOf returns the payload encoder for a trigger's format.
 func payloadOf(t resolved) func(string, []*eventspb.Delivery) (*dispatch.Payload, error) {
 	return func(_ string, batch []*eventspb.Delivery) (*dispatch.Payload, error) {
 		switch t.GetFormat() {
@@ -50,7 +50,7 @@ func payloadOf(t resolved) func(string, []*eventspb.Delivery) (*dispatch.Payload
 	}
 }
 
-// raw hands over the contents themselves: one as it is, several as a JSON list.
+// raw passes a single payload unchanged, and a batch as a JSON array.
 func raw(t resolved, batch []*eventspb.Delivery) (*dispatch.Payload, error) {
 	if t.GetBatch() <= 1 && len(batch) == 1 {
 		m := batch[0].GetMessage()
@@ -79,7 +79,7 @@ func content(t resolved, m *eventspb.Message) (body []byte, contentType string) 
 	return m.GetBody(), m.GetContentType()
 }
 
-// attributes are what a function sees of a message beside its content.
+// attributes returns the message attributes that are visible to the function.
 func attributes(m *eventspb.Message) map[string]string {
 	out := map[string]string{"event-id": m.GetId()}
 	for name, v := range m.GetAttributes() {
@@ -99,7 +99,7 @@ func origin(t resolved) format.Origin {
 	return format.Origin{Region: Region, Account: t.GetApp()}
 }
 
-// message is a delivery as the shapes have it.
+// message converts a delivery for package format.
 func message(t resolved, d *eventspb.Delivery) format.Message {
 	m, at := d.GetMessage(), time.UnixMilli(d.GetMessage().GetTimeUnixMs())
 	body, contentType := content(t, m)
@@ -149,7 +149,7 @@ func oneByOne(t resolved, batch []*eventspb.Delivery, encode func(resolved, *eve
 	return json.Marshal(list)
 }
 
-// cloudEvents hands events over in CloudEvents' structured form.
+// cloudEvents encodes events as structured CloudEvents.
 func cloudEvents(t resolved, batch []*eventspb.Delivery) (*dispatch.Payload, error) {
 	all := make([]cloudevent.Event, len(batch))
 	for i, d := range batch {
@@ -186,7 +186,7 @@ func changeContent(detail func(resolved, *eventspb.Message, *eventspb.Change) an
 	}
 }
 
-// changeOf reads what a record of a bucket or a table tells; nil for other messages.
+// changeOf decodes a bucket or table change record. It returns nil for other messages.
 func changeOf(m *eventspb.Message) *eventspb.Change {
 	if m.GetContentType() != store.ChangeType {
 		return nil
@@ -198,7 +198,7 @@ func changeOf(m *eventspb.Message) *eventspb.Change {
 	return c
 }
 
-// what is the word for a change in a trigger's definition.
+// changeType returns the name that the "changes" setting uses for c.
 func what(c *eventspb.Change) string {
 	if c.GetNew() == nil {
 		return "removed"
@@ -206,7 +206,7 @@ func what(c *eventspb.Change) string {
 	return "created"
 }
 
-// value shows a content as what it is: JSON, or text.
+// value returns a payload as JSON if it is valid JSON, and as a string otherwise.
 func value(content []byte) any {
 	if json.Valid(content) {
 		return json.RawMessage(content)

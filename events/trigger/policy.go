@@ -8,25 +8,25 @@ import (
 	"github.com/covey-dev/covey/events"
 )
 
-// How many messages of one queue are at work at once, for each node of the cluster.
+// Default limits on a queue's in-flight messages.
 const (
-	// perNode is the most: a quarter of a node's places (dispatch.Config), so that one slow
-	// function cannot take them all.
+	// maxPerNode is a quarter of a dispatcher's slots, so one slow function cannot take
+	// them all.
 	perNode = 256
-	// unmeasured is for work of which nobody knows how much fits: requests to elsewhere, and
-	// functions that are gone.
+	// fallbackPerNode applies when the capacity is unknown: for outgoing requests and
+	// deleted functions.
 	unmeasured = 16
-	// ahead is how many messages are handed out for each call that can run. More would fill
-	// the function's own queue, and those who wait for an answer would be refused.
+	// prefetch is the number of deliveries per call that can run. More would fill the
+	// function's admission queue and cause synchronous calls to be rejected.
 	ahead = 4
 )
 
-// lossesSpared is how many more times than its attempts a message is handed out whose
-// node is lost each time. The dispatcher gives it up before, with all that follows.
+// spareAttempts is added to the broker's limit on lost leases, so that the dispatcher
+// dead-letters a message first. Only the dispatcher writes the result and notifies
+// destinations.
 const lossesSpared = 3
 
-// Policy says how the events leader treats a queue or a stream. It is the source of
-// events.Policy.
+// Policy returns the broker's policy for a queue or stream.
 func (b *Bindings) Policy(name string) events.Policy {
 	view := b.view()
 	kind, app, rest, err := events.Split(name)
@@ -43,7 +43,7 @@ func (b *Bindings) Policy(name string) events.Policy {
 	}
 }
 
-// queue is the policy of a queue that may have a trigger.
+// queue returns the policy for a queue that may have a trigger.
 func (b *Bindings) queue(view *state.View, kind events.Kind, key state.SourceKey, name string) events.Policy {
 	var p events.Policy
 	if kind == events.KindQueue {
@@ -74,7 +74,7 @@ func (b *Bindings) queue(view *state.View, kind events.Kind, key state.SourceKey
 	return p
 }
 
-// bindOnce is bind for triggers that may have been made up for the question.
+// bindOnce is like bind but does not cache default triggers.
 func (b *Bindings) bindOnce(view *state.View, t *clusterpb.Trigger) *binding {
 	if t.GetName() == "" {
 		return newBinding(t)
@@ -82,8 +82,9 @@ func (b *Bindings) bindOnce(view *state.View, t *clusterpb.Trigger) *binding {
 	return b.bind(view, t)
 }
 
-// bound is how many messages may be at work if the trigger does not say so: a few times
-// as many as its function can run at once, by its own limits and the memory of the nodes.
+// defaultInFlight returns the in-flight limit for a trigger without maxConcurrency. It
+// is a small multiple of the function's capacity, given its limits and the nodes'
+// memory.
 func bound(view *state.View, t *clusterpb.Trigger) int {
 	nodes, batch := max(view.MemberCount(), 1), max(int(t.GetBatch()), 1)
 	v, err := view.Resolve(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0)

@@ -101,7 +101,7 @@ func validateRoute(t *clusterpb.Trigger) error {
 	return errors.Join(pathErr, err)
 }
 
-// routeOf returns a trigger as package route has it. The target is the trigger's name.
+// routeOf converts a trigger to a route whose target is the trigger's name.
 func routeOf(t *clusterpb.Trigger) route.Route {
 	r := t.GetRoute()
 	out := route.Route{Method: r.GetMethod(), Path: r.GetPath(), Target: t.GetName()}
@@ -114,7 +114,7 @@ func routeOf(t *clusterpb.Trigger) route.Route {
 	return out
 }
 
-// corsOf returns what other sites may do with a route, or nil.
+// corsOf returns a route's CORS configuration, or nil.
 func corsOf(r *clusterpb.Route) *route.CORS {
 	c := r.GetCors()
 	if c == nil {

@@ -31,33 +31,33 @@ type routeCache struct {
 	apps sync.Map // state.AppName → *appRoutes
 }
 
-// appRoutes is the routes of one app.
+// appRoutes holds the routes of one app.
 type appRoutes struct {
 	table *route.Table
 	ends  map[string]*Endpoint // by the trigger's name
 }
 
-// Endpoint is what a route leads to.
+// Endpoint is the target of a route.
 type Endpoint struct {
 	Trigger *clusterpb.Trigger
-	// Static answers instead of a function; nil if none does.
+	// Static, if set, is sent instead of calling a function.
 	Static *route.Static
-	// alone holds this route alone, with its own rules for other sites.
+	// cors is a table with only this route and its CORS configuration.
 	alone  *route.Table
 	schema *schema.Schema // nil accepts all
 }
 
-// Match is the end of a request's way, with what its path says.
+// Match is a matched endpoint with the request's path parameters.
 type Match struct {
 	*Endpoint
-	// Route is as Lambda's events name it, such as GET /orders/{id}.
+	// Route is the route key used in Lambda events, such as GET /orders/{id}.
 	Route string
-	// Parameters are those of the path, decoded.
+	// Parameters holds the decoded path parameters.
 	Parameters map[string]string
 }
 
-// Find returns the route for a method and a path, which is as it was sent, without the
-// appRoutes's prefix. It returns the errors of package route.
+// Find returns the route for a method and an escaped path without the app prefix. Its
+// errors are those of route.Table.Match.
 func (b *Router) Find(view *state.View, name state.AppName, method, path string) (*Match, error) {
 	a, err := b.app(view, name)
 	if err != nil {
@@ -70,13 +70,13 @@ func (b *Router) Find(view *state.View, name state.AppName, method, path string)
 	return &Match{Endpoint: a.ends[m.Route.Target], Route: m.Route.String(), Parameters: m.Parameters()}, nil
 }
 
-// app returns the routes of an app. A definition that cannot be read here, which one of a
-// newer release may be, makes all of them fail rather than some in silence.
+// app returns an app's routes. If one cannot be compiled, perhaps because a newer
+// release wrote it, app fails instead of silently omitting it.
 func (b *Router) app(view *state.View, name state.AppName) (*appRoutes, error) {
 	p := b.page.Load()
 	if p == nil || !p.view.SameTriggers(view) {
 		p = &routeCache{view: view}
-		b.page.Store(p) // a lost race costs one more page
+		b.page.Store(p) // losing a race only rebuilds the cache
 	}
 	if found, ok := p.apps.Load(name); ok {
 		return found.(*appRoutes), nil
@@ -85,7 +85,7 @@ func (b *Router) app(view *state.View, name state.AppName) (*appRoutes, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the routes of %s: %w", name, err)
 	}
-	if len(made.ends) > 0 { // names of apps that do not exist must not fill the memory
+	if len(made.ends) > 0 { // requests for unknown apps must not grow the cache
 		p.apps.Store(name, made)
 	}
 	return made, nil
@@ -117,16 +117,16 @@ func newAppRoutes(view *state.View, name state.AppName) (*appRoutes, error) {
 	return a, err
 }
 
-// Preflight answers a browser that asks whether another site may send a request; ok is
-// false for other requests.
+// Preflight returns the response headers for a CORS preflight request. ok is false for
+// other requests.
 func (e *Endpoint) Preflight(r *http.Request, path string) (answer http.Header, ok bool) {
 	return e.alone.Preflight(r.Method, path, r.Header)
 }
 
-// AllowOrigin adds to a response what lets the script of another site read it.
+// AllowOrigin adds the CORS headers to a response.
 func (e *Endpoint) AllowOrigin(request, response http.Header) { e.alone.AllowOrigin(request, response) }
 
-// Check says what is wrong with a body.
+// Check validates a request body against the route's schema.
 func (e *Endpoint) Check(body []byte) error {
 	if e.schema == nil {
 		return nil

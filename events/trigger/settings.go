@@ -110,11 +110,11 @@ func checkSchema(text string) error {
 	return err
 }
 
-// envelope are the fields that every event has when a pattern is matched against it.
+// envelope lists the top-level fields of the events that patterns match.
 var envelope = []string{"version", "id", "detail-type", "source", "account", "time", "region", "resources", "detail"}
 
-// checkPattern also refuses a pattern that no event could match because it looks for the
-// content beside "detail", an easy mistake that nothing else would tell of.
+// checkPattern validates a pattern. It also rejects payload fields outside "detail", a
+// common mistake that would silently match nothing.
 func checkPattern(text string) error {
 	if _, err := pattern.Parse([]byte(text)); err != nil {
 		return err
@@ -148,7 +148,7 @@ func startSetting(t *clusterpb.Trigger) setting.Setting {
 	return setting.Setting{Name: "start", Value: setting.Text{Get: get, Set: set}, Default: "now", Help: "where the subscription starts: now, all or an RFC 3339 time"}
 }
 
-// ParseStart reads where a subscription begins, as clusterpb.Trigger has it.
+// ParseStart parses a subscription's starting point for Trigger.StartUnixMs.
 func ParseStart(text string) (unixMs int64, err error) {
 	switch text {
 	case "", "now":

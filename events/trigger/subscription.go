@@ -14,13 +14,13 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// queueOf is the queue that a trigger has for itself.
+// queueOf returns the name of a trigger's own queue.
 func queueOf(t *clusterpb.Trigger) string {
 	return events.Name(events.KindTrigger, t.GetApp(), t.GetName())
 }
 
-// streamOf is the stream that a trigger subscribes to, or "": queues are worked off as
-// they are, and the rest has no source.
+// streamOf returns the stream that a trigger subscribes to, or "" if its kind does not
+// subscribe.
 func streamOf(t *clusterpb.Trigger) string {
 	s := t.GetSource()
 	if s == nil || !kindOf(t).Subscribes {
@@ -29,8 +29,8 @@ func streamOf(t *clusterpb.Trigger) string {
 	return events.Name(events.Kind(s.GetKind()), t.GetApp(), s.GetName())
 }
 
-// subscribe returns the subscription of a trigger. One that was made a while ago begins
-// where its trigger did.
+// subscribe returns a trigger's subscription. Without an explicit start, it begins now
+// or, for a repair, when the trigger was bound to its source.
 func subscribe(t *clusterpb.Trigger, now bool) *eventspb.Subscribe {
 	s := &eventspb.Subscribe{Stream: streamOf(t), Queue: queueOf(t)}
 	switch {
@@ -44,8 +44,8 @@ func subscribe(t *clusterpb.Trigger, now bool) *eventspb.Subscribe {
 	return s
 }
 
-// ChangeTxn returns what the event plane has to do when a trigger was made or changed; nil
-// means nothing. old is nil for a new one.
+// ChangeTxn returns the transaction that updates the subscription of a created or
+// changed trigger, or nil if none is needed. old is nil for a new trigger.
 func ChangeTxn(old, t *clusterpb.Trigger) *eventspb.Txn {
 	if proto.Equal(old.GetSource(), t.GetSource()) && old != nil {
 		return nil
@@ -63,8 +63,8 @@ func ChangeTxn(old, t *clusterpb.Trigger) *eventspb.Txn {
 	return txn
 }
 
-// ReplayTxn has a trigger get the events since a time in Unix milliseconds again; nil if its
-// source keeps none.
+// ReplayTxn returns the transaction that rewinds a trigger to a time in Unix
+// milliseconds, or nil if its source does not retain events.
 func ReplayTxn(t *clusterpb.Trigger, since int64) *eventspb.Txn {
 	if streamOf(t) == "" {
 		return nil
@@ -74,7 +74,7 @@ func ReplayTxn(t *clusterpb.Trigger, since int64) *eventspb.Txn {
 	}}}
 }
 
-// DeleteTxn returns what the event plane has to do when triggers were deleted.
+// DeleteTxn returns the transaction that cleans up after deleted triggers.
 func DeleteTxn(all ...*clusterpb.Trigger) *eventspb.Txn {
 	txn := new(eventspb.Txn)
 	for _, t := range all {
@@ -86,8 +86,8 @@ func DeleteTxn(all ...*clusterpb.Trigger) *eventspb.Txn {
 	return txn
 }
 
-// DeleteSourceTxn returns what the event plane has to do when a source was deleted, and
-// triggers with it.
+// DeleteSourceTxn returns the transaction that cleans up after a deleted source and its
+// triggers.
 func DeleteSourceTxn(key state.SourceKey, triggers ...*clusterpb.Trigger) *eventspb.Txn {
 	txn := DeleteTxn(triggers...)
 	if key.Kind == state.QueueSource {
@@ -98,7 +98,7 @@ func DeleteSourceTxn(key state.SourceKey, triggers ...*clusterpb.Trigger) *event
 	return txn
 }
 
-// differences returns what has to change in the event plane, as it was found, to fit the
+// differences returns the transactions that reconcile the broker's state with the
 // definitions in view.
 func differences(view *state.View, found *eventspb.InspectResponse) []*eventspb.Txn {
 	var txns []*eventspb.Txn
@@ -136,8 +136,8 @@ func differences(view *state.View, found *eventspb.InspectResponse) []*eventspb.
 	return txns
 }
 
-// unchanged has a transaction refused if a queue or stream got something after its newest
-// place: it was made again meanwhile.
+// ifUnchanged makes txn fail if the queue or stream has received anything after newest,
+// which means that it was recreated.
 func unchanged(txn *eventspb.Txn, name string, newest uint64) *eventspb.Txn {
 	txn.Conditions = append(txn.Conditions, &eventspb.Condition{
 		Space: name, Test: &eventspb.Condition_Newest{Newest: newest},
@@ -145,7 +145,8 @@ func unchanged(txn *eventspb.Txn, name string, newest uint64) *eventspb.Txn {
 	return txn
 }
 
-// parseSourceKey reads the name of a source; other names are of triggers and functions.
+// parseSourceKey parses a source's name. It returns false for trigger and function
+// queues.
 func parseSourceKey(name string) (key state.SourceKey, ok bool) {
 	kind, app, rest, err := events.Split(name)
 	if err != nil {
@@ -160,13 +161,13 @@ func parseSourceKey(name string) (key state.SourceKey, ok bool) {
 }
 
 const (
-	// lookEvery is how soon a changed definition is seen.
+	// pollInterval is how often the Syncer checks for changed definitions.
 	lookEvery = time.Second
-	// checkEvery is how often everything is compared although nothing changed.
+	// resyncInterval is how often it reconciles even if nothing changed.
 	checkEvery = 5 * time.Minute
 )
 
-// Plane is the part of the event plane that is kept in step.
+// Broker is the part of the event broker that a Syncer uses.
 type Plane interface {
 	Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error)
 	Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error)
@@ -178,17 +179,17 @@ type Plane interface {
 type Syncer struct {
 	Plane Plane
 	View  func() *state.View
-	// Fresh returns a state that holds every write acknowledged before the call.
+	// Fresh returns a view that includes every write acknowledged before the call.
 	Fresh  func(ctx context.Context) (*state.View, error)
 	Logger zerolog.Logger
 }
 
-// Run compares after each change of a definition, and now and then, until ctx ends. A
-// failure is tried again at the next look.
+// Run reconciles after each definition change and periodically, until ctx is done. It
+// retries failures at the next poll.
 func (k *Syncer) Run(ctx context.Context) {
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
-	var done *state.View // what the event plane fits
+	var done *state.View // the last view reconciled
 	var at time.Time
 	failing := false
 	for {
@@ -198,7 +199,7 @@ func (k *Syncer) Run(ctx context.Context) {
 			if err == nil {
 				done, at = view, time.Now()
 			} else if !failing && ctx.Err() == nil {
-				k.Logger.Warn().Err(err).Msg("the event plane does not follow the triggers yet")
+				k.Logger.Warn().Err(err).Msg("failed to sync trigger subscriptions; retrying")
 			}
 			failing = err != nil
 		}
@@ -210,20 +211,20 @@ func (k *Syncer) Run(ctx context.Context) {
 	}
 }
 
-// Sync compares once and changes what differs. The event plane is looked at first: what
-// it has by then and the newest state does not define was deleted.
+// Sync reconciles once. It inspects the broker before reading the definitions, so
+// anything without a definition must have been deleted.
 func (k *Syncer) Sync(ctx context.Context) error {
 	found, err := k.Plane.Inspect(ctx, "")
 	if err != nil {
-		return fmt.Errorf("inspect the event plane: %w", err)
+		return fmt.Errorf("inspect the event broker: %w", err)
 	}
 	view, err := k.Fresh(ctx)
 	if err != nil {
-		return fmt.Errorf("read the newest definitions: %w", err)
+		return fmt.Errorf("read trigger definitions: %w", err)
 	}
 	for _, txn := range differences(view, found) {
 		if _, err := k.Plane.Commit(ctx, txn); err != nil {
-			return fmt.Errorf("follow the definitions: %w", err)
+			return fmt.Errorf("update subscriptions: %w", err)
 		}
 	}
 	return nil

@@ -38,7 +38,7 @@ func tableSettings(s *clusterpb.Source) setting.List {
 		setting.Setting{Name: "itemTTL", Value: duration(&s.TtlMs), Max: 3650 * setting.Day, Help: "lifetime of items that are written without a TTL"})
 }
 
-// rowOf reads the change of a table's item.
+// rowOf decodes a table item change.
 func rowOf(table string, m *eventspb.Message, c *eventspb.Change) format.Change {
 	r := format.Change{
 		ID: m.GetId(), Table: table, Key: c.GetKey(), Time: time.UnixMilli(m.GetTimeUnixMs()), Expired: c.GetExpired(),
@@ -53,7 +53,7 @@ func rowOf(table string, m *eventspb.Message, c *eventspb.Change) format.Change 
 	return r
 }
 
-// rowDetail is a change to a table as patterns and plain functions see it.
+// rowDetail returns a table change in the form used for patterns and raw payloads.
 func rowDetail(r format.Change) any {
 	d := map[string]any{"table": r.Table, "key": r.Key, "revision": r.Revision}
 	if r.Old != nil {

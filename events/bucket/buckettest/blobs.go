@@ -9,7 +9,7 @@ import (
 	"github.com/covey-dev/covey/internal/blob"
 )
 
-// Blobs is a blob store in memory.
+// Blobs is an in-memory blob store.
 type Blobs struct {
 	mu   sync.Mutex
 	fail error // guarded by mu
@@ -19,7 +19,7 @@ type Blobs struct {
 // NewBlobs returns an empty store.
 func NewBlobs() *Blobs { return &Blobs{held: map[blob.Digest][]byte{}} }
 
-// Put keeps what r yields.
+// Put stores the data from r.
 func (b *Blobs) Put(_ context.Context, r io.Reader) (blob.Digest, int64, error) {
 	data, err := io.ReadAll(r)
 	if err != nil {
@@ -35,7 +35,7 @@ func (b *Blobs) Put(_ context.Context, r io.Reader) (blob.Digest, int64, error) 
 	return d, int64(len(data)), nil
 }
 
-// Fail has every Put fail from now on; nil lets them succeed again.
+// Fail makes every later Put return err. Pass nil to reset it.
 func (b *Blobs) Fail(err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -53,7 +53,7 @@ func (b *Blobs) Stream(_ context.Context, d blob.Digest, offset int64) (io.ReadC
 	return io.NopCloser(bytes.NewReader(data[offset:])), nil
 }
 
-// Len returns how many blobs there are.
+// Len returns the number of blobs.
 func (b *Blobs) Len() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()

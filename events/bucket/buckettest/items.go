@@ -1,5 +1,5 @@
-// Package buckettest has what tests of objects and tables need in place of a cluster:
-// an event plane and a blob store in memory.
+// Package buckettest provides in-memory item and blob stores for testing buckets and
+// tables.
 package buckettest
 
 import (
@@ -17,11 +17,11 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// Items is the items of an event plane in memory, with the records of their changes. It
-// has transactions of conditions, puts, deletes and drops.
+// Items is an in-memory [events.Store] that records changes. It supports conditions,
+// puts, deletes and drops.
 type Items struct {
-	// Before runs before each transaction, outside of the lock; nil does nothing. A test
-	// changes something meanwhile, or fails the transaction.
+	// Before, if set, runs before each transaction without the lock held. Tests use it
+	// to inject a concurrent write or a failure.
 	Before func(*eventspb.Txn) error
 
 	mu       sync.Mutex
@@ -114,7 +114,7 @@ func (s *Items) tellLocked(stream string, change *eventspb.Change) {
 	}
 	body, err := proto.Marshal(change)
 	if err != nil {
-		panic(err) // it was made here
+		panic(err) // a valid Change always encodes
 	}
 	s.records[stream] = append(s.records[stream], &eventspb.Record{
 		Position: uint64(len(s.records[stream])) + 1,
@@ -171,7 +171,7 @@ func (s *Items) Read(ctx context.Context, req *eventspb.ReadRequest) (*eventspb.
 	}
 }
 
-// Changes returns what a stream was told.
+// Changes returns the change records in a stream.
 func (s *Items) Changes(stream string) []*eventspb.Change {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -179,14 +179,14 @@ func (s *Items) Changes(stream string) []*eventspb.Change {
 	for _, r := range s.records[stream] {
 		c := &eventspb.Change{}
 		if err := proto.Unmarshal(r.GetMessage().GetBody(), c); err != nil {
-			panic(err) // it was made here
+			panic(err) // emitLocked encoded it
 		}
 		all = append(all, c)
 	}
 	return all
 }
 
-// Named returns the blobs that items keep alive, each once.
+// Referenced returns the set of blobs that items reference.
 func (s *Items) Named() map[string]bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

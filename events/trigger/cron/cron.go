@@ -10,7 +10,7 @@ type cron struct {
 	loc                  *time.Location
 	minutes, hours       uint64
 	months               uint64
-	years                [4]uint64 // from firstYear on
+	years                [4]uint64 // bit 0 is firstYear
 	days                 days
 	weekdays             weekdays
 	eitherDay, everyHour bool
@@ -19,14 +19,14 @@ type cron struct {
 // The years that AWS accepts.
 const firstYear, lastYear = 1970, 2199
 
-// days are days of a month.
+// days is the day-of-month field.
 type days struct {
 	set               uint64
-	nearest           uint64 // 15W: the working day nearest to it
+	nearest           uint64 // 15W: the nearest working day
 	last, lastWorking bool   // L, LW
 }
 
-// weekdays are days of a week; Sunday is 0.
+// weekdays is the day-of-week field. Sunday is 0.
 type weekdays struct {
 	set  uint64
 	last uint64    // FRIL: the last in the month
@@ -40,8 +40,8 @@ func (c *cron) next(after time.Time) time.Time {
 	if c.everyHour {
 		return c.nextByElapsed(local)
 	}
-	// In the order of the clock, the instants never go back; so the first one that
-	// is after the given time is the next, and earlier clock times need no look.
+	// A later wall time never maps to an earlier instant, so earlier wall times can be
+	// skipped and the first match is the next run.
 	wall := showing(local)
 	for date := c.nextDate(wall); !date.IsZero(); date = c.nextDate(date.AddDate(0, 0, 1)) {
 		for hour := range 24 {
@@ -60,7 +60,7 @@ func (c *cron) next(after time.Time) time.Time {
 	return time.Time{}
 }
 
-// nextByElapsed goes from minute to minute, over changes of the clock too.
+// nextByElapsed steps through elapsed minutes, ignoring daylight saving changes.
 func (c *cron) nextByElapsed(t time.Time) time.Time {
 	t = t.Add(time.Minute - time.Duration(t.Second())*time.Second - time.Duration(t.Nanosecond()))
 	for {
@@ -79,8 +79,8 @@ func (c *cron) nextByElapsed(t time.Time) time.Time {
 	}
 }
 
-// nextDate returns midnight of the first matching date from wall's on, in UTC, or
-// zero.
+// nextDate returns midnight UTC of the first matching date on or after wall, or the
+// zero time.
 func (c *cron) nextDate(wall time.Time) time.Time {
 	y, m, d := wall.Date()
 	for y <= lastYear {
@@ -120,14 +120,14 @@ func (s *days) match(d, length, weekday int) bool {
 	if weekday == 0 || weekday == 6 {
 		return false
 	}
-	// Working days stand in for a weekend beside them, within the month.
+	// A weekend date moves to the nearest working day in the same month.
 	if s.lastWorking && (d == length || weekday == 5 && d >= length-2) {
 		return true
 	}
 	return has(s.nearest, d) ||
-		weekday == 5 && has(s.nearest, d+1) && d+1 <= length || // Saturday the d+1st
-		weekday == 5 && d+2 == length && has(s.nearest, length) || // Sunday at the end
-		weekday == 1 && d > 1 && has(s.nearest, d-1) || // Sunday the d-1st
+		weekday == 5 && has(s.nearest, d+1) && d+1 <= length || // tomorrow is the Saturday
+		weekday == 5 && d+2 == length && has(s.nearest, length) || // the Sunday ends the month
+		weekday == 1 && d > 1 && has(s.nearest, d-1) || // yesterday was the Sunday
 		weekday == 1 && d == 3 && has(s.nearest, 1) // Saturday the 1st
 }
 

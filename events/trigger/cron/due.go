@@ -5,43 +5,43 @@ import (
 	"time"
 )
 
-// Misfire says what happens to ticks that nobody fired in time, because there was
-// no leader or the schedule was paused.
+// Misfire selects what happens to runs that were missed, for example while there was no
+// leader.
 type Misfire string
 
-// The ways to deal with missed ticks.
+// The misfire policies.
 const (
-	Skip Misfire = "skip" // they are lost; only one that is hardly late is fired
-	Once Misfire = "once" // the last of them is fired, for all
-	All  Misfire = "all"  // each is fired, but no more than Policy.Most
+	Skip Misfire = "skip" // drop them, except within Policy.Grace
+	Once Misfire = "once" // fire only the latest
+	All  Misfire = "all"  // fire each, up to Policy.MaxRuns
 )
 
-// Policy is how a schedule catches up.
+// Policy controls how a schedule catches up.
 type Policy struct {
 	Misfire Misfire
-	// Late is how late a tick may be and is still fired under Skip. Too low, and
-	// a change of leaders loses ticks.
+	// Grace is how late a run may fire under Skip. If it is too short, leader changes
+	// drop runs.
 	Late time.Duration
-	// Most bounds the ticks that are fired at once under All; the newest win.
+	// MaxRuns limits the catch-up runs under All. The newest are kept.
 	Most int
 }
 
-// DefaultPolicy fires the last missed tick once.
+// DefaultPolicy fires the latest missed run once.
 func DefaultPolicy() Policy { return Policy{Misfire: Once, Late: time.Minute, Most: 10} }
 
-// maxCatchUp bounds Policy.Most, and with it the work that Due does.
+// maxCatchUp caps Policy.MaxRuns, which bounds the work in Due.
 const maxCatchUp = 1000
 
-// Due returns the ticks to fire now, the oldest first, given the last one that was
-// fired or, for a new schedule, when it was made. Its work does not grow with the
-// time since last. Ticks that it leaves out are lost once a later one is fired.
+// Due returns the runs to fire now, oldest first. last is the previous run or, for a
+// new schedule, its creation time. Due does not iterate over all missed runs. The ones
+// it omits are dropped once a later run fires.
 func (s *Schedule) Due(last, now time.Time, p Policy) []time.Time {
 	most := 1
 	if p.Misfire == All {
 		most = min(max(p.Most, 1), maxCatchUp)
 	}
 	if p.Misfire == Skip {
-		// Just before, so that a tick exactly that late still counts.
+		// Subtract a nanosecond so that a run exactly Grace late still fires.
 		if earliest := now.Add(-p.Late - time.Nanosecond); earliest.After(last) {
 			last = earliest
 		}
@@ -59,14 +59,14 @@ func (s *Schedule) Due(last, now time.Time, p Policy) []time.Time {
 	return due
 }
 
-// latest returns the newest tick after one time and not after another, or zero. It
-// halves the time between them, for Next never goes back when its argument grows.
+// latest returns the last run in (after, until], or the zero time. It uses binary
+// search, since Next is monotonic.
 func (s *Schedule) latest(after, until time.Time) time.Time {
 	tick := s.Next(after)
 	if tick.IsZero() || tick.After(until) {
 		return time.Time{}
 	}
-	low, high := tick, until // Next(low) may be in time, Next(high) is not
+	low, high := tick, until // Next(low) may be in range; Next(high) is not
 	for {
 		next := s.Next(low)
 		if next.IsZero() || next.After(until) {

@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// part describes one of the fields of a cron expression.
+// fieldSpec describes one field of a cron expression.
 type part struct {
 	name      string
 	low, high int
-	names     string // three letters for each value, from low on
+	names     string // three letters per value, starting at low
 }
 
 const (
@@ -24,7 +24,7 @@ func parseCron(expr string, loc *time.Location) (*cron, error) {
 	fields := strings.Fields(strings.ToUpper(expr))
 	aws := len(fields) == 6
 	if !aws && len(fields) != 5 {
-		return nil, fmt.Errorf("has %d fields; cron has 5 (minute hour day month weekday), AWS's cron(…) 6 with the year", len(fields))
+		return nil, fmt.Errorf("has %d fields; expected 5 (minute hour day month weekday), or 6 with the year as in AWS", len(fields))
 	}
 	if aws && (fields[2] == "?") == (fields[4] == "?") {
 		return nil, errors.New("with a year, exactly one of day and weekday must be ?")
@@ -46,8 +46,8 @@ func parseCron(expr string, loc *time.Location) (*cron, error) {
 	return c, errors.Join(errs[:]...)
 }
 
-// parse reads a list of values, ranges and steps. A value with a step goes on to
-// the highest: 5/15 is 5-59/15.
+// parse parses a list of values, ranges and steps. A single value with a step extends
+// to the maximum, so 5/15 means 5-59/15.
 func (p part) parse(field string) (uint64, error) {
 	var set uint64
 	for entry := range strings.SplitSeq(field, ",") {
@@ -67,7 +67,7 @@ func (p part) entry(entry string) (low, high, step int, err error) {
 	step = 1
 	if stepped {
 		if step, err = strconv.Atoi(every); err != nil || step < 1 || step > p.high {
-			return 0, 0, 0, fmt.Errorf("%s: %q has a step that is not from 1 to %d", p.name, entry, p.high)
+			return 0, 0, 0, fmt.Errorf("%s: the step in %q must be between 1 and %d", p.name, entry, p.high)
 		}
 	}
 	if span == "*" {
@@ -97,7 +97,7 @@ func (p part) value(s string) (int, error) {
 	}
 	v, err := strconv.Atoi(s)
 	if err != nil || v < p.low || v > p.high {
-		return 0, fmt.Errorf("%s: %q is not from %d to %d", p.name, s, p.low, p.high)
+		return 0, fmt.Errorf("%s: %q must be between %d and %d", p.name, s, p.low, p.high)
 	}
 	return v, nil
 }
@@ -135,7 +135,7 @@ func (s *weekdays) parse(field string, aws bool) error {
 	if aws {
 		weekday.low = 1 // Sunday
 	}
-	// index turns a value as written into one with Sunday as 0.
+	// index normalizes a weekday so that Sunday is 0.
 	index := func(v int) int { return (v - weekday.low) % 7 }
 	if field == "?" {
 		field = "*"
@@ -156,7 +156,7 @@ func (s *weekdays) parse(field string, aws bool) error {
 			continue
 		}
 		if last && name == "" {
-			s.set |= 1 << 6 // Saturday is the last of the week, says AWS
+			s.set |= 1 << 6 // in AWS, a bare L means Saturday
 			continue
 		}
 		v, err := weekday.value(name)
@@ -170,7 +170,7 @@ func (s *weekdays) parse(field string, aws bool) error {
 		case numbered && !last && err == nil && n >= 1 && n <= 5:
 			s.nth[n] |= 1 << index(v)
 		case numbered:
-			return fmt.Errorf("weekday: %q is not like FRI#2, from 1 to 5", entry)
+			return fmt.Errorf("weekday: %q must look like FRI#2, with a number from 1 to 5", entry)
 		}
 	}
 	return nil

@@ -20,17 +20,16 @@ import (
 )
 
 const (
-	// lookMost and lookLeast bound the time between two looks at all schedules.
+	// maxPoll and minPoll bound the interval between scans of the schedules.
 	lookMost  = time.Second
 	lookLeast = 50 * time.Millisecond
-	// atOnce bounds the ticks that are being written. Many schedules are due at the full
-	// hour.
+	// maxConcurrent limits concurrent writes. Many schedules are due on the hour.
 	atOnce = 64
-	// patience bounds one question to the event plane.
+	// fireTimeout limits the time spent firing one schedule.
 	patience = 10 * time.Second
 )
 
-// Plane is the part of the event plane that schedules need.
+// Broker is the part of the event broker that a Runner uses.
 type Plane interface {
 	Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error)
 	Get(ctx context.Context, space, key string) (*eventspb.Item, error)
@@ -50,7 +49,8 @@ type Runner struct {
 	Logger zerolog.Logger
 }
 
-// Run fires schedules until ctx ends. It is for one node at a time, and may run again.
+// Run fires schedules until ctx is done. It should run on one node at a time, and can
+// be called again after it returns.
 func (t *Runner) Run(ctx context.Context) {
 	r := &round{Runner: t, entries: map[string]*entry{}}
 	for {
@@ -65,8 +65,8 @@ func (t *Runner) Run(ctx context.Context) {
 	}
 }
 
-// round is one leadership. Only Run's goroutine changes it, except for the entries that
-// are being fired.
+// runState is the state of one Run call. Only Run's goroutine modifies it, apart from
+// entries that are being fired.
 type round struct {
 	*Runner
 	seen    *state.View
@@ -74,7 +74,7 @@ type round struct {
 	failing bool
 }
 
-// tick fires what is due and returns when to look again.
+// poll fires the due schedules and returns when to poll next.
 func (r *round) tick(ctx context.Context) time.Time {
 	if view := r.View(); !view.SameTriggers(r.seen) {
 		r.read(view)
@@ -130,7 +130,7 @@ func earlier(a, b time.Time) time.Time {
 	return a
 }
 
-// read takes over what changed in the definitions.
+// reload applies changed definitions.
 func (r *round) read(view *state.View) {
 	there := map[string]bool{}
 	for t := range view.Schedules() {
@@ -155,24 +155,25 @@ func (r *round) read(view *state.View) {
 
 func (r *round) report(t *clusterpb.Trigger, err error) {
 	if err != nil {
-		r.Logger.Error().Err(err).Str("trigger", t.GetApp()+"/"+t.GetName()).Msg("this release cannot read the schedule")
+		r.Logger.Error().Err(err).Str("trigger", t.GetApp()+"/"+t.GetName()).Msg("this release cannot parse the schedule")
 	}
 }
 
-// entry is one schedule and how far it is.
+// entry tracks one schedule's progress.
 type entry struct {
 	trigger *clusterpb.Trigger
-	plan    *Schedule // nil if it cannot be read
+	plan    *Schedule // nil if parsing failed
 	paused  bool
-	// resumed tells that the trigger was seen paused: its ticks from then are not missed.
+	// resumed means that the trigger was paused. Runs during the pause do not count as
+	// missed.
 	resumed bool
-	// last is the newest tick that needs no looking at; zero until it was read.
+	// last is the time up to which runs have been handled. It is zero until loaded.
 	last time.Time
-	// due is when to look again.
+	// due is when to check the schedule next.
 	due time.Time
 }
 
-// take takes a new or changed definition over.
+// update applies a new or changed definition.
 func (e *entry) take(t *clusterpb.Trigger) error {
 	s := t.GetSchedule()
 	plan, err := Parse(s.GetExpression(), s.GetZone())
@@ -186,21 +187,21 @@ func (e *entry) take(t *clusterpb.Trigger) error {
 	return nil
 }
 
-// text is what makes a schedule another one.
+// identity returns a string that changes when the expression or zone does.
 func (e *entry) text() string {
 	s := e.trigger.GetSchedule()
 	return s.GetExpression() + "\x00" + s.GetZone()
 }
 
-// space and key are where the last tick is kept.
+// keyspace returns the keyspace that stores the last run.
 func (e *entry) space() string { return events.Name(events.KindTick, e.trigger.GetApp(), "") }
 
-// learn reads the newest tick that was recorded. A schedule that is new, changed or was
-// paused begins with the change.
+// load reads the last recorded run. A new, changed or resumed schedule starts at the
+// time of the change.
 func (e *entry) learn(ctx context.Context, plane Plane) error {
 	item, err := plane.Get(ctx, e.space(), e.trigger.GetName())
 	if err != nil {
-		return fmt.Errorf("read the last tick of %s/%s: %w", e.trigger.GetApp(), e.trigger.GetName(), err)
+		return fmt.Errorf("read the last run of %s/%s: %w", e.trigger.GetApp(), e.trigger.GetName(), err)
 	}
 	e.recall(item)
 	return nil
@@ -219,8 +220,8 @@ func (e *entry) recall(item *eventspb.Item) {
 	}
 }
 
-// A tick is kept as its time, in milliseconds and such that later ones sort after earlier
-// ones, and the schedule that it is of.
+// encodeRun encodes a run as its big-endian time in milliseconds, so that later runs
+// sort higher, followed by the schedule's identity.
 func writeTick(tick time.Time, text string) []byte {
 	return append(binary.BigEndian.AppendUint64(nil, uint64(tick.UnixMilli())), text...)
 }
@@ -236,12 +237,12 @@ func (e *entry) jitter() time.Duration {
 	return time.Duration(e.trigger.GetSchedule().GetJitterMs()) * time.Millisecond
 }
 
-// ready is when a tick is to be fired.
+// fireTime returns the time of a run including jitter.
 func (e *entry) ready(tick time.Time) time.Time {
 	return tick.Add(Jitter(e.trigger.GetApp()+"/"+e.trigger.GetName(), tick, e.jitter()))
 }
 
-// fire fires the ticks that are due, and finds out when the next one is.
+// fire fires the due runs and computes when the next one is due.
 func (e *entry) fire(ctx context.Context, t *Runner, now time.Time) error {
 	if e.last.IsZero() {
 		if err := e.learn(ctx, t.Plane); err != nil {
@@ -250,13 +251,13 @@ func (e *entry) fire(ctx context.Context, t *Runner, now time.Time) error {
 	}
 	next := e.plan.Next(e.last)
 	if next.IsZero() {
-		e.due = now.Add(24 * time.Hour) // it never comes again
+		e.due = now.Add(24 * time.Hour) // no further runs
 		return nil
 	}
 	if e.due = e.ready(next); e.due.After(now) {
 		return nil
 	}
-	// All ticks up to this one are ready, whatever their jitter.
+	// Every run up to this time is due, regardless of its jitter.
 	until := now.Add(-e.jitter())
 	if next.After(until) {
 		until = next
@@ -277,7 +278,7 @@ func (e *entry) fire(ctx context.Context, t *Runner, now time.Time) error {
 	return nil
 }
 
-// record writes a tick and its event, unless another node has done it.
+// record commits a run and its event, unless another node already has.
 func (e *entry) record(ctx context.Context, t *Runner, tick, now time.Time) error {
 	name := e.trigger.GetApp() + "/" + e.trigger.GetName()
 	txn := &eventspb.Txn{
@@ -314,11 +315,11 @@ func (e *entry) queue() string {
 	return events.Name(events.KindTrigger, e.trigger.GetApp(), e.trigger.GetName())
 }
 
-// busy tells whether the event of an earlier tick is not worked off.
+// busy reports whether an earlier run's event is still unprocessed.
 func (e *entry) busy(ctx context.Context, plane Plane) (bool, error) {
 	found, err := plane.Inspect(ctx, e.queue())
 	if err != nil {
-		return false, fmt.Errorf("look for a run of %s that is not finished: %w", e.queue(), err)
+		return false, fmt.Errorf("check %s for an unfinished run: %w", e.queue(), err)
 	}
 	for _, q := range found.GetQueues() {
 		if q.GetQueue() == e.queue() {
@@ -328,7 +329,7 @@ func (e *entry) busy(ctx context.Context, plane Plane) (bool, error) {
 	return false, nil
 }
 
-// AttrScheduled is the attribute with the time that a schedule was due at, as RFC 3339 has it.
+// AttrScheduled is the attribute that holds a run's scheduled time in RFC 3339 format.
 const AttrScheduled = "scheduled"
 
 func (e *entry) event(tick, now time.Time) *eventspb.Message {

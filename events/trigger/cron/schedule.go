@@ -1,23 +1,23 @@
-// Package cron says when a schedule is due. It knows no clock: times come in,
-// ticks come out, and every node computes the same ones.
+// Package cron parses and runs schedules. Run times depend only on the expression and
+// zone, so every node computes the same ones.
 //
-// An expression is one of
+// An expression is one of:
 //
-//	30 2 * * 1-5           five fields of cron: minute, hour, day, month, weekday (0 or 7 is Sunday)
-//	cron(30 2 ? * 2-6 *)   the same as AWS writes it: with a year, and Sunday is 1
+//	30 2 * * 1-5            minute, hour, day, month, weekday (0 or 7 is Sunday)
+//	cron(30 2 ? * 2-6 *)    the AWS form, which adds a year; Sunday is 1
 //	@hourly @daily @weekly @monthly @yearly
-//	rate(5 minutes)        at multiples of the interval since 1970, in UTC
+//	rate(5 minutes)         multiples of the interval since the Unix epoch
 //	at(2026-12-24T18:00:00)
 //
-// Days may also be L (the last), LW (the last from Monday to Friday) and 15W (the
-// nearest such day to the 15th, in its month); weekdays FRI#2 (the second Friday) and
-// FRIL (the last). If both day and weekday are given, one of them is enough, as in
-// cron; AWS's form wants a question mark for one of the two.
+// The day may also be L (last day), LW (last working day) or 15W (the working day
+// nearest the 15th in the same month). The weekday may be FRI#2 (second Friday) or FRIL
+// (last Friday). If both day and weekday are given, either may match, as in cron. The
+// AWS form requires a question mark for one of them.
 //
-// When clocks change: an expression that names hours runs once for each local time. If
-// that time is skipped, it runs when the gap ends, once for all that was skipped; if it
-// comes twice, it runs the first time. An expression for every hour, like */10 * * * *,
-// follows the time that passes: it loses no run and gets none extra.
+// Across daylight saving changes, an expression with specific hours runs once per local
+// time. Skipped times produce a single run at the end of the gap, and a repeated time
+// runs on its first occurrence. An expression that matches every hour, such as */10 * *
+// * *, follows elapsed time and neither loses nor gains runs.
 package cron
 
 import (
@@ -34,13 +34,13 @@ import (
 // Schedule is a parsed expression. It is immutable and safe for concurrent use.
 type Schedule struct {
 	ticks interface {
-		// next returns the first tick after a time, the zero time for none.
+		// next returns the first run after a time, or the zero time.
 		next(after time.Time) time.Time
 	}
 }
 
-// Parse reads an expression. zone is a name such as Europe/Berlin; empty means UTC.
-// An expression that never comes true is an error.
+// Parse parses an expression. zone is a name such as Europe/Berlin; empty means UTC. An
+// expression that never matches is an error.
 func Parse(expr, zone string) (*Schedule, error) {
 	if zone == "Local" {
 		return nil, errors.New(`time zone "Local" differs from node to node; name one, such as Europe/Berlin`)
@@ -89,14 +89,14 @@ func parse(expr string, loc *time.Location) (*Schedule, error) {
 	case kind == "at":
 		t, err := time.Parse("2006-01-02T15:04:05", arg)
 		if err != nil {
-			return nil, errors.New("at wants a local time such as 2026-12-24T18:00:00")
+			return nil, errors.New("at requires a local time such as 2026-12-24T18:00:00")
 		}
 		return &Schedule{at(instant(t, loc))}, nil
 	}
 	return nil, fmt.Errorf("%q is unknown; use cron, rate or at", kind)
 }
 
-// Next returns the first tick after a time, or the zero time if there is none.
+// Next returns the first run after a time, or the zero time if there is none.
 func (s *Schedule) Next(after time.Time) time.Time { return s.ticks.next(after) }
 
 type at time.Time
@@ -111,7 +111,7 @@ func (a at) next(after time.Time) time.Time {
 type rate time.Duration
 
 func parseRate(arg string) (rate, error) {
-	const usage = "rate wants a number and a unit, such as 30 seconds, 5 minutes, 1 hour or 7 days"
+	const usage = "rate requires a number and a unit, such as 30 seconds, 5 minutes, 1 hour or 7 days"
 	fields := strings.Fields(arg)
 	if len(fields) != 2 {
 		return 0, errors.New(usage)
@@ -130,7 +130,7 @@ func parseRate(arg string) (rate, error) {
 
 func (r rate) next(after time.Time) time.Time {
 	every := int64(time.Duration(r) / time.Second)
-	since := after.Unix() // rounded down, also before 1970
+	since := after.Unix() // rounds down, even before 1970
 	n := since / every
 	if since%every < 0 {
 		n--
@@ -138,9 +138,8 @@ func (r rate) next(after time.Time) time.Time {
 	return time.Unix((n+1)*every, 0).UTC()
 }
 
-// Jitter returns by how much the run of a tick is put off, from 0 to under most. It
-// depends on nothing but its arguments: a new leader puts off by the same, and
-// schedules with the same expression spread.
+// Jitter returns a run's delay in [0, limit). It is deterministic, so a new leader
+// computes the same delay, while schedules with the same expression are spread out.
 func Jitter(name string, tick time.Time, most time.Duration) time.Duration {
 	if most <= 0 {
 		return 0

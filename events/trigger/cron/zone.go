@@ -2,9 +2,9 @@ package cron
 
 import "time"
 
-// instant returns when clocks in loc show what wall shows; its own zone does not
-// matter. If they show it twice, the first time; if never, when the gap ends.
-// time.Date promises neither.
+// instant returns the moment at which clocks in loc show wall, whose own zone is
+// ignored. For a repeated time it returns the first occurrence, and for a skipped time
+// the end of the gap. time.Date guarantees neither.
 func instant(wall time.Time, loc *time.Location) time.Time {
 	y, m, d := wall.Date()
 	wall = time.Date(y, m, d, wall.Hour(), wall.Minute(), wall.Second(), 0, time.UTC)
@@ -12,9 +12,9 @@ func instant(wall time.Time, loc *time.Location) time.Time {
 	start, end := t.ZoneBounds()
 	shown := showing(t)
 	switch {
-	case shown.After(wall): // reckoned with the time before the gap
+	case shown.After(wall): // time.Date used the offset before the gap
 		return start
-	case shown.Before(wall): // reckoned with the time behind it
+	case shown.Before(wall): // time.Date used the offset after the gap
 		return end
 	case start.IsZero():
 		return t
@@ -26,7 +26,7 @@ func instant(wall time.Time, loc *time.Location) time.Time {
 	return t
 }
 
-// showing returns what clocks show at t, as a time in UTC.
+// wallTime returns t's local clock reading as a UTC time.
 func showing(t time.Time) time.Time {
 	_, offset := t.Zone()
 	return t.UTC().Add(time.Duration(offset) * time.Second)
