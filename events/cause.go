@@ -16,7 +16,7 @@ const ReservedPrefix = "covey-"
 // ExternalAttributes returns the attributes for an event from an external caller. It
 // records the caller and drops the attributes that callers may not set: the invocation
 // depth and the reserved ones.
-func FromOutside(caller string, attributes map[string]string) map[string]string {
+func ExternalAttributes(caller string, attributes map[string]string) map[string]string {
 	all := map[string]string{}
 	for name, value := range attributes {
 		if name != AttrDepth && !strings.HasPrefix(name, ReservedPrefix) {
@@ -44,7 +44,7 @@ func WithCause(ctx context.Context, attributes map[string]string) context.Contex
 
 // AddCause adds the cause in ctx to a transaction. Implementations of Log and Store
 // call it.
-func Mark(ctx context.Context, txn *eventspb.Txn) {
+func AddCause(ctx context.Context, txn *eventspb.Txn) {
 	cause, _ := ctx.Value(causeKey{}).(map[string]string)
 	if len(cause) == 0 {
 		return

@@ -21,7 +21,7 @@ var (
 	// delivered.
 	ErrDiskFull = errors.New("the event broker's disk is full")
 	// ErrLeaseLost means that the message has already been settled or redelivered.
-	ErrClaimLost = errors.New("the lease is no longer valid")
+	ErrLeaseLost = errors.New("the lease is no longer valid")
 	// ErrCancelled is the cancellation cause of a task whose message was cancelled.
 	ErrCancelled = errors.New("the message was cancelled")
 	// ErrNotFound means that there is no such message.

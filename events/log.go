@@ -18,7 +18,7 @@ type Log interface {
 	Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*Work, error)
 	// Extend makes a lease expire after the given duration from now. It is for leases
 	// that are not renewed automatically.
-	Extend(ctx context.Context, claim *eventspb.Claim, lease time.Duration) error
+	Extend(ctx context.Context, claim *eventspb.Lease, timeout time.Duration) error
 	// Settle settles all the leases or none. It returns ErrLeaseLost if any is no
 	// longer valid.
 	Settle(ctx context.Context, settles ...*eventspb.Settle) error
@@ -39,7 +39,7 @@ type Task struct {
 	// Revoked is done when processing should stop. Its cause is ErrLeaseLost or
 	// ErrCancelled. The lease on a cancelled message is still valid and must be
 	// settled. Revoked is nil if the request named the queue.
-	Void context.Context
+	Revoked context.Context
 }
 
 // Store provides items, and transactions across items, queues and streams. A read sees
@@ -49,7 +49,7 @@ type Store interface {
 	// and ErrLeaseLost if it settles a lease that is no longer valid.
 	Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error)
 	// Get returns an item, or nil.
-	Get(ctx context.Context, space, key string) (*eventspb.Item, error)
+	Get(ctx context.Context, keyspace, key string) (*eventspb.Item, error)
 	// Range returns items in key order.
 	Range(ctx context.Context, req *eventspb.RangeRequest) (*eventspb.RangeResponse, error)
 }
@@ -80,7 +80,7 @@ type Policy struct {
 	Batch  int
 	Window time.Duration
 	// MaxInFlight limits the number of leased messages; 0 means no limit.
-	InFlight int
+	MaxInFlight int
 	// Lease is how long a lease lasts without renewal. The default is 8 s for a served
 	// queue, whose leases are renewed automatically, and 30 s for a queue requested by
 	// name.
@@ -92,5 +92,5 @@ type Policy struct {
 	// nil accepts all. It must be fast and deterministic.
 	Accept func(*eventspb.Message) bool
 	// Retention is how long a stream keeps records that every subscriber has seen.
-	Keep time.Duration
+	Retention time.Duration
 }

@@ -14,22 +14,22 @@ import (
 func Encode(m *eventspb.Message) []byte {
 	data, err := proto.Marshal(m)
 	if err != nil { // invalid UTF-8 is the only possible cause
-		data, _ = proto.Marshal(mended(m))
+		data, _ = proto.Marshal(sanitized(m))
 	}
 	return data
 }
 
 // sanitized returns a copy of m with invalid UTF-8 replaced.
-func mended(m *eventspb.Message) *eventspb.Message {
+func sanitized(m *eventspb.Message) *eventspb.Message {
 	good := proto.CloneOf(m)
 	for _, text := range []*string{&good.Id, &good.Key, &good.ContentType, &good.Blob} {
-		*text = mend(*text)
+		*text = validUTF8(*text)
 	}
 	good.Attributes = make(map[string]string, len(m.GetAttributes()))
 	for name, value := range m.GetAttributes() {
-		good.Attributes[mend(name)] = mend(value)
+		good.Attributes[validUTF8(name)] = validUTF8(value)
 	}
 	return good
 }
 
-func mend(text string) string { return strings.ToValidUTF8(text, "\uFFFD") }
+func validUTF8(text string) string { return strings.ToValidUTF8(text, "\uFFFD") }

@@ -37,7 +37,7 @@ const (
 	// KindResult holds the results of asynchronous calls, by request ID.
 	KindResult Kind = "result"
 	// KindLastRun holds the time of each schedule's last run, by schedule name.
-	KindTick Kind = "tick"
+	KindLastRun Kind = "lastrun"
 	// KindUpload holds the parts of incomplete multipart uploads.
 	KindUpload Kind = "upload"
 )
@@ -80,9 +80,9 @@ const KeyOrdered = "-"
 const (
 	// MaxInlineBody is the largest payload stored inline in a message or item. Larger
 	// payloads go to the blob store.
-	BodyMax = 64 << 10
+	MaxInlineBody = 64 << 10
 	// DedupWindow is how long an Append's Dedup is remembered.
 	DedupWindow = 10 * time.Minute
 	// MaxWait limits how long one Lease or Read call waits.
-	WaitMax = 30 * time.Second
+	MaxWait = 30 * time.Second
 )

@@ -59,7 +59,7 @@ func (n *Node) openEvents(context.Context) error {
 // followTriggers is the control leader's part of the event plane: it keeps subscriptions in
 // step with the triggers.
 func (n *Node) followTriggers(ctx context.Context) {
-	k := trigger.Syncer{Plane: n.events, View: n.cluster.View, Fresh: n.cluster.Consistent, Logger: n.log}
+	k := trigger.Syncer{Broker: n.events, View: n.cluster.View, Fresh: n.cluster.Consistent, Logger: n.log}
 	k.Run(ctx)
 }
 
@@ -161,7 +161,7 @@ func (n *Node) openDispatch(context.Context) error {
 
 // fireSchedules is the control leader's part of the event plane.
 func (n *Node) fireSchedules(ctx context.Context) {
-	t := &cron.Runner{Plane: n.events, View: n.cluster.View, Clock: n.cfg.Clock, Logger: n.log}
+	t := &cron.Runner{Broker: n.events, View: n.cluster.View, Clock: n.cfg.Clock, Logger: n.log}
 	t.Run(ctx)
 }
 

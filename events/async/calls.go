@@ -59,7 +59,7 @@ const freshTimeout = time.Second
 // Dedup key it returns the original call's ID. It returns plugins.ErrNotFound for an
 // unknown function. Accept does not retain call.
 func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id string, err error) {
-	if err := c.known(ctx, call); err != nil {
+	if err := c.checkFunction(ctx, call); err != nil {
 		return "", err
 	}
 	if call.Callback != "" {
@@ -77,7 +77,7 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 			return "", fmt.Errorf("%w: %w", ErrRefused, err)
 		}
 	}
-	if len(call.Body) > events.BodyMax {
+	if len(call.Body) > events.MaxInlineBody {
 		digest, size, err := c.cfg.Blobs.Put(ctx, bytes.NewReader(call.Body))
 		if err != nil {
 			return "", fmt.Errorf("store event payload: %w", err)
@@ -93,7 +93,7 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 
 // checkFunction rejects calls to functions that do not exist. The function may just
 // have been deployed through another node, so it checks a fresh view before failing.
-func (c *Calls) known(ctx context.Context, call *dispatch.Submission) error {
+func (c *Calls) checkFunction(ctx context.Context, call *dispatch.Submission) error {
 	resolve := func(view *state.View) error {
 		_, err := view.Resolve(state.AppName(call.App), state.FunctionName(call.Function), call.Qualifier, 0)
 		return err
@@ -113,7 +113,7 @@ func (c *Calls) known(ctx context.Context, call *dispatch.Submission) error {
 }
 
 // OpenResponse opens the function's response body. The caller must close it.
-func (c *Calls) Answer(ctx context.Context, r *dispatch.Result) (io.ReadCloser, error) {
+func (c *Calls) OpenResponse(ctx context.Context, r *dispatch.Result) (io.ReadCloser, error) {
 	if r.Blob == "" {
 		return io.NopCloser(bytes.NewReader(r.Body)), nil
 	}

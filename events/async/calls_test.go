@@ -45,7 +45,7 @@ func open(t *testing.T, work func(ctx context.Context, req *plugins.Call) (*plug
 	store := statetest.New(t)
 	store.Node("n")
 	store.Deploy("default", "f", nil)
-	plane := eventstest.New(t, func(string) events.Policy { return events.Policy{Serve: true, Batch: 1, InFlight: 4, Attempts: 9} })
+	plane := eventstest.New(t, func(string) events.Policy { return events.Policy{Serve: true, Batch: 1, MaxInFlight: 4, Attempts: 9} })
 	rules := func(string) *dispatch.Rule {
 		return &dispatch.Rule{
 			App: "default", Function: "f", KeepResult: time.Hour, Retry: dispatch.Retry{Attempts: 2, Least: time.Millisecond, Most: time.Millisecond},
@@ -147,11 +147,11 @@ func echo(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 func TestAcceptedCallRunsAndIsKnownAfterwards(t *testing.T) {
 	t.Parallel()
 	o := open(t, echo)
-	large := strings.Repeat("x", events.BodyMax+1)
+	large := strings.Repeat("x", events.MaxInlineBody+1)
 	for id, body := range map[string]string{"small": "event", "large": large} {
 		o.accept(id, func(c *dispatch.Submission) { c.Body = []byte(body) })
 		s := o.until(id, dispatch.StatusSucceeded)
-		r, err := o.calls.Answer(t.Context(), &s.Result)
+		r, err := o.calls.OpenResponse(t.Context(), &s.Result)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -163,7 +163,7 @@ func TestAcceptedCallRunsAndIsKnownAfterwards(t *testing.T) {
 	if _, err := o.calls.Status(t.Context(), "other", "small"); !errors.Is(err, events.ErrNotFound) {
 		t.Errorf("another app sees the call: %v", err)
 	}
-	all, more, err := o.calls.List(t.Context(), "default", Query{Most: 10})
+	all, more, err := o.calls.List(t.Context(), "default", Query{Limit: 10})
 	if err != nil || more || len(all) != 2 {
 		t.Errorf("list %+v, %v, %v", all, more, err)
 	}

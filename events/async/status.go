@@ -43,7 +43,7 @@ func (c *Calls) Status(ctx context.Context, app, id string) (*Status, error) {
 			}
 			return &Status{ID: id, Result: *r}, nil
 		}
-		found, err := c.cfg.Inspector.Browse(ctx, &eventspb.BrowseRequest{Prefix: queuesOf(app), Id: id})
+		found, err := c.cfg.Inspector.Browse(ctx, &eventspb.BrowseRequest{Prefix: queuePrefix(app), Id: id})
 		if err != nil && !errors.Is(err, events.ErrNotFound) {
 			return nil, fmt.Errorf("find call %s: %w", id, err)
 		}
@@ -57,7 +57,7 @@ func (c *Calls) Status(ctx context.Context, app, id string) (*Status, error) {
 }
 
 // queuePrefix returns the name prefix of an app's call queues.
-func queuesOf(app string) string { return events.Name(events.KindAsync, app, "") }
+func queuePrefix(app string) string { return events.Name(events.KindAsync, app, "") }
 
 // statusOf returns the status of a call that has no result, because it is unfinished or
 // lost its node on every attempt. It returns false if m is not one of the app's calls.
@@ -70,12 +70,12 @@ func statusOf(app string, m *eventspb.Stored) (*Status, bool) {
 		Function: function, Status: StatusWaiting, Attempts: m.GetAttempt() - 1,
 		Accepted: time.UnixMilli(m.GetMessage().GetTimeUnixMs()).UTC(), Reason: m.GetReason(),
 	}}
-	switch m.GetPlace() {
-	case eventspb.Place_PLACE_LEASED:
+	switch m.GetState() {
+	case eventspb.State_STATE_LEASED:
 		s.Status, s.Node, s.Attempts = StatusRunning, m.GetNode(), m.GetAttempt()
-	case eventspb.Place_PLACE_DEAD:
+	case eventspb.State_STATE_DEAD:
 		s.Status, s.Attempts = dispatch.StatusFailed, m.GetAttempt()
-	case eventspb.Place_PLACE_DELAYED:
+	case eventspb.State_STATE_DELAYED:
 		s.Next = time.UnixMilli(m.GetNotBeforeUnixMs()).UTC()
 	}
 	return s, true
@@ -91,11 +91,11 @@ func (c *Calls) Cancel(ctx context.Context, app, id string) error {
 	if s.Status != StatusWaiting && s.Status != StatusRunning {
 		return fmt.Errorf("call %s has already finished: %w", id, events.ErrNotFound)
 	}
-	found, err := c.cfg.Inspector.Cancel(ctx, queuesOf(app), id)
+	found, err := c.cfg.Inspector.Cancel(ctx, queuePrefix(app), id)
 	if err != nil {
 		return fmt.Errorf("cancel call %s: %w", id, err)
 	}
-	if found.GetPlace() == eventspb.Place_PLACE_LEASED {
+	if found.GetState() == eventspb.State_STATE_LEASED {
 		return nil // the lease holder writes the result
 	}
 	put, err := dispatch.Cancelled(app, s.Function, found, c.cfg.Clock.Now())
@@ -109,7 +109,7 @@ func (c *Calls) Cancel(ctx context.Context, app, id string) error {
 }
 
 // MaxList is the maximum number of calls that List returns.
-const ListMax = 1000
+const MaxList = 1000
 
 // Query selects calls.
 type Query struct {
@@ -119,13 +119,13 @@ type Query struct {
 	// ID, so calls with caller-chosen IDs may be omitted too.
 	Since time.Time
 	// Limit is the number of calls to return, at most MaxList.
-	Most int
+	Limit int
 }
 
 // List returns an app's unfinished calls followed by its finished ones, oldest first,
 // and reports whether there are more.
 func (c *Calls) List(ctx context.Context, app string, q Query) (calls []Status, more bool, err error) {
-	most, function := min(max(q.Most, 1), ListMax), q.Function
+	limit, function := min(max(q.Limit, 1), MaxList), q.Function
 	prefix := events.Name(events.KindAsync, app, function)
 	info, err := c.cfg.Inspector.Inspect(ctx, prefix)
 	if err != nil {
@@ -135,7 +135,7 @@ func (c *Calls) List(ctx context.Context, app string, q Query) (calls []Status, 
 		if function != "" && queue.GetQueue() != prefix {
 			continue
 		}
-		found, err := c.cfg.Inspector.Browse(ctx, &eventspb.BrowseRequest{Queue: queue.GetQueue(), Max: int32(most - len(calls) + 1)})
+		found, err := c.cfg.Inspector.Browse(ctx, &eventspb.BrowseRequest{Queue: queue.GetQueue(), Max: int32(limit - len(calls) + 1)})
 		if err != nil {
 			return nil, false, fmt.Errorf("list calls in %s: %w", queue.GetQueue(), err)
 		}
@@ -144,15 +144,15 @@ func (c *Calls) List(ctx context.Context, app string, q Query) (calls []Status, 
 				calls = append(calls, *s)
 			}
 		}
-		if len(calls) > most {
-			return calls[:most], true, nil
+		if len(calls) > limit {
+			return calls[:limit], true, nil
 		}
 	}
-	return c.ended(ctx, app, q, most, calls)
+	return c.appendFinished(ctx, app, q, limit, calls)
 }
 
 // appendFinished appends the finished calls.
-func (c *Calls) ended(ctx context.Context, app string, q Query, most int, calls []Status) ([]Status, bool, error) {
+func (c *Calls) appendFinished(ctx context.Context, app string, q Query, limit int, calls []Status) ([]Status, bool, error) {
 	after := ""
 	if ms := q.Since.UnixMilli(); ms > 0 {
 		var id ulid.ULID // the smallest ID with that timestamp
@@ -161,7 +161,7 @@ func (c *Calls) ended(ctx context.Context, app string, q Query, most int, calls 
 		}
 	}
 	for {
-		page, err := c.cfg.Store.Range(ctx, &eventspb.RangeRequest{Space: dispatch.ResultSpace(app), After: after, Max: ListMax})
+		page, err := c.cfg.Store.Range(ctx, &eventspb.RangeRequest{Keyspace: dispatch.ResultSpace(app), After: after, Max: MaxList})
 		if err != nil {
 			return nil, false, fmt.Errorf("list results: %w", err)
 		}
@@ -174,7 +174,7 @@ func (c *Calls) ended(ctx context.Context, app string, q Query, most int, calls 
 			if q.Function != "" && r.Function != q.Function {
 				continue
 			}
-			if len(calls) == most {
+			if len(calls) == limit {
 				return calls, true, nil
 			}
 			r.Body = nil

@@ -36,8 +36,8 @@ type messageLease struct {
 	ending bool
 }
 
-func (c *messageLease) pb() *eventspb.Claim {
-	return &eventspb.Claim{Queue: c.line.name, Seq: c.seq, Attempt: c.attempt}
+func (c *messageLease) pb() *eventspb.Lease {
+	return &eventspb.Lease{Queue: c.line.name, Seq: c.seq, Attempt: c.attempt}
 }
 
 // claimHeap has the claim that ends first at its top.
@@ -113,10 +113,10 @@ func (l *leases) lasting(policy events.Policy, asked time.Duration, served bool)
 // before; it is adopted if nobody else has the message.
 func (l *leases) renew(node string, req *eventspb.RenewRequest) *eventspb.RenewResponse {
 	res := &eventspb.RenewResponse{}
-	for _, pb := range req.GetClaims() {
+	for _, pb := range req.GetLeases() {
 		c := l.line(pb.GetQueue()).claims[pb.GetSeq()]
 		if c == nil {
-			c = l.adopt(node, &eventspb.Held{Claim: pb})
+			c = l.adopt(node, &eventspb.Held{Lease: pb})
 		}
 		if c == nil || c.attempt != pb.GetAttempt() || c.ending {
 			res.Lost = append(res.Lost, pb)
@@ -133,13 +133,13 @@ func (l *leases) renew(node string, req *eventspb.RenewRequest) *eventspb.RenewR
 
 // adopt takes over a claim of an earlier leadership, or returns nil if it is void.
 func (l *leases) adopt(node string, held *eventspb.Held) *messageLease {
-	pb := held.GetClaim()
+	pb := held.GetLease()
 	q := l.line(pb.GetQueue())
 	if q.claims[pb.GetSeq()] != nil {
 		return nil
 	}
 	s, err := l.machine.Message(pb.GetQueue(), pb.GetSeq())
-	if err != nil || s == nil || s.GetPlace() == eventspb.Place_PLACE_DEAD || s.GetAttempt() != pb.GetAttempt() {
+	if err != nil || s == nil || s.GetState() == eventspb.State_STATE_DEAD || s.GetAttempt() != pb.GetAttempt() {
 		l.report(err)
 		return nil
 	}
@@ -175,7 +175,7 @@ func (l *leases) expire(now time.Time) {
 
 // lose ends the claim of a node that was lost.
 func (l *leases) lose(c *messageLease) {
-	s := &eventspb.Settle{Claim: c.pb(), Verdict: eventspb.Verdict_VERDICT_RETRY, Lost: true, Reason: "its node was lost"}
+	s := &eventspb.Settle{Lease: c.pb(), Verdict: eventspb.Verdict_VERDICT_RETRY, Lost: true, Reason: "its node was lost"}
 	if c.node != "" {
 		s.Reason = "node " + c.node + " was lost with it"
 	}

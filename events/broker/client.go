@@ -62,20 +62,20 @@ func (c *Client) commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outco
 	if len(txn.GetFeeds())+len(txn.GetTrims()) > 0 {
 		return nil, fmt.Errorf("%w: feeds and trims are the leader's", events.ErrInvalid)
 	}
-	events.Mark(ctx, txn)
+	events.AddCause(ctx, txn)
 	box := c.others
 	if relieves([]*eventspb.Txn{txn}) {
 		box = c.settles
 	}
 	out, err := box.send(ctx, txn)
-	if len(txn.GetSettles()) == 0 || err != nil && !errors.Is(err, events.ErrClaimLost) {
+	if len(txn.GetSettles()) == 0 || err != nil && !errors.Is(err, events.ErrLeaseLost) {
 		return out, err
 	}
 	for _, s := range txn.GetSettles() {
 		if err == nil {
-			c.held.drop(context.Canceled, s.GetClaim())
+			c.held.drop(context.Canceled, s.GetLease())
 		} else if len(txn.GetSettles()) == 1 {
-			c.held.drop(events.ErrClaimLost, s.GetClaim())
+			c.held.drop(events.ErrLeaseLost, s.GetLease())
 		}
 	}
 	return out, err
@@ -106,7 +106,7 @@ func (c *Client) Settle(ctx context.Context, settles ...*eventspb.Settle) error 
 
 // Lease implements events.Log.
 func (c *Client) Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*events.Work, error) {
-	wait := min(time.Duration(req.GetWaitMs())*time.Millisecond, events.WaitMax)
+	wait := min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait)
 	ctx, cancel := context.WithTimeout(ctx, wait+leaseSlack)
 	defer cancel()
 	var works []*events.Work
@@ -124,11 +124,11 @@ func (c *Client) Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*even
 }
 
 // Extend implements events.Log.
-func (c *Client) Extend(ctx context.Context, claim *eventspb.Claim, lease time.Duration) error {
+func (c *Client) Extend(ctx context.Context, claim *eventspb.Lease, lease time.Duration) error {
 	until := time.Now().Add(lease)
-	res, err := c.renew(ctx, &eventspb.RenewRequest{Claims: []*eventspb.Claim{claim}, LeaseMs: max(lease.Milliseconds(), 1)})
+	res, err := c.renew(ctx, &eventspb.RenewRequest{Leases: []*eventspb.Lease{claim}, LeaseMs: max(lease.Milliseconds(), 1)})
 	if err == nil && len(res.GetLost()) > 0 {
-		err = events.ErrClaimLost
+		err = events.ErrLeaseLost
 	}
 	if err != nil {
 		return fmt.Errorf("extend claim: %w", err)
@@ -166,22 +166,22 @@ func (c *Client) keep(ctx context.Context) {
 }
 
 // renewAll asks once for all claims, and tells the workers what was lost.
-func (c *Client) renewAll(ctx context.Context, claims []*eventspb.Claim) {
+func (c *Client) renewAll(ctx context.Context, claims []*eventspb.Lease) {
 	ctx, cancel := context.WithTimeout(ctx, servedLease)
 	defer cancel()
-	res, err := c.renew(ctx, &eventspb.RenewRequest{Claims: claims})
+	res, err := c.renew(ctx, &eventspb.RenewRequest{Leases: claims})
 	if err != nil {
 		// The work goes on: a leader that comes back asks what is here.
 		c.log.Debug().Err(err).Msg("claims not renewed")
 		return
 	}
-	c.held.drop(events.ErrClaimLost, res.GetLost()...)
+	c.held.drop(events.ErrLeaseLost, res.GetLost()...)
 	c.held.cancel(res.GetCancelled()...)
 }
 
 // Read implements events.Log.
 func (c *Client) Read(ctx context.Context, req *eventspb.ReadRequest) (res *eventspb.ReadResponse, err error) {
-	ctx, cancel := context.WithTimeout(ctx, min(time.Duration(req.GetWaitMs())*time.Millisecond, events.WaitMax)+askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait)+askTimeout)
 	defer cancel()
 	err = c.finder.ask(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
 		res, err = leader.Read(ctx, req)
@@ -196,7 +196,7 @@ func (c *Client) Read(ctx context.Context, req *eventspb.ReadRequest) (res *even
 // Get implements events.Store.
 func (c *Client) Get(ctx context.Context, space, key string) (item *eventspb.Item, err error) {
 	err = c.finder.ask(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
-		res, err := leader.Get(ctx, &eventspb.GetRequest{Space: space, Key: key})
+		res, err := leader.Get(ctx, &eventspb.GetRequest{Keyspace: space, Key: key})
 		item = res.GetItem()
 		return err
 	})
@@ -213,7 +213,7 @@ func (c *Client) Range(ctx context.Context, req *eventspb.RangeRequest) (res *ev
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("list items of %s: %w", req.GetSpace(), err)
+		return nil, fmt.Errorf("list items of %s: %w", req.GetKeyspace(), err)
 	}
 	return res, nil
 }

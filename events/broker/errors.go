@@ -46,8 +46,8 @@ func refusal(r *eventspb.Refusal) error {
 	switch r.GetCode() {
 	case eventspb.RefusalCode_REFUSAL_CODE_CONDITION:
 		return &events.ConditionError{Index: int(r.GetCondition()), Item: r.GetItem()}
-	case eventspb.RefusalCode_REFUSAL_CODE_CLAIM:
-		return rpcerr.WithMessage(events.ErrClaimLost, r.GetMessage())
+	case eventspb.RefusalCode_REFUSAL_CODE_LEASE:
+		return rpcerr.WithMessage(events.ErrLeaseLost, r.GetMessage())
 	default:
 		return rpcerr.WithMessage(events.ErrInvalid, r.GetMessage())
 	}

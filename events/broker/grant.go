@@ -37,7 +37,7 @@ func (l *leases) lease(ctx context.Context, node string, req *eventspb.LeaseRequ
 	if a.batches <= 0 {
 		a.batches = a.room
 	}
-	wait := time.NewTimer(min(time.Duration(req.GetWaitMs())*time.Millisecond, events.WaitMax))
+	wait := time.NewTimer(min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait))
 	defer wait.Stop()
 	// If ctx ends before, the asker is still added, and has to be taken out below.
 	if err := l.ask(ctx, func() { l.askers = append(l.askers, a) }); errors.Is(err, errEnded) {
@@ -81,8 +81,8 @@ func (l *leases) takeBack(a *leaseRequest) {
 		for _, b := range got {
 			for _, d := range b.GetDeliveries() {
 				q := l.line(b.GetQueue())
-				if c := q.claims[d.GetClaim().GetSeq()]; c != nil && c.attempt == d.GetClaim().GetAttempt() {
-					l.journal.ended(d.GetClaim())
+				if c := q.claims[d.GetLease().GetSeq()]; c != nil && c.attempt == d.GetLease().GetAttempt() {
+					l.journal.ended(d.GetLease())
 					l.drop(c)
 					l.rescan(q, c.seq)
 				}
@@ -155,8 +155,8 @@ func (l *leases) batch(q *queueState, a *leaseRequest, now time.Time) (b *events
 	if a.queue == "" {
 		n = min(n, max(q.policy.Batch, 1))
 	}
-	if q.policy.InFlight > 0 {
-		n = min(n, q.policy.InFlight-len(q.claims))
+	if q.policy.MaxInFlight > 0 {
+		n = min(n, q.policy.MaxInFlight-len(q.claims))
 	}
 	if n <= 0 || q.frozen > 0 || a.queue == "" && !q.policy.Serve {
 		return nil, false
@@ -188,7 +188,7 @@ func (l *leases) batch(q *queueState, a *leaseRequest, now time.Time) (b *events
 		pb := c.pb()
 		l.journal.begun(pb)
 		b.Deliveries = append(b.Deliveries, &eventspb.Delivery{
-			Claim: pb, Message: s.GetMessage(), UntilUnixMs: until.UnixMilli(), LastReason: s.GetReason(),
+			Lease: pb, Message: s.GetMessage(), UntilUnixMs: until.UnixMilli(), LastReason: s.GetReason(),
 		})
 		a.room--
 		a.bytes += size

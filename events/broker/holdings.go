@@ -29,7 +29,7 @@ type messageRef struct {
 
 // localLease is one claim.
 type localLease struct {
-	claim *eventspb.Claim
+	claim *eventspb.Lease
 	// until is when the claim ends; zero if it is renewed as long as it is here.
 	until time.Time
 	void  context.CancelCauseFunc // nil with until
@@ -39,7 +39,7 @@ func newHoldings() *localLeases {
 	return &localLeases{more: make(chan struct{}, 1), held: make(map[messageRef]*localLease)}
 }
 
-func spotOf(c *eventspb.Claim) messageRef { return messageRef{c.GetQueue(), c.GetSeq()} }
+func spotOf(c *eventspb.Lease) messageRef { return messageRef{c.GetQueue(), c.GetSeq()} }
 
 // take accepts what a leadership handed out; renewed says that this node keeps the
 // claims. It returns nil if the leadership is over.
@@ -53,13 +53,13 @@ func (h *localLeases) take(res *eventspb.LeaseResponse, renewed bool) []*events.
 	for _, b := range res.GetBatches() {
 		w := &events.Work{Queue: b.GetQueue()}
 		for _, d := range b.GetDeliveries() {
-			task, one := &events.Task{Delivery: d}, &localLease{claim: d.GetClaim()}
+			task, one := &events.Task{Delivery: d}, &localLease{claim: d.GetLease()}
 			if renewed {
-				task.Void, one.void = context.WithCancelCause(context.Background())
+				task.Revoked, one.void = context.WithCancelCause(context.Background())
 			} else {
 				one.until = time.UnixMilli(d.GetUntilUnixMs())
 			}
-			h.held[spotOf(d.GetClaim())] = one
+			h.held[spotOf(d.GetLease())] = one
 			w.Tasks = append(w.Tasks, task)
 		}
 		works = append(works, w)
@@ -77,7 +77,7 @@ func (h *localLeases) tell(term uint64) []*eventspb.Held {
 	h.sweepLocked()
 	all := make([]*eventspb.Held, 0, len(h.held))
 	for _, one := range h.held {
-		pb := &eventspb.Held{Claim: one.claim}
+		pb := &eventspb.Held{Lease: one.claim}
 		if !one.until.IsZero() {
 			pb.UntilUnixMs = one.until.UnixMilli()
 		}
@@ -97,7 +97,7 @@ func (h *localLeases) sweepLocked() {
 }
 
 // renewals returns the claims that are to be renewed, and whether there are any others.
-func (h *localLeases) renewals() (claims []*eventspb.Claim, others bool) {
+func (h *localLeases) renewals() (claims []*eventspb.Lease, others bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.sweepLocked()
@@ -112,7 +112,7 @@ func (h *localLeases) renewals() (claims []*eventspb.Claim, others bool) {
 }
 
 // extend notes that a claim lasts longer.
-func (h *localLeases) extend(c *eventspb.Claim, until time.Time) {
+func (h *localLeases) extend(c *eventspb.Lease, until time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if one := h.held[spotOf(c)]; one != nil && one.claim.GetAttempt() == c.GetAttempt() && !one.until.IsZero() {
@@ -121,7 +121,7 @@ func (h *localLeases) extend(c *eventspb.Claim, until time.Time) {
 }
 
 // drop forgets claims that are over, and tells those who work on them why.
-func (h *localLeases) drop(cause error, claims ...*eventspb.Claim) {
+func (h *localLeases) drop(cause error, claims ...*eventspb.Lease) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, c := range claims {
@@ -138,7 +138,7 @@ func (h *localLeases) drop(cause error, claims ...*eventspb.Claim) {
 
 // cancel tells those who work on a message that somebody wants them to stop. The claim
 // stays theirs.
-func (h *localLeases) cancel(claims ...*eventspb.Claim) {
+func (h *localLeases) cancel(claims ...*eventspb.Lease) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, c := range claims {

@@ -27,7 +27,7 @@ type journal struct {
 
 // openJournal opens a journal and returns the claims that it holds. Without a path there
 // is none, and nothing is noted.
-func openJournal(path string) (*journal, []*eventspb.Claim, error) {
+func openJournal(path string) (*journal, []*eventspb.Lease, error) {
 	if path == "" {
 		return &journal{}, nil, nil
 	}
@@ -44,20 +44,20 @@ func openJournal(path string) (*journal, []*eventspb.Claim, error) {
 
 // readJournal returns the claims that were handed out and not given back. The last one may
 // be cut off.
-func readJournal(data []byte) []*eventspb.Claim {
-	open := make(map[messageRef]*eventspb.Claim)
+func readJournal(data []byte) []*eventspb.Lease {
+	open := make(map[messageRef]*eventspb.Lease)
 	for r := bytes.NewReader(data); ; {
 		h := &eventspb.Held{}
 		if protodelim.UnmarshalFrom(r, h) != nil {
 			break
 		}
 		if h.GetUntilUnixMs() == 0 {
-			open[spotOf(h.GetClaim())] = h.GetClaim()
+			open[spotOf(h.GetLease())] = h.GetLease()
 		} else {
-			delete(open, spotOf(h.GetClaim()))
+			delete(open, spotOf(h.GetLease()))
 		}
 	}
-	claims := make([]*eventspb.Claim, 0, len(open))
+	claims := make([]*eventspb.Lease, 0, len(open))
 	for _, c := range open {
 		claims = append(claims, c)
 	}
@@ -66,8 +66,8 @@ func readJournal(data []byte) []*eventspb.Claim {
 
 // begun notes that a message was handed out, ended that it was given back unused. What was
 // settled otherwise is gone, or has another attempt.
-func (j *journal) begun(c *eventspb.Claim) { j.note(&eventspb.Held{Claim: c}) }
-func (j *journal) ended(c *eventspb.Claim) { j.note(&eventspb.Held{Claim: c, UntilUnixMs: 1}) }
+func (j *journal) begun(c *eventspb.Lease) { j.note(&eventspb.Held{Lease: c}) }
+func (j *journal) ended(c *eventspb.Lease) { j.note(&eventspb.Held{Lease: c, UntilUnixMs: 1}) }
 
 func (j *journal) note(h *eventspb.Held) {
 	if j.f != nil {
@@ -77,7 +77,7 @@ func (j *journal) note(h *eventspb.Held) {
 
 // write hands what was noted to the system. If the journal is long, only what is at work
 // stays in it.
-func (j *journal) write(atWork func(yield func(*eventspb.Claim) bool)) error {
+func (j *journal) write(atWork func(yield func(*eventspb.Lease) bool)) error {
 	if j.f == nil || j.buf.Len() == 0 {
 		return nil
 	}

@@ -203,7 +203,7 @@ func (l *leader) cancel(ctx context.Context, prefix, id string) (*eventspb.Store
 	if found == nil {
 		return nil, fmt.Errorf("message %q: %w", id, events.ErrNotFound)
 	}
-	if found.GetPlace() == eventspb.Place_PLACE_DEAD {
+	if found.GetState() == eventspb.State_STATE_DEAD {
 		return found, nil
 	}
 	err = l.leases.ask(ctx, func() {
@@ -212,7 +212,7 @@ func (l *leader) cancel(ctx context.Context, prefix, id string) (*eventspb.Store
 			c.cancelled = true
 		}
 	})
-	if err != nil || found.GetPlace() == eventspb.Place_PLACE_LEASED {
+	if err != nil || found.GetState() == eventspb.State_STATE_LEASED {
 		return found, unavailable(err)
 	}
 	purge := &eventspb.Purge{Queue: found.GetQueue(), Seqs: []uint64{found.GetSeq()}}
@@ -240,7 +240,7 @@ func (l *leader) read(ctx context.Context, req *eventspb.ReadRequest) (*eventspb
 		}
 		from = max(from, at)
 	}
-	wait := time.NewTimer(min(time.Duration(req.GetWaitMs())*time.Millisecond, events.WaitMax))
+	wait := time.NewTimer(min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait))
 	defer wait.Stop()
 	for {
 		rung := l.notifier.wait(req.GetStream())
@@ -299,15 +299,15 @@ func (l *leader) browse(ctx context.Context, req *eventspb.BrowseRequest) (*even
 
 // place says where a message is, which the state alone does not know.
 func (l *leases) place(s *eventspb.Stored) {
-	if s.GetPlace() == eventspb.Place_PLACE_DEAD {
+	if s.GetState() == eventspb.State_STATE_DEAD {
 		return
 	}
-	s.Place = eventspb.Place_PLACE_READY
+	s.State = eventspb.State_STATE_READY
 	if s.GetNotBeforeUnixMs() > l.now().UnixMilli() {
-		s.Place = eventspb.Place_PLACE_DELAYED
+		s.State = eventspb.State_STATE_DELAYED
 	}
 	if q := l.lines[s.GetQueue()]; q != nil && q.claims[s.GetSeq()] != nil {
-		s.Place, s.Node = eventspb.Place_PLACE_LEASED, q.claims[s.GetSeq()].node
+		s.State, s.Node = eventspb.State_STATE_LEASED, q.claims[s.GetSeq()].node
 	}
 }
 

@@ -16,12 +16,12 @@ func (l *leases) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnResult) 
 
 // refused looks at the message again if the leader tried to end a claim that was over.
 func (l *leases) refused(txn *eventspb.Txn, r *eventspb.Refusal) {
-	if r.GetCode() != eventspb.RefusalCode_REFUSAL_CODE_CLAIM {
+	if r.GetCode() != eventspb.RefusalCode_REFUSAL_CODE_LEASE {
 		return
 	}
 	for _, s := range txn.GetSettles() {
-		c := l.line(s.GetClaim().GetQueue()).claims[s.GetClaim().GetSeq()]
-		if c != nil && c.ending && c.attempt == s.GetClaim().GetAttempt() {
+		c := l.line(s.GetLease().GetQueue()).claims[s.GetLease().GetSeq()]
+		if c != nil && c.ending && c.attempt == s.GetLease().GetAttempt() {
 			l.recheck(c)
 		}
 	}
@@ -82,7 +82,7 @@ func (l *leases) expect(ms int64) {
 // settled ends the claim of a message. A message that nobody had a claim on here was
 // handed out by the leader before.
 func (l *leases) settled(s *eventspb.Settle) {
-	q, seq := l.line(s.GetClaim().GetQueue()), s.GetClaim().GetSeq()
+	q, seq := l.line(s.GetLease().GetQueue()), s.GetLease().GetSeq()
 	if c := q.claims[seq]; c != nil {
 		l.drop(c)
 	} else {
@@ -98,7 +98,7 @@ func (l *leases) settled(s *eventspb.Settle) {
 		l.counts.died(q.name)
 		return
 	case eventspb.Verdict_VERDICT_RELEASE:
-		l.journal.ended(s.GetClaim())
+		l.journal.ended(s.GetLease())
 	default:
 		return
 	}

@@ -55,7 +55,7 @@ type leases struct {
 
 	journal *journal
 	// before are the claims that an earlier leadership of this node noted.
-	before []*eventspb.Claim
+	before []*eventspb.Lease
 
 	ctx context.Context // that of run, set before it; bounds commits
 }
@@ -170,7 +170,7 @@ func (l *leases) release() {
 	l.open = true
 	for _, pb := range l.before {
 		// Nobody has it, although it was handed out: its node was lost, and perhaps this one.
-		if c := l.adopt("", &eventspb.Held{Claim: pb}); c != nil {
+		if c := l.adopt("", &eventspb.Held{Lease: pb}); c != nil {
 			l.lose(c)
 		}
 	}
@@ -181,7 +181,7 @@ func (l *leases) release() {
 }
 
 // atWork yields all claims.
-func (l *leases) atWork(yield func(*eventspb.Claim) bool) {
+func (l *leases) atWork(yield func(*eventspb.Lease) bool) {
 	for _, c := range l.ending {
 		if !yield(c.pb()) {
 			return

@@ -54,7 +54,7 @@ func (l *ledger) note(in map[string]bool, queues []string, id string) {
 func (l *ledger) arrive(task *events.Task) (late bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	queue, m := task.GetClaim().GetQueue(), task.GetMessage()
+	queue, m := task.GetLease().GetQueue(), task.GetMessage()
 	l.arrived[queue+" "+m.GetId()]++
 	n, _ := strconv.Atoi(string(m.GetBody()))
 	return n <= l.last[queue+" "+m.GetKey()]
@@ -64,7 +64,7 @@ func (l *ledger) arrive(task *events.Task) (late bool) {
 func (l *ledger) done(task *events.Task, late bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	queue, m := task.GetClaim().GetQueue(), task.GetMessage()
+	queue, m := task.GetLease().GetQueue(), task.GetMessage()
 	if late {
 		l.wrong = append(l.wrong, fmt.Sprintf("%s was worked off in %s after a newer one of its key", m.GetId(), queue))
 	}
@@ -176,13 +176,13 @@ func (f *fleet) consume(ctx context.Context, l *ledger) {
 func (m *member) workOff(ctx context.Context, l *ledger, tasks []*events.Task) {
 	settles, late := make([]*eventspb.Settle, len(tasks)), make([]bool, len(tasks))
 	for i, task := range tasks {
-		settles[i], late[i] = &eventspb.Settle{Claim: task.GetClaim(), Verdict: eventspb.Verdict_VERDICT_DONE}, l.arrive(task)
+		settles[i], late[i] = &eventspb.Settle{Lease: task.GetLease(), Verdict: eventspb.Verdict_VERDICT_DONE}, l.arrive(task)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	err := m.Settle(ctx, settles...)
 	for i, task := range tasks {
-		if err == nil || errors.Is(err, events.ErrClaimLost) && m.Settle(ctx, settles[i]) == nil {
+		if err == nil || errors.Is(err, events.ErrLeaseLost) && m.Settle(ctx, settles[i]) == nil {
 			l.done(task, late[i])
 		}
 	}

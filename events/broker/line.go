@@ -121,7 +121,7 @@ func (l *leases) scan(q *queueState) []*eventspb.Stored {
 	if len(q.back) > 0 {
 		s, err := l.machine.Message(q.name, heap.Pop(&q.back).(uint64))
 		l.report(err)
-		if s == nil || s.GetPlace() == eventspb.Place_PLACE_DEAD {
+		if s == nil || s.GetState() == eventspb.State_STATE_DEAD {
 			return nil
 		}
 		return []*eventspb.Stored{s}
@@ -167,7 +167,7 @@ func (l *leases) deliverable(q *queueState, s *eventspb.Stored, now time.Time) b
 func (l *leases) deadLetter(q *queueState, s *eventspb.Stored) {
 	c := &messageLease{line: q, seq: s.GetSeq(), attempt: s.GetAttempt(), key: s.GetMessage().GetKey(), until: l.now()}
 	l.hold(c)
-	l.finish(c, &eventspb.Settle{Claim: c.pb(), Verdict: eventspb.Verdict_VERDICT_DEAD, Reason: expiredReason})
+	l.finish(c, &eventspb.Settle{Lease: c.pb(), Verdict: eventspb.Verdict_VERDICT_DEAD, Reason: expiredReason})
 }
 
 // seqHeap has the oldest message at its top.

@@ -63,7 +63,7 @@ func TestAMessageThatEndsTheOnlyNodeDies(t *testing.T) {
 		t.Fatal(err)
 	}
 	for attempt := uint32(1); attempt <= 2; attempt++ {
-		if got := works(t, f.plane(node), 1)[0].GetClaim().GetAttempt(); got != attempt {
+		if got := works(t, f.plane(node), 1)[0].GetLease().GetAttempt(); got != attempt {
 			t.Errorf("attempt %d is counted as %d", attempt, got)
 		}
 		f.kill(node)

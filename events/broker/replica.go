@@ -54,7 +54,7 @@ func (r replica) Apply(entries []raftgroup.Entry) ([]any, error) {
 
 // Copy implements group.DiskFSM.
 func (r replica) Copy() (raftgroup.Copy, error) {
-	c, err := r.machine.Copy()
+	c, err := r.machine.Snapshot()
 	if err != nil {
 		return nil, err
 	}
@@ -67,12 +67,12 @@ func (r replica) Restore(index raftgroup.Index, from io.Reader) error {
 }
 
 // replicaCopy is a copy with its index as the group counts.
-type replicaCopy struct{ *store.Copy }
+type replicaCopy struct{ *store.Snapshot }
 
 var _ raftgroup.Copy = replicaCopy{}
 
 // Index implements group.Copy.
-func (c replicaCopy) Index() raftgroup.Index { return raftgroup.Index(c.Copy.Index) }
+func (c replicaCopy) Index() raftgroup.Index { return raftgroup.Index(c.Snapshot.Index) }
 
 // throughRaft commits to the group.
 type throughRaft struct{ group *raftgroup.Group }

@@ -72,7 +72,7 @@ func (s *server) Get(ctx context.Context, req *eventspb.GetRequest) (*eventspb.G
 		if err := l.proposer.current(ctx); err != nil {
 			return nil, err
 		}
-		item, err := l.machine.Item(req.GetSpace(), req.GetKey())
+		item, err := l.machine.Item(req.GetKeyspace(), req.GetKey())
 		return &eventspb.GetResponse{Item: item}, err
 	})
 }

@@ -78,7 +78,7 @@ func TestTransfersStartNoJobTwice(t *testing.T) {
 		}
 	}
 	for i, task := range running {
-		if err := context.Cause(task.Void); err != nil {
+		if err := context.Cause(task.Revoked); err != nil {
 			t.Errorf("the claim on %s was lost: %v", task.GetMessage().GetId(), err)
 		}
 		settle(t, f.plane(planes[i/(jobs/len(planes))]), task)
@@ -92,7 +92,7 @@ func TestTransfersStartNoJobTwice(t *testing.T) {
 // settle ends a claim, again if nobody knows whether that has happened.
 func settle(t *testing.T, m *member, task *events.Task) {
 	t.Helper()
-	err := m.Settle(t.Context(), &eventspb.Settle{Claim: task.GetClaim(), Verdict: eventspb.Verdict_VERDICT_DONE})
+	err := m.Settle(t.Context(), &eventspb.Settle{Lease: task.GetLease(), Verdict: eventspb.Verdict_VERDICT_DONE})
 	if err != nil && !errors.Is(err, events.ErrOutcomeUnknown) {
 		t.Fatalf("settle %s: %v", task.GetMessage().GetId(), err)
 	}

@@ -98,8 +98,8 @@ func (l *leader) trimBefore(s *eventspb.StreamInfo, now time.Time) (uint64, erro
 		return 0, nil
 	}
 	before := s.GetLast() + 1
-	if policy.Keep > 0 {
-		at, err := l.machine.PositionAt(s.GetStream(), now.Add(-policy.Keep).UnixMilli())
+	if policy.Retention > 0 {
+		at, err := l.machine.PositionAt(s.GetStream(), now.Add(-policy.Retention).UnixMilli())
 		if err != nil {
 			return 0, err
 		}

@@ -33,7 +33,7 @@ func assemble(stored []*Object, wanted []Part) ([]*Object, *eventspb.Object, err
 		switch {
 		case part == nil || part.GetEtag() != want.ETag || i > 0 && wanted[i-1].Number == want.Number:
 			return nil, nil, fmt.Errorf("%w: part %d", ErrBadPart, want.Number)
-		case i < len(wanted)-1 && part.GetBytes() < PartMin:
+		case i < len(wanted)-1 && part.GetBytes() < MinPartSize:
 			return nil, nil, ErrSmallPart
 		}
 		raw, err := hex.DecodeString(part.GetEtag())
@@ -68,7 +68,7 @@ func (s *Store) link(ctx context.Context, o *eventspb.Object, parts []*Object) e
 			o.Pieces = append(o.Pieces, &eventspb.Piece{Digest: piece.GetDigest(), Bytes: piece.GetBytes(), Part: i == 0})
 		}
 	}
-	if len(o.GetPieces()) <= s.piecesMax {
+	if len(o.GetPieces()) <= s.maxPieces {
 		return nil
 	}
 	return s.join(ctx, o)
@@ -77,11 +77,11 @@ func (s *Store) link(ctx context.Context, o *eventspb.Object, parts []*Object) e
 // join rewrites the data as fewer, larger pieces. This loses the part boundaries.
 func (s *Store) join(ctx context.Context, o *eventspb.Object) error {
 	old := o.GetPieces()
-	each := (len(old) + s.piecesMax - 1) / s.piecesMax
+	each := (len(old) + s.maxPieces - 1) / s.maxPieces
 	o.Pieces = nil
 	for len(old) > 0 {
 		n := min(each, len(old))
-		r := &content{ctx: ctx, blobs: s.blobs, pieces: old[:n]}
+		r := &pieceReader{ctx: ctx, blobs: s.blobs, pieces: old[:n]}
 		for _, piece := range old[:n] {
 			r.left += piece.GetBytes()
 		}

@@ -40,7 +40,7 @@ func newFixture(t testing.TB) *fixture {
 
 func (f *fixture) put(key string, content []byte) *bucket.Object {
 	f.t.Helper()
-	o, err := f.Put(context.Background(), pictures, key, bytes.NewReader(content), bucket.Write{})
+	o, err := f.Put(context.Background(), pictures, key, bytes.NewReader(content), bucket.WriteOptions{})
 	if err != nil {
 		f.t.Fatalf("put %q: %v", key, err)
 	}
@@ -68,7 +68,7 @@ func random(size int) []byte {
 func TestObjectsComeBackAsTheyWere(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
-	for _, size := range []int{0, 1, bucket.InlineMax, bucket.InlineMax + 1, 100 << 10} {
+	for _, size := range []int{0, 1, bucket.MaxInline, bucket.MaxInline + 1, 100 << 10} {
 		want := random(size)
 		put := f.put("a/b", want)
 		got, err := f.Get(t.Context(), pictures, "a/b")
@@ -131,9 +131,9 @@ func (c cut) Read(p []byte) (int, error) {
 
 func TestCutContentIsNoObject(t *testing.T) {
 	t.Parallel()
-	for _, size := range []int{0, 10, bucket.InlineMax + 1, 1 << 20} {
+	for _, size := range []int{0, 10, bucket.MaxInline + 1, 1 << 20} {
 		f := newFixture(t)
-		_, err := f.Put(t.Context(), pictures, "x", cut{bytes.NewReader(random(size))}, bucket.Write{})
+		_, err := f.Put(t.Context(), pictures, "x", cut{bytes.NewReader(random(size))}, bucket.WriteOptions{})
 		if !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Errorf("%d bytes: %v", size, err)
 		}
@@ -147,7 +147,7 @@ func TestRefusedContentIsNoObject(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	no := errors.New("no")
-	_, err := f.Put(t.Context(), pictures, "x", strings.NewReader("x"), bucket.Write{Check: func(*eventspb.Object) error { return no }})
+	_, err := f.Put(t.Context(), pictures, "x", strings.NewReader("x"), bucket.WriteOptions{Check: func(*eventspb.Object) error { return no }})
 	if !errors.Is(err, no) || len(f.items.Changes("bucket/default/pictures")) != 0 {
 		t.Errorf("got %v", err)
 	}
@@ -156,12 +156,12 @@ func TestRefusedContentIsNoObject(t *testing.T) {
 func TestKeysThatCannotBeKeptAreRefused(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
-	for _, key := range []string{"", strings.Repeat("x", bucket.KeyMax+1), "a\xff", "a\x00b"} {
-		if _, err := f.Put(t.Context(), pictures, key, strings.NewReader("x"), bucket.Write{}); !errors.Is(err, bucket.ErrBadKey) {
+	for _, key := range []string{"", strings.Repeat("x", bucket.MaxKey+1), "a\xff", "a\x00b"} {
+		if _, err := f.Put(t.Context(), pictures, key, strings.NewReader("x"), bucket.WriteOptions{}); !errors.Is(err, bucket.ErrBadKey) {
 			t.Errorf("%.10q: %v", key, err)
 		}
 	}
-	noted := bucket.Write{Metadata: map[string]string{"by": "caf\xe9"}}
+	noted := bucket.WriteOptions{Metadata: map[string]string{"by": "caf\xe9"}}
 	if _, err := f.Put(t.Context(), pictures, "a", strings.NewReader("x"), noted); !errors.Is(err, bucket.ErrText) {
 		t.Errorf("a note that is not UTF-8: %v", err)
 	}
@@ -182,14 +182,14 @@ func TestConditionalPutLosesNoWrite(t *testing.T) {
 		return nil
 	}
 	var seen []string
-	_, err := f.Put(t.Context(), pictures, "n", strings.NewReader("mine"), bucket.Write{If: func(old *bucket.Object) error {
+	_, err := f.Put(t.Context(), pictures, "n", strings.NewReader("mine"), bucket.WriteOptions{If: func(old *bucket.Object) error {
 		seen = append(seen, string(old.GetBody()))
 		return nil
 	}})
 	if err != nil || meanwhile != 0 || seen[len(seen)-1] != "other" {
 		t.Errorf("%v, saw %q", err, seen)
 	}
-	fresh := bucket.Write{If: func(old *bucket.Object) error {
+	fresh := bucket.WriteOptions{If: func(old *bucket.Object) error {
 		if old != nil {
 			return bucket.ErrPrecondition
 		}
@@ -206,7 +206,7 @@ func TestCopySharesTheContent(t *testing.T) {
 	want := random(1 << 20)
 	from := f.put("a", want)
 	to := bucket.Bucket{App: "default", Name: "copies"}
-	if _, err := f.Copy(t.Context(), from, to, "b", &bucket.Write{Metadata: map[string]string{"k": "v"}}); err != nil {
+	if _, err := f.Copy(t.Context(), from, to, "b", &bucket.WriteOptions{Metadata: map[string]string{"k": "v"}}); err != nil {
 		t.Fatal(err)
 	}
 	got, err := f.Get(t.Context(), to, "b")
@@ -222,7 +222,7 @@ func TestCopySharesTheContent(t *testing.T) {
 	if err := f.Delete(t.Context(), pictures, "a"); err != nil {
 		t.Fatal(err)
 	}
-	if len(f.items.Named()) != 1 {
+	if len(f.items.Referenced()) != 1 {
 		t.Error("the copy does not hold its content by itself")
 	}
 }

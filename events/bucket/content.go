@@ -15,7 +15,7 @@ import (
 const (
 	// MaxInline is the largest object stored in its item. Larger ones would bloat
 	// listings and events, and smaller ones do not justify a file on three nodes.
-	InlineMax = 4 << 10
+	MaxInline = 4 << 10
 	// pieceSize is the initial piece size. It does not affect the time to first byte,
 	// because blobs are fetched in chunks. Repair copies one piece at a time.
 	pieceSize = 64 << 20
@@ -23,7 +23,7 @@ const (
 	// huge objects.
 	piecesPerSize = 256
 	// maxPieces limits the piece list, which is stored in the item.
-	piecesMax = 1000
+	maxPieces = 1000
 )
 
 // ErrTooLarge means that the data exceeds the maximum object size.
@@ -33,7 +33,7 @@ var ErrTooLarge = errors.New("the object is too large")
 // are unreferenced, so the blob store eventually deletes them.
 func (s *Store) write(ctx context.Context, o *eventspb.Object, r io.Reader) error {
 	rest := bufio.NewReaderSize(r, 64<<10)
-	head, err := rest.Peek(InlineMax + 1)
+	head, err := rest.Peek(MaxInline + 1)
 	switch {
 	case errors.Is(err, io.EOF):
 		o.Body, o.Bytes = bytes.Clone(head), int64(len(head))
@@ -48,7 +48,7 @@ func (s *Store) write(ctx context.Context, o *eventspb.Object, r io.Reader) erro
 			return fmt.Errorf("read content: %w", err)
 		}
 		count := len(o.GetPieces())
-		if count == s.piecesMax {
+		if count == s.maxPieces {
 			return ErrTooLarge
 		}
 		piece, err := s.piece(ctx, io.LimitReader(rest, s.pieceSize<<(count/piecesPerSize)))
@@ -84,11 +84,11 @@ func (s *Store) Read(ctx context.Context, o *Object, offset, length int64) io.Re
 		body := o.GetBody()[min(offset, int64(len(o.GetBody()))):]
 		return io.NopCloser(bytes.NewReader(body[:min(length, int64(len(body)))]))
 	}
-	return &content{ctx: ctx, blobs: s.blobs, pieces: o.GetPieces(), skip: offset, left: length}
+	return &pieceReader{ctx: ctx, blobs: s.blobs, pieces: o.GetPieces(), skip: offset, left: length}
 }
 
 // pieceReader reads consecutive pieces as one stream.
-type content struct {
+type pieceReader struct {
 	ctx    context.Context
 	blobs  Blobs
 	pieces []*eventspb.Piece
@@ -97,7 +97,7 @@ type content struct {
 	open   io.ReadCloser // the current piece, or nil
 }
 
-func (c *content) Read(p []byte) (int, error) {
+func (c *pieceReader) Read(p []byte) (int, error) {
 	for c.left > 0 {
 		if c.open == nil {
 			if err := c.next(); err != nil {
@@ -117,7 +117,7 @@ func (c *content) Read(p []byte) (int, error) {
 }
 
 // next opens the piece that has the next byte.
-func (c *content) next() error {
+func (c *pieceReader) next() error {
 	for len(c.pieces) > 0 && c.skip >= c.pieces[0].GetBytes() {
 		c.skip -= c.pieces[0].GetBytes()
 		c.pieces = c.pieces[1:]
@@ -132,7 +132,7 @@ func (c *content) next() error {
 }
 
 // Close closes the current piece.
-func (c *content) Close() error {
+func (c *pieceReader) Close() error {
 	if c.open == nil {
 		return nil
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // MaxList is the maximum page size.
-const ListMax = 1000
+const MaxList = 1000
 
 // ListRequest selects objects by their keys.
 type ListRequest struct {
@@ -33,7 +33,7 @@ type Listing struct {
 }
 
 // maxSuffix sorts after almost any string that can follow a prefix.
-const beyond = "\U0010FFFF\U0010FFFF\U0010FFFF\U0010FFFF"
+const maxSuffix = "\U0010FFFF\U0010FFFF\U0010FFFF\U0010FFFF"
 
 // firstPage is the initial page size after skipping a common prefix. It is small
 // because the next prefix is often close.
@@ -43,7 +43,7 @@ const firstPage = 32
 // prefix instead of reading them all.
 func (s *Store) List(ctx context.Context, in Bucket, req ListRequest) (*Listing, error) {
 	l := lister{req: req, out: &Listing{}}
-	left := min(max(req.Max, 0), ListMax)
+	left := min(max(req.Max, 0), MaxList)
 	if left == 0 {
 		return l.out, nil
 	}
@@ -52,7 +52,7 @@ func (s *Store) List(ctx context.Context, in Bucket, req ListRequest) (*Listing,
 		page = left + 1
 	}
 	for {
-		items, err := s.items.Range(ctx, &eventspb.RangeRequest{Space: in.space(), Prefix: req.Prefix, After: after, Max: int32(page)})
+		items, err := s.items.Range(ctx, &eventspb.RangeRequest{Keyspace: in.keyspace(), Prefix: req.Prefix, After: after, Max: int32(page)})
 		if err != nil {
 			return nil, fmt.Errorf("list objects: %w", err)
 		}
@@ -74,8 +74,8 @@ func (s *Store) List(ctx context.Context, in Bucket, req ListRequest) (*Listing,
 		if !items.GetMore() {
 			return l.out, nil
 		}
-		if page = min(2*page, ListMax+1); l.common(after) != "" {
-			after, page = max(after, l.common(after)+beyond), firstPage
+		if page = min(2*page, MaxList+1); l.common(after) != "" {
+			after, page = max(after, l.common(after)+maxSuffix), firstPage
 		}
 	}
 }
@@ -93,7 +93,7 @@ type lister struct {
 func (l *lister) start() string {
 	if l.req.After != "" && l.common(l.req.After) == l.req.After {
 		l.last = l.req.After
-		return l.req.After + beyond
+		return l.req.After + maxSuffix
 	}
 	return l.req.After
 }

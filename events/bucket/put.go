@@ -15,7 +15,7 @@ import (
 )
 
 // WriteOptions holds the metadata and preconditions for writing an object.
-type Write struct {
+type WriteOptions struct {
 	// Headers are returned to readers. Metadata is user-defined.
 	Headers, Metadata map[string]string
 	// If is an optional precondition on the object being replaced.
@@ -34,12 +34,12 @@ type Condition func(old *Object) error
 const attempts = 8
 
 // Put creates or replaces an object with the data from body.
-func (s *Store) Put(ctx context.Context, in Bucket, key string, body io.Reader, w Write) (*Object, error) {
+func (s *Store) Put(ctx context.Context, in Bucket, key string, body io.Reader, w WriteOptions) (*Object, error) {
 	if err := errors.Join(checkKey(key), w.check()); err != nil {
 		return nil, err
 	}
 	if w.If != nil { // fail before the client uploads the body
-		if err := s.holds(ctx, in, key, w.If); err != nil {
+		if err := s.checkCondition(ctx, in, key, w.If); err != nil {
 			return nil, err
 		}
 	}
@@ -59,7 +59,7 @@ func (s *Store) Put(ctx context.Context, in Bucket, key string, body io.Reader, 
 
 // Copy creates an object that shares the data of another, which may be in any bucket.
 // If w is nil, it also copies the headers and metadata.
-func (s *Store) Copy(ctx context.Context, from *Object, in Bucket, key string, w *Write) (*Object, error) {
+func (s *Store) Copy(ctx context.Context, from *Object, in Bucket, key string, w *WriteOptions) (*Object, error) {
 	o, ok := proto.Clone(from.Object).(*eventspb.Object)
 	if !ok {
 		panic("bucket: proto.Clone returned an unexpected type")
@@ -78,7 +78,7 @@ func (s *Store) Copy(ctx context.Context, from *Object, in Bucket, key string, w
 	return s.commit(ctx, in, key, o, condition, &eventspb.Txn{})
 }
 
-func (w *Write) check() error {
+func (w *WriteOptions) check() error {
 	size := 0
 	for _, fields := range []map[string]string{w.Headers, w.Metadata} {
 		for name, value := range fields {
@@ -88,7 +88,7 @@ func (w *Write) check() error {
 			}
 		}
 	}
-	if size > 2*MetadataMax { // S3's metadata limit, plus the same again for headers
+	if size > 2*MaxMetadata { // S3's metadata limit, plus the same again for headers
 		return ErrMetadata
 	}
 	return nil
@@ -100,10 +100,10 @@ func (s *Store) commit(ctx context.Context, in Bucket, key string, o *eventspb.O
 	if err != nil {
 		return nil, fmt.Errorf("encode object: %w", err)
 	}
-	if len(value) > events.BodyMax {
+	if len(value) > events.MaxInlineBody {
 		return nil, ErrTooLarge
 	}
-	txn.Puts = append(txn.Puts, &eventspb.Put{Space: in.space(), Key: key, Value: value, Emit: in.space(), Blobs: blobsOf(o)})
+	txn.Puts = append(txn.Puts, &eventspb.Put{Keyspace: in.keyspace(), Key: key, Value: value, Emit: in.keyspace(), Blobs: blobsOf(o)})
 	outcome, err := s.commitIf(ctx, in, key, condition, txn)
 	if err != nil {
 		return nil, err
@@ -116,7 +116,7 @@ func (s *Store) Remove(ctx context.Context, in Bucket, key string, condition Con
 	if err := checkKey(key); err != nil {
 		return err
 	}
-	txn := &eventspb.Txn{Deletes: []*eventspb.Delete{{Space: in.space(), Key: key, Emit: in.space()}}}
+	txn := &eventspb.Txn{Deletes: []*eventspb.Delete{{Keyspace: in.keyspace(), Key: key, Emit: in.keyspace()}}}
 	_, err := s.commitIf(ctx, in, key, condition, txn)
 	return err
 }
@@ -139,7 +139,7 @@ func (s *Store) commitIf(ctx context.Context, in Bucket, key string, condition C
 				revision = old.Revision
 			}
 			txn.Conditions = append(txn.Conditions[:given:given], &eventspb.Condition{
-				Space: in.space(), Key: key, Test: &eventspb.Condition_Revision{Revision: revision},
+				Keyspace: in.keyspace(), Key: key, Test: &eventspb.Condition_Revision{Revision: revision},
 			})
 		}
 		outcome, err := s.items.Commit(ctx, txn)
@@ -155,7 +155,7 @@ func (s *Store) commitIf(ctx context.Context, in Bucket, key string, condition C
 }
 
 // checkCondition evaluates a condition against the current object.
-func (s *Store) holds(ctx context.Context, in Bucket, key string, condition Condition) error {
+func (s *Store) checkCondition(ctx context.Context, in Bucket, key string, condition Condition) error {
 	old, err := s.Get(ctx, in, key)
 	if err != nil && !errors.Is(err, ErrNotFound) {
 		return err

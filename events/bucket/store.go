@@ -18,10 +18,10 @@ import (
 )
 
 // MaxKey is the maximum key length in bytes, as in S3.
-const KeyMax = 1024
+const MaxKey = 1024
 
 // MaxMetadata limits the total size of an object's metadata names and values.
-const MetadataMax = 2 << 10
+const MaxMetadata = 2 << 10
 
 // Blobs is the subset of [blob.Store] that this package uses.
 type Blobs interface {
@@ -38,19 +38,19 @@ type Store struct {
 	clock clock.Clock
 	// These default to the constants of the same names. Tests lower them.
 	pieceSize int64
-	piecesMax int
+	maxPieces int
 }
 
 // New returns a Store backed by the given item and blob stores.
 func New(items events.Store, blobs Blobs, clk clock.Clock) *Store {
-	return &Store{items: items, blobs: blobs, clock: clk, pieceSize: pieceSize, piecesMax: piecesMax}
+	return &Store{items: items, blobs: blobs, clock: clk, pieceSize: pieceSize, maxPieces: maxPieces}
 }
 
 // Bucket names one bucket of an app.
 type Bucket struct{ App, Name string }
 
 // keyspace returns the name of the bucket's keyspace and change stream.
-func (b Bucket) space() string { return events.Name(events.KindBucket, b.App, b.Name) }
+func (b Bucket) keyspace() string { return events.Name(events.KindBucket, b.App, b.Name) }
 
 // Object is a stored object.
 type Object struct {
@@ -66,11 +66,11 @@ var (
 	// ErrNotFound means that the object does not exist.
 	ErrNotFound = errors.New("no such object")
 	// ErrBadKey means that a key is empty, too long or not valid text.
-	ErrBadKey = fmt.Errorf("a key must be 1 to %d bytes of UTF-8 without NUL", KeyMax)
+	ErrBadKey = fmt.Errorf("a key must be 1 to %d bytes of UTF-8 without NUL", MaxKey)
 	// ErrText means that a header or metadata entry is not valid UTF-8.
 	ErrText = errors.New("object headers and metadata must be valid UTF-8")
 	// ErrMetadata means that an object's metadata is too large.
-	ErrMetadata = fmt.Errorf("the metadata is larger than %d bytes", MetadataMax)
+	ErrMetadata = fmt.Errorf("the metadata is larger than %d bytes", MaxMetadata)
 	// ErrPrecondition means that a write's condition failed.
 	ErrPrecondition = errors.New("the object is not in the expected state")
 	// ErrConflict means that a conditional write kept losing to concurrent writes.
@@ -79,7 +79,7 @@ var (
 
 // checkKey rejects keys that cannot be stored.
 func checkKey(key string) error {
-	if key == "" || len(key) > KeyMax || !utf8.ValidString(key) || strings.ContainsRune(key, 0) {
+	if key == "" || len(key) > MaxKey || !utf8.ValidString(key) || strings.ContainsRune(key, 0) {
 		return ErrBadKey
 	}
 	return nil
@@ -90,7 +90,7 @@ func (s *Store) Get(ctx context.Context, in Bucket, key string) (*Object, error)
 	if err := checkKey(key); err != nil {
 		return nil, err
 	}
-	item, err := s.items.Get(ctx, in.space(), key)
+	item, err := s.items.Get(ctx, in.keyspace(), key)
 	if err != nil {
 		return nil, fmt.Errorf("get object: %w", err)
 	}
@@ -126,7 +126,7 @@ func (s *Store) Delete(ctx context.Context, in Bucket, keys ...string) error {
 			if err := checkKey(key); err != nil {
 				return err
 			}
-			txn.Deletes = append(txn.Deletes, &eventspb.Delete{Space: in.space(), Key: key, Emit: in.space()})
+			txn.Deletes = append(txn.Deletes, &eventspb.Delete{Keyspace: in.keyspace(), Key: key, Emit: in.keyspace()})
 		}
 		if _, err := s.items.Commit(ctx, txn); err != nil {
 			return fmt.Errorf("delete objects: %w", err)
@@ -138,8 +138,8 @@ func (s *Store) Delete(ctx context.Context, in Bucket, keys ...string) error {
 
 // Empty reports whether a bucket has neither objects nor unfinished uploads.
 func (s *Store) Empty(ctx context.Context, in Bucket) (bool, error) {
-	for _, space := range []string{in.space(), in.uploads()} {
-		page, err := s.items.Range(ctx, &eventspb.RangeRequest{Space: space, Max: 1, KeysOnly: true})
+	for _, keyspace := range []string{in.keyspace(), in.uploads()} {
+		page, err := s.items.Range(ctx, &eventspb.RangeRequest{Keyspace: keyspace, Max: 1, KeysOnly: true})
 		if err != nil {
 			return false, fmt.Errorf("check whether bucket is empty: %w", err)
 		}

@@ -21,11 +21,11 @@ import (
 
 const (
 	// MaxParts is the highest part number.
-	PartsMax = 10000
+	MaxParts = 10000
 	// MinPartSize is the minimum size of every part except the last.
-	PartMin = 5 << 20
+	MinPartSize = 5 << 20
 	// uploadTTL is how long an incomplete upload is kept.
-	uploadLife = 7 * 24 * time.Hour
+	uploadTTL = 7 * 24 * time.Hour
 )
 
 var (
@@ -36,9 +36,9 @@ var (
 	// ErrPartOrder means that the parts are not sorted by number.
 	ErrPartOrder = errors.New("the parts are not in ascending order")
 	// ErrPartNumber means that a part number is out of range.
-	ErrPartNumber = fmt.Errorf("the part number must be between 1 and %d", PartsMax)
+	ErrPartNumber = fmt.Errorf("the part number must be between 1 and %d", MaxParts)
 	// ErrSmallPart means that a part other than the last is too small.
-	ErrSmallPart = fmt.Errorf("every part except the last must be at least %d bytes", PartMin)
+	ErrSmallPart = fmt.Errorf("every part except the last must be at least %d bytes", MinPartSize)
 )
 
 // Upload is a multipart upload in progress.
@@ -69,7 +69,7 @@ func partKey(number int) string { return fmt.Sprintf("%05d", number) }
 
 // Begin starts a multipart upload, which expires after a week.
 func (s *Store) Begin(ctx context.Context, in Bucket, upload *eventspb.Upload) (*Upload, error) {
-	w := Write{Headers: upload.GetHeaders(), Metadata: upload.GetMetadata()}
+	w := WriteOptions{Headers: upload.GetHeaders(), Metadata: upload.GetMetadata()}
 	if err := errors.Join(checkKey(upload.GetKey()), w.check()); err != nil {
 		return nil, err
 	}
@@ -79,8 +79,8 @@ func (s *Store) Begin(ctx context.Context, in Bucket, upload *eventspb.Upload) (
 	}
 	now := s.clock.Now()
 	u := &Upload{Upload: upload, ID: ulid.MustNew(ulid.Timestamp(now), ulid.DefaultEntropy()).String(), Started: now}
-	u.expires = now.Add(uploadLife).UnixMilli()
-	_, err = s.items.Commit(ctx, &eventspb.Txn{Puts: []*eventspb.Put{{Space: in.uploads(), Key: u.ID, Value: value, ExpiresUnixMs: u.expires}}})
+	u.expires = now.Add(uploadTTL).UnixMilli()
+	_, err = s.items.Commit(ctx, &eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: in.uploads(), Key: u.ID, Value: value, ExpiresUnixMs: u.expires}}})
 	if err != nil {
 		return nil, fmt.Errorf("begin upload: %w", err)
 	}
@@ -122,7 +122,7 @@ func uploadOf(item *eventspb.Item) (*Upload, error) {
 func (s *Store) Uploads(ctx context.Context, in Bucket, prefix string) ([]*Upload, error) {
 	var found []*Upload
 	for after, more := "", true; more; {
-		page, err := s.items.Range(ctx, &eventspb.RangeRequest{Space: in.uploads(), After: after, Max: ListMax})
+		page, err := s.items.Range(ctx, &eventspb.RangeRequest{Keyspace: in.uploads(), After: after, Max: MaxList})
 		if err != nil {
 			return nil, fmt.Errorf("list uploads: %w", err)
 		}
@@ -144,7 +144,7 @@ func (s *Store) Uploads(ctx context.Context, in Bucket, prefix string) ([]*Uploa
 
 // PutPart stores a part, replacing any with the same number.
 func (s *Store) PutPart(ctx context.Context, in Bucket, u *Upload, number int, body io.Reader, check func(*eventspb.Object) error) (*Object, error) {
-	if number < 1 || number > PartsMax {
+	if number < 1 || number > MaxParts {
 		return nil, ErrPartNumber
 	}
 	sum := md5.New() //nolint:gosec // see above
@@ -164,7 +164,7 @@ func (s *Store) PutPart(ctx context.Context, in Bucket, u *Upload, number int, b
 	}
 	_, err = s.items.Commit(ctx, &eventspb.Txn{
 		Conditions: []*eventspb.Condition{u.exists(in)},
-		Puts:       []*eventspb.Put{{Space: in.parts(u.ID), Key: partKey(number), Value: value, ExpiresUnixMs: u.expires, Blobs: blobsOf(o)}},
+		Puts:       []*eventspb.Put{{Keyspace: in.parts(u.ID), Key: partKey(number), Value: value, ExpiresUnixMs: u.expires, Blobs: blobsOf(o)}},
 	})
 	if err != nil {
 		return nil, uploadError("store part", err)
@@ -174,7 +174,7 @@ func (s *Store) PutPart(ctx context.Context, in Bucket, u *Upload, number int, b
 
 // exists returns a condition that fails once the upload is gone.
 func (u *Upload) exists(in Bucket) *eventspb.Condition {
-	return &eventspb.Condition{Space: in.uploads(), Key: u.ID, Test: &eventspb.Condition_Revision{Revision: u.revision}}
+	return &eventspb.Condition{Keyspace: in.uploads(), Key: u.ID, Test: &eventspb.Condition_Revision{Revision: u.revision}}
 }
 
 func uploadError(doing string, err error) error {
@@ -187,9 +187,9 @@ func uploadError(doing string, err error) error {
 // Parts returns up to limit parts with numbers greater than after, and reports whether
 // there are more. Each part's key is its number.
 func (s *Store) Parts(ctx context.Context, in Bucket, u *Upload, after, limit int) (parts []*Object, more bool, err error) {
-	req := &eventspb.RangeRequest{Space: in.parts(u.ID), After: partKey(after)}
+	req := &eventspb.RangeRequest{Keyspace: in.parts(u.ID), After: partKey(after)}
 	for more = true; more && len(parts) < limit; {
-		req.Max = int32(min(limit-len(parts), ListMax))
+		req.Max = int32(min(limit-len(parts), MaxList))
 		page, err := s.items.Range(ctx, req)
 		if err != nil {
 			return nil, false, fmt.Errorf("list parts: %w", err)
@@ -215,7 +215,7 @@ func (o *Object) Number() int {
 
 // Abort deletes an upload and its parts.
 func (s *Store) Abort(ctx context.Context, in Bucket, u *Upload) error {
-	_, err := s.items.Commit(ctx, u.end(in))
+	_, err := s.items.Commit(ctx, u.deleteTxn(in))
 	if err != nil {
 		return uploadError("abort upload", err)
 	}
@@ -223,18 +223,18 @@ func (s *Store) Abort(ctx context.Context, in Bucket, u *Upload) error {
 }
 
 // deleteTxn returns the transaction that deletes an upload.
-func (u *Upload) end(in Bucket) *eventspb.Txn {
+func (u *Upload) deleteTxn(in Bucket) *eventspb.Txn {
 	return &eventspb.Txn{
 		Conditions: []*eventspb.Condition{u.exists(in)},
-		Deletes:    []*eventspb.Delete{{Space: in.uploads(), Key: u.ID}},
-		Drops:      []*eventspb.Drop{{Space: in.parts(u.ID)}},
+		Deletes:    []*eventspb.Delete{{Keyspace: in.uploads(), Key: u.ID}},
+		Drops:      []*eventspb.Drop{{Keyspace: in.parts(u.ID)}},
 	}
 }
 
 // Complete atomically creates an object from the listed parts and deletes the upload.
 // Unlisted parts are discarded.
 func (s *Store) Complete(ctx context.Context, in Bucket, u *Upload, parts []Part, condition Condition) (*Object, error) {
-	stored, _, err := s.Parts(ctx, in, u, 0, PartsMax)
+	stored, _, err := s.Parts(ctx, in, u, 0, MaxParts)
 	if err != nil {
 		return nil, err
 	}
@@ -246,7 +246,7 @@ func (s *Store) Complete(ctx context.Context, in Bucket, u *Upload, parts []Part
 	if err := s.link(ctx, o, picked); err != nil {
 		return nil, err
 	}
-	done, err := s.commit(ctx, in, u.GetKey(), o, condition, u.end(in))
+	done, err := s.commit(ctx, in, u.GetKey(), o, condition, u.deleteTxn(in))
 	if _, ended := errors.AsType[*events.ConditionError](err); ended {
 		return nil, ErrNoUpload
 	}

@@ -37,7 +37,7 @@ func TestPartsBecomeOneObject(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	u := f.begin("film")
-	first, last := random(bucket.PartMin), random(10)
+	first, last := random(bucket.MinPartSize), random(10)
 	parts := []bucket.Part{f.part(u, 2, first), f.part(u, 10, last)}
 	f.part(u, 3, []byte("not wanted"))
 	f.part(u, 2, first) // sent again
@@ -58,7 +58,7 @@ func TestPartsBecomeOneObject(t *testing.T) {
 	if !bytes.Equal(f.read(got, 0, got.GetBytes()), append(first, last...)) {
 		t.Error("the content is not that of the parts")
 	}
-	if over := f.read(got, bucket.PartMin-2, 5); !bytes.Equal(over, append(first[bucket.PartMin-2:], last[:3]...)) {
+	if over := f.read(got, bucket.MinPartSize-2, 5); !bytes.Equal(over, append(first[bucket.MinPartSize-2:], last[:3]...)) {
 		t.Errorf("across the parts: %x", over)
 	}
 	if len(f.items.Changes("bucket/default/pictures")) != 1 {
@@ -70,7 +70,7 @@ func TestPartsBecomeOneObject(t *testing.T) {
 	if _, err := f.PutPart(t.Context(), pictures, u, 1, strings.NewReader("late"), nil); !errors.Is(err, bucket.ErrNoUpload) {
 		t.Errorf("a late part: %v", err)
 	}
-	if n := len(f.items.Named()); n != 2 {
+	if n := len(f.items.Referenced()); n != 2 {
 		t.Errorf("%d blobs are named, want the object's two", n)
 	}
 }
@@ -120,10 +120,10 @@ func TestManyPiecesAreJoined(t *testing.T) {
 	f := newFixture(t)
 	f.SetPieces(2<<20, 4)
 	u := f.begin("film")
-	content := random(3*bucket.PartMin + 7)
+	content := random(3*bucket.MinPartSize + 7)
 	var parts []bucket.Part
 	for i := range 4 {
-		parts = append(parts, f.part(u, i+1, content[i*bucket.PartMin:min((i+1)*bucket.PartMin, len(content))]))
+		parts = append(parts, f.part(u, i+1, content[i*bucket.MinPartSize:min((i+1)*bucket.MinPartSize, len(content))]))
 	}
 	done, err := f.Complete(t.Context(), pictures, u, parts, nil)
 	if err != nil {
@@ -146,7 +146,7 @@ func TestContentIsCutIntoPieces(t *testing.T) {
 	if len(o.GetPieces()) != 4 || !bytes.Equal(f.read(o, 0, o.GetBytes()), want) || !bytes.Equal(f.read(o, 15<<10, 10<<10), want[15<<10:25<<10]) {
 		t.Errorf("%d pieces", len(o.GetPieces()))
 	}
-	if _, err := f.Put(t.Context(), pictures, "y", bytes.NewReader(random(41<<10)), bucket.Write{}); !errors.Is(err, bucket.ErrTooLarge) {
+	if _, err := f.Put(t.Context(), pictures, "y", bytes.NewReader(random(41<<10)), bucket.WriteOptions{}); !errors.Is(err, bucket.ErrTooLarge) {
 		t.Errorf("too many pieces: %v", err)
 	}
 }

@@ -52,7 +52,7 @@ func (e Event) Validate() error {
 		errs = append(errs, fmt.Errorf("attribute datacontenttype is not a media type: %w", err))
 	}
 	for _, name := range slices.Sorted(maps.Keys(e.Extensions)) {
-		if !validName(name) || core(name) {
+		if !validName(name) || reserved(name) {
 			errs = append(errs, fmt.Errorf("extension %q: names must consist of a-z and 0-9 and must not be reserved", name))
 		}
 	}
@@ -69,7 +69,7 @@ func validName(name string) bool {
 }
 
 // reserved reports whether the specification defines an attribute with this name.
-func core(name string) bool {
+func reserved(name string) bool {
 	switch name {
 	case "id", "source", "specversion", "type", "subject", "time", "dataschema", "datacontenttype", "data":
 		return true

@@ -102,7 +102,7 @@ func TestRefusedMessageDoesNotHoldItsBatchBack(t *testing.T) {
 		})
 		synctest.Wait()
 		left := b.left(queueQ)
-		if len(left) != 1 || left[0].GetPlace() != eventspb.Place_PLACE_DEAD || left[0].GetReason() != "n is missing" {
+		if len(left) != 1 || left[0].GetState() != eventspb.State_STATE_DEAD || left[0].GetReason() != "n is missing" {
 			t.Errorf("left %v", left)
 		}
 	})
@@ -119,7 +119,7 @@ func TestBatchThatNoCallCanCarryIsSplit(t *testing.T) {
 		b.batches(t, nil)
 		synctest.Wait()
 		left := b.left(queueQ)
-		if len(left) != 1 || left[0].GetPlace() != eventspb.Place_PLACE_DEAD || left[0].GetMessage().GetId() != "b" {
+		if len(left) != 1 || left[0].GetState() != eventspb.State_STATE_DEAD || left[0].GetMessage().GetId() != "b" {
 			t.Errorf("left %v", left)
 		}
 	})
@@ -172,7 +172,7 @@ func TestMessageWithoutAnInputDoesNotTakeItsBatchAlong(t *testing.T) {
 				for _, m := range b.left(queueQ) {
 					id := m.GetMessage().GetId()
 					dead = append(dead, id)
-					if m.GetPlace() != eventspb.Place_PLACE_DEAD || !strings.HasSuffix(m.GetReason(), ": "+id+" has no media type") {
+					if m.GetState() != eventspb.State_STATE_DEAD || !strings.HasSuffix(m.GetReason(), ": "+id+" has no media type") {
 						t.Errorf("left %v", m)
 					}
 				}
@@ -187,7 +187,7 @@ func TestMessageWithoutAnInputDoesNotTakeItsBatchAlong(t *testing.T) {
 func TestBatchWithAVoidClaimSettlesTheOthers(t *testing.T) {
 	run(t, func(t *testing.T, b *bench) {
 		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
-			b.lose("b", events.ErrClaimLost)
+			b.lose("b", events.ErrLeaseLost)
 			return &plugins.Result{}, nil
 		}
 		b.batches(t, nil)

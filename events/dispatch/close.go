@@ -37,14 +37,14 @@ func (j *job) close(ctx context.Context) []closing {
 			j.d.metrics.lost.WithLabelValues(j.queue).Inc()
 			continue
 		}
-		c := closing{settle: j.verdict(t.Delivery, o, now), leaseLost: t.Void}
+		c := closing{settle: j.verdict(t.Delivery, o, now), leaseLost: t.Revoked}
 		if final(c.settle) && !o.unwanted {
 			if err := j.followed(ctx, &c, t, o); err != nil {
 				// What follows cannot be kept. The message stays, and says why.
 				j.d.log.Warn().Err(err).Str("queue", j.queue).Str("invocation", t.GetMessage().GetId()).Msg("what follows an event cannot be stored")
-				c = closing{leaseLost: t.Void, settle: &eventspb.Settle{
-					Claim: t.GetClaim(), Verdict: eventspb.Verdict_VERDICT_RETRY, Reason: err.Error(),
-					NotBeforeUnixMs: now.Add(j.rule.Retry.pause(t.GetClaim().GetAttempt())).UnixMilli(),
+				c = closing{leaseLost: t.Revoked, settle: &eventspb.Settle{
+					Lease: t.GetLease(), Verdict: eventspb.Verdict_VERDICT_RETRY, Reason: err.Error(),
+					NotBeforeUnixMs: now.Add(j.rule.Retry.pause(t.GetLease().GetAttempt())).UnixMilli(),
 				}}
 			}
 		}
@@ -64,8 +64,8 @@ const reasonMax = 4 << 10
 func (j *job) verdict(t *eventspb.Delivery, o *outcome, now time.Time) *eventspb.Settle {
 	// A function can say anything, at any length.
 	reason := strings.ToValidUTF8(o.reason[:min(len(o.reason), reasonMax)], "\uFFFD")
-	s := &eventspb.Settle{Claim: t.GetClaim(), Reason: reason}
-	attempt := t.GetClaim().GetAttempt()
+	s := &eventspb.Settle{Lease: t.GetLease(), Reason: reason}
+	attempt := t.GetLease().GetAttempt()
 	switch o.kind {
 	case succeeded, cancelled:
 		s.Verdict, o.condition = eventspb.Verdict_VERDICT_DONE, format.Success
@@ -162,7 +162,7 @@ func (j *job) follow(ctx context.Context, c *closing, t *eventspb.Delivery, o *o
 // result stores what became of the message, for those who ask by its id.
 func (j *job) result(ctx context.Context, t *eventspb.Delivery, o *outcome, now time.Time) (*eventspb.Put, error) {
 	res := resultOf(j.rule, t, o, now)
-	put := &eventspb.Put{Space: ResultSpace(j.rule.App), Key: t.GetMessage().GetId(), ExpiresUnixMs: now.Add(j.rule.KeepResult).UnixMilli()}
+	put := &eventspb.Put{Keyspace: ResultSpace(j.rule.App), Key: t.GetMessage().GetId(), ExpiresUnixMs: now.Add(j.rule.KeepResult).UnixMilli()}
 	if o.answer != nil {
 		res.Body, res.Bytes = o.answer.body, int64(len(o.answer.body))
 		if len(res.Body) > resultInline {
@@ -219,7 +219,7 @@ func (d *Dispatcher) message(ctx context.Context, after *eventspb.Message, conte
 	if trace := after.GetAttributes()[events.AttrTrace]; trace != "" {
 		m.Attributes[events.AttrTrace] = trace
 	}
-	if len(body) <= events.BodyMax {
+	if len(body) <= events.MaxInlineBody {
 		return m, nil
 	}
 	digest, size, err := d.cfg.Blobs.Put(ctx, bytes.NewReader(body))

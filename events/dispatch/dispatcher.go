@@ -60,7 +60,7 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 			return nil
 		}
 		works, err := d.cfg.Log.Lease(taking, &eventspb.LeaseRequest{
-			Max: int32(free), Batches: batchesAtOnce, WaitMs: events.WaitMax.Milliseconds(),
+			Max: int32(free), Batches: batchesAtOnce, WaitMs: events.MaxWait.Milliseconds(),
 		})
 		for _, w := range works {
 			d.slots.take(len(w.Tasks))

@@ -195,7 +195,7 @@ func TestFailuresAreTriedAgainAndThenDead(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		synctest.Wait()
 		left := b.left(asyncF)
-		if len(left) != 1 || left[0].GetPlace() != eventspb.Place_PLACE_DEAD || !strings.Contains(left[0].GetReason(), "Boom") {
+		if len(left) != 1 || left[0].GetState() != eventspb.State_STATE_DEAD || !strings.Contains(left[0].GetReason(), "Boom") {
 			t.Fatalf("left: %v", left)
 		}
 		if b.invoked() != 3 || b.requests()[2].Earlier != 2 {
@@ -255,7 +255,7 @@ func TestAnswersDecideAboutRepetition(t *testing.T) {
 				time.Sleep(10 * time.Minute)
 				synctest.Wait()
 				left := b.left(asyncF)
-				if len(times) != c.calls || len(left) != 1 || left[0].GetPlace() != eventspb.Place_PLACE_DEAD || left[0].GetReason() == "" {
+				if len(times) != c.calls || len(left) != 1 || left[0].GetState() != eventspb.State_STATE_DEAD || left[0].GetReason() == "" {
 					t.Fatalf("called %d times, left %v", len(times), left)
 				}
 				if len(times) > 1 && times[1].Sub(times[0]) < c.least {
@@ -300,7 +300,7 @@ func TestOldMessagesAreGivenUp(t *testing.T) {
 		time.Sleep(b.rule.Retry.MaxAge + time.Hour)
 		synctest.Wait()
 		left := b.left(asyncF)
-		if len(left) != 1 || left[0].GetPlace() != eventspb.Place_PLACE_DEAD || !strings.Contains(left[0].GetReason(), "broken deploy") {
+		if len(left) != 1 || left[0].GetState() != eventspb.State_STATE_DEAD || !strings.Contains(left[0].GetReason(), "broken deploy") {
 			t.Fatalf("left: %v", left)
 		}
 		if late := b.left("queue/default/late"); len(late) != 1 || !strings.Contains(string(late[0].GetMessage().GetBody()), `"condition":"EventAgeExceeded"`) {
@@ -310,7 +310,7 @@ func TestOldMessagesAreGivenUp(t *testing.T) {
 }
 
 func TestLostClaimEndsTheInvocationAndSettlesNothing(t *testing.T) {
-	for _, cause := range []error{events.ErrClaimLost, events.ErrCancelled} {
+	for _, cause := range []error{events.ErrLeaseLost, events.ErrCancelled} {
 		t.Run(cause.Error(), func(t *testing.T) {
 			run(t, func(t *testing.T, b *bench) {
 				stopped := false
@@ -327,7 +327,7 @@ func TestLostClaimEndsTheInvocationAndSettlesNothing(t *testing.T) {
 				if !stopped {
 					t.Fatal("the invocation goes on")
 				}
-				if errors.Is(cause, events.ErrClaimLost) && (len(left) != 1 || left[0].GetAttempt() != 2) {
+				if errors.Is(cause, events.ErrLeaseLost) && (len(left) != 1 || left[0].GetAttempt() != 2) {
 					t.Errorf("left: %v, want it for another node", left)
 				}
 				if errors.Is(cause, events.ErrCancelled) && (len(left) != 0 || b.result(t, "r1").Status != StatusCancelled) {
@@ -350,7 +350,7 @@ func TestLoopsEndAsDeadLetters(t *testing.T) {
 			t.Errorf("called %d times, want %d", n, plugins.MaxDepth+1)
 		}
 		left := b.left(asyncF)
-		if len(left) != 1 || left[0].GetPlace() != eventspb.Place_PLACE_DEAD || !strings.Contains(left[0].GetReason(), "loop") {
+		if len(left) != 1 || left[0].GetState() != eventspb.State_STATE_DEAD || !strings.Contains(left[0].GetReason(), "loop") {
 			t.Errorf("left: %v, want one dead letter that speaks of a loop", left)
 		}
 	})

@@ -50,7 +50,7 @@ func (j *job) run(ctx context.Context) {
 	}
 	j.give(ctx, given)
 	for _, i := range given { // what was cancelled or lost meanwhile overrules the rest
-		if e, over := ended(j.tasks[i].Void); over && (e.kind == leaseLost || j.outcomes[i].kind != succeeded) {
+		if e, over := ended(j.tasks[i].Revoked); over && (e.kind == leaseLost || j.outcomes[i].kind != succeeded) {
 			j.outcomes[i] = e
 		}
 	}
@@ -103,10 +103,10 @@ func noInput(err error) outcome {
 
 // admit fetches a message's content and reports whether the function may see it.
 func (j *job) admit(ctx context.Context, t *events.Task) (outcome, bool) {
-	if o, over := ended(t.Void); over {
+	if o, over := ended(t.Revoked); over {
 		return o, false
 	}
-	m, attempt := t.GetMessage(), t.GetClaim().GetAttempt()
+	m, attempt := t.GetMessage(), t.GetLease().GetAttempt()
 	age := j.d.cfg.Clock.Now().Sub(time.UnixMilli(m.GetTimeUnixMs()))
 	switch {
 	case int(attempt) > j.rule.Retry.Attempts:
@@ -167,7 +167,7 @@ func (j *job) request(given ...int) (*plugins.Call, error) {
 	req.Queue = j.queue
 	for _, b := range batch {
 		req.Depth = max(req.Depth, depthOf(b.GetMessage()))
-		req.Earlier = max(req.Earlier, b.GetClaim().GetAttempt()-1)
+		req.Earlier = max(req.Earlier, b.GetLease().GetAttempt()-1)
 	}
 	if j.rule.Payload == nil {
 		return req, nil
@@ -259,7 +259,7 @@ func (j *job) wanted(ctx context.Context, given []int) (context.Context, func())
 	left.Store(int64(len(given)))
 	stops := make([]func() bool, 0, len(given))
 	for _, i := range given {
-		if v := j.tasks[i].Void; v != nil {
+		if v := j.tasks[i].Revoked; v != nil {
 			stops = append(stops, context.AfterFunc(v, func() {
 				if left.Add(-1) == 0 {
 					cancel()

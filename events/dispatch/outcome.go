@@ -59,9 +59,9 @@ type outcome struct {
 // attempts is how often the function was given the message, this time included.
 func (o *outcome) attempts(t *eventspb.Delivery) uint32 {
 	if o.kind == refused {
-		return t.GetClaim().GetAttempt() - 1
+		return t.GetLease().GetAttempt() - 1
 	}
-	return t.GetClaim().GetAttempt()
+	return t.GetLease().GetAttempt()
 }
 
 // recursion is the condition of a message that came out of a loop. Lambda has no word

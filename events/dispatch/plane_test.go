@@ -63,7 +63,7 @@ func (p *plane) appendLocked(messages []*eventspb.Append) {
 			continue
 		}
 		p.queues[a.GetQueue()] = append(p.queues[a.GetQueue()], &entry{Stored: &eventspb.Stored{
-			Queue: a.GetQueue(), Seq: p.seq, Attempt: 1, Message: m, NotBeforeUnixMs: a.GetNotBeforeUnixMs(), Place: eventspb.Place_PLACE_READY,
+			Queue: a.GetQueue(), Seq: p.seq, Attempt: 1, Message: m, NotBeforeUnixMs: a.GetNotBeforeUnixMs(), State: eventspb.State_STATE_READY,
 		}})
 	}
 	p.notifyLocked()
@@ -100,7 +100,7 @@ func (p *plane) leaseLocked(most int) (works []*events.Work, next time.Time) {
 		for _, e := range entries {
 			due := time.UnixMilli(e.GetNotBeforeUnixMs())
 			switch {
-			case e.leased || e.GetPlace() == eventspb.Place_PLACE_DEAD:
+			case e.leased || e.GetState() == eventspb.State_STATE_DEAD:
 			case due.After(time.Now()):
 				if next.IsZero() || due.Before(next) {
 					next = due
@@ -108,8 +108,8 @@ func (p *plane) leaseLocked(most int) (works []*events.Work, next time.Time) {
 			case len(w.Tasks) < min(p.batch, most):
 				e.leased = true
 				e.leaseLost, e.lose = context.WithCancelCause(context.Background())
-				w.Tasks = append(w.Tasks, &events.Task{Void: e.leaseLost, Delivery: &eventspb.Delivery{
-					Claim: &eventspb.Claim{Queue: queue, Seq: e.GetSeq(), Attempt: e.GetAttempt()}, Message: e.GetMessage(), LastReason: e.GetReason(),
+				w.Tasks = append(w.Tasks, &events.Task{Revoked: e.leaseLost, Delivery: &eventspb.Delivery{
+					Lease: &eventspb.Lease{Queue: queue, Seq: e.GetSeq(), Attempt: e.GetAttempt()}, Message: e.GetMessage(), LastReason: e.GetReason(),
 				}})
 			}
 		}
@@ -134,21 +134,21 @@ func (p *plane) Commit(_ context.Context, txn *eventspb.Txn) (*eventspb.Outcome,
 		}
 	}
 	for _, s := range txn.GetSettles() {
-		if e := p.findLocked(s.GetClaim()); e == nil {
-			return nil, events.ErrClaimLost
+		if e := p.findLocked(s.GetLease()); e == nil {
+			return nil, events.ErrLeaseLost
 		}
 	}
 	for _, s := range txn.GetSettles() {
 		p.settleLocked(s)
 	}
 	for _, put := range txn.GetPuts() {
-		p.items[put.GetSpace()+put.GetKey()] = put
+		p.items[put.GetKeyspace()+put.GetKey()] = put
 	}
 	p.appendLocked(txn.GetAppends())
 	return &eventspb.Outcome{}, nil
 }
 
-func (p *plane) findLocked(c *eventspb.Claim) *entry {
+func (p *plane) findLocked(c *eventspb.Lease) *entry {
 	for _, e := range p.queues[c.GetQueue()] {
 		if e.GetSeq() == c.GetSeq() && e.GetAttempt() == c.GetAttempt() && e.leased {
 			return e
@@ -158,13 +158,13 @@ func (p *plane) findLocked(c *eventspb.Claim) *entry {
 }
 
 func (p *plane) settleLocked(s *eventspb.Settle) {
-	e := p.findLocked(s.GetClaim())
+	e := p.findLocked(s.GetLease())
 	e.leased, e.Reason, e.NotBeforeUnixMs = false, s.GetReason(), s.GetNotBeforeUnixMs()
 	switch s.GetVerdict() {
 	case eventspb.Verdict_VERDICT_RETRY:
 		e.Attempt++
 	case eventspb.Verdict_VERDICT_DEAD:
-		e.Place = eventspb.Place_PLACE_DEAD
+		e.State = eventspb.State_STATE_DEAD
 	case eventspb.Verdict_VERDICT_DONE:
 		p.queues[e.GetQueue()] = slices.DeleteFunc(p.queues[e.GetQueue()], func(o *entry) bool { return o == e })
 	}
@@ -179,7 +179,7 @@ func (p *plane) lose(id string, cause error) {
 			if e.GetMessage().GetId() != id || !e.leased {
 				continue
 			}
-			if cause == events.ErrClaimLost { //nolint:errorlint // the test's own value
+			if cause == events.ErrLeaseLost { //nolint:errorlint // the test's own value
 				e.leased = false
 				e.Attempt++
 				e.NotBeforeUnixMs = time.Now().Add(time.Hour).UnixMilli()
@@ -200,7 +200,7 @@ func (p *plane) left(queue string) []*eventspb.Stored {
 	return all
 }
 
-func (*plane) Extend(context.Context, *eventspb.Claim, time.Duration) error { return nil }
+func (*plane) Extend(context.Context, *eventspb.Lease, time.Duration) error { return nil }
 
 func (*plane) Read(context.Context, *eventspb.ReadRequest) (*eventspb.ReadResponse, error) {
 	return &eventspb.ReadResponse{}, nil

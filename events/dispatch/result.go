@@ -56,7 +56,7 @@ func ReadResult(item *eventspb.Item) (*Result, error) {
 
 // resultInline is the largest answer that an item holds itself. It leaves room for
 // base64 and the rest within events.BodyMax.
-const resultInline = events.BodyMax / 2
+const resultInline = events.MaxInlineBody / 2
 
 func resultOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) *Result {
 	m := t.GetMessage()
@@ -84,13 +84,13 @@ const KeepCancelled = 24 * time.Hour
 
 // Cancelled is the result of a call that was taken out of its queue before it ran.
 func Cancelled(app, function string, m *eventspb.Stored, now time.Time) (*eventspb.Put, error) {
-	d := &eventspb.Delivery{Message: m.GetMessage(), Claim: &eventspb.Claim{Attempt: m.GetAttempt() - 1}}
+	d := &eventspb.Delivery{Message: m.GetMessage(), Lease: &eventspb.Lease{Attempt: m.GetAttempt() - 1}}
 	res := resultOf(&Rule{Function: function}, d, &outcome{kind: cancelled, reason: "it was cancelled"}, now)
 	value, err := json.Marshal(res)
 	if err != nil {
 		return nil, fmt.Errorf("encode result: %w", err)
 	}
 	return &eventspb.Put{
-		Space: ResultSpace(app), Key: m.GetMessage().GetId(), Value: value, ExpiresUnixMs: now.Add(KeepCancelled).UnixMilli(),
+		Keyspace: ResultSpace(app), Key: m.GetMessage().GetId(), Value: value, ExpiresUnixMs: now.Add(KeepCancelled).UnixMilli(),
 	}, nil
 }

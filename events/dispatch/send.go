@@ -100,8 +100,8 @@ func (d *Dispatcher) send(ctx context.Context, app string, t *events.Task) outco
 func (d *Dispatcher) post(ctx context.Context, url string, t *events.Task) outcome {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if t.Void != nil {
-		defer context.AfterFunc(t.Void, cancel)()
+	if t.Revoked != nil {
+		defer context.AfterFunc(t.Revoked, cancel)()
 	}
 	m := t.GetMessage()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(m.GetBody()))
@@ -120,7 +120,7 @@ func (d *Dispatcher) post(ctx context.Context, url string, t *events.Task) outco
 		req.Header.Set("Traceparent", trace)
 	}
 	req.Header.Set("User-Agent", "covey")
-	req.Header.Set("X-Retry", strconv.Itoa(int(t.GetClaim().GetAttempt())-1))
+	req.Header.Set("X-Retry", strconv.Itoa(int(t.GetLease().GetAttempt())-1))
 	req.Header.Set("X-Retry-Max", strconv.Itoa(sendRetry().Attempts-1))
 	start := time.Now()
 	answer, err := d.cfg.Sender.Send(ctx, req)

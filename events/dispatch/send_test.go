@@ -53,7 +53,7 @@ func TestForbiddenCallbackIsADeadLetterAtOnce(t *testing.T) {
 		b.call(t, "r1", func(c *Submission) { c.Callback = "http://169.254.169.254/" })
 		synctest.Wait()
 		left := b.left(sendF)
-		if len(b.sent) != 1 || len(left) != 1 || left[0].GetPlace() != eventspb.Place_PLACE_DEAD || !strings.Contains(left[0].GetReason(), "not public") {
+		if len(b.sent) != 1 || len(left) != 1 || left[0].GetState() != eventspb.State_STATE_DEAD || !strings.Contains(left[0].GetReason(), "not public") {
 			t.Errorf("sent %d times, left %v", len(b.sent), left)
 		}
 	})
@@ -99,7 +99,7 @@ func TestRecordsKeepTheOrderOfAnOrderedQueue(t *testing.T) {
 
 func TestLargeContentsGoThroughTheBlobStore(t *testing.T) {
 	run(t, func(t *testing.T, b *bench) {
-		large := strings.Repeat("x", events.BodyMax+1)
+		large := strings.Repeat("x", events.MaxInlineBody+1)
 		b.blobs["in"] = []byte(large)
 		b.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 			return &plugins.Result{Body: req.Body}, nil

@@ -21,7 +21,7 @@ func (d *Dispatcher) settle(ctx context.Context, queue string, all []closing) {
 		return
 	}
 	err := d.commit(ctx, all)
-	if len(all) > 1 && (errors.Is(err, events.ErrClaimLost) || errors.Is(err, events.ErrInvalid)) {
+	if len(all) > 1 && (errors.Is(err, events.ErrLeaseLost) || errors.Is(err, events.ErrInvalid)) {
 		for _, one := range all {
 			d.settle(ctx, queue, []closing{one})
 		}
@@ -32,12 +32,12 @@ func (d *Dispatcher) settle(ctx context.Context, queue string, all []closing) {
 		for _, c := range all {
 			d.metrics.settled.WithLabelValues(queue, verdictName(c.settle.GetVerdict())).Inc()
 		}
-	case errors.Is(err, events.ErrClaimLost):
+	case errors.Is(err, events.ErrLeaseLost):
 		d.metrics.lost.WithLabelValues(queue).Inc()
 	case errors.Is(err, events.ErrInvalid) && final(all[0].settle) && len(all[0].appends)+len(all[0].puts) > 0:
 		// What follows will never be taken. It must not keep the message alive.
 		d.log.Error().Err(err).Str("queue", queue).Msg("what follows an event was refused")
-		bare := &eventspb.Settle{Claim: all[0].settle.GetClaim(), Verdict: eventspb.Verdict_VERDICT_DEAD, Reason: "what follows it was refused: " + err.Error()}
+		bare := &eventspb.Settle{Lease: all[0].settle.GetLease(), Verdict: eventspb.Verdict_VERDICT_DEAD, Reason: "what follows it was refused: " + err.Error()}
 		d.settle(ctx, queue, []closing{{settle: bare, leaseLost: all[0].leaseLost}})
 	default:
 		d.log.Warn().Err(err).Str("queue", queue).Int("messages", len(all)).Msg("events could not be settled")
@@ -61,7 +61,7 @@ func (d *Dispatcher) commit(ctx context.Context, all []closing) error {
 		switch {
 		case err == nil, errors.Is(err, events.ErrInvalid):
 			return err
-		case errors.Is(err, events.ErrClaimLost):
+		case errors.Is(err, events.ErrLeaseLost):
 			if n > 1 && len(all) == 1 {
 				// Most likely an earlier try got through and its answer was lost.
 				return nil
@@ -74,7 +74,7 @@ func (d *Dispatcher) commit(ctx context.Context, all []closing) error {
 }
 
 func (d *Dispatcher) apply(ctx context.Context, txn *eventspb.Txn) error {
-	ctx, cancel := context.WithTimeout(ctx, events.WaitMax)
+	ctx, cancel := context.WithTimeout(ctx, events.MaxWait)
 	defer cancel()
 	if len(txn.GetAppends())+len(txn.GetPuts()) == 0 {
 		return d.cfg.Log.Settle(ctx, txn.GetSettles()...)

@@ -4,12 +4,12 @@
 // 	protoc        (unknown)
 // source: events/eventspb/model.proto
 
-// What the event plane stores and moves: messages, records, items, and the
-// transactions that change them. The same messages are the entries of the events
-// group's log and travel between nodes.
+// The event system's data model: messages, records, items and the transactions that
+// change them. These types are used both in the events group's Raft log and in RPCs
+// between nodes.
 //
-// Times are Unix milliseconds, 0 means unset. Names of queues, streams and spaces
-// are KIND/APP/NAME; package events makes them.
+// Times are Unix milliseconds, and 0 means unset. Queues, streams and keyspaces are
+// named KIND/APP/NAME; see events.Name.
 
 package eventspb
 
@@ -32,13 +32,13 @@ type Verdict int32
 
 const (
 	Verdict_VERDICT_UNSPECIFIED Verdict = 0
-	// Worked off: the message goes.
+	// The message was processed and is removed.
 	Verdict_VERDICT_DONE Verdict = 1
-	// To be handed out again, as the next attempt, not before the given time.
+	// Redeliver as the next attempt, no earlier than the given time.
 	Verdict_VERDICT_RETRY Verdict = 2
-	// Given back unused: handed out again as the same attempt.
+	// Redeliver without counting an attempt.
 	Verdict_VERDICT_RELEASE Verdict = 3
-	// Given up: becomes a dead letter with the reason.
+	// Dead-letter the message with the given reason.
 	Verdict_VERDICT_DEAD Verdict = 4
 )
 
@@ -87,80 +87,80 @@ func (Verdict) EnumDescriptor() ([]byte, []int) {
 	return file_events_eventspb_model_proto_rawDescGZIP(), []int{0}
 }
 
-type Place int32
+type State int32
 
 const (
-	Place_PLACE_UNSPECIFIED Place = 0
-	Place_PLACE_READY       Place = 1
-	Place_PLACE_DELAYED     Place = 2
-	Place_PLACE_LEASED      Place = 3
-	Place_PLACE_DEAD        Place = 4
+	State_STATE_UNSPECIFIED State = 0
+	State_STATE_READY       State = 1
+	State_STATE_DELAYED     State = 2
+	State_STATE_LEASED      State = 3
+	State_STATE_DEAD        State = 4
 )
 
-// Enum value maps for Place.
+// Enum value maps for State.
 var (
-	Place_name = map[int32]string{
-		0: "PLACE_UNSPECIFIED",
-		1: "PLACE_READY",
-		2: "PLACE_DELAYED",
-		3: "PLACE_LEASED",
-		4: "PLACE_DEAD",
+	State_name = map[int32]string{
+		0: "STATE_UNSPECIFIED",
+		1: "STATE_READY",
+		2: "STATE_DELAYED",
+		3: "STATE_LEASED",
+		4: "STATE_DEAD",
 	}
-	Place_value = map[string]int32{
-		"PLACE_UNSPECIFIED": 0,
-		"PLACE_READY":       1,
-		"PLACE_DELAYED":     2,
-		"PLACE_LEASED":      3,
-		"PLACE_DEAD":        4,
+	State_value = map[string]int32{
+		"STATE_UNSPECIFIED": 0,
+		"STATE_READY":       1,
+		"STATE_DELAYED":     2,
+		"STATE_LEASED":      3,
+		"STATE_DEAD":        4,
 	}
 )
 
-func (x Place) Enum() *Place {
-	p := new(Place)
+func (x State) Enum() *State {
+	p := new(State)
 	*p = x
 	return p
 }
 
-func (x Place) String() string {
+func (x State) String() string {
 	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
 }
 
-func (Place) Descriptor() protoreflect.EnumDescriptor {
+func (State) Descriptor() protoreflect.EnumDescriptor {
 	return file_events_eventspb_model_proto_enumTypes[1].Descriptor()
 }
 
-func (Place) Type() protoreflect.EnumType {
+func (State) Type() protoreflect.EnumType {
 	return &file_events_eventspb_model_proto_enumTypes[1]
 }
 
-func (x Place) Number() protoreflect.EnumNumber {
+func (x State) Number() protoreflect.EnumNumber {
 	return protoreflect.EnumNumber(x)
 }
 
-// Deprecated: Use Place.Descriptor instead.
-func (Place) EnumDescriptor() ([]byte, []int) {
+// Deprecated: Use State.Descriptor instead.
+func (State) EnumDescriptor() ([]byte, []int) {
 	return file_events_eventspb_model_proto_rawDescGZIP(), []int{1}
 }
 
 // Message is one event.
 type Message struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unique, chosen by whoever accepts the event, a ULID as a rule. An invocation
-	// that the message leads to runs under this id.
+	// A unique ID, usually a ULID, assigned when the event is accepted. It becomes the
+	// request ID of the resulting invocation.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Messages of a queue with the same key are handed out one after another, in
-	// order. Empty means no order.
+	// A queue delivers messages with the same key one at a time, in order. Empty means
+	// unordered.
 	Key         string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	ContentType string `protobuf:"bytes,3,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
-	// Facts about the event; events.Attr… are the names that have a meaning.
+	// Event metadata. The events.Attr constants list the names that Covey interprets.
 	Attributes map[string]string `protobuf:"bytes,4,rep,name=attributes,proto3" json:"attributes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The content, if it is small enough to be kept here.
+	// The payload, if it is small enough to store inline.
 	Body []byte `protobuf:"bytes,5,opt,name=body,proto3" json:"body,omitempty"`
-	// Else the SHA-256 of the content in the blob store, in hex, and its size.
+	// Otherwise, the hex SHA-256 and size of the payload in the blob store.
 	Blob       string `protobuf:"bytes,6,opt,name=blob,proto3" json:"blob,omitempty"`
 	BlobBytes  int64  `protobuf:"varint,7,opt,name=blob_bytes,json=blobBytes,proto3" json:"blob_bytes,omitempty"`
 	TimeUnixMs int64  `protobuf:"varint,8,opt,name=time_unix_ms,json=timeUnixMs,proto3" json:"time_unix_ms,omitempty"`
-	// A message that is still waiting then becomes a dead letter.
+	// A message that is still waiting at this time is dead-lettered.
 	ExpiresUnixMs int64 `protobuf:"varint,9,opt,name=expires_unix_ms,json=expiresUnixMs,proto3" json:"expires_unix_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -264,13 +264,13 @@ type Append struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Queue  string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
 	Stream string                 `protobuf:"bytes,2,opt,name=stream,proto3" json:"stream,omitempty"`
-	// A Message as events.Encode returns it. Its bytes stay as they are on the way to the
-	// leader, in the log and on the disks.
+	// A Message encoded by events.Encode. The bytes are forwarded, replicated and stored
+	// unchanged.
 	Message []byte `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
-	// Not handed out before. Queues only.
+	// The earliest delivery time. Queues only.
 	NotBeforeUnixMs int64 `protobuf:"varint,4,opt,name=not_before_unix_ms,json=notBeforeUnixMs,proto3" json:"not_before_unix_ms,omitempty"`
-	// A second append to the same queue or stream with the same value, within
-	// events.DedupWindow, adds nothing and gets the first one's receipt.
+	// A deduplication key. Within events.DedupWindow, another append with this key to the
+	// same queue or stream adds nothing and returns the original receipt.
 	Dedup         string `protobuf:"bytes,5,opt,name=dedup,proto3" json:"dedup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -341,12 +341,12 @@ func (x *Append) GetDedup() string {
 	return ""
 }
 
-// Receipt says where a message went.
+// Receipt identifies a stored message.
 type Receipt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The place in its queue, or the position in its stream. Both grow.
+	// The sequence number in a queue or the position in a stream. Both only increase.
 	Seq uint64 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
-	// The id of the stored message; of a duplicate, the first one's.
+	// The ID of the stored message. For a duplicate, this is the original's ID.
 	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	Duplicate     bool   `protobuf:"varint,3,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -404,9 +404,9 @@ func (x *Receipt) GetDuplicate() bool {
 	return false
 }
 
-// Claim names one handing-out of a message. It stays valid under any leader until
-// the message is settled or handed out again.
-type Claim struct {
+// Lease identifies one delivery of a message. It stays valid across leader changes
+// until the message is settled or redelivered.
+type Lease struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
 	Seq           uint64                 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
@@ -415,20 +415,20 @@ type Claim struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *Claim) Reset() {
-	*x = Claim{}
+func (x *Lease) Reset() {
+	*x = Lease{}
 	mi := &file_events_eventspb_model_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *Claim) String() string {
+func (x *Lease) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*Claim) ProtoMessage() {}
+func (*Lease) ProtoMessage() {}
 
-func (x *Claim) ProtoReflect() protoreflect.Message {
+func (x *Lease) ProtoReflect() protoreflect.Message {
 	mi := &file_events_eventspb_model_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -440,42 +440,43 @@ func (x *Claim) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use Claim.ProtoReflect.Descriptor instead.
-func (*Claim) Descriptor() ([]byte, []int) {
+// Deprecated: Use Lease.ProtoReflect.Descriptor instead.
+func (*Lease) Descriptor() ([]byte, []int) {
 	return file_events_eventspb_model_proto_rawDescGZIP(), []int{3}
 }
 
-func (x *Claim) GetQueue() string {
+func (x *Lease) GetQueue() string {
 	if x != nil {
 		return x.Queue
 	}
 	return ""
 }
 
-func (x *Claim) GetSeq() uint64 {
+func (x *Lease) GetSeq() uint64 {
 	if x != nil {
 		return x.Seq
 	}
 	return 0
 }
 
-func (x *Claim) GetAttempt() uint32 {
+func (x *Lease) GetAttempt() uint32 {
 	if x != nil {
 		return x.Attempt
 	}
 	return 0
 }
 
-// Settle ends a claim. If the claim is not valid any more, the whole transaction is
+// Settle completes a lease. If the lease is no longer valid, the whole transaction is
 // refused.
 type Settle struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
-	Claim           *Claim                 `protobuf:"bytes,1,opt,name=claim,proto3" json:"claim,omitempty"`
+	Lease           *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	Verdict         Verdict                `protobuf:"varint,2,opt,name=verdict,proto3,enum=covey.events.v1.Verdict" json:"verdict,omitempty"`
 	NotBeforeUnixMs int64                  `protobuf:"varint,3,opt,name=not_before_unix_ms,json=notBeforeUnixMs,proto3" json:"not_before_unix_ms,omitempty"`
-	// Why the message is not done. Of a release it may be empty, which changes nothing.
+	// Why the message was not processed. A release without a reason keeps the previous
+	// one.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The claim ended by itself, because its node was lost. The leader's own.
+	// The lease expired or its node was lost. Only the leader sets this.
 	Lost          bool `protobuf:"varint,5,opt,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -511,9 +512,9 @@ func (*Settle) Descriptor() ([]byte, []int) {
 	return file_events_eventspb_model_proto_rawDescGZIP(), []int{4}
 }
 
-func (x *Settle) GetClaim() *Claim {
+func (x *Settle) GetLease() *Lease {
 	if x != nil {
-		return x.Claim
+		return x.Lease
 	}
 	return nil
 }
@@ -546,14 +547,14 @@ func (x *Settle) GetLost() bool {
 	return false
 }
 
-// Delivery is a message that was handed out.
+// Delivery is a leased message.
 type Delivery struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
-	Claim   *Claim                 `protobuf:"bytes,1,opt,name=claim,proto3" json:"claim,omitempty"`
+	Lease   *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	Message *Message               `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	// When the claim ends by itself if it is not extended.
+	// When the lease expires unless it is extended.
 	UntilUnixMs int64 `protobuf:"varint,3,opt,name=until_unix_ms,json=untilUnixMs,proto3" json:"until_unix_ms,omitempty"`
-	// Why the attempt before failed.
+	// Why the previous attempt failed.
 	LastReason    string `protobuf:"bytes,4,opt,name=last_reason,json=lastReason,proto3" json:"last_reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -589,9 +590,9 @@ func (*Delivery) Descriptor() ([]byte, []int) {
 	return file_events_eventspb_model_proto_rawDescGZIP(), []int{5}
 }
 
-func (x *Delivery) GetClaim() *Claim {
+func (x *Delivery) GetLease() *Lease {
 	if x != nil {
-		return x.Claim
+		return x.Lease
 	}
 	return nil
 }
@@ -617,7 +618,7 @@ func (x *Delivery) GetLastReason() string {
 	return ""
 }
 
-// Batch is what is handed out of one queue at once, in order.
+// Batch is an ordered group of deliveries from one queue.
 type Batch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
@@ -670,7 +671,7 @@ func (x *Batch) GetDeliveries() []*Delivery {
 	return nil
 }
 
-// Record is a message of a stream.
+// Record is a message in a stream.
 type Record struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Position      uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`
@@ -723,18 +724,18 @@ func (x *Record) GetMessage() *Message {
 	return nil
 }
 
-// Item is a value under a key of a space.
+// Item is a key-value pair in a keyspace.
 type Item struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	Value []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	// Grows with each write to any space, so it orders writes.
+	// Increases with every write to any keyspace, so it orders all writes.
 	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
-	// The revision at which the key came into being.
+	// The revision at which the key was created.
 	Created        uint64 `protobuf:"varint,4,opt,name=created,proto3" json:"created,omitempty"`
 	ModifiedUnixMs int64  `protobuf:"varint,5,opt,name=modified_unix_ms,json=modifiedUnixMs,proto3" json:"modified_unix_ms,omitempty"`
 	ExpiresUnixMs  int64  `protobuf:"varint,6,opt,name=expires_unix_ms,json=expiresUnixMs,proto3" json:"expires_unix_ms,omitempty"`
-	// The stream that is told when the item expires.
+	// The stream that receives a change record when the item expires.
 	Emit          string `protobuf:"bytes,7,opt,name=emit,proto3" json:"emit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -819,12 +820,12 @@ func (x *Item) GetEmit() string {
 	return ""
 }
 
-// Condition holds a transaction back unless it is true. The key is read before the
+// Condition must be true for a transaction to apply. It is evaluated before the
 // transaction's own writes.
 type Condition struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	Space string                 `protobuf:"bytes,1,opt,name=space,proto3" json:"space,omitempty"`
-	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Key      string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	// Types that are valid to be assigned to Test:
 	//
 	//	*Condition_Revision
@@ -866,9 +867,9 @@ func (*Condition) Descriptor() ([]byte, []int) {
 	return file_events_eventspb_model_proto_rawDescGZIP(), []int{9}
 }
 
-func (x *Condition) GetSpace() string {
+func (x *Condition) GetKeyspace() string {
 	if x != nil {
-		return x.Space
+		return x.Keyspace
 	}
 	return ""
 }
@@ -928,24 +929,25 @@ type isCondition_Test interface {
 }
 
 type Condition_Revision struct {
-	// The item's revision; 0 means that there is none.
+	// The item has this revision; 0 means that it does not exist.
 	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3,oneof"`
 }
 
 type Condition_Below struct {
-	// The item is absent, or its value sorts before this one: how a schedule's tick
-	// is recorded once.
+	// The item is absent or its value sorts before this one. Schedules use this to
+	// record each run only once.
 	Below []byte `protobuf:"bytes,4,opt,name=below,proto3,oneof"`
 }
 
 type Condition_Exists struct {
-	// Whether there is an item.
+	// Whether the item exists.
 	Exists bool `protobuf:"varint,5,opt,name=exists,proto3,oneof"`
 }
 
 type Condition_Newest struct {
-	// The queue or stream of the name in space has nothing behind this place: what is
-	// dropped is what somebody looked at. There is no key.
+	// The queue or stream named by keyspace has received nothing after this sequence
+	// number. This keeps a drop from removing messages that the caller has not seen.
+	// The key is unused.
 	Newest uint64 `protobuf:"varint,6,opt,name=newest,proto3,oneof"`
 }
 
@@ -960,14 +962,13 @@ func (*Condition_Newest) isCondition_Test() {}
 // Put writes an item.
 type Put struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Space         string                 `protobuf:"bytes,1,opt,name=space,proto3" json:"space,omitempty"`
+	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	Key           string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Value         []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
 	ExpiresUnixMs int64                  `protobuf:"varint,4,opt,name=expires_unix_ms,json=expiresUnixMs,proto3" json:"expires_unix_ms,omitempty"`
-	// A stream that gets a record of the change, with the old and the new item: see
-	// Change. Empty means none.
+	// An optional stream that receives a Change record with the old and new item.
 	Emit string `protobuf:"bytes,5,opt,name=emit,proto3" json:"emit,omitempty"`
-	// Blobs that the item keeps alive, SHA-256 in hex.
+	// The hex SHA-256 digests of the blobs that the item references.
 	Blobs         []string `protobuf:"bytes,6,rep,name=blobs,proto3" json:"blobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1003,9 +1004,9 @@ func (*Put) Descriptor() ([]byte, []int) {
 	return file_events_eventspb_model_proto_rawDescGZIP(), []int{10}
 }
 
-func (x *Put) GetSpace() string {
+func (x *Put) GetKeyspace() string {
 	if x != nil {
-		return x.Space
+		return x.Keyspace
 	}
 	return ""
 }
@@ -1045,10 +1046,10 @@ func (x *Put) GetBlobs() []string {
 	return nil
 }
 
-// Delete removes an item; an absent one is no error and no change.
+// Delete removes an item. Deleting an absent item is a no-op.
 type Delete struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Space         string                 `protobuf:"bytes,1,opt,name=space,proto3" json:"space,omitempty"`
+	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	Key           string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Emit          string                 `protobuf:"bytes,3,opt,name=emit,proto3" json:"emit,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1085,9 +1086,9 @@ func (*Delete) Descriptor() ([]byte, []int) {
 	return file_events_eventspb_model_proto_rawDescGZIP(), []int{11}
 }
 
-func (x *Delete) GetSpace() string {
+func (x *Delete) GetKeyspace() string {
 	if x != nil {
-		return x.Space
+		return x.Keyspace
 	}
 	return ""
 }
@@ -1106,14 +1107,14 @@ func (x *Delete) GetEmit() string {
 	return ""
 }
 
-// Change is the body of a record that tells of a written item.
+// Change is the body of a record that describes an item write.
 type Change struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	Space string                 `protobuf:"bytes,1,opt,name=space,proto3" json:"space,omitempty"`
-	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	Old   *Item                  `protobuf:"bytes,3,opt,name=old,proto3" json:"old,omitempty"` // unset when the key is new
-	New   *Item                  `protobuf:"bytes,4,opt,name=new,proto3" json:"new,omitempty"` // unset when the key is gone
-	// The item went because its time had come.
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Key      string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Old      *Item                  `protobuf:"bytes,3,opt,name=old,proto3" json:"old,omitempty"` // unset when the key is new
+	New      *Item                  `protobuf:"bytes,4,opt,name=new,proto3" json:"new,omitempty"` // unset when the key was deleted
+	// The item was deleted because it expired.
 	Expired       bool `protobuf:"varint,5,opt,name=expired,proto3" json:"expired,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1149,9 +1150,9 @@ func (*Change) Descriptor() ([]byte, []int) {
 	return file_events_eventspb_model_proto_rawDescGZIP(), []int{12}
 }
 
-func (x *Change) GetSpace() string {
+func (x *Change) GetKeyspace() string {
 	if x != nil {
-		return x.Space
+		return x.Keyspace
 	}
 	return ""
 }
@@ -1184,9 +1185,9 @@ func (x *Change) GetExpired() bool {
 	return false
 }
 
-// Subscribe has every record of a stream, from a position on, added to a queue, in
-// order, if the queue's policy accepts it. Repeating it for a pair that exists changes
-// nothing unless replay is set, which moves the position.
+// Subscribe copies a stream's records to a queue, in order and filtered by the queue's
+// policy. If the subscription exists, Subscribe is a no-op unless replay is set, which
+// moves its position.
 type Subscribe struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Stream string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
@@ -1297,12 +1298,12 @@ type Subscribe_Now struct {
 }
 
 type Subscribe_Position struct {
-	// At this position, or the oldest one kept after it.
+	// At this position, or at the oldest retained record after it.
 	Position uint64 `protobuf:"varint,4,opt,name=position,proto3,oneof"`
 }
 
 type Subscribe_TimeUnixMs struct {
-	// At the first record that is not older.
+	// At the first record at or after this time.
 	TimeUnixMs int64 `protobuf:"varint,5,opt,name=time_unix_ms,json=timeUnixMs,proto3,oneof"`
 }
 
@@ -1312,7 +1313,7 @@ func (*Subscribe_Position) isSubscribe_From() {}
 
 func (*Subscribe_TimeUnixMs) isSubscribe_From() {}
 
-// Unsubscribe ends a subscription. The queue keeps what it has.
+// Unsubscribe removes a subscription. The queue keeps its messages.
 type Unsubscribe struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
@@ -1365,15 +1366,15 @@ func (x *Unsubscribe) GetQueue() string {
 	return ""
 }
 
-// Purge removes messages that are not handed out.
+// Purge removes messages that are not leased.
 type Purge struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Queue string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
-	// Only these; empty means all.
+	// The messages to remove; empty means all.
 	Seqs []uint64 `protobuf:"varint,2,rep,packed,name=seqs,proto3" json:"seqs,omitempty"`
-	// Dead letters, or else those that wait.
+	// Purge dead letters instead of waiting messages.
 	Dead bool `protobuf:"varint,3,opt,name=dead,proto3" json:"dead,omitempty"`
-	// Those that are handed out and stay; filled in by the leader.
+	// The leased messages, which are kept. The leader fills this in.
 	Except        []uint64 `protobuf:"varint,4,rep,packed,name=except,proto3" json:"except,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1437,13 +1438,13 @@ func (x *Purge) GetExcept() []uint64 {
 	return nil
 }
 
-// Redrive makes dead letters wait again, from attempt 1 on, at the end of their queue and
-// without a time at which they expire. One takes the 10,000 oldest at most: repeat it
-// until nothing is moved.
+// Redrive moves dead letters to the end of their queue, resets them to attempt 1 and
+// clears their expiry time. It moves at most the oldest 10,000, so repeat it until
+// nothing moves.
 type Redrive struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Queue string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
-	// Only these; empty means all.
+	// The messages to move; empty means all.
 	Seqs          []uint64 `protobuf:"varint,2,rep,packed,name=seqs,proto3" json:"seqs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1493,15 +1494,15 @@ func (x *Redrive) GetSeqs() []uint64 {
 	return nil
 }
 
-// Feed moves a subscription on: the accepted records up to a position join the queue.
-// Only the leader makes it, by the queue's policy.
+// Feed advances a subscription and adds the accepted records to its queue. Only the
+// leader proposes feeds.
 type Feed struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Stream string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
 	Queue  string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
-	// The subscription's position before; if it moved meanwhile, nothing happens.
+	// The subscription's expected position. If it differs, the feed is a no-op.
 	From uint64 `protobuf:"varint,3,opt,name=from,proto3" json:"from,omitempty"`
-	// The last position that was looked at.
+	// The last position examined.
 	To            uint64   `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
 	Accepted      []uint64 `protobuf:"varint,5,rep,packed,name=accepted,proto3" json:"accepted,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1573,8 +1574,8 @@ func (x *Feed) GetAccepted() []uint64 {
 	return nil
 }
 
-// Trim removes records that are older than a position and that every subscription has
-// passed, 10,000 at most.
+// Trim removes up to 10,000 records before a position, provided that every subscription
+// has passed them.
 type Trim struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
@@ -1627,12 +1628,12 @@ func (x *Trim) GetBefore() uint64 {
 	return 0
 }
 
-// Drop removes a queue or a stream with its subscriptions, or a space, and all in it.
+// Drop removes a queue, stream or keyspace, with its contents and subscriptions.
 type Drop struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
 	Stream        string                 `protobuf:"bytes,2,opt,name=stream,proto3" json:"stream,omitempty"`
-	Space         string                 `protobuf:"bytes,3,opt,name=space,proto3" json:"space,omitempty"`
+	Keyspace      string                 `protobuf:"bytes,3,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1681,15 +1682,14 @@ func (x *Drop) GetStream() string {
 	return ""
 }
 
-func (x *Drop) GetSpace() string {
+func (x *Drop) GetKeyspace() string {
 	if x != nil {
-		return x.Space
+		return x.Keyspace
 	}
 	return ""
 }
 
-// Txn changes everything that it names, or nothing. The parts are applied in the order
-// of the fields.
+// Txn is an atomic set of operations, applied in field order.
 type Txn struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Conditions   []*Condition           `protobuf:"bytes,1,rep,name=conditions,proto3" json:"conditions,omitempty"`
@@ -1702,15 +1702,15 @@ type Txn struct {
 	Purges       []*Purge               `protobuf:"bytes,8,rep,name=purges,proto3" json:"purges,omitempty"`
 	Redrives     []*Redrive             `protobuf:"bytes,9,rep,name=redrives,proto3" json:"redrives,omitempty"`
 	Drops        []*Drop                `protobuf:"bytes,11,rep,name=drops,proto3" json:"drops,omitempty"`
-	// The leader's own.
+	// Only the leader sets these.
 	Feeds []*Feed `protobuf:"bytes,12,rep,name=feeds,proto3" json:"feeds,omitempty"`
 	Trims []*Trim `protobuf:"bytes,13,rep,name=trims,proto3" json:"trims,omitempty"`
 	// The proposer's clock; filled in by the leader.
 	TimeUnixMs int64 `protobuf:"varint,10,opt,name=time_unix_ms,json=timeUnixMs,proto3" json:"time_unix_ms,omitempty"`
-	// What the records have that tell of written items; see events.WithCause.
+	// Attributes for the item change records; see events.WithCause.
 	Cause map[string]string `protobuf:"bytes,14,rep,name=cause,proto3" json:"cause,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// A second transaction with the same value, within events.DedupWindow, adds nothing and
-	// gets the first one's receipts. Only for transactions that do nothing but append.
+	// A deduplication key for append-only transactions. Within events.DedupWindow,
+	// another transaction with this key adds nothing and returns the original receipts.
 	Dedup         string `protobuf:"bytes,15,opt,name=dedup,proto3" json:"dedup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1851,14 +1851,14 @@ func (x *Txn) GetDedup() string {
 	return ""
 }
 
-// Outcome answers a transaction that was applied.
+// Outcome is the result of an applied transaction.
 type Outcome struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One for each append, in order.
 	Receipts []*Receipt `protobuf:"bytes,1,rep,name=receipts,proto3" json:"receipts,omitempty"`
-	// The revision that all items written by the transaction have.
+	// The revision of all items that the transaction wrote.
 	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	// How many messages purges removed, redrives moved and feeds added.
+	// The number of messages purged, redriven or fed.
 	Moved         uint64 `protobuf:"varint,3,opt,name=moved,proto3" json:"moved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1915,19 +1915,19 @@ func (x *Outcome) GetMoved() uint64 {
 	return 0
 }
 
-// QueueInfo describes a queue now.
+// QueueInfo describes a queue's current state.
 type QueueInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Queue string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
 	Ready uint64                 `protobuf:"varint,2,opt,name=ready,proto3" json:"ready,omitempty"`
-	// Waiting for their time or for another try.
+	// Messages waiting for a delay or retry backoff to pass.
 	Delayed uint64 `protobuf:"varint,3,opt,name=delayed,proto3" json:"delayed,omitempty"`
 	Leased  uint64 `protobuf:"varint,4,opt,name=leased,proto3" json:"leased,omitempty"`
 	Dead    uint64 `protobuf:"varint,5,opt,name=dead,proto3" json:"dead,omitempty"`
-	// When the oldest message that is not dead was accepted.
+	// When the oldest live message was accepted.
 	OldestUnixMs int64  `protobuf:"varint,6,opt,name=oldest_unix_ms,json=oldestUnixMs,proto3" json:"oldest_unix_ms,omitempty"`
 	Bytes        uint64 `protobuf:"varint,7,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// The place that it gave out last, whether the message is still there or not.
+	// The last sequence number assigned, even if that message is gone.
 	Newest        uint64 `protobuf:"varint,8,opt,name=newest,proto3" json:"newest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2019,16 +2019,16 @@ func (x *QueueInfo) GetNewest() uint64 {
 	return 0
 }
 
-// StreamInfo describes a stream now.
+// StreamInfo describes a stream's current state.
 type StreamInfo struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Stream string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
-	// The oldest record kept, and the newest; 0 when it is empty.
+	// The positions of the oldest and newest retained records; 0 if the stream is empty.
 	First   uint64    `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"`
 	Last    uint64    `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
 	Bytes   uint64    `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Cursors []*Cursor `protobuf:"bytes,5,rep,name=cursors,proto3" json:"cursors,omitempty"`
-	// The position that it gave out last, whether the record is still there or not.
+	// The last position assigned, even if that record is gone.
 	Newest        uint64 `protobuf:"varint,6,opt,name=newest,proto3" json:"newest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2106,11 +2106,11 @@ func (x *StreamInfo) GetNewest() uint64 {
 	return 0
 }
 
-// Cursor is how far a subscription has come.
+// Cursor is a subscription's position in its stream.
 type Cursor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Queue string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
-	// The last position that was looked at.
+	// The last position examined.
 	Position      uint64 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2160,20 +2160,20 @@ func (x *Cursor) GetPosition() uint64 {
 	return 0
 }
 
-// Stored is a message of a queue as people look at it.
+// Stored is a queued message with its delivery state.
 type Stored struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Queue           string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
 	Seq             uint64                 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
 	Attempt         uint32                 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Place           Place                  `protobuf:"varint,4,opt,name=place,proto3,enum=covey.events.v1.Place" json:"place,omitempty"`
+	State           State                  `protobuf:"varint,4,opt,name=state,proto3,enum=covey.events.v1.State" json:"state,omitempty"`
 	Message         *Message               `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
 	NotBeforeUnixMs int64                  `protobuf:"varint,6,opt,name=not_before_unix_ms,json=notBeforeUnixMs,proto3" json:"not_before_unix_ms,omitempty"`
-	// Why the last attempt failed, or why it was given up.
+	// Why the last attempt failed, or why the message was dead-lettered.
 	Reason string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The node that has it, while it is leased.
+	// The node that holds the lease, if any.
 	Node string `protobuf:"bytes,8,opt,name=node,proto3" json:"node,omitempty"`
-	// How often in a row a node was lost with it.
+	// The number of consecutive leases that were lost.
 	Lost          uint32 `protobuf:"varint,9,opt,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2230,11 +2230,11 @@ func (x *Stored) GetAttempt() uint32 {
 	return 0
 }
 
-func (x *Stored) GetPlace() Place {
+func (x *Stored) GetState() State {
 	if x != nil {
-		return x.Place
+		return x.State
 	}
-	return Place_PLACE_UNSPECIFIED
+	return State_STATE_UNSPECIFIED
 }
 
 func (x *Stored) GetMessage() *Message {
@@ -2304,18 +2304,18 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1c\n" +
 	"\tduplicate\x18\x03 \x01(\bR\tduplicate\"I\n" +
-	"\x05Claim\x12\x14\n" +
+	"\x05Lease\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x18\n" +
 	"\aattempt\x18\x03 \x01(\rR\aattempt\"\xc3\x01\n" +
 	"\x06Settle\x12,\n" +
-	"\x05claim\x18\x01 \x01(\v2\x16.covey.events.v1.ClaimR\x05claim\x122\n" +
+	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x122\n" +
 	"\averdict\x18\x02 \x01(\x0e2\x18.covey.events.v1.VerdictR\averdict\x12+\n" +
 	"\x12not_before_unix_ms\x18\x03 \x01(\x03R\x0fnotBeforeUnixMs\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x12\n" +
 	"\x04lost\x18\x05 \x01(\bR\x04lost\"\xb1\x01\n" +
 	"\bDelivery\x12,\n" +
-	"\x05claim\x18\x01 \x01(\v2\x16.covey.events.v1.ClaimR\x05claim\x122\n" +
+	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x122\n" +
 	"\amessage\x18\x02 \x01(\v2\x18.covey.events.v1.MessageR\amessage\x12\"\n" +
 	"\runtil_unix_ms\x18\x03 \x01(\x03R\vuntilUnixMs\x12\x1f\n" +
 	"\vlast_reason\x18\x04 \x01(\tR\n" +
@@ -2335,28 +2335,28 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\acreated\x18\x04 \x01(\x04R\acreated\x12(\n" +
 	"\x10modified_unix_ms\x18\x05 \x01(\x03R\x0emodifiedUnixMs\x12&\n" +
 	"\x0fexpires_unix_ms\x18\x06 \x01(\x03R\rexpiresUnixMs\x12\x12\n" +
-	"\x04emit\x18\a \x01(\tR\x04emit\"\xa5\x01\n" +
-	"\tCondition\x12\x14\n" +
-	"\x05space\x18\x01 \x01(\tR\x05space\x12\x10\n" +
+	"\x04emit\x18\a \x01(\tR\x04emit\"\xab\x01\n" +
+	"\tCondition\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1c\n" +
 	"\brevision\x18\x03 \x01(\x04H\x00R\brevision\x12\x16\n" +
 	"\x05below\x18\x04 \x01(\fH\x00R\x05below\x12\x18\n" +
 	"\x06exists\x18\x05 \x01(\bH\x00R\x06exists\x12\x18\n" +
 	"\x06newest\x18\x06 \x01(\x04H\x00R\x06newestB\x06\n" +
-	"\x04test\"\x95\x01\n" +
-	"\x03Put\x12\x14\n" +
-	"\x05space\x18\x01 \x01(\tR\x05space\x12\x10\n" +
+	"\x04test\"\x9b\x01\n" +
+	"\x03Put\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x03 \x01(\fR\x05value\x12&\n" +
 	"\x0fexpires_unix_ms\x18\x04 \x01(\x03R\rexpiresUnixMs\x12\x12\n" +
 	"\x04emit\x18\x05 \x01(\tR\x04emit\x12\x14\n" +
-	"\x05blobs\x18\x06 \x03(\tR\x05blobs\"D\n" +
-	"\x06Delete\x12\x14\n" +
-	"\x05space\x18\x01 \x01(\tR\x05space\x12\x10\n" +
+	"\x05blobs\x18\x06 \x03(\tR\x05blobs\"J\n" +
+	"\x06Delete\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x12\n" +
-	"\x04emit\x18\x03 \x01(\tR\x04emit\"\x9c\x01\n" +
-	"\x06Change\x12\x14\n" +
-	"\x05space\x18\x01 \x01(\tR\x05space\x12\x10\n" +
+	"\x04emit\x18\x03 \x01(\tR\x04emit\"\xa2\x01\n" +
+	"\x06Change\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12'\n" +
 	"\x03old\x18\x03 \x01(\v2\x15.covey.events.v1.ItemR\x03old\x12'\n" +
 	"\x03new\x18\x04 \x01(\v2\x15.covey.events.v1.ItemR\x03new\x12\x18\n" +
@@ -2389,11 +2389,11 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\baccepted\x18\x05 \x03(\x04R\baccepted\"6\n" +
 	"\x04Trim\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x16\n" +
-	"\x06before\x18\x02 \x01(\x04R\x06before\"J\n" +
+	"\x06before\x18\x02 \x01(\x04R\x06before\"P\n" +
 	"\x04Drop\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
-	"\x06stream\x18\x02 \x01(\tR\x06stream\x12\x14\n" +
-	"\x05space\x18\x03 \x01(\tR\x05space\"\x98\x06\n" +
+	"\x06stream\x18\x02 \x01(\tR\x06stream\x12\x1a\n" +
+	"\bkeyspace\x18\x03 \x01(\tR\bkeyspace\"\x98\x06\n" +
 	"\x03Txn\x12:\n" +
 	"\n" +
 	"conditions\x18\x01 \x03(\v2\x1a.covey.events.v1.ConditionR\n" +
@@ -2448,7 +2448,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x18\n" +
 	"\aattempt\x18\x03 \x01(\rR\aattempt\x12,\n" +
-	"\x05place\x18\x04 \x01(\x0e2\x16.covey.events.v1.PlaceR\x05place\x122\n" +
+	"\x05state\x18\x04 \x01(\x0e2\x16.covey.events.v1.StateR\x05state\x122\n" +
 	"\amessage\x18\x05 \x01(\v2\x18.covey.events.v1.MessageR\amessage\x12+\n" +
 	"\x12not_before_unix_ms\x18\x06 \x01(\x03R\x0fnotBeforeUnixMs\x12\x16\n" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12\x12\n" +
@@ -2460,13 +2460,13 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\rVERDICT_RETRY\x10\x02\x12\x13\n" +
 	"\x0fVERDICT_RELEASE\x10\x03\x12\x10\n" +
 	"\fVERDICT_DEAD\x10\x04*d\n" +
-	"\x05Place\x12\x15\n" +
-	"\x11PLACE_UNSPECIFIED\x10\x00\x12\x0f\n" +
-	"\vPLACE_READY\x10\x01\x12\x11\n" +
-	"\rPLACE_DELAYED\x10\x02\x12\x10\n" +
-	"\fPLACE_LEASED\x10\x03\x12\x0e\n" +
+	"\x05State\x12\x15\n" +
+	"\x11STATE_UNSPECIFIED\x10\x00\x12\x0f\n" +
+	"\vSTATE_READY\x10\x01\x12\x11\n" +
+	"\rSTATE_DELAYED\x10\x02\x12\x10\n" +
+	"\fSTATE_LEASED\x10\x03\x12\x0e\n" +
 	"\n" +
-	"PLACE_DEAD\x10\x04B,Z*github.com/covey-dev/covey/events/eventspbb\x06proto3"
+	"STATE_DEAD\x10\x04B,Z*github.com/covey-dev/covey/events/eventspbb\x06proto3"
 
 var (
 	file_events_eventspb_model_proto_rawDescOnce sync.Once
@@ -2484,11 +2484,11 @@ var file_events_eventspb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
 var file_events_eventspb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_events_eventspb_model_proto_goTypes = []any{
 	(Verdict)(0),        // 0: covey.events.v1.Verdict
-	(Place)(0),          // 1: covey.events.v1.Place
+	(State)(0),          // 1: covey.events.v1.State
 	(*Message)(nil),     // 2: covey.events.v1.Message
 	(*Append)(nil),      // 3: covey.events.v1.Append
 	(*Receipt)(nil),     // 4: covey.events.v1.Receipt
-	(*Claim)(nil),       // 5: covey.events.v1.Claim
+	(*Lease)(nil),       // 5: covey.events.v1.Lease
 	(*Settle)(nil),      // 6: covey.events.v1.Settle
 	(*Delivery)(nil),    // 7: covey.events.v1.Delivery
 	(*Batch)(nil),       // 8: covey.events.v1.Batch
@@ -2516,9 +2516,9 @@ var file_events_eventspb_model_proto_goTypes = []any{
 }
 var file_events_eventspb_model_proto_depIdxs = []int32{
 	28, // 0: covey.events.v1.Message.attributes:type_name -> covey.events.v1.Message.AttributesEntry
-	5,  // 1: covey.events.v1.Settle.claim:type_name -> covey.events.v1.Claim
+	5,  // 1: covey.events.v1.Settle.lease:type_name -> covey.events.v1.Lease
 	0,  // 2: covey.events.v1.Settle.verdict:type_name -> covey.events.v1.Verdict
-	5,  // 3: covey.events.v1.Delivery.claim:type_name -> covey.events.v1.Claim
+	5,  // 3: covey.events.v1.Delivery.lease:type_name -> covey.events.v1.Lease
 	2,  // 4: covey.events.v1.Delivery.message:type_name -> covey.events.v1.Message
 	7,  // 5: covey.events.v1.Batch.deliveries:type_name -> covey.events.v1.Delivery
 	2,  // 6: covey.events.v1.Record.message:type_name -> covey.events.v1.Message
@@ -2539,7 +2539,7 @@ var file_events_eventspb_model_proto_depIdxs = []int32{
 	29, // 21: covey.events.v1.Txn.cause:type_name -> covey.events.v1.Txn.CauseEntry
 	4,  // 22: covey.events.v1.Outcome.receipts:type_name -> covey.events.v1.Receipt
 	26, // 23: covey.events.v1.StreamInfo.cursors:type_name -> covey.events.v1.Cursor
-	1,  // 24: covey.events.v1.Stored.place:type_name -> covey.events.v1.Place
+	1,  // 24: covey.events.v1.Stored.state:type_name -> covey.events.v1.State
 	2,  // 25: covey.events.v1.Stored.message:type_name -> covey.events.v1.Message
 	26, // [26:26] is the sub-list for method output_type
 	26, // [26:26] is the sub-list for method input_type

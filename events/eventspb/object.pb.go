@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: events/eventspb/object.proto
 
-// What lies in a bucket's space under an object's key.
+// The stored form of bucket objects and multipart uploads.
 
 package eventspb
 
@@ -23,27 +23,27 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Object is the value of an item in a bucket's space. The item's key is the object's,
-// its modification time is the object's too, and its revision orders the writes.
+// Object is the value of an item in a bucket's keyspace. The item provides the object's
+// key and modification time, and its revision orders the writes.
 type Object struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Bytes int64                  `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// As S3 makes it, without quotes: the MD5 in hex, or that of the parts' MD5s and
-	// their number.
+	// The S3 ETag without quotes: the hex MD5 or, for a multipart upload, the MD5 of the
+	// part MD5s followed by the part count.
 	Etag string `protobuf:"bytes,2,opt,name=etag,proto3" json:"etag,omitempty"`
-	// How it came to be, as S3 names it in events after "ObjectCreated:": Put, Copy,
-	// Post or CompleteMultipartUpload.
+	// The operation that created the object, as in S3's "ObjectCreated:" events: Put,
+	// Copy, Post or CompleteMultipartUpload.
 	Origin string `protobuf:"bytes,3,opt,name=origin,proto3" json:"origin,omitempty"`
-	// Headers that a reader gets back, such as Content-Type, in canonical form.
+	// Headers returned to readers, such as Content-Type, in canonical form.
 	Headers map[string]string `protobuf:"bytes,4,rep,name=headers,proto3" json:"headers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// What the writer noted about it (x-amz-meta-…), names in lower case.
+	// User metadata (x-amz-meta-*), with lowercase names.
 	Metadata map[string]string `protobuf:"bytes,5,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The content, if it is small.
+	// The data, if it is small enough to store inline.
 	Body []byte `protobuf:"bytes,6,opt,name=body,proto3" json:"body,omitempty"`
-	// Else its pieces, one after the other.
+	// Otherwise, the pieces of the data, in order.
 	Pieces []*Piece `protobuf:"bytes,7,rep,name=pieces,proto3" json:"pieces,omitempty"`
-	// A checksum that the writer sent and that was found right: x-amz-checksum-…
-	// without that prefix, and the value in base64.
+	// The verified checksum that the writer sent: the header name without
+	// "x-amz-checksum-", and the base64 value.
 	ChecksumAlgorithm string `protobuf:"bytes,8,opt,name=checksum_algorithm,json=checksumAlgorithm,proto3" json:"checksum_algorithm,omitempty"`
 	Checksum          string `protobuf:"bytes,9,opt,name=checksum,proto3" json:"checksum,omitempty"`
 	unknownFields     protoimpl.UnknownFields
@@ -143,13 +143,13 @@ func (x *Object) GetChecksum() string {
 	return ""
 }
 
-// Piece is a part of an object's content in the blob store.
+// Piece is a segment of an object's data in the blob store.
 type Piece struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The SHA-256, 32 bytes.
 	Digest []byte `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
 	Bytes  int64  `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// The first piece of a part of a multipart upload.
+	// Whether this piece starts a part of a multipart upload.
 	Part          bool `protobuf:"varint,3,opt,name=part,proto3" json:"part,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -206,9 +206,9 @@ func (x *Piece) GetPart() bool {
 	return false
 }
 
-// Upload is a multipart upload that is not complete: the value of an item of the
-// space upload/APP/BUCKET under the upload's id. Its parts are Objects in the space
-// upload/APP/BUCKET/ID, under their numbers with five digits.
+// Upload is an incomplete multipart upload, stored under its ID in the keyspace
+// upload/APP/BUCKET. Its parts are Objects in the keyspace upload/APP/BUCKET/ID, keyed
+// by five-digit part number.
 type Upload struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Key               string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`

@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: events/eventspb/service.proto
 
-// How a node reaches the events group's leader. Every call runs over the mTLS peer
-// port; the asking node is known from its certificate.
+// RPCs between nodes and the events group's leader. They use the mTLS peer port, where
+// the certificate identifies the calling node.
 
 package eventspb
 
@@ -28,11 +28,11 @@ type RefusalCode int32
 
 const (
 	RefusalCode_REFUSAL_CODE_UNSPECIFIED RefusalCode = 0
-	// A condition does not hold.
+	// A condition failed.
 	RefusalCode_REFUSAL_CODE_CONDITION RefusalCode = 1
-	// A claim is void: the message was settled, or handed out again.
-	RefusalCode_REFUSAL_CODE_CLAIM RefusalCode = 2
-	// The transaction makes no sense; repeating it does not help.
+	// A lease is no longer valid because the message was settled or redelivered.
+	RefusalCode_REFUSAL_CODE_LEASE RefusalCode = 2
+	// The transaction is malformed. Retrying will not help.
 	RefusalCode_REFUSAL_CODE_INVALID RefusalCode = 3
 )
 
@@ -41,13 +41,13 @@ var (
 	RefusalCode_name = map[int32]string{
 		0: "REFUSAL_CODE_UNSPECIFIED",
 		1: "REFUSAL_CODE_CONDITION",
-		2: "REFUSAL_CODE_CLAIM",
+		2: "REFUSAL_CODE_LEASE",
 		3: "REFUSAL_CODE_INVALID",
 	}
 	RefusalCode_value = map[string]int32{
 		"REFUSAL_CODE_UNSPECIFIED": 0,
 		"REFUSAL_CODE_CONDITION":   1,
-		"REFUSAL_CODE_CLAIM":       2,
+		"REFUSAL_CODE_LEASE":       2,
 		"REFUSAL_CODE_INVALID":     3,
 	}
 )
@@ -250,12 +250,13 @@ func (*TxnResult_Outcome) isTxnResult_Result() {}
 
 func (*TxnResult_Refusal) isTxnResult_Result() {}
 
-// Refusal is an expected "no"; nothing was changed.
+// Refusal explains why a transaction was rejected. Nothing changed.
 type Refusal struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Code    RefusalCode            `protobuf:"varint,1,opt,name=code,proto3,enum=covey.events.v1.RefusalCode" json:"code,omitempty"`
 	Message string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	// Of a condition: which one, and the item as it is, without a value that is over 1 KiB.
+	// For a failed condition, its index and the current item. Values over 1 KiB are
+	// omitted.
 	Condition     int32 `protobuf:"varint,3,opt,name=condition,proto3" json:"condition,omitempty"`
 	Item          *Item `protobuf:"bytes,4,opt,name=item,proto3" json:"item,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -322,15 +323,15 @@ func (x *Refusal) GetItem() *Item {
 
 type LeaseRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How many messages at most.
+	// The maximum number of messages.
 	Max int32 `protobuf:"varint,1,opt,name=max,proto3" json:"max,omitempty"`
-	// Only this queue; empty means any whose policy says that it is served.
+	// The queue to lease from; empty means any served queue.
 	Queue string `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
-	// How long to wait for a message, at most events.WaitMax.
+	// How long to wait for a message, at most events.MaxWait.
 	WaitMs int64 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
-	// How long the claims last; 0 leaves it to the queue's policy.
+	// The lease duration; 0 uses the queue's policy.
 	LeaseMs int64 `protobuf:"varint,4,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
-	// How many batches at most; 0 means that only max counts.
+	// The maximum number of batches; 0 means no limit besides max.
 	Batches       int32 `protobuf:"varint,5,opt,name=batches,proto3" json:"batches,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -404,7 +405,7 @@ func (x *LeaseRequest) GetBatches() int32 {
 type LeaseResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Batches []*Batch               `protobuf:"bytes,1,rep,name=batches,proto3" json:"batches,omitempty"`
-	// The leadership that hands out, as in HoldingRequest.
+	// The term of the leader that granted the leases.
 	Term          uint64 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -456,8 +457,8 @@ func (x *LeaseResponse) GetTerm() uint64 {
 
 type RenewRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
-	Claims []*Claim               `protobuf:"bytes,1,rep,name=claims,proto3" json:"claims,omitempty"`
-	// How long from now; 0 leaves it to the queues' policies.
+	Leases []*Lease               `protobuf:"bytes,1,rep,name=leases,proto3" json:"leases,omitempty"`
+	// The new lease duration from now; 0 uses each queue's policy.
 	LeaseMs       int64 `protobuf:"varint,2,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -493,9 +494,9 @@ func (*RenewRequest) Descriptor() ([]byte, []int) {
 	return file_events_eventspb_service_proto_rawDescGZIP(), []int{6}
 }
 
-func (x *RenewRequest) GetClaims() []*Claim {
+func (x *RenewRequest) GetLeases() []*Lease {
 	if x != nil {
-		return x.Claims
+		return x.Leases
 	}
 	return nil
 }
@@ -509,9 +510,9 @@ func (x *RenewRequest) GetLeaseMs() int64 {
 
 type RenewResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Lost  []*Claim               `protobuf:"bytes,1,rep,name=lost,proto3" json:"lost,omitempty"`
-	// Still valid, but somebody asked to end them.
-	Cancelled     []*Claim `protobuf:"bytes,2,rep,name=cancelled,proto3" json:"cancelled,omitempty"`
+	Lost  []*Lease               `protobuf:"bytes,1,rep,name=lost,proto3" json:"lost,omitempty"`
+	// Leases that are still valid but whose messages were cancelled.
+	Cancelled     []*Lease `protobuf:"bytes,2,rep,name=cancelled,proto3" json:"cancelled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -546,14 +547,14 @@ func (*RenewResponse) Descriptor() ([]byte, []int) {
 	return file_events_eventspb_service_proto_rawDescGZIP(), []int{7}
 }
 
-func (x *RenewResponse) GetLost() []*Claim {
+func (x *RenewResponse) GetLost() []*Lease {
 	if x != nil {
 		return x.Lost
 	}
 	return nil
 }
 
-func (x *RenewResponse) GetCancelled() []*Claim {
+func (x *RenewResponse) GetCancelled() []*Lease {
 	if x != nil {
 		return x.Cancelled
 	}
@@ -563,9 +564,9 @@ func (x *RenewResponse) GetCancelled() []*Claim {
 type ReadRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Stream string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
-	// From this position on; 0 means the oldest.
+	// The first position to read; 0 means the oldest.
 	From uint64 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`
-	// Or from this time on.
+	// Alternatively, the time to start from.
 	SinceUnixMs   int64 `protobuf:"varint,3,opt,name=since_unix_ms,json=sinceUnixMs,proto3" json:"since_unix_ms,omitempty"`
 	Max           int32 `protobuf:"varint,4,opt,name=max,proto3" json:"max,omitempty"`
 	WaitMs        int64 `protobuf:"varint,5,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
@@ -641,7 +642,7 @@ func (x *ReadRequest) GetWaitMs() int64 {
 type ReadResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*Record              `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
-	// Where to go on.
+	// The position to resume from.
 	Next          uint64 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -693,7 +694,7 @@ func (x *ReadResponse) GetNext() uint64 {
 
 type GetRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Space         string                 `protobuf:"bytes,1,opt,name=space,proto3" json:"space,omitempty"`
+	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	Key           string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -729,9 +730,9 @@ func (*GetRequest) Descriptor() ([]byte, []int) {
 	return file_events_eventspb_service_proto_rawDescGZIP(), []int{10}
 }
 
-func (x *GetRequest) GetSpace() string {
+func (x *GetRequest) GetKeyspace() string {
 	if x != nil {
-		return x.Space
+		return x.Keyspace
 	}
 	return ""
 }
@@ -788,13 +789,13 @@ func (x *GetResponse) GetItem() *Item {
 }
 
 type RangeRequest struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Space  string                 `protobuf:"bytes,1,opt,name=space,proto3" json:"space,omitempty"`
-	Prefix string                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Prefix   string                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// Only keys that sort after this one.
 	After string `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
 	Max   int32  `protobuf:"varint,4,opt,name=max,proto3" json:"max,omitempty"`
-	// Leaves values out.
+	// Omits the values.
 	KeysOnly      bool `protobuf:"varint,5,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -830,9 +831,9 @@ func (*RangeRequest) Descriptor() ([]byte, []int) {
 	return file_events_eventspb_service_proto_rawDescGZIP(), []int{12}
 }
 
-func (x *RangeRequest) GetSpace() string {
+func (x *RangeRequest) GetKeyspace() string {
 	if x != nil {
-		return x.Space
+		return x.Keyspace
 	}
 	return ""
 }
@@ -919,7 +920,7 @@ func (x *RangeResponse) GetMore() bool {
 
 type InspectRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Queues and streams whose names begin so.
+	// Selects queues and streams by name prefix.
 	Prefix        string `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1017,13 +1018,13 @@ func (x *InspectResponse) GetStreams() []*StreamInfo {
 type BrowseRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Queue string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
-	// Dead letters, or else all others.
+	// List dead letters instead of live messages.
 	Dead  bool   `protobuf:"varint,2,opt,name=dead,proto3" json:"dead,omitempty"`
 	After uint64 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
 	Max   int32  `protobuf:"varint,4,opt,name=max,proto3" json:"max,omitempty"`
 	// Finds one message by its id instead.
 	Id string `protobuf:"bytes,5,opt,name=id,proto3" json:"id,omitempty"`
-	// With an id: only in queues whose names begin so. Empty means any.
+	// Restricts a search by ID to queues with this name prefix.
 	Prefix        string `protobuf:"bytes,6,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1156,7 +1157,7 @@ func (x *BrowseResponse) GetMore() bool {
 type CancelRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Only in queues whose names begin so; empty means any.
+	// Restricts the search to queues with this name prefix.
 	Prefix        string `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1208,7 +1209,7 @@ func (x *CancelRequest) GetPrefix() string {
 
 type CancelResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The message as it was found.
+	// The message's state before it was cancelled.
 	Message       *Stored `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1253,7 +1254,7 @@ func (x *CancelResponse) GetMessage() *Stored {
 
 type HoldingRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Grows with each leadership.
+	// The new leader's Raft term.
 	Term          uint64 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1340,11 +1341,11 @@ func (x *HoldingResponse) GetHeld() []*Held {
 	return nil
 }
 
-// Held is a claim that a node has.
+// Held is a lease that a node holds.
 type Held struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Claim *Claim                 `protobuf:"bytes,1,opt,name=claim,proto3" json:"claim,omitempty"`
-	// When it ends; 0 when the node goes on renewing it.
+	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
+	// When the lease expires; 0 if the node renews it automatically.
 	UntilUnixMs   int64 `protobuf:"varint,2,opt,name=until_unix_ms,json=untilUnixMs,proto3" json:"until_unix_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1380,9 +1381,9 @@ func (*Held) Descriptor() ([]byte, []int) {
 	return file_events_eventspb_service_proto_rawDescGZIP(), []int{22}
 }
 
-func (x *Held) GetClaim() *Claim {
+func (x *Held) GetLease() *Lease {
 	if x != nil {
-		return x.Claim
+		return x.Lease
 	}
 	return nil
 }
@@ -1396,7 +1397,7 @@ func (x *Held) GetUntilUnixMs() int64 {
 
 type BlobsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Only those that sort after this one.
+	// Only digests that sort after this one.
 	After         string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1441,7 +1442,7 @@ func (x *BlobsRequest) GetAfter() string {
 
 type BlobsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// SHA-256 in hex, in order; empty at the end.
+	// Sorted hex SHA-256 digests; empty after the last page.
 	Digests       []string `protobuf:"bytes,1,rep,name=digests,proto3" json:"digests,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1592,11 +1593,11 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\abatches\x18\x01 \x03(\v2\x16.covey.events.v1.BatchR\abatches\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\"Y\n" +
 	"\fRenewRequest\x12.\n" +
-	"\x06claims\x18\x01 \x03(\v2\x16.covey.events.v1.ClaimR\x06claims\x12\x19\n" +
+	"\x06leases\x18\x01 \x03(\v2\x16.covey.events.v1.LeaseR\x06leases\x12\x19\n" +
 	"\blease_ms\x18\x02 \x01(\x03R\aleaseMs\"q\n" +
 	"\rRenewResponse\x12*\n" +
-	"\x04lost\x18\x01 \x03(\v2\x16.covey.events.v1.ClaimR\x04lost\x124\n" +
-	"\tcancelled\x18\x02 \x03(\v2\x16.covey.events.v1.ClaimR\tcancelled\"\x88\x01\n" +
+	"\x04lost\x18\x01 \x03(\v2\x16.covey.events.v1.LeaseR\x04lost\x124\n" +
+	"\tcancelled\x18\x02 \x03(\v2\x16.covey.events.v1.LeaseR\tcancelled\"\x88\x01\n" +
 	"\vReadRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\"\n" +
@@ -1605,15 +1606,15 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\await_ms\x18\x05 \x01(\x03R\x06waitMs\"U\n" +
 	"\fReadResponse\x121\n" +
 	"\arecords\x18\x01 \x03(\v2\x17.covey.events.v1.RecordR\arecords\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\x04R\x04next\"4\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next\":\n" +
 	"\n" +
-	"GetRequest\x12\x14\n" +
-	"\x05space\x18\x01 \x01(\tR\x05space\x12\x10\n" +
+	"GetRequest\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\"8\n" +
 	"\vGetResponse\x12)\n" +
-	"\x04item\x18\x01 \x01(\v2\x15.covey.events.v1.ItemR\x04item\"\x81\x01\n" +
-	"\fRangeRequest\x12\x14\n" +
-	"\x05space\x18\x01 \x01(\tR\x05space\x12\x16\n" +
+	"\x04item\x18\x01 \x01(\v2\x15.covey.events.v1.ItemR\x04item\"\x87\x01\n" +
+	"\fRangeRequest\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x14\n" +
 	"\x05after\x18\x03 \x01(\tR\x05after\x12\x10\n" +
 	"\x03max\x18\x04 \x01(\x05R\x03max\x12\x1b\n" +
@@ -1646,7 +1647,7 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x0fHoldingResponse\x12)\n" +
 	"\x04held\x18\x01 \x03(\v2\x15.covey.events.v1.HeldR\x04held\"X\n" +
 	"\x04Held\x12,\n" +
-	"\x05claim\x18\x01 \x01(\v2\x16.covey.events.v1.ClaimR\x05claim\x12\"\n" +
+	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x12\"\n" +
 	"\runtil_unix_ms\x18\x02 \x01(\x03R\vuntilUnixMs\"$\n" +
 	"\fBlobsRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\tR\x05after\")\n" +
@@ -1658,7 +1659,7 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\vRefusalCode\x12\x1c\n" +
 	"\x18REFUSAL_CODE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16REFUSAL_CODE_CONDITION\x10\x01\x12\x16\n" +
-	"\x12REFUSAL_CODE_CLAIM\x10\x02\x12\x18\n" +
+	"\x12REFUSAL_CODE_LEASE\x10\x02\x12\x18\n" +
 	"\x14REFUSAL_CODE_INVALID\x10\x032\xac\x06\n" +
 	"\x06Events\x12I\n" +
 	"\x06Commit\x12\x1e.covey.events.v1.CommitRequest\x1a\x1f.covey.events.v1.CommitResponse\x12F\n" +
@@ -1722,7 +1723,7 @@ var file_events_eventspb_service_proto_goTypes = []any{
 	(*Outcome)(nil),         // 29: covey.events.v1.Outcome
 	(*Item)(nil),            // 30: covey.events.v1.Item
 	(*Batch)(nil),           // 31: covey.events.v1.Batch
-	(*Claim)(nil),           // 32: covey.events.v1.Claim
+	(*Lease)(nil),           // 32: covey.events.v1.Lease
 	(*Record)(nil),          // 33: covey.events.v1.Record
 	(*QueueInfo)(nil),       // 34: covey.events.v1.QueueInfo
 	(*StreamInfo)(nil),      // 35: covey.events.v1.StreamInfo
@@ -1736,9 +1737,9 @@ var file_events_eventspb_service_proto_depIdxs = []int32{
 	0,  // 4: covey.events.v1.Refusal.code:type_name -> covey.events.v1.RefusalCode
 	30, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
 	31, // 6: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
-	32, // 7: covey.events.v1.RenewRequest.claims:type_name -> covey.events.v1.Claim
-	32, // 8: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Claim
-	32, // 9: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Claim
+	32, // 7: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
+	32, // 8: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
+	32, // 9: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
 	33, // 10: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
 	30, // 11: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
 	30, // 12: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
@@ -1747,7 +1748,7 @@ var file_events_eventspb_service_proto_depIdxs = []int32{
 	36, // 15: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
 	36, // 16: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
 	23, // 17: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
-	32, // 18: covey.events.v1.Held.claim:type_name -> covey.events.v1.Claim
+	32, // 18: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
 	1,  // 19: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
 	5,  // 20: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
 	7,  // 21: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest

@@ -4,8 +4,8 @@
 // - protoc             (unknown)
 // source: events/eventspb/service.proto
 
-// How a node reaches the events group's leader. Every call runs over the mTLS peer
-// port; the asking node is known from its certificate.
+// RPCs between nodes and the events group's leader. They use the mTLS peer port, where
+// the certificate identifies the calling node.
 
 package eventspb
 
@@ -39,26 +39,27 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Events is served by every member of the events group; only the leader answers, the
-// others say who leads.
+// Events is served by every member of the events group. Only the leader handles
+// requests; other members redirect to it.
 type EventsClient interface {
-	// Commit applies each transaction by itself.
+	// Commit applies each transaction independently.
 	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
-	// Lease hands messages out; it waits for some.
+	// Lease waits for messages and leases them to the caller.
 	Lease(ctx context.Context, in *LeaseRequest, opts ...grpc.CallOption) (*LeaseResponse, error)
-	// Renew prolongs claims and tells which are void.
+	// Renew extends leases and reports the ones that are no longer valid.
 	Renew(ctx context.Context, in *RenewRequest, opts ...grpc.CallOption) (*RenewResponse, error)
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (*ReadResponse, error)
 	Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (*GetResponse, error)
 	Range(ctx context.Context, in *RangeRequest, opts ...grpc.CallOption) (*RangeResponse, error)
 	Inspect(ctx context.Context, in *InspectRequest, opts ...grpc.CallOption) (*InspectResponse, error)
 	Browse(ctx context.Context, in *BrowseRequest, opts ...grpc.CallOption) (*BrowseResponse, error)
-	// Cancel ends a message: one that waits goes, of one at work the node is told.
+	// Cancel removes a waiting message, or notifies the node that is processing it.
 	Cancel(ctx context.Context, in *CancelRequest, opts ...grpc.CallOption) (*CancelResponse, error)
-	// Holding is what a new leader asks every node, member of the group or not: what it
-	// has at work. From then on the node takes nothing from the leaders before.
+	// Holding returns the leases that a node holds. A new leader calls it on every node,
+	// including non-members. From then on the node rejects deliveries from earlier
+	// leaders.
 	Holding(ctx context.Context, in *HoldingRequest, opts ...grpc.CallOption) (*HoldingResponse, error)
-	// Blobs lists what messages and items keep alive in the blob store.
+	// Blobs lists the blobs that messages and items reference.
 	Blobs(ctx context.Context, in *BlobsRequest, opts ...grpc.CallOption) (*BlobsResponse, error)
 }
 
@@ -184,26 +185,27 @@ func (c *eventsClient) Blobs(ctx context.Context, in *BlobsRequest, opts ...grpc
 // All implementations must embed UnimplementedEventsServer
 // for forward compatibility.
 //
-// Events is served by every member of the events group; only the leader answers, the
-// others say who leads.
+// Events is served by every member of the events group. Only the leader handles
+// requests; other members redirect to it.
 type EventsServer interface {
-	// Commit applies each transaction by itself.
+	// Commit applies each transaction independently.
 	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
-	// Lease hands messages out; it waits for some.
+	// Lease waits for messages and leases them to the caller.
 	Lease(context.Context, *LeaseRequest) (*LeaseResponse, error)
-	// Renew prolongs claims and tells which are void.
+	// Renew extends leases and reports the ones that are no longer valid.
 	Renew(context.Context, *RenewRequest) (*RenewResponse, error)
 	Read(context.Context, *ReadRequest) (*ReadResponse, error)
 	Get(context.Context, *GetRequest) (*GetResponse, error)
 	Range(context.Context, *RangeRequest) (*RangeResponse, error)
 	Inspect(context.Context, *InspectRequest) (*InspectResponse, error)
 	Browse(context.Context, *BrowseRequest) (*BrowseResponse, error)
-	// Cancel ends a message: one that waits goes, of one at work the node is told.
+	// Cancel removes a waiting message, or notifies the node that is processing it.
 	Cancel(context.Context, *CancelRequest) (*CancelResponse, error)
-	// Holding is what a new leader asks every node, member of the group or not: what it
-	// has at work. From then on the node takes nothing from the leaders before.
+	// Holding returns the leases that a node holds. A new leader calls it on every node,
+	// including non-members. From then on the node rejects deliveries from earlier
+	// leaders.
 	Holding(context.Context, *HoldingRequest) (*HoldingResponse, error)
-	// Blobs lists what messages and items keep alive in the blob store.
+	// Blobs lists the blobs that messages and items reference.
 	Blobs(context.Context, *BlobsRequest) (*BlobsResponse, error)
 	mustEmbedUnimplementedEventsServer()
 }
@@ -531,7 +533,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Copies is served like Events, by the leader only.
+// Copies serves backups. As with Events, only the leader handles requests.
 type CopiesClient interface {
 	// Copy sends the whole state, for a backup.
 	Copy(ctx context.Context, in *CopyRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[CopyResponse], error)
@@ -568,7 +570,7 @@ type Copies_CopyClient = grpc.ServerStreamingClient[CopyResponse]
 // All implementations must embed UnimplementedCopiesServer
 // for forward compatibility.
 //
-// Copies is served like Events, by the leader only.
+// Copies serves backups. As with Events, only the leader handles requests.
 type CopiesServer interface {
 	// Copy sends the whole state, for a backup.
 	Copy(*CopyRequest, grpc.ServerStreamingServer[CopyResponse]) error

@@ -125,7 +125,7 @@ func (b *bench) settle(verdict eventspb.Verdict, tasks ...*events.Task) {
 	b.Helper()
 	settles := make([]*eventspb.Settle, len(tasks))
 	for i, task := range tasks {
-		settles[i] = &eventspb.Settle{Claim: task.GetClaim(), Verdict: verdict, Reason: "as the test wants it"}
+		settles[i] = &eventspb.Settle{Lease: task.GetLease(), Verdict: verdict, Reason: "as the test wants it"}
 	}
 	if err := b.Settle(b.ctx, settles...); err != nil {
 		b.Fatal(err)

@@ -34,9 +34,9 @@ func claimEndsByItself(b *bench) {
 	if err != nil || len(works) != 1 {
 		b.Fatalf("lease: %v, %v", works, err)
 	}
-	b.want("attempt", b.take(q, 1)[0].GetClaim().GetAttempt(), 2)
-	old := works[0].Tasks[0].GetClaim()
-	if err := b.Settle(b.ctx, &eventspb.Settle{Claim: old, Verdict: eventspb.Verdict_VERDICT_DONE}); !errors.Is(err, events.ErrClaimLost) {
+	b.want("attempt", b.take(q, 1)[0].GetLease().GetAttempt(), 2)
+	old := works[0].Tasks[0].GetLease()
+	if err := b.Settle(b.ctx, &eventspb.Settle{Lease: old, Verdict: eventspb.Verdict_VERDICT_DONE}); !errors.Is(err, events.ErrLeaseLost) {
 		b.Fatalf("settle with the old claim: %v, want ErrClaimLost", err)
 	}
 }
@@ -67,16 +67,16 @@ func extendedClaimLasts(b *bench) {
 	q := b.queue("q")
 	b.fill(q, 1, nil)
 	task := b.take(q, 1)[0]
-	if err := b.Extend(b.ctx, task.GetClaim(), time.Hour); err != nil {
+	if err := b.Extend(b.ctx, task.GetLease(), time.Hour); err != nil {
 		b.Fatal(err)
 	}
 	if more := b.lease(q, 1, 0); len(more) > 0 {
 		b.Fatal("the message was handed out again")
 	}
-	if err := b.Extend(b.ctx, task.GetClaim(), 20*time.Millisecond); err != nil {
+	if err := b.Extend(b.ctx, task.GetLease(), 20*time.Millisecond); err != nil {
 		b.Fatal(err)
 	}
-	b.want("attempt", b.take(q, 1)[0].GetClaim().GetAttempt(), 2)
+	b.want("attempt", b.take(q, 1)[0].GetLease().GetAttempt(), 2)
 }
 
 // any takes work of whatever queue serves.
@@ -108,7 +108,7 @@ func onlyServedQueues(b *bench) {
 	for _, w := range works {
 		b.want("queue", w.Queue, served)
 		b.want("batch", len(w.Tasks), 1)
-		if w.Tasks[0].Void == nil || w.Tasks[0].Void.Err() != nil {
+		if w.Tasks[0].Revoked == nil || w.Tasks[0].Revoked.Err() != nil {
 			b.Error("a fresh task has no valid claim")
 		}
 	}
@@ -152,7 +152,7 @@ func failedComesAlone(b *bench) {
 
 func inFlightIsBounded(b *bench) {
 	q := b.queue("q")
-	b.serve(q, events.Policy{InFlight: 2})
+	b.serve(q, events.Policy{MaxInFlight: 2})
 	b.fill(q, 3, nil)
 	var works []*events.Work
 	for len(works) < 2 {
@@ -186,7 +186,7 @@ func waitingNodeIsWoken(b *bench) {
 	b.serve(q, events.Policy{})
 	got := make(chan []*events.Work, 1)
 	go func() {
-		works, _ := b.Lease(b.ctx, &eventspb.LeaseRequest{Max: 1, WaitMs: events.WaitMax.Milliseconds()})
+		works, _ := b.Lease(b.ctx, &eventspb.LeaseRequest{Max: 1, WaitMs: events.MaxWait.Milliseconds()})
 		got <- works
 	}()
 	b.fill(q, 1, nil)
@@ -208,8 +208,8 @@ func workHearsOfCancellation(b *bench) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	b.want("place", found.GetPlace(), eventspb.Place_PLACE_LEASED)
-	void := works[0].Tasks[0].Void
+	b.want("place", found.GetState(), eventspb.State_STATE_LEASED)
+	void := works[0].Tasks[0].Revoked
 	select {
 	case <-void.Done():
 	case <-time.After(patience):

@@ -76,10 +76,10 @@ func retryComesBack(b *bench) {
 	q := b.queue("q")
 	b.fill(q, 1, nil)
 	first := b.take(q, 1)[0]
-	b.want("attempt", first.GetClaim().GetAttempt(), 1)
+	b.want("attempt", first.GetLease().GetAttempt(), 1)
 	later := time.Now().Add(300 * time.Millisecond)
 	err := b.Settle(b.ctx, &eventspb.Settle{
-		Claim: first.GetClaim(), Verdict: eventspb.Verdict_VERDICT_RETRY, NotBeforeUnixMs: later.UnixMilli(), Reason: "busy",
+		Lease: first.GetLease(), Verdict: eventspb.Verdict_VERDICT_RETRY, NotBeforeUnixMs: later.UnixMilli(), Reason: "busy",
 	})
 	if err != nil {
 		b.Fatal(err)
@@ -88,7 +88,7 @@ func retryComesBack(b *bench) {
 	if early := time.Until(later); early > time.Millisecond {
 		b.Errorf("message came back %v too early", early)
 	}
-	b.want("attempt", second.GetClaim().GetAttempt(), 2)
+	b.want("attempt", second.GetLease().GetAttempt(), 2)
 	b.want("reason", second.GetLastReason(), "busy")
 	b.settle(eventspb.Verdict_VERDICT_DONE, second)
 	b.want("left", b.info(q).GetReady()+b.info(q).GetDelayed()+b.info(q).GetLeased(), 0)
@@ -98,7 +98,7 @@ func releaseKeepsAttempt(b *bench) {
 	q := b.queue("q")
 	b.fill(q, 1, nil)
 	b.settle(eventspb.Verdict_VERDICT_RELEASE, b.take(q, 1)...)
-	b.want("attempt", b.take(q, 1)[0].GetClaim().GetAttempt(), 1)
+	b.want("attempt", b.take(q, 1)[0].GetLease().GetAttempt(), 1)
 }
 
 func settledClaimIsVoid(b *bench) {
@@ -106,11 +106,11 @@ func settledClaimIsVoid(b *bench) {
 	b.fill(q, 1, nil)
 	task := b.take(q, 1)[0]
 	b.settle(eventspb.Verdict_VERDICT_DONE, task)
-	err := b.Settle(b.ctx, &eventspb.Settle{Claim: task.GetClaim(), Verdict: eventspb.Verdict_VERDICT_DONE})
-	if !errors.Is(err, events.ErrClaimLost) {
+	err := b.Settle(b.ctx, &eventspb.Settle{Lease: task.GetLease(), Verdict: eventspb.Verdict_VERDICT_DONE})
+	if !errors.Is(err, events.ErrLeaseLost) {
 		b.Fatalf("second settlement: %v, want ErrClaimLost", err)
 	}
-	if err := b.Extend(b.ctx, task.GetClaim(), time.Minute); !errors.Is(err, events.ErrClaimLost) {
+	if err := b.Extend(b.ctx, task.GetLease(), time.Minute); !errors.Is(err, events.ErrLeaseLost) {
 		b.Fatalf("extend a settled claim: %v, want ErrClaimLost", err)
 	}
 }
@@ -121,9 +121,9 @@ func settlementsHoldTogether(b *bench) {
 	tasks := b.take(q, 2)
 	b.settle(eventspb.Verdict_VERDICT_DONE, tasks[0])
 	err := b.Settle(b.ctx,
-		&eventspb.Settle{Claim: tasks[1].GetClaim(), Verdict: eventspb.Verdict_VERDICT_DONE},
-		&eventspb.Settle{Claim: tasks[0].GetClaim(), Verdict: eventspb.Verdict_VERDICT_DONE})
-	if !errors.Is(err, events.ErrClaimLost) {
+		&eventspb.Settle{Lease: tasks[1].GetLease(), Verdict: eventspb.Verdict_VERDICT_DONE},
+		&eventspb.Settle{Lease: tasks[0].GetLease(), Verdict: eventspb.Verdict_VERDICT_DONE})
+	if !errors.Is(err, events.ErrLeaseLost) {
 		b.Fatalf("settle one good and one void claim: %v, want ErrClaimLost", err)
 	}
 	b.settle(eventspb.Verdict_VERDICT_DONE, tasks[1]) // still good
@@ -136,13 +136,13 @@ func deadLetters(b *bench) {
 	dead := b.dead(q)
 	b.want("dead letters", len(dead), 3)
 	b.want("reason", dead[0].GetReason(), "as the test wants it")
-	b.want("place", dead[0].GetPlace(), eventspb.Place_PLACE_DEAD)
+	b.want("place", dead[0].GetState(), eventspb.State_STATE_DEAD)
 	b.commit(&eventspb.Txn{Purges: []*eventspb.Purge{{Queue: q, Seqs: []uint64{dead[0].GetSeq()}, Dead: true}}})
 	out := b.commit(&eventspb.Txn{Redrives: []*eventspb.Redrive{{Queue: q}}})
 	b.want("redriven", out.GetMoved(), 2)
 	again := b.take(q, 2)
 	b.want("messages", texts(again), "[1 2]")
-	b.want("attempt", again[0].GetClaim().GetAttempt(), 1)
+	b.want("attempt", again[0].GetLease().GetAttempt(), 1)
 	b.want("dead letters", b.info(q).GetDead(), 0)
 }
 
@@ -211,8 +211,8 @@ func droppedQueueIsGone(b *bench) {
 	b.fill(q, 2, nil)
 	task := b.take(q, 1)[0]
 	b.commit(&eventspb.Txn{Drops: []*eventspb.Drop{{Queue: q}}})
-	err := b.Settle(b.ctx, &eventspb.Settle{Claim: task.GetClaim(), Verdict: eventspb.Verdict_VERDICT_DONE})
-	if !errors.Is(err, events.ErrClaimLost) {
+	err := b.Settle(b.ctx, &eventspb.Settle{Lease: task.GetLease(), Verdict: eventspb.Verdict_VERDICT_DONE})
+	if !errors.Is(err, events.ErrLeaseLost) {
 		b.Fatalf("settle in a dropped queue: %v, want ErrClaimLost", err)
 	}
 	b.fill(q, 1, func(_ int, _ *eventspb.Append, m *eventspb.Message) { m.Body = []byte("new") })
@@ -230,7 +230,7 @@ func cancelledMessageGoes(b *bench) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	b.want("place", found.GetPlace(), eventspb.Place_PLACE_READY)
+	b.want("place", found.GetState(), eventspb.State_STATE_READY)
 	if more := b.lease(q, 1, 0); len(more) > 0 {
 		b.Fatal("a cancelled message was handed out")
 	}

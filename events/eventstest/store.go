@@ -31,7 +31,7 @@ func storeCases() []testCase {
 func itemsAreKept(b *bench) {
 	s := b.space("s")
 	out := b.commit(&eventspb.Txn{Puts: []*eventspb.Put{
-		{Space: s, Key: "a/1", Value: []byte("one")}, {Space: s, Key: "a/2", Value: []byte("two")}, {Space: s, Key: "b", Value: []byte("three")},
+		{Keyspace: s, Key: "a/1", Value: []byte("one")}, {Keyspace: s, Key: "a/2", Value: []byte("two")}, {Keyspace: s, Key: "b", Value: []byte("three")},
 	}})
 	item, err := b.Get(b.ctx, s, "a/1")
 	if err != nil {
@@ -39,13 +39,13 @@ func itemsAreKept(b *bench) {
 	}
 	b.want("value", string(item.GetValue()), "one")
 	b.want("revision", item.GetRevision(), out.GetRevision())
-	res, err := b.Range(b.ctx, &eventspb.RangeRequest{Space: s, Prefix: "a/", After: "a/1", Max: 10})
+	res, err := b.Range(b.ctx, &eventspb.RangeRequest{Keyspace: s, Prefix: "a/", After: "a/1", Max: 10})
 	if err != nil {
 		b.Fatal(err)
 	}
 	b.want("items", len(res.GetItems()), 1)
 	b.want("key", res.GetItems()[0].GetKey(), "a/2")
-	b.commit(&eventspb.Txn{Deletes: []*eventspb.Delete{{Space: s, Key: "a/1"}}})
+	b.commit(&eventspb.Txn{Deletes: []*eventspb.Delete{{Keyspace: s, Key: "a/1"}}})
 	if item, err := b.Get(b.ctx, s, "a/1"); err != nil || item != nil {
 		b.Fatalf("deleted item is %v, %v", item, err)
 	}
@@ -54,8 +54,8 @@ func itemsAreKept(b *bench) {
 func conditionHoldsBack(b *bench) {
 	s, q := b.space("s"), b.queue("q")
 	create := &eventspb.Txn{
-		Conditions: []*eventspb.Condition{{Space: s, Key: "k", Test: &eventspb.Condition_Revision{}}},
-		Puts:       []*eventspb.Put{{Space: s, Key: "k", Value: []byte("v")}},
+		Conditions: []*eventspb.Condition{{Keyspace: s, Key: "k", Test: &eventspb.Condition_Revision{}}},
+		Puts:       []*eventspb.Put{{Keyspace: s, Key: "k", Value: []byte("v")}},
 		Appends:    []*eventspb.Append{{Queue: q, Message: events.Encode(message(q, "", "made"))}},
 	}
 	b.commit(create)
@@ -72,8 +72,8 @@ func tickFiresOnce(b *bench) {
 	s, q := b.space("ticks"), b.queue("q")
 	fire := func(tick string) error {
 		_, err := b.Commit(b.ctx, &eventspb.Txn{
-			Conditions: []*eventspb.Condition{{Space: s, Key: "nightly", Test: &eventspb.Condition_Below{Below: []byte(tick)}}},
-			Puts:       []*eventspb.Put{{Space: s, Key: "nightly", Value: []byte(tick)}},
+			Conditions: []*eventspb.Condition{{Keyspace: s, Key: "nightly", Test: &eventspb.Condition_Below{Below: []byte(tick)}}},
+			Puts:       []*eventspb.Put{{Keyspace: s, Key: "nightly", Value: []byte(tick)}},
 			Appends:    []*eventspb.Append{{Queue: q, Message: events.Encode(message(q+tick, "", tick))}},
 		})
 		return err
@@ -118,11 +118,11 @@ func (b *bench) changes(stream string, n int) []*eventspb.Change {
 
 func changeIsTold(b *bench) {
 	s, told := b.space("s"), b.stream("told")
-	b.set(told, events.Policy{Keep: time.Hour})
+	b.set(told, events.Policy{Retention: time.Hour})
 	for _, value := range []string{"old", "new"} {
-		b.commit(&eventspb.Txn{Puts: []*eventspb.Put{{Space: s, Key: "k", Value: []byte(value), Emit: told}}})
+		b.commit(&eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: s, Key: "k", Value: []byte(value), Emit: told}}})
 	}
-	b.commit(&eventspb.Txn{Deletes: []*eventspb.Delete{{Space: s, Key: "k", Emit: told}}})
+	b.commit(&eventspb.Txn{Deletes: []*eventspb.Delete{{Keyspace: s, Key: "k", Emit: told}}})
 	changes := b.changes(told, 3)
 	b.want("first old item", changes[0].GetOld(), (*eventspb.Item)(nil))
 	b.want("second", string(changes[1].GetOld().GetValue())+" "+string(changes[1].GetNew().GetValue()), "old new")
@@ -132,7 +132,7 @@ func changeIsTold(b *bench) {
 // causeIsTold writes under a context that has a cause, and once more without.
 func causeIsTold(b *bench) {
 	s, told := b.space("s"), b.stream("told")
-	b.set(told, events.Policy{Keep: time.Hour})
+	b.set(told, events.Policy{Retention: time.Hour})
 	caused := events.WithCause(b.ctx, map[string]string{events.AttrDepth: "3", events.AttrTrace: "t"})
 	own := message("own", "", "")
 	own.Attributes = map[string]string{events.AttrDepth: "1"}
@@ -140,10 +140,10 @@ func causeIsTold(b *bench) {
 		ctx context.Context
 		txn *eventspb.Txn
 	}{
-		{caused, &eventspb.Txn{Puts: []*eventspb.Put{{Space: s, Key: "k", Emit: told}}}},
-		{caused, &eventspb.Txn{Deletes: []*eventspb.Delete{{Space: s, Key: "k", Emit: told}}}},
+		{caused, &eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: s, Key: "k", Emit: told}}}},
+		{caused, &eventspb.Txn{Deletes: []*eventspb.Delete{{Keyspace: s, Key: "k", Emit: told}}}},
 		{caused, &eventspb.Txn{Appends: []*eventspb.Append{{Stream: told, Message: events.Encode(own)}}}},
-		{b.ctx, &eventspb.Txn{Puts: []*eventspb.Put{{Space: s, Key: "k", Emit: told}}}},
+		{b.ctx, &eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: s, Key: "k", Emit: told}}}},
 	} {
 		if _, err := b.Commit(step.ctx, step.txn); err != nil {
 			b.Fatalf("step %d: %v", i, err)
@@ -162,9 +162,9 @@ func causeIsTold(b *bench) {
 
 func itemExpires(b *bench) {
 	s, told := b.space("s"), b.stream("told")
-	b.set(told, events.Policy{Keep: time.Hour})
+	b.set(told, events.Policy{Retention: time.Hour})
 	b.commit(&eventspb.Txn{Puts: []*eventspb.Put{{
-		Space: s, Key: "k", Value: []byte("v"), Emit: told, ExpiresUnixMs: time.Now().Add(200 * time.Millisecond).UnixMilli(),
+		Keyspace: s, Key: "k", Value: []byte("v"), Emit: told, ExpiresUnixMs: time.Now().Add(200 * time.Millisecond).UnixMilli(),
 	}}})
 	changes := b.changes(told, 2)
 	b.want("expired", changes[1].GetExpired(), true)
@@ -179,12 +179,12 @@ func settlementWithResult(b *bench) {
 	b.fill(q, 1, nil)
 	task := b.take(q, 1)[0]
 	done := &eventspb.Txn{
-		Settles: []*eventspb.Settle{{Claim: task.GetClaim(), Verdict: eventspb.Verdict_VERDICT_DONE}},
-		Puts:    []*eventspb.Put{{Space: s, Key: task.GetMessage().GetId(), Value: []byte("42")}},
+		Settles: []*eventspb.Settle{{Lease: task.GetLease(), Verdict: eventspb.Verdict_VERDICT_DONE}},
+		Puts:    []*eventspb.Put{{Keyspace: s, Key: task.GetMessage().GetId(), Value: []byte("42")}},
 		Appends: []*eventspb.Append{{Queue: next, Message: events.Encode(message(next, "", "done"))}},
 	}
 	b.commit(done)
-	if _, err := b.Commit(b.ctx, done); !errors.Is(err, events.ErrClaimLost) {
+	if _, err := b.Commit(b.ctx, done); !errors.Is(err, events.ErrLeaseLost) {
 		b.Fatalf("settle again: %v, want ErrClaimLost", err)
 	}
 	b.want("told once", len(b.take(next, 1))+len(b.lease(next, 1, 0)), 1)
@@ -195,7 +195,7 @@ func nonsenseIsRefused(b *bench) {
 		"an append to nowhere": {Appends: []*eventspb.Append{{Message: events.Encode(message("m", "", ""))}}},
 		"the leader's part":    {Feeds: []*eventspb.Feed{{Stream: "s", Queue: "q"}}},
 		"a settlement without a verdict": {Settles: []*eventspb.Settle{{
-			Claim: &eventspb.Claim{Queue: b.queue("q"), Seq: 1, Attempt: 1},
+			Lease: &eventspb.Lease{Queue: b.queue("q"), Seq: 1, Attempt: 1},
 		}}},
 	} {
 		if _, err := b.Commit(b.ctx, txn); !errors.Is(err, events.ErrInvalid) {

@@ -43,7 +43,7 @@ func (b *bench) read(req *eventspb.ReadRequest) (found []string, next uint64) {
 
 func streamIsRead(b *bench) {
 	s := b.stream("s")
-	b.set(s, events.Policy{Keep: time.Hour})
+	b.set(s, events.Policy{Retention: time.Hour})
 	receipts := b.tell(s, "a", "b", "c")
 	found, next := b.read(&eventspb.ReadRequest{Stream: s, Max: 2})
 	b.want("first page", found, "[a b]")
@@ -61,10 +61,10 @@ func streamIsRead(b *bench) {
 
 func readerWaits(b *bench) {
 	s := b.stream("s")
-	b.set(s, events.Policy{Keep: time.Hour})
+	b.set(s, events.Policy{Retention: time.Hour})
 	got := make(chan string, 1)
 	go func() {
-		res, err := b.Read(b.ctx, &eventspb.ReadRequest{Stream: s, Max: 1, WaitMs: events.WaitMax.Milliseconds()})
+		res, err := b.Read(b.ctx, &eventspb.ReadRequest{Stream: s, Max: 1, WaitMs: events.MaxWait.Milliseconds()})
 		if err != nil || len(res.GetRecords()) == 0 {
 			got <- fmt.Sprint("nothing: ", err)
 			return
@@ -104,7 +104,7 @@ func subscribersGetTheirs(b *bench) {
 
 func subscriptionIsReplayed(b *bench) {
 	s, q := b.stream("s"), b.queue("q")
-	b.set(s, events.Policy{Keep: time.Hour})
+	b.set(s, events.Policy{Retention: time.Hour})
 	receipts := b.tell(s, "a", "b", "c")
 	b.subscribe(&eventspb.Subscribe{Stream: s, Queue: q, From: &eventspb.Subscribe_Position{Position: receipts[1].GetSeq()}})
 	b.want("from a position", texts(b.take(q, 2)), "[b c]")

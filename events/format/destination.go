@@ -66,7 +66,7 @@ func Destination(from Origin, o Outcome) ([]byte, error) {
 		return nil, err
 	}
 	r := destinationRecord{
-		Version: "1.0", Timestamp: stamp(o.Time),
+		Version: "1.0", Timestamp: timestamp(o.Time),
 		RequestContext: destinationRequest{
 			RequestID: o.RequestID, FunctionARN: from.arn("lambda", "function:"+o.Function+":"+o.Version),
 			Condition: o.Condition, InvokeCount: o.Attempts,

@@ -66,7 +66,7 @@ type s3Object struct {
 func S3(from Origin, objects []Object) ([]byte, error) {
 	return encodeRecords(objects, func(o Object) s3Record {
 		return s3Record{
-			EventVersion: "2.1", EventSource: "aws:s3", AWSRegion: from.Region, EventTime: stamp(o.Time), EventName: o.Event,
+			EventVersion: "2.1", EventSource: "aws:s3", AWSRegion: from.Region, EventTime: timestamp(o.Time), EventName: o.Event,
 			UserIdentity: s3Principal{o.Principal},
 			Request:      map[string]string{"sourceIPAddress": o.SourceIP},
 			Response:     map[string]string{"x-amz-request-id": o.RequestID},

@@ -102,7 +102,7 @@ func SNS(from Origin, subscription string, messages []Message) ([]byte, error) {
 			EventSource: "aws:sns", EventVersion: "1.0", EventSubscriptionARN: topic + ":" + subscription,
 			SNS: snsMessage{
 				Type: "Notification", MessageID: m.ID, TopicARN: topic, Message: body,
-				Timestamp: stamp(m.Time), SignatureVersion: "1", MessageAttributes: map[string]snsAttribute{},
+				Timestamp: timestamp(m.Time), SignatureVersion: "1", MessageAttributes: map[string]snsAttribute{},
 			},
 		}
 		if m.Subject != "" {

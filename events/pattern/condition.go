@@ -9,7 +9,7 @@ import (
 
 // condition is one entry in a pattern's list for a field.
 type condition interface {
-	holds(v value) bool
+	matches(v value) bool
 }
 
 // The condition types. Strings and literals are compared exactly, and numbers by value.
@@ -35,14 +35,14 @@ type (
 	anythingBut []condition
 )
 
-func (c equalText) holds(v value) bool    { return v.text && string(v.str) == string(c) }
-func (c equalLiteral) holds(v value) bool { return !v.text && string(v.lit) == string(c) }
-func (c prefix) holds(v value) bool       { return v.text && hasPrefix(v.str, string(c)) }
-func (c suffix) holds(v value) bool       { return v.text && hasSuffix(v.str, string(c)) }
-func (c foldEqual) holds(v value) bool    { return v.text && folded(c).equals(v.str) }
-func (c foldPrefix) holds(v value) bool   { return v.text && folded(c).starts(v.str) }
-func (c foldSuffix) holds(v value) bool   { return v.text && folded(c).ends(v.str) }
-func (exists) holds(value) bool           { return true }
+func (c equalText) matches(v value) bool    { return v.text && string(v.str) == string(c) }
+func (c equalLiteral) matches(v value) bool { return !v.text && string(v.lit) == string(c) }
+func (c prefix) matches(v value) bool       { return v.text && hasPrefix(v.str, string(c)) }
+func (c suffix) matches(v value) bool       { return v.text && hasSuffix(v.str, string(c)) }
+func (c foldEqual) matches(v value) bool    { return v.text && folded(c).equals(v.str) }
+func (c foldPrefix) matches(v value) bool   { return v.text && folded(c).starts(v.str) }
+func (c foldSuffix) matches(v value) bool   { return v.text && folded(c).ends(v.str) }
+func (exists) matches(value) bool           { return true }
 
 func hasPrefix(s []byte, p string) bool { return len(s) >= len(p) && string(s[:len(p)]) == p }
 func hasSuffix(s []byte, p string) bool { return len(s) >= len(p) && string(s[len(s)-len(p):]) == p }
@@ -51,7 +51,7 @@ func hasSuffix(s []byte, p string) bool { return len(s) >= len(p) && string(s[le
 // numbers, such as IDs, match only if their digits are identical.
 const exactInt = 1 << 53
 
-func (c equalNumber) holds(v value) bool {
+func (c equalNumber) matches(v value) bool {
 	if !v.number() {
 		return false
 	}
@@ -62,7 +62,7 @@ func (c equalNumber) holds(v value) bool {
 	return err == nil && n == c.value && math.Abs(n) < exactInt
 }
 
-func (c between) holds(v value) bool {
+func (c between) matches(v value) bool {
 	if !v.number() {
 		return false
 	}
@@ -73,7 +73,7 @@ func (c between) holds(v value) bool {
 	return (n > c.low || n == c.low && !c.openLow) && (n < c.high || n == c.high && !c.openHigh)
 }
 
-func (c network) holds(v value) bool {
+func (c network) matches(v value) bool {
 	const longest = len("0000:0000:0000:0000:0000:0000:255.255.255.255")
 	if !v.text || len(v.str) > longest {
 		return false
@@ -82,7 +82,7 @@ func (c network) holds(v value) bool {
 	return err == nil && netip.Prefix(c).Contains(addr.Unmap())
 }
 
-func (c wildcard) holds(v value) bool {
+func (c wildcard) matches(v value) bool {
 	first, last := c[0], c[len(c)-1]
 	if !v.text || !hasPrefix(v.str, first) {
 		return false
@@ -101,9 +101,9 @@ func (c wildcard) holds(v value) bool {
 	return hasSuffix(s, last)
 }
 
-func (c anythingBut) holds(v value) bool {
+func (c anythingBut) matches(v value) bool {
 	for _, not := range c {
-		if not.holds(v) {
+		if not.matches(v) {
 			return false
 		}
 	}

@@ -25,7 +25,7 @@ func (e *Error) Error() string {
 	return "event pattern: " + e.Path + ": " + e.Reason
 }
 
-func wrong(path, format string, args ...any) error {
+func errorAt(path, format string, args ...any) error {
 	return &Error{Path: path, Reason: fmt.Sprintf(format, args...)}
 }
 
@@ -39,11 +39,11 @@ func Parse(data []byte) (*Pattern, error) {
 		return nil, err
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return nil, wrong("", "unexpected data after the object")
+		return nil, errorAt("", "unexpected data after the object")
 	}
 	members, ok := tree.([]member)
 	if !ok {
-		return nil, wrong("", `must be an object, such as {"source": ["shop"]}`)
+		return nil, errorAt("", `must be an object, such as {"source": ["shop"]}`)
 	}
 	root, err := parseObject("", members)
 	if err != nil {
@@ -61,7 +61,7 @@ type member struct {
 
 func readTree(dec *json.Decoder, path string, depth int) (any, error) {
 	if depth > maxNesting {
-		return nil, wrong(path, "is nested deeper than %d levels", maxNesting)
+		return nil, errorAt(path, "is nested deeper than %d levels", maxNesting)
 	}
 	token, err := dec.Token()
 	if err != nil {
@@ -94,7 +94,7 @@ func readMembers(dec *json.Decoder, path string, depth int) (any, error) {
 		}
 		name, _ := token.(string)
 		if seen[name] {
-			return nil, wrong(join(path, name), "appears twice; put all its values in one list")
+			return nil, errorAt(join(path, name), "appears twice; put all its values in one list")
 		}
 		seen[name] = true
 		v, err := readTree(dec, join(path, name), depth+1)
@@ -126,21 +126,21 @@ func element(path string, i int) string { return path + "[" + strconv.Itoa(i) + 
 func parseObject(path string, members []member) (*object, error) {
 	o := &object{onlyAbsence: true}
 	var err error
-	if o.demand, err = o.parseClause(path, members); err != nil {
+	if o.required, err = o.parseClause(path, members); err != nil {
 		return nil, err
 	}
 	if len(o.fields) > maxFields {
-		return nil, wrong(path, "names more than %d fields", maxFields)
+		return nil, errorAt(path, "names more than %d fields", maxFields)
 	}
 	met := o.absent()
-	o.absentOK = o.demand.holds(&met)
+	o.absentOK = o.required.matches(&met)
 	return o, nil
 }
 
 // parseClause adds the members' fields to o and returns the clause that combines them.
 func (o *object) parseClause(path string, members []member) (clause, error) {
 	if len(members) == 0 {
-		return clause{}, wrong(path, "is empty; name a field, or leave it out to match everything")
+		return clause{}, errorAt(path, "is empty; name a field, or leave it out to match everything")
 	}
 	var c clause
 	for _, m := range members {
@@ -168,13 +168,13 @@ func (o *object) parseOr(path string, v any) ([]clause, error) {
 	at := join(path, "$or")
 	list, _ := v.([]any)
 	if len(list) < 2 {
-		return nil, wrong(at, `must be a list of at least two objects, such as [{"a": [1]}, {"b": [2]}]`)
+		return nil, errorAt(at, `must be a list of at least two objects, such as [{"a": [1]}, {"b": [2]}]`)
 	}
 	var or []clause
 	for i, v := range list {
 		members, ok := v.([]member)
 		if !ok {
-			return nil, wrong(element(at, i), "must be an object")
+			return nil, errorAt(element(at, i), "must be an object")
 		}
 		// Fields within $or belong to the object that $or is in.
 		c, err := o.parseClause(element(at, i), members)
@@ -197,7 +197,7 @@ func parseField(path string, m member) (field, error) {
 		f.absentOK = f.sub.absentOK
 	case []any:
 		if len(v) == 0 {
-			return field{}, wrong(path, "is an empty list, which nothing matches")
+			return field{}, errorAt(path, "is an empty list, which nothing matches")
 		}
 		for i, entry := range v {
 			c, err := parseEntry(element(path, i), entry)
@@ -211,7 +211,7 @@ func parseField(path string, m member) (field, error) {
 			f.any = append(f.any, c)
 		}
 	default:
-		return field{}, wrong(path, `must be a list of values or conditions, such as ["a", {"prefix": "b"}], or an object`)
+		return field{}, errorAt(path, `must be a list of values or conditions, such as ["a", {"prefix": "b"}], or an object`)
 	}
 	return f, nil
 }

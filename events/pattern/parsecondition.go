@@ -26,15 +26,15 @@ func parseEntry(path string, entry any) (condition, error) {
 		if len(v) == 1 {
 			return parseCondition(path, v[0])
 		}
-		return nil, wrong(path, "must have exactly one of %s", conditions)
+		return nil, errorAt(path, "must have exactly one of %s", conditions)
 	}
-	return nil, wrong(path, "must be a string, a number, true, false, null, or an object with one of %s", conditions)
+	return nil, errorAt(path, "must be a string, a number, true, false, null, or an object with one of %s", conditions)
 }
 
 func parseEqual(path string, n json.Number) (condition, error) {
 	f, err := n.Float64()
 	if err != nil {
-		return nil, wrong(path, "%s is out of range", n)
+		return nil, errorAt(path, "%s is out of range", n)
 	}
 	return equalNumber{text: n.String(), value: f}, nil
 }
@@ -49,14 +49,14 @@ func parseCondition(path string, m member) (condition, error) {
 		case false:
 			return nil, nil
 		}
-		return nil, wrong(path, "must be true or false")
+		return nil, errorAt(path, "must be true or false")
 	case "numeric":
 		return parseNumeric(path, m.value)
 	case "cidr":
 		s, _ := m.value.(string)
 		p, err := netip.ParsePrefix(s)
 		if err != nil {
-			return nil, wrong(path, `must be a network, such as "10.0.0.0/24" or "2001:db8::/32"`)
+			return nil, errorAt(path, `must be a network, such as "10.0.0.0/24" or "2001:db8::/32"`)
 		}
 		return network(p.Masked()), nil
 	case "anything-but":
@@ -69,12 +69,12 @@ func parseCondition(path string, m member) (condition, error) {
 func parseText(path string, m member) (condition, error) {
 	if inner, ok := m.value.([]member); ok && (m.name == "prefix" || m.name == "suffix") {
 		if len(inner) != 1 || inner[0].name != "equals-ignore-case" {
-			return nil, wrong(path, `must be a string, or {"equals-ignore-case": "…"}`)
+			return nil, errorAt(path, `must be a string, or {"equals-ignore-case": "…"}`)
 		}
 		s, ok := inner[0].value.(string)
 		switch {
 		case !ok:
-			return nil, wrong(join(path, "equals-ignore-case"), "must be a string")
+			return nil, errorAt(join(path, "equals-ignore-case"), "must be a string")
 		case m.name == "prefix":
 			return foldPrefix(fold(s)), nil
 		}
@@ -84,10 +84,10 @@ func parseText(path string, m member) (condition, error) {
 	switch m.name {
 	case "prefix", "suffix", "equals-ignore-case", "wildcard":
 		if !ok {
-			return nil, wrong(path, "must be a string")
+			return nil, errorAt(path, "must be a string")
 		}
 	default:
-		return nil, wrong(path, "is not a condition; use one of %s", conditions)
+		return nil, errorAt(path, "is not a condition; use one of %s", conditions)
 	}
 	switch m.name {
 	case "prefix":
@@ -105,7 +105,7 @@ func parseWildcard(path, s string) (condition, error) {
 	for i := 0; i < len(s); i++ {
 		switch {
 		case s[i] == '*' && star:
-			return nil, wrong(path, "has two asterisks in a row; one matches any text")
+			return nil, errorAt(path, "has two asterisks in a row; one matches any text")
 		case s[i] == '*':
 			parts = append(parts, part.String())
 			part.Reset()
@@ -114,7 +114,7 @@ func parseWildcard(path, s string) (condition, error) {
 		case s[i] == '\\':
 			i++
 			if i == len(s) || s[i] != '*' && s[i] != '\\' {
-				return nil, wrong(path, `has a backslash that is not part of \* or \\`)
+				return nil, errorAt(path, `has a backslash that is not part of \* or \\`)
 			}
 		}
 		star = false
@@ -127,7 +127,7 @@ func parseNumeric(path string, v any) (condition, error) {
 	const usage = `must be one or two comparisons, such as [">", 0, "<=", 5], with =, <, <=, > or >=`
 	list, _ := v.([]any)
 	if len(list) != 2 && len(list) != 4 {
-		return nil, wrong(path, usage)
+		return nil, errorAt(path, usage)
 	}
 	r := between{low: math.Inf(-1), high: math.Inf(1)}
 	for i := 0; i < len(list); i += 2 {
@@ -135,7 +135,7 @@ func parseNumeric(path string, v any) (condition, error) {
 		number, _ := list[i+1].(json.Number)
 		n, err := number.Float64()
 		if err != nil {
-			return nil, wrong(path, usage)
+			return nil, errorAt(path, usage)
 		}
 		switch {
 		case op == "=" && len(list) == 2:
@@ -145,11 +145,11 @@ func parseNumeric(path string, v any) (condition, error) {
 		case (op == "<" || op == "<=") && math.IsInf(r.high, 0):
 			r.high, r.openHigh = n, op == "<"
 		default:
-			return nil, wrong(path, usage)
+			return nil, errorAt(path, usage)
 		}
 	}
 	if r.low > r.high || r.low == r.high && (r.openLow || r.openHigh) {
-		return nil, wrong(path, "matches no number")
+		return nil, errorAt(path, "matches no number")
 	}
 	return r, nil
 }
@@ -163,7 +163,7 @@ func parseAnythingBut(path string, v any) (condition, error) {
 				return parseNone(join(path, inner[0].name), inner[0])
 			}
 		}
-		return nil, wrong(path, usage)
+		return nil, errorAt(path, usage)
 	}
 	var not anythingBut
 	texts := 0
@@ -180,11 +180,11 @@ func parseAnythingBut(path string, v any) (condition, error) {
 			}
 			not = append(not, c)
 		default:
-			return nil, wrong(path, usage)
+			return nil, errorAt(path, usage)
 		}
 	}
 	if len(not) == 0 || texts != 0 && texts != len(list) {
-		return nil, wrong(path, usage)
+		return nil, errorAt(path, usage)
 	}
 	return not, nil
 }
@@ -196,7 +196,7 @@ func parseNone(path string, m member) (condition, error) {
 	for _, v := range listOf(m.value) {
 		s, ok := v.(string)
 		if !ok || s == "" && (m.name == "prefix" || m.name == "suffix") {
-			return nil, wrong(path, "must be a non-empty string or a list of them")
+			return nil, errorAt(path, "must be a non-empty string or a list of them")
 		}
 		c, err := parseText(path, member{m.name, s})
 		if err != nil {
@@ -205,7 +205,7 @@ func parseNone(path string, m member) (condition, error) {
 		not = append(not, c)
 	}
 	if len(not) == 0 {
-		return nil, wrong(path, "is an empty list")
+		return nil, errorAt(path, "is an empty list")
 	}
 	return not, nil
 }

@@ -30,7 +30,7 @@ type Pattern struct {
 // for every rule, it assumes that the JSON has been validated. The result for invalid
 // JSON is unspecified.
 func (p *Pattern) Match(event []byte) bool {
-	i := space(event, 0)
+	i := skipSpace(event, 0)
 	if i == len(event) || event[i] != '{' {
 		return false
 	}
@@ -40,8 +40,8 @@ func (p *Pattern) Match(event []byte) bool {
 
 // object is the pattern for one JSON object in an event.
 type object struct {
-	fields []field // all fields at this level, including those in $or
-	demand clause
+	fields   []field // all fields at this level, including those in $or
+	required clause
 	// absentOK means that a missing object matches. onlyAbsence means that the pattern
 	// only requires fields to be absent.
 	absentOK, onlyAbsence bool
@@ -62,23 +62,23 @@ type clause struct {
 	ors [][]clause
 }
 
-func (c clause) holds(met *bits) bool {
+func (c clause) matches(met *bits) bool {
 	for _, f := range c.all {
 		if !met.has(f) {
 			return false
 		}
 	}
 	for _, or := range c.ors {
-		if !oneHolds(or, met) {
+		if !anyMatches(or, met) {
 			return false
 		}
 	}
 	return true
 }
 
-func oneHolds(or []clause, met *bits) bool {
+func anyMatches(or []clause, met *bits) bool {
 	for _, c := range or {
-		if c.holds(met) {
+		if c.matches(met) {
 			return true
 		}
 	}
@@ -112,15 +112,15 @@ func (o *object) absent() bits {
 // match matches the object at data[i] in a single pass and returns its end offset.
 func (o *object) match(data []byte, i, depth int) (ok bool, end int) {
 	met := o.absent()
-	i = space(data, i+1)
+	i = skipSpace(data, i+1)
 	for i < len(data) && data[i] == '"' {
 		var name []byte
 		name, i = text(data, i)
-		i = space(data, i)
+		i = skipSpace(data, i)
 		if i == len(data) {
 			break
 		}
-		value := space(data, i+1) // after the colon
+		value := skipSpace(data, i+1) // after the colon
 		i = 0
 		for f := range o.fields {
 			if o.fields[f].name == string(name) {
@@ -133,7 +133,7 @@ func (o *object) match(data []byte, i, depth int) (ok bool, end int) {
 		}
 		i = next(data, i)
 	}
-	return o.demand.holds(&met), min(i+1, len(data))
+	return o.required.matches(&met), min(i+1, len(data))
 }
 
 func (f *field) match(data []byte, i, depth int) (ok bool, end int) {
@@ -155,7 +155,7 @@ func (o *object) matchValue(data []byte, i, depth int) (ok bool, end int) {
 		return o.absentOK, skip(data, i)
 	}
 	one, all := false, true
-	i = space(data, i+1)
+	i = skipSpace(data, i+1)
 	if i < len(data) && data[i] == ']' {
 		return o.absentOK, i + 1
 	}
@@ -181,13 +181,13 @@ func (f *field) matchValues(data []byte, i, depth int) (found, ok bool, end int)
 	case data[i] != '[':
 		v, end := read(data, i)
 		for _, c := range f.any {
-			if c.holds(v) {
+			if c.matches(v) {
 				return true, true, end
 			}
 		}
 		return true, false, end
 	}
-	i = space(data, i+1)
+	i = skipSpace(data, i+1)
 	for i < len(data) && data[i] != ']' {
 		var found1, ok1 bool
 		found1, ok1, i = f.matchValues(data, i, depth+1)

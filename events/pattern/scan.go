@@ -21,7 +21,7 @@ func (v value) number() bool {
 }
 
 // skipSpace returns the offset of the first non-whitespace byte at or after i.
-func space(data []byte, i int) int {
+func skipSpace(data []byte, i int) int {
 	for i < len(data) && (data[i] == ' ' || data[i] == '\n' || data[i] == '\t' || data[i] == '\r') {
 		i++
 	}
@@ -30,9 +30,9 @@ func space(data []byte, i int) int {
 
 // next returns the offset of the next member, element or closing bracket.
 func next(data []byte, i int) int {
-	i = space(data, i)
+	i = skipSpace(data, i)
 	if i < len(data) && data[i] == ',' {
-		i = space(data, i+1)
+		i = skipSpace(data, i+1)
 	}
 	return i
 }

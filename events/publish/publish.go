@@ -97,10 +97,10 @@ func (p *Publisher) PublishOnce(ctx context.Context, request string, to state.So
 		return nil, fmt.Errorf("publish to %s: %w", to, err)
 	}
 	now := p.clock.Now()
-	appends, room := make([]*eventspb.Append, len(all)), togetherMax
+	appends, room := make([]*eventspb.Append, len(all)), maxInlineTotal
 	for i := range all {
 		e := &all[i]
-		m, err := p.message(ctx, e, now, min(events.BodyMax, room))
+		m, err := p.message(ctx, e, now, min(events.MaxInlineBody, room))
 		if err != nil {
 			return nil, fmt.Errorf("publish to %s: %w", to, err)
 		}
@@ -167,11 +167,11 @@ func check(e *Event) error {
 
 // maxInlineTotal limits the inline payload bytes in one request. The request is a
 // single transaction, which must fit in 448 KiB including metadata.
-const togetherMax = 320 << 10
+const maxInlineTotal = 320 << 10
 
 // message converts an event to a message. A payload of more than limit bytes goes to
 // the blob store.
-func (p *Publisher) message(ctx context.Context, e *Event, now time.Time, most int) (*eventspb.Message, error) {
+func (p *Publisher) message(ctx context.Context, e *Event, now time.Time, limit int) (*eventspb.Message, error) {
 	if err := check(e); err != nil {
 		return nil, err
 	}
@@ -181,7 +181,7 @@ func (p *Publisher) message(ctx context.Context, e *Event, now time.Time, most i
 	if m.GetId() == "" {
 		m.Id = ulid.Make().String()
 	}
-	if len(e.Body) <= most {
+	if len(e.Body) <= limit {
 		m.Body = e.Body
 		return m, nil
 	}
@@ -195,11 +195,11 @@ func (p *Publisher) message(ctx context.Context, e *Event, now time.Time, most i
 
 // Payload returns a message's payload, reading it from the blob store if necessary. It
 // returns ErrTooLarge for a blob of more than limit bytes.
-func (p *Publisher) Content(ctx context.Context, m *eventspb.Message, most int64) ([]byte, error) {
+func (p *Publisher) Payload(ctx context.Context, m *eventspb.Message, limit int64) ([]byte, error) {
 	if m.GetBlob() == "" {
 		return m.GetBody(), nil
 	}
-	if m.GetBlobBytes() > most {
+	if m.GetBlobBytes() > limit {
 		return nil, ErrTooLarge
 	}
 	r, err := p.blobs.Open(ctx, m.GetBlob())

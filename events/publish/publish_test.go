@@ -155,7 +155,7 @@ func TestWhatCannotBePublishedIsRefusedAsAWhole(t *testing.T) {
 		{name: "no source", to: source(state.TopicSource, "none"), want: publish.ErrNoSource},
 		{name: "key that is no text", to: source(state.TopicSource, "news"), event: publish.Event{Key: "\xff"}, want: events.ErrInvalid},
 		{name: "attribute that is no text", to: source(state.TopicSource, "news"), event: publish.Event{Attributes: map[string]string{"a": "\xff"}}, want: events.ErrInvalid},
-		{name: "content that cannot be stored", to: source(state.TopicSource, "news"), event: publish.Event{Body: make([]byte, events.BodyMax+1)}, want: full},
+		{name: "content that cannot be stored", to: source(state.TopicSource, "news"), event: publish.Event{Body: make([]byte, events.MaxInlineBody+1)}, want: full},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -174,19 +174,19 @@ func TestWhatCannotBePublishedIsRefusedAsAWhole(t *testing.T) {
 func TestContentsComeBack(t *testing.T) {
 	t.Parallel()
 	p, plane := open(t)
-	for _, size := range []int{10, events.BodyMax + 1} {
+	for _, size := range []int{10, events.MaxInlineBody + 1} {
 		body := []byte(strings.Repeat("x", size))
 		if _, err := p.Publish(t.Context(), source(state.TopicSource, "news"), publish.Event{Body: body}); err != nil {
 			t.Fatal(err)
 		}
 		body[0] = 'y' // the caller's again
 		_, m := plane.last(t)
-		got, err := p.Content(t.Context(), m, events.BodyMax+1)
+		got, err := p.Payload(t.Context(), m, events.MaxInlineBody+1)
 		if err != nil || string(got) != strings.Repeat("x", size) {
 			t.Errorf("%d bytes came back as %d, %v", size, len(got), err)
 		}
-		if _, err := p.Content(t.Context(), m, events.BodyMax); (size > events.BodyMax) != errors.Is(err, publish.ErrTooLarge) {
-			t.Errorf("%d bytes, a bound of %d: %v", size, events.BodyMax, err)
+		if _, err := p.Payload(t.Context(), m, events.MaxInlineBody); (size > events.MaxInlineBody) != errors.Is(err, publish.ErrTooLarge) {
+			t.Errorf("%d bytes, a bound of %d: %v", size, events.MaxInlineBody, err)
 		}
 	}
 }

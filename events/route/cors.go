@@ -75,16 +75,16 @@ func (c *CORS) allows(origin string) bool {
 // Preflight returns the headers for a 204 response to a CORS preflight request. If the
 // request is not a preflight or CORS is not configured, ok is false and the request
 // should be routed normally.
-func (t *Table) Preflight(method, path string, request http.Header) (answer http.Header, ok bool) {
+func (t *Table) Preflight(method, path string, request http.Header) (response http.Header, ok bool) {
 	asked := request.Get("Access-Control-Request-Method")
 	if t.cors == nil || method != http.MethodOptions || request.Get("Origin") == "" || asked == "" || checkPath(path) != nil {
 		return nil, false
 	}
-	answer = http.Header{"Vary": {"Origin, Access-Control-Request-Method, Access-Control-Request-Headers"}}
+	response = http.Header{"Vary": {"Origin, Access-Control-Request-Method, Access-Control-Request-Headers"}}
 	if !t.cors.allows(request.Get("Origin")) {
-		return answer, true // omitting the allow headers denies the request
+		return response, true // omitting the allow headers denies the request
 	}
-	t.cors.permit(request.Get("Origin"), answer)
+	t.cors.permit(request.Get("Origin"), response)
 	methods := t.cors.Methods
 	if len(methods) == 0 {
 		methods = t.methods(path)
@@ -93,19 +93,19 @@ func (t *Table) Preflight(method, path string, request http.Header) (answer http
 		}
 	}
 	if len(methods) > 0 {
-		answer.Set("Access-Control-Allow-Methods", strings.Join(methods, ", "))
+		response.Set("Access-Control-Allow-Methods", strings.Join(methods, ", "))
 	}
 	headers := strings.Join(t.cors.Headers, ", ")
 	if headers == "" {
 		headers = request.Get("Access-Control-Request-Headers")
 	}
 	if headers != "" {
-		answer.Set("Access-Control-Allow-Headers", headers)
+		response.Set("Access-Control-Allow-Headers", headers)
 	}
 	if t.cors.MaxAge > 0 {
-		answer.Set("Access-Control-Max-Age", strconv.Itoa(int(t.cors.MaxAge/time.Second)))
+		response.Set("Access-Control-Max-Age", strconv.Itoa(int(t.cors.MaxAge/time.Second)))
 	}
-	return answer, true
+	return response, true
 }
 
 // AllowOrigin adds the CORS headers to a response. It replaces any that the function

@@ -110,11 +110,11 @@ type node struct {
 	text      map[string]*node
 	parameter *node
 	rest      *node // {path+}
-	routes    []bound
+	routes    []leaf
 }
 
 // leaf is a route with its parameter names in path order.
-type bound struct {
+type leaf struct {
 	method string
 	route  *Route
 	names  []string
@@ -157,8 +157,8 @@ func (t *Table) add(r *Route) error {
 		t.fallback = r
 		return nil
 	}
-	for _, path := range spelledOut(r.Path) {
-		n, names, err := t.root.grow(path)
+	for _, path := range expand(r.Path) {
+		n, names, err := t.root.insert(path)
 		if err != nil {
 			return err
 		}
@@ -167,13 +167,13 @@ func (t *Table) add(r *Route) error {
 				return fmt.Errorf("matches the same requests as %s", b.route)
 			}
 		}
-		n.routes = append(n.routes, bound{method, r, names})
+		n.routes = append(n.routes, leaf{method, r, names})
 	}
 	return nil
 }
 
 // expand returns the paths that a path ending in {name*} is shorthand for.
-func spelledOut(path string) []string {
+func expand(path string) []string {
 	before, isAll := strings.CutSuffix(path, "*}")
 	i := strings.LastIndex(before, "/{")
 	if !isAll || i < 0 {
@@ -187,7 +187,7 @@ func spelledOut(path string) []string {
 }
 
 // insert returns the node for a path, creating it if necessary.
-func (n *node) grow(path string) (end *node, names []string, err error) {
+func (n *node) insert(path string) (end *node, names []string, err error) {
 	if !strings.HasPrefix(path, "/") {
 		return nil, nil, errors.New("the path does not start with a slash")
 	}
@@ -195,7 +195,7 @@ func (n *node) grow(path string) (end *node, names []string, err error) {
 	for i, segment := range segments {
 		name, isParameter := strings.CutPrefix(segment, "{")
 		if !isParameter {
-			if err := checkText(segment, i == len(segments)-1); err != nil {
+			if err := checkLiteral(segment, i == len(segments)-1); err != nil {
 				return nil, nil, err
 			}
 			if n.text == nil {
@@ -237,7 +237,7 @@ func child(of map[string]*node, segment string) *node {
 }
 
 // checkLiteral rejects literal segments that no request could match.
-func checkText(segment string, last bool) error {
+func checkLiteral(segment string, last bool) error {
 	if segment == "" && !last || segment == "." || segment == ".." {
 		return errors.New("the path has an empty segment or a dot segment")
 	}
@@ -287,19 +287,19 @@ func (n *node) find(method, path string, depth int, m *Match) bool {
 		return false
 	}
 	m.values[depth] = path
-	return n.rest.take(method, m)
+	return n.rest.selectRoute(method, m)
 }
 
 func (n *node) follow(method, rest string, more bool, depth int, m *Match) bool {
 	if more {
 		return n.find(method, rest, depth, m)
 	}
-	return n.take(method, m)
+	return n.selectRoute(method, m)
 }
 
 // selectRoute picks one of the node's routes. It prefers the exact method, then GET for
 // a HEAD request, then ANY.
-func (n *node) take(method string, m *Match) bool {
+func (n *node) selectRoute(method string, m *Match) bool {
 	best := 0
 	for i := range n.routes {
 		b, fit := &n.routes[i], 0

@@ -19,9 +19,9 @@ const (
 )
 
 // decode parses JSON into the representation that the jsonschema library expects.
-func decode(text []byte, most int) (any, error) {
-	if len(text) > most {
-		return nil, fmt.Errorf("is %d bytes; the limit is %d", len(text), most)
+func decode(text []byte, limit int) (any, error) {
+	if len(text) > limit {
+		return nil, fmt.Errorf("is %d bytes; the limit is %d", len(text), limit)
 	}
 	dec := json.NewDecoder(bytes.NewReader(text))
 	dec.UseNumber()

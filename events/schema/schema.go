@@ -38,7 +38,7 @@ func Compile(text []byte) (*Schema, error) {
 		return nil, fmt.Errorf("read JSON Schema: %w", err)
 	}
 	c := jsonschema.NewCompiler()
-	c.UseLoader(nothing{})
+	c.UseLoader(denyLoader{})
 	c.AssertFormat()
 	if err := c.AddResource(location, doc); err != nil {
 		return nil, fmt.Errorf("read JSON Schema: %w", err)
@@ -51,9 +51,9 @@ func Compile(text []byte) (*Schema, error) {
 }
 
 // denyLoader refuses to load any URL. The draft metaschemas are built in.
-type nothing struct{}
+type denyLoader struct{}
 
-func (nothing) Load(url string) (any, error) {
+func (denyLoader) Load(url string) (any, error) {
 	return nil, fmt.Errorf("$ref to %s: a schema may only refer to its own parts, such as #/$defs/item", url)
 }
 

@@ -1,7 +1,7 @@
 package store
 
 // retainBlobs adds a reference to each blob, ignoring empty digests.
-func (d *writeTxn) keepBlobs(digests ...string) { d.countBlobs(digests, 1) }
+func (d *writeTxn) retainBlobs(digests ...string) { d.countBlobs(digests, 1) }
 
 // releaseBlobs removes a reference from each blob.
 func (d *writeTxn) releaseBlobs(digests ...string) { d.countBlobs(digests, ^uint64(0)) }

@@ -17,39 +17,39 @@ import (
 // check returns the reason to refuse a transaction, or nil. A transaction that passes
 // can only fail on a disk error.
 func (d *writeTxn) check(txn *eventspb.Txn) *eventspb.Refusal {
-	if err := cmp.Or(valid(txn), d.readLabels(txn)); err != nil {
+	if err := cmp.Or(validate(txn), d.readEnvelopes(txn)); err != nil {
 		return &eventspb.Refusal{Code: eventspb.RefusalCode_REFUSAL_CODE_INVALID, Message: err.Error()}
 	}
 	for i, c := range txn.GetConditions() {
-		if item, ok := d.holds(c); !ok {
+		if item, ok := d.evaluate(c); !ok {
 			return &eventspb.Refusal{
-				Code: eventspb.RefusalCode_REFUSAL_CODE_CONDITION, Condition: int32(i), Item: short(item),
+				Code: eventspb.RefusalCode_REFUSAL_CODE_CONDITION, Condition: int32(i), Item: omitLargeValue(item),
 				Message: fmt.Sprintf("condition %d failed", i),
 			}
 		}
 	}
-	d.claimed = d.claimed[:0]
+	d.settling = d.settling[:0]
 	for _, s := range txn.GetSettles() {
-		c := s.GetClaim()
-		h, msg := d.good(c)
-		if h == nil || d.isClaimed(c) {
+		c := s.GetLease()
+		h, msg := d.findLeased(c)
+		if h == nil || d.isSettling(c) {
 			return &eventspb.Refusal{
-				Code:    eventspb.RefusalCode_REFUSAL_CODE_CLAIM,
+				Code:    eventspb.RefusalCode_REFUSAL_CODE_LEASE,
 				Message: fmt.Sprintf("the lease on message %d of %s, attempt %d, is no longer valid", c.GetSeq(), c.GetQueue(), c.GetAttempt()),
 			}
 		}
-		d.claimed = append(d.claimed, claimed{c, h, msg})
+		d.settling = append(d.settling, leasedMessage{c, h, msg})
 	}
 	return nil
 }
 
 // maxRefusalValue is the largest item value included in a refusal. One response can
 // carry many refusals, whose size the caller does not control.
-const shownMax = 1 << 10
+const maxRefusalValue = 1 << 10
 
 // omitLargeValue returns item without its value if that exceeds maxRefusalValue.
-func short(item *eventspb.Item) *eventspb.Item {
-	if len(item.GetValue()) <= shownMax {
+func omitLargeValue(item *eventspb.Item) *eventspb.Item {
+	if len(item.GetValue()) <= maxRefusalValue {
 		return item
 	}
 	item = proto.CloneOf(item)
@@ -59,9 +59,9 @@ func short(item *eventspb.Item) *eventspb.Item {
 
 // evaluate returns the item that a condition refers to and whether the condition is
 // true.
-func (d *writeTxn) holds(c *eventspb.Condition) (*eventspb.Item, bool) {
+func (d *writeTxn) evaluate(c *eventspb.Condition) (*eventspb.Item, bool) {
 	var item *eventspb.Item
-	if s := d.findSpace(c.GetSpace()); s != nil {
+	if s := d.findKeyspace(c.GetKeyspace()); s != nil {
 		item = d.item(s.GetId(), c.GetKey()).GetItem()
 	}
 	switch test := c.GetTest().(type) {
@@ -70,7 +70,7 @@ func (d *writeTxn) holds(c *eventspb.Condition) (*eventspb.Item, bool) {
 	case *eventspb.Condition_Below:
 		return item, item == nil || bytes.Compare(item.GetValue(), test.Below) < 0
 	case *eventspb.Condition_Newest:
-		newest := max(d.findQueue(c.GetSpace()).GetLast(), d.findStream(c.GetSpace()).GetLast())
+		newest := max(d.findQueue(c.GetKeyspace()).GetLast(), d.findStream(c.GetKeyspace()).GetLast())
 		return nil, newest <= test.Newest
 	case *eventspb.Condition_Exists:
 		return item, (item != nil) == test.Exists
@@ -80,22 +80,22 @@ func (d *writeTxn) holds(c *eventspb.Condition) (*eventspb.Item, bool) {
 }
 
 // leasedMessage is a message whose lease has been verified.
-type claimed struct {
-	claim *eventspb.Claim
-	head  *storepb.Head
-	msg   []byte
+type leasedMessage struct {
+	lease  *eventspb.Lease
+	header *storepb.Header
+	msg    []byte
 }
 
 // isSettling reports whether the transaction already settles the message. The list is
 // short, so a linear search is fine.
-func (d *writeTxn) isClaimed(c *eventspb.Claim) bool {
-	return slices.ContainsFunc(d.claimed, func(o claimed) bool {
-		return o.claim.GetSeq() == c.GetSeq() && o.claim.GetQueue() == c.GetQueue()
+func (d *writeTxn) isSettling(c *eventspb.Lease) bool {
+	return slices.ContainsFunc(d.settling, func(o leasedMessage) bool {
+		return o.lease.GetSeq() == c.GetSeq() && o.lease.GetQueue() == c.GetQueue()
 	})
 }
 
 // findLeased returns a lease's message if it is still live and on the same attempt.
-func (d *writeTxn) good(c *eventspb.Claim) (*storepb.Head, []byte) {
+func (d *writeTxn) findLeased(c *eventspb.Lease) (*storepb.Header, []byte) {
 	q := d.findQueue(c.GetQueue())
 	if q == nil {
 		return nil, nil
@@ -115,9 +115,9 @@ func OnlyAppends(txn *eventspb.Txn) bool {
 }
 
 // validate runs the checks that do not depend on the state.
-func valid(txn *eventspb.Txn) error {
-	if n := len(txn.GetDedup()); n > textMax {
-		return fmt.Errorf("dedup key is %d bytes; the limit is %d", n, textMax)
+func validate(txn *eventspb.Txn) error {
+	if n := len(txn.GetDedup()); n > maxKeyPart {
+		return fmt.Errorf("dedup key is %d bytes; the limit is %d", n, maxKeyPart)
 	} else if n > 0 && !OnlyAppends(txn) {
 		return errors.New("a transaction with a dedup key may only append")
 	}
@@ -132,17 +132,17 @@ func valid(txn *eventspb.Txn) error {
 		}
 	}
 	for i, p := range txn.GetPuts() {
-		if err := validItem(p.GetSpace(), p.GetKey(), p.GetEmit(), p.GetBlobs()...); err != nil {
+		if err := validateItem(p.GetKeyspace(), p.GetKey(), p.GetEmit(), p.GetBlobs()...); err != nil {
 			return fmt.Errorf("put %d: %w", i, err)
 		}
 	}
 	for i, r := range txn.GetDeletes() {
-		if err := validItem(r.GetSpace(), r.GetKey(), r.GetEmit()); err != nil {
+		if err := validateItem(r.GetKeyspace(), r.GetKey(), r.GetEmit()); err != nil {
 			return fmt.Errorf("delete %d: %w", i, err)
 		}
 	}
 	for i, s := range txn.GetSubscribes() {
-		if err := validNames(s.GetStream(), s.GetQueue()); err != nil {
+		if err := validateNames(s.GetStream(), s.GetQueue()); err != nil {
 			return fmt.Errorf("subscribe %d: %w", i, err)
 		}
 	}
@@ -150,21 +150,21 @@ func valid(txn *eventspb.Txn) error {
 }
 
 // validateNames rejects names that cannot be stored.
-func validNames(names ...string) error {
+func validateNames(names ...string) error {
 	for _, name := range names {
-		if name == "" || len(name) > textMax {
-			return fmt.Errorf("name is %d bytes; it must be 1 to %d", len(name), textMax)
+		if name == "" || len(name) > maxKeyPart {
+			return fmt.Errorf("name is %d bytes; it must be 1 to %d", len(name), maxKeyPart)
 		}
 	}
 	return nil
 }
 
-func validItem(space, key, emit string, blobs ...string) error {
-	if err := validNames(space, key); err != nil {
+func validateItem(keyspace, key, emit string, blobs ...string) error {
+	if err := validateNames(keyspace, key); err != nil {
 		return err
 	}
-	if len(emit) > textMax {
-		return validNames(emit)
+	if len(emit) > maxKeyPart {
+		return validateNames(emit)
 	}
 	for _, b := range blobs {
 		if !validDigest(b) {
@@ -175,31 +175,31 @@ func validItem(space, key, emit string, blobs ...string) error {
 }
 
 // readEnvelopes decodes and validates the envelopes of the messages that txn appends.
-func (d *writeTxn) readLabels(txn *eventspb.Txn) error {
-	d.labels = d.labels[:0]
+func (d *writeTxn) readEnvelopes(txn *eventspb.Txn) error {
+	d.envelopes = d.envelopes[:0]
 	for i, a := range txn.GetAppends() {
-		l := &storepb.Label{}
+		l := &storepb.Envelope{}
 		err := proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(a.GetMessage(), l)
 		if err == nil {
-			err = validAppend(a, l)
+			err = validateAppend(a, l)
 		}
 		if err != nil {
 			return fmt.Errorf("append %d: %w", i, err)
 		}
-		d.labels = append(d.labels, l)
+		d.envelopes = append(d.envelopes, l)
 	}
 	return nil
 }
 
-func validAppend(a *eventspb.Append, l *storepb.Label) error {
+func validateAppend(a *eventspb.Append, l *storepb.Envelope) error {
 	if (a.GetQueue() == "") == (a.GetStream() == "") {
 		return fmt.Errorf("exactly one of queue and stream must be set")
 	}
-	if err := validNames(a.GetQueue()+a.GetStream(), l.GetId()); err != nil {
+	if err := validateNames(a.GetQueue()+a.GetStream(), l.GetId()); err != nil {
 		return err
 	}
-	if n := max(len(l.GetKey()), len(a.GetDedup())); n > textMax {
-		return fmt.Errorf("message key or dedup key is %d bytes; the limit is %d", n, textMax)
+	if n := max(len(l.GetKey()), len(a.GetDedup())); n > maxKeyPart {
+		return fmt.Errorf("message key or dedup key is %d bytes; the limit is %d", n, maxKeyPart)
 	}
 	if b := l.GetBlob(); b != "" && !validDigest(b) {
 		return fmt.Errorf("%.80q is not a hex SHA-256 digest", b)

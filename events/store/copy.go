@@ -12,7 +12,7 @@ import (
 )
 
 // Snapshot is a point-in-time view of the whole state.
-type Copy struct {
+type Snapshot struct {
 	// Index is the last log entry that the snapshot includes.
 	Index uint64
 
@@ -21,7 +21,7 @@ type Copy struct {
 }
 
 // Snapshot opens a snapshot. Later calls to Apply and Replace do not affect it.
-func (m *Store) Copy() (*Copy, error) {
+func (m *Store) Snapshot() (*Snapshot, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if errors.Is(m.halted, errClosed) {
@@ -35,8 +35,8 @@ func (m *Store) Copy() (*Copy, error) {
 	if err != nil {
 		return nil, fmt.Errorf("snapshot event store: %w", err)
 	}
-	m.file.use()
-	c, v := &Copy{tx: tx, file: m.file}, look(tx)
+	m.file.acquire()
+	c, v := &Snapshot{tx: tx, file: m.file}, newView(tx)
 	if v.err == nil {
 		c.Index = v.state().GetApplied()
 	}
@@ -47,17 +47,17 @@ func (m *Store) Copy() (*Copy, error) {
 }
 
 // Size returns the number of bytes that WriteTo writes.
-func (c *Copy) Size() int64 { return c.tx.Size() }
+func (c *Snapshot) Size() int64 { return c.tx.Size() }
 
 // WriteTo writes the state in the format that Replace reads.
-func (c *Copy) WriteTo(w io.Writer) (int64, error) { return c.tx.WriteTo(w) }
+func (c *Snapshot) WriteTo(w io.Writer) (int64, error) { return c.tx.WriteTo(w) }
 
 // Close releases the snapshot. It must be called exactly once.
-func (c *Copy) Close() error { return errors.Join(c.tx.Rollback(), c.file.done()) }
+func (c *Snapshot) Close() error { return errors.Join(c.tx.Rollback(), c.file.release()) }
 
 // WriteTo writes a snapshot to w. Entries can be applied concurrently.
 func (m *Store) WriteTo(w io.Writer) (int64, error) {
-	c, err := m.Copy()
+	c, err := m.Snapshot()
 	if err != nil {
 		return 0, err
 	}
@@ -75,7 +75,7 @@ func (m *Store) Replace(index uint64, r io.Reader) error {
 	if err := receive(tmp, r); err != nil {
 		return fmt.Errorf("receive event store: %w", err)
 	}
-	if err := claimIndex(tmp, index); err != nil {
+	if err := setAppliedIndex(tmp, index); err != nil {
 		return err
 	}
 	if err := fsync.Rename(tmp, m.path); err != nil {
@@ -88,9 +88,9 @@ func (m *Store) Replace(index uint64, r io.Reader) error {
 		return err
 	}
 	old := m.file
-	m.file, m.late, m.halted = fresh, nil, nil
+	m.file, m.unsynced, m.halted = fresh, nil, nil
 	m.applied.Store(applied)
-	if err := errors.Join(m.redo(), old.leave()); err != nil {
+	if err := errors.Join(m.redo(), old.retire()); err != nil {
 		return fmt.Errorf("close previous event store: %w", err)
 	}
 	return nil
@@ -118,7 +118,7 @@ func receive(path string, r io.Reader) error {
 }
 
 // setAppliedIndex validates a received file by opening it, and sets its applied index.
-func claimIndex(path string, index uint64) error {
+func setAppliedIndex(path string, index uint64) error {
 	db, _, err := openFile(path)
 	if err != nil {
 		return err
@@ -126,7 +126,7 @@ func claimIndex(path string, index uint64) error {
 	err = db.Update(func(tx *bbolt.Tx) error {
 		d := begin(tx)
 		d.state.Applied = index
-		return d.end()
+		return d.flush()
 	})
-	return errors.Join(err, db.leave())
+	return errors.Join(err, db.retire())
 }

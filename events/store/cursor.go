@@ -20,7 +20,7 @@ func (v *view) cursor(key []byte) (uint64, bool) {
 
 func (v *view) position(value []byte) uint64 {
 	if len(value) != 8 {
-		v.damaged(cursors, errors.New("invalid position"))
+		v.corrupt(cursors, errors.New("invalid position"))
 	}
 	position, _ := cutNumber(value)
 	return position

@@ -21,34 +21,34 @@ var deterministic = proto.MarshalOptions{Deterministic: true}
 // transaction, so intermediate steps need not check for errors.
 type writeTxn struct {
 	view
-	tx    *bbolt.Tx
-	size  int // approximate bytes written
-	state *storepb.State
-	heads map[headKey]*head
+	tx          *bbolt.Tx
+	size        int // approximate bytes written
+	state       *storepb.State
+	descriptors map[descriptorKey]*descriptor
 	// cause holds the cause attributes of the current Txn.
 	cause map[string]string
 	// settling holds the messages that the current Txn settles. check sets it for run.
-	claimed []claimed
+	settling []leasedMessage
 	// envelopes describes the messages that the current Txn appends. check sets it for
 	// run.
-	labels []*storepb.Label
+	envelopes []*storepb.Envelope
 }
 
 // descriptorKey identifies a descriptor by bucket and name.
-type headKey struct {
+type descriptorKey struct {
 	kind bucket
 	name string
 }
 
 // descriptor is a cached Queue, Stream or Keyspace. msg is nil if it does not exist.
-type head struct {
+type descriptor struct {
 	msg     proto.Message
 	changed bool
 }
 
 // begin loads the state.
 func begin(tx *bbolt.Tx) *writeTxn {
-	d := &writeTxn{view: look(tx), tx: tx, heads: make(map[headKey]*head)}
+	d := &writeTxn{view: newView(tx), tx: tx, descriptors: make(map[descriptorKey]*descriptor)}
 	if d.err != nil {
 		return d
 	}
@@ -68,22 +68,22 @@ func (d *writeTxn) apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
 			results[i] = d.entry(e)
 		}
 	}
-	return results, d.end()
+	return results, d.flush()
 }
 
 // rollback discards the transaction if it is still open.
-func (d *writeTxn) cancel() {
+func (d *writeTxn) rollback() {
 	if d.tx != nil {
 		_ = d.tx.Rollback() // fails only if already closed
 	}
 }
 
 // flush writes the cached descriptors and state, and returns the first error.
-func (d *writeTxn) end() error {
+func (d *writeTxn) flush() error {
 	if d.err != nil {
 		return d.err
 	}
-	for key, h := range d.heads {
+	for key, h := range d.descriptors {
 		switch {
 		case !h.changed:
 		case h.msg == nil:
@@ -131,13 +131,13 @@ func (d *writeTxn) newID() uint64 {
 }
 
 // descriptor returns the named descriptor, loading it if necessary.
-func (d *writeTxn) head(kind bucket, name string) *head {
-	key := headKey{kind, name}
-	h := d.heads[key]
+func (d *writeTxn) descriptor(kind bucket, name string) *descriptor {
+	key := descriptorKey{kind, name}
+	h := d.descriptors[key]
 	if h != nil {
 		return h
 	}
-	h = &head{}
+	h = &descriptor{}
 	switch kind {
 	case queues:
 		if q := d.view.queue(name); q != nil {
@@ -148,25 +148,25 @@ func (d *writeTxn) head(kind bucket, name string) *head {
 			h.msg = s
 		}
 	default:
-		if s := d.view.space(name); s != nil {
+		if s := d.view.keyspace(name); s != nil {
 			h.msg = s
 		}
 	}
-	d.heads[key] = h
+	d.descriptors[key] = h
 	return h
 }
 
 // find returns a descriptor for reading, or nil.
 func find[M proto.Message](d *writeTxn, kind bucket, name string) M {
-	msg, _ := d.head(kind, name).msg.(M)
+	msg, _ := d.descriptor(kind, name).msg.(M)
 	return msg
 }
 
 // forUpdate returns a descriptor for modification, creating it if necessary.
-func change[M proto.Message](d *writeTxn, kind bucket, name string, born func() M) M {
-	h := d.head(kind, name)
+func forUpdate[M proto.Message](d *writeTxn, kind bucket, name string, create func() M) M {
+	h := d.descriptor(kind, name)
 	if h.msg == nil {
-		h.msg = born()
+		h.msg = create()
 	}
 	h.changed = true
 	return h.msg.(M)
@@ -180,40 +180,40 @@ func (d *writeTxn) findStream(name string) *storepb.Stream {
 	return find[*storepb.Stream](d, streams, name)
 }
 
-func (d *writeTxn) findSpace(name string) *storepb.Space {
-	return find[*storepb.Space](d, spaces, name)
+func (d *writeTxn) findKeyspace(name string) *storepb.Keyspace {
+	return find[*storepb.Keyspace](d, keyspaces, name)
 }
 
 // queue returns a queue for modification. A new queue's sequence numbers start above
 // those of all dropped queues, so an old lease never matches a new message.
 func (d *writeTxn) queue(name string) *storepb.Queue {
-	return change(d, queues, name, func() *storepb.Queue {
+	return forUpdate(d, queues, name, func() *storepb.Queue {
 		return &storepb.Queue{
-			Id: d.newID(), Last: d.state.GetFloor(), Waiting: d.newShelf(name, false), Dead: d.newShelf(name, true),
+			Id: d.newID(), Last: d.state.GetFloor(), Waiting: d.newList(name, false), Dead: d.newList(name, true),
 		}
 	})
 }
 
 // newList creates an empty message list for a queue.
-func (d *writeTxn) newShelf(queue string, dead bool) *storepb.Shelf {
-	s := &storepb.Shelf{Id: d.newID()}
+func (d *writeTxn) newList(queue string, dead bool) *storepb.MessageList {
+	s := &storepb.MessageList{Id: d.newID()}
 	d.write(owners, number(nil, s.GetId()), &storepb.Owner{Queue: queue, Dead: dead})
 	return s
 }
 
 // stream returns a stream for modification.
 func (d *writeTxn) stream(name string) *storepb.Stream {
-	return change(d, streams, name, func() *storepb.Stream {
+	return forUpdate(d, streams, name, func() *storepb.Stream {
 		floor := d.state.GetFloor()
 		return &storepb.Stream{Id: d.newID(), First: floor + 1, Last: floor}
 	})
 }
 
 // keyspace returns a keyspace for modification.
-func (d *writeTxn) space(name string) *storepb.Space {
-	return change(d, spaces, name, func() *storepb.Space {
-		s := &storepb.Space{Id: d.newID()}
-		d.write(owners, number(nil, s.GetId()), &storepb.Owner{Space: name})
+func (d *writeTxn) keyspace(name string) *storepb.Keyspace {
+	return forUpdate(d, keyspaces, name, func() *storepb.Keyspace {
+		s := &storepb.Keyspace{Id: d.newID()}
+		d.write(owners, number(nil, s.GetId()), &storepb.Owner{Keyspace: name})
 		return s
 	})
 }

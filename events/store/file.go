@@ -23,9 +23,9 @@ const (
 type file struct {
 	*bbolt.DB
 
-	mu    sync.Mutex
-	users int
-	left  bool
+	mu      sync.Mutex
+	users   int
+	retired bool
 }
 
 // options returns the store's bbolt options.
@@ -61,7 +61,7 @@ func openFile(path string) (*file, uint64, error) {
 			return &HaltError{Err: fmt.Errorf("%w: format %d", ErrTooNew, state.GetFormat())}
 		}
 		state.Format = fileFormat
-		return d.end()
+		return d.flush()
 	})
 	if err != nil {
 		return nil, 0, errors.Join(fmt.Errorf("open event store %s: %w", path, err), db.Close())
@@ -70,7 +70,7 @@ func openFile(path string) (*file, uint64, error) {
 }
 
 // beginWrite starts a write transaction. Only one can be open at a time.
-func (f *file) draft() *writeTxn {
+func (f *file) beginWrite() *writeTxn {
 	tx, err := f.Begin(true)
 	if err != nil {
 		return &writeTxn{view: view{err: err}}
@@ -79,13 +79,13 @@ func (f *file) draft() *writeTxn {
 }
 
 // acquire keeps the file open until release is called. The caller must hold Store.mu.
-func (f *file) use() {
+func (f *file) acquire() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.users++
 }
 
-func (f *file) done() error {
+func (f *file) release() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.users--
@@ -93,15 +93,15 @@ func (f *file) done() error {
 }
 
 // retire closes the file as soon as it has no users.
-func (f *file) leave() error {
+func (f *file) retire() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.left = true
+	f.retired = true
 	return f.closeLocked()
 }
 
 func (f *file) closeLocked() error {
-	if !f.left || f.users > 0 {
+	if !f.retired || f.users > 0 {
 		return nil
 	}
 	return boltfile.Close(f.DB)

@@ -5,7 +5,7 @@ import (
 )
 
 // maxDueScan limits how many due messages Inspect counts.
-const maturedMax = 10_000
+const maxDueScan = 10_000
 
 // Inspect describes the queues and streams whose names start with prefix. It reports
 // leased messages as ready, which the leader corrects. It scans only the delayed
@@ -14,20 +14,20 @@ const maturedMax = 10_000
 func (m *Store) Inspect(prefix string, nowMs int64) (*eventspb.InspectResponse, error) {
 	res := &eventspb.InspectResponse{}
 	err := m.read(func(v *view) {
-		matured, seen := make(map[uint64]uint64), 0
+		nowDue, seen := make(map[uint64]uint64), 0
 		v.each(due, nil, nil, func(key, _ []byte) bool {
 			p := duePoint(key)
-			if seen++; p.Ms > nowMs || seen > maturedMax {
+			if seen++; p.Ms > nowMs || seen > maxDueScan {
 				return false
 			}
-			matured[p.messageList]++
+			nowDue[p.messageList]++
 			return true
 		})
 		v.each(queues, []byte(prefix), nil, func(key, _ []byte) bool {
 			q := v.queue(string(key))
 			w := q.GetWaiting()
 			info := &eventspb.QueueInfo{
-				Queue: string(key), Delayed: w.GetTimed() - matured[w.GetId()],
+				Queue: string(key), Delayed: w.GetTimed() - nowDue[w.GetId()],
 				Dead: q.GetDead().GetCount(), Bytes: w.GetBytes() + q.GetDead().GetBytes(), Newest: q.GetLast(),
 			}
 			info.Ready = w.GetCount() - info.GetDelayed()

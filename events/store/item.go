@@ -10,9 +10,9 @@ import (
 )
 
 // item returns the item with the given key, or nil.
-func (v *view) item(space uint64, key string) *storepb.Item {
+func (v *view) item(keyspace uint64, key string) *storepb.Item {
 	i := &storepb.Item{}
-	if !v.read(items, under(space, key), i) {
+	if !v.read(items, scopedKey(keyspace, key), i) {
 		return nil
 	}
 	return i
@@ -20,67 +20,67 @@ func (v *view) item(space uint64, key string) *storepb.Item {
 
 // putItem stores an item at the transaction's revision.
 func (d *writeTxn) putItem(p *eventspb.Put) {
-	space := d.space(p.GetSpace())
-	old := d.item(space.GetId(), p.GetKey())
+	keyspace := d.keyspace(p.GetKeyspace())
+	old := d.item(keyspace.GetId(), p.GetKey())
 	item := &eventspb.Item{
 		Key: p.GetKey(), Value: p.GetValue(), Revision: d.state.GetRevision(), Created: d.state.GetRevision(),
 		ModifiedUnixMs: d.state.GetTimeUnixMs(), ExpiresUnixMs: max(p.GetExpiresUnixMs(), 0), Emit: p.GetEmit(),
 	}
 	if old != nil {
 		item.Created = old.GetItem().GetCreated()
-		d.clearItem(space, old)
+		d.clearItem(keyspace, old)
 	}
-	key := under(space.GetId(), p.GetKey())
+	key := scopedKey(keyspace.GetId(), p.GetKey())
 	d.write(items, key, &storepb.Item{Item: item, Blobs: p.GetBlobs()})
-	d.keepBlobs(p.GetBlobs()...)
+	d.retainBlobs(p.GetBlobs()...)
 	if item.GetExpiresUnixMs() > 0 {
-		d.put(expiry, expiryKey(item.GetExpiresUnixMs(), expiresItem, key), nothing)
+		d.put(expiry, expiryKey(item.GetExpiresUnixMs(), expiresItem, key), emptyValue)
 	}
-	space.Count++
-	d.tell(p.GetEmit(), &eventspb.Change{Space: p.GetSpace(), Key: p.GetKey(), Old: old.GetItem(), New: item})
+	keyspace.Count++
+	d.emitChange(p.GetEmit(), &eventspb.Change{Keyspace: p.GetKeyspace(), Key: p.GetKey(), Old: old.GetItem(), New: item})
 }
 
 // deleteItem removes an item if there is one.
 func (d *writeTxn) deleteItem(r *eventspb.Delete) {
-	if d.findSpace(r.GetSpace()) == nil {
+	if d.findKeyspace(r.GetKeyspace()) == nil {
 		return
 	}
-	space := d.space(r.GetSpace())
-	if old := d.item(space.GetId(), r.GetKey()); old != nil {
-		d.clearItem(space, old)
-		d.tell(r.GetEmit(), &eventspb.Change{Space: r.GetSpace(), Key: r.GetKey(), Old: old.GetItem()})
+	keyspace := d.keyspace(r.GetKeyspace())
+	if old := d.item(keyspace.GetId(), r.GetKey()); old != nil {
+		d.clearItem(keyspace, old)
+		d.emitChange(r.GetEmit(), &eventspb.Change{Keyspace: r.GetKeyspace(), Key: r.GetKey(), Old: old.GetItem()})
 	}
 }
 
 // dropKeyspace removes a keyspace without emitting change records.
-func (d *writeTxn) dropSpace(name string) {
-	s := d.findSpace(name)
+func (d *writeTxn) dropKeyspace(name string) {
+	s := d.findKeyspace(name)
 	if s == nil {
 		return
 	}
 	d.remove(owners, number(nil, s.GetId()))
-	d.discard(s.GetId(), storepb.Litter_KIND_SPACE)
-	d.heads[headKey{spaces, name}] = &head{changed: true}
+	d.discard(s.GetId(), storepb.Garbage_KIND_KEYSPACE)
+	d.descriptors[descriptorKey{keyspaces, name}] = &descriptor{changed: true}
 }
 
 // clearItem removes an item and releases its blobs.
-func (d *writeTxn) clearItem(space *storepb.Space, old *storepb.Item) {
-	key := under(space.GetId(), old.GetItem().GetKey())
+func (d *writeTxn) clearItem(keyspace *storepb.Keyspace, old *storepb.Item) {
+	key := scopedKey(keyspace.GetId(), old.GetItem().GetKey())
 	d.remove(items, key)
 	if ms := old.GetItem().GetExpiresUnixMs(); ms > 0 {
 		d.remove(expiry, expiryKey(ms, expiresItem, key))
 	}
 	d.releaseBlobs(old.GetBlobs()...)
-	space.Count--
+	keyspace.Count--
 }
 
 // emitChange appends a change record to the stream, if one is given. The record carries
 // the item's key, so subscribers see each item's changes in order.
-func (d *writeTxn) tell(stream string, change *eventspb.Change) {
+func (d *writeTxn) emitChange(stream string, change *eventspb.Change) {
 	if stream == "" {
 		return
 	}
-	l := &storepb.Label{Id: d.changeID(), Key: change.GetKey()}
+	l := &storepb.Envelope{Id: d.changeID(), Key: change.GetKey()}
 	d.record(stream, l, d.encode(&eventspb.Message{
 		Id: l.GetId(), Key: l.GetKey(), ContentType: ChangeType, Body: d.encode(change), TimeUnixMs: d.state.GetTimeUnixMs(),
 		Attributes: d.cause,

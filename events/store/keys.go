@@ -7,35 +7,35 @@ import "encoding/binary"
 type bucket int
 
 const (
-	meta     bucket = iota // "state" → State
-	queues                 // queue name → Queue
-	streams                // stream name → Stream
-	spaces                 // keyspace name → Keyspace
-	owners                 // list or keyspace → Owner
-	messages               // list, seq → Header, Message
-	records                // stream, position → Header, Message
-	uses                   // stream, position → RefCount, for records that queues reference
-	ids                    // message ID, list, seq → empty
-	order                  // list, message key, seq → empty, for messages with a key
-	due                    // time, list, seq → empty, for delayed messages
-	cursors                // stream name, queue name → position
-	items                  // keyspace, key → Item
-	known                  // queue, stream or txnOwner, dedup key → DedupEntry
-	expiry                 // time, kind, key in items or dedups → empty
-	blobs                  // digest → reference count
-	litter                 // list, stream or keyspace → Garbage
+	meta      bucket = iota // "state" → State
+	queues                  // queue name → Queue
+	streams                 // stream name → Stream
+	keyspaces               // keyspace name → Keyspace
+	owners                  // list or keyspace → Owner
+	messages                // list, seq → Header, Message
+	records                 // stream, position → Header, Message
+	refCounts               // stream, position → RefCount, for records that queues reference
+	ids                     // message ID, list, seq → empty
+	order                   // list, message key, seq → empty, for messages with a key
+	due                     // time, list, seq → empty, for delayed messages
+	cursors                 // stream name, queue name → position
+	items                   // keyspace, key → Item
+	dedups                  // queue, stream or txnOwner, dedup key → DedupEntry
+	expiry                  // time, kind, key in items or dedups → empty
+	blobs                   // digest → reference count
+	garbage                 // list, stream or keyspace → Garbage
 	bucketCount
 )
 
 // bucketNames are part of the file format and must not change.
 var bucketNames = [bucketCount]string{
-	"meta", "queues", "streams", "spaces", "owners", "messages", "records", "uses", "ids", "order", "due",
-	"cursors", "items", "known", "expiry", "blobs", "litter",
+	"meta", "queues", "streams", "keyspaces", "owners", "messages", "records", "refcounts", "ids", "order", "due",
+	"cursors", "items", "dedups", "expiry", "blobs", "garbage",
 }
 
 // maxKeyPart limits names, IDs, keys and dedup keys so that every composite key fits in
 // bbolt.
-const textMax = 4 << 10
+const maxKeyPart = 4 << 10
 
 // number appends numbers to a key.
 func number(key []byte, ns ...uint64) []byte {
@@ -69,30 +69,30 @@ func cutText(key []byte) (string, []byte) {
 }
 
 // seqKey returns the key of a message in a list or a record in a stream.
-func slot(id, seq uint64) []byte { return number(make([]byte, 0, 16), id, seq) }
+func seqKey(id, seq uint64) []byte { return number(make([]byte, 0, 16), id, seq) }
 
-func idKey(id string, shelf, seq uint64) []byte {
-	return number(text(make([]byte, 0, len(id)+18), id), shelf, seq)
+func idKey(id string, list, seq uint64) []byte {
+	return number(text(make([]byte, 0, len(id)+18), id), list, seq)
 }
 
-func orderKey(shelf uint64, key string, seq uint64) []byte {
-	return number(text(number(make([]byte, 0, len(key)+18), shelf), key), seq)
+func orderKey(list uint64, key string, seq uint64) []byte {
+	return number(text(number(make([]byte, 0, len(key)+18), list), key), seq)
 }
 
-func dueKey(ms int64, shelf, seq uint64) []byte {
-	return number(make([]byte, 0, 24), uint64(max(ms, 0)), shelf, seq)
+func dueKey(ms int64, list, seq uint64) []byte {
+	return number(make([]byte, 0, 24), uint64(max(ms, 0)), list, seq)
 }
 
 // scopedKey returns the key of an item in a keyspace, or of a dedup entry in a queue or
 // stream.
-func under(id uint64, key string) []byte {
+func scopedKey(id uint64, key string) []byte {
 	return append(number(make([]byte, 0, len(key)+8), id), key...)
 }
 
 // The kinds of entries in the expiry bucket.
 const (
 	expiresItem  byte = 'i'
-	expiresKnown byte = 'k'
+	expiresDedup byte = 'k'
 )
 
 func expiryKey(ms int64, kind byte, key []byte) []byte {

@@ -14,7 +14,7 @@ var errClosed = errors.New("the event store is closed")
 
 // maxUnsynced is the number of pending bytes that triggers a commit. A larger value
 // makes each commit slow, and a smaller one rewrites the same pages more often.
-const unsynced = 1 << 20
+const maxUnsynced = 1 << 20
 
 // Store holds this node's copy of the events group's state. It is safe for concurrent
 // use.
@@ -25,11 +25,11 @@ type Store struct {
 	path    string
 	applied atomic.Uint64
 
-	mu     sync.Mutex // guards the fields below, including reads through pending
-	halted error
-	file   *file
-	draft  *writeTxn
-	late   []Entry // the entries in pending, for replay after a failed commit
+	mu       sync.Mutex // guards the fields below, including reads through pending
+	halted   error
+	file     *file
+	pending  *writeTxn
+	unsynced []Entry // the entries in pending, for replay after a failed commit
 }
 
 // Open opens or creates the store. Only one process can have it open.
@@ -38,7 +38,7 @@ func Open(path string) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &Store{path: path, file: f, draft: f.draft()}
+	m := &Store{path: path, file: f, pending: f.beginWrite()}
 	m.applied.Store(applied)
 	return m, nil
 }
@@ -55,13 +55,13 @@ func (m *Store) Apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
 	if m.halted != nil {
 		return nil, m.halted
 	}
-	before := m.late
-	results, err := m.draft.apply(entries)
+	before := m.unsynced
+	results, err := m.pending.apply(entries)
 	if err == nil {
-		m.late = append(m.late, entries...)
-		if size := m.draft.size; size > unsynced {
+		m.unsynced = append(m.unsynced, entries...)
+		if size := m.pending.size; size > maxUnsynced {
 			err = m.sync()
-			if err != nil && size < 2*unsynced {
+			if err != nil && size < 2*maxUnsynced {
 				err = nil // later entries may free space
 			}
 		}
@@ -70,10 +70,10 @@ func (m *Store) Apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
 		if halt, ok := errors.AsType[*HaltError](err); ok {
 			m.halted = halt
 		}
-		m.late = before
+		m.unsynced = before
 		return nil, fmt.Errorf("apply to event store: %w", errors.Join(err, m.redo()))
 	}
-	m.applied.Store(m.draft.state.GetApplied())
+	m.applied.Store(m.pending.state.GetApplied())
 	return results, nil
 }
 
@@ -88,21 +88,21 @@ func (m *Store) Sync() error {
 }
 
 func (m *Store) sync() error {
-	if len(m.late) == 0 {
+	if len(m.unsynced) == 0 {
 		return nil
 	}
-	if err := m.draft.tx.Commit(); err != nil {
+	if err := m.pending.tx.Commit(); err != nil {
 		return errors.Join(err, m.redo())
 	}
-	m.late = nil
+	m.unsynced = nil
 	return m.redo()
 }
 
 // redo starts a new transaction and replays the unsynced entries into it.
 func (m *Store) redo() error {
-	m.draft.cancel()
-	m.draft = m.file.draft()
-	_, err := m.draft.apply(m.late)
+	m.pending.rollback()
+	m.pending = m.file.beginWrite()
+	_, err := m.pending.apply(m.unsynced)
 	if err != nil && m.halted == nil {
 		m.halted = err
 	}
@@ -137,8 +137,8 @@ func (m *Store) Close() error {
 	}
 	err := m.sync()
 	m.halted = errors.Join(m.halted, errClosed)
-	m.draft.cancel()
-	return errors.Join(err, m.file.leave())
+	m.pending.rollback()
+	return errors.Join(err, m.file.retire())
 }
 
 // read runs f on one consistent state.
@@ -148,7 +148,7 @@ func (m *Store) read(f func(v *view)) error {
 	if errors.Is(m.halted, errClosed) {
 		return errClosed
 	}
-	v := m.draft.view
+	v := m.pending.view
 	if v.err == nil {
 		f(&v)
 	}

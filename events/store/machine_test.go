@@ -56,7 +56,7 @@ func to(queue, id string) *eventspb.Append {
 }
 
 func settle(queue string, seq uint64, attempt uint32, v eventspb.Verdict) *eventspb.Settle {
-	return &eventspb.Settle{Claim: &eventspb.Claim{Queue: queue, Seq: seq, Attempt: attempt}, Verdict: v, Reason: "because"}
+	return &eventspb.Settle{Lease: &eventspb.Lease{Queue: queue, Seq: seq, Attempt: attempt}, Verdict: v, Reason: "because"}
 }
 
 func TestMessageWaitsUntilItIsSettled(t *testing.T) {

@@ -14,15 +14,15 @@ import (
 
 // model is the state as one would write it if there were no disk, no crash and no hurry.
 type model struct {
-	now, born int64
-	floor     uint64
-	revision  uint64
-	queues    map[string]*modelQueue
-	streams   map[string]*modelStream
-	spaces    map[string]*modelSpace
-	cursors   map[[2]string]uint64
-	known     map[modelDedup]modelReceipt
-	txns      map[string]modelTxn // by dedup
+	now, create int64
+	floor       uint64
+	revision    uint64
+	queues      map[string]*modelQueue
+	streams     map[string]*modelStream
+	keyspaces   map[string]*modelSpace
+	cursors     map[[2]string]uint64
+	known       map[modelDedup]modelReceipt
+	txns        map[string]modelTxn // by dedup
 }
 
 type modelQueue struct {
@@ -52,8 +52,8 @@ type modelRecord struct {
 }
 
 type modelSpace struct {
-	born  int64
-	items map[string]*modelItem
+	create int64
+	items  map[string]*modelItem
 }
 
 type modelItem struct {
@@ -81,7 +81,7 @@ type modelTxn struct {
 
 func newModel() *model {
 	return &model{
-		queues: map[string]*modelQueue{}, streams: map[string]*modelStream{}, spaces: map[string]*modelSpace{},
+		queues: map[string]*modelQueue{}, streams: map[string]*modelStream{}, keyspaces: map[string]*modelSpace{},
 		cursors: map[[2]string]uint64{}, known: map[modelDedup]modelReceipt{}, txns: map[string]modelTxn{},
 	}
 }
@@ -103,30 +103,30 @@ func (m *model) stream(name string) *modelStream {
 // expire removes what is over, the oldest first.
 func (m *model) expire() {
 	type gone struct {
-		born  int64
-		space string
-		item  *modelItem
+		create   int64
+		keyspace string
+		item     *modelItem
 	}
 	var all []gone
-	for name, s := range m.spaces {
+	for name, s := range m.keyspaces {
 		for _, i := range s.items {
 			if i.ExpiresUnixMs > 0 && i.ExpiresUnixMs <= m.now {
-				all = append(all, gone{s.born, name, i})
+				all = append(all, gone{s.create, name, i})
 			}
 		}
 	}
 	slices.SortFunc(all, func(a, b gone) int {
-		return cmp.Or(cmp.Compare(a.item.ExpiresUnixMs, b.item.ExpiresUnixMs), cmp.Compare(a.born, b.born), cmp.Compare(a.item.Key, b.item.Key))
+		return cmp.Or(cmp.Compare(a.item.ExpiresUnixMs, b.item.ExpiresUnixMs), cmp.Compare(a.create, b.create), cmp.Compare(a.item.Key, b.item.Key))
 	})
 	for _, g := range all {
-		delete(m.spaces[g.space].items, g.item.Key)
-		m.tell(g.item.Emit, &eventspb.Change{Space: g.space, Key: g.item.Key, Old: g.item.Item, Expired: true})
+		delete(m.keyspaces[g.keyspace].items, g.item.Key)
+		m.emitChange(g.item.Emit, &eventspb.Change{Keyspace: g.keyspace, Key: g.item.Key, Old: g.item.Item, Expired: true})
 	}
 	maps.DeleteFunc(m.known, func(_ modelDedup, r modelReceipt) bool { return r.expires <= m.now })
 	maps.DeleteFunc(m.txns, func(_ string, t modelTxn) bool { return t.expires <= m.now })
 }
 
-func (m *model) tell(stream string, c *eventspb.Change) {
+func (m *model) emitChange(stream string, c *eventspb.Change) {
 	if stream != "" {
 		s := m.stream(stream)
 		s.last++
@@ -134,11 +134,11 @@ func (m *model) tell(stream string, c *eventspb.Change) {
 	}
 }
 
-func (m *model) item(space, key string) *modelItem {
-	if m.spaces[space] == nil {
+func (m *model) item(keyspace, key string) *modelItem {
+	if m.keyspaces[keyspace] == nil {
 		return nil
 	}
-	return m.spaces[space].items[key]
+	return m.keyspaces[keyspace].items[key]
 }
 
 func (m *model) find(queue string, dead bool, seq uint64) *modelMessage {
@@ -159,7 +159,7 @@ func (m *model) find(queue string, dead bool, seq uint64) *modelMessage {
 // apply returns the code of the refusal, or the outcome.
 func (m *model) apply(txn *eventspb.Txn) (eventspb.RefusalCode, *eventspb.Outcome) {
 	for _, c := range txn.GetConditions() {
-		i, ok := m.item(c.GetSpace(), c.GetKey()), false
+		i, ok := m.item(c.GetKeyspace(), c.GetKey()), false
 		switch t := c.GetTest().(type) {
 		case *eventspb.Condition_Exists:
 			ok = (i != nil) == t.Exists
@@ -168,7 +168,7 @@ func (m *model) apply(txn *eventspb.Txn) (eventspb.RefusalCode, *eventspb.Outcom
 		case *eventspb.Condition_Revision:
 			ok = i == nil && t.Revision == 0 || i != nil && i.Revision == t.Revision
 		case *eventspb.Condition_Newest:
-			q, s := m.queues[c.GetSpace()], m.streams[c.GetSpace()]
+			q, s := m.queues[c.GetKeyspace()], m.streams[c.GetKeyspace()]
 			ok = (q == nil || q.last <= t.Newest) && (s == nil || s.last <= t.Newest)
 		}
 		if !ok {
@@ -177,10 +177,10 @@ func (m *model) apply(txn *eventspb.Txn) (eventspb.RefusalCode, *eventspb.Outcom
 	}
 	seen := map[uint64]bool{}
 	for _, s := range txn.GetSettles() {
-		c := s.GetClaim()
+		c := s.GetLease()
 		x := m.find(c.GetQueue(), false, c.GetSeq())
 		if x == nil || x.attempt != c.GetAttempt() || seen[c.GetSeq()] {
-			return eventspb.RefusalCode_REFUSAL_CODE_CLAIM, nil
+			return eventspb.RefusalCode_REFUSAL_CODE_LEASE, nil
 		}
 		seen[c.GetSeq()] = true // the tests settle in one queue at a time
 	}
@@ -206,9 +206,9 @@ func (m *model) run(txn *eventspb.Txn) *eventspb.Outcome {
 		m.put(p)
 	}
 	for _, d := range txn.GetDeletes() {
-		if old := m.item(d.GetSpace(), d.GetKey()); old != nil {
-			delete(m.spaces[d.GetSpace()].items, d.GetKey())
-			m.tell(d.GetEmit(), &eventspb.Change{Space: d.GetSpace(), Key: d.GetKey(), Old: old.Item})
+		if old := m.item(d.GetKeyspace(), d.GetKey()); old != nil {
+			delete(m.keyspaces[d.GetKeyspace()].items, d.GetKey())
+			m.emitChange(d.GetEmit(), &eventspb.Change{Keyspace: d.GetKeyspace(), Key: d.GetKey(), Old: old.Item})
 		}
 	}
 	for _, a := range txn.GetAppends() {
@@ -242,7 +242,7 @@ func (m *model) run(txn *eventspb.Txn) *eventspb.Outcome {
 }
 
 func (m *model) settle(s *eventspb.Settle) {
-	q, x := m.queues[s.GetClaim().GetQueue()], m.find(s.GetClaim().GetQueue(), false, s.GetClaim().GetSeq())
+	q, x := m.queues[s.GetLease().GetQueue()], m.find(s.GetLease().GetQueue(), false, s.GetLease().GetSeq())
 	switch s.GetVerdict() {
 	case eventspb.Verdict_VERDICT_RETRY:
 		x.attempt, x.reason, x.notBefore = x.attempt+1, s.GetReason(), s.GetNotBeforeUnixMs()
@@ -259,20 +259,20 @@ func (m *model) settle(s *eventspb.Settle) {
 }
 
 func (m *model) put(p *eventspb.Put) {
-	if m.spaces[p.GetSpace()] == nil {
-		m.born++
-		m.spaces[p.GetSpace()] = &modelSpace{born: m.born, items: map[string]*modelItem{}}
+	if m.keyspaces[p.GetKeyspace()] == nil {
+		m.create++
+		m.keyspaces[p.GetKeyspace()] = &modelSpace{create: m.create, items: map[string]*modelItem{}}
 	}
 	i := &eventspb.Item{
 		Key: p.GetKey(), Value: p.GetValue(), Revision: m.revision, Created: m.revision,
 		ModifiedUnixMs: m.now, ExpiresUnixMs: p.GetExpiresUnixMs(), Emit: p.GetEmit(),
 	}
-	c := &eventspb.Change{Space: p.GetSpace(), Key: p.GetKey(), New: i}
-	if old := m.item(p.GetSpace(), p.GetKey()); old != nil {
+	c := &eventspb.Change{Keyspace: p.GetKeyspace(), Key: p.GetKey(), New: i}
+	if old := m.item(p.GetKeyspace(), p.GetKey()); old != nil {
 		c.Old, i.Created = old.Item, old.Created
 	}
-	m.spaces[p.GetSpace()].items[p.GetKey()] = &modelItem{i, p.GetBlobs()}
-	m.tell(p.GetEmit(), c)
+	m.keyspaces[p.GetKeyspace()].items[p.GetKey()] = &modelItem{i, p.GetBlobs()}
+	m.emitChange(p.GetEmit(), c)
 }
 
 func (m *model) add(a *eventspb.Append) *eventspb.Receipt {
@@ -374,7 +374,7 @@ func (m *model) drop(d *eventspb.Drop) {
 		delete(m.streams, d.GetStream())
 		maps.DeleteFunc(m.cursors, func(k [2]string, _ uint64) bool { return k[0] == d.GetStream() })
 	}
-	delete(m.spaces, d.GetSpace())
+	delete(m.keyspaces, d.GetKeyspace())
 }
 
 func (m *model) feed(f *eventspb.Feed) (n uint64) {
@@ -416,7 +416,7 @@ func (m *model) trim(t *eventspb.Trim) {
 // blobs returns every blob that something names.
 func (m *model) blobs() []string {
 	found := map[string]bool{}
-	for _, s := range m.spaces {
+	for _, s := range m.keyspaces {
 		for _, i := range s.items {
 			for _, b := range i.blobs {
 				found[b] = true

@@ -65,7 +65,7 @@ func (d *drawing) txn() *eventspb.Txn {
 
 // part is one long switch, because it is the table of all parts.
 func (d *drawing) part(txn *eventspb.Txn) {
-	queue, stream, space := pick(d, "queue", someQueues...), pick(d, "stream", someStreams...), pick(d, "space", someSpaces...)
+	queue, stream, keyspace := pick(d, "queue", someQueues...), pick(d, "stream", someStreams...), pick(d, "space", someSpaces...)
 	key, emit := pick(d, "key", "x", "y", "z"), pick(d, "emit", "", stream)
 	switch rapid.IntRange(0, 19).Draw(d.T, "part") {
 	case 0, 1, 2, 3, 4:
@@ -74,7 +74,7 @@ func (d *drawing) part(txn *eventspb.Txn) {
 			Queue: queue, Dedup: pick(d, "dedup", "", "", "", "once"),
 			Message: events.Encode(&eventspb.Message{
 				Id: fmt.Sprint("m", d.id), Key: pick(d, "order", "", "", key), Body: []byte(key), Blob: pick(d, "blob", someBlobs...),
-				Attributes: map[string]string{"a": key, "b": space},
+				Attributes: map[string]string{"a": key, "b": keyspace},
 			}),
 		}
 		if d.id%2 == 0 {
@@ -87,19 +87,19 @@ func (d *drawing) part(txn *eventspb.Txn) {
 		d.settle(txn)
 	case 9, 10, 11:
 		txn.Puts = append(txn.Puts, &eventspb.Put{
-			Space: space, Key: key, Value: []byte(emit), ExpiresUnixMs: d.when(), Emit: emit, Blobs: []string{pick(d, "blob", someBlobs[1:]...)},
+			Keyspace: keyspace, Key: key, Value: []byte(emit), ExpiresUnixMs: d.when(), Emit: emit, Blobs: []string{pick(d, "blob", someBlobs[1:]...)},
 		})
 	case 12:
-		txn.Deletes = append(txn.Deletes, &eventspb.Delete{Space: space, Key: key, Emit: emit})
+		txn.Deletes = append(txn.Deletes, &eventspb.Delete{Keyspace: keyspace, Key: key, Emit: emit})
 	case 13:
-		c := &eventspb.Condition{Space: space, Key: key, Test: &eventspb.Condition_Exists{Exists: d.id%2 == 0}}
+		c := &eventspb.Condition{Keyspace: keyspace, Key: key, Test: &eventspb.Condition_Exists{Exists: d.id%2 == 0}}
 		switch d.id % 4 {
 		case 1:
 			c.Test = &eventspb.Condition_Revision{Revision: d.seq()}
 		case 2:
 			c.Test = &eventspb.Condition_Below{Below: []byte(emit)}
 		case 3:
-			c.Space, c.Test = pick(d, "place", queue, stream), &eventspb.Condition_Newest{Newest: d.seq()}
+			c.Keyspace, c.Test = pick(d, "place", queue, stream), &eventspb.Condition_Newest{Newest: d.seq()}
 		}
 		txn.Conditions = append(txn.Conditions, c)
 	case 14:
@@ -133,7 +133,7 @@ func (d *drawing) part(txn *eventspb.Txn) {
 		case 1:
 			txn.Drops = append(txn.Drops, &eventspb.Drop{Stream: stream})
 		case 2:
-			txn.Drops = append(txn.Drops, &eventspb.Drop{Space: space})
+			txn.Drops = append(txn.Drops, &eventspb.Drop{Keyspace: keyspace})
 		default:
 			txn.Unsubscribes = append(txn.Unsubscribes, &eventspb.Unsubscribe{Stream: stream, Queue: queue})
 		}
@@ -143,7 +143,7 @@ func (d *drawing) part(txn *eventspb.Txn) {
 // settle names a message that waits, as a rule with the right attempt.
 func (d *drawing) settle(txn *eventspb.Txn) {
 	for name, q := range sorted(d.m.queues) {
-		if len(q.waiting) == 0 || len(txn.GetSettles()) > 0 && txn.GetSettles()[0].GetClaim().GetQueue() != name {
+		if len(q.waiting) == 0 || len(txn.GetSettles()) > 0 && txn.GetSettles()[0].GetLease().GetQueue() != name {
 			continue
 		}
 		x := pick(d, "message", q.waiting...)
@@ -152,7 +152,7 @@ func (d *drawing) settle(txn *eventspb.Txn) {
 		if s.Verdict != eventspb.Verdict_VERDICT_DONE {
 			s.NotBeforeUnixMs = d.when()
 		}
-		s.Claim.Attempt += uint32(rapid.IntRange(0, 9).Draw(d.T, "wrong") / 9)
+		s.Lease.Attempt += uint32(rapid.IntRange(0, 9).Draw(d.T, "wrong") / 9)
 		txn.Settles = append(txn.Settles, s)
 		return
 	}
@@ -298,12 +298,12 @@ func compare(t *rapid.T, m *Store, want *model) {
 	}
 	for _, name := range someSpaces {
 		var items []*eventspb.Item
-		if s := want.spaces[name]; s != nil {
+		if s := want.keyspaces[name]; s != nil {
 			for _, i := range sorted(s.items) {
 				items = append(items, i.Item)
 			}
 		}
-		got := must[*eventspb.RangeResponse](t)(m.Range(&eventspb.RangeRequest{Space: name, Max: 1000}))
+		got := must[*eventspb.RangeResponse](t)(m.Range(&eventspb.RangeRequest{Keyspace: name, Max: 1000}))
 		if diff := cmp.Diff(items, got.GetItems(), protocmp.Transform()); diff != "" {
 			t.Fatalf("items of %s: %s", name, diff)
 		}
@@ -436,7 +436,7 @@ func again(t *rapid.T, m *Store, log []Entry, path string) {
 	}
 	third := reopen(t, path+"-copied")
 	defer func() { _ = third.Close() }()
-	before, err := third.Copy()
+	before, err := third.Snapshot()
 	if err != nil {
 		t.Fatalf("copy: %v", err)
 	}
@@ -500,7 +500,7 @@ func clean(t *rapid.T, m *Store, want *model) {
 		all.Drops = append(all.Drops, &eventspb.Drop{Stream: name})
 	}
 	for _, name := range someSpaces {
-		all.Drops = append(all.Drops, &eventspb.Drop{Space: name})
+		all.Drops = append(all.Drops, &eventspb.Drop{Keyspace: name})
 	}
 	apply(all)
 	want.now += 1 << 30

@@ -6,36 +6,36 @@ import (
 )
 
 // maxBulk limits how many messages one redrive or trim affects, unless it lists them.
-const chunk = 10_000
+const maxBulk = 10_000
 
 // enqueue adds a message at the end of a queue.
-func (d *writeTxn) enqueue(a *eventspb.Append, l *storepb.Label) *eventspb.Receipt {
+func (d *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Receipt {
 	q := d.queue(a.GetQueue())
-	if r := d.repeated(q.GetId(), a.GetDedup()); r != nil {
+	if r := d.findDuplicate(q.GetId(), a.GetDedup()); r != nil {
 		return r
 	}
-	h := &storepb.Head{
+	h := &storepb.Header{
 		Id: l.GetId(), Key: l.GetKey(), AcceptedUnixMs: d.state.GetTimeUnixMs(), Blob: l.GetBlob(),
 		Attempt: 1, NotBeforeUnixMs: max(a.GetNotBeforeUnixMs(), 0), ExpiresUnixMs: l.GetExpiresUnixMs(),
 	}
 	value := d.pack(h, a.GetMessage())
-	d.keepBlobs(h.GetBlob())
+	d.retainBlobs(h.GetBlob())
 	q.Last++
-	d.shelve(q.GetWaiting(), q.GetLast(), h, value)
+	d.addMessage(q.GetWaiting(), q.GetLast(), h, value)
 	return d.remember(q.GetId(), a.GetDedup(), &eventspb.Receipt{Seq: q.GetLast(), Id: l.GetId()})
 }
 
 // settle applies the verdict for a verified lease.
-func (d *writeTxn) settle(s *eventspb.Settle, c claimed) {
-	q, seq, h, msg := d.queue(s.GetClaim().GetQueue()), s.GetClaim().GetSeq(), c.head, c.msg
+func (d *writeTxn) settle(s *eventspb.Settle, c leasedMessage) {
+	q, seq, h, msg := d.queue(s.GetLease().GetQueue()), s.GetLease().GetSeq(), c.header, c.msg
 	switch s.GetVerdict() {
 	case eventspb.Verdict_VERDICT_DONE:
-		d.unshelve(q.GetWaiting(), seq, h)
-		d.letGo(h)
+		d.removeMessage(q.GetWaiting(), seq, h)
+		d.releasePayload(h)
 	case eventspb.Verdict_VERDICT_DEAD:
-		d.unshelve(q.GetWaiting(), seq, h)
+		d.removeMessage(q.GetWaiting(), seq, h)
 		h.NotBeforeUnixMs, h.Reason = 0, s.GetReason()
-		d.shelve(q.GetDead(), seq, h, append(d.withHead(h, len(msg)), msg...))
+		d.addMessage(q.GetDead(), seq, h, append(d.withHeader(h, len(msg)), msg...))
 	case eventspb.Verdict_VERDICT_RETRY:
 		h.Attempt++
 		h.Reason = s.GetReason()
@@ -52,11 +52,11 @@ func (d *writeTxn) settle(s *eventspb.Settle, c claimed) {
 }
 
 // postpone rewrites a message with a new delivery time.
-func (d *writeTxn) postpone(s *storepb.Shelf, seq uint64, h *storepb.Head, msg []byte, notBefore int64) {
-	d.untime(s, seq, h.GetNotBeforeUnixMs())
+func (d *writeTxn) postpone(s *storepb.MessageList, seq uint64, h *storepb.Header, msg []byte, notBefore int64) {
+	d.removeDue(s, seq, h.GetNotBeforeUnixMs())
 	h.NotBeforeUnixMs = max(notBefore, 0)
-	d.time(s, seq, h.GetNotBeforeUnixMs())
-	d.put(messages, slot(s.GetId(), seq), append(d.withHead(h, len(msg)), msg...))
+	d.addDue(s, seq, h.GetNotBeforeUnixMs())
+	d.put(messages, seqKey(s.GetId(), seq), append(d.withHeader(h, len(msg)), msg...))
 }
 
 // purge removes messages and returns their count. A full purge replaces the list, so it
@@ -66,29 +66,29 @@ func (d *writeTxn) purge(p *eventspb.Purge) uint64 {
 		return 0
 	}
 	q := d.queue(p.GetQueue())
-	shelf := q.GetWaiting()
+	list := q.GetWaiting()
 	if p.GetDead() {
-		shelf = q.GetDead()
+		list = q.GetDead()
 	}
-	before := shelf.GetCount()
+	before := list.GetCount()
 	if len(p.GetSeqs()) > 0 {
 		for _, seq := range p.GetSeqs() {
-			if h, _ := d.message(shelf.GetId(), seq); h != nil {
-				d.unshelve(shelf, seq, h)
-				d.letGo(h)
+			if h, _ := d.message(list.GetId(), seq); h != nil {
+				d.removeMessage(list, seq, h)
+				d.releasePayload(h)
 			}
 		}
-		return before - shelf.GetCount()
+		return before - list.GetCount()
 	}
-	fresh := d.newShelf(p.GetQueue(), p.GetDead())
+	fresh := d.newList(p.GetQueue(), p.GetDead())
 	for _, seq := range p.GetExcept() {
-		if h, msg := d.message(shelf.GetId(), seq); h != nil {
-			value := append(d.withHead(h, len(msg)), msg...)
-			d.unshelve(shelf, seq, h)
-			d.shelve(fresh, seq, h, value)
+		if h, msg := d.message(list.GetId(), seq); h != nil {
+			value := append(d.withHeader(h, len(msg)), msg...)
+			d.removeMessage(list, seq, h)
+			d.addMessage(fresh, seq, h, value)
 		}
 	}
-	d.forget(shelf)
+	d.discardList(list)
 	if p.GetDead() {
 		q.Dead = fresh
 	} else {
@@ -109,7 +109,7 @@ func (d *writeTxn) redrive(r *eventspb.Redrive) uint64 {
 		d.each(messages, number(nil, q.GetDead().GetId()), nil, func(key, _ []byte) bool {
 			seq, _ := cutNumber(key[8:])
 			seqs = append(seqs, seq)
-			return len(seqs) < chunk
+			return len(seqs) < maxBulk
 		})
 	}
 	moved := uint64(0)
@@ -118,10 +118,10 @@ func (d *writeTxn) redrive(r *eventspb.Redrive) uint64 {
 		if h == nil {
 			continue
 		}
-		d.unshelve(q.GetDead(), seq, h)
+		d.removeMessage(q.GetDead(), seq, h)
 		h.Attempt, h.Lost, h.Reason, h.ExpiresUnixMs = 1, 0, "", 0
 		q.Last++
-		d.shelve(q.GetWaiting(), q.GetLast(), h, append(d.withHead(h, len(msg)), msg...))
+		d.addMessage(q.GetWaiting(), q.GetLast(), h, append(d.withHeader(h, len(msg)), msg...))
 		moved++
 	}
 	return moved
@@ -134,14 +134,14 @@ func (d *writeTxn) dropQueue(name string) {
 		return
 	}
 	d.state.Floor = max(d.state.GetFloor(), q.GetLast())
-	d.forget(q.GetWaiting())
-	d.forget(q.GetDead())
-	d.heads[headKey{queues, name}] = &head{changed: true}
+	d.discardList(q.GetWaiting())
+	d.discardList(q.GetDead())
+	d.descriptors[descriptorKey{queues, name}] = &descriptor{changed: true}
 	d.removeCursors(func(_, queue string) bool { return queue == name })
 }
 
 // discardList marks a message list for sweeping.
-func (d *writeTxn) forget(s *storepb.Shelf) {
+func (d *writeTxn) discardList(s *storepb.MessageList) {
 	d.remove(owners, number(nil, s.GetId()))
-	d.discard(s.GetId(), storepb.Litter_KIND_SHELF)
+	d.discard(s.GetId(), storepb.Garbage_KIND_LIST)
 }

@@ -13,10 +13,10 @@ func TestDroppedQueueOfManyMessagesIsClearedAwayBitByBit(t *testing.T) {
 	l := newLab(t)
 	l.file.NoSync = true
 	many := &eventspb.Txn{}
-	for i := range 2*sweepMax + 10 {
+	for i := range 2*maxSweep + 10 {
 		many.Appends = append(many.Appends, to("q", fmt.Sprint("m", i)))
 	}
-	last := l.do(many).GetReceipts()[2*sweepMax+9].GetSeq()
+	last := l.do(many).GetReceipts()[2*maxSweep+9].GetSeq()
 	l.do(&eventspb.Txn{Drops: []*eventspb.Drop{{Queue: "q"}}})
 	// It is gone at once, and whatever comes after it is new.
 	if got, err := l.Find("", "m7"); got != nil || err != nil {
@@ -57,7 +57,7 @@ func TestRedrivenMessageIsNewToOldClaims(t *testing.T) {
 	a := &eventspb.Append{Queue: "q", Message: events.Encode(&eventspb.Message{Id: "a", ExpiresUnixMs: l.ms + 1})}
 	l.do(&eventspb.Txn{Appends: []*eventspb.Append{a}})
 	l.do(&eventspb.Txn{Settles: []*eventspb.Settle{settle("q", 1, 1, eventspb.Verdict_VERDICT_DEAD)}})
-	if found, err := l.Find("", "a"); err != nil || found.GetPlace() != eventspb.Place_PLACE_DEAD || found.GetReason() != "because" {
+	if found, err := l.Find("", "a"); err != nil || found.GetState() != eventspb.State_STATE_DEAD || found.GetReason() != "because" {
 		t.Errorf("found %v, %v", found, err)
 	}
 	l.do(&eventspb.Txn{Redrives: []*eventspb.Redrive{{Queue: "q"}}})

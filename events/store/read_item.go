@@ -6,9 +6,9 @@ import (
 )
 
 // Item returns an item, or nil.
-func (m *Store) Item(space, key string) (found *eventspb.Item, err error) {
+func (m *Store) Item(keyspace, key string) (found *eventspb.Item, err error) {
 	err = m.read(func(v *view) {
-		found = v.item(v.space(space).GetId(), key).GetItem()
+		found = v.item(v.keyspace(keyspace).GetId(), key).GetItem()
 	})
 	return found, err
 }
@@ -17,13 +17,13 @@ func (m *Store) Item(space, key string) (found *eventspb.Item, err error) {
 func (m *Store) Range(req *eventspb.RangeRequest) (*eventspb.RangeResponse, error) {
 	res, bytes := &eventspb.RangeResponse{}, 0
 	err := m.read(func(v *view) {
-		id := v.space(req.GetSpace()).GetId()
+		id := v.keyspace(req.GetKeyspace()).GetId()
 		// Appending a zero byte gives the smallest key after a given one.
-		from := under(id, "")
+		from := scopedKey(id, "")
 		if req.GetAfter() != "" {
-			from = append(under(id, req.GetAfter()), 0)
+			from = append(scopedKey(id, req.GetAfter()), 0)
 		}
-		v.each(items, under(id, req.GetPrefix()), from, func(key, value []byte) bool {
+		v.each(items, scopedKey(id, req.GetPrefix()), from, func(key, value []byte) bool {
 			if len(res.GetItems()) >= min(max(int(req.GetMax()), 1), 1000) || bytes > 4<<20 {
 				res.More = true
 				return false
@@ -46,7 +46,7 @@ func (m *Store) Range(req *eventspb.RangeRequest) (*eventspb.RangeResponse, erro
 // transaction.
 func (m *Store) NextExpiry() (ms int64, ok bool, err error) {
 	err = m.read(func(v *view) {
-		v.each(litter, nil, nil, func(_, _ []byte) bool {
+		v.each(garbage, nil, nil, func(_, _ []byte) bool {
 			ms, ok = v.state().GetTimeUnixMs(), true
 			return false
 		})

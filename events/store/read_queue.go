@@ -11,17 +11,17 @@ import (
 )
 
 // QueueTail is the last sequence number that a queue assigned.
-type LastPlace struct {
+type QueueTail struct {
 	Queue string
 	Seq   uint64
 }
 
 // Queues returns the tail of every queue. Messages with higher sequence numbers arrived
 // after the call.
-func (m *Store) Queues() (found []LastPlace, err error) {
+func (m *Store) Queues() (found []QueueTail, err error) {
 	err = m.read(func(v *view) {
 		v.each(queues, nil, nil, func(key, _ []byte) bool {
-			found = append(found, LastPlace{Queue: string(key), Seq: v.queue(string(key)).GetLast()})
+			found = append(found, QueueTail{Queue: string(key), Seq: v.queue(string(key)).GetLast()})
 			return true
 		})
 	})
@@ -38,11 +38,11 @@ func (m *Store) Waiting(queue string, after uint64, max int) (found []*eventspb.
 }
 
 // messageList returns the messages in a list after a sequence number.
-func (v *view) messageList(queue string, s *storepb.Shelf, after uint64, max int) (found []*eventspb.Stored) {
+func (v *view) messageList(queue string, s *storepb.MessageList, after uint64, max int) (found []*eventspb.Stored) {
 	if s == nil || max <= 0 {
 		return nil
 	}
-	v.each(messages, number(nil, s.GetId()), slot(s.GetId(), after+1), func(key, value []byte) bool {
+	v.each(messages, number(nil, s.GetId()), seqKey(s.GetId(), after+1), func(key, value []byte) bool {
 		seq, _ := cutNumber(key[8:])
 		found = append(found, v.stored(queue, seq, value))
 		return len(found) < max
@@ -55,12 +55,12 @@ func (v *view) stored(queue string, seq uint64, value []byte) *eventspb.Stored {
 	h, data := v.unpack(messages, value)
 	if h.GetStream() != 0 {
 		if _, data = v.recordAt(h.GetStream(), h.GetPosition()); data == nil {
-			v.damaged(messages, errShort)
+			v.corrupt(messages, errShort)
 		}
 	}
 	msg := &eventspb.Message{}
 	if err := proto.Unmarshal(data, msg); err != nil {
-		v.damaged(messages, err)
+		v.corrupt(messages, err)
 	}
 	// Use the header's expiry time, because a redrive clears it.
 	msg.ExpiresUnixMs = h.GetExpiresUnixMs()
@@ -73,8 +73,8 @@ func (v *view) stored(queue string, seq uint64, value []byte) *eventspb.Stored {
 // Message returns a live message, or nil.
 func (m *Store) Message(queue string, seq uint64) (found *eventspb.Stored, err error) {
 	err = m.read(func(v *view) {
-		shelf := v.queue(queue).GetWaiting().GetId()
-		if value := v.buckets[messages].Get(slot(shelf, seq)); value != nil {
+		list := v.queue(queue).GetWaiting().GetId()
+		if value := v.buckets[messages].Get(seqKey(list, seq)); value != nil {
 			found = v.stored(queue, seq, value)
 		}
 	})
@@ -87,12 +87,12 @@ func (m *Store) Find(prefix, id string) (found *eventspb.Stored, err error) {
 	err = m.read(func(v *view) {
 		named := text(nil, id)
 		v.each(ids, named, nil, func(key, _ []byte) bool {
-			shelf, rest := cutNumber(key[len(named):])
+			list, rest := cutNumber(key[len(named):])
 			seq, _ := cutNumber(rest)
 			owner := &storepb.Owner{}
-			value := v.buckets[messages].Get(slot(shelf, seq))
+			value := v.buckets[messages].Get(seqKey(list, seq))
 			// A list without an owner was purged or dropped.
-			if value == nil || !v.read(owners, number(nil, shelf), owner) {
+			if value == nil || !v.read(owners, number(nil, list), owner) {
 				return true
 			}
 			if !strings.HasPrefix(owner.GetQueue(), prefix) {
@@ -101,7 +101,7 @@ func (m *Store) Find(prefix, id string) (found *eventspb.Stored, err error) {
 			if found == nil || !owner.GetDead() {
 				found = v.stored(owner.GetQueue(), seq, value)
 				if owner.GetDead() {
-					found.Place = eventspb.Place_PLACE_DEAD
+					found.State = eventspb.State_STATE_DEAD
 				}
 			}
 			return owner.GetDead()
@@ -164,9 +164,9 @@ func (m *Store) Due(nowMs int64, after DuePoint, max int) (found []DuePoint, err
 // duePoint is the inverse of dueKey.
 func duePoint(key []byte) DuePoint {
 	ms, rest := cutNumber(key)
-	shelf, rest := cutNumber(rest)
+	list, rest := cutNumber(rest)
 	seq, _ := cutNumber(rest)
-	return DuePoint{Ms: int64(ms), Seq: seq, messageList: shelf}
+	return DuePoint{Ms: int64(ms), Seq: seq, messageList: list}
 }
 
 // NextDue returns the earliest time after nowMs at which a delayed message becomes due.
@@ -190,28 +190,28 @@ func (m *Store) Browse(req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, e
 		return &eventspb.BrowseResponse{Messages: []*eventspb.Stored{found}}, nil
 	}
 	res := &eventspb.BrowseResponse{}
-	want := min(max(int(req.GetMax()), 1), browseMax)
+	want := min(max(int(req.GetMax()), 1), maxBrowse)
 	err := m.read(func(v *view) {
-		shelf := v.queue(req.GetQueue()).GetWaiting()
+		list := v.queue(req.GetQueue()).GetWaiting()
 		if req.GetDead() {
-			shelf = v.queue(req.GetQueue()).GetDead()
+			list = v.queue(req.GetQueue()).GetDead()
 		}
-		res.Messages = v.messageList(req.GetQueue(), shelf, req.GetAfter(), want+1)
+		res.Messages = v.messageList(req.GetQueue(), list, req.GetAfter(), want+1)
 	})
 	size := 0
 	for i, s := range res.GetMessages() {
-		if size += proto.Size(s); i == want || i > 0 && size > browseBytes {
+		if size += proto.Size(s); i == want || i > 0 && size > maxBrowseBytes {
 			res.Messages, res.More = res.GetMessages()[:i], true
 			break
 		}
 	}
 	for _, s := range res.GetMessages() {
 		if req.GetDead() {
-			s.Place = eventspb.Place_PLACE_DEAD
+			s.State = eventspb.State_STATE_DEAD
 		}
 	}
 	return res, err
 }
 
 // Limits on one Browse response.
-const browseMax, browseBytes = 1000, 1 << 20
+const maxBrowse, maxBrowseBytes = 1000, 1 << 20

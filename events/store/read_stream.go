@@ -19,14 +19,14 @@ func (m *Store) Records(stream string, from uint64, max, maxBytes int) (found []
 		if next < s.GetFirst() {
 			next = s.GetFirst()
 		}
-		v.each(records, number(nil, s.GetId()), slot(s.GetId(), next), func(key, value []byte) bool {
+		v.each(records, number(nil, s.GetId()), seqKey(s.GetId(), next), func(key, value []byte) bool {
 			if maxBytes -= len(value); len(found) >= max || maxBytes < 0 && len(found) > 0 {
 				return false
 			}
 			_, data := v.unpack(records, value)
 			r := &eventspb.Record{Message: &eventspb.Message{}}
 			if err := proto.Unmarshal(data, r.Message); err != nil {
-				v.damaged(records, err)
+				v.corrupt(records, err)
 			}
 			r.Position, _ = cutNumber(key[8:])
 			found = append(found, r)

@@ -11,8 +11,8 @@ import (
 
 func TestRefusedTransactionChangesNothing(t *testing.T) {
 	t.Parallel()
-	long := strings.Repeat("x", textMax+1)
-	void, invalid := eventspb.RefusalCode_REFUSAL_CODE_CLAIM, eventspb.RefusalCode_REFUSAL_CODE_INVALID
+	long := strings.Repeat("x", maxKeyPart+1)
+	void, invalid := eventspb.RefusalCode_REFUSAL_CODE_LEASE, eventspb.RefusalCode_REFUSAL_CODE_INVALID
 	condition := eventspb.RefusalCode_REFUSAL_CODE_CONDITION
 	done := eventspb.Verdict_VERDICT_DONE
 	for _, tc := range []struct {
@@ -26,15 +26,15 @@ func TestRefusedTransactionChangesNothing(t *testing.T) {
 		{"one claim twice", &eventspb.Txn{Settles: []*eventspb.Settle{settle("q", 1, 1, done), settle("q", 1, 1, done)}}, void},
 		{"no verdict", &eventspb.Txn{Settles: []*eventspb.Settle{settle("q", 1, 1, 0)}}, invalid},
 		{"item changed", &eventspb.Txn{Conditions: []*eventspb.Condition{
-			{Space: "s", Key: "k", Test: &eventspb.Condition_Revision{Revision: 7}},
+			{Keyspace: "s", Key: "k", Test: &eventspb.Condition_Revision{Revision: 7}},
 		}}, condition},
 		{"tick recorded", &eventspb.Txn{Conditions: []*eventspb.Condition{
-			{Space: "s", Key: "k", Test: &eventspb.Condition_Below{Below: []byte("v")}},
+			{Keyspace: "s", Key: "k", Test: &eventspb.Condition_Below{Below: []byte("v")}},
 		}}, condition},
 		{"queue that grew", &eventspb.Txn{Conditions: []*eventspb.Condition{
-			{Space: "q", Test: &eventspb.Condition_Newest{Newest: 1}},
+			{Keyspace: "q", Test: &eventspb.Condition_Newest{Newest: 1}},
 		}}, condition},
-		{"condition without a test", &eventspb.Txn{Conditions: []*eventspb.Condition{{Space: "s", Key: "k"}}}, invalid},
+		{"condition without a test", &eventspb.Txn{Conditions: []*eventspb.Condition{{Keyspace: "s", Key: "k"}}}, invalid},
 		{"queue and stream", &eventspb.Txn{Appends: []*eventspb.Append{
 			{Queue: "q", Stream: "s", Message: events.Encode(&eventspb.Message{Id: "x"})},
 		}}, invalid},
@@ -46,8 +46,8 @@ func TestRefusedTransactionChangesNothing(t *testing.T) {
 		{"long dedup", &eventspb.Txn{Appends: []*eventspb.Append{
 			{Queue: "q", Message: events.Encode(&eventspb.Message{Id: "x"}), Dedup: long},
 		}}, invalid},
-		{"no digest", &eventspb.Txn{Puts: []*eventspb.Put{{Space: "s", Key: "k", Blobs: []string{"../../etc"}}}}, invalid},
-		{"no key", &eventspb.Txn{Puts: []*eventspb.Put{{Space: "s"}}}, invalid},
+		{"no digest", &eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: "s", Key: "k", Blobs: []string{"../../etc"}}}}, invalid},
+		{"no key", &eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: "s"}}}, invalid},
 		{"no space", &eventspb.Txn{Deletes: []*eventspb.Delete{{Key: "k"}}}, invalid},
 		{"no queue", &eventspb.Txn{Subscribes: []*eventspb.Subscribe{{Stream: "s"}}}, invalid},
 	} {
@@ -56,7 +56,7 @@ func TestRefusedTransactionChangesNothing(t *testing.T) {
 			l := newLab(t)
 			l.do(&eventspb.Txn{
 				Appends: []*eventspb.Append{to("q", "a")},
-				Puts:    []*eventspb.Put{{Space: "s", Key: "k", Value: []byte("v")}},
+				Puts:    []*eventspb.Put{{Keyspace: "s", Key: "k", Value: []byte("v")}},
 			})
 			// The neighbours in the same entry go on.
 			tc.txn.Appends = append(tc.txn.Appends, to("q", "refused"))
@@ -75,10 +75,10 @@ func TestRefusedTransactionChangesNothing(t *testing.T) {
 func TestRefusedConditionShowsTheItem(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	l.do(&eventspb.Txn{Puts: []*eventspb.Put{{Space: "s", Key: "k", Value: []byte("v")}}})
+	l.do(&eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: "s", Key: "k", Value: []byte("v")}}})
 	res := l.apply(&eventspb.Txn{Conditions: []*eventspb.Condition{
-		{Space: "s", Key: "k", Test: &eventspb.Condition_Exists{Exists: true}},
-		{Space: "s", Key: "k", Test: &eventspb.Condition_Exists{Exists: false}},
+		{Keyspace: "s", Key: "k", Test: &eventspb.Condition_Exists{Exists: true}},
+		{Keyspace: "s", Key: "k", Test: &eventspb.Condition_Exists{Exists: false}},
 	}})
 	r := res[0].GetRefusal()
 	if r.GetCondition() != 1 || string(r.GetItem().GetValue()) != "v" || r.GetItem().GetRevision() != 1 {
@@ -128,7 +128,7 @@ func FuzzDecode(f *testing.F) {
 		{Appends: []*eventspb.Append{to("q", "a")}, TimeUnixMs: 5},
 		{
 			Settles:    []*eventspb.Settle{settle("q", 1, 1, eventspb.Verdict_VERDICT_DEAD)},
-			Puts:       []*eventspb.Put{{Space: "s", Key: "k", Emit: "t", ExpiresUnixMs: 6}},
+			Puts:       []*eventspb.Put{{Keyspace: "s", Key: "k", Emit: "t", ExpiresUnixMs: 6}},
 			Subscribes: []*eventspb.Subscribe{{Stream: "t", Queue: "q"}},
 			Feeds:      []*eventspb.Feed{{Stream: "t", Queue: "q", To: 9, Accepted: []uint64{1}}},
 			Trims:      []*eventspb.Trim{{Stream: "t", Before: 1 << 63}},

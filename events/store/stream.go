@@ -9,26 +9,26 @@ import (
 )
 
 // record adds a message at the end of a stream.
-func (d *writeTxn) record(name string, l *storepb.Label, msg []byte, dedup string) *eventspb.Receipt {
+func (d *writeTxn) record(name string, l *storepb.Envelope, msg []byte, dedup string) *eventspb.Receipt {
 	s := d.stream(name)
-	if r := d.repeated(s.GetId(), dedup); r != nil {
+	if r := d.findDuplicate(s.GetId(), dedup); r != nil {
 		return r
 	}
-	h := &storepb.Head{
+	h := &storepb.Header{
 		Id: l.GetId(), Key: l.GetKey(), AcceptedUnixMs: d.state.GetTimeUnixMs(), Blob: l.GetBlob(),
 		ExpiresUnixMs: l.GetExpiresUnixMs(),
 	}
 	value := d.pack(h, msg)
-	d.keepBlobs(h.GetBlob())
+	d.retainBlobs(h.GetBlob())
 	s.Last++
 	s.Bytes += h.GetBytes()
-	d.put(records, slot(s.GetId(), s.GetLast()), value)
+	d.put(records, seqKey(s.GetId(), s.GetLast()), value)
 	return d.remember(s.GetId(), dedup, &eventspb.Receipt{Seq: s.GetLast(), Id: l.GetId()})
 }
 
 // recordAt returns a record, or nil.
-func (v *view) recordAt(stream, position uint64) (*storepb.Head, []byte) {
-	value := v.buckets[records].Get(slot(stream, position))
+func (v *view) recordAt(stream, position uint64) (*storepb.Header, []byte) {
+	value := v.buckets[records].Get(seqKey(stream, position))
 	if value == nil {
 		return nil, nil
 	}
@@ -65,9 +65,9 @@ func (d *writeTxn) feed(f *eventspb.Feed) uint64 {
 		}
 		q := d.queue(f.GetQueue())
 		h.Attempt, h.Blob, h.Stream, h.Position = 1, "", s.GetId(), p
-		d.use(s.GetId(), p)
+		d.retainRecord(s.GetId(), p)
 		q.Last++
-		d.shelve(q.GetWaiting(), q.GetLast(), h, d.withHead(h, 0))
+		d.addMessage(q.GetWaiting(), q.GetLast(), h, d.withHeader(h, 0))
 		added++
 	}
 	d.put(cursors, key, number(nil, f.GetTo()))
@@ -75,22 +75,22 @@ func (d *writeTxn) feed(f *eventspb.Feed) uint64 {
 }
 
 // retainRecord counts a queued message's reference to a record.
-func (d *writeTxn) use(stream, position uint64) {
-	key, u := slot(stream, position), &storepb.Uses{}
-	d.read(uses, key, u)
+func (d *writeTxn) retainRecord(stream, position uint64) {
+	key, u := seqKey(stream, position), &storepb.RefCount{}
+	d.read(refCounts, key, u)
 	u.Count++
-	d.write(uses, key, u)
+	d.write(refCounts, key, u)
 }
 
 // releaseRecord drops a reference. A trimmed record is deleted with its last reference.
-func (d *writeTxn) unuse(stream, position uint64) {
-	key, u := slot(stream, position), &storepb.Uses{}
-	d.read(uses, key, u)
+func (d *writeTxn) releaseRecord(stream, position uint64) {
+	key, u := seqKey(stream, position), &storepb.RefCount{}
+	d.read(refCounts, key, u)
 	if u.Count--; u.GetCount() > 0 {
-		d.write(uses, key, u)
+		d.write(refCounts, key, u)
 		return
 	}
-	d.remove(uses, key)
+	d.remove(refCounts, key)
 	if u.GetTrimmed() {
 		d.dropRecord(stream, position)
 	}
@@ -102,10 +102,10 @@ func (d *writeTxn) dropRecord(stream, position uint64) (size uint64) {
 	if h == nil {
 		return 0
 	}
-	key, u := slot(stream, position), &storepb.Uses{}
-	if d.read(uses, key, u) {
+	key, u := seqKey(stream, position), &storepb.RefCount{}
+	if d.read(refCounts, key, u) {
 		u.Trimmed = true
-		d.write(uses, key, u)
+		d.write(refCounts, key, u)
 		return h.GetBytes()
 	}
 	d.remove(records, key)
@@ -119,7 +119,7 @@ func (d *writeTxn) trim(t *eventspb.Trim) {
 		return
 	}
 	s := d.stream(t.GetStream())
-	end := min(t.GetBefore(), s.GetLast()+1, s.GetFirst()+chunk)
+	end := min(t.GetBefore(), s.GetLast()+1, s.GetFirst()+maxBulk)
 	d.each(cursors, text(nil, t.GetStream()), nil, func(_, value []byte) bool {
 		end = min(end, binary.BigEndian.Uint64(value)+1)
 		return true
@@ -136,7 +136,7 @@ func (d *writeTxn) dropStream(name string) {
 		return
 	}
 	d.state.Floor = max(d.state.GetFloor(), s.GetLast())
-	d.discard(s.GetId(), storepb.Litter_KIND_STREAM)
-	d.heads[headKey{streams, name}] = &head{changed: true}
+	d.discard(s.GetId(), storepb.Garbage_KIND_STREAM)
+	d.descriptors[descriptorKey{streams, name}] = &descriptor{changed: true}
 	d.removeCursors(func(stream, _ string) bool { return stream == name })
 }

@@ -27,13 +27,13 @@ func (d *writeTxn) entry(e Entry) []*eventspb.TxnResult {
 
 // run applies a transaction's operations in field order.
 func (d *writeTxn) run(txn *eventspb.Txn) *eventspb.Outcome {
-	if all := d.repeatedAll(txn.GetDedup()); all != nil {
+	if all := d.findDuplicateTxn(txn.GetDedup()); all != nil {
 		return &eventspb.Outcome{Receipts: all}
 	}
 	out := &eventspb.Outcome{}
 	d.cause = txn.GetCause()
 	for i, s := range txn.GetSettles() {
-		d.settle(s, d.claimed[i])
+		d.settle(s, d.settling[i])
 	}
 	if len(txn.GetPuts())+len(txn.GetDeletes()) > 0 {
 		d.state.Revision++
@@ -47,12 +47,12 @@ func (d *writeTxn) run(txn *eventspb.Txn) *eventspb.Outcome {
 	}
 	for i, a := range txn.GetAppends() {
 		if a.GetQueue() != "" {
-			out.Receipts = append(out.Receipts, d.enqueue(a, d.labels[i]))
+			out.Receipts = append(out.Receipts, d.enqueue(a, d.envelopes[i]))
 		} else {
-			out.Receipts = append(out.Receipts, d.record(a.GetStream(), d.labels[i], a.GetMessage(), a.GetDedup()))
+			out.Receipts = append(out.Receipts, d.record(a.GetStream(), d.envelopes[i], a.GetMessage(), a.GetDedup()))
 		}
 	}
-	d.rememberAll(txn.GetDedup(), out.GetReceipts())
+	d.rememberTxn(txn.GetDedup(), out.GetReceipts())
 	for _, s := range txn.GetSubscribes() {
 		d.subscribe(s)
 	}
@@ -68,7 +68,7 @@ func (d *writeTxn) run(txn *eventspb.Txn) *eventspb.Outcome {
 	for _, drop := range txn.GetDrops() {
 		d.dropQueue(drop.GetQueue())
 		d.dropStream(drop.GetStream())
-		d.dropSpace(drop.GetSpace())
+		d.dropKeyspace(drop.GetKeyspace())
 	}
 	for _, f := range txn.GetFeeds() {
 		out.Moved += d.feed(f)

@@ -19,7 +19,7 @@ type view struct {
 }
 
 // newView opens the buckets.
-func look(tx *bbolt.Tx) view {
+func newView(tx *bbolt.Tx) view {
 	var v view
 	for i, name := range bucketNames {
 		if v.buckets[i] = tx.Bucket([]byte(name)); v.buckets[i] == nil {
@@ -39,7 +39,7 @@ func (v *view) fail(err error) {
 var errShort = errors.New("truncated value")
 
 // corrupt records that a stored value is invalid.
-func (v *view) damaged(b bucket, err error) {
+func (v *view) corrupt(b bucket, err error) {
 	v.fail(&HaltError{Err: fmt.Errorf("%w: value in %s: %w", ErrUndecodable, bucketNames[b], err)})
 }
 
@@ -52,7 +52,7 @@ func (v *view) read(b bucket, key []byte, msg proto.Message) bool {
 		return false
 	}
 	if err := proto.Unmarshal(value, msg); err != nil {
-		v.damaged(b, err)
+		v.corrupt(b, err)
 	}
 	return true
 }
@@ -97,9 +97,9 @@ func (v *view) stream(name string) *storepb.Stream {
 }
 
 // keyspace returns a keyspace's descriptor, or nil.
-func (v *view) space(name string) *storepb.Space {
-	s := &storepb.Space{}
-	if !v.read(spaces, []byte(name), s) {
+func (v *view) keyspace(name string) *storepb.Keyspace {
+	s := &storepb.Keyspace{}
+	if !v.read(keyspaces, []byte(name), s) {
 		return nil
 	}
 	return s

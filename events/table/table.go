@@ -20,21 +20,21 @@ import (
 
 const (
 	// MaxKey is the maximum key length in bytes.
-	KeyMax = 1024
+	MaxKey = 1024
 	// MaxValue is the maximum value size in bytes.
-	ValueMax = events.BodyMax
+	MaxValue = events.MaxInlineBody
 	// MaxList is the maximum page size.
-	ListMax = 1000
+	MaxList = 1000
 )
 
 var (
 	// ErrNotFound means that there is no such item.
 	ErrNotFound = errors.New("no such item")
 	// ErrBadKey means that a key is empty, too long or not valid text.
-	ErrBadKey = fmt.Errorf("a key must be 1 to %d bytes of UTF-8 without NUL", KeyMax)
+	ErrBadKey = fmt.Errorf("a key must be 1 to %d bytes of UTF-8 without NUL", MaxKey)
 	// ErrTooLarge means that a value exceeds MaxValue. Larger values belong in a
 	// bucket.
-	ErrTooLarge = fmt.Errorf("a value must be at most %d bytes", ValueMax)
+	ErrTooLarge = fmt.Errorf("a value must be at most %d bytes", MaxValue)
 	// ErrConflict means that the item does not have the expected revision.
 	ErrConflict = errors.New("the item does not have the expected revision")
 )
@@ -43,7 +43,7 @@ var (
 type Table struct{ App, Name string }
 
 // keyspace returns the name of the table's keyspace and change stream.
-func (t Table) space() string { return events.Name(events.KindTable, t.App, t.Name) }
+func (t Table) keyspace() string { return events.Name(events.KindTable, t.App, t.Name) }
 
 // Store holds the items of all tables. It is safe for concurrent use.
 type Store struct {
@@ -55,7 +55,7 @@ type Store struct {
 func New(items events.Store, clk clock.Clock) *Store { return &Store{items: items, clock: clk} }
 
 // WriteOptions holds the options for Put.
-type Write struct {
+type WriteOptions struct {
 	// If, when set, is the required revision. 0 requires the item to be absent.
 	If *uint64
 	// TTL is how long the item lasts; 0 means until it is deleted.
@@ -67,7 +67,7 @@ func (s *Store) Get(ctx context.Context, in Table, key string) (*eventspb.Item, 
 	if err := checkKey(key); err != nil {
 		return nil, err
 	}
-	item, err := s.items.Get(ctx, in.space(), key)
+	item, err := s.items.Get(ctx, in.keyspace(), key)
 	if err != nil {
 		return nil, fmt.Errorf("get item: %w", err)
 	}
@@ -78,11 +78,11 @@ func (s *Store) Get(ctx context.Context, in Table, key string) (*eventspb.Item, 
 }
 
 // Put writes an item and returns its revision.
-func (s *Store) Put(ctx context.Context, in Table, key string, value []byte, w Write) (revision uint64, err error) {
-	if len(value) > ValueMax {
+func (s *Store) Put(ctx context.Context, in Table, key string, value []byte, w WriteOptions) (revision uint64, err error) {
+	if len(value) > MaxValue {
 		return 0, ErrTooLarge
 	}
-	put := &eventspb.Put{Space: in.space(), Key: key, Value: value, Emit: in.space()}
+	put := &eventspb.Put{Keyspace: in.keyspace(), Key: key, Value: value, Emit: in.keyspace()}
 	if w.TTL > 0 {
 		put.ExpiresUnixMs = s.clock.Now().Add(w.TTL).UnixMilli()
 	}
@@ -93,7 +93,7 @@ func (s *Store) Put(ctx context.Context, in Table, key string, value []byte, w W
 // missing item is not an error.
 func (s *Store) Delete(ctx context.Context, in Table, key string, revision *uint64) error {
 	_, err := s.commit(ctx, in, key, revision, &eventspb.Txn{
-		Deletes: []*eventspb.Delete{{Space: in.space(), Key: key, Emit: in.space()}},
+		Deletes: []*eventspb.Delete{{Keyspace: in.keyspace(), Key: key, Emit: in.keyspace()}},
 	})
 	return err
 }
@@ -104,7 +104,7 @@ func (s *Store) commit(ctx context.Context, in Table, key string, revision *uint
 	}
 	if revision != nil {
 		txn.Conditions = []*eventspb.Condition{{
-			Space: in.space(), Key: key, Test: &eventspb.Condition_Revision{Revision: *revision},
+			Keyspace: in.keyspace(), Key: key, Test: &eventspb.Condition_Revision{Revision: *revision},
 		}}
 	}
 	outcome, err := s.items.Commit(ctx, txn)
@@ -119,9 +119,9 @@ func (s *Store) commit(ctx context.Context, in Table, key string, revision *uint
 
 // List returns up to limit items under a prefix, in key order starting after the given
 // key. It also reports whether there are more.
-func (s *Store) List(ctx context.Context, in Table, prefix, after string, most int) ([]*eventspb.Item, bool, error) {
+func (s *Store) List(ctx context.Context, in Table, prefix, after string, limit int) ([]*eventspb.Item, bool, error) {
 	page, err := s.items.Range(ctx, &eventspb.RangeRequest{
-		Space: in.space(), Prefix: prefix, After: after, Max: int32(min(max(most, 1), ListMax)),
+		Keyspace: in.keyspace(), Prefix: prefix, After: after, Max: int32(min(max(limit, 1), MaxList)),
 	})
 	if err != nil {
 		return nil, false, fmt.Errorf("list items: %w", err)
@@ -131,7 +131,7 @@ func (s *Store) List(ctx context.Context, in Table, prefix, after string, most i
 
 // checkKey rejects keys that cannot be stored.
 func checkKey(key string) error {
-	if key == "" || len(key) > KeyMax || !utf8.ValidString(key) || strings.ContainsRune(key, 0) {
+	if key == "" || len(key) > MaxKey || !utf8.ValidString(key) || strings.ContainsRune(key, 0) {
 		return ErrBadKey
 	}
 	return nil

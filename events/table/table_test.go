@@ -27,13 +27,13 @@ func TestItemsAreWrittenAgainstTheirRevision(t *testing.T) {
 	if _, err := s.Get(ctx, totals, "egg"); !errors.Is(err, table.ErrNotFound) {
 		t.Errorf("get before put: %v", err)
 	}
-	first, err := s.Put(ctx, totals, "egg", []byte("1"), table.Write{If: revision(0)})
+	first, err := s.Put(ctx, totals, "egg", []byte("1"), table.WriteOptions{If: revision(0)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, err := range map[string]error{
-		"create again":         second(s.Put(ctx, totals, "egg", []byte("2"), table.Write{If: revision(0)})),
-		"put another revision": second(s.Put(ctx, totals, "egg", []byte("2"), table.Write{If: revision(first + 9)})),
+		"create again":         second(s.Put(ctx, totals, "egg", []byte("2"), table.WriteOptions{If: revision(0)})),
+		"put another revision": second(s.Put(ctx, totals, "egg", []byte("2"), table.WriteOptions{If: revision(first + 9)})),
 		"delete another":       s.Delete(ctx, totals, "egg", revision(first+9)),
 	} {
 		if !errors.Is(err, table.ErrConflict) {
@@ -82,7 +82,7 @@ func add(ctx context.Context, s *table.Store) error {
 			return err
 		}
 		n, _ := strconv.Atoi(string(item.GetValue()))
-		_, err = s.Put(ctx, totals, "n", []byte(strconv.Itoa(n+1)), table.Write{If: revision(item.GetRevision())})
+		_, err = s.Put(ctx, totals, "n", []byte(strconv.Itoa(n+1)), table.WriteOptions{If: revision(item.GetRevision())})
 		if !errors.Is(err, table.ErrConflict) {
 			return err
 		}
@@ -93,7 +93,7 @@ func TestListingsGoOnAfterAKey(t *testing.T) {
 	t.Parallel()
 	s, ctx := newStore(), t.Context()
 	for _, key := range []string{"b/2", "a/1", "b/1", "b/3", "c"} {
-		if _, err := s.Put(ctx, totals, key, []byte(key), table.Write{TTL: time.Hour}); err != nil {
+		if _, err := s.Put(ctx, totals, key, []byte(key), table.WriteOptions{TTL: time.Hour}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -117,12 +117,12 @@ func TestListingsGoOnAfterAKey(t *testing.T) {
 func TestWhatCannotBeKeptIsRefused(t *testing.T) {
 	t.Parallel()
 	s, ctx := newStore(), t.Context()
-	for _, key := range []string{"", "a\x00b", "\xff", string(bytes.Repeat([]byte("k"), table.KeyMax+1))} {
-		if _, err := s.Put(ctx, totals, key, nil, table.Write{}); !errors.Is(err, table.ErrBadKey) {
+	for _, key := range []string{"", "a\x00b", "\xff", string(bytes.Repeat([]byte("k"), table.MaxKey+1))} {
+		if _, err := s.Put(ctx, totals, key, nil, table.WriteOptions{}); !errors.Is(err, table.ErrBadKey) {
 			t.Errorf("key %.10q: %v", key, err)
 		}
 	}
-	if _, err := s.Put(ctx, totals, "k", make([]byte, table.ValueMax+1), table.Write{}); !errors.Is(err, table.ErrTooLarge) {
+	if _, err := s.Put(ctx, totals, "k", make([]byte, table.MaxValue+1), table.WriteOptions{}); !errors.Is(err, table.ErrTooLarge) {
 		t.Errorf("large value: %v", err)
 	}
 }

@@ -23,7 +23,7 @@ import (
 // for concurrent use.
 type Bindings struct {
 	view  func() *state.View
-	page  atomic.Pointer[cache]
+	cache atomic.Pointer[cache]
 	async *clusterpb.Trigger // see defaultAsync
 }
 
@@ -48,18 +48,18 @@ func NewBindings(view func() *state.View) *Bindings {
 }
 
 // cacheFor returns the cache that is valid for view.
-func (b *Bindings) open(view *state.View) *cache {
-	p := b.page.Load()
+func (b *Bindings) cacheFor(view *state.View) *cache {
+	p := b.cache.Load()
 	if p == nil || !p.view.SameTriggers(view) {
 		p = &cache{view: view}
-		b.page.Store(p) // losing a race only rebuilds the cache
+		b.cache.Store(p) // losing a race only rebuilds the cache
 	}
 	return p
 }
 
 // bind returns a trigger's binding, compiling it on first use.
 func (b *Bindings) bind(view *state.View, t *clusterpb.Trigger) *binding {
-	p := b.open(view)
+	p := b.cacheFor(view)
 	if found, ok := p.bindings.Load(t); ok {
 		return found.(*binding)
 	}
@@ -117,7 +117,7 @@ func (b *Bindings) Ordered(app, queue string) bool {
 }
 
 // ResultRetention is how long the result of an asynchronous call is kept.
-const KeepResults = 24 * time.Hour
+const ResultRetention = 24 * time.Hour
 
 // newBinding compiles a trigger.
 func newBinding(t *clusterpb.Trigger) *binding {
@@ -141,7 +141,7 @@ func newBinding(t *clusterpb.Trigger) *binding {
 		}
 	}
 	if t.GetAsync() != nil {
-		b.rule.KeepResult = KeepResults
+		b.rule.KeepResult = ResultRetention
 		return b
 	}
 	source := resolve(t)
@@ -177,7 +177,7 @@ func filter(t resolved) (func(*eventspb.Message) bool, error) {
 	if len(t.GetChanges()) > 0 {
 		tests = append(tests, func(m *eventspb.Message) bool {
 			c := changeOf(m)
-			return c == nil || slices.Contains(t.GetChanges(), what(c))
+			return c == nil || slices.Contains(t.GetChanges(), changeType(c))
 		})
 	}
 	if text := t.GetPattern(); text != "" {

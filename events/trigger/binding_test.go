@@ -59,18 +59,18 @@ func TestPoliciesFollowTheDefinitions(t *testing.T) {
 	if p := s.book.Policy("topic/shop/none"); !p.Unknown {
 		t.Errorf("topic that is not known: %+v", p)
 	}
-	if p := s.book.Policy("stream/shop/stream"); p.Keep != 24*time.Hour {
+	if p := s.book.Policy("stream/shop/stream"); p.Retention != 24*time.Hour {
 		t.Errorf("stream: %+v", p)
 	}
-	if p := s.book.Policy("async/shop/pack"); !p.Serve || p.InFlight != 4*ahead || p.Batch != 1 {
+	if p := s.book.Policy("async/shop/pack"); !p.Serve || p.MaxInFlight != 4*prefetch || p.Batch != 1 {
 		t.Errorf("async calls: %+v", p)
 	}
 	s.trigger(state.QueueSource, func(t *clusterpb.Trigger) { t.Batch, t.WindowMs, t.MaxConcurrency = 10, 500, 20 })
-	if p := s.book.Policy("queue/shop/queue"); !p.Serve || p.Batch != 10 || p.Window != 500*time.Millisecond || p.InFlight != 20 || p.Lease != 0 {
+	if p := s.book.Policy("queue/shop/queue"); !p.Serve || p.Batch != 10 || p.Window != 500*time.Millisecond || p.MaxInFlight != 20 || p.Lease != 0 {
 		t.Errorf("queue with a trigger: %+v", p)
 	}
 	s.trigger(state.QueueSource, func(t *clusterpb.Trigger) { t.Batch = 10 })
-	if p := s.book.Policy("queue/shop/queue"); p.InFlight != 4*ahead*10 {
+	if p := s.book.Policy("queue/shop/queue"); p.MaxInFlight != 4*prefetch*10 {
 		t.Errorf("queue without a bound: %+v", p)
 	}
 	s.trigger(state.QueueSource, func(t *clusterpb.Trigger) { t.Disabled = true })
@@ -82,7 +82,7 @@ func TestPoliciesFollowTheDefinitions(t *testing.T) {
 func TestRulesFollowTheDefinitions(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
-	if r := s.book.Rule("async/shop/pack"); r.Function != "pack" || r.KeepResult != KeepResults || r.Retry != dispatch.DefaultRetry() {
+	if r := s.book.Rule("async/shop/pack"); r.Function != "pack" || r.KeepResult != ResultRetention || r.Retry != dispatch.DefaultRetry() {
 		t.Errorf("async calls without settings: %+v", r)
 	}
 	if r := s.book.Rule("trigger/shop/t"); r != nil {
@@ -190,7 +190,7 @@ func TestPayloadsHaveTheirFormat(t *testing.T) {
 			if c.kind == state.QueueSource {
 				queue = "queue/shop/queue"
 			}
-			got, err := s.book.Rule(queue).Payload(queue, []*eventspb.Delivery{{Message: c.m, Claim: &eventspb.Claim{Seq: 3, Attempt: 1}}})
+			got, err := s.book.Rule(queue).Payload(queue, []*eventspb.Delivery{{Message: c.m, Lease: &eventspb.Lease{Seq: 3, Attempt: 1}}})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -21,14 +21,14 @@ func (input) Spell(s setting.Setting) string  { return s.Name }
 func TestEveryKindAcceptsItsExampleAndDefaults(t *testing.T) {
 	t.Parallel()
 	for _, k := range Kinds() {
-		made, err := Parse("shop", "t", "f", input{k.Name: k.Example})
-		if err != nil || kindOf(made).Name != k.Name {
-			t.Fatalf("%s: got %v, %v", k.Name, made, err)
+		compiled, err := Parse("shop", "t", "f", input{k.Name: k.Example})
+		if err != nil || kindOf(compiled).Name != k.Name {
+			t.Fatalf("%s: got %v, %v", k.Name, compiled, err)
 		}
 		if k.HasSource() != slices.Contains(state.SourceKinds(), state.SourceKind(k.Name)) {
 			t.Errorf("%s: HasSource disagrees with state.SourceKinds", k.Name)
 		}
-		for _, s := range append(Values(made), SourceValues(SourceWithDefaults(&clusterpb.Source{Kind: k.Name}))...) {
+		for _, s := range append(Values(compiled), SourceValues(SourceWithDefaults(&clusterpb.Source{Kind: k.Name}))...) {
 			if err := s.Check(); err != nil || s.Default != "" && fmt.Sprint(s.Get()) != s.Default {
 				t.Errorf("%s: %s is %v (%v), want %s", k.Name, s.Name, s.Get(), err, s.Default)
 			}

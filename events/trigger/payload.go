@@ -108,7 +108,7 @@ func message(t resolved, d *eventspb.Delivery) format.Message {
 	delete(own, "event-key")
 	out := format.Message{
 		ID: m.GetId(), Source: t.sourceName(), Type: own[events.AttrType], Subject: own[events.AttrSubject], Time: at, FirstAttempt: at,
-		Key: m.GetKey(), Attributes: own, ContentType: contentType, Body: body, Position: d.GetClaim().GetSeq(), Attempt: int(d.GetClaim().GetAttempt()),
+		Key: m.GetKey(), Attributes: own, ContentType: contentType, Body: body, Position: d.GetLease().GetSeq(), Attempt: int(d.GetLease().GetAttempt()),
 	}
 	delete(own, events.AttrType)
 	delete(own, events.AttrSubject)
@@ -159,7 +159,7 @@ func cloudEvents(t resolved, batch []*eventspb.Delivery) (*dispatch.Payload, err
 		}
 		delete(m.Attributes, events.AttrSource)
 		if c := changeOf(d.GetMessage()); m.Type == "" && c != nil {
-			m.Type = "covey." + t.kind.Name + "." + what(c)
+			m.Type = "covey." + t.kind.Name + "." + changeType(c)
 		}
 		if m.Type == "" {
 			m.Type = "covey.event"
@@ -199,7 +199,7 @@ func changeOf(m *eventspb.Message) *eventspb.Change {
 }
 
 // changeType returns the name that the "changes" setting uses for c.
-func what(c *eventspb.Change) string {
+func changeType(c *eventspb.Change) string {
 	if c.GetNew() == nil {
 		return "removed"
 	}

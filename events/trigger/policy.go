@@ -12,19 +12,19 @@ import (
 const (
 	// maxPerNode is a quarter of a dispatcher's slots, so one slow function cannot take
 	// them all.
-	perNode = 256
+	maxPerNode = 256
 	// fallbackPerNode applies when the capacity is unknown: for outgoing requests and
 	// deleted functions.
-	unmeasured = 16
+	fallbackPerNode = 16
 	// prefetch is the number of deliveries per call that can run. More would fill the
 	// function's admission queue and cause synchronous calls to be rejected.
-	ahead = 4
+	prefetch = 4
 )
 
 // spareAttempts is added to the broker's limit on lost leases, so that the dispatcher
 // dead-letters a message first. Only the dispatcher writes the result and notifies
 // destinations.
-const lossesSpared = 3
+const spareAttempts = 3
 
 // Policy returns the broker's policy for a queue or stream.
 func (b *Bindings) Policy(name string) events.Policy {
@@ -35,7 +35,7 @@ func (b *Bindings) Policy(name string) events.Policy {
 	}
 	switch kind {
 	case events.KindSend:
-		return events.Policy{Serve: true, Batch: 1, InFlight: view.MemberCount() * unmeasured, Attempts: defaultAttempts + lossesSpared}
+		return events.Policy{Serve: true, Batch: 1, MaxInFlight: view.MemberCount() * fallbackPerNode, Attempts: defaultAttempts + spareAttempts}
 	case events.KindAsync, events.KindTrigger, events.KindQueue:
 		return b.queue(view, kind, state.SourceKey{Kind: state.QueueSource, App: state.AppName(app), Name: rest}, name)
 	default:
@@ -58,18 +58,18 @@ func (b *Bindings) queue(view *state.View, kind events.Kind, key state.SourceKey
 		p.Unknown = kind == events.KindTrigger
 		return p
 	}
-	made := b.bindOnce(view, t)
-	if made.err != nil {
+	compiled := b.bindOnce(view, t)
+	if compiled.err != nil {
 		return events.Policy{Unknown: true}
 	}
-	p.Serve, p.Accept, p.Lease = !t.GetDisabled(), made.accept, 0
-	p.Batch, p.Window, p.InFlight = int(t.GetBatch()), millis(t.GetWindowMs()), int(t.GetMaxConcurrency())
-	p.Attempts = int(t.GetRetry().GetAttempts()) + lossesSpared
-	if p.InFlight == 0 {
-		p.InFlight = bound(view, t)
+	p.Serve, p.Accept, p.Lease = !t.GetDisabled(), compiled.accept, 0
+	p.Batch, p.Window, p.MaxInFlight = int(t.GetBatch()), millis(t.GetWindowMs()), int(t.GetMaxConcurrency())
+	p.Attempts = int(t.GetRetry().GetAttempts()) + spareAttempts
+	if p.MaxInFlight == 0 {
+		p.MaxInFlight = defaultInFlight(view, t)
 	}
 	if t.GetSchedule().GetNoOverlap() {
-		p.InFlight = 1
+		p.MaxInFlight = 1
 	}
 	return p
 }
@@ -85,26 +85,26 @@ func (b *Bindings) bindOnce(view *state.View, t *clusterpb.Trigger) *binding {
 // defaultInFlight returns the in-flight limit for a trigger without maxConcurrency. It
 // is a small multiple of the function's capacity, given its limits and the nodes'
 // memory.
-func bound(view *state.View, t *clusterpb.Trigger) int {
+func defaultInFlight(view *state.View, t *clusterpb.Trigger) int {
 	nodes, batch := max(view.MemberCount(), 1), max(int(t.GetBatch()), 1)
 	v, err := view.Resolve(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0)
 	if err != nil {
-		return nodes * unmeasured * batch
+		return nodes * fallbackPerNode * batch
 	}
-	room := 0
+	capacity := 0
 	for _, m := range view.Members() {
 		if m.Eligible(v.Config) {
-			room += int(m.MemoryBytes / max(v.Config.GetMemoryBytes(), 1))
+			capacity += int(m.MemoryBytes / max(v.Config.GetMemoryBytes(), 1))
 		}
 	}
-	if most := int(v.Config.GetMax()); most > 0 {
-		room = min(room, most)
+	if limit := int(v.Config.GetMax()); limit > 0 {
+		capacity = min(capacity, limit)
 	}
-	room *= max(int(v.Config.GetConcurrency()), 1)
-	if most := int(v.Config.GetReserved()); most > 0 {
-		room = min(room, most)
+	capacity *= max(int(v.Config.GetConcurrency()), 1)
+	if limit := int(v.Config.GetReserved()); limit > 0 {
+		capacity = min(capacity, limit)
 	}
-	return min(max(room, 1)*ahead, nodes*perNode) * batch
+	return min(max(capacity, 1)*prefetch, nodes*maxPerNode) * batch
 }
 
 func stream(view *state.View, key state.SourceKey) events.Policy {
@@ -112,7 +112,7 @@ func stream(view *state.View, key state.SourceKey) events.Policy {
 	if source == nil {
 		return events.Policy{Unknown: true}
 	}
-	return events.Policy{Keep: millis(source.GetRetentionMs())}
+	return events.Policy{Retention: millis(source.GetRetentionMs())}
 }
 
 func millis(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }

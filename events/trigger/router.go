@@ -24,7 +24,7 @@ var (
 
 // Router holds the routes of all apps. The zero value is ready; it is safe for concurrent
 // use.
-type Router struct{ page atomic.Pointer[routeCache] }
+type Router struct{ cache atomic.Pointer[routeCache] }
 
 type routeCache struct {
 	view *state.View
@@ -33,8 +33,8 @@ type routeCache struct {
 
 // appRoutes holds the routes of one app.
 type appRoutes struct {
-	table *route.Table
-	ends  map[string]*Endpoint // by the trigger's name
+	table     *route.Table
+	endpoints map[string]*Endpoint // by the trigger's name
 }
 
 // Endpoint is the target of a route.
@@ -43,7 +43,7 @@ type Endpoint struct {
 	// Static, if set, is sent instead of calling a function.
 	Static *route.Static
 	// cors is a table with only this route and its CORS configuration.
-	alone  *route.Table
+	cors   *route.Table
 	schema *schema.Schema // nil accepts all
 }
 
@@ -67,49 +67,49 @@ func (b *Router) Find(view *state.View, name state.AppName, method, path string)
 	if err != nil {
 		return nil, err
 	}
-	return &Match{Endpoint: a.ends[m.Route.Target], Route: m.Route.String(), Parameters: m.Parameters()}, nil
+	return &Match{Endpoint: a.endpoints[m.Route.Target], Route: m.Route.String(), Parameters: m.Parameters()}, nil
 }
 
 // app returns an app's routes. If one cannot be compiled, perhaps because a newer
 // release wrote it, app fails instead of silently omitting it.
 func (b *Router) app(view *state.View, name state.AppName) (*appRoutes, error) {
-	p := b.page.Load()
+	p := b.cache.Load()
 	if p == nil || !p.view.SameTriggers(view) {
 		p = &routeCache{view: view}
-		b.page.Store(p) // losing a race only rebuilds the cache
+		b.cache.Store(p) // losing a race only rebuilds the cache
 	}
 	if found, ok := p.apps.Load(name); ok {
 		return found.(*appRoutes), nil
 	}
-	made, err := newAppRoutes(view, name)
+	compiled, err := newAppRoutes(view, name)
 	if err != nil {
 		return nil, fmt.Errorf("read the routes of %s: %w", name, err)
 	}
-	if len(made.ends) > 0 { // requests for unknown apps must not grow the cache
-		p.apps.Store(name, made)
+	if len(compiled.endpoints) > 0 { // requests for unknown apps must not grow the cache
+		p.apps.Store(name, compiled)
 	}
-	return made, nil
+	return compiled, nil
 }
 
 func newAppRoutes(view *state.View, name state.AppName) (*appRoutes, error) {
-	a := &appRoutes{ends: map[string]*Endpoint{}}
+	a := &appRoutes{endpoints: map[string]*Endpoint{}}
 	var all []route.Route
 	for t := range view.Routes(name) {
 		if t.GetDisabled() {
 			continue
 		}
 		one := routeOf(t)
-		alone, err := route.New([]route.Route{one}, corsOf(t.GetRoute()))
+		cors, err := route.New([]route.Route{one}, corsOf(t.GetRoute()))
 		if err != nil {
 			return nil, err
 		}
-		end := &Endpoint{Trigger: t, Static: one.Static, alone: alone}
+		end := &Endpoint{Trigger: t, Static: one.Static, cors: cors}
 		if t.GetSchema() != "" {
 			if end.schema, err = schema.Compile([]byte(t.GetSchema())); err != nil {
 				return nil, err
 			}
 		}
-		a.ends[t.GetName()] = end
+		a.endpoints[t.GetName()] = end
 		all = append(all, one)
 	}
 	var err error
@@ -119,12 +119,12 @@ func newAppRoutes(view *state.View, name state.AppName) (*appRoutes, error) {
 
 // Preflight returns the response headers for a CORS preflight request. ok is false for
 // other requests.
-func (e *Endpoint) Preflight(r *http.Request, path string) (answer http.Header, ok bool) {
-	return e.alone.Preflight(r.Method, path, r.Header)
+func (e *Endpoint) Preflight(r *http.Request, path string) (header http.Header, ok bool) {
+	return e.cors.Preflight(r.Method, path, r.Header)
 }
 
 // AllowOrigin adds the CORS headers to a response.
-func (e *Endpoint) AllowOrigin(request, response http.Header) { e.alone.AllowOrigin(request, response) }
+func (e *Endpoint) AllowOrigin(request, response http.Header) { e.cors.AllowOrigin(request, response) }
 
 // Check validates a request body against the route's schema.
 func (e *Endpoint) Check(body []byte) error {

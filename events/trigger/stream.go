@@ -19,6 +19,6 @@ func streamKind() Kind {
 		lambda: func(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
 			return format.Kinesis(origin(t), each(t, batch, message))
 		},
-		lambdaID: func(d *eventspb.Delivery) string { return strconv.FormatUint(d.GetClaim().GetSeq(), 10) },
+		lambdaID: func(d *eventspb.Delivery) string { return strconv.FormatUint(d.GetLease().GetSeq(), 10) },
 	}
 }

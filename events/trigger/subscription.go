@@ -93,7 +93,7 @@ func DeleteSourceTxn(key state.SourceKey, triggers ...*clusterpb.Trigger) *event
 	if key.Kind == state.QueueSource {
 		txn.Drops = append(txn.Drops, &eventspb.Drop{Queue: key.String()})
 	} else {
-		txn.Drops = append(txn.Drops, &eventspb.Drop{Stream: key.String()}, &eventspb.Drop{Space: key.String()})
+		txn.Drops = append(txn.Drops, &eventspb.Drop{Stream: key.String()}, &eventspb.Drop{Keyspace: key.String()})
 	}
 	return txn
 }
@@ -106,7 +106,7 @@ func differences(view *state.View, found *eventspb.InspectResponse) []*eventspb.
 	for _, st := range found.GetStreams() {
 		key, ok := parseSourceKey(st.GetStream())
 		if ok && view.Source(key) == nil {
-			txns = append(txns, unchanged(DeleteSourceTxn(key), st.GetStream(), st.GetNewest()))
+			txns = append(txns, ifUnchanged(DeleteSourceTxn(key), st.GetStream(), st.GetNewest()))
 			continue
 		}
 		for _, cursor := range st.GetCursors() {
@@ -125,7 +125,7 @@ func differences(view *state.View, found *eventspb.InspectResponse) []*eventspb.
 		gone := err == nil && kind == events.KindTrigger && view.Trigger(state.AppName(app), name) == nil
 		if key, ok := parseSourceKey(q.GetQueue()); gone || ok && view.Source(key) == nil {
 			drop := &eventspb.Txn{Drops: []*eventspb.Drop{{Queue: q.GetQueue()}}}
-			txns = append(txns, unchanged(drop, q.GetQueue(), q.GetNewest()))
+			txns = append(txns, ifUnchanged(drop, q.GetQueue(), q.GetNewest()))
 		}
 	}
 	for _, t := range view.Triggers("") {
@@ -138,9 +138,9 @@ func differences(view *state.View, found *eventspb.InspectResponse) []*eventspb.
 
 // ifUnchanged makes txn fail if the queue or stream has received anything after newest,
 // which means that it was recreated.
-func unchanged(txn *eventspb.Txn, name string, newest uint64) *eventspb.Txn {
+func ifUnchanged(txn *eventspb.Txn, name string, newest uint64) *eventspb.Txn {
 	txn.Conditions = append(txn.Conditions, &eventspb.Condition{
-		Space: name, Test: &eventspb.Condition_Newest{Newest: newest},
+		Keyspace: name, Test: &eventspb.Condition_Newest{Newest: newest},
 	})
 	return txn
 }
@@ -162,13 +162,13 @@ func parseSourceKey(name string) (key state.SourceKey, ok bool) {
 
 const (
 	// pollInterval is how often the Syncer checks for changed definitions.
-	lookEvery = time.Second
+	pollInterval = time.Second
 	// resyncInterval is how often it reconciles even if nothing changed.
-	checkEvery = 5 * time.Minute
+	resyncInterval = 5 * time.Minute
 )
 
 // Broker is the part of the event broker that a Syncer uses.
-type Plane interface {
+type Broker interface {
 	Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error)
 	Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error)
 }
@@ -177,8 +177,8 @@ type Plane interface {
 // trigger, but the node may fail in between. The Syncer runs on the control leader and
 // applies the missed changes. All fields are required.
 type Syncer struct {
-	Plane Plane
-	View  func() *state.View
+	Broker Broker
+	View   func() *state.View
 	// Fresh returns a view that includes every write acknowledged before the call.
 	Fresh  func(ctx context.Context) (*state.View, error)
 	Logger zerolog.Logger
@@ -187,14 +187,14 @@ type Syncer struct {
 // Run reconciles after each definition change and periodically, until ctx is done. It
 // retries failures at the next poll.
 func (k *Syncer) Run(ctx context.Context) {
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	var done *state.View // the last view reconciled
 	var at time.Time
 	failing := false
 	for {
 		view := k.View()
-		if !view.SameTriggers(done) || time.Since(at) > checkEvery {
+		if !view.SameTriggers(done) || time.Since(at) > resyncInterval {
 			err := k.Sync(ctx)
 			if err == nil {
 				done, at = view, time.Now()
@@ -214,7 +214,7 @@ func (k *Syncer) Run(ctx context.Context) {
 // Sync reconciles once. It inspects the broker before reading the definitions, so
 // anything without a definition must have been deleted.
 func (k *Syncer) Sync(ctx context.Context) error {
-	found, err := k.Plane.Inspect(ctx, "")
+	found, err := k.Broker.Inspect(ctx, "")
 	if err != nil {
 		return fmt.Errorf("inspect the event broker: %w", err)
 	}
@@ -223,7 +223,7 @@ func (k *Syncer) Sync(ctx context.Context) error {
 		return fmt.Errorf("read trigger definitions: %w", err)
 	}
 	for _, txn := range differences(view, found) {
-		if _, err := k.Plane.Commit(ctx, txn); err != nil {
+		if _, err := k.Broker.Commit(ctx, txn); err != nil {
 			return fmt.Errorf("update subscriptions: %w", err)
 		}
 	}

@@ -27,9 +27,9 @@ type cluster struct {
 
 func newCluster(t *testing.T) *cluster {
 	t.Helper()
-	keep := func(string) events.Policy { return events.Policy{Keep: time.Hour} }
+	keep := func(string) events.Policy { return events.Policy{Retention: time.Hour} }
 	c := &cluster{t: t, store: statetest.New(t), plane: eventstest.New(t, keep)}
-	c.Syncer = Syncer{Plane: c.plane, View: c.store.View, Fresh: func(context.Context) (*state.View, error) { return c.store.View(), nil }}
+	c.Syncer = Syncer{Broker: c.plane, View: c.store.View, Fresh: func(context.Context) (*state.View, error) { return c.store.View(), nil }}
 	c.store.Deploy("shop", "f", nil)
 	return c
 }

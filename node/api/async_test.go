@@ -51,7 +51,7 @@ func (f *fakeCalls) Status(_ context.Context, app, id string) (*async.Status, er
 	return nil, events.ErrNotFound
 }
 
-func (f *fakeCalls) Answer(_ context.Context, r *dispatch.Result) (io.ReadCloser, error) {
+func (f *fakeCalls) OpenResponse(_ context.Context, r *dispatch.Result) (io.ReadCloser, error) {
 	return io.NopCloser(bytes.NewReader(r.Body)), nil
 }
 

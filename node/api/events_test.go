@@ -28,7 +28,7 @@ import (
 func newEventServer(t *testing.T) (*Server, *fakeNode, eventstest.Plane) {
 	t.Helper()
 	n := newFakeNode(t)
-	plane := eventstest.New(t, func(string) events.Policy { return events.Policy{Keep: time.Hour} })
+	plane := eventstest.New(t, func(string) events.Policy { return events.Policy{Retention: time.Hour} })
 	s := newServer(t, n, func(c *Config) {
 		c.Events, c.Publisher = plane, publish.New(plane, nil, n, clock.System{})
 	})

@@ -119,7 +119,7 @@ func startEvents(file string, functions ...string) (address, token string, stop 
 			return "", "", nil, err
 		}
 	}
-	policy := func(string) events.Policy { return events.Policy{Keep: time.Hour} }
+	policy := func(string) events.Policy { return events.Policy{Retention: time.Hour} }
 	plane, err := broker.OpenSolo(file, policy, zerolog.Nop())
 	if err != nil {
 		return "", "", nil, err

@@ -24,11 +24,11 @@ type Items struct {
 	// to inject a concurrent write or a failure.
 	Before func(*eventspb.Txn) error
 
-	mu       sync.Mutex
-	revision uint64
-	spaces   map[string]map[string]*stored
-	records  map[string][]*eventspb.Record
-	changed  chan struct{} // closed and replaced with each transaction
+	mu        sync.Mutex
+	revision  uint64
+	keyspaces map[string]map[string]*stored
+	records   map[string][]*eventspb.Record
+	changed   chan struct{} // closed and replaced with each transaction
 }
 
 type stored struct {
@@ -40,7 +40,7 @@ var _ events.Store = (*Items)(nil)
 
 // NewItems returns an empty store.
 func NewItems() *Items {
-	return &Items{spaces: map[string]map[string]*stored{}, records: map[string][]*eventspb.Record{}, changed: make(chan struct{})}
+	return &Items{keyspaces: map[string]map[string]*stored{}, records: map[string][]*eventspb.Record{}, changed: make(chan struct{})}
 }
 
 // Commit implements [events.Store].
@@ -53,7 +53,7 @@ func (s *Items) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcom
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i, c := range txn.GetConditions() {
-		item := s.itemLocked(c.GetSpace(), c.GetKey())
+		item := s.itemLocked(c.GetKeyspace(), c.GetKey())
 		ok := false
 		switch test := c.GetTest().(type) {
 		case *eventspb.Condition_Revision:
@@ -72,13 +72,13 @@ func (s *Items) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcom
 		s.putLocked(p)
 	}
 	for _, d := range txn.GetDeletes() {
-		if old := s.itemLocked(d.GetSpace(), d.GetKey()); old != nil {
-			delete(s.spaces[d.GetSpace()], d.GetKey())
-			s.tellLocked(d.GetEmit(), &eventspb.Change{Space: d.GetSpace(), Key: d.GetKey(), Old: old})
+		if old := s.itemLocked(d.GetKeyspace(), d.GetKey()); old != nil {
+			delete(s.keyspaces[d.GetKeyspace()], d.GetKey())
+			s.emitLocked(d.GetEmit(), &eventspb.Change{Keyspace: d.GetKeyspace(), Key: d.GetKey(), Old: old})
 		}
 	}
 	for _, d := range txn.GetDrops() {
-		delete(s.spaces, d.GetSpace())
+		delete(s.keyspaces, d.GetKeyspace())
 	}
 	close(s.changed)
 	s.changed = make(chan struct{})
@@ -86,7 +86,7 @@ func (s *Items) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcom
 }
 
 func (s *Items) putLocked(p *eventspb.Put) {
-	old := s.itemLocked(p.GetSpace(), p.GetKey())
+	old := s.itemLocked(p.GetKeyspace(), p.GetKey())
 	item := &eventspb.Item{
 		Key: p.GetKey(), Value: p.GetValue(), Revision: s.revision, Created: s.revision,
 		ModifiedUnixMs: time.Now().UnixMilli(), ExpiresUnixMs: p.GetExpiresUnixMs(), Emit: p.GetEmit(),
@@ -94,21 +94,21 @@ func (s *Items) putLocked(p *eventspb.Put) {
 	if old != nil {
 		item.Created = old.GetCreated()
 	}
-	if s.spaces[p.GetSpace()] == nil {
-		s.spaces[p.GetSpace()] = map[string]*stored{}
+	if s.keyspaces[p.GetKeyspace()] == nil {
+		s.keyspaces[p.GetKeyspace()] = map[string]*stored{}
 	}
-	s.spaces[p.GetSpace()][p.GetKey()] = &stored{item: item, blobs: p.GetBlobs()}
-	s.tellLocked(p.GetEmit(), &eventspb.Change{Space: p.GetSpace(), Key: p.GetKey(), Old: old, New: item})
+	s.keyspaces[p.GetKeyspace()][p.GetKey()] = &stored{item: item, blobs: p.GetBlobs()}
+	s.emitLocked(p.GetEmit(), &eventspb.Change{Keyspace: p.GetKeyspace(), Key: p.GetKey(), Old: old, New: item})
 }
 
-func (s *Items) itemLocked(space, key string) *eventspb.Item {
-	if found := s.spaces[space][key]; found != nil {
+func (s *Items) itemLocked(keyspace, key string) *eventspb.Item {
+	if found := s.keyspaces[keyspace][key]; found != nil {
 		return found.item
 	}
 	return nil
 }
 
-func (s *Items) tellLocked(stream string, change *eventspb.Change) {
+func (s *Items) emitLocked(stream string, change *eventspb.Change) {
 	if stream == "" {
 		return
 	}
@@ -123,10 +123,10 @@ func (s *Items) tellLocked(stream string, change *eventspb.Change) {
 }
 
 // Get implements [events.Store].
-func (s *Items) Get(_ context.Context, space, key string) (*eventspb.Item, error) {
+func (s *Items) Get(_ context.Context, keyspace, key string) (*eventspb.Item, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.itemLocked(space, key), nil
+	return s.itemLocked(keyspace, key), nil
 }
 
 // Range implements [events.Store].
@@ -134,7 +134,7 @@ func (s *Items) Range(_ context.Context, req *eventspb.RangeRequest) (*eventspb.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := &eventspb.RangeResponse{}
-	for _, key := range slices.Sorted(maps.Keys(s.spaces[req.GetSpace()])) {
+	for _, key := range slices.Sorted(maps.Keys(s.keyspaces[req.GetKeyspace()])) {
 		if key <= req.GetAfter() || !strings.HasPrefix(key, req.GetPrefix()) {
 			continue
 		}
@@ -142,7 +142,7 @@ func (s *Items) Range(_ context.Context, req *eventspb.RangeRequest) (*eventspb.
 			out.More = true
 			break
 		}
-		out.Items = append(out.Items, s.itemLocked(req.GetSpace(), key))
+		out.Items = append(out.Items, s.itemLocked(req.GetKeyspace(), key))
 	}
 	return out, nil
 }
@@ -187,12 +187,12 @@ func (s *Items) Changes(stream string) []*eventspb.Change {
 }
 
 // Referenced returns the set of blobs that items reference.
-func (s *Items) Named() map[string]bool {
+func (s *Items) Referenced() map[string]bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	named := map[string]bool{}
-	for _, space := range s.spaces {
-		for _, item := range space {
+	for _, keyspace := range s.keyspaces {
+		for _, item := range keyspace {
 			for _, b := range item.blobs {
 				named[b] = true
 			}

@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: events/store/storepb/disk.proto
 
-// What the events group's state machine writes to its own file. Nobody else reads it,
-// but files live longer than releases: fields are added, never reused.
+// The event store's on-disk format. It is private to package store, but files outlive
+// releases, so never reuse a field number.
 
 package storepb
 
@@ -25,72 +25,72 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-type Litter_Kind int32
+type Garbage_Kind int32
 
 const (
-	Litter_KIND_UNSPECIFIED Litter_Kind = 0
-	Litter_KIND_SHELF       Litter_Kind = 1
-	Litter_KIND_STREAM      Litter_Kind = 2
-	Litter_KIND_SPACE       Litter_Kind = 3
+	Garbage_KIND_UNSPECIFIED Garbage_Kind = 0
+	Garbage_KIND_LIST        Garbage_Kind = 1
+	Garbage_KIND_STREAM      Garbage_Kind = 2
+	Garbage_KIND_KEYSPACE    Garbage_Kind = 3
 )
 
-// Enum value maps for Litter_Kind.
+// Enum value maps for Garbage_Kind.
 var (
-	Litter_Kind_name = map[int32]string{
+	Garbage_Kind_name = map[int32]string{
 		0: "KIND_UNSPECIFIED",
-		1: "KIND_SHELF",
+		1: "KIND_LIST",
 		2: "KIND_STREAM",
-		3: "KIND_SPACE",
+		3: "KIND_KEYSPACE",
 	}
-	Litter_Kind_value = map[string]int32{
+	Garbage_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED": 0,
-		"KIND_SHELF":       1,
+		"KIND_LIST":        1,
 		"KIND_STREAM":      2,
-		"KIND_SPACE":       3,
+		"KIND_KEYSPACE":    3,
 	}
 )
 
-func (x Litter_Kind) Enum() *Litter_Kind {
-	p := new(Litter_Kind)
+func (x Garbage_Kind) Enum() *Garbage_Kind {
+	p := new(Garbage_Kind)
 	*p = x
 	return p
 }
 
-func (x Litter_Kind) String() string {
+func (x Garbage_Kind) String() string {
 	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
 }
 
-func (Litter_Kind) Descriptor() protoreflect.EnumDescriptor {
+func (Garbage_Kind) Descriptor() protoreflect.EnumDescriptor {
 	return file_events_store_storepb_disk_proto_enumTypes[0].Descriptor()
 }
 
-func (Litter_Kind) Type() protoreflect.EnumType {
+func (Garbage_Kind) Type() protoreflect.EnumType {
 	return &file_events_store_storepb_disk_proto_enumTypes[0]
 }
 
-func (x Litter_Kind) Number() protoreflect.EnumNumber {
+func (x Garbage_Kind) Number() protoreflect.EnumNumber {
 	return protoreflect.EnumNumber(x)
 }
 
-// Deprecated: Use Litter_Kind.Descriptor instead.
-func (Litter_Kind) EnumDescriptor() ([]byte, []int) {
+// Deprecated: Use Garbage_Kind.Descriptor instead.
+func (Garbage_Kind) EnumDescriptor() ([]byte, []int) {
 	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{11, 0}
 }
 
-// State is what there is once. It is written with every batch of entries.
+// State is the store-wide metadata. It is written with every batch of entries.
 type State struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The last entry of the log that is in the file.
+	// The index of the last applied log entry.
 	Applied uint64 `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"`
-	// The time of the state: the greatest that a transaction brought.
+	// The state machine's clock: the latest time in any transaction.
 	TimeUnixMs int64 `protobuf:"varint,2,opt,name=time_unix_ms,json=timeUnixMs,proto3" json:"time_unix_ms,omitempty"`
 	// The newest revision of an item.
 	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
-	// The last id given to a queue, a shelf, a stream or a space; none is used twice.
+	// The last ID assigned to a queue, list, stream or keyspace. IDs are never reused.
 	LastId uint64 `protobuf:"varint,4,opt,name=last_id,json=lastId,proto3" json:"last_id,omitempty"`
-	// Every place and position of dropped queues and streams is at or below.
+	// The highest sequence number or position of any dropped queue or stream.
 	Floor uint64 `protobuf:"varint,5,opt,name=floor,proto3" json:"floor,omitempty"`
-	// What a reader of the file must understand.
+	// The version of the file layout.
 	Format        uint32 `protobuf:"varint,6,opt,name=format,proto3" json:"format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -168,32 +168,32 @@ func (x *State) GetFormat() uint32 {
 	return 0
 }
 
-// Shelf holds messages of one queue: those that wait, or the dead letters.
-type Shelf struct {
+// MessageList holds a queue's live messages or its dead letters.
+type MessageList struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Count uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
 	Bytes uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// Of the messages, how many have a time before which they are not handed out.
+	// The number of messages that have a delivery time.
 	Timed         uint64 `protobuf:"varint,4,opt,name=timed,proto3" json:"timed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *Shelf) Reset() {
-	*x = Shelf{}
+func (x *MessageList) Reset() {
+	*x = MessageList{}
 	mi := &file_events_store_storepb_disk_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *Shelf) String() string {
+func (x *MessageList) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*Shelf) ProtoMessage() {}
+func (*MessageList) ProtoMessage() {}
 
-func (x *Shelf) ProtoReflect() protoreflect.Message {
+func (x *MessageList) ProtoReflect() protoreflect.Message {
 	mi := &file_events_store_storepb_disk_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -205,33 +205,33 @@ func (x *Shelf) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use Shelf.ProtoReflect.Descriptor instead.
-func (*Shelf) Descriptor() ([]byte, []int) {
+// Deprecated: Use MessageList.ProtoReflect.Descriptor instead.
+func (*MessageList) Descriptor() ([]byte, []int) {
 	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{1}
 }
 
-func (x *Shelf) GetId() uint64 {
+func (x *MessageList) GetId() uint64 {
 	if x != nil {
 		return x.Id
 	}
 	return 0
 }
 
-func (x *Shelf) GetCount() uint64 {
+func (x *MessageList) GetCount() uint64 {
 	if x != nil {
 		return x.Count
 	}
 	return 0
 }
 
-func (x *Shelf) GetBytes() uint64 {
+func (x *MessageList) GetBytes() uint64 {
 	if x != nil {
 		return x.Bytes
 	}
 	return 0
 }
 
-func (x *Shelf) GetTimed() uint64 {
+func (x *MessageList) GetTimed() uint64 {
 	if x != nil {
 		return x.Timed
 	}
@@ -241,10 +241,10 @@ func (x *Shelf) GetTimed() uint64 {
 type Queue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,4,opt,name=id,proto3" json:"id,omitempty"`
-	// The place given out last.
-	Last          uint64 `protobuf:"varint,1,opt,name=last,proto3" json:"last,omitempty"`
-	Waiting       *Shelf `protobuf:"bytes,2,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	Dead          *Shelf `protobuf:"bytes,3,opt,name=dead,proto3" json:"dead,omitempty"`
+	// The last sequence number assigned.
+	Last          uint64       `protobuf:"varint,1,opt,name=last,proto3" json:"last,omitempty"`
+	Waiting       *MessageList `protobuf:"bytes,2,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	Dead          *MessageList `protobuf:"bytes,3,opt,name=dead,proto3" json:"dead,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -293,14 +293,14 @@ func (x *Queue) GetLast() uint64 {
 	return 0
 }
 
-func (x *Queue) GetWaiting() *Shelf {
+func (x *Queue) GetWaiting() *MessageList {
 	if x != nil {
 		return x.Waiting
 	}
 	return nil
 }
 
-func (x *Queue) GetDead() *Shelf {
+func (x *Queue) GetDead() *MessageList {
 	if x != nil {
 		return x.Dead
 	}
@@ -310,7 +310,7 @@ func (x *Queue) GetDead() *Shelf {
 type Stream struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// The oldest record kept, last + 1 when there is none.
+	// The oldest retained position, or last + 1 if the stream is empty.
 	First         uint64 `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"`
 	Last          uint64 `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
 	Bytes         uint64 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
@@ -376,7 +376,7 @@ func (x *Stream) GetBytes() uint64 {
 	return 0
 }
 
-type Space struct {
+type Keyspace struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
@@ -384,20 +384,20 @@ type Space struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *Space) Reset() {
-	*x = Space{}
+func (x *Keyspace) Reset() {
+	*x = Keyspace{}
 	mi := &file_events_store_storepb_disk_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *Space) String() string {
+func (x *Keyspace) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*Space) ProtoMessage() {}
+func (*Keyspace) ProtoMessage() {}
 
-func (x *Space) ProtoReflect() protoreflect.Message {
+func (x *Keyspace) ProtoReflect() protoreflect.Message {
 	mi := &file_events_store_storepb_disk_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -409,31 +409,31 @@ func (x *Space) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use Space.ProtoReflect.Descriptor instead.
-func (*Space) Descriptor() ([]byte, []int) {
+// Deprecated: Use Keyspace.ProtoReflect.Descriptor instead.
+func (*Keyspace) Descriptor() ([]byte, []int) {
 	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{4}
 }
 
-func (x *Space) GetId() uint64 {
+func (x *Keyspace) GetId() uint64 {
 	if x != nil {
 		return x.Id
 	}
 	return 0
 }
 
-func (x *Space) GetCount() uint64 {
+func (x *Keyspace) GetCount() uint64 {
 	if x != nil {
 		return x.Count
 	}
 	return 0
 }
 
-// Owner tells what a shelf or a space belongs to.
+// Owner maps the ID of a list or keyspace back to its name.
 type Owner struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Queue         string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
 	Dead          bool                   `protobuf:"varint,2,opt,name=dead,proto3" json:"dead,omitempty"`
-	Space         string                 `protobuf:"bytes,3,opt,name=space,proto3" json:"space,omitempty"`
+	Keyspace      string                 `protobuf:"bytes,3,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -482,16 +482,16 @@ func (x *Owner) GetDead() bool {
 	return false
 }
 
-func (x *Owner) GetSpace() string {
+func (x *Owner) GetKeyspace() string {
 	if x != nil {
-		return x.Space
+		return x.Keyspace
 	}
 	return ""
 }
 
-// Label is what the machine reads of a covey.events.v1.Message when it comes. The numbers
-// are those of that message.
-type Label struct {
+// Envelope is the subset of covey.events.v1.Message that the store decodes on append.
+// The field numbers must match.
+type Envelope struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Key           string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
@@ -501,20 +501,20 @@ type Label struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *Label) Reset() {
-	*x = Label{}
+func (x *Envelope) Reset() {
+	*x = Envelope{}
 	mi := &file_events_store_storepb_disk_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *Label) String() string {
+func (x *Envelope) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*Label) ProtoMessage() {}
+func (*Envelope) ProtoMessage() {}
 
-func (x *Label) ProtoReflect() protoreflect.Message {
+func (x *Envelope) ProtoReflect() protoreflect.Message {
 	mi := &file_events_store_storepb_disk_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -526,52 +526,52 @@ func (x *Label) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use Label.ProtoReflect.Descriptor instead.
-func (*Label) Descriptor() ([]byte, []int) {
+// Deprecated: Use Envelope.ProtoReflect.Descriptor instead.
+func (*Envelope) Descriptor() ([]byte, []int) {
 	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{6}
 }
 
-func (x *Label) GetId() string {
+func (x *Envelope) GetId() string {
 	if x != nil {
 		return x.Id
 	}
 	return ""
 }
 
-func (x *Label) GetKey() string {
+func (x *Envelope) GetKey() string {
 	if x != nil {
 		return x.Key
 	}
 	return ""
 }
 
-func (x *Label) GetBlob() string {
+func (x *Envelope) GetBlob() string {
 	if x != nil {
 		return x.Blob
 	}
 	return ""
 }
 
-func (x *Label) GetExpiresUnixMs() int64 {
+func (x *Envelope) GetExpiresUnixMs() int64 {
 	if x != nil {
 		return x.ExpiresUnixMs
 	}
 	return 0
 }
 
-// Head stands before each stored message and holds what is needed without opening it.
-type Head struct {
+// Header precedes each stored message, so that most operations need not decode it.
+type Header struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	// When the event was accepted, in the time of the state: it never falls from one record
-	// of a stream to the next.
+	// When the event was accepted, by the state machine's clock. It never decreases
+	// within a stream.
 	AcceptedUnixMs int64 `protobuf:"varint,3,opt,name=accepted_unix_ms,json=acceptedUnixMs,proto3" json:"accepted_unix_ms,omitempty"`
-	// How large the message is.
+	// The size of the encoded message.
 	Bytes uint64 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// The blob that the message names, if the message lies here.
+	// The blob that the message references, unless a stream record holds the message.
 	Blob string `protobuf:"bytes,5,opt,name=blob,proto3" json:"blob,omitempty"`
-	// The rest is for messages of queues only.
+	// The remaining fields apply only to queued messages.
 	Attempt         uint32 `protobuf:"varint,6,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	NotBeforeUnixMs int64  `protobuf:"varint,7,opt,name=not_before_unix_ms,json=notBeforeUnixMs,proto3" json:"not_before_unix_ms,omitempty"`
 	ExpiresUnixMs   int64  `protobuf:"varint,8,opt,name=expires_unix_ms,json=expiresUnixMs,proto3" json:"expires_unix_ms,omitempty"`
@@ -579,26 +579,26 @@ type Head struct {
 	// The record that holds the message, if it came from a stream.
 	Stream   uint64 `protobuf:"varint,10,opt,name=stream,proto3" json:"stream,omitempty"`
 	Position uint64 `protobuf:"varint,11,opt,name=position,proto3" json:"position,omitempty"`
-	// How often in a row a node was lost with it.
+	// The number of consecutive leases that were lost.
 	Lost          uint32 `protobuf:"varint,12,opt,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *Head) Reset() {
-	*x = Head{}
+func (x *Header) Reset() {
+	*x = Header{}
 	mi := &file_events_store_storepb_disk_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *Head) String() string {
+func (x *Header) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*Head) ProtoMessage() {}
+func (*Header) ProtoMessage() {}
 
-func (x *Head) ProtoReflect() protoreflect.Message {
+func (x *Header) ProtoReflect() protoreflect.Message {
 	mi := &file_events_store_storepb_disk_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -610,119 +610,119 @@ func (x *Head) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use Head.ProtoReflect.Descriptor instead.
-func (*Head) Descriptor() ([]byte, []int) {
+// Deprecated: Use Header.ProtoReflect.Descriptor instead.
+func (*Header) Descriptor() ([]byte, []int) {
 	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{7}
 }
 
-func (x *Head) GetId() string {
+func (x *Header) GetId() string {
 	if x != nil {
 		return x.Id
 	}
 	return ""
 }
 
-func (x *Head) GetKey() string {
+func (x *Header) GetKey() string {
 	if x != nil {
 		return x.Key
 	}
 	return ""
 }
 
-func (x *Head) GetAcceptedUnixMs() int64 {
+func (x *Header) GetAcceptedUnixMs() int64 {
 	if x != nil {
 		return x.AcceptedUnixMs
 	}
 	return 0
 }
 
-func (x *Head) GetBytes() uint64 {
+func (x *Header) GetBytes() uint64 {
 	if x != nil {
 		return x.Bytes
 	}
 	return 0
 }
 
-func (x *Head) GetBlob() string {
+func (x *Header) GetBlob() string {
 	if x != nil {
 		return x.Blob
 	}
 	return ""
 }
 
-func (x *Head) GetAttempt() uint32 {
+func (x *Header) GetAttempt() uint32 {
 	if x != nil {
 		return x.Attempt
 	}
 	return 0
 }
 
-func (x *Head) GetNotBeforeUnixMs() int64 {
+func (x *Header) GetNotBeforeUnixMs() int64 {
 	if x != nil {
 		return x.NotBeforeUnixMs
 	}
 	return 0
 }
 
-func (x *Head) GetExpiresUnixMs() int64 {
+func (x *Header) GetExpiresUnixMs() int64 {
 	if x != nil {
 		return x.ExpiresUnixMs
 	}
 	return 0
 }
 
-func (x *Head) GetReason() string {
+func (x *Header) GetReason() string {
 	if x != nil {
 		return x.Reason
 	}
 	return ""
 }
 
-func (x *Head) GetStream() uint64 {
+func (x *Header) GetStream() uint64 {
 	if x != nil {
 		return x.Stream
 	}
 	return 0
 }
 
-func (x *Head) GetPosition() uint64 {
+func (x *Header) GetPosition() uint64 {
 	if x != nil {
 		return x.Position
 	}
 	return 0
 }
 
-func (x *Head) GetLost() uint32 {
+func (x *Header) GetLost() uint32 {
 	if x != nil {
 		return x.Lost
 	}
 	return 0
 }
 
-// Uses counts the messages of queues that share a record.
-type Uses struct {
+// RefCount counts the queued messages that reference a record.
+type RefCount struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Count uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
-	// The stream is rid of the record: it goes with its last use.
+	// The record has been trimmed and will be deleted with its last reference.
 	Trimmed       bool `protobuf:"varint,2,opt,name=trimmed,proto3" json:"trimmed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *Uses) Reset() {
-	*x = Uses{}
+func (x *RefCount) Reset() {
+	*x = RefCount{}
 	mi := &file_events_store_storepb_disk_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *Uses) String() string {
+func (x *RefCount) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*Uses) ProtoMessage() {}
+func (*RefCount) ProtoMessage() {}
 
-func (x *Uses) ProtoReflect() protoreflect.Message {
+func (x *RefCount) ProtoReflect() protoreflect.Message {
 	mi := &file_events_store_storepb_disk_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -734,19 +734,19 @@ func (x *Uses) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use Uses.ProtoReflect.Descriptor instead.
-func (*Uses) Descriptor() ([]byte, []int) {
+// Deprecated: Use RefCount.ProtoReflect.Descriptor instead.
+func (*RefCount) Descriptor() ([]byte, []int) {
 	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{8}
 }
 
-func (x *Uses) GetCount() uint64 {
+func (x *RefCount) GetCount() uint64 {
 	if x != nil {
 		return x.Count
 	}
 	return 0
 }
 
-func (x *Uses) GetTrimmed() bool {
+func (x *RefCount) GetTrimmed() bool {
 	if x != nil {
 		return x.Trimmed
 	}
@@ -805,31 +805,31 @@ func (x *Item) GetBlobs() []string {
 	return nil
 }
 
-// Known is an append that must not happen twice, or a whole transaction of them.
-type Known struct {
+// DedupEntry remembers the result of an append or transaction with a dedup key.
+type DedupEntry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Seq   uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
 	Id    string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	// Of a transaction.
+	// Set for a transaction.
 	Receipts      []*eventspb.Receipt `protobuf:"bytes,3,rep,name=receipts,proto3" json:"receipts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *Known) Reset() {
-	*x = Known{}
+func (x *DedupEntry) Reset() {
+	*x = DedupEntry{}
 	mi := &file_events_store_storepb_disk_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *Known) String() string {
+func (x *DedupEntry) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*Known) ProtoMessage() {}
+func (*DedupEntry) ProtoMessage() {}
 
-func (x *Known) ProtoReflect() protoreflect.Message {
+func (x *DedupEntry) ProtoReflect() protoreflect.Message {
 	mi := &file_events_store_storepb_disk_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -841,57 +841,57 @@ func (x *Known) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use Known.ProtoReflect.Descriptor instead.
-func (*Known) Descriptor() ([]byte, []int) {
+// Deprecated: Use DedupEntry.ProtoReflect.Descriptor instead.
+func (*DedupEntry) Descriptor() ([]byte, []int) {
 	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{10}
 }
 
-func (x *Known) GetSeq() uint64 {
+func (x *DedupEntry) GetSeq() uint64 {
 	if x != nil {
 		return x.Seq
 	}
 	return 0
 }
 
-func (x *Known) GetId() string {
+func (x *DedupEntry) GetId() string {
 	if x != nil {
 		return x.Id
 	}
 	return ""
 }
 
-func (x *Known) GetReceipts() []*eventspb.Receipt {
+func (x *DedupEntry) GetReceipts() []*eventspb.Receipt {
 	if x != nil {
 		return x.Receipts
 	}
 	return nil
 }
 
-// Litter is what a shelf, a stream or a space left behind. It is cleared a little with
-// each entry.
-type Litter struct {
+// Garbage marks a discarded list, stream or keyspace, which is swept incrementally.
+type Garbage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Kind  Litter_Kind            `protobuf:"varint,1,opt,name=kind,proto3,enum=covey.store.v1.Litter_Kind" json:"kind,omitempty"`
-	// Where to go on in a stream: used records stay.
+	Kind  Garbage_Kind           `protobuf:"varint,1,opt,name=kind,proto3,enum=covey.store.v1.Garbage_Kind" json:"kind,omitempty"`
+	// The position at which to resume sweeping a stream, since referenced records stay in
+	// place.
 	Next          uint64 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *Litter) Reset() {
-	*x = Litter{}
+func (x *Garbage) Reset() {
+	*x = Garbage{}
 	mi := &file_events_store_storepb_disk_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *Litter) String() string {
+func (x *Garbage) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*Litter) ProtoMessage() {}
+func (*Garbage) ProtoMessage() {}
 
-func (x *Litter) ProtoReflect() protoreflect.Message {
+func (x *Garbage) ProtoReflect() protoreflect.Message {
 	mi := &file_events_store_storepb_disk_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -903,19 +903,19 @@ func (x *Litter) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use Litter.ProtoReflect.Descriptor instead.
-func (*Litter) Descriptor() ([]byte, []int) {
+// Deprecated: Use Garbage.ProtoReflect.Descriptor instead.
+func (*Garbage) Descriptor() ([]byte, []int) {
 	return file_events_store_storepb_disk_proto_rawDescGZIP(), []int{11}
 }
 
-func (x *Litter) GetKind() Litter_Kind {
+func (x *Garbage) GetKind() Garbage_Kind {
 	if x != nil {
 		return x.Kind
 	}
-	return Litter_KIND_UNSPECIFIED
+	return Garbage_KIND_UNSPECIFIED
 }
 
-func (x *Litter) GetNext() uint64 {
+func (x *Garbage) GetNext() uint64 {
 	if x != nil {
 		return x.Next
 	}
@@ -934,35 +934,35 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x17\n" +
 	"\alast_id\x18\x04 \x01(\x04R\x06lastId\x12\x14\n" +
 	"\x05floor\x18\x05 \x01(\x04R\x05floor\x12\x16\n" +
-	"\x06format\x18\x06 \x01(\rR\x06format\"Y\n" +
-	"\x05Shelf\x12\x0e\n" +
+	"\x06format\x18\x06 \x01(\rR\x06format\"_\n" +
+	"\vMessageList\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12\x14\n" +
-	"\x05timed\x18\x04 \x01(\x04R\x05timed\"\x87\x01\n" +
+	"\x05timed\x18\x04 \x01(\x04R\x05timed\"\x93\x01\n" +
 	"\x05Queue\x12\x0e\n" +
 	"\x02id\x18\x04 \x01(\x04R\x02id\x12\x12\n" +
-	"\x04last\x18\x01 \x01(\x04R\x04last\x12/\n" +
-	"\awaiting\x18\x02 \x01(\v2\x15.covey.store.v1.ShelfR\awaiting\x12)\n" +
-	"\x04dead\x18\x03 \x01(\v2\x15.covey.store.v1.ShelfR\x04dead\"X\n" +
+	"\x04last\x18\x01 \x01(\x04R\x04last\x125\n" +
+	"\awaiting\x18\x02 \x01(\v2\x1b.covey.store.v1.MessageListR\awaiting\x12/\n" +
+	"\x04dead\x18\x03 \x01(\v2\x1b.covey.store.v1.MessageListR\x04dead\"X\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\x04R\x04last\x12\x14\n" +
-	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\"-\n" +
-	"\x05Space\x12\x0e\n" +
+	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\"0\n" +
+	"\bKeyspace\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
-	"\x05count\x18\x02 \x01(\x04R\x05count\"G\n" +
+	"\x05count\x18\x02 \x01(\x04R\x05count\"M\n" +
 	"\x05Owner\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
-	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x14\n" +
-	"\x05space\x18\x03 \x01(\tR\x05space\"e\n" +
-	"\x05Label\x12\x0e\n" +
+	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x1a\n" +
+	"\bkeyspace\x18\x03 \x01(\tR\bkeyspace\"h\n" +
+	"\bEnvelope\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x12\n" +
 	"\x04blob\x18\x06 \x01(\tR\x04blob\x12&\n" +
-	"\x0fexpires_unix_ms\x18\t \x01(\x03R\rexpiresUnixMs\"\xcb\x02\n" +
-	"\x04Head\x12\x0e\n" +
+	"\x0fexpires_unix_ms\x18\t \x01(\x03R\rexpiresUnixMs\"\xcd\x02\n" +
+	"\x06Header\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12(\n" +
 	"\x10accepted_unix_ms\x18\x03 \x01(\x03R\x0eacceptedUnixMs\x12\x14\n" +
@@ -975,27 +975,26 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\x06stream\x18\n" +
 	" \x01(\x04R\x06stream\x12\x1a\n" +
 	"\bposition\x18\v \x01(\x04R\bposition\x12\x12\n" +
-	"\x04lost\x18\f \x01(\rR\x04lost\"6\n" +
-	"\x04Uses\x12\x14\n" +
+	"\x04lost\x18\f \x01(\rR\x04lost\":\n" +
+	"\bRefCount\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x18\n" +
 	"\atrimmed\x18\x02 \x01(\bR\atrimmed\"G\n" +
 	"\x04Item\x12)\n" +
 	"\x04item\x18\x01 \x01(\v2\x15.covey.events.v1.ItemR\x04item\x12\x14\n" +
-	"\x05blobs\x18\x02 \x03(\tR\x05blobs\"_\n" +
-	"\x05Known\x12\x10\n" +
+	"\x05blobs\x18\x02 \x03(\tR\x05blobs\"d\n" +
+	"\n" +
+	"DedupEntry\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x124\n" +
-	"\breceipts\x18\x03 \x03(\v2\x18.covey.events.v1.ReceiptR\breceipts\"\x9c\x01\n" +
-	"\x06Litter\x12/\n" +
-	"\x04kind\x18\x01 \x01(\x0e2\x1b.covey.store.v1.Litter.KindR\x04kind\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\x04R\x04next\"M\n" +
+	"\breceipts\x18\x03 \x03(\v2\x18.covey.events.v1.ReceiptR\breceipts\"\xa0\x01\n" +
+	"\aGarbage\x120\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x1c.covey.store.v1.Garbage.KindR\x04kind\x12\x12\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next\"O\n" +
 	"\x04Kind\x12\x14\n" +
-	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0e\n" +
-	"\n" +
-	"KIND_SHELF\x10\x01\x12\x0f\n" +
-	"\vKIND_STREAM\x10\x02\x12\x0e\n" +
-	"\n" +
-	"KIND_SPACE\x10\x03B1Z/github.com/covey-dev/covey/events/store/storepbb\x06proto3"
+	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
+	"\tKIND_LIST\x10\x01\x12\x0f\n" +
+	"\vKIND_STREAM\x10\x02\x12\x11\n" +
+	"\rKIND_KEYSPACE\x10\x03B1Z/github.com/covey-dev/covey/events/store/storepbb\x06proto3"
 
 var (
 	file_events_store_storepb_disk_proto_rawDescOnce sync.Once
@@ -1012,28 +1011,28 @@ func file_events_store_storepb_disk_proto_rawDescGZIP() []byte {
 var file_events_store_storepb_disk_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_events_store_storepb_disk_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_events_store_storepb_disk_proto_goTypes = []any{
-	(Litter_Kind)(0),         // 0: covey.store.v1.Litter.Kind
+	(Garbage_Kind)(0),        // 0: covey.store.v1.Garbage.Kind
 	(*State)(nil),            // 1: covey.store.v1.State
-	(*Shelf)(nil),            // 2: covey.store.v1.Shelf
+	(*MessageList)(nil),      // 2: covey.store.v1.MessageList
 	(*Queue)(nil),            // 3: covey.store.v1.Queue
 	(*Stream)(nil),           // 4: covey.store.v1.Stream
-	(*Space)(nil),            // 5: covey.store.v1.Space
+	(*Keyspace)(nil),         // 5: covey.store.v1.Keyspace
 	(*Owner)(nil),            // 6: covey.store.v1.Owner
-	(*Label)(nil),            // 7: covey.store.v1.Label
-	(*Head)(nil),             // 8: covey.store.v1.Head
-	(*Uses)(nil),             // 9: covey.store.v1.Uses
+	(*Envelope)(nil),         // 7: covey.store.v1.Envelope
+	(*Header)(nil),           // 8: covey.store.v1.Header
+	(*RefCount)(nil),         // 9: covey.store.v1.RefCount
 	(*Item)(nil),             // 10: covey.store.v1.Item
-	(*Known)(nil),            // 11: covey.store.v1.Known
-	(*Litter)(nil),           // 12: covey.store.v1.Litter
+	(*DedupEntry)(nil),       // 11: covey.store.v1.DedupEntry
+	(*Garbage)(nil),          // 12: covey.store.v1.Garbage
 	(*eventspb.Item)(nil),    // 13: covey.events.v1.Item
 	(*eventspb.Receipt)(nil), // 14: covey.events.v1.Receipt
 }
 var file_events_store_storepb_disk_proto_depIdxs = []int32{
-	2,  // 0: covey.store.v1.Queue.waiting:type_name -> covey.store.v1.Shelf
-	2,  // 1: covey.store.v1.Queue.dead:type_name -> covey.store.v1.Shelf
+	2,  // 0: covey.store.v1.Queue.waiting:type_name -> covey.store.v1.MessageList
+	2,  // 1: covey.store.v1.Queue.dead:type_name -> covey.store.v1.MessageList
 	13, // 2: covey.store.v1.Item.item:type_name -> covey.events.v1.Item
-	14, // 3: covey.store.v1.Known.receipts:type_name -> covey.events.v1.Receipt
-	0,  // 4: covey.store.v1.Litter.kind:type_name -> covey.store.v1.Litter.Kind
+	14, // 3: covey.store.v1.DedupEntry.receipts:type_name -> covey.events.v1.Receipt
+	0,  // 4: covey.store.v1.Garbage.kind:type_name -> covey.store.v1.Garbage.Kind
 	5,  // [5:5] is the sub-list for method output_type
 	5,  // [5:5] is the sub-list for method input_type
 	5,  // [5:5] is the sub-list for extension type_name

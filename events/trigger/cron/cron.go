@@ -42,7 +42,7 @@ func (c *cron) next(after time.Time) time.Time {
 	}
 	// A later wall time never maps to an earlier instant, so earlier wall times can be
 	// skipped and the first match is the next run.
-	wall := showing(local)
+	wall := wallTime(local)
 	for date := c.nextDate(wall); !date.IsZero(); date = c.nextDate(date.AddDate(0, 0, 1)) {
 		for hour := range 24 {
 			if !has(c.hours, hour) || date.Add(time.Duration(hour+1)*time.Hour).Before(wall) {
@@ -64,14 +64,14 @@ func (c *cron) next(after time.Time) time.Time {
 func (c *cron) nextByElapsed(t time.Time) time.Time {
 	t = t.Add(time.Minute - time.Duration(t.Second())*time.Second - time.Duration(t.Nanosecond()))
 	for {
-		date := c.nextDate(showing(t))
+		date := c.nextDate(wallTime(t))
 		if date.IsZero() {
 			return date
 		}
-		if date.After(showing(t)) {
+		if date.After(wallTime(t)) {
 			t = instant(date, c.loc)
 		}
-		for ; showing(t).Day() == date.Day(); t = t.Add(time.Minute) {
+		for ; wallTime(t).Day() == date.Day(); t = t.Add(time.Minute) {
 			if has(c.minutes, t.Minute()) {
 				return t
 			}

@@ -21,13 +21,13 @@ type Policy struct {
 	Misfire Misfire
 	// Grace is how late a run may fire under Skip. If it is too short, leader changes
 	// drop runs.
-	Late time.Duration
+	Grace time.Duration
 	// MaxRuns limits the catch-up runs under All. The newest are kept.
-	Most int
+	MaxRuns int
 }
 
 // DefaultPolicy fires the latest missed run once.
-func DefaultPolicy() Policy { return Policy{Misfire: Once, Late: time.Minute, Most: 10} }
+func DefaultPolicy() Policy { return Policy{Misfire: Once, Grace: time.Minute, MaxRuns: 10} }
 
 // maxCatchUp caps Policy.MaxRuns, which bounds the work in Due.
 const maxCatchUp = 1000
@@ -36,24 +36,24 @@ const maxCatchUp = 1000
 // new schedule, its creation time. Due does not iterate over all missed runs. The ones
 // it omits are dropped once a later run fires.
 func (s *Schedule) Due(last, now time.Time, p Policy) []time.Time {
-	most := 1
+	limit := 1
 	if p.Misfire == All {
-		most = min(max(p.Most, 1), maxCatchUp)
+		limit = min(max(p.MaxRuns, 1), maxCatchUp)
 	}
 	if p.Misfire == Skip {
 		// Subtract a nanosecond so that a run exactly Grace late still fires.
-		if earliest := now.Add(-p.Late - time.Nanosecond); earliest.After(last) {
+		if earliest := now.Add(-p.Grace - time.Nanosecond); earliest.After(last) {
 			last = earliest
 		}
 	}
 	var due []time.Time
-	for until := now; len(due) < most; {
-		tick := s.latest(last, until)
-		if tick.IsZero() {
+	for until := now; len(due) < limit; {
+		run := s.latest(last, until)
+		if run.IsZero() {
 			break
 		}
-		due = append(due, tick)
-		until = tick.Add(-time.Nanosecond)
+		due = append(due, run)
+		until = run.Add(-time.Nanosecond)
 	}
 	slices.Reverse(due)
 	return due
@@ -62,11 +62,11 @@ func (s *Schedule) Due(last, now time.Time, p Policy) []time.Time {
 // latest returns the last run in (after, until], or the zero time. It uses binary
 // search, since Next is monotonic.
 func (s *Schedule) latest(after, until time.Time) time.Time {
-	tick := s.Next(after)
-	if tick.IsZero() || tick.After(until) {
+	run := s.Next(after)
+	if run.IsZero() || run.After(until) {
 		return time.Time{}
 	}
-	low, high := tick, until // Next(low) may be in range; Next(high) is not
+	low, high := run, until // Next(low) may be in range; Next(high) is not
 	for {
 		next := s.Next(low)
 		if next.IsZero() || next.After(until) {

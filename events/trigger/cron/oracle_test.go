@@ -18,7 +18,7 @@ func naive(expr string, loc *time.Location, from, to time.Time) []time.Time {
 	f := strings.Fields(expr)
 	everyHour := f[1] == "*"
 	shown := map[string]bool{}
-	var ticks []time.Time
+	var runs []time.Time
 	var before time.Time
 	for t := from.Add(-6 * time.Hour); !t.After(to); t = t.Add(time.Minute) {
 		clock := t.In(loc)
@@ -33,10 +33,10 @@ func naive(expr string, loc *time.Location, from, to time.Time) []time.Time {
 		shown[clock.Format("2006-01-02 15:04")] = true
 		before = wall(clock)
 		if due && t.After(from) {
-			ticks = append(ticks, t)
+			runs = append(runs, t)
 		}
 	}
-	return ticks
+	return runs
 }
 
 func wall(t time.Time) time.Time {
@@ -139,16 +139,16 @@ func TestDueAgreesWithAllTicks(t *testing.T) {
 		last := time.Date(2026, 10, 24, 0, 0, 0, 0, time.UTC).Add(time.Duration(rapid.IntRange(0, 3000).Draw(t, "last")) * time.Minute)
 		now := last.Add(time.Duration(rapid.IntRange(-5, 3000*60).Draw(t, "passed")) * time.Second)
 		var all []time.Time
-		for tick := s.Next(last); !tick.IsZero() && !tick.After(now); tick = s.Next(tick) {
-			all = append(all, tick)
+		for run := s.Next(last); !run.IsZero() && !run.After(now); run = s.Next(run) {
+			all = append(all, run)
 		}
-		p := cron.Policy{Misfire: cron.All, Late: time.Minute, Most: rapid.IntRange(1, 9).Draw(t, "most")}
-		same(t, "all", s.Due(last, now, p), all[max(0, len(all)-p.Most):])
+		p := cron.Policy{Misfire: cron.All, Grace: time.Minute, MaxRuns: rapid.IntRange(1, 9).Draw(t, "most")}
+		same(t, "all", s.Due(last, now, p), all[max(0, len(all)-p.MaxRuns):])
 		p.Misfire = cron.Once
 		newest := all[max(0, len(all)-1):]
 		same(t, "once", s.Due(last, now, p), newest)
 		p.Misfire = cron.Skip
-		if len(newest) > 0 && now.Sub(newest[0]) > p.Late {
+		if len(newest) > 0 && now.Sub(newest[0]) > p.Grace {
 			newest = nil
 		}
 		same(t, "skip", s.Due(last, now, p), newest)

@@ -9,7 +9,7 @@ import (
 )
 
 // fieldSpec describes one field of a cron expression.
-type part struct {
+type fieldSpec struct {
 	name      string
 	low, high int
 	names     string // three letters per value, starting at low
@@ -31,10 +31,10 @@ func parseCron(expr string, loc *time.Location) (*cron, error) {
 	}
 	c := &cron{loc: loc}
 	var errs [6]error
-	c.minutes, errs[0] = part{"minute", 0, 59, ""}.parse(fields[0])
-	c.hours, errs[1] = part{"hour", 0, 23, ""}.parse(fields[1])
+	c.minutes, errs[0] = fieldSpec{"minute", 0, 59, ""}.parse(fields[0])
+	c.hours, errs[1] = fieldSpec{"hour", 0, 23, ""}.parse(fields[1])
 	errs[2] = c.days.parse(fields[2])
-	c.months, errs[3] = part{"month", 1, 12, monthNames}.parse(fields[3])
+	c.months, errs[3] = fieldSpec{"month", 1, 12, monthNames}.parse(fields[3])
 	errs[4] = c.weekdays.parse(fields[4], aws)
 	if aws {
 		errs[5] = c.parseYears(fields[5])
@@ -48,7 +48,7 @@ func parseCron(expr string, loc *time.Location) (*cron, error) {
 
 // parse parses a list of values, ranges and steps. A single value with a step extends
 // to the maximum, so 5/15 means 5-59/15.
-func (p part) parse(field string) (uint64, error) {
+func (p fieldSpec) parse(field string) (uint64, error) {
 	var set uint64
 	for entry := range strings.SplitSeq(field, ",") {
 		low, high, step, err := p.entry(entry)
@@ -62,7 +62,7 @@ func (p part) parse(field string) (uint64, error) {
 	return set, nil
 }
 
-func (p part) entry(entry string) (low, high, step int, err error) {
+func (p fieldSpec) entry(entry string) (low, high, step int, err error) {
 	span, every, stepped := strings.Cut(entry, "/")
 	step = 1
 	if stepped {
@@ -91,7 +91,7 @@ func (p part) entry(entry string) (low, high, step int, err error) {
 	return low, high, step, nil
 }
 
-func (p part) value(s string) (int, error) {
+func (p fieldSpec) value(s string) (int, error) {
 	if at := strings.Index(p.names, s); len(s) == 3 && at >= 0 && at%3 == 0 {
 		return p.low + at/3, nil
 	}
@@ -103,7 +103,7 @@ func (p part) value(s string) (int, error) {
 }
 
 func (s *days) parse(field string) error {
-	day := part{"day", 1, 31, ""}
+	day := fieldSpec{"day", 1, 31, ""}
 	if field == "?" {
 		field = "*"
 	}
@@ -131,7 +131,7 @@ func (s *days) parse(field string) error {
 }
 
 func (s *weekdays) parse(field string, aws bool) error {
-	weekday := part{"weekday", 0, 7, weekdayNames}
+	weekday := fieldSpec{"weekday", 0, 7, weekdayNames}
 	if aws {
 		weekday.low = 1 // Sunday
 	}
@@ -177,7 +177,7 @@ func (s *weekdays) parse(field string, aws bool) error {
 }
 
 func (c *cron) parseYears(field string) error {
-	year := part{"year", firstYear, lastYear, ""}
+	year := fieldSpec{"year", firstYear, lastYear, ""}
 	for entry := range strings.SplitSeq(field, ",") {
 		low, high, step, err := year.entry(entry)
 		if err != nil {

@@ -21,16 +21,16 @@ import (
 
 const (
 	// maxPoll and minPoll bound the interval between scans of the schedules.
-	lookMost  = time.Second
-	lookLeast = 50 * time.Millisecond
+	maxPoll = time.Second
+	minPoll = 50 * time.Millisecond
 	// maxConcurrent limits concurrent writes. Many schedules are due on the hour.
-	atOnce = 64
+	maxConcurrent = 64
 	// fireTimeout limits the time spent firing one schedule.
-	patience = 10 * time.Second
+	fireTimeout = 10 * time.Second
 )
 
 // Broker is the part of the event broker that a Runner uses.
-type Plane interface {
+type Broker interface {
 	Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error)
 	Get(ctx context.Context, space, key string) (*eventspb.Item, error)
 	Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error)
@@ -43,7 +43,7 @@ type Plane interface {
 // recorded once: the event commits together with the schedule's last run time, on the
 // condition that the stored time is older.
 type Runner struct {
-	Plane  Plane
+	Broker Broker
 	View   func() *state.View
 	Clock  clock.Clock
 	Logger zerolog.Logger
@@ -52,10 +52,10 @@ type Runner struct {
 // Run fires schedules until ctx is done. It should run on one node at a time, and can
 // be called again after it returns.
 func (t *Runner) Run(ctx context.Context) {
-	r := &round{Runner: t, entries: map[string]*entry{}}
+	r := &runState{Runner: t, entries: map[string]*entry{}}
 	for {
-		next := r.tick(ctx)
-		timer := time.NewTimer(min(max(next.Sub(t.Clock.Now()), lookLeast), lookMost))
+		next := r.poll(ctx)
+		timer := time.NewTimer(min(max(next.Sub(t.Clock.Now()), minPoll), maxPoll))
 		select {
 		case <-ctx.Done():
 			timer.Stop()
@@ -67,7 +67,7 @@ func (t *Runner) Run(ctx context.Context) {
 
 // runState is the state of one Run call. Only Run's goroutine modifies it, apart from
 // entries that are being fired.
-type round struct {
+type runState struct {
 	*Runner
 	seen    *state.View
 	entries map[string]*entry // by app and name
@@ -75,18 +75,18 @@ type round struct {
 }
 
 // poll fires the due schedules and returns when to poll next.
-func (r *round) tick(ctx context.Context) time.Time {
+func (r *runState) poll(ctx context.Context) time.Time {
 	if view := r.View(); !view.SameTriggers(r.seen) {
-		r.read(view)
+		r.reload(view)
 	}
 	now := r.Clock.Now()
-	next := now.Add(lookMost)
+	next := now.Add(maxPoll)
 	var firing errgroup.Group
-	firing.SetLimit(atOnce)
+	firing.SetLimit(maxConcurrent)
 	var mu sync.Mutex
 	var failed error
 	for _, e := range r.entries {
-		if e.paused || e.plan == nil {
+		if e.paused || e.schedule == nil {
 			continue
 		}
 		if e.due.After(now) {
@@ -94,11 +94,11 @@ func (r *round) tick(ctx context.Context) time.Time {
 			continue
 		}
 		firing.Go(func() error {
-			ctx, cancel := context.WithTimeout(ctx, patience)
+			ctx, cancel := context.WithTimeout(ctx, fireTimeout)
 			defer cancel()
 			err := e.fire(ctx, r.Runner, now)
 			if err != nil {
-				e.due = now.Add(lookMost)
+				e.due = now.Add(maxPoll)
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -116,7 +116,7 @@ func (r *round) tick(ctx context.Context) time.Time {
 		}
 	}
 	for _, e := range r.entries {
-		if !e.paused && e.plan != nil {
+		if !e.paused && e.schedule != nil {
 			next = earlier(next, e.due)
 		}
 	}
@@ -131,29 +131,29 @@ func earlier(a, b time.Time) time.Time {
 }
 
 // reload applies changed definitions.
-func (r *round) read(view *state.View) {
-	there := map[string]bool{}
+func (r *runState) reload(view *state.View) {
+	present := map[string]bool{}
 	for t := range view.Schedules() {
 		key := t.GetApp() + "/" + t.GetName()
-		there[key] = true
+		present[key] = true
 		e := r.entries[key]
 		if e == nil {
 			e = &entry{}
 			r.entries[key] = e
 		}
 		if e.trigger != t {
-			r.report(t, e.take(t))
+			r.report(t, e.update(t))
 		}
 	}
 	for key := range r.entries {
-		if !there[key] {
+		if !present[key] {
 			delete(r.entries, key)
 		}
 	}
 	r.seen = view
 }
 
-func (r *round) report(t *clusterpb.Trigger, err error) {
+func (r *runState) report(t *clusterpb.Trigger, err error) {
 	if err != nil {
 		r.Logger.Error().Err(err).Str("trigger", t.GetApp()+"/"+t.GetName()).Msg("this release cannot parse the schedule")
 	}
@@ -161,9 +161,9 @@ func (r *round) report(t *clusterpb.Trigger, err error) {
 
 // entry tracks one schedule's progress.
 type entry struct {
-	trigger *clusterpb.Trigger
-	plan    *Schedule // nil if parsing failed
-	paused  bool
+	trigger  *clusterpb.Trigger
+	schedule *Schedule // nil if parsing failed
+	paused   bool
 	// resumed means that the trigger was paused. Runs during the pause do not count as
 	// missed.
 	resumed bool
@@ -174,43 +174,43 @@ type entry struct {
 }
 
 // update applies a new or changed definition.
-func (e *entry) take(t *clusterpb.Trigger) error {
+func (e *entry) update(t *clusterpb.Trigger) error {
 	s := t.GetSchedule()
 	plan, err := Parse(s.GetExpression(), s.GetZone())
 	if err != nil {
-		e.trigger, e.plan = t, nil
+		e.trigger, e.schedule = t, nil
 		return err
 	}
 	e.resumed = e.resumed || e.paused
-	e.trigger, e.plan, e.paused = t, plan, t.GetDisabled()
+	e.trigger, e.schedule, e.paused = t, plan, t.GetDisabled()
 	e.last, e.due = time.Time{}, time.Time{}
 	return nil
 }
 
 // identity returns a string that changes when the expression or zone does.
-func (e *entry) text() string {
+func (e *entry) identity() string {
 	s := e.trigger.GetSchedule()
 	return s.GetExpression() + "\x00" + s.GetZone()
 }
 
 // keyspace returns the keyspace that stores the last run.
-func (e *entry) space() string { return events.Name(events.KindTick, e.trigger.GetApp(), "") }
+func (e *entry) keyspace() string { return events.Name(events.KindLastRun, e.trigger.GetApp(), "") }
 
 // load reads the last recorded run. A new, changed or resumed schedule starts at the
 // time of the change.
-func (e *entry) learn(ctx context.Context, plane Plane) error {
-	item, err := plane.Get(ctx, e.space(), e.trigger.GetName())
+func (e *entry) load(ctx context.Context, broker Broker) error {
+	item, err := broker.Get(ctx, e.keyspace(), e.trigger.GetName())
 	if err != nil {
 		return fmt.Errorf("read the last run of %s/%s: %w", e.trigger.GetApp(), e.trigger.GetName(), err)
 	}
-	e.recall(item)
+	e.restore(item)
 	return nil
 }
 
-func (e *entry) recall(item *eventspb.Item) {
+func (e *entry) restore(item *eventspb.Item) {
 	created, updated := time.UnixMilli(e.trigger.GetCreatedUnixMs()), time.UnixMilli(e.trigger.GetUpdatedUnixMs())
-	last, text := readTick(item)
-	if text != e.text() || e.resumed {
+	last, text := decodeRun(item)
+	if text != e.identity() || e.resumed {
 		created = updated
 	}
 	e.resumed = false
@@ -222,11 +222,11 @@ func (e *entry) recall(item *eventspb.Item) {
 
 // encodeRun encodes a run as its big-endian time in milliseconds, so that later runs
 // sort higher, followed by the schedule's identity.
-func writeTick(tick time.Time, text string) []byte {
-	return append(binary.BigEndian.AppendUint64(nil, uint64(tick.UnixMilli())), text...)
+func encodeRun(run time.Time, text string) []byte {
+	return append(binary.BigEndian.AppendUint64(nil, uint64(run.UnixMilli())), text...)
 }
 
-func readTick(item *eventspb.Item) (time.Time, string) {
+func decodeRun(item *eventspb.Item) (time.Time, string) {
 	if len(item.GetValue()) < 8 {
 		return time.Time{}, ""
 	}
@@ -238,23 +238,23 @@ func (e *entry) jitter() time.Duration {
 }
 
 // fireTime returns the time of a run including jitter.
-func (e *entry) ready(tick time.Time) time.Time {
-	return tick.Add(Jitter(e.trigger.GetApp()+"/"+e.trigger.GetName(), tick, e.jitter()))
+func (e *entry) fireTime(run time.Time) time.Time {
+	return run.Add(Jitter(e.trigger.GetApp()+"/"+e.trigger.GetName(), run, e.jitter()))
 }
 
 // fire fires the due runs and computes when the next one is due.
 func (e *entry) fire(ctx context.Context, t *Runner, now time.Time) error {
 	if e.last.IsZero() {
-		if err := e.learn(ctx, t.Plane); err != nil {
+		if err := e.load(ctx, t.Broker); err != nil {
 			return err
 		}
 	}
-	next := e.plan.Next(e.last)
+	next := e.schedule.Next(e.last)
 	if next.IsZero() {
 		e.due = now.Add(24 * time.Hour) // no further runs
 		return nil
 	}
-	if e.due = e.ready(next); e.due.After(now) {
+	if e.due = e.fireTime(next); e.due.After(now) {
 		return nil
 	}
 	// Every run up to this time is due, regardless of its jitter.
@@ -264,50 +264,50 @@ func (e *entry) fire(ctx context.Context, t *Runner, now time.Time) error {
 	}
 	policy := DefaultPolicy()
 	policy.Misfire = Misfire(e.trigger.GetSchedule().GetMisfire())
-	for _, tick := range e.plan.Due(e.last, until, policy) {
-		if err := e.record(ctx, t, tick, now); err != nil {
+	for _, run := range e.schedule.Due(e.last, until, policy) {
+		if err := e.record(ctx, t, run, now); err != nil {
 			return err
 		}
 	}
 	if until.After(e.last) {
 		e.last = until
 	}
-	if next := e.plan.Next(e.last); !next.IsZero() {
-		e.due = e.ready(next)
+	if next := e.schedule.Next(e.last); !next.IsZero() {
+		e.due = e.fireTime(next)
 	}
 	return nil
 }
 
 // record commits a run and its event, unless another node already has.
-func (e *entry) record(ctx context.Context, t *Runner, tick, now time.Time) error {
+func (e *entry) record(ctx context.Context, t *Runner, run, now time.Time) error {
 	name := e.trigger.GetApp() + "/" + e.trigger.GetName()
 	txn := &eventspb.Txn{
 		Conditions: []*eventspb.Condition{{
-			Space: e.space(), Key: e.trigger.GetName(), Test: &eventspb.Condition_Below{Below: writeTick(tick, "")},
+			Keyspace: e.keyspace(), Key: e.trigger.GetName(), Test: &eventspb.Condition_Below{Below: encodeRun(run, "")},
 		}},
-		Puts: []*eventspb.Put{{Space: e.space(), Key: e.trigger.GetName(), Value: writeTick(tick, e.text())}},
+		Puts: []*eventspb.Put{{Keyspace: e.keyspace(), Key: e.trigger.GetName(), Value: encodeRun(run, e.identity())}},
 	}
 	busy := false
 	if e.trigger.GetSchedule().GetNoOverlap() {
 		var err error
-		if busy, err = e.busy(ctx, t.Plane); err != nil {
+		if busy, err = e.busy(ctx, t.Broker); err != nil {
 			return err
 		}
 	}
 	if busy {
-		t.Logger.Debug().Str("trigger", name).Time("scheduled", tick).Msg("run skipped: the previous one has not finished")
+		t.Logger.Debug().Str("trigger", name).Time("scheduled", run).Msg("run skipped: the previous one has not finished")
 	} else {
-		txn.Appends = []*eventspb.Append{{Queue: e.queue(), Message: events.Encode(e.event(tick, now))}}
+		txn.Appends = []*eventspb.Append{{Queue: e.queue(), Message: events.Encode(e.event(run, now))}}
 	}
-	_, err := t.Plane.Commit(ctx, txn)
+	_, err := t.Broker.Commit(ctx, txn)
 	if refused, ok := errors.AsType[*events.ConditionError](err); ok {
-		e.recall(refused.Item)
+		e.restore(refused.Item)
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("fire %s: %w", name, err)
 	}
-	e.last = tick
+	e.last = run
 	return nil
 }
 
@@ -316,8 +316,8 @@ func (e *entry) queue() string {
 }
 
 // busy reports whether an earlier run's event is still unprocessed.
-func (e *entry) busy(ctx context.Context, plane Plane) (bool, error) {
-	found, err := plane.Inspect(ctx, e.queue())
+func (e *entry) busy(ctx context.Context, broker Broker) (bool, error) {
+	found, err := broker.Inspect(ctx, e.queue())
 	if err != nil {
 		return false, fmt.Errorf("check %s for an unfinished run: %w", e.queue(), err)
 	}
@@ -332,10 +332,10 @@ func (e *entry) busy(ctx context.Context, plane Plane) (bool, error) {
 // AttrScheduled is the attribute that holds a run's scheduled time in RFC 3339 format.
 const AttrScheduled = "scheduled"
 
-func (e *entry) event(tick, now time.Time) *eventspb.Message {
+func (e *entry) event(run, now time.Time) *eventspb.Message {
 	return &eventspb.Message{
 		Id: ulid.MustNew(ulid.Timestamp(now), ulid.DefaultEntropy()).String(), TimeUnixMs: now.UnixMilli(),
 		ContentType: "application/json", Body: []byte(e.trigger.GetSchedule().GetInput()),
-		Attributes: map[string]string{AttrScheduled: tick.UTC().Format(time.RFC3339), events.AttrType: "Scheduled Event"},
+		Attributes: map[string]string{AttrScheduled: run.UTC().Format(time.RFC3339), events.AttrType: "Scheduled Event"},
 	}
 }

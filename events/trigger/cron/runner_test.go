@@ -63,7 +63,7 @@ func (w *tower) schedule(expression string, change func(*clusterpb.Trigger)) {
 
 // lead runs a ticker until the function that it returns is called.
 func (w *tower) lead() (stop func()) {
-	ticker := &Runner{Plane: w, View: w.store.View, Clock: clock.System{}, Logger: zerolog.New(zerolog.NewTestWriter(w.t))}
+	ticker := &Runner{Broker: w, View: w.store.View, Clock: clock.System{}, Logger: zerolog.New(zerolog.NewTestWriter(w.t))}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	go func() { ticker.Run(ctx); close(ended) }()
@@ -88,10 +88,10 @@ func (w *tower) fired() []string {
 	return all
 }
 
-func (w *tower) want(ticks ...string) {
+func (w *tower) want(runs ...string) {
 	w.t.Helper()
-	if got := w.fired(); !slices.Equal(got, ticks) {
-		w.t.Errorf("fired %v, want %v", got, ticks)
+	if got := w.fired(); !slices.Equal(got, runs) {
+		w.t.Errorf("fired %v, want %v", got, runs)
 	}
 }
 

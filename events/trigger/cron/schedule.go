@@ -33,7 +33,7 @@ import (
 
 // Schedule is a parsed expression. It is immutable and safe for concurrent use.
 type Schedule struct {
-	ticks interface {
+	runs interface {
 		// next returns the first run after a time, or the zero time.
 		next(after time.Time) time.Time
 	}
@@ -97,7 +97,7 @@ func parse(expr string, loc *time.Location) (*Schedule, error) {
 }
 
 // Next returns the first run after a time, or the zero time if there is none.
-func (s *Schedule) Next(after time.Time) time.Time { return s.ticks.next(after) }
+func (s *Schedule) Next(after time.Time) time.Time { return s.runs.next(after) }
 
 type at time.Time
 
@@ -122,7 +122,7 @@ func parseRate(arg string) (rate, error) {
 	if err != nil || !ok || n < 1 {
 		return 0, errors.New(usage)
 	}
-	if most := 10 * 365 * 24 * time.Hour; time.Duration(n) > most/unit {
+	if limit := 10 * 365 * 24 * time.Hour; time.Duration(n) > limit/unit {
 		return 0, errors.New("is longer than ten years")
 	}
 	return rate(time.Duration(n) * unit), nil
@@ -140,10 +140,10 @@ func (r rate) next(after time.Time) time.Time {
 
 // Jitter returns a run's delay in [0, limit). It is deterministic, so a new leader
 // computes the same delay, while schedules with the same expression are spread out.
-func Jitter(name string, tick time.Time, most time.Duration) time.Duration {
-	if most <= 0 {
+func Jitter(name string, run time.Time, limit time.Duration) time.Duration {
+	if limit <= 0 {
 		return 0
 	}
-	sum := sha256.Sum256(binary.BigEndian.AppendUint64([]byte(name), uint64(tick.Unix())))
-	return time.Duration(binary.BigEndian.Uint64(sum[:8]) % uint64(most))
+	sum := sha256.Sum256(binary.BigEndian.AppendUint64([]byte(name), uint64(run.Unix())))
+	return time.Duration(binary.BigEndian.Uint64(sum[:8]) % uint64(limit))
 }

@@ -121,26 +121,26 @@ func TestParseSaysWhatIsWrong(t *testing.T) {
 
 func TestJitterSpreadsAndIsTheSameEverywhere(t *testing.T) {
 	t.Parallel()
-	tick := time.Date(2026, 12, 18, 0, 0, 0, 0, time.UTC)
-	const most = 10 * time.Minute
+	run := time.Date(2026, 12, 18, 0, 0, 0, 0, time.UTC)
+	const limit = 10 * time.Minute
 	var first int
 	for i := range 1000 {
 		name := fmt.Sprint("job-", i)
-		j := cron.Jitter(name, tick, most)
-		if j < 0 || j >= most {
-			t.Fatalf("%v is outside of 0 to %v", j, most)
+		j := cron.Jitter(name, run, limit)
+		if j < 0 || j >= limit {
+			t.Fatalf("%v is outside of 0 to %v", j, limit)
 		}
-		if j != cron.Jitter(name, tick.In(time.FixedZone("x", 3600)), most) {
+		if j != cron.Jitter(name, run.In(time.FixedZone("x", 3600)), limit) {
 			t.Fatal("jitter depends on the zone")
 		}
-		if j < most/2 {
+		if j < limit/2 {
 			first++
 		}
 	}
 	if first < 400 || first > 600 {
 		t.Errorf("%d of 1000 are in the first half", first)
 	}
-	if cron.Jitter("a", tick, 0) != 0 {
+	if cron.Jitter("a", run, 0) != 0 {
 		t.Error("no jitter asked for, some given")
 	}
 }

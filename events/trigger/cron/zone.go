@@ -10,7 +10,7 @@ func instant(wall time.Time, loc *time.Location) time.Time {
 	wall = time.Date(y, m, d, wall.Hour(), wall.Minute(), wall.Second(), 0, time.UTC)
 	t := time.Date(y, m, d, wall.Hour(), wall.Minute(), wall.Second(), 0, loc)
 	start, end := t.ZoneBounds()
-	shown := showing(t)
+	shown := wallTime(t)
 	switch {
 	case shown.After(wall): // time.Date used the offset before the gap
 		return start
@@ -27,7 +27,7 @@ func instant(wall time.Time, loc *time.Location) time.Time {
 }
 
 // wallTime returns t's local clock reading as a UTC time.
-func showing(t time.Time) time.Time {
+func wallTime(t time.Time) time.Time {
 	_, offset := t.Zone()
 	return t.UTC().Add(time.Duration(offset) * time.Second)
 }

@@ -37,7 +37,7 @@ func (s *Messages) receive(c *rest.Request) error {
 	ctx, cancel := c.UntilDrain()
 	defer cancel()
 	works, err := s.Events.Lease(ctx, &eventspb.LeaseRequest{
-		Queue: key.String(), Max: min(in.Max, defaultListed), WaitMs: min(in.WaitMS, events.WaitMax.Milliseconds()), LeaseMs: in.VisibilityTimeoutMS,
+		Queue: key.String(), Max: min(in.Max, defaultListed), WaitMs: min(in.WaitMS, events.MaxWait.Milliseconds()), LeaseMs: in.VisibilityTimeoutMS,
 	})
 	if err != nil {
 		return err
@@ -50,11 +50,11 @@ func (s *Messages) receive(c *rest.Request) error {
 	for _, w := range works {
 		for _, t := range w.Tasks {
 			if t.GetMessage().GetBlobBytes() > room.all && len(out.Items) > 0 {
-				back = append(back, &eventspb.Settle{Claim: t.GetClaim(), Verdict: eventspb.Verdict_VERDICT_RELEASE})
+				back = append(back, &eventspb.Settle{Lease: t.GetLease(), Verdict: eventspb.Verdict_VERDICT_RELEASE})
 				continue
 			}
 			out.Items = append(out.Items, wire.Received{
-				Lease: claimText(t.GetClaim()), Attempt: t.GetClaim().GetAttempt(), Until: time.UnixMilli(t.GetUntilUnixMs()).UTC(),
+				Lease: claimText(t.GetLease()), Attempt: t.GetLease().GetAttempt(), Until: time.UnixMilli(t.GetUntilUnixMs()).UTC(),
 				Reason: t.GetLastReason(), Event: s.eventOf(ctx, t.GetMessage(), room),
 			})
 		}
@@ -80,18 +80,18 @@ func (s *Messages) queueOf(c *rest.Request) (state.SourceKey, error) {
 }
 
 // claimText and parseClaim are each other's inverse. The queue is in the path.
-func claimText(claim *eventspb.Claim) string {
+func claimText(claim *eventspb.Lease) string {
 	return strconv.FormatUint(claim.GetSeq(), 10) + "." + strconv.FormatUint(uint64(claim.GetAttempt()), 10)
 }
 
-func parseClaim(queue, text string) (*eventspb.Claim, error) {
+func parseClaim(queue, text string) (*eventspb.Lease, error) {
 	first, second, _ := strings.Cut(text, ".")
 	seq, err := strconv.ParseUint(first, 10, 64)
 	attempt, bad := strconv.ParseUint(second, 10, 32)
 	if err != nil || bad != nil {
 		return nil, rest.BadRequest(strconv.Quote(text) + " is not a valid lease")
 	}
-	return &eventspb.Claim{Queue: queue, Seq: seq, Attempt: uint32(attempt)}, nil
+	return &eventspb.Lease{Queue: queue, Seq: seq, Attempt: uint32(attempt)}, nil
 }
 
 // settle serves POST …/settle on a queue.
@@ -115,7 +115,7 @@ func (s *Messages) settle(c *rest.Request) error {
 		if err != nil {
 			return err
 		}
-		settles[i] = &eventspb.Settle{Claim: claim, Verdict: verdicts[item.Verdict], Reason: item.Reason}
+		settles[i] = &eventspb.Settle{Lease: claim, Verdict: verdicts[item.Verdict], Reason: item.Reason}
 		if settles[i].GetVerdict() == 0 {
 			return rest.BadRequest("verdict " + strconv.Quote(item.Verdict) + " is none of done, retry, release, dead")
 		}
@@ -248,7 +248,7 @@ func (s *Messages) browse(c *rest.Request) error {
 func (s *Messages) storedOf(ctx context.Context, m *eventspb.Stored, room *room) wire.StoredEvent {
 	out := wire.StoredEvent{
 		Seq: m.GetSeq(), Attempt: m.GetAttempt(), Reason: m.GetReason(), Node: m.GetNode(),
-		State: strings.ToLower(strings.TrimPrefix(m.GetPlace().String(), "PLACE_")), Event: s.eventOf(ctx, m.GetMessage(), room),
+		State: strings.ToLower(strings.TrimPrefix(m.GetState().String(), "STATE_")), Event: s.eventOf(ctx, m.GetMessage(), room),
 	}
 	if m.GetNotBeforeUnixMs() > 0 {
 		out.NotBefore = time.UnixMilli(m.GetNotBeforeUnixMs()).UTC()

@@ -118,7 +118,7 @@ func (s *Items) putItem(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	w := table.Write{TTL: ttl}
+	w := table.WriteOptions{TTL: ttl}
 	if w.If, err = expectedItem(c); err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func (s *Items) putItem(c *rest.Request) error {
 			return rest.BadRequest("ttl is not a duration such as 10m; 0 means for ever")
 		}
 	}
-	value, err := io.ReadAll(http.MaxBytesReader(c.W, c.R.Body, table.ValueMax))
+	value, err := io.ReadAll(http.MaxBytesReader(c.W, c.R.Body, table.MaxValue))
 	if err != nil {
 		if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 			return err

@@ -39,7 +39,7 @@ type Broker interface {
 // Publisher takes events in and knows their contents; [publish.Publisher] is the real one.
 type Publisher interface {
 	PublishOnce(ctx context.Context, request string, to state.SourceKey, all ...publish.Event) ([]*eventspb.Receipt, error)
-	Content(ctx context.Context, m *eventspb.Message, most int64) ([]byte, error)
+	Payload(ctx context.Context, m *eventspb.Message, most int64) ([]byte, error)
 }
 
 // Messages serves publishing, receiving, backlogs and dead letters.
@@ -199,7 +199,7 @@ func (s *Messages) publish(c *rest.Request, all []publish.Event) error {
 		return rest.ErrNoEvents
 	}
 	for i := range all {
-		all[i].Attributes = events.FromOutside(string(c.Caller.ID), all[i].Attributes)
+		all[i].Attributes = events.ExternalAttributes(string(c.Caller.ID), all[i].Attributes)
 	}
 	receipts, err := s.Publisher.PublishOnce(c.R.Context(), c.ID, rest.SourceKey(c), all...)
 	if err != nil {
@@ -242,7 +242,7 @@ func (s *Messages) readRecords(c *rest.Request) error {
 		if err != nil || wait < 0 {
 			return rest.BadRequest("wait is not a duration such as 20s")
 		}
-		req.WaitMs = min(wait, events.WaitMax).Milliseconds()
+		req.WaitMs = min(wait, events.MaxWait).Milliseconds()
 	}
 	ctx, cancel := c.UntilDrain()
 	defer cancel()
@@ -297,7 +297,7 @@ func (s *Messages) eventOf(ctx context.Context, m *eventspb.Message, room *room)
 		e.ContentType, e.Text = "application/json", changeText(m.GetBody())
 		return e
 	}
-	body, err := s.Publisher.Content(ctx, m, min(room.each, room.all))
+	body, err := s.Publisher.Payload(ctx, m, min(room.each, room.all))
 	room.all -= int64(len(body))
 	switch {
 	case err != nil:
@@ -320,7 +320,7 @@ func changeText(body []byte) string {
 		Key: change.GetKey(), Change: changeWord(change), Expired: change.GetExpired(),
 		OldRevision: change.GetOld().GetRevision(), Revision: change.GetNew().GetRevision(),
 	}
-	if kind, _, _, err := events.Split(change.GetSpace()); err == nil && kind == events.KindTable {
+	if kind, _, _, err := events.Split(change.GetKeyspace()); err == nil && kind == events.KindTable {
 		for _, side := range []struct {
 			item *eventspb.Item
 			into **wire.Item

@@ -60,7 +60,7 @@ func (s *Server) getItem(ctx context.Context, r *request, name, key string) (*pl
 }
 
 func (s *Server) putItem(ctx context.Context, r *request, name, key string) (*plugins.HostReply, error) {
-	var w table.Write
+	var w table.WriteOptions
 	var err error
 	if w.If, err = r.expected(); err != nil {
 		return nil, err
@@ -88,11 +88,11 @@ func (s *Server) deleteItem(ctx context.Context, r *request, name, key string) (
 const pageBytes = 1 << 20
 
 func (s *Server) listItems(ctx context.Context, r *request, name, prefix string) (*plugins.HostReply, error) {
-	most, err := r.number(frame.OptionMax, table.ListMax)
+	most, err := r.number(frame.OptionMax, table.MaxList)
 	if err != nil {
 		return nil, err
 	}
-	items, more, err := s.cfg.Tables.List(ctx, r.table(name), prefix, r.options[frame.OptionAfter], int(min(most, table.ListMax)))
+	items, more, err := s.cfg.Tables.List(ctx, r.table(name), prefix, r.options[frame.OptionAfter], int(min(most, table.MaxList)))
 	if err != nil {
 		return nil, err
 	}

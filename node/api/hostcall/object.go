@@ -75,7 +75,7 @@ func (s *Server) putObject(ctx context.Context, r *request, name, key string) (*
 	if err != nil {
 		return nil, err
 	}
-	w := bucket.Write{Metadata: r.attributes, If: condition}
+	w := bucket.WriteOptions{Metadata: r.attributes, If: condition}
 	if r.ContentType != "" {
 		w.Headers = map[string]string{headerType: r.ContentType}
 	}
@@ -95,12 +95,12 @@ func (s *Server) deleteObject(ctx context.Context, r *request, name, key string)
 }
 
 func (s *Server) listObjects(ctx context.Context, r *request, name, prefix string) (*plugins.HostReply, error) {
-	most, err := r.number(frame.OptionMax, bucket.ListMax)
+	most, err := r.number(frame.OptionMax, bucket.MaxList)
 	if err != nil {
 		return nil, err
 	}
 	found, err := s.cfg.Buckets.List(ctx, r.bucket(name), bucket.ListRequest{
-		Prefix: prefix, After: r.options[frame.OptionAfter], Max: int(min(max(most, 1), bucket.ListMax)),
+		Prefix: prefix, After: r.options[frame.OptionAfter], Max: int(min(max(most, 1), bucket.MaxList)),
 	})
 	if err != nil {
 		return nil, err

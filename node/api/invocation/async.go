@@ -19,7 +19,7 @@ import (
 type Async interface {
 	Accept(ctx context.Context, call *dispatch.Submission) (id string, err error)
 	Status(ctx context.Context, app, id string) (*async.Status, error)
-	Answer(ctx context.Context, r *dispatch.Result) (io.ReadCloser, error)
+	OpenResponse(ctx context.Context, r *dispatch.Result) (io.ReadCloser, error)
 	Cancel(ctx context.Context, app, id string) error
 	List(ctx context.Context, app string, q async.Query) (calls []async.Status, more bool, err error)
 }
@@ -97,7 +97,7 @@ func (s *Handler) getResult(c *rest.Request) error {
 	if st.Status != dispatch.StatusSucceeded {
 		return rest.Error(http.StatusConflict, wire.CodeConflict, "there is no result: the call is "+st.Status)
 	}
-	body, err := s.Async.Answer(c.R.Context(), &st.Result)
+	body, err := s.Async.OpenResponse(c.R.Context(), &st.Result)
 	if err != nil {
 		return err
 	}
@@ -134,13 +134,13 @@ func (s *Handler) cancelOpenFaaS(c *rest.Request) error {
 // listInvocations serves GET …/invocations.
 func (s *Handler) listInvocations(c *rest.Request) error {
 	query := c.R.URL.Query()
-	q := async.Query{Function: query.Get("function"), Since: s.Clock.Now().Add(-24 * time.Hour), Most: 100}
+	q := async.Query{Function: query.Get("function"), Since: s.Clock.Now().Add(-24 * time.Hour), Limit: 100}
 	if text := query.Get("limit"); text != "" {
 		n, err := strconv.Atoi(text)
-		if err != nil || n < 1 || n > async.ListMax {
-			return rest.BadRequest("limit is not a number from 1 to " + strconv.Itoa(async.ListMax))
+		if err != nil || n < 1 || n > async.MaxList {
+			return rest.BadRequest("limit is not a number from 1 to " + strconv.Itoa(async.MaxList))
 		}
-		q.Most = n
+		q.Limit = n
 	}
 	if query.Get("since") != "" {
 		at, err := c.QueryTime("since")

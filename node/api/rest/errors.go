@@ -111,7 +111,7 @@ func FailureOf(err error) Failure {
 		{publish.ErrKind, Failure{Status: http.StatusBadRequest, Code: wire.CodeBadRequest, Resend: wire.ResendNo}},
 		{events.ErrNotFound, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
 		{events.ErrInvalid, Failure{Status: http.StatusBadRequest, Code: wire.CodeBadRequest, Resend: wire.ResendNo}},
-		{events.ErrClaimLost, Failure{Status: http.StatusConflict, Code: wire.CodeConflict, Resend: wire.ResendNo}},
+		{events.ErrLeaseLost, Failure{Status: http.StatusConflict, Code: wire.CodeConflict, Resend: wire.ResendNo}},
 		{events.ErrUnavailable, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeNoQuorum, Resend: wire.ResendSafe, retryAfter: time.Second}},
 		// A repetition under the same request id adds nothing twice.
 		{events.ErrOutcomeUnknown, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeUnavailable, Resend: wire.ResendIfIdempotent, retryAfter: time.Second}},

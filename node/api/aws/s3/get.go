@@ -78,7 +78,7 @@ func (c *call) span(o *bucket.Object) (s span, partial bool, err error) {
 		return parseRange(header, o.GetBytes())
 	}
 	number, err := strconv.Atoi(c.param("partNumber"))
-	if err != nil || number < 1 || number > bucket.PartsMax || header != "" {
+	if err != nil || number < 1 || number > bucket.MaxParts || header != "" {
 		return span{}, false, invalidArgument("partNumber must be a number from 1 to 10000, and goes without Range")
 	}
 	s, count, err := partSpan(o, number)

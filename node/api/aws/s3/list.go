@@ -77,7 +77,7 @@ func (c *call) listObjects() error {
 	if err != nil {
 		return err
 	}
-	limit, err := c.count("max-keys", bucket.ListMax)
+	limit, err := c.count("max-keys", bucket.MaxList)
 	if err != nil {
 		return err
 	}

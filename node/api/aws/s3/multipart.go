@@ -137,7 +137,7 @@ func (c *call) completeUpload() error {
 		return err
 	}
 	var in completeBody
-	if len(raw) > maxDocument || xml.Unmarshal(raw, &in) != nil || len(in.Parts) == 0 || len(in.Parts) > bucket.PartsMax {
+	if len(raw) > maxDocument || xml.Unmarshal(raw, &in) != nil || len(in.Parts) == 0 || len(in.Parts) > bucket.MaxParts {
 		return errXML
 	}
 	u, err := c.upload()
@@ -185,11 +185,11 @@ func (c *call) listParts() error {
 	if err != nil {
 		return err
 	}
-	limit, err := c.count("max-parts", bucket.ListMax)
+	limit, err := c.count("max-parts", bucket.MaxList)
 	if err != nil {
 		return err
 	}
-	after, err := c.count("part-number-marker", bucket.PartsMax)
+	after, err := c.count("part-number-marker", bucket.MaxParts)
 	if err != nil {
 		return err
 	}
@@ -237,7 +237,7 @@ func (c *call) listUploads() error {
 	if err != nil {
 		return err
 	}
-	limit, err := c.count("max-uploads", bucket.ListMax)
+	limit, err := c.count("max-uploads", bucket.MaxList)
 	if err != nil {
 		return err
 	}

@@ -57,7 +57,7 @@ func (c *call) putObject() error {
 	if err != nil {
 		return err
 	}
-	w := bucket.Write{If: condition, Check: body.verify}
+	w := bucket.WriteOptions{If: condition, Check: body.verify}
 	w.Headers, w.Metadata = notes(c.r.Header)
 	o, err := c.cfg.Objects.Put(c.ctx(), c.at, c.key, body, w)
 	if err != nil {
@@ -116,7 +116,7 @@ func (c *call) copyObject() error {
 	if err != nil {
 		return err
 	}
-	w := bucket.Write{Headers: o.GetHeaders(), Metadata: o.GetMetadata(), If: condition}
+	w := bucket.WriteOptions{Headers: o.GetHeaders(), Metadata: o.GetMetadata(), If: condition}
 	switch directive := c.r.Header.Get("X-Amz-Metadata-Directive"); directive {
 	case "", "COPY":
 	case "REPLACE":

@@ -23,7 +23,7 @@ import (
 // Queues is the part of the event plane that queues need.
 type Queues interface {
 	Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*events.Work, error)
-	Extend(ctx context.Context, claim *eventspb.Claim, lease time.Duration) error
+	Extend(ctx context.Context, claim *eventspb.Lease, lease time.Duration) error
 	Settle(ctx context.Context, settles ...*eventspb.Settle) error
 	Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error)
 	Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error)

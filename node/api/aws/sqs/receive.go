@@ -73,7 +73,7 @@ func (c *call) receive() (any, error) {
 // keep holds back a message that cannot be given to its receiver: for good if it is too
 // large, else for a while.
 func (c *call) keep(d *eventspb.Delivery, cause error) {
-	s := &eventspb.Settle{Claim: d.GetClaim(), Verdict: eventspb.Verdict_VERDICT_RELEASE, Reason: cause.Error()}
+	s := &eventspb.Settle{Lease: d.GetLease(), Verdict: eventspb.Verdict_VERDICT_RELEASE, Reason: cause.Error()}
 	if errors.Is(cause, publish.ErrTooLarge) {
 		s.Verdict = eventspb.Verdict_VERDICT_DEAD
 		s.Reason = fmt.Sprintf("it has %d bytes, and receivers by SQS's API get %d at most", d.GetMessage().GetBlobBytes(), contentMax)
@@ -89,41 +89,41 @@ func (c *call) keep(d *eventspb.Delivery, cause error) {
 // message shows a delivery with the attributes that were asked for.
 func (c *call) message(d *eventspb.Delivery) (received, error) {
 	m := d.GetMessage()
-	body, err := c.cfg.Publisher.Content(c.ctx(), m, contentMax)
+	body, err := c.cfg.Publisher.Payload(c.ctx(), m, contentMax)
 	if err != nil {
 		return received{}, fmt.Errorf("read message: %w", err)
 	}
 	about := map[string]string{
 		"SenderId": m.GetAttributes()[events.AttrCaller], "SentTimestamp": strconv.FormatInt(m.GetTimeUnixMs(), 10),
-		"ApproximateReceiveCount": strconv.FormatUint(uint64(d.GetClaim().GetAttempt()), 10),
+		"ApproximateReceiveCount": strconv.FormatUint(uint64(d.GetLease().GetAttempt()), 10),
 		// The time of the first one is not kept; this is the earliest that it can have been.
 		"ApproximateFirstReceiveTimestamp": strconv.FormatInt(m.GetTimeUnixMs(), 10),
 	}
 	if m.GetKey() != "" {
 		about["MessageGroupId"] = m.GetKey()
-		about["SequenceNumber"] = fmt.Sprintf("%020d", d.GetClaim().GetSeq())
+		about["SequenceNumber"] = fmt.Sprintf("%020d", d.GetLease().GetSeq())
 	}
 	attributes := only(fromEvent(m.GetAttributes()), c.in.MessageAttributeNames)
 	return received{
-		MessageID: m.GetId(), Receipt: receiptOf(d.GetClaim()), Body: string(body), BodySum: sumOf(string(body)),
+		MessageID: m.GetId(), Receipt: receiptOf(d.GetLease()), Body: string(body), BodySum: sumOf(string(body)),
 		Attributes:        only(about, append(c.in.AttributeNames, c.in.SystemAttributeNames...)),
 		MessageAttributes: attributes, AttributesSum: sumOfAttributes(attributes),
 	}, nil
 }
 
 // receiptOf and claimOf are each other's inverse. The queue is named beside.
-func receiptOf(claim *eventspb.Claim) string {
+func receiptOf(claim *eventspb.Lease) string {
 	return strconv.FormatUint(claim.GetSeq(), 10) + "." + strconv.FormatUint(uint64(claim.GetAttempt()), 10)
 }
 
-func claimOf(queue, receipt string) (*eventspb.Claim, error) {
+func claimOf(queue, receipt string) (*eventspb.Lease, error) {
 	first, second, _ := strings.Cut(receipt, ".")
 	seq, err := strconv.ParseUint(first, 10, 64)
 	attempt, bad := strconv.ParseUint(second, 10, 32)
 	if err != nil || bad != nil {
 		return nil, errReceipt
 	}
-	return &eventspb.Claim{Queue: queue, Seq: seq, Attempt: uint32(attempt)}, nil
+	return &eventspb.Lease{Queue: queue, Seq: seq, Attempt: uint32(attempt)}, nil
 }
 
 // eachEntry does something with the receipt of each entry of a batch.
@@ -163,8 +163,8 @@ func (c *call) removeOne(e entry) error {
 	if err != nil {
 		return err
 	}
-	err = c.cfg.Queues.Settle(c.ctx(), &eventspb.Settle{Claim: claim, Verdict: eventspb.Verdict_VERDICT_DONE})
-	if errors.Is(err, events.ErrClaimLost) {
+	err = c.cfg.Queues.Settle(c.ctx(), &eventspb.Settle{Lease: claim, Verdict: eventspb.Verdict_VERDICT_DONE})
+	if errors.Is(err, events.ErrLeaseLost) {
 		return nil
 	}
 	return err
@@ -198,13 +198,13 @@ func (c *call) hideOne(e entry) error {
 	if seconds > 0 {
 		err = c.cfg.Queues.Extend(c.ctx(), claim, time.Duration(seconds)*time.Second)
 	} else {
-		s := &eventspb.Settle{Claim: claim, Verdict: eventspb.Verdict_VERDICT_RETRY, Reason: "its receiver gave it back"}
+		s := &eventspb.Settle{Lease: claim, Verdict: eventspb.Verdict_VERDICT_RETRY, Reason: "its receiver gave it back"}
 		if claim.GetAttempt() >= source.GetMaxReceives() {
 			s.Verdict = eventspb.Verdict_VERDICT_DEAD
 		}
 		err = c.cfg.Queues.Settle(c.ctx(), s)
 	}
-	if errors.Is(err, events.ErrClaimLost) {
+	if errors.Is(err, events.ErrLeaseLost) {
 		return errNotInFlight
 	}
 	return err

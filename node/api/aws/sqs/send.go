@@ -109,7 +109,7 @@ func (c *call) publish(key state.SourceKey, entries ...entry) ([]sent, error) {
 		}
 		out[i] = publish.Event{
 			Key: e.Group, ContentType: "text/plain; charset=utf-8", Body: []byte(e.Body), Dedup: e.Dedup, Delay: -1,
-			Attributes: events.FromOutside(string(c.who.ID), toEvent(e.MessageAttributes)),
+			Attributes: events.ExternalAttributes(string(c.who.ID), toEvent(e.MessageAttributes)),
 		}
 		if e.Delay != nil {
 			if *e.Delay < 0 || *e.Delay > delayMax {

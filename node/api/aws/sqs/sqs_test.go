@@ -156,11 +156,11 @@ func TestMessageThatCannotBeGivenDoesNotHoldTheOthersBack(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		size   int64
-		place  eventspb.Place
+		place  eventspb.State
 		reason string
 	}{
-		{"too large", 1<<20 + 1, eventspb.Place_PLACE_DEAD, "it has 1048577 bytes, and receivers by SQS's API get 1048576 at most"},
-		{"unreadable", 1 << 20, eventspb.Place_PLACE_DELAYED, "read message: open the event's content: no node has it"},
+		{"too large", 1<<20 + 1, eventspb.State_STATE_DEAD, "it has 1048577 bytes, and receivers by SQS's API get 1048576 at most"},
+		{"unreadable", 1 << 20, eventspb.State_STATE_DELAYED, "read message: open the event's content: no node has it"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -181,7 +181,7 @@ func TestMessageThatCannotBeGivenDoesNotHoldTheOthersBack(t *testing.T) {
 			if err != nil || len(page.GetMessages()) != 1 {
 				t.Fatalf("got %v, %v", page, err)
 			}
-			if m := page.GetMessages()[0]; m.GetPlace() != c.place || m.GetAttempt() != 1 || m.GetReason() != c.reason {
+			if m := page.GetMessages()[0]; m.GetState() != c.place || m.GetAttempt() != 1 || m.GetReason() != c.reason {
 				t.Errorf("got %v, want %v: %s", m, c.place, c.reason)
 			}
 		})
