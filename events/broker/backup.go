@@ -19,16 +19,17 @@ import (
 )
 
 const (
-	// restoreFile holds a backup that the first leadership installs.
+	// restoreFile holds a backup for the first leader to install.
 	restoreFile = "restore"
-	// copyChunk is how much of a copy travels at once.
+	// copyChunk is the chunk size for streaming a backup.
 	copyChunk = 1 << 20
-	// restorePause is the wait after an attempt to install a backup that failed.
+	// restoreBackoff is the delay before retrying a failed install.
 	restorePause = time.Second
 )
 
-// Backup writes all queues, streams and items, as of a moment that is no earlier than the
-// call. Restore takes it. After an error the writer may have got a part.
+// Backup writes a snapshot of all queues, streams and items for use with Restore. It
+// includes every write acknowledged before the call. On error, w may hold partial
+// output.
 func (p *Broker) Backup(ctx context.Context, w io.Writer) error {
 	for s := p.finder.search(); ; {
 		written := &counter{w: w}
@@ -45,7 +46,7 @@ func (p *Broker) Backup(ctx context.Context, w io.Writer) error {
 	}
 }
 
-// counter counts what is written.
+// countingWriter counts the bytes written.
 type counter struct {
 	w io.Writer
 	n int64
@@ -85,7 +86,7 @@ func (p *Broker) copyFrom(ctx context.Context, node string, w io.Writer) error {
 	}
 }
 
-// copyOwn writes this node's state if it leads.
+// copyLocal writes this node's state if it is the leader.
 func (p *Broker) copyOwn(ctx context.Context, w io.Writer) error {
 	l, err := p.leadership()
 	if err != nil {
@@ -102,7 +103,7 @@ func (p *Broker) copyOwn(ctx context.Context, w io.Writer) error {
 	return errors.Join(err, r.Close())
 }
 
-// copies serves copies of the state to other nodes.
+// backupServer streams the state to other nodes.
 type copies struct {
 	eventspb.UnimplementedCopiesServer
 	plane *Broker
@@ -113,7 +114,7 @@ func (c *copies) Copy(_ *eventspb.CopyRequest, stream grpc.ServerStreamingServer
 	return toStatus(c.plane.copyOwn(stream.Context(), chunks{stream}))
 }
 
-// chunks sends what is written.
+// chunkWriter sends each write as one stream message.
 type chunks struct {
 	stream grpc.ServerStreamingServer[eventspb.CopyResponse]
 }
@@ -126,8 +127,8 @@ func (c chunks) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Restore keeps what Backup wrote for the first leadership of a new cluster. Dir is that
-// of the group, which must not have been opened.
+// Restore stages a backup for a new cluster's first leader to install. dir is the
+// group's directory, and the group must not have been opened yet.
 func Restore(dir string, r io.Reader) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("restore events: %w", err)
@@ -142,8 +143,8 @@ func Restore(dir string, r io.Reader) error {
 	return nil
 }
 
-// installRestored gives the group the state of a backup before anybody is served; false
-// means that the leadership ended meanwhile.
+// installRestored installs a staged backup, if any, before the leader serves requests.
+// It returns false if leadership is lost first.
 func (p *Broker) installRestored(ctx context.Context) bool {
 	for {
 		err := p.tryInstall(ctx)
@@ -153,7 +154,7 @@ func (p *Broker) installRestored(ctx context.Context) bool {
 		if ctx.Err() != nil {
 			return false
 		}
-		p.log.Error().Err(err).Msg("restored events not installed")
+		p.log.Error().Err(err).Msg("failed to install the events backup")
 		if !backoff.Sleep(ctx, restorePause) {
 			return false
 		}

@@ -2,7 +2,7 @@ package broker
 
 import "sync"
 
-// notifier wake those who wait for a stream's next record.
+// notifier wakes readers that are waiting for a stream's next record.
 type notifier struct {
 	mu    sync.Mutex
 	rings map[string]chan struct{}
@@ -10,8 +10,8 @@ type notifier struct {
 
 func newBells() *notifier { return &notifier{rings: make(map[string]chan struct{})} }
 
-// wait returns a channel that is closed at the next ring. Take it before reading, or a
-// record in between is missed.
+// wait returns a channel that the next notify closes. Call it before reading, or a
+// concurrent append could be missed.
 func (b *notifier) wait(stream string) <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -30,7 +30,8 @@ func (b *notifier) ring(stream string) {
 	}
 }
 
-// ringAll is for changes that name no stream: items that expired.
+// notifyAll wakes all readers. It is used after items expire, when the affected streams
+// are unknown.
 func (b *notifier) ringAll() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -9,30 +9,33 @@ import (
 )
 
 const (
-	// servedLease is how long a claim of a served queue lasts: its node renews it four
-	// times in that time. A dead node's work is elsewhere within ten seconds.
+	// servedLease is the lease duration for served queues. Nodes renew four times per
+	// period, and a dead node's messages are redelivered within ten seconds.
 	servedLease = 8 * time.Second
-	// namedLease is for those who ask for a queue by name and do not renew.
+	// namedLease is the lease duration for consumers that name a queue and do not
+	// renew.
 	namedLease = 30 * time.Second
-	// lostAttempts is how often a message may take its node along.
+	// lostAttempts is the default number of consecutive lost leases before a message is
+	// dead-lettered.
 	lostAttempts = 3
-	// expiredReason is why a message died whose time was over.
+	// expiredReason is the dead-letter reason for an expired message.
 	expiredReason = "expired"
 )
 
-// messageLease is one message that is out of reach: handed out, or about to be ended.
+// messageLease marks a message as undeliverable because it is leased or the leader is
+// settling it.
 type messageLease struct {
 	line    *queueState
 	seq     uint64
 	attempt uint32
-	lost    uint32 // nodes that the message took along before
+	lost    uint32 // consecutive leases lost before this one
 	key     string
 	node    string
 	until   time.Time
-	place   int // in the heap, -1 if it is in none
-	// cancelled says that somebody wants the work to stop.
+	place   int // the heap index, or -1
+	// cancelled means that the holder should stop processing.
 	cancelled bool
-	// ending says that the end of the claim is on its way to the log.
+	// settling means that the leader has proposed a settlement.
 	ending bool
 }
 
@@ -40,7 +43,7 @@ func (c *messageLease) pb() *eventspb.Lease {
 	return &eventspb.Lease{Queue: c.line.name, Seq: c.seq, Attempt: c.attempt}
 }
 
-// claimHeap has the claim that ends first at its top.
+// leaseHeap is a min-heap ordered by expiry.
 type claimHeap []*messageLease
 
 var _ heap.Interface = (*claimHeap)(nil)
@@ -74,14 +77,14 @@ func (h *claimHeap) Pop() any {
 	return c
 }
 
-// hold notes that a message is out of reach.
+// add records a lease.
 func (l *leases) hold(c *messageLease) {
 	c.line.claims[c.seq] = c
 	heap.Push(&l.ending, c)
 	l.shares.Hold(c.line.name, 1, l.now())
 }
 
-// drop forgets a claim. What its message or its key held back may come next.
+// drop removes a lease and unblocks the messages that were waiting on it.
 func (l *leases) drop(c *messageLease) {
 	if c.line.claims[c.seq] != c {
 		return
@@ -95,7 +98,7 @@ func (l *leases) drop(c *messageLease) {
 	l.activate(c.line)
 }
 
-// lasting returns how long a claim lasts from now on.
+// duration returns the length of a new or renewed lease.
 func (l *leases) lasting(policy events.Policy, asked time.Duration, served bool) time.Duration {
 	switch {
 	case asked > 0:
@@ -109,8 +112,8 @@ func (l *leases) lasting(policy events.Policy, asked time.Duration, served bool)
 	}
 }
 
-// renew prolongs claims. One that this leader does not know was handed out by the one
-// before; it is adopted if nobody else has the message.
+// renew extends leases. An unknown lease must come from a previous leader, and is
+// adopted unless the message has been leased again.
 func (l *leases) renew(node string, req *eventspb.RenewRequest) *eventspb.RenewResponse {
 	res := &eventspb.RenewResponse{}
 	for _, pb := range req.GetLeases() {
@@ -131,7 +134,8 @@ func (l *leases) renew(node string, req *eventspb.RenewRequest) *eventspb.RenewR
 	return res
 }
 
-// adopt takes over a claim of an earlier leadership, or returns nil if it is void.
+// adopt takes over a previous leader's lease. It returns nil if the lease is no longer
+// valid.
 func (l *leases) adopt(node string, held *eventspb.Held) *messageLease {
 	pb := held.GetLease()
 	q := l.line(pb.GetQueue())
@@ -155,8 +159,7 @@ func (l *leases) adopt(node string, held *eventspb.Held) *messageLease {
 	return c
 }
 
-// expire ends the claims that nobody renewed: another attempt, or a dead letter when
-// the message took too many nodes along.
+// expire handles the leases that were not renewed in time.
 func (l *leases) expire(now time.Time) {
 	var over []*messageLease
 	for len(l.ending) > 0 && !l.ending[0].until.After(now) {
@@ -164,7 +167,7 @@ func (l *leases) expire(now time.Time) {
 		if !c.ending {
 			over = append(over, c)
 		} else {
-			// Its end got no answer: the state tells what became of it.
+			// The settlement's result never arrived, so check the store.
 			l.recheck(c)
 		}
 	}
@@ -173,7 +176,8 @@ func (l *leases) expire(now time.Time) {
 	}
 }
 
-// lose ends the claim of a node that was lost.
+// settleLost retries a message whose lease was lost, or dead-letters it after too many
+// losses.
 func (l *leases) lose(c *messageLease) {
 	s := &eventspb.Settle{Lease: c.pb(), Verdict: eventspb.Verdict_VERDICT_RETRY, Lost: true, Reason: "its node was lost"}
 	if c.node != "" {
@@ -192,8 +196,8 @@ func (l *leases) lose(c *messageLease) {
 	l.finish(c, s)
 }
 
-// finish settles a message for the leader itself. Its claim stays until the log has the
-// answer, see learn; without one the state is asked after a while.
+// finish settles a message on the leader's behalf. The lease remains until onApplied
+// sees the result, or until recheck runs after settleTimeout.
 func (l *leases) finish(c *messageLease, s *eventspb.Settle) {
 	c.ending = true
 	c.until = l.now().Add(finishPause)
@@ -205,12 +209,12 @@ func (l *leases) finish(c *messageLease, s *eventspb.Settle) {
 	l.commit(&eventspb.Txn{Settles: []*eventspb.Settle{s}})
 }
 
-// finishPause is how long the leader waits before it looks whether a settlement of its
-// own has happened.
+// settleTimeout is how long the leader waits for its own settlement before checking the
+// store.
 const finishPause = 2 * time.Second
 
-// recheck drops a claim whose end was not heard of; if the message is still there, it
-// is looked at anew.
+// recheck drops a lease whose settlement was not observed, and rescans the message in
+// case it still exists.
 func (l *leases) recheck(c *messageLease) {
 	l.drop(c)
 	l.rescan(c.line, c.seq)

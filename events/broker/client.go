@@ -15,19 +15,18 @@ import (
 )
 
 const (
-	// renewEvery is the time between two renewals of what is at work.
+	// renewEvery is the lease renewal interval.
 	renewEvery = servedLease / 4
-	// leaseSlack is how much longer than the leader a node waits for an answer.
+	// leaseSlack is added to the leader's wait time to get the client's timeout.
 	leaseSlack = 5 * time.Second
 )
 
-// Client is a node's way to the event plane, wherever the leader is. It is safe for
-// concurrent use.
+// Client sends a node's requests to the current leader. It is safe for concurrent use.
 type Client struct {
 	finder *finder
 	held   *localLeases
 	log    zerolog.Logger
-	// settles and others go separately, so that producers do not hold consumers up.
+	// Settlements are batched separately so that producers cannot delay consumers.
 	settles, others *commitClient
 }
 
@@ -42,7 +41,7 @@ func newClient(r route, log zerolog.Logger) *Client {
 	return &Client{finder: f, held: newHoldings(), log: log, settles: newOutbox(f), others: newOutbox(f)}
 }
 
-// close ends what is on its way.
+// close cancels pending commits.
 func (c *Client) close() {
 	c.settles.close()
 	c.others.close()
@@ -57,10 +56,10 @@ func (c *Client) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outco
 	return out, nil
 }
 
-// commit also forgets the claims that a transaction ended.
+// commit sends a transaction and stops tracking the leases that it settled.
 func (c *Client) commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
 	if len(txn.GetFeeds())+len(txn.GetTrims()) > 0 {
-		return nil, fmt.Errorf("%w: feeds and trims are the leader's", events.ErrInvalid)
+		return nil, fmt.Errorf("%w: only the leader may feed or trim", events.ErrInvalid)
 	}
 	events.AddCause(ctx, txn)
 	box := c.others
@@ -131,7 +130,7 @@ func (c *Client) Extend(ctx context.Context, claim *eventspb.Lease, lease time.D
 		err = events.ErrLeaseLost
 	}
 	if err != nil {
-		return fmt.Errorf("extend claim: %w", err)
+		return fmt.Errorf("extend lease: %w", err)
 	}
 	c.held.extend(claim, until)
 	return nil
@@ -145,7 +144,8 @@ func (c *Client) renew(ctx context.Context, req *eventspb.RenewRequest) (res *ev
 	return res, err
 }
 
-// keep renews what is at work until ctx ends. A node without work asks nobody.
+// renewLoop renews this node's leases until ctx is done. An idle node sends no
+// requests.
 func (c *Client) keep(ctx context.Context) {
 	for {
 		claims, others := c.held.renewals()
@@ -165,14 +165,15 @@ func (c *Client) keep(ctx context.Context) {
 	}
 }
 
-// renewAll asks once for all claims, and tells the workers what was lost.
+// renewAll renews all leases in one request and revokes the tasks that were lost or
+// cancelled.
 func (c *Client) renewAll(ctx context.Context, claims []*eventspb.Lease) {
 	ctx, cancel := context.WithTimeout(ctx, servedLease)
 	defer cancel()
 	res, err := c.renew(ctx, &eventspb.RenewRequest{Leases: claims})
 	if err != nil {
-		// The work goes on: a leader that comes back asks what is here.
-		c.log.Debug().Err(err).Msg("claims not renewed")
+		// Keep processing. The next leader will ask for this node's leases.
+		c.log.Debug().Err(err).Msg("failed to renew leases")
 		return
 	}
 	c.held.drop(events.ErrLeaseLost, res.GetLost()...)
@@ -255,8 +256,8 @@ func (c *Client) Cancel(ctx context.Context, prefix, id string) (found *eventspb
 	return found, nil
 }
 
-// Blobs yields every blob that messages and items name, by its SHA-256 in hex. The last
-// pair may hold an error, after which nothing is known of the others.
+// Blobs yields the hex SHA-256 of every blob that messages and items reference. If it
+// yields an error, the listing stops and is incomplete.
 func (c *Client) Blobs(ctx context.Context) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		for after := ""; ; {

@@ -13,27 +13,27 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 )
 
-// Config is what Open needs. All fields are required.
+// Config configures a Broker. All fields are required.
 type Config struct {
-	// Group is the configuration of the events group, but for the state. See Tune.
+	// Group configures the Raft group, except for the state machine. See Tune.
 	Group raftgroup.Config
-	// Policy tells how a queue is handed out, and how long a stream is kept. It is called
-	// on the leader, often, and must not block.
+	// Policy returns the policy for a queue or stream. The leader calls it frequently,
+	// so it must not block.
 	Policy func(name string) events.Policy
-	// Founds reports whether this node founds the group. It blocks until that is decided
-	// or ctx ends.
+	// ShouldBootstrap reports whether this node should bootstrap the group. It blocks
+	// until that is decided or ctx is done.
 	Founds func(ctx context.Context) (bool, error)
-	// Live returns the nodes that a new leader waits for, because they may have messages at
-	// work.
+	// Live returns the nodes that may hold leases. A new leader waits to hear from
+	// them.
 	Live func() []string
-	// Reach connects to another node. After an error nothing was sent.
+	// Dial returns a connection to another node. An error means that nothing was sent.
 	Reach func(ctx context.Context, node string) (*grpc.ClientConn, error)
-	// Caller returns the node that calls a gRPC handler.
+	// Caller returns the calling node in a gRPC handler.
 	Caller func(ctx context.Context) string
 	Clock  clock.Clock
 }
 
-// validate reports every problem; the group's are its own.
+// validate reports all missing fields. The group validates its own configuration.
 func (c *Config) validate() error {
 	var errs []error
 	for name, missing := range map[string]bool{
@@ -50,16 +50,16 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// Tune sets a group's limits and timings to what events need: large and frequent entries,
-// and fewer heartbeats, because an idle node should cost nothing. The others may take up to
-// five heartbeat timeouts to replace a dead leader, which is three seconds.
+// Tune adjusts a group for the events workload: large, frequent entries, and fewer
+// heartbeats to keep idle nodes cheap. Replacing a dead leader can take up to five
+// heartbeat timeouts, or three seconds.
 func Tune(g *raftgroup.Config) {
 	g.SegmentedLog = true
 	g.Limits = raftgroup.Limits{
 		Proposals: 64, Reads: 4096,
 		EntryBytes: batchBytes + txnBytes + 64<<10,
 		CacheBytes: 8 << 20,
-		// The state is on disk, so a snapshot costs nothing but the end of old entries.
+		// The state is already on disk, so a snapshot only truncates the log.
 		SnapshotEntries: 8192, SnapshotBytes: 64 << 20,
 		TrailingEntries: 4096, TrailingBytes: 32 << 20,
 	}

@@ -6,13 +6,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// countsMax bounds the queues that have numbers of their own. Those beyond share one.
+// maxQueueLabels limits metric cardinality. Additional queues share one label.
 const countsMax = 200
 
-// otherQueues is the label of the queues beyond countsMax.
+// otherQueues is the label for queues beyond maxQueueLabels.
 const otherQueues = "other"
 
-// counts are what happened to messages under this node's leaderships.
+// counters counts message outcomes while this node is the leader.
 type counts struct {
 	deliveries, retries, dead *prometheus.CounterVec
 
@@ -25,14 +25,14 @@ func newCounts() *counts {
 		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: "covey_events_" + name, Help: help}, []string{"queue"})
 	}
 	return &counts{
-		deliveries: counter("deliveries_total", "Messages handed out by this node as the events leader."),
-		retries:    counter("retries_total", "Messages that have to be tried again."),
-		dead:       counter("dead_letters_total", "Messages that were given up."),
+		deliveries: counter("deliveries_total", "Messages delivered by this node as the events leader."),
+		retries:    counter("retries_total", "Messages scheduled for a retry."),
+		dead:       counter("dead_letters_total", "Messages that were dead-lettered."),
 		named:      make(map[string]bool),
 	}
 }
 
-// label returns the queue's name, or the one that all others share.
+// label returns the metric label for a queue.
 func (c *counts) label(queue string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

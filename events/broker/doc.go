@@ -1,23 +1,21 @@
-// Package broker keeps the event plane's queues, streams and items in a Raft group of
-// their own. It is the implementation of the interfaces in package events that every
-// cluster has.
+// Package broker implements the interfaces of package events on a dedicated Raft group.
 //
-// # The parts
+// # Components
 //
-// Every node has a Client. It finds the leader, gathers what callers want to write, and
-// renews the claims of what the node has at work. Members of the group also hold the
-// state (package events/store) on disk. The leader alone hands messages out, copies
-// records from streams to the queues that subscribe to them, and tidies up.
+// Every node has a Client, which finds the leader, batches writes and renews the node's
+// leases. Members of the group also keep the state on disk; see package events/store.
+// Only the leader delivers messages, copies stream records to subscribed queues, and
+// applies expiry and retention.
 //
-// # Claims
+// # Leases
 //
-// Who has which message is in the leader's memory only, which saves a synced write per
-// message. A new leader asks every node what it has at work. Until all have answered, or
-// five seconds are over, it hands out new messages only. A node that has answered takes
-// nothing from older leaderships any more.
+// The leader tracks leases in memory, which saves a synced write per message. A new
+// leader asks every node for the leases that it holds. Until all nodes respond or five
+// seconds pass, it delivers only new messages. Once a node has responded, it rejects
+// deliveries from earlier terms.
 //
-// # What it does not do
+// # Policies
 //
-// It does not know what a function or a trigger is: how a queue is handed out comes from
-// an injected function that returns an events.Policy.
+// The broker knows nothing about functions or triggers. An injected function supplies
+// an events.Policy for each queue and stream.
 package broker

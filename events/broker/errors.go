@@ -8,7 +8,8 @@ import (
 	"github.com/covey-dev/covey/internal/rpcerr"
 )
 
-// notLeader is the error of a node that does not lead the events group. leader may be empty.
+// notLeader returns the error that redirects a caller to the leader, which may be empty
+// if unknown.
 func notLeader(leader string) error {
 	return &rpcerr.NotLeaderError{Leader: leader, Err: events.ErrUnavailable}
 }
@@ -41,7 +42,7 @@ func fromStatus(err error) error {
 	return errorCodec().FromStatus(err)
 }
 
-// refusal turns an expected "no" into an error of package events.
+// refusal converts a Refusal to the matching error from package events.
 func refusal(r *eventspb.Refusal) error {
 	switch r.GetCode() {
 	case eventspb.RefusalCode_REFUSAL_CODE_CONDITION:

@@ -12,17 +12,16 @@ import (
 )
 
 const (
-	// feedMax and feedBytes bound the records that are looked at in one step.
+	// maxFeed and maxFeedBytes limit the records examined in one step.
 	feedMax, feedBytes = 512, 512 << 10
-	// feedBehind is how many records a subscription may have passed without a word in the
-	// log, if it wants none of them.
+	// maxSkipped is how many filtered-out records a subscription may skip before its
+	// cursor is committed.
 	feedBehind = 1000
-	// feedPause is the wait after a step that failed.
+	// feedBackoff is the delay after a failed step.
 	feedPause = 200 * time.Millisecond
 )
 
-// fanout copies the records of streams to the queues that subscribe to them. What a
-// queue wants is the policy's to say.
+// fanout copies stream records to subscribed queues, filtered by each queue's policy.
 type fanout struct {
 	machine *store.Store
 	policy  func(queue string) events.Policy
@@ -32,20 +31,20 @@ type fanout struct {
 	wake    chan struct{} // capacity 1
 
 	mu      sync.Mutex
-	streams map[string]bool // that may have something new
+	streams map[string]bool // streams that may have new records
 	all     bool
-	settle  bool // passed is to be written down
+	settle  bool // commit the positions in skipped
 
-	// passed is how far subscriptions have come beyond what is written, because they
-	// wanted nothing. Owned by run.
+	// skipped holds the uncommitted progress of subscriptions that accepted no records.
+	// It is owned by run.
 	passed map[pair]copyRange
 }
 
-// pair is a subscription's name.
+// subscriptionKey identifies a subscription.
 type pair struct{ stream, queue string }
 
-// copyRange is a way that a subscription went without leaving a mark: from what is
-// written, to where. A replay changes what is written, and the passage is void.
+// skippedRange runs from a subscription's committed position to its in-memory one. A
+// replay invalidates it by changing the committed position.
 type copyRange struct{ from, to uint64 }
 
 func newFeeder(l *leader) *fanout {
@@ -56,7 +55,7 @@ func newFeeder(l *leader) *fanout {
 	}
 }
 
-// notify says that a stream has new records.
+// notify signals that a stream has new records.
 func (f *fanout) notify(stream string) {
 	f.mu.Lock()
 	f.streams[stream] = true
@@ -71,7 +70,7 @@ func (f *fanout) notifyAll() {
 	signal(f.wake)
 }
 
-// writeDown has the positions written that are only remembered, so that streams can be
+// flushCursors requests a commit of the in-memory positions, so that streams can be
 // trimmed.
 func (f *fanout) writeDown() {
 	f.mu.Lock()
@@ -80,7 +79,7 @@ func (f *fanout) writeDown() {
 	signal(f.wake)
 }
 
-// signal wakes whoever waits, now or later; the channel has capacity 1.
+// signal does a non-blocking send on a wake channel of capacity 1.
 func signal(wake chan struct{}) {
 	select {
 	case wake <- struct{}{}:
@@ -88,7 +87,7 @@ func signal(wake chan struct{}) {
 	}
 }
 
-// run feeds until ctx ends.
+// run feeds subscriptions until ctx is done.
 func (f *fanout) run(ctx context.Context) {
 	for {
 		f.mu.Lock()
@@ -113,8 +112,8 @@ func (f *fanout) run(ctx context.Context) {
 	}
 }
 
-// step moves every subscription of the streams on by some records. If there are more,
-// it stirs the stream again.
+// step advances each subscription of the selected streams by one batch, and schedules
+// another step if records remain.
 func (f *fanout) step(ctx context.Context, wanted func(stream string) bool, settle bool) error {
 	subscriptions, err := f.machine.Subscriptions()
 	if err != nil {
@@ -148,8 +147,8 @@ func (f *fanout) step(ctx context.Context, wanted func(stream string) bool, sett
 	return err
 }
 
-// reader returns a function that reads records once for all subscriptions that are at
-// the same position.
+// reader returns a caching read function, so subscriptions at the same position share
+// one read.
 func (f *fanout) reader() func(stream string, from uint64) ([]*eventspb.Record, uint64, error) {
 	type place struct {
 		stream string
@@ -173,7 +172,7 @@ func (f *fanout) reader() func(stream string, from uint64) ([]*eventspb.Record, 
 	}
 }
 
-// feed returns the next step of a subscription, or nil if there is none to make.
+// feed returns a subscription's next Feed, or nil if there is nothing to do.
 func (f *fanout) feed(s store.Subscription, read func(string, uint64) ([]*eventspb.Record, uint64, error)) (*eventspb.Feed, error) {
 	from := s.Position
 	if p := f.passed[pair{s.Stream, s.Queue}]; p.from == from && p.to > from {

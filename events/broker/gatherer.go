@@ -8,39 +8,41 @@ import (
 )
 
 const (
-	// batchBytes is when a batch is full. Larger ones gain nothing and hold the log up.
+	// batchBytes is the size of a full batch. Larger batches gain nothing and stall the
+	// log.
 	batchBytes = 256 << 10
-	// flights is how many full batches are on their way at once. One leaves disks and
-	// processors idle by turns, and more than four add nothing (measured with `make bench`).
+	// maxWorkers limits the batches in flight. With one, the disk and CPU take turns
+	// idling, and more than four gain nothing (measured with `make bench`).
 	flights = 4
-	// waitingBytes bounds what waits in one gatherer.
+	// maxWaitingBytes limits the backlog of one batcher.
 	waitingBytes = 16 << 20
 )
 
-// errClosed is what those get who come too late.
-var errClosed = fmt.Errorf("%w: this way to it is closed", events.ErrUnavailable)
+// errClosed is returned after close.
+var errClosed = fmt.Errorf("%w: shutting down", events.ErrUnavailable)
 
-// batcher makes batches of what comes: while one is on its way, the next one grows. That
-// is what makes a synced write cheap, so another one leaves meanwhile only if it is full.
+// batcher implements group commit: items accumulate while a batch is in flight, which
+// amortizes the cost of a sync. It sends another batch concurrently only if that batch
+// is full.
 type batcher[T any] struct {
-	// carry takes a batch where it belongs. It may run several times at once.
+	// flush sends a batch. It may be called concurrently.
 	carry func(batch []T)
-	wg    sync.WaitGroup // the flights
+	wg    sync.WaitGroup // tracks the workers
 
 	mu      sync.Mutex // guards the rest
 	closed  bool
 	flying  int
 	waiting []sized[T]
-	bytes   int // of what waits
+	bytes   int // total size of waiting
 }
 
-// sized is something that waits, with its size in bytes.
+// sized is an item with its size in bytes.
 type sized[T any] struct {
 	it   T
 	size int
 }
 
-// add takes something, or says why not.
+// add enqueues an item, unless the batcher is closed or overloaded.
 func (g *batcher[T]) add(x sized[T]) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -59,14 +61,14 @@ func (g *batcher[T]) add(x sized[T]) error {
 	return nil
 }
 
-// fly carries one batch after another until none is due.
+// work flushes batches until none is ready.
 func (g *batcher[T]) fly() {
 	for batch := g.take(); len(batch) > 0; batch = g.take() {
 		g.carry(batch)
 	}
 }
 
-// take removes the next batch from what waits. When there is none, the flight ends.
+// take removes the next batch. If it returns nil, the worker must exit.
 func (g *batcher[T]) take() (batch []T) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -81,13 +83,13 @@ func (g *batcher[T]) take() (batch []T) {
 		batch = append(batch, next.it)
 	}
 	if g.waiting = g.waiting[len(batch):]; len(g.waiting) == 0 {
-		g.waiting = nil // or the array would grow for ever
+		g.waiting = nil // release the backing array
 	}
 	g.bytes -= size
 	return batch
 }
 
-// close refuses more. What was taken is carried on; see wg.
+// close rejects new items. Accepted items are still flushed; wait on wg for them.
 func (g *batcher[T]) close() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -13,22 +13,22 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// grantBytes bounds what is handed out in one answer.
+// grantBytes limits the message bytes in one response.
 const grantBytes = 1 << 20
 
-// leaseRequest is a node that waits for work.
+// leaseRequest is a pending request for messages.
 type leaseRequest struct {
 	node  string
-	queue string // empty means any that is served
-	// room is how many messages it takes, and batches how many batches.
+	queue string // empty means any served queue
+	// remaining and batches are how many more messages and batches the request accepts.
 	room, batches int
 	lease         time.Duration
 	got           []*eventspb.Batch
 	bytes         int
-	answer        chan []*eventspb.Batch // capacity 1, so that nobody waits for an asker
+	answer        chan []*eventspb.Batch // capacity 1, so sending never blocks
 }
 
-// lease hands out messages, waiting for some.
+// lease waits for messages and leases them to node.
 func (l *leases) lease(ctx context.Context, node string, req *eventspb.LeaseRequest) ([]*eventspb.Batch, error) {
 	a := &leaseRequest{
 		node: node, queue: req.GetQueue(), room: max(int(req.GetMax()), 1), batches: int(req.GetBatches()),
@@ -39,12 +39,12 @@ func (l *leases) lease(ctx context.Context, node string, req *eventspb.LeaseRequ
 	}
 	wait := time.NewTimer(min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait))
 	defer wait.Stop()
-	// If ctx ends before, the asker is still added, and has to be taken out below.
+	// The request is added even if ctx is done first, so it must be removed below.
 	if err := l.ask(ctx, func() { l.askers = append(l.askers, a) }); errors.Is(err, errEnded) {
 		return nil, err
 	}
-	// Without a wait there still is one look at the queues, after which the leave is
-	// taken: what was posted before it has been served then.
+	// Even with no wait time, the queues are checked once, because the removal is
+	// posted after the request has been processed.
 	select {
 	case got := <-a.answer:
 		return got, nil
@@ -74,7 +74,7 @@ func (l *leases) lease(ctx context.Context, node string, req *eventspb.LeaseRequ
 	}
 }
 
-// takeBack ends the claims of an asker that went away before it got them.
+// takeBack releases the leases granted to a caller that left before receiving them.
 func (l *leases) takeBack(a *leaseRequest) {
 	select {
 	case got := <-a.answer:
@@ -92,8 +92,8 @@ func (l *leases) takeBack(a *leaseRequest) {
 	}
 }
 
-// serve gives every asker a batch in turn, so that a few messages are spread over all
-// nodes that wait. It reports whether it stopped early.
+// serve grants batches round-robin, which spreads even a few messages across all
+// waiting nodes. It reports whether it stopped early.
 func (l *leases) serve(now time.Time) (early bool) {
 	if len(l.askers) == 0 {
 		return false
@@ -113,7 +113,7 @@ func (l *leases) serve(now time.Time) (early bool) {
 			}
 		}
 	}
-	l.report(l.journal.write(l.atWork)) // before anybody gets what may end this process
+	l.report(l.journal.write(l.atWork)) // before a delivery can crash this process
 	l.askers = slices.DeleteFunc(l.askers, func(a *leaseRequest) bool {
 		if len(a.got) == 0 {
 			return false
@@ -124,8 +124,8 @@ func (l *leases) serve(now time.Time) (early bool) {
 	return early && len(l.askers) > 0
 }
 
-// nextBatch returns the next batch for an asker: of the queue that it names, or of the
-// one that has had the least of all nodes' time.
+// nextBatch returns a request's next batch, from the queue that it names or else from
+// the queue that has used the least processing time.
 func (l *leases) nextBatch(a *leaseRequest, now time.Time) (b *eventspb.Batch, early bool) {
 	if a.queue != "" {
 		return l.batch(l.line(a.queue), a, now)
@@ -140,7 +140,7 @@ func (l *leases) nextBatch(a *leaseRequest, now time.Time) (b *eventspb.Batch, e
 		if b != nil {
 			return b, early
 		}
-		// Whatever makes it worth a look again puts it back.
+		// Any change that makes the queue deliverable reactivates it.
 		delete(l.active, name)
 		if more {
 			early = true
@@ -149,7 +149,7 @@ func (l *leases) nextBatch(a *leaseRequest, now time.Time) (b *eventspb.Batch, e
 	}
 }
 
-// batch hands messages of a queue out, if there are any that may go.
+// batch leases a batch from q, if it has deliverable messages.
 func (l *leases) batch(q *queueState, a *leaseRequest, now time.Time) (b *eventspb.Batch, early bool) {
 	n := a.room
 	if a.queue == "" {
@@ -172,8 +172,8 @@ func (l *leases) batch(q *queueState, a *leaseRequest, now time.Time) (b *events
 	until := now.Add(l.lasting(q.policy, a.lease, a.queue == ""))
 	for len(q.ready) > 0 && len(b.GetDeliveries()) < n && (a.bytes < grantBytes || len(b.GetDeliveries()) == 0) {
 		s := q.ready[0]
-		// What failed before travels alone: in a batch that fails as a whole it would take
-		// the others along, in the end to the dead letters.
+		// Retries are delivered alone. Otherwise a poison message would keep failing
+		// its whole batch until all of it was dead-lettered.
 		alone := a.queue == "" && s.GetAttempt() > 1
 		if alone && len(b.GetDeliveries()) > 0 {
 			break
@@ -200,14 +200,14 @@ func (l *leases) batch(q *queueState, a *leaseRequest, now time.Time) (b *events
 	return b, early
 }
 
-// gathers reports whether a batch should wait for more messages.
+// shouldWait reports whether a partial batch should wait for more messages.
 func (l *leases) gathers(q *queueState, n int, now time.Time) bool {
 	if len(q.ready) == 0 || q.full(n) {
 		q.since = time.Time{}
 		return false
 	}
 	if q.ready[0].GetAttempt() > 1 {
-		return false // it travels alone, see batch
+		return false // retries are delivered alone; see batch
 	}
 	if q.since.IsZero() {
 		q.since = now
@@ -220,7 +220,7 @@ func (l *leases) gathers(q *queueState, n int, now time.Time) bool {
 	return false
 }
 
-// gathered has the queues looked at whose batch has waited long enough.
+// closeWindows activates the queues whose batch window has elapsed.
 func (l *leases) gathered(now time.Time) {
 	for name, q := range l.gathering {
 		if !now.Before(q.since.Add(q.policy.Window)) {

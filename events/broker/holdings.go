@@ -9,30 +9,30 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// localLeases are the claims that this node has.
+// localLeases tracks the leases that this node holds.
 type localLeases struct {
-	// more wakes the renewal: the first claim has come. Capacity 1.
+	// wake starts the renewal loop when leases arrive. It has capacity 1.
 	more chan struct{}
 
 	mu sync.Mutex
-	// term is the newest leadership that was told what is here. What an older one hands
-	// out comes too late: the new one does not know of it.
+	// term is the latest term to which this node has reported its leases. Grants from
+	// earlier terms are rejected, because the new leader does not know about them.
 	term uint64
 	held map[messageRef]*localLease
 }
 
-// messageRef is a message's place.
+// messageRef identifies a queued message.
 type messageRef struct {
 	queue string
 	seq   uint64
 }
 
-// localLease is one claim.
+// localLease is a lease held by this node.
 type localLease struct {
 	claim *eventspb.Lease
-	// until is when the claim ends; zero if it is renewed as long as it is here.
+	// until is the expiry time, or zero if the lease is renewed automatically.
 	until time.Time
-	void  context.CancelCauseFunc // nil with until
+	void  context.CancelCauseFunc // nil if until is set
 }
 
 func newHoldings() *localLeases {
@@ -41,8 +41,8 @@ func newHoldings() *localLeases {
 
 func spotOf(c *eventspb.Lease) messageRef { return messageRef{c.GetQueue(), c.GetSeq()} }
 
-// take accepts what a leadership handed out; renewed says that this node keeps the
-// claims. It returns nil if the leadership is over.
+// accept records granted leases and returns their tasks. renewed selects automatic
+// renewal. It returns nil if the grant comes from a stale term.
 func (h *localLeases) take(res *eventspb.LeaseResponse, renewed bool) []*events.Work {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -68,8 +68,7 @@ func (h *localLeases) take(res *eventspb.LeaseResponse, renewed bool) []*events.
 	return works
 }
 
-// tell returns all claims to a new leader, and takes nothing from older ones from then
-// on.
+// report returns all leases for a new leader and fences off earlier terms.
 func (h *localLeases) tell(term uint64) []*eventspb.Held {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -86,7 +85,7 @@ func (h *localLeases) tell(term uint64) []*eventspb.Held {
 	return all
 }
 
-// sweepLocked forgets claims whose time is over.
+// sweepLocked removes expired leases.
 func (h *localLeases) sweepLocked() {
 	now := time.Now()
 	for s, one := range h.held {
@@ -96,7 +95,7 @@ func (h *localLeases) sweepLocked() {
 	}
 }
 
-// renewals returns the claims that are to be renewed, and whether there are any others.
+// renewals returns the leases to renew and reports whether any others exist.
 func (h *localLeases) renewals() (claims []*eventspb.Lease, others bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -111,7 +110,7 @@ func (h *localLeases) renewals() (claims []*eventspb.Lease, others bool) {
 	return claims, others
 }
 
-// extend notes that a claim lasts longer.
+// extend records a lease's new expiry time.
 func (h *localLeases) extend(c *eventspb.Lease, until time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -120,7 +119,7 @@ func (h *localLeases) extend(c *eventspb.Lease, until time.Time) {
 	}
 }
 
-// drop forgets claims that are over, and tells those who work on them why.
+// drop removes leases and cancels their tasks with the given cause.
 func (h *localLeases) drop(cause error, claims ...*eventspb.Lease) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -136,8 +135,7 @@ func (h *localLeases) drop(cause error, claims ...*eventspb.Lease) {
 	}
 }
 
-// cancel tells those who work on a message that somebody wants them to stop. The claim
-// stays theirs.
+// cancel tells the tasks of cancelled messages to stop. Their leases remain valid.
 func (h *localLeases) cancel(claims ...*eventspb.Lease) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

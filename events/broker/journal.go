@@ -12,38 +12,38 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// journalMax is when the journal is written anew with what is at work.
+// maxJournalBytes is the size at which the journal is compacted.
 const journalMax = 1 << 20
 
-// journal notes on this node's disk what its leaderships handed out. A message that takes
-// the leader's process along would otherwise be handed out again as if nothing had
-// happened, for ever if the node is alone. It is not synced: it is for the end of the
-// process, not of the machine.
+// journal records on local disk which leases this node granted as leader. Without it, a
+// message that crashes the leader would be redelivered without counting an attempt,
+// forever on a single node. The journal only has to survive a process crash, so it is
+// not synced.
 type journal struct {
 	f    *os.File
 	size int64
 	buf  bytes.Buffer
 }
 
-// openJournal opens a journal and returns the claims that it holds. Without a path there
-// is none, and nothing is noted.
+// openJournal opens a journal and returns its leases. An empty path disables
+// journaling.
 func openJournal(path string) (*journal, []*eventspb.Lease, error) {
 	if path == "" {
 		return &journal{}, nil, nil
 	}
 	old, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return &journal{}, nil, fmt.Errorf("read journal of claims: %w", err)
+		return &journal{}, nil, fmt.Errorf("read lease journal: %w", err)
 	}
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
-		return &journal{}, nil, fmt.Errorf("open journal of claims: %w", err)
+		return &journal{}, nil, fmt.Errorf("open lease journal: %w", err)
 	}
 	return &journal{f: f, size: int64(len(old))}, readJournal(old), nil
 }
 
-// readJournal returns the claims that were handed out and not given back. The last one may
-// be cut off.
+// readJournal returns the leases that were granted and not released. It tolerates a
+// truncated last entry.
 func readJournal(data []byte) []*eventspb.Lease {
 	open := make(map[messageRef]*eventspb.Lease)
 	for r := bytes.NewReader(data); ; {
@@ -64,19 +64,19 @@ func readJournal(data []byte) []*eventspb.Lease {
 	return claims
 }
 
-// begun notes that a message was handed out, ended that it was given back unused. What was
-// settled otherwise is gone, or has another attempt.
+// granted and released record lease events. Other settlements need no entry, because
+// they remove the message or change its attempt.
 func (j *journal) begun(c *eventspb.Lease) { j.note(&eventspb.Held{Lease: c}) }
 func (j *journal) ended(c *eventspb.Lease) { j.note(&eventspb.Held{Lease: c, UntilUnixMs: 1}) }
 
 func (j *journal) note(h *eventspb.Held) {
 	if j.f != nil {
-		_, _ = protodelim.MarshalTo(&j.buf, h) // a buffer takes everything
+		_, _ = protodelim.MarshalTo(&j.buf, h) // writing to a bytes.Buffer cannot fail
 	}
 }
 
-// write hands what was noted to the system. If the journal is long, only what is at work
-// stays in it.
+// write flushes the buffered entries. If the journal is too large, it is rewritten with
+// only the current leases.
 func (j *journal) write(atWork func(yield func(*eventspb.Lease) bool)) error {
 	if j.f == nil || j.buf.Len() == 0 {
 		return nil
@@ -87,7 +87,7 @@ func (j *journal) write(atWork func(yield func(*eventspb.Lease) bool)) error {
 			j.begun(c)
 		}
 		if err := j.f.Truncate(0); err != nil {
-			return fmt.Errorf("shorten journal of claims: %w", err)
+			return fmt.Errorf("truncate lease journal: %w", err)
 		}
 		j.size = 0
 	}
@@ -95,7 +95,7 @@ func (j *journal) write(atWork func(yield func(*eventspb.Lease) bool)) error {
 	j.size += int64(n)
 	j.buf.Reset()
 	if err != nil {
-		return fmt.Errorf("write journal of claims: %w", err)
+		return fmt.Errorf("write lease journal: %w", err)
 	}
 	return nil
 }

@@ -15,23 +15,22 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 )
 
-// leaderConfig is what a leadership needs.
+// leaderConfig configures one term as leader.
 type leaderConfig struct {
 	policy func(name string) events.Policy
 	clock  clock.Clock
 	log    zerolog.Logger
 	counts *counts
-	// journal is the file that notes what was handed out; see journal. Empty means none.
+	// journal is the path of the lease journal, or empty for none.
 	journal string
-	// term tells leaderships apart.
+	// term is the Raft term.
 	term uint64
-	// recover returns when everybody has said what he has at work, or nobody is waited for
-	// any longer. It tells what it hears through the function.
+	// recover collects each node's leases and passes them to adopt. It returns when all
+	// nodes have responded or the wait times out.
 	recover func(ctx context.Context, heard func(node string, held []*eventspb.Held))
 }
 
-// leader is one leadership: everything about events that only one node does. It knows
-// nothing of Raft.
+// leader performs the leader-only work for one term. It does not depend on Raft.
 type leader struct {
 	cfg      leaderConfig
 	machine  *store.Store
@@ -49,7 +48,7 @@ func newLeader(cfg leaderConfig, m *store.Store, p proposer) *leader {
 	return l
 }
 
-// run leads until ctx ends. Calls are answered meanwhile, and with an error afterwards.
+// run serves as leader until ctx is done. Later requests fail.
 func (l *leader) run(ctx context.Context) {
 	var tasks sync.WaitGroup
 	l.leases.ctx = ctx
@@ -69,7 +68,8 @@ func (l *leader) run(ctx context.Context) {
 	tasks.Wait()
 }
 
-// onApplied takes note of applied transactions, see leases.learn.
+// onApplied notifies the lease manager, stream readers and fanout of applied
+// transactions.
 func (l *leader) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnResult) {
 	l.leases.post(func() { l.leases.onApplied(txns, results) })
 	for i, txn := range txns {
@@ -106,7 +106,7 @@ func changedStreams(txn *eventspb.Txn) (streams []string) {
 	return streams
 }
 
-// policiesChanged has the policies looked at again.
+// policiesChanged reloads the policies.
 func (l *leader) policiesChanged() {
 	l.leases.post(l.leases.refresh)
 	l.fanout.notifyAll()
@@ -128,8 +128,8 @@ func (l *leader) commit(ctx context.Context, txns []*eventspb.Txn) ([]*eventspb.
 	return l.writer.commit(ctx, own...)
 }
 
-// sanitize is a transaction with the leader's clock and without what only leaders may do.
-// What it holds is shared, and not changed.
+// sanitize returns a shallow copy of txn with the leader's timestamp and without
+// leader-only operations.
 func (l *leader) sanitize(txn *eventspb.Txn) *eventspb.Txn {
 	return &eventspb.Txn{
 		Conditions: txn.GetConditions(), Settles: txn.GetSettles(), Puts: txn.GetPuts(), Deletes: txn.GetDeletes(),
@@ -139,8 +139,8 @@ func (l *leader) sanitize(txn *eventspb.Txn) *eventspb.Txn {
 	}
 }
 
-// pauseDelivery keeps messages that a transaction purges from being handed out meanwhile, and
-// leaves those out that are at work.
+// pauseDelivery stops delivery from the queues that txn purges until resume is called.
+// It also excludes leased messages from the purges.
 func (l *leader) pauseDelivery(ctx context.Context, txn *eventspb.Txn) (thaw func(), err error) {
 	purges := make([]*eventspb.Purge, len(txn.GetPurges()))
 	var frozen []*queueState
@@ -165,14 +165,14 @@ func (l *leader) pauseDelivery(ctx context.Context, txn *eventspb.Txn) (thaw fun
 		}
 	})
 	if err != nil {
-		thaw() // what was asked for may still be done
+		thaw() // the posted function may still run
 		return nil, unavailable(err)
 	}
 	txn.Purges = purges
 	return thaw, nil
 }
 
-// withoutLeased returns a purge without the messages that are at work.
+// withoutLeased returns a purge that excludes leased messages.
 func withoutLeased(p *eventspb.Purge, claims map[uint64]*messageLease) *eventspb.Purge {
 	own := &eventspb.Purge{Queue: p.GetQueue()}
 	if len(p.GetSeqs()) == 0 {
@@ -181,7 +181,7 @@ func withoutLeased(p *eventspb.Purge, claims map[uint64]*messageLease) *eventspb
 		}
 		return own
 	}
-	// Place 0 does not exist: without it, an empty list would mean all.
+	// An empty list means all, so start with sequence number 0, which never exists.
 	own.Seqs = []uint64{0}
 	for _, seq := range p.GetSeqs() {
 		if claims[seq] == nil {
@@ -191,7 +191,8 @@ func withoutLeased(p *eventspb.Purge, claims map[uint64]*messageLease) *eventspb
 	return own
 }
 
-// cancel ends a message by its id, in a queue whose name begins with the prefix.
+// cancel cancels the message with the given ID in a queue whose name starts with
+// prefix.
 func (l *leader) cancel(ctx context.Context, prefix, id string) (*eventspb.Stored, error) {
 	if err := l.proposer.current(ctx); err != nil {
 		return nil, err
@@ -221,13 +222,13 @@ func (l *leader) cancel(ctx context.Context, prefix, id string) (*eventspb.Store
 		return nil, err
 	}
 	if results[0].GetOutcome().GetMoved() == 0 {
-		// Handed out or gone in the meantime.
+		// The message was leased or removed concurrently.
 		return l.cancel(ctx, prefix, id)
 	}
 	return found, nil
 }
 
-// read returns records, waiting for some.
+// read returns records, waiting if there are none yet.
 func (l *leader) read(ctx context.Context, req *eventspb.ReadRequest) (*eventspb.ReadResponse, error) {
 	if err := l.proposer.current(ctx); err != nil {
 		return nil, err
@@ -260,7 +261,7 @@ func (l *leader) read(ctx context.Context, req *eventspb.ReadRequest) (*eventspb
 	}
 }
 
-// inspect adds to what is stored how much is at work.
+// inspect returns the store's statistics with lease counts added.
 func (l *leader) inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error) {
 	if err := l.proposer.current(ctx); err != nil {
 		return nil, err
@@ -280,7 +281,7 @@ func (l *leader) inspect(ctx context.Context, prefix string) (*eventspb.InspectR
 	return res, unavailable(err)
 }
 
-// browse adds to what is stored who has it.
+// browse returns stored messages with their lease state added.
 func (l *leader) browse(ctx context.Context, req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, error) {
 	if err := l.proposer.current(ctx); err != nil {
 		return nil, err
@@ -297,7 +298,7 @@ func (l *leader) browse(ctx context.Context, req *eventspb.BrowseRequest) (*even
 	return res, unavailable(err)
 }
 
-// place says where a message is, which the state alone does not know.
+// setState fills in a message's state and lease holder, which the store does not track.
 func (l *leases) place(s *eventspb.Stored) {
 	if s.GetState() == eventspb.State_STATE_DEAD {
 		return
@@ -311,7 +312,7 @@ func (l *leases) place(s *eventspb.Stored) {
 	}
 }
 
-// unavailable turns the end of the leadership into an error for others.
+// unavailable wraps errLeadershipLost in events.ErrUnavailable.
 func unavailable(err error) error {
 	if errors.Is(err, errEnded) {
 		return fmt.Errorf("%w: %w", events.ErrUnavailable, err)

@@ -2,8 +2,8 @@ package broker
 
 import "github.com/covey-dev/covey/events/eventspb"
 
-// onApplied takes note of applied transactions. It is called in the order of the log,
-// before anybody hears of the results.
+// onApplied updates the lease state for applied transactions. It is posted in log
+// order, before the proposers receive their results.
 func (l *leases) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnResult) {
 	for i, txn := range txns {
 		if r := results[i].GetRefusal(); r != nil {
@@ -14,7 +14,7 @@ func (l *leases) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnResult) 
 	}
 }
 
-// refused looks at the message again if the leader tried to end a claim that was over.
+// refused rechecks a message if the leader's own settlement was refused.
 func (l *leases) refused(txn *eventspb.Txn, r *eventspb.Refusal) {
 	if r.GetCode() != eventspb.RefusalCode_REFUSAL_CODE_LEASE {
 		return
@@ -27,7 +27,7 @@ func (l *leases) refused(txn *eventspb.Txn, r *eventspb.Refusal) {
 	}
 }
 
-// applied goes through the parts that change what can be handed out.
+// applied handles the operations that affect which messages are deliverable.
 func (l *leases) applied(txn *eventspb.Txn, out *eventspb.Outcome) {
 	for _, s := range txn.GetSettles() {
 		l.settled(s)
@@ -36,7 +36,7 @@ func (l *leases) applied(txn *eventspb.Txn, out *eventspb.Outcome) {
 		if a.GetQueue() != "" {
 			l.grown(a.GetQueue())
 		}
-		// Before anything with a time is due it has to be known that it will be.
+		// Schedule a wake-up for the delayed message.
 		if ms := a.GetNotBeforeUnixMs(); ms != 0 {
 			l.expect(ms)
 		}
@@ -49,7 +49,7 @@ func (l *leases) applied(txn *eventspb.Txn, out *eventspb.Outcome) {
 	}
 	for _, p := range txn.GetPurges() {
 		if q := l.line(p.GetQueue()); !p.GetDead() {
-			// The first of a key may have gone.
+			// The purge may have removed the first message for a key.
 			l.restart(q)
 		}
 	}
@@ -65,22 +65,22 @@ func (l *leases) applied(txn *eventspb.Txn, out *eventspb.Outcome) {
 	}
 }
 
-// grown notes that there are new messages at the end of a queue.
+// appended records that a queue has new messages.
 func (l *leases) grown(queue string) {
 	q := l.line(queue)
 	q.more = true
 	l.activate(q)
 }
 
-// expect notes that a message has a time.
+// wakeAt makes sure that the loop checks for due messages by the given time.
 func (l *leases) expect(ms int64) {
 	if l.next == 0 || ms < l.next {
 		l.next = ms
 	}
 }
 
-// settled ends the claim of a message. A message that nobody had a claim on here was
-// handed out by the leader before.
+// settled removes a settled message's lease. If there is none, a previous leader
+// granted it.
 func (l *leases) settled(s *eventspb.Settle) {
 	q, seq := l.line(s.GetLease().GetQueue()), s.GetLease().GetSeq()
 	if c := q.claims[seq]; c != nil {
@@ -88,7 +88,7 @@ func (l *leases) settled(s *eventspb.Settle) {
 	} else {
 		q.forget(seq)
 		if q.keyed {
-			l.restart(q) // which message comes next is not known without the key
+			l.restart(q) // the key is unknown, so any message may now be unblocked
 		}
 	}
 	switch s.GetVerdict() {

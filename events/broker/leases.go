@@ -14,12 +14,12 @@ import (
 	"github.com/covey-dev/covey/internal/fairshare"
 )
 
-// leases hands messages out and remembers who has which, for one leadership. Nothing
-// of it is written: the nodes know what they have, and tell the next leader.
+// leaseManager delivers messages and tracks their leases for one term. Leases are not
+// replicated: nodes report theirs to the next leader.
 //
-// One goroutine owns everything below the inbox, so it can read the state without
-// holding anybody up. All others send it functions. Those who apply the log do so
-// before a change is answered, so whoever has heard of a change finds it respected.
+// One goroutine owns the fields marked below, so it can read the store without blocking
+// other goroutines, which post functions to its inbox. A change is posted before it is
+// acknowledged, so any later request observes it.
 type leases struct {
 	machine *store.Store
 	policy  func(queue string) events.Policy
@@ -27,7 +27,7 @@ type leases struct {
 	now     func() time.Time
 	log     zerolog.Logger
 	counts  *counts
-	path    string // of the journal
+	path    string // the journal's path
 
 	wake chan struct{} // capacity 1: the inbox is not empty
 	done chan struct{} // closed when run has returned
@@ -39,29 +39,30 @@ type leases struct {
 
 	// Owned by run.
 	lines map[string]*queueState
-	// active are served queues that may have something to hand out.
+	// active holds the served queues that may have deliverable messages.
 	active map[string]*queueState
 	shares fairshare.Shares[string]
 	askers []*leaseRequest
 	ending claimHeap
-	// gathering are queues whose batch waits for more.
+	// batching holds the queues with an open batch window.
 	gathering map[string]*queueState
-	// due is how far messages with a time were looked at, next when there are more.
+	// due is the scan position among delayed messages, and next is when the next one
+	// becomes due.
 	due  store.DuePoint
 	next int64
-	// open says that messages from before the leadership may be handed out: everybody has
-	// said what is at work.
+	// recovered means that nodes have reported their leases, so messages from before
+	// this term may be delivered.
 	open bool
 
 	journal *journal
-	// before are the claims that an earlier leadership of this node noted.
+	// journaled holds the leases that this node granted in an earlier term.
 	before []*eventspb.Lease
 
-	ctx context.Context // that of run, set before it; bounds commits
+	ctx context.Context // run's context, set before run starts; bounds commits
 }
 
-// errEnded is what those get who ask a leadership that is over.
-var errEnded = errors.New("the leadership has ended")
+// errLeadershipLost is returned for requests to a leader whose term is over.
+var errEnded = errors.New("leadership lost")
 
 func newLeases(l *leader) *leases {
 	return &leases{
@@ -72,8 +73,7 @@ func newLeases(l *leader) *leases {
 	}
 }
 
-// post has f run by the owner of the leases, after all that was posted before. After
-// the end it does nothing.
+// post queues f to run on the manager's goroutine, in order. It is a no-op after stop.
 func (l *leases) post(f func()) {
 	l.mu.Lock()
 	if !l.ended {
@@ -86,7 +86,7 @@ func (l *leases) post(f func()) {
 	}
 }
 
-// ask is post for those who need an answer.
+// do posts f and waits for it to run.
 func (l *leases) ask(ctx context.Context, f func()) error {
 	answered := make(chan struct{})
 	l.post(func() { f(); close(answered) })
@@ -109,7 +109,7 @@ func (l *leases) take() []func() {
 	return posted
 }
 
-// run owns the leases until ctx ends.
+// run is the manager's event loop. It returns when ctx is done.
 func (l *leases) run(ctx context.Context) {
 	defer l.end()
 	l.begin()
@@ -137,7 +137,7 @@ func (l *leases) run(ctx context.Context) {
 	}
 }
 
-// end lets nobody wait for an answer.
+// stop unblocks all callers and closes the journal.
 func (l *leases) end() {
 	l.mu.Lock()
 	l.ended, l.inbox = true, nil
@@ -147,7 +147,8 @@ func (l *leases) end() {
 	l.report(l.journal.close())
 }
 
-// begin notes what there was before the leadership. It is not handed out until release.
+// start records which messages predate this term. They are not delivered until
+// finishRecovery.
 func (l *leases) begin() {
 	var err error
 	l.journal, l.before, err = openJournal(l.path)
@@ -162,14 +163,15 @@ func (l *leases) begin() {
 	l.lookAhead()
 }
 
-// release has everything handed out that nobody said he had.
+// finishRecovery makes deliverable all messages that no node reported as leased.
 func (l *leases) release() {
 	if l.open {
 		return
 	}
 	l.open = true
 	for _, pb := range l.before {
-		// Nobody has it, although it was handed out: its node was lost, and perhaps this one.
+		// The lease was granted but not reported, so its node, possibly this one, has
+		// crashed.
 		if c := l.adopt("", &eventspb.Held{Lease: pb}); c != nil {
 			l.lose(c)
 		}
@@ -180,7 +182,7 @@ func (l *leases) release() {
 	}
 }
 
-// atWork yields all claims.
+// inFlight yields all leases.
 func (l *leases) atWork(yield func(*eventspb.Lease) bool) {
 	for _, c := range l.ending {
 		if !yield(c.pb()) {
@@ -189,7 +191,7 @@ func (l *leases) atWork(yield func(*eventspb.Lease) bool) {
 	}
 }
 
-// refresh looks at the policies again.
+// refresh reloads the policies.
 func (l *leases) refresh() {
 	for _, q := range l.lines {
 		q.policy = l.policy(q.name)
@@ -197,17 +199,17 @@ func (l *leases) refresh() {
 	}
 }
 
-// activate says that a queue may have something to hand out.
+// activate marks a queue as possibly having deliverable messages.
 func (l *leases) activate(q *queueState) {
-	if q.policy.Serve && l.lines[q.name] == q { // or it was dropped
+	if q.policy.Serve && l.lines[q.name] == q { // skip dropped queues
 		l.active[q.name] = q
 	}
 }
 
-// releaseDelayed finds the messages whose time has come.
+// releaseDelayed rescans the delayed messages that have become due.
 func (l *leases) releaseDelayed(now time.Time) {
 	if now.UnixMilli() < l.due.Ms-1 {
-		// The clock was set back: what was due a moment ago is not any more.
+		// The clock moved backwards, so messages that were due are delayed again.
 		l.due = store.DuePoint{Ms: now.UnixMilli() + 1}
 		l.lookAhead()
 	}
@@ -225,21 +227,22 @@ func (l *leases) releaseDelayed(now time.Time) {
 			break
 		}
 	}
-	// Nothing can be added before now that would not be seen right away.
+	// A message added later with an earlier time is deliverable immediately, so this
+	// scan can skip it.
 	l.due = store.DuePoint{Ms: now.UnixMilli() + 1}
 	l.lookAhead()
 }
 
-// lookAhead finds out when the next message's time comes.
+// lookAhead finds when the next delayed message becomes due.
 func (l *leases) lookAhead() {
-	next, ok, err := l.machine.NextDue(l.due.Ms - 1) // which tells what comes after a time
+	next, ok, err := l.machine.NextDue(l.due.Ms - 1) // NextDue excludes the given time
 	l.report(err)
 	if l.next = 0; ok {
 		l.next = next
 	}
 }
 
-// pause returns how long nothing happens by itself.
+// nextWake returns the time until the next lease expiry, due message or batch deadline.
 func (l *leases) pause(now time.Time) time.Duration {
 	d := time.Hour
 	if len(l.ending) > 0 {
@@ -254,20 +257,21 @@ func (l *leases) pause(now time.Time) time.Duration {
 	return max(d, time.Millisecond)
 }
 
-// commit writes the leader's own transactions. Their results come back through learn.
+// commit proposes the leader's own transactions in the background. Results arrive
+// through onApplied.
 func (l *leases) commit(txns ...*eventspb.Txn) {
 	l.wg.Go(func() {
-		// Bounded by the writer. What fails is seen by recheck.
+		// The writer enforces a timeout, and recheck recovers from failures.
 		if _, err := l.writer.commit(l.ctx, txns...); err != nil && l.ctx.Err() == nil {
-			l.log.Warn().Err(err).Msg("end of a claim not written")
+			l.log.Warn().Err(err).Msg("failed to settle an expired lease or message")
 		}
 	})
 }
 
-// report logs what reading the state failed with. The messages are still there, and are
-// looked at again after the next change.
+// report logs a storage error. No messages are lost: they are scanned again after the
+// next change.
 func (l *leases) report(err error) {
 	if err != nil && l.ctx.Err() == nil {
-		l.log.Error().Err(err).Msg("queue not read")
+		l.log.Error().Err(err).Msg("failed to access queue state")
 	}
 }

@@ -12,38 +12,39 @@ import (
 )
 
 const (
-	// lookMax is how many messages are read at once to find some that can be handed out,
-	// and lookTurn how many before others have their turn.
+	// scanBatch is the number of messages per read, and scanBudget is how many are
+	// scanned before yielding to other work.
 	lookMax, lookTurn = 32, 2048
 )
 
-// queueState is what the leader knows about one queue: who has what, and what comes next.
-// Messages are read when somebody wants them, so that a long queue costs no memory.
+// queueState is the leader's delivery state for one queue. Messages are read on demand,
+// so a long queue uses no extra memory.
 type queueState struct {
 	name   string
 	policy events.Policy
-	// old is the last message that the leadership found. See leases.open.
+	// inherited is the last sequence number from before this term. See
+	// leaseManager.recovered.
 	old uint64
-	// cursor is the last message that was looked at in order, and more says that there may
-	// be others behind it.
+	// cursor is the last message scanned, and more means that there may be messages
+	// after it.
 	cursor uint64
 	more   bool
-	// back are messages before the cursor that may have become fit: their time has come,
-	// an attempt failed, or the one before them with the same key is gone.
+	// revisit holds messages before the cursor that may have become deliverable: they
+	// became due, an attempt failed, or their key was unblocked.
 	back seqHeap
-	// ready are messages that can be handed out.
+	// ready holds deliverable messages.
 	ready  []*eventspb.Stored
-	bytes  int // of ready
+	bytes  int // total size of ready
 	claims map[uint64]*messageLease
-	// since is when the first of a batch began to wait for more; zero if none does.
+	// since is when the current batch window opened, or zero.
 	since time.Time
-	// keyed says that messages with a key were seen.
+	// keyed means that the queue has had messages with a key.
 	keyed bool
-	// frozen counts purges on their way: nothing is handed out that they may remove.
+	// paused counts the purges in progress, which suspend delivery.
 	frozen int
 }
 
-// line returns what is known about a queue, which is little for a new one.
+// queue returns a queue's state, creating it if necessary.
 func (l *leases) line(name string) *queueState {
 	q := l.lines[name]
 	if q == nil {
@@ -53,7 +54,7 @@ func (l *leases) line(name string) *queueState {
 	return q
 }
 
-// restart has all messages looked at again that may be handed out.
+// restart rescans the queue from the first message that may be delivered.
 func (l *leases) restart(q *queueState) {
 	q.cursor, q.more, q.back, q.ready, q.bytes = 0, true, nil, nil, 0
 	if !l.open {
@@ -62,7 +63,7 @@ func (l *leases) restart(q *queueState) {
 	l.activate(q)
 }
 
-// forget removes a message from those that can be handed out.
+// forget removes a message from the ready list.
 func (q *queueState) forget(seq uint64) {
 	i := slices.IndexFunc(q.ready, func(s *eventspb.Stored) bool { return s.GetSeq() == seq })
 	if i >= 0 {
@@ -71,7 +72,7 @@ func (q *queueState) forget(seq uint64) {
 	}
 }
 
-// rescan has a message looked at once more.
+// rescan schedules a message to be checked again.
 func (l *leases) rescan(q *queueState, seq uint64) {
 	if seq <= q.cursor && (l.open || seq > q.old) {
 		heap.Push(&q.back, seq)
@@ -79,7 +80,7 @@ func (l *leases) rescan(q *queueState, seq uint64) {
 	l.activate(q)
 }
 
-// unblock has the first message of a key looked at.
+// unblock rescans the first message with the given key.
 func (l *leases) unblock(q *queueState, key string) {
 	if key == "" {
 		return
@@ -94,8 +95,8 @@ func (l *leases) unblock(q *queueState, key string) {
 // full reports whether there is enough for a batch of n.
 func (q *queueState) full(n int) bool { return len(q.ready) >= n || q.bytes >= grantBytes }
 
-// fill reads until n messages can be handed out, or there are no more. It reports
-// whether it stopped early, to give others their turn.
+// fill scans until n messages are ready or the queue is exhausted. It reports whether
+// it used up scanBudget first.
 func (l *leases) fill(q *queueState, n int, now time.Time) (early bool) {
 	for looked := 0; !q.full(n); {
 		if looked >= lookTurn {
@@ -116,7 +117,7 @@ func (l *leases) fill(q *queueState, n int, now time.Time) (early bool) {
 	return false
 }
 
-// scan reads some messages that may be fit.
+// scan reads the next candidates for delivery.
 func (l *leases) scan(q *queueState) []*eventspb.Stored {
 	if len(q.back) > 0 {
 		s, err := l.machine.Message(q.name, heap.Pop(&q.back).(uint64))
@@ -139,8 +140,8 @@ func (l *leases) scan(q *queueState) []*eventspb.Stored {
 	return found
 }
 
-// deliverable reports whether a message can be handed out now. What is not fit comes back by
-// itself: see ripen, unblock and learn.
+// deliverable reports whether a message can be delivered now. Skipped messages are
+// rescanned by releaseDelayed, unblock and onApplied.
 func (l *leases) deliverable(q *queueState, s *eventspb.Stored, now time.Time) bool {
 	ms := now.UnixMilli()
 	if q.claims[s.GetSeq()] != nil || s.GetNotBeforeUnixMs() > ms {
@@ -163,14 +164,14 @@ func (l *leases) deliverable(q *queueState, s *eventspb.Stored, now time.Time) b
 	return ok && head == s.GetSeq()
 }
 
-// deadLetter makes a message whose time is over a dead letter.
+// deadLetter dead-letters an expired message.
 func (l *leases) deadLetter(q *queueState, s *eventspb.Stored) {
 	c := &messageLease{line: q, seq: s.GetSeq(), attempt: s.GetAttempt(), key: s.GetMessage().GetKey(), until: l.now()}
 	l.hold(c)
 	l.finish(c, &eventspb.Settle{Lease: c.pb(), Verdict: eventspb.Verdict_VERDICT_DEAD, Reason: expiredReason})
 }
 
-// seqHeap has the oldest message at its top.
+// seqHeap is a min-heap of sequence numbers.
 type seqHeap []uint64
 
 var _ heap.Interface = (*seqHeap)(nil)

@@ -10,7 +10,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// depthCollector are how full queues are, told by the leader when somebody asks.
+// depthCollector reports queue depths at scrape time, on the leader only.
 type depthCollector struct {
 	plane            *Broker
 	messages, oldest *prometheus.Desc
@@ -21,8 +21,8 @@ var _ prometheus.Collector = (*depthCollector)(nil)
 func newDepths(p *Broker) *depthCollector {
 	return &depthCollector{
 		plane:    p,
-		messages: prometheus.NewDesc("covey_events_messages", "Messages of a queue, by place. Told by the events leader.", []string{"queue", "place"}, nil),
-		oldest:   prometheus.NewDesc("covey_events_oldest_seconds", "Age of the oldest message that is not dead.", []string{"queue"}, nil),
+		messages: prometheus.NewDesc("covey_events_messages", "Messages in a queue, by state. Reported by the events leader.", []string{"queue", "place"}, nil),
+		oldest:   prometheus.NewDesc("covey_events_oldest_seconds", "Age of the oldest message, excluding dead letters.", []string{"queue"}, nil),
 	}
 }
 
@@ -32,8 +32,8 @@ func (d *depthCollector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- d.oldest
 }
 
-// Collect implements prometheus.Collector. Of more queues than countsMax the fullest have
-// numbers of their own.
+// Collect implements prometheus.Collector. It reports only the maxQueueLabels longest
+// queues.
 func (d *depthCollector) Collect(ch chan<- prometheus.Metric) {
 	l := d.plane.leading.Load()
 	if l == nil {
@@ -63,7 +63,7 @@ func (d *depthCollector) Collect(ch chan<- prometheus.Metric) {
 
 func total(q *eventspb.QueueInfo) uint64 { return q.GetReady() + q.GetDelayed() + q.GetDead() }
 
-// collectors are all metrics of the plane that are not the group's own.
+// collectors returns the broker's metrics, excluding those of the Raft group.
 func (p *Broker) collectors() []prometheus.Collector {
 	return []prometheus.Collector{p.counts.deliveries, p.counts.retries, p.counts.dead, p.gauges}
 }

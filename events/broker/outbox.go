@@ -14,23 +14,24 @@ import (
 	"github.com/covey-dev/covey/events/store"
 )
 
-// commitClient sends transactions to the leader, many in one request. It looks for the leader as
-// long as callers wait, and tells them apart from those whose answer was lost.
+// commitClient sends batches of transactions to the leader. It retries while callers
+// are waiting, and distinguishes definite failures from unknown outcomes.
 type commitClient struct {
 	finder  *finder
 	ctx     context.Context
 	cancel  context.CancelFunc
 	letters batcher[*pendingCommit]
-	mu      sync.Mutex // guards what letters say
+	mu      sync.Mutex // guards the fields of each pendingCommit
 }
 
-// pendingCommit is one transaction on its way. Its fields belong to the outbox's mutex until
-// done is closed.
+// pendingCommit is a transaction awaiting its result. commitClient.mu guards its fields
+// until done is closed.
 type pendingCommit struct {
 	txn *eventspb.Txn
-	// sent says that the leader may have it now, unsure that one may have had it before.
+	// sent means that an attempt is in flight. maybeApplied means that an earlier
+	// attempt may have succeeded.
 	sent, unsure bool
-	// left says that nobody waits any more.
+	// abandoned means that the caller has stopped waiting.
 	left   bool
 	result *eventspb.TxnResult
 	err    error
@@ -44,7 +45,7 @@ func newOutbox(f *finder) *commitClient {
 	return o
 }
 
-// close ends all requests.
+// close cancels all requests.
 func (o *commitClient) close() {
 	o.letters.close()
 	o.cancel()
@@ -53,13 +54,14 @@ func (o *commitClient) close() {
 
 // send commits a transaction and returns its outcome.
 func (o *commitClient) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
-	// A text that is not UTF-8 would otherwise keep all from going that travel with it.
+	// Marshal now, so that invalid UTF-8 in one transaction cannot fail the whole
+	// batch.
 	data, err := proto.Marshal(txn)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", events.ErrInvalid, err)
 	}
 	if len(data) > txnBytes {
-		return nil, fmt.Errorf("%w: it has %d bytes, at most %d", events.ErrInvalid, len(data), txnBytes)
+		return nil, fmt.Errorf("%w: it is %d bytes; the limit is %d", events.ErrInvalid, len(data), txnBytes)
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("%w: %w", events.ErrUnavailable, err)
@@ -80,7 +82,7 @@ func (o *commitClient) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.O
 		return r.Outcome, nil
 	case *eventspb.TxnResult_Refusal:
 		if l.unsure {
-			// It may be refused because the first attempt got through.
+			// The refusal may be caused by an earlier attempt that succeeded.
 			return nil, fmt.Errorf("%w: %w", events.ErrOutcomeUnknown, refusal(r.Refusal))
 		}
 		return nil, refusal(r.Refusal)
@@ -89,8 +91,8 @@ func (o *commitClient) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.O
 	}
 }
 
-// leave withdraws a letter. The error says whether it was sent; nil means that the
-// answer has just come.
+// abandon withdraws a commit and returns an error that reflects whether it was sent. It
+// returns nil if the result has just arrived.
 func (o *commitClient) leave(ctx context.Context, l *pendingCommit) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -106,14 +108,14 @@ func (o *commitClient) leave(ctx context.Context, l *pendingCommit) error {
 	return fmt.Errorf("%w: %w", events.ErrUnavailable, ctx.Err())
 }
 
-// carry sends a batch until it is answered, or nobody waits for it.
+// flush sends a batch until every commit has completed or been abandoned.
 func (o *commitClient) carry(batch []*pendingCommit) {
 	for s := o.finder.search(); len(batch) > 0; {
 		batch = o.try(s, batch)
 	}
 }
 
-// try sends letters once and returns those that have to be sent again.
+// try sends a batch once and returns the commits to retry.
 func (o *commitClient) try(s *search, batch []*pendingCommit) []*pendingCommit {
 	client, err := s.next(o.ctx)
 	if err == nil {
@@ -130,7 +132,7 @@ func (o *commitClient) try(s *search, batch []*pendingCommit) []*pendingCommit {
 			return nil
 		}
 		if err = fromStatus(cerr); err == nil {
-			err = fmt.Errorf("the leader answered %d of %d transactions", len(res.GetResults()), len(batch))
+			err = fmt.Errorf("the leader returned %d results for %d transactions", len(res.GetResults()), len(batch))
 		}
 	}
 	again := o.judge(batch, err)
@@ -141,7 +143,7 @@ func (o *commitClient) try(s *search, batch []*pendingCommit) []*pendingCommit {
 	return again
 }
 
-// seal marks letters as sent and drops those that nobody waits for.
+// markSent marks commits as sent and drops the abandoned ones.
 func (o *commitClient) seal(batch []*pendingCommit) (txns []*eventspb.Txn, sent []*pendingCommit) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -164,7 +166,7 @@ func (o *commitClient) deliver(batch []*pendingCommit, results []*eventspb.TxnRe
 	}
 }
 
-// judge ends the letters that an error is the last word on, and returns the others.
+// handleError fails the commits for which err is final and returns those to retry.
 func (o *commitClient) judge(batch []*pendingCommit, err error) (again []*pendingCommit) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -173,7 +175,7 @@ func (o *commitClient) judge(batch []*pendingCommit, err error) (again []*pendin
 		case l.left:
 			continue
 		case errors.Is(err, events.ErrUnavailable):
-			// Nothing was done: another leads, or none was reached.
+			// Nothing was applied, because the request did not reach the leader.
 			l.sent = false
 			again = append(again, l)
 			continue
@@ -195,7 +197,7 @@ func (o *commitClient) judge(batch []*pendingCommit, err error) (again []*pendin
 	return again
 }
 
-// fail ends letters whose outbox is closed.
+// fail completes commits with an error after the client has closed.
 func (o *commitClient) fail(batch []*pendingCommit, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -207,9 +209,9 @@ func (o *commitClient) fail(batch []*pendingCommit, err error) {
 	}
 }
 
-// repeatable reports whether a transaction that may have been applied can be sent again
-// without doing anything twice: because it ends a claim, which works once, or because
-// it only adds what is known by its Dedup.
+// idempotent reports whether a transaction is safe to retry after an unknown outcome.
+// It is if it consumes a lease, which succeeds only once, or if it only appends with
+// dedup keys.
 func repeatable(txn *eventspb.Txn) bool {
 	for _, s := range txn.GetSettles() {
 		if s.GetVerdict() != eventspb.Verdict_VERDICT_RELEASE {

@@ -26,15 +26,16 @@ import (
 )
 
 const (
-	// stateFile holds the state, beside the group's log.
+	// stateFile is the store's file, next to the Raft log.
 	stateFile = "events.db"
-	// journalFile notes what this node handed out as the leader.
+	// journalFile is the lease journal.
 	journalFile = "claims"
-	// goodbye bounds handing the leadership over at the end.
+	// handOverTimeout limits the leadership transfer at shutdown.
 	goodbye = 2 * time.Second
 )
 
-// Broker is this node's part of the event plane: its Client, and its member of the group.
+// Broker is one node's part of the event system: a Client and a member of the events
+// group.
 type Broker struct {
 	*Client
 
@@ -46,24 +47,24 @@ type Broker struct {
 	counts  *counts
 	gauges  prometheus.Collector
 
-	// leading is the present leadership of this node, or nil.
+	// leading is non-nil while this node is the leader.
 	leading   atomic.Pointer[leader]
 	closeOnce sync.Once
 	closeErr  error
 }
 
-// Open opens this node's state and joins the group, as an empty member if the node is
-// new. Run does the rest; the caller closes the plane, before the peer port.
+// Open opens the node's store and Raft group, which are empty on a new node. Call Run
+// to start it. The caller must close the broker before the peer port.
 func Open(cfg Config) (*Broker, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
 	if err := os.MkdirAll(cfg.Group.Dir, 0o700); err != nil {
-		return nil, fmt.Errorf("open the event plane: %w", err)
+		return nil, fmt.Errorf("open event broker: %w", err)
 	}
 	m, err := store.Open(filepath.Join(cfg.Group.Dir, stateFile))
 	if err != nil {
-		return nil, fmt.Errorf("open the event plane: %w", err)
+		return nil, fmt.Errorf("open event broker: %w", err)
 	}
 	p := &Broker{cfg: cfg, machine: m, counts: newCounts(), log: cfg.Group.Logger.With().Str("component", "events").Logger()}
 	p.server = &server{leader: p.leadership, caller: p.caller}
@@ -71,23 +72,23 @@ func Open(cfg Config) (*Broker, error) {
 	p.server.held = p.held
 	cfg.Group.DiskFSM = replica{machine: m, onApplied: p.onApplied}
 	if p.group, err = raftgroup.Open(cfg.Group); err != nil {
-		return nil, errors.Join(fmt.Errorf("open the event plane: %w", err), m.Close())
+		return nil, errors.Join(fmt.Errorf("open event broker: %w", err), m.Close())
 	}
 	p.group.LeaderWork(p.lead)
 	if err := p.registerMetrics(); err != nil {
-		return nil, errors.Join(fmt.Errorf("open the event plane: %w", err), p.Close())
+		return nil, errors.Join(fmt.Errorf("open event broker: %w", err), p.Close())
 	}
 	return p, nil
 }
 
-// Register offers the event plane to the other nodes. Call it before they are served.
+// Register registers the broker's gRPC services. Call it before the server starts.
 func (p *Broker) Register(r grpc.ServiceRegistrar) {
 	eventspb.RegisterEventsServer(r, p.server)
 	eventspb.RegisterCopiesServer(r, &copies{plane: p})
 }
 
-// Run does this node's part of the work until ctx ends, hands the leadership over and
-// returns when all of it has ended. It may be called once.
+// Run runs the broker until ctx is done, then transfers leadership and waits for its
+// goroutines. It may be called only once.
 func (p *Broker) Run(ctx context.Context) error {
 	work, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
@@ -105,13 +106,12 @@ func (p *Broker) Run(ctx context.Context) error {
 	tasks.Go(func() error { return p.found(work) })
 	tasks.Go(func() error { p.keep(work); return nil })
 	if err := tasks.Wait(); err != nil && !errors.Is(err, context.Canceled) {
-		return fmt.Errorf("run the event plane: %w", err)
+		return fmt.Errorf("run event broker: %w", err)
 	}
 	return nil
 }
 
-// found founds the group if that is this node's to do. A node that has done it finds the
-// group there.
+// bootstrap creates the group if this node was chosen to. It is idempotent.
 func (p *Broker) found(ctx context.Context) error {
 	again := filepath.Join(p.cfg.Group.Dir, foundFile)
 	_, err := os.Stat(again)
@@ -125,12 +125,12 @@ func (p *Broker) found(ctx context.Context) error {
 		return err
 	}
 	if err := os.Remove(again); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("found the events group: %w", err)
+		return fmt.Errorf("bootstrap events group: %w", err)
 	}
 	return nil
 }
 
-// handOver lets another node lead before this one goes.
+// handOver transfers leadership before shutdown.
 func (p *Broker) handOver() {
 	others := 0
 	for _, m := range p.group.Members() {
@@ -144,12 +144,12 @@ func (p *Broker) handOver() {
 	ctx, cancel := context.WithTimeout(context.Background(), goodbye)
 	defer cancel()
 	if err := p.group.TransferLeadership(ctx, ""); err != nil {
-		p.log.Info().Err(err).Msg("leadership of events not handed over")
+		p.log.Info().Err(err).Msg("failed to transfer events leadership")
 	}
 }
 
-// Close ends all calls and frees everything; it may be called before, during and after
-// Run, and twice.
+// Close cancels all calls and releases all resources. It is idempotent and may be
+// called before, during or after Run.
 func (p *Broker) Close() error {
 	p.closeOnce.Do(func() {
 		p.unregisterMetrics()
@@ -159,38 +159,38 @@ func (p *Broker) Close() error {
 	return p.closeErr
 }
 
-// PoliciesChanged has the policies asked for again, if this node leads.
+// PoliciesChanged reloads the policies if this node is the leader.
 func (p *Broker) PoliciesChanged() {
 	if l := p.leading.Load(); l != nil {
 		l.policiesChanged()
 	}
 }
 
-// Leader returns the node that leads the event plane, as far as this one knows, or "".
+// Leader returns the last known leader of the events group, or "".
 func (p *Broker) Leader() string {
 	id, _ := p.group.Leader()
 	return string(id)
 }
 
-// TransferLeadership lets another node lead, if this one does.
+// TransferLeadership moves leadership from this node to another.
 func (p *Broker) TransferLeadership(ctx context.Context) error {
 	return p.group.TransferLeadership(ctx, "")
 }
 
-// Halted returns why this node applies no events any more, or nil.
+// Halted returns the error that stopped this node from applying the log, or nil.
 func (p *Broker) Halted() error { return p.group.Halted() }
 
-// Role returns this node's part in the group.
+// Role returns this node's role in the group.
 func (p *Broker) Role() raftgroup.Role { return p.group.RoleOf(p.cfg.Group.ID) }
 
-// onApplied passes on what was applied, if this node leads.
+// onApplied forwards applied transactions if this node is the leader.
 func (p *Broker) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnResult) {
 	if l := p.leading.Load(); l != nil {
 		l.onApplied(txns, results)
 	}
 }
 
-// lead is one leadership.
+// lead runs one term as leader.
 func (p *Broker) lead(ctx context.Context) {
 	if !p.installRestored(ctx) {
 		return
@@ -203,23 +203,23 @@ func (p *Broker) lead(ctx context.Context) {
 	}, p.machine, throughRaft{p.group})
 	p.leading.Store(l)
 	defer p.leading.Store(nil)
-	p.log.Info().Uint64("term", term).Msg("leading the event plane")
+	p.log.Info().Uint64("term", term).Msg("became events leader")
 	l.run(ctx)
 }
 
-// leadership returns the present one, or who leads instead.
+// leadership returns the local leader, or an error that names the remote one.
 func (p *Broker) leadership() (*leader, error) {
 	if l := p.leading.Load(); l != nil {
 		return l, nil
 	}
 	id, _ := p.group.Leader()
 	if id == p.cfg.Group.ID {
-		id = "" // about to begin, or to end
+		id = "" // this node's term is just starting or finishing
 	}
 	return nil, notLeader(string(id))
 }
 
-// caller returns the node that asks; a call without one comes from this node.
+// caller returns the calling node. A call without a peer is local.
 func (p *Broker) caller(ctx context.Context) string {
 	if node := p.cfg.Caller(ctx); node != "" {
 		return node
@@ -228,28 +228,27 @@ func (p *Broker) caller(ctx context.Context) string {
 }
 
 const (
-	// recoverMost is how long a new leader waits for nodes that may be dead.
+	// recoverTimeout is how long a new leader waits for unresponsive nodes.
 	recoverMost = 5 * time.Second
-	// recoverPause is the wait before a node is asked again.
+	// recoverBackoff is the delay before querying a node again.
 	recoverPause = 100 * time.Millisecond
 )
 
-// askAll asks every live node what it has at work, until all have answered or recoverMost
-// is over.
+// collectLeases asks every live node for its leases, for at most recoverTimeout.
 func (p *Broker) askAll(ctx context.Context, term uint64, heard func(string, []*eventspb.Held)) {
 	ctx, cancel := context.WithTimeout(ctx, recoverMost)
 	defer cancel()
 	var questions sync.WaitGroup
 	for _, node := range p.cfg.Live() {
 		questions.Go(func() {
-			// A node that is found to be dead in the meantime has nothing at work.
+			// Stop waiting for a node once it is declared dead.
 			for ctx.Err() == nil && slices.Contains(p.cfg.Live(), node) {
 				held, err := p.askHolding(ctx, node, term)
 				if err == nil {
 					heard(node, held)
 					return
 				}
-				p.log.Debug().Err(err).Str("peer", node).Msg("node does not say what it has at work")
+				p.log.Debug().Err(err).Str("peer", node).Msg("failed to collect leases from peer")
 				backoff.Sleep(ctx, recoverPause)
 			}
 		})
@@ -268,12 +267,12 @@ func (p *Broker) askHolding(ctx context.Context, node string, term uint64) ([]*e
 	return res.GetHeld(), err
 }
 
-// paths is the plane as the way to the nodes.
+// clusterDialer implements dialer for a Broker.
 type paths Broker
 
 var _ route = (*paths)(nil)
 
-// reach implements route.
+// dial implements dialer.
 func (p *paths) reach(ctx context.Context, node string) (eventspb.EventsClient, error) {
 	if node == string(p.cfg.Group.ID) {
 		return direct{p.server}, nil
@@ -285,7 +284,7 @@ func (p *paths) reach(ctx context.Context, node string) (eventspb.EventsClient, 
 	return eventspb.NewEventsClient(conn), nil
 }
 
-// guess implements route. A node that is no member asks one that probably is.
+// guess implements dialer. A non-member picks a node that is likely to be a member.
 func (p *paths) guess() string {
 	if id, _ := p.group.Leader(); id != "" {
 		return string(id)

@@ -14,23 +14,24 @@ import (
 	"github.com/covey-dev/covey/events/store"
 )
 
-// foundFile tells a node to found the group although the cluster once decided for another.
+// bootstrapFile makes a node bootstrap the group even though the cluster originally
+// chose another node.
 const foundFile = "found"
 
-// RecoverConfig says how to repair the event plane of a cluster that lost its quorum for
-// good. The daemon must be stopped.
+// RecoverConfig configures recovery of the events group after a permanent loss of
+// quorum. The daemon must be stopped.
 type RecoverConfig struct {
 	// Dir is the group's directory.
 	Dir string
 	// Self is this node, with its peer address.
 	Self raftgroup.Server
-	// Backup is where the directory is copied to first. It must not exist.
+	// Backup is the path to which Dir is copied first. It must not exist.
 	Backup string
 	Logger zerolog.Logger
 }
 
-// Recover makes this node the only voter of the events group. It reports whether the node
-// had events; if not, the group begins anew.
+// Recover makes this node the only voter in the events group. It reports whether the
+// node had event data. If not, the group starts empty.
 func Recover(ctx context.Context, cfg RecoverConfig) (kept bool, err error) {
 	if kept, err = holdsGroup(ctx, cfg); err == nil && !kept {
 		err = errors.Join(os.MkdirAll(cfg.Dir, 0o700), os.WriteFile(filepath.Join(cfg.Dir, foundFile), nil, 0o600))
@@ -43,7 +44,7 @@ func Recover(ctx context.Context, cfg RecoverConfig) (kept bool, err error) {
 	return kept, nil
 }
 
-// holdsGroup tells a member from a node that only waited to become one.
+// hasGroupState reports whether this node ever received the group's log or a snapshot.
 func holdsGroup(ctx context.Context, cfg RecoverConfig) (bool, error) {
 	if !raftgroup.HasState(cfg.Dir) {
 		return false, nil
@@ -65,7 +66,7 @@ func rewriteGroup(ctx context.Context, cfg RecoverConfig) error {
 	return errors.Join(err, m.Close())
 }
 
-// group returns the configuration of a repair, or of a look without a state.
+// group returns the Raft recovery configuration. A nil state selects a dry run.
 func (c *RecoverConfig) group(state raftgroup.DiskFSM) raftgroup.RecoverConfig {
 	return raftgroup.RecoverConfig{
 		Dir: c.Dir, ID: c.Self.ID, Advertise: c.Self.Addr, Voters: []raftgroup.Server{c.Self},

@@ -13,22 +13,22 @@ import (
 	"github.com/covey-dev/covey/internal/rpcerr"
 )
 
-// replica is the state as the Raft group applies its log to it.
+// replica adapts the store to the Raft group's state machine interface.
 type replica struct {
 	machine *store.Store
-	// onApplied hears of what was applied, in order and before those who proposed it.
+	// onApplied is called in log order, before proposers receive their results.
 	onApplied func([]*eventspb.Txn, []*eventspb.TxnResult)
 }
 
 var _ raftgroup.DiskFSM = replica{}
 
-// Applied implements group.DiskFSM.
+// Applied implements raftgroup.DiskFSM.
 func (r replica) Applied() raftgroup.Index { return raftgroup.Index(r.machine.Applied()) }
 
-// Sync implements group.DiskFSM.
+// Sync implements raftgroup.DiskFSM.
 func (r replica) Sync() error { return r.machine.Sync() }
 
-// Apply implements group.DiskFSM.
+// Apply implements raftgroup.DiskFSM.
 func (r replica) Apply(entries []raftgroup.Entry) ([]any, error) {
 	decoded := make([]store.Entry, len(entries))
 	for i, e := range entries {
@@ -52,7 +52,7 @@ func (r replica) Apply(entries []raftgroup.Entry) ([]any, error) {
 	return answers, nil
 }
 
-// Copy implements group.DiskFSM.
+// Copy implements raftgroup.DiskFSM.
 func (r replica) Copy() (raftgroup.Copy, error) {
 	c, err := r.machine.Snapshot()
 	if err != nil {
@@ -61,20 +61,20 @@ func (r replica) Copy() (raftgroup.Copy, error) {
 	return replicaCopy{c}, nil
 }
 
-// Restore implements group.DiskFSM.
+// Restore implements raftgroup.DiskFSM.
 func (r replica) Restore(index raftgroup.Index, from io.Reader) error {
 	return r.machine.Replace(uint64(index), from)
 }
 
-// replicaCopy is a copy with its index as the group counts.
+// replicaCopy adapts a store snapshot for the Raft group.
 type replicaCopy struct{ *store.Snapshot }
 
 var _ raftgroup.Copy = replicaCopy{}
 
-// Index implements group.Copy.
+// Index implements raftgroup.Copy.
 func (c replicaCopy) Index() raftgroup.Index { return raftgroup.Index(c.Snapshot.Index) }
 
-// throughRaft commits to the group.
+// raftProposer commits through the Raft group.
 type throughRaft struct{ group *raftgroup.Group }
 
 var _ proposer = throughRaft{}
@@ -94,7 +94,7 @@ func (r throughRaft) propose(ctx context.Context, txns []*eventspb.Txn, urgent b
 	}
 	results, ok := answer.([]*eventspb.TxnResult)
 	if !ok || len(results) != len(txns) {
-		return nil, fmt.Errorf("%w: the state answered %T", events.ErrOutcomeUnknown, answer)
+		return nil, fmt.Errorf("%w: unexpected result %T from the state machine", events.ErrOutcomeUnknown, answer)
 	}
 	return results, nil
 }
@@ -106,7 +106,7 @@ func (r throughRaft) current(ctx context.Context) error {
 	return nil
 }
 
-// fromGroup turns an error of the Raft group into one of package events.
+// fromGroup converts a Raft group error to the matching error from package events.
 func fromGroup(err error) error {
 	if e, ok := errors.AsType[*raftgroup.NotLeaderError](err); ok {
 		return notLeader(string(e.ID))

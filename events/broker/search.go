@@ -16,34 +16,34 @@ import (
 	"github.com/covey-dev/covey/internal/rpcerr"
 )
 
-// route leads to the nodes of the cluster.
+// dialer connects to the cluster's nodes.
 type route interface {
-	// reach returns a node's service when a connection to it stands. After an error
+	// dial returns a client once it is connected to the node. An error means that
 	// nothing was sent.
 	reach(ctx context.Context, node string) (eventspb.EventsClient, error)
-	// guess returns the node that leads as far as this one knows, or one that may know
-	// better; empty if there is none.
+	// guess returns the last known leader, or a node that may know it, or "".
 	guess() string
 }
 
 const (
-	// searchFirst and searchMost are the pauses between two looks for the leader.
+	// minSearchBackoff and maxSearchBackoff bound the delay between attempts to find
+	// the leader.
 	searchFirst, searchMost = 10 * time.Millisecond, 250 * time.Millisecond
-	// hintsMax is how many hints are followed before the next pause: after a change of
-	// leaders two nodes may name each other.
+	// maxRedirects is how many leader hints are followed without a backoff. After an
+	// election, two nodes may point at each other.
 	hintsMax = 3
 )
 
-// finder finds the leader, and remembers it for the next call.
+// finder finds and caches the leader.
 type finder struct {
 	route route
 	last  atomic.Pointer[string]
 }
 
-// search is one call's way to the leader.
+// search is the state of one call's search for the leader.
 type search struct {
 	finder *finder
-	node   string // who was asked
+	node   string // the node being tried
 	hops   int
 	pause  backoff.Backoff
 }
@@ -52,7 +52,7 @@ func (f *finder) search() *search {
 	return &search{finder: f, pause: backoff.New(searchFirst, searchMost)}
 }
 
-// next returns the node to ask now. After an error nothing was sent.
+// next returns a client for the next node to try. An error means that nothing was sent.
 func (s *search) next(ctx context.Context) (eventspb.EventsClient, error) {
 	if s.node == "" {
 		if last := s.finder.last.Load(); last != nil {
@@ -72,15 +72,15 @@ func (s *search) next(ctx context.Context) (eventspb.EventsClient, error) {
 	return client, nil
 }
 
-// found remembers who answered.
+// found caches the current node as the leader.
 func (s *search) found() {
 	if last := s.finder.last.Load(); last == nil || *last != s.node {
 		s.finder.last.Store(&s.node)
 	}
 }
 
-// missed learns from an error of the node that was asked, and waits if there is no
-// better hint; false means that ctx ended.
+// retry follows the leader hint in err, or backs off if there is none. It returns false
+// if ctx is done.
 func (s *search) missed(ctx context.Context, err error) bool {
 	s.finder.last.Store(nil)
 	hint := ""
@@ -95,11 +95,11 @@ func (s *search) missed(ctx context.Context, err error) bool {
 	return s.pause.Wait(ctx)
 }
 
-// askTimeout bounds a question whose caller has no deadline.
+// callTimeout applies to calls without a deadline.
 const askTimeout = 15 * time.Second
 
-// ask puts a question to the leader, again and again until it is answered or ctx ends.
-// It must be one that can be asked twice.
+// call retries an RPC until the leader responds or ctx is done. The RPC must be safe to
+// retry.
 func (f *finder) ask(ctx context.Context, question func(context.Context, eventspb.EventsClient) error) error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -124,8 +124,7 @@ func (f *finder) ask(ctx context.Context, question func(context.Context, eventsp
 	}
 }
 
-// lost reports whether an answer was lost on the way, so that nobody knows whether the
-// question arrived.
+// responseLost reports whether err leaves it unknown if the request arrived.
 func lost(err error) bool {
 	switch status.Code(err) {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:

@@ -8,21 +8,21 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// server answers nodes, with whatever leadership this one has.
+// server implements the Events service on top of the local leader, if there is one.
 type server struct {
 	eventspb.UnimplementedEventsServer
 
-	// leader returns the present leadership, or a *rpcerr.NotLeaderError.
+	// leader returns the local leader, or a *rpcerr.NotLeaderError.
 	leader func() (*leader, error)
-	// caller returns the node that asks.
+	// caller returns the calling node.
 	caller func(context.Context) string
-	// held is what this node itself has at work.
+	// held tracks this node's own leases.
 	held *localLeases
 }
 
 var _ eventspb.EventsServer = (*server)(nil)
 
-// answer runs f on the leadership and makes errors fit for the way back.
+// onLeader runs f on the local leader and converts errors to gRPC statuses.
 func answer[R any](s *server, f func(l *leader) (R, error)) (R, error) {
 	l, err := s.leader()
 	if err != nil {
@@ -55,7 +55,7 @@ func (s *server) Renew(ctx context.Context, req *eventspb.RenewRequest) (*events
 		var res *eventspb.RenewResponse
 		err := l.leases.ask(ctx, func() { res = l.leases.renew(s.caller(ctx), req) })
 		if err != nil {
-			return nil, err // the request may still be looked at
+			return nil, err // the posted function may still write res
 		}
 		return res, nil
 	})
@@ -105,7 +105,7 @@ func (s *server) Cancel(ctx context.Context, req *eventspb.CancelRequest) (*even
 	})
 }
 
-// blobsPage is how many names of blobs travel at once.
+// blobsPage is the number of digests per response.
 const blobsPage = 10_000
 
 // Blobs implements eventspb.EventsServer.
@@ -119,12 +119,12 @@ func (s *server) Blobs(ctx context.Context, req *eventspb.BlobsRequest) (*events
 	})
 }
 
-// Holding implements eventspb.EventsServer: what every node answers a new leader.
+// Holding implements eventspb.EventsServer. Every node serves it, not only the leader.
 func (s *server) Holding(_ context.Context, req *eventspb.HoldingRequest) (*eventspb.HoldingResponse, error) {
 	return &eventspb.HoldingResponse{Held: s.held.tell(req.GetTerm())}, nil
 }
 
-// direct is a client of the server in the same process.
+// localClient calls the server in the same process.
 type direct struct{ server eventspb.EventsServer }
 
 var _ eventspb.EventsClient = direct{}

@@ -13,8 +13,8 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 )
 
-// SingleNode is the event plane of a single process, without Raft: everything is synced to
-// one disk. It is for tests and tools; a cluster that may grow uses Open.
+// SingleNode is a broker without Raft that syncs every write to one disk. It is for
+// tests and tools; clusters use Open.
 type SingleNode struct {
 	*Client
 
@@ -26,8 +26,8 @@ type SingleNode struct {
 	err     error
 }
 
-// OpenSolo opens the state in a file, or makes it. Policy tells how queues are handed
-// out; see events.Policy. Close ends it.
+// OpenSingleNode opens or creates a broker in the given file. policy is the same as
+// Config.Policy. The caller must close it.
 func OpenSolo(path string, policy func(name string) events.Policy, log zerolog.Logger) (*SingleNode, error) {
 	return openSolo(path, policy, log, clock.System{})
 }
@@ -35,7 +35,7 @@ func OpenSolo(path string, policy func(name string) events.Policy, log zerolog.L
 func openSolo(path string, policy func(name string) events.Policy, log zerolog.Logger, clk clock.Clock) (*SingleNode, error) {
 	m, err := store.Open(path)
 	if err != nil {
-		return nil, fmt.Errorf("open the event plane: %w", err)
+		return nil, fmt.Errorf("open event broker: %w", err)
 	}
 	disk := &onDisk{machine: m}
 	s := &SingleNode{machine: m}
@@ -58,10 +58,10 @@ func openSolo(path string, policy func(name string) events.Policy, log zerolog.L
 	return s, nil
 }
 
-// PoliciesChanged has the policies of all queues asked for again.
+// PoliciesChanged reloads the policies.
 func (s *SingleNode) PoliciesChanged() { s.leader.policiesChanged() }
 
-// Close ends all calls and closes the file. It is idempotent.
+// Close cancels all calls and closes the file. It is idempotent.
 func (s *SingleNode) Close() error {
 	s.once.Do(func() {
 		s.stop()
@@ -75,7 +75,7 @@ func (s *SingleNode) Close() error {
 // soloNode is the name of the only node.
 const soloNode = "solo"
 
-// toSelf is the way to the only node.
+// localDialer always connects to the local server.
 type toSelf struct{ service direct }
 
 var _ route = toSelf{}
@@ -84,8 +84,8 @@ func (t toSelf) reach(context.Context, string) (eventspb.EventsClient, error) { 
 
 func (t toSelf) guess() string { return soloNode }
 
-// onDisk commits to one file. Its entries go through their encoding, as those of a log
-// would.
+// diskProposer commits to a single file. It encodes and decodes each entry, as the Raft
+// log would.
 type onDisk struct {
 	machine   *store.Store
 	onApplied func([]*eventspb.Txn, []*eventspb.TxnResult)

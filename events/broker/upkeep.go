@@ -8,19 +8,18 @@ import (
 )
 
 const (
-	// expiryTick is how late items may expire.
+	// expiryInterval is how often the leader checks for expired items.
 	expiryTick = time.Second
-	// tidyTicks is how many of them pass between two looks at all queues and streams.
+	// cleanupEvery is the number of intervals between scans of all queues and streams.
 	tidyTicks = 10
-	// trimChunk is how many records one transaction trims, and trimMax how many
-	// transactions there are in one go.
+	// trimChunk is the number of records that one transaction trims, and maxTrims is
+	// the number of transactions per scan.
 	trimChunk, trimMax = 10_000, 100
-	// sweepMax is how many messages of a queue are looked at for some whose time is over.
+	// maxSweep is how many messages per queue are checked for expiry.
 	sweepMax = 100
 )
 
-// keepUp does what nobody asks for: items and messages expire, streams are trimmed. It
-// ends with ctx.
+// maintain expires items and messages and trims streams until ctx is done.
 func (l *leader) keepUp(ctx context.Context) {
 	tick := time.NewTicker(expiryTick)
 	defer tick.Stop()
@@ -35,12 +34,13 @@ func (l *leader) keepUp(ctx context.Context) {
 			err = l.tidy(ctx)
 		}
 		if err != nil && ctx.Err() == nil {
-			l.cfg.log.Warn().Err(err).Msg("events not tidied up")
+			l.cfg.log.Warn().Err(err).Msg("event cleanup failed")
 		}
 	}
 }
 
-// expireItems commits empty transactions, whose time makes the state drop what is over.
+// expireItems commits empty transactions, which advance the store's clock and so
+// trigger expiry.
 func (l *leader) expireItems(ctx context.Context) error {
 	for expired := false; ctx.Err() == nil; expired = true {
 		ms, ok, err := l.machine.NextExpiry()
@@ -50,7 +50,7 @@ func (l *leader) expireItems(ctx context.Context) error {
 		now := l.cfg.clock.Now().UnixMilli()
 		if !ok || ms > now {
 			if expired {
-				// Items may have told a stream, and nobody knows which.
+				// Expired items may have emitted records to any stream.
 				l.notifier.ringAll()
 				l.fanout.notifyAll()
 			}
@@ -63,7 +63,7 @@ func (l *leader) expireItems(ctx context.Context) error {
 	return nil
 }
 
-// tidy trims streams, and finds messages that expired in queues that nobody works off.
+// cleanUp trims streams and expires messages in queues that have no consumer.
 func (l *leader) tidy(ctx context.Context) error {
 	l.fanout.writeDown()
 	now := l.cfg.clock.Now()
@@ -91,7 +91,7 @@ func (l *leader) tidy(ctx context.Context) error {
 	return err
 }
 
-// trimBefore returns the position before which nobody needs a stream's records.
+// trimBefore returns the position before which a stream's records can be deleted.
 func (l *leader) trimBefore(s *eventspb.StreamInfo, now time.Time) (uint64, error) {
 	policy := l.cfg.policy(s.GetStream())
 	if policy.Unknown || s.GetFirst() == 0 {
@@ -111,7 +111,7 @@ func (l *leader) trimBefore(s *eventspb.StreamInfo, now time.Time) (uint64, erro
 	return before, nil
 }
 
-// sweep makes dead letters of the oldest messages whose time is over.
+// sweep dead-letters expired messages at the front of a queue.
 func (l *leases) sweep(queue string) {
 	found, err := l.machine.Waiting(queue, 0, sweepMax)
 	l.report(err)

@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	// txnBytes is the largest transaction.
+	// maxTxnBytes is the maximum size of a transaction.
 	txnBytes = 448 << 10
-	// proposeTimeout bounds one batch: without a majority it fails long before.
+	// proposeTimeout limits one batch. Without a quorum, a proposal fails much sooner.
 	proposeTimeout = 15 * time.Second
 )
 
-// writer gathers transactions into batches before they are proposed.
+// writer batches transactions before proposing them.
 type writer struct {
-	// settled ends messages, appended brings new ones. They do not wait for each other,
-	// or producers could keep consumers from ever catching up.
+	// Settlements and appends are batched separately. Otherwise producers could keep
+	// consumers from ever catching up.
 	settled, appended *batchProposer
 }
 
@@ -29,14 +29,14 @@ func newWriter(p proposer) *writer {
 	return &writer{settled: newLane(p, true), appended: newLane(p, false)}
 }
 
-// close refuses new transactions and returns when those on their way are answered.
+// close rejects new transactions and waits for pending ones.
 func (w *writer) close() {
 	w.settled.close()
 	w.appended.close()
 }
 
-// commit applies each transaction by itself. An error concerns all of them. The
-// transactions must not be changed afterwards.
+// commit applies each transaction independently. An error applies to all of them. The
+// caller must not modify txns afterwards.
 func (w *writer) commit(ctx context.Context, txns ...*eventspb.Txn) ([]*eventspb.TxnResult, error) {
 	if len(txns) == 0 {
 		return nil, nil
@@ -48,8 +48,8 @@ func (w *writer) commit(ctx context.Context, txns ...*eventspb.Txn) ([]*eventspb
 	return l.commit(ctx, txns)
 }
 
-// relieves reports whether transactions make more room than they take: they may pass
-// producers, and a disk that is nearly full.
+// freesSpace reports whether txns are expected to free more space than they use. Such
+// transactions bypass producers and the low-disk check.
 func relieves(txns []*eventspb.Txn) bool {
 	for _, t := range txns {
 		if len(t.GetAppends()) > 0 && len(t.GetSettles()) == 0 || len(t.GetPuts()) > len(t.GetSettles()) {
@@ -59,9 +59,9 @@ func relieves(txns []*eventspb.Txn) bool {
 	return true
 }
 
-// batchProposer is one line of transactions before the proposer. What came in one call is proposed
-// together: half of it could be applied, and the other half refused by a leadership that ends,
-// and whoever sent it would not know what to send again.
+// batchProposer batches calls to a proposer. It never splits a call across batches.
+// Otherwise a leader change could apply only part of it, and the caller would not know
+// what to retry.
 type batchProposer struct {
 	proposer proposer
 	urgent   bool
@@ -70,7 +70,7 @@ type batchProposer struct {
 	calls    batcher[*call]
 }
 
-// call is one commit. The results are there when done is closed.
+// call is one commit request. Its results are valid once done is closed.
 type call struct {
 	txns    []*eventspb.Txn
 	results []*eventspb.TxnResult
@@ -85,21 +85,21 @@ func newLane(p proposer, urgent bool) *batchProposer {
 	return l
 }
 
-// close lets what was taken be answered: after the end of a leadership that is quick, and
-// more is certain than if nobody waited.
+// close waits for accepted calls instead of cancelling them. They finish quickly once
+// leadership is lost, and fewer outcomes are left unknown.
 func (l *batchProposer) close() {
 	l.calls.close()
 	l.calls.wg.Wait()
 	l.cancel()
 }
 
-// commit takes all transactions or none, and waits for the results or for the end of ctx.
+// commit enqueues txns as a unit and waits until they complete or ctx is done.
 func (l *batchProposer) commit(ctx context.Context, txns []*eventspb.Txn) ([]*eventspb.TxnResult, error) {
 	size := 0
 	for _, txn := range txns {
 		n := proto.Size(txn)
 		if n > txnBytes {
-			return nil, fmt.Errorf("%w: it has %d bytes, at most %d", events.ErrInvalid, n, txnBytes)
+			return nil, fmt.Errorf("%w: it is %d bytes; the limit is %d", events.ErrInvalid, n, txnBytes)
 		}
 		size += n
 	}
@@ -115,7 +115,7 @@ func (l *batchProposer) commit(ctx context.Context, txns []*eventspb.Txn) ([]*ev
 	}
 }
 
-// carry proposes a batch and hands the results out.
+// flush proposes a batch and distributes the results.
 func (l *batchProposer) carry(batch []*call) {
 	var txns []*eventspb.Txn
 	for _, c := range batch {

@@ -10,30 +10,29 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// The attributes that carry an asynchronous call's settings. Functions do not see them,
-// and nobody outside can set them.
+// These attributes carry an asynchronous call's settings. They are hidden from
+// functions, and external callers cannot set them.
 const (
 	attrQualifier = "covey-qualifier"
 	attrKey       = "covey-key"
 	attrCallback  = "covey-callback"
-	// Of messages that are to be sent elsewhere: the kind and name of the destination.
+	// The kind and name of an outgoing message's destination.
 	attrToKind = "covey-to-kind"
 	attrTo     = "covey-to"
-	// attrHeader starts the name of a header to send.
+	// attrHeader is the prefix for HTTP headers to send.
 	attrHeader = "covey-header-"
 )
 
 // Submission is a call to be run asynchronously, with its delivery options.
 type Submission struct {
 	plugins.Call
-	// Callback is a URL that gets the outcome; may be empty.
+	// Callback is an optional URL that receives the result.
 	Callback string
-	// Dedup makes a repetition within events.DedupWindow lead to the first call; may be
-	// empty.
+	// Dedup is an optional idempotency key, valid for events.DedupWindow.
 	Dedup string
 }
 
-// Message is what waits in the function's queue. The request needs an id.
+// Message converts the call to a queue message. RequestID must be set.
 func (c *Submission) Message(now time.Time) *eventspb.Message {
 	m := &eventspb.Message{
 		Id: c.RequestID, ContentType: c.ContentType, Body: c.Body, TimeUnixMs: now.UnixMilli(), Attributes: map[string]string{},
@@ -46,7 +45,7 @@ func (c *Submission) Message(now time.Time) *eventspb.Message {
 		events.AttrTrace: c.Trace, events.AttrCaller: c.Caller, events.AttrDepth: depthText(c.Depth),
 	} {
 		if value == "" {
-			delete(m.Attributes, name) // the caller may have chosen the name
+			delete(m.Attributes, name) // the caller may have set an attribute with this name
 		} else {
 			m.Attributes[name] = value
 		}
@@ -70,8 +69,8 @@ func callOf(rule *Rule, m *eventspb.Message) *plugins.Call {
 	return &call
 }
 
-// depthOf is how many invocations led to a message. What does not fit a request's depth
-// is certainly too deep.
+// depthOf returns the number of invocations that led to a message. An invalid value
+// counts as too deep.
 func depthOf(m *eventspb.Message) uint8 {
 	text := m.GetAttributes()[events.AttrDepth]
 	if text == "" {

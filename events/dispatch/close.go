@@ -18,16 +18,16 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// closing is the end of a claim with all that is written together with it.
+// settlement is a lease's verdict plus the writes that commit with it.
 type closing struct {
 	settle  *eventspb.Settle
 	appends []*eventspb.Append
 	puts    []*eventspb.Put
-	// leaseLost ends when there is nothing left to settle.
+	// revoked is the task's Revoked context.
 	leaseLost context.Context
 }
 
-// close says how each task is to be settled. Tasks whose claims are void are not.
+// settlements returns a settlement for each task whose lease is still valid.
 func (j *job) close(ctx context.Context) []closing {
 	var all []closing
 	now := j.d.cfg.Clock.Now()
@@ -40,8 +40,9 @@ func (j *job) close(ctx context.Context) []closing {
 		c := closing{settle: j.verdict(t.Delivery, o, now), leaseLost: t.Revoked}
 		if final(c.settle) && !o.unwanted {
 			if err := j.followed(ctx, &c, t, o); err != nil {
-				// What follows cannot be kept. The message stays, and says why.
-				j.d.log.Warn().Err(err).Str("queue", j.queue).Str("invocation", t.GetMessage().GetId()).Msg("what follows an event cannot be stored")
+				// The follow-up writes cannot be stored, so retry the message and
+				// record why.
+				j.d.log.Warn().Err(err).Str("queue", j.queue).Str("invocation", t.GetMessage().GetId()).Msg("failed to store an event's result or destination record")
 				c = closing{leaseLost: t.Revoked, settle: &eventspb.Settle{
 					Lease: t.GetLease(), Verdict: eventspb.Verdict_VERDICT_RETRY, Reason: err.Error(),
 					NotBeforeUnixMs: now.Add(j.rule.Retry.pause(t.GetLease().GetAttempt())).UnixMilli(),
@@ -57,12 +58,12 @@ func final(s *eventspb.Settle) bool {
 	return s.GetVerdict() == eventspb.Verdict_VERDICT_DONE || s.GetVerdict() == eventspb.Verdict_VERDICT_DEAD
 }
 
-// reasonMax is how much a message keeps of why it failed.
+// maxReason limits the size of a stored failure reason.
 const reasonMax = 4 << 10
 
-// verdict turns an outcome into the settlement of the claim, by the queue's rule.
+// verdict applies the queue's retry policy to an outcome.
 func (j *job) verdict(t *eventspb.Delivery, o *outcome, now time.Time) *eventspb.Settle {
-	// A function can say anything, at any length.
+	// The reason may come from the function, so it can be huge or invalid UTF-8.
 	reason := strings.ToValidUTF8(o.reason[:min(len(o.reason), reasonMax)], "\uFFFD")
 	s := &eventspb.Settle{Lease: t.GetLease(), Reason: reason}
 	attempt := t.GetLease().GetAttempt()
@@ -73,7 +74,7 @@ func (j *job) verdict(t *eventspb.Delivery, o *outcome, now time.Time) *eventspb
 		s.Verdict = eventspb.Verdict_VERDICT_RETRY
 	case notStarted:
 		s.Verdict = eventspb.Verdict_VERDICT_RELEASE
-		if j.d.draining.Err() == nil { // else another node can have it at once
+		if j.d.draining.Err() == nil { // when draining, let another node take it immediately
 			s.NotBeforeUnixMs = now.Add(max(o.after, idle(now.Sub(time.UnixMilli(t.GetMessage().GetTimeUnixMs()))))).UnixMilli()
 		}
 	case failed:
@@ -92,11 +93,11 @@ func (j *job) verdict(t *eventspb.Delivery, o *outcome, now time.Time) *eventspb
 	return s
 }
 
-// followTries is how often a store that does not take what follows is asked again. The
-// function would run once more for it.
+// followUpAttempts limits the attempts to store follow-up data. Giving up runs the
+// function again.
 const followTries = 6
 
-// followed is follow with patience.
+// followUpWithRetry calls followUp with retries.
 func (j *job) followed(ctx context.Context, c *closing, t *events.Task, o *outcome) error {
 	for n := uint32(1); ; n++ {
 		next := *c
@@ -111,8 +112,8 @@ func (j *job) followed(ctx context.Context, c *closing, t *events.Task, o *outco
 	}
 }
 
-// follow adds what comes after a message that is done or given up: its result, its
-// callback, and the record for a destination.
+// followUp adds the writes for a finished message: its result, callback and destination
+// record.
 func (j *job) follow(ctx context.Context, c *closing, t *eventspb.Delivery, o *outcome) error {
 	now := j.d.cfg.Clock.Now()
 	if o.next != nil {
@@ -126,7 +127,7 @@ func (j *job) follow(ctx context.Context, c *closing, t *eventspb.Delivery, o *o
 		c.puts = append(c.puts, put)
 	}
 	if o.kind == cancelled || depthOf(t.GetMessage()) > plugins.MaxDepth {
-		return nil // a record of the end of a loop would go on with it
+		return nil // a destination record could continue the loop
 	}
 	if url := t.GetMessage().GetAttributes()[attrCallback]; url != "" {
 		m, err := j.callback(ctx, url, t, o, now)
@@ -144,7 +145,7 @@ func (j *job) follow(ctx context.Context, c *closing, t *eventspb.Delivery, o *o
 	}
 	body, err := recordOf(j.rule, t, o, now)
 	if err != nil {
-		return fmt.Errorf("make the record for %s %s: %w", to.Kind, to.Name, err)
+		return fmt.Errorf("encode the record for %s %s: %w", to.Kind, to.Name, err)
 	}
 	m, err := j.d.message(ctx, t.GetMessage(), "application/json", body, now)
 	if err != nil {
@@ -159,7 +160,7 @@ func (j *job) follow(ctx context.Context, c *closing, t *eventspb.Delivery, o *o
 	return nil
 }
 
-// result stores what became of the message, for those who ask by its id.
+// result returns the write that stores a message's result under its ID.
 func (j *job) result(ctx context.Context, t *eventspb.Delivery, o *outcome, now time.Time) (*eventspb.Put, error) {
 	res := resultOf(j.rule, t, o, now)
 	put := &eventspb.Put{Keyspace: ResultSpace(j.rule.App), Key: t.GetMessage().GetId(), ExpiresUnixMs: now.Add(j.rule.KeepResult).UnixMilli()}
@@ -168,7 +169,7 @@ func (j *job) result(ctx context.Context, t *eventspb.Delivery, o *outcome, now 
 		if len(res.Body) > resultInline {
 			digest, _, err := j.d.cfg.Blobs.Put(ctx, bytes.NewReader(res.Body))
 			if err != nil {
-				return nil, fmt.Errorf("store the function's answer: %w", err)
+				return nil, fmt.Errorf("store function response: %w", err)
 			}
 			res.Body, res.Blob, put.Blobs = nil, digest, []string{digest}
 		}
@@ -181,8 +182,8 @@ func (j *job) result(ctx context.Context, t *eventspb.Delivery, o *outcome, now 
 	return put, nil
 }
 
-// callback is the request that tells a URL what the function answered, in the way of
-// OpenFaaS.
+// callback returns the message that posts the function's response to a URL, in OpenFaaS
+// format.
 func (j *job) callback(ctx context.Context, url string, t *eventspb.Delivery, o *outcome, now time.Time) (*eventspb.Append, error) {
 	body, contentType, status, took := []byte(nil), "", 500, time.Duration(0)
 	if a := o.answer; a != nil {
@@ -209,8 +210,7 @@ func (j *job) callback(ctx context.Context, url string, t *eventspb.Delivery, o 
 	return j.d.forward(j.rule.App, j.rule.Function, Destination{Kind: ToURL, Name: url}, m), nil
 }
 
-// message makes a message that follows from another one, with a large content in the
-// blob store.
+// message creates a follow-up message. A large payload goes to the blob store.
 func (d *Dispatcher) message(ctx context.Context, after *eventspb.Message, contentType string, body []byte, now time.Time) (*eventspb.Message, error) {
 	m := &eventspb.Message{
 		Id: ulid.MustNew(ulid.Timestamp(now), ulid.DefaultEntropy()).String(), ContentType: contentType, TimeUnixMs: now.UnixMilli(),
@@ -224,7 +224,7 @@ func (d *Dispatcher) message(ctx context.Context, after *eventspb.Message, conte
 	}
 	digest, size, err := d.cfg.Blobs.Put(ctx, bytes.NewReader(body))
 	if err != nil {
-		return nil, fmt.Errorf("store what follows the event: %w", err)
+		return nil, fmt.Errorf("store follow-up payload: %w", err)
 	}
 	m.Body, m.Blob, m.BlobBytes = nil, digest, size
 	return m, nil

@@ -21,40 +21,40 @@ type Invoker interface {
 	Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
 }
 
-// Blobs keeps contents that are too large for a message.
+// Blobs stores payloads that are too large for a message.
 type Blobs interface {
-	// Put returns once the content is durable.
+	// Put returns once the payload is durable.
 	Put(ctx context.Context, r io.Reader) (digest string, size int64, err error)
 	Open(ctx context.Context, digest string) (io.ReadCloser, error)
 }
 
-// Sender sends requests to URLs that users chose; [outbound.Client] is the real one.
+// Sender sends requests to user-supplied URLs. [egress.Client] implements it.
 type Sender interface {
 	Send(ctx context.Context, req *http.Request) (*egress.Answer, error)
 }
 
-// Config is what a Dispatcher works with. All collaborators are required.
+// Config configures a Dispatcher. All dependencies are required.
 type Config struct {
 	Log     events.Log
 	Store   events.Store
 	Invoker Invoker
 	Blobs   Blobs
 	Sender  Sender
-	// Rules returns how a queue is worked off, or nil if nobody says so any more (or yet,
-	// on this node). It must be quick.
+	// Rules returns the rule for a queue, or nil if it was deleted or has not reached
+	// this node. It must be fast.
 	Rules func(queue string) *Rule
-	// Exists tells whether an app has a destination. URLs are not asked about.
+	// Exists reports whether a destination exists in an app. It is not called for URLs.
 	Exists func(app string, to Destination) bool
-	// Ordered tells whether a queue keeps all its messages in order, those without a key
-	// too.
+	// Ordered reports whether a queue orders all its messages, including those without
+	// a key.
 	Ordered func(app, queue string) bool
 
-	// Places bounds the messages at work on this node at once. Default 1024. Too low leaves
-	// the node idle while functions wait for others; each place can hold a content of
-	// BodyMax.
+	// Slots limits the messages in flight on this node. The default is 1024. A low
+	// value leaves the node idle while functions are blocked. Each slot can hold a
+	// payload of MaxBody bytes.
 	Places int
-	// BodyMax is the largest content that a function is given, and the largest answer that
-	// is kept, in bytes. Default 6 MiB.
+	// MaxBody limits the size in bytes of a function's payload and of a stored
+	// response. The default is 6 MiB.
 	BodyMax int64
 
 	Logger     zerolog.Logger
@@ -62,12 +62,12 @@ type Config struct {
 	Clock      clock.Clock
 }
 
-// DefaultConfig returns a Config with every default and no collaborators.
+// DefaultConfig returns the default settings, without dependencies.
 func DefaultConfig() Config {
 	return Config{Places: 1024, BodyMax: 6 << 20, Logger: zerolog.Nop(), Clock: clock.System{}}
 }
 
-// Validate reports everything that is wrong, by field name.
+// Validate reports all invalid fields.
 func (c *Config) Validate() error {
 	var errs []error
 	need := func(field string, ok bool, what string) {

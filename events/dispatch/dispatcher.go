@@ -13,18 +13,18 @@ import (
 	"github.com/covey-dev/covey/internal/backoff"
 )
 
-// Dispatcher works messages off on one node. Make it with New, work it with Run.
+// Dispatcher processes messages on one node. Create it with New and start it with Run.
 type Dispatcher struct {
 	cfg     Config
 	log     zerolog.Logger
 	metrics *metrics
 	slots   *slots
-	// draining ends when this node takes no more work.
+	// draining is done once this node stops accepting work.
 	draining context.Context
 	drain    context.CancelFunc
 }
 
-// New wires a Dispatcher and registers its metrics.
+// New creates a Dispatcher and registers its metrics.
 func New(cfg Config) (*Dispatcher, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("configure dispatcher: %w", err)
@@ -39,13 +39,12 @@ func New(cfg Config) (*Dispatcher, error) {
 	return d, nil
 }
 
-// Drain has this node take no more work, for good. What waits for a free instance is
-// handed back; what runs goes on.
+// Drain permanently stops leasing messages. Messages that are waiting for an instance
+// are released, and running calls continue.
 func (d *Dispatcher) Drain() { d.drain() }
 
-// Run takes and works off messages until ctx ends. Functions that still run then are
-// stopped and their messages handed back, as attempts that failed. It returns once
-// nothing is at work.
+// Run leases and processes messages until ctx is done. It then cancels running calls,
+// settles them as failed attempts, and returns when nothing is in flight.
 func (d *Dispatcher) Run(ctx context.Context) error {
 	var jobs sync.WaitGroup
 	defer jobs.Wait()
@@ -83,24 +82,24 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 	}
 }
 
-// batchesAtOnce bounds what one question gets, so that the nodes share a burst and none
-// takes all of it along when it dies.
+// batchesPerLease limits each lease request, so a burst is spread across nodes and one
+// crash does not delay all of it.
 const batchesAtOnce = 32
 
-// outageNoted is how long the event plane may be out of reach before it is logged: longer
-// than an election and the start of a node.
+// outageThreshold is how long the broker must be unreachable before that is logged. It
+// exceeds the time for an election or a node start.
 const outageNoted = 10 * time.Second
 
-// outage logs once that the event plane is out of reach, and once that it is back.
+// outage logs once when the broker becomes unreachable and once when it recovers.
 type outage struct {
-	since time.Time // zero while all is well
+	since time.Time // zero while the broker is reachable
 	noted bool
 }
 
 func (o *outage) note(err error, log *zerolog.Logger) {
 	switch {
 	case err == nil && o.noted:
-		log.Info().Msg("events are handed out again")
+		log.Info().Msg("event delivery resumed")
 		fallthrough
 	case err == nil:
 		*o = outage{}
@@ -108,11 +107,11 @@ func (o *outage) note(err error, log *zerolog.Logger) {
 		o.since = time.Now()
 	case !o.noted && time.Since(o.since) > outageNoted:
 		o.noted = true
-		log.Warn().Err(err).Msg("no events are handed out")
+		log.Warn().Err(err).Msg("cannot lease events from the broker")
 	}
 }
 
-// again is the pause before a request to the event plane is repeated for the n-th time.
+// brokerBackoff returns the delay before the nth retry of a broker request.
 func again(n uint32) time.Duration {
 	r := Retry{Least: 100 * time.Millisecond, Most: 2 * time.Second}
 	return r.pause(n)
@@ -131,7 +130,7 @@ func (d *Dispatcher) work(ctx context.Context, w *events.Work) {
 	j := &job{d: d, queue: w.Queue, kind: kind, tasks: w.Tasks, outcomes: make([]outcome, len(w.Tasks))}
 	if j.rule = d.cfg.Rules(w.Queue); j.rule == nil {
 		j.rule = &Rule{App: app, Retry: DefaultRetry()}
-		j.all(outcome{kind: notStarted, reason: "this node does not know what the queue is for"})
+		j.all(outcome{kind: notStarted, reason: "this node has no trigger for the queue"})
 	} else {
 		j.run(ctx)
 	}

@@ -1,16 +1,16 @@
-// Package dispatch works off what waits in the event plane: on every node it takes
-// messages for as long as it has places, runs the functions that they are for, and
-// settles them.
+// Package dispatch processes queued events. On every node it leases messages while it
+// has free slots, invokes their functions and settles them.
 //
-// # What becomes of a message
+// # Message lifecycle
 //
-// It is done once its function answered. A failure of the function is tried again after
-// a growing, random pause, until the attempts or the message's age are used up; then the
-// message becomes a dead letter with a reason. A call that certainly did not start
-// counts as no attempt. What a success or an end sends elsewhere (the record for a
-// destination, the result, a callback) is written in the transaction that settles the
-// message, so none of them is lost and none is sent for a claim that was void.
+// A message is done when its function succeeds. Failures are retried with jittered
+// exponential backoff until the message exceeds its attempts or maximum age, and is
+// dead-lettered with a reason. A call that definitely did not start does not count as
+// an attempt.
 //
-// The package knows queues and rules, not triggers: [Config.Rules] says how each queue is
-// worked off.
+// Results, callbacks and destination records commit in the transaction that settles the
+// message. They are therefore never lost, and never written for an invalid lease.
+//
+// The package does not know about triggers. [Config.Rules] supplies a rule for each
+// queue.
 package dispatch

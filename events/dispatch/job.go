@@ -16,28 +16,28 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// job is one batch of a queue while this node works on it.
+// job is a batch that this node is processing.
 type job struct {
 	d     *Dispatcher
 	queue string
 	kind  events.Kind
 	rule  *Rule
 	tasks []*events.Task
-	// outcomes are those of the tasks, by index.
+	// outcomes is parallel to tasks.
 	outcomes []outcome
 }
 
-// all gives every task that has none the same outcome.
+// setAll gives every task the same outcome.
 func (j *job) all(o outcome) {
 	for i := range j.outcomes {
 		j.outcomes[i] = o
 	}
 }
 
-// run finds out what becomes of each task: it refuses those that the function must not
-// see, and invokes it with the others.
+// run determines each task's outcome. It rejects ineligible messages and invokes the
+// function with the rest.
 func (j *job) run(ctx context.Context) {
-	var given []int // the tasks that the function gets
+	var given []int // indexes of the tasks to deliver
 	for i, t := range j.tasks {
 		if o, ok := j.admit(ctx, t); ok {
 			given = append(given, i)
@@ -49,15 +49,15 @@ func (j *job) run(ctx context.Context) {
 		return
 	}
 	j.give(ctx, given)
-	for _, i := range given { // what was cancelled or lost meanwhile overrules the rest
+	for _, i := range given { // a cancellation or lost lease overrides the outcome
 		if e, over := ended(j.tasks[i].Revoked); over && (e.kind == leaseLost || j.outcomes[i].kind != succeeded) {
 			j.outcomes[i] = e
 		}
 	}
 }
 
-// give invokes the function with some of the tasks, and with half of them at a time if they
-// are too much for one call.
+// deliver invokes the function with the given tasks, halving the batch if it is too
+// large for one call.
 func (j *job) give(ctx context.Context, given []int) {
 	req, err := j.request(given...)
 	if err != nil {
@@ -67,7 +67,7 @@ func (j *job) give(ctx context.Context, given []int) {
 		}
 		req, err = j.request(given...)
 	}
-	if err != nil { // each is fit alone, but not together
+	if err != nil { // the tasks encode individually but not as a batch
 		for _, i := range given {
 			j.outcomes[i] = noInput(err)
 		}
@@ -87,8 +87,8 @@ func (j *job) give(ctx context.Context, given []int) {
 	}
 }
 
-// cannotEncode gives up a task that no input can be made of, so that it does not take the rest of
-// its batch along.
+// cannotEncode reports whether a task cannot be encoded. If so, it fails that task,
+// which spares the rest of the batch.
 func (j *job) cannotEncode(i int) bool {
 	_, err := j.request(i)
 	if err != nil {
@@ -98,10 +98,10 @@ func (j *job) cannotEncode(i int) bool {
 }
 
 func noInput(err error) outcome {
-	return outcome{kind: permanent, reason: fmt.Sprintf("make the function's input: %v", err)}
+	return outcome{kind: permanent, reason: fmt.Sprintf("encode the function's input: %v", err)}
 }
 
-// admit fetches a message's content and reports whether the function may see it.
+// admit fetches a message's payload and reports whether to deliver it.
 func (j *job) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 	if o, over := ended(t.Revoked); over {
 		return o, false
@@ -112,13 +112,13 @@ func (j *job) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 	case int(attempt) > j.rule.Retry.Attempts:
 		reason := fmt.Sprintf("it was tried %d times", attempt-1)
 		if last := t.GetLastReason(); last != "" {
-			reason += ", the last time: " + last
+			reason += "; last error: " + last
 		}
 		return outcome{kind: refused, condition: format.RetriesExhausted, reason: reason}, false
 	case j.rule.Retry.MaxAge > 0 && age > j.rule.Retry.MaxAge && (j.kind != events.KindQueue || attempt > 1 || t.GetLastReason() != ""):
 		reason := fmt.Sprintf("it is older than %v", j.rule.Retry.MaxAge)
 		if last := t.GetLastReason(); last != "" {
-			reason += ", and failed before: " + last
+			reason += "; last error: " + last
 		}
 		return outcome{kind: refused, condition: format.EventAgeExceeded, reason: reason}, false
 	case j.kind != events.KindSend && depthOf(m) > plugins.MaxDepth:
@@ -138,26 +138,26 @@ func (j *job) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 	return outcome{}, true
 }
 
-// fetch loads a content that lies in the blob store into the message.
+// fetch loads a message's payload from the blob store, if it is stored there.
 func (d *Dispatcher) fetch(ctx context.Context, m *eventspb.Message) error {
 	if m.GetBlob() == "" || len(m.GetBody()) > 0 {
 		return nil
 	}
 	r, err := d.cfg.Blobs.Open(ctx, m.GetBlob())
 	if err != nil {
-		return fmt.Errorf("fetch the event's content: %w", err)
+		return fmt.Errorf("fetch event payload: %w", err)
 	}
 	defer func() { _ = r.Close() }()
 	body, err := io.ReadAll(io.LimitReader(r, d.cfg.BodyMax))
 	if err != nil {
-		return fmt.Errorf("read the event's content: %w", err)
+		return fmt.Errorf("read event payload: %w", err)
 	}
 	m.Body = body
 	return nil
 }
 
-// request makes the invocation of some of the tasks. It runs under the id of the first
-// message, so that a repetition is known by it.
+// request builds the call for the given tasks. It uses the first message's ID as the
+// request ID, so retries are recognizable.
 func (j *job) request(given ...int) (*plugins.Call, error) {
 	batch := make([]*eventspb.Delivery, len(given))
 	for i, at := range given {
@@ -181,15 +181,15 @@ func (j *job) request(given ...int) (*plugins.Call, error) {
 	return req, nil
 }
 
-// The bounds of the waiting for a function that is busy. The claims are renewed
-// meanwhile, which is cheaper than handing the messages back and forth.
+// Backoff and timeout for a busy function. The leases are renewed while waiting, which
+// is cheaper than releasing and redelivering the messages.
 const (
 	holdLeast = 50 * time.Millisecond
 	holdMost  = 5 * time.Second
 	holdLimit = 30 * time.Second
 )
 
-// invoke runs the function, waiting for a while if it is busy.
+// invoke calls the function, retrying for up to busyTimeout if it is busy.
 func (j *job) invoke(ctx context.Context, req *plugins.Call, given []int) outcome {
 	wanted, cancel := j.wanted(ctx, given)
 	defer cancel()
@@ -208,7 +208,8 @@ func (j *job) invoke(ctx context.Context, req *plugins.Call, given []int) outcom
 	}
 }
 
-// hold waits, unless ctx ends or this node hands its work back before.
+// sleep waits for the delay. It returns false if ctx is done or the node starts
+// draining first.
 func (d *Dispatcher) hold(ctx context.Context, pause time.Duration) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -216,7 +217,7 @@ func (d *Dispatcher) hold(ctx context.Context, pause time.Duration) bool {
 	return backoff.Sleep(ctx, pause)
 }
 
-// once invokes the function once and keeps of the answer what is needed later.
+// invokeOnce makes one call and copies the parts of the response that are needed later.
 func (j *job) once(ctx context.Context, req *plugins.Call) outcome {
 	start := time.Now()
 	resp, err := j.d.cfg.Invoker.Invoke(ctx, req)
@@ -239,7 +240,7 @@ func (j *job) once(ctx context.Context, req *plugins.Call) outcome {
 	return o
 }
 
-// wantsAnswer tells whether anybody will look at what the function answered.
+// needsResponse reports whether the response body will be used.
 func (j *job) wantsAnswer() bool {
 	if j.rule.Partial || j.rule.OnSuccess != nil || j.rule.OnFailure != nil || j.rule.KeepResult > 0 {
 		return true
@@ -252,7 +253,8 @@ func (j *job) wantsAnswer() bool {
 	return false
 }
 
-// wanted ends when nobody needs the work on any of the given tasks any more.
+// batchContext returns a context that is cancelled once all the given tasks are
+// revoked.
 func (j *job) wanted(ctx context.Context, given []int) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var left atomic.Int64
@@ -275,8 +277,8 @@ func (j *job) wanted(ctx context.Context, given []int) (context.Context, func())
 	}
 }
 
-// part reads which messages of the batch failed, if the answer speaks of that. When it
-// makes no sense all of them did: a message that is given up by mistake is lost.
+// applyPartial fails the messages listed in a partial batch response. If the list is
+// malformed, it fails all of them, because a message acknowledged by mistake is lost.
 func (j *job) part(given []int, o outcome) {
 	if !bytes.Contains(o.answer.body, []byte("batchItemFailures")) {
 		return
@@ -289,7 +291,7 @@ func (j *job) part(given []int, o outcome) {
 		}
 	}
 	named, err := format.ParseFailures(o.answer.body, ids)
-	bad := outcome{kind: failed, reason: "the function named it among the failed messages of its batch", answer: o.answer}
+	bad := outcome{kind: failed, reason: "the function listed it in batchItemFailures", answer: o.answer}
 	if err != nil {
 		named, bad.reason = ids, err.Error()
 	}

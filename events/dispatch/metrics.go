@@ -16,14 +16,14 @@ type metrics struct {
 func newMetrics(r prometheus.Registerer, p *slots) (*metrics, error) {
 	m := &metrics{
 		settled: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "covey_dispatch_settled_total", Help: "Messages that this node worked on, by queue and what became of them: done, retry, release or dead.",
+			Name: "covey_dispatch_settled_total", Help: "Messages settled by this node, by queue and verdict: done, retry, release or dead.",
 		}, []string{"queue", "verdict"}),
 		lost: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "covey_dispatch_lost_total", Help: "Messages whose claim was lost while this node worked on them, by queue.",
+			Name: "covey_dispatch_lost_total", Help: "Messages whose lease was lost during processing on this node, by queue.",
 		}, []string{"queue"}),
 	}
 	free := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "covey_dispatch_free_places", Help: "How many more messages this node would take.",
+		Name: "covey_dispatch_free_places", Help: "Number of additional messages that this node can lease.",
 	}, func() float64 {
 		p.mu.Lock()
 		defer p.mu.Unlock()

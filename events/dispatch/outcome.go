@@ -17,46 +17,49 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// kind sorts the ends of an invocation by what they mean for its messages.
+// kind classifies an outcome by how its message is settled.
 type kind int
 
 const (
 	succeeded kind = iota
-	// failed counts as an attempt and is tried again.
+	// failed counts as an attempt and is retried.
 	failed
-	// notStarted certainly did not start, and counts as nothing.
+	// notStarted means that the call definitely did not start. It does not count as an
+	// attempt.
 	notStarted
-	// permanent would fail again in the same way.
+	// permanent is a failure that a retry cannot fix.
 	permanent
-	// refused is a message that the function was not given: it is too old, was tried too
-	// often, or came out of a loop.
+	// refused means that the message was not delivered because it exceeded the age,
+	// attempt or depth limit.
 	refused
-	// interrupted was ended by this node's stop while it ran.
+	// interrupted means that this node shut down during the call.
 	interrupted
-	// cancelled was ended by somebody who does not want it any more.
+	// cancelled means that a user cancelled the message.
 	cancelled
-	// leaseLost has lost its claim: another node has the message, or nobody needs it.
+	// leaseLost means that the message was redelivered or removed.
 	leaseLost
 )
 
-// outcome is what became of one message, for now.
+// outcome is the result of one attempt to process a message.
 type outcome struct {
 	kind   kind
 	reason string
-	// after is how long at least to wait before the next attempt.
+	// after is the minimum delay before the next attempt.
 	after time.Duration
-	// condition is Lambda's word for why a message was given up.
+	// condition is the Lambda condition for the destination record.
 	condition format.Condition
 	answer    *answer
-	// unwanted is a message that was not for the function; nothing follows from it.
+	// filtered means that the trigger's filter rejected the message, so there are no
+	// follow-up writes.
 	unwanted bool
-	// large means that no call can carry what the function was to get.
+	// tooLarge means that the payload does not fit in one call.
 	large bool
 	// next is written with the settlement.
 	next *eventspb.Append
 }
 
-// attempts is how often the function was given the message, this time included.
+// attempts returns how often the message was delivered to the function, including this
+// time.
 func (o *outcome) attempts(t *eventspb.Delivery) uint32 {
 	if o.kind == refused {
 		return t.GetLease().GetAttempt() - 1
@@ -64,11 +67,11 @@ func (o *outcome) attempts(t *eventspb.Delivery) uint32 {
 	return t.GetLease().GetAttempt()
 }
 
-// recursion is the condition of a message that came out of a loop. Lambda has no word
-// for it here.
+// recursion is the condition for a message that exceeded the depth limit. Lambda has no
+// equivalent.
 const recursion format.Condition = "RecursionDetected"
 
-// answer is what a function said, in memory of its own.
+// response is a copy of a function's response.
 type answer struct {
 	version     uint64
 	status      int
@@ -79,7 +82,7 @@ type answer struct {
 	took        time.Duration
 }
 
-// judge is the rule of repetition for what nobody waits for.
+// classify maps the result of an asynchronous call to an outcome.
 func judge(resp *plugins.Result, err error) outcome {
 	if err == nil {
 		return judgeAnswer(resp)
@@ -96,7 +99,8 @@ func judge(resp *plugins.Result, err error) outcome {
 	case errors.Is(err, plugins.ErrTooDeep):
 		return tooDeep()
 	default:
-		// Timeouts and lost instances may have run; an unknown function may be deployed again.
+		// After a timeout or a lost instance, the call may have run. An unknown
+		// function may be redeployed.
 		return outcome{kind: failed, reason: err.Error()}
 	}
 }
@@ -104,7 +108,7 @@ func judge(resp *plugins.Result, err error) outcome {
 func tooDeep() outcome {
 	return outcome{
 		kind: refused, condition: recursion,
-		reason: fmt.Sprintf("%v: it came out of more than %d invocations, one after another, most likely in a loop", plugins.ErrTooDeep, plugins.MaxDepth),
+		reason: fmt.Sprintf("%v: the event follows a chain of more than %d invocations, which is probably a loop", plugins.ErrTooDeep, plugins.MaxDepth),
 	}
 }
 
@@ -119,7 +123,7 @@ func judgeAnswer(resp *plugins.Result) outcome {
 	}
 }
 
-// judgeStatus tells whether trying again may help after a status of 400 or more.
+// classifyStatus decides whether an HTTP error status is worth retrying.
 func judgeStatus(status int, after string) outcome {
 	if status >= http.StatusInternalServerError || status == http.StatusRequestTimeout || status == http.StatusTooManyRequests {
 		return outcome{kind: failed, reason: answered(status), after: retryAfter(after)}
@@ -127,7 +131,7 @@ func judgeStatus(status int, after string) outcome {
 	return outcome{kind: permanent, reason: answered(status)}
 }
 
-// sendFailed is the outcome of a request that got no answer.
+// sendFailed returns the outcome of a request that got no response.
 func sendFailed(err error) outcome {
 	if errors.Is(err, egress.ErrForbidden) {
 		return outcome{kind: permanent, reason: err.Error()}
@@ -136,7 +140,7 @@ func sendFailed(err error) outcome {
 }
 
 func answered(status int) string {
-	return strings.TrimSpace("the answer was " + strconv.Itoa(status) + " " + http.StatusText(status))
+	return strings.TrimSpace("the response was " + strconv.Itoa(status) + " " + http.StatusText(status))
 }
 
 func headerOf(headers plugins.Attributes, name string) string {
@@ -148,10 +152,10 @@ func headerOf(headers plugins.Attributes, name string) string {
 	return ""
 }
 
-// retryAfterMax bounds what a function or a receiver may ask for.
+// maxRetryAfter caps the delay that a function or receiver can request.
 const retryAfterMax = time.Hour
 
-// retryAfter reads a Retry-After header: seconds or a date.
+// retryAfter parses a Retry-After header, which holds seconds or a date.
 func retryAfter(text string) time.Duration {
 	if text == "" {
 		return 0
@@ -166,7 +170,7 @@ func retryAfter(text string) time.Duration {
 	return min(max(time.Until(at), 0), retryAfterMax)
 }
 
-// ended says why a task's work was stopped, if it was.
+// revokedOutcome returns the outcome for a task if it has been revoked.
 func ended(task context.Context) (outcome, bool) {
 	if task == nil || task.Err() == nil {
 		return outcome{}, false

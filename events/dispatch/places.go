@@ -5,16 +5,18 @@ import (
 	"sync"
 )
 
-// slots counts how much more work this node takes. Safe for concurrent use.
+// slots counts how many more messages this node can lease. It is safe for concurrent
+// use.
 type slots struct {
 	mu    sync.Mutex
-	free  int           // guarded by mu; negative when a batch was larger than asked for
-	freed chan struct{} // capacity 1: a place came free since somebody looked
+	free  int           // guarded by mu; negative if a batch was larger than requested
+	freed chan struct{} // capacity 1; signals that a slot was released
 }
 
 func newPlaces(n int) *slots { return &slots{free: n, freed: make(chan struct{}, 1)} }
 
-// wait returns how many places are free, at least one, or 0 when ctx has ended.
+// wait blocks until slots are free and returns their number. It returns 0 if ctx is
+// done first.
 func (p *slots) wait(ctx context.Context) int {
 	for {
 		p.mu.Lock()

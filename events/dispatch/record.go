@@ -11,8 +11,8 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// recordOf makes what a destination gets of one message that is done or given up: the
-// document that AWS Lambda sends.
+// recordOf returns the destination record for a finished message, in AWS Lambda's
+// format.
 func recordOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) ([]byte, error) {
 	m := t.GetMessage()
 	out := format.Outcome{
@@ -37,10 +37,11 @@ func recordOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) ([]byte,
 	return format.Destination(origin(r.App), out)
 }
 
-// origin names what AWS's shapes call account and region.
+// origin returns the region and account for an app's ARNs.
 func origin(app string) format.Origin { return format.Origin{Region: "covey", Account: app} }
 
-// handled is Lambda's word for an error that was returned rather than raised.
+// handled returns Lambda's error category: "Handled" if the function returned the
+// error, or "Unhandled" if it raised it.
 func handled(e *plugins.FunctionError) string {
 	if e.Unhandled {
 		return "Unhandled"
@@ -48,7 +49,7 @@ func handled(e *plugins.FunctionError) string {
 	return "Handled"
 }
 
-// failureBody is a function's error as Lambda's tools read it.
+// failureBody encodes a function error in Lambda's format.
 func failureBody(e *plugins.FunctionError) []byte {
 	doc := map[string]any{"errorType": e.Type, "errorMessage": e.Message}
 	if e.Stack != "" {

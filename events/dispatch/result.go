@@ -9,43 +9,43 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// The states that an asynchronous call ends in.
+// The final states of an asynchronous call.
 const (
 	StatusSucceeded = "succeeded"
 	StatusFailed    = "failed"
 	StatusCancelled = "cancelled"
 )
 
-// Result is what became of an asynchronous call. It is kept as an item of the app's
-// result space, under the call's id.
+// Result describes a finished asynchronous call. It is stored under the call's ID in
+// the app's result keyspace.
 type Result struct {
 	Function string `json:"function"`
-	// Version is the one that ran last; 0 if none did.
+	// Version is the version that ran last, or 0 if none ran.
 	Version  uint64    `json:"version,omitempty"`
 	Status   string    `json:"status"`
 	Attempts uint32    `json:"attempts"`
 	Accepted time.Time `json:"accepted"`
 	Finished time.Time `json:"finished"`
-	// Reason says why the call was given up.
+	// Reason explains why the call did not succeed.
 	Reason string `json:"reason,omitempty"`
-	// Node ran the last attempt, and Took is how long that was.
+	// Node and Took are the node and duration of the last attempt.
 	Node string        `json:"node,omitempty"`
 	Took time.Duration `json:"took_ns,omitempty"`
-	// HTTPStatus is the one that the function asked for, if it did.
+	// HTTPStatus is the status that the function set, if any.
 	HTTPStatus  int    `json:"http_status,omitempty"`
 	ContentType string `json:"content_type,omitempty"`
-	// Error is the function's own failure, as JSON.
+	// Error is the function's error, as JSON.
 	Error json.RawMessage `json:"error,omitempty"`
-	// Body is the answer if it is small, else Blob names it.
+	// Body holds a small response, and Blob is the digest of a large one.
 	Body  []byte `json:"body,omitempty"`
 	Blob  string `json:"blob,omitempty"`
 	Bytes int64  `json:"bytes,omitempty"`
 }
 
-// ResultSpace is where the results of an app's calls are kept.
+// ResultKeyspace returns the keyspace for an app's call results.
 func ResultSpace(app string) string { return events.Name(events.KindResult, app, "") }
 
-// ReadResult is the inverse of what the dispatcher stores.
+// ReadResult decodes a stored result.
 func ReadResult(item *eventspb.Item) (*Result, error) {
 	r := new(Result)
 	if err := json.Unmarshal(item.GetValue(), r); err != nil {
@@ -54,8 +54,8 @@ func ReadResult(item *eventspb.Item) (*Result, error) {
 	return r, nil
 }
 
-// resultInline is the largest answer that an item holds itself. It leaves room for
-// base64 and the rest within events.BodyMax.
+// maxInlineResult is the largest response stored inline. It leaves room for base64 and
+// the other fields within events.MaxInlineBody.
 const resultInline = events.MaxInlineBody / 2
 
 func resultOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) *Result {
@@ -79,10 +79,10 @@ func resultOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) *Result 
 	return res
 }
 
-// KeepCancelled is how long it is known that a call was cancelled before it ran.
+// CancelledRetention is how long the result of a call cancelled in the queue is kept.
 const KeepCancelled = 24 * time.Hour
 
-// Cancelled is the result of a call that was taken out of its queue before it ran.
+// Cancelled returns the write that records a call as cancelled while it was queued.
 func Cancelled(app, function string, m *eventspb.Stored, now time.Time) (*eventspb.Put, error) {
 	d := &eventspb.Delivery{Message: m.GetMessage(), Lease: &eventspb.Lease{Attempt: m.GetAttempt() - 1}}
 	res := resultOf(&Rule{Function: function}, d, &outcome{kind: cancelled, reason: "it was cancelled"}, now)

@@ -6,52 +6,54 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// Rule is how the messages of one queue are worked off. It is not changed after it was
-// given away.
+// Rule describes how to process a queue's messages. It must not be modified once in
+// use.
 type Rule struct {
-	// App, Function and Qualifier name what runs.
+	// App, Function and Qualifier identify the function to call.
 	App, Function, Qualifier string
-	// Payload makes the function's input of a batch. Nil hands over the content of a single
-	// message as it is.
+	// Payload encodes a batch as the function's input. If it is nil, a single message's
+	// body is passed unchanged.
 	Payload func(queue string, batch []*eventspb.Delivery) (*Payload, error)
-	// Wants tells whether the function is to get a message at all; others are done without
-	// it. May be nil.
+	// Filter, if set, selects the messages to deliver. Others are acknowledged without
+	// a call.
 	Wants func(*eventspb.Message) bool
-	// Check refuses messages that the function must not see; they become dead letters with
-	// the error's text. May be nil.
+	// Check, if set, validates each message. Invalid ones are dead-lettered with the
+	// error as the reason.
 	Check func(*eventspb.Message) error
-	// Partial lets the function's answer name the messages of a batch that failed.
+	// Partial enables partial batch responses.
 	Partial bool
-	// Identify returns what such an answer calls a message; nil means its id.
+	// Identify returns a message's identifier in a partial batch response. The default
+	// is its ID.
 	Identify func(*eventspb.Delivery) string
 	Retry    Retry
-	// OnSuccess and OnFailure get a record of each message that is done or given up.
+	// OnSuccess and OnFailure receive a record for each processed or dead-lettered
+	// message.
 	OnSuccess, OnFailure *Destination
-	// KeepResult is how long the outcome can be asked for by the message's id; 0 means not
-	// at all.
+	// ResultRetention is how long the result is stored under the message's ID; 0
+	// disables results.
 	KeepResult time.Duration
 }
 
-// Payload is what a function is invoked with.
+// Payload is a function's input.
 type Payload struct {
 	Body        []byte
 	ContentType string
 	Attributes  map[string]string
 }
 
-// Retry says how often, and for how long, a message is tried.
+// Retry is a retry policy.
 type Retry struct {
-	// Attempts counts all of them, the first included. Default 3.
+	// Attempts is the total number of attempts, including the first. The default is 3.
 	Attempts int
-	// Least and Most bound the pause after a failure, which is random and may get longer with
-	// each one. Defaults 10 s and 2 min.
+	// MinBackoff and MaxBackoff bound the delay after a failure. The defaults are 10 s
+	// and 2 min.
 	Least, Most time.Duration
-	// MaxAge is how old a message may be when it is tried; 0 means any age. Messages of a
-	// queue that people made are never too old for the first time.
+	// MaxAge is the maximum age of a message at delivery; 0 means no limit. It does not
+	// apply to the first attempt in a user-created queue.
 	MaxAge time.Duration
 }
 
-// DefaultRetry returns the settings of asynchronous calls that have none of their own.
+// DefaultRetry returns the default policy for asynchronous calls.
 func DefaultRetry() Retry {
 	return Retry{Attempts: 3, Least: 10 * time.Second, Most: 2 * time.Minute, MaxAge: 6 * time.Hour}
 }
@@ -66,6 +68,6 @@ const (
 	ToURL      = "url"
 )
 
-// Destination is where a record goes: one of the kinds above, and its name in the app of
-// the function; of a URL, all of it.
+// Destination is the target of a record. Name is a resource in the function's app, or
+// the full URL for ToURL.
 type Destination struct{ Kind, Name string }

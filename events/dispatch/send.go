@@ -14,9 +14,9 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// forward puts a message where a destination has it. URLs, and what does not exist now,
-// go through a queue of the function's own, so that they are tried again and end as dead
-// letters rather than nowhere.
+// forward returns the append that sends m to a destination. Messages for URLs and
+// missing destinations go through the function's send queue, so they are retried and
+// dead-lettered instead of lost.
 func (d *Dispatcher) forward(app, function string, to Destination, m *eventspb.Message) *eventspb.Append {
 	if to.Kind != ToURL && d.cfg.Exists(app, to) {
 		return d.direct(app, to, m)
@@ -25,7 +25,7 @@ func (d *Dispatcher) forward(app, function string, to Destination, m *eventspb.M
 	return &eventspb.Append{Queue: events.Name(events.KindSend, app, function), Message: events.Encode(m)}
 }
 
-// direct is the append for a destination within the cluster.
+// direct returns the append for a destination inside the cluster.
 func (d *Dispatcher) direct(app string, to Destination, m *eventspb.Message) *eventspb.Append {
 	switch to.Kind {
 	case ToFunction:
@@ -39,19 +39,20 @@ func (d *Dispatcher) direct(app string, to Destination, m *eventspb.Message) *ev
 			m.Key = events.KeyOrdered
 		}
 		return &eventspb.Append{Queue: events.Name(events.KindQueue, app, to.Name), Message: events.Encode(m)}
-	default: // topic, bus and stream are called so in the event plane too
+	default: // topic, bus and stream match their events.Kind names
 		return &eventspb.Append{Stream: events.Name(events.Kind(to.Kind), app, to.Name), Message: events.Encode(m)}
 	}
 }
 
-// sendRetry is how requests to URLs are tried: long enough for the receiver's restart.
+// sendRetry returns the retry policy for outgoing requests. It lasts long enough for a
+// receiver to restart.
 func sendRetry() Retry {
 	r := DefaultRetry()
 	r.Attempts = 5
 	return r
 }
 
-// sendAll sends each message of a batch where it belongs.
+// sendAll processes a batch from a send queue.
 func (d *Dispatcher) sendAll(ctx context.Context, app string, w *events.Work) {
 	j := &job{
 		d: d, queue: w.Queue, kind: events.KindSend, tasks: w.Tasks, outcomes: make([]outcome, len(w.Tasks)),
@@ -71,8 +72,7 @@ func (d *Dispatcher) sendAll(ctx context.Context, app string, w *events.Work) {
 	d.settle(ctx, w.Queue, j.close(ctx))
 }
 
-// send makes the request of one message, or passes it on to a destination that exists by
-// now.
+// send posts a message to its URL, or forwards it if its destination now exists.
 func (d *Dispatcher) send(ctx context.Context, app string, t *events.Task) outcome {
 	m := t.GetMessage()
 	to := Destination{Kind: m.GetAttributes()[attrToKind], Name: m.GetAttributes()[attrTo]}

@@ -10,12 +10,12 @@ import (
 	"github.com/covey-dev/covey/internal/backoff"
 )
 
-// stopGrace is how long a node that stops goes on trying to hand its work back. The
-// leader finds out by itself after that.
+// stopGrace is how long a stopping node keeps trying to settle. After that, its leases
+// simply expire.
 const stopGrace = 3 * time.Second
 
-// settle ends the claims of a batch in one transaction, or one by one if some of them
-// are void.
+// settle settles a batch in one transaction. If that is refused, it settles each
+// message separately.
 func (d *Dispatcher) settle(ctx context.Context, queue string, all []closing) {
 	if len(all) == 0 {
 		return
@@ -35,17 +35,18 @@ func (d *Dispatcher) settle(ctx context.Context, queue string, all []closing) {
 	case errors.Is(err, events.ErrLeaseLost):
 		d.metrics.lost.WithLabelValues(queue).Inc()
 	case errors.Is(err, events.ErrInvalid) && final(all[0].settle) && len(all[0].appends)+len(all[0].puts) > 0:
-		// What follows will never be taken. It must not keep the message alive.
-		d.log.Error().Err(err).Str("queue", queue).Msg("what follows an event was refused")
-		bare := &eventspb.Settle{Lease: all[0].settle.GetLease(), Verdict: eventspb.Verdict_VERDICT_DEAD, Reason: "what follows it was refused: " + err.Error()}
+		// The follow-up writes will never be accepted, so dead-letter the message
+		// without them.
+		d.log.Error().Err(err).Str("queue", queue).Msg("the broker refused an event's result or destination record")
+		bare := &eventspb.Settle{Lease: all[0].settle.GetLease(), Verdict: eventspb.Verdict_VERDICT_DEAD, Reason: "its result or destination record was refused: " + err.Error()}
 		d.settle(ctx, queue, []closing{{settle: bare, leaseLost: all[0].leaseLost}})
 	default:
 		d.log.Warn().Err(err).Str("queue", queue).Int("messages", len(all)).Msg("events could not be settled")
 	}
 }
 
-// commit tries for as long as the claims may be valid: the work is done, and giving up
-// would have it done again.
+// commit retries while the leases may still be valid, because giving up would repeat
+// finished work.
 func (d *Dispatcher) commit(ctx context.Context, all []closing) error {
 	stopping, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
@@ -63,7 +64,7 @@ func (d *Dispatcher) commit(ctx context.Context, all []closing) error {
 			return err
 		case errors.Is(err, events.ErrLeaseLost):
 			if n > 1 && len(all) == 1 {
-				// Most likely an earlier try got through and its answer was lost.
+				// An earlier attempt probably succeeded and its response was lost.
 				return nil
 			}
 			return err
@@ -83,7 +84,7 @@ func (d *Dispatcher) apply(ctx context.Context, txn *eventspb.Txn) error {
 	return err
 }
 
-// over tells that all claims are known to be lost.
+// allLost reports whether every lease is known to be lost.
 func over(all []closing) bool {
 	for _, c := range all {
 		if o, ended := ended(c.leaseLost); !ended || o.kind != leaseLost {

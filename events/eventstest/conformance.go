@@ -13,11 +13,12 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// patience bounds every wait of the suite. It is long, because tests share processors.
+// waitTimeout limits every wait in the suite. It is generous because tests compete for
+// CPU.
 const patience = 30 * time.Second
 
-// Conformance checks what package events promises of an implementation. Open is called
-// once; the plane must be empty, and nobody else may use it meanwhile.
+// Conformance tests an implementation against the guarantees of package events. It
+// calls open once, which must return an empty broker for the suite's exclusive use.
 func Conformance(t *testing.T, open func(t *testing.T, policy func(name string) events.Policy) Plane) {
 	policies := &Policies{}
 	plane := open(t, policies.Of)
@@ -30,13 +31,13 @@ func Conformance(t *testing.T, open func(t *testing.T, policy func(name string) 
 	}
 }
 
-// testCase is one promise.
+// testCase tests one guarantee.
 type testCase struct {
 	name string
 	run  func(b *bench)
 }
 
-// bench is what a case works with. Its queues, streams and spaces are its own.
+// fixture gives a test case its own queues, streams and keyspaces.
 type bench struct {
 	*testing.T
 	Plane
@@ -49,8 +50,8 @@ func (b *bench) queue(name string) string  { return events.Name(events.KindQueue
 func (b *bench) stream(name string) string { return events.Name(events.KindStream, b.app, name) }
 func (b *bench) space(name string) string  { return events.Name(events.KindTable, b.app, name) }
 
-// serve sets the policy of a queue, and takes it back at the end, so that later cases
-// get nothing of this one.
+// serve sets a queue's policy until the case finishes, so later cases do not receive
+// its messages.
 func (b *bench) serve(queue string, p events.Policy) {
 	p.Serve = true
 	b.set(queue, p)
@@ -62,12 +63,12 @@ func (b *bench) set(name string, p events.Policy) {
 	b.PoliciesChanged()
 }
 
-// message makes a message with a text.
+// message returns a message with a text body.
 func message(id, key, text string) *eventspb.Message {
 	return &eventspb.Message{Id: id, Key: key, Body: []byte(text), ContentType: "text/plain"}
 }
 
-// fill appends messages that are named after the queue and their number.
+// fill appends n numbered messages to a queue.
 func (b *bench) fill(queue string, n int, change func(i int, a *eventspb.Append, m *eventspb.Message)) {
 	b.Helper()
 	batch := make([]*eventspb.Append, n)
@@ -94,7 +95,7 @@ func (b *bench) append(messages ...*eventspb.Append) []*eventspb.Receipt {
 	return receipts
 }
 
-// lease takes what there is of a queue now.
+// lease makes one lease request for a queue.
 func (b *bench) lease(queue string, most int, wait time.Duration) []*events.Task {
 	b.Helper()
 	works, err := b.Lease(b.ctx, &eventspb.LeaseRequest{Queue: queue, Max: int32(most), WaitMs: wait.Milliseconds()})
@@ -108,7 +109,7 @@ func (b *bench) lease(queue string, most int, wait time.Duration) []*events.Task
 	return tasks
 }
 
-// take waits until a queue has handed out n messages.
+// take leases from a queue until it has n messages.
 func (b *bench) take(queue string, n int) []*events.Task {
 	b.Helper()
 	var tasks []*events.Task
@@ -125,7 +126,7 @@ func (b *bench) settle(verdict eventspb.Verdict, tasks ...*events.Task) {
 	b.Helper()
 	settles := make([]*eventspb.Settle, len(tasks))
 	for i, task := range tasks {
-		settles[i] = &eventspb.Settle{Lease: task.GetLease(), Verdict: verdict, Reason: "as the test wants it"}
+		settles[i] = &eventspb.Settle{Lease: task.GetLease(), Verdict: verdict, Reason: "settled by the test"}
 	}
 	if err := b.Settle(b.ctx, settles...); err != nil {
 		b.Fatal(err)
@@ -166,7 +167,7 @@ func (b *bench) dead(queue string) []*eventspb.Stored {
 	return res.GetMessages()
 }
 
-// eventually polls until complaint returns "".
+// eventually polls until check returns "".
 func (b *bench) eventually(complaint func() string) {
 	b.Helper()
 	testenv.Poll(b, func() error {

@@ -1,3 +1,3 @@
-// Package eventstest gives tests a real event plane in one process, and holds the suite
-// that every implementation of the interfaces in package events must pass.
+// Package eventstest provides an in-process broker for tests, and the conformance suite
+// for implementations of package events.
 package eventstest

@@ -11,7 +11,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// leaseCases are about who gets what, and for how long.
+// leaseCases covers delivery and lease expiry.
 func leaseCases() []testCase {
 	return []testCase{
 		{"a-claim-ends-by-itself", claimEndsByItself},
@@ -37,7 +37,7 @@ func claimEndsByItself(b *bench) {
 	b.want("attempt", b.take(q, 1)[0].GetLease().GetAttempt(), 2)
 	old := works[0].Tasks[0].GetLease()
 	if err := b.Settle(b.ctx, &eventspb.Settle{Lease: old, Verdict: eventspb.Verdict_VERDICT_DONE}); !errors.Is(err, events.ErrLeaseLost) {
-		b.Fatalf("settle with the old claim: %v, want ErrClaimLost", err)
+		b.Fatalf("settle with the old lease: %v, want ErrLeaseLost", err)
 	}
 }
 
@@ -52,7 +52,7 @@ func poisonDies(b *bench) {
 		}
 	}
 	lose()
-	b.settle(eventspb.Verdict_VERDICT_RETRY, b.take(q, 1)...) // a failure that is not the node's
+	b.settle(eventspb.Verdict_VERDICT_RETRY, b.take(q, 1)...) // an ordinary failure, not a lost lease
 	lose()
 	lose()
 	b.eventually(func() string {
@@ -71,7 +71,7 @@ func extendedClaimLasts(b *bench) {
 		b.Fatal(err)
 	}
 	if more := b.lease(q, 1, 0); len(more) > 0 {
-		b.Fatal("the message was handed out again")
+		b.Fatal("the message was redelivered")
 	}
 	if err := b.Extend(b.ctx, task.GetLease(), 20*time.Millisecond); err != nil {
 		b.Fatal(err)
@@ -79,7 +79,7 @@ func extendedClaimLasts(b *bench) {
 	b.want("attempt", b.take(q, 1)[0].GetLease().GetAttempt(), 2)
 }
 
-// any takes work of whatever queue serves.
+// leaseAny leases from any served queue.
 func (b *bench) any(most int, wait time.Duration) []*events.Work {
 	b.Helper()
 	works, err := b.Lease(b.ctx, &eventspb.LeaseRequest{Max: int32(most), WaitMs: wait.Milliseconds()})
@@ -109,12 +109,12 @@ func onlyServedQueues(b *bench) {
 		b.want("queue", w.Queue, served)
 		b.want("batch", len(w.Tasks), 1)
 		if w.Tasks[0].Revoked == nil || w.Tasks[0].Revoked.Err() != nil {
-			b.Error("a fresh task has no valid claim")
+			b.Error("a new task has no valid lease")
 		}
 	}
 	b.finish(works...)
 	if more := b.any(4, 0); len(more) > 0 {
-		b.Fatalf("a queue that is not served was handed out: %v", more[0].Queue)
+		b.Fatalf("got messages from a queue that is not served: %v", more[0].Queue)
 	}
 }
 
@@ -143,7 +143,7 @@ func failedComesAlone(b *bench) {
 	for seen := 0; seen < 4; {
 		again := b.any(4, patience)
 		for _, w := range again {
-			b.want("messages together", len(w.Tasks), 1)
+			b.want("batch size", len(w.Tasks), 1)
 		}
 		seen += len(again)
 		b.finish(again...)
@@ -158,9 +158,9 @@ func inFlightIsBounded(b *bench) {
 	for len(works) < 2 {
 		works = append(works, b.any(10, patience)...)
 	}
-	b.want("at work", len(works), 2)
+	b.want("in flight", len(works), 2)
 	if more := b.any(10, 0); len(more) > 0 {
-		b.Fatal("more messages are at work than may be")
+		b.Fatal("the in-flight limit was exceeded")
 	}
 	b.finish(works[0])
 	last := b.any(10, patience)
@@ -195,7 +195,7 @@ func waitingNodeIsWoken(b *bench) {
 		b.want("messages", len(works), 1)
 		b.finish(works...)
 	case <-time.After(patience):
-		b.Fatal("nobody woke the node that waits")
+		b.Fatal("the waiting node was not woken")
 	}
 }
 
@@ -213,10 +213,10 @@ func workHearsOfCancellation(b *bench) {
 	select {
 	case <-void.Done():
 	case <-time.After(patience):
-		b.Fatal("the work was not told")
+		b.Fatal("the task was not revoked")
 	}
 	if cause := context.Cause(void); !errors.Is(cause, events.ErrCancelled) {
-		b.Errorf("the claim ended because of %v, want ErrCancelled", cause)
+		b.Errorf("the task was revoked with %v, want ErrCancelled", cause)
 	}
 	b.finish(works...)
 }

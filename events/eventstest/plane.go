@@ -11,20 +11,19 @@ import (
 	"github.com/covey-dev/covey/events/broker"
 )
 
-// Plane is an event plane under test.
+// Broker is the implementation under test.
 type Plane interface {
 	events.Log
 	events.Store
 	events.Inspector
-	// PoliciesChanged has the policies asked for again.
+	// PoliciesChanged reloads the policies.
 	PoliciesChanged()
 }
 
 var _ Plane = (*broker.SingleNode)(nil)
 
-// New returns an event plane of its own, synced to a temporary file and closed with the
-// test. Policy tells how each queue is handed out and how long each stream keeps its
-// records; nil means that queues are handed out only to those who name them.
+// New returns a broker that uses a temporary file and is closed when the test finishes.
+// If policy is nil, queues deliver only to requests that name them.
 func New(t testing.TB, policy func(name string) events.Policy) *broker.SingleNode {
 	t.Helper()
 	if policy == nil {
@@ -36,26 +35,26 @@ func New(t testing.TB, policy func(name string) events.Policy) *broker.SingleNod
 	}
 	t.Cleanup(func() {
 		if err := s.Close(); err != nil {
-			t.Errorf("close the event plane: %v", err)
+			t.Errorf("close event broker: %v", err)
 		}
 	})
 	return s
 }
 
-// Policies are policies that a test can change. The zero value has none.
+// Policies is a mutable set of policies. The zero value is empty.
 type Policies struct {
 	mu    sync.Mutex
 	named map[string]events.Policy
 }
 
-// Of returns the policy of a queue or a stream, the zero one if none was set.
+// Of returns the policy for a queue or stream, or the zero policy.
 func (p *Policies) Of(name string) events.Policy {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.named[name]
 }
 
-// Set changes a policy. The plane has to be told, see Plane.PoliciesChanged.
+// Set changes a policy. Call Broker.PoliciesChanged afterwards.
 func (p *Policies) Set(name string, policy events.Policy) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

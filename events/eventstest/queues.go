@@ -10,7 +10,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// queueCases are about what happens to messages of a queue that is asked for by name.
+// queueCases covers queues that are leased by name.
 func queueCases() []testCase {
 	return []testCase{
 		{"messages-come-in-order", messagesInOrder},
@@ -35,7 +35,7 @@ func messagesInOrder(b *bench) {
 	b.fill(q, 5, nil)
 	b.want("messages", texts(b.take(q, 5)), "[0 1 2 3 4]")
 	if again := b.lease(q, 5, 0); len(again) > 0 {
-		b.Fatalf("%d messages were handed out twice", len(again))
+		b.Fatalf("%d messages were delivered twice", len(again))
 	}
 	b.want("leased", b.info(q).GetLeased(), 5)
 }
@@ -108,10 +108,10 @@ func settledClaimIsVoid(b *bench) {
 	b.settle(eventspb.Verdict_VERDICT_DONE, task)
 	err := b.Settle(b.ctx, &eventspb.Settle{Lease: task.GetLease(), Verdict: eventspb.Verdict_VERDICT_DONE})
 	if !errors.Is(err, events.ErrLeaseLost) {
-		b.Fatalf("second settlement: %v, want ErrClaimLost", err)
+		b.Fatalf("second settlement: %v, want ErrLeaseLost", err)
 	}
 	if err := b.Extend(b.ctx, task.GetLease(), time.Minute); !errors.Is(err, events.ErrLeaseLost) {
-		b.Fatalf("extend a settled claim: %v, want ErrClaimLost", err)
+		b.Fatalf("extend a settled lease: %v, want ErrLeaseLost", err)
 	}
 }
 
@@ -124,9 +124,9 @@ func settlementsHoldTogether(b *bench) {
 		&eventspb.Settle{Lease: tasks[1].GetLease(), Verdict: eventspb.Verdict_VERDICT_DONE},
 		&eventspb.Settle{Lease: tasks[0].GetLease(), Verdict: eventspb.Verdict_VERDICT_DONE})
 	if !errors.Is(err, events.ErrLeaseLost) {
-		b.Fatalf("settle one good and one void claim: %v, want ErrClaimLost", err)
+		b.Fatalf("settle one valid and one stale lease: %v, want ErrLeaseLost", err)
 	}
-	b.settle(eventspb.Verdict_VERDICT_DONE, tasks[1]) // still good
+	b.settle(eventspb.Verdict_VERDICT_DONE, tasks[1]) // still valid
 }
 
 func deadLetters(b *bench) {
@@ -135,7 +135,7 @@ func deadLetters(b *bench) {
 	b.settle(eventspb.Verdict_VERDICT_DEAD, b.take(q, 3)...)
 	dead := b.dead(q)
 	b.want("dead letters", len(dead), 3)
-	b.want("reason", dead[0].GetReason(), "as the test wants it")
+	b.want("reason", dead[0].GetReason(), "settled by the test")
 	b.want("place", dead[0].GetState(), eventspb.State_STATE_DEAD)
 	b.commit(&eventspb.Txn{Purges: []*eventspb.Purge{{Queue: q, Seqs: []uint64{dead[0].GetSeq()}, Dead: true}}})
 	out := b.commit(&eventspb.Txn{Redrives: []*eventspb.Redrive{{Queue: q}}})
@@ -173,7 +173,7 @@ func delayedMessageWaits(b *bench) {
 	if early := time.Until(soon); early > time.Millisecond {
 		b.Errorf("message came %v too early", early)
 	}
-	b.want("messages whose time has come", slices.Sorted(slices.Values(texts(got))), "[1 2]")
+	b.want("due messages", slices.Sorted(slices.Values(texts(got))), "[1 2]")
 	b.want("delayed", b.info(q).GetDelayed(), 1)
 }
 
@@ -203,7 +203,7 @@ func purgeSparesWork(b *bench) {
 		b.Fatalf("%v came after they were purged", texts(more))
 	}
 	b.settle(eventspb.Verdict_VERDICT_RETRY, task)
-	b.want("what was at work", texts(b.take(q, 1)), "[0]")
+	b.want("the leased message", texts(b.take(q, 1)), "[0]")
 }
 
 func droppedQueueIsGone(b *bench) {
@@ -213,7 +213,7 @@ func droppedQueueIsGone(b *bench) {
 	b.commit(&eventspb.Txn{Drops: []*eventspb.Drop{{Queue: q}}})
 	err := b.Settle(b.ctx, &eventspb.Settle{Lease: task.GetLease(), Verdict: eventspb.Verdict_VERDICT_DONE})
 	if !errors.Is(err, events.ErrLeaseLost) {
-		b.Fatalf("settle in a dropped queue: %v, want ErrClaimLost", err)
+		b.Fatalf("settle in a dropped queue: %v, want ErrLeaseLost", err)
 	}
 	b.fill(q, 1, func(_ int, _ *eventspb.Append, m *eventspb.Message) { m.Body = []byte("new") })
 	b.want("messages of the new queue", texts(b.take(q, 2-1)), "[new]")
@@ -232,7 +232,7 @@ func cancelledMessageGoes(b *bench) {
 	}
 	b.want("place", found.GetState(), eventspb.State_STATE_READY)
 	if more := b.lease(q, 1, 0); len(more) > 0 {
-		b.Fatal("a cancelled message was handed out")
+		b.Fatal("a cancelled message was delivered")
 	}
 	if _, err := b.Cancel(b.ctx, "", id); !errors.Is(err, events.ErrNotFound) {
 		b.Fatalf("cancel again: %v, want ErrNotFound", err)

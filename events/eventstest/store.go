@@ -13,7 +13,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// storeCases are about items and transactions.
+// storeCases covers items and transactions.
 func storeCases() []testCase {
 	return []testCase{
 		{"items-are-written-read-and-listed", itemsAreKept},
@@ -64,7 +64,7 @@ func conditionHoldsBack(b *bench) {
 	if !ok {
 		b.Fatalf("create again: %v, want a ConditionError", err)
 	}
-	b.want("item in the way", string(refused.Item.GetValue()), "v")
+	b.want("conflicting item", string(refused.Item.GetValue()), "v")
 	b.want("messages", b.info(q).GetReady(), 1)
 }
 
@@ -84,13 +84,13 @@ func tickFiresOnce(b *bench) {
 	}{{"2026-01-01", true}, {"2026-01-01", false}, {"2025-12-31", false}, {"2026-01-02", true}} {
 		err := fire(c.tick)
 		if _, refused := errors.AsType[*events.ConditionError](err); refused == c.fires || err != nil && !refused {
-			b.Errorf("tick %s: %v, want it to fire: %v", c.tick, err, c.fires)
+			b.Errorf("run %s: %v, want it to fire: %v", c.tick, err, c.fires)
 		}
 	}
 	b.want("firings", texts(b.take(q, 2)), "[2026-01-01 2026-01-02]")
 }
 
-// changes returns what a stream tells of items, waiting for n of them.
+// changes waits for n change records in a stream and returns them.
 func (b *bench) changes(stream string, n int) []*eventspb.Change {
 	b.Helper()
 	var all []*eventspb.Change
@@ -109,7 +109,7 @@ func (b *bench) changes(stream string, n int) []*eventspb.Change {
 			all = append(all, c)
 		}
 		if len(all) < n {
-			return fmt.Sprintf("stream tells of %d changes, want %d", len(all), n)
+			return fmt.Sprintf("stream has %d changes, want %d", len(all), n)
 		}
 		return ""
 	})
@@ -129,7 +129,7 @@ func changeIsTold(b *bench) {
 	b.want("last new item", changes[2].GetNew(), (*eventspb.Item)(nil))
 }
 
-// causeIsTold writes under a context that has a cause, and once more without.
+// causeIsRecorded writes with and without a cause in the context.
 func causeIsTold(b *bench) {
 	s, told := b.space("s"), b.stream("told")
 	b.set(told, events.Policy{Retention: time.Hour})
@@ -185,15 +185,15 @@ func settlementWithResult(b *bench) {
 	}
 	b.commit(done)
 	if _, err := b.Commit(b.ctx, done); !errors.Is(err, events.ErrLeaseLost) {
-		b.Fatalf("settle again: %v, want ErrClaimLost", err)
+		b.Fatalf("settle again: %v, want ErrLeaseLost", err)
 	}
-	b.want("told once", len(b.take(next, 1))+len(b.lease(next, 1, 0)), 1)
+	b.want("follow-up messages", len(b.take(next, 1))+len(b.lease(next, 1, 0)), 1)
 }
 
 func nonsenseIsRefused(b *bench) {
 	for name, txn := range map[string]*eventspb.Txn{
-		"an append to nowhere": {Appends: []*eventspb.Append{{Message: events.Encode(message("m", "", ""))}}},
-		"the leader's part":    {Feeds: []*eventspb.Feed{{Stream: "s", Queue: "q"}}},
+		"an append without a target": {Appends: []*eventspb.Append{{Message: events.Encode(message("m", "", ""))}}},
+		"a leader-only operation":    {Feeds: []*eventspb.Feed{{Stream: "s", Queue: "q"}}},
 		"a settlement without a verdict": {Settles: []*eventspb.Settle{{
 			Lease: &eventspb.Lease{Queue: b.queue("q"), Seq: 1, Attempt: 1},
 		}}},
@@ -204,7 +204,7 @@ func nonsenseIsRefused(b *bench) {
 	}
 }
 
-// nonsenseHarmsNobodyElse sends what cannot be encoded together with what can.
+// invalidTxnIsIsolated sends unencodable and valid transactions concurrently.
 func nonsenseHarmsNobodyElse(b *bench) {
 	q := b.queue("q")
 	var sending sync.WaitGroup

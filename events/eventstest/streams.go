@@ -8,7 +8,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// streamCases are about streams and those who subscribe to them.
+// streamCases covers streams and subscriptions.
 func streamCases() []testCase {
 	return []testCase{
 		{"a-stream-is-read-from-anywhere", streamIsRead},
@@ -19,7 +19,7 @@ func streamCases() []testCase {
 	}
 }
 
-// tell appends records to a stream.
+// publish appends records to a stream.
 func (b *bench) tell(stream string, texts ...string) []*eventspb.Receipt {
 	b.Helper()
 	batch := make([]*eventspb.Append, len(texts))
@@ -56,7 +56,7 @@ func streamIsRead(b *bench) {
 	found, _ = b.read(&eventspb.ReadRequest{Stream: s, Max: 10, SinceUnixMs: time.Now().Add(-time.Hour).UnixMilli()})
 	b.want("from a time", found, "[a b c]")
 	found, _ = b.read(&eventspb.ReadRequest{Stream: s, Max: 10, SinceUnixMs: time.Now().Add(time.Hour).UnixMilli()})
-	b.want("from a time to come", found, "[]")
+	b.want("from a future time", found, "[]")
 }
 
 func readerWaits(b *bench) {
@@ -76,11 +76,11 @@ func readerWaits(b *bench) {
 	case text := <-got:
 		b.want("record", text, "news")
 	case <-time.After(patience):
-		b.Fatal("nobody woke the reader")
+		b.Fatal("the reader was not woken")
 	}
 }
 
-// subscribe begins a subscription.
+// subscribe creates a subscription.
 func (b *bench) subscribe(s *eventspb.Subscribe) {
 	b.Helper()
 	b.commit(&eventspb.Txn{Subscribes: []*eventspb.Subscribe{s}})
@@ -98,7 +98,7 @@ func subscribersGetTheirs(b *bench) {
 	b.want("some", texts(got), "[pear quince]")
 	b.want("id", got[0].GetMessage().GetId(), s+"#pear")
 	if more := b.lease(some, 4, 0); len(more) > 0 {
-		b.Fatalf("%v was not wanted", texts(more))
+		b.Fatalf("%v should have been filtered out", texts(more))
 	}
 }
 
@@ -110,7 +110,7 @@ func subscriptionIsReplayed(b *bench) {
 	b.want("from a position", texts(b.take(q, 2)), "[b c]")
 	b.subscribe(&eventspb.Subscribe{Stream: s, Queue: q, From: &eventspb.Subscribe_Position{Position: 0}}) // changes nothing
 	b.tell(s, "d")
-	b.want("after a repetition", texts(b.take(q, 1)), "[d]")
+	b.want("after subscribing again", texts(b.take(q, 1)), "[d]")
 	b.subscribe(&eventspb.Subscribe{Stream: s, Queue: q, From: &eventspb.Subscribe_TimeUnixMs{TimeUnixMs: 1}, Replay: true})
 	b.want("replayed", texts(b.take(q, 4)), "[a b c d]")
 }
@@ -125,6 +125,6 @@ func endedSubscription(b *bench) {
 	b.tell(s, "b")
 	b.take(control, 2) // by now the other queue would have it too
 	if more := b.lease(q, 1, 0); len(more) > 0 {
-		b.Fatalf("%v came after the end", texts(more))
+		b.Fatalf("%v arrived after unsubscribing", texts(more))
 	}
 }
