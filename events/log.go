@@ -18,7 +18,7 @@ type Log interface {
 	Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*Work, error)
 	// Extend makes a lease expire after the given duration from now. It is for leases
 	// that are not renewed automatically.
-	Extend(ctx context.Context, claim *eventspb.Lease, timeout time.Duration) error
+	Extend(ctx context.Context, lease *eventspb.Lease, timeout time.Duration) error
 	// Settle settles all the leases or none. It returns ErrLeaseLost if any is no
 	// longer valid.
 	Settle(ctx context.Context, settles ...*eventspb.Settle) error

@@ -35,8 +35,8 @@ const (
 func (n *Node) openEvents(context.Context) error {
 	n.triggers = trigger.NewBindings(n.cluster.View)
 	cfg := broker.Config{
-		Group: n.cluster.GroupConfig(eventsGroup), Policy: n.triggers.Policy, Founds: n.cluster.BootstrapsEvents, Live: n.livePeers,
-		Reach: func(ctx context.Context, node string) (*grpc.ClientConn, error) {
+		Group: n.cluster.GroupConfig(eventsGroup), Policy: n.triggers.Policy, ShouldBootstrap: n.cluster.BootstrapsEvents, Live: n.livePeers,
+		Dial: func(ctx context.Context, node string) (*grpc.ClientConn, error) {
 			return n.cluster.Reach(ctx, state.NodeID(node))
 		},
 		Caller: func(ctx context.Context) string {
@@ -147,7 +147,7 @@ func (n *Node) openDispatch(context.Context) error {
 	n.onClose("outbound requests", func() error { sender.Close(); return nil })
 	cfg := dispatch.DefaultConfig()
 	cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = n.events, n.events, n.path, contentStore{n.blobs}, sender
-	cfg.Rules, cfg.Exists, cfg.Ordered, cfg.BodyMax = n.triggers.Rule, n.triggers.Exists, n.triggers.Ordered, n.cfg.MaxBody
+	cfg.Rules, cfg.Exists, cfg.Ordered, cfg.MaxBody = n.triggers.Rule, n.triggers.Exists, n.triggers.Ordered, n.cfg.MaxBody
 	cfg.Logger, cfg.Registerer, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
 	if n.dispatch, err = dispatch.New(cfg); err != nil {
 		return err

@@ -48,7 +48,7 @@ func open(t *testing.T, work func(ctx context.Context, req *plugins.Call) (*plug
 	plane := eventstest.New(t, func(string) events.Policy { return events.Policy{Serve: true, Batch: 1, MaxInFlight: 4, Attempts: 9} })
 	rules := func(string) *dispatch.Rule {
 		return &dispatch.Rule{
-			App: "default", Function: "f", KeepResult: time.Hour, Retry: dispatch.Retry{Attempts: 2, Least: time.Millisecond, Most: time.Millisecond},
+			App: "default", Function: "f", ResultRetention: time.Hour, Retry: dispatch.Retry{Attempts: 2, MinBackoff: time.Millisecond, MaxBackoff: time.Millisecond},
 			Check: func(m *eventspb.Message) error {
 				if string(m.GetBody()) == "nonsense" {
 					return errors.New("it makes no sense")

@@ -32,7 +32,7 @@ type Status struct {
 func (c *Calls) Status(ctx context.Context, app, id string) (*Status, error) {
 	// A call can finish between the two lookups, so try twice.
 	for range 2 {
-		item, err := c.cfg.Store.Get(ctx, dispatch.ResultSpace(app), id)
+		item, err := c.cfg.Store.Get(ctx, dispatch.ResultKeyspace(app), id)
 		if err != nil {
 			return nil, fmt.Errorf("find result of %s: %w", id, err)
 		}
@@ -161,7 +161,7 @@ func (c *Calls) appendFinished(ctx context.Context, app string, q Query, limit i
 		}
 	}
 	for {
-		page, err := c.cfg.Store.Range(ctx, &eventspb.RangeRequest{Keyspace: dispatch.ResultSpace(app), After: after, Max: MaxList})
+		page, err := c.cfg.Store.Range(ctx, &eventspb.RangeRequest{Keyspace: dispatch.ResultKeyspace(app), After: after, Max: MaxList})
 		if err != nil {
 			return nil, false, fmt.Errorf("list results: %w", err)
 		}

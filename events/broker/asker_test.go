@@ -15,14 +15,14 @@ func TestNobodyGetsMessagesWhoLeftWhileTheLeaderWasBusy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const queue, slow = "queue/app/a", "queue/app/slow"
 		busy := make(chan struct{})
-		plane := eventstest.New(t, func(name string) events.Policy {
+		broker := eventstest.New(t, func(name string) events.Policy {
 			if name == slow {
 				<-busy
 			}
 			return events.Policy{}
 		})
 		ask := func(ctx context.Context, queue string) int {
-			works, _ := plane.Lease(ctx, &eventspb.LeaseRequest{Queue: queue, Max: 1, WaitMs: 1000})
+			works, _ := broker.Lease(ctx, &eventspb.LeaseRequest{Queue: queue, Max: 1, WaitMs: 1000})
 			return len(works)
 		}
 		go ask(t.Context(), slow)
@@ -33,7 +33,7 @@ func TestNobodyGetsMessagesWhoLeftWhileTheLeaderWasBusy(t *testing.T) {
 		leave()
 		synctest.Wait()
 		close(busy)
-		if _, err := plane.Append(t.Context(), &eventspb.Append{Queue: queue, Message: events.Encode(&eventspb.Message{Id: "a"})}); err != nil {
+		if _, err := broker.Append(t.Context(), &eventspb.Append{Queue: queue, Message: events.Encode(&eventspb.Message{Id: "a"})}); err != nil {
 			t.Fatal(err)
 		}
 		if ask(t.Context(), queue) != 1 {

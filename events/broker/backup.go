@@ -24,7 +24,7 @@ const (
 	// copyChunk is the chunk size for streaming a backup.
 	copyChunk = 1 << 20
 	// restoreBackoff is the delay before retrying a failed install.
-	restorePause = time.Second
+	restoreBackoff = time.Second
 )
 
 // Backup writes a snapshot of all queues, streams and items for use with Restore. It
@@ -32,7 +32,7 @@ const (
 // output.
 func (p *Broker) Backup(ctx context.Context, w io.Writer) error {
 	for s := p.finder.search(); ; {
-		written := &counter{w: w}
+		written := &countingWriter{w: w}
 		_, err := s.next(ctx)
 		if err == nil {
 			err = fromStatus(p.copyFrom(ctx, s.node, written))
@@ -40,20 +40,20 @@ func (p *Broker) Backup(ctx context.Context, w io.Writer) error {
 		if err == nil {
 			return nil
 		}
-		if written.n > 0 || !errors.Is(err, events.ErrUnavailable) && !lost(err) || !s.missed(ctx, err) {
+		if written.n > 0 || !errors.Is(err, events.ErrUnavailable) && !responseLost(err) || !s.retry(ctx, err) {
 			return fmt.Errorf("back up events: %w", err)
 		}
 	}
 }
 
 // countingWriter counts the bytes written.
-type counter struct {
+type countingWriter struct {
 	w io.Writer
 	n int64
 }
 
 // Write implements io.Writer.
-func (c *counter) Write(b []byte) (int, error) {
+func (c *countingWriter) Write(b []byte) (int, error) {
 	n, err := c.w.Write(b)
 	c.n += int64(n)
 	return n, err
@@ -62,9 +62,9 @@ func (c *counter) Write(b []byte) (int, error) {
 // copyFrom writes the state of a node, which must be the leader.
 func (p *Broker) copyFrom(ctx context.Context, node string, w io.Writer) error {
 	if node == string(p.cfg.Group.ID) {
-		return toStatus(p.copyOwn(ctx, w))
+		return toStatus(p.copyLocal(ctx, w))
 	}
-	conn, err := p.cfg.Reach(ctx, node)
+	conn, err := p.cfg.Dial(ctx, node)
 	if err != nil {
 		return notLeader("")
 	}
@@ -87,12 +87,12 @@ func (p *Broker) copyFrom(ctx context.Context, node string, w io.Writer) error {
 }
 
 // copyLocal writes this node's state if it is the leader.
-func (p *Broker) copyOwn(ctx context.Context, w io.Writer) error {
+func (p *Broker) copyLocal(ctx context.Context, w io.Writer) error {
 	l, err := p.leadership()
 	if err != nil {
 		return err
 	}
-	if err := l.proposer.current(ctx); err != nil {
+	if err := l.proposer.readBarrier(ctx); err != nil {
 		return err
 	}
 	_, r, err := p.group.OpenSnapshot(ctx, true)
@@ -104,23 +104,23 @@ func (p *Broker) copyOwn(ctx context.Context, w io.Writer) error {
 }
 
 // backupServer streams the state to other nodes.
-type copies struct {
+type backupServer struct {
 	eventspb.UnimplementedCopiesServer
-	plane *Broker
+	broker *Broker
 }
 
 // Copy implements eventspb.CopiesServer.
-func (c *copies) Copy(_ *eventspb.CopyRequest, stream grpc.ServerStreamingServer[eventspb.CopyResponse]) error {
-	return toStatus(c.plane.copyOwn(stream.Context(), chunks{stream}))
+func (c *backupServer) Copy(_ *eventspb.CopyRequest, stream grpc.ServerStreamingServer[eventspb.CopyResponse]) error {
+	return toStatus(c.broker.copyLocal(stream.Context(), chunkWriter{stream}))
 }
 
 // chunkWriter sends each write as one stream message.
-type chunks struct {
+type chunkWriter struct {
 	stream grpc.ServerStreamingServer[eventspb.CopyResponse]
 }
 
 // Write implements io.Writer.
-func (c chunks) Write(b []byte) (int, error) {
+func (c chunkWriter) Write(b []byte) (int, error) {
 	if err := c.stream.Send(&eventspb.CopyResponse{Data: b}); err != nil {
 		return 0, err
 	}
@@ -155,7 +155,7 @@ func (p *Broker) installRestored(ctx context.Context) bool {
 			return false
 		}
 		p.log.Error().Err(err).Msg("failed to install the events backup")
-		if !backoff.Sleep(ctx, restorePause) {
+		if !backoff.Sleep(ctx, restoreBackoff) {
 			return false
 		}
 	}

@@ -4,39 +4,39 @@ import "sync"
 
 // notifier wakes readers that are waiting for a stream's next record.
 type notifier struct {
-	mu    sync.Mutex
-	rings map[string]chan struct{}
+	mu      sync.Mutex
+	waiters map[string]chan struct{}
 }
 
-func newBells() *notifier { return &notifier{rings: make(map[string]chan struct{})} }
+func newNotifier() *notifier { return &notifier{waiters: make(map[string]chan struct{})} }
 
 // wait returns a channel that the next notify closes. Call it before reading, or a
 // concurrent append could be missed.
 func (b *notifier) wait(stream string) <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.rings[stream] == nil {
-		b.rings[stream] = make(chan struct{})
+	if b.waiters[stream] == nil {
+		b.waiters[stream] = make(chan struct{})
 	}
-	return b.rings[stream]
+	return b.waiters[stream]
 }
 
-func (b *notifier) ring(stream string) {
+func (b *notifier) notify(stream string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if ring := b.rings[stream]; ring != nil {
-		close(ring)
-		delete(b.rings, stream)
+	if ch := b.waiters[stream]; ch != nil {
+		close(ch)
+		delete(b.waiters, stream)
 	}
 }
 
 // notifyAll wakes all readers. It is used after items expire, when the affected streams
 // are unknown.
-func (b *notifier) ringAll() {
+func (b *notifier) notifyAll() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, ring := range b.rings {
-		close(ring)
+	for _, ch := range b.waiters {
+		close(ch)
 	}
-	clear(b.rings)
+	clear(b.waiters)
 }

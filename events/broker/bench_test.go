@@ -35,7 +35,7 @@ func BenchmarkAppend(b *testing.B) {
 				id := fmt.Sprint("m", next.Add(1))
 				batch[i] = &eventspb.Append{Queue: "queue/b/q", Message: events.Encode(&eventspb.Message{Id: id, Body: body})}
 			}
-			_, err := f.plane(via).Append(ctx, batch...)
+			_, err := f.broker(via).Append(ctx, batch...)
 			return err
 		}
 		b.Run(fmt.Sprintf("nodes=%d/callers=1", nodes), func(b *testing.B) {

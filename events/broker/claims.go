@@ -25,81 +25,81 @@ const (
 // messageLease marks a message as undeliverable because it is leased or the leader is
 // settling it.
 type messageLease struct {
-	line    *queueState
+	queue   *queueState
 	seq     uint64
 	attempt uint32
 	lost    uint32 // consecutive leases lost before this one
 	key     string
 	node    string
 	until   time.Time
-	place   int // the heap index, or -1
+	index   int // the heap index, or -1
 	// cancelled means that the holder should stop processing.
 	cancelled bool
 	// settling means that the leader has proposed a settlement.
-	ending bool
+	settling bool
 }
 
 func (c *messageLease) pb() *eventspb.Lease {
-	return &eventspb.Lease{Queue: c.line.name, Seq: c.seq, Attempt: c.attempt}
+	return &eventspb.Lease{Queue: c.queue.name, Seq: c.seq, Attempt: c.attempt}
 }
 
 // leaseHeap is a min-heap ordered by expiry.
-type claimHeap []*messageLease
+type leaseHeap []*messageLease
 
-var _ heap.Interface = (*claimHeap)(nil)
+var _ heap.Interface = (*leaseHeap)(nil)
 
 // Len implements heap.Interface.
-func (h claimHeap) Len() int { return len(h) }
+func (h leaseHeap) Len() int { return len(h) }
 
 // Less implements heap.Interface.
-func (h claimHeap) Less(i, j int) bool { return h[i].until.Before(h[j].until) }
+func (h leaseHeap) Less(i, j int) bool { return h[i].until.Before(h[j].until) }
 
 // Swap implements heap.Interface.
-func (h claimHeap) Swap(i, j int) {
+func (h leaseHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].place, h[j].place = i, j
+	h[i].index, h[j].index = i, j
 }
 
 // Push implements heap.Interface.
-func (h *claimHeap) Push(x any) {
+func (h *leaseHeap) Push(x any) {
 	c := x.(*messageLease)
-	c.place = len(*h)
+	c.index = len(*h)
 	*h = append(*h, c)
 }
 
 // Pop implements heap.Interface.
-func (h *claimHeap) Pop() any {
+func (h *leaseHeap) Pop() any {
 	old := *h
 	c := old[len(old)-1]
 	old[len(old)-1] = nil
 	*h = old[:len(old)-1]
-	c.place = -1
+	c.index = -1
 	return c
 }
 
 // add records a lease.
-func (l *leases) hold(c *messageLease) {
-	c.line.claims[c.seq] = c
-	heap.Push(&l.ending, c)
-	l.shares.Hold(c.line.name, 1, l.now())
+func (l *leaseManager) add(c *messageLease) {
+	c.queue.leases[c.seq] = c
+	heap.Push(&l.expiries, c)
+	l.shares.Hold(c.queue.name, 1, l.now())
 }
 
 // drop removes a lease and unblocks the messages that were waiting on it.
-func (l *leases) drop(c *messageLease) {
-	if c.line.claims[c.seq] != c {
+func (l *leaseManager) drop(c *messageLease) {
+	if c.queue.leases[c.seq] != c {
 		return
 	}
-	delete(c.line.claims, c.seq)
-	if c.place >= 0 {
-		heap.Remove(&l.ending, c.place)
+	delete(c.queue.leases, c.seq)
+	if c.index >= 0 {
+		heap.Remove(&l.expiries, c.index)
 	}
-	l.shares.Hold(c.line.name, -1, l.now())
-	l.unblock(c.line, c.key)
-	l.activate(c.line)
+	l.shares.Hold(c.queue.name, -1, l.now())
+	l.unblock(c.queue, c.key)
+	l.activate(c.queue)
 }
 
 // duration returns the length of a new or renewed lease.
-func (l *leases) lasting(policy events.Policy, asked time.Duration, served bool) time.Duration {
+func (l *leaseManager) duration(policy events.Policy, asked time.Duration, served bool) time.Duration {
 	switch {
 	case asked > 0:
 		return asked
@@ -114,57 +114,57 @@ func (l *leases) lasting(policy events.Policy, asked time.Duration, served bool)
 
 // renew extends leases. An unknown lease must come from a previous leader, and is
 // adopted unless the message has been leased again.
-func (l *leases) renew(node string, req *eventspb.RenewRequest) *eventspb.RenewResponse {
+func (l *leaseManager) renew(node string, req *eventspb.RenewRequest) *eventspb.RenewResponse {
 	res := &eventspb.RenewResponse{}
 	for _, pb := range req.GetLeases() {
-		c := l.line(pb.GetQueue()).claims[pb.GetSeq()]
+		c := l.queue(pb.GetQueue()).leases[pb.GetSeq()]
 		if c == nil {
 			c = l.adopt(node, &eventspb.Held{Lease: pb})
 		}
-		if c == nil || c.attempt != pb.GetAttempt() || c.ending {
+		if c == nil || c.attempt != pb.GetAttempt() || c.settling {
 			res.Lost = append(res.Lost, pb)
 			continue
 		}
 		if c.cancelled {
 			res.Cancelled = append(res.Cancelled, pb)
 		}
-		c.until = l.now().Add(l.lasting(c.line.policy, time.Duration(req.GetLeaseMs())*time.Millisecond, c.line.policy.Serve))
-		heap.Fix(&l.ending, c.place)
+		c.until = l.now().Add(l.duration(c.queue.policy, time.Duration(req.GetLeaseMs())*time.Millisecond, c.queue.policy.Serve))
+		heap.Fix(&l.expiries, c.index)
 	}
 	return res
 }
 
 // adopt takes over a previous leader's lease. It returns nil if the lease is no longer
 // valid.
-func (l *leases) adopt(node string, held *eventspb.Held) *messageLease {
+func (l *leaseManager) adopt(node string, held *eventspb.Held) *messageLease {
 	pb := held.GetLease()
-	q := l.line(pb.GetQueue())
-	if q.claims[pb.GetSeq()] != nil {
+	q := l.queue(pb.GetQueue())
+	if q.leases[pb.GetSeq()] != nil {
 		return nil
 	}
-	s, err := l.machine.Message(pb.GetQueue(), pb.GetSeq())
+	s, err := l.store.Message(pb.GetQueue(), pb.GetSeq())
 	if err != nil || s == nil || s.GetState() == eventspb.State_STATE_DEAD || s.GetAttempt() != pb.GetAttempt() {
 		l.report(err)
 		return nil
 	}
 	q.forget(pb.GetSeq())
 	c := &messageLease{
-		line: q, seq: pb.GetSeq(), attempt: pb.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(), node: node,
-		until: l.now().Add(l.lasting(q.policy, 0, q.policy.Serve)),
+		queue: q, seq: pb.GetSeq(), attempt: pb.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(), node: node,
+		until: l.now().Add(l.duration(q.policy, 0, q.policy.Serve)),
 	}
 	if ms := held.GetUntilUnixMs(); ms != 0 {
 		c.until = time.UnixMilli(ms)
 	}
-	l.hold(c)
+	l.add(c)
 	return c
 }
 
 // expire handles the leases that were not renewed in time.
-func (l *leases) expire(now time.Time) {
+func (l *leaseManager) expire(now time.Time) {
 	var over []*messageLease
-	for len(l.ending) > 0 && !l.ending[0].until.After(now) {
-		c := heap.Pop(&l.ending).(*messageLease)
-		if !c.ending {
+	for len(l.expiries) > 0 && !l.expiries[0].until.After(now) {
+		c := heap.Pop(&l.expiries).(*messageLease)
+		if !c.settling {
 			over = append(over, c)
 		} else {
 			// The settlement's result never arrived, so check the store.
@@ -172,18 +172,18 @@ func (l *leases) expire(now time.Time) {
 		}
 	}
 	for _, c := range over {
-		l.lose(c)
+		l.settleLost(c)
 	}
 }
 
 // settleLost retries a message whose lease was lost, or dead-letters it after too many
 // losses.
-func (l *leases) lose(c *messageLease) {
+func (l *leaseManager) settleLost(c *messageLease) {
 	s := &eventspb.Settle{Lease: c.pb(), Verdict: eventspb.Verdict_VERDICT_RETRY, Lost: true, Reason: "its node was lost"}
 	if c.node != "" {
 		s.Reason = "node " + c.node + " was lost with it"
 	}
-	attempts := c.line.policy.Attempts
+	attempts := c.queue.policy.Attempts
 	if attempts <= 0 {
 		attempts = lostAttempts
 	}
@@ -198,24 +198,24 @@ func (l *leases) lose(c *messageLease) {
 
 // finish settles a message on the leader's behalf. The lease remains until onApplied
 // sees the result, or until recheck runs after settleTimeout.
-func (l *leases) finish(c *messageLease, s *eventspb.Settle) {
-	c.ending = true
-	c.until = l.now().Add(finishPause)
-	if c.place >= 0 {
-		heap.Fix(&l.ending, c.place)
+func (l *leaseManager) finish(c *messageLease, s *eventspb.Settle) {
+	c.settling = true
+	c.until = l.now().Add(settleTimeout)
+	if c.index >= 0 {
+		heap.Fix(&l.expiries, c.index)
 	} else {
-		heap.Push(&l.ending, c)
+		heap.Push(&l.expiries, c)
 	}
 	l.commit(&eventspb.Txn{Settles: []*eventspb.Settle{s}})
 }
 
 // settleTimeout is how long the leader waits for its own settlement before checking the
 // store.
-const finishPause = 2 * time.Second
+const settleTimeout = 2 * time.Second
 
 // recheck drops a lease whose settlement was not observed, and rescans the message in
 // case it still exists.
-func (l *leases) recheck(c *messageLease) {
+func (l *leaseManager) recheck(c *messageLease) {
 	l.drop(c)
-	l.rescan(c.line, c.seq)
+	l.rescan(c.queue, c.seq)
 }

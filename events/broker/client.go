@@ -36,9 +36,9 @@ var (
 	_ events.Inspector = (*Client)(nil)
 )
 
-func newClient(r route, log zerolog.Logger) *Client {
-	f := &finder{route: r}
-	return &Client{finder: f, held: newHoldings(), log: log, settles: newOutbox(f), others: newOutbox(f)}
+func newClient(r dialer, log zerolog.Logger) *Client {
+	f := &finder{dialer: r}
+	return &Client{finder: f, held: newLocalLeases(), log: log, settles: newCommitClient(f), others: newCommitClient(f)}
 }
 
 // close cancels pending commits.
@@ -62,11 +62,11 @@ func (c *Client) commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outco
 		return nil, fmt.Errorf("%w: only the leader may feed or trim", events.ErrInvalid)
 	}
 	events.AddCause(ctx, txn)
-	box := c.others
-	if relieves([]*eventspb.Txn{txn}) {
-		box = c.settles
+	committer := c.others
+	if freesSpace([]*eventspb.Txn{txn}) {
+		committer = c.settles
 	}
-	out, err := box.send(ctx, txn)
+	out, err := committer.send(ctx, txn)
 	if len(txn.GetSettles()) == 0 || err != nil && !errors.Is(err, events.ErrLeaseLost) {
 		return out, err
 	}
@@ -109,10 +109,10 @@ func (c *Client) Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*even
 	ctx, cancel := context.WithTimeout(ctx, wait+leaseSlack)
 	defer cancel()
 	var works []*events.Work
-	err := c.finder.ask(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
+	err := c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
 		res, err := leader.Lease(ctx, req)
 		if err == nil {
-			works = c.held.take(res, req.GetQueue() == "")
+			works = c.held.accept(res, req.GetQueue() == "")
 		}
 		return err
 	})
@@ -123,21 +123,21 @@ func (c *Client) Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*even
 }
 
 // Extend implements events.Log.
-func (c *Client) Extend(ctx context.Context, claim *eventspb.Lease, lease time.Duration) error {
-	until := time.Now().Add(lease)
-	res, err := c.renew(ctx, &eventspb.RenewRequest{Leases: []*eventspb.Lease{claim}, LeaseMs: max(lease.Milliseconds(), 1)})
+func (c *Client) Extend(ctx context.Context, lease *eventspb.Lease, timeout time.Duration) error {
+	until := time.Now().Add(timeout)
+	res, err := c.renew(ctx, &eventspb.RenewRequest{Leases: []*eventspb.Lease{lease}, LeaseMs: max(timeout.Milliseconds(), 1)})
 	if err == nil && len(res.GetLost()) > 0 {
 		err = events.ErrLeaseLost
 	}
 	if err != nil {
 		return fmt.Errorf("extend lease: %w", err)
 	}
-	c.held.extend(claim, until)
+	c.held.extend(lease, until)
 	return nil
 }
 
 func (c *Client) renew(ctx context.Context, req *eventspb.RenewRequest) (res *eventspb.RenewResponse, err error) {
-	err = c.finder.ask(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
+	err = c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
 		res, err = leader.Renew(ctx, req)
 		return err
 	})
@@ -146,18 +146,18 @@ func (c *Client) renew(ctx context.Context, req *eventspb.RenewRequest) (res *ev
 
 // renewLoop renews this node's leases until ctx is done. An idle node sends no
 // requests.
-func (c *Client) keep(ctx context.Context) {
+func (c *Client) renewLoop(ctx context.Context) {
 	for {
-		claims, others := c.held.renewals()
-		if len(claims) == 0 && !others {
+		leases, others := c.held.renewals()
+		if len(leases) == 0 && !others {
 			select {
-			case <-c.held.more:
+			case <-c.held.wake:
 			case <-ctx.Done():
 				return
 			}
 		}
-		if len(claims) > 0 {
-			c.renewAll(ctx, claims)
+		if len(leases) > 0 {
+			c.renewAll(ctx, leases)
 		}
 		if !backoff.Sleep(ctx, renewEvery) {
 			return
@@ -167,10 +167,10 @@ func (c *Client) keep(ctx context.Context) {
 
 // renewAll renews all leases in one request and revokes the tasks that were lost or
 // cancelled.
-func (c *Client) renewAll(ctx context.Context, claims []*eventspb.Lease) {
+func (c *Client) renewAll(ctx context.Context, leases []*eventspb.Lease) {
 	ctx, cancel := context.WithTimeout(ctx, servedLease)
 	defer cancel()
-	res, err := c.renew(ctx, &eventspb.RenewRequest{Leases: claims})
+	res, err := c.renew(ctx, &eventspb.RenewRequest{Leases: leases})
 	if err != nil {
 		// Keep processing. The next leader will ask for this node's leases.
 		c.log.Debug().Err(err).Msg("failed to renew leases")
@@ -182,9 +182,9 @@ func (c *Client) renewAll(ctx context.Context, claims []*eventspb.Lease) {
 
 // Read implements events.Log.
 func (c *Client) Read(ctx context.Context, req *eventspb.ReadRequest) (res *eventspb.ReadResponse, err error) {
-	ctx, cancel := context.WithTimeout(ctx, min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait)+askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait)+callTimeout)
 	defer cancel()
-	err = c.finder.ask(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
+	err = c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
 		res, err = leader.Read(ctx, req)
 		return err
 	})
@@ -195,21 +195,21 @@ func (c *Client) Read(ctx context.Context, req *eventspb.ReadRequest) (res *even
 }
 
 // Get implements events.Store.
-func (c *Client) Get(ctx context.Context, space, key string) (item *eventspb.Item, err error) {
-	err = c.finder.ask(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
-		res, err := leader.Get(ctx, &eventspb.GetRequest{Keyspace: space, Key: key})
+func (c *Client) Get(ctx context.Context, keyspace, key string) (item *eventspb.Item, err error) {
+	err = c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
+		res, err := leader.Get(ctx, &eventspb.GetRequest{Keyspace: keyspace, Key: key})
 		item = res.GetItem()
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("get item of %s: %w", space, err)
+		return nil, fmt.Errorf("get item of %s: %w", keyspace, err)
 	}
 	return item, nil
 }
 
 // Range implements events.Store.
 func (c *Client) Range(ctx context.Context, req *eventspb.RangeRequest) (res *eventspb.RangeResponse, err error) {
-	err = c.finder.ask(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
+	err = c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
 		res, err = leader.Range(ctx, req)
 		return err
 	})
@@ -221,7 +221,7 @@ func (c *Client) Range(ctx context.Context, req *eventspb.RangeRequest) (res *ev
 
 // Inspect implements events.Inspector.
 func (c *Client) Inspect(ctx context.Context, prefix string) (res *eventspb.InspectResponse, err error) {
-	err = c.finder.ask(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
+	err = c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
 		res, err = leader.Inspect(ctx, &eventspb.InspectRequest{Prefix: prefix})
 		return err
 	})
@@ -233,7 +233,7 @@ func (c *Client) Inspect(ctx context.Context, prefix string) (res *eventspb.Insp
 
 // Browse implements events.Inspector.
 func (c *Client) Browse(ctx context.Context, req *eventspb.BrowseRequest) (res *eventspb.BrowseResponse, err error) {
-	err = c.finder.ask(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
+	err = c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
 		res, err = leader.Browse(ctx, req)
 		return err
 	})
@@ -245,7 +245,7 @@ func (c *Client) Browse(ctx context.Context, req *eventspb.BrowseRequest) (res *
 
 // Cancel implements events.Inspector.
 func (c *Client) Cancel(ctx context.Context, prefix, id string) (found *eventspb.Stored, err error) {
-	err = c.finder.ask(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
+	err = c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
 		res, err := leader.Cancel(ctx, &eventspb.CancelRequest{Prefix: prefix, Id: id})
 		found = res.GetMessage()
 		return err
@@ -262,7 +262,7 @@ func (c *Client) Blobs(ctx context.Context) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		for after := ""; ; {
 			var page []string
-			err := c.finder.ask(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
+			err := c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
 				res, err := leader.Blobs(ctx, &eventspb.BlobsRequest{After: after})
 				page = res.GetDigests()
 				return err

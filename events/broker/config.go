@@ -22,12 +22,12 @@ type Config struct {
 	Policy func(name string) events.Policy
 	// ShouldBootstrap reports whether this node should bootstrap the group. It blocks
 	// until that is decided or ctx is done.
-	Founds func(ctx context.Context) (bool, error)
+	ShouldBootstrap func(ctx context.Context) (bool, error)
 	// Live returns the nodes that may hold leases. A new leader waits to hear from
 	// them.
 	Live func() []string
 	// Dial returns a connection to another node. An error means that nothing was sent.
-	Reach func(ctx context.Context, node string) (*grpc.ClientConn, error)
+	Dial func(ctx context.Context, node string) (*grpc.ClientConn, error)
 	// Caller returns the calling node in a gRPC handler.
 	Caller func(ctx context.Context) string
 	Clock  clock.Clock
@@ -37,7 +37,7 @@ type Config struct {
 func (c *Config) validate() error {
 	var errs []error
 	for name, missing := range map[string]bool{
-		"Policy": c.Policy == nil, "Founds": c.Founds == nil, "Live": c.Live == nil, "Reach": c.Reach == nil,
+		"Policy": c.Policy == nil, "ShouldBootstrap": c.ShouldBootstrap == nil, "Live": c.Live == nil, "Dial": c.Dial == nil,
 		"Caller": c.Caller == nil, "Clock": c.Clock == nil,
 	} {
 		if missing {
@@ -57,7 +57,7 @@ func Tune(g *raftgroup.Config) {
 	g.SegmentedLog = true
 	g.Limits = raftgroup.Limits{
 		Proposals: 64, Reads: 4096,
-		EntryBytes: batchBytes + txnBytes + 64<<10,
+		EntryBytes: batchBytes + maxTxnBytes + 64<<10,
 		CacheBytes: 8 << 20,
 		// The state is already on disk, so a snapshot only truncates the log.
 		SnapshotEntries: 8192, SnapshotBytes: 64 << 20,

@@ -17,7 +17,7 @@ type viaNode struct {
 func (v viaNode) PoliciesChanged() { v.fleet.policiesChanged() }
 
 func conforms(t *testing.T, nodes int) {
-	eventstest.Conformance(t, func(t *testing.T, policy func(string) events.Policy) eventstest.Plane {
+	eventstest.Conformance(t, func(t *testing.T, policy func(string) events.Policy) eventstest.Broker {
 		f := newFleet(t, nodes, plan{policy: policy, calm: true})
 		leader, err := f.leader()
 		if err != nil {
@@ -29,7 +29,7 @@ func conforms(t *testing.T, nodes int) {
 				via = n
 			}
 		}
-		return viaNode{f.plane(via), f}
+		return viaNode{f.broker(via), f}
 	})
 }
 

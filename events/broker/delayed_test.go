@@ -16,11 +16,11 @@ import (
 )
 
 // delayed appends messages to a queue that may be handed out after so many milliseconds.
-func delayed(t *testing.T, plane eventstest.Plane, queue string, after ...int) {
+func delayed(t *testing.T, broker eventstest.Broker, queue string, after ...int) {
 	t.Helper()
 	now := time.Now()
 	for i, ms := range after {
-		_, err := plane.Append(t.Context(), &eventspb.Append{
+		_, err := broker.Append(t.Context(), &eventspb.Append{
 			Queue: queue, Message: events.Encode(&eventspb.Message{Id: string(rune('a' + i))}),
 			NotBeforeUnixMs: now.Add(time.Duration(ms) * time.Millisecond).UnixMilli(),
 		})
@@ -31,10 +31,10 @@ func delayed(t *testing.T, plane eventstest.Plane, queue string, after ...int) {
 }
 
 // handedOut waits a while for so many messages of a queue.
-func handedOut(t *testing.T, plane eventstest.Plane, queue string, want int) {
+func handedOut(t *testing.T, broker eventstest.Broker, queue string, want int) {
 	t.Helper()
 	for got := 0; got < want; {
-		works, err := plane.Lease(t.Context(), &eventspb.LeaseRequest{Queue: queue, Max: 10, WaitMs: 20_000, LeaseMs: time.Hour.Milliseconds()})
+		works, err := broker.Lease(t.Context(), &eventspb.LeaseRequest{Queue: queue, Max: 10, WaitMs: 20_000, LeaseMs: time.Hour.Milliseconds()})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -50,10 +50,10 @@ func handedOut(t *testing.T, plane eventstest.Plane, queue string, want int) {
 func TestMessagesDueOneMillisecondApartAreAllHandedOut(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		plane := eventstest.New(t, nil)
+		broker := eventstest.New(t, nil)
 		const queue = "queue/app/late"
-		delayed(t, plane, queue, 500, 501)
-		handedOut(t, plane, queue, 2)
+		delayed(t, broker, queue, 500, 501)
+		handedOut(t, broker, queue, 2)
 	})
 }
 
@@ -62,17 +62,17 @@ func TestDelayedMessagesSurviveAClockThatIsSetBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var wall clock.Skewed
 		policy := func(string) events.Policy { return events.Policy{} }
-		plane, err := broker.OpenSoloBy(filepath.Join(t.TempDir(), "events.db"), policy, zerolog.Nop(), &wall)
+		broker, err := broker.OpenSoloBy(filepath.Join(t.TempDir(), "events.db"), policy, zerolog.Nop(), &wall)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer plane.Close()
+		defer broker.Close()
 		const queue = "queue/app/late"
 		wall.Skew(5 * time.Second)
-		delayed(t, plane, queue, 5100)
-		handedOut(t, plane, queue, 1)
+		delayed(t, broker, queue, 5100)
+		handedOut(t, broker, queue, 1)
 		wall.Skew(0)
-		delayed(t, plane, queue, 1000)
-		handedOut(t, plane, queue, 1)
+		delayed(t, broker, queue, 1000)
+		handedOut(t, broker, queue, 1)
 	})
 }

@@ -1,4 +1,4 @@
 package broker
 
-// OpenSoloBy is OpenSolo with a clock that can be wrong.
-var OpenSoloBy = openSolo
+// OpenSoloBy is OpenSingleNode with a clock that can be wrong.
+var OpenSoloBy = openSingleNode

@@ -13,45 +13,45 @@ import (
 
 const (
 	// maxFeed and maxFeedBytes limit the records examined in one step.
-	feedMax, feedBytes = 512, 512 << 10
+	maxFeed, maxFeedBytes = 512, 512 << 10
 	// maxSkipped is how many filtered-out records a subscription may skip before its
 	// cursor is committed.
-	feedBehind = 1000
+	maxSkipped = 1000
 	// feedBackoff is the delay after a failed step.
-	feedPause = 200 * time.Millisecond
+	feedBackoff = 200 * time.Millisecond
 )
 
 // fanout copies stream records to subscribed queues, filtered by each queue's policy.
 type fanout struct {
-	machine *store.Store
-	policy  func(queue string) events.Policy
-	writer  *writer
-	stamp   func(*eventspb.Txn) *eventspb.Txn
-	report  func(error)
-	wake    chan struct{} // capacity 1
+	store  *store.Store
+	policy func(queue string) events.Policy
+	writer *writer
+	stamp  func(*eventspb.Txn) *eventspb.Txn
+	report func(error)
+	wake   chan struct{} // capacity 1
 
 	mu      sync.Mutex
 	streams map[string]bool // streams that may have new records
 	all     bool
-	settle  bool // commit the positions in skipped
+	flush   bool // commit the positions in skipped
 
 	// skipped holds the uncommitted progress of subscriptions that accepted no records.
 	// It is owned by run.
-	passed map[pair]copyRange
+	skipped map[subscriptionKey]skippedRange
 }
 
 // subscriptionKey identifies a subscription.
-type pair struct{ stream, queue string }
+type subscriptionKey struct{ stream, queue string }
 
 // skippedRange runs from a subscription's committed position to its in-memory one. A
 // replay invalidates it by changing the committed position.
-type copyRange struct{ from, to uint64 }
+type skippedRange struct{ from, to uint64 }
 
-func newFeeder(l *leader) *fanout {
+func newFanout(l *leader) *fanout {
 	return &fanout{
-		machine: l.machine, policy: l.cfg.policy, writer: l.writer, report: l.leases.report,
+		store: l.store, policy: l.cfg.policy, writer: l.writer, report: l.leases.report,
 		stamp: func(txn *eventspb.Txn) *eventspb.Txn { txn.TimeUnixMs = l.cfg.clock.Now().UnixMilli(); return txn },
-		wake:  make(chan struct{}, 1), streams: make(map[string]bool), all: true, passed: make(map[pair]copyRange),
+		wake:  make(chan struct{}, 1), streams: make(map[string]bool), all: true, skipped: make(map[subscriptionKey]skippedRange),
 	}
 }
 
@@ -72,9 +72,9 @@ func (f *fanout) notifyAll() {
 
 // flushCursors requests a commit of the in-memory positions, so that streams can be
 // trimmed.
-func (f *fanout) writeDown() {
+func (f *fanout) flushCursors() {
 	f.mu.Lock()
-	f.all, f.settle = true, true
+	f.all, f.flush = true, true
 	f.mu.Unlock()
 	signal(f.wake)
 }
@@ -91,17 +91,17 @@ func signal(wake chan struct{}) {
 func (f *fanout) run(ctx context.Context) {
 	for {
 		f.mu.Lock()
-		streams, all, settle := f.streams, f.all, f.settle
-		f.streams, f.all, f.settle = make(map[string]bool), false, false
+		streams, all, flush := f.streams, f.all, f.flush
+		f.streams, f.all, f.flush = make(map[string]bool), false, false
 		f.mu.Unlock()
 		if len(streams) > 0 || all {
-			if err := f.step(ctx, func(stream string) bool { return all || streams[stream] }, settle); err != nil {
+			if err := f.step(ctx, func(stream string) bool { return all || streams[stream] }, flush); err != nil {
 				if ctx.Err() != nil {
 					return
 				}
 				f.report(err)
 				f.notifyAll()
-				backoff.Sleep(ctx, feedPause)
+				backoff.Sleep(ctx, feedBackoff)
 			}
 		}
 		select {
@@ -114,8 +114,8 @@ func (f *fanout) run(ctx context.Context) {
 
 // step advances each subscription of the selected streams by one batch, and schedules
 // another step if records remain.
-func (f *fanout) step(ctx context.Context, wanted func(stream string) bool, settle bool) error {
-	subscriptions, err := f.machine.Subscriptions()
+func (f *fanout) step(ctx context.Context, wanted func(stream string) bool, flush bool) error {
+	subscriptions, err := f.store.Subscriptions()
 	if err != nil {
 		return err
 	}
@@ -135,12 +135,12 @@ func (f *fanout) step(ctx context.Context, wanted func(stream string) bool, sett
 		if feed.GetTo() < s.Last {
 			f.notify(s.Stream)
 		}
-		key := pair{s.Stream, s.Queue}
-		if len(feed.GetAccepted()) == 0 && !settle && feed.GetTo() < s.Position+feedBehind {
-			f.passed[key] = copyRange{s.Position, feed.GetTo()}
+		key := subscriptionKey{s.Stream, s.Queue}
+		if len(feed.GetAccepted()) == 0 && !flush && feed.GetTo() < s.Position+maxSkipped {
+			f.skipped[key] = skippedRange{s.Position, feed.GetTo()}
 			continue
 		}
-		delete(f.passed, key)
+		delete(f.skipped, key)
 		txns = append(txns, f.stamp(&eventspb.Txn{Feeds: []*eventspb.Feed{feed}}))
 	}
 	_, err = f.writer.commit(ctx, txns...)
@@ -164,7 +164,7 @@ func (f *fanout) reader() func(stream string, from uint64) ([]*eventspb.Record, 
 		if p, ok := pages[at]; ok {
 			return p.records, p.next, nil
 		}
-		records, next, err := f.machine.Records(stream, from, feedMax, feedBytes)
+		records, next, err := f.store.Records(stream, from, maxFeed, maxFeedBytes)
 		if err == nil {
 			pages[at] = page{records, next}
 		}
@@ -175,7 +175,7 @@ func (f *fanout) reader() func(stream string, from uint64) ([]*eventspb.Record, 
 // feed returns a subscription's next Feed, or nil if there is nothing to do.
 func (f *fanout) feed(s store.Subscription, read func(string, uint64) ([]*eventspb.Record, uint64, error)) (*eventspb.Feed, error) {
 	from := s.Position
-	if p := f.passed[pair{s.Stream, s.Queue}]; p.from == from && p.to > from {
+	if p := f.skipped[subscriptionKey{s.Stream, s.Queue}]; p.from == from && p.to > from {
 		from = p.to
 	}
 	policy := f.policy(s.Queue)

@@ -81,7 +81,7 @@ func (f *fleet) awaitVoters(want int) {
 	testenv.Eventually(f.t, "settle the events group", func() error {
 		voters := 0
 		for _, node := range f.Up() {
-			if f.plane(node).Role() == raftgroup.Voter {
+			if f.broker(node).Role() == raftgroup.Voter {
 				voters++
 			}
 		}
@@ -96,7 +96,7 @@ func (f *fleet) awaitVoters(want int) {
 // open is called with each cluster before it runs.
 func (f *fleet) open(c *cluster.Cluster) {
 	cfg := broker.Config{
-		Group: c.GroupConfig("events"), Policy: f.policy, Founds: c.BootstrapsEvents, Clock: clock.System{},
+		Group: c.GroupConfig("events"), Policy: f.policy, ShouldBootstrap: c.BootstrapsEvents, Clock: clock.System{},
 		Live: func() (live []string) {
 			for _, p := range c.Peers() {
 				if p.Alive {
@@ -105,7 +105,7 @@ func (f *fleet) open(c *cluster.Cluster) {
 			}
 			return live
 		},
-		Reach: func(ctx context.Context, node string) (*grpc.ClientConn, error) {
+		Dial: func(ctx context.Context, node string) (*grpc.ClientConn, error) {
 			return c.Reach(ctx, state.NodeID(node))
 		},
 		Caller: func(ctx context.Context) string {
@@ -144,7 +144,7 @@ func (f *fleet) open(c *cluster.Cluster) {
 	}()
 }
 
-func (f *fleet) plane(n *clustertest.Node) *member {
+func (f *fleet) broker(n *clustertest.Node) *member {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.planes[n.Cluster().ID()]
@@ -152,7 +152,7 @@ func (f *fleet) plane(n *clustertest.Node) *member {
 
 // end closes a node's plane without telling anybody.
 func (f *fleet) end(n *clustertest.Node) {
-	m := f.plane(n)
+	m := f.broker(n)
 	if err := m.Close(); err != nil {
 		f.t.Errorf("close the event plane: %v", err)
 	}
@@ -169,7 +169,7 @@ func (f *fleet) kill(n *clustertest.Node) {
 // leader returns the node that leads the events group.
 func (f *fleet) leader() (*clustertest.Node, error) {
 	for _, n := range f.Up() {
-		if f.plane(n).Leader() == string(n.Cluster().ID()) {
+		if f.broker(n).Leader() == string(n.Cluster().ID()) {
 			return n, nil
 		}
 	}
@@ -179,6 +179,6 @@ func (f *fleet) leader() (*clustertest.Node, error) {
 // policiesChanged tells all planes.
 func (f *fleet) policiesChanged() {
 	for _, n := range f.Up() {
-		f.plane(n).PoliciesChanged()
+		f.broker(n).PoliciesChanged()
 	}
 }

@@ -13,9 +13,9 @@ const (
 	batchBytes = 256 << 10
 	// maxWorkers limits the batches in flight. With one, the disk and CPU take turns
 	// idling, and more than four gain nothing (measured with `make bench`).
-	flights = 4
+	maxWorkers = 4
 	// maxWaitingBytes limits the backlog of one batcher.
-	waitingBytes = 16 << 20
+	maxWaitingBytes = 16 << 20
 )
 
 // errClosed is returned after close.
@@ -26,19 +26,19 @@ var errClosed = fmt.Errorf("%w: shutting down", events.ErrUnavailable)
 // is full.
 type batcher[T any] struct {
 	// flush sends a batch. It may be called concurrently.
-	carry func(batch []T)
+	flush func(batch []T)
 	wg    sync.WaitGroup // tracks the workers
 
 	mu      sync.Mutex // guards the rest
 	closed  bool
-	flying  int
+	workers int
 	waiting []sized[T]
 	bytes   int // total size of waiting
 }
 
 // sized is an item with its size in bytes.
 type sized[T any] struct {
-	it   T
+	item T
 	size int
 }
 
@@ -49,22 +49,22 @@ func (g *batcher[T]) add(x sized[T]) error {
 	if g.closed {
 		return errClosed
 	}
-	if g.bytes > 0 && g.bytes+x.size > waitingBytes {
+	if g.bytes > 0 && g.bytes+x.size > maxWaitingBytes {
 		return events.ErrOverloaded
 	}
 	g.waiting = append(g.waiting, x)
 	g.bytes += x.size
-	if g.flying == 0 || g.flying < flights && g.bytes >= batchBytes {
-		g.flying++
-		g.wg.Go(g.fly)
+	if g.workers == 0 || g.workers < maxWorkers && g.bytes >= batchBytes {
+		g.workers++
+		g.wg.Go(g.work)
 	}
 	return nil
 }
 
 // work flushes batches until none is ready.
-func (g *batcher[T]) fly() {
+func (g *batcher[T]) work() {
 	for batch := g.take(); len(batch) > 0; batch = g.take() {
-		g.carry(batch)
+		g.flush(batch)
 	}
 }
 
@@ -72,15 +72,15 @@ func (g *batcher[T]) fly() {
 func (g *batcher[T]) take() (batch []T) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if len(g.waiting) == 0 || g.flying > 1 && g.bytes < batchBytes {
-		g.flying--
+	if len(g.waiting) == 0 || g.workers > 1 && g.bytes < batchBytes {
+		g.workers--
 		return nil
 	}
 	size := 0
 	for len(batch) < len(g.waiting) && (len(batch) == 0 || size+g.waiting[len(batch)].size <= batchBytes) {
 		next := g.waiting[len(batch)]
 		size += next.size
-		batch = append(batch, next.it)
+		batch = append(batch, next.item)
 	}
 	if g.waiting = g.waiting[len(batch):]; len(g.waiting) == 0 {
 		g.waiting = nil // release the backing array

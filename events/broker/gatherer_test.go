@@ -29,7 +29,7 @@ func TestBatchesGrowWhileOthersAreOnTheirWay(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				batches, arrive := make(chan []int, 10), make(chan struct{})
-				g := &batcher[int]{carry: func(batch []int) {
+				g := &batcher[int]{flush: func(batch []int) {
 					batches <- batch
 					<-arrive
 				}}
@@ -63,7 +63,7 @@ func TestGathererHoldsOnlySoMuch(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		arrive := make(chan struct{})
-		g := &batcher[int]{carry: func([]int) { <-arrive }}
+		g := &batcher[int]{flush: func([]int) { <-arrive }}
 		add := func(when string, want error, size int) {
 			t.Helper()
 			if err := g.add(sized[int]{size: size}); !errors.Is(err, want) {
@@ -71,10 +71,10 @@ func TestGathererHoldsOnlySoMuch(t *testing.T) {
 			}
 			synctest.Wait()
 		}
-		for range flights {
-			add("on its way", nil, waitingBytes)
+		for range maxWorkers {
+			add("on its way", nil, maxWaitingBytes)
 		}
-		add("waits", nil, waitingBytes-1)
+		add("waits", nil, maxWaitingBytes-1)
 		add("too much", events.ErrOverloaded, 2)
 		add("the rest", nil, 1)
 		close(arrive)

@@ -21,41 +21,41 @@ type leaseRequest struct {
 	node  string
 	queue string // empty means any served queue
 	// remaining and batches are how many more messages and batches the request accepts.
-	room, batches int
-	lease         time.Duration
-	got           []*eventspb.Batch
-	bytes         int
-	answer        chan []*eventspb.Batch // capacity 1, so sending never blocks
+	remaining, batches int
+	lease              time.Duration
+	got                []*eventspb.Batch
+	bytes              int
+	reply              chan []*eventspb.Batch // capacity 1, so sending never blocks
 }
 
 // lease waits for messages and leases them to node.
-func (l *leases) lease(ctx context.Context, node string, req *eventspb.LeaseRequest) ([]*eventspb.Batch, error) {
+func (l *leaseManager) lease(ctx context.Context, node string, req *eventspb.LeaseRequest) ([]*eventspb.Batch, error) {
 	a := &leaseRequest{
-		node: node, queue: req.GetQueue(), room: max(int(req.GetMax()), 1), batches: int(req.GetBatches()),
-		lease: time.Duration(req.GetLeaseMs()) * time.Millisecond, answer: make(chan []*eventspb.Batch, 1),
+		node: node, queue: req.GetQueue(), remaining: max(int(req.GetMax()), 1), batches: int(req.GetBatches()),
+		lease: time.Duration(req.GetLeaseMs()) * time.Millisecond, reply: make(chan []*eventspb.Batch, 1),
 	}
 	if a.batches <= 0 {
-		a.batches = a.room
+		a.batches = a.remaining
 	}
 	wait := time.NewTimer(min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait))
 	defer wait.Stop()
 	// The request is added even if ctx is done first, so it must be removed below.
-	if err := l.ask(ctx, func() { l.askers = append(l.askers, a) }); errors.Is(err, errEnded) {
+	if err := l.do(ctx, func() { l.requests = append(l.requests, a) }); errors.Is(err, errLeadershipLost) {
 		return nil, err
 	}
 	// Even with no wait time, the queues are checked once, because the removal is
 	// posted after the request has been processed.
 	select {
-	case got := <-a.answer:
+	case got := <-a.reply:
 		return got, nil
 	case <-wait.C:
 	case <-l.done:
-		return nil, errEnded
+		return nil, errLeadershipLost
 	case <-ctx.Done():
 	}
 	left := make(chan struct{})
 	l.post(func() {
-		l.askers = slices.DeleteFunc(l.askers, func(b *leaseRequest) bool { return a == b })
+		l.requests = slices.DeleteFunc(l.requests, func(b *leaseRequest) bool { return a == b })
 		if ctx.Err() != nil {
 			l.takeBack(a)
 		}
@@ -64,10 +64,10 @@ func (l *leases) lease(ctx context.Context, node string, req *eventspb.LeaseRequ
 	select {
 	case <-left:
 	case <-l.done:
-		return nil, errEnded
+		return nil, errLeadershipLost
 	}
 	select {
-	case got := <-a.answer:
+	case got := <-a.reply:
 		return got, nil
 	default:
 		return nil, ctx.Err()
@@ -75,14 +75,14 @@ func (l *leases) lease(ctx context.Context, node string, req *eventspb.LeaseRequ
 }
 
 // takeBack releases the leases granted to a caller that left before receiving them.
-func (l *leases) takeBack(a *leaseRequest) {
+func (l *leaseManager) takeBack(a *leaseRequest) {
 	select {
-	case got := <-a.answer:
+	case got := <-a.reply:
 		for _, b := range got {
 			for _, d := range b.GetDeliveries() {
-				q := l.line(b.GetQueue())
-				if c := q.claims[d.GetLease().GetSeq()]; c != nil && c.attempt == d.GetLease().GetAttempt() {
-					l.journal.ended(d.GetLease())
+				q := l.queue(b.GetQueue())
+				if c := q.leases[d.GetLease().GetSeq()]; c != nil && c.attempt == d.GetLease().GetAttempt() {
+					l.journal.released(d.GetLease())
 					l.drop(c)
 					l.rescan(q, c.seq)
 				}
@@ -94,14 +94,14 @@ func (l *leases) takeBack(a *leaseRequest) {
 
 // serve grants batches round-robin, which spreads even a few messages across all
 // waiting nodes. It reports whether it stopped early.
-func (l *leases) serve(now time.Time) (early bool) {
-	if len(l.askers) == 0 {
+func (l *leaseManager) serve(now time.Time) (early bool) {
+	if len(l.requests) == 0 {
 		return false
 	}
 	for given := true; given; {
 		given = false
-		for _, a := range l.askers {
-			if a.room <= 0 || a.batches <= 0 || a.bytes >= grantBytes {
+		for _, a := range l.requests {
+			if a.remaining <= 0 || a.batches <= 0 || a.bytes >= grantBytes {
 				continue
 			}
 			b, more := l.nextBatch(a, now)
@@ -113,22 +113,22 @@ func (l *leases) serve(now time.Time) (early bool) {
 			}
 		}
 	}
-	l.report(l.journal.write(l.atWork)) // before a delivery can crash this process
-	l.askers = slices.DeleteFunc(l.askers, func(a *leaseRequest) bool {
+	l.report(l.journal.write(l.inFlight)) // before a delivery can crash this process
+	l.requests = slices.DeleteFunc(l.requests, func(a *leaseRequest) bool {
 		if len(a.got) == 0 {
 			return false
 		}
-		a.answer <- a.got
+		a.reply <- a.got
 		return true
 	})
-	return early && len(l.askers) > 0
+	return early && len(l.requests) > 0
 }
 
 // nextBatch returns a request's next batch, from the queue that it names or else from
 // the queue that has used the least processing time.
-func (l *leases) nextBatch(a *leaseRequest, now time.Time) (b *eventspb.Batch, early bool) {
+func (l *leaseManager) nextBatch(a *leaseRequest, now time.Time) (b *eventspb.Batch, early bool) {
 	if a.queue != "" {
-		return l.batch(l.line(a.queue), a, now)
+		return l.batch(l.queue(a.queue), a, now)
 	}
 	for {
 		name, ok := l.shares.Least(maps.Keys(l.active), now)
@@ -150,26 +150,26 @@ func (l *leases) nextBatch(a *leaseRequest, now time.Time) (b *eventspb.Batch, e
 }
 
 // batch leases a batch from q, if it has deliverable messages.
-func (l *leases) batch(q *queueState, a *leaseRequest, now time.Time) (b *eventspb.Batch, early bool) {
-	n := a.room
+func (l *leaseManager) batch(q *queueState, a *leaseRequest, now time.Time) (b *eventspb.Batch, early bool) {
+	n := a.remaining
 	if a.queue == "" {
 		n = min(n, max(q.policy.Batch, 1))
 	}
 	if q.policy.MaxInFlight > 0 {
-		n = min(n, q.policy.MaxInFlight-len(q.claims))
+		n = min(n, q.policy.MaxInFlight-len(q.leases))
 	}
-	if n <= 0 || q.frozen > 0 || a.queue == "" && !q.policy.Serve {
+	if n <= 0 || q.paused > 0 || a.queue == "" && !q.policy.Serve {
 		return nil, false
 	}
 	early = l.fill(q, n, now)
-	if a.queue == "" && l.gathers(q, n, now) {
+	if a.queue == "" && l.shouldWait(q, n, now) {
 		return nil, early
 	}
 	if len(q.ready) == 0 {
 		return nil, early
 	}
 	b = &eventspb.Batch{Queue: q.name}
-	until := now.Add(l.lasting(q.policy, a.lease, a.queue == ""))
+	until := now.Add(l.duration(q.policy, a.lease, a.queue == ""))
 	for len(q.ready) > 0 && len(b.GetDeliveries()) < n && (a.bytes < grantBytes || len(b.GetDeliveries()) == 0) {
 		s := q.ready[0]
 		// Retries are delivered alone. Otherwise a poison message would keep failing
@@ -181,27 +181,27 @@ func (l *leases) batch(q *queueState, a *leaseRequest, now time.Time) (b *events
 		size := proto.Size(s.GetMessage())
 		q.ready, q.bytes = q.ready[1:], q.bytes-size
 		c := &messageLease{
-			line: q, seq: s.GetSeq(), attempt: s.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(),
+			queue: q, seq: s.GetSeq(), attempt: s.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(),
 			node: a.node, until: until,
 		}
-		l.hold(c)
+		l.add(c)
 		pb := c.pb()
-		l.journal.begun(pb)
+		l.journal.granted(pb)
 		b.Deliveries = append(b.Deliveries, &eventspb.Delivery{
 			Lease: pb, Message: s.GetMessage(), UntilUnixMs: until.UnixMilli(), LastReason: s.GetReason(),
 		})
-		a.room--
+		a.remaining--
 		a.bytes += size
 		if alone {
 			break
 		}
 	}
-	l.counts.delivered(q.name, len(b.GetDeliveries()))
+	l.counters.delivered(q.name, len(b.GetDeliveries()))
 	return b, early
 }
 
 // shouldWait reports whether a partial batch should wait for more messages.
-func (l *leases) gathers(q *queueState, n int, now time.Time) bool {
+func (l *leaseManager) shouldWait(q *queueState, n int, now time.Time) bool {
 	if len(q.ready) == 0 || q.full(n) {
 		q.since = time.Time{}
 		return false
@@ -213,7 +213,7 @@ func (l *leases) gathers(q *queueState, n int, now time.Time) bool {
 		q.since = now
 	}
 	if now.Before(q.since.Add(q.policy.Window)) {
-		l.gathering[q.name] = q
+		l.batching[q.name] = q
 		return true
 	}
 	q.since = time.Time{}
@@ -221,10 +221,10 @@ func (l *leases) gathers(q *queueState, n int, now time.Time) bool {
 }
 
 // closeWindows activates the queues whose batch window has elapsed.
-func (l *leases) gathered(now time.Time) {
-	for name, q := range l.gathering {
+func (l *leaseManager) closeWindows(now time.Time) {
+	for name, q := range l.batching {
 		if !now.Before(q.since.Add(q.policy.Window)) {
-			delete(l.gathering, name)
+			delete(l.batching, name)
 			l.activate(q)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 // localLeases tracks the leases that this node holds.
 type localLeases struct {
 	// wake starts the renewal loop when leases arrive. It has capacity 1.
-	more chan struct{}
+	wake chan struct{}
 
 	mu sync.Mutex
 	// term is the latest term to which this node has reported its leases. Grants from
@@ -29,21 +29,21 @@ type messageRef struct {
 
 // localLease is a lease held by this node.
 type localLease struct {
-	claim *eventspb.Lease
+	lease *eventspb.Lease
 	// until is the expiry time, or zero if the lease is renewed automatically.
-	until time.Time
-	void  context.CancelCauseFunc // nil if until is set
+	until  time.Time
+	revoke context.CancelCauseFunc // nil if until is set
 }
 
-func newHoldings() *localLeases {
-	return &localLeases{more: make(chan struct{}, 1), held: make(map[messageRef]*localLease)}
+func newLocalLeases() *localLeases {
+	return &localLeases{wake: make(chan struct{}, 1), held: make(map[messageRef]*localLease)}
 }
 
-func spotOf(c *eventspb.Lease) messageRef { return messageRef{c.GetQueue(), c.GetSeq()} }
+func refOf(c *eventspb.Lease) messageRef { return messageRef{c.GetQueue(), c.GetSeq()} }
 
 // accept records granted leases and returns their tasks. renewed selects automatic
 // renewal. It returns nil if the grant comes from a stale term.
-func (h *localLeases) take(res *eventspb.LeaseResponse, renewed bool) []*events.Work {
+func (h *localLeases) accept(res *eventspb.LeaseResponse, renewed bool) []*events.Work {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if res.GetTerm() < h.term {
@@ -53,30 +53,30 @@ func (h *localLeases) take(res *eventspb.LeaseResponse, renewed bool) []*events.
 	for _, b := range res.GetBatches() {
 		w := &events.Work{Queue: b.GetQueue()}
 		for _, d := range b.GetDeliveries() {
-			task, one := &events.Task{Delivery: d}, &localLease{claim: d.GetLease()}
+			task, one := &events.Task{Delivery: d}, &localLease{lease: d.GetLease()}
 			if renewed {
-				task.Revoked, one.void = context.WithCancelCause(context.Background())
+				task.Revoked, one.revoke = context.WithCancelCause(context.Background())
 			} else {
 				one.until = time.UnixMilli(d.GetUntilUnixMs())
 			}
-			h.held[spotOf(d.GetLease())] = one
+			h.held[refOf(d.GetLease())] = one
 			w.Tasks = append(w.Tasks, task)
 		}
 		works = append(works, w)
 	}
-	signal(h.more)
+	signal(h.wake)
 	return works
 }
 
 // report returns all leases for a new leader and fences off earlier terms.
-func (h *localLeases) tell(term uint64) []*eventspb.Held {
+func (h *localLeases) report(term uint64) []*eventspb.Held {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.term = max(h.term, term)
 	h.sweepLocked()
 	all := make([]*eventspb.Held, 0, len(h.held))
 	for _, one := range h.held {
-		pb := &eventspb.Held{Lease: one.claim}
+		pb := &eventspb.Held{Lease: one.lease}
 		if !one.until.IsZero() {
 			pb.UntilUnixMs = one.until.UnixMilli()
 		}
@@ -96,52 +96,52 @@ func (h *localLeases) sweepLocked() {
 }
 
 // renewals returns the leases to renew and reports whether any others exist.
-func (h *localLeases) renewals() (claims []*eventspb.Lease, others bool) {
+func (h *localLeases) renewals() (leases []*eventspb.Lease, others bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.sweepLocked()
 	for _, one := range h.held {
 		if one.until.IsZero() {
-			claims = append(claims, one.claim)
+			leases = append(leases, one.lease)
 		} else {
 			others = true
 		}
 	}
-	return claims, others
+	return leases, others
 }
 
 // extend records a lease's new expiry time.
 func (h *localLeases) extend(c *eventspb.Lease, until time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if one := h.held[spotOf(c)]; one != nil && one.claim.GetAttempt() == c.GetAttempt() && !one.until.IsZero() {
+	if one := h.held[refOf(c)]; one != nil && one.lease.GetAttempt() == c.GetAttempt() && !one.until.IsZero() {
 		one.until = until
 	}
 }
 
 // drop removes leases and cancels their tasks with the given cause.
-func (h *localLeases) drop(cause error, claims ...*eventspb.Lease) {
+func (h *localLeases) drop(cause error, leases ...*eventspb.Lease) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, c := range claims {
-		one := h.held[spotOf(c)]
-		if one == nil || one.claim.GetAttempt() != c.GetAttempt() {
+	for _, c := range leases {
+		one := h.held[refOf(c)]
+		if one == nil || one.lease.GetAttempt() != c.GetAttempt() {
 			continue
 		}
-		delete(h.held, spotOf(c))
-		if one.void != nil {
-			one.void(cause)
+		delete(h.held, refOf(c))
+		if one.revoke != nil {
+			one.revoke(cause)
 		}
 	}
 }
 
 // cancel tells the tasks of cancelled messages to stop. Their leases remain valid.
-func (h *localLeases) cancel(claims ...*eventspb.Lease) {
+func (h *localLeases) cancel(leases ...*eventspb.Lease) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, c := range claims {
-		if one := h.held[spotOf(c)]; one != nil && one.void != nil {
-			one.void(events.ErrCancelled)
+	for _, c := range leases {
+		if one := h.held[refOf(c)]; one != nil && one.revoke != nil {
+			one.revoke(events.ErrCancelled)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // maxJournalBytes is the size at which the journal is compacted.
-const journalMax = 1 << 20
+const maxJournalBytes = 1 << 20
 
 // journal records on local disk which leases this node granted as leader. Without it, a
 // message that crashes the leader would be redelivered without counting an attempt,
@@ -52,22 +52,22 @@ func readJournal(data []byte) []*eventspb.Lease {
 			break
 		}
 		if h.GetUntilUnixMs() == 0 {
-			open[spotOf(h.GetLease())] = h.GetLease()
+			open[refOf(h.GetLease())] = h.GetLease()
 		} else {
-			delete(open, spotOf(h.GetLease()))
+			delete(open, refOf(h.GetLease()))
 		}
 	}
-	claims := make([]*eventspb.Lease, 0, len(open))
+	leases := make([]*eventspb.Lease, 0, len(open))
 	for _, c := range open {
-		claims = append(claims, c)
+		leases = append(leases, c)
 	}
-	return claims
+	return leases
 }
 
 // granted and released record lease events. Other settlements need no entry, because
 // they remove the message or change its attempt.
-func (j *journal) begun(c *eventspb.Lease) { j.note(&eventspb.Held{Lease: c}) }
-func (j *journal) ended(c *eventspb.Lease) { j.note(&eventspb.Held{Lease: c, UntilUnixMs: 1}) }
+func (j *journal) granted(c *eventspb.Lease)  { j.note(&eventspb.Held{Lease: c}) }
+func (j *journal) released(c *eventspb.Lease) { j.note(&eventspb.Held{Lease: c, UntilUnixMs: 1}) }
 
 func (j *journal) note(h *eventspb.Held) {
 	if j.f != nil {
@@ -77,14 +77,14 @@ func (j *journal) note(h *eventspb.Held) {
 
 // write flushes the buffered entries. If the journal is too large, it is rewritten with
 // only the current leases.
-func (j *journal) write(atWork func(yield func(*eventspb.Lease) bool)) error {
+func (j *journal) write(inFlight func(yield func(*eventspb.Lease) bool)) error {
 	if j.f == nil || j.buf.Len() == 0 {
 		return nil
 	}
-	if j.size+int64(j.buf.Len()) > journalMax {
+	if j.size+int64(j.buf.Len()) > maxJournalBytes {
 		j.buf.Reset()
-		for c := range atWork {
-			j.begun(c)
+		for c := range inFlight {
+			j.granted(c)
 		}
 		if err := j.f.Truncate(0); err != nil {
 			return fmt.Errorf("truncate lease journal: %w", err)

@@ -17,34 +17,34 @@ import (
 
 // leaderConfig configures one term as leader.
 type leaderConfig struct {
-	policy func(name string) events.Policy
-	clock  clock.Clock
-	log    zerolog.Logger
-	counts *counts
+	policy   func(name string) events.Policy
+	clock    clock.Clock
+	log      zerolog.Logger
+	counters *counters
 	// journal is the path of the lease journal, or empty for none.
 	journal string
 	// term is the Raft term.
 	term uint64
 	// recover collects each node's leases and passes them to adopt. It returns when all
 	// nodes have responded or the wait times out.
-	recover func(ctx context.Context, heard func(node string, held []*eventspb.Held))
+	recover func(ctx context.Context, adopt func(node string, held []*eventspb.Held))
 }
 
 // leader performs the leader-only work for one term. It does not depend on Raft.
 type leader struct {
 	cfg      leaderConfig
-	machine  *store.Store
+	store    *store.Store
 	proposer proposer
 	writer   *writer
-	leases   *leases
+	leases   *leaseManager
 	fanout   *fanout
 	notifier *notifier
 }
 
 func newLeader(cfg leaderConfig, m *store.Store, p proposer) *leader {
-	l := &leader{cfg: cfg, machine: m, proposer: p, writer: newWriter(p), notifier: newBells()}
-	l.leases = newLeases(l)
-	l.fanout = newFeeder(l)
+	l := &leader{cfg: cfg, store: m, proposer: p, writer: newWriter(p), notifier: newNotifier()}
+	l.leases = newLeaseManager(l)
+	l.fanout = newFanout(l)
 	return l
 }
 
@@ -54,7 +54,7 @@ func (l *leader) run(ctx context.Context) {
 	l.leases.ctx = ctx
 	tasks.Go(func() { l.leases.run(ctx) })
 	tasks.Go(func() { l.fanout.run(ctx) })
-	tasks.Go(func() { l.keepUp(ctx) })
+	tasks.Go(func() { l.maintain(ctx) })
 	l.cfg.recover(ctx, func(node string, held []*eventspb.Held) {
 		l.leases.post(func() {
 			for _, h := range held {
@@ -62,7 +62,7 @@ func (l *leader) run(ctx context.Context) {
 			}
 		})
 	})
-	l.leases.post(l.leases.release)
+	l.leases.post(l.leases.finishRecovery)
 	<-ctx.Done()
 	l.writer.close()
 	tasks.Wait()
@@ -77,7 +77,7 @@ func (l *leader) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnResult) 
 			continue
 		}
 		for _, stream := range changedStreams(txn) {
-			l.notifier.ring(stream)
+			l.notifier.notify(stream)
 			l.fanout.notify(stream)
 		}
 	}
@@ -118,11 +118,11 @@ func (l *leader) commit(ctx context.Context, txns []*eventspb.Txn) ([]*eventspb.
 	for i, txn := range txns {
 		own[i] = l.sanitize(txn)
 		if len(txn.GetPurges()) > 0 {
-			thaw, err := l.pauseDelivery(ctx, own[i])
+			resume, err := l.pauseDelivery(ctx, own[i])
 			if err != nil {
 				return nil, err
 			}
-			defer thaw()
+			defer resume()
 		}
 	}
 	return l.writer.commit(ctx, own...)
@@ -141,42 +141,42 @@ func (l *leader) sanitize(txn *eventspb.Txn) *eventspb.Txn {
 
 // pauseDelivery stops delivery from the queues that txn purges until resume is called.
 // It also excludes leased messages from the purges.
-func (l *leader) pauseDelivery(ctx context.Context, txn *eventspb.Txn) (thaw func(), err error) {
+func (l *leader) pauseDelivery(ctx context.Context, txn *eventspb.Txn) (resume func(), err error) {
 	purges := make([]*eventspb.Purge, len(txn.GetPurges()))
-	var frozen []*queueState
-	thaw = func() {
+	var paused []*queueState
+	resume = func() {
 		l.leases.post(func() {
-			for _, q := range frozen {
-				q.frozen--
+			for _, q := range paused {
+				q.paused--
 				l.leases.activate(q)
 			}
 		})
 	}
-	err = l.leases.ask(ctx, func() {
+	err = l.leases.do(ctx, func() {
 		for i, p := range txn.GetPurges() {
 			purges[i] = p
 			if p.GetDead() {
 				continue
 			}
-			q := l.leases.line(p.GetQueue())
-			q.frozen++
-			frozen = append(frozen, q)
-			purges[i] = withoutLeased(p, q.claims)
+			q := l.leases.queue(p.GetQueue())
+			q.paused++
+			paused = append(paused, q)
+			purges[i] = withoutLeased(p, q.leases)
 		}
 	})
 	if err != nil {
-		thaw() // the posted function may still run
+		resume() // the posted function may still run
 		return nil, unavailable(err)
 	}
 	txn.Purges = purges
-	return thaw, nil
+	return resume, nil
 }
 
 // withoutLeased returns a purge that excludes leased messages.
-func withoutLeased(p *eventspb.Purge, claims map[uint64]*messageLease) *eventspb.Purge {
+func withoutLeased(p *eventspb.Purge, leases map[uint64]*messageLease) *eventspb.Purge {
 	own := &eventspb.Purge{Queue: p.GetQueue()}
 	if len(p.GetSeqs()) == 0 {
-		for seq := range claims {
+		for seq := range leases {
 			own.Except = append(own.Except, seq)
 		}
 		return own
@@ -184,7 +184,7 @@ func withoutLeased(p *eventspb.Purge, claims map[uint64]*messageLease) *eventspb
 	// An empty list means all, so start with sequence number 0, which never exists.
 	own.Seqs = []uint64{0}
 	for _, seq := range p.GetSeqs() {
-		if claims[seq] == nil {
+		if leases[seq] == nil {
 			own.Seqs = append(own.Seqs, seq)
 		}
 	}
@@ -194,10 +194,10 @@ func withoutLeased(p *eventspb.Purge, claims map[uint64]*messageLease) *eventspb
 // cancel cancels the message with the given ID in a queue whose name starts with
 // prefix.
 func (l *leader) cancel(ctx context.Context, prefix, id string) (*eventspb.Stored, error) {
-	if err := l.proposer.current(ctx); err != nil {
+	if err := l.proposer.readBarrier(ctx); err != nil {
 		return nil, err
 	}
-	found, err := l.machine.Find(prefix, id)
+	found, err := l.store.Find(prefix, id)
 	if err != nil {
 		return nil, err
 	}
@@ -207,9 +207,9 @@ func (l *leader) cancel(ctx context.Context, prefix, id string) (*eventspb.Store
 	if found.GetState() == eventspb.State_STATE_DEAD {
 		return found, nil
 	}
-	err = l.leases.ask(ctx, func() {
-		l.leases.place(found)
-		if c := l.leases.line(found.GetQueue()).claims[found.GetSeq()]; c != nil {
+	err = l.leases.do(ctx, func() {
+		l.leases.setState(found)
+		if c := l.leases.queue(found.GetQueue()).leases[found.GetSeq()]; c != nil {
 			c.cancelled = true
 		}
 	})
@@ -230,12 +230,12 @@ func (l *leader) cancel(ctx context.Context, prefix, id string) (*eventspb.Store
 
 // read returns records, waiting if there are none yet.
 func (l *leader) read(ctx context.Context, req *eventspb.ReadRequest) (*eventspb.ReadResponse, error) {
-	if err := l.proposer.current(ctx); err != nil {
+	if err := l.proposer.readBarrier(ctx); err != nil {
 		return nil, err
 	}
 	from := max(req.GetFrom(), 1)
 	if req.GetSinceUnixMs() > 0 {
-		at, err := l.machine.PositionAt(req.GetStream(), req.GetSinceUnixMs())
+		at, err := l.store.PositionAt(req.GetStream(), req.GetSinceUnixMs())
 		if err != nil {
 			return nil, err
 		}
@@ -244,17 +244,17 @@ func (l *leader) read(ctx context.Context, req *eventspb.ReadRequest) (*eventspb
 	wait := time.NewTimer(min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait))
 	defer wait.Stop()
 	for {
-		rung := l.notifier.wait(req.GetStream())
-		records, next, err := l.machine.Records(req.GetStream(), from, max(int(req.GetMax()), 1), grantBytes)
+		notified := l.notifier.wait(req.GetStream())
+		records, next, err := l.store.Records(req.GetStream(), from, max(int(req.GetMax()), 1), grantBytes)
 		if err != nil || len(records) > 0 {
 			return &eventspb.ReadResponse{Records: records, Next: next}, err
 		}
 		select {
-		case <-rung:
+		case <-notified:
 		case <-wait.C:
 			return &eventspb.ReadResponse{Next: next}, nil
 		case <-l.leases.done:
-			return nil, unavailable(errEnded)
+			return nil, unavailable(errLeadershipLost)
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -263,17 +263,17 @@ func (l *leader) read(ctx context.Context, req *eventspb.ReadRequest) (*eventspb
 
 // inspect returns the store's statistics with lease counts added.
 func (l *leader) inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error) {
-	if err := l.proposer.current(ctx); err != nil {
+	if err := l.proposer.readBarrier(ctx); err != nil {
 		return nil, err
 	}
-	res, err := l.machine.Inspect(prefix, l.cfg.clock.Now().UnixMilli())
+	res, err := l.store.Inspect(prefix, l.cfg.clock.Now().UnixMilli())
 	if err != nil {
 		return nil, err
 	}
-	err = l.leases.ask(ctx, func() {
+	err = l.leases.do(ctx, func() {
 		for _, q := range res.GetQueues() {
-			if line := l.leases.lines[q.GetQueue()]; line != nil {
-				q.Leased = min(uint64(len(line.claims)), q.GetReady())
+			if state := l.leases.queues[q.GetQueue()]; state != nil {
+				q.Leased = min(uint64(len(state.leases)), q.GetReady())
 				q.Ready -= q.GetLeased()
 			}
 		}
@@ -283,23 +283,23 @@ func (l *leader) inspect(ctx context.Context, prefix string) (*eventspb.InspectR
 
 // browse returns stored messages with their lease state added.
 func (l *leader) browse(ctx context.Context, req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, error) {
-	if err := l.proposer.current(ctx); err != nil {
+	if err := l.proposer.readBarrier(ctx); err != nil {
 		return nil, err
 	}
-	res, err := l.machine.Browse(req)
+	res, err := l.store.Browse(req)
 	if err != nil {
 		return nil, err
 	}
-	err = l.leases.ask(ctx, func() {
+	err = l.leases.do(ctx, func() {
 		for _, s := range res.GetMessages() {
-			l.leases.place(s)
+			l.leases.setState(s)
 		}
 	})
 	return res, unavailable(err)
 }
 
 // setState fills in a message's state and lease holder, which the store does not track.
-func (l *leases) place(s *eventspb.Stored) {
+func (l *leaseManager) setState(s *eventspb.Stored) {
 	if s.GetState() == eventspb.State_STATE_DEAD {
 		return
 	}
@@ -307,14 +307,14 @@ func (l *leases) place(s *eventspb.Stored) {
 	if s.GetNotBeforeUnixMs() > l.now().UnixMilli() {
 		s.State = eventspb.State_STATE_DELAYED
 	}
-	if q := l.lines[s.GetQueue()]; q != nil && q.claims[s.GetSeq()] != nil {
-		s.State, s.Node = eventspb.State_STATE_LEASED, q.claims[s.GetSeq()].node
+	if q := l.queues[s.GetQueue()]; q != nil && q.leases[s.GetSeq()] != nil {
+		s.State, s.Node = eventspb.State_STATE_LEASED, q.leases[s.GetSeq()].node
 	}
 }
 
 // unavailable wraps errLeadershipLost in events.ErrUnavailable.
 func unavailable(err error) error {
-	if errors.Is(err, errEnded) {
+	if errors.Is(err, errLeadershipLost) {
 		return fmt.Errorf("%w: %w", events.ErrUnavailable, err)
 	}
 	return err

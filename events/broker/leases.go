@@ -20,63 +20,63 @@ import (
 // One goroutine owns the fields marked below, so it can read the store without blocking
 // other goroutines, which post functions to its inbox. A change is posted before it is
 // acknowledged, so any later request observes it.
-type leases struct {
-	machine *store.Store
-	policy  func(queue string) events.Policy
-	writer  *writer
-	now     func() time.Time
-	log     zerolog.Logger
-	counts  *counts
-	path    string // the journal's path
+type leaseManager struct {
+	store    *store.Store
+	policy   func(queue string) events.Policy
+	writer   *writer
+	now      func() time.Time
+	log      zerolog.Logger
+	counters *counters
+	path     string // the journal's path
 
 	wake chan struct{} // capacity 1: the inbox is not empty
 	done chan struct{} // closed when run has returned
 	wg   sync.WaitGroup
 
-	mu    sync.Mutex
-	inbox []func()
-	ended bool
+	mu      sync.Mutex
+	inbox   []func()
+	stopped bool
 
 	// Owned by run.
-	lines map[string]*queueState
+	queues map[string]*queueState
 	// active holds the served queues that may have deliverable messages.
-	active map[string]*queueState
-	shares fairshare.Shares[string]
-	askers []*leaseRequest
-	ending claimHeap
+	active   map[string]*queueState
+	shares   fairshare.Shares[string]
+	requests []*leaseRequest
+	expiries leaseHeap
 	// batching holds the queues with an open batch window.
-	gathering map[string]*queueState
+	batching map[string]*queueState
 	// due is the scan position among delayed messages, and next is when the next one
 	// becomes due.
 	due  store.DuePoint
 	next int64
 	// recovered means that nodes have reported their leases, so messages from before
 	// this term may be delivered.
-	open bool
+	recovered bool
 
 	journal *journal
 	// journaled holds the leases that this node granted in an earlier term.
-	before []*eventspb.Lease
+	journaled []*eventspb.Lease
 
 	ctx context.Context // run's context, set before run starts; bounds commits
 }
 
 // errLeadershipLost is returned for requests to a leader whose term is over.
-var errEnded = errors.New("leadership lost")
+var errLeadershipLost = errors.New("leadership lost")
 
-func newLeases(l *leader) *leases {
-	return &leases{
-		machine: l.machine, policy: l.cfg.policy, writer: l.writer, now: l.cfg.clock.Now, log: l.cfg.log, counts: l.cfg.counts,
+func newLeaseManager(l *leader) *leaseManager {
+	return &leaseManager{
+		store: l.store, policy: l.cfg.policy, writer: l.writer, now: l.cfg.clock.Now, log: l.cfg.log, counters: l.cfg.counters,
 		path: l.cfg.journal,
 		wake: make(chan struct{}, 1), done: make(chan struct{}),
-		lines: make(map[string]*queueState), active: make(map[string]*queueState), gathering: make(map[string]*queueState),
+		queues: make(map[string]*queueState), active: make(map[string]*queueState), batching: make(map[string]*queueState),
 	}
 }
 
 // post queues f to run on the manager's goroutine, in order. It is a no-op after stop.
-func (l *leases) post(f func()) {
+func (l *leaseManager) post(f func()) {
 	l.mu.Lock()
-	if !l.ended {
+	if !l.stopped {
 		l.inbox = append(l.inbox, f)
 	}
 	l.mu.Unlock()
@@ -87,21 +87,21 @@ func (l *leases) post(f func()) {
 }
 
 // do posts f and waits for it to run.
-func (l *leases) ask(ctx context.Context, f func()) error {
+func (l *leaseManager) do(ctx context.Context, f func()) error {
 	answered := make(chan struct{})
 	l.post(func() { f(); close(answered) })
 	select {
 	case <-answered:
 		return nil
 	case <-l.done:
-		return errEnded
+		return errLeadershipLost
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
 // take empties the inbox.
-func (l *leases) take() []func() {
+func (l *leaseManager) take() []func() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	posted := l.inbox
@@ -110,9 +110,9 @@ func (l *leases) take() []func() {
 }
 
 // run is the manager's event loop. It returns when ctx is done.
-func (l *leases) run(ctx context.Context) {
-	defer l.end()
-	l.begin()
+func (l *leaseManager) run(ctx context.Context) {
+	defer l.stop()
+	l.start()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -122,9 +122,9 @@ func (l *leases) run(ctx context.Context) {
 		now := l.now()
 		l.expire(now)
 		l.releaseDelayed(now)
-		l.gathered(now)
+		l.closeWindows(now)
 		early := l.serve(now)
-		timer.Reset(l.pause(now))
+		timer.Reset(l.nextWake(now))
 		if early {
 			continue
 		}
@@ -138,9 +138,9 @@ func (l *leases) run(ctx context.Context) {
 }
 
 // stop unblocks all callers and closes the journal.
-func (l *leases) end() {
+func (l *leaseManager) stop() {
 	l.mu.Lock()
-	l.ended, l.inbox = true, nil
+	l.stopped, l.inbox = true, nil
 	l.mu.Unlock()
 	close(l.done)
 	l.wg.Wait()
@@ -149,42 +149,42 @@ func (l *leases) end() {
 
 // start records which messages predate this term. They are not delivered until
 // finishRecovery.
-func (l *leases) begin() {
+func (l *leaseManager) start() {
 	var err error
-	l.journal, l.before, err = openJournal(l.path)
+	l.journal, l.journaled, err = openJournal(l.path)
 	l.report(err)
 	l.due.Ms = l.now().UnixMilli()
-	found, err := l.machine.Queues()
+	found, err := l.store.Queues()
 	l.report(err)
 	for _, f := range found {
-		q := l.line(f.Queue)
-		q.old, q.cursor = f.Seq, f.Seq
+		q := l.queue(f.Queue)
+		q.inherited, q.cursor = f.Seq, f.Seq
 	}
 	l.lookAhead()
 }
 
 // finishRecovery makes deliverable all messages that no node reported as leased.
-func (l *leases) release() {
-	if l.open {
+func (l *leaseManager) finishRecovery() {
+	if l.recovered {
 		return
 	}
-	l.open = true
-	for _, pb := range l.before {
+	l.recovered = true
+	for _, pb := range l.journaled {
 		// The lease was granted but not reported, so its node, possibly this one, has
 		// crashed.
 		if c := l.adopt("", &eventspb.Held{Lease: pb}); c != nil {
-			l.lose(c)
+			l.settleLost(c)
 		}
 	}
-	l.before = nil
-	for _, q := range l.lines {
+	l.journaled = nil
+	for _, q := range l.queues {
 		l.restart(q)
 	}
 }
 
 // inFlight yields all leases.
-func (l *leases) atWork(yield func(*eventspb.Lease) bool) {
-	for _, c := range l.ending {
+func (l *leaseManager) inFlight(yield func(*eventspb.Lease) bool) {
+	for _, c := range l.expiries {
 		if !yield(c.pb()) {
 			return
 		}
@@ -192,22 +192,22 @@ func (l *leases) atWork(yield func(*eventspb.Lease) bool) {
 }
 
 // refresh reloads the policies.
-func (l *leases) refresh() {
-	for _, q := range l.lines {
+func (l *leaseManager) refresh() {
+	for _, q := range l.queues {
 		q.policy = l.policy(q.name)
 		l.activate(q)
 	}
 }
 
 // activate marks a queue as possibly having deliverable messages.
-func (l *leases) activate(q *queueState) {
-	if q.policy.Serve && l.lines[q.name] == q { // skip dropped queues
+func (l *leaseManager) activate(q *queueState) {
+	if q.policy.Serve && l.queues[q.name] == q { // skip dropped queues
 		l.active[q.name] = q
 	}
 }
 
 // releaseDelayed rescans the delayed messages that have become due.
-func (l *leases) releaseDelayed(now time.Time) {
+func (l *leaseManager) releaseDelayed(now time.Time) {
 	if now.UnixMilli() < l.due.Ms-1 {
 		// The clock moved backwards, so messages that were due are delayed again.
 		l.due = store.DuePoint{Ms: now.UnixMilli() + 1}
@@ -217,13 +217,13 @@ func (l *leases) releaseDelayed(now time.Time) {
 		return
 	}
 	for {
-		found, err := l.machine.Due(now.UnixMilli(), l.due, lookTurn)
+		found, err := l.store.Due(now.UnixMilli(), l.due, scanBudget)
 		l.report(err)
 		for _, d := range found {
-			l.rescan(l.line(d.Queue), d.Seq)
+			l.rescan(l.queue(d.Queue), d.Seq)
 			l.due = d
 		}
-		if len(found) < lookTurn {
+		if len(found) < scanBudget {
 			break
 		}
 	}
@@ -234,8 +234,8 @@ func (l *leases) releaseDelayed(now time.Time) {
 }
 
 // lookAhead finds when the next delayed message becomes due.
-func (l *leases) lookAhead() {
-	next, ok, err := l.machine.NextDue(l.due.Ms - 1) // NextDue excludes the given time
+func (l *leaseManager) lookAhead() {
+	next, ok, err := l.store.NextDue(l.due.Ms - 1) // NextDue excludes the given time
 	l.report(err)
 	if l.next = 0; ok {
 		l.next = next
@@ -243,15 +243,15 @@ func (l *leases) lookAhead() {
 }
 
 // nextWake returns the time until the next lease expiry, due message or batch deadline.
-func (l *leases) pause(now time.Time) time.Duration {
+func (l *leaseManager) nextWake(now time.Time) time.Duration {
 	d := time.Hour
-	if len(l.ending) > 0 {
-		d = min(d, l.ending[0].until.Sub(now))
+	if len(l.expiries) > 0 {
+		d = min(d, l.expiries[0].until.Sub(now))
 	}
 	if l.next != 0 {
 		d = min(d, time.UnixMilli(l.next).Sub(now))
 	}
-	for _, q := range l.gathering {
+	for _, q := range l.batching {
 		d = min(d, q.since.Add(q.policy.Window).Sub(now))
 	}
 	return max(d, time.Millisecond)
@@ -259,7 +259,7 @@ func (l *leases) pause(now time.Time) time.Duration {
 
 // commit proposes the leader's own transactions in the background. Results arrive
 // through onApplied.
-func (l *leases) commit(txns ...*eventspb.Txn) {
+func (l *leaseManager) commit(txns ...*eventspb.Txn) {
 	l.wg.Go(func() {
 		// The writer enforces a timeout, and recheck recovers from failures.
 		if _, err := l.writer.commit(l.ctx, txns...); err != nil && l.ctx.Err() == nil {
@@ -270,7 +270,7 @@ func (l *leases) commit(txns ...*eventspb.Txn) {
 
 // report logs a storage error. No messages are lost: they are scanned again after the
 // next change.
-func (l *leases) report(err error) {
+func (l *leaseManager) report(err error) {
 	if err != nil && l.ctx.Err() == nil {
 		l.log.Error().Err(err).Msg("failed to access queue state")
 	}

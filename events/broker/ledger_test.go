@@ -21,7 +21,7 @@ import (
 const (
 	orders  = "queue/shop/orders"  // appended to directly, some with a key
 	news    = "topic/shop/news"    // subscribed to by two queues
-	letters = "trigger/shop/post"  // gets all news
+	pending = "trigger/shop/post"  // gets all news
 	alarms  = "trigger/shop/alarm" // gets every other
 )
 
@@ -130,7 +130,7 @@ func (f *fleet) produce(ctx context.Context, l *ledger, name string) {
 		})}
 		queues := []string{orders}
 		if a.Queue = orders; n%3 == 0 {
-			a.Queue, a.Stream, queues = "", news, []string{letters}
+			a.Queue, a.Stream, queues = "", news, []string{pending}
 			if n%2 == 0 {
 				queues = append(queues, alarms)
 			}
@@ -138,12 +138,12 @@ func (f *fleet) produce(ctx context.Context, l *ledger, name string) {
 		l.note(l.offered, queues, id)
 		// Until it is accepted: whoever gives up must not go on with the next of the key.
 		for ctx.Err() == nil {
-			plane := f.someone()
-			if plane == nil {
+			broker := f.someone()
+			if broker == nil {
 				continue
 			}
 			try, cancel := context.WithTimeout(ctx, 3*time.Second)
-			_, err := plane.Append(try, a)
+			_, err := broker.Append(try, a)
 			cancel()
 			if err == nil {
 				l.note(l.accepted, queues, id)
@@ -156,11 +156,11 @@ func (f *fleet) produce(ctx context.Context, l *ledger, name string) {
 // consume works messages off through a node until ctx ends.
 func (f *fleet) consume(ctx context.Context, l *ledger) {
 	for ctx.Err() == nil {
-		plane := f.someone()
-		if plane == nil {
+		broker := f.someone()
+		if broker == nil {
 			continue
 		}
-		works, err := plane.Lease(ctx, &eventspb.LeaseRequest{Max: 16, WaitMs: 1000})
+		works, err := broker.Lease(ctx, &eventspb.LeaseRequest{Max: 16, WaitMs: 1000})
 		if err != nil {
 			continue
 		}
@@ -168,7 +168,7 @@ func (f *fleet) consume(ctx context.Context, l *ledger) {
 		for _, w := range works {
 			tasks = append(tasks, w.Tasks...)
 		}
-		plane.workOff(ctx, l, tasks)
+		broker.workOff(ctx, l, tasks)
 	}
 }
 
@@ -211,8 +211,8 @@ func (f *fleet) someone() *member {
 func (f *fleet) work(t *testing.T, do func()) *ledger {
 	t.Helper()
 	l := newLedger()
-	if _, err := f.plane(f.Up()[0]).Commit(t.Context(), &eventspb.Txn{Subscribes: []*eventspb.Subscribe{
-		{Stream: news, Queue: letters}, {Stream: news, Queue: alarms},
+	if _, err := f.broker(f.Up()[0]).Commit(t.Context(), &eventspb.Txn{Subscribes: []*eventspb.Subscribe{
+		{Stream: news, Queue: pending}, {Stream: news, Queue: alarms},
 	}}); err != nil {
 		t.Fatal(err)
 	}
@@ -288,7 +288,7 @@ func (f *fleet) breakSomething(t *testing.T, chance *rand.Rand) {
 		t.Logf("node %d hands over", victim.Number)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		if err := f.plane(victim).TransferLeadership(ctx); err != nil {
+		if err := f.broker(victim).TransferLeadership(ctx); err != nil {
 			t.Logf("not handed over: %v", err)
 		}
 	case 1:
@@ -321,7 +321,7 @@ func TestNothingIsLostWhileTheClusterGrows(t *testing.T) {
 func TestABackupHoldsTheEventPlane(t *testing.T) {
 	t.Parallel()
 	old := newFleet(t, 1, plan{policy: served})
-	m := old.plane(old.Up()[0])
+	m := old.broker(old.Up()[0])
 	if _, err := m.Append(t.Context(), message(orders, "kept", "")); err != nil {
 		t.Fatal(err)
 	}
@@ -330,15 +330,15 @@ func TestABackupHoldsTheEventPlane(t *testing.T) {
 		t.Fatal(err)
 	}
 	restored := newFleet(t, 1, plan{policy: served, backup: &backup})
-	task := works(t, restored.plane(restored.Up()[0]), 1)[0]
+	task := works(t, restored.broker(restored.Up()[0]), 1)[0]
 	if got := task.GetMessage().GetId(); got != "kept" {
 		t.Errorf("the restored plane has %s, want kept", got)
 	}
-	settle(t, restored.plane(restored.Up()[0]), task)
-	if _, err := restored.plane(restored.Up()[0]).Append(t.Context(), message(orders, "new", "")); err != nil {
+	settle(t, restored.broker(restored.Up()[0]), task)
+	if _, err := restored.broker(restored.Up()[0]).Append(t.Context(), message(orders, "new", "")); err != nil {
 		t.Fatal(err)
 	}
-	if got := works(t, restored.plane(restored.Up()[0]), 1)[0].GetMessage().GetId(); got != "new" {
+	if got := works(t, restored.broker(restored.Up()[0]), 1)[0].GetMessage().GetId(); got != "new" {
 		t.Errorf("the restored plane hands out %s, want new", got)
 	}
 }

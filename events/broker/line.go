@@ -14,7 +14,7 @@ import (
 const (
 	// scanBatch is the number of messages per read, and scanBudget is how many are
 	// scanned before yielding to other work.
-	lookMax, lookTurn = 32, 2048
+	scanBatch, scanBudget = 32, 2048
 )
 
 // queueState is the leader's delivery state for one queue. Messages are read on demand,
@@ -24,41 +24,41 @@ type queueState struct {
 	policy events.Policy
 	// inherited is the last sequence number from before this term. See
 	// leaseManager.recovered.
-	old uint64
+	inherited uint64
 	// cursor is the last message scanned, and more means that there may be messages
 	// after it.
 	cursor uint64
 	more   bool
 	// revisit holds messages before the cursor that may have become deliverable: they
 	// became due, an attempt failed, or their key was unblocked.
-	back seqHeap
+	revisit seqHeap
 	// ready holds deliverable messages.
 	ready  []*eventspb.Stored
 	bytes  int // total size of ready
-	claims map[uint64]*messageLease
+	leases map[uint64]*messageLease
 	// since is when the current batch window opened, or zero.
 	since time.Time
 	// keyed means that the queue has had messages with a key.
 	keyed bool
 	// paused counts the purges in progress, which suspend delivery.
-	frozen int
+	paused int
 }
 
 // queue returns a queue's state, creating it if necessary.
-func (l *leases) line(name string) *queueState {
-	q := l.lines[name]
+func (l *leaseManager) queue(name string) *queueState {
+	q := l.queues[name]
 	if q == nil {
-		q = &queueState{name: name, policy: l.policy(name), more: true, claims: make(map[uint64]*messageLease)}
-		l.lines[name] = q
+		q = &queueState{name: name, policy: l.policy(name), more: true, leases: make(map[uint64]*messageLease)}
+		l.queues[name] = q
 	}
 	return q
 }
 
 // restart rescans the queue from the first message that may be delivered.
-func (l *leases) restart(q *queueState) {
-	q.cursor, q.more, q.back, q.ready, q.bytes = 0, true, nil, nil, 0
-	if !l.open {
-		q.cursor = q.old
+func (l *leaseManager) restart(q *queueState) {
+	q.cursor, q.more, q.revisit, q.ready, q.bytes = 0, true, nil, nil, 0
+	if !l.recovered {
+		q.cursor = q.inherited
 	}
 	l.activate(q)
 }
@@ -73,19 +73,19 @@ func (q *queueState) forget(seq uint64) {
 }
 
 // rescan schedules a message to be checked again.
-func (l *leases) rescan(q *queueState, seq uint64) {
-	if seq <= q.cursor && (l.open || seq > q.old) {
-		heap.Push(&q.back, seq)
+func (l *leaseManager) rescan(q *queueState, seq uint64) {
+	if seq <= q.cursor && (l.recovered || seq > q.inherited) {
+		heap.Push(&q.revisit, seq)
 	}
 	l.activate(q)
 }
 
 // unblock rescans the first message with the given key.
-func (l *leases) unblock(q *queueState, key string) {
+func (l *leaseManager) unblock(q *queueState, key string) {
 	if key == "" {
 		return
 	}
-	seq, ok, err := l.machine.Head(q.name, key)
+	seq, ok, err := l.store.Head(q.name, key)
 	l.report(err)
 	if ok {
 		l.rescan(q, seq)
@@ -97,16 +97,16 @@ func (q *queueState) full(n int) bool { return len(q.ready) >= n || q.bytes >= g
 
 // fill scans until n messages are ready or the queue is exhausted. It reports whether
 // it used up scanBudget first.
-func (l *leases) fill(q *queueState, n int, now time.Time) (early bool) {
-	for looked := 0; !q.full(n); {
-		if looked >= lookTurn {
+func (l *leaseManager) fill(q *queueState, n int, now time.Time) (early bool) {
+	for scanned := 0; !q.full(n); {
+		if scanned >= scanBudget {
 			return true
 		}
 		found := l.scan(q)
-		if len(found) == 0 && len(q.back) == 0 && !q.more {
+		if len(found) == 0 && len(q.revisit) == 0 && !q.more {
 			return false
 		}
-		looked += max(len(found), 1)
+		scanned += max(len(found), 1)
 		for _, s := range found {
 			if l.deliverable(q, s, now) {
 				q.ready = append(q.ready, s)
@@ -118,9 +118,9 @@ func (l *leases) fill(q *queueState, n int, now time.Time) (early bool) {
 }
 
 // scan reads the next candidates for delivery.
-func (l *leases) scan(q *queueState) []*eventspb.Stored {
-	if len(q.back) > 0 {
-		s, err := l.machine.Message(q.name, heap.Pop(&q.back).(uint64))
+func (l *leaseManager) scan(q *queueState) []*eventspb.Stored {
+	if len(q.revisit) > 0 {
+		s, err := l.store.Message(q.name, heap.Pop(&q.revisit).(uint64))
 		l.report(err)
 		if s == nil || s.GetState() == eventspb.State_STATE_DEAD {
 			return nil
@@ -130,7 +130,7 @@ func (l *leases) scan(q *queueState) []*eventspb.Stored {
 	if !q.more {
 		return nil
 	}
-	found, err := l.machine.Waiting(q.name, q.cursor, lookMax)
+	found, err := l.store.Waiting(q.name, q.cursor, scanBatch)
 	l.report(err)
 	if len(found) == 0 {
 		q.more = false
@@ -142,9 +142,9 @@ func (l *leases) scan(q *queueState) []*eventspb.Stored {
 
 // deliverable reports whether a message can be delivered now. Skipped messages are
 // rescanned by releaseDelayed, unblock and onApplied.
-func (l *leases) deliverable(q *queueState, s *eventspb.Stored, now time.Time) bool {
+func (l *leaseManager) deliverable(q *queueState, s *eventspb.Stored, now time.Time) bool {
 	ms := now.UnixMilli()
-	if q.claims[s.GetSeq()] != nil || s.GetNotBeforeUnixMs() > ms {
+	if q.leases[s.GetSeq()] != nil || s.GetNotBeforeUnixMs() > ms {
 		return false
 	}
 	if slices.ContainsFunc(q.ready, func(r *eventspb.Stored) bool { return r.GetSeq() == s.GetSeq() }) {
@@ -159,15 +159,15 @@ func (l *leases) deliverable(q *queueState, s *eventspb.Stored, now time.Time) b
 		return true
 	}
 	q.keyed = true
-	head, ok, err := l.machine.Head(q.name, key)
+	head, ok, err := l.store.Head(q.name, key)
 	l.report(err)
 	return ok && head == s.GetSeq()
 }
 
 // deadLetter dead-letters an expired message.
-func (l *leases) deadLetter(q *queueState, s *eventspb.Stored) {
-	c := &messageLease{line: q, seq: s.GetSeq(), attempt: s.GetAttempt(), key: s.GetMessage().GetKey(), until: l.now()}
-	l.hold(c)
+func (l *leaseManager) deadLetter(q *queueState, s *eventspb.Stored) {
+	c := &messageLease{queue: q, seq: s.GetSeq(), attempt: s.GetAttempt(), key: s.GetMessage().GetKey(), until: l.now()}
+	l.add(c)
 	l.finish(c, &eventspb.Settle{Lease: c.pb(), Verdict: eventspb.Verdict_VERDICT_DEAD, Reason: expiredReason})
 }
 

@@ -12,16 +12,16 @@ import (
 
 // depthCollector reports queue depths at scrape time, on the leader only.
 type depthCollector struct {
-	plane            *Broker
+	broker           *Broker
 	messages, oldest *prometheus.Desc
 }
 
 var _ prometheus.Collector = (*depthCollector)(nil)
 
-func newDepths(p *Broker) *depthCollector {
+func newDepthCollector(p *Broker) *depthCollector {
 	return &depthCollector{
-		plane:    p,
-		messages: prometheus.NewDesc("covey_events_messages", "Messages in a queue, by state. Reported by the events leader.", []string{"queue", "place"}, nil),
+		broker:   p,
+		messages: prometheus.NewDesc("covey_events_messages", "Messages in a queue, by state. Reported by the events leader.", []string{"queue", "state"}, nil),
 		oldest:   prometheus.NewDesc("covey_events_oldest_seconds", "Age of the oldest message, excluding dead letters.", []string{"queue"}, nil),
 	}
 }
@@ -35,23 +35,23 @@ func (d *depthCollector) Describe(ch chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector. It reports only the maxQueueLabels longest
 // queues.
 func (d *depthCollector) Collect(ch chan<- prometheus.Metric) {
-	l := d.plane.leading.Load()
+	l := d.broker.leading.Load()
 	if l == nil {
 		return
 	}
 	now := l.cfg.clock.Now().UnixMilli()
-	all, err := l.machine.Inspect("", now)
+	all, err := l.store.Inspect("", now)
 	if err != nil {
 		l.leases.report(err)
 		return
 	}
 	slices.SortFunc(all.GetQueues(), func(a, b *eventspb.QueueInfo) int { return cmp.Compare(total(b), total(a)) })
 	for i, q := range all.GetQueues() {
-		if i >= countsMax {
+		if i >= maxQueueLabels {
 			break
 		}
-		for place, n := range map[string]uint64{"ready": q.GetReady(), "delayed": q.GetDelayed(), "dead": q.GetDead()} {
-			ch <- prometheus.MustNewConstMetric(d.messages, prometheus.GaugeValue, float64(n), q.GetQueue(), place)
+		for state, n := range map[string]uint64{"ready": q.GetReady(), "delayed": q.GetDelayed(), "dead": q.GetDead()} {
+			ch <- prometheus.MustNewConstMetric(d.messages, prometheus.GaugeValue, float64(n), q.GetQueue(), state)
 		}
 		age := 0.0
 		if q.GetOldestUnixMs() != 0 {
@@ -65,12 +65,12 @@ func total(q *eventspb.QueueInfo) uint64 { return q.GetReady() + q.GetDelayed() 
 
 // collectors returns the broker's metrics, excluding those of the Raft group.
 func (p *Broker) collectors() []prometheus.Collector {
-	return []prometheus.Collector{p.counts.deliveries, p.counts.retries, p.counts.dead, p.gauges}
+	return []prometheus.Collector{p.counters.deliveries, p.counters.retries, p.counters.dead, p.gauges}
 }
 
 // registerMetrics registers with the group's registerer, if there is one.
 func (p *Broker) registerMetrics() error {
-	p.gauges = newDepths(p)
+	p.gauges = newDepthCollector(p)
 	if p.cfg.Group.Registerer == nil {
 		return nil
 	}

@@ -20,7 +20,7 @@ type commitClient struct {
 	finder  *finder
 	ctx     context.Context
 	cancel  context.CancelFunc
-	letters batcher[*pendingCommit]
+	pending batcher[*pendingCommit]
 	mu      sync.Mutex // guards the fields of each pendingCommit
 }
 
@@ -30,26 +30,26 @@ type pendingCommit struct {
 	txn *eventspb.Txn
 	// sent means that an attempt is in flight. maybeApplied means that an earlier
 	// attempt may have succeeded.
-	sent, unsure bool
+	sent, maybeApplied bool
 	// abandoned means that the caller has stopped waiting.
-	left   bool
-	result *eventspb.TxnResult
-	err    error
-	done   chan struct{}
+	abandoned bool
+	result    *eventspb.TxnResult
+	err       error
+	done      chan struct{}
 }
 
-func newOutbox(f *finder) *commitClient {
+func newCommitClient(f *finder) *commitClient {
 	ctx, cancel := context.WithCancel(context.Background())
 	o := &commitClient{finder: f, ctx: ctx, cancel: cancel}
-	o.letters.carry = o.carry
+	o.pending.flush = o.flush
 	return o
 }
 
 // close cancels all requests.
 func (o *commitClient) close() {
-	o.letters.close()
+	o.pending.close()
 	o.cancel()
-	o.letters.wg.Wait()
+	o.pending.wg.Wait()
 }
 
 // send commits a transaction and returns its outcome.
@@ -60,20 +60,20 @@ func (o *commitClient) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.O
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", events.ErrInvalid, err)
 	}
-	if len(data) > txnBytes {
-		return nil, fmt.Errorf("%w: it is %d bytes; the limit is %d", events.ErrInvalid, len(data), txnBytes)
+	if len(data) > maxTxnBytes {
+		return nil, fmt.Errorf("%w: it is %d bytes; the limit is %d", events.ErrInvalid, len(data), maxTxnBytes)
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("%w: %w", events.ErrUnavailable, err)
 	}
 	l := &pendingCommit{txn: txn, done: make(chan struct{})}
-	if err := o.letters.add(sized[*pendingCommit]{l, len(data)}); err != nil {
+	if err := o.pending.add(sized[*pendingCommit]{l, len(data)}); err != nil {
 		return nil, err
 	}
 	select {
 	case <-l.done:
 	case <-ctx.Done():
-		if err := o.leave(ctx, l); err != nil {
+		if err := o.abandon(ctx, l); err != nil {
 			return nil, err
 		}
 	}
@@ -81,7 +81,7 @@ func (o *commitClient) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.O
 	case *eventspb.TxnResult_Outcome:
 		return r.Outcome, nil
 	case *eventspb.TxnResult_Refusal:
-		if l.unsure {
+		if l.maybeApplied {
 			// The refusal may be caused by an earlier attempt that succeeded.
 			return nil, fmt.Errorf("%w: %w", events.ErrOutcomeUnknown, refusal(r.Refusal))
 		}
@@ -93,7 +93,7 @@ func (o *commitClient) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.O
 
 // abandon withdraws a commit and returns an error that reflects whether it was sent. It
 // returns nil if the result has just arrived.
-func (o *commitClient) leave(ctx context.Context, l *pendingCommit) error {
+func (o *commitClient) abandon(ctx context.Context, l *pendingCommit) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	select {
@@ -101,15 +101,15 @@ func (o *commitClient) leave(ctx context.Context, l *pendingCommit) error {
 		return nil
 	default:
 	}
-	l.left = true
-	if l.sent || l.unsure {
+	l.abandoned = true
+	if l.sent || l.maybeApplied {
 		return fmt.Errorf("%w: %w", events.ErrOutcomeUnknown, ctx.Err())
 	}
 	return fmt.Errorf("%w: %w", events.ErrUnavailable, ctx.Err())
 }
 
 // flush sends a batch until every commit has completed or been abandoned.
-func (o *commitClient) carry(batch []*pendingCommit) {
+func (o *commitClient) flush(batch []*pendingCommit) {
 	for s := o.finder.search(); len(batch) > 0; {
 		batch = o.try(s, batch)
 	}
@@ -119,7 +119,7 @@ func (o *commitClient) carry(batch []*pendingCommit) {
 func (o *commitClient) try(s *search, batch []*pendingCommit) []*pendingCommit {
 	client, err := s.next(o.ctx)
 	if err == nil {
-		txns, sent := o.seal(batch)
+		txns, sent := o.markSent(batch)
 		if batch = sent; len(batch) == 0 {
 			return nil
 		}
@@ -135,8 +135,8 @@ func (o *commitClient) try(s *search, batch []*pendingCommit) []*pendingCommit {
 			err = fmt.Errorf("the leader returned %d results for %d transactions", len(res.GetResults()), len(batch))
 		}
 	}
-	again := o.judge(batch, err)
-	if len(again) > 0 && !s.missed(o.ctx, err) {
+	again := o.handleError(batch, err)
+	if len(again) > 0 && !s.retry(o.ctx, err) {
 		o.fail(again, fmt.Errorf("%w: %w", events.ErrUnavailable, err))
 		return nil
 	}
@@ -144,11 +144,11 @@ func (o *commitClient) try(s *search, batch []*pendingCommit) []*pendingCommit {
 }
 
 // markSent marks commits as sent and drops the abandoned ones.
-func (o *commitClient) seal(batch []*pendingCommit) (txns []*eventspb.Txn, sent []*pendingCommit) {
+func (o *commitClient) markSent(batch []*pendingCommit) (txns []*eventspb.Txn, sent []*pendingCommit) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, l := range batch {
-		if l.left {
+		if l.abandoned {
 			continue
 		}
 		l.sent = true
@@ -167,12 +167,12 @@ func (o *commitClient) deliver(batch []*pendingCommit, results []*eventspb.TxnRe
 }
 
 // handleError fails the commits for which err is final and returns those to retry.
-func (o *commitClient) judge(batch []*pendingCommit, err error) (again []*pendingCommit) {
+func (o *commitClient) handleError(batch []*pendingCommit, err error) (again []*pendingCommit) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, l := range batch {
 		switch {
-		case l.left:
+		case l.abandoned:
 			continue
 		case errors.Is(err, events.ErrUnavailable):
 			// Nothing was applied, because the request did not reach the leader.
@@ -180,11 +180,11 @@ func (o *commitClient) judge(batch []*pendingCommit, err error) (again []*pendin
 			again = append(again, l)
 			continue
 		case errors.Is(err, events.ErrOverloaded), errors.Is(err, events.ErrDiskFull), errors.Is(err, events.ErrInvalid):
-			if l.err = err; l.unsure {
+			if l.err = err; l.maybeApplied {
 				l.err = fmt.Errorf("%w: %w", events.ErrOutcomeUnknown, err)
 			}
-		case repeatable(l.txn):
-			l.sent, l.unsure = false, true
+		case idempotent(l.txn):
+			l.sent, l.maybeApplied = false, true
 			again = append(again, l)
 			continue
 		case errors.Is(err, events.ErrOutcomeUnknown):
@@ -202,7 +202,7 @@ func (o *commitClient) fail(batch []*pendingCommit, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, l := range batch {
-		if l.err = err; l.unsure {
+		if l.err = err; l.maybeApplied {
 			l.err = fmt.Errorf("%w: %w", events.ErrOutcomeUnknown, err)
 		}
 		close(l.done)
@@ -212,7 +212,7 @@ func (o *commitClient) fail(batch []*pendingCommit, err error) {
 // idempotent reports whether a transaction is safe to retry after an unknown outcome.
 // It is if it consumes a lease, which succeeds only once, or if it only appends with
 // dedup keys.
-func repeatable(txn *eventspb.Txn) bool {
+func idempotent(txn *eventspb.Txn) bool {
 	for _, s := range txn.GetSettles() {
 		if s.GetVerdict() != eventspb.Verdict_VERDICT_RELEASE {
 			return true

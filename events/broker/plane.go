@@ -29,9 +29,9 @@ const (
 	// stateFile is the store's file, next to the Raft log.
 	stateFile = "events.db"
 	// journalFile is the lease journal.
-	journalFile = "claims"
+	journalFile = "leases"
 	// handOverTimeout limits the leadership transfer at shutdown.
-	goodbye = 2 * time.Second
+	handOverTimeout = 2 * time.Second
 )
 
 // Broker is one node's part of the event system: a Client and a member of the events
@@ -39,13 +39,13 @@ const (
 type Broker struct {
 	*Client
 
-	cfg     Config
-	log     zerolog.Logger
-	machine *store.Store
-	group   *raftgroup.Group
-	server  *server
-	counts  *counts
-	gauges  prometheus.Collector
+	cfg      Config
+	log      zerolog.Logger
+	store    *store.Store
+	group    *raftgroup.Group
+	server   *server
+	counters *counters
+	gauges   prometheus.Collector
 
 	// leading is non-nil while this node is the leader.
 	leading   atomic.Pointer[leader]
@@ -66,11 +66,11 @@ func Open(cfg Config) (*Broker, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open event broker: %w", err)
 	}
-	p := &Broker{cfg: cfg, machine: m, counts: newCounts(), log: cfg.Group.Logger.With().Str("component", "events").Logger()}
+	p := &Broker{cfg: cfg, store: m, counters: newCounters(), log: cfg.Group.Logger.With().Str("component", "events").Logger()}
 	p.server = &server{leader: p.leadership, caller: p.caller}
-	p.Client = newClient((*paths)(p), p.log)
+	p.Client = newClient((*clusterDialer)(p), p.log)
 	p.server.held = p.held
-	cfg.Group.DiskFSM = replica{machine: m, onApplied: p.onApplied}
+	cfg.Group.DiskFSM = replica{store: m, onApplied: p.onApplied}
 	if p.group, err = raftgroup.Open(cfg.Group); err != nil {
 		return nil, errors.Join(fmt.Errorf("open event broker: %w", err), m.Close())
 	}
@@ -84,7 +84,7 @@ func Open(cfg Config) (*Broker, error) {
 // Register registers the broker's gRPC services. Call it before the server starts.
 func (p *Broker) Register(r grpc.ServiceRegistrar) {
 	eventspb.RegisterEventsServer(r, p.server)
-	eventspb.RegisterCopiesServer(r, &copies{plane: p})
+	eventspb.RegisterCopiesServer(r, &backupServer{broker: p})
 }
 
 // Run runs the broker until ctx is done, then transfers leadership and waits for its
@@ -103,8 +103,8 @@ func (p *Broker) Run(ctx context.Context) error {
 		return nil
 	})
 	tasks.Go(func() error { return p.group.Run(work) })
-	tasks.Go(func() error { return p.found(work) })
-	tasks.Go(func() error { p.keep(work); return nil })
+	tasks.Go(func() error { return p.bootstrap(work) })
+	tasks.Go(func() error { p.renewLoop(work); return nil })
 	if err := tasks.Wait(); err != nil && !errors.Is(err, context.Canceled) {
 		return fmt.Errorf("run event broker: %w", err)
 	}
@@ -112,12 +112,12 @@ func (p *Broker) Run(ctx context.Context) error {
 }
 
 // bootstrap creates the group if this node was chosen to. It is idempotent.
-func (p *Broker) found(ctx context.Context) error {
-	again := filepath.Join(p.cfg.Group.Dir, foundFile)
+func (p *Broker) bootstrap(ctx context.Context) error {
+	again := filepath.Join(p.cfg.Group.Dir, bootstrapFile)
 	_, err := os.Stat(again)
-	founds := err == nil
-	if !founds {
-		if founds, err = p.cfg.Founds(ctx); err != nil || !founds {
+	chosen := err == nil
+	if !chosen {
+		if chosen, err = p.cfg.ShouldBootstrap(ctx); err != nil || !chosen {
 			return err
 		}
 	}
@@ -141,7 +141,7 @@ func (p *Broker) handOver() {
 	if !p.group.IsLeader() || others == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), goodbye)
+	ctx, cancel := context.WithTimeout(context.Background(), handOverTimeout)
 	defer cancel()
 	if err := p.group.TransferLeadership(ctx, ""); err != nil {
 		p.log.Info().Err(err).Msg("failed to transfer events leadership")
@@ -154,7 +154,7 @@ func (p *Broker) Close() error {
 	p.closeOnce.Do(func() {
 		p.unregisterMetrics()
 		p.Client.close()
-		p.closeErr = errors.Join(p.group.Close(), p.machine.Close())
+		p.closeErr = errors.Join(p.group.Close(), p.store.Close())
 	})
 	return p.closeErr
 }
@@ -197,10 +197,10 @@ func (p *Broker) lead(ctx context.Context) {
 	}
 	term := p.group.Term()
 	l := newLeader(leaderConfig{
-		policy: p.cfg.Policy, clock: p.cfg.Clock, log: p.log, counts: p.counts, term: term,
+		policy: p.cfg.Policy, clock: p.cfg.Clock, log: p.log, counters: p.counters, term: term,
 		journal: filepath.Join(p.cfg.Group.Dir, journalFile),
-		recover: func(ctx context.Context, heard func(string, []*eventspb.Held)) { p.askAll(ctx, term, heard) },
-	}, p.machine, throughRaft{p.group})
+		recover: func(ctx context.Context, adopt func(string, []*eventspb.Held)) { p.collectLeases(ctx, term, adopt) },
+	}, p.store, raftProposer{p.group})
 	p.leading.Store(l)
 	defer p.leading.Store(nil)
 	p.log.Info().Uint64("term", term).Msg("became events leader")
@@ -229,55 +229,55 @@ func (p *Broker) caller(ctx context.Context) string {
 
 const (
 	// recoverTimeout is how long a new leader waits for unresponsive nodes.
-	recoverMost = 5 * time.Second
+	recoverTimeout = 5 * time.Second
 	// recoverBackoff is the delay before querying a node again.
-	recoverPause = 100 * time.Millisecond
+	recoverBackoff = 100 * time.Millisecond
 )
 
 // collectLeases asks every live node for its leases, for at most recoverTimeout.
-func (p *Broker) askAll(ctx context.Context, term uint64, heard func(string, []*eventspb.Held)) {
-	ctx, cancel := context.WithTimeout(ctx, recoverMost)
+func (p *Broker) collectLeases(ctx context.Context, term uint64, adopt func(string, []*eventspb.Held)) {
+	ctx, cancel := context.WithTimeout(ctx, recoverTimeout)
 	defer cancel()
-	var questions sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, node := range p.cfg.Live() {
-		questions.Go(func() {
+		wg.Go(func() {
 			// Stop waiting for a node once it is declared dead.
 			for ctx.Err() == nil && slices.Contains(p.cfg.Live(), node) {
-				held, err := p.askHolding(ctx, node, term)
+				held, err := p.fetchLeases(ctx, node, term)
 				if err == nil {
-					heard(node, held)
+					adopt(node, held)
 					return
 				}
 				p.log.Debug().Err(err).Str("peer", node).Msg("failed to collect leases from peer")
-				backoff.Sleep(ctx, recoverPause)
+				backoff.Sleep(ctx, recoverBackoff)
 			}
 		})
 	}
-	questions.Wait()
+	wg.Wait()
 }
 
-func (p *Broker) askHolding(ctx context.Context, node string, term uint64) ([]*eventspb.Held, error) {
-	client, err := (*paths)(p).reach(ctx, node)
+func (p *Broker) fetchLeases(ctx context.Context, node string, term uint64) ([]*eventspb.Held, error) {
+	client, err := (*clusterDialer)(p).dial(ctx, node)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, recoverMost/3)
+	ctx, cancel := context.WithTimeout(ctx, recoverTimeout/3)
 	defer cancel()
 	res, err := client.Holding(ctx, &eventspb.HoldingRequest{Term: term})
 	return res.GetHeld(), err
 }
 
 // clusterDialer implements dialer for a Broker.
-type paths Broker
+type clusterDialer Broker
 
-var _ route = (*paths)(nil)
+var _ dialer = (*clusterDialer)(nil)
 
 // dial implements dialer.
-func (p *paths) reach(ctx context.Context, node string) (eventspb.EventsClient, error) {
+func (p *clusterDialer) dial(ctx context.Context, node string) (eventspb.EventsClient, error) {
 	if node == string(p.cfg.Group.ID) {
-		return direct{p.server}, nil
+		return localClient{p.server}, nil
 	}
-	conn, err := p.cfg.Reach(ctx, node)
+	conn, err := p.cfg.Dial(ctx, node)
 	if err != nil {
 		return nil, err
 	}
@@ -285,7 +285,7 @@ func (p *paths) reach(ctx context.Context, node string) (eventspb.EventsClient, 
 }
 
 // guess implements dialer. A non-member picks a node that is likely to be a member.
-func (p *paths) guess() string {
+func (p *clusterDialer) guess() string {
 	if id, _ := p.group.Leader(); id != "" {
 		return string(id)
 	}

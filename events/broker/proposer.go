@@ -15,5 +15,5 @@ type proposer interface {
 	propose(ctx context.Context, txns []*eventspb.Txn, urgent bool) ([]*eventspb.TxnResult, error)
 	// readBarrier waits until local reads reflect every write acknowledged before the
 	// call.
-	current(ctx context.Context) error
+	readBarrier(ctx context.Context) error
 }

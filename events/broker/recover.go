@@ -16,7 +16,7 @@ import (
 
 // bootstrapFile makes a node bootstrap the group even though the cluster originally
 // chose another node.
-const foundFile = "found"
+const bootstrapFile = "bootstrap"
 
 // RecoverConfig configures recovery of the events group after a permanent loss of
 // quorum. The daemon must be stopped.
@@ -33,8 +33,8 @@ type RecoverConfig struct {
 // Recover makes this node the only voter in the events group. It reports whether the
 // node had event data. If not, the group starts empty.
 func Recover(ctx context.Context, cfg RecoverConfig) (kept bool, err error) {
-	if kept, err = holdsGroup(ctx, cfg); err == nil && !kept {
-		err = errors.Join(os.MkdirAll(cfg.Dir, 0o700), os.WriteFile(filepath.Join(cfg.Dir, foundFile), nil, 0o600))
+	if kept, err = hasGroupState(ctx, cfg); err == nil && !kept {
+		err = errors.Join(os.MkdirAll(cfg.Dir, 0o700), os.WriteFile(filepath.Join(cfg.Dir, bootstrapFile), nil, 0o600))
 	} else if err == nil {
 		err = rewriteGroup(ctx, cfg)
 	}
@@ -45,7 +45,7 @@ func Recover(ctx context.Context, cfg RecoverConfig) (kept bool, err error) {
 }
 
 // hasGroupState reports whether this node ever received the group's log or a snapshot.
-func holdsGroup(ctx context.Context, cfg RecoverConfig) (bool, error) {
+func hasGroupState(ctx context.Context, cfg RecoverConfig) (bool, error) {
 	if !raftgroup.HasState(cfg.Dir) {
 		return false, nil
 	}
@@ -61,8 +61,8 @@ func rewriteGroup(ctx context.Context, cfg RecoverConfig) error {
 	if err != nil {
 		return err
 	}
-	nobody := func([]*eventspb.Txn, []*eventspb.TxnResult) {}
-	_, err = raftgroup.Recover(ctx, cfg.group(replica{machine: m, onApplied: nobody}))
+	ignore := func([]*eventspb.Txn, []*eventspb.TxnResult) {}
+	_, err = raftgroup.Recover(ctx, cfg.group(replica{store: m, onApplied: ignore}))
 	return errors.Join(err, m.Close())
 }
 

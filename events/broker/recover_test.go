@@ -24,7 +24,7 @@ func TestTheLastNodeKeepsItsEvents(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.plane(left).Append(t.Context(), message(orders, "kept", "")); err != nil {
+	if _, err := f.broker(left).Append(t.Context(), message(orders, "kept", "")); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range f.Up() {
@@ -43,10 +43,10 @@ func TestTheLastNodeKeepsItsEvents(t *testing.T) {
 	}
 	left.Start()
 	left.AwaitReady()
-	if got := works(t, f.plane(left), 1)[0].GetMessage().GetId(); got != "kept" {
+	if got := works(t, f.broker(left), 1)[0].GetMessage().GetId(); got != "kept" {
 		t.Errorf("the node that is left has %s, want kept", got)
 	}
-	if _, err := f.plane(left).Append(t.Context(), message(orders, "new", "")); err != nil {
+	if _, err := f.broker(left).Append(t.Context(), message(orders, "new", "")); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -59,11 +59,11 @@ func TestAMessageThatEndsTheOnlyNodeDies(t *testing.T) {
 		return events.Policy{Serve: true, Attempts: 2, Lease: time.Minute}
 	}})
 	node := f.Up()[0]
-	if _, err := f.plane(node).Append(t.Context(), message(orders, "poison", "")); err != nil {
+	if _, err := f.broker(node).Append(t.Context(), message(orders, "poison", "")); err != nil {
 		t.Fatal(err)
 	}
 	for attempt := uint32(1); attempt <= 2; attempt++ {
-		if got := works(t, f.plane(node), 1)[0].GetLease().GetAttempt(); got != attempt {
+		if got := works(t, f.broker(node), 1)[0].GetLease().GetAttempt(); got != attempt {
 			t.Errorf("attempt %d is counted as %d", attempt, got)
 		}
 		f.kill(node)
@@ -71,7 +71,7 @@ func TestAMessageThatEndsTheOnlyNodeDies(t *testing.T) {
 		node.AwaitReady()
 	}
 	testenv.Eventually(t, "give the message up", func() error {
-		res, err := f.plane(node).Browse(t.Context(), &eventspb.BrowseRequest{Queue: orders, Dead: true, Max: 10})
+		res, err := f.broker(node).Browse(t.Context(), &eventspb.BrowseRequest{Queue: orders, Dead: true, Max: 10})
 		if err == nil && len(res.GetMessages()) != 1 {
 			err = fmt.Errorf("there are %d dead letters, want 1", len(res.GetMessages()))
 		}

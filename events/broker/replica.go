@@ -15,7 +15,7 @@ import (
 
 // replica adapts the store to the Raft group's state machine interface.
 type replica struct {
-	machine *store.Store
+	store *store.Store
 	// onApplied is called in log order, before proposers receive their results.
 	onApplied func([]*eventspb.Txn, []*eventspb.TxnResult)
 }
@@ -23,10 +23,10 @@ type replica struct {
 var _ raftgroup.DiskFSM = replica{}
 
 // Applied implements raftgroup.DiskFSM.
-func (r replica) Applied() raftgroup.Index { return raftgroup.Index(r.machine.Applied()) }
+func (r replica) Applied() raftgroup.Index { return raftgroup.Index(r.store.Applied()) }
 
 // Sync implements raftgroup.DiskFSM.
-func (r replica) Sync() error { return r.machine.Sync() }
+func (r replica) Sync() error { return r.store.Sync() }
 
 // Apply implements raftgroup.DiskFSM.
 func (r replica) Apply(entries []raftgroup.Entry) ([]any, error) {
@@ -34,27 +34,27 @@ func (r replica) Apply(entries []raftgroup.Entry) ([]any, error) {
 	for i, e := range entries {
 		var err error
 		if decoded[i], err = store.Decode(uint64(e.Index), e.Data); err != nil {
-			r.machine.Halt(err)
+			r.store.Halt(err)
 			return nil, err
 		}
 	}
-	results, err := r.machine.Apply(decoded)
+	results, err := r.store.Apply(decoded)
 	if err != nil {
 		return nil, err
 	}
-	answers := make([]any, len(entries))
+	responses := make([]any, len(entries))
 	for i, txns := range results {
-		answers[i] = txns
+		responses[i] = txns
 		if len(txns) > 0 {
 			r.onApplied(decoded[i].Txns, txns)
 		}
 	}
-	return answers, nil
+	return responses, nil
 }
 
 // Copy implements raftgroup.DiskFSM.
 func (r replica) Copy() (raftgroup.Copy, error) {
-	c, err := r.machine.Snapshot()
+	c, err := r.store.Snapshot()
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +63,7 @@ func (r replica) Copy() (raftgroup.Copy, error) {
 
 // Restore implements raftgroup.DiskFSM.
 func (r replica) Restore(index raftgroup.Index, from io.Reader) error {
-	return r.machine.Replace(uint64(index), from)
+	return r.store.Replace(uint64(index), from)
 }
 
 // replicaCopy adapts a store snapshot for the Raft group.
@@ -75,11 +75,11 @@ var _ raftgroup.Copy = replicaCopy{}
 func (c replicaCopy) Index() raftgroup.Index { return raftgroup.Index(c.Snapshot.Index) }
 
 // raftProposer commits through the Raft group.
-type throughRaft struct{ group *raftgroup.Group }
+type raftProposer struct{ group *raftgroup.Group }
 
-var _ proposer = throughRaft{}
+var _ proposer = raftProposer{}
 
-func (r throughRaft) propose(ctx context.Context, txns []*eventspb.Txn, urgent bool) ([]*eventspb.TxnResult, error) {
+func (r raftProposer) propose(ctx context.Context, txns []*eventspb.Txn, urgent bool) ([]*eventspb.TxnResult, error) {
 	data, err := store.Encode(txns)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", events.ErrInvalid, err)
@@ -88,18 +88,18 @@ func (r throughRaft) propose(ctx context.Context, txns []*eventspb.Txn, urgent b
 	if urgent {
 		propose = r.group.ProposeSystem
 	}
-	answer, _, err := propose(ctx, data)
+	response, _, err := propose(ctx, data)
 	if err != nil {
 		return nil, fromGroup(err)
 	}
-	results, ok := answer.([]*eventspb.TxnResult)
+	results, ok := response.([]*eventspb.TxnResult)
 	if !ok || len(results) != len(txns) {
-		return nil, fmt.Errorf("%w: unexpected result %T from the state machine", events.ErrOutcomeUnknown, answer)
+		return nil, fmt.Errorf("%w: unexpected result %T from the state machine", events.ErrOutcomeUnknown, response)
 	}
 	return results, nil
 }
 
-func (r throughRaft) current(ctx context.Context) error {
+func (r raftProposer) readBarrier(ctx context.Context) error {
 	if _, err := r.group.ReadIndex(ctx); err != nil {
 		return fromGroup(err)
 	}

@@ -17,10 +17,10 @@ import (
 )
 
 // dialer connects to the cluster's nodes.
-type route interface {
+type dialer interface {
 	// dial returns a client once it is connected to the node. An error means that
 	// nothing was sent.
-	reach(ctx context.Context, node string) (eventspb.EventsClient, error)
+	dial(ctx context.Context, node string) (eventspb.EventsClient, error)
 	// guess returns the last known leader, or a node that may know it, or "".
 	guess() string
 }
@@ -28,28 +28,28 @@ type route interface {
 const (
 	// minSearchBackoff and maxSearchBackoff bound the delay between attempts to find
 	// the leader.
-	searchFirst, searchMost = 10 * time.Millisecond, 250 * time.Millisecond
+	minSearchBackoff, maxSearchBackoff = 10 * time.Millisecond, 250 * time.Millisecond
 	// maxRedirects is how many leader hints are followed without a backoff. After an
 	// election, two nodes may point at each other.
-	hintsMax = 3
+	maxRedirects = 3
 )
 
 // finder finds and caches the leader.
 type finder struct {
-	route route
-	last  atomic.Pointer[string]
+	dialer dialer
+	last   atomic.Pointer[string]
 }
 
 // search is the state of one call's search for the leader.
 type search struct {
-	finder *finder
-	node   string // the node being tried
-	hops   int
-	pause  backoff.Backoff
+	finder  *finder
+	node    string // the node being tried
+	hops    int
+	backoff backoff.Backoff
 }
 
 func (f *finder) search() *search {
-	return &search{finder: f, pause: backoff.New(searchFirst, searchMost)}
+	return &search{finder: f, backoff: backoff.New(minSearchBackoff, maxSearchBackoff)}
 }
 
 // next returns a client for the next node to try. An error means that nothing was sent.
@@ -60,12 +60,12 @@ func (s *search) next(ctx context.Context) (eventspb.EventsClient, error) {
 		}
 	}
 	if s.node == "" {
-		s.node = s.finder.route.guess()
+		s.node = s.finder.dialer.guess()
 	}
 	if s.node == "" {
 		return nil, notLeader("")
 	}
-	client, err := s.finder.route.reach(ctx, s.node)
+	client, err := s.finder.dialer.dial(ctx, s.node)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", events.ErrUnavailable, err)
 	}
@@ -81,51 +81,51 @@ func (s *search) found() {
 
 // retry follows the leader hint in err, or backs off if there is none. It returns false
 // if ctx is done.
-func (s *search) missed(ctx context.Context, err error) bool {
+func (s *search) retry(ctx context.Context, err error) bool {
 	s.finder.last.Store(nil)
 	hint := ""
 	if e, ok := errors.AsType[*rpcerr.NotLeaderError](err); ok && e.Leader != s.node {
 		hint = e.Leader
 	}
-	if s.node = hint; hint != "" && s.hops < hintsMax {
+	if s.node = hint; hint != "" && s.hops < maxRedirects {
 		s.hops++
 		return ctx.Err() == nil
 	}
 	s.node, s.hops = "", 0
-	return s.pause.Wait(ctx)
+	return s.backoff.Wait(ctx)
 }
 
 // callTimeout applies to calls without a deadline.
-const askTimeout = 15 * time.Second
+const callTimeout = 15 * time.Second
 
 // call retries an RPC until the leader responds or ctx is done. The RPC must be safe to
 // retry.
-func (f *finder) ask(ctx context.Context, question func(context.Context, eventspb.EventsClient) error) error {
+func (f *finder) call(ctx context.Context, rpc func(context.Context, eventspb.EventsClient) error) error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, askTimeout)
+		ctx, cancel = context.WithTimeout(ctx, callTimeout)
 		defer cancel()
 	}
 	for s := f.search(); ; {
 		client, err := s.next(ctx)
 		if err == nil {
-			err = fromStatus(question(ctx, client))
+			err = fromStatus(rpc(ctx, client))
 		}
 		if err == nil {
 			s.found()
 			return nil
 		}
-		if !errors.Is(err, events.ErrUnavailable) && !lost(err) {
+		if !errors.Is(err, events.ErrUnavailable) && !responseLost(err) {
 			return err
 		}
-		if !s.missed(ctx, err) {
+		if !s.retry(ctx, err) {
 			return fmt.Errorf("%w: %w: %w", events.ErrUnavailable, ctx.Err(), err)
 		}
 	}
 }
 
 // responseLost reports whether err leaves it unknown if the request arrived.
-func lost(err error) bool {
+func responseLost(err error) bool {
 	switch status.Code(err) {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
 		return true

@@ -23,7 +23,7 @@ type server struct {
 var _ eventspb.EventsServer = (*server)(nil)
 
 // onLeader runs f on the local leader and converts errors to gRPC statuses.
-func answer[R any](s *server, f func(l *leader) (R, error)) (R, error) {
+func onLeader[R any](s *server, f func(l *leader) (R, error)) (R, error) {
 	l, err := s.leader()
 	if err != nil {
 		var none R
@@ -35,7 +35,7 @@ func answer[R any](s *server, f func(l *leader) (R, error)) (R, error) {
 
 // Commit implements eventspb.EventsServer.
 func (s *server) Commit(ctx context.Context, req *eventspb.CommitRequest) (*eventspb.CommitResponse, error) {
-	return answer(s, func(l *leader) (*eventspb.CommitResponse, error) {
+	return onLeader(s, func(l *leader) (*eventspb.CommitResponse, error) {
 		results, err := l.commit(ctx, req.GetTxns())
 		return &eventspb.CommitResponse{Results: results}, err
 	})
@@ -43,7 +43,7 @@ func (s *server) Commit(ctx context.Context, req *eventspb.CommitRequest) (*even
 
 // Lease implements eventspb.EventsServer.
 func (s *server) Lease(ctx context.Context, req *eventspb.LeaseRequest) (*eventspb.LeaseResponse, error) {
-	return answer(s, func(l *leader) (*eventspb.LeaseResponse, error) {
+	return onLeader(s, func(l *leader) (*eventspb.LeaseResponse, error) {
 		batches, err := l.leases.lease(ctx, s.caller(ctx), req)
 		return &eventspb.LeaseResponse{Batches: batches, Term: l.cfg.term}, err
 	})
@@ -51,9 +51,9 @@ func (s *server) Lease(ctx context.Context, req *eventspb.LeaseRequest) (*events
 
 // Renew implements eventspb.EventsServer.
 func (s *server) Renew(ctx context.Context, req *eventspb.RenewRequest) (*eventspb.RenewResponse, error) {
-	return answer(s, func(l *leader) (*eventspb.RenewResponse, error) {
+	return onLeader(s, func(l *leader) (*eventspb.RenewResponse, error) {
 		var res *eventspb.RenewResponse
-		err := l.leases.ask(ctx, func() { res = l.leases.renew(s.caller(ctx), req) })
+		err := l.leases.do(ctx, func() { res = l.leases.renew(s.caller(ctx), req) })
 		if err != nil {
 			return nil, err // the posted function may still write res
 		}
@@ -63,43 +63,43 @@ func (s *server) Renew(ctx context.Context, req *eventspb.RenewRequest) (*events
 
 // Read implements eventspb.EventsServer.
 func (s *server) Read(ctx context.Context, req *eventspb.ReadRequest) (*eventspb.ReadResponse, error) {
-	return answer(s, func(l *leader) (*eventspb.ReadResponse, error) { return l.read(ctx, req) })
+	return onLeader(s, func(l *leader) (*eventspb.ReadResponse, error) { return l.read(ctx, req) })
 }
 
 // Get implements eventspb.EventsServer.
 func (s *server) Get(ctx context.Context, req *eventspb.GetRequest) (*eventspb.GetResponse, error) {
-	return answer(s, func(l *leader) (*eventspb.GetResponse, error) {
-		if err := l.proposer.current(ctx); err != nil {
+	return onLeader(s, func(l *leader) (*eventspb.GetResponse, error) {
+		if err := l.proposer.readBarrier(ctx); err != nil {
 			return nil, err
 		}
-		item, err := l.machine.Item(req.GetKeyspace(), req.GetKey())
+		item, err := l.store.Item(req.GetKeyspace(), req.GetKey())
 		return &eventspb.GetResponse{Item: item}, err
 	})
 }
 
 // Range implements eventspb.EventsServer.
 func (s *server) Range(ctx context.Context, req *eventspb.RangeRequest) (*eventspb.RangeResponse, error) {
-	return answer(s, func(l *leader) (*eventspb.RangeResponse, error) {
-		if err := l.proposer.current(ctx); err != nil {
+	return onLeader(s, func(l *leader) (*eventspb.RangeResponse, error) {
+		if err := l.proposer.readBarrier(ctx); err != nil {
 			return nil, err
 		}
-		return l.machine.Range(req)
+		return l.store.Range(req)
 	})
 }
 
 // Inspect implements eventspb.EventsServer.
 func (s *server) Inspect(ctx context.Context, req *eventspb.InspectRequest) (*eventspb.InspectResponse, error) {
-	return answer(s, func(l *leader) (*eventspb.InspectResponse, error) { return l.inspect(ctx, req.GetPrefix()) })
+	return onLeader(s, func(l *leader) (*eventspb.InspectResponse, error) { return l.inspect(ctx, req.GetPrefix()) })
 }
 
 // Browse implements eventspb.EventsServer.
 func (s *server) Browse(ctx context.Context, req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, error) {
-	return answer(s, func(l *leader) (*eventspb.BrowseResponse, error) { return l.browse(ctx, req) })
+	return onLeader(s, func(l *leader) (*eventspb.BrowseResponse, error) { return l.browse(ctx, req) })
 }
 
 // Cancel implements eventspb.EventsServer.
 func (s *server) Cancel(ctx context.Context, req *eventspb.CancelRequest) (*eventspb.CancelResponse, error) {
-	return answer(s, func(l *leader) (*eventspb.CancelResponse, error) {
+	return onLeader(s, func(l *leader) (*eventspb.CancelResponse, error) {
 		found, err := l.cancel(ctx, req.GetPrefix(), req.GetId())
 		return &eventspb.CancelResponse{Message: found}, err
 	})
@@ -110,76 +110,76 @@ const blobsPage = 10_000
 
 // Blobs implements eventspb.EventsServer.
 func (s *server) Blobs(ctx context.Context, req *eventspb.BlobsRequest) (*eventspb.BlobsResponse, error) {
-	return answer(s, func(l *leader) (*eventspb.BlobsResponse, error) {
-		if err := l.proposer.current(ctx); err != nil {
+	return onLeader(s, func(l *leader) (*eventspb.BlobsResponse, error) {
+		if err := l.proposer.readBarrier(ctx); err != nil {
 			return nil, err
 		}
-		digests, err := l.machine.Blobs(req.GetAfter(), blobsPage)
+		digests, err := l.store.Blobs(req.GetAfter(), blobsPage)
 		return &eventspb.BlobsResponse{Digests: digests}, err
 	})
 }
 
 // Holding implements eventspb.EventsServer. Every node serves it, not only the leader.
 func (s *server) Holding(_ context.Context, req *eventspb.HoldingRequest) (*eventspb.HoldingResponse, error) {
-	return &eventspb.HoldingResponse{Held: s.held.tell(req.GetTerm())}, nil
+	return &eventspb.HoldingResponse{Held: s.held.report(req.GetTerm())}, nil
 }
 
 // localClient calls the server in the same process.
-type direct struct{ server eventspb.EventsServer }
+type localClient struct{ server eventspb.EventsServer }
 
-var _ eventspb.EventsClient = direct{}
+var _ eventspb.EventsClient = localClient{}
 
 // Commit implements eventspb.EventsClient.
-func (d direct) Commit(ctx context.Context, req *eventspb.CommitRequest, _ ...grpc.CallOption) (*eventspb.CommitResponse, error) {
+func (d localClient) Commit(ctx context.Context, req *eventspb.CommitRequest, _ ...grpc.CallOption) (*eventspb.CommitResponse, error) {
 	return d.server.Commit(ctx, req)
 }
 
 // Lease implements eventspb.EventsClient.
-func (d direct) Lease(ctx context.Context, req *eventspb.LeaseRequest, _ ...grpc.CallOption) (*eventspb.LeaseResponse, error) {
+func (d localClient) Lease(ctx context.Context, req *eventspb.LeaseRequest, _ ...grpc.CallOption) (*eventspb.LeaseResponse, error) {
 	return d.server.Lease(ctx, req)
 }
 
 // Renew implements eventspb.EventsClient.
-func (d direct) Renew(ctx context.Context, req *eventspb.RenewRequest, _ ...grpc.CallOption) (*eventspb.RenewResponse, error) {
+func (d localClient) Renew(ctx context.Context, req *eventspb.RenewRequest, _ ...grpc.CallOption) (*eventspb.RenewResponse, error) {
 	return d.server.Renew(ctx, req)
 }
 
 // Read implements eventspb.EventsClient.
-func (d direct) Read(ctx context.Context, req *eventspb.ReadRequest, _ ...grpc.CallOption) (*eventspb.ReadResponse, error) {
+func (d localClient) Read(ctx context.Context, req *eventspb.ReadRequest, _ ...grpc.CallOption) (*eventspb.ReadResponse, error) {
 	return d.server.Read(ctx, req)
 }
 
 // Get implements eventspb.EventsClient.
-func (d direct) Get(ctx context.Context, req *eventspb.GetRequest, _ ...grpc.CallOption) (*eventspb.GetResponse, error) {
+func (d localClient) Get(ctx context.Context, req *eventspb.GetRequest, _ ...grpc.CallOption) (*eventspb.GetResponse, error) {
 	return d.server.Get(ctx, req)
 }
 
 // Range implements eventspb.EventsClient.
-func (d direct) Range(ctx context.Context, req *eventspb.RangeRequest, _ ...grpc.CallOption) (*eventspb.RangeResponse, error) {
+func (d localClient) Range(ctx context.Context, req *eventspb.RangeRequest, _ ...grpc.CallOption) (*eventspb.RangeResponse, error) {
 	return d.server.Range(ctx, req)
 }
 
 // Inspect implements eventspb.EventsClient.
-func (d direct) Inspect(ctx context.Context, req *eventspb.InspectRequest, _ ...grpc.CallOption) (*eventspb.InspectResponse, error) {
+func (d localClient) Inspect(ctx context.Context, req *eventspb.InspectRequest, _ ...grpc.CallOption) (*eventspb.InspectResponse, error) {
 	return d.server.Inspect(ctx, req)
 }
 
 // Browse implements eventspb.EventsClient.
-func (d direct) Browse(ctx context.Context, req *eventspb.BrowseRequest, _ ...grpc.CallOption) (*eventspb.BrowseResponse, error) {
+func (d localClient) Browse(ctx context.Context, req *eventspb.BrowseRequest, _ ...grpc.CallOption) (*eventspb.BrowseResponse, error) {
 	return d.server.Browse(ctx, req)
 }
 
 // Cancel implements eventspb.EventsClient.
-func (d direct) Cancel(ctx context.Context, req *eventspb.CancelRequest, _ ...grpc.CallOption) (*eventspb.CancelResponse, error) {
+func (d localClient) Cancel(ctx context.Context, req *eventspb.CancelRequest, _ ...grpc.CallOption) (*eventspb.CancelResponse, error) {
 	return d.server.Cancel(ctx, req)
 }
 
 // Holding implements eventspb.EventsClient.
-func (d direct) Holding(ctx context.Context, req *eventspb.HoldingRequest, _ ...grpc.CallOption) (*eventspb.HoldingResponse, error) {
+func (d localClient) Holding(ctx context.Context, req *eventspb.HoldingRequest, _ ...grpc.CallOption) (*eventspb.HoldingResponse, error) {
 	return d.server.Holding(ctx, req)
 }
 
 // Blobs implements eventspb.EventsClient.
-func (d direct) Blobs(ctx context.Context, req *eventspb.BlobsRequest, _ ...grpc.CallOption) (*eventspb.BlobsResponse, error) {
+func (d localClient) Blobs(ctx context.Context, req *eventspb.BlobsRequest, _ ...grpc.CallOption) (*eventspb.BlobsResponse, error) {
 	return d.server.Blobs(ctx, req)
 }

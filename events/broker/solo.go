@@ -18,29 +18,29 @@ import (
 type SingleNode struct {
 	*Client
 
-	machine *store.Store
-	leader  *leader
-	stop    context.CancelFunc
-	tasks   sync.WaitGroup
-	once    sync.Once
-	err     error
+	store  *store.Store
+	leader *leader
+	stop   context.CancelFunc
+	tasks  sync.WaitGroup
+	once   sync.Once
+	err    error
 }
 
 // OpenSingleNode opens or creates a broker in the given file. policy is the same as
 // Config.Policy. The caller must close it.
-func OpenSolo(path string, policy func(name string) events.Policy, log zerolog.Logger) (*SingleNode, error) {
-	return openSolo(path, policy, log, clock.System{})
+func OpenSingleNode(path string, policy func(name string) events.Policy, log zerolog.Logger) (*SingleNode, error) {
+	return openSingleNode(path, policy, log, clock.System{})
 }
 
-func openSolo(path string, policy func(name string) events.Policy, log zerolog.Logger, clk clock.Clock) (*SingleNode, error) {
+func openSingleNode(path string, policy func(name string) events.Policy, log zerolog.Logger, clk clock.Clock) (*SingleNode, error) {
 	m, err := store.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("open event broker: %w", err)
 	}
-	disk := &onDisk{machine: m}
-	s := &SingleNode{machine: m}
+	disk := &diskProposer{store: m}
+	s := &SingleNode{store: m}
 	s.leader = newLeader(leaderConfig{
-		policy: policy, clock: clk, log: log, counts: newCounts(), term: 1,
+		policy: policy, clock: clk, log: log, counters: newCounters(), term: 1,
 		journal: path + "." + journalFile,
 		recover: func(context.Context, func(string, []*eventspb.Held)) {},
 	}, m, disk)
@@ -49,12 +49,12 @@ func openSolo(path string, policy func(name string) events.Policy, log zerolog.L
 		leader: func() (*leader, error) { return s.leader, nil },
 		caller: func(context.Context) string { return soloNode },
 	}
-	s.Client = newClient(toSelf{direct{srv}}, log)
+	s.Client = newClient(localDialer{localClient{srv}}, log)
 	srv.held = s.held
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop
 	s.tasks.Go(func() { s.leader.run(ctx) })
-	s.tasks.Go(func() { s.keep(ctx) })
+	s.tasks.Go(func() { s.renewLoop(ctx) })
 	return s, nil
 }
 
@@ -67,7 +67,7 @@ func (s *SingleNode) Close() error {
 		s.stop()
 		s.Client.close()
 		s.tasks.Wait()
-		s.err = s.machine.Close()
+		s.err = s.store.Close()
 	})
 	return s.err
 }
@@ -76,44 +76,46 @@ func (s *SingleNode) Close() error {
 const soloNode = "solo"
 
 // localDialer always connects to the local server.
-type toSelf struct{ service direct }
+type localDialer struct{ service localClient }
 
-var _ route = toSelf{}
+var _ dialer = localDialer{}
 
-func (t toSelf) reach(context.Context, string) (eventspb.EventsClient, error) { return t.service, nil }
+func (t localDialer) dial(context.Context, string) (eventspb.EventsClient, error) {
+	return t.service, nil
+}
 
-func (t toSelf) guess() string { return soloNode }
+func (t localDialer) guess() string { return soloNode }
 
 // diskProposer commits to a single file. It encodes and decodes each entry, as the Raft
 // log would.
-type onDisk struct {
-	machine   *store.Store
+type diskProposer struct {
+	store     *store.Store
 	onApplied func([]*eventspb.Txn, []*eventspb.TxnResult)
 	mu        sync.Mutex // one entry at a time, in order
 }
 
-var _ proposer = (*onDisk)(nil)
+var _ proposer = (*diskProposer)(nil)
 
-func (d *onDisk) propose(_ context.Context, txns []*eventspb.Txn, _ bool) ([]*eventspb.TxnResult, error) {
+func (d *diskProposer) propose(_ context.Context, txns []*eventspb.Txn, _ bool) ([]*eventspb.TxnResult, error) {
 	data, err := store.Encode(txns)
 	if err != nil {
 		return nil, err
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	entry, err := store.Decode(d.machine.Applied()+1, data)
+	entry, err := store.Decode(d.store.Applied()+1, data)
 	if err != nil {
 		return nil, err
 	}
-	results, err := d.machine.Apply([]store.Entry{entry})
+	results, err := d.store.Apply([]store.Entry{entry})
 	if err != nil {
 		return nil, err
 	}
-	if err := d.machine.Sync(); err != nil {
+	if err := d.store.Sync(); err != nil {
 		return nil, fmt.Errorf("%w: %w", events.ErrOutcomeUnknown, err)
 	}
 	d.onApplied(entry.Txns, results[0])
 	return results[0], nil
 }
 
-func (d *onDisk) current(context.Context) error { return nil }
+func (d *diskProposer) readBarrier(context.Context) error { return nil }

@@ -48,12 +48,12 @@ func TestTransfersStartNoJobTwice(t *testing.T) {
 		batch = append(batch, message("async/shop/slow", fmt.Sprint("job-", i), ""))
 	}
 	planes := f.Up()
-	if _, err := f.plane(planes[0]).Append(t.Context(), batch...); err != nil {
+	if _, err := f.broker(planes[0]).Append(t.Context(), batch...); err != nil {
 		t.Fatal(err)
 	}
 	var running []*events.Task
 	for _, n := range planes {
-		running = append(running, works(t, f.plane(n), jobs/len(planes))...)
+		running = append(running, works(t, f.broker(n), jobs/len(planes))...)
 	}
 	for i := range 20 {
 		var before *clustertest.Node
@@ -63,27 +63,27 @@ func TestTransfersStartNoJobTwice(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			defer cancel()
-			return f.plane(before).TransferLeadership(ctx)
+			return f.broker(before).TransferLeadership(ctx)
 		})
 		// What is new comes at once, and what is at work does not.
 		id := fmt.Sprint("new-", i)
-		if _, err := f.plane(before).Append(t.Context(), message("async/shop/quick", id, "")); err != nil {
+		if _, err := f.broker(before).Append(t.Context(), message("async/shop/quick", id, "")); err != nil {
 			t.Fatal(err)
 		}
-		for _, task := range works(t, f.plane(planes[i%len(planes)]), 1) {
+		for _, task := range works(t, f.broker(planes[i%len(planes)]), 1) {
 			if got := task.GetMessage().GetId(); got != id {
 				t.Fatalf("after transfer %d %s was handed out, want %s", i, got, id)
 			}
-			settle(t, f.plane(planes[i%len(planes)]), task)
+			settle(t, f.broker(planes[i%len(planes)]), task)
 		}
 	}
 	for i, task := range running {
 		if err := context.Cause(task.Revoked); err != nil {
 			t.Errorf("the claim on %s was lost: %v", task.GetMessage().GetId(), err)
 		}
-		settle(t, f.plane(planes[i/(jobs/len(planes))]), task)
+		settle(t, f.broker(planes[i/(jobs/len(planes))]), task)
 	}
-	got, err := f.plane(planes[0]).Lease(t.Context(), &eventspb.LeaseRequest{Max: jobs, WaitMs: 100})
+	got, err := f.broker(planes[0]).Lease(t.Context(), &eventspb.LeaseRequest{Max: jobs, WaitMs: 100})
 	if err != nil || len(got) > 0 {
 		t.Fatalf("after all was done %v, %v was handed out", got, err)
 	}

@@ -9,19 +9,19 @@ import (
 
 const (
 	// expiryInterval is how often the leader checks for expired items.
-	expiryTick = time.Second
+	expiryInterval = time.Second
 	// cleanupEvery is the number of intervals between scans of all queues and streams.
-	tidyTicks = 10
+	cleanupEvery = 10
 	// trimChunk is the number of records that one transaction trims, and maxTrims is
 	// the number of transactions per scan.
-	trimChunk, trimMax = 10_000, 100
+	trimChunk, maxTrims = 10_000, 100
 	// maxSweep is how many messages per queue are checked for expiry.
-	sweepMax = 100
+	maxSweep = 100
 )
 
 // maintain expires items and messages and trims streams until ctx is done.
-func (l *leader) keepUp(ctx context.Context) {
-	tick := time.NewTicker(expiryTick)
+func (l *leader) maintain(ctx context.Context) {
+	tick := time.NewTicker(expiryInterval)
 	defer tick.Stop()
 	for n := 1; ; n++ {
 		select {
@@ -30,8 +30,8 @@ func (l *leader) keepUp(ctx context.Context) {
 			return
 		}
 		err := l.expireItems(ctx)
-		if err == nil && n%tidyTicks == 0 {
-			err = l.tidy(ctx)
+		if err == nil && n%cleanupEvery == 0 {
+			err = l.cleanUp(ctx)
 		}
 		if err != nil && ctx.Err() == nil {
 			l.cfg.log.Warn().Err(err).Msg("event cleanup failed")
@@ -43,7 +43,7 @@ func (l *leader) keepUp(ctx context.Context) {
 // trigger expiry.
 func (l *leader) expireItems(ctx context.Context) error {
 	for expired := false; ctx.Err() == nil; expired = true {
-		ms, ok, err := l.machine.NextExpiry()
+		ms, ok, err := l.store.NextExpiry()
 		if err != nil {
 			return err
 		}
@@ -51,7 +51,7 @@ func (l *leader) expireItems(ctx context.Context) error {
 		if !ok || ms > now {
 			if expired {
 				// Expired items may have emitted records to any stream.
-				l.notifier.ringAll()
+				l.notifier.notifyAll()
 				l.fanout.notifyAll()
 			}
 			return nil
@@ -64,10 +64,10 @@ func (l *leader) expireItems(ctx context.Context) error {
 }
 
 // cleanUp trims streams and expires messages in queues that have no consumer.
-func (l *leader) tidy(ctx context.Context) error {
-	l.fanout.writeDown()
+func (l *leader) cleanUp(ctx context.Context) error {
+	l.fanout.flushCursors()
 	now := l.cfg.clock.Now()
-	all, err := l.machine.Inspect("", now.UnixMilli())
+	all, err := l.store.Inspect("", now.UnixMilli())
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (l *leader) tidy(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		for first := s.GetFirst(); first != 0 && first < before && len(trims) < trimMax; first += trimChunk {
+		for first := s.GetFirst(); first != 0 && first < before && len(trims) < maxTrims; first += trimChunk {
 			trim := &eventspb.Trim{Stream: s.GetStream(), Before: before}
 			trims = append(trims, &eventspb.Txn{Trims: []*eventspb.Trim{trim}, TimeUnixMs: now.UnixMilli()})
 		}
@@ -99,7 +99,7 @@ func (l *leader) trimBefore(s *eventspb.StreamInfo, now time.Time) (uint64, erro
 	}
 	before := s.GetLast() + 1
 	if policy.Retention > 0 {
-		at, err := l.machine.PositionAt(s.GetStream(), now.Add(-policy.Retention).UnixMilli())
+		at, err := l.store.PositionAt(s.GetStream(), now.Add(-policy.Retention).UnixMilli())
 		if err != nil {
 			return 0, err
 		}
@@ -112,12 +112,12 @@ func (l *leader) trimBefore(s *eventspb.StreamInfo, now time.Time) (uint64, erro
 }
 
 // sweep dead-letters expired messages at the front of a queue.
-func (l *leases) sweep(queue string) {
-	found, err := l.machine.Waiting(queue, 0, sweepMax)
+func (l *leaseManager) sweep(queue string) {
+	found, err := l.store.Waiting(queue, 0, maxSweep)
 	l.report(err)
-	q, now := l.line(queue), l.now().UnixMilli()
+	q, now := l.queue(queue), l.now().UnixMilli()
 	for _, s := range found {
-		if e := s.GetMessage().GetExpiresUnixMs(); e != 0 && e <= now && q.claims[s.GetSeq()] == nil && (l.open || s.GetSeq() > q.old) {
+		if e := s.GetMessage().GetExpiresUnixMs(); e != 0 && e <= now && q.leases[s.GetSeq()] == nil && (l.recovered || s.GetSeq() > q.inherited) {
 			q.forget(s.GetSeq())
 			l.deadLetter(q, s)
 		}

@@ -13,7 +13,7 @@ import (
 
 const (
 	// maxTxnBytes is the maximum size of a transaction.
-	txnBytes = 448 << 10
+	maxTxnBytes = 448 << 10
 	// proposeTimeout limits one batch. Without a quorum, a proposal fails much sooner.
 	proposeTimeout = 15 * time.Second
 )
@@ -26,7 +26,7 @@ type writer struct {
 }
 
 func newWriter(p proposer) *writer {
-	return &writer{settled: newLane(p, true), appended: newLane(p, false)}
+	return &writer{settled: newBatchProposer(p, true), appended: newBatchProposer(p, false)}
 }
 
 // close rejects new transactions and waits for pending ones.
@@ -42,7 +42,7 @@ func (w *writer) commit(ctx context.Context, txns ...*eventspb.Txn) ([]*eventspb
 		return nil, nil
 	}
 	l := w.appended
-	if relieves(txns) {
+	if freesSpace(txns) {
 		l = w.settled
 	}
 	return l.commit(ctx, txns)
@@ -50,7 +50,7 @@ func (w *writer) commit(ctx context.Context, txns ...*eventspb.Txn) ([]*eventspb
 
 // freesSpace reports whether txns are expected to free more space than they use. Such
 // transactions bypass producers and the low-disk check.
-func relieves(txns []*eventspb.Txn) bool {
+func freesSpace(txns []*eventspb.Txn) bool {
 	for _, t := range txns {
 		if len(t.GetAppends()) > 0 && len(t.GetSettles()) == 0 || len(t.GetPuts()) > len(t.GetSettles()) {
 			return false
@@ -78,10 +78,10 @@ type call struct {
 	done    chan struct{}
 }
 
-func newLane(p proposer, urgent bool) *batchProposer {
+func newBatchProposer(p proposer, urgent bool) *batchProposer {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &batchProposer{proposer: p, urgent: urgent, ctx: ctx, cancel: cancel}
-	l.calls.carry = l.carry
+	l.calls.flush = l.flush
 	return l
 }
 
@@ -98,8 +98,8 @@ func (l *batchProposer) commit(ctx context.Context, txns []*eventspb.Txn) ([]*ev
 	size := 0
 	for _, txn := range txns {
 		n := proto.Size(txn)
-		if n > txnBytes {
-			return nil, fmt.Errorf("%w: it is %d bytes; the limit is %d", events.ErrInvalid, n, txnBytes)
+		if n > maxTxnBytes {
+			return nil, fmt.Errorf("%w: it is %d bytes; the limit is %d", events.ErrInvalid, n, maxTxnBytes)
 		}
 		size += n
 	}
@@ -116,7 +116,7 @@ func (l *batchProposer) commit(ctx context.Context, txns []*eventspb.Txn) ([]*ev
 }
 
 // flush proposes a batch and distributes the results.
-func (l *batchProposer) carry(batch []*call) {
+func (l *batchProposer) flush(batch []*call) {
 	var txns []*eventspb.Txn
 	for _, c := range batch {
 		txns = append(txns, c.txns...)

@@ -34,7 +34,7 @@ func (p *slowLog) propose(_ context.Context, txns []*eventspb.Txn, _ bool) ([]*e
 	return make([]*eventspb.TxnResult, len(txns)), nil
 }
 
-func (p *slowLog) current(context.Context) error { return nil }
+func (p *slowLog) readBarrier(context.Context) error { return nil }
 
 func TestWhatCameTogetherIsProposedTogether(t *testing.T) {
 	t.Parallel()
@@ -65,7 +65,7 @@ func TestWhatCameTogetherIsProposedTogether(t *testing.T) {
 
 func TestPurgeThatNobodyWaitsForStopsNoQueue(t *testing.T) {
 	t.Parallel()
-	s, err := OpenSolo(filepath.Join(t.TempDir(), "events.db"), func(string) events.Policy { return events.Policy{Serve: true} }, zerolog.Nop())
+	s, err := OpenSingleNode(filepath.Join(t.TempDir(), "events.db"), func(string) events.Policy { return events.Policy{Serve: true} }, zerolog.Nop())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -47,21 +47,21 @@ func (b *bench) batches(t *testing.T, change func(*Rule)) {
 
 func TestOnlyNamedMessagesOfABatchAreTriedAgain(t *testing.T) {
 	for _, c := range []struct {
-		answer string
-		again  string
+		response string
+		again    string
 	}{
 		{`{"batchItemFailures":[{"itemIdentifier":"b"}]}`, "b"},
 		{`{"batchItemFailures":[]}`, ""},
 		{`{"batchItemFailures":[{"itemIdentifier":"stranger"}]}`, "a,b,c"},
 		{``, ""},
 	} {
-		t.Run(c.answer, func(t *testing.T) {
+		t.Run(c.response, func(t *testing.T) {
 			run(t, func(t *testing.T, b *bench) {
 				b.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 					if b.invoked() > 1 {
 						return &plugins.Result{}, nil
 					}
-					return &plugins.Result{Body: []byte(c.answer)}, nil
+					return &plugins.Result{Body: []byte(c.response)}, nil
 				}
 				b.batches(t, nil)
 				time.Sleep(time.Second / 10)
@@ -133,7 +133,7 @@ func TestLongReasonIsCut(t *testing.T) {
 		b.batches(t, func(r *Rule) { r.Retry.Attempts = 1 })
 		synctest.Wait()
 		for _, m := range b.left(queueQ) {
-			if n := len(m.GetReason()); n == 0 || n > 3*reasonMax || !utf8.ValidString(m.GetReason()) {
+			if n := len(m.GetReason()); n == 0 || n > 3*maxReason || !utf8.ValidString(m.GetReason()) {
 				t.Errorf("%s: a reason of %d bytes", m.GetMessage().GetId(), n)
 			}
 		}
@@ -142,10 +142,10 @@ func TestLongReasonIsCut(t *testing.T) {
 
 func TestMessageWithoutAnInputDoesNotTakeItsBatchAlong(t *testing.T) {
 	for _, c := range []struct {
-		name  string
-		bad   string // the messages that no input can be made of
-		given string
-		dead  string
+		name    string
+		bad     string // the messages that no input can be made of
+		indexes string
+		dead    string
 	}{
 		{"first", "a", "b,c", "a"},
 		{"two", "ac", "b", "a,c"},
@@ -165,9 +165,9 @@ func TestMessageWithoutAnInputDoesNotTakeItsBatchAlong(t *testing.T) {
 					}
 				})
 				synctest.Wait()
-				var given, dead []string
+				var indexes, dead []string
 				for _, call := range b.requests() {
-					given = append(given, string(call.Body))
+					indexes = append(indexes, string(call.Body))
 				}
 				for _, m := range b.left(queueQ) {
 					id := m.GetMessage().GetId()
@@ -176,8 +176,8 @@ func TestMessageWithoutAnInputDoesNotTakeItsBatchAlong(t *testing.T) {
 						t.Errorf("left %v", m)
 					}
 				}
-				if strings.Join(given, " ") != c.given || strings.Join(dead, ",") != c.dead {
-					t.Errorf("the function got %q, want %q; dead are %q, want %q", given, c.given, dead, c.dead)
+				if strings.Join(indexes, " ") != c.indexes || strings.Join(dead, ",") != c.dead {
+					t.Errorf("the function got %q, want %q; dead are %q, want %q", indexes, c.indexes, dead, c.dead)
 				}
 			})
 		})
@@ -217,7 +217,7 @@ func TestPlacesBoundTheWork(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if most != DefaultConfig().Places || len(b.left(asyncF)) != 0 {
+		if most != DefaultConfig().Slots || len(b.left(asyncF)) != 0 {
 			t.Errorf("%d ran at once, %d are left", most, len(b.left(asyncF)))
 		}
 	})

@@ -19,17 +19,17 @@ import (
 )
 
 // settlement is a lease's verdict plus the writes that commit with it.
-type closing struct {
+type settlement struct {
 	settle  *eventspb.Settle
 	appends []*eventspb.Append
 	puts    []*eventspb.Put
 	// revoked is the task's Revoked context.
-	leaseLost context.Context
+	revoked context.Context
 }
 
 // settlements returns a settlement for each task whose lease is still valid.
-func (j *job) close(ctx context.Context) []closing {
-	var all []closing
+func (j *job) settlements(ctx context.Context) []settlement {
+	var all []settlement
 	now := j.d.cfg.Clock.Now()
 	for i, t := range j.tasks {
 		o := &j.outcomes[i]
@@ -37,15 +37,15 @@ func (j *job) close(ctx context.Context) []closing {
 			j.d.metrics.lost.WithLabelValues(j.queue).Inc()
 			continue
 		}
-		c := closing{settle: j.verdict(t.Delivery, o, now), leaseLost: t.Revoked}
-		if final(c.settle) && !o.unwanted {
-			if err := j.followed(ctx, &c, t, o); err != nil {
+		c := settlement{settle: j.verdict(t.Delivery, o, now), revoked: t.Revoked}
+		if final(c.settle) && !o.filtered {
+			if err := j.followUpWithRetry(ctx, &c, t, o); err != nil {
 				// The follow-up writes cannot be stored, so retry the message and
 				// record why.
 				j.d.log.Warn().Err(err).Str("queue", j.queue).Str("invocation", t.GetMessage().GetId()).Msg("failed to store an event's result or destination record")
-				c = closing{leaseLost: t.Revoked, settle: &eventspb.Settle{
+				c = settlement{revoked: t.Revoked, settle: &eventspb.Settle{
 					Lease: t.GetLease(), Verdict: eventspb.Verdict_VERDICT_RETRY, Reason: err.Error(),
-					NotBeforeUnixMs: now.Add(j.rule.Retry.pause(t.GetLease().GetAttempt())).UnixMilli(),
+					NotBeforeUnixMs: now.Add(j.rule.Retry.delay(t.GetLease().GetAttempt())).UnixMilli(),
 				}}
 			}
 		}
@@ -59,12 +59,12 @@ func final(s *eventspb.Settle) bool {
 }
 
 // maxReason limits the size of a stored failure reason.
-const reasonMax = 4 << 10
+const maxReason = 4 << 10
 
 // verdict applies the queue's retry policy to an outcome.
 func (j *job) verdict(t *eventspb.Delivery, o *outcome, now time.Time) *eventspb.Settle {
 	// The reason may come from the function, so it can be huge or invalid UTF-8.
-	reason := strings.ToValidUTF8(o.reason[:min(len(o.reason), reasonMax)], "\uFFFD")
+	reason := strings.ToValidUTF8(o.reason[:min(len(o.reason), maxReason)], "\uFFFD")
 	s := &eventspb.Settle{Lease: t.GetLease(), Reason: reason}
 	attempt := t.GetLease().GetAttempt()
 	switch o.kind {
@@ -75,12 +75,12 @@ func (j *job) verdict(t *eventspb.Delivery, o *outcome, now time.Time) *eventspb
 	case notStarted:
 		s.Verdict = eventspb.Verdict_VERDICT_RELEASE
 		if j.d.draining.Err() == nil { // when draining, let another node take it immediately
-			s.NotBeforeUnixMs = now.Add(max(o.after, idle(now.Sub(time.UnixMilli(t.GetMessage().GetTimeUnixMs()))))).UnixMilli()
+			s.NotBeforeUnixMs = now.Add(max(o.after, releaseDelay(now.Sub(time.UnixMilli(t.GetMessage().GetTimeUnixMs()))))).UnixMilli()
 		}
 	case failed:
 		if int(attempt) < j.rule.Retry.Attempts {
 			s.Verdict = eventspb.Verdict_VERDICT_RETRY
-			s.NotBeforeUnixMs = now.Add(max(o.after, j.rule.Retry.pause(attempt))).UnixMilli()
+			s.NotBeforeUnixMs = now.Add(max(o.after, j.rule.Retry.delay(attempt))).UnixMilli()
 			break
 		}
 		fallthrough
@@ -95,18 +95,18 @@ func (j *job) verdict(t *eventspb.Delivery, o *outcome, now time.Time) *eventspb
 
 // followUpAttempts limits the attempts to store follow-up data. Giving up runs the
 // function again.
-const followTries = 6
+const followUpAttempts = 6
 
 // followUpWithRetry calls followUp with retries.
-func (j *job) followed(ctx context.Context, c *closing, t *events.Task, o *outcome) error {
+func (j *job) followUpWithRetry(ctx context.Context, c *settlement, t *events.Task, o *outcome) error {
 	for n := uint32(1); ; n++ {
 		next := *c
-		err := j.follow(ctx, &next, t.Delivery, o)
+		err := j.followUp(ctx, &next, t.Delivery, o)
 		if err == nil {
 			*c = next
 			return nil
 		}
-		if n == followTries || !backoff.Sleep(ctx, again(n)) {
+		if n == followUpAttempts || !backoff.Sleep(ctx, brokerBackoff(n)) {
 			return err
 		}
 	}
@@ -114,12 +114,12 @@ func (j *job) followed(ctx context.Context, c *closing, t *events.Task, o *outco
 
 // followUp adds the writes for a finished message: its result, callback and destination
 // record.
-func (j *job) follow(ctx context.Context, c *closing, t *eventspb.Delivery, o *outcome) error {
+func (j *job) followUp(ctx context.Context, c *settlement, t *eventspb.Delivery, o *outcome) error {
 	now := j.d.cfg.Clock.Now()
 	if o.next != nil {
 		c.appends = append(c.appends, o.next)
 	}
-	if j.rule.KeepResult > 0 {
+	if j.rule.ResultRetention > 0 {
 		put, err := j.result(ctx, t, o, now)
 		if err != nil {
 			return err
@@ -163,10 +163,10 @@ func (j *job) follow(ctx context.Context, c *closing, t *eventspb.Delivery, o *o
 // result returns the write that stores a message's result under its ID.
 func (j *job) result(ctx context.Context, t *eventspb.Delivery, o *outcome, now time.Time) (*eventspb.Put, error) {
 	res := resultOf(j.rule, t, o, now)
-	put := &eventspb.Put{Keyspace: ResultSpace(j.rule.App), Key: t.GetMessage().GetId(), ExpiresUnixMs: now.Add(j.rule.KeepResult).UnixMilli()}
-	if o.answer != nil {
-		res.Body, res.Bytes = o.answer.body, int64(len(o.answer.body))
-		if len(res.Body) > resultInline {
+	put := &eventspb.Put{Keyspace: ResultKeyspace(j.rule.App), Key: t.GetMessage().GetId(), ExpiresUnixMs: now.Add(j.rule.ResultRetention).UnixMilli()}
+	if o.response != nil {
+		res.Body, res.Bytes = o.response.body, int64(len(o.response.body))
+		if len(res.Body) > maxInlineResult {
 			digest, _, err := j.d.cfg.Blobs.Put(ctx, bytes.NewReader(res.Body))
 			if err != nil {
 				return nil, fmt.Errorf("store function response: %w", err)
@@ -186,7 +186,7 @@ func (j *job) result(ctx context.Context, t *eventspb.Delivery, o *outcome, now 
 // format.
 func (j *job) callback(ctx context.Context, url string, t *eventspb.Delivery, o *outcome, now time.Time) (*eventspb.Append, error) {
 	body, contentType, status, took := []byte(nil), "", 500, time.Duration(0)
-	if a := o.answer; a != nil {
+	if a := o.response; a != nil {
 		body, contentType, took = a.body, a.contentType, a.took
 		switch {
 		case a.failure != nil:

@@ -52,10 +52,10 @@ type Config struct {
 	// Slots limits the messages in flight on this node. The default is 1024. A low
 	// value leaves the node idle while functions are blocked. Each slot can hold a
 	// payload of MaxBody bytes.
-	Places int
+	Slots int
 	// MaxBody limits the size in bytes of a function's payload and of a stored
 	// response. The default is 6 MiB.
-	BodyMax int64
+	MaxBody int64
 
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer
@@ -64,7 +64,7 @@ type Config struct {
 
 // DefaultConfig returns the default settings, without dependencies.
 func DefaultConfig() Config {
-	return Config{Places: 1024, BodyMax: 6 << 20, Logger: zerolog.Nop(), Clock: clock.System{}}
+	return Config{Slots: 1024, MaxBody: 6 << 20, Logger: zerolog.Nop(), Clock: clock.System{}}
 }
 
 // Validate reports all invalid fields.
@@ -85,7 +85,7 @@ func (c *Config) Validate() error {
 	need("Ordered", c.Ordered != nil, "is required")
 	need("Registerer", c.Registerer != nil, "is required")
 	need("Clock", c.Clock != nil, "is required")
-	need("Places", c.Places > 0, "must be positive")
-	need("BodyMax", c.BodyMax > 0, "must be positive")
+	need("Slots", c.Slots > 0, "must be positive")
+	need("MaxBody", c.MaxBody > 0, "must be positive")
 	return errors.Join(errs...)
 }

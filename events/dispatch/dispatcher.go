@@ -29,7 +29,7 @@ func New(cfg Config) (*Dispatcher, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("configure dispatcher: %w", err)
 	}
-	d := &Dispatcher{cfg: cfg, log: cfg.Logger.With().Str("component", "dispatch").Logger(), slots: newPlaces(cfg.Places)}
+	d := &Dispatcher{cfg: cfg, log: cfg.Logger.With().Str("component", "dispatch").Logger(), slots: newSlots(cfg.Slots)}
 	d.draining, d.drain = context.WithCancel(context.Background())
 	m, err := newMetrics(cfg.Registerer, d.slots)
 	if err != nil {
@@ -59,24 +59,24 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 			return nil
 		}
 		works, err := d.cfg.Log.Lease(taking, &eventspb.LeaseRequest{
-			Max: int32(free), Batches: batchesAtOnce, WaitMs: events.MaxWait.Milliseconds(),
+			Max: int32(free), Batches: batchesPerLease, WaitMs: events.MaxWait.Milliseconds(),
 		})
 		for _, w := range works {
-			d.slots.take(len(w.Tasks))
+			d.slots.acquire(len(w.Tasks))
 			jobs.Go(func() {
-				defer d.slots.give(len(w.Tasks))
+				defer d.slots.release(len(w.Tasks))
 				d.work(ctx, w)
 			})
 		}
 		if taking.Err() == nil {
-			down.note(err, &d.log)
+			down.observe(err, &d.log)
 		}
 		if err == nil {
 			failures = 0
 			continue
 		}
 		failures++
-		if !backoff.Sleep(taking, again(failures)) {
+		if !backoff.Sleep(taking, brokerBackoff(failures)) {
 			return nil
 		}
 	}
@@ -84,37 +84,37 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 
 // batchesPerLease limits each lease request, so a burst is spread across nodes and one
 // crash does not delay all of it.
-const batchesAtOnce = 32
+const batchesPerLease = 32
 
 // outageThreshold is how long the broker must be unreachable before that is logged. It
 // exceeds the time for an election or a node start.
-const outageNoted = 10 * time.Second
+const outageThreshold = 10 * time.Second
 
 // outage logs once when the broker becomes unreachable and once when it recovers.
 type outage struct {
-	since time.Time // zero while the broker is reachable
-	noted bool
+	since  time.Time // zero while the broker is reachable
+	logged bool
 }
 
-func (o *outage) note(err error, log *zerolog.Logger) {
+func (o *outage) observe(err error, log *zerolog.Logger) {
 	switch {
-	case err == nil && o.noted:
+	case err == nil && o.logged:
 		log.Info().Msg("event delivery resumed")
 		fallthrough
 	case err == nil:
 		*o = outage{}
 	case o.since.IsZero():
 		o.since = time.Now()
-	case !o.noted && time.Since(o.since) > outageNoted:
-		o.noted = true
+	case !o.logged && time.Since(o.since) > outageThreshold:
+		o.logged = true
 		log.Warn().Err(err).Msg("cannot lease events from the broker")
 	}
 }
 
 // brokerBackoff returns the delay before the nth retry of a broker request.
-func again(n uint32) time.Duration {
-	r := Retry{Least: 100 * time.Millisecond, Most: 2 * time.Second}
-	return r.pause(n)
+func brokerBackoff(n uint32) time.Duration {
+	r := Retry{MinBackoff: 100 * time.Millisecond, MaxBackoff: 2 * time.Second}
+	return r.delay(n)
 }
 
 // work runs one batch and settles it.
@@ -130,9 +130,9 @@ func (d *Dispatcher) work(ctx context.Context, w *events.Work) {
 	j := &job{d: d, queue: w.Queue, kind: kind, tasks: w.Tasks, outcomes: make([]outcome, len(w.Tasks))}
 	if j.rule = d.cfg.Rules(w.Queue); j.rule == nil {
 		j.rule = &Rule{App: app, Retry: DefaultRetry()}
-		j.all(outcome{kind: notStarted, reason: "this node has no trigger for the queue"})
+		j.setAll(outcome{kind: notStarted, reason: "this node has no trigger for the queue"})
 	} else {
 		j.run(ctx)
 	}
-	d.settle(ctx, j.queue, j.close(ctx))
+	d.settle(ctx, j.queue, j.settlements(ctx))
 }

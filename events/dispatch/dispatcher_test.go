@@ -38,9 +38,9 @@ type bench struct {
 	sent  []*http.Request   // guarded by mu
 	blobs map[string][]byte // guarded by mu
 
-	invoke func(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
-	answer func(*http.Request) (*egress.Answer, error)
-	exists func(Destination) bool
+	invoke   func(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
+	response func(*http.Request) (*egress.Answer, error)
+	exists   func(Destination) bool
 }
 
 // Invoke implements Invoker.
@@ -56,7 +56,7 @@ func (b *bench) Send(_ context.Context, req *http.Request) (*egress.Answer, erro
 	b.mu.Lock()
 	b.sent = append(b.sent, req)
 	b.mu.Unlock()
-	return b.answer(req)
+	return b.response(req)
 }
 
 // Put implements Blobs.
@@ -98,12 +98,12 @@ func run(t *testing.T, test func(t *testing.T, b *bench)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := &bench{plane: newPlane(), rule: &Rule{App: "default", Function: "f", Retry: DefaultRetry(), KeepResult: time.Hour}, blobs: map[string][]byte{}}
+		b := &bench{plane: newPlane(), rule: &Rule{App: "default", Function: "f", Retry: DefaultRetry(), ResultRetention: time.Hour}, blobs: map[string][]byte{}}
 		b.rules = map[string]*Rule{asyncF: b.rule}
 		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
 			return &plugins.Result{Body: []byte(`"ok"`)}, nil
 		}
-		b.answer = func(*http.Request) (*egress.Answer, error) { return &egress.Answer{Status: 200}, nil }
+		b.response = func(*http.Request) (*egress.Answer, error) { return &egress.Answer{Status: 200}, nil }
 		b.exists = func(Destination) bool { return true }
 		cfg := DefaultConfig()
 		cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = b.plane, b.plane, b, b, b
@@ -150,7 +150,7 @@ func (b *bench) result(t *testing.T, id string) *Result {
 	t.Helper()
 	b.plane.mu.Lock()
 	defer b.plane.mu.Unlock()
-	put := b.items[ResultSpace("default")+id]
+	put := b.items[ResultKeyspace("default")+id]
 	if put == nil {
 		t.Fatalf("no result for %s", id)
 	}

@@ -28,7 +28,7 @@ type job struct {
 }
 
 // setAll gives every task the same outcome.
-func (j *job) all(o outcome) {
+func (j *job) setAll(o outcome) {
 	for i := range j.outcomes {
 		j.outcomes[i] = o
 	}
@@ -37,20 +37,20 @@ func (j *job) all(o outcome) {
 // run determines each task's outcome. It rejects ineligible messages and invokes the
 // function with the rest.
 func (j *job) run(ctx context.Context) {
-	var given []int // indexes of the tasks to deliver
+	var indexes []int // indexes of the tasks to deliver
 	for i, t := range j.tasks {
 		if o, ok := j.admit(ctx, t); ok {
-			given = append(given, i)
+			indexes = append(indexes, i)
 		} else {
 			j.outcomes[i] = o
 		}
 	}
-	if len(given) == 0 {
+	if len(indexes) == 0 {
 		return
 	}
-	j.give(ctx, given)
-	for _, i := range given { // a cancellation or lost lease overrides the outcome
-		if e, over := ended(j.tasks[i].Revoked); over && (e.kind == leaseLost || j.outcomes[i].kind != succeeded) {
+	j.deliver(ctx, indexes)
+	for _, i := range indexes { // a cancellation or lost lease overrides the outcome
+		if e, over := revokedOutcome(j.tasks[i].Revoked); over && (e.kind == leaseLost || j.outcomes[i].kind != succeeded) {
 			j.outcomes[i] = e
 		}
 	}
@@ -58,32 +58,32 @@ func (j *job) run(ctx context.Context) {
 
 // deliver invokes the function with the given tasks, halving the batch if it is too
 // large for one call.
-func (j *job) give(ctx context.Context, given []int) {
-	req, err := j.request(given...)
+func (j *job) deliver(ctx context.Context, indexes []int) {
+	req, err := j.request(indexes...)
 	if err != nil {
-		given = slices.DeleteFunc(slices.Clone(given), j.cannotEncode)
-		if len(given) == 0 {
+		indexes = slices.DeleteFunc(slices.Clone(indexes), j.cannotEncode)
+		if len(indexes) == 0 {
 			return
 		}
-		req, err = j.request(given...)
+		req, err = j.request(indexes...)
 	}
 	if err != nil { // the tasks encode individually but not as a batch
-		for _, i := range given {
-			j.outcomes[i] = noInput(err)
+		for _, i := range indexes {
+			j.outcomes[i] = encodeFailed(err)
 		}
 		return
 	}
-	o := j.invoke(ctx, req, given)
-	if half := len(given) / 2; o.large && half > 0 {
-		j.give(ctx, given[:half])
-		j.give(ctx, given[half:])
+	o := j.invoke(ctx, req, indexes)
+	if half := len(indexes) / 2; o.tooLarge && half > 0 {
+		j.deliver(ctx, indexes[:half])
+		j.deliver(ctx, indexes[half:])
 		return
 	}
-	for _, i := range given {
+	for _, i := range indexes {
 		j.outcomes[i] = o
 	}
 	if o.kind == succeeded && j.rule.Partial {
-		j.part(given, o)
+		j.applyPartial(indexes, o)
 	}
 }
 
@@ -92,18 +92,18 @@ func (j *job) give(ctx context.Context, given []int) {
 func (j *job) cannotEncode(i int) bool {
 	_, err := j.request(i)
 	if err != nil {
-		j.outcomes[i] = noInput(err)
+		j.outcomes[i] = encodeFailed(err)
 	}
 	return err != nil
 }
 
-func noInput(err error) outcome {
+func encodeFailed(err error) outcome {
 	return outcome{kind: permanent, reason: fmt.Sprintf("encode the function's input: %v", err)}
 }
 
 // admit fetches a message's payload and reports whether to deliver it.
 func (j *job) admit(ctx context.Context, t *events.Task) (outcome, bool) {
-	if o, over := ended(t.Revoked); over {
+	if o, over := revokedOutcome(t.Revoked); over {
 		return o, false
 	}
 	m, attempt := t.GetMessage(), t.GetLease().GetAttempt()
@@ -127,8 +127,8 @@ func (j *job) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 	if err := j.d.fetch(ctx, m); err != nil {
 		return outcome{kind: notStarted, reason: err.Error()}, false
 	}
-	if j.rule.Wants != nil && !j.rule.Wants(m) {
-		return outcome{kind: succeeded, unwanted: true}, false
+	if j.rule.Filter != nil && !j.rule.Filter(m) {
+		return outcome{kind: succeeded, filtered: true}, false
 	}
 	if j.rule.Check != nil {
 		if err := j.rule.Check(m); err != nil {
@@ -148,7 +148,7 @@ func (d *Dispatcher) fetch(ctx context.Context, m *eventspb.Message) error {
 		return fmt.Errorf("fetch event payload: %w", err)
 	}
 	defer func() { _ = r.Close() }()
-	body, err := io.ReadAll(io.LimitReader(r, d.cfg.BodyMax))
+	body, err := io.ReadAll(io.LimitReader(r, d.cfg.MaxBody))
 	if err != nil {
 		return fmt.Errorf("read event payload: %w", err)
 	}
@@ -158,9 +158,9 @@ func (d *Dispatcher) fetch(ctx context.Context, m *eventspb.Message) error {
 
 // request builds the call for the given tasks. It uses the first message's ID as the
 // request ID, so retries are recognizable.
-func (j *job) request(given ...int) (*plugins.Call, error) {
-	batch := make([]*eventspb.Delivery, len(given))
-	for i, at := range given {
+func (j *job) request(indexes ...int) (*plugins.Call, error) {
+	batch := make([]*eventspb.Delivery, len(indexes))
+	for i, at := range indexes {
 		batch[i] = j.tasks[at].Delivery
 	}
 	req := callOf(j.rule, batch[0].GetMessage())
@@ -184,25 +184,25 @@ func (j *job) request(given ...int) (*plugins.Call, error) {
 // Backoff and timeout for a busy function. The leases are renewed while waiting, which
 // is cheaper than releasing and redelivering the messages.
 const (
-	holdLeast = 50 * time.Millisecond
-	holdMost  = 5 * time.Second
-	holdLimit = 30 * time.Second
+	minBusyBackoff = 50 * time.Millisecond
+	maxBusyBackoff = 5 * time.Second
+	busyTimeout    = 30 * time.Second
 )
 
 // invoke calls the function, retrying for up to busyTimeout if it is busy.
-func (j *job) invoke(ctx context.Context, req *plugins.Call, given []int) outcome {
-	wanted, cancel := j.wanted(ctx, given)
+func (j *job) invoke(ctx context.Context, req *plugins.Call, indexes []int) outcome {
+	batchCtx, cancel := j.batchContext(ctx, indexes)
 	defer cancel()
-	hold := Retry{Least: holdLeast, Most: holdMost}
+	hold := Retry{MinBackoff: minBusyBackoff, MaxBackoff: maxBusyBackoff}
 	for start, n := time.Now(), uint32(1); ; n++ {
-		o := j.once(wanted, req)
-		if o.kind != notStarted || o.after == 0 || time.Since(start) > holdLimit {
+		o := j.invokeOnce(batchCtx, req)
+		if o.kind != notStarted || o.after == 0 || time.Since(start) > busyTimeout {
 			if ctx.Err() != nil && o.kind == failed {
 				return outcome{kind: interrupted, reason: "its node stopped while it ran"}
 			}
 			return o
 		}
-		if !j.d.hold(wanted, hold.pause(n)) {
+		if !j.d.sleep(batchCtx, hold.delay(n)) {
 			return o
 		}
 	}
@@ -210,39 +210,39 @@ func (j *job) invoke(ctx context.Context, req *plugins.Call, given []int) outcom
 
 // sleep waits for the delay. It returns false if ctx is done or the node starts
 // draining first.
-func (d *Dispatcher) hold(ctx context.Context, pause time.Duration) bool {
+func (d *Dispatcher) sleep(ctx context.Context, delay time.Duration) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(d.draining, cancel)()
-	return backoff.Sleep(ctx, pause)
+	return backoff.Sleep(ctx, delay)
 }
 
 // invokeOnce makes one call and copies the parts of the response that are needed later.
-func (j *job) once(ctx context.Context, req *plugins.Call) outcome {
+func (j *job) invokeOnce(ctx context.Context, req *plugins.Call) outcome {
 	start := time.Now()
 	resp, err := j.d.cfg.Invoker.Invoke(ctx, req)
 	defer resp.Release()
-	o := judge(resp, err)
+	o := classify(resp, err)
 	if err != nil {
 		return o
 	}
-	o.answer = &answer{
+	o.response = &response{
 		version: resp.Version, status: int(resp.Status), contentType: resp.ContentType,
 		failure: resp.FunctionError, node: resp.Node, took: time.Since(start),
 	}
-	body, err := resp.ReadAll(j.d.cfg.BodyMax)
+	body, err := resp.ReadAll(j.d.cfg.MaxBody)
 	switch {
 	case err != nil && o.kind == succeeded:
 		return outcome{kind: failed, reason: err.Error()}
-	case err == nil && j.wantsAnswer():
-		o.answer.body = bytes.Clone(body)
+	case err == nil && j.needsResponse():
+		o.response.body = bytes.Clone(body)
 	}
 	return o
 }
 
 // needsResponse reports whether the response body will be used.
-func (j *job) wantsAnswer() bool {
-	if j.rule.Partial || j.rule.OnSuccess != nil || j.rule.OnFailure != nil || j.rule.KeepResult > 0 {
+func (j *job) needsResponse() bool {
+	if j.rule.Partial || j.rule.OnSuccess != nil || j.rule.OnFailure != nil || j.rule.ResultRetention > 0 {
 		return true
 	}
 	for _, t := range j.tasks {
@@ -255,12 +255,12 @@ func (j *job) wantsAnswer() bool {
 
 // batchContext returns a context that is cancelled once all the given tasks are
 // revoked.
-func (j *job) wanted(ctx context.Context, given []int) (context.Context, func()) {
+func (j *job) batchContext(ctx context.Context, indexes []int) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var left atomic.Int64
-	left.Store(int64(len(given)))
-	stops := make([]func() bool, 0, len(given))
-	for _, i := range given {
+	left.Store(int64(len(indexes)))
+	stops := make([]func() bool, 0, len(indexes))
+	for _, i := range indexes {
 		if v := j.tasks[i].Revoked; v != nil {
 			stops = append(stops, context.AfterFunc(v, func() {
 				if left.Add(-1) == 0 {
@@ -279,23 +279,23 @@ func (j *job) wanted(ctx context.Context, given []int) (context.Context, func())
 
 // applyPartial fails the messages listed in a partial batch response. If the list is
 // malformed, it fails all of them, because a message acknowledged by mistake is lost.
-func (j *job) part(given []int, o outcome) {
-	if !bytes.Contains(o.answer.body, []byte("batchItemFailures")) {
+func (j *job) applyPartial(indexes []int, o outcome) {
+	if !bytes.Contains(o.response.body, []byte("batchItemFailures")) {
 		return
 	}
-	ids := make([]string, len(given))
-	for i, at := range given {
+	ids := make([]string, len(indexes))
+	for i, at := range indexes {
 		ids[i] = j.tasks[at].GetMessage().GetId()
 		if j.rule.Identify != nil {
 			ids[i] = j.rule.Identify(j.tasks[at].Delivery)
 		}
 	}
-	named, err := format.ParseFailures(o.answer.body, ids)
-	bad := outcome{kind: failed, reason: "the function listed it in batchItemFailures", answer: o.answer}
+	named, err := format.ParseFailures(o.response.body, ids)
+	bad := outcome{kind: failed, reason: "the function listed it in batchItemFailures", response: o.response}
 	if err != nil {
 		named, bad.reason = ids, err.Error()
 	}
-	for i, at := range given {
+	for i, at := range indexes {
 		if slices.Contains(named, ids[i]) {
 			j.outcomes[at] = bad
 		}

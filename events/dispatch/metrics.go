@@ -23,7 +23,7 @@ func newMetrics(r prometheus.Registerer, p *slots) (*metrics, error) {
 		}, []string{"queue"}),
 	}
 	free := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "covey_dispatch_free_places", Help: "Number of additional messages that this node can lease.",
+		Name: "covey_dispatch_free_slots", Help: "Number of additional messages that this node can lease.",
 	}, func() float64 {
 		p.mu.Lock()
 		defer p.mu.Unlock()

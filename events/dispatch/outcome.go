@@ -36,7 +36,7 @@ const (
 	interrupted
 	// cancelled means that a user cancelled the message.
 	cancelled
-	// leaseLost means that the message was redelivered or removed.
+	// revoked means that the message was redelivered or removed.
 	leaseLost
 )
 
@@ -48,12 +48,12 @@ type outcome struct {
 	after time.Duration
 	// condition is the Lambda condition for the destination record.
 	condition format.Condition
-	answer    *answer
+	response  *response
 	// filtered means that the trigger's filter rejected the message, so there are no
 	// follow-up writes.
-	unwanted bool
+	filtered bool
 	// tooLarge means that the payload does not fit in one call.
-	large bool
+	tooLarge bool
 	// next is written with the settlement.
 	next *eventspb.Append
 }
@@ -72,7 +72,7 @@ func (o *outcome) attempts(t *eventspb.Delivery) uint32 {
 const recursion format.Condition = "RecursionDetected"
 
 // response is a copy of a function's response.
-type answer struct {
+type response struct {
 	version     uint64
 	status      int
 	contentType string
@@ -83,15 +83,15 @@ type answer struct {
 }
 
 // classify maps the result of an asynchronous call to an outcome.
-func judge(resp *plugins.Result, err error) outcome {
+func classify(resp *plugins.Result, err error) outcome {
 	if err == nil {
-		return judgeAnswer(resp)
+		return classifyResponse(resp)
 	}
 	busy, isBusy := errors.AsType[*plugins.BusyError](err)
 	_, notUp := errors.AsType[*plugins.StartError](err)
 	switch {
 	case errors.Is(err, frame.ErrTooLarge) && errors.Is(err, plugins.ErrNotStarted):
-		return outcome{kind: permanent, reason: err.Error(), large: true}
+		return outcome{kind: permanent, reason: err.Error(), tooLarge: true}
 	case isBusy:
 		return outcome{kind: notStarted, reason: err.Error(), after: busy.RetryAfter}
 	case notUp, errors.Is(err, plugins.ErrDraining), errors.Is(err, plugins.ErrNotStarted):
@@ -112,23 +112,23 @@ func tooDeep() outcome {
 	}
 }
 
-func judgeAnswer(resp *plugins.Result) outcome {
+func classifyResponse(resp *plugins.Result) outcome {
 	switch {
 	case resp.FunctionError != nil:
 		return outcome{kind: failed, reason: resp.FunctionError.Error()}
 	case resp.Status < http.StatusBadRequest:
 		return outcome{kind: succeeded}
 	default:
-		return judgeStatus(int(resp.Status), headerOf(resp.Attributes, "Retry-After"))
+		return classifyStatus(int(resp.Status), headerOf(resp.Attributes, "Retry-After"))
 	}
 }
 
 // classifyStatus decides whether an HTTP error status is worth retrying.
-func judgeStatus(status int, after string) outcome {
+func classifyStatus(status int, after string) outcome {
 	if status >= http.StatusInternalServerError || status == http.StatusRequestTimeout || status == http.StatusTooManyRequests {
-		return outcome{kind: failed, reason: answered(status), after: retryAfter(after)}
+		return outcome{kind: failed, reason: statusReason(status), after: retryAfter(after)}
 	}
-	return outcome{kind: permanent, reason: answered(status)}
+	return outcome{kind: permanent, reason: statusReason(status)}
 }
 
 // sendFailed returns the outcome of a request that got no response.
@@ -139,7 +139,7 @@ func sendFailed(err error) outcome {
 	return outcome{kind: failed, reason: err.Error()}
 }
 
-func answered(status int) string {
+func statusReason(status int) string {
 	return strings.TrimSpace("the response was " + strconv.Itoa(status) + " " + http.StatusText(status))
 }
 
@@ -153,7 +153,7 @@ func headerOf(headers plugins.Attributes, name string) string {
 }
 
 // maxRetryAfter caps the delay that a function or receiver can request.
-const retryAfterMax = time.Hour
+const maxRetryAfter = time.Hour
 
 // retryAfter parses a Retry-After header, which holds seconds or a date.
 func retryAfter(text string) time.Duration {
@@ -161,17 +161,17 @@ func retryAfter(text string) time.Duration {
 		return 0
 	}
 	if s, err := strconv.ParseUint(text, 10, 31); err == nil {
-		return min(time.Duration(s)*time.Second, retryAfterMax)
+		return min(time.Duration(s)*time.Second, maxRetryAfter)
 	}
 	at, err := http.ParseTime(text)
 	if err != nil {
 		return 0
 	}
-	return min(max(time.Until(at), 0), retryAfterMax)
+	return min(max(time.Until(at), 0), maxRetryAfter)
 }
 
 // revokedOutcome returns the outcome for a task if it has been revoked.
-func ended(task context.Context) (outcome, bool) {
+func revokedOutcome(task context.Context) (outcome, bool) {
 	if task == nil || task.Err() == nil {
 		return outcome{}, false
 	}

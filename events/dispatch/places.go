@@ -13,7 +13,7 @@ type slots struct {
 	freed chan struct{} // capacity 1; signals that a slot was released
 }
 
-func newPlaces(n int) *slots { return &slots{free: n, freed: make(chan struct{}, 1)} }
+func newSlots(n int) *slots { return &slots{free: n, freed: make(chan struct{}, 1)} }
 
 // wait blocks until slots are free and returns their number. It returns 0 if ctx is
 // done first.
@@ -33,14 +33,14 @@ func (p *slots) wait(ctx context.Context) int {
 	}
 }
 
-func (p *slots) take(n int) {
+func (p *slots) acquire(n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.free -= n
 }
 
-func (p *slots) give(n int) {
-	p.take(-n)
+func (p *slots) release(n int) {
+	p.acquire(-n)
 	select {
 	case p.freed <- struct{}{}:
 	default:

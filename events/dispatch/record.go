@@ -25,7 +25,7 @@ func recordOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) ([]byte,
 	if out.Version == "" {
 		out.Version = "$LATEST"
 	}
-	if a := o.answer; a != nil {
+	if a := o.response; a != nil {
 		out.Status, out.Executed, out.Response = 200, strconv.FormatUint(a.version, 10), a.body
 		if a.status != 0 {
 			out.Status = a.status

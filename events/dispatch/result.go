@@ -43,7 +43,7 @@ type Result struct {
 }
 
 // ResultKeyspace returns the keyspace for an app's call results.
-func ResultSpace(app string) string { return events.Name(events.KindResult, app, "") }
+func ResultKeyspace(app string) string { return events.Name(events.KindResult, app, "") }
 
 // ReadResult decodes a stored result.
 func ReadResult(item *eventspb.Item) (*Result, error) {
@@ -56,7 +56,7 @@ func ReadResult(item *eventspb.Item) (*Result, error) {
 
 // maxInlineResult is the largest response stored inline. It leaves room for base64 and
 // the other fields within events.MaxInlineBody.
-const resultInline = events.MaxInlineBody / 2
+const maxInlineResult = events.MaxInlineBody / 2
 
 func resultOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) *Result {
 	m := t.GetMessage()
@@ -70,7 +70,7 @@ func resultOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) *Result 
 	case cancelled:
 		res.Status = StatusCancelled
 	}
-	if a := o.answer; a != nil {
+	if a := o.response; a != nil {
 		res.Version, res.Node, res.Took, res.HTTPStatus, res.ContentType = a.version, a.node, a.took, a.status, a.contentType
 		if a.failure != nil {
 			res.Error = failureBody(a.failure)
@@ -80,7 +80,7 @@ func resultOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) *Result 
 }
 
 // CancelledRetention is how long the result of a call cancelled in the queue is kept.
-const KeepCancelled = 24 * time.Hour
+const CancelledRetention = 24 * time.Hour
 
 // Cancelled returns the write that records a call as cancelled while it was queued.
 func Cancelled(app, function string, m *eventspb.Stored, now time.Time) (*eventspb.Put, error) {
@@ -91,6 +91,6 @@ func Cancelled(app, function string, m *eventspb.Stored, now time.Time) (*events
 		return nil, fmt.Errorf("encode result: %w", err)
 	}
 	return &eventspb.Put{
-		Keyspace: ResultSpace(app), Key: m.GetMessage().GetId(), Value: value, ExpiresUnixMs: now.Add(KeepCancelled).UnixMilli(),
+		Keyspace: ResultKeyspace(app), Key: m.GetMessage().GetId(), Value: value, ExpiresUnixMs: now.Add(CancelledRetention).UnixMilli(),
 	}, nil
 }

@@ -10,20 +10,20 @@ import (
 // Bounds on the redelivery delay for a call that did not start. Such attempts are not
 // counted, so the delay grows with the message's age instead.
 const (
-	idleLeast = 500 * time.Millisecond
-	idleMost  = time.Minute
+	minReleaseDelay = 500 * time.Millisecond
+	maxReleaseDelay = time.Minute
 )
 
 // delay returns the backoff after the nth failed attempt. It is random between the
 // minimum and a doubling upper bound, so messages that failed together are not retried
 // together.
-func (r *Retry) pause(n uint32) time.Duration {
-	bound := backoff.Exponential(r.Least, r.Most, int(n))
-	return r.Least + rand.N(max(bound-r.Least, 1))
+func (r *Retry) delay(n uint32) time.Duration {
+	bound := backoff.Exponential(r.MinBackoff, r.MaxBackoff, int(n))
+	return r.MinBackoff + rand.N(max(bound-r.MinBackoff, 1))
 }
 
 // releaseDelay returns the redelivery delay for a message of the given age whose call
 // did not start.
-func idle(age time.Duration) time.Duration {
-	return backoff.Jitter(min(max(age/2, idleLeast), idleMost))
+func releaseDelay(age time.Duration) time.Duration {
+	return backoff.Jitter(min(max(age/2, minReleaseDelay), maxReleaseDelay))
 }

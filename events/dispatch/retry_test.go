@@ -7,16 +7,16 @@ import (
 
 func TestPausesAfterFailuresGrowWithinTheirBounds(t *testing.T) {
 	t.Parallel()
-	r := Retry{Least: time.Second, Most: 5 * time.Second}
+	r := Retry{MinBackoff: time.Second, MaxBackoff: 5 * time.Second}
 	for n, most := range []time.Duration{1: 2 * time.Second, 2: 4 * time.Second, 3: 5 * time.Second, 50: 5 * time.Second} {
 		if most == 0 {
 			continue
 		}
 		var longest time.Duration
 		for range 1000 {
-			p := r.pause(uint32(n))
-			if p < r.Least || p > most {
-				t.Fatalf("pause %v after failure %d, want %v to %v", p, n, r.Least, most)
+			p := r.delay(uint32(n))
+			if p < r.MinBackoff || p > most {
+				t.Fatalf("pause %v after failure %d, want %v to %v", p, n, r.MinBackoff, most)
 			}
 			longest = max(longest, p)
 		}
@@ -24,8 +24,8 @@ func TestPausesAfterFailuresGrowWithinTheirBounds(t *testing.T) {
 			t.Errorf("after failure %d no pause of a thousand was above %v: the bound is %v", n, longest, most)
 		}
 	}
-	same := Retry{Least: time.Second, Most: time.Second}
-	if p := same.pause(1); p != time.Second {
+	same := Retry{MinBackoff: time.Second, MaxBackoff: time.Second}
+	if p := same.delay(1); p != time.Second {
 		t.Errorf("pause %v, want the only one possible", p)
 	}
 }

@@ -16,7 +16,7 @@ type Rule struct {
 	Payload func(queue string, batch []*eventspb.Delivery) (*Payload, error)
 	// Filter, if set, selects the messages to deliver. Others are acknowledged without
 	// a call.
-	Wants func(*eventspb.Message) bool
+	Filter func(*eventspb.Message) bool
 	// Check, if set, validates each message. Invalid ones are dead-lettered with the
 	// error as the reason.
 	Check func(*eventspb.Message) error
@@ -31,7 +31,7 @@ type Rule struct {
 	OnSuccess, OnFailure *Destination
 	// ResultRetention is how long the result is stored under the message's ID; 0
 	// disables results.
-	KeepResult time.Duration
+	ResultRetention time.Duration
 }
 
 // Payload is a function's input.
@@ -47,7 +47,7 @@ type Retry struct {
 	Attempts int
 	// MinBackoff and MaxBackoff bound the delay after a failure. The defaults are 10 s
 	// and 2 min.
-	Least, Most time.Duration
+	MinBackoff, MaxBackoff time.Duration
 	// MaxAge is the maximum age of a message at delivery; 0 means no limit. It does not
 	// apply to the first attempt in a user-created queue.
 	MaxAge time.Duration
@@ -55,7 +55,7 @@ type Retry struct {
 
 // DefaultRetry returns the default policy for asynchronous calls.
 func DefaultRetry() Retry {
-	return Retry{Attempts: 3, Least: 10 * time.Second, Most: 2 * time.Minute, MaxAge: 6 * time.Hour}
+	return Retry{Attempts: 3, MinBackoff: 10 * time.Second, MaxBackoff: 2 * time.Minute, MaxAge: 6 * time.Hour}
 }
 
 // The kinds of destinations.

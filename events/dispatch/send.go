@@ -69,7 +69,7 @@ func (d *Dispatcher) sendAll(ctx context.Context, app string, w *events.Work) {
 		})
 	}
 	sending.Wait()
-	d.settle(ctx, w.Queue, j.close(ctx))
+	d.settle(ctx, w.Queue, j.settlements(ctx))
 }
 
 // send posts a message to its URL, or forwards it if its destination now exists.
@@ -123,17 +123,17 @@ func (d *Dispatcher) post(ctx context.Context, url string, t *events.Task) outco
 	req.Header.Set("X-Retry", strconv.Itoa(int(t.GetLease().GetAttempt())-1))
 	req.Header.Set("X-Retry-Max", strconv.Itoa(sendRetry().Attempts-1))
 	start := time.Now()
-	answer, err := d.cfg.Sender.Send(ctx, req)
+	resp, err := d.cfg.Sender.Send(ctx, req)
 	if err != nil {
 		return sendFailed(err)
 	}
-	d.log.Debug().Str("invocation", m.GetId()).Int("status", answer.Status).Int64("took_ms", time.Since(start).Milliseconds()).Msg("sent")
+	d.log.Debug().Str("invocation", m.GetId()).Int("status", resp.Status).Int64("took_ms", time.Since(start).Milliseconds()).Msg("sent")
 	switch {
-	case answer.Status < http.StatusMultipleChoices:
+	case resp.Status < http.StatusMultipleChoices:
 		return outcome{kind: succeeded}
-	case answer.Status < http.StatusBadRequest:
-		return outcome{kind: permanent, reason: answered(answer.Status) + ", and redirects are not followed"}
+	case resp.Status < http.StatusBadRequest:
+		return outcome{kind: permanent, reason: statusReason(resp.Status) + ", and redirects are not followed"}
 	default:
-		return judgeStatus(answer.Status, answer.Header.Get("Retry-After"))
+		return classifyStatus(resp.Status, resp.Header.Get("Retry-After"))
 	}
 }

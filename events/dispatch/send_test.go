@@ -20,7 +20,7 @@ const sendF = "send/default/f"
 
 func TestCallbackIsSentUntilItArrives(t *testing.T) {
 	run(t, func(t *testing.T, b *bench) {
-		b.answer = func(req *http.Request) (*egress.Answer, error) {
+		b.response = func(req *http.Request) (*egress.Answer, error) {
 			b.mu.Lock()
 			defer b.mu.Unlock()
 			if len(b.sent) < 3 {
@@ -49,7 +49,7 @@ func TestCallbackIsSentUntilItArrives(t *testing.T) {
 
 func TestForbiddenCallbackIsADeadLetterAtOnce(t *testing.T) {
 	run(t, func(t *testing.T, b *bench) {
-		b.answer = func(*http.Request) (*egress.Answer, error) { return nil, egress.ErrForbidden }
+		b.response = func(*http.Request) (*egress.Answer, error) { return nil, egress.ErrForbidden }
 		b.call(t, "r1", func(c *Submission) { c.Callback = "http://169.254.169.254/" })
 		synctest.Wait()
 		left := b.left(sendF)
@@ -113,7 +113,7 @@ func TestLargeContentsGoThroughTheBlobStore(t *testing.T) {
 		if string(b.blobs[r.Blob]) != large || r.Bytes != int64(len(large)) || len(r.Body) != 0 {
 			t.Errorf("result of %d bytes in %q", r.Bytes, r.Blob)
 		}
-		if put := b.items[ResultSpace("default")+"r1"]; len(put.GetBlobs()) != 1 {
+		if put := b.items[ResultKeyspace("default")+"r1"]; len(put.GetBlobs()) != 1 {
 			t.Errorf("the item keeps %v alive", put.GetBlobs())
 		}
 		if done := b.left("queue/default/done"); len(done) != 1 || len(b.blobs[done[0].GetMessage().GetBlob()]) < 2*len(large) {

@@ -16,14 +16,14 @@ const stopGrace = 3 * time.Second
 
 // settle settles a batch in one transaction. If that is refused, it settles each
 // message separately.
-func (d *Dispatcher) settle(ctx context.Context, queue string, all []closing) {
+func (d *Dispatcher) settle(ctx context.Context, queue string, all []settlement) {
 	if len(all) == 0 {
 		return
 	}
 	err := d.commit(ctx, all)
 	if len(all) > 1 && (errors.Is(err, events.ErrLeaseLost) || errors.Is(err, events.ErrInvalid)) {
 		for _, one := range all {
-			d.settle(ctx, queue, []closing{one})
+			d.settle(ctx, queue, []settlement{one})
 		}
 		return
 	}
@@ -39,7 +39,7 @@ func (d *Dispatcher) settle(ctx context.Context, queue string, all []closing) {
 		// without them.
 		d.log.Error().Err(err).Str("queue", queue).Msg("the broker refused an event's result or destination record")
 		bare := &eventspb.Settle{Lease: all[0].settle.GetLease(), Verdict: eventspb.Verdict_VERDICT_DEAD, Reason: "its result or destination record was refused: " + err.Error()}
-		d.settle(ctx, queue, []closing{{settle: bare, leaseLost: all[0].leaseLost}})
+		d.settle(ctx, queue, []settlement{{settle: bare, revoked: all[0].revoked}})
 	default:
 		d.log.Warn().Err(err).Str("queue", queue).Int("messages", len(all)).Msg("events could not be settled")
 	}
@@ -47,7 +47,7 @@ func (d *Dispatcher) settle(ctx context.Context, queue string, all []closing) {
 
 // commit retries while the leases may still be valid, because giving up would repeat
 // finished work.
-func (d *Dispatcher) commit(ctx context.Context, all []closing) error {
+func (d *Dispatcher) commit(ctx context.Context, all []settlement) error {
 	stopping, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(stopGrace, cancel) })()
@@ -68,7 +68,7 @@ func (d *Dispatcher) commit(ctx context.Context, all []closing) error {
 				return nil
 			}
 			return err
-		case over(all), !backoff.Sleep(stopping, again(n)):
+		case allLost(all), !backoff.Sleep(stopping, brokerBackoff(n)):
 			return err
 		}
 	}
@@ -85,9 +85,9 @@ func (d *Dispatcher) apply(ctx context.Context, txn *eventspb.Txn) error {
 }
 
 // allLost reports whether every lease is known to be lost.
-func over(all []closing) bool {
+func allLost(all []settlement) bool {
 	for _, c := range all {
-		if o, ended := ended(c.leaseLost); !ended || o.kind != leaseLost {
+		if o, ended := revokedOutcome(c.revoked); !ended || o.kind != leaseLost {
 			return false
 		}
 	}

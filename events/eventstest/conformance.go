@@ -15,18 +15,18 @@ import (
 
 // waitTimeout limits every wait in the suite. It is generous because tests compete for
 // CPU.
-const patience = 30 * time.Second
+const waitTimeout = 30 * time.Second
 
 // Conformance tests an implementation against the guarantees of package events. It
 // calls open once, which must return an empty broker for the suite's exclusive use.
-func Conformance(t *testing.T, open func(t *testing.T, policy func(name string) events.Policy) Plane) {
+func Conformance(t *testing.T, open func(t *testing.T, policy func(name string) events.Policy) Broker) {
 	policies := &Policies{}
 	plane := open(t, policies.Of)
 	for _, c := range slices.Concat(queueCases(), leaseCases(), streamCases(), storeCases()) {
 		t.Run(c.name, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*waitTimeout)
 			defer cancel()
-			c.run(&bench{T: t, Plane: plane, ctx: ctx, policies: policies, app: c.name})
+			c.run(&fixture{T: t, Broker: plane, ctx: ctx, policies: policies, app: c.name})
 		})
 	}
 }
@@ -34,31 +34,31 @@ func Conformance(t *testing.T, open func(t *testing.T, policy func(name string) 
 // testCase tests one guarantee.
 type testCase struct {
 	name string
-	run  func(b *bench)
+	run  func(b *fixture)
 }
 
 // fixture gives a test case its own queues, streams and keyspaces.
-type bench struct {
+type fixture struct {
 	*testing.T
-	Plane
+	Broker
 	ctx      context.Context
 	policies *Policies
 	app      string
 }
 
-func (b *bench) queue(name string) string  { return events.Name(events.KindQueue, b.app, name) }
-func (b *bench) stream(name string) string { return events.Name(events.KindStream, b.app, name) }
-func (b *bench) space(name string) string  { return events.Name(events.KindTable, b.app, name) }
+func (b *fixture) queue(name string) string    { return events.Name(events.KindQueue, b.app, name) }
+func (b *fixture) stream(name string) string   { return events.Name(events.KindStream, b.app, name) }
+func (b *fixture) keyspace(name string) string { return events.Name(events.KindTable, b.app, name) }
 
 // serve sets a queue's policy until the case finishes, so later cases do not receive
 // its messages.
-func (b *bench) serve(queue string, p events.Policy) {
+func (b *fixture) serve(queue string, p events.Policy) {
 	p.Serve = true
 	b.set(queue, p)
 	b.Cleanup(func() { b.set(queue, events.Policy{}) })
 }
 
-func (b *bench) set(name string, p events.Policy) {
+func (b *fixture) set(name string, p events.Policy) {
 	b.policies.Set(name, p)
 	b.PoliciesChanged()
 }
@@ -69,7 +69,7 @@ func message(id, key, text string) *eventspb.Message {
 }
 
 // fill appends n numbered messages to a queue.
-func (b *bench) fill(queue string, n int, change func(i int, a *eventspb.Append, m *eventspb.Message)) {
+func (b *fixture) fill(queue string, n int, change func(i int, a *eventspb.Append, m *eventspb.Message)) {
 	b.Helper()
 	batch := make([]*eventspb.Append, n)
 	for i := range batch {
@@ -83,7 +83,7 @@ func (b *bench) fill(queue string, n int, change func(i int, a *eventspb.Append,
 	b.append(batch...)
 }
 
-func (b *bench) append(messages ...*eventspb.Append) []*eventspb.Receipt {
+func (b *fixture) append(messages ...*eventspb.Append) []*eventspb.Receipt {
 	b.Helper()
 	receipts, err := b.Append(b.ctx, messages...)
 	if err != nil {
@@ -96,9 +96,9 @@ func (b *bench) append(messages ...*eventspb.Append) []*eventspb.Receipt {
 }
 
 // lease makes one lease request for a queue.
-func (b *bench) lease(queue string, most int, wait time.Duration) []*events.Task {
+func (b *fixture) lease(queue string, limit int, wait time.Duration) []*events.Task {
 	b.Helper()
-	works, err := b.Lease(b.ctx, &eventspb.LeaseRequest{Queue: queue, Max: int32(most), WaitMs: wait.Milliseconds()})
+	works, err := b.Lease(b.ctx, &eventspb.LeaseRequest{Queue: queue, Max: int32(limit), WaitMs: wait.Milliseconds()})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -110,10 +110,10 @@ func (b *bench) lease(queue string, most int, wait time.Duration) []*events.Task
 }
 
 // take leases from a queue until it has n messages.
-func (b *bench) take(queue string, n int) []*events.Task {
+func (b *fixture) take(queue string, n int) []*events.Task {
 	b.Helper()
 	var tasks []*events.Task
-	for end := time.Now().Add(patience); len(tasks) < n; {
+	for end := time.Now().Add(waitTimeout); len(tasks) < n; {
 		if time.Now().After(end) {
 			b.Fatalf("got %d of %d messages of %s", len(tasks), n, queue)
 		}
@@ -122,7 +122,7 @@ func (b *bench) take(queue string, n int) []*events.Task {
 	return tasks
 }
 
-func (b *bench) settle(verdict eventspb.Verdict, tasks ...*events.Task) {
+func (b *fixture) settle(verdict eventspb.Verdict, tasks ...*events.Task) {
 	b.Helper()
 	settles := make([]*eventspb.Settle, len(tasks))
 	for i, task := range tasks {
@@ -133,7 +133,7 @@ func (b *bench) settle(verdict eventspb.Verdict, tasks ...*events.Task) {
 	}
 }
 
-func (b *bench) commit(txn *eventspb.Txn) *eventspb.Outcome {
+func (b *fixture) commit(txn *eventspb.Txn) *eventspb.Outcome {
 	b.Helper()
 	out, err := b.Commit(b.ctx, txn)
 	if err != nil {
@@ -143,7 +143,7 @@ func (b *bench) commit(txn *eventspb.Txn) *eventspb.Outcome {
 }
 
 // info describes one queue.
-func (b *bench) info(queue string) *eventspb.QueueInfo {
+func (b *fixture) info(queue string) *eventspb.QueueInfo {
 	b.Helper()
 	res, err := b.Inspect(b.ctx, queue)
 	if err != nil {
@@ -158,7 +158,7 @@ func (b *bench) info(queue string) *eventspb.QueueInfo {
 }
 
 // dead returns the dead letters of a queue.
-func (b *bench) dead(queue string) []*eventspb.Stored {
+func (b *fixture) dead(queue string) []*eventspb.Stored {
 	b.Helper()
 	res, err := b.Browse(b.ctx, &eventspb.BrowseRequest{Queue: queue, Dead: true, Max: 100})
 	if err != nil {
@@ -168,10 +168,10 @@ func (b *bench) dead(queue string) []*eventspb.Stored {
 }
 
 // eventually polls until check returns "".
-func (b *bench) eventually(complaint func() string) {
+func (b *fixture) eventually(check func() string) {
 	b.Helper()
 	testenv.Poll(b, func() error {
-		if text := complaint(); text != "" {
+		if text := check(); text != "" {
 			return errors.New(text)
 		}
 		return nil
@@ -187,7 +187,7 @@ func texts(tasks []*events.Task) []string {
 	return all
 }
 
-func (b *bench) want(what string, got, want any) {
+func (b *fixture) want(what string, got, want any) {
 	b.Helper()
 	if g, w := fmt.Sprint(got), fmt.Sprint(want); g != w {
 		b.Fatalf("%s: got %s, want %s", what, g, w)

@@ -9,7 +9,7 @@ import (
 
 func TestOneProcessConforms(t *testing.T) {
 	t.Parallel()
-	eventstest.Conformance(t, func(t *testing.T, policy func(string) events.Policy) eventstest.Plane {
+	eventstest.Conformance(t, func(t *testing.T, policy func(string) events.Policy) eventstest.Broker {
 		return eventstest.New(t, policy)
 	})
 }

@@ -27,7 +27,7 @@ func leaseCases() []testCase {
 	}
 }
 
-func claimEndsByItself(b *bench) {
+func claimEndsByItself(b *fixture) {
 	q := b.queue("q")
 	b.fill(q, 1, nil)
 	works, err := b.Lease(b.ctx, &eventspb.LeaseRequest{Queue: q, Max: 1, LeaseMs: 50})
@@ -41,12 +41,12 @@ func claimEndsByItself(b *bench) {
 	}
 }
 
-func poisonDies(b *bench) {
+func poisonDies(b *fixture) {
 	q := b.queue("q")
 	b.set(q, events.Policy{Attempts: 2})
 	b.fill(q, 1, nil)
 	lose := func() {
-		works, err := b.Lease(b.ctx, &eventspb.LeaseRequest{Queue: q, Max: 1, LeaseMs: 20, WaitMs: patience.Milliseconds()})
+		works, err := b.Lease(b.ctx, &eventspb.LeaseRequest{Queue: q, Max: 1, LeaseMs: 20, WaitMs: waitTimeout.Milliseconds()})
 		if err != nil || len(works) != 1 {
 			b.Fatalf("lease: %v, %v", works, err)
 		}
@@ -63,7 +63,7 @@ func poisonDies(b *bench) {
 	})
 }
 
-func extendedClaimLasts(b *bench) {
+func extendedClaimLasts(b *fixture) {
 	q := b.queue("q")
 	b.fill(q, 1, nil)
 	task := b.take(q, 1)[0]
@@ -80,30 +80,30 @@ func extendedClaimLasts(b *bench) {
 }
 
 // leaseAny leases from any served queue.
-func (b *bench) any(most int, wait time.Duration) []*events.Work {
+func (b *fixture) leaseAny(limit int, wait time.Duration) []*events.Work {
 	b.Helper()
-	works, err := b.Lease(b.ctx, &eventspb.LeaseRequest{Max: int32(most), WaitMs: wait.Milliseconds()})
+	works, err := b.Lease(b.ctx, &eventspb.LeaseRequest{Max: int32(limit), WaitMs: wait.Milliseconds()})
 	if err != nil {
 		b.Fatal(err)
 	}
 	return works
 }
 
-func (b *bench) finish(works ...*events.Work) {
+func (b *fixture) finish(works ...*events.Work) {
 	b.Helper()
 	for _, w := range works {
 		b.settle(eventspb.Verdict_VERDICT_DONE, w.Tasks...)
 	}
 }
 
-func onlyServedQueues(b *bench) {
+func onlyServedQueues(b *fixture) {
 	served, other := b.queue("served"), b.queue("other")
 	b.serve(served, events.Policy{})
 	b.fill(other, 1, nil)
 	b.fill(served, 2, nil)
 	var works []*events.Work
 	for len(works) < 2 {
-		works = append(works, b.any(4, patience)...)
+		works = append(works, b.leaseAny(4, waitTimeout)...)
 	}
 	for _, w := range works {
 		b.want("queue", w.Queue, served)
@@ -113,19 +113,19 @@ func onlyServedQueues(b *bench) {
 		}
 	}
 	b.finish(works...)
-	if more := b.any(4, 0); len(more) > 0 {
+	if more := b.leaseAny(4, 0); len(more) > 0 {
 		b.Fatalf("got messages from a queue that is not served: %v", more[0].Queue)
 	}
 }
 
-func batchWaits(b *bench) {
+func batchWaits(b *fixture) {
 	q := b.queue("q")
 	b.serve(q, events.Policy{Batch: 3, Window: 500 * time.Millisecond})
 	start := time.Now()
 	b.fill(q, 4, nil)
-	full := b.any(3, patience)
+	full := b.leaseAny(3, waitTimeout)
 	b.want("first batch", len(full[0].Tasks), 3)
-	rest := b.any(3, patience)
+	rest := b.leaseAny(3, waitTimeout)
 	b.want("second batch", len(rest[0].Tasks), 1)
 	if took := time.Since(start); took < 500*time.Millisecond {
 		b.Errorf("a batch of one waited only %v for more", took)
@@ -133,15 +133,15 @@ func batchWaits(b *bench) {
 	b.finish(slices.Concat(full, rest)...)
 }
 
-func failedComesAlone(b *bench) {
+func failedComesAlone(b *fixture) {
 	q := b.queue("q")
 	b.serve(q, events.Policy{Batch: 4, Window: time.Hour})
 	b.fill(q, 4, nil)
-	batch := b.any(4, patience)
+	batch := b.leaseAny(4, waitTimeout)
 	b.want("first batch", len(batch[0].Tasks), 4)
 	b.settle(eventspb.Verdict_VERDICT_RETRY, batch[0].Tasks...)
 	for seen := 0; seen < 4; {
-		again := b.any(4, patience)
+		again := b.leaseAny(4, waitTimeout)
 		for _, w := range again {
 			b.want("batch size", len(w.Tasks), 1)
 		}
@@ -150,38 +150,38 @@ func failedComesAlone(b *bench) {
 	}
 }
 
-func inFlightIsBounded(b *bench) {
+func inFlightIsBounded(b *fixture) {
 	q := b.queue("q")
 	b.serve(q, events.Policy{MaxInFlight: 2})
 	b.fill(q, 3, nil)
 	var works []*events.Work
 	for len(works) < 2 {
-		works = append(works, b.any(10, patience)...)
+		works = append(works, b.leaseAny(10, waitTimeout)...)
 	}
 	b.want("in flight", len(works), 2)
-	if more := b.any(10, 0); len(more) > 0 {
+	if more := b.leaseAny(10, 0); len(more) > 0 {
 		b.Fatal("the in-flight limit was exceeded")
 	}
 	b.finish(works[0])
-	last := b.any(10, patience)
+	last := b.leaseAny(10, waitTimeout)
 	b.want("after one was done", len(last), 1)
 	b.finish(works[1], last[0])
 }
 
-func busyQueueStarvesNobody(b *bench) {
+func busyQueueStarvesNobody(b *fixture) {
 	busy, quiet := b.queue("busy"), b.queue("quiet")
 	b.serve(busy, events.Policy{})
 	b.serve(quiet, events.Policy{})
 	b.fill(busy, 200, nil)
-	held := b.any(10, patience)
+	held := b.leaseAny(10, waitTimeout)
 	b.fill(quiet, 1, nil)
-	next := b.any(1, patience)
+	next := b.leaseAny(1, waitTimeout)
 	b.want("next queue", next[0].Queue, quiet)
 	b.finish(slices.Concat(held, next)...)
 	b.commit(&eventspb.Txn{Purges: []*eventspb.Purge{{Queue: busy}}})
 }
 
-func waitingNodeIsWoken(b *bench) {
+func waitingNodeIsWoken(b *fixture) {
 	q := b.queue("q")
 	b.serve(q, events.Policy{})
 	got := make(chan []*events.Work, 1)
@@ -194,16 +194,16 @@ func waitingNodeIsWoken(b *bench) {
 	case works := <-got:
 		b.want("messages", len(works), 1)
 		b.finish(works...)
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		b.Fatal("the waiting node was not woken")
 	}
 }
 
-func workHearsOfCancellation(b *bench) {
+func workHearsOfCancellation(b *fixture) {
 	q := b.queue("q")
 	b.serve(q, events.Policy{})
 	b.fill(q, 1, nil)
-	works := b.any(1, patience)
+	works := b.leaseAny(1, waitTimeout)
 	found, err := b.Cancel(b.ctx, q, q+"#0")
 	if err != nil {
 		b.Fatal(err)
@@ -212,7 +212,7 @@ func workHearsOfCancellation(b *bench) {
 	void := works[0].Tasks[0].Revoked
 	select {
 	case <-void.Done():
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		b.Fatal("the task was not revoked")
 	}
 	if cause := context.Cause(void); !errors.Is(cause, events.ErrCancelled) {

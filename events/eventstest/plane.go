@@ -12,7 +12,7 @@ import (
 )
 
 // Broker is the implementation under test.
-type Plane interface {
+type Broker interface {
 	events.Log
 	events.Store
 	events.Inspector
@@ -20,7 +20,7 @@ type Plane interface {
 	PoliciesChanged()
 }
 
-var _ Plane = (*broker.SingleNode)(nil)
+var _ Broker = (*broker.SingleNode)(nil)
 
 // New returns a broker that uses a temporary file and is closed when the test finishes.
 // If policy is nil, queues deliver only to requests that name them.
@@ -29,7 +29,7 @@ func New(t testing.TB, policy func(name string) events.Policy) *broker.SingleNod
 	if policy == nil {
 		policy = func(string) events.Policy { return events.Policy{} }
 	}
-	s, err := broker.OpenSolo(filepath.Join(t.TempDir(), "events.db"), policy, zerolog.New(zerolog.NewTestWriter(t)))
+	s, err := broker.OpenSingleNode(filepath.Join(t.TempDir(), "events.db"), policy, zerolog.New(zerolog.NewTestWriter(t)))
 	if err != nil {
 		t.Fatal(err)
 	}

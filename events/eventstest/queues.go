@@ -30,7 +30,7 @@ func queueCases() []testCase {
 	}
 }
 
-func messagesInOrder(b *bench) {
+func messagesInOrder(b *fixture) {
 	q := b.queue("q")
 	b.fill(q, 5, nil)
 	b.want("messages", texts(b.take(q, 5)), "[0 1 2 3 4]")
@@ -40,7 +40,7 @@ func messagesInOrder(b *bench) {
 	b.want("leased", b.info(q).GetLeased(), 5)
 }
 
-func dedupAddsNothing(b *bench) {
+func dedupAddsNothing(b *fixture) {
 	q, s := b.queue("q"), b.stream("s")
 	for _, a := range []*eventspb.Append{{Queue: q}, {Stream: s}} {
 		a.Message, a.Dedup = events.Encode(message("one"+a.GetStream(), "", "one")), "same"
@@ -72,7 +72,7 @@ func dedupAddsNothing(b *bench) {
 	b.want("ready", b.info(q).GetReady(), 2)
 }
 
-func retryComesBack(b *bench) {
+func retryComesBack(b *fixture) {
 	q := b.queue("q")
 	b.fill(q, 1, nil)
 	first := b.take(q, 1)[0]
@@ -94,14 +94,14 @@ func retryComesBack(b *bench) {
 	b.want("left", b.info(q).GetReady()+b.info(q).GetDelayed()+b.info(q).GetLeased(), 0)
 }
 
-func releaseKeepsAttempt(b *bench) {
+func releaseKeepsAttempt(b *fixture) {
 	q := b.queue("q")
 	b.fill(q, 1, nil)
 	b.settle(eventspb.Verdict_VERDICT_RELEASE, b.take(q, 1)...)
 	b.want("attempt", b.take(q, 1)[0].GetLease().GetAttempt(), 1)
 }
 
-func settledClaimIsVoid(b *bench) {
+func settledClaimIsVoid(b *fixture) {
 	q := b.queue("q")
 	b.fill(q, 1, nil)
 	task := b.take(q, 1)[0]
@@ -115,7 +115,7 @@ func settledClaimIsVoid(b *bench) {
 	}
 }
 
-func settlementsHoldTogether(b *bench) {
+func settlementsHoldTogether(b *fixture) {
 	q := b.queue("q")
 	b.fill(q, 2, nil)
 	tasks := b.take(q, 2)
@@ -129,7 +129,7 @@ func settlementsHoldTogether(b *bench) {
 	b.settle(eventspb.Verdict_VERDICT_DONE, tasks[1]) // still valid
 }
 
-func deadLetters(b *bench) {
+func deadLetters(b *fixture) {
 	q := b.queue("q")
 	b.fill(q, 3, nil)
 	b.settle(eventspb.Verdict_VERDICT_DEAD, b.take(q, 3)...)
@@ -146,7 +146,7 @@ func deadLetters(b *bench) {
 	b.want("dead letters", b.info(q).GetDead(), 0)
 }
 
-func oneMessagePerKey(b *bench) {
+func oneMessagePerKey(b *fixture) {
 	q := b.queue("q")
 	b.fill(q, 6, func(i int, _ *eventspb.Append, m *eventspb.Message) { m.Key = fmt.Sprint("key", i%2) })
 	first := b.take(q, 2)
@@ -163,7 +163,7 @@ func oneMessagePerKey(b *bench) {
 	}
 }
 
-func delayedMessageWaits(b *bench) {
+func delayedMessageWaits(b *fixture) {
 	q := b.queue("q")
 	soon := time.Now().Add(300 * time.Millisecond)
 	b.fill(q, 3, func(i int, a *eventspb.Append, _ *eventspb.Message) {
@@ -177,7 +177,7 @@ func delayedMessageWaits(b *bench) {
 	b.want("delayed", b.info(q).GetDelayed(), 1)
 }
 
-func expiredMessageDies(b *bench) {
+func expiredMessageDies(b *fixture) {
 	q := b.queue("q")
 	b.fill(q, 2, func(i int, _ *eventspb.Append, m *eventspb.Message) {
 		if i == 0 {
@@ -193,7 +193,7 @@ func expiredMessageDies(b *bench) {
 	})
 }
 
-func purgeSparesWork(b *bench) {
+func purgeSparesWork(b *fixture) {
 	q := b.queue("q")
 	b.fill(q, 4, nil)
 	task := b.take(q, 1)[0]
@@ -206,7 +206,7 @@ func purgeSparesWork(b *bench) {
 	b.want("the leased message", texts(b.take(q, 1)), "[0]")
 }
 
-func droppedQueueIsGone(b *bench) {
+func droppedQueueIsGone(b *fixture) {
 	q := b.queue("q")
 	b.fill(q, 2, nil)
 	task := b.take(q, 1)[0]
@@ -222,7 +222,7 @@ func droppedQueueIsGone(b *bench) {
 	}
 }
 
-func cancelledMessageGoes(b *bench) {
+func cancelledMessageGoes(b *fixture) {
 	q := b.queue("q")
 	b.fill(q, 1, nil)
 	id := q + "#0"
@@ -239,7 +239,7 @@ func cancelledMessageGoes(b *bench) {
 	}
 }
 
-func idBelongsToItsQueue(b *bench) {
+func idBelongsToItsQueue(b *fixture) {
 	first, second := b.queue("a"), b.queue("b")
 	id := "same " + b.app
 	for _, q := range []string{first, second} {

@@ -28,8 +28,8 @@ func storeCases() []testCase {
 	}
 }
 
-func itemsAreKept(b *bench) {
-	s := b.space("s")
+func itemsAreKept(b *fixture) {
+	s := b.keyspace("s")
 	out := b.commit(&eventspb.Txn{Puts: []*eventspb.Put{
 		{Keyspace: s, Key: "a/1", Value: []byte("one")}, {Keyspace: s, Key: "a/2", Value: []byte("two")}, {Keyspace: s, Key: "b", Value: []byte("three")},
 	}})
@@ -51,8 +51,8 @@ func itemsAreKept(b *bench) {
 	}
 }
 
-func conditionHoldsBack(b *bench) {
-	s, q := b.space("s"), b.queue("q")
+func conditionHoldsBack(b *fixture) {
+	s, q := b.keyspace("s"), b.queue("q")
 	create := &eventspb.Txn{
 		Conditions: []*eventspb.Condition{{Keyspace: s, Key: "k", Test: &eventspb.Condition_Revision{}}},
 		Puts:       []*eventspb.Put{{Keyspace: s, Key: "k", Value: []byte("v")}},
@@ -68,8 +68,8 @@ func conditionHoldsBack(b *bench) {
 	b.want("messages", b.info(q).GetReady(), 1)
 }
 
-func tickFiresOnce(b *bench) {
-	s, q := b.space("ticks"), b.queue("q")
+func tickFiresOnce(b *fixture) {
+	s, q := b.keyspace("ticks"), b.queue("q")
 	fire := func(tick string) error {
 		_, err := b.Commit(b.ctx, &eventspb.Txn{
 			Conditions: []*eventspb.Condition{{Keyspace: s, Key: "nightly", Test: &eventspb.Condition_Below{Below: []byte(tick)}}},
@@ -91,7 +91,7 @@ func tickFiresOnce(b *bench) {
 }
 
 // changes waits for n change records in a stream and returns them.
-func (b *bench) changes(stream string, n int) []*eventspb.Change {
+func (b *fixture) changes(stream string, n int) []*eventspb.Change {
 	b.Helper()
 	var all []*eventspb.Change
 	next := uint64(0)
@@ -116,8 +116,8 @@ func (b *bench) changes(stream string, n int) []*eventspb.Change {
 	return all
 }
 
-func changeIsTold(b *bench) {
-	s, told := b.space("s"), b.stream("told")
+func changeIsTold(b *fixture) {
+	s, told := b.keyspace("s"), b.stream("told")
 	b.set(told, events.Policy{Retention: time.Hour})
 	for _, value := range []string{"old", "new"} {
 		b.commit(&eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: s, Key: "k", Value: []byte(value), Emit: told}}})
@@ -130,8 +130,8 @@ func changeIsTold(b *bench) {
 }
 
 // causeIsRecorded writes with and without a cause in the context.
-func causeIsTold(b *bench) {
-	s, told := b.space("s"), b.stream("told")
+func causeIsTold(b *fixture) {
+	s, told := b.keyspace("s"), b.stream("told")
 	b.set(told, events.Policy{Retention: time.Hour})
 	caused := events.WithCause(b.ctx, map[string]string{events.AttrDepth: "3", events.AttrTrace: "t"})
 	own := message("own", "", "")
@@ -160,8 +160,8 @@ func causeIsTold(b *bench) {
 	b.want("depths and traces", fmt.Sprintf("%q", got), `["3t" "3t" "1t" ""]`)
 }
 
-func itemExpires(b *bench) {
-	s, told := b.space("s"), b.stream("told")
+func itemExpires(b *fixture) {
+	s, told := b.keyspace("s"), b.stream("told")
 	b.set(told, events.Policy{Retention: time.Hour})
 	b.commit(&eventspb.Txn{Puts: []*eventspb.Put{{
 		Keyspace: s, Key: "k", Value: []byte("v"), Emit: told, ExpiresUnixMs: time.Now().Add(200 * time.Millisecond).UnixMilli(),
@@ -174,8 +174,8 @@ func itemExpires(b *bench) {
 	}
 }
 
-func settlementWithResult(b *bench) {
-	s, q, next := b.space("results"), b.queue("q"), b.queue("next")
+func settlementWithResult(b *fixture) {
+	s, q, next := b.keyspace("results"), b.queue("q"), b.queue("next")
 	b.fill(q, 1, nil)
 	task := b.take(q, 1)[0]
 	done := &eventspb.Txn{
@@ -190,7 +190,7 @@ func settlementWithResult(b *bench) {
 	b.want("follow-up messages", len(b.take(next, 1))+len(b.lease(next, 1, 0)), 1)
 }
 
-func nonsenseIsRefused(b *bench) {
+func nonsenseIsRefused(b *fixture) {
 	for name, txn := range map[string]*eventspb.Txn{
 		"an append without a target": {Appends: []*eventspb.Append{{Message: events.Encode(message("m", "", ""))}}},
 		"a leader-only operation":    {Feeds: []*eventspb.Feed{{Stream: "s", Queue: "q"}}},
@@ -205,7 +205,7 @@ func nonsenseIsRefused(b *bench) {
 }
 
 // invalidTxnIsIsolated sends unencodable and valid transactions concurrently.
-func nonsenseHarmsNobodyElse(b *bench) {
+func nonsenseHarmsNobodyElse(b *fixture) {
 	q := b.queue("q")
 	var sending sync.WaitGroup
 	for i := range 64 {

@@ -20,7 +20,7 @@ func streamCases() []testCase {
 }
 
 // publish appends records to a stream.
-func (b *bench) tell(stream string, texts ...string) []*eventspb.Receipt {
+func (b *fixture) publish(stream string, texts ...string) []*eventspb.Receipt {
 	b.Helper()
 	batch := make([]*eventspb.Append, len(texts))
 	for i, text := range texts {
@@ -29,7 +29,7 @@ func (b *bench) tell(stream string, texts ...string) []*eventspb.Receipt {
 	return b.append(batch...)
 }
 
-func (b *bench) read(req *eventspb.ReadRequest) (found []string, next uint64) {
+func (b *fixture) read(req *eventspb.ReadRequest) (found []string, next uint64) {
 	b.Helper()
 	res, err := b.Read(b.ctx, req)
 	if err != nil {
@@ -41,10 +41,10 @@ func (b *bench) read(req *eventspb.ReadRequest) (found []string, next uint64) {
 	return found, res.GetNext()
 }
 
-func streamIsRead(b *bench) {
+func streamIsRead(b *fixture) {
 	s := b.stream("s")
 	b.set(s, events.Policy{Retention: time.Hour})
-	receipts := b.tell(s, "a", "b", "c")
+	receipts := b.publish(s, "a", "b", "c")
 	found, next := b.read(&eventspb.ReadRequest{Stream: s, Max: 2})
 	b.want("first page", found, "[a b]")
 	found, next = b.read(&eventspb.ReadRequest{Stream: s, Max: 10, From: next})
@@ -59,7 +59,7 @@ func streamIsRead(b *bench) {
 	b.want("from a future time", found, "[]")
 }
 
-func readerWaits(b *bench) {
+func readerWaits(b *fixture) {
 	s := b.stream("s")
 	b.set(s, events.Policy{Retention: time.Hour})
 	got := make(chan string, 1)
@@ -71,28 +71,28 @@ func readerWaits(b *bench) {
 		}
 		got <- string(res.GetRecords()[0].GetMessage().GetBody())
 	}()
-	b.tell(s, "news")
+	b.publish(s, "news")
 	select {
 	case text := <-got:
 		b.want("record", text, "news")
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		b.Fatal("the reader was not woken")
 	}
 }
 
 // subscribe creates a subscription.
-func (b *bench) subscribe(s *eventspb.Subscribe) {
+func (b *fixture) subscribe(s *eventspb.Subscribe) {
 	b.Helper()
 	b.commit(&eventspb.Txn{Subscribes: []*eventspb.Subscribe{s}})
 }
 
-func subscribersGetTheirs(b *bench) {
+func subscribersGetTheirs(b *fixture) {
 	s, all, some := b.stream("s"), b.queue("all"), b.queue("some")
 	b.set(some, events.Policy{Accept: func(m *eventspb.Message) bool { return string(m.GetBody()) > "m" }})
-	b.tell(s, "before")
+	b.publish(s, "before")
 	b.subscribe(&eventspb.Subscribe{Stream: s, Queue: all})
 	b.subscribe(&eventspb.Subscribe{Stream: s, Queue: some})
-	b.tell(s, "apple", "pear", "kiwi", "quince")
+	b.publish(s, "apple", "pear", "kiwi", "quince")
 	b.want("all", texts(b.take(all, 4)), "[apple pear kiwi quince]")
 	got := b.take(some, 2)
 	b.want("some", texts(got), "[pear quince]")
@@ -102,27 +102,27 @@ func subscribersGetTheirs(b *bench) {
 	}
 }
 
-func subscriptionIsReplayed(b *bench) {
+func subscriptionIsReplayed(b *fixture) {
 	s, q := b.stream("s"), b.queue("q")
 	b.set(s, events.Policy{Retention: time.Hour})
-	receipts := b.tell(s, "a", "b", "c")
+	receipts := b.publish(s, "a", "b", "c")
 	b.subscribe(&eventspb.Subscribe{Stream: s, Queue: q, From: &eventspb.Subscribe_Position{Position: receipts[1].GetSeq()}})
 	b.want("from a position", texts(b.take(q, 2)), "[b c]")
 	b.subscribe(&eventspb.Subscribe{Stream: s, Queue: q, From: &eventspb.Subscribe_Position{Position: 0}}) // changes nothing
-	b.tell(s, "d")
+	b.publish(s, "d")
 	b.want("after subscribing again", texts(b.take(q, 1)), "[d]")
 	b.subscribe(&eventspb.Subscribe{Stream: s, Queue: q, From: &eventspb.Subscribe_TimeUnixMs{TimeUnixMs: 1}, Replay: true})
 	b.want("replayed", texts(b.take(q, 4)), "[a b c d]")
 }
 
-func endedSubscription(b *bench) {
+func endedSubscription(b *fixture) {
 	s, q, control := b.stream("s"), b.queue("q"), b.queue("control")
 	b.subscribe(&eventspb.Subscribe{Stream: s, Queue: q})
 	b.subscribe(&eventspb.Subscribe{Stream: s, Queue: control})
-	b.tell(s, "a")
+	b.publish(s, "a")
 	b.take(q, 1)
 	b.commit(&eventspb.Txn{Unsubscribes: []*eventspb.Unsubscribe{{Stream: s, Queue: q}}})
-	b.tell(s, "b")
+	b.publish(s, "b")
 	b.take(control, 2) // by now the other queue would have it too
 	if more := b.lease(q, 1, 0); len(more) > 0 {
 		b.Fatalf("%v arrived after unsubscribing", texts(more))

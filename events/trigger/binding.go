@@ -125,7 +125,7 @@ func newBinding(t *clusterpb.Trigger) *binding {
 	b := &binding{rule: &dispatch.Rule{
 		App: t.GetApp(), Function: t.GetFunction(), Qualifier: t.GetQualifier(), Partial: t.GetAsync() == nil,
 		Retry: dispatch.Retry{
-			Attempts: int(r.GetAttempts()), Least: millis(r.GetMinBackoffMs()), Most: millis(r.GetMaxBackoffMs()), MaxAge: millis(r.GetMaxAgeMs()),
+			Attempts: int(r.GetAttempts()), MinBackoff: millis(r.GetMinBackoffMs()), MaxBackoff: millis(r.GetMaxBackoffMs()), MaxAge: millis(r.GetMaxAgeMs()),
 		},
 		OnSuccess: destination(t.GetOnSuccess()), OnFailure: destination(t.GetOnFailure()),
 	}}
@@ -141,7 +141,7 @@ func newBinding(t *clusterpb.Trigger) *binding {
 		}
 	}
 	if t.GetAsync() != nil {
-		b.rule.KeepResult = ResultRetention
+		b.rule.ResultRetention = ResultRetention
 		return b
 	}
 	source := resolve(t)
@@ -153,7 +153,7 @@ func newBinding(t *clusterpb.Trigger) *binding {
 	if err != nil {
 		return &binding{err: err} // without the filter, this node cannot route the events
 	}
-	b.accept, b.rule.Wants = accept, accept
+	b.accept, b.rule.Filter = accept, accept
 	return b
 }
 

@@ -82,7 +82,7 @@ func TestPoliciesFollowTheDefinitions(t *testing.T) {
 func TestRulesFollowTheDefinitions(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
-	if r := s.book.Rule("async/shop/pack"); r.Function != "pack" || r.KeepResult != ResultRetention || r.Retry != dispatch.DefaultRetry() {
+	if r := s.book.Rule("async/shop/pack"); r.Function != "pack" || r.ResultRetention != ResultRetention || r.Retry != dispatch.DefaultRetry() {
 		t.Errorf("async calls without settings: %+v", r)
 	}
 	if r := s.book.Rule("trigger/shop/t"); r != nil {

@@ -21,7 +21,7 @@ import (
 type cluster struct {
 	t     *testing.T
 	store *statetest.Cluster
-	plane eventstest.Plane
+	plane eventstest.Broker
 	Syncer
 }
 

@@ -25,7 +25,7 @@ import (
 
 // newEventServer has a real event plane on one disk, and sources of the app default: the
 // queue orders and the topic sales.
-func newEventServer(t *testing.T) (*Server, *fakeNode, eventstest.Plane) {
+func newEventServer(t *testing.T) (*Server, *fakeNode, eventstest.Broker) {
 	t.Helper()
 	n := newFakeNode(t)
 	plane := eventstest.New(t, func(string) events.Policy { return events.Policy{Retention: time.Hour} })

@@ -120,7 +120,7 @@ func startEvents(file string, functions ...string) (address, token string, stop 
 		}
 	}
 	policy := func(string) events.Policy { return events.Policy{Retention: time.Hour} }
-	plane, err := broker.OpenSolo(file, policy, zerolog.Nop())
+	plane, err := broker.OpenSingleNode(file, policy, zerolog.Nop())
 	if err != nil {
 		return "", "", nil, err
 	}

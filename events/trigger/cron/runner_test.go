@@ -23,7 +23,7 @@ import (
 type tower struct {
 	t     *testing.T
 	store *statetest.Cluster
-	plane eventstest.Plane
+	plane eventstest.Broker
 	down  bool // no answer from the event plane
 }
 

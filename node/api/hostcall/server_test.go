@@ -32,7 +32,7 @@ type nest struct {
 	*Server
 	t     *testing.T
 	store *statetest.Cluster
-	plane eventstest.Plane
+	plane eventstest.Broker
 	calls []*dispatch.Submission
 }
 

@@ -60,9 +60,9 @@ func (lost) Open(context.Context, string) (io.ReadCloser, error) {
 }
 
 // start serves the queue "orders". With open set, everybody is let in, as a function is.
-func start(t testing.TB, open bool) (string, *eventstest.Plane) {
+func start(t testing.TB, open bool) (string, *eventstest.Broker) {
 	t.Helper()
-	plane, store := eventstest.Plane(eventstest.New(t, nil)), defined(t)
+	plane, store := eventstest.Broker(eventstest.New(t, nil)), defined(t)
 	requests := &auth.Requests{
 		Known: func() auth.Known { return known{} }, Clock: clock.System{},
 		DayKey: func(_ context.Context, k *state.Token, day string) (sigv4.Key, error) {
