@@ -9,11 +9,11 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// backlogBytes is the content of each event that waits.
+// backlogBytes is the payload size of each queued event.
 const backlogBytes = 100
 
-// backlog measures what very many waiting events cost a node: to accept, to hold, to start
-// with and to work off.
+// backlog measures a large backlog on one node: fill rate, memory, restart time and
+// drain rate.
 func (b *bench) backlog(ctx context.Context) (err error) {
 	dir, err := b.folder("backlog")
 	if err != nil {
@@ -52,17 +52,17 @@ func (b *bench) backlog(ctx context.Context) (err error) {
 		size.Name, size.Unit, size.Value, size.note = name, unit, value, note
 		b.report.add(size)
 	}
-	add("backlog_fill", "events/s", events/filling.Seconds(), fmt.Sprintf("%d events, %d per request, one request after another", b.plan.backlog, batchEvents))
+	add("backlog_fill", "events/s", events/filling.Seconds(), fmt.Sprintf("%d events, %d per request, sent sequentially", b.plan.backlog, batchEvents))
 	add("backlog_memory", "B/event", (full-before)*1024/events,
-		fmt.Sprintf("of the node's own memory: %s MiB before, %s with all of them waiting, %s after a restart", number(before/1024), number(full/1024), number(again/1024)))
-	add("backlog_restart", "s", restart.Seconds(), "from kill -9 with all of them waiting until an event is accepted again")
-	add("backlog_drain", "events/s", events/draining.Seconds(), fmt.Sprintf("a function works them off in batches of %d", batchEvents))
+		fmt.Sprintf("anonymous memory: %s MiB empty, %s with the full backlog, %s after a restart", number(before/1024), number(full/1024), number(again/1024)))
+	add("backlog_restart", "s", restart.Seconds(), "from kill -9 with a full backlog to the next accepted event")
+	add("backlog_drain", "events/s", events/draining.Seconds(), fmt.Sprintf("processed by a function in batches of %d", batchEvents))
 	return nil
 }
 
 // fill writes events into a queue in batches and returns how long it took.
 func fill(ctx context.Context, on *nodes, queue string, events, bytes int) (time.Duration, error) {
-	// The events group is founded a moment after the cluster.
+	// The events group bootstraps shortly after the cluster.
 	if err := accepting(ctx, on, queue); err != nil {
 		return 0, err
 	}
@@ -76,7 +76,7 @@ func fill(ctx context.Context, on *nodes, queue string, events, bytes int) (time
 	return time.Since(begun), nil
 }
 
-// accepting waits until a queue accepts an event.
+// awaitPublish waits until a queue accepts an event.
 func accepting(ctx context.Context, on *nodes, queue string) error {
 	return await(ctx, 5*time.Minute, func() error {
 		_, err := on.client.Publish(ctx, "default", "queue", queue, wire.Publication{Event: wire.Event{Text: "{}"}})
@@ -84,7 +84,8 @@ func accepting(ctx context.Context, on *nodes, queue string) error {
 	})
 }
 
-// restartFull ends a node by force and returns how long it accepts no event.
+// restartFull kills and restarts a node, and returns the time until it accepts an
+// event.
 func restartFull(ctx context.Context, on *nodes, node *member) (time.Duration, error) {
 	begun := time.Now()
 	node.kill()
@@ -97,7 +98,7 @@ func restartFull(ctx context.Context, on *nodes, node *member) (time.Duration, e
 	return time.Since(begun), nil
 }
 
-// drain lets a function work off what waits and returns how long it took.
+// drain processes the backlog with a function and returns how long it took.
 func drain(ctx context.Context, on *nodes) (time.Duration, error) {
 	begun := time.Now()
 	spec := wire.TriggerSpec{Function: "worker", Queue: "backlog", Batch: batchEvents}

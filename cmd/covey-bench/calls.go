@@ -17,8 +17,8 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// serveHello is the reference: a bare net/http server that reads a body and
-// answers with it. It prints its address and serves until ctx ends.
+// serveHello runs the baseline, a bare net/http echo server. It prints its address and
+// serves until ctx is done.
 func serveHello(ctx context.Context) error {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -41,7 +41,7 @@ func serveHello(ctx context.Context) error {
 	return nil
 }
 
-// startHello starts the reference as a process of its own.
+// startHello starts the baseline server in a separate process.
 func startHello() (*proc, string, error) {
 	cmd := exec.Command(os.Args[0], "hello")
 	out, err := cmd.StdoutPipe()
@@ -60,22 +60,22 @@ func startHello() (*proc, string, error) {
 	return p, addr, nil
 }
 
-// target is one row of the table of calls.
+// target is one system under test.
 type target struct {
 	name string
-	// run sends calls for a while, and cpu is what the other side has used so far.
+	// run generates load, and cpu returns the target's cumulative CPU time.
 	run func(ctx context.Context, callers, bytes int) (loadgen.Result, error)
 	cpu func() time.Duration
 }
 
-// calls measures hello, plugin call, local warm and one hop, alternating.
+// calls measures the baseline, a direct plugin call, a local warm call and a one-hop
+// call, interleaved.
 func (b *bench) calls(ctx context.Context) error {
 	spec := wire.FunctionSpec{Concurrency: 64}
 	if err := b.cluster.deploy(ctx, "echo", b.echo, spec); err != nil {
 		return err
 	}
-	// Everything runs on the first node: the others are drained, so that a call
-	// that enters at the second takes one hop.
+	// Drain all but the first node, so that a call to the second takes exactly one hop.
 	if err := b.drainOthers(ctx, true); err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func (b *bench) calls(ctx context.Context) error {
 	return b.drainOthers(ctx, false)
 }
 
-// http returns a load of POSTs with the token.
+// http returns a load function that sends authenticated POST requests.
 func (b *bench) http(addr, path string) func(context.Context, int, int) (loadgen.Result, error) {
 	return func(ctx context.Context, callers, bytes int) (loadgen.Result, error) {
 		return loadgen.Run(ctx, loadgen.Load{
@@ -117,13 +117,14 @@ func (b *bench) http(addr, path string) func(context.Context, int, int) (loadgen
 	}
 }
 
-// sample is one row in one round.
+// sample is one target's result in one round.
 type sample struct{ rate, cpu, client, p50, p99 float64 }
 
-// cell measures all targets with the same callers and bytes, round by round.
+// compare measures all targets at the same concurrency and payload size, over several
+// rounds.
 func (b *bench) cell(ctx context.Context, targets []target, callers, bytes int) error {
 	samples := make([][]sample, len(targets))
-	for round := range b.plan.rounds + 1 { // the first warms up
+	for round := range b.plan.rounds + 1 { // the first round is a warm-up
 		for i, t := range targets {
 			before := t.cpu()
 			r, err := t.run(ctx, callers, bytes)
@@ -131,7 +132,7 @@ func (b *bench) cell(ctx context.Context, targets []target, callers, bytes int) 
 				return fmt.Errorf("%s: %w", t.name, err)
 			}
 			if r.Calls == 0 || r.Errors > r.Calls/100 {
-				return fmt.Errorf("%s with %d callers of %d bytes: %d calls, %d errors, the first: %w", t.name, callers, bytes, r.Calls, r.Errors, r.FirstError)
+				return fmt.Errorf("%s with %d callers and %d bytes: %d calls, %d errors; first error: %w", t.name, callers, bytes, r.Calls, r.Errors, r.FirstError)
 			}
 			if round == 0 {
 				continue
@@ -167,8 +168,8 @@ func (b *bench) cell(ctx context.Context, targets []target, callers, bytes int) 
 	return nil
 }
 
-// ratios are the medians of the rounds' own ratios to the reference: rate to
-// rate, and the reference's processor time to this one's.
+// ratios returns the median per-round ratios to the baseline for throughput and CPU
+// efficiency. Higher is better for both.
 func ratios(reference, these []sample) (rate, cpu float64) {
 	var rates, cpus []float64
 	for i := range these {
@@ -182,13 +183,13 @@ func ratios(reference, these []sample) (rate, cpu float64) {
 
 func micros(d time.Duration) float64 { return float64(d.Nanoseconds()) / 1000 }
 
-// plugin is a function's process without node and sandbox around it.
+// plugin is a function process that runs without a node or sandbox.
 type plugin struct {
 	proc *proc
 	conn *plugins.Conn
 }
 
-// startPlugin executes a function and returns once it is ready.
+// startPlugin starts a function process and connects to it.
 func startPlugin(program string) (*plugin, error) {
 	local, remote, err := plugins.Pair()
 	if err != nil {
@@ -213,7 +214,7 @@ func (p *plugin) call(ctx context.Context, body []byte) error {
 	}
 	defer reply.Release()
 	if len(reply.Body) != len(body) {
-		return fmt.Errorf("answer of %d bytes, want %d", len(reply.Body), len(body))
+		return fmt.Errorf("got a response of %d bytes, want %d", len(reply.Body), len(body))
 	}
 	return nil
 }
@@ -223,10 +224,11 @@ func (p *plugin) close() {
 	p.proc.kill()
 }
 
-// cpu is the plugin's own; the caller's is the generator's.
+// cpu returns the plugin's CPU time. The caller's share is attributed to the load
+// generator.
 func (p *plugin) cpu() time.Duration { return treeCPU(p.proc.pid()) }
 
-// load calls the plugin directly from so many goroutines.
+// load returns a load function that calls the plugin directly.
 func (p *plugin) load(each time.Duration) func(context.Context, int, int) (loadgen.Result, error) {
 	return func(ctx context.Context, callers, bytes int) (loadgen.Result, error) {
 		body := make([]byte, bytes)

@@ -20,8 +20,8 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// leaderKills measures how long after kill -9 of the leader's node the control
-// plane takes a write again.
+// leaderKills measures the time from kill -9 of the control leader to the next
+// successful write.
 func (b *bench) leaderKills(ctx context.Context) error {
 	var took []float64
 	for i := range b.plan.kills {
@@ -55,8 +55,8 @@ func (b *bench) leaderKills(ctx context.Context) error {
 	return b.cluster.settled(ctx)
 }
 
-// eventsLeaderKills measures how long after kill -9 of the node that leads the events
-// another node accepts an event again.
+// eventsLeaderKills measures the time from kill -9 of the events leader to the next
+// accepted event.
 func (b *bench) eventsLeaderKills(ctx context.Context) error {
 	const queue = "kills"
 	if _, err := b.cluster.client.PutSource(ctx, "default", "queue", queue, wire.SourceSpec{}, 0); err != nil {
@@ -87,8 +87,8 @@ func (b *bench) eventsLeaderKills(ctx context.Context) error {
 	return b.cluster.settled(ctx)
 }
 
-// acceptingWithout kills a member and returns after how many seconds another one accepts
-// an event.
+// failoverTime kills a member and returns the seconds until another one accepts an
+// event.
 func (b *bench) acceptingWithout(ctx context.Context, killed *member, queue string) (float64, error) {
 	others := slices.DeleteFunc(slices.Clone(b.cluster.members), func(m *member) bool { return m == killed })
 	client, err := b.cluster.clientOf(others[0])
@@ -96,7 +96,7 @@ func (b *bench) acceptingWithout(ctx context.Context, killed *member, queue stri
 		return 0, err
 	}
 	defer client.Close()
-	if _, err := client.Status(ctx); err != nil { // so that the connection stands
+	if _, err := client.Status(ctx); err != nil { // establish the connection first
 		return 0, err
 	}
 	begun := time.Now()
@@ -111,7 +111,7 @@ func (b *bench) acceptingWithout(ctx context.Context, killed *member, queue stri
 	return time.Since(begun).Seconds(), nil
 }
 
-// leader returns the member that leads, once one does.
+// leader waits for a control leader and returns it.
 func (b *bench) leader(ctx context.Context) (*member, error) {
 	var leader *member
 	err := await(ctx, 20*time.Second, func() error {
@@ -127,16 +127,16 @@ func (b *bench) leader(ctx context.Context) (*member, error) {
 				}
 			}
 		}
-		return errors.New("no node leads")
+		return errors.New("no leader")
 	})
 	return leader, err
 }
 
-// companions is how many members join before observers are counted: from seven
-// nodes on five vote and two stand by, and what those cost is no observer's cost.
+// fillerNodes brings the cluster to five voters and two standbys before the
+// measurement, so that their cost is not attributed to observers.
 const companions = 4
 
-// observerCost measures what many observers cost the leader.
+// observerCost measures the leader's CPU overhead from many observers.
 func (b *bench) observerCost(ctx context.Context) error {
 	few, err := b.join(ctx, "companions", companions)
 	if err != nil {
@@ -159,7 +159,7 @@ func (b *bench) observerCost(ctx context.Context) error {
 		return err
 	}
 	defer many.end()
-	// Joining is work for everybody; what is measured is the state after it.
+	// Wait for the join activity to subside, so that only the steady state is measured.
 	<-time.After(b.plan.idleWindow / 2)
 	with, err := b.share(ctx, leader)
 	if err != nil {
@@ -172,8 +172,7 @@ func (b *bench) observerCost(ctx context.Context) error {
 	return nil
 }
 
-// join runs so many further members in a process of their own and returns when
-// all of them belong to the cluster.
+// join starts n more members in one separate process and waits until all have joined.
 func (b *bench) join(ctx context.Context, dir string, n int) (*proc, error) {
 	token, err := b.cluster.client.CreateJoinToken(ctx, wire.JoinTokenRequest{})
 	if err != nil {
@@ -191,12 +190,12 @@ func (b *bench) join(ctx context.Context, dir string, n int) (*proc, error) {
 	}
 	if line, err := bufio.NewReader(out).ReadString('\n'); err != nil || line != "ready\n" {
 		p.end()
-		return nil, fmt.Errorf("%s said %q: %w", dir, line, err)
+		return nil, fmt.Errorf("%s printed %q: %w", dir, line, err)
 	}
 	return p, nil
 }
 
-// rolesSettled waits until five members vote and all others stand by.
+// rolesSettled waits for five voters and two standbys.
 func (b *bench) rolesSettled(ctx context.Context) error {
 	return await(ctx, 60*time.Second, func() error {
 		list, err := b.cluster.client.Nodes(ctx)
@@ -214,19 +213,19 @@ func (b *bench) rolesSettled(ctx context.Context) error {
 	})
 }
 
-// share is how much of a core a node uses while nothing is asked of it.
+// idleCPU returns an idle node's CPU use as a percentage of one core.
 func (b *bench) share(_ context.Context, m *member) (float64, error) {
 	before := treeCPU(m.pid())
 	<-time.After(b.plan.idleWindow)
 	return 100 * (treeCPU(m.pid()) - before).Seconds() / b.plan.idleWindow.Seconds(), nil
 }
 
-// runObservers runs many members of the cluster in this process, without
-// executors: what a leader sees of a node that only follows.
+// runObservers runs many cluster members in this process. They have no executors but
+// look like ordinary followers to the leader.
 func runObservers(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("observers", flag.ContinueOnError)
-	n := flags.Int("n", 1, "how many")
-	dir := flags.String("dir", "", "where their data goes")
+	n := flags.Int("n", 1, "number of members")
+	dir := flags.String("dir", "", "data directory")
 	token := flags.String("join", "", "join token")
 	if err := flags.Parse(args); err != nil {
 		return err

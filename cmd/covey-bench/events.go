@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// eventBytes is the content of each event.
+	// eventBytes is the payload size of each event.
 	eventBytes = 1 << 10
-	// batchEvents is how many a client that gathers them sends at once.
+	// batchEvents is the number of events in a batched request.
 	batchEvents = 100
 )
 
-// events measures how many events are accepted, which is when a majority has them on
-// disk, on this cluster and on one node alone, and how long one takes to its function.
+// events measures durable publish throughput on three nodes and on one, and end-to-end
+// delivery latency.
 func (b *bench) events(ctx context.Context) (err error) {
 	if err := b.accepted(ctx, b.cluster, "on three nodes"); err != nil {
 		return err
@@ -39,13 +39,13 @@ func (b *bench) events(ctx context.Context) (err error) {
 	return b.accepted(ctx, alone, "on one node")
 }
 
-// accepted measures a queue that nobody reads: one event per request, and many.
+// accepted measures single and batched publishing to a queue with no consumer.
 func (b *bench) accepted(ctx context.Context, on *nodes, where string) error {
 	const queue = "accepted"
 	if _, err := on.client.PutSource(ctx, "default", "queue", queue, wire.SourceSpec{}, 0); err != nil {
 		return err
 	}
-	// The events group is founded a moment after the cluster.
+	// The events group bootstraps shortly after the cluster.
 	if err := accepting(ctx, on, queue); err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (b *bench) accepted(ctx context.Context, on *nodes, where string) error {
 		for i, x := range rows {
 			r, err := x.run(x.callers)
 			if err == nil && r.Errors > 0 {
-				err = fmt.Errorf("%d of %d requests failed, the first: %w", r.Errors, r.Errors+r.Calls, r.FirstError)
+				err = fmt.Errorf("%d of %d requests failed; first error: %w", r.Errors, r.Errors+r.Calls, r.FirstError)
 			}
 			if err != nil {
 				return fmt.Errorf("%s %s: %w", x.name, where, err)
@@ -93,7 +93,7 @@ func (b *bench) accepted(ctx context.Context, on *nodes, where string) error {
 	return on.client.DeleteSource(ctx, "default", "queue", queue, false)
 }
 
-// eventBatch makes events with so many bytes each.
+// eventBatch returns a batch of events of the given size.
 func eventBatch(bytes int) []wire.Publication {
 	batch := make([]wire.Publication, batchEvents)
 	for i := range batch {
@@ -102,8 +102,8 @@ func eventBatch(bytes int) []wire.Publication {
 	return batch
 }
 
-// delivery measures the way of single events through an idle cluster: from a topic to a
-// function and, with the record of the call, to a receiver.
+// delivery measures the latency of single events in an idle cluster, from a topic
+// through a function to its destination queue.
 func (b *bench) delivery(ctx context.Context) error {
 	cl := b.cluster.client
 	if err := b.cluster.deploy(ctx, "heard", b.echo, wire.FunctionSpec{Concurrency: 64}); err != nil {
@@ -119,7 +119,7 @@ func (b *bench) delivery(ctx context.Context) error {
 		return err
 	}
 	var took []float64
-	const warming = 10 // events that start instances, on whichever node works them off
+	const warming = 10 // unmeasured events that start instances on the nodes
 	for i := range b.plan.events + warming {
 		begun := time.Now()
 		if _, err := cl.Publish(ctx, "default", "topic", "said", wire.Publication{Event: wire.Event{Text: "{}"}}); err != nil {
@@ -138,7 +138,7 @@ func (b *bench) delivery(ctx context.Context) error {
 	}
 	b.report.add(row{
 		Name: "event_round_trip", Callers: 1, Bytes: 2, Unit: "ms", Value: median(took), p50: median(took), p99: quantile(took, 0.99),
-		note: "publish, run the function, receive the record of it: three commits by a majority",
+		note: "publish, invoke and receive the destination record: three quorum commits",
 	})
 	return nil
 }

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// groups returns what a node's metrics say of each of its Raft groups, by their names. It
-// takes its time: a node has much to tell, and may be measured meanwhile.
+// groups scrapes a gauge from a node and returns its value for each Raft group. It
+// sleeps first, because frequent scrapes would distort a running measurement.
 func (c *nodes) groups(ctx context.Context, m *member, gauge string) (map[string]float64, error) {
 	time.Sleep(50 * time.Millisecond)
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
@@ -39,7 +39,8 @@ func (c *nodes) groups(ctx context.Context, m *member, gauge string) (map[string
 	return values, lines.Err()
 }
 
-// leading returns the member that leads a Raft group, once all of them vote in it.
+// groupLeader waits until all members are voters in a Raft group and returns its
+// leader.
 func (c *nodes) leading(ctx context.Context, group string) (leader *member, err error) {
 	return leader, await(ctx, 60*time.Second, func() error {
 		leader = nil
@@ -53,7 +54,7 @@ func (c *nodes) leading(ctx context.Context, group string) (leader *member, err 
 			}
 		}
 		if leader == nil {
-			return fmt.Errorf("no node leads %s", group)
+			return fmt.Errorf("group %s has no leader", group)
 		}
 		voters, err := c.groups(ctx, leader, "voters")
 		if err == nil && int(voters[group]) != len(c.members) {

@@ -15,20 +15,19 @@ import (
 )
 
 const (
-	// steadyWriters write one event after another while the cluster changes, steadyPause
-	// apart: steady work, not the most that the machine can do.
+	// While the cluster changes, steadyWriters each publish sequentially with
+	// steadyPause between events. This is a steady load, not a saturating one.
 	steadyWriters = 8
 	steadyPause   = 10 * time.Millisecond
-	// grownVoters is how many vote in a cluster that is large enough.
+	// grownVoters is the number of voters in a large cluster.
 	grownVoters = 5
-	// grownBacklog is how many events wait before: more than the log keeps, so that new
-	// members need the whole state.
+	// grownBacklog is the initial backlog. It exceeds what the log retains, so new
+	// members need a snapshot.
 	grownBacklog = 100_000
 )
 
-// growth measures how long writers wait while their cluster grows. Daemons that start on the
-// same machine slow everything down, so the same is measured on the grown cluster while as
-// many nodes start that have nothing to do with it.
+// growth measures write stalls while the cluster grows. Starting daemons slows the
+// whole machine, so a control run starts the same number of unrelated nodes.
 func (b *bench) growth(ctx context.Context) (err error) {
 	dir, err := b.folder("growing")
 	if err != nil {
@@ -59,7 +58,7 @@ func (b *bench) growth(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	none, err := pauses(ctx, growing, "growth_none", "while as many nodes start that are no part of it", func() error {
+	none, err := pauses(ctx, growing, "growth_none", "while the same number of unrelated nodes start", func() error {
 		return b.startOthers(ctx, len(growing.members)-1)
 	})
 	if err != nil {
@@ -70,8 +69,7 @@ func (b *bench) growth(ctx context.Context) (err error) {
 	return nil
 }
 
-// startOthers starts nodes that are clusters by themselves, one after another, and ends
-// them when all are there.
+// startOthers starts n single-node clusters in sequence and then stops them.
 func (b *bench) startOthers(ctx context.Context, n int) error {
 	for i := range n {
 		dir, err := b.folder(fmt.Sprint("apart-", i))
@@ -87,13 +85,13 @@ func (b *bench) startOthers(ctx context.Context, n int) error {
 	return nil
 }
 
-// folder makes a folder for further nodes.
+// subdir creates a directory for additional nodes.
 func (b *bench) folder(name string) (string, error) {
 	dir := filepath.Join(b.dir, name)
 	return dir, os.Mkdir(dir, 0o700)
 }
 
-// pauses runs writers while something happens, and tells how long one of them had to wait.
+// measureStalls runs writers during an action and reports the slowest write.
 func pauses(ctx context.Context, on *nodes, name, note string, happens func() error) (row, error) {
 	writing, stop := context.WithCancel(ctx)
 	defer stop()
@@ -127,15 +125,14 @@ func pauses(ctx context.Context, on *nodes, name, note string, happens func() er
 	}, nil
 }
 
-// writer writes one event after another. Its figures can be read when run has returned.
+// writer publishes events sequentially. Read its results only after run returns.
 type writer struct {
 	client *client.Client
 	took   []float64 // each write, in milliseconds
 	err    error
 }
 
-// run writes until ctx ends. The client tries again what was refused, so an error is the
-// end of all patience.
+// run publishes until ctx is done. The client already retries, so any error is final.
 func (w *writer) run(ctx context.Context) {
 	event := wire.Publication{Event: wire.Event{ContentType: "text/plain", Text: strings.Repeat("e", eventBytes)}}
 	for {
@@ -156,18 +153,18 @@ func (w *writer) run(ctx context.Context) {
 	}
 }
 
-// voting waits until so many members vote in each Raft group.
+// awaitVoters waits until each Raft group has the given number of voters.
 func (c *nodes) voting(ctx context.Context, want int) error {
 	return await(ctx, 90*time.Second, func() error {
 		voters, err := c.groups(ctx, c.members[0], "voters")
 		if err == nil && (int(voters["control"]) != want || int(voters["events"]) != want) {
-			err = fmt.Errorf("want %d voters, there are %v", want, voters)
+			err = fmt.Errorf("want %d voters, got %v", want, voters)
 		}
 		return err
 	})
 }
 
-// caughtUp waits until every member has the events that the first one has now.
+// caughtUp waits until every member reaches the first member's current events index.
 func (c *nodes) caughtUp(ctx context.Context) error {
 	want, err := c.groups(ctx, c.members[0], "applied_index")
 	if err != nil {
@@ -177,7 +174,7 @@ func (c *nodes) caughtUp(ctx context.Context) error {
 		for _, m := range c.members[1:] {
 			have, err := c.groups(ctx, m, "applied_index")
 			if err == nil && have["events"] < want["events"] {
-				err = fmt.Errorf("%s has the events up to %v, not %v", m.name, have["events"], want["events"])
+				err = fmt.Errorf("%s has applied events index %v, want %v", m.name, have["events"], want["events"])
 			}
 			if err != nil {
 				return err

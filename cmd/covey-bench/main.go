@@ -1,10 +1,9 @@
-// Command bench measures Covey by the rules of docs/internals/benchmarks.md: real nodes as
-// processes on loopback in their default configuration, one load generator for
-// all rows, rows alternating within one run, medians of several rounds, each
-// beside a reference from the same run. It prints a table and writes
-// build/bench.json.
+// Command covey-bench runs the benchmarks described in docs/internals/benchmarks.md. It
+// starts real nodes on loopback in their default configuration and drives all targets
+// with one load generator. Targets are interleaved, and each result is the median of
+// several rounds, shown next to a baseline from the same run.
 //
-// It reports and does not judge: there is no figure at which it fails.
+// It prints a table and writes build/bench.json. There are no pass or fail thresholds.
 package main
 
 import (
@@ -20,7 +19,7 @@ import (
 	"time"
 )
 
-// options is what the command line says.
+// options holds the command-line flags.
 type options struct {
 	quick     bool
 	parts     string
@@ -29,10 +28,10 @@ type options struct {
 	out       string
 }
 
-// Counts and lengths of a run, full and quick.
+// plan holds the sizes and durations for a full or quick run.
 type plan struct {
 	rounds     int
-	each       time.Duration // of one row in one round
+	each       time.Duration // per target and round
 	bytes      []int
 	callers    []int
 	colds      int
@@ -40,9 +39,9 @@ type plan struct {
 	kills      int
 	observers  int
 	idleWindow time.Duration
-	events     int // one after another, for their way to a function
+	events     int // sequential events for the latency measurement
 	backlog    int
-	grown      []int // the sizes that a cluster grows to
+	grown      []int // the cluster sizes to grow to
 }
 
 func (o options) plan() plan {
@@ -80,18 +79,18 @@ func run(args []string) error {
 	}
 	var o options
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
-	flags.BoolVar(&o.quick, "quick", false, "a small part of each, in about four minutes")
-	flags.StringVar(&o.parts, "parts", "", "only the parts that begin with one of these words, separated by commas")
+	flags.BoolVar(&o.quick, "quick", false, "run shortened benchmarks, in about four minutes")
+	flags.StringVar(&o.parts, "parts", "", "comma-separated name prefixes of the benchmarks to run")
 	flags.StringVar(&o.covey, "covey", "bin/covey", "the binary to measure")
-	flags.StringVar(&o.functions, "functions", "build/functions", "folder of the built examples")
-	flags.StringVar(&o.out, "out", "build/bench.json", "where the figures go")
+	flags.StringVar(&o.functions, "functions", "build/functions", "directory of the built examples")
+	flags.StringVar(&o.out, "out", "build/bench.json", "output file for the results")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
 	return measure(ctx, o)
 }
 
-// measure runs all parts on one cluster of three nodes.
+// measure runs the selected benchmarks on a three-node cluster.
 func measure(ctx context.Context, o options) (err error) {
 	dir, err := os.MkdirTemp("", "covey-bench-")
 	if err != nil {
@@ -134,7 +133,7 @@ func measure(ctx context.Context, o options) (err error) {
 		begun := time.Now()
 		fmt.Fprintf(os.Stderr, "%s …", part.name)
 		if err := part.run(ctx); err != nil {
-			b.report.print(os.Stdout) // what was measured before is worth seeing
+			b.report.print(os.Stdout) // show the partial results
 			return fmt.Errorf("%s: %w", part.name, err)
 		}
 		fmt.Fprintf(os.Stderr, " %v\n", time.Since(begun).Round(100*time.Millisecond))
@@ -143,14 +142,14 @@ func measure(ctx context.Context, o options) (err error) {
 	return b.report.write(o.out)
 }
 
-// wants tells whether a part is to be measured.
+// wants reports whether a benchmark is selected.
 func (o options) wants(part string) bool {
 	return o.parts == "" || slices.ContainsFunc(strings.Split(o.parts, ","), func(word string) bool {
 		return strings.HasPrefix(part, word)
 	})
 }
 
-// bench is one run.
+// bench holds the state of one run.
 type bench struct {
 	options
 	plan    plan
@@ -158,5 +157,5 @@ type bench struct {
 	echo    string // path of the echo function
 	cluster *nodes
 	report  *report
-	fresh   footprint // of the nodes before any work
+	fresh   footprint // measured before any deployment
 }

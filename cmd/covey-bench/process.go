@@ -23,7 +23,7 @@ import (
 // proc is a child process.
 type proc struct {
 	cmd  *exec.Cmd
-	done chan error // has the one result of Wait
+	done chan error // receives the result of Wait
 }
 
 func start(cmd *exec.Cmd) (*proc, error) {
@@ -31,11 +31,11 @@ func start(cmd *exec.Cmd) (*proc, error) {
 		return nil, err
 	}
 	p := &proc{cmd: cmd, done: make(chan error, 1)}
-	go func() { p.done <- cmd.Wait() }() // ends with the process, which end and kill wait for
+	go func() { p.done <- cmd.Wait() }() // exits with the process; terminate and kill wait for it
 	return p, nil
 }
 
-// end asks the process to stop and makes sure of it.
+// terminate sends SIGTERM, and kills the process if it does not exit in time.
 func (p *proc) end() {
 	_ = p.cmd.Process.Signal(syscall.SIGTERM)
 	select {
@@ -104,7 +104,7 @@ func (c *nodes) grow(ctx context.Context, dir string, n int) error {
 			return err
 		}
 		if i == 0 {
-			// The port is bound before the cluster is founded.
+			// The port opens before the cluster has bootstrapped.
 			if err := await(ctx, 20*time.Second, func() error {
 				raw, err := os.ReadFile(filepath.Join(m.dir, "admin.token"))
 				if c.token = strings.TrimSpace(string(raw)); err == nil && c.token == "" {
@@ -125,7 +125,7 @@ func (c *nodes) grow(ctx context.Context, dir string, n int) error {
 	return nil
 }
 
-// start starts or restarts a node and waits until its API answers.
+// start starts or restarts a node and waits until its API accepts connections.
 func (c *nodes) start(ctx context.Context, m *member, args ...string) error {
 	log, err := os.OpenFile(m.dir+".log", os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -149,7 +149,7 @@ func (c *nodes) start(ctx context.Context, m *member, args ...string) error {
 	})
 }
 
-// connect makes the client for all members.
+// connect creates a client for all members.
 func (c *nodes) connect() error {
 	if c.client != nil {
 		c.client.Close()
@@ -159,7 +159,7 @@ func (c *nodes) connect() error {
 	return err
 }
 
-// clientOf makes a client that knows these members only.
+// clientOf creates a client for only the given members.
 func (c *nodes) clientOf(members ...*member) (*client.Client, error) {
 	cfg := client.DefaultConfig()
 	cfg.Token = c.token
@@ -169,7 +169,7 @@ func (c *nodes) clientOf(members ...*member) (*client.Client, error) {
 	return client.New(cfg)
 }
 
-// settled waits until all members live and vote.
+// settled waits until all members are live voters.
 func (c *nodes) settled(ctx context.Context) error {
 	return await(ctx, 60*time.Second, func() error {
 		list, err := c.client.Nodes(ctx)
@@ -183,7 +183,7 @@ func (c *nodes) settled(ctx context.Context) error {
 			}
 		}
 		if good < len(c.members) {
-			return fmt.Errorf("%d of %d nodes live and vote", good, len(c.members))
+			return fmt.Errorf("%d of %d nodes are live voters", good, len(c.members))
 		}
 		return nil
 	})
@@ -216,8 +216,8 @@ func (c *nodes) deploy(ctx context.Context, name, program string, spec wire.Func
 	return err
 }
 
-// freePort returns a port that is free for TCP and UDP now. It is not one that the kernel gives
-// to outgoing connections: between now and the node's start one could take it.
+// freePort returns a port that is free for both TCP and UDP. It avoids the ephemeral
+// range, where an outgoing connection could take the port before the node starts.
 func freePort() (int, error) {
 	for range 50 {
 		port := 16_000 + rand.IntN(16_000)
@@ -235,7 +235,7 @@ func freePort() (int, error) {
 	return 0, errors.New("no free port found")
 }
 
-// await calls check until it returns nil; after the given time its last error.
+// await polls check until it succeeds. On timeout it returns the last error.
 func await(ctx context.Context, most time.Duration, check func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
@@ -252,7 +252,7 @@ func await(ctx context.Context, most time.Duration, check func() error) error {
 	}
 }
 
-// treeCPU is the processor time of a process and its living descendants.
+// treeCPU returns the CPU time of a process and its running descendants.
 func treeCPU(pid int) time.Duration {
 	parents := map[int]int{}
 	ticks := map[int]int64{}
@@ -281,16 +281,17 @@ func treeCPU(pid int) time.Duration {
 	return time.Duration(sum) * time.Second / clockTicks
 }
 
-// clockTicks is USER_HZ, which Linux fixes at 100 on every platform of ours.
+// clockTicks is USER_HZ, which is 100 on all supported Linux platforms.
 const clockTicks = 100
 
-// stat returns a process's parent and used clock ticks.
+// stat returns a process's parent and its CPU time in clock ticks.
 func stat(pid int) (parent int, used int64, ok bool) {
 	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return 0, 0, false
 	}
-	// The name may hold spaces and brackets; fields count from its end.
+	// The command name may contain spaces and parentheses, so count fields from its
+	// end.
 	fields := strings.Fields(string(raw[bytes.LastIndexByte(raw, ')')+1:]))
 	if len(fields) < 13 {
 		return 0, 0, false
@@ -301,7 +302,7 @@ func stat(pid int) (parent int, used int64, ok bool) {
 	return parent, user + system, true
 }
 
-// children returns the living children of a process.
+// children returns a process's running children.
 func children(pid int) []int {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
@@ -320,7 +321,7 @@ func children(pid int) []int {
 	return found
 }
 
-// descendants returns the living descendants of a process.
+// descendants returns a process's running descendants.
 func descendants(pid int) []int {
 	found := children(pid)
 	for i := 0; i < len(found); i++ {
@@ -329,17 +330,17 @@ func descendants(pid int) []int {
 	return found
 }
 
-// memory returns a process's proportional and resident set in KiB.
+// memory returns a process's PSS and RSS in KiB.
 func memory(pid int) (pss, rss float64) {
 	m := rollup(pid)
 	return m["Pss:"], m["Rss:"]
 }
 
-// anonymous returns the part of a process's resident set that is no page of a file, in KiB:
-// what the system cannot take back.
+// anonymous returns a process's anonymous memory in KiB. Unlike file-backed pages, the
+// kernel cannot reclaim it.
 func anonymous(pid int) float64 { return rollup(pid)["Anonymous:"] }
 
-// rollup returns what the system tells of a process's memory, in KiB.
+// rollup returns the values in a process's smaps_rollup, in KiB.
 func rollup(pid int) map[string]float64 {
 	values := map[string]float64{}
 	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", pid))

@@ -13,8 +13,8 @@ import (
 	"text/tabwriter"
 )
 
-// row is one figure. Ratio and CPURatio are against the reference of the same
-// callers and bytes; zero means that there is none.
+// row is one result. Ratio and CPURatio are relative to the baseline with the same
+// callers and bytes, or zero if there is none.
 type row struct {
 	Name        string  `json:"name"`
 	Callers     int     `json:"callers"`
@@ -25,8 +25,8 @@ type row struct {
 	CPUUS       float64 `json:"cpu_us"`
 	ClientCPUUS float64 `json:"client_cpu_us"`
 	CPURatio    float64 `json:"cpu_ratio"`
-	// Spread is the least and greatest round, P50 and P99 latencies in ms; they
-	// are printed and not part of the file's fixed fields.
+	// spread holds the minimum and maximum across rounds, and p50 and p99 are latencies
+	// in ms. They are printed but not written to the JSON file.
 	spread   [2]float64
 	p50, p99 float64
 	note     string
@@ -36,7 +36,7 @@ type report struct{ rows []row }
 
 func (r *report) add(rows ...row) { r.rows = append(r.rows, rows...) }
 
-// print writes the table for people.
+// print writes the results as a table.
 func (r *report) print(w io.Writer) {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(t, "\nrow\tcallers\tbytes\tvalue\tunit\trounds\tratio\tp50 ms\tp99 ms\tcpu µs\tclient µs\tcpu ratio\t")
@@ -51,7 +51,7 @@ func (r *report) print(w io.Writer) {
 func (r *report) write(path string) error {
 	raw, err := json.MarshalIndent(r.rows, "", "  ")
 	if err != nil {
-		return fmt.Errorf("encode figures: %w", err)
+		return fmt.Errorf("encode results: %w", err)
 	}
 	return errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, append(raw, '\n'), 0o644))
 }
@@ -83,10 +83,10 @@ func spread(s [2]float64) string {
 	return number(s[0]) + "–" + number(s[1])
 }
 
-// median returns the middle of xs, zero for none. It sorts a copy.
+// median returns the median of xs, or zero if it is empty. It does not modify xs.
 func median(xs []float64) float64 { return quantile(xs, 0.5) }
 
-// quantile returns the value below which the share q of xs lies.
+// quantile returns the q-quantile of xs.
 func quantile(xs []float64, q float64) float64 {
 	if len(xs) == 0 {
 		return 0
@@ -95,7 +95,7 @@ func quantile(xs []float64, q float64) float64 {
 	return s[min(int(q*float64(len(s))), len(s)-1)]
 }
 
-// machine names what the figures were measured on.
+// machine describes the host.
 func machine() string {
 	model := runtime.GOARCH
 	if raw, err := os.ReadFile("/proc/cpuinfo"); err == nil {
@@ -107,5 +107,5 @@ func machine() string {
 		}
 	}
 	kernel, _ := os.ReadFile("/proc/sys/kernel/osrelease")
-	return fmt.Sprintf("%s, %d processors, Linux %s, %s", model, runtime.NumCPU(), strings.TrimSpace(string(kernel)), runtime.Version())
+	return fmt.Sprintf("%s, %d CPUs, Linux %s, %s", model, runtime.NumCPU(), strings.TrimSpace(string(kernel)), runtime.Version())
 }

@@ -19,28 +19,28 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// subject is a runtime with a small function for it, and what its bare floor is: a
-// program of the same kind that starts and ends, without node and sandbox.
+// subject is a runtime under test, with a small function and a floor: a comparable
+// program that starts and exits without a node or sandbox.
 type subject struct {
-	label   string // names the rows if the runtime does not
+	label   string // overrides the runtime in row names
 	runtime string
 	handler string
-	file    string // name of the one file of the code
+	file    string // name of the function's only file
 	code    func() ([]byte, error)
 	floor   []string
 }
 
 func (s subject) name() string { return cmp.Or(s.label, s.runtime) }
 
-// text is code that is written down here.
+// text returns inline code.
 func text(s string) func() ([]byte, error) { return func() ([]byte, error) { return []byte(s), nil } }
 
-// file is code that was built before.
+// file returns prebuilt code.
 func file(path string) func() ([]byte, error) {
 	return func() ([]byte, error) { return os.ReadFile(path) }
 }
 
-// subjects are the runtimes that are measured besides "go".
+// subjects returns the runtimes to measure, other than "go".
 func (b *bench) subjects() []subject {
 	return []subject{
 		{
@@ -52,16 +52,16 @@ func (b *bench) subjects() []subject {
 			floor: []string{"/usr/bin/node", "-e", "console.log(1)"},
 		},
 		{
-			// AWS's own library; without a node to ask, the program ends at once.
+			// This uses AWS's library, which exits immediately without a runtime API.
 			runtime: "lambda", file: "bootstrap", code: file(filepath.Join(b.functions, "lambda-go")),
 			floor: []string{filepath.Join(b.functions, "lambda-go")},
 		},
 		{runtime: "wasm", file: "hash.wasm", code: file("plugins/examples/hash-wasm/hash.wasm"), floor: []string{"/bin/true"}},
-		{runtime: "exec", file: "note.txt", code: text("the program is the machine's\n"), handler: "/bin/cat", floor: []string{"/bin/true"}},
+		{runtime: "exec", file: "note.txt", code: text("the handler is a host program\n"), handler: "/bin/cat", floor: []string{"/bin/true"}},
 	}
 }
 
-// payload is an event of a hundred bytes that every subject takes.
+// payload returns a 100-byte event that every subject accepts.
 func payload() []byte { return []byte(`{"pad":"` + strings.Repeat("x", 90) + `"}`) }
 
 func (b *bench) runtimes(ctx context.Context) error {
@@ -115,8 +115,7 @@ func (b *bench) measureSubjects(ctx context.Context, reference string, subjects 
 	return nil
 }
 
-// warmLoad calls a function once, to know how long its answer is, and returns a load
-// of such calls.
+// warmLoad returns a load function, after one call to learn the response size.
 func (b *bench) warmLoad(ctx context.Context, m *member, name string) (func(context.Context, int, int) (loadgen.Result, error), error) {
 	node, err := b.cluster.clientOf(m)
 	if err != nil {
@@ -136,7 +135,7 @@ func (b *bench) warmLoad(ctx context.Context, m *member, name string) (func(cont
 	}, nil
 }
 
-// drainOthers drains all nodes but the first, or ends that.
+// drainOthers drains or resumes all nodes except the first.
 func (b *bench) drainOthers(ctx context.Context, drain bool) error {
 	for _, m := range b.cluster.members[1:] {
 		if err := b.cluster.client.Drain(ctx, m.name, drain); err != nil {
@@ -146,7 +145,7 @@ func (b *bench) drainOthers(ctx context.Context, drain bool) error {
 	return nil
 }
 
-// hosted are the runtimes that a node says it has.
+// hosted returns the runtimes that a node advertises.
 func (b *bench) hosted(ctx context.Context, m *member) ([]string, error) {
 	list, err := b.cluster.client.Nodes(ctx)
 	if err != nil {
@@ -160,7 +159,7 @@ func (b *bench) hosted(ctx context.Context, m *member) ([]string, error) {
 	return nil, fmt.Errorf("node %s is not in the list", m.name)
 }
 
-// subject measures one runtime but for its warm throughput.
+// subject measures everything for one runtime except warm throughput.
 func (b *bench) subject(ctx context.Context, here *member, s subject) error {
 	path, err := b.pack(s)
 	if err != nil {
@@ -186,7 +185,7 @@ func (b *bench) subject(ctx context.Context, here *member, s subject) error {
 	pss := instances(here.pid(), before)
 	b.report.add(row{
 		Name: "instance_pss_" + s.name(), Unit: "MiB", Value: median(pss), spread: [2]float64{quantile(pss, 0), quantile(pss, 1)},
-		note: fmt.Sprintf("median of %d, blanks among them", len(pss)),
+		note: fmt.Sprintf("median of %d, including prewarmed processes", len(pss)),
 	})
 	starts := names("burst-"+s.name(), b.plan.starts/2)
 	if err := b.deployAll(ctx, starts, path, spec); err != nil {
@@ -201,8 +200,8 @@ func (b *bench) subject(ctx context.Context, here *member, s subject) error {
 	if err := b.deployAll(ctx, []string{"warm-" + s.name()}, path, spec); err != nil {
 		return err
 	}
-	// Instances that idle beside the next measurement would not disturb it, but take
-	// their memory from it.
+	// Delete the functions so that their idle instances do not take memory from the
+	// next measurement.
 	for _, name := range append(colds, starts...) {
 		if err := b.cluster.client.DeleteFunction(ctx, "default", name); err != nil {
 			return err
@@ -211,7 +210,7 @@ func (b *bench) subject(ctx context.Context, here *member, s subject) error {
 	return nil
 }
 
-// names makes up names.
+// names returns n numbered names.
 func names(prefix string, n int) []string {
 	all := make([]string, n)
 	for i := range all {
@@ -246,30 +245,30 @@ func (b *bench) pack(s subject) (string, error) {
 	return path, os.WriteFile(path, zip.Bytes(), 0o644)
 }
 
-// execFloor runs a program to its end, in milliseconds.
+// execFloor runs a program and returns the elapsed milliseconds.
 func execFloor(ctx context.Context, args []string) (float64, error) {
 	begun := time.Now()
-	// It may end with any status: what counts is that it came up.
+	// Any exit status is fine, as long as the program started.
 	if _, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil && !exited(err) {
 		return 0, err
 	}
 	return micros(time.Since(begun)) / 1000, nil
 }
 
-// exited tells whether a program ran and ended by itself.
+// exited reports whether err is a normal exit with a nonzero status.
 func exited(err error) bool {
 	exit, ok := errors.AsType[*exec.ExitError](err)
 	return ok && exit.Exited()
 }
 
-// instances returns the proportional set sizes, in MiB, of the instances of a node
-// but those in before: each with its process 1, parked stages left out.
+// instances returns the PSS in MiB of each of a node's instances, including its init
+// process. It skips parked shims and the processes in before.
 func instances(node int, before []int) []float64 {
 	var pss []float64
 	for _, stage := range children(node) {
 		inside := descendants(stage)
 		if slices.Contains(before, stage) || len(inside) == 0 || command(inside[0]) == command(stage) {
-			continue // a parked stage is still the program of its process 1
+			continue // a parked shim still runs the same program as its init
 		}
 		sum, _ := memory(stage)
 		for _, pid := range inside {
@@ -283,8 +282,8 @@ func instances(node int, before []int) []float64 {
 	return pss
 }
 
-// command is the name of a process's program.
+// command returns a process's command name.
 func command(pid int) string {
-	name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid)) // of one that is gone, nothing
+	name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid)) // empty if the process has exited
 	return strings.TrimSpace(string(name))
 }

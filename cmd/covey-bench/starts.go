@@ -11,19 +11,18 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// coldPause lies between two cold starts: they are measured one by one, each
-// after the work that the one before it leaves to the background.
+// coldPause separates cold starts, so that background work from one does not affect the
+// next.
 const coldPause = 50 * time.Millisecond
 
-// coldFigures are cold starts, in milliseconds: whole first calls, warm calls of the
-// same functions, the difference, and the bare floor beside each.
+// coldSamples holds times in milliseconds: first calls, warm calls to the same
+// functions, their differences, and the floor.
 type coldFigures struct{ cold, warm, added, floor []float64 }
 
-// colds measures cold starts: a call of a function that has no instance yet, over
-// the median of five calls of it that follow. One node takes and runs them all,
-// the others are drained; it holds the program, which the first start, discarded,
-// makes sure of. The floor is the same program executed without node and sandbox,
-// from fork to its first answer.
+// colds measures cold-start overhead: a function's first call minus the median of the
+// next five. All nodes but one are drained, and a discarded first start puts the code
+// on that node. The floor is the same program without a node or sandbox, timed from
+// fork to its first response.
 func (b *bench) colds(ctx context.Context) (err error) {
 	if err := b.drainOthers(ctx, true); err != nil {
 		return err
@@ -46,7 +45,7 @@ func (b *bench) colds(ctx context.Context) (err error) {
 	return nil
 }
 
-// measureColds calls each function for the first time; the first is discarded.
+// measureColds cold-starts each function and discards the first sample.
 func measureColds(ctx context.Context, node *client.Client, names []string, floor func() (float64, error)) (*coldFigures, error) {
 	f := &coldFigures{}
 	for i, name := range names {
@@ -67,7 +66,7 @@ func measureColds(ctx context.Context, node *client.Client, names []string, floo
 	return f, nil
 }
 
-// rows are the floor and the cold start under the given names.
+// rows returns the floor and cold-start rows under the given names.
 func (f *coldFigures) rows(floor, cold, floorNote string) []row {
 	return []row{
 		{
@@ -83,8 +82,8 @@ func (f *coldFigures) rows(floor, cold, floorNote string) []row {
 	}
 }
 
-// coldStart calls a function for the first time, and then a few times more. It
-// returns the first and the median of the others, in milliseconds.
+// coldStart calls a function six times. It returns the first latency and the median of
+// the rest, in milliseconds.
 func coldStart(ctx context.Context, node *client.Client, name string) (first, again float64, err error) {
 	var warm []float64
 	for i := range 6 {
@@ -104,7 +103,7 @@ func coldStart(ctx context.Context, node *client.Client, name string) (first, ag
 	return first, median(warm), nil
 }
 
-// timed calls a function and tells how long it took, in milliseconds.
+// timed calls a function and returns the latency in milliseconds.
 func timed(ctx context.Context, through *client.Client, name string) (ms float64, reply *client.Reply, err error) {
 	begun := time.Now()
 	reply, err = through.Invoke(ctx, &client.Call{Function: name, Body: []byte("{}")})
@@ -122,11 +121,11 @@ func (b *bench) floor(ctx context.Context) (float64, error) {
 	return micros(time.Since(begun)) / 1000, err
 }
 
-// starters is how many callers start functions at once.
+// starters is the number of concurrent callers in a burst.
 const starters = 8
 
-// burst measures how many instances start in a second when many functions are
-// called at once for the first time.
+// burst measures instance starts per second when many functions are cold-started
+// concurrently.
 func (b *bench) burst(ctx context.Context) error {
 	starts := names("burst", b.plan.starts)
 	if err := b.deployAll(ctx, starts, b.echo, wire.FunctionSpec{MemoryBytes: 64 << 20}); err != nil {
@@ -140,9 +139,9 @@ func (b *bench) burst(ctx context.Context) error {
 	return nil
 }
 
-// startAll calls each function once, and returns how many it called in a second.
+// startAll calls each function once and returns the calls per second.
 func (b *bench) startAll(ctx context.Context, names []string) (perSecond float64, err error) {
-	queue := make(chan string, len(names)) // all of them, before anybody reads
+	queue := make(chan string, len(names)) // filled before the callers start
 	for _, name := range names {
 		queue <- name
 	}
@@ -166,20 +165,20 @@ func (b *bench) startAll(ctx context.Context, names []string) (perSecond float64
 	return float64(len(names)) / time.Since(begun).Seconds(), errors.Join(errs...)
 }
 
-// footprint is what a node uses while nothing is asked of it.
+// footprint is the resource use of idle nodes.
 type footprint struct {
-	rss  []float64 // of each node, in MiB
-	core float64   // percent of a core with all its instances, the median node's
+	rss  []float64 // per node, in MiB
+	core float64   // median percentage of a core per node, including its instances
 }
 
-// idleNodes measures the nodes before anything was deployed.
+// idleNodes measures the nodes before any deployment.
 func (b *bench) idleNodes(ctx context.Context) (err error) {
 	b.fresh, err = b.footprint(ctx)
 	return err
 }
 
-// idle measures what instances use while nothing happens, and the nodes once
-// more: the functions of the parts before are still warm.
+// idle measures idle instances and nodes while the functions from earlier benchmarks
+// are still warm.
 func (b *bench) idle(ctx context.Context) error {
 	var pss []float64
 	for _, m := range b.cluster.members {
@@ -192,7 +191,7 @@ func (b *bench) idle(ctx context.Context) error {
 	b.report.add(
 		row{
 			Name: "instance_pss", Unit: "MiB", Value: median(pss), spread: [2]float64{quantile(pss, 0), quantile(pss, 1)},
-			note: fmt.Sprintf("median of %d instances of one program, each with its process 1", len(pss)),
+			note: fmt.Sprintf("median of %d instances of one program, each including its init process", len(pss)),
 		},
 		row{
 			Name: "node_rss", Unit: "MiB", Value: median(b.fresh.rss), spread: [2]float64{quantile(b.fresh.rss, 0), quantile(b.fresh.rss, 1)},
@@ -203,7 +202,7 @@ func (b *bench) idle(ctx context.Context) error {
 	return nil
 }
 
-// footprint looks at the nodes for a while.
+// footprint samples the nodes over the idle window.
 func (b *bench) footprint(ctx context.Context) (footprint, error) {
 	var f footprint
 	before := map[int]time.Duration{}

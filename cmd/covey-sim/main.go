@@ -1,4 +1,4 @@
-// Command cmd runs the scheduler's simulations; `make sim` calls it.
+// Command covey-sim runs the scheduler simulations for `make sim`.
 package main
 
 import (
@@ -10,9 +10,9 @@ import (
 )
 
 func main() {
-	quick := flag.Bool("quick", false, "a part of the sweep, within two minutes")
-	huge := flag.Bool("huge", false, "a cluster of ten thousand nodes as well")
-	document := flag.String("write", "", "the document that gets table and charts")
+	quick := flag.Bool("quick", false, "run a subset that takes under two minutes")
+	huge := flag.Bool("huge", false, "also simulate a 10,000-node cluster")
+	document := flag.String("write", "", "document to update with the table and charts")
 	flag.Parse()
 	options := sweep.Options{Quick: *quick, Huge: *huge, Progress: os.Stderr}
 	if *document != "" {

@@ -1,5 +1,5 @@
-// Command covey is the node daemon and the command line of Covey. It only
-// translates the operating system; everything else is package cli.
+// Command covey is Covey's node daemon and command-line client. It sets up signal
+// handling and delegates to package cli.
 package main
 
 import (
@@ -13,8 +13,8 @@ import (
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	// After the first signal the default comes back, so that a second one ends
-	// a process that takes too long to stop.
+	// Restore the default handler after the first signal, so that a second one kills a
+	// process that is slow to stop.
 	context.AfterFunc(ctx, stop)
 	os.Exit(cli.Run(ctx, cli.System(), os.Args[1:]))
 }

@@ -181,7 +181,7 @@ func (l *leaseManager) expire(now time.Time) {
 func (l *leaseManager) settleLost(c *messageLease) {
 	s := &eventspb.Settle{Lease: c.pb(), Verdict: eventspb.Verdict_VERDICT_RETRY, Lost: true, Reason: "its node was lost"}
 	if c.node != "" {
-		s.Reason = "node " + c.node + " was lost with it"
+		s.Reason = "its lease on node " + c.node + " expired"
 	}
 	attempts := c.queue.policy.Attempts
 	if attempts <= 0 {

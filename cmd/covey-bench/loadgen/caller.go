@@ -12,10 +12,10 @@ import (
 	"time"
 )
 
-// errStatus is an answer other than 200 or 202.
+// errStatus is the error for a status other than 200 or 202.
 var errStatus = errors.New("unexpected status")
 
-// caller is one connection with one request open at a time. Not safe for
+// caller is a connection with one request in flight at a time. It is not safe for
 // concurrent use.
 type caller struct {
 	load    *Load
@@ -36,7 +36,7 @@ func dial(ctx context.Context, l *Load) (*caller, error) {
 	return &caller{load: l, conn: conn, r: bufio.NewReaderSize(conn, 64<<10), request: render(l)}, nil
 }
 
-// render makes the bytes that every request consists of.
+// render serializes the request once, for reuse.
 func render(l *Load) []byte {
 	method, path := l.Method, l.Path
 	if method == "" {
@@ -58,8 +58,8 @@ func render(l *Load) []byte {
 
 func (c *caller) close() { _ = c.conn.Close() }
 
-// run sends calls until ctx ends or, when calls is positive, so many are sent.
-// A broken connection is dialled anew; each failure counts as one error.
+// run sends requests until ctx is done or, if calls is positive, that many have been
+// sent. It counts each failure and redials broken connections.
 func (c *caller) run(ctx context.Context, calls int) {
 	deadline, _ := ctx.Deadline()
 	for n := 0; calls == 0 || n < calls; n++ {
@@ -67,7 +67,7 @@ func (c *caller) run(ctx context.Context, calls int) {
 		if ctx.Err() != nil || start.After(deadline) {
 			return
 		}
-		// A server that hangs ends this caller, not the benchmark.
+		// The deadline keeps a hung server from hanging the benchmark.
 		if n%64 == 0 {
 			_ = c.conn.SetDeadline(deadline.Add(10 * time.Second))
 		}
@@ -96,14 +96,14 @@ func (c *caller) redial(ctx context.Context) bool {
 	return true
 }
 
-// call sends one request and reads its answer.
+// call sends one request and reads the response.
 func (c *caller) call() error {
 	if _, err := c.conn.Write(c.request); err != nil {
 		return fmt.Errorf("write request: %w", err)
 	}
 	status, length, err := c.head()
 	if err != nil {
-		return fmt.Errorf("read answer: %w", err)
+		return fmt.Errorf("read response: %w", err)
 	}
 	if status != 200 && status != 202 {
 		text, _ := io.ReadAll(io.LimitReader(c.r, min(int64(length), 512)))
@@ -111,7 +111,7 @@ func (c *caller) call() error {
 		return fmt.Errorf("%w %d: %s", errStatus, status, text)
 	}
 	if _, err := c.r.Discard(length); err != nil {
-		return fmt.Errorf("read answer's body: %w", err)
+		return fmt.Errorf("read response body: %w", err)
 	}
 	if c.load.WantBody >= 0 && length != c.load.WantBody {
 		return fmt.Errorf("%w: body of %d bytes, want %d", errStatus, length, c.load.WantBody)
@@ -151,7 +151,7 @@ func (c *caller) head() (status, length int, err error) {
 		}
 	}
 	if length < 0 {
-		return 0, 0, errors.New("answer has no content length")
+		return 0, 0, errors.New("response has no content length")
 	}
 	return status, length, nil
 }

@@ -1,11 +1,10 @@
-// Package loadgen sends HTTP requests as fast as a number of callers can, and
-// says how long they took and what the sending itself cost.
+// Package loadgen generates HTTP load and reports latency, throughput and its own CPU
+// cost.
 //
-// It is one generator for all rows of the benchmark table: a hand-written
-// HTTP/1.1 loop over kept-alive connections, one per caller, each with one
-// request open at a time (a closed loop). Every answer is read whole and
-// checked. A closed loop hides queueing that open arrivals would meet, so its
-// latencies are lower bounds; ratios between rows of one run are what it is for.
+// It is a minimal closed-loop HTTP/1.1 client: each caller has one keep-alive
+// connection with one request in flight, and reads and checks every response. A closed
+// loop hides queueing delay, so the latencies are lower bounds. Use it to compare
+// targets within one run.
 package loadgen
 
 import (
@@ -18,43 +17,44 @@ import (
 	"time"
 )
 
-// Load says what to send.
+// Load describes the requests to send.
 type Load struct {
-	// Addr is the server's host:port; loopback in every benchmark of ours.
+	// Addr is the server's host:port. The benchmarks use only loopback.
 	Addr string
-	// Method and Path make the request line. Default POST /.
+	// Method and Path default to POST and /.
 	Method, Path string
-	// Header holds further header lines, each "Name: value" without line ends.
+	// Header holds extra header lines of the form "Name: value".
 	Header []string
 	// Body is sent with every request.
 	Body []byte
-	// WantBody is the length that each answer must have; negative means any.
+	// WantBody is the expected response length; negative means any.
 	WantBody int
-	// Callers is the number of connections. At least 1.
+	// Callers is the number of connections. It must be at least 1.
 	Callers int
-	// Duration and Calls bound the run, whichever is reached first; a zero
-	// Calls means Duration alone. Duration must be positive.
+	// The run stops at Duration or Calls, whichever comes first. Duration must be
+	// positive, and a zero Calls means no limit.
 	Duration time.Duration
 	Calls    int
 }
 
-// Result is what a run measured.
+// Result holds a run's measurements.
 type Result struct {
-	// Calls were answered 200 or 202 with the wanted length; Errors were not.
+	// Calls counts responses with status 200 or 202 and the expected length. Errors
+	// counts the rest.
 	Calls, Errors int
-	// FirstError is one of the errors, to say what went wrong.
+	// FirstError is a sample error for diagnosis.
 	FirstError error
 	Elapsed    time.Duration
-	// P50 and P99 are percentiles of the answered calls' times.
+	// P50 and P99 are latency percentiles of the successful calls.
 	P50, P99 time.Duration
-	// CPU is what this process used during the run, all threads.
+	// CPU is this process's total CPU time during the run.
 	CPU time.Duration
 }
 
-// PerSecond is the rate of answered calls.
+// PerSecond returns the rate of successful calls.
 func (r Result) PerSecond() float64 { return float64(r.Calls) / r.Elapsed.Seconds() }
 
-// CPUPerCall is the generator's own cost of one answered call.
+// CPUPerCall returns the generator's CPU time per successful call.
 func (r Result) CPUPerCall() time.Duration {
 	if r.Calls == 0 {
 		return 0
@@ -65,19 +65,19 @@ func (r Result) CPUPerCall() time.Duration {
 func (l *Load) validate() error {
 	var errs []error
 	if l.Addr == "" {
-		errs = append(errs, errors.New("load without Addr"))
+		errs = append(errs, errors.New("field Addr is required"))
 	}
 	if l.Callers < 1 {
-		errs = append(errs, errors.New("load without Callers"))
+		errs = append(errs, errors.New("field Callers must be positive"))
 	}
 	if l.Duration <= 0 {
-		errs = append(errs, errors.New("load without Duration: every run is bounded"))
+		errs = append(errs, errors.New("field Duration must be positive"))
 	}
 	return errors.Join(errs...)
 }
 
-// Run sends until the load's bounds are reached or ctx ends. The error is for a
-// load that could not be run at all; failed calls are counted in the result.
+// Run sends requests until a limit is reached or ctx is done. It returns an error only
+// if the run cannot start; failed calls are counted in the result.
 func Run(ctx context.Context, l Load) (Result, error) {
 	if err := l.validate(); err != nil {
 		return Result{}, fmt.Errorf("load: %w", err)
@@ -116,7 +116,7 @@ func Run(ctx context.Context, l Load) (Result, error) {
 	return r, nil
 }
 
-// collect adds up what the callers saw.
+// collect aggregates the callers' results.
 func collect(r *Result, conns []*caller) {
 	var took []time.Duration
 	for _, c := range conns {
@@ -132,8 +132,8 @@ func collect(r *Result, conns []*caller) {
 	r.P50, r.P99 = Percentile(took, 0.50), Percentile(took, 0.99)
 }
 
-// Percentile returns the value below which the share p of sorted lies, by the
-// nearest-rank method; zero for no values.
+// Percentile returns the p-quantile of sorted by the nearest-rank method, or zero if it
+// is empty.
 func Percentile(sorted []time.Duration, p float64) time.Duration {
 	if len(sorted) == 0 {
 		return 0
@@ -142,7 +142,7 @@ func Percentile(sorted []time.Duration, p float64) time.Duration {
 	return sorted[min(max(at-1, 0), len(sorted)-1)]
 }
 
-// selfCPU is the processor time of this process so far.
+// selfCPU returns this process's cumulative CPU time.
 func selfCPU() time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
@@ -151,8 +151,8 @@ func selfCPU() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// Measure runs call from so many goroutines, one after the other in each, for
-// the given time. It is Run for calls that are not HTTP.
+// Measure is like Run for an arbitrary function. Each of the goroutines calls it in a
+// loop for the given duration.
 func Measure(ctx context.Context, callers int, duration time.Duration, call func() error) (Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, duration)
 	defer cancel()

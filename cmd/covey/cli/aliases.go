@@ -102,7 +102,7 @@ func (g aliasCommands) listAliases(cmd *cobra.Command, c *client.Client, app, na
 	return g.printTable(t, aliases)
 }
 
-// showAlias prints where an alias leads now.
+// showAlias prints an alias's current target.
 func (g aliasCommands) showAlias(app, name string, alias *wire.Alias) error {
 	if g.json() {
 		return g.printJSON(alias)
@@ -111,7 +111,7 @@ func (g aliasCommands) showAlias(app, name string, alias *wire.Alias) error {
 	return err
 }
 
-// aliasTarget says what an alias leads to, in words.
+// aliasTarget formats an alias's versions and weight.
 func aliasTarget(al wire.Alias) string {
 	if al.Other == 0 {
 		return strconv.FormatUint(al.Version, 10)
@@ -119,8 +119,8 @@ func aliasTarget(al wire.Alias) string {
 	return fmt.Sprintf("%d, %d with weight %g", al.Version, al.Other, al.OtherWeight)
 }
 
-// rollbackCommand is `covey rollback`. Which version is "the one before" is decided
-// by the node, under the revision that it saw.
+// rollbackCommand is `covey rollback`. The node picks the previous version and moves
+// the alias only if its revision has not changed.
 func (g aliasCommands) rollbackCommand() *cobra.Command {
 	var request wire.RollbackRequest
 	cmd := &cobra.Command{

@@ -15,11 +15,11 @@ import (
 // backlogCommands inspect, redrive and purge waiting messages and dead letters.
 type backlogCommands struct{ *session }
 
-// waitingHelp says how commands name what has messages.
+// queueHelp documents the QUEUE argument.
 const waitingHelp = `QUEUE is queue/NAME, trigger/NAME, async/FUNCTION (asynchronous calls) or
 send/FUNCTION (requests to URLs). You can omit the prefix if the name is unique.`
 
-// dlqCommand is `covey dlq`: what was given up, wherever it was.
+// dlqCommand is `covey dlq`, which covers the dead letters of every kind of queue.
 func (g backlogCommands) dlqCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "dlq", Short: "Manage dead letters: events that could not be processed", Long: `A message that runs out of attempts or exceeds its maximum age becomes a dead letter.
 It stays with its queue until you redrive or purge it.
@@ -54,7 +54,7 @@ func (g backlogCommands) dlqListCommand() *cobra.Command {
 	}
 }
 
-// waitingQueue finds the queue that an argument names.
+// resolveQueue resolves a QUEUE argument.
 func (g backlogCommands) waitingQueue(ctx context.Context, c *client.Client, arg string) (kind, name string, err error) {
 	if kind, name, ok := strings.Cut(arg, "/"); ok {
 		return kind, name, nil
@@ -107,7 +107,7 @@ func (g backlogCommands) browseCommand(dead bool) *cobra.Command {
 	return cmd
 }
 
-// showStored prints messages with where they are and why.
+// showStored prints messages with their state and failure reason.
 func (g backlogCommands) showStored(page *wire.StoredEvents) error {
 	if g.json() {
 		return g.printJSON(page)
@@ -128,8 +128,8 @@ func (g backlogCommands) showStored(page *wire.StoredEvents) error {
 	return nil
 }
 
-// waitingArg reads the argument of a command that is about dead letters of any queue, or
-// about a queue that people made.
+// queueArg parses a queue argument. The dlq commands accept any kind of queue, and the
+// others only user-created ones.
 func (g backlogCommands) waitingArg(ctx context.Context, c *client.Client, arg string, any bool) (app, kind, name string, err error) {
 	if any {
 		kind, name, err = g.waitingQueue(ctx, c, arg)
@@ -205,7 +205,7 @@ func numbers(list []uint) []uint64 {
 	return out
 }
 
-// deadNames offers queues that have dead letters.
+// deadNames completes the names of queues that have dead letters.
 func (g backlogCommands) deadNames() cobra.CompletionFunc {
 	return g.completed(func(ctx context.Context, c *client.Client) ([]string, error) {
 		b, err := c.Backlog(ctx, g.appName)
@@ -253,7 +253,7 @@ func (g backlogCommands) backlogCommand() *cobra.Command {
 	}
 }
 
-// showWaiting prints what waits in one queue.
+// showWaiting prints the messages in one queue.
 func (g backlogCommands) showWaiting(ctx context.Context, c *client.Client, queue string) error {
 	kind, name, err := g.waitingQueue(ctx, c, queue)
 	if err != nil {

@@ -44,8 +44,8 @@ it is complete.`,
 	}
 }
 
-// restoreCommand is `covey restore`. It works on a data directory, not through a
-// node: the cluster that it makes does not exist yet.
+// restoreCommand is `covey restore`. It writes directly to a data directory, because
+// the cluster does not exist yet.
 func restoreCommand(sess *session) *cobra.Command {
 	d := newDaemon()
 	cmd := &cobra.Command{
@@ -89,8 +89,8 @@ Afterwards, run "covey start" and join the other machines.`,
 	return cmd
 }
 
-// recoverCommand is `covey recover`. It reports by default and acts with --yes,
-// because it throws away what only the lost voters had.
+// recoverCommand is `covey recover`. It requires --yes because it discards writes that
+// only the lost voters stored.
 func recoverCommand(sess *session) *cobra.Command {
 	d := newDaemon()
 	var apply bool

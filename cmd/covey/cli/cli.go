@@ -13,34 +13,35 @@ import (
 	"golang.org/x/term"
 )
 
-// Env is what a command may see of the world, so that tests can give it another.
+// Env holds a command's standard streams and environment, so that tests can replace
+// them.
 type Env struct {
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
-	// LookupEnv finds an environment variable.
+	// LookupEnv behaves like os.LookupEnv.
 	LookupEnv func(string) (string, bool)
 }
 
-// System is the process's own environment.
+// System returns the process's real environment.
 func System() Env {
 	return Env{Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, LookupEnv: os.LookupEnv}
 }
 
-// terminal reports whether f is a terminal. Anything that is no file is none.
+// terminal reports whether f is a file connected to a terminal.
 func terminal(f any) bool {
 	file, ok := f.(*os.File)
 	return ok && term.IsTerminal(int(file.Fd()))
 }
 
-// Run executes one command line, without the program's name, and returns the
-// exit code. It ends early, in order, when ctx does.
+// Run executes a command line, given without the program name, and returns the exit
+// code. Cancelling ctx stops the command gracefully.
 func Run(ctx context.Context, env Env, args []string) int {
 	sess := &session{printer: printer{env: env}}
 	root := newRoot(sess)
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
 	if err != nil && !sess.ran {
-		// cobra's own complaints come before any command has run.
+		// Errors before the command runs come from cobra's argument parsing.
 		if _, ok := errors.AsType[*usageError](err); !ok {
 			err = &usageError{err}
 		}
@@ -145,7 +146,7 @@ func walk(cmd *cobra.Command, visit func(*cobra.Command)) {
 // version is stamped in by the linker (see the Makefile) and never set otherwise.
 var version string
 
-// buildInfo is what a binary knows of itself.
+// buildInfo describes this binary.
 type buildInfo struct {
 	Version  string `json:"version"`
 	Revision string `json:"revision,omitempty"`
@@ -154,7 +155,7 @@ type buildInfo struct {
 	Platform string `json:"platform"`
 }
 
-// thisBuild asks the binary, so that it is right for `go install` too.
+// thisBuild reads the embedded build information, which also works for `go install`.
 func thisBuild() buildInfo {
 	b := buildInfo{Version: "unknown", Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
 	info, ok := debug.ReadBuildInfo()

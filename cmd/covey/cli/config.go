@@ -14,23 +14,24 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// settingMark marks the flags that can also come from the environment and from
-// the file. Others belong to one command line and would surprise there.
+// settingMark annotates flags that can also be set in the environment or config file.
+// Other flags apply to a single command and would be surprising there.
 const settingMark = "covey_setting"
 
-// configurable marks a flag as one that the environment and the file can give too.
+// configurable lets a flag be set in the environment or config file.
 func configurable(flags *pflag.FlagSet, name string) {
-	// It fails for a flag that does not exist only, which a test would see.
+	// This fails only for an unknown flag, which tests would catch.
 	_ = flags.SetAnnotation(name, settingMark, []string{"true"})
 }
 
-// variable is the environment variable of a setting: data-dir is COVEY_DATA_DIR.
+// variable returns a setting's environment variable, such as COVEY_DATA_DIR for
+// data-dir.
 func variable(name string) string {
 	return "COVEY_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
 }
 
-// settle gives each setting that no flag was given for its value from the
-// environment or the file, and checks what all commands share.
+// loadConfig fills unset flags from the environment and config file, and validates the
+// global settings.
 func (s *session) settle(cmd *cobra.Command) error {
 	settings := map[string]*pflag.Flag{}
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
@@ -44,11 +45,11 @@ func (s *session) settle(cmd *cobra.Command) error {
 			environment[name] = value
 		}
 	}
-	// The file's own place cannot come from the file.
+	// Resolve the config file's path first.
 	if f := settings["config"]; f != nil && !f.Changed && environment["config"] != nil {
 		s.config = fmt.Sprint(environment["config"])
 	}
-	k := koanf.New("\x00") // no nesting: a name is a name
+	k := koanf.New("\x00") // disable nested keys
 	if s.config != "" {
 		if err := k.Load(file.Provider(s.config), yaml.Parser()); err != nil {
 			return fmt.Errorf("read settings %s: %w", s.config, err)
@@ -64,7 +65,7 @@ func (s *session) settle(cmd *cobra.Command) error {
 	for _, name := range k.Keys() {
 		f := settings[name]
 		if f == nil || f.Changed {
-			continue // of another command, or outdone by the flag
+			continue // belongs to another command, or overridden by a flag
 		}
 		if err := f.Value.Set(text(k.Get(name))); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", name, err))
@@ -79,8 +80,7 @@ func (s *session) settle(cmd *cobra.Command) error {
 	return errors.Join(errs...)
 }
 
-// knownKeys refuses names in the file that are no setting of any command: a
-// typing mistake there would otherwise go unseen.
+// checkKeys rejects config keys that no command accepts, so that typos are noticed.
 func (s *session) knownKeys(cmd *cobra.Command, k *koanf.Koanf) error {
 	var known []string
 	note := func(f *pflag.Flag) {
@@ -101,7 +101,7 @@ func (s *session) knownKeys(cmd *cobra.Command, k *koanf.Koanf) error {
 	return errors.Join(errs...)
 }
 
-// text is a value of the file in the form that a flag takes.
+// text formats a config value as a flag argument.
 func text(value any) string {
 	list, ok := value.([]any)
 	if !ok {

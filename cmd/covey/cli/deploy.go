@@ -20,7 +20,7 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// deployment is what the flags of `covey deploy` say.
+// deployFlags holds the flags of `covey deploy`.
 type deployment struct {
 	function  functionFlags
 	platforms []string
@@ -29,8 +29,8 @@ type deployment struct {
 	prune    bool
 }
 
-// deployCommand is `covey deploy`. Its flags are no settings: a function's
-// configuration must not depend on the shell that it is deployed from.
+// deployCommand is `covey deploy`. Its flags cannot be set in the environment, because
+// a function's configuration must not depend on the user's shell.
 func deployCommand(sess *session) *cobra.Command {
 	d := &deployment{}
 	cmd := &cobra.Command{
@@ -70,8 +70,8 @@ warm on. If those instances fail to start, "live" does not move.`,
 	return cmd
 }
 
-// deploy builds, uploads and then names the code in a version, in this order: a
-// deploy that breaks off leaves nothing but bytes that nobody names.
+// deploy builds, uploads and only then creates the version, so an interrupted deploy
+// leaves only unreferenced blobs.
 func deploy(sess *session, cmd *cobra.Command, d *deployment, args []string) error {
 	if d.keepLive && d.wanted() {
 		return usagef("--warm and --keep-live cannot be used together")
@@ -140,8 +140,8 @@ func deploy(sess *session, cmd *cobra.Command, d *deployment, args []string) err
 	return err
 }
 
-// nameOf finds the function's name and app. For the app, the flag goes before the
-// file and the file before the shell's setting.
+// nameOf returns the function's app and name. The --app flag overrides covey.yaml,
+// which overrides the environment.
 func nameOf(sess *session, cmd *cobra.Command, args []string, src *build.Source) (app, name string, err error) {
 	if m := src.Manifest; m.App != "" && !cmd.Flags().Changed("app") {
 		sess.appName = m.App
@@ -187,8 +187,7 @@ func (f *functionFlags) load(path string) (*build.Source, error) {
 	return src, nil
 }
 
-// inputError makes a mistake in what was given one of the command line, which
-// ends the program with ExitUsage.
+// inputError converts a build.InputError to a usage error.
 func inputError(err error) error {
 	if _, ok := errors.AsType[*build.InputError](err); ok {
 		return &usageError{err}
@@ -196,7 +195,7 @@ func inputError(err error) error {
 	return err
 }
 
-// readLines returns the lines of an env file but empty ones and comments.
+// readLines returns the lines of an env file, skipping blank lines and comments.
 func readLines(path string) ([]string, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -238,8 +237,7 @@ func upload(ctx context.Context, sess *session, c *client.Client, artifact build
 	return wire.Artifact{OS: artifact.OS, Arch: artifact.Arch, Digest: stored.Digest, Size: uint64(stored.Size)}, nil
 }
 
-// measured is a file whose reading moves a progress bar. It hides the methods
-// of the file by which it could be sent past the bar.
+// progressFile advances a progress bar as it is read.
 type measured struct {
 	*os.File
 	bar *progressbar.ProgressBar
@@ -247,11 +245,11 @@ type measured struct {
 
 func (m *measured) Read(p []byte) (int, error) {
 	n, err := m.File.Read(p)
-	_ = m.bar.Add(n) // it is for the eye alone
+	_ = m.bar.Add(n) // a display error must not fail the upload
 	return n, err
 }
 
-// WriteTo copies by Read.
+// WriteTo overrides os.File.WriteTo, which would bypass Read.
 func (m *measured) WriteTo(w io.Writer) (int64, error) {
 	return io.Copy(w, struct{ io.Reader }{m})
 }

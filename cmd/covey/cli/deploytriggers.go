@@ -15,28 +15,28 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// declaration is what has to change so that a function has the triggers that its
-// covey.yaml declares. It is made before the deploy, so that people see it first, and
-// carried out after it, because a trigger needs its function.
+// triggerPlan lists the changes that bring a function's triggers in line with
+// covey.yaml. It is shown before the deploy and applied after it, because a trigger
+// needs its function to exist.
 type declaration struct {
 	app, function string
 	sources       []change
 	triggers      []change
-	// extra are triggers of the function that the file does not have.
+	// extra lists the function's triggers that are not in the file.
 	extra []string
 }
 
-// change is one thing to put; nothing is done about what is the same already.
+// change is a planned write of one source or trigger. Unchanged ones are skipped.
 type change struct {
-	name string // of a source, KIND/NAME
+	name string // KIND/NAME for a source
 	word string // "new", "changed" or "unchanged"
-	text string // for people
-	// route is the trigger's, if it has one.
+	text string // a human-readable summary
+	// route is the trigger's route, if any.
 	route string
 	put   func(ctx context.Context, c *client.Client) (warnings []string, err error)
 }
 
-// declare compares a manifest with the cluster.
+// planTriggers compares a manifest with the cluster.
 func declare(ctx context.Context, c *client.Client, m *manifest.Manifest, app, function string) (*declaration, error) {
 	d := &declaration{app: app, function: function}
 	existing, err := c.Triggers(ctx, app, "")
@@ -78,8 +78,8 @@ func (d *declaration) trigger(existing []wire.Trigger, name string, spec wire.Tr
 	d.triggers = append(d.triggers, ch)
 }
 
-// declareSources plans the sources that the file describes, and those that its triggers
-// name and that do not exist.
+// planSources plans the sources that the file declares, plus any missing ones that its
+// triggers use.
 func (d *declaration) declareSources(ctx context.Context, c *client.Client, m *manifest.Manifest) error {
 	needed := maps.Clone(m.Sources)
 	if needed == nil {
@@ -122,8 +122,7 @@ func (d *declaration) declareSources(ctx context.Context, c *client.Client, m *m
 	return nil
 }
 
-// sourcesOf are the sources that a trigger names, as KIND/NAME: where its events come
-// from, and where its records go.
+// sourcesOf returns a trigger's event source and destinations as KIND/NAME.
 func sourcesOf(t *wire.TriggerSpec) []string {
 	var all []string
 	if k, name := eventSource(t); k.HasSource() {
@@ -137,7 +136,7 @@ func sourcesOf(t *wire.TriggerSpec) []string {
 	return all
 }
 
-// show tells what is going to happen.
+// show prints the plan.
 func (d *declaration) show(sess *session, prune bool) {
 	for _, s := range d.sources {
 		if s.word != "unchanged" {
@@ -156,7 +155,7 @@ func (d *declaration) show(sess *session, prune bool) {
 	}
 }
 
-// carryOut makes the changes, sources first.
+// apply makes the changes, sources first.
 func (d *declaration) carryOut(ctx context.Context, sess *session, c *client.Client, prune bool) error {
 	done := 0
 	for _, ch := range append(slices.Clone(d.sources), d.triggers...) {

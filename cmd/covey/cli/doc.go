@@ -1,7 +1,7 @@
-// Package cli is the command line: the cobra tree of `covey`, where flags,
-// environment and file become configuration, and what people and scripts see.
+// Package cli implements the `covey` command: its cobra command tree, its configuration
+// from flags, environment and file, and its output.
 //
-// Data goes to standard output, everything else to standard error. No command
-// asks a question or needs a terminal; a progress bar appears only on one. The
-// exit codes are documented in exit.go and are part of the interface.
+// Data goes to standard output and everything else to standard error. No command
+// prompts or requires a terminal, and progress bars appear only on a terminal. The exit
+// codes in exit.go are part of the public interface.
 package cli

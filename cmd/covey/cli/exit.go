@@ -12,26 +12,26 @@ import (
 
 // The exit codes, which scripts may rely on.
 const (
-	// ExitOK means that it worked.
+	// ExitOK indicates success.
 	ExitOK = 0
-	// ExitFailure means that it failed in a way without a code of its own.
+	// ExitFailure indicates an error with no more specific code.
 	ExitFailure = 1
-	// ExitUsage means that the command line is wrong; nothing was done.
+	// ExitUsage means that the command line is invalid and nothing was done.
 	ExitUsage = 2
-	// ExitNotFound means that what was named does not exist.
+	// ExitNotFound means that the named resource does not exist.
 	ExitNotFound = 3
-	// ExitDenied means that the token is missing, wrong or not enough.
+	// ExitDenied means that the token is missing, invalid or lacks permission.
 	ExitDenied = 4
-	// ExitConflict means that somebody was faster, or that it exists already.
+	// ExitConflict means that the resource already exists or was changed concurrently.
 	ExitConflict = 5
-	// ExitUnavailable means no node answers, no quorum, or no capacity: later it
-	// may work.
+	// ExitUnavailable means that there is no reachable node, quorum or capacity. A
+	// retry may succeed.
 	ExitUnavailable = 6
-	// ExitTimeout means that it took too long.
+	// ExitTimeout means that the operation timed out.
 	ExitTimeout = 7
 	// ExitFunction means that the function failed, not Covey.
 	ExitFunction = 8
-	// ExitInterrupted means that a signal ended the command.
+	// ExitInterrupted means that a signal stopped the command.
 	ExitInterrupted = 130
 )
 
@@ -49,12 +49,12 @@ type usageError struct{ err error }
 func (e *usageError) Error() string { return e.err.Error() }
 func (e *usageError) Unwrap() error { return e.err }
 
-// usagef makes an error that ends the program with ExitUsage.
+// usagef returns an error that exits with ExitUsage.
 func usagef(format string, args ...any) error {
 	return &usageError{fmt.Errorf(format, args...)}
 }
 
-// exitCode is the one place where an error becomes an exit code.
+// exitCode maps an error to an exit code.
 func exitCode(ctx context.Context, err error) int {
 	if err == nil {
 		return ExitOK
@@ -85,8 +85,7 @@ func exitCode(ctx context.Context, err error) int {
 	return ExitFailure
 }
 
-// explainFailure tells the user what happened and, where there is something, what
-// to do about it.
+// explainFailure prints an error and, where possible, how to fix it.
 func explainFailure(w io.Writer, err error) {
 	fmt.Fprintf(w, "covey: %v\n", err)
 	if _, ok := errors.AsType[*client.UnreachableError](err); ok {

@@ -14,7 +14,7 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// barWidth is how many columns the longest step of a call takes.
+// barWidth is the width in columns of the longest step's bar.
 const barWidth = 30
 
 // explainCommand is `covey explain`.
@@ -43,8 +43,8 @@ header X-Covey-Request-Id or in the output of "covey invoke -v".`,
 	}
 }
 
-// nodeNames are the names of nodes by id. Whoever may not list nodes, or cannot just
-// now, sees ids.
+// nodeNames maps node IDs to names. If listing the nodes fails, the map is empty and
+// IDs are shown instead.
 func nodeNames(ctx context.Context, c *client.Client) map[string]string {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -59,7 +59,7 @@ func nodeNames(ctx context.Context, c *client.Client) map[string]string {
 	return names
 }
 
-// timeline writes a record for people.
+// timeline prints a call record in human-readable form.
 func timeline(w io.Writer, r *wire.Record, names map[string]string) error {
 	node := func(id string) string {
 		if name := names[id]; name != "" {
@@ -98,7 +98,7 @@ func timeline(w io.Writer, r *wire.Record, names map[string]string) error {
 	return nil
 }
 
-// way sums up the attempts in a line.
+// pathSummary summarizes the attempts in one line.
 func way(r *wire.Record, node func(string) string) string {
 	if len(r.Attempts) == 0 {
 		return "not sent: the call ended before a node was chosen"
@@ -135,8 +135,8 @@ func way(r *wire.Record, node func(string) string) string {
 	return strings.Join(parts, ", ")
 }
 
-// showAttempt writes one sending of the call: its steps one below the other, each
-// with when it began, how long it took, what it is, and a bar to see the longest by.
+// showAttempt prints one attempt, with each step's start offset, duration, description
+// and bar.
 func showAttempt(w io.Writer, number int, at *wire.AttemptRecord, node func(string) string) error {
 	state := "warm"
 	switch {
@@ -179,7 +179,7 @@ func showAttempt(w io.Writer, number int, at *wire.AttemptRecord, node func(stri
 	return err
 }
 
-// coldTime is what the call waited for an instance to be made.
+// coldTime returns the time that the call waited for an instance to start.
 func coldTime(steps []wire.Step) (sum time.Duration) {
 	for _, s := range steps {
 		switch s.Name {
@@ -190,8 +190,8 @@ func coldTime(steps []wire.Step) (sum time.Duration) {
 	return sum
 }
 
-// unexplained is the part of an attempt's time that no step has. What comes before
-// the sending is none of the attempt's time.
+// unexplained returns the part of an attempt that no step accounts for. Placement
+// precedes the attempt, so it is excluded.
 func unexplained(at *wire.AttemptRecord) time.Duration {
 	if len(at.Steps) == 0 {
 		return 0
@@ -205,8 +205,8 @@ func unexplained(at *wire.AttemptRecord) time.Duration {
 	return rest
 }
 
-// reasonText says what the scheduler's word means; a word of a newer node stands for
-// itself.
+// reasonText explains a placement reason. Unknown reasons from newer nodes are shown as
+// is.
 func reasonText(reason string) string {
 	text := map[string]string{
 		"warm":     "the receiving node had a free warm instance",
@@ -225,7 +225,7 @@ func reasonText(reason string) string {
 	return reason + ": " + text
 }
 
-// stepText says what a step is.
+// stepText describes a step.
 func stepText(name string, attempt int) string {
 	if name == "place" && attempt > 1 {
 		return "earlier attempts, and choosing a node"
@@ -244,7 +244,7 @@ func stepText(name string, attempt int) string {
 	}[name])
 }
 
-// bar shows a step's share of the longest one.
+// bar draws a step's duration relative to the longest.
 func bar(d, longest time.Duration) string {
 	if longest <= 0 || d <= 0 {
 		return ""

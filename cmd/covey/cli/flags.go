@@ -189,7 +189,7 @@ func (in *payloadFlags) read(cmd *cobra.Command) (body []byte, contentType strin
 	return body, contentType, nil
 }
 
-// pairs reads NAME=VALUE; a later one of a name outdoes an earlier one.
+// pairs parses NAME=VALUE items. Later items override earlier ones.
 func pairs(flag string, items []string) (map[string]string, error) {
 	if len(items) == 0 {
 		return nil, nil
@@ -198,7 +198,7 @@ func pairs(flag string, items []string) (map[string]string, error) {
 	for _, item := range items {
 		name, value, ok := strings.Cut(item, "=")
 		if !ok || name == "" {
-			// The value may be a secret: name the flag, not what was given.
+			// The item may contain a secret, so do not quote it.
 			return nil, usagef("%s: want NAME=VALUE", flag)
 		}
 		m[name] = value
@@ -206,12 +206,12 @@ func pairs(flag string, items []string) (map[string]string, error) {
 	return m, nil
 }
 
-// exactly takes n arguments; what says which, in a complaint.
+// exactly requires n arguments. what describes them in the error.
 func exactly(n int, what string) cobra.PositionalArgs {
 	return between(n, n, what)
 }
 
-// between takes from least to most arguments.
+// between requires minArgs to maxArgs arguments.
 func between(least, most int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) < least || len(args) > most {
@@ -221,7 +221,7 @@ func between(least, most int, what string) cobra.PositionalArgs {
 	}
 }
 
-// none takes no arguments.
+// none rejects all arguments.
 func none(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return usagef("%s takes no arguments, got %q", cmd.CommandPath(), args[0])

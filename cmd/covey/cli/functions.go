@@ -70,7 +70,7 @@ func (g functionCommands) showCommand() *cobra.Command {
 	}
 }
 
-// showFunction prints a function, its settings and its instances for people.
+// showFunction prints a function's settings and instances.
 func (g functionCommands) showFunction(f *wire.Function) error {
 	t := newTable("function", f.App+"/"+f.Name)
 	t.row("latest", f.Latest)
@@ -147,7 +147,7 @@ func specRows(t *table, s *wire.FunctionSpec) {
 	}
 }
 
-// windowText says when how many instances are kept warm.
+// windowText formats a provisioned concurrency window.
 func windowText(p wire.Provision) string {
 	text := strconv.FormatUint(uint64(p.Count), 10)
 	if p.From != "" {
@@ -161,8 +161,8 @@ func windowText(p wire.Provision) string {
 	return text
 }
 
-// deleteCommand is `covey function delete`. It asks nothing: a script may run it, and a
-// name that was typed in full is an answer.
+// deleteCommand is `covey function delete`. It does not prompt, so that scripts can use
+// it.
 func (g functionCommands) deleteCommand() *cobra.Command {
 	var triggers bool
 	cmd := &cobra.Command{
@@ -197,7 +197,7 @@ func (g functionCommands) deleteCommand() *cobra.Command {
 	return cmd
 }
 
-// showQuotas prints how reserved concurrency is cut, if any is.
+// showQuotas prints how reserved concurrency is divided among the nodes.
 func (g functionCommands) showQuotas(quotas []wire.Quota) error {
 	if len(quotas) == 0 {
 		return nil

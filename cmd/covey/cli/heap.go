@@ -8,31 +8,30 @@ import (
 )
 
 const (
-	// headroom is how much garbage a busy daemon may keep. More than this saves no
-	// further work, because it leaves the processor's caches.
+	// headroom is how much garbage a busy daemon may accumulate. More saves no CPU,
+	// because the heap then outgrows the caches.
 	headroom = 24 << 20
-	// busyRate and quietRate, in bytes allocated a second, are when the daemon
-	// counts as busy, about a thousand calls a second, and as quiet again.
+	// busyRate and quietRate are the allocation rates, in bytes per second, at which
+	// the daemon counts as busy (about 1,000 calls per second) and as idle.
 	busyRate  = 4 << 20
 	quietRate = 1 << 20
-	// quietFor is how many readings must be quiet before memory is given back.
+	// quietFor is the number of idle samples before memory is released.
 	quietFor  = 10
 	paceEvery = time.Second
 )
 
-// heap sets how far the daemon's heap grows before garbage is collected. Go's
-// default, twice what is live, suits an idle node: a few MiB. Under load it means
-// twenty collections a second, which cost a warm call about a tenth of its
-// processor time. So a busy node gets headroom, and a quiet one gives it back.
+// gcTuner adjusts GOGC to the load. Go's default keeps an idle node at a few MiB, but
+// under load it causes twenty collections per second, about a tenth of a warm call's
+// CPU time. The tuner gives a busy node more headroom and releases it when idle.
 //
-// The setting belongs to the process, which is why this is not in package node.
+// GOGC is process-wide, so this does not belong in package node.
 type heap struct {
 	read    func() (allocated, live uint64)
 	percent func(int) int // debug.SetGCPercent
 	free    func()        // debug.FreeOSMemory
 
-	last  uint64 // bytes ever allocated, at the last reading
-	quiet int    // quiet readings since the last busy one
+	last  uint64 // cumulative bytes allocated at the last sample
+	quiet int    // idle samples since the last busy one
 }
 
 func newHeap() *heap {
@@ -41,7 +40,7 @@ func newHeap() *heap {
 	return h
 }
 
-// run adjusts the setting until ctx ends.
+// run adjusts GOGC until ctx is done.
 func (h *heap) run(ctx context.Context) {
 	tick := time.NewTicker(paceEvery)
 	defer tick.Stop()
@@ -55,7 +54,7 @@ func (h *heap) run(ctx context.Context) {
 	}
 }
 
-// step takes one reading.
+// step takes one sample.
 func (h *heap) step() {
 	allocated, live := h.read()
 	rate := allocated - h.last
@@ -65,7 +64,7 @@ func (h *heap) step() {
 		h.quiet = 0
 		h.percent(percentFor(live))
 	case rate < quietRate:
-		// Once, until it has been busy again: the node then stays as small as it is.
+		// Release memory only once per idle period.
 		if h.quiet++; h.quiet == quietFor {
 			h.percent(defaultPercent)
 			h.free()
@@ -75,8 +74,8 @@ func (h *heap) step() {
 
 const defaultPercent = 100
 
-// percentFor returns the setting that allows headroom over what is live, and
-// never less than Go's default.
+// percentFor returns the GOGC value that allows headroom above the live heap, but at
+// least Go's default.
 func percentFor(live uint64) int {
 	return int(max(headroom*100/max(live, 4<<20), defaultPercent))
 }

@@ -70,8 +70,8 @@ it up later with "covey invocation show".`,
 	return cmd
 }
 
-// invoke sends the call and copies the answer out as it arrives, so that streamed
-// answers can be watched and large ones need no memory.
+// invoke sends the call and streams the response to standard output without buffering
+// it.
 func (g invocationCommands) invoke(cmd *cobra.Command, in *invokeFlags, target string) error {
 	app, name, qualifier, err := g.target(target)
 	if err != nil {
@@ -119,7 +119,7 @@ func (g invocationCommands) invoke(cmd *cobra.Command, in *invokeFlags, target s
 	return nil
 }
 
-// showReply tells on standard error how the call went.
+// showReply prints the call's metadata to standard error.
 func (g invocationCommands) showReply(r *client.Reply) error {
 	steps := strings.NewReplacer(";dur=", "=", ", ", "ms ").Replace(r.Timing)
 	start := "warm"
@@ -140,7 +140,7 @@ func (g invocationCommands) showReply(r *client.Reply) error {
 	return nil
 }
 
-// invokeAsync has a call stored, and waits for its end if asked to.
+// invokeAsync submits an asynchronous call and optionally waits for its result.
 func (g invocationCommands) invokeAsync(ctx context.Context, c *client.Client, call *client.Call, in *invokeFlags) error {
 	id, err := c.InvokeAsync(ctx, call, client.Later{Callback: in.callback, Key: in.idempotencyKey})
 	if err != nil {
@@ -160,8 +160,8 @@ func (g invocationCommands) invokeAsync(ctx context.Context, c *client.Client, c
 	return g.showResult(ctx, c, done)
 }
 
-// showResult prints what a call led to. One that failed ends the command as a failed
-// function does.
+// showResult prints a finished call's response, or returns a function error if it did
+// not succeed.
 func (g invocationCommands) showResult(ctx context.Context, c *client.Client, in *wire.Invocation) error {
 	if in.Status != wire.InvocationSucceeded {
 		reason := in.Reason
@@ -223,7 +223,7 @@ func (g invocationCommands) invocationShowCommand() *cobra.Command {
 	return cmd
 }
 
-// showInvocation prints a call for people.
+// showInvocation prints a call's status as a table.
 func (g invocationCommands) showInvocation(in *wire.Invocation) error {
 	t := newTable("id", in.ID)
 	function := in.App + "/" + in.Function

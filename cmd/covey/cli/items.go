@@ -19,7 +19,7 @@ func (g itemCommands) command() *cobra.Command {
 	return group("item", "Manage the items in a table", g.listCommand(), g.getCommand(), g.putCommand(), g.deleteCommand())
 }
 
-// itemCommand is a command on one item of a table, named by [APP/]TABLE and KEY.
+// itemCommand returns a command whose first argument is [APP/]TABLE.
 func (g itemCommands) itemCommand(use, short, example string, args cobra.PositionalArgs, do func(cmd *cobra.Command, c *client.Client, app, table string, args []string) error) *cobra.Command {
 	return &cobra.Command{
 		Use: use, Short: short, Example: example, Args: args, ValidArgsFunction: g.sourceNames("table"),
@@ -54,7 +54,7 @@ func (g itemCommands) listCommand() *cobra.Command {
 		})
 }
 
-// shortValue is what fits into a line.
+// shortValue returns an item's value, or its size if it is long or binary.
 func shortValue(item *wire.Item) string {
 	const most = 60
 	if item.Bytes != nil || len(item.Text) > most {
@@ -76,7 +76,7 @@ func (g itemCommands) getCommand() *cobra.Command {
 		})
 }
 
-// writeFlags are the conditions of a write.
+// writeFlags registers the flag for conditional writes.
 func writeFlags(cmd *cobra.Command, w *client.ItemWrite) {
 	cmd.Flags().Uint64Var(&w.Revision, "if-revision", 0, "fail unless the item has this revision")
 }
@@ -123,7 +123,8 @@ func (g itemCommands) deleteCommand() *cobra.Command {
 	return cmd
 }
 
-// watchCommand is `covey table watch`: the changes with the old and the new item.
+// watchCommand is `covey table watch`, which prints each change with the old and new
+// item.
 func (g itemCommands) watchCommand() *cobra.Command {
 	var query client.ReadQuery
 	cmd := g.itemCommand("watch [APP/]TABLE", "Follow the changes to a table", "  covey table watch users\n  covey table watch users --since 1m -o json",

@@ -20,7 +20,7 @@ import (
 // messageCommands publish, receive and read events.
 type messageCommands struct{ *session }
 
-// publication is what the flags of a command say about one event.
+// publishFlags holds the flags that describe an event.
 type publication struct {
 	payloadFlags
 	id, key, kind, source, subject string
@@ -154,7 +154,7 @@ redelivers them after the visibility timeout.`,
 	return cmd
 }
 
-// followWait is how long one request of a follower waits for a record.
+// followWait is the long-poll time when following a source.
 const followWait = 20 * time.Second
 
 // readCommand is `covey stream read`, and the same for other sources with records.
@@ -189,13 +189,13 @@ func (g messageCommands) readCommand(kind string) *cobra.Command {
 // origin names a source in an app.
 type origin struct{ app, kind, name string }
 
-// recordPrinter prints records of one or more sources. Safe for concurrent use.
+// recordPrinter prints records from one or more sources. It is safe for concurrent use.
 type recordPrinter struct {
 	*printer
 	mu sync.Mutex // one record at a time
 }
 
-// print writes records as lines of JSON, or as people like them.
+// print writes records as JSON lines or text.
 func (p *recordPrinter) print(from origin, records []wire.StreamRecord) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -218,7 +218,7 @@ func (p *recordPrinter) print(from origin, records []wire.StreamRecord) error {
 	return nil
 }
 
-// follow prints records as they come, until ctx ends.
+// follow prints records as they arrive, until ctx is done.
 func (p *recordPrinter) follow(ctx context.Context, c *client.Client, from origin, query client.ReadQuery) error {
 	query.Wait = followWait
 	for ctx.Err() == nil {
@@ -232,7 +232,7 @@ func (p *recordPrinter) follow(ctx context.Context, c *client.Client, from origi
 		if err := p.print(from, page.Items); err != nil {
 			return err
 		}
-		// A position says more than a time, once there is one.
+		// Resume by position once there is one, since it is more precise than a time.
 		if page.Next > 0 {
 			query.From, query.Since = page.Next, time.Time{}
 		}
@@ -240,7 +240,8 @@ func (p *recordPrinter) follow(ctx context.Context, c *client.Client, from origi
 	return nil
 }
 
-// tailCommand is `covey events tail`. It sees sources that exist when it begins.
+// tailCommand is `covey events tail`. It follows only the sources that exist when it
+// starts.
 func (g messageCommands) tailCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "tail [KIND/NAME…]", Short: "Follow new events from topics, buses, streams, buckets and tables",
@@ -255,7 +256,7 @@ func (g messageCommands) tailCommand() *cobra.Command {
 			p := &recordPrinter{printer: &g.printer}
 			var all sync.WaitGroup
 			for _, s := range sources {
-				all.Go(func() { // ends with ctx
+				all.Go(func() { // exits when ctx is done
 					if err := p.follow(ctx, c, s, client.ReadQuery{Since: time.Now()}); err != nil {
 						cancel(err)
 					}
@@ -270,7 +271,7 @@ func (g messageCommands) tailCommand() *cobra.Command {
 	}
 }
 
-// tailed finds the sources to follow: those that were named, or all with records.
+// tailSources returns the named sources or, by default, all that retain records.
 func (g messageCommands) tailed(ctx context.Context, c *client.Client, args []string) ([]origin, error) {
 	var found []origin
 	for _, arg := range args {

@@ -11,7 +11,7 @@ import (
 	"github.com/covey-dev/covey/cmd/covey/cli/scaffold"
 )
 
-// newFunction is what the flags of `covey new` say.
+// newFlags holds the flags of `covey new`.
 type newFunction struct {
 	runtime, dir string
 	list         bool
@@ -44,7 +44,7 @@ README. Existing files are never overwritten.`,
 	return cmd
 }
 
-// listTemplates shows what there is.
+// listTemplates prints the available templates.
 func listTemplates(sess *session) error {
 	templates := scaffold.Templates()
 	t := newTable("RUNTIME", "DESCRIPTION", "TEST")
@@ -54,7 +54,7 @@ func listTemplates(sess *session) error {
 	return sess.printTable(t, templates)
 }
 
-// makeFunction writes the folder and prints where it is.
+// createFunction creates the function's directory and prints its path.
 func makeFunction(sess *session, cmd *cobra.Command, n *newFunction, args []string) error {
 	if len(args) == 0 {
 		return usagef("%s takes a NAME", cmd.CommandPath())
@@ -64,7 +64,7 @@ func makeFunction(sess *session, cmd *cobra.Command, n *newFunction, args []stri
 		return err
 	}
 	if !strings.Contains(args[0], "/") && !cmd.Flags().Changed("app") {
-		app = "" // the default, or the shell's: neither belongs into the file
+		app = "" // do not write a default or inherited app to covey.yaml
 	}
 	if n.runtime == "" {
 		return usagef("--runtime is required: %s (see covey new --list)", strings.Join(manifest.Runtimes(), ", "))

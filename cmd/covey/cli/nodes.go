@@ -21,8 +21,7 @@ func (g nodeCommands) commands() []*cobra.Command {
 		g.drainCommand(true), g.drainCommand(false), g.deleteCommand())}
 }
 
-// statusCommand is `covey status`. A missing quorum is an exit code as well as a
-// line, so that a script can wait for one.
+// statusCommand is `covey status`. It fails without a quorum, so scripts can poll it.
 func (g nodeCommands) statusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "Show the cluster's status",
@@ -47,7 +46,7 @@ func (g nodeCommands) statusCommand() *cobra.Command {
 	}
 }
 
-// showStatus prints a status for people.
+// showStatus prints the status as a table.
 func (g nodeCommands) showStatus(s *wire.Status) error {
 	leader := s.Leader
 	if leader == "" {
@@ -67,8 +66,8 @@ func (g nodeCommands) showStatus(s *wire.Status) error {
 	return t.write(g.env.Stdout)
 }
 
-// listCommand is `covey node list`. Warnings go to standard error, where they do not
-// disturb a script that cuts columns.
+// listCommand is `covey node list`. Warnings go to standard error so that the table
+// stays easy to parse.
 func (g nodeCommands) listCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List nodes",
@@ -95,7 +94,7 @@ func (g nodeCommands) listCommand() *cobra.Command {
 	}
 }
 
-// nodeState is one word for what gossip and the operator say of a node.
+// nodeState summarizes a node's liveness and drain state.
 func nodeState(n *wire.NodeStatus) string {
 	switch {
 	case !n.Alive:

@@ -23,11 +23,11 @@ func (g objectCommands) command() *cobra.Command {
 		g.eachObject("get", "Write objects to standard output", g.cat), g.eachObject("delete", "Delete objects", deleteObject))
 }
 
-// object is where an object lies. Its key may be empty, or the beginning of others.
+// object identifies an object. Its key may be empty or a prefix.
 type object struct{ app, bucket, key string }
 
-// object reads "[APP/]BUCKET:KEY". ok is false for what is a file: it has no colon, or
-// begins like a path.
+// object parses "[APP/]BUCKET:KEY". ok is false for a file name, which has no colon or
+// starts with "." or "/".
 func (g objectCommands) object(arg string) (o object, ok bool, err error) {
 	name, key, colon := strings.Cut(arg, ":")
 	if !colon || strings.HasPrefix(arg, ".") || strings.HasPrefix(arg, "/") {
@@ -102,7 +102,7 @@ the copy keeps its base name.`,
 	}
 }
 
-// put stores a file, or the standard input.
+// put uploads a file or standard input.
 func (g objectCommands) put(cmd *cobra.Command, c *client.Client, file string, to object) error {
 	if to.key == "" || strings.HasSuffix(to.key, "/") {
 		to.key += filepath.Base(file)
@@ -123,7 +123,7 @@ func (g objectCommands) put(cmd *cobra.Command, c *client.Client, file string, t
 	return nil
 }
 
-// download writes an object to a file, which gets its name once it is whole.
+// download writes an object to a file atomically.
 func (g objectCommands) download(cmd *cobra.Command, c *client.Client, from object, file string) (err error) {
 	if file == "-" {
 		return g.cat(cmd, c, from)
@@ -145,7 +145,7 @@ func (g objectCommands) cat(cmd *cobra.Command, c *client.Client, from object) e
 	return nil
 }
 
-// eachObject is a command that does something with each object that it is given.
+// eachObject returns a command that calls do for each object argument.
 func (g objectCommands) eachObject(name, short string, do func(*cobra.Command, *client.Client, object) error) *cobra.Command {
 	return &cobra.Command{
 		Use: name + " [APP/]BUCKET:KEY...", Short: short, Example: "  covey object " + name + " photos:pets/cat.jpg",

@@ -22,16 +22,16 @@ type printer struct {
 	output string // "table" or "json"
 }
 
-// json reports whether the output is for a program.
+// json reports whether JSON output is selected.
 func (p *printer) json() bool { return p.output == "json" }
 
-// noColor heeds the NO_COLOR convention.
+// noColor reports whether NO_COLOR is set or standard error is not a terminal.
 func (p *printer) noColor() bool {
 	value, set := p.env.LookupEnv("NO_COLOR")
 	return set && value != "" || !terminal(p.env.Stderr)
 }
 
-// say writes a message for people.
+// say writes a message to standard error.
 func (p *printer) say(format string, args ...any) {
 	fmt.Fprintf(p.env.Stderr, format+"\n", args...)
 }
@@ -44,7 +44,7 @@ func (p *printer) printTable(t *table, value any) error {
 	return t.write(p.env.Stdout)
 }
 
-// printJSON writes a value for programs.
+// printJSON writes a value as indented JSON.
 func (p *printer) printJSON(value any) error {
 	e := json.NewEncoder(p.env.Stdout)
 	e.SetIndent("", "  ")
@@ -67,8 +67,7 @@ func (t *table) row(cells ...any) {
 	t.rows = append(t.rows, row)
 }
 
-// cell shows one value in a column; nothing is left blank, so that columns can be
-// cut apart.
+// cell formats a table cell. Cells are never blank, so scripts can split the columns.
 func cell(value any) string {
 	switch v := value.(type) {
 	case time.Time:
@@ -101,7 +100,7 @@ func (t *table) write(w io.Writer) error {
 	return tw.Flush()
 }
 
-// size shows bytes as people do.
+// size formats a byte count with a binary unit.
 func size[T ~int | ~int64 | ~uint64](n T) string {
 	const unit = 1024
 	value := float64(n)
@@ -119,7 +118,7 @@ func size[T ~int | ~int64 | ~uint64](n T) string {
 
 func trimZero(s string) string { return strings.TrimSuffix(s, ".0") }
 
-// millis shows a duration in milliseconds, with what matters of it.
+// millis formats a duration in milliseconds, with fewer decimals for larger values.
 func millis(d time.Duration) string {
 	ms := float64(d) / float64(time.Millisecond)
 	switch {
@@ -142,7 +141,7 @@ func settingRows(t *table, settings setting.List, spec any) {
 	}
 }
 
-// labelText writes labels as the flags take them.
+// labelText formats labels as comma-separated NAME=VALUE pairs.
 func labelText(labels map[string]string) string {
 	items := make([]string, 0, len(labels))
 	for _, name := range slices.Sorted(maps.Keys(labels)) {
@@ -158,7 +157,7 @@ func plural(kind string) string {
 	return kind + "s"
 }
 
-// printEvent prints an event for people: a line of facts, and its content.
+// printEvent prints a line of metadata followed by the event's payload.
 func (p *printer) printEvent(e *wire.Event, more string) error {
 	facts := []string{e.Time.Local().Format("15:04:05.000"), e.ID}
 	if e.Key != "" {

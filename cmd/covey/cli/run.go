@@ -20,7 +20,7 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// localRun is what the flags of `covey run` say.
+// runFlags holds the flags of `covey run`.
 type localRun struct {
 	function functionFlags
 	event    payloadFlags
@@ -57,7 +57,7 @@ input, prints the response and exits. Exit code 8 means that the function failed
 	return cmd
 }
 
-// localFunction is a function being developed: where it comes from and what runs it.
+// localFunction is a function under development, with its source path and runner.
 type localFunction struct {
 	*session
 	l    *localRun
@@ -66,12 +66,12 @@ type localFunction struct {
 
 	app, name string
 	runner    *localrun.Runner
-	// builds says that the function has a build command, which may write beside
-	// the sources.
+	// builds means that the function has a build command, which may write to the source
+	// directory.
 	builds bool
 }
 
-// runLocal builds, runs, and either calls once or serves until ctx ends.
+// runLocal builds the function and either calls it once or serves it until interrupted.
 func runLocal(sess *session, cmd *cobra.Command, l *localRun, path string) (err error) {
 	if !l.once && (cmd.Flags().Changed("data") || l.event.file != "") {
 		return usagef("--data and --file require --once; without it, send events to the printed address")
@@ -88,13 +88,13 @@ func runLocal(sess *session, cmd *cobra.Command, l *localRun, path string) (err 
 	return w.serve()
 }
 
-// builtFunction is a function as it is on disk at one moment.
+// builtFunction is the result of one build.
 type builtFunction struct {
 	code *build.Code
 	spec wire.FunctionSpec
 }
 
-// build makes the code anew, into dir.
+// build builds the function into dir.
 func (w *localFunction) build(ctx context.Context, dir string) (*builtFunction, error) {
 	src, err := w.l.function.load(w.path)
 	if err != nil {
@@ -112,8 +112,8 @@ func (w *localFunction) build(ctx context.Context, dir string) (*builtFunction, 
 	return m, nil
 }
 
-// renew builds and hands the result to the runner, which the first time starts.
-// It reports whether anything is new.
+// update builds the function and passes it to the runner, starting the runner if
+// necessary. It reports whether anything changed.
 func (w *localFunction) renew(ctx context.Context) (bool, error) {
 	dir, err := os.MkdirTemp("", "covey-build-")
 	if err != nil {
@@ -136,7 +136,7 @@ func (w *localFunction) renew(ctx context.Context) (bool, error) {
 	return w.runner.Use(ctx, m.code, m.spec)
 }
 
-// logger is for what lies beneath the function.
+// logger returns the logger for the executor and sandbox.
 func (w *localFunction) logger() zerolog.Logger {
 	level := zerolog.ErrorLevel
 	if w.l.debug {
@@ -146,7 +146,7 @@ func (w *localFunction) logger() zerolog.Logger {
 	return zerolog.New(console).Level(level).With().Timestamp().Logger()
 }
 
-// once calls the function one time. Its answer alone goes to standard output.
+// once calls the function once. Only the response goes to standard output.
 func (w *localFunction) once() error {
 	ctx := w.cmd.Context()
 	body, contentType, err := w.l.event.read(w.cmd)
@@ -176,7 +176,7 @@ func (w *localFunction) once() error {
 	return nil
 }
 
-// serve answers calls and follows the files until the command is interrupted.
+// serve serves calls and watches the files until the command is interrupted.
 func (w *localFunction) serve() error {
 	ctx := w.cmd.Context()
 	watcher, err := localrun.NewWatcher(w.path)
@@ -191,7 +191,7 @@ func (w *localFunction) serve() error {
 	if _, err := w.renew(ctx); err != nil {
 		return err
 	}
-	// Before anybody is told the address: what is saved from then on is an edit.
+	// Scan before printing the address, so that any later save counts as an edit.
 	after, err := watcher.Look()
 	if err != nil {
 		return err
@@ -212,15 +212,15 @@ func (w *localFunction) serve() error {
 	return nil
 }
 
-// reload builds again whenever files change; before and after are the files around
-// the first build. A build command writes files itself: what changed during the
-// build before too is its output, and no reason for another one.
+// reload rebuilds whenever files change. before and after are snapshots around the
+// first build. Files that change during two consecutive builds are treated as build
+// output and do not trigger another build.
 func (w *localFunction) reload(ctx context.Context, watcher *localrun.Watcher, before, after localrun.Snapshot) (err error) {
 	var output map[string]bool
 	if w.builds {
 		output = before.Changes(after)
 	} else {
-		after = before // whoever saved meanwhile waits for it
+		after = before // treat changes during the first build as edits
 	}
 	for {
 		if before, err = watcher.Wait(ctx, after); err != nil {
@@ -244,7 +244,8 @@ func (w *localFunction) reload(ctx context.Context, watcher *localrun.Watcher, b
 	}
 }
 
-// rebuild replaces the function, or says why not: the version before goes on.
+// rebuild updates the function. On failure it prints the error and keeps serving the
+// previous version.
 func (w *localFunction) rebuild(ctx context.Context) {
 	begin := time.Now()
 	renewed, err := w.renew(ctx)

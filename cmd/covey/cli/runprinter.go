@@ -14,7 +14,7 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// The colours of levels, for terminals.
+// ANSI colors for log levels.
 const (
 	plain  = "\x1b[0m"
 	red    = "\x1b[31m"
@@ -26,7 +26,7 @@ const (
 // runPrinter shows the logs and calls of `covey run`.
 type runPrinter struct{ *printer }
 
-// colour wraps text, unless the terminal or the user does not want that.
+// color wraps text in a color code, unless color is disabled.
 func (out runPrinter) colour(code, text string) string {
 	if out.noColor() {
 		return text
@@ -34,8 +34,8 @@ func (out runPrinter) colour(code, text string) string {
 	return code + text + plain
 }
 
-// localLog shows the log of a function that runs here, to a person. With -o json
-// each line is an object.
+// localLog returns a function that prints log lines as text or, with -o json, as JSON
+// objects.
 func (out runPrinter) localLog() func(executor.LogLine) {
 	if out.json() {
 		e := json.NewEncoder(out.env.Stderr)
@@ -45,7 +45,7 @@ func (out runPrinter) localLog() func(executor.LogLine) {
 	return func(line executor.LogLine) {
 		if line.Stream == executor.StreamPlatform {
 			if line.Message == said {
-				return // a start that fails is tried again and again
+				return // suppress repeats, since a failed start is retried
 			}
 			said = line.Message
 		}
@@ -59,13 +59,13 @@ func (out runPrinter) localLog() func(executor.LogLine) {
 		case shown == "":
 			shown = out.colour(grey, fmt.Sprintf("%-5.5s", map[string]string{executor.StreamStdout: "out", executor.StreamStderr: "err"}[line.Stream]))
 		}
-		// Later lines of a message begin below its first.
+		// Indent continuation lines under the first.
 		text := strings.ReplaceAll(strings.TrimRight(line.Message, "\n"), "\n", "\n"+strings.Repeat(" ", 15))
 		out.say("%s %s %s%s", out.colour(grey, line.Time.Local().Format("15:04:05")), shown, text, out.fields(line.Fields))
 	}
 }
 
-// fields shows the further fields of a structured line.
+// fields formats the extra fields of a structured log line.
 func (out runPrinter) fields(raw json.RawMessage) string {
 	var fields map[string]any
 	if len(raw) == 0 || json.Unmarshal(raw, &fields) != nil {
@@ -75,7 +75,7 @@ func (out runPrinter) fields(raw json.RawMessage) string {
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		value, ok := fields[name].(string)
 		if !ok {
-			encoded, _ := json.Marshal(fields[name]) // it was JSON a moment ago
+			encoded, _ := json.Marshal(fields[name]) // just decoded, so it cannot fail
 			value = string(encoded)
 		}
 		b.WriteString(" " + out.colour(grey, name+"=") + value)
@@ -83,7 +83,7 @@ func (out runPrinter) fields(raw json.RawMessage) string {
 	return b.String()
 }
 
-// localCall shows how a call went.
+// localCall prints a summary of a call.
 func (out runPrinter) localCall(c localrun.Call) {
 	if out.json() {
 		answer := map[string]any{
@@ -93,7 +93,7 @@ func (out runPrinter) localCall(c localrun.Call) {
 		if c.Err != nil {
 			answer["problem"] = localrun.Problem(c.Err, c.RequestID)
 		}
-		_ = json.NewEncoder(out.env.Stderr).Encode(answer) // there is nowhere else to say it
+		_ = json.NewEncoder(out.env.Stderr).Encode(answer) // nowhere to report a failure
 		return
 	}
 	status := fmt.Sprint(c.Status)
@@ -120,7 +120,7 @@ func (out runPrinter) localCall(c localrun.Call) {
 	}
 }
 
-// anatomy is where the time of a cold start went.
+// stepSummary formats the step timings of a cold start.
 func anatomy(steps []plugins.Step) string {
 	var parts []string
 	for _, step := range steps {
@@ -131,7 +131,7 @@ func anatomy(steps []plugins.Step) string {
 	return strings.Join(parts, ", ")
 }
 
-// copyAnswer writes an answer, as it comes when it is a stream.
+// copyResponse writes a buffered or streamed response to standard output.
 func (out runPrinter) copyAnswer(resp *plugins.Result) error {
 	if resp.Stream == nil {
 		_, err := out.env.Stdout.Write(resp.Body)

@@ -73,7 +73,7 @@ func (s *session) parseName(arg string) (app, name string, err error) {
 
 type runFunc = func(*cobra.Command, []string) error
 
-// with runs a command's work with a client, and ends the client.
+// with wraps a command so that it runs with a client, which is closed afterwards.
 func (s *session) with(work func(cmd *cobra.Command, c *client.Client, args []string) error) runFunc {
 	return func(cmd *cobra.Command, args []string) error {
 		c, err := s.connect(cmd)
@@ -96,11 +96,10 @@ func (s *session) withName(work func(cmd *cobra.Command, c *client.Client, app, 
 	}
 }
 
-// addressFile is where a running node leaves the address of its API, so that
-// commands on the same machine find it.
+// addressFile holds a running node's API address, for commands on the same machine.
 const addressFile = "api.addr"
 
-// connect makes a client of the selected cluster.
+// connect creates a client for the selected cluster.
 func (s *session) connect(cmd *cobra.Command) (*client.Client, error) {
 	cfg := client.DefaultConfig()
 	cfg.Addresses = s.addr
@@ -125,14 +124,14 @@ func (s *session) connect(cmd *cobra.Command) (*client.Client, error) {
 	return c, nil
 }
 
-// flagGiven reports whether a setting was chosen, in whichever way.
+// flagGiven reports whether a setting was set by a flag, the environment or the config
+// file.
 func flagGiven(cmd *cobra.Command, name string) bool {
 	f := cmd.Flags().Lookup(name)
 	return f != nil && (f.Changed || f.Value.String() != f.DefValue)
 }
 
-// localAddress is the API of the node on this machine: where it says that it
-// listens, else the usual port.
+// localAddress returns the local node's API address from addressFile, or the default.
 func (s *session) localAddress() string {
 	raw, err := os.ReadFile(filepath.Join(s.dataDir, addressFile))
 	if text := strings.TrimSpace(string(raw)); err == nil && text != "" {
@@ -141,9 +140,8 @@ func (s *session) localAddress() string {
 	return fmt.Sprintf("127.0.0.1:%d", node.DefaultAPIPort)
 }
 
-// secret finds the token. The admin token of the data directory is used only for
-// the node that it belongs to: it must not be sent to any address that somebody
-// happened to set.
+// secret returns the API token. It falls back to the data directory's admin token only
+// for that directory's node, so the token is never sent to an arbitrary address.
 func (s *session) secret(ownNode bool) (string, error) {
 	if s.tokenFile != "" {
 		raw, err := os.ReadFile(s.tokenFile)
@@ -157,12 +155,12 @@ func (s *session) secret(ownNode bool) (string, error) {
 	}
 	token, err := node.ReadAdminToken(s.dataDir)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
-		return "", nil // the cluster will say that one is needed
+		return "", nil // the server will report the missing token
 	}
 	return token, err
 }
 
-// trust makes a TLS configuration that trusts one authority.
+// trust returns a TLS configuration that trusts only the given CA file.
 func trust(path string) (*tls.Config, error) {
 	pem, err := os.ReadFile(path)
 	if err != nil {
@@ -175,10 +173,11 @@ func trust(path string) (*tls.Config, error) {
 	return &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}, nil
 }
 
-// completionTime bounds how long a shell waits for names.
+// completionTimeout limits how long shell completion waits for the cluster.
 const completionTime = 2 * time.Second
 
-// completed offers names from the cluster to the shell. Without a cluster there are none.
+// completer returns a completion function that fetches names from the cluster. On error
+// it offers none.
 func (s *session) completed(names func(ctx context.Context, c *client.Client) ([]string, error)) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(args) > 0 || s.settle(cmd) != nil {

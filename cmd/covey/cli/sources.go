@@ -111,7 +111,7 @@ func (g sourceCommands) showCommand(kind string) *cobra.Command {
 			}
 			t := newTable(kind, source.App+"/"+source.Name)
 			sourceRows(t, source)
-			// The definition is known without the event plane; what it holds is not.
+			// Show the definition even if the event broker is unavailable.
 			if backlog, err := c.Backlog(cmd.Context(), app); err != nil {
 				g.say("backlog unavailable: %v", err)
 			} else {
@@ -129,7 +129,7 @@ func sourceRows(t *table, s *wire.Source) {
 	t.row("updated", s.Updated)
 }
 
-// backlogRows shows what a source holds.
+// backlogRows adds rows for a source's backlog.
 func backlogRows(t *table, b *wire.Backlog, kind, name string) {
 	for _, q := range b.Queues {
 		if q.Kind == kind && q.Name == name {

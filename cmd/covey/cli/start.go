@@ -23,11 +23,10 @@ import (
 	"github.com/covey-dev/covey/plugins/runtime/wasm"
 )
 
-// joinTTL is the lifetime of the join token that a founding node prints.
+// joinTTL is the lifetime of the join token that --init prints.
 const joinTTL = time.Hour
 
-// daemon is what the flags of `covey start` say, besides the node's own
-// configuration.
+// daemon holds the node configuration and the other flags of `covey start`.
 type daemon struct {
 	cfg       node.Config
 	memory    bytesValue
@@ -44,7 +43,7 @@ func newDaemon() *daemon {
 	return d
 }
 
-// identityFlags are those that offline commands share with start.
+// identityFlags registers the flags that offline commands share with start.
 func (d *daemon) identityFlags(f *pflag.FlagSet) {
 	f.StringVar(&d.cfg.Name, "name", d.cfg.Name, "name of the node")
 	f.StringVar(&d.cfg.Peer, "peer", d.cfg.Peer, "HOST:PORT to listen on for other nodes")
@@ -55,7 +54,7 @@ func (d *daemon) identityFlags(f *pflag.FlagSet) {
 	}
 }
 
-// logFlags are for everything that writes a node's log.
+// logFlags registers the logging flags.
 func (d *daemon) logFlags(f *pflag.FlagSet) {
 	f.StringVar(&d.logLevel, "log-level", "info", "minimum log level: debug, info, warn or error")
 	f.StringVar(&d.logFormat, "log-format", "auto", "log format: json, text, or auto for text on a terminal")
@@ -63,7 +62,7 @@ func (d *daemon) logFlags(f *pflag.FlagSet) {
 	configurable(f, "log-format")
 }
 
-// flags are those of `covey start`, but for founding and joining.
+// flags registers the flags of `covey start`, except --init and --join.
 func (d *daemon) flags(f *pflag.FlagSet) {
 	d.identityFlags(f)
 	d.logFlags(f)
@@ -144,7 +143,7 @@ restart a node with different labels, it stops running functions that no longer 
 	return cmd
 }
 
-// runNode runs a node until ctx ends.
+// runNode runs a node until ctx is done.
 func runNode(ctx context.Context, sess *session, cfg node.Config) error {
 	if path, ok := strings.CutPrefix(cfg.Join, "@"); ok {
 		raw, err := os.ReadFile(path)
@@ -167,7 +166,7 @@ func runNode(ctx context.Context, sess *session, cfg node.Config) error {
 		helpers.Go(func() { newHeap().run(beside) })
 	}
 	err = n.Run(ctx)
-	stop() // a node that fails by itself must not wait for its greeting
+	stop() // if the node failed, announce would wait forever
 	helpers.Wait()
 	if err != nil {
 		return fmt.Errorf("run node: %w", err)
@@ -175,7 +174,7 @@ func runNode(ctx context.Context, sess *session, cfg node.Config) error {
 	return nil
 }
 
-// leaveAddress writes where the API is into the data directory.
+// writeAddress records the API address in the data directory.
 func leaveAddress(cfg node.Config, addr net.Addr) error {
 	host, port, err := net.SplitHostPort(addr.String())
 	if err != nil {
@@ -194,7 +193,7 @@ func leaveAddress(cfg node.Config, addr net.Addr) error {
 	return nil
 }
 
-// greet tells a person what to do next, once the node can answer.
+// announce prints the next steps once the node is ready.
 func greet(ctx context.Context, sess *session, cfg node.Config, n *node.Node) {
 	select {
 	case <-n.Cluster().Ready():
@@ -225,7 +224,7 @@ func greet(ctx context.Context, sess *session, cfg node.Config, n *node.Node) {
 	fmt.Fprintf(sess.env.Stdout, "covey start --join %s\n", token)
 }
 
-// devCommand is `covey dev`. Peer and gossip take any free port, so that several
+// devCommand is `covey dev`. It uses ephemeral peer and gossip ports, so several can
 // run side by side.
 func devCommand(sess *session) *cobra.Command {
 	d := newDaemon()
@@ -240,7 +239,7 @@ terminal to use covey or curl there.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			dir, err := os.MkdirTemp("", "covey-dev-")
 			if err != nil {
-				return fmt.Errorf("make data directory: %w", err)
+				return fmt.Errorf("create data directory: %w", err)
 			}
 			defer os.RemoveAll(dir)
 			sess.dataDir = dir
@@ -259,8 +258,8 @@ terminal to use covey or curl there.`,
 	return cmd
 }
 
-// hosted are the runtimes that this binary runs itself, each as a process that a node
-// starts in the sandbox (executor/runtimes). None of them returns.
+// hosted returns the entry points of the runtimes built into this binary. A node starts
+// each as a sandboxed process; see executor/runtimes. They never return.
 func hosted() map[string]func() {
 	return map[string]func(){
 		"exec":   command.Main,

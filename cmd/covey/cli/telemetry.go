@@ -52,7 +52,7 @@ available after an instance stops. With -o json, each line is a JSON object.`,
 	return cmd
 }
 
-// showLine prints one log line; what varies in length comes last.
+// showLine prints one log line, with the message last.
 func showLine(sess *session, line wire.LogLine) error {
 	if sess.json() {
 		return json.NewEncoder(sess.env.Stdout).Encode(line)
@@ -65,7 +65,7 @@ func showLine(sess *session, line wire.LogLine) error {
 	if id == "" {
 		id = "-"
 	}
-	text := strings.ReplaceAll(line.Text, "\n", "\n  ") // a traceback, say
+	text := strings.ReplaceAll(line.Text, "\n", "\n  ") // indent multi-line messages such as tracebacks
 	_, err := fmt.Fprintf(sess.env.Stdout, "%s %s/%s:%d %s %s %s\n", line.Time.Local().Format("2006-01-02T15:04:05.000"),
 		line.App, line.Function, line.Version, id, level, text)
 	return err
@@ -114,7 +114,7 @@ supply prices, Covey also estimates the cost. It warns about nodes that do not r
 	return cmd
 }
 
-// showUsage prints rows, added up by function unless hourly is set.
+// showUsage prints usage totals per function, or per hour if hourly is set.
 func showUsage(sess *session, rows []wire.UsageRow, hourly bool, perGBSecond, perMillion float64) error {
 	if !hourly {
 		rows = addUp(rows)
@@ -136,7 +136,7 @@ func showUsage(sess *session, rows []wire.UsageRow, hourly bool, perGBSecond, pe
 	return t.write(sess.env.Stdout)
 }
 
-// addUp merges the hours of each function, in the order of first appearance.
+// sumByFunction merges each function's hourly rows, in order of first appearance.
 func addUp(rows []wire.UsageRow) []wire.UsageRow {
 	var sums []wire.UsageRow
 	at := map[[2]string]int{}

@@ -46,7 +46,7 @@ func (g tokenCommands) command() *cobra.Command {
 	return cmd
 }
 
-// tokenRequest is what the flags of `covey token create` say.
+// tokenRequest holds the flags of `covey token create`.
 type tokenRequest struct {
 	kind        string
 	scopes      []string
@@ -57,9 +57,8 @@ type tokenRequest struct {
 	description string
 }
 
-// createCommand is `covey token create`. The app that a token is confined to
-// has a flag of its own: the setting "app" in a file must not confine tokens
-// that were meant for the cluster.
+// createCommand is `covey token create`. It uses --only-app instead of --app, so that
+// an app in the config file cannot accidentally scope a cluster-wide token.
 func (g tokenCommands) createCommand() *cobra.Command {
 	in := &tokenRequest{}
 	cmd := &cobra.Command{
@@ -96,7 +95,7 @@ is invoke.`,
 	return cmd
 }
 
-// createToken makes a token of any kind and prints it alone.
+// createToken creates a token of any kind and prints only its secret.
 func (g tokenCommands) createToken(cmd *cobra.Command, c *client.Client, in *tokenRequest) error {
 	if in.ttl < 0 || in.uses < 0 {
 		return usagef("--ttl and --uses must not be negative")

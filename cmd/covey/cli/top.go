@@ -68,7 +68,7 @@ Without a terminal, the output is plain tables. With -o json, it is one line per
 	return cmd
 }
 
-// printTop prints reports one below the other.
+// printTop prints successive reports without redrawing the screen.
 func printTop(ctx context.Context, sess *session, c *client.Client, query wire.TopQuery, order topOrder) error {
 	first := true
 	for top, err := range c.Top(ctx, query) {

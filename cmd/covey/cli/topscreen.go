@@ -14,38 +14,37 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// What a terminal is told. They are understood by every terminal of today, so
-// no library is needed to find out which.
+// ANSI escape sequences. All modern terminals support them, so terminfo is not needed.
 const (
-	ansiEnter   = "\x1b[?1049h\x1b[?25l" // the other screen, without a cursor
+	ansiEnter   = "\x1b[?1049h\x1b[?25l" // switch to the alternate screen and hide the cursor
 	ansiLeave   = "\x1b[?25h\x1b[?1049l"
 	ansiHome    = "\x1b[H"
-	ansiLineEnd = "\x1b[K\r\n" // wipe the rest of the line, go on below
-	ansiWipe    = "\x1b[J"     // wipe all below
+	ansiLineEnd = "\x1b[K\r\n" // clear to the end of the line, then start a new one
+	ansiWipe    = "\x1b[J"     // clear to the end of the screen
 	ansiInverse = "\x1b[7m"
 	ansiDim     = "\x1b[2m"
 	ansiPlain   = "\x1b[0m"
 )
 
 const (
-	// topResize is how often the terminal's size is looked at. It costs a system
-	// call; a signal would not exist everywhere.
+	// topResize is how often the terminal size is polled. Polling is cheap and, unlike
+	// SIGWINCH, portable.
 	topResize = 200 * time.Millisecond
-	// topPause is the time before a broken stream is asked for again.
+	// topBackoff is the delay before reconnecting a broken stream.
 	topPause = time.Second
-	// topGrace is how much later than its interval a report may come before the
-	// stream is taken for dead: nodes wait for each other for 2 s.
+	// topGrace is how late a report may be before the stream is considered dead. Nodes
+	// wait up to 2 s for each other.
 	topGrace = 8 * time.Second
 )
 
-// topNews is what a stream brought: a report, or why there is none.
+// topUpdate is a report or a stream error.
 type topNews struct {
 	top *wire.Top
 	err error
 }
 
-// watchTop draws on the terminal until a key or ctx ends it. The terminal is put
-// back whatever happens, a panic included.
+// watchTop runs the interactive view until the user quits or ctx is done. It always
+// restores the terminal, even after a panic.
 func watchTop(ctx context.Context, sess *session, c *client.Client, query wire.TopQuery, order topOrder) error {
 	in, out := sess.env.Stdin.(*os.File), sess.env.Stdout.(*os.File)
 	before, err := term.MakeRaw(int(in.Fd()))
@@ -60,12 +59,12 @@ func watchTop(ctx context.Context, sess *session, c *client.Client, query wire.T
 		return fmt.Errorf("write to terminal: %w", err)
 	}
 	keys := make(chan byte)
-	// Reading a terminal cannot be cut short, so this goroutine ends at the next key
-	// or with the process, which ends when the command does.
+	// A terminal read cannot be interrupted, so this goroutine lives until the next key
+	// or process exit.
 	go readKeys(ctx, in, keys)
 	ctx, cancel := context.WithCancel(ctx)
 	news, ended := make(chan topNews), make(chan struct{})
-	go func() { // ends with ctx
+	go func() { // exits when ctx is done
 		defer close(ended)
 		followTop(ctx, c, query, news)
 	}()
@@ -83,7 +82,7 @@ func watchTop(ctx context.Context, sess *session, c *client.Client, query wire.T
 	return s.run(ctx, keys, news)
 }
 
-// readKeys passes on what is typed.
+// readKeys forwards keystrokes.
 func readKeys(ctx context.Context, in io.Reader, keys chan<- byte) {
 	buf := make([]byte, 1)
 	for {
@@ -98,7 +97,7 @@ func readKeys(ctx context.Context, in io.Reader, keys chan<- byte) {
 	}
 }
 
-// followTop keeps a stream open, at whichever node, and tells when there is none.
+// followTop streams reports from any node, reporting errors and reconnecting.
 func followTop(ctx context.Context, c *client.Client, query wire.TopQuery, news chan<- topNews) {
 	tell := func(n topNews) {
 		select {
@@ -119,8 +118,8 @@ func followTop(ctx context.Context, c *client.Client, query wire.TopQuery, news 
 	}
 }
 
-// followOnce reads one stream to its end. A stream that brings nothing for too long
-// belongs to a node that is gone without a word.
+// followOnce reads one stream until it closes. A stalled stream is cancelled, since its
+// node has probably died.
 func followOnce(ctx context.Context, c *client.Client, query wire.TopQuery, tell func(*wire.Top)) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -138,7 +137,7 @@ func followOnce(ctx context.Context, c *client.Client, query wire.TopQuery, tell
 	return context.Cause(ctx)
 }
 
-// topScreen is what is on the terminal.
+// topScreen holds the state of the interactive view.
 type topScreen struct {
 	out      io.Writer
 	size     func() (width, height int)
@@ -146,11 +145,11 @@ type topScreen struct {
 
 	order         topOrder
 	top           *wire.Top // the newest report, nil before the first
-	trouble       error     // why there is no newer one
+	trouble       error     // the latest stream error, if any
 	width, height int
 }
 
-// run draws again after each report, key and change of size.
+// run redraws after each report, keystroke and resize.
 func (s *topScreen) run(ctx context.Context, keys <-chan byte, news <-chan topNews) error {
 	tick := time.NewTicker(topResize)
 	defer tick.Stop()
@@ -185,16 +184,16 @@ func (s *topScreen) run(ctx context.Context, keys <-chan byte, news <-chan topNe
 	}
 }
 
-// passing tells whether trying again may help: a token does not become better.
+// retryable reports whether reconnecting could fix err.
 func passing(err error) bool {
 	code := exitCode(context.Background(), err)
 	return code != ExitDenied && code != ExitUsage && code != ExitNotFound
 }
 
-// ctrlC is what Ctrl-C is in a raw terminal.
+// ctrlC is the byte that Ctrl-C sends in raw mode.
 const ctrlC = 3
 
-// press does what a key says and reports whether that is to end.
+// press handles a key and reports whether to quit.
 func (s *topScreen) press(key byte) (end bool) {
 	switch key {
 	case 'q', 'Q', ctrlC:
@@ -211,8 +210,7 @@ func (s *topScreen) press(key byte) (end bool) {
 	return false
 }
 
-// draw writes the whole screen in one go, over what was there, so that it does not
-// flicker.
+// draw overwrites the screen in a single write, to avoid flicker.
 func (s *topScreen) draw() error {
 	var b strings.Builder
 	b.WriteString(ansiHome)
@@ -243,8 +241,8 @@ func isTitle(line string) bool {
 	return strings.HasPrefix(line, "NODE ") || strings.HasPrefix(line, "FUNCTION ")
 }
 
-// lines are the screen without colours: the report, and at its foot what is wrong
-// or what the keys do.
+// lines returns the unstyled screen: the report and a footer with the error or key
+// help.
 func (s *topScreen) lines() []string {
 	foot := fmt.Sprintf("every %v, by %s%s   q quit  r reverse  sort:", s.interval, s.order.by, map[bool]string{true: " reversed"}[s.order.reverse])
 	for _, o := range topSorts() {

@@ -12,19 +12,19 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// topOrder is what rows are sorted by.
+// topOrder is the selected sort order.
 type topOrder struct {
 	by      string // one of the names in topSorts
 	reverse bool
 }
 
-// topSort is one order: its name for --sort and its key.
+// topSort is a sort column's --sort name and shortcut key.
 type topSort struct {
 	name string
 	key  byte
 }
 
-// topSorts are the orders that there are; the biggest comes first, but for names.
+// topSorts returns the sort columns. All except name sort in descending order.
 func topSorts() []topSort {
 	return []topSort{
 		{"calls", 'c'}, {"name", 'n'}, {"inflight", 'f'}, {"queued", 'u'}, {"warm", 'w'}, {"cold", 'o'}, {"errors", 'e'}, {"p50", '5'}, {"p99", '9'},
@@ -35,10 +35,10 @@ func topSorts() []topSort {
 type topColumn[T any] struct {
 	title string
 	left  bool
-	// keep tells which columns stay when the terminal is narrow: those with the
-	// lowest numbers.
+	// priority decides which columns survive in a narrow terminal. The lowest numbers
+	// are kept.
 	keep int
-	// least is a width that most values fit, so that columns rest where they are.
+	// minWidth fits most values, so columns do not shift between reports.
 	least int
 	cell  func(T) string
 }
@@ -80,8 +80,8 @@ func nodeColumns() []topColumn[wire.TopNode] {
 	}
 }
 
-// topNodeState is one word for a node; who is alive to gossip but did not answer is
-// worth a word of its own.
+// topNodeState summarizes a node's state. It distinguishes nodes that are alive in
+// gossip but did not respond.
 func topNodeState(n wire.TopNode) string {
 	switch {
 	case !n.Alive:
@@ -124,7 +124,7 @@ func functionColumns() []topColumn[wire.TopFunction] {
 	}
 }
 
-// rateCell shows a rate with what matters of it.
+// rateCell formats a rate, with one decimal below 10.
 func rateCell(perSecond float64) string {
 	switch {
 	case perSecond == 0:
@@ -136,7 +136,7 @@ func rateCell(perSecond float64) string {
 	}
 }
 
-// percentCell never rounds something to nothing.
+// percentCell formats a ratio without rounding a nonzero value to zero.
 func percentCell(ratio float64) string {
 	switch percent := 100 * ratio; {
 	case percent > 0 && percent < 0.1:
@@ -161,7 +161,7 @@ func millisCell(ms *float64) string {
 	}
 }
 
-// sortNodes orders rows; what says nothing about nodes leaves them by name.
+// sortNodes sorts the node rows, by name if the column does not apply to nodes.
 func (o topOrder) sortNodes(rows []wire.TopNode) {
 	value := map[string]func(*wire.TopNode) float64{
 		"calls":    func(n *wire.TopNode) float64 { return n.CallsPerSecond },
@@ -192,8 +192,8 @@ func (o topOrder) sortFunctions(rows []wire.TopFunction) {
 	sortTop(o, rows, value, func(f *wire.TopFunction) string { return fmt.Sprintf("%s/%s:%020d", f.App, f.Function, f.Version) })
 }
 
-// sortTop orders by value, the biggest first, then by name, so that rows with
-// nothing to tell rest where they are.
+// sortTop sorts by descending value and then by name, so idle rows keep their
+// positions.
 func sortTop[T any](o topOrder, rows []T, value func(*T) float64, name func(*T) string) {
 	slices.SortStableFunc(rows, func(a, b T) int {
 		order, byName := 0, cmp.Compare(name(&a), name(&b))
@@ -210,8 +210,8 @@ func sortTop[T any](o topOrder, rows []T, value func(*T) float64, name func(*T) 
 	})
 }
 
-// topTable lays rows out in columns for a width, 0 being any. Columns are left out
-// until the rest fits; the first is cut if it alone is too wide.
+// topTable lays out rows within width, where 0 means unlimited. It drops columns until
+// the rest fit, and truncates the first if necessary.
 func topTable[T any](columns []topColumn[T], rows []T, width int) []string {
 	cells := make([][]string, len(rows)+1)
 	wide := make([]int, len(columns))
@@ -247,8 +247,8 @@ func topTable[T any](columns []topColumn[T], rows []T, width int) []string {
 	return lines
 }
 
-// fitColumns chooses the columns that fit, and shortens the first one's width if it
-// has to be. It keeps names readable before it keeps numbers.
+// fitColumns selects the columns that fit and narrows the first if necessary. It favors
+// readable names over extra columns.
 func fitColumns[T any](columns []topColumn[T], wide []int, width int) (shown []int) {
 	total := -2
 	for i := range columns {
@@ -270,7 +270,7 @@ func fitColumns[T any](columns []topColumn[T], wide []int, width int) (shown []i
 	return shown
 }
 
-// cut shortens a text to a width, and shows that it did.
+// cut truncates text to width with an ellipsis.
 func cut(text string, width int) string {
 	runes := []rune(text)
 	if len(runes) <= width {
@@ -279,7 +279,7 @@ func cut(text string, width int) string {
 	return string(runes[:max(width-1, 0)]) + "…"
 }
 
-// topHeader is the cluster in some words, which break between them when they must.
+// topHeader returns the cluster summary, wrapped to width.
 func topHeader(top *wire.Top, width int) []string {
 	leader := cell(top.Leader)
 	if top.Leader == "" {
@@ -316,7 +316,7 @@ func topHeader(top *wire.Top, width int) []string {
 	return lines
 }
 
-// topLines draws a report for a width, 0 being any, and a height, 0 being any.
+// topLines renders a report. A width or height of 0 means unlimited.
 func topLines(top *wire.Top, order topOrder, width, height int) []string {
 	order.sortNodes(top.Nodes)
 	order.sortFunctions(top.Functions)
@@ -330,8 +330,8 @@ func topLines(top *wire.Top, order topOrder, width, height int) []string {
 		functions = topTable(functionColumns(), top.Functions, width)
 	}
 	if height > 0 {
-		room := height - len(lines) - 1 // a blank line between the two
-		// The nodes get a third, or what the functions leave.
+		room := height - len(lines) - 1 // reserve a blank line between the tables
+		// Nodes get a third of the height, or more if the functions do not need it.
 		nodes = shorten(nodes, max(room/3, room-len(functions), 3))
 		functions = shorten(functions, max(room-len(nodes), 1))
 	}
@@ -343,7 +343,7 @@ func topLines(top *wire.Top, order topOrder, width, height int) []string {
 	return lines
 }
 
-// shorten leaves out the last rows of a table and says how many.
+// shorten truncates a table and notes how many rows were omitted.
 func shorten(lines []string, most int) []string {
 	if len(lines) <= most {
 		return lines

@@ -94,7 +94,7 @@ func (g triggerCommands) createCommand() *cobra.Command {
 	return cmd
 }
 
-// putTrigger sends a trigger and shows what became of it.
+// putTrigger creates or replaces a trigger and prints the result.
 func (g triggerCommands) putTrigger(cmd *cobra.Command, c *client.Client, flags settingFlags, target, function string) error {
 	app, name, err := g.parseName(target)
 	if err != nil {
@@ -123,7 +123,7 @@ func (g triggerCommands) putTrigger(cmd *cobra.Command, c *client.Client, flags 
 	return err
 }
 
-// routeAddress is where requests for a route go, on this node as on all others.
+// routeAddress returns a route's URL on the client's first node. Every node serves it.
 func routeAddress(c *client.Client, app, path string) string {
 	if method, rest, found := strings.Cut(path, " "); found {
 		return method + " " + routeAddress(c, app, rest)
@@ -134,7 +134,7 @@ func routeAddress(c *client.Client, app, path string) string {
 	return c.Addresses()[0] + "/app/" + app + path
 }
 
-// triggerText says in a few words what a trigger does.
+// triggerText returns a one-line summary of a trigger.
 func triggerText(s *wire.TriggerSpec) string {
 	text := fromText(s) + " -> "
 	if s.Function == "" {
@@ -148,7 +148,7 @@ func triggerText(s *wire.TriggerSpec) string {
 	return text
 }
 
-// listCommand lists the triggers that a command is about.
+// listCommand lists all triggers, or only schedules or routes.
 func (g triggerCommands) listCommand(word string) *cobra.Command {
 	var all bool
 	var function string
@@ -183,8 +183,8 @@ func (g triggerCommands) listCommand(word string) *cobra.Command {
 	return cmd
 }
 
-// showCommand prints a trigger as covey.yaml and the API have it, which is what a
-// person needs who wants to change it.
+// showCommand prints a trigger's full definition as JSON, which is the most useful form
+// for editing it.
 func (g triggerCommands) showCommand(word string) *cobra.Command {
 	return &cobra.Command{
 		Use: "show [APP/]NAME", Short: "Show all settings of a " + word,

@@ -14,7 +14,7 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// warmUp is what the flags say about warming a version up before an alias moves to it.
+// warmUp holds the flags for warming a version before an alias moves to it.
 type warmUp struct {
 	out       *printer
 	instances string
@@ -29,10 +29,10 @@ func (w *warmUp) register(cmd *cobra.Command, out *printer) {
 	completeFlag(cmd, "warm", "auto", "1", "2", "4")
 }
 
-// wanted reports whether a warm-up was asked for.
+// wanted reports whether --warm was given.
 func (w *warmUp) wanted() bool { return w.instances != "" }
 
-// check says what is wrong with the flags.
+// check validates the flags.
 func (w *warmUp) check() error {
 	if !w.wanted() {
 		return nil
@@ -46,8 +46,7 @@ func (w *warmUp) check() error {
 	return nil
 }
 
-// run waits until a version is warm, and says on standard error how far it is each time
-// that something changes.
+// run waits until a version is warm and prints progress to standard error.
 func (w *warmUp) run(ctx context.Context, c *client.Client, app, name, alias string, version uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, w.timeout)
 	defer cancel()
@@ -66,8 +65,8 @@ func (w *warmUp) run(ctx context.Context, c *client.Client, app, name, alias str
 	})
 }
 
-// deploy deploys a version, and moves "live" to it once it is warm. When that fails,
-// the version is there and "live" is where it was.
+// deploy creates a version and moves "live" to it once it is warm. If warming fails,
+// the version remains and "live" does not move.
 func (w *warmUp) deploy(ctx context.Context, c *client.Client, app, name string, in wire.DeployRequest) (*wire.Deployed, error) {
 	before, err := c.Function(ctx, app, name)
 	if errors.Is(err, client.ErrNotFound) {
@@ -87,7 +86,7 @@ func (w *warmUp) deploy(ctx context.Context, c *client.Client, app, name string,
 	var revision uint64
 	for _, alias := range before.Aliases {
 		if alias.Name == "live" {
-			revision = alias.Revision // if somebody else moved it meanwhile, it is his
+			revision = alias.Revision // do not overwrite a concurrent change
 		}
 	}
 	if _, err := c.PutAlias(ctx, app, name, "live", wire.AliasChange{Version: version.Number}, revision); err != nil {
@@ -96,14 +95,14 @@ func (w *warmUp) deploy(ctx context.Context, c *client.Client, app, name string,
 	return version, nil
 }
 
-// alias warms up the versions that an alias is about to get and does not have.
+// alias warms the versions that a change adds to an alias.
 func (w *warmUp) alias(ctx context.Context, c *client.Client, app, name, alias string, change *wire.AliasChange) error {
 	f, err := c.Function(ctx, app, name)
 	if err != nil {
 		return err
 	}
 	if change.Version == 0 {
-		change.Version = f.Latest // what is warmed up is what it will name
+		change.Version = f.Latest // pin $LATEST to the version being warmed
 	}
 	has := map[uint64]bool{0: true}
 	for _, old := range f.Aliases {

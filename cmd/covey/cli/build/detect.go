@@ -20,16 +20,15 @@ const (
 	goPluginModule = "github.com/hashicorp/go-plugin"
 )
 
-// choice is a runtime that the files speak for.
+// choice is a candidate runtime and the file that suggests it.
 type choice struct{ runtime, because string }
 
-// detect finds the runtime by the files. Where they speak for several, the
-// developer chooses.
+// detect infers the runtime from the files. It fails if several runtimes match.
 func (t *target) detect() (string, error) {
 	var choices []choice
 	switch t.kind {
 	case zipped:
-		return manifest.Lambda, nil // what people have zips for
+		return manifest.Lambda, nil // a zip is almost always a Lambda package
 	case single:
 		choices = t.detectFile()
 	default:
@@ -54,7 +53,7 @@ func (t *target) detect() (string, error) {
 		t.path, strings.Join(reasons, " or "), manifest.FileName)
 }
 
-// detectFile looks at one file.
+// detectFile returns the candidates for a single file.
 func (t *target) detectFile() []choice {
 	name := t.names[0].Name
 	one := func(runtime string) []choice { return []choice{{runtime, name}} }
@@ -84,11 +83,11 @@ func (t *target) detectFile() []choice {
 	return nil
 }
 
-// bootstrap is the program of a Lambda package for the provided runtimes.
+// bootstrap is the entry point of a Lambda custom runtime package.
 const bootstrap = "bootstrap"
 
-// detectFolder looks at the top of a folder. That a file may be executed says
-// little, so it counts only where nothing else speaks.
+// detectDir returns the candidates for a directory's top-level files. The executable
+// bit is weak evidence, so it is used only as a fallback.
 func (t *target) detectFolder() []choice {
 	var choices []choice
 	add := func(runtime, because string) {
@@ -126,12 +125,12 @@ func (t *target) detectFolder() []choice {
 	return choices
 }
 
-// hasGo reports whether there are Go files at the top.
+// hasGo reports whether there are top-level Go files.
 func (t *target) hasGo() bool {
 	return len(t.matching(func(f archive.File) bool { return top(f, ".go") })) > 0
 }
 
-// goMain returns a file at the top that belongs to package main.
+// goMain returns a top-level file in package main, or "".
 func (t *target) goMain() string {
 	for _, name := range t.matching(func(f archive.File) bool { return top(f, ".go") }) {
 		if strings.HasSuffix(name, "_test.go") {
@@ -139,7 +138,7 @@ func (t *target) goMain() string {
 		}
 		text, err := fs.ReadFile(t.files, path.Clean(name))
 		if err != nil {
-			continue // it shows when the code is packed
+			continue // packaging will report the error
 		}
 		file, err := parser.ParseFile(token.NewFileSet(), name, text, parser.PackageClauseOnly)
 		if err == nil && file.Name.Name == "main" {

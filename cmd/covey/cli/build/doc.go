@@ -1,8 +1,7 @@
-// Package build turns what a developer points at, a function's folder or a
-// file, into code that can be deployed: it reads covey.yaml, finds out the
-// runtime where nobody says it, runs the build, and packs. `covey deploy` and
-// `covey run` share it, so that what runs on a laptop is what is deployed.
+// Package build turns a function's directory or file into deployable artifacts. It
+// reads covey.yaml, detects the runtime if necessary, runs the build and packages the
+// result. `covey deploy` and `covey run` both use it, so local and deployed code are
+// identical.
 //
-// It talks to no cluster and leaves nothing behind but in the folder it is given
-// for its output.
+// It does not contact a cluster, and writes only to the given output directory.
 package build

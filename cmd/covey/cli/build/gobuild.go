@@ -13,7 +13,7 @@ import (
 	"strings"
 )
 
-// build runs the function's own build command in its folder.
+// build runs the function's build command in its directory.
 func (s *Source) build(ctx context.Context, output io.Writer) error {
 	command := s.Manifest.Build
 	if command == "" {
@@ -27,8 +27,8 @@ func (s *Source) build(ctx context.Context, output io.Writer) error {
 	return nil
 }
 
-// programs are the binaries of a Go function: the file itself when it is built
-// already, else one build for each platform.
+// programs returns a Go function's binaries: the file itself if it is prebuilt, or else
+// one build per platform.
 func (t *target) programs(ctx context.Context, opts Options) ([]Artifact, error) {
 	platforms := opts.Platforms
 	switch {
@@ -65,8 +65,8 @@ func (t *target) programs(ctx context.Context, opts Options) ([]Artifact, error)
 	return all, nil
 }
 
-// compile builds a Go main package: static, without paths and symbols, so that
-// it starts fast, runs on any machine and is the same bytes for the same source.
+// compile builds a Go main package as a static, stripped and reproducible binary, which
+// starts quickly and runs on any node.
 func compile(ctx context.Context, path, out, goos, goarch string) error {
 	dir, pkg := path, "."
 	if filepath.Ext(path) == ".go" {

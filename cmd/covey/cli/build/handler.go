@@ -8,8 +8,8 @@ import (
 	"github.com/covey-dev/covey/internal/archive"
 )
 
-// handler completes the entry point and checks that the files have it: a name
-// that leads nowhere is found here and not by the first caller.
+// handler applies the default entry point and checks that its file exists, so a typo
+// fails now instead of on the first call.
 func (t *target) handler(runtime, given string) (string, error) {
 	switch runtime {
 	case manifest.Python:
@@ -25,7 +25,7 @@ func (t *target) handler(runtime, given string) (string, error) {
 	}
 }
 
-// pythonHandler is module.function.
+// pythonHandler resolves a handler of the form module.function.
 func (t *target) pythonHandler(given string) (string, error) {
 	if given == "" && t.kind == single {
 		given = strings.TrimSuffix(t.names[0].Name, ".py") + ".handler"
@@ -50,7 +50,7 @@ func (t *target) pythonHandler(given string) (string, error) {
 	return "", inputf("handler %q: there is no %s.py in %s", given, module, t.path)
 }
 
-// pythonModule is the path of a handler's module, without its ending.
+// pythonModule returns the path of a handler's module, without the extension.
 func pythonModule(handler string) (string, bool) {
 	at := strings.LastIndexByte(handler, '.')
 	if at <= 0 || at == len(handler)-1 {
@@ -59,18 +59,18 @@ func pythonModule(handler string) (string, bool) {
 	return strings.ReplaceAll(handler[:at], ".", "/"), true
 }
 
-// nodeEndings are those of modules, in the order that they are tried.
+// nodeExtensions lists the module extensions in lookup order.
 var nodeEndings = []string{".js", ".mjs", ".cjs"}
 
-// nodeFile is the path of a handler's file, without its ending: what follows the
-// first dot of the name is exported by it.
+// nodeFile returns the path of a handler's file, without the extension. The export name
+// starts after the first dot in the base name.
 func nodeFile(handler string) (string, bool) {
 	dir, name := path.Split(handler)
 	file, export, ok := strings.Cut(name, ".")
 	return dir + file, ok && file != "" && export != ""
 }
 
-// nodeHandler is file.export.
+// nodeHandler resolves a handler of the form file.export.
 func (t *target) nodeHandler(given string) (string, error) {
 	if given == "" && t.kind == single {
 		given = strings.TrimSuffix(t.names[0].Name, path.Ext(t.names[0].Name)) + ".handler"
@@ -100,8 +100,8 @@ func (t *target) hasModule(file string) bool {
 	return false
 }
 
-// lambdaHandler follows AWS: a bootstrap needs none, and for the others there are
-// names that AWS's console fills in.
+// lambdaHandler uses the same defaults as the AWS console. A package with a bootstrap
+// needs no handler.
 func (t *target) lambdaHandler(given string) (string, error) {
 	if t.has(bootstrap) || given != "" {
 		return given, nil
@@ -115,8 +115,8 @@ func (t *target) lambdaHandler(given string) (string, error) {
 	return "", inputf("%s has no bootstrap, lambda_function.py or index.js at its root: set --handler, as on AWS Lambda", t.path)
 }
 
-// checkProgram wants a program where none is named. A named one may be the
-// machine's own.
+// checkProgram requires exactly one executable unless a handler is given. A given
+// handler is not checked, because it may be a program on the node.
 func (t *target) checkProgram(given string) error {
 	if given != "" {
 		return nil

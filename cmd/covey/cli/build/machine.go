@@ -10,10 +10,9 @@ import (
 	"github.com/covey-dev/covey/internal/archive"
 )
 
-// machine finds out what kind of machine the packed files are for. Code is bound
-// to one if all that is native in it is of that one: a program, a library, an
-// extension of Python or Node. Scripts alone, or a package that brings native
-// code for several, go everywhere.
+// platform returns the platform that the packaged files require. A package is tied to
+// one if all its native programs, libraries and extensions target it. Packages with no
+// native code, or with code for several platforms, run anywhere.
 func (t *target) machine() (os, arch string, err error) {
 	native := t.matching(func(f archive.File) bool {
 		ext := path.Ext(f.Name)
@@ -42,13 +41,13 @@ func (t *target) isELF(name string) bool {
 	return ok
 }
 
-// elf reads the machine from the head of a file.
+// elf reads the machine type from a file's ELF header.
 func (t *target) elf(name string) (elf.Machine, bool) {
 	f, err := t.files.Open(path.Clean(name))
 	if err != nil {
 		return 0, false
 	}
-	defer f.Close() // read only: nothing can be lost
+	defer f.Close() // read-only
 	var head [20]byte
 	if _, err := io.ReadFull(f, head[:]); err != nil || string(head[:4]) != elf.ELFMAG {
 		return 0, false
@@ -60,7 +59,7 @@ func (t *target) elf(name string) (elf.Machine, bool) {
 	return elf.Machine(order.Uint16(head[18:])), true
 }
 
-// machine is an architecture in Go's words.
+// archName returns the GOARCH name of an ELF machine type.
 func machine(m elf.Machine) (string, bool) {
 	switch m {
 	case elf.EM_X86_64:
@@ -82,13 +81,14 @@ func machine(m elf.Machine) (string, bool) {
 	}
 }
 
-// inspect checks that a program can be a Go function, and finds out its machine.
+// inspect checks that a binary is suitable for the go runtime and returns it with its
+// platform.
 func inspect(path string) (Artifact, error) {
 	f, err := elf.Open(path)
 	if err != nil {
 		return Artifact{}, inputf("%s is neither a Go package nor a Linux binary: %w", path, err)
 	}
-	defer f.Close() // read only: nothing can be lost
+	defer f.Close() // read-only
 	arch, ok := machine(f.Machine)
 	if !ok {
 		return Artifact{}, inputf("%s is built for %v, which Covey does not support", path, f.Machine)

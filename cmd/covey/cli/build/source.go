@@ -12,11 +12,11 @@ import (
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 )
 
-// InputError is something wrong with what the developer gave, as opposed to a
-// build or a disk that failed. Its text says what to do.
+// InputError is a mistake in the user's input, as opposed to a build or I/O failure.
+// Its message explains the fix.
 type InputError struct{ Err error }
 
-// Error is the cause's.
+// Error returns the cause's message.
 func (e *InputError) Error() string { return e.Err.Error() }
 
 // Unwrap returns the cause.
@@ -24,19 +24,18 @@ func (e *InputError) Unwrap() error { return e.Err }
 
 func inputf(format string, args ...any) error { return &InputError{fmt.Errorf(format, args...)} }
 
-// Source is a function's folder, or one file.
+// Source is a function's directory or single file.
 type Source struct {
-	// Path is what was given.
+	// Path is the path that the user gave.
 	Path string
-	// Dir is the folder that Path is or, for a file, lies in.
+	// Dir is Path or, for a file, its parent directory.
 	Dir string
-	// Manifest is what the folder's covey.yaml says, empty without one; Described
-	// tells whether there is one.
+	// Manifest is the parsed covey.yaml. It is empty if HasManifest is false.
 	Manifest  *manifest.Manifest
 	Described bool
 }
 
-// Load reads the description of a function.
+// Load reads a function's manifest, if it has one.
 func Load(path string) (*Source, error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -61,12 +60,12 @@ func Load(path string) (*Source, error) {
 // Options control a build. The runtime and the handler come from the manifest, or are
 // detected from the files.
 type Options struct {
-	// Platforms are OS/ARCH pairs to build Go for; none is Linux on this
+	// Platforms lists the OS/ARCH targets for Go. The default is Linux on this
 	// machine's architecture.
 	Platforms []string
-	// Output gets what a build prints. Required.
+	// Output receives the build's output. It is required.
 	Output io.Writer
-	// Dir is a folder for what is built and packed. The caller deletes it.
+	// Dir is the output directory. The caller deletes it.
 	Dir string
 }
 
@@ -76,15 +75,15 @@ type Code struct {
 	Artifacts        []Artifact
 }
 
-// Artifact is code for one kind of machine.
+// Artifact is code for one platform.
 type Artifact struct {
 	Path string
-	// OS and Arch are Go's names, empty for any.
+	// OS and Arch use Go's names. Empty means any.
 	OS, Arch string
 }
 
-// Make builds and packs. Errors that are the developer's to mend are
-// *InputError, a failed build excepted.
+// Make builds and packages the function. User errors, other than a failed build, are of
+// type *InputError.
 func (s *Source) Make(ctx context.Context, opts Options) (*Code, error) {
 	if err := s.build(ctx, opts.Output); err != nil {
 		return nil, err

@@ -16,17 +16,18 @@ import (
 	"github.com/covey-dev/covey/internal/archive"
 )
 
-// target is what is packed: a folder, an archive, or one file. Detection, handlers
-// and machines look at its files the same way, whichever it is.
+// target gives uniform access to the code being packaged, whether it is a directory, an
+// archive or a single file.
 type target struct {
 	path string
-	// files is the content, with path names within it.
+	// files is rooted at the target.
 	files fs.FS
-	// names are the files that are packed.
+	// names lists the files to package.
 	names []archive.File
 	kind  kind
 	opts  archive.Options
-	// unfit says why the folder cannot be packed, which does not matter to Go.
+	// packErr is why the directory cannot be packaged. It is deferred because Go builds
+	// do not package it.
 	unfit error
 	close func()
 }
@@ -36,10 +37,10 @@ type kind int
 const (
 	folder kind = iota
 	zipped
-	single // a program, a module, a script: packed alone
+	single // one program, module or script
 )
 
-// target opens what is to be deployed, after the build has made it.
+// target opens the code to deploy. Call it after the build.
 func (s *Source) target() (*target, error) {
 	at := s.Path
 	if s.Manifest.Code != "" {
@@ -74,22 +75,22 @@ func (t *target) openFolder(m *manifest.Manifest) error {
 	if err != nil {
 		return fmt.Errorf("read code: %w", err)
 	}
-	t.close = func() { _ = root.Close() } // read only: nothing can be lost
+	t.close = func() { _ = root.Close() } // read-only
 	t.kind, t.files = folder, root.FS()
-	// The description is not code: a changed timeout must not change the digest.
+	// Exclude the manifest, so that changing a setting does not change the digest.
 	t.opts = archive.Options{Include: m.Include, Exclude: append([]string{"/" + manifest.FileName}, m.Exclude...)}
 	t.names, err = archive.List(t.files, t.opts)
 	t.unfit = t.blame(err)
 	return nil
 }
 
-// openZip checks an archive that somebody else made as the nodes will.
+// openZip opens a user-supplied archive and validates it as a node would.
 func (t *target) openZip(size int64) error {
 	f, err := os.Open(t.path)
 	if err != nil {
 		return fmt.Errorf("read code: %w", err)
 	}
-	t.close = func() { _ = f.Close() } // read only: nothing can be lost
+	t.close = func() { _ = f.Close() } // read-only
 	if err := archive.Check(f, size, archive.DefaultLimits()); err != nil {
 		return t.blame(err)
 	}
@@ -105,14 +106,14 @@ func (t *target) openZip(size int64) error {
 		case 0:
 			t.names = append(t.names, file)
 		case fs.ModeSymlink:
-			file.Exec, file.Link = false, "somewhere" // Check saw that it stays inside
+			file.Exec, file.Link = false, "somewhere" // Check verified that the link stays inside
 			t.names = append(t.names, file)
 		}
 	}
 	return nil
 }
 
-// blame marks an error about the code's files as the developer's.
+// inputError wraps an error about the files in an InputError.
 func (t *target) blame(err error) error {
 	if err == nil {
 		return nil
@@ -123,12 +124,12 @@ func (t *target) blame(err error) error {
 	return inputf("%s: %w", t.path, err)
 }
 
-// has reports whether one of the files is packed.
+// has reports whether any of the named files is in the package.
 func (t *target) has(names ...string) bool {
 	return slices.ContainsFunc(t.names, func(f archive.File) bool { return slices.Contains(names, f.Name) })
 }
 
-// matching lists the packed files that f picks.
+// matching returns the names of the packaged files that satisfy f.
 func (t *target) matching(f func(archive.File) bool) []string {
 	var all []string
 	for _, file := range t.names {
@@ -139,13 +140,13 @@ func (t *target) matching(f func(archive.File) bool) []string {
 	return all
 }
 
-// top tells whether a file lies at the top, with one of the endings.
+// topLevel reports whether f is a top-level file with one of the extensions.
 func top(f archive.File, endings ...string) bool {
 	return !strings.Contains(f.Name, "/") && slices.Contains(endings, filepath.Ext(f.Name))
 }
 
-// pack writes the archive to upload, or takes the one that is there as it is: a
-// package made for AWS Lambda runs without a changed byte.
+// pack writes the archive to upload. An existing zip is used as is, so Lambda packages
+// run unmodified.
 func (t *target) pack(out string) (Artifact, error) {
 	a := Artifact{Path: out}
 	if t.unfit != nil {
@@ -182,6 +183,6 @@ func (t *target) packOne(w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	defer in.Close() // read only: nothing can be lost
+	defer in.Close() // read-only
 	return archive.PackFile(w, t.names[0].Name, in, t.names[0].Exec)
 }

@@ -1,7 +1,7 @@
-// Package localrun runs one function on this machine, without a cluster: the
-// executor and the sandbox of a node, in a temporary directory, behind an HTTP
-// endpoint on loopback. It is what `covey run` is made of.
+// Package localrun implements `covey run`. It runs one function without a cluster,
+// using a node's executor and sandbox in a temporary directory, behind a loopback HTTP
+// endpoint.
 //
-// What the cluster adds is missing on purpose: aliases, limits, placement, other
-// functions to call. Everything that touches the function itself is the node's.
+// It deliberately omits cluster features such as aliases, limits, placement and calls
+// to other functions. The function's own environment is the same as on a node.
 package localrun

@@ -11,12 +11,12 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// statusGone is nginx's number for a caller that left.
+// statusClientClosed is nginx's status code for a client that disconnected.
 const statusGone = 499
 
-// Problem is an error of Invoke in the form that the cluster gives it, so that a
-// client sees the same here and there. What the cluster keeps from callers, the
-// cause of an internal error, is shown: here the caller is the developer.
+// Problem converts an Invoke error to the problem document that a cluster would return.
+// Unlike a cluster, it includes the cause of internal errors, because the caller is the
+// developer.
 func Problem(err error, requestID string) wire.Problem {
 	p := problem(http.StatusInternalServerError, wire.CodeInternal, err.Error(), requestID)
 	set := func(status int, code wire.Code) { p = problem(status, code, p.Detail, requestID) }
@@ -51,14 +51,14 @@ func Problem(err error, requestID string) wire.Problem {
 	case large:
 		set(http.StatusRequestEntityTooLarge, wire.CodeTooLarge)
 	case ended && !errors.Is(err, plugins.ErrNotStarted):
-		// The instance ended by itself: its own doing, told like a panic.
+		// The instance exited on its own, so report it like a panic.
 		set(http.StatusInternalServerError, wire.CodeFunctionError)
 		p.Error = &wire.FunctionError{Type: "Runtime.ExitError", Message: exit.Cause.Error()}
 	}
 	return p
 }
 
-// problem is an error document without a function's error.
+// problem returns a problem document with no function error.
 func problem(status int, code wire.Code, detail, requestID string) wire.Problem {
 	return wire.Problem{
 		Type: "urn:covey:error:" + string(code), Title: http.StatusText(status), Status: status, Detail: detail,
@@ -66,7 +66,7 @@ func problem(status int, code wire.Code, detail, requestID string) wire.Problem 
 	}
 }
 
-// lines splits a stack, as the cluster's API shows it.
+// lines splits a stack trace as the cluster's API does.
 func lines(stack string) []string {
 	if stack == "" {
 		return nil

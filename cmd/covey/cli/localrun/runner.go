@@ -29,50 +29,48 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// nodeName is what a function learns about where it runs.
+// nodeName is the node name that the function sees.
 const nodeName = "local"
 
-// Config says what a Runner runs. All fields but Program are required.
+// Config configures a Runner. All fields except Program are required.
 type Config struct {
 	App, Name string
 	// Runtime is fixed for the life of a Runner.
 	Runtime string
 	// Program is the path of the covey binary, which hosts some runtimes itself.
 	Program string
-	// Warm keeps an instance ready, so that a start that fails shows before the
-	// first call.
+	// Warm keeps an instance ready, so that startup failures appear before the first
+	// call.
 	Warm bool
-	// Line gets what the function writes to its log, in order, from one
-	// goroutine.
+	// Line receives the function's log lines, in order, from one goroutine.
 	Line func(executor.LogLine)
-	// Logger gets what goes wrong beneath the function.
+	// Logger receives the executor's and sandbox's logs.
 	Logger zerolog.Logger
 }
 
-// Runner runs versions of one function, one after another. Its methods are safe
-// for concurrent use.
+// Runner runs successive versions of one function. It is safe for concurrent use.
 type Runner struct {
 	cfg  Config
 	dir  string
 	box  *sandbox.Sandbox
 	exec *executor.Executor
-	// program is open as long as processes may be started from it. May be nil.
+	// program stays open so that processes can be started from it. It may be nil.
 	program *os.File
-	// Runtime describes what hosts the function, for people.
+	// Runtime is a human-readable description of the runtime.
 	Runtime string
 
-	mu   sync.Mutex // guards what Use changes
+	mu   sync.Mutex // serializes Use
 	spec atomic.Pointer[executor.Spec]
 	wire wire.FunctionSpec
 
 	stop    context.CancelFunc
 	stopped chan struct{} // closed when the executor's Run has returned
 	lines   sync.WaitGroup
-	printed int // lines given to Config.Line; the goroutine of lines owns it, then Close
+	printed int // lines passed to Config.Line; owned by follow, then by Close
 	quiet   context.CancelFunc
 }
 
-// ErrNoRuntime says that this machine cannot host the function's runtime.
+// ErrNoRuntime means that this machine cannot host the function's runtime.
 var ErrNoRuntime = errors.New("not available on this machine")
 
 // Start prepares a directory and starts an executor in it. The Runner must be
@@ -80,7 +78,7 @@ var ErrNoRuntime = errors.New("not available on this machine")
 func Start(ctx context.Context, cfg Config) (_ *Runner, err error) {
 	r := &Runner{cfg: cfg, stopped: make(chan struct{}), stop: func() {}, quiet: func() {}}
 	if r.dir, err = os.MkdirTemp("", "covey-run-"); err != nil {
-		return nil, fmt.Errorf("make data directory: %w", err)
+		return nil, fmt.Errorf("create data directory: %w", err)
 	}
 	defer func() {
 		if err != nil {
@@ -103,13 +101,12 @@ func Start(ctx context.Context, cfg Config) (_ *Runner, err error) {
 		return nil, err
 	}
 	if err := os.Mkdir(r.codeDir(), 0o700); err != nil {
-		return nil, fmt.Errorf("make code directory: %w", err)
+		return nil, fmt.Errorf("create code directory: %w", err)
 	}
 	return r, r.run(ctx)
 }
 
-// runtimes detects what the function needs, and nothing else: asking the
-// interpreters takes a while.
+// runtimes detects only the function's runtime, because probing interpreters is slow.
 func (r *Runner) runtimes(ctx context.Context) ([]runtimes.Runtime, error) {
 	if r.Runtime = r.cfg.Runtime; r.Runtime == manifest.Go {
 		return nil, nil
@@ -126,7 +123,7 @@ func (r *Runner) runtimes(ctx context.Context) ([]runtimes.Runtime, error) {
 	if r.cfg.Program != "" {
 		var err error
 		if r.program, err = os.Open(r.cfg.Program); err != nil {
-			return nil, fmt.Errorf("open program of runtimes: %w", err)
+			return nil, fmt.Errorf("open covey binary: %w", err)
 		}
 		detect.Program = r.program
 	}
@@ -143,11 +140,11 @@ func (r *Runner) runtimes(ctx context.Context) ([]runtimes.Runtime, error) {
 	return found, nil
 }
 
-// run starts the executor's loop and waits until it takes calls.
+// run starts the executor and waits until it accepts calls.
 func (r *Runner) run(ctx context.Context) error {
 	running, stop := context.WithCancel(context.Background())
 	r.stop = stop
-	go func() { // ends with Close
+	go func() { // stopped by Close
 		defer close(r.stopped)
 		if err := r.exec.Run(running); err != nil {
 			r.cfg.Logger.Error().Err(err).Msg("run executor")
@@ -156,8 +153,8 @@ func (r *Runner) run(ctx context.Context) error {
 	reading, quiet := context.WithCancel(context.Background())
 	r.quiet = quiet
 	r.lines.Go(func() { r.follow(reading) })
-	// A spec that is none tells by its refusal whether the executor runs: nothing
-	// else of it says so.
+	// The executor has no readiness signal, so poll with an invalid spec until the
+	// error is no longer ErrClosed.
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -174,14 +171,13 @@ func (r *Runner) run(ctx context.Context) error {
 
 func (r *Runner) codeDir() string { return filepath.Join(r.dir, "code") }
 
-// open is the executor's source of code.
+// open supplies code to the executor.
 func (r *Runner) open(_ context.Context, digest string) (*os.File, error) {
 	return os.Open(filepath.Join(r.codeDir(), digest))
 }
 
-// Use makes code and configuration the function's next version, to which all
-// further calls go; calls in the one before end in it. It reports whether
-// anything is new.
+// Use switches to a new version with the given code and configuration. Calls in flight
+// finish on the old one. It reports whether anything changed.
 func (r *Runner) Use(ctx context.Context, code *build.Code, spec wire.FunctionSpec) (bool, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -212,12 +208,12 @@ func (r *Runner) Use(ctx context.Context, code *build.Code, spec wire.FunctionSp
 	r.wire = spec
 	r.exec.Reconcile([]executor.Spec{*next})
 	if old != nil && old.Digest != digest {
-		_ = os.Remove(filepath.Join(r.codeDir(), old.Digest)) // the directory goes in the end
+		_ = os.Remove(filepath.Join(r.codeDir(), old.Digest)) // Close removes any leftovers
 	}
 	return true, nil
 }
 
-// fitting returns the artifact for this machine.
+// localArtifact returns the artifact for this machine.
 func fitting(artifacts []build.Artifact) (build.Artifact, error) {
 	for _, a := range artifacts {
 		if (a.OS == "" || a.OS == goruntime.GOOS) && (a.Arch == "" || a.Arch == goruntime.GOARCH) {
@@ -228,20 +224,20 @@ func fitting(artifacts []build.Artifact) (build.Artifact, error) {
 		artifacts[0].OS, artifacts[0].Arch, goruntime.GOOS, goruntime.GOARCH)
 }
 
-// keep copies an artifact to where open finds it, under its digest.
+// storeCode copies an artifact into the code directory, named by its digest.
 func (r *Runner) keep(path string) (digest string, err error) {
 	in, err := os.Open(path)
 	if err != nil {
-		return "", fmt.Errorf("keep code: %w", err)
+		return "", fmt.Errorf("store code: %w", err)
 	}
-	defer in.Close() // read only: nothing can be lost
+	defer in.Close() // read-only
 	out, err := os.CreateTemp(r.codeDir(), "new-")
 	if err != nil {
-		return "", fmt.Errorf("keep code: %w", err)
+		return "", fmt.Errorf("store code: %w", err)
 	}
 	sum := sha256.New()
 	_, err = io.Copy(io.MultiWriter(out, sum), in)
-	// Executed by descriptor, by another user.
+	// A different user executes the file through its descriptor.
 	err = errors.Join(err, out.Chmod(0o555), out.Close())
 	digest = "sha256:" + hex.EncodeToString(sum.Sum(nil))
 	etxtbsy.Settle(out.Name())
@@ -249,13 +245,12 @@ func (r *Runner) keep(path string) (digest string, err error) {
 		err = os.Rename(out.Name(), filepath.Join(r.codeDir(), digest))
 	}
 	if err != nil {
-		return "", fmt.Errorf("keep code: %w", err)
+		return "", fmt.Errorf("store code: %w", err)
 	}
 	return digest, nil
 }
 
-// version is the specification as the executor takes it, with the cluster's
-// defaults.
+// version builds an executor spec, applying the cluster's defaults.
 func (r *Runner) version(code *build.Code, spec wire.FunctionSpec, digest string) *executor.Spec {
 	ms := func(n uint64, fallback time.Duration) time.Duration {
 		if n == 0 {
@@ -288,15 +283,15 @@ func (r *Runner) NewCall(id, contentType string, body []byte) *plugins.Call {
 	return new(plugins.NewCall(id, r.cfg.App, r.cfg.Name, contentType, body))
 }
 
-// Invoke runs one call in the newest version. The answer must be released.
+// Invoke calls the latest version. The caller must release the result.
 func (r *Runner) Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
 	return r.exec.Invoke(ctx, r.spec.Load(), req)
 }
 
-// Version counts what Use took, from 1.
+// Version returns the current version number, starting at 1.
 func (r *Runner) Version() uint64 { return r.spec.Load().Version }
 
-// follow passes log lines on as they come.
+// follow forwards log lines as they arrive.
 func (r *Runner) follow(ctx context.Context) {
 	for line, err := range r.exec.Logs(ctx, executor.LogQuery{App: r.cfg.App, Function: r.cfg.Name, Follow: true}) {
 		if err != nil {
@@ -308,7 +303,7 @@ func (r *Runner) follow(ctx context.Context) {
 	}
 }
 
-// rest passes on the lines that follow has not come to.
+// flushLog forwards the lines that follow did not reach.
 func (r *Runner) rest() {
 	skip := r.printed
 	for line, err := range r.exec.Logs(context.Background(), executor.LogQuery{App: r.cfg.App, Function: r.cfg.Name}) {
@@ -324,8 +319,8 @@ func (r *Runner) rest() {
 // drainTimeout bounds how long Close waits for calls.
 const drainTimeout = 5 * time.Second
 
-// Close waits a moment for the calls in flight, ends everything, passes on the
-// last of the log and deletes the directory.
+// Close briefly drains calls in flight, flushes the log, stops the executor and deletes
+// the directory.
 func (r *Runner) Close() error {
 	var errs []error
 	if r.exec != nil {

@@ -21,10 +21,10 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// maxBody is the largest event, as on a node that nobody has configured.
+// maxBody matches a node's default request size limit.
 const maxBody = 6 << 20
 
-// Call is how one call over HTTP went.
+// Call describes a completed HTTP call.
 type Call struct {
 	RequestID    string
 	Method, Path string
@@ -33,20 +33,20 @@ type Call struct {
 	Took         time.Duration
 	Bytes        int64
 	Steps        []plugins.Step
-	// Err is nil when the function answered.
+	// Err is nil if the call succeeded.
 	Err error
 }
 
-// Server is the HTTP endpoint of a Runner. It takes any method on any path: the
-// body is the event, and the function sees the request as attributes, as on a
-// node's route for OpenFaaS. The cluster's own routes for invocations work too.
+// Server is a Runner's HTTP endpoint. It accepts any method and path. As with a node's
+// OpenFaaS route, the body becomes the event and the rest of the request becomes
+// attributes. The native invocation routes also work.
 type Server struct {
 	runner *Runner
 	done   func(Call)
 	http   *http.Server
 }
 
-// NewServer returns a server that tells done about each call, from the call's
+// NewServer returns a server that calls done after each call, on the handler's
 // goroutine.
 func NewServer(r *Runner, done func(Call)) *Server {
 	s := &Server{runner: r, done: done}
@@ -54,10 +54,10 @@ func NewServer(r *Runner, done func(Call)) *Server {
 	return s
 }
 
-// Serve answers until ctx ends, and then gives open calls a moment.
+// Serve serves requests until ctx is done and then starts a graceful shutdown.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	stop := context.AfterFunc(ctx, func() {
-		// Bounded here, and by the runner, which ends what goes on.
+		// Closing the runner stops any calls that outlast this timeout.
 		bounded, cancel := context.WithTimeout(context.Background(), drainTimeout)
 		defer cancel()
 		_ = s.http.Shutdown(bounded)
@@ -77,7 +77,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	begin := time.Now()
 	if !ours(r) {
-		// A page in the developer's browser is not the developer.
+		// Block requests from third-party pages in the developer's browser.
 		s.fail(w, &call, problem(http.StatusForbidden, wire.CodeDenied, "this endpoint accepts only local requests", call.RequestID))
 		return
 	}
@@ -100,12 +100,11 @@ func (s *Server) fail(w http.ResponseWriter, call *Call, p wire.Problem) {
 		h.Set(wire.HeaderFunctionError, "Unhandled")
 	}
 	w.WriteHeader(p.Status)
-	_ = json.NewEncoder(w).Encode(p) // a client that left needs no answer
+	_ = json.NewEncoder(w).Encode(p) // fails only if the client is gone
 }
 
-// ours reports whether a request is from this machine and, if from a browser,
-// from a page of this machine: a foreign page must not run code here, whatever
-// name it got its own server's address under.
+// isLocal reports whether a request's Host and Origin are loopback addresses. This
+// stops other websites from invoking the function, even through DNS rebinding.
 func ours(r *http.Request) bool {
 	if origin := r.Header.Get("Origin"); origin != "" {
 		u, err := url.Parse(origin)
@@ -125,8 +124,8 @@ func loopback(hostport string) bool {
 	return host == "localhost" || err == nil && addr.IsLoopback()
 }
 
-// call hands the event over and the answer back. An error comes before the first
-// byte of an answer, or else with call.Status set.
+// call invokes the function and writes its response. If it fails after the response has
+// started, call.Status is set.
 func (s *Server) call(w http.ResponseWriter, r *http.Request, call *Call) error {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
 	if err != nil {
@@ -161,7 +160,7 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, call *Call) error 
 	if resp.Stream == nil {
 		h.Set("Content-Length", strconv.Itoa(len(resp.Body)))
 		w.WriteHeader(call.Status)
-		n, _ := w.Write(resp.Body) // a client that left needs no answer
+		n, _ := w.Write(resp.Body) // fails only if the client is gone
 		call.Bytes = int64(n)
 		return nil
 	}
@@ -170,7 +169,7 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, call *Call) error 
 	return err
 }
 
-// flushing sends each piece at once.
+// flushWriter flushes after every write.
 type flushing struct {
 	io.Writer
 	c *http.ResponseController
@@ -181,7 +180,7 @@ func (f flushing) Write(p []byte) (int, error) {
 	return n, errors.Join(err, f.c.Flush())
 }
 
-// attributes are what the function learns beside the event.
+// attributes returns the call attributes for a request.
 func attributes(r *http.Request) map[string]string {
 	m := map[string]string{}
 	if !strings.HasSuffix(r.URL.Path, "/invocations") {

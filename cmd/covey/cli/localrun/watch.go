@@ -17,14 +17,14 @@ import (
 )
 
 const (
-	// quiet is how long nothing may happen before a change counts as complete: an
-	// editor saves in several steps.
+	// debounce is how long files must stay unchanged before a change is reported,
+	// because editors save in several steps.
 	quiet = 80 * time.Millisecond
-	// impatience bounds that wait where something writes all the time.
+	// maxDebounce limits the wait when files change continuously.
 	impatience = 2 * time.Second
 )
 
-// Snapshot is what the files of a function look like at one moment.
+// Snapshot records the size, modification time and mode of a function's files.
 type Snapshot map[string]stamp
 
 type stamp struct {
@@ -33,7 +33,7 @@ type stamp struct {
 	mode fs.FileMode
 }
 
-// Changes lists the files that differ between two moments.
+// Changes returns the files that differ between two snapshots.
 func (s Snapshot) Changes(later Snapshot) map[string]bool {
 	changed := map[string]bool{}
 	for name, st := range later {
@@ -49,14 +49,14 @@ func (s Snapshot) Changes(later Snapshot) map[string]bool {
 	return changed
 }
 
-// Watcher tells when the files of a function change.
+// Watcher detects changes to a function's files.
 type Watcher struct {
 	path    string
 	notify  *fsnotify.Watcher
 	watched map[string]bool
 }
 
-// NewWatcher watches a folder with all below it, or one file. It must be closed.
+// NewWatcher watches a directory tree or a single file. The caller must close it.
 func NewWatcher(path string) (*Watcher, error) {
 	n, err := fsnotify.NewWatcher()
 	if err != nil {
@@ -65,12 +65,11 @@ func NewWatcher(path string) (*Watcher, error) {
 	return &Watcher{path: path, notify: n, watched: map[string]bool{}}, nil
 }
 
-// Close ends the watching.
+// Close stops watching.
 func (w *Watcher) Close() error { return w.notify.Close() }
 
-// passed reports whether a name is of no interest: what tools keep for
-// themselves, what editors leave while they save, and packages that others wrote,
-// which are many.
+// ignored reports whether a name belongs to tool state, an editor's temporary file or
+// third-party packages.
 func passed(name string) bool {
 	switch name {
 	case ".git", ".hg", ".svn", ".DS_Store", "__pycache__", ".venv", "node_modules", ".pytest_cache", ".mypy_cache", ".idea", "4913":
@@ -80,13 +79,13 @@ func passed(name string) bool {
 		strings.HasPrefix(name, ".") && (strings.HasSuffix(name, ".swp") || strings.HasSuffix(name, ".swx"))
 }
 
-// Look notes the files as they are, and watches folders that are new.
+// Scan takes a snapshot and starts watching any new directories.
 func (w *Watcher) Look() (Snapshot, error) {
 	s := Snapshot{}
 	err := filepath.WalkDir(w.path, func(path string, d fs.DirEntry, err error) error {
 		switch {
 		case errors.Is(err, fs.ErrNotExist) && path != w.path:
-			return nil // gone while looking: the change will be told
+			return nil // deleted during the scan; an event will follow
 		case err != nil:
 			return err
 		case path != w.path && passed(d.Name()):
@@ -97,24 +96,24 @@ func (w *Watcher) Look() (Snapshot, error) {
 		case d.IsDir():
 			return w.watch(path)
 		case path == w.path:
-			// Editors replace a file, so its folder is watched.
+			// Editors replace files on save, so watch the parent directory.
 			if err := w.watch(filepath.Dir(path)); err != nil {
 				return err
 			}
 		}
-		info, err := os.Stat(path) // a link counts as what it leads to
+		info, err := os.Stat(path) // follow symlinks
 		if err == nil {
 			s[path] = stamp{info.Size(), info.ModTime(), info.Mode()}
 		}
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("look at files: %w", err)
+		return nil, fmt.Errorf("scan files: %w", err)
 	}
 	return s, nil
 }
 
-// watch adds a folder.
+// watch adds a directory.
 func (w *Watcher) watch(dir string) error {
 	if w.watched[dir] && slices.Contains(w.notify.WatchList(), dir) {
 		return nil
@@ -130,8 +129,8 @@ func (w *Watcher) watch(dir string) error {
 	return nil
 }
 
-// Wait returns the next state of the files that differs from s, once they have
-// been left alone for a moment.
+// Wait blocks until the files differ from s and have stopped changing, and returns the
+// new snapshot.
 func (w *Watcher) Wait(ctx context.Context, s Snapshot) (Snapshot, error) {
 	for {
 		if err := w.settle(ctx); err != nil {
@@ -147,9 +146,9 @@ func (w *Watcher) Wait(ctx context.Context, s Snapshot) (Snapshot, error) {
 	}
 }
 
-// settle blocks until something happened and then nothing for a moment.
+// settle waits for an event followed by a quiet period.
 func (w *Watcher) settle(ctx context.Context) error {
-	var calm, late <-chan time.Time // nil until something happened
+	var calm, late <-chan time.Time // nil until the first event
 	for {
 		select {
 		case <-ctx.Done():

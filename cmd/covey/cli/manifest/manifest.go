@@ -11,10 +11,10 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// FileName is the name of the file in a function's folder.
+// FileName is the manifest's name in a function's directory.
 const FileName = "covey.yaml"
 
-// The runtimes that a function can ask for.
+// The supported runtimes.
 const (
 	Go     = "go"
 	Python = "python"
@@ -25,7 +25,7 @@ const (
 	Plugin = "plugin"
 )
 
-// Runtimes lists their names, in the order that people are shown.
+// Runtimes returns the runtime names in display order.
 func Runtimes() []string { return []string{Go, Python, NodeJS, Lambda, Exec, Wasm, Plugin} }
 
 // Manifest is the content of a covey.yaml. A zero field selects the default. Settings
@@ -74,8 +74,7 @@ func (m *Manifest) check() error {
 	return nil
 }
 
-// Load reads a file. The error for a file that says something wrong is made of
-// *Problem values, joined.
+// Load reads a manifest. For an invalid file, the error joins one *Problem per mistake.
 func Load(path string) (*Manifest, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -84,14 +83,14 @@ func Load(path string) (*Manifest, error) {
 	return Parse(path, text)
 }
 
-// Problem is one mistake in a file. Its text says what to do.
+// Problem is one mistake in a manifest. Its text explains the fix.
 type Problem struct {
 	File string
-	Line int // from 1; 0 when no line is to blame
+	Line int // 1-based; 0 if no line applies
 	Text string
 }
 
-// Error is the form that editors and terminals can follow to the place.
+// Error uses the file:line format that editors and terminals recognize.
 func (p *Problem) Error() string {
 	if p.Line == 0 {
 		return fmt.Sprintf("%s: %s", p.File, p.Text)
@@ -99,7 +98,7 @@ func (p *Problem) Error() string {
 	return fmt.Sprintf("%s:%d: %s", p.File, p.Line, p.Text)
 }
 
-// join sorts problems by line, so that a person can work downwards.
+// join combines problems in line order.
 func join(problems []*Problem) error {
 	slices.SortStableFunc(problems, func(a, b *Problem) int { return a.Line - b.Line })
 	errs := make([]error, len(problems))

@@ -31,14 +31,14 @@ func (p *parser) bad(n *yaml.Node, format string, args ...any) {
 	p.problems = append(p.problems, &Problem{File: p.file, Line: n.Line, Text: fmt.Sprintf(format, args...)})
 }
 
-// Parse reads the text of a file, whose name is for complaints.
+// Parse parses a manifest. name is used in error messages.
 func Parse(name string, text []byte) (*Manifest, error) {
 	p := &parser{file: name}
 	var document yaml.Node
 	d := yaml.NewDecoder(bytes.NewReader(text))
 	err := d.Decode(&document)
 	if errors.Is(err, io.EOF) {
-		return &p.m, nil // empty, or comments alone
+		return &p.m, nil // empty or only comments
 	}
 	if err != nil {
 		return nil, p.syntax(err)
@@ -53,10 +53,10 @@ func Parse(name string, text []byte) (*Manifest, error) {
 	return &p.m, nil
 }
 
-// syntaxLine is the form of the library's complaints, which have no type.
+// syntaxLine matches the YAML library's syntax errors, which are untyped.
 var syntaxLine = regexp.MustCompile(`^yaml: line (\d+): (.*)$`)
 
-// syntax gives a complaint of the library our form.
+// syntax converts a YAML syntax error to a Problem.
 func (p *parser) syntax(err error) error {
 	problem := &Problem{File: p.file, Text: err.Error()}
 	if m := syntaxLine.FindStringSubmatch(err.Error()); m != nil {
@@ -89,7 +89,7 @@ func (p *parser) mapping(n *yaml.Node, what string, each func(key, value *yaml.N
 	}
 }
 
-// follow resolves an alias to what it stands for.
+// follow resolves a YAML alias.
 func follow(n *yaml.Node) *yaml.Node {
 	if n.Kind == yaml.AliasNode {
 		return n.Alias

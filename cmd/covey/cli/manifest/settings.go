@@ -141,7 +141,7 @@ func checkName(s string) error { return state.CheckFunctionName(state.FunctionNa
 
 func checkApp(s string) error { return state.CheckAppName(state.AppName(s)) }
 
-// CheckRuntime says that there is no such runtime, and which one was meant.
+// CheckRuntime returns an error with a suggestion if s is not a runtime.
 func CheckRuntime(s string) error {
 	if slices.Contains(Runtimes(), s) {
 		return nil
@@ -156,7 +156,7 @@ func checkPath(s string) error {
 	return nil
 }
 
-// variable is a name that every shell and runtime can set and read.
+// variable matches portable environment variable names.
 var variable = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
 func checkVariable(name string) error {

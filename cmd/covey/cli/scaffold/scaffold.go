@@ -1,9 +1,8 @@
-// Package scaffold makes the folder of a new function: code that works, a
-// covey.yaml, a few lines to read, and a test of its own that passes.
+// Package scaffold creates the directory for a new function, with working code, a
+// covey.yaml, a README and a passing test.
 //
-// The folders lie in templates, one for each runtime, and are part of the
-// binary. A name that ends in ".tmpl" loses that ending and is filled in; other
-// files are copied.
+// The embedded templates directory has one subdirectory per runtime. Files ending in
+// ".tmpl" are rendered and lose that suffix. Other files are copied.
 package scaffold
 
 import (
@@ -24,20 +23,19 @@ import (
 //go:embed all:templates
 var templates embed.FS
 
-// Template is what a new function can begin with.
+// Template is a starting point for a new function.
 type Template struct {
-	// Runtime is its name.
+	// Runtime also serves as the template's name.
 	Runtime string `json:"runtime"`
-	// Description is a line for people.
+	// Description is a one-line summary.
 	Description string `json:"description"`
-	// Fetch is the command that fetches what the function needs, in its folder; often
-	// none.
+	// Fetch is an optional command that downloads the function's dependencies.
 	Fetch []string `json:"fetch,omitempty"`
-	// Test is the command that runs the function's own test there.
+	// Test is the command that runs the function's test.
 	Test []string `json:"test"`
 }
 
-// Templates lists all, in the order of the runtimes.
+// Templates returns all templates, in the order of manifest.Runtimes.
 func Templates() []Template {
 	return []Template{
 		{manifest.Go, "Go with Covey's SDK: JSON in and out, a typed error", []string{"go", "mod", "tidy"}, []string{"go", "test", "./..."}},
@@ -50,7 +48,7 @@ func Templates() []Template {
 	}
 }
 
-// Find returns the template of a runtime. The error says what there is.
+// Find returns a runtime's template, or an error that suggests valid names.
 func Find(runtime string) (Template, error) {
 	for _, t := range Templates() {
 		if t.Runtime == runtime {
@@ -60,14 +58,14 @@ func Find(runtime string) (Template, error) {
 	return Template{}, manifest.CheckRuntime(runtime)
 }
 
-// Function says what the new function is called.
+// Function names the new function.
 type Function struct {
 	Name string
 	// App may be empty.
 	App string
 }
 
-// Ref is how commands name the function.
+// Ref returns the function's name as used on the command line.
 func (f Function) Ref() string {
 	if f.App == "" {
 		return f.Name
@@ -75,14 +73,14 @@ func (f Function) Ref() string {
 	return f.App + "/" + f.Name
 }
 
-// Package is the name in a form that npm takes.
+// Package returns the name as a valid npm package name.
 func (f Function) Package() string { return strings.ToLower(f.Name) }
 
-// ErrExists says that the folder is there already, and not empty.
+// ErrExists means that the directory exists and is not empty.
 var ErrExists = errors.New("already exists and is not empty")
 
-// Make writes the folder dir. It overwrites nothing, and what it has begun it
-// takes back when it fails.
+// Make renders the template into dir. It never overwrites files. On failure it removes
+// dir if it created it.
 func (t Template) Make(dir string, f Function) (err error) {
 	if err := state.CheckFunctionName(state.FunctionName(f.Name)); err != nil {
 		return err
@@ -90,7 +88,7 @@ func (t Template) Make(dir string, f Function) (err error) {
 	entries, err := os.ReadDir(dir)
 	fresh := errors.Is(err, fs.ErrNotExist)
 	if err != nil && !fresh {
-		return fmt.Errorf("make folder: %w", err)
+		return fmt.Errorf("create directory: %w", err)
 	}
 	if len(entries) > 0 {
 		return fmt.Errorf("%s %w", dir, ErrExists)
@@ -116,7 +114,7 @@ func (t Template) Make(dir string, f Function) (err error) {
 	})
 }
 
-// write makes one file. What begins as a program does can be executed.
+// write creates one file. Files with a shebang line are made executable.
 func write(files fs.FS, name, to string, f Function) error {
 	content, err := fs.ReadFile(files, name)
 	if err != nil {
@@ -130,7 +128,7 @@ func write(files fs.FS, name, to string, f Function) error {
 		}
 		var b strings.Builder
 		if err := parsed.Execute(&b, f); err != nil {
-			return fmt.Errorf("fill in template: %w", err)
+			return fmt.Errorf("render template: %w", err)
 		}
 		content = []byte(b.String())
 	}
