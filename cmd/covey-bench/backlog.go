@@ -15,7 +15,7 @@ const backlogBytes = 100
 // backlog measures a large backlog on one node: fill rate, memory, restart time and
 // drain rate.
 func (b *bench) backlog(ctx context.Context) (err error) {
-	dir, err := b.folder("backlog")
+	dir, err := b.subdir("backlog")
 	if err != nil {
 		return err
 	}
@@ -63,21 +63,21 @@ func (b *bench) backlog(ctx context.Context) (err error) {
 // fill writes events into a queue in batches and returns how long it took.
 func fill(ctx context.Context, on *nodes, queue string, events, bytes int) (time.Duration, error) {
 	// The events group bootstraps shortly after the cluster.
-	if err := accepting(ctx, on, queue); err != nil {
+	if err := awaitPublish(ctx, on, queue); err != nil {
 		return 0, err
 	}
 	batch := eventBatch(bytes)
-	begun := time.Now()
+	started := time.Now()
 	for range events / batchEvents {
 		if _, err := on.client.Publish(ctx, "default", "queue", queue, batch...); err != nil {
 			return 0, err
 		}
 	}
-	return time.Since(begun), nil
+	return time.Since(started), nil
 }
 
 // awaitPublish waits until a queue accepts an event.
-func accepting(ctx context.Context, on *nodes, queue string) error {
+func awaitPublish(ctx context.Context, on *nodes, queue string) error {
 	return await(ctx, 5*time.Minute, func() error {
 		_, err := on.client.Publish(ctx, "default", "queue", queue, wire.Publication{Event: wire.Event{Text: "{}"}})
 		return err
@@ -87,20 +87,20 @@ func accepting(ctx context.Context, on *nodes, queue string) error {
 // restartFull kills and restarts a node, and returns the time until it accepts an
 // event.
 func restartFull(ctx context.Context, on *nodes, node *member) (time.Duration, error) {
-	begun := time.Now()
+	started := time.Now()
 	node.kill()
 	if err := on.start(ctx, node); err != nil {
 		return 0, err
 	}
-	if err := accepting(ctx, on, "backlog"); err != nil {
+	if err := awaitPublish(ctx, on, "backlog"); err != nil {
 		return 0, fmt.Errorf("no event accepted after a restart: %w", err)
 	}
-	return time.Since(begun), nil
+	return time.Since(started), nil
 }
 
 // drain processes the backlog with a function and returns how long it took.
 func drain(ctx context.Context, on *nodes) (time.Duration, error) {
-	begun := time.Now()
+	started := time.Now()
 	spec := wire.TriggerSpec{Function: "worker", Queue: "backlog", Batch: batchEvents}
 	if _, err := on.client.PutTrigger(ctx, "default", "backlog", spec, 0); err != nil {
 		return 0, err
@@ -117,5 +117,5 @@ func drain(ctx context.Context, on *nodes) (time.Duration, error) {
 		}
 		return nil
 	})
-	return time.Since(begun), err
+	return time.Since(started), err
 }

@@ -83,7 +83,7 @@ func (b *bench) calls(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer hello.end()
+	defer hello.terminate()
 	echo, err := startPlugin(b.echo)
 	if err != nil {
 		return err
@@ -99,7 +99,7 @@ func (b *bench) calls(ctx context.Context) error {
 	}
 	for _, bytes := range b.plan.bytes {
 		for _, callers := range b.plan.callers {
-			if err := b.cell(ctx, targets, callers, bytes); err != nil {
+			if err := b.compare(ctx, targets, callers, bytes); err != nil {
 				return err
 			}
 		}
@@ -122,7 +122,7 @@ type sample struct{ rate, cpu, client, p50, p99 float64 }
 
 // compare measures all targets at the same concurrency and payload size, over several
 // rounds.
-func (b *bench) cell(ctx context.Context, targets []target, callers, bytes int) error {
+func (b *bench) compare(ctx context.Context, targets []target, callers, bytes int) error {
 	samples := make([][]sample, len(targets))
 	for round := range b.plan.rounds + 1 { // the first round is a warm-up
 		for i, t := range targets {

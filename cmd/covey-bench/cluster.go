@@ -32,7 +32,7 @@ func (b *bench) leaderKills(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		begun := time.Now()
+		started := time.Now()
 		leader.kill()
 		err = await(ctx, 30*time.Second, func() error {
 			short, cancel := context.WithTimeout(ctx, 5*time.Second)
@@ -43,7 +43,7 @@ func (b *bench) leaderKills(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("no write after the leader was killed: %w", err)
 		}
-		took = append(took, time.Since(begun).Seconds())
+		took = append(took, time.Since(started).Seconds())
 		if err := b.cluster.start(ctx, leader); err != nil {
 			return err
 		}
@@ -64,14 +64,14 @@ func (b *bench) eventsLeaderKills(ctx context.Context) error {
 	}
 	var took []float64
 	for range b.plan.kills {
-		leader, err := b.cluster.leading(ctx, "events")
+		leader, err := b.cluster.groupLeader(ctx, "events")
 		if err != nil {
 			return err
 		}
-		if err := accepting(ctx, b.cluster, queue); err != nil {
+		if err := awaitPublish(ctx, b.cluster, queue); err != nil {
 			return err
 		}
-		seconds, err := b.acceptingWithout(ctx, leader, queue)
+		seconds, err := b.failoverTime(ctx, leader, queue)
 		if err != nil {
 			return err
 		}
@@ -89,7 +89,7 @@ func (b *bench) eventsLeaderKills(ctx context.Context) error {
 
 // failoverTime kills a member and returns the seconds until another one accepts an
 // event.
-func (b *bench) acceptingWithout(ctx context.Context, killed *member, queue string) (float64, error) {
+func (b *bench) failoverTime(ctx context.Context, killed *member, queue string) (float64, error) {
 	others := slices.DeleteFunc(slices.Clone(b.cluster.members), func(m *member) bool { return m == killed })
 	client, err := b.cluster.clientOf(others[0])
 	if err != nil {
@@ -99,7 +99,7 @@ func (b *bench) acceptingWithout(ctx context.Context, killed *member, queue stri
 	if _, err := client.Status(ctx); err != nil { // establish the connection first
 		return 0, err
 	}
-	begun := time.Now()
+	started := time.Now()
 	killed.kill()
 	err = await(ctx, 30*time.Second, func() error {
 		_, err := client.Publish(ctx, "default", "queue", queue, wire.Publication{Event: wire.Event{Text: "{}"}})
@@ -108,7 +108,7 @@ func (b *bench) acceptingWithout(ctx context.Context, killed *member, queue stri
 	if err != nil {
 		return 0, fmt.Errorf("no event accepted after the leader was killed: %w", err)
 	}
-	return time.Since(begun).Seconds(), nil
+	return time.Since(started).Seconds(), nil
 }
 
 // leader waits for a control leader and returns it.
@@ -134,15 +134,15 @@ func (b *bench) leader(ctx context.Context) (*member, error) {
 
 // fillerNodes brings the cluster to five voters and two standbys before the
 // measurement, so that their cost is not attributed to observers.
-const companions = 4
+const fillerNodes = 4
 
 // observerCost measures the leader's CPU overhead from many observers.
 func (b *bench) observerCost(ctx context.Context) error {
-	few, err := b.join(ctx, "companions", companions)
+	few, err := b.join(ctx, "companions", fillerNodes)
 	if err != nil {
 		return err
 	}
-	defer few.end()
+	defer few.terminate()
 	if err := b.rolesSettled(ctx); err != nil {
 		return err
 	}
@@ -150,7 +150,7 @@ func (b *bench) observerCost(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	without, err := b.share(ctx, leader)
+	without, err := b.idleCPU(ctx, leader)
 	if err != nil {
 		return err
 	}
@@ -158,10 +158,10 @@ func (b *bench) observerCost(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer many.end()
+	defer many.terminate()
 	// Wait for the join activity to subside, so that only the steady state is measured.
 	<-time.After(b.plan.idleWindow / 2)
-	with, err := b.share(ctx, leader)
+	with, err := b.idleCPU(ctx, leader)
 	if err != nil {
 		return err
 	}
@@ -189,7 +189,7 @@ func (b *bench) join(ctx context.Context, dir string, n int) (*proc, error) {
 		return nil, err
 	}
 	if line, err := bufio.NewReader(out).ReadString('\n'); err != nil || line != "ready\n" {
-		p.end()
+		p.terminate()
 		return nil, fmt.Errorf("%s printed %q: %w", dir, line, err)
 	}
 	return p, nil
@@ -214,7 +214,7 @@ func (b *bench) rolesSettled(ctx context.Context) error {
 }
 
 // idleCPU returns an idle node's CPU use as a percentage of one core.
-func (b *bench) share(_ context.Context, m *member) (float64, error) {
+func (b *bench) idleCPU(_ context.Context, m *member) (float64, error) {
 	before := treeCPU(m.pid())
 	<-time.After(b.plan.idleWindow)
 	return 100 * (treeCPU(m.pid()) - before).Seconds() / b.plan.idleWindow.Seconds(), nil

@@ -27,7 +27,7 @@ func (b *bench) events(ctx context.Context) (err error) {
 	if err := b.delivery(ctx); err != nil {
 		return err
 	}
-	dir, err := b.folder("alone")
+	dir, err := b.subdir("alone")
 	if err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func (b *bench) accepted(ctx context.Context, on *nodes, where string) error {
 		return err
 	}
 	// The events group bootstraps shortly after the cluster.
-	if err := accepting(ctx, on, queue); err != nil {
+	if err := awaitPublish(ctx, on, queue); err != nil {
 		return err
 	}
 	batch := eventBatch(eventBytes)
@@ -121,7 +121,7 @@ func (b *bench) delivery(ctx context.Context) error {
 	var took []float64
 	const warming = 10 // unmeasured events that start instances on the nodes
 	for i := range b.plan.events + warming {
-		begun := time.Now()
+		started := time.Now()
 		if _, err := cl.Publish(ctx, "default", "topic", "said", wire.Publication{Event: wire.Event{Text: "{}"}}); err != nil {
 			return err
 		}
@@ -130,7 +130,7 @@ func (b *bench) delivery(ctx context.Context) error {
 			return fmt.Errorf("event %d: no record within 10s: %w", i, err)
 		}
 		if i >= warming {
-			took = append(took, micros(time.Since(begun))/1000)
+			took = append(took, micros(time.Since(started))/1000)
 		}
 		if err := cl.Settle(ctx, "default", "done", wire.Settlement{Lease: got[0].Lease, Verdict: "done"}); err != nil {
 			return err

@@ -41,7 +41,7 @@ func (c *nodes) groups(ctx context.Context, m *member, gauge string) (map[string
 
 // groupLeader waits until all members are voters in a Raft group and returns its
 // leader.
-func (c *nodes) leading(ctx context.Context, group string) (leader *member, err error) {
+func (c *nodes) groupLeader(ctx context.Context, group string) (leader *member, err error) {
 	return leader, await(ctx, 60*time.Second, func() error {
 		leader = nil
 		for _, m := range c.members {

@@ -29,7 +29,7 @@ const (
 // growth measures write stalls while the cluster grows. Starting daemons slows the
 // whole machine, so a control run starts the same number of unrelated nodes.
 func (b *bench) growth(ctx context.Context) (err error) {
-	dir, err := b.folder("growing")
+	dir, err := b.subdir("growing")
 	if err != nil {
 		return err
 	}
@@ -44,12 +44,12 @@ func (b *bench) growth(ctx context.Context) (err error) {
 	if _, err := fill(ctx, growing, "written", grownBacklog, eventBytes); err != nil {
 		return err
 	}
-	grown, err := pauses(ctx, growing, "growth", "while the cluster grows", func() error {
+	grown, err := measureStalls(ctx, growing, "growth", "while the cluster grows", func() error {
 		for _, n := range b.plan.grown {
 			if err := growing.grow(ctx, dir, n); err != nil {
 				return err
 			}
-			if err := growing.voting(ctx, min(n, grownVoters)); err != nil {
+			if err := growing.awaitVoters(ctx, min(n, grownVoters)); err != nil {
 				return err
 			}
 		}
@@ -58,7 +58,7 @@ func (b *bench) growth(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	none, err := pauses(ctx, growing, "growth_none", "while the same number of unrelated nodes start", func() error {
+	none, err := measureStalls(ctx, growing, "growth_none", "while the same number of unrelated nodes start", func() error {
 		return b.startOthers(ctx, len(growing.members)-1)
 	})
 	if err != nil {
@@ -72,7 +72,7 @@ func (b *bench) growth(ctx context.Context) (err error) {
 // startOthers starts n single-node clusters in sequence and then stops them.
 func (b *bench) startOthers(ctx context.Context, n int) error {
 	for i := range n {
-		dir, err := b.folder(fmt.Sprint("apart-", i))
+		dir, err := b.subdir(fmt.Sprint("apart-", i))
 		if err != nil {
 			return err
 		}
@@ -86,13 +86,13 @@ func (b *bench) startOthers(ctx context.Context, n int) error {
 }
 
 // subdir creates a directory for additional nodes.
-func (b *bench) folder(name string) (string, error) {
+func (b *bench) subdir(name string) (string, error) {
 	dir := filepath.Join(b.dir, name)
 	return dir, os.Mkdir(dir, 0o700)
 }
 
 // measureStalls runs writers during an action and reports the slowest write.
-func pauses(ctx context.Context, on *nodes, name, note string, happens func() error) (row, error) {
+func measureStalls(ctx context.Context, on *nodes, name, note string, action func() error) (row, error) {
 	writing, stop := context.WithCancel(ctx)
 	defer stop()
 	writers := make([]writer, steadyWriters)
@@ -108,7 +108,7 @@ func pauses(ctx context.Context, on *nodes, name, note string, happens func() er
 	for i := range writers {
 		all.Go(func() { writers[i].run(writing) })
 	}
-	err := happens()
+	err := action()
 	stop()
 	all.Wait()
 	var took []float64
@@ -136,7 +136,7 @@ type writer struct {
 func (w *writer) run(ctx context.Context) {
 	event := wire.Publication{Event: wire.Event{ContentType: "text/plain", Text: strings.Repeat("e", eventBytes)}}
 	for {
-		begun := time.Now()
+		started := time.Now()
 		_, err := w.client.Publish(ctx, "default", "queue", "written", event)
 		if ctx.Err() != nil {
 			return
@@ -144,7 +144,7 @@ func (w *writer) run(ctx context.Context) {
 		if w.err = err; err != nil {
 			return
 		}
-		w.took = append(w.took, micros(time.Since(begun))/1000)
+		w.took = append(w.took, micros(time.Since(started))/1000)
 		select {
 		case <-time.After(steadyPause):
 		case <-ctx.Done():
@@ -154,7 +154,7 @@ func (w *writer) run(ctx context.Context) {
 }
 
 // awaitVoters waits until each Raft group has the given number of voters.
-func (c *nodes) voting(ctx context.Context, want int) error {
+func (c *nodes) awaitVoters(ctx context.Context, want int) error {
 	return await(ctx, 90*time.Second, func() error {
 		voters, err := c.groups(ctx, c.members[0], "voters")
 		if err == nil && (int(voters["control"]) != want || int(voters["events"]) != want) {

@@ -130,13 +130,13 @@ func measure(ctx context.Context, o options) (err error) {
 		if !o.wants(part.name) {
 			continue
 		}
-		begun := time.Now()
+		started := time.Now()
 		fmt.Fprintf(os.Stderr, "%s …", part.name)
 		if err := part.run(ctx); err != nil {
 			b.report.print(os.Stdout) // show the partial results
 			return fmt.Errorf("%s: %w", part.name, err)
 		}
-		fmt.Fprintf(os.Stderr, " %v\n", time.Since(begun).Round(100*time.Millisecond))
+		fmt.Fprintf(os.Stderr, " %v\n", time.Since(started).Round(100*time.Millisecond))
 	}
 	b.report.print(os.Stdout)
 	return b.report.write(o.out)

@@ -36,7 +36,7 @@ func start(cmd *exec.Cmd) (*proc, error) {
 }
 
 // terminate sends SIGTERM, and kills the process if it does not exit in time.
-func (p *proc) end() {
+func (p *proc) terminate() {
 	_ = p.cmd.Process.Signal(syscall.SIGTERM)
 	select {
 	case <-p.done:
@@ -192,7 +192,7 @@ func (c *nodes) settled(ctx context.Context) error {
 func (c *nodes) stop() error {
 	for _, m := range c.members {
 		if m.proc != nil {
-			m.end()
+			m.terminate()
 		}
 	}
 	if c.client != nil {
@@ -236,8 +236,8 @@ func freePort() (int, error) {
 }
 
 // await polls check until it succeeds. On timeout it returns the last error.
-func await(ctx context.Context, most time.Duration, check func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, most)
+func await(ctx context.Context, timeout time.Duration, check func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
 		err := check()
@@ -246,7 +246,7 @@ func await(ctx context.Context, most time.Duration, check func() error) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("after %v: %w", most, err)
+			return fmt.Errorf("after %v: %w", timeout, err)
 		case <-time.After(5 * time.Millisecond):
 		}
 	}

@@ -91,7 +91,7 @@ func (b *bench) measureSubjects(ctx context.Context, reference string, subjects 
 	if err != nil {
 		return err
 	}
-	defer hello.end()
+	defer hello.terminate()
 	warm := []target{{reference, b.http(addr, "/"), func() time.Duration { return treeCPU(hello.pid()) }}}
 	for _, s := range subjects {
 		if !slices.Contains(hosted, s.runtime) {
@@ -108,7 +108,7 @@ func (b *bench) measureSubjects(ctx context.Context, reference string, subjects 
 		warm = append(warm, target{"warm_" + s.name(), load, func() time.Duration { return treeCPU(here.pid()) }})
 	}
 	for _, callers := range []int{1, 16} {
-		if err := b.cell(ctx, warm, callers, 100); err != nil {
+		if err := b.compare(ctx, warm, callers, 100); err != nil {
 			return err
 		}
 	}
@@ -177,11 +177,11 @@ func (b *bench) subject(ctx context.Context, here *member, s subject) error {
 	if err := b.deployAll(ctx, colds, path, spec); err != nil {
 		return err
 	}
-	figures, err := measureColds(ctx, node, colds, func() (float64, error) { return execFloor(ctx, s.floor) })
+	samples, err := measureColds(ctx, node, colds, func() (float64, error) { return execFloor(ctx, s.floor) })
 	if err != nil {
 		return err
 	}
-	b.report.add(figures.rows("exec_floor_"+s.name(), "cold_start_"+s.name(), strings.Join(s.floor, " "))...)
+	b.report.add(samples.rows("exec_floor_"+s.name(), "cold_start_"+s.name(), strings.Join(s.floor, " "))...)
 	pss := instances(here.pid(), before)
 	b.report.add(row{
 		Name: "instance_pss_" + s.name(), Unit: "MiB", Value: median(pss), spread: [2]float64{quantile(pss, 0), quantile(pss, 1)},
@@ -247,12 +247,12 @@ func (b *bench) pack(s subject) (string, error) {
 
 // execFloor runs a program and returns the elapsed milliseconds.
 func execFloor(ctx context.Context, args []string) (float64, error) {
-	begun := time.Now()
+	started := time.Now()
 	// Any exit status is fine, as long as the program started.
 	if _, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil && !exited(err) {
 		return 0, err
 	}
-	return micros(time.Since(begun)) / 1000, nil
+	return micros(time.Since(started)) / 1000, nil
 }
 
 // exited reports whether err is a normal exit with a nonzero status.
@@ -265,12 +265,12 @@ func exited(err error) bool {
 // process. It skips parked shims and the processes in before.
 func instances(node int, before []int) []float64 {
 	var pss []float64
-	for _, stage := range children(node) {
-		inside := descendants(stage)
-		if slices.Contains(before, stage) || len(inside) == 0 || command(inside[0]) == command(stage) {
+	for _, shim := range children(node) {
+		inside := descendants(shim)
+		if slices.Contains(before, shim) || len(inside) == 0 || command(inside[0]) == command(shim) {
 			continue // a parked shim still runs the same program as its init
 		}
-		sum, _ := memory(stage)
+		sum, _ := memory(shim)
 		for _, pid := range inside {
 			p, _ := memory(pid)
 			sum += p

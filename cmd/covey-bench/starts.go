@@ -17,7 +17,7 @@ const coldPause = 50 * time.Millisecond
 
 // coldSamples holds times in milliseconds: first calls, warm calls to the same
 // functions, their differences, and the floor.
-type coldFigures struct{ cold, warm, added, floor []float64 }
+type coldSamples struct{ cold, warm, added, floor []float64 }
 
 // colds measures cold-start overhead: a function's first call minus the median of the
 // next five. All nodes but one are drained, and a discarded first start puts the code
@@ -37,17 +37,17 @@ func (b *bench) colds(ctx context.Context) (err error) {
 	if err := b.deployAll(ctx, colds, b.echo, wire.FunctionSpec{MemoryBytes: 64 << 20}); err != nil {
 		return err
 	}
-	figures, err := measureColds(ctx, node, colds, func() (float64, error) { return b.floor(ctx) })
+	samples, err := measureColds(ctx, node, colds, func() (float64, error) { return b.floor(ctx) })
 	if err != nil {
 		return err
 	}
-	b.report.add(figures.rows("exec_floor", "cold_start_go", "same program, no node, no sandbox")...)
+	b.report.add(samples.rows("exec_floor", "cold_start_go", "same program, no node, no sandbox")...)
 	return nil
 }
 
 // measureColds cold-starts each function and discards the first sample.
-func measureColds(ctx context.Context, node *client.Client, names []string, floor func() (float64, error)) (*coldFigures, error) {
-	f := &coldFigures{}
+func measureColds(ctx context.Context, node *client.Client, names []string, floor func() (float64, error)) (*coldSamples, error) {
+	f := &coldSamples{}
 	for i, name := range names {
 		<-time.After(coldPause)
 		first, again, err := coldStart(ctx, node, name)
@@ -67,7 +67,7 @@ func measureColds(ctx context.Context, node *client.Client, names []string, floo
 }
 
 // rows returns the floor and cold-start rows under the given names.
-func (f *coldFigures) rows(floor, cold, floorNote string) []row {
+func (f *coldSamples) rows(floor, cold, floorNote string) []row {
 	return []row{
 		{
 			Name: floor, Callers: 1, Bytes: 2, Unit: "ms", Value: median(f.floor), Ratio: 1,
@@ -105,20 +105,20 @@ func coldStart(ctx context.Context, node *client.Client, name string) (first, ag
 
 // timed calls a function and returns the latency in milliseconds.
 func timed(ctx context.Context, through *client.Client, name string) (ms float64, reply *client.Reply, err error) {
-	begun := time.Now()
+	started := time.Now()
 	reply, err = through.Invoke(ctx, &client.Call{Function: name, Body: []byte("{}")})
-	return micros(time.Since(begun)) / 1000, reply, err
+	return micros(time.Since(started)) / 1000, reply, err
 }
 
 func (b *bench) floor(ctx context.Context) (float64, error) {
-	begun := time.Now()
+	started := time.Now()
 	p, err := startPlugin(b.echo)
 	if err != nil {
 		return 0, err
 	}
 	defer p.close()
 	err = p.call(ctx, []byte("{}"))
-	return micros(time.Since(begun)) / 1000, err
+	return micros(time.Since(started)) / 1000, err
 }
 
 // starters is the number of concurrent callers in a burst.
@@ -149,7 +149,7 @@ func (b *bench) startAll(ctx context.Context, names []string) (perSecond float64
 	var mu sync.Mutex // guards errs
 	var errs []error
 	var wg sync.WaitGroup
-	begun := time.Now()
+	started := time.Now()
 	for range starters {
 		wg.Go(func() {
 			for name := range queue {
@@ -162,7 +162,7 @@ func (b *bench) startAll(ctx context.Context, names []string) (perSecond float64
 		})
 	}
 	wg.Wait()
-	return float64(len(names)) / time.Since(begun).Seconds(), errors.Join(errs...)
+	return float64(len(names)) / time.Since(started).Seconds(), errors.Join(errs...)
 }
 
 // footprint is the resource use of idle nodes.

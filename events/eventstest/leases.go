@@ -14,20 +14,20 @@ import (
 // leaseCases covers delivery and lease expiry.
 func leaseCases() []testCase {
 	return []testCase{
-		{"a-claim-ends-by-itself", claimEndsByItself},
-		{"a-message-that-takes-its-nodes-along-dies", poisonDies},
-		{"a-claim-lasts-as-it-was-extended", extendedClaimLasts},
-		{"only-served-queues-serve-everybody", onlyServedQueues},
+		{"lease-expires", leaseExpires},
+		{"poison-message-is-dead-lettered", poisonIsDeadLettered},
+		{"extended-lease-lasts", extendedLeaseLasts},
+		{"only-served-queues-are-offered", onlyServedQueues},
 		{"a-batch-waits-for-more", batchWaits},
-		{"a-message-that-failed-in-a-batch-comes-back-alone", failedComesAlone},
-		{"a-queue-has-no-more-at-work-than-it-may", inFlightIsBounded},
-		{"a-busy-queue-starves-nobody", busyQueueStarvesNobody},
-		{"a-waiting-node-gets-a-message-at-once", waitingNodeIsWoken},
-		{"work-is-told-of-its-cancellation", workHearsOfCancellation},
+		{"retry-is-delivered-alone", retryIsDeliveredAlone},
+		{"in-flight-is-bounded", inFlightIsBounded},
+		{"busy-queue-does-not-starve-others", busyQueueDoesNotStarveOthers},
+		{"waiting-node-is-woken", waitingNodeIsWoken},
+		{"cancel-revokes-task", cancelRevokesTask},
 	}
 }
 
-func claimEndsByItself(b *fixture) {
+func leaseExpires(b *fixture) {
 	q := b.queue("q")
 	b.fill(q, 1, nil)
 	works, err := b.Lease(b.ctx, &eventspb.LeaseRequest{Queue: q, Max: 1, LeaseMs: 50})
@@ -41,7 +41,7 @@ func claimEndsByItself(b *fixture) {
 	}
 }
 
-func poisonDies(b *fixture) {
+func poisonIsDeadLettered(b *fixture) {
 	q := b.queue("q")
 	b.set(q, events.Policy{Attempts: 2})
 	b.fill(q, 1, nil)
@@ -63,7 +63,7 @@ func poisonDies(b *fixture) {
 	})
 }
 
-func extendedClaimLasts(b *fixture) {
+func extendedLeaseLasts(b *fixture) {
 	q := b.queue("q")
 	b.fill(q, 1, nil)
 	task := b.take(q, 1)[0]
@@ -133,7 +133,7 @@ func batchWaits(b *fixture) {
 	b.finish(slices.Concat(full, rest)...)
 }
 
-func failedComesAlone(b *fixture) {
+func retryIsDeliveredAlone(b *fixture) {
 	q := b.queue("q")
 	b.serve(q, events.Policy{Batch: 4, Window: time.Hour})
 	b.fill(q, 4, nil)
@@ -168,7 +168,7 @@ func inFlightIsBounded(b *fixture) {
 	b.finish(works[1], last[0])
 }
 
-func busyQueueStarvesNobody(b *fixture) {
+func busyQueueDoesNotStarveOthers(b *fixture) {
 	busy, quiet := b.queue("busy"), b.queue("quiet")
 	b.serve(busy, events.Policy{})
 	b.serve(quiet, events.Policy{})
@@ -199,7 +199,7 @@ func waitingNodeIsWoken(b *fixture) {
 	}
 }
 
-func workHearsOfCancellation(b *fixture) {
+func cancelRevokesTask(b *fixture) {
 	q := b.queue("q")
 	b.serve(q, events.Policy{})
 	b.fill(q, 1, nil)

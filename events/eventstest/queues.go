@@ -17,16 +17,16 @@ func queueCases() []testCase {
 		{"an-append-with-a-known-dedup-adds-nothing", dedupAddsNothing},
 		{"a-retry-comes-back-as-the-next-attempt", retryComesBack},
 		{"a-released-message-keeps-its-attempt", releaseKeepsAttempt},
-		{"a-settled-claim-is-void", settledClaimIsVoid},
-		{"settlements-hold-together", settlementsHoldTogether},
-		{"dead-letters-can-be-looked-at-and-redriven", deadLetters},
-		{"a-key-has-one-message-at-work", oneMessagePerKey},
+		{"settled-lease-is-invalid", settledLeaseIsInvalid},
+		{"settlements-are-atomic", settlementsAreAtomic},
+		{"browse-and-redrive-dead-letters", deadLetters},
+		{"one-message-in-flight-per-key", oneMessagePerKey},
 		{"a-delayed-message-waits-for-its-time", delayedMessageWaits},
-		{"an-expired-message-becomes-a-dead-letter", expiredMessageDies},
-		{"a-purge-spares-what-is-at-work", purgeSparesWork},
+		{"expired-message-is-dead-lettered", expiredIsDeadLettered},
+		{"purge-keeps-leased-messages", purgeKeepsLeased},
 		{"a-dropped-queue-is-gone", droppedQueueIsGone},
-		{"a-cancelled-message-goes", cancelledMessageGoes},
-		{"an-id-is-looked-up-in-the-queues-that-were-asked-for", idBelongsToItsQueue},
+		{"cancel-removes-message", cancelRemovesMessage},
+		{"id-lookup-respects-prefix", lookupRespectsPrefix},
 	}
 }
 
@@ -101,7 +101,7 @@ func releaseKeepsAttempt(b *fixture) {
 	b.want("attempt", b.take(q, 1)[0].GetLease().GetAttempt(), 1)
 }
 
-func settledClaimIsVoid(b *fixture) {
+func settledLeaseIsInvalid(b *fixture) {
 	q := b.queue("q")
 	b.fill(q, 1, nil)
 	task := b.take(q, 1)[0]
@@ -115,7 +115,7 @@ func settledClaimIsVoid(b *fixture) {
 	}
 }
 
-func settlementsHoldTogether(b *fixture) {
+func settlementsAreAtomic(b *fixture) {
 	q := b.queue("q")
 	b.fill(q, 2, nil)
 	tasks := b.take(q, 2)
@@ -177,7 +177,7 @@ func delayedMessageWaits(b *fixture) {
 	b.want("delayed", b.info(q).GetDelayed(), 1)
 }
 
-func expiredMessageDies(b *fixture) {
+func expiredIsDeadLettered(b *fixture) {
 	q := b.queue("q")
 	b.fill(q, 2, func(i int, _ *eventspb.Append, m *eventspb.Message) {
 		if i == 0 {
@@ -193,7 +193,7 @@ func expiredMessageDies(b *fixture) {
 	})
 }
 
-func purgeSparesWork(b *fixture) {
+func purgeKeepsLeased(b *fixture) {
 	q := b.queue("q")
 	b.fill(q, 4, nil)
 	task := b.take(q, 1)[0]
@@ -222,7 +222,7 @@ func droppedQueueIsGone(b *fixture) {
 	}
 }
 
-func cancelledMessageGoes(b *fixture) {
+func cancelRemovesMessage(b *fixture) {
 	q := b.queue("q")
 	b.fill(q, 1, nil)
 	id := q + "#0"
@@ -239,7 +239,7 @@ func cancelledMessageGoes(b *fixture) {
 	}
 }
 
-func idBelongsToItsQueue(b *fixture) {
+func lookupRespectsPrefix(b *fixture) {
 	first, second := b.queue("a"), b.queue("b")
 	id := "same " + b.app
 	for _, q := range []string{first, second} {

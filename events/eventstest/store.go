@@ -17,14 +17,14 @@ import (
 func storeCases() []testCase {
 	return []testCase{
 		{"items-are-written-read-and-listed", itemsAreKept},
-		{"a-condition-holds-everything-back", conditionHoldsBack},
-		{"a-tick-fires-once", tickFiresOnce},
-		{"a-change-is-told-with-the-item", changeIsTold},
-		{"what-led-to-a-change-is-told", causeIsTold},
-		{"an-item-expires-and-tells", itemExpires},
-		{"a-settlement-and-its-result-are-one", settlementWithResult},
-		{"nonsense-is-refused", nonsenseIsRefused},
-		{"nonsense-harms-nobody-else", nonsenseHarmsNobodyElse},
+		{"failed-condition-aborts-transaction", failedConditionAborts},
+		{"scheduled-run-fires-once", runFiresOnce},
+		{"write-emits-change", writeEmitsChange},
+		{"cause-is-recorded", causeIsRecorded},
+		{"item-expiry-emits-change", itemExpires},
+		{"settlement-and-result-are-atomic", settlementWithResult},
+		{"invalid-transaction-is-refused", invalidTxnIsRefused},
+		{"invalid-transaction-is-isolated", invalidTxnIsIsolated},
 	}
 }
 
@@ -51,7 +51,7 @@ func itemsAreKept(b *fixture) {
 	}
 }
 
-func conditionHoldsBack(b *fixture) {
+func failedConditionAborts(b *fixture) {
 	s, q := b.keyspace("s"), b.queue("q")
 	create := &eventspb.Txn{
 		Conditions: []*eventspb.Condition{{Keyspace: s, Key: "k", Test: &eventspb.Condition_Revision{}}},
@@ -68,7 +68,7 @@ func conditionHoldsBack(b *fixture) {
 	b.want("messages", b.info(q).GetReady(), 1)
 }
 
-func tickFiresOnce(b *fixture) {
+func runFiresOnce(b *fixture) {
 	s, q := b.keyspace("ticks"), b.queue("q")
 	fire := func(tick string) error {
 		_, err := b.Commit(b.ctx, &eventspb.Txn{
@@ -116,7 +116,7 @@ func (b *fixture) changes(stream string, n int) []*eventspb.Change {
 	return all
 }
 
-func changeIsTold(b *fixture) {
+func writeEmitsChange(b *fixture) {
 	s, told := b.keyspace("s"), b.stream("told")
 	b.set(told, events.Policy{Retention: time.Hour})
 	for _, value := range []string{"old", "new"} {
@@ -130,7 +130,7 @@ func changeIsTold(b *fixture) {
 }
 
 // causeIsRecorded writes with and without a cause in the context.
-func causeIsTold(b *fixture) {
+func causeIsRecorded(b *fixture) {
 	s, told := b.keyspace("s"), b.stream("told")
 	b.set(told, events.Policy{Retention: time.Hour})
 	caused := events.WithCause(b.ctx, map[string]string{events.AttrDepth: "3", events.AttrTrace: "t"})
@@ -190,7 +190,7 @@ func settlementWithResult(b *fixture) {
 	b.want("follow-up messages", len(b.take(next, 1))+len(b.lease(next, 1, 0)), 1)
 }
 
-func nonsenseIsRefused(b *fixture) {
+func invalidTxnIsRefused(b *fixture) {
 	for name, txn := range map[string]*eventspb.Txn{
 		"an append without a target": {Appends: []*eventspb.Append{{Message: events.Encode(message("m", "", ""))}}},
 		"a leader-only operation":    {Feeds: []*eventspb.Feed{{Stream: "s", Queue: "q"}}},
@@ -205,7 +205,7 @@ func nonsenseIsRefused(b *fixture) {
 }
 
 // invalidTxnIsIsolated sends unencodable and valid transactions concurrently.
-func nonsenseHarmsNobodyElse(b *fixture) {
+func invalidTxnIsIsolated(b *fixture) {
 	q := b.queue("q")
 	var sending sync.WaitGroup
 	for i := range 64 {

@@ -13,9 +13,9 @@ func streamCases() []testCase {
 	return []testCase{
 		{"a-stream-is-read-from-anywhere", streamIsRead},
 		{"a-reader-waits-for-the-next-record", readerWaits},
-		{"every-subscriber-gets-what-it-accepts", subscribersGetTheirs},
+		{"each-subscriber-has-its-own-filter", subscribersAreFiltered},
 		{"a-subscription-can-be-replayed", subscriptionIsReplayed},
-		{"an-ended-subscription-copies-nothing", endedSubscription},
+		{"unsubscribe-stops-copying", unsubscribeStopsCopying},
 	}
 }
 
@@ -86,7 +86,7 @@ func (b *fixture) subscribe(s *eventspb.Subscribe) {
 	b.commit(&eventspb.Txn{Subscribes: []*eventspb.Subscribe{s}})
 }
 
-func subscribersGetTheirs(b *fixture) {
+func subscribersAreFiltered(b *fixture) {
 	s, all, some := b.stream("s"), b.queue("all"), b.queue("some")
 	b.set(some, events.Policy{Accept: func(m *eventspb.Message) bool { return string(m.GetBody()) > "m" }})
 	b.publish(s, "before")
@@ -115,7 +115,7 @@ func subscriptionIsReplayed(b *fixture) {
 	b.want("replayed", texts(b.take(q, 4)), "[a b c d]")
 }
 
-func endedSubscription(b *fixture) {
+func unsubscribeStopsCopying(b *fixture) {
 	s, q, control := b.stream("s"), b.queue("q"), b.queue("control")
 	b.subscribe(&eventspb.Subscribe{Stream: s, Queue: q})
 	b.subscribe(&eventspb.Subscribe{Stream: s, Queue: control})

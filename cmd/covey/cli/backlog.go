@@ -16,7 +16,7 @@ import (
 type backlogCommands struct{ *session }
 
 // queueHelp documents the QUEUE argument.
-const waitingHelp = `QUEUE is queue/NAME, trigger/NAME, async/FUNCTION (asynchronous calls) or
+const queueHelp = `QUEUE is queue/NAME, trigger/NAME, async/FUNCTION (asynchronous calls) or
 send/FUNCTION (requests to URLs). You can omit the prefix if the name is unique.`
 
 // dlqCommand is `covey dlq`, which covers the dead letters of every kind of queue.
@@ -24,7 +24,7 @@ func (g backlogCommands) dlqCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "dlq", Short: "Manage dead letters: events that could not be processed", Long: `A message that runs out of attempts or exceeds its maximum age becomes a dead letter.
 It stays with its queue until you redrive or purge it.
 
-` + waitingHelp}
+` + queueHelp}
 	cmd.AddCommand(g.dlqListCommand(), g.browseCommand(true), g.redriveCommand(), g.purgeCommand(true))
 	return cmd
 }
@@ -55,7 +55,7 @@ func (g backlogCommands) dlqListCommand() *cobra.Command {
 }
 
 // resolveQueue resolves a QUEUE argument.
-func (g backlogCommands) waitingQueue(ctx context.Context, c *client.Client, arg string) (kind, name string, err error) {
+func (g backlogCommands) resolveQueue(ctx context.Context, c *client.Client, arg string) (kind, name string, err error) {
 	if kind, name, ok := strings.Cut(arg, "/"); ok {
 		return kind, name, nil
 	}
@@ -87,12 +87,12 @@ func (g backlogCommands) browseCommand(dead bool) *cobra.Command {
 		Args:    exactly(1, "NAME"), ValidArgsFunction: g.sourceNames("queue"),
 	}
 	if dead {
-		cmd.Use, cmd.Short, cmd.Long = "show QUEUE", "Show dead letters and why they failed", waitingHelp
+		cmd.Use, cmd.Short, cmd.Long = "show QUEUE", "Show dead letters and why they failed", queueHelp
 		cmd.Example = "  covey dlq show trigger/pack\n  covey dlq show pack --limit 1 -o json"
 		cmd.Args, cmd.ValidArgsFunction = exactly(1, "QUEUE"), g.deadNames()
 	}
 	cmd.RunE = g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-		app, kind, name, err := g.waitingArg(cmd.Context(), c, args[0], dead)
+		app, kind, name, err := g.queueArg(cmd.Context(), c, args[0], dead)
 		if err != nil {
 			return err
 		}
@@ -130,9 +130,9 @@ func (g backlogCommands) showStored(page *wire.StoredEvents) error {
 
 // queueArg parses a queue argument. The dlq commands accept any kind of queue, and the
 // others only user-created ones.
-func (g backlogCommands) waitingArg(ctx context.Context, c *client.Client, arg string, any bool) (app, kind, name string, err error) {
+func (g backlogCommands) queueArg(ctx context.Context, c *client.Client, arg string, any bool) (app, kind, name string, err error) {
 	if any {
-		kind, name, err = g.waitingQueue(ctx, c, arg)
+		kind, name, err = g.resolveQueue(ctx, c, arg)
 		return g.appName, kind, name, err
 	}
 	app, name, err = g.parseName(arg)
@@ -142,11 +142,11 @@ func (g backlogCommands) waitingArg(ctx context.Context, c *client.Client, arg s
 func (g backlogCommands) redriveCommand() *cobra.Command {
 	var seqs []uint
 	cmd := &cobra.Command{
-		Use: "redrive QUEUE", Short: "Return dead letters to their queue for another try", Long: waitingHelp,
+		Use: "redrive QUEUE", Short: "Return dead letters to their queue for another try", Long: queueHelp,
 		Example: "  covey dlq redrive trigger/pack\n  covey dlq redrive pack --seq 17",
 		Args:    exactly(1, "QUEUE"), ValidArgsFunction: g.deadNames(),
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			kind, name, err := g.waitingQueue(cmd.Context(), c, args[0])
+			kind, name, err := g.resolveQueue(cmd.Context(), c, args[0])
 			if err != nil {
 				return err
 			}
@@ -170,12 +170,12 @@ func (g backlogCommands) purgeCommand(dead bool) *cobra.Command {
 		Args:    exactly(1, "NAME"), ValidArgsFunction: g.sourceNames("queue"),
 	}
 	if dead {
-		cmd.Use, cmd.Short, cmd.Long = "purge QUEUE", "Delete dead letters", waitingHelp
+		cmd.Use, cmd.Short, cmd.Long = "purge QUEUE", "Delete dead letters", queueHelp
 		cmd.Example = "  covey dlq purge trigger/pack\n  covey dlq purge pack --seq 17"
 		cmd.Args, cmd.ValidArgsFunction = exactly(1, "QUEUE"), g.deadNames()
 	}
 	cmd.RunE = g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-		app, kind, name, err := g.waitingArg(cmd.Context(), c, args[0], dead)
+		app, kind, name, err := g.queueArg(cmd.Context(), c, args[0], dead)
 		if err != nil {
 			return err
 		}
@@ -207,7 +207,7 @@ func numbers(list []uint) []uint64 {
 
 // deadNames completes the names of queues that have dead letters.
 func (g backlogCommands) deadNames() cobra.CompletionFunc {
-	return g.completed(func(ctx context.Context, c *client.Client) ([]string, error) {
+	return g.completer(func(ctx context.Context, c *client.Client) ([]string, error) {
 		b, err := c.Backlog(ctx, g.appName)
 		if err != nil {
 			return nil, err
@@ -226,7 +226,7 @@ func (g backlogCommands) deadNames() cobra.CompletionFunc {
 func (g backlogCommands) backlogCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "backlog [QUEUE]", Short: "Show the backlog of all queues, or the messages in one",
-		Long:    waitingHelp,
+		Long:    queueHelp,
 		Example: "  covey events backlog\n  covey events backlog -a shop -o json\n  covey events backlog trigger/pack",
 		Args:    between(0, 1, "an optional QUEUE"),
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
@@ -255,7 +255,7 @@ func (g backlogCommands) backlogCommand() *cobra.Command {
 
 // showWaiting prints the messages in one queue.
 func (g backlogCommands) showWaiting(ctx context.Context, c *client.Client, queue string) error {
-	kind, name, err := g.waitingQueue(ctx, c, queue)
+	kind, name, err := g.resolveQueue(ctx, c, queue)
 	if err != nil {
 		return err
 	}

@@ -80,7 +80,7 @@ data directory contains admin.token.
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			if err := sess.settle(cmd); err != nil {
+			if err := sess.loadConfig(cmd); err != nil {
 				return &usageError{err}
 			}
 			sess.ran = true

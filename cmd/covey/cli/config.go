@@ -32,7 +32,7 @@ func variable(name string) string {
 
 // loadConfig fills unset flags from the environment and config file, and validates the
 // global settings.
-func (s *session) settle(cmd *cobra.Command) error {
+func (s *session) loadConfig(cmd *cobra.Command) error {
 	settings := map[string]*pflag.Flag{}
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if _, ok := f.Annotations[settingMark]; ok {
@@ -54,7 +54,7 @@ func (s *session) settle(cmd *cobra.Command) error {
 		if err := k.Load(file.Provider(s.config), yaml.Parser()); err != nil {
 			return fmt.Errorf("read settings %s: %w", s.config, err)
 		}
-		if err := s.knownKeys(cmd, k); err != nil {
+		if err := s.checkKeys(cmd, k); err != nil {
 			return err
 		}
 	}
@@ -81,7 +81,7 @@ func (s *session) settle(cmd *cobra.Command) error {
 }
 
 // checkKeys rejects config keys that no command accepts, so that typos are noticed.
-func (s *session) knownKeys(cmd *cobra.Command, k *koanf.Koanf) error {
+func (s *session) checkKeys(cmd *cobra.Command, k *koanf.Koanf) error {
 	var known []string
 	note := func(f *pflag.Flag) {
 		if _, ok := f.Annotations[settingMark]; ok {

@@ -21,7 +21,7 @@ import (
 )
 
 // deployFlags holds the flags of `covey deploy`.
-type deployment struct {
+type deployFlags struct {
 	function  functionFlags
 	platforms []string
 	warmUp
@@ -32,7 +32,7 @@ type deployment struct {
 // deployCommand is `covey deploy`. Its flags cannot be set in the environment, because
 // a function's configuration must not depend on the user's shell.
 func deployCommand(sess *session) *cobra.Command {
-	d := &deployment{}
+	d := &deployFlags{}
 	cmd := &cobra.Command{
 		Use:   "deploy [[APP/]NAME] PATH",
 		Short: "Deploy a function",
@@ -72,7 +72,7 @@ warm on. If those instances fail to start, "live" does not move.`,
 
 // deploy builds, uploads and only then creates the version, so an interrupted deploy
 // leaves only unreferenced blobs.
-func deploy(sess *session, cmd *cobra.Command, d *deployment, args []string) error {
+func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) error {
 	if d.keepLive && d.wanted() {
 		return usagef("--warm and --keep-live cannot be used together")
 	}
@@ -93,9 +93,9 @@ func deploy(sess *session, cmd *cobra.Command, d *deployment, args []string) err
 		return err
 	}
 	defer c.Close()
-	triggers := &declaration{}
-	if src.Described {
-		if triggers, err = declare(cmd.Context(), c, src.Manifest, app, name); err != nil {
+	triggers := &triggerPlan{}
+	if src.HasManifest {
+		if triggers, err = planTriggers(cmd.Context(), c, src.Manifest, app, name); err != nil {
 			return err
 		}
 		triggers.show(sess, d.prune)
@@ -130,7 +130,7 @@ func deploy(sess *session, cmd *cobra.Command, d *deployment, args []string) err
 	for _, warning := range version.Warnings {
 		sess.say("warning: %s", warning)
 	}
-	if err := triggers.carryOut(cmd.Context(), sess, c, d.prune); err != nil {
+	if err := triggers.apply(cmd.Context(), sess, c, d.prune); err != nil {
 		return err
 	}
 	if sess.json() {
@@ -228,7 +228,7 @@ func upload(ctx context.Context, sess *session, c *client.Client, artifact build
 		}
 		bar := progressbar.NewOptions64(info.Size(), progressbar.OptionSetWriter(sess.env.Stderr), progressbar.OptionShowBytes(true),
 			progressbar.OptionSetDescription("upload"), progressbar.OptionClearOnFinish(), progressbar.OptionThrottle(100*time.Millisecond))
-		return &measured{File: f, bar: bar}, nil
+		return &progressFile{File: f, bar: bar}, nil
 	}
 	stored, err := c.Upload(ctx, open, info.Size())
 	if err != nil {
@@ -238,18 +238,18 @@ func upload(ctx context.Context, sess *session, c *client.Client, artifact build
 }
 
 // progressFile advances a progress bar as it is read.
-type measured struct {
+type progressFile struct {
 	*os.File
 	bar *progressbar.ProgressBar
 }
 
-func (m *measured) Read(p []byte) (int, error) {
+func (m *progressFile) Read(p []byte) (int, error) {
 	n, err := m.File.Read(p)
 	_ = m.bar.Add(n) // a display error must not fail the upload
 	return n, err
 }
 
 // WriteTo overrides os.File.WriteTo, which would bypass Read.
-func (m *measured) WriteTo(w io.Writer) (int64, error) {
+func (m *progressFile) WriteTo(w io.Writer) (int64, error) {
 	return io.Copy(w, struct{ io.Reader }{m})
 }

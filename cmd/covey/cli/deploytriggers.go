@@ -18,7 +18,7 @@ import (
 // triggerPlan lists the changes that bring a function's triggers in line with
 // covey.yaml. It is shown before the deploy and applied after it, because a trigger
 // needs its function to exist.
-type declaration struct {
+type triggerPlan struct {
 	app, function string
 	sources       []change
 	triggers      []change
@@ -28,17 +28,17 @@ type declaration struct {
 
 // change is a planned write of one source or trigger. Unchanged ones are skipped.
 type change struct {
-	name string // KIND/NAME for a source
-	word string // "new", "changed" or "unchanged"
-	text string // a human-readable summary
+	name   string // KIND/NAME for a source
+	status string // "new", "changed" or "unchanged"
+	text   string // a human-readable summary
 	// route is the trigger's route, if any.
 	route string
 	put   func(ctx context.Context, c *client.Client) (warnings []string, err error)
 }
 
 // planTriggers compares a manifest with the cluster.
-func declare(ctx context.Context, c *client.Client, m *manifest.Manifest, app, function string) (*declaration, error) {
-	d := &declaration{app: app, function: function}
+func planTriggers(ctx context.Context, c *client.Client, m *manifest.Manifest, app, function string) (*triggerPlan, error) {
+	d := &triggerPlan{app: app, function: function}
 	existing, err := c.Triggers(ctx, app, "")
 	if err != nil {
 		return nil, fmt.Errorf("list triggers: %w", err)
@@ -58,20 +58,20 @@ func declare(ctx context.Context, c *client.Client, m *manifest.Manifest, app, f
 		spec.Function = function + spec.Function
 		d.trigger(existing, name, spec)
 	}
-	return d, d.declareSources(ctx, c, m)
+	return d, d.planSources(ctx, c, m)
 }
 
 // trigger plans one trigger.
-func (d *declaration) trigger(existing []wire.Trigger, name string, spec wire.TriggerSpec) {
-	ch := change{name: name, word: "new", text: triggerText(&spec), route: spec.Route, put: func(ctx context.Context, c *client.Client) ([]string, error) {
+func (d *triggerPlan) trigger(existing []wire.Trigger, name string, spec wire.TriggerSpec) {
+	ch := change{name: name, status: "new", text: triggerText(&spec), route: spec.Route, put: func(ctx context.Context, c *client.Client) ([]string, error) {
 		t, err := c.PutTrigger(ctx, d.app, name, spec, 0)
 		return t.Warnings, err
 	}}
 	for _, t := range existing {
 		if t.Name == name {
-			ch.word = "changed"
+			ch.status = "changed"
 			if reflect.DeepEqual(t.TriggerSpec, spec) {
-				ch.word = "unchanged"
+				ch.status = "unchanged"
 			}
 		}
 	}
@@ -80,7 +80,7 @@ func (d *declaration) trigger(existing []wire.Trigger, name string, spec wire.Tr
 
 // planSources plans the sources that the file declares, plus any missing ones that its
 // triggers use.
-func (d *declaration) declareSources(ctx context.Context, c *client.Client, m *manifest.Manifest) error {
+func (d *triggerPlan) planSources(ctx context.Context, c *client.Client, m *manifest.Manifest) error {
 	needed := maps.Clone(m.Sources)
 	if needed == nil {
 		needed = map[string]wire.SourceSpec{}
@@ -106,15 +106,15 @@ func (d *declaration) declareSources(ctx context.Context, c *client.Client, m *m
 	for _, name := range slices.Sorted(maps.Keys(needed)) {
 		kind, rest, _ := strings.Cut(name, "/")
 		spec := needed[name]
-		ch := change{name: name, word: "new", put: func(ctx context.Context, c *client.Client) ([]string, error) {
+		ch := change{name: name, status: "new", put: func(ctx context.Context, c *client.Client) ([]string, error) {
 			_, err := c.PutSource(ctx, d.app, kind, rest, spec, 0)
 			return nil, err
 		}}
 		if old, ok := known[name]; ok {
-			ch.word = "changed"
+			ch.status = "changed"
 			_, described := m.Sources[name]
 			if !described || reflect.DeepEqual(old, spec) {
-				ch.word = "unchanged"
+				ch.status = "unchanged"
 			}
 		}
 		d.sources = append(d.sources, ch)
@@ -137,14 +137,14 @@ func sourcesOf(t *wire.TriggerSpec) []string {
 }
 
 // show prints the plan.
-func (d *declaration) show(sess *session, prune bool) {
+func (d *triggerPlan) show(sess *session, prune bool) {
 	for _, s := range d.sources {
-		if s.word != "unchanged" {
-			sess.say("%s %s", s.word, s.name)
+		if s.status != "unchanged" {
+			sess.say("%s %s", s.status, s.name)
 		}
 	}
 	for _, t := range d.triggers {
-		sess.say("%s trigger %s: %s", t.word, t.name, t.text)
+		sess.say("%s trigger %s: %s", t.status, t.name, t.text)
 	}
 	for _, name := range d.extra {
 		if prune {
@@ -156,10 +156,10 @@ func (d *declaration) show(sess *session, prune bool) {
 }
 
 // apply makes the changes, sources first.
-func (d *declaration) carryOut(ctx context.Context, sess *session, c *client.Client, prune bool) error {
+func (d *triggerPlan) apply(ctx context.Context, sess *session, c *client.Client, prune bool) error {
 	done := 0
 	for _, ch := range append(slices.Clone(d.sources), d.triggers...) {
-		if ch.word == "unchanged" {
+		if ch.status == "unchanged" {
 			continue
 		}
 		warnings, err := ch.put(ctx, c)

@@ -97,16 +97,16 @@ func explainFailure(w io.Writer, err error) {
 			"empty this node's data directory and join it again. If no other node is left, see 'covey restore --help'.")
 		return
 	}
-	answer, ok := errors.AsType[*client.Error](err)
+	response, ok := errors.AsType[*client.Error](err)
 	if !ok {
 		return
 	}
-	if f := answer.Problem.Error; f != nil {
+	if f := response.Problem.Error; f != nil {
 		for _, line := range f.Stack {
 			fmt.Fprintf(w, "  %s\n", line)
 		}
 	}
-	if answer.RequestID != "" {
-		fmt.Fprintf(w, "request id: %s\n", answer.RequestID)
+	if response.RequestID != "" {
+		fmt.Fprintf(w, "request id: %s\n", response.RequestID)
 	}
 }

@@ -81,7 +81,7 @@ func timeline(w io.Writer, r *wire.Record, names map[string]string) error {
 	if r.Error != "" {
 		t.row("error", r.Error)
 	}
-	t.row("path", way(r, node))
+	t.row("path", pathSummary(r, node))
 	t.row("body", fmt.Sprintf("%s in, %s out", size(r.BytesIn), size(r.BytesOut)))
 	if r.Usage.Billed > 0 {
 		t.row("charged", fmt.Sprintf("%s billed, %s CPU, %s of %s memory", millis(r.Usage.Billed), millis(r.Usage.CPU),
@@ -99,7 +99,7 @@ func timeline(w io.Writer, r *wire.Record, names map[string]string) error {
 }
 
 // pathSummary summarizes the attempts in one line.
-func way(r *wire.Record, node func(string) string) string {
+func pathSummary(r *wire.Record, node func(string) string) string {
 	if len(r.Attempts) == 0 {
 		return "not sent: the call ended before a node was chosen"
 	}

@@ -39,7 +39,7 @@ func TestWaySumsUpAttempts(t *testing.T) {
 		{"broken", []wire.AttemptRecord{{Node: "b", Error: "reset", Started: true}}, "1 interrupted, no node responded"},
 		{"nowhere", nil, "not sent: the call ended before a node was chosen"},
 	} {
-		if got := way(&wire.Record{Entry: "a", Attempts: c.attempts}, strings.ToUpper); got != c.want {
+		if got := pathSummary(&wire.Record{Entry: "a", Attempts: c.attempts}, strings.ToUpper); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}

@@ -212,9 +212,9 @@ func exactly(n int, what string) cobra.PositionalArgs {
 }
 
 // between requires minArgs to maxArgs arguments.
-func between(least, most int, what string) cobra.PositionalArgs {
+func between(minArgs, maxArgs int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
-		if len(args) < least || len(args) > most {
+		if len(args) < minArgs || len(args) > maxArgs {
 			return usagef("%s takes %s, got %d arguments", cmd.CommandPath(), what, len(args))
 		}
 		return nil

@@ -25,7 +25,7 @@ const (
 // CPU time. The tuner gives a busy node more headroom and releases it when idle.
 //
 // GOGC is process-wide, so this does not belong in package node.
-type heap struct {
+type gcTuner struct {
 	read    func() (allocated, live uint64)
 	percent func(int) int // debug.SetGCPercent
 	free    func()        // debug.FreeOSMemory
@@ -34,14 +34,14 @@ type heap struct {
 	quiet int    // idle samples since the last busy one
 }
 
-func newHeap() *heap {
-	h := &heap{read: readHeap, percent: debug.SetGCPercent, free: debug.FreeOSMemory}
+func newGCTuner() *gcTuner {
+	h := &gcTuner{read: readHeap, percent: debug.SetGCPercent, free: debug.FreeOSMemory}
 	h.last, _ = h.read()
 	return h
 }
 
 // run adjusts GOGC until ctx is done.
-func (h *heap) run(ctx context.Context) {
+func (h *gcTuner) run(ctx context.Context) {
 	tick := time.NewTicker(paceEvery)
 	defer tick.Stop()
 	for {
@@ -55,7 +55,7 @@ func (h *heap) run(ctx context.Context) {
 }
 
 // step takes one sample.
-func (h *heap) step() {
+func (h *gcTuner) step() {
 	allocated, live := h.read()
 	rate := allocated - h.last
 	h.last = allocated

@@ -11,7 +11,7 @@ func TestHeapGrowsUnderLoadAndShrinksAfterIt(t *testing.T) {
 	const mib = 1 << 20
 	var allocated uint64
 	var did []int // settings in order, 0 for memory given back
-	h := &heap{
+	h := &gcTuner{
 		read:    func() (uint64, uint64) { return allocated, 6 * mib },
 		percent: func(p int) int { did = append(did, p); return 0 },
 		free:    func() { did = append(did, 0) },

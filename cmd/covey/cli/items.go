@@ -56,8 +56,8 @@ func (g itemCommands) listCommand() *cobra.Command {
 
 // shortValue returns an item's value, or its size if it is long or binary.
 func shortValue(item *wire.Item) string {
-	const most = 60
-	if item.Bytes != nil || len(item.Text) > most {
+	const maxLen = 60
+	if item.Bytes != nil || len(item.Text) > maxLen {
 		return "(" + size(len(item.Value())) + ")"
 	}
 	return item.Text

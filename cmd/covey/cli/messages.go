@@ -21,7 +21,7 @@ import (
 type messageCommands struct{ *session }
 
 // publishFlags holds the flags that describe an event.
-type publication struct {
+type publishFlags struct {
 	payloadFlags
 	id, key, kind, source, subject string
 	delay                          time.Duration
@@ -29,7 +29,7 @@ type publication struct {
 
 // publishCommand is `covey queue send` and `covey topic publish`, and so on.
 func (g messageCommands) publishCommand(kind string) *cobra.Command {
-	p := &publication{}
+	p := &publishFlags{}
 	word, short := "publish", "Publish an event"
 	if kind == "queue" {
 		word, short = "send", "Send a message"
@@ -59,7 +59,7 @@ standard input. When the command succeeds, a majority of the voters has stored i
 	return cmd
 }
 
-func (g messageCommands) publish(cmd *cobra.Command, c *client.Client, p *publication, kind, target string) error {
+func (g messageCommands) publish(cmd *cobra.Command, c *client.Client, p *publishFlags, kind, target string) error {
 	app, name, err := g.parseName(target)
 	if err != nil {
 		return err
@@ -247,7 +247,7 @@ func (g messageCommands) tailCommand() *cobra.Command {
 		Use: "tail [KIND/NAME…]", Short: "Follow new events from topics, buses, streams, buckets and tables",
 		Example: "  covey events tail\n  covey events tail bus/shop bucket/photos -o json",
 		RunE: g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			sources, err := g.tailed(cmd.Context(), c, args)
+			sources, err := g.tailSources(cmd.Context(), c, args)
 			if err != nil {
 				return err
 			}
@@ -272,7 +272,7 @@ func (g messageCommands) tailCommand() *cobra.Command {
 }
 
 // tailSources returns the named sources or, by default, all that retain records.
-func (g messageCommands) tailed(ctx context.Context, c *client.Client, args []string) ([]origin, error) {
+func (g messageCommands) tailSources(ctx context.Context, c *client.Client, args []string) ([]origin, error) {
 	var found []origin
 	for _, arg := range args {
 		kind, name, ok := strings.Cut(arg, "/")

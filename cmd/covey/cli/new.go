@@ -12,14 +12,14 @@ import (
 )
 
 // newFlags holds the flags of `covey new`.
-type newFunction struct {
+type newFlags struct {
 	runtime, dir string
 	list         bool
 }
 
 // newCommand is `covey new`.
 func newCommand(sess *session) *cobra.Command {
-	n := &newFunction{}
+	n := &newFlags{}
 	cmd := &cobra.Command{
 		Use:   "new [APP/]NAME --runtime RUNTIME",
 		Short: "Create a function from a template",
@@ -33,7 +33,7 @@ README. Existing files are never overwritten.`,
 			if n.list {
 				return listTemplates(sess)
 			}
-			return makeFunction(sess, cmd, n, args)
+			return createFunction(sess, cmd, n, args)
 		},
 	}
 	f := cmd.Flags()
@@ -55,7 +55,7 @@ func listTemplates(sess *session) error {
 }
 
 // createFunction creates the function's directory and prints its path.
-func makeFunction(sess *session, cmd *cobra.Command, n *newFunction, args []string) error {
+func createFunction(sess *session, cmd *cobra.Command, n *newFlags, args []string) error {
 	if len(args) == 0 {
 		return usagef("%s takes a NAME", cmd.CommandPath())
 	}

@@ -21,7 +21,7 @@ import (
 )
 
 // runFlags holds the flags of `covey run`.
-type localRun struct {
+type runFlags struct {
 	function functionFlags
 	event    payloadFlags
 	once     bool
@@ -31,7 +31,7 @@ type localRun struct {
 
 // runCommand is `covey run`.
 func runCommand(sess *session) *cobra.Command {
-	l := &localRun{}
+	l := &runFlags{}
 	cmd := &cobra.Command{
 		Use:   "run PATH",
 		Short: "Run a function on this machine, without a cluster",
@@ -60,7 +60,7 @@ input, prints the response and exits. Exit code 8 means that the function failed
 // localFunction is a function under development, with its source path and runner.
 type localFunction struct {
 	*session
-	l    *localRun
+	l    *runFlags
 	cmd  *cobra.Command
 	path string
 
@@ -72,7 +72,7 @@ type localFunction struct {
 }
 
 // runLocal builds the function and either calls it once or serves it until interrupted.
-func runLocal(sess *session, cmd *cobra.Command, l *localRun, path string) (err error) {
+func runLocal(sess *session, cmd *cobra.Command, l *runFlags, path string) (err error) {
 	if !l.once && (cmd.Flags().Changed("data") || l.event.file != "") {
 		return usagef("--data and --file require --once; without it, send events to the printed address")
 	}
@@ -114,7 +114,7 @@ func (w *localFunction) build(ctx context.Context, dir string) (*builtFunction, 
 
 // update builds the function and passes it to the runner, starting the runner if
 // necessary. It reports whether anything changed.
-func (w *localFunction) renew(ctx context.Context) (bool, error) {
+func (w *localFunction) update(ctx context.Context) (bool, error) {
 	dir, err := os.MkdirTemp("", "covey-build-")
 	if err != nil {
 		return false, fmt.Errorf("build: %w", err)
@@ -157,7 +157,7 @@ func (w *localFunction) once() error {
 	if err != nil {
 		return err
 	}
-	if _, err := w.renew(ctx); err != nil {
+	if _, err := w.update(ctx); err != nil {
 		return err
 	}
 	call := w.runner.NewCall("", cmp.Or(contentType, "application/json"), body)
@@ -165,7 +165,7 @@ func (w *localFunction) once() error {
 	resp, err := w.runner.Invoke(ctx, call)
 	defer resp.Release()
 	if err == nil {
-		err = runPrinter{&w.printer}.copyAnswer(resp)
+		err = runPrinter{&w.printer}.copyResponse(resp)
 	}
 	if err != nil {
 		if ctx.Err() != nil {
@@ -184,15 +184,15 @@ func (w *localFunction) serve() error {
 		return err
 	}
 	defer watcher.Close()
-	before, err := watcher.Look()
+	before, err := watcher.Scan()
 	if err != nil {
 		return usagef("%w", err)
 	}
-	if _, err := w.renew(ctx); err != nil {
+	if _, err := w.update(ctx); err != nil {
 		return err
 	}
 	// Scan before printing the address, so that any later save counts as an edit.
-	after, err := watcher.Look()
+	after, err := watcher.Scan()
 	if err != nil {
 		return err
 	}
@@ -228,7 +228,7 @@ func (w *localFunction) reload(ctx context.Context, watcher *localrun.Watcher, b
 		}
 		for again := true; again; {
 			w.rebuild(ctx)
-			if after, err = watcher.Look(); err != nil {
+			if after, err = watcher.Scan(); err != nil {
 				return err
 			}
 			changed := before.Changes(after)
@@ -248,7 +248,7 @@ func (w *localFunction) reload(ctx context.Context, watcher *localrun.Watcher, b
 // previous version.
 func (w *localFunction) rebuild(ctx context.Context) {
 	begin := time.Now()
-	renewed, err := w.renew(ctx)
+	renewed, err := w.update(ctx)
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:

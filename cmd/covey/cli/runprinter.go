@@ -20,14 +20,14 @@ const (
 	red    = "\x1b[31m"
 	yellow = "\x1b[33m"
 	blue   = "\x1b[34m"
-	grey   = "\x1b[90m"
+	gray   = "\x1b[90m"
 )
 
 // runPrinter shows the logs and calls of `covey run`.
 type runPrinter struct{ *printer }
 
 // color wraps text in a color code, unless color is disabled.
-func (out runPrinter) colour(code, text string) string {
+func (out runPrinter) color(code, text string) string {
 	if out.noColor() {
 		return text
 	}
@@ -41,27 +41,27 @@ func (out runPrinter) localLog() func(executor.LogLine) {
 		e := json.NewEncoder(out.env.Stderr)
 		return func(line executor.LogLine) { _ = e.Encode(line) }
 	}
-	said := ""
+	previous := ""
 	return func(line executor.LogLine) {
 		if line.Stream == executor.StreamPlatform {
-			if line.Message == said {
+			if line.Message == previous {
 				return // suppress repeats, since a failed start is retried
 			}
-			said = line.Message
+			previous = line.Message
 		}
 		level := strings.ToLower(line.Level)
 		shown := map[string]string{
-			"error": out.colour(red, "error"), "warn": out.colour(yellow, "warn "), "info": out.colour(blue, "info "), "debug": out.colour(grey, "debug"),
+			"error": out.color(red, "error"), "warn": out.color(yellow, "warn "), "info": out.color(blue, "info "), "debug": out.color(gray, "debug"),
 		}[level]
 		switch {
 		case line.Stream == executor.StreamPlatform:
-			shown = out.colour(yellow, "covey")
+			shown = out.color(yellow, "covey")
 		case shown == "":
-			shown = out.colour(grey, fmt.Sprintf("%-5.5s", map[string]string{executor.StreamStdout: "out", executor.StreamStderr: "err"}[line.Stream]))
+			shown = out.color(gray, fmt.Sprintf("%-5.5s", map[string]string{executor.StreamStdout: "out", executor.StreamStderr: "err"}[line.Stream]))
 		}
 		// Indent continuation lines under the first.
 		text := strings.ReplaceAll(strings.TrimRight(line.Message, "\n"), "\n", "\n"+strings.Repeat(" ", 15))
-		out.say("%s %s %s%s", out.colour(grey, line.Time.Local().Format("15:04:05")), shown, text, out.fields(line.Fields))
+		out.say("%s %s %s%s", out.color(gray, line.Time.Local().Format("15:04:05")), shown, text, out.fields(line.Fields))
 	}
 }
 
@@ -78,7 +78,7 @@ func (out runPrinter) fields(raw json.RawMessage) string {
 			encoded, _ := json.Marshal(fields[name]) // just decoded, so it cannot fail
 			value = string(encoded)
 		}
-		b.WriteString(" " + out.colour(grey, name+"=") + value)
+		b.WriteString(" " + out.color(gray, name+"=") + value)
 	}
 	return b.String()
 }
@@ -86,25 +86,25 @@ func (out runPrinter) fields(raw json.RawMessage) string {
 // localCall prints a summary of a call.
 func (out runPrinter) localCall(c localrun.Call) {
 	if out.json() {
-		answer := map[string]any{
+		response := map[string]any{
 			"time": time.Now(), "request_id": c.RequestID, "method": c.Method, "path": c.Path,
 			"status": c.Status, "bytes": c.Bytes, "cold": c.Cold, "took_ns": c.Took,
 		}
 		if c.Err != nil {
-			answer["problem"] = localrun.Problem(c.Err, c.RequestID)
+			response["problem"] = localrun.Problem(c.Err, c.RequestID)
 		}
-		_ = json.NewEncoder(out.env.Stderr).Encode(answer) // nowhere to report a failure
+		_ = json.NewEncoder(out.env.Stderr).Encode(response) // nowhere to report a failure
 		return
 	}
 	status := fmt.Sprint(c.Status)
 	if c.Status >= 400 {
-		status = out.colour(red, status)
+		status = out.color(red, status)
 	}
 	start := "warm"
 	if c.Cold {
-		start = "cold: " + anatomy(c.Steps)
+		start = "cold: " + stepSummary(c.Steps)
 	}
-	out.say("%s %s %s %s, %s, %s, %s", out.colour(grey, time.Now().Format("15:04:05")), out.colour(grey, "call "),
+	out.say("%s %s %s %s, %s, %s, %s", out.color(gray, time.Now().Format("15:04:05")), out.color(gray, "call "),
 		c.Method+" "+c.Path, status, size(c.Bytes), millis(c.Took), start)
 	if c.Err == nil {
 		return
@@ -121,7 +121,7 @@ func (out runPrinter) localCall(c localrun.Call) {
 }
 
 // stepSummary formats the step timings of a cold start.
-func anatomy(steps []plugins.Step) string {
+func stepSummary(steps []plugins.Step) string {
 	var parts []string
 	for _, step := range steps {
 		if step.Took > 0 {
@@ -132,7 +132,7 @@ func anatomy(steps []plugins.Step) string {
 }
 
 // copyResponse writes a buffered or streamed response to standard output.
-func (out runPrinter) copyAnswer(resp *plugins.Result) error {
+func (out runPrinter) copyResponse(resp *plugins.Result) error {
 	if resp.Stream == nil {
 		_, err := out.env.Stdout.Write(resp.Body)
 		return err

@@ -174,13 +174,13 @@ func trust(path string) (*tls.Config, error) {
 }
 
 // completionTimeout limits how long shell completion waits for the cluster.
-const completionTime = 2 * time.Second
+const completionTimeout = 2 * time.Second
 
 // completer returns a completion function that fetches names from the cluster. On error
 // it offers none.
-func (s *session) completed(names func(ctx context.Context, c *client.Client) ([]string, error)) cobra.CompletionFunc {
+func (s *session) completer(names func(ctx context.Context, c *client.Client) ([]string, error)) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-		if len(args) > 0 || s.settle(cmd) != nil {
+		if len(args) > 0 || s.loadConfig(cmd) != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
 		c, err := s.connect(cmd)
@@ -188,7 +188,7 @@ func (s *session) completed(names func(ctx context.Context, c *client.Client) ([
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
 		defer c.Close()
-		ctx, cancel := context.WithTimeout(cmd.Context(), completionTime)
+		ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 		defer cancel()
 		found, err := names(ctx, c)
 		if err != nil {
@@ -199,7 +199,7 @@ func (s *session) completed(names func(ctx context.Context, c *client.Client) ([
 }
 
 func (s *session) sourceNames(kind string) cobra.CompletionFunc {
-	return s.completed(func(ctx context.Context, c *client.Client) ([]string, error) {
+	return s.completer(func(ctx context.Context, c *client.Client) ([]string, error) {
 		sources, err := c.Sources(ctx, s.appName, kind)
 		names := make([]string, len(sources))
 		for i, source := range sources {

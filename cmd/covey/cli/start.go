@@ -156,14 +156,14 @@ func runNode(ctx context.Context, sess *session, cfg node.Config) error {
 	if err != nil {
 		return fmt.Errorf("start node: %w", err)
 	}
-	if err := leaveAddress(cfg, n.APIAddr()); err != nil {
+	if err := writeAddress(cfg, n.APIAddr()); err != nil {
 		return errors.Join(err, n.Close())
 	}
-	beside, stop := context.WithCancel(ctx)
+	background, stop := context.WithCancel(ctx)
 	var helpers sync.WaitGroup
-	helpers.Go(func() { greet(beside, sess, cfg, n) })
+	helpers.Go(func() { announce(background, sess, cfg, n) })
 	if _, set := sess.env.LookupEnv("GOGC"); !set {
-		helpers.Go(func() { newHeap().run(beside) })
+		helpers.Go(func() { newGCTuner().run(background) })
 	}
 	err = n.Run(ctx)
 	stop() // if the node failed, announce would wait forever
@@ -175,7 +175,7 @@ func runNode(ctx context.Context, sess *session, cfg node.Config) error {
 }
 
 // writeAddress records the API address in the data directory.
-func leaveAddress(cfg node.Config, addr net.Addr) error {
+func writeAddress(cfg node.Config, addr net.Addr) error {
 	host, port, err := net.SplitHostPort(addr.String())
 	if err != nil {
 		return fmt.Errorf("write %s: %w", addressFile, err)
@@ -194,7 +194,7 @@ func leaveAddress(cfg node.Config, addr net.Addr) error {
 }
 
 // announce prints the next steps once the node is ready.
-func greet(ctx context.Context, sess *session, cfg node.Config, n *node.Node) {
+func announce(ctx context.Context, sess *session, cfg node.Config, n *node.Node) {
 	select {
 	case <-n.Cluster().Ready():
 	case <-ctx.Done():

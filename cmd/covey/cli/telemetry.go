@@ -117,7 +117,7 @@ supply prices, Covey also estimates the cost. It warns about nodes that do not r
 // showUsage prints usage totals per function, or per hour if hourly is set.
 func showUsage(sess *session, rows []wire.UsageRow, hourly bool, perGBSecond, perMillion float64) error {
 	if !hourly {
-		rows = addUp(rows)
+		rows = sumByFunction(rows)
 	}
 	t := newTable("FUNCTION", "HOUR", "CALLS", "ERRORS", "COLD", "BILLED", "CPU", "GB-SECONDS", "IN", "OUT", "COST")
 	for _, r := range rows {
@@ -137,7 +137,7 @@ func showUsage(sess *session, rows []wire.UsageRow, hourly bool, perGBSecond, pe
 }
 
 // sumByFunction merges each function's hourly rows, in order of first appearance.
-func addUp(rows []wire.UsageRow) []wire.UsageRow {
+func sumByFunction(rows []wire.UsageRow) []wire.UsageRow {
 	var sums []wire.UsageRow
 	at := map[[2]string]int{}
 	for _, r := range rows {

@@ -102,7 +102,7 @@ func (g tokenCommands) createToken(cmd *cobra.Command, c *client.Client, in *tok
 	}
 	seconds := int64(in.ttl / time.Second)
 	var secret string
-	var answer any
+	var response any
 	switch in.kind {
 	case wire.KindJoin:
 		if len(in.scopes) > 0 || in.app != "" || in.forever {
@@ -112,7 +112,7 @@ func (g tokenCommands) createToken(cmd *cobra.Command, c *client.Client, in *tok
 		if err != nil {
 			return fmt.Errorf("create join token: %w", err)
 		}
-		secret, answer = token.Token, token
+		secret, response = token.Token, token
 	case wire.KindAPI, wire.KindAWSKey:
 		if len(in.scopes) == 0 && in.kind == wire.KindAPI {
 			return usagef("--scope is required: read, invoke, deploy or admin")
@@ -129,7 +129,7 @@ func (g tokenCommands) createToken(cmd *cobra.Command, c *client.Client, in *tok
 		if err != nil {
 			return fmt.Errorf("create token: %w", err)
 		}
-		secret, answer = token.Secret, token
+		secret, response = token.Secret, token
 		if in.kind == wire.KindAWSKey {
 			secret = "export AWS_ACCESS_KEY_ID=" + token.ID + "\nexport AWS_SECRET_ACCESS_KEY=" + token.Secret
 		}
@@ -137,7 +137,7 @@ func (g tokenCommands) createToken(cmd *cobra.Command, c *client.Client, in *tok
 		return usagef("--kind %q must be one of api, join, aws-key", in.kind)
 	}
 	if g.json() {
-		return g.printJSON(answer)
+		return g.printJSON(response)
 	}
 	_, err := fmt.Fprintln(g.env.Stdout, secret)
 	return err

@@ -31,14 +31,14 @@ const (
 	// SIGWINCH, portable.
 	topResize = 200 * time.Millisecond
 	// topBackoff is the delay before reconnecting a broken stream.
-	topPause = time.Second
+	topBackoff = time.Second
 	// topGrace is how late a report may be before the stream is considered dead. Nodes
 	// wait up to 2 s for each other.
 	topGrace = 8 * time.Second
 )
 
 // topUpdate is a report or a stream error.
-type topNews struct {
+type topUpdate struct {
 	top *wire.Top
 	err error
 }
@@ -63,10 +63,10 @@ func watchTop(ctx context.Context, sess *session, c *client.Client, query wire.T
 	// or process exit.
 	go readKeys(ctx, in, keys)
 	ctx, cancel := context.WithCancel(ctx)
-	news, ended := make(chan topNews), make(chan struct{})
+	updates, ended := make(chan topUpdate), make(chan struct{})
 	go func() { // exits when ctx is done
 		defer close(ended)
-		followTop(ctx, c, query, news)
+		followTop(ctx, c, query, updates)
 	}()
 	defer func() {
 		cancel()
@@ -79,7 +79,7 @@ func watchTop(ctx context.Context, sess *session, c *client.Client, query wire.T
 		}
 		return width, height
 	}}
-	return s.run(ctx, keys, news)
+	return s.run(ctx, keys, updates)
 }
 
 // readKeys forwards keystrokes.
@@ -98,29 +98,29 @@ func readKeys(ctx context.Context, in io.Reader, keys chan<- byte) {
 }
 
 // followTop streams reports from any node, reporting errors and reconnecting.
-func followTop(ctx context.Context, c *client.Client, query wire.TopQuery, news chan<- topNews) {
-	tell := func(n topNews) {
+func followTop(ctx context.Context, c *client.Client, query wire.TopQuery, updates chan<- topUpdate) {
+	send := func(n topUpdate) {
 		select {
-		case news <- n:
+		case updates <- n:
 		case <-ctx.Done():
 		}
 	}
 	for ctx.Err() == nil {
-		err := followOnce(ctx, c, query, func(top *wire.Top) { tell(topNews{top: top}) })
+		err := followOnce(ctx, c, query, func(top *wire.Top) { send(topUpdate{top: top}) })
 		if err == nil {
 			err = fmt.Errorf("the node ended the stream: %w", client.ErrUnavailable)
 		}
-		tell(topNews{err: err})
+		send(topUpdate{err: err})
 		select {
 		case <-ctx.Done():
-		case <-time.After(topPause):
+		case <-time.After(topBackoff):
 		}
 	}
 }
 
 // followOnce reads one stream until it closes. A stalled stream is cancelled, since its
 // node has probably died.
-func followOnce(ctx context.Context, c *client.Client, query wire.TopQuery, tell func(*wire.Top)) error {
+func followOnce(ctx context.Context, c *client.Client, query wire.TopQuery, send func(*wire.Top)) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	dead := time.AfterFunc(query.Interval+topGrace, func() {
@@ -132,7 +132,7 @@ func followOnce(ctx context.Context, c *client.Client, query wire.TopQuery, tell
 			return err
 		}
 		dead.Reset(query.Interval + topGrace)
-		tell(&top)
+		send(&top)
 	}
 	return context.Cause(ctx)
 }
@@ -145,12 +145,12 @@ type topScreen struct {
 
 	order         topOrder
 	top           *wire.Top // the newest report, nil before the first
-	trouble       error     // the latest stream error, if any
+	err           error     // the latest stream error, if any
 	width, height int
 }
 
 // run redraws after each report, keystroke and resize.
-func (s *topScreen) run(ctx context.Context, keys <-chan byte, news <-chan topNews) error {
+func (s *topScreen) run(ctx context.Context, keys <-chan byte, updates <-chan topUpdate) error {
 	tick := time.NewTicker(topResize)
 	defer tick.Stop()
 	s.width, s.height = s.size()
@@ -162,12 +162,12 @@ func (s *topScreen) run(ctx context.Context, keys <-chan byte, news <-chan topNe
 			select {
 			case <-ctx.Done():
 				return ctx.Err()
-			case n := <-news:
-				redraw, s.trouble = true, n.err
+			case n := <-updates:
+				redraw, s.err = true, n.err
 				if n.top != nil {
 					s.top = n.top
 				}
-				if n.err != nil && !passing(n.err) {
+				if n.err != nil && !retryable(n.err) {
 					return fmt.Errorf("watch cluster: %w", n.err)
 				}
 			case key := <-keys:
@@ -185,7 +185,7 @@ func (s *topScreen) run(ctx context.Context, keys <-chan byte, news <-chan topNe
 }
 
 // retryable reports whether reconnecting could fix err.
-func passing(err error) bool {
+func retryable(err error) bool {
 	code := exitCode(context.Background(), err)
 	return code != ExitDenied && code != ExitUsage && code != ExitNotFound
 }
@@ -248,10 +248,10 @@ func (s *topScreen) lines() []string {
 	for _, o := range topSorts() {
 		foot += fmt.Sprintf(" %c %s", o.key, o.name)
 	}
-	if s.trouble != nil {
-		foot = "trying again: " + s.trouble.Error()
+	if s.err != nil {
+		foot = "trying again: " + s.err.Error()
 		if s.top != nil {
-			foot = fmt.Sprintf("as of %s, trying again: %v", s.top.Time.Local().Format("15:04:05"), s.trouble)
+			foot = fmt.Sprintf("as of %s, trying again: %v", s.top.Time.Local().Format("15:04:05"), s.err)
 		}
 	}
 	body := []string{"Waiting for the first report…"}

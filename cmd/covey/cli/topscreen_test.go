@@ -19,9 +19,9 @@ import (
 // screen is a topScreen on a terminal that a test holds.
 type screen struct {
 	*topScreen
-	keys chan byte
-	news chan topNews
-	done chan error
+	keys    chan byte
+	updates chan topUpdate
+	done    chan error
 
 	mu            sync.Mutex
 	text          string // guarded by mu; what was drawn last
@@ -36,7 +36,7 @@ func (s *screen) Write(p []byte) (int, error) {
 }
 
 func newScreen(t *testing.T) *screen {
-	s := &screen{keys: make(chan byte), news: make(chan topNews), done: make(chan error, 1), width: 80, height: 24}
+	s := &screen{keys: make(chan byte), updates: make(chan topUpdate), done: make(chan error, 1), width: 80, height: 24}
 	s.topScreen = &topScreen{out: s, order: topOrder{by: "calls"}, interval: time.Second, size: func() (int, int) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -44,7 +44,7 @@ func newScreen(t *testing.T) *screen {
 	}}
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(cancel)
-	go func() { s.done <- s.run(ctx, s.keys, s.news) }() // ends with ctx
+	go func() { s.done <- s.run(ctx, s.keys, s.updates) }() // ends with ctx
 	return s
 }
 
@@ -65,7 +65,7 @@ func TestScreenFollowsReportsKeysAndSize(t *testing.T) {
 	t.Parallel()
 	s := newScreen(t)
 	s.await(t, "Waiting for the first report")
-	s.news <- topNews{top: busyTop("")}
+	s.updates <- topUpdate{top: busyTop("")}
 	s.await(t, "cluster 0b1c5a1e")
 	s.await(t, "by calls ")
 	s.keys <- '9'
@@ -77,10 +77,10 @@ func TestScreenFollowsReportsKeysAndSize(t *testing.T) {
 	s.width, s.height = 30, 8
 	s.mu.Unlock()
 	s.await(t, "every 1s, by p99 reversed   q…")
-	s.news <- topNews{err: errors.New("connection refused")}
+	s.updates <- topUpdate{err: errors.New("connection refused")}
 	s.await(t, "as of ")
 	s.await(t, "cluster 0b1c5a1e") // what was known stays
-	s.news <- topNews{top: busyTop("")}
+	s.updates <- topUpdate{top: busyTop("")}
 	s.await(t, "by p99 reversed")
 	s.keys <- ctrlC
 	if err := <-s.done; err != nil {
@@ -91,7 +91,7 @@ func TestScreenFollowsReportsKeysAndSize(t *testing.T) {
 func TestScreenShowsWhyThereIsNoReport(t *testing.T) {
 	t.Parallel()
 	s := newScreen(t)
-	s.news <- topNews{err: errors.New("no node answers")}
+	s.updates <- topUpdate{err: errors.New("no node answers")}
 	s.await(t, "trying again: no node answers")
 	s.keys <- 'q'
 	if err := <-s.done; err != nil {
@@ -102,7 +102,7 @@ func TestScreenShowsWhyThereIsNoReport(t *testing.T) {
 func TestScreenEndsWhenTryingAgainCannotHelp(t *testing.T) {
 	t.Parallel()
 	s := newScreen(t)
-	s.news <- topNews{err: &client.Error{Problem: wire.Problem{Status: http.StatusForbidden, Code: wire.CodeDenied}}}
+	s.updates <- topUpdate{err: &client.Error{Problem: wire.Problem{Status: http.StatusForbidden, Code: wire.CodeDenied}}}
 	if err := <-s.done; exitCode(t.Context(), err) != ExitDenied {
 		t.Errorf("ended with %v", err)
 	}
@@ -124,15 +124,15 @@ func TestFollowTopAsksAgain(t *testing.T) {
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	news, ended := make(chan topNews), make(chan struct{})
+	updates, ended := make(chan topUpdate), make(chan struct{})
 	go func() { // ends with ctx
 		defer close(ended)
-		followTop(ctx, c, wire.TopQuery{Interval: time.Second}, news)
+		followTop(ctx, c, wire.TopQuery{Interval: time.Second}, updates)
 	}()
 	var got []string
 	for len(got) < 3 {
 		select {
-		case n := <-news:
+		case n := <-updates:
 			switch {
 			case n.top != nil:
 				got = append(got, "report")

@@ -37,10 +37,10 @@ type topColumn[T any] struct {
 	left  bool
 	// priority decides which columns survive in a narrow terminal. The lowest numbers
 	// are kept.
-	keep int
+	priority int
 	// minWidth fits most values, so columns do not shift between reports.
-	least int
-	cell  func(T) string
+	minWidth int
+	cell     func(T) string
 }
 
 func nodeColumns() []topColumn[wire.TopNode] {
@@ -217,7 +217,7 @@ func topTable[T any](columns []topColumn[T], rows []T, width int) []string {
 	wide := make([]int, len(columns))
 	for i, c := range columns {
 		cells[0] = append(cells[0], c.title)
-		wide[i] = max(len(c.title), c.least)
+		wide[i] = max(len(c.title), c.minWidth)
 		for r := range rows {
 			text := c.cell(rows[r])
 			cells[r+1] = append(cells[r+1], text)
@@ -260,7 +260,7 @@ func fitColumns[T any](columns []topColumn[T], wide []int, width int) (shown []i
 	}
 	const readable = 16
 	for total-max(wide[0]-readable, 0) > width && len(shown) > 1 {
-		drop := slices.MaxFunc(shown, func(a, b int) int { return cmp.Compare(columns[a].keep, columns[b].keep) })
+		drop := slices.MaxFunc(shown, func(a, b int) int { return cmp.Compare(columns[a].priority, columns[b].priority) })
 		total -= wide[drop] + 2
 		shown = slices.DeleteFunc(shown, func(i int) bool { return i == drop })
 	}
@@ -344,10 +344,10 @@ func topLines(top *wire.Top, order topOrder, width, height int) []string {
 }
 
 // shorten truncates a table and notes how many rows were omitted.
-func shorten(lines []string, most int) []string {
-	if len(lines) <= most {
+func shorten(lines []string, limit int) []string {
+	if len(lines) <= limit {
 		return lines
 	}
-	kept := max(most-1, 1)
+	kept := max(limit-1, 1)
 	return append(slices.Clone(lines[:kept]), fmt.Sprintf("… %d more", len(lines)-kept))
 }

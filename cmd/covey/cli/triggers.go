@@ -253,7 +253,7 @@ func (g triggerCommands) deleteCommand(word string) *cobra.Command {
 }
 
 func (g triggerCommands) triggerNames() cobra.CompletionFunc {
-	return g.completed(func(ctx context.Context, c *client.Client) ([]string, error) {
+	return g.completer(func(ctx context.Context, c *client.Client) ([]string, error) {
 		triggers, err := c.Triggers(ctx, g.appName, "")
 		names := make([]string, len(triggers))
 		for i, t := range triggers {

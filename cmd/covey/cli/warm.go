@@ -52,14 +52,14 @@ func (w *warmUp) run(ctx context.Context, c *client.Client, app, name, alias str
 	defer cancel()
 	in := wire.WarmRequest{Alias: alias}
 	in.Instances, _ = strconv.Atoi(w.instances) // auto is 0
-	said := ""
+	previous := ""
 	return c.WarmUp(ctx, app, name, version, in, func(r *wire.WarmReport) {
 		parts := make([]string, len(r.Nodes))
 		for i, at := range r.Nodes {
 			parts[i] = fmt.Sprintf("%s %d/%d", at.Name, at.Ready, at.Wanted)
 		}
-		if text := strings.Join(parts, ", "); text != said {
-			said = text
+		if text := strings.Join(parts, ", "); text != previous {
+			previous = text
 			w.out.say("warming up version %d: %s", version, text)
 		}
 	})

@@ -21,7 +21,7 @@ const (
 )
 
 // choice is a candidate runtime and the file that suggests it.
-type choice struct{ runtime, because string }
+type choice struct{ runtime, evidence string }
 
 // detect infers the runtime from the files. It fails if several runtimes match.
 func (t *target) detect() (string, error) {
@@ -32,7 +32,7 @@ func (t *target) detect() (string, error) {
 	case single:
 		choices = t.detectFile()
 	default:
-		choices = t.detectFolder()
+		choices = t.detectDir()
 	}
 	switch len(choices) {
 	case 0:
@@ -47,7 +47,7 @@ func (t *target) detect() (string, error) {
 	}
 	var reasons []string
 	for _, c := range choices {
-		reasons = append(reasons, fmt.Sprintf("%s (%s)", c.runtime, c.because))
+		reasons = append(reasons, fmt.Sprintf("%s (%s)", c.runtime, c.evidence))
 	}
 	return "", inputf("%s can be %s: choose with --runtime or set runtime in %s",
 		t.path, strings.Join(reasons, " or "), manifest.FileName)
@@ -88,15 +88,15 @@ const bootstrap = "bootstrap"
 
 // detectDir returns the candidates for a directory's top-level files. The executable
 // bit is weak evidence, so it is used only as a fallback.
-func (t *target) detectFolder() []choice {
+func (t *target) detectDir() []choice {
 	var choices []choice
-	add := func(runtime, because string) {
-		if because != "" {
-			choices = append(choices, choice{runtime, because})
+	add := func(runtime, evidence string) {
+		if evidence != "" {
+			choices = append(choices, choice{runtime, evidence})
 		}
 	}
-	topmost := func(endings ...string) string {
-		if all := t.matching(func(f archive.File) bool { return top(f, endings...) }); len(all) > 0 {
+	topmost := func(extensions ...string) string {
+		if all := t.matching(func(f archive.File) bool { return topLevel(f, extensions...) }); len(all) > 0 {
 			return all[0]
 		}
 		return ""
@@ -127,12 +127,12 @@ func (t *target) detectFolder() []choice {
 
 // hasGo reports whether there are top-level Go files.
 func (t *target) hasGo() bool {
-	return len(t.matching(func(f archive.File) bool { return top(f, ".go") })) > 0
+	return len(t.matching(func(f archive.File) bool { return topLevel(f, ".go") })) > 0
 }
 
 // goMain returns a top-level file in package main, or "".
 func (t *target) goMain() string {
-	for _, name := range t.matching(func(f archive.File) bool { return top(f, ".go") }) {
+	for _, name := range t.matching(func(f archive.File) bool { return topLevel(f, ".go") }) {
 		if strings.HasSuffix(name, "_test.go") {
 			continue
 		}

@@ -60,7 +60,7 @@ func pythonModule(handler string) (string, bool) {
 }
 
 // nodeExtensions lists the module extensions in lookup order.
-var nodeEndings = []string{".js", ".mjs", ".cjs"}
+var nodeExtensions = []string{".js", ".mjs", ".cjs"}
 
 // nodeFile returns the path of a handler's file, without the extension. The export name
 // starts after the first dot in the base name.
@@ -92,8 +92,8 @@ func (t *target) nodeHandler(given string) (string, error) {
 }
 
 func (t *target) hasModule(file string) bool {
-	for _, ending := range nodeEndings {
-		if t.has(path.Clean(file) + ending) {
+	for _, ext := range nodeExtensions {
+		if t.has(path.Clean(file) + ext) {
 			return true
 		}
 	}

@@ -13,7 +13,7 @@ import (
 // platform returns the platform that the packaged files require. A package is tied to
 // one if all its native programs, libraries and extensions target it. Packages with no
 // native code, or with code for several platforms, run anywhere.
-func (t *target) machine() (os, arch string, err error) {
+func (t *target) platform() (os, arch string, err error) {
 	native := t.matching(func(f archive.File) bool {
 		ext := path.Ext(f.Name)
 		return f.Link == "" && (f.Exec || f.Name == bootstrap || ext == ".so" || ext == ".node" || strings.Contains(path.Base(f.Name), ".so."))
@@ -23,7 +23,7 @@ func (t *target) machine() (os, arch string, err error) {
 		if !ok {
 			continue
 		}
-		found, known := machine(m)
+		found, known := archName(m)
 		if !known {
 			return "", "", inputf("%s is built for %v, which Covey does not support", path.Join(t.path, name), m)
 		}
@@ -60,7 +60,7 @@ func (t *target) elf(name string) (elf.Machine, bool) {
 }
 
 // archName returns the GOARCH name of an ELF machine type.
-func machine(m elf.Machine) (string, bool) {
+func archName(m elf.Machine) (string, bool) {
 	switch m {
 	case elf.EM_X86_64:
 		return "amd64", true
@@ -89,7 +89,7 @@ func inspect(path string) (Artifact, error) {
 		return Artifact{}, inputf("%s is neither a Go package nor a Linux binary: %w", path, err)
 	}
 	defer f.Close() // read-only
-	arch, ok := machine(f.Machine)
+	arch, ok := archName(f.Machine)
 	if !ok {
 		return Artifact{}, inputf("%s is built for %v, which Covey does not support", path, f.Machine)
 	}

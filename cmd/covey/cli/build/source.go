@@ -31,8 +31,8 @@ type Source struct {
 	// Dir is Path or, for a file, its parent directory.
 	Dir string
 	// Manifest is the parsed covey.yaml. It is empty if HasManifest is false.
-	Manifest  *manifest.Manifest
-	Described bool
+	Manifest    *manifest.Manifest
+	HasManifest bool
 }
 
 // Load reads a function's manifest, if it has one.
@@ -53,7 +53,7 @@ func Load(path string) (*Source, error) {
 	case err != nil:
 		return nil, &InputError{err}
 	}
-	s.Manifest, s.Described = m, true
+	s.Manifest, s.HasManifest = m, true
 	return s, nil
 }
 

@@ -28,14 +28,14 @@ type target struct {
 	opts  archive.Options
 	// packErr is why the directory cannot be packaged. It is deferred because Go builds
 	// do not package it.
-	unfit error
-	close func()
+	packErr error
+	close   func()
 }
 
 type kind int
 
 const (
-	folder kind = iota
+	directory kind = iota
 	zipped
 	single // one program, module or script
 )
@@ -53,7 +53,7 @@ func (s *Source) target() (*target, error) {
 	t := &target{path: at, close: func() {}}
 	switch {
 	case info.IsDir():
-		err = t.openFolder(s.Manifest)
+		err = t.openDir(s.Manifest)
 	case filepath.Ext(at) == ".zip":
 		err = t.openZip(info.Size())
 	default:
@@ -70,17 +70,17 @@ func (s *Source) target() (*target, error) {
 	return t, nil
 }
 
-func (t *target) openFolder(m *manifest.Manifest) error {
+func (t *target) openDir(m *manifest.Manifest) error {
 	root, err := os.OpenRoot(t.path)
 	if err != nil {
 		return fmt.Errorf("read code: %w", err)
 	}
 	t.close = func() { _ = root.Close() } // read-only
-	t.kind, t.files = folder, root.FS()
+	t.kind, t.files = directory, root.FS()
 	// Exclude the manifest, so that changing a setting does not change the digest.
 	t.opts = archive.Options{Include: m.Include, Exclude: append([]string{"/" + manifest.FileName}, m.Exclude...)}
 	t.names, err = archive.List(t.files, t.opts)
-	t.unfit = t.blame(err)
+	t.packErr = t.inputError(err)
 	return nil
 }
 
@@ -92,11 +92,11 @@ func (t *target) openZip(size int64) error {
 	}
 	t.close = func() { _ = f.Close() } // read-only
 	if err := archive.Check(f, size, archive.DefaultLimits()); err != nil {
-		return t.blame(err)
+		return t.inputError(err)
 	}
 	zr, err := zip.NewReader(f, size)
 	if err != nil {
-		return t.blame(err)
+		return t.inputError(err)
 	}
 	t.kind, t.files = zipped, zr
 	for _, entry := range zr.File {
@@ -114,7 +114,7 @@ func (t *target) openZip(size int64) error {
 }
 
 // inputError wraps an error about the files in an InputError.
-func (t *target) blame(err error) error {
+func (t *target) inputError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -141,19 +141,19 @@ func (t *target) matching(f func(archive.File) bool) []string {
 }
 
 // topLevel reports whether f is a top-level file with one of the extensions.
-func top(f archive.File, endings ...string) bool {
-	return !strings.Contains(f.Name, "/") && slices.Contains(endings, filepath.Ext(f.Name))
+func topLevel(f archive.File, extensions ...string) bool {
+	return !strings.Contains(f.Name, "/") && slices.Contains(extensions, filepath.Ext(f.Name))
 }
 
 // pack writes the archive to upload. An existing zip is used as is, so Lambda packages
 // run unmodified.
 func (t *target) pack(out string) (Artifact, error) {
 	a := Artifact{Path: out}
-	if t.unfit != nil {
-		return a, t.unfit
+	if t.packErr != nil {
+		return a, t.packErr
 	}
 	var err error
-	if a.OS, a.Arch, err = t.machine(); err != nil {
+	if a.OS, a.Arch, err = t.platform(); err != nil {
 		return a, err
 	}
 	if len(t.names) == 0 {
@@ -167,7 +167,7 @@ func (t *target) pack(out string) (Artifact, error) {
 	if err != nil {
 		return a, fmt.Errorf("pack code: %w", err)
 	}
-	if t.kind == folder {
+	if t.kind == directory {
 		err = archive.Pack(f, t.files, t.opts)
 	} else {
 		err = t.packOne(f)

@@ -75,7 +75,7 @@ func TestOnlyThisMachineIsAnswered(t *testing.T) {
 		if tc.origin != "" {
 			r.Header.Set("Origin", tc.origin)
 		}
-		if got := ours(r); got != tc.want {
+		if got := isLocal(r); got != tc.want {
 			t.Errorf("%s from %q: %v", tc.host, tc.origin, got)
 		}
 	}
@@ -132,7 +132,7 @@ func TestWatcherSeesWhatMatters(t *testing.T) {
 	defer w.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	before, err := w.Look()
+	before, err := w.Scan()
 	if err != nil || len(before) != 2 {
 		t.Fatalf("%v, %v", before, err)
 	}
@@ -178,7 +178,7 @@ func TestWatcherOfOneFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer w.Close()
-	before, err := w.Look()
+	before, err := w.Scan()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -198,7 +198,7 @@ func TestWatcherOfOneFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer gone.Close()
-	if _, err := gone.Look(); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := gone.Scan(); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("a file that is not there: %v", err)
 	}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // statusClientClosed is nginx's status code for a client that disconnected.
-const statusGone = 499
+const statusClientClosed = 499
 
 // Problem converts an Invoke error to the problem document that a cluster would return.
 // Unlike a cluster, it includes the cause of internal errors, because the caller is the
@@ -47,7 +47,7 @@ func Problem(err error, requestID string) wire.Problem {
 	case errors.Is(err, executor.ErrDraining), errors.Is(err, executor.ErrClosed):
 		set(http.StatusServiceUnavailable, wire.CodeDraining)
 	case errors.Is(err, context.Canceled):
-		set(statusGone, wire.CodeCanceled)
+		set(statusClientClosed, wire.CodeCanceled)
 	case large:
 		set(http.StatusRequestEntityTooLarge, wire.CodeTooLarge)
 	case ended && !errors.Is(err, plugins.ErrNotStarted):

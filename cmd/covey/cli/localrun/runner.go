@@ -63,11 +63,11 @@ type Runner struct {
 	spec atomic.Pointer[executor.Spec]
 	wire wire.FunctionSpec
 
-	stop    context.CancelFunc
-	stopped chan struct{} // closed when the executor's Run has returned
-	lines   sync.WaitGroup
-	printed int // lines passed to Config.Line; owned by follow, then by Close
-	quiet   context.CancelFunc
+	stop     context.CancelFunc
+	stopped  chan struct{} // closed when the executor's Run has returned
+	lines    sync.WaitGroup
+	printed  int // lines passed to Config.Line; owned by follow, then by Close
+	stopLogs context.CancelFunc
 }
 
 // ErrNoRuntime means that this machine cannot host the function's runtime.
@@ -76,7 +76,7 @@ var ErrNoRuntime = errors.New("not available on this machine")
 // Start prepares a directory and starts an executor in it. The Runner must be
 // closed.
 func Start(ctx context.Context, cfg Config) (_ *Runner, err error) {
-	r := &Runner{cfg: cfg, stopped: make(chan struct{}), stop: func() {}, quiet: func() {}}
+	r := &Runner{cfg: cfg, stopped: make(chan struct{}), stop: func() {}, stopLogs: func() {}}
 	if r.dir, err = os.MkdirTemp("", "covey-run-"); err != nil {
 		return nil, fmt.Errorf("create data directory: %w", err)
 	}
@@ -150,8 +150,8 @@ func (r *Runner) run(ctx context.Context) error {
 			r.cfg.Logger.Error().Err(err).Msg("run executor")
 		}
 	}()
-	reading, quiet := context.WithCancel(context.Background())
-	r.quiet = quiet
+	reading, stopLogs := context.WithCancel(context.Background())
+	r.stopLogs = stopLogs
 	r.lines.Go(func() { r.follow(reading) })
 	// The executor has no readiness signal, so poll with an invalid spec until the
 	// error is no longer ErrClosed.
@@ -184,11 +184,11 @@ func (r *Runner) Use(ctx context.Context, code *build.Code, spec wire.FunctionSp
 	if code.Runtime != r.cfg.Runtime {
 		return false, fmt.Errorf("the runtime changed to %s from %s; restart covey run", code.Runtime, r.cfg.Runtime)
 	}
-	artifact, err := fitting(code.Artifacts)
+	artifact, err := localArtifact(code.Artifacts)
 	if err != nil {
 		return false, err
 	}
-	digest, err := r.keep(artifact.Path)
+	digest, err := r.storeCode(artifact.Path)
 	if err != nil {
 		return false, err
 	}
@@ -214,7 +214,7 @@ func (r *Runner) Use(ctx context.Context, code *build.Code, spec wire.FunctionSp
 }
 
 // localArtifact returns the artifact for this machine.
-func fitting(artifacts []build.Artifact) (build.Artifact, error) {
+func localArtifact(artifacts []build.Artifact) (build.Artifact, error) {
 	for _, a := range artifacts {
 		if (a.OS == "" || a.OS == goruntime.GOOS) && (a.Arch == "" || a.Arch == goruntime.GOARCH) {
 			return a, nil
@@ -225,7 +225,7 @@ func fitting(artifacts []build.Artifact) (build.Artifact, error) {
 }
 
 // storeCode copies an artifact into the code directory, named by its digest.
-func (r *Runner) keep(path string) (digest string, err error) {
+func (r *Runner) storeCode(path string) (digest string, err error) {
 	in, err := os.Open(path)
 	if err != nil {
 		return "", fmt.Errorf("store code: %w", err)
@@ -304,7 +304,7 @@ func (r *Runner) follow(ctx context.Context) {
 }
 
 // flushLog forwards the lines that follow did not reach.
-func (r *Runner) rest() {
+func (r *Runner) flushLog() {
 	skip := r.printed
 	for line, err := range r.exec.Logs(context.Background(), executor.LogQuery{App: r.cfg.App, Function: r.cfg.Name}) {
 		if err != nil {
@@ -327,9 +327,9 @@ func (r *Runner) Close() error {
 		ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 		errs = append(errs, r.exec.Drain(ctx))
 		cancel()
-		r.quiet()
+		r.stopLogs()
 		r.lines.Wait()
-		r.rest()
+		r.flushLog()
 	}
 	r.stop()
 	<-r.stopped

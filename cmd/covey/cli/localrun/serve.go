@@ -76,7 +76,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		call.RequestID = ulid.Make().String()
 	}
 	begin := time.Now()
-	if !ours(r) {
+	if !isLocal(r) {
 		// Block requests from third-party pages in the developer's browser.
 		s.fail(w, &call, problem(http.StatusForbidden, wire.CodeDenied, "this endpoint accepts only local requests", call.RequestID))
 		return
@@ -105,7 +105,7 @@ func (s *Server) fail(w http.ResponseWriter, call *Call, p wire.Problem) {
 
 // isLocal reports whether a request's Host and Origin are loopback addresses. This
 // stops other websites from invoking the function, even through DNS rebinding.
-func ours(r *http.Request) bool {
+func isLocal(r *http.Request) bool {
 	if origin := r.Header.Get("Origin"); origin != "" {
 		u, err := url.Parse(origin)
 		if err != nil || !loopback(u.Host) {
@@ -165,17 +165,17 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, call *Call) error 
 		return nil
 	}
 	w.WriteHeader(call.Status)
-	call.Bytes, err = io.Copy(flushing{w, http.NewResponseController(w)}, resp.Stream)
+	call.Bytes, err = io.Copy(flushWriter{w, http.NewResponseController(w)}, resp.Stream)
 	return err
 }
 
 // flushWriter flushes after every write.
-type flushing struct {
+type flushWriter struct {
 	io.Writer
 	c *http.ResponseController
 }
 
-func (f flushing) Write(p []byte) (int, error) {
+func (f flushWriter) Write(p []byte) (int, error) {
 	n, err := f.Writer.Write(p)
 	return n, errors.Join(err, f.c.Flush())
 }

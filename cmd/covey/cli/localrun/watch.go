@@ -19,9 +19,9 @@ import (
 const (
 	// debounce is how long files must stay unchanged before a change is reported,
 	// because editors save in several steps.
-	quiet = 80 * time.Millisecond
+	debounce = 80 * time.Millisecond
 	// maxDebounce limits the wait when files change continuously.
-	impatience = 2 * time.Second
+	maxDebounce = 2 * time.Second
 )
 
 // Snapshot records the size, modification time and mode of a function's files.
@@ -70,7 +70,7 @@ func (w *Watcher) Close() error { return w.notify.Close() }
 
 // ignored reports whether a name belongs to tool state, an editor's temporary file or
 // third-party packages.
-func passed(name string) bool {
+func ignored(name string) bool {
 	switch name {
 	case ".git", ".hg", ".svn", ".DS_Store", "__pycache__", ".venv", "node_modules", ".pytest_cache", ".mypy_cache", ".idea", "4913":
 		return true
@@ -80,7 +80,7 @@ func passed(name string) bool {
 }
 
 // Scan takes a snapshot and starts watching any new directories.
-func (w *Watcher) Look() (Snapshot, error) {
+func (w *Watcher) Scan() (Snapshot, error) {
 	s := Snapshot{}
 	err := filepath.WalkDir(w.path, func(path string, d fs.DirEntry, err error) error {
 		switch {
@@ -88,7 +88,7 @@ func (w *Watcher) Look() (Snapshot, error) {
 			return nil // deleted during the scan; an event will follow
 		case err != nil:
 			return err
-		case path != w.path && passed(d.Name()):
+		case path != w.path && ignored(d.Name()):
 			if d.IsDir() {
 				return fs.SkipDir
 			}
@@ -136,7 +136,7 @@ func (w *Watcher) Wait(ctx context.Context, s Snapshot) (Snapshot, error) {
 		if err := w.settle(ctx); err != nil {
 			return nil, err
 		}
-		now, err := w.Look()
+		now, err := w.Scan()
 		if err != nil {
 			return nil, err
 		}
@@ -148,27 +148,27 @@ func (w *Watcher) Wait(ctx context.Context, s Snapshot) (Snapshot, error) {
 
 // settle waits for an event followed by a quiet period.
 func (w *Watcher) settle(ctx context.Context) error {
-	var calm, late <-chan time.Time // nil until the first event
+	var idle, deadline <-chan time.Time // nil until the first event
 	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-calm:
+		case <-idle:
 			return nil
-		case <-late:
+		case <-deadline:
 			return nil
 		case err := <-w.notify.Errors:
 			if !errors.Is(err, fsnotify.ErrEventOverflow) {
 				return fmt.Errorf("watch files: %w", err)
 			}
-			calm = time.After(quiet)
+			idle = time.After(debounce)
 		case e := <-w.notify.Events:
-			if passed(filepath.Base(e.Name)) {
+			if ignored(filepath.Base(e.Name)) {
 				continue
 			}
-			calm = time.After(quiet)
-			if late == nil {
-				late = time.After(impatience)
+			idle = time.After(debounce)
+			if deadline == nil {
+				deadline = time.After(maxDebounce)
 			}
 		}
 	}
