@@ -28,35 +28,37 @@ type Config struct {
 	// Config has the listener and the limits of connections.
 	httpserver.Config
 
-	// Control, Code, Invoker, Async, Operations and AccessKeys do the work. All required.
+	// Control, Code, Invoker, Async, Operations and AccessKeys are required.
 	Control    rest.Control
 	Code       management.Code
 	Invoker    invocation.Invoker
 	Async      invocation.Async
 	Operations management.Operations
 	AccessKeys AccessKeys
-	// Events and Publisher are the event plane; without them its routes answer 503.
+	// Events and Publisher connect to the event system. Without them, its endpoints
+	// return 503.
 	Events    eventing.Broker
 	Publisher eventing.Publisher
-	// Tables keeps the items of tables; without it their routes answer 503.
+	// Tables stores table items. Without it, their endpoints return 503.
 	Tables *table.Store
 
-	// Services answer requests that are signed for them, by the name of AWS's service,
-	// and authenticate them themselves. "s3" has the paths under /s3/ too.
+	// Services maps the name of an AWS service to the handler of requests signed for
+	// it. Each handler does its own authentication. "s3" also serves the paths under
+	// /s3/.
 	Services map[string]http.Handler
 
-	// MaxBody is the largest body in bytes of an invocation, both ways when the
-	// answer must be held whole (Lambda's Invoke). Default 6 MiB, which is
-	// Lambda's. Larger bodies are held in memory per call.
+	// MaxBody limits an invocation's request body in bytes, and its response if that
+	// must be buffered. Default 6 MiB, as on Lambda. Every call in flight can hold this
+	// much memory.
 	MaxBody int64
 	// MaxCode is the largest upload in bytes. Default 256 MiB.
 	MaxCode int64
 
-	// Logger gets transitions and what went wrong inside; payloads never.
+	// Logger receives state changes and internal errors, but never payloads.
 	Logger zerolog.Logger
-	// Registry gets this package's metrics and is what /metrics serves. Required.
+	// Registry receives this package's metrics and backs /metrics. Required.
 	Registry *prometheus.Registry
-	// Clock dates tokens. Default the machine's.
+	// Clock decides when tokens expire. It defaults to the system clock.
 	Clock clock.Clock
 }
 
@@ -71,7 +73,7 @@ func DefaultConfig() Config {
 	}
 }
 
-// Validate reports everything that is wrong, by field name.
+// Validate reports every invalid field by name.
 func (c *Config) Validate() error {
 	var errs []error
 	need := func(field string, ok bool, what string) {

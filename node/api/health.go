@@ -22,9 +22,9 @@ func (s *Server) ownRoutes() []rest.Route {
 	}
 }
 
-// readyz serves GET /readyz: 200 when this node should get requests, 503 when
-// not, and while it drains. With ?verbose it lists the checks; what is wrong in
-// each is told only to those who may read the cluster.
+// readyz serves GET /readyz. It returns 200 if this node should receive traffic, and
+// 503 otherwise. ?verbose lists the checks, with details only for callers who may read
+// the cluster.
 func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 	checks := append([]wire.Check{{Name: "serving", OK: !s.drain.Started(), Detail: "draining"}}, s.cfg.Operations.Ready(r.Context())...)
 	if checks[0].OK {
@@ -50,7 +50,7 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(text.Bytes())
 }
 
-// writeChecks lists checks in the form that Kubernetes made known.
+// writeChecks lists checks in Kubernetes's format.
 func writeChecks(text *bytes.Buffer, checks []wire.Check, details bool) {
 	for _, check := range checks {
 		mark := "[+]"
@@ -65,14 +65,14 @@ func writeChecks(text *bytes.Buffer, checks []wire.Check, details bool) {
 	}
 }
 
-// mayReadCluster reports whether a request to an open route carries a token that
-// may read the cluster. A bad token is as good as none.
+// mayReadCluster reports whether a request carries a valid token with read access to
+// the cluster.
 func (s *Server) mayReadCluster(r *http.Request) bool {
 	who, err := auth.Authenticate(s.cfg.Control.View(), rest.Header(r, "Authorization"), s.cfg.Clock.Now())
 	return err == nil && who.Allows(auth.Read, auth.Cluster) == nil
 }
 
-// livez serves GET /livez: the process answers.
+// livez serves GET /livez, which always succeeds.
 func (s *Server) livez(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	_, _ = w.Write([]byte("ok\n"))
@@ -84,8 +84,7 @@ func (s *Server) serveMetrics(c *rest.Request) error {
 	return nil
 }
 
-// spec is the description of the API that users get. A test holds it against
-// the routes, both ways.
+// spec is the OpenAPI description. A test compares it with the routes.
 //
 //go:embed openapi.yaml
 var spec []byte

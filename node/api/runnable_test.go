@@ -61,7 +61,7 @@ func TestDeployThatNoNodeHasTheLabelsForSaysWhichLack(t *testing.T) {
 	w := do(s, "PUT", echoPath, n.deployer, deployable("go", `"node_selector":{"disk":"ssd","zone":"a"},`))
 	refused(t, w, http.StatusUnprocessableEntity, wire.CodeNoNode)
 	want := "no node can run it; one: no label disk=ssd, no label zone=a; two: label disk=hdd, and the function wants disk=ssd; " +
-		"labels are given to a node by covey start --node-label NAME=VALUE"
+		"label a node with covey start --node-label NAME=VALUE"
 	if !strings.Contains(w.Body.String(), want) {
 		t.Errorf("got %s\nwant %s", w.Body, want)
 	}

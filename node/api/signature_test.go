@@ -95,7 +95,7 @@ func TestSignedRequestsInvoke(t *testing.T) {
 	}
 	// And a signature opens no other: its client is told so in a form that it knows.
 	for _, path := range []string{"/2015-03-31/functions", "/v1/tokens"} {
-		refusedLambda(t, signed(s, sig, path, "{}"), http.StatusNotFound, "UnknownOperationException", "its other routes take bearer tokens")
+		refusedLambda(t, signed(s, sig, path, "{}"), http.StatusNotFound, "UnknownOperationException", "Its other endpoints need a bearer token")
 	}
 	if w := signed(s, sig, native, "x"); w.Code != http.StatusUnauthorized {
 		t.Errorf("native route: %d", w.Code)

@@ -16,7 +16,7 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// waiting are the kinds of queues in the order in which people are shown them.
+// queueKinds returns the kinds of queues in display order.
 func waiting() []events.Kind {
 	return []events.Kind{events.KindQueue, events.KindTrigger, events.KindAsync, events.KindSend}
 }
@@ -32,7 +32,7 @@ func (s *Messages) receive(c *rest.Request) error {
 		return err
 	}
 	if in.Max < 1 || in.WaitMS < 0 || in.VisibilityTimeoutMS < 0 {
-		return rest.BadRequest("max must be from 1 on, wait_ms and visibility_timeout_ms not negative")
+		return rest.BadRequest("max must be positive, and wait_ms and visibility_timeout_ms must not be negative")
 	}
 	ctx, cancel := c.UntilDrain()
 	defer cancel()
@@ -43,7 +43,8 @@ func (s *Messages) receive(c *rest.Request) error {
 		return err
 	}
 	out := wire.List[wire.Received]{Items: []wire.Received{}}
-	// Who works a message off needs its content, so what does not fit any more is given back.
+	// A consumer needs the payload, so release the messages that do not fit in the
+	// response.
 	most := max(maxPage, s.Bodies.Max)
 	room := &room{each: most, all: most}
 	var back []*eventspb.Settle
@@ -60,26 +61,27 @@ func (s *Messages) receive(c *rest.Request) error {
 		}
 	}
 	if len(back) > 0 {
-		_ = s.Events.Settle(ctx, back...) // else they come back when their time is over
+		_ = s.Events.Settle(ctx, back...) // on failure, their leases expire
 	}
 	return c.Reply(http.StatusOK, out)
 }
 
-// queueOf is the queue of a path that people receive from.
+// queueOf returns the queue source in the request's path.
 func (s *Messages) queueOf(c *rest.Request) (state.SourceKey, error) {
 	key := rest.SourceKey(c)
 	switch {
 	case s.Events == nil:
 		return key, rest.ErrNoEvents
 	case key.Kind != state.QueueSource:
-		return key, rest.BadRequest("messages are received from queues only")
+		return key, rest.BadRequest("only queues support receiving messages")
 	case s.Control.View().Source(key) == nil:
 		return key, rest.NoSource(key)
 	}
 	return key, nil
 }
 
-// claimText and parseClaim are each other's inverse. The queue is in the path.
+// formatLease is the inverse of parseLease. The text omits the queue, which is in the
+// path.
 func claimText(claim *eventspb.Lease) string {
 	return strconv.FormatUint(claim.GetSeq(), 10) + "." + strconv.FormatUint(uint64(claim.GetAttempt()), 10)
 }
@@ -117,7 +119,7 @@ func (s *Messages) settle(c *rest.Request) error {
 		}
 		settles[i] = &eventspb.Settle{Lease: claim, Verdict: verdicts[item.Verdict], Reason: item.Reason}
 		if settles[i].GetVerdict() == 0 {
-			return rest.BadRequest("verdict " + strconv.Quote(item.Verdict) + " is none of done, retry, release, dead")
+			return rest.BadRequest("verdict " + strconv.Quote(item.Verdict) + " must be done, retry, release or dead")
 		}
 		if item.DelayMS > 0 {
 			settles[i].NotBeforeUnixMs = now.UnixMilli() + item.DelayMS
@@ -158,7 +160,7 @@ func (s *Messages) backlog(c *rest.Request) error {
 }
 
 func queueStatus(q *eventspb.QueueInfo) wire.QueueStatus {
-	kind, _, name, _ := events.Split(q.GetQueue()) // the plane's own names
+	kind, _, name, _ := events.Split(q.GetQueue()) // the broker's names are always valid
 	out := wire.QueueStatus{
 		Kind: string(kind), Name: name, Ready: q.GetReady(), Delayed: q.GetDelayed(), Leased: q.GetLeased(),
 		Dead: q.GetDead(), Bytes: q.GetBytes(),
@@ -181,20 +183,20 @@ func streamStatus(st *eventspb.StreamInfo) wire.StreamStatus {
 	return out
 }
 
-// backlogOf is the queue of a path below the backlog, whoever it belongs to.
+// backlogOf returns the internal name of the queue in a backlog path.
 func (s *Messages) backlogOf(c *rest.Request) (string, error) {
 	if s.Events == nil {
 		return "", rest.ErrNoEvents
 	}
 	kind, name := events.Kind(c.R.PathValue("waiting")), c.R.PathValue("queue")
 	if !slices.Contains(waiting(), kind) {
-		return "", rest.NotFound("there are no queues of this kind: want queue, trigger, async or send")
+		return "", rest.NotFound("the kind of queue must be queue, trigger, async or send")
 	}
 	queue := events.Name(kind, string(rest.AppOf(c.R)), name)
 	if s.belongs(rest.AppOf(c.R), kind, name) {
 		return queue, nil
 	}
-	// What it belonged to may be gone, and its messages still there.
+	// Messages can outlive the queue's owner.
 	left, err := s.Events.Inspect(c.R.Context(), queue)
 	if err != nil {
 		return "", fmt.Errorf("look for the queue %s: %w", queue, err)
@@ -205,7 +207,7 @@ func (s *Messages) backlogOf(c *rest.Request) (string, error) {
 	return queue, nil
 }
 
-// belongs tells whether somebody has a queue: a source, a trigger, or a function.
+// hasOwner reports whether the source, trigger or function that owns a queue exists.
 func (s *Messages) belongs(app state.AppName, kind events.Kind, name string) bool {
 	view := s.Control.View()
 	switch kind {
@@ -218,8 +220,8 @@ func (s *Messages) belongs(app state.AppName, kind events.Kind, name string) boo
 	}
 }
 
-// browse serves GET …/backlog/{waiting}/{queue}: messages, or with ?dead=true the dead
-// letters.
+// browse serves GET …/backlog/{waiting}/{queue}. It lists messages, or dead letters
+// with ?dead=true.
 func (s *Messages) browse(c *rest.Request) error {
 	queue, err := s.backlogOf(c)
 	if err != nil {
@@ -231,7 +233,7 @@ func (s *Messages) browse(c *rest.Request) error {
 	}
 	if text := c.R.URL.Query().Get("after"); text != "" {
 		if req.After, err = strconv.ParseUint(text, 10, 64); err != nil {
-			return rest.BadRequest("after is not a place in the queue")
+			return rest.BadRequest("after must be a sequence number")
 		}
 	}
 	page, err := s.Events.Browse(c.R.Context(), req)
@@ -256,25 +258,26 @@ func (s *Messages) storedOf(ctx context.Context, m *eventspb.Stored, room *room)
 	return out
 }
 
-// purge serves POST …/purge. What is at work stays.
+// purge serves POST …/purge. It leaves messages that are in flight.
 func (s *Messages) purge(c *rest.Request) error {
 	return s.move(c, "purged", func(queue string, in *wire.Selection) *eventspb.Txn {
 		return &eventspb.Txn{Purges: []*eventspb.Purge{{Queue: queue, Seqs: in.Seqs, Dead: in.Dead}}}
 	})
 }
 
-// redrive serves POST …/redrive: dead letters wait again.
+// redrive serves POST …/redrive, which requeues dead letters.
 func (s *Messages) redrive(c *rest.Request) error {
 	return s.move(c, "redriven", func(queue string, in *wire.Selection) *eventspb.Txn {
 		return &eventspb.Txn{Redrives: []*eventspb.Redrive{{Queue: queue, Seqs: in.Seqs}}}
 	})
 }
 
-// moveStep is how many messages the event plane moves in one transaction at most.
+// moveStep is the maximum number of messages that one transaction moves.
 const moveStep = 10_000
 
-// move repeats a transaction until it finds less than it could take. Messages that die
-// again at once do not keep it going: they would have to do so by the thousand.
+// move repeats a transaction until it moves fewer than moveStep messages. Redriven
+// messages that fail again cannot keep the loop going, unless thousands do so in each
+// round.
 func (s *Messages) move(c *rest.Request, done string, txn func(queue string, in *wire.Selection) *eventspb.Txn) error {
 	var in wire.Selection
 	if err := c.Decode(&in); err != nil {

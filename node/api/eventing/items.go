@@ -20,7 +20,7 @@ import (
 )
 
 // Items serves the items of tables.
-// It is safe for concurrent use. Package api documents and sets its fields.
+// It is safe for concurrent use. api.Config documents its fields.
 type Items struct {
 	Control rest.Control
 	Tables  *table.Store
@@ -37,7 +37,7 @@ func (s *Items) Routes() []rest.Route {
 	}
 }
 
-// tableOf is the table of a path.
+// tableOf returns the table in the request's path.
 func (s *Items) tableOf(c *rest.Request) (table.Table, time.Duration, error) {
 	key := state.SourceKey{Kind: state.TableSource, App: rest.AppOf(c.R), Name: c.R.PathValue("table")}
 	if s.Tables == nil {
@@ -50,7 +50,7 @@ func (s *Items) tableOf(c *rest.Request) (table.Table, time.Duration, error) {
 	return table.Table{App: string(key.App), Name: key.Name}, time.Duration(source.GetTtlMs()) * time.Millisecond, nil
 }
 
-// listItems serves GET …/items: those whose keys begin with ?prefix= and sort after
+// listItems serves GET …/items, filtered by ?prefix= and starting after the key
 // ?after=.
 func (s *Items) listItems(c *rest.Request) error {
 	in, _, err := s.tableOf(c)
@@ -76,7 +76,7 @@ func (s *Items) listItems(c *rest.Request) error {
 	return c.Reply(http.StatusOK, out)
 }
 
-// itemOf shows an item; nil is nil.
+// itemOf converts an item to its API form. It accepts nil.
 func itemOf(item *eventspb.Item) wire.Item {
 	out := wire.Item{Key: item.GetKey(), Revision: item.GetRevision(), Modified: time.UnixMilli(item.GetModifiedUnixMs()).UTC()}
 	if utf8.Valid(item.GetValue()) {
@@ -90,7 +90,7 @@ func itemOf(item *eventspb.Item) wire.Item {
 	return out
 }
 
-// getItem serves GET on an item: its value as the body, its revision as the ETag.
+// getItem serves GET on an item. The body is its value and the ETag is its revision.
 func (s *Items) getItem(c *rest.Request) error {
 	in, _, err := s.tableOf(c)
 	if err != nil {
@@ -107,12 +107,12 @@ func (s *Items) getItem(c *rest.Request) error {
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Content-Length", strconv.Itoa(len(item.GetValue())))
 	c.W.WriteHeader(http.StatusOK)
-	_, _ = c.W.Write(item.GetValue()) // a client that left needs no answer
+	_, _ = c.W.Write(item.GetValue()) // fails only if the client disconnected
 	return nil
 }
 
-// putItem serves PUT on an item: the body is its value. If-Match holds it to a revision,
-// If-None-Match: * to there being none; ?ttl= says how long it lasts.
+// putItem serves PUT on an item, with the value as the body. If-Match requires a
+// revision, If-None-Match: * requires a new key, and ?ttl= sets the time to live.
 func (s *Items) putItem(c *rest.Request) error {
 	in, ttl, err := s.tableOf(c)
 	if err != nil {
@@ -124,7 +124,7 @@ func (s *Items) putItem(c *rest.Request) error {
 	}
 	if text := c.R.URL.Query().Get("ttl"); text != "" {
 		if w.TTL, err = time.ParseDuration(text); err != nil || w.TTL < 0 {
-			return rest.BadRequest("ttl is not a duration such as 10m; 0 means for ever")
+			return rest.BadRequest("ttl must be a duration such as 10m, or 0 for no expiry")
 		}
 	}
 	value, err := io.ReadAll(http.MaxBytesReader(c.W, c.R.Body, table.MaxValue))
@@ -158,17 +158,18 @@ func (s *Items) deleteItem(c *rest.Request) error {
 	return c.NoContent()
 }
 
-// causedBy has the change tell who made it.
+// causedBy returns a context that records the origin of a change.
 func causedBy(c *rest.Request) context.Context {
 	return events.WithCause(c.R.Context(), map[string]string{events.AttrCaller: string(c.Caller.ID)})
 }
 
-// expectedItem reads which revision an item must have; 0 means that there must be none.
+// expectedItem returns the revision that a conditional write requires. Zero means that
+// the item must not exist.
 func expectedItem(c *rest.Request) (*uint64, error) {
 	none := strings.TrimSpace(rest.Header(c.R, "If-None-Match"))
 	if none != "" {
 		if none != "*" || rest.Header(c.R, "If-Match") != "" {
-			return nil, rest.BadRequest("If-None-Match can only be *, and goes without If-Match")
+			return nil, rest.BadRequest("If-None-Match must be * and cannot be combined with If-Match")
 		}
 		return new(uint64), nil
 	}
@@ -179,7 +180,7 @@ func expectedItem(c *rest.Request) (*uint64, error) {
 	return &revision, nil
 }
 
-// itemError gives the errors of package table their status.
+// itemError maps the errors of package table to HTTP errors.
 func itemError(err error) error {
 	switch {
 	case errors.Is(err, table.ErrNotFound):

@@ -26,7 +26,7 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// Broker is the event plane as this package needs it.
+// Broker is the part of the event system that this package uses.
 type Broker interface {
 	Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*events.Work, error)
 	Settle(ctx context.Context, settles ...*eventspb.Settle) error
@@ -36,14 +36,14 @@ type Broker interface {
 	Browse(ctx context.Context, req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, error)
 }
 
-// Publisher takes events in and knows their contents; [publish.Publisher] is the real one.
+// Publisher accepts events and loads their payloads. [publish.Publisher] implements it.
 type Publisher interface {
 	PublishOnce(ctx context.Context, request string, to state.SourceKey, all ...publish.Event) ([]*eventspb.Receipt, error)
 	Payload(ctx context.Context, m *eventspb.Message, most int64) ([]byte, error)
 }
 
 // Messages serves publishing, receiving, backlogs and dead letters.
-// It is safe for concurrent use. Package api documents and sets its fields.
+// It is safe for concurrent use. api.Config documents its fields.
 type Messages struct {
 	Control   rest.Control
 	Events    Broker
@@ -71,18 +71,18 @@ func (s *Messages) Routes() []rest.Route {
 }
 
 const (
-	// maxBatch bounds the events of one request.
+	// maxBatch limits the number of events per request.
 	maxBatch = 10_000
-	// maxListed bounds the content of one event in a list, and maxPage that of all together;
-	// beyond them the size is told.
+	// maxListed limits the payload of one event in a list, and maxPage their total.
+	// Beyond that, the list has only the size.
 	maxListed, maxPage = 256 << 10, 8 << 20
-	// defaultListed is how many events a list has unless more are asked for.
+	// defaultListed is the default page size.
 	defaultListed = 100
 	maxListedMany = 1000
 )
 
-// publishOne serves POST …/events: the body is the content of one event, or a CloudEvent
-// in any of its forms. The request id makes a repetition harmless.
+// publishOne serves POST …/events. The body is one payload, or CloudEvents in any mode.
+// Retries with the same request id are deduplicated.
 func (s *Messages) publishOne(c *rest.Request) error {
 	body, err := s.Bodies.Read(c.W, c.R, nil)
 	if err != nil {
@@ -114,7 +114,7 @@ func (s *Messages) publishOne(c *rest.Request) error {
 	return s.publish(c, out)
 }
 
-// delayOf reads ?delay=; without it the queue's own holds.
+// delayOf parses ?delay=. Without it, the queue's default applies.
 func delayOf(c *rest.Request) (time.Duration, error) {
 	text := c.R.URL.Query().Get("delay")
 	if text == "" {
@@ -122,12 +122,12 @@ func delayOf(c *rest.Request) (time.Duration, error) {
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil || d < 0 {
-		return 0, rest.BadRequest("delay is not a duration such as 30s")
+		return 0, rest.BadRequest("delay must be a duration such as 30s")
 	}
 	return d, nil
 }
 
-// attributesOf reads the headers that are attributes of the event.
+// attributesOf extracts the event's attributes from the request headers.
 func attributesOf(r *http.Request) map[string]string {
 	all := map[string]string{}
 	for name, values := range r.Header {
@@ -141,7 +141,7 @@ func attributesOf(r *http.Request) map[string]string {
 	return all
 }
 
-// fromCloudEvent keeps the id, so that a receiver can tell a repeated event by it.
+// fromCloudEvent preserves the id, so that consumers can detect duplicates.
 func fromCloudEvent(e cloudevent.Event) publish.Event {
 	out := publish.Event{ContentType: e.DataContentType, Body: e.Data, Attributes: map[string]string{
 		events.AttrType: e.Type, events.AttrSource: e.Source,
@@ -175,7 +175,7 @@ func (s *Messages) publishBatch(c *rest.Request) error {
 		return err
 	}
 	if len(in.Events) == 0 || len(in.Events) > maxBatch {
-		return rest.BadRequest("events: 1 to " + strconv.Itoa(maxBatch) + " are taken at once")
+		return rest.BadRequest("events: 1 to " + strconv.Itoa(maxBatch) + " are allowed per request")
 	}
 	out := make([]publish.Event, len(in.Events))
 	for i := range in.Events {
@@ -184,7 +184,7 @@ func (s *Messages) publishBatch(c *rest.Request) error {
 			ID: e.ID, Key: e.Key, ContentType: e.ContentType, Attributes: e.Attributes, Body: e.Content(), Delay: -1, Dedup: e.Dedup,
 		}
 		if e.ID != "" && !wire.ValidRequestID(e.ID) {
-			return rest.BadRequest("events[" + strconv.Itoa(i) + "]: the id has other characters than letters, digits, dots, underscores and hyphens, or more than 64")
+			return rest.BadRequest("events[" + strconv.Itoa(i) + "]: the id must have at most 64 letters, digits, dots, underscores and hyphens")
 		}
 		if e.DelayMS != nil {
 			out[i].Delay = time.Duration(max(*e.DelayMS, 0)) * time.Millisecond
@@ -193,7 +193,7 @@ func (s *Messages) publishBatch(c *rest.Request) error {
 	return s.publish(c, out)
 }
 
-// publish answers for what was taken.
+// publish stores events and responds with their receipts.
 func (s *Messages) publish(c *rest.Request, all []publish.Event) error {
 	if s.Publisher == nil {
 		return rest.ErrNoEvents
@@ -212,8 +212,8 @@ func (s *Messages) publish(c *rest.Request, all []publish.Event) error {
 	return c.Reply(http.StatusAccepted, out)
 }
 
-// readRecords serves GET …/events: records from a position (?from=) or a time (?since=)
-// on, waiting for the first up to ?wait=.
+// readRecords serves GET …/events. It starts at a position (?from=) or a time
+// (?since=), and waits up to ?wait= for the first record.
 func (s *Messages) readRecords(c *rest.Request) error {
 	key := rest.SourceKey(c)
 	if err := s.readable(key); err != nil {
@@ -224,7 +224,7 @@ func (s *Messages) readRecords(c *rest.Request) error {
 	var err error
 	if text := values.Get("from"); text != "" {
 		if req.From, err = strconv.ParseUint(text, 10, 64); err != nil {
-			return rest.BadRequest("from is not a position")
+			return rest.BadRequest("from must be a position in the stream")
 		}
 	}
 	if req.Max, err = listMax(c); err != nil {
@@ -240,7 +240,7 @@ func (s *Messages) readRecords(c *rest.Request) error {
 	if text := values.Get("wait"); text != "" {
 		wait, err := time.ParseDuration(text)
 		if err != nil || wait < 0 {
-			return rest.BadRequest("wait is not a duration such as 20s")
+			return rest.BadRequest("wait must be a duration such as 20s")
 		}
 		req.WaitMs = min(wait, events.MaxWait).Milliseconds()
 	}
@@ -263,7 +263,7 @@ func (s *Messages) readable(key state.SourceKey) error {
 	case s.Events == nil:
 		return rest.ErrNoEvents
 	case key.Kind == state.QueueSource:
-		return rest.BadRequest("a queue has messages, not records: receive them, or look at the backlog")
+		return rest.BadRequest("a queue cannot be read like a stream; receive its messages or list its backlog")
 	case s.Control.View().Source(key) == nil:
 		return rest.NoSource(key)
 	}
@@ -278,16 +278,17 @@ func listMax(c *rest.Request) (int32, error) {
 	}
 	n, err := strconv.ParseInt(text, 10, 32)
 	if err != nil || n < 1 {
-		return 0, rest.BadRequest("max is not a number from 1 on")
+		return 0, rest.BadRequest("max must be a positive number")
 	}
 	return int32(min(n, maxListedMany)), nil
 }
 
-// room is how many bytes of contents an answer has left, and how many one event may take.
+// pageBudget is the number of payload bytes allowed per event, and left in the whole
+// response.
 type room struct{ each, all int64 }
 
-// eventOf shows a message. A content that cannot be had now is left out, with its size, and so
-// is one for which there is no room any more.
+// eventOf converts a message to its API form. If the payload is unavailable or over
+// budget, it reports only the size.
 func (s *Messages) eventOf(ctx context.Context, m *eventspb.Message, room *room) wire.Event {
 	e := wire.Event{
 		ID: m.GetId(), Key: m.GetKey(), ContentType: m.GetContentType(), Attributes: m.GetAttributes(),
@@ -310,7 +311,7 @@ func (s *Messages) eventOf(ctx context.Context, m *eventspb.Message, room *room)
 	return e
 }
 
-// changeText tells of a changed item in JSON.
+// changeText renders a table change as JSON.
 func changeText(body []byte) string {
 	change := new(eventspb.Change)
 	if proto.Unmarshal(body, change) != nil {

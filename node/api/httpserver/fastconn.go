@@ -17,47 +17,47 @@ import (
 	"time"
 )
 
-// watchAfter is how long a call takes before its client is watched, so that a call
-// whose client leaves is cancelled.
+// watchAfter is how long a call runs before the server starts watching for a client
+// disconnect.
 const watchAfter = 20 * time.Millisecond
 
 const (
-	// minFastBuffer and maxFastRequest bound the buffer of a connection, and with it the
-	// requests that are answered here, head and body. Idle connections keep it.
+	// minFastBuffer and maxFastRequest bound a connection's buffer, which it keeps
+	// while idle. A request takes the fast path only if its header and body fit.
 	minFastBuffer, maxFastRequest = 2 << 10, 16 << 10
-	// quickPatience is how long the rest of a request may take. Net/http, which has
-	// its own limits for slow clients, gets those that take longer.
+	// fastReadTimeout is how long the rest of a request may take to arrive. Slower
+	// requests go to net/http, which has its own limits.
 	quickPatience = 100 * time.Millisecond
-	// quickLook is how long a connection without a request is read from for the last time.
+	// finalReadTimeout bounds the last read from an idle connection during shutdown.
 	quickLook = time.Millisecond
 )
 
-// errSlowPath says that net/http has to serve the connection from here on.
-var errSlowPath = errors.New("not a small call")
+// errSlowPath means that net/http must take over the connection.
+var errSlowPath = errors.New("request needs net/http")
 
-// fastConn is one client's connection. One goroutine runs it, and a second one
-// reads from it while a call takes long.
+// fastConn is a client connection on the fast path. One goroutine serves it, and a
+// second one watches for a disconnect during slow calls.
 type fastConn struct {
 	s    *Server
 	conn net.Conn
-	busy atomic.Bool // with a call
-	// ctx is that of all calls: it ends with the connection.
+	busy atomic.Bool // a call is running
+	// ctx is shared by all calls and is canceled when the connection closes.
 	ctx    context.Context
 	cancel context.CancelFunc
 
-	buf     []byte // buf[:filled] was read and not served
+	buf     []byte // buf[:filled] has been read but not yet served
 	filled  int
-	readEnd time.Time // the read deadline in force
+	readEnd time.Time // the current read deadline
 	req     fastRequest
 	answer  fastResponse
 
 	watch   *time.Timer
-	watched chan struct{} // has room for the word that the watch is over
-	peeked  [1]byte       // what came during it
+	watched chan struct{} // signals that the watcher has returned
+	peeked  [1]byte       // a byte that the watcher read
 	peeks   int
 
 	mu   sync.Mutex
-	over bool // guarded by mu; the call is, and with it the watch
+	over bool // guarded by mu; the call has finished
 }
 
 func newFastConn(s *Server, nc net.Conn) *fastConn {
@@ -67,7 +67,8 @@ func newFastConn(s *Server, nc net.Conn) *fastConn {
 	return c
 }
 
-// serve answers calls. With errSlowPath comes what was read and not served.
+// serve handles requests until the connection closes. With errSlowPath, it also returns
+// the unconsumed bytes.
 func (c *fastConn) serve(closing *atomic.Bool) (unread []byte, err error) {
 	defer c.cancel()
 	idle := c.s.cfg.HeaderTimeout // for the first request, as in net/http
@@ -91,8 +92,7 @@ func (c *fastConn) serve(closing *atomic.Bool) (unread []byte, err error) {
 	}
 }
 
-// request waits until a whole request is at the beginning of the buffer and returns
-// its length.
+// request waits until the buffer starts with a complete request and returns its length.
 func (c *fastConn) request(idle time.Duration, closing *atomic.Bool) (int, error) {
 	for {
 		n, err := c.req.parse(c, c.buf[:c.filled])
@@ -122,9 +122,9 @@ func (c *fastConn) request(idle time.Duration, closing *atomic.Bool) (int, error
 	}
 }
 
-// read waits for more of a request. When the server closes it looks once more: a request
-// may have come that a busy machine left lying, and its client would not know whether the
-// call ran.
+// read waits for more bytes. During shutdown it reads one last time: on a busy machine
+// a request may already be waiting, and dropping it would leave the client unsure
+// whether the call ran.
 func (c *fastConn) read(idle time.Duration, closing *atomic.Bool) (int, error) {
 	c.readUntil(time.Now().Add(idle), idle)
 	if !closing.Load() {
@@ -141,11 +141,11 @@ func (c *fastConn) read(idle time.Duration, closing *atomic.Bool) (int, error) {
 	return c.conn.Read(c.buf[c.filled:])
 }
 
-// rest.SetReadDeadline moves the read deadline, unless the one in force is nearly the same:
-// moving it costs each call half a microsecond.
+// readUntil sets the read deadline unless the current one is close enough, which saves
+// half a microsecond per call.
 func (c *fastConn) readUntil(end time.Time, idle time.Duration) {
 	if off := end.Sub(c.readEnd); off < 0 || off > idle/64 {
-		_ = c.conn.SetReadDeadline(end) // fails on a closed connection, as reading will
+		_ = c.conn.SetReadDeadline(end) // the next read reports a closed connection
 		c.readEnd = end
 	}
 }
@@ -170,9 +170,9 @@ func (c *fastConn) call(n int) (err error) {
 	return c.answer.finish()
 }
 
-// beginWatch has the client watched if the call takes long.
+// beginWatch schedules watchClient to start after watchAfter.
 func (c *fastConn) beginWatch() {
-	c.over = false // nobody watches
+	c.over = false // no watcher is running, so this needs no lock
 	if c.watch == nil {
 		c.watch = time.AfterFunc(watchAfter, c.watchClient)
 		return
@@ -180,8 +180,8 @@ func (c *fastConn) beginWatch() {
 	c.watch.Reset(watchAfter)
 }
 
-// watchClient cancels the call when the connection breaks. What comes instead is
-// the client's next request, after which nothing can be seen any more.
+// watchClient cancels the call if the client disconnects. It stops watching if the next
+// request arrives.
 func (c *fastConn) watchClient() {
 	defer func() { c.watched <- struct{}{} }()
 	c.mu.Lock()
@@ -195,14 +195,14 @@ func (c *fastConn) watchClient() {
 	}
 }
 
-// endWatch ends the watch and reports whether the client has gone.
+// endWatch stops the watcher and reports whether the client disconnected.
 func (c *fastConn) endWatch() bool {
 	if c.watch.Stop() {
 		return false
 	}
 	c.mu.Lock()
 	c.over = true
-	_ = c.conn.SetReadDeadline(time.Unix(1, 0)) // ends the reading
+	_ = c.conn.SetReadDeadline(time.Unix(1, 0)) // interrupts the read
 	c.mu.Unlock()
 	<-c.watched
 	_ = c.conn.SetReadDeadline(time.Time{})
@@ -210,42 +210,41 @@ func (c *fastConn) endWatch() bool {
 	return c.ctx.Err() != nil
 }
 
-// keep puts what came during a watch behind what is in the buffer, in which a
-// request has just made room.
+// keep appends the bytes that the watcher read. The finished request has just freed
+// space for them.
 func (c *fastConn) keep() {
 	c.buf[c.filled] = c.peeked[0]
 	c.filled++
 	c.peeks = 0
 }
 
-// wake ends the waiting for a request, once the server closes. During a call it does
-// nothing.
+// wake interrupts an idle connection's read during shutdown. It does nothing during a
+// call.
 func (c *fastConn) wake() {
 	if !c.busy.Load() {
 		_ = c.conn.SetReadDeadline(time.Unix(1, 0)) // fails on a closed connection
 	}
 }
 
-// abort ends the connection with its call.
+// abort closes the connection and cancels its call.
 func (c *fastConn) abort() {
 	c.cancel()
 	_ = c.conn.Close()
 }
 
-// fastRequest is the request at the beginning of a connection's buffer. Clients
-// repeat themselves: when the head is the one of the request before, what is known
-// of that one still holds.
+// fastRequest is the request at the start of a connection's buffer. Clients tend to
+// repeat the same header, so the parsed header and its route are cached.
 type fastRequest struct {
-	head []byte // the head as it came
+	head []byte // the raw request line and header
 	http *http.Request
-	size int // of the head
+	size int // length of head
 	body bytes.Reader
-	// invoke serves it; nil until the mux has found out.
+	// invoke is the cached handler, or nil if the request must be routed.
 	invoke http.HandlerFunc
 }
 
-// parse returns the length of the request that b begins with, as soon as that is
-// known and 0 before, or errSlowPath.
+// parse returns the length of the first request in b, 0 if its header is incomplete, or
+// errSlowPath.
 func (q *fastRequest) parse(c *fastConn, b []byte) (int, error) {
 	if q.size > 0 && bytes.HasPrefix(b, q.head) {
 		return q.size + int(q.http.ContentLength), nil
@@ -253,7 +252,7 @@ func (q *fastRequest) parse(c *fastConn, b []byte) (int, error) {
 	end := bytes.Index(b, []byte("\r\n\r\n"))
 	if end < 0 {
 		if len(b) > 0 && b[0] != 'P' {
-			return 0, errSlowPath // no POST: no reason to wait for more
+			return 0, errSlowPath // not a POST
 		}
 		return 0, nil
 	}
@@ -263,7 +262,7 @@ func (q *fastRequest) parse(c *fastConn, b []byte) (int, error) {
 	}
 	r, err := http.ReadRequest(bufio.NewReaderSize(bytes.NewReader(b[:end]), 16))
 	if err != nil || !smallCall(r) {
-		return 0, errSlowPath // net/http says what is wrong with it
+		return 0, errSlowPath // net/http produces the error response
 	}
 	r.RemoteAddr = c.conn.RemoteAddr().String()
 	q.http, q.invoke = r.WithContext(c.ctx), nil
@@ -271,8 +270,8 @@ func (q *fastRequest) parse(c *fastConn, b []byte) (int, error) {
 	return end + int(r.ContentLength), nil
 }
 
-// smallCall reports whether a request is a call or brings an event, and nothing about it is
-// special.
+// smallCall reports whether a request is a small invocation or event that uses no
+// special HTTP features.
 func smallCall(r *http.Request) bool {
 	if r.Method != http.MethodPost || r.ProtoMajor != 1 || r.ProtoMinor != 1 || r.Close || r.ContentLength < 0 ||
 		r.ContentLength > maxFastRequest || len(r.TransferEncoding) > 0 || r.URL.Host != "" ||
@@ -292,8 +291,9 @@ func smallCall(r *http.Request) bool {
 	return true
 }
 
-// plainHead reports whether a head has one host and no character that servers and
-// proxies differ about. [http.ReadRequest] lets some pass that http.Server refuses.
+// plainHead reports whether a header has exactly one Host and no characters that
+// servers and proxies interpret differently. [http.ReadRequest] accepts some that
+// http.Server rejects.
 func plainHead(head []byte) bool {
 	hosts := 0
 	for lines := head; len(lines) > 2; {
@@ -322,13 +322,13 @@ func plainHead(head []byte) bool {
 	return hosts == 1
 }
 
-// unusual reports what does not belong into the name of a field. Standards allow some
-// more, which nobody uses.
+// unusual reports whether ch is uncommon in a header name, even if the standard allows
+// it.
 func unusual(ch rune) bool {
 	return (ch < 'a' || ch > 'z') && (ch < 'A' || ch > 'Z') && (ch < '0' || ch > '9') && ch != '-' && ch != '_'
 }
 
-// serve runs the handler of the request with its body.
+// serve runs the request's handler.
 func (q *fastRequest) serve(s *Server, w http.ResponseWriter, body []byte) {
 	q.body.Reset(body)
 	q.http.Body = io.NopCloser(&q.body)
@@ -336,6 +336,6 @@ func (q *fastRequest) serve(s *Server, w http.ResponseWriter, body []byte) {
 		q.invoke(w, q.http)
 		return
 	}
-	s.handler.ServeHTTP(w, q.http) // the mux leaves what it found in the request
+	s.handler.ServeHTTP(w, q.http) // sets q.http.Pattern
 	q.invoke = s.handler.Direct(q.http.Pattern)
 }

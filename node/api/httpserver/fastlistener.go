@@ -8,24 +8,23 @@ import (
 	"sync/atomic"
 )
 
-// fastListener answers small calls and events on the connections of clients by itself, and leaves
-// everything else to net/http: it is the listener of the http.Server, and gives it
-// each connection on which something else came, with what was read of it.
+// fastListener serves small invocations and events itself. At the first request of
+// another kind, it hands the connection and its buffered bytes to net/http, for which
+// it acts as the listener.
 //
-// It exists because net/http watches the connection during each request for a
-// client that leaves, which costs more than a warm call has to spare. Quick watches
-// only calls that take long. What a request is, net/http's own parser decides; a
-// client that repeats the head of its request is understood without asking it.
+// net/http watches for a client disconnect during every request, which is expensive
+// compared with a warm call. The fast path watches only slow calls. It still uses
+// net/http's parser, except when a client repeats its previous header.
 type fastListener struct {
 	s     *Server
 	inner net.Listener
 
 	others chan *replayed // for net/http
-	failed chan error     // what accepting failed with
+	failed chan error     // errors from the inner listener
 	done   chan struct{}  // closed by Close
 	once   sync.Once
 
-	closing atomic.Bool // connections end after their call
+	closing atomic.Bool // connections close after their current call
 	conns   sync.WaitGroup
 
 	mu   sync.Mutex
@@ -43,7 +42,7 @@ func newFastListener(s *Server, inner net.Listener) *fastListener {
 	return q
 }
 
-// accept takes connections until the listener is closed.
+// accept accepts connections until the listener is closed.
 func (q *fastListener) accept() {
 	for {
 		c, err := q.inner.Accept()
@@ -52,7 +51,7 @@ func (q *fastListener) accept() {
 			continue
 		}
 		select {
-		case q.failed <- err: // net/http knows which errors pass, and when to go on
+		case q.failed <- err: // net/http decides whether the error is temporary
 		case <-q.done:
 			return
 		}
@@ -71,16 +70,16 @@ func (q *fastListener) Accept() (net.Conn, error) {
 	}
 }
 
-// Close stops accepting. Connections go on until shutdown.
+// Close stops accepting. Open connections stay until shutdown.
 func (q *fastListener) Close() error {
 	q.once.Do(func() { close(q.done) })
 	return q.inner.Close()
 }
 
-// Addr is the listener's.
+// Addr implements [net.Listener].
 func (q *fastListener) Addr() net.Addr { return q.inner.Addr() }
 
-// serve runs one connection until it ends or is net/http's.
+// serve runs one connection until it closes or moves to net/http.
 func (q *fastListener) serve(nc net.Conn) {
 	c := newFastConn(q.s, nc)
 	q.mu.Lock()
@@ -100,7 +99,7 @@ func (q *fastListener) serve(nc net.Conn) {
 	_ = nc.Close()
 }
 
-// abort ends everything at once. A nil quick has nothing to end.
+// abort closes all connections immediately. It does nothing on a nil receiver.
 func (q *fastListener) abort() {
 	if q == nil {
 		return
@@ -111,8 +110,8 @@ func (q *fastListener) abort() {
 	q.shutdown(ended)
 }
 
-// shutdown closes connections without a call at once, the others after it, and
-// those that are left when ctx ends. It returns when all have ended.
+// shutdown closes idle connections immediately, and busy ones after their call or when
+// ctx is done. It returns when all are closed.
 func (q *fastListener) shutdown(ctx context.Context) {
 	if q == nil {
 		return
@@ -120,7 +119,7 @@ func (q *fastListener) shutdown(ctx context.Context) {
 	q.closing.Store(true)
 	q.each((*fastConn).wake)
 	stop := context.AfterFunc(ctx, func() { q.each((*fastConn).abort) })
-	q.conns.Wait() // a call whose context has ended does not last
+	q.conns.Wait() // canceled calls return promptly
 	stop()
 }
 
@@ -132,13 +131,13 @@ func (q *fastListener) each(do func(*fastConn)) {
 	}
 }
 
-// replayed is a connection of which something was read before.
+// replayed is a connection with bytes that the fast path has already read.
 type replayed struct {
 	net.Conn
 	unread []byte
 }
 
-// Read returns what was read before first.
+// Read returns the buffered bytes first.
 func (c *replayed) Read(p []byte) (int, error) {
 	if len(c.unread) == 0 {
 		return c.Conn.Read(p)

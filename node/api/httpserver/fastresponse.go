@@ -7,18 +7,18 @@ import (
 	"time"
 )
 
-// fastResponse is the response writer of a fastConn. An answer of known length
-// leaves in one piece; others are sent in chunks as they come.
+// fastResponse is the response writer of a fastConn. It uses chunked encoding unless
+// the handler sets Content-Length.
 type fastResponse struct {
 	conn   net.Conn
 	header http.Header
 	status int    // 0 until the handler has set it
-	out    []byte // what was not sent yet
-	// begun says that the head is in out, or sent.
+	out    []byte // buffered output
+	// begun is set once the header has been buffered.
 	begun, chunked, last, silent bool
-	err                          error // why nothing more can be sent
+	err                          error // the first write error
 
-	date   []byte // the Date field of one second
+	date   []byte // the Date header, cached for one second
 	second int64
 }
 
@@ -27,17 +27,17 @@ var (
 	_ http.Flusher        = (*fastResponse)(nil)
 )
 
-// flushAt is how much of an answer is gathered before it is sent.
+// flushAt is the number of buffered bytes that triggers a flush.
 const flushAt = 32 << 10
 
-// reset prepares for the next answer.
+// reset prepares for the next response.
 func (a *fastResponse) reset() {
 	clear(a.header)
 	a.status, a.out = 0, a.out[:0]
 	a.begun, a.chunked, a.last, a.silent = false, false, false, false
 }
 
-// Header returns the fields to be sent.
+// Header implements [http.ResponseWriter].
 func (a *fastResponse) Header() http.Header { return a.header }
 
 // WriteHeader sets the status, once.
@@ -50,7 +50,7 @@ func (a *fastResponse) WriteHeader(status int) {
 // SetReadDeadline does nothing: the whole request was read before the handler ran.
 func (a *fastResponse) SetReadDeadline(time.Time) error { return nil }
 
-// begin writes the head.
+// begin buffers the status line and the header.
 func (a *fastResponse) begin() {
 	a.begun = true
 	a.WriteHeader(http.StatusOK)
@@ -71,11 +71,11 @@ func (a *fastResponse) begin() {
 		a.chunked = true
 		a.out = append(a.out, "Transfer-Encoding: chunked\r\n"...)
 	}
-	_ = a.header.Write((*appender)(&a.out)) // net/http's own, which lets no field break out of its line
+	_ = a.header.Write((*appender)(&a.out)) // net/http's encoder prevents header injection
 	a.out = append(a.out, "\r\n"...)
 }
 
-// appender lets a header be written to a slice.
+// appender is an io.Writer that appends to a slice.
 type appender []byte
 
 func (a *appender) Write(p []byte) (int, error) {
@@ -83,7 +83,7 @@ func (a *appender) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// WriteString spares the header a copy of each text.
+// WriteString avoids converting each header value to bytes.
 func (a *appender) WriteString(s string) (int, error) {
 	*a = append(*a, s...)
 	return len(s), nil
@@ -118,7 +118,7 @@ func (a *fastResponse) Write(p []byte) (int, error) {
 	return len(p), a.err
 }
 
-// Flush sends what there is.
+// Flush sends the buffered output.
 func (a *fastResponse) Flush() {
 	if !a.begun {
 		a.begin()
@@ -133,7 +133,7 @@ func (a *fastResponse) send() {
 	a.out = a.out[:0]
 }
 
-// finish sends the rest. Its error says that the connection ends here.
+// finish completes the response. An error means that the connection must close.
 func (a *fastResponse) finish() error {
 	if !a.begun {
 		if a.header["Content-Length"] == nil && a.status != http.StatusNoContent {

@@ -14,11 +14,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// limits bound what connections may take.
+// limits are the resource limits of client connections.
 type limits struct {
 	total, perIP int           // open connections; 0 means no bound
-	write        time.Duration // one write to a client that does not read
-	tls          bool          // an answer in clear text would be noise
+	write        time.Duration // timeout of one write
+	tls          bool          // clients expect TLS, so a plain-text 503 is useless
 }
 
 // listener counts connections and refuses those over the limit, so that a flood
@@ -31,7 +31,7 @@ type listener struct {
 	mu    sync.Mutex
 	open  int                // guarded by mu
 	perIP map[netip.Addr]int // guarded by mu; no zero values
-	// fresh are connections on which nothing came yet.
+	// fresh holds the connections that have not sent anything yet.
 	fresh map[*conn]struct{} // guarded by mu
 }
 
@@ -39,8 +39,8 @@ func newListener(inner net.Listener, l limits, m *metrics) *listener {
 	return &listener{Listener: inner, limits: l, metrics: m, perIP: map[netip.Addr]int{}, fresh: map[*conn]struct{}{}}
 }
 
-// Accept returns the next connection within the limits. One beyond gets a short
-// answer and is closed, because leaving it unaccepted would keep everybody out.
+// Accept returns the next connection within the limits. Excess connections get a 503
+// and are closed, because leaving them in the backlog would block all other clients.
 func (l *listener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
@@ -66,7 +66,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 }
 
-// admit takes a place for a connection, or says that there is none.
+// admit reserves a connection slot and reports whether one was free.
 func (l *listener) admit(ip netip.Addr) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -81,14 +81,14 @@ func (l *listener) admit(ip netip.Addr) bool {
 	return true
 }
 
-// touched says that something came on a connection, or that it is closed.
+// touched removes a connection from fresh when it sends data or closes.
 func (l *listener) touched(c *conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.fresh, c)
 }
 
-// closeFresh closes the connections on which nothing came yet.
+// closeFresh closes the connections that have not sent anything yet.
 func (l *listener) closeFresh() {
 	l.mu.Lock()
 	conns := slices.Collect(maps.Keys(l.fresh))
@@ -98,14 +98,14 @@ func (l *listener) closeFresh() {
 	}
 }
 
-// connections is how many are open.
+// connections returns the number of open connections.
 func (l *listener) connections() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.open
 }
 
-// release gives the place of a closed connection back.
+// release frees the slot of a closed connection.
 func (l *listener) release(ip netip.Addr) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -116,8 +116,7 @@ func (l *listener) release(ip netip.Addr) {
 	l.metrics.connections.Dec()
 }
 
-// remoteIP is what connections are counted by. An IPv4 address in IPv6 form is
-// the same client.
+// remoteIP returns the client's address, treating IPv4-mapped addresses as IPv4.
 func remoteIP(c net.Conn) netip.Addr {
 	if a, ok := c.RemoteAddr().(*net.TCPAddr); ok {
 		return a.AddrPort().Addr().Unmap()
@@ -125,18 +124,18 @@ func remoteIP(c net.Conn) netip.Addr {
 	return netip.Addr{}
 }
 
-// conn is one counted connection whose writes cannot block for ever.
+// conn is a counted connection whose writes time out.
 type conn struct {
 	net.Conn
 	owner  *listener
 	ip     netip.Addr
 	closed atomic.Bool
-	used   atomic.Bool // something came
-	// deadline is the write deadline in force, in Unix nanoseconds.
+	used   atomic.Bool // the client has sent data
+	// deadline is the current write deadline, in Unix nanoseconds.
 	deadline atomic.Int64
 }
 
-// Read takes note of the first bytes.
+// Read records that the client has sent data.
 func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if n > 0 && !c.used.Load() {
@@ -162,9 +161,8 @@ func (c *conn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// SetWriteDeadline takes note, so that Write knows what is in force. Lifting the
-// deadline, which net/http does after each answer, is left undone: every Write
-// makes sure of its own time.
+// SetWriteDeadline makes the next Write set its own deadline. It ignores the zero time,
+// which net/http sets after each response.
 func (c *conn) SetWriteDeadline(t time.Time) error {
 	if t.IsZero() {
 		return nil
@@ -173,12 +171,12 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 	return c.Conn.SetWriteDeadline(t)
 }
 
-// SetDeadline sets both likewise.
+// SetDeadline sets the read and write deadlines.
 func (c *conn) SetDeadline(t time.Time) error {
 	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
 }
 
-// Close gives the connection's place back, once.
+// Close closes the connection and frees its slot. It is idempotent.
 func (c *conn) Close() error {
 	if !c.closed.Swap(true) {
 		c.owner.touched(c)
@@ -187,11 +185,10 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// MinRate is the least rate, in bytes a second, that a client must keep up for
-// a large body.
+// MinRate is the minimum transfer rate of a large body, in bytes per second.
 const MinRate = 64 << 10
 
-// TransferTime is the extra time that a body of n bytes gets.
+// TransferTime returns how long n bytes take at [MinRate].
 func TransferTime(n int64) time.Duration {
 	if n <= 0 {
 		return 0
@@ -207,7 +204,7 @@ type metrics struct {
 func newMetrics() *metrics {
 	return &metrics{
 		connections: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "covey_api_connections", Help: "Open connections of clients.",
+			Name: "covey_api_connections", Help: "Open client connections.",
 		}),
 		refused: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "covey_api_connections_refused_total", Help: "Connections closed because a limit was reached.",

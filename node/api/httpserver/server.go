@@ -23,31 +23,31 @@ import (
 type Config struct {
 	// Listener accepts the connections; required for Run, which closes it.
 	Listener net.Listener
-	// TLS makes the front HTTPS; nil serves plain HTTP, which is for loopback or
-	// behind a proxy that does TLS.
+	// TLS enables HTTPS. Leave it nil only on loopback or behind a TLS proxy.
 	TLS *tls.Config
 	// MaxHeader is the largest request header in bytes. Default 64 KiB.
 	MaxHeader int
 
-	// HeaderTimeout bounds the arrival of a request's header. Default 5 s. Too
-	// high lets slow clients hold connections; too low cuts off bad networks.
+	// HeaderTimeout is how long a request's header may take to arrive. Default 5 s. A
+	// high value lets slow clients hold connections, and a low one cuts off bad
+	// networks.
 	HeaderTimeout time.Duration
-	// BodyTimeout bounds the arrival of a body, besides a second for each
-	// 64 KiB of it. Default 30 s.
-	BodyTimeout time.Duration
-	// WriteTimeout bounds each write to a client that does not read, besides a
-	// second for each 64 KiB. Default 30 s.
-	WriteTimeout time.Duration
-	// IdleTimeout closes connections between requests. Default 75 s, longer
-	// than clients and balancers keep theirs, so that they are the ones to close.
-	IdleTimeout time.Duration
-	// DrainTimeout bounds how long Run waits for open requests when it ends.
+	// BodyTimeout is how long a body may take to arrive, plus one second per 64 KiB.
 	// Default 30 s.
+	BodyTimeout time.Duration
+	// WriteTimeout is how long one write may block, plus one second per 64 KiB. Default
+	// 30 s.
+	WriteTimeout time.Duration
+	// IdleTimeout closes idle connections. The default of 75 s exceeds that of most
+	// clients and load balancers, so they close first.
+	IdleTimeout time.Duration
+	// DrainTimeout is how long Run waits for requests in flight at shutdown. Default 30
+	// s.
 	DrainTimeout time.Duration
 
-	// MaxConns and MaxConnsPerIP bound open connections; one beyond is answered
-	// 503 and closed. Defaults 16,384 and 4,096; 0 means no bound. A balancer in
-	// front is one address.
+	// MaxConns and MaxConnsPerIP limit open connections. Excess ones get a 503. The
+	// defaults are 16,384 and 4,096, and 0 means unlimited. A load balancer counts as
+	// one address.
 	MaxConns, MaxConnsPerIP int
 	// Linger is how long idle connections stay open once draining has begun. A request may
 	// already be on its way on one, and closing it would leave the client unsure whether the
@@ -98,15 +98,14 @@ func (s *Server) Register(reg prometheus.Registerer) error {
 	return errors.Join(reg.Register(s.metrics.connections), reg.Register(s.metrics.refused))
 }
 
-// Run serves until ctx ends, then drains: it lingers, waits for open requests up
-// to DrainTimeout and closes what is left. It returns nil after an orderly end.
-// A server runs once.
+// Run serves until ctx is done. It then drains for up to DrainTimeout, closes the
+// remaining connections and returns nil. It may be called only once.
 func (s *Server) Run(ctx context.Context) error {
 	if s.cfg.Listener == nil {
 		return errors.New("run api: Config.Listener is missing")
 	}
 	if s.served.Swap(true) {
-		return errors.New("run api: it has run before")
+		return errors.New("run api: the server has already run")
 	}
 	defer s.drain.Start()
 	srv := s.httpServer()
@@ -140,7 +139,7 @@ func (s *Server) Run(ctx context.Context) error {
 		listener.closeFresh() // Shutdown would wait five seconds for a first request
 	}
 	ended := make(chan struct{})
-	go func() { // ends with the time for shutting down, at the latest
+	go func() { // returns by the drain deadline
 		defer close(ended)
 		front.shutdown(shutdown)
 	}()
@@ -155,7 +154,8 @@ func (s *Server) Run(ctx context.Context) error {
 	return nil
 }
 
-// linger keeps connections for as long as it is patient, unless all go before.
+// linger waits until Config.Linger has passed since draining began, or until all
+// connections have closed.
 func (s *Server) linger(ctx context.Context, l *listener) {
 	left := s.cfg.Linger - time.Since(*s.drain.since.Load())
 	end := time.NewTimer(left)
@@ -179,8 +179,8 @@ func (s *Server) httpServer() *http.Server {
 		Handler:           s.handler,
 		TLSConfig:         s.cfg.TLS,
 		ReadHeaderTimeout: s.cfg.HeaderTimeout,
-		// Covers the body too; whoever has read it lifts the deadline, because
-		// it would otherwise end a call that runs longer.
+		// This covers the body too. Handlers clear the deadline after reading it, or it
+		// would cancel long calls.
 		ReadTimeout:    s.cfg.BodyTimeout,
 		IdleTimeout:    s.cfg.IdleTimeout,
 		MaxHeaderBytes: s.cfg.MaxHeader,
@@ -188,8 +188,8 @@ func (s *Server) httpServer() *http.Server {
 	}
 }
 
-// quietLog takes net/http's complaints about clients at debug level: they are
-// the client's doing, and as many as it likes.
+// quietLog logs net/http's messages at debug level, because a client can cause any
+// number of them. Handler panics are still errors.
 func quietLog(log zerolog.Logger) *stdlog.Logger {
 	return stdlog.New(logWriter{log}, "", 0)
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// Async takes the calls that nobody waits for; [async.Calls] is the real one.
+// Async stores and tracks asynchronous calls. [async.Calls] implements it.
 type Async interface {
 	Accept(ctx context.Context, call *dispatch.Submission) (id string, err error)
 	Status(ctx context.Context, app, id string) (*async.Status, error)
@@ -24,11 +24,11 @@ type Async interface {
 	List(ctx context.Context, app string, q async.Query) (calls []async.Status, more bool, err error)
 }
 
-// enqueue has a call stored instead of run, and returns its id.
+// enqueue stores a call to run asynchronously and returns its id.
 func (in *exchange) enqueue(req *plugins.Call) (string, error) {
 	call := &dispatch.Submission{Call: *req, Callback: rest.Header(in.r, wire.HeaderCallback), Dedup: rest.Header(in.r, wire.HeaderIdempotencyKey)}
 	if call.Dedup == "" && (rest.Header(in.r, wire.HeaderRequestID) == in.id || rest.Header(in.r, "X-Call-Id") == in.id) {
-		call.Dedup = "id:" + in.id // who sends a call again keeps its id
+		call.Dedup = "id:" + in.id // a client's retry has the same id
 	}
 	id, err := in.s.Async.Accept(in.r.Context(), call)
 	if err != nil {
@@ -37,13 +37,13 @@ func (in *exchange) enqueue(req *plugins.Call) (string, error) {
 	return id, nil
 }
 
-// accepted answers a call that was stored.
+// accepted responds with 202 and the id of a stored call.
 func (in *exchange) accepted(id string) {
 	c := &rest.Request{W: in.w, R: in.r, ID: id}
 	h := in.w.Header()
 	h.Set(wire.HeaderRequestID, id)
 	h.Set("Location", "/v1/apps/"+string(in.app)+"/invocations/"+id)
-	_ = c.Reply(http.StatusAccepted, wire.Accepted{ID: id}) // it always encodes
+	_ = c.Reply(http.StatusAccepted, wire.Accepted{ID: id}) // encoding cannot fail
 	in.count(http.StatusAccepted)
 }
 
@@ -88,7 +88,8 @@ func (s *Handler) getInvocation(c *rest.Request) error {
 	return c.Reply(http.StatusOK, invocationToWire(app, st))
 }
 
-// getResult serves GET …/invocations/{id}/result: what the function answered, as it did.
+// getResult serves GET …/invocations/{id}/result with the function's unmodified
+// response.
 func (s *Handler) getResult(c *rest.Request) error {
 	st, err := s.Async.Status(c.R.Context(), string(rest.AppOf(c.R)), c.R.PathValue("id"))
 	if err != nil {
@@ -109,7 +110,7 @@ func (s *Handler) getResult(c *rest.Request) error {
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Content-Length", strconv.FormatInt(st.Bytes, 10))
 	c.W.WriteHeader(http.StatusOK)
-	_, _ = io.Copy(c.W, body) // a short answer breaks its length, which the client sees
+	_, _ = io.Copy(c.W, body) // the client detects truncation by Content-Length
 	return nil
 }
 
@@ -121,8 +122,8 @@ func (s *Handler) cancelInvocation(c *rest.Request) error {
 	return c.NoContent()
 }
 
-// cancelOpenFaaS serves DELETE /async-function/{id}. An id does not say
-// which app it is of, so only calls of the default one can be cancelled here.
+// cancelOpenFaaS serves DELETE /async-function/{id}. The path has no app, so it works
+// only for the default app.
 func (s *Handler) cancelOpenFaaS(c *rest.Request) error {
 	if err := s.Async.Cancel(c.R.Context(), string(state.DefaultApp), c.R.PathValue("id")); err != nil {
 		return err
@@ -138,7 +139,7 @@ func (s *Handler) listInvocations(c *rest.Request) error {
 	if text := query.Get("limit"); text != "" {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 || n > async.MaxList {
-			return rest.BadRequest("limit is not a number from 1 to " + strconv.Itoa(async.MaxList))
+			return rest.BadRequest("limit must be a number from 1 to " + strconv.Itoa(async.MaxList))
 		}
 		q.Limit = n
 	}

@@ -18,14 +18,14 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// routedPrefix is before the app's name in the paths of routes that people made.
+// routedPrefix precedes the app's name in the paths of user-defined routes.
 const routedPrefix = "/app/"
 
-// AttributeParameterPrefix is before the names of a path's parameters.
+// AttributeParameterPrefix starts the names of attributes that hold path parameters.
 const AttributeParameterPrefix = "http-parameter-"
 
-// routed serves every method on /app/{app}/…, by the routes that the app's triggers have.
-// Who may call is the trigger's choice, so nobody is asked for a token before it is found.
+// serveRoute serves /app/{app}/… from the app's route triggers. It finds the route
+// before authenticating, because the trigger decides whether a token is needed.
 func (s *Handler) routed(w http.ResponseWriter, r *http.Request) {
 	in := exchange{s: s, w: w, r: r, begin: time.Now(), id: rest.RequestID(r), app: rest.AppOf(r)}
 	defer in.done()
@@ -52,7 +52,7 @@ func (s *Handler) routed(w http.ResponseWriter, r *http.Request) {
 		copyHeader(w.Header(), static.Header)
 		w.WriteHeader(static.Status)
 		if r.Method != http.MethodHead {
-			_, _ = w.Write(static.Body) // a client that left needs no answer
+			_, _ = w.Write(static.Body) // fails only if the client disconnected
 		}
 		return
 	}
@@ -60,7 +60,7 @@ func (s *Handler) routed(w http.ResponseWriter, r *http.Request) {
 	in.answerRoute(to, path)
 }
 
-// noRoute says why there is no route.
+// noRoute maps a routing error to an HTTP error.
 func (in *exchange) noRoute(err error) error {
 	wrong, method := errors.AsType[*trigger.MethodError](err)
 	switch {
@@ -75,8 +75,8 @@ func (in *exchange) noRoute(err error) error {
 	return err
 }
 
-// asked is the method that a request is about: that of the request which a browser
-// announces, else its own.
+// routeMethod returns the method to route by. For a CORS preflight, that is the method
+// of the upcoming request.
 func asked(r *http.Request) string {
 	if r.Method == http.MethodOptions {
 		if announced := rest.Header(r, "Access-Control-Request-Method"); announced != "" {
@@ -92,7 +92,7 @@ func copyHeader(to, from http.Header) {
 	}
 }
 
-// answerRoute calls the function of a route and answers as it says.
+// respondRoute calls a route's function and sends its response.
 func (in *exchange) answerRoute(to *trigger.Match, path string) {
 	resp, err := in.callRoute(to, path)
 	if err == nil && resp.FunctionError != nil && !private(to.Trigger) {
@@ -138,8 +138,8 @@ func private(t *clusterpb.Trigger) bool {
 	return t.GetRoute().GetAuth() != "public" && t.GetRoute().GetWebhook() == nil
 }
 
-// forStrangers leaves out of an outcome what is for the people of the app: who calls a
-// public route learns neither what the function printed nor where it broke.
+// redact hides the function's output and stack trace from the callers of a public
+// route.
 func forStrangers(t *clusterpb.Trigger, o rest.Failure) rest.Failure {
 	if !private(t) && (o.Status >= http.StatusInternalServerError || o.Status == http.StatusTooManyRequests) {
 		o.Detail, o.Function = "the request failed; its id is in the app's logs", nil
@@ -147,14 +147,14 @@ func forStrangers(t *clusterpb.Trigger, o rest.Failure) rest.Failure {
 	return o
 }
 
-// callRoute checks who is asking and what, and invokes the function.
+// callRoute authorizes and validates the request, then invokes the function.
 func (in *exchange) callRoute(to *trigger.Match, path string) (*plugins.Result, error) {
 	who, err := in.admitRoute(to.Trigger)
 	if err != nil {
 		return nil, err
 	}
 	if err := to.Check(in.body); err != nil {
-		return nil, rest.BadRequest("the body does not fit: " + err.Error())
+		return nil, rest.BadRequest("invalid request body: " + err.Error())
 	}
 	req, err := in.read(who)
 	if err != nil {
@@ -162,7 +162,7 @@ func (in *exchange) callRoute(to *trigger.Match, path string) (*plugins.Result, 
 	}
 	req.Qualifier = to.Trigger.GetQualifier()
 	if to.Trigger.GetFormat() == "lambda" {
-		remote, _, _ := net.SplitHostPort(in.r.RemoteAddr) // none, if it is no address
+		remote, _, _ := net.SplitHostPort(in.r.RemoteAddr) // empty if it cannot be parsed
 		req.ContentType = "application/json"
 		req.Body, err = format.HTTP(format.Origin{Region: "covey", Account: string(in.app)}, format.Request{
 			ID: in.id, Route: to.Route, API: string(in.app), Method: in.r.Method, Path: path, Query: in.r.URL.RawQuery,
@@ -181,7 +181,7 @@ func (in *exchange) callRoute(to *trigger.Match, path string) (*plugins.Result, 
 	return in.s.Invoker.Invoke(in.r.Context(), req)
 }
 
-// withoutToken leaves out what opens this cluster.
+// withoutToken returns a copy of h without credentials.
 func withoutToken(h http.Header) http.Header {
 	h = h.Clone()
 	h.Del("Authorization")
@@ -189,7 +189,7 @@ func withoutToken(h http.Header) http.Header {
 	return h
 }
 
-// admitRoute checks the caller as the route wants it, and takes the body in.
+// admitRoute applies the route's authentication and reads the body.
 func (in *exchange) admitRoute(t *clusterpb.Trigger) (who auth.Principal, err error) {
 	if private(t) {
 		if who, err = in.admit(); err != nil {
@@ -222,7 +222,7 @@ func (in *exchange) verify(t *clusterpb.Trigger, w *clusterpb.Webhook) error {
 		}
 	}
 	if len(cfg.Secrets) == 0 {
-		return rest.Error(http.StatusServiceUnavailable, wire.CodeUnavailable, "the function has no key to check signatures with")
+		return rest.Error(http.StatusServiceUnavailable, wire.CodeUnavailable, "the webhook secret is not set in the function's environment")
 	}
 	verifier, err := webhook.New(cfg)
 	if err != nil {

@@ -33,13 +33,13 @@ type Invoker interface {
 
 // AccessKeys derives signing keys without revealing the secrets of access keys.
 type AccessKeys interface {
-	// DayKey returns what signatures of a day (YYYYMMDD) are checked with, or
-	// [auth.ErrUnknownKey], [auth.ErrLostKey] or [auth.ErrNoKeeper].
+	// DayKey returns the signing key for a day (YYYYMMDD), or [auth.ErrUnknownKey],
+	// [auth.ErrLostKey] or [auth.ErrNoKeeper].
 	DayKey(ctx context.Context, key *state.Token, day string) (sigv4.Key, error)
 }
 
 // Handler serves invocations in every dialect.
-// It is safe for concurrent use. Package api documents and sets its fields.
+// It is safe for concurrent use. api.Config documents its fields.
 type Handler struct {
 	Control    rest.Control
 	Invoker    Invoker
@@ -75,20 +75,20 @@ func (s *Handler) Routes() []rest.Route {
 	}
 }
 
-// scratch is the memory of one invocation that is used again by a later one:
-// the request as the path takes it, a small body, and text being built.
+// scratch is the pooled memory of one invocation: the call, a small body and a buffer
+// for header values.
 type scratch struct {
 	req   plugins.Call
 	small [smallBody]byte
 	text  []byte
 }
 
-// smallBody is the largest body that lives in the scratch. Larger ones come
-// from buffers, so that one large call does not make every scratch large.
+// smallBody is the largest body that fits in a scratch. Larger bodies use separate
+// pools, which keeps every scratch small.
 const smallBody = 8 << 10
 
-// exchange is one call on its way through the front. It lives on the stack of
-// its handler; everything large in it is pooled.
+// exchange is the state of one HTTP invocation. It lives on the handler's stack, and
+// its buffers are pooled.
 type exchange struct {
 	s     *Handler
 	w     http.ResponseWriter
@@ -116,8 +116,8 @@ func (s *Handler) invokeNative(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// callNative does everything of a native call up to the answer, which is nil for a call
-// that nobody waits for.
+// callNative authorizes, parses and runs a native call. The result is nil for an
+// asynchronous call.
 func (in *exchange) callNative() (*plugins.Result, error) {
 	r := in.r
 	who, err := in.admit()
@@ -137,9 +137,9 @@ func (in *exchange) callNative() (*plugins.Result, error) {
 	if ms := rest.Header(r, wire.HeaderTimeout); ms != "" {
 		n, err := strconv.ParseInt(ms, 10, 64)
 		if err != nil || n <= 0 {
-			return nil, rest.BadRequest(wire.HeaderTimeout + " is not a positive number of milliseconds")
+			return nil, rest.BadRequest(wire.HeaderTimeout + " must be a positive number of milliseconds")
 		}
-		// The cap keeps the sum in range; versions run 15 minutes at most.
+		// The cap prevents overflow. No function runs longer than 15 minutes anyway.
 		req.Deadline = in.begin.Add(time.Duration(min(n, int64(24*time.Hour/time.Millisecond))) * time.Millisecond)
 	}
 	req.WantLogs = rest.Header(r, wire.HeaderLog) == "tail"
@@ -160,7 +160,7 @@ func (in *exchange) callNative() (*plugins.Result, error) {
 	return in.s.Invoker.Invoke(r.Context(), req)
 }
 
-// admit authenticates and authorises, before a byte of the body is read.
+// admit authenticates and authorizes the request before its body is read.
 func (in *exchange) admit() (auth.Principal, error) {
 	who, err := auth.Authenticate(in.s.Control.View(), rest.Header(in.r, "Authorization"), in.s.Clock.Now())
 	if err != nil {
@@ -175,7 +175,7 @@ func (in *exchange) admit() (auth.Principal, error) {
 	return who, nil
 }
 
-// take takes the body in.
+// readBody reads the request body into pooled memory.
 func (in *exchange) take() error {
 	if in.sc, _ = in.s.scratch.Get().(*scratch); in.sc == nil {
 		in.sc = new(scratch)
@@ -185,8 +185,7 @@ func (in *exchange) take() error {
 	return err
 }
 
-// read prepares the request, with the body, which a signature may have needed
-// before.
+// newCall creates the call. It reads the body unless a signature check already has.
 func (in *exchange) read(who auth.Principal) (*plugins.Call, error) {
 	if in.sc == nil {
 		if err := in.take(); err != nil {
@@ -199,25 +198,25 @@ func (in *exchange) read(who auth.Principal) (*plugins.Call, error) {
 	return req, nil
 }
 
-// repeatable refuses a call that is sent again after an unknown outcome, unless
-// every version that it may reach declares itself idempotent.
+// checkIdempotent rejects a retry after an unknown outcome, unless every version that
+// it may reach is idempotent.
 func (in *exchange) repeatable(req *plugins.Call) error {
 	view := in.s.Control.View()
-	for _, pick := range []float64{0, 1} { // the two ends of a weighted pair
+	for _, pick := range []float64{0, 1} { // both versions of a split alias
 		v, err := view.Resolve(in.app, in.name, req.Qualifier, pick)
 		if err != nil {
 			return err
 		}
 		if !v.Config.GetIdempotent() {
 			return rest.Error(http.StatusConflict, wire.CodeNotIdempotent,
-				"the call may have run before, and the function does not declare itself idempotent")
+				"the call may already have run, and the function is not deployed with --idempotent")
 		}
 	}
 	return nil
 }
 
-// done gives memory back. The path is finished with the body when Invoke has
-// returned; a body is pooled only then.
+// done returns the exchange's memory to the pools. It must not run before Invoke has
+// returned.
 func (in *exchange) done() {
 	if in.sc == nil {
 		return
@@ -229,10 +228,10 @@ func (in *exchange) done() {
 	in.s.scratch.Put(in.sc)
 }
 
-// fail answers with an error and counts it.
+// fail sends an error response and counts it.
 func (in *exchange) fail(o rest.Failure, err error) {
 	if o.Code == wire.CodeInternal {
-		in.s.Logger.Error().Err(err).Str("invocation", in.id).Msg("invocation failed inside")
+		in.s.Logger.Error().Err(err).Str("invocation", in.id).Msg("internal error")
 	}
 	if in.s.Drain.Started() {
 		in.w.Header().Set("Connection", "close")
@@ -241,8 +240,8 @@ func (in *exchange) fail(o rest.Failure, err error) {
 	in.countFailure(o.Status)
 }
 
-// countFailure records a call that may have named a function that is not there.
-// Such a name is the caller's choice and must not become a label.
+// countFailure counts a failed call. Unknown function names do not become metric
+// labels, because callers could create any number of them.
 func (in *exchange) countFailure(status int) {
 	if in.s.Control.View().Function(in.app, in.name) == nil {
 		in.s.Metrics.invoked("", "", status, time.Since(in.begin))

@@ -21,12 +21,12 @@ import (
 // maxClientContext is Lambda's limit on X-Amz-Client-Context, in base64.
 const maxClientContext = 3583
 
-// AttributeClientContext is the attribute that carries a Lambda caller's client
-// context, as the JSON that he encoded.
+// AttributeClientContext is the attribute that holds a Lambda caller's client context
+// as JSON.
 const AttributeClientContext = "lambda-client-context"
 
-// invokeLambda serves Lambda's Invoke. A function's error has status 200 and a
-// header there; the platform's errors have Lambda's names.
+// invokeLambda serves Lambda's Invoke. As on AWS, a function error has status 200 and a
+// header, and platform errors use Lambda's exception names.
 func (s *Handler) invokeLambda(w http.ResponseWriter, r *http.Request) {
 	in := exchange{s: s, w: w, r: r, begin: time.Now(), id: rest.RequestID(r)}
 	defer in.done()
@@ -35,7 +35,7 @@ func (s *Handler) invokeLambda(w http.ResponseWriter, r *http.Request) {
 		in.failLambda(err)
 		return
 	}
-	if resp == nil { // a dry run, or a call that runs later
+	if resp == nil { // a dry run or an asynchronous call
 		h := w.Header()
 		h["X-Amzn-Requestid"] = []string{in.id}
 		if rest.Header(r, "X-Amz-Invocation-Type") == "Event" {
@@ -50,8 +50,8 @@ func (s *Handler) invokeLambda(w http.ResponseWriter, r *http.Request) {
 	in.answerLambda(resp)
 }
 
-// callLambda does everything of an Invoke up to the answer, which is nil for a
-// dry run and for a call that nobody waits for.
+// callLambda authorizes, parses and runs an Invoke. The result is nil for a dry run or
+// an asynchronous call.
 func (in *exchange) callLambda() (*plugins.Result, error) {
 	app, name, qualifier, err := lambdaName(in.r.PathValue("name"))
 	if err != nil {
@@ -97,8 +97,7 @@ func (in *exchange) callLambda() (*plugins.Result, error) {
 	return in.s.Invoker.Invoke(in.r.Context(), req)
 }
 
-// answerLambda sends a whole answer: Lambda's Invoke does not stream, and says
-// in a header whether the function failed.
+// respondLambda sends a buffered response, because Lambda's Invoke does not stream.
 func (in *exchange) answerLambda(resp *plugins.Result) {
 	h := in.w.Header()
 	h["X-Amzn-Requestid"] = []string{in.id}
@@ -125,11 +124,11 @@ func (in *exchange) answerLambda(resp *plugins.Result) {
 	}
 	in.describe(h, resp, len(body))
 	in.w.WriteHeader(http.StatusOK)
-	_, _ = in.w.Write(body) // a client that left shows in the context
+	_, _ = in.w.Write(body) // fails only if the client disconnected
 	in.count(http.StatusOK)
 }
 
-// collect reads a streamed answer whole, up to the body limit.
+// collect buffers a streamed response, up to the body limit.
 func (in *exchange) collect(stream io.Reader) ([]byte, error) {
 	limit := in.s.Bodies.Max
 	body, err := io.ReadAll(io.LimitReader(stream, limit+1))
@@ -142,7 +141,7 @@ func (in *exchange) collect(stream io.Reader) ([]byte, error) {
 	return body, nil
 }
 
-// lambdaErrorBody is the body of an answer with X-Amz-Function-Error.
+// lambdaErrorBody returns the body that accompanies X-Amz-Function-Error.
 func lambdaErrorBody(e *plugins.FunctionError) []byte {
 	body, err := json.Marshal(rest.FunctionError(e))
 	if err != nil {
@@ -151,11 +150,11 @@ func lambdaErrorBody(e *plugins.FunctionError) []byte {
 	return body
 }
 
-// failLambda answers with an error in Lambda's form.
+// failLambda sends an error in Lambda's format.
 func (in *exchange) failLambda(err error) {
 	o := rest.FailureOf(err)
 	if o.Code == wire.CodeInternal {
-		in.s.Logger.Error().Err(err).Str("invocation", in.id).Msg("invocation failed inside")
+		in.s.Logger.Error().Err(err).Str("invocation", in.id).Msg("internal error")
 	}
 	kind, reason := lambdaError(o)
 	if o.Code == wire.CodeUnauthenticated {
@@ -172,23 +171,23 @@ func (in *exchange) failLambda(err error) {
 	in.countFailure(o.Status)
 }
 
-// discardTime bounds how long a refused body is taken in.
+// discardTime limits the time spent reading the body of a rejected request.
 const discardTime = 5 * time.Second
 
-// discard takes in what is left of a refused body, up to twice the limit. AWS's
-// clients send all of a body before they look for an answer, and would report a
-// broken connection instead of the refusal. Who asked first (Expect) is not told to
-// go on.
+// discard reads the rest of a rejected body, up to twice the limit. AWS's clients send
+// the whole body before reading the response, and would otherwise report a broken
+// connection. Clients that sent Expect need no such help.
 func (in *exchange) discard() {
 	if in.r.ContentLength == 0 || rest.Header(in.r, "Expect") != "" {
 		return
 	}
 	rest.SetReadDeadline(in.w, time.Now().Add(discardTime))
-	_, _ = io.CopyN(io.Discard, in.r.Body, 2*in.s.Bodies.Max) // a client that left shows when it is answered
+	_, _ = io.CopyN(io.Discard, in.r.Body, 2*in.s.Bodies.Max) // best effort
 	rest.SetReadDeadline(in.w, time.Time{})
 }
 
-// lambdaError names an outcome as Lambda does, with the reason of a refusal.
+// lambdaError returns Lambda's exception name for a failure, and the reason if it is
+// throttling.
 func lambdaError(o rest.Failure) (kind, reason string) {
 	switch o.Code {
 	case wire.CodeNotFound:
@@ -219,18 +218,18 @@ func decodeClientContext(text string) (string, error) {
 	}
 	raw, err := base64.StdEncoding.DecodeString(text)
 	if err != nil || !json.Valid(raw) {
-		return "", rest.BadRequest("X-Amz-Client-Context is not JSON in base64")
+		return "", rest.BadRequest("X-Amz-Client-Context must be base64-encoded JSON")
 	}
 	return string(raw), nil
 }
 
-// lambdaName reads the forms of a name that Lambda takes: NAME, NAME:QUALIFIER,
-// ACCOUNT:NAME, ACCOUNT:function:NAME[:QUALIFIER] and a whole ARN. An account of
-// twelve digits or none means the app "default"; any other word is an app, as is
-// the part before a slash (%2F) in APP/NAME.
+// lambdaName parses NAME, NAME:QUALIFIER, ACCOUNT:NAME,
+// ACCOUNT:function:NAME[:QUALIFIER], a full ARN, or APP/NAME with an escaped slash. A
+// missing or twelve-digit account means the default app. Any other account names an
+// app.
 func lambdaName(text string) (state.AppName, state.FunctionName, string, error) {
 	bad := func() (state.AppName, state.FunctionName, string, error) {
-		return "", "", "", rest.BadRequest("the function's name has none of the forms NAME[:QUALIFIER], APP/NAME[:QUALIFIER] or an ARN")
+		return "", "", "", rest.BadRequest("the function name must be NAME[:QUALIFIER], APP/NAME[:QUALIFIER] or an ARN")
 	}
 	if app, rest, ok := strings.Cut(text, "/"); ok {
 		name, qualifier, _ := strings.Cut(rest, ":")
@@ -266,7 +265,7 @@ func lambdaName(text string) (state.AppName, state.FunctionName, string, error) 
 	return app, state.FunctionName(parts[0]), qualifier, nil
 }
 
-// isAccount tells an AWS account number from a word.
+// isAccount reports whether s is an AWS account number.
 func isAccount(s string) bool {
 	if len(s) != 12 {
 		return false
@@ -279,15 +278,14 @@ func isAccount(s string) bool {
 	return true
 }
 
-// lambdaService is the service that signatures on Lambda's routes are for.
+// lambdaService is Lambda's service name in SigV4.
 const lambdaService = "lambda"
 
-// admitLambda authenticates by a signature of AWS's, or as everywhere else by a
-// bearer token, and authorises.
+// admitLambda authenticates by AWS signature or bearer token, and authorizes the call.
 //
-// AWS's clients do not send the body's hash along for Lambda, so their signature
-// can only be checked once the body is here. Somebody who knows a valid key's id
-// without its secret can thus make a node read a body; it is bounded like all.
+// Lambda clients do not send the body's hash, so the signature can be verified only
+// after reading the body. An attacker who knows just a key's id can therefore make a
+// node read a body, up to the usual limit.
 func (in *exchange) admitLambda() (auth.Principal, error) {
 	if !sigv4.Signed(in.r) {
 		return in.admit()
@@ -321,8 +319,8 @@ func (in *exchange) admitLambda() (auth.Principal, error) {
 	return who, who.Allows(auth.Invoke, in.app)
 }
 
-// lambdaStranger gives the failure to authenticate AWS's name, status and words.
-// Its clients know no 401.
+// lambdaAuthFailure converts an authentication failure to AWS's status, name and
+// message. AWS's clients expect 403 rather than 401.
 func lambdaStranger(err error, o rest.Failure) (rest.Failure, string) {
 	o.Status = http.StatusForbidden
 	if e, ok := errors.AsType[*sigv4.Error](err); ok {

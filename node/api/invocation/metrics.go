@@ -11,15 +11,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics are the front's numbers. The names gateway_… are OpenFaaS's, kept so
-// that existing dashboards work.
+// Metrics counts and times invocations. It uses OpenFaaS's metric names, so that
+// existing dashboards work.
 type Metrics struct {
 	invocations *prometheus.CounterVec   // by function_name and code
 	seconds     *prometheus.HistogramVec // by function_name
 
-	// handles holds each function's metrics ready, because finding them by
-	// label costs a warm call half a microsecond. The map is never changed:
-	// writers replace it under mu.
+	// handles caches each function's series, because a lookup by label costs half a
+	// microsecond per call. The map is copy-on-write, and mu serializes writers.
 	mu      sync.Mutex
 	handles atomic.Pointer[map[handleKey]*handle]
 }
@@ -29,7 +28,7 @@ type handleKey struct {
 	status    int
 }
 
-// handle is what one function's calls with one status count into.
+// handle holds the series of one function and status.
 type handle struct {
 	total   prometheus.Counter
 	seconds prometheus.Observer
@@ -42,7 +41,7 @@ func NewMetrics(reg prometheus.Registerer) (*Metrics, error) {
 			Name: "gateway_function_invocation_total", Help: "Invocations by function and HTTP status.",
 		}, []string{"function_name", "code"}),
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "gateway_functions_seconds", Help: "Time from the request's header to its answer, by function.",
+			Name: "gateway_functions_seconds", Help: "Time from the request header to the response, by function.",
 			// From a warm call's overhead to the longest timeout.
 			Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 300, 900},
 		}, []string{"function_name"}),
@@ -56,8 +55,8 @@ func NewMetrics(reg prometheus.Registerer) (*Metrics, error) {
 	return m, errors.Join(errs...)
 }
 
-// invoked counts one finished call. Callers give names of functions that exist
-// only, so the number of handles is bounded by what was ever deployed here.
+// invoked counts a finished call. Callers pass only the names of deployed functions,
+// which bounds the number of handles.
 func (m *Metrics) invoked(app, name string, status int, took time.Duration) {
 	key := handleKey{app: app, name: name, status: status}
 	h, ok := (*m.handles.Load())[key]
@@ -68,8 +67,8 @@ func (m *Metrics) invoked(app, name string, status int, took time.Duration) {
 	h.seconds.Observe(took.Seconds())
 }
 
-// newHandle makes the metrics of a function and a status that were not seen
-// together before. It is rare, so copying the map is cheap in sum.
+// newHandle creates the series for a new combination of function and status. That is
+// rare, so copying the map is cheap.
 func (m *Metrics) newHandle(key handleKey) *handle {
 	label := key.name + "." + key.app // OpenFaaS's form, NAME.NAMESPACE
 	if key.name == "" {

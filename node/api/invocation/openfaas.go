@@ -13,8 +13,8 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// Attributes of a call that came in OpenFaaS's way. Headers follow under
-// AttributeHeaderPrefix and their name in lower case.
+// These attributes describe an HTTP request. Each header becomes AttributeHeaderPrefix
+// plus its lower-case name.
 const (
 	AttributeMethod       = "http-method"
 	AttributePath         = "http-path"
@@ -53,7 +53,7 @@ func (in *exchange) openFaaSName() {
 	in.app, in.name = state.AppName(app), state.FunctionName(name)
 }
 
-// callOpenFaaS does everything of a call up to the answer.
+// callOpenFaaS authorizes, parses and runs a call.
 func (in *exchange) callOpenFaaS() (*plugins.Result, error) {
 	who, err := in.admit()
 	if err != nil {
@@ -67,7 +67,7 @@ func (in *exchange) callOpenFaaS() (*plugins.Result, error) {
 	return in.s.Invoker.Invoke(in.r.Context(), req)
 }
 
-// callID is the request id of an OpenFaaS caller, who has his own header for it.
+// callID returns the request id, preferring OpenFaaS's X-Call-Id header.
 func callID(r *http.Request) string {
 	if id := rest.Header(r, "X-Call-Id"); id != "" && wire.ValidRequestID(id) {
 		return id
@@ -75,8 +75,8 @@ func callID(r *http.Request) string {
 	return rest.RequestID(r)
 }
 
-// HTTPAttributes describes an HTTP request to a function, which sees it as one on
-// the given path. The caller's token and what belongs to the connection stay here.
+// HTTPAttributes converts an HTTP request to call attributes, with path as its path. It
+// omits credentials and reserved headers.
 func HTTPAttributes(r *http.Request, path string) map[string]string {
 	attributes := map[string]string{
 		AttributeMethod: r.Method,

@@ -14,7 +14,7 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// answer sends what the function answered.
+// respond sends the function's result and releases it.
 func (in *exchange) answer(resp *plugins.Result) {
 	defer resp.Release()
 	if resp.FunctionError != nil {
@@ -35,13 +35,13 @@ func (in *exchange) answer(resp *plugins.Result) {
 	in.describe(in.w.Header(), resp, len(resp.Body))
 	in.w.WriteHeader(status)
 	if len(resp.Body) > 0 && in.r.Method != http.MethodHead {
-		_, _ = in.w.Write(resp.Body) // a client that left shows in the context
+		_, _ = in.w.Write(resp.Body) // fails only if the client disconnected
 	}
 	in.count(status)
 }
 
-// functionHeaders applies what the function asked for in its HTTP answer, and
-// returns the status. It cannot speak in the platform's name.
+// functionHeaders applies the function's response headers, except reserved ones, and
+// returns its status.
 func (in *exchange) functionHeaders(resp *plugins.Result) int {
 	h := in.w.Header()
 	for i, a := range resp.Attributes {
@@ -50,7 +50,7 @@ func (in *exchange) functionHeaders(resp *plugins.Result) int {
 		case ReservedHeader(name):
 		case resp.Attributes[:i].Get(a.Name) != "":
 			h[name] = append(h[name], a.Value)
-		default: // what the function says replaces what was there
+		default: // the function overrides existing values
 			h[name] = []string{a.Value}
 		}
 	}
@@ -60,8 +60,7 @@ func (in *exchange) functionHeaders(resp *plugins.Result) int {
 	return int(resp.Status)
 }
 
-// ReservedHeader tells the headers that describe the connection or carry the
-// platform's word.
+// ReservedHeader reports whether a header is hop-by-hop or set only by the platform.
 func ReservedHeader(canonical string) bool {
 	switch canonical {
 	case "Connection", "Keep-Alive", "Proxy-Connection", "Transfer-Encoding", "Te", "Trailer", "Upgrade",
@@ -71,12 +70,12 @@ func ReservedHeader(canonical string) bool {
 	return strings.HasPrefix(canonical, "X-Covey-") || strings.HasPrefix(canonical, "X-Amz") || strings.HasPrefix(canonical, "X-Call-Id")
 }
 
-// stream copies a streamed answer, each part as soon as the function gives it.
-// An answer that breaks off is cut, so that no client takes it for whole.
+// stream forwards a streamed response chunk by chunk. If the stream fails, it aborts
+// the connection so that the client notices the truncation.
 func (in *exchange) stream(body io.Reader) {
 	flusher, _ := in.w.(http.Flusher)
 	if flusher != nil {
-		flusher.Flush() // the caller learns at once that the function answers
+		flusher.Flush() // send the header right away
 	}
 	buf := in.s.Bodies.Get(16 << 10)
 	defer in.s.Bodies.Put(buf)
@@ -95,14 +94,14 @@ func (in *exchange) stream(body io.Reader) {
 		}
 		if err != io.EOF {
 			in.count(statusOf(in.r.Context()))
-			// net/http's own way to cut an answer short; it is not logged.
+			// net/http aborts the response without logging.
 			panic(http.ErrAbortHandler)
 		}
 		return
 	}
 }
 
-// statusOf tells a caller that left from a function that broke off.
+// statusOf distinguishes a client disconnect from a failed stream.
 func statusOf(ctx context.Context) int {
 	if ctx.Err() != nil {
 		return rest.StatusClientGone
@@ -110,10 +109,9 @@ func statusOf(ctx context.Context) int {
 	return http.StatusBadGateway
 }
 
-// describe sets the headers that say where the call ran and what it took. All
-// values are cut from one string, and their slices from one array, because each
-// allocation here is paid by every warm call. A negative length leaves
-// Content-Length to net/http.
+// describe sets the headers that report where the call ran and how long it took. To
+// save allocations on every warm call, all values share one string and one array. A
+// negative length leaves Content-Length unset.
 func (in *exchange) describe(h http.Header, resp *plugins.Result, length int) {
 	var ends [3]int
 	b := in.sc.text[:0]
@@ -152,8 +150,7 @@ func (in *exchange) describe(h http.Header, resp *plugins.Result, length int) {
 	}
 }
 
-// contentType never lets net/http guess: what a function answers must not become
-// HTML because it looks like it.
+// contentType always returns a type, so that net/http never sniffs a response as HTML.
 func contentType(resp *plugins.Result) string {
 	if resp.ContentType == "" {
 		return "application/octet-stream"
@@ -168,7 +165,7 @@ func start(cold bool) string {
 	return "warm"
 }
 
-// appendVersion writes what VersionKey.String returns, without its string.
+// appendVersion appends the text of VersionKey.String without allocating.
 func (in *exchange) appendVersion(b []byte, resp *plugins.Result) []byte {
 	b = append(b, in.app...)
 	b = append(b, '/')

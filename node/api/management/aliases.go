@@ -32,8 +32,7 @@ func (s *Functions) getAlias(c *rest.Request) error {
 	return s.replyAlias(c, aliasOf(a))
 }
 
-// putAlias serves PUT …/aliases/{alias}. If-Match makes it fail when somebody
-// else changed the alias since it was read.
+// putAlias serves PUT …/aliases/{alias}. If-Match makes the change conditional.
 func (s *Functions) putAlias(c *rest.Request) error {
 	var in wire.AliasChange
 	if err := c.Decode(&in); err != nil {
@@ -46,7 +45,7 @@ func (s *Functions) putAlias(c *rest.Request) error {
 	return s.moveAlias(c, c.R.PathValue("alias"), in, expected)
 }
 
-// moveAlias proposes an alias and answers with it.
+// moveAlias commits an alias and sends it as the response.
 func (s *Functions) moveAlias(c *rest.Request, name string, in wire.AliasChange, expected uint64) error {
 	result, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutAlias{PutAlias: &clusterpb.PutAlias{
 		App: string(rest.AppOf(c.R)), Function: c.R.PathValue("name"), ExpectedRevision: expected,
@@ -63,8 +62,7 @@ func (s *Functions) moveAlias(c *rest.Request, name string, in wire.AliasChange,
 	})
 }
 
-// replyAlias answers with an alias and its ETag, which a later change can be made
-// conditional on.
+// replyAlias sends an alias with its ETag.
 func (s *Functions) replyAlias(c *rest.Request, a wire.Alias) error {
 	c.W.Header().Set("ETag", rest.RevisionTag(a.Revision))
 	return c.Reply(http.StatusOK, a)
@@ -81,9 +79,8 @@ func (s *Functions) deleteAlias(c *rest.Request) error {
 	return c.NoContent()
 }
 
-// rollback serves POST …/rollback: the alias goes to the version that was asked
-// for, or to the newest one that is older than what it names now. It holds only
-// if nobody moved the alias meanwhile.
+// rollback serves POST …/rollback. It moves the alias to the requested version, or else
+// to the next older one. It fails if the alias changed concurrently.
 func (s *Functions) rollback(c *rest.Request) error {
 	var in wire.RollbackRequest
 	if err := c.Decode(&in); err != nil {
@@ -122,16 +119,16 @@ func older(f *state.Function, n state.VersionNumber) state.VersionNumber {
 	return found
 }
 
-// The bounds of what one may ask to be warmed up.
+// Limits of a warm-up request.
 const (
 	maxWarmNodes     = 1000
 	maxWarmInstances = 1000
 )
 
-// warmVersion serves POST …/versions/{version}/warm: instances are started where the
-// alias's versions are warm, so that the alias can move to the version without a cold
-// start. It answers at once with how far they are; a caller repeats it, with the nodes
-// of the answer, until it says that they are ready.
+// warmVersion serves POST …/versions/{version}/warm. It starts instances on the nodes
+// where the alias is warm, so the alias can move without cold starts. It returns the
+// progress immediately. The client polls, passing back the nodes from each response,
+// until the version is ready.
 func (s *Functions) warmVersion(c *rest.Request) error {
 	var in wire.WarmRequest
 	if err := c.Decode(&in); err != nil {
@@ -153,15 +150,15 @@ func (s *Functions) warmVersion(c *rest.Request) error {
 		in.Alias = string(state.Live)
 	}
 	if in.Instances < 0 || in.Instances > maxWarmInstances || len(in.Nodes) > maxWarmNodes {
-		return rest.BadRequest("instances is 0 to 1000 per node, on at most 1000 nodes")
+		return rest.BadRequest("instances must be from 0 to 1000 per node, on at most 1000 nodes")
 	}
 	for _, at := range in.Nodes {
 		if at.Wanted < 0 || at.Wanted > maxWarmInstances {
-			return rest.BadRequest("wanted is 0 to 1000 per node")
+			return rest.BadRequest("wanted must be from 0 to 1000 per node")
 		}
 	}
 	var like []state.VersionNumber
-	if a := f.Alias(state.AliasName(in.Alias)); a != nil { // one that is yet to be made replaces nothing
+	if a := f.Alias(state.AliasName(in.Alias)); a != nil { // a new alias has no versions to match
 		like = append(like, a.Version)
 		if a.Other != 0 {
 			like = append(like, a.Other)

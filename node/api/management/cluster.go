@@ -16,36 +16,37 @@ import (
 	"github.com/covey-dev/covey/node/invoke"
 )
 
-// Operations is what operators ask of a cluster beyond its control state.
+// Operations provides the cluster operations that need more than the replicated state.
 type Operations interface {
-	// Nodes returns every member, asking the live ones for what only they know.
+	// Nodes returns every member, with live figures from the reachable ones.
 	Nodes(ctx context.Context) []wire.NodeStatus
 	Status(ctx context.Context) wire.Status
-	// Warm has instances of a version started where those versions are warm whose calls
-	// it is to take over, and tells how far they are without waiting for them.
+	// Warm starts instances of version on the nodes where the versions in like are
+	// warm. It reports progress without waiting.
 	Warm(ctx context.Context, version *state.Version, like []state.VersionNumber, in wire.WarmRequest) wire.WarmReport
-	// Drain starts or ends the evacuation of a node.
+	// Drain starts or stops draining a node.
 	Drain(ctx context.Context, node state.NodeID, on bool) error
-	// Remove burns a node's id.
+	// Remove removes a node and retires its id.
 	Remove(ctx context.Context, node state.NodeID) error
-	// Logs yields lines of all nodes in order; with Follow until ctx ends.
+	// Logs yields the lines of all nodes in order. With Follow, it continues until ctx
+	// is done.
 	Logs(ctx context.Context, query wire.LogQuery) iter.Seq2[wire.LogLine, error]
 	Usage(ctx context.Context, query wire.UsageQuery) (wire.UsageReport, error)
-	// Top yields what the cluster did in each interval, as it ends.
+	// Top yields a traffic report at the end of each interval.
 	Top(ctx context.Context, query wire.TopQuery) iter.Seq[wire.Top]
-	// Explain finds an invocation's record on whichever node it entered, or
-	// returns an error that is [plugins.ErrNotFound].
+	// Explain fetches an invocation's record from its entry node, or returns
+	// [plugins.ErrNotFound].
 	Explain(ctx context.Context, requestID string) (*invoke.Record, error)
-	// JoinToken returns a token for nodes to join with; uses 0 means any number.
+	// JoinToken creates a join token. Zero uses means unlimited.
 	JoinToken(ctx context.Context, ttl time.Duration, uses int) (string, error)
-	// Backup writes state and code at one index.
+	// Backup writes a consistent copy of the state and the code.
 	Backup(ctx context.Context, w io.Writer) error
-	// Ready returns the checks of readiness, quickly and without the network.
+	// Ready returns the readiness checks. It does not use the network.
 	Ready(ctx context.Context) []wire.Check
 }
 
 // Cluster serves the status of the cluster, its nodes and backups.
-// It is safe for concurrent use. Package api documents and sets its fields.
+// It is safe for concurrent use. api.Config documents its fields.
 type Cluster struct {
 	Control    rest.Control
 	Operations Operations
@@ -77,8 +78,7 @@ func (s *Cluster) listNodes(c *rest.Request) error {
 	return c.Reply(http.StatusOK, out)
 }
 
-// node finds the member that a path names: by id, or by a name that only one
-// member has.
+// node resolves the id or unique name in the path to a member.
 func (s *Cluster) node(c *rest.Request) (state.NodeID, error) {
 	text := c.R.PathValue("node")
 	view := s.Control.View()
@@ -118,7 +118,7 @@ func (s *Cluster) drainNode(c *rest.Request) error {
 	return c.NoContent()
 }
 
-// removeNode serves DELETE /v1/nodes/{node}, which burns its id.
+// removeNode serves DELETE /v1/nodes/{node}, which retires the node's id.
 func (s *Cluster) removeNode(c *rest.Request) error {
 	id, err := s.node(c)
 	if err != nil {
@@ -131,8 +131,8 @@ func (s *Cluster) removeNode(c *rest.Request) error {
 	return c.NoContent()
 }
 
-// backup serves GET /v1/backup. A backup that breaks off is cut, so that no
-// client takes it for whole.
+// backup serves GET /v1/backup. If the backup fails midway, it aborts the connection so
+// that the client notices.
 func (s *Cluster) backup(c *rest.Request) error {
 	rest.SetReadDeadline(c.W, time.Time{})
 	out := &backupWriter{w: c.W}
@@ -141,14 +141,14 @@ func (s *Cluster) backup(c *rest.Request) error {
 		if !out.started {
 			return err
 		}
-		s.Logger.Error().Err(err).Str("invocation", c.ID).Msg("backup broke off")
-		panic(http.ErrAbortHandler) // net/http's own way to cut an answer short
+		s.Logger.Error().Err(err).Str("invocation", c.ID).Msg("backup interrupted")
+		panic(http.ErrAbortHandler) // net/http aborts the response
 	}
 	return nil
 }
 
-// backupWriter sends the header with the first byte, so that a backup that
-// cannot begin is a plain error.
+// backupWriter delays the header until the first byte, so that an early failure becomes
+// a normal error response.
 type backupWriter struct {
 	w       http.ResponseWriter
 	started bool

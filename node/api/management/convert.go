@@ -10,11 +10,11 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// The shapes of the API are not those of the log: the log's must keep their
-// meaning for ever, the API's must stay pleasant. This file is the bridge.
+// This file converts between the API's types and those in the Raft log. They are
+// separate because the log's format must stay stable while the API evolves.
 
-// configOf turns a specification into the form of the log. Defaults are not its
-// business: state.WithDefaults fills them in, once, before the proposal.
+// configOf converts a specification to its stored form. It applies no defaults:
+// state.WithDefaults does that once, before the proposal.
 func configOf(spec *wire.FunctionSpec) *clusterpb.VersionConfig {
 	cfg := &clusterpb.VersionConfig{
 		Runtime: spec.Runtime, Handler: spec.Handler, MemoryBytes: spec.MemoryBytes, TimeoutMs: spec.TimeoutMS,
@@ -37,7 +37,8 @@ func configOf(spec *wire.FunctionSpec) *clusterpb.VersionConfig {
 	return cfg
 }
 
-// specOf shows a configuration, without the values of its environment.
+// specOf converts a configuration to its API form, omitting the values of environment
+// variables.
 func specOf(cfg *clusterpb.VersionConfig) wire.FunctionSpec {
 	spec := wire.FunctionSpec{
 		Runtime: cfg.GetRuntime(), Handler: cfg.GetHandler(), MemoryBytes: cfg.GetMemoryBytes(), TimeoutMS: cfg.GetTimeoutMs(),
@@ -66,8 +67,8 @@ func specOf(cfg *clusterpb.VersionConfig) wire.FunctionSpec {
 	return spec
 }
 
-// provisionOf and provisionView are each other's inverse. What does not read was
-// refused by checkProvisions.
+// provisionOf is the inverse of provisionView. Its input must have passed
+// checkProvisions.
 func provisionOf(p wire.Provision) *clusterpb.Provision {
 	days, _ := wire.DaySet(p.Days)
 	out := &clusterpb.Provision{Count: p.Count, Days: days, Zone: p.Zone}
@@ -86,8 +87,8 @@ func provisionView(p *clusterpb.Provision) wire.Provision {
 	return out
 }
 
-// checkProvisions reports what is wrong with the windows of a specification. The state
-// machine cannot: which time zones there are depends on the machine.
+// checkProvisions validates the provisioning windows. The state machine cannot do that,
+// because the available time zones differ between machines.
 func checkProvisions(spec *wire.FunctionSpec) error {
 	for i, p := range spec.Provisioned {
 		if err := p.Check(); err != nil {
@@ -97,7 +98,7 @@ func checkProvisions(spec *wire.FunctionSpec) error {
 	return nil
 }
 
-// versionOf shows a version with the aliases that lead to it.
+// versionOf returns a version with the aliases that point to it.
 func versionOf(f *state.Function, v *state.Version) wire.Version {
 	out := wire.Version{
 		App: string(v.Key.App), Function: string(v.Key.Function), Number: uint64(v.Key.Number),
@@ -111,7 +112,7 @@ func versionOf(f *state.Function, v *state.Version) wire.Version {
 	return out
 }
 
-// aliasOf shows an alias.
+// aliasOf converts an alias to its API form.
 func aliasOf(a *state.Alias) wire.Alias {
 	return wire.Alias{
 		Name: string(a.Name), Version: uint64(a.Version), Other: uint64(a.Other), OtherWeight: a.OtherWeight,
@@ -119,8 +120,8 @@ func aliasOf(a *state.Alias) wire.Alias {
 	}
 }
 
-// functionOf shows a function as lists have it: without its configuration, so that
-// a list of hundreds stays small.
+// functionOf returns a function's list entry. It omits the configuration to keep long
+// lists small.
 func functionOf(f *state.Function) wire.Function {
 	out := wire.Function{
 		App: string(f.App), Name: string(f.Name), Latest: uint64(f.Newest().Key.Number),
@@ -135,7 +136,7 @@ func functionOf(f *state.Function) wire.Function {
 	return out
 }
 
-// sharesOf shows how a function's reserved concurrency is cut.
+// sharesOf returns the per-node quotas of a function's reserved concurrency.
 func sharesOf(view *state.View, f *state.Function) []wire.Quota {
 	r := view.Reservation(f.Key())
 	if r == nil {
@@ -152,7 +153,7 @@ func sharesOf(view *state.View, f *state.Function) []wire.Quota {
 	return shares
 }
 
-// appView shows an app with its limits.
+// appView returns an app with its limits.
 func appView(a *state.App) wire.App {
 	l := a.Limits
 	return wire.App{

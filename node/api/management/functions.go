@@ -26,12 +26,12 @@ import (
 
 // Code stores uploaded code.
 type Code interface {
-	// Put returns once the content is durable on its owners.
+	// Put returns once the code is durably replicated.
 	Put(ctx context.Context, r io.Reader) (digest string, size int64, err error)
 }
 
 // Functions serves apps, functions, versions, aliases and code uploads.
-// It is safe for concurrent use. Package api documents and sets its fields.
+// It is safe for concurrent use. api.Config documents its fields.
 type Functions struct {
 	Control     rest.Control
 	Code        Code
@@ -67,7 +67,7 @@ func (s *Functions) Routes() []rest.Route {
 	}
 }
 
-// listApps serves GET /v1/apps: those that the caller may see.
+// listApps serves GET /v1/apps with the apps that the caller may see.
 func (s *Functions) listApps(c *rest.Request) error {
 	view, err := c.View()
 	if err != nil {
@@ -117,7 +117,8 @@ func (s *Functions) listFunctions(c *rest.Request) error {
 	return c.Reply(http.StatusOK, out)
 }
 
-// deploy serves PUT on a function: a new version, to which "live" moves.
+// deploy serves PUT on a function. It creates a version and, by default, points "live"
+// at it.
 func (s *Functions) deploy(c *rest.Request) error {
 	var in wire.DeployRequest
 	if err := c.Decode(&in); err != nil {
@@ -134,7 +135,7 @@ func (s *Functions) deploy(c *rest.Request) error {
 	if err != nil {
 		return s.noNode(err, cfg)
 	}
-	// Answered from what was proposed: the state here may be a moment behind.
+	// Respond from the proposal, because the local state may lag.
 	return c.Reply(http.StatusCreated, wire.Deployed{
 		Version: wire.Version{
 			App: string(app), Function: name, Number: result.GetVersion(), Created: s.Clock.Now().UTC(), Spec: specOf(cfg),
@@ -143,7 +144,7 @@ func (s *Functions) deploy(c *rest.Request) error {
 	})
 }
 
-// findFunction finds the function of a path.
+// findFunction returns the function in the request's path.
 func findFunction(c *rest.Request) (*state.Function, error) {
 	view, err := c.View()
 	if err != nil {
@@ -156,7 +157,7 @@ func findFunction(c *rest.Request) (*state.Function, error) {
 	return f, nil
 }
 
-// describe serves GET on a function: what it is and where it runs now.
+// describe serves GET on a function with its configuration and current instances.
 func (s *Functions) describe(c *rest.Request) error {
 	f, err := findFunction(c)
 	if err != nil {
@@ -213,7 +214,7 @@ func (s *Functions) listVersions(c *rest.Request) error {
 func versionNumber(c *rest.Request) (state.VersionNumber, error) {
 	n, err := strconv.ParseUint(c.R.PathValue("version"), 10, 64)
 	if err != nil || n == 0 {
-		return 0, rest.BadRequest("a version is a number from 1 on")
+		return 0, rest.BadRequest("the version must be a positive number")
 	}
 	return state.VersionNumber(n), nil
 }
@@ -250,8 +251,8 @@ func (s *Functions) deleteVersion(c *rest.Request) error {
 	return c.NoContent()
 }
 
-// uploadCode serves POST /v1/code: the body, whole, becomes a blob. The answer
-// comes when it is durable.
+// uploadCode serves POST /v1/code. It stores the body as a blob and responds once that
+// is durable.
 func (s *Functions) uploadCode(c *rest.Request) error {
 	if c.R.ContentLength > s.MaxCode {
 		return &http.MaxBytesError{Limit: s.MaxCode}
@@ -262,7 +263,7 @@ func (s *Functions) uploadCode(c *rest.Request) error {
 	body := idleio.NewReader(c.W, http.MaxBytesReader(c.W, c.R.Body, s.MaxCode), s.BodyTimeout)
 	digest, size, err := s.Code.Put(c.R.Context(), body)
 	if body.Err() != nil {
-		// What the store makes of it matters less than that the body broke off.
+		// Report the failed upload rather than the store error that it caused.
 		if _, ok := errors.AsType[*http.MaxBytesError](body.Err()); ok {
 			return body.Err()
 		}

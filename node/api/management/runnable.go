@@ -15,14 +15,14 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// remedies say what a node needs for a runtime that is not in the binary itself.
+// remedies tells operators how to install the runtimes that are not built in.
 var remedies = map[string]string{
 	"python": "install python3 (3.9 or newer) on a node and restart its daemon",
 	"nodejs": "install nodejs (18 or newer) on a node and restart its daemon",
 }
 
-// noNode gives the refusal of a version that no node can run a text that says
-// what each node lacks. Others it returns as they are.
+// noNode extends a "no node can run this" refusal with each node's reason. It returns
+// other errors unchanged.
 func (s *Functions) noNode(err error, cfg *clusterpb.VersionConfig) error {
 	refused, ok := errors.AsType[*state.RefusalError](err)
 	if !ok || refused.Code != clusterpb.RefusalCode_REFUSAL_CODE_NO_NODE {
@@ -30,20 +30,20 @@ func (s *Functions) noNode(err error, cfg *clusterpb.VersionConfig) error {
 	}
 	reasons, _, runtime := lacking(s.Control.View().Members(), cfg)
 	if reasons == "" {
-		return err // a node appeared this moment
+		return err // an eligible node has just joined
 	}
 	text := "no node can run it; " + reasons
 	if remedy := remedies[cfg.GetRuntime()]; remedy != "" && runtime {
 		text += "; " + remedy
 	}
 	if len(cfg.GetNodeSelector()) > 0 && strings.Contains(reasons, "label ") {
-		text += "; labels are given to a node by covey start --node-label NAME=VALUE"
+		text += "; label a node with covey start --node-label NAME=VALUE"
 	}
 	return rest.Error(http.StatusUnprocessableEntity, wire.CodeNoNode, text)
 }
 
-// runnableWarnings tells a deployer that only some nodes can run a version: it
-// works, but a node that is alone with it is not to be lost.
+// runnableWarnings warns if only some nodes can run a version, since that reduces its
+// fault tolerance.
 func (s *Functions) runnableWarnings(cfg *clusterpb.VersionConfig) []string {
 	members := s.Control.View().Members()
 	reasons, able, _ := lacking(members, cfg)
@@ -53,8 +53,8 @@ func (s *Functions) runnableWarnings(cfg *clusterpb.VersionConfig) []string {
 	return []string{fmt.Sprintf("only %d of %d nodes can run it (%s); %s", len(able), len(members), listed(able), reasons)}
 }
 
-// lacking groups the members that cannot run a version by what they lack.
-// runtime tells whether the runtime is among it.
+// groupByReason groups the members that cannot run a version by reason. It also returns
+// those that can, and whether a missing runtime is among the reasons.
 func lacking(members []*state.Member, cfg *clusterpb.VersionConfig) (reasons string, able []string, runtime bool) {
 	var order []string
 	who := map[string][]string{}
@@ -76,7 +76,7 @@ func lacking(members []*state.Member, cfg *clusterpb.VersionConfig) (reasons str
 	return strings.Join(order, "; "), able, runtime
 }
 
-// lack is why one node cannot run a version, or empty. It follows
+// ineligibleReason returns why a node cannot run a version, or "". It mirrors
 // state.Member.Eligible.
 func lack(m *state.Member, cfg *clusterpb.VersionConfig) string {
 	switch {
@@ -101,7 +101,7 @@ func lack(m *state.Member, cfg *clusterpb.VersionConfig) string {
 	}
 }
 
-// mislabelled says which labels that a version asks for a node does not have.
+// labelMismatch describes the selected labels that a node lacks.
 func mislabelled(m *state.Member, cfg *clusterpb.VersionConfig) string {
 	var wrong []string
 	for _, name := range slices.Sorted(maps.Keys(cfg.GetNodeSelector())) {
@@ -117,7 +117,7 @@ func mislabelled(m *state.Member, cfg *clusterpb.VersionConfig) string {
 	return strings.Join(wrong, ", ")
 }
 
-// listed names some nodes, and counts the others.
+// summarizeNames lists the first few names and counts the rest.
 func listed(names []string) string {
 	const most = 5
 	slices.Sort(names)

@@ -16,7 +16,7 @@ import (
 // withTriggers reports whether a deletion should also delete dependent triggers.
 func withTriggers(c *rest.Request) bool { return c.R.URL.Query().Get("triggers") == "true" }
 
-// sourceView shows a source with its triggers.
+// sourceView returns a source with its triggers.
 func sourceView(view *state.View, s *clusterpb.Source) wire.Source {
 	out := wire.Source{
 		Kind: s.GetKind(), App: s.GetApp(), Name: s.GetName(), Revision: s.GetRevision(),
@@ -29,8 +29,8 @@ func sourceView(view *state.View, s *clusterpb.Source) wire.Source {
 	return out
 }
 
-// listSources serves GET /v1/sources and GET /v1/apps/{app}/sources, of one kind with
-// ?kind=.
+// listSources serves GET /v1/sources and GET /v1/apps/{app}/sources. ?kind= filters by
+// kind.
 func (s *Triggers) listSources(c *rest.Request) error {
 	view, err := c.View()
 	if err != nil {
@@ -60,7 +60,7 @@ func (s *Triggers) getSource(c *rest.Request) error {
 	return c.Reply(http.StatusOK, sourceView(view, source))
 }
 
-// putSource serves PUT on a source: it is made, or its settings are replaced.
+// putSource serves PUT on a source, which creates it or replaces its settings.
 func (s *Triggers) putSource(c *rest.Request) error {
 	var in wire.SourceSpec
 	if err := c.Decode(&in); err != nil {
@@ -81,7 +81,7 @@ func (s *Triggers) putSource(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	// Answered from what was proposed: the state here may be a moment behind.
+	// Respond from the proposal, because the local state may lag.
 	view, now := s.Control.View(), s.Clock.Now().UTC()
 	out := sourceView(view, source)
 	out.Revision, out.Created, out.Updated = result.GetRevision(), now, now
@@ -92,8 +92,8 @@ func (s *Triggers) putSource(c *rest.Request) error {
 	return c.Reply(http.StatusOK, out)
 }
 
-// deleteSource serves DELETE on a source. All that it holds goes with it, and with
-// ?triggers=true its triggers, without which it is not deleted.
+// deleteSource serves DELETE on a source, which also deletes its data. If it has
+// triggers, the request needs ?triggers=true and deletes them too.
 func (s *Triggers) deleteSource(c *rest.Request) error {
 	key := rest.SourceKey(c)
 	triggers := slices.Collect(s.Control.View().SourceTriggers(key))

@@ -20,7 +20,7 @@ import (
 )
 
 // Telemetry serves logs, usage, live traffic and the records of invocations.
-// It is safe for concurrent use. Package api documents and sets its fields.
+// It is safe for concurrent use. api.Config documents its fields.
 type Telemetry struct {
 	Operations Operations
 	Drain      *httpserver.Drain
@@ -39,12 +39,12 @@ func (s *Telemetry) Routes() []rest.Route {
 	}
 }
 
-// signOfLife is how often a followed log sends an empty line when nothing was
-// logged, so that a client that is gone is noticed and proxies stay awake.
+// keepAliveInterval is how often an idle log stream sends an empty line, which detects
+// dead clients and keeps proxies from timing out.
 const signOfLife = 15 * time.Second
 
-// logs serves GET …/logs as lines of JSON, with ?follow=true until the client
-// leaves or the node drains.
+// logs serves GET …/logs as NDJSON. With ?follow=true, it continues until the client
+// disconnects or the node drains.
 func (s *Telemetry) logs(c *rest.Request) error {
 	query, err := s.logQuery(c)
 	if err != nil {
@@ -58,7 +58,7 @@ func (s *Telemetry) logs(c *rest.Request) error {
 	}
 	out := &lineWriter{w: c.W, flush: query.Follow}
 	if query.Follow {
-		out.start() // the client learns that it is heard before the first line
+		out.start() // send the header before the first line exists
 		defer out.keepAlive(ctx, cancel)()
 	}
 	for line, err := range s.Operations.Logs(ctx, query) {
@@ -67,13 +67,13 @@ func (s *Telemetry) logs(c *rest.Request) error {
 				return err
 			}
 			if ctx.Err() == nil {
-				s.Logger.Warn().Err(err).Str("invocation", c.ID).Msg("log stream broke off")
-				panic(http.ErrAbortHandler) // so that the client does not take it for whole
+				s.Logger.Warn().Err(err).Str("invocation", c.ID).Msg("log stream interrupted")
+				panic(http.ErrAbortHandler) // makes the client notice the truncation
 			}
 			break
 		}
 		if err := out.write(line); err != nil {
-			break // the client left
+			break // the client disconnected
 		}
 	}
 	if !out.started() {
@@ -82,8 +82,8 @@ func (s *Telemetry) logs(c *rest.Request) error {
 	return nil
 }
 
-// logQuery reads the query of a log request. A function that does not exist is an
-// error here, because following it would wait for ever.
+// logQuery parses a log request. It rejects an unknown function, because following that
+// would wait forever.
 func (s *Telemetry) logQuery(c *rest.Request) (wire.LogQuery, error) {
 	values := c.R.URL.Query()
 	query := wire.LogQuery{App: string(rest.AppOf(c.R)), Function: c.R.PathValue("name"), RequestID: values.Get("request")}
@@ -92,12 +92,12 @@ func (s *Telemetry) logQuery(c *rest.Request) (wire.LogQuery, error) {
 	case "true":
 		query.Follow = true
 	default:
-		return query, rest.BadRequest("follow is neither true nor false")
+		return query, rest.BadRequest("follow must be true or false")
 	}
 	if text := values.Get("tail"); text != "" {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 0 {
-			return query, rest.BadRequest("tail is not a number of lines")
+			return query, rest.BadRequest("tail must be a number of lines")
 		}
 		query.Tail = n
 	}
@@ -114,7 +114,7 @@ func (s *Telemetry) logQuery(c *rest.Request) (wire.LogQuery, error) {
 	return query, nil
 }
 
-// usage serves GET /v1/usage. A caller who is confined to an app gets that app.
+// usage serves GET /v1/usage. An app-scoped token sees only its app.
 func (s *Telemetry) usage(c *rest.Request) error {
 	values := c.R.URL.Query()
 	query := wire.UsageQuery{App: values.Get("app"), Function: values.Get("function")}
@@ -141,15 +141,15 @@ func (s *Telemetry) usage(c *rest.Request) error {
 	return c.Reply(http.StatusOK, report)
 }
 
-// The bounds of the interval of GET /v1/top: each report asks all nodes, and a
-// client shall notice within a minute that a node is gone.
+// Limits of the interval of GET /v1/top. Each report queries all nodes, and a client
+// should notice a dead node within a minute.
 const (
 	minTopInterval = 100 * time.Millisecond
 	maxTopInterval = time.Minute
 )
 
-// top serves GET /v1/top as lines of JSON, one at the end of each interval, until
-// the client leaves or the node drains.
+// top serves GET /v1/top as NDJSON, one line per interval, until the client disconnects
+// or the node drains.
 func (s *Telemetry) top(c *rest.Request) error {
 	query, err := topQuery(c)
 	if err != nil {
@@ -164,7 +164,7 @@ func (s *Telemetry) top(c *rest.Request) error {
 	defer out.keepAlive(ctx, cancel)()
 	for report := range s.Operations.Top(ctx, query) {
 		if err := out.write(report); err != nil {
-			break // the client left
+			break // the client disconnected
 		}
 	}
 	return nil
@@ -176,26 +176,26 @@ func topQuery(c *rest.Request) (wire.TopQuery, error) {
 	if text := values.Get("interval"); text != "" {
 		d, err := time.ParseDuration(text)
 		if err != nil || d < minTopInterval || d > maxTopInterval {
-			return query, rest.BadRequest("interval is no duration from 100ms to 1m")
+			return query, rest.BadRequest("interval must be a duration from 100ms to 1m")
 		}
 		query.Interval = d
 	}
 	if text := values.Get("count"); text != "" {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 0 {
-			return query, rest.BadRequest("count is not a number of reports")
+			return query, rest.BadRequest("count must be a number of reports")
 		}
 		query.Count = n
 	}
 	return query, nil
 }
 
-// explain serves GET /v1/explain/{request}. A record of another app is as good
-// as none to a caller who is confined.
+// explain serves GET /v1/explain/{request}. An app-scoped token gets 404 for another
+// app's record.
 func (s *Telemetry) explain(c *rest.Request) error {
 	record, err := s.Operations.Explain(c.R.Context(), c.R.PathValue("request"))
 	if errors.Is(err, plugins.ErrNotFound) || err == nil && !c.Caller.Sees(state.AppName(record.App)) {
-		return rest.NotFound("no live node remembers this request")
+		return rest.NotFound("no reachable node has a record of this request")
 	}
 	if err != nil {
 		return err
@@ -203,17 +203,17 @@ func (s *Telemetry) explain(c *rest.Request) error {
 	return c.Reply(http.StatusOK, record)
 }
 
-// lineWriter writes NDJSON, and signs of life between. Safe for concurrent use.
+// lineWriter writes NDJSON with keep-alive lines. It is safe for concurrent use.
 type lineWriter struct {
 	w     http.ResponseWriter
 	flush bool
 
 	mu   sync.Mutex
 	open bool      // guarded by mu; the header was sent
-	last time.Time // guarded by mu; when something was written
+	last time.Time // guarded by mu; time of the last write
 }
 
-// started reports whether an error can still be answered as one.
+// started reports whether the header has been sent, which rules out an error response.
 func (l *lineWriter) started() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -255,7 +255,7 @@ func (l *lineWriter) write(line any) error {
 	return l.send(raw)
 }
 
-// send writes bytes that end a line, and sends them at once when following.
+// send writes a complete line, and flushes it when following.
 func (l *lineWriter) send(raw []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -268,8 +268,8 @@ func (l *lineWriter) send(raw []byte) error {
 	return nil
 }
 
-// keepAlive sends signs of life until the returned function is called, which
-// waits for the sender to end. A failing one ends the stream through cancel.
+// keepAlive sends empty lines until the returned function is called, which waits for
+// the sender to stop. A failed write calls cancel.
 func (l *lineWriter) keepAlive(ctx context.Context, cancel context.CancelFunc) (stop func()) {
 	var wg sync.WaitGroup
 	wg.Go(func() { // ends with ctx

@@ -22,7 +22,7 @@ type AccessKeys interface {
 }
 
 // Tokens serves API tokens, access keys and join tokens.
-// It is safe for concurrent use. Package api documents and sets its fields.
+// It is safe for concurrent use. api.Config documents its fields.
 type Tokens struct {
 	Operations Operations
 	AccessKeys AccessKeys
@@ -41,12 +41,12 @@ func (s *Tokens) Routes() []rest.Route {
 }
 
 const (
-	// defaultTokenTTL is how long a token lives unless it was asked for longer:
-	// short enough that a forgotten one dies.
+	// defaultTokenTTL makes forgotten tokens expire eventually.
 	defaultTokenTTL = 90 * 24 * time.Hour
-	// defaultJoinTTL is shorter, because whoever holds the token becomes a node.
+	// defaultJoinTTL is short, because the token's holder can add a node to the
+	// cluster.
 	defaultJoinTTL = time.Hour
-	// maxJoinTTL bounds it.
+	// maxJoinTTL is the longest lifetime of a join token.
 	maxJoinTTL = 7 * 24 * time.Hour
 )
 
@@ -63,8 +63,8 @@ func (s *Tokens) listTokens(c *rest.Request) error {
 	return c.Reply(http.StatusOK, out)
 }
 
-// createToken serves POST /v1/tokens. The secret is in this answer and nowhere
-// else, ever.
+// createToken serves POST /v1/tokens. Its response is the only place where the secret
+// appears.
 func (s *Tokens) createToken(c *rest.Request) error {
 	var in wire.TokenRequest
 	if err := c.Decode(&in); err != nil {
@@ -79,7 +79,7 @@ func (s *Tokens) createToken(c *rest.Request) error {
 	for _, name := range in.Scopes {
 		scope, ok := scopeOf(name)
 		if !ok {
-			return rest.BadRequest("scopes: " + name + " is none of read, invoke, deploy, admin")
+			return rest.BadRequest("scopes: " + name + " must be read, invoke, deploy or admin")
 		}
 		token.Scopes = append(token.Scopes, scope)
 	}
@@ -102,8 +102,8 @@ func (s *Tokens) createToken(c *rest.Request) error {
 	return c.Reply(http.StatusCreated, out)
 }
 
-// newSecret makes the secret of a token of either kind, fills in the defaults of
-// the request, and into the token its id and what is kept of the secret.
+// newSecret generates the secret of an API token or access key. It applies the
+// request's defaults, and sets the token's id and its hashed or sealed secret.
 func (s *Tokens) newSecret(c *rest.Request, in *wire.TokenRequest, token *clusterpb.Token) (string, error) {
 	switch in.Kind {
 	case "", wire.KindAPI:
@@ -127,7 +127,7 @@ func (s *Tokens) newSecret(c *rest.Request, in *wire.TokenRequest, token *cluste
 		token.Id, token.Sealed, token.Kind = string(id), sealed, clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY
 		return secret, nil
 	default:
-		return "", rest.BadRequest("kind: " + in.Kind + " is neither api nor aws-key")
+		return "", rest.BadRequest("kind: " + in.Kind + " must be api or aws-key")
 	}
 }
 
@@ -162,8 +162,8 @@ func (s *Tokens) createJoinToken(c *rest.Request) error {
 	return c.Reply(http.StatusCreated, wire.JoinToken{Token: token})
 }
 
-// tokenOf shows what is known of a token. The hash stays here: it opens nothing,
-// but it would let a found token be recognised.
+// tokenOf converts a token to its API form. It omits the hash, which could be used to
+// identify a leaked token.
 func tokenOf(t *state.Token) wire.Token {
 	out := wire.Token{
 		ID: string(t.ID), Kind: wire.KindAPI, Description: t.Description, App: string(t.App),
@@ -182,7 +182,7 @@ func tokenOf(t *state.Token) wire.Token {
 	return out
 }
 
-// scopeName and scopeOf are each other's inverse.
+// scopeName is the inverse of scopeOf.
 func scopeName(scope clusterpb.Scope) string {
 	switch scope {
 	case clusterpb.Scope_SCOPE_READ:

@@ -26,7 +26,7 @@ type Broker interface {
 }
 
 // Triggers serves the definitions of event sources and triggers.
-// It is safe for concurrent use. Package api documents and sets its fields.
+// It is safe for concurrent use. api.Config documents its fields.
 type Triggers struct {
 	Control rest.Control
 	Events  Broker
@@ -65,8 +65,8 @@ func triggerView(t *clusterpb.Trigger) wire.Trigger {
 	return out
 }
 
-// listTriggers serves GET /v1/triggers and GET /v1/apps/{app}/triggers; ?function= leaves
-// those of one function.
+// listTriggers serves GET /v1/triggers and GET /v1/apps/{app}/triggers. ?function=
+// filters by function.
 func (s *Triggers) listTriggers(c *rest.Request) error {
 	view, err := c.View()
 	if err != nil {
@@ -82,7 +82,7 @@ func (s *Triggers) listTriggers(c *rest.Request) error {
 	return c.Reply(http.StatusOK, out)
 }
 
-// trigger finds the trigger of a path.
+// trigger returns the trigger in the request's path.
 func (s *Triggers) trigger(c *rest.Request) (*clusterpb.Trigger, error) {
 	view, err := c.View()
 	if err != nil {
@@ -106,7 +106,7 @@ func (s *Triggers) getTrigger(c *rest.Request) error {
 	return c.Reply(http.StatusOK, triggerView(t))
 }
 
-// putTrigger serves PUT on a trigger: it is made, or replaced as a whole.
+// putTrigger serves PUT on a trigger, which creates or replaces it.
 func (s *Triggers) putTrigger(c *rest.Request) error {
 	var in wire.TriggerSpec
 	if err := c.Decode(&in); err != nil {
@@ -123,7 +123,7 @@ func (s *Triggers) putTrigger(c *rest.Request) error {
 	return s.saveTrigger(c, t, expected)
 }
 
-// saveTrigger proposes a trigger and answers with it.
+// saveTrigger commits a trigger and sends it as the response.
 func (s *Triggers) saveTrigger(c *rest.Request, t *clusterpb.Trigger, expected uint64) error {
 	view := s.Control.View()
 	if err := trigger.CheckAgainst(view, t); err != nil {
@@ -135,7 +135,7 @@ func (s *Triggers) saveTrigger(c *rest.Request, t *clusterpb.Trigger, expected u
 	if err != nil {
 		return err
 	}
-	// Answered from what was proposed: the state here may be a moment behind.
+	// Respond from the proposal, because the local state may lag.
 	out, now := triggerView(t), s.Clock.Now().UTC()
 	out.Revision, out.Created, out.Updated = result.GetRevision(), now, now
 	if old := view.Trigger(state.AppName(out.App), out.Name); old != nil {
@@ -148,8 +148,7 @@ func (s *Triggers) saveTrigger(c *rest.Request, t *clusterpb.Trigger, expected u
 	return c.Reply(http.StatusOK, out)
 }
 
-// switchTrigger serves POST …/switch, which turns a trigger on or off and changes
-// nothing else of it.
+// switchTrigger serves POST …/switch, which enables or disables a trigger.
 func (s *Triggers) switchTrigger(c *rest.Request) error {
 	in := wire.Switch{On: true}
 	if err := c.Decode(&in); err != nil {
@@ -166,8 +165,8 @@ func (s *Triggers) switchTrigger(c *rest.Request) error {
 	return s.saveTrigger(c, t, old.GetRevision())
 }
 
-// replay serves POST …/replay: the trigger gets what its source has kept since a time once
-// more, in order, and goes on from there.
+// replay serves POST …/replay, which redelivers the source's retained events in order
+// from a given time.
 func (s *Triggers) replay(c *rest.Request) error {
 	var in wire.ReplayRequest
 	if err := c.Decode(&in); err != nil {
@@ -186,7 +185,7 @@ func (s *Triggers) replay(c *rest.Request) error {
 	}
 	txn := trigger.ReplayTxn(t, from)
 	if txn == nil {
-		return rest.BadRequest("only events of topics, buses, streams, buckets and tables are kept")
+		return rest.BadRequest("only topics, buses, streams, buckets and tables retain events for replay")
 	}
 	if _, err := s.Events.Commit(c.R.Context(), txn); err != nil {
 		return err
@@ -195,7 +194,7 @@ func (s *Triggers) replay(c *rest.Request) error {
 	return c.NoContent()
 }
 
-// deleteTrigger serves DELETE on a trigger. What waits in its queue goes with it.
+// deleteTrigger serves DELETE on a trigger, which also deletes its backlog.
 func (s *Triggers) deleteTrigger(c *rest.Request) error {
 	expected, err := rest.ExpectedRevision(c)
 	if err != nil {

@@ -21,7 +21,7 @@ type Bodies struct {
 	classes [maxClass - minClass + 1]sync.Pool // of *[]byte
 }
 
-// Buffers come in classes of powers of two between these.
+// Buffer sizes are powers of two with exponents in this range.
 const (
 	minClass = 14 // 16 KiB
 	maxClass = 24 // 16 MiB
@@ -49,7 +49,8 @@ func (b *Bodies) Get(n int64) []byte {
 	return make([]byte, n, 1<<(minClass+c))
 }
 
-// Put gives back what get returned. Smaller or foreign slices are left alone.
+// Put returns a buffer from Get or Read to its pool. It ignores slices whose capacity
+// matches no pool.
 func (b *Bodies) Put(buf []byte) {
 	n := int64(cap(buf))
 	c := class(n)
@@ -65,9 +66,9 @@ var (
 	errBodyBad  = &requestError{status: http.StatusBadRequest, code: wire.CodeBadRequest, detail: "the body is malformed"}
 )
 
-// Read reads the whole body into small, if it fits, or a pooled buffer. It refuses a body
-// over the limit before reading it when the length is known, so that a client
-// that waits for "100 Continue" never sends it.
+// Read reads the whole body into small if it fits, and into a pooled buffer otherwise.
+// It rejects a declared length above Max without reading, so a client that waits for
+// "100 Continue" never sends the body.
 func (b *Bodies) Read(w http.ResponseWriter, r *http.Request, small []byte) ([]byte, error) {
 	n := r.ContentLength
 	switch {
@@ -128,7 +129,7 @@ func (b *Bodies) readChunked(w http.ResponseWriter, r *http.Request, small []byt
 	return body[:filled], nil
 }
 
-// BodyError tells the ways a body fails to arrive apart.
+// BodyError classifies a read error as a timeout, a truncated body or a malformed one.
 func BodyError(err error) error {
 	if timeout, ok := errors.AsType[interface {
 		error
@@ -142,16 +143,16 @@ func BodyError(err error) error {
 	return errBodyBad
 }
 
-// deadlines is what net/http's own response writers offer. Asserting it costs
-// no allocation, which http.NewResponseController does.
+// deadlines is implemented by net/http's response writers. Unlike
+// http.NewResponseController, a type assertion does not allocate.
 type deadlines interface {
 	SetReadDeadline(deadline time.Time) error
 }
 
-// SetReadDeadline moves the deadline for reading the request; zero lifts it.
+// SetReadDeadline sets the deadline for reading the request. The zero time clears it.
 func SetReadDeadline(w http.ResponseWriter, deadline time.Time) {
 	if d, ok := w.(deadlines); ok {
-		// It fails only on a connection that is gone, as reading will tell.
+		// This fails only on a closed connection, which the next read reports.
 		_ = d.SetReadDeadline(deadline)
 	}
 }

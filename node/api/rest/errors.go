@@ -25,11 +25,11 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// StatusClientGone is nginx's number for a caller that left; only metrics and
-// logs see it.
+// StatusClientGone is nginx's status for a client that disconnected. It appears only in
+// metrics and logs.
 const StatusClientGone = 499
 
-// requestError is an error that this package itself finds.
+// requestError is an error that carries its own HTTP status.
 type requestError struct {
 	status int
 	code   wire.Code
@@ -38,7 +38,7 @@ type requestError struct {
 
 func (e *requestError) Error() string { return e.detail }
 
-// Error is an error with its own status and code. The detail is for the caller.
+// Error returns an error with the given status and code. The client sees detail.
 func Error(status int, code wire.Code, detail string) error {
 	return &requestError{status: status, code: code, detail: detail}
 }
@@ -53,17 +53,16 @@ func NotFound(what string) error {
 	return Error(http.StatusNotFound, wire.CodeNotFound, what)
 }
 
-// Refusals that other packages may return to have them told apart here without
-// importing the cluster's libraries.
+// Implementations of [Control] wrap these errors, so that this package need not know
+// Raft's.
 var (
-	// ErrNoQuorum says that a control write is not possible now. What wraps the
-	// cluster for [Control] returns it, wrapped.
+	// ErrNoQuorum means that control writes are currently impossible.
 	ErrNoQuorum = errors.New("the cluster has no quorum")
-	// ErrOverloaded says that too many control writes are waiting.
+	// ErrOverloaded means that too many control writes are waiting.
 	ErrOverloaded = errors.New("too many control writes are waiting")
 )
 
-// Failure is an error as the caller gets it.
+// Failure is an error as the client sees it.
 type Failure struct {
 	Status int
 	Code   wire.Code
@@ -75,8 +74,8 @@ type Failure struct {
 	unhandled  bool
 }
 
-// FailureOf is the one place where a Go error becomes a status and a code. What
-// it does not know is "internal", without a word of the cause.
+// FailureOf maps a Go error to an HTTP status and code. An unknown error becomes
+// "internal", and its cause stays hidden from the client.
 func FailureOf(err error) Failure {
 	if o, ok := knownByType(err); ok {
 		return o
@@ -98,7 +97,7 @@ func FailureOf(err error) Failure {
 		{state.ErrNoAlias, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
 		{plugins.ErrTooDeep, Failure{Status: http.StatusBadRequest, Code: wire.CodeTooDeep, Resend: wire.ResendNo}},
 		{plugins.ErrDraining, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeDraining, Resend: wire.ResendSafe, retryAfter: time.Second}},
-		// Nobody took the command, so nothing was changed.
+		// No leader accepted the command, so nothing changed.
 		{cluster.ErrNoLeader, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeNoQuorum, Resend: wire.ResendSafe, retryAfter: time.Second}},
 		{ErrNoQuorum, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeNoQuorum, Resend: wire.ResendIfIdempotent, retryAfter: time.Second}},
 		{ErrOverloaded, Failure{Status: http.StatusTooManyRequests, Code: wire.CodeOverloaded, Resend: wire.ResendSafe, retryAfter: time.Second}},
@@ -113,7 +112,7 @@ func FailureOf(err error) Failure {
 		{events.ErrInvalid, Failure{Status: http.StatusBadRequest, Code: wire.CodeBadRequest, Resend: wire.ResendNo}},
 		{events.ErrLeaseLost, Failure{Status: http.StatusConflict, Code: wire.CodeConflict, Resend: wire.ResendNo}},
 		{events.ErrUnavailable, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeNoQuorum, Resend: wire.ResendSafe, retryAfter: time.Second}},
-		// A repetition under the same request id adds nothing twice.
+		// A retry with the same request id is deduplicated.
 		{events.ErrOutcomeUnknown, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeUnavailable, Resend: wire.ResendIfIdempotent, retryAfter: time.Second}},
 		{events.ErrOverloaded, Failure{Status: http.StatusTooManyRequests, Code: wire.CodeOverloaded, Resend: wire.ResendSafe, retryAfter: time.Second}},
 		{events.ErrDiskFull, Failure{Status: http.StatusInsufficientStorage, Code: wire.CodeUnavailable, Resend: wire.ResendNo}},
@@ -123,7 +122,7 @@ func FailureOf(err error) Failure {
 		{blob.ErrBusy, Failure{Status: http.StatusTooManyRequests, Code: wire.CodeOverloaded, Resend: wire.ResendSafe, retryAfter: time.Second}},
 		{async.ErrRefused, Failure{Status: http.StatusBadRequest, Code: wire.CodeBadRequest, Resend: wire.ResendNo}},
 		{async.ErrCallback, Failure{Status: http.StatusBadRequest, Code: wire.CodeBadRequest, Resend: wire.ResendNo}},
-		// The instance is ended by now, and had the whole time it is allowed.
+		// The instance used its full timeout and has been killed.
 		{plugins.ErrTimeout, Failure{Status: http.StatusGatewayTimeout, Code: wire.CodeTimeout, Resend: wire.ResendNo}},
 		{os.ErrDeadlineExceeded, Failure{Status: http.StatusRequestTimeout, Code: wire.CodeRequestTimeout, Resend: wire.ResendNo}},
 		{context.DeadlineExceeded, Failure{Status: http.StatusGatewayTimeout, Code: wire.CodeTimeout, Resend: wire.ResendNo}},
@@ -139,7 +138,7 @@ func FailureOf(err error) Failure {
 	}
 	return Failure{
 		Status: http.StatusInternalServerError, Code: wire.CodeInternal, Resend: wire.ResendIfIdempotent,
-		Detail: "the node's log has the cause, under the request id",
+		Detail: "internal error; search the node's log for the request id",
 	}
 }
 
@@ -179,9 +178,9 @@ func knownByType(err error) (Failure, bool) {
 	return Failure{}, false
 }
 
-// FunctionFailure is the function's own failure. The status is 500 because a
-// caller that looks at nothing else must not take it for success; the code and
-// the header tell it apart from a failure of ours.
+// FunctionFailure converts an error that the function raised. The status is 500 so that
+// simple clients do not mistake it for success. The code and a header distinguish it
+// from a platform error.
 func FunctionFailure(e *plugins.FunctionError) Failure {
 	return Failure{
 		Status: http.StatusInternalServerError, Code: wire.CodeFunctionError, Detail: "the function failed",
@@ -198,7 +197,7 @@ func FunctionError(e *plugins.FunctionError) *wire.FunctionError {
 	return f
 }
 
-// refusalStatus gives a refusal of the state machine its status and code.
+// refusalStatus maps a refusal by the state machine to a status and code.
 func refusalStatus(code clusterpb.RefusalCode) (int, wire.Code) {
 	switch code {
 	case clusterpb.RefusalCode_REFUSAL_CODE_INVALID:
@@ -214,12 +213,12 @@ func refusalStatus(code clusterpb.RefusalCode) (int, wire.Code) {
 	case clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUNDED, clusterpb.RefusalCode_REFUSAL_CODE_LEVEL:
 		return http.StatusServiceUnavailable, wire.CodeUnavailable
 	default:
-		// Exists, removed, expired, in use: the state does not allow it.
+		// The remaining codes (exists, removed, expired, in use) are all conflicts.
 		return http.StatusConflict, wire.CodeConflict
 	}
 }
 
-// problem is the outcome as a document.
+// problem returns the failure as an RFC 9457 problem document.
 func (o Failure) problem(id string) wire.Problem {
 	title := http.StatusText(o.Status)
 	if o.Status == StatusClientGone {
@@ -231,7 +230,7 @@ func (o Failure) problem(id string) wire.Problem {
 	}
 }
 
-// Write answers with the outcome as problem+json.
+// Write sends the failure as application/problem+json.
 func (o Failure) Write(w http.ResponseWriter, id string) {
 	h := w.Header()
 	o.writeHeaders(h, id)
@@ -242,10 +241,10 @@ func (o Failure) Write(w http.ResponseWriter, id string) {
 	}
 	h.Set("Content-Length", strconv.Itoa(len(body)))
 	w.WriteHeader(o.Status)
-	_, _ = w.Write(body) // the client is gone; nobody is left to tell
+	_, _ = w.Write(body) // fails only if the client disconnected
 }
 
-// writeHeaders sets what all dialects share.
+// writeHeaders sets the headers that all dialects share.
 func (o Failure) writeHeaders(h http.Header, id string) {
 	h.Set(wire.HeaderRequestID, id)
 	h.Set("X-Content-Type-Options", "nosniff")
@@ -261,7 +260,8 @@ func (o Failure) writeHeaders(h http.Header, id string) {
 	}
 }
 
-// ErrorKind is Lambda's word for an error that was returned rather than raised.
+// ErrorKind returns Lambda's term for a returned ("Handled") or raised ("Unhandled")
+// error.
 func ErrorKind(unhandled bool) string {
 	if unhandled {
 		return "Unhandled"
@@ -269,7 +269,7 @@ func ErrorKind(unhandled bool) string {
 	return "Handled"
 }
 
-// WriteLambda answers with the outcome in Lambda's form.
+// WriteLambda sends the failure in Lambda's error format.
 func (o Failure) WriteLambda(w http.ResponseWriter, id, kind, reason string) {
 	document := map[string]string{"Type": "User", "Message": o.Detail, "message": o.Detail}
 	if o.Status >= http.StatusInternalServerError {
@@ -289,17 +289,17 @@ func (o Failure) WriteLambda(w http.ResponseWriter, id, kind, reason string) {
 	h.Set("Content-Type", "application/json")
 	h.Set("Content-Length", strconv.Itoa(len(body)))
 	w.WriteHeader(o.Status)
-	_, _ = w.Write(body) // a client that left shows in the context
+	_, _ = w.Write(body) // fails only if the client disconnected
 }
 
-// unknownOperation tells a client of AWS's that this is not for it, in a form that
-// it can show.
+// unknownOperation is the response to a signed request for an unsupported AWS
+// operation.
 func unknownOperation() Failure {
 	return Failure{
 		Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo,
-		Detail: "Of AWS's operations this cluster has Lambda's Invoke, and those of S3 and SQS on buckets and queues; its other routes take bearer tokens.",
+		Detail: "Covey supports Lambda's Invoke, S3 and SQS. Its other endpoints need a bearer token.",
 	}
 }
 
-// ErrNoEvents is the answer of a node whose event plane is not open.
-var ErrNoEvents = &requestError{status: http.StatusServiceUnavailable, code: wire.CodeUnavailable, detail: "the event plane is not open on this node"}
+// ErrNoEvents means that the event system is not running on this node.
+var ErrNoEvents = &requestError{status: http.StatusServiceUnavailable, code: wire.CodeUnavailable, detail: "the event system is not running on this node"}

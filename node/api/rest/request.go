@@ -31,7 +31,7 @@ type Control interface {
 	// Consistent returns a state at least as new as any write that was
 	// acknowledged anywhere before the call; it needs a quorum.
 	Consistent(ctx context.Context) (*state.View, error)
-	// Propose commits a command, from whichever node.
+	// Propose commits a command through the leader.
 	Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.Result, error)
 }
 
@@ -49,17 +49,16 @@ type Request struct {
 const (
 	// MaxDocument bounds the JSON body of a management request.
 	MaxDocument = 1 << 20
-	// trusted is how much memory a body gets because its length was announced, before any of
-	// it has come.
+	// maxPrealloc limits the memory that is allocated on the strength of Content-Length
+	// alone.
 	trusted = 128 << 10
 )
 
-// Decode reads a strict JSON body into out: no unknown fields, no key twice, no
-// second value. What a typing mistake would otherwise drop in silence is an
-// error here. An empty body leaves out as it is.
+// Decode reads a JSON body into out. It rejects unknown fields, duplicate keys and
+// trailing data, so that typos do not go unnoticed. An empty body leaves out unchanged.
 func (c *Request) Decode(out any) error { return c.DecodeUpTo(out, MaxDocument) }
 
-// DecodeUpTo is decode for bodies that may be larger.
+// DecodeUpTo is [Request.Decode] with another size limit, in bytes.
 func (c *Request) DecodeUpTo(out any, most int64) error {
 	var raw bytes.Buffer
 	raw.Grow(int(min(max(c.R.ContentLength, 0), trusted)) + bytes.MinRead)
@@ -75,15 +74,16 @@ func (c *Request) DecodeUpTo(out any, most int64) error {
 	}
 	err := jsonv2.Unmarshal(raw.Bytes(), out, jsonv2.RejectUnknownMembers(true))
 	if unknown, ok := errors.AsType[*jsonv2.SemanticError](err); ok && errors.Is(err, jsonv2.ErrUnknownName) {
-		err = fmt.Errorf("there is no field %s", strings.TrimPrefix(string(unknown.JSONPointer), "/"))
+		err = fmt.Errorf("unknown field %s", strings.TrimPrefix(string(unknown.JSONPointer), "/"))
 	}
 	if err != nil {
-		return BadRequest("the body does not fit: " + err.Error())
+		return BadRequest("invalid request body: " + err.Error())
 	}
 	return nil
 }
 
-// QueryTime reads a time from the query: RFC 3339, or a duration back from now.
+// QueryTime parses a query parameter as an RFC 3339 time or a duration before now. A
+// missing parameter yields the zero time.
 func (c *Request) QueryTime(key string) (time.Time, error) {
 	text := c.R.URL.Query().Get(key)
 	if text == "" {
@@ -98,11 +98,11 @@ func (c *Request) QueryTime(key string) (time.Time, error) {
 	return time.Time{}, BadRequest(key + " is neither an RFC 3339 time nor a duration")
 }
 
-// Reply answers with JSON.
+// Reply sends body as JSON.
 func (c *Request) Reply(status int, body any) error {
 	raw, err := json.Marshal(body)
 	if err != nil {
-		return fmt.Errorf("encode answer: %w", err)
+		return fmt.Errorf("encode response: %w", err)
 	}
 	h := c.W.Header()
 	h.Set("Content-Type", "application/json")
@@ -110,18 +110,18 @@ func (c *Request) Reply(status int, body any) error {
 	h.Set("Cache-Control", "no-store")
 	h.Set("Content-Length", strconv.Itoa(len(raw)))
 	c.W.WriteHeader(status)
-	_, _ = c.W.Write(raw) // a client that left needs no answer
+	_, _ = c.W.Write(raw) // fails only if the client disconnected
 	return nil
 }
 
-// NoContent answers a change that has nothing to say.
+// NoContent responds with 204.
 func (c *Request) NoContent() error {
 	c.W.WriteHeader(http.StatusNoContent)
 	return nil
 }
 
-// View is the state that a read answers from: the newest here, or with
-// ?consistent=true one that no acknowledged write is missing from.
+// View returns this node's latest state. With ?consistent=true, it waits for a state
+// that includes every acknowledged write.
 func (c *Request) View() (*state.View, error) {
 	view := c.router.Control.View()
 	if c.R.URL.Query().Get("consistent") == "true" {
@@ -135,9 +135,9 @@ func (c *Request) View() (*state.View, error) {
 	return view, nil
 }
 
-// Propose commits a command for a request. Its id is made of the request id and
-// the command, so that a client that sends its request again gets the first
-// one's result, while one that uses an id for two different things gets both.
+// Propose commits a command. The command's id combines the request id with a hash of
+// its content. A retry therefore gets the original result, while different commands
+// under one request id all apply.
 func (c *Request) Propose(cmd *clusterpb.Command) (*clusterpb.Result, error) {
 	content, err := proto.MarshalOptions{Deterministic: true}.Marshal(cmd)
 	if err != nil {
@@ -156,7 +156,8 @@ func (c *Request) Propose(cmd *clusterpb.Command) (*clusterpb.Result, error) {
 	return result, nil
 }
 
-// UntilDrain is the context of a request that may wait: it ends early when the node drains.
+// UntilDrain returns a context for long polling, which is also canceled when the node
+// drains.
 func (c *Request) UntilDrain() (context.Context, context.CancelFunc) {
 	SetReadDeadline(c.W, time.Time{})
 	ctx, cancel := context.WithCancel(c.R.Context())
@@ -167,8 +168,7 @@ func (c *Request) UntilDrain() (context.Context, context.CancelFunc) {
 	}
 }
 
-// ExpectedRevision reads If-Match, which makes a change fail when somebody else was
-// faster; 0 means no check.
+// ExpectedRevision returns the revision in If-Match, or 0 for an unconditional write.
 func ExpectedRevision(c *Request) (uint64, error) {
 	tag := Header(c.R, "If-Match")
 	if tag == "" || tag == "*" {
@@ -176,15 +176,15 @@ func ExpectedRevision(c *Request) (uint64, error) {
 	}
 	n, err := strconv.ParseUint(strings.Trim(tag, `"`), 10, 64)
 	if err != nil || n == 0 {
-		return 0, BadRequest("If-Match is not an ETag of this")
+		return 0, BadRequest("If-Match must be an ETag returned by this API")
 	}
 	return n, nil
 }
 
-// RevisionTag is the ETag of what has a revision.
+// RevisionTag formats a revision as an ETag.
 func RevisionTag(revision uint64) string { return strconv.Quote(strconv.FormatUint(revision, 10)) }
 
-// AppOf is the app that a path names.
+// AppOf returns the app in the request's path, or the default app.
 func AppOf(r *http.Request) state.AppName {
 	if app := r.PathValue("app"); app != "" {
 		return state.AppName(app)
@@ -192,15 +192,14 @@ func AppOf(r *http.Request) state.AppName {
 	return state.DefaultApp
 }
 
-// EncodeLine is one line of NDJSON.
+// EncodeLine encodes a value as one line of NDJSON.
 func EncodeLine(line any) ([]byte, error) {
 	raw, err := json.Marshal(line)
 	return append(raw, '\n'), err
 }
 
-// RequestID returns the id that the caller chose, if it is a valid one, or a
-// fresh one. An invalid one is replaced rather than refused: callers behind
-// proxies cannot always help what is added to their requests.
+// RequestID returns the caller's request id if it is valid, and a new one otherwise. An
+// invalid id is not an error, because a proxy may have added it.
 func RequestID(r *http.Request) string {
 	if id := Header(r, wire.HeaderRequestID); id != "" && wire.ValidRequestID(id) {
 		return id
@@ -208,8 +207,8 @@ func RequestID(r *http.Request) string {
 	return NewID()
 }
 
-// NewID returns a ULID. The randomness need not be secret, only different on
-// all nodes: knowing an id opens nothing.
+// NewID returns a ULID. An id grants no access, so it must be unique but need not be
+// unpredictable.
 func NewID() string {
 	var id ulid.ULID
 	_ = id.SetTime(uint64(time.Now().UnixMilli())) // fails in the year 10889
@@ -223,8 +222,8 @@ func NewID() string {
 	return string(text[:])
 }
 
-// Header returns the first value of a header whose name is given in canonical
-// form; http.Header.Get would check that on each call.
+// Header returns the first value of a header. Unlike http.Header.Get, it skips
+// canonicalizing the name.
 func Header(r *http.Request, canonical string) string {
 	if v := r.Header[canonical]; len(v) > 0 {
 		return v[0]
@@ -232,7 +231,7 @@ func Header(r *http.Request, canonical string) string {
 	return ""
 }
 
-// SourceKey is the source that a path names.
+// SourceKey returns the source in the request's path.
 func SourceKey(c *Request) state.SourceKey {
 	return state.SourceKey{Kind: state.SourceKind(c.R.PathValue("kind")), App: AppOf(c.R), Name: c.R.PathValue("source")}
 }

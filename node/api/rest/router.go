@@ -25,11 +25,11 @@ import (
 type Target uint8
 
 const (
-	// OnApp is the app in the path, or the default one where the path has none.
+	// OnApp routes act on the app in the path, or on the default app.
 	OnApp Target = iota
-	// OnCluster is the cluster as a whole: never for a confined token.
+	// OnCluster routes act on the whole cluster and reject app-scoped tokens.
 	OnCluster
-	// OnVisible is whatever the caller may see: the handler filters.
+	// OnVisible routes filter their results by the caller's permissions.
 	OnVisible
 )
 
@@ -113,19 +113,19 @@ func (s *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if len(r.TransferEncoding) > 0 {
-		// net/http hides whether such a request had a Content-Length too. One that
-		// has both may be half of a smuggling attempt, after which the connection
-		// must end (RFC 9112, 6.1), so it ends after each of them.
+		// A request with both Transfer-Encoding and Content-Length may be a smuggling
+		// attempt, so its connection must close (RFC 9112, 6.1). net/http hides the
+		// second header, so close after every chunked request.
 		w.Header().Set("Connection", "close")
 	}
 	s.mux.ServeHTTP(w, r)
 }
 
-// objectsPrefix begins the paths of objects that name their app.
+// objectsPrefix starts the object paths that include an app.
 const objectsPrefix = "/s3/"
 
-// service returns who answers a request that is for another service of AWS's than
-// Lambda, or nil. Its path says nothing: that of an object may be any.
+// service returns the handler for a request to an AWS service other than Lambda, or
+// nil. It goes by the signature, because an object can have any path.
 func (s *Router) service(r *http.Request) http.Handler {
 	if len(s.Services) == 0 {
 		return nil
@@ -139,7 +139,7 @@ func (s *Router) service(r *http.Request) http.Handler {
 	return s.Services[sigv4.Service(r)]
 }
 
-// manage authenticates, authorises and answers one management request.
+// manage serves a route that has a Handle function.
 func (s *Router) manage(rt Route, w http.ResponseWriter, r *http.Request) {
 	c := &Request{W: w, R: r, ID: RequestID(r), router: s}
 	if s.Drain.Started() {
@@ -158,7 +158,7 @@ func (s *Router) manage(rt Route, w http.ResponseWriter, r *http.Request) {
 	s.requests.WithLabelValues(rt.Pattern(), strconv.Itoa(http.StatusOK)).Inc()
 }
 
-// admit finds out who is asking and whether he may.
+// authorize authenticates the request and checks that the caller may use the route.
 func (s *Router) admit(rt Route, c *Request) error {
 	who, err := auth.Authenticate(s.Control.View(), Header(c.R, "Authorization"), s.Clock.Now())
 	if err != nil {
@@ -166,7 +166,7 @@ func (s *Router) admit(rt Route, c *Request) error {
 	}
 	c.Caller = who
 	if rt.Path == "/" {
-		return nil // to learn that nothing is here, any token will do
+		return nil // any valid token may see a 404
 	}
 	switch rt.On {
 	case OnVisible:
@@ -182,11 +182,11 @@ func (s *Router) admit(rt Route, c *Request) error {
 	return auth.ErrDenied
 }
 
-// fail answers with an error, and logs those that need somebody to look.
+// fail sends an error response and logs internal errors.
 func (s *Router) fail(c *Request, err error) {
 	o := FailureOf(err)
 	if o.Code == wire.CodeInternal {
-		s.Logger.Error().Err(err).Str("invocation", c.ID).Str("path", c.R.URL.Path).Msg("request failed inside")
+		s.Logger.Error().Err(err).Str("invocation", c.ID).Str("path", c.R.URL.Path).Msg("internal error")
 	}
 	if errors.Is(err, auth.ErrNoToken) && sigv4.Signed(c.R) {
 		unknownOperation().WriteLambda(c.W, c.ID, "UnknownOperationException", "")
@@ -195,8 +195,8 @@ func (s *Router) fail(c *Request, err error) {
 	o.Write(c.W, c.ID)
 }
 
-// unknown answers for every path without a route: 405 where another method has
-// one, 404 elsewhere.
+// unknown handles unmatched requests. It returns 405 if the path supports another
+// method, and 404 otherwise.
 func (s *Router) unknown(c *Request) error {
 	allow := ""
 	for _, method := range []string{"GET", "PUT", "POST", "DELETE"} {
@@ -209,15 +209,15 @@ func (s *Router) unknown(c *Request) error {
 		}
 	}
 	if allow == "" {
-		return NotFound("there is nothing at this path")
+		return NotFound("no endpoint has this path")
 	}
 	c.W.Header().Set("Allow", allow)
-	return Error(http.StatusMethodNotAllowed, wire.CodeMethod, "this path takes "+allow)
+	return Error(http.StatusMethodNotAllowed, wire.CodeMethod, "this path supports only "+allow)
 }
 
-// plainPath reports whether a path means what it looks like: no empty and no
-// dot segments, no control characters. ServeMux would answer those with a
-// redirect, which turns a POST into a GET in many clients.
+// plainPath reports whether a path is free of empty segments, dot segments and control
+// characters. ServeMux would redirect such a path, which turns a POST into a GET in
+// many clients.
 func plainPath(u *url.URL) bool {
 	p := u.Path
 	if p == "" || p[0] != '/' {
