@@ -17,7 +17,7 @@ import (
 )
 
 // queueKinds returns the kinds of queues in display order.
-func waiting() []events.Kind {
+func queueKinds() []events.Kind {
 	return []events.Kind{events.KindQueue, events.KindTrigger, events.KindAsync, events.KindSend}
 }
 
@@ -45,8 +45,8 @@ func (s *Messages) receive(c *rest.Request) error {
 	out := wire.List[wire.Received]{Items: []wire.Received{}}
 	// A consumer needs the payload, so release the messages that do not fit in the
 	// response.
-	most := max(maxPage, s.Bodies.Max)
-	room := &room{each: most, all: most}
+	limit := max(maxPage, s.Bodies.Max)
+	room := &pageBudget{each: limit, all: limit}
 	var back []*eventspb.Settle
 	for _, w := range works {
 		for _, t := range w.Tasks {
@@ -55,7 +55,7 @@ func (s *Messages) receive(c *rest.Request) error {
 				continue
 			}
 			out.Items = append(out.Items, wire.Received{
-				Lease: claimText(t.GetLease()), Attempt: t.GetLease().GetAttempt(), Until: time.UnixMilli(t.GetUntilUnixMs()).UTC(),
+				Lease: formatLease(t.GetLease()), Attempt: t.GetLease().GetAttempt(), Until: time.UnixMilli(t.GetUntilUnixMs()).UTC(),
 				Reason: t.GetLastReason(), Event: s.eventOf(ctx, t.GetMessage(), room),
 			})
 		}
@@ -82,11 +82,11 @@ func (s *Messages) queueOf(c *rest.Request) (state.SourceKey, error) {
 
 // formatLease is the inverse of parseLease. The text omits the queue, which is in the
 // path.
-func claimText(claim *eventspb.Lease) string {
-	return strconv.FormatUint(claim.GetSeq(), 10) + "." + strconv.FormatUint(uint64(claim.GetAttempt()), 10)
+func formatLease(lease *eventspb.Lease) string {
+	return strconv.FormatUint(lease.GetSeq(), 10) + "." + strconv.FormatUint(uint64(lease.GetAttempt()), 10)
 }
 
-func parseClaim(queue, text string) (*eventspb.Lease, error) {
+func parseLease(queue, text string) (*eventspb.Lease, error) {
 	first, second, _ := strings.Cut(text, ".")
 	seq, err := strconv.ParseUint(first, 10, 64)
 	attempt, bad := strconv.ParseUint(second, 10, 32)
@@ -113,11 +113,11 @@ func (s *Messages) settle(c *rest.Request) error {
 	now := s.Clock.Now()
 	settles := make([]*eventspb.Settle, len(in.Leases))
 	for i, item := range in.Leases {
-		claim, err := parseClaim(key.String(), item.Lease)
+		lease, err := parseLease(key.String(), item.Lease)
 		if err != nil {
 			return err
 		}
-		settles[i] = &eventspb.Settle{Lease: claim, Verdict: verdicts[item.Verdict], Reason: item.Reason}
+		settles[i] = &eventspb.Settle{Lease: lease, Verdict: verdicts[item.Verdict], Reason: item.Reason}
 		if settles[i].GetVerdict() == 0 {
 			return rest.BadRequest("verdict " + strconv.Quote(item.Verdict) + " must be done, retry, release or dead")
 		}
@@ -138,7 +138,7 @@ func (s *Messages) backlog(c *rest.Request) error {
 	}
 	out := wire.Backlog{Queues: []wire.QueueStatus{}, Streams: []wire.StreamStatus{}}
 	app := string(rest.AppOf(c.R))
-	kinds := waiting()
+	kinds := queueKinds()
 	for _, kind := range state.SourceKinds() {
 		if kind != state.QueueSource {
 			kinds = append(kinds, events.Kind(kind))
@@ -189,11 +189,11 @@ func (s *Messages) backlogOf(c *rest.Request) (string, error) {
 		return "", rest.ErrNoEvents
 	}
 	kind, name := events.Kind(c.R.PathValue("waiting")), c.R.PathValue("queue")
-	if !slices.Contains(waiting(), kind) {
+	if !slices.Contains(queueKinds(), kind) {
 		return "", rest.NotFound("the kind of queue must be queue, trigger, async or send")
 	}
 	queue := events.Name(kind, string(rest.AppOf(c.R)), name)
-	if s.belongs(rest.AppOf(c.R), kind, name) {
+	if s.hasOwner(rest.AppOf(c.R), kind, name) {
 		return queue, nil
 	}
 	// Messages can outlive the queue's owner.
@@ -208,7 +208,7 @@ func (s *Messages) backlogOf(c *rest.Request) (string, error) {
 }
 
 // hasOwner reports whether the source, trigger or function that owns a queue exists.
-func (s *Messages) belongs(app state.AppName, kind events.Kind, name string) bool {
+func (s *Messages) hasOwner(app state.AppName, kind events.Kind, name string) bool {
 	view := s.Control.View()
 	switch kind {
 	case events.KindQueue:
@@ -240,14 +240,14 @@ func (s *Messages) browse(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	out, room := wire.StoredEvents{Items: []wire.StoredEvent{}, More: page.GetMore()}, &room{each: maxListed, all: maxPage}
+	out, room := wire.StoredEvents{Items: []wire.StoredEvent{}, More: page.GetMore()}, &pageBudget{each: maxListed, all: maxPage}
 	for _, m := range page.GetMessages() {
 		out.Items = append(out.Items, s.storedOf(c.R.Context(), m, room))
 	}
 	return c.Reply(http.StatusOK, out)
 }
 
-func (s *Messages) storedOf(ctx context.Context, m *eventspb.Stored, room *room) wire.StoredEvent {
+func (s *Messages) storedOf(ctx context.Context, m *eventspb.Stored, room *pageBudget) wire.StoredEvent {
 	out := wire.StoredEvent{
 		Seq: m.GetSeq(), Attempt: m.GetAttempt(), Reason: m.GetReason(), Node: m.GetNode(),
 		State: strings.ToLower(strings.TrimPrefix(m.GetState().String(), "STATE_")), Event: s.eventOf(ctx, m.GetMessage(), room),

@@ -57,7 +57,7 @@ func (s *Items) listItems(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	most, err := listMax(c)
+	limit, err := listMax(c)
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (s *Items) listItems(c *rest.Request) error {
 	if !utf8.ValidString(query.Get("prefix") + query.Get("after")) {
 		return rest.BadRequest("prefix and after must be UTF-8")
 	}
-	items, more, err := s.Tables.List(c.R.Context(), in, query.Get("prefix"), query.Get("after"), int(most))
+	items, more, err := s.Tables.List(c.R.Context(), in, query.Get("prefix"), query.Get("after"), int(limit))
 	if err != nil {
 		return err
 	}

@@ -39,7 +39,7 @@ type Broker interface {
 // Publisher accepts events and loads their payloads. [publish.Publisher] implements it.
 type Publisher interface {
 	PublishOnce(ctx context.Context, request string, to state.SourceKey, all ...publish.Event) ([]*eventspb.Receipt, error)
-	Payload(ctx context.Context, m *eventspb.Message, most int64) ([]byte, error)
+	Payload(ctx context.Context, m *eventspb.Message, limit int64) ([]byte, error)
 }
 
 // Messages serves publishing, receiving, backlogs and dead letters.
@@ -250,7 +250,7 @@ func (s *Messages) readRecords(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	out, room := wire.StreamRecords{Items: []wire.StreamRecord{}, Next: page.GetNext()}, &room{each: maxListed, all: maxPage}
+	out, room := wire.StreamRecords{Items: []wire.StreamRecord{}, Next: page.GetNext()}, &pageBudget{each: maxListed, all: maxPage}
 	for _, r := range page.GetRecords() {
 		out.Items = append(out.Items, wire.StreamRecord{Position: r.GetPosition(), Event: s.eventOf(ctx, r.GetMessage(), room)})
 	}
@@ -285,11 +285,11 @@ func listMax(c *rest.Request) (int32, error) {
 
 // pageBudget is the number of payload bytes allowed per event, and left in the whole
 // response.
-type room struct{ each, all int64 }
+type pageBudget struct{ each, all int64 }
 
 // eventOf converts a message to its API form. If the payload is unavailable or over
 // budget, it reports only the size.
-func (s *Messages) eventOf(ctx context.Context, m *eventspb.Message, room *room) wire.Event {
+func (s *Messages) eventOf(ctx context.Context, m *eventspb.Message, room *pageBudget) wire.Event {
 	e := wire.Event{
 		ID: m.GetId(), Key: m.GetKey(), ContentType: m.GetContentType(), Attributes: m.GetAttributes(),
 		Time: time.UnixMilli(m.GetTimeUnixMs()).UTC(),

@@ -27,9 +27,9 @@ const (
 	minFastBuffer, maxFastRequest = 2 << 10, 16 << 10
 	// fastReadTimeout is how long the rest of a request may take to arrive. Slower
 	// requests go to net/http, which has its own limits.
-	quickPatience = 100 * time.Millisecond
+	fastReadTimeout = 100 * time.Millisecond
 	// finalReadTimeout bounds the last read from an idle connection during shutdown.
-	quickLook = time.Millisecond
+	finalReadTimeout = time.Millisecond
 )
 
 // errSlowPath means that net/http must take over the connection.
@@ -45,25 +45,25 @@ type fastConn struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 
-	buf     []byte // buf[:filled] has been read but not yet served
-	filled  int
-	readEnd time.Time // the current read deadline
-	req     fastRequest
-	answer  fastResponse
+	buf      []byte // buf[:filled] has been read but not yet served
+	filled   int
+	readEnd  time.Time // the current read deadline
+	req      fastRequest
+	response fastResponse
 
 	watch   *time.Timer
 	watched chan struct{} // signals that the watcher has returned
 	peeked  [1]byte       // a byte that the watcher read
 	peeks   int
 
-	mu   sync.Mutex
-	over bool // guarded by mu; the call has finished
+	mu       sync.Mutex
+	finished bool // guarded by mu; the call has finished
 }
 
 func newFastConn(s *Server, nc net.Conn) *fastConn {
 	c := &fastConn{s: s, conn: nc, buf: make([]byte, minFastBuffer), watched: make(chan struct{}, 1)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	c.answer = fastResponse{conn: nc, header: http.Header{}}
+	c.response = fastResponse{conn: nc, header: http.Header{}}
 	return c
 }
 
@@ -108,7 +108,7 @@ func (c *fastConn) request(idle time.Duration, closing *atomic.Bool) (int, error
 			c.buf = larger
 		}
 		if c.filled > 0 {
-			idle = quickPatience
+			idle = fastReadTimeout
 		}
 		got, err := c.read(idle, closing)
 		c.filled += got
@@ -134,7 +134,7 @@ func (c *fastConn) read(idle time.Duration, closing *atomic.Bool) (int, error) {
 		}
 	}
 	if c.filled == 0 {
-		idle = quickLook
+		idle = finalReadTimeout
 	}
 	c.readEnd = time.Time{} // wake may have moved it
 	c.readUntil(time.Now().Add(idle), idle)
@@ -165,14 +165,14 @@ func (c *fastConn) call(n int) (err error) {
 			err = net.ErrClosed
 		}
 	}()
-	c.answer.reset()
-	c.req.serve(c.s, &c.answer, c.buf[c.req.size:n])
-	return c.answer.finish()
+	c.response.reset()
+	c.req.serve(c.s, &c.response, c.buf[c.req.size:n])
+	return c.response.finish()
 }
 
 // beginWatch schedules watchClient to start after watchAfter.
 func (c *fastConn) beginWatch() {
-	c.over = false // no watcher is running, so this needs no lock
+	c.finished = false // no watcher is running, so this needs no lock
 	if c.watch == nil {
 		c.watch = time.AfterFunc(watchAfter, c.watchClient)
 		return
@@ -185,7 +185,7 @@ func (c *fastConn) beginWatch() {
 func (c *fastConn) watchClient() {
 	defer func() { c.watched <- struct{}{} }()
 	c.mu.Lock()
-	if !c.over {
+	if !c.finished {
 		_ = c.conn.SetReadDeadline(time.Time{})
 	}
 	c.mu.Unlock()
@@ -201,7 +201,7 @@ func (c *fastConn) endWatch() bool {
 		return false
 	}
 	c.mu.Lock()
-	c.over = true
+	c.finished = true
 	_ = c.conn.SetReadDeadline(time.Unix(1, 0)) // interrupts the read
 	c.mu.Unlock()
 	<-c.watched

@@ -15,7 +15,7 @@ type fastResponse struct {
 	status int    // 0 until the handler has set it
 	out    []byte // buffered output
 	// begun is set once the header has been buffered.
-	begun, chunked, last, silent bool
+	begun, chunked, last, noBody bool
 	err                          error // the first write error
 
 	date   []byte // the Date header, cached for one second
@@ -34,7 +34,7 @@ const flushAt = 32 << 10
 func (a *fastResponse) reset() {
 	clear(a.header)
 	a.status, a.out = 0, a.out[:0]
-	a.begun, a.chunked, a.last, a.silent = false, false, false, false
+	a.begun, a.chunked, a.last, a.noBody = false, false, false, false
 }
 
 // Header implements [http.ResponseWriter].
@@ -66,8 +66,8 @@ func (a *fastResponse) begin() {
 	}
 	a.out = append(a.out, a.date...)
 	a.last = a.header.Get("Connection") == "close"
-	a.silent = a.status == http.StatusNoContent || a.status == http.StatusNotModified
-	if _, known := a.header["Content-Length"]; !known && !a.silent {
+	a.noBody = a.status == http.StatusNoContent || a.status == http.StatusNotModified
+	if _, known := a.header["Content-Length"]; !known && !a.noBody {
 		a.chunked = true
 		a.out = append(a.out, "Transfer-Encoding: chunked\r\n"...)
 	}
@@ -95,7 +95,7 @@ func (a *fastResponse) Write(p []byte) (int, error) {
 		a.begin()
 	}
 	switch {
-	case a.silent:
+	case a.noBody:
 		return 0, http.ErrBodyNotAllowed
 	case len(p) == 0:
 		return 0, a.err

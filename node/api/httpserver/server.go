@@ -112,9 +112,9 @@ func (s *Server) Run(ctx context.Context) error {
 	listener := newListener(s.cfg.Listener, limits{
 		total: s.cfg.MaxConns, perIP: s.cfg.MaxConnsPerIP, write: s.cfg.WriteTimeout, tls: s.cfg.TLS != nil,
 	}, s.metrics)
-	var front *fastListener
+	var fast *fastListener
 	if s.cfg.TLS == nil {
-		front = newFastListener(s, listener)
+		fast = newFastListener(s, listener)
 	}
 	stopped := make(chan error, 1) // the one result of the goroutine below
 	go func() {                    // ends when srv is closed, which every path below does
@@ -122,12 +122,12 @@ func (s *Server) Run(ctx context.Context) error {
 			stopped <- srv.ServeTLS(listener, "", "")
 			return
 		}
-		stopped <- srv.Serve(front)
+		stopped <- srv.Serve(fast)
 	}()
 	select {
 	case err := <-stopped:
 		_ = srv.Close()
-		front.abort()
+		fast.abort()
 		return fmt.Errorf("serve api: %w", err)
 	case <-ctx.Done():
 	}
@@ -135,13 +135,13 @@ func (s *Server) Run(ctx context.Context) error {
 	shutdown, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.DrainTimeout)
 	defer cancel()
 	s.linger(shutdown, listener)
-	if front == nil {
+	if fast == nil {
 		listener.closeFresh() // Shutdown would wait five seconds for a first request
 	}
 	ended := make(chan struct{})
 	go func() { // returns by the drain deadline
 		defer close(ended)
-		front.shutdown(shutdown)
+		fast.shutdown(shutdown)
 	}()
 	if err := srv.Shutdown(shutdown); err != nil {
 		s.log.Warn().Err(err).Msg("closing requests that outlasted the drain")

@@ -47,13 +47,13 @@ func (in *exchange) accepted(id string) {
 	in.count(http.StatusAccepted)
 }
 
-// invokeOpenFaaSLater serves POST /async-function/NAME[.APP][/path]: 202 without a body
+// invokeOpenFaaSAsync serves POST /async-function/NAME[.APP][/path]: 202 without a body
 // once the call is stored.
-func (s *Handler) invokeOpenFaaSLater(w http.ResponseWriter, r *http.Request) {
+func (s *Handler) invokeOpenFaaSAsync(w http.ResponseWriter, r *http.Request) {
 	in := exchange{s: s, w: w, r: r, begin: time.Now(), id: callID(r)}
 	defer in.done()
 	in.openFaaSName()
-	id, err := in.laterOpenFaaS()
+	id, err := in.enqueueOpenFaaS()
 	if err != nil {
 		in.fail(rest.FailureOf(err), err)
 		return
@@ -65,12 +65,12 @@ func (s *Handler) invokeOpenFaaSLater(w http.ResponseWriter, r *http.Request) {
 	in.count(http.StatusAccepted)
 }
 
-func (in *exchange) laterOpenFaaS() (string, error) {
-	who, err := in.admit()
+func (in *exchange) enqueueOpenFaaS() (string, error) {
+	caller, err := in.admit()
 	if err != nil {
 		return "", err
 	}
-	req, err := in.read(who)
+	req, err := in.newCall(caller)
 	if err != nil {
 		return "", err
 	}

@@ -26,11 +26,11 @@ const AttributeParameterPrefix = "http-parameter-"
 
 // serveRoute serves /app/{app}/… from the app's route triggers. It finds the route
 // before authenticating, because the trigger decides whether a token is needed.
-func (s *Handler) routed(w http.ResponseWriter, r *http.Request) {
+func (s *Handler) serveRoute(w http.ResponseWriter, r *http.Request) {
 	in := exchange{s: s, w: w, r: r, begin: time.Now(), id: rest.RequestID(r), app: rest.AppOf(r)}
 	defer in.done()
 	path := strings.TrimPrefix(r.URL.EscapedPath(), routedPrefix+string(in.app))
-	to, err := s.routes.Find(s.Control.View(), in.app, asked(r), path)
+	to, err := s.routes.Find(s.Control.View(), in.app, routeMethod(r), path)
 	if err != nil {
 		err = in.noRoute(err)
 		in.fail(rest.FailureOf(err), err)
@@ -57,7 +57,7 @@ func (s *Handler) routed(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	in.name = state.FunctionName(to.Trigger.GetFunction())
-	in.answerRoute(to, path)
+	in.respondRoute(to, path)
 }
 
 // noRoute maps a routing error to an HTTP error.
@@ -77,7 +77,7 @@ func (in *exchange) noRoute(err error) error {
 
 // routeMethod returns the method to route by. For a CORS preflight, that is the method
 // of the upcoming request.
-func asked(r *http.Request) string {
+func routeMethod(r *http.Request) string {
 	if r.Method == http.MethodOptions {
 		if announced := rest.Header(r, "Access-Control-Request-Method"); announced != "" {
 			return announced
@@ -93,18 +93,18 @@ func copyHeader(to, from http.Header) {
 }
 
 // respondRoute calls a route's function and sends its response.
-func (in *exchange) answerRoute(to *trigger.Match, path string) {
+func (in *exchange) respondRoute(to *trigger.Match, path string) {
 	resp, err := in.callRoute(to, path)
 	if err == nil && resp.FunctionError != nil && !private(to.Trigger) {
 		err = resp.FunctionError
 		resp.Release()
 	}
 	if err != nil {
-		in.fail(forStrangers(to.Trigger, rest.FailureOf(err)), err)
+		in.fail(redact(to.Trigger, rest.FailureOf(err)), err)
 		return
 	}
 	if to.Trigger.GetFormat() != "lambda" || resp.FunctionError != nil {
-		in.answer(resp)
+		in.respond(resp)
 		return
 	}
 	defer resp.Release()
@@ -140,7 +140,7 @@ func private(t *clusterpb.Trigger) bool {
 
 // redact hides the function's output and stack trace from the callers of a public
 // route.
-func forStrangers(t *clusterpb.Trigger, o rest.Failure) rest.Failure {
+func redact(t *clusterpb.Trigger, o rest.Failure) rest.Failure {
 	if !private(t) && (o.Status >= http.StatusInternalServerError || o.Status == http.StatusTooManyRequests) {
 		o.Detail, o.Function = "the request failed; its id is in the app's logs", nil
 	}
@@ -149,14 +149,14 @@ func forStrangers(t *clusterpb.Trigger, o rest.Failure) rest.Failure {
 
 // callRoute authorizes and validates the request, then invokes the function.
 func (in *exchange) callRoute(to *trigger.Match, path string) (*plugins.Result, error) {
-	who, err := in.admitRoute(to.Trigger)
+	caller, err := in.admitRoute(to.Trigger)
 	if err != nil {
 		return nil, err
 	}
 	if err := to.Check(in.body); err != nil {
 		return nil, rest.BadRequest("invalid request body: " + err.Error())
 	}
-	req, err := in.read(who)
+	req, err := in.newCall(caller)
 	if err != nil {
 		return nil, err
 	}
@@ -190,23 +190,23 @@ func withoutToken(h http.Header) http.Header {
 }
 
 // admitRoute applies the route's authentication and reads the body.
-func (in *exchange) admitRoute(t *clusterpb.Trigger) (who auth.Principal, err error) {
+func (in *exchange) admitRoute(t *clusterpb.Trigger) (caller auth.Principal, err error) {
 	if private(t) {
-		if who, err = in.admit(); err != nil {
-			return who, err
+		if caller, err = in.admit(); err != nil {
+			return caller, err
 		}
-		return who, in.take()
+		return caller, in.readBody()
 	}
 	if in.s.Drain.Started() {
-		return who, plugins.ErrDraining
+		return caller, plugins.ErrDraining
 	}
-	if err := in.take(); err != nil {
-		return who, err
+	if err := in.readBody(); err != nil {
+		return caller, err
 	}
 	if w := t.GetRoute().GetWebhook(); w != nil {
-		return who, in.verify(t, w)
+		return caller, in.verify(t, w)
 	}
-	return who, nil
+	return caller, nil
 }
 
 // verify checks the signature of a webhook with the keys in the function's environment.

@@ -64,14 +64,14 @@ func (s *Handler) Routes() []rest.Route {
 		{Method: "POST", Path: "/2015-03-31/functions/{name}/invocations", Action: auth.Invoke, Invoke: s.invokeLambda},
 		{Path: "/function/{name}", Action: auth.Invoke, Invoke: s.invokeOpenFaaS},
 		{Path: "/function/{name}/{path...}", Action: auth.Invoke, Invoke: s.invokeOpenFaaS},
-		{Method: "POST", Path: "/async-function/{name}", Action: auth.Invoke, Invoke: s.invokeOpenFaaSLater},
-		{Method: "POST", Path: "/async-function/{name}/{path...}", Action: auth.Invoke, Invoke: s.invokeOpenFaaSLater},
+		{Method: "POST", Path: "/async-function/{name}", Action: auth.Invoke, Invoke: s.invokeOpenFaaSAsync},
+		{Method: "POST", Path: "/async-function/{name}/{path...}", Action: auth.Invoke, Invoke: s.invokeOpenFaaSAsync},
 		{Method: "DELETE", Path: "/async-function/{id}", Action: auth.Invoke, Handle: s.cancelOpenFaaS},
 		{Method: "GET", Path: "/v1/apps/{app}/invocations", Action: auth.Read, Handle: s.listInvocations},
 		{Method: "GET", Path: "/v1/apps/{app}/invocations/{id}", Action: auth.Invoke, Handle: s.getInvocation},
 		{Method: "GET", Path: "/v1/apps/{app}/invocations/{id}/result", Action: auth.Invoke, Handle: s.getResult},
 		{Method: "DELETE", Path: "/v1/apps/{app}/invocations/{id}", Action: auth.Invoke, Handle: s.cancelInvocation},
-		{Path: routedPrefix + "{app}/{path...}", Public: s.routed},
+		{Path: routedPrefix + "{app}/{path...}", Public: s.serveRoute},
 	}
 }
 
@@ -112,7 +112,7 @@ func (s *Handler) invokeNative(w http.ResponseWriter, r *http.Request) {
 	case resp == nil:
 		in.accepted(in.id)
 	default:
-		in.answer(resp)
+		in.respond(resp)
 	}
 }
 
@@ -120,11 +120,11 @@ func (s *Handler) invokeNative(w http.ResponseWriter, r *http.Request) {
 // asynchronous call.
 func (in *exchange) callNative() (*plugins.Result, error) {
 	r := in.r
-	who, err := in.admit()
+	caller, err := in.admit()
 	if err != nil {
 		return nil, err
 	}
-	req, err := in.read(who)
+	req, err := in.newCall(caller)
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +144,7 @@ func (in *exchange) callNative() (*plugins.Result, error) {
 	}
 	req.WantLogs = rest.Header(r, wire.HeaderLog) == "tail"
 	if rest.Header(r, wire.HeaderResend) == wire.ResendUnknown {
-		if err := in.repeatable(req); err != nil {
+		if err := in.checkIdempotent(req); err != nil {
 			return nil, err
 		}
 	}
@@ -162,21 +162,21 @@ func (in *exchange) callNative() (*plugins.Result, error) {
 
 // admit authenticates and authorizes the request before its body is read.
 func (in *exchange) admit() (auth.Principal, error) {
-	who, err := auth.Authenticate(in.s.Control.View(), rest.Header(in.r, "Authorization"), in.s.Clock.Now())
+	caller, err := auth.Authenticate(in.s.Control.View(), rest.Header(in.r, "Authorization"), in.s.Clock.Now())
 	if err != nil {
-		return who, err
+		return caller, err
 	}
-	if err := who.Allows(auth.Invoke, in.app); err != nil {
-		return who, err
+	if err := caller.Allows(auth.Invoke, in.app); err != nil {
+		return caller, err
 	}
 	if in.s.Drain.Started() {
-		return who, plugins.ErrDraining
+		return caller, plugins.ErrDraining
 	}
-	return who, nil
+	return caller, nil
 }
 
 // readBody reads the request body into pooled memory.
-func (in *exchange) take() error {
+func (in *exchange) readBody() error {
 	if in.sc, _ = in.s.scratch.Get().(*scratch); in.sc == nil {
 		in.sc = new(scratch)
 	}
@@ -186,21 +186,21 @@ func (in *exchange) take() error {
 }
 
 // newCall creates the call. It reads the body unless a signature check already has.
-func (in *exchange) read(who auth.Principal) (*plugins.Call, error) {
+func (in *exchange) newCall(caller auth.Principal) (*plugins.Call, error) {
 	if in.sc == nil {
-		if err := in.take(); err != nil {
+		if err := in.readBody(); err != nil {
 			return nil, err
 		}
 	}
 	req := &in.sc.req
 	*req = plugins.NewCall(in.id, string(in.app), string(in.name), rest.Header(in.r, "Content-Type"), in.body)
-	req.Trace, req.Caller, req.Key = traceparent(in.r), string(who.ID), rest.Header(in.r, wire.HeaderKey)
+	req.Trace, req.Caller, req.Key = traceparent(in.r), string(caller.ID), rest.Header(in.r, wire.HeaderKey)
 	return req, nil
 }
 
 // checkIdempotent rejects a retry after an unknown outcome, unless every version that
 // it may reach is idempotent.
-func (in *exchange) repeatable(req *plugins.Call) error {
+func (in *exchange) checkIdempotent(req *plugins.Call) error {
 	view := in.s.Control.View()
 	for _, pick := range []float64{0, 1} { // both versions of a split alias
 		v, err := view.Resolve(in.app, in.name, req.Qualifier, pick)

@@ -47,7 +47,7 @@ func (s *Handler) invokeLambda(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer resp.Release()
-	in.answerLambda(resp)
+	in.respondLambda(resp)
 }
 
 // callLambda authorizes, parses and runs an Invoke. The result is nil for a dry run or
@@ -58,7 +58,7 @@ func (in *exchange) callLambda() (*plugins.Result, error) {
 		return nil, err
 	}
 	in.app, in.name = app, name
-	who, err := in.admitLambda()
+	caller, err := in.admitLambda()
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +77,7 @@ func (in *exchange) callLambda() (*plugins.Result, error) {
 	default:
 		return nil, rest.BadRequest("X-Amz-Invocation-Type " + strconv.Quote(kind) + " is unknown")
 	}
-	req, err := in.read(who)
+	req, err := in.newCall(caller)
 	if err != nil {
 		return nil, err
 	}
@@ -98,7 +98,7 @@ func (in *exchange) callLambda() (*plugins.Result, error) {
 }
 
 // respondLambda sends a buffered response, because Lambda's Invoke does not stream.
-func (in *exchange) answerLambda(resp *plugins.Result) {
+func (in *exchange) respondLambda(resp *plugins.Result) {
 	h := in.w.Header()
 	h["X-Amzn-Requestid"] = []string{in.id}
 	h["X-Amz-Executed-Version"] = []string{strconv.FormatUint(resp.Version, 10)}
@@ -158,7 +158,7 @@ func (in *exchange) failLambda(err error) {
 	}
 	kind, reason := lambdaError(o)
 	if o.Code == wire.CodeUnauthenticated {
-		o, kind = lambdaStranger(err, o)
+		o, kind = lambdaAuthFailure(err, o)
 	}
 	if o.Code == wire.CodeDenied {
 		o.Detail = "not authorized to perform: lambda:InvokeFunction on resource: " + string(in.app) + "/" + string(in.name)
@@ -290,38 +290,38 @@ func (in *exchange) admitLambda() (auth.Principal, error) {
 	if !sigv4.Signed(in.r) {
 		return in.admit()
 	}
-	nobody, now := auth.Principal{}, in.s.Clock.Now()
+	anonymous, now := auth.Principal{}, in.s.Clock.Now()
 	claim, err := sigv4.Parse(in.r, lambdaService, now)
 	if err != nil {
-		return nobody, err
+		return anonymous, err
 	}
 	key, err := auth.FindKey(in.s.Control.View(), claim.KeyID, now)
 	if err != nil {
-		return nobody, err
+		return anonymous, err
 	}
 	day, err := in.s.AccessKeys.DayKey(in.r.Context(), key, claim.Day)
 	if err != nil {
-		return nobody, err
+		return anonymous, err
 	}
 	if err := claim.VerifyHead(day); err != nil {
-		return nobody, err
+		return anonymous, err
 	}
 	if in.s.Drain.Started() {
-		return nobody, plugins.ErrDraining
+		return anonymous, plugins.ErrDraining
 	}
-	if err := in.take(); err != nil {
-		return nobody, err
+	if err := in.readBody(); err != nil {
+		return anonymous, err
 	}
 	if err := claim.VerifyBody(day, in.body); err != nil {
-		return nobody, err
+		return anonymous, err
 	}
-	who := auth.HolderOf(key)
-	return who, who.Allows(auth.Invoke, in.app)
+	caller := auth.HolderOf(key)
+	return caller, caller.Allows(auth.Invoke, in.app)
 }
 
 // lambdaAuthFailure converts an authentication failure to AWS's status, name and
 // message. AWS's clients expect 403 rather than 401.
-func lambdaStranger(err error, o rest.Failure) (rest.Failure, string) {
+func lambdaAuthFailure(err error, o rest.Failure) (rest.Failure, string) {
 	o.Status = http.StatusForbidden
 	if e, ok := errors.AsType[*sigv4.Error](err); ok {
 		return o, string(e.Code)

@@ -41,7 +41,7 @@ func (s *Handler) invokeOpenFaaS(w http.ResponseWriter, r *http.Request) {
 	}
 	h["X-Served-By"] = []string{"covey"}
 	h["X-Content-Type-Options"] = []string{"nosniff"}
-	in.answer(resp)
+	in.respond(resp)
 }
 
 // openFaaSName reads the function's name, NAME or NAME.APP.
@@ -55,11 +55,11 @@ func (in *exchange) openFaaSName() {
 
 // callOpenFaaS authorizes, parses and runs a call.
 func (in *exchange) callOpenFaaS() (*plugins.Result, error) {
-	who, err := in.admit()
+	caller, err := in.admit()
 	if err != nil {
 		return nil, err
 	}
-	req, err := in.read(who)
+	req, err := in.newCall(caller)
 	if err != nil {
 		return nil, err
 	}

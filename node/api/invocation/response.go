@@ -15,7 +15,7 @@ import (
 )
 
 // respond sends the function's result and releases it.
-func (in *exchange) answer(resp *plugins.Result) {
+func (in *exchange) respond(resp *plugins.Result) {
 	defer resp.Release()
 	if resp.FunctionError != nil {
 		o := rest.FunctionFailure(resp.FunctionError)
@@ -128,7 +128,7 @@ func (in *exchange) describe(h http.Header, resp *plugins.Result, length int) {
 
 	values := new([7]string)
 	values[0], values[1], values[2] = in.id, text[:ends[0]], resp.Node
-	values[3], values[4] = start(resp.Cold), text[ends[0]:ends[1]]
+	values[3], values[4] = startKind(resp.Cold), text[ends[0]:ends[1]]
 	h[wire.HeaderRequestID] = values[0:1:1]
 	h[wire.HeaderVersion] = values[1:2:2]
 	h[wire.HeaderNode] = values[2:3:3]
@@ -158,7 +158,7 @@ func contentType(resp *plugins.Result) string {
 	return resp.ContentType
 }
 
-func start(cold bool) string {
+func startKind(cold bool) string {
 	if cold {
 		return "cold"
 	}

@@ -28,7 +28,7 @@ func (s *Functions) noNode(err error, cfg *clusterpb.VersionConfig) error {
 	if !ok || refused.Code != clusterpb.RefusalCode_REFUSAL_CODE_NO_NODE {
 		return err
 	}
-	reasons, _, runtime := lacking(s.Control.View().Members(), cfg)
+	reasons, _, runtime := groupByReason(s.Control.View().Members(), cfg)
 	if reasons == "" {
 		return err // an eligible node has just joined
 	}
@@ -46,20 +46,20 @@ func (s *Functions) noNode(err error, cfg *clusterpb.VersionConfig) error {
 // fault tolerance.
 func (s *Functions) runnableWarnings(cfg *clusterpb.VersionConfig) []string {
 	members := s.Control.View().Members()
-	reasons, able, _ := lacking(members, cfg)
+	reasons, able, _ := groupByReason(members, cfg)
 	if reasons == "" || len(able) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("only %d of %d nodes can run it (%s); %s", len(able), len(members), listed(able), reasons)}
+	return []string{fmt.Sprintf("only %d of %d nodes can run it (%s); %s", len(able), len(members), summarizeNames(able), reasons)}
 }
 
 // groupByReason groups the members that cannot run a version by reason. It also returns
 // those that can, and whether a missing runtime is among the reasons.
-func lacking(members []*state.Member, cfg *clusterpb.VersionConfig) (reasons string, able []string, runtime bool) {
+func groupByReason(members []*state.Member, cfg *clusterpb.VersionConfig) (reasons string, able []string, runtime bool) {
 	var order []string
 	who := map[string][]string{}
 	for _, m := range members {
-		why := lack(m, cfg)
+		why := ineligibleReason(m, cfg)
 		if why == "" {
 			able = append(able, m.Name)
 			continue
@@ -71,14 +71,14 @@ func lacking(members []*state.Member, cfg *clusterpb.VersionConfig) (reasons str
 		who[why] = append(who[why], m.Name)
 	}
 	for i, why := range order {
-		order[i] = listed(who[why]) + ": " + why
+		order[i] = summarizeNames(who[why]) + ": " + why
 	}
 	return strings.Join(order, "; "), able, runtime
 }
 
 // ineligibleReason returns why a node cannot run a version, or "". It mirrors
 // state.Member.Eligible.
-func lack(m *state.Member, cfg *clusterpb.VersionConfig) string {
+func ineligibleReason(m *state.Member, cfg *clusterpb.VersionConfig) string {
 	switch {
 	case m.Eligible(cfg):
 		return ""
@@ -97,12 +97,12 @@ func lack(m *state.Member, cfg *clusterpb.VersionConfig) string {
 	case m.SandboxLevel < int(cfg.GetMinSandbox()):
 		return fmt.Sprintf("sandbox level %s, and the function wants %s", sandbox.Level(m.SandboxLevel), sandbox.Level(cfg.GetMinSandbox()))
 	default:
-		return mislabelled(m, cfg)
+		return labelMismatch(m, cfg)
 	}
 }
 
 // labelMismatch describes the selected labels that a node lacks.
-func mislabelled(m *state.Member, cfg *clusterpb.VersionConfig) string {
+func labelMismatch(m *state.Member, cfg *clusterpb.VersionConfig) string {
 	var wrong []string
 	for _, name := range slices.Sorted(maps.Keys(cfg.GetNodeSelector())) {
 		want := cfg.GetNodeSelector()[name]
@@ -118,11 +118,11 @@ func mislabelled(m *state.Member, cfg *clusterpb.VersionConfig) string {
 }
 
 // summarizeNames lists the first few names and counts the rest.
-func listed(names []string) string {
-	const most = 5
+func summarizeNames(names []string) string {
+	const limit = 5
 	slices.Sort(names)
-	if more := len(names) - most; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), more)
+	if more := len(names) - limit; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), more)
 	}
 	return strings.Join(names, ", ")
 }

@@ -11,7 +11,7 @@ func TestNodesAreListedUpToABound(t *testing.T) {
 	for i := range 9 {
 		names = append(names, fmt.Sprint("n", 8-i))
 	}
-	if got := listed(names); got != "n0, n1, n2, n3, n4 and 4 more" {
+	if got := summarizeNames(names); got != "n0, n1, n2, n3, n4 and 4 more" {
 		t.Error(got)
 	}
 }

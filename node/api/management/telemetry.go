@@ -41,7 +41,7 @@ func (s *Telemetry) Routes() []rest.Route {
 
 // keepAliveInterval is how often an idle log stream sends an empty line, which detects
 // dead clients and keeps proxies from timing out.
-const signOfLife = 15 * time.Second
+const keepAliveInterval = 15 * time.Second
 
 // logs serves GET …/logs as NDJSON. With ?follow=true, it continues until the client
 // disconnects or the node drains.
@@ -273,7 +273,7 @@ func (l *lineWriter) send(raw []byte) error {
 func (l *lineWriter) keepAlive(ctx context.Context, cancel context.CancelFunc) (stop func()) {
 	var wg sync.WaitGroup
 	wg.Go(func() { // ends with ctx
-		tick := time.NewTicker(signOfLife)
+		tick := time.NewTicker(keepAliveInterval)
 		defer tick.Stop()
 		for {
 			select {

@@ -51,7 +51,7 @@ const (
 	MaxDocument = 1 << 20
 	// maxPrealloc limits the memory that is allocated on the strength of Content-Length
 	// alone.
-	trusted = 128 << 10
+	maxPrealloc = 128 << 10
 )
 
 // Decode reads a JSON body into out. It rejects unknown fields, duplicate keys and
@@ -59,10 +59,10 @@ const (
 func (c *Request) Decode(out any) error { return c.DecodeUpTo(out, MaxDocument) }
 
 // DecodeUpTo is [Request.Decode] with another size limit, in bytes.
-func (c *Request) DecodeUpTo(out any, most int64) error {
+func (c *Request) DecodeUpTo(out any, limit int64) error {
 	var raw bytes.Buffer
-	raw.Grow(int(min(max(c.R.ContentLength, 0), trusted)) + bytes.MinRead)
-	if _, err := raw.ReadFrom(http.MaxBytesReader(c.W, c.R.Body, most)); err != nil {
+	raw.Grow(int(min(max(c.R.ContentLength, 0), maxPrealloc)) + bytes.MinRead)
+	if _, err := raw.ReadFrom(http.MaxBytesReader(c.W, c.R.Body, limit)); err != nil {
 		if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 			return err
 		}

@@ -145,7 +145,7 @@ func (s *Router) manage(rt Route, w http.ResponseWriter, r *http.Request) {
 	if s.Drain.Started() {
 		w.Header().Set("Connection", "close")
 	}
-	err := s.admit(rt, c)
+	err := s.authorize(rt, c)
 	if err == nil {
 		w.Header().Set(wire.HeaderRequestID, c.ID)
 		err = rt.Handle(c)
@@ -159,25 +159,25 @@ func (s *Router) manage(rt Route, w http.ResponseWriter, r *http.Request) {
 }
 
 // authorize authenticates the request and checks that the caller may use the route.
-func (s *Router) admit(rt Route, c *Request) error {
-	who, err := auth.Authenticate(s.Control.View(), Header(c.R, "Authorization"), s.Clock.Now())
+func (s *Router) authorize(rt Route, c *Request) error {
+	caller, err := auth.Authenticate(s.Control.View(), Header(c.R, "Authorization"), s.Clock.Now())
 	if err != nil {
 		return err
 	}
-	c.Caller = who
+	c.Caller = caller
 	if rt.Path == "/" {
 		return nil // any valid token may see a 404
 	}
 	switch rt.On {
 	case OnVisible:
-		if !who.Any(rt.Action) {
+		if !caller.Any(rt.Action) {
 			return auth.ErrDenied
 		}
 		return nil
 	case OnCluster:
-		return who.Allows(rt.Action, auth.Cluster)
+		return caller.Allows(rt.Action, auth.Cluster)
 	case OnApp:
-		return who.Allows(rt.Action, AppOf(c.R))
+		return caller.Allows(rt.Action, AppOf(c.R))
 	}
 	return auth.ErrDenied
 }
