@@ -21,21 +21,21 @@ import (
 	"github.com/covey-dev/covey/internal/blob"
 )
 
-// A backup is a tar: the state, the event plane, then each blob that they name, then a
-// last entry without which the file was cut.
+// A backup is a tar file with the control state, the event store, every blob that they
+// reference, and an end marker that detects truncation.
 const (
 	backupState = "state"
-	// backupEvents is the event plane; it is absent until the events group has been created.
+	// backupEvents holds the event store. It is absent until the events group has been
+	// created.
 	backupEvents = "events"
 	backupBlobs  = "blobs/"
 	backupEnd    = "end"
 )
 
-// ErrIncompleteBackup says that a backup was cut off: what was read of it must
-// not be used.
+// ErrIncompleteBackup means that a backup is truncated and must not be used.
 var ErrIncompleteBackup = errors.New("backup is incomplete")
 
-// backup writes the state at one index and the code that it names.
+// backup writes a consistent copy of the state and the blobs that it references.
 func (n *Node) backup(ctx context.Context, w io.Writer) error {
 	scratch, err := os.CreateTemp(n.cfg.DataDir, "backup-*")
 	if err != nil {
@@ -73,8 +73,8 @@ func (n *Node) backup(ctx context.Context, w io.Writer) error {
 	return out.Close()
 }
 
-// backupEvents writes the event plane and returns the blobs that it names. They are listed
-// before and after, because messages come and go meanwhile.
+// backupEvents writes the event store and returns the blobs that it references. It
+// lists them both before and after, because messages change in the meantime.
 func (n *Node) backupEvents(ctx context.Context, out *tar.Writer) (named map[string]bool, err error) {
 	named = make(map[string]bool)
 	if n.cluster.View().EventsBootstrapNode() == "" {
@@ -106,7 +106,7 @@ func (n *Node) backupEvents(ctx context.Context, out *tar.Writer) (named map[str
 	return named, addFile(out, backupEvents, scratch)
 }
 
-// addFile writes the whole of a file as one entry.
+// addFile writes a file as one tar entry.
 func addFile(out *tar.Writer, name string, f *os.File) error {
 	info, err := f.Stat()
 	if err != nil {
@@ -121,18 +121,18 @@ func addFile(out *tar.Writer, name string, f *os.File) error {
 	return nil
 }
 
-// Restored tells what came of a backup.
+// Restored describes the result of a restore.
 type Restored struct {
-	// AdminToken is that of the new cluster.
+	// AdminToken is the new cluster's admin token.
 	AdminToken string
-	// LostKeys are the access keys that were left out: what opens their secrets is
-	// in no backup. Their holders need new ones.
+	// LostKeys lists the access keys that must be recreated, because backups omit the
+	// key that decrypts their secrets.
 	LostKeys []*state.Token
 }
 
-// Restore makes cfg.DataDir the first node of a new cluster that begins with a
-// backup's functions, tokens and usage. Node and cluster get new ids. An error
-// leaves a folder that must be deleted before the next attempt.
+// Restore initializes cfg.DataDir from a backup, as the first node of a new cluster.
+// The node and the cluster get new ids. After an error, delete the directory before
+// retrying.
 func Restore(ctx context.Context, cfg Config, r io.Reader) (*Restored, error) {
 	ccfg := cluster.DefaultConfig()
 	ccfg.DataDir, ccfg.Name, ccfg.Logger = cfg.DataDir, cfg.Name, cfg.Logger
@@ -146,8 +146,8 @@ func Restore(ctx context.Context, cfg Config, r io.Reader) (*Restored, error) {
 	if err != nil || head.Name != backupState {
 		return nil, fmt.Errorf("restore: this is not a backup: %w", errors.Join(ErrIncompleteBackup, err))
 	}
-	// The code is stored before the state that names it: an interrupted restore
-	// leaves no cluster behind.
+	// Store the blobs before the state, so that an interrupted restore leaves no
+	// cluster behind.
 	scratch, err := os.CreateTemp(cfg.DataDir, "restore-*")
 	if err != nil {
 		return nil, fmt.Errorf("restore: %w", err)
@@ -172,7 +172,7 @@ func Restore(ctx context.Context, cfg Config, r io.Reader) (*Restored, error) {
 	return &Restored{AdminToken: ccfg.AdminToken, LostKeys: result.LostKeys}, nil
 }
 
-// restoreRest keeps the event plane and every blob of a backup, and wants its last entry.
+// restoreRest restores the event store and the blobs, and requires the end marker.
 func restoreRest(ctx context.Context, cfg Config, in *tar.Reader) error {
 	const self = "restore"
 	bcfg := blob.DefaultConfig()
@@ -213,8 +213,8 @@ func restoreRest(ctx context.Context, cfg Config, in *tar.Reader) error {
 	}
 }
 
-// Recover makes this node the only voter of its cluster, for when the other
-// voters are lost for good; see cluster.Recover. The daemon must be stopped.
+// Recover makes this node the only voter after the others are permanently lost; see
+// cluster.Recover. The daemon must be stopped.
 func Recover(ctx context.Context, cfg Config, dryRun bool) (*cluster.RecoverReport, error) {
 	ccfg := cluster.DefaultConfig()
 	ccfg.DataDir, ccfg.Name, ccfg.Logger = cfg.DataDir, cfg.Name, cfg.Logger
@@ -229,15 +229,15 @@ func Recover(ctx context.Context, cfg Config, dryRun bool) (*cluster.RecoverRepo
 	return report, recoverEvents(ctx, cfg, report)
 }
 
-// recoverEvents makes this node the only voter of the events group as well. A node that
-// had no copy of the event plane begins with an empty one.
+// recoverEvents also makes this node the only voter of the events group. A node without
+// a replica of the event store starts with an empty one.
 func recoverEvents(ctx context.Context, cfg Config, report *cluster.RecoverReport) error {
 	kept, err := broker.Recover(ctx, broker.RecoverConfig{
 		Dir: cluster.GroupDir(cfg.DataDir, eventsGroup), Backup: report.Backup + "-" + eventsGroup,
 		Self: raftgroup.Server{ID: report.New[0].ID, Addr: report.New[0].Addr}, Logger: cfg.Logger,
 	})
 	if err == nil && !kept {
-		cfg.Logger.Warn().Msg("this node had no events: queues, streams, objects and tables begin empty")
+		cfg.Logger.Warn().Msg("no local event store: queues, streams, buckets and tables start empty")
 	}
 	return err
 }

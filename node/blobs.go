@@ -51,7 +51,7 @@ func (t *blobTransport) Has(ctx context.Context, node string, digests []blob.Dig
 		return nil, blobFromStatus(err)
 	}
 	if len(reply.GetHas()) != len(digests) {
-		return nil, fmt.Errorf("node %s answered for %d of %d digests", node, len(reply.GetHas()), len(digests))
+		return nil, fmt.Errorf("node %s reported on %d of %d digests", node, len(reply.GetHas()), len(digests))
 	}
 	return reply.GetHas(), nil
 }
@@ -82,7 +82,7 @@ func (t *blobTransport) Put(ctx context.Context, node string, chunk blob.Chunk) 
 	return reply.GetNext(), nil
 }
 
-// blobServer answers other nodes' transports from this node's store.
+// blobServer serves this node's blob store to other nodes.
 type blobServer struct {
 	nodepb.UnimplementedBlobsServer
 	store *blob.Store
@@ -136,7 +136,7 @@ func digestOf(raw []byte) (blob.Digest, error) {
 	return d, nil
 }
 
-// blobCodes are the errors of the blob store that cross between nodes.
+// blobCodes maps the blob store's errors to gRPC codes.
 func blobCodes() map[codes.Code]error {
 	return map[codes.Code]error{
 		codes.NotFound:           blob.ErrNotFound,
@@ -149,7 +149,7 @@ func blobCodes() map[codes.Code]error {
 	}
 }
 
-// blobToStatus turns an error of the store into what crosses the wire.
+// blobToStatus converts a store error to a gRPC status.
 func blobToStatus(err error) error {
 	for code, known := range blobCodes() {
 		if errors.Is(err, known) {
@@ -167,10 +167,10 @@ func blobFromStatus(err error) error {
 	return err
 }
 
-// codeStore is the blob store with digests as the cluster's state writes them.
+// codeStore adapts the blob store to the textual digests in the cluster's state.
 type codeStore struct{ store *blob.Store }
 
-// uploads is the blob store as the API uploads to it.
+// uploads adapts the blob store to the API's code uploads.
 type uploads struct {
 	store   *blob.Store
 	cluster *cluster.Cluster
@@ -178,9 +178,8 @@ type uploads struct {
 
 var _ management.Code = uploads{}
 
-// Put implements management.Code. A cluster that lost its quorum often lost the owners of
-// the code too. The quorum is then what the caller must hear of: a deploy would
-// fail wherever the code went.
+// Put implements management.Code. If storing fails and the quorum is also lost, it
+// reports the quorum, because the deploy would fail for that reason anyway.
 func (u uploads) Put(ctx context.Context, r io.Reader) (digest string, size int64, err error) {
 	d, size, err := u.store.Put(ctx, r)
 	if errors.Is(err, blob.ErrNotDurable) {
@@ -202,10 +201,10 @@ func (c codeStore) open(ctx context.Context, digest string) (*os.File, error) {
 	return c.store.Open(ctx, d)
 }
 
-// errBehind keeps the blob store from deleting by a state that may be old.
+// errBehind stops the blob store from collecting garbage based on stale state.
 var errBehind = errors.New("this node's state may be behind the cluster's")
 
-// blobOwners are the members in the order in which they own a digest.
+// blobOwners ranks the members as owners of a digest.
 func (n *Node) blobOwners(d blob.Digest) []string {
 	members := n.cluster.View().Members()
 	ids := make([]string, 0, len(members))
@@ -228,7 +227,7 @@ func (n *Node) blobAlive(node string) bool {
 	return false
 }
 
-// blobEverywhere yields the code of functions.
+// blobEverywhere yields the digests of function code.
 func (n *Node) blobEverywhere() iter.Seq[blob.Digest] {
 	view := n.cluster.View()
 	return func(yield func(blob.Digest) bool) {
@@ -240,7 +239,7 @@ func (n *Node) blobEverywhere() iter.Seq[blob.Digest] {
 	}
 }
 
-// blobNamed yields every digest that the cluster names.
+// blobNamed yields every digest that the cluster references.
 func (n *Node) blobNamed(ctx context.Context) (iter.Seq[blob.Digest], error) {
 	if n.cluster.Leader() == "" {
 		return nil, errBehind
@@ -261,17 +260,15 @@ func (n *Node) blobNamed(ctx context.Context) (iter.Seq[blob.Digest], error) {
 }
 
 const (
-	// codeAheadBytes bounds the code that a node fetches before it is called for:
-	// all of it in most clusters. Beyond it a node has what it owns and what it ran.
+	// maxPrefetchBytes limits the code that a node prefetches, which in most clusters
+	// is all of it. Other code is fetched on its first call.
 	codeAheadBytes = 1 << 30
-	// codeRetry is the pause after code that could not be fetched.
+	// codeRetry is the delay before retrying a failed prefetch.
 	codeRetry = 10 * time.Second
 )
 
-// keepCode fetches the code of the versions that aliases name and that may run
-// here, and has it unpacked and prepared, before anybody calls them: so that a first
-// call need not wait for it, and so that this node can serve them when it is left
-// alone.
+// prefetchLoop fetches and prepares the code of aliased versions that may run here.
+// First calls then need not wait, and the node can serve them even if it is cut off.
 func (n *Node) keepCode(ctx context.Context) error {
 	have := map[string]bool{}
 	for {
@@ -289,7 +286,8 @@ func (n *Node) keepCode(ctx context.Context) error {
 	}
 }
 
-// fetchAhead fetches what have lacks and reports whether it got all of it.
+// prefetch fetches the code that is not in have, and reports whether all of it
+// succeeded.
 func (n *Node) fetchAhead(ctx context.Context, view *state.View, have map[string]bool) bool {
 	self := view.Member(n.cluster.ID())
 	if self == nil {
@@ -312,7 +310,7 @@ func (n *Node) fetchAhead(ctx context.Context, view *state.View, have map[string
 				continue
 			}
 			if err := n.exec.Prepare(ctx, &spec); err != nil {
-				n.log.Debug().Str("function", ver.Key.String()).Err(err).Msg("code not prepared ahead")
+				n.log.Debug().Str("function", ver.Key.String()).Err(err).Msg("code prefetch failed")
 				all = false
 				continue
 			}

@@ -19,85 +19,81 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 )
 
-// The ports of a node; see docs/guides/operations.md for what travels over each.
+// The default ports; see docs/guides/operations.md.
 const (
 	DefaultAPIPort    = 7070
 	DefaultPeerPort   = 7071
 	DefaultGossipPort = 7072
 )
 
-// Config says how a node is set up. The zero value is not usable: start from
-// [DefaultConfig].
+// Config configures a node. Start from [DefaultConfig].
 type Config struct {
 	// DataDir holds the node's identity, its Raft log, code and function logs.
 	// One running daemon owns it. Losing it makes the machine a new node.
 	DataDir string
-	// Name is what people call the node in lists. Default: the host name.
-	// It identifies nothing: two nodes may share it.
+	// Name is the node's display name, by default the host name. It need not be unique.
 	Name string
 
-	// Labels are facts about the machine for functions that ask for them, such as
-	// disk=ssd. Whoever sets up the node sets them; a change takes a restart.
+	// Labels, such as disk=ssd, are matched by the node selectors of functions.
+	// Changing them needs a restart.
 	Labels map[string]string
 
 	// API, Peer and Gossip are the addresses to listen on, "host:port". An
 	// empty host means all interfaces; port 0 lets the system choose.
 	API, Peer, Gossip string
-	// Advertise is the host that other nodes and clients reach this one at,
-	// without a port. Default: the host that is listened on or, when that is
-	// all interfaces, the address of the first private interface.
+	// Advertise is the host, without a port, at which peers and clients reach this
+	// node. It defaults to the listen host or, if that is all interfaces, to the first
+	// private address.
 	Advertise string
 
-	// Init founds a new cluster; refused when DataDir already holds a node.
+	// Init creates a new cluster. It fails if DataDir already holds a node.
 	Init bool
-	// Join is a join token; refused when DataDir holds a node of another
-	// cluster. A node that has joined needs it no more.
+	// Join is a join token, needed only on the first start. It fails if DataDir belongs
+	// to another cluster.
 	Join string
 
-	// TLSCert and TLSKey are PEM files for the API. Both or neither; without
-	// them the API speaks plain HTTP, which is for loopback or behind a proxy.
+	// TLSCert and TLSKey are PEM files for the API. Set both or neither. Without them
+	// the API uses plain HTTP.
 	TLSCert, TLSKey string
 
-	// DrainTimeout bounds how long a stopping node waits for the invocations
-	// that it runs. Too low fails calls at every restart; too high makes a
-	// restart wait for a stuck function.
+	// DrainTimeout is how long a stopping node waits for running calls. A low value
+	// fails calls at every restart, and a high one lets a stuck function delay it.
 	DrainTimeout time.Duration
-	// Memory is the budget in bytes for instances on this node; 0 means four
-	// fifths of the machine's. Too high and the machine swaps or the kernel
-	// ends instances; too low and calls queue while memory is free.
+	// Memory is the budget for instances, in bytes. Zero means 80% of the machine's
+	// memory. A high value risks swapping and OOM kills, and a low one queues calls
+	// while memory is free.
 	Memory int64
 	// MaxBody is the largest request and response body in bytes of a
 	// synchronous call.
 	MaxBody int64
 
-	// AllowOutbound are networks, such as 10.0.0.0/8, that callbacks and destinations may
-	// be sent to although they are not public. Whoever may invoke a function can make this
-	// node send requests there.
+	// AllowOutbound lists the private networks, such as 10.0.0.0/8, that callbacks and
+	// destinations may reach. Any caller with the invoke scope can make the node send
+	// requests there.
 	AllowOutbound []string
 
-	// Program is the path of the covey binary, which hosts some runtimes itself and
-	// detects the others. Empty leaves the node with the runtime "go" alone.
+	// Program is the path of the covey binary, which hosts the built-in runtimes. If it
+	// is empty, the node offers only the "go" runtime.
 	Program string
-	// Build is the version of the binary, for lists.
+	// Build is the binary's version, for display.
 	Build string
 
-	// Fast shortens the timings of Raft and gossip for tests and for
-	// `covey dev`, where all nodes share one machine. Real networks need the
-	// default timings.
+	// Fast selects cluster.FastTimings, for tests and `covey dev`. Real networks need
+	// the defaults.
 	Fast bool
 
-	// Logger gets the node's log. Required.
+	// Logger is required.
 	Logger zerolog.Logger
-	// Registry gets the node's metrics; nil makes one of the node's own.
+	// Registry receives the node's metrics. If it is nil, the node creates one.
 	Registry *prometheus.Registry
-	// Clock is the wall clock; nil means the machine's.
+	// Clock is the wall clock. Nil means the system clock.
 	Clock clock.Clock
-	// Exit ends the process with the given code when the disk hangs under a
-	// leader (see cluster/raftgroup). Nil means os.Exit; tests replace it.
+	// Exit is called when a leader's disk hangs (see cluster/raftgroup). Nil means
+	// os.Exit.
 	Exit func(code int)
 }
 
-// DefaultConfig returns the configuration that `covey start` begins with.
+// DefaultConfig returns the defaults of `covey start`.
 func DefaultConfig() Config {
 	name, err := os.Hostname()
 	if err != nil || name == "" {
@@ -117,7 +113,7 @@ func DefaultConfig() Config {
 	}
 }
 
-// defaultDataDir is the system's place for root and the user's otherwise.
+// defaultDataDir returns a system directory for root and a per-user one otherwise.
 func defaultDataDir() string {
 	if os.Geteuid() == 0 {
 		return "/var/lib/covey"
@@ -129,25 +125,24 @@ func defaultDataDir() string {
 	return filepath.Join(home, ".local", "share", "covey")
 }
 
-// Validate reports everything that is wrong with the configuration at once,
-// each problem under its field's name.
+// Validate reports every invalid field by name.
 func (c *Config) Validate() error {
 	var errs []error
 	bad := func(field, format string, args ...any) {
 		errs = append(errs, fmt.Errorf("%s: %s", field, fmt.Sprintf(format, args...)))
 	}
 	if c.DataDir == "" {
-		bad("data-dir", "must name a folder")
+		bad("data-dir", "must name a directory")
 	}
 	if c.Name == "" || len(c.Name) > 63 || strings.ContainsAny(c.Name, " \t\n/") {
 		bad("name", "%q must be 1 to 63 characters without spaces or slashes", c.Name)
 	}
 	if len(c.Labels) > state.MaxNodeLabels {
-		bad("label", "%d labels, at most %d are allowed", len(c.Labels), state.MaxNodeLabels)
+		bad("node-label", "%d labels, at most %d are allowed", len(c.Labels), state.MaxNodeLabels)
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Labels)) {
 		if err := state.CheckNodeLabel(name, c.Labels[name]); err != nil {
-			bad("label", "%v", err)
+			bad("node-label", "%v", err)
 		}
 	}
 	for _, a := range []struct{ field, addr string }{{"api", c.API}, {"peer", c.Peer}, {"gossip", c.Gossip}} {
@@ -159,7 +154,7 @@ func (c *Config) Validate() error {
 		bad("advertise", "%q must be a host without a port", c.Advertise)
 	}
 	if c.Init && c.Join != "" {
-		bad("init", "cannot be given together with join: a node either founds a cluster or joins one")
+		bad("init", "cannot be given together with join: a node either creates a cluster or joins one")
 	}
 	if (c.TLSCert == "") != (c.TLSKey == "") {
 		bad("tls-cert", "must be given together with tls-key")
@@ -168,7 +163,7 @@ func (c *Config) Validate() error {
 		bad("drain-timeout", "must be positive")
 	}
 	if c.Memory < 0 {
-		bad("memory", "must not be negative")
+		bad("node-memory", "must not be negative")
 	}
 	for _, network := range c.AllowOutbound {
 		if _, err := netip.ParsePrefix(network); err != nil {

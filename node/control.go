@@ -16,8 +16,7 @@ import (
 	"github.com/covey-dev/covey/node/telemetry/usage"
 )
 
-// control is the cluster as the API sees it: the same calls, with the errors
-// that the API can tell apart.
+// control adapts the cluster to the API and translates its errors.
 type control struct{ cluster *cluster.Cluster }
 
 var _ rest.Control = control{}
@@ -49,8 +48,8 @@ func controlError(err error) error {
 	return err
 }
 
-// commitUsage hands a closed hour to the cluster. The hour's number is the
-// report's sequence number: hours of one boot are committed in order.
+// commitUsage commits a closed hour. The hour doubles as the report's sequence number,
+// because the hours of one boot are committed in order.
 func (n *Node) commitUsage(ctx context.Context, h usage.Hour) error {
 	cmd := &clusterpb.RecordUsage{
 		Node: string(n.cluster.ID()), Boot: h.Boot, Seq: uint64(h.Start / 3600), HourUnixMs: h.Start * 1000,
@@ -65,13 +64,13 @@ func (n *Node) commitUsage(ctx context.Context, h usage.Hour) error {
 	return state.Refused(result)
 }
 
-// AdminTokenFile is the file in the data directory that `covey start --init`
-// leaves the first admin token in, so that commands on the node itself need none.
+// AdminTokenFile is where `covey start --init` writes the first admin token, within the
+// data directory. Commands that run on the node read it from there.
 const AdminTokenFile = "admin.token"
 
-// adminTokenFor returns the token to found a cluster with. It is written durably
-// before it is used, because a cluster whose only token was never written would
-// be lost; a file that an interrupted start left behind is used again.
+// adminTokenFor returns the admin token for a new cluster. It syncs the token to disk
+// first, because losing it would lock the operator out. It reuses the file of an
+// interrupted start.
 func adminTokenFor(dataDir string) (string, error) {
 	if token, err := ReadAdminToken(dataDir); err == nil && token != "" {
 		return token, nil
@@ -88,8 +87,8 @@ func adminTokenFor(dataDir string) (string, error) {
 	return token, nil
 }
 
-// ReadAdminToken returns the admin token of a data directory. The error wraps
-// fs.ErrNotExist when the node did not found its cluster.
+// ReadAdminToken returns the admin token in a data directory. The error wraps
+// fs.ErrNotExist if this node did not create the cluster.
 func ReadAdminToken(dataDir string) (string, error) {
 	raw, err := os.ReadFile(filepath.Join(dataDir, AdminTokenFile))
 	if err != nil {

@@ -1,8 +1,7 @@
-// Package node puts the parts of Covey together on one machine: it makes or
-// resumes the node's identity, starts cluster, executor, scheduler, peer link and
-// HTTP API in order, connects them, and takes them apart in the order that lets
-// calls finish and leadership move before anything is closed.
+// Package node assembles one Covey daemon. It creates or loads the node's identity, and
+// starts the cluster, executor, scheduler, peer link and HTTP API. It stops them in an
+// order that lets calls finish and leadership move first.
 //
-// The parts do not know each other. What one needs of another it gets here, as a
-// function or a small interface.
+// The parts do not import each other. This package connects them with functions and
+// small interfaces.
 package node

@@ -24,14 +24,14 @@ import (
 )
 
 const (
-	// eventsGroup is the name of the events group, and of its folder.
+	// eventsGroup names the events group and its directory.
 	eventsGroup = "events"
-	// blobsTimeout bounds listing what events name.
+	// blobsTimeout bounds listing the blobs that events reference.
 	blobsTimeout = 30 * time.Second
 )
 
-// openEvents opens this node's part of the event plane. It lives on the cluster's peer
-// port, so it is closed before the cluster.
+// openEvents opens the broker. It uses the cluster's peer port, so it must close before
+// the cluster.
 func (n *Node) openEvents(context.Context) error {
 	n.triggers = trigger.NewBindings(n.cluster.View)
 	cfg := broker.Config{
@@ -56,14 +56,14 @@ func (n *Node) openEvents(context.Context) error {
 	return nil
 }
 
-// followTriggers is the control leader's part of the event plane: it keeps subscriptions in
-// step with the triggers.
+// followTriggers keeps subscriptions in sync with the triggers. It runs on the control
+// leader.
 func (n *Node) followTriggers(ctx context.Context) {
 	k := trigger.Syncer{Broker: n.events, View: n.cluster.View, Fresh: n.cluster.Consistent, Logger: n.log}
 	k.Run(ctx)
 }
 
-// livePeers are the nodes that a new events leader asks what they have at work.
+// livePeers returns the nodes that a new events leader asks for their leases.
 func (n *Node) livePeers() []string {
 	var live []string
 	for _, p := range n.cluster.Peers() {
@@ -74,7 +74,7 @@ func (n *Node) livePeers() []string {
 	return live
 }
 
-// keepPolicies tells the events leader when what the policies are made of has changed.
+// watchPolicies notifies the broker when the state behind its queue policies changes.
 func (n *Node) keepPolicies(ctx context.Context) error {
 	for seen := n.cluster.View(); ; {
 		changed := n.cluster.Changed()
@@ -90,7 +90,8 @@ func (n *Node) keepPolicies(ctx context.Context) error {
 	}
 }
 
-// eventDigests are the blobs that messages and items name, as the blob store calls them.
+// eventDigests returns the blobs that messages and items reference, in the blob store's
+// notation.
 func (n *Node) eventDigests(ctx context.Context) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		for hex, err := range n.events.Blobs(ctx) {
@@ -101,8 +102,8 @@ func (n *Node) eventDigests(ctx context.Context) iter.Seq2[string, error] {
 	}
 }
 
-// eventBlobs are the blobs that messages and items name. The events leader knows them:
-// this node may have no copy of the event plane.
+// eventBlobs asks the events leader for the blobs that messages and items reference,
+// since this node may have no replica.
 func (n *Node) eventBlobs(ctx context.Context) (iter.Seq[blob.Digest], error) {
 	if n.cluster.View().EventsBootstrapNode() == "" {
 		return func(func(blob.Digest) bool) {}, nil
@@ -129,8 +130,7 @@ func (n *Node) eventBlobs(ctx context.Context) (iter.Seq[blob.Digest], error) {
 	}, nil
 }
 
-// openDispatch makes what works events off on this node, and what accepts calls that
-// nobody waits for.
+// openDispatch creates the event dispatcher and the service for asynchronous calls.
 func (n *Node) openDispatch(context.Context) error {
 	out := egress.DefaultConfig()
 	for _, text := range n.cfg.AllowOutbound {
@@ -159,17 +159,16 @@ func (n *Node) openDispatch(context.Context) error {
 	return err
 }
 
-// fireSchedules is the control leader's part of the event plane.
+// fireSchedules enqueues scheduled runs. It runs on the control leader.
 func (n *Node) fireSchedules(ctx context.Context) {
 	t := &cron.Runner{Broker: n.events, View: n.cluster.View, Clock: n.cfg.Clock, Logger: n.log}
 	t.Run(ctx)
 }
 
-// digestPrefix is what digests in the event plane, which are in plain hex, lack to be the
-// blob store's.
+// digestPrefix turns the plain hex digests in events into those of the blob store.
 const digestPrefix = "sha256:"
 
-// contentStore are the contents of events that are too large for the event plane.
+// contentStore keeps event payloads that are too large for the Raft log.
 type contentStore struct{ store *blob.Store }
 
 // Put implements dispatch.Blobs.

@@ -12,9 +12,8 @@ import (
 	"github.com/covey-dev/covey/scheduler"
 )
 
-// keepFleet keeps scheduler, executor and blob store in step with the cluster:
-// after each change of the state or of the peers it tells them who is there and
-// which versions this node has a share of.
+// watchFleet updates the scheduler, executor and blob store after each change to the
+// state or the peers.
 func (n *Node) keepFleet(ctx context.Context) error {
 	late := time.NewTicker(lateEvery)
 	defer late.Stop()
@@ -36,8 +35,8 @@ func (n *Node) keepFleet(ctx context.Context) error {
 	}
 }
 
-// lateEvery is how often a draining node ends the instances of calls that came
-// late, from here or from nodes that had not heard of the drain.
+// drainSweepInterval is how often a draining node stops instances that late calls have
+// started.
 const lateEvery = time.Second
 
 func (n *Node) applyFleet(view *state.View) {
@@ -55,8 +54,8 @@ func (n *Node) applyFleet(view *state.View) {
 	n.blobs.Wake()
 }
 
-// specs are the versions that may run here. A draining node wants none, so that
-// its instances end after their last call.
+// specs returns the versions that may run here. A draining node has none, so its
+// instances stop after their last call.
 func (n *Node) specs(view *state.View) []executor.Spec {
 	var specs []executor.Spec
 	if self := view.Member(n.cluster.ID()); self == nil || self.Draining {
@@ -72,7 +71,7 @@ func (n *Node) specs(view *state.View) []executor.Spec {
 	return specs
 }
 
-// alive is gossip's opinion: good for choosing whom to try, nothing more.
+// alive reports gossip's view of a node. Use it only to choose which node to try first.
 func (n *Node) alive() map[state.NodeID]bool {
 	alive := map[state.NodeID]bool{}
 	for _, p := range *n.peers.Load() {
@@ -86,12 +85,12 @@ func (n *Node) onPeers(peers []cluster.Peer) {
 	n.peers.Store(&peers)
 	select {
 	case n.changed <- struct{}{}:
-	default: // a wake-up is under way already
+	default: // a wake-up is already pending
 	}
 }
 
-// onWarm is called by the cluster for every change of another node's warm set,
-// from Run on.
+// onWarm is called by the cluster, once it runs, when another node's set of warm
+// versions changes.
 func (n *Node) onWarm(node state.NodeID, version uint64, warm bool) {
 	n.sched.SetWarm(node, version, warm)
 }

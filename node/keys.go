@@ -18,15 +18,16 @@ import (
 )
 
 const (
-	// keeperTimeout bounds the question to one voter, so that a dead one leaves time
-	// to ask another.
+	// voterTimeout bounds the request to one voter, so that a dead one leaves time to
+	// try another.
 	keeperTimeout = time.Second
-	// keySweep is how long the keys of a revoked access key stay in memory at most.
+	// keySweep is the longest that the signing keys of a revoked access key stay in
+	// memory.
 	keySweep = time.Minute
 )
 
-// accessKeys seals the secrets of access keys and finds what signatures are checked
-// with: here where this node votes, else by asking those who do.
+// accessKeys seals the secrets of access keys and derives signing keys. A voter does so
+// locally, and other nodes ask a voter.
 type accessKeys struct{ node *Node }
 
 var _ api.AccessKeys = accessKeys{}
@@ -53,7 +54,7 @@ func (a accessKeys) DayKey(ctx context.Context, key *state.Token, day string) (s
 	return a.node.keyring.DayKey(ctx, key, day)
 }
 
-// source is what the keyring asks when it does not know.
+// source fetches a signing key on a keyring miss.
 func (a accessKeys) source(ctx context.Context, key *state.Token, day string) (sigv4.Key, error) {
 	if !auth.UsefulDay(day, a.node.cfg.Clock.Now()) {
 		return sigv4.Key{}, auth.ErrUnknownKey // its signature is refused anyway
@@ -71,7 +72,7 @@ func (a accessKeys) source(ctx context.Context, key *state.Token, day string) (s
 		switch reply.GetOutcome() {
 		case nodepb.DayOutcome_DAY_OUTCOME_KEY:
 			if len(reply.GetKey()) != len(out) {
-				return false, fmt.Errorf("key of a day has %d bytes", len(reply.GetKey()))
+				return false, fmt.Errorf("daily signing key has %d bytes", len(reply.GetKey()))
 			}
 			copy(out[:], reply.GetKey())
 			answer = nil
@@ -89,14 +90,14 @@ func (a accessKeys) source(ctx context.Context, key *state.Token, day string) (s
 	case answer == nil:
 		return out, nil
 	case err != nil:
-		// Whoever did not answer may know the key that the others do not know yet.
+		// A voter that did not respond may be the only one that knows the key so far.
 		return sigv4.Key{}, fmt.Errorf("ask for access key %s: %w: %w", key.ID, auth.ErrNoKeeper, err)
 	}
 	return sigv4.Key{}, fmt.Errorf("ask for access key %s: %w", key.ID, answer)
 }
 
-// askVoters asks the voters one after the other, the leader first, until ask says
-// that it is done. Otherwise it returns the errors of those who failed.
+// askVoters calls ask for each voter in turn until it reports success. Otherwise it
+// returns the collected errors.
 func (a accessKeys) askVoters(ctx context.Context, ask func(context.Context, nodepb.KeysClient) (done bool, err error)) error {
 	voters := a.voters()
 	if len(voters) == 0 {
@@ -122,7 +123,8 @@ func (a accessKeys) askVoters(ctx context.Context, ask func(context.Context, nod
 	return failed
 }
 
-// voters are the other voters, the leader first: it knows each access key.
+// voters returns the other voters. The leader comes first, because it knows every
+// access key.
 func (a accessKeys) voters() []state.NodeID {
 	c := a.node.cluster
 	leader := c.Leader()
@@ -139,7 +141,7 @@ func (a accessKeys) voters() []state.NodeID {
 	return nodes
 }
 
-// sweepKeys keeps the keyring free of what is of no use any more.
+// sweepKeys periodically drops expired and revoked keys from the keyring.
 func (n *Node) sweepKeys(ctx context.Context) error {
 	tick := time.NewTicker(keySweep)
 	defer tick.Stop()
@@ -153,7 +155,7 @@ func (n *Node) sweepKeys(ctx context.Context) error {
 	}
 }
 
-// dayKey opens an access key's secret and derives the key of a day.
+// dayKey decrypts an access key's secret and derives the signing key for a day.
 func dayKey(kek []byte, key *state.Token, day string) (sigv4.Key, error) {
 	secret, err := pki.Unseal(kek, auth.SealName(key.ID), key.Sealed)
 	if err != nil {
@@ -162,8 +164,7 @@ func dayKey(kek []byte, key *state.Token, day string) (sigv4.Key, error) {
 	return sigv4.DayKey(string(secret), day), nil
 }
 
-// keyServer answers nodes that do not vote. The peer port has made sure that it is
-// a member who asks.
+// keyServer serves non-voters. The peer port has already authenticated them as members.
 type keyServer struct {
 	nodepb.UnimplementedKeysServer
 	node *Node
@@ -182,8 +183,8 @@ func (s *keyServer) Seal(_ context.Context, req *nodepb.SealRequest) (*nodepb.Se
 	return &nodepb.SealReply{Sealed: sealed}, nil
 }
 
-// Day implements nodepb.KeysServer. It looks at this node's own state: whoever asks
-// cannot make a revoked key work by what it sends.
+// Day implements nodepb.KeysServer. It consults only this node's state, so a caller
+// cannot revive a revoked key.
 func (s *keyServer) Day(_ context.Context, req *nodepb.DayRequest) (*nodepb.DayReply, error) {
 	kek := s.node.cluster.KEK()
 	if kek == nil {
@@ -196,7 +197,7 @@ func (s *keyServer) Day(_ context.Context, req *nodepb.DayRequest) (*nodepb.DayR
 	}
 	key, err := dayKey(kek, token, req.GetDay())
 	if err != nil {
-		s.node.log.Error().Err(err).Msg("access key cannot be opened")
+		s.node.log.Error().Err(err).Msg("access key cannot be decrypted")
 		return &nodepb.DayReply{Outcome: nodepb.DayOutcome_DAY_OUTCOME_LOST}, nil
 	}
 	return &nodepb.DayReply{Outcome: nodepb.DayOutcome_DAY_OUTCOME_KEY, Key: key[:]}, nil

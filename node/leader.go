@@ -12,17 +12,17 @@ import (
 )
 
 const (
-	// contactEvery is how often the leader asks each member whether it is there.
-	// A node that is silent for 15 s loses its shares, so a few may be lost.
+	// pingInterval is how often the leader pings each member. A node loses its shares
+	// after 15 s without a response, which allows for a few lost pings.
 	contactEvery   = 3 * time.Second
 	contactTimeout = 3 * time.Second
-	// contactsAtOnce bounds the questions under way.
+	// maxConcurrentPings limits the pings in flight.
 	contactsAtOnce = 32
 )
 
-// lead is this node's work while it leads the control group: it plans
-// assignments, by its own contact with the members and not by gossip's opinion, fires
-// schedules, and has the event plane follow the triggers.
+// lead runs while this node leads the control group. It plans assignments, fires
+// schedules and syncs subscriptions. The planner relies on direct pings rather than
+// gossip.
 func (n *Node) lead(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -32,23 +32,25 @@ func (n *Node) lead(ctx context.Context) {
 	n.planner.Run(ctx)
 }
 
-// contacts is when this node itself heard from others, and what they said. Safe for
+// contacts records each member's latest response to the leader's pings. It is safe for
 // concurrent use.
 type contacts struct {
 	mu   sync.Mutex
 	last map[state.NodeID]time.Time // guarded by mu
-	// settled is what each gave up of reserved concurrency, as it said last.
+	// settled holds the shares of reserved concurrency that each node last reported as
+	// released.
 	settled map[state.NodeID][]settledShare // guarded by mu
 }
 
-// gaveUp reports that a node said so. It is assign.Config.Settled.
+// hasReleased reports whether a node has released a share. It implements
+// assign.Config.Settled.
 func (c *contacts) gaveUp(fn state.FunctionKey, id state.NodeID, since state.Index) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Contains(c.settled[id], settledShare{fn, since})
 }
 
-// gives notes what a node gave up.
+// setReleased records the shares that a node has released.
 func (c *contacts) gives(id state.NodeID, settled []settledShare) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -75,7 +77,7 @@ func (c *contacts) snapshot() map[state.NodeID]time.Time {
 	return maps.Clone(c.last)
 }
 
-// keepContacts asks every member in rounds until ctx ends.
+// pingLoop pings every member in rounds until ctx is done.
 func (n *Node) keepContacts(ctx context.Context) {
 	tick := time.NewTicker(contactEvery)
 	defer tick.Stop()
@@ -109,8 +111,8 @@ func (n *Node) contact(ctx context.Context, id state.NodeID) {
 	if err != nil {
 		return
 	}
-	// An error of any kind is silence; the planner's threshold decides.
-	reply, err := nodepb.NewQuestionsClient(conn).Ping(ctx, &nodepb.PingRequest{})
+	// Any error counts as no response. The planner decides when a node is unreachable.
+	reply, err := nodepb.NewQueryClient(conn).Ping(ctx, &nodepb.PingRequest{})
 	if err != nil {
 		return
 	}

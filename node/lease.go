@@ -12,21 +12,20 @@ import (
 )
 
 const (
-	// leaseEvery is how often a node asks for the leader's state. Several questions fit
-	// into the lease, so that an election or a lost answer does not end it.
+	// leaseEvery is the interval between renewals. Several fit into one lease, so it
+	// survives an election or a lost response.
 	leaseEvery   = 2 * time.Second
 	leaseTimeout = 3 * time.Second
 )
 
-// errNoLease refuses a function with reserved concurrency on a node that may not know
-// the shares of today.
+// errNoLease refuses a call with reserved concurrency on a node whose shares may be
+// stale.
 var errNoLease = fmt.Errorf("this node has not heard from the cluster's leader for %v, and the function has reserved concurrency: %w",
 	assign.ReserveLease, plugins.ErrNotStarted)
 
-// lease is until when this node's view is good enough to use shares of reserved
-// concurrency by: everything that the leader had committed when the question was asked
-// is in the view. It is measured by this process's monotonic clock alone. Safe for
-// concurrent use.
+// lease tracks how long this node may rely on its shares of reserved concurrency. Each
+// renewal confirms that the local view includes everything that the leader had
+// committed. It uses only the monotonic clock and is safe for concurrent use.
 type lease struct {
 	// since returns the monotonic time since some fixed moment.
 	since func() time.Duration
@@ -38,7 +37,8 @@ func newLease() *lease {
 	return &lease{since: func() time.Duration { return time.Since(began) }}
 }
 
-// renew asks; the lease runs from before the question, not from the answer.
+// renew extends the lease, counting from before the request rather than from the
+// response.
 func (l *lease) renew(ask func() error) error {
 	asked := l.since()
 	if err := ask(); err != nil {
@@ -53,7 +53,7 @@ func (l *lease) renew(ask func() error) error {
 
 func (l *lease) valid() bool { return int64(l.since()) < l.until.Load() }
 
-// keepLease renews the lease until ctx ends.
+// renewLeaseLoop renews the lease until ctx is done.
 func (n *Node) keepLease(ctx context.Context) error {
 	tick := time.NewTicker(leaseEvery)
 	defer tick.Stop()
@@ -68,9 +68,9 @@ func (n *Node) keepLease(ctx context.Context) error {
 		if valid := n.lease.valid(); valid != held && ctx.Err() == nil {
 			held = valid
 			if valid {
-				n.log.Info().Msg("functions with reserved concurrency may start here again")
+				n.log.Info().Msg("contact with the leader restored: calls with reserved concurrency resume")
 			} else {
-				n.log.Warn().Err(err).Msg("no word from the leader: functions with reserved concurrency do not start here")
+				n.log.Warn().Err(err).Msg("lost contact with the leader: refusing calls with reserved concurrency")
 			}
 		}
 		select {
@@ -81,8 +81,8 @@ func (n *Node) keepLease(ctx context.Context) error {
 	}
 }
 
-// reservedShare is executor.Config.Share. The lease comes first: the view that is read
-// after it is at least as new as the one that it is good for.
+// reservedShare implements executor.Config.Share. It checks the lease before reading
+// the view, so the view is at least as new as the one that the lease confirmed.
 func (n *Node) reservedShare(app, function string) (int, error) {
 	if !n.lease.valid() {
 		return 0, errNoLease
@@ -91,9 +91,9 @@ func (n *Node) reservedShare(app, function string) (int, error) {
 	return n.cluster.View().Reservation(key).Place(n.cluster.ID()).Share, nil
 }
 
-// settledShares are the reservations of which something is withheld from this node that
-// it uses no more: it knows of that, and what runs fits its share. The view comes first:
-// whoever is let in after the count is so by this view or a newer one.
+// settledShares returns the shares that this node has finished releasing: its running
+// calls fit the reduced share. It reads the view before counting, so later calls are
+// admitted under this view or a newer one.
 func (n *Node) settledShares() []settledShare {
 	var settled []settledShare
 	for _, r := range n.cluster.View().Reservations() {
@@ -105,8 +105,8 @@ func (n *Node) settledShares() []settledShare {
 	return settled
 }
 
-// settledShare says that what a node had of a function's reserved concurrency until an
-// index is in use no more.
+// settledShare states that a node no longer uses the share that it had before a log
+// index.
 type settledShare struct {
 	function state.FunctionKey
 	since    state.Index

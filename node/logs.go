@@ -19,13 +19,13 @@ import (
 	"github.com/covey-dev/covey/node/nodepb"
 )
 
-// tailBytes is how much of a call's log goes back with its answer: Lambda's limit.
+// tailBytes is how much of a call's log its response can include. The limit is
+// Lambda's.
 const tailBytes = 4 << 10
 
-// Logs implements management.Operations. Without Follow the lines of all nodes that
-// answer are merged by time; with it they come as they are written. A node that
-// did not give all its lines is named in a line of its own, so that nobody takes
-// what is there for everything.
+// Logs implements management.Operations. It merges the lines of all nodes by time or,
+// with Follow, yields them as they arrive. It adds a warning line for each node whose
+// lines may be missing.
 func (o operations) Logs(ctx context.Context, query wire.LogQuery) iter.Seq2[wire.LogLine, error] {
 	return func(yield func(wire.LogLine, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
@@ -35,13 +35,13 @@ func (o operations) Logs(ctx context.Context, query wire.LogQuery) iter.Seq2[wir
 			readers.Go(func() {
 				err := o.node.readLogs(ctx, &p, query, lines)
 				if err != nil && ctx.Err() == nil {
-					o.node.log.Debug().Str("peer", string(p.ID)).Err(err).Msg("node gave no logs")
+					o.node.log.Debug().Str("peer", string(p.ID)).Err(err).Msg("reading a peer's logs failed")
 					send(ctx, lines, o.node.missingLogs(&p, query))
 				}
 			})
 		}
 		var closer sync.WaitGroup
-		closer.Go(func() { // ends when the readers have, which cancel makes sure of
+		closer.Go(func() { // returns after the readers, which cancel stops
 			readers.Wait()
 			close(lines)
 		})
@@ -63,17 +63,16 @@ func (o operations) Logs(ctx context.Context, query wire.LogQuery) iter.Seq2[wir
 	}
 }
 
-// missingLogs is the line that stands for those which a node did not give. It is
-// of now, and so the last of a log that is not followed.
+// missingLogs returns the warning line for a node that did not respond. It has the
+// current time, so it sorts last.
 func (n *Node) missingLogs(p *cluster.Peer, query wire.LogQuery) wire.LogLine {
 	return wire.LogLine{
 		Time: n.cfg.Clock.Now().UTC(), App: query.App, Function: query.Function, Node: string(p.ID), RequestID: query.RequestID,
-		Stream: executor.StreamPlatform, Level: "warn", Text: "lines of node " + p.Name + " may be missing: it did not answer",
+		Stream: executor.StreamPlatform, Level: "warn", Text: "lines of node " + p.Name + " may be missing: it did not respond",
 	}
 }
 
-// merged collects lines in order of time and keeps the newest tail of them, all
-// if it is zero.
+// merged sorts lines by time and keeps the last tail of them. Zero keeps all.
 func merged(lines <-chan wire.LogLine, tail int) []wire.LogLine {
 	var all []wire.LogLine
 	for line := range lines {
@@ -106,8 +105,8 @@ func (n *Node) readLogs(ctx context.Context, p *cluster.Peer, query wire.LogQuer
 	if !query.Since.IsZero() {
 		req.SinceUnixNano = query.Since.UnixNano()
 	}
-	// One that came back a moment ago may still be waiting for its next dial.
-	stream, err := nodepb.NewQuestionsClient(conn).Logs(ctx, req, grpc.WaitForReady(p.Alive))
+	// The connection to a node that has just returned may still be in backoff.
+	stream, err := nodepb.NewQueryClient(conn).Logs(ctx, req, grpc.WaitForReady(p.Alive))
 	if err != nil {
 		return err
 	}
@@ -144,8 +143,8 @@ func (n *Node) readOwnLogs(ctx context.Context, query wire.LogQuery, out chan<- 
 	})
 }
 
-// ownLogs passes this node's lines of a function to add, or those of all functions
-// that the app has now if the query names none. It ends with the first error.
+// ownLogs passes this node's log lines to add, stopping at the first error. If the
+// query names no function, it covers all current functions of the app.
 func (n *Node) ownLogs(ctx context.Context, query executor.LogQuery, add func(function string, l *executor.LogLine) error) error {
 	functions := []string{query.Function}
 	if query.Function == "" {
@@ -154,7 +153,7 @@ func (n *Node) ownLogs(ctx context.Context, query executor.LogQuery, add func(fu
 			functions = append(functions, string(f.Name))
 		}
 	}
-	// Following takes a reader for each function, and they take turns with add.
+	// Following needs one reader per function, so serialize their calls to add.
 	var turns sync.Mutex
 	readers, ctx := errgroup.WithContext(ctx)
 	if !query.Follow {
@@ -189,7 +188,7 @@ func send(ctx context.Context, out chan<- wire.LogLine, line wire.LogLine) bool 
 	}
 }
 
-// logTail is the end of what a call that ran here has logged.
+// logTail returns the end of the log of a call that ran here.
 func (n *Node) logTail(key state.FunctionKey, requestID string) []byte {
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()

@@ -6,8 +6,8 @@ import (
 	"strconv"
 )
 
-// machineTicks tells how long the machine's processors were busy since it started,
-// and how long in all, in ticks. Both are zero when the kernel does not tell.
+// machineTicks returns the machine's busy and total CPU time since boot, in ticks. Both
+// are zero if unavailable.
 func machineTicks() (busy, total uint64) {
 	raw, err := os.ReadFile("/proc/stat")
 	if err != nil {
@@ -16,9 +16,8 @@ func machineTicks() (busy, total uint64) {
 	return ticksOf(raw)
 }
 
-// ticksOf reads the first line of /proc/stat: "cpu", then the time as user, nice,
-// system, idle, waiting for disks, and more kinds of work. Guests' time comes last
-// and is in the user's already.
+// ticksOf parses the first line of /proc/stat: "cpu", then user, nice, system, idle,
+// iowait and more. Guest time comes last and is already included in user.
 func ticksOf(stat []byte) (busy, total uint64) {
 	line, _, _ := bytes.Cut(stat, []byte("\n"))
 	fields := bytes.Fields(line)

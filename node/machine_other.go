@@ -2,5 +2,5 @@
 
 package node
 
-// machineTicks tells nothing where nobody has said how to ask.
+// machineTicks is not implemented on this platform.
 func machineTicks() (busy, total uint64) { return 0, 0 }

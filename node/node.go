@@ -38,23 +38,23 @@ import (
 	"github.com/covey-dev/covey/scheduler/assign"
 )
 
-// linkProto is the protocol of the peer link on the peer port.
+// linkProto is the ALPN name of the peer link.
 const linkProto = "covey-invoke"
 
-// recordsKept is how many invocations a node remembers for `covey explain`: some
-// minutes of a busy function, a few megabytes.
+// recordsKept is the number of invocations that a node keeps for `covey explain`. They
+// take a few megabytes.
 const recordsKept = 4096
 
-// Node is one running node. Make it with Start, work it with Run.
+// Node is one Covey daemon. Create it with [Start], then call [Node.Run].
 type Node struct {
 	cfg      Config
 	log      zerolog.Logger
 	started  time.Time
-	booted   time.Time // as started, by the clock that is never set
+	booted   time.Time // has a monotonic reading
 	registry *prometheus.Registry
 	listener net.Listener
-	// AdminToken is set when Start founded a cluster: the first credential, which
-	// also lies in DataDir/admin.token.
+	// AdminToken is set if Start created the cluster. It is also stored in
+	// DataDir/admin.token.
 	AdminToken string
 
 	cluster  *cluster.Cluster
@@ -66,7 +66,7 @@ type Node struct {
 	dispatch *dispatch.Dispatcher
 	async    *async.Calls
 	services services
-	// hostCalls serves what functions ask for.
+	// hostCalls serves requests from functions.
 	hostCalls *hostcall.Server
 	sched     *scheduler.Scheduler
 	exec      *executor.Executor
@@ -78,7 +78,7 @@ type Node struct {
 	journal   *usage.Journal
 	api       *api.Server
 	planner   *assign.Loop
-	// contacts is whom this node heard from itself while it leads.
+	// contacts holds the results of this node's pings while it leads.
 	contacts contacts
 	lease    *lease
 	peers    atomic.Pointer[[]cluster.Peer]
@@ -87,7 +87,7 @@ type Node struct {
 	draining  atomic.Bool
 	closeOnce sync.Once
 	closeErr  error
-	// cleanup are the steps that undo Start, run last-in-first-out.
+	// cleanup holds the steps that undo Start. They run in reverse order.
 	cleanup []step
 }
 
@@ -100,10 +100,9 @@ func (n *Node) onClose(name string, do func() error) {
 	n.cleanup = append(n.cleanup, step{name, do})
 }
 
-// Start founds, joins or resumes a cluster as the configuration says, and opens
-// everything that the node consists of. Joining blocks until a member answered
-// or ctx ends. Nothing is served before Run; a Node that is not run must be
-// closed.
+// Start creates, joins or resumes a cluster, and opens all parts of the node. Joining
+// blocks until a member responds or ctx is done. The node serves nothing until Run. The
+// caller must run or close it.
 func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("node configuration: %w", err)
@@ -134,7 +133,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// Close undoes Start. It is idempotent, and Run calls it at its end.
+// Close undoes Start. It is idempotent, and Run calls it before returning.
 func (n *Node) Close() error {
 	n.closeOnce.Do(func() {
 		var errs []error
@@ -148,10 +147,10 @@ func (n *Node) Close() error {
 	return n.closeErr
 }
 
-// APIAddr is the address that the HTTP API listens on.
+// APIAddr returns the listen address of the HTTP API.
 func (n *Node) APIAddr() net.Addr { return n.listener.Addr() }
 
-// Cluster is this node's part of the cluster.
+// Cluster returns this node's cluster membership.
 func (n *Node) Cluster() *cluster.Cluster { return n.cluster }
 
 func (n *Node) openMetrics(context.Context) error {
@@ -165,7 +164,7 @@ func (n *Node) openMetrics(context.Context) error {
 	)
 }
 
-// openSandbox comes first: it ends what an earlier daemon left running.
+// openSandbox runs first, because it kills the orphans of an earlier daemon.
 func (n *Node) openSandbox(context.Context) error {
 	cfg := sandbox.DefaultConfig()
 	cfg.DataDir, cfg.Links, cfg.Logger = n.cfg.DataDir, runtimes.Links(n.cfg.DataDir, runtimes.Sources()), n.cfg.Logger
@@ -178,8 +177,8 @@ func (n *Node) openSandbox(context.Context) error {
 	return nil
 }
 
-// openListener binds the API's port before the cluster starts, because the others
-// are told where it is.
+// openListener binds the API port before the cluster starts, because the cluster
+// advertises its address.
 func (n *Node) openListener(ctx context.Context) error {
 	var lc net.ListenConfig
 	l, err := lc.Listen(ctx, "tcp", n.cfg.API)
@@ -196,7 +195,7 @@ func (n *Node) openListener(ctx context.Context) error {
 	return nil
 }
 
-// clusterConfig is what the cluster is told about this node.
+// clusterConfig derives the cluster's configuration from the node's.
 func (n *Node) clusterConfig() (cluster.Config, error) {
 	c := cluster.DefaultConfig()
 	if n.cfg.Fast {
@@ -220,21 +219,21 @@ func (n *Node) clusterConfig() (cluster.Config, error) {
 	}
 	c.OnWarm, c.OnPeers = n.onWarm, n.onPeers
 	c.Exit = func(reason error) {
-		n.log.Error().Err(reason).Msg("disk is beyond hope, ending the process")
+		n.log.Error().Err(reason).Msg("disk does not respond, exiting")
 		n.cfg.Exit(exitDisk)
 	}
 	c.Clock, c.Logger, c.Registerer = n.cfg.Clock, n.cfg.Logger, n.registry
 	return c, nil
 }
 
-// blobDir is the folder of the blob store in the data directory.
+// blobDir is the blob store's directory within the data directory.
 const blobDir = "blobs"
 
 // exitDisk is the exit code of a node whose disk hangs (EX_SOFTWARE, so that a
 // service manager restarts it).
 const exitDisk = 70
 
-// memory is the budget for instances.
+// memory returns the memory budget for instances, in bytes.
 func (n *Node) memory() int64 {
 	if n.cfg.Memory > 0 {
 		return n.cfg.Memory
@@ -263,7 +262,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 	}
 	if n.cluster, err = cluster.Open(cfg); err != nil {
 		if errors.Is(err, cluster.ErrNotFounded) {
-			return fmt.Errorf("%w: found a cluster with --init, or join one with --join TOKEN", err)
+			return fmt.Errorf("%w: create a cluster with --init, or join one with --join TOKEN", err)
 		}
 		return err
 	}
@@ -274,7 +273,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 		return err
 	}
 	n.cluster.LeaderWork(n.lead)
-	nodepb.RegisterQuestionsServer(n.cluster, &peerServer{node: n})
+	nodepb.RegisterQueryServer(n.cluster, &peerServer{node: n})
 	nodepb.RegisterInstancesServer(n.cluster, &warmer{node: n})
 	nodepb.RegisterKeysServer(n.cluster, &keyServer{node: n})
 	n.log = n.log.With().Str("node", string(n.cluster.ID())).Logger()
@@ -342,7 +341,7 @@ func (n *Node) openLink(context.Context) error {
 		return err
 	}
 	if err := n.registry.Register(n.path.Traffic()); err != nil {
-		return fmt.Errorf("register metrics of traffic: %w", err)
+		return fmt.Errorf("register traffic metrics: %w", err)
 	}
 	return nil
 }
@@ -388,16 +387,16 @@ func (n *Node) openAPI(context.Context) error {
 	return nil
 }
 
-// openRuntimes finds out what this machine can host, before the cluster is told.
+// openRuntimes detects the available runtimes before the cluster advertises them.
 func (n *Node) openRuntimes(ctx context.Context) error {
 	if n.cfg.Program == "" {
 		return nil
 	}
 	program, err := os.Open(n.cfg.Program)
 	if err != nil {
-		return fmt.Errorf("open program of runtimes: %w", err)
+		return fmt.Errorf("open the covey binary: %w", err)
 	}
-	n.onClose("program of runtimes", program.Close)
+	n.onClose("covey binary", program.Close)
 	n.runtimes, err = runtimes.Detect(ctx, runtimes.DetectConfig{
 		DataDir: n.cfg.DataDir, Sandbox: n.sandbox, Program: program, Sources: runtimes.Sources(), Logger: n.log,
 	})

@@ -20,10 +20,10 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// clockWarning is the difference of clocks that people are told about.
+// clockWarning is the clock skew that triggers a warning.
 const clockWarning = 500 * time.Millisecond
 
-// operations is what the API asks of a node beyond the control state.
+// operations implements management.Operations.
 type operations struct{ node *Node }
 
 var _ management.Operations = operations{}
@@ -53,7 +53,7 @@ func (o operations) Nodes(ctx context.Context) []wire.NodeStatus {
 		if reply := answers[m.ID]; reply != nil {
 			addStatus(&s, reply)
 		} else {
-			s.Error = "did not answer"
+			s.Error = "did not respond"
 		}
 		out = append(out, s)
 	}
@@ -61,7 +61,7 @@ func (o operations) Nodes(ctx context.Context) []wire.NodeStatus {
 	return out
 }
 
-// memberStatus is what the state knows of a node.
+// memberStatus returns the part of a node's status that is in the replicated state.
 func memberStatus(m *state.Member) wire.NodeStatus {
 	return wire.NodeStatus{
 		ID: string(m.ID), Name: m.Name, Role: roleName(m.Role), Draining: m.Draining,
@@ -75,7 +75,7 @@ func roleName(r clusterpb.Role) string {
 	return strings.ToLower(strings.TrimPrefix(r.String(), "ROLE_"))
 }
 
-// addStatus adds what only the node itself knows.
+// addStatus adds the figures that the node reported itself.
 func addStatus(s *wire.NodeStatus, reply *nodepb.StatusReply) {
 	s.Instances, s.InFlight, s.Queued = int(reply.GetInstances()), int(reply.GetInFlight()), int(reply.GetQueued())
 	s.MemoryUsedBytes, s.MemoryBudgetBytes = reply.GetMemoryUsedBytes(), reply.GetMemoryBudgetBytes()
@@ -122,7 +122,7 @@ func (o operations) Status(ctx context.Context) wire.Status {
 	return s
 }
 
-// warnings are for people.
+// warnings returns the problems that `covey status` shows.
 func (n *Node) warnings(s *wire.Status) []string {
 	var warnings []string
 	if off := n.cluster.ClockOffset(); off.Abs() > clockWarning {
@@ -132,10 +132,10 @@ func (n *Node) warnings(s *wire.Status) []string {
 		warnings = append(warnings, "this node no longer follows the cluster's state: "+err.Error())
 	}
 	if !s.Quorum {
-		warnings = append(warnings, "no quorum: deploys and other changes are refused, known functions go on")
+		warnings = append(warnings, "no quorum: deployed functions keep working, but deploys and other changes fail")
 	}
 	if s.Voters == 1 && s.Voters+s.Standbys+s.Observers > 1 {
-		warnings = append(warnings, "one copy votes: losing that node's disk loses the cluster's state; a third node makes it three")
+		warnings = append(warnings, "only one voter: losing its disk loses the cluster's state; run at least three nodes")
 	}
 	return append(warnings, n.sandboxWarnings()...)
 }
@@ -167,14 +167,15 @@ func (o operations) Explain(ctx context.Context, requestID string) (*invoke.Reco
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		// A client that asked two nodes left two records; the later one tells more.
+		// A client that retried on another node left two records. The later one has the
+		// outcome.
 		if found == nil || r.Start.After(found.Start) {
 			found = &r
 		}
 		return nil
 	})
 	if found == nil {
-		return nil, fmt.Errorf("%w: no node remembers request %s; nodes keep the last %d", plugins.ErrNotFound, requestID, recordsKept)
+		return nil, fmt.Errorf("%w: no node has a record of request %s; each keeps the last %d", plugins.ErrNotFound, requestID, recordsKept)
 	}
 	return found, nil
 }
@@ -188,23 +189,23 @@ func (o operations) JoinToken(ctx context.Context, ttl time.Duration, uses int) 
 // Ready implements management.Operations.
 func (o operations) Ready(context.Context) []wire.Check {
 	n := o.node
-	checks := []wire.Check{{Name: "draining", OK: !n.draining.Load(), Detail: "this node takes new work"}}
+	checks := []wire.Check{{Name: "draining", OK: !n.draining.Load(), Detail: "this node accepts new work"}}
 	if n.draining.Load() {
 		checks[0].Detail = "this node is stopping"
 	}
 	member := n.cluster.View().Member(n.cluster.ID())
-	checks = append(checks, wire.Check{Name: "member", OK: member != nil, Detail: "this node is in the cluster's state"})
+	checks = append(checks, wire.Check{Name: "member", OK: member != nil, Detail: "this node is a member of the cluster"})
 	if member != nil && member.Draining {
-		checks[0] = wire.Check{Name: "draining", OK: false, Detail: "an operator drains this node"}
+		checks[0] = wire.Check{Name: "draining", OK: false, Detail: "an operator has drained this node"}
 	}
 	halted := wire.Check{Name: "state", OK: n.cluster.Halted() == nil, Detail: "this node follows the cluster's state"}
 	if err := n.cluster.Halted(); err != nil {
 		halted.Detail = err.Error()
 	}
-	// Not a reason to turn work away: known functions answer without a quorum.
+	// This check never fails, because deployed functions work without a quorum.
 	leader := wire.Check{Name: "leader", OK: true, Detail: "control writes are possible"}
 	if n.cluster.Leader() == "" {
-		leader.Detail = "no leader is known: changes are refused, known functions go on"
+		leader.Detail = "no leader: deployed functions keep working, but changes fail"
 	}
 	return append(checks, halted, leader)
 }

@@ -15,11 +15,11 @@ import (
 	"github.com/covey-dev/covey/node/telemetry/usage"
 )
 
-// askTimeout bounds a question to another node: an operator rather reads "did not
-// answer" than waits.
+// askTimeout bounds a query to another node. Operators prefer a partial result to a
+// long wait.
 const askTimeout = 2 * time.Second
 
-// peerClient is a node that answers questions: this one, or another over gRPC.
+// peerClient queries a node, either this one or another over gRPC.
 type peerClient interface {
 	Usage(ctx context.Context, req *nodepb.UsageRequest) (*nodepb.UsageReply, error)
 	Explain(ctx context.Context, req *nodepb.ExplainRequest) (*nodepb.ExplainReply, error)
@@ -32,8 +32,8 @@ var (
 	_ peerClient = otherNode{}
 )
 
-// otherNode asks over gRPC.
-type otherNode struct{ client nodepb.QuestionsClient }
+// otherNode is the peerClient of a remote node.
+type otherNode struct{ client nodepb.QueryClient }
 
 func (o otherNode) Usage(ctx context.Context, req *nodepb.UsageRequest) (*nodepb.UsageReply, error) {
 	return o.client.Usage(ctx, req)
@@ -51,8 +51,8 @@ func (o otherNode) Traffic(ctx context.Context, req *nodepb.TrafficRequest) (*no
 	return o.client.Traffic(ctx, req)
 }
 
-// ask puts a question to every member at once, this node included, and returns
-// once all have answered or failed. It calls do on a goroutine per node.
+// ask queries all members concurrently, including this node, and returns when each has
+// responded or failed. It calls do on one goroutine per node.
 func (n *Node) ask(ctx context.Context, do func(ctx context.Context, m *state.Member, a peerClient) error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
@@ -64,7 +64,7 @@ func (n *Node) ask(ctx context.Context, do func(ctx context.Context, m *state.Me
 				err = do(ctx, m, a)
 			}
 			if err != nil {
-				n.log.Debug().Str("peer", string(m.ID)).Err(err).Msg("node did not answer")
+				n.log.Debug().Str("peer", string(m.ID)).Err(err).Msg("node did not respond")
 			}
 		})
 	}
@@ -79,16 +79,16 @@ func (n *Node) peerClient(ctx context.Context, id state.NodeID) (peerClient, err
 	if err != nil {
 		return nil, err
 	}
-	return otherNode{nodepb.NewQuestionsClient(conn)}, nil
+	return otherNode{nodepb.NewQueryClient(conn)}, nil
 }
 
-// peerServer answers other nodes about this one.
+// peerServer serves queries about this node.
 type peerServer struct {
-	nodepb.UnimplementedQuestionsServer
+	nodepb.UnimplementedQueryServer
 	node *Node
 }
 
-// Logs implements nodepb.QuestionsServer.
+// Logs implements nodepb.QueryServer.
 func (q *peerServer) Logs(req *nodepb.LogsRequest, stream grpc.ServerStreamingServer[nodepb.LogLine]) error {
 	query := executor.LogQuery{
 		App: req.GetApp(), Function: req.GetFunction(), RequestID: req.GetRequestId(),
@@ -105,7 +105,7 @@ func (q *peerServer) Logs(req *nodepb.LogsRequest, stream grpc.ServerStreamingSe
 	})
 }
 
-// textOf is a line's message with the fields that a structured logger added.
+// textOf returns a line's message followed by its structured fields.
 func textOf(line executor.LogLine) string {
 	if len(line.Fields) == 0 {
 		return line.Message
@@ -113,7 +113,7 @@ func textOf(line executor.LogLine) string {
 	return line.Message + " " + string(line.Fields)
 }
 
-// Usage implements nodepb.QuestionsServer.
+// Usage implements nodepb.QueryServer.
 func (q *peerServer) Usage(_ context.Context, req *nodepb.UsageRequest) (*nodepb.UsageReply, error) {
 	reply := &nodepb.UsageReply{}
 	for _, r := range q.node.journal.Rows(req.GetApp()) {
@@ -130,7 +130,7 @@ func rowToPB(r usage.Row) *nodepb.UsageRow {
 	}
 }
 
-// Explain implements nodepb.QuestionsServer.
+// Explain implements nodepb.QueryServer.
 func (q *peerServer) Explain(_ context.Context, req *nodepb.ExplainRequest) (*nodepb.ExplainReply, error) {
 	record, ok := q.node.records.Find(req.GetRequestId())
 	if !ok {
@@ -143,7 +143,7 @@ func (q *peerServer) Explain(_ context.Context, req *nodepb.ExplainRequest) (*no
 	return &nodepb.ExplainReply{Found: true, Record: raw}, nil
 }
 
-// Ping implements nodepb.QuestionsServer.
+// Ping implements nodepb.QueryServer.
 func (q *peerServer) Ping(context.Context, *nodepb.PingRequest) (*nodepb.PingReply, error) {
 	reply := &nodepb.PingReply{}
 	for _, s := range q.node.settledShares() {
@@ -154,12 +154,12 @@ func (q *peerServer) Ping(context.Context, *nodepb.PingRequest) (*nodepb.PingRep
 	return reply, nil
 }
 
-// Status implements nodepb.QuestionsServer.
+// Status implements nodepb.QueryServer.
 func (q *peerServer) Status(context.Context, *nodepb.StatusRequest) (*nodepb.StatusReply, error) {
 	return q.node.selfStatus(), nil
 }
 
-// selfStatus is what only this node knows of itself.
+// selfStatus returns this node's live figures.
 func (n *Node) selfStatus() *nodepb.StatusReply {
 	reply := &nodepb.StatusReply{
 		MemoryBudgetBytes: n.memory(), StateIndex: uint64(n.cluster.View().Index()), BuildVersion: n.cfg.Build,
@@ -187,7 +187,7 @@ func (n *Node) selfStatus() *nodepb.StatusReply {
 		reply.MemoryUsedBytes += in.MemoryLimit
 	}
 	for _, f := range n.exec.Failing() {
-		of(f.Key).Problem = fmt.Sprintf("ended %d times in a row: %s", f.Failures, f.Reason)
+		of(f.Key).Problem = fmt.Sprintf("exited %d times in a row: %s", f.Failures, f.Reason)
 	}
 	return reply
 }

@@ -12,15 +12,15 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// layer is a group of tasks that end together. Layers start from the ground up
-// and end from the top down.
+// layer is a group of tasks that stop together. Layers stop in the reverse order of
+// their start.
 type layer struct {
 	tasks *errgroup.Group
 	ctx   context.Context
 	stop  context.CancelFunc
 }
 
-// newLayer makes a layer whose failure is reported to failed.
+// newLayer returns a layer that reports its failure to failed.
 func newLayer(failed func(error)) *layer {
 	ctx, stop := context.WithCancel(context.Background())
 	g, ctx := errgroup.WithContext(ctx)
@@ -33,7 +33,7 @@ func newLayer(failed func(error)) *layer {
 	return l
 }
 
-// run adds a task. A task that fails ends its layer, and with it the node.
+// run starts a task. If it fails, the layer and then the whole node stop.
 func (l *layer) run(name string, task func(context.Context) error) {
 	l.tasks.Go(func() error {
 		if err := task(l.ctx); err != nil && !errors.Is(err, context.Canceled) {
@@ -48,13 +48,15 @@ func (l *layer) end() error {
 	return l.tasks.Wait()
 }
 
-// Run serves until ctx ends or a part of the node fails. It then stops in order
-// and returns once nothing of the node is left. It is called once.
+// Run serves until ctx is done or a part fails, then shuts down and returns. It may be
+// called only once.
 //
-// The order, and why: refuse new work, so that balancers and peers turn away;
-// finish the calls in flight, up to the drain timeout; end the instances; hand
-// over the leadership of events and of the cluster and leave gossip, so that the others
-// need not find out; close Raft and the stores.
+// The shutdown order is:
+//   - refuse new work, so that load balancers and peers go elsewhere
+//   - finish the calls in flight, up to the drain timeout
+//   - stop the instances
+//   - hand over both leaderships and leave gossip, which spares the peers a timeout
+//   - close Raft and the stores
 func (n *Node) Run(ctx context.Context) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
@@ -89,8 +91,8 @@ func (n *Node) Run(ctx context.Context) error {
 	return err
 }
 
-// serveAPI serves once this node has a state to answer by. Until then callers wait
-// in the listener's backlog: "unknown token" would be a lie.
+// serveAPI starts serving once the node has the cluster's state. Until then, clients
+// wait in the listen backlog rather than get a false "unknown token".
 func (n *Node) serveAPI(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
@@ -100,7 +102,7 @@ func (n *Node) serveAPI(ctx context.Context) error {
 	}
 }
 
-// dispatchEvents works events off once this node knows what they are for.
+// dispatchEvents starts processing events once the node has the cluster's state.
 func (n *Node) dispatchEvents(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
@@ -110,7 +112,7 @@ func (n *Node) dispatchEvents(ctx context.Context) error {
 	}
 }
 
-// drain turns new work away and waits for the calls in flight.
+// drain refuses new work and waits for the calls in flight.
 func (n *Node) drain() error {
 	n.draining.Store(true)
 	n.api.Drain()
@@ -119,7 +121,7 @@ func (n *Node) drain() error {
 	ctx, cancel := context.WithTimeout(context.Background(), n.cfg.DrainTimeout)
 	defer cancel()
 	if err := n.exec.Drain(ctx); err != nil {
-		// Stopping goes on: the calls that are left are ended with their instances.
+		// Continue the shutdown. The remaining calls die with their instances.
 		n.log.Warn().Err(err).Msg("calls were still running at the end of the drain timeout")
 	}
 	return nil
@@ -130,10 +132,10 @@ func (n *Node) dialLink(ctx context.Context, node state.NodeID) (net.Conn, error
 	return n.cluster.Dial(ctx, node, linkProto)
 }
 
-// errNoPeer is a connection of the peer link whose other end is no member.
+// errNoPeer rejects a peer link connection from a non-member.
 var errNoPeer = errors.New("connection is not from a member")
 
-// peerOf tells which node is at the other end of a connection to this node.
+// peerOf returns the node at the other end of an inbound connection.
 func peerOf(conn net.Conn) (state.NodeID, error) {
 	id, ok := raftgroup.PeerOf(conn)
 	if !ok {

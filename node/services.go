@@ -76,7 +76,7 @@ func (n *Node) openHostCalls(context.Context) (err error) {
 	return err
 }
 
-// hostCall is the executor's way there: it is opened before what serves the calls.
+// hostCall forwards to the host call server, which is created after the executor.
 func (n *Node) hostCall(ctx context.Context, caller executor.Key, call *plugins.HostCall) (*plugins.HostReply, error) {
 	return n.hostCalls.Serve(ctx, caller, call)
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/covey-dev/covey/node/nodepb"
 )
 
-// report puts together what the nodes answered last.
+// report combines the latest replies of all nodes.
 func (w *topWatch) report() wire.Top {
 	n := w.node
 	view, alive, leader := n.cluster.View(), n.alive(), n.cluster.Leader()
@@ -37,7 +37,7 @@ func (w *topWatch) report() wire.Top {
 			out.Alive++
 		}
 		if seen := w.nodes[m.ID]; seen == nil || !seen.answered {
-			node.Error = "did not answer"
+			node.Error = "did not respond"
 		} else {
 			seen.describe(&node)
 			seen.addTo(functions)
@@ -62,12 +62,12 @@ func (w *topWatch) report() wire.Top {
 	return out
 }
 
-// describe fills in what only the node itself knows.
+// describe fills in the figures that the node reported itself.
 func (n *watched) describe(node *wire.TopNode) {
 	s := n.reply.GetStatus()
 	node.MemoryUsedBytes, node.MemoryBudgetBytes = s.GetMemoryUsedBytes(), s.GetMemoryBudgetBytes()
 	node.Busy, node.Starting = int(n.reply.GetBusy()), int(n.reply.GetStarting())
-	// The two are read one after the other, so an instance may be in both.
+	// The two counts are not read atomically, so the difference can be negative.
 	node.Idle = max(int(s.GetInstances())-node.Busy, 0)
 	node.InFlight, node.Queued = int(s.GetInFlight()), int(s.GetQueued())
 	if n.cpuIsTold {
@@ -117,7 +117,7 @@ func (n *watched) addTo(functions map[state.VersionKey]*topSum) {
 	}
 }
 
-// finish turns the sums into what is shown.
+// finish computes the displayed figures from the sums.
 func (s *topSum) finish(view *state.View, key state.VersionKey) wire.TopFunction {
 	f := s.TopFunction
 	if function := view.Function(key.App, key.Function); function != nil {
@@ -132,13 +132,13 @@ func (s *topSum) finish(view *state.View, key state.VersionKey) wire.TopFunction
 	if f.Calls == 0 {
 		return f
 	}
-	ratio := min(float64(f.Cold)/float64(f.Calls), 1) // a call may be half counted
+	ratio := min(float64(f.Cold)/float64(f.Calls), 1) // the counters are not read atomically
 	f.ColdRatio = &ratio
 	f.P50MS, f.P99MS = quantileMS(&s.times, 0.5), quantileMS(&s.times, 0.99)
 	return f
 }
 
-// quantileMS is a quantile in milliseconds, nil when there is none.
+// quantileMS returns a quantile in milliseconds, or nil if there were no calls.
 func quantileMS(h *invoke.Histogram, q float64) *float64 {
 	if h.Count() == 0 {
 		return nil
@@ -154,9 +154,9 @@ func perSecond(n uint64, window time.Duration) float64 {
 	return math.Round(1e3*float64(n)/window.Seconds()) / 1e3
 }
 
-// Top implements management.Operations: it asks all nodes at once for their counters, and
-// again after each interval, and yields the difference. An interval is longer when
-// a node makes it wait; the rates are of the time that really passed.
+// Top implements management.Operations. It polls the counters of all nodes once per
+// interval and yields the differences. A slow node can stretch an interval, so rates
+// use the actual elapsed time.
 func (o operations) Top(ctx context.Context, query wire.TopQuery) iter.Seq[wire.Top] {
 	return func(yield func(wire.Top) bool) {
 		watch := &topWatch{node: o.node, nodes: map[state.NodeID]*watched{}, patience: topPatience(query.Interval)}
@@ -177,38 +177,38 @@ func (o operations) Top(ctx context.Context, query wire.TopQuery) iter.Seq[wire.
 	}
 }
 
-// topPatience is how long a node may take to answer: about an interval, so that a
-// silent one does not hold up the view of the others.
+// topTimeout returns how long a node may take to respond. It is about one interval, so
+// that an unreachable node does not stall the report.
 func topPatience(interval time.Duration) time.Duration {
 	return min(max(interval, 500*time.Millisecond), askTimeout)
 }
 
-// topWatch is what one viewer of the cluster knows of its nodes.
+// topWatch holds the state of one `covey top` session.
 type topWatch struct {
 	node     *Node
 	patience time.Duration
-	last     time.Time // when look was called last
+	last     time.Time // time of the last poll
 	window   time.Duration
 
 	mu    sync.Mutex
 	nodes map[state.NodeID]*watched // guarded by mu
 }
 
-// watched is one node's newest answer, and its counters as of that.
+// watched holds one node's latest reply and counters.
 type watched struct {
 	reply    *nodepb.TrafficReply
 	versions map[state.VersionKey]*invoke.VersionTraffic
-	// answered tells whether it answered the last question.
+	// answered is set if the node responded to the last poll.
 	answered bool
-	// window is the time between its last two answers, zero while there are no two
-	// of one boot. calls and the others are what changed in it.
+	// window is the time between the last two replies, or zero if they are from
+	// different boots. The following fields are the changes within it.
 	window    time.Duration
 	changed   map[state.VersionKey]*invoke.VersionTraffic
-	cpu       float64 // of all processors, 0 to 1
+	cpu       float64 // utilization of all CPUs, 0 to 1
 	cpuIsTold bool
 }
 
-// look asks all nodes.
+// poll queries all nodes.
 func (w *topWatch) look(ctx context.Context) {
 	now := time.Now()
 	w.window, w.last = now.Sub(w.last), now
@@ -234,9 +234,9 @@ func (w *topWatch) look(ctx context.Context) {
 		n := w.nodes[m.ID]
 		w.mu.Unlock()
 		if n == nil {
-			return nil // joined since; the next look has it
+			return nil // just joined; the next poll includes it
 		}
-		// Nobody else touches n: a member is asked once at a time.
+		// n needs no lock, because each member has one query at a time.
 		reply, err := a.Traffic(ctx, &nodepb.TrafficRequest{Since: n.reply.GetSample(), Boot: n.reply.GetBoot()})
 		if err == nil {
 			n.take(reply)
@@ -245,11 +245,11 @@ func (w *topWatch) look(ctx context.Context) {
 	})
 }
 
-// take makes a reply the newest one.
+// update records a new reply.
 func (n *watched) take(reply *nodepb.TrafficReply) {
 	before := n.reply
 	if before.GetBoot() != reply.GetBoot() {
-		// The first answer, or the first of another boot, holds all.
+		// The first reply of each boot contains all counters.
 		before, n.versions = nil, map[state.VersionKey]*invoke.VersionTraffic{}
 	}
 	n.answered, n.reply = true, reply
@@ -272,7 +272,7 @@ func (n *watched) take(reply *nodepb.TrafficReply) {
 	}
 }
 
-// Traffic implements nodepb.QuestionsServer.
+// Traffic implements nodepb.QueryServer.
 func (q *peerServer) Traffic(_ context.Context, req *nodepb.TrafficRequest) (*nodepb.TrafficReply, error) {
 	n := q.node
 	since := req.GetSince()
@@ -313,7 +313,7 @@ func trafficToPB(v *invoke.VersionTraffic) *nodepb.VersionTraffic {
 	return out
 }
 
-// trafficFromPB trusts another node for its counts, but not for their places.
+// trafficFromPB converts a peer's counts and checks their bucket indexes.
 func trafficFromPB(v *nodepb.VersionTraffic) *invoke.VersionTraffic {
 	out := &invoke.VersionTraffic{
 		Key: state.VersionKey{App: state.AppName(v.GetApp()), Function: state.FunctionName(v.GetFunction()), Number: state.VersionNumber(v.GetVersion())},

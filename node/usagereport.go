@@ -14,8 +14,8 @@ import (
 	"github.com/covey-dev/covey/node/telemetry/usage"
 )
 
-// Usage implements management.Operations: the committed hours, and what the live nodes
-// have metered since. Nodes that did not answer are named.
+// Usage implements management.Operations. It adds the uncommitted usage of reachable
+// nodes to the committed hours, and lists the nodes that did not respond.
 func (o operations) Usage(ctx context.Context, query wire.UsageQuery) (wire.UsageReport, error) {
 	n := o.node
 	until := query.Until

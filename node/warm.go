@@ -13,27 +13,27 @@ import (
 	"github.com/covey-dev/covey/node/nodepb"
 )
 
-// warmer starts instances for other nodes' requests.
+// warmer starts instances at the request of other nodes.
 type warmer struct {
 	nodepb.UnimplementedInstancesServer
 	node *Node
 }
 
-// Warm implements nodepb.InstancesServer. A version that this node has not heard of yet
-// is no failure: whoever waits asks again.
+// Warm implements nodepb.InstancesServer. An unknown version is not a failure, because
+// the caller polls until this node has caught up.
 func (w *warmer) Warm(_ context.Context, req *nodepb.WarmRequest) (*nodepb.WarmReply, error) {
 	return w.node.warmHere(state.VersionKey{
 		App: state.AppName(req.GetApp()), Function: state.FunctionName(req.GetFunction()), Number: state.VersionNumber(req.GetVersion()),
 	}, int(req.GetInstances())), nil
 }
 
-// warmHere has instances of a version started on this node.
+// warmHere starts instances of a version on this node.
 func (n *Node) warmHere(key state.VersionKey, instances int) *nodepb.WarmReply {
 	view := n.cluster.View()
 	reply := &nodepb.WarmReply{Wanted: int64(instances)}
 	ver := view.Version(key)
 	if ver == nil {
-		reply.Problem = "has not heard of it yet"
+		reply.Problem = "does not know the version yet"
 		return reply
 	}
 	spec, ok := invoke.SpecOn(view, n.cluster.ID(), ver)
@@ -54,16 +54,16 @@ func (n *Node) warmHere(key state.VersionKey, instances int) *nodepb.WarmReply {
 	for _, f := range n.exec.Failing() {
 		if f.Key == spec.Key && load.Instances < instances {
 			reply.Problem = f.Reason
-			reply.Failed = load.Starting == 0 && !f.Until.IsZero() // it will not start for a while
+			reply.Failed = load.Starting == 0 && !f.Until.IsZero() // the version is in backoff
 		}
 	}
 	return reply
 }
 
-// warmTimeout bounds one round of questions. Nothing is waited for in it.
+// warmTimeout bounds one round of requests. None of them waits for a start.
 const warmTimeout = 5 * time.Second
 
-// Warm implements api.Operations.
+// Warm implements management.Operations.
 func (o operations) Warm(ctx context.Context, ver *state.Version, like []state.VersionNumber, in wire.WarmRequest) wire.WarmReport {
 	n := o.node
 	plan := in.Nodes
@@ -85,10 +85,10 @@ func (o operations) Warm(ctx context.Context, ver *state.Version, like []state.V
 	return report
 }
 
-// warmPlan chooses the nodes on which a version is warmed up: those on which the
-// versions are warm whose calls it will get, as far as they may run it, and from the
-// ring as many others as are missing, but one at least. With no number of instances
-// given, a node gets as many as it has of those versions.
+// warmPlan chooses the nodes on which to warm up a version: as many as the outgoing
+// versions are warm on, and at least one. It prefers those same nodes and fills up from
+// the hash ring. By default, each node gets as many instances as it has of the outgoing
+// versions.
 func (n *Node) warmPlan(ctx context.Context, ver *state.Version, like []state.VersionNumber, instances int) []wire.WarmNode {
 	view := n.cluster.View()
 	var mu sync.Mutex
@@ -111,7 +111,7 @@ func (n *Node) warmPlan(ctx context.Context, ver *state.Version, like []state.Ve
 	mu.Lock()
 	defer mu.Unlock()
 	runners := n.sched.Runners(ver, view.Assignment(ver.Key))
-	// Stable, so that the ring's order remains among those that have nothing.
+	// A stable sort keeps the ring's order among nodes without instances.
 	slices.SortStableFunc(runners, func(a, b state.NodeID) int { return cmp.Compare(has[b], has[a]) })
 	var plan []wire.WarmNode
 	for _, id := range runners[:min(len(runners), max(len(has), 1))] {
@@ -124,20 +124,20 @@ func (n *Node) warmPlan(ctx context.Context, ver *state.Version, like []state.Ve
 	return plan
 }
 
-// warmOn has instances started on one node and tells how far they are.
+// warmOn asks one node to start instances and returns its progress.
 func (n *Node) warmOn(ctx context.Context, key state.VersionKey, at wire.WarmNode) wire.WarmNode {
 	out := wire.WarmNode{Node: at.Node, Wanted: at.Wanted}
 	id := state.NodeID(at.Node)
 	m := n.cluster.View().Member(id)
 	if m == nil {
-		out.Problem, out.Failed = "is not a member any more", true
+		out.Problem, out.Failed = "is no longer a member", true
 		return out
 	}
 	out.Name = m.Name
 	reply, err := n.askWarm(ctx, id, key, at.Wanted)
 	if err != nil {
 		n.log.Debug().Str("peer", at.Node).Err(err).Msg("node did not warm up")
-		out.Problem = "did not answer"
+		out.Problem = "did not respond"
 		return out
 	}
 	out.Wanted, out.Ready, out.Starting = int(reply.GetWanted()), int(reply.GetReady()), int(reply.GetStarting())

@@ -15,20 +15,19 @@ import (
 	"github.com/covey-dev/covey/scheduler"
 )
 
-// The bounds of one invocation's attempts.
+// Limits on the attempts of one invocation.
 const (
-	// maxSends bounds how many nodes are asked. A refusal costs a hop; beyond
-	// this many the cluster is busy, not unlucky.
+	// maxSends limits the number of nodes tried. After this many refusals, the cluster
+	// is overloaded.
 	maxSends = 12
-	// maxUnknown bounds how often an idempotent function is run again after its
-	// outcome became unknown: an event that kills its instance would otherwise
-	// kill one after the other.
+	// maxUnknown limits the retries of an idempotent function after an unknown outcome.
+	// Otherwise a payload that crashes its instance would crash one after another.
 	maxUnknown = 2
-	// retryAfter is the advice to a caller whom nobody had room for.
+	// retryAfter is the delay suggested to a caller that every node refused.
 	retryAfter = time.Second
 )
 
-// attempt sends the call until a node has answered it, or no other may be tried.
+// attempt sends the call until a node serves it or no retry is allowed.
 func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
 	var exclude, crowded []state.NodeID
 	var last error
@@ -64,10 +63,9 @@ func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
 	return r.wait(ctx, last, number)
 }
 
-// wait is the last attempt of a call that nobody has room for: where memory was
-// missing it waits here, in line with the other functions, for its turn to have
-// some. Without that, one function with many calls would keep the others out for as
-// long as they go on.
+// wait is the last attempt of a call that every node refused. If memory was the reason,
+// the call queues here for its function's turn. Otherwise one busy function could
+// starve all others.
 func (r *run) wait(ctx context.Context, last error, number uint32) (*plugins.Result, error) {
 	if !errors.Is(last, executor.ErrNoCapacity) || r.target.spec == nil || r.over(ctx) {
 		return nil, r.nowhere(last)
@@ -94,17 +92,17 @@ func (r *run) place(hops int, exclude, crowded []state.NodeID) (scheduler.Decisi
 	return r.path.cfg.Placer.Place(&r.query)
 }
 
-// verdict says what an attempt's error means for the next one.
+// verdict is the retry decision for a failed attempt.
 type verdict int
 
 const (
 	answered verdict = iota
-	refused          // it certainly did not start: another node may be asked
-	unknown          // it may have run: only an idempotent function may run again
-	final            // asking again would not help
+	refused          // the call did not start, so try another node
+	unknown          // the call may have run, so retry only if it is idempotent
+	final            // a retry would not help
 )
 
-// judge is the rule of repetition. It is the only place that decides it.
+// retryVerdict is the only place that decides whether a call may be retried.
 func (r *run) judge(ctx context.Context, err error) verdict {
 	start, startFailed := errors.AsType[*executor.StartError](err)
 	_, crashing := errors.AsType[*executor.CrashLoopError](err)
@@ -124,7 +122,7 @@ func (r *run) judge(ctx context.Context, err error) verdict {
 	}
 }
 
-// tooLarge reports whether a call did not start because no node takes so much.
+// tooLarge reports whether a call was refused for its size.
 func tooLarge(err error) bool {
 	return errors.Is(err, frame.ErrTooLarge) && errors.Is(err, plugins.ErrNotStarted)
 }
@@ -134,7 +132,7 @@ func isInit(err error) bool {
 	return ok
 }
 
-// nowhere is the answer when no node is left to ask.
+// noNodeError returns the error for a call with no node left to try.
 func (r *run) nowhere(last error) error {
 	if start, ok := errors.AsType[*executor.StartError](last); ok {
 		return start
@@ -146,17 +144,17 @@ func (r *run) nowhere(last error) error {
 	return &plugins.BusyError{Function: r.target.name, Reason: reason, RetryAfter: retryAfter}
 }
 
-// history is the memory for the record of a call that one attempt answers, which
-// most do.
+// history is preallocated space for the record of a call with one attempt, the common
+// case.
 type history struct {
 	attempts [1]AttemptRecord
 	steps    [4]plugins.Step
 }
 
-// send makes one attempt and keeps its record.
+// send makes one attempt and records it.
 func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*plugins.Result, error) {
 	p, begun := r.path, time.Now()
-	if !r.call.Wait { // that was not the placer's choice
+	if !r.call.Wait { // a waiting call bypassed the placer
 		p.cfg.Placer.Sent(d)
 	}
 	r.call.Version, r.call.Attempt, r.call.Force = uint64(r.target.version.Key.Number), r.call.Earlier+number, d.Force
@@ -193,7 +191,7 @@ func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*p
 		if !d.Local {
 			resp.AddStep(plugins.StepHop, hop)
 		}
-		// A copy: the record outlives the response by far.
+		// Copy the steps, because the record outlives the result.
 		rec.Cold, rec.Steps = resp.Cold, append(h.steps[:0], resp.Steps...)
 	}
 	if !r.call.Wait {
@@ -210,7 +208,7 @@ func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*p
 // has no share of.
 var errNotHere = fmt.Errorf("version may not run on this node: %w", plugins.ErrNotStarted)
 
-// errCrowded sends a call back that may find a better place.
+// errOverloaded refuses a call that another node may serve sooner.
 var errCrowded = fmt.Errorf("%w: %w", scheduler.ErrOverloaded, plugins.ErrNotStarted)
 
 // Serve runs a call that a peer sent, and never forwards it. It is the peer link's handler.
@@ -237,8 +235,8 @@ func (p *Path) Serve(ctx context.Context, _ state.NodeID, call *plugins.Call) (*
 	return resp, err
 }
 
-// Depth is how deep the invocation with that id is, if it runs on this node; host
-// calls on its behalf are one deeper. An invocation by a client has depth zero.
+// Depth returns the nesting depth of an invocation that runs on this node. A client's
+// call has depth zero, and each host call adds one.
 func (p *Path) Depth(requestID string) uint8 {
 	if d, ok := p.depths.Load(requestID); ok {
 		return d.(uint8)
@@ -246,7 +244,7 @@ func (p *Path) Depth(requestID string) uint8 {
 	return 0
 }
 
-// load is this node's own load for a version.
+// load returns this node's load for a version.
 func (p *Path) load(t *target) capacity.Load {
 	if t.spec == nil {
 		return capacity.Load{Full: true}
@@ -254,7 +252,7 @@ func (p *Path) load(t *target) capacity.Load {
 	load := p.cfg.Local.Load(t.spec.Key)
 	load.Full = full(&load, t.spec)
 	if t.spec.Reserved {
-		// Other versions use the share as well: what they leave is what is free.
+		// The function's other versions use the same share.
 		load.Free = max(min(load.Free, t.reserved-load.Entered), 0)
 		load.Queued += load.Waiting
 		load.Full = load.Full || (load.Entered >= t.reserved && load.Waiting >= t.spec.Queue)
@@ -262,8 +260,8 @@ func (p *Path) load(t *target) capacity.Load {
 	return load
 }
 
-// full tells that the next call would be refused: nothing is free, nothing may be
-// started, and nobody may wait any more.
+// full reports whether the next call would be refused: no slot is free, no instance may
+// start, and the queue is full.
 func full(l *capacity.Load, spec *executor.Spec) bool {
 	atMax := spec.Max > 0 && l.Instances+l.Starting >= spec.Max
 	return l.Free == 0 && atMax && l.Queued >= spec.Queue

@@ -1,9 +1,8 @@
-// Package invoke is the invocation path of a node: it resolves a function's
-// name to a version, asks the scheduler for a place, runs the call here or over
-// the peer link, and retries by the rules of what may be repeated.
+// Package invoke takes a call from its entry node to an instance. It resolves the
+// function's name to a version, asks the scheduler for a node, runs the call locally or
+// over the peer link, and retries when that is safe.
 //
-// It never touches Raft and never waits for gossip: everything it needs to know
-// about the cluster it reads from one immutable view, so that calls keep being
-// answered while the control plane has no quorum. Failures are told apart by
-// one question, whether the call certainly did not start; see attempt.go.
+// It reads the cluster's state from one immutable view and waits for neither Raft nor
+// gossip, so calls keep working without a quorum. Retries depend on whether a call may
+// have started; see attempt.go.
 package invoke

@@ -18,18 +18,18 @@ import (
 	"github.com/covey-dev/covey/scheduler"
 )
 
-// maxWait is what a call may spend besides running (queues, starts, other
-// attempts) when its caller sets no deadline.
+// maxWait is the time allowed for queuing, cold starts and retries if the caller sets
+// no deadline.
 const maxWait = 60 * time.Second
 
-// Placer decides where an attempt goes; [scheduler.Scheduler] is the real one.
+// Placer chooses the node for an attempt. [scheduler.Scheduler] implements it.
 type Placer interface {
 	Place(q *scheduler.Query) (scheduler.Decision, error)
 	Sent(d scheduler.Decision)
 	Done(d scheduler.Decision, out scheduler.Outcome, now time.Time)
 }
 
-// Local runs calls on this node; [executor.Executor] is the real one.
+// Local runs calls on this node. [executor.Executor] implements it.
 type Local interface {
 	Invoke(ctx context.Context, spec *executor.Spec, req *plugins.Call) (*plugins.Result, error)
 	Load(key executor.Key) capacity.Load
@@ -43,37 +43,37 @@ type Remote interface {
 	Call(ctx context.Context, node state.NodeID, call *plugins.Call) (*plugins.Result, error)
 }
 
-// Config is what a Path works with. All fields are required but Logs.
+// Config holds the dependencies of a Path. All fields except Logs are required.
 type Config struct {
 	Self state.NodeID
 	View func() *state.View
-	// Fresh returns a state that holds every write acknowledged before the call.
-	// It is asked for names that View does not know, and only then.
+	// Consistent returns a state that includes every acknowledged write. Path calls it
+	// only for names that are missing from View.
 	Fresh  func(ctx context.Context) (*state.View, error)
 	Placer Placer
 	Local  Local
 	Remote Remote
-	// Draining tells that this node takes no new calls from clients.
+	// Draining reports whether this node refuses new calls from clients.
 	Draining func() bool
-	// Records gets one record per invocation that entered here.
+	// Records receives a record of each invocation that entered here.
 	Records *Records
 	// Logs returns the last lines of a call that ran on this node.
 	Logs  func(key state.FunctionKey, requestID string) []byte
 	Clock clock.Clock
 }
 
-// Path runs invocations. Safe for concurrent use.
+// Path runs invocations. It is safe for concurrent use.
 type Path struct {
 	cfg     Config
 	traffic *Traffic
 	tables  tables
 	limits  limits
-	// depths holds the depth of the calls that run here on behalf of functions,
-	// by request id. Calls by clients are not in it, which keeps them cheap.
+	// depths maps request ids to the depth of nested calls that run here. Calls from
+	// clients skip it, which keeps them cheap.
 	depths sync.Map
 }
 
-// NewPath returns a Path.
+// NewPath returns a Path, or an error that names the missing fields.
 func NewPath(cfg Config) (*Path, error) {
 	var errs []error
 	need := func(field string, ok bool) {
@@ -83,7 +83,7 @@ func NewPath(cfg Config) (*Path, error) {
 	}
 	need("Self", cfg.Self != "")
 	need("View", cfg.View != nil)
-	need("Fresh", cfg.Fresh != nil)
+	need("Consistent", cfg.Fresh != nil)
 	need("Placer", cfg.Placer != nil)
 	need("Local", cfg.Local != nil)
 	need("Remote", cfg.Remote != nil)
@@ -97,13 +97,12 @@ func NewPath(cfg Config) (*Path, error) {
 	return &Path{cfg: cfg, traffic: traffic, tables: tables{self: cfg.Self, traffic: traffic}}, nil
 }
 
-// Traffic counts what goes through this path; it is a collector of metrics too.
+// Traffic returns the path's counters, which are also a Prometheus collector.
 func (p *Path) Traffic() *Traffic { return p.traffic }
 
-// Invoke runs one invocation that entered the cluster on this node, on whichever
-// node the scheduler chooses, and blocks until it is over or ctx ends. A
-// function that fails is a result with FunctionError; every error is the
-// platform's. The caller must Release the response.
+// Invoke runs a call on the node that the scheduler chooses, and blocks until it
+// finishes or ctx is done. If the function fails, the result has a FunctionError. An
+// error always comes from the platform. The caller must release the result.
 func (p *Path) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
 	start := time.Now()
 	r := &run{path: p, call: *call, start: start}
@@ -116,7 +115,7 @@ func (p *Path) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result,
 	return resp, err
 }
 
-// run is one invocation while it is under way.
+// run is the state of one invocation in flight.
 type run struct {
 	path     *Path
 	call     plugins.Call // a copy, which each attempt updates
@@ -163,13 +162,12 @@ func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 	return resp, nil
 }
 
-// freshTimeout bounds the look at the cluster's newest state for an unknown name.
+// consistentTimeout bounds the consistent read for an unknown name.
 const freshTimeout = time.Second
 
-// resolve finds the version that the request means. A name that this node does
-// not know may have been deployed through another node a moment ago, so before a
-// caller is told that it does not exist, the newest state is looked at; without a
-// quorum, what this node knows has to do.
+// resolve finds the call's version. An unknown name may have just been deployed through
+// another node, so it tries a consistent read before reporting "not found". Without a
+// quorum, the local view decides.
 func (r *run) resolve(ctx context.Context) (*state.View, *state.Version, error) {
 	app, name, pick := state.AppName(r.call.App), state.FunctionName(r.call.Function), 0.0
 	if r.call.Key == "" {
@@ -194,8 +192,8 @@ func (r *run) resolve(ctx context.Context) (*state.View, *state.Version, error) 
 	return nil, nil, fmt.Errorf("%w %s/%s: %w", plugins.ErrNotFound, r.call.App, r.call.Function, err)
 }
 
-// giveUp is when this node gives up: the caller's time, or enough for the
-// function's own timeout after a wait.
+// finalDeadline returns the caller's deadline, or else one that allows for maxWait plus
+// the function's timeout.
 func (r *run) giveUp() time.Time {
 	d := r.start.Add(r.target.timeout + maxWait)
 	if own := r.call.Deadline; !own.IsZero() && own.Before(d) {
@@ -204,12 +202,12 @@ func (r *run) giveUp() time.Time {
 	return d
 }
 
-// over reports that nobody waits for an answer any more.
+// abandoned reports whether the caller has stopped waiting.
 func (r *run) over(ctx context.Context) bool {
 	return ctx.Err() != nil || !time.Now().Before(r.call.Deadline)
 }
 
-// explain turns an error of the parts into what it means for the caller.
+// callerError translates an internal error for the caller.
 func (r *run) explain(ctx context.Context, err error) error {
 	start, notUp := errors.AsType[*executor.StartError](err)
 	crash, crashing := errors.AsType[*executor.CrashLoopError](err)
@@ -227,8 +225,7 @@ func (r *run) explain(ctx context.Context, err error) error {
 	}
 }
 
-// withLog adds what the instance printed, which is most of the help that its
-// author can get.
+// withLog appends the instance's output, which usually explains the failure.
 func withLog(reason, log string) string {
 	if log == "" {
 		return reason
@@ -236,7 +233,7 @@ func withLog(reason, log string) string {
 	return reason + "; it printed:\n" + log
 }
 
-// record is what this invocation leaves behind for `covey explain`.
+// record builds the invocation's record for `covey explain`.
 func (r *run) record(resp *plugins.Result, err error) Record {
 	took := time.Since(r.start)
 	rec := Record{
@@ -259,10 +256,9 @@ func (r *run) record(resp *plugins.Result, err error) Record {
 	return rec
 }
 
-// keyOf hashes the key that a call came with, never to 0. All nodes agree on it, now
-// and in later releases. The function is part of it, so that two functions do not try
-// their new versions out on the same callers; the alias is not, so that a caller stays
-// where he is when "live" takes over what "canary" had.
+// keyOf hashes a call's key to a nonzero value. The hash must be stable across nodes
+// and releases. It includes the function, so that different functions pick different
+// canary users. It excludes the alias, so that promoting a canary does not move keys.
 func keyOf(app, function, key string) uint64 {
 	var d xxhash.Digest
 	d.Reset()
@@ -272,6 +268,6 @@ func keyOf(app, function, key string) uint64 {
 	return max(d.Sum64(), 1)
 }
 
-// pickOf turns the hash of a key into a number in [0, 1), which chooses within a
-// weighted pair. A weight that grows takes more keys over and gives none back.
+// pickOf maps a key's hash to [0, 1), to choose a version of a split alias. Raising a
+// weight only adds keys to that version.
 func pickOf(hash uint64) float64 { return float64(hash>>11) / (1 << 53) }

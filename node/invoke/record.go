@@ -8,19 +8,20 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// Record is what a node remembers of an invocation, for `covey explain`: where
-// the call went, why there, cold or warm, and what each step took.
+// Record describes an invocation for `covey explain`: where it ran and why, whether it
+// was cold, and how long each step took.
 type Record struct {
 	RequestID string `json:"request_id"`
 	App       string `json:"app"`
 	Function  string `json:"function"`
 	Version   uint64 `json:"version"`
 	Caller    string `json:"caller,omitempty"`
-	// Queue is the queue that the call came from, and Earlier how often it was tried
-	// before, by whichever node.
+	// Queue is the queue that the call came from. Earlier counts its previous
+	// deliveries on any node.
 	Queue   string `json:"queue,omitempty"`
 	Earlier uint32 `json:"earlier_attempts,omitempty"`
-	// Keyed tells that the call came with a key, which is not kept: it may name a person.
+	// Keyed is set if the call had a key. The key is not stored, because it may contain
+	// personal data.
 	Keyed    bool            `json:"keyed,omitempty"`
 	Entry    state.NodeID    `json:"entry_node"`
 	Start    time.Time       `json:"start"`
@@ -33,28 +34,28 @@ type Record struct {
 	Usage    plugins.Usage   `json:"usage"`
 }
 
-// AttemptRecord is one sending of the call to one node.
+// AttemptRecord describes one attempt on one node.
 type AttemptRecord struct {
 	Node state.NodeID `json:"node"`
 	// Reason says why the scheduler chose that node.
 	Reason string `json:"reason"`
 	Cold   bool   `json:"cold"`
-	// Steps are the parts of this attempt's time, in order.
+	// Steps breaks down the attempt's duration, in order.
 	Steps []plugins.Step `json:"steps"`
 	Took  time.Duration  `json:"took_ns"`
-	// Error is why the attempt failed; empty when it answered. Started tells
-	// whether the function may have begun to run all the same.
+	// Error is empty if the attempt succeeded. Started is set if the function may have
+	// run despite an error.
 	Error   string `json:"error,omitempty"`
 	Started bool   `json:"started"`
 }
 
-// Records keeps the newest invocations of this node in a ring. Safe for
+// Records keeps this node's latest invocations in a ring buffer. It is safe for
 // concurrent use.
 type Records struct {
 	mu   sync.Mutex
 	ring []Record       // guarded by mu; oldest is overwritten first
 	next int            // guarded by mu; where the next record goes
-	byID map[string]int // guarded by mu; request id to place in ring
+	byID map[string]int // guarded by mu; maps a request id to its index in ring
 }
 
 // NewRecords returns a ring of n records; n must be positive.
@@ -62,8 +63,8 @@ func NewRecords(n int) *Records {
 	return &Records{ring: make([]Record, 0, n), byID: make(map[string]int, n)}
 }
 
-// Add remembers r and forgets the oldest record when the ring is full. A record
-// with the id of an earlier one replaces it in look-ups.
+// Add stores r, evicting the oldest record if the ring is full. It shadows earlier
+// records with the same id.
 func (rs *Records) Add(r Record) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()

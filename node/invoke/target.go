@@ -14,24 +14,25 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// target is what the path needs to know of one version under one view. It is
-// made once per view and version, so that a warm call only looks it up.
+// target caches the data derived from one version in one view, so that a warm call
+// needs only a lookup.
 type target struct {
 	version    *state.Version
 	name       string // of the version, "app/name:3"
 	assignment *state.Assignment
 	timeout    time.Duration
 	idempotent bool
-	// rate bounds the calls that enter here, nil for most.
+	// rate is the function's rate limit, usually nil.
 	rate *clusterpb.Rate
-	// spec is how the version runs here; nil when this node may not run it.
+	// spec configures the version on this node. It is nil if the version may not run
+	// here.
 	spec *executor.Spec
-	// cpus is how many processors this node has.
+	// cpus is this node's CPU count.
 	cpus int
-	// reserved is this node's share of the function's reserved concurrency, if the
-	// spec says that there is one.
+	// reserved is this node's share of the function's reserved concurrency, if it has
+	// any.
 	reserved int
-	// counts is where its calls are counted.
+	// counts holds the version's traffic counters.
 	counts *counters
 }
 
@@ -41,14 +42,14 @@ type table struct {
 	targets sync.Map // *state.Version → *target
 }
 
-// tables keeps the table of the newest view. Safe for concurrent use.
+// tables caches the table of the latest view. It is safe for concurrent use.
 type tables struct {
 	self    state.NodeID
 	traffic *Traffic
 	current atomic.Pointer[table]
 }
 
-// find returns the target of a version of the view.
+// find returns the target for a version in the given view.
 func (ts *tables) find(view *state.View, ver *state.Version) *target {
 	t := ts.current.Load()
 	if t == nil || t.view != view {
@@ -80,8 +81,8 @@ func newTarget(view *state.View, self state.NodeID, ver *state.Version) *target 
 	return t
 }
 
-// SpecOn returns how a version runs on a node under a view: its configuration
-// and the node's share. It reports false when the node may not or cannot run it.
+// SpecOn combines a version's configuration with a node's share. It reports false if
+// the node may not or cannot run the version.
 func SpecOn(view *state.View, node state.NodeID, ver *state.Version) (executor.Spec, bool) {
 	member := view.Member(node)
 	share, assigned := view.Share(ver.Key, node)
@@ -120,13 +121,14 @@ func SpecOn(view *state.View, node state.NodeID, ver *state.Version) (executor.S
 	}, true
 }
 
-// reservedFor tells whether the version's function has reserved concurrency.
+// reservedFor reports whether the version's function has reserved concurrency.
 func reservedFor(view *state.View, ver *state.Version) bool {
 	f := view.Function(ver.Key.App, ver.Key.Function)
 	return f != nil && f.Reserved() > 0
 }
 
-// capped leaves a place no more instances than its share of reserved concurrency fills.
+// capped limits a node to the number of instances that its reserved share can keep
+// busy.
 func capped(p state.NodeShare, share int, cfg *clusterpb.VersionConfig) state.NodeShare {
 	slots := max(int(cfg.GetConcurrency()), 1)
 	most := (share + slots - 1) / slots
@@ -137,8 +139,8 @@ func capped(p state.NodeShare, share int, cfg *clusterpb.VersionConfig) state.No
 	return p
 }
 
-// assignmentOf is where the version's calls may go. Of a function with reserved
-// concurrency that is where it has a share of both.
+// assignmentOf returns the nodes that may receive the version's calls. With reserved
+// concurrency, a node needs a share of both the assignment and the reservation.
 func assignmentOf(view *state.View, ver *state.Version) *state.Assignment {
 	if !reservedFor(view, ver) {
 		return view.Assignment(ver.Key)
@@ -157,25 +159,25 @@ func assignmentOf(view *state.View, ver *state.Version) *state.Assignment {
 	return a
 }
 
-// KeyOf is a version's key as the executor has it.
+// KeyOf converts a version's key to the executor's type.
 func KeyOf(key state.VersionKey) executor.Key {
 	return executor.Key{App: string(key.App), Function: string(key.Function), Version: uint64(key.Number)}
 }
 
-// limits enforces what an app may do on this node, calls per second and calls at
-// once, and the rates of functions. Most apps have neither, which costs one comparison.
+// limits enforces this node's rate and concurrency limits for apps, and rate limits for
+// functions. Without limits, it costs one comparison.
 type limits struct {
 	apps  sync.Map // state.AppName → *appLimits
 	rates sync.Map // state.FunctionKey → *functionRate
 }
 
-// functionRate is the bucket of a function: all of its versions take from one.
+// functionRate is the token bucket that all versions of a function share.
 type functionRate struct {
 	perSecond, burst uint32
 	bucket           *rate.Limiter
 }
 
-// allow takes a token of the function's rate on this node, which most do not have.
+// allow takes a token if the function has a rate limit.
 func (l *limits) allow(t *target) error {
 	r := t.rate
 	if r == nil {
@@ -195,18 +197,18 @@ func (l *limits) allow(t *target) error {
 }
 
 type appLimits struct {
-	app     *state.App // whose limits these are; a new one means new limits
+	app     *state.App // a different pointer means that the limits may have changed
 	rate    *rate.Limiter
 	running atomic.Int64
 }
 
-// newBucket lets a second's calls come at once, or more.
+// newBucket returns a token bucket whose burst is at least one second's worth of calls.
 func newBucket(perSecond, burst uint32) *rate.Limiter {
 	return rate.NewLimiter(rate.Limit(perSecond), int(max(burst, perSecond)))
 }
 
-// enter takes a place for one call; the function it returns gives it back, and is
-// nil when there is nothing to give back.
+// enter admits one call under its app's limits. It returns a function that releases the
+// slot, or nil if none was taken.
 func (l *limits) enter(app *state.App, function string) (func(), error) {
 	if app == nil || app.Limits == nil || (app.Limits.GetInvocationsPerSecond() == 0 && app.Limits.GetConcurrency() == 0) {
 		return nil, nil
@@ -224,7 +226,7 @@ func (l *limits) enter(app *state.App, function string) (func(), error) {
 	return func() { a.running.Add(-1) }, nil
 }
 
-// of returns the counters of an app, made anew when its limits have changed.
+// of returns an app's limiters, and recreates them if its limits have changed.
 func (l *limits) of(app *state.App) *appLimits {
 	if found, ok := l.apps.Load(app.Name); ok {
 		if a := found.(*appLimits); a.app.Limits == app.Limits {

@@ -17,10 +17,10 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// Counts is what one version's calls add up to on one node. All of it only grows.
+// Counts holds the monotonic counters of one version on one node.
 type Counts struct {
-	// Calls entered the cluster here and are over, Errors of them failed, by the
-	// function's doing or ours; a caller who left is no error.
+	// Calls counts finished calls that entered here. Errors counts function and
+	// platform failures among them, but not client disconnects.
 	Calls, Errors uint64
 	// Cold calls waited for an instance to start; Forwarded ones ran elsewhere.
 	Cold, Forwarded uint64
@@ -30,7 +30,7 @@ type Counts struct {
 	Ran uint64
 }
 
-// Add adds another node's, or another version's, counts.
+// Add adds the counts of another node or version.
 func (c *Counts) Add(o *Counts) {
 	c.Calls += o.Calls
 	c.Errors += o.Errors
@@ -44,16 +44,16 @@ func (c *Counts) Add(o *Counts) {
 type VersionTraffic struct {
 	Key state.VersionKey
 	Counts
-	// Times are the response times of Calls, as their entry node saw them.
+	// Times holds the latencies of Calls, measured at the entry node.
 	Times Histogram
 }
 
-// Since is what was counted after an earlier moment of the same boot; nil is the
-// boot itself.
+// Since returns the difference from an earlier sample of the same boot. Nil stands for
+// the boot itself.
 func (v *VersionTraffic) Since(before *VersionTraffic) *VersionTraffic {
 	d := *v
 	if before == nil || v.Calls < before.Calls || v.Ran < before.Ran {
-		return &d // the version was deleted and made again between
+		return &d // the version was deleted and recreated in between
 	}
 	d.Calls -= before.Calls
 	d.Errors -= before.Errors
@@ -67,29 +67,29 @@ func (v *VersionTraffic) Since(before *VersionTraffic) *VersionTraffic {
 	return &d
 }
 
-// Traffic counts the calls of each version on this node. Counting takes no lock
-// and allocates nothing. Safe for concurrent use.
+// Traffic counts each version's calls on this node, without locking or allocating. It
+// is safe for concurrent use.
 type Traffic struct {
 	view    func() *state.View
 	metrics []trafficMetric
 
 	mu       sync.Mutex
 	versions map[state.VersionKey]*counters // guarded by mu
-	// gone is what versions that were deleted had counted, for the metrics of
-	// their function, which must not fall.
+	// gone keeps the counts of deleted versions, because their function's metrics must
+	// not decrease.
 	gone   map[state.FunctionKey]*Counts // guarded by mu
-	limit  int                           // guarded by mu; so many versions are looked through for deleted ones
+	limit  int                           // guarded by mu; the size of versions that triggers a sweep for deleted ones
 	sample uint64                        // guarded by mu; grows with each Sample
 }
 
-// counters are the Counts that calls add to.
+// counters is the atomic form of Counts.
 type counters struct {
 	calls, errors, cold, forwarded, resent, ran atomic.Uint64
 
 	times liveHistogram
 
 	seen    uint64 // guarded by Traffic.mu; calls and runs at the last sample
-	changed uint64 // guarded by Traffic.mu; the first sample that saw the newest of them
+	changed uint64 // guarded by Traffic.mu; the sample that last saw a change
 }
 
 func newTraffic(view func() *state.View) *Traffic {
@@ -98,8 +98,8 @@ func newTraffic(view func() *state.View) *Traffic {
 	}
 }
 
-// of finds the counters of a version, or makes them. It is called once for each
-// version and view, not for each call.
+// of returns a version's counters, creating them if needed. It runs once per version
+// and view.
 func (t *Traffic) of(key state.VersionKey) *counters {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -115,8 +115,8 @@ func (t *Traffic) of(key state.VersionKey) *counters {
 	return c
 }
 
-// forgetLocked drops what was counted for versions that no longer exist, so that
-// memory and metrics are bounded by what is deployed.
+// forgetLocked drops the counters of deleted versions, which bounds memory and the
+// number of series.
 func (t *Traffic) forgetLocked() {
 	view := t.view()
 	for key, c := range t.versions {
@@ -142,7 +142,7 @@ func (c *counters) read() Counts {
 	}
 }
 
-// entered counts a call that entered here and is over.
+// entered counts a finished call that entered here.
 func (c *counters) entered(r *run, resp *plugins.Result, err error, took time.Duration) {
 	c.times.add(took)
 	if resp != nil && resp.FunctionError != nil || err != nil && !errors.Is(err, plugins.ErrCanceled) {
@@ -159,7 +159,7 @@ func (c *counters) entered(r *run, resp *plugins.Result, err error, took time.Du
 	if n := len(r.attempts); n > 1 {
 		c.resent.Add(uint64(n - 1))
 	}
-	c.calls.Add(1) // last: who sees the call sees the rest of it
+	c.calls.Add(1) // last, so that a reader that sees the call also sees its other counts
 }
 
 // ranHere counts an attempt that reached an instance of this node.
@@ -169,9 +169,9 @@ func (c *counters) ranHere(err error) {
 	}
 }
 
-// Sample reads the counters of the versions that had traffic after the sample
-// numbered since, or of all for 0, by key, and returns its own number. Numbers
-// grow, so who asks again with the last one learns what has changed.
+// Sample returns the counters of the versions that had traffic after sample number
+// since, ordered by key. Zero selects all. It also returns the new sample's number, to
+// pass as since next time.
 func (t *Traffic) Sample(since uint64) (versions []VersionTraffic, sample uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -194,7 +194,7 @@ func (t *Traffic) Sample(since uint64) (versions []VersionTraffic, sample uint64
 	return versions, t.sample
 }
 
-// trafficMetric is one number of each function, which adds up over its versions.
+// trafficMetric is a per-function metric that sums over the function's versions.
 type trafficMetric struct {
 	desc  *prometheus.Desc
 	value func(*Counts) uint64
@@ -205,10 +205,10 @@ func trafficMetrics() []trafficMetric {
 		return trafficMetric{prometheus.NewDesc("covey_invoke_"+name, help, []string{"function"}, nil), value}
 	}
 	return []trafficMetric{
-		metric("calls_total", "Calls that entered the cluster on this node and are over.", func(c *Counts) uint64 { return c.Calls }),
-		metric("errors_total", "Those of them that failed, by the function's doing or the platform's.", func(c *Counts) uint64 { return c.Errors }),
-		metric("cold_total", "Those of them that waited for an instance to start.", func(c *Counts) uint64 { return c.Cold }),
-		metric("forwarded_total", "Those of them that ran on another node.", func(c *Counts) uint64 { return c.Forwarded }),
+		metric("calls_total", "Finished calls that entered the cluster on this node.", func(c *Counts) uint64 { return c.Calls }),
+		metric("errors_total", "Calls that entered on this node and failed.", func(c *Counts) uint64 { return c.Errors }),
+		metric("cold_total", "Calls that entered on this node and had a cold start.", func(c *Counts) uint64 { return c.Cold }),
+		metric("forwarded_total", "Calls that entered on this node and ran on another.", func(c *Counts) uint64 { return c.Forwarded }),
 		metric("resent_total", "Attempts beyond the first of each call.", func(c *Counts) uint64 { return c.Resent }),
 		metric("ran_total", "Calls that ran on this node, wherever they entered.", func(c *Counts) uint64 { return c.Ran }),
 	}
@@ -255,22 +255,21 @@ func (t *Traffic) byFunction() map[state.FunctionKey]*Counts {
 	return sums
 }
 
-// The buckets of a histogram: one for each microsecond below 8 µs, then eight for
-// each doubling, up to 2^31 µs, which is 36 minutes and more than any call lasts.
-// A value that is told as the middle of its bucket is off by at most 1/16.
+// A histogram has one bucket per microsecond below 8 µs, then eight per doubling up to
+// 2^31 µs (36 minutes, longer than any call). A bucket's midpoint is within 1/16 of any
+// value in it.
 const (
 	subBits = 3
 	sub     = 1 << subBits
-	// Buckets is how many counts a Histogram has.
+	// Buckets is the number of buckets in a Histogram.
 	Buckets = (31 - subBits + 1) * sub
 )
 
-// Histogram counts response times by bucket. Histograms of several nodes, or the
-// difference between two moments of one, are made by adding and subtracting the
-// counts. The zero value is empty.
+// Histogram counts latencies by bucket. Add or subtract counts to merge nodes or to
+// compare samples. The zero value is empty.
 type Histogram [Buckets]uint64
 
-// bucketOf is the place of a duration among the buckets.
+// bucketOf returns the index of a duration's bucket.
 func bucketOf(d time.Duration) int {
 	us := uint64(max(d.Microseconds(), 0))
 	if us < sub {
@@ -280,7 +279,7 @@ func bucketOf(d time.Duration) int {
 	return min((shift+1)*sub+int(us>>shift)&(sub-1), Buckets-1)
 }
 
-// middle is what a value in a bucket is told as.
+// middle returns a bucket's midpoint.
 func middle(bucket int) time.Duration {
 	if bucket < sub {
 		return time.Duration(bucket)*time.Microsecond + time.Microsecond/2
@@ -290,7 +289,7 @@ func middle(bucket int) time.Duration {
 	return low*time.Microsecond + time.Microsecond<<shift/2
 }
 
-// Count is how many values were counted.
+// Count returns the number of values.
 func (h *Histogram) Count() (n uint64) {
 	for _, c := range h {
 		n += c
@@ -298,16 +297,15 @@ func (h *Histogram) Count() (n uint64) {
 	return n
 }
 
-// Add adds another's counts.
+// Add merges another histogram into this one.
 func (h *Histogram) Add(o *Histogram) {
 	for i, c := range o {
 		h[i] += c
 	}
 }
 
-// Quantile is the time that the part q (0 to 1) of the values did not exceed. It
-// is off by at most 1/16 of the value, or half a microsecond, and zero for an
-// empty histogram.
+// Quantile returns the q-quantile (0 to 1), accurate to 1/16 of the value or half a
+// microsecond. It returns zero for an empty histogram.
 func (h *Histogram) Quantile(q float64) time.Duration {
 	n := h.Count()
 	if n == 0 {
@@ -323,7 +321,7 @@ func (h *Histogram) Quantile(q float64) time.Duration {
 	return middle(Buckets - 1)
 }
 
-// liveHistogram is a Histogram that many goroutines add to.
+// liveHistogram is a Histogram that is safe for concurrent use.
 type liveHistogram [Buckets]atomic.Uint64
 
 func (l *liveHistogram) add(d time.Duration) { l[bucketOf(d)].Add(1) }

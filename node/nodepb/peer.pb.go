@@ -4,9 +4,8 @@
 // 	protoc        (unknown)
 // source: node/nodepb/peer.proto
 
-// What nodes ask each other beside Raft, gossip and invocations. Every call runs
-// over the mTLS peer port; the server knows the asking node's id from its
-// certificate.
+// RPCs between nodes, apart from Raft, gossip and invocations. They use the mTLS peer
+// port, so the server knows the caller's node id.
 
 package nodepb
 
@@ -25,14 +24,13 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// DayOutcome says whether there is a key.
+// DayOutcome is the result of looking up an access key.
 type DayOutcome int32
 
 const (
 	DayOutcome_DAY_OUTCOME_UNSPECIFIED DayOutcome = 0
 	DayOutcome_DAY_OUTCOME_KEY         DayOutcome = 1
-	// The answering node knows no such access key: revoked, expired, or so new that
-	// only others know it yet.
+	// The access key is revoked, expired, or not yet known to this node.
 	DayOutcome_DAY_OUTCOME_UNKNOWN DayOutcome = 2
 	// The secret was sealed with a key that the voters no longer have.
 	DayOutcome_DAY_OUTCOME_LOST DayOutcome = 3
@@ -595,7 +593,7 @@ type WarmRequest struct {
 	App      string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
 	Function string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
 	Version  uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
-	// Instances that the node shall have; fewer if its share of the version is less.
+	// The requested number of instances. The node's share caps it.
 	Instances     int64 `protobuf:"varint,4,opt,name=instances,proto3" json:"instances,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -661,13 +659,13 @@ func (x *WarmRequest) GetInstances() int64 {
 
 type WarmReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Instances that the node will have.
+	// The number of instances that the node aims for.
 	Wanted   int64 `protobuf:"varint,1,opt,name=wanted,proto3" json:"wanted,omitempty"`
 	Ready    int64 `protobuf:"varint,2,opt,name=ready,proto3" json:"ready,omitempty"`
 	Starting int64 `protobuf:"varint,3,opt,name=starting,proto3" json:"starting,omitempty"`
-	// Why there are not as many as wanted.
+	// Why fewer are ready than wanted.
 	Problem string `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"`
-	// Waiting does not help.
+	// Set if waiting longer will not help.
 	Failed        bool `protobuf:"varint,5,opt,name=failed,proto3" json:"failed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -812,8 +810,7 @@ func (*PingRequest) Descriptor() ([]byte, []int) {
 
 type PingReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Reservations of which something is withheld from the answering node that it
-	// certainly no longer uses.
+	// The shares of reserved concurrency that this node has finished releasing.
 	Settled       []*SettledShare `protobuf:"bytes,1,rep,name=settled,proto3" json:"settled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -860,7 +857,7 @@ type SettledShare struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	App      string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
 	Function string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
-	// Log index since which the share is withheld.
+	// The log index at which the release began.
 	Since         uint64 `protobuf:"varint,3,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1127,9 +1124,9 @@ func (x *InstanceStatus) GetProblem() string {
 
 type TrafficRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The sample of the last reply, to learn what changed since; 0 for all.
+	// The sample number of the last reply, to get only changes. Zero gets everything.
 	Since uint64 `protobuf:"varint,1,opt,name=since,proto3" json:"since,omitempty"`
-	// The boot that the sample was of; all is told when it is over.
+	// The boot of that sample. After a restart, the reply has everything.
 	Boot          uint64 `protobuf:"varint,2,opt,name=boot,proto3" json:"boot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1181,16 +1178,16 @@ func (x *TrafficRequest) GetBoot() uint64 {
 
 type TrafficReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Counters start anew with each boot.
+	// Counters reset with each boot.
 	Boot   uint64 `protobuf:"varint,1,opt,name=boot,proto3" json:"boot,omitempty"`
 	Sample uint64 `protobuf:"varint,2,opt,name=sample,proto3" json:"sample,omitempty"`
-	// Time since the boot, by a clock that is never set.
+	// Monotonic time since the boot.
 	UptimeNanos int64 `protobuf:"varint,3,opt,name=uptime_nanos,json=uptimeNanos,proto3" json:"uptime_nanos,omitempty"`
-	// Time of all processors since the machine started, in ticks; 0 when unknown.
+	// CPU time since the machine started, in ticks. Zero if unknown.
 	CpuBusy  uint64       `protobuf:"varint,4,opt,name=cpu_busy,json=cpuBusy,proto3" json:"cpu_busy,omitempty"`
 	CpuTotal uint64       `protobuf:"varint,5,opt,name=cpu_total,json=cpuTotal,proto3" json:"cpu_total,omitempty"`
 	Status   *StatusReply `protobuf:"bytes,6,opt,name=status,proto3" json:"status,omitempty"`
-	// Instances with a call in them, and those that do not take calls yet.
+	// The numbers of busy and starting instances.
 	Busy          int64             `protobuf:"varint,7,opt,name=busy,proto3" json:"busy,omitempty"`
 	Starting      int64             `protobuf:"varint,8,opt,name=starting,proto3" json:"starting,omitempty"`
 	Versions      []*VersionTraffic `protobuf:"bytes,9,rep,name=versions,proto3" json:"versions,omitempty"`
@@ -1291,14 +1288,14 @@ func (x *TrafficReply) GetVersions() []*VersionTraffic {
 	return nil
 }
 
-// VersionTraffic is what was counted since the boot.
+// VersionTraffic holds a version's counters since the boot.
 type VersionTraffic struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	App      string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
 	Function string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
 	Version  uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
-	// Calls that entered here and are over, and which of them failed, were cold,
-	// ran elsewhere.
+	// Finished calls that entered here, and how many of them failed, were cold or were
+	// forwarded.
 	Calls     uint64 `protobuf:"varint,4,opt,name=calls,proto3" json:"calls,omitempty"`
 	Errors    uint64 `protobuf:"varint,5,opt,name=errors,proto3" json:"errors,omitempty"`
 	Cold      uint64 `protobuf:"varint,6,opt,name=cold,proto3" json:"cold,omitempty"`
@@ -1306,8 +1303,7 @@ type VersionTraffic struct {
 	Resent    uint64 `protobuf:"varint,8,opt,name=resent,proto3" json:"resent,omitempty"`
 	// Calls that ran here, wherever they entered.
 	Ran uint64 `protobuf:"varint,9,opt,name=ran,proto3" json:"ran,omitempty"`
-	// The response times: the buckets of invoke.Histogram that are not empty, by
-	// number, and their counts.
+	// Latencies: the indexes and counts of the non-empty buckets of invoke.Histogram.
 	Buckets       []uint32 `protobuf:"varint,10,rep,packed,name=buckets,proto3" json:"buckets,omitempty"`
 	Counts        []uint64 `protobuf:"varint,11,rep,packed,name=counts,proto3" json:"counts,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1493,7 +1489,7 @@ func (x *BlobPutRequest) GetData() []byte {
 
 type BlobPutReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The offset wanted next.
+	// The offset of the next chunk.
 	Next          int64 `protobuf:"varint,1,opt,name=next,proto3" json:"next,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1599,7 +1595,7 @@ func (x *BlobGetRequest) GetLength() int64 {
 type BlobGetReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Data  []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
-	// Of the whole blob.
+	// The size of the whole blob.
 	Size          int64 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1837,7 +1833,8 @@ func (x *SealReply) GetSealed() []byte {
 type DayRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// YYYYMMDD in UTC; days on which no signature can be valid now are refused.
+	// YYYYMMDD in UTC. The server rejects days for which no signature can currently be
+	// valid.
 	Day           string `protobuf:"bytes,2,opt,name=day,proto3" json:"day,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2089,8 +2086,8 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"\x17DAY_OUTCOME_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fDAY_OUTCOME_KEY\x10\x01\x12\x17\n" +
 	"\x13DAY_OUTCOME_UNKNOWN\x10\x02\x12\x14\n" +
-	"\x10DAY_OUTCOME_LOST\x10\x032\x9a\x03\n" +
-	"\tQuestions\x12<\n" +
+	"\x10DAY_OUTCOME_LOST\x10\x032\x96\x03\n" +
+	"\x05Query\x12<\n" +
 	"\x04Logs\x12\x1a.covey.node.v1.LogsRequest\x1a\x16.covey.node.v1.LogLine0\x01\x12?\n" +
 	"\x05Usage\x12\x1b.covey.node.v1.UsageRequest\x1a\x19.covey.node.v1.UsageReply\x12E\n" +
 	"\aExplain\x12\x1d.covey.node.v1.ExplainRequest\x1a\x1b.covey.node.v1.ExplainReply\x12B\n" +
@@ -2159,24 +2156,24 @@ var file_node_nodepb_peer_proto_depIdxs = []int32{
 	14, // 3: covey.node.v1.TrafficReply.status:type_name -> covey.node.v1.StatusReply
 	18, // 4: covey.node.v1.TrafficReply.versions:type_name -> covey.node.v1.VersionTraffic
 	0,  // 5: covey.node.v1.DayReply.outcome:type_name -> covey.node.v1.DayOutcome
-	1,  // 6: covey.node.v1.Questions.Logs:input_type -> covey.node.v1.LogsRequest
-	3,  // 7: covey.node.v1.Questions.Usage:input_type -> covey.node.v1.UsageRequest
-	6,  // 8: covey.node.v1.Questions.Explain:input_type -> covey.node.v1.ExplainRequest
-	10, // 9: covey.node.v1.Questions.Status:input_type -> covey.node.v1.StatusRequest
-	16, // 10: covey.node.v1.Questions.Traffic:input_type -> covey.node.v1.TrafficRequest
-	11, // 11: covey.node.v1.Questions.Ping:input_type -> covey.node.v1.PingRequest
+	1,  // 6: covey.node.v1.Query.Logs:input_type -> covey.node.v1.LogsRequest
+	3,  // 7: covey.node.v1.Query.Usage:input_type -> covey.node.v1.UsageRequest
+	6,  // 8: covey.node.v1.Query.Explain:input_type -> covey.node.v1.ExplainRequest
+	10, // 9: covey.node.v1.Query.Status:input_type -> covey.node.v1.StatusRequest
+	16, // 10: covey.node.v1.Query.Traffic:input_type -> covey.node.v1.TrafficRequest
+	11, // 11: covey.node.v1.Query.Ping:input_type -> covey.node.v1.PingRequest
 	8,  // 12: covey.node.v1.Instances.Warm:input_type -> covey.node.v1.WarmRequest
 	19, // 13: covey.node.v1.Blobs.Put:input_type -> covey.node.v1.BlobPutRequest
 	21, // 14: covey.node.v1.Blobs.Get:input_type -> covey.node.v1.BlobGetRequest
 	23, // 15: covey.node.v1.Blobs.Has:input_type -> covey.node.v1.BlobHasRequest
 	25, // 16: covey.node.v1.Keys.Seal:input_type -> covey.node.v1.SealRequest
 	27, // 17: covey.node.v1.Keys.Day:input_type -> covey.node.v1.DayRequest
-	2,  // 18: covey.node.v1.Questions.Logs:output_type -> covey.node.v1.LogLine
-	4,  // 19: covey.node.v1.Questions.Usage:output_type -> covey.node.v1.UsageReply
-	7,  // 20: covey.node.v1.Questions.Explain:output_type -> covey.node.v1.ExplainReply
-	14, // 21: covey.node.v1.Questions.Status:output_type -> covey.node.v1.StatusReply
-	17, // 22: covey.node.v1.Questions.Traffic:output_type -> covey.node.v1.TrafficReply
-	12, // 23: covey.node.v1.Questions.Ping:output_type -> covey.node.v1.PingReply
+	2,  // 18: covey.node.v1.Query.Logs:output_type -> covey.node.v1.LogLine
+	4,  // 19: covey.node.v1.Query.Usage:output_type -> covey.node.v1.UsageReply
+	7,  // 20: covey.node.v1.Query.Explain:output_type -> covey.node.v1.ExplainReply
+	14, // 21: covey.node.v1.Query.Status:output_type -> covey.node.v1.StatusReply
+	17, // 22: covey.node.v1.Query.Traffic:output_type -> covey.node.v1.TrafficReply
+	12, // 23: covey.node.v1.Query.Ping:output_type -> covey.node.v1.PingReply
 	9,  // 24: covey.node.v1.Instances.Warm:output_type -> covey.node.v1.WarmReply
 	20, // 25: covey.node.v1.Blobs.Put:output_type -> covey.node.v1.BlobPutReply
 	22, // 26: covey.node.v1.Blobs.Get:output_type -> covey.node.v1.BlobGetReply

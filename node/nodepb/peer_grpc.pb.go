@@ -4,9 +4,8 @@
 // - protoc             (unknown)
 // source: node/nodepb/peer.proto
 
-// What nodes ask each other beside Raft, gossip and invocations. Every call runs
-// over the mTLS peer port; the server knows the asking node's id from its
-// certificate.
+// RPCs between nodes, apart from Raft, gossip and invocations. They use the mTLS peer
+// port, so the server knows the caller's node id.
 
 package nodepb
 
@@ -23,45 +22,45 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Questions_Logs_FullMethodName    = "/covey.node.v1.Questions/Logs"
-	Questions_Usage_FullMethodName   = "/covey.node.v1.Questions/Usage"
-	Questions_Explain_FullMethodName = "/covey.node.v1.Questions/Explain"
-	Questions_Status_FullMethodName  = "/covey.node.v1.Questions/Status"
-	Questions_Traffic_FullMethodName = "/covey.node.v1.Questions/Traffic"
-	Questions_Ping_FullMethodName    = "/covey.node.v1.Questions/Ping"
+	Query_Logs_FullMethodName    = "/covey.node.v1.Query/Logs"
+	Query_Usage_FullMethodName   = "/covey.node.v1.Query/Usage"
+	Query_Explain_FullMethodName = "/covey.node.v1.Query/Explain"
+	Query_Status_FullMethodName  = "/covey.node.v1.Query/Status"
+	Query_Traffic_FullMethodName = "/covey.node.v1.Query/Traffic"
+	Query_Ping_FullMethodName    = "/covey.node.v1.Query/Ping"
 )
 
-// QuestionsClient is the client API for Questions service.
+// QueryClient is the client API for Query service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Questions are read-only and about the answering node alone.
-type QuestionsClient interface {
+// Query has the read-only RPCs about the serving node.
+type QueryClient interface {
 	// Logs streams the function log lines kept on this node, oldest first.
 	Logs(ctx context.Context, in *LogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogLine], error)
-	// Usage returns what is metered here and not yet committed.
+	// Usage returns this node's uncommitted usage.
 	Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (*UsageReply, error)
 	// Explain returns the record of an invocation that entered here.
 	Explain(ctx context.Context, in *ExplainRequest, opts ...grpc.CallOption) (*ExplainReply, error)
 	// Status returns the load of this node.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusReply, error)
-	// Traffic returns what calls were counted here, and the load, for covey top.
+	// Traffic returns this node's call counters and load, for covey top.
 	Traffic(ctx context.Context, in *TrafficRequest, opts ...grpc.CallOption) (*TrafficReply, error)
-	// Ping does nothing but answer; the leader plans by it.
+	// Ping tells the leader's planner that this node is reachable.
 	Ping(ctx context.Context, in *PingRequest, opts ...grpc.CallOption) (*PingReply, error)
 }
 
-type questionsClient struct {
+type queryClient struct {
 	cc grpc.ClientConnInterface
 }
 
-func NewQuestionsClient(cc grpc.ClientConnInterface) QuestionsClient {
-	return &questionsClient{cc}
+func NewQueryClient(cc grpc.ClientConnInterface) QueryClient {
+	return &queryClient{cc}
 }
 
-func (c *questionsClient) Logs(ctx context.Context, in *LogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogLine], error) {
+func (c *queryClient) Logs(ctx context.Context, in *LogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogLine], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Questions_ServiceDesc.Streams[0], Questions_Logs_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Query_ServiceDesc.Streams[0], Query_Logs_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -76,258 +75,258 @@ func (c *questionsClient) Logs(ctx context.Context, in *LogsRequest, opts ...grp
 }
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Questions_LogsClient = grpc.ServerStreamingClient[LogLine]
+type Query_LogsClient = grpc.ServerStreamingClient[LogLine]
 
-func (c *questionsClient) Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (*UsageReply, error) {
+func (c *queryClient) Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (*UsageReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(UsageReply)
-	err := c.cc.Invoke(ctx, Questions_Usage_FullMethodName, in, out, cOpts...)
+	err := c.cc.Invoke(ctx, Query_Usage_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
 	return out, nil
 }
 
-func (c *questionsClient) Explain(ctx context.Context, in *ExplainRequest, opts ...grpc.CallOption) (*ExplainReply, error) {
+func (c *queryClient) Explain(ctx context.Context, in *ExplainRequest, opts ...grpc.CallOption) (*ExplainReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ExplainReply)
-	err := c.cc.Invoke(ctx, Questions_Explain_FullMethodName, in, out, cOpts...)
+	err := c.cc.Invoke(ctx, Query_Explain_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
 	return out, nil
 }
 
-func (c *questionsClient) Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusReply, error) {
+func (c *queryClient) Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(StatusReply)
-	err := c.cc.Invoke(ctx, Questions_Status_FullMethodName, in, out, cOpts...)
+	err := c.cc.Invoke(ctx, Query_Status_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
 	return out, nil
 }
 
-func (c *questionsClient) Traffic(ctx context.Context, in *TrafficRequest, opts ...grpc.CallOption) (*TrafficReply, error) {
+func (c *queryClient) Traffic(ctx context.Context, in *TrafficRequest, opts ...grpc.CallOption) (*TrafficReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(TrafficReply)
-	err := c.cc.Invoke(ctx, Questions_Traffic_FullMethodName, in, out, cOpts...)
+	err := c.cc.Invoke(ctx, Query_Traffic_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
 	return out, nil
 }
 
-func (c *questionsClient) Ping(ctx context.Context, in *PingRequest, opts ...grpc.CallOption) (*PingReply, error) {
+func (c *queryClient) Ping(ctx context.Context, in *PingRequest, opts ...grpc.CallOption) (*PingReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(PingReply)
-	err := c.cc.Invoke(ctx, Questions_Ping_FullMethodName, in, out, cOpts...)
+	err := c.cc.Invoke(ctx, Query_Ping_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
 	return out, nil
 }
 
-// QuestionsServer is the server API for Questions service.
-// All implementations must embed UnimplementedQuestionsServer
+// QueryServer is the server API for Query service.
+// All implementations must embed UnimplementedQueryServer
 // for forward compatibility.
 //
-// Questions are read-only and about the answering node alone.
-type QuestionsServer interface {
+// Query has the read-only RPCs about the serving node.
+type QueryServer interface {
 	// Logs streams the function log lines kept on this node, oldest first.
 	Logs(*LogsRequest, grpc.ServerStreamingServer[LogLine]) error
-	// Usage returns what is metered here and not yet committed.
+	// Usage returns this node's uncommitted usage.
 	Usage(context.Context, *UsageRequest) (*UsageReply, error)
 	// Explain returns the record of an invocation that entered here.
 	Explain(context.Context, *ExplainRequest) (*ExplainReply, error)
 	// Status returns the load of this node.
 	Status(context.Context, *StatusRequest) (*StatusReply, error)
-	// Traffic returns what calls were counted here, and the load, for covey top.
+	// Traffic returns this node's call counters and load, for covey top.
 	Traffic(context.Context, *TrafficRequest) (*TrafficReply, error)
-	// Ping does nothing but answer; the leader plans by it.
+	// Ping tells the leader's planner that this node is reachable.
 	Ping(context.Context, *PingRequest) (*PingReply, error)
-	mustEmbedUnimplementedQuestionsServer()
+	mustEmbedUnimplementedQueryServer()
 }
 
-// UnimplementedQuestionsServer must be embedded to have
+// UnimplementedQueryServer must be embedded to have
 // forward compatible implementations.
 //
 // NOTE: this should be embedded by value instead of pointer to avoid a nil
 // pointer dereference when methods are called.
-type UnimplementedQuestionsServer struct{}
+type UnimplementedQueryServer struct{}
 
-func (UnimplementedQuestionsServer) Logs(*LogsRequest, grpc.ServerStreamingServer[LogLine]) error {
+func (UnimplementedQueryServer) Logs(*LogsRequest, grpc.ServerStreamingServer[LogLine]) error {
 	return status.Error(codes.Unimplemented, "method Logs not implemented")
 }
-func (UnimplementedQuestionsServer) Usage(context.Context, *UsageRequest) (*UsageReply, error) {
+func (UnimplementedQueryServer) Usage(context.Context, *UsageRequest) (*UsageReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Usage not implemented")
 }
-func (UnimplementedQuestionsServer) Explain(context.Context, *ExplainRequest) (*ExplainReply, error) {
+func (UnimplementedQueryServer) Explain(context.Context, *ExplainRequest) (*ExplainReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Explain not implemented")
 }
-func (UnimplementedQuestionsServer) Status(context.Context, *StatusRequest) (*StatusReply, error) {
+func (UnimplementedQueryServer) Status(context.Context, *StatusRequest) (*StatusReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Status not implemented")
 }
-func (UnimplementedQuestionsServer) Traffic(context.Context, *TrafficRequest) (*TrafficReply, error) {
+func (UnimplementedQueryServer) Traffic(context.Context, *TrafficRequest) (*TrafficReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Traffic not implemented")
 }
-func (UnimplementedQuestionsServer) Ping(context.Context, *PingRequest) (*PingReply, error) {
+func (UnimplementedQueryServer) Ping(context.Context, *PingRequest) (*PingReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Ping not implemented")
 }
-func (UnimplementedQuestionsServer) mustEmbedUnimplementedQuestionsServer() {}
-func (UnimplementedQuestionsServer) testEmbeddedByValue()                   {}
+func (UnimplementedQueryServer) mustEmbedUnimplementedQueryServer() {}
+func (UnimplementedQueryServer) testEmbeddedByValue()               {}
 
-// UnsafeQuestionsServer may be embedded to opt out of forward compatibility for this service.
-// Use of this interface is not recommended, as added methods to QuestionsServer will
+// UnsafeQueryServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to QueryServer will
 // result in compilation errors.
-type UnsafeQuestionsServer interface {
-	mustEmbedUnimplementedQuestionsServer()
+type UnsafeQueryServer interface {
+	mustEmbedUnimplementedQueryServer()
 }
 
-func RegisterQuestionsServer(s grpc.ServiceRegistrar, srv QuestionsServer) {
-	// If the following call panics, it indicates UnimplementedQuestionsServer was
+func RegisterQueryServer(s grpc.ServiceRegistrar, srv QueryServer) {
+	// If the following call panics, it indicates UnimplementedQueryServer was
 	// embedded by pointer and is nil.  This will cause panics if an
 	// unimplemented method is ever invoked, so we test this at initialization
 	// time to prevent it from happening at runtime later due to I/O.
 	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
 		t.testEmbeddedByValue()
 	}
-	s.RegisterService(&Questions_ServiceDesc, srv)
+	s.RegisterService(&Query_ServiceDesc, srv)
 }
 
-func _Questions_Logs_Handler(srv interface{}, stream grpc.ServerStream) error {
+func _Query_Logs_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(LogsRequest)
 	if err := stream.RecvMsg(m); err != nil {
 		return err
 	}
-	return srv.(QuestionsServer).Logs(m, &grpc.GenericServerStream[LogsRequest, LogLine]{ServerStream: stream})
+	return srv.(QueryServer).Logs(m, &grpc.GenericServerStream[LogsRequest, LogLine]{ServerStream: stream})
 }
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Questions_LogsServer = grpc.ServerStreamingServer[LogLine]
+type Query_LogsServer = grpc.ServerStreamingServer[LogLine]
 
-func _Questions_Usage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+func _Query_Usage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(UsageRequest)
 	if err := dec(in); err != nil {
 		return nil, err
 	}
 	if interceptor == nil {
-		return srv.(QuestionsServer).Usage(ctx, in)
+		return srv.(QueryServer).Usage(ctx, in)
 	}
 	info := &grpc.UnaryServerInfo{
 		Server:     srv,
-		FullMethod: Questions_Usage_FullMethodName,
+		FullMethod: Query_Usage_FullMethodName,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(QuestionsServer).Usage(ctx, req.(*UsageRequest))
+		return srv.(QueryServer).Usage(ctx, req.(*UsageRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
 
-func _Questions_Explain_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+func _Query_Explain_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ExplainRequest)
 	if err := dec(in); err != nil {
 		return nil, err
 	}
 	if interceptor == nil {
-		return srv.(QuestionsServer).Explain(ctx, in)
+		return srv.(QueryServer).Explain(ctx, in)
 	}
 	info := &grpc.UnaryServerInfo{
 		Server:     srv,
-		FullMethod: Questions_Explain_FullMethodName,
+		FullMethod: Query_Explain_FullMethodName,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(QuestionsServer).Explain(ctx, req.(*ExplainRequest))
+		return srv.(QueryServer).Explain(ctx, req.(*ExplainRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
 
-func _Questions_Status_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+func _Query_Status_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(StatusRequest)
 	if err := dec(in); err != nil {
 		return nil, err
 	}
 	if interceptor == nil {
-		return srv.(QuestionsServer).Status(ctx, in)
+		return srv.(QueryServer).Status(ctx, in)
 	}
 	info := &grpc.UnaryServerInfo{
 		Server:     srv,
-		FullMethod: Questions_Status_FullMethodName,
+		FullMethod: Query_Status_FullMethodName,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(QuestionsServer).Status(ctx, req.(*StatusRequest))
+		return srv.(QueryServer).Status(ctx, req.(*StatusRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
 
-func _Questions_Traffic_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+func _Query_Traffic_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(TrafficRequest)
 	if err := dec(in); err != nil {
 		return nil, err
 	}
 	if interceptor == nil {
-		return srv.(QuestionsServer).Traffic(ctx, in)
+		return srv.(QueryServer).Traffic(ctx, in)
 	}
 	info := &grpc.UnaryServerInfo{
 		Server:     srv,
-		FullMethod: Questions_Traffic_FullMethodName,
+		FullMethod: Query_Traffic_FullMethodName,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(QuestionsServer).Traffic(ctx, req.(*TrafficRequest))
+		return srv.(QueryServer).Traffic(ctx, req.(*TrafficRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
 
-func _Questions_Ping_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+func _Query_Ping_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(PingRequest)
 	if err := dec(in); err != nil {
 		return nil, err
 	}
 	if interceptor == nil {
-		return srv.(QuestionsServer).Ping(ctx, in)
+		return srv.(QueryServer).Ping(ctx, in)
 	}
 	info := &grpc.UnaryServerInfo{
 		Server:     srv,
-		FullMethod: Questions_Ping_FullMethodName,
+		FullMethod: Query_Ping_FullMethodName,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(QuestionsServer).Ping(ctx, req.(*PingRequest))
+		return srv.(QueryServer).Ping(ctx, req.(*PingRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
 
-// Questions_ServiceDesc is the grpc.ServiceDesc for Questions service.
+// Query_ServiceDesc is the grpc.ServiceDesc for Query service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
-var Questions_ServiceDesc = grpc.ServiceDesc{
-	ServiceName: "covey.node.v1.Questions",
-	HandlerType: (*QuestionsServer)(nil),
+var Query_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "covey.node.v1.Query",
+	HandlerType: (*QueryServer)(nil),
 	Methods: []grpc.MethodDesc{
 		{
 			MethodName: "Usage",
-			Handler:    _Questions_Usage_Handler,
+			Handler:    _Query_Usage_Handler,
 		},
 		{
 			MethodName: "Explain",
-			Handler:    _Questions_Explain_Handler,
+			Handler:    _Query_Explain_Handler,
 		},
 		{
 			MethodName: "Status",
-			Handler:    _Questions_Status_Handler,
+			Handler:    _Query_Status_Handler,
 		},
 		{
 			MethodName: "Traffic",
-			Handler:    _Questions_Traffic_Handler,
+			Handler:    _Query_Traffic_Handler,
 		},
 		{
 			MethodName: "Ping",
-			Handler:    _Questions_Ping_Handler,
+			Handler:    _Query_Ping_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{
 		{
 			StreamName:    "Logs",
-			Handler:       _Questions_Logs_Handler,
+			Handler:       _Query_Logs_Handler,
 			ServerStreams: true,
 		},
 	},
@@ -344,8 +343,8 @@ const (
 //
 // Instances starts instances ahead of calls.
 type InstancesClient interface {
-	// Warm has instances of a version started on the answering node, does not wait for
-	// them, and tells how far they are. Repeating it is how one waits.
+	// Warm starts instances of a version and returns their progress without waiting. Poll
+	// it to wait.
 	Warm(ctx context.Context, in *WarmRequest, opts ...grpc.CallOption) (*WarmReply, error)
 }
 
@@ -373,8 +372,8 @@ func (c *instancesClient) Warm(ctx context.Context, in *WarmRequest, opts ...grp
 //
 // Instances starts instances ahead of calls.
 type InstancesServer interface {
-	// Warm has instances of a version started on the answering node, does not wait for
-	// them, and tells how far they are. Repeating it is how one waits.
+	// Warm starts instances of a version and returns their progress without waiting. Poll
+	// it to wait.
 	Warm(context.Context, *WarmRequest) (*WarmReply, error)
 	mustEmbedUnimplementedInstancesServer()
 }
@@ -454,13 +453,13 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Blobs moves content between its owners, a chunk at a time.
+// Blobs transfers blobs between nodes in chunks.
 type BlobsClient interface {
-	// Put hands over one chunk; the whole is durable once next is its size.
+	// Put stores one chunk. The blob is durable once next equals its size.
 	Put(ctx context.Context, in *BlobPutRequest, opts ...grpc.CallOption) (*BlobPutReply, error)
-	// Get reads a piece; NOT_FOUND when the blob is not here.
+	// Get reads a chunk. It fails with NOT_FOUND if the blob is not here.
 	Get(ctx context.Context, in *BlobGetRequest, opts ...grpc.CallOption) (*BlobGetReply, error)
-	// Has tells for each digest, in order, whether it is stored here.
+	// Has reports for each digest, in order, whether it is stored here.
 	Has(ctx context.Context, in *BlobHasRequest, opts ...grpc.CallOption) (*BlobHasReply, error)
 }
 
@@ -506,13 +505,13 @@ func (c *blobsClient) Has(ctx context.Context, in *BlobHasRequest, opts ...grpc.
 // All implementations must embed UnimplementedBlobsServer
 // for forward compatibility.
 //
-// Blobs moves content between its owners, a chunk at a time.
+// Blobs transfers blobs between nodes in chunks.
 type BlobsServer interface {
-	// Put hands over one chunk; the whole is durable once next is its size.
+	// Put stores one chunk. The blob is durable once next equals its size.
 	Put(context.Context, *BlobPutRequest) (*BlobPutReply, error)
-	// Get reads a piece; NOT_FOUND when the blob is not here.
+	// Get reads a chunk. It fails with NOT_FOUND if the blob is not here.
 	Get(context.Context, *BlobGetRequest) (*BlobGetReply, error)
-	// Has tells for each digest, in order, whether it is stored here.
+	// Has reports for each digest, in order, whether it is stored here.
 	Has(context.Context, *BlobHasRequest) (*BlobHasReply, error)
 	mustEmbedUnimplementedBlobsServer()
 }
@@ -641,13 +640,12 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Keys does for other nodes what needs the key-encryption key. Only voters have it;
-// the others answer FAILED_PRECONDITION, and another must be asked.
+// Keys performs operations that need the key-encryption key. Only voters have it. Other
+// nodes return FAILED_PRECONDITION.
 type KeysClient interface {
 	// Seal encrypts the secret of a new access key for the replicated state.
 	Seal(ctx context.Context, in *SealRequest, opts ...grpc.CallOption) (*SealReply, error)
-	// Day derives from an access key's secret what signatures of one day are checked
-	// with. The secret itself is never told.
+	// Day derives an access key's signing key for one day, without revealing the secret.
 	Day(ctx context.Context, in *DayRequest, opts ...grpc.CallOption) (*DayReply, error)
 }
 
@@ -683,13 +681,12 @@ func (c *keysClient) Day(ctx context.Context, in *DayRequest, opts ...grpc.CallO
 // All implementations must embed UnimplementedKeysServer
 // for forward compatibility.
 //
-// Keys does for other nodes what needs the key-encryption key. Only voters have it;
-// the others answer FAILED_PRECONDITION, and another must be asked.
+// Keys performs operations that need the key-encryption key. Only voters have it. Other
+// nodes return FAILED_PRECONDITION.
 type KeysServer interface {
 	// Seal encrypts the secret of a new access key for the replicated state.
 	Seal(context.Context, *SealRequest) (*SealReply, error)
-	// Day derives from an access key's secret what signatures of one day are checked
-	// with. The secret itself is never told.
+	// Day derives an access key's signing key for one day, without revealing the secret.
 	Day(context.Context, *DayRequest) (*DayReply, error)
 	mustEmbedUnimplementedKeysServer()
 }

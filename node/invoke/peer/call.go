@@ -15,7 +15,7 @@ import (
 // error has time to arrive.
 const timeoutGrace = 2 * time.Second
 
-// call sends one call and reads the answer.
+// call sends one call and reads the reply.
 func (p *peer) call(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
 	c, err := p.session(ctx, call.Deadline)
 	if err != nil {
@@ -48,8 +48,8 @@ func (p *peer) call(ctx context.Context, call *plugins.Call) (*plugins.Result, e
 	return p.reply(answer, lane)
 }
 
-// lane returns a connection for one large body, or nil when all are busy: then
-// the body shares one with the small calls.
+// lane returns a dedicated connection for a large body. If all are busy it returns nil,
+// and the body shares a connection with small calls.
 func (p *peer) lane(ctx context.Context, deadline time.Time) (*frame.Session, error) {
 	ctx, cancel := within(ctx, deadline)
 	defer cancel()
@@ -59,7 +59,7 @@ func (p *peer) lane(ctx context.Context, deadline time.Time) (*frame.Session, er
 	return lanes.Get(ctx)
 }
 
-// within bounds ctx by a deadline that may be zero.
+// within applies a deadline to ctx, unless it is zero.
 func within(ctx context.Context, deadline time.Time) (context.Context, context.CancelFunc) {
 	if deadline.IsZero() {
 		return ctx, func() {}
@@ -67,7 +67,7 @@ func within(ctx context.Context, deadline time.Time) (context.Context, context.C
 	return context.WithDeadline(ctx, deadline)
 }
 
-// putLane gives a lane back. Nil is fine: the call had none.
+// putLane returns a dedicated connection to its pool. It accepts nil.
 func (p *peer) putLane(lane *frame.Session) {
 	if lane == nil {
 		return
@@ -75,10 +75,10 @@ func (p *peer) putLane(lane *frame.Session) {
 	p.mu.Lock()
 	lanes := p.lanes
 	p.mu.Unlock()
-	lanes.Put(lane) // one that belongs to closed lanes has ended, and is dropped
+	lanes.Put(lane) // drops a connection that has closed
 }
 
-// reply turns an answer into a reply and its error.
+// reply decodes a reply frame into a result and an error.
 func (p *peer) reply(answer frame.Answer, lane *frame.Session) (*plugins.Result, error) {
 	in := &received{answer: answer, lane: lane, from: p}
 	r := &in.result
@@ -86,7 +86,7 @@ func (p *peer) reply(answer frame.Answer, lane *frame.Session) (*plugins.Result,
 	report := report{reply: r, result: answer.Type == frame.ResultReply}
 	if err := report.parse(answer.Head); err != nil {
 		r.Release()
-		return nil, fmt.Errorf("read answer: %w", err)
+		return nil, fmt.Errorf("read reply: %w", err)
 	}
 	switch answer.Type {
 	case frame.ResultReply:
@@ -98,19 +98,19 @@ func (p *peer) reply(answer frame.Answer, lane *frame.Session) (*plugins.Result,
 	case frame.RefusedReply:
 		var refusal frame.Refusal
 		if err := refusal.Parse(answer.Body); err != nil {
-			// REFUSED alone says that nothing started.
+			// The frame type REFUSED is enough to prove that the call did not start.
 			return r, &RefusedError{Code: codeNotStarted, Message: err.Error()}
 		}
 		return r, decodeRefusal(&refusal, report.details)
 	case frame.ErrorReply:
 		var failure frame.Failure
 		if err := failure.Parse(answer.Body); err != nil {
-			return r, fmt.Errorf("read answer: %w", err)
+			return r, fmt.Errorf("read reply: %w", err)
 		}
 		return r, decodeFailure(&failure)
 	}
 	r.Release()
-	return nil, fmt.Errorf("%w: a call was answered by %s", frame.ErrProtocol, answer.Type)
+	return nil, fmt.Errorf("%w: unexpected reply frame %s", frame.ErrProtocol, answer.Type)
 }
 
 // received holds the link's resources until a peer's result is released.
@@ -133,8 +133,8 @@ func (r *received) release() {
 // stream maps the errors of a streamed body.
 type stream struct{ inner io.ReadCloser }
 
-// Read maps how the other side ended the stream, or how the link did. Either way
-// the call has started.
+// Read translates errors from the peer and from the link. In both cases the call has
+// started.
 func (s *stream) Read(b []byte) (int, error) {
 	n, err := s.inner.Read(b)
 	if err == nil || errors.Is(err, io.EOF) {
@@ -146,5 +146,5 @@ func (s *stream) Read(b []byte) (int, error) {
 	return n, transportError(err)
 }
 
-// Close cancels the call over there unless it has ended.
+// Close cancels the remote call if it is still running.
 func (s *stream) Close() error { return s.inner.Close() }

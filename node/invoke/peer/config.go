@@ -14,41 +14,38 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// Handler serves a call of another node. It runs on a goroutine of the link; ctx
-// ends when the caller cancels or the link breaks; when the call's time is up, the
-// handler has to see from call.Deadline. call is invalid once Handler returned,
-// its body included. A reply may come with an error too: then its load, steps and
-// usage are sent and its body is not. An error that wraps ErrNotStarted tells the
-// caller that nothing started.
+// Handler serves a call from another node, on one of the link's goroutines. ctx is
+// canceled if the caller cancels or the link breaks, but the handler must enforce
+// call.Deadline itself. It must not retain call or its body.
+//
+// If it returns both a result and an error, the link sends the result's load, steps and
+// usage, but no body. An error that wraps ErrNotStarted lets the caller retry.
 type Handler func(ctx context.Context, from state.NodeID, call *plugins.Call) (*plugins.Result, error)
 
-// Config is what a Link needs. DefaultConfig fills in everything but the
-// required fields.
+// Config configures a Link. Start from [DefaultConfig].
 type Config struct {
 	// Self is this node. Required.
 	Self state.NodeID
 
-	// Dial opens an authenticated connection to a node. It must end with ctx.
-	// Required.
+	// Dial opens an authenticated connection to a node. It must honor ctx. Required.
 	Dial func(ctx context.Context, node state.NodeID) (net.Conn, error)
 
-	// Listener gives the connections of other nodes, authenticated. The link closes
-	// it when Run ends. Required.
+	// Listener accepts authenticated connections from other nodes. Run closes it.
+	// Required.
 	Listener net.Listener
 
-	// PeerID tells which node is at the other end of a connection from Listener. It
-	// may do the handshake; it must end when the connection is closed. Required.
+	// PeerID identifies the node behind an inbound connection. It may block on the
+	// handshake, but must return when the connection closes. Required.
 	PeerID func(conn net.Conn) (state.NodeID, error)
 
 	// Handler serves the calls of other nodes. Required.
 	Handler Handler
 
-	// OnState tells that the link to a node came up or broke. Calls for one node
-	// come one after another and only on a change. It must not call back into the
-	// link for long. May be nil.
+	// OnState, if set, is called when the link to a node goes up or down. Calls for one
+	// node are serialized. It must return quickly.
 	OnState func(node state.NodeID, up bool)
 
-	// Logger receives the changes of links.
+	// Logger receives link state changes.
 	Logger zerolog.Logger
 
 	// Registerer receives the metrics; nil exports none.
@@ -58,42 +55,41 @@ type Config struct {
 	// 2: one core's worth of encryption each.
 	Conns int
 
-	// Lanes is the number of further connections per node for large bodies. Default
-	// 4. With too few, large bodies get in the way of small ones.
+	// Lanes is the number of dedicated connections per node for large bodies. Default
+	// 4. With too few, large bodies delay small calls.
 	Lanes int
 
-	// LargeBody is the size from which a body takes a lane. Default 32 KiB.
+	// LargeBody is the size in bytes from which a body uses a dedicated connection.
+	// Default 32 KiB.
 	LargeBody int
 
-	// BodyMax bounds a body that is not streamed. Default 8 MiB: the front's limit
-	// and some room.
+	// BodyMax limits a buffered body. The default of 8 MiB is the API's limit plus
+	// headroom.
 	BodyMax int
 
-	// InFlightMax bounds the calls open to one node, and from one node per
-	// connection. Default 4096; the next call fails with ErrBusy.
+	// InFlightMax limits outbound calls per node and inbound calls per connection.
+	// Further calls fail with ErrBusy. Default 4096.
 	InFlightMax int
 
-	// InboundMax bounds the connections of one node to this one. Default 32; the
-	// next is closed.
+	// InboundMax limits inbound connections per node. Further ones are closed. Default
+	// 32.
 	InboundMax int
 
-	// ConnectTimeout bounds dial and greeting. Default 5 s.
+	// ConnectTimeout bounds the dial and the handshake. Default 5 s.
 	ConnectTimeout time.Duration
 
-	// PingEvery is how often a connection with calls open is checked; one without
-	// is checked fifteen times less often. Default 1 s.
+	// PingEvery is the ping interval of a busy connection. Idle ones use 15 times that.
+	// Default 1 s.
 	PingEvery time.Duration
 
-	// PingTimeout is how long the other node may take to answer before the link is
-	// broken, with all its calls. Default 5 s. Too low and a busy machine looks
-	// dead.
+	// PingTimeout is how long a ping may take before the link and its calls fail.
+	// Default 5 s. A low value makes a busy machine look dead.
 	PingTimeout time.Duration
 
-	// BackoffMax caps the pause between attempts to reconnect; the first is 50 ms.
-	// Default 5 s.
+	// BackoffMax caps the reconnect backoff, which starts at 50 ms. Default 5 s.
 	BackoffMax time.Duration
 
-	// IdleAfter is when connections without calls are closed. Default 10 min.
+	// IdleAfter is how long an idle connection stays open. Default 10 min.
 	IdleAfter time.Duration
 }
 

@@ -10,17 +10,17 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// The versions of what this package adds to frames: the heads of calls and
-// answers. A node speaks the greatest that both sides do.
+// The supported versions of the call and reply headers. Two nodes use the highest that
+// both support.
 const (
 	versionLeast    = 1
 	versionGreatest = 1
 )
 
-// errIdle ends a connection that carried no call for long.
+// errIdle closes a connection that has been idle for too long.
 var errIdle = errors.New("connection was idle")
 
-// greeting is this node's HELLO.
+// greeting returns this node's HELLO frame.
 func (l *Link) greeting() *frame.Greeting {
 	return &frame.Greeting{
 		Least: versionLeast, Greatest: versionGreatest,
@@ -28,7 +28,7 @@ func (l *Link) greeting() *frame.Greeting {
 	}
 }
 
-// agree reads the other side's HELLO and returns the version to speak.
+// negotiate parses the peer's HELLO and returns the version to use.
 func agree(head []byte) (uint32, error) {
 	var g frame.Greeting
 	if err := g.Parse(head); err != nil {
@@ -42,18 +42,18 @@ func agree(head []byte) (uint32, error) {
 	return version, nil
 }
 
-// conn is one connection that this node made.
+// conn is an outbound connection.
 type conn struct {
 	*frame.Session
 	draining atomic.Bool
-	// retired says that it is being closed for idling, and takes no more calls.
+	// retired is set when an idle connection is closing and takes no more calls.
 	retired atomic.Bool
 	greeted chan struct{}
-	ended   chan error // has room for the one value
+	ended   chan error // receives the session's error
 }
 
-// closed reports that the session has ended, before the goroutine that keeps it
-// has noticed.
+// closed reports whether the session has ended, even if its goroutine has not noticed
+// yet.
 func (c *conn) closed() bool {
 	select {
 	case <-c.Done():
@@ -86,7 +86,7 @@ func (p *peer) connect() (*conn, error) {
 	defer stop()
 	if err := c.Send(frame.Hello, p.link.greeting(), nil); err != nil {
 		_ = c.Close()
-		return nil, errors.Join(fmt.Errorf("greet: %w", err), <-c.ended)
+		return nil, errors.Join(fmt.Errorf("handshake: %w", err), <-c.ended)
 	}
 	select {
 	case <-c.greeted:
@@ -95,12 +95,11 @@ func (p *peer) connect() (*conn, error) {
 		if err == nil {
 			err = ctx.Err()
 		}
-		return nil, fmt.Errorf("greet: %w", err)
+		return nil, fmt.Errorf("handshake: %w", err)
 	}
 }
 
-// control takes what the other side says beside calls. It runs on the reading
-// goroutine and must not wait.
+// control handles control frames. It runs on the reader goroutine and must not block.
 func (p *peer) control(c *conn, h frame.Header, payload []byte) error {
 	switch h.Type {
 	case frame.Hello:
@@ -123,19 +122,19 @@ func (p *peer) control(c *conn, h frame.Header, payload []byte) error {
 	return nil
 }
 
-// noteChange lets a slot's goroutine report.
+// noteChange asks a slot's goroutine to report the link's state.
 func (p *peer) noteChange() {
 	select {
 	case p.changed <- struct{}{}:
-	default: // a report is due already, and will see the latest
+	default: // a pending report will see the latest state
 	}
 }
 
-// quietTicks is how many checks a connection without calls skips.
+// quietTicks is the number of pings that an idle connection skips.
 const quietTicks = 15
 
-// watch waits until the connection ends and returns why. Meanwhile it checks
-// that the other side answers: a peer that vanished closes nothing.
+// watch blocks until the connection closes and returns the cause. It pings meanwhile,
+// because a peer that loses power never closes its end.
 func (p *peer) watch(c *conn) error {
 	tick := time.NewTicker(p.link.cfg.PingEvery)
 	defer tick.Stop()
@@ -170,15 +169,15 @@ func (p *peer) watch(c *conn) error {
 	}
 }
 
-// idle reports whether no call was open for long.
+// idle reports whether the peer has had no calls for Config.IdleAfter.
 func (p *peer) idle() bool {
 	last := time.Unix(0, p.lastCall.Load())
 	return p.inFlight.Load() == 0 && time.Since(last) > p.link.cfg.IdleAfter
 }
 
-// retire takes an idle connection away from calls to come. It reports false when
-// one came meanwhile: a call counts itself before it picks a connection, so either
-// it is seen here or it sees that this one is retired, and waits for the next.
+// retire stops new calls on an idle connection, and reports false if one has just
+// arrived. A call increments its counter before picking a connection. So either retire
+// sees the call, or the call sees the flag and waits for a new connection.
 func (p *peer) retire(c *conn) bool {
 	c.retired.Store(true)
 	if p.inFlight.Load() == 0 {
@@ -191,7 +190,7 @@ func (p *peer) retire(c *conn) bool {
 	return false
 }
 
-// ping asks for a sign of life on c.
+// ping checks that the peer responds on c.
 func (p *peer) ping(c *conn) error {
 	ctx, cancel := context.WithTimeout(p.ctx, p.link.cfg.PingTimeout)
 	defer cancel()
@@ -203,8 +202,8 @@ func (p *peer) ping(c *conn) error {
 	return nil
 }
 
-// openLane makes a connection for large bodies. Versions were agreed on the
-// connections that were there before, so it does not wait for the HELLO.
+// openLane opens a dedicated connection for large bodies. Earlier connections have
+// negotiated the version, so it does not wait for the peer's HELLO.
 func (p *peer) openLane(ctx context.Context) (*frame.Session, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.link.cfg.ConnectTimeout)
 	defer cancel()
@@ -222,7 +221,7 @@ func (p *peer) openLane(ctx context.Context) (*frame.Session, error) {
 	}
 	if err != nil {
 		_ = s.Close()
-		return nil, fmt.Errorf("greet: %w", err)
+		return nil, fmt.Errorf("handshake: %w", err)
 	}
 	return s, nil
 }

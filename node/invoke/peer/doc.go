@@ -1,19 +1,16 @@
-// Package peer carries invocations between two nodes: frames over a few
-// long-lived mTLS connections per pair, multiplexed by id with write combining,
-// and a small pool of further connections for large bodies.
+// Package peer forwards invocations between nodes. Small calls are multiplexed over a
+// few long-lived mTLS connections, and large bodies use a pool of dedicated ones.
 //
-// What it promises its caller, the invocation path:
+// It guarantees the following:
 //
-//   - Every error after which the call certainly did not start wraps
-//     ErrNotStarted; without it the outcome is unknown. The receiving side's own
-//     errors arrive as the same Go errors, whatever the transport said.
-//   - The load of the receiver comes with each answer, refusals included.
-//   - A link that breaks is reported at once through Config.OnState, and again
-//     when it is back. In between calls fail at once. Reconnecting goes on for
-//     as long as the node is not forgotten.
-//   - Cancelling the context cancels the call there; the deadline travels as
-//     remaining time, so clocks need not agree.
+//   - An error wraps ErrNotStarted if the call did not start. After any other error,
+//     the outcome is unknown. Remote errors keep their Go identity.
+//   - Every reply, including a refusal, carries the receiver's load.
+//   - Config.OnState reports when a link goes down or comes back. While it is down,
+//     calls fail immediately and the link keeps reconnecting.
+//   - Canceling a context cancels the remote call. Deadlines are sent as durations, so
+//     clocks need not agree.
 //
-// It neither retries nor chooses nodes, and trusts the connections that Dial and
-// the listener give it to be authenticated.
+// It neither retries nor chooses nodes, and it relies on its caller to authenticate
+// connections.
 package peer

@@ -15,60 +15,59 @@ import (
 )
 
 var (
-	// ErrNotStarted is wrapped by every error after which the call certainly did
-	// not start. It may be sent elsewhere, whatever the function declares.
+	// ErrNotStarted is wrapped by every error that guarantees the call did not start.
+	// Such a call is always safe to retry.
 	ErrNotStarted = plugins.ErrNotStarted
 
-	// ErrUnreachable says that there is no link to the node now. Nothing was sent.
+	// ErrUnreachable means that the link to the node is down. Nothing was sent.
 	ErrUnreachable = fmt.Errorf("node is unreachable: %w", ErrNotStarted)
 
-	// ErrBroken says that the link broke while the call was open. Without
-	// ErrNotStarted beside it the outcome is unknown.
+	// ErrBroken means that the link failed during the call. The outcome is unknown
+	// unless the error also wraps ErrNotStarted.
 	ErrBroken = errors.New("link to the node broke")
 
-	// ErrBusy says that the link has as many calls open as it may, on either side.
+	// ErrBusy means that either side has reached its limit of calls in flight.
 	ErrBusy = fmt.Errorf("too many calls on the link: %w", ErrNotStarted)
 
-	// ErrDraining says that the other node takes no new calls. Try another.
+	// ErrDraining means that the peer accepts no new calls. Try another node.
 	ErrDraining = fmt.Errorf("node is draining: %w", ErrNotStarted)
 
-	// ErrTooLarge says that a body exceeds what the link carries.
+	// ErrTooLarge means that a body exceeds Config.BodyMax.
 	ErrTooLarge = errors.New("body too large for the link")
 
-	// ErrUnknownVersion says that the other node's view does not have the version
-	// yet, or not any more. A handler returns it; try another node.
-	ErrUnknownVersion = fmt.Errorf("version is unknown there: %w", ErrNotStarted)
+	// ErrUnknownVersion means that the version is missing from the peer's view. Try
+	// another node.
+	ErrUnknownVersion = fmt.Errorf("the peer does not know the version: %w", ErrNotStarted)
 
-	// ErrClosed says that the link was closed on this side.
+	// ErrClosed means that this node has closed the link.
 	ErrClosed = fmt.Errorf("peer link is closed: %w", ErrNotStarted)
 )
 
-// RefusedError is a refusal for a reason that has no Go error of its own here.
-// The call certainly did not start.
+// RefusedError is a refusal that has no more specific error. The call did not start.
 type RefusedError struct {
-	// Code is a short stable word.
+	// Code is a short, stable identifier.
 	Code, Message string
-	// RetryAfter is the other side's advice, zero when it gave none.
+	// RetryAfter is the delay that the peer suggests, or zero.
 	RetryAfter time.Duration
 }
 
-// Error names code and message.
+// Error returns the code and the message.
 func (e *RefusedError) Error() string { return "refused (" + e.Code + "): " + e.Message }
 
 // Unwrap returns ErrNotStarted.
 func (e *RefusedError) Unwrap() error { return ErrNotStarted }
 
-// RemoteError is a failure of the other node after the call may have started:
-// the outcome is unknown.
+// RemoteError is a failure on the peer after the call may have started, so its outcome
+// is unknown.
 type RemoteError struct {
-	// Code is a short stable word.
+	// Code is a short, stable identifier.
 	Code, Message string
 }
 
-// Error names code and message.
+// Error returns the code and the message.
 func (e *RemoteError) Error() string { return "other node (" + e.Code + "): " + e.Message }
 
-// The words that stand for Go errors on the wire. They never change meaning.
+// The wire codes of errors. Their meanings never change.
 const (
 	codeQueueFull  = "queue_full"
 	codeNoCapacity = "no_capacity"
@@ -88,7 +87,7 @@ const (
 	codeInternal   = "internal"
 )
 
-// Details that travel beside an error.
+// The keys of an error's details.
 const (
 	detailLog      = "log"
 	detailUntil    = "until_ms"
@@ -96,7 +95,7 @@ const (
 	detailVersion  = "version"
 )
 
-// logMax keeps an error's head within a frame's.
+// logMax keeps an error within the size limit of a frame header.
 const logMax = 16 << 10
 
 // refusals pairs the sentinels that need no details with their codes.
@@ -116,15 +115,15 @@ var refusals = [...]struct {
 	{scheduler.ErrNowhere, codeNowhere},
 }
 
-// verdict is an error as it travels: one of refusal and failure is set.
+// wireError is an encoded error. Exactly one of refusal and failure is set.
 type verdict struct {
 	refusal *frame.Refusal
 	failure *frame.Failure
 	details frame.Attributes
 }
 
-// encodeError maps a handler's error to the wire. What certainly did not start
-// is a refusal, the rest a failure.
+// encodeError encodes a handler's error as a refusal if the call did not start, and as
+// a failure otherwise.
 func encodeError(err error) verdict {
 	if fe, ok := errors.AsType[*plugins.FunctionError](err); ok {
 		kind := frame.KindFunction
@@ -166,8 +165,8 @@ func encodeError(err error) verdict {
 	return verdict{failure: &frame.Failure{Kind: frame.KindPlatform, Type: failureCode(err), Message: err.Error()}}
 }
 
-// failureCode names a failure after which the outcome is unknown. One that came
-// from a third node keeps its name.
+// failureCode returns the code of a failure with an unknown outcome. It preserves the
+// code of a RemoteError.
 func failureCode(err error) string {
 	if remote, ok := errors.AsType[*RemoteError](err); ok {
 		return remote.Code
@@ -184,8 +183,8 @@ func failureCode(err error) string {
 	return codeInternal
 }
 
-// decodeRefusal is the inverse of encodeError for refusals, those of the other
-// side's session included. Its errors wrap ErrNotStarted.
+// decodeRefusal is the inverse of encodeError for refusals. It also decodes those of
+// the peer's frame session. Its errors wrap ErrNotStarted.
 func decodeRefusal(r *frame.Refusal, details frame.Attributes) error {
 	switch r.Code {
 	case codeDraining:
@@ -234,8 +233,8 @@ func decodeFailure(f *frame.Failure) error {
 	return remote
 }
 
-// transportError maps an error of our own session. Whether it wraps
-// ErrNotStarted was decided there, by what left this process.
+// transportError translates an error of the local session, which has already decided
+// from the bytes sent whether it wraps ErrNotStarted.
 func transportError(err error) error {
 	switch {
 	case errors.Is(err, frame.ErrTooLarge):
@@ -246,7 +245,8 @@ func transportError(err error) error {
 	return err
 }
 
-// parseKey reads what executor.Key.String wrote; the zero Key when it cannot.
+// parseKey is the inverse of executor.Key.String. It returns the zero Key for invalid
+// input.
 func parseKey(text string) executor.Key {
 	key, err := state.ParseVersionKey(text)
 	if err != nil {

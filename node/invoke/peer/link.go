@@ -17,8 +17,8 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// Link is one node's end of the links to all others. All methods are safe for
-// concurrent use. Calls are answered between Run's beginning and its end.
+// Link manages a node's connections to all its peers. It is safe for concurrent use,
+// and works only while Run is running.
 type Link struct {
 	cfg     Config
 	log     zerolog.Logger
@@ -29,7 +29,7 @@ type Link struct {
 	tasks    sync.WaitGroup
 
 	mu      sync.RWMutex
-	ctx     context.Context // Run's; nil before
+	ctx     context.Context // set by Run
 	peers   map[state.NodeID]*peer
 	inbound map[*frame.Session]state.NodeID
 	closed  bool
@@ -53,8 +53,8 @@ func New(cfg Config) (*Link, error) {
 	return l, nil
 }
 
-// Run accepts and keeps connections until ctx ends, then breaks them all and
-// returns once every goroutine of the link has ended. It is called once.
+// Run accepts and maintains connections until ctx is done. It then closes them and
+// waits for all goroutines. It may be called only once.
 func (l *Link) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -71,7 +71,7 @@ func (l *Link) Run(ctx context.Context) error {
 	return err
 }
 
-// close breaks every connection. No task starts after it.
+// close closes every connection and prevents new tasks.
 func (l *Link) close() {
 	_ = l.cfg.Listener.Close()
 	l.mu.Lock()
@@ -98,10 +98,9 @@ func (l *Link) spawn(f func()) bool {
 	return true
 }
 
-// Call sends a call to a node and waits for the answer. The reply is not nil
-// whenever the other node answered, errors and refusals included, and carries
-// its load then. Errors of the other node come as they were there; see
-// errors.go. A call that certainly did not start wraps ErrNotStarted.
+// Call sends a call to a node and waits for the reply. If the node responded, even with
+// an error, the result is non-nil and carries its load. Remote errors keep their
+// identity; see errors.go. The error wraps ErrNotStarted if the call did not start.
 func (l *Link) Call(ctx context.Context, node state.NodeID, call *plugins.Call) (*plugins.Result, error) {
 	reply, err := l.call(ctx, node, call)
 	l.metrics.outcome(err)
@@ -111,8 +110,8 @@ func (l *Link) Call(ctx context.Context, node state.NodeID, call *plugins.Call) 
 	return reply, nil
 }
 
-// call checks the limits of this side around the peer's call. A streamed reply
-// counts as in flight until it is released.
+// call enforces the local limits. A streamed result counts as in flight until it is
+// released.
 func (l *Link) call(ctx context.Context, node state.NodeID, call *plugins.Call) (*plugins.Result, error) {
 	if len(call.Body) > l.cfg.BodyMax {
 		return nil, fmt.Errorf("%w: %d bytes, %d allowed: %w", ErrTooLarge, len(call.Body), l.cfg.BodyMax, ErrNotStarted)
@@ -140,8 +139,8 @@ func (l *Link) Up(node state.NodeID) bool {
 	return p != nil && p.pick() != nil
 }
 
-// Wake tells that a node is back, by whatever is known of it elsewhere: a broken
-// link to it is tried again now and not when its pause ends.
+// Wake reconnects to a node immediately instead of waiting out the backoff. Call it
+// when the node is known to be back.
 func (l *Link) Wake(node state.NodeID) {
 	l.mu.RLock()
 	p := l.peers[node]
@@ -151,12 +150,12 @@ func (l *Link) Wake(node state.NodeID) {
 	}
 	select {
 	case p.poked <- struct{}{}:
-	default: // one is waiting
+	default: // a wake-up is already pending
 	}
 }
 
-// Forget breaks the link to a node for good, because it was removed from the
-// cluster. A later call begins anew.
+// Forget closes the link to a node that has left the cluster. A later call would create
+// a new link.
 func (l *Link) Forget(node state.NodeID) {
 	l.mu.Lock()
 	p := l.peers[node]
@@ -167,8 +166,8 @@ func (l *Link) Forget(node state.NodeID) {
 	}
 }
 
-// Drain makes this node refuse new calls and tells the others so, or takes it
-// back. Calls that run are finished either way.
+// Drain starts or stops refusing new calls, and notifies the peers. Running calls are
+// not affected.
 func (l *Link) Drain(on bool) {
 	if l.draining.Swap(on) == on {
 		return
@@ -180,11 +179,11 @@ func (l *Link) Drain(on bool) {
 	}
 	l.mu.RUnlock()
 	for _, s := range sessions {
-		_ = sendDraining(s, on) // a session that fails here breaks, which says enough
+		_ = sendDraining(s, on) // a failure closes the session, which has the same effect
 	}
 }
 
-// sendDraining uses DRAIN as plugins do, and READY for its taking back.
+// sendDraining sends DRAIN to start draining and READY to stop.
 func sendDraining(s *frame.Session, on bool) error {
 	if on {
 		return s.Send(frame.Drain, nil, nil)
@@ -192,7 +191,7 @@ func sendDraining(s *frame.Session, on bool) error {
 	return s.Send(frame.Ready, nil, nil)
 }
 
-// peer returns the link to a node, beginning it when it is new.
+// peer returns the link to a node, creating it if needed.
 func (l *Link) peer(node state.NodeID) (*peer, error) {
 	l.mu.RLock()
 	p := l.peers[node]
@@ -233,7 +232,8 @@ func (l *Link) accept(ctx context.Context) error {
 		case errors.Is(err, net.ErrClosed):
 			return fmt.Errorf("accept peer connections: %w", err)
 		case err != nil:
-			// Out of descriptors, most likely: it passes, and the links that exist work.
+			// This is most likely a temporary shortage of file descriptors. Existing
+			// links keep working.
 			failures++
 			if failures == 1 {
 				l.log.Warn().Err(err).Msg("peer connection not accepted")

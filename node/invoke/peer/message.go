@@ -19,7 +19,7 @@ const (
 
 var _ frame.Appender = (*callHead)(nil)
 
-// AppendTo appends the head of the call. The body travels beside it.
+// AppendTo appends the call's header. The body is sent separately.
 func (c *callHead) AppendTo(b []byte) []byte {
 	var flags uint64
 	if c.WantLogs {
@@ -46,8 +46,8 @@ const (
 	loadFull
 )
 
-// report is what a node says beside the function's answer. On the wire it has
-// its length in front, so that it may grow although the result follows it.
+// report is the node's metadata in a reply. It is length-prefixed, so it can gain
+// fields even though the function's result follows it.
 type report struct {
 	reply   *plugins.Result // never nil
 	result  bool            // the function's Result follows
@@ -56,9 +56,9 @@ type report struct {
 
 var _ frame.Appender = (*report)(nil)
 
-// AppendTo appends the head of an answer.
+// AppendTo appends the reply's header.
 func (m *report) AppendTo(b []byte) []byte {
-	const room = 3 // a varint of at most 2 MiB; heads are under 64 KiB
+	const room = 3 // bytes of a varint up to 2 MiB; headers are under 64 KiB
 	start := len(b)
 	b = append(b, make([]byte, room)...)
 	b = m.appendFields(b)
@@ -70,8 +70,8 @@ func (m *report) AppendTo(b []byte) []byte {
 	return b
 }
 
-// appendFields writes a fixed order; new fields go to the end. Without a load
-// zeros keep the place, because an order that varies is one that breaks.
+// appendFields writes the fields in a fixed order, with zeros for a missing load. Add
+// new fields at the end.
 func (m *report) appendFields(b []byte) []byte {
 	r := m.reply
 	var flags uint64
@@ -105,7 +105,7 @@ func (m *report) appendFields(b []byte) []byte {
 	return frame.AppendAttributes(b, m.details)
 }
 
-// logTailMax keeps an answer's head within a frame's.
+// logTailMax keeps a reply within the size limit of a frame header.
 const logTailMax = 8 << 10
 
 // stepMax bounds the steps that a reader accepts.
@@ -117,9 +117,9 @@ func (m *report) parse(head []byte) error {
 	n, width := binary.Uvarint(head)
 	switch {
 	case len(head) == 0:
-		return nil // the session itself answered
+		return nil // the reply came from the frame session, not the handler
 	case width <= 0 || n > uint64(len(head)-width):
-		return fmt.Errorf("%w: head of an answer is cut off", frame.ErrProtocol)
+		return fmt.Errorf("%w: reply header is truncated", frame.ErrProtocol)
 	}
 	fields := frame.NewDecoder(head[width : width+int(n)])
 	m.parseFields(&fields)
@@ -153,8 +153,8 @@ func (m *report) parseFields(d *frame.Decoder) {
 	m.details = d.Attributes()
 }
 
-// count reads a number that fits every int.
+// count reads a number and clamps it to 31 bits.
 func count(d *frame.Decoder) int { return int(min(d.Uint(), 1<<31-1)) }
 
-// size reads a number that fits an int64.
+// size reads a number and clamps it to an int64.
 func size(d *frame.Decoder) int64 { return int64(min(d.Uint(), 1<<63-1)) }

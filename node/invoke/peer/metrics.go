@@ -18,7 +18,7 @@ type metrics struct {
 func newMetrics(reg prometheus.Registerer, l *Link) (*metrics, error) {
 	calls := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Namespace: "covey", Subsystem: "link", Name: "calls_total",
-		Help: "Calls sent to other nodes, by how they ended.",
+		Help: "Calls sent to other nodes, by outcome.",
 	}, []string{"outcome"})
 	m := &metrics{
 		ok:         calls.WithLabelValues("ok"),
@@ -26,7 +26,7 @@ func newMetrics(reg prometheus.Registerer, l *Link) (*metrics, error) {
 		notStarted: calls.WithLabelValues("not_started"),
 		unknown:    calls.WithLabelValues("unknown"),
 		served: prometheus.NewCounter(prometheus.CounterOpts{
-			Namespace: "covey", Subsystem: "link", Name: "served_total", Help: "Calls of other nodes served.",
+			Namespace: "covey", Subsystem: "link", Name: "served_total", Help: "Calls served for other nodes.",
 		}),
 		broken: prometheus.NewCounter(prometheus.CounterOpts{
 			Namespace: "covey", Subsystem: "link", Name: "broken_total", Help: "Links to other nodes that broke.",
@@ -42,19 +42,19 @@ func newMetrics(reg prometheus.Registerer, l *Link) (*metrics, error) {
 	}
 	return m, errors.Join(
 		reg.Register(calls), reg.Register(m.served), reg.Register(m.broken),
-		reg.Register(gauge("up", "Links to other nodes that work.", func(p *peer) float64 {
+		reg.Register(gauge("up", "Links to other nodes that are up.", func(p *peer) float64 {
 			if p.pick() == nil {
 				return 0
 			}
 			return 1
 		})),
-		reg.Register(gauge("in_flight", "Calls open to other nodes.", func(p *peer) float64 {
+		reg.Register(gauge("in_flight", "Calls in flight to other nodes.", func(p *peer) float64 {
 			return float64(p.inFlight.Load())
 		})),
 	)
 }
 
-// sum adds a value over the peers.
+// sum totals a value over all peers.
 func (l *Link) sum(value func(*peer) float64) (total float64) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -64,8 +64,8 @@ func (l *Link) sum(value func(*peer) float64) (total float64) {
 	return total
 }
 
-// outcome sorts a call by what its caller may do next. A function's own error is
-// an answer, not a failure of the link.
+// outcome classifies a call by whether it can be retried. A function's own error counts
+// as a success of the link.
 func (m *metrics) outcome(err error) {
 	if err == nil {
 		m.ok.Inc()

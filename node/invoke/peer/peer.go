@@ -13,38 +13,38 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// peer is this node's link to one other node, for the calls that this node
-// sends. Each of its slots is one connection, kept by one goroutine.
+// peer is the outbound link to one node. Each slot holds one connection, maintained by
+// its own goroutine.
 type peer struct {
 	link *Link
 	id   state.NodeID
-	ctx  context.Context // ends with the link or by close
+	ctx  context.Context // canceled when the peer or the link closes
 	stop context.CancelFunc
 
 	slots    []atomic.Pointer[conn]
 	inFlight atomic.Int64
 	lastCall atomic.Int64 // Unix nanoseconds
-	// changed holds a note that a session's draining changed; one is enough.
+	// changed signals that a session started or stopped draining.
 	changed chan struct{}
-	// poked ends a pause between attempts; one waits at most.
+	// wake cuts a reconnect backoff short.
 	poked chan struct{}
 
 	mu sync.Mutex
-	// wanted says that a call came since the connections were last closed for idling.
+	// wanted is set if a call has arrived since the idle connections were closed.
 	wanted bool
-	// broken is why there is no connection, nil while there is one or none was tried.
+	// broken is the last connection error. It is nil while connected and before the
+	// first attempt.
 	broken error
 	lanes  *frame.Lanes
 	// signal is closed, and replaced, when anything above or a slot changes.
 	signal chan struct{}
 
-	// reporting keeps the reports in order. It guards reported, and nothing that a
-	// call needs.
+	// reporting serializes reports and guards reported. Calls never take it.
 	reporting sync.Mutex
 	reported  linkState
 }
 
-// linkState is what the owner was last told.
+// linkState is the state last reported through Config.OnState.
 type linkState uint8
 
 const (
@@ -63,7 +63,7 @@ func newPeer(l *Link, id state.NodeID) *peer {
 	return p
 }
 
-// close ends the slots' goroutines and the lanes.
+// close stops the slots' goroutines and closes the dedicated connections.
 func (p *peer) close() {
 	p.stop()
 	p.mu.Lock()
@@ -72,7 +72,7 @@ func (p *peer) close() {
 	lanes.Close()
 }
 
-// pick returns the connection with the fewest calls open, or nil.
+// pick returns the connection with the fewest calls in flight, or nil.
 func (p *peer) pick() *conn {
 	var best *conn
 	least := 0
@@ -88,8 +88,7 @@ func (p *peer) pick() *conn {
 	return best
 }
 
-// session returns a connection. It waits for the first one to be made, and not
-// for a broken one to be made again.
+// session returns a connection. It waits for the initial dial, but not for a reconnect.
 func (p *peer) session(ctx context.Context, deadline time.Time) (*conn, error) {
 	p.lastCall.Store(time.Now().UnixNano())
 	if c := p.pick(); c != nil {
@@ -105,7 +104,7 @@ func (p *peer) session(ctx context.Context, deadline time.Time) (*conn, error) {
 		}
 		signal, broken := p.signal, p.broken
 		p.mu.Unlock()
-		// The signal is taken first: what changes after this look closes it.
+		// signal was read first, so any change after this check closes it.
 		if c := p.pick(); c != nil {
 			return c, nil
 		}
@@ -125,7 +124,7 @@ func (p *peer) session(ctx context.Context, deadline time.Time) (*conn, error) {
 	}
 }
 
-// anyDraining reports that there are connections, only none for new calls.
+// anyDraining reports whether the peer is connected but draining.
 func (p *peer) anyDraining() bool {
 	for i := range p.slots {
 		if c := p.slots[i].Load(); c != nil && c.draining.Load() {
@@ -135,14 +134,14 @@ func (p *peer) anyDraining() bool {
 	return false
 }
 
-// signalLocked wakes everybody who waits for a change. Waiters take the channel
-// before they look, so that no change falls in between.
+// signalLocked wakes all waiters. They read the channel before checking their
+// condition, so they miss no change.
 func (p *peer) signalLocked() {
 	close(p.signal)
 	p.signal = make(chan struct{})
 }
 
-// keep makes and keeps one connection until the peer is closed.
+// maintain keeps one slot connected until the peer is closed.
 func (p *peer) keep(slot int) {
 	attempt := 0
 	for p.await(slot) {
@@ -158,7 +157,7 @@ func (p *peer) keep(slot int) {
 		began := time.Now()
 		p.attach(slot, c)
 		p.detach(slot, p.watch(c))
-		// A node that greets and then breaks is no better than one that is away.
+		// Reset the backoff only if the connection lasted.
 		if attempt++; time.Since(began) > p.link.cfg.BackoffMax {
 			attempt = 0
 		}
@@ -168,13 +167,13 @@ func (p *peer) keep(slot int) {
 	}
 }
 
-// backoff doubles from 50 ms to the configured most, with jitter.
+// backoff doubles from 50 ms up to Config.BackoffMax, with jitter.
 func (p *peer) backoff(attempt int) time.Duration {
 	return backoff.Delay(50*time.Millisecond, p.link.cfg.BackoffMax, attempt)
 }
 
-// await waits until the slot should have a connection: the first one when a call
-// came, the others when the first is there. It reports false at the end.
+// await blocks until the slot should connect: the first slot when a call arrives, and
+// the others once the first is connected. It reports false if the peer closes.
 func (p *peer) await(slot int) bool {
 	for p.ctx.Err() == nil {
 		p.mu.Lock()
@@ -195,7 +194,7 @@ func (p *peer) await(slot int) bool {
 // attach makes a connection available to calls.
 func (p *peer) attach(slot int, c *conn) {
 	select {
-	case <-p.poked: // it has come true, and must not cut a later pause short
+	case <-p.poked: // discard a stale wake-up, which would shorten a later backoff
 	default:
 	}
 	p.mu.Lock()
@@ -206,7 +205,7 @@ func (p *peer) attach(slot int, c *conn) {
 	p.report()
 }
 
-// detach takes a connection out that ended, errIdle meaning by our own wish.
+// detach removes a closed connection. errIdle means that this node closed it.
 func (p *peer) detach(slot int, err error) {
 	if err == nil {
 		err = frame.ErrClosed
@@ -225,16 +224,16 @@ func (p *peer) detach(slot int, err error) {
 	p.mu.Unlock()
 	switch {
 	case errors.Is(err, errIdle):
-		lanes.Trim() // a call may have come since, and have one
+		lanes.Trim() // only the idle ones, since a call may have just arrived
 	case last && p.ctx.Err() == nil:
-		// Calls on the lanes wait for a node that is gone.
+		// Calls on the dedicated connections would wait for a dead node.
 		p.resetLanes()
 		p.link.metrics.broken.Inc()
 		p.report()
 	}
 }
 
-// failed notes that a connection could not be made.
+// failed records a failed dial.
 func (p *peer) failed(slot int, err error) {
 	if p.ctx.Err() != nil {
 		return
@@ -260,8 +259,8 @@ func (p *peer) attachedLocked() bool {
 	return false
 }
 
-// report tells the owner when the link came up or went down. It is called from
-// the slots' goroutines.
+// report calls Config.OnState if the link went up or down. It runs on the slots'
+// goroutines.
 func (p *peer) report() {
 	p.reporting.Lock()
 	defer p.reporting.Unlock()
@@ -290,7 +289,7 @@ func (p *peer) newLanes() *frame.Lanes {
 	return frame.NewLanes(frame.LanesConfig{Open: p.openLane, Max: p.link.cfg.Lanes})
 }
 
-// resetLanes ends all lanes and the calls on them.
+// resetLanes closes all dedicated connections and fails their calls.
 func (p *peer) resetLanes() {
 	p.mu.Lock()
 	old := p.lanes

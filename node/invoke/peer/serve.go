@@ -13,7 +13,7 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// serve runs one connection of another node until it ends.
+// serve handles one inbound connection until it closes.
 func (l *Link) serve(ctx context.Context, conn net.Conn) {
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
@@ -36,7 +36,7 @@ func (l *Link) serve(ctx context.Context, conn net.Conn) {
 			session.Admit()
 			return nil
 		},
-		Hold:        true, // until versions are agreed
+		Hold:        true, // until the version is negotiated
 		Direct:      true,
 		MaxIncoming: l.cfg.InFlightMax,
 		MaxBody:     l.cfg.BodyMax,
@@ -48,7 +48,7 @@ func (l *Link) serve(ctx context.Context, conn net.Conn) {
 		return
 	}
 	defer l.leave(session)
-	l.Wake(from) // who calls is there
+	l.Wake(from) // the caller is evidently up
 	if err := l.handshake(session); err != nil {
 		_ = session.Close()
 	}
@@ -57,7 +57,7 @@ func (l *Link) serve(ctx context.Context, conn net.Conn) {
 	}
 }
 
-// handshake says HELLO, and DRAIN when that is the state of things.
+// handshake sends HELLO, followed by DRAIN if this node is draining.
 func (l *Link) handshake(s *frame.Session) error {
 	if err := s.Send(frame.Hello, l.greeting(), nil); err != nil {
 		return err
@@ -68,7 +68,7 @@ func (l *Link) handshake(s *frame.Session) error {
 	return nil
 }
 
-// enter counts a connection of another node; false means that it has too many.
+// enter registers an inbound connection. It reports false if the peer has too many.
 func (l *Link) enter(s *frame.Session, from state.NodeID) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -85,20 +85,20 @@ func (l *Link) enter(s *frame.Session, from state.NodeID) bool {
 	return true
 }
 
-// leave forgets a connection that ended.
+// leave unregisters a closed connection.
 func (l *Link) leave(s *frame.Session) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.inbound, s)
 }
 
-// opPing is the operation of the host call by which a link is checked.
+// opPing is the host call that checks a link.
 const opPing = "ping"
 
-// handle serves one call of another node.
+// handle serves one call from another node.
 func (l *Link) handle(from state.NodeID, in *frame.Incoming) {
 	if in.Type() == frame.HostCallRequest {
-		// The only one is a ping, and an unknown one is answered like it: the link works.
+		// Ping is the only host call. Treat unknown ones the same way.
 		_ = in.Answer(frame.HostReply, nil, nil)
 		return
 	}
@@ -122,7 +122,7 @@ func (l *Link) handle(from state.NodeID, in *frame.Incoming) {
 	case err != nil:
 		l.answerError(in, reply, err)
 	case reply == nil:
-		l.answerError(in, nil, errors.New("handler gave no reply"))
+		l.answerError(in, nil, errors.New("handler returned no result"))
 	case reply.FunctionError != nil:
 		l.answerError(in, reply, reply.FunctionError)
 	case reply.Stream != nil:
@@ -135,8 +135,8 @@ func (l *Link) handle(from state.NodeID, in *frame.Incoming) {
 	}
 }
 
-// answerError ends the call with an error and what the reply says beside it. If
-// even that cannot be sent the session is gone, and with it the caller.
+// sendError completes a call with an error and the result's metadata. A failed send
+// means that the caller is gone.
 func (l *Link) answerError(in *frame.Incoming, reply *plugins.Result, err error) {
 	if reply == nil {
 		reply = new(plugins.Result)
@@ -150,11 +150,10 @@ func (l *Link) answerError(in *frame.Incoming, reply *plugins.Result, err error)
 	_ = in.Fail(head, v.failure)
 }
 
-// streamBuffer is the size of the pieces that a stream is copied in.
+// streamBuffer is the chunk size for copying a stream.
 const streamBuffer = 32 << 10
 
-// answerStream copies the function's stream to the caller, at the pace at which
-// the caller reads.
+// sendStream copies the function's stream to the caller, with backpressure.
 func (l *Link) answerStream(in *frame.Incoming, reply *plugins.Result) {
 	w, err := in.Stream(frame.ResultReply, &report{reply: reply, result: true})
 	if err != nil {
@@ -166,7 +165,7 @@ func (l *Link) answerStream(in *frame.Incoming, reply *plugins.Result) {
 		n, err := reply.Stream.Read(buf.Bytes())
 		if n > 0 {
 			if _, werr := w.Write(buf.Bytes()[:n]); werr != nil {
-				return // the caller is gone: its context has ended
+				return // the caller has canceled
 			}
 		}
 		if errors.Is(err, io.EOF) {
@@ -180,8 +179,8 @@ func (l *Link) answerStream(in *frame.Incoming, reply *plugins.Result) {
 	}
 }
 
-// streamFailure is an error in the middle of a stream: the call has started,
-// whatever the error says.
+// streamFailure encodes an error in mid-stream. It is never a refusal, because the call
+// has started.
 func streamFailure(err error) *frame.Failure {
 	if v := encodeError(err); v.failure != nil {
 		return v.failure

@@ -21,56 +21,56 @@ import (
 )
 
 const (
-	// flushEvery is the stated loss of a crash.
+	// flushEvery bounds the usage that a crash can lose.
 	flushEvery = 10 * time.Second
-	// settle is how long after its end an hour is closed: longer than the
-	// longest invocation that is counted at its end, so no sample comes late.
+	// closeDelay is how long after its end an hour is closed, so that no sample arrives
+	// late.
 	settle = 2 * time.Minute
 	// compactAt is the journal's size in bytes that triggers a rewrite.
 	compactAt = 4 << 20
 )
 
-// Hour is the use of one node in one hour of one boot, complete.
+// Hour is one node's usage during one hour of one boot.
 type Hour struct {
-	// Boot numbers the daemon's starts; with the node's id and Start it names
-	// the hour, so that committing it twice counts once.
+	// Boot counts the daemon's starts. Together with the node's id and Start, it
+	// deduplicates commits.
 	Boot uint64 `json:"boot"`
 	// Start is the hour's start in seconds since 1970.
 	Start int64 `json:"hour"`
 	Rows  []Row `json:"rows"`
 }
 
-// Config says what a Journal needs.
+// Config configures a Journal.
 type Config struct {
-	// Dir is where the journal lies. Required.
+	// Dir is the journal's directory. Required.
 	Dir string
-	// Boot is greater at every start of the daemon.
+	// Boot must increase with every start of the daemon.
 	Boot uint64
-	// Commit hands a closed hour to the cluster. It must be idempotent by boot
-	// and hour, for it is called again after an error and after a crash.
+	// Commit stores a closed hour in the cluster. It must be idempotent, because it is
+	// retried after errors and crashes.
 	Commit func(ctx context.Context, h Hour) error
 	Clock  clock.Clock
 	Logger zerolog.Logger
 }
 
-// Journal makes a Meter's counters survive the daemon. One goroutine runs it.
+// Journal persists a Meter's counters. One goroutine runs it.
 type Journal struct {
 	cfg   Config
 	meter *Meter
 	path  string
-	size  int64 // of the file, in bytes; owned by Run
+	size  int64 // file size in bytes; owned by Run
 
 	mu sync.Mutex
-	// past are the hours that are not committed yet: those of earlier boots,
-	// and those of this one that are closed. Guarded by mu; written by Run only.
+	// past holds the closed but uncommitted hours, including those of earlier boots. It
+	// is guarded by mu and written only by Run.
 	past []Hour
 }
 
-// Open reads what earlier boots left behind.
+// Open loads the uncommitted hours of earlier boots.
 func Open(cfg Config, m *Meter) (*Journal, error) {
 	j := &Journal{cfg: cfg, meter: m, path: filepath.Join(cfg.Dir, "usage.journal")}
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
-		return nil, fmt.Errorf("create usage folder: %w", err)
+		return nil, fmt.Errorf("create usage directory: %w", err)
 	}
 	past, err := read(j.path)
 	if err != nil {
@@ -83,8 +83,7 @@ func Open(cfg Config, m *Meter) (*Journal, error) {
 	return j, nil
 }
 
-// read returns the newest state of each hour in the journal. A last line that
-// was cut by a crash is left out: it was not acknowledged to anybody.
+// read returns the latest record of each hour. It ignores a torn last line.
 func read(path string) ([]Hour, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -108,7 +107,7 @@ func read(path string) ([]Hour, error) {
 	return hours, lines.Err()
 }
 
-// Run flushes and commits until ctx ends, and flushes once more then.
+// Run flushes and commits until ctx is done, then flushes one last time.
 func (j *Journal) Run(ctx context.Context) error {
 	tick := time.NewTicker(flushEvery)
 	defer tick.Stop()
@@ -123,9 +122,9 @@ func (j *Journal) Run(ctx context.Context) error {
 		if (err != nil) != failing && ctx.Err() == nil { // log transitions only
 			failing = err != nil
 			if failing {
-				j.cfg.Logger.Warn().Err(err).Msg("usage is kept on this node for now")
+				j.cfg.Logger.Warn().Err(err).Msg("usage not committed, keeping it locally")
 			} else {
-				j.cfg.Logger.Info().Msg("usage is committed again")
+				j.cfg.Logger.Info().Msg("usage commits resumed")
 			}
 		}
 	}
@@ -177,8 +176,7 @@ func (j *Journal) open() []Hour {
 	return hours
 }
 
-// commitClosed hands every closed hour to the cluster, oldest first, and forgets
-// it once it is committed.
+// commitClosed commits and then drops every closed hour, oldest first.
 func (j *Journal) commitClosed(ctx context.Context) error {
 	now := j.cfg.Clock.Now()
 	for _, h := range j.open() {
@@ -205,7 +203,7 @@ func (j *Journal) commitClosed(ctx context.Context) error {
 	return j.rewrite()
 }
 
-// close moves an hour from the meter to the past, in one step for readers.
+// close atomically moves an hour from the meter to past.
 func (j *Journal) close(h Hour) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -238,8 +236,8 @@ func encode(hours []Hour) ([]byte, error) {
 	return lines.Bytes(), nil
 }
 
-// Rows returns what is not committed yet, for one app or, with an empty app, for
-// all. Safe for concurrent use.
+// Rows returns the uncommitted usage of an app, or of all apps if app is empty. It is
+// safe for concurrent use.
 func (j *Journal) Rows(app string) []Row {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -1,12 +1,10 @@
-// Package usage meters what functions consume on one node. Each finished
-// invocation adds to counters per function and hour; the counters go to a local
-// fsynced journal every ten seconds, so that a crash loses at most that much;
-// hours that are over are handed to the cluster's state as one idempotent
-// command per node, boot and hour.
+// Package usage meters the resources that functions consume on one node. It counts
+// finished invocations per function and hour, and syncs the counters to a local journal
+// every ten seconds. It commits each completed hour to the cluster with an idempotent
+// command.
 //
-// It does not price anything and does not ask other nodes: `covey usage` is the
-// committed hours plus what each node answers for its open ones, put together
-// by package node.
+// It computes no prices and queries no other nodes. Package node combines the committed
+// and uncommitted hours for `covey usage`.
 package usage
 
 import (
@@ -18,7 +16,7 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// Row is the use of one function in one hour. All counters only grow.
+// Row is one function's usage in one hour. Its counters are monotonic.
 type Row struct {
 	App      string `json:"app"`
 	Function string `json:"function"`
@@ -36,8 +34,8 @@ type Row struct {
 	InitMS      uint64 `json:"init_ms"`
 }
 
-// counters is a Row that many goroutines add to. CPU time is kept in
-// microseconds so that short calls are not all rounded to nothing.
+// counters is the atomic form of Row. CPU time is in microseconds, so that short calls
+// do not round to zero.
 type counters struct {
 	invocations, errors, billedMS, cpuUS, memoryMiBMS, bytesIn, bytesOut, coldStarts, initMS atomic.Uint64
 }
@@ -47,10 +45,9 @@ type key struct {
 	hour          int64
 }
 
-// Meter adds up samples. Safe for concurrent use.
+// Meter accumulates usage. It is safe for concurrent use.
 type Meter struct {
-	// rows is replaced whole when a function is first seen in an hour, so
-	// that adding to a known row takes no lock.
+	// rows is copy-on-write, so adding to an existing row takes no lock.
 	rows atomic.Pointer[map[key]*counters]
 	mu   sync.Mutex // held while rows is replaced
 }
@@ -98,8 +95,8 @@ func (m *Meter) counters(k key) *counters {
 	return c
 }
 
-// Rows returns the current counters, of all hours that were not dropped, in no
-// particular order.
+// Rows returns the counters of all hours that have not been dropped, in no particular
+// order.
 func (m *Meter) Rows() []Row {
 	rows := *m.rows.Load()
 	out := make([]Row, 0, len(rows))
@@ -115,9 +112,8 @@ func (m *Meter) Rows() []Row {
 	return out
 }
 
-// Drop forgets the rows of an hour. A sample that is added to that hour
-// afterwards starts a new row, which is why the journal closes an hour only
-// some time after it is over.
+// Drop deletes the rows of an hour. A later sample for that hour would start a new row,
+// which is why the journal waits before closing an hour.
 func (m *Meter) Drop(hour int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
