@@ -262,19 +262,19 @@ func (n *Node) blobNamed(ctx context.Context) (iter.Seq[blob.Digest], error) {
 const (
 	// maxPrefetchBytes limits the code that a node prefetches, which in most clusters
 	// is all of it. Other code is fetched on its first call.
-	codeAheadBytes = 1 << 30
+	maxPrefetchBytes = 1 << 30
 	// codeRetry is the delay before retrying a failed prefetch.
 	codeRetry = 10 * time.Second
 )
 
 // prefetchLoop fetches and prepares the code of aliased versions that may run here.
 // First calls then need not wait, and the node can serve them even if it is cut off.
-func (n *Node) keepCode(ctx context.Context) error {
+func (n *Node) prefetchLoop(ctx context.Context) error {
 	have := map[string]bool{}
 	for {
 		changed := n.cluster.Changed() // before View, so that no change is missed
 		var again <-chan time.Time
-		if !n.fetchAhead(ctx, n.cluster.View(), have) {
+		if !n.prefetch(ctx, n.cluster.View(), have) {
 			again = time.After(codeRetry)
 		}
 		select {
@@ -288,12 +288,12 @@ func (n *Node) keepCode(ctx context.Context) error {
 
 // prefetch fetches the code that is not in have, and reports whether all of it
 // succeeded.
-func (n *Node) fetchAhead(ctx context.Context, view *state.View, have map[string]bool) bool {
+func (n *Node) prefetch(ctx context.Context, view *state.View, have map[string]bool) bool {
 	self := view.Member(n.cluster.ID())
 	if self == nil {
 		return true
 	}
-	all, budget := true, uint64(codeAheadBytes)
+	all, budget := true, uint64(maxPrefetchBytes)
 	for _, f := range view.Functions("") {
 		for _, ver := range f.Versions {
 			if !f.Named(ver.Key.Number) || !self.Eligible(ver.Config) {

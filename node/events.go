@@ -75,7 +75,7 @@ func (n *Node) livePeers() []string {
 }
 
 // watchPolicies notifies the broker when the state behind its queue policies changes.
-func (n *Node) keepPolicies(ctx context.Context) error {
+func (n *Node) watchPolicies(ctx context.Context) error {
 	for seen := n.cluster.View(); ; {
 		changed := n.cluster.Changed()
 		if view := n.cluster.View(); !view.SameTriggers(seen) || !view.SameFunctions(seen) || view.MemberCount() != seen.MemberCount() {

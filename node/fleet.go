@@ -14,8 +14,8 @@ import (
 
 // watchFleet updates the scheduler, executor and blob store after each change to the
 // state or the peers.
-func (n *Node) keepFleet(ctx context.Context) error {
-	late := time.NewTicker(lateEvery)
+func (n *Node) watchFleet(ctx context.Context) error {
+	late := time.NewTicker(drainSweepInterval)
 	defer late.Stop()
 	for {
 		changed := n.cluster.Changed() // before View, so that no change is missed
@@ -37,7 +37,7 @@ func (n *Node) keepFleet(ctx context.Context) error {
 
 // drainSweepInterval is how often a draining node stops instances that late calls have
 // started.
-const lateEvery = time.Second
+const drainSweepInterval = time.Second
 
 func (n *Node) applyFleet(view *state.View) {
 	alive := n.alive()

@@ -20,7 +20,7 @@ import (
 const (
 	// voterTimeout bounds the request to one voter, so that a dead one leaves time to
 	// try another.
-	keeperTimeout = time.Second
+	voterTimeout = time.Second
 	// keySweep is the longest that the signing keys of a revoked access key stay in
 	// memory.
 	keySweep = time.Minute
@@ -107,7 +107,7 @@ func (a accessKeys) askVoters(ctx context.Context, ask func(context.Context, nod
 	for _, voter := range voters {
 		conn, err := a.node.cluster.Conn(ctx, voter)
 		if err == nil {
-			one, cancel := context.WithTimeout(ctx, keeperTimeout)
+			one, cancel := context.WithTimeout(ctx, voterTimeout)
 			var done bool
 			done, err = ask(one, nodepb.NewKeysClient(conn))
 			cancel()

@@ -14,10 +14,10 @@ import (
 const (
 	// pingInterval is how often the leader pings each member. A node loses its shares
 	// after 15 s without a response, which allows for a few lost pings.
-	contactEvery   = 3 * time.Second
+	pingInterval   = 3 * time.Second
 	contactTimeout = 3 * time.Second
 	// maxConcurrentPings limits the pings in flight.
-	contactsAtOnce = 32
+	maxConcurrentPings = 32
 )
 
 // lead runs while this node leads the control group. It plans assignments, fires
@@ -26,7 +26,7 @@ const (
 func (n *Node) lead(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { n.keepContacts(ctx) })
+	wg.Go(func() { n.pingLoop(ctx) })
 	wg.Go(func() { n.fireSchedules(ctx) })
 	wg.Go(func() { n.followTriggers(ctx) })
 	n.planner.Run(ctx)
@@ -44,14 +44,14 @@ type contacts struct {
 
 // hasReleased reports whether a node has released a share. It implements
 // assign.Config.Settled.
-func (c *contacts) gaveUp(fn state.FunctionKey, id state.NodeID, since state.Index) bool {
+func (c *contacts) hasReleased(fn state.FunctionKey, id state.NodeID, since state.Index) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Contains(c.settled[id], settledShare{fn, since})
 }
 
 // setReleased records the shares that a node has released.
-func (c *contacts) gives(id state.NodeID, settled []settledShare) {
+func (c *contacts) setReleased(id state.NodeID, settled []settledShare) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.settled == nil {
@@ -78,15 +78,15 @@ func (c *contacts) snapshot() map[state.NodeID]time.Time {
 }
 
 // pingLoop pings every member in rounds until ctx is done.
-func (n *Node) keepContacts(ctx context.Context) {
-	tick := time.NewTicker(contactEvery)
+func (n *Node) pingLoop(ctx context.Context) {
+	tick := time.NewTicker(pingInterval)
 	defer tick.Stop()
 	for {
 		var wg sync.WaitGroup
-		slots := make(chan struct{}, contactsAtOnce) // bounds the goroutines below
+		slots := make(chan struct{}, maxConcurrentPings) // bounds the goroutines below
 		for _, m := range n.cluster.View().Members() {
 			if m.ID == n.cluster.ID() {
-				n.contacts.gives(m.ID, n.settledShares())
+				n.contacts.setReleased(m.ID, n.settledShares())
 				continue
 			}
 			slots <- struct{}{}
@@ -122,5 +122,5 @@ func (n *Node) contact(ctx context.Context, id state.NodeID) {
 		fn := state.FunctionKey{App: state.AppName(s.GetApp()), Name: state.FunctionName(s.GetFunction())}
 		settled = append(settled, settledShare{fn, state.Index(s.GetSince())})
 	}
-	n.contacts.gives(id, settled)
+	n.contacts.setReleased(id, settled)
 }

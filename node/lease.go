@@ -54,7 +54,7 @@ func (l *lease) renew(ask func() error) error {
 func (l *lease) valid() bool { return int64(l.since()) < l.until.Load() }
 
 // renewLeaseLoop renews the lease until ctx is done.
-func (n *Node) keepLease(ctx context.Context) error {
+func (n *Node) renewLeaseLoop(ctx context.Context) error {
 	tick := time.NewTicker(leaseEvery)
 	defer tick.Stop()
 	held := true

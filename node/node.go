@@ -268,7 +268,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 	}
 	n.onClose("cluster", n.cluster.Close)
 	if n.planner, err = assign.New(assign.Config{
-		Cluster: n.cluster, Self: n.cluster.ID(), Contacts: n.contacts.snapshot, Settled: n.contacts.gaveUp, Logger: n.cfg.Logger, Registerer: n.registry,
+		Cluster: n.cluster, Self: n.cluster.ID(), Contacts: n.contacts.snapshot, Settled: n.contacts.hasReleased, Logger: n.cfg.Logger, Registerer: n.registry,
 	}); err != nil {
 		return err
 	}
@@ -334,7 +334,7 @@ func (n *Node) openLink(context.Context) error {
 		return err
 	}
 	n.path, err = invoke.NewPath(invoke.Config{
-		Self: n.cluster.ID(), View: n.cluster.View, Fresh: n.cluster.Consistent, Placer: n.sched, Local: n.exec, Remote: n.link,
+		Self: n.cluster.ID(), View: n.cluster.View, Consistent: n.cluster.Consistent, Placer: n.sched, Local: n.exec, Remote: n.link,
 		Draining: n.draining.Load, Records: n.records, Logs: n.logTail, Clock: n.cfg.Clock,
 	})
 	if err != nil {

@@ -159,8 +159,8 @@ func perSecond(n uint64, window time.Duration) float64 {
 // use the actual elapsed time.
 func (o operations) Top(ctx context.Context, query wire.TopQuery) iter.Seq[wire.Top] {
 	return func(yield func(wire.Top) bool) {
-		watch := &topWatch{node: o.node, nodes: map[state.NodeID]*watched{}, patience: topPatience(query.Interval)}
-		watch.look(ctx)
+		watch := &topWatch{node: o.node, nodes: map[state.NodeID]*watched{}, patience: topTimeout(query.Interval)}
+		watch.poll(ctx)
 		tick := time.NewTicker(query.Interval)
 		defer tick.Stop()
 		for n := 0; query.Count == 0 || n < query.Count; n++ {
@@ -169,7 +169,7 @@ func (o operations) Top(ctx context.Context, query wire.TopQuery) iter.Seq[wire.
 				return
 			case <-tick.C:
 			}
-			watch.look(ctx)
+			watch.poll(ctx)
 			if ctx.Err() != nil || !yield(watch.report()) {
 				return
 			}
@@ -179,7 +179,7 @@ func (o operations) Top(ctx context.Context, query wire.TopQuery) iter.Seq[wire.
 
 // topTimeout returns how long a node may take to respond. It is about one interval, so
 // that an unreachable node does not stall the report.
-func topPatience(interval time.Duration) time.Duration {
+func topTimeout(interval time.Duration) time.Duration {
 	return min(max(interval, 500*time.Millisecond), askTimeout)
 }
 
@@ -209,7 +209,7 @@ type watched struct {
 }
 
 // poll queries all nodes.
-func (w *topWatch) look(ctx context.Context) {
+func (w *topWatch) poll(ctx context.Context) {
 	now := time.Now()
 	w.window, w.last = now.Sub(w.last), now
 	members := map[state.NodeID]bool{}
@@ -239,14 +239,14 @@ func (w *topWatch) look(ctx context.Context) {
 		// n needs no lock, because each member has one query at a time.
 		reply, err := a.Traffic(ctx, &nodepb.TrafficRequest{Since: n.reply.GetSample(), Boot: n.reply.GetBoot()})
 		if err == nil {
-			n.take(reply)
+			n.update(reply)
 		}
 		return err
 	})
 }
 
 // update records a new reply.
-func (n *watched) take(reply *nodepb.TrafficReply) {
+func (n *watched) update(reply *nodepb.TrafficReply) {
 	before := n.reply
 	if before.GetBoot() != reply.GetBoot() {
 		// The first reply of each boot contains all counters.

@@ -38,7 +38,7 @@ func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
 			return r.wait(ctx, last, number)
 		}
 		resp, err := r.send(ctx, d, number)
-		switch r.judge(ctx, err) {
+		switch r.retryVerdict(ctx, err) {
 		case answered:
 			return resp, nil
 		case final:
@@ -67,12 +67,12 @@ func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
 // the call queues here for its function's turn. Otherwise one busy function could
 // starve all others.
 func (r *run) wait(ctx context.Context, last error, number uint32) (*plugins.Result, error) {
-	if !errors.Is(last, executor.ErrNoCapacity) || r.target.spec == nil || r.over(ctx) {
-		return nil, r.nowhere(last)
+	if !errors.Is(last, executor.ErrNoCapacity) || r.target.spec == nil || r.abandoned(ctx) {
+		return nil, r.noNodeError(last)
 	}
 	r.call.Wait = true
 	resp, err := r.send(ctx, scheduler.Decision{Node: r.path.cfg.Self, Local: true, Reason: scheduler.ReasonWait}, number)
-	switch r.judge(ctx, err) {
+	switch r.retryVerdict(ctx, err) {
 	case answered:
 		return resp, nil
 	case final:
@@ -80,7 +80,7 @@ func (r *run) wait(ctx context.Context, last error, number uint32) (*plugins.Res
 	case unknown:
 		return nil, &plugins.UnknownOutcomeError{Function: r.target.name, Err: err}
 	default:
-		return nil, r.nowhere(err)
+		return nil, r.noNodeError(err)
 	}
 }
 
@@ -103,13 +103,13 @@ const (
 )
 
 // retryVerdict is the only place that decides whether a call may be retried.
-func (r *run) judge(ctx context.Context, err error) verdict {
+func (r *run) retryVerdict(ctx context.Context, err error) verdict {
 	start, startFailed := errors.AsType[*executor.StartError](err)
 	_, crashing := errors.AsType[*executor.CrashLoopError](err)
 	switch {
 	case err == nil:
 		return answered
-	case r.over(ctx), errors.Is(err, plugins.ErrTimeout):
+	case r.abandoned(ctx), errors.Is(err, plugins.ErrTimeout):
 		return final
 	case startFailed && isInit(start), crashing:
 		return final // it would fail in the same way elsewhere
@@ -133,7 +133,7 @@ func isInit(err error) bool {
 }
 
 // noNodeError returns the error for a call with no node left to try.
-func (r *run) nowhere(last error) error {
+func (r *run) noNodeError(last error) error {
 	if start, ok := errors.AsType[*executor.StartError](last); ok {
 		return start
 	}
@@ -209,7 +209,7 @@ func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*p
 var errNotHere = fmt.Errorf("version may not run on this node: %w", plugins.ErrNotStarted)
 
 // errOverloaded refuses a call that another node may serve sooner.
-var errCrowded = fmt.Errorf("%w: %w", scheduler.ErrOverloaded, plugins.ErrNotStarted)
+var errOverloaded = fmt.Errorf("%w: %w", scheduler.ErrOverloaded, plugins.ErrNotStarted)
 
 // Serve runs a call that a peer sent, and never forwards it. It is the peer link's handler.
 // Even with an error there is a result, which carries this node's load for the version.
@@ -224,7 +224,7 @@ func (p *Path) Serve(ctx context.Context, _ state.NodeID, call *plugins.Call) (*
 	t := p.tables.find(view, ver)
 	load := p.load(t)
 	if t.spec != nil && !scheduler.ShouldTake(load, t.cpus, call.Force) {
-		return &plugins.Result{Load: &load}, errCrowded
+		return &plugins.Result{Load: &load}, errOverloaded
 	}
 	resp, err := p.local(ctx, t, call)
 	if resp == nil {

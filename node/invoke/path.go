@@ -49,10 +49,10 @@ type Config struct {
 	View func() *state.View
 	// Consistent returns a state that includes every acknowledged write. Path calls it
 	// only for names that are missing from View.
-	Fresh  func(ctx context.Context) (*state.View, error)
-	Placer Placer
-	Local  Local
-	Remote Remote
+	Consistent func(ctx context.Context) (*state.View, error)
+	Placer     Placer
+	Local      Local
+	Remote     Remote
 	// Draining reports whether this node refuses new calls from clients.
 	Draining func() bool
 	// Records receives a record of each invocation that entered here.
@@ -83,7 +83,7 @@ func NewPath(cfg Config) (*Path, error) {
 	}
 	need("Self", cfg.Self != "")
 	need("View", cfg.View != nil)
-	need("Consistent", cfg.Fresh != nil)
+	need("Consistent", cfg.Consistent != nil)
 	need("Placer", cfg.Placer != nil)
 	need("Local", cfg.Local != nil)
 	need("Remote", cfg.Remote != nil)
@@ -148,13 +148,13 @@ func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.call.Deadline = r.giveUp()
+	r.call.Deadline = r.finalDeadline()
 	resp, err := r.attempt(ctx)
 	if err != nil {
 		if leave != nil {
 			leave()
 		}
-		return nil, r.explain(ctx, err)
+		return nil, r.callerError(ctx, err)
 	}
 	if leave != nil {
 		resp.OnRelease(leave)
@@ -163,7 +163,7 @@ func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 }
 
 // consistentTimeout bounds the consistent read for an unknown name.
-const freshTimeout = time.Second
+const consistentTimeout = time.Second
 
 // resolve finds the call's version. An unknown name may have just been deployed through
 // another node, so it tries a consistent read before reporting "not found". Without a
@@ -181,9 +181,9 @@ func (r *run) resolve(ctx context.Context) (*state.View, *state.Version, error) 
 	if err == nil {
 		return view, ver, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, freshTimeout)
+	ctx, cancel := context.WithTimeout(ctx, consistentTimeout)
 	defer cancel()
-	if fresh, ferr := r.path.cfg.Fresh(ctx); ferr == nil && fresh.Index() > view.Index() {
+	if fresh, ferr := r.path.cfg.Consistent(ctx); ferr == nil && fresh.Index() > view.Index() {
 		view = fresh
 		if ver, err = view.Resolve(app, name, r.call.Qualifier, pick); err == nil {
 			return view, ver, nil
@@ -194,7 +194,7 @@ func (r *run) resolve(ctx context.Context) (*state.View, *state.Version, error) 
 
 // finalDeadline returns the caller's deadline, or else one that allows for maxWait plus
 // the function's timeout.
-func (r *run) giveUp() time.Time {
+func (r *run) finalDeadline() time.Time {
 	d := r.start.Add(r.target.timeout + maxWait)
 	if own := r.call.Deadline; !own.IsZero() && own.Before(d) {
 		return own
@@ -203,12 +203,12 @@ func (r *run) giveUp() time.Time {
 }
 
 // abandoned reports whether the caller has stopped waiting.
-func (r *run) over(ctx context.Context) bool {
+func (r *run) abandoned(ctx context.Context) bool {
 	return ctx.Err() != nil || !time.Now().Before(r.call.Deadline)
 }
 
 // callerError translates an internal error for the caller.
-func (r *run) explain(ctx context.Context, err error) error {
+func (r *run) callerError(ctx context.Context, err error) error {
 	start, notUp := errors.AsType[*executor.StartError](err)
 	crash, crashing := errors.AsType[*executor.CrashLoopError](err)
 	switch {
@@ -216,7 +216,7 @@ func (r *run) explain(ctx context.Context, err error) error {
 		return &plugins.StartError{Function: r.target.name, Reason: withLog(start.Reason, start.Log)}
 	case crashing:
 		return &plugins.StartError{Function: r.target.name, Reason: crash.Error()}
-	case errors.Is(err, plugins.ErrTimeout), !r.over(ctx):
+	case errors.Is(err, plugins.ErrTimeout), !r.abandoned(ctx):
 		return err
 	case errors.Is(ctx.Err(), context.Canceled):
 		return fmt.Errorf("%w: %w", plugins.ErrCanceled, err)

@@ -75,7 +75,7 @@ func newWorld(t *testing.T, config *clusterpb.VersionConfig) *world {
 	sched.SetNodes(nodes)
 	w.sched = sched
 	w.path, err = NewPath(Config{
-		Self: self, View: w.view, Fresh: func(context.Context) (*state.View, error) { return w.store.View(), w.noQuorum }, Placer: sched, Local: w, Remote: w, Records: NewRecords(8), Clock: clock.System{},
+		Self: self, View: w.view, Consistent: func(context.Context) (*state.View, error) { return w.store.View(), w.noQuorum }, Placer: sched, Local: w, Remote: w, Records: NewRecords(8), Clock: clock.System{},
 		Draining: func() bool { return w.draining },
 		Logs:     func(state.FunctionKey, string) []byte { return []byte("log line\n") },
 	})
@@ -182,7 +182,7 @@ func TestCrowdedNodesKeepTheCallWhenTheyMust(t *testing.T) {
 	w.remote = func(node state.NodeID, call *plugins.Call) (*plugins.Result, error) {
 		load := &capacity.Load{Instances: 1, InFlight: 1, Busy: 2}
 		if !call.Force {
-			return &plugins.Result{Load: load}, errCrowded
+			return &plugins.Result{Load: load}, errOverloaded
 		}
 		return &plugins.Result{Load: load}, nil
 	}

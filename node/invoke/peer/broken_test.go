@@ -84,7 +84,7 @@ func TestPokeEndsThePauseBetweenAttempts(t *testing.T) {
 	}
 	st.wait(t, "b:false")
 	for range 20 { // into pauses of half an hour and more
-		a.peers["b"].poked <- struct{}{}
+		a.peers["b"].wake <- struct{}{}
 	}
 	b := n.start(t, "b", echo)
 	a.Wake("b")

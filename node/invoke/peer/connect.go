@@ -29,7 +29,7 @@ func (l *Link) greeting() *frame.Greeting {
 }
 
 // negotiate parses the peer's HELLO and returns the version to use.
-func agree(head []byte) (uint32, error) {
+func negotiate(head []byte) (uint32, error) {
 	var g frame.Greeting
 	if err := g.Parse(head); err != nil {
 		return 0, fmt.Errorf("read HELLO: %w", err)
@@ -103,7 +103,7 @@ func (p *peer) connect() (*conn, error) {
 func (p *peer) control(c *conn, h frame.Header, payload []byte) error {
 	switch h.Type {
 	case frame.Hello:
-		if _, err := agree(payload[:h.Head]); err != nil {
+		if _, err := negotiate(payload[:h.Head]); err != nil {
 			return err
 		}
 		select {

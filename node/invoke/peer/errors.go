@@ -116,7 +116,7 @@ var refusals = [...]struct {
 }
 
 // wireError is an encoded error. Exactly one of refusal and failure is set.
-type verdict struct {
+type wireError struct {
 	refusal *frame.Refusal
 	failure *frame.Failure
 	details frame.Attributes
@@ -124,16 +124,16 @@ type verdict struct {
 
 // encodeError encodes a handler's error as a refusal if the call did not start, and as
 // a failure otherwise.
-func encodeError(err error) verdict {
+func encodeError(err error) wireError {
 	if fe, ok := errors.AsType[*plugins.FunctionError](err); ok {
 		kind := frame.KindFunction
 		if fe.Unhandled {
 			kind = frame.KindUnhandled
 		}
-		return verdict{failure: &frame.Failure{Kind: kind, Type: fe.Type, Message: fe.Message, Stack: fe.Stack}}
+		return wireError{failure: &frame.Failure{Kind: kind, Type: fe.Type, Message: fe.Message, Stack: fe.Stack}}
 	}
 	if loop, ok := errors.AsType[*executor.CrashLoopError](err); ok {
-		return verdict{
+		return wireError{
 			refusal: &frame.Refusal{Code: codeCrashLoop, Message: loop.Reason, RetryAfter: max(time.Until(loop.Until), 0)},
 			details: frame.Attributes{
 				{Name: detailVersion, Value: loop.Key.String()},
@@ -143,7 +143,7 @@ func encodeError(err error) verdict {
 		}
 	}
 	if start, ok := errors.AsType[*executor.StartError](err); ok {
-		return verdict{
+		return wireError{
 			refusal: &frame.Refusal{Code: codeStart, Message: start.Reason},
 			details: frame.Attributes{
 				{Name: detailVersion, Value: start.Key.String()},
@@ -153,16 +153,16 @@ func encodeError(err error) verdict {
 	}
 	for _, r := range refusals {
 		if errors.Is(err, r.err) {
-			return verdict{refusal: &frame.Refusal{Code: r.code, Message: err.Error()}}
+			return wireError{refusal: &frame.Refusal{Code: r.code, Message: err.Error()}}
 		}
 	}
 	if refused, ok := errors.AsType[*RefusedError](err); ok {
-		return verdict{refusal: &frame.Refusal{Code: refused.Code, Message: refused.Message, RetryAfter: refused.RetryAfter}}
+		return wireError{refusal: &frame.Refusal{Code: refused.Code, Message: refused.Message, RetryAfter: refused.RetryAfter}}
 	}
 	if errors.Is(err, ErrNotStarted) {
-		return verdict{refusal: &frame.Refusal{Code: codeNotStarted, Message: err.Error()}}
+		return wireError{refusal: &frame.Refusal{Code: codeNotStarted, Message: err.Error()}}
 	}
-	return verdict{failure: &frame.Failure{Kind: frame.KindPlatform, Type: failureCode(err), Message: err.Error()}}
+	return wireError{failure: &frame.Failure{Kind: frame.KindPlatform, Type: failureCode(err), Message: err.Error()}}
 }
 
 // failureCode returns the code of a failure with an unknown outcome. It preserves the

@@ -149,7 +149,7 @@ func (l *Link) Wake(node state.NodeID) {
 		return
 	}
 	select {
-	case p.poked <- struct{}{}:
+	case p.wake <- struct{}{}:
 	default: // a wake-up is already pending
 	}
 }
@@ -213,7 +213,7 @@ func (l *Link) peer(node state.NodeID) (*peer, error) {
 	p = newPeer(l, node)
 	l.peers[node] = p
 	for slot := range l.cfg.Conns {
-		l.tasks.Go(func() { p.keep(slot) })
+		l.tasks.Go(func() { p.maintain(slot) })
 	}
 	return p, nil
 }

@@ -27,7 +27,7 @@ type peer struct {
 	// changed signals that a session started or stopped draining.
 	changed chan struct{}
 	// wake cuts a reconnect backoff short.
-	poked chan struct{}
+	wake chan struct{}
 
 	mu sync.Mutex
 	// wanted is set if a call has arrived since the idle connections were closed.
@@ -56,7 +56,7 @@ const (
 func newPeer(l *Link, id state.NodeID) *peer {
 	p := &peer{
 		link: l, id: id, slots: make([]atomic.Pointer[conn], l.cfg.Conns),
-		changed: make(chan struct{}, 1), poked: make(chan struct{}, 1), signal: make(chan struct{}),
+		changed: make(chan struct{}, 1), wake: make(chan struct{}, 1), signal: make(chan struct{}),
 	}
 	p.ctx, p.stop = context.WithCancel(l.ctx)
 	p.lanes = p.newLanes()
@@ -142,13 +142,13 @@ func (p *peer) signalLocked() {
 }
 
 // maintain keeps one slot connected until the peer is closed.
-func (p *peer) keep(slot int) {
+func (p *peer) maintain(slot int) {
 	attempt := 0
 	for p.await(slot) {
 		c, err := p.connect()
 		if err != nil {
 			p.failed(slot, err)
-			if !backoff.SleepOrWake(p.ctx, p.backoff(attempt), p.poked) {
+			if !backoff.SleepOrWake(p.ctx, p.backoff(attempt), p.wake) {
 				return
 			}
 			attempt++
@@ -161,7 +161,7 @@ func (p *peer) keep(slot int) {
 		if attempt++; time.Since(began) > p.link.cfg.BackoffMax {
 			attempt = 0
 		}
-		if attempt > 1 && !backoff.SleepOrWake(p.ctx, p.backoff(attempt), p.poked) {
+		if attempt > 1 && !backoff.SleepOrWake(p.ctx, p.backoff(attempt), p.wake) {
 			return
 		}
 	}
@@ -194,7 +194,7 @@ func (p *peer) await(slot int) bool {
 // attach makes a connection available to calls.
 func (p *peer) attach(slot int, c *conn) {
 	select {
-	case <-p.poked: // discard a stale wake-up, which would shorten a later backoff
+	case <-p.wake: // discard a stale wake-up, which would shorten a later backoff
 	default:
 	}
 	p.mu.Lock()

@@ -30,7 +30,7 @@ func (l *Link) serve(ctx context.Context, conn net.Conn) {
 			if h.Type != frame.Hello {
 				return nil
 			}
-			if _, err := agree(payload[:h.Head]); err != nil {
+			if _, err := negotiate(payload[:h.Head]); err != nil {
 				return err
 			}
 			session.Admit()
@@ -103,12 +103,12 @@ func (l *Link) handle(from state.NodeID, in *frame.Incoming) {
 		return
 	}
 	if l.draining.Load() {
-		l.answerError(in, nil, ErrDraining)
+		l.sendError(in, nil, ErrDraining)
 		return
 	}
 	call := new(plugins.Call)
 	if err := (*callHead)(call).parse(in.Head()); err != nil {
-		l.answerError(in, nil, &RefusedError{Code: "malformed", Message: err.Error()})
+		l.sendError(in, nil, &RefusedError{Code: "malformed", Message: err.Error()})
 		return
 	}
 	if call.Remaining > 0 {
@@ -120,24 +120,24 @@ func (l *Link) handle(from state.NodeID, in *frame.Incoming) {
 	defer reply.Release()
 	switch {
 	case err != nil:
-		l.answerError(in, reply, err)
+		l.sendError(in, reply, err)
 	case reply == nil:
-		l.answerError(in, nil, errors.New("handler returned no result"))
+		l.sendError(in, nil, errors.New("handler returned no result"))
 	case reply.FunctionError != nil:
-		l.answerError(in, reply, reply.FunctionError)
+		l.sendError(in, reply, reply.FunctionError)
 	case reply.Stream != nil:
-		l.answerStream(in, reply)
+		l.sendStream(in, reply)
 	default:
 		err := in.Answer(frame.ResultReply, &report{reply: reply, result: true}, reply.Body)
 		if errors.Is(err, frame.ErrTooLarge) {
-			l.answerError(in, reply, &RemoteError{Code: "response_too_large", Message: err.Error()})
+			l.sendError(in, reply, &RemoteError{Code: "response_too_large", Message: err.Error()})
 		}
 	}
 }
 
 // sendError completes a call with an error and the result's metadata. A failed send
 // means that the caller is gone.
-func (l *Link) answerError(in *frame.Incoming, reply *plugins.Result, err error) {
+func (l *Link) sendError(in *frame.Incoming, reply *plugins.Result, err error) {
 	if reply == nil {
 		reply = new(plugins.Result)
 	}
@@ -154,7 +154,7 @@ func (l *Link) answerError(in *frame.Incoming, reply *plugins.Result, err error)
 const streamBuffer = 32 << 10
 
 // sendStream copies the function's stream to the caller, with backpressure.
-func (l *Link) answerStream(in *frame.Incoming, reply *plugins.Result) {
+func (l *Link) sendStream(in *frame.Incoming, reply *plugins.Result) {
 	w, err := in.Stream(frame.ResultReply, &report{reply: reply, result: true})
 	if err != nil {
 		return

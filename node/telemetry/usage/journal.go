@@ -25,7 +25,7 @@ const (
 	flushEvery = 10 * time.Second
 	// closeDelay is how long after its end an hour is closed, so that no sample arrives
 	// late.
-	settle = 2 * time.Minute
+	closeDelay = 2 * time.Minute
 	// compactAt is the journal's size in bytes that triggers a rewrite.
 	compactAt = 4 << 20
 )
@@ -180,7 +180,7 @@ func (j *Journal) open() []Hour {
 func (j *Journal) commitClosed(ctx context.Context) error {
 	now := j.cfg.Clock.Now()
 	for _, h := range j.open() {
-		if now.After(time.Unix(h.Start, 0).Add(time.Hour + settle)) {
+		if now.After(time.Unix(h.Start, 0).Add(time.Hour + closeDelay)) {
 			j.close(h)
 		}
 	}

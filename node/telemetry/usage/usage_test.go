@@ -116,7 +116,7 @@ func TestClosedHoursAreCommittedOnceTheClusterTakesThem(t *testing.T) {
 		for range 7 {
 			m.Add(sample("a"), time.Now())
 		}
-		time.Sleep(time.Hour + settle + 2*flushEvery)
+		time.Sleep(time.Hour + closeDelay + 2*flushEvery)
 		synctest.Wait()
 		if l.total() != 0 || len(j.Rows("")) != 1 {
 			t.Fatalf("while the cluster refuses: committed %d, kept %v", l.total(), j.Rows(""))
@@ -161,7 +161,7 @@ func TestCrashLosesAtMostTenSeconds(t *testing.T) {
 		ctx2, cancel2 := context.WithCancel(t.Context())
 		done2 := make(chan error, 1)
 		go func() { done2 <- j2.Run(ctx2) }()
-		time.Sleep(time.Hour + settle + 2*flushEvery)
+		time.Sleep(time.Hour + closeDelay + 2*flushEvery)
 		synctest.Wait()
 		if got := l.hours[[2]int64{1, 99}]; len(got.Rows) != 0 {
 			t.Errorf("the cut line was committed: %v", got)
