@@ -28,8 +28,8 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// office is the whole way of asynchronous calls over a real event plane, with one
-// function "f" that does what the test says.
+// fixture runs asynchronous calls end to end on a real broker, with one test-defined
+// function "f".
 type office struct {
 	t     *testing.T
 	calls *Calls
@@ -127,7 +127,7 @@ func (o *office) accept(id string, change func(*dispatch.Submission)) string {
 	return id
 }
 
-// until waits for a call to get into a state.
+// until waits for a call to reach a status.
 func (o *office) until(id, status string) *Status {
 	o.t.Helper()
 	var s *Status
@@ -214,7 +214,7 @@ func TestCancelledCallsStopOrNeverRun(t *testing.T) {
 		<-ctx.Done()
 		return nil, plugins.ErrCanceled
 	})
-	// Four run at once; the others wait.
+	// Four run concurrently and the rest wait.
 	for i := range 6 {
 		o.accept(fmt.Sprint("r", i), nil)
 	}
@@ -247,7 +247,7 @@ func TestCallIsToldApartFromOtherMessagesWithItsID(t *testing.T) {
 				<-ctx.Done()
 				return nil, plugins.ErrCanceled
 			})
-			// It is there first, and waits.
+			// The other message arrives first and stays queued.
 			other := &eventspb.Append{
 				Queue: tc.queue, Message: events.Encode(&eventspb.Message{Id: "r"}),
 				NotBeforeUnixMs: time.Now().Add(time.Hour).UnixMilli(),

@@ -37,7 +37,7 @@ func TestNobodyGetsMessagesWhoLeftWhileTheLeaderWasBusy(t *testing.T) {
 			t.Fatal(err)
 		}
 		if ask(t.Context(), queue) != 1 {
-			t.Fatal("the message went to somebody who had left")
+			t.Fatal("the message was leased to a caller that had left")
 		}
 	})
 }

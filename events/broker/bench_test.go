@@ -12,8 +12,8 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// BenchmarkAppend measures accepted events of 1 KiB: alone for the latency, and from many
-// callers at once for the rate.
+// BenchmarkAppend appends 1 KiB events, sequentially for latency and concurrently for
+// throughput.
 func BenchmarkAppend(b *testing.B) {
 	body := make([]byte, 1024)
 	for _, nodes := range []int{1, 3} {

@@ -7,13 +7,13 @@ import (
 	"github.com/covey-dev/covey/events/eventstest"
 )
 
-// viaNode is a fleet's event plane as one of its nodes reaches it.
+// viaNode accesses a test cluster's broker through one node.
 type viaNode struct {
 	*member
 	fleet *fleet
 }
 
-// PoliciesChanged implements eventstest.Plane.
+// PoliciesChanged implements eventstest.Broker.
 func (v viaNode) PoliciesChanged() { v.fleet.policiesChanged() }
 
 func conforms(t *testing.T, nodes int) {

@@ -15,7 +15,7 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 )
 
-// delayed appends messages to a queue that may be handed out after so many milliseconds.
+// delayed appends one message for each delay, given in milliseconds.
 func delayed(t *testing.T, broker eventstest.Broker, queue string, after ...int) {
 	t.Helper()
 	now := time.Now()
@@ -30,7 +30,7 @@ func delayed(t *testing.T, broker eventstest.Broker, queue string, after ...int)
 	}
 }
 
-// handedOut waits a while for so many messages of a queue.
+// awaitDelivered waits for want messages from a queue.
 func handedOut(t *testing.T, broker eventstest.Broker, queue string, want int) {
 	t.Helper()
 	for got := 0; got < want; {
@@ -39,7 +39,7 @@ func handedOut(t *testing.T, broker eventstest.Broker, queue string, want int) {
 			t.Fatal(err)
 		}
 		if len(works) == 0 {
-			t.Fatalf("%d of %d messages were handed out, and no more came", got, want)
+			t.Fatalf("only %d of %d messages were delivered", got, want)
 		}
 		for _, w := range works {
 			got += len(w.Tasks)

@@ -1,4 +1,4 @@
 package broker
 
-// OpenSoloBy is OpenSingleNode with a clock that can be wrong.
+// OpenWithClock is OpenSingleNode with a custom clock.
 var OpenSoloBy = openSingleNode

@@ -23,39 +23,38 @@ import (
 
 func TestMain(m *testing.M) { clustertest.RunMain(m) }
 
-// fleet is a cluster whose nodes have an event plane.
+// testCluster is a cluster with a broker on each node.
 type fleet struct {
 	*clustertest.Fleet
 	t testing.TB
 	plan
 
 	mu     sync.Mutex
-	planes map[state.NodeID]*member // of each node's newest start
+	planes map[state.NodeID]*member // from each node's latest start
 }
 
-// plan says what a fleet is like.
+// clusterOptions configures a testCluster.
 type plan struct {
 	policy func(name string) events.Policy
-	// calm leaves the leadership alone, however busy the machine is.
+	// stableLeader prevents spurious elections on a busy machine.
 	calm bool
-	// backup is what the first node begins with, if it is set.
+	// backup, if set, is restored on the first node.
 	backup io.Reader
 }
 
-// member is a running plane.
+// member is a running broker.
 type member struct {
 	*broker.Broker
 	stop context.CancelFunc
 	done chan struct{} // closed when Run has returned
 }
 
-// newFleet starts n nodes and waits until the events group has as many members as it
-// should.
+// newTestCluster starts n nodes and waits for the events group to reach full size.
 func newFleet(t testing.TB, n int, p plan) *fleet {
 	t.Helper()
 	f := &fleet{Fleet: clustertest.New(t), t: t, plan: p, planes: make(map[state.NodeID]*member)}
 	f.OnOpen(f.open)
-	// Before the clusters are closed, which was registered earlier.
+	// Cleanups run in reverse order, so the brokers close before the nodes.
 	t.Cleanup(func() {
 		for _, node := range f.Up() {
 			f.end(node)
@@ -75,7 +74,7 @@ func (f *fleet) grow(n int) {
 	f.awaitVoters(map[bool]int{true: 3, false: 1}[n >= 3])
 }
 
-// awaitVoters waits until the events group has so many voters, and a leader.
+// awaitVoters waits until the events group has a leader and want voters.
 func (f *fleet) awaitVoters(want int) {
 	f.t.Helper()
 	testenv.Eventually(f.t, "settle the events group", func() error {
@@ -93,7 +92,7 @@ func (f *fleet) awaitVoters(want int) {
 	})
 }
 
-// open is called with each cluster before it runs.
+// open opens a node's broker before the node runs.
 func (f *fleet) open(c *cluster.Cluster) {
 	cfg := broker.Config{
 		Group: c.GroupConfig("events"), Policy: f.policy, ShouldBootstrap: c.BootstrapsEvents, Clock: clock.System{},
@@ -126,7 +125,7 @@ func (f *fleet) open(c *cluster.Cluster) {
 	}
 	p, err := broker.Open(cfg)
 	if err != nil {
-		f.t.Errorf("open the event plane: %v", err)
+		f.t.Errorf("open broker: %v", err)
 		return
 	}
 	p.Register(c)
@@ -135,11 +134,11 @@ func (f *fleet) open(c *cluster.Cluster) {
 	f.mu.Lock()
 	f.planes[c.ID()] = m
 	f.mu.Unlock()
-	// Ends with stop or with Close.
+	// Exits on stop or Close.
 	go func() {
 		defer close(m.done)
 		if err := p.Run(ctx); err != nil && !errors.Is(err, context.Canceled) {
-			f.t.Errorf("run the event plane: %v", err)
+			f.t.Errorf("run broker: %v", err)
 		}
 	}()
 }
@@ -150,17 +149,17 @@ func (f *fleet) broker(n *clustertest.Node) *member {
 	return f.planes[n.Cluster().ID()]
 }
 
-// end closes a node's plane without telling anybody.
+// closeBroker closes a node's broker without transferring leadership.
 func (f *fleet) end(n *clustertest.Node) {
 	m := f.broker(n)
 	if err := m.Close(); err != nil {
-		f.t.Errorf("close the event plane: %v", err)
+		f.t.Errorf("close broker: %v", err)
 	}
 	m.stop()
 	<-m.done
 }
 
-// kill ends a node like kill -9.
+// kill simulates kill -9 on a node.
 func (f *fleet) kill(n *clustertest.Node) {
 	f.end(n)
 	n.Kill()
@@ -173,10 +172,10 @@ func (f *fleet) leader() (*clustertest.Node, error) {
 			return n, nil
 		}
 	}
-	return nil, errors.New("nobody leads the events group")
+	return nil, errors.New("the events group has no leader")
 }
 
-// policiesChanged tells all planes.
+// policiesChanged notifies all brokers.
 func (f *fleet) policiesChanged() {
 	for _, n := range f.Up() {
 		f.broker(n).PoliciesChanged()

@@ -10,15 +10,15 @@ import (
 	"github.com/covey-dev/covey/events"
 )
 
-// TestBatchesGrowWhileOthersAreOnTheirWay adds things that are as large as they say, in
-// parts of a full batch, and lets nothing arrive before all have come.
+// TestBatchesGrowWhileOthersAreInFlight blocks all flushes until every item has been
+// added.
 func TestBatchesGrowWhileOthersAreOnTheirWay(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name  string
-		parts []int // of a hundred
+		parts []int // item sizes, in percent of a full batch
 		left  [][]int
-		last  [][]int // after the others have arrived
+		last  [][]int // batches sent after the first ones complete
 	}{
 		{"small", []int{1, 2, 3}, [][]int{{1}}, [][]int{{2, 3}}},
 		{"full", []int{1, 60, 50, 40}, [][]int{{1}, {60}}, [][]int{{50, 40}}},
@@ -49,7 +49,7 @@ func TestBatchesGrowWhileOthersAreOnTheirWay(t *testing.T) {
 						t.Errorf("%s: %s", when, diff)
 					}
 				}
-				check("on their way", c.left)
+				check("in flight", c.left)
 				close(arrive)
 				g.close()
 				g.wg.Wait()
@@ -72,14 +72,14 @@ func TestGathererHoldsOnlySoMuch(t *testing.T) {
 			synctest.Wait()
 		}
 		for range maxWorkers {
-			add("on its way", nil, maxWaitingBytes)
+			add("in flight", nil, maxWaitingBytes)
 		}
 		add("waits", nil, maxWaitingBytes-1)
 		add("too much", events.ErrOverloaded, 2)
 		add("the rest", nil, 1)
 		close(arrive)
 		g.close()
-		add("after the end", events.ErrUnavailable, 1)
+		add("after close", events.ErrUnavailable, 1)
 		g.wg.Wait()
 	})
 }

@@ -21,17 +21,17 @@ import (
 const (
 	orders  = "queue/shop/orders"  // appended to directly, some with a key
 	news    = "topic/shop/news"    // subscribed to by two queues
-	pending = "trigger/shop/post"  // gets all news
-	alarms  = "trigger/shop/alarm" // gets every other
+	pending = "trigger/shop/post"  // receives every record
+	alarms  = "trigger/shop/alarm" // receives every second record
 )
 
-// ledger knows what was accepted and what arrived.
+// ledger records which messages were accepted and delivered.
 type ledger struct {
 	mu       sync.Mutex
 	accepted map[string]bool // "queue id"
-	offered  map[string]bool // the same, accepted or not
-	arrived  map[string]int  // how often
-	last     map[string]int  // by "queue key", the greatest number that was worked off
+	offered  map[string]bool // includes unacknowledged appends
+	arrived  map[string]int  // delivery counts
+	last     map[string]int  // the highest number processed, by "queue key"
 	wrong    []string
 }
 
@@ -49,8 +49,8 @@ func (l *ledger) note(in map[string]bool, queues []string, id string) {
 	}
 }
 
-// arrive notes a delivery. It reports whether a newer message of the same key was worked
-// off before: only a claim that is void may come so late.
+// arrive records a delivery. It reports whether a newer message with the same key was
+// already processed, which is allowed only for a stale lease.
 func (l *ledger) arrive(task *events.Task) (late bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -60,20 +60,20 @@ func (l *ledger) arrive(task *events.Task) (late bool) {
 	return n <= l.last[queue+" "+m.GetKey()]
 }
 
-// done notes that a message was worked off, with a claim that was good.
+// done records that a message was settled under a valid lease.
 func (l *ledger) done(task *events.Task, late bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	queue, m := task.GetLease().GetQueue(), task.GetMessage()
 	if late {
-		l.wrong = append(l.wrong, fmt.Sprintf("%s was worked off in %s after a newer one of its key", m.GetId(), queue))
+		l.wrong = append(l.wrong, fmt.Sprintf("%s was processed in %s after a newer message with its key", m.GetId(), queue))
 	}
 	n, _ := strconv.Atoi(string(m.GetBody()))
 	key := queue + " " + m.GetKey()
 	l.last[key] = max(l.last[key], n)
 }
 
-// missing returns how much was accepted and has not arrived.
+// missing counts the accepted messages that have not been delivered.
 func (l *ledger) missing() (n int, example string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -86,7 +86,7 @@ func (l *ledger) missing() (n int, example string) {
 	return n, example
 }
 
-// check fails the test for everything that is not as it should be.
+// check reports all violations.
 func (l *ledger) check(t *testing.T) {
 	t.Helper()
 	l.mu.Lock()
@@ -108,7 +108,7 @@ func (l *ledger) check(t *testing.T) {
 	t.Logf("%d accepted, %d arrived, %d of them more than once", len(l.accepted), len(l.arrived), twice)
 }
 
-// ledgerPolicy accepts every other piece of news as an alarm.
+// ledgerPolicy routes every second news record to the alarms queue.
 func ledgerPolicy(name string) events.Policy {
 	p := events.Policy{Serve: true, Lease: 2 * time.Second, Attempts: 1000}
 	if name == alarms {
@@ -117,11 +117,11 @@ func ledgerPolicy(name string) events.Policy {
 	return p
 }
 
-// produceMax bounds what one producer sends, so that a busy machine gets through it.
+// maxProduced limits each producer, so that the test finishes on a busy machine.
 const produceMax = 60
 
-// produce sends messages through a node that is up until ctx ends, one after another, so
-// that those of a key have an order.
+// produce appends through live nodes until ctx is done. It sends sequentially to define
+// an order per key.
 func (f *fleet) produce(ctx context.Context, l *ledger, name string) {
 	for n := 1; ctx.Err() == nil && n <= testenv.Size(produceMax, 1_000_000_000); n++ {
 		id := fmt.Sprint(name, "-", n)
@@ -136,7 +136,7 @@ func (f *fleet) produce(ctx context.Context, l *ledger, name string) {
 			}
 		}
 		l.note(l.offered, queues, id)
-		// Until it is accepted: whoever gives up must not go on with the next of the key.
+		// Retry until accepted, since moving on could reorder the key's messages.
 		for ctx.Err() == nil {
 			broker := f.someone()
 			if broker == nil {
@@ -153,7 +153,7 @@ func (f *fleet) produce(ctx context.Context, l *ledger, name string) {
 	}
 }
 
-// consume works messages off through a node until ctx ends.
+// consume processes messages until ctx is done.
 func (f *fleet) consume(ctx context.Context, l *ledger) {
 	for ctx.Err() == nil {
 		broker := f.someone()
@@ -172,7 +172,7 @@ func (f *fleet) consume(ctx context.Context, l *ledger) {
 	}
 }
 
-// workOff settles messages together, or one by one if a claim among them is void.
+// process settles a batch, falling back to single settlements if a lease is stale.
 func (m *member) workOff(ctx context.Context, l *ledger, tasks []*events.Task) {
 	settles, late := make([]*eventspb.Settle, len(tasks)), make([]bool, len(tasks))
 	for i, task := range tasks {
@@ -188,7 +188,7 @@ func (m *member) workOff(ctx context.Context, l *ledger, tasks []*events.Task) {
 	}
 }
 
-// someone returns the plane of a node that is up, or nil.
+// anyMember returns a live node's broker, or nil.
 func (f *fleet) someone() *member {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -206,8 +206,8 @@ func (f *fleet) someone() *member {
 	return up[rand.IntN(len(up))]
 }
 
-// work runs producers and consumers while do does its worst, and then waits until all
-// that was accepted has arrived.
+// work runs producers and consumers while do injects faults, then waits for all
+// accepted messages.
 func (f *fleet) work(t *testing.T, do func()) *ledger {
 	t.Helper()
 	l := newLedger()
@@ -230,7 +230,7 @@ func (f *fleet) work(t *testing.T, do func()) *ledger {
 	do()
 	stop()
 	producers.Wait()
-	testenv.Within(t, 90*time.Second, "deliver what was accepted", func() error {
+	testenv.Within(t, 90*time.Second, "deliver all accepted messages", func() error {
 		if n, example := l.missing(); n > 0 {
 			return fmt.Errorf("%d messages have not arrived, one is %s", n, example)
 		}
@@ -240,8 +240,8 @@ func (f *fleet) work(t *testing.T, do func()) *ledger {
 	return l
 }
 
-// TestNothingIsLostWhateverBreaks breaks a cluster of three at random under load. The seed
-// can be given in COVEY_SEED.
+// TestNoLossUnderRandomFaults injects faults into a three-node cluster under load. Set
+// COVEY_SEED to reuse a seed.
 func TestNothingIsLostWhateverBreaks(t *testing.T) {
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
@@ -271,7 +271,7 @@ func (f *fleet) pause(t *testing.T, chance *rand.Rand) {
 	}
 }
 
-// breakSomething breaks one thing and mends it before it returns.
+// injectFault injects one fault and heals it before returning.
 func (f *fleet) breakSomething(t *testing.T, chance *rand.Rand) {
 	t.Helper()
 	var victim *clustertest.Node
@@ -285,11 +285,11 @@ func (f *fleet) breakSomething(t *testing.T, chance *rand.Rand) {
 	}
 	switch what {
 	case 0:
-		t.Logf("node %d hands over", victim.Number)
+		t.Logf("node %d transfers leadership", victim.Number)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		if err := f.broker(victim).TransferLeadership(ctx); err != nil {
-			t.Logf("not handed over: %v", err)
+			t.Logf("transfer failed: %v", err)
 		}
 	case 1:
 		t.Logf("node %d is cut off", victim.Number)
@@ -332,13 +332,13 @@ func TestABackupHoldsTheEventPlane(t *testing.T) {
 	restored := newFleet(t, 1, plan{policy: served, backup: &backup})
 	task := works(t, restored.broker(restored.Up()[0]), 1)[0]
 	if got := task.GetMessage().GetId(); got != "kept" {
-		t.Errorf("the restored plane has %s, want kept", got)
+		t.Errorf("the restored broker has %s, want kept", got)
 	}
 	settle(t, restored.broker(restored.Up()[0]), task)
 	if _, err := restored.broker(restored.Up()[0]).Append(t.Context(), message(orders, "new", "")); err != nil {
 		t.Fatal(err)
 	}
 	if got := works(t, restored.broker(restored.Up()[0]), 1)[0].GetMessage().GetId(); got != "new" {
-		t.Errorf("the restored plane hands out %s, want new", got)
+		t.Errorf("the restored broker delivered %s, want new", got)
 	}
 }

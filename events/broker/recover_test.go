@@ -16,11 +16,11 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// TestTheLastNodeKeepsItsEvents loses two of three disks for good.
+// TestTheLastNodeKeepsItsEvents permanently loses two of three disks.
 func TestTheLastNodeKeepsItsEvents(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 3, plan{policy: served})
-	left, err := f.leader() // whose disk has all that was accepted
+	left, err := f.leader() // the leader has every accepted event
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,15 +44,15 @@ func TestTheLastNodeKeepsItsEvents(t *testing.T) {
 	left.Start()
 	left.AwaitReady()
 	if got := works(t, f.broker(left), 1)[0].GetMessage().GetId(); got != "kept" {
-		t.Errorf("the node that is left has %s, want kept", got)
+		t.Errorf("the surviving node has %s, want kept", got)
 	}
 	if _, err := f.broker(left).Append(t.Context(), message(orders, "new", "")); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// TestAMessageThatEndsTheOnlyNodeDies is about a leader that is lost with the memory of
-// what it handed out.
+// TestMessageThatCrashesTheOnlyNodeIsDeadLettered covers a leader that crashes and
+// loses its in-memory leases.
 func TestAMessageThatEndsTheOnlyNodeDies(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 1, plan{policy: func(string) events.Policy {
@@ -70,7 +70,7 @@ func TestAMessageThatEndsTheOnlyNodeDies(t *testing.T) {
 		node.Start()
 		node.AwaitReady()
 	}
-	testenv.Eventually(t, "give the message up", func() error {
+	testenv.Eventually(t, "dead-letter the message", func() error {
 		res, err := f.broker(node).Browse(t.Context(), &eventspb.BrowseRequest{Queue: orders, Dead: true, Max: 10})
 		if err == nil && len(res.GetMessages()) != 1 {
 			err = fmt.Errorf("there are %d dead letters, want 1", len(res.GetMessages()))

@@ -13,16 +13,16 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// served hands every queue to whoever asks. Claims last, because a busy machine may hold
-// their renewal up.
+// served serves every queue. Its leases are long, because a busy machine can delay
+// renewal.
 func served(string) events.Policy { return events.Policy{Serve: true, Lease: time.Minute} }
 
-// message is an event that can be appended again after an unknown outcome.
+// message returns an append that is safe to retry.
 func message(queue, id, key string) *eventspb.Append {
 	return &eventspb.Append{Queue: queue, Dedup: id, Message: events.Encode(&eventspb.Message{Id: id, Key: key, Body: []byte(id)})}
 }
 
-// works takes n messages at a node.
+// leaseN leases n messages through a node.
 func works(t *testing.T, m *member, n int) []*events.Task {
 	t.Helper()
 	var tasks []*events.Task
@@ -57,7 +57,7 @@ func TestTransfersStartNoJobTwice(t *testing.T) {
 	}
 	for i := range 20 {
 		var before *clustertest.Node
-		testenv.Eventually(t, "hand the leadership over", func() (err error) {
+		testenv.Eventually(t, "transfer leadership", func() (err error) {
 			if before, err = f.leader(); err != nil {
 				return err
 			}
@@ -65,31 +65,31 @@ func TestTransfersStartNoJobTwice(t *testing.T) {
 			defer cancel()
 			return f.broker(before).TransferLeadership(ctx)
 		})
-		// What is new comes at once, and what is at work does not.
+		// New messages are delivered immediately, and leased ones are not redelivered.
 		id := fmt.Sprint("new-", i)
 		if _, err := f.broker(before).Append(t.Context(), message("async/shop/quick", id, "")); err != nil {
 			t.Fatal(err)
 		}
 		for _, task := range works(t, f.broker(planes[i%len(planes)]), 1) {
 			if got := task.GetMessage().GetId(); got != id {
-				t.Fatalf("after transfer %d %s was handed out, want %s", i, got, id)
+				t.Fatalf("after transfer %d, got %s, want %s", i, got, id)
 			}
 			settle(t, f.broker(planes[i%len(planes)]), task)
 		}
 	}
 	for i, task := range running {
 		if err := context.Cause(task.Revoked); err != nil {
-			t.Errorf("the claim on %s was lost: %v", task.GetMessage().GetId(), err)
+			t.Errorf("the lease on %s was lost: %v", task.GetMessage().GetId(), err)
 		}
 		settle(t, f.broker(planes[i/(jobs/len(planes))]), task)
 	}
 	got, err := f.broker(planes[0]).Lease(t.Context(), &eventspb.LeaseRequest{Max: jobs, WaitMs: 100})
 	if err != nil || len(got) > 0 {
-		t.Fatalf("after all was done %v, %v was handed out", got, err)
+		t.Fatalf("after settling everything, got %v, %v", got, err)
 	}
 }
 
-// settle ends a claim, again if nobody knows whether that has happened.
+// settle settles a lease, retrying after an unknown outcome.
 func settle(t *testing.T, m *member, task *events.Task) {
 	t.Helper()
 	err := m.Settle(t.Context(), &eventspb.Settle{Lease: task.GetLease(), Verdict: eventspb.Verdict_VERDICT_DONE})

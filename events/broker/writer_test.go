@@ -16,7 +16,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// slowLog is a proposer that notes which transactions come together, by their dedup.
+// slowLog is a proposer that records the dedup keys in each batch.
 type slowLog struct {
 	mu       sync.Mutex
 	together [][]string
@@ -79,10 +79,10 @@ func TestPurgeThatNobodyWaitsForStopsNoQueue(t *testing.T) {
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := s.leader.commit(over, []*eventspb.Txn{{Purges: []*eventspb.Purge{{Queue: q, Seqs: []uint64{99}}}}}); err == nil {
-		t.Error("a purge that nobody waits for has an answer")
+		t.Error("an abandoned purge succeeded")
 	}
 	close(busy)
 	if works, err := s.Lease(t.Context(), &eventspb.LeaseRequest{Max: 1, WaitMs: 10_000}); err != nil || len(works) != 1 {
-		t.Errorf("handed out %v, %v", works, err)
+		t.Errorf("leased %v, %v", works, err)
 	}
 }

@@ -24,7 +24,7 @@ import (
 
 var pictures = bucket.Bucket{App: "default", Name: "pictures"}
 
-// fixture is a store in memory.
+// fixture is an in-memory store.
 type fixture struct {
 	*bucket.Store
 	t     testing.TB
@@ -57,7 +57,7 @@ func (f *fixture) read(o *bucket.Object, offset, length int64) []byte {
 	return got
 }
 
-// random returns bytes that are the same for the same size.
+// random returns pseudorandom bytes seeded by size.
 func random(size int) []byte {
 	b := make([]byte, size)
 	r := rand.NewChaCha8([32]byte{byte(size)})
@@ -118,7 +118,7 @@ func TestEachChangeIsToldOnce(t *testing.T) {
 	}
 }
 
-// cut breaks off as a client does that goes away.
+// truncatedReader fails like a client that disconnects.
 type cut struct{ r io.Reader }
 
 func (c cut) Read(p []byte) (int, error) {
@@ -163,7 +163,7 @@ func TestKeysThatCannotBeKeptAreRefused(t *testing.T) {
 	}
 	noted := bucket.WriteOptions{Metadata: map[string]string{"by": "caf\xe9"}}
 	if _, err := f.Put(t.Context(), pictures, "a", strings.NewReader("x"), noted); !errors.Is(err, bucket.ErrText) {
-		t.Errorf("a note that is not UTF-8: %v", err)
+		t.Errorf("non-UTF-8 metadata: %v", err)
 	}
 	f.put("../a//b/", []byte("odd, but fine"))
 }
@@ -172,7 +172,7 @@ func TestConditionalPutLosesNoWrite(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	f.put("n", []byte("0"))
-	// Each time, somebody else writes between the look and the transaction.
+	// Inject a concurrent write between each read and commit.
 	meanwhile := 3
 	f.items.Before = func(txn *eventspb.Txn) error {
 		if len(txn.GetConditions()) > 0 && meanwhile > 0 {
@@ -196,7 +196,7 @@ func TestConditionalPutLosesNoWrite(t *testing.T) {
 		return nil
 	}}
 	if _, err := f.Put(t.Context(), pictures, "n", strings.NewReader("x"), fresh); !errors.Is(err, bucket.ErrPrecondition) {
-		t.Errorf("an object that is there: %v", err)
+		t.Errorf("existing object: %v", err)
 	}
 }
 
@@ -223,12 +223,12 @@ func TestCopySharesTheContent(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(f.items.Referenced()) != 1 {
-		t.Error("the copy does not hold its content by itself")
+		t.Error("the copy does not reference its blobs")
 	}
 }
 
-// TestListingsAgreeWithAPlainOne compares pages of every kind with what the definition
-// says.
+// TestListingsMatchNaiveListing compares paginated listings with a naive
+// implementation.
 func TestListingsAgreeWithAPlainOne(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {

@@ -1,4 +1,4 @@
 package bucket
 
-// SetPieces makes pieces of a size, and at most a number of them.
+// SetPieces overrides the piece size and the maximum piece count.
 func (s *Store) SetPieces(size int64, most int) { s.pieceSize, s.maxPieces = size, most }

@@ -2,7 +2,7 @@ package bucket
 
 import (
 	"context"
-	"crypto/md5" //nolint:gosec // S3's ETags are MD5; it protects nothing here
+	"crypto/md5" //nolint:gosec // S3's ETags are MD5; not used for security
 	"errors"
 	"fmt"
 	"io"

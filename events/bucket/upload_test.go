@@ -56,13 +56,13 @@ func TestPartsBecomeOneObject(t *testing.T) {
 		t.Errorf("got %v", got)
 	}
 	if !bytes.Equal(f.read(got, 0, got.GetBytes()), append(first, last...)) {
-		t.Error("the content is not that of the parts")
+		t.Error("the data does not match the parts")
 	}
 	if over := f.read(got, bucket.MinPartSize-2, 5); !bytes.Equal(over, append(first[bucket.MinPartSize-2:], last[:3]...)) {
 		t.Errorf("across the parts: %x", over)
 	}
 	if len(f.items.Changes("bucket/default/pictures")) != 1 {
-		t.Error("it was not told once")
+		t.Error("want exactly one change record")
 	}
 	if _, err := f.Complete(t.Context(), pictures, u, parts, nil); !errors.Is(err, bucket.ErrBadPart) && !errors.Is(err, bucket.ErrNoUpload) {
 		t.Errorf("again: %v", err)
@@ -71,7 +71,7 @@ func TestPartsBecomeOneObject(t *testing.T) {
 		t.Errorf("a late part: %v", err)
 	}
 	if n := len(f.items.Referenced()); n != 2 {
-		t.Errorf("%d blobs are named, want the object's two", n)
+		t.Errorf("%d blobs are referenced, want 2", n)
 	}
 }
 
@@ -133,7 +133,7 @@ func TestManyPiecesAreJoined(t *testing.T) {
 		t.Errorf("%d pieces", n)
 	}
 	if !bytes.Equal(f.read(done, 0, done.GetBytes()), content) {
-		t.Error("the content is not that of the parts")
+		t.Error("the data does not match the parts")
 	}
 }
 

@@ -81,7 +81,7 @@ func TestEveryModeComesBackAsItWasSent(t *testing.T) {
 func TestOlderQuotedHeadersAreRead(t *testing.T) {
 	t.Parallel()
 	got, err := cloudevent.Parse(headers("ce-specversion", "1.0", "ce-id", `"a \"b\""`, "ce-source", "100%", "ce-type", "%2541"), nil)
-	// 100% encodes nothing, and so is a source no URI reference.
+	// The stray percent sign is kept, which makes the source an invalid URI reference.
 	if err == nil || !strings.Contains(err.Error(), "source") {
 		t.Errorf("got %v, %v", got, err)
 	}
@@ -111,7 +111,7 @@ func TestParseTellsWhatIsWrong(t *testing.T) {
 		{"second of a batch", `[{"specversion":"1.0","id":"1","source":"a","type":"b"},{"specversion":"1.0"}]`, "event 1", batch},
 		{"twice", "", "2 times", headers("ce-specversion", "1.0", "ce-id", "1", "ce-id", "2")},
 		{"not UTF-8", "", "UTF-8", headers("ce-specversion", "1.0", "ce-id", "%ff")},
-		{"content type in the wrong place", "", "no attribute", headers("ce-specversion", "1.0", "ce-datacontenttype", "a/b")},
+		{"content type in the wrong place", "", "not a CloudEvent attribute", headers("ce-specversion", "1.0", "ce-datacontenttype", "a/b")},
 	} {
 		_, err := cloudevent.Parse(c.header, []byte(c.body))
 		if err == nil || errors.Is(err, cloudevent.ErrNone) || !strings.Contains(err.Error(), c.want) {
@@ -133,7 +133,7 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		for _, e := range events {
-			// What was accepted can be passed on, and arrives the same.
+			// Every accepted event must survive a round trip.
 			header, data, err := e.Binary()
 			if err != nil {
 				t.Fatalf("%+v was read, but: %v", e, err)

@@ -18,7 +18,7 @@ import (
 
 const queueQ = "queue/default/q"
 
-// batches has the bench hand out the messages a, b and c of a queue together.
+// batches delivers messages a, b and c as one batch.
 func (b *bench) batches(t *testing.T, change func(*Rule)) {
 	t.Helper()
 	r := &Rule{App: "default", Function: "f", Retry: DefaultRetry(), Partial: true}
@@ -33,7 +33,7 @@ func (b *bench) batches(t *testing.T, change func(*Rule)) {
 		change(r)
 	}
 	b.plane.mu.Lock()
-	b.rules[queueQ] = r // read by the dispatcher once it has a message, so after this lock
+	b.rules[queueQ] = r // the dispatcher reads this only after leasing, which takes the same lock
 	b.batch = 10
 	b.plane.mu.Unlock()
 	var all []*eventspb.Append
@@ -79,7 +79,7 @@ func TestOnlyNamedMessagesOfABatchAreTriedAgain(t *testing.T) {
 				}
 				for _, id := range []string{"a", "b", "c"} {
 					if again[id] != strings.Contains(c.again, id) {
-						t.Errorf("tried again: %v, want %q", again, c.again)
+						t.Errorf("retried %v, want %q", again, c.again)
 					}
 				}
 				if left := b.left(queueQ); len(left) != 0 {
@@ -143,7 +143,7 @@ func TestLongReasonIsCut(t *testing.T) {
 func TestMessageWithoutAnInputDoesNotTakeItsBatchAlong(t *testing.T) {
 	for _, c := range []struct {
 		name    string
-		bad     string // the messages that no input can be made of
+		bad     string // the messages that cannot be encoded
 		indexes string
 		dead    string
 	}{
@@ -218,7 +218,7 @@ func TestPlacesBoundTheWork(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if most != DefaultConfig().Slots || len(b.left(asyncF)) != 0 {
-			t.Errorf("%d ran at once, %d are left", most, len(b.left(asyncF)))
+			t.Errorf("%d ran concurrently, %d are left", most, len(b.left(asyncF)))
 		}
 	})
 }

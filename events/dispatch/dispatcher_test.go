@@ -26,7 +26,7 @@ import (
 
 const asyncF = "async/default/f"
 
-// bench is a dispatcher over a plane in memory, with functions that do what the test says.
+// fixture is a dispatcher with a fake broker and test-defined functions.
 type bench struct {
 	*plane
 	d     *Dispatcher
@@ -80,7 +80,7 @@ func (b *bench) Open(_ context.Context, digest string) (io.ReadCloser, error) {
 	return io.NopCloser(bytes.NewReader(body)), nil
 }
 
-// requests are what the functions were invoked with so far.
+// requests returns the calls made so far.
 func (b *bench) requests() []*plugins.Call {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -93,7 +93,7 @@ func (b *bench) invoked() int {
 	return len(b.calls)
 }
 
-// run runs a dispatcher in fake time; the test ends it by returning.
+// run runs a dispatcher in fake time until test returns.
 func run(t *testing.T, test func(t *testing.T, b *bench)) {
 	t.Helper()
 	t.Parallel()
@@ -137,7 +137,7 @@ func (b *bench) call(t *testing.T, id string, change func(*Submission)) {
 	b.accept(t, c.Message(time.Now()))
 }
 
-// accept puts the message of a call into the queue of f.
+// accept appends a call's message to f's queue.
 func (b *bench) accept(t *testing.T, m *eventspb.Message) {
 	t.Helper()
 	if _, err := b.Append(t.Context(), &eventspb.Append{Queue: "async/default/f", Message: events.Encode(m)}); err != nil {
@@ -145,7 +145,7 @@ func (b *bench) accept(t *testing.T, m *eventspb.Message) {
 	}
 }
 
-// result is what is kept of a call.
+// result returns a call's stored result.
 func (b *bench) result(t *testing.T, id string) *Result {
 	t.Helper()
 	b.plane.mu.Lock()
@@ -234,7 +234,7 @@ func TestAnswersDecideAboutRepetition(t *testing.T) {
 		resp  *plugins.Result
 		err   error
 		calls int
-		least time.Duration // how long until the second call
+		least time.Duration // minimum delay before the second call
 	}{
 		{"bad request", &plugins.Result{Result: frame.Result{Status: 400}}, nil, 1, 0},
 		{"request timeout", &plugins.Result{Result: frame.Result{Status: 408}}, nil, 3, 0},
@@ -325,7 +325,7 @@ func TestLostClaimEndsTheInvocationAndSettlesNothing(t *testing.T) {
 				synctest.Wait()
 				left := b.left(asyncF)
 				if !stopped {
-					t.Fatal("the invocation goes on")
+					t.Fatal("the invocation is still running")
 				}
 				if errors.Is(cause, events.ErrLeaseLost) && (len(left) != 1 || left[0].GetAttempt() != 2) {
 					t.Errorf("left: %v, want it for another node", left)
@@ -340,7 +340,7 @@ func TestLostClaimEndsTheInvocationAndSettlesNothing(t *testing.T) {
 
 func TestLoopsEndAsDeadLetters(t *testing.T) {
 	run(t, func(t *testing.T, b *bench) {
-		// The function's success calls it again, and so does its failure.
+		// Both success and failure invoke the function again.
 		b.rule.OnSuccess = &Destination{Kind: ToFunction, Name: "f"}
 		b.rule.OnFailure = b.rule.OnSuccess
 		b.call(t, "r1", nil)
@@ -351,7 +351,7 @@ func TestLoopsEndAsDeadLetters(t *testing.T) {
 		}
 		left := b.left(asyncF)
 		if len(left) != 1 || left[0].GetState() != eventspb.State_STATE_DEAD || !strings.Contains(left[0].GetReason(), "loop") {
-			t.Errorf("left: %v, want one dead letter that speaks of a loop", left)
+			t.Errorf("left: %v, want one dead letter that mentions a loop", left)
 		}
 	})
 }
@@ -385,7 +385,7 @@ func TestStopHandsWorkBack(t *testing.T) {
 		synctest.Wait()
 		left := b.left(asyncF)
 		if len(left) != 1 || left[0].GetAttempt() != 1 || left[0].GetNotBeforeUnixMs() != 0 {
-			t.Errorf("left %v, want it to be had by another node at once", left)
+			t.Errorf("left %v, want it immediately available to another node", left)
 		}
 	})
 }

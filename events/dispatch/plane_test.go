@@ -12,8 +12,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// plane is an event plane in memory: queues with attempts and times, and items. It says
-// when it is asked to fail.
+// fakeBroker is an in-memory broker with attempts, delays, items and failure injection.
 type plane struct {
 	mu      sync.Mutex
 	queues  map[string][]*entry // guarded by mu
@@ -170,7 +169,7 @@ func (p *plane) settleLocked(s *eventspb.Settle) {
 	}
 }
 
-// lose voids the claim on a message, as if another node had it, or cancels it.
+// lose revokes a message's lease or cancels the message.
 func (p *plane) lose(id string, cause error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -189,7 +188,7 @@ func (p *plane) lose(id string, cause error) {
 	}
 }
 
-// left returns what a queue holds.
+// left returns the messages remaining in a queue.
 func (p *plane) left(queue string) []*eventspb.Stored {
 	p.mu.Lock()
 	defer p.mu.Unlock()

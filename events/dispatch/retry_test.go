@@ -16,16 +16,16 @@ func TestPausesAfterFailuresGrowWithinTheirBounds(t *testing.T) {
 		for range 1000 {
 			p := r.delay(uint32(n))
 			if p < r.MinBackoff || p > most {
-				t.Fatalf("pause %v after failure %d, want %v to %v", p, n, r.MinBackoff, most)
+				t.Fatalf("backoff %v after failure %d, want %v to %v", p, n, r.MinBackoff, most)
 			}
 			longest = max(longest, p)
 		}
 		if longest < most*3/4 {
-			t.Errorf("after failure %d no pause of a thousand was above %v: the bound is %v", n, longest, most)
+			t.Errorf("after failure %d, the longest of 1000 backoffs was %v; the bound is %v", n, longest, most)
 		}
 	}
 	same := Retry{MinBackoff: time.Second, MaxBackoff: time.Second}
 	if p := same.delay(1); p != time.Second {
-		t.Errorf("pause %v, want the only one possible", p)
+		t.Errorf("backoff %v, want the fixed value", p)
 	}
 }

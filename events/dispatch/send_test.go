@@ -61,7 +61,7 @@ func TestForbiddenCallbackIsADeadLetterAtOnce(t *testing.T) {
 
 func TestMissingDestinationWaitsAndThenIsADeadLetter(t *testing.T) {
 	for _, comes := range []bool{true, false} {
-		t.Run(map[bool]string{true: "made in time", false: "never made"}[comes], func(t *testing.T) {
+		t.Run(map[bool]string{true: "created in time", false: "never created"}[comes], func(t *testing.T) {
 			run(t, func(t *testing.T, b *bench) {
 				begun := time.Now()
 				b.exists = func(Destination) bool { return comes && time.Since(begun) > time.Second }

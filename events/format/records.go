@@ -1,7 +1,7 @@
 package format
 
 import (
-	"crypto/md5" //nolint:gosec // the shape wants it, as a checksum
+	"crypto/md5" //nolint:gosec // the SQS format requires an MD5 checksum
 	"encoding/hex"
 	"encoding/json"
 	"fmt"

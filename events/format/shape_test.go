@@ -16,7 +16,7 @@ import (
 	"github.com/covey-dev/covey/events/format"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "update the golden files")
 
 var (
 	origin = format.Origin{Region: "eu-central-1", Account: "111122223333"}
@@ -38,8 +38,8 @@ func ExampleSQS() {
 	// Output: arn:aws:sqs:us-east-1:000000000000:orders hello <nil>
 }
 
-// golden compares a payload with the file that holds it, and decodes it strictly
-// into AWS's own type, which has to give the same JSON back where it can.
+// golden compares a payload with its golden file and decodes it strictly into AWS's own
+// type.
 func golden[T any](t *testing.T, name string, payload []byte, err error) T {
 	t.Helper()
 	var event T
@@ -67,7 +67,7 @@ func golden[T any](t *testing.T, name string, payload []byte, err error) T {
 	dec := json.NewDecoder(bytes.NewReader(payload))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(&event); err != nil {
-		t.Errorf("AWS's type does not read %s: %v", name, err)
+		t.Errorf("AWS's type cannot decode %s: %v", name, err)
 	}
 	return event
 }

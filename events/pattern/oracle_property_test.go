@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The vocabulary is small, so that patterns and events meet often.
+// A small vocabulary makes matches frequent.
 var (
 	names = []string{"a", "b", "c"}
 	texts = []string{"", "a", "A", "ab", "aB", "ba", "a*b", `a\b`, "axb", "ſ", "K", "k", "é", "É", "10.0.0.7", "10.1.2.3", "2001:db8::1", "\"", "line\nbreak"}
@@ -122,7 +122,7 @@ func TestMatcherAgreesWithTheNaiveOne(t *testing.T) {
 		}
 	})
 	if !t.Failed() && matching == 0 {
-		t.Errorf("none of %d events matched: the test says nothing", tries)
+		t.Errorf("none of %d events matched, so the test is vacuous", tries)
 	}
 }
 
@@ -135,7 +135,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		got := p.Match(event) // must end, whatever the event
+		got := p.Match(event) // must terminate on any input
 		// The naive matcher has exact arithmetic; numbers at the edge of float64 are
 		// tested by hand.
 		if !json.Valid(event) || hasLongNumber(pattern) || hasLongNumber(event) {

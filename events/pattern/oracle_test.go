@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// naive matches as the package comment reads, on decoded values and with no
-// thought of speed. It shares no code with the matcher and checks no pattern.
+// naive is a reference matcher that follows the package documentation literally. It
+// shares no code with the real matcher and does not validate patterns.
 func naive(pattern, event []byte) bool {
 	p, okP := decode(pattern).(map[string]any)
 	e, okE := decode(event).(map[string]any)
@@ -188,7 +188,7 @@ func naiveText(op string, arg any, s string) bool {
 	case "(?i)suffix":
 		return matches("(?i)"+regexp.QuoteMeta(a)+"$", s)
 	case "wildcard":
-		// The order matters: escapes first, so that what is left of * is meant.
+		// Replace escapes first, so that any remaining * is a wildcard.
 		re := regexp.QuoteMeta(strings.NewReplacer(`\\`, "\x01", `\*`, "\x02", "*", "\x03").Replace(a))
 		re = strings.NewReplacer("\x01", `\\`, "\x02", `\*`, "\x03", ".*").Replace(re)
 		return matches("^"+re+"$", s)

@@ -9,7 +9,7 @@ import (
 	"github.com/covey-dev/covey/events/pattern"
 )
 
-// event is the example of AWS's documentation.
+// event is the example from AWS's documentation.
 const event = `{
   "version": "0",
   "id": "6a7e8feb-b491-4cf7-a9f1-bf3703467718",
@@ -51,17 +51,17 @@ func TestPatternsMatchAsOnAWS(t *testing.T) {
 	}{
 		{"fields are and, values are or", `{"source": ["aws.ec2", "x"], "detail": {"state": ["running", "terminated"]}}`, true},
 		{"one field differs", `{"source": ["aws.ec2"], "detail": {"state": ["running"]}}`, false},
-		{"array and array meet", `{"resources": ["x", "arn:aws:ec2:us-west-1:123456789012:instance/i-1234567890abcdef0"]}`, true},
+		{"arrays intersect", `{"resources": ["x", "arn:aws:ec2:us-west-1:123456789012:instance/i-1234567890abcdef0"]}`, true},
 		{"null is not the empty string", `{"detail": {"nothing": [""]}}`, false},
 		{"null", `{"detail": {"nothing": [null]}}`, true},
 		{"empty string", `{"detail": {"empty": [""]}}`, true},
 		{"absent is not null", `{"detail": {"none": [null]}}`, false},
-		{"a number is no string", `{"detail": {"c-count": ["5"]}}`, false},
+		{"a number is not a string", `{"detail": {"c-count": ["5"]}}`, false},
 		{"numbers compare by value", `{"detail": {"c-count": [5.0], "x-limit": [3.018e2]}}`, true},
 		{"large ids keep their digits", `{"detail": {"owner": [9007199254740992]}}`, false},
 		{"large ids are found", `{"detail": {"owner": [9007199254740993]}}`, true},
 		{"prefix", `{"time": [{"prefix": "2017-12-22"}]}`, true},
-		{"suffix is exact about case", `{"detail": {"path": [{"suffix": ".png"}]}}`, false},
+		{"suffix is case-sensitive", `{"detail": {"path": [{"suffix": ".png"}]}}`, false},
 		{"suffix that ignores case", `{"detail": {"path": [{"suffix": {"equals-ignore-case": ".png"}}]}}`, true},
 		{"prefix that ignores case", `{"detail": {"path": [{"prefix": {"equals-ignore-case": "DIR/"}}]}}`, true},
 		{"equals that ignores case", `{"source": [{"equals-ignore-case": "AWS.EC2"}]}`, true},
@@ -74,8 +74,8 @@ func TestPatternsMatchAsOnAWS(t *testing.T) {
 		{"anything but needs the field", `{"detail": {"none": [{"anything-but": "x"}]}}`, false},
 		{"anything but, for numbers", `{"detail": {"x-limit": [{"anything-but": [100, 301.8]}]}}`, false},
 		{"exists", `{"detail": {"state": [{"exists": true}]}}`, true},
-		{"an object is no value", `{"detail": [{"exists": true}]}`, false},
-		{"an empty array is no value", `{"detail": {"tags": [{"exists": false}]}}`, true},
+		{"an object is not a leaf", `{"detail": [{"exists": true}]}`, false},
+		{"an empty array is not a leaf", `{"detail": {"tags": [{"exists": false}]}}`, true},
 		{"absent below an absent object", `{"none": {"at": {"all": [{"exists": false}]}}}`, true},
 		{"absent or one of", `{"detail": {"none": [{"exists": false}, "a"]}}`, true},
 		{"one element has both", `{"detail": {"employees": {"first": ["Anna"], "last": ["Smith"]}}}`, true},
@@ -123,10 +123,10 @@ func TestParseSaysWhereAPatternIsWrong(t *testing.T) {
 		{`{"a": [{"anything-but": [1, "x"]}]}`, "a[0].anything-but", "a list of either"},
 		{`{"a": [{"anything-but": null}]}`, "a[0].anything-but", "a list of either"},
 		{`{"a": [{"anything-but": {"numeric": ["=", 1]}}]}`, "a[0].anything-but", "one of prefix"},
-		{`{"a": [{"anything-but": {"prefix": ""}}]}`, "a[0].anything-but.prefix", "not empty"},
+		{`{"a": [{"anything-but": {"prefix": ""}}]}`, "a[0].anything-but.prefix", "non-empty"},
 		{`{"$or": [{"a": [1]}]}`, "$or", "at least two objects"},
 		{`{"b": {"$or": [{"a": [1]}, 2]}}`, "b.$or[1]", "must be an object"},
-		{`{"a": [1]} x`, "", "something follows"},
+		{`{"a": [1]} x`, "", "unexpected data"},
 		{strings.Repeat(`{"a":`, 70) + "[1]" + strings.Repeat("}", 70), strings.Repeat("a.", 64) + "a", "nested deeper"},
 	} {
 		_, err := pattern.Parse([]byte(c.pattern))

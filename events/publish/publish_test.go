@@ -20,12 +20,12 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 )
 
-// plane notes what is appended, and keeps contents in memory.
+// fakeBroker records appends and stores blobs in memory.
 type plane struct {
 	appended []*eventspb.Append
-	dedup    string // the last transaction's
+	dedup    string // from the last transaction
 	contents map[string][]byte
-	full     error // the blob store's answer
+	full     error // returned by Put
 }
 
 func (p *plane) Commit(_ context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
@@ -34,7 +34,7 @@ func (p *plane) Commit(_ context.Context, txn *eventspb.Txn) (*eventspb.Outcome,
 	return &eventspb.Outcome{Receipts: make([]*eventspb.Receipt, len(txn.GetAppends()))}, nil
 }
 
-// last returns what was appended last, and its message.
+// last returns the latest append and its message.
 func (p *plane) last(t *testing.T) (*eventspb.Append, *eventspb.Message) {
 	t.Helper()
 	a, m := p.appended[len(p.appended)-1], &eventspb.Message{}
@@ -110,7 +110,7 @@ func TestEventsGoWhereTheirSourceHasThem(t *testing.T) {
 	}
 }
 
-// late is a node that has heard of nothing yet.
+// staleControl has an empty local view.
 type late struct{ *statetest.Cluster }
 
 func (l late) View() *state.View { return state.New().View() }
@@ -153,9 +153,9 @@ func TestWhatCannotBePublishedIsRefusedAsAWhole(t *testing.T) {
 	}{
 		{name: "table", to: source(state.TableSource, "totals"), want: publish.ErrKind},
 		{name: "no source", to: source(state.TopicSource, "none"), want: publish.ErrNoSource},
-		{name: "key that is no text", to: source(state.TopicSource, "news"), event: publish.Event{Key: "\xff"}, want: events.ErrInvalid},
-		{name: "attribute that is no text", to: source(state.TopicSource, "news"), event: publish.Event{Attributes: map[string]string{"a": "\xff"}}, want: events.ErrInvalid},
-		{name: "content that cannot be stored", to: source(state.TopicSource, "news"), event: publish.Event{Body: make([]byte, events.MaxInlineBody+1)}, want: full},
+		{name: "non-UTF-8 key", to: source(state.TopicSource, "news"), event: publish.Event{Key: "\xff"}, want: events.ErrInvalid},
+		{name: "non-UTF-8 attribute", to: source(state.TopicSource, "news"), event: publish.Event{Attributes: map[string]string{"a": "\xff"}}, want: events.ErrInvalid},
+		{name: "blob store failure", to: source(state.TopicSource, "news"), event: publish.Event{Body: make([]byte, events.MaxInlineBody+1)}, want: full},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -179,7 +179,7 @@ func TestContentsComeBack(t *testing.T) {
 		if _, err := p.Publish(t.Context(), source(state.TopicSource, "news"), publish.Event{Body: body}); err != nil {
 			t.Fatal(err)
 		}
-		body[0] = 'y' // the caller's again
+		body[0] = 'y' // Publish must not retain the body
 		_, m := plane.last(t)
 		got, err := p.Payload(t.Context(), m, events.MaxInlineBody+1)
 		if err != nil || string(got) != strings.Repeat("x", size) {
@@ -191,7 +191,8 @@ func TestContentsComeBack(t *testing.T) {
 	}
 }
 
-// TestLargeContentsFitTogether publishes more than one transaction may have.
+// TestLargeBatchFitsOneTransaction publishes more payload than a transaction can hold
+// inline.
 func TestLargeContentsFitTogether(t *testing.T) {
 	t.Parallel()
 	p, plane := open(t)

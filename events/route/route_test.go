@@ -174,8 +174,8 @@ func TestNewReportsEveryWrongRoute(t *testing.T) {
 		{Path: "/s", Static: &route.Static{Status: 99}},
 	}, &route.CORS{Credentials: true, Origins: []string{"*", "example.com"}, Headers: []string{"a,b"}, MaxAge: -1})
 	for _, want := range []string{
-		"GET /a/{y}: matches the same requests as GET /a/{x}", "upper-case", "ANY b: the path does not start", "{x+} must be the last", "parameter x is there twice", `segment "a{x}"`,
-		"{x is neither", "empty segment", "without encoding", "$default: is there twice", "status 99", "instead of *", `origin "example.com"`, `"a,b"`, "max age",
+		"GET /a/{y}: matches the same requests as GET /a/{x}", "uppercase", "ANY b: the path does not start", "{x+} must be the last", "parameter x appears twice", `segment "a{x}"`,
+		"{x is neither", "empty segment", "must not be encoded", "$default: is defined twice", "status 99", "instead of *", `origin "example.com"`, `"a,b"`, "max age",
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q is missing in:\n%v", want, err)
@@ -213,7 +213,7 @@ func TestBrowsersAreToldWhatTheyMaySend(t *testing.T) {
 		}
 	}
 	if _, ok := tab.Preflight("OPTIONS", "/any", http.Header{"Origin": {"https://shop.example"}}); ok {
-		t.Error("an OPTIONS request that asks nothing was taken for a preflight")
+		t.Error("a plain OPTIONS request was treated as a preflight")
 	}
 	response := http.Header{"Access-Control-Allow-Origin": {"*"}, "Vary": {"Accept"}}
 	tab.AllowOrigin(ask("https://shop.example", "GET"), response)
@@ -245,13 +245,13 @@ func FuzzMatch(f *testing.F) {
 		if err != nil {
 			return
 		}
-		// What is let through means the same however often it is decoded or cleaned.
+		// An accepted path must keep its meaning when decoded or cleaned.
 		text, err := url.PathUnescape(p)
 		if err != nil {
-			t.Fatalf("%q was let through: %v", p, err)
+			t.Fatalf("%q was accepted: %v", p, err)
 		}
 		if clean := path.Clean(text); clean != strings.TrimSuffix(text, "/") {
-			t.Errorf("%q means %q, and %q to others", p, text, clean)
+			t.Errorf("%q decodes to %q but cleans to %q", p, text, clean)
 		}
 		if "/"+m.Parameter("path") != text {
 			t.Errorf("%q became %q", p, m.Parameter("path"))

@@ -60,7 +60,7 @@ func TestProblemsPointAtTheValue(t *testing.T) {
 		{"not JSON", `{"id"`, []string{""}},
 		{"empty", ``, []string{""}},
 		{"two values", `{} {}`, []string{""}},
-		{"a name twice", `{"id": "o-1", "items": [{"n/a": 1, "n/a": 100}]}`, []string{"/items/0/n~1a"}},
+		{"duplicate name", `{"id": "o-1", "items": [{"n/a": 1, "n/a": 100}]}`, []string{"/items/0/n~1a"}},
 		{"a huge number", `{"id": 1e999999999}`, []string{"/id"}},
 		{"a long number", `{"id": ` + strings.Repeat("9", 500) + `}`, []string{"/id"}},
 		{"deep", strings.Repeat("[", 100) + strings.Repeat("]", 100), []string{strings.Repeat("/0", 64)}},
@@ -116,7 +116,7 @@ func TestCompileRefusesWhatANodeMustNotFetch(t *testing.T) {
 		{`{"pattern": "("}`, "pattern"},
 		{`{"minimum": 1e999999999}`, "too many digits"},
 		{`{`, "not JSON"},
-		{strings.Repeat(" ", schema.MaxSchema+1), "more than"},
+		{strings.Repeat(" ", schema.MaxSchema+1), "the limit is"},
 	} {
 		if _, err := schema.Compile([]byte(c.text)); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%.60s: got %v, want an error with %q", c.text, err, c.want)
@@ -141,7 +141,7 @@ func FuzzValidate(f *testing.F) {
 	})
 }
 
-// TestManyValuesUnderALongName would last for hours if each value cost the length of the name.
+// TestManyValuesUnderALongName would take hours if the name were copied for each value.
 func TestManyValuesUnderALongName(t *testing.T) {
 	t.Parallel()
 	s, err := schema.Compile([]byte(`{"type":"object"}`))

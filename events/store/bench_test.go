@@ -9,8 +9,8 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// BenchmarkApply accepts messages of 1 KiB and settles them, in batches as a busy group
-// makes them: 16 entries of 64 transactions each go into one transaction of the file.
+// BenchmarkApply appends and settles 1 KiB messages in the batches of a busy group: 16
+// entries of 64 transactions each.
 func BenchmarkApply(b *testing.B) {
 	const perEntry, entries = 64, 16
 	for _, backlog := range []int{0, 200_000} {

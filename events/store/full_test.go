@@ -15,8 +15,8 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// TestStateOutlivesAFullDisk runs itself in a process of its own that may not write large
-// files: the nearest to a full disk that needs no rights.
+// TestStateOutlivesAFullDisk reruns itself in a subprocess with a file size limit,
+// which simulates a full disk without privileges.
 func TestStateOutlivesAFullDisk(t *testing.T) {
 	t.Parallel()
 	const limited = "COVEY_TEST_FILE_LIMIT"
@@ -53,7 +53,7 @@ func TestStateOutlivesAFullDisk(t *testing.T) {
 	if !errors.Is(err, syscall.EFBIG) || m.Applied() != l.index-1 {
 		t.Fatalf("applied %d of %d entries: %v", m.Applied(), l.index, err)
 	}
-	// What makes room needs little: it goes on.
+	// Transactions that free space are small, so they still succeed.
 	waiting, err := m.Waiting("q", 0, 100)
 	if err != nil || uint64(len(waiting)) != m.Applied() {
 		t.Fatalf("%d messages wait: %v", len(waiting), err)
@@ -62,7 +62,7 @@ func TestStateOutlivesAFullDisk(t *testing.T) {
 	l.do(&eventspb.Txn{Settles: []*eventspb.Settle{settle("q", waiting[1].GetSeq(), 1, eventspb.Verdict_VERDICT_DONE)}})
 	l.do(&eventspb.Txn{Purges: []*eventspb.Purge{{Queue: "q"}}})
 	l.do(&eventspb.Txn{})
-	// And with the room that was made there is some for new events.
+	// The freed space is available for new events.
 	l.do(entry.Txns[0])
 	if err := m.Close(); err != nil {
 		t.Fatal(err)

@@ -8,7 +8,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// lab is a machine whose log a test writes.
+// fixture is a store whose log the test writes.
 type lab struct {
 	*Store
 	t     testing.TB

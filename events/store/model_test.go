@@ -12,7 +12,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-// model is the state as one would write it if there were no disk, no crash and no hurry.
+// model is a simple in-memory reference implementation of the store.
 type model struct {
 	now, create int64
 	floor       uint64
@@ -61,8 +61,8 @@ type modelItem struct {
 	blobs []string
 }
 
-// modelDedup names an append by the queue or stream itself: one of the same name that is
-// made later knows nothing.
+// modelDedup is keyed by the queue or stream's identity, so a recreated one starts with
+// no dedup entries.
 type modelDedup struct {
 	owner any
 	dedup string
@@ -100,7 +100,7 @@ func (m *model) stream(name string) *modelStream {
 	return m.streams[name]
 }
 
-// expire removes what is over, the oldest first.
+// expire removes expired entries, oldest first.
 func (m *model) expire() {
 	type gone struct {
 		create   int64
@@ -156,7 +156,7 @@ func (m *model) find(queue string, dead bool, seq uint64) *modelMessage {
 	return nil
 }
 
-// apply returns the code of the refusal, or the outcome.
+// apply returns a refusal code or an outcome.
 func (m *model) apply(txn *eventspb.Txn) (eventspb.RefusalCode, *eventspb.Outcome) {
 	for _, c := range txn.GetConditions() {
 		i, ok := m.item(c.GetKeyspace(), c.GetKey()), false
@@ -413,7 +413,7 @@ func (m *model) trim(t *eventspb.Trim) {
 	s.records = slices.DeleteFunc(s.records, func(r *modelRecord) bool { return r.position < end })
 }
 
-// blobs returns every blob that something names.
+// blobs returns all referenced blobs.
 func (m *model) blobs() []string {
 	found := map[string]bool{}
 	for _, s := range m.keyspaces {

@@ -28,7 +28,7 @@ var (
 	someBlobs   = []string{"", strings.Repeat("a", 64), strings.Repeat("b", 64)}
 )
 
-// drawing makes transactions over few names, so that they meet each other.
+// generator draws transactions over a few names, so that they interact.
 type drawing struct {
 	*rapid.T
 	m  *model
@@ -41,7 +41,7 @@ func pick[T any](d *drawing, what string, from ...T) T {
 
 func (d *drawing) seq() uint64 { return rapid.Uint64Range(0, 12).Draw(d.T, "seq") }
 
-// some returns a few places, mostly none.
+// some returns a few sequence numbers, usually none.
 func (d *drawing) some() []uint64 {
 	if rapid.IntRange(0, 2).Draw(d.T, "named") > 0 {
 		return nil
@@ -58,12 +58,12 @@ func (d *drawing) txn() *eventspb.Txn {
 		d.part(txn)
 	}
 	if OnlyAppends(txn) {
-		txn.Dedup = pick(d, "all at once", "", "", "all")
+		txn.Dedup = pick(d, "transaction dedup", "", "", "all")
 	}
 	return txn
 }
 
-// part is one long switch, because it is the table of all parts.
+// part adds one random operation to txn.
 func (d *drawing) part(txn *eventspb.Txn) {
 	queue, stream, keyspace := pick(d, "queue", someQueues...), pick(d, "stream", someStreams...), pick(d, "space", someSpaces...)
 	key, emit := pick(d, "key", "x", "y", "z"), pick(d, "emit", "", stream)
@@ -140,7 +140,7 @@ func (d *drawing) part(txn *eventspb.Txn) {
 	}
 }
 
-// settle names a message that waits, as a rule with the right attempt.
+// settle settles a live message, usually with the correct attempt.
 func (d *drawing) settle(txn *eventspb.Txn) {
 	for name, q := range sorted(d.m.queues) {
 		if len(q.waiting) == 0 || len(txn.GetSettles()) > 0 && txn.GetSettles()[0].GetLease().GetQueue() != name {
@@ -158,7 +158,7 @@ func (d *drawing) settle(txn *eventspb.Txn) {
 	}
 }
 
-// sorted ranges over a map in the order of its keys.
+// sorted iterates over a map in key order.
 func sorted[V any](m map[string]V) func(func(string, V) bool) {
 	return func(yield func(string, V) bool) {
 		for _, k := range slices.Sorted(maps.Keys(m)) {
@@ -169,7 +169,7 @@ func sorted[V any](m map[string]V) func(func(string, V) bool) {
 	}
 }
 
-// dump returns all that the file holds.
+// dump returns the file's entire contents.
 func dump(t fataler, m *Store) map[string]string {
 	found := map[string]string{}
 	if err := m.Sync(); err != nil {
@@ -196,7 +196,7 @@ func reopen(t fataler, path string) *Store {
 	if err != nil {
 		t.Fatalf("open: %v", err)
 	}
-	m.file.NoSync = true // the test does not crash the machine, and a busy disk is slow
+	m.file.NoSync = true // the OS does not crash in tests, and syncing a busy disk is slow
 	return m
 }
 
@@ -241,7 +241,7 @@ func TestMachineIsWhatTheModelSays(t *testing.T) {
 	})
 }
 
-// seqs shortens an outcome to what both sides know.
+// seqs reduces an outcome to the fields that the model tracks.
 func seqs(o *eventspb.Outcome) string {
 	if o == nil {
 		return "refused"
@@ -253,7 +253,7 @@ func seqs(o *eventspb.Outcome) string {
 	return s
 }
 
-// must is for reads, which fail only with the disk.
+// must fails the test on a read error.
 func must[T any](t fataler) func(T, error) T {
 	return func(v T, err error) T {
 		if err != nil {
@@ -263,7 +263,7 @@ func must[T any](t fataler) func(T, error) T {
 	}
 }
 
-// compare looks at everything that can be read.
+// compare checks all readable state against the model.
 func compare(t *rapid.T, m *Store, want *model) {
 	for _, name := range someQueues {
 		q := want.queues[name]
@@ -327,7 +327,7 @@ func compareShelf(t *rapid.T, name string, got []*eventspb.Stored, want []*model
 		if s.GetSeq() != x.seq || s.GetAttempt() != x.attempt || s.GetNotBeforeUnixMs() != x.notBefore || s.GetReason() != x.reason {
 			t.Fatalf("%s: %v, want %+v", name, s, x)
 		}
-		// Messages that tell of changes are compared in their stream.
+		// Change records are compared in their stream.
 		if x.msg.GetId() != "" && !proto.Equal(s.GetMessage(), x.msg) || s.GetMessage().GetKey() != x.msg.GetKey() {
 			t.Fatalf("%s: message %v, want %v", name, s.GetMessage(), x.msg)
 		}
@@ -350,7 +350,7 @@ func compareRecord(t *rapid.T, got *eventspb.Record, want *modelRecord) {
 	}
 }
 
-// compareCounts holds the kept counters against what is there.
+// compareCounts checks the stored counters against the model.
 func compareCounts(t *rapid.T, m *Store, want *model) {
 	info := must[*eventspb.InspectResponse](t)(m.Inspect("", want.now))
 	if len(info.GetQueues()) != len(want.queues) || len(info.GetStreams()) != len(want.streams) {
@@ -394,9 +394,8 @@ func compareCounts(t *rapid.T, m *Store, want *model) {
 	}
 }
 
-// again applies the log to what a crash would leave, to another machine, in one piece, with
-// a restart and repeated entries, and then copies the state to a third: all must hold the
-// same.
+// checkReplay verifies that crash recovery, a batched replay with a restart and
+// duplicate entries, and a snapshot transfer all produce the same state.
 func again(t *rapid.T, m *Store, log []Entry, path string) {
 	left, err := os.ReadFile(m.path)
 	if err != nil {
@@ -440,7 +439,7 @@ func again(t *rapid.T, m *Store, log []Entry, path string) {
 	if err != nil {
 		t.Fatalf("copy: %v", err)
 	}
-	// Who still copies the old state does not hold the new one up.
+	// An open snapshot must not block Replace.
 	defer func() {
 		if n, err := before.WriteTo(io.Discard); n != before.Size() || err != nil || before.Close() != nil {
 			t.Fatalf("copied %d bytes of the old state: %v", n, err)
@@ -454,8 +453,8 @@ func again(t *rapid.T, m *Store, log []Entry, path string) {
 	}
 }
 
-// clean lets the sweeper end, compares the blobs, and then drops everything: nothing may be
-// left.
+// checkCleanup finishes sweeping and compares the blobs. It then drops everything and
+// checks that no keys remain.
 func clean(t *rapid.T, m *Store, want *model) {
 	index := m.Applied()
 	apply := func(txn *eventspb.Txn) {

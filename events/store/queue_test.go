@@ -18,12 +18,12 @@ func TestDroppedQueueOfManyMessagesIsClearedAwayBitByBit(t *testing.T) {
 	}
 	last := l.do(many).GetReceipts()[2*maxSweep+9].GetSeq()
 	l.do(&eventspb.Txn{Drops: []*eventspb.Drop{{Queue: "q"}}})
-	// It is gone at once, and whatever comes after it is new.
+	// The queue disappears immediately, and later appends create a new one.
 	if got, err := l.Find("", "m7"); got != nil || err != nil {
 		t.Errorf("found %v, %v", got, err)
 	}
 	if seq := l.do(&eventspb.Txn{Appends: []*eventspb.Append{to("q", "new")}}).GetReceipts()[0].GetSeq(); seq <= last {
-		t.Errorf("place %d was used before", seq)
+		t.Errorf("sequence number %d was reused", seq)
 	}
 	entries := 0
 	for ; entries < 10; entries++ {
@@ -36,7 +36,7 @@ func TestDroppedQueueOfManyMessagesIsClearedAwayBitByBit(t *testing.T) {
 		t.Errorf("cleared in %d entries", entries)
 	}
 	if left := len(dump(t, l.Store)); left != 6 {
-		// State, queue, two shelves, the new message and its id.
+		// Expect the state, the queue, two lists, the new message and its ID.
 		t.Errorf("%d keys are left", left)
 	}
 }
@@ -63,7 +63,7 @@ func TestRedrivenMessageIsNewToOldClaims(t *testing.T) {
 	l.do(&eventspb.Txn{Redrives: []*eventspb.Redrive{{Queue: "q"}}})
 	res := l.apply(&eventspb.Txn{Settles: []*eventspb.Settle{settle("q", 1, 1, eventspb.Verdict_VERDICT_DONE)}})
 	if res[0].GetRefusal() == nil {
-		t.Error("an old claim settled it")
+		t.Error("a stale lease settled the message")
 	}
 	got, err := l.Message("q", 2)
 	if err != nil || got.GetAttempt() != 1 || got.GetReason() != "" || got.GetMessage().GetExpiresUnixMs() != 0 {

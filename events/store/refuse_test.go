@@ -23,12 +23,12 @@ func TestRefusedTransactionChangesNothing(t *testing.T) {
 		{"wrong attempt", &eventspb.Txn{Settles: []*eventspb.Settle{settle("q", 1, 2, done)}}, void},
 		{"no such message", &eventspb.Txn{Settles: []*eventspb.Settle{settle("q", 9, 1, done)}}, void},
 		{"no such queue", &eventspb.Txn{Settles: []*eventspb.Settle{settle("other", 1, 1, done)}}, void},
-		{"one claim twice", &eventspb.Txn{Settles: []*eventspb.Settle{settle("q", 1, 1, done), settle("q", 1, 1, done)}}, void},
+		{"same lease twice", &eventspb.Txn{Settles: []*eventspb.Settle{settle("q", 1, 1, done), settle("q", 1, 1, done)}}, void},
 		{"no verdict", &eventspb.Txn{Settles: []*eventspb.Settle{settle("q", 1, 1, 0)}}, invalid},
 		{"item changed", &eventspb.Txn{Conditions: []*eventspb.Condition{
 			{Keyspace: "s", Key: "k", Test: &eventspb.Condition_Revision{Revision: 7}},
 		}}, condition},
-		{"tick recorded", &eventspb.Txn{Conditions: []*eventspb.Condition{
+		{"run already recorded", &eventspb.Txn{Conditions: []*eventspb.Condition{
 			{Keyspace: "s", Key: "k", Test: &eventspb.Condition_Below{Below: []byte("v")}},
 		}}, condition},
 		{"queue that grew", &eventspb.Txn{Conditions: []*eventspb.Condition{
@@ -38,7 +38,7 @@ func TestRefusedTransactionChangesNothing(t *testing.T) {
 		{"queue and stream", &eventspb.Txn{Appends: []*eventspb.Append{
 			{Queue: "q", Stream: "s", Message: events.Encode(&eventspb.Message{Id: "x"})},
 		}}, invalid},
-		{"nowhere to go", &eventspb.Txn{Appends: []*eventspb.Append{{Message: events.Encode(&eventspb.Message{Id: "x"})}}}, invalid},
+		{"no target", &eventspb.Txn{Appends: []*eventspb.Append{{Message: events.Encode(&eventspb.Message{Id: "x"})}}}, invalid},
 		{"no message", &eventspb.Txn{Appends: []*eventspb.Append{{Queue: "q"}}}, invalid},
 		{"long id", &eventspb.Txn{Appends: []*eventspb.Append{to("q", long)}}, invalid},
 		{"long dedup of a transaction", &eventspb.Txn{Dedup: long}, invalid},
@@ -48,7 +48,7 @@ func TestRefusedTransactionChangesNothing(t *testing.T) {
 		}}, invalid},
 		{"no digest", &eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: "s", Key: "k", Blobs: []string{"../../etc"}}}}, invalid},
 		{"no key", &eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: "s"}}}, invalid},
-		{"no space", &eventspb.Txn{Deletes: []*eventspb.Delete{{Key: "k"}}}, invalid},
+		{"no keyspace", &eventspb.Txn{Deletes: []*eventspb.Delete{{Key: "k"}}}, invalid},
 		{"no queue", &eventspb.Txn{Subscribes: []*eventspb.Subscribe{{Stream: "s"}}}, invalid},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -58,7 +58,7 @@ func TestRefusedTransactionChangesNothing(t *testing.T) {
 				Appends: []*eventspb.Append{to("q", "a")},
 				Puts:    []*eventspb.Put{{Keyspace: "s", Key: "k", Value: []byte("v")}},
 			})
-			// The neighbours in the same entry go on.
+			// Other transactions in the same entry must still apply.
 			tc.txn.Appends = append(tc.txn.Appends, to("q", "refused"))
 			res := l.apply(&eventspb.Txn{Appends: []*eventspb.Append{to("q", "b")}}, tc.txn, &eventspb.Txn{Appends: []*eventspb.Append{to("q", "c")}})
 			if got := res[1].GetRefusal(); got.GetCode() != tc.code || got.GetMessage() == "" {
@@ -98,10 +98,10 @@ func TestEntryThatCannotBeReadHalts(t *testing.T) {
 		want error
 	}{
 		{"empty", nil, ErrUndecodable},
-		{"cut off", whole[:len(whole)-1], ErrUndecodable},
+		{"truncated", whole[:len(whole)-1], ErrUndecodable},
 		{"another format", append([]byte{entryFormat + 1}, whole[1:]...), ErrTooNew},
 		// Field 99 of a transaction.
-		{"an unknown part", append([]byte{entryFormat}, 0x0a, 3, 0x98, 0x06, 1), ErrTooNew},
+		{"unknown field", append([]byte{entryFormat}, 0x0a, 3, 0x98, 0x06, 1), ErrTooNew},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
@@ -117,7 +117,7 @@ func TestEntryThatCannotBeReadHalts(t *testing.T) {
 				t.Errorf("after a halt: %v, applied %d", err, l.Applied())
 			}
 			if got, err := l.Find("", "a"); got == nil || err != nil {
-				t.Errorf("a halted state is not read: %v", err)
+				t.Errorf("cannot read a halted store: %v", err)
 			}
 		})
 	}
@@ -149,7 +149,7 @@ func FuzzDecode(f *testing.F) {
 			}
 			return
 		}
-		// Whatever can be read is applied or refused, and the file stays whole.
+		// Every decodable entry is applied or refused without corrupting the file.
 		m := reopen(t, t.TempDir()+"/state")
 		defer func() { _ = m.Close() }()
 		if _, err := m.Apply([]Entry{e}); err != nil {

@@ -47,13 +47,13 @@ func TestItemsAreWrittenAgainstTheirRevision(t *testing.T) {
 		t.Error(err)
 	}
 	if err := s.Delete(ctx, totals, "egg", nil); err != nil {
-		t.Errorf("delete what is gone: %v", err)
+		t.Errorf("delete a missing item: %v", err)
 	}
 }
 
 func second(_ uint64, err error) error { return err }
 
-// TestNoCountIsLost has writers race for one number.
+// TestNoCountIsLost increments one counter concurrently.
 func TestNoCountIsLost(t *testing.T) {
 	t.Parallel()
 	const writers, each = 8, 25

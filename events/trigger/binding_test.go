@@ -17,8 +17,8 @@ import (
 	"github.com/covey-dev/covey/events/store"
 )
 
-// shop is a control state with an app "shop", its function "pack" and a source of each
-// kind, named after its kind.
+// shop is a control state with the app "shop", the function "pack" and one source named
+// after each kind.
 type shop struct {
 	t     *testing.T
 	store *statetest.Cluster
@@ -37,7 +37,7 @@ func newShop(t *testing.T) *shop {
 	return s
 }
 
-// trigger makes a trigger "t" of the function on a source.
+// trigger creates trigger "t" on a source.
 func (s *shop) trigger(kind state.SourceKind, change func(*clusterpb.Trigger)) {
 	s.t.Helper()
 	t := &clusterpb.Trigger{App: "shop", Name: "t", Function: "pack", From: statetest.On(kind, string(kind))}
@@ -54,10 +54,10 @@ func TestPoliciesFollowTheDefinitions(t *testing.T) {
 		t.Errorf("queue without a trigger: %+v", p)
 	}
 	if p := s.book.Policy("trigger/shop/t"); !p.Unknown || p.Serve {
-		t.Errorf("trigger that is not known: %+v", p)
+		t.Errorf("unknown trigger: %+v", p)
 	}
 	if p := s.book.Policy("topic/shop/none"); !p.Unknown {
-		t.Errorf("topic that is not known: %+v", p)
+		t.Errorf("unknown topic: %+v", p)
 	}
 	if p := s.book.Policy("stream/shop/stream"); p.Retention != 24*time.Hour {
 		t.Errorf("stream: %+v", p)
@@ -86,7 +86,7 @@ func TestRulesFollowTheDefinitions(t *testing.T) {
 		t.Errorf("async calls without settings: %+v", r)
 	}
 	if r := s.book.Rule("trigger/shop/t"); r != nil {
-		t.Errorf("trigger that is not known: %+v", r)
+		t.Errorf("unknown trigger: %+v", r)
 	}
 	s.trigger(state.TopicSource, func(t *clusterpb.Trigger) {
 		t.OnFailure = &clusterpb.Destination{Kind: "queue", Name: "queue"}
@@ -97,14 +97,14 @@ func TestRulesFollowTheDefinitions(t *testing.T) {
 		t.Errorf("rule %+v", first)
 	}
 	if s.book.Rule("trigger/shop/t") != first {
-		t.Error("a rule is made anew although nothing changed")
+		t.Error("an unchanged rule was rebuilt")
 	}
 	if !s.book.Exists("shop", *first.OnFailure) || s.book.Exists("shop", dispatch.Destination{Kind: "bus", Name: "none"}) || !s.book.Exists("shop", dispatch.Destination{Kind: "function", Name: "pack:live"}) {
-		t.Error("destinations are not told apart")
+		t.Error("Exists does not distinguish destinations")
 	}
 }
 
-// put is a record of an item that was written.
+// put returns the change record for an item write.
 func put(t *testing.T, key string, value []byte) *eventspb.Message {
 	t.Helper()
 	body, err := proto.Marshal(&eventspb.Change{Key: key, New: &eventspb.Item{Key: key, Value: value, Revision: 7}})
@@ -136,7 +136,7 @@ func TestTriggersWantOnlyWhatTheyDescribe(t *testing.T) {
 		{"pattern on the content", state.BusSource, order, matching(`{"source":["web"],"detail":{"total":[{"numeric":[">",100]}]}}`), true},
 		{"another source", state.BusSource, order, matching(`{"source":["shop"]}`), false},
 		{"type", state.TopicSource, order, matching(`{"detail-type":[{"prefix":"order."}]}`), true},
-		{"content elsewhere", state.TopicSource, &eventspb.Message{Blob: "x"}, matching(`{"detail":{"total":[1]}}`), true},
+		{"payload in the blob store", state.TopicSource, &eventspb.Message{Blob: "x"}, matching(`{"detail":{"total":[1]}}`), true},
 		{"suffix", state.BucketSource, put(t, "a/cat.png", object(t)), func(t *clusterpb.Trigger) { t.Suffix = ".png" }, true},
 		{"prefix", state.BucketSource, put(t, "a/cat.png", object(t)), func(t *clusterpb.Trigger) { t.Prefix = "b/" }, false},
 		{"change", state.BucketSource, put(t, "a", object(t)), func(t *clusterpb.Trigger) { t.Changes = []string{"removed"} }, false},
@@ -149,7 +149,7 @@ func TestTriggersWantOnlyWhatTheyDescribe(t *testing.T) {
 			s.trigger(c.kind, c.set)
 			p := s.book.Policy("trigger/shop/t")
 			if p.Accept == nil || p.Accept(c.m) != c.wants {
-				t.Errorf("wants it: %v", !c.wants)
+				t.Errorf("accepted = %v", !c.wants)
 			}
 		})
 	}

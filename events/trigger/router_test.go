@@ -42,7 +42,7 @@ func TestRoutesFollowTheDefinitions(t *testing.T) {
 		t.Errorf("found %s, %s, %v", m.Trigger.GetName(), m.Route, m.Parameters)
 	}
 	if method := (*route.MethodError)(nil); !errors.As(lookup(&book, store, "shop", "GET"), &method) {
-		t.Error("a wrong method finds the route, or does not say so")
+		t.Error("the wrong method did not return a MethodError")
 	}
 	if err := lookup(&book, store, "bank", "POST"); !errors.Is(err, route.ErrNotFound) {
 		t.Errorf("another app: %v", err)
@@ -97,6 +97,6 @@ func TestBodiesMeetTheSchema(t *testing.T) {
 		t.Error(err)
 	}
 	if m.Check([]byte(`{}`)) == nil {
-		t.Error("a body without what the schema requires is accepted")
+		t.Error("a body without a required field was accepted")
 	}
 }

@@ -16,8 +16,7 @@ import (
 	"github.com/covey-dev/covey/events/eventstest"
 )
 
-// cluster is a control state with the function "f" of the app "shop" beside an event
-// plane.
+// cluster is a broker plus a control state with the function shop/f.
 type cluster struct {
 	t     *testing.T
 	store *statetest.Cluster
@@ -52,7 +51,7 @@ func (c *cluster) sync() {
 	}
 }
 
-// subscriptions are those of the event plane, as STREAM QUEUE.
+// subscriptions returns the broker's subscriptions as "STREAM QUEUE".
 func (c *cluster) subscriptions() []string {
 	c.t.Helper()
 	found, err := c.plane.Inspect(c.t.Context(), "")
@@ -104,7 +103,7 @@ func TestALateSubscriptionBeginsWithItsTrigger(t *testing.T) {
 	}
 	publish("before", time.Now().Add(-time.Hour).UnixMilli())
 	bound := c.trigger("a", state.TopicSource, "sales").GetBoundUnixMs()
-	publish("after", bound+1) // while the event plane has not heard of the trigger
+	publish("after", bound+1) // before the subscription exists
 	c.sync()
 	deadline := time.Now().Add(time.Minute)
 	for {
@@ -148,7 +147,7 @@ func TestWhatWasDeletedLosesItsEvents(t *testing.T) {
 	}
 	slices.Sort(names)
 	if !slices.Equal(names, []string{"async/shop/f", "queue/shop/orders"}) || len(left.GetStreams()) != 0 {
-		t.Errorf("left are %q and %v", names, left.GetStreams())
+		t.Errorf("remaining: %q and %v", names, left.GetStreams())
 	}
 }
 
@@ -165,11 +164,11 @@ func TestASourceMadeAgainKeepsItsNewEvents(t *testing.T) {
 		add("old")
 		gone := c.store.View()
 		c.Fresh = func(context.Context) (*state.View, error) {
-			add("new") // as soon as the keeper has seen that nobody has it
+			add("new") // right after the Syncer has seen the source as deleted
 			return gone, nil
 		}
 		if err := c.Sync(t.Context()); err == nil {
-			t.Errorf("%s%s was taken away with an event that the keeper had not seen", to.GetQueue(), to.GetStream())
+			t.Errorf("%s%s was dropped with an event that the Syncer had not seen", to.GetQueue(), to.GetStream())
 		}
 	}
 }

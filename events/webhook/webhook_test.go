@@ -30,7 +30,7 @@ func verifier(t testing.TB, c webhook.Config) *webhook.Verifier {
 	return v
 }
 
-// The values are those of GitHub's documentation.
+// The values come from GitHub's documentation.
 func ExampleVerifier_Verify() {
 	v, err := webhook.New(webhook.Config{Scheme: webhook.GitHub, Secrets: []string{"It's a Secret to Everybody"}})
 	if err != nil {
@@ -70,7 +70,7 @@ func TestEachSchemeAcceptsItsSendersAndNobodyElse(t *testing.T) {
 		{"stripe", stripe, str, "t=1800000000,v1=" + hexed("old", "1800000000."+body) + ",v0=00", nil},
 		{"stripe, one of two fits", stripe, str, "t=1800000000,v1=" + hexed("x", body) + ",v1=" + hexed("new", "1800000000."+body), nil},
 		{"stripe, old", stripe, str, "t=1799999699,v1=" + hexed("new", "1799999699."+body), webhook.ErrExpired},
-		{"stripe, of the future", stripe, str, "t=1800000301,v1=" + hexed("new", "1800000301."+body), webhook.ErrExpired},
+		{"stripe, future timestamp", stripe, str, "t=1800000301,v1=" + hexed("new", "1800000301."+body), webhook.ErrExpired},
 		{"stripe, time changed", stripe, str, "t=1800000000,v1=" + hexed("new", "1799990000."+body), webhook.ErrMismatch},
 		{"stripe, only v0", stripe, str, "t=1800000000,v0=" + hexed("new", "1800000000."+body), webhook.ErrMalformed},
 		{"stripe, no time", stripe, str, "v1=" + hexed("new", "."+body), webhook.ErrMalformed},

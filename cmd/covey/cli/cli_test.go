@@ -35,9 +35,8 @@ func TestMain(m *testing.M) {
 	})
 }
 
-// TestScripts runs the command lines in testdata against a fake cluster and
-// compares what people see. Rewrite the expectations with
-// UPDATE_SCRIPTS=1.
+// TestScripts runs the scripts in testdata against a fake cluster. Set UPDATE_SCRIPTS=1
+// to update the expected output.
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	runScripts(t, "testdata")
@@ -83,7 +82,7 @@ func runScripts(t *testing.T, dir string) {
 	})
 }
 
-// exits runs a command and wants its exit code: exits CODE COMMAND [ARG...].
+// exits runs a command and checks its exit code: exits CODE COMMAND [ARG...].
 func exits(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: exits CODE COMMAND [ARG...]")
@@ -100,8 +99,8 @@ func exits(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// goCache keeps the build cache of the user, so that the build in a script does
-// not begin with the standard library.
+// goCache returns the user's build cache, so that scripts do not recompile the standard
+// library.
 func goCache() string {
 	if dir := os.Getenv("GOCACHE"); dir != "" {
 		return dir
@@ -113,7 +112,7 @@ func goCache() string {
 	return dir + "/go-build"
 }
 
-// fakeCluster answers like a node, with fixed data.
+// fakeCluster serves a node's API with fixed data.
 func fakeCluster() http.Handler {
 	mux := http.NewServeMux()
 	reply := func(pattern string, status int, value any) {
@@ -233,7 +232,7 @@ func fail(w http.ResponseWriter, status int, code wire.Code) {
 	_ = json.NewEncoder(w).Encode(p)
 }
 
-// fakeDeploy answers with what it was asked for, so that a script sees it.
+// fakeDeploy echoes the request, so that scripts can check it.
 func fakeDeploy(w http.ResponseWriter, r *http.Request) {
 	var in wire.DeployRequest
 	if err := json.NewDecoder(r.Body).Decode(&in); err != nil {
@@ -247,8 +246,7 @@ func fakeDeploy(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, 201, out)
 }
 
-// fakeWarm has version 3 warm the second time it is asked, with as many instances as
-// are there on auto, and never gets version 9 to start.
+// fakeWarm reports version 3 as warm on the second request. Version 9 never starts.
 func fakeWarm(w http.ResponseWriter, r *http.Request) {
 	var in wire.WarmRequest
 	if err := json.NewDecoder(r.Body).Decode(&in); err != nil {
@@ -265,7 +263,7 @@ func fakeWarm(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, 200, wire.WarmReport{Ready: at.Ready == at.Wanted, Failed: at.Failed, Nodes: []wire.WarmNode{at}})
 }
 
-// fakeInvoke plays the function that its name says.
+// fakeInvoke selects its behavior by the function's name.
 func fakeInvoke(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	switch name := r.PathValue("name"); name {
@@ -331,7 +329,7 @@ func TestSizes(t *testing.T) {
 	for _, text := range []string{"", "MiB", "-1", "1.5G", "1TiB", "1MM", "99999999999999999999", "9000000000G"} {
 		var b bytesValue
 		if b.Set(text) == nil {
-			t.Errorf("%q passes as %d", text, b)
+			t.Errorf("%q was accepted as %d", text, b)
 		}
 	}
 	if got := size(1536) + " " + size(1<<30) + " " + size(5); got != "1.5 KiB 1 GiB 5 B" {

@@ -55,14 +55,14 @@ func (c *control) Propose(_ context.Context, cmd *clusterpb.Command) (*clusterpb
 	return c.store.Apply(c.index, data)
 }
 
-// Put takes code, and forgets it: nothing runs here.
+// Put discards the code, since no function runs in these tests.
 func (c *control) Put(_ context.Context, r io.Reader) (string, int64, error) {
 	sum := sha256.New()
 	n, err := io.Copy(sum, r)
 	return "sha256:" + hex.EncodeToString(sum.Sum(nil)), n, err
 }
 
-// idle stands in for what no script here asks for.
+// unused stubs the dependencies that these scripts never call.
 type idle struct {
 	invocation.Invoker
 	api.AccessKeys
@@ -71,8 +71,8 @@ type idle struct {
 
 type operations struct{ management.Operations }
 
-// eventCluster gives a script a cluster whose definitions and events are real: the API,
-// the state machine and an event plane on one disk. Only functions do not run.
+// eventCluster gives a script a real API, state machine and single-node broker.
+// Functions do not run.
 func eventCluster(env *testscript.Env) error {
 	address, token, stop, err := startEvents(filepath.Join(env.WorkDir, ".events"))
 	if err != nil {
@@ -88,7 +88,7 @@ func eventCluster(env *testscript.Env) error {
 	return nil
 }
 
-// startEvents starts such a cluster; functions are deployed that do nothing.
+// startEvents starts that cluster and deploys placeholder functions.
 func startEvents(file string, functions ...string) (address, token string, stop func() error, err error) {
 	c := &control{store: state.New()}
 	token = auth.NewSecret()
@@ -149,7 +149,7 @@ func startEvents(file string, functions ...string) (address, token string, stop 
 	}, nil
 }
 
-// wantsEvents tells the scripts that are about events by their names.
+// wantsEvents reports whether a script's name marks it as an events test.
 func wantsEvents(env *testscript.Env) bool {
 	return strings.HasPrefix(filepath.Base(env.WorkDir), "script-events")
 }

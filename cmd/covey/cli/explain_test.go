@@ -9,8 +9,7 @@ import (
 	"github.com/covey-dev/covey/scheduler"
 )
 
-// TestEveryReasonIsExplained keeps the words of the scheduler and their meaning
-// together.
+// TestEveryReasonIsExplained keeps reasonText in sync with the scheduler.
 func TestEveryReasonIsExplained(t *testing.T) {
 	t.Parallel()
 	reason := scheduler.ReasonWarm

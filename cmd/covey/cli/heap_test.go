@@ -10,7 +10,7 @@ func TestHeapGrowsUnderLoadAndShrinksAfterIt(t *testing.T) {
 	t.Parallel()
 	const mib = 1 << 20
 	var allocated uint64
-	var did []int // settings in order, 0 for memory given back
+	var did []int // GOGC values in order; 0 marks a memory release
 	h := &gcTuner{
 		read:    func() (uint64, uint64) { return allocated, 6 * mib },
 		percent: func(p int) int { did = append(did, p); return 0 },
@@ -22,8 +22,8 @@ func TestHeapGrowsUnderLoadAndShrinksAfterIt(t *testing.T) {
 			h.step()
 		}
 	}
-	step(quietFor, 0)       // a node that starts gives back what starting took
-	step(3*quietFor, 0)     // and then has nothing more to give
+	step(quietFor, 0)       // a new node releases its startup garbage
+	step(3*quietFor, 0)     // but only once
 	step(1, 50*mib)         // load
 	step(quietFor-1, mib/2) // a pause
 	step(1, 2*mib)          // neither busy nor quiet

@@ -16,7 +16,7 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// shared is a buffer that the command writes while the test reads.
+// syncBuffer is a buffer that the command writes while the test reads.
 type shared struct {
 	mu sync.Mutex
 	b  strings.Builder
@@ -34,7 +34,7 @@ func (s *shared) String() string {
 	return s.b.String()
 }
 
-// served is `covey run` at work.
+// runProcess is a running `covey run` command.
 type served struct {
 	t      *testing.T
 	dir    string
@@ -43,7 +43,7 @@ type served struct {
 	end    func() int
 }
 
-// startRun runs a folder until the test ends.
+// startRun serves the files with `covey run` until the test finishes.
 func startRun(t *testing.T, files map[string]string) *served {
 	t.Helper()
 	testenv.Root(t)
@@ -86,7 +86,7 @@ func (s *served) save(name, content string) {
 	}
 }
 
-// call sends an event and returns status and answer.
+// call sends an event and returns the status and body.
 func (s *served) call(event string) (int, string) {
 	s.t.Helper()
 	resp, err := http.Post(s.url, "text/plain", strings.NewReader(event))
@@ -112,7 +112,7 @@ func (s *served) await(check func() error) {
 	})
 }
 
-// awaitAnswer waits for the function to be another one.
+// awaitResponse polls until the function returns want.
 func (s *served) awaitAnswer(want string) {
 	s.t.Helper()
 	s.await(func() error {
@@ -123,19 +123,19 @@ func (s *served) awaitAnswer(want string) {
 	})
 }
 
-// awaitSaid waits for a line on standard error.
+// awaitStderr waits for a line on standard error.
 func (s *served) awaitSaid(want string) {
 	s.t.Helper()
 	s.await(func() error {
 		if got := s.stderr.String(); !strings.Contains(got, want) {
-			return fmt.Errorf("it did not say %q", want)
+			return fmt.Errorf("standard error does not contain %q", want)
 		}
 		return nil
 	})
 }
 
-// awaitVersion waits for the line that says that a version is in place. It comes
-// after the version's first answers.
+// awaitVersion waits for a version's ready message, which can follow its first
+// responses.
 func (s *served) awaitVersion(n int) {
 	s.t.Helper()
 	s.awaitSaid(fmt.Sprintf("version %d is ready", n))
@@ -148,7 +148,7 @@ func TestIntegrationRunFollowsTheFiles(t *testing.T) {
 	s.save("f", "#!/bin/sh\necho two\n")
 	s.awaitAnswer("two\n")
 	s.awaitVersion(2)
-	// A mistake leaves what works in place, and is cured by the next save.
+	// After an error the previous version keeps serving, and the next save recovers.
 	s.save("covey.yaml", "nmae: f\n")
 	s.awaitSaid("covey.yaml:1: unknown key")
 	s.awaitSaid("still serving version 2")
@@ -162,7 +162,7 @@ func TestIntegrationRunFollowsTheFiles(t *testing.T) {
 		t.Errorf("exit code %d", got)
 	}
 	if _, err := http.Get(s.url); err == nil {
-		t.Error("it answers after its end")
+		t.Error("the server still responds after exit")
 	}
 }
 

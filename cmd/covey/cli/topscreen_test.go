@@ -16,7 +16,7 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// screen is a topScreen on a terminal that a test holds.
+// screen is a topScreen on a fake terminal.
 type screen struct {
 	*topScreen
 	keys    chan byte
@@ -24,7 +24,7 @@ type screen struct {
 	done    chan error
 
 	mu            sync.Mutex
-	text          string // guarded by mu; what was drawn last
+	text          string // guarded by mu; the last frame
 	width, height int    // guarded by mu
 }
 
@@ -44,11 +44,11 @@ func newScreen(t *testing.T) *screen {
 	}}
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(cancel)
-	go func() { s.done <- s.run(ctx, s.keys, s.updates) }() // ends with ctx
+	go func() { s.done <- s.run(ctx, s.keys, s.updates) }() // exits when ctx is done
 	return s
 }
 
-// await waits for a text on the screen.
+// await waits for text to appear on the screen.
 func (s *screen) await(t *testing.T, want string) {
 	t.Helper()
 	testenv.Poll(t, func() error {
@@ -72,14 +72,14 @@ func TestScreenFollowsReportsKeysAndSize(t *testing.T) {
 	s.await(t, "by p99 ")
 	s.keys <- 'r'
 	s.await(t, "by p99 reversed")
-	s.keys <- 'x' // means nothing
+	s.keys <- 'x' // an unbound key
 	s.mu.Lock()
 	s.width, s.height = 30, 8
 	s.mu.Unlock()
 	s.await(t, "every 1s, by p99 reversed   q…")
 	s.updates <- topUpdate{err: errors.New("connection refused")}
 	s.await(t, "as of ")
-	s.await(t, "cluster 0b1c5a1e") // what was known stays
+	s.await(t, "cluster 0b1c5a1e") // the last report stays visible
 	s.updates <- topUpdate{top: busyTop("")}
 	s.await(t, "by p99 reversed")
 	s.keys <- ctrlC
@@ -108,7 +108,7 @@ func TestScreenEndsWhenTryingAgainCannotHelp(t *testing.T) {
 	}
 }
 
-// TestFollowTopAsksAgain breaks the first stream after one report.
+// TestFollowTopReconnects breaks the first stream after one report.
 func TestFollowTopAsksAgain(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -125,7 +125,7 @@ func TestFollowTopAsksAgain(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	updates, ended := make(chan topUpdate), make(chan struct{})
-	go func() { // ends with ctx
+	go func() { // exits when ctx is done
 		defer close(ended)
 		followTop(ctx, c, wire.TopQuery{Interval: time.Second}, updates)
 	}()

@@ -13,7 +13,7 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// busyTop is a report of three nodes, one of which does not answer.
+// busyTop returns a report that includes unresponsive nodes.
 func busyTop(interval string) *wire.Top {
 	window, err := time.ParseDuration(interval)
 	if err != nil {
@@ -46,8 +46,8 @@ func busyTop(interval string) *wire.Top {
 	}
 }
 
-// TestTopLines compares what is drawn for several sizes. Rewrite the
-// expectations with UPDATE_SCRIPTS=1.
+// TestTopLines checks the layout at several sizes. Set UPDATE_SCRIPTS=1 to update the
+// golden files.
 func TestTopLines(t *testing.T) {
 	t.Parallel()
 	calls := topOrder{by: "calls"}
@@ -109,7 +109,7 @@ func TestEverySortOrdersFunctions(t *testing.T) {
 		topOrder{by: o.name}.sortFunctions(up.Functions)
 		topOrder{by: o.name, reverse: true}.sortFunctions(down.Functions)
 		if fmt.Sprint(up.Functions) == fmt.Sprint(down.Functions) {
-			t.Errorf("%s orders nothing", o.name)
+			t.Errorf("sorting by %s has no effect", o.name)
 		}
 	}
 }

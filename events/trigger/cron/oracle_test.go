@@ -12,8 +12,8 @@ import (
 	"github.com/covey-dev/covey/events/trigger/cron"
 )
 
-// naive goes through the time minute by minute, looks at the clock on the wall, and
-// keeps a list of what it has shown.
+// naive is a reference implementation that steps minute by minute and tracks the wall
+// times it has seen.
 func naive(expr string, loc *time.Location, from, to time.Time) []time.Time {
 	f := strings.Fields(expr)
 	everyHour := f[1] == "*"
@@ -25,7 +25,7 @@ func naive(expr string, loc *time.Location, from, to time.Time) []time.Time {
 		due := naiveMatch(f, clock.Minute(), clock.Hour(), clock)
 		if !everyHour {
 			due = due && !shown[clock.Format("2006-01-02 15:04")]
-			// What the clock jumped over.
+			// Handle the times that a clock change skipped.
 			for skipped := before.Add(time.Minute); !before.IsZero() && skipped.Before(wall(clock)); skipped = skipped.Add(time.Minute) {
 				due = due || naiveMatch(f, skipped.Minute(), skipped.Hour(), skipped)
 			}
@@ -78,19 +78,19 @@ func naiveField(field string, v, low, high int) bool {
 	return false
 }
 
-// changes are days on which clocks change, or a date is skipped.
+// changes lists days with a clock change or a skipped date.
 var changes = []struct{ zone, day string }{
 	{"Europe/Berlin", "2026-03-29"},
 	{"Europe/Berlin", "2026-10-25"},
 	{"America/New_York", "2026-03-08"},
 	{"America/New_York", "2026-11-01"},
 	{"America/Havana", "2026-03-08"},      // midnight is skipped
-	{"America/Havana", "2026-11-01"},      // midnight comes twice
-	{"America/Sao_Paulo", "2018-02-17"},   // the last hour of a day comes twice
+	{"America/Havana", "2026-11-01"},      // midnight repeats
+	{"America/Sao_Paulo", "2018-02-17"},   // the day's last hour repeats
 	{"Australia/Lord_Howe", "2026-04-05"}, // half an hour
 	{"Australia/Lord_Howe", "2026-10-04"},
 	{"Pacific/Apia", "2011-12-30"}, // no such day
-	{"Asia/Kolkata", "2026-05-01"}, // nothing happens
+	{"Asia/Kolkata", "2026-05-01"}, // no change
 	{"UTC", "2028-02-29"},
 }
 
@@ -119,12 +119,12 @@ func TestCronAgreesWithAClockOnTheWall(t *testing.T) {
 		for i, want := range naive(expr, loc, from, to) {
 			got := s.Next(at)
 			if !got.Equal(want) {
-				t.Fatalf("%s in %s after %v: tick %d is %v, want %v", expr, c.zone, at.In(loc), i, got, want.In(loc))
+				t.Fatalf("%s in %s after %v: run %d is %v, want %v", expr, c.zone, at.In(loc), i, got, want.In(loc))
 			}
 			at = got
 		}
 		if got := s.Next(at); !got.IsZero() && !got.After(to) {
-			t.Fatalf("%s in %s: there is a tick at %v that the clock does not show", expr, c.zone, got)
+			t.Fatalf("%s in %s: unexpected run at %v", expr, c.zone, got)
 		}
 	})
 }

@@ -18,13 +18,13 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 )
 
-// tower is a control state with a function "f", beside a real event plane, in fake time.
-// The time begins at midnight UTC on 1 January 2000.
+// fixture is a real broker plus a control state with the function "f". It runs in fake
+// time, starting at midnight UTC on 1 January 2000.
 type tower struct {
 	t     *testing.T
 	store *statetest.Cluster
 	plane eventstest.Broker
-	down  bool // no answer from the event plane
+	down  bool // the broker is unavailable
 }
 
 func (w *tower) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
@@ -61,7 +61,7 @@ func (w *tower) schedule(expression string, change func(*clusterpb.Trigger)) {
 	w.store.Trigger(t)
 }
 
-// lead runs a ticker until the function that it returns is called.
+// lead starts a Runner and returns a function that stops it.
 func (w *tower) lead() (stop func()) {
 	ticker := &Runner{Broker: w, View: w.store.View, Clock: clock.System{}, Logger: zerolog.New(zerolog.NewTestWriter(w.t))}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -70,7 +70,7 @@ func (w *tower) lead() (stop func()) {
 	return func() { cancel(); <-ended }
 }
 
-// fired are the ticks whose events wait, as hours and minutes.
+// fired returns the scheduled times of the queued events, as hours and minutes.
 func (w *tower) fired() []string {
 	w.t.Helper()
 	page, err := w.plane.Browse(w.t.Context(), &eventspb.BrowseRequest{Queue: "trigger/default/s", Max: 1000})
@@ -100,7 +100,7 @@ func TestEachTickIsRecordedOnceWhoeverLeads(t *testing.T) {
 		w.schedule("*/5 * * * *", nil)
 		first := w.lead()
 		time.Sleep(7 * time.Minute)
-		second := w.lead() // both believe to lead
+		second := w.lead() // both act as leader
 		time.Sleep(5 * time.Minute)
 		first()
 		time.Sleep(5 * time.Minute)
@@ -117,7 +117,7 @@ func TestMissedTicksFollowTheirPolicy(t *testing.T) {
 			inTower(t, func(t *testing.T, w *tower) {
 				w.schedule("*/5 * * * *", func(t *clusterpb.Trigger) { t.GetSchedule().Misfire = misfire })
 				w.lead1(6 * time.Minute)
-				time.Sleep(26 * time.Minute) // nobody leads
+				time.Sleep(26 * time.Minute) // no leader
 				w.lead1(4 * time.Minute)
 				w.want(want...)
 			})
@@ -125,7 +125,7 @@ func TestMissedTicksFollowTheirPolicy(t *testing.T) {
 	}
 }
 
-// lead1 leads for a while.
+// leadFor runs a Runner for the given duration.
 func (w *tower) lead1(d time.Duration) {
 	stop := w.lead()
 	time.Sleep(d)
@@ -142,7 +142,7 @@ func TestPausedOrChangedScheduleBeginsAnew(t *testing.T) {
 		w.schedule("*/5 * * * *", nil)
 		time.Sleep(time.Minute)
 		w.want("00:05")
-		w.schedule("*/6 * * * *", nil) // 00:06 to 00:18 were never missed
+		w.schedule("*/6 * * * *", nil) // 00:06 to 00:18 do not count as missed
 		time.Sleep(2 * time.Minute)
 		w.want("00:05", "00:24")
 	})

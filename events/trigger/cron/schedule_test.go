@@ -93,7 +93,7 @@ func TestParseSaysWhatIsWrong(t *testing.T) {
 	for _, c := range []struct{ expr, zone, want string }{
 		{"", "", "has 0 fields"},
 		{"* * * *", "", "has 4 fields"},
-		{"61 * * * *", "", "minute: \"61\" is not from 0 to 59"},
+		{"61 * * * *", "", "minute: \"61\" must be between 0 and 59"},
 		{"* * * FOO *", "", "month: \"FOO\""},
 		{"* 5-2 * * *", "", "write it as two ranges"},
 		{"*/0 * * * *", "", "step"},
@@ -141,7 +141,7 @@ func TestJitterSpreadsAndIsTheSameEverywhere(t *testing.T) {
 		t.Errorf("%d of 1000 are in the first half", first)
 	}
 	if cron.Jitter("a", run, 0) != 0 {
-		t.Error("no jitter asked for, some given")
+		t.Error("got jitter with a zero limit")
 	}
 }
 
@@ -162,10 +162,10 @@ func FuzzParse(f *testing.F) {
 				return
 			}
 			if !next.After(at) {
-				t.Fatalf("%s: the tick after %v is %v", expr, at, next)
+				t.Fatalf("%s: the run after %v is %v", expr, at, next)
 			}
 			if before := s.Next(next.Add(-time.Second)); before.After(next) {
-				t.Fatalf("%s: %v is a tick, but %v comes just before it", expr, next, before)
+				t.Fatalf("%s: %v is a run, but Next just before it returns %v", expr, next, before)
 			}
 			at = next
 		}

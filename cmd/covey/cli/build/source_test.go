@@ -15,7 +15,7 @@ import (
 	"testing"
 )
 
-// native is the head of a program for a machine.
+// native returns an ELF header for a machine type.
 func native(m elf.Machine) string {
 	head := make([]byte, 64)
 	copy(head, elf.ELFMAG)
@@ -28,7 +28,7 @@ var (
 	arm64 = native(elf.EM_AARCH64)
 )
 
-// tree writes files; one whose name ends in '*' may be executed.
+// tree writes files. A trailing '*' in a name marks an executable.
 func tree(t *testing.T, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -51,7 +51,7 @@ type flags struct {
 	Platforms        []string
 }
 
-// made loads and builds a function.
+// loadAndMake loads and builds a function.
 func made(t *testing.T, path string, opts flags) (*Code, error) {
 	t.Helper()
 	s, err := Load(path)
@@ -72,9 +72,9 @@ func TestRuntimeHandlerAndMachineByTheFiles(t *testing.T) {
 	for _, tc := range []struct {
 		name  string
 		files map[string]string
-		file  string // deployed instead of the folder
+		file  string // deployed instead of the directory
 		opts  flags
-		want  string // runtime, handler, machine
+		want  string // runtime, handler, platform
 		err   string
 	}{
 		{name: "python", files: map[string]string{"main.py": "", "lib/x.py": ""}, want: "python main.handler any"},
@@ -104,14 +104,14 @@ func TestRuntimeHandlerAndMachineByTheFiles(t *testing.T) {
 		{name: "exec, two programs", files: map[string]string{"a*": "", "b*": ""}, err: "several executable files (a, b)"},
 		{name: "exec, two programs and a handler", files: map[string]string{"a*": "", "b*": ""}, opts: flags{Handler: "a -x"}, want: "exec a -x any"},
 		{name: "exec, nothing to run", files: map[string]string{"a": ""}, opts: flags{Runtime: "exec"}, err: "chmod +x"},
-		{name: "a machine that is none", files: map[string]string{"bootstrap*": native(elf.EM_SPARCV9)}, err: "EM_SPARCV9, which Covey does not support"},
+		{name: "unsupported architecture", files: map[string]string{"bootstrap*": native(elf.EM_SPARCV9)}, err: "EM_SPARCV9, which Covey does not support"},
 		{name: "several", files: map[string]string{"main.py": "", "index.js": "", "run*": ""}, err: "can be python (main.py) or nodejs (index.js): choose"},
 		{name: "nothing", files: map[string]string{"README": ""}, err: "no recognizable function: set"},
 		{name: "a library", files: map[string]string{"lib.go": "package lib"}, err: "is it package main?"},
-		{name: "an empty folder", files: map[string]string{".coveyignore": ""}, opts: flags{Runtime: "exec", Handler: "/bin/cat"}, err: "there are no files to deploy"},
+		{name: "empty directory", files: map[string]string{".coveyignore": ""}, opts: flags{Runtime: "exec", Handler: "/bin/cat"}, err: "there are no files to deploy"},
 		{name: "a platform", files: map[string]string{"main.py": ""}, opts: flags{Platforms: []string{"linux/arm64"}}, err: "--platform applies only to Go"},
-		{name: "what is no file", files: map[string]string{}, file: "missing", err: "missing"},
-		{name: "a text", files: map[string]string{"notes": "x"}, file: "notes", err: "no recognizable function"},
+		{name: "missing file", files: map[string]string{}, file: "missing", err: "missing"},
+		{name: "text file", files: map[string]string{"notes": "x"}, file: "notes", err: "no recognizable function"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
@@ -159,11 +159,11 @@ func TestManifestAndFlags(t *testing.T) {
 	}
 	_, err = made(t, dir, flags{})
 	if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), `covey.yaml:1: unknown key "nmae"`) {
-		t.Errorf("a wrong manifest: %v", err)
+		t.Errorf("invalid manifest: %v", err)
 	}
 }
 
-// inside lists an archive.
+// listZip lists an archive's files.
 func inside(t *testing.T, path string) []string {
 	t.Helper()
 	zr, err := zip.OpenReader(path)
@@ -227,11 +227,11 @@ func TestZipIsTakenAsItIs(t *testing.T) {
 		t.Errorf("got %+v", code)
 	}
 	if _, err := made(t, filepath.Join(dir, "f.zip"), flags{Runtime: "go"}); err == nil {
-		t.Error("a zip passes as Go")
+		t.Error("a zip was accepted for the go runtime")
 	}
 	_, err = made(t, filepath.Join(dir, "bad.zip"), flags{})
 	if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), "not a zip") {
-		t.Errorf("what is no zip: %v", err)
+		t.Errorf("invalid zip: %v", err)
 	}
 }
 
@@ -241,7 +241,7 @@ func TestGoIsBuiltOrTaken(t *testing.T) {
 		"go.mod": "module example.com/f\n\ngo 1.26\n", "main.go": "package main\n\nfunc main() {}\n", "main_test.go": "package main\n",
 		"data/link": "",
 	})
-	// A folder that could not be packed can be built all the same.
+	// A Go directory builds even if it could not be packaged.
 	if err := os.Symlink("/etc/passwd", filepath.Join(dir, "data", "out")); err != nil {
 		t.Fatal(err)
 	}
@@ -257,7 +257,7 @@ func TestGoIsBuiltOrTaken(t *testing.T) {
 	if a := code.Artifacts; code.Runtime != "go" || len(a) != 2 || a[0].Arch != "amd64" || a[1].Arch != "arm64" {
 		t.Fatalf("got %+v", code)
 	}
-	// Without the SDK in it, a program by itself is one for exec.
+	// A binary that does not link the SDK is detected as exec.
 	built := code.Artifacts[0].Path
 	if alone, err := made(t, built, flags{}); err != nil || alone.Runtime != "exec" || alone.Artifacts[0].Arch != "amd64" {
 		t.Errorf("%+v, %v", alone, err)
@@ -266,7 +266,7 @@ func TestGoIsBuiltOrTaken(t *testing.T) {
 		t.Errorf("%+v, %v", alone, err)
 	}
 	if _, err := made(t, dir, flags{Platforms: []string{runtime.GOARCH}}); err == nil || !strings.Contains(err.Error(), "OS/ARCH") {
-		t.Errorf("half a platform: %v", err)
+		t.Errorf("incomplete platform: %v", err)
 	}
 }
 
@@ -288,15 +288,15 @@ func TestTooMuchIsSaidBeforeAnythingIsPacked(t *testing.T) {
 
 func TestProgramsWithTheSDKAreKnown(t *testing.T) {
 	t.Parallel()
-	// This test's own binary is of our module, which has the SDK.
+	// The test binary belongs to this module, which contains the SDK.
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !linksModule(self, coveyModule) {
-		t.Error("our own module is not recognised")
+		t.Error("this module was not recognized")
 	}
 	if linksModule("/bin/sh", coveyModule) {
-		t.Error("a shell is taken for a function")
+		t.Error("a shell was detected as an SDK program")
 	}
 }

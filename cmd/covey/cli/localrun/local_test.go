@@ -92,7 +92,7 @@ func TestAttributesOfARequest(t *testing.T) {
 	}
 	r = httptest.NewRequest("POST", "/v1/functions/f/invocations", nil)
 	if got := attributes(r); len(got) != 0 {
-		t.Errorf("the cluster's own route gives %v", got)
+		t.Errorf("native route: got %v", got)
 	}
 }
 
@@ -110,7 +110,7 @@ func TestEveryRuntimeCanBeRunHere(t *testing.T) {
 	}
 }
 
-// write makes a file and the folders above it.
+// write creates a file and its parent directories.
 func write(t *testing.T, dir, name, content string) {
 	t.Helper()
 	path := filepath.Join(dir, name)
@@ -138,7 +138,7 @@ func TestWatcherSeesWhatMatters(t *testing.T) {
 	}
 	step := func(want []string, change func()) {
 		t.Helper()
-		// What is passed over comes first, and is not told.
+		// Write an ignored file first. It must not be reported.
 		write(t, dir, "__pycache__/a.pyc", time.Now().String())
 		write(t, dir, ".a.py.swp", time.Now().String())
 		change()
@@ -165,7 +165,7 @@ func TestWatcherSeesWhatMatters(t *testing.T) {
 	})
 	cancel()
 	if _, err := w.Wait(ctx, before); !errors.Is(err, context.Canceled) {
-		t.Errorf("after the end: %v", err)
+		t.Errorf("after cancellation: %v", err)
 	}
 }
 
@@ -199,6 +199,6 @@ func TestWatcherOfOneFile(t *testing.T) {
 	}
 	defer gone.Close()
 	if _, err := gone.Scan(); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("a file that is not there: %v", err)
+		t.Errorf("missing file: %v", err)
 	}
 }

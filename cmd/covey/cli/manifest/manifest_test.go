@@ -111,14 +111,14 @@ func TestParse(t *testing.T) {
 		t.Error(diff)
 	}
 	if _, err := Load(path + "x"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("a file that is not there: %v", err)
+		t.Errorf("missing file: %v", err)
 	}
 	if m, err := Parse("f", []byte("# nothing\n")); err != nil || m.Name != "" {
-		t.Errorf("comments alone: %v", err)
+		t.Errorf("only comments: %v", err)
 	}
 }
 
-// One line of text for each complaint, in the order of lines.
+// Each problem gets one line, in file order.
 func TestParseReportsEverythingWithItsLine(t *testing.T) {
 	t.Parallel()
 	_, err := Parse("covey.yaml", []byte(`name: a/b
@@ -162,7 +162,7 @@ covey.yaml:19: include: an item must be a string: write "5", with the quotes
 covey.yaml:20: description: must be a string: write "2026", with the quotes
 covey.yaml:21: unknown key "zzz"; choose from affinity, app, build, burst, code, concurrency, description, env, exclude, handler, idempotent, idleTTL, include, labels, max, maxQueued, memory, min, minSandbox, name, nodeSelector, provisioned, rate, reserved, runtime, sources, startTimeout, timeout, triggers`
 	if err == nil {
-		t.Fatal("it passes")
+		t.Fatal("Parse succeeded, want an error")
 	}
 	if diff := cmp.Diff(want, err.Error()); diff != "" {
 		t.Error(diff)

@@ -16,7 +16,7 @@ import (
 
 const schemaFile = "../../../../docs/covey.schema.json"
 
-// document reads YAML as an editor that knows the schema does.
+// document decodes YAML as a schema-aware editor would.
 func document(t interface{ Fatal(args ...any) }, text string) any {
 	var value any
 	if err := yaml.Unmarshal([]byte(text), &value); err != nil {
@@ -33,7 +33,7 @@ func document(t interface{ Fatal(args ...any) }, text string) any {
 	return out
 }
 
-// TestSchemaAndParserAgree draws files out of good and bad values.
+// TestSchemaAndParserAgree generates files from valid and invalid values.
 func TestSchemaAndParserAgree(t *testing.T) {
 	t.Parallel()
 	schema, err := jsonschema.NewCompiler().Compile(schemaFile)
@@ -65,7 +65,7 @@ func TestSchemaAndParserAgree(t *testing.T) {
 		}
 		check(t, b.String())
 	})
-	// Each value for each key once, whatever was drawn.
+	// Also try every key with every value.
 	for _, key := range keys {
 		for _, value := range values {
 			_, parsed := Parse("f", []byte(key+": "+value+"\n"))

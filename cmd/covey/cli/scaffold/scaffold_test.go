@@ -26,8 +26,7 @@ func TestThereIsATemplateForEachRuntime(t *testing.T) {
 	}
 }
 
-// workspace lets a new module find the SDK in this repository, where a user's
-// fetches it.
+// workspace makes a new module use this repository's SDK instead of downloading it.
 func workspace(t *testing.T, dir string) string {
 	t.Helper()
 	root, err := filepath.Abs("../../../..")
@@ -66,7 +65,7 @@ func TestIntegrationEachTemplatePassesItsOwnTestAndCanBeDeployed(t *testing.T) {
 	}
 }
 
-// checkDeployable makes the code of a new function as a deploy does.
+// checkDeployable builds a new function as a deploy would.
 func checkDeployable(t *testing.T, tmpl Template, dir string, environment []string) {
 	t.Helper()
 	src, err := build.Load(dir)
@@ -77,8 +76,8 @@ func checkDeployable(t *testing.T, tmpl Template, dir string, environment []stri
 		t.Errorf("covey.yaml says %+v", m)
 	}
 	if tmpl.Fetch != nil {
-		// The build takes its environment from this process, which other tests
-		// share: the workspace cannot be given to it.
+		// Make inherits this process's environment, which other tests share, so it
+		// cannot use the workspace.
 		cmd := exec.CommandContext(t.Context(), "go", "vet", ".")
 		cmd.Dir, cmd.Env = dir, environment
 		if out, err := cmd.CombinedOutput(); err != nil {
@@ -101,7 +100,7 @@ func TestMakeOverwritesNothing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir := t.TempDir() // there and empty
+	dir := t.TempDir() // exists but is empty
 	if err := tmpl.Make(dir, Function{Name: "a"}); err != nil {
 		t.Fatal(err)
 	}
@@ -110,12 +109,12 @@ func TestMakeOverwritesNothing(t *testing.T) {
 	}
 	other := filepath.Join(t.TempDir(), "x")
 	if err := tmpl.Make(other, Function{Name: "no good name"}); err == nil {
-		t.Error("a wrong name passes")
+		t.Error("an invalid name was accepted")
 	}
 	if _, err := os.Stat(other); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("left behind: %v", err)
 	}
 	if _, err := Find("pyton"); err == nil {
-		t.Error("a runtime that does not exist is found")
+		t.Error("found an unknown runtime")
 	}
 }

@@ -1,13 +1,13 @@
 # sh test.sh
 set -eu
 cd "$(dirname "$0")"
-answer=$(echo "one two three" | ./count)
-if [ "$answer" != '{"words":3}' ]; then
-	echo "got $answer"
+response=$(echo "one two three" | ./count)
+if [ "$response" != '{"words":3}' ]; then
+	echo "got $response"
 	exit 1
 fi
 if ./count </dev/null 2>/dev/null; then
-	echo "an empty event passes"
+	echo "an empty event was accepted"
 	exit 1
 fi
 echo "passed"

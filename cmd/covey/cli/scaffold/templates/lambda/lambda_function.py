@@ -1,8 +1,8 @@
-"""A function as AWS Lambda runs it, and Covey too."""
+"""A function that runs on both AWS Lambda and Covey."""
 
 
 def lambda_handler(event, context):
-    """Greet. The event is JSON, and so is what is returned."""
+    """Return a greeting. The event and the return value are JSON."""
     name = event.get("name")
     if not name:
         raise ValueError("the event has no name")

@@ -1,6 +1,6 @@
 'use strict';
 
-// A function for Covey. The event is JSON, and so is what is returned; what is printed goes to the log.
+// A Covey function. The event and the return value are JSON. Console output is logged.
 exports.handler = async (event, context) => {
 	if (!event.name) {
 		throw new TypeError('the event has no name');

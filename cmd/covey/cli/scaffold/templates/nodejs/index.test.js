@@ -9,6 +9,6 @@ test('greets', async () => {
 	assert.deepStrictEqual(await handler({ name: 'quail' }), { greeting: 'Hello, quail!' });
 });
 
-test('wants a name', async () => {
+test('requires a name', async () => {
 	await assert.rejects(handler({}), TypeError);
 });

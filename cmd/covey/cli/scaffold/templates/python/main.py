@@ -1,8 +1,8 @@
-"""A function for Covey. What it prints goes to its log."""
+"""A Covey function. Printed output goes to its log."""
 
 
 def handler(event, context):
-    """Greet. The event is JSON, and so is what is returned."""
+    """Return a greeting. The event and the return value are JSON."""
     name = event.get("name")
     if not name:
         raise ValueError("the event has no name")

@@ -7,7 +7,7 @@ class HandlerTest(unittest.TestCase):
     def test_greets(self):
         self.assertEqual(handler({"name": "quail"}, None), {"greeting": "Hello, quail!"})
 
-    def test_wants_a_name(self):
+    def test_requires_a_name(self):
         with self.assertRaises(ValueError):
             handler({}, None)
 
