@@ -9,7 +9,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-func TestMessageIsEncodedWhateverItsTextsAre(t *testing.T) {
+func TestEncodeReplacesInvalidUTF8(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ in, want *eventspb.Message }{
 		{&eventspb.Message{Id: "a", Body: []byte("\xff")}, &eventspb.Message{Id: "a", Body: []byte("\xff")}},

@@ -30,7 +30,7 @@ import (
 
 // fixture runs asynchronous calls end to end on a real broker, with one test-defined
 // function "f".
-type office struct {
+type fixture struct {
 	t     *testing.T
 	calls *Calls
 
@@ -39,9 +39,9 @@ type office struct {
 	work  func(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
 }
 
-func open(t *testing.T, work func(ctx context.Context, req *plugins.Call) (*plugins.Result, error)) *office {
+func open(t *testing.T, work func(ctx context.Context, req *plugins.Call) (*plugins.Result, error)) *fixture {
 	t.Helper()
-	o := &office{t: t, blobs: map[string][]byte{}, work: work}
+	o := &fixture{t: t, blobs: map[string][]byte{}, work: work}
 	store := statetest.New(t)
 	store.Node("n")
 	store.Deploy("default", "f", nil)
@@ -88,17 +88,17 @@ func open(t *testing.T, work func(ctx context.Context, req *plugins.Call) (*plug
 }
 
 // Invoke implements dispatch.Invoker.
-func (o *office) Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
+func (o *fixture) Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
 	return o.work(ctx, req)
 }
 
 // Send implements dispatch.Sender.
-func (o *office) Send(context.Context, *http.Request) (*egress.Answer, error) {
+func (o *fixture) Send(context.Context, *http.Request) (*egress.Answer, error) {
 	return &egress.Answer{Status: http.StatusOK}, nil
 }
 
 // Put implements dispatch.Blobs.
-func (o *office) Put(_ context.Context, r io.Reader) (string, int64, error) {
+func (o *fixture) Put(_ context.Context, r io.Reader) (string, int64, error) {
 	body, err := io.ReadAll(r)
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -108,13 +108,13 @@ func (o *office) Put(_ context.Context, r io.Reader) (string, int64, error) {
 }
 
 // Open implements dispatch.Blobs.
-func (o *office) Open(_ context.Context, digest string) (io.ReadCloser, error) {
+func (o *fixture) Open(_ context.Context, digest string) (io.ReadCloser, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return io.NopCloser(bytes.NewReader(o.blobs[digest])), nil
 }
 
-func (o *office) accept(id string, change func(*dispatch.Submission)) string {
+func (o *fixture) accept(id string, change func(*dispatch.Submission)) string {
 	o.t.Helper()
 	call := &dispatch.Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: id, App: "default", Function: "f"}, Body: []byte("event")}}
 	if change != nil {
@@ -128,7 +128,7 @@ func (o *office) accept(id string, change func(*dispatch.Submission)) string {
 }
 
 // until waits for a call to reach a status.
-func (o *office) until(id, status string) *Status {
+func (o *fixture) until(id, status string) *Status {
 	o.t.Helper()
 	var s *Status
 	testenv.Eventually(o.t, id+" becomes "+status, func() (err error) {
@@ -144,7 +144,7 @@ func echo(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 	return &plugins.Result{Result: frame.Result{ContentType: "text/plain"}, Body: req.Body}, nil
 }
 
-func TestAcceptedCallRunsAndIsKnownAfterwards(t *testing.T) {
+func TestAcceptedCallRunsAndKeepsItsResult(t *testing.T) {
 	t.Parallel()
 	o := open(t, echo)
 	large := strings.Repeat("x", events.MaxInlineBody+1)
@@ -180,7 +180,7 @@ func TestFailedCallSaysWhy(t *testing.T) {
 	}
 }
 
-func TestCallsThatCannotSucceedAreRefusedAtOnce(t *testing.T) {
+func TestInvalidCallsAreRejectedUpFront(t *testing.T) {
 	t.Parallel()
 	o := open(t, echo)
 	_, err := o.calls.Accept(t.Context(), &dispatch.Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: "r", App: "default", Function: "g"}}})
@@ -197,7 +197,7 @@ func TestCallsThatCannotSucceedAreRefusedAtOnce(t *testing.T) {
 	}
 }
 
-func TestRepeatedCallIsTheFirstOne(t *testing.T) {
+func TestDuplicateCallReturnsOriginalID(t *testing.T) {
 	t.Parallel()
 	o := open(t, echo)
 	once := func(c *dispatch.Submission) { c.Dedup = "once" }
@@ -235,7 +235,7 @@ func TestCancelledCallsStopOrNeverRun(t *testing.T) {
 	}
 }
 
-func TestCallIsToldApartFromOtherMessagesWithItsID(t *testing.T) {
+func TestCallLookupIgnoresOtherQueues(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct{ name, queue string }{
 		{"another app's call", events.Name(events.KindAsync, "other", "f")},

@@ -10,7 +10,7 @@ import (
 	"github.com/covey-dev/covey/events/eventstest"
 )
 
-func TestNobodyGetsMessagesWhoLeftWhileTheLeaderWasBusy(t *testing.T) {
+func TestAbandonedRequestGetsNoMessages(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const queue, slow = "queue/app/a", "queue/app/slow"

@@ -17,7 +17,7 @@ import (
 func BenchmarkAppend(b *testing.B) {
 	body := make([]byte, 1024)
 	for _, nodes := range []int{1, 3} {
-		f := newFleet(b, nodes, plan{policy: func(string) events.Policy { return events.Policy{} }, calm: true})
+		f := newTestCluster(b, nodes, clusterOptions{policy: func(string) events.Policy { return events.Policy{} }, stableLeader: true})
 		leader, err := f.leader()
 		if err != nil {
 			b.Fatal(err)

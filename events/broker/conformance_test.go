@@ -10,15 +10,15 @@ import (
 // viaNode accesses a test cluster's broker through one node.
 type viaNode struct {
 	*member
-	fleet *fleet
+	cluster *testCluster
 }
 
 // PoliciesChanged implements eventstest.Broker.
-func (v viaNode) PoliciesChanged() { v.fleet.policiesChanged() }
+func (v viaNode) PoliciesChanged() { v.cluster.policiesChanged() }
 
 func conforms(t *testing.T, nodes int) {
 	eventstest.Conformance(t, func(t *testing.T, policy func(string) events.Policy) eventstest.Broker {
-		f := newFleet(t, nodes, plan{policy: policy, calm: true})
+		f := newTestCluster(t, nodes, clusterOptions{policy: policy, stableLeader: true})
 		leader, err := f.leader()
 		if err != nil {
 			t.Fatal(err)

@@ -31,7 +31,7 @@ func delayed(t *testing.T, broker eventstest.Broker, queue string, after ...int)
 }
 
 // awaitDelivered waits for want messages from a queue.
-func handedOut(t *testing.T, broker eventstest.Broker, queue string, want int) {
+func awaitDelivered(t *testing.T, broker eventstest.Broker, queue string, want int) {
 	t.Helper()
 	for got := 0; got < want; {
 		works, err := broker.Lease(t.Context(), &eventspb.LeaseRequest{Queue: queue, Max: 10, WaitMs: 20_000, LeaseMs: time.Hour.Milliseconds()})
@@ -47,13 +47,13 @@ func handedOut(t *testing.T, broker eventstest.Broker, queue string, want int) {
 	}
 }
 
-func TestMessagesDueOneMillisecondApartAreAllHandedOut(t *testing.T) {
+func TestMessagesDueOneMillisecondApartAreAllDelivered(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		broker := eventstest.New(t, nil)
 		const queue = "queue/app/late"
 		delayed(t, broker, queue, 500, 501)
-		handedOut(t, broker, queue, 2)
+		awaitDelivered(t, broker, queue, 2)
 	})
 }
 
@@ -62,7 +62,7 @@ func TestDelayedMessagesSurviveAClockThatIsSetBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var wall clock.Skewed
 		policy := func(string) events.Policy { return events.Policy{} }
-		broker, err := broker.OpenSoloBy(filepath.Join(t.TempDir(), "events.db"), policy, zerolog.Nop(), &wall)
+		broker, err := broker.OpenWithClock(filepath.Join(t.TempDir(), "events.db"), policy, zerolog.Nop(), &wall)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -70,9 +70,9 @@ func TestDelayedMessagesSurviveAClockThatIsSetBack(t *testing.T) {
 		const queue = "queue/app/late"
 		wall.Skew(5 * time.Second)
 		delayed(t, broker, queue, 5100)
-		handedOut(t, broker, queue, 1)
+		awaitDelivered(t, broker, queue, 1)
 		wall.Skew(0)
 		delayed(t, broker, queue, 1000)
-		handedOut(t, broker, queue, 1)
+		awaitDelivered(t, broker, queue, 1)
 	})
 }

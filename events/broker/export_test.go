@@ -1,4 +1,4 @@
 package broker
 
 // OpenWithClock is OpenSingleNode with a custom clock.
-var OpenSoloBy = openSingleNode
+var OpenWithClock = openSingleNode

@@ -24,20 +24,20 @@ import (
 func TestMain(m *testing.M) { clustertest.RunMain(m) }
 
 // testCluster is a cluster with a broker on each node.
-type fleet struct {
+type testCluster struct {
 	*clustertest.Fleet
 	t testing.TB
-	plan
+	clusterOptions
 
-	mu     sync.Mutex
-	planes map[state.NodeID]*member // from each node's latest start
+	mu      sync.Mutex
+	brokers map[state.NodeID]*member // from each node's latest start
 }
 
 // clusterOptions configures a testCluster.
-type plan struct {
+type clusterOptions struct {
 	policy func(name string) events.Policy
 	// stableLeader prevents spurious elections on a busy machine.
-	calm bool
+	stableLeader bool
 	// backup, if set, is restored on the first node.
 	backup io.Reader
 }
@@ -50,14 +50,14 @@ type member struct {
 }
 
 // newTestCluster starts n nodes and waits for the events group to reach full size.
-func newFleet(t testing.TB, n int, p plan) *fleet {
+func newTestCluster(t testing.TB, n int, p clusterOptions) *testCluster {
 	t.Helper()
-	f := &fleet{Fleet: clustertest.New(t), t: t, plan: p, planes: make(map[state.NodeID]*member)}
+	f := &testCluster{Fleet: clustertest.New(t), t: t, clusterOptions: p, brokers: make(map[state.NodeID]*member)}
 	f.OnOpen(f.open)
 	// Cleanups run in reverse order, so the brokers close before the nodes.
 	t.Cleanup(func() {
 		for _, node := range f.Up() {
-			f.end(node)
+			f.closeBroker(node)
 		}
 	})
 	f.Found()
@@ -66,7 +66,7 @@ func newFleet(t testing.TB, n int, p plan) *fleet {
 }
 
 // grow adds nodes until there are n.
-func (f *fleet) grow(n int) {
+func (f *testCluster) grow(n int) {
 	f.t.Helper()
 	for len(f.Nodes()) < n {
 		f.Join()
@@ -75,7 +75,7 @@ func (f *fleet) grow(n int) {
 }
 
 // awaitVoters waits until the events group has a leader and want voters.
-func (f *fleet) awaitVoters(want int) {
+func (f *testCluster) awaitVoters(want int) {
 	f.t.Helper()
 	testenv.Eventually(f.t, "settle the events group", func() error {
 		voters := 0
@@ -93,7 +93,7 @@ func (f *fleet) awaitVoters(want int) {
 }
 
 // open opens a node's broker before the node runs.
-func (f *fleet) open(c *cluster.Cluster) {
+func (f *testCluster) open(c *cluster.Cluster) {
 	cfg := broker.Config{
 		Group: c.GroupConfig("events"), Policy: f.policy, ShouldBootstrap: c.BootstrapsEvents, Clock: clock.System{},
 		Live: func() (live []string) {
@@ -113,7 +113,7 @@ func (f *fleet) open(c *cluster.Cluster) {
 		},
 	}
 	broker.Tune(&cfg.Group)
-	if f.calm {
+	if f.stableLeader {
 		g := &cfg.Group.Timings
 		g.Heartbeat, g.Election, g.Lease = 3*time.Second, 3*time.Second, 3*time.Second
 	}
@@ -132,7 +132,7 @@ func (f *fleet) open(c *cluster.Cluster) {
 	ctx, stop := context.WithCancel(context.Background())
 	m := &member{Broker: p, stop: stop, done: make(chan struct{})}
 	f.mu.Lock()
-	f.planes[c.ID()] = m
+	f.brokers[c.ID()] = m
 	f.mu.Unlock()
 	// Exits on stop or Close.
 	go func() {
@@ -143,14 +143,14 @@ func (f *fleet) open(c *cluster.Cluster) {
 	}()
 }
 
-func (f *fleet) broker(n *clustertest.Node) *member {
+func (f *testCluster) broker(n *clustertest.Node) *member {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.planes[n.Cluster().ID()]
+	return f.brokers[n.Cluster().ID()]
 }
 
 // closeBroker closes a node's broker without transferring leadership.
-func (f *fleet) end(n *clustertest.Node) {
+func (f *testCluster) closeBroker(n *clustertest.Node) {
 	m := f.broker(n)
 	if err := m.Close(); err != nil {
 		f.t.Errorf("close broker: %v", err)
@@ -160,13 +160,13 @@ func (f *fleet) end(n *clustertest.Node) {
 }
 
 // kill simulates kill -9 on a node.
-func (f *fleet) kill(n *clustertest.Node) {
-	f.end(n)
+func (f *testCluster) kill(n *clustertest.Node) {
+	f.closeBroker(n)
 	n.Kill()
 }
 
 // leader returns the node that leads the events group.
-func (f *fleet) leader() (*clustertest.Node, error) {
+func (f *testCluster) leader() (*clustertest.Node, error) {
 	for _, n := range f.Up() {
 		if f.broker(n).Leader() == string(n.Cluster().ID()) {
 			return n, nil
@@ -176,7 +176,7 @@ func (f *fleet) leader() (*clustertest.Node, error) {
 }
 
 // policiesChanged notifies all brokers.
-func (f *fleet) policiesChanged() {
+func (f *testCluster) policiesChanged() {
 	for _, n := range f.Up() {
 		f.broker(n).PoliciesChanged()
 	}

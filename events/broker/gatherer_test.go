@@ -12,7 +12,7 @@ import (
 
 // TestBatchesGrowWhileOthersAreInFlight blocks all flushes until every item has been
 // added.
-func TestBatchesGrowWhileOthersAreOnTheirWay(t *testing.T) {
+func TestBatchesGrowWhileOthersAreInFlight(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name  string
@@ -59,7 +59,7 @@ func TestBatchesGrowWhileOthersAreOnTheirWay(t *testing.T) {
 	}
 }
 
-func TestGathererHoldsOnlySoMuch(t *testing.T) {
+func TestBatcherBacklogIsBounded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		arrive := make(chan struct{})

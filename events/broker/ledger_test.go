@@ -118,12 +118,12 @@ func ledgerPolicy(name string) events.Policy {
 }
 
 // maxProduced limits each producer, so that the test finishes on a busy machine.
-const produceMax = 60
+const maxProduced = 60
 
 // produce appends through live nodes until ctx is done. It sends sequentially to define
 // an order per key.
-func (f *fleet) produce(ctx context.Context, l *ledger, name string) {
-	for n := 1; ctx.Err() == nil && n <= testenv.Size(produceMax, 1_000_000_000); n++ {
+func (f *testCluster) produce(ctx context.Context, l *ledger, name string) {
+	for n := 1; ctx.Err() == nil && n <= testenv.Size(maxProduced, 1_000_000_000); n++ {
 		id := fmt.Sprint(name, "-", n)
 		a := &eventspb.Append{Dedup: id, Message: events.Encode(&eventspb.Message{
 			Id: id, Key: fmt.Sprint(name, ".", n%4), Body: []byte(strconv.Itoa(n)),
@@ -138,7 +138,7 @@ func (f *fleet) produce(ctx context.Context, l *ledger, name string) {
 		l.note(l.offered, queues, id)
 		// Retry until accepted, since moving on could reorder the key's messages.
 		for ctx.Err() == nil {
-			broker := f.someone()
+			broker := f.anyMember()
 			if broker == nil {
 				continue
 			}
@@ -154,9 +154,9 @@ func (f *fleet) produce(ctx context.Context, l *ledger, name string) {
 }
 
 // consume processes messages until ctx is done.
-func (f *fleet) consume(ctx context.Context, l *ledger) {
+func (f *testCluster) consume(ctx context.Context, l *ledger) {
 	for ctx.Err() == nil {
-		broker := f.someone()
+		broker := f.anyMember()
 		if broker == nil {
 			continue
 		}
@@ -168,12 +168,12 @@ func (f *fleet) consume(ctx context.Context, l *ledger) {
 		for _, w := range works {
 			tasks = append(tasks, w.Tasks...)
 		}
-		broker.workOff(ctx, l, tasks)
+		broker.process(ctx, l, tasks)
 	}
 }
 
 // process settles a batch, falling back to single settlements if a lease is stale.
-func (m *member) workOff(ctx context.Context, l *ledger, tasks []*events.Task) {
+func (m *member) process(ctx context.Context, l *ledger, tasks []*events.Task) {
 	settles, late := make([]*eventspb.Settle, len(tasks)), make([]bool, len(tasks))
 	for i, task := range tasks {
 		settles[i], late[i] = &eventspb.Settle{Lease: task.GetLease(), Verdict: eventspb.Verdict_VERDICT_DONE}, l.arrive(task)
@@ -189,11 +189,11 @@ func (m *member) workOff(ctx context.Context, l *ledger, tasks []*events.Task) {
 }
 
 // anyMember returns a live node's broker, or nil.
-func (f *fleet) someone() *member {
+func (f *testCluster) anyMember() *member {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var up []*member
-	for _, m := range f.planes {
+	for _, m := range f.brokers {
 		select {
 		case <-m.done:
 		default:
@@ -208,7 +208,7 @@ func (f *fleet) someone() *member {
 
 // work runs producers and consumers while do injects faults, then waits for all
 // accepted messages.
-func (f *fleet) work(t *testing.T, do func()) *ledger {
+func (f *testCluster) work(t *testing.T, do func()) *ledger {
 	t.Helper()
 	l := newLedger()
 	if _, err := f.broker(f.Up()[0]).Commit(t.Context(), &eventspb.Txn{Subscribes: []*eventspb.Subscribe{
@@ -242,7 +242,7 @@ func (f *fleet) work(t *testing.T, do func()) *ledger {
 
 // TestNoLossUnderRandomFaults injects faults into a three-node cluster under load. Set
 // COVEY_SEED to reuse a seed.
-func TestNothingIsLostWhateverBreaks(t *testing.T) {
+func TestNoLossUnderRandomFaults(t *testing.T) {
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
 	if text := os.Getenv("COVEY_SEED"); text != "" {
@@ -252,36 +252,36 @@ func TestNothingIsLostWhateverBreaks(t *testing.T) {
 		}
 	}
 	t.Logf("COVEY_SEED=%d", seed)
-	chance := rand.New(rand.NewPCG(seed, 0))
-	f := newFleet(t, 3, plan{policy: ledgerPolicy})
+	rng := rand.New(rand.NewPCG(seed, 0))
+	f := newTestCluster(t, 3, clusterOptions{policy: ledgerPolicy})
 	f.work(t, func() {
 		for range testenv.Size(5, 500) {
-			f.pause(t, chance)
-			f.breakSomething(t, chance)
+			f.pause(t, rng)
+			f.injectFault(t, rng)
 		}
-		f.pause(t, chance)
+		f.pause(t, rng)
 	})
 }
 
 // pause lets the load run for a moment.
-func (f *fleet) pause(t *testing.T, chance *rand.Rand) {
+func (f *testCluster) pause(t *testing.T, rng *rand.Rand) {
 	select {
-	case <-time.After(time.Duration(200+chance.IntN(800)) * time.Millisecond):
+	case <-time.After(time.Duration(200+rng.IntN(800)) * time.Millisecond):
 	case <-t.Context().Done():
 	}
 }
 
 // injectFault injects one fault and heals it before returning.
-func (f *fleet) breakSomething(t *testing.T, chance *rand.Rand) {
+func (f *testCluster) injectFault(t *testing.T, rng *rand.Rand) {
 	t.Helper()
 	var victim *clustertest.Node
 	testenv.Eventually(t, "find the leader", func() (err error) {
 		victim, err = f.leader()
 		return err
 	})
-	what := chance.IntN(4)
+	what := rng.IntN(4)
 	if what == 3 {
-		victim = f.Up()[chance.IntN(3)]
+		victim = f.Up()[rng.IntN(3)]
 	}
 	switch what {
 	case 0:
@@ -294,12 +294,12 @@ func (f *fleet) breakSomething(t *testing.T, chance *rand.Rand) {
 	case 1:
 		t.Logf("node %d is cut off", victim.Number)
 		f.Isolate(victim)
-		f.pause(t, chance)
+		f.pause(t, rng)
 		f.Heal(victim)
 	default:
 		t.Logf("node %d dies", victim.Number)
 		f.kill(victim)
-		f.pause(t, chance)
+		f.pause(t, rng)
 		victim.Start()
 		victim.AwaitReady()
 	}
@@ -308,7 +308,7 @@ func (f *fleet) breakSomething(t *testing.T, chance *rand.Rand) {
 // TestNothingIsLostWhileTheClusterGrows adds members under load.
 func TestNothingIsLostWhileTheClusterGrows(t *testing.T) {
 	t.Parallel()
-	f := newFleet(t, 1, plan{policy: ledgerPolicy})
+	f := newTestCluster(t, 1, clusterOptions{policy: ledgerPolicy})
 	l := f.work(t, func() {
 		f.grow(3)
 		f.grow(5)
@@ -318,9 +318,9 @@ func TestNothingIsLostWhileTheClusterGrows(t *testing.T) {
 	}
 }
 
-func TestABackupHoldsTheEventPlane(t *testing.T) {
+func TestBackupAndRestore(t *testing.T) {
 	t.Parallel()
-	old := newFleet(t, 1, plan{policy: served})
+	old := newTestCluster(t, 1, clusterOptions{policy: served})
 	m := old.broker(old.Up()[0])
 	if _, err := m.Append(t.Context(), message(orders, "kept", "")); err != nil {
 		t.Fatal(err)
@@ -329,8 +329,8 @@ func TestABackupHoldsTheEventPlane(t *testing.T) {
 	if err := m.Backup(t.Context(), &backup); err != nil {
 		t.Fatal(err)
 	}
-	restored := newFleet(t, 1, plan{policy: served, backup: &backup})
-	task := works(t, restored.broker(restored.Up()[0]), 1)[0]
+	restored := newTestCluster(t, 1, clusterOptions{policy: served, backup: &backup})
+	task := leaseN(t, restored.broker(restored.Up()[0]), 1)[0]
 	if got := task.GetMessage().GetId(); got != "kept" {
 		t.Errorf("the restored broker has %s, want kept", got)
 	}
@@ -338,7 +338,7 @@ func TestABackupHoldsTheEventPlane(t *testing.T) {
 	if _, err := restored.broker(restored.Up()[0]).Append(t.Context(), message(orders, "new", "")); err != nil {
 		t.Fatal(err)
 	}
-	if got := works(t, restored.broker(restored.Up()[0]), 1)[0].GetMessage().GetId(); got != "new" {
+	if got := leaseN(t, restored.broker(restored.Up()[0]), 1)[0].GetMessage().GetId(); got != "new" {
 		t.Errorf("the restored broker delivered %s, want new", got)
 	}
 }

@@ -19,7 +19,7 @@ import (
 // TestTheLastNodeKeepsItsEvents permanently loses two of three disks.
 func TestTheLastNodeKeepsItsEvents(t *testing.T) {
 	t.Parallel()
-	f := newFleet(t, 3, plan{policy: served})
+	f := newTestCluster(t, 3, clusterOptions{policy: served})
 	left, err := f.leader() // the leader has every accepted event
 	if err != nil {
 		t.Fatal(err)
@@ -43,7 +43,7 @@ func TestTheLastNodeKeepsItsEvents(t *testing.T) {
 	}
 	left.Start()
 	left.AwaitReady()
-	if got := works(t, f.broker(left), 1)[0].GetMessage().GetId(); got != "kept" {
+	if got := leaseN(t, f.broker(left), 1)[0].GetMessage().GetId(); got != "kept" {
 		t.Errorf("the surviving node has %s, want kept", got)
 	}
 	if _, err := f.broker(left).Append(t.Context(), message(orders, "new", "")); err != nil {
@@ -53,9 +53,9 @@ func TestTheLastNodeKeepsItsEvents(t *testing.T) {
 
 // TestMessageThatCrashesTheOnlyNodeIsDeadLettered covers a leader that crashes and
 // loses its in-memory leases.
-func TestAMessageThatEndsTheOnlyNodeDies(t *testing.T) {
+func TestMessageThatCrashesTheOnlyNodeIsDeadLettered(t *testing.T) {
 	t.Parallel()
-	f := newFleet(t, 1, plan{policy: func(string) events.Policy {
+	f := newTestCluster(t, 1, clusterOptions{policy: func(string) events.Policy {
 		return events.Policy{Serve: true, Attempts: 2, Lease: time.Minute}
 	}})
 	node := f.Up()[0]
@@ -63,7 +63,7 @@ func TestAMessageThatEndsTheOnlyNodeDies(t *testing.T) {
 		t.Fatal(err)
 	}
 	for attempt := uint32(1); attempt <= 2; attempt++ {
-		if got := works(t, f.broker(node), 1)[0].GetLease().GetAttempt(); got != attempt {
+		if got := leaseN(t, f.broker(node), 1)[0].GetLease().GetAttempt(); got != attempt {
 			t.Errorf("attempt %d is counted as %d", attempt, got)
 		}
 		f.kill(node)

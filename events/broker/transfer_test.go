@@ -23,7 +23,7 @@ func message(queue, id, key string) *eventspb.Append {
 }
 
 // leaseN leases n messages through a node.
-func works(t *testing.T, m *member, n int) []*events.Task {
+func leaseN(t *testing.T, m *member, n int) []*events.Task {
 	t.Helper()
 	var tasks []*events.Task
 	testenv.Eventually(t, "get messages", func() error {
@@ -39,21 +39,21 @@ func works(t *testing.T, m *member, n int) []*events.Task {
 	return tasks
 }
 
-func TestTransfersStartNoJobTwice(t *testing.T) {
+func TestLeaderTransferDoesNotRedeliver(t *testing.T) {
 	t.Parallel()
-	f := newFleet(t, 3, plan{policy: served})
+	f := newTestCluster(t, 3, clusterOptions{policy: served})
 	const jobs = 9
 	var batch []*eventspb.Append
 	for i := range jobs {
 		batch = append(batch, message("async/shop/slow", fmt.Sprint("job-", i), ""))
 	}
-	planes := f.Up()
-	if _, err := f.broker(planes[0]).Append(t.Context(), batch...); err != nil {
+	brokers := f.Up()
+	if _, err := f.broker(brokers[0]).Append(t.Context(), batch...); err != nil {
 		t.Fatal(err)
 	}
 	var running []*events.Task
-	for _, n := range planes {
-		running = append(running, works(t, f.broker(n), jobs/len(planes))...)
+	for _, n := range brokers {
+		running = append(running, leaseN(t, f.broker(n), jobs/len(brokers))...)
 	}
 	for i := range 20 {
 		var before *clustertest.Node
@@ -70,20 +70,20 @@ func TestTransfersStartNoJobTwice(t *testing.T) {
 		if _, err := f.broker(before).Append(t.Context(), message("async/shop/quick", id, "")); err != nil {
 			t.Fatal(err)
 		}
-		for _, task := range works(t, f.broker(planes[i%len(planes)]), 1) {
+		for _, task := range leaseN(t, f.broker(brokers[i%len(brokers)]), 1) {
 			if got := task.GetMessage().GetId(); got != id {
 				t.Fatalf("after transfer %d, got %s, want %s", i, got, id)
 			}
-			settle(t, f.broker(planes[i%len(planes)]), task)
+			settle(t, f.broker(brokers[i%len(brokers)]), task)
 		}
 	}
 	for i, task := range running {
 		if err := context.Cause(task.Revoked); err != nil {
 			t.Errorf("the lease on %s was lost: %v", task.GetMessage().GetId(), err)
 		}
-		settle(t, f.broker(planes[i/(jobs/len(planes))]), task)
+		settle(t, f.broker(brokers[i/(jobs/len(brokers))]), task)
 	}
-	got, err := f.broker(planes[0]).Lease(t.Context(), &eventspb.LeaseRequest{Max: jobs, WaitMs: 100})
+	got, err := f.broker(brokers[0]).Lease(t.Context(), &eventspb.LeaseRequest{Max: jobs, WaitMs: 100})
 	if err != nil || len(got) > 0 {
 		t.Fatalf("after settling everything, got %v, %v", got, err)
 	}

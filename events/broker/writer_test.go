@@ -36,7 +36,7 @@ func (p *slowLog) propose(_ context.Context, txns []*eventspb.Txn, _ bool) ([]*e
 
 func (p *slowLog) readBarrier(context.Context) error { return nil }
 
-func TestWhatCameTogetherIsProposedTogether(t *testing.T) {
+func TestCallIsNeverSplitAcrossBatches(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		p := &slowLog{}
@@ -63,7 +63,7 @@ func TestWhatCameTogetherIsProposedTogether(t *testing.T) {
 	})
 }
 
-func TestPurgeThatNobodyWaitsForStopsNoQueue(t *testing.T) {
+func TestAbandonedPurgeDoesNotBlockQueue(t *testing.T) {
 	t.Parallel()
 	s, err := OpenSingleNode(filepath.Join(t.TempDir(), "events.db"), func(string) events.Policy { return events.Policy{Serve: true} }, zerolog.Nop())
 	if err != nil {

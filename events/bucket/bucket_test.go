@@ -65,7 +65,7 @@ func random(size int) []byte {
 	return b
 }
 
-func TestObjectsComeBackAsTheyWere(t *testing.T) {
+func TestObjectRoundTrip(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	for _, size := range []int{0, 1, bucket.MaxInline, bucket.MaxInline + 1, 100 << 10} {
@@ -91,7 +91,7 @@ func TestObjectsComeBackAsTheyWere(t *testing.T) {
 	}
 }
 
-func TestEachChangeIsToldOnce(t *testing.T) {
+func TestEachChangeEmitsOneRecord(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	f.put("x", []byte("one"))
@@ -119,9 +119,9 @@ func TestEachChangeIsToldOnce(t *testing.T) {
 }
 
 // truncatedReader fails like a client that disconnects.
-type cut struct{ r io.Reader }
+type truncatedReader struct{ r io.Reader }
 
-func (c cut) Read(p []byte) (int, error) {
+func (c truncatedReader) Read(p []byte) (int, error) {
 	n, err := c.r.Read(p)
 	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF
@@ -129,11 +129,11 @@ func (c cut) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func TestCutContentIsNoObject(t *testing.T) {
+func TestTruncatedBodyCreatesNoObject(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{0, 10, bucket.MaxInline + 1, 1 << 20} {
 		f := newFixture(t)
-		_, err := f.Put(t.Context(), pictures, "x", cut{bytes.NewReader(random(size))}, bucket.WriteOptions{})
+		_, err := f.Put(t.Context(), pictures, "x", truncatedReader{bytes.NewReader(random(size))}, bucket.WriteOptions{})
 		if !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Errorf("%d bytes: %v", size, err)
 		}
@@ -143,7 +143,7 @@ func TestCutContentIsNoObject(t *testing.T) {
 	}
 }
 
-func TestRefusedContentIsNoObject(t *testing.T) {
+func TestRejectedBodyCreatesNoObject(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	no := errors.New("no")
@@ -153,7 +153,7 @@ func TestRefusedContentIsNoObject(t *testing.T) {
 	}
 }
 
-func TestKeysThatCannotBeKeptAreRefused(t *testing.T) {
+func TestInvalidKeysAreRejected(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	for _, key := range []string{"", strings.Repeat("x", bucket.MaxKey+1), "a\xff", "a\x00b"} {
@@ -229,7 +229,7 @@ func TestCopySharesTheContent(t *testing.T) {
 
 // TestListingsMatchNaiveListing compares paginated listings with a naive
 // implementation.
-func TestListingsAgreeWithAPlainOne(t *testing.T) {
+func TestListingsMatchNaiveListing(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		f := newFixture(t)

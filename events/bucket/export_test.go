@@ -1,4 +1,4 @@
 package bucket
 
 // SetPieces overrides the piece size and the maximum piece count.
-func (s *Store) SetPieces(size int64, most int) { s.pieceSize, s.maxPieces = size, most }
+func (s *Store) SetPieces(size int64, limit int) { s.pieceSize, s.maxPieces = size, limit }

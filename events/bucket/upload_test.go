@@ -75,7 +75,7 @@ func TestPartsBecomeOneObject(t *testing.T) {
 	}
 }
 
-func TestUploadsAreRefusedWhatIsNotThere(t *testing.T) {
+func TestInvalidUploadRequestsAreRejected(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	u := f.begin("film")

@@ -43,7 +43,7 @@ func headers(pairs ...string) http.Header {
 	return h
 }
 
-func TestEveryModeComesBackAsItWasSent(t *testing.T) {
+func TestEveryModeRoundTrips(t *testing.T) {
 	t.Parallel()
 	bare := cloudevent.Event{ID: "1", Source: "a", Type: "b"}
 	text := cloudevent.Event{ID: "1", Source: "a", Type: "b", DataContentType: "text/plain", Data: []byte("grün\n")}
@@ -91,7 +91,7 @@ func TestOlderQuotedHeadersAreRead(t *testing.T) {
 	}
 }
 
-func TestParseTellsWhatIsWrong(t *testing.T) {
+func TestParseErrors(t *testing.T) {
 	t.Parallel()
 	structured, batch := headers("Content-Type", "application/CloudEvents+json"), headers("Content-Type", "application/cloudevents-batch+json")
 	for _, c := range []struct {

@@ -19,7 +19,7 @@ import (
 const queueQ = "queue/default/q"
 
 // batches delivers messages a, b and c as one batch.
-func (b *bench) batches(t *testing.T, change func(*Rule)) {
+func (b *fixture) batches(t *testing.T, change func(*Rule)) {
 	t.Helper()
 	r := &Rule{App: "default", Function: "f", Retry: DefaultRetry(), Partial: true}
 	r.Payload = func(_ string, batch []*eventspb.Delivery) (*Payload, error) {
@@ -32,10 +32,10 @@ func (b *bench) batches(t *testing.T, change func(*Rule)) {
 	if change != nil {
 		change(r)
 	}
-	b.plane.mu.Lock()
+	b.fakeBroker.mu.Lock()
 	b.rules[queueQ] = r // the dispatcher reads this only after leasing, which takes the same lock
 	b.batch = 10
-	b.plane.mu.Unlock()
+	b.fakeBroker.mu.Unlock()
 	var all []*eventspb.Append
 	for _, id := range []string{"a", "b", "c"} {
 		all = append(all, &eventspb.Append{Queue: queueQ, Message: events.Encode(&eventspb.Message{Id: id, Body: []byte(id), TimeUnixMs: time.Now().UnixMilli()})})
@@ -45,7 +45,7 @@ func (b *bench) batches(t *testing.T, change func(*Rule)) {
 	}
 }
 
-func TestOnlyNamedMessagesOfABatchAreTriedAgain(t *testing.T) {
+func TestPartialResponseRetriesOnlyListedMessages(t *testing.T) {
 	for _, c := range []struct {
 		response string
 		again    string
@@ -56,7 +56,7 @@ func TestOnlyNamedMessagesOfABatchAreTriedAgain(t *testing.T) {
 		{``, ""},
 	} {
 		t.Run(c.response, func(t *testing.T) {
-			run(t, func(t *testing.T, b *bench) {
+			run(t, func(t *testing.T, b *fixture) {
 				b.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 					if b.invoked() > 1 {
 						return &plugins.Result{}, nil
@@ -91,7 +91,7 @@ func TestOnlyNamedMessagesOfABatchAreTriedAgain(t *testing.T) {
 }
 
 func TestRefusedMessageDoesNotHoldItsBatchBack(t *testing.T) {
-	run(t, func(t *testing.T, b *bench) {
+	run(t, func(t *testing.T, b *fixture) {
 		b.batches(t, func(r *Rule) {
 			r.Check = func(m *eventspb.Message) error {
 				if m.GetId() == "b" {
@@ -108,8 +108,8 @@ func TestRefusedMessageDoesNotHoldItsBatchBack(t *testing.T) {
 	})
 }
 
-func TestBatchThatNoCallCanCarryIsSplit(t *testing.T) {
-	run(t, func(t *testing.T, b *bench) {
+func TestOversizedBatchIsSplit(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
 		b.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 			if ids := string(req.Body); strings.Contains(ids, ",") || ids == "b" {
 				return nil, fmt.Errorf("%w: %w", plugins.ErrNotStarted, frame.ErrTooLarge)
@@ -125,8 +125,8 @@ func TestBatchThatNoCallCanCarryIsSplit(t *testing.T) {
 	})
 }
 
-func TestLongReasonIsCut(t *testing.T) {
-	run(t, func(t *testing.T, b *bench) {
+func TestLongReasonIsTruncated(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
 		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
 			return nil, errors.New(strings.Repeat("\xff", 1<<20))
 		}
@@ -140,19 +140,19 @@ func TestLongReasonIsCut(t *testing.T) {
 	})
 }
 
-func TestMessageWithoutAnInputDoesNotTakeItsBatchAlong(t *testing.T) {
+func TestUnencodableMessageDoesNotFailItsBatch(t *testing.T) {
 	for _, c := range []struct {
-		name    string
-		bad     string // the messages that cannot be encoded
-		indexes string
-		dead    string
+		name      string
+		bad       string // the messages that cannot be encoded
+		delivered string
+		dead      string
 	}{
 		{"first", "a", "b,c", "a"},
 		{"two", "ac", "b", "a,c"},
 		{"all", "abc", "", "a,b,c"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			run(t, func(t *testing.T, b *bench) {
+			run(t, func(t *testing.T, b *fixture) {
 				b.batches(t, func(r *Rule) {
 					encode := r.Payload
 					r.Payload = func(queue string, batch []*eventspb.Delivery) (*Payload, error) {
@@ -165,9 +165,9 @@ func TestMessageWithoutAnInputDoesNotTakeItsBatchAlong(t *testing.T) {
 					}
 				})
 				synctest.Wait()
-				var indexes, dead []string
+				var delivered, dead []string
 				for _, call := range b.requests() {
-					indexes = append(indexes, string(call.Body))
+					delivered = append(delivered, string(call.Body))
 				}
 				for _, m := range b.left(queueQ) {
 					id := m.GetMessage().GetId()
@@ -176,16 +176,16 @@ func TestMessageWithoutAnInputDoesNotTakeItsBatchAlong(t *testing.T) {
 						t.Errorf("left %v", m)
 					}
 				}
-				if strings.Join(indexes, " ") != c.indexes || strings.Join(dead, ",") != c.dead {
-					t.Errorf("the function got %q, want %q; dead are %q, want %q", indexes, c.indexes, dead, c.dead)
+				if strings.Join(delivered, " ") != c.delivered || strings.Join(dead, ",") != c.dead {
+					t.Errorf("the function got %q, want %q; dead are %q, want %q", delivered, c.delivered, dead, c.dead)
 				}
 			})
 		})
 	}
 }
 
-func TestBatchWithAVoidClaimSettlesTheOthers(t *testing.T) {
-	run(t, func(t *testing.T, b *bench) {
+func TestBatchWithALostLeaseSettlesTheOthers(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
 		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
 			b.lose("b", events.ErrLeaseLost)
 			return &plugins.Result{}, nil
@@ -198,13 +198,13 @@ func TestBatchWithAVoidClaimSettlesTheOthers(t *testing.T) {
 	})
 }
 
-func TestPlacesBoundTheWork(t *testing.T) {
-	run(t, func(t *testing.T, b *bench) {
-		running, most := 0, 0
+func TestSlotsLimitConcurrency(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		running, peak := 0, 0
 		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
 			b.mu.Lock()
 			running++
-			most = max(most, running)
+			peak = max(peak, running)
 			b.mu.Unlock()
 			time.Sleep(time.Second)
 			b.mu.Lock()
@@ -217,8 +217,8 @@ func TestPlacesBoundTheWork(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if most != DefaultConfig().Slots || len(b.left(asyncF)) != 0 {
-			t.Errorf("%d ran concurrently, %d are left", most, len(b.left(asyncF)))
+		if peak != DefaultConfig().Slots || len(b.left(asyncF)) != 0 {
+			t.Errorf("%d ran concurrently, %d are left", peak, len(b.left(asyncF)))
 		}
 	})
 }

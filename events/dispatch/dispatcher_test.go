@@ -27,8 +27,8 @@ import (
 const asyncF = "async/default/f"
 
 // fixture is a dispatcher with a fake broker and test-defined functions.
-type bench struct {
-	*plane
+type fixture struct {
+	*fakeBroker
 	d     *Dispatcher
 	rule  *Rule
 	rules map[string]*Rule
@@ -44,7 +44,7 @@ type bench struct {
 }
 
 // Invoke implements Invoker.
-func (b *bench) Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
+func (b *fixture) Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
 	b.mu.Lock()
 	b.calls = append(b.calls, req)
 	b.mu.Unlock()
@@ -52,7 +52,7 @@ func (b *bench) Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result,
 }
 
 // Send implements Sender.
-func (b *bench) Send(_ context.Context, req *http.Request) (*egress.Answer, error) {
+func (b *fixture) Send(_ context.Context, req *http.Request) (*egress.Answer, error) {
 	b.mu.Lock()
 	b.sent = append(b.sent, req)
 	b.mu.Unlock()
@@ -60,7 +60,7 @@ func (b *bench) Send(_ context.Context, req *http.Request) (*egress.Answer, erro
 }
 
 // Put implements Blobs.
-func (b *bench) Put(_ context.Context, r io.Reader) (string, int64, error) {
+func (b *fixture) Put(_ context.Context, r io.Reader) (string, int64, error) {
 	body, err := io.ReadAll(r)
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -70,7 +70,7 @@ func (b *bench) Put(_ context.Context, r io.Reader) (string, int64, error) {
 }
 
 // Open implements Blobs.
-func (b *bench) Open(_ context.Context, digest string) (io.ReadCloser, error) {
+func (b *fixture) Open(_ context.Context, digest string) (io.ReadCloser, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	body, ok := b.blobs[digest]
@@ -81,24 +81,24 @@ func (b *bench) Open(_ context.Context, digest string) (io.ReadCloser, error) {
 }
 
 // requests returns the calls made so far.
-func (b *bench) requests() []*plugins.Call {
+func (b *fixture) requests() []*plugins.Call {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Clone(b.calls)
 }
 
-func (b *bench) invoked() int {
+func (b *fixture) invoked() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return len(b.calls)
 }
 
 // run runs a dispatcher in fake time until test returns.
-func run(t *testing.T, test func(t *testing.T, b *bench)) {
+func run(t *testing.T, test func(t *testing.T, b *fixture)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := &bench{plane: newPlane(), rule: &Rule{App: "default", Function: "f", Retry: DefaultRetry(), ResultRetention: time.Hour}, blobs: map[string][]byte{}}
+		b := &fixture{fakeBroker: newFakeBroker(), rule: &Rule{App: "default", Function: "f", Retry: DefaultRetry(), ResultRetention: time.Hour}, blobs: map[string][]byte{}}
 		b.rules = map[string]*Rule{asyncF: b.rule}
 		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
 			return &plugins.Result{Body: []byte(`"ok"`)}, nil
@@ -106,7 +106,7 @@ func run(t *testing.T, test func(t *testing.T, b *bench)) {
 		b.response = func(*http.Request) (*egress.Answer, error) { return &egress.Answer{Status: 200}, nil }
 		b.exists = func(Destination) bool { return true }
 		cfg := DefaultConfig()
-		cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = b.plane, b.plane, b, b, b
+		cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = b.fakeBroker, b.fakeBroker, b, b, b
 		cfg.Rules = func(queue string) *Rule { return b.rules[queue] }
 		cfg.Exists = func(_ string, to Destination) bool { return b.exists(to) }
 		cfg.Ordered = func(_, queue string) bool { return queue == "ordered" }
@@ -128,7 +128,7 @@ func run(t *testing.T, test func(t *testing.T, b *bench)) {
 }
 
 // call accepts an asynchronous call of f.
-func (b *bench) call(t *testing.T, id string, change func(*Submission)) {
+func (b *fixture) call(t *testing.T, id string, change func(*Submission)) {
 	t.Helper()
 	c := &Submission{Call: plugins.Call{Invoke: frame.Invoke{RequestID: id, App: "default", Function: "f", ContentType: "application/json"}, Body: []byte(`{"n":1}`)}}
 	if change != nil {
@@ -138,7 +138,7 @@ func (b *bench) call(t *testing.T, id string, change func(*Submission)) {
 }
 
 // accept appends a call's message to f's queue.
-func (b *bench) accept(t *testing.T, m *eventspb.Message) {
+func (b *fixture) accept(t *testing.T, m *eventspb.Message) {
 	t.Helper()
 	if _, err := b.Append(t.Context(), &eventspb.Append{Queue: "async/default/f", Message: events.Encode(m)}); err != nil {
 		t.Fatal(err)
@@ -146,10 +146,10 @@ func (b *bench) accept(t *testing.T, m *eventspb.Message) {
 }
 
 // result returns a call's stored result.
-func (b *bench) result(t *testing.T, id string) *Result {
+func (b *fixture) result(t *testing.T, id string) *Result {
 	t.Helper()
-	b.plane.mu.Lock()
-	defer b.plane.mu.Unlock()
+	b.fakeBroker.mu.Lock()
+	defer b.fakeBroker.mu.Unlock()
 	put := b.items[ResultKeyspace("default")+id]
 	if put == nil {
 		t.Fatalf("no result for %s", id)
@@ -162,7 +162,7 @@ func (b *bench) result(t *testing.T, id string) *Result {
 }
 
 func TestSuccessIsSettledWithItsResult(t *testing.T) {
-	run(t, func(t *testing.T, b *bench) {
+	run(t, func(t *testing.T, b *fixture) {
 		b.call(t, "r1", func(c *Submission) {
 			c.Qualifier, c.Trace, c.Caller, c.Key, c.Depth = "beta", "00-trace", "token", "k", 2
 			c.SetAttributes(map[string]string{"width": "200", attrCallback: "http://forged"})
@@ -184,8 +184,8 @@ func TestSuccessIsSettledWithItsResult(t *testing.T) {
 	})
 }
 
-func TestFailuresAreTriedAgainAndThenDead(t *testing.T) {
-	run(t, func(t *testing.T, b *bench) {
+func TestFailuresAreRetriedThenDeadLettered(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
 		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
 			return &plugins.Result{FunctionError: &plugins.FunctionError{Type: "Boom", Message: "no"}}, nil
 		}
@@ -204,9 +204,9 @@ func TestFailuresAreTriedAgainAndThenDead(t *testing.T) {
 		if r := b.result(t, "r1"); r.Status != StatusFailed || r.Attempts != 3 || !strings.Contains(string(r.Error), "Boom") || r.Finished.Sub(begun) > time.Minute {
 			t.Errorf("result %+v after %v", r, r.Finished.Sub(begun))
 		}
-		told := b.streams["topic/default/failures"]
-		if len(told) != 1 {
-			t.Fatalf("the topic has %v", told)
+		records := b.streams["topic/default/failures"]
+		if len(records) != 1 {
+			t.Fatalf("the topic has %v", records)
 		}
 		var doc struct {
 			RequestContext struct {
@@ -216,25 +216,25 @@ func TestFailuresAreTriedAgainAndThenDead(t *testing.T) {
 			ResponsePayload struct{ ErrorType string }
 			RequestPayload  struct{ N int }
 		}
-		if err := json.Unmarshal(told[0].GetBody(), &doc); err != nil {
+		if err := json.Unmarshal(records[0].GetBody(), &doc); err != nil {
 			t.Fatal(err)
 		}
 		if c := doc.RequestContext; c.RequestID != "r1" || c.Condition != "RetriesExhausted" || c.ApproximateInvokeCount != 3 || doc.ResponsePayload.ErrorType != "Boom" || doc.RequestPayload.N != 1 {
-			t.Errorf("record %s", told[0].GetBody())
+			t.Errorf("record %s", records[0].GetBody())
 		}
-		if told[0].GetAttributes()[events.AttrDepth] != "1" {
-			t.Errorf("attributes %v, want the depth to grow", told[0].GetAttributes())
+		if records[0].GetAttributes()[events.AttrDepth] != "1" {
+			t.Errorf("attributes %v, want the depth to grow", records[0].GetAttributes())
 		}
 	})
 }
 
-func TestAnswersDecideAboutRepetition(t *testing.T) {
+func TestResponseDeterminesRetry(t *testing.T) {
 	for _, c := range []struct {
-		name  string
-		resp  *plugins.Result
-		err   error
-		calls int
-		least time.Duration // minimum delay before the second call
+		name     string
+		resp     *plugins.Result
+		err      error
+		calls    int
+		minDelay time.Duration // minimum delay before the second call
 	}{
 		{"bad request", &plugins.Result{Result: frame.Result{Status: 400}}, nil, 1, 0},
 		{"request timeout", &plugins.Result{Result: frame.Result{Status: 408}}, nil, 3, 0},
@@ -245,7 +245,7 @@ func TestAnswersDecideAboutRepetition(t *testing.T) {
 		{"loop", nil, plugins.ErrTooDeep, 1, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			run(t, func(t *testing.T, b *bench) {
+			run(t, func(t *testing.T, b *fixture) {
 				var times []time.Time
 				b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
 					times = append(times, time.Now())
@@ -258,7 +258,7 @@ func TestAnswersDecideAboutRepetition(t *testing.T) {
 				if len(times) != c.calls || len(left) != 1 || left[0].GetState() != eventspb.State_STATE_DEAD || left[0].GetReason() == "" {
 					t.Fatalf("called %d times, left %v", len(times), left)
 				}
-				if len(times) > 1 && times[1].Sub(times[0]) < c.least {
+				if len(times) > 1 && times[1].Sub(times[0]) < c.minDelay {
 					t.Errorf("the second call came after %v", times[1].Sub(times[0]))
 				}
 			})
@@ -266,8 +266,8 @@ func TestAnswersDecideAboutRepetition(t *testing.T) {
 	}
 }
 
-func TestCallsThatDidNotStartCountAsNothing(t *testing.T) {
-	run(t, func(t *testing.T, b *bench) {
+func TestUnstartedCallsUseNoAttempts(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
 		begun := time.Now()
 		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
 			switch since := time.Since(begun); {
@@ -290,8 +290,8 @@ func TestCallsThatDidNotStartCountAsNothing(t *testing.T) {
 	})
 }
 
-func TestOldMessagesAreGivenUp(t *testing.T) {
-	run(t, func(t *testing.T, b *bench) {
+func TestOldMessagesAreDeadLettered(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
 		b.rule.OnFailure = &Destination{Kind: ToQueue, Name: "late"}
 		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
 			return nil, &plugins.StartError{Reason: "broken deploy"}
@@ -309,10 +309,10 @@ func TestOldMessagesAreGivenUp(t *testing.T) {
 	})
 }
 
-func TestLostClaimEndsTheInvocationAndSettlesNothing(t *testing.T) {
+func TestLostLeaseCancelsWithoutSettling(t *testing.T) {
 	for _, cause := range []error{events.ErrLeaseLost, events.ErrCancelled} {
 		t.Run(cause.Error(), func(t *testing.T) {
-			run(t, func(t *testing.T, b *bench) {
+			run(t, func(t *testing.T, b *fixture) {
 				stopped := false
 				b.invoke = func(ctx context.Context, _ *plugins.Call) (*plugins.Result, error) {
 					<-ctx.Done()
@@ -339,7 +339,7 @@ func TestLostClaimEndsTheInvocationAndSettlesNothing(t *testing.T) {
 }
 
 func TestLoopsEndAsDeadLetters(t *testing.T) {
-	run(t, func(t *testing.T, b *bench) {
+	run(t, func(t *testing.T, b *fixture) {
 		// Both success and failure invoke the function again.
 		b.rule.OnSuccess = &Destination{Kind: ToFunction, Name: "f"}
 		b.rule.OnFailure = b.rule.OnSuccess
@@ -356,8 +356,8 @@ func TestLoopsEndAsDeadLetters(t *testing.T) {
 	})
 }
 
-func TestSlowSettlementIsRepeatedWithoutRunningAgain(t *testing.T) {
-	run(t, func(t *testing.T, b *bench) {
+func TestSettlementIsRetriedWithoutRerunning(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
 		refusals := 5
 		b.fail = func(*eventspb.Txn) error {
 			if refusals--; refusals >= 0 {
@@ -374,8 +374,8 @@ func TestSlowSettlementIsRepeatedWithoutRunningAgain(t *testing.T) {
 	})
 }
 
-func TestStopHandsWorkBack(t *testing.T) {
-	run(t, func(t *testing.T, b *bench) {
+func TestStopReleasesMessages(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
 		b.invoke = func(ctx context.Context, _ *plugins.Call) (*plugins.Result, error) {
 			return nil, &plugins.BusyError{RetryAfter: time.Second}
 		}

@@ -13,7 +13,7 @@ import (
 )
 
 // fakeBroker is an in-memory broker with attempts, delays, items and failure injection.
-type plane struct {
+type fakeBroker struct {
 	mu      sync.Mutex
 	queues  map[string][]*entry // guarded by mu
 	items   map[string]*eventspb.Put
@@ -31,26 +31,26 @@ type entry struct {
 	leased    bool
 }
 
-func newPlane() *plane {
-	return &plane{
+func newFakeBroker() *fakeBroker {
+	return &fakeBroker{
 		queues: map[string][]*entry{}, items: map[string]*eventspb.Put{}, streams: map[string][]*eventspb.Message{},
 		batch: 1, changed: make(chan struct{}),
 	}
 }
 
-func (p *plane) notifyLocked() {
+func (p *fakeBroker) notifyLocked() {
 	close(p.changed)
 	p.changed = make(chan struct{})
 }
 
-func (p *plane) Append(_ context.Context, messages ...*eventspb.Append) ([]*eventspb.Receipt, error) {
+func (p *fakeBroker) Append(_ context.Context, messages ...*eventspb.Append) ([]*eventspb.Receipt, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.appendLocked(messages)
 	return make([]*eventspb.Receipt, len(messages)), nil
 }
 
-func (p *plane) appendLocked(messages []*eventspb.Append) {
+func (p *fakeBroker) appendLocked(messages []*eventspb.Append) {
 	for _, a := range messages {
 		m := &eventspb.Message{}
 		if err := proto.Unmarshal(a.GetMessage(), m); err != nil {
@@ -68,7 +68,7 @@ func (p *plane) appendLocked(messages []*eventspb.Append) {
 	p.notifyLocked()
 }
 
-func (p *plane) Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*events.Work, error) {
+func (p *fakeBroker) Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*events.Work, error) {
 	end := time.Now().Add(time.Duration(req.GetWaitMs()) * time.Millisecond)
 	for {
 		p.mu.Lock()
@@ -93,7 +93,7 @@ func (p *plane) Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*event
 	}
 }
 
-func (p *plane) leaseLocked(most int) (works []*events.Work, next time.Time) {
+func (p *fakeBroker) leaseLocked(limit int) (works []*events.Work, next time.Time) {
 	for queue, entries := range p.queues {
 		w := &events.Work{Queue: queue}
 		for _, e := range entries {
@@ -104,7 +104,7 @@ func (p *plane) leaseLocked(most int) (works []*events.Work, next time.Time) {
 				if next.IsZero() || due.Before(next) {
 					next = due
 				}
-			case len(w.Tasks) < min(p.batch, most):
+			case len(w.Tasks) < min(p.batch, limit):
 				e.leased = true
 				e.leaseLost, e.lose = context.WithCancelCause(context.Background())
 				w.Tasks = append(w.Tasks, &events.Task{Revoked: e.leaseLost, Delivery: &eventspb.Delivery{
@@ -112,19 +112,19 @@ func (p *plane) leaseLocked(most int) (works []*events.Work, next time.Time) {
 				}})
 			}
 		}
-		if most -= len(w.Tasks); len(w.Tasks) > 0 {
+		if limit -= len(w.Tasks); len(w.Tasks) > 0 {
 			works = append(works, w)
 		}
 	}
 	return works, next
 }
 
-func (p *plane) Settle(ctx context.Context, settles ...*eventspb.Settle) error {
+func (p *fakeBroker) Settle(ctx context.Context, settles ...*eventspb.Settle) error {
 	_, err := p.Commit(ctx, &eventspb.Txn{Settles: settles})
 	return err
 }
 
-func (p *plane) Commit(_ context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
+func (p *fakeBroker) Commit(_ context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.fail != nil {
@@ -147,7 +147,7 @@ func (p *plane) Commit(_ context.Context, txn *eventspb.Txn) (*eventspb.Outcome,
 	return &eventspb.Outcome{}, nil
 }
 
-func (p *plane) findLocked(c *eventspb.Lease) *entry {
+func (p *fakeBroker) findLocked(c *eventspb.Lease) *entry {
 	for _, e := range p.queues[c.GetQueue()] {
 		if e.GetSeq() == c.GetSeq() && e.GetAttempt() == c.GetAttempt() && e.leased {
 			return e
@@ -156,7 +156,7 @@ func (p *plane) findLocked(c *eventspb.Lease) *entry {
 	return nil
 }
 
-func (p *plane) settleLocked(s *eventspb.Settle) {
+func (p *fakeBroker) settleLocked(s *eventspb.Settle) {
 	e := p.findLocked(s.GetLease())
 	e.leased, e.Reason, e.NotBeforeUnixMs = false, s.GetReason(), s.GetNotBeforeUnixMs()
 	switch s.GetVerdict() {
@@ -170,7 +170,7 @@ func (p *plane) settleLocked(s *eventspb.Settle) {
 }
 
 // lose revokes a message's lease or cancels the message.
-func (p *plane) lose(id string, cause error) {
+func (p *fakeBroker) lose(id string, cause error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, entries := range p.queues {
@@ -189,7 +189,7 @@ func (p *plane) lose(id string, cause error) {
 }
 
 // left returns the messages remaining in a queue.
-func (p *plane) left(queue string) []*eventspb.Stored {
+func (p *fakeBroker) left(queue string) []*eventspb.Stored {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var all []*eventspb.Stored
@@ -199,14 +199,14 @@ func (p *plane) left(queue string) []*eventspb.Stored {
 	return all
 }
 
-func (*plane) Extend(context.Context, *eventspb.Lease, time.Duration) error { return nil }
+func (*fakeBroker) Extend(context.Context, *eventspb.Lease, time.Duration) error { return nil }
 
-func (*plane) Read(context.Context, *eventspb.ReadRequest) (*eventspb.ReadResponse, error) {
+func (*fakeBroker) Read(context.Context, *eventspb.ReadRequest) (*eventspb.ReadResponse, error) {
 	return &eventspb.ReadResponse{}, nil
 }
 
-func (*plane) Get(context.Context, string, string) (*eventspb.Item, error) { return nil, nil }
+func (*fakeBroker) Get(context.Context, string, string) (*eventspb.Item, error) { return nil, nil }
 
-func (*plane) Range(context.Context, *eventspb.RangeRequest) (*eventspb.RangeResponse, error) {
+func (*fakeBroker) Range(context.Context, *eventspb.RangeRequest) (*eventspb.RangeResponse, error) {
 	return &eventspb.RangeResponse{}, nil
 }

@@ -19,7 +19,7 @@ import (
 const sendF = "send/default/f"
 
 func TestCallbackIsSentUntilItArrives(t *testing.T) {
-	run(t, func(t *testing.T, b *bench) {
+	run(t, func(t *testing.T, b *fixture) {
 		b.response = func(req *http.Request) (*egress.Answer, error) {
 			b.mu.Lock()
 			defer b.mu.Unlock()
@@ -47,8 +47,8 @@ func TestCallbackIsSentUntilItArrives(t *testing.T) {
 	})
 }
 
-func TestForbiddenCallbackIsADeadLetterAtOnce(t *testing.T) {
-	run(t, func(t *testing.T, b *bench) {
+func TestForbiddenCallbackIsNotRetried(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
 		b.response = func(*http.Request) (*egress.Answer, error) { return nil, egress.ErrForbidden }
 		b.call(t, "r1", func(c *Submission) { c.Callback = "http://169.254.169.254/" })
 		synctest.Wait()
@@ -62,19 +62,19 @@ func TestForbiddenCallbackIsADeadLetterAtOnce(t *testing.T) {
 func TestMissingDestinationWaitsAndThenIsADeadLetter(t *testing.T) {
 	for _, comes := range []bool{true, false} {
 		t.Run(map[bool]string{true: "created in time", false: "never created"}[comes], func(t *testing.T) {
-			run(t, func(t *testing.T, b *bench) {
+			run(t, func(t *testing.T, b *fixture) {
 				begun := time.Now()
 				b.exists = func(Destination) bool { return comes && time.Since(begun) > time.Second }
 				b.rule.OnSuccess = &Destination{Kind: ToBus, Name: "main"}
 				b.call(t, "r1", nil)
 				time.Sleep(time.Hour)
 				synctest.Wait()
-				told, left := b.streams["bus/default/main"], b.left(sendF)
-				if comes && (len(told) != 1 || len(left) != 0 || told[0].GetAttributes()[events.AttrSource] != "lambda" || told[0].GetAttributes()[attrTo] != "") {
-					t.Errorf("the bus has %v, left %v", told, left)
+				records, left := b.streams["bus/default/main"], b.left(sendF)
+				if comes && (len(records) != 1 || len(left) != 0 || records[0].GetAttributes()[events.AttrSource] != "lambda" || records[0].GetAttributes()[attrTo] != "") {
+					t.Errorf("the bus has %v, left %v", records, left)
 				}
-				if !comes && (len(told) != 0 || len(left) != 1 || !strings.Contains(left[0].GetReason(), "bus main does not exist")) {
-					t.Errorf("the bus has %v, left %v", told, left)
+				if !comes && (len(records) != 0 || len(left) != 1 || !strings.Contains(left[0].GetReason(), "bus main does not exist")) {
+					t.Errorf("the bus has %v, left %v", records, left)
 				}
 				if b.invoked() != 1 {
 					t.Errorf("the function ran %d times", b.invoked())
@@ -85,7 +85,7 @@ func TestMissingDestinationWaitsAndThenIsADeadLetter(t *testing.T) {
 }
 
 func TestRecordsKeepTheOrderOfAnOrderedQueue(t *testing.T) {
-	run(t, func(t *testing.T, b *bench) {
+	run(t, func(t *testing.T, b *fixture) {
 		for queue, key := range map[string]string{"ordered": events.KeyOrdered, "other": ""} {
 			b.rule.OnSuccess = &Destination{Kind: ToQueue, Name: queue}
 			b.call(t, "call-"+queue, nil)
@@ -97,8 +97,8 @@ func TestRecordsKeepTheOrderOfAnOrderedQueue(t *testing.T) {
 	})
 }
 
-func TestLargeContentsGoThroughTheBlobStore(t *testing.T) {
-	run(t, func(t *testing.T, b *bench) {
+func TestLargePayloadsUseTheBlobStore(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
 		large := strings.Repeat("x", events.MaxInlineBody+1)
 		b.blobs["in"] = []byte(large)
 		b.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {

@@ -12,7 +12,7 @@ import (
 	"github.com/covey-dev/covey/events/format"
 )
 
-func TestRequestsHaveTheShapeOfAPIGateway(t *testing.T) {
+func TestAPIGatewayFormat(t *testing.T) {
 	t.Parallel()
 	r := format.Request{
 		ID: "r1", Route: "POST /orders/{id}", API: "shop", Method: "POST", Path: "/orders/a%20b", Query: "x=1&x=2&y=%C3%A4", Protocol: "HTTP/1.1",
@@ -66,7 +66,7 @@ func TestRepliesBecomeResponses(t *testing.T) {
 	}
 }
 
-func TestRepliesThatAreNoResponseAreRefused(t *testing.T) {
+func TestInvalidResponsesAreRejected(t *testing.T) {
 	t.Parallel()
 	for reply, want := range map[string]string{
 		`<html>`:                            "not JSON",

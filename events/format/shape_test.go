@@ -72,7 +72,7 @@ func golden[T any](t *testing.T, name string, payload []byte, err error) T {
 	return event
 }
 
-func TestMessagesHaveTheShapeOfSQS(t *testing.T) {
+func TestSQSFormat(t *testing.T) {
 	t.Parallel()
 	binary := format.Message{ID: "2", Source: "orders", Time: noon, Attempt: 1, FirstAttempt: noon, Body: []byte{0xff}}
 	payload, err := format.SQS(origin, []format.Message{message(), binary})
@@ -85,7 +85,7 @@ func TestMessagesHaveTheShapeOfSQS(t *testing.T) {
 	}
 }
 
-func TestMessagesHaveTheShapeOfSNS(t *testing.T) {
+func TestSNSFormat(t *testing.T) {
 	t.Parallel()
 	payload, err := format.SNS(origin, "mail", []format.Message{message()})
 	r := golden[events.SNSEvent](t, "sns", payload, err).Records
@@ -94,7 +94,7 @@ func TestMessagesHaveTheShapeOfSNS(t *testing.T) {
 	}
 }
 
-func TestMessagesHaveTheShapeOfKinesis(t *testing.T) {
+func TestKinesisFormat(t *testing.T) {
 	t.Parallel()
 	payload, err := format.Kinesis(origin, []format.Message{message()})
 	r := golden[events.KinesisEvent](t, "kinesis", payload, err).Records
@@ -106,7 +106,7 @@ func TestMessagesHaveTheShapeOfKinesis(t *testing.T) {
 	}
 }
 
-func TestEventsHaveTheShapeOfEventBridge(t *testing.T) {
+func TestEventBridgeFormat(t *testing.T) {
 	t.Parallel()
 	m := message()
 	payload, err := format.EventBridge(origin, m)
@@ -125,7 +125,7 @@ func TestEventsHaveTheShapeOfEventBridge(t *testing.T) {
 	}
 }
 
-func TestObjectsHaveTheShapeOfS3(t *testing.T) {
+func TestS3Format(t *testing.T) {
 	t.Parallel()
 	put := format.Object{
 		Event: "ObjectCreated:Put", Bucket: "pictures", Key: "in/a b+ü.png", Size: 1024, ETag: "d41d8cd98f00b204e9800998ecf8427e",
@@ -142,7 +142,7 @@ func TestObjectsHaveTheShapeOfS3(t *testing.T) {
 	}
 }
 
-func TestChangesHaveTheShapeOfDynamoDB(t *testing.T) {
+func TestDynamoDBFormat(t *testing.T) {
 	t.Parallel()
 	payload, err := format.DynamoDB(origin, []format.Change{
 		{ID: "1", Table: "carts", Key: "c1", New: []byte(`{"total": 12.50, "items": ["a", null, true], "by": {"id": 9007199254740993}}`), Revision: 5, Time: noon},

@@ -21,21 +21,21 @@ import (
 )
 
 // fakeBroker records appends and stores blobs in memory.
-type plane struct {
+type fakeBroker struct {
 	appended []*eventspb.Append
 	dedup    string // from the last transaction
 	contents map[string][]byte
 	full     error // returned by Put
 }
 
-func (p *plane) Commit(_ context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
+func (p *fakeBroker) Commit(_ context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
 	p.appended = append(p.appended, txn.GetAppends()...)
 	p.dedup = txn.GetDedup()
 	return &eventspb.Outcome{Receipts: make([]*eventspb.Receipt, len(txn.GetAppends()))}, nil
 }
 
 // last returns the latest append and its message.
-func (p *plane) last(t *testing.T) (*eventspb.Append, *eventspb.Message) {
+func (p *fakeBroker) last(t *testing.T) (*eventspb.Append, *eventspb.Message) {
 	t.Helper()
 	a, m := p.appended[len(p.appended)-1], &eventspb.Message{}
 	if err := proto.Unmarshal(a.GetMessage(), m); err != nil {
@@ -44,7 +44,7 @@ func (p *plane) last(t *testing.T) (*eventspb.Append, *eventspb.Message) {
 	return a, m
 }
 
-func (p *plane) Put(_ context.Context, r io.Reader) (string, int64, error) {
+func (p *fakeBroker) Put(_ context.Context, r io.Reader) (string, int64, error) {
 	if p.full != nil {
 		return "", 0, p.full
 	}
@@ -53,18 +53,18 @@ func (p *plane) Put(_ context.Context, r io.Reader) (string, int64, error) {
 	return "digest", int64(len(content)), err
 }
 
-func (p *plane) Open(_ context.Context, digest string) (io.ReadCloser, error) {
+func (p *fakeBroker) Open(_ context.Context, digest string) (io.ReadCloser, error) {
 	return io.NopCloser(bytes.NewReader(p.contents[digest])), nil
 }
 
-func open(t *testing.T) (*publish.Publisher, *plane) {
+func open(t *testing.T) (*publish.Publisher, *fakeBroker) {
 	t.Helper()
 	store := statetest.New(t)
 	store.Source(&clusterpb.Source{Kind: "queue", App: "shop", Name: "orders", DelayMs: 5000})
 	store.Source(&clusterpb.Source{Kind: "queue", App: "shop", Name: "steps", Ordered: true})
 	store.Source(&clusterpb.Source{Kind: "topic", App: "shop", Name: "news"})
 	store.Source(&clusterpb.Source{Kind: "table", App: "shop", Name: "totals"})
-	p := &plane{contents: map[string][]byte{}}
+	p := &fakeBroker{contents: map[string][]byte{}}
 	return publish.New(p, p, store, clock.System{}), p
 }
 
@@ -72,7 +72,7 @@ func source(kind state.SourceKind, name string) state.SourceKey {
 	return state.SourceKey{Kind: kind, App: "shop", Name: name}
 }
 
-func TestEventsGoWhereTheirSourceHasThem(t *testing.T) {
+func TestEventsAreAppendedToTheirSource(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name          string
@@ -91,11 +91,11 @@ func TestEventsGoWhereTheirSourceHasThem(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			p, plane := open(t)
+			p, broker := open(t)
 			if _, err := p.Publish(t.Context(), c.to, c.event); err != nil {
 				t.Fatal(err)
 			}
-			a, m := plane.last(t)
+			a, m := broker.last(t)
 			if a.GetQueue() != c.queue || a.GetStream() != c.stream || m.GetKey() != c.key || m.GetId() == "" {
 				t.Errorf("appended %v", a)
 			}
@@ -111,38 +111,38 @@ func TestEventsGoWhereTheirSourceHasThem(t *testing.T) {
 }
 
 // staleControl has an empty local view.
-type late struct{ *statetest.Cluster }
+type staleControl struct{ *statetest.Cluster }
 
-func (l late) View() *state.View { return state.New().View() }
+func (l staleControl) View() *state.View { return state.New().View() }
 
-func TestSourceThatAnotherNodeMadeIsFound(t *testing.T) {
+func TestSourceCreatedOnAnotherNodeIsFound(t *testing.T) {
 	t.Parallel()
 	store := statetest.New(t)
 	store.Source(&clusterpb.Source{Kind: "topic", App: "shop", Name: "news"})
-	plane := &plane{}
-	p := publish.New(plane, plane, late{store}, clock.System{})
-	if _, err := p.Publish(t.Context(), source(state.TopicSource, "news"), publish.Event{}); err != nil || len(plane.appended) != 1 {
-		t.Errorf("%d appended, %v", len(plane.appended), err)
+	broker := &fakeBroker{}
+	p := publish.New(broker, broker, staleControl{store}, clock.System{})
+	if _, err := p.Publish(t.Context(), source(state.TopicSource, "news"), publish.Event{}); err != nil || len(broker.appended) != 1 {
+		t.Errorf("%d appended, %v", len(broker.appended), err)
 	}
 }
 
 func TestRequestIDDeduplicatesTheWholeTransaction(t *testing.T) {
 	t.Parallel()
-	p, plane := open(t)
+	p, broker := open(t)
 	if _, err := p.PublishOnce(t.Context(), "r1", source(state.TopicSource, "news"), publish.Event{}, publish.Event{Dedup: "own"}); err != nil {
 		t.Fatal(err)
 	}
-	if !strings.HasSuffix(plane.dedup, "/2/r1") {
-		t.Errorf("the transaction's deduplication ID is %q", plane.dedup)
+	if !strings.HasSuffix(broker.dedup, "/2/r1") {
+		t.Errorf("the transaction's deduplication ID is %q", broker.dedup)
 	}
 	for i, want := range []string{"", "own"} {
-		if got := plane.appended[i].GetDedup(); got != want {
+		if got := broker.appended[i].GetDedup(); got != want {
 			t.Errorf("event %d has deduplication ID %q, want %q", i, got, want)
 		}
 	}
 }
 
-func TestWhatCannotBePublishedIsRefusedAsAWhole(t *testing.T) {
+func TestInvalidEventFailsTheWholeRequest(t *testing.T) {
 	t.Parallel()
 	full := errors.New("the disk is full")
 	for _, c := range []struct {
@@ -159,28 +159,28 @@ func TestWhatCannotBePublishedIsRefusedAsAWhole(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			p, plane := open(t)
-			plane.full = full
+			p, broker := open(t)
+			broker.full = full
 			if _, err := p.Publish(t.Context(), c.to, publish.Event{}, c.event); !errors.Is(err, c.want) {
 				t.Errorf("got %v, want %v", err, c.want)
 			}
-			if len(plane.appended) > 0 {
-				t.Errorf("appended %v", plane.appended)
+			if len(broker.appended) > 0 {
+				t.Errorf("appended %v", broker.appended)
 			}
 		})
 	}
 }
 
-func TestContentsComeBack(t *testing.T) {
+func TestPayloadRoundTrip(t *testing.T) {
 	t.Parallel()
-	p, plane := open(t)
+	p, broker := open(t)
 	for _, size := range []int{10, events.MaxInlineBody + 1} {
 		body := []byte(strings.Repeat("x", size))
 		if _, err := p.Publish(t.Context(), source(state.TopicSource, "news"), publish.Event{Body: body}); err != nil {
 			t.Fatal(err)
 		}
 		body[0] = 'y' // Publish must not retain the body
-		_, m := plane.last(t)
+		_, m := broker.last(t)
 		got, err := p.Payload(t.Context(), m, events.MaxInlineBody+1)
 		if err != nil || string(got) != strings.Repeat("x", size) {
 			t.Errorf("%d bytes came back as %d, %v", size, len(got), err)
@@ -193,9 +193,9 @@ func TestContentsComeBack(t *testing.T) {
 
 // TestLargeBatchFitsOneTransaction publishes more payload than a transaction can hold
 // inline.
-func TestLargeContentsFitTogether(t *testing.T) {
+func TestLargeBatchFitsOneTransaction(t *testing.T) {
 	t.Parallel()
-	p, plane := open(t)
+	p, broker := open(t)
 	all := make([]publish.Event, 10)
 	for i := range all {
 		all[i].Body = make([]byte, 50_000)
@@ -204,10 +204,10 @@ func TestLargeContentsFitTogether(t *testing.T) {
 		t.Fatal(err)
 	}
 	size := 0
-	for _, a := range plane.appended {
+	for _, a := range broker.appended {
 		size += len(a.GetMessage())
 	}
-	if len(plane.appended) != len(all) || size < 250_000 || size > 400_000 {
-		t.Errorf("%d messages of %d bytes", len(plane.appended), size)
+	if len(broker.appended) != len(all) || size < 250_000 || size > 400_000 {
+		t.Errorf("%d messages of %d bytes", len(broker.appended), size)
 	}
 }

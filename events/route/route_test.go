@@ -50,7 +50,7 @@ func ExampleTable_Match() {
 	// ANY /{path+} site orders/7 <nil>
 }
 
-func TestTheMostSpecificRouteAnswers(t *testing.T) {
+func TestMostSpecificRouteWins(t *testing.T) {
 	t.Parallel()
 	tab := table(t, nil, "GET /", "GET /orders", "POST /orders", "GET /orders/", "GET /orders/{id}", "/orders/{id}", "GET /orders/new",
 		"GET /orders/{id}/items/{item}", "GET /orders/new/items/all", "DELETE /orders/{any}/items/{other}", "GET /files/{path+}", "PUT /files/{name}", "GET /käse")
@@ -87,7 +87,7 @@ func TestTheMostSpecificRouteAnswers(t *testing.T) {
 	}
 }
 
-func TestRouteForAllBelowAPathTakesThePathItself(t *testing.T) {
+func TestStarParameterMatchesItsParentPath(t *testing.T) {
 	t.Parallel()
 	tab := table(t, nil, "/site/{path*}", "GET /site/{page}", "/users/{id}/{path*}", "POST /{path*}")
 	for _, c := range []struct {
@@ -155,7 +155,7 @@ func TestPathTricksAreRefused(t *testing.T) {
 	}
 }
 
-func TestNewReportsEveryWrongRoute(t *testing.T) {
+func TestNewReportsEveryInvalidRoute(t *testing.T) {
 	t.Parallel()
 	_, err := route.New([]route.Route{
 		{Method: "GET", Path: "/a/{x}"},
@@ -183,7 +183,7 @@ func TestNewReportsEveryWrongRoute(t *testing.T) {
 	}
 }
 
-func TestBrowsersAreToldWhatTheyMaySend(t *testing.T) {
+func TestCORSHeaders(t *testing.T) {
 	t.Parallel()
 	cors := &route.CORS{Origins: []string{"https://shop.example", "https://*.example.com"}, Credentials: true, MaxAge: time.Hour, Expose: []string{"X-Id"}}
 	tab := table(t, cors, "GET /orders/{id}", "PUT /orders/{id}", "/any")

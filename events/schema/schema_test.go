@@ -103,7 +103,7 @@ func TestErrorsStayShort(t *testing.T) {
 	}
 }
 
-func TestCompileRefusesWhatANodeMustNotFetch(t *testing.T) {
+func TestCompileRejectsExternalRefsAndInvalidSchemas(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ text, want string }{
 		{`{"$ref": "http://169.254.169.254/latest"}`, "its own parts"},

@@ -15,7 +15,7 @@ func BenchmarkApply(b *testing.B) {
 	const perEntry, entries = 64, 16
 	for _, backlog := range []int{0, 200_000} {
 		b.Run(fmt.Sprintf("backlog=%d", backlog), func(b *testing.B) {
-			l := newLab(b)
+			l := newFixture(b)
 			body := bytes.Repeat([]byte("x"), 1024)
 			n := 0
 			batch := func(txn func() *eventspb.Txn) [][]*eventspb.TxnResult {

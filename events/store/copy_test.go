@@ -8,9 +8,9 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-func TestStateOfSeveralSyncsIsCopiedWhole(t *testing.T) {
+func TestLargeSnapshotIsCopiedCompletely(t *testing.T) {
 	t.Parallel()
-	from, to := newLab(t), newLab(t)
+	from, to := newFixture(t), newFixture(t)
 	large := events.Encode(&eventspb.Message{Id: "large", Body: make([]byte, syncEvery/4)})
 	for range 9 {
 		from.do(&eventspb.Txn{Appends: []*eventspb.Append{{Queue: "q", Message: large}}})

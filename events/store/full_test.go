@@ -31,7 +31,7 @@ func TestStateOutlivesAFullDisk(t *testing.T) {
 	signal.Ignore(syscall.SIGXFSZ)
 	path := filepath.Join(t.TempDir(), "state")
 	m := reopen(t, path)
-	l := &lab{Store: m, t: t, ms: 1}
+	l := &fixture{Store: m, t: t, ms: 1}
 	l.do(&eventspb.Txn{Appends: []*eventspb.Append{to("q", "first")}})
 
 	var limit syscall.Rlimit

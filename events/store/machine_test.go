@@ -9,25 +9,25 @@ import (
 )
 
 // fixture is a store whose log the test writes.
-type lab struct {
+type fixture struct {
 	*Store
 	t     testing.TB
 	index uint64
 	ms    int64
 }
 
-func newLab(t testing.TB) *lab {
+func newFixture(t testing.TB) *fixture {
 	t.Helper()
 	m, err := Open(filepath.Join(t.TempDir(), "state.db"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = m.Close() })
-	return &lab{Store: m, t: t, ms: 1_000_000}
+	return &fixture{Store: m, t: t, ms: 1_000_000}
 }
 
 // apply applies one entry and returns its results.
-func (l *lab) apply(txns ...*eventspb.Txn) []*eventspb.TxnResult {
+func (l *fixture) apply(txns ...*eventspb.Txn) []*eventspb.TxnResult {
 	l.t.Helper()
 	l.index++
 	l.ms++
@@ -42,7 +42,7 @@ func (l *lab) apply(txns ...*eventspb.Txn) []*eventspb.TxnResult {
 }
 
 // do applies one transaction that must be accepted.
-func (l *lab) do(txn *eventspb.Txn) *eventspb.Outcome {
+func (l *fixture) do(txn *eventspb.Txn) *eventspb.Outcome {
 	l.t.Helper()
 	res := l.apply(txn)[0]
 	if res.GetOutcome() == nil {
@@ -61,7 +61,7 @@ func settle(queue string, seq uint64, attempt uint32, v eventspb.Verdict) *event
 
 func TestMessageWaitsUntilItIsSettled(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newFixture(t)
 	out := l.do(&eventspb.Txn{Appends: []*eventspb.Append{to("q", "a"), to("q", "b")}})
 	first := out.GetReceipts()[0].GetSeq()
 	got, err := l.Waiting("q", 0, 10)

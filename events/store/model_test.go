@@ -19,7 +19,7 @@ type model struct {
 	revision    uint64
 	queues      map[string]*modelQueue
 	streams     map[string]*modelStream
-	keyspaces   map[string]*modelSpace
+	keyspaces   map[string]*modelKeyspace
 	cursors     map[[2]string]uint64
 	known       map[modelDedup]modelReceipt
 	txns        map[string]modelTxn // by dedup
@@ -51,7 +51,7 @@ type modelRecord struct {
 	change   *eventspb.Change // instead of msg
 }
 
-type modelSpace struct {
+type modelKeyspace struct {
 	create int64
 	items  map[string]*modelItem
 }
@@ -81,7 +81,7 @@ type modelTxn struct {
 
 func newModel() *model {
 	return &model{
-		queues: map[string]*modelQueue{}, streams: map[string]*modelStream{}, keyspaces: map[string]*modelSpace{},
+		queues: map[string]*modelQueue{}, streams: map[string]*modelStream{}, keyspaces: map[string]*modelKeyspace{},
 		cursors: map[[2]string]uint64{}, known: map[modelDedup]modelReceipt{}, txns: map[string]modelTxn{},
 	}
 }
@@ -261,7 +261,7 @@ func (m *model) settle(s *eventspb.Settle) {
 func (m *model) put(p *eventspb.Put) {
 	if m.keyspaces[p.GetKeyspace()] == nil {
 		m.create++
-		m.keyspaces[p.GetKeyspace()] = &modelSpace{create: m.create, items: map[string]*modelItem{}}
+		m.keyspaces[p.GetKeyspace()] = &modelKeyspace{create: m.create, items: map[string]*modelItem{}}
 	}
 	i := &eventspb.Item{
 		Key: p.GetKey(), Value: p.GetValue(), Revision: m.revision, Created: m.revision,

@@ -22,37 +22,37 @@ import (
 )
 
 var (
-	someQueues  = []string{"queue/a/1", "queue/a/2"}
-	someStreams = []string{"topic/a/1", "table/a/2"}
-	someSpaces  = []string{"table/a/2", "tick/a/"}
-	someBlobs   = []string{"", strings.Repeat("a", 64), strings.Repeat("b", 64)}
+	someQueues    = []string{"queue/a/1", "queue/a/2"}
+	someStreams   = []string{"topic/a/1", "table/a/2"}
+	someKeyspaces = []string{"table/a/2", "tick/a/"}
+	someBlobs     = []string{"", strings.Repeat("a", 64), strings.Repeat("b", 64)}
 )
 
 // generator draws transactions over a few names, so that they interact.
-type drawing struct {
+type generator struct {
 	*rapid.T
 	m  *model
 	id int
 }
 
-func pick[T any](d *drawing, what string, from ...T) T {
+func pick[T any](d *generator, what string, from ...T) T {
 	return rapid.SampledFrom(from).Draw(d.T, what)
 }
 
-func (d *drawing) seq() uint64 { return rapid.Uint64Range(0, 12).Draw(d.T, "seq") }
+func (d *generator) seq() uint64 { return rapid.Uint64Range(0, 12).Draw(d.T, "seq") }
 
 // some returns a few sequence numbers, usually none.
-func (d *drawing) some() []uint64 {
+func (d *generator) some() []uint64 {
 	if rapid.IntRange(0, 2).Draw(d.T, "named") > 0 {
 		return nil
 	}
 	return []uint64{d.seq(), d.seq() + 13}
 }
 
-func (d *drawing) when() int64 { return pick(d, "when", 0, 0, d.m.now+3, d.m.now+10) }
+func (d *generator) when() int64 { return pick(d, "when", 0, 0, d.m.now+3, d.m.now+10) }
 
 // txn draws one transaction with one to three parts.
-func (d *drawing) txn() *eventspb.Txn {
+func (d *generator) txn() *eventspb.Txn {
 	txn := &eventspb.Txn{TimeUnixMs: max(0, d.m.now+rapid.Int64Range(-1, 4).Draw(d.T, "later"))}
 	for range rapid.IntRange(1, 3).Draw(d.T, "parts") {
 		d.part(txn)
@@ -64,8 +64,8 @@ func (d *drawing) txn() *eventspb.Txn {
 }
 
 // part adds one random operation to txn.
-func (d *drawing) part(txn *eventspb.Txn) {
-	queue, stream, keyspace := pick(d, "queue", someQueues...), pick(d, "stream", someStreams...), pick(d, "space", someSpaces...)
+func (d *generator) part(txn *eventspb.Txn) {
+	queue, stream, keyspace := pick(d, "queue", someQueues...), pick(d, "stream", someStreams...), pick(d, "space", someKeyspaces...)
 	key, emit := pick(d, "key", "x", "y", "z"), pick(d, "emit", "", stream)
 	switch rapid.IntRange(0, 19).Draw(d.T, "part") {
 	case 0, 1, 2, 3, 4:
@@ -141,7 +141,7 @@ func (d *drawing) part(txn *eventspb.Txn) {
 }
 
 // settle settles a live message, usually with the correct attempt.
-func (d *drawing) settle(txn *eventspb.Txn) {
+func (d *generator) settle(txn *eventspb.Txn) {
 	for name, q := range sorted(d.m.queues) {
 		if len(q.waiting) == 0 || len(txn.GetSettles()) > 0 && txn.GetSettles()[0].GetLease().GetQueue() != name {
 			continue
@@ -200,7 +200,7 @@ func reopen(t fataler, path string) *Store {
 	return m
 }
 
-func TestMachineIsWhatTheModelSays(t *testing.T) {
+func TestStoreMatchesModel(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	runs := 0
@@ -209,7 +209,7 @@ func TestMachineIsWhatTheModelSays(t *testing.T) {
 		path := filepath.Join(dir, fmt.Sprint(runs))
 		m := reopen(rt, path)
 		defer func() { _ = m.Close() }()
-		d := &drawing{T: rt, m: newModel()}
+		d := &generator{T: rt, m: newModel()}
 		var log []Entry
 		for i := range rapid.IntRange(1, 40).Draw(rt, "entries") {
 			e := Entry{Index: uint64(i*2 + 1)}
@@ -236,8 +236,8 @@ func TestMachineIsWhatTheModelSays(t *testing.T) {
 			}
 			compare(rt, m, d.m)
 		}
-		again(rt, m, log, path+"-again")
-		clean(rt, m, d.m)
+		checkReplay(rt, m, log, path+"-again")
+		checkCleanup(rt, m, d.m)
 	})
 }
 
@@ -270,9 +270,9 @@ func compare(t *rapid.T, m *Store, want *model) {
 		if q == nil {
 			q = &modelQueue{}
 		}
-		compareShelf(t, name, must[[]*eventspb.Stored](t)(m.Waiting(name, 0, 1000)), q.waiting)
+		compareList(t, name, must[[]*eventspb.Stored](t)(m.Waiting(name, 0, 1000)), q.waiting)
 		dead := must[*eventspb.BrowseResponse](t)(m.Browse(&eventspb.BrowseRequest{Queue: name, Dead: true, Max: 1000}))
-		compareShelf(t, name+", dead", dead.GetMessages(), q.dead)
+		compareList(t, name+", dead", dead.GetMessages(), q.dead)
 		for _, key := range []string{"x", "y", "z"} {
 			first := uint64(0)
 			if i := slices.IndexFunc(q.waiting, func(x *modelMessage) bool { return x.msg.GetKey() == key }); i >= 0 {
@@ -296,7 +296,7 @@ func compare(t *rapid.T, m *Store, want *model) {
 			compareRecord(t, r, s.records[i])
 		}
 	}
-	for _, name := range someSpaces {
+	for _, name := range someKeyspaces {
 		var items []*eventspb.Item
 		if s := want.keyspaces[name]; s != nil {
 			for _, i := range sorted(s.items) {
@@ -318,7 +318,7 @@ func compare(t *rapid.T, m *Store, want *model) {
 	compareCounts(t, m, want)
 }
 
-func compareShelf(t *rapid.T, name string, got []*eventspb.Stored, want []*modelMessage) {
+func compareList(t *rapid.T, name string, got []*eventspb.Stored, want []*modelMessage) {
 	if len(got) != len(want) {
 		t.Fatalf("%s holds %d messages, want %d", name, len(got), len(want))
 	}
@@ -396,7 +396,7 @@ func compareCounts(t *rapid.T, m *Store, want *model) {
 
 // checkReplay verifies that crash recovery, a batched replay with a restart and
 // duplicate entries, and a snapshot transfer all produce the same state.
-func again(t *rapid.T, m *Store, log []Entry, path string) {
+func checkReplay(t *rapid.T, m *Store, log []Entry, path string) {
 	left, err := os.ReadFile(m.path)
 	if err != nil {
 		t.Fatalf("read: %v", err)
@@ -455,7 +455,7 @@ func again(t *rapid.T, m *Store, log []Entry, path string) {
 
 // checkCleanup finishes sweeping and compares the blobs. It then drops everything and
 // checks that no keys remain.
-func clean(t *rapid.T, m *Store, want *model) {
+func checkCleanup(t *rapid.T, m *Store, want *model) {
 	index := m.Applied()
 	apply := func(txn *eventspb.Txn) {
 		index++
@@ -498,7 +498,7 @@ func clean(t *rapid.T, m *Store, want *model) {
 	for _, name := range someStreams {
 		all.Drops = append(all.Drops, &eventspb.Drop{Stream: name})
 	}
-	for _, name := range someSpaces {
+	for _, name := range someKeyspaces {
 		all.Drops = append(all.Drops, &eventspb.Drop{Keyspace: name})
 	}
 	apply(all)

@@ -8,9 +8,9 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
-func TestDroppedQueueOfManyMessagesIsClearedAwayBitByBit(t *testing.T) {
+func TestDroppedQueueIsSweptIncrementally(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newFixture(t)
 	l.file.NoSync = true
 	many := &eventspb.Txn{}
 	for i := range 2*maxSweep + 10 {
@@ -41,9 +41,9 @@ func TestDroppedQueueOfManyMessagesIsClearedAwayBitByBit(t *testing.T) {
 	}
 }
 
-func TestPurgeKeepsWhatIsHandedOut(t *testing.T) {
+func TestPurgeKeepsLeasedMessages(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newFixture(t)
 	l.do(&eventspb.Txn{Appends: []*eventspb.Append{to("q", "a"), to("q", "b"), to("q", "c")}})
 	if out := l.do(&eventspb.Txn{Purges: []*eventspb.Purge{{Queue: "q", Except: []uint64{2}}}}); out.GetMoved() != 2 {
 		t.Errorf("purged %d messages", out.GetMoved())
@@ -51,9 +51,9 @@ func TestPurgeKeepsWhatIsHandedOut(t *testing.T) {
 	l.do(&eventspb.Txn{Settles: []*eventspb.Settle{settle("q", 2, 1, eventspb.Verdict_VERDICT_DONE)}})
 }
 
-func TestRedrivenMessageIsNewToOldClaims(t *testing.T) {
+func TestRedriveInvalidatesOldLeases(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newFixture(t)
 	a := &eventspb.Append{Queue: "q", Message: events.Encode(&eventspb.Message{Id: "a", ExpiresUnixMs: l.ms + 1})}
 	l.do(&eventspb.Txn{Appends: []*eventspb.Append{a}})
 	l.do(&eventspb.Txn{Settles: []*eventspb.Settle{settle("q", 1, 1, eventspb.Verdict_VERDICT_DEAD)}})
@@ -73,7 +73,7 @@ func TestRedrivenMessageIsNewToOldClaims(t *testing.T) {
 
 func TestRecordOutlivesItsStreamWhileAQueueNeedsIt(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newFixture(t)
 	l.do(&eventspb.Txn{Subscribes: []*eventspb.Subscribe{{Stream: "t", Queue: "q"}, {Stream: "t", Queue: "r"}}})
 	l.do(&eventspb.Txn{Appends: []*eventspb.Append{{Stream: "t", Message: events.Encode(&eventspb.Message{Id: "a", Body: []byte("once")})}}})
 	l.do(&eventspb.Txn{Feeds: []*eventspb.Feed{

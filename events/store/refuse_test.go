@@ -12,7 +12,7 @@ import (
 func TestRefusedTransactionChangesNothing(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("x", maxKeyPart+1)
-	void, invalid := eventspb.RefusalCode_REFUSAL_CODE_LEASE, eventspb.RefusalCode_REFUSAL_CODE_INVALID
+	stale, invalid := eventspb.RefusalCode_REFUSAL_CODE_LEASE, eventspb.RefusalCode_REFUSAL_CODE_INVALID
 	condition := eventspb.RefusalCode_REFUSAL_CODE_CONDITION
 	done := eventspb.Verdict_VERDICT_DONE
 	for _, tc := range []struct {
@@ -20,10 +20,10 @@ func TestRefusedTransactionChangesNothing(t *testing.T) {
 		txn  *eventspb.Txn
 		code eventspb.RefusalCode
 	}{
-		{"wrong attempt", &eventspb.Txn{Settles: []*eventspb.Settle{settle("q", 1, 2, done)}}, void},
-		{"no such message", &eventspb.Txn{Settles: []*eventspb.Settle{settle("q", 9, 1, done)}}, void},
-		{"no such queue", &eventspb.Txn{Settles: []*eventspb.Settle{settle("other", 1, 1, done)}}, void},
-		{"same lease twice", &eventspb.Txn{Settles: []*eventspb.Settle{settle("q", 1, 1, done), settle("q", 1, 1, done)}}, void},
+		{"wrong attempt", &eventspb.Txn{Settles: []*eventspb.Settle{settle("q", 1, 2, done)}}, stale},
+		{"no such message", &eventspb.Txn{Settles: []*eventspb.Settle{settle("q", 9, 1, done)}}, stale},
+		{"no such queue", &eventspb.Txn{Settles: []*eventspb.Settle{settle("other", 1, 1, done)}}, stale},
+		{"same lease twice", &eventspb.Txn{Settles: []*eventspb.Settle{settle("q", 1, 1, done), settle("q", 1, 1, done)}}, stale},
 		{"no verdict", &eventspb.Txn{Settles: []*eventspb.Settle{settle("q", 1, 1, 0)}}, invalid},
 		{"item changed", &eventspb.Txn{Conditions: []*eventspb.Condition{
 			{Keyspace: "s", Key: "k", Test: &eventspb.Condition_Revision{Revision: 7}},
@@ -53,7 +53,7 @@ func TestRefusedTransactionChangesNothing(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			l := newLab(t)
+			l := newFixture(t)
 			l.do(&eventspb.Txn{
 				Appends: []*eventspb.Append{to("q", "a")},
 				Puts:    []*eventspb.Put{{Keyspace: "s", Key: "k", Value: []byte("v")}},
@@ -74,7 +74,7 @@ func TestRefusedTransactionChangesNothing(t *testing.T) {
 
 func TestRefusedConditionShowsTheItem(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newFixture(t)
 	l.do(&eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: "s", Key: "k", Value: []byte("v")}}})
 	res := l.apply(&eventspb.Txn{Conditions: []*eventspb.Condition{
 		{Keyspace: "s", Key: "k", Test: &eventspb.Condition_Exists{Exists: true}},
@@ -110,7 +110,7 @@ func TestEntryThatCannotBeReadHalts(t *testing.T) {
 			if !errors.Is(err, tc.want) || !ok || halt.Index != 5 {
 				t.Fatalf("decode: %v", err)
 			}
-			l := newLab(t)
+			l := newFixture(t)
 			l.do(&eventspb.Txn{Appends: []*eventspb.Append{to("q", "a")}})
 			l.Halt(err)
 			if _, err := l.Apply([]Entry{{Index: 9}}); !errors.Is(err, tc.want) || l.Applied() != 1 {

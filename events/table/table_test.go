@@ -21,7 +21,7 @@ func newStore() *table.Store { return table.New(buckettest.NewItems(), clock.Sys
 
 func revision(n uint64) *uint64 { return &n }
 
-func TestItemsAreWrittenAgainstTheirRevision(t *testing.T) {
+func TestConditionalWrites(t *testing.T) {
 	t.Parallel()
 	s, ctx := newStore(), t.Context()
 	if _, err := s.Get(ctx, totals, "egg"); !errors.Is(err, table.ErrNotFound) {
@@ -89,7 +89,7 @@ func add(ctx context.Context, s *table.Store) error {
 	}
 }
 
-func TestListingsGoOnAfterAKey(t *testing.T) {
+func TestListResumesAfterAKey(t *testing.T) {
 	t.Parallel()
 	s, ctx := newStore(), t.Context()
 	for _, key := range []string{"b/2", "a/1", "b/1", "b/3", "c"} {
@@ -114,7 +114,7 @@ func TestListingsGoOnAfterAKey(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeKeptIsRefused(t *testing.T) {
+func TestInvalidKeysAndValuesAreRejected(t *testing.T) {
 	t.Parallel()
 	s, ctx := newStore(), t.Context()
 	for _, key := range []string{"", "a\x00b", "\xff", string(bytes.Repeat([]byte("k"), table.MaxKey+1))} {

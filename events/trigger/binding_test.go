@@ -20,15 +20,15 @@ import (
 // shop is a control state with the app "shop", the function "pack" and one source named
 // after each kind.
 type shop struct {
-	t     *testing.T
-	store *statetest.Cluster
-	book  *Bindings
+	t      *testing.T
+	store  *statetest.Cluster
+	router *Bindings
 }
 
 func newShop(t *testing.T) *shop {
 	t.Helper()
 	s := &shop{t: t, store: statetest.New(t)}
-	s.book = NewBindings(s.store.View)
+	s.router = NewBindings(s.store.View)
 	s.store.Node("n")
 	s.store.Deploy("shop", "pack", nil)
 	for _, kind := range state.SourceKinds() {
@@ -50,31 +50,31 @@ func (s *shop) trigger(kind state.SourceKind, change func(*clusterpb.Trigger)) {
 func TestPoliciesFollowTheDefinitions(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
-	if p := s.book.Policy("queue/shop/queue"); p.Unknown || p.Serve || p.Lease != 30*time.Second || p.Attempts != 5 {
+	if p := s.router.Policy("queue/shop/queue"); p.Unknown || p.Serve || p.Lease != 30*time.Second || p.Attempts != 5 {
 		t.Errorf("queue without a trigger: %+v", p)
 	}
-	if p := s.book.Policy("trigger/shop/t"); !p.Unknown || p.Serve {
+	if p := s.router.Policy("trigger/shop/t"); !p.Unknown || p.Serve {
 		t.Errorf("unknown trigger: %+v", p)
 	}
-	if p := s.book.Policy("topic/shop/none"); !p.Unknown {
+	if p := s.router.Policy("topic/shop/none"); !p.Unknown {
 		t.Errorf("unknown topic: %+v", p)
 	}
-	if p := s.book.Policy("stream/shop/stream"); p.Retention != 24*time.Hour {
+	if p := s.router.Policy("stream/shop/stream"); p.Retention != 24*time.Hour {
 		t.Errorf("stream: %+v", p)
 	}
-	if p := s.book.Policy("async/shop/pack"); !p.Serve || p.MaxInFlight != 4*prefetch || p.Batch != 1 {
+	if p := s.router.Policy("async/shop/pack"); !p.Serve || p.MaxInFlight != 4*prefetch || p.Batch != 1 {
 		t.Errorf("async calls: %+v", p)
 	}
 	s.trigger(state.QueueSource, func(t *clusterpb.Trigger) { t.Batch, t.WindowMs, t.MaxConcurrency = 10, 500, 20 })
-	if p := s.book.Policy("queue/shop/queue"); !p.Serve || p.Batch != 10 || p.Window != 500*time.Millisecond || p.MaxInFlight != 20 || p.Lease != 0 {
+	if p := s.router.Policy("queue/shop/queue"); !p.Serve || p.Batch != 10 || p.Window != 500*time.Millisecond || p.MaxInFlight != 20 || p.Lease != 0 {
 		t.Errorf("queue with a trigger: %+v", p)
 	}
 	s.trigger(state.QueueSource, func(t *clusterpb.Trigger) { t.Batch = 10 })
-	if p := s.book.Policy("queue/shop/queue"); p.MaxInFlight != 4*prefetch*10 {
+	if p := s.router.Policy("queue/shop/queue"); p.MaxInFlight != 4*prefetch*10 {
 		t.Errorf("queue without a bound: %+v", p)
 	}
 	s.trigger(state.QueueSource, func(t *clusterpb.Trigger) { t.Disabled = true })
-	if p := s.book.Policy("queue/shop/queue"); p.Serve || p.Unknown {
+	if p := s.router.Policy("queue/shop/queue"); p.Serve || p.Unknown {
 		t.Errorf("disabled trigger: %+v", p)
 	}
 }
@@ -82,24 +82,24 @@ func TestPoliciesFollowTheDefinitions(t *testing.T) {
 func TestRulesFollowTheDefinitions(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
-	if r := s.book.Rule("async/shop/pack"); r.Function != "pack" || r.ResultRetention != ResultRetention || r.Retry != dispatch.DefaultRetry() {
+	if r := s.router.Rule("async/shop/pack"); r.Function != "pack" || r.ResultRetention != ResultRetention || r.Retry != dispatch.DefaultRetry() {
 		t.Errorf("async calls without settings: %+v", r)
 	}
-	if r := s.book.Rule("trigger/shop/t"); r != nil {
+	if r := s.router.Rule("trigger/shop/t"); r != nil {
 		t.Errorf("unknown trigger: %+v", r)
 	}
 	s.trigger(state.TopicSource, func(t *clusterpb.Trigger) {
 		t.OnFailure = &clusterpb.Destination{Kind: "queue", Name: "queue"}
 		t.Retry = &clusterpb.Retry{Attempts: 7}
 	})
-	first := s.book.Rule("trigger/shop/t")
+	first := s.router.Rule("trigger/shop/t")
 	if first.Retry.Attempts != 7 || *first.OnFailure != (dispatch.Destination{Kind: "queue", Name: "queue"}) || first.OnSuccess != nil {
 		t.Errorf("rule %+v", first)
 	}
-	if s.book.Rule("trigger/shop/t") != first {
+	if s.router.Rule("trigger/shop/t") != first {
 		t.Error("an unchanged rule was rebuilt")
 	}
-	if !s.book.Exists("shop", *first.OnFailure) || s.book.Exists("shop", dispatch.Destination{Kind: "bus", Name: "none"}) || !s.book.Exists("shop", dispatch.Destination{Kind: "function", Name: "pack:live"}) {
+	if !s.router.Exists("shop", *first.OnFailure) || s.router.Exists("shop", dispatch.Destination{Kind: "bus", Name: "none"}) || !s.router.Exists("shop", dispatch.Destination{Kind: "function", Name: "pack:live"}) {
 		t.Error("Exists does not distinguish destinations")
 	}
 }
@@ -123,7 +123,7 @@ func object(t *testing.T) []byte {
 	return body
 }
 
-func TestTriggersWantOnlyWhatTheyDescribe(t *testing.T) {
+func TestTriggerFilters(t *testing.T) {
 	t.Parallel()
 	order := &eventspb.Message{Id: "m1", Body: []byte(`{"total":120}`), Attributes: map[string]string{"type": "order.paid", "source": "web"}}
 	for _, c := range []struct {
@@ -147,7 +147,7 @@ func TestTriggersWantOnlyWhatTheyDescribe(t *testing.T) {
 			t.Parallel()
 			s := newShop(t)
 			s.trigger(c.kind, c.set)
-			p := s.book.Policy("trigger/shop/t")
+			p := s.router.Policy("trigger/shop/t")
 			if p.Accept == nil || p.Accept(c.m) != c.wants {
 				t.Errorf("accepted = %v", !c.wants)
 			}
@@ -190,7 +190,7 @@ func TestPayloadsHaveTheirFormat(t *testing.T) {
 			if c.kind == state.QueueSource {
 				queue = "queue/shop/queue"
 			}
-			got, err := s.book.Rule(queue).Payload(queue, []*eventspb.Delivery{{Message: c.m, Lease: &eventspb.Lease{Seq: 3, Attempt: 1}}})
+			got, err := s.router.Rule(queue).Payload(queue, []*eventspb.Delivery{{Message: c.m, Lease: &eventspb.Lease{Seq: 3, Attempt: 1}}})
 			if err != nil {
 				t.Fatal(err)
 			}

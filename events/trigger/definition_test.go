@@ -21,14 +21,14 @@ func (input) Spell(s setting.Setting) string  { return s.Name }
 func TestEveryKindAcceptsItsExampleAndDefaults(t *testing.T) {
 	t.Parallel()
 	for _, k := range Kinds() {
-		compiled, err := Parse("shop", "t", "f", input{k.Name: k.Example})
-		if err != nil || kindOf(compiled).Name != k.Name {
-			t.Fatalf("%s: got %v, %v", k.Name, compiled, err)
+		parsed, err := Parse("shop", "t", "f", input{k.Name: k.Example})
+		if err != nil || kindOf(parsed).Name != k.Name {
+			t.Fatalf("%s: got %v, %v", k.Name, parsed, err)
 		}
 		if k.HasSource() != slices.Contains(state.SourceKinds(), state.SourceKind(k.Name)) {
 			t.Errorf("%s: HasSource disagrees with state.SourceKinds", k.Name)
 		}
-		for _, s := range append(Values(compiled), SourceValues(SourceWithDefaults(&clusterpb.Source{Kind: k.Name}))...) {
+		for _, s := range append(Values(parsed), SourceValues(SourceWithDefaults(&clusterpb.Source{Kind: k.Name}))...) {
 			if err := s.Check(); err != nil || s.Default != "" && fmt.Sprint(s.Get()) != s.Default {
 				t.Errorf("%s: %s is %v (%v), want %s", k.Name, s.Name, s.Get(), err, s.Default)
 			}
@@ -74,7 +74,7 @@ func TestInvalidSourcesAreRejected(t *testing.T) {
 	}
 }
 
-func TestWarningsNameWhatDoesNotExistYet(t *testing.T) {
+func TestWarningsListMissingResources(t *testing.T) {
 	t.Parallel()
 	view := state.New().View()
 	hook := &clusterpb.Trigger{App: "shop", OnSuccess: &clusterpb.Destination{Kind: "url", Name: "https://x.example"}, OnFailure: &clusterpb.Destination{Kind: "function", Name: "f:live"}}

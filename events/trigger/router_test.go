@@ -28,38 +28,38 @@ func TestRoutesFollowTheDefinitions(t *testing.T) {
 	store := statetest.New(t)
 	store.Node("n")
 	store.Deploy("shop", "pack", nil)
-	var book trigger.Router
-	if _, err := book.Find(store.View(), "shop", "POST", "/orders/7"); !errors.Is(err, route.ErrNotFound) {
+	var router trigger.Router
+	if _, err := router.Find(store.View(), "shop", "POST", "/orders/7"); !errors.Is(err, route.ErrNotFound) {
 		t.Errorf("no routes: %v", err)
 	}
 
 	store.Trigger(post("order", "/orders/{id}", nil))
-	m, err := book.Find(store.View(), "shop", "POST", "/orders/7")
+	m, err := router.Find(store.View(), "shop", "POST", "/orders/7")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if m.Trigger.GetName() != "order" || m.Route != "POST /orders/{id}" || m.Parameters["id"] != "7" {
 		t.Errorf("found %s, %s, %v", m.Trigger.GetName(), m.Route, m.Parameters)
 	}
-	if method := (*route.MethodError)(nil); !errors.As(lookup(&book, store, "shop", "GET"), &method) {
+	if method := (*route.MethodError)(nil); !errors.As(lookup(&router, store, "shop", "GET"), &method) {
 		t.Error("the wrong method did not return a MethodError")
 	}
-	if err := lookup(&book, store, "bank", "POST"); !errors.Is(err, route.ErrNotFound) {
+	if err := lookup(&router, store, "bank", "POST"); !errors.Is(err, route.ErrNotFound) {
 		t.Errorf("another app: %v", err)
 	}
 
 	store.Trigger(post("order", "/orders/{id}", func(t *clusterpb.Trigger) { t.Disabled = true }))
-	if err := lookup(&book, store, "shop", "POST"); !errors.Is(err, route.ErrNotFound) {
+	if err := lookup(&router, store, "shop", "POST"); !errors.Is(err, route.ErrNotFound) {
 		t.Errorf("a disabled route: %v", err)
 	}
 }
 
-func lookup(book *trigger.Router, store *statetest.Cluster, app state.AppName, method string) error {
-	_, err := book.Find(store.View(), app, method, "/orders/7")
+func lookup(router *trigger.Router, store *statetest.Cluster, app state.AppName, method string) error {
+	_, err := router.Find(store.View(), app, method, "/orders/7")
 	return err
 }
 
-func TestEachRouteHasItsOwnRulesForOtherSites(t *testing.T) {
+func TestEachRouteHasItsOwnCORS(t *testing.T) {
 	t.Parallel()
 	store := statetest.New(t)
 	store.Node("n")
@@ -68,9 +68,9 @@ func TestEachRouteHasItsOwnRulesForOtherSites(t *testing.T) {
 		t.GetRoute().Cors = &clusterpb.Cors{Origins: []string{"https://a.example"}}
 	}))
 	store.Trigger(post("own", "/own", nil))
-	var book trigger.Router
+	var router trigger.Router
 	for path, allowed := range map[string]string{"/shared": "https://a.example", "/own": ""} {
-		m, err := book.Find(store.View(), "shop", "POST", path)
+		m, err := router.Find(store.View(), "shop", "POST", path)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -88,8 +88,8 @@ func TestBodiesMeetTheSchema(t *testing.T) {
 	store.Node("n")
 	store.Deploy("shop", "pack", nil)
 	store.Trigger(post("order", "/orders/{id}", func(t *clusterpb.Trigger) { t.Schema = `{"required":["total"]}` }))
-	var book trigger.Router
-	m, err := book.Find(store.View(), "shop", "POST", "/orders/7")
+	var router trigger.Router
+	m, err := router.Find(store.View(), "shop", "POST", "/orders/7")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,17 +18,17 @@ import (
 
 // cluster is a broker plus a control state with the function shop/f.
 type cluster struct {
-	t     *testing.T
-	store *statetest.Cluster
-	plane eventstest.Broker
+	t      *testing.T
+	store  *statetest.Cluster
+	broker eventstest.Broker
 	Syncer
 }
 
 func newCluster(t *testing.T) *cluster {
 	t.Helper()
 	keep := func(string) events.Policy { return events.Policy{Retention: time.Hour} }
-	c := &cluster{t: t, store: statetest.New(t), plane: eventstest.New(t, keep)}
-	c.Syncer = Syncer{Broker: c.plane, View: c.store.View, Fresh: func(context.Context) (*state.View, error) { return c.store.View(), nil }}
+	c := &cluster{t: t, store: statetest.New(t), broker: eventstest.New(t, keep)}
+	c.Syncer = Syncer{Broker: c.broker, View: c.store.View, Fresh: func(context.Context) (*state.View, error) { return c.store.View(), nil }}
 	c.store.Deploy("shop", "f", nil)
 	return c
 }
@@ -54,7 +54,7 @@ func (c *cluster) sync() {
 // subscriptions returns the broker's subscriptions as "STREAM QUEUE".
 func (c *cluster) subscriptions() []string {
 	c.t.Helper()
-	found, err := c.plane.Inspect(c.t.Context(), "")
+	found, err := c.broker.Inspect(c.t.Context(), "")
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func (c *cluster) subscriptions() []string {
 	return all
 }
 
-func TestTheEventPlaneFollowsTriggers(t *testing.T) {
+func TestSubscriptionsFollowTriggers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	c.source(state.TopicSource, "sales")
@@ -97,7 +97,7 @@ func TestALateSubscriptionBeginsWithItsTrigger(t *testing.T) {
 	c.source(state.TopicSource, "sales")
 	publish := func(id string, at int64) {
 		t.Helper()
-		if _, err := c.plane.Append(t.Context(), &eventspb.Append{Stream: "topic/shop/sales", Message: events.Encode(&eventspb.Message{Id: id, TimeUnixMs: at})}); err != nil {
+		if _, err := c.broker.Append(t.Context(), &eventspb.Append{Stream: "topic/shop/sales", Message: events.Encode(&eventspb.Message{Id: id, TimeUnixMs: at})}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -107,7 +107,7 @@ func TestALateSubscriptionBeginsWithItsTrigger(t *testing.T) {
 	c.sync()
 	deadline := time.Now().Add(time.Minute)
 	for {
-		page, err := c.plane.Browse(t.Context(), &eventspb.BrowseRequest{Queue: "trigger/shop/a", Max: 10})
+		page, err := c.broker.Browse(t.Context(), &eventspb.BrowseRequest{Queue: "trigger/shop/a", Max: 10})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -124,7 +124,7 @@ func TestALateSubscriptionBeginsWithItsTrigger(t *testing.T) {
 	}
 }
 
-func TestWhatWasDeletedLosesItsEvents(t *testing.T) {
+func TestDeletedResourcesLoseTheirEvents(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	c.source(state.QueueSource, "orders")
@@ -132,12 +132,12 @@ func TestWhatWasDeletedLosesItsEvents(t *testing.T) {
 		{Queue: "queue/shop/orders"}, {Queue: "queue/shop/gone"}, {Queue: "trigger/shop/gone"}, {Queue: "async/shop/f"}, {Stream: "topic/shop/gone"},
 	} {
 		a.Message = events.Encode(&eventspb.Message{Id: a.GetQueue() + a.GetStream()})
-		if _, err := c.plane.Append(t.Context(), a); err != nil {
+		if _, err := c.broker.Append(t.Context(), a); err != nil {
 			t.Fatal(err)
 		}
 	}
 	c.sync()
-	left, err := c.plane.Inspect(t.Context(), "")
+	left, err := c.broker.Inspect(t.Context(), "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -151,13 +151,13 @@ func TestWhatWasDeletedLosesItsEvents(t *testing.T) {
 	}
 }
 
-func TestASourceMadeAgainKeepsItsNewEvents(t *testing.T) {
+func TestRecreatedSourceKeepsItsNewEvents(t *testing.T) {
 	t.Parallel()
 	for _, to := range []*eventspb.Append{{Queue: "queue/shop/orders"}, {Stream: "topic/shop/sales"}} {
 		c := newCluster(t)
 		add := func(id string) {
 			a := &eventspb.Append{Queue: to.GetQueue(), Stream: to.GetStream(), Message: events.Encode(&eventspb.Message{Id: id})}
-			if _, err := c.plane.Append(t.Context(), a); err != nil {
+			if _, err := c.broker.Append(t.Context(), a); err != nil {
 				t.Fatal(err)
 			}
 		}

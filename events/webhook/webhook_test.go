@@ -46,7 +46,7 @@ func ExampleVerifier_Verify() {
 	// the signature does not match the body under any configured secret
 }
 
-func TestEachSchemeAcceptsItsSendersAndNobodyElse(t *testing.T) {
+func TestEachSchemeAcceptsOnlyValidSignatures(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1_800_000_000, 0)
 	const body = `{"a": 1}`
@@ -92,7 +92,7 @@ func TestEachSchemeAcceptsItsSendersAndNobodyElse(t *testing.T) {
 	}
 }
 
-func TestNewRefusesWhatAnybodyCouldSign(t *testing.T) {
+func TestNewRejectsInsecureConfig(t *testing.T) {
 	t.Parallel()
 	_, err := webhook.New(webhook.Config{Scheme: "sha1", Secrets: []string{"a", ""}, Tolerance: -1})
 	for _, want := range []string{"use github, stripe or hmac", "number 2 is empty", "must not be negative"} {

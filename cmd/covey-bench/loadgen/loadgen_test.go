@@ -45,7 +45,7 @@ func TestRunSendsExactlyTheCallsAsked(t *testing.T) {
 	}
 }
 
-func TestRunCountsWrongAnswersAsErrors(t *testing.T) {
+func TestRunCountsBadResponsesAsErrors(t *testing.T) {
 	t.Parallel()
 	var n atomic.Int64
 	addr := serve(t, func(w http.ResponseWriter, r *http.Request) {
@@ -69,7 +69,7 @@ func TestRunCountsWrongAnswersAsErrors(t *testing.T) {
 	}
 }
 
-func TestRunEndsByDuration(t *testing.T) {
+func TestRunStopsAfterDuration(t *testing.T) {
 	t.Parallel()
 	r, err := Run(t.Context(), Load{Addr: serve(t, echo), WantBody: 0, Callers: 2, Duration: 50 * time.Millisecond})
 	if err != nil {

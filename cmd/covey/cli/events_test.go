@@ -63,7 +63,7 @@ func (c *control) Put(_ context.Context, r io.Reader) (string, int64, error) {
 }
 
 // unused stubs the dependencies that these scripts never call.
-type idle struct {
+type unused struct {
 	invocation.Invoker
 	api.AccessKeys
 	invocation.Async
@@ -125,8 +125,8 @@ func startEvents(file string, functions ...string) (address, token string, stop 
 		return "", "", nil, err
 	}
 	cfg := api.DefaultConfig()
-	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations, cfg.AccessKeys = c, c, idle{}, operations{}, idle{}
-	cfg.Async = idle{}
+	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations, cfg.AccessKeys = c, c, unused{}, operations{}, unused{}
+	cfg.Async = unused{}
 	cfg.Events, cfg.Publisher = plane, publish.New(plane, nil, c, clock.System{})
 	cfg.Tables = tables.New(plane, clock.System{})
 	requests := &auth.Requests{Known: func() auth.Known { return c.View() }, Clock: clock.System{}}

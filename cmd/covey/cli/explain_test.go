@@ -23,7 +23,7 @@ func TestEveryReasonIsExplained(t *testing.T) {
 	}
 }
 
-func TestWaySumsUpAttempts(t *testing.T) {
+func TestPathSummary(t *testing.T) {
 	t.Parallel()
 	refused := wire.AttemptRecord{Node: "b", Error: "full"}
 	for _, c := range []struct {
@@ -44,7 +44,7 @@ func TestWaySumsUpAttempts(t *testing.T) {
 	}
 }
 
-func TestTimeInNoStepIsShown(t *testing.T) {
+func TestUnattributedTimeIsShown(t *testing.T) {
 	t.Parallel()
 	at := &wire.AttemptRecord{Took: 10 * time.Millisecond, Steps: []wire.Step{{Name: "place", Took: time.Second}, {Name: "run", Took: 6 * time.Millisecond}}}
 	var b strings.Builder

@@ -17,37 +17,37 @@ import (
 )
 
 // syncBuffer is a buffer that the command writes while the test reads.
-type shared struct {
+type syncBuffer struct {
 	mu sync.Mutex
 	b  strings.Builder
 }
 
-func (s *shared) Write(p []byte) (int, error) {
+func (s *syncBuffer) Write(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.b.Write(p)
 }
 
-func (s *shared) String() string {
+func (s *syncBuffer) String() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.b.String()
 }
 
 // runProcess is a running `covey run` command.
-type served struct {
+type runProcess struct {
 	t      *testing.T
 	dir    string
 	url    string
-	stderr *shared
+	stderr *syncBuffer
 	end    func() int
 }
 
 // startRun serves the files with `covey run` until the test finishes.
-func startRun(t *testing.T, files map[string]string) *served {
+func startRun(t *testing.T, files map[string]string) *runProcess {
 	t.Helper()
 	testenv.Root(t)
-	s := &served{t: t, dir: t.TempDir(), stderr: &shared{}}
+	s := &runProcess{t: t, dir: t.TempDir(), stderr: &syncBuffer{}}
 	for name, content := range files {
 		s.save(name, content)
 	}
@@ -77,7 +77,7 @@ func startRun(t *testing.T, files map[string]string) *served {
 }
 
 // save replaces a file as editors do.
-func (s *served) save(name, content string) {
+func (s *runProcess) save(name, content string) {
 	s.t.Helper()
 	path := filepath.Join(s.dir, name)
 	aside := path + "~"
@@ -87,7 +87,7 @@ func (s *served) save(name, content string) {
 }
 
 // call sends an event and returns the status and body.
-func (s *served) call(event string) (int, string) {
+func (s *runProcess) call(event string) (int, string) {
 	s.t.Helper()
 	resp, err := http.Post(s.url, "text/plain", strings.NewReader(event))
 	if err != nil {
@@ -102,7 +102,7 @@ func (s *served) call(event string) (int, string) {
 }
 
 // await polls until check returns nil. A failure shows what the command printed.
-func (s *served) await(check func() error) {
+func (s *runProcess) await(check func() error) {
 	s.t.Helper()
 	testenv.Poll(s.t, func() error {
 		if err := check(); err != nil {
@@ -113,7 +113,7 @@ func (s *served) await(check func() error) {
 }
 
 // awaitResponse polls until the function returns want.
-func (s *served) awaitAnswer(want string) {
+func (s *runProcess) awaitResponse(want string) {
 	s.t.Helper()
 	s.await(func() error {
 		if status, got := s.call("x"); status != http.StatusOK || got != want {
@@ -124,7 +124,7 @@ func (s *served) awaitAnswer(want string) {
 }
 
 // awaitStderr waits for a line on standard error.
-func (s *served) awaitSaid(want string) {
+func (s *runProcess) awaitStderr(want string) {
 	s.t.Helper()
 	s.await(func() error {
 		if got := s.stderr.String(); !strings.Contains(got, want) {
@@ -136,27 +136,27 @@ func (s *served) awaitSaid(want string) {
 
 // awaitVersion waits for a version's ready message, which can follow its first
 // responses.
-func (s *served) awaitVersion(n int) {
+func (s *runProcess) awaitVersion(n int) {
 	s.t.Helper()
-	s.awaitSaid(fmt.Sprintf("version %d is ready", n))
+	s.awaitStderr(fmt.Sprintf("version %d is ready", n))
 }
 
 func TestIntegrationRunFollowsTheFiles(t *testing.T) {
 	t.Parallel()
 	s := startRun(t, map[string]string{"f": "#!/bin/sh\necho one\n"})
-	s.awaitAnswer("one\n")
+	s.awaitResponse("one\n")
 	s.save("f", "#!/bin/sh\necho two\n")
-	s.awaitAnswer("two\n")
+	s.awaitResponse("two\n")
 	s.awaitVersion(2)
 	// After an error the previous version keeps serving, and the next save recovers.
 	s.save("covey.yaml", "nmae: f\n")
-	s.awaitSaid("covey.yaml:1: unknown key")
-	s.awaitSaid("still serving version 2")
-	s.awaitAnswer("two\n")
+	s.awaitStderr("covey.yaml:1: unknown key")
+	s.awaitStderr("still serving version 2")
+	s.awaitResponse("two\n")
 	s.save("covey.yaml", "env: {A: three}\n")
 	s.awaitVersion(3)
 	s.save("f", "#!/bin/sh\necho $A\n")
-	s.awaitAnswer("three\n")
+	s.awaitResponse("three\n")
 	s.awaitVersion(4)
 	if got := s.end(); got != ExitOK {
 		t.Errorf("exit code %d", got)
@@ -166,7 +166,7 @@ func TestIntegrationRunFollowsTheFiles(t *testing.T) {
 	}
 }
 
-func TestIntegrationRunMakesNoVersionOfFilesThatAreLeftOut(t *testing.T) {
+func TestIntegrationRunIgnoresExcludedFiles(t *testing.T) {
 	t.Parallel()
 	builds := filepath.Join(t.TempDir(), "builds")
 	s := startRun(t, map[string]string{
@@ -174,7 +174,7 @@ func TestIntegrationRunMakesNoVersionOfFilesThatAreLeftOut(t *testing.T) {
 		".coveyignore": "notes\n",
 		"f":            "#!/bin/sh\necho one\n",
 	})
-	s.awaitAnswer("one\n")
+	s.awaitResponse("one\n")
 	s.save("notes", "x")
 	s.await(func() error {
 		raw, err := os.ReadFile(builds)
@@ -184,7 +184,7 @@ func TestIntegrationRunMakesNoVersionOfFilesThatAreLeftOut(t *testing.T) {
 		return err
 	})
 	s.save("f", "#!/bin/sh\necho two\n")
-	s.awaitAnswer("two\n")
+	s.awaitResponse("two\n")
 	s.awaitVersion(2)
 }
 
@@ -195,11 +195,11 @@ func TestIntegrationRunBuildsOnceForEachSave(t *testing.T) {
 		"covey.yaml": "build: mkdir -p out && date +%N > out/stamp && cp src out/f && echo build >> " + builds + "\ncode: out\n",
 		"src":        "#!/bin/sh\necho one\n",
 	})
-	s.awaitAnswer("one\n")
+	s.awaitResponse("one\n")
 	s.save("src", "#!/bin/sh\necho two\n")
-	s.awaitAnswer("two\n")
+	s.awaitResponse("two\n")
 	s.save("src", "#!/bin/sh\necho three\n")
-	s.awaitAnswer("three\n")
+	s.awaitResponse("three\n")
 	raw, err := os.ReadFile(builds)
 	if err != nil {
 		t.Fatal(err)
@@ -218,8 +218,8 @@ func TestIntegrationRunShowsCallsAndLogs(t *testing.T) {
 	if status, got := s.call("bad\n"); status != http.StatusInternalServerError || !strings.Contains(got, `"function_error"`) {
 		t.Errorf("got %d %q", status, got)
 	}
-	s.awaitSaid("err   noted")
-	s.awaitSaid("call  POST / 200, 5 B, ")
-	s.awaitSaid("call  POST / 500, ")
-	s.awaitSaid("ExitCode: exit status 1")
+	s.awaitStderr("err   noted")
+	s.awaitStderr("call  POST / 200, 5 B, ")
+	s.awaitStderr("call  POST / 500, ")
+	s.awaitStderr("ExitCode: exit status 1")
 }

@@ -99,7 +99,7 @@ func TestScreenShowsWhyThereIsNoReport(t *testing.T) {
 	}
 }
 
-func TestScreenEndsWhenTryingAgainCannotHelp(t *testing.T) {
+func TestScreenExitsOnPermanentError(t *testing.T) {
 	t.Parallel()
 	s := newScreen(t)
 	s.updates <- topUpdate{err: &client.Error{Problem: wire.Problem{Status: http.StatusForbidden, Code: wire.CodeDenied}}}
@@ -109,7 +109,7 @@ func TestScreenEndsWhenTryingAgainCannotHelp(t *testing.T) {
 }
 
 // TestFollowTopReconnects breaks the first stream after one report.
-func TestFollowTopAsksAgain(t *testing.T) {
+func TestFollowTopReconnects(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		writeJSON(w, http.StatusOK, busyTop(""))

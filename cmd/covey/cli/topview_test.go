@@ -114,7 +114,7 @@ func TestEverySortOrdersFunctions(t *testing.T) {
 	}
 }
 
-func TestPercentCellNeverRoundsToNothingOrAll(t *testing.T) {
+func TestPercentCellNeverRoundsToZeroOrHundred(t *testing.T) {
 	t.Parallel()
 	for ratio, want := range map[float64]string{0: "0%", 0.00001: "<0.1%", 0.012: "1.2%", 0.25: "25%", 0.9999: "99%", 1: "100%"} {
 		if got := percentCell(ratio); got != want {

@@ -94,7 +94,7 @@ var changes = []struct{ zone, day string }{
 	{"UTC", "2028-02-29"},
 }
 
-func TestCronAgreesWithAClockOnTheWall(t *testing.T) {
+func TestCronMatchesNaiveImplementation(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		c := rapid.SampledFrom(changes).Draw(t, "change")
@@ -129,7 +129,7 @@ func TestCronAgreesWithAClockOnTheWall(t *testing.T) {
 	})
 }
 
-func TestDueAgreesWithAllTicks(t *testing.T) {
+func TestDueMatchesFullEnumeration(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		s, err := cron.Parse(rapid.SampledFrom([]string{"*/7 * * * *", "0 3 * * *", "rate(11 minutes)", "30 1-3 * * 0", "at(2026-10-25T02:30:00)"}).Draw(t, "expr"), "Europe/Berlin")

@@ -32,7 +32,7 @@ const (
 // Broker is the part of the event broker that a Runner uses.
 type Broker interface {
 	Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error)
-	Get(ctx context.Context, space, key string) (*eventspb.Item, error)
+	Get(ctx context.Context, keyspace, key string) (*eventspb.Item, error)
 	Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error)
 }
 

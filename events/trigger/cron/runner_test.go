@@ -20,39 +20,39 @@ import (
 
 // fixture is a real broker plus a control state with the function "f". It runs in fake
 // time, starting at midnight UTC on 1 January 2000.
-type tower struct {
-	t     *testing.T
-	store *statetest.Cluster
-	plane eventstest.Broker
-	down  bool // the broker is unavailable
+type fixture struct {
+	t      *testing.T
+	store  *statetest.Cluster
+	broker eventstest.Broker
+	down   bool // the broker is unavailable
 }
 
-func (w *tower) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
+func (w *fixture) Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
 	if w.down {
 		return nil, events.ErrUnavailable
 	}
-	return w.plane.Commit(ctx, txn)
+	return w.broker.Commit(ctx, txn)
 }
 
-func (w *tower) Get(ctx context.Context, space, key string) (*eventspb.Item, error) {
-	return w.plane.Get(ctx, space, key)
+func (w *fixture) Get(ctx context.Context, keyspace, key string) (*eventspb.Item, error) {
+	return w.broker.Get(ctx, keyspace, key)
 }
 
-func (w *tower) Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error) {
-	return w.plane.Inspect(ctx, prefix)
+func (w *fixture) Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error) {
+	return w.broker.Inspect(ctx, prefix)
 }
 
-func inTower(t *testing.T, test func(t *testing.T, w *tower)) {
+func withFixture(t *testing.T, test func(t *testing.T, w *fixture)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := &tower{t: t, store: statetest.New(t), plane: eventstest.New(t, nil)}
+		w := &fixture{t: t, store: statetest.New(t), broker: eventstest.New(t, nil)}
 		w.store.Deploy("default", "f", nil)
 		test(t, w)
 	})
 }
 
-func (w *tower) schedule(expression string, change func(*clusterpb.Trigger)) {
+func (w *fixture) schedule(expression string, change func(*clusterpb.Trigger)) {
 	w.t.Helper()
 	t := &clusterpb.Trigger{App: "default", Name: "s", Function: "f", From: &clusterpb.Trigger_Schedule{Schedule: &clusterpb.Schedule{Expression: expression}}}
 	if change != nil {
@@ -62,7 +62,7 @@ func (w *tower) schedule(expression string, change func(*clusterpb.Trigger)) {
 }
 
 // lead starts a Runner and returns a function that stops it.
-func (w *tower) lead() (stop func()) {
+func (w *fixture) lead() (stop func()) {
 	ticker := &Runner{Broker: w, View: w.store.View, Clock: clock.System{}, Logger: zerolog.New(zerolog.NewTestWriter(w.t))}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
@@ -71,9 +71,9 @@ func (w *tower) lead() (stop func()) {
 }
 
 // fired returns the scheduled times of the queued events, as hours and minutes.
-func (w *tower) fired() []string {
+func (w *fixture) fired() []string {
 	w.t.Helper()
-	page, err := w.plane.Browse(w.t.Context(), &eventspb.BrowseRequest{Queue: "trigger/default/s", Max: 1000})
+	page, err := w.broker.Browse(w.t.Context(), &eventspb.BrowseRequest{Queue: "trigger/default/s", Max: 1000})
 	if err != nil && !errors.Is(err, events.ErrNotFound) {
 		w.t.Fatal(err)
 	}
@@ -88,15 +88,15 @@ func (w *tower) fired() []string {
 	return all
 }
 
-func (w *tower) want(runs ...string) {
+func (w *fixture) want(runs ...string) {
 	w.t.Helper()
 	if got := w.fired(); !slices.Equal(got, runs) {
 		w.t.Errorf("fired %v, want %v", got, runs)
 	}
 }
 
-func TestEachTickIsRecordedOnceWhoeverLeads(t *testing.T) {
-	inTower(t, func(t *testing.T, w *tower) {
+func TestEachRunIsRecordedOnceAcrossLeaders(t *testing.T) {
+	withFixture(t, func(t *testing.T, w *fixture) {
 		w.schedule("*/5 * * * *", nil)
 		first := w.lead()
 		time.Sleep(7 * time.Minute)
@@ -109,16 +109,16 @@ func TestEachTickIsRecordedOnceWhoeverLeads(t *testing.T) {
 	})
 }
 
-func TestMissedTicksFollowTheirPolicy(t *testing.T) {
+func TestMissedRunsFollowTheirPolicy(t *testing.T) {
 	for misfire, want := range map[string][]string{
 		"once": {"00:05", "00:30", "00:35"}, "skip": {"00:05", "00:35"}, "all": {"00:05", "00:10", "00:15", "00:20", "00:25", "00:30", "00:35"},
 	} {
 		t.Run(misfire, func(t *testing.T) {
-			inTower(t, func(t *testing.T, w *tower) {
+			withFixture(t, func(t *testing.T, w *fixture) {
 				w.schedule("*/5 * * * *", func(t *clusterpb.Trigger) { t.GetSchedule().Misfire = misfire })
-				w.lead1(6 * time.Minute)
+				w.leadFor(6 * time.Minute)
 				time.Sleep(26 * time.Minute) // no leader
-				w.lead1(4 * time.Minute)
+				w.leadFor(4 * time.Minute)
 				w.want(want...)
 			})
 		})
@@ -126,14 +126,14 @@ func TestMissedTicksFollowTheirPolicy(t *testing.T) {
 }
 
 // leadFor runs a Runner for the given duration.
-func (w *tower) lead1(d time.Duration) {
+func (w *fixture) leadFor(d time.Duration) {
 	stop := w.lead()
 	time.Sleep(d)
 	stop()
 }
 
-func TestPausedOrChangedScheduleBeginsAnew(t *testing.T) {
-	inTower(t, func(t *testing.T, w *tower) {
+func TestPausedOrChangedScheduleDoesNotCatchUp(t *testing.T) {
+	withFixture(t, func(t *testing.T, w *fixture) {
 		w.schedule("*/5 * * * *", nil)
 		defer w.lead()()
 		time.Sleep(6 * time.Minute)
@@ -148,13 +148,13 @@ func TestPausedOrChangedScheduleBeginsAnew(t *testing.T) {
 	})
 }
 
-func TestTickIsLeftOutWhileTheOneBeforeIsAtWork(t *testing.T) {
-	inTower(t, func(t *testing.T, w *tower) {
+func TestOverlappingRunIsSkipped(t *testing.T) {
+	withFixture(t, func(t *testing.T, w *fixture) {
 		w.schedule("* * * * *", func(t *clusterpb.Trigger) { t.GetSchedule().NoOverlap = true })
 		defer w.lead()()
 		time.Sleep(3*time.Minute + time.Second)
 		w.want("00:01")
-		if _, err := w.plane.Commit(t.Context(), &eventspb.Txn{Purges: []*eventspb.Purge{{Queue: "trigger/default/s"}}}); err != nil {
+		if _, err := w.broker.Commit(t.Context(), &eventspb.Txn{Purges: []*eventspb.Purge{{Queue: "trigger/default/s"}}}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
@@ -162,8 +162,8 @@ func TestTickIsLeftOutWhileTheOneBeforeIsAtWork(t *testing.T) {
 	})
 }
 
-func TestTicksWaitForTheEventPlane(t *testing.T) {
-	inTower(t, func(t *testing.T, w *tower) {
+func TestRunsWaitForTheBroker(t *testing.T) {
+	withFixture(t, func(t *testing.T, w *fixture) {
 		w.schedule("*/5 * * * *", func(t *clusterpb.Trigger) { t.GetSchedule().JitterMs = 60_000 })
 		w.down = true
 		stop := w.lead()
@@ -171,7 +171,7 @@ func TestTicksWaitForTheEventPlane(t *testing.T) {
 		stop()
 		w.want()
 		w.down = false
-		w.lead1(8 * time.Minute)
+		w.leadFor(8 * time.Minute)
 		w.want("00:05", "00:10", "00:15")
 	})
 }

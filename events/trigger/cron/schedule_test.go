@@ -88,7 +88,7 @@ func TestExpressionsMeanWhatPeopleExpect(t *testing.T) {
 	}
 }
 
-func TestParseSaysWhatIsWrong(t *testing.T) {
+func TestParseErrors(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ expr, zone, want string }{
 		{"", "", "has 0 fields"},

@@ -52,7 +52,7 @@ type flags struct {
 }
 
 // loadAndMake loads and builds a function.
-func made(t *testing.T, path string, opts flags) (*Code, error) {
+func loadAndMake(t *testing.T, path string, opts flags) (*Code, error) {
 	t.Helper()
 	s, err := Load(path)
 	if err != nil {
@@ -67,7 +67,7 @@ func made(t *testing.T, path string, opts flags) (*Code, error) {
 	return s.Make(t.Context(), Options{Platforms: opts.Platforms, Dir: t.TempDir(), Output: io.Discard})
 }
 
-func TestRuntimeHandlerAndMachineByTheFiles(t *testing.T) {
+func TestDetectsRuntimeHandlerAndPlatform(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		name  string
@@ -115,7 +115,7 @@ func TestRuntimeHandlerAndMachineByTheFiles(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			code, err := made(t, filepath.Join(tree(t, tc.files), tc.file), tc.opts)
+			code, err := loadAndMake(t, filepath.Join(tree(t, tc.files), tc.file), tc.opts)
 			if tc.err != "" {
 				if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), tc.err) {
 					t.Errorf("got %v, want %q", err, tc.err)
@@ -144,27 +144,27 @@ func TestManifestAndFlags(t *testing.T) {
 		"secret.txt":      "",
 		"node_modules/.x": "",
 	})
-	if _, err := made(t, dir, flags{}); err == nil || !strings.Contains(err.Error(), "src/app.py") {
+	if _, err := loadAndMake(t, dir, flags{}); err == nil || !strings.Contains(err.Error(), "src/app.py") {
 		t.Errorf("python: %v", err)
 	}
-	code, err := made(t, dir, flags{Runtime: "nodejs"})
+	code, err := loadAndMake(t, dir, flags{Runtime: "nodejs"})
 	if err != nil || code.Runtime != "nodejs" || code.Handler != "src/app.run" {
 		t.Fatalf("%+v, %v", code, err)
 	}
-	if got, want := inside(t, code.Artifacts[0].Path), []string{"node_modules/.x", "src/app.js"}; !slices.Equal(got, want) {
+	if got, want := listZip(t, code.Artifacts[0].Path), []string{"node_modules/.x", "src/app.js"}; !slices.Equal(got, want) {
 		t.Errorf("packed %q, want %q", got, want)
 	}
 	if err := os.WriteFile(filepath.Join(dir, "covey.yaml"), []byte("nmae: f"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	_, err = made(t, dir, flags{})
+	_, err = loadAndMake(t, dir, flags{})
 	if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), `covey.yaml:1: unknown key "nmae"`) {
 		t.Errorf("invalid manifest: %v", err)
 	}
 }
 
 // listZip lists an archive's files.
-func inside(t *testing.T, path string) []string {
+func listZip(t *testing.T, path string) []string {
 	t.Helper()
 	zr, err := zip.OpenReader(path)
 	if err != nil {
@@ -178,7 +178,7 @@ func inside(t *testing.T, path string) []string {
 	return names
 }
 
-func TestBuildMakesWhatIsDeployed(t *testing.T) {
+func TestBuildOutputIsDeployed(t *testing.T) {
 	t.Parallel()
 	dir := tree(t, map[string]string{
 		"covey.yaml": "build: mkdir -p out && cp src.txt out/app.wasm && echo built\ncode: out/app.wasm\n", "src.txt": "\x00asm",
@@ -192,7 +192,7 @@ func TestBuildMakesWhatIsDeployed(t *testing.T) {
 	if err != nil || code.Runtime != "wasm" || output.String() != "built\n" {
 		t.Fatalf("%+v, %v, %q", code, err, output.String())
 	}
-	if got := inside(t, code.Artifacts[0].Path); !slices.Equal(got, []string{"app.wasm"}) {
+	if got := listZip(t, code.Artifacts[0].Path); !slices.Equal(got, []string{"app.wasm"}) {
 		t.Errorf("packed %q", got)
 	}
 	s.Manifest.Build = "exit 3"
@@ -202,7 +202,7 @@ func TestBuildMakesWhatIsDeployed(t *testing.T) {
 	}
 }
 
-func TestZipIsTakenAsItIs(t *testing.T) {
+func TestZipIsUsedUnchanged(t *testing.T) {
 	t.Parallel()
 	var b bytes.Buffer
 	w := zip.NewWriter(&b)
@@ -219,23 +219,23 @@ func TestZipIsTakenAsItIs(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := tree(t, map[string]string{"f.zip": b.String(), "bad.zip": "no zip"})
-	code, err := made(t, filepath.Join(dir, "f.zip"), flags{})
+	code, err := loadAndMake(t, filepath.Join(dir, "f.zip"), flags{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if a := code.Artifacts[0]; code.Runtime != "lambda" || a.Path != filepath.Join(dir, "f.zip") || a.Arch != "arm64" {
 		t.Errorf("got %+v", code)
 	}
-	if _, err := made(t, filepath.Join(dir, "f.zip"), flags{Runtime: "go"}); err == nil {
+	if _, err := loadAndMake(t, filepath.Join(dir, "f.zip"), flags{Runtime: "go"}); err == nil {
 		t.Error("a zip was accepted for the go runtime")
 	}
-	_, err = made(t, filepath.Join(dir, "bad.zip"), flags{})
+	_, err = loadAndMake(t, filepath.Join(dir, "bad.zip"), flags{})
 	if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), "not a zip") {
 		t.Errorf("invalid zip: %v", err)
 	}
 }
 
-func TestGoIsBuiltOrTaken(t *testing.T) {
+func TestGoSourceAndPrebuiltBinaries(t *testing.T) {
 	t.Parallel()
 	dir := tree(t, map[string]string{
 		"go.mod": "module example.com/f\n\ngo 1.26\n", "main.go": "package main\n\nfunc main() {}\n", "main_test.go": "package main\n",
@@ -259,18 +259,18 @@ func TestGoIsBuiltOrTaken(t *testing.T) {
 	}
 	// A binary that does not link the SDK is detected as exec.
 	built := code.Artifacts[0].Path
-	if alone, err := made(t, built, flags{}); err != nil || alone.Runtime != "exec" || alone.Artifacts[0].Arch != "amd64" {
+	if alone, err := loadAndMake(t, built, flags{}); err != nil || alone.Runtime != "exec" || alone.Artifacts[0].Arch != "amd64" {
 		t.Errorf("%+v, %v", alone, err)
 	}
-	if alone, err := made(t, built, flags{Runtime: "go"}); err != nil || alone.Artifacts[0].Path != built {
+	if alone, err := loadAndMake(t, built, flags{Runtime: "go"}); err != nil || alone.Artifacts[0].Path != built {
 		t.Errorf("%+v, %v", alone, err)
 	}
-	if _, err := made(t, dir, flags{Platforms: []string{runtime.GOARCH}}); err == nil || !strings.Contains(err.Error(), "OS/ARCH") {
+	if _, err := loadAndMake(t, dir, flags{Platforms: []string{runtime.GOARCH}}); err == nil || !strings.Contains(err.Error(), "OS/ARCH") {
 		t.Errorf("incomplete platform: %v", err)
 	}
 }
 
-func TestTooMuchIsSaidBeforeAnythingIsPacked(t *testing.T) {
+func TestSizeLimitIsCheckedBeforePacking(t *testing.T) {
 	t.Parallel()
 	dir := tree(t, map[string]string{"main.py": ""})
 	big, err := os.Create(filepath.Join(dir, "model.bin"))
@@ -280,13 +280,13 @@ func TestTooMuchIsSaidBeforeAnythingIsPacked(t *testing.T) {
 	if err := errors.Join(big.Truncate(251<<20), big.Close()); err != nil {
 		t.Fatal(err)
 	}
-	_, err = made(t, dir, flags{})
+	_, err = loadAndMake(t, dir, flags{})
 	if _, ok := errors.AsType[*InputError](err); !ok || !strings.Contains(err.Error(), "model.bin 251 MiB") || !strings.Contains(err.Error(), ".coveyignore") {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestProgramsWithTheSDKAreKnown(t *testing.T) {
+func TestDetectsSDKPrograms(t *testing.T) {
 	t.Parallel()
 	// The test binary belongs to this module, which contains the SDK.
 	self, err := os.Executable()

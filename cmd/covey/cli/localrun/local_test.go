@@ -22,7 +22,7 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-func TestProblemsAreTheClusters(t *testing.T) {
+func TestProblemsMatchTheCluster(t *testing.T) {
 	t.Parallel()
 	initial := &plugins.InitError{Type: "SyntaxError", Message: "m", Stack: "a\nb\n"}
 	for _, tc := range []struct {
@@ -54,7 +54,7 @@ func TestProblemsAreTheClusters(t *testing.T) {
 	}
 }
 
-func TestOnlyThisMachineIsAnswered(t *testing.T) {
+func TestOnlyLocalRequestsAreAccepted(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		host, origin string
@@ -119,7 +119,7 @@ func write(t *testing.T, dir, name, content string) {
 	}
 }
 
-func TestWatcherSeesWhatMatters(t *testing.T) {
+func TestWatcherReportsRelevantChanges(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	write(t, dir, "a.py", "1")
