@@ -2,10 +2,12 @@ package dispatch
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/events"
@@ -135,4 +137,83 @@ func (d *Dispatcher) work(ctx context.Context, w *events.Work) {
 		j.run(ctx)
 	}
 	d.settle(ctx, j.queue, j.settlements(ctx))
+}
+
+// slots counts how many more messages this node can lease. It is safe for concurrent
+// use.
+type slots struct {
+	mu    sync.Mutex
+	free  int           // guarded by mu; negative if a batch was larger than requested
+	freed chan struct{} // capacity 1; signals that a slot was released
+}
+
+func newSlots(n int) *slots { return &slots{free: n, freed: make(chan struct{}, 1)} }
+
+// wait blocks until slots are free and returns their number. It returns 0 if ctx is
+// done first.
+func (p *slots) wait(ctx context.Context) int {
+	for {
+		p.mu.Lock()
+		free := p.free
+		p.mu.Unlock()
+		if free > 0 {
+			return free
+		}
+		select {
+		case <-ctx.Done():
+			return 0
+		case <-p.freed:
+		}
+	}
+}
+
+func (p *slots) acquire(n int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.free -= n
+}
+
+func (p *slots) release(n int) {
+	p.acquire(-n)
+	select {
+	case p.freed <- struct{}{}:
+	default:
+	}
+}
+
+type metrics struct {
+	settled *prometheus.CounterVec
+	lost    *prometheus.CounterVec
+}
+
+func newMetrics(r prometheus.Registerer, p *slots) (*metrics, error) {
+	m := &metrics{
+		settled: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "covey_dispatch_settled_total", Help: "Messages settled by this node, by queue and verdict: done, retry, release or dead.",
+		}, []string{"queue", "verdict"}),
+		lost: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "covey_dispatch_lost_total", Help: "Messages whose lease was lost during processing on this node, by queue.",
+		}, []string{"queue"}),
+	}
+	free := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "covey_dispatch_free_slots", Help: "Number of additional messages that this node can lease.",
+	}, func() float64 {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return float64(p.free)
+	})
+	return m, errors.Join(r.Register(m.settled), r.Register(m.lost), r.Register(free))
+}
+
+func verdictName(v eventspb.Verdict) string {
+	switch v {
+	case eventspb.Verdict_VERDICT_DONE:
+		return "done"
+	case eventspb.Verdict_VERDICT_RETRY:
+		return "retry"
+	case eventspb.Verdict_VERDICT_RELEASE:
+		return "release"
+	default:
+		return "dead"
+	}
 }

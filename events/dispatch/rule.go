@@ -1,9 +1,11 @@
 package dispatch
 
 import (
+	"math/rand/v2"
 	"time"
 
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 // Rule describes how to process a queue's messages. It must not be modified once in
@@ -71,3 +73,24 @@ const (
 // Destination is the target of a record. Name is a resource in the function's app, or
 // the full URL for ToURL.
 type Destination struct{ Kind, Name string }
+
+// Bounds on the redelivery delay for a call that did not start. Such attempts are not
+// counted, so the delay grows with the message's age instead.
+const (
+	minReleaseDelay = 500 * time.Millisecond
+	maxReleaseDelay = time.Minute
+)
+
+// delay returns the backoff after the nth failed attempt. It is random between the
+// minimum and a doubling upper bound, so messages that failed together are not retried
+// together.
+func (r *Retry) delay(n uint32) time.Duration {
+	bound := backoff.Exponential(r.MinBackoff, r.MaxBackoff, int(n))
+	return r.MinBackoff + rand.N(max(bound-r.MinBackoff, 1))
+}
+
+// releaseDelay returns the redelivery delay for a message of the given age whose call
+// did not start.
+func releaseDelay(age time.Duration) time.Duration {
+	return backoff.Jitter(min(max(age/2, minReleaseDelay), maxReleaseDelay))
+}

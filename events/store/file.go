@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"math/bits"
 	"sync"
 
 	"go.etcd.io/bbolt"
@@ -106,3 +107,6 @@ func (f *file) closeLocked() error {
 	}
 	return boltfile.Close(f.DB)
 }
+
+// mapSize is the initial memory map size: 64 GiB, or 0 on 32-bit platforms.
+const mapSize = (64 << 30) * (bits.UintSize / 64)

@@ -2,7 +2,10 @@ package store
 
 import (
 	"encoding/binary"
+	"errors"
 	"sort"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store/storepb"
@@ -139,4 +142,127 @@ func (d *writeTxn) dropStream(name string) {
 	d.discard(s.GetId(), storepb.Garbage_KIND_STREAM)
 	d.descriptors[descriptorKey{streams, name}] = &descriptor{changed: true}
 	d.removeCursors(func(stream, _ string) bool { return stream == name })
+}
+
+// cursorKey returns a subscription's key. A stream's subscriptions sort together.
+func cursorKey(stream, queue string) []byte { return append(text(nil, stream), queue...) }
+
+// cursor returns the last position that a subscription has examined.
+func (v *view) cursor(key []byte) (uint64, bool) {
+	value := v.buckets[cursors].Get(key)
+	if value == nil {
+		return 0, false
+	}
+	return v.position(value), true
+}
+
+func (v *view) position(value []byte) uint64 {
+	if len(value) != 8 {
+		v.corrupt(cursors, errors.New("invalid position"))
+	}
+	position, _ := cutNumber(value)
+	return position
+}
+
+// subscribe creates a subscription or moves its cursor.
+func (d *writeTxn) subscribe(s *eventspb.Subscribe) {
+	key := cursorKey(s.GetStream(), s.GetQueue())
+	if d.has(cursors, key) && !s.GetReplay() {
+		return
+	}
+	stream := d.stream(s.GetStream())
+	next := stream.GetLast() + 1
+	switch from := s.GetFrom().(type) {
+	case *eventspb.Subscribe_Position:
+		next = min(max(from.Position, stream.GetFirst()), next)
+	case *eventspb.Subscribe_TimeUnixMs:
+		next = d.since(stream, from.TimeUnixMs)
+	}
+	d.put(cursors, key, number(nil, next-1))
+}
+
+// unsubscribe removes a subscription.
+func (d *writeTxn) unsubscribe(u *eventspb.Unsubscribe) {
+	d.remove(cursors, cursorKey(u.GetStream(), u.GetQueue()))
+}
+
+// removeCursors removes all matching subscriptions.
+func (d *writeTxn) removeCursors(match func(stream, queue string) bool) {
+	var gone [][]byte
+	d.each(cursors, nil, nil, func(key, _ []byte) bool {
+		if stream, queue := cutText(key); match(stream, string(queue)) {
+			gone = append(gone, key)
+		}
+		return true
+	})
+	for _, key := range gone {
+		d.remove(cursors, key)
+	}
+}
+
+// Records returns up to max records starting at from, and the position to resume from.
+// Only the first record may exceed maxBytes. If from has been trimmed, it starts at the
+// oldest record.
+func (m *Store) Records(stream string, from uint64, max, maxBytes int) (found []*eventspb.Record, next uint64, err error) {
+	next = from
+	err = m.read(func(v *view) {
+		s := v.stream(stream)
+		if s == nil {
+			return
+		}
+		if next < s.GetFirst() {
+			next = s.GetFirst()
+		}
+		v.each(records, number(nil, s.GetId()), seqKey(s.GetId(), next), func(key, value []byte) bool {
+			if maxBytes -= len(value); len(found) >= max || maxBytes < 0 && len(found) > 0 {
+				return false
+			}
+			_, data := v.unpack(records, value)
+			r := &eventspb.Record{Message: &eventspb.Message{}}
+			if err := proto.Unmarshal(data, r.Message); err != nil {
+				v.corrupt(records, err)
+			}
+			r.Position, _ = cutNumber(key[8:])
+			found = append(found, r)
+			next = r.GetPosition() + 1
+			return true
+		})
+	})
+	return found, next, err
+}
+
+// PositionAt returns the position of the first record at or after timeMs, or the next
+// position if there is none.
+func (m *Store) PositionAt(stream string, timeMs int64) (position uint64, err error) {
+	err = m.read(func(v *view) {
+		if s := v.stream(stream); s != nil {
+			position = v.since(s, timeMs)
+		}
+	})
+	return position, err
+}
+
+// Subscription describes the progress of copying a stream to a queue.
+type Subscription struct {
+	Stream, Queue string
+	// Position is the last position examined, and Last is the stream's newest.
+	Position, Last uint64
+}
+
+// Subscriptions returns all subscriptions, grouped by stream.
+func (m *Store) Subscriptions() (found []Subscription, err error) {
+	err = m.read(func(v *view) {
+		last := make(map[string]uint64)
+		v.each(cursors, nil, nil, func(key, value []byte) bool {
+			name, queue := cutText(key)
+			if _, ok := last[name]; !ok {
+				last[name] = v.stream(name).GetLast()
+			}
+			found = append(found, Subscription{
+				Stream: name, Queue: string(queue), Position: v.position(value), Last: last[name],
+			})
+			return true
+		})
+	})
+	return found, err
 }
