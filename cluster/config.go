@@ -121,21 +121,20 @@ func DefaultTimings() Timings {
 	}
 }
 
-// FastTimings are for tests and for nodes that share one machine: with them a
-// cluster of three forms within a second or two.
+// FastTimings are for tests and for nodes that share one machine. They shorten the waits
+// between steps, so a cluster of three forms within seconds. They keep the deadlines of
+// dials, RPCs and health checks, which a busy machine would otherwise miss.
 func FastTimings() Timings {
 	t := DefaultTimings()
 	// Nodes that share a machine stall each other, which must not depose a leader.
 	t.Raft.Heartbeat, t.Raft.Election, t.Raft.Lease = time.Second, time.Second, time.Second
-	t.Raft.Dial = time.Second
-	t.Raft.Health, t.Raft.Reconcile = 200*time.Millisecond, 200*time.Millisecond
-	t.Raft.Stable, t.Raft.Replace = 300*time.Millisecond, 3*time.Second
-	t.Gossip.Probe, t.Gossip.ProbeTimeout = 200*time.Millisecond, 150*time.Millisecond
-	t.Gossip.Gossip, t.Gossip.PushPull = 50*time.Millisecond, 2*time.Second
-	t.Gossip.Rejoin, t.Gossip.TCP = time.Second, time.Second
+	t.Raft.Reconcile = 200 * time.Millisecond
+	t.Raft.Stable, t.Raft.Replace = 300*time.Millisecond, 5*time.Second
+	t.Gossip.Probe, t.Gossip.ProbeTimeout = 500*time.Millisecond, 400*time.Millisecond
+	t.Gossip.Gossip, t.Gossip.PushPull = 100*time.Millisecond, 2*time.Second
+	t.Gossip.Rejoin = time.Second
 	t.Retry, t.RetryMax = 20*time.Millisecond, 500*time.Millisecond
-	t.RPC = 2 * time.Second
-	t.Idle, t.Reconcile = 300*time.Millisecond, 100*time.Millisecond
+	t.Idle, t.Reconcile = time.Second, 300*time.Millisecond
 	t.Clock = time.Second
 	t.LeaveTimeout = 500 * time.Millisecond
 	return t

@@ -190,7 +190,7 @@ func fastTimings() Timings {
 	return Timings{
 		Heartbeat: time.Second, Election: time.Second, Lease: time.Second,
 		RPC: 3 * time.Second, Dial: time.Second,
-		Health: 200 * time.Millisecond, Reconcile: 200 * time.Millisecond,
+		Health: 600 * time.Millisecond, Reconcile: 200 * time.Millisecond,
 		Stable: 200 * time.Millisecond, Replace: 3 * time.Second,
 	}
 }
