@@ -45,7 +45,7 @@ func open(t *testing.T, work func(ctx context.Context, req *plugins.Call) (*plug
 	store := statetest.New(t)
 	store.Node("n")
 	store.Deploy("default", "f", nil)
-	plane := eventstest.New(t, func(string) events.Policy { return events.Policy{Serve: true, Batch: 1, MaxInFlight: 4, Attempts: 9} })
+	backend := eventstest.New(t, func(string) events.Policy { return events.Policy{Serve: true, Batch: 1, MaxInFlight: 4, Attempts: 9} })
 	rules := func(string) *dispatch.Rule {
 		return &dispatch.Rule{
 			App: "default", Function: "f", ResultRetention: time.Hour, Retry: dispatch.Retry{Attempts: 2, MinBackoff: time.Millisecond, MaxBackoff: time.Millisecond},
@@ -59,14 +59,14 @@ func open(t *testing.T, work func(ctx context.Context, req *plugins.Call) (*plug
 	}
 	var err error
 	o.calls, err = New(Config{
-		Log: plane, Store: plane, Inspector: plane, Blobs: o, View: store.View, Rules: rules, Clock: clock.System{},
+		Log: backend, Store: backend, Inspector: backend, Blobs: o, View: store.View, Rules: rules, Clock: clock.System{},
 		Fresh: func(context.Context) (*state.View, error) { return store.View(), nil },
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	cfg := dispatch.DefaultConfig()
-	cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = plane, plane, o, o, o
+	cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = backend, backend, o, o, o
 	cfg.Rules = rules
 	cfg.Exists = func(string, dispatch.Destination) bool { return true }
 	cfg.Ordered = func(string, string) bool { return false }

@@ -33,12 +33,12 @@ const (
 // Backup writes a snapshot of all queues, streams and items for use with Restore. It
 // includes every write acknowledged before the call. On error, w may hold partial
 // output.
-func (p *Broker) Backup(ctx context.Context, w io.Writer) error {
-	for s := p.finder.search(); ; {
+func (b *Broker) Backup(ctx context.Context, w io.Writer) error {
+	for s := b.finder.search(); ; {
 		written := &countingWriter{w: w}
 		_, err := s.next(ctx)
 		if err == nil {
-			err = fromStatus(p.copyFrom(ctx, s.node, written))
+			err = fromStatus(b.copyFrom(ctx, s.node, written))
 		}
 		if err == nil {
 			return nil
@@ -63,11 +63,11 @@ func (c *countingWriter) Write(b []byte) (int, error) {
 }
 
 // copyFrom writes the state of a node, which must be the leader.
-func (p *Broker) copyFrom(ctx context.Context, node string, w io.Writer) error {
-	if node == string(p.cfg.Group.ID) {
-		return toStatus(p.copyLocal(ctx, w))
+func (b *Broker) copyFrom(ctx context.Context, node string, w io.Writer) error {
+	if node == string(b.cfg.Group.ID) {
+		return toStatus(b.copyLocal(ctx, w))
 	}
-	conn, err := p.cfg.Dial(ctx, node)
+	conn, err := b.cfg.Dial(ctx, node)
 	if err != nil {
 		return notLeader("")
 	}
@@ -90,15 +90,15 @@ func (p *Broker) copyFrom(ctx context.Context, node string, w io.Writer) error {
 }
 
 // copyLocal writes this node's state if it is the leader.
-func (p *Broker) copyLocal(ctx context.Context, w io.Writer) error {
-	l, err := p.leadership()
+func (b *Broker) copyLocal(ctx context.Context, w io.Writer) error {
+	l, err := b.leadership()
 	if err != nil {
 		return err
 	}
 	if err := l.proposer.readBarrier(ctx); err != nil {
 		return err
 	}
-	_, r, err := p.group.OpenSnapshot(ctx, true)
+	_, r, err := b.group.OpenSnapshot(ctx, true)
 	if err != nil {
 		return err
 	}
@@ -148,24 +148,24 @@ func Restore(dir string, r io.Reader) error {
 
 // installRestored installs a staged backup, if any, before the leader serves requests.
 // It returns false if leadership is lost first.
-func (p *Broker) installRestored(ctx context.Context) bool {
+func (b *Broker) installRestored(ctx context.Context) bool {
 	for {
-		err := p.tryInstall(ctx)
+		err := b.tryInstall(ctx)
 		if err == nil {
 			return true
 		}
 		if ctx.Err() != nil {
 			return false
 		}
-		p.log.Error().Err(err).Msg("failed to install the events backup")
+		b.log.Error().Err(err).Msg("failed to install the events backup")
 		if !backoff.Sleep(ctx, restoreBackoff) {
 			return false
 		}
 	}
 }
 
-func (p *Broker) tryInstall(ctx context.Context) error {
-	path := filepath.Join(p.cfg.Group.Dir, restoreFile)
+func (b *Broker) tryInstall(ctx context.Context) error {
+	path := filepath.Join(b.cfg.Group.Dir, restoreFile)
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -178,7 +178,7 @@ func (p *Broker) tryInstall(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := p.group.Install(ctx, info.Size(), f); err != nil {
+	if err := b.group.Install(ctx, info.Size(), f); err != nil {
 		return err
 	}
 	return os.Remove(path)

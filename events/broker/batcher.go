@@ -43,55 +43,55 @@ type sized[T any] struct {
 }
 
 // add enqueues an item, unless the batcher is closed or overloaded.
-func (g *batcher[T]) add(x sized[T]) error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.closed {
+func (b *batcher[T]) add(x sized[T]) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.closed {
 		return errClosed
 	}
-	if g.bytes > 0 && g.bytes+x.size > maxWaitingBytes {
+	if b.bytes > 0 && b.bytes+x.size > maxWaitingBytes {
 		return events.ErrOverloaded
 	}
-	g.waiting = append(g.waiting, x)
-	g.bytes += x.size
-	if g.workers == 0 || g.workers < maxWorkers && g.bytes >= batchBytes {
-		g.workers++
-		g.wg.Go(g.work)
+	b.waiting = append(b.waiting, x)
+	b.bytes += x.size
+	if b.workers == 0 || b.workers < maxWorkers && b.bytes >= batchBytes {
+		b.workers++
+		b.wg.Go(b.work)
 	}
 	return nil
 }
 
 // work flushes batches until none is ready.
-func (g *batcher[T]) work() {
-	for batch := g.take(); len(batch) > 0; batch = g.take() {
-		g.flush(batch)
+func (b *batcher[T]) work() {
+	for batch := b.take(); len(batch) > 0; batch = b.take() {
+		b.flush(batch)
 	}
 }
 
 // take removes the next batch. If it returns nil, the worker must exit.
-func (g *batcher[T]) take() (batch []T) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if len(g.waiting) == 0 || g.workers > 1 && g.bytes < batchBytes {
-		g.workers--
+func (b *batcher[T]) take() (batch []T) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.waiting) == 0 || b.workers > 1 && b.bytes < batchBytes {
+		b.workers--
 		return nil
 	}
 	size := 0
-	for len(batch) < len(g.waiting) && (len(batch) == 0 || size+g.waiting[len(batch)].size <= batchBytes) {
-		next := g.waiting[len(batch)]
+	for len(batch) < len(b.waiting) && (len(batch) == 0 || size+b.waiting[len(batch)].size <= batchBytes) {
+		next := b.waiting[len(batch)]
 		size += next.size
 		batch = append(batch, next.item)
 	}
-	if g.waiting = g.waiting[len(batch):]; len(g.waiting) == 0 {
-		g.waiting = nil // release the backing array
+	if b.waiting = b.waiting[len(batch):]; len(b.waiting) == 0 {
+		b.waiting = nil // release the backing array
 	}
-	g.bytes -= size
+	b.bytes -= size
 	return batch
 }
 
 // close rejects new items. Accepted items are still flushed; wait on wg for them.
-func (g *batcher[T]) close() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.closed = true
+func (b *batcher[T]) close() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.closed = true
 }

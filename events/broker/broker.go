@@ -137,29 +137,29 @@ func Open(cfg Config) (*Broker, error) {
 }
 
 // Register registers the broker's gRPC services. Call it before the server starts.
-func (p *Broker) Register(r grpc.ServiceRegistrar) {
-	eventspb.RegisterEventsServer(r, p.server)
-	eventspb.RegisterCopiesServer(r, &backupServer{broker: p})
+func (b *Broker) Register(r grpc.ServiceRegistrar) {
+	eventspb.RegisterEventsServer(r, b.server)
+	eventspb.RegisterCopiesServer(r, &backupServer{broker: b})
 }
 
 // Run runs the broker until ctx is done, then transfers leadership and waits for its
 // goroutines. It may be called only once.
-func (p *Broker) Run(ctx context.Context) error {
+func (b *Broker) Run(ctx context.Context) error {
 	work, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	tasks, work := errgroup.WithContext(work)
 	tasks.Go(func() error {
 		select {
 		case <-ctx.Done():
-			p.handOver()
+			b.handOver()
 		case <-work.Done():
 		}
 		stop()
 		return nil
 	})
-	tasks.Go(func() error { return p.group.Run(work) })
-	tasks.Go(func() error { return p.bootstrap(work) })
-	tasks.Go(func() error { p.renewLoop(work); return nil })
+	tasks.Go(func() error { return b.group.Run(work) })
+	tasks.Go(func() error { return b.bootstrap(work) })
+	tasks.Go(func() error { b.renewLoop(work); return nil })
 	if err := tasks.Wait(); err != nil && !errors.Is(err, context.Canceled) {
 		return fmt.Errorf("run event broker: %w", err)
 	}
@@ -167,16 +167,16 @@ func (p *Broker) Run(ctx context.Context) error {
 }
 
 // bootstrap creates the group if this node was chosen to. It is idempotent.
-func (p *Broker) bootstrap(ctx context.Context) error {
-	again := filepath.Join(p.cfg.Group.Dir, bootstrapFile)
+func (b *Broker) bootstrap(ctx context.Context) error {
+	again := filepath.Join(b.cfg.Group.Dir, bootstrapFile)
 	_, err := os.Stat(again)
 	chosen := err == nil
 	if !chosen {
-		if chosen, err = p.cfg.ShouldBootstrap(ctx); err != nil || !chosen {
+		if chosen, err = b.cfg.ShouldBootstrap(ctx); err != nil || !chosen {
 			return err
 		}
 	}
-	if err := p.group.Bootstrap(); err != nil && !errors.Is(err, raftgroup.ErrBootstrapped) {
+	if err := b.group.Bootstrap(); err != nil && !errors.Is(err, raftgroup.ErrBootstrapped) {
 		return err
 	}
 	if err := os.Remove(again); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -186,100 +186,100 @@ func (p *Broker) bootstrap(ctx context.Context) error {
 }
 
 // handOver transfers leadership before shutdown.
-func (p *Broker) handOver() {
+func (b *Broker) handOver() {
 	others := 0
-	for _, m := range p.group.Members() {
-		if m.Role == raftgroup.Voter && m.ID != p.cfg.Group.ID {
+	for _, m := range b.group.Members() {
+		if m.Role == raftgroup.Voter && m.ID != b.cfg.Group.ID {
 			others++
 		}
 	}
-	if !p.group.IsLeader() || others == 0 {
+	if !b.group.IsLeader() || others == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), handOverTimeout)
 	defer cancel()
-	if err := p.group.TransferLeadership(ctx, ""); err != nil {
-		p.log.Info().Err(err).Msg("failed to transfer events leadership")
+	if err := b.group.TransferLeadership(ctx, ""); err != nil {
+		b.log.Info().Err(err).Msg("failed to transfer events leadership")
 	}
 }
 
 // Close cancels all calls and releases all resources. It is idempotent and may be
 // called before, during or after Run.
-func (p *Broker) Close() error {
-	p.closeOnce.Do(func() {
-		p.unregisterMetrics()
-		p.Client.close()
-		p.closeErr = errors.Join(p.group.Close(), p.store.Close())
+func (b *Broker) Close() error {
+	b.closeOnce.Do(func() {
+		b.unregisterMetrics()
+		b.Client.close()
+		b.closeErr = errors.Join(b.group.Close(), b.store.Close())
 	})
-	return p.closeErr
+	return b.closeErr
 }
 
 // PoliciesChanged reloads the policies if this node is the leader.
-func (p *Broker) PoliciesChanged() {
-	if l := p.leading.Load(); l != nil {
+func (b *Broker) PoliciesChanged() {
+	if l := b.leading.Load(); l != nil {
 		l.policiesChanged()
 	}
 }
 
 // Leader returns the last known leader of the events group, or "".
-func (p *Broker) Leader() string {
-	id, _ := p.group.Leader()
+func (b *Broker) Leader() string {
+	id, _ := b.group.Leader()
 	return string(id)
 }
 
 // TransferLeadership moves leadership from this node to another.
-func (p *Broker) TransferLeadership(ctx context.Context) error {
-	return p.group.TransferLeadership(ctx, "")
+func (b *Broker) TransferLeadership(ctx context.Context) error {
+	return b.group.TransferLeadership(ctx, "")
 }
 
 // Halted returns the error that stopped this node from applying the log, or nil.
-func (p *Broker) Halted() error { return p.group.Halted() }
+func (b *Broker) Halted() error { return b.group.Halted() }
 
 // Role returns this node's role in the group.
-func (p *Broker) Role() raftgroup.Role { return p.group.RoleOf(p.cfg.Group.ID) }
+func (b *Broker) Role() raftgroup.Role { return b.group.RoleOf(b.cfg.Group.ID) }
 
 // onApplied forwards applied transactions if this node is the leader.
-func (p *Broker) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnResult) {
-	if l := p.leading.Load(); l != nil {
+func (b *Broker) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnResult) {
+	if l := b.leading.Load(); l != nil {
 		l.onApplied(txns, results)
 	}
 }
 
 // lead runs one term as leader.
-func (p *Broker) lead(ctx context.Context) {
-	if !p.installRestored(ctx) {
+func (b *Broker) lead(ctx context.Context) {
+	if !b.installRestored(ctx) {
 		return
 	}
-	term := p.group.Term()
+	term := b.group.Term()
 	l := newLeader(leaderConfig{
-		policy: p.cfg.Policy, clock: p.cfg.Clock, log: p.log, counters: p.counters, term: term,
-		journal: filepath.Join(p.cfg.Group.Dir, journalFile),
-		recover: func(ctx context.Context, adopt func(string, []*eventspb.Held)) { p.collectLeases(ctx, term, adopt) },
-	}, p.store, raftProposer{p.group})
-	p.leading.Store(l)
-	defer p.leading.Store(nil)
-	p.log.Info().Uint64("term", term).Msg("became events leader")
+		policy: b.cfg.Policy, clock: b.cfg.Clock, log: b.log, counters: b.counters, term: term,
+		journal: filepath.Join(b.cfg.Group.Dir, journalFile),
+		recover: func(ctx context.Context, adopt func(string, []*eventspb.Held)) { b.collectLeases(ctx, term, adopt) },
+	}, b.store, raftProposer{b.group})
+	b.leading.Store(l)
+	defer b.leading.Store(nil)
+	b.log.Info().Uint64("term", term).Msg("became events leader")
 	l.run(ctx)
 }
 
 // leadership returns the local leader, or an error that names the remote one.
-func (p *Broker) leadership() (*leader, error) {
-	if l := p.leading.Load(); l != nil {
+func (b *Broker) leadership() (*leader, error) {
+	if l := b.leading.Load(); l != nil {
 		return l, nil
 	}
-	id, _ := p.group.Leader()
-	if id == p.cfg.Group.ID {
+	id, _ := b.group.Leader()
+	if id == b.cfg.Group.ID {
 		id = "" // this node's term is just starting or finishing
 	}
 	return nil, notLeader(string(id))
 }
 
 // caller returns the calling node. A call without a peer is local.
-func (p *Broker) caller(ctx context.Context) string {
-	if node := p.cfg.Caller(ctx); node != "" {
+func (b *Broker) caller(ctx context.Context) string {
+	if node := b.cfg.Caller(ctx); node != "" {
 		return node
 	}
-	return string(p.cfg.Group.ID)
+	return string(b.cfg.Group.ID)
 }
 
 const (
@@ -290,20 +290,20 @@ const (
 )
 
 // collectLeases asks every live node for its leases, for at most recoverTimeout.
-func (p *Broker) collectLeases(ctx context.Context, term uint64, adopt func(string, []*eventspb.Held)) {
+func (b *Broker) collectLeases(ctx context.Context, term uint64, adopt func(string, []*eventspb.Held)) {
 	ctx, cancel := context.WithTimeout(ctx, recoverTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
-	for _, node := range p.cfg.Live() {
+	for _, node := range b.cfg.Live() {
 		wg.Go(func() {
 			// Stop waiting for a node once it is declared dead.
-			for ctx.Err() == nil && slices.Contains(p.cfg.Live(), node) {
-				held, err := p.fetchLeases(ctx, node, term)
+			for ctx.Err() == nil && slices.Contains(b.cfg.Live(), node) {
+				held, err := b.fetchLeases(ctx, node, term)
 				if err == nil {
 					adopt(node, held)
 					return
 				}
-				p.log.Debug().Err(err).Str("peer", node).Msg("failed to collect leases from peer")
+				b.log.Debug().Err(err).Str("peer", node).Msg("failed to collect leases from peer")
 				backoff.Sleep(ctx, recoverBackoff)
 			}
 		})
@@ -311,8 +311,8 @@ func (p *Broker) collectLeases(ctx context.Context, term uint64, adopt func(stri
 	wg.Wait()
 }
 
-func (p *Broker) fetchLeases(ctx context.Context, node string, term uint64) ([]*eventspb.Held, error) {
-	client, err := (*clusterDialer)(p).dial(ctx, node)
+func (b *Broker) fetchLeases(ctx context.Context, node string, term uint64) ([]*eventspb.Held, error) {
+	client, err := (*clusterDialer)(b).dial(ctx, node)
 	if err != nil {
 		return nil, err
 	}

@@ -46,14 +46,14 @@ func newCommitClient(f *finder) *commitClient {
 }
 
 // close cancels all requests.
-func (o *commitClient) close() {
-	o.pending.close()
-	o.cancel()
-	o.pending.wg.Wait()
+func (c *commitClient) close() {
+	c.pending.close()
+	c.cancel()
+	c.pending.wg.Wait()
 }
 
 // send commits a transaction and returns its outcome.
-func (o *commitClient) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
+func (c *commitClient) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error) {
 	// Marshal now, so that invalid UTF-8 in one transaction cannot fail the whole
 	// batch.
 	data, err := proto.Marshal(txn)
@@ -67,13 +67,13 @@ func (o *commitClient) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.O
 		return nil, fmt.Errorf("%w: %w", events.ErrUnavailable, err)
 	}
 	l := &pendingCommit{txn: txn, done: make(chan struct{})}
-	if err := o.pending.add(sized[*pendingCommit]{l, len(data)}); err != nil {
+	if err := c.pending.add(sized[*pendingCommit]{l, len(data)}); err != nil {
 		return nil, err
 	}
 	select {
 	case <-l.done:
 	case <-ctx.Done():
-		if err := o.abandon(ctx, l); err != nil {
+		if err := c.abandon(ctx, l); err != nil {
 			return nil, err
 		}
 	}
@@ -93,9 +93,9 @@ func (o *commitClient) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.O
 
 // abandon withdraws a commit and returns an error that reflects whether it was sent. It
 // returns nil if the result has just arrived.
-func (o *commitClient) abandon(ctx context.Context, l *pendingCommit) error {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+func (c *commitClient) abandon(ctx context.Context, l *pendingCommit) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	select {
 	case <-l.done:
 		return nil
@@ -109,44 +109,44 @@ func (o *commitClient) abandon(ctx context.Context, l *pendingCommit) error {
 }
 
 // flush sends a batch until every commit has completed or been abandoned.
-func (o *commitClient) flush(batch []*pendingCommit) {
-	for s := o.finder.search(); len(batch) > 0; {
-		batch = o.try(s, batch)
+func (c *commitClient) flush(batch []*pendingCommit) {
+	for s := c.finder.search(); len(batch) > 0; {
+		batch = c.try(s, batch)
 	}
 }
 
 // try sends a batch once and returns the commits to retry.
-func (o *commitClient) try(s *search, batch []*pendingCommit) []*pendingCommit {
-	client, err := s.next(o.ctx)
+func (c *commitClient) try(s *search, batch []*pendingCommit) []*pendingCommit {
+	client, err := s.next(c.ctx)
 	if err == nil {
-		txns, sent := o.markSent(batch)
+		txns, sent := c.markSent(batch)
 		if batch = sent; len(batch) == 0 {
 			return nil
 		}
-		ctx, cancel := context.WithTimeout(o.ctx, proposeTimeout)
+		ctx, cancel := context.WithTimeout(c.ctx, proposeTimeout)
 		res, cerr := client.Commit(ctx, &eventspb.CommitRequest{Txns: txns})
 		cancel()
 		if cerr == nil && len(res.GetResults()) == len(batch) {
 			s.found()
-			o.deliver(batch, res.GetResults())
+			c.deliver(batch, res.GetResults())
 			return nil
 		}
 		if err = fromStatus(cerr); err == nil {
 			err = fmt.Errorf("the leader returned %d results for %d transactions", len(res.GetResults()), len(batch))
 		}
 	}
-	again := o.handleError(batch, err)
-	if len(again) > 0 && !s.retry(o.ctx, err) {
-		o.fail(again, fmt.Errorf("%w: %w", events.ErrUnavailable, err))
+	again := c.handleError(batch, err)
+	if len(again) > 0 && !s.retry(c.ctx, err) {
+		c.fail(again, fmt.Errorf("%w: %w", events.ErrUnavailable, err))
 		return nil
 	}
 	return again
 }
 
 // markSent marks commits as sent and drops the abandoned ones.
-func (o *commitClient) markSent(batch []*pendingCommit) (txns []*eventspb.Txn, sent []*pendingCommit) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+func (c *commitClient) markSent(batch []*pendingCommit) (txns []*eventspb.Txn, sent []*pendingCommit) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	for _, l := range batch {
 		if l.abandoned {
 			continue
@@ -157,9 +157,9 @@ func (o *commitClient) markSent(batch []*pendingCommit) (txns []*eventspb.Txn, s
 	return txns, sent
 }
 
-func (o *commitClient) deliver(batch []*pendingCommit, results []*eventspb.TxnResult) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+func (c *commitClient) deliver(batch []*pendingCommit, results []*eventspb.TxnResult) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	for i, l := range batch {
 		l.result = results[i]
 		close(l.done)
@@ -167,9 +167,9 @@ func (o *commitClient) deliver(batch []*pendingCommit, results []*eventspb.TxnRe
 }
 
 // handleError fails the commits for which err is final and returns those to retry.
-func (o *commitClient) handleError(batch []*pendingCommit, err error) (again []*pendingCommit) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+func (c *commitClient) handleError(batch []*pendingCommit, err error) (again []*pendingCommit) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	for _, l := range batch {
 		switch {
 		case l.abandoned:
@@ -198,9 +198,9 @@ func (o *commitClient) handleError(batch []*pendingCommit, err error) (again []*
 }
 
 // fail completes commits with an error after the client has closed.
-func (o *commitClient) fail(batch []*pendingCommit, err error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+func (c *commitClient) fail(batch []*pendingCommit, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	for _, l := range batch {
 		if l.err = err; l.maybeApplied {
 			l.err = fmt.Errorf("%w: %w", events.ErrOutcomeUnknown, err)

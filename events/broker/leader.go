@@ -330,31 +330,31 @@ func newNotifier() *notifier { return &notifier{waiters: make(map[string]chan st
 
 // wait returns a channel that the next notify closes. Call it before reading, or a
 // concurrent append could be missed.
-func (b *notifier) wait(stream string) <-chan struct{} {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.waiters[stream] == nil {
-		b.waiters[stream] = make(chan struct{})
+func (n *notifier) wait(stream string) <-chan struct{} {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.waiters[stream] == nil {
+		n.waiters[stream] = make(chan struct{})
 	}
-	return b.waiters[stream]
+	return n.waiters[stream]
 }
 
-func (b *notifier) notify(stream string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if ch := b.waiters[stream]; ch != nil {
+func (n *notifier) notify(stream string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if ch := n.waiters[stream]; ch != nil {
 		close(ch)
-		delete(b.waiters, stream)
+		delete(n.waiters, stream)
 	}
 }
 
 // notifyAll wakes all readers. It is used after items expire, when the affected streams
 // are unknown.
-func (b *notifier) notifyAll() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, ch := range b.waiters {
+func (n *notifier) notifyAll() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, ch := range n.waiters {
 		close(ch)
 	}
-	clear(b.waiters)
+	clear(n.waiters)
 }

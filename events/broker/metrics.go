@@ -112,28 +112,28 @@ func (d *depthCollector) Collect(ch chan<- prometheus.Metric) {
 func total(q *eventspb.QueueInfo) uint64 { return q.GetReady() + q.GetDelayed() + q.GetDead() }
 
 // collectors returns the broker's metrics, excluding those of the Raft group.
-func (p *Broker) collectors() []prometheus.Collector {
-	return []prometheus.Collector{p.counters.deliveries, p.counters.retries, p.counters.dead, p.gauges}
+func (b *Broker) collectors() []prometheus.Collector {
+	return []prometheus.Collector{b.counters.deliveries, b.counters.retries, b.counters.dead, b.gauges}
 }
 
 // registerMetrics registers with the group's registerer, if there is one.
-func (p *Broker) registerMetrics() error {
-	p.gauges = newDepthCollector(p)
-	if p.cfg.Group.Registerer == nil {
+func (b *Broker) registerMetrics() error {
+	b.gauges = newDepthCollector(b)
+	if b.cfg.Group.Registerer == nil {
 		return nil
 	}
 	var errs []error
-	for _, c := range p.collectors() {
-		errs = append(errs, p.cfg.Group.Registerer.Register(c))
+	for _, c := range b.collectors() {
+		errs = append(errs, b.cfg.Group.Registerer.Register(c))
 	}
 	return errors.Join(errs...)
 }
 
-func (p *Broker) unregisterMetrics() {
-	if p.cfg.Group.Registerer == nil {
+func (b *Broker) unregisterMetrics() {
+	if b.cfg.Group.Registerer == nil {
 		return
 	}
-	for _, c := range p.collectors() {
-		p.cfg.Group.Registerer.Unregister(c)
+	for _, c := range b.collectors() {
+		b.cfg.Group.Registerer.Unregister(c)
 	}
 }

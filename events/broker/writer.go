@@ -99,14 +99,14 @@ func newBatchProposer(p proposer, urgent bool) *batchProposer {
 
 // close waits for accepted calls instead of cancelling them. They finish quickly once
 // leadership is lost, and fewer outcomes are left unknown.
-func (l *batchProposer) close() {
-	l.calls.close()
-	l.calls.wg.Wait()
-	l.cancel()
+func (p *batchProposer) close() {
+	p.calls.close()
+	p.calls.wg.Wait()
+	p.cancel()
 }
 
 // commit enqueues txns as a unit and waits until they complete or ctx is done.
-func (l *batchProposer) commit(ctx context.Context, txns []*eventspb.Txn) ([]*eventspb.TxnResult, error) {
+func (p *batchProposer) commit(ctx context.Context, txns []*eventspb.Txn) ([]*eventspb.TxnResult, error) {
 	size := 0
 	for _, txn := range txns {
 		n := proto.Size(txn)
@@ -116,7 +116,7 @@ func (l *batchProposer) commit(ctx context.Context, txns []*eventspb.Txn) ([]*ev
 		size += n
 	}
 	c := &call{txns: txns, done: make(chan struct{})}
-	if err := l.calls.add(sized[*call]{c, size}); err != nil {
+	if err := p.calls.add(sized[*call]{c, size}); err != nil {
 		return nil, err
 	}
 	select {
@@ -128,14 +128,14 @@ func (l *batchProposer) commit(ctx context.Context, txns []*eventspb.Txn) ([]*ev
 }
 
 // flush proposes a batch and distributes the results.
-func (l *batchProposer) flush(batch []*call) {
+func (p *batchProposer) flush(batch []*call) {
 	var txns []*eventspb.Txn
 	for _, c := range batch {
 		txns = append(txns, c.txns...)
 	}
-	ctx, cancel := context.WithTimeout(l.ctx, proposeTimeout)
+	ctx, cancel := context.WithTimeout(p.ctx, proposeTimeout)
 	defer cancel()
-	results, err := l.proposer.propose(ctx, txns, l.urgent)
+	results, err := p.proposer.propose(ctx, txns, p.urgent)
 	for _, c := range batch {
 		if c.err = err; err == nil {
 			c.results, results = results[:len(c.txns)], results[len(c.txns):]

@@ -151,32 +151,32 @@ func newSlots(n int) *slots { return &slots{free: n, freed: make(chan struct{}, 
 
 // wait blocks until slots are free and returns their number. It returns 0 if ctx is
 // done first.
-func (p *slots) wait(ctx context.Context) int {
+func (s *slots) wait(ctx context.Context) int {
 	for {
-		p.mu.Lock()
-		free := p.free
-		p.mu.Unlock()
+		s.mu.Lock()
+		free := s.free
+		s.mu.Unlock()
 		if free > 0 {
 			return free
 		}
 		select {
 		case <-ctx.Done():
 			return 0
-		case <-p.freed:
+		case <-s.freed:
 		}
 	}
 }
 
-func (p *slots) acquire(n int) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.free -= n
+func (s *slots) acquire(n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.free -= n
 }
 
-func (p *slots) release(n int) {
-	p.acquire(-n)
+func (s *slots) release(n int) {
+	s.acquire(-n)
 	select {
-	case p.freed <- struct{}{}:
+	case s.freed <- struct{}{}:
 	default:
 	}
 }

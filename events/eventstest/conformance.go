@@ -21,12 +21,12 @@ const waitTimeout = 30 * time.Second
 // calls open once, which must return an empty broker for the suite's exclusive use.
 func Conformance(t *testing.T, open func(t *testing.T, policy func(name string) events.Policy) Broker) {
 	policies := &Policies{}
-	plane := open(t, policies.Of)
+	backend := open(t, policies.Of)
 	for _, c := range slices.Concat(queueCases(), leaseCases(), streamCases(), storeCases()) {
 		t.Run(c.name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*waitTimeout)
 			defer cancel()
-			c.run(&fixture{T: t, Broker: plane, ctx: ctx, policies: policies, app: c.name})
+			c.run(&fixture{T: t, Broker: backend, ctx: ctx, policies: policies, app: c.name})
 		})
 	}
 }

@@ -69,22 +69,22 @@ func failedConditionAborts(b *fixture) {
 }
 
 func runFiresOnce(b *fixture) {
-	s, q := b.keyspace("ticks"), b.queue("q")
-	fire := func(tick string) error {
+	s, q := b.keyspace("runs"), b.queue("q")
+	fire := func(run string) error {
 		_, err := b.Commit(b.ctx, &eventspb.Txn{
-			Conditions: []*eventspb.Condition{{Keyspace: s, Key: "nightly", Test: &eventspb.Condition_Below{Below: []byte(tick)}}},
-			Puts:       []*eventspb.Put{{Keyspace: s, Key: "nightly", Value: []byte(tick)}},
-			Appends:    []*eventspb.Append{{Queue: q, Message: events.Encode(message(q+tick, "", tick))}},
+			Conditions: []*eventspb.Condition{{Keyspace: s, Key: "nightly", Test: &eventspb.Condition_Below{Below: []byte(run)}}},
+			Puts:       []*eventspb.Put{{Keyspace: s, Key: "nightly", Value: []byte(run)}},
+			Appends:    []*eventspb.Append{{Queue: q, Message: events.Encode(message(q+run, "", run))}},
 		})
 		return err
 	}
 	for _, c := range []struct {
-		tick  string
+		run   string
 		fires bool
 	}{{"2026-01-01", true}, {"2026-01-01", false}, {"2025-12-31", false}, {"2026-01-02", true}} {
-		err := fire(c.tick)
+		err := fire(c.run)
 		if _, refused := errors.AsType[*events.ConditionError](err); refused == c.fires || err != nil && !refused {
-			b.Errorf("run %s: %v, want it to fire: %v", c.tick, err, c.fires)
+			b.Errorf("run %s: %v, want it to fire: %v", c.run, err, c.fires)
 		}
 	}
 	b.want("firings", texts(b.take(q, 2)), "[2026-01-01 2026-01-02]")

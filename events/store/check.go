@@ -16,29 +16,29 @@ import (
 
 // check returns the reason to refuse a transaction, or nil. A transaction that passes
 // can only fail on a disk error.
-func (d *writeTxn) check(txn *eventspb.Txn) *eventspb.Refusal {
-	if err := cmp.Or(validate(txn), d.readEnvelopes(txn)); err != nil {
+func (w *writeTxn) check(txn *eventspb.Txn) *eventspb.Refusal {
+	if err := cmp.Or(validate(txn), w.readEnvelopes(txn)); err != nil {
 		return &eventspb.Refusal{Code: eventspb.RefusalCode_REFUSAL_CODE_INVALID, Message: err.Error()}
 	}
 	for i, c := range txn.GetConditions() {
-		if item, ok := d.evaluate(c); !ok {
+		if item, ok := w.evaluate(c); !ok {
 			return &eventspb.Refusal{
 				Code: eventspb.RefusalCode_REFUSAL_CODE_CONDITION, Condition: int32(i), Item: omitLargeValue(item),
 				Message: fmt.Sprintf("condition %d failed", i),
 			}
 		}
 	}
-	d.settling = d.settling[:0]
+	w.settling = w.settling[:0]
 	for _, s := range txn.GetSettles() {
 		c := s.GetLease()
-		h, msg := d.findLeased(c)
-		if h == nil || d.isSettling(c) {
+		h, msg := w.findLeased(c)
+		if h == nil || w.isSettling(c) {
 			return &eventspb.Refusal{
 				Code:    eventspb.RefusalCode_REFUSAL_CODE_LEASE,
 				Message: fmt.Sprintf("the lease on message %d of %s, attempt %d, is no longer valid", c.GetSeq(), c.GetQueue(), c.GetAttempt()),
 			}
 		}
-		d.settling = append(d.settling, leasedMessage{c, h, msg})
+		w.settling = append(w.settling, leasedMessage{c, h, msg})
 	}
 	return nil
 }
@@ -59,10 +59,10 @@ func omitLargeValue(item *eventspb.Item) *eventspb.Item {
 
 // evaluate returns the item that a condition refers to and whether the condition is
 // true.
-func (d *writeTxn) evaluate(c *eventspb.Condition) (*eventspb.Item, bool) {
+func (w *writeTxn) evaluate(c *eventspb.Condition) (*eventspb.Item, bool) {
 	var item *eventspb.Item
-	if s := d.findKeyspace(c.GetKeyspace()); s != nil {
-		item = d.item(s.GetId(), c.GetKey()).GetItem()
+	if s := w.findKeyspace(c.GetKeyspace()); s != nil {
+		item = w.item(s.GetId(), c.GetKey()).GetItem()
 	}
 	switch test := c.GetTest().(type) {
 	case *eventspb.Condition_Revision:
@@ -70,7 +70,7 @@ func (d *writeTxn) evaluate(c *eventspb.Condition) (*eventspb.Item, bool) {
 	case *eventspb.Condition_Below:
 		return item, item == nil || bytes.Compare(item.GetValue(), test.Below) < 0
 	case *eventspb.Condition_Newest:
-		newest := max(d.findQueue(c.GetKeyspace()).GetLast(), d.findStream(c.GetKeyspace()).GetLast())
+		newest := max(w.findQueue(c.GetKeyspace()).GetLast(), w.findStream(c.GetKeyspace()).GetLast())
 		return nil, newest <= test.Newest
 	case *eventspb.Condition_Exists:
 		return item, (item != nil) == test.Exists
@@ -88,19 +88,19 @@ type leasedMessage struct {
 
 // isSettling reports whether the transaction already settles the message. The list is
 // short, so a linear search is fine.
-func (d *writeTxn) isSettling(c *eventspb.Lease) bool {
-	return slices.ContainsFunc(d.settling, func(o leasedMessage) bool {
+func (w *writeTxn) isSettling(c *eventspb.Lease) bool {
+	return slices.ContainsFunc(w.settling, func(o leasedMessage) bool {
 		return o.lease.GetSeq() == c.GetSeq() && o.lease.GetQueue() == c.GetQueue()
 	})
 }
 
 // findLeased returns a lease's message if it is still live and on the same attempt.
-func (d *writeTxn) findLeased(c *eventspb.Lease) (*storepb.Header, []byte) {
-	q := d.findQueue(c.GetQueue())
+func (w *writeTxn) findLeased(c *eventspb.Lease) (*storepb.Header, []byte) {
+	q := w.findQueue(c.GetQueue())
 	if q == nil {
 		return nil, nil
 	}
-	h, msg := d.message(q.GetWaiting().GetId(), c.GetSeq())
+	h, msg := w.message(q.GetWaiting().GetId(), c.GetSeq())
 	if h.GetAttempt() != c.GetAttempt() {
 		return nil, nil
 	}
@@ -175,8 +175,8 @@ func validateItem(keyspace, key, emit string, blobs ...string) error {
 }
 
 // readEnvelopes decodes and validates the envelopes of the messages that txn appends.
-func (d *writeTxn) readEnvelopes(txn *eventspb.Txn) error {
-	d.envelopes = d.envelopes[:0]
+func (w *writeTxn) readEnvelopes(txn *eventspb.Txn) error {
+	w.envelopes = w.envelopes[:0]
 	for i, a := range txn.GetAppends() {
 		l := &storepb.Envelope{}
 		err := proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(a.GetMessage(), l)
@@ -186,7 +186,7 @@ func (d *writeTxn) readEnvelopes(txn *eventspb.Txn) error {
 		if err != nil {
 			return fmt.Errorf("append %d: %w", i, err)
 		}
-		d.envelopes = append(d.envelopes, l)
+		w.envelopes = append(w.envelopes, l)
 	}
 	return nil
 }

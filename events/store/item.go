@@ -19,71 +19,71 @@ func (v *view) item(keyspace uint64, key string) *storepb.Item {
 }
 
 // putItem stores an item at the transaction's revision.
-func (d *writeTxn) putItem(p *eventspb.Put) {
-	keyspace := d.keyspace(p.GetKeyspace())
-	old := d.item(keyspace.GetId(), p.GetKey())
+func (w *writeTxn) putItem(p *eventspb.Put) {
+	keyspace := w.keyspace(p.GetKeyspace())
+	old := w.item(keyspace.GetId(), p.GetKey())
 	item := &eventspb.Item{
-		Key: p.GetKey(), Value: p.GetValue(), Revision: d.state.GetRevision(), Created: d.state.GetRevision(),
-		ModifiedUnixMs: d.state.GetTimeUnixMs(), ExpiresUnixMs: max(p.GetExpiresUnixMs(), 0), Emit: p.GetEmit(),
+		Key: p.GetKey(), Value: p.GetValue(), Revision: w.state.GetRevision(), Created: w.state.GetRevision(),
+		ModifiedUnixMs: w.state.GetTimeUnixMs(), ExpiresUnixMs: max(p.GetExpiresUnixMs(), 0), Emit: p.GetEmit(),
 	}
 	if old != nil {
 		item.Created = old.GetItem().GetCreated()
-		d.clearItem(keyspace, old)
+		w.clearItem(keyspace, old)
 	}
 	key := scopedKey(keyspace.GetId(), p.GetKey())
-	d.write(items, key, &storepb.Item{Item: item, Blobs: p.GetBlobs()})
-	d.retainBlobs(p.GetBlobs()...)
+	w.write(items, key, &storepb.Item{Item: item, Blobs: p.GetBlobs()})
+	w.retainBlobs(p.GetBlobs()...)
 	if item.GetExpiresUnixMs() > 0 {
-		d.put(expiry, expiryKey(item.GetExpiresUnixMs(), expiresItem, key), emptyValue)
+		w.put(expiry, expiryKey(item.GetExpiresUnixMs(), expiresItem, key), emptyValue)
 	}
 	keyspace.Count++
-	d.emitChange(p.GetEmit(), &eventspb.Change{Keyspace: p.GetKeyspace(), Key: p.GetKey(), Old: old.GetItem(), New: item})
+	w.emitChange(p.GetEmit(), &eventspb.Change{Keyspace: p.GetKeyspace(), Key: p.GetKey(), Old: old.GetItem(), New: item})
 }
 
 // deleteItem removes an item if there is one.
-func (d *writeTxn) deleteItem(r *eventspb.Delete) {
-	if d.findKeyspace(r.GetKeyspace()) == nil {
+func (w *writeTxn) deleteItem(r *eventspb.Delete) {
+	if w.findKeyspace(r.GetKeyspace()) == nil {
 		return
 	}
-	keyspace := d.keyspace(r.GetKeyspace())
-	if old := d.item(keyspace.GetId(), r.GetKey()); old != nil {
-		d.clearItem(keyspace, old)
-		d.emitChange(r.GetEmit(), &eventspb.Change{Keyspace: r.GetKeyspace(), Key: r.GetKey(), Old: old.GetItem()})
+	keyspace := w.keyspace(r.GetKeyspace())
+	if old := w.item(keyspace.GetId(), r.GetKey()); old != nil {
+		w.clearItem(keyspace, old)
+		w.emitChange(r.GetEmit(), &eventspb.Change{Keyspace: r.GetKeyspace(), Key: r.GetKey(), Old: old.GetItem()})
 	}
 }
 
 // dropKeyspace removes a keyspace without emitting change records.
-func (d *writeTxn) dropKeyspace(name string) {
-	s := d.findKeyspace(name)
+func (w *writeTxn) dropKeyspace(name string) {
+	s := w.findKeyspace(name)
 	if s == nil {
 		return
 	}
-	d.remove(owners, number(nil, s.GetId()))
-	d.discard(s.GetId(), storepb.Garbage_KIND_KEYSPACE)
-	d.descriptors[descriptorKey{keyspaces, name}] = &descriptor{changed: true}
+	w.remove(owners, number(nil, s.GetId()))
+	w.discard(s.GetId(), storepb.Garbage_KIND_KEYSPACE)
+	w.descriptors[descriptorKey{keyspaces, name}] = &descriptor{changed: true}
 }
 
 // clearItem removes an item and releases its blobs.
-func (d *writeTxn) clearItem(keyspace *storepb.Keyspace, old *storepb.Item) {
+func (w *writeTxn) clearItem(keyspace *storepb.Keyspace, old *storepb.Item) {
 	key := scopedKey(keyspace.GetId(), old.GetItem().GetKey())
-	d.remove(items, key)
+	w.remove(items, key)
 	if ms := old.GetItem().GetExpiresUnixMs(); ms > 0 {
-		d.remove(expiry, expiryKey(ms, expiresItem, key))
+		w.remove(expiry, expiryKey(ms, expiresItem, key))
 	}
-	d.releaseBlobs(old.GetBlobs()...)
+	w.releaseBlobs(old.GetBlobs()...)
 	keyspace.Count--
 }
 
 // emitChange appends a change record to the stream, if one is given. The record carries
 // the item's key, so subscribers see each item's changes in order.
-func (d *writeTxn) emitChange(stream string, change *eventspb.Change) {
+func (w *writeTxn) emitChange(stream string, change *eventspb.Change) {
 	if stream == "" {
 		return
 	}
-	l := &storepb.Envelope{Id: d.changeID(), Key: change.GetKey()}
-	d.record(stream, l, d.encode(&eventspb.Message{
-		Id: l.GetId(), Key: l.GetKey(), ContentType: ChangeType, Body: d.encode(change), TimeUnixMs: d.state.GetTimeUnixMs(),
-		Attributes: d.cause,
+	l := &storepb.Envelope{Id: w.changeID(), Key: change.GetKey()}
+	w.record(stream, l, w.encode(&eventspb.Message{
+		Id: l.GetId(), Key: l.GetKey(), ContentType: ChangeType, Body: w.encode(change), TimeUnixMs: w.state.GetTimeUnixMs(),
+		Attributes: w.cause,
 	}), "")
 }
 
@@ -93,26 +93,26 @@ const ChangeType = "application/x-covey-change"
 
 // changeID returns a ULID that is the same on every replica. It uses the state's time
 // and derives the random part from a counter.
-func (d *writeTxn) changeID() string {
+func (w *writeTxn) changeID() string {
 	var id ulid.ULID
-	sum := sha256.Sum256(number(nil, d.newID()))
-	_ = id.SetTime(uint64(d.state.GetTimeUnixMs()))
+	sum := sha256.Sum256(number(nil, w.newID()))
+	_ = id.SetTime(uint64(w.state.GetTimeUnixMs()))
 	_ = id.SetEntropy(sum[:10])
 	return id.String()
 }
 
 // Item returns an item, or nil.
-func (m *Store) Item(keyspace, key string) (found *eventspb.Item, err error) {
-	err = m.read(func(v *view) {
+func (st *Store) Item(keyspace, key string) (found *eventspb.Item, err error) {
+	err = st.read(func(v *view) {
 		found = v.item(v.keyspace(keyspace).GetId(), key).GetItem()
 	})
 	return found, err
 }
 
 // Range returns items in key order, up to 1,000 items or about 4 MiB.
-func (m *Store) Range(req *eventspb.RangeRequest) (*eventspb.RangeResponse, error) {
+func (st *Store) Range(req *eventspb.RangeRequest) (*eventspb.RangeResponse, error) {
 	res, bytes := &eventspb.RangeResponse{}, 0
-	err := m.read(func(v *view) {
+	err := st.read(func(v *view) {
 		id := v.keyspace(req.GetKeyspace()).GetId()
 		// Appending a zero byte gives the smallest key after a given one.
 		from := scopedKey(id, "")
@@ -140,8 +140,8 @@ func (m *Store) Range(req *eventspb.RangeRequest) (*eventspb.RangeResponse, erro
 // NextExpiry returns the next time at which there is something to expire or sweep. Any
 // entry at or after that time does the work, so the leader commits an empty
 // transaction.
-func (m *Store) NextExpiry() (ms int64, ok bool, err error) {
-	err = m.read(func(v *view) {
+func (st *Store) NextExpiry() (ms int64, ok bool, err error) {
+	err = st.read(func(v *view) {
 		v.each(garbage, nil, nil, func(_, _ []byte) bool {
 			ms, ok = v.state().GetTimeUnixMs(), true
 			return false
@@ -158,19 +158,19 @@ func (m *Store) NextExpiry() (ms int64, ok bool, err error) {
 
 // HasBlob reports whether any message or item references the blob with this hex
 // SHA-256.
-func (m *Store) HasBlob(digest string) (ok bool, err error) {
-	err = m.read(func(v *view) { ok = v.has(blobs, []byte(digest)) })
+func (st *Store) HasBlob(digest string) (ok bool, err error) {
+	err = st.read(func(v *view) { ok = v.has(blobs, []byte(digest)) })
 	return ok, err
 }
 
 // Blobs returns the sorted hex digests of referenced blobs, starting after the given
 // one.
-func (m *Store) Blobs(after string, max int) (found []string, err error) {
+func (st *Store) Blobs(after string, max int) (found []string, err error) {
 	from := append([]byte(after), 0)
 	if after == "" {
 		from = nil
 	}
-	err = m.read(func(v *view) {
+	err = st.read(func(v *view) {
 		v.each(blobs, nil, from, func(key, _ []byte) bool {
 			found = append(found, string(key))
 			return len(found) < max

@@ -57,49 +57,49 @@ func (v *view) message(list, seq uint64) (*storepb.Header, []byte) {
 
 // addMessage adds a message to a list and to the indexes. The caller counts the
 // reference to its blob or record.
-func (d *writeTxn) addMessage(s *storepb.MessageList, seq uint64, h *storepb.Header, value []byte) {
-	d.put(messages, seqKey(s.GetId(), seq), value)
-	d.put(ids, idKey(h.GetId(), s.GetId(), seq), emptyValue)
+func (w *writeTxn) addMessage(s *storepb.MessageList, seq uint64, h *storepb.Header, value []byte) {
+	w.put(messages, seqKey(s.GetId(), seq), value)
+	w.put(ids, idKey(h.GetId(), s.GetId(), seq), emptyValue)
 	if h.GetKey() != "" {
-		d.put(order, orderKey(s.GetId(), h.GetKey(), seq), emptyValue)
+		w.put(order, orderKey(s.GetId(), h.GetKey(), seq), emptyValue)
 	}
-	d.addDue(s, seq, h.GetNotBeforeUnixMs())
+	w.addDue(s, seq, h.GetNotBeforeUnixMs())
 	s.Count++
 	s.Bytes += h.GetBytes()
 }
 
 // removeMessage undoes addMessage.
-func (d *writeTxn) removeMessage(s *storepb.MessageList, seq uint64, h *storepb.Header) {
-	d.remove(messages, seqKey(s.GetId(), seq))
-	d.remove(ids, idKey(h.GetId(), s.GetId(), seq))
+func (w *writeTxn) removeMessage(s *storepb.MessageList, seq uint64, h *storepb.Header) {
+	w.remove(messages, seqKey(s.GetId(), seq))
+	w.remove(ids, idKey(h.GetId(), s.GetId(), seq))
 	if h.GetKey() != "" {
-		d.remove(order, orderKey(s.GetId(), h.GetKey(), seq))
+		w.remove(order, orderKey(s.GetId(), h.GetKey(), seq))
 	}
-	d.removeDue(s, seq, h.GetNotBeforeUnixMs())
+	w.removeDue(s, seq, h.GetNotBeforeUnixMs())
 	s.Count--
 	s.Bytes -= h.GetBytes()
 }
 
 // addDue indexes a message's delivery time, if it has one.
-func (d *writeTxn) addDue(s *storepb.MessageList, seq uint64, ms int64) {
+func (w *writeTxn) addDue(s *storepb.MessageList, seq uint64, ms int64) {
 	if ms > 0 {
-		d.put(due, dueKey(ms, s.GetId(), seq), emptyValue)
+		w.put(due, dueKey(ms, s.GetId(), seq), emptyValue)
 		s.Timed++
 	}
 }
 
-func (d *writeTxn) removeDue(s *storepb.MessageList, seq uint64, ms int64) {
+func (w *writeTxn) removeDue(s *storepb.MessageList, seq uint64, ms int64) {
 	if ms > 0 {
-		d.remove(due, dueKey(ms, s.GetId(), seq))
+		w.remove(due, dueKey(ms, s.GetId(), seq))
 		s.Timed--
 	}
 }
 
 // releasePayload drops a message's reference to its stream record or blob.
-func (d *writeTxn) releasePayload(h *storepb.Header) {
+func (w *writeTxn) releasePayload(h *storepb.Header) {
 	if h.GetStream() != 0 {
-		d.releaseRecord(h.GetStream(), h.GetPosition())
+		w.releaseRecord(h.GetStream(), h.GetPosition())
 		return
 	}
-	d.releaseBlobs(h.GetBlob())
+	w.releaseBlobs(h.GetBlob())
 }

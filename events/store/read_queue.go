@@ -18,8 +18,8 @@ type QueueTail struct {
 
 // Queues returns the tail of every queue. Messages with higher sequence numbers arrived
 // after the call.
-func (m *Store) Queues() (found []QueueTail, err error) {
-	err = m.read(func(v *view) {
+func (st *Store) Queues() (found []QueueTail, err error) {
+	err = st.read(func(v *view) {
 		v.each(queues, nil, nil, func(key, _ []byte) bool {
 			found = append(found, QueueTail{Queue: string(key), Seq: v.queue(string(key)).GetLast()})
 			return true
@@ -30,8 +30,8 @@ func (m *Store) Queues() (found []QueueTail, err error) {
 
 // Waiting returns a queue's live messages after a sequence number, in order. It
 // includes delayed and leased messages.
-func (m *Store) Waiting(queue string, after uint64, max int) (found []*eventspb.Stored, err error) {
-	err = m.read(func(v *view) {
+func (st *Store) Waiting(queue string, after uint64, max int) (found []*eventspb.Stored, err error) {
+	err = st.read(func(v *view) {
 		found = v.messageList(queue, v.queue(queue).GetWaiting(), after, max)
 	})
 	return found, err
@@ -71,8 +71,8 @@ func (v *view) stored(queue string, seq uint64, value []byte) *eventspb.Stored {
 }
 
 // Message returns a live message, or nil.
-func (m *Store) Message(queue string, seq uint64) (found *eventspb.Stored, err error) {
-	err = m.read(func(v *view) {
+func (st *Store) Message(queue string, seq uint64) (found *eventspb.Stored, err error) {
+	err = st.read(func(v *view) {
 		list := v.queue(queue).GetWaiting().GetId()
 		if value := v.buckets[messages].Get(seqKey(list, seq)); value != nil {
 			found = v.stored(queue, seq, value)
@@ -83,8 +83,8 @@ func (m *Store) Message(queue string, seq uint64) (found *eventspb.Stored, err e
 
 // Find returns the message with the given ID from any queue whose name starts with
 // prefix, or nil. It prefers live messages to dead letters.
-func (m *Store) Find(prefix, id string) (found *eventspb.Stored, err error) {
-	err = m.read(func(v *view) {
+func (st *Store) Find(prefix, id string) (found *eventspb.Stored, err error) {
+	err = st.read(func(v *view) {
 		named := text(nil, id)
 		v.each(ids, named, nil, func(key, _ []byte) bool {
 			list, rest := cutNumber(key[len(named):])
@@ -112,8 +112,8 @@ func (m *Store) Find(prefix, id string) (found *eventspb.Stored, err error) {
 
 // Head returns the sequence number of the first live message with the given key. No
 // other message with that key may be delivered.
-func (m *Store) Head(queue, key string) (seq uint64, ok bool, err error) {
-	err = m.read(func(v *view) {
+func (st *Store) Head(queue, key string) (seq uint64, ok bool, err error) {
+	err = st.read(func(v *view) {
 		prefix := text(number(nil, v.queue(queue).GetWaiting().GetId()), key)
 		v.each(order, prefix, nil, func(key, _ []byte) bool {
 			seq, _ = cutNumber(key[len(prefix):])
@@ -135,8 +135,8 @@ type DuePoint struct {
 // Due returns the delayed messages that are due, in time order, starting after the
 // given point. The zero DuePoint starts at the beginning. Messages stay due until they
 // are settled.
-func (m *Store) Due(nowMs int64, after DuePoint, max int) (found []DuePoint, err error) {
-	err = m.read(func(v *view) {
+func (st *Store) Due(nowMs int64, after DuePoint, max int) (found []DuePoint, err error) {
+	err = st.read(func(v *view) {
 		from := dueKey(after.Ms, after.messageList, after.Seq)
 		queues := make(map[uint64]string)
 		v.each(due, nil, from, func(key, _ []byte) bool {
@@ -170,8 +170,8 @@ func duePoint(key []byte) DuePoint {
 }
 
 // NextDue returns the earliest time after nowMs at which a delayed message becomes due.
-func (m *Store) NextDue(nowMs int64) (ms int64, ok bool, err error) {
-	err = m.read(func(v *view) {
+func (st *Store) NextDue(nowMs int64) (ms int64, ok bool, err error) {
+	err = st.read(func(v *view) {
 		v.each(due, nil, dueKey(nowMs+1, 0, 0), func(key, _ []byte) bool {
 			ms, ok = duePoint(key).Ms, true
 			return false
@@ -181,9 +181,9 @@ func (m *Store) NextDue(nowMs int64) (ms int64, ok bool, err error) {
 }
 
 // Browse lists messages of a queue, or finds one by its id.
-func (m *Store) Browse(req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, error) {
+func (st *Store) Browse(req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, error) {
 	if req.GetId() != "" {
-		found, err := m.Find(req.GetPrefix(), req.GetId())
+		found, err := st.Find(req.GetPrefix(), req.GetId())
 		if found == nil || err != nil {
 			return &eventspb.BrowseResponse{}, err
 		}
@@ -191,7 +191,7 @@ func (m *Store) Browse(req *eventspb.BrowseRequest) (*eventspb.BrowseResponse, e
 	}
 	res := &eventspb.BrowseResponse{}
 	want := min(max(int(req.GetMax()), 1), maxBrowse)
-	err := m.read(func(v *view) {
+	err := st.read(func(v *view) {
 		list := v.queue(req.GetQueue()).GetWaiting()
 		if req.GetDead() {
 			list = v.queue(req.GetQueue()).GetDead()
@@ -223,9 +223,9 @@ const maxDueScan = 10_000
 // leased messages as ready, which the leader corrects. It scans only the delayed
 // messages that have become due; any beyond the first 10,000 are reported as still
 // delayed.
-func (m *Store) Inspect(prefix string, nowMs int64) (*eventspb.InspectResponse, error) {
+func (st *Store) Inspect(prefix string, nowMs int64) (*eventspb.InspectResponse, error) {
 	res := &eventspb.InspectResponse{}
-	err := m.read(func(v *view) {
+	err := st.read(func(v *view) {
 		nowDue, seen := make(map[uint64]uint64), 0
 		v.each(due, nil, nil, func(key, _ []byte) bool {
 			p := duePoint(key)

@@ -21,22 +21,22 @@ type Snapshot struct {
 }
 
 // Snapshot opens a snapshot. Later calls to Apply and Replace do not affect it.
-func (m *Store) Snapshot() (*Snapshot, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if errors.Is(m.halted, errClosed) {
+func (st *Store) Snapshot() (*Snapshot, error) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if errors.Is(st.halted, errClosed) {
 		return nil, errClosed
 	}
-	err := m.sync()
+	err := st.sync()
 	var tx *bbolt.Tx
 	if err == nil {
-		tx, err = m.file.Begin(false)
+		tx, err = st.file.Begin(false)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("snapshot event store: %w", err)
 	}
-	m.file.acquire()
-	c, v := &Snapshot{tx: tx, file: m.file}, newView(tx)
+	st.file.acquire()
+	c, v := &Snapshot{tx: tx, file: st.file}, newView(tx)
 	if v.err == nil {
 		c.Index = v.state().GetApplied()
 	}
@@ -56,8 +56,8 @@ func (c *Snapshot) WriteTo(w io.Writer) (int64, error) { return c.tx.WriteTo(w) 
 func (c *Snapshot) Close() error { return errors.Join(c.tx.Rollback(), c.file.release()) }
 
 // WriteTo writes a snapshot to w. Entries can be applied concurrently.
-func (m *Store) WriteTo(w io.Writer) (int64, error) {
-	c, err := m.Snapshot()
+func (st *Store) WriteTo(w io.Writer) (int64, error) {
+	c, err := st.Snapshot()
 	if err != nil {
 		return 0, err
 	}
@@ -67,10 +67,10 @@ func (m *Store) WriteTo(w io.Writer) (int64, error) {
 
 // Replace atomically replaces the state with one written by WriteTo, sets the applied
 // index and clears any halt.
-func (m *Store) Replace(index uint64, r io.Reader) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	tmp := m.path + ".new"
+func (st *Store) Replace(index uint64, r io.Reader) error {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	tmp := st.path + ".new"
 	defer os.Remove(tmp) // only exists after a failure
 	if err := receive(tmp, r); err != nil {
 		return fmt.Errorf("receive event store: %w", err)
@@ -78,19 +78,19 @@ func (m *Store) Replace(index uint64, r io.Reader) error {
 	if err := setAppliedIndex(tmp, index); err != nil {
 		return err
 	}
-	if err := fsync.Rename(tmp, m.path); err != nil {
+	if err := fsync.Rename(tmp, st.path); err != nil {
 		return fmt.Errorf("replace event store: %w", err)
 	}
 	// From here on, only open snapshots use the old file.
-	fresh, applied, err := openFile(m.path)
+	fresh, applied, err := openFile(st.path)
 	if err != nil {
-		m.halted = err
+		st.halted = err
 		return err
 	}
-	old := m.file
-	m.file, m.unsynced, m.halted = fresh, nil, nil
-	m.applied.Store(applied)
-	if err := errors.Join(m.redo(), old.retire()); err != nil {
+	old := st.file
+	st.file, st.unsynced, st.halted = fresh, nil, nil
+	st.applied.Store(applied)
+	if err := errors.Join(st.redo(), old.retire()); err != nil {
 		return fmt.Errorf("close previous event store: %w", err)
 	}
 	return nil

@@ -49,18 +49,18 @@ func Open(path string) (*Store, error) {
 //
 // On error, nothing changes. After a disk error the same entries can be retried; a
 // *HaltError is permanent.
-func (m *Store) Apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.halted != nil {
-		return nil, m.halted
+func (st *Store) Apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.halted != nil {
+		return nil, st.halted
 	}
-	before := m.unsynced
-	results, err := m.pending.apply(entries)
+	before := st.unsynced
+	results, err := st.pending.apply(entries)
 	if err == nil {
-		m.unsynced = append(m.unsynced, entries...)
-		if size := m.pending.size; size > maxUnsynced {
-			err = m.sync()
+		st.unsynced = append(st.unsynced, entries...)
+		if size := st.pending.size; size > maxUnsynced {
+			err = st.sync()
 			if err != nil && size < 2*maxUnsynced {
 				err = nil // later entries may free space
 			}
@@ -68,87 +68,87 @@ func (m *Store) Apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
 	}
 	if err != nil {
 		if halt, ok := errors.AsType[*HaltError](err); ok {
-			m.halted = halt
+			st.halted = halt
 		}
-		m.unsynced = before
-		return nil, fmt.Errorf("apply to event store: %w", errors.Join(err, m.redo()))
+		st.unsynced = before
+		return nil, fmt.Errorf("apply to event store: %w", errors.Join(err, st.redo()))
 	}
-	m.applied.Store(m.pending.state.GetApplied())
+	st.applied.Store(st.pending.state.GetApplied())
 	return results, nil
 }
 
 // Sync writes all applied entries to disk.
-func (m *Store) Sync() error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if err := m.sync(); err != nil {
+func (st *Store) Sync() error {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if err := st.sync(); err != nil {
 		return fmt.Errorf("sync event store: %w", err)
 	}
 	return nil
 }
 
-func (m *Store) sync() error {
-	if len(m.unsynced) == 0 {
+func (st *Store) sync() error {
+	if len(st.unsynced) == 0 {
 		return nil
 	}
-	if err := m.pending.tx.Commit(); err != nil {
-		return errors.Join(err, m.redo())
+	if err := st.pending.tx.Commit(); err != nil {
+		return errors.Join(err, st.redo())
 	}
-	m.unsynced = nil
-	return m.redo()
+	st.unsynced = nil
+	return st.redo()
 }
 
 // redo starts a new transaction and replays the unsynced entries into it.
-func (m *Store) redo() error {
-	m.pending.rollback()
-	m.pending = m.file.beginWrite()
-	_, err := m.pending.apply(m.unsynced)
-	if err != nil && m.halted == nil {
-		m.halted = err
+func (st *Store) redo() error {
+	st.pending.rollback()
+	st.pending = st.file.beginWrite()
+	_, err := st.pending.apply(st.unsynced)
+	if err != nil && st.halted == nil {
+		st.halted = err
 	}
 	return err
 }
 
 // Halt makes all further calls to Apply fail with err. Reads still work.
-func (m *Store) Halt(err error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.halted == nil {
-		m.halted = err
+func (st *Store) Halt(err error) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.halted == nil {
+		st.halted = err
 	}
 }
 
 // Halted returns the error that halted the store, or nil.
-func (m *Store) Halted() error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.halted
+func (st *Store) Halted() error {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return st.halted
 }
 
 // Applied returns the index of the last applied entry.
-func (m *Store) Applied() uint64 { return m.applied.Load() }
+func (st *Store) Applied() uint64 { return st.applied.Load() }
 
 // Close syncs the store. The file is closed once all snapshots are closed.
-func (m *Store) Close() error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if errors.Is(m.halted, errClosed) {
+func (st *Store) Close() error {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if errors.Is(st.halted, errClosed) {
 		return nil
 	}
-	err := m.sync()
-	m.halted = errors.Join(m.halted, errClosed)
-	m.pending.rollback()
-	return errors.Join(err, m.file.retire())
+	err := st.sync()
+	st.halted = errors.Join(st.halted, errClosed)
+	st.pending.rollback()
+	return errors.Join(err, st.file.retire())
 }
 
 // read runs f on one consistent state.
-func (m *Store) read(f func(v *view)) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if errors.Is(m.halted, errClosed) {
+func (st *Store) read(f func(v *view)) error {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if errors.Is(st.halted, errClosed) {
 		return errClosed
 	}
-	v := m.pending.view
+	v := st.pending.view
 	if v.err == nil {
 		f(&v)
 	}

@@ -12,21 +12,21 @@ import (
 )
 
 // record adds a message at the end of a stream.
-func (d *writeTxn) record(name string, l *storepb.Envelope, msg []byte, dedup string) *eventspb.Receipt {
-	s := d.stream(name)
-	if r := d.findDuplicate(s.GetId(), dedup); r != nil {
+func (w *writeTxn) record(name string, l *storepb.Envelope, msg []byte, dedup string) *eventspb.Receipt {
+	s := w.stream(name)
+	if r := w.findDuplicate(s.GetId(), dedup); r != nil {
 		return r
 	}
 	h := &storepb.Header{
-		Id: l.GetId(), Key: l.GetKey(), AcceptedUnixMs: d.state.GetTimeUnixMs(), Blob: l.GetBlob(),
+		Id: l.GetId(), Key: l.GetKey(), AcceptedUnixMs: w.state.GetTimeUnixMs(), Blob: l.GetBlob(),
 		ExpiresUnixMs: l.GetExpiresUnixMs(),
 	}
-	value := d.pack(h, msg)
-	d.retainBlobs(h.GetBlob())
+	value := w.pack(h, msg)
+	w.retainBlobs(h.GetBlob())
 	s.Last++
 	s.Bytes += h.GetBytes()
-	d.put(records, seqKey(s.GetId(), s.GetLast()), value)
-	return d.remember(s.GetId(), dedup, &eventspb.Receipt{Seq: s.GetLast(), Id: l.GetId()})
+	w.put(records, seqKey(s.GetId(), s.GetLast()), value)
+	return w.remember(s.GetId(), dedup, &eventspb.Receipt{Seq: s.GetLast(), Id: l.GetId()})
 }
 
 // recordAt returns a record, or nil.
@@ -50,10 +50,10 @@ func (v *view) since(s *storepb.Stream, ms int64) uint64 {
 
 // feed adds the accepted records to a queue, advances the subscription and returns the
 // number added. It does nothing if the subscription has moved.
-func (d *writeTxn) feed(f *eventspb.Feed) uint64 {
+func (w *writeTxn) feed(f *eventspb.Feed) uint64 {
 	key := cursorKey(f.GetStream(), f.GetQueue())
-	position, ok := d.cursor(key)
-	s := d.findStream(f.GetStream())
+	position, ok := w.cursor(key)
+	s := w.findStream(f.GetStream())
 	if !ok || position != f.GetFrom() || s == nil || f.GetTo() > s.GetLast() || f.GetTo() <= position {
 		return 0
 	}
@@ -62,86 +62,86 @@ func (d *writeTxn) feed(f *eventspb.Feed) uint64 {
 		if p <= position || p > f.GetTo() {
 			continue
 		}
-		h, _ := d.recordAt(s.GetId(), p)
+		h, _ := w.recordAt(s.GetId(), p)
 		if h == nil {
 			continue
 		}
-		q := d.queue(f.GetQueue())
+		q := w.queue(f.GetQueue())
 		h.Attempt, h.Blob, h.Stream, h.Position = 1, "", s.GetId(), p
-		d.retainRecord(s.GetId(), p)
+		w.retainRecord(s.GetId(), p)
 		q.Last++
-		d.addMessage(q.GetWaiting(), q.GetLast(), h, d.withHeader(h, 0))
+		w.addMessage(q.GetWaiting(), q.GetLast(), h, w.withHeader(h, 0))
 		added++
 	}
-	d.put(cursors, key, number(nil, f.GetTo()))
+	w.put(cursors, key, number(nil, f.GetTo()))
 	return added
 }
 
 // retainRecord counts a queued message's reference to a record.
-func (d *writeTxn) retainRecord(stream, position uint64) {
+func (w *writeTxn) retainRecord(stream, position uint64) {
 	key, u := seqKey(stream, position), &storepb.RefCount{}
-	d.read(refCounts, key, u)
+	w.read(refCounts, key, u)
 	u.Count++
-	d.write(refCounts, key, u)
+	w.write(refCounts, key, u)
 }
 
 // releaseRecord drops a reference. A trimmed record is deleted with its last reference.
-func (d *writeTxn) releaseRecord(stream, position uint64) {
+func (w *writeTxn) releaseRecord(stream, position uint64) {
 	key, u := seqKey(stream, position), &storepb.RefCount{}
-	d.read(refCounts, key, u)
+	w.read(refCounts, key, u)
 	if u.Count--; u.GetCount() > 0 {
-		d.write(refCounts, key, u)
+		w.write(refCounts, key, u)
 		return
 	}
-	d.remove(refCounts, key)
+	w.remove(refCounts, key)
 	if u.GetTrimmed() {
-		d.dropRecord(stream, position)
+		w.dropRecord(stream, position)
 	}
 }
 
 // dropRecord removes a record, or marks it if queues still need it.
-func (d *writeTxn) dropRecord(stream, position uint64) (size uint64) {
-	h, _ := d.recordAt(stream, position)
+func (w *writeTxn) dropRecord(stream, position uint64) (size uint64) {
+	h, _ := w.recordAt(stream, position)
 	if h == nil {
 		return 0
 	}
 	key, u := seqKey(stream, position), &storepb.RefCount{}
-	if d.read(refCounts, key, u) {
+	if w.read(refCounts, key, u) {
 		u.Trimmed = true
-		d.write(refCounts, key, u)
+		w.write(refCounts, key, u)
 		return h.GetBytes()
 	}
-	d.remove(records, key)
-	d.releaseBlobs(h.GetBlob())
+	w.remove(records, key)
+	w.releaseBlobs(h.GetBlob())
 	return h.GetBytes()
 }
 
 // trim removes old records that every subscription has passed.
-func (d *writeTxn) trim(t *eventspb.Trim) {
-	if d.findStream(t.GetStream()) == nil {
+func (w *writeTxn) trim(t *eventspb.Trim) {
+	if w.findStream(t.GetStream()) == nil {
 		return
 	}
-	s := d.stream(t.GetStream())
+	s := w.stream(t.GetStream())
 	end := min(t.GetBefore(), s.GetLast()+1, s.GetFirst()+maxBulk)
-	d.each(cursors, text(nil, t.GetStream()), nil, func(_, value []byte) bool {
+	w.each(cursors, text(nil, t.GetStream()), nil, func(_, value []byte) bool {
 		end = min(end, binary.BigEndian.Uint64(value)+1)
 		return true
 	})
 	for ; s.GetFirst() < end; s.First++ {
-		s.Bytes -= d.dropRecord(s.GetId(), s.GetFirst())
+		s.Bytes -= w.dropRecord(s.GetId(), s.GetFirst())
 	}
 }
 
 // dropStream removes a stream and its subscriptions. Queues keep their messages.
-func (d *writeTxn) dropStream(name string) {
-	s := d.findStream(name)
+func (w *writeTxn) dropStream(name string) {
+	s := w.findStream(name)
 	if s == nil {
 		return
 	}
-	d.state.Floor = max(d.state.GetFloor(), s.GetLast())
-	d.discard(s.GetId(), storepb.Garbage_KIND_STREAM)
-	d.descriptors[descriptorKey{streams, name}] = &descriptor{changed: true}
-	d.removeCursors(func(stream, _ string) bool { return stream == name })
+	w.state.Floor = max(w.state.GetFloor(), s.GetLast())
+	w.discard(s.GetId(), storepb.Garbage_KIND_STREAM)
+	w.descriptors[descriptorKey{streams, name}] = &descriptor{changed: true}
+	w.removeCursors(func(stream, _ string) bool { return stream == name })
 }
 
 // cursorKey returns a subscription's key. A stream's subscriptions sort together.
@@ -165,47 +165,47 @@ func (v *view) position(value []byte) uint64 {
 }
 
 // subscribe creates a subscription or moves its cursor.
-func (d *writeTxn) subscribe(s *eventspb.Subscribe) {
+func (w *writeTxn) subscribe(s *eventspb.Subscribe) {
 	key := cursorKey(s.GetStream(), s.GetQueue())
-	if d.has(cursors, key) && !s.GetReplay() {
+	if w.has(cursors, key) && !s.GetReplay() {
 		return
 	}
-	stream := d.stream(s.GetStream())
+	stream := w.stream(s.GetStream())
 	next := stream.GetLast() + 1
 	switch from := s.GetFrom().(type) {
 	case *eventspb.Subscribe_Position:
 		next = min(max(from.Position, stream.GetFirst()), next)
 	case *eventspb.Subscribe_TimeUnixMs:
-		next = d.since(stream, from.TimeUnixMs)
+		next = w.since(stream, from.TimeUnixMs)
 	}
-	d.put(cursors, key, number(nil, next-1))
+	w.put(cursors, key, number(nil, next-1))
 }
 
 // unsubscribe removes a subscription.
-func (d *writeTxn) unsubscribe(u *eventspb.Unsubscribe) {
-	d.remove(cursors, cursorKey(u.GetStream(), u.GetQueue()))
+func (w *writeTxn) unsubscribe(u *eventspb.Unsubscribe) {
+	w.remove(cursors, cursorKey(u.GetStream(), u.GetQueue()))
 }
 
 // removeCursors removes all matching subscriptions.
-func (d *writeTxn) removeCursors(match func(stream, queue string) bool) {
+func (w *writeTxn) removeCursors(match func(stream, queue string) bool) {
 	var gone [][]byte
-	d.each(cursors, nil, nil, func(key, _ []byte) bool {
+	w.each(cursors, nil, nil, func(key, _ []byte) bool {
 		if stream, queue := cutText(key); match(stream, string(queue)) {
 			gone = append(gone, key)
 		}
 		return true
 	})
 	for _, key := range gone {
-		d.remove(cursors, key)
+		w.remove(cursors, key)
 	}
 }
 
 // Records returns up to max records starting at from, and the position to resume from.
 // Only the first record may exceed maxBytes. If from has been trimmed, it starts at the
 // oldest record.
-func (m *Store) Records(stream string, from uint64, max, maxBytes int) (found []*eventspb.Record, next uint64, err error) {
+func (st *Store) Records(stream string, from uint64, max, maxBytes int) (found []*eventspb.Record, next uint64, err error) {
 	next = from
-	err = m.read(func(v *view) {
+	err = st.read(func(v *view) {
 		s := v.stream(stream)
 		if s == nil {
 			return
@@ -233,8 +233,8 @@ func (m *Store) Records(stream string, from uint64, max, maxBytes int) (found []
 
 // PositionAt returns the position of the first record at or after timeMs, or the next
 // position if there is none.
-func (m *Store) PositionAt(stream string, timeMs int64) (position uint64, err error) {
-	err = m.read(func(v *view) {
+func (st *Store) PositionAt(stream string, timeMs int64) (position uint64, err error) {
+	err = st.read(func(v *view) {
 		if s := v.stream(stream); s != nil {
 			position = v.since(s, timeMs)
 		}
@@ -250,8 +250,8 @@ type Subscription struct {
 }
 
 // Subscriptions returns all subscriptions, grouped by stream.
-func (m *Store) Subscriptions() (found []Subscription, err error) {
-	err = m.read(func(v *view) {
+func (st *Store) Subscriptions() (found []Subscription, err error) {
+	err = st.read(func(v *view) {
 		last := make(map[string]uint64)
 		v.each(cursors, nil, nil, func(key, value []byte) bool {
 			name, queue := cutText(key)

@@ -7,104 +7,104 @@ import (
 )
 
 // entry applies each of an entry's transactions independently.
-func (d *writeTxn) entry(e Entry) []*eventspb.TxnResult {
+func (w *writeTxn) entry(e Entry) []*eventspb.TxnResult {
 	results := make([]*eventspb.TxnResult, len(e.Txns))
 	for i, txn := range e.Txns {
-		d.state.TimeUnixMs = max(d.state.GetTimeUnixMs(), txn.GetTimeUnixMs())
+		w.state.TimeUnixMs = max(w.state.GetTimeUnixMs(), txn.GetTimeUnixMs())
 		if i == 0 {
-			d.cause = nil // expiry has no caller
-			d.expire()
-			d.sweep()
+			w.cause = nil // expiry has no caller
+			w.expire()
+			w.sweep()
 		}
 		// Check everything before writing, because a single Txn cannot be rolled back.
-		if refusal := d.check(txn); refusal != nil {
+		if refusal := w.check(txn); refusal != nil {
 			results[i] = &eventspb.TxnResult{Result: &eventspb.TxnResult_Refusal{Refusal: refusal}}
 			continue
 		}
-		results[i] = &eventspb.TxnResult{Result: &eventspb.TxnResult_Outcome{Outcome: d.run(txn)}}
+		results[i] = &eventspb.TxnResult{Result: &eventspb.TxnResult_Outcome{Outcome: w.run(txn)}}
 	}
-	d.state.Applied = e.Index
+	w.state.Applied = e.Index
 	return results
 }
 
 // run applies a transaction's operations in field order.
-func (d *writeTxn) run(txn *eventspb.Txn) *eventspb.Outcome {
-	if all := d.findDuplicateTxn(txn.GetDedup()); all != nil {
+func (w *writeTxn) run(txn *eventspb.Txn) *eventspb.Outcome {
+	if all := w.findDuplicateTxn(txn.GetDedup()); all != nil {
 		return &eventspb.Outcome{Receipts: all}
 	}
 	out := &eventspb.Outcome{}
-	d.cause = txn.GetCause()
+	w.cause = txn.GetCause()
 	for i, s := range txn.GetSettles() {
-		d.settle(s, d.settling[i])
+		w.settle(s, w.settling[i])
 	}
 	if len(txn.GetPuts())+len(txn.GetDeletes()) > 0 {
-		d.state.Revision++
-		out.Revision = d.state.GetRevision()
+		w.state.Revision++
+		out.Revision = w.state.GetRevision()
 	}
 	for _, p := range txn.GetPuts() {
-		d.putItem(p)
+		w.putItem(p)
 	}
 	for _, r := range txn.GetDeletes() {
-		d.deleteItem(r)
+		w.deleteItem(r)
 	}
 	for i, a := range txn.GetAppends() {
 		if a.GetQueue() != "" {
-			out.Receipts = append(out.Receipts, d.enqueue(a, d.envelopes[i]))
+			out.Receipts = append(out.Receipts, w.enqueue(a, w.envelopes[i]))
 		} else {
-			out.Receipts = append(out.Receipts, d.record(a.GetStream(), d.envelopes[i], a.GetMessage(), a.GetDedup()))
+			out.Receipts = append(out.Receipts, w.record(a.GetStream(), w.envelopes[i], a.GetMessage(), a.GetDedup()))
 		}
 	}
-	d.rememberTxn(txn.GetDedup(), out.GetReceipts())
+	w.rememberTxn(txn.GetDedup(), out.GetReceipts())
 	for _, s := range txn.GetSubscribes() {
-		d.subscribe(s)
+		w.subscribe(s)
 	}
 	for _, u := range txn.GetUnsubscribes() {
-		d.unsubscribe(u)
+		w.unsubscribe(u)
 	}
 	for _, p := range txn.GetPurges() {
-		out.Moved += d.purge(p)
+		out.Moved += w.purge(p)
 	}
 	for _, r := range txn.GetRedrives() {
-		out.Moved += d.redrive(r)
+		out.Moved += w.redrive(r)
 	}
 	for _, drop := range txn.GetDrops() {
-		d.dropQueue(drop.GetQueue())
-		d.dropStream(drop.GetStream())
-		d.dropKeyspace(drop.GetKeyspace())
+		w.dropQueue(drop.GetQueue())
+		w.dropStream(drop.GetStream())
+		w.dropKeyspace(drop.GetKeyspace())
 	}
 	for _, f := range txn.GetFeeds() {
-		out.Moved += d.feed(f)
+		out.Moved += w.feed(f)
 	}
 	for _, t := range txn.GetTrims() {
-		d.trim(t)
+		w.trim(t)
 	}
 	return out
 }
 
 // findDuplicate returns the receipt of an earlier append with the same dedup key, or
 // nil. owner is the ID of the queue or stream.
-func (d *writeTxn) findDuplicate(owner uint64, dedup string) *eventspb.Receipt {
+func (w *writeTxn) findDuplicate(owner uint64, dedup string) *eventspb.Receipt {
 	if dedup == "" {
 		return nil
 	}
 	k := &storepb.DedupEntry{}
-	if !d.read(dedups, scopedKey(owner, dedup), k) {
+	if !w.read(dedups, scopedKey(owner, dedup), k) {
 		return nil
 	}
 	return &eventspb.Receipt{Seq: k.GetSeq(), Id: k.GetId(), Duplicate: true}
 }
 
 // remember stores a receipt for the dedup window if the append has a dedup key.
-func (d *writeTxn) remember(owner uint64, dedup string, r *eventspb.Receipt) *eventspb.Receipt {
+func (w *writeTxn) remember(owner uint64, dedup string, r *eventspb.Receipt) *eventspb.Receipt {
 	if dedup != "" {
-		d.putDedup(scopedKey(owner, dedup), &storepb.DedupEntry{Seq: r.GetSeq(), Id: r.GetId()})
+		w.putDedup(scopedKey(owner, dedup), &storepb.DedupEntry{Seq: r.GetSeq(), Id: r.GetId()})
 	}
 	return r
 }
 
-func (d *writeTxn) putDedup(key []byte, k *storepb.DedupEntry) {
-	d.write(dedups, key, k)
-	d.put(expiry, expiryKey(d.state.GetTimeUnixMs()+events.DedupWindow.Milliseconds(), expiresDedup, key), emptyValue)
+func (w *writeTxn) putDedup(key []byte, k *storepb.DedupEntry) {
+	w.write(dedups, key, k)
+	w.put(expiry, expiryKey(w.state.GetTimeUnixMs()+events.DedupWindow.Milliseconds(), expiresDedup, key), emptyValue)
 }
 
 // txnOwner is the owner ID for the dedup keys of whole transactions. No queue or stream
@@ -113,9 +113,9 @@ const txnOwner = 0
 
 // findDuplicateTxn returns the receipts of an earlier transaction with the same dedup
 // key, or nil.
-func (d *writeTxn) findDuplicateTxn(dedup string) []*eventspb.Receipt {
+func (w *writeTxn) findDuplicateTxn(dedup string) []*eventspb.Receipt {
 	k := &storepb.DedupEntry{}
-	if dedup == "" || !d.read(dedups, scopedKey(txnOwner, dedup), k) {
+	if dedup == "" || !w.read(dedups, scopedKey(txnOwner, dedup), k) {
 		return nil
 	}
 	for _, r := range k.GetReceipts() {
@@ -125,8 +125,8 @@ func (d *writeTxn) findDuplicateTxn(dedup string) []*eventspb.Receipt {
 }
 
 // rememberTxn stores a transaction's receipts for the dedup window.
-func (d *writeTxn) rememberTxn(dedup string, all []*eventspb.Receipt) {
+func (w *writeTxn) rememberTxn(dedup string, all []*eventspb.Receipt) {
 	if dedup != "" {
-		d.putDedup(scopedKey(txnOwner, dedup), &storepb.DedupEntry{Receipts: all})
+		w.putDedup(scopedKey(txnOwner, dedup), &storepb.DedupEntry{Receipts: all})
 	}
 }

@@ -61,98 +61,98 @@ func begin(tx *bbolt.Tx) *writeTxn {
 }
 
 // apply applies the entries that are not in the state yet.
-func (d *writeTxn) apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
+func (w *writeTxn) apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
 	results := make([][]*eventspb.TxnResult, len(entries))
 	for i, e := range entries {
-		if d.err == nil && e.Index > d.state.GetApplied() {
-			results[i] = d.entry(e)
+		if w.err == nil && e.Index > w.state.GetApplied() {
+			results[i] = w.entry(e)
 		}
 	}
-	return results, d.flush()
+	return results, w.flush()
 }
 
 // rollback discards the transaction if it is still open.
-func (d *writeTxn) rollback() {
-	if d.tx != nil {
-		_ = d.tx.Rollback() // fails only if already closed
+func (w *writeTxn) rollback() {
+	if w.tx != nil {
+		_ = w.tx.Rollback() // fails only if already closed
 	}
 }
 
 // flush writes the cached descriptors and state, and returns the first error.
-func (d *writeTxn) flush() error {
-	if d.err != nil {
-		return d.err
+func (w *writeTxn) flush() error {
+	if w.err != nil {
+		return w.err
 	}
-	for key, h := range d.descriptors {
+	for key, h := range w.descriptors {
 		switch {
 		case !h.changed:
 		case h.msg == nil:
-			d.remove(key.kind, []byte(key.name))
+			w.remove(key.kind, []byte(key.name))
 		default:
-			d.write(key.kind, []byte(key.name), h.msg)
+			w.write(key.kind, []byte(key.name), h.msg)
 		}
 		h.changed = false
 	}
-	d.write(meta, stateKey, d.state)
-	return d.err
+	w.write(meta, stateKey, w.state)
+	return w.err
 }
 
 // put stores a value, which must not be changed afterwards.
-func (d *writeTxn) put(b bucket, key, value []byte) {
-	d.size += len(key) + len(value)
-	if err := d.buckets[b].Put(key, value); err != nil {
-		d.fail(fmt.Errorf("write to %s: %w", bucketNames[b], err))
+func (w *writeTxn) put(b bucket, key, value []byte) {
+	w.size += len(key) + len(value)
+	if err := w.buckets[b].Put(key, value); err != nil {
+		w.fail(fmt.Errorf("write to %s: %w", bucketNames[b], err))
 	}
 }
 
-func (d *writeTxn) remove(b bucket, key []byte) {
-	d.size += len(key)
-	if err := d.buckets[b].Delete(key); err != nil {
-		d.fail(fmt.Errorf("delete from %s: %w", bucketNames[b], err))
+func (w *writeTxn) remove(b bucket, key []byte) {
+	w.size += len(key)
+	if err := w.buckets[b].Delete(key); err != nil {
+		w.fail(fmt.Errorf("delete from %s: %w", bucketNames[b], err))
 	}
 }
 
 // write stores a message.
-func (d *writeTxn) write(b bucket, key []byte, msg proto.Message) { d.put(b, key, d.encode(msg)) }
+func (w *writeTxn) write(b bucket, key []byte, msg proto.Message) { w.put(b, key, w.encode(msg)) }
 
 // encode marshals msg deterministically.
-func (d *writeTxn) encode(msg proto.Message) []byte {
+func (w *writeTxn) encode(msg proto.Message) []byte {
 	data, err := deterministic.Marshal(msg)
 	if err != nil {
-		d.fail(fmt.Errorf("encode %s: %w", msg.ProtoReflect().Descriptor().Name(), err))
+		w.fail(fmt.Errorf("encode %s: %w", msg.ProtoReflect().Descriptor().Name(), err))
 	}
 	return data
 }
 
 // newID returns an ID that has never been used.
-func (d *writeTxn) newID() uint64 {
-	d.state.LastId++
-	return d.state.LastId
+func (w *writeTxn) newID() uint64 {
+	w.state.LastId++
+	return w.state.LastId
 }
 
 // descriptor returns the named descriptor, loading it if necessary.
-func (d *writeTxn) descriptor(kind bucket, name string) *descriptor {
+func (w *writeTxn) descriptor(kind bucket, name string) *descriptor {
 	key := descriptorKey{kind, name}
-	h := d.descriptors[key]
+	h := w.descriptors[key]
 	if h != nil {
 		return h
 	}
 	h = &descriptor{}
 	switch kind {
 	case queues:
-		if q := d.view.queue(name); q != nil {
+		if q := w.view.queue(name); q != nil {
 			h.msg = q
 		}
 	case streams:
-		if s := d.view.stream(name); s != nil {
+		if s := w.view.stream(name); s != nil {
 			h.msg = s
 		}
 	default:
-		if s := d.view.keyspace(name); s != nil {
+		if s := w.view.keyspace(name); s != nil {
 			h.msg = s
 		}
 	}
-	d.descriptors[key] = h
+	w.descriptors[key] = h
 	return h
 }
 
@@ -172,69 +172,69 @@ func forUpdate[M proto.Message](d *writeTxn, kind bucket, name string, create fu
 	return h.msg.(M)
 }
 
-func (d *writeTxn) findQueue(name string) *storepb.Queue {
-	return find[*storepb.Queue](d, queues, name)
+func (w *writeTxn) findQueue(name string) *storepb.Queue {
+	return find[*storepb.Queue](w, queues, name)
 }
 
-func (d *writeTxn) findStream(name string) *storepb.Stream {
-	return find[*storepb.Stream](d, streams, name)
+func (w *writeTxn) findStream(name string) *storepb.Stream {
+	return find[*storepb.Stream](w, streams, name)
 }
 
-func (d *writeTxn) findKeyspace(name string) *storepb.Keyspace {
-	return find[*storepb.Keyspace](d, keyspaces, name)
+func (w *writeTxn) findKeyspace(name string) *storepb.Keyspace {
+	return find[*storepb.Keyspace](w, keyspaces, name)
 }
 
 // queue returns a queue for modification. A new queue's sequence numbers start above
 // those of all dropped queues, so an old lease never matches a new message.
-func (d *writeTxn) queue(name string) *storepb.Queue {
-	return forUpdate(d, queues, name, func() *storepb.Queue {
+func (w *writeTxn) queue(name string) *storepb.Queue {
+	return forUpdate(w, queues, name, func() *storepb.Queue {
 		return &storepb.Queue{
-			Id: d.newID(), Last: d.state.GetFloor(), Waiting: d.newList(name, false), Dead: d.newList(name, true),
+			Id: w.newID(), Last: w.state.GetFloor(), Waiting: w.newList(name, false), Dead: w.newList(name, true),
 		}
 	})
 }
 
 // newList creates an empty message list for a queue.
-func (d *writeTxn) newList(queue string, dead bool) *storepb.MessageList {
-	s := &storepb.MessageList{Id: d.newID()}
-	d.write(owners, number(nil, s.GetId()), &storepb.Owner{Queue: queue, Dead: dead})
+func (w *writeTxn) newList(queue string, dead bool) *storepb.MessageList {
+	s := &storepb.MessageList{Id: w.newID()}
+	w.write(owners, number(nil, s.GetId()), &storepb.Owner{Queue: queue, Dead: dead})
 	return s
 }
 
 // stream returns a stream for modification.
-func (d *writeTxn) stream(name string) *storepb.Stream {
-	return forUpdate(d, streams, name, func() *storepb.Stream {
-		floor := d.state.GetFloor()
-		return &storepb.Stream{Id: d.newID(), First: floor + 1, Last: floor}
+func (w *writeTxn) stream(name string) *storepb.Stream {
+	return forUpdate(w, streams, name, func() *storepb.Stream {
+		floor := w.state.GetFloor()
+		return &storepb.Stream{Id: w.newID(), First: floor + 1, Last: floor}
 	})
 }
 
 // keyspace returns a keyspace for modification.
-func (d *writeTxn) keyspace(name string) *storepb.Keyspace {
-	return forUpdate(d, keyspaces, name, func() *storepb.Keyspace {
-		s := &storepb.Keyspace{Id: d.newID()}
-		d.write(owners, number(nil, s.GetId()), &storepb.Owner{Keyspace: name})
+func (w *writeTxn) keyspace(name string) *storepb.Keyspace {
+	return forUpdate(w, keyspaces, name, func() *storepb.Keyspace {
+		s := &storepb.Keyspace{Id: w.newID()}
+		w.write(owners, number(nil, s.GetId()), &storepb.Owner{Keyspace: name})
 		return s
 	})
 }
 
 // retainBlobs adds a reference to each blob, ignoring empty digests.
-func (d *writeTxn) retainBlobs(digests ...string) { d.countBlobs(digests, 1) }
+func (w *writeTxn) retainBlobs(digests ...string) { w.countBlobs(digests, 1) }
 
 // releaseBlobs removes a reference from each blob.
-func (d *writeTxn) releaseBlobs(digests ...string) { d.countBlobs(digests, ^uint64(0)) }
+func (w *writeTxn) releaseBlobs(digests ...string) { w.countBlobs(digests, ^uint64(0)) }
 
 // countBlobs adds to each blob's reference count, modulo 2^64.
-func (d *writeTxn) countBlobs(digests []string, add uint64) {
+func (w *writeTxn) countBlobs(digests []string, add uint64) {
 	for _, digest := range digests {
 		if digest == "" {
 			continue
 		}
-		n, _ := cutNumber(d.buckets[blobs].Get([]byte(digest)))
+		n, _ := cutNumber(w.buckets[blobs].Get([]byte(digest)))
 		if n += add; n == 0 {
-			d.remove(blobs, []byte(digest))
+			w.remove(blobs, []byte(digest))
 			continue
 		}
-		d.put(blobs, []byte(digest), number(nil, n))
+		w.put(blobs, []byte(digest), number(nil, n))
 	}
 }

@@ -58,8 +58,8 @@ type Match struct {
 
 // Find returns the route for a method and an escaped path without the app prefix. Its
 // errors are those of route.Table.Match.
-func (b *Router) Find(view *state.View, name state.AppName, method, path string) (*Match, error) {
-	a, err := b.app(view, name)
+func (r *Router) Find(view *state.View, name state.AppName, method, path string) (*Match, error) {
+	a, err := r.app(view, name)
 	if err != nil {
 		return nil, err
 	}
@@ -72,11 +72,11 @@ func (b *Router) Find(view *state.View, name state.AppName, method, path string)
 
 // app returns an app's routes. If one cannot be compiled, perhaps because a newer
 // release wrote it, app fails instead of silently omitting it.
-func (b *Router) app(view *state.View, name state.AppName) (*appRoutes, error) {
-	p := b.cache.Load()
+func (r *Router) app(view *state.View, name state.AppName) (*appRoutes, error) {
+	p := r.cache.Load()
 	if p == nil || !p.view.SameTriggers(view) {
 		p = &routeCache{view: view}
-		b.cache.Store(p) // losing a race only rebuilds the cache
+		r.cache.Store(p) // losing a race only rebuilds the cache
 	}
 	if found, ok := p.apps.Load(name); ok {
 		return found.(*appRoutes), nil

@@ -120,18 +120,18 @@ func startEvents(file string, functions ...string) (address, token string, stop 
 		}
 	}
 	policy := func(string) events.Policy { return events.Policy{Retention: time.Hour} }
-	plane, err := broker.OpenSingleNode(file, policy, zerolog.Nop())
+	backend, err := broker.OpenSingleNode(file, policy, zerolog.Nop())
 	if err != nil {
 		return "", "", nil, err
 	}
 	cfg := api.DefaultConfig()
 	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations, cfg.AccessKeys = c, c, unused{}, operations{}, unused{}
 	cfg.Async = unused{}
-	cfg.Events, cfg.Publisher = plane, publish.New(plane, nil, c, clock.System{})
-	cfg.Tables = tables.New(plane, clock.System{})
+	cfg.Events, cfg.Publisher = backend, publish.New(backend, nil, c, clock.System{})
+	cfg.Tables = tables.New(backend, clock.System{})
 	requests := &auth.Requests{Known: func() auth.Known { return c.View() }, Clock: clock.System{}}
 	objects, err := s3.New(s3.Config{
-		Objects: bucket.New(plane, buckettest.NewBlobs(), clock.System{}), Buckets: s3.Sources{Control: c}, Admit: requests.Object, Patience: time.Minute,
+		Objects: bucket.New(backend, buckettest.NewBlobs(), clock.System{}), Buckets: s3.Sources{Control: c}, Admit: requests.Object, Patience: time.Minute,
 	})
 	if err != nil {
 		return "", "", nil, err
@@ -145,7 +145,7 @@ func startEvents(file string, functions ...string) (address, token string, stop 
 	server := httptest.NewServer(s)
 	return server.URL, token, func() error {
 		server.Close()
-		return plane.Close()
+		return backend.Close()
 	}, nil
 }
 

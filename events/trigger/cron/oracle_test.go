@@ -142,7 +142,7 @@ func TestDueMatchesFullEnumeration(t *testing.T) {
 		for run := s.Next(last); !run.IsZero() && !run.After(now); run = s.Next(run) {
 			all = append(all, run)
 		}
-		p := cron.Policy{Misfire: cron.All, Grace: time.Minute, MaxRuns: rapid.IntRange(1, 9).Draw(t, "most")}
+		p := cron.Policy{Misfire: cron.All, Grace: time.Minute, MaxRuns: rapid.IntRange(1, 9).Draw(t, "maxRuns")}
 		same(t, "all", s.Due(last, now, p), all[max(0, len(all)-p.MaxRuns):])
 		p.Misfire = cron.Once
 		newest := all[max(0, len(all)-1):]
