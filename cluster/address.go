@@ -15,8 +15,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// Advertised returns the address that others are told for a port that is bound at
-// bound.
+// Advertised returns the address to advertise for a listener bound to bound.
 func (e Endpoint) Advertised(bound net.Addr) (string, error) {
 	host, port, err := net.SplitHostPort(bound.String())
 	if err != nil {
@@ -37,8 +36,8 @@ func (e Endpoint) Advertised(bound net.Addr) (string, error) {
 	return net.JoinHostPort(host, port), nil
 }
 
-// advertisedUnbound is Advertised for a port that somebody else will bind: the
-// port stays 0 if it is not given.
+// advertisedUnbound is like Advertised for a port that is not bound yet. An unspecified
+// port stays 0.
 func (e Endpoint) advertisedUnbound() (string, error) {
 	addr, err := net.ResolveTCPAddr("tcp", e.Bind)
 	if err != nil {
@@ -47,7 +46,7 @@ func (e Endpoint) advertisedUnbound() (string, error) {
 	return e.Advertised(addr)
 }
 
-// wanted takes Advertise apart; the port may be absent.
+// splitAdvertise splits Advertise into a host and an optional port.
 func (e Endpoint) wanted() (host, port string, err error) {
 	if e.Advertise == "" {
 		return "", "", nil
@@ -62,8 +61,8 @@ func (e Endpoint) wanted() (host, port string, err error) {
 	return host, port, nil
 }
 
-// machineAddress returns an address of this machine that others can most likely
-// reach: a private one, else any global one, else loopback.
+// machineAddress returns the local address that peers are most likely to reach. It
+// prefers a private address, then a global one, then loopback.
 func machineAddress() string {
 	found := "127.0.0.1"
 	addrs, err := net.InterfaceAddrs()
@@ -85,10 +84,10 @@ func machineAddress() string {
 	return found
 }
 
-// tls returns the base of every handshake on the peer port.
+// tls returns the base TLS configuration of the peer port.
 func (c *Cluster) tls() *tls.Config { return c.creds.TLS(c.cfg.Clock.Now) }
 
-// identify names the node behind a certificate, and refuses removed ones.
+// identify returns the node that a certificate was issued to. It rejects removed nodes.
 func (c *Cluster) identify(leaf *x509.Certificate) (raftgroup.NodeID, error) {
 	node, err := c.creds.Identify(leaf)
 	if err != nil {
@@ -97,8 +96,8 @@ func (c *Cluster) identify(leaf *x509.Certificate) (raftgroup.NodeID, error) {
 	return raftgroup.NodeID(node), c.admit(node)
 }
 
-// admit refuses removed nodes. Others are welcome even if this node has not
-// heard of them yet: the authority signed for them, and the state may lag.
+// admit rejects removed nodes. It accepts unknown ones, because the CA signed their
+// certificates and the local state may lag.
 func (c *Cluster) admit(node state.NodeID) error {
 	if c.fsm.View().Removed(node) {
 		return fmt.Errorf("node %s: %w", node, ErrRemoved)
@@ -106,9 +105,8 @@ func (c *Cluster) admit(node state.NodeID) error {
 	return nil
 }
 
-// Dial connects to another node under a protocol. The connection is mutually
-// authenticated and leads to that node and no other; whatever address gossip
-// hinted at, another machine there is refused.
+// Dial opens a mutually authenticated connection to node for the given protocol. If a
+// different node now has the address, the handshake fails.
 func (c *Cluster) Dial(ctx context.Context, node state.NodeID, proto string) (net.Conn, error) {
 	if err := c.admit(node); err != nil {
 		return nil, fmt.Errorf("dial: %w", err)
@@ -128,8 +126,8 @@ func (c *Cluster) Dial(ctx context.Context, node state.NodeID, proto string) (ne
 	return nil, fmt.Errorf("dial node %s: %w: %w", node, ErrUnreachable, errors.Join(errs...))
 }
 
-// addresses returns where a node may be reached, best guess first: what it says
-// of itself in gossip, what the state recorded, where it was seen last.
+// addresses returns a node's candidate addresses, best first: from gossip, from the
+// replicated state, and from peers.json.
 func (c *Cluster) addresses(node state.NodeID) []string {
 	var found []string
 	add := func(address string) {
@@ -156,15 +154,15 @@ func (c *Cluster) addresses(node state.NodeID) []string {
 	return found
 }
 
-// addressBook is the list of servers for Raft, which asks for it often.
+// addressBook caches the server list, which Raft requests often.
 type addressBook struct {
 	view    *state.View
 	gossip  uint64
 	servers []raftgroup.Server
 }
 
-// servers returns the members as Raft may use them. Who is a member comes from
-// the state alone; gossip may only know a newer address.
+// servers returns the members as Raft servers. Membership comes only from the
+// replicated state; gossip can supply a newer address.
 func (c *Cluster) servers() []raftgroup.Server {
 	view, generation := c.View(), c.gossip.Generation()
 	if b := c.book.Load(); b != nil && b.view == view && b.gossip == generation {
@@ -187,7 +185,7 @@ func (c *Cluster) servers() []raftgroup.Server {
 	return servers
 }
 
-// peerAddress returns where a member is most likely reached.
+// peerAddress returns a member's most recent known address.
 func peerAddress(m *state.Member, peers map[state.NodeID]gossip.Peer) string {
 	if p, ok := peers[m.ID]; ok && p.Meta.GetPeerAddress() != "" {
 		return p.Meta.GetPeerAddress()
@@ -195,8 +193,8 @@ func peerAddress(m *state.Member, peers map[state.NodeID]gossip.Peer) string {
 	return m.PeerAddress
 }
 
-// knownGossip returns the gossip addresses of all members, for rejoining: what the
-// state recorded, and where they were last heard of, which may be newer.
+// knownGossip returns every member's gossip addresses, for rejoining: the one in the
+// replicated state and the last one seen, which may be newer.
 func (c *Cluster) knownGossip() map[state.NodeID][]string {
 	known := map[state.NodeID][]string{}
 	for _, m := range c.View().Members() {

@@ -11,13 +11,12 @@ import (
 	"github.com/covey-dev/covey/internal/backoff"
 )
 
-// tokenAddresses bounds the addresses in a join token: enough to find somebody,
-// few enough to paste.
+// tokenAddresses limits the addresses in a join token, so that it stays short enough to
+// paste.
 const tokenAddresses = 5
 
-// CreateJoinToken makes a token with which machines can join until ttl is over, at
-// most uses of them; 0 means any number. The secret is in the returned token
-// alone.
+// CreateJoinToken creates a join token that is valid for ttl and admits up to uses
+// machines (0 means unlimited). The cluster stores only a hash of its secret.
 func (c *Cluster) CreateJoinToken(ctx context.Context, ttl time.Duration, uses int) (string, error) {
 	if ttl <= 0 || uses < 0 {
 		return "", fmt.Errorf("create join token: ttl %v or uses %d is out of range", ttl, uses)
@@ -29,7 +28,7 @@ func (c *Cluster) CreateJoinToken(ctx context.Context, ttl time.Duration, uses i
 	return token, nil
 }
 
-// joinAddresses returns this node's peer address and those of some others.
+// joinAddresses returns the peer addresses of this node and a few others.
 func (c *Cluster) joinAddresses() []string {
 	addresses := []string{c.peerAddress}
 	for _, m := range c.introductions() {
@@ -40,8 +39,8 @@ func (c *Cluster) joinAddresses() []string {
 	return addresses
 }
 
-// SetDraining takes a member out of placement, or back in. A draining member
-// gives its vote away when another can take it.
+// SetDraining excludes a member from placement or includes it again. A draining voter
+// is demoted once another member can replace it.
 func (c *Cluster) SetDraining(ctx context.Context, node state.NodeID, draining bool) error {
 	err := c.do(ctx, &clusterpb.Command{Op: &clusterpb.Command_SetDraining{
 		SetDraining: &clusterpb.SetDraining{Id: string(node), Draining: draining},
@@ -52,9 +51,9 @@ func (c *Cluster) SetDraining(ctx context.Context, node state.NodeID, draining b
 	return nil
 }
 
-// RemoveMember removes a node for good: its id is burned, its connections are
-// cut, and every node refuses it from then on. Removing a voter is refused if the
-// voters that would be left have no live majority.
+// RemoveMember removes a node permanently. Its ID is retired, its connections are
+// closed, and all nodes reject it from then on. Removing a voter fails unless a
+// majority of the remaining voters is alive.
 func (c *Cluster) RemoveMember(ctx context.Context, node state.NodeID) error {
 	err := c.checkRemoval(node)
 	if err == nil {
@@ -68,8 +67,8 @@ func (c *Cluster) RemoveMember(ctx context.Context, node state.NodeID) error {
 	return nil
 }
 
-// checkRemoval keeps an operator from removing the quorum. Who lives is gossip's
-// opinion, which is good enough to ask a person to think again.
+// checkRemoval stops an operator from destroying the quorum. Liveness comes from
+// gossip, which is accurate enough for a safety check.
 func (c *Cluster) checkRemoval(node state.NodeID) error {
 	voter, left, alive := false, 0, 0
 	for _, p := range c.Peers() {
@@ -90,9 +89,9 @@ func (c *Cluster) checkRemoval(node state.NodeID) error {
 	return nil
 }
 
-// Leave removes this node from the cluster for good: it drains, waits until it
-// votes no more, and then removes itself. Run returns ErrRemoved afterwards. If
-// nobody can take its vote before ctx ends, it stays a draining member.
+// Leave removes this node from the cluster permanently. It drains the node, waits until
+// it is no longer a voter, and removes it; Run then returns ErrRemoved. If ctx is done
+// before a replacement voter is found, the node remains a draining member.
 func (c *Cluster) Leave(ctx context.Context) error {
 	if err := c.SetDraining(ctx, c.id.ID, true); err != nil {
 		return fmt.Errorf("leave cluster: %w", err)
@@ -100,7 +99,7 @@ func (c *Cluster) Leave(ctx context.Context) error {
 	pause := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
 	for c.group.RoleOf(raftgroup.NodeID(c.id.ID)) == raftgroup.Voter || c.votes() {
 		if !pause.Wait(ctx) {
-			return fmt.Errorf("leave cluster: no other node takes this one's vote: %w", ctx.Err())
+			return fmt.Errorf("leave cluster: no other node can replace this voter: %w", ctx.Err())
 		}
 	}
 	if err := c.RemoveMember(ctx, c.id.ID); err != nil {
@@ -109,7 +108,7 @@ func (c *Cluster) Leave(ctx context.Context) error {
 	return nil
 }
 
-// votes reports whether the state counts this node among the voters.
+// isVoter reports whether the replicated state lists this node as a voter.
 func (c *Cluster) votes() bool {
 	m := c.View().Member(c.id.ID)
 	return m != nil && m.Role == clusterpb.Role_ROLE_VOTER
@@ -129,25 +128,25 @@ type Status struct {
 	Cluster state.ClusterID
 	Node    state.NodeID
 	Role    clusterpb.Role
-	// Leader is empty while none is known.
+	// Leader is empty if no leader is known.
 	Leader state.NodeID
-	// Members counts all, Alive those that gossip sees, Voters and Standbys those
-	// of the state, VotersAlive the live ones among the voters.
+	// Members, Voters and Standbys are counted from the replicated state. Alive and
+	// VotersAlive count the members and voters that gossip considers alive.
 	Members, Alive, Voters, VotersAlive, Standbys int
-	// Index is the position of this node's state; Raft describes its group.
+	// Index is the last log index applied on this node.
 	Index state.Index
 	Raft  raftgroup.Stats
-	// FeatureLevel is the cluster's.
+	// FeatureLevel is the cluster's feature level.
 	FeatureLevel uint32
-	// ClockOffset is how far this node's clock is behind the others'.
+	// ClockOffset is how far this node's clock is behind its peers.
 	ClockOffset time.Duration
-	// CertificateExpires is when this node's certificate ends if it is not renewed.
+	// CertificateExpires is when this node's current certificate expires.
 	CertificateExpires time.Time
-	// Halted says why this node no longer follows the log; nil if it does.
+	// Halted is the reason this node stopped applying the log, or nil.
 	Halted error
 }
 
-// Status returns a description that was true a moment ago. It never waits.
+// Status returns the current status without blocking.
 func (c *Cluster) Status() Status {
 	position, _ := c.fsm.Position()
 	s := Status{
@@ -176,9 +175,9 @@ func (c *Cluster) Status() Status {
 	return s
 }
 
-// Quorum reports whether a leader is known, without which nothing can be written.
+// Quorum reports whether a leader is known. Writes require one.
 func (s *Status) Quorum() bool { return s.Leader != "" }
 
-// Halted returns why this node no longer follows the log, or nil. A halted node
-// serves reads of its last state and should not be sent new work.
+// Halted returns the reason this node stopped applying the log, or nil. A halted node
+// serves reads from its last state and should not be sent new work.
 func (c *Cluster) Halted() error { return c.fsm.Halted() }

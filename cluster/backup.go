@@ -15,9 +15,8 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// Backup writes the state, as of one index that is no older than the call, and
-// returns the view that it wrote. No keys are in it: neither the authority's nor
-// the one that secrets are encrypted with.
+// Backup writes a consistent snapshot of the state to w and returns the view it wrote.
+// The backup contains neither the CA key nor the key that encrypts secrets.
 func (c *Cluster) Backup(ctx context.Context, w io.Writer) (*state.View, error) {
 	view, err := c.Consistent(ctx)
 	if err != nil {
@@ -29,11 +28,10 @@ func (c *Cluster) Backup(ctx context.Context, w io.Writer) (*state.View, error) 
 	return view, nil
 }
 
-// Restore makes the data directory of a new cluster that begins with the apps,
-// functions, limits, API tokens and usage of a backup. Cluster, node and keys are
-// new: the nodes of the old cluster, should any still live, are strangers to it.
-// Access keys are left out and named in the result.
-// The reader must hold what Backup wrote and nothing else.
+// Restore creates the data directory of a new cluster with the apps, functions, limits,
+// API tokens and usage from a backup. The cluster ID, node ID and keys are new, so
+// surviving nodes of the old cluster cannot connect. Access keys are dropped and listed
+// in the result. r must contain exactly the output of Backup.
 func Restore(_ context.Context, cfg Config, r io.Reader) (*InitResult, error) {
 	view, err := state.ReadSnapshot(r)
 	if err != nil {
@@ -46,20 +44,21 @@ func Restore(_ context.Context, cfg Config, r io.Reader) (*InitResult, error) {
 	return result, nil
 }
 
-// RecoverReport tells what Recover found and did, or would do.
+// RecoverReport describes what Recover did, or would do in a dry run.
 type RecoverReport struct {
 	raftgroup.RecoverReport
-	// Removed are the other members of the old Raft configuration. Their ids are
-	// burned: those that still live must be wiped and join anew, because their logs
-	// may hold another end of the story.
+	// Removed lists the other members of the old Raft configuration. Their IDs are
+	// retired. Survivors must be wiped and rejoin, because their logs may have
+	// diverged.
 	Removed []state.NodeID
 }
 
-// Recover makes this node the only voter of its cluster. It is for a cluster whose
-// other voters are lost for good, with the daemon stopped; run it on the survivor
-// with the longest log. The Raft directory is copied first. Commands on this disk
-// count from then on even if the lost majority never agreed to them. Observers
-// find out by themselves and take this node's state.
+// Recover makes this node the only voter of a cluster that has permanently lost its
+// other voters. Run it on the survivor with the longest log, with the daemon stopped.
+// It backs up the Raft directory first.
+//
+// Every command in the local log becomes committed, even if the lost majority never
+// accepted it. Observers detect the recovery and adopt this node's state.
 func Recover(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, error) {
 	report, err := recoverDir(ctx, cfg, dryRun)
 	if err != nil {
@@ -86,8 +85,7 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 		return nil, err
 	}
 	self := raftgroup.NodeID(id.ID)
-	// The state machine that the log is replayed into is used up; its copy on disk
-	// goes with it.
+	// Replay the log into a throwaway state machine.
 	scratch, err := os.MkdirTemp(dir.path, "recover-*")
 	if err != nil {
 		return nil, err
@@ -120,6 +118,6 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 	if dryRun {
 		return report, nil
 	}
-	// The new epoch tells observers that indexes they know may mean something else.
+	// The new epoch tells observers that their log indexes are no longer valid.
 	return report, errors.Join(dir.setPending(burn), dir.setEpoch(uuid.NewString()), os.RemoveAll(dir.file(copyDir)))
 }

@@ -11,12 +11,12 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// sendCAKeys sends the voters' keys to a node and returns when they are on its
-// disk. It runs on the leader.
+// sendCAKeys sends the CA keys to node and waits until it has stored them. It runs on
+// the leader.
 func (c *Cluster) sendCAKeys(ctx context.Context, node state.NodeID) error {
 	custody, ok := c.creds.CAKeys()
 	if !ok {
-		return fmt.Errorf("this voter has no keys to hand over: %w", ErrNotHere)
+		return fmt.Errorf("this voter has no CA keys to send: %w", ErrNotHere)
 	}
 	if m := c.View().Member(node); m == nil {
 		return fmt.Errorf("node %s: %w", node, ErrUnknownNode)
@@ -37,7 +37,7 @@ func (c *Cluster) sendCAKeys(ctx context.Context, node state.NodeID) error {
 	return fromStatus(err)
 }
 
-// takeCustody stores the voters' keys before this node votes.
+// storeCAKeys stores the CA keys before this node becomes a voter.
 func (c *Cluster) takeCustody(custody pki.CAKeys) error {
 	if err := c.creds.TakeCustody(custody); err != nil {
 		return err
@@ -46,8 +46,8 @@ func (c *Cluster) takeCustody(custody pki.CAKeys) error {
 	return nil
 }
 
-// wipeCAKeys wipes the voters' keys on a node that votes no more. A standby that
-// was handed them and is about to vote keeps them for a while.
+// wipeCAKeys deletes the CA keys once this node is no longer a voter. A standby that
+// just received them for its promotion gets a grace period.
 func (c *Cluster) wipeCAKeys(ctx context.Context) error {
 	grace := c.cfg.Timings.Raft.Stable + 4*c.cfg.Timings.Raft.Reconcile
 	tick := time.NewTicker(grace)
@@ -62,16 +62,15 @@ func (c *Cluster) wipeCAKeys(ctx context.Context) error {
 			continue
 		}
 		if err := c.creds.DropCustody(); err != nil {
-			c.log.Error().Err(err).Msg("keys not wiped")
+			c.log.Error().Err(err).Msg("failed to wipe CA keys")
 			continue
 		}
-		c.log.Info().Msg("keys wiped: this node votes no more")
+		c.log.Info().Msg("wiped CA keys: node is no longer a voter")
 	}
 }
 
-// wipeDue reports whether this node holds keys that it should not: both the state
-// and Raft say that it has no vote, there are others who do, and the hand-over is
-// not recent. The last voter never wipes.
+// wipeDue reports whether this node should delete its CA keys: both the state and Raft
+// say that it is not a voter, another voter exists, and the grace period has passed.
 func (c *Cluster) wipeDue(grace time.Duration) bool {
 	if _, held := c.creds.CAKeys(); !held || c.dir.bootstrapping() {
 		return false

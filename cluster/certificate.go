@@ -15,7 +15,7 @@ import (
 	"github.com/covey-dev/covey/internal/backoff"
 )
 
-// keepCertificate renews the certificate in time, until ctx ends.
+// renewLoop renews the node's certificate whenever it is due, until ctx is done.
 func (c *Cluster) keepCertificate(ctx context.Context) error {
 	pause := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.Renew)
 	for {
@@ -29,7 +29,7 @@ func (c *Cluster) keepCertificate(ctx context.Context) error {
 			case errors.Is(err, ErrRemoved):
 				return fmt.Errorf("renew certificate: %w", err)
 			default:
-				c.log.Warn().Err(err).Time("expires", c.creds.Identity().Expires()).Msg("certificate not renewed")
+				c.log.Warn().Err(err).Time("expires", c.creds.Identity().Expires()).Msg("failed to renew certificate")
 				if !pause.Wait(ctx) {
 					return nil
 				}
@@ -46,7 +46,7 @@ func (c *Cluster) renewalDue() bool {
 	return !c.cfg.Clock.Now().Before(c.creds.Identity().RenewAt())
 }
 
-// renewBySelf renews a due certificate where the authority's key is at hand.
+// renewLocally renews the certificate if it is due and this node has the CA key.
 func (c *Cluster) renewBySelf() error {
 	if !c.renewalDue() || !c.creds.Authority().CanSign() {
 		return nil
@@ -56,9 +56,8 @@ func (c *Cluster) renewBySelf() error {
 	})
 }
 
-// renew gets a new certificate for a new key: from itself, or from any node that
-// answers, by the protocol for machines without a valid certificate, because
-// this node's may have ended.
+// renew obtains a certificate for a new key, either locally or from any reachable node.
+// It uses the join protocol because the current certificate may have expired.
 func (c *Cluster) renew(ctx context.Context) error {
 	if c.creds.Authority().CanSign() {
 		return c.renewBySelf()
@@ -78,7 +77,7 @@ func (c *Cluster) renew(ctx context.Context) error {
 	})
 }
 
-// renewWith makes a new key, has it signed and puts it to use.
+// renewWith generates a key, gets it certified by sign, and installs the result.
 func (c *Cluster) renewWith(sign func(*clusterpb.RenewRequest) ([]byte, error)) error {
 	key, err := pki.NewKey()
 	if err != nil {
@@ -102,7 +101,7 @@ func (c *Cluster) renewWith(sign func(*clusterpb.RenewRequest) ([]byte, error)) 
 		return err
 	}
 	if identity.Node() != c.id.ID {
-		return fmt.Errorf("certificate names node %s: %w", identity.Node(), ErrForeign)
+		return fmt.Errorf("certificate was issued to node %s: %w", identity.Node(), ErrForeign)
 	}
 	return c.creds.SetIdentity(identity)
 }
@@ -119,8 +118,8 @@ func (c *Cluster) renewAt(ctx context.Context, address string, req *clusterpb.Re
 	return certificate, err
 }
 
-// renewConfig is the configuration of a machine that joins, which accepts ended
-// certificates, but not those of removed nodes: they have nothing to say here.
+// renewConfig returns the TLS configuration for a renewal. Like the one for joining it
+// accepts expired certificates, but it rejects removed nodes.
 func (c *Cluster) renewConfig() *tls.Config {
 	authority := c.creds.Authority()
 	config := pki.JoinClientConfig(authority.Hash(), authority.Cluster(), joinProto)
@@ -135,9 +134,9 @@ func (c *Cluster) renewConfig() *tls.Config {
 	return config
 }
 
-// askRemoved asks others whether this node was removed: those that know refuse its
-// certificate in the handshake, where they cannot say why. It returns ErrRemoved
-// or nil, also when nobody answers.
+// checkRemoved asks peers whether this node was removed. A removed node otherwise sees
+// only failed handshakes, which carry no reason. It returns ErrRemoved if a peer says
+// so, and nil in every other case.
 func (c *Cluster) askRemoved(ctx context.Context) error {
 	err := c.renewWith(func(req *clusterpb.RenewRequest) ([]byte, error) {
 		for _, address := range c.peerAddresses() {
@@ -156,7 +155,7 @@ func (c *Cluster) askRemoved(ctx context.Context) error {
 	return nil
 }
 
-// peerAddresses returns where other members may be reached, voters first.
+// peerAddresses returns the addresses of the other members, voters first.
 func (c *Cluster) peerAddresses() []string {
 	var found []string
 	for _, m := range c.introductions() {
@@ -176,7 +175,7 @@ func (c *Cluster) peerAddresses() []string {
 // cluster's authority.
 func callJoin(ctx context.Context, address string, config *tls.Config, call func(clusterpb.JoinServiceClient) error) error {
 	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: 5 * time.Second}, Config: config}
-	// Connected here and not by gRPC, which would hide why it failed.
+	// Dial here, because gRPC would hide the cause of a failure.
 	tlsConn, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
 		if errors.Is(err, pki.ErrWrongCA) || errors.Is(err, pki.ErrNotOurs) {
@@ -187,7 +186,7 @@ func callJoin(ctx context.Context, address string, config *tls.Config, call func
 	used := false
 	dial := func(context.Context) (net.Conn, error) {
 		if used {
-			return nil, ErrClosed // One call, one connection.
+			return nil, ErrClosed // Never reconnect.
 		}
 		used = true
 		return tlsConn, nil

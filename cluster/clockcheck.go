@@ -12,25 +12,26 @@ import (
 )
 
 const (
-	// clockWarn is how far a clock may be off before the log says so.
+	// clockWarn is the clock offset above which a warning is logged.
 	clockWarn = 500 * time.Millisecond
-	// clockLead is how far a leader may be off the median: commands carry its time.
+	// maxLeaderOffset is the clock offset above which a leader steps down, because it
+	// timestamps commands.
 	clockLead = 5 * time.Second
 )
 
-// clockCheck remembers how this node's clock compares.
+// clockCheck holds the result of the last clock comparison.
 type clockCheck struct {
-	// offset is how far the median of the others is ahead of this node.
+	// offset is how far the median clock is ahead of this node's.
 	offset atomic.Int64
 	warned atomic.Bool
 }
 
-// ClockOffset returns how far this node's clock is behind the median of the nodes
-// that it last compared itself with; negative means ahead.
+// ClockOffset returns how far this node's clock was behind the median at the last
+// comparison. A negative value means that it was ahead.
 func (c *Cluster) ClockOffset() time.Duration { return time.Duration(c.clocks.offset.Load()) }
 
-// compareClocks compares this node's clock with those of the voters, until ctx
-// ends.
+// compareClocks periodically compares this node's clock with the voters' until ctx is
+// done.
 func (c *Cluster) compareClocks(ctx context.Context) error {
 	for backoff.Sleep(ctx, c.cfg.Timings.Clock) {
 		offsets := c.clockOffsets(ctx)
@@ -44,31 +45,31 @@ func (c *Cluster) compareClocks(ctx context.Context) error {
 	return nil
 }
 
-// judgeClock warns about a wrong clock, once until it is right again, and gives
-// up a leadership with a very wrong one.
+// handleClockOffset logs when the clock goes out of sync or recovers, and transfers
+// leadership if the offset is too large.
 func (c *Cluster) judgeClock(ctx context.Context, median time.Duration, others int) {
 	off := median.Abs() > clockWarn
 	if was := c.clocks.warned.Swap(off); off != was {
-		event, message := c.log.Warn(), "clock differs from the others'"
+		event, message := c.log.Warn(), "clock is out of sync with peers"
 		if !off {
-			event, message = c.log.Info(), "clock agrees with the others' again"
+			event, message = c.log.Info(), "clock is back in sync with peers"
 		}
 		event.Dur("offset", median).Int("nodes", others).Msg(message)
 	}
-	// With one other node nobody can tell whose clock is wrong.
+	// With only one peer there is no way to tell which clock is wrong.
 	if median.Abs() <= clockLead || others < 2 || !c.group.IsLeader() {
 		return
 	}
-	c.log.Error().Dur("offset", median).Msg("leader's clock is wrong, handing over")
+	c.log.Error().Dur("offset", median).Msg("leader's clock is out of sync, transferring leadership")
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timings.RPC)
 	defer cancel()
 	if err := c.group.TransferLeadership(ctx, ""); err != nil {
-		c.log.Warn().Err(err).Msg("leadership not handed over")
+		c.log.Warn().Err(err).Msg("failed to transfer leadership")
 	}
 }
 
-// medianOffset returns how far the median of all clocks is ahead of ours, which
-// is one of them.
+// medianOffset returns how far the median of all clocks, including ours, is ahead of
+// ours.
 func medianOffset(others []time.Duration) time.Duration {
 	all := append(slices.Clone(others), 0)
 	slices.Sort(all)
@@ -78,8 +79,8 @@ func medianOffset(others []time.Duration) time.Duration {
 	return all[len(all)/2]
 }
 
-// clockOffsets asks the other voters, one after the other: they are few, and it
-// is rare.
+// clockOffsets queries the other voters. There are only a few, so it does so
+// sequentially.
 func (c *Cluster) clockOffsets(ctx context.Context) []time.Duration {
 	var offsets []time.Duration
 	for _, m := range c.View().Members() {
@@ -93,8 +94,8 @@ func (c *Cluster) clockOffsets(ctx context.Context) []time.Duration {
 	return offsets
 }
 
-// clockOffset returns how far another node's clock is ahead, taking its answer to
-// be of the middle of the exchange.
+// clockOffset returns how far another node's clock is ahead, assuming that it was read
+// halfway through the round trip.
 func (c *Cluster) clockOffset(ctx context.Context, node state.NodeID) (time.Duration, error) {
 	conn, err := c.conns.get(node)
 	if err != nil {

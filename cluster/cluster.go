@@ -20,7 +20,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// Cluster is this node's part of a cluster. It is safe for concurrent use.
+// Cluster is this node's handle on the cluster. It is safe for concurrent use.
 type Cluster struct {
 	cfg   Config
 	log   zerolog.Logger
@@ -35,18 +35,18 @@ type Cluster struct {
 	gossip  *gossip.Gossip
 	conns   *connections
 	reads   *readBatch
-	members *grpc.Server // Serves nodes of the cluster.
-	joiners *grpc.Server // Serves machines that are not yet.
+	members *grpc.Server // Serves cluster members.
+	joiners *grpc.Server // Serves joining machines.
 
-	peerAddress string // As others are told.
+	peerAddress string // The advertised address.
 	epoch       atomic.Pointer[string]
-	feedLeader  atomic.Pointer[state.NodeID] // The leader as the feed says; observers only.
+	feedLeader  atomic.Pointer[state.NodeID] // The leader according to the feed; observers only.
 	book        atomic.Pointer[addressBook]
 	clocks      clockCheck
-	caKeysAt    atomic.Int64 // When custody was taken, Unix nanoseconds.
+	caKeysAt    atomic.Int64 // When the CA keys arrived, in Unix nanoseconds.
 
-	// reconcile and peersChanged wake loops of Run; capacity 1, a wake-up that
-	// finds one full is not lost.
+	// reconcile and peersChanged wake loops in Run. They have capacity 1, so wake-ups
+	// coalesce and are never lost.
 	reconcile    chan struct{}
 	peersChanged chan struct{}
 
@@ -58,9 +58,9 @@ type Cluster struct {
 	running   atomic.Bool
 }
 
-// Open resumes the node of a data directory that Init, Join or Restore made. It
-// binds the ports and takes part in Raft at once; Run does the rest. The caller
-// closes it.
+// Open resumes the node in a data directory created by Init, Join or Restore. It binds
+// the ports and starts Raft immediately; Run starts everything else. The caller must
+// call Close.
 func Open(cfg Config) (*Cluster, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func Open(cfg Config) (*Cluster, error) {
 		ready:        make(chan struct{}),
 		closing:      make(chan struct{}),
 	}
-	// Undone last-in-first-out if a later step fails.
+	// If a step fails, undo the earlier ones in reverse order.
 	var undo []func() error
 	for _, step := range []func() (func() error, error){
 		c.openDir, c.openMachine, c.openPeerPort, c.openGossip, c.openGroup, c.openRPC,
@@ -92,7 +92,7 @@ func Open(cfg Config) (*Cluster, error) {
 	return c, nil
 }
 
-// openDir locks the data directory and learns who this node is.
+// openDir locks the data directory and loads the node's identity.
 func (c *Cluster) openDir() (func() error, error) {
 	dir, err := openDataDir(c.cfg.DataDir)
 	if err != nil {
@@ -106,7 +106,7 @@ func (c *Cluster) openDir() (func() error, error) {
 		return fail(err)
 	}
 	if c.creds.Identity().Node() != c.id.ID || c.creds.Authority().Cluster() != c.id.Cluster {
-		return fail(fmt.Errorf("keys are of node %s: %w", c.creds.Identity().Node(), ErrForeign))
+		return fail(fmt.Errorf("keys of node %s: %w", c.creds.Identity().Node(), ErrForeign))
 	}
 	if c.boot, err = dir.nextBoot(); err != nil {
 		return fail(err)
@@ -123,20 +123,20 @@ func (c *Cluster) openDir() (func() error, error) {
 	return dir.Close, nil
 }
 
-// openMachine loads the node's copy of the state.
+// openFSM loads the local copy of the state.
 func (c *Cluster) openMachine() (func() error, error) {
 	m, err := newMachine(c.dir.file(copyDir), c.log)
 	if err != nil {
 		return nil, err
 	}
 	if founded := m.View().ClusterID(); founded != "" && founded != c.id.Cluster {
-		return nil, errors.Join(fmt.Errorf("state is of cluster %s: %w", founded, ErrForeign), m.Close())
+		return nil, errors.Join(fmt.Errorf("state of cluster %s: %w", founded, ErrForeign), m.Close())
 	}
 	c.fsm = m
 	return m.Close, nil
 }
 
-// openPeerPort binds the port for everything between nodes.
+// openPeerPort binds the port for node-to-node traffic.
 func (c *Cluster) openPeerPort() (func() error, error) {
 	l, err := net.Listen("tcp", c.cfg.Peer.Bind)
 	if err != nil {
@@ -145,8 +145,8 @@ func (c *Cluster) openPeerPort() (func() error, error) {
 	if c.peerAddress, err = c.cfg.Peer.Advertised(l.Addr()); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
-	// A certificate that ran out while everybody was off would keep the voters
-	// from ever meeting again; whoever holds the authority's key renews by itself.
+	// If the certificates expired while the whole cluster was down, the voters could
+	// never reconnect. A node with the CA key therefore renews its own first.
 	if err := c.renewBySelf(); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
@@ -162,7 +162,7 @@ func (c *Cluster) openPeerPort() (func() error, error) {
 	return func() error { return errors.Join(c.conns.Close(), c.mux.Close()) }, nil
 }
 
-// openGossip binds the port for hints.
+// openGossip binds the gossip port.
 func (c *Cluster) openGossip() (func() error, error) {
 	advertise, err := c.cfg.Gossip.advertisedUnbound()
 	if err != nil {
@@ -182,7 +182,8 @@ func (c *Cluster) openGossip() (func() error, error) {
 	return g.Close, nil
 }
 
-// openGroup joins Raft, or founds it if this node is the cluster's first.
+// openGroup opens the control Raft group, and bootstraps it on the cluster's first
+// node.
 func (c *Cluster) openGroup() (func() error, error) {
 	cfg := raftgroup.DefaultConfig()
 	cfg.Name, cfg.Dir = "control", c.dir.file(raftDir)
@@ -219,12 +220,12 @@ func (c *Cluster) openRPC() (func() error, error) {
 	}, nil
 }
 
-// Run does the node's part of the cluster's work. When ctx ends it hands over
-// leadership, says goodbye to gossip and returns once all its goroutines have
-// ended. It may be called once. It returns ErrRemoved if the node was removed.
+// Run runs the node's background tasks. When ctx is done it transfers leadership,
+// leaves gossip and waits for its goroutines to exit. It returns ErrRemoved if the node
+// was removed. Run may be called only once.
 func (c *Cluster) Run(ctx context.Context) error {
 	if !c.running.CompareAndSwap(false, true) {
-		return errors.New("run cluster: already run")
+		return errors.New("run cluster: Run was already called")
 	}
 	rpc, err := c.mux.Listen(rpcProto, raftgroup.MembersOnly)
 	if err != nil {
@@ -234,7 +235,8 @@ func (c *Cluster) Run(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("run cluster: %w", err), rpc.Close())
 	}
-	// The work outlives ctx until goodbye is said, and ends with Close at once.
+	// The tasks outlive ctx until the shutdown is announced. Close stops them
+	// immediately.
 	work, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	tasks, work := errgroup.WithContext(work)
@@ -272,24 +274,23 @@ func serve(s *grpc.Server, l net.Listener) error {
 	return nil
 }
 
-// goodbye makes an orderly end quick for the others. Each step is bounded and may
-// fail: the others find out by themselves.
+// announceShutdown lets peers react quickly to a graceful shutdown. Each step has a
+// timeout and may fail, since failure detection is the fallback.
 func (c *Cluster) goodbye() {
 	ctx, cancel := context.WithTimeout(context.Background(), c.cfg.Timings.LeaveTimeout)
 	defer cancel()
 	if c.group.IsLeader() && c.voters() > 1 {
 		if err := c.group.TransferLeadership(ctx, ""); err != nil {
-			c.log.Info().Err(err).Msg("leadership not handed over")
+			c.log.Info().Err(err).Msg("failed to transfer leadership")
 		}
 	}
 	if err := c.gossip.Leave(c.cfg.Timings.LeaveTimeout); err != nil {
-		c.log.Debug().Err(err).Msg("gossip goodbye not heard")
+		c.log.Debug().Err(err).Msg("failed to announce leave to gossip")
 	}
 }
 
-// Close frees everything. Without an end of Run's context before it, it is an
-// abrupt end that the others have to notice. It is idempotent, and may be called
-// before, during and after Run.
+// Close releases all resources. Unless Run's context was canceled first, peers see it
+// as a crash. Close is idempotent and may be called before, during or after Run.
 func (c *Cluster) Close() error {
 	c.closeOnce.Do(func() {
 		close(c.closing)
@@ -302,8 +303,8 @@ func (c *Cluster) Close() error {
 	return c.closeErr
 }
 
-// Ready is closed once this node has the state of a cluster that it belongs to.
-// It says nothing about a quorum: a node serves reads without.
+// Ready returns a channel that is closed once the local state lists this node as a
+// member. It does not imply a quorum, which reads do not need.
 func (c *Cluster) Ready() <-chan struct{} { return c.ready }
 
 // ID returns this node's id.
@@ -312,31 +313,31 @@ func (c *Cluster) ID() state.NodeID { return c.id.ID }
 // ClusterID returns the cluster's id.
 func (c *Cluster) ClusterID() state.ClusterID { return c.id.Cluster }
 
-// Boot returns the number of this start of the node; it grows with each.
+// Boot returns the node's boot number, which increases with every start.
 func (c *Cluster) Boot() uint64 { return c.boot }
 
-// PeerAddress returns the address that other nodes reach this one at.
+// PeerAddress returns the advertised address of the peer port.
 func (c *Cluster) PeerAddress() string { return c.peerAddress }
 
-// GossipAddress returns the address of this node's gossip port as others are told.
+// GossipAddress returns the advertised address of the gossip port.
 func (c *Cluster) GossipAddress() string { return c.gossip.Address() }
 
 // View returns this node's copy of the state. It never blocks.
 func (c *Cluster) View() *state.View { return c.fsm.View() }
 
-// Changed returns a channel that is closed at the next change of the state. Take
-// it before the View that it belongs to, or a change in between is missed.
+// Changed returns a channel that is closed at the next state change. Call it before
+// View, or a change between the two calls is missed.
 func (c *Cluster) Changed() <-chan struct{} {
 	_, changed := c.fsm.Position()
 	return changed
 }
 
-// KEK returns the key-encryption key for secrets; nil where the node is no voter.
+// KEK returns the key-encryption key for secrets, or nil if this node is not a voter.
 func (c *Cluster) KEK() []byte { return c.creds.KEK() }
 
-// LeaderWork registers work that this node does while it leads. It runs once per
-// leadership under a context that ends with it, and the next leadership waits for
-// its return. Register before Run.
+// LeaderWork registers work to run each time this node becomes leader. Its context is
+// canceled when leadership is lost, and the next run waits for it to return. Call
+// LeaderWork before Run.
 func (c *Cluster) LeaderWork(work func(context.Context)) {
 	c.group.LeaderWork(func(ctx context.Context) {
 		if c.awaitFounded(ctx) {
@@ -345,16 +346,16 @@ func (c *Cluster) LeaderWork(work func(context.Context)) {
 	})
 }
 
-// RegisterService adds a gRPC service that other members can call; its handlers
-// learn the caller with PeerID. Register before Run.
+// RegisterService adds a gRPC service for other members. Handlers identify the caller
+// with PeerID. Call RegisterService before Run.
 func (c *Cluster) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	c.members.RegisterService(desc, impl)
 }
 
 var _ grpc.ServiceRegistrar = (*Cluster)(nil)
 
-// Conn returns the gRPC connection to another member. It is shared and connects
-// when first used; callers do not close it.
+// Conn returns the shared gRPC connection to another member. It connects on first use,
+// and callers must not close it.
 func (c *Cluster) Conn(_ context.Context, node state.NodeID) (*grpc.ClientConn, error) {
 	conn, err := c.conns.get(node)
 	if err != nil {
@@ -363,12 +364,12 @@ func (c *Cluster) Conn(_ context.Context, node state.NodeID) (*grpc.ClientConn, 
 	return conn.ClientConn, nil
 }
 
-// Listen returns the listener of a protocol on the peer port. Its connections
-// are mutually authenticated; group.PeerOf tells the other end.
+// Listen returns a listener for a protocol on the peer port. Connections are mutually
+// authenticated; raftgroup.PeerOf identifies the peer.
 func (c *Cluster) Listen(proto string) (net.Listener, error) {
 	return c.mux.Listen(proto, raftgroup.MembersOnly)
 }
 
-// AnnounceWarm tells the other nodes that a version is warm here, or no longer;
-// the version is named by its hash.
+// AnnounceWarm tells the other nodes whether a version, identified by its hash, is warm
+// on this node.
 func (c *Cluster) AnnounceWarm(function uint64, warm bool) { c.gossip.AnnounceWarm(function, warm) }

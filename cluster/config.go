@@ -16,36 +16,37 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 )
 
-// Config says how a node takes part in a cluster. Start from DefaultConfig.
+// Config configures a cluster node. Start from DefaultConfig.
 type Config struct {
-	// DataDir holds the node's identity, keys, Raft log and copy of the state. One
-	// process at a time; losing it makes the machine a new node. Required.
+	// DataDir holds the node's identity, keys, Raft log and copy of the state. Only one
+	// process can use it at a time. A machine that loses it must join as a new node.
+	// Required.
 	DataDir string
-	// Name is what people call the node; it identifies nothing.
+	// Name is a display name, not an identifier.
 	Name string
-	// Peer is the port for everything authenticated between nodes, Gossip the one
-	// for hints.
+	// Peer is the port for authenticated node-to-node traffic. Gossip is the port for
+	// gossip.
 	Peer, Gossip Endpoint
-	// APIAdvertise is where clients reach this node's HTTP API, host:port. The
-	// cluster only passes it on.
+	// APIAdvertise is the host:port of this node's HTTP API. The cluster only publishes
+	// it.
 	APIAdvertise string
-	// Info is what this machine can do.
+	// Info describes this machine's capabilities.
 	Info NodeInfo
-	// AdminToken is the secret of the first API token, used by Init and Restore
-	// only. Empty makes a random one.
+	// AdminToken is the secret of the first API token. Only Init and Restore use it. If
+	// it is empty, they generate one.
 	AdminToken string
 
-	// OnWarm, if set, is called for every change of another node's warm set, and
-	// OnPeers with all peers after any of them changed. Both are called from one
-	// goroutine each and must return quickly.
+	// OnWarm, if set, is called for every change to another node's warm set. OnPeers is
+	// called with all peers when any of them changes. Each is called from a single
+	// goroutine and must return quickly.
 	OnWarm  func(node state.NodeID, function uint64, warm bool)
 	OnPeers func([]Peer)
-	// Exit ends the process when the disk is beyond hope, see package group. It is
-	// called at most once. Required by Open.
+	// Exit terminates the process after an unrecoverable disk failure; see package
+	// raftgroup. It is called at most once. Required by Open.
 	Exit func(reason error)
 
-	// Dial opens TCP connections to other nodes' peer ports; nil uses the system's
-	// network. Tests cut links with it.
+	// Dial opens TCP connections to peer ports. Nil uses the default dialer. Tests use
+	// it to simulate partitions.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 
 	Timings Timings
@@ -53,58 +54,58 @@ type Config struct {
 	Disk    raftgroup.DiskConfig
 	Clock   clock.Clock
 	Logger  zerolog.Logger
-	// Registerer gets the metrics; nil leaves them unregistered.
+	// Registerer registers the metrics. It may be nil.
 	Registerer prometheus.Registerer
 }
 
-// Endpoint is a port as it is bound and as others are told.
+// Endpoint holds the bind and advertise addresses of a port.
 type Endpoint struct {
 	// Bind is the address to listen on, host:port; port 0 picks one.
 	Bind string
-	// Advertise is the address that others use. Its port may be 0 or absent for the
-	// bound one; empty means the bound host, or one of the machine's private
-	// addresses if all are bound.
+	// Advertise is the address that peers dial. A missing or zero port means the bound
+	// port. Empty means the bound host or, for a wildcard bind, one of the machine's
+	// private addresses.
 	Advertise string
 }
 
-// NodeInfo is what a machine can do, as placement needs to know.
+// NodeInfo describes the capabilities of a machine that matter for placement.
 type NodeInfo struct {
 	OS, Arch     string
 	CPUs         int
 	MemoryBytes  uint64
 	Runtimes     []string
 	SandboxLevel int
-	// Labels are the operator's. They are told once the cluster knows what labels are.
+	// Labels are set by the operator and matched by node selectors.
 	Labels map[string]string
 }
 
-// Timings are the intervals of the cluster's parts.
+// Timings holds the cluster's intervals and timeouts.
 type Timings struct {
 	Raft   raftgroup.Timings
 	Gossip gossip.Timings
-	// Retry is the first wait between two attempts to reach a leader or a peer; it
+	// Retry is the initial backoff between attempts to reach a leader or peer. It
 	// doubles up to RetryMax.
 	Retry, RetryMax time.Duration
-	// RPC bounds one request between nodes that does not wait for anything.
+	// RPC is the timeout of a non-blocking request between nodes.
 	RPC time.Duration
-	// Propose bounds Propose and Consistent if the caller's context has no
+	// Propose is the timeout of Propose and Consistent if the caller's context has no
 	// deadline.
 	Propose time.Duration
-	// Idle is how often a feed without commands shows that it is alive; an observer
-	// looks for another source after three of them.
+	// Idle is the heartbeat interval of an idle feed. An observer switches sources
+	// after three missed heartbeats.
 	Idle time.Duration
-	// Reconcile is how often the leader compares roles, keys and feature levels
-	// with what they should be.
+	// Reconcile is how often the leader reconciles roles, CA keys and the feature
+	// level.
 	Reconcile time.Duration
 	// Clock is how often clocks are compared.
 	Clock time.Duration
-	// Renew is how often the age of the certificate is looked at.
+	// Renew is how often the node checks whether its certificate needs renewal.
 	Renew time.Duration
-	// LeaveTimeout bounds each step of an orderly end.
+	// LeaveTimeout limits each step of a graceful shutdown.
 	LeaveTimeout time.Duration
 }
 
-// DefaultTimings are for real networks.
+// DefaultTimings returns timings for real networks.
 func DefaultTimings() Timings {
 	return Timings{
 		Raft:         raftgroup.DefaultTimings(),
@@ -153,7 +154,7 @@ func DefaultConfig() Config {
 	}
 }
 
-// Validate reports every problem by field.
+// Validate returns an error that lists every invalid field.
 func (c *Config) Validate() error {
 	var errs []error
 	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
@@ -184,10 +185,10 @@ func (c *Config) Validate() error {
 		{"Reconcile", t.Reconcile},
 		{"Clock", t.Clock},
 		{"Renew", t.Renew},
-		{"Goodbye", t.LeaveTimeout},
+		{"LeaveTimeout", t.LeaveTimeout},
 	} {
 		if d.d <= 0 {
-			bad("Timings.%s is %v, not above 0", d.name, d.d)
+			bad("Timings.%s is %v, must be positive", d.name, d.d)
 		}
 	}
 	if err := errors.Join(errs...); err != nil {

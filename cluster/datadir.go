@@ -16,10 +16,10 @@ import (
 	"github.com/covey-dev/covey/internal/fsync"
 )
 
-// dirFormat is the layout of a data directory; a greater one is refused.
+// dirFormat is the version of the data directory layout. Newer versions are rejected.
 const dirFormat = 1
 
-// The files of the cluster's part of a data directory.
+// Files that this package keeps in the data directory.
 const (
 	lockFile     = "lock"
 	identityFile = "node.json"
@@ -38,8 +38,8 @@ type dataDir struct {
 	lock *os.File
 }
 
-// identity is who the node is; it is written once, before anything else is
-// said to anybody.
+// identity identifies the node and its cluster. It is written once, before the node
+// first runs.
 type identity struct {
 	Format  int             `json:"format"`
 	ID      state.NodeID    `json:"id"`
@@ -47,7 +47,7 @@ type identity struct {
 	Created time.Time       `json:"created"`
 }
 
-// openDataDir locks a data directory, which it makes if need be.
+// openDataDir locks a data directory, creating it if necessary.
 func openDataDir(path string) (*dataDir, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, fmt.Errorf("open data directory: %w", err)
@@ -62,13 +62,12 @@ func openDataDir(path string) (*dataDir, error) {
 	return &dataDir{path: path, lock: lock}, nil
 }
 
-// lockPatience is how long a lock may be held by somebody who is about to let go: a
-// daemon that is ending, or a child between its fork and its exec, which has copies
-// of all descriptors.
+// lockTimeout is how long to wait for a process that is about to release the lock: an
+// exiting daemon, or a forked child that holds a copy of the descriptor until it execs.
 const lockPatience = time.Second
 
-// takeLock waits for the lock, which the kernel frees when its holder ends, however
-// it ends.
+// takeLock acquires the lock. The kernel releases it when the process exits, even after
+// a crash.
 func takeLock(lock *os.File) error {
 	deadline := time.Now().Add(lockPatience)
 	for {
@@ -85,7 +84,7 @@ func takeLock(lock *os.File) error {
 	}
 }
 
-// Close frees the lock. It is idempotent.
+// Close releases the lock. It is idempotent.
 func (d *dataDir) Close() error {
 	if err := d.lock.Close(); err != nil && !errors.Is(err, os.ErrClosed) {
 		return fmt.Errorf("close data directory: %w", err)
@@ -95,7 +94,7 @@ func (d *dataDir) Close() error {
 
 func (d *dataDir) file(name string) string { return filepath.Join(d.path, name) }
 
-// identity reads who the node is; ErrNotFounded if it is nobody yet.
+// identity reads the node's identity. It returns ErrNotInitialized if there is none.
 func (d *dataDir) identity() (identity, error) {
 	data, err := os.ReadFile(d.file(identityFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -109,13 +108,13 @@ func (d *dataDir) identity() (identity, error) {
 		return identity{}, fmt.Errorf("read identity: %w", err)
 	}
 	if id.Format > dirFormat || id.ID == "" || id.Cluster == "" {
-		return identity{}, fmt.Errorf("read identity: %s is of format %d, this release knows %d", d.path, id.Format, dirFormat)
+		return identity{}, fmt.Errorf("read identity: %s has format %d, but this release supports format %d", d.path, id.Format, dirFormat)
 	}
 	return id, nil
 }
 
-// setIdentity makes the directory a node's. It is the last step of Init and
-// Join: without it the directory counts as empty.
+// setIdentity writes the node's identity. It is the last step of Init and Join; until
+// then the directory counts as empty.
 func (d *dataDir) setIdentity(id identity) error {
 	id.Format = dirFormat
 	data, err := json.MarshalIndent(id, "", "  ")
@@ -125,7 +124,7 @@ func (d *dataDir) setIdentity(id identity) error {
 	return fsync.WriteFile(d.file(identityFile), append(data, '\n'))
 }
 
-// nextBoot counts and returns the starts of this node.
+// nextBoot increments and returns the node's boot number.
 func (d *dataDir) nextBoot() (uint64, error) {
 	boot := uint64(0)
 	data, err := os.ReadFile(d.file(bootFile))
@@ -139,8 +138,8 @@ func (d *dataDir) nextBoot() (uint64, error) {
 	return boot, fsync.WriteFile(d.file(bootFile), []byte(strconv.FormatUint(boot, 10)+"\n"))
 }
 
-// epoch names the history of the log that this node's state belongs to. It
-// changes with an offline recovery only; empty means that none was heard of.
+// epoch returns the ID of the log history that the local state belongs to, or "" if it
+// is unknown. Only an offline recovery changes it.
 func (d *dataDir) epoch() (string, error) {
 	data, err := os.ReadFile(d.file(epochFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -156,24 +155,24 @@ func (d *dataDir) setEpoch(epoch string) error {
 	return fsync.WriteFile(d.file(epochFile), []byte(epoch+"\n"))
 }
 
-// bootstrapping reports whether the cluster's first commands are still to be
-// committed. Only then may this node bootstrap Raft: a node that lost its log
-// must never begin a second one.
+// bootstrapping reports whether the cluster's first commands are still uncommitted.
+// Only then may this node bootstrap Raft: a node that lost its log must never start a
+// second one.
 func (d *dataDir) bootstrapping() bool {
 	_, err := os.Stat(d.file(foundingFile))
 	return err == nil
 }
 
-// knownPeer is where a member was last reached. Kept outside the state, for a
-// node that has no state yet, and because gossip may know a newer address.
+// knownPeer holds a member's last known addresses. They are stored outside the state
+// because a new node has no state yet, and gossip may know newer ones.
 type knownPeer struct {
 	ID     state.NodeID `json:"id"`
 	Peer   string       `json:"peer"`
 	Gossip string       `json:"gossip,omitempty"`
 }
 
-// peers reads the persisted peers; a missing or damaged file is no error,
-// because the state names the members, too.
+// peers reads the persisted peers. It ignores a missing or corrupt file, because the
+// state also lists the members.
 func (d *dataDir) peers() []knownPeer {
 	data, err := os.ReadFile(d.file(peersFile))
 	if err != nil {

@@ -1,33 +1,28 @@
-// Package cluster makes machines one cluster: birth and joining, who is a
-// member, the replicated state of the control plane, and authenticated
-// connections between nodes.
+// Package cluster joins machines into a cluster. It provides bootstrap, membership, the
+// replicated control plane state, and authenticated connections between nodes.
 //
-// It composes the packages below it: trust (who may speak), gossip (who is
-// likely there), group (Raft), and state (what the commands mean). Everything
-// privileged is decided by the replicated state; gossip only says whom to try
-// first.
+// It builds on pki (authentication), gossip (failure detection), raftgroup (Raft) and
+// state (the state machine). Every privileged decision is based on the replicated
+// state; gossip only suggests which node to try first.
 //
-// # Life of a node
+// # Node lifecycle
 //
-// A data directory is made once, by Init (a new cluster), Join (a member of an
-// existing one) or Restore (a new cluster with the contents of a backup). After
-// that Open resumes it, for ever: a node that finds none of its peers keeps
-// trying and never founds a cluster of its own. Run does the node's part of the
-// cluster's work until its context ends.
+// A data directory is created once, by Init (a new cluster), Join (a new member) or
+// Restore (a new cluster from a backup). From then on Open resumes it. A node that
+// cannot find its peers keeps trying and never bootstraps a cluster of its own. Run
+// runs the node's background tasks until its context is done.
 //
 // # Reads and writes
 //
-// View returns this node's copy of the state at the cost of a pointer load; it
-// may be behind. Consistent returns one that is not. Propose commits a command
-// from any node: it finds the leader, retries under the same command id until
-// the context ends, and returns when the result is visible in this node's View.
+// View returns the local copy of the state for the cost of a pointer load, and may be
+// stale. Consistent is the linearizable read. Propose commits a command from any node:
+// it finds the leader, retries with the same command ID until the context is done, and
+// returns once the result is visible in the local View.
 //
-// Every node has the state. Voters and standbys get it from Raft; all others,
-// the observers, follow a feed of committed commands from any Raft member. Each
-// node keeps what it has applied on disk, so it restarts and serves reads
-// without a quorum.
+// Every node has the full state. Voters and standbys get it from Raft. The remaining
+// nodes, called observers, follow a feed of committed commands from any Raft member.
+// Each node persists the applied state, so it can restart and serve reads without a
+// quorum.
 //
-// # What it does not do
-//
-// It does not place functions, does not run them and knows no HTTP.
+// The package does not place or run functions, and does not serve HTTP.
 package cluster

@@ -18,16 +18,16 @@ import (
 	"github.com/covey-dev/covey/internal/backoff"
 )
 
-// silentSteps is how many steps a source may be silent, or without a leader,
-// before another one is tried.
+// maxMissedHeartbeats is how many heartbeats a source may miss, or send without naming
+// a leader, before another source is tried.
 const silentSteps = 3
 
-// askRemovedAfter is how many attempts in a row fail before this node asks whether
-// it was removed.
+// checkRemovedAfter is the number of consecutive failures after which this node checks
+// whether it was removed.
 const askRemovedAfter = 4
 
-// follow keeps the state of an observer current, and that of a Raft member that
-// Raft has lost, until ctx ends.
+// follow keeps the state up to date while this node is an observer or has lost contact
+// with Raft. It runs until ctx is done.
 func (c *Cluster) follow(ctx context.Context) error {
 	pause := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
 	var last state.NodeID
@@ -56,7 +56,7 @@ func (c *Cluster) follow(ctx context.Context) error {
 			return nil
 		}
 		if err != nil {
-			c.log.Debug().Err(err).Str("peer", string(last)).Msg("feed ended")
+			c.log.Debug().Err(err).Str("peer", string(last)).Msg("feed interrupted")
 			if failures++; failures%askRemovedAfter == 0 {
 				if err := c.askRemoved(ctx); err != nil {
 					return fmt.Errorf("follow: %w", err)
@@ -69,8 +69,8 @@ func (c *Cluster) follow(ctx context.Context) error {
 	}
 }
 
-// needsFeed reports whether Raft does not feed this node: it is no member, or
-// has heard of no leader for an election timeout.
+// needsFeed reports whether this node gets no updates from Raft: it is not a Raft
+// member, or has not heard from a leader for an election timeout.
 func (c *Cluster) needsFeed() bool {
 	if c.group.IsLeader() {
 		return false
@@ -79,8 +79,8 @@ func (c *Cluster) needsFeed() bool {
 	return leader == "" || c.group.RoleOf(raftgroup.NodeID(c.id.ID)) == raftgroup.Observer
 }
 
-// pickSource returns a Raft member to follow, another than the last one if there
-// is one. The leader comes last: it has enough to do.
+// pickSource returns a Raft member to follow, other than last if possible. It avoids
+// the leader, which is the busiest.
 func (c *Cluster) pickSource(last state.NodeID) state.NodeID {
 	leader := c.Leader()
 	var best, rest []state.NodeID
@@ -100,7 +100,7 @@ func (c *Cluster) pickSource(last state.NodeID) state.NodeID {
 		best = rest
 	}
 	if len(best) == 0 {
-		// A node without any state, or with one that is very old.
+		// The local state is empty or very old.
 		for _, p := range c.dir.peers() {
 			if p.ID != c.id.ID && p.ID != last {
 				best = append(best, p.ID)
@@ -113,13 +113,13 @@ func (c *Cluster) pickSource(last state.NodeID) state.NodeID {
 	return best[rand.IntN(len(best))]
 }
 
-// seenAlive is gossip's opinion.
+// seenAlive reports whether gossip considers node alive.
 func (c *Cluster) seenAlive(node state.NodeID) bool {
 	p, ok := c.gossip.Peer(node)
 	return ok && p.Alive
 }
 
-// followFrom follows one source until it fails, falls silent or is not needed.
+// followFrom follows one source until it fails, times out or is no longer needed.
 func (c *Cluster) followFrom(ctx context.Context, source state.NodeID) error {
 	conn, err := c.conns.get(source)
 	if err != nil {
@@ -128,7 +128,7 @@ func (c *Cluster) followFrom(ctx context.Context, source state.NodeID) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	limit := silentSteps * c.cfg.Timings.Idle
-	watchdog := time.AfterFunc(limit, func() { cancel(fmt.Errorf("source %s is silent: %w", source, ErrUnreachable)) })
+	watchdog := time.AfterFunc(limit, func() { cancel(fmt.Errorf("source %s stopped sending: %w", source, ErrUnreachable)) })
 	defer watchdog.Stop()
 
 	position, _ := c.fsm.Position()
@@ -153,7 +153,7 @@ func (c *Cluster) followFrom(ctx context.Context, source state.NodeID) error {
 		if step.GetLeader() != "" || step.GetSnapshot() != nil {
 			leaderless = 0
 		} else if leaderless++; leaderless >= silentSteps {
-			return fmt.Errorf("source %s knows no leader: %w", source, ErrNoLeader)
+			return fmt.Errorf("source %s has no leader: %w", source, ErrNoLeader)
 		}
 		if !c.needsFeed() {
 			return nil
@@ -161,11 +161,11 @@ func (c *Cluster) followFrom(ctx context.Context, source state.NodeID) error {
 	}
 }
 
-// feedReader turns the steps of a feed into the state.
+// feedReader applies feed messages to the state.
 type feedReader struct {
 	c *Cluster
-	// snapshot collects the parts of a snapshot: in a file, because it may be
-	// larger than what an observer should hold twice.
+	// snapshot buffers incoming chunks on disk, so that the state is not held in memory
+	// twice.
 	snapshot *os.File
 }
 
@@ -208,8 +208,8 @@ func (in *feedReader) takeChunk(step *clusterpb.FollowResponse, chunk *clusterpb
 	return in.c.adopt(state.Index(step.GetIndex()), step.GetEpoch(), in.snapshot)
 }
 
-// adopt takes a snapshot from the feed. Within one history a state never goes
-// back; another history replaces it.
+// adopt installs a snapshot from the feed. Within an epoch the state never moves
+// backward, but a snapshot from another epoch always replaces it.
 func (c *Cluster) adopt(index state.Index, epoch string, snapshot io.Reader) error {
 	same := epoch == *c.epoch.Load()
 	if position, _ := c.fsm.Position(); same && index <= position {
@@ -219,17 +219,17 @@ func (c *Cluster) adopt(index state.Index, epoch string, snapshot io.Reader) err
 		return err
 	}
 	if !same {
-		// After the state: a crash in between fetches it once more.
+		// Write the epoch last. A crash in between only causes another download.
 		if err := c.dir.setEpoch(epoch); err != nil {
 			return err
 		}
 		c.epoch.Store(&epoch)
-		c.log.Info().Uint64("index", uint64(index)).Msg("state of a new epoch adopted")
+		c.log.Info().Uint64("index", uint64(index)).Msg("adopted state from a new epoch")
 	}
 	return nil
 }
 
-// close drops a snapshot that is done or unfinished.
+// close deletes the buffered snapshot, complete or not.
 func (in *feedReader) close() {
 	if in.snapshot != nil {
 		_ = in.snapshot.Close()
@@ -238,7 +238,7 @@ func (in *feedReader) close() {
 	}
 }
 
-// setFeedLeader notes whom the feed names as leader.
+// setFeedLeader records the leader reported by the feed.
 func (c *Cluster) setFeedLeader(leader string) {
 	if leader == "" {
 		c.feedLeader.Store(nil)
@@ -249,18 +249,17 @@ func (c *Cluster) setFeedLeader(leader string) {
 }
 
 const (
-	// feedBatch is how many bytes of commands one step of the feed carries.
+	// feedBatch limits the bytes of commands in one feed message.
 	feedBatch = 1 << 20
-	// feedChunk is the size of a part of a snapshot.
+	// feedChunk is the size of a snapshot chunk.
 	feedChunk = 256 << 10
 )
 
-// feedTo serves one observer: a snapshot if it needs one, then committed commands
-// as they come, until its call ends. Any Raft member serves it, with or without a
-// quorum, and only from what its own state has applied.
+// feedTo streams to one observer until the call is canceled: a snapshot if needed, then
+// commands as they commit. Any Raft member can serve a feed, with or without a quorum,
+// but it sends only commands that it has applied.
 //
-// It is a long-poll that does not have to be asked again: an idle feed costs both
-// ends one small message per Timings.Idle.
+// An idle feed costs one small message per Timings.Idle.
 func (c *Cluster) feedTo(req *clusterpb.FollowRequest, stream grpc.ServerStreamingServer[clusterpb.FollowResponse]) error {
 	node, _ := PeerID(stream.Context())
 	epoch := *c.epoch.Load()
@@ -292,7 +291,7 @@ func (c *Cluster) feedTo(req *clusterpb.FollowRequest, stream grpc.ServerStreami
 	}
 }
 
-// nextBatch waits for commands, at most Timings.Idle.
+// nextBatch waits up to Timings.Idle for commands.
 func (c *Cluster) nextBatch(ctx context.Context, after state.Index) (raftgroup.Batch, error) {
 	poll, cancel := context.WithTimeout(ctx, c.cfg.Timings.Idle)
 	defer cancel()
@@ -312,14 +311,14 @@ func (c *Cluster) feedStep(epoch string, through state.Index, batch raftgroup.Ba
 	return step
 }
 
-// feedSnapshot sends the present state and returns its position. It needs no
-// snapshot of Raft's: a view never changes, so it is one already.
+// feedSnapshot sends the current state and returns its position. Views are immutable,
+// so it does not need a Raft snapshot.
 func (c *Cluster) feedSnapshot(stream grpc.ServerStreamingServer[clusterpb.FollowResponse], epoch string) (state.Index, error) {
 	if err := c.fsm.Halted(); err != nil {
 		return 0, fmt.Errorf("feed a snapshot: %w: %w", ErrNotHere, err)
 	}
-	// The position first: the view may only be newer, and what a snapshot already
-	// holds is ignored when it comes again.
+	// Read the position first. The view can then only be newer, and the observer
+	// ignores commands that the snapshot already covers.
 	position, _ := c.fsm.Position()
 	view := c.View()
 	if position == 0 {
@@ -328,7 +327,7 @@ func (c *Cluster) feedSnapshot(stream grpc.ServerStreamingServer[clusterpb.Follo
 	send := func(chunk *clusterpb.SnapshotChunk) error {
 		return stream.Send(&clusterpb.FollowResponse{Index: uint64(position), Epoch: epoch, Snapshot: chunk})
 	}
-	// Snapshot uses a buffer that is large enough as it is, and flushes it.
+	// Snapshot reuses a bufio.Writer that is large enough, and flushes it.
 	chunks := bufio.NewWriterSize(chunkWriter(func(data []byte) error {
 		return send(&clusterpb.SnapshotChunk{Data: data})
 	}), feedChunk)
@@ -338,7 +337,7 @@ func (c *Cluster) feedSnapshot(stream grpc.ServerStreamingServer[clusterpb.Follo
 	return position, send(&clusterpb.SnapshotChunk{Last: true})
 }
 
-// chunkWriter cuts what is written into messages.
+// chunkWriter splits writes into messages.
 type chunkWriter func([]byte) error
 
 var _ io.Writer = chunkWriter(nil)
@@ -353,5 +352,5 @@ func (w chunkWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// errNoSource means that no node is known to follow.
-var errNoSource = errors.New("no node to follow is known")
+// errNoSource means that there is no known node to follow.
+var errNoSource = errors.New("no known node to follow")

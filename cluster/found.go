@@ -23,32 +23,33 @@ import (
 )
 
 const (
-	// firstJoinToken is how long the join token lives that Init makes.
+	// firstJoinTokenTTL is the lifetime of the join token that Init creates.
 	firstJoinToken = time.Hour
 
 	pendingFile = "pending"
 	restoreFile = "restore"
 )
 
-// InitResult is what the founder of a cluster is told, once.
+// InitResult holds the IDs and initial credentials of a new cluster. The secrets cannot
+// be retrieved later.
 type InitResult struct {
 	ClusterID state.ClusterID
 	NodeID    state.NodeID
-	// AdminToken is the secret of the first API token, which may do everything and
-	// does not expire.
+	// AdminToken is the secret of the first API token, which has full access and does
+	// not expire.
 	AdminToken string
 	// JoinToken lets machines join for an hour. Empty if the peer port is not known
 	// yet; see Cluster.CreateJoinToken.
 	JoinToken string
-	// LostKeys are the access keys of a backup that were left out, because the key
-	// that opens their secrets is in no backup. Their holders need new ones.
+	// LostKeys lists the access keys that Restore dropped because backups omit the key
+	// that decrypts them. They must be reissued.
 	LostKeys []*state.Token
 }
 
-// Init makes the data directory of a new cluster's first node: ids, certificate
-// authority, keys and first tokens. Open and Run bring it to life. It fails with
-// ErrExists if the directory holds a node already: there is no way to found a
-// second cluster by accident.
+// Init creates the data directory of a new cluster's first node: IDs, certificate
+// authority, keys and initial tokens. Start the node with Open and Run. If the
+// directory already holds a node, Init returns ErrExists, so a second cluster cannot be
+// created by accident.
 func Init(_ context.Context, cfg Config) (*InitResult, error) {
 	result, err := found(cfg, nil)
 	if err != nil {
@@ -57,8 +58,8 @@ func Init(_ context.Context, cfg Config) (*InitResult, error) {
 	return result, nil
 }
 
-// found makes the data directory of a new cluster, empty or with the state of
-// another.
+// bootstrap creates the data directory of a new cluster. If view is not nil, it becomes
+// the initial state.
 func found(cfg Config, view *state.View) (*InitResult, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -104,11 +105,11 @@ func found(cfg Config, view *state.View) (*InitResult, error) {
 	if err := fsync.WriteFile(dir.file(foundingFile), nil); err != nil {
 		return nil, err
 	}
-	// Last: before it, the directory is nobody's.
+	// Write the identity last, because it marks the directory as initialized.
 	return result, dir.setIdentity(id)
 }
 
-// foundKeys makes the authority and the first node's certificate.
+// bootstrapKeys creates the CA and the first node's certificate.
 func foundKeys(dir *dataDir, now time.Time) (identity, *pki.Authority, error) {
 	fail := func(err error) (identity, *pki.Authority, error) { return identity{}, nil, err }
 	cluster := state.ClusterID(uuid.NewString())
@@ -140,8 +141,8 @@ func foundKeys(dir *dataDir, now time.Time) (identity, *pki.Authority, error) {
 	return identity{ID: node, Cluster: cluster, Created: now}, authority, err
 }
 
-// firstCommands returns what the first leadership commits, and fills in the
-// secrets of the tokens.
+// firstCommands returns the commands for the first leader to commit, and stores the
+// token secrets in result.
 func firstCommands(cfg Config, authority *pki.Authority, result *InitResult) ([]*clusterpb.Command, error) {
 	result.AdminToken = cfg.AdminToken
 	if result.AdminToken == "" {
@@ -172,7 +173,7 @@ func firstCommands(cfg Config, authority *pki.Authority, result *InitResult) ([]
 	return commands, nil
 }
 
-// newJoinToken makes a join token and the command that lets it open something.
+// newJoinToken returns a join token and the command that registers it.
 func newJoinToken(authority *pki.Authority, addresses []string, expires time.Time, uses int) (string, *clusterpb.Command) {
 	token := pki.JoinToken{
 		CAHash: authority.Hash(), Cluster: authority.Cluster(), Addresses: addresses,
@@ -186,13 +187,13 @@ func newJoinToken(authority *pki.Authority, addresses []string, expires time.Tim
 	}}}
 }
 
-// secretHash is how the state knows a secret.
+// secretHash returns the hash that the state stores in place of a secret.
 func secretHash(secret string) []byte {
 	sum := sha256.Sum256([]byte(secret))
 	return sum[:]
 }
 
-// setPending writes commands down that this node commits when it first leads.
+// setPending saves commands for this node to commit when it first becomes leader.
 func (d *dataDir) setPending(commands []*clusterpb.Command) error {
 	var b bytes.Buffer
 	for _, command := range commands {
@@ -203,7 +204,7 @@ func (d *dataDir) setPending(commands []*clusterpb.Command) error {
 	return fsync.WriteFile(d.file(pendingFile), b.Bytes())
 }
 
-// pending reads what setPending wrote; ok is false if there is nothing to do.
+// pending reads the commands saved by setPending. ok is false if there are none.
 func (d *dataDir) pending() (commands []*clusterpb.Command, ok bool, err error) {
 	data, err := os.ReadFile(d.file(pendingFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -225,8 +226,8 @@ func (d *dataDir) pending() (commands []*clusterpb.Command, ok bool, err error) 
 	}
 }
 
-// clearPending forgets what is committed. The mark of the founding goes first: it
-// alone allows a second Raft log.
+// clearPending deletes the pending commands once they are committed. It deletes the
+// bootstrap marker first, because that file permits starting a new Raft log.
 func (d *dataDir) clearPending() error {
 	for _, name := range []string{foundingFile, restoreFile, pendingFile} {
 		if err := os.Remove(d.file(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -236,8 +237,8 @@ func (d *dataDir) clearPending() error {
 	return nil
 }
 
-// commitPending commits what the founding or a recovery left. It runs on the
-// leader and may be repeated: what is done already is refused or changes nothing.
+// commitPending commits the commands left by a bootstrap or recovery. It runs on the
+// leader and is idempotent.
 func (c *Cluster) commitPending(ctx context.Context) error {
 	commands, ok, err := c.dir.pending()
 	if err != nil || !ok {
@@ -264,7 +265,7 @@ func (c *Cluster) commitPending(ctx context.Context) error {
 	return c.dir.clearPending()
 }
 
-// installRestored makes the state of a backup the first state of the new cluster.
+// installRestored installs a backup as the new cluster's initial state.
 func (c *Cluster) installRestored(ctx context.Context) error {
 	data, err := os.ReadFile(c.dir.file(restoreFile))
 	if errors.Is(err, fs.ErrNotExist) {

@@ -10,13 +10,13 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// GroupDir returns the directory of a further group in a node's data directory.
+// GroupDir returns the directory of an additional Raft group within a data directory.
 func GroupDir(dataDir, name string) string { return filepath.Join(dataDir, "raft", name) }
 
-// GroupConfig returns the configuration of a further Raft group on this node: on the
-// same peer port, among the same members, with the control group's voters preferred. The
-// caller adds what is replicated, and may change timings and limits. The group must be
-// closed before the cluster.
+// GroupConfig returns the configuration for an additional Raft group on this node. The
+// group shares the peer port and the members, and prefers the control group's voters.
+// The caller supplies the state machine and may change timings and limits. Close the
+// group before the cluster.
 func (c *Cluster) GroupConfig(name string) raftgroup.Config {
 	cfg := raftgroup.DefaultConfig()
 	cfg.Name, cfg.Dir = name, GroupDir(c.cfg.DataDir, name)
@@ -27,8 +27,8 @@ func (c *Cluster) GroupConfig(name string) raftgroup.Config {
 	return cfg
 }
 
-// BootstrapsEvents reports whether this node founds the events group. It waits until the
-// cluster has decided that.
+// BootstrapsEvents reports whether this node should bootstrap the events group. It
+// blocks until the cluster has chosen a node.
 func (c *Cluster) BootstrapsEvents(ctx context.Context) (bool, error) {
 	for {
 		_, changed := c.fsm.Position()
@@ -45,8 +45,8 @@ func (c *Cluster) BootstrapsEvents(ctx context.Context) (bool, error) {
 	}
 }
 
-// Reach is Conn for requests that must not be lost unseen: it returns once the
-// connection stands. After an error, which comes within a second, nothing was sent.
+// ReadyConn is like Conn but waits up to a second for the connection to be established.
+// After an error, the caller knows that nothing was sent.
 func (c *Cluster) Reach(ctx context.Context, node state.NodeID) (*grpc.ClientConn, error) {
 	return c.conns.ready(ctx, node)
 }

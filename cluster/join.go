@@ -20,11 +20,13 @@ import (
 // joiningFile holds the key of a node that is not a member yet.
 const joiningFile = "joining.key"
 
-// Join makes the data directory of a new member of the token's cluster. It tries
-// the token's addresses again and again until one answers or ctx ends, and never
-// founds a cluster. A directory that holds a member of that cluster is left as it
-// is; one of another cluster is ErrForeign. A token that is not accepted is
-// ErrBadCredential.
+// Join creates the data directory of a new member of the token's cluster. It retries
+// the token's addresses until one responds or ctx is done, and never bootstraps a
+// cluster.
+//
+// If the directory already belongs to that cluster, Join does nothing. It returns
+// ErrForeign if the directory belongs to another cluster, and ErrBadCredential if the
+// token is rejected.
 func Join(ctx context.Context, cfg Config, token string) error {
 	if err := join(ctx, cfg, token); err != nil {
 		return fmt.Errorf("join cluster: %w", err)
@@ -70,15 +72,15 @@ func join(ctx context.Context, cfg Config, text string) error {
 		if errors.Is(err, ErrBadCredential) || errors.Is(err, ErrForeign) || errors.Is(err, ErrRemoved) {
 			return err
 		}
-		cfg.Logger.Warn().Err(err).Msg("cluster not joined yet")
+		cfg.Logger.Warn().Err(err).Msg("failed to join cluster, retrying")
 		if !pause.Wait(ctx) {
 			return errors.Join(ctx.Err(), err)
 		}
 	}
 }
 
-// joiningKey returns the key that the new node is born with. It is kept from the
-// first attempt on, so that an interrupted join goes on as the same node.
+// joiningKey returns the new node's first key. The key is saved before the first
+// attempt, so an interrupted join resumes with the same node ID.
 func (d *dataDir) joiningKey() (*ecdsa.PrivateKey, error) {
 	path := d.file(joiningFile)
 	der, err := os.ReadFile(path)
@@ -116,7 +118,7 @@ func joinRequest(cfg Config, token pki.JoinToken, key *ecdsa.PrivateKey) (*clust
 		return nil, err
 	}
 	if portOf(peer) == "0" {
-		peer = "" // The node tells it once it has bound the port.
+		peer = "" // The node reports it after binding the port.
 	}
 	return &clusterpb.JoinRequest{
 		TokenId: string(token.ID), Secret: token.Secret, Csr: csr,
@@ -128,8 +130,8 @@ func joinRequest(cfg Config, token pki.JoinToken, key *ecdsa.PrivateKey) (*clust
 	}, nil
 }
 
-// askToJoin tries each address of the token once. ErrForeign only comes back if
-// nobody else answered: an address may have passed to another cluster since.
+// tryJoin tries each of the token's addresses once. An address may have been reused by
+// another cluster, so it returns ErrForeign only if all of them were.
 func askToJoin(ctx context.Context, cfg Config, token pki.JoinToken, req *clusterpb.JoinRequest) (*clusterpb.JoinResponse, error) {
 	var errs, foreign []error
 	for _, address := range token.Addresses {
@@ -160,14 +162,14 @@ func askToJoin(ctx context.Context, cfg Config, token pki.JoinToken, req *cluste
 	return nil, errors.Join(errs...)
 }
 
-// become checks the answer and writes the new member's directory.
+// completeJoin validates the response and writes the new member's data directory.
 func (d *dataDir) become(cfg Config, token pki.JoinToken, key *ecdsa.PrivateKey, req *clusterpb.JoinRequest, res *clusterpb.JoinResponse) error {
 	authority, err := pki.ParseAuthority(res.GetAuthority(), nil)
 	if err != nil {
 		return err
 	}
 	if authority.Hash() != token.CAHash || authority.Cluster() != token.Cluster {
-		return fmt.Errorf("answer is of another authority: %w", ErrForeign)
+		return fmt.Errorf("response has the wrong CA: %w", ErrForeign)
 	}
 	own, err := pki.NewIdentity(key, res.GetCertificate())
 	if err != nil {
@@ -175,7 +177,7 @@ func (d *dataDir) become(cfg Config, token pki.JoinToken, key *ecdsa.PrivateKey,
 	}
 	node := state.NodeID(req.GetMember().GetId())
 	if own.Node() != node {
-		return fmt.Errorf("certificate names node %s: %w", own.Node(), ErrForeign)
+		return fmt.Errorf("certificate was issued to node %s: %w", own.Node(), ErrForeign)
 	}
 	if _, err := pki.CreateCredentials(d.file(keysDir), authority, own, res.GetGossipKey(), nil); err != nil {
 		return err
@@ -195,9 +197,9 @@ func (d *dataDir) become(cfg Config, token pki.JoinToken, key *ecdsa.PrivateKey,
 	if err := d.setIdentity(identity{ID: node, Cluster: token.Cluster, Created: cfg.Clock.Now()}); err != nil {
 		return err
 	}
-	// The key lives on beside its certificate.
+	// The key is now stored with its certificate.
 	if err := os.Remove(d.file(joiningFile)); err != nil {
-		cfg.Logger.Warn().Err(err).Msg("key of the join not removed")
+		cfg.Logger.Warn().Err(err).Msg("failed to remove temporary join key")
 	}
 	return nil
 }

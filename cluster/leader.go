@@ -11,9 +11,8 @@ import (
 	"github.com/covey-dev/covey/internal/backoff"
 )
 
-// lead is the cluster's own work on the leader: it commits what the founding or a
-// recovery left to be committed, and then keeps roles, keys and the feature level
-// as they should be.
+// lead runs on the leader. It commits any commands left by a bootstrap or recovery,
+// then keeps reconciling roles, CA keys and the feature level.
 func (c *Cluster) lead(ctx context.Context) {
 	for pause := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax); ; {
 		err := c.commitPending(ctx)
@@ -23,13 +22,13 @@ func (c *Cluster) lead(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		c.log.Warn().Err(err).Msg("first commands not committed")
+		c.log.Warn().Err(err).Msg("failed to commit initial commands")
 		if !pause.Wait(ctx) {
 			return
 		}
 	}
-	// Keys handed over in this leadership; a new leader hands them over again,
-	// because the one before may have died in between.
+	// keyed tracks the voters that were sent the CA keys in this term. A new leader
+	// resends them, because its predecessor may have crashed partway.
 	keyed := map[state.NodeID]bool{c.id.ID: true}
 	tick := time.NewTicker(c.cfg.Timings.Reconcile)
 	defer tick.Stop()
@@ -47,8 +46,8 @@ func (c *Cluster) lead(ctx context.Context) {
 	}
 }
 
-// propose commits a command of the leader's own and logs what went wrong: the
-// next round tries again.
+// proposeOwn commits one of the leader's own commands. It only logs a failure, since
+// the next round retries.
 func (c *Cluster) proposeOwn(ctx context.Context, command *clusterpb.Command, what string) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timings.RPC)
 	defer cancel()
@@ -61,9 +60,9 @@ func (c *Cluster) proposeOwn(ctx context.Context, command *clusterpb.Command, wh
 	}
 }
 
-// reconcileRoles records in the state what Raft's configuration says, so that
-// every node knows whom to follow and who may hand over keys. If this node itself
-// was removed, it lets another lead, which drops it.
+// reconcileRoles copies roles from the Raft configuration into the state, so that every
+// node knows which nodes to follow and to accept CA keys from. If this node was
+// removed, it transfers leadership so that the next leader can drop it.
 func (c *Cluster) reconcileRoles(ctx context.Context) {
 	roles := map[state.NodeID]clusterpb.Role{}
 	for _, m := range c.group.Members() {
@@ -78,12 +77,12 @@ func (c *Cluster) reconcileRoles(ctx context.Context) {
 		if role != m.Role {
 			c.proposeOwn(ctx, &clusterpb.Command{Op: &clusterpb.Command_SetRole{
 				SetRole: &clusterpb.SetRole{Id: string(m.ID), Role: role},
-			}}, "role not recorded")
+			}}, "failed to record role")
 		}
 	}
 	if view.Removed(c.id.ID) {
 		if err := c.group.TransferLeadership(ctx, ""); err != nil {
-			c.log.Warn().Err(err).Msg("removed leader could not hand over")
+			c.log.Warn().Err(err).Msg("removed leader failed to transfer leadership")
 		}
 	}
 }
@@ -99,7 +98,7 @@ func roleOf(r raftgroup.Role) clusterpb.Role {
 	}
 }
 
-// reconcileKeys makes sure that every voter has the voters' keys.
+// reconcileKeys ensures that every voter has the CA keys.
 func (c *Cluster) reconcileKeys(ctx context.Context, keyed map[state.NodeID]bool) {
 	for _, m := range c.group.Members() {
 		id := state.NodeID(m.ID)
@@ -110,34 +109,35 @@ func (c *Cluster) reconcileKeys(ctx context.Context, keyed map[state.NodeID]bool
 			continue
 		}
 		if err := c.sendCAKeys(ctx, id); err != nil {
-			c.log.Debug().Err(err).Str("peer", string(id)).Msg("keys not handed over")
+			c.log.Debug().Err(err).Str("peer", string(id)).Msg("failed to send CA keys")
 			continue
 		}
 		keyed[id] = true
 	}
 }
 
-// reconcileLevel raises the feature level once every member knows a higher one.
+// reconcileLevel raises the feature level once every member supports a higher one.
 func (c *Cluster) reconcileLevel(ctx context.Context) {
 	if level := commonLevel(c.View()); level > c.View().FeatureLevel() {
 		c.log.Info().Uint32("level", level).Msg("feature level raised")
 		c.proposeOwn(ctx, &clusterpb.Command{Op: &clusterpb.Command_RaiseFeatureLevel{
 			RaiseFeatureLevel: &clusterpb.RaiseFeatureLevel{FeatureLevel: level},
-		}}, "feature level not raised")
+		}}, "failed to raise feature level")
 	}
 }
 
-// reconcileEvents decides once who founds the events group: this node, as it is up and
-// votes.
+// reconcileEvents nominates this node, a live voter, to bootstrap the events group,
+// unless one was already chosen.
 func (c *Cluster) reconcileEvents(ctx context.Context) {
 	if c.View().EventsBootstrapNode() == "" {
 		c.proposeOwn(ctx, &clusterpb.Command{Op: &clusterpb.Command_FoundEvents{
 			FoundEvents: &clusterpb.FoundEvents{Node: string(c.id.ID)},
-		}}, "founder of the events group not decided")
+		}}, "failed to choose a node to bootstrap the events group")
 	}
 }
 
-// commonLevel returns the highest level that every member and this release know.
+// commonLevel returns the highest feature level that all members and this release
+// support.
 func commonLevel(view *state.View) uint32 {
 	level := state.FeatureLevel
 	for _, m := range view.Members() {
@@ -146,23 +146,22 @@ func commonLevel(view *state.View) uint32 {
 	return level
 }
 
-// beforeChange runs on the leader before Raft changes a node's role: nobody votes
-// without the voters' keys, or they could be lost with the other voters.
+// beforeChange runs on the leader before a role change. A node must have the CA keys
+// before it becomes a voter, or losing the other voters would lose the keys.
 func (c *Cluster) beforeChange(ctx context.Context, change raftgroup.Change) error {
 	if change.To != raftgroup.Voter {
 		return nil
 	}
 	if err := c.sendCAKeys(ctx, state.NodeID(change.Server.ID)); err != nil {
-		return fmt.Errorf("hand over keys: %w", err)
+		return fmt.Errorf("send CA keys: %w", err)
 	}
 	return nil
 }
 
-// afterChange wakes the reconciliation, which records the role.
+// afterChange wakes the reconciler to record the new role.
 func (c *Cluster) afterChange(context.Context, raftgroup.Change) { wake(c.reconcile) }
 
-// wake sends a signal that is not lost and never blocks; the channel has capacity
-// 1.
+// wake signals a channel of capacity 1 without blocking.
 func wake(signal chan struct{}) {
 	select {
 	case signal <- struct{}{}:

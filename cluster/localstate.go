@@ -22,69 +22,67 @@ import (
 const (
 	copySnapshotFile = "snapshot"
 	copyJournalFile  = "journal"
-	// copyMagic opens a snapshot file, before the position.
+	// copyMagic starts a snapshot file and is followed by the log position.
 	copyMagic = "COVEYCP1"
-	// journalHead is length, CRC-32C and index of one command.
+	// journalHead is the size of a record header: length, CRC-32C and index.
 	journalHead = 4 + 4 + 8
-	// journalMin is the least size at which the journal becomes a snapshot; with a
-	// larger snapshot it waits until it is as large, so each byte of state is
-	// rewritten about once.
+	// journalMin is the minimum journal size that triggers a snapshot. If the snapshot
+	// is larger, its size is the threshold, which bounds write amplification.
 	journalMin = 1 << 20
-	// commandMax bounds what a damaged length can make a reader allocate.
+	// commandMax limits the allocation that a corrupt length can cause.
 	commandMax = 16 << 20
-	// copyRetry is the pause after a failure to write.
+	// copyRetry is the backoff after a failed write.
 	copyRetry = 10 * time.Second
 )
 
-// localState is the node's own copy of the state on disk: a snapshot and the
-// commands after it. Raft's log is no substitute, even on a voter: after a restart
-// only a leader can tell which of its entries are committed, and a node must serve
-// reads without one.
+// localState is the node's on-disk copy of the state: a snapshot plus a journal of
+// later commands. Even a voter cannot use the Raft log for this. After a restart only a
+// leader knows which entries are committed, and a node must serve reads without a
+// leader.
 //
-// The copy is a convenience, so its failures are logged and stop nothing. Commands
-// are written without fsync, which survives the end of the process; after a power
-// cut the copy may be a little older.
+// The copy is best effort, so failures are only logged. The journal is not fsynced: it
+// survives a process crash but may lose recent commands in a power failure.
 //
-// All methods are called under the machine's apply lock.
+// All methods require the fsm's apply lock.
 type localState struct {
 	dir     string
 	log     zerolog.Logger
-	journal *os.File // Nil while broken.
-	size    int64    // Of the journal.
-	limit   int64    // Size at which the journal becomes a snapshot.
+	journal *os.File // Nil after a failed write.
+	size    int64    // Size of the journal.
+	limit   int64    // Journal size that triggers a snapshot.
 	retry   time.Time
 	closed  bool
 	buf     []byte
 }
 
-// openCopy loads the copy into an empty store and returns the position it reaches.
-// What cannot be read is left out: the node catches up from others.
+// openLocalState loads the copy into an empty store and returns its log position. It
+// skips unreadable data, which the node then fetches from peers.
 func openCopy(dir string, store *state.Store, log zerolog.Logger) (*localState, state.Index, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, 0, fmt.Errorf("open copy of the state: %w", err)
+		return nil, 0, fmt.Errorf("open local state: %w", err)
 	}
 	c := &localState{dir: dir, log: log, limit: journalMin}
 	position, err := c.loadSnapshot(store)
 	if err != nil {
-		log.Warn().Err(err).Msg("copy of the state is unreadable")
-		// Without its base the journal means nothing, and the next start must not take
-		// a new journal for one on that base.
+		log.Warn().Err(err).Msg("local state is unreadable")
+		// The journal is useless without its snapshot, and the next start must not
+		// apply a new journal on top of this snapshot.
 		if err := c.setAside(); err != nil {
-			return nil, 0, fmt.Errorf("open copy of the state: %w", err)
+			return nil, 0, fmt.Errorf("open local state: %w", err)
 		}
 	}
 	position, good, err := c.loadJournal(store, position)
 	if err != nil {
-		log.Warn().Err(err).Msg("journal of the state ends early")
+		log.Warn().Err(err).Msg("local state journal is truncated")
 	}
 	c.journal, err = os.OpenFile(c.path(copyJournalFile), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
-		return nil, 0, fmt.Errorf("open copy of the state: %w", err)
+		return nil, 0, fmt.Errorf("open local state: %w", err)
 	}
-	// What follows a torn record was never applied here and must not be later.
+	// Records after a torn one were not applied and must never be.
 	if err := errors.Join(c.journal.Truncate(good), seekEnd(c.journal)); err != nil {
 		_ = c.journal.Close()
-		return nil, 0, fmt.Errorf("open copy of the state: %w", err)
+		return nil, 0, fmt.Errorf("open local state: %w", err)
 	}
 	c.size = good
 	return c, position, nil
@@ -97,8 +95,7 @@ func seekEnd(f *os.File) error {
 	return err
 }
 
-// setAside takes an unreadable copy out of the way; the snapshot stays for whoever
-// wants to know.
+// setAside moves an unreadable copy out of the way, keeping the snapshot for debugging.
 func (c *localState) setAside() error {
 	err := os.Rename(c.path(copySnapshotFile), c.path(copySnapshotFile+".unreadable"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -122,10 +119,10 @@ func (c *localState) loadSnapshot(store *state.Store) (state.Index, error) {
 	defer f.Close()
 	var head [len(copyMagic) + 8]byte
 	if _, err := io.ReadFull(f, head[:]); err != nil {
-		return 0, fmt.Errorf("read head: %w", err)
+		return 0, fmt.Errorf("read header: %w", err)
 	}
 	if string(head[:len(copyMagic)]) != copyMagic {
-		return 0, errors.New("read head: unknown format")
+		return 0, errors.New("read header: unknown format")
 	}
 	if err := store.Restore(f); err != nil {
 		return 0, err
@@ -137,8 +134,8 @@ func (c *localState) loadSnapshot(store *state.Store) (state.Index, error) {
 	return max(index, store.View().Index()), nil
 }
 
-// loadJournal applies the journal's commands and returns the position reached and
-// the size of the journal's good part.
+// loadJournal replays the journal. It returns the new position and the size of the
+// journal's valid prefix.
 func (c *localState) loadJournal(store *state.Store, position state.Index) (state.Index, int64, error) {
 	f, err := os.Open(c.path(copyJournalFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -167,7 +164,7 @@ func (c *localState) loadJournal(store *state.Store, position state.Index) (stat
 	}
 }
 
-// readCommand reads one record of the journal; io.EOF only at its clean end.
+// readCommand reads one journal record. It returns io.EOF only at a record boundary.
 func readCommand(r io.Reader) (state.Index, []byte, error) {
 	var head [journalHead]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -175,15 +172,15 @@ func readCommand(r io.Reader) (state.Index, []byte, error) {
 	}
 	size := binary.LittleEndian.Uint32(head[:])
 	if size > commandMax {
-		return 0, nil, fmt.Errorf("journal record of %d bytes", size)
+		return 0, nil, fmt.Errorf("journal record of %d bytes is too large", size)
 	}
 	data := make([]byte, size)
 	if _, err := io.ReadFull(r, data); err != nil {
-		return 0, nil, fmt.Errorf("journal record is cut: %w", io.ErrUnexpectedEOF)
+		return 0, nil, fmt.Errorf("journal record is truncated: %w", io.ErrUnexpectedEOF)
 	}
 	sum := crc32.Update(crc32.Checksum(head[8:], castagnoli()), castagnoli(), data)
 	if sum != binary.LittleEndian.Uint32(head[4:]) {
-		return 0, nil, errors.New("journal record is damaged")
+		return 0, nil, errors.New("journal record is corrupt")
 	}
 	return state.Index(binary.LittleEndian.Uint64(head[8:])), data, nil
 }
@@ -199,10 +196,10 @@ func appendCommand(b []byte, index state.Index, data []byte) []byte {
 	return b
 }
 
-// castagnoli is the table of CRC-32C; the standard library builds it once.
+// castagnoli returns the CRC-32C table, which the standard library caches.
 func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
-// append notes a command that led to view.
+// append records the command that produced view.
 func (c *localState) append(index state.Index, data []byte, view *state.View) {
 	if c.journal == nil || c.size >= c.limit {
 		c.rewrite(index, view)
@@ -216,7 +213,7 @@ func (c *localState) append(index state.Index, data []byte, view *state.View) {
 	}
 }
 
-// rewrite replaces the copy by a snapshot of view.
+// rewrite replaces the copy with a snapshot of view.
 func (c *localState) rewrite(index state.Index, view *state.View) {
 	if c.closed || time.Now().Before(c.retry) {
 		return
@@ -228,8 +225,8 @@ func (c *localState) rewrite(index state.Index, view *state.View) {
 		c.fail(err)
 		return
 	}
-	// The old journal goes on meaning the same until the new snapshot is in place:
-	// what it repeats is ignored.
+	// A crash before the journal is emptied is safe, because replay skips commands that
+	// the snapshot covers.
 	if err := fsync.WriteFile(c.path(copySnapshotFile), b.Bytes()); err != nil {
 		c.fail(err)
 		return
@@ -253,19 +250,18 @@ func (c *localState) emptyJournal() error {
 	return errors.Join(c.journal.Truncate(0), seekEnd(c.journal))
 }
 
-// fail gives the journal up until a snapshot can be written: a gap in it would
-// become a wrong state.
+// fail stops journaling until the next snapshot, because a gap would replay to the
+// wrong state.
 func (c *localState) fail(err error) {
 	if c.journal != nil {
-		c.log.Warn().Err(err).Msg("copy of the state cannot be written")
+		c.log.Warn().Err(err).Msg("failed to write local state")
 		_ = c.journal.Close()
 		c.journal = nil
 	}
 	c.retry = time.Now().Add(copyRetry)
 }
 
-// Close makes the copy durable and closes it. What is applied after it is not
-// written. It is idempotent.
+// Close syncs and closes the copy. Later commands are not written. It is idempotent.
 func (c *localState) Close() error {
 	c.closed = true
 	if c.journal == nil {
@@ -274,7 +270,7 @@ func (c *localState) Close() error {
 	err := errors.Join(c.journal.Sync(), c.journal.Close())
 	c.journal = nil
 	if err != nil {
-		return fmt.Errorf("close copy of the state: %w", err)
+		return fmt.Errorf("close local state: %w", err)
 	}
 	return nil
 }

@@ -13,34 +13,33 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// fsm is the bridge from the sources of committed commands to the state.
-// There are two: Raft, on voters and standbys, and the feed, on observers. A node
-// that changes its role gets some commands from both, so the machine keeps its
-// own position in the log and ignores what it has passed.
+// fsm applies committed commands to the state. They come from Raft on voters and
+// standbys, and from the feed on observers. A node that changes roles receives some
+// commands from both, so fsm tracks its log position and skips duplicates.
 type fsm struct {
 	store *state.Store
 	copy  *localState
 	log   zerolog.Logger
 
-	// apply serialises the sources.
+	// apply serializes the two sources.
 	apply sync.Mutex
 
 	mu       sync.Mutex
-	position state.Index   // Everything up to here is in the state.
+	position state.Index   // Last applied index.
 	changed  chan struct{} // Closed and replaced when position moves.
-	halted   error         // A snapshot that cannot be read; guarded by mu.
+	halted   error         // Set by an unreadable snapshot; guarded by mu.
 }
 
 var _ raftgroup.FSM = (*fsm)(nil)
 
-// applied is what Apply answers to a proposer.
+// applied is the value that Apply returns to the proposer.
 type applied struct {
 	result *clusterpb.Result
 	err    error
 }
 
-// newMachine loads the node's own copy of the state, so that it can serve before
-// anybody else was reached.
+// newFSM loads the local copy of the state, so that the node can serve before it
+// reaches a peer.
 func newMachine(dir string, log zerolog.Logger) (*fsm, error) {
 	m := &fsm{store: state.New(), log: log, changed: make(chan struct{})}
 	c, position, err := openCopy(dir, m.store, log)
@@ -54,7 +53,7 @@ func newMachine(dir string, log zerolog.Logger) (*fsm, error) {
 // View returns the state after the last command.
 func (m *fsm) View() *state.View { return m.store.View() }
 
-// Halted returns why the node no longer follows the log, or nil.
+// Halted returns the reason the node stopped applying the log, or nil.
 func (m *fsm) Halted() error {
 	if err := m.store.Halted(); err != nil {
 		return err
@@ -64,15 +63,14 @@ func (m *fsm) Halted() error {
 	return m.halted
 }
 
-// Position returns the index up to which the log is in the state, and a channel
-// that is closed when it moves.
+// Position returns the last applied index and a channel that is closed when it changes.
 func (m *fsm) Position() (state.Index, <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.position, m.changed
 }
 
-// Apply implements group.FSM.
+// Apply implements raftgroup.FSM.
 func (m *fsm) Apply(index raftgroup.Index, data []byte) any {
 	m.apply.Lock()
 	defer m.apply.Unlock()
@@ -88,7 +86,7 @@ func (m *fsm) Apply(index raftgroup.Index, data []byte) any {
 	case errors.Is(err, state.ErrIndex):
 		// A snapshot's state may be ahead of the index it was taken at.
 	case err != nil:
-		m.log.Error().Err(err).Uint64("index", uint64(i)).Msg("state stopped applying")
+		m.log.Error().Err(err).Uint64("index", uint64(i)).Msg("state machine halted")
 		return applied{err: err}
 	default:
 		m.copy.append(i, data, m.store.View())
@@ -97,7 +95,7 @@ func (m *fsm) Apply(index raftgroup.Index, data []byte) any {
 	return applied{result: result, err: err}
 }
 
-// skipTo notes that the log holds nothing for the state up to an index.
+// skipTo advances the position past log entries that are not commands.
 func (m *fsm) skipTo(index state.Index) {
 	m.apply.Lock()
 	defer m.apply.Unlock()
@@ -106,8 +104,8 @@ func (m *fsm) skipTo(index state.Index) {
 	}
 }
 
-// Snapshot implements group.FSM. A halted state must not become a snapshot: it
-// would lack the commands that it could not apply.
+// Snapshot implements raftgroup.FSM. It fails when halted, because the snapshot would
+// omit the commands that could not be applied.
 func (m *fsm) Snapshot() (raftgroup.Snapshot, error) {
 	if err := m.Halted(); err != nil {
 		return nil, fmt.Errorf("capture state: %w", err)
@@ -115,7 +113,7 @@ func (m *fsm) Snapshot() (raftgroup.Snapshot, error) {
 	return captured{m.View()}, nil
 }
 
-// Restore implements group.FSM. A snapshot that the state has passed is ignored.
+// Restore implements raftgroup.FSM. It ignores a snapshot that is older than the state.
 func (m *fsm) Restore(index raftgroup.Index, r io.Reader) error {
 	m.apply.Lock()
 	defer m.apply.Unlock()
@@ -124,8 +122,8 @@ func (m *fsm) Restore(index raftgroup.Index, r io.Reader) error {
 	}
 	err := m.restoreLocked(state.Index(index), r)
 	if errors.Is(err, state.ErrTooNew) {
-		// Raft would end the process. The node stays up for reads of what it has.
-		m.log.Error().Err(err).Uint64("index", uint64(index)).Msg("state stopped applying")
+		// An error would make Raft exit the process. Stay up and serve reads instead.
+		m.log.Error().Err(err).Uint64("index", uint64(index)).Msg("state machine halted")
 		m.mu.Lock()
 		m.halted = err
 		m.mu.Unlock()
@@ -134,8 +132,8 @@ func (m *fsm) Restore(index raftgroup.Index, r io.Reader) error {
 	return err
 }
 
-// replace takes a snapshot whatever the position was: the log has another
-// history since a recovery.
+// replace installs a snapshot regardless of the current position. It is needed after a
+// recovery rewrites the log's history.
 func (m *fsm) replace(index state.Index, r io.Reader) error {
 	m.apply.Lock()
 	defer m.apply.Unlock()
@@ -156,7 +154,7 @@ func (m *fsm) restoreLocked(index state.Index, r io.Reader) error {
 	return nil
 }
 
-// advance moves the position and wakes everybody who waits for it.
+// advance sets the position and wakes all waiters.
 func (m *fsm) advance(index state.Index) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -165,15 +163,15 @@ func (m *fsm) advance(index state.Index) {
 	m.changed = make(chan struct{})
 }
 
-// Close writes what is left to the node's copy.
+// Close flushes and closes the local copy.
 func (m *fsm) Close() error {
 	m.apply.Lock()
 	defer m.apply.Unlock()
 	return m.copy.Close()
 }
 
-// captured is a view on its way into a snapshot. Views never change, so nothing
-// has to be copied or released.
+// viewSnapshot adapts a view to raftgroup.Snapshot. Views are immutable, so there is
+// nothing to copy or release.
 type captured struct{ view *state.View }
 
 var _ raftgroup.Snapshot = captured{}

@@ -13,7 +13,7 @@ import (
 	"github.com/covey-dev/covey/internal/backoff"
 )
 
-// describe returns what this node says about itself in the state.
+// describe returns this node's member record.
 func (c *Cluster) describe() *clusterpb.Member {
 	return &clusterpb.Member{
 		Id: string(c.id.ID), Name: c.cfg.Name,
@@ -24,7 +24,7 @@ func (c *Cluster) describe() *clusterpb.Member {
 	}
 }
 
-// gossipMeta returns what this node says about itself in gossip.
+// gossipMeta returns this node's gossip metadata.
 func (c *Cluster) gossipMeta() *clusterpb.GossipMeta {
 	draining := false
 	if m := c.View().Member(c.id.ID); m != nil {
@@ -38,7 +38,7 @@ func (c *Cluster) gossipMeta() *clusterpb.GossipMeta {
 	}
 }
 
-// describes reports whether the state's record of this node is current.
+// memberMatches reports whether the stored record m matches d.
 func describes(m *state.Member, d *clusterpb.Member) bool {
 	return m.Name == d.GetName() && m.APIAddress == d.GetApiAddress() && m.PeerAddress == d.GetPeerAddress() &&
 		m.GossipAddress == d.GetGossipAddress() && m.OS == d.GetOs() && m.Arch == d.GetArch() &&
@@ -47,9 +47,9 @@ func describes(m *state.Member, d *clusterpb.Member) bool {
 		m.FeatureLevel == d.GetFeatureLevel() && maps.Equal(m.Labels, d.GetLabels())
 }
 
-// keepMember keeps this node's record in the state current: a restart may have
-// brought another address, another release, more memory. Nodes that are not in
-// the state leave that to whoever signed their certificate.
+// syncMember keeps this node's member record up to date, since a restart can change its
+// address, release or memory. It never creates the record; the voter that handles the
+// join does.
 func (c *Cluster) keepMember(ctx context.Context) error {
 	pause := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
 	for {
@@ -57,7 +57,7 @@ func (c *Cluster) keepMember(ctx context.Context) error {
 		m := c.View().Member(c.id.ID)
 		if m != nil && !describes(m, c.describe()) {
 			if err := c.record(ctx, c.describe()); err != nil {
-				c.log.Debug().Err(err).Msg("own record not yet current")
+				c.log.Debug().Err(err).Msg("failed to update own member record")
 				if !pause.Wait(ctx) {
 					return nil
 				}
@@ -85,9 +85,8 @@ func (c *Cluster) record(ctx context.Context, member *clusterpb.Member) error {
 	return state.Refused(result)
 }
 
-// watchState reacts to what the state says about members: it marks this node
-// ready, cuts connections to removed nodes, and ends the node if it was removed
-// itself.
+// watchState reacts to membership changes. It marks this node ready, closes connections
+// to removed nodes, and returns ErrRemoved if this node was removed.
 func (c *Cluster) watchState(ctx context.Context) error {
 	for {
 		_, changed := c.fsm.Position()
@@ -111,31 +110,31 @@ func (c *Cluster) watchState(ctx context.Context) error {
 	}
 }
 
-// peersPause is the least time between two looks at the peers: a burst of
-// commands or gossip is one change.
+// peersDebounce is the minimum interval between peer updates. It coalesces bursts of
+// commands or gossip.
 const peersPause = 20 * time.Millisecond
 
 // Peer is a member of the cluster as this node sees it.
 type Peer struct {
 	ID   state.NodeID
 	Name string
-	// APIAddress and PeerAddress are where it is most likely reached now.
+	// APIAddress and PeerAddress are the most recent known addresses.
 	APIAddress, PeerAddress string
 	Role                    clusterpb.Role
 	Draining                bool
 	FeatureLevel            uint32
 	// Self marks this node.
 	Self bool
-	// Alive is gossip's opinion, a hint, and Since when this node first heard it. A
-	// member that gossip has not heard of is not alive, since the zero time.
+	// Alive is a hint from gossip, and Since is when this node saw it change. Both are
+	// zero for a member that gossip has not seen.
 	Alive bool
 	Since time.Time
-	// Boot is the number of the node's present start, 0 if it was not heard of.
+	// Boot is the node's current boot number, or 0 if unknown.
 	Boot uint64
 }
 
-// Peers returns every member by id, this node included. Who is a member comes
-// from the state; gossip adds who answers, and where.
+// Peers returns all members, including this node, sorted by ID. Membership comes from
+// the state; gossip adds liveness and current addresses.
 func (c *Cluster) Peers() []Peer {
 	heard := c.gossip.Peers()
 	members := c.View().Members()
@@ -155,7 +154,7 @@ func (c *Cluster) Peers() []Peer {
 	return peers
 }
 
-// hear adds what gossip says.
+// mergeGossip updates p with information from gossip.
 func (p *Peer) hear(h gossip.Peer) {
 	p.Alive, p.Since, p.Boot = h.Alive, h.Since, h.Boot
 	if a := h.Meta.GetPeerAddress(); a != "" {
@@ -168,8 +167,8 @@ func (p *Peer) hear(h gossip.Peer) {
 
 func (c *Cluster) wakePeers() { wake(c.peersChanged) }
 
-// watchPeers tells the node about changes of peers, and writes down where they
-// are, for the next start.
+// watchPeers calls OnPeers when peers change, and saves their addresses for the next
+// start.
 func (c *Cluster) watchPeers(ctx context.Context) error {
 	var told []Peer
 	var written []knownPeer
@@ -187,7 +186,7 @@ func (c *Cluster) watchPeers(ctx context.Context) error {
 		}
 		if known := c.known(told); len(known) > 0 && !slices.Equal(known, written) {
 			if err := c.dir.setPeers(known); err != nil {
-				c.log.Warn().Err(err).Msg("peers not written down")
+				c.log.Warn().Err(err).Msg("failed to save peer addresses")
 			} else {
 				written = known
 			}
@@ -198,8 +197,8 @@ func (c *Cluster) watchPeers(ctx context.Context) error {
 	}
 }
 
-// known returns where the others are, for peers.json. Of a member that gossip has not
-// heard of since this start, the state may know an older address than the file.
+// known returns the contents for peers.json. A member that gossip has not seen since
+// startup keeps its entry, which may be newer than the state.
 func (c *Cluster) known(peers []Peer) []knownPeer {
 	heard, view := c.gossip.Peers(), c.View()
 	written := c.dir.peers()

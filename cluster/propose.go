@@ -17,18 +17,17 @@ import (
 	"github.com/covey-dev/covey/internal/rpcerr"
 )
 
-// hintsMax is how many hints at the leader are followed before the next pause.
+// hintsMax is how many leader hints are followed before backing off.
 const hintsMax = 2
 
-// Propose commits a command and returns its result once this node's View shows
-// it. It works on any node: without the leadership it asks the leader, and tries
-// again, under the same command id, until the context ends (Timings.Propose if it
-// has no deadline).
+// Propose commits a command and returns its result once it is visible in this node's
+// View. It works on any node: it forwards to the leader and retries with the same
+// command ID until ctx is done, or for Timings.Propose if ctx has no deadline.
 //
-// An expected "no" is a refusal inside the result, see state.Refused, and no
-// error. ErrNoLeader, ErrOverloaded and ErrDiskFull mean that nothing was
-// changed; ErrOutcomeUnknown that nobody can tell. The command is not modified;
-// its id, time and level are filled in if they are empty.
+// A command that the state machine refuses is not an error; see state.Refused.
+// ErrNoLeader, ErrOverloaded and ErrDiskFull mean that nothing changed. After
+// ErrOutcomeUnknown the command may or may not be applied. An empty ID, time or level
+// is filled in on a copy of the command.
 func (c *Cluster) Propose(ctx context.Context, command *clusterpb.Command) (*clusterpb.Result, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -41,13 +40,13 @@ func (c *Cluster) Propose(ctx context.Context, command *clusterpb.Command) (*clu
 		return nil, fmt.Errorf("propose: %w", err)
 	}
 	if err := c.awaitPosition(ctx, state.Index(result.GetIndex())); err != nil {
-		// It is committed; only this node does not show it yet.
-		c.log.Debug().Err(err).Uint64("index", result.GetIndex()).Msg("own write not yet visible")
+		// The command is committed; this node is just behind.
+		c.log.Debug().Err(err).Uint64("index", result.GetIndex()).Msg("committed write is not yet visible locally")
 	}
 	return result, nil
 }
 
-// complete fills in what the proposer decides.
+// complete returns a copy of command with its ID, time and level filled in.
 func (c *Cluster) complete(command *clusterpb.Command) *clusterpb.Command {
 	command = proto.CloneOf(command)
 	if command.GetId() == "" {
@@ -62,9 +61,9 @@ func (c *Cluster) complete(command *clusterpb.Command) *clusterpb.Command {
 	return command
 }
 
-// proposeUntil tries until there is an answer or the context ends.
+// proposeUntil retries until it gets a result or ctx is done.
 func (c *Cluster) proposeUntil(ctx context.Context, command *clusterpb.Command) (*clusterpb.Result, error) {
-	// sent says that an attempt may have had an effect.
+	// sent records whether any attempt may have taken effect.
 	sent := false
 	pause := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
 	var hint state.NodeID
@@ -78,13 +77,13 @@ func (c *Cluster) proposeUntil(ctx context.Context, command *clusterpb.Command) 
 		sent = sent || maybe
 		switch {
 		case !retry && sent:
-			// Refused now, but an earlier attempt may have got through.
+			// This attempt was rejected, but an earlier one may have succeeded.
 			return nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 		case !retry:
 			return nil, err
 		}
-		// A hint is followed at once, but not for ever: after a change of leaders two
-		// nodes may name each other.
+		// Follow a hint immediately, but limit the hops: after an election two nodes
+		// may point at each other.
 		if next != "" && next != hint && hops < hintsMax && ctx.Err() == nil {
 			hint = next
 			hops++
@@ -100,8 +99,8 @@ func (c *Cluster) proposeUntil(ctx context.Context, command *clusterpb.Command) 
 	}
 }
 
-// proposalFailed says whether another attempt may succeed, and whether this one
-// may have had an effect.
+// classifyProposeError reports whether a retry may succeed, and whether the failed
+// attempt may have taken effect.
 func proposalFailed(err error) (retry, sent bool) {
 	if _, ok := errors.AsType[*rpcerr.NotLeaderError](err); ok {
 		return true, false
@@ -124,8 +123,8 @@ func proposalFailed(err error) (retry, sent bool) {
 	}
 }
 
-// proposeOnce proposes here if this node leads, or asks the leader. With an error
-// it may name the leader that another node hinted at.
+// proposeOnce proposes locally on the leader and forwards otherwise. On failure it may
+// also return a leader hint.
 func (c *Cluster) proposeOnce(ctx context.Context, command *clusterpb.Command, hint state.NodeID) (*clusterpb.Result, state.NodeID, error) {
 	leader := hint
 	if leader == "" {
@@ -153,7 +152,7 @@ func (c *Cluster) proposeOnce(ctx context.Context, command *clusterpb.Command, h
 	return res.GetResult(), "", nil
 }
 
-// hinted returns the leader that an error names.
+// leaderHint returns the leader named in err, if any.
 func hinted(err error) state.NodeID {
 	if e, ok := errors.AsType[*rpcerr.NotLeaderError](err); ok {
 		return state.NodeID(e.Leader)
@@ -180,7 +179,7 @@ func (c *Cluster) proposeHere(ctx context.Context, command *clusterpb.Command) (
 	}
 	outcome, ok := answer.(applied)
 	if !ok {
-		return nil, fmt.Errorf("state answered %T: %w", answer, ErrOutcomeUnknown)
+		return nil, fmt.Errorf("state machine returned %T: %w", answer, ErrOutcomeUnknown)
 	}
 	if outcome.err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, outcome.err)
@@ -188,8 +187,8 @@ func (c *Cluster) proposeHere(ctx context.Context, command *clusterpb.Command) (
 	return outcome.result, nil
 }
 
-// isClientWrite tells writes that add something for people, which a full disk
-// refuses, from those that keep the cluster going or make room.
+// isClientWrite reports whether command adds user data. Such writes are rejected when
+// the disk is full, unlike maintenance commands and deletions.
 func isClientWrite(command *clusterpb.Command) bool {
 	switch command.GetOp().(type) {
 	case *clusterpb.Command_Deploy, *clusterpb.Command_PutAlias, *clusterpb.Command_PutToken, *clusterpb.Command_PutLimits:
@@ -199,7 +198,7 @@ func isClientWrite(command *clusterpb.Command) bool {
 	}
 }
 
-// Leader returns the leader that this node knows, or "".
+// Leader returns the current leader, or "" if it is unknown.
 func (c *Cluster) Leader() state.NodeID {
 	if id, _ := c.group.Leader(); id != "" {
 		return state.NodeID(id)
@@ -210,11 +209,11 @@ func (c *Cluster) Leader() state.NodeID {
 	return ""
 }
 
-// IsLeader reports whether this node leads, as far as it knows.
+// IsLeader reports whether this node believes it is the leader.
 func (c *Cluster) IsLeader() bool { return c.group.IsLeader() }
 
-// anyVoter returns a random voter other than this node, to ask who leads; a
-// random known peer if the state names none.
+// anyVoter returns a random other voter to ask for the leader. If the state lists none,
+// it returns a random known peer.
 func (c *Cluster) anyVoter() state.NodeID {
 	var voters, others []state.NodeID
 	for _, m := range c.View().Members() {
@@ -260,8 +259,8 @@ func (c *Cluster) awaitPosition(ctx context.Context, index state.Index) error {
 	}
 }
 
-// awaitFounded waits until the cluster's first command is applied; false means
-// that ctx ended.
+// awaitBootstrap waits until the cluster's first command is applied. It returns false
+// if ctx is done first.
 func (c *Cluster) awaitFounded(ctx context.Context) bool {
 	for {
 		_, changed := c.fsm.Position()

@@ -14,10 +14,10 @@ import (
 	"github.com/covey-dev/covey/internal/backoff"
 )
 
-// Consistent returns a view that reflects every command whose Propose returned,
-// on any node, before the call: the leader confirms with a majority that it still
-// leads and names an index, and this node waits until it has reached it. It fails
-// with ErrNoLeader where there is no quorum; View still answers then.
+// Consistent returns a view that includes every command whose Propose returned, on any
+// node, before this call. The leader confirms its leadership with a majority and
+// returns an index, and this node waits until it has applied that index. Without a
+// quorum Consistent returns ErrNoLeader, while View keeps working.
 func (c *Cluster) Consistent(ctx context.Context) (*state.View, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -34,7 +34,7 @@ func (c *Cluster) Consistent(ctx context.Context) (*state.View, error) {
 	return c.View(), nil
 }
 
-// readIndexUntil asks for a read index until somebody answers or ctx ends.
+// readIndexUntil retries until it gets a read index or ctx is done.
 func (c *Cluster) readIndexUntil(ctx context.Context) (state.Index, error) {
 	pause := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
 	var hint state.NodeID
@@ -78,8 +78,8 @@ func (c *Cluster) readIndexOnce(ctx context.Context, hint state.NodeID) (state.I
 	if err != nil {
 		return 0, "", err
 	}
-	// A leader that was cut off may keep the question until our context ends; ask
-	// somebody else before that.
+	// A partitioned leader may block until ctx is done. Time out early enough to try
+	// another node.
 	rpc, cancel := context.WithTimeout(ctx, c.cfg.Timings.RPC)
 	defer cancel()
 	res, err := clusterpb.NewControlServiceClient(conn).ReadIndex(rpc, &clusterpb.ReadIndexRequest{})
@@ -93,8 +93,8 @@ func (c *Cluster) readIndexOnce(ctx context.Context, hint state.NodeID) (state.I
 	return state.Index(res.GetIndex()), "", nil
 }
 
-// readLeader asks the majority, as leader, and returns the position that a read
-// must have reached.
+// readLeader confirms leadership with a majority and returns the position that a read
+// must wait for.
 func (c *Cluster) readLeader(ctx context.Context) (state.Index, error) {
 	if _, err := c.group.ReadIndex(ctx); err != nil {
 		return 0, fromGroup(err)
@@ -103,18 +103,17 @@ func (c *Cluster) readLeader(ctx context.Context) (state.Index, error) {
 	return position, nil
 }
 
-// readBatch lets reads share a round of questions to the majority. A read joins
-// the round that starts next, never one that is under way: that one may already
-// have an older answer.
+// readBatch lets concurrent reads share one leadership check. A read always joins the
+// next round, because the result of a round in progress may be stale.
 type readBatch struct {
 	ask func(context.Context) (state.Index, error)
 
 	mu      sync.Mutex
 	running bool
-	next    *readRound // The round that collects reads; nil if nobody waits.
+	next    *readRound // The round that is collecting reads, or nil.
 }
 
-// readRound is one question. Its fields are written before done is closed.
+// readRound is one leadership check. Its fields are written before done is closed.
 type readRound struct {
 	start chan struct{} // Closed when the round may start; its first read runs it.
 	done  chan struct{}
@@ -126,9 +125,9 @@ func newReadBatch(ask func(context.Context) (state.Index, error)) *readBatch {
 	return &readBatch{ask: ask}
 }
 
-// get returns the answer to a question that was asked after the call. The round
-// runs under the context of the read that was first in it; should that one give
-// up, the others of its round get its error and may ask again.
+// get returns the result of a round that started after the call. A round uses the
+// context of its first read. If that is canceled, the other reads get the same error
+// and may retry.
 func (b *readBatch) get(ctx context.Context) (state.Index, error) {
 	b.mu.Lock()
 	round, first := b.next, false
@@ -154,13 +153,13 @@ func (b *readBatch) get(ctx context.Context) (state.Index, error) {
 	}
 }
 
-// run waits for the round's turn, asks, and lets the next round start.
+// run waits for the previous round, runs this one, and starts the next.
 func (b *readBatch) run(ctx context.Context, round *readRound) {
 	select {
 	case <-round.start:
 		round.index, round.err = b.ask(ctx)
 	case <-ctx.Done():
-		// The turn still has to be taken and passed on.
+		// Wait anyway, because this round must start the next one.
 		<-round.start
 		round.err = ctx.Err()
 	}

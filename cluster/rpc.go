@@ -22,22 +22,22 @@ import (
 )
 
 const (
-	// rpcProto carries gRPC between members, joinProto from machines that are not
-	// members yet.
+	// rpcProto carries gRPC between members. joinProto carries gRPC from joining
+	// machines.
 	rpcProto  = "covey-rpc"
 	joinProto = "covey-join"
 
-	// messageMax is the largest gRPC message both ways: a 4 MiB chunk and its frame.
+	// messageMax limits gRPC messages in both directions: a 4 MiB chunk plus framing.
 	messageMax = 4<<20 + 64<<10
 )
 
-// peerCredentials tell gRPC who is at the other end. The connection comes from
-// the peer port, which did the TLS handshake.
+// peerCredentials passes the peer's identity to gRPC. The peer port has already done
+// the TLS handshake.
 type peerCredentials struct{}
 
 var _ credentials.TransportCredentials = peerCredentials{}
 
-// peerInfo is the authenticated other end of a connection.
+// peerInfo identifies the authenticated peer of a connection.
 type peerInfo struct {
 	credentials.CommonAuthInfo
 	node state.NodeID
@@ -47,7 +47,7 @@ type peerInfo struct {
 func (peerInfo) AuthType() string { return "covey" }
 
 func (peerCredentials) handshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	node, _ := raftgroup.PeerOf(conn) // Empty for a machine that wants to join.
+	node, _ := raftgroup.PeerOf(conn) // Empty for a joining machine.
 	return conn, peerInfo{
 		CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity},
 		node:           state.NodeID(node),
@@ -76,7 +76,8 @@ func (p peerCredentials) Clone() credentials.TransportCredentials { return p }
 // server names.
 func (peerCredentials) OverrideServerName(string) error { return nil }
 
-// PeerID returns the node that calls a gRPC handler; false outside of one.
+// PeerID returns the node that called a gRPC handler. It returns false outside a
+// handler.
 func PeerID(ctx context.Context) (state.NodeID, bool) {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
@@ -86,8 +87,8 @@ func PeerID(ctx context.Context) (state.NodeID, bool) {
 	return info.node, ok && info.node != ""
 }
 
-// newRPCServer returns a gRPC server for the peer port. Each call is checked
-// against the state again: a connection outlives the removal of its node.
+// newRPCServer returns a gRPC server for the peer port. It authorizes every call,
+// because a connection can outlive the removal of its node.
 func newRPCServer(admit func(state.NodeID) error, members bool) *grpc.Server {
 	check := func(ctx context.Context) error {
 		if !members {
@@ -102,12 +103,12 @@ func newRPCServer(admit func(state.NodeID) error, members bool) *grpc.Server {
 	return grpc.NewServer(
 		grpc.Creds(peerCredentials{}),
 		grpc.MaxRecvMsgSize(messageMax), grpc.MaxSendMsgSize(messageMax),
-		// Slow or silent callers are found; our own clients ping every ten seconds.
+		// Detect dead clients. Our own clients ping every ten seconds.
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 20 * time.Second, Timeout: 10 * time.Second}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.ConnectionTimeout(10*time.Second),
 		grpc.MaxConcurrentStreams(1024),
-		// Or one of them could write into the data directory after Close.
+		// Otherwise a handler could write to the data directory after Close.
 		grpc.WaitForHandlers(true),
 		grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, h grpc.UnaryHandler) (any, error) {
 			if err := check(ctx); err != nil {
@@ -125,7 +126,7 @@ func newRPCServer(admit func(state.NodeID) error, members bool) *grpc.Server {
 	)
 }
 
-// clientOptions are those of every gRPC connection over the peer port.
+// clientOptions returns the options for every gRPC connection to a peer port.
 func clientOptions(dial func(context.Context) (net.Conn, error)) []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(peerCredentials{}),
@@ -134,13 +135,13 @@ func clientOptions(dial func(context.Context) (net.Conn, error)) []grpc.DialOpti
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithNoProxy(),
-		// The default waits a second after the first failure; callers have their own
-		// bounded retries and know better when a node may be back.
+		// The default backoff starts at one second, which is too slow for callers that
+		// do their own retries.
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: dialBackoff(), MinConnectTimeout: 2 * time.Second}),
 	}
 }
 
-// connections are the gRPC connections to other nodes, one each.
+// connections holds one gRPC connection per peer.
 type connections struct {
 	dial func(context.Context, state.NodeID) (net.Conn, error)
 
@@ -149,14 +150,14 @@ type connections struct {
 	conns  map[state.NodeID]*connection
 }
 
-// connection also tells of each attempt to connect that fails. gRPC's own state stays as
-// it is from the first failure until the connection stands again.
+// connection is a gRPC connection that signals every failed dial. gRPC's own state does
+// not change between the first failure and the next success.
 type connection struct {
 	*grpc.ClientConn
 	next atomic.Pointer[attempt]
 }
 
-// attempt is done when it has failed.
+// attempt is a context that is canceled when a dial fails.
 type attempt struct {
 	context.Context
 	fail context.CancelFunc
@@ -171,7 +172,7 @@ func newConnections(dial func(context.Context, state.NodeID) (net.Conn, error)) 
 	return &connections{dial: dial, conns: map[state.NodeID]*connection{}}
 }
 
-// get returns the connection to a node, which connects when it is first used.
+// get returns the connection to a node. It connects on first use.
 func (c *connections) get(node state.NodeID) (*connection, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -198,13 +199,13 @@ func (c *connections) get(node state.NodeID) (*connection, error) {
 	return conn, nil
 }
 
-// readyTimeout bounds how long a request waits for a connection to stand. A node
-// that takes longer is most likely dead, and another leads by then.
+// readyTimeout limits how long a request waits for a connection. A node that takes
+// longer is probably dead, and there will be a new leader by then.
 const readyTimeout = time.Second
 
-// ready is get for a request that must not be lost unseen: it returns once the
-// connection stands, so that a failure to connect, after which nothing was sent,
-// is told apart from a failure of the request. That error wraps ErrUnreachable.
+// ready is like get but waits until the connection is established. This lets callers
+// distinguish a failed dial, which sent nothing and wraps ErrUnreachable, from a failed
+// request.
 func (c *connections) ready(ctx context.Context, node state.NodeID) (*grpc.ClientConn, error) {
 	conn, err := c.get(node)
 	if err != nil {
@@ -214,7 +215,7 @@ func (c *connections) ready(ctx context.Context, node state.NodeID) (*grpc.Clien
 	defer cancel()
 	defer context.AfterFunc(conn.next.Load(), cancel)()
 	if conn.GetState() == connectivity.TransientFailure {
-		conn.ResetConnectBackoff() // the pause is for those who do not ask
+		conn.ResetConnectBackoff() // A caller is waiting, so dial now.
 	}
 	for {
 		conn.Connect()
@@ -228,7 +229,7 @@ func (c *connections) ready(ctx context.Context, node state.NodeID) (*grpc.Clien
 	}
 }
 
-// keep closes the connections to nodes that fail the test.
+// keep closes the connection to every node for which test returns false.
 func (c *connections) keep(test func(state.NodeID) bool) {
 	c.mu.Lock()
 	var gone []*connection
@@ -257,7 +258,7 @@ func (c *connections) Close() error {
 	return errors.Join(errs...)
 }
 
-// dialBackoff is gRPC's own between attempts to connect.
+// dialBackoff returns the backoff that gRPC uses between dials.
 func dialBackoff() backoff.Config {
 	return backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 2 * time.Second}
 }

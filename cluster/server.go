@@ -11,8 +11,8 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// controlServer answers the other members. The interceptors of the gRPC server
-// have checked who calls and translate errors.
+// controlServer serves other members. The gRPC interceptors authorize callers and
+// convert errors.
 type controlServer struct {
 	clusterpb.UnimplementedControlServiceServer
 	c *Cluster
@@ -56,12 +56,12 @@ func (s *controlServer) Sign(ctx context.Context, req *clusterpb.SignRequest) (*
 	return &clusterpb.SignResponse{Certificate: certificate}, nil
 }
 
-// TakeCustody implements clusterpb.ControlServiceServer. Only voters have the
-// keys, so only they hand them over.
+// StoreCAKeys implements clusterpb.ControlServiceServer. It accepts keys only from a
+// voter.
 func (s *controlServer) TakeCustody(ctx context.Context, req *clusterpb.TakeCustodyRequest) (*clusterpb.TakeCustodyResponse, error) {
 	node, _ := PeerID(ctx)
 	if m := s.c.View().Member(node); m == nil || m.Role != clusterpb.Role_ROLE_VOTER {
-		return nil, fmt.Errorf("take keys from %s, which is no voter: %w", node, ErrDenied)
+		return nil, fmt.Errorf("store CA keys: sender %s is not a voter: %w", node, ErrDenied)
 	}
 	custody, err := pki.ParseCustody(req.GetAuthorityKey(), req.GetKek())
 	if err != nil {
@@ -83,8 +83,7 @@ func (s *controlServer) Check(context.Context, *clusterpb.CheckRequest) (*cluste
 	}, nil
 }
 
-// joinServer answers machines that are not members yet, and members whose
-// certificate has ended.
+// joinServer serves joining machines and members whose certificates have expired.
 type joinServer struct {
 	clusterpb.UnimplementedJoinServiceServer
 	c *Cluster

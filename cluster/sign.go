@@ -11,12 +11,12 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// introductionsMax bounds the members that a new one is told; it learns the rest
-// from the state.
+// maxSeedMembers limits the members sent to a joining node. It learns the rest from the
+// state.
 const introductionsMax = 16
 
-// sign issues a certificate, here if this node is a voter, or by asking voters.
-// The request proves itself to whoever signs, so the way it takes does not matter.
+// sign issues a certificate, locally on a voter and otherwise by forwarding to one. The
+// signer authenticates the request itself, so it need not trust the forwarder.
 func (c *Cluster) sign(ctx context.Context, req *clusterpb.SignRequest) ([]byte, error) {
 	if c.creds.Authority().CanSign() {
 		certificate, err := c.signHere(ctx, req)
@@ -41,7 +41,7 @@ func (c *Cluster) sign(ctx context.Context, req *clusterpb.SignRequest) ([]byte,
 	return nil, err
 }
 
-// askAnother reports whether another voter may answer what this one did not.
+// askAnother reports whether another voter might succeed after err.
 func askAnother(err error) bool {
 	return !errors.Is(err, ErrBadCredential) && !errors.Is(err, ErrRemoved) && !errors.Is(err, ErrDenied)
 }
@@ -63,7 +63,7 @@ func (c *Cluster) signers() []state.NodeID {
 	return nodes
 }
 
-// signHere checks a request against the state and signs.
+// signHere validates a request against the state and signs it.
 func (c *Cluster) signHere(ctx context.Context, req *clusterpb.SignRequest) ([]byte, error) {
 	switch kind := req.GetKind().(type) {
 	case *clusterpb.SignRequest_Join:
@@ -75,15 +75,15 @@ func (c *Cluster) signHere(ctx context.Context, req *clusterpb.SignRequest) ([]b
 	}
 }
 
-// signJoin makes a machine a member. Every step may be repeated: the use of the
-// token is counted once per node, and the id belongs to the key, so nobody can
-// take a member's place with a token.
+// signJoin adds a member and issues its certificate. Every step is idempotent, and a
+// token use is counted once per node. The node ID is derived from the key, so a token
+// cannot be used to impersonate a member.
 func (c *Cluster) signJoin(ctx context.Context, req *clusterpb.JoinRequest) ([]byte, error) {
 	node := state.NodeID(req.GetMember().GetId())
 	if err := pki.CheckBirth(req.GetCsr(), node); err != nil {
 		return nil, fmt.Errorf("join: %w: %w", ErrBadCredential, err)
 	}
-	// A token may be a moment old, and revoked a moment ago.
+	// The token may have just been created or revoked.
 	view, err := c.Consistent(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("join: %w", err)
@@ -123,7 +123,7 @@ func (c *Cluster) signRenewal(req *clusterpb.RenewRequest) ([]byte, error) {
 	return c.issue(req.GetCsr(), node)
 }
 
-// issue signs with the authority's key.
+// issue signs csr with the CA key.
 func (c *Cluster) issue(csr []byte, node state.NodeID) ([]byte, error) {
 	certificate, err := c.creds.Authority().Sign(csr, node, c.cfg.Clock.Now())
 	switch {
@@ -135,8 +135,7 @@ func (c *Cluster) issue(csr []byte, node state.NodeID) ([]byte, error) {
 	return certificate, nil
 }
 
-// introductions returns the members that a new one should know first: those it
-// can follow.
+// seedMembers returns the members that a new node should contact, voters first.
 func (c *Cluster) introductions() []*clusterpb.Member {
 	var known []*clusterpb.Member
 	peers := c.gossip.Peers()

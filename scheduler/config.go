@@ -8,48 +8,49 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// Config is what a Scheduler needs. Only Self has no default.
+// Config configures a Scheduler. Every field except Self has a default.
 type Config struct {
-	// Self is this node.
+	// Self is this node's ID.
 	Self state.NodeID
 
-	// Seed makes the random choices repeatable, for the simulator and tests. Nodes
-	// must differ in it, or they herd; zero takes one from Self.
+	// Seed makes random choices reproducible in tests and simulations. Nodes need
+	// different seeds to avoid herding. Zero derives one from Self.
 	Seed uint64
 
-	// Forwards is how often one call may be sent on. Default 2. With 1 a full node
-	// refuses although others have room; more than 2 costs more than it finds.
+	// Forwards limits how often a call is forwarded. With 1, calls are rejected while
+	// other nodes have room; more than 2 costs more than it gains. Default 2.
 	Forwards int
 
-	// Asks is how many nodes may refuse a call for being crowded before the next one has
-	// to keep it. Default 10. Fewer leave calls waiting although a slot is free elsewhere,
-	// more delay the short ones.
+	// MaxRefusals is how many overloaded nodes may refuse a call before the next one
+	// must accept it. A low value queues calls while slots are free elsewhere, and a
+	// high one delays short calls. Default 10.
 	Asks int
 
-	// Epsilon bounds a node's load by (1+Epsilon) times the mean before the search
-	// widens. Default 0.25. Lower spreads functions over more nodes, hence more
-	// cold starts; higher lets hot spots stand.
+	// Epsilon lets a node's load reach (1+Epsilon) times the mean before the search
+	// widens. A low value spreads functions and causes more cold starts, and a high one
+	// tolerates hot spots. Default 0.25.
 	Epsilon float64
 
-	// Noise is the random part of each estimate, against herding. Default 0.1.
+	// Noise is the relative jitter added to each estimate to avoid herding. Default
+	// 0.1.
 	Noise float64
 
-	// TokenTTL is how long an idle token is believed. Default 1 s.
+	// IdleHintTTL is how long an idle hint is valid. Default 1s.
 	TokenTTL time.Duration
 
-	// HopCost is what sending a call to another node adds. Default 100 µs.
+	// HopCost is the latency of forwarding a call to another node. Default 100µs.
 	HopCost time.Duration
 
-	// Rings shares rings among schedulers of one process. It is there for simulations
-	// of many nodes; nil builds an own one.
+	// Rings lets the schedulers in a simulation share hash rings. If it is nil, the
+	// scheduler builds its own.
 	Rings *Rings
 
-	// FunctionsMax bounds the versions remembered; the longest unused are forgotten
-	// beyond it. Default 65,536.
+	// FunctionsMax limits the versions tracked. The least recently used are evicted.
+	// Default 65,536.
 	FunctionsMax int
 }
 
-// DefaultConfig returns the defaults without Self.
+// DefaultConfig returns the defaults. The caller must set Self.
 func DefaultConfig() Config {
 	return Config{
 		Forwards:     2,
@@ -72,11 +73,11 @@ func (c *Config) Validate() error {
 	}
 	check(c.Self != "", "Self: empty")
 	check(c.Forwards >= 0, "Forwards: %d is negative", c.Forwards)
-	check(c.Asks >= 0, "Asks: %d is negative", c.Asks)
+	check(c.Asks >= 0, "MaxRefusals: %d is negative", c.Asks)
 	check(c.Epsilon > 0, "Epsilon: %v is not positive", c.Epsilon)
 	check(c.Noise >= 0 && c.Noise < 1, "Noise: %v is not in [0,1)", c.Noise)
-	check(c.TokenTTL > 0, "TokenTTL: %v is not positive", c.TokenTTL)
+	check(c.TokenTTL > 0, "IdleHintTTL: %v is not positive", c.TokenTTL)
 	check(c.HopCost >= 0, "HopCost: %v is negative", c.HopCost)
-	check(c.FunctionsMax >= shardCount, "FunctionsMax: %d is under %d", c.FunctionsMax, shardCount)
+	check(c.FunctionsMax >= shardCount, "FunctionsMax: %d is less than %d", c.FunctionsMax, shardCount)
 	return errors.Join(errs...)
 }

@@ -3,16 +3,15 @@ package scheduler
 import "errors"
 
 var (
-	// ErrNowhere says that no usable node may run the version: none is eligible, all
-	// are down, or all were tried. Trying later may help.
+	// ErrNoNode means that no node can run the version right now: none is eligible, or
+	// all are down or were already tried. Retrying later may help.
 	ErrNowhere = errors.New("no node may run this version now")
 
-	// ErrOverloaded refuses a call that a node was asked about and not told to keep: it
-	// has no free slot or no free processor for it. It will keep the call when told
-	// that it must. Query.Crowded is for it.
-	ErrOverloaded = errors.New("no slot or no processor is free there")
+	// ErrOverloaded means that a node refused a call because it has no free slot or
+	// CPU. It would accept the call with Decision.Force. See Query.Overloaded.
+	ErrOverloaded = errors.New("node has no free slot or CPU")
 
-	// ErrHops says that the call was forwarded as often as it may be and this node
-	// may not run it. The sender's view was old; it may try elsewhere.
-	ErrHops = errors.New("forwarded too often")
+	// ErrHops means that the call reached the forwarding limit and this node may not
+	// run it. The sender had a stale view and may try elsewhere.
+	ErrHops = errors.New("forwarded too many times")
 )

@@ -10,68 +10,72 @@ import (
 )
 
 const (
-	// rateWindow is the memory of the arrival rate.
+	// rateWindow is the decay time of the arrival rate estimate.
 	rateWindow = 10 * time.Second
-	// durationWeight is what a new run time counts in the mean.
+	// durationWeight is the weight of a new sample in the moving averages.
 	durationWeight = 1.0 / 8
-	// orderFirst is how much of the ring's order is kept per version to begin with.
+	// orderFirst is the initial number of ring nodes cached per version.
 	orderFirst = 16
-	// tokenMax bounds the idle tokens kept per version.
+	// maxIdleHints limits the idle hints kept per version.
 	tokenMax = 8
-	// fadeMin is the least time in which a reported load loses half its weight.
+	// minHalfLife is the minimum time for a reported load to lose half its weight.
 	fadeMin = 50 * time.Millisecond
-	// unknownTook and unknownCold stand in until there is a measurement.
+	// unknownTook and unknownCold are used until there is a measurement.
 	unknownTook = 10 * time.Millisecond
 	unknownCold = 5 * time.Millisecond
 )
 
-// function is what this node knows about one version.
+// function holds this node's scheduling state for one version.
 type function struct {
 	hash uint64
 
 	mu sync.Mutex
-	// The three sources of the cached order; it is stale when one differs.
+	// The inputs of the cached order. It is stale if any of them changes.
 	table      *table
 	version    *state.Version
 	assignment *state.Assignment
-	// may holds the nodes that may run the version. It may be shared: read only.
+	// allowed is the set of nodes that may run the version. It may be shared and is
+	// read-only.
 	may bits
-	// order is the beginning of the ring's order of them; complete says all of it.
+	// order lists the first allowed nodes in ring order. complete means that it lists
+	// them all.
 	order    []int32
 	complete bool
-	// concurrency is the version's, at least 1.
+	// concurrency is the version's per-instance concurrency, at least 1.
 	concurrency int
 
-	// warm lists the nodes announced as warm. warmSet holds the same once they are
-	// too many to look through.
+	// warm lists the nodes announced as warm. warmSet indexes the list once it is
+	// longer than warmScan.
 	warm    []int32
 	warmSet bits
 
 	tokens     [tokenMax]token
 	tokenCount int
 
-	// estimates holds what is known about the nodes that were sent calls.
+	// estimates holds the load of each node that was sent a call.
 	estimates estimates
-	// sent is the sum of the estimates' sent.
+	// sent is the total number of calls in flight.
 	sent int
-	// mean is the moving mean of the loads reported.
+	// mean is the moving average of the reported loads.
 	mean float64
 
-	// arrivals is a counter that decays with rateWindow, as of last.
+	// arrivals is a call counter that decays with rateWindow. last is when it was
+	// updated.
 	arrivals float64
 	last     int64
-	// took and cold are moving means in nanoseconds, 0 when unknown.
+	// took and cold are the average run and cold start times in nanoseconds, or 0 if
+	// unknown.
 	took, cold float64
 
 	random uint64
 
-	// Most versions live on few nodes. Their lists lie here, beside what is read
-	// anyway: a decision about one of many versions mostly waits for memory.
+	// Inline storage for order and warm. Most versions run on few nodes, and with many
+	// versions a decision is dominated by cache misses.
 	orderRoom [orderFirst]int32
 	warmRoom  [warmScan]int32
 }
 
-// warmScan is how many warm nodes are looked through rather than looked up.
+// warmScan is the longest warm list that is searched linearly.
 const warmScan = 8
 
 func newFunction(hash, seed uint64) *function {
@@ -88,7 +92,7 @@ func (f *function) isWarmLocked(index int32) bool {
 	return f.warmSet.has(index)
 }
 
-// setWarmLocked keeps the list and the set alike.
+// setWarmLocked updates both the warm list and its index.
 func (f *function) setWarmLocked(index int32, warm bool) {
 	if f.isWarmLocked(index) == warm {
 		return
@@ -108,7 +112,7 @@ func (f *function) setWarmLocked(index int32, warm bool) {
 	switch {
 	case len(f.warm) <= warmScan:
 		return
-	case len(f.warm) == warmScan+1: // the set begins to count, and may hold old members
+	case len(f.warm) == warmScan+1: // the set comes into use and may be stale
 		clear(f.warmSet)
 		added = f.warm
 	}
@@ -118,13 +122,13 @@ func (f *function) setWarmLocked(index int32, warm bool) {
 	}
 }
 
-// token says that a node had an idle slot.
+// idleHint records that a node had an idle slot.
 type token struct {
 	node int32
 	at   int64
 }
 
-// refreshLocked rebuilds what depends on membership and assignment.
+// refreshLocked rebuilds the fields derived from the membership and assignment.
 func (f *function) refreshLocked(s *Scheduler, t *table, v *state.Version, a *state.Assignment, want int) {
 	if f.table == t && f.version == v && f.assignment == a && (f.complete || len(f.order) >= want) {
 		return
@@ -151,7 +155,7 @@ func (f *function) refreshLocked(s *Scheduler, t *table, v *state.Version, a *st
 	})
 }
 
-// decayLocked brings the arrival counter up to now.
+// decayLocked decays the arrival counter up to now.
 func (f *function) decayLocked(now int64) {
 	if dt := now - f.last; dt > 0 {
 		f.arrivals *= math.Exp(-float64(dt) / float64(rateWindow))
@@ -159,14 +163,15 @@ func (f *function) decayLocked(now int64) {
 	}
 }
 
-// demandLocked is the expected number of this node's calls that run at once:
-// arrival rate × duration, and at least what is under way.
+// demandLocked estimates the concurrency of this node's calls as arrival rate ×
+// duration, but at least the number in flight.
 func (f *function) demandLocked() float64 {
 	rate := f.arrivals / rateWindow.Seconds()
 	return max(rate*f.tookLocked()/1e9, float64(f.sent))
 }
 
-// tookLocked is the mean run time in nanoseconds, a guess before the first call.
+// tookLocked returns the mean run time in nanoseconds, or a default before the first
+// call.
 func (f *function) tookLocked() float64 {
 	if f.took == 0 {
 		return float64(unknownTook)
@@ -174,9 +179,9 @@ func (f *function) tookLocked() float64 {
 	return f.took
 }
 
-// coldLocked is the mean cost of a start in nanoseconds. Before the first it is that of
-// all versions: most nodes see few starts of any one, and one that takes starts for
-// cheap starts what others have running.
+// coldLocked returns the mean cold start time in nanoseconds, falling back to the mean
+// over all versions. Most nodes see few starts of any one version, and underestimating
+// the cost would cause needless starts.
 func (f *function) coldLocked(s *Scheduler) float64 {
 	if f.cold != 0 {
 		return f.cold
@@ -187,12 +192,12 @@ func (f *function) coldLocked(s *Scheduler) float64 {
 	return float64(unknownCold)
 }
 
-// spreadLocked is k, the number of nodes from the ring that the demand needs.
+// spreadLocked returns k, the number of ring nodes needed to meet the demand.
 func (f *function) spreadLocked(epsilon, slots float64) int {
 	return max(1, int(math.Ceil(f.demandLocked()*(1+epsilon)/slots)))
 }
 
-// loadLocked is the estimated load of a node at that time.
+// loadLocked returns a node's estimated load at time now.
 func (f *function) loadLocked(index int32, now int64) (load float64, e *estimate) {
 	e = f.estimates.get(index)
 	if e == nil {
@@ -203,7 +208,7 @@ func (f *function) loadLocked(index int32, now int64) (load float64, e *estimate
 	return float64(e.sent) + e.others*fade/(fade+age), e
 }
 
-// pushTokenLocked remembers an idle slot; the oldest token makes room.
+// pushHintLocked records an idle hint, evicting the oldest if necessary.
 func (f *function) pushTokenLocked(index int32, now int64) {
 	if f.tokenCount == tokenMax {
 		copy(f.tokens[:], f.tokens[1:])
@@ -213,19 +218,19 @@ func (f *function) pushTokenLocked(index int32, now int64) {
 	f.tokenCount++
 }
 
-// nextLocked is splitmix64: small, and good enough to choose by.
+// nextLocked returns the next splitmix64 random number.
 func (f *function) nextLocked() uint64 {
 	f.random += 0x9e3779b97f4a7c15
 	return mixed(f.random)
 }
 
-// mixed makes of a number one that has nothing to do with it, the same on all nodes and
-// in all releases: it says where keys live.
+// mix64 is the splitmix64 finalizer. It determines where affinity keys are routed, so
+// it must never change.
 func mixed(z uint64) uint64 {
 	z = (z ^ (z >> 30)) * 0xbf58476d1ce4e5b9
 	z = (z ^ (z >> 27)) * 0x94d049bb133111eb
 	return z ^ (z >> 31)
 }
 
-// pickLocked returns a number in [0, n).
+// pickLocked returns a random number in [0, n).
 func (f *function) pickLocked(n int) int { return int((f.nextLocked() >> 33) * uint64(n) >> 31) }

@@ -6,31 +6,31 @@ import (
 	"github.com/covey-dev/covey/internal/capacity"
 )
 
-// ShouldTake reports whether a node that was sent a call keeps it: its processors
-// and its instances have room, or it has no instance, which the sender will have
-// known, or the sender's decision says that it must. A refusal costs the call
-// a round trip, and tells the sender what is going on here.
+// ShouldTake reports whether a node should accept a forwarded call. It does if the
+// sender forces it. Otherwise it needs a free CPU and either a free slot or no
+// instances at all, in which case the sender expects a cold start. A refusal costs a
+// round trip but updates the sender's load estimate.
 func ShouldTake(l capacity.Load, cpus int, must bool) bool {
 	return must || (l.Busy < max(cpus, 1) && (l.Free > 0 || l.Instances == 0))
 }
 
-// Outcome is what a call taught.
+// Outcome holds the measurements from one call.
 type Outcome struct {
-	// Load of the node that answered, nil when it did not.
+	// Load is the load that the node reported, or nil if it did not respond.
 	Load *capacity.Load
-	// Took is the time the function ran; zero when it did not.
+	// Took is the function's run time, or zero if it did not run.
 	Took time.Duration
-	// Cold is what the start cost, zero for a warm call.
+	// Cold is the cold start time, or zero for a warm call.
 	Cold time.Duration
-	// Refused says that the call did not start there.
+	// Refused means that the node did not start the call.
 	Refused bool
 }
 
-// ShouldStart reports whether another instance is worth its start: without one, calls
-// have waited and will wait longer altogether than a start takes. So short waits that
-// come again and again are ended by an instance too, and never cost more than twice what
-// knowing the future would. Starting instances count as capacity, so that a burst
-// starts what it needs and no more. It is a pure function.
+// ShouldStart reports whether another instance is worth its cold start, which is the
+// case when past and expected queueing time exceeds the cost of starting. As in the ski
+// rental problem, recurring short waits eventually trigger a start, at no more than
+// twice the optimal cost. Starting instances count as capacity, so a burst starts only
+// as many as it needs. It is a pure function.
 func ShouldStart(in capacity.ScaleInput) bool {
 	concurrency := max(in.Concurrency, 1)
 	if in.Queued <= 0 || (in.Max > 0 && in.Instances+in.Starting >= in.Max) {
@@ -38,7 +38,7 @@ func ShouldStart(in capacity.ScaleInput) bool {
 	}
 	uncovered := in.Queued - in.Starting*concurrency
 	if uncovered <= 0 {
-		return false // each waiting call has a starting slot coming
+		return false // starting instances cover every queued call
 	}
 	slots := in.Instances * concurrency
 	if slots == 0 {
@@ -48,44 +48,43 @@ func ShouldStart(in capacity.ScaleInput) bool {
 		return false
 	}
 	if in.Service == 0 {
-		return true // nothing has finished yet: waiting has no known end
+		return true // no call has finished yet, so the wait is unknown
 	}
-	// Running calls are on average half done. The calls before each waiting one leave at
-	// the rate of the slots.
+	// Running calls are half done on average, and the queue drains at slots per service
+	// time.
 	n := time.Duration(uncovered)
 	waits := n*in.Service/2 + in.Service*n*(n-1)/2/time.Duration(slots)
 	return in.Lost+waits > in.Cold*time.Duration(1+in.Starting)
 }
 
-// fullFor is how long a node is taken for full.
+// fullFor is how long a node is assumed to stay full.
 const fullFor = 100 * time.Millisecond
 
-// estimate is the load of one node as far as one version goes.
+// estimate is one node's load for one version.
 type estimate struct {
 	// tag is the node's index plus one; zero is an empty slot.
 	tag int32
-	// instances were reported there.
+	// instances is the last reported instance count.
 	instances int32
-	// sent is what this node has under way there: exact, so it does not fade.
+	// sent counts our calls in flight to the node. It is exact and does not decay.
 	sent int32
-	// full was reported or shown by a refusal.
+	// full means that the node reported being full or refused a call.
 	full bool
-	// others is the load reported at that time less our own part of it.
+	// others is the last reported load minus our own calls.
 	others float64
 	at     int64
 }
 
-// believedFull reports whether the node is thought to refuse. The belief is
-// short: nobody announces that a slot came free.
+// assumedFull reports whether the node is expected to refuse calls. This expires
+// quickly, because nodes do not announce freed slots.
 func (e *estimate) believedFull(now int64) bool {
 	return e != nil && e.full && now-e.at < int64(fullFor)
 }
 
-// estimates is a small hash table of estimates by node: one block of memory, of
-// which a look-up touches one line. It only grows, and never beyond twice the
-// nodes that were sent calls.
+// estimates is an open-addressing hash table keyed by node, so a lookup touches one
+// cache line. It grows with the number of nodes called and never shrinks.
 type estimates struct {
-	slots []estimate // a power of two of them
+	slots []estimate // length is a power of two
 	count int
 }
 
@@ -101,8 +100,8 @@ func (t *estimates) get(index int32) *estimate {
 	return e
 }
 
-// add returns the node's estimate, making one when there is none. It is valid
-// until the next add.
+// add returns the node's estimate, creating it if necessary. It is valid until the next
+// add.
 func (t *estimates) add(index int32) *estimate {
 	if 4*(t.count+1) > 3*len(t.slots) {
 		t.grow()
@@ -118,7 +117,7 @@ func (t *estimates) add(index int32) *estimate {
 // probe finds the slot that has the tag, or the empty one where it belongs.
 func (t *estimates) probe(tag int32) *estimate {
 	mask := uint32(len(t.slots) - 1)
-	// Indexes are dense, so they spread by themselves but for strides.
+	// Multiplicative hashing avoids collisions between evenly spaced indexes.
 	for i := uint32(tag) * 0x9e3779b1 >> 8 & mask; ; i = (i + 1) & mask {
 		if e := &t.slots[i]; e.tag == tag || e.tag == 0 {
 			return e
@@ -126,7 +125,7 @@ func (t *estimates) probe(tag int32) *estimate {
 	}
 }
 
-// grow doubles the table, which invalidates what get and add returned.
+// grow doubles the table, invalidating pointers returned by get and add.
 func (t *estimates) grow() {
 	old := t.slots
 	t.slots = make([]estimate, max(4, 2*len(old)))

@@ -13,52 +13,51 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// Node is a member of the cluster as the caller knows it now.
+// Node is a cluster member and its current liveness.
 type Node struct {
-	// Member is the node's entry in the view. It is shared and not changed.
+	// Member is the node's record in the view. It is read-only.
 	Member *state.Member
-	// Usable says that the node is thought to be up. A draining member is not used
-	// whatever this says.
+	// Usable means that the node is believed to be up. A draining member is never used.
 	Usable bool
 }
 
-// node is what is kept per node id. It is never freed: an id is a node's for
-// ever, and a hundred bytes per id ever seen is less than the trouble of
-// renumbering.
+// node is the state kept per node ID. It is never freed, because a hundred bytes per ID
+// is cheaper than renumbering.
 type node struct {
 	id    state.NodeID
 	index int32
-	// usable is false for a node that is away, draining, or no member.
+	// usable is false if the node is down, draining or not a member.
 	usable atomic.Bool
-	// cut is set while this node's own link to it is broken.
+	// linkDown is set while our link to the node is broken.
 	cut atomic.Bool
-	// busy is the last Load.Busy heard from there, and heard when; zero is never.
+	// busy is the node's last reported Load.Busy. reportedAt is the time of that
+	// report, or zero.
 	busy  atomic.Int32
 	heard atomic.Int64
 }
 
-// routable reports whether calls may be sent there now.
+// routable reports whether calls may currently be sent to the node.
 func (n *node) routable() bool { return n.usable.Load() && !n.cut.Load() }
 
-// table is the membership. It is immutable but for the nodes' flags and the
-// cache of eligible sets.
+// table is a snapshot of the membership. It is immutable except for the nodes' flags
+// and the eligibility cache.
 type table struct {
-	nodes   []*node // by index; entries beyond the table's birth are not members
+	nodes   []*node // by index; omits nodes registered after the table was built
 	members []*state.Member
-	// cpus holds the members' processors by index, apart because each decision
-	// reads several.
+	// cpus holds the members' CPU counts by index. It is a separate slice for cache
+	// locality.
 	cpus []uint16
 	ring ring
-	// places translates the points of a shared ring to indexes; nil when they are
-	// indexes already.
+	// places maps positions in a shared ring to node indexes. It is nil if the ring is
+	// not shared.
 	places []int32
 
 	mu sync.Mutex
-	// classes caches which members are able to run a kind of version.
+	// classes caches the eligible members for each set of requirements.
 	classes map[string]bits
 }
 
-// registry numbers the nodes.
+// registry assigns each node ID a dense index.
 type registry struct {
 	mu    sync.RWMutex
 	byID  map[state.NodeID]*node
@@ -72,7 +71,7 @@ func (r *registry) lookup(id state.NodeID) *node {
 	return r.byID[id]
 }
 
-// intern returns the node with that id, numbering it when it is new.
+// intern returns the node with that ID, registering it if it is new.
 func (r *registry) intern(id state.NodeID) *node {
 	if n := r.lookup(id); n != nil {
 		return n
@@ -88,17 +87,16 @@ func (r *registry) intern(id state.NodeID) *node {
 	return n
 }
 
-// snapshot returns the nodes by index. The capacity is cut so that an append by
-// intern never shows in it.
+// snapshot returns the nodes by index. The slice is clipped, so later appends never
+// affect it.
 func (r *registry) snapshot() []*node {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return r.nodes[:len(r.nodes):len(r.nodes)]
 }
 
-// SetNodes replaces the membership. The ring is built anew only when a member
-// came, went or changed; whether one is usable is a flag. Call it from one
-// goroutine.
+// SetNodes replaces the membership. It rebuilds the ring only if a member was added,
+// removed or changed, not for a change in liveness. Call it from one goroutine.
 func (s *Scheduler) SetNodes(nodes []Node) {
 	old := s.table.Load()
 	same := true
@@ -122,7 +120,7 @@ func (s *Scheduler) SetNodes(nodes []Node) {
 	}
 }
 
-// sameMember reports whether nothing changed that decides about placement.
+// sameMember reports whether a and b are equivalent for placement.
 func sameMember(a, b *state.Member) bool {
 	if a == b {
 		return true
@@ -139,8 +137,7 @@ func sameMember(a, b *state.Member) bool {
 		maps.Equal(a.Labels, b.Labels)
 }
 
-// newTable builds ring and members for the nodes given. Indexes that exist but are
-// not among them stay without a member.
+// newTable builds a table for nodes. Other registered indexes get a nil member.
 func (s *Scheduler) newTable(nodes []Node) *table {
 	all := s.registry.snapshot()
 	t := &table{nodes: all, members: make([]*state.Member, len(all)), cpus: make([]uint16, len(all)), classes: map[string]bits{}}
@@ -161,12 +158,12 @@ func (s *Scheduler) newTable(nodes []Node) *table {
 	return t
 }
 
-// SetLink tells that this node's link to another broke or came back. A broken
-// link means "do not route there" at once. Unknown nodes are remembered.
+// SetLink records whether our link to a node is up. Routing to the node stops as soon
+// as it is down. The node need not be known yet.
 func (s *Scheduler) SetLink(id state.NodeID, up bool) { s.registry.intern(id).cut.Store(!up) }
 
-// able returns the members that are able to run cfg. Versions of one kind share
-// one set; it must not be changed.
+// eligible returns the members that can run cfg. The set is shared and must not be
+// modified.
 func (t *table) able(cfg *clusterpb.VersionConfig) bits {
 	var key strings.Builder
 	fmt.Fprintf(&key, "%s|%d", cfg.GetRuntime(), cfg.GetMinSandbox())
@@ -191,8 +188,8 @@ func (t *table) able(cfg *clusterpb.VersionConfig) bits {
 	return set
 }
 
-// runners returns the nodes that may run the version, by ability and by
-// assignment. A version with a max runs only where it has a share of it.
+// runners returns the eligible nodes that the assignment allows. A version with a max
+// runs only on nodes that have a share.
 func (t *table) runners(s *registry, v *state.Version, a *state.Assignment) bits {
 	able := t.able(v.Config)
 	if v.Config.GetMax() == 0 && (a == nil || a.Everywhere) {

@@ -9,54 +9,53 @@ import (
 	"github.com/covey-dev/covey/internal/capacity"
 )
 
-// Query asks where one call should go.
+// Query describes a call to place.
 type Query struct {
-	// Version and Assignment come from one view; Assignment is nil when there is
-	// none.
+	// Version and Assignment must come from the same view. Assignment may be nil.
 	Version    *state.Version
 	Assignment *state.Assignment
-	// Local is this node's own load for the version, exact.
+	// Local is this node's exact load for the version.
 	Local capacity.Load
-	// Hops is how often the call was sent to another node so far, refused attempts
-	// included but for those of crowded nodes. Zero says that the call entered the
-	// cluster here.
+	// Hops is how often the call has been forwarded, including refusals other than
+	// ErrOverloaded. Zero means that this is the entry node.
 	Hops int
-	// Key is the hash of the key that the call came with, 0 for none. Calls of a version
-	// with affinity that have the same one go to the same node.
+	// Key is the hash of the call's affinity key, or 0. If the version uses affinity,
+	// calls with the same key go to the same node.
 	Key uint64
-	// Exclude lists the nodes that were tried and cannot run the call. This node is in
-	// it when its own executor refused.
+	// Exclude lists the nodes that were tried and cannot run the call. It includes this
+	// node if the local executor refused.
 	Exclude []state.NodeID
-	// Overloaded lists the nodes that refused with ErrOverloaded. The call may go back to
-	// one of them, which then must keep it.
+	// Overloaded lists the nodes that refused with ErrOverloaded. The call may be sent
+	// to one of them again with Force.
 	Overloaded []state.NodeID
-	// Now is the time; it must not run backwards by much.
+	// Now is the current time. It must be roughly monotonic.
 	Now time.Time
 }
 
-// Reason tells why a node was chosen.
+// Reason explains why a node was chosen.
 type Reason uint8
 
 // The reasons, as `covey explain` shows them.
 const (
-	// ReasonWarm: a free warm slot on this node.
+	// ReasonWarm means that this node has a free warm slot.
 	ReasonWarm Reason = iota + 1
-	// ReasonIdle: the node pushed an idle token.
+	// ReasonIdle means that the node sent an idle hint.
 	ReasonIdle
-	// ReasonChoice: the cheaper of two random candidates.
+	// ReasonChoice means that the node was the cheapest of a few candidates.
 	ReasonChoice
-	// ReasonWidened: the candidates were over the bound, so the search widened.
+	// ReasonWidened means that the first candidates were too loaded, so the search
+	// widened.
 	ReasonWidened
-	// ReasonKept: the call was sent here and there is room.
+	// ReasonKept means that this node kept the call because it has room.
 	ReasonKept
-	// ReasonLastHop: the call may not be sent on.
+	// ReasonLastHop means that the call cannot be forwarded further.
 	ReasonLastHop
-	// ReasonOnly: no other node was left.
+	// ReasonOnly means that no other node was left.
 	ReasonOnly
-	// ReasonKey: the node that the call's key belongs to.
+	// ReasonKey means that the node owns the call's affinity key.
 	ReasonKey
-	// ReasonWait: no node had memory for it, so that it waits here. It is not
-	// Place's reason but that of the invocation path.
+	// ReasonWait means that no node had enough memory, so the call waits here. The
+	// invocation path sets it; Place never returns it.
 	ReasonWait
 
 	reasonEnd
@@ -71,22 +70,22 @@ func (r Reason) String() string {
 	return names[r]
 }
 
-// Decision is where a call goes.
+// Decision is the result of placing a call.
 type Decision struct {
-	// Node runs the call; Local says that it is this node.
+	// Node should run the call. Local is true if it is this node.
 	Node   state.NodeID
 	Local  bool
 	Reason Reason
-	// Force tells the node to keep the call even when its processors are busy,
-	// because every other one is thought to be worse.
+	// Force tells the node to accept the call even if its CPUs are busy, because the
+	// alternatives are worse.
 	Force bool
 
 	function *function
 	index    int32
 }
 
-// Place decides. It neither blocks on I/O nor, once a version is known,
-// allocates. The error wraps ErrNowhere or ErrHops.
+// Place chooses a node for a call. It does no I/O, and does not allocate once the
+// version is known. The error wraps ErrNoNode or ErrHops.
 func (s *Scheduler) Place(q *Query) (Decision, error) {
 	t := s.table.Load()
 	f := s.function(q.Version.Hash)
@@ -109,8 +108,8 @@ func (s *Scheduler) Place(q *Query) (Decision, error) {
 	return p.decide()
 }
 
-// Runners returns the nodes that may run a version and are up as far as known, in the
-// order of the ring: its calls go to the first ones first.
+// Runners returns the live nodes that may run a version, in ring order, which is the
+// order of preference.
 func (s *Scheduler) Runners(v *state.Version, a *state.Assignment) []state.NodeID {
 	t := s.table.Load()
 	may := t.runners(&s.registry, v, a)
@@ -125,7 +124,7 @@ func (s *Scheduler) Runners(v *state.Version, a *state.Assignment) []state.NodeI
 	return ids
 }
 
-// placement is one decision being made. function.mu is held.
+// placement is the state of one decision. Its methods require function.mu.
 type placement struct {
 	s      *Scheduler
 	t      *table
@@ -136,14 +135,14 @@ type placement struct {
 	spread int
 }
 
-// decide goes through the steps of the package comment in order.
+// decide implements the steps in the package comment.
 func (p *placement) decide() (Decision, error) {
 	self := p.s.self
 	here := p.f.may.has(self.index) && self.usable.Load() && !slices.Contains(p.q.Exclude, self.id)
 	if p.q.Key != 0 && p.q.Hops < p.s.cfg.Forwards && p.q.Version.Config.GetAffinity() {
 		if index, ok := p.home(here); ok {
 			d := p.to(index, ReasonKey)
-			d.Force = true // it has to go there whoever else does
+			d.Force = true // affinity overrides load
 			return d, nil
 		}
 	}
@@ -173,8 +172,8 @@ func (p *placement) decide() (Decision, error) {
 	}
 	index, full, ok := p.any()
 	if here && (!ok || full) {
-		// Everybody is full as far as known: the own executor says so to the caller
-		// without a hop.
+		// All nodes appear to be full. Let the local executor reject the call and save
+		// a hop.
 		return p.to(self.index, ReasonOnly), nil
 	}
 	if ok {
@@ -182,7 +181,7 @@ func (p *placement) decide() (Decision, error) {
 		d.Force = true
 		return d, nil
 	}
-	// What is left was asked before and is believed full. The belief may be old.
+	// Only nodes that already refused are left. They may have room by now.
 	for _, id := range p.q.Overloaded {
 		if index, ok := p.returnable(id); ok {
 			d := p.to(index, ReasonLastHop)
@@ -198,10 +197,9 @@ func (p *placement) to(index int32, reason Reason) Decision {
 	return Decision{Node: n.id, Local: n == p.s.self, Reason: reason, function: p.f, index: index}
 }
 
-// home returns the first node from the key's place on the ring that may run the call
-// and has not refused it. A node that comes or goes changes the home of its own keys
-// only, and a key keeps its home from version to version. Where few of many nodes may
-// run the version, the way to one of them is longer.
+// home returns the first node after the key's ring position that may run the call and
+// has not refused it. Membership changes move only the affected node's keys, and keys
+// stay put across versions. The search is longer if few nodes may run the version.
 func (p *placement) home(here bool) (int32, bool) {
 	r := p.t.ring
 	start := r.from(mixed(p.q.Key))
@@ -218,7 +216,7 @@ func (p *placement) home(here bool) (int32, bool) {
 	return 0, false
 }
 
-// open reports whether the call may be sent to another node.
+// canForward reports whether the call may be forwarded to the given node.
 func (p *placement) open(index int32) bool {
 	if !p.f.may.has(index) || index == p.s.self.index {
 		return false
@@ -227,7 +225,7 @@ func (p *placement) open(index int32) bool {
 	return n.routable() && !slices.Contains(p.q.Exclude, n.id) && !slices.Contains(p.q.Overloaded, n.id)
 }
 
-// takeToken uses up the newest idle token that still counts.
+// takeHint consumes the newest valid idle hint.
 func (p *placement) takeToken() (int32, bool) {
 	f := p.f
 	for f.tokenCount > 0 {
@@ -243,9 +241,9 @@ func (p *placement) takeToken() (int32, bool) {
 // choices is how many candidates are compared at a time.
 const choices = 2
 
-// choose compares random candidates: warm nodes as long as one is not too loaded, else
-// nodes of a search that widens. This node is a candidate like the others while it has
-// room.
+// choose compares random candidates. It tries warm nodes first and widens the search
+// along the ring if they are too loaded. This node is an ordinary candidate unless it
+// is full.
 func (p *placement) choose(here bool) (int32, Reason, bool) {
 	here = here && !p.q.Local.Full
 	best, bestCost, bestLoad := int32(-1), 0.0, 0.0
@@ -291,8 +289,8 @@ func (p *placement) choose(here bool) (int32, Reason, bool) {
 // warmChoices is how many warm nodes are compared.
 const warmChoices = 4
 
-// sample draws from the first k of the ring's order and the warm nodes. A node
-// that is in both is twice as likely, which is as it should be.
+// sample draws from the first k ring nodes and the warm nodes. A node in both is
+// deliberately twice as likely.
 func (p *placement) sample(spread int) (int32, bool) {
 	n := spread + len(p.f.warm)
 	if n == 0 {
@@ -305,9 +303,9 @@ func (p *placement) sample(spread int) (int32, bool) {
 	return p.f.warm[i-spread], true
 }
 
-// cost is the expected time until the call is done there, in nanoseconds: a start
-// where nothing is warm or the wait where all instances are busy, the run, both
-// stretched by what else wants the processors, and the hop.
+// cost estimates the call's latency on a node, in nanoseconds. It adds the cold start
+// or queueing time to the run time, scales both by CPU contention, and adds the network
+// hop.
 func (p *placement) cost(index int32, local bool) (cost, load float64, full bool) {
 	took, cold := p.f.tookLocked(), p.f.coldLocked(p.s)
 	warm := p.f.isWarmLocked(index)
@@ -334,7 +332,8 @@ func (p *placement) cost(index int32, local bool) (cost, load float64, full bool
 	case !warm:
 		wait = cold
 	case instances > 0 && load >= slots:
-		// Running calls are on average half done. A start may be sooner.
+		// Running calls are half done on average. A cold start may be faster than
+		// waiting.
 		wait = min(took*(0.5+(load-slots)/slots), cold)
 	}
 	cost += (took+wait)*stretch + took*x/8
@@ -342,8 +341,8 @@ func (p *placement) cost(index int32, local bool) (cost, load float64, full bool
 	return cost * (1 + p.s.cfg.Noise*noise), load, full
 }
 
-// slotsOf is how many calls a node runs at once without stretching them: its
-// processors times the concurrency of an instance, or its share if that is less.
+// slotsOf returns how many calls a node can run without slowing down: the smaller of
+// its CPU count and its share, times the per-instance concurrency.
 func (p *placement) slotsOf(index int32) float64 {
 	slots := 1
 	if int(index) < len(p.t.cpus) {
@@ -357,8 +356,8 @@ func (p *placement) slotsOf(index int32) float64 {
 	return float64(slots * p.f.concurrency)
 }
 
-// any returns some other node that may run the call, in ring order. One that is
-// believed full comes last but does come: the belief may be old.
+// any returns another node that may run the call, in ring order. Nodes assumed to be
+// full are a last resort, since the assumption may be stale.
 func (p *placement) any() (index int32, full, ok bool) {
 	for _, index := range p.f.order {
 		if !p.open(index) {

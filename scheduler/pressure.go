@@ -8,12 +8,11 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// pressureFor is how long what a node said of its processors is believed fully;
-// after that it counts for half, and so on. Load of a whole node changes about
-// as fast as its calls end.
+// pressureFor is the age at which a node's reported CPU load counts half. A node's load
+// changes about as fast as its calls finish.
 const pressureFor = 250 * time.Millisecond
 
-// at returns the node with an index, or nil when it came after the table.
+// at returns the node with the given index, or nil if it is newer than the table.
 func (t *table) at(index int32) *node {
 	if int(index) >= len(t.nodes) {
 		return nil
@@ -21,7 +20,7 @@ func (t *table) at(index int32) *node {
 	return t.nodes[index]
 }
 
-// cpus is the number of a node's processors.
+// cpus returns a node's CPU count.
 func (p *placement) cpus(index int32) int {
 	if int(index) < len(p.t.cpus) {
 		return max(int(p.t.cpus[index]), 1)
@@ -29,8 +28,8 @@ func (p *placement) cpus(index int32) int {
 	return 1
 }
 
-// stretch is how much longer a call is thought to run on a node because of its
-// other calls, 1 when not at all.
+// slowdown estimates the factor, at least 1, by which CPU contention slows a call on a
+// node.
 func (p *placement) stretch(index int32, local bool) float64 {
 	busy := float64(p.q.Local.Busy)
 	if !local {
@@ -45,8 +44,8 @@ func (p *placement) stretch(index int32, local bool) float64 {
 	return max((busy+1)/float64(p.cpus(index)), 1)
 }
 
-// returnable returns a node that refused the call because it was crowded, and may still
-// keep it.
+// retryable returns the index of a node that refused with ErrOverloaded, if the call
+// can still be forced on it.
 func (p *placement) returnable(id state.NodeID) (int32, bool) {
 	n := p.s.registry.lookup(id)
 	if n == nil || int(n.index) >= len(p.t.nodes) || !p.f.may.has(n.index) || n == p.s.self || !n.routable() ||
@@ -56,15 +55,16 @@ func (p *placement) returnable(id state.NodeID) (int32, bool) {
 	return n.index, true
 }
 
-// worthAsking tells whether a crowded node should rather refuse the call: it has somewhere
-// else to go, and takes so long that the way there does not matter.
+// allowRefusal reports whether an overloaded node should be allowed to refuse the call.
+// That requires an alternative node, and a call long enough to make an extra hop
+// negligible.
 func (p *placement) worthAsking(here bool) bool {
 	const hops = 10
 	if p.f.tookLocked() < hops*float64(p.s.cfg.HopCost) {
 		return false
 	}
 	if len(p.f.order) > 2+len(p.q.Exclude)+len(p.q.Overloaded) {
-		return true // most are up
+		return true // assume that most nodes are up
 	}
 	places := 0
 	if here {
@@ -81,10 +81,9 @@ func (p *placement) worthAsking(here bool) bool {
 	return false
 }
 
-// settle decides about a call that crowded nodes refused. As long as it may be sent on,
-// the next warm node is asked. Then waiting at one that has an instance, which will keep
-// the call, is weighed against a start. It reports false when nobody may have the call any
-// more.
+// placeRefused places a call that overloaded nodes have refused. While attempts remain,
+// it tries the next warm node. It then weighs queueing on a node that has an instance
+// against a cold start. It returns false if no node is available.
 func (p *placement) settle(here bool) (Decision, bool) {
 	last := p.q.Hops >= p.s.cfg.Forwards || len(p.q.Overloaded) >= p.s.cfg.Asks
 	if !last {
@@ -110,7 +109,7 @@ func (p *placement) settle(here bool) (Decision, bool) {
 			p.offer(&start, index, ReasonLastHop, true)
 		}
 	}
-	// The others know the ring too, so that what is started there will be found.
+	// Start along the ring, where other entry nodes will also find the instance.
 	window := max(p.spread, 1<<len(p.q.Overloaded))
 	p.f.refreshLocked(p.s, p.t, p.q.Version, p.q.Assignment, window)
 	window = min(window, len(p.f.order))
@@ -135,7 +134,7 @@ type option struct {
 	cost float64
 }
 
-// offer replaces the option by a node that is better.
+// offer replaces o if the given node is cheaper.
 func (p *placement) offer(o *option, index int32, reason Reason, must bool) {
 	cost, _, full := p.cost(index, index == p.s.self.index)
 	if full || (o.Reason != 0 && cost >= o.cost) {
@@ -145,24 +144,23 @@ func (p *placement) offer(o *option, index int32, reason Reason, must bool) {
 	o.Force = must
 }
 
-// startWeight and busyPower say what a start counts against waiting: the first on a node with
-// a free processor, the second how that grows with the stretch of what runs there. They were
-// found by simulation.
+// startWeight is the cost of a start relative to waiting, on a node with a free CPU.
+// busyPower is the exponent applied to the node's slowdown. Both were tuned by
+// simulation.
 const startWeight, busyPower = 0.7, 3
 
-// pays tells whether a call should start an instance rather than wait. Waiting is paid
-// again by the next call, a start is not. When each call starts one with the chance of
-// what its waiting costs of a start, those on all nodes together pay both alike, without
-// knowing of each other. A start takes processors from the calls of its node, so it counts
-// for more on a busy one.
+// preferStart reports whether a call should start an instance rather than wait. Waiting
+// is a recurring cost and a start is paid once. Starting with probability wait/start
+// balances the two costs across all nodes without coordination. A start also takes CPU
+// from running calls, so it costs more on a busy node.
 func (p *placement) pays(wait, start *option) bool {
 	chance := float64(p.f.nextLocked()>>11) / (1 << 53)
 	stretch := p.stretch(start.index, start.Local)
 	return chance*p.f.coldLocked(p.s)*startWeight*math.Pow(stretch, busyPower) < wait.cost-p.f.tookLocked()
 }
 
-// nextWarm returns the best of some warm nodes that were not asked and are not known
-// to be crowded.
+// nextWarm returns the cheapest of a sample of warm nodes that are neither tried nor
+// assumed to be full.
 func (p *placement) nextWarm() (int32, bool) {
 	best, lowest := int32(-1), 0.0
 	warm := p.f.warm

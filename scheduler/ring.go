@@ -11,9 +11,9 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// virtualNodes is the number of points per node on the ring. With 32 the most
-// loaded of 1,000 nodes owns about 1.6 times its fair part, which the
-// estimates then even out; more points cost memory and sorting on each change.
+// virtualNodes is the number of ring points per node. With 32, the busiest of 1,000
+// nodes owns about 1.6 times its fair share, which the load estimates even out. More
+// points cost memory and slow down rebuilds.
 const virtualNodes = 32
 
 // ring is a consistent-hash ring. It is immutable.
@@ -24,7 +24,7 @@ type point struct {
 	node int32
 }
 
-// newRing places the nodes with the given indexes.
+// newRing builds a ring of the given nodes.
 func newRing(nodes []*node) ring {
 	r := make(ring, 0, len(nodes)*virtualNodes)
 	for _, n := range nodes {
@@ -38,8 +38,8 @@ func newRing(nodes []*node) ring {
 	return r
 }
 
-// pointHash must be the same on all nodes and in all releases: it says where
-// versions live.
+// pointHash hashes a node's ith point. It determines where versions run, so it must be
+// the same on all nodes and in all releases.
 func pointHash(id state.NodeID, i int) uint64 {
 	b := make([]byte, 0, 64)
 	b = append(b, id...)
@@ -47,15 +47,15 @@ func pointHash(id state.NodeID, i int) uint64 {
 	return xxhash.Sum64(b)
 }
 
-// from returns where the points from hash on begin; the length of the ring stands for
-// its beginning.
+// from returns the position of the first point at or after hash. A result of len(r)
+// means wrapping around to the start.
 func (r ring) from(hash uint64) int {
 	start, _ := slices.BinarySearchFunc(r, hash, func(p point, h uint64) int { return cmp.Compare(p.hash, h) })
 	return start
 }
 
-// walk yields each node once, in ring order from hash on, until yield returns
-// false. nodes bounds the indexes on the ring.
+// walk yields each node once, in ring order starting at hash, until yield returns
+// false. All node indexes must be less than nodes.
 func (r ring) walk(hash uint64, nodes int, yield func(index int32) bool) {
 	start := r.from(hash)
 	seen := newBits(nodes)
@@ -71,7 +71,7 @@ func (r ring) walk(hash uint64, nodes int, yield func(index int32) bool) {
 	}
 }
 
-// bits is a set of node indexes. Reading beyond its end says no.
+// bits is a set of node indexes. Indexes beyond its length are absent.
 type bits []uint64
 
 func newBits(n int) bits { return make(bits, (n+63)/64) }
@@ -97,14 +97,14 @@ func (b bits) grown(i int32) bits {
 	return b
 }
 
-// Rings lets the schedulers of many simulated nodes share what is the same for
-// all of them: the sorted points of their ring. It is safe for concurrent use.
+// Rings lets many simulated schedulers share identical hash rings. It is safe for
+// concurrent use.
 type Rings struct {
 	mu     sync.Mutex
-	sorted map[uint64]ring // guarded by mu; by members, with their places in the list
+	sorted map[uint64]ring // keyed by a hash of the ordered member list; guarded by mu
 }
 
-// ring returns the ring of the nodes. A nil Rings builds it.
+// ring returns the ring for nodes. If r is nil, it builds an unshared one.
 func (r *Rings) ring(nodes []*node) ring {
 	if r == nil {
 		return newRing(nodes)

@@ -13,21 +13,20 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// shardCount splits the map of functions so that placements of different
-// functions seldom meet.
+// shardCount shards the function map to reduce lock contention.
 const shardCount = 64
 
-// Scheduler holds what one node knows for its placements.
+// Scheduler holds one node's placement state.
 type Scheduler struct {
 	cfg      Config
 	self     *node
 	registry registry
 	table    atomic.Pointer[table]
 	shards   [shardCount]shard
-	// cold is the mean cost of the starts of all versions in nanoseconds, 0 when unknown.
+	// cold is the mean cold start time over all versions in nanoseconds, or 0 if
+	// unknown.
 	cold atomic.Int64
-	// base anchors the times that come in, so that they fit an integer and keep
-	// their monotonic reading.
+	// base is the origin for converting times to monotonic integer offsets.
 	base time.Time
 }
 
@@ -36,7 +35,7 @@ type shard struct {
 	functions map[uint64]*function
 }
 
-// New returns a Scheduler that knows no node yet.
+// New returns a Scheduler with no nodes.
 func New(cfg Config) (*Scheduler, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("configure scheduler: %w", err)
@@ -53,9 +52,8 @@ func New(cfg Config) (*Scheduler, error) {
 	return s, nil
 }
 
-// SetWarm records that a node announced the version with that hash as warm, or
-// as not warm any more. Nodes and versions that are not known yet are
-// remembered.
+// SetWarm records whether the version with the given hash is warm on a node. Neither
+// needs to be known yet.
 func (s *Scheduler) SetWarm(id state.NodeID, hash uint64, warm bool) {
 	n := s.registry.intern(id)
 	f := s.function(hash)
@@ -64,7 +62,7 @@ func (s *Scheduler) SetWarm(id state.NodeID, hash uint64, warm bool) {
 	f.setWarmLocked(n.index, warm)
 }
 
-// Idle records that a node pushed an idle token for a version.
+// Idle records a node's idle hint for a version.
 func (s *Scheduler) Idle(id state.NodeID, hash uint64, now time.Time) {
 	n := s.registry.intern(id)
 	f := s.function(hash)
@@ -73,7 +71,7 @@ func (s *Scheduler) Idle(id state.NodeID, hash uint64, now time.Time) {
 	f.pushTokenLocked(n.index, s.nanos(now))
 }
 
-// Sent records that a call goes where the decision said. Each Sent needs one
+// Sent records that a call was sent as decided. Every Sent must be followed by one
 // Done.
 func (s *Scheduler) Sent(d Decision) {
 	d.function.mu.Lock()
@@ -82,7 +80,7 @@ func (s *Scheduler) Sent(d Decision) {
 	d.function.sent++
 }
 
-// Done records how a call that was sent ended.
+// Done records the outcome of a sent call.
 func (s *Scheduler) Done(d Decision, out Outcome, now time.Time) {
 	f, at := d.function, s.nanos(now)
 	f.mu.Lock()
@@ -109,7 +107,7 @@ func (s *Scheduler) Done(d Decision, out Outcome, now time.Time) {
 		e.others, e.at = max(load-float64(e.sent), 0), at
 		e.instances, e.full = int32(l.Instances), l.Full
 		if d.index != s.self.index {
-			f.setWarmLocked(d.index, l.Instances > 0) // sooner than gossip tells
+			f.setWarmLocked(d.index, l.Instances > 0) // fresher than gossip
 		}
 		f.mean = blend(f.mean, load)
 		for range min(l.Idle, tokenMax) {
@@ -118,7 +116,8 @@ func (s *Scheduler) Done(d Decision, out Outcome, now time.Time) {
 	}
 }
 
-// blend moves a mean towards a new value; the first value is the mean.
+// ewma updates an exponentially weighted moving average. The first value initializes
+// it.
 func blend(mean, value float64) float64 {
 	if mean == 0 {
 		return value
@@ -126,8 +125,8 @@ func blend(mean, value float64) float64 {
 	return mean + durationWeight*(value-mean)
 }
 
-// Estimates returns the mean run time and cold-start cost of a version as this
-// node saw them, zero when it saw none. They feed ScaleInput.
+// Estimates returns a version's mean run time and cold start time as seen by this node,
+// or zero if unknown. They are inputs to ShouldStart.
 func (s *Scheduler) Estimates(hash uint64) (took, cold time.Duration) {
 	f := s.function(hash)
 	f.mu.Lock()
@@ -137,7 +136,7 @@ func (s *Scheduler) Estimates(hash uint64) (took, cold time.Duration) {
 
 func (s *Scheduler) nanos(now time.Time) int64 { return int64(now.Sub(s.base)) }
 
-// function returns the state of a version, making it when it is new.
+// function returns a version's state, creating it if necessary.
 func (s *Scheduler) function(hash uint64) *function {
 	sh := &s.shards[hash%shardCount]
 	sh.mu.RLock()
@@ -158,8 +157,8 @@ func (s *Scheduler) function(hash uint64) *function {
 	return f
 }
 
-// forgetLocked drops the longest unused quarter of the functions that have
-// nothing under way. A caller that still holds one finishes with it harmlessly.
+// evictLocked drops the least recently used quarter of the functions with no calls in
+// flight. A caller that still holds one can safely keep using it.
 func (sh *shard) forgetLocked() {
 	type aged struct {
 		hash uint64

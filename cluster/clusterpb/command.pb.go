@@ -23,30 +23,30 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// RefusalCode classes expected refusals.
+// RefusalCode classifies refusals.
 type RefusalCode int32
 
 const (
 	RefusalCode_REFUSAL_CODE_UNSPECIFIED RefusalCode = 0
-	// The command is malformed; its sender must change it.
+	// The command is malformed.
 	RefusalCode_REFUSAL_CODE_INVALID   RefusalCode = 1
 	RefusalCode_REFUSAL_CODE_NOT_FOUND RefusalCode = 2
 	RefusalCode_REFUSAL_CODE_EXISTS    RefusalCode = 3
-	// An expected revision or version was not met: read again and retry.
+	// The expected revision or version did not match. Reread and retry.
 	RefusalCode_REFUSAL_CODE_CONFLICT RefusalCode = 4
-	// A limit of the app or the cluster is reached.
+	// An app or cluster limit was reached.
 	RefusalCode_REFUSAL_CODE_LIMIT RefusalCode = 5
-	// The node id was removed and stays burned.
+	// The node was removed and its ID is retired.
 	RefusalCode_REFUSAL_CODE_REMOVED RefusalCode = 6
 	// The token has expired or is used up.
 	RefusalCode_REFUSAL_CODE_EXPIRED RefusalCode = 7
 	// No member can run the version.
 	RefusalCode_REFUSAL_CODE_NO_NODE RefusalCode = 8
-	// Something else still needs it.
+	// Another object still refers to it.
 	RefusalCode_REFUSAL_CODE_IN_USE RefusalCode = 9
 	// The cluster's feature level does not allow the command yet.
 	RefusalCode_REFUSAL_CODE_LEVEL RefusalCode = 10
-	// The cluster is not founded.
+	// The cluster has not been bootstrapped.
 	RefusalCode_REFUSAL_CODE_NOT_FOUNDED RefusalCode = 11
 )
 
@@ -109,16 +109,16 @@ func (RefusalCode) EnumDescriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{0}
 }
 
-// Command is one entry of the log. Whatever a replica could not work out by
-// itself in the same way as all others (time, ids, defaults) travels in it.
+// Command is one log entry. It carries every value that replicas cannot compute
+// deterministically, such as times, IDs and defaults.
 type Command struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Feature level that is needed to understand the command.
+	// Feature level required to apply the command.
 	Level uint32 `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"`
-	// The proposer's clock. State time is the greatest seen.
+	// The proposer's clock. State time is the maximum seen so far.
 	TimeUnixMs int64 `protobuf:"varint,2,opt,name=time_unix_ms,json=timeUnixMs,proto3" json:"time_unix_ms,omitempty"`
-	// Names the command over retries; a second one with the same id inside the
-	// window changes nothing and gets the first one's result.
+	// Idempotency key. A duplicate within the deduplication window changes nothing and
+	// returns the original result.
 	Id string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
 	// Types that are valid to be assigned to Op:
 	//
@@ -557,11 +557,11 @@ func (*Command_DeleteTrigger) isCommand_Op() {}
 
 func (*Command_FoundEvents) isCommand_Op() {}
 
-// FoundCluster is the first command of a log, once per cluster.
+// BootstrapCluster is the first command in a cluster's log.
 type FoundCluster struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// First feature level; at least 1.
+	// Initial feature level; at least 1.
 	FeatureLevel  uint32 `protobuf:"varint,2,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -611,8 +611,8 @@ func (x *FoundCluster) GetFeatureLevel() uint32 {
 	return 0
 }
 
-// PutMember adds a node, or renews what is known about it. Role, draining and
-// joined are kept; a new member is an observer.
+// PutMember adds or updates a node. An update preserves the role, the draining flag and
+// the join time. New members start as observers.
 type PutMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Member        *Member                `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
@@ -657,7 +657,7 @@ func (x *PutMember) GetMember() *Member {
 	return nil
 }
 
-// RemoveMember removes a node and burns its id for ever.
+// RemoveMember removes a node and permanently retires its ID.
 type RemoveMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -702,7 +702,7 @@ func (x *RemoveMember) GetId() string {
 	return ""
 }
 
-// SetRole records what a member does in the control group.
+// SetRole records a member's role in the control group.
 type SetRole struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -755,7 +755,7 @@ func (x *SetRole) GetRole() Role {
 	return Role_ROLE_UNSPECIFIED
 }
 
-// SetDraining takes a member out of placement, or back in.
+// SetDraining excludes a member from placement or includes it again.
 type SetDraining struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -808,15 +808,15 @@ func (x *SetDraining) GetDraining() bool {
 	return false
 }
 
-// Deploy makes the next version of a function, and the function if need be.
+// Deploy adds a version to a function, creating the function if necessary.
 type Deploy struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	App    string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
 	Name   string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Config *VersionConfig         `protobuf:"bytes,3,opt,name=config,proto3" json:"config,omitempty"`
-	// Leave the alias "live" where it is; it is always set by a first deploy.
+	// Do not move the "live" alias. The first deploy always sets it.
 	KeepLive bool `protobuf:"varint,4,opt,name=keep_live,json=keepLive,proto3" json:"keep_live,omitempty"`
-	// Newest version that the proposer knows; 0 means no check.
+	// Expected latest version; 0 skips the check.
 	ExpectedVersion uint64 `protobuf:"varint,5,opt,name=expected_version,json=expectedVersion,proto3" json:"expected_version,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -887,13 +887,13 @@ func (x *Deploy) GetExpectedVersion() uint64 {
 	return 0
 }
 
-// DeleteFunction removes a function with all versions and aliases. Its version
-// numbers are not used again.
+// DeleteFunction removes a function with all its versions and aliases. Its version
+// numbers are never reused.
 type DeleteFunction struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	App   string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Its triggers go with it; otherwise they keep it.
+	// Also delete its triggers. Otherwise they block the deletion.
 	WithTriggers  bool `protobuf:"varint,3,opt,name=with_triggers,json=withTriggers,proto3" json:"with_triggers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -950,7 +950,7 @@ func (x *DeleteFunction) GetWithTriggers() bool {
 	return false
 }
 
-// DeleteVersion removes one version that no alias names.
+// DeleteVersion removes a version that no alias refers to.
 type DeleteVersion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       *VersionRef            `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -995,7 +995,7 @@ func (x *DeleteVersion) GetVersion() *VersionRef {
 	return nil
 }
 
-// PutAlias makes or moves an alias.
+// PutAlias creates or moves an alias.
 type PutAlias struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	App      string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
@@ -1145,8 +1145,8 @@ func (x *DeleteAlias) GetExpectedRevision() uint64 {
 	return 0
 }
 
-// PutAssignments replaces and drops assignments. Each is checked again when
-// applied; those that no longer hold are skipped and named in the result.
+// PutAssignments replaces and drops assignments. Each is revalidated when applied;
+// stale ones are skipped and listed in the result.
 type PutAssignments struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Put           []*Assignment          `protobuf:"bytes,1,rep,name=put,proto3" json:"put,omitempty"`
@@ -1199,8 +1199,8 @@ func (x *PutAssignments) GetDrop() []*VersionRef {
 	return nil
 }
 
-// PutReservations cuts reserved concurrency anew. Each change is checked again when
-// applied; those that no longer hold are skipped and named in the result.
+// PutReservations redistributes reserved concurrency. Each change is revalidated when
+// applied; stale ones are skipped and listed in the result.
 type PutReservations struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Changes       []*ReservationChange   `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
@@ -1245,7 +1245,7 @@ func (x *PutReservations) GetChanges() []*ReservationChange {
 	return nil
 }
 
-// ReservationChange names nodes whose shares change; the others keep theirs.
+// ReservationChange lists the shares that change. Other nodes keep theirs.
 type ReservationChange struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	App           string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
@@ -1311,8 +1311,8 @@ type ShareChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	Share uint32                 `protobuf:"varint,2,opt,name=share,proto3" json:"share,omitempty"`
-	// What is withheld there since this log index is free: the node has said so, or
-	// time has passed. 0 frees nothing.
+	// Frees the capacity that the node has been releasing since this log index, because
+	// it acknowledged the change or timed out. 0 frees nothing.
 	Settled       uint64 `protobuf:"varint,3,opt,name=settled,proto3" json:"settled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1459,7 +1459,7 @@ func (x *RevokeToken) GetId() string {
 	return ""
 }
 
-// UseJoinToken spends one use of a join token. The same node again is free.
+// UseJoinToken consumes one use of a join token. It is idempotent per node.
 type UseJoinToken struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1565,12 +1565,12 @@ func (x *PutLimits) GetLimits() *Limits {
 	return nil
 }
 
-// RecordUsage adds what a node metered in one closed hour. A sequence number
-// that was seen from the same boot of the node is counted once.
+// RecordUsage adds a node's usage for one completed hour. Reports are deduplicated by
+// node, boot and sequence number.
 type RecordUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	// Boot number of the node and, within it, the number of this report.
+	// The node's boot number, and the report's sequence number within that boot.
 	Boot uint64 `protobuf:"varint,2,opt,name=boot,proto3" json:"boot,omitempty"`
 	Seq  uint64 `protobuf:"varint,3,opt,name=seq,proto3" json:"seq,omitempty"`
 	// Start of the hour.
@@ -1645,7 +1645,7 @@ func (x *RecordUsage) GetUsage() []*Usage {
 	return nil
 }
 
-// PutSource makes a source or replaces its settings.
+// PutSource creates a source or replaces its settings.
 type PutSource struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Revision, created and updated are set by the state machine.
@@ -1715,8 +1715,8 @@ type DeleteSource struct {
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	App   string                 `protobuf:"bytes,2,opt,name=app,proto3" json:"app,omitempty"`
 	Name  string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// Its triggers go with it; otherwise they keep it, and so does a trigger that has it
-	// as a destination.
+	// Also delete its triggers. Otherwise they block the deletion, as does any trigger
+	// that uses the source as a destination.
 	WithTriggers  bool `protobuf:"varint,4,opt,name=with_triggers,json=withTriggers,proto3" json:"with_triggers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1780,7 +1780,7 @@ func (x *DeleteSource) GetWithTriggers() bool {
 	return false
 }
 
-// PutTrigger makes a trigger or replaces it.
+// PutTrigger creates or replaces a trigger.
 type PutTrigger struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Revision, created and updated are set by the state machine.
@@ -1905,7 +1905,8 @@ func (x *DeleteTrigger) GetExpectedRevision() uint64 {
 	return 0
 }
 
-// FoundEvents decides which node founds the events group. It is decided once.
+// BootstrapEvents chooses the node that bootstraps the events group. The first choice
+// is final.
 type FoundEvents struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
@@ -1950,7 +1951,7 @@ func (x *FoundEvents) GetNode() string {
 	return ""
 }
 
-// RaiseFeatureLevel lets commands of a higher level be proposed.
+// RaiseFeatureLevel enables commands of a higher level.
 type RaiseFeatureLevel struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	FeatureLevel  uint32                 `protobuf:"varint,1,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
@@ -1995,11 +1996,11 @@ func (x *RaiseFeatureLevel) GetFeatureLevel() uint32 {
 	return 0
 }
 
-// Refusal is an expected "no": the same on every replica.
+// Refusal is a deterministic rejection of a command.
 type Refusal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Code  RefusalCode            `protobuf:"varint,1,opt,name=code,proto3,enum=covey.cluster.v1.RefusalCode" json:"code,omitempty"`
-	// For the person who asked.
+	// Human-readable explanation.
 	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2052,11 +2053,11 @@ func (x *Refusal) GetMessage() string {
 // Result is the outcome of a command.
 type Result struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Log index of the command that had this outcome.
+	// Log index of the command.
 	Index uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	// Set if the command changed nothing.
 	Refusal *Refusal `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"`
-	// Number of the version that Deploy made, or that an alias now names.
+	// The version that Deploy created, or that an alias now points to.
 	Version uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
 	// New revision of an alias.
 	Revision uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`

@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: cluster/clusterpb/control.proto
 
-// What nodes say to each other about the cluster: the services on the peer port
-// and the gossip messages.
+// The cluster's node-to-node protocol: the services on the peer port and the gossip
+// messages.
 
 package clusterpb
 
@@ -94,16 +94,16 @@ func (x *JoinRequest) GetMember() *Member {
 	return nil
 }
 
-// JoinResponse is all that the new member needs.
+// JoinResponse carries everything a new member needs.
 type JoinResponse struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Certificate []byte                 `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	Authority   []byte                 `protobuf:"bytes,2,opt,name=authority,proto3" json:"authority,omitempty"`
 	GossipKey   []byte                 `protobuf:"bytes,3,opt,name=gossip_key,json=gossipKey,proto3" json:"gossip_key,omitempty"`
 	ClusterId   string                 `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// Members to call first.
+	// Members to contact first.
 	Members []*Member `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"`
-	// Names the history of the log, see FollowRequest.
+	// Identifies the log's history; see FollowRequest.
 	Epoch         string `protobuf:"bytes,6,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -414,7 +414,7 @@ func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{6}
 }
 
-// ReadIndexResponse is that index.
+// ReadIndexResponse carries the read index.
 type ReadIndexResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -459,13 +459,13 @@ func (x *ReadIndexResponse) GetIndex() uint64 {
 	return 0
 }
 
-// FollowRequest says what the observer already has.
+// FollowRequest carries the observer's current position.
 type FollowRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Index that the observer's state has reached; 0 for none.
+	// Last index that the observer applied, or 0.
 	After uint64 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"`
-	// Names the history of the log that the index belongs to. An offline recovery
-	// begins a new one: an index of an older one means nothing.
+	// Identifies the log history that the index belongs to. An offline recovery starts a
+	// new epoch and invalidates older indexes.
 	Epoch         string `protobuf:"bytes,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -515,16 +515,16 @@ func (x *FollowRequest) GetEpoch() string {
 	return ""
 }
 
-// FollowResponse is one step of the feed. Without snapshot and entries it shows
-// that the sender lives.
+// FollowResponse is one feed message. One with neither a snapshot nor entries is a
+// heartbeat.
 type FollowResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Node that leads, as far as the sender knows; empty if there is none.
+	// The leader according to the sender, or empty.
 	Leader string `protobuf:"bytes,1,opt,name=leader,proto3" json:"leader,omitempty"`
-	// Index that the observer has reached with this step.
+	// The observer's position after applying this message.
 	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	Epoch string `protobuf:"bytes,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// A part of a snapshot that replaces the observer's state.
+	// A chunk of a snapshot that replaces the observer's state.
 	Snapshot *SnapshotChunk `protobuf:"bytes,4,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
 	// Committed commands in order.
 	Entries       []*Entry `protobuf:"bytes,5,rep,name=entries,proto3" json:"entries,omitempty"`
@@ -601,7 +601,7 @@ func (x *FollowResponse) GetEntries() []*Entry {
 type SnapshotChunk struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Data  []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
-	// No more chunks follow; the response's index is the snapshot's.
+	// Marks the final chunk. The response's index is the snapshot's index.
 	Last          bool `protobuf:"varint,2,opt,name=last,proto3" json:"last,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -787,7 +787,7 @@ func (*SignRequest_Join) isSignRequest_Kind() {}
 
 func (*SignRequest_Renew) isSignRequest_Kind() {}
 
-// SignResponse carries what the voter signed.
+// SignResponse carries the signed certificate.
 type SignResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Certificate   []byte                 `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
@@ -832,7 +832,7 @@ func (x *SignResponse) GetCertificate() []byte {
 	return nil
 }
 
-// TakeCustodyRequest carries the voters' keys.
+// StoreCAKeysRequest carries the CA key and the key-encryption key.
 type TakeCustodyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	AuthorityKey  []byte                 `protobuf:"bytes,1,opt,name=authority_key,json=authorityKey,proto3" json:"authority_key,omitempty"`
@@ -885,7 +885,7 @@ func (x *TakeCustodyRequest) GetKek() []byte {
 	return nil
 }
 
-// TakeCustodyResponse means that the keys are on the receiver's disk.
+// StoreCAKeysResponse confirms that the keys are on the receiver's disk.
 type TakeCustodyResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -959,7 +959,7 @@ func (*CheckRequest) Descriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{16}
 }
 
-// CheckResponse is the answer of a live node.
+// CheckResponse reports a node's clock and progress.
 type CheckResponse struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	TimeUnixNs int64                  `protobuf:"varint,1,opt,name=time_unix_ns,json=timeUnixNs,proto3" json:"time_unix_ns,omitempty"`
@@ -1021,8 +1021,8 @@ func (x *CheckResponse) GetIndex() uint64 {
 	return 0
 }
 
-// GossipMeta is what a node says about itself in gossip: hints that help to find
-// it. It must fit 512 bytes.
+// GossipMeta is the metadata that a node gossips about itself. It is only a hint and
+// must fit in 512 bytes.
 type GossipMeta struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1152,7 +1152,7 @@ type GossipWarm struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	Boot  uint64                 `protobuf:"varint,2,opt,name=boot,proto3" json:"boot,omitempty"`
-	// Number of the change since the boot.
+	// Sequence number of the change within this boot.
 	Seq           uint64 `protobuf:"varint,3,opt,name=seq,proto3" json:"seq,omitempty"`
 	Function      uint64 `protobuf:"fixed64,4,opt,name=function,proto3" json:"function,omitempty"`
 	Warm          bool   `protobuf:"varint,5,opt,name=warm,proto3" json:"warm,omitempty"`

@@ -4,8 +4,8 @@
 // - protoc             (unknown)
 // source: cluster/clusterpb/control.proto
 
-// What nodes say to each other about the cluster: the services on the peer port
-// and the gossip messages.
+// The cluster's node-to-node protocol: the services on the peer port and the gossip
+// messages.
 
 package clusterpb
 
@@ -30,13 +30,13 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// JoinService is open to machines without a certificate of this cluster.
+// JoinService does not require a client certificate.
 type JoinServiceClient interface {
-	// Join makes a machine a member: it spends a use of a join token, records the
-	// member and signs its certificate. Repeating it for the same node is free.
+	// Join adds a machine to the cluster. It consumes one use of a join token, records
+	// the member and signs its certificate. It is idempotent per node.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
-	// Renew signs a new certificate for a member that proves its old one, which
-	// may have expired.
+	// Renew issues a new certificate to a member that proves possession of its old one,
+	// which may have expired.
 	Renew(ctx context.Context, in *RenewRequest, opts ...grpc.CallOption) (*RenewResponse, error)
 }
 
@@ -72,13 +72,13 @@ func (c *joinServiceClient) Renew(ctx context.Context, in *RenewRequest, opts ..
 // All implementations must embed UnimplementedJoinServiceServer
 // for forward compatibility.
 //
-// JoinService is open to machines without a certificate of this cluster.
+// JoinService does not require a client certificate.
 type JoinServiceServer interface {
-	// Join makes a machine a member: it spends a use of a join token, records the
-	// member and signs its certificate. Repeating it for the same node is free.
+	// Join adds a machine to the cluster. It consumes one use of a join token, records
+	// the member and signs its certificate. It is idempotent per node.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
-	// Renew signs a new certificate for a member that proves its old one, which
-	// may have expired.
+	// Renew issues a new certificate to a member that proves possession of its old one,
+	// which may have expired.
 	Renew(context.Context, *RenewRequest) (*RenewResponse, error)
 	mustEmbedUnimplementedJoinServiceServer()
 }
@@ -186,22 +186,21 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ControlService is spoken between members; the caller is the node that its
-// certificate names.
+// ControlService is used between members. Callers are identified by their certificates.
 type ControlServiceClient interface {
-	// Propose commits a command through this node, if it leads.
+	// Propose commits a command. Only the leader serves it.
 	Propose(ctx context.Context, in *ProposeRequest, opts ...grpc.CallOption) (*ProposeResponse, error)
-	// ReadIndex returns an index that a linearizable read must have applied; only
-	// the leader answers.
+	// ReadIndex returns the index that a linearizable read must wait for. Only the leader
+	// serves it.
 	ReadIndex(ctx context.Context, in *ReadIndexRequest, opts ...grpc.CallOption) (*ReadIndexResponse, error)
-	// Follow sends a snapshot if needed, then committed commands as they come.
+	// Follow streams a snapshot if needed, then commands as they commit.
 	Follow(ctx context.Context, in *FollowRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FollowResponse], error)
-	// Sign issues a certificate on behalf of a member that holds no authority's
-	// key; only voters answer.
+	// Sign issues a certificate on behalf of a member that lacks the CA key. Only voters
+	// serve it.
 	Sign(ctx context.Context, in *SignRequest, opts ...grpc.CallOption) (*SignResponse, error)
-	// TakeCustody hands the voters' keys to a node that is about to vote.
+	// StoreCAKeys gives the CA keys to a node that is about to become a voter.
 	TakeCustody(ctx context.Context, in *TakeCustodyRequest, opts ...grpc.CallOption) (*TakeCustodyResponse, error)
-	// Check compares clocks and announces what the node can do.
+	// Check returns the node's clock, feature level and applied index.
 	Check(ctx context.Context, in *CheckRequest, opts ...grpc.CallOption) (*CheckResponse, error)
 }
 
@@ -286,22 +285,21 @@ func (c *controlServiceClient) Check(ctx context.Context, in *CheckRequest, opts
 // All implementations must embed UnimplementedControlServiceServer
 // for forward compatibility.
 //
-// ControlService is spoken between members; the caller is the node that its
-// certificate names.
+// ControlService is used between members. Callers are identified by their certificates.
 type ControlServiceServer interface {
-	// Propose commits a command through this node, if it leads.
+	// Propose commits a command. Only the leader serves it.
 	Propose(context.Context, *ProposeRequest) (*ProposeResponse, error)
-	// ReadIndex returns an index that a linearizable read must have applied; only
-	// the leader answers.
+	// ReadIndex returns the index that a linearizable read must wait for. Only the leader
+	// serves it.
 	ReadIndex(context.Context, *ReadIndexRequest) (*ReadIndexResponse, error)
-	// Follow sends a snapshot if needed, then committed commands as they come.
+	// Follow streams a snapshot if needed, then commands as they commit.
 	Follow(*FollowRequest, grpc.ServerStreamingServer[FollowResponse]) error
-	// Sign issues a certificate on behalf of a member that holds no authority's
-	// key; only voters answer.
+	// Sign issues a certificate on behalf of a member that lacks the CA key. Only voters
+	// serve it.
 	Sign(context.Context, *SignRequest) (*SignResponse, error)
-	// TakeCustody hands the voters' keys to a node that is about to vote.
+	// StoreCAKeys gives the CA keys to a node that is about to become a voter.
 	TakeCustody(context.Context, *TakeCustodyRequest) (*TakeCustodyResponse, error)
-	// Check compares clocks and announces what the node can do.
+	// Check returns the node's clock, feature level and applied index.
 	Check(context.Context, *CheckRequest) (*CheckResponse, error)
 	mustEmbedUnimplementedControlServiceServer()
 }

@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: cluster/clusterpb/events.proto
 
-// Where events come from, and which functions run because of them: the definitions
-// only. What happens in a source lies in the event plane.
+// Definitions of event sources and triggers. The events themselves are stored by the
+// event system.
 
 package clusterpb
 
@@ -24,27 +24,27 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Source is a queue, topic, bus, stream, bucket or table that people made. Fields
-// that its kind does not have are refused.
+// Source is a user-created queue, topic, bus, stream, bucket or table. Fields that do
+// not apply to its kind are rejected.
 type Source struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "queue", "topic", "bus", "stream", "bucket" or "table": the first part of its name
-	// in the event plane, which is KIND/APP/NAME.
+	// "queue", "topic", "bus", "stream", "bucket" or "table". The event system names the
+	// source KIND/APP/NAME.
 	Kind        string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	App         string `protobuf:"bytes,2,opt,name=app,proto3" json:"app,omitempty"`
 	Name        string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	Description string `protobuf:"bytes,4,opt,name=description,proto3" json:"description,omitempty"`
-	// How long records stay at least; they can be read again and replayed so long. Not
-	// for queues.
+	// Minimum time that records remain available for reading and replay. Does not apply
+	// to queues.
 	RetentionMs uint64 `protobuf:"varint,5,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
-	// Tables: how long an item lives that was put without saying so. 0 means for ever.
+	// Tables: default item TTL. 0 means that items never expire.
 	TtlMs uint64 `protobuf:"varint,6,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
-	// Queues: messages without a key are handed out one after another, too.
+	// Queues: deliver messages in order even if they have no key.
 	Ordered bool `protobuf:"varint,7,opt,name=ordered,proto3" json:"ordered,omitempty"`
-	// Queues: how long a message waits that was sent without saying so.
+	// Queues: default delivery delay.
 	DelayMs uint64 `protobuf:"varint,8,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
-	// Queues that people receive from: how long a message is theirs, and how often it is
-	// handed out before it becomes a dead letter.
+	// Queues that clients poll: how long a received message stays invisible, and how many
+	// times it is delivered before it is dead-lettered.
 	VisibilityTimeoutMs uint64 `protobuf:"varint,9,opt,name=visibility_timeout_ms,json=visibilityTimeoutMs,proto3" json:"visibility_timeout_ms,omitempty"`
 	MaxReceives         uint32 `protobuf:"varint,10,opt,name=max_receives,json=maxReceives,proto3" json:"max_receives,omitempty"`
 	// Set by the state machine. Revision is the log index of the last change.
@@ -176,17 +176,17 @@ func (x *Source) GetUpdatedUnixMs() int64 {
 	return 0
 }
 
-// Trigger binds a function to where its events come from. Source, function and
-// destinations belong to the trigger's app.
+// Trigger connects a function to an event source. The source, function and destinations
+// all belong to the trigger's app.
 type Trigger struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	App         string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
 	Name        string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Description string                 `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
-	// A disabled trigger's queue goes on filling; a disabled schedule or route does
+	// A disabled trigger's queue keeps filling. A disabled schedule or route does
 	// nothing.
 	Disabled bool `protobuf:"varint,4,opt,name=disabled,proto3" json:"disabled,omitempty"`
-	// Empty only for a route that answers by itself.
+	// Empty only for a route with a static response.
 	Function string `protobuf:"bytes,5,opt,name=function,proto3" json:"function,omitempty"`
 	// Version or alias; empty means the alias "live".
 	Qualifier string `protobuf:"bytes,6,opt,name=qualifier,proto3" json:"qualifier,omitempty"`
@@ -197,34 +197,34 @@ type Trigger struct {
 	//	*Trigger_Route
 	//	*Trigger_Async
 	From isTrigger_From `protobuf_oneof:"from"`
-	// Which events: a pattern as EventBridge has them, in JSON. Empty means all.
+	// EventBridge-style filter pattern in JSON. Empty matches all events.
 	Pattern string `protobuf:"bytes,20,opt,name=pattern,proto3" json:"pattern,omitempty"`
-	// Buckets and tables: which keys, and which of "created" and "removed"; empty means
-	// all.
+	// Buckets and tables: filters on the key and on the kind of change ("created" or
+	// "removed"). Empty matches all.
 	Prefix  string   `protobuf:"bytes,21,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	Suffix  string   `protobuf:"bytes,22,opt,name=suffix,proto3" json:"suffix,omitempty"`
 	Changes []string `protobuf:"bytes,23,rep,name=changes,proto3" json:"changes,omitempty"`
-	// What the function gets: "raw", "lambda" or "cloudevents".
+	// Payload format: "raw", "lambda" or "cloudevents".
 	Format string `protobuf:"bytes,24,opt,name=format,proto3" json:"format,omitempty"`
-	// How many events one invocation gets at most, and how long a smaller batch waits.
+	// Maximum events per invocation, and how long to wait for a full batch.
 	Batch    uint32 `protobuf:"varint,25,opt,name=batch,proto3" json:"batch,omitempty"`
 	WindowMs uint64 `protobuf:"varint,26,opt,name=window_ms,json=windowMs,proto3" json:"window_ms,omitempty"`
-	// How many events are at work at once in the cluster; 0 means no bound.
+	// Maximum events in flight across the cluster; 0 means unlimited.
 	MaxConcurrency uint32       `protobuf:"varint,27,opt,name=max_concurrency,json=maxConcurrency,proto3" json:"max_concurrency,omitempty"`
 	Retry          *Retry       `protobuf:"bytes,28,opt,name=retry,proto3" json:"retry,omitempty"`
 	OnSuccess      *Destination `protobuf:"bytes,29,opt,name=on_success,json=onSuccess,proto3" json:"on_success,omitempty"`
 	OnFailure      *Destination `protobuf:"bytes,30,opt,name=on_failure,json=onFailure,proto3" json:"on_failure,omitempty"`
-	// JSON Schema that an event must meet. What does not becomes a dead letter, or is
-	// refused where somebody waits for the answer.
+	// JSON Schema for events. An invalid event is dead-lettered, or rejected if the
+	// caller is waiting for a response.
 	Schema string `protobuf:"bytes,31,opt,name=schema,proto3" json:"schema,omitempty"`
-	// Where a subscription begins: the first record that is not older. 0 means with what
-	// comes after the trigger was made, 1 with everything that is kept.
+	// The subscription starts at the first record at or after this time. 0 means records
+	// added after the trigger was created, and 1 means all retained records.
 	StartUnixMs int64 `protobuf:"varint,32,opt,name=start_unix_ms,json=startUnixMs,proto3" json:"start_unix_ms,omitempty"`
 	// Set by the state machine. Revision is the log index of the last change.
 	Revision      uint64 `protobuf:"varint,40,opt,name=revision,proto3" json:"revision,omitempty"`
 	CreatedUnixMs int64  `protobuf:"varint,41,opt,name=created_unix_ms,json=createdUnixMs,proto3" json:"created_unix_ms,omitempty"`
 	UpdatedUnixMs int64  `protobuf:"varint,42,opt,name=updated_unix_ms,json=updatedUnixMs,proto3" json:"updated_unix_ms,omitempty"`
-	// Since when it has the source that it has.
+	// When the trigger was bound to its current source.
 	BoundUnixMs   int64 `protobuf:"varint,43,opt,name=bound_unix_ms,json=boundUnixMs,proto3" json:"bound_unix_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -481,8 +481,8 @@ type Trigger_Route struct {
 }
 
 type Trigger_Async struct {
-	// The settings are those of the function's asynchronous calls. A function has at
-	// most one such trigger, and the defaults without one.
+	// Configures the function's asynchronous calls. A function has at most one such
+	// trigger and otherwise uses the defaults.
 	Async *AsyncCalls `protobuf:"bytes,13,opt,name=async,proto3,oneof"`
 }
 
@@ -494,8 +494,8 @@ func (*Trigger_Route) isTrigger_From() {}
 
 func (*Trigger_Async) isTrigger_From() {}
 
-// SourceRef names a source of the same app. A queue has one trigger at most; every
-// trigger of another source gets every event.
+// SourceRef refers to a source in the same app. A queue has at most one trigger. Other
+// sources deliver every event to each of their triggers.
 type SourceRef struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -548,21 +548,21 @@ func (x *SourceRef) GetName() string {
 	return ""
 }
 
-// Schedule fires by the clock.
+// Schedule runs a function at set times.
 type Schedule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// "cron(…)", "rate(…)", "at(…)" or plain cron.
 	Expression string `protobuf:"bytes,1,opt,name=expression,proto3" json:"expression,omitempty"`
 	// Name in the time zone database; empty means UTC.
 	Zone string `protobuf:"bytes,2,opt,name=zone,proto3" json:"zone,omitempty"`
-	// Each firing is late by a random time up to this.
+	// Maximum random delay added to each run.
 	JitterMs uint64 `protobuf:"varint,3,opt,name=jitter_ms,json=jitterMs,proto3" json:"jitter_ms,omitempty"`
-	// What becomes of ticks that nobody could fire in time: "once" fires the last of
-	// them, "skip" none, "all" each.
+	// Policy for missed runs: "once" runs the latest, "skip" runs none, and "all" runs
+	// every one.
 	Misfire string `protobuf:"bytes,4,opt,name=misfire,proto3" json:"misfire,omitempty"`
-	// A tick is left out while the invocation of one before is not finished.
+	// Skip a run while an earlier one is still in progress.
 	NoOverlap bool `protobuf:"varint,5,opt,name=no_overlap,json=noOverlap,proto3" json:"no_overlap,omitempty"`
-	// What the function gets; empty means a description of the tick.
+	// The function's payload. Empty sends a description of the run.
 	Input         string `protobuf:"bytes,6,opt,name=input,proto3" json:"input,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -645,15 +645,15 @@ type Route struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty means any.
 	Method string `protobuf:"bytes,1,opt,name=method,proto3" json:"method,omitempty"`
-	// "/orders/{id}"; a last part "{rest+}" takes what remains. "$default" takes what no
-	// other route does.
+	// For example "/orders/{id}". A final "{rest+}" matches the rest of the path.
+	// "$default" matches when no other route does.
 	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	// "private" asks for a token that may invoke, "public" for nothing, "webhook" for a
-	// signature.
+	// "private" requires a token with the invoke scope, "webhook" requires a signature,
+	// and "public" requires nothing.
 	Auth    string   `protobuf:"bytes,3,opt,name=auth,proto3" json:"auth,omitempty"`
 	Webhook *Webhook `protobuf:"bytes,4,opt,name=webhook,proto3" json:"webhook,omitempty"`
 	Cors    *Cors    `protobuf:"bytes,5,opt,name=cors,proto3" json:"cors,omitempty"`
-	// Answers without a function.
+	// Respond without invoking a function.
 	Response      *StaticResponse `protobuf:"bytes,6,opt,name=response,proto3" json:"response,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -731,13 +731,13 @@ func (x *Route) GetResponse() *StaticResponse {
 	return nil
 }
 
-// Webhook says how the body of a request is signed.
+// Webhook describes how request bodies are signed.
 type Webhook struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// "github", "stripe" or "hmac".
 	Scheme string `protobuf:"bytes,1,opt,name=scheme,proto3" json:"scheme,omitempty"`
-	// Names of variables in the function's environment that hold the keys; any of them
-	// opens, so that a key can be changed without a gap.
+	// Names of the function's environment variables that hold the keys. Any of them is
+	// accepted, which allows rotation without downtime.
 	Secrets []string `protobuf:"bytes,2,rep,name=secrets,proto3" json:"secrets,omitempty"`
 	// Scheme "hmac": the header with the signature.
 	Header        string `protobuf:"bytes,3,opt,name=header,proto3" json:"header,omitempty"`
@@ -796,7 +796,7 @@ func (x *Webhook) GetHeader() string {
 	return ""
 }
 
-// Cors says which pages of other origins may call a route.
+// Cors is a route's cross-origin policy.
 type Cors struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// "*" means all.
@@ -882,7 +882,7 @@ func (x *Cors) GetMaxAgeMs() uint64 {
 	return 0
 }
 
-// StaticResponse is an answer that never changes.
+// StaticResponse is a fixed HTTP response.
 type StaticResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Status        uint32                 `protobuf:"varint,1,opt,name=status,proto3" json:"status,omitempty"`
@@ -980,10 +980,11 @@ func (*AsyncCalls) Descriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{8}
 }
 
-// Retry says how often and how long an event is tried before it is a dead letter.
+// Retry limits how often and for how long an event is attempted before it is
+// dead-lettered.
 type Retry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// All attempts, the first one included.
+	// Total attempts, including the first.
 	Attempts uint32 `protobuf:"varint,1,opt,name=attempts,proto3" json:"attempts,omitempty"`
 	// The delay before a retry grows from the minimum to the maximum.
 	MinBackoffMs  uint64 `protobuf:"varint,2,opt,name=min_backoff_ms,json=minBackoffMs,proto3" json:"min_backoff_ms,omitempty"`
@@ -1051,12 +1052,12 @@ func (x *Retry) GetMaxAgeMs() uint64 {
 	return 0
 }
 
-// Destination gets a record of each event that succeeded or was given up.
+// Destination receives a record of each event that succeeded or failed permanently.
 type Destination struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// "function", "queue", "topic", "bus", "stream" or "url".
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	// A function may have a qualifier, NAME:QUALIFIER. Of a URL, all of it.
+	// The destination's name or full URL. A function may be given as NAME:QUALIFIER.
 	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

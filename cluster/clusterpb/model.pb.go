@@ -4,9 +4,8 @@
 // 	protoc        (unknown)
 // source: cluster/clusterpb/model.proto
 
-// The records of the replicated state, as commands carry them and snapshots
-// keep them. Fields are added, never renumbered or reused: old logs and old
-// snapshots must keep their meaning for ever.
+// The records of the replicated state, used in commands and snapshots. Never renumber
+// or reuse a field: old logs and snapshots must stay readable.
 
 package clusterpb
 
@@ -25,16 +24,16 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Role is what a member does in the control group.
+// Role is a member's role in the control group.
 type Role int32
 
 const (
 	Role_ROLE_UNSPECIFIED Role = 0
 	// Follows the committed commands without being a Raft member.
 	Role_ROLE_OBSERVER Role = 1
-	// Raft member without a vote, ready to be promoted.
+	// Non-voting Raft member, ready for promotion.
 	Role_ROLE_STANDBY Role = 2
-	// Raft member with a vote.
+	// Voting Raft member.
 	Role_ROLE_VOTER Role = 3
 )
 
@@ -81,16 +80,16 @@ func (Role) EnumDescriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{0}
 }
 
-// TokenKind tells what a token opens.
+// TokenKind is the kind of access that a token grants.
 type TokenKind int32
 
 const (
 	TokenKind_TOKEN_KIND_UNSPECIFIED TokenKind = 0
 	// The HTTP API.
 	TokenKind_TOKEN_KIND_API TokenKind = 1
-	// Membership, by a certificate request.
+	// Joining the cluster.
 	TokenKind_TOKEN_KIND_JOIN TokenKind = 2
-	// Requests that are signed with its secret in the way of AWS (SigV4).
+	// Requests signed with AWS Signature Version 4.
 	TokenKind_TOKEN_KIND_ACCESS_KEY TokenKind = 3
 )
 
@@ -137,7 +136,7 @@ func (TokenKind) EnumDescriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{1}
 }
 
-// Scope is what the bearer of an API token or of an access key may do.
+// Scope is a permission of an API token or access key.
 type Scope int32
 
 const (
@@ -198,11 +197,11 @@ type Member struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Addresses that other nodes and clients reach the node at, host:port.
+	// Advertised addresses, as host:port.
 	ApiAddress    string `protobuf:"bytes,3,opt,name=api_address,json=apiAddress,proto3" json:"api_address,omitempty"`
 	PeerAddress   string `protobuf:"bytes,4,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
 	GossipAddress string `protobuf:"bytes,5,opt,name=gossip_address,json=gossipAddress,proto3" json:"gossip_address,omitempty"`
-	// Machine, as in Go's GOOS and GOARCH.
+	// Platform, as in Go's GOOS and GOARCH.
 	Os          string `protobuf:"bytes,6,opt,name=os,proto3" json:"os,omitempty"`
 	Arch        string `protobuf:"bytes,7,opt,name=arch,proto3" json:"arch,omitempty"`
 	Cpus        uint32 `protobuf:"varint,8,opt,name=cpus,proto3" json:"cpus,omitempty"`
@@ -218,7 +217,7 @@ type Member struct {
 	FeatureLevel uint32 `protobuf:"varint,14,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	// State time of the first PutMember; set by the state machine.
 	JoinedUnixMs int64 `protobuf:"varint,15,opt,name=joined_unix_ms,json=joinedUnixMs,proto3" json:"joined_unix_ms,omitempty"`
-	// What its operator says of the node, for versions that ask for it.
+	// Operator-defined labels, matched by node selectors.
 	Labels        map[string]string `protobuf:"bytes,16,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -366,13 +365,13 @@ func (x *Member) GetLabels() map[string]string {
 	return nil
 }
 
-// Artifact is the code of a version for one kind of machine.
+// Artifact is a version's code for one platform.
 type Artifact struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty means every operating system, or every architecture.
 	Os   string `protobuf:"bytes,1,opt,name=os,proto3" json:"os,omitempty"`
 	Arch string `protobuf:"bytes,2,opt,name=arch,proto3" json:"arch,omitempty"`
-	// Name of the code in the blob store.
+	// Digest of the code in the blob store.
 	Digest        string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
 	Size          uint64 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -437,47 +436,46 @@ func (x *Artifact) GetSize() uint64 {
 	return 0
 }
 
-// VersionConfig is everything about a version but its number: immutable once
-// deployed. The proposer fills defaults in (state.WithDefaults), so that a new
-// default in a new release cannot make replicas differ.
+// VersionConfig is a version's immutable configuration. The proposer fills in defaults
+// (state.WithDefaults), so that replicas cannot diverge when a release changes one.
 type VersionConfig struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Runtime     string                 `protobuf:"bytes,1,opt,name=runtime,proto3" json:"runtime,omitempty"`
 	Handler     string                 `protobuf:"bytes,2,opt,name=handler,proto3" json:"handler,omitempty"`
 	MemoryBytes uint64                 `protobuf:"varint,3,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
 	TimeoutMs   uint64                 `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
-	// Invocations that one instance runs at a time.
+	// Concurrent invocations per instance.
 	Concurrency uint32 `protobuf:"varint,5,opt,name=concurrency,proto3" json:"concurrency,omitempty"`
-	// Waiting invocations in the whole cluster when max is set, else per node;
-	// absent means the default, 0 means that nothing waits.
+	// Limit on queued invocations: cluster-wide if max is set, otherwise per node. Absent
+	// means the default; 0 disables queueing.
 	MaxQueued *uint32 `protobuf:"varint,6,opt,name=max_queued,json=maxQueued,proto3,oneof" json:"max_queued,omitempty"`
 	// Instances kept warm in the whole cluster.
 	Min uint32 `protobuf:"varint,7,opt,name=min,proto3" json:"min,omitempty"`
-	// Instances in the whole cluster; 0 means bounded by memory only.
+	// Cluster-wide instance limit; 0 means limited only by memory.
 	Max uint32 `protobuf:"varint,8,opt,name=max,proto3" json:"max,omitempty"`
-	// How long an idle instance stays when memory is free.
+	// How long an idle instance is kept in the absence of memory pressure.
 	IdleTtlMs uint64            `protobuf:"varint,9,opt,name=idle_ttl_ms,json=idleTtlMs,proto3" json:"idle_ttl_ms,omitempty"`
 	Env       map[string]string `protobuf:"bytes,10,rep,name=env,proto3" json:"env,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Invocations may be repeated after an unknown outcome.
+	// Invocations may be retried after an unknown outcome.
 	Idempotent bool `protobuf:"varint,11,opt,name=idempotent,proto3" json:"idempotent,omitempty"`
-	// Least sandbox level of a node that may run this version.
+	// Minimum sandbox level that this version requires.
 	MinSandbox  uint32            `protobuf:"varint,12,opt,name=min_sandbox,json=minSandbox,proto3" json:"min_sandbox,omitempty"`
 	Labels      map[string]string `protobuf:"bytes,13,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Artifacts   []*Artifact       `protobuf:"bytes,14,rep,name=artifacts,proto3" json:"artifacts,omitempty"`
 	Description string            `protobuf:"bytes,15,opt,name=description,proto3" json:"description,omitempty"`
 	// Longest time from process start to READY; 0 means the default.
 	StartTimeoutMs uint64 `protobuf:"varint,16,opt,name=start_timeout_ms,json=startTimeoutMs,proto3" json:"start_timeout_ms,omitempty"`
-	// Executions at once of the function in the whole cluster; 0 means no bound.
-	// Of a function's versions the one that the alias "live" names decides.
+	// Cluster-wide limit on the function's concurrent executions; 0 means unlimited. The
+	// value of the "live" version applies.
 	Reserved uint32 `protobuf:"varint,17,opt,name=reserved,proto3" json:"reserved,omitempty"`
-	// Instances kept warm at certain times, beside min.
+	// Instances kept warm on a schedule; see also min.
 	Provisioned []*Provision `protobuf:"bytes,18,rep,name=provisioned,proto3" json:"provisioned,omitempty"`
-	// Bounds the calls of the function that enter at one node. As with reserved, the
-	// version that "live" names decides.
+	// Rate limit per entry node. As with reserved, the value of the "live" version
+	// applies.
 	Rate *Rate `protobuf:"bytes,19,opt,name=rate,proto3" json:"rate,omitempty"`
 	// Labels that a node must have, with these values, to run this version.
 	NodeSelector map[string]string `protobuf:"bytes,20,rep,name=node_selector,json=nodeSelector,proto3" json:"node_selector,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Calls with the same key go to the same node while it may run this version.
+	// Route calls with the same key to the same node while it remains eligible.
 	Affinity      bool `protobuf:"varint,21,opt,name=affinity,proto3" json:"affinity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -660,13 +658,13 @@ func (x *VersionConfig) GetAffinity() bool {
 	return false
 }
 
-// Provision keeps instances warm during a window of the week.
+// Provision keeps instances warm during a weekly time window.
 type Provision struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Instances in the whole cluster. Of windows that overlap the greatest counts.
+	// Cluster-wide instance count. If windows overlap, the largest applies.
 	Count uint32 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
-	// Minutes since midnight; the end is not part of the window. Equal ones mean the
-	// whole day, and an end before the start means the next day's.
+	// Minutes since midnight; the end is exclusive. Equal values mean the whole day, and
+	// an end before the start falls on the next day.
 	FromMinute uint32 `protobuf:"varint,2,opt,name=from_minute,json=fromMinute,proto3" json:"from_minute,omitempty"`
 	ToMinute   uint32 `protobuf:"varint,3,opt,name=to_minute,json=toMinute,proto3" json:"to_minute,omitempty"`
 	// Days on which the window begins: bit 0 is Sunday, bit 6 Saturday. 0 means every
@@ -747,7 +745,7 @@ func (x *Provision) GetZone() string {
 type Rate struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	PerSecond uint32                 `protobuf:"varint,1,opt,name=per_second,json=perSecond,proto3" json:"per_second,omitempty"`
-	// Calls that may come at once, at least per_second.
+	// Bucket size; at least per_second.
 	Burst         uint32 `protobuf:"varint,2,opt,name=burst,proto3" json:"burst,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -865,9 +863,9 @@ type Alias struct {
 	Version uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	// The second version of a pair, 0 if there is none.
 	Other uint64 `protobuf:"varint,3,opt,name=other,proto3" json:"other,omitempty"`
-	// Part of the invocations that go to the second version, 0 to 1.
+	// Fraction of invocations that go to the second version, from 0 to 1.
 	OtherWeight float64 `protobuf:"fixed64,4,opt,name=other_weight,json=otherWeight,proto3" json:"other_weight,omitempty"`
-	// Grows by one with every change of this alias.
+	// Incremented on every change to this alias.
 	Revision      uint64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
 	Description   string `protobuf:"bytes,6,opt,name=description,proto3" json:"description,omitempty"`
 	UpdatedUnixMs int64  `protobuf:"varint,7,opt,name=updated_unix_ms,json=updatedUnixMs,proto3" json:"updated_unix_ms,omitempty"`
@@ -965,7 +963,7 @@ type Function struct {
 	Aliases       []*Alias `protobuf:"bytes,4,rep,name=aliases,proto3" json:"aliases,omitempty"`
 	CreatedUnixMs int64    `protobuf:"varint,5,opt,name=created_unix_ms,json=createdUnixMs,proto3" json:"created_unix_ms,omitempty"`
 	UpdatedUnixMs int64    `protobuf:"varint,6,opt,name=updated_unix_ms,json=updatedUnixMs,proto3" json:"updated_unix_ms,omitempty"`
-	// Greatest number ever given; the newest version may have been deleted.
+	// Highest version number ever assigned. That version may have been deleted.
 	LastVersion   uint64 `protobuf:"varint,7,opt,name=last_version,json=lastVersion,proto3" json:"last_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1050,7 +1048,7 @@ func (x *Function) GetLastVersion() uint64 {
 	return 0
 }
 
-// Limits bound what an app may use. Zero means no limit of its own.
+// Limits holds an app's limits. Zero means no app-specific limit.
 type Limits struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Functions uint32                 `protobuf:"varint,1,opt,name=functions,proto3" json:"functions,omitempty"`
@@ -1279,12 +1277,12 @@ func (x *VersionRef) GetVersion() uint64 {
 type Place struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	// Instances that may exist there; 0 means bounded by memory only, which is
-	// valid only if the version has no max.
+	// Instance limit on the node. 0 means limited only by memory, and is valid only if
+	// the version has no max.
 	Max uint32 `protobuf:"varint,2,opt,name=max,proto3" json:"max,omitempty"`
-	// Invocations that may wait there.
+	// Limit on queued invocations on the node.
 	Queue uint32 `protobuf:"varint,3,opt,name=queue,proto3" json:"queue,omitempty"`
-	// Instances kept warm there.
+	// Instances kept warm on the node.
 	Provisioned   uint32 `protobuf:"varint,4,opt,name=provisioned,proto3" json:"provisioned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1348,11 +1346,11 @@ func (x *Place) GetProvisioned() uint32 {
 	return 0
 }
 
-// Assignment says where a version may run, and with which shares.
+// Assignment lists the nodes that may run a version and their shares.
 type Assignment struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Version *VersionRef            `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
-	// The version may also run on eligible nodes that have no place.
+	// The version may also run on eligible nodes that are not listed.
 	Everywhere bool `protobuf:"varint,2,opt,name=everywhere,proto3" json:"everywhere,omitempty"`
 	// Ascending by node.
 	Places        []*Place `protobuf:"bytes,3,rep,name=places,proto3" json:"places,omitempty"`
@@ -1411,22 +1409,22 @@ func (x *Assignment) GetPlaces() []*Place {
 	return nil
 }
 
-// Token is a credential. Of its secret only the SHA-256 is kept, or, for an
-// access key, a form that only voters can open.
+// Token is a credential. Only the SHA-256 of its secret is stored, except that an
+// access key's secret is encrypted so that only voters can read it.
 type Token struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Empty for an access key, which is found by its id.
+	// Empty for an access key, which is looked up by ID.
 	Hash   []byte    `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
 	Kind   TokenKind `protobuf:"varint,3,opt,name=kind,proto3,enum=covey.cluster.v1.TokenKind" json:"kind,omitempty"`
 	Scopes []Scope   `protobuf:"varint,4,rep,packed,name=scopes,proto3,enum=covey.cluster.v1.Scope" json:"scopes,omitempty"`
-	// App that the token is confined to; empty means all.
+	// App that the token is scoped to; empty means all.
 	App           string `protobuf:"bytes,5,opt,name=app,proto3" json:"app,omitempty"`
 	Description   string `protobuf:"bytes,6,opt,name=description,proto3" json:"description,omitempty"`
 	CreatedUnixMs int64  `protobuf:"varint,7,opt,name=created_unix_ms,json=createdUnixMs,proto3" json:"created_unix_ms,omitempty"`
 	// 0 means never.
 	ExpiresUnixMs int64 `protobuf:"varint,8,opt,name=expires_unix_ms,json=expiresUnixMs,proto3" json:"expires_unix_ms,omitempty"`
-	// Nodes that may join with it; 0 means any number. Join tokens only.
+	// Number of nodes that may join with it; 0 means unlimited. Join tokens only.
 	Uses uint32 `protobuf:"varint,9,opt,name=uses,proto3" json:"uses,omitempty"`
 	// Nodes that joined with it, if uses is bounded.
 	UsedBy []string `protobuf:"bytes,10,rep,name=used_by,json=usedBy,proto3" json:"used_by,omitempty"`
@@ -1544,7 +1542,7 @@ func (x *Token) GetSealed() []byte {
 	return nil
 }
 
-// Usage is what invocations of one function consumed.
+// Usage is the resource consumption of one function.
 type Usage struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	App         string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
@@ -1670,15 +1668,15 @@ func (x *Usage) GetColdMs() uint64 {
 	return 0
 }
 
-// Reservation says how a function's reserved concurrency is cut into shares.
+// Reservation divides a function's reserved concurrency into per-node shares.
 type Reservation struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	App      string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
 	Function string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
 	// Ascending by node.
 	Places []*ReservedPlace `protobuf:"bytes,3,rep,name=places,proto3" json:"places,omitempty"`
-	// Longest timeout of any version while the reservation existed: how long what
-	// began under a share may go on.
+	// Longest timeout of any version during the reservation's lifetime. It bounds how
+	// long a call admitted under an old share can run.
 	LongestMs     uint64 `protobuf:"varint,4,opt,name=longest_ms,json=longestMs,proto3" json:"longest_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1746,11 +1744,11 @@ func (x *Reservation) GetLongestMs() uint64 {
 type ReservedPlace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	// Executions that may run there at once.
+	// Concurrent executions allowed on the node.
 	Share uint32 `protobuf:"varint,2,opt,name=share,proto3" json:"share,omitempty"`
-	// What the node had beyond its share and may not know to be gone.
+	// Capacity that was taken from the node but that it may still be using.
 	Withheld uint32 `protobuf:"varint,3,opt,name=withheld,proto3" json:"withheld,omitempty"`
-	// Log index at which withheld last grew.
+	// Log index at which releasing last increased.
 	Since         uint64 `protobuf:"varint,4,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: cluster/clusterpb/snapshot.proto
 
-// The snapshot stream: length-delimited records, a header first, a trailer
-// last, ordered so that equal states write equal bytes.
+// The snapshot stream: a header, length-delimited records and a trailer. Records are
+// sorted, so equal states produce identical bytes.
 
 package clusterpb
 
@@ -315,17 +315,17 @@ func (*SnapshotRecord_Trigger) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Trailer) isSnapshotRecord_Record() {}
 
-// SnapshotHeader opens a stream.
+// SnapshotHeader starts a stream.
 type SnapshotHeader struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Format of the stream; a reader refuses a greater one.
+	// Format version. Readers reject newer formats.
 	Format uint32 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
-	// Feature level of the state; a reader refuses one that it does not know.
+	// Feature level of the state. Readers reject unsupported levels.
 	FeatureLevel uint32 `protobuf:"varint,2,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	ClusterId    string `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Index        uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
 	TimeUnixMs   int64  `protobuf:"varint,5,opt,name=time_unix_ms,json=timeUnixMs,proto3" json:"time_unix_ms,omitempty"`
-	// See FoundEvents; empty until it is decided.
+	// See BootstrapEvents. Empty until a node is chosen.
 	EventsFounder string `protobuf:"bytes,6,opt,name=events_founder,json=eventsFounder,proto3" json:"events_founder,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -403,7 +403,7 @@ func (x *SnapshotHeader) GetEventsFounder() string {
 	return ""
 }
 
-// SnapshotTrailer closes a stream, so that a cut one is noticed.
+// SnapshotTrailer ends a stream, so that readers can detect truncation.
 type SnapshotTrailer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Records between header and trailer.
@@ -519,8 +519,8 @@ func (x *RemovedMember) GetRemovedUnixMs() int64 {
 	return 0
 }
 
-// RetiredFunction keeps the last version number of a function, so that a name
-// which is deployed again does not repeat numbers.
+// RetiredFunction keeps the last version number of a deleted function, so that
+// redeploying the name does not reuse numbers.
 type RetiredFunction struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	App           string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
@@ -585,7 +585,7 @@ func (x *RetiredFunction) GetLastVersion() uint64 {
 type UsageSpan struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	StartUnixMs int64                  `protobuf:"varint,1,opt,name=start_unix_ms,json=startUnixMs,proto3" json:"start_unix_ms,omitempty"`
-	// The span is a whole UTC day, merged from hours that grew old.
+	// The span is a whole UTC day, rolled up from old hourly spans.
 	Day           bool   `protobuf:"varint,2,opt,name=day,proto3" json:"day,omitempty"`
 	Usage         *Usage `protobuf:"bytes,3,opt,name=usage,proto3" json:"usage,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -704,7 +704,7 @@ func (x *UsageMark) GetSeq() uint64 {
 	return 0
 }
 
-// Outcome is the remembered result of a command with an id.
+// Outcome is the stored result of a command, used for deduplication.
 type Outcome struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`

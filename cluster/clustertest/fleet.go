@@ -1,8 +1,8 @@
-// Package clustertest runs several nodes of package cluster in one process, on
-// loopback and with fast timings, and breaks them: nodes are killed, restarted on
-// other addresses, cut off from each other, and given wrong clocks.
+// Package clustertest runs several cluster nodes in one process and injects faults:
+// kills, address changes, partitions and clock skew.
 //
-// Nodes are real: real ports, TLS, Raft and files. Only the timings are shorter.
+// The nodes use real loopback ports, TLS, Raft and files. Only the timings are
+// shortened.
 package clustertest
 
 import (
@@ -43,7 +43,7 @@ type Fleet struct {
 // Option changes a fleet before its nodes start.
 type Option func(*Fleet)
 
-// Tune lets f change the configuration of each node before each start.
+// Tune calls f to adjust a node's configuration before each start.
 func Tune(f func(*cluster.Config)) Option { return func(fl *Fleet) { fl.tune = f } }
 
 // NewPorts makes a node bind new ports at each start.
@@ -54,8 +54,8 @@ func Tune(f func(*cluster.Config)) Option { return func(fl *Fleet) { fl.tune = f
 // id, which stays the same, but the detector fails every test that is running.
 func NewPorts() Option { return func(fl *Fleet) { fl.newPorts = true } }
 
-// OnOpen lets f register services and leader work with each node that is started
-// from then on, between Open and Run.
+// OnOpen sets a hook that runs between Open and Run on every node started later. Use it
+// to register services and leader work.
 func (f *Fleet) OnOpen(do func(*cluster.Cluster)) { f.onOpen = do }
 
 // New returns a fleet without nodes.
@@ -63,7 +63,7 @@ func New(t testing.TB, options ...Option) *Fleet {
 	t.Helper()
 	f := &Fleet{t: t, dir: t.TempDir(), tune: func(*cluster.Config) {}, net: newNetwork(), log: zerolog.Nop()}
 	if os.Getenv("COVEY_TEST_LOG") != "" {
-		// Not the test's own log: memberlist writes a last word after its end.
+		// Do not use t.Log, because memberlist logs after shutdown.
 		f.log = zerolog.New(os.Stderr).With().Timestamp().Logger()
 	}
 	for _, o := range options {
@@ -85,14 +85,14 @@ func Start(t testing.TB, n int, options ...Option) *Fleet {
 	return f
 }
 
-// close ends all nodes at once, abruptly: goodbyes are tested elsewhere.
+// close kills all nodes. Graceful shutdown is tested elsewhere.
 func (f *Fleet) close() {
 	for _, n := range f.Nodes() {
 		n.Kill()
 	}
 }
 
-// Found makes and starts the first node.
+// Bootstrap creates and starts the first node.
 func (f *Fleet) Found() *Node {
 	f.t.Helper()
 	n := f.add()
@@ -104,7 +104,7 @@ func (f *Fleet) Found() *Node {
 	return n
 }
 
-// Join makes and starts a further node.
+// Join creates and starts another node.
 func (f *Fleet) Join() *Node {
 	f.t.Helper()
 	var token string
@@ -129,8 +129,7 @@ func (f *Fleet) Join() *Node {
 	return n
 }
 
-// Empty makes a node without a data directory, for tests of Init and Join
-// themselves.
+// Empty returns an uninitialized node, for testing Init and Join.
 func (f *Fleet) Empty() *Node { return f.add() }
 
 func (f *Fleet) add() *Node {
@@ -145,14 +144,14 @@ func (f *Fleet) add() *Node {
 	return n
 }
 
-// Nodes returns all nodes in the order they were made.
+// Nodes returns all nodes in creation order.
 func (f *Fleet) Nodes() []*Node {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return append([]*Node(nil), f.nodes...)
 }
 
-// Up returns the nodes that run.
+// Up returns the running nodes.
 func (f *Fleet) Up() []*Node {
 	var up []*Node
 	for _, n := range f.Nodes() {
@@ -176,11 +175,11 @@ func (f *Fleet) Leader() *Node {
 			}
 		}
 		if leader == nil {
-			return errors.New("no node leads")
+			return errors.New("no leader")
 		}
 		for _, n := range up {
 			if got := n.Cluster().Leader(); got != leader.Cluster().ID() {
-				return fmt.Errorf("node %d names leader %q", n.Number, got)
+				return fmt.Errorf("node %d reports leader %q", n.Number, got)
 			}
 		}
 		return nil
@@ -188,9 +187,8 @@ func (f *Fleet) Leader() *Node {
 	return leader
 }
 
-// AwaitSettled waits until every running node knows the same members and roles,
-// and there are as many voters as there should be: one below three nodes, three
-// below seven, then five.
+// AwaitSettled waits until all running nodes agree on the members and see the expected
+// number of voters: one below three nodes, three below seven, otherwise five.
 func (f *Fleet) AwaitSettled() {
 	f.t.Helper()
 	testenv.Eventually(f.t, "settle roles", f.settled)
@@ -202,7 +200,7 @@ func (f *Fleet) settled() error {
 	for i, n := range up {
 		view := n.Cluster().View()
 		if i > 0 && view.MemberCount() != members {
-			return fmt.Errorf("node %d knows %d members, another %d", n.Number, view.MemberCount(), members)
+			return fmt.Errorf("node %d sees %d members, another sees %d", n.Number, view.MemberCount(), members)
 		}
 		members, voters = view.MemberCount(), 0
 		for _, m := range view.Members() {
@@ -210,14 +208,14 @@ func (f *Fleet) settled() error {
 				voters++
 			}
 			if m.PeerAddress == "" || m.GossipAddress == "" {
-				return fmt.Errorf("node %d knows no address of %s", n.Number, m.ID)
+				return fmt.Errorf("node %d has no address for %s", n.Number, m.ID)
 			}
 		}
 		if want := wantVoters(members); voters != want {
-			return fmt.Errorf("node %d knows %d voters of %d members, want %d", n.Number, voters, members, want)
+			return fmt.Errorf("node %d sees %d voters among %d members, want %d", n.Number, voters, members, want)
 		}
 		if n.Cluster().Leader() == "" {
-			return fmt.Errorf("node %d knows no leader", n.Number)
+			return fmt.Errorf("node %d has no leader", n.Number)
 		}
 	}
 	return nil
@@ -253,8 +251,7 @@ func (f *Fleet) AwaitSameState() string {
 	return hash
 }
 
-// Observers returns the running nodes that are neither voters nor standbys, as
-// the first running node sees it.
+// Observers returns the running nodes that are neither voters nor standbys.
 func (f *Fleet) Observers() []*Node { return f.withRole(clusterpb.Role_ROLE_OBSERVER) }
 
 // Voters returns the running voters.
@@ -270,21 +267,20 @@ func (f *Fleet) withRole(role clusterpb.Role) []*Node {
 	return found
 }
 
-// Isolate cuts all connections of a node over the peer port, silently: what was
-// sent is lost and nobody is told. Gossip goes on; it decides nothing.
+// Isolate silently drops all of a node's peer port traffic. Gossip is unaffected.
 func (f *Fleet) Isolate(n *Node) { f.net.isolate(n.link, true) }
 
-// Heal ends an isolation.
+// Heal undoes Isolate.
 func (f *Fleet) Heal(n *Node) { f.net.isolate(n.link, false) }
 
-// CutOneWay cuts what one node dials to another; the other direction stays.
+// CutOneWay drops the connections that from dials to to. The reverse direction keeps
+// working.
 func (f *Fleet) CutOneWay(from, to *Node) { f.net.oneWay(from.link, to.link, true) }
 
-// MendOneWay ends CutOneWay.
+// HealOneWay undoes CutOneWay.
 func (f *Fleet) MendOneWay(from, to *Node) { f.net.oneWay(from.link, to.link, false) }
 
-// PutLimits writes through a node, as a command that is easy to see again, and
-// returns its error.
+// PutLimits commits, through n, a simple write that LimitOf can read back.
 func PutLimits(ctx context.Context, n *Node, app string, limit uint32) error {
 	result, err := n.Cluster().Propose(ctx, &clusterpb.Command{Op: &clusterpb.Command_PutLimits{
 		PutLimits: &clusterpb.PutLimits{App: app, Limits: &clusterpb.Limits{Functions: limit}},
@@ -295,7 +291,7 @@ func PutLimits(ctx context.Context, n *Node, app string, limit uint32) error {
 	return state.Refused(result)
 }
 
-// LimitOf reads what PutLimits wrote from a view; 0 if there is nothing.
+// LimitOf returns the value that PutLimits wrote, or 0.
 func LimitOf(view *state.View, app string) uint32 {
 	a := view.App(state.AppName(app))
 	if a == nil || a.Limits == nil {
@@ -304,13 +300,13 @@ func LimitOf(view *state.View, app string) uint32 {
 	return a.Limits.GetFunctions()
 }
 
-// leakPatience is how long goroutines may take to end after the last test.
-// memberlist has no way to wait for its own: a probe under way ends with its
-// timeout, which its health score stretches.
+// leakTimeout is how long goroutines may take to exit after the last test. memberlist
+// cannot wait for its own, and a running probe lasts until its timeout, which a poor
+// health score extends.
 const leakPatience = 15 * time.Second
 
-// RunMain runs a package's tests and then fails if a goroutine is left behind. Call
-// it from TestMain.
+// RunMain runs a package's tests and fails if they leak a goroutine. Call it from
+// TestMain.
 func RunMain(m *testing.M) {
 	code := m.Run()
 	for start := time.Now(); code == 0; {
@@ -319,7 +315,7 @@ func RunMain(m *testing.M) {
 			break
 		}
 		if time.Since(start) > leakPatience {
-			fmt.Fprintf(os.Stderr, "goroutines are left behind: %v\n", err)
+			fmt.Fprintf(os.Stderr, "leaked goroutines: %v\n", err)
 			code = 1
 		}
 	}

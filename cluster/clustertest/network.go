@@ -7,20 +7,20 @@ import (
 	"time"
 )
 
-// network is the wires between the peer ports of a fleet. Each node dials through
-// its own link, so the network knows both ends of each connection.
+// network connects the peer ports of a fleet. Each node dials through its own link, so
+// the network knows both ends of every connection.
 type network struct {
 	mu    sync.Mutex
 	links []*link
 }
 
-// link is one node's plug.
+// link is one node's attachment to the network.
 type link struct {
 	net *network
 	// Guarded by net.mu.
 	address string
 	cut     bool
-	deaf    map[*link]bool // Whom this node cannot dial.
+	deaf    map[*link]bool // Links that this node cannot dial.
 	conns   map[*wire]struct{}
 }
 
@@ -34,15 +34,15 @@ func (n *network) join() *link {
 	return l
 }
 
-// listen notes where a node is reached.
+// listen records a node's address.
 func (l *link) listen(address string) {
 	l.net.mu.Lock()
 	defer l.net.mu.Unlock()
 	l.address = address
 }
 
-// isolate cuts or mends a plug. Connections that were cut stay dead: their bytes
-// are lost.
+// isolate disconnects or reconnects a link. Existing connections stay dead, because
+// they have lost data.
 func (n *network) isolate(l *link, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -59,7 +59,7 @@ func (n *network) isolate(l *link, cut bool) {
 	}
 }
 
-// oneWay cuts or mends what one node dials to another.
+// oneWay blocks or unblocks connections in one direction.
 func (n *network) oneWay(from, to *link, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -74,13 +74,13 @@ func (n *network) oneWay(from, to *link, cut bool) {
 	}
 }
 
-// cutLocked reports whether nothing passes from a node to another.
+// cutLocked reports whether traffic from l to the given link is blocked.
 func (l *link) cutLocked(to *link) bool {
 	return l.cut || (to != nil && (to.cut || l.deaf[to]))
 }
 
-// dial connects to another node's peer port. Into a cut it hangs, as a silent
-// partition does, until the context ends.
+// dial connects to another node's peer port. Across a partition it hangs until ctx is
+// done.
 func (l *link) dial(ctx context.Context, address string) (net.Conn, error) {
 	l.net.mu.Lock()
 	to := l.net.atLocked(address)
@@ -114,8 +114,8 @@ func (n *network) atLocked(address string) *link {
 	return nil
 }
 
-// wire is a connection that can go silent. The other end sees nothing of it, not
-// even a close.
+// faultConn is a connection that can start dropping traffic without the peer being
+// notified.
 type wire struct {
 	net.Conn
 	from, to *link
@@ -126,8 +126,7 @@ type wire struct {
 	read time.Time // The read deadline, for reads that hang.
 }
 
-// die makes the wire silent. A read in progress is ended by a deadline and then
-// hangs.
+// blackhole starts dropping traffic. A pending read is interrupted and then hangs.
 func (w *wire) die() {
 	w.once.Do(func() {
 		close(w.dead)
@@ -149,7 +148,7 @@ func (w *wire) Read(p []byte) (int, error) {
 	n, err := w.Conn.Read(p)
 	if w.silent() {
 		w.mu.Lock()
-		limit := 3 * time.Second // What the kernel's user timeout would do.
+		limit := 3 * time.Second // Simulates TCP_USER_TIMEOUT.
 		if !w.read.IsZero() {
 			limit = min(limit, time.Until(w.read))
 		}
@@ -161,7 +160,7 @@ func (w *wire) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Write implements net.Conn. Bytes into the silence are lost.
+// Write implements net.Conn. A blackholed connection discards the data.
 func (w *wire) Write(p []byte) (int, error) {
 	if w.silent() {
 		return len(p), nil

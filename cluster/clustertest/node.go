@@ -12,11 +12,11 @@ import (
 	"github.com/covey-dev/covey/internal/loopback"
 )
 
-// Node is one machine of a fleet: a data directory, and a daemon while it runs.
+// Node is one machine in a fleet: a data directory and, while running, a daemon.
 type Node struct {
-	// Number counts the fleet's nodes from 0.
+	// Number is the node's zero-based index in the fleet.
 	Number int
-	// Clock is the machine's; skew it to make it wrong.
+	// Clock is the node's clock. Tests can skew it.
 	Clock *clock.Skewed
 
 	fleet *Fleet
@@ -27,8 +27,8 @@ type Node struct {
 	cluster *cluster.Cluster
 	stop    context.CancelFunc
 	done    chan struct{}
-	err     error     // Of Run; written before done is closed.
-	exited  error     // What Exit was called with.
+	err     error     // Result of Run; set before done is closed.
+	exited  error     // The argument to Exit.
 	ports   [2]string // Peer and gossip addresses of the last start.
 }
 
@@ -54,7 +54,7 @@ func (n *Node) Config() cluster.Config {
 		OS: runtime.GOOS, Arch: runtime.GOARCH, CPUs: 2, MemoryBytes: 1 << 30, Runtimes: []string{"go"},
 	}
 	cfg.Timings = cluster.FastTimings()
-	// Tests share one disk, and the machine with each other.
+	// Tests share one disk and may stall each other.
 	cfg.Disk.Reserve, cfg.Disk.Low, cfg.Disk.StallMax = 0, 0, time.Minute
 	cfg.Clock = n.Clock
 	cfg.Logger = n.fleet.log.With().Int("number", n.Number).Logger()
@@ -76,7 +76,7 @@ func (n *Node) Start() {
 	}
 }
 
-// TryStart is Start for nodes that may not come up.
+// TryStart is like Start but returns the error.
 func (n *Node) TryStart() error {
 	c, err := cluster.Open(n.Config())
 	if err != nil {
@@ -92,7 +92,7 @@ func (n *Node) TryStart() error {
 	n.cluster, n.stop, n.done, n.err = c, stop, done, nil
 	n.ports = [2]string{c.PeerAddress(), c.GossipAddress()}
 	n.link.listen(c.PeerAddress())
-	// Ends with stop or with the cluster's Close, which Stop and Kill wait for.
+	// Stop and Kill wait for this goroutine.
 	go func() {
 		defer close(done)
 		n.err = c.Run(ctx)
@@ -107,20 +107,20 @@ func (n *Node) AwaitReady() {
 	select {
 	case <-c.Ready():
 	case <-n.Done():
-		n.fleet.t.Fatalf("node %d ended: %v", n.Number, n.err)
+		n.fleet.t.Fatalf("node %d exited: %v", n.Number, n.err)
 	case <-time.After(time.Minute):
 		n.fleet.t.Fatalf("node %d is not ready: %+v", n.Number, c.Status())
 	}
 }
 
-// Cluster returns the running cluster part; nil before the first start.
+// Cluster returns the node's Cluster, or nil before the first start.
 func (n *Node) Cluster() *cluster.Cluster {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.cluster
 }
 
-// Running reports whether the node was started and not ended since.
+// Running reports whether the node has been started and not stopped.
 func (n *Node) Running() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -140,14 +140,14 @@ func (n *Node) Err() error {
 	case <-n.Done():
 		return n.err
 	case <-time.After(20 * time.Second):
-		return errors.New("node still runs")
+		return errors.New("node is still running")
 	}
 }
 
-// Stop ends the node in order: it hands over and says goodbye.
+// Stop shuts the node down gracefully.
 func (n *Node) Stop() { n.end(true) }
 
-// Kill ends the node like kill -9, as far as one process allows: nobody is told.
+// Kill stops the node without notifying its peers, approximating kill -9.
 func (n *Node) Kill() { n.end(false) }
 
 func (n *Node) end(orderly bool) {

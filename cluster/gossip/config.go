@@ -14,59 +14,58 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// Config is what a gossip instance needs. All fields without a default are
-// required.
+// Config configures a gossip instance. Fields without a default are required.
 type Config struct {
-	// ID and Boot name this node; Boot grows with every start of the daemon.
+	// ID and Boot identify this node. Boot increases with every start.
 	ID   state.NodeID
 	Boot uint64
-	// Cluster separates clusters; Key encrypts (32 bytes, AES-256).
+	// Cluster keeps clusters apart. Key is the 32-byte AES-256 encryption key.
 	Cluster state.ClusterID
 	Key     []byte
 	// Bind is the address to listen on, TCP and UDP; port 0 picks one.
 	Bind string
-	// Advertise is the address that others are told; empty takes Bind's, or one
-	// of the machine's addresses if Bind is unspecified.
+	// Advertise is the address that peers use. Empty means Bind or, for a wildcard
+	// bind, one of the machine's addresses.
 	Advertise string
-	// Meta is what others are told about this node.
+	// Meta is the metadata that this node publishes.
 	Meta *clusterpb.GossipMeta
-	// Admit refuses nodes by their id; it is asked under memberlist's lock and
-	// must answer from memory.
+	// Admit returns an error to reject a node. It runs under memberlist's lock and must
+	// not block.
 	Admit func(state.NodeID) error
-	// Known returns the gossip addresses that each member may have, to call those that
-	// are not seen alive.
+	// Known returns each member's possible gossip addresses, for contacting members
+	// that appear to be down.
 	Known func() map[state.NodeID][]string
-	// OnPeers, if set, is called after peers changed, and OnWarm for every change
-	// of another node's warm set, both from Run's goroutine.
+	// OnPeers, if set, is called after peers change, and OnWarm for every change to
+	// another node's warm set. Both run on Run's goroutine.
 	OnPeers func()
 	OnWarm  func(node state.NodeID, function uint64, warm bool)
 
 	Timings Timings
 	Logger  zerolog.Logger
 
-	// listen opens the transport and returns the port that it got; nil binds the
-	// machine's network. Tests put many members on a network in memory.
+	// listen opens the transport and returns the bound port. Nil uses the real network;
+	// tests substitute an in-memory one.
 	listen func(ctx context.Context, host string, port int, logger *log.Logger) (memberlist.NodeAwareTransport, int, error)
 }
 
-// Timings are gossip's intervals.
+// Timings holds the gossip intervals and timeouts.
 type Timings struct {
-	// Probe is the time between two failure checks; a dead node is noticed after
-	// about five. Too low: busy nodes are suspected and idle nodes cost CPU.
+	// Probe is the failure detection interval. A dead node is detected after about five
+	// probes. If it is too low, busy nodes are suspected and idle nodes waste CPU.
 	Probe time.Duration
-	// ProbeTimeout is how long a probe waits for its answer.
+	// ProbeTimeout is how long a probe waits for an acknowledgment.
 	ProbeTimeout time.Duration
-	// Gossip is the time between two rounds of broadcasts.
+	// Gossip is the interval between broadcast rounds.
 	Gossip time.Duration
-	// PushPull is the time between two full exchanges with a random node.
+	// PushPull is the interval between full state exchanges with a random node.
 	PushPull time.Duration
-	// Rejoin is the longest time between two calls to members not seen alive.
+	// Rejoin is the maximum interval between attempts to contact missing members.
 	Rejoin time.Duration
-	// TCP bounds each TCP exchange.
+	// TCP is the timeout of a TCP exchange.
 	TCP time.Duration
 }
 
-// DefaultTimings are memberlist's for a local network.
+// DefaultTimings returns timings based on memberlist's LAN defaults.
 func DefaultTimings() Timings {
 	return Timings{
 		Probe:        time.Second,
@@ -78,7 +77,7 @@ func DefaultTimings() Timings {
 	}
 }
 
-// Validate reports every problem by field.
+// Validate returns an error that lists every invalid field.
 func (c Config) Validate() error {
 	var errs []error
 	missing := func(name string, absent bool) {

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// delegate is what memberlist calls. Its methods run under memberlist's lock or
-// in its packet loop: they copy, note and signal, and never block or call back.
+// delegate implements memberlist's callbacks. They run under its lock or in its packet
+// loop, so they must not block or call back into it.
 type delegate struct{ g *Gossip }
 
 var (
@@ -23,8 +23,8 @@ var (
 	_ memberlist.AliveDelegate = delegate{}
 )
 
-// NodeMeta returns what others are told about this node. Too long a description
-// is cut to the addresses, which are what others need.
+// NodeMeta returns this node's metadata. If it exceeds limit, optional fields are
+// dropped so that the addresses fit.
 func (d delegate) NodeMeta(limit int) []byte {
 	meta := d.g.Meta()
 	for _, cut := range []func(){
@@ -40,8 +40,8 @@ func (d delegate) NodeMeta(limit int) []byte {
 	return nil
 }
 
-// NotifyMsg takes a change of a warm set and passes news on: memberlist itself
-// sends a user broadcast only one hop far.
+// NotifyMsg applies a warm set change and rebroadcasts it if it is new. memberlist
+// itself sends user broadcasts only one hop.
 func (d delegate) NotifyMsg(data []byte) {
 	m := &clusterpb.GossipWarm{}
 	if err := proto.Unmarshal(data, m); err != nil || !validNode(m.GetNode()) {
@@ -56,16 +56,16 @@ func (d delegate) NotifyMsg(data []byte) {
 	}
 }
 
-// GetBroadcasts returns queued changes of warm sets.
+// GetBroadcasts returns queued warm set changes.
 func (d delegate) GetBroadcasts(overhead, limit int) [][]byte {
 	return d.g.queue.GetBroadcasts(overhead, limit)
 }
 
-// LocalState returns all warm sets that we know of, so that a node that has just
-// joined learns everything from whomever it called.
+// LocalState returns all known warm sets, so that a joining node can learn them from
+// any peer.
 func (d delegate) LocalState(join bool) []byte { return d.g.warm.encode(join) }
 
-// MergeRemoteState takes the warm sets that another node knows of.
+// MergeRemoteState merges the warm sets sent by a peer.
 func (d delegate) MergeRemoteState(data []byte, _ bool) {
 	m := &clusterpb.GossipState{}
 	if err := proto.Unmarshal(data, m); err != nil {
@@ -79,7 +79,7 @@ func (d delegate) MergeRemoteState(data []byte, _ bool) {
 	d.g.wake()
 }
 
-// NotifyAlive refuses names that are not ours to know and removed nodes.
+// NotifyAlive rejects malformed names and removed nodes.
 func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	id, _, err := parseName(n.Name)
 	if err != nil {
@@ -88,13 +88,13 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	return d.g.cfg.Admit(id)
 }
 
-// NotifyJoin notes a node that answers.
+// NotifyJoin records that a node is alive.
 func (d delegate) NotifyJoin(n *memberlist.Node) { d.note(n, true) }
 
-// NotifyUpdate notes new metadata.
+// NotifyUpdate records new metadata.
 func (d delegate) NotifyUpdate(n *memberlist.Node) { d.note(n, true) }
 
-// NotifyLeave notes a node that left or died.
+// NotifyLeave records that a node left or died.
 func (d delegate) NotifyLeave(n *memberlist.Node) { d.note(n, false) }
 
 func (d delegate) note(n *memberlist.Node, alive bool) {
@@ -112,17 +112,17 @@ func (d delegate) note(n *memberlist.Node, alive bool) {
 	})
 }
 
-// validNode keeps text out of the tables that could not be an id.
+// validNode reports whether id is a plausible node ID.
 func validNode(id string) bool {
 	return id != "" && len(id) <= 64 && utf8.ValidString(id)
 }
 
-// nodeName returns the name that memberlist knows a node's boot by.
+// nodeName returns the memberlist name for one boot of a node.
 func nodeName(id state.NodeID, boot uint64) string {
 	return string(id) + "." + strconv.FormatUint(boot, 10)
 }
 
-// parseName reads what nodeName wrote.
+// parseName is the inverse of nodeName.
 func parseName(name string) (state.NodeID, uint64, error) {
 	id, text, ok := strings.Cut(name, ".")
 	boot, err := strconv.ParseUint(text, 10, 64)
@@ -132,9 +132,9 @@ func parseName(name string) (state.NodeID, uint64, error) {
 	return state.NodeID(id), boot, nil
 }
 
-// warmBroadcast is one queued change. A later one for the same function does not
-// replace it: those who never saw it would have a gap. It is "unique" for
-// memberlist, which otherwise compares each new one with the whole queue.
+// warmBroadcast is one queued change. Later changes never invalidate it, because nodes
+// that missed it would be left with a gap. Implementing UniqueBroadcast stops
+// memberlist from scanning the whole queue on every insert.
 type warmBroadcast []byte
 
 var _ memberlist.UniqueBroadcast = warmBroadcast{}

@@ -1,17 +1,16 @@
-// Package gossip spreads hints between the nodes of a cluster: who answers, at
-// which addresses, and where which function is warm. It is the one home of
-// memberlist; it is a package of its own so that nothing else links against it.
+// Package gossip spreads hints between nodes: which nodes are alive, their addresses,
+// and where each function is warm. It is the only package that imports memberlist.
 //
-// Gossip is never asked about anything privileged. Whoever holds the gossip key
-// could claim to be any node, so its word decides only whom to try first; every
-// connection then authenticates itself, and membership and roles come from the
+// Gossip is never trusted for privileged decisions. Any holder of the gossip key can
+// impersonate any node, so gossip only determines which node to try first. Every
+// connection is authenticated separately, and membership and roles come from the
 // replicated state.
 //
-// A node is called "<node id>.<boot>" because memberlist refuses a living name
-// at a new address. Of one id the highest boot counts, so a node that was killed
-// and came back elsewhere is known at once. The cluster's id is memberlist's
-// label: packets of another cluster are refused before they are read.
+// Nodes are named "<node id>.<boot>" because memberlist rejects a live name at a new
+// address. The highest boot number wins, so a node that restarts elsewhere is
+// recognized immediately. The cluster ID serves as the memberlist label, which discards
+// packets from other clusters unread.
 //
-// A memberlist that lost everybody stays alone. Run therefore calls known
-// members that are not seen alive again and again.
+// memberlist does not reconnect after losing all its peers, so Run periodically
+// contacts known members that appear to be down.
 package gossip

@@ -24,21 +24,21 @@ import (
 )
 
 const (
-	// callsPerRound bounds how many absent members are called in one round.
+	// callsPerRound limits how many missing members are contacted per round.
 	callsPerRound = 3
-	// firstRejoin is the wait after the first round of calls; it doubles up to
-	// Timings.Rejoin, and starts anew when somebody goes.
+	// firstRejoin is the initial backoff between rejoin rounds. It doubles up to
+	// Timings.Rejoin and resets when peers change.
 	firstRejoin = time.Second
-	// broadcastsMax bounds the queue of changes to be passed on; older ones are
-	// dropped, which push/pull makes good.
+	// broadcastsMax limits the broadcast queue. Older changes are dropped, and
+	// push/pull repairs the loss.
 	broadcastsMax = 4096
 )
 
-// Peer is what gossip says about a node.
+// Peer is gossip's view of a node.
 type Peer struct {
 	ID      state.NodeID
 	Boot    uint64
-	Meta    *clusterpb.GossipMeta // Not to be changed.
+	Meta    *clusterpb.GossipMeta // Read-only.
 	Address string                // Gossip address, host:port.
 	Alive   bool
 	Since   time.Time // When Alive last changed, by this process's clock.
@@ -51,16 +51,16 @@ type Gossip struct {
 	list  *memberlist.Memberlist
 	queue *memberlist.TransmitLimitedQueue
 	warm  *warmSets
-	// address is what others are told; it does not change.
+	// address is the advertised address. It never changes.
 	address string
-	// signal wakes Run; capacity 1, a wake-up that finds it full is not lost.
+	// signal wakes Run. It has capacity 1, so wake-ups coalesce.
 	signal chan struct{}
-	// stopDial ends calls in flight.
+	// stopDial cancels outgoing connections.
 	stopDial context.CancelFunc
 
-	// generation counts changes of peers.
+	// generation is incremented whenever peers change.
 	generation atomic.Uint64
-	// living counts the peers that are alive; it is written under mu.
+	// alivePeers counts the live peers. It is written under mu.
 	living atomic.Int64
 
 	mu          sync.Mutex
@@ -72,8 +72,8 @@ type Gossip struct {
 	closeOnce sync.Once
 }
 
-// New binds the gossip port and is reachable from then on; Run makes it look for
-// others. The caller ends it with Close, or with Leave before.
+// New binds the gossip port and starts accepting peers; Run starts contacting them. The
+// caller must call Close, optionally after Leave.
 func New(cfg Config) (*Gossip, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -99,14 +99,14 @@ func New(cfg Config) (*Gossip, error) {
 		_ = mlConfig.Transport.Shutdown()
 		return nil, fmt.Errorf("start gossip on %s: %w", cfg.Bind, err)
 	}
-	// Taken once: memberlist goes on writing to the node that it returns.
+	// Read it once, because memberlist keeps modifying the returned node.
 	g.address = g.list.LocalNode().FullAddress().Addr
 	return g, nil
 }
 
-// newQueue returns the queue of changes to pass on, each sent as often as copies
-// says. memberlist sends RetransmitMult times the rounded-up decimal logarithm of
-// the number of nodes; it is told a number with the logarithm that we want.
+// newQueue returns a broadcast queue that sends each change copies(n) times. memberlist
+// sends RetransmitMult * ceil(log10(n)) copies, so the queue reports a fake node count
+// that yields the desired number.
 func newQueue(nodes func() int) *memberlist.TransmitLimitedQueue {
 	return &memberlist.TransmitLimitedQueue{RetransmitMult: 2, NumNodes: func() int {
 		pretended := 5
@@ -117,20 +117,19 @@ func newQueue(nodes func() int) *memberlist.TransmitLimitedQueue {
 	}}
 }
 
-// copies returns how often each node sends a change, an even number. As many
-// reach each node on average, so e^-copies of the nodes get none: with ln(nodes)
-// more than 7, one change in 1,000 misses somebody, who then waits for push/pull.
-// A tenth comes on top for lost packets.
+// copies returns how many times each node sends a change, rounded up to an even number.
+// A node misses all copies with probability e^-copies, so with ln(nodes)+7 copies only
+// one change in 1,000 misses any node and has to wait for push/pull. Another 10% covers
+// packet loss.
 func copies(nodes int) int {
 	half := (math.Log(float64(max(nodes, 1))) + 7) * 1.1 / 2
-	// Beyond 18, which is enough for 10,000 nodes, newQueue's number would be too large.
+	// 18 copies suffice for 10,000 nodes. More would overflow newQueue's fake count.
 	return 2 * min(9, int(math.Ceil(half)))
 }
 
 func (g *Gossip) delegate() delegate { return delegate{g} }
 
-// memberlistConfig fills memberlist's configuration and binds the port. It is one
-// long straight line.
+// memberlistConfig builds the memberlist configuration and binds the port.
 func (g *Gossip) memberlistConfig(dialCtx context.Context) (*memberlist.Config, error) {
 	host, portText, err := net.SplitHostPort(g.cfg.Bind)
 	if err != nil {
@@ -162,10 +161,9 @@ func (g *Gossip) memberlistConfig(dialCtx context.Context) (*memberlist.Config, 
 	c.Name = nodeName(g.cfg.ID, g.cfg.Boot)
 	c.Label = string(g.cfg.Cluster)
 	c.SecretKey = g.cfg.Key
-	// Names hold a boot number, which a caller cannot know, so they are not demanded
-	// of a join; NotifyAlive checks them instead.
-	// Small encrypted messages gain nothing, and what is not compressed needs no
-	// trust in a decompressor.
+	// Joins do not require a node name, because the caller cannot know the boot number;
+	// NotifyAlive checks names instead. Compression gains nothing on small messages and
+	// adds attack surface.
 	c.EnableCompression = false
 	c.Delegate, c.Events, c.Alive = g.delegate(), g.delegate(), g.delegate()
 	t := g.cfg.Timings
@@ -173,21 +171,20 @@ func (g *Gossip) memberlistConfig(dialCtx context.Context) (*memberlist.Config, 
 	c.GossipInterval, c.PushPullInterval = t.Gossip, t.PushPull
 	c.GossipToTheDeadTime = t.PushPull
 	c.TCPTimeout = t.TCP
-	// With memberlist's 4, news of membership is sent 8 times below 100 nodes, which
-	// leaves somebody out so often that 99 nodes took minutes to find together.
+	// With the default of 4, membership updates are sent only 8 times in clusters under
+	// 100 nodes. They were missed so often that 99 nodes took minutes to converge.
 	c.RetransmitMult = 6
 	return c, nil
 }
 
-// resolveAdvertise turns an address with a host name into an IP and a port; port
-// 0 takes the bound one.
+// resolveAdvertise resolves an address to an IP and port. Port 0 means the bound port.
 func resolveAdvertise(address string, bound int) (string, int, error) {
 	addr, err := net.ResolveTCPAddr("tcp", address)
 	if err != nil {
 		return "", 0, fmt.Errorf("resolve advertised address: %w", err)
 	}
 	if addr.IP == nil || addr.IP.IsUnspecified() {
-		return "", 0, fmt.Errorf("advertised address %s names no host", address)
+		return "", 0, fmt.Errorf("advertised address %s has no host", address)
 	}
 	if addr.Port == 0 {
 		addr.Port = bound
@@ -195,17 +192,17 @@ func resolveAdvertise(address string, bound int) (string, int, error) {
 	return addr.IP.String(), addr.Port, nil
 }
 
-// Address returns the address that others are told, host:port.
+// Address returns the advertised host:port.
 func (g *Gossip) Address() string { return g.address }
 
-// Meta returns a copy of what others are told about this node.
+// Meta returns a copy of this node's metadata.
 func (g *Gossip) Meta() *clusterpb.GossipMeta {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return proto.CloneOf(g.meta)
 }
 
-// SetMeta changes what others are told; they learn it within a few rounds.
+// SetMeta updates this node's metadata. Peers see it within a few rounds.
 func (g *Gossip) SetMeta(meta *clusterpb.GossipMeta) {
 	g.mu.Lock()
 	if !proto.Equal(g.meta, meta) {
@@ -215,21 +212,21 @@ func (g *Gossip) SetMeta(meta *clusterpb.GossipMeta) {
 	g.wake()
 }
 
-// AnnounceWarm tells the others that a function is warm here, or no longer.
+// AnnounceWarm tells peers whether a function is warm on this node.
 func (g *Gossip) AnnounceWarm(function uint64, warm bool) {
 	if m := g.warm.announce(function, warm); m != nil {
 		g.broadcast(m)
 	}
 }
 
-// Peers returns every other node that gossip has heard of, by id.
+// Peers returns all other nodes that gossip has seen, keyed by ID.
 func (g *Gossip) Peers() map[state.NodeID]Peer {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return maps.Clone(g.peers)
 }
 
-// Peer returns what gossip says about one node.
+// Peer returns gossip's view of one node.
 func (g *Gossip) Peer(id state.NodeID) (Peer, bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -240,8 +237,8 @@ func (g *Gossip) Peer(id state.NodeID) (Peer, bool) {
 // Generation changes whenever Peers does.
 func (g *Gossip) Generation() uint64 { return g.generation.Load() }
 
-// Run passes changes on and calls absent members until ctx ends. It does not end
-// gossip itself: the node may still want to leave.
+// Run delivers changes to the callbacks and contacts missing members until ctx is done.
+// It leaves memberlist running, so that the node can still call Leave.
 func (g *Gossip) Run(ctx context.Context) error {
 	wait := backoff.New(2*firstRejoin, g.cfg.Timings.Rejoin)
 	timer := time.NewTimer(0)
@@ -262,14 +259,14 @@ func (g *Gossip) Run(ctx context.Context) error {
 	}
 }
 
-// pass hands out what changed and reports whether peers did.
+// dispatch delivers pending changes and reports whether peers changed.
 func (g *Gossip) pass() bool {
 	g.mu.Lock()
 	peers, meta := g.changed, g.metaChanged
 	g.changed, g.metaChanged = false, false
 	g.mu.Unlock()
 	if meta {
-		// The timeout only bounds the wait for the broadcast; it goes on being sent.
+		// The broadcast continues even if this wait times out.
 		if err := g.list.UpdateNode(g.cfg.Timings.Gossip); err != nil {
 			g.log.Debug().Err(err).Msg("metadata not yet broadcast")
 		}
@@ -285,7 +282,7 @@ func (g *Gossip) pass() bool {
 	return peers
 }
 
-// rejoin calls a few of the known members that are not seen alive.
+// rejoin contacts a few known members that appear to be down.
 func (g *Gossip) rejoin(ctx context.Context) {
 	peers := g.Peers()
 	var absent []string
@@ -305,7 +302,7 @@ func (g *Gossip) rejoin(ctx context.Context) {
 			return
 		}
 		if _, err := g.list.Join([]string{address}); err != nil {
-			g.log.Debug().Err(err).Str("peer", address).Msg("absent member does not answer")
+			g.log.Debug().Err(err).Str("peer", address).Msg("failed to contact missing member")
 		}
 	}
 }
@@ -327,8 +324,7 @@ func (g *Gossip) forgetRemoved() {
 	}
 }
 
-// note takes what memberlist says about one boot of a node. The highest boot of
-// an id counts; what is said of earlier ones is old news.
+// updatePeer records a memberlist event. It ignores events about earlier boots.
 func (g *Gossip) note(p Peer) {
 	if p.ID == g.cfg.ID {
 		return
@@ -357,7 +353,7 @@ func (g *Gossip) note(p Peer) {
 	g.wake()
 }
 
-// broadcast queues a change for passing on.
+// broadcast queues a change for broadcast.
 func (g *Gossip) broadcast(m *clusterpb.GossipWarm) {
 	data, err := proto.Marshal(m)
 	if err != nil {
@@ -369,11 +365,11 @@ func (g *Gossip) broadcast(m *clusterpb.GossipWarm) {
 	g.queue.QueueBroadcast(warmBroadcast(data))
 }
 
-// alive returns the number of living nodes, this one included. It is asked for
-// every packet, so it is counted as peers change.
+// alive returns the number of live nodes, including this one. It is called for every
+// packet, so the count is maintained incrementally.
 func (g *Gossip) alive() int { return 1 + int(g.living.Load()) }
 
-// countLocked updates living after p replaced old; a zero Peer is none.
+// countLocked updates alivePeers after p replaces old. A zero Peer means absent.
 func (g *Gossip) countLocked(old, p Peer) {
 	if old.Alive != p.Alive {
 		if p.Alive {
@@ -392,7 +388,7 @@ func (g *Gossip) wake() {
 	}
 }
 
-// Leave tells the others that this node goes on purpose, within the timeout.
+// Leave announces a graceful departure, waiting up to timeout.
 func (g *Gossip) Leave(timeout time.Duration) error {
 	if err := g.list.Leave(timeout); err != nil {
 		return fmt.Errorf("leave gossip: %w", err)
@@ -400,7 +396,7 @@ func (g *Gossip) Leave(timeout time.Duration) error {
 	return nil
 }
 
-// Close frees the port. It is idempotent.
+// Close releases the port. It is idempotent.
 func (g *Gossip) Close() error {
 	var err error
 	g.closeOnce.Do(func() {

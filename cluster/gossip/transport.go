@@ -10,12 +10,11 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// bindAttempts bounds the search for a port that is free for TCP and UDP both.
+// bindAttempts limits the search for a port that is free for both TCP and UDP.
 const bindAttempts = 10
 
-// transport is memberlist's own, with calls that end when the node does:
-// memberlist has no context, and a call to a silent address would hold up the
-// shutdown.
+// transport adds cancellation to memberlist's transport. Without it, a dial to an
+// unreachable address would delay shutdown.
 type transport struct {
 	*memberlist.NetTransport
 	ctx context.Context
@@ -39,8 +38,8 @@ func listenNet(ctx context.Context, host string, port int, logger *log.Logger) (
 	return nil, 0, fmt.Errorf("bind gossip port: %w", err)
 }
 
-// DialTimeout connects to a peer's address. The connection ends with the node, too:
-// memberlist would go on waiting for the other end's answer.
+// DialTimeout connects to a peer. The connection is closed on shutdown, because
+// memberlist would keep waiting for a response.
 func (t *transport) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
 	dialer := net.Dialer{Timeout: timeout}
 	conn, err := dialer.DialContext(t.ctx, "tcp", address)
@@ -51,7 +50,7 @@ func (t *transport) DialTimeout(address string, timeout time.Duration) (net.Conn
 	return &endingConn{Conn: conn, stop: stop}, nil
 }
 
-// endingConn is a connection that a context may close.
+// cancelConn is a connection that is closed when a context is canceled.
 type endingConn struct {
 	net.Conn
 	stop func() bool

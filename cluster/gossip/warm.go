@@ -11,38 +11,37 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// stateBytesMax bounds what one push/pull carries about warm sets. Our own set
-// always fits first; of the others a random part is sent, the rest next time.
+// stateBytesMax limits the warm sets in one push/pull. The local set is always sent,
+// followed by as many randomly chosen others as fit.
 const stateBytesMax = 512 << 10
 
-// aheadMax bounds what is remembered about changes after a gap, per node. Beyond
-// it they still count, but the gap waits for a full set.
+// aheadMax limits the out-of-order changes tracked per node. Further changes are still
+// applied, but only a full set can then close the gap.
 const aheadMax = 4096
 
-// warmSet is what is known about one node's warm functions.
+// warmSet is the set of functions that are warm on one node.
 type warmSet struct {
 	boot uint64
-	// base is the change up to which nothing is missing. Changes after a gap are
-	// applied, too; the missing ones, or the next full set, close the gap.
+	// base is the highest sequence number with no gap before it. Changes after a gap
+	// are applied too. The gap closes when the missing changes or a full set arrive.
 	base uint64
 	warm map[uint64]struct{}
-	// ahead holds the numbers of the changes after base that came. Packets overtake
-	// each other all the time; without it, one that did would leave a gap for good.
+	// ahead holds the sequence numbers received after base. Packets are often
+	// reordered, and without it each reordering would leave a permanent gap.
 	ahead map[uint64]struct{}
-	// last holds the changes after base by function, so that an older one that
-	// arrives late is dropped.
+	// last holds each function's latest sequence number after base, so that stale
+	// changes can be dropped.
 	last map[uint64]uint64
 }
 
-// warmKey names one function on one node.
+// warmKey identifies one function on one node.
 type warmKey struct {
 	node     state.NodeID
 	function uint64
 }
 
-// warmSets are the warm sets of all nodes, our own included. Changes to others'
-// are collected and handed out by drain, newest value only, so a receiver of
-// packets never waits for a callback.
+// warmSets holds the warm sets of all nodes, including this one. Remote changes are
+// coalesced until drain delivers them, so packet handling never waits for a callback.
 type warmSets struct {
 	self state.NodeID
 
@@ -65,7 +64,7 @@ func newWarmSet(boot uint64) *warmSet {
 	}
 }
 
-// advance moves base over the changes that are known and forgets what it passed.
+// advance moves base past consecutive changes and discards their bookkeeping.
 func (s *warmSet) advance() {
 	for {
 		if _, next := s.ahead[s.base+1]; !next {
@@ -77,7 +76,7 @@ func (s *warmSet) advance() {
 	maps.DeleteFunc(s.last, func(_, seq uint64) bool { return seq <= s.base })
 }
 
-// whole reports whether the set is exactly the one after change base.
+// gapless reports whether the set reflects exactly the changes up to base.
 func (s *warmSet) whole() bool { return len(s.last) == 0 }
 
 // announce changes our own set and returns the message to broadcast, or nil if
@@ -100,9 +99,9 @@ func (w *warmSets) announce(function uint64, warm bool) *clusterpb.GossipWarm {
 	}
 }
 
-// apply takes a change from another node and reports whether it was news, which
-// the caller then passes on. A change that a later one overtook changes nothing,
-// but it is news: whoever lacks it has a gap.
+// apply applies a remote change and reports whether it is new and should be
+// rebroadcast. A superseded change has no effect but still counts as new, because other
+// nodes need it to close their gaps.
 func (w *warmSets) apply(m *clusterpb.GossipWarm) bool {
 	node := state.NodeID(m.GetNode())
 	w.mu.Lock()
@@ -131,8 +130,8 @@ func (w *warmSets) apply(m *clusterpb.GossipWarm) bool {
 	return true
 }
 
-// merge takes the whole set of another node as of a change. What we know of
-// later changes stays.
+// merge applies another node's full set as of a sequence number, preserving any later
+// changes.
 func (w *warmSets) merge(m *clusterpb.GossipWarmSet) {
 	node := state.NodeID(m.GetNode())
 	w.mu.Lock()
@@ -201,7 +200,7 @@ func (w *warmSets) setLocked(node state.NodeID, boot uint64) *warmSet {
 	return set
 }
 
-// putLocked changes one function of a set and notes the change.
+// putLocked updates one function in a set and marks it as changed.
 func (w *warmSets) putLocked(node state.NodeID, set *warmSet, function uint64, warm bool) {
 	if _, was := set.warm[function]; was == warm {
 		return
@@ -214,7 +213,7 @@ func (w *warmSets) putLocked(node state.NodeID, set *warmSet, function uint64, w
 	w.changed[warmKey{node, function}] = struct{}{}
 }
 
-// drain hands every change since the last drain to f, with the newest value.
+// drain calls f with the latest value of every entry that changed since the last call.
 func (w *warmSets) drain(f func(state.NodeID, uint64, bool)) {
 	w.mu.Lock()
 	changes := make(map[warmKey]bool, len(w.changed))
@@ -232,9 +231,9 @@ func (w *warmSets) drain(f func(state.NodeID, uint64, bool)) {
 	}
 }
 
-// encode returns all sets, ours first, within stateBytesMax. Sets with a gap are
-// for those who just joined and know nothing: they are not what they say, the set
-// after change base, and would undo news elsewhere.
+// encode serializes the sets, ours first, up to stateBytesMax. Sets with a gap are sent
+// only to joining nodes. They do not match their sequence number and could overwrite
+// newer data on other nodes.
 func (w *warmSets) encode(join bool) []byte {
 	w.mu.Lock()
 	message := &clusterpb.GossipState{Sets: []*clusterpb.GossipWarmSet{w.setProtoLocked(w.self)}}

@@ -21,8 +21,7 @@ const (
 	// CertificateLifetime is how long a node's certificate is valid.
 	CertificateLifetime = 30 * 24 * time.Hour
 
-	// authorityLifetime outlives any machine: replacing the authority means a
-	// new cluster.
+	// authorityLifetime is very long because replacing the CA requires a new cluster.
 	authorityLifetime = 20 * 365 * 24 * time.Hour
 
 	// backdate makes a new certificate valid on a node whose clock runs behind.
@@ -30,15 +29,15 @@ const (
 )
 
 // Authority is a cluster's certificate authority. It is immutable and safe for
-// concurrent use. Without its key it only verifies.
+// concurrent use. Without its private key it can only verify.
 type Authority struct {
 	cluster state.ClusterID
 	cert    *x509.Certificate
-	pool    *x509.CertPool    // Holds cert alone.
+	pool    *x509.CertPool    // Contains only cert.
 	key     *ecdsa.PrivateKey // Nil on nodes that may not sign.
 }
 
-// NewAuthority makes the authority of a new cluster.
+// NewAuthority creates the CA for a new cluster.
 func NewAuthority(cluster state.ClusterID, now time.Time) (*Authority, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -52,7 +51,7 @@ func NewAuthority(cluster state.ClusterID, now time.Time) (*Authority, error) {
 		SerialNumber: serial,
 		Subject:      pkix.Name{CommonName: "covey cluster", SerialNumber: string(cluster)},
 		URIs:         []*url.URL{{Scheme: uriScheme, Host: string(cluster)}},
-		// Long ago, so that no node's clock, however wrong, is before it.
+		// Far in the past, to tolerate any clock error.
 		NotBefore:             now.Add(-authorityLifetime),
 		NotAfter:              now.Add(authorityLifetime),
 		KeyUsage:              x509.KeyUsageCertSign,
@@ -67,8 +66,8 @@ func NewAuthority(cluster state.ClusterID, now time.Time) (*Authority, error) {
 	return ParseAuthority(der, key)
 }
 
-// ParseAuthority reads an authority's certificate. A nil key gives one that
-// only verifies; a key that does not belong to the certificate is an error.
+// ParseAuthority parses a CA certificate. With a nil key the result can only verify. It
+// is an error if the key does not match the certificate.
 func ParseAuthority(der []byte, key *ecdsa.PrivateKey) (*Authority, error) {
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
@@ -85,26 +84,26 @@ func ParseAuthority(der []byte, key *ecdsa.PrivateKey) (*Authority, error) {
 	return &Authority{cluster: state.ClusterID(cert.URIs[0].Host), cert: cert, pool: pool, key: key}, nil
 }
 
-// Cluster returns the cluster that the authority vouches for.
+// Cluster returns the ID of the CA's cluster.
 func (a *Authority) Cluster() state.ClusterID { return a.cluster }
 
-// Certificate returns the authority's certificate in DER. Callers don't change it.
+// Certificate returns the CA certificate in DER. Callers must not modify it.
 func (a *Authority) Certificate() []byte { return a.cert.Raw }
 
-// Hash returns the SHA-256 of the certificate in hex, as join tokens carry it.
+// Hash returns the hex SHA-256 of the certificate, as used in join tokens.
 func (a *Authority) Hash() string { return hash(a.cert.Raw) }
 
-// CanSign reports whether the authority's key is here.
+// CanSign reports whether the private key is available.
 func (a *Authority) CanSign() bool { return a.key != nil }
 
-// WithoutKey returns the same authority, only able to verify.
+// WithoutKey returns a copy that can only verify.
 func (a *Authority) WithoutKey() *Authority {
 	return &Authority{cluster: a.cluster, cert: a.cert, pool: a.pool}
 }
 
-// Sign issues a certificate for node to the key of a signing request. Of the
-// request only the key counts: names that it may carry are ignored, so a node
-// cannot ask for another identity. It returns ErrNoAuthority without the key.
+// Sign issues a certificate for node. It uses only the public key from the request and
+// ignores any names, so a node cannot claim another identity. Without the CA key it
+// returns ErrNoAuthority.
 func (a *Authority) Sign(request []byte, node state.NodeID, now time.Time) ([]byte, error) {
 	if a.key == nil {
 		return nil, ErrNoAuthority
@@ -143,9 +142,9 @@ func (a *Authority) Sign(request []byte, node state.NodeID, now time.Time) ([]by
 	return der, nil
 }
 
-// Verify checks that leaf was issued by this authority and is valid at now, and
-// returns the node it names. A zero now ignores the validity period: a node that
-// was off past its certificate's end still proves who it is when it renews.
+// Verify checks that leaf was issued by this CA and is valid at now, and returns its
+// node ID. A zero now skips the validity check, so that a node with an expired
+// certificate can still authenticate its renewal.
 func (a *Authority) Verify(leaf *x509.Certificate, now time.Time) (state.NodeID, error) {
 	if now.IsZero() {
 		now = leaf.NotBefore.Add(time.Second)

@@ -29,14 +29,14 @@ const (
 // key: AES-256.
 const SymmetricKeySize = 32
 
-// CAKeys is what only voters hold. Its zero value is "nothing held".
+// CAKeys holds the keys that only voters have. The zero value means no keys.
 type CAKeys struct {
 	AuthorityKey *ecdsa.PrivateKey
 	KEK          []byte // Key-encryption key for secrets in the replicated state.
 }
 
-// Credentials are everything secret that a node has, in memory and in a
-// directory. They are safe for concurrent use.
+// Credentials holds a node's keys in memory and persists them in a directory. It is
+// safe for concurrent use.
 type Credentials struct {
 	dir       string
 	gossipKey []byte
@@ -44,7 +44,7 @@ type Credentials struct {
 	mu        sync.RWMutex
 	authority *Authority
 	identity  *Identity
-	kek       []byte // Nil unless this node has custody.
+	kek       []byte // Nil unless this node has the CA keys.
 }
 
 // NewSymmetricKey returns a random AES-256 key.
@@ -54,8 +54,8 @@ func NewSymmetricKey() []byte {
 	return key
 }
 
-// CreateCredentials writes a new node's credentials to dir, which it makes.
-// The authority's key is stored if the authority has it.
+// CreateCredentials creates dir and writes a new node's credentials to it, including
+// the CA key if authority has one.
 func CreateCredentials(dir string, authority *Authority, identity *Identity, gossipKey, kek []byte) (*Credentials, error) {
 	if len(gossipKey) != SymmetricKeySize {
 		return nil, fmt.Errorf("create credentials: gossip key has %d bytes, want %d", len(gossipKey), SymmetricKeySize)
@@ -84,7 +84,7 @@ func CreateCredentials(dir string, authority *Authority, identity *Identity, gos
 	return c, nil
 }
 
-// OpenCredentials reads what CreateCredentials and later changes wrote.
+// OpenCredentials loads the credentials stored in dir.
 func OpenCredentials(dir string) (*Credentials, error) {
 	caDER, err := readPEM(filepath.Join(dir, authorityCertFile))
 	if err != nil {
@@ -106,8 +106,8 @@ func OpenCredentials(dir string) (*Credentials, error) {
 	return c, c.openCustody()
 }
 
-// openIdentity reads the node's key and certificate. Renewal writes one file
-// that holds both, so they always belong together.
+// openIdentity reads the node's key and certificate. They share one file, so they
+// always match.
 func openIdentity(dir string) (*Identity, error) {
 	keyDER, err := readPEM(filepath.Join(dir, nodeKeyFile))
 	if err != nil {
@@ -124,7 +124,7 @@ func openIdentity(dir string) (*Identity, error) {
 	return NewIdentity(key, certDER)
 }
 
-// openCustody reads the voters' keys, if this node has them.
+// loadCAKeys reads the CA keys, if this node has them.
 func (c *Credentials) openCustody() error {
 	keyDER, err := readPEM(filepath.Join(c.dir, authorityKeyFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -149,8 +149,7 @@ func (c *Credentials) openCustody() error {
 	return nil
 }
 
-// Authority returns the cluster's authority, with its key where this node has
-// custody.
+// Authority returns the cluster's CA. It can sign only if this node has the CA keys.
 func (c *Credentials) Authority() *Authority {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -164,24 +163,23 @@ func (c *Credentials) Identity() *Identity {
 	return c.identity
 }
 
-// GossipKey returns the key that gossip is encrypted with.
+// GossipKey returns the gossip encryption key.
 func (c *Credentials) GossipKey() []byte { return c.gossipKey }
 
-// KEK returns the key-encryption key, or nil where this node has no custody.
+// KEK returns the key-encryption key, or nil if this node does not have the CA keys.
 func (c *Credentials) KEK() []byte {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return c.kek
 }
 
-// SetIdentity stores a new key and certificate and uses them from the next
-// handshake on.
+// SetIdentity stores a new key and certificate and uses them for subsequent handshakes.
 func (c *Credentials) SetIdentity(identity *Identity) error {
 	keyDER, err := x509.MarshalECPrivateKey(identity.key)
 	if err != nil {
 		return fmt.Errorf("marshal node key: %w", err)
 	}
-	// One file, so that a crash cannot leave a key with another's certificate.
+	// Use one file, so that a crash cannot leave a mismatched key and certificate.
 	both := append(encodePEM("EC PRIVATE KEY", keyDER), encodeCert(identity.Certificate())...)
 	if err := fsync.WriteFile(filepath.Join(c.dir, nodeKeyFile), both); err != nil {
 		return err
@@ -189,34 +187,34 @@ func (c *Credentials) SetIdentity(identity *Identity) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.identity = identity
-	// The copy without the key is for people and tools; nothing reads it back.
+	// This copy is for operators and external tools. Covey never reads it.
 	return fsync.WriteFile(filepath.Join(c.dir, nodeCertFile), encodeCert(identity.Certificate()))
 }
 
-// CAKeys returns the voters' keys; ok is false where this node has none.
+// CAKeys returns the CA keys and reports whether this node has them.
 func (c *Credentials) CAKeys() (custody CAKeys, ok bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return CAKeys{AuthorityKey: c.authority.key, KEK: c.kek}, c.authority.key != nil
 }
 
-// TakeCustody stores the voters' keys. A key that does not belong to the
-// cluster's authority is refused with ErrWrongCA.
+// StoreCAKeys stores the CA keys. It returns ErrWrongCA if they do not match the
+// cluster's CA.
 func (c *Credentials) TakeCustody(custody CAKeys) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if custody.AuthorityKey == nil || len(custody.KEK) != SymmetricKeySize {
-		return fmt.Errorf("take custody: %w: incomplete keys", ErrBadRequest)
+		return fmt.Errorf("store CA keys: %w: incomplete keys", ErrBadRequest)
 	}
 	authority, err := ParseAuthority(c.authority.Certificate(), custody.AuthorityKey)
 	if err != nil {
-		return fmt.Errorf("take custody: %w", err)
+		return fmt.Errorf("store CA keys: %w", err)
 	}
 	keyDER, err := x509.MarshalECPrivateKey(custody.AuthorityKey)
 	if err != nil {
-		return fmt.Errorf("take custody: %w", err)
+		return fmt.Errorf("store CA keys: %w", err)
 	}
-	// The authority's key last: its file alone says that custody is complete.
+	// Write the CA key last, because its presence means that both keys are stored.
 	if err := fsync.WriteFile(filepath.Join(c.dir, kekFile), encodePEM("COVEY KEY ENCRYPTION KEY", custody.KEK)); err != nil {
 		return err
 	}
@@ -227,7 +225,7 @@ func (c *Credentials) TakeCustody(custody CAKeys) error {
 	return nil
 }
 
-// DropCustody wipes the voters' keys from memory and disk. It is idempotent.
+// WipeCAKeys removes the CA keys from memory and disk. It is idempotent.
 func (c *Credentials) DropCustody() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -238,8 +236,7 @@ func (c *Credentials) DropCustody() error {
 	)
 }
 
-// MarshalCustody returns the authority's key as bytes that ParseCustody reads,
-// for the hand-over inside a mutually authenticated connection.
+// MarshalCAKeys encodes the keys for transfer over a mutually authenticated connection.
 func MarshalCustody(custody CAKeys) (authorityKey, kek []byte, err error) {
 	der, err := x509.MarshalECPrivateKey(custody.AuthorityKey)
 	if err != nil {
@@ -248,7 +245,7 @@ func MarshalCustody(custody CAKeys) (authorityKey, kek []byte, err error) {
 	return der, custody.KEK, nil
 }
 
-// ParseCustody reads what MarshalCustody wrote.
+// ParseCAKeys is the inverse of MarshalCAKeys.
 func ParseCustody(authorityKey, kek []byte) (CAKeys, error) {
 	key, err := x509.ParseECPrivateKey(authorityKey)
 	if err != nil {
@@ -268,7 +265,7 @@ func encodePEM(kind string, der []byte) []byte {
 // readPEM returns the first block of a file.
 func readPEM(path string) ([]byte, error) { return readPEMBlock(path, "") }
 
-// readPEMBlock returns the first block of a kind; an empty kind takes any.
+// readPEMBlock returns the first block of the given kind. An empty kind matches any.
 func readPEMBlock(path, kind string) ([]byte, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -282,9 +279,8 @@ func readPEMBlock(path, kind string) ([]byte, error) {
 	return nil, fmt.Errorf("read key file %s: no PEM block", path)
 }
 
-// wipeFile overwrites a file before it removes it. On file systems that write
-// elsewhere the old blocks may survive; the overwrite costs nothing and helps
-// on the others. A file that is not there is fine.
+// wipeFile overwrites and removes a file, if it exists. This is best effort:
+// copy-on-write file systems may keep the old blocks.
 func wipeFile(path string) error {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -3,32 +3,29 @@ package pki
 import "errors"
 
 var (
-	// ErrBadToken means that a join token is not of the form that this package
-	// writes. The operator copied it incompletely or it is no join token.
+	// ErrBadToken means that a join token cannot be parsed, usually because it was
+	// copied incompletely.
 	ErrBadToken = errors.New("malformed join token")
 
-	// ErrWrongCA means that the other end is not authenticated by the expected
-	// authority: it belongs to another cluster, or something is in between.
-	ErrWrongCA = errors.New("certificate authority is not the expected one")
+	// ErrWrongCA means that the peer's certificate is from an unexpected CA. The peer
+	// belongs to another cluster, or the connection was intercepted.
+	ErrWrongCA = errors.New("unexpected certificate authority")
 
-	// ErrNotOurs means that a certificate carries no identity of a node of
-	// this cluster.
-	ErrNotOurs = errors.New("certificate names no node of this cluster")
+	// ErrNotOurs means that a certificate does not identify a node of this cluster.
+	ErrNotOurs = errors.New("certificate does not identify a node of this cluster")
 
-	// ErrNoAuthority means that this node does not hold the authority's key,
-	// because it is no voter. Another node must sign.
-	ErrNoAuthority = errors.New("this node does not hold the authority's key")
+	// ErrNoAuthority means that this node is not a voter and lacks the CA key. Another
+	// node must sign.
+	ErrNoAuthority = errors.New("this node does not have the CA key")
 
-	// ErrOtherKey means that a secret was sealed with another key-encryption key
-	// than the given one: that of another cluster, or of this one before it was
-	// restored. It cannot be opened here.
+	// ErrOtherKey means that a secret was sealed with a different key-encryption key,
+	// either by another cluster or before a restore.
 	ErrOtherKey = errors.New("secret is sealed with another key")
 
-	// ErrSealBroken means that a sealed secret was changed, or moved from the name
-	// that it was sealed under.
-	ErrSealBroken = errors.New("sealed secret is damaged")
+	// ErrSealBroken means that a sealed secret was modified or moved to another name.
+	ErrSealBroken = errors.New("sealed secret is corrupt")
 
-	// ErrBadRequest means that a signing request is malformed, badly signed, or
-	// asks for something that nodes are not given.
+	// ErrBadRequest means that a signing request is malformed, has a bad signature, or
+	// is not permitted.
 	ErrBadRequest = errors.New("bad certificate request")
 )

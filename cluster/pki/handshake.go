@@ -14,12 +14,12 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// TLS returns the base of every configuration on the peer port: this node's
-// certificate and the authority to check others against, by the given clock. It
-// is built anew for each handshake, so a renewed certificate counts at once.
+// TLS returns the base configuration for the peer port, with this node's certificate,
+// the CA and the given clock. Call it for each handshake, so that a renewed certificate
+// takes effect immediately.
 //
-// The authority's certificate is sent along: a machine that holds only a join
-// token compares its hash.
+// The chain includes the CA certificate, so that a joining machine can check it against
+// the hash in its token.
 func (c *Credentials) TLS(now func() time.Time) *tls.Config {
 	c.mu.RLock()
 	identity, authority := c.identity, c.authority
@@ -36,8 +36,8 @@ func (c *Credentials) TLS(now func() time.Time) *tls.Config {
 	}
 }
 
-// Identify returns the node that a certificate names, whose chain was verified
-// before. It refuses certificates that name no node of this cluster.
+// Identify returns the node ID in a certificate whose chain is already verified. It
+// rejects certificates from other clusters.
 func (c *Credentials) Identify(leaf *x509.Certificate) (state.NodeID, error) {
 	cluster, node, err := identity(leaf)
 	if err != nil {
@@ -49,13 +49,13 @@ func (c *Credentials) Identify(leaf *x509.Certificate) (state.NodeID, error) {
 	return node, nil
 }
 
-// JoinClientConfig returns the configuration for a machine that has only a join
-// token, or whose own certificate has expired: the other end must present the
-// authority's certificate with the given hash and be a node of the cluster by
-// it. The handshake fails before anything secret is sent.
+// JoinClientConfig returns the configuration for a machine that has only a join token
+// or an expired certificate. The server must present the CA certificate with the given
+// hash and a node certificate issued by it. Otherwise the handshake fails before any
+// secret is sent.
 //
-// The certificates' dates are not checked: a joining machine's clock may be
-// wrong, and members that were all off for a month still renew from each other.
+// Validity periods are not checked. A joining machine's clock may be wrong, and members
+// must be able to renew from each other after a month of downtime.
 func JoinClientConfig(caHash string, cluster state.ClusterID, proto string) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
@@ -75,7 +75,7 @@ func JoinClientConfig(caHash string, cluster state.ClusterID, proto string) *tls
 	}
 }
 
-// pinnedAuthority finds the authority with the given hash behind the leaf.
+// pinnedAuthority finds the CA with the given hash in the chain.
 func pinnedAuthority(chain []*x509.Certificate, caHash string) (*Authority, error) {
 	for _, cert := range chain[min(1, len(chain)):] {
 		if hash(cert.Raw) == caHash {
@@ -85,13 +85,13 @@ func pinnedAuthority(chain []*x509.Certificate, caHash string) (*Authority, erro
 	return nil, ErrWrongCA
 }
 
-// tokenPrefix marks the full form, after k3s: a token without the authority's
-// hash would make its bearer trust whoever answers.
+// tokenPrefix marks a token that includes the CA hash, as in k3s. Without the hash, a
+// joining machine would have to trust any server.
 const tokenPrefix = "K10"
 
-// JoinToken is what a new machine needs to join: whom to call, how to
-// recognise them, and the credential that they ask for. Lifetime and number
-// of uses belong to the credential and are kept in the replicated state.
+// JoinToken holds everything a machine needs to join: addresses to contact, the CA hash
+// to authenticate them, and a credential. Its lifetime and use count are kept in the
+// replicated state.
 type JoinToken struct {
 	CAHash    string // SHA-256 of the authority's certificate, in hex.
 	Cluster   state.ClusterID
@@ -100,18 +100,19 @@ type JoinToken struct {
 	Addresses []string // Peer addresses, host:port, in the order to try.
 }
 
-// tokenPattern takes a token apart. It is never changed.
+// tokenPattern matches the fields of a token.
 var tokenPattern = regexp.MustCompile(
 	`^K10([0-9a-f]{64})::([0-9A-Za-z-]{1,64}):([0-9A-Za-z_-]{1,64})\.([0-9A-Za-z_-]{16,128})@(.+)$`)
 
-// String returns the token as operators pass it on:
+// String formats the token as
 // K10<hash>::<cluster>:<id>.<secret>@<address>[,<address>...].
 func (t JoinToken) String() string {
 	return fmt.Sprintf("%s%s::%s:%s.%s@%s", tokenPrefix, t.CAHash, t.Cluster, t.ID, t.Secret,
 		strings.Join(t.Addresses, ","))
 }
 
-// ParseJoinToken reads what String wrote; anything else is ErrBadToken.
+// ParseJoinToken parses the output of String. It returns ErrBadToken for malformed
+// input.
 func ParseJoinToken(text string) (JoinToken, error) {
 	parts := tokenPattern.FindStringSubmatch(strings.TrimSpace(text))
 	if parts == nil {
@@ -131,11 +132,10 @@ func ParseJoinToken(text string) (JoinToken, error) {
 	return t, nil
 }
 
-// NewSecret returns 256 random bits as text without characters that a shell
-// would interpret.
+// NewSecret returns 256 random bits as shell-safe text.
 func NewSecret() string {
 	var b [32]byte
-	// Read never fails: it ends the program where the kernel has no randomness.
+	// Read never returns an error; it crashes the program instead.
 	_, _ = rand.Read(b[:])
 	return base64.RawURLEncoding.EncodeToString(b[:])
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// uriScheme begins the URI that names a node: covey://CLUSTER/node/ID.
+// uriScheme is the scheme of a node URI: covey://CLUSTER/node/ID.
 const uriScheme = "covey"
 
 // Identity is a node's private key with the certificate issued for it. It is
@@ -29,7 +29,7 @@ type Identity struct {
 	node state.NodeID
 }
 
-// NewKey makes a private key for a node.
+// NewKey generates a private key for a node.
 func NewKey() (*ecdsa.PrivateKey, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -48,15 +48,15 @@ func NewRequest(key *ecdsa.PrivateKey, node state.NodeID) ([]byte, error) {
 	return der, nil
 }
 
-// NewIdentity pairs a key with its certificate in DER. It refuses a
-// certificate for another key or without a node's name.
+// NewIdentity pairs a key with its DER certificate. The certificate must match the key
+// and contain a node ID.
 func NewIdentity(key *ecdsa.PrivateKey, der []byte) (*Identity, error) {
 	leaf, err := x509.ParseCertificate(der)
 	if err != nil {
 		return nil, fmt.Errorf("parse node certificate: %w", err)
 	}
 	if !key.PublicKey.Equal(leaf.PublicKey) {
-		return nil, fmt.Errorf("parse node certificate: %w: it is for another key", ErrNotOurs)
+		return nil, fmt.Errorf("parse node certificate: %w: key mismatch", ErrNotOurs)
 	}
 	_, node, err := identity(leaf)
 	if err != nil {
@@ -65,25 +65,25 @@ func NewIdentity(key *ecdsa.PrivateKey, der []byte) (*Identity, error) {
 	return &Identity{key: key, leaf: leaf, node: node}, nil
 }
 
-// Node returns the node that the certificate names.
+// Node returns the node ID in the certificate.
 func (i *Identity) Node() state.NodeID { return i.node }
 
-// Certificate returns the certificate in DER. Callers don't change it.
+// Certificate returns the certificate in DER. Callers must not modify it.
 func (i *Identity) Certificate() []byte { return i.leaf.Raw }
 
-// Expires returns when the certificate ends.
+// Expires returns the certificate's expiry time.
 func (i *Identity) Expires() time.Time { return i.leaf.NotAfter }
 
-// RenewAt returns when a new certificate should be asked for: after two thirds
-// of the lifetime, which leaves ten days in which nobody needs to answer.
+// RenewAt returns when renewal is due: after two thirds of the lifetime, which leaves
+// ten days for retries.
 func (i *Identity) RenewAt() time.Time {
 	life := i.leaf.NotAfter.Sub(i.leaf.NotBefore)
 	return i.leaf.NotBefore.Add(life * 2 / 3)
 }
 
-// SignRenewal proves, with the old key, that a request for a new one comes
-// from the node itself. It needs no valid certificate, so a node that was off
-// for longer than its certificate lived comes back by itself.
+// SignRenewal signs a renewal request with the old key to prove that it comes from this
+// node. It works with an expired certificate, so a node recovers unaided from a long
+// downtime.
 func (i *Identity) SignRenewal(request []byte) ([]byte, error) {
 	sum := renewalDigest(request)
 	signature, err := i.key.Sign(rand.Reader, sum, crypto.SHA256)
@@ -93,9 +93,8 @@ func (i *Identity) SignRenewal(request []byte) ([]byte, error) {
 	return signature, nil
 }
 
-// VerifyRenewal returns the node that asks for a renewal. The certificate may
-// have expired; whether the node still belongs to the cluster is the caller's
-// question to the replicated state.
+// VerifyRenewal returns the node that signed a renewal request. The certificate may
+// have expired. The caller must check that the node is still a member.
 func (a *Authority) VerifyRenewal(request, certificate, signature []byte) (state.NodeID, error) {
 	leaf, err := x509.ParseCertificate(certificate)
 	if err != nil {
@@ -112,7 +111,7 @@ func (a *Authority) VerifyRenewal(request, certificate, signature []byte) (state
 	return node, nil
 }
 
-// renewalDigest separates renewals from anything else that the key signs.
+// renewalDigest hashes a request with a prefix for domain separation.
 func renewalDigest(request []byte) []byte {
 	h := sha256.New()
 	h.Write([]byte("covey certificate renewal\x00"))
@@ -120,12 +119,12 @@ func renewalDigest(request []byte) []byte {
 	return h.Sum(nil)
 }
 
-// nodeURI returns the name of a node as its certificate carries it.
+// nodeURI returns the URI that identifies a node in its certificate.
 func nodeURI(cluster state.ClusterID, node state.NodeID) *url.URL {
 	return &url.URL{Scheme: uriScheme, Host: string(cluster), Path: "/node/" + string(node)}
 }
 
-// identity reads cluster and node from a certificate.
+// identity extracts the cluster and node IDs from a certificate.
 func identity(leaf *x509.Certificate) (state.ClusterID, state.NodeID, error) {
 	if len(leaf.URIs) != 1 || leaf.URIs[0].Scheme != uriScheme {
 		return "", "", ErrNotOurs
@@ -138,10 +137,9 @@ func identity(leaf *x509.Certificate) (state.ClusterID, state.NodeID, error) {
 	return state.ClusterID(uri.Host), state.NodeID(node), nil
 }
 
-// BirthID returns the id of the node that is born with a key: a UUID made of the
-// key's hash. It is as random as the key, and it cannot be claimed without it: a
-// machine that holds a join token could otherwise ask for the certificate of an
-// existing member. The key may be replaced later, the id stays.
+// DeriveNodeID returns a UUID derived from the hash of a node's first key. Tying the ID
+// to the key stops the holder of a join token from requesting an existing member's
+// certificate. The ID stays the same when the key is later rotated.
 func BirthID(key *ecdsa.PublicKey) (state.NodeID, error) {
 	der, err := x509.MarshalPKIXPublicKey(key)
 	if err != nil {
@@ -150,13 +148,13 @@ func BirthID(key *ecdsa.PublicKey) (state.NodeID, error) {
 	sum := sha256.Sum256(append([]byte("covey node id\x00"), der...))
 	var id uuid.UUID
 	copy(id[:], sum[:])
-	id[6] = id[6]&0x0f | 0x80 // Version 8: made by a rule of our own.
+	id[6] = id[6]&0x0f | 0x80 // Version 8: custom.
 	id[8] = id[8]&0x3f | 0x80 // Variant of RFC 9562.
 	return state.NodeID(id.String()), nil
 }
 
-// CheckBirth checks that a signing request may be answered with a certificate
-// for a new node of that id. A request that may not is ErrBadRequest.
+// CheckNodeID verifies a new node's signing request and checks that its ID was derived
+// from the key. It returns ErrBadRequest otherwise.
 func CheckBirth(request []byte, node state.NodeID) error {
 	csr, err := x509.ParseCertificateRequest(request)
 	if err != nil {
@@ -174,7 +172,7 @@ func CheckBirth(request []byte, node state.NodeID) error {
 		return err
 	}
 	if want != node {
-		return fmt.Errorf("%w: node id %s does not belong to the key", ErrBadRequest, node)
+		return fmt.Errorf("%w: node id %s does not match the key", ErrBadRequest, node)
 	}
 	return nil
 }

@@ -10,13 +10,13 @@ import (
 	"fmt"
 )
 
-// A sealed secret is
+// A sealed secret has the layout
 //
-//	version (1 byte) | key's fingerprint (8) | nonce (12) | ciphertext | tag (16)
+//	version (1 byte) | key fingerprint (8) | nonce (12) | ciphertext | tag (16)
 //
-// Version 1 is AES-256-GCM under the key-encryption key itself. Everything before
-// the ciphertext and the name that the secret is sealed under are authenticated
-// with it. Another algorithm, or another way to find the key, is another version.
+// Version 1 is AES-256-GCM directly under the key-encryption key. The header and the
+// secret's name are authenticated too. Changing the algorithm or the key derivation
+// requires a new version.
 const (
 	sealVersion     = 1
 	fingerprintSize = 8
@@ -24,11 +24,11 @@ const (
 	sealHeader      = 1 + fingerprintSize
 )
 
-// Seal encrypts a secret with a key-encryption key for the replicated state. Only
-// Unseal with the same key and name opens it, so that one secret cannot be put in
-// another's place. A name says what kind of secret it is too.
+// Seal encrypts a secret for storage in the replicated state. Unseal needs the same key
+// and name, so one secret cannot be substituted for another. The name should include
+// the kind of secret.
 //
-// The nonce is random, which is safe for 2^32 secrets under one key.
+// The nonce is random, which is safe for up to 2^32 secrets per key.
 func Seal(kek []byte, name string, secret []byte) ([]byte, error) {
 	aead, err := newAEAD(kek)
 	if err != nil {
@@ -41,14 +41,14 @@ func Seal(kek []byte, name string, secret []byte) ([]byte, error) {
 	return aead.Seal(sealed, sealed[sealHeader:], secret, sealContext(sealed, name)), nil
 }
 
-// Unseal opens what Seal made. The error is ErrOtherKey or ErrSealBroken.
+// Unseal decrypts the output of Seal. It fails with ErrOtherKey or ErrSealBroken.
 func Unseal(kek []byte, name string, sealed []byte) ([]byte, error) {
 	aead, err := newAEAD(kek)
 	if err != nil {
 		return nil, fmt.Errorf("unseal secret: %w", err)
 	}
 	if len(sealed) < sealHeader+nonceSize+aead.Overhead() || sealed[0] != sealVersion {
-		return nil, fmt.Errorf("unseal secret: %w: unknown form", ErrSealBroken)
+		return nil, fmt.Errorf("unseal secret: %w: unknown format", ErrSealBroken)
 	}
 	if !bytes.Equal(sealed[1:sealHeader], fingerprint(kek)) {
 		return nil, fmt.Errorf("unseal secret: %w", ErrOtherKey)
@@ -73,14 +73,14 @@ func newAEAD(kek []byte) (cipher.AEAD, error) {
 	return cipher.NewGCM(block)
 }
 
-// fingerprint names a key-encryption key without telling anything about it.
+// fingerprint identifies a key-encryption key without revealing it.
 func fingerprint(kek []byte) []byte {
 	mac := hmac.New(sha256.New, kek)
 	mac.Write([]byte("covey key-encryption key fingerprint"))
 	return mac.Sum(nil)[:fingerprintSize]
 }
 
-// sealContext is what is authenticated besides the ciphertext.
+// sealContext returns the additional authenticated data.
 func sealContext(sealed []byte, name string) []byte {
 	return append(bytes.Clone(sealed[:sealHeader]), name...)
 }

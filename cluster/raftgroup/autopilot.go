@@ -15,16 +15,15 @@ import (
 // maxTrailing is how many entries a healthy member may be behind.
 const maxTrailing = 250
 
-// manager keeps the right nodes in the right roles for one leadership. Autopilot
-// watches health, promotes, demotes and removes what the owner no longer knows,
-// by the decisions of votes.go; it never adds, so standbys are kept by a loop
-// here.
+// manager assigns roles for the duration of one leadership. Autopilot monitors health
+// and carries out the promotions, demotions and removals planned in votes.go. It never
+// adds servers, so manager has its own loop for standbys.
 type manager struct {
 	g     *Group
-	ctx   context.Context // the leadership; bounds changes that autopilot makes
+	ctx   context.Context // canceled when leadership is lost
 	pilot *autopilot.Autopilot
 	probe *prober
-	turn  int // which observer is asked first, so that one that fails does not block others
+	turn  int // rotates through the observers, so that a failing one cannot block the rest
 }
 
 var (
@@ -33,8 +32,8 @@ var (
 	_ autopilot.Raft                   = (*pilotRaft)(nil)
 )
 
-// manageMembers is leader work; it returns when the leadership has ended and
-// autopilot with it.
+// manageMembers runs on the leader. It returns after leadership is lost and autopilot
+// has stopped.
 func (g *Group) manageMembers(ctx context.Context) {
 	t := g.cfg.Timings
 	m := &manager{g: g, ctx: ctx, probe: newProber(g)}
@@ -59,12 +58,13 @@ func (g *Group) manageMembers(ctx context.Context) {
 	}
 }
 
-// change bounds one change of roles, hooks included.
+// changeContext returns the context for one role change, including its hooks.
 func (m *manager) change() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(m.ctx, 3*m.g.cfg.Timings.RPC)
 }
 
-// keepStandbys makes at most one change: an address, a removal or an addition.
+// reconcileStandbys makes at most one change: an address update, a removal or an
+// addition.
 func (m *manager) keepStandbys() {
 	all := m.candidates(m.pilot.GetState())
 	if all == nil {
@@ -79,7 +79,7 @@ func (m *manager) keepStandbys() {
 		all[i].healthy = all[i].healthy || all[i].role == Observer
 	}
 	if remove, add := planStandbys(all, m.g.cfg.Timings.Replace); remove == "" && add == "" {
-		return // nothing to do, even if every observer is within reach
+		return // nothing to do even if every observer is reachable
 	}
 	m.reach(ctx, all)
 	remove, add := planStandbys(all, m.g.cfg.Timings.Replace)
@@ -91,11 +91,10 @@ func (m *manager) keepStandbys() {
 	}
 }
 
-// reachMax is how many observers are asked per round.
+// pingsPerRound is how many observers are pinged per round.
 const reachMax = 3
 
-// reach marks the observers that answer, out of a few. It is the next ones' turn
-// in the next round.
+// pingObservers pings the next few observers and marks the reachable ones healthy.
 func (m *manager) reach(ctx context.Context, all []candidate) {
 	var observers []int
 	for i, c := range all {
@@ -115,15 +114,15 @@ func (m *manager) reach(ctx context.Context, all []candidate) {
 	m.turn++
 }
 
-// report logs a change that did not happen. The end of the leadership is no news.
+// report logs a failed change, unless leadership was lost.
 func (m *manager) report(err error, id NodeID) {
 	if err != nil && m.ctx.Err() == nil {
-		m.g.log.Warn().Err(err).Str("peer", string(id)).Msg("role not changed")
+		m.g.log.Warn().Err(err).Str("peer", string(id)).Msg("failed to change role")
 	}
 }
 
-// updateAddress records the new address of a member that moved. Nobody needs it
-// while the owner's list is there; a member that restarts without a quorum does.
+// updateAddress writes a member's new address to the Raft configuration. Config.Servers
+// normally supplies it, but a member that restarts without a quorum needs this copy.
 func (m *manager) updateAddress(ctx context.Context, all []candidate) bool {
 	for _, member := range m.g.Members() {
 		for _, c := range all {
@@ -141,8 +140,8 @@ func (m *manager) updateAddress(ctx context.Context, all []candidate) bool {
 	return false
 }
 
-// candidates joins what the owner knows with what autopilot sees. It is nil while
-// either knows nothing, so that nothing is decided then.
+// candidates merges Config.Servers with autopilot's health data. If either is missing
+// it returns nil, so that no decision is made.
 func (m *manager) candidates(state *autopilot.State) []candidate {
 	servers := m.g.cfg.Servers()
 	if len(servers) == 0 || state == nil || state.Leader == "" {
@@ -190,9 +189,8 @@ func (m *manager) FetchServerStats(ctx context.Context, _ map[raft.ServerID]*aut
 	return m.probe.askAll(ctx)
 }
 
-// KnownServers implements autopilot.ApplicationIntegration: the members among the
-// owner's servers. All of them count as alive, because only the leader's own
-// contact may say otherwise.
+// KnownServers implements autopilot.ApplicationIntegration. It reports every server as
+// alive, because only the leader's own probes may declare one dead.
 func (m *manager) KnownServers() map[raft.ServerID]*autopilot.Server {
 	known := make(map[raft.ServerID]*autopilot.Server)
 	add := func(s Server) {
@@ -213,8 +211,8 @@ func (m *manager) KnownServers() map[raft.ServerID]*autopilot.Server {
 	return known
 }
 
-// RemoveFailedServer implements autopilot.ApplicationIntegration. The filter below
-// lets no failed server through.
+// RemoveFailedServer implements autopilot.ApplicationIntegration. It is never called;
+// see FilterFailedServerRemovals.
 func (m *manager) RemoveFailedServer(*autopilot.Server) {}
 
 // GetServerExt implements autopilot.Promoter.
@@ -246,9 +244,9 @@ func (m *manager) CalculatePromotionsAndDemotions(_ *autopilot.Config, s *autopi
 	}
 }
 
-// FilterFailedServerRemovals implements autopilot.Promoter. Only servers that the
-// owner removed go, and only without a vote: planVotes takes it first. Silence
-// alone removes nobody.
+// FilterFailedServerRemovals implements autopilot.Promoter. It allows removing only
+// non-voters that are no longer in Config.Servers; planVotes demotes such servers
+// first. Being unreachable is never enough.
 func (m *manager) FilterFailedServerRemovals(_ *autopilot.Config, _ *autopilot.State, f *autopilot.FailedServers) *autopilot.FailedServers {
 	if len(m.g.cfg.Servers()) == 0 {
 		return &autopilot.FailedServers{}
@@ -256,9 +254,8 @@ func (m *manager) FilterFailedServerRemovals(_ *autopilot.Config, _ *autopilot.S
 	return &autopilot.FailedServers{StaleNonVoters: f.StaleNonVoters}
 }
 
-// checkMajority asks all voters again, right before one gets or loses its vote,
-// because the plan was made from what was heard a while ago: a voter may have died
-// since. The change must leave a live majority.
+// checkMajority verifies that a promotion or demotion leaves a live majority. It probes
+// the voters again, because one may have died since the plan was made.
 func (m *manager) checkMajority(ctx context.Context, id NodeID, votes bool) error {
 	ctx, cancel := context.WithTimeout(ctx, m.g.cfg.Timings.Dial)
 	defer cancel()
@@ -272,12 +269,12 @@ func (m *manager) checkMajority(ctx context.Context, id NodeID, votes bool) erro
 		return ok && stats.LastContact >= 0
 	}
 	if !safe(voters, alive) {
-		return fmt.Errorf("change the vote of %s: too few of voters %v answer", id, voters)
+		return fmt.Errorf("change the vote of %s: too few of the voters %v are reachable", id, voters)
 	}
 	return nil
 }
 
-// serverIDs speaks Raft's names.
+// serverIDs converts node IDs to Raft server IDs.
 func serverIDs(ids []NodeID) []raft.ServerID {
 	out := make([]raft.ServerID, 0, len(ids))
 	for _, id := range ids {
@@ -286,8 +283,8 @@ func serverIDs(ids []NodeID) []raft.ServerID {
 	return out
 }
 
-// pilotRaft leads autopilot's changes through the group's own methods, with their
-// hooks and their order.
+// pilotRaft routes autopilot's changes through Group, so that they are serialized and
+// run the hooks.
 type pilotRaft struct {
 	*raft.Raft
 	m *manager
@@ -327,11 +324,11 @@ func (p *pilotRaft) LeadershipTransferToServer(id raft.ServerID, _ raft.ServerAd
 	return ended{p.m.g.TransferLeadership(ctx, NodeID(id))}
 }
 
-// ended is a future that is over.
+// doneFuture is a future that has already completed.
 type ended struct{ err error }
 
 // Error implements raft.Future.
 func (e ended) Error() error { return e.err }
 
-// Index implements raft.IndexFuture; autopilot does not ask for it.
+// Index implements raft.IndexFuture. Autopilot does not use it.
 func (e ended) Index() uint64 { return 0 }

@@ -11,20 +11,19 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// FSM is the replicated state. Apply, Snapshot and Restore are never called at
-// the same time as each other.
+// FSM is a replicated state machine. Its methods are never called concurrently.
 type FSM interface {
-	// Apply applies a committed entry and returns what the proposer gets. It must
-	// be deterministic and must keep data unchanged; it may keep a reference.
+	// Apply applies a committed entry and returns the result for the proposer. It must
+	// be deterministic. It may retain data but must not modify it.
 	Apply(index Index, data []byte) any
-	// Snapshot captures the state quickly; Apply waits for it.
+	// Snapshot captures the state. It blocks Apply, so it must be fast.
 	Snapshot() (Snapshot, error)
-	// Restore replaces the whole state by what a Snapshot wrote. The state
-	// includes every entry up to and including index.
+	// Restore replaces the state with a snapshot that covers all entries up to and
+	// including index.
 	Restore(index Index, r io.Reader) error
 }
 
-// Snapshot is a captured state. Write runs while later entries are applied.
+// Snapshot is a point-in-time state. Write runs concurrently with Apply.
 type Snapshot interface {
 	// Write streams the state. It may be called once.
 	Write(w io.Writer) error
@@ -32,27 +31,29 @@ type Snapshot interface {
 	Release()
 }
 
-// Timings are the group's clocks. A test profile shortens them together.
+// Timings holds the group's intervals and timeouts.
 type Timings struct {
-	// Heartbeat is how long a follower waits for the leader before it campaigns.
-	// Too low: elections when a machine is busy. Too high: a dead leader is missed
-	// for longer.
+	// Heartbeat is how long a follower waits for the leader before it campaigns. A low
+	// value causes elections on busy machines; a high one delays failover.
 	Heartbeat time.Duration
 	// Election is how long a candidate waits before it campaigns again.
 	Election time.Duration
-	// Lease is how long a leader leads without a majority; at most Heartbeat.
+	// Lease is how long a leader stays in office without hearing from a majority. It
+	// must not exceed Heartbeat.
 	Lease time.Duration
-	// RPC bounds each request between members; a snapshot gets it per 256 KiB.
+	// RPC is the timeout of a request between members. For snapshots it applies per 256
+	// KiB.
 	RPC time.Duration
-	// Dial bounds connecting to a member, so that a healed partition is noticed.
+	// Dial is the connect timeout. It determines how soon a healed partition is
+	// noticed.
 	Dial time.Duration
-	// Health is the time between two looks at the members' health, and Reconcile
-	// the time between two rounds of changes to who votes.
+	// Health is the interval between health checks, and Reconcile the interval between
+	// rounds of role changes.
 	Health, Reconcile time.Duration
 	// Stable is how long a standby must have been healthy to be promoted.
 	Stable time.Duration
-	// Replace is how long the leader's own contact with a member must have failed
-	// before another takes its place.
+	// Replace is how long a member must be unreachable from the leader before it is
+	// replaced.
 	Replace time.Duration
 }
 
@@ -72,26 +73,26 @@ func DefaultTimings() Timings {
 	}
 }
 
-// Limits bound what can pile up.
+// Limits bounds the group's resource use.
 type Limits struct {
-	// Proposals and Reads are how many may be in flight on this node. Above it
-	// callers get ErrOverloaded. A tenth of Proposals more is kept for ProposeSystem.
+	// Proposals and Reads limit the requests in flight on this node. Further requests
+	// fail with ErrOverloaded. ProposeSystem has an extra tenth of Proposals to itself.
 	Proposals, Reads int
-	// EntryBytes is the largest entry.
+	// EntryBytes is the maximum entry size.
 	EntryBytes int
 	// CacheBytes bounds the log entries kept in memory for followers and observers.
 	CacheBytes int
-	// SnapshotEntries and SnapshotBytes are how much log may gather before a
-	// snapshot is taken; the first one reached counts.
+	// SnapshotEntries and SnapshotBytes trigger a snapshot when the log has grown by
+	// either amount.
 	SnapshotEntries uint64
 	SnapshotBytes   int64
-	// TrailingEntries and TrailingBytes are how much log is left behind a snapshot
-	// for members that are a little late; the first one reached counts.
+	// TrailingEntries and TrailingBytes limit how much log is retained after a snapshot
+	// for lagging members. The tighter limit applies.
 	TrailingEntries uint64
 	TrailingBytes   int64
 }
 
-// DefaultLimits returns limits for small, rare entries.
+// DefaultLimits returns limits for small, infrequent entries.
 func DefaultLimits() Limits {
 	return Limits{
 		Proposals:       256,
@@ -105,23 +106,22 @@ func DefaultLimits() Limits {
 	}
 }
 
-// DiskConfig sets the watch over the disk.
+// DiskConfig configures disk monitoring.
 type DiskConfig struct {
-	// StallMax is how long one write may hang before the process is ended.
+	// StallMax is how long a write may hang before the process exits.
 	StallMax time.Duration
-	// FullMax is how long the disk may stay full before the process is ended.
+	// FullMax is how long the disk may stay full before the process exits.
 	FullMax time.Duration
-	// Reserve is the size of the file that is given up when the disk is full, so
-	// that the group can still write while space is made. 0 keeps none.
+	// Reserve is the size of a file that is deleted when the disk fills, so that the
+	// group can keep writing while space is freed. 0 disables it.
 	Reserve int64
-	// Low is the soft watermark: with less free space clients' proposals are
-	// refused. 0 switches it off.
+	// Low is the free-space watermark below which client proposals are rejected. 0
+	// disables it.
 	Low int64
-	// Free tells the free bytes of the file system that holds a directory; nil
-	// asks the system.
+	// Free returns the free bytes on dir's file system. Nil asks the operating system.
 	Free func(dir string) (int64, error)
-	// Wrap, if set, replaces the log store below the watch. Tests inject faults
-	// with it.
+	// Wrap, if set, wraps the log store underneath the disk monitor. Tests use it to
+	// inject faults.
 	Wrap func(LogStore) LogStore
 }
 
@@ -135,45 +135,46 @@ func DefaultDisk() DiskConfig {
 	}
 }
 
-// Config holds all that Open needs. Start from DefaultConfig.
+// Config configures a Group. Start from DefaultConfig.
 type Config struct {
-	// Name tells groups apart in logs, metrics and on the peer port, where the
-	// group serves the protocols "covey-raft-<name>" and "covey-stat-<name>".
+	// Name identifies the group in logs and metrics, and in its peer port protocols
+	// "covey-raft-<name>" and "covey-stat-<name>".
 	Name string
-	// Dir holds the group's files; it is created. One process at a time.
+	// Dir holds the group's files and is created if necessary. Only one process can use
+	// it at a time.
 	Dir string
-	// ID is this node.
+	// ID is this node's ID.
 	ID NodeID
 	// Advertise is this node's own peer address.
 	Advertise string
-	// FSM is the replicated state, empty: Open restores it.
+	// FSM is an empty in-memory state machine, which Open restores.
 	FSM FSM
-	// DiskFSM is the replicated state if it is kept on disk; one of the two is set. The
-	// caller opens and closes it around the group.
+	// DiskFSM is an on-disk state machine. Set exactly one of FSM and DiskFSM. The
+	// caller opens it before the group and closes it afterward.
 	DiskFSM DiskFSM
 	// Mux is the peer port.
 	Mux *Mux
 	// SegmentedLog keeps entries in append-only files, which is faster than a B-tree for a
 	// group that writes often. It cannot change after the group's directory is created.
 	SegmentedLog bool
-	// Beside is another group of this node, on the same disk, that outlives this one. They
-	// share the watermark and the reserve, and Disk must be the same. May be nil.
+	// ShareDiskWith, if set, is a longer-lived group on the same disk. The two share
+	// the watermark and the reserve file, and must have the same Disk settings.
 	Beside *Group
 
-	// Servers returns the nodes that may hold a role, from replicated state. It is
-	// called often, from several goroutines, and must not block. Addresses of
-	// members are looked up in it; an empty result means unknown and changes nothing.
+	// Servers returns the nodes that may hold a role and their addresses, from the
+	// replicated state. It is called often and concurrently, and must not block. An
+	// empty result means unknown and causes no changes.
 	Servers func() []Server
-	// BeforeChange, if set, is called on the leader before a role changes; an error
-	// postpones the change. It may block until its context ends.
+	// BeforeChange, if set, is called on the leader before a role change. An error
+	// postpones the change. It may block until its context is done.
 	BeforeChange func(context.Context, Change) error
 	// AfterChange, if set, is called on the leader after a role changed.
 	AfterChange func(context.Context, Change)
-	// ManualMembership leaves all changes of roles to the caller.
+	// ManualMembership disables automatic role changes.
 	ManualMembership bool
 
-	// Exit ends the process; it is called at most once, with the reason, when the
-	// disk is beyond hope. Required.
+	// Exit terminates the process after an unrecoverable disk failure. It is called at
+	// most once. Required.
 	Exit func(reason error)
 
 	Timings    Timings
@@ -182,7 +183,7 @@ type Config struct {
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer
 
-	// vouchAfter replaces the transport's patience in tests of it.
+	// heartbeatWait overrides the transport's default in tests.
 	vouchAfter time.Duration
 }
 
@@ -196,7 +197,7 @@ func DefaultConfig() Config {
 	}
 }
 
-// Validate reports every problem of the configuration.
+// Validate returns an error that lists every invalid field.
 func (c *Config) Validate() error {
 	var errs []error
 	need := func(ok bool, format string, args ...any) {
@@ -208,7 +209,7 @@ func (c *Config) Validate() error {
 	need(c.Dir != "", "Dir is empty")
 	need(c.ID != "", "ID is empty")
 	need(c.Advertise != "", "Advertise is empty")
-	need((c.FSM != nil) != (c.DiskFSM != nil), "not one of FSM and DiskFSM is set")
+	need((c.FSM != nil) != (c.DiskFSM != nil), "exactly one of FSM and DiskFSM must be set")
 	need(c.Mux != nil, "Mux is nil")
 	need(c.Exit != nil, "Exit is nil")
 	need(c.Servers != nil, "Servers is nil")
@@ -219,8 +220,8 @@ func (c *Config) Validate() error {
 	return nil
 }
 
-// validate reports every problem. Raft would refuse most of them too, but one at a
-// time and after the stores were opened.
+// validate reports all invalid timings. Raft would reject most of them too, but one at
+// a time and only after the stores are open.
 func (t *Timings) validate() error {
 	var errs []error
 	for _, d := range []struct {
@@ -239,20 +240,19 @@ func (t *Timings) validate() error {
 	} {
 		// Raft itself refuses election timings under 5 ms.
 		if d.d < 5*time.Millisecond {
-			errs = append(errs, fmt.Errorf("field Timings.%s is %v, under 5ms", d.name, d.d))
+			errs = append(errs, fmt.Errorf("field Timings.%s is %v, must be at least 5ms", d.name, d.d))
 		}
 	}
 	if t.Lease > t.Heartbeat {
-		errs = append(errs, fmt.Errorf("field Timings.Lease %v is above Heartbeat %v", t.Lease, t.Heartbeat))
+		errs = append(errs, fmt.Errorf("field Timings.Lease %v exceeds Heartbeat %v", t.Lease, t.Heartbeat))
 	}
 	if t.Election < t.Heartbeat {
-		errs = append(errs, fmt.Errorf("field Timings.Election %v is under Heartbeat %v", t.Election, t.Heartbeat))
+		errs = append(errs, fmt.Errorf("field Timings.Election %v is less than Heartbeat %v", t.Election, t.Heartbeat))
 	}
 	return errors.Join(errs...)
 }
 
-// validate refuses a bound of zero, which would mean "nothing" here and "no bound"
-// to a reader.
+// validate rejects zero limits, which could be mistaken for "unlimited".
 func (l *Limits) validate() error {
 	var errs []error
 	for _, n := range []struct {
@@ -269,23 +269,23 @@ func (l *Limits) validate() error {
 		{"TrailingBytes", l.TrailingBytes},
 	} {
 		if n.n <= 0 {
-			errs = append(errs, fmt.Errorf("limit %s is %d, not above 0", n.name, n.n))
+			errs = append(errs, fmt.Errorf("limit %s is %d, must be positive", n.name, n.n))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// validate accepts zero where it switches something off.
+// validate accepts zero where it disables a feature.
 func (d *DiskConfig) validate() error {
 	var errs []error
 	if d.StallMax <= 0 {
-		errs = append(errs, fmt.Errorf("field Disk.StallMax is %v, not above 0", d.StallMax))
+		errs = append(errs, fmt.Errorf("field Disk.StallMax is %v, must be positive", d.StallMax))
 	}
 	if d.FullMax <= 0 {
-		errs = append(errs, fmt.Errorf("field Disk.FullMax is %v, not above 0", d.FullMax))
+		errs = append(errs, fmt.Errorf("field Disk.FullMax is %v, must be positive", d.FullMax))
 	}
 	if d.Reserve < 0 || d.Low < 0 {
-		errs = append(errs, fmt.Errorf("one of Disk.Reserve %d and Disk.Low %d is below 0", d.Reserve, d.Low))
+		errs = append(errs, fmt.Errorf("fields Disk.Reserve (%d) and Disk.Low (%d) must not be negative", d.Reserve, d.Low))
 	}
 	return errors.Join(errs...)
 }

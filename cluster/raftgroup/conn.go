@@ -10,16 +10,16 @@ import (
 // PeerConn is a connection between two nodes.
 type PeerConn interface {
 	net.Conn
-	// Peer is the node at the other end; empty for a client of an AnyPeer protocol.
+	// Peer returns the remote node, or "" for a client of an AnyPeer protocol.
 	Peer() NodeID
 	// ConnectionState returns the details of the TLS session.
 	ConnectionState() tls.ConnectionState
 }
 
-// PeerOf returns the node at the other end of a connection that came from a Mux,
-// also when the connection was wrapped by something with a NetConn method.
+// PeerOf returns the remote node of a Mux connection. It unwraps connections that have
+// a NetConn method.
 func PeerOf(c net.Conn) (NodeID, bool) {
-	for range 8 { // wrappers wrap wrappers, but not without end
+	for range 8 { // limit the unwrapping depth
 		switch v := c.(type) {
 		case PeerConn:
 			return v.Peer(), v.Peer() != ""
@@ -32,7 +32,7 @@ func PeerOf(c net.Conn) (NodeID, bool) {
 	return "", false
 }
 
-// keepAlive finds a peer that vanished while the connection was idle.
+// keepAlive detects dead peers on idle connections.
 var keepAlive = net.KeepAliveConfig{
 	Enable:   true,
 	Idle:     5 * time.Second,
@@ -40,12 +40,12 @@ var keepAlive = net.KeepAliveConfig{
 	Count:    3,
 }
 
-// userTimeout is how long sent bytes may stay unacknowledged before the kernel
-// gives the connection up. It tells a dead link from a slow peer: a peer whose
-// disk stalls still acknowledges.
+// userTimeout is how long data may go unacknowledged before the kernel drops the
+// connection. It distinguishes a dead link from a slow peer, whose kernel still
+// acknowledges.
 const userTimeout = 4 * time.Second
 
-// peerConn is the Mux's connection. onClose lets its listener forget it.
+// peerConn implements PeerConn. onClose removes it from its listener.
 type peerConn struct {
 	*tls.Conn
 	peer    NodeID
@@ -60,8 +60,8 @@ func newConn(c *tls.Conn, peer NodeID) *peerConn { return &peerConn{Conn: c, pee
 // Peer implements PeerConn.
 func (c *peerConn) Peer() NodeID { return c.peer }
 
-// Close closes the connection; the second call does nothing. The underlying
-// socket goes first when the peer does not read, so Close never waits for it.
+// Close closes the connection without waiting for a peer that has stopped reading. It
+// is idempotent.
 func (c *peerConn) Close() error {
 	var err error
 	c.once.Do(func() {
@@ -75,12 +75,12 @@ func (c *peerConn) Close() error {
 	return err
 }
 
-// listener queues the finished connections of one protocol.
+// listener queues the authenticated connections for one protocol.
 type listener struct {
 	mux    *Mux
 	proto  string
 	policy PeerPolicy
-	queue  chan *peerConn // capacity Backlog; never closed, done says the end
+	queue  chan *peerConn // capacity Backlog; never closed
 	done   chan struct{}
 
 	mu     sync.Mutex
@@ -88,7 +88,7 @@ type listener struct {
 	conns  map[*peerConn]struct{} // delivered and not yet closed
 }
 
-// newListener makes a listener that the Mux already knows or is about to.
+// newListener returns a listener. The caller registers it with the Mux.
 func newListener(m *Mux, proto string, policy PeerPolicy) *listener {
 	return &listener{
 		mux:    m,
@@ -100,7 +100,7 @@ func newListener(m *Mux, proto string, policy PeerPolicy) *listener {
 	}
 }
 
-// deliver hands a connection over; false means that nobody takes it.
+// deliver queues a connection. It returns false if the listener is closed or full.
 func (l *listener) deliver(c *peerConn) bool {
 	c.onClose = l.release
 	l.mu.Lock()
@@ -117,7 +117,7 @@ func (l *listener) deliver(c *peerConn) bool {
 	}
 }
 
-// release forgets a connection that was closed by its user.
+// release stops tracking a closed connection.
 func (l *listener) release(c *peerConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -12,12 +12,11 @@ import (
 	"github.com/covey-dev/covey/internal/boltfile"
 )
 
-// diskWatch stands between Raft and its store. It ends the process when a write
-// hangs or the disk stays full, and gives up the reserve file when it fills. Reads
-// pass through.
+// diskWatch wraps the log store and monitors writes. It releases the reserve file when
+// the disk fills, and exits the process if a write hangs or the disk stays full.
 //
-// Raft panics when it cannot store its term, so those small writes wait for space
-// here; appends fail after one more try, and a leader then steps down.
+// Raft panics if it cannot store its term, so stable store writes wait for space.
+// Appends fail after one retry, which makes a leader step down.
 type diskWatch struct {
 	LogStore
 	cfg     DiskConfig
@@ -35,15 +34,15 @@ type diskWatch struct {
 	mu       sync.Mutex
 	next     uint64
 	inFlight map[uint64]time.Time // start of each running write
-	// fullSince is the first write that was refused for lack of room, zero while they
-	// succeed. overdue ends the process for it.
+	// fullSince is when writes started failing for lack of space, or zero. overdue
+	// fires FullMax later.
 	fullSince time.Time
 	overdue   *time.Timer
 }
 
 var _ LogStore = (*diskWatch)(nil)
 
-// newDiskWatch wraps a store. It costs nothing while nothing is written.
+// newDiskWatch wraps a store. It does no work while the store is idle.
 func newDiskWatch(inner LogStore, dir string, space *diskSpace, exit func(error)) *diskWatch {
 	return &diskWatch{
 		LogStore: inner, cfg: space.cfg, dir: dir, log: space.log, exit: exit, space: space,
@@ -51,7 +50,7 @@ func newDiskWatch(inner LogStore, dir string, space *diskSpace, exit func(error)
 	}
 }
 
-// close ends the watching and lets a write that waits for room fail.
+// close stops monitoring and fails any write that is waiting for space.
 func (w *diskWatch) close() { w.stopped.Do(func() { close(w.stop) }) }
 
 // StoreLog implements raft.LogStore.
@@ -62,7 +61,7 @@ func (w *diskWatch) StoreLogs(logs []*raft.Log) error {
 	store := func() error { return w.LogStore.StoreLogs(logs) }
 	err := w.try(store)
 	if boltfile.Full(err) {
-		w.space.giveUp(err) // or another group did it a moment ago
+		w.space.giveUp(err) // another group may have just released it, so retry regardless
 		err = w.try(store)
 	}
 	return err
@@ -83,12 +82,12 @@ func (w *diskWatch) SetUint64(key []byte, val uint64) error {
 	return w.retryUntilSpace(func() error { return w.LogStore.SetUint64(key, val) })
 }
 
-// retryUntilSpace repeats a write that met a full disk until it succeeds or the watch ends.
+// retryUntilSpace retries a monitored write while the disk is full, until w is closed.
 func (w *diskWatch) retryUntilSpace(write func() error) error {
 	return w.room(func() error { return w.try(write) }, w.stop)
 }
 
-// room repeats a write that met a full disk until it succeeds or stop is closed.
+// retryWhileFull retries write while the disk is full, until stop is closed.
 func (w *diskWatch) room(write func() error, stop <-chan struct{}) error {
 	for {
 		err := write()
@@ -106,7 +105,7 @@ func (w *diskWatch) room(write func() error, stop <-chan struct{}) error {
 	}
 }
 
-// try runs one write and keeps the books on it.
+// try runs one write and records its duration and outcome.
 func (w *diskWatch) try(write func() error) error {
 	start := time.Now()
 	w.mu.Lock()
@@ -114,8 +113,8 @@ func (w *diskWatch) try(write func() error) error {
 	id := w.next
 	w.inFlight[id] = start
 	w.mu.Unlock()
-	// A process that was stopped for a while finds all timers due when it goes on, so
-	// the write gets a moment more.
+	// All timers fire together when a suspended process resumes, so allow the write a
+	// short grace period.
 	hangs := time.AfterFunc(w.cfg.StallMax, func() {
 		time.AfterFunc(w.cfg.StallMax/20, func() { w.checkHanging(id) })
 	})
@@ -160,7 +159,7 @@ func (w *diskWatch) stalled() time.Duration {
 	return longest
 }
 
-// checkHanging ends the process if a write that should have ended runs on.
+// checkHanging exits the process if the given write is still running.
 func (w *diskWatch) checkHanging(id uint64) {
 	w.mu.Lock()
 	start, hangs := w.inFlight[id]
@@ -170,12 +169,12 @@ func (w *diskWatch) checkHanging(id uint64) {
 	}
 }
 
-// checkFull ends the process if there has been no room since a write was refused.
+// checkFull exits the process if the disk has stayed full since a write failed.
 func (w *diskWatch) checkFull() {
 	w.mu.Lock()
 	since := w.fullSince
 	if since.IsZero() || w.space.roomAfter(since) {
-		// Room again, though perhaps nothing has been written since.
+		// Space was freed, even if nothing has been written since.
 		w.notFullLocked()
 		w.mu.Unlock()
 		return
@@ -184,7 +183,7 @@ func (w *diskWatch) checkFull() {
 	w.end(fmt.Errorf("the disk of %s has been full for %v", w.dir, time.Since(since).Round(time.Millisecond)))
 }
 
-// end asks for the end of the process once, unless the watch has ended.
+// fatal calls exit at most once, and not after close.
 func (w *diskWatch) end(reason error) {
 	select {
 	case <-w.stop:
@@ -192,7 +191,7 @@ func (w *diskWatch) end(reason error) {
 	default:
 	}
 	w.exited.Do(func() {
-		w.log.Error().Err(reason).Msg("disk beyond hope, ending the process")
+		w.log.Error().Err(reason).Msg("unrecoverable disk failure, exiting")
 		w.exit(reason)
 	})
 }

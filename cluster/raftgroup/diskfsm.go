@@ -12,45 +12,46 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// DiskFSM is replicated state that is on this node's disk already, and may be large: it
-// is not read at start, and a snapshot of it only notes how far it is. The whole state
-// travels when a member is too far behind for the log, and into backups. Apply and
-// Restore are never called at the same time as each other; the rest is, at any time.
+// DiskFSM is a state machine that keeps its own, possibly large, state on disk. It is
+// not reloaded at startup, and its snapshots record only the applied index. The full
+// state is copied only for backups and for members too far behind to catch up from the
+// log.
+//
+// Apply and Restore are never called concurrently. The other methods may be called at
+// any time.
 type DiskFSM interface {
-	// Applied returns the last entry that is in the state.
+	// Applied returns the index of the last applied entry.
 	Applied() Index
-	// Sync returns when all that was applied is on disk. Until then the log keeps it.
+	// Sync makes all applied entries durable. The log retains them until then.
 	Sync() error
-	// Apply applies committed entries in order and returns one result for each, for
-	// those who proposed them. An error means that nothing was
-	// changed. While the disk is full it is called again with the same entries; any
-	// other error halts this member: see ErrHalted.
+	// Apply applies committed entries in order and returns one result per entry. On
+	// error it must change nothing. A disk-full error is retried with the same entries;
+	// any other error halts this member (see ErrHalted).
 	Apply(entries []Entry) ([]any, error)
-	// Copy begins a consistent copy of the whole state, while entries are applied.
+	// Copy starts a consistent copy of the state without blocking Apply.
 	Copy() (Copy, error)
-	// Restore replaces the whole state by a copy, all or nothing, and has Applied
-	// return index from then on.
+	// Restore atomically replaces the state with a copy and sets the applied index.
 	Restore(index Index, r io.Reader) error
 }
 
-// Copy is a DiskFSM's whole state at one moment.
+// Copy is a point-in-time copy of a DiskFSM's state.
 type Copy interface {
-	// Index is the last entry that is in it.
+	// Index returns the last entry that the copy includes.
 	Index() Index
-	// Size is exactly how many bytes WriteTo writes.
+	// Size returns the exact number of bytes that WriteTo writes.
 	Size() int64
 	io.WriterTo
-	// Close is called exactly once, perhaps without a WriteTo.
+	// Close is called exactly once, whether or not WriteTo was called.
 	io.Closer
 }
 
-// diskBridge is Raft's state machine over a DiskFSM.
+// diskAdapter adapts a DiskFSM to raft.FSM.
 type diskBridge struct {
 	*applyProgress
 	fsm DiskFSM
-	// retryUntilSpace repeats a write until there is room for it.
+	// retryUntilSpace retries a write while the disk is full.
 	retryUntilSpace func(write func() error) error
-	// mark makes a marker of a snapshot whose state is in the FSM now.
+	// mark replaces an installed snapshot with a marker.
 	mark func(*raft.SnapshotMeta) error
 
 	once   sync.Once
@@ -66,7 +67,7 @@ func newDiskBridge(fsm DiskFSM, insist func(func() error) error, mark func(*raft
 	}
 }
 
-// halt ends the applying. What was applied stays good for reads.
+// halt stops applying entries. The state remains readable.
 func (b *diskBridge) halt(err error) {
 	b.once.Do(func() {
 		b.cause = fmt.Errorf("%w: %w", ErrHalted, err)
@@ -74,7 +75,7 @@ func (b *diskBridge) halt(err error) {
 	})
 }
 
-// stopped returns why nothing is applied any more, or nil.
+// stopped returns the reason for the halt, or nil.
 func (b *diskBridge) stopped() error {
 	select {
 	case <-b.halted:
@@ -87,8 +88,8 @@ func (b *diskBridge) stopped() error {
 // Apply implements raft.FSM.
 func (b *diskBridge) Apply(l *raft.Log) any { return b.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch implements raft.BatchingFSM. After a restart Raft hands over what the state
-// has already; nobody waits for those results.
+// ApplyBatch implements raft.BatchingFSM. It skips already applied entries, which Raft
+// replays after a restart.
 func (b *diskBridge) ApplyBatch(logs []*raft.Log) []any {
 	results := make([]any, len(logs))
 	entries, places := make([]Entry, 0, len(logs)), make([]int, 0, len(logs))
@@ -107,7 +108,7 @@ func (b *diskBridge) ApplyBatch(logs []*raft.Log) []any {
 			return err
 		})
 		if err == nil && len(answers) != len(entries) {
-			err = fmt.Errorf("%d entries have %d results", len(entries), len(answers))
+			err = fmt.Errorf("%d entries produced %d results", len(entries), len(answers))
 		}
 		if err != nil {
 			b.halt(err)
@@ -128,11 +129,11 @@ func (b *diskBridge) ApplyBatch(logs []*raft.Log) []any {
 	return results
 }
 
-// halted is what a proposer gets from a member that applies nothing any more.
+// halted is the result of every proposal on a halted member.
 type halted struct{ error }
 
-// Snapshot implements raft.FSM. The state is on disk, so there is nothing to capture but
-// how far it is. A halted member must keep its log.
+// Snapshot implements raft.FSM. The state is already on disk, so it records only the
+// applied index. It fails on a halted member, which must keep its log.
 func (b *diskBridge) Snapshot() (raft.FSMSnapshot, error) {
 	if err := b.stopped(); err != nil {
 		return nil, err
@@ -153,7 +154,7 @@ func (b *diskBridge) Restore(r io.ReadCloser) error {
 		return err
 	}
 	if s.live != nil {
-		return nil // this member's own state, as an offline repair reads it
+		return nil // offline recovery is reading this member's own state
 	}
 	if err := b.install(s, r); err != nil {
 		return err
@@ -163,12 +164,12 @@ func (b *diskBridge) Restore(r io.ReadCloser) error {
 	return nil
 }
 
-// install puts a state that came from elsewhere into the FSM. It may include more than
-// the snapshot says, as it was copied later.
+// install loads a received state into the FSM. The state was copied after the snapshot
+// was taken, so it may be ahead of the snapshot's index.
 func (b *diskBridge) install(s *snapshotReader, r io.Reader) error {
 	kind, index, err := readHeader(r)
 	if err == nil && kind != wholeState {
-		err = errors.New("it holds no state")
+		err = errors.New("snapshot contains no state")
 	}
 	if err == nil {
 		err = b.fsm.Restore(max(index, s.index), r)
@@ -179,13 +180,13 @@ func (b *diskBridge) install(s *snapshotReader, r io.Reader) error {
 	return b.mark(s.meta)
 }
 
-// Every stored snapshot of a DiskFSM begins with its kind and the last entry that is in
-// the state.
+// Every stored DiskFSM snapshot starts with a header that holds its kind and applied
+// index.
 const (
 	headerSize = 16
-	// markedState is in the FSM; nothing follows.
+	// markedState means that the state is in the FSM and nothing follows the header.
 	markedState = "coveymk1"
-	// wholeState follows.
+	// fullState means that the full state follows the header.
 	wholeState = "coveyst1"
 )
 
@@ -200,12 +201,12 @@ func readHeader(r io.Reader) (kind string, index Index, err error) {
 	}
 	kind = string(b[:8])
 	if kind != markedState && kind != wholeState {
-		return "", 0, errors.New("read snapshot header: it is not of a state on disk")
+		return "", 0, errors.New("read snapshot header: not a DiskFSM snapshot")
 	}
 	return kind, Index(binary.BigEndian.Uint64(b[8:])), nil
 }
 
-// marker is a snapshot that says only what the state on disk includes.
+// marker is a snapshot that holds only the applied index.
 type marker Index
 
 // Persist implements raft.FSMSnapshot.
@@ -217,8 +218,8 @@ func (m marker) Persist(sink raft.SnapshotSink) error {
 // Release implements raft.FSMSnapshot.
 func (marker) Release() {}
 
-// Halted returns why this member applies nothing any more, or nil. It is not ready for
-// anything but reads then.
+// Halted returns the reason this member stopped applying entries, or nil. A halted
+// member can only serve reads.
 func (g *Group) Halted() error {
 	if g.disk == nil {
 		return nil
@@ -226,8 +227,8 @@ func (g *Group) Halted() error {
 	return g.disk.stopped()
 }
 
-// stepDownLoop keeps a halted member from leading: it would accept what it cannot answer. It
-// ends with ctx.
+// stepDownLoop keeps a halted member from leading, because it would accept proposals
+// that it cannot apply. It runs until ctx is done.
 func (g *Group) stepDownLoop(ctx context.Context) error {
 	if g.disk == nil {
 		return nil
@@ -242,9 +243,9 @@ func (g *Group) stepDownLoop(ctx context.Context) error {
 	defer tick.Stop()
 	for {
 		if g.IsLeader() {
-			// Nobody to hand over to is possible, and then nobody is served.
+			// If there is no other voter, the group stays unavailable.
 			if err := g.transfer(ctx, ""); err != nil {
-				g.log.Warn().Err(err).Msg("halted member still leads")
+				g.log.Warn().Err(err).Msg("halted member failed to transfer leadership")
 			}
 		}
 		select {

@@ -19,32 +19,32 @@ import (
 )
 
 const (
-	// segmentBytes is when entries go on in a new file. Old ones are deleted as a whole.
+	// segmentBytes is the size at which a new segment is started. Compaction deletes
+	// whole segments.
 	segmentBytes = 16 << 20
 	// bufferBytes is the largest buffer that is kept between writes.
 	bufferBytes = 1 << 20
-	// frameSize is what precedes an entry: its size and its checksum.
+	// frameSize is the size of the length and checksum that precede an entry.
 	frameSize = 8
-	// fieldsSize is what an entry has beside its data.
+	// fieldsSize is the size of an entry's fixed fields.
 	fieldsSize = 29
 )
 
-// entryLog keeps entries one behind the other in files: one write and one sync for as many
-// as come at once, where a tree in a file syncs twice and writes whole pages. Entries
-// follow each other without a gap.
+// entryLog stores consecutive entries in append-only segment files. A batch costs one
+// write and one sync, whereas a B-tree syncs twice and writes whole pages.
 type entryLog struct {
 	dir string
-	// covered returns the last entry that the newest snapshot includes. Entries may be
-	// missing up to there; nil is anywhere.
+	// covered returns the index of the newest snapshot. Gaps are allowed up to that
+	// index, or anywhere if covered is nil.
 	covered func() (uint64, error)
 
-	writing sync.Mutex // one write at a time; guards torn and buffer
-	torn    bool       // there may be something behind the end: of a failed write, or cut off
-	buffer  []byte     // of the last write, for the next one
+	writing sync.Mutex // serializes writes; guards torn and buffer
+	torn    bool       // a failed write or truncation may have left bytes after the last entry
+	buffer  []byte     // reused between writes
 
 	mu       sync.RWMutex // guards the rest, and is not held while entries are written
 	segments []*segment
-	first    uint64 // entries before it are gone, though the first file may have them
+	first    uint64 // earlier entries are deleted, even if still in the first file
 }
 
 var _ raft.LogStore = (*entryLog)(nil)
@@ -53,12 +53,13 @@ var _ raft.LogStore = (*entryLog)(nil)
 type segment struct {
 	file  *os.File
 	first uint64
-	ends  []int64 // where each entry ends
+	ends  []int64 // end offset of each entry
 }
 
 func (s *segment) next() uint64 { return s.first + uint64(len(s.ends)) }
 
-// begins returns where an entry begins, or the end of the last.
+// offset returns the file offset of an entry. For s.next() it is the end of the last
+// entry.
 func (s *segment) begins(index uint64) int64 {
 	if index == s.first {
 		return 0
@@ -66,9 +67,10 @@ func (s *segment) begins(index uint64) int64 {
 	return s.ends[index-s.first-1]
 }
 
-// openEntries opens the log in a directory. A write that a crash cut off can only be at the
-// end, and nobody was told of it. What is there is synced: Raft does not write again what it
-// finds, and the process may have died between a write and its sync.
+// openEntries opens the log in dir. It tolerates a torn write at the very end, which
+// was never acknowledged. It syncs the existing data, because the process may have
+// crashed between a write and its sync, and Raft does not rewrite entries that it
+// finds.
 func openEntries(dir string) (*entryLog, error) {
 	files, err := os.ReadDir(dir)
 	if err != nil {
@@ -101,7 +103,7 @@ func openEntries(dir string) (*entryLog, error) {
 	return l, nil
 }
 
-// openSegment finds the entries of a file and reports whether nothing else is in it.
+// openSegment indexes a segment file and reports whether it ends cleanly.
 func openSegment(path string) (s *segment, whole bool, err error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -109,7 +111,7 @@ func openSegment(path string) (s *segment, whole bool, err error) {
 	}
 	s = &segment{}
 	if _, err := fmt.Sscanf(filepath.Base(path), "%d.log", &s.first); err != nil {
-		return nil, false, fmt.Errorf("name of %s: %w", path, err)
+		return nil, false, fmt.Errorf("parse name of %s: %w", path, err)
 	}
 	at := 0
 	for {
@@ -125,7 +127,7 @@ func openSegment(path string) (s *segment, whole bool, err error) {
 	return s, at == len(data), err
 }
 
-// appendEntry appends an entry in its frame.
+// appendEntry appends a framed entry to b.
 func appendEntry(b []byte, l *raft.Log) []byte {
 	begin := len(b)
 	b = append(b, make([]byte, frameSize)...)
@@ -143,7 +145,8 @@ func appendEntry(b []byte, l *raft.Log) []byte {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// decodeEntry reads the entry that b begins with and returns its size. Its data is part of b.
+// decodeEntry decodes the first entry in b and returns its size. The entry's data
+// aliases b.
 func decodeEntry(b []byte, out *raft.Log) (size int, ok bool) {
 	if len(b) < frameSize+fieldsSize {
 		return 0, false
@@ -199,12 +202,12 @@ func (l *entryLog) GetLog(index uint64, out *raft.Log) error {
 		return fmt.Errorf("read entry %d: %w", index, err)
 	}
 	if _, ok := decodeEntry(data, out); !ok {
-		return fmt.Errorf("%w: entry %d is not what was written", ErrDamaged, index)
+		return fmt.Errorf("%w: entry %d is corrupt", ErrDamaged, index)
 	}
 	return nil
 }
 
-// find returns the place of the segment with an entry.
+// find returns the position of the segment that contains index.
 func (l *entryLog) find(index uint64) int {
 	i, found := slices.BinarySearchFunc(l.segments, index, func(s *segment, index uint64) int { return cmp.Compare(s.first, index) })
 	if found {
@@ -216,9 +219,8 @@ func (l *entryLog) find(index uint64) int {
 // StoreLog implements raft.LogStore.
 func (l *entryLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
 
-// StoreLogs implements raft.LogStore. Entries that are there already are replaced, with all
-// behind them. Entries behind a gap come after a state that was installed, which includes all
-// before.
+// StoreLogs implements raft.LogStore. Overwriting an entry discards all later ones. A
+// gap means that a snapshot was installed, so all earlier entries are discarded.
 func (l *entryLog) StoreLogs(entries []*raft.Log) error {
 	if len(entries) == 0 {
 		return nil
@@ -267,8 +269,8 @@ func (l *entryLog) StoreLogs(entries []*raft.Log) error {
 	return nil
 }
 
-// mayMiss refuses a gap that no snapshot covers. Raft makes one if it could not write again
-// what it had cut off, and then leads.
+// checkGap rejects a gap that no snapshot covers. Raft creates one if it truncates the
+// log, fails to append, and then becomes leader.
 func (l *entryLog) mayMiss(first, last uint64) error {
 	if l.covered == nil {
 		return nil
@@ -278,26 +280,26 @@ func (l *entryLog) mayMiss(first, last uint64) error {
 		err = fmt.Errorf("the snapshot ends at %d", covered)
 	}
 	if err != nil {
-		return fmt.Errorf("write entries behind %d: %d to %d are missing: %w", first-1, first, last, err)
+		return fmt.Errorf("write entries after %d: %d to %d are missing: %w", first-1, first, last, err)
 	}
 	return nil
 }
 
-// tail returns the segment that takes the next entry, with nothing behind its end.
+// tail returns the segment for the next entry, with any torn write removed.
 func (l *entryLog) tail(next uint64) (*segment, error) {
 	if n := len(l.segments); n > 0 {
 		s := l.segments[n-1]
 		end := s.begins(s.next())
 		if l.torn {
 			if err := errors.Join(s.file.Truncate(end), s.file.Sync()); err != nil {
-				return nil, fmt.Errorf("cut off half an entry: %w", err)
+				return nil, fmt.Errorf("truncate torn entry: %w", err)
 			}
 			l.torn = false
 		}
 		if end < segmentBytes && s.next() == next {
 			return s, nil
 		}
-		if end == 0 { // begun for an entry that never came
+		if end == 0 { // created for an entry that was never written
 			l.mu.Lock()
 			err := l.drop(n - 1)
 			l.mu.Unlock()
@@ -308,10 +310,10 @@ func (l *entryLog) tail(next uint64) (*segment, error) {
 	}
 	file, err := os.OpenFile(filepath.Join(l.dir, fmt.Sprintf("%020d.log", next)), os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("begin a file of the log: %w", err)
+		return nil, fmt.Errorf("create log segment: %w", err)
 	}
 	if err := fsync.SyncDir(l.dir); err != nil {
-		return nil, errors.Join(fmt.Errorf("begin a file of the log: %w", err), file.Close(), os.Remove(file.Name()))
+		return nil, errors.Join(fmt.Errorf("create log segment: %w", err), file.Close(), os.Remove(file.Name()))
 	}
 	s := &segment{file: file, first: next}
 	l.mu.Lock()
@@ -320,7 +322,7 @@ func (l *entryLog) tail(next uint64) (*segment, error) {
 	return s, nil
 }
 
-// DeleteRange implements raft.LogStore, for the beginning or the end of the log.
+// DeleteRange implements raft.LogStore. It can delete only a prefix or a suffix.
 func (l *entryLog) DeleteRange(first, last uint64) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
@@ -335,7 +337,7 @@ func (l *entryLog) remove(first, last uint64) error {
 	case end == 0 || last < l.first || first > end:
 		return nil
 	case first > l.first && last < end:
-		return fmt.Errorf("delete entries %d to %d: others follow", first, last)
+		return fmt.Errorf("delete entries %d to %d: range is in the middle of the log", first, last)
 	case last >= end:
 		return l.cut(max(first, l.first))
 	}
@@ -348,7 +350,8 @@ func (l *entryLog) remove(first, last uint64) error {
 	return nil
 }
 
-// cut removes the entries from one on, the newest first: what stays never has a gap.
+// truncate removes all entries starting at from. It deletes the newest first, so a
+// crash cannot leave a gap.
 func (l *entryLog) cut(from uint64) error {
 	for n := len(l.segments) - 1; n >= 0 && (l.segments[n].first >= from || from == l.first); n-- {
 		if err := l.drop(n); err != nil {
@@ -356,19 +359,19 @@ func (l *entryLog) cut(from uint64) error {
 		}
 	}
 	if len(l.segments) > 0 {
-		// The next write removes them from the file. Until then a restart finds them again,
-		// as if nothing had been cut.
+		// The next write truncates the file. A restart before then brings the entries
+		// back.
 		s := l.segments[len(l.segments)-1]
 		s.ends, l.torn = s.ends[:from-s.first], true
 	}
 	return nil
 }
 
-// drop deletes a file.
+// drop deletes segment i.
 func (l *entryLog) drop(i int) error {
 	s := l.segments[i]
 	if err := os.Remove(s.file.Name()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("delete a file of the log: %w", err)
+		return fmt.Errorf("delete log segment: %w", err)
 	}
 	if l.segments = slices.Delete(l.segments, i, i+1); len(l.segments) == 0 {
 		l.first = 0

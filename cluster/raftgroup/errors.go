@@ -6,20 +6,20 @@ import (
 )
 
 var (
-	// ErrOverloaded is returned when the bound on proposals or reads in flight is
-	// reached. Nothing was started; retry after a moment.
+	// ErrOverloaded is returned when too many proposals or reads are in flight. Nothing
+	// was started; retry shortly.
 	ErrOverloaded = errors.New("too many proposals in flight")
 
-	// ErrOutcomeUnknown is returned when leadership was lost, the group closed or
-	// the caller's context ended while an entry was on its way. It may be applied
-	// later or never. Ask the state, or propose it again under the same id.
+	// ErrOutcomeUnknown is returned if leadership is lost, the group is closed or the
+	// context is done while an entry is in flight. The entry may still be applied.
+	// Check the state, or retry with the same ID.
 	ErrOutcomeUnknown = errors.New("outcome of the proposal is unknown")
 
-	// ErrDiskLow is returned to clients while the leader's disk is below the soft
-	// watermark. Nothing was started; space must be made first.
+	// ErrDiskLow is returned for client proposals while the leader's free space is
+	// below the watermark. Nothing was started; free some space first.
 	ErrDiskLow = errors.New("disk space is below the watermark")
 
-	// ErrTooLarge is returned for an entry above Limits.EntryBytes.
+	// ErrTooLarge is returned for an entry larger than Limits.EntryBytes.
 	ErrTooLarge = errors.New("proposal is too large")
 
 	// ErrClosed is returned after Close, or before Run.
@@ -41,21 +41,21 @@ var (
 	// run with it: wipe its data directory and let it join as a new node.
 	ErrDamaged = errors.New("stored state is damaged")
 
-	// ErrHalted means that this member's DiskFSM could not apply an entry, so that it
-	// applies none any more and hands leadership over. Reads of its old state go on. A
-	// restart tries again, perhaps with a newer release or another disk.
+	// ErrHalted means that this member's DiskFSM failed to apply an entry. The member
+	// stops applying and gives up leadership, but still serves reads of its old state.
+	// It tries again after a restart, for example with a newer release or another disk.
 	ErrHalted = errors.New("this member stopped applying the log")
 
-	// ErrUnknownProtocol is returned by a handshake that offers no protocol with a
-	// listener.
+	// ErrUnknownProtocol is returned when none of the protocols offered in a handshake
+	// has a listener.
 	ErrUnknownProtocol = errors.New("no listener for the protocol")
 
-	// ErrWrongPeer is wrapped when the node that answered is not the expected one.
+	// ErrWrongPeer means that a dial reached a different node than expected.
 	ErrWrongPeer = errors.New("peer is not the expected node")
 )
 
-// NotLeaderError says who leads, as far as this node knows. The proposal was not
-// started. ID is empty while there is no leader.
+// NotLeaderError means that a proposal was not started because this node is not the
+// leader. ID is the leader, or empty if none is known.
 type NotLeaderError struct {
 	ID   NodeID
 	Addr string
@@ -64,10 +64,10 @@ type NotLeaderError struct {
 // Error describes the leader.
 func (e *NotLeaderError) Error() string {
 	if e.ID == "" {
-		return "not the leader, and none is known"
+		return "not the leader; no leader is known"
 	}
-	return fmt.Sprintf("not the leader, which is %s at %s", e.ID, e.Addr)
+	return fmt.Sprintf("not the leader; the leader is %s at %s", e.ID, e.Addr)
 }
 
-// Unwrap makes errors.Is(err, ErrNotLeader) hold.
+// Unwrap returns ErrNotLeader.
 func (e *NotLeaderError) Unwrap() error { return ErrNotLeader }

@@ -112,28 +112,27 @@ func (s *fileStore) Close() error {
 	return errors.Join(s.segments.Close(), s.file.Close())
 }
 
-// logCache keeps the newest log entries in memory, bounded in bytes, for
-// followers and observers, who all ask for the same ones. Raft's own cache is
-// bounded by a count, which says nothing about memory.
+// logCache keeps the newest entries in memory, since all followers and observers read
+// the same ones. Unlike Raft's own cache, it is limited by bytes rather than by count.
 type logCache struct {
 	LogStore
 	max int
 
 	mu     sync.RWMutex
 	bytes  int
-	oldest uint64 // entries oldest..newest are held without a gap; 0 when empty
+	oldest uint64 // the cache holds exactly oldest..newest; 0 when empty
 	newest uint64
 	held   map[uint64]*raft.Log
 }
 
 var _ LogStore = (*logCache)(nil)
 
-// newLogCache starts empty: after a restart the file answers first.
+// newLogCache returns an empty cache in front of inner.
 func newLogCache(inner LogStore, max int) *logCache {
 	return &logCache{LogStore: inner, max: max, held: make(map[uint64]*raft.Log)}
 }
 
-// entrySize is what an entry costs in memory, roughly.
+// entrySize estimates an entry's memory use.
 func entrySize(l *raft.Log) int { return len(l.Data) + len(l.Extensions) + 128 }
 
 // GetLog implements raft.LogStore. The entry's data is shared with the cache.
@@ -151,7 +150,7 @@ func (c *logCache) GetLog(index uint64, out *raft.Log) error {
 // StoreLog implements raft.LogStore.
 func (c *logCache) StoreLog(l *raft.Log) error { return c.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs implements raft.LogStore. Only what is on disk enters the cache.
+// StoreLogs implements raft.LogStore. It caches entries only once they are on disk.
 func (c *logCache) StoreLogs(logs []*raft.Log) error {
 	if err := c.LogStore.StoreLogs(logs); err != nil {
 		return err
@@ -168,7 +167,7 @@ func (c *logCache) StoreLogs(logs []*raft.Log) error {
 // newest always stays, however large.
 func (c *logCache) addLocked(l *raft.Log) {
 	if c.oldest != 0 && l.Index != c.newest+1 {
-		// A gap or a rewritten suffix: what is held may be stale.
+		// After a gap or a rewritten suffix, cached entries may be stale.
 		c.clearLocked()
 	}
 	if c.oldest == 0 {
@@ -184,8 +183,7 @@ func (c *logCache) addLocked(l *raft.Log) {
 	}
 }
 
-// clearLocked forgets everything. Rewritten suffixes are rare, so nothing finer is
-// worth its mistakes.
+// clearLocked empties the cache. Rewrites are too rare to justify finer invalidation.
 func (c *logCache) clearLocked() {
 	clear(c.held)
 	c.bytes, c.oldest, c.newest = 0, 0, 0

@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// applyProgress remembers how far the state got, which Raft's own applied index does not
-// tell: that one counts what was handed over, not what was done.
+// applyProgress tracks the last entry that the FSM has applied. Raft's own applied
+// index also counts entries that are merely queued for it.
 type applyProgress struct {
 	mu      sync.Mutex
 	applied Index
@@ -22,8 +22,7 @@ func newTally(applied Index) *applyProgress {
 	return &applyProgress{applied: applied, changed: make(chan struct{})}
 }
 
-// advance records that the state includes index, with so many entries more, and
-// wakes everybody who waits.
+// advance records newly applied entries up to index and wakes all waiters.
 func (t *applyProgress) advance(index Index, entries uint64, size int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -41,21 +40,21 @@ func (t *applyProgress) progress() (Index, <-chan struct{}) {
 	return t.applied, t.changed
 }
 
-// sinceSnapshot returns what gathered since the last snapshot was started.
+// sinceSnapshot returns how much was applied since the last snapshot started.
 func (t *applyProgress) sinceSnapshot() (entries uint64, bytes int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.count, t.bytes
 }
 
-// saved begins to count anew.
+// resetCounts resets the counters after a snapshot.
 func (t *applyProgress) saved() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.count, t.bytes = 0, 0
 }
 
-// bridge is Raft's state machine: it passes everything to the injected FSM.
+// fsmAdapter adapts an FSM to raft.FSM.
 type bridge struct {
 	*applyProgress
 	fsm FSM
@@ -72,9 +71,9 @@ func (b *bridge) Apply(l *raft.Log) any {
 	return result
 }
 
-// StoreConfiguration implements raft.ConfigurationStore. The state does not care,
-// but Raft snapshots only what the state machine has seen, and refuses to snapshot
-// while the newest entry is a configuration that it has not.
+// StoreConfiguration implements raft.ConfigurationStore. The FSM ignores
+// configurations, but Raft refuses to snapshot until the state machine has seen the
+// latest one.
 func (b *bridge) StoreConfiguration(index uint64, _ raft.Configuration) {
 	b.advance(Index(index), 1, 0)
 }
@@ -104,8 +103,7 @@ func (b *bridge) Restore(r io.ReadCloser) error {
 	return nil
 }
 
-// opened unwraps the reader that our snapshot store opened; Raft counts bytes
-// around it.
+// unwrapSnapshot extracts our snapshotReader from Raft's byte-counting wrapper.
 func opened(r io.ReadCloser) (*snapshotReader, error) {
 	for {
 		switch v := r.(type) {
@@ -114,20 +112,19 @@ func opened(r io.ReadCloser) (*snapshotReader, error) {
 		case raft.ReadCloserWrapper:
 			r = v.WrappedReadCloser()
 		default:
-			return nil, fmt.Errorf("restore state: snapshot of unknown origin %T", r)
+			return nil, fmt.Errorf("restore state: unexpected snapshot reader %T", r)
 		}
 	}
 }
 
-// persister writes a captured state into Raft's sink.
+// persister adapts a Snapshot to raft.FSMSnapshot.
 type persister struct {
 	Snapshot
 }
 
 var _ raft.FSMSnapshot = (*persister)(nil)
 
-// Persist implements raft.FSMSnapshot. Raft cancels the sink on an error and
-// closes it again after success, which does nothing.
+// Persist implements raft.FSMSnapshot. Raft cancels or closes the sink itself.
 func (p *persister) Persist(sink raft.SnapshotSink) error {
 	if err := p.Write(sink); err != nil {
 		return fmt.Errorf("write state: %w", err)

@@ -17,45 +17,44 @@ import (
 	"github.com/covey-dev/covey/internal/logadapt"
 )
 
-// Group is this node's member of one Raft group. Safe for concurrent use.
+// Group is this node's member of a Raft group. It is safe for concurrent use.
 type Group struct {
 	cfg     Config
 	log     zerolog.Logger
 	metrics *groupMetrics
 
 	fsm           raft.FSM
-	disk          *diskBridge    // fsm, if it is one
-	applyProgress *applyProgress // how far fsm is
+	disk          *diskBridge    // same as fsm for a DiskFSM, otherwise nil
+	applyProgress *applyProgress // progress of fsm
 	space         *diskSpace
 	watch         *diskWatch
 	store         *logCache
-	file          *fileStore // below watch
+	file          *fileStore // wrapped by watch
 	snapshots     snapshots
 	addresses     *addresses
 	transport     *transport
 	raft          *raft.Raft
 
-	proposals chan struct{} // one token per client proposal in flight
-	system    chan struct{} // one per other proposal
-	reads     chan struct{} // one per linearizable read
-	change    chan struct{} // one token: one membership change at a time
-	compact   chan struct{} // one token: one snapshot at a time
+	proposals chan struct{} // semaphore for client proposals
+	system    chan struct{} // semaphore for system proposals
+	reads     chan struct{} // semaphore for linearizable reads
+	change    chan struct{} // serializes membership changes
+	compact   chan struct{} // serializes snapshots
 
 	waitsMu sync.RWMutex   // held to add to waits, and to close closing
-	waits   sync.WaitGroup // goroutines that wait for Raft's answers
+	waits   sync.WaitGroup // goroutines waiting on Raft futures
 
 	leading   *leadership
 	running   atomic.Bool
 	closing   chan struct{} // closed when Close begins
-	ended     chan struct{} // closed when Raft has given its last answer
+	ended     chan struct{} // closed once no more futures will complete
 	closeOnce sync.Once
 	closeErr  error
 }
 
-// Open opens the directory, restores the FSM from the newest snapshot and takes
-// part in the group: as an empty server, which waits until a leader adds it, if
-// the directory is new. Close ends it. Work for leaders, snapshots and changes of
-// who votes happen in Run.
+// Open opens the group's directory, restores the FSM from the newest snapshot and
+// starts Raft. With a new directory, the node waits for a leader to add it. Leader
+// work, snapshots and voter management start with Run. The caller must call Close.
 func Open(cfg Config) (*Group, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -64,7 +63,7 @@ func Open(cfg Config) (*Group, error) {
 		return nil, fmt.Errorf("open group %s: %w", cfg.Name, err)
 	}
 	g := newGroup(cfg)
-	// Undone last-in-first-out if a later step fails.
+	// If a step fails, undo the earlier ones in reverse order.
 	undo := []func() error{func() error { g.leading.close(); return nil }}
 	fail := func(err error) (*Group, error) {
 		for i := len(undo) - 1; i >= 0; i-- {
@@ -104,7 +103,7 @@ func Open(cfg Config) (*Group, error) {
 	return g, nil
 }
 
-// newGroup makes the parts that need nothing from outside and cannot fail.
+// newGroup initializes the fields that need no I/O.
 func newGroup(cfg Config) *Group {
 	g := &Group{
 		cfg:       cfg,
@@ -124,13 +123,13 @@ func newGroup(cfg Config) *Group {
 	return g
 }
 
-// raftProto is the protocol of Raft's own requests.
+// raftProto returns the protocol name for Raft RPCs.
 func raftProto(name string) string { return "covey-raft-" + name }
 
-// statProto is the protocol of the leader's questions for health.
+// statProto returns the protocol name for health probes.
 func statProto(name string) string { return "covey-stat-" + name }
 
-// openStores builds the tower of stores: file, injected fault, watch, cache.
+// openStores layers the stores: file, fault injection, disk monitor, cache.
 func (g *Group) openStores() error {
 	file, err := openLog(g.cfg.Dir, g.cfg.SegmentedLog)
 	if err != nil {
@@ -160,8 +159,8 @@ func (g *Group) openStores() error {
 	return nil
 }
 
-// openState puts the state under Raft. One on disk first takes what was received before a
-// crash and not taken over.
+// openState connects the state machine to Raft. For a DiskFSM it first finishes any
+// snapshot install that a crash interrupted.
 func (g *Group) openState() error {
 	if g.cfg.DiskFSM == nil {
 		b := newBridge(g.cfg.FSM)
@@ -176,10 +175,12 @@ func (g *Group) openState() error {
 	return nil
 }
 
-// retryUntilSpace repeats a write to the state until the disk has room or the group is closed.
+// retryUntilSpace retries a state machine write until the disk has space or the group
+// is closed.
 func (g *Group) retryUntilSpace(write func() error) error { return g.watch.room(write, g.closing) }
 
-// closeStores ends the watch first, so that nothing waits for room.
+// closeStores closes the disk monitor first, to release writes that are waiting for
+// space.
 func (g *Group) closeStores() error {
 	g.watch.close()
 	if g.cfg.Beside == nil {
@@ -200,18 +201,18 @@ func (g *Group) raftConfig() *raft.Config {
 	// Snapshots are taken by snapshotLoop, which also counts bytes.
 	c.SnapshotInterval = 24 * time.Hour
 	c.SnapshotThreshold = 1 << 62
-	// A removed or demoted server stays up; its owner decides what it becomes.
+	// Keep running when removed or demoted. The caller decides what happens next.
 	c.ShutdownOnRemove = false
 	c.NoLegacyTelemetry = true
-	// A state on disk is there already.
+	// A DiskFSM already has its state.
 	c.NoSnapshotRestoreOnStart = g.cfg.DiskFSM != nil
 	c.NotifyCh = g.leading.notify
 	c.Logger = logadapt.NewHCLog(g.log, "raft")
 	return c
 }
 
-// Bootstrap founds the group with this node as its only voter. It is the only
-// way a group comes into being, and is done once in a cluster's life.
+// Bootstrap creates the group with this node as its only voter. It must be called on
+// exactly one node, once in the cluster's lifetime.
 func (g *Group) Bootstrap() error {
 	err := g.raft.BootstrapCluster(raft.Configuration{Servers: []raft.Server{{
 		Suffrage: raft.Voter,
@@ -241,18 +242,17 @@ func (g *Group) campaign() error {
 	return nil
 }
 
-// HasState reports whether a directory holds a group: whether Open would resume
-// it. It opens nothing.
+// HasState reports whether dir contains a group that Open would resume.
 func HasState(dir string) bool {
 	info, err := os.Stat(filepath.Join(dir, logFile))
 	return err == nil && info.Size() > 0
 }
 
-// Run does the group's work until ctx ends or the group is closed, and returns
-// when all of it has ended. It may be called once.
+// Run runs the group's background tasks until ctx is done or the group is closed, and
+// waits for them to exit. It may be called only once.
 func (g *Group) Run(ctx context.Context) error {
 	if !g.running.CompareAndSwap(false, true) {
-		return fmt.Errorf("run group %s: already run", g.cfg.Name)
+		return fmt.Errorf("run group %s: Run was already called", g.cfg.Name)
 	}
 	if !g.cfg.ManualMembership {
 		g.leading.add(g.manageMembers)
@@ -282,24 +282,24 @@ func (g *Group) Run(ctx context.Context) error {
 	return nil
 }
 
-// Close leaves without telling anybody: transfer leadership before. It ends Run,
-// stops Raft and closes the stores; it may be called before Run, twice and
-// concurrently. Proposals in flight end with ErrOutcomeUnknown.
+// Close stops Run and Raft and closes the stores. It does not notify peers, so transfer
+// leadership first. Proposals in flight fail with ErrOutcomeUnknown. Close may be
+// called before Run, repeatedly and concurrently.
 func (g *Group) Close() error {
 	g.closeOnce.Do(func() {
 		g.waitsMu.Lock()
 		close(g.closing)
 		g.waitsMu.Unlock()
-		// Raft forgets questions that are queued when it stops, and whoever waits for
-		// one would wait for ever. So it first answers those under way: it commits
-		// them, or finds within a lease that it leads no more.
+		// Raft never completes futures that are still queued at shutdown. Wait for
+		// pending ones first: they either commit, or fail when the leader lease
+		// expires.
 		t := g.cfg.Timings
 		g.awaitAnswers(t.Election + 2*t.Lease + time.Second)
 		g.transport.pipes.close()
 		err := g.raft.Shutdown().Error()
 		err = errors.Join(err, g.transport.Close())
 		if !g.awaitAnswers(time.Second) {
-			g.log.Warn().Msg("closed with questions that raft never answered")
+			g.log.Warn().Msg("closed with raft futures still pending")
 		}
 		close(g.ended)
 		g.leading.close()
@@ -309,11 +309,11 @@ func (g *Group) Close() error {
 	return g.closeErr
 }
 
-// awaitAnswers waits for the goroutines that wait for Raft, but not for ever;
-// false means that some still do.
+// awaitFutures waits up to limit for pending Raft futures and reports whether they all
+// completed.
 func (g *Group) awaitAnswers(limit time.Duration) bool {
 	done := make(chan struct{})
-	// Ends with the last answer.
+	// Exits when the last future completes.
 	go func() {
 		g.waits.Wait()
 		close(done)

@@ -9,25 +9,25 @@ import (
 	"github.com/covey-dev/covey/internal/backoff"
 )
 
-// leadership turns Raft's notifications into contexts. Raft blocks until its
-// notification is taken, so they are drained at once, whatever the work does.
+// leadership turns Raft's leader notifications into contexts. Raft blocks until a
+// notification is received, so a dedicated goroutine drains them.
 type leadership struct {
-	notify chan bool // written by Raft's main loop; drained from birth to close
+	notify chan bool // written by Raft's main loop
 	done   chan struct{}
 	wg     sync.WaitGroup
 
 	mu     sync.Mutex
 	works  []func(context.Context)
-	epoch  uint64 // counts the leaderships of this node
+	epoch  uint64 // number of times this node became leader
 	leads  bool
 	lost   chan struct{} // closed when the current leadership ends
 	signal chan struct{} // capacity 1: something changed
 }
 
-// newLeadership begins to drain at once, because Raft may notify before Run.
+// newLeadership starts draining immediately, because Raft may notify before Run.
 func newLeadership() *leadership {
 	l := &leadership{
-		notify: make(chan bool, 16), // so that a burst never waits for the scheduler
+		notify: make(chan bool, 16), // buffered so that a burst does not block Raft
 		done:   make(chan struct{}),
 		signal: make(chan struct{}, 1),
 	}
@@ -35,13 +35,13 @@ func newLeadership() *leadership {
 	return l
 }
 
-// close stops draining. Raft must have ended before, or it would block.
+// close stops draining. Shut Raft down first, or it could block.
 func (l *leadership) close() {
 	close(l.done)
 	l.wg.Wait()
 }
 
-// drain ends with close.
+// drain receives notifications until close is called.
 func (l *leadership) drain() {
 	for {
 		select {
@@ -53,12 +53,12 @@ func (l *leadership) drain() {
 	}
 }
 
-// set records a notification. It only takes a lock that is never held for long.
+// set records a notification. It blocks only briefly.
 func (l *leadership) set(leads bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.leads {
-		// Also when Raft says "leader" twice: it was lost in between.
+		// Two "leader" notifications in a row mean that leadership was lost in between.
 		close(l.lost)
 	}
 	l.leads = leads
@@ -72,15 +72,15 @@ func (l *leadership) set(leads bool) {
 	}
 }
 
-// current returns the number of the present leadership, its end, and whether
-// there is one.
+// current returns the current epoch, a channel that is closed when it ends, and whether
+// this node is the leader.
 func (l *leadership) current() (epoch uint64, lost <-chan struct{}, leads bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.epoch, l.lost, l.leads
 }
 
-// add registers work for the leaderships to come.
+// add registers work for future terms as leader.
 func (l *leadership) add(work func(context.Context)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -94,9 +94,8 @@ func (l *leadership) all() []func(context.Context) {
 	return slices.Clone(l.works)
 }
 
-// run runs all works once per leadership. Those of one leadership have returned
-// before those of the next start. ready is called first and says whether the
-// leadership is worth starting on.
+// run starts the registered work each time this node becomes leader, after the previous
+// run has returned. It calls ready first and skips the work if that fails.
 func (l *leadership) run(ctx context.Context, ready func(context.Context) error) error {
 	var seen uint64
 	for {
@@ -114,7 +113,7 @@ func (l *leadership) run(ctx context.Context, ready func(context.Context) error)
 	}
 }
 
-// lead spans one leadership and returns when it has ended and all works with it.
+// lead runs the registered work until leadership is lost, and waits for it to return.
 func (l *leadership) lead(ctx context.Context, lost <-chan struct{}, ready func(context.Context) error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -134,17 +133,17 @@ func (l *leadership) lead(ctx context.Context, lost <-chan struct{}, ready func(
 	works.Wait()
 }
 
-// LeaderWork registers work that this node does while it leads. It is run once
-// per leadership, after this node's state has caught up, under a context that ends
-// with the leadership; the next one waits until it has returned. Register before
-// Run. Work that returns early is not started again.
+// LeaderWork registers work to run each time this node becomes leader, once its state
+// has caught up. The context is canceled when leadership is lost, and the next run
+// waits for this one to return. Work that returns early is not restarted in the same
+// term. Call LeaderWork before Run.
 func (g *Group) LeaderWork(work func(context.Context)) { g.leading.add(work) }
 
-// Term returns the number of the newest leadership that this node has heard of, in the
-// whole group. No two leaderships have the same.
+// Term returns the latest Raft term that this node has seen. Each term has at most one
+// leader.
 func (g *Group) Term() uint64 { return g.raft.CurrentTerm() }
 
-// whenLeading makes a fresh leader's state current before its work starts.
+// catchUp waits until a new leader's state is current.
 func (g *Group) whenLeading(ctx context.Context) error {
 	g.metrics.leaderships.Inc()
 	for {
@@ -152,8 +151,7 @@ func (g *Group) whenLeading(ctx context.Context) error {
 		if err == nil || ctx.Err() != nil {
 			return errors.Join(err, ctx.Err())
 		}
-		// Refused for a moment, by overload or at the very start. The leadership
-		// ends the context if that is the reason.
+		// Retry transient failures. If leadership was lost, ctx is canceled.
 		if !backoff.Sleep(ctx, g.cfg.Timings.Heartbeat/10) {
 			return ctx.Err()
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// liveState reads a copy of a DiskFSM's state, behind a header.
+// liveState streams a header followed by a copy of a DiskFSM's state.
 type liveState struct {
 	copy Copy
 	open *atomic.Int32
@@ -20,12 +20,12 @@ type liveState struct {
 	begin  sync.Once
 	r      *io.PipeReader
 	w      *io.PipeWriter
-	ended  chan struct{} // closed when the goroutine that writes has ended
+	ended  chan struct{} // closed when the writer goroutine exits
 	closed sync.Once
 	err    error
 }
 
-// openLive begins a copy; open counts it until it is closed.
+// openLive starts a copy, which is counted in open until it is closed.
 func openLive(fsm DiskFSM, open *atomic.Int32) (*liveState, error) {
 	c, err := fsm.Copy()
 	if err != nil {
@@ -45,7 +45,7 @@ func (l *liveState) Read(p []byte) (int, error) {
 	return l.r.Read(p)
 }
 
-// write ends when all is read, or with Close.
+// write feeds the pipe until the copy is fully read or closed.
 func (l *liveState) write() {
 	defer close(l.ended)
 	_, err := l.w.Write(header(wholeState, l.copy.Index()))
@@ -67,11 +67,11 @@ func (l *liveState) Close() error {
 	return l.err
 }
 
-// mark replaces a stored state by a marker at the same place of the log: the FSM has it,
-// and two would take twice the room.
+// mark replaces a stored full snapshot with a marker at the same index. The FSM now has
+// the state, and keeping both would double the disk use.
 func (s snapshots) mark(meta *raft.SnapshotMeta) error {
-	<-time.After(2 * time.Millisecond) // the store names snapshots by the millisecond
-	// The store wants a transport to write addresses as releases before it did.
+	<-time.After(2 * time.Millisecond) // snapshot names have millisecond resolution
+	// The store needs a transport to encode peers in its legacy format.
 	_, legacy := raft.NewInmemTransport("")
 	sink, err := s.Create(meta.Version, meta.Index, meta.Term, meta.Configuration, meta.ConfigurationIndex, legacy)
 	if err != nil {
@@ -86,8 +86,8 @@ func (s snapshots) mark(meta *raft.SnapshotMeta) error {
 	return nil
 }
 
-// resume makes sure at start that the state on disk is what the newest snapshot says. One
-// that was received is taken over now if a crash came between.
+// resume checks at startup that the on-disk state is at least as new as the newest
+// snapshot. It finishes an install that a crash interrupted.
 func (b *diskBridge) resume(s snapshots) error {
 	meta, err := s.newest()
 	if err != nil || meta == nil {
@@ -105,7 +105,7 @@ func (b *diskBridge) resume(s snapshots) error {
 	has := b.fsm.Applied()
 	switch {
 	case kind == markedState && has < index:
-		return fmt.Errorf("%w: the state on disk ends at %d, but its snapshot says %d", ErrDamaged, has, index)
+		return fmt.Errorf("%w: the on-disk state is at index %d, but its snapshot is at %d", ErrDamaged, has, index)
 	case kind == markedState:
 		return nil
 	case has >= max(index, Index(meta.Index)):

@@ -9,17 +9,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// NodeID identifies a node for ever. It is the text that certificates carry and
-// the id of the node in every Raft group.
+// NodeID is a node's permanent ID, used in its certificate and in every Raft group.
 type NodeID string
 
 // Index is a position in a group's log. The first entry has index 1.
 type Index uint64
 
-// Role is a node's part in a group.
+// Role is a node's role in a group.
 type Role uint8
 
-// The roles of a node. An observer is no Raft member: it follows the feed.
+// The roles. An observer is not a Raft member and follows the feed instead.
 const (
 	Observer Role = iota
 	Standby
@@ -40,40 +39,39 @@ func (r Role) String() string {
 	}
 }
 
-// Server is a node as the group's owner knows it, from replicated state and never
-// from gossip.
+// Server describes a node that may hold a role. Servers come from the replicated state,
+// never from gossip.
 type Server struct {
-	// ID names the node.
+	// ID identifies the node.
 	ID NodeID
 	// Addr is the node's peer address, host:port.
 	Addr string
-	// Avoid says that the node should hold no role: it is draining or leaving.
-	// It keeps the one it has until another healthy node can take its place.
+	// Avoid marks a draining or leaving node. It keeps its role only until a healthy
+	// node can replace it.
 	Avoid bool
-	// Prefer puts the node first where several could take a role.
+	// Prefer gives the node priority when several could fill a role.
 	Prefer bool
 }
 
-// Change is one change of a node's role that the leader is about to make or has
-// made.
+// Change describes a change to a node's role.
 type Change struct {
 	Server Server
 	From   Role
 	To     Role
 }
 
-// Member is a server of the group's Raft configuration.
+// Member is a server in the group's Raft configuration.
 type Member struct {
 	ID   NodeID
 	Addr string
 	Role Role
 }
 
-// Members returns the servers of the newest configuration this node knows.
-// Observers are not in it.
+// Members returns the servers in this node's latest Raft configuration, which excludes
+// observers.
 func (g *Group) Members() []Member {
 	if g.raft == nil {
-		return nil // asked by the address book while Open is still at work
+		return nil // called by the address provider during Open
 	}
 	servers := g.raft.GetConfiguration().Configuration().Servers
 	members := make([]Member, 0, len(servers))
@@ -88,7 +86,7 @@ func (g *Group) Members() []Member {
 	return members
 }
 
-// voters returns the members that vote, as far as this node knows.
+// voters returns the voters in this node's latest configuration.
 func (g *Group) voters() []NodeID {
 	var ids []NodeID
 	for _, m := range g.Members() {
@@ -99,7 +97,7 @@ func (g *Group) voters() []NodeID {
 	return ids
 }
 
-// RoleOf returns a node's role in the newest configuration this node knows.
+// RoleOf returns a node's role in this node's latest configuration.
 func (g *Group) RoleOf(id NodeID) Role {
 	for _, m := range g.Members() {
 		if m.ID == id {
@@ -109,25 +107,23 @@ func (g *Group) RoleOf(id NodeID) Role {
 	return Observer
 }
 
-// AddStandby makes a node a standby, or records a member's new address; a voter
-// stays one. Like all changes
-// of roles it works on the leader only, one at a time, and waits until the change
-// is committed.
+// AddStandby adds a standby or updates a member's address. It never demotes a voter.
+// All role changes work only on the leader, are serialized, and block until committed.
 func (g *Group) AddStandby(ctx context.Context, s Server) error {
 	return g.changeRole(ctx, s, max(Standby, g.RoleOf(s.ID)), func(wait time.Duration) raft.IndexFuture {
 		return g.raft.AddNonvoter(raft.ServerID(s.ID), joinAddr(s.ID, s.Addr), 0, wait)
 	})
 }
 
-// AddVoter gives a node a vote, or records its new address. It should be a standby
-// that has caught up: a voter that is behind cannot help to commit.
+// AddVoter promotes a node or updates a voter's address. The node should be an
+// up-to-date standby, because a lagging voter cannot help commit.
 func (g *Group) AddVoter(ctx context.Context, s Server) error {
 	return g.changeRole(ctx, s, Voter, func(wait time.Duration) raft.IndexFuture {
 		return g.raft.AddVoter(raft.ServerID(s.ID), joinAddr(s.ID, s.Addr), 0, wait)
 	})
 }
 
-// Demote takes a voter's vote; it stays as a standby.
+// Demote turns a voter into a standby.
 func (g *Group) Demote(ctx context.Context, id NodeID) error {
 	if g.RoleOf(id) != Voter {
 		return nil
@@ -137,8 +133,8 @@ func (g *Group) Demote(ctx context.Context, id NodeID) error {
 	})
 }
 
-// Remove ends a node's membership; it becomes an observer, or nothing if its
-// owner removed it for good. A leader cannot remove itself: transfer first.
+// Remove removes a node from the Raft configuration. A leader cannot remove itself and
+// must transfer leadership first.
 func (g *Group) Remove(ctx context.Context, id NodeID) error {
 	if g.RoleOf(id) == Observer {
 		return nil
@@ -151,13 +147,13 @@ func (g *Group) Remove(ctx context.Context, id NodeID) error {
 	})
 }
 
-// server returns what is known about a member's address.
+// server returns the Server for id, with its address if known.
 func (g *Group) server(id NodeID) Server {
 	addr, _ := g.addresses.lookup(id)
 	return Server{ID: id, Addr: addr}
 }
 
-// changeRole makes one change, with its hooks around it.
+// changeRole performs one role change and counts its result.
 func (g *Group) changeRole(ctx context.Context, s Server, to Role, submit func(time.Duration) raft.IndexFuture) error {
 	change := Change{Server: s, From: g.RoleOf(s.ID), To: to}
 	err := g.changeOnce(ctx, change, submit)
@@ -170,8 +166,8 @@ func (g *Group) changeRole(ctx context.Context, s Server, to Role, submit func(t
 	return err
 }
 
-// changeOnce holds the change token from the first hook to the last, so that hooks
-// see one change at a time as well.
+// changeOnce runs a change and its hooks while holding g.change, so the hooks are
+// serialized too.
 func (g *Group) changeOnce(ctx context.Context, change Change, submit func(time.Duration) raft.IndexFuture) error {
 	if g.raft.State() != raft.Leader {
 		return g.notLeader()
@@ -201,11 +197,11 @@ func (g *Group) changeOnce(ctx context.Context, change Change, submit func(time.
 	return nil
 }
 
-// commitChange submits a change and waits for its commit or the caller's end.
+// commitChange submits a change and waits until it commits or ctx is done.
 func (g *Group) commitChange(ctx context.Context, submit func(time.Duration) raft.IndexFuture) error {
 	done := make(chan error, 1)
 	err := g.await(g.system, func() {
-		// Raft itself holds a change back until the one before is committed.
+		// Raft delays a change until the previous one is committed.
 		done <- submit(g.cfg.Timings.RPC).Error()
 	})
 	if err != nil {
@@ -214,7 +210,7 @@ func (g *Group) commitChange(ctx context.Context, submit func(time.Duration) raf
 	select {
 	case err := <-done:
 		if err != nil && !isRaftError(err) {
-			return err // refused for its content
+			return err // the change itself is invalid
 		}
 		if err != nil {
 			return g.classify(err)
@@ -227,16 +223,16 @@ func (g *Group) commitChange(ctx context.Context, submit func(time.Duration) raf
 	}
 }
 
-// isRaftError tells an error of leadership from a refusal of the change itself.
+// isRaftError reports whether err is about leadership or availability rather than the
+// request itself.
 func isRaftError(err error) bool {
 	return errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipLost) ||
 		errors.Is(err, raft.ErrLeadershipTransferInProgress) ||
 		errors.Is(err, raft.ErrRaftShutdown) || errors.Is(err, raft.ErrEnqueueTimeout)
 }
 
-// TransferLeadership hands leadership to a voter, or to the most advanced one if
-// to is empty, and returns when another node has taken it. The caller retries if
-// it fails: nothing is lost.
+// TransferLeadership transfers leadership to the given voter, or to the most up-to-date
+// one if to is empty, and waits for the transfer. It is safe to retry.
 func (g *Group) TransferLeadership(ctx context.Context, to NodeID) error {
 	err := g.transfer(ctx, to)
 	if err != nil {
@@ -245,7 +241,7 @@ func (g *Group) TransferLeadership(ctx context.Context, to NodeID) error {
 	return nil
 }
 
-// transfer is TransferLeadership without the clause on its errors.
+// transfer is TransferLeadership without the error wrapping.
 func (g *Group) transfer(ctx context.Context, to NodeID) error {
 	if g.raft.State() != raft.Leader {
 		return g.notLeader()

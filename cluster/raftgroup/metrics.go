@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// muxMetrics counts what happens at the peer port.
+// muxMetrics holds the peer port's metrics.
 type muxMetrics struct {
 	handshakes *prometheus.CounterVec
 	took       prometheus.Histogram
@@ -23,7 +23,7 @@ func newMuxMetrics(reg prometheus.Registerer) (*muxMetrics, error) {
 		}, []string{"result"}),
 		took: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "covey_peer_handshake_seconds",
-			Help:    "Time of a successful handshake on the peer port.",
+			Help:    "Duration of successful handshakes on the peer port.",
 			Buckets: prometheus.ExponentialBuckets(0.0005, 4, 7),
 		}),
 	}
@@ -36,7 +36,7 @@ func newMuxMetrics(reg prometheus.Registerer) (*muxMetrics, error) {
 // unregister lets the peer port be opened again in this process.
 func (m *muxMetrics) unregister() { m.set.unregister() }
 
-// groupMetrics are the metrics of one group, labelled with its name.
+// groupMetrics holds one group's metrics, labeled with its name.
 type groupMetrics struct {
 	proposals   *prometheus.CounterVec
 	commit      prometheus.Histogram
@@ -65,13 +65,13 @@ func newGroupMetrics(reg prometheus.Registerer, name string, gauges map[string]f
 	}
 	m := &groupMetrics{
 		proposals:   prometheus.NewCounterVec(counter("proposals_total", "Proposals on this node, by result."), []string{"result"}),
-		commit:      prometheus.NewHistogram(seconds("commit_seconds", "Time from proposal to its application on the leader.")),
+		commit:      prometheus.NewHistogram(seconds("commit_seconds", "Time from proposing an entry to applying it on the leader.")),
 		leaderships: prometheus.NewCounter(counter("leaderships_total", "Times this node became the leader.")),
 		snapshots:   prometheus.NewCounterVec(counter("snapshots_total", "Snapshots taken, by result."), []string{"result"}),
-		write:       prometheus.NewHistogram(seconds("log_write_seconds", "Time of one synced write to the log store.")),
-		diskFull:    prometheus.NewCounter(counter("disk_full_total", "Writes that met a full disk.")),
-		vouched:     prometheus.NewCounter(counter("heartbeats_vouched_total", "Heartbeats answered for a main loop that waited for the disk.")),
-		changes:     prometheus.NewCounterVec(counter("role_changes_total", "Changes of roles made by this leader, by result."), []string{"result"}),
+		write:       prometheus.NewHistogram(seconds("log_write_seconds", "Duration of synced writes to the log store.")),
+		diskFull:    prometheus.NewCounter(counter("disk_full_total", "Writes that failed because the disk was full.")),
+		vouched:     prometheus.NewCounter(counter("heartbeats_confirmed_total", "Heartbeats acknowledged by the transport while Raft was blocked on disk.")),
+		changes:     prometheus.NewCounterVec(counter("role_changes_total", "Role changes made by this leader, by result."), []string{"result"}),
 	}
 	all := []prometheus.Collector{
 		m.proposals, m.commit, m.leaderships, m.snapshots, m.write, m.diskFull, m.vouched, m.changes,
@@ -88,14 +88,13 @@ func newGroupMetrics(reg prometheus.Registerer, name string, gauges map[string]f
 	return m, nil
 }
 
-// collectors remembers what was registered, so that a component can be opened
-// again in the same process.
+// collectors tracks registered metrics, so that they can be unregistered on close.
 type collectors struct {
 	reg prometheus.Registerer
 	all []prometheus.Collector
 }
 
-// register registers all or none.
+// register registers all the collectors, or none on error.
 func (c *collectors) register(reg prometheus.Registerer, all ...prometheus.Collector) error {
 	if reg == nil {
 		return nil
@@ -116,7 +115,7 @@ func (c *collectors) register(reg prometheus.Registerer, all ...prometheus.Colle
 	return nil
 }
 
-// unregister may be called twice.
+// unregister is idempotent.
 func (c *collectors) unregister() {
 	for _, one := range c.all {
 		c.reg.Unregister(one)

@@ -17,38 +17,39 @@ import (
 	"github.com/covey-dev/covey/internal/backoff"
 )
 
-// PeerPolicy says what a protocol demands of the other end of a connection.
+// PeerPolicy is a protocol's client authentication policy.
 type PeerPolicy uint8
 
 const (
-	// MembersOnly demands a client certificate of a node that Identify accepts.
+	// MembersOnly requires a client certificate that Identify accepts.
 	MembersOnly PeerPolicy = iota
-	// AnyPeer demands nothing: the protocol authenticates by itself, as joining does.
+	// AnyPeer requires no client certificate. The protocol must do its own
+	// authentication, as joining does.
 	AnyPeer
 )
 
-// MuxConfig holds what NewMux needs.
+// MuxConfig configures a Mux.
 type MuxConfig struct {
 	// Listener is the peer port. The Mux closes it.
 	Listener net.Listener
-	// TLS returns the base configuration: this node's certificate, RootCAs, and a
-	// Time if the clock is injected. It is called for each handshake, so that a
-	// renewed certificate or CA counts at once; it must not block. The Mux itself
-	// sets versions, protocols and verification.
+	// TLS returns the base configuration: this node's certificate, RootCAs and,
+	// optionally, Time. It is called for each handshake, so renewals take effect
+	// immediately, and it must not block. The Mux sets versions, protocols and
+	// verification.
 	TLS func() *tls.Config
-	// Identify returns the node that a certificate names. The chain was verified
-	// before. An error refuses the connection: another cluster, a removed node.
+	// Identify returns the node ID in a verified certificate. An error rejects the
+	// connection, for example from another cluster or a removed node.
 	Identify func(*x509.Certificate) (NodeID, error)
-	// Dial opens a TCP connection; nil uses the system's network. Tests cut links
-	// with it.
+	// Dial opens a TCP connection. Nil uses the default dialer. Tests use it to
+	// simulate partitions.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
-	// HandshakeTimeout bounds a handshake from accept to end; 5 s if 0.
+	// HandshakeTimeout limits the duration of a handshake. The default is 5s.
 	HandshakeTimeout time.Duration
-	// Handshakes bounds how many run at once; 128 if 0. More connections wait in
-	// the kernel's queue.
+	// Handshakes limits concurrent handshakes. Further connections wait in the kernel's
+	// queue. The default is 128.
 	Handshakes int
-	// Backlog bounds the finished connections that wait for Accept per protocol; 64
-	// if 0. A connection above it is closed.
+	// Backlog limits the connections waiting for Accept, per protocol. Further ones are
+	// closed. The default is 64.
 	Backlog int
 
 	Logger     zerolog.Logger
@@ -87,17 +88,16 @@ func (c *MuxConfig) validate() error {
 	return nil
 }
 
-// Mux shares one TCP port between protocols, told apart by the ALPN name of a TLS
-// 1.3 handshake. It serves and dials; both ends of every connection are
-// authenticated, except for protocols with the policy AnyPeer. Safe for
-// concurrent use.
+// Mux multiplexes protocols on one TCP port using TLS 1.3 ALPN. It both accepts and
+// dials. Connections are mutually authenticated unless the protocol's policy is
+// AnyPeer. It is safe for concurrent use.
 type Mux struct {
 	cfg     MuxConfig
 	log     zerolog.Logger
 	metrics *muxMetrics
-	slots   chan struct{} // one token per running handshake
+	slots   chan struct{} // semaphore for handshakes
 	cancel  context.CancelFunc
-	ctx     context.Context // ends with Close; bounds handshakes
+	ctx     context.Context // canceled by Close
 	wg      sync.WaitGroup  // the accept loop and its handshakes
 
 	mu        sync.Mutex
@@ -105,7 +105,7 @@ type Mux struct {
 	listeners map[string]*listener
 }
 
-// NewMux starts serving the peer port. Close ends it.
+// NewMux starts serving the peer port. The caller must call Close.
 func NewMux(cfg MuxConfig) (*Mux, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
@@ -132,9 +132,8 @@ func NewMux(cfg MuxConfig) (*Mux, error) {
 // Addr returns the address of the peer port.
 func (m *Mux) Addr() net.Addr { return m.cfg.Listener.Addr() }
 
-// Listen returns the listener of a protocol. Its connections implement PeerConn;
-// closing the listener closes them too, because the protocols' servers leave
-// theirs behind.
+// Listen returns a listener for a protocol. Its connections implement PeerConn. Closing
+// the listener also closes them, because some servers would leak them.
 func (m *Mux) Listen(proto string, policy PeerPolicy) (net.Listener, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -142,15 +141,15 @@ func (m *Mux) Listen(proto string, policy PeerPolicy) (net.Listener, error) {
 		return nil, fmt.Errorf("listen for %s: %w", proto, net.ErrClosed)
 	}
 	if _, ok := m.listeners[proto]; ok {
-		return nil, fmt.Errorf("listen for %s: the protocol has a listener", proto)
+		return nil, fmt.Errorf("listen for %s: protocol already has a listener", proto)
 	}
 	l := newListener(m, proto, policy)
 	m.listeners[proto] = l
 	return l, nil
 }
 
-// Close stops serving, closes every listener and its connections, and returns
-// when all goroutines of the Mux have ended. Dialled connections stay open.
+// Close stops serving, closes all listeners and their connections, and waits for the
+// Mux's goroutines to exit. Dialed connections stay open.
 func (m *Mux) Close() error {
 	m.mu.Lock()
 	open := make([]*listener, 0, len(m.listeners))
@@ -174,7 +173,7 @@ func (m *Mux) Close() error {
 	return err
 }
 
-// forget frees the name of a closed listener.
+// forget unregisters a closed listener.
 func (m *Mux) forget(l *listener) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -183,8 +182,8 @@ func (m *Mux) forget(l *listener) {
 	}
 }
 
-// acceptLoop ends when the port is closed. Each handshake holds a slot, so a
-// flood of connections cannot pile up goroutines.
+// acceptLoop runs until the port is closed. Each handshake holds a slot, which limits
+// goroutines during a connection flood.
 func (m *Mux) acceptLoop() {
 	for {
 		select {
@@ -198,7 +197,7 @@ func (m *Mux) acceptLoop() {
 			if m.ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 				return
 			}
-			// Out of descriptors, most likely: wait instead of spinning.
+			// Probably out of file descriptors. Back off instead of spinning.
 			m.log.Warn().Err(err).Msg("accept failed")
 			if !backoff.Sleep(m.ctx, 50*time.Millisecond) {
 				return
@@ -234,7 +233,7 @@ func (m *Mux) serve(raw net.Conn) {
 	start := time.Now()
 	if err := conn.HandshakeContext(ctx); err != nil {
 		m.metrics.handshakes.WithLabelValues("refused").Inc()
-		// Debug: anybody who reaches the port can cause it.
+		// Log at debug level, because any client can trigger this.
 		m.log.Debug().Err(err).Str("peer", raw.RemoteAddr().String()).Msg("handshake refused")
 		_ = raw.Close()
 		return
@@ -242,8 +241,8 @@ func (m *Mux) serve(raw net.Conn) {
 	m.metrics.handshakes.WithLabelValues("ok").Inc()
 	m.metrics.took.Observe(time.Since(start).Seconds())
 	if chosen.proto == pingProto {
-		// The byte tells the client that its certificate was accepted: in TLS 1.3 its
-		// own handshake ends before.
+		// Confirm that the client's certificate was accepted. In TLS 1.3 the client
+		// finishes its handshake before the server verifies it.
 		_ = conn.SetWriteDeadline(time.Now().Add(time.Second))
 		_, _ = conn.Write([]byte{1})
 		_ = conn.Close()
@@ -267,9 +266,9 @@ func (m *Mux) pick(offered []string) *listener {
 	return nil
 }
 
-// serverConfig is built per handshake. Tickets are off: a resumed session would
-// skip nothing worth having on long-lived connections, and a removed node must
-// not come back on an old ticket.
+// serverConfig builds the configuration for one handshake. Session tickets are
+// disabled: they gain little on long-lived connections, and a removed node must not be
+// able to resume.
 func (m *Mux) serverConfig(l *listener, peer *NodeID) *tls.Config {
 	cfg := m.cfg.TLS().Clone()
 	cfg.MinVersion = tls.VersionTLS13
@@ -293,9 +292,9 @@ func (m *Mux) serverConfig(l *listener, peer *NodeID) *tls.Config {
 	return cfg
 }
 
-// Dial connects to the peer port at addr for a protocol and checks that the node
-// that answers is want; an empty want accepts any node of the cluster. The
-// context bounds connecting and handshake.
+// Dial connects to the peer port at addr using proto and verifies that the remote node
+// is want. An empty want accepts any node of the cluster. ctx covers the dial and the
+// handshake.
 func (m *Mux) Dial(ctx context.Context, addr, proto string, want NodeID) (PeerConn, error) {
 	raw, err := m.cfg.Dial(ctx, addr)
 	if err != nil {
@@ -316,7 +315,7 @@ func (m *Mux) Dial(ctx context.Context, addr, proto string, want NodeID) (PeerCo
 // pingProto is the protocol of Ping, which every Mux serves.
 const pingProto = "covey-ping"
 
-// Ping reports whether the node want answers at addr and accepts this node.
+// Ping checks that node want is reachable at addr and accepts this node.
 func (m *Mux) Ping(ctx context.Context, addr string, want NodeID) error {
 	c, err := m.Dial(ctx, addr, pingProto, want)
 	if err != nil {
@@ -332,13 +331,13 @@ func (m *Mux) Ping(ctx context.Context, addr string, want NodeID) error {
 	return nil
 }
 
-// clientConfig is built per dial, because it checks for one expected node.
+// clientConfig builds the configuration for dialing one specific node.
 func (m *Mux) clientConfig(proto string, want NodeID, peer *NodeID) *tls.Config {
 	cfg := m.cfg.TLS().Clone()
 	cfg.MinVersion = tls.VersionTLS13
 	cfg.NextProtos = []string{proto}
-	// Nodes have no host names that a certificate could hold: addresses change.
-	// The chain is checked below instead, and the name in it is the node's id.
+	// Addresses change, so certificates hold node IDs rather than host names.
+	// VerifyConnection checks the chain and the ID.
 	cfg.InsecureSkipVerify = true
 	roots, now := cfg.RootCAs, cfg.Time
 	cfg.VerifyConnection = func(state tls.ConnectionState) error {
@@ -350,7 +349,7 @@ func (m *Mux) clientConfig(proto string, want NodeID, peer *NodeID) *tls.Config 
 			return fmt.Errorf("identify server: %w", err)
 		}
 		if want != "" && id != want {
-			return fmt.Errorf("%w: %s answered, not %s", ErrWrongPeer, id, want)
+			return fmt.Errorf("%w: reached %s, want %s", ErrWrongPeer, id, want)
 		}
 		*peer = id
 		return nil
@@ -358,7 +357,7 @@ func (m *Mux) clientConfig(proto string, want NodeID, peer *NodeID) *tls.Config 
 	return cfg
 }
 
-// verifyChain is what crypto/tls does for a server, without the host name.
+// verifyChain verifies a server's chain like crypto/tls, but without a host name.
 func verifyChain(chain []*x509.Certificate, roots *x509.CertPool, now func() time.Time) error {
 	if len(chain) == 0 {
 		return errors.New("verify server: no certificate")

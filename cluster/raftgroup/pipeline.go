@@ -7,16 +7,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// pipelines are the open pipelined replications of a transport. The library can
-// wait for one for ever: when a follower answers with a newer term, the goroutine
-// that takes the answers ends, the one that reads them from the connection then
-// waits for it, and the sender waits for that one. Raft's Shutdown waits for the
-// sender. Closing the pipeline frees all three, so it is done here: by a watchdog
-// over each send, and when the transport closes.
+// pipelines tracks a transport's open replication pipelines to work around a deadlock
+// in hashicorp/raft. When a follower responds with a newer term, the goroutine that
+// consumes responses exits. That blocks the connection reader, then the sender, and
+// finally Shutdown. Closing the pipeline unblocks them all, so we close it when a send
+// times out or the transport closes.
 type pipelines struct {
 	patience time.Duration
-	// repeat is how long nothing is said twice. After that it is, so that a dead
-	// connection shows before there is something to replicate.
+	// resendAfter is how long duplicate empty requests are suppressed. Sending one
+	// occasionally detects a dead connection before there is data to replicate.
 	repeat time.Duration
 
 	mu     sync.Mutex
@@ -28,7 +27,7 @@ func newPipelines(patience, repeat time.Duration) *pipelines {
 	return &pipelines{patience: patience, repeat: repeat, open: make(map[*pipeline]struct{})}
 }
 
-// add watches over a pipeline from now on.
+// add wraps and tracks a pipeline.
 func (s *pipelines) add(inner raft.AppendPipeline) (raft.AppendPipeline, error) {
 	p := &pipeline{
 		AppendPipeline: inner, all: s,
@@ -41,11 +40,11 @@ func (s *pipelines) add(inner raft.AppendPipeline) (raft.AppendPipeline, error) 
 		return nil, raft.ErrTransportShutdown
 	}
 	s.open[p] = struct{}{}
-	go p.forward() // ends with the pipeline's Close, which the library defers
+	go p.forward() // exits when Raft closes the pipeline
 	return p, nil
 }
 
-// close closes all pipelines, and those that are added later at once.
+// close closes all pipelines, including any added later.
 func (s *pipelines) close() {
 	s.mu.Lock()
 	open := s.open
@@ -56,15 +55,14 @@ func (s *pipelines) close() {
 	}
 }
 
-// pipeline is a pipeline that does not wait for ever, and does not repeat itself.
-// The library asks every CommitTimeout for an empty request, so that a follower
-// learns soon what is committed; in an idle group nearly all of them say what the
-// one before has said, and they are half of what it costs to be idle. Who lives is
-// not their business: that is for the heartbeats, which take another connection.
+// pipeline adds a send timeout and suppresses duplicate empty requests. Raft sends one
+// every CommitTimeout to propagate the commit index. In an idle group they are nearly
+// all identical and account for half of the idle cost. Liveness is unaffected, because
+// heartbeats use another connection.
 //
-// Nor does it fail while sending: the library then reads, for its log, the
-// follower's address without the lock that a change of addresses holds, and a node
-// that returns elsewhere does both at once. It fails by an unsuccessful answer.
+// Send errors are reported as unsuccessful responses. On a send error, Raft logs the
+// follower's address without holding its lock, which races with the update when a node
+// restarts at a new address.
 type pipeline struct {
 	raft.AppendPipeline
 	all     *pipelines
@@ -73,15 +71,15 @@ type pipeline struct {
 	done    chan struct{} // closed by Close
 	once    sync.Once
 
-	// Touched by the goroutine that replicates only. A request that was sent here
-	// arrives, or the pipeline fails and another one takes over.
+	// Used only by the replication goroutine. A sent request either arrives or fails
+	// the whole pipeline.
 	said position
-	sent raft.AppendFuture // the answer to it
+	sent raft.AppendFuture // future of the last request
 	at   time.Time
 	lost *lostRequest // the request that could not be sent
 }
 
-// lostRequest is the answer to a request that could not be sent.
+// lostRequest is the future of a request that could not be sent.
 type lostRequest struct {
 	start time.Time
 	req   *raft.AppendEntriesRequest
@@ -97,17 +95,17 @@ func (l *lostRequest) Start() time.Time { return l.start }
 // Request implements raft.AppendFuture.
 func (l *lostRequest) Request() *raft.AppendEntriesRequest { return l.req }
 
-// Response implements raft.AppendFuture: it says no, upon which the library gives
-// the pipeline up and asks the follower anew where it is.
+// Response implements raft.AppendFuture. It reports failure, so Raft abandons the
+// pipeline and probes the follower's position again.
 func (l *lostRequest) Response() *raft.AppendEntriesResponse { return &raft.AppendEntriesResponse{} }
 
-// position is all that an empty request tells a follower.
+// position is the information that an empty request carries.
 type position struct{ term, index, indexTerm, commit uint64 }
 
 // AppendEntries implements raft.AppendPipeline.
 func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	if p.lost != nil {
-		return p.lost, nil // the library is about to notice
+		return p.lost, nil // Raft will see the failure shortly
 	}
 	says := position{term: req.Term, index: req.PrevLogEntry, indexTerm: req.PrevLogTerm, commit: req.LeaderCommitIndex}
 	if len(req.Entries) == 0 && p.sent != nil && says == p.said && time.Since(p.at) < p.all.repeat {
@@ -123,7 +121,7 @@ func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.Appe
 		return p.lost, nil
 	}
 	if len(req.Entries) > 0 {
-		p.sent = nil // what comes next is another position
+		p.sent = nil // the next request has a different position
 	}
 	return future, nil
 }
@@ -131,7 +129,7 @@ func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.Appe
 // Consumer implements raft.AppendPipeline.
 func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.answers }
 
-// forward hands answers on, and at last the one to a request that was not sent.
+// forward relays responses, ending with the lost request if there is one.
 func (p *pipeline) forward() {
 	for last := false; !last; {
 		var answer raft.AppendFuture

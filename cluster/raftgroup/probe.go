@@ -12,32 +12,31 @@ import (
 	autopilot "github.com/hashicorp/raft-autopilot"
 )
 
-// prober is the leader's own contact with the members: it asks each for its
-// health over a connection of its own and remembers when it last had an answer.
+// prober runs on the leader. It probes each member's health over a dedicated connection
+// and records when the member last responded.
 type prober struct {
 	g *Group
 
-	ctx    context.Context // ends with close; bounds dials
+	ctx    context.Context // canceled by close
 	cancel context.CancelFunc
 	dials  sync.WaitGroup
 
 	mu       sync.Mutex
 	contacts map[NodeID]*contact
-	heard    map[NodeID]time.Time // the last answer; before it, the first question
+	heard    map[NodeID]time.Time // time of the last response, or else of the first probe
 }
 
-// contact is a connection to a member, or the attempt to get one. An attempt goes
-// on when the question that began it is given up: on a busy machine a handshake
-// may take longer than a question, and if each question began a new one, none
-// would ever end.
+// probeConn is a connection to a member, possibly still being dialed. The dial outlives
+// the probe that started it. On a busy machine a handshake can exceed the probe
+// timeout, so restarting it for every probe would never succeed.
 type contact struct {
-	done chan struct{} // closed when the attempt has ended; conn and err are set then
+	done chan struct{} // closed once conn and err are set
 	conn PeerConn
 	err  error
-	turn sync.Mutex // one question at a time
+	turn sync.Mutex // serializes probes
 }
 
-// newProber begins a leadership's contact: nobody is silent yet.
+// newProber returns a prober for one term as leader.
 func newProber(g *Group) *prober {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &prober{
@@ -46,9 +45,8 @@ func newProber(g *Group) *prober {
 	}
 }
 
-// silence returns how long a member has not answered. Nobody is silent before the
-// first question, however long the leadership is: a new standby would be taken for
-// a dead one.
+// unreachableFor returns how long a member has not responded. It returns 0 before the
+// first probe, so that a new standby is not mistaken for a dead one.
 func (p *prober) silence(id NodeID) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -58,7 +56,7 @@ func (p *prober) silence(id NodeID) time.Duration {
 	return 0
 }
 
-// attend begins to count the silence of new members and forgets those that left.
+// track starts tracking new members and forgets removed ones.
 func (p *prober) attend(members []Member) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -74,9 +72,9 @@ func (p *prober) attend(members []Member) {
 	}
 }
 
-// askAll asks all members at once, each bounded by ctx. A member that does not
-// answer is reported with a negative contact, which autopilot takes as unhealthy;
-// left out it would keep its old figures.
+// probeAll probes all members concurrently. An unresponsive member gets a negative
+// LastContact, which autopilot treats as unhealthy. Omitting it would leave its old
+// statistics in place.
 func (p *prober) askAll(ctx context.Context) map[raft.ServerID]*autopilot.ServerStats {
 	var (
 		mu    sync.Mutex
@@ -102,7 +100,7 @@ func (p *prober) askAll(ctx context.Context) map[raft.ServerID]*autopilot.Server
 	return stats
 }
 
-// ask asks one member, over the connection of the last time if it still works.
+// probe probes one member, reusing the previous connection if possible.
 func (p *prober) ask(ctx context.Context, id NodeID) (health, error) {
 	if id == p.g.cfg.ID {
 		return p.g.health(), nil
@@ -127,7 +125,7 @@ func (p *prober) ask(ctx context.Context, id NodeID) (health, error) {
 	return h, nil
 }
 
-// ask does one round trip within the context's deadline.
+// probe does one round trip within the context's deadline.
 func (c *contact) ask(ctx context.Context) (health, error) {
 	c.turn.Lock()
 	defer c.turn.Unlock()
@@ -136,19 +134,19 @@ func (c *contact) ask(ctx context.Context) (health, error) {
 		deadline = time.Now().Add(time.Second)
 	}
 	if err := c.conn.SetDeadline(deadline); err != nil {
-		return health{}, fmt.Errorf("ask for health: %w", err)
+		return health{}, fmt.Errorf("probe health: %w", err)
 	}
 	if _, err := c.conn.Write([]byte{1}); err != nil {
-		return health{}, fmt.Errorf("ask for health: %w", err)
+		return health{}, fmt.Errorf("probe health: %w", err)
 	}
 	var b [healthSize]byte
 	if _, err := io.ReadFull(c.conn, b[:]); err != nil {
-		return health{}, fmt.Errorf("ask for health: %w", err)
+		return health{}, fmt.Errorf("probe health: %w", err)
 	}
 	return decodeHealth(b[:]), nil
 }
 
-// contact returns the kept connection or begins to dial.
+// connect returns the cached connection or starts dialing.
 func (p *prober) contact(id NodeID) *contact {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -166,18 +164,18 @@ func (p *prober) contact(id NodeID) *contact {
 	return c
 }
 
-// dial has the time of a dial, not that of a question.
+// dial connects using the dial timeout rather than the probe's.
 func (p *prober) dial(id NodeID) (PeerConn, error) {
 	addr, ok := p.g.addresses.lookup(id)
 	if !ok {
-		return nil, fmt.Errorf("ask for health: no address of %s is known", id)
+		return nil, fmt.Errorf("probe health: no known address for %s", id)
 	}
 	ctx, cancel := context.WithTimeout(p.ctx, p.g.cfg.Timings.Dial)
 	defer cancel()
 	return p.g.cfg.Mux.Dial(ctx, addr, statProto(p.g.cfg.Name), id)
 }
 
-// drop closes a contact that failed; the next question dials again.
+// drop closes a failed connection. The next probe dials again.
 func (p *prober) drop(id NodeID, c *contact) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -189,8 +187,8 @@ func (p *prober) drop(id NodeID, c *contact) {
 	}
 }
 
-// close ends all attempts and closes all connections. Nothing may be asked
-// afterwards.
+// close cancels all dials and closes all connections. The prober must not be used
+// afterward.
 func (p *prober) close() {
 	p.cancel()
 	p.dials.Wait()

@@ -9,11 +9,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Propose replicates data and returns what the FSM's Apply answered on this node,
-// and the entry's index. It is for clients' writes: it is refused while the disk
-// is low. See the package comment for what the errors mean. When ctx ends first,
-// the result is ErrOutcomeUnknown and the proposal keeps its place in the bound
-// until Raft is done with it.
+// Propose replicates a client write and returns the local FSM's result and the entry's
+// index. It fails while disk space is low. The package comment explains the errors. If
+// ctx is done first, Propose returns ErrOutcomeUnknown, and the proposal counts against
+// the limit until Raft finishes it.
 func (g *Group) Propose(ctx context.Context, data []byte) (any, Index, error) {
 	if g.space.low.Load() {
 		g.metrics.proposals.WithLabelValues("disk_low").Inc()
@@ -22,14 +21,14 @@ func (g *Group) Propose(ctx context.Context, data []byte) (any, Index, error) {
 	return g.propose(ctx, data, g.proposals)
 }
 
-// ProposeSystem is Propose for the cluster's own writes: removing a node, freeing
-// space, keeping roles. It passes a low disk and has places of its own, so that an
-// overload of clients cannot stop what would relieve it.
+// ProposeSystem is like Propose for internal writes, such as removing a node or freeing
+// space. It ignores the disk watermark and has its own limit, so that client load
+// cannot block the writes that would relieve it.
 func (g *Group) ProposeSystem(ctx context.Context, data []byte) (any, Index, error) {
 	return g.propose(ctx, data, g.system)
 }
 
-// propose counts and times what apply does.
+// propose calls apply and records metrics.
 func (g *Group) propose(ctx context.Context, data []byte, slots chan struct{}) (any, Index, error) {
 	start := time.Now()
 	result, index, err := g.apply(ctx, data, slots)
@@ -41,7 +40,7 @@ func (g *Group) propose(ctx context.Context, data []byte, slots chan struct{}) (
 	return result, index, nil
 }
 
-// outcome names an error for the metrics.
+// outcome returns the metric label for err.
 func outcome(err error) string {
 	switch {
 	case err == nil:
@@ -57,11 +56,10 @@ func outcome(err error) string {
 	}
 }
 
-// apply checks what can be checked before Raft sees the entry, then waits for
-// Raft's answer or the caller's end.
+// apply validates and submits an entry, then waits until Raft responds or ctx is done.
 func (g *Group) apply(ctx context.Context, data []byte, slots chan struct{}) (any, Index, error) {
 	if len(data) > g.cfg.Limits.EntryBytes {
-		return nil, 0, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(data), g.cfg.Limits.EntryBytes)
+		return nil, 0, fmt.Errorf("%w: %d bytes, limit is %d", ErrTooLarge, len(data), g.cfg.Limits.EntryBytes)
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, 0, err
@@ -74,8 +72,8 @@ func (g *Group) apply(ctx context.Context, data []byte, slots chan struct{}) (an
 		index  Index
 		err    error
 	}
-	// The wait is a goroutine of its own because Raft's futures know no context;
-	// the slot bounds how many there are.
+	// Raft futures do not take a context, so wait in a goroutine. The slots limit how
+	// many there are.
 	done := make(chan answer, 1)
 	err := g.await(slots, func() {
 		future := g.raft.Apply(data, g.cfg.Timings.Election)
@@ -102,7 +100,8 @@ func (g *Group) apply(ctx context.Context, data []byte, slots chan struct{}) (an
 	}
 }
 
-// await runs wait in a goroutine that Close waits for, if slots has a place.
+// await acquires a slot and runs wait in a goroutine that Close waits for. It returns
+// ErrOverloaded if no slot is free.
 func (g *Group) await(slots chan struct{}, wait func()) error {
 	select {
 	case slots <- struct{}{}:
@@ -124,8 +123,8 @@ func (g *Group) await(slots chan struct{}, wait func()) error {
 	return nil
 }
 
-// classify maps Raft's errors to ours. The library says which of them come before
-// the entry was appended.
+// classify maps a Raft error to ours, based on whether the entry may have been
+// appended.
 func (g *Group) classify(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
@@ -133,17 +132,17 @@ func (g *Group) classify(err error) error {
 	case errors.Is(err, raft.ErrEnqueueTimeout):
 		return ErrOverloaded
 	case errors.Is(err, raft.ErrRaftShutdown):
-		// It may have been on its way.
+		// The entry may have been in flight.
 		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, ErrClosed)
 	default:
-		// Leadership lost, aborted by an installed state, or the append failed here
-		// and may still live on a follower.
+		// Leadership was lost, a restore aborted the entry, or the local append failed.
+		// A follower may still have it.
 		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 	}
 }
 
-// notLeader names the leader to try instead. A closed group does not lead either,
-// but nobody gets an answer from it by asking again.
+// notLeader returns an error that names the leader to try. After Close it returns
+// ErrClosed, because retrying is pointless.
 func (g *Group) notLeader() error {
 	select {
 	case <-g.closing:
@@ -152,17 +151,17 @@ func (g *Group) notLeader() error {
 	}
 	id, addr := g.Leader()
 	if id == g.cfg.ID {
-		// Handing over, or about to hear of the next one: nobody to point to.
+		// Leadership is changing and the next leader is not known yet.
 		return &NotLeaderError{}
 	}
 	return &NotLeaderError{ID: id, Addr: addr}
 }
 
-// Leader returns the leader this node knows, or empty strings.
+// Leader returns the leader's ID and address, or empty strings if unknown.
 func (g *Group) Leader() (NodeID, string) {
 	addr, id := g.raft.LeaderWithID()
 	return NodeID(id), string(addr)
 }
 
-// IsLeader reports whether this node leads, as far as it knows.
+// IsLeader reports whether this node believes it is the leader.
 func (g *Group) IsLeader() bool { return g.raft.State() == raft.Leader }

@@ -8,10 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// ReadIndex returns when this node's FSM reflects every proposal that was
-// answered before the call, so that reading it then is linearizable. It works on
-// the leader only and writes nothing to disk: the leader asks a majority whether
-// it still leads, then waits for its own state.
+// ReadIndex waits until the local FSM reflects every proposal that completed before the
+// call, which makes a subsequent read linearizable. It works only on the leader, which
+// confirms its leadership with a majority instead of writing to the log.
 func (g *Group) ReadIndex(ctx context.Context) (Index, error) {
 	index, err := g.readIndex(ctx)
 	if err != nil {
@@ -20,8 +19,8 @@ func (g *Group) ReadIndex(ctx context.Context) (Index, error) {
 	return index, nil
 }
 
-// readIndex notes the commit index first and asks for the majority second: the
-// other way round another leader could have committed more in between.
+// readIndex reads the commit index before confirming leadership. In the opposite order,
+// a new leader could commit entries in between.
 func (g *Group) readIndex(ctx context.Context) (Index, error) {
 	if g.raft.State() != raft.Leader {
 		return 0, g.notLeader()
@@ -29,7 +28,8 @@ func (g *Group) readIndex(ctx context.Context) (Index, error) {
 	verified := make(chan error, 1)
 	commit := Index(0)
 	err := g.await(g.reads, func() {
-		// A new leader's commit index is old until an entry of its term is committed.
+		// A new leader's commit index is stale until it commits an entry in its own
+		// term.
 		if !g.committedInTerm() {
 			if err := g.raft.Barrier(g.cfg.Timings.Election).Error(); err != nil {
 				verified <- g.classifyRead(err)
@@ -59,7 +59,7 @@ func (g *Group) readIndex(ctx context.Context) (Index, error) {
 	return commit, g.waitApplied(ctx, commit)
 }
 
-// classifyRead is classify for questions, which have no outcome to lose.
+// classifyRead is like classify for reads, whose outcome is never ambiguous.
 func (g *Group) classifyRead(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrRaftShutdown):
@@ -71,8 +71,8 @@ func (g *Group) classifyRead(err error) error {
 	}
 }
 
-// committedInTerm reports whether the newest committed entry is of this term. An
-// entry that was compacted away counts as no, which costs one barrier.
+// committedInTerm reports whether the latest committed entry is from the current term.
+// If the entry was compacted it returns false, which costs one barrier.
 func (g *Group) committedInTerm() bool {
 	var l raft.Log
 	if err := g.store.GetLog(g.raft.CommitIndex(), &l); err != nil {
@@ -106,7 +106,7 @@ func (g *Group) lastSeen(applied, index Index) Index {
 	for i := index; i > applied; i-- {
 		var l raft.Log
 		if err := g.store.GetLog(uint64(i), &l); err != nil {
-			// Compacted already, so a snapshot holds it and the FSM has seen more.
+			// The entry was compacted, so the FSM is already past it.
 			return i
 		}
 		if l.Type == raft.LogCommand || l.Type == raft.LogConfiguration {
@@ -134,7 +134,7 @@ func (g *Group) WaitApplied(ctx context.Context, index Index) error {
 	}
 }
 
-// Applied returns the index up to which this node's FSM has seen the log.
+// Applied returns the last index that the local FSM has applied.
 func (g *Group) Applied() Index {
 	applied, _ := g.applyProgress.progress()
 	return applied
@@ -146,24 +146,23 @@ type Entry struct {
 	Data  []byte
 }
 
-// Batch is a piece of the log.
+// Batch is a contiguous range of the log.
 type Batch struct {
-	// Entries are the commands in (after, Through], in order. Their data is shared:
-	// do not change it.
+	// Entries are the commands in (after, Through], in order. Their data is shared and
+	// must not be modified.
 	Entries []Entry
-	// Through is the index that the batch reaches; indexes without an entry hold
-	// nothing for the state. The next call passes it as after.
+	// Through is the last index covered, including entries that are not commands. Pass
+	// it as after in the next call.
 	Through Index
-	// SnapshotNeeded says that the log no longer reaches back to after: take
-	// OpenSnapshot and go on after its index.
+	// SnapshotNeeded means that the requested entries were compacted. Call OpenSnapshot
+	// and continue from its index.
 	SnapshotNeeded bool
 }
 
-// Follow returns the committed commands after an index, waiting for the first
-// until ctx ends; the batch is then empty and err nil, as a long-poll wants it.
-// Any member serves it, with or without a quorum, from what its own FSM has
-// applied, so a follower of it never runs ahead. The batch holds at most maxBytes
-// of data, or one entry.
+// Follow long-polls for committed commands after the given index. If ctx is done before
+// there are any, it returns an empty batch and no error. It works on any member, with
+// or without a quorum, and returns only commands that the local FSM has applied. A
+// batch holds up to maxBytes of data, or one larger entry.
 func (g *Group) Follow(ctx context.Context, after Index, maxBytes int) (Batch, error) {
 	for {
 		applied, changed := g.applyProgress.progress()
@@ -184,8 +183,8 @@ func (g *Group) Follow(ctx context.Context, after Index, maxBytes int) (Batch, e
 	}
 }
 
-// read collects entries up to a bound in bytes. Entries without a command count as
-// read, so that a follower of a quiet group with elections does not ask again.
+// read collects commands up to maxBytes. Other entries still advance Through, so that
+// the caller does not request them again.
 func (g *Group) read(after, through Index, maxBytes int) (Batch, error) {
 	batch := Batch{Through: after}
 	bytes := 0
@@ -194,7 +193,7 @@ func (g *Group) read(after, through Index, maxBytes int) (Batch, error) {
 		err := g.store.GetLog(uint64(i), &l)
 		if errors.Is(err, raft.ErrLogNotFound) {
 			if batch.Through > after {
-				return batch, nil // compacted while reading: the next call finds out
+				return batch, nil // compacted while reading; the next call reports it
 			}
 			return Batch{Through: after, SnapshotNeeded: true}, nil
 		}

@@ -15,39 +15,39 @@ import (
 	"github.com/covey-dev/covey/internal/logadapt"
 )
 
-// RecoverConfig says how to repair the directory of a group that lost its quorum
-// for good.
+// RecoverConfig configures the recovery of a group that has permanently lost its
+// quorum.
 type RecoverConfig struct {
 	// Dir is the group's directory. The node must be stopped.
 	Dir string
-	// ID and Advertise are this node's.
+	// ID and Advertise identify this node.
 	ID        NodeID
 	Advertise string
-	// Voters is the new configuration: usually this node alone, after which others
-	// join anew. With several, each must be recovered with the same list.
+	// Voters is the new configuration. It is usually just this node, and the others
+	// rejoin later. If it lists several, recover each with the same list.
 	Voters []Server
-	// FSM is an empty state machine that is used up: open the group with another.
+	// FSM is an empty, throwaway state machine. Open the group with a fresh one.
 	FSM FSM
-	// DiskFSM is the state machine instead if the group has one; it stays good.
+	// DiskFSM replaces FSM for a group with on-disk state. It remains usable.
 	DiskFSM DiskFSM
-	// Backup is where the directory is copied to first. It must not exist.
+	// Backup is the path that Dir is copied to first. It must not exist.
 	Backup string
-	// DryRun only reads, and returns what would be done.
+	// DryRun reports what would be done without changing anything.
 	DryRun bool
 	Logger zerolog.Logger
 }
 
-// RecoverReport tells what Recover found and did.
+// RecoverReport describes a recovery.
 type RecoverReport struct {
 	// Snapshot is the index of the newest snapshot; 0 if there is none.
 	Snapshot Index
-	// First and Last are the ends of the log.
+	// First and Last are the log's first and last indexes.
 	First, Last Index
 	Term        uint64
 	// Old is the configuration found, New the one written.
 	Old, New []Member
-	// Replayed counts the commands behind the snapshot. Recovery commits all of
-	// them, also those that the lost majority may never have agreed to.
+	// Replayed counts the commands after the snapshot. Recovery commits them all,
+	// including any that the lost majority never accepted.
 	Replayed int
 	// Backup is where the old directory was copied.
 	Backup string
@@ -55,10 +55,9 @@ type RecoverReport struct {
 	Done bool
 }
 
-// Recover gives the group in a directory a new set of voters. It is the last
-// resort: it makes every entry on this disk count, committed or not, and if
-// another part of the old group still lives there are two afterwards. The whole
-// directory is copied first.
+// Recover backs up a group's directory and forces a new set of voters. It is a last
+// resort: it commits every entry in the local log, and causes a split brain if part of
+// the old group is still running.
 func Recover(ctx context.Context, cfg RecoverConfig) (*RecoverReport, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
@@ -88,20 +87,20 @@ func (c *RecoverConfig) validate() error {
 	}
 	need(c.Dir != "", "Dir is empty")
 	need(c.ID != "", "ID is empty")
-	need(c.DryRun || (c.FSM != nil) != (c.DiskFSM != nil), "not one of FSM and DiskFSM is set")
+	need(c.DryRun || (c.FSM != nil) != (c.DiskFSM != nil), "exactly one of FSM and DiskFSM must be set")
 	need(c.DryRun || c.Backup != "", "Backup is empty")
-	need(len(c.Voters)%2 == 1, "Voters is not an odd number")
+	need(len(c.Voters)%2 == 1, "Voters must have an odd length")
 	need(slices.ContainsFunc(c.Voters, func(s Server) bool { return s.ID == c.ID }),
-		"Voters does not hold this node")
+		"Voters does not include this node")
 	need(!slices.ContainsFunc(c.Voters, func(s Server) bool { return s.Addr == "" }),
-		"Voters holds a node without an address")
+		"Voters includes a node without an address")
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("recover: %w", err)
 	}
 	return nil
 }
 
-// inspect reads the directory without changing it, but for the lock.
+// inspect locks and reads the directory without modifying it.
 func (c *RecoverConfig) inspect() (*RecoverReport, error) {
 	if !HasState(c.Dir) {
 		return nil, fmt.Errorf("recover: %s holds no group", c.Dir)
@@ -135,14 +134,14 @@ func (c *RecoverConfig) inspect() (*RecoverReport, error) {
 	return report, report.scan(logs)
 }
 
-// scan reads the log from its start: configurations may lie before the snapshot's
-// end, commands behind it are counted.
+// scan finds the latest configuration, which may precede the snapshot, and counts the
+// commands after the snapshot.
 func (r *RecoverReport) scan(logs raft.LogStore) error {
 	for i := max(r.First, 1); i <= r.Last; i++ {
 		var l raft.Log
 		err := logs.GetLog(uint64(i), &l)
 		if errors.Is(err, raft.ErrLogNotFound) && i <= r.Snapshot {
-			continue // the hole that an installed state leaves
+			continue // gap left by an installed snapshot
 		}
 		if err != nil {
 			return fmt.Errorf("recover: read entry %d: %w", i, err)
@@ -158,7 +157,7 @@ func (r *RecoverReport) scan(logs raft.LogStore) error {
 	return nil
 }
 
-// members translates Raft's configuration.
+// members converts a Raft configuration.
 func members(c raft.Configuration) []Member {
 	out := make([]Member, 0, len(c.Servers))
 	for _, s := range c.Servers {
@@ -218,8 +217,8 @@ func (c *RecoverConfig) rewrite() error {
 	return nil
 }
 
-// copyDir copies a directory of regular files to a place that must not exist, and
-// syncs each.
+// copyDir copies and syncs the regular files under from. The destination must not
+// exist.
 func copyDir(ctx context.Context, from, to string) error {
 	if err := os.Mkdir(to, 0o700); err != nil {
 		return err
@@ -246,7 +245,7 @@ func copyDir(ctx context.Context, from, to string) error {
 	})
 }
 
-// copyFile never overwrites.
+// copyFile copies a file. It fails if the destination exists.
 func copyFile(from, to string) error {
 	src, err := os.Open(from)
 	if err != nil {

@@ -11,11 +11,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// patience is how many times SnapshotBytes may gather while a state on disk is copied.
+// copyBacklogFactor is the multiple of SnapshotBytes that the log may grow to while a
+// DiskFSM is being copied.
 const patience = 32
 
-// snapshotLoop takes a snapshot when enough entries or bytes have gathered. The
-// period only bounds how late it notices; a quiet group costs two loads.
+// snapshotLoop takes a snapshot when enough entries or bytes have accumulated. Polling
+// is cheap: it reads two counters.
 func (g *Group) snapshotLoop(ctx context.Context) error {
 	tick := time.NewTicker(min(time.Second, g.cfg.Timings.Health))
 	defer tick.Stop()
@@ -29,8 +30,9 @@ func (g *Group) snapshotLoop(ctx context.Context) error {
 		if entries < g.cfg.Limits.SnapshotEntries && bytes < g.cfg.Limits.SnapshotBytes {
 			continue
 		}
-		// Who is getting the whole state needs the log behind it next. If the log were cut
-		// meanwhile, that member would have to begin again, and under load for ever.
+		// A member that is receiving the full state needs the log that follows it.
+		// Compacting now would force it to start over, and under load it might never
+		// catch up.
 		if g.snapshots.live.Load() > 0 && bytes < patience*g.cfg.Limits.SnapshotBytes {
 			continue
 		}
@@ -40,8 +42,8 @@ func (g *Group) snapshotLoop(ctx context.Context) error {
 	}
 }
 
-// Compact takes a snapshot now and drops the log that it makes superfluous. It
-// does nothing if the newest snapshot is current. Reading and writing go on.
+// Compact takes a snapshot and truncates the log, without blocking reads or writes. It
+// does nothing if the newest snapshot is current.
 func (g *Group) Compact(ctx context.Context) error {
 	select {
 	case g.compact <- struct{}{}:
@@ -70,8 +72,7 @@ func (g *Group) Compact(ctx context.Context) error {
 	return fmt.Errorf("compact %s: %w", g.cfg.Name, err)
 }
 
-// setTrailing tells Raft, which counts entries, how many of them TrailingBytes
-// hold.
+// setTrailing converts TrailingBytes to the entry count that Raft expects.
 func (g *Group) setTrailing() error {
 	first, err := g.store.FirstIndex()
 	if err != nil {
@@ -84,7 +85,7 @@ func (g *Group) setTrailing() error {
 	)
 	for i := g.raft.LastIndex(); i >= max(first, 1) && keep < g.cfg.Limits.TrailingEntries; i-- {
 		if err := g.store.GetLog(i, &entry); err != nil {
-			break // a hole left by an installed state
+			break // gap left by an installed snapshot
 		}
 		if bytes += int64(len(entry.Data)); bytes > g.cfg.Limits.TrailingBytes {
 			break
@@ -92,15 +93,14 @@ func (g *Group) setTrailing() error {
 		keep++
 	}
 	cfg := g.raft.ReloadableConfig()
-	// One stays, so that the log tells the term of the last entry.
+	// Keep at least one entry, so that the last term is still known.
 	cfg.TrailingLogs = max(keep, 1)
 	return g.raft.ReloadConfig(cfg)
 }
 
-// OpenSnapshot opens the newest snapshot: the state up to and including the
-// returned index. With fresh it takes one first, for a backup. The caller closes
-// the reader. ErrNoSnapshot means that there is none. A state on disk is always read as
-// it is now.
+// OpenSnapshot opens the newest snapshot and returns its index, or ErrNoSnapshot if
+// there is none. If fresh is set, it takes a snapshot first. For a DiskFSM it always
+// streams the current state. The caller must close the reader.
 func (g *Group) OpenSnapshot(ctx context.Context, fresh bool) (Index, io.ReadCloser, error) {
 	if g.disk != nil {
 		live, err := openLive(g.cfg.DiskFSM, g.snapshots.live)
@@ -128,19 +128,19 @@ func (g *Group) OpenSnapshot(ctx context.Context, fresh bool) (Index, io.ReadClo
 	return Index(meta.Index), r, nil
 }
 
-// Install replaces the state of the whole group by one that OpenSnapshot gave:
-// restoring a backup into a new group. It works on the leader, needs the
-// size in advance, and returns when the other members have it too; it has no
-// timeout of its own. Proposals in flight end with ErrOutcomeUnknown. The state
-// must be known to be good: Raft panics when its own FSM refuses it.
+// Install replaces the whole group's state with one from OpenSnapshot, to restore a
+// backup into a new group. It works only on the leader and blocks, without a timeout of
+// its own, until the state is replicated. Proposals in flight fail with
+// ErrOutcomeUnknown. The state must be valid, because Raft panics if the FSM rejects
+// it.
 func (g *Group) Install(ctx context.Context, size int64, r io.Reader) error {
 	if g.raft.State() != raft.Leader {
 		return fmt.Errorf("install state of %s: %w", g.cfg.Name, g.notLeader())
 	}
 	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Size: size}
 	if g.disk != nil {
-		// The group goes on behind the state's own last entry, so that nothing new is
-		// taken for something that the state has.
+		// Continue the log after the state's applied index, so that new entries are not
+		// skipped as already applied.
 		kind, index, err := readHeader(r)
 		if err != nil {
 			return fmt.Errorf("install state of %s: %w", g.cfg.Name, err)

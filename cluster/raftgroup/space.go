@@ -16,9 +16,9 @@ import (
 // as full.
 const minFree = 1 << 20
 
-// diskSpace watches the room on a node's disk, and keeps a reserve file there to be
-// given up when it is full. All groups of a node share one: a reserve each would keep
-// a small disk low for ever.
+// diskSpace monitors free disk space and maintains a reserve file to delete when the
+// disk fills. All groups on a node share one, because separate reserves could keep a
+// small disk permanently low.
 type diskSpace struct {
 	cfg     DiskConfig
 	dir     string
@@ -26,14 +26,14 @@ type diskSpace struct {
 	reserve *reserve
 	low     atomic.Bool
 	free    atomic.Int64
-	room    atomic.Pointer[time.Time] // when there last was some
+	room    atomic.Pointer[time.Time] // last time the disk had free space
 
 	stop    chan struct{}
 	stopped sync.Once
 	wg      sync.WaitGroup
 }
 
-// newDiskSpace begins to watch the disk of a directory; close ends it.
+// newDiskSpace monitors dir's disk until close is called.
 func newDiskSpace(dir string, cfg DiskConfig, log zerolog.Logger) *diskSpace {
 	if cfg.Free == nil {
 		cfg.Free = freeSpace
@@ -48,22 +48,22 @@ func (s *diskSpace) close() {
 	s.wg.Wait()
 }
 
-// giveUp frees the reserve, if there is one left, and reports whether that gave space.
+// releaseReserve deletes the reserve file and reports whether it existed.
 func (s *diskSpace) giveUp(cause error) bool {
 	if !s.reserve.giveUp() {
 		return false
 	}
-	s.log.Warn().Err(cause).Msg("disk full, reserve file given up")
+	s.log.Warn().Err(cause).Msg("disk full, deleted reserve file")
 	return true
 }
 
-// roomAfter reports whether there has been room since a moment.
+// hadSpaceSince reports whether the disk had free space at any time after t.
 func (s *diskSpace) roomAfter(t time.Time) bool {
 	room := s.room.Load()
 	return room != nil && room.After(t)
 }
 
-// watch keeps the watermark and the reserve file. It ends with close.
+// watch polls the disk until close is called.
 func (s *diskSpace) watch() {
 	tick := time.NewTicker(min(time.Second, max(s.cfg.FullMax/10, time.Millisecond)))
 	defer tick.Stop()
@@ -77,12 +77,12 @@ func (s *diskSpace) watch() {
 	}
 }
 
-// look runs on watch's goroutine only. Any of its calls may hang on a frozen file
-// system, which is why nobody waits for it.
+// poll updates the watermark state and recreates the reserve file. It can hang on a
+// frozen file system, so only watch's goroutine calls it.
 func (s *diskSpace) look() {
 	free, err := s.cfg.Free(s.dir)
 	if err != nil {
-		s.log.Warn().Err(err).Msg("free space unknown")
+		s.log.Warn().Err(err).Msg("failed to read free disk space")
 		return
 	}
 	s.free.Store(free)
@@ -97,25 +97,24 @@ func (s *diskSpace) look() {
 		return
 	}
 	if err := s.reserve.take(); err != nil {
-		s.log.Warn().Err(err).Msg("reserve file not made")
+		s.log.Warn().Err(err).Msg("failed to create reserve file")
 	}
 }
 
-// reserve is a file that only takes up space, so that there is some to give when
-// the disk is full.
+// reserve is a ballast file that can be deleted to free space.
 type reserve struct {
 	path string
 	size int64
 
-	mu sync.Mutex // held during file operations; only rare callers meet here
+	mu sync.Mutex // held during file operations; rarely contended
 }
 
-// newReserve touches no disk; a size of 0 makes a reserve that holds nothing.
+// newReserve returns a reserve without creating its file. A size of 0 disables it.
 func newReserve(dir string, size int64) *reserve {
 	return &reserve{path: filepath.Join(dir, reserveFile), size: size}
 }
 
-// take makes the file unless it exists whole.
+// create creates the file unless it already has the right size.
 func (r *reserve) take() error {
 	if r.size == 0 {
 		return nil
@@ -126,14 +125,14 @@ func (r *reserve) take() error {
 		return nil
 	}
 	if err := allocate(r.path, r.size); err != nil {
-		// Half a reserve would be taken for a whole one by nobody, but uses space.
+		// Do not waste space on a partial file.
 		_ = os.Remove(r.path)
-		return fmt.Errorf("make reserve file: %w", err)
+		return fmt.Errorf("create reserve file: %w", err)
 	}
 	return nil
 }
 
-// giveUp removes the file and reports whether that gave space.
+// release deletes the file and reports whether it existed.
 func (r *reserve) giveUp() bool {
 	if r.size == 0 {
 		return false
@@ -143,7 +142,7 @@ func (r *reserve) giveUp() bool {
 	return os.Remove(r.path) == nil
 }
 
-// allocate makes a file of real blocks, not a hole.
+// allocate creates a non-sparse file.
 func allocate(path string, size int64) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
@@ -156,7 +155,7 @@ func allocate(path string, size int64) error {
 	return errors.Join(err, f.Close())
 }
 
-// writeZeros is for file systems that cannot allocate.
+// writeZeros is the fallback for file systems without fallocate.
 func writeZeros(f *os.File, size int64) error {
 	zeros := make([]byte, 1<<20)
 	for size > 0 {

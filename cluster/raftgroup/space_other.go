@@ -8,8 +8,8 @@ import (
 	"os"
 )
 
-// freeSpace is not known here, so no watermark is ever crossed.
+// freeSpace reports unlimited space on this platform, which disables the watermark.
 func freeSpace(string) (int64, error) { return math.MaxInt64, nil }
 
-// reserveBlocks makes the caller write the file.
+// reserveBlocks is unsupported on this platform, so the caller writes zeros.
 func reserveBlocks(*os.File, int64) error { return errors.ErrUnsupported }

@@ -24,15 +24,15 @@ type Stats struct {
 	Last        Index // the last entry in the log or snapshot
 	Commit      Index
 	Applied     Index
-	Snapshot    Index         // of the newest snapshot; 0 if there is none
-	LastContact time.Duration // since the leader was heard; 0 on the leader, -1 for never
+	Snapshot    Index         // index of the newest snapshot, or 0
+	LastContact time.Duration // time since contact with the leader; 0 on the leader, -1 if never
 	InFlight    int           // proposals
 	DiskFree    int64
 	DiskLow     bool
 	Members     []Member
 }
 
-// Stats returns a description that was true a moment ago. It never waits for Raft.
+// Stats returns the current statistics without waiting for Raft.
 func (g *Group) Stats() Stats {
 	leader, addr := g.Leader()
 	s := Stats{
@@ -56,7 +56,7 @@ func (g *Group) Stats() Stats {
 	return s
 }
 
-// lastContact returns 0 on the leader and -1 if no leader was ever heard.
+// lastContact returns the value of Stats.LastContact.
 func (g *Group) lastContact() time.Duration {
 	if g.raft.State() == raft.Leader {
 		return 0
@@ -68,7 +68,8 @@ func (g *Group) lastContact() time.Duration {
 	return time.Since(last)
 }
 
-// gauges are read at scrape time. The watch is missing while Open is at work.
+// gauges returns functions that are called at scrape time, possibly before Open has
+// finished.
 func (g *Group) gauges() map[string]func() float64 {
 	return map[string]func() float64{
 		"proposals_in_flight": func() float64 { return float64(len(g.proposals) + len(g.system)) },
@@ -97,8 +98,8 @@ func (g *Group) gauges() map[string]func() float64 {
 	}
 }
 
-// health is what a member tells the leader about itself: 24 bytes on the wire,
-// answered to each byte received.
+// health is a member's response to a probe. The request is one byte and the response is
+// 24.
 type health struct {
 	lastContact time.Duration
 	lastTerm    uint64
@@ -116,7 +117,7 @@ func (h health) encode() []byte {
 	return binary.LittleEndian.AppendUint64(b, h.lastIndex)
 }
 
-// decodeHealth undoes encode; b holds healthSize bytes.
+// decodeHealth is the inverse of encode. b must hold healthSize bytes.
 func decodeHealth(b []byte) health {
 	return health{
 		lastContact: time.Duration(binary.LittleEndian.Uint64(b)),
@@ -125,19 +126,19 @@ func decodeHealth(b []byte) health {
 	}
 }
 
-// health reads nothing from disk: a stalled one must not look like a lost link.
+// health returns this member's health. It avoids the disk, so that a stall does not
+// look like a network failure.
 func (g *Group) health() health {
-	// The library tells the last entry's term here only. Its own text: never wrong.
+	// Raft exposes the last entry's term only as this string, which always parses.
 	term, _ := strconv.ParseUint(g.raft.Stats()["last_log_term"], 10, 64)
 	return health{lastContact: g.lastContact(), lastTerm: term, lastIndex: g.raft.LastIndex()}
 }
 
-// serveStats answers the leader. It ends when the listener is closed, and with it
-// every connection.
+// serveStats serves health probes until the listener is closed.
 func (g *Group) serveStats(ctx context.Context, l net.Listener) error {
 	var conns sync.WaitGroup
 	defer conns.Wait()
-	// A leader and perhaps the last one; more are refused.
+	// Only the leader and its recent predecessors should be connected.
 	slots := make(chan struct{}, 8)
 	for {
 		c, err := l.Accept()
@@ -145,7 +146,7 @@ func (g *Group) serveStats(ctx context.Context, l net.Listener) error {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("accept a request for health: %w", err)
+			return fmt.Errorf("accept health probe: %w", err)
 		}
 		select {
 		case slots <- struct{}{}:
@@ -160,11 +161,12 @@ func (g *Group) serveStats(ctx context.Context, l net.Listener) error {
 	}
 }
 
-// answerHealth ends when the leader goes away or falls silent.
+// serveHealth responds to probes until the connection closes or goes idle.
 func (g *Group) answerHealth(c net.Conn) {
 	var ask [1]byte
 	for {
-		// An idle leader asks every Health; ten times that without is an old one.
+		// The leader probes every Health interval. After ten missed probes, assume that
+		// it is gone.
 		if err := c.SetDeadline(time.Now().Add(10*g.cfg.Timings.Health + time.Second)); err != nil {
 			return
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// LogStore is the store of the log and of the term and vote.
+// LogStore stores the log, the term and the vote.
 type LogStore interface {
 	raft.LogStore
 	raft.StableStore
@@ -21,30 +21,29 @@ type LogStore interface {
 const (
 	logFile     = "raft.db"
 	reserveFile = "reserve"
-	// snapshotsKept is two, so that a reader of the older one is not cut off by
-	// the next.
+	// snapshotsKept is 2, so that a new snapshot does not delete one that is being
+	// read.
 	snapshotsKept = 2
-	// compactAbove is from which size on the log's file is rewritten at start if it is
-	// mostly empty: it never shrinks by itself, and opening reads all of its free pages.
+	// compactAbove is the size above which a mostly empty log file is rewritten at
+	// startup. The file never shrinks otherwise, and opening it reads all free pages.
 	compactAbove = 64 << 20
 )
 
-// snapshots is Raft's snapshot store in files; what it opens tells its index. Of a state
-// that is on disk anyway it holds only markers, and a state that was received until the
-// FSM has it.
+// snapshots wraps Raft's file snapshot store so that readers know their index. For a
+// DiskFSM it holds only markers, plus any received state that is not installed yet.
 type snapshots struct {
 	*raft.FileSnapshotStore
 	dir  string
 	disk DiskFSM // may be nil
-	// live counts the open copies of a state on disk.
+	// live counts the DiskFSM copies in progress.
 	live *atomic.Int32
 }
 
-// openSnapshots makes the directory if needed. disk may be nil.
+// openSnapshots opens the store, creating its directory if necessary. disk may be nil.
 func openSnapshots(dir string, disk DiskFSM, logger hclog.Logger) (snapshots, error) {
 	kept := snapshotsKept
 	if disk != nil {
-		kept = 1 // a second one could be a second whole state
+		kept = 1 // a second snapshot could be another full copy
 	}
 	store, err := raft.NewFileSnapshotStoreWithLogger(dir, kept, logger)
 	if err != nil {
@@ -58,11 +57,11 @@ type snapshotReader struct {
 	io.ReadCloser
 	index Index
 	meta  *raft.SnapshotMeta
-	live  *liveState // set if it is the state on disk
+	live  *liveState // set when streaming a DiskFSM's current state
 }
 
-// syncEvery is how much of a state is received between two syncs. Raft syncs at the end
-// only, and a disk that has to write a whole state at once keeps all logs on it waiting.
+// syncEvery is how many snapshot bytes are written between syncs. Raft syncs only at
+// the end, and flushing a whole snapshot would stall every log on the disk.
 const syncEvery = 4 << 20
 
 // Create implements raft.SnapshotStore.
@@ -76,7 +75,7 @@ func (s snapshots) Create(version raft.SnapshotVersion, index, term uint64, memb
 	return &steadySink{SnapshotSink: sink, path: filepath.Join(s.dir, "snapshots", sink.ID()+".tmp", "state.bin")}, nil
 }
 
-// steadySink syncs Raft's file while it is written.
+// syncingSink periodically syncs a snapshot file while it is being written.
 type steadySink struct {
 	raft.SnapshotSink
 	path     string
@@ -97,8 +96,8 @@ func (s *steadySink) Write(p []byte) (int, error) {
 	return n, errors.Join(f.Sync(), f.Close())
 }
 
-// Open implements raft.SnapshotStore. Behind a marker it opens the state itself, as it is
-// now, which may include more than the marker says.
+// Open implements raft.SnapshotStore. For a marker it streams the current state, which
+// may be ahead of the marker's index.
 func (s snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, r, err := s.FileSnapshotStore.Open(id)
 	if err != nil {
@@ -116,7 +115,7 @@ func (s snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return meta, &snapshotReader{ReadCloser: live, index: Index(meta.Index), meta: meta, live: live}, nil
 }
 
-// newest returns the newest snapshot's description, or nil.
+// newest returns the newest snapshot's metadata, or nil.
 func (s snapshots) newest() (*raft.SnapshotMeta, error) {
 	all, err := s.List()
 	if err != nil {
@@ -128,7 +127,7 @@ func (s snapshots) newest() (*raft.SnapshotMeta, error) {
 	return all[0], nil
 }
 
-// covered returns the last entry that the newest snapshot includes, 0 without one.
+// covered returns the newest snapshot's index, or 0.
 func (s snapshots) covered() (uint64, error) {
 	meta, err := s.newest()
 	if err != nil || meta == nil {
@@ -137,9 +136,9 @@ func (s snapshots) covered() (uint64, error) {
 	return meta.Index, nil
 }
 
-// checkStored refuses a directory that Raft would open and then trip over: an
-// unreadable newest snapshot, for which it would take an older one, or a gap
-// between snapshot and log, where it would panic.
+// checkStored detects damage that Raft handles badly. It would silently replace an
+// unreadable snapshot with an older one, and panic on a gap between the snapshot and
+// the log.
 func checkStored(logs raft.LogStore, snaps snapshots) error {
 	var covered uint64
 	meta, err := snaps.newest()
@@ -147,7 +146,7 @@ func checkStored(logs raft.LogStore, snaps snapshots) error {
 		return err
 	}
 	if meta != nil {
-		// Opening checks the checksum of the whole file.
+		// Open verifies the checksum of the whole file.
 		_, r, err := snaps.FileSnapshotStore.Open(meta.ID)
 		if err != nil {
 			return fmt.Errorf("%w: read snapshot %s: %w", ErrDamaged, meta.ID, err)

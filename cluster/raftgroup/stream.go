@@ -10,22 +10,22 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// stream is Raft's view of the peer port: it listens and dials under the group's
-// protocol. Raft dials by address alone; the expected node travels in the
-// address, see joinAddr, so that a machine that took over an address is refused.
+// stream implements raft.StreamLayer on the peer port. Raft dials by address only, so
+// the expected node ID is embedded in the address (see joinAddr). This rejects a
+// machine that has taken over another node's address.
 type stream struct {
 	net.Listener
 	mux       *Mux
 	proto     string
 	advertise string
 	dialMax   time.Duration
-	ctx       context.Context // ends with Close, and with it dials in progress
+	ctx       context.Context // canceled by Close to abort dials
 	cancel    context.CancelFunc
 }
 
 var _ raft.StreamLayer = (*stream)(nil)
 
-// newStream listens at once; Raft accepts as soon as its transport exists.
+// newStream starts listening for proto.
 func newStream(m *Mux, proto, advertise string, dialMax time.Duration) (*stream, error) {
 	l, err := m.Listen(proto, MembersOnly)
 	if err != nil {
@@ -38,8 +38,8 @@ func newStream(m *Mux, proto, advertise string, dialMax time.Duration) (*stream,
 	}, nil
 }
 
-// Dial implements raft.StreamLayer. It never waits longer than dialMax: a dial
-// into a partition would otherwise outlast the partition.
+// Dial implements raft.StreamLayer. It caps the timeout at dialMax, so that a dial does
+// not keep hanging after a partition heals.
 func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	if timeout <= 0 || timeout > s.dialMax {
 		timeout = s.dialMax
@@ -50,7 +50,7 @@ func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 	return s.mux.Dial(ctx, addr, s.proto, id)
 }
 
-// Addr implements net.Listener. Raft sends it to others as the address of this node.
+// Addr implements net.Listener. Raft advertises this address to peers.
 func (s *stream) Addr() net.Addr { return advertised(s.advertise) }
 
 // Close implements net.Listener.
@@ -59,7 +59,7 @@ func (s *stream) Close() error {
 	return s.Listener.Close()
 }
 
-// advertised is an address for others, which need not be one of this machine's.
+// advertised is an advertised address, which need not be local.
 type advertised string
 
 // Network implements net.Addr.
@@ -84,9 +84,8 @@ func splitAddr(a raft.ServerAddress) (NodeID, string) {
 	return NodeID(id), addr
 }
 
-// addresses answers Raft's question where a server is reached now. The group's
-// configuration holds the address of the time when the server was added; the
-// servers' list is newer.
+// addresses resolves servers' current addresses for Raft. The Raft configuration has
+// the address from when a server was added; Config.Servers is more recent.
 type addresses struct {
 	self      NodeID
 	advertise string
@@ -100,16 +99,16 @@ var _ raft.ServerAddressProvider = (*addresses)(nil)
 func (a *addresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	node := NodeID(id)
 	if node == a.self {
-		// Raft sends it to others as the leader's address, so it stays plain.
+		// Raft advertises this as the leader's address, so omit the ID.
 		return raft.ServerAddress(a.advertise), nil
 	}
 	if addr, ok := a.lookup(node); ok {
 		return joinAddr(node, addr), nil
 	}
-	return "", fmt.Errorf("no address of %s is known", id)
+	return "", fmt.Errorf("no known address for %s", id)
 }
 
-// lookup prefers what the owner knows to what the log remembers.
+// lookup checks Config.Servers first, then the Raft configuration.
 func (a *addresses) lookup(id NodeID) (string, bool) {
 	for _, s := range a.servers() {
 		if s.ID == id && s.Addr != "" {

@@ -9,23 +9,22 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// transport is raft.NetworkTransport with another path for heartbeats.
+// transport is a raft.NetworkTransport with custom heartbeat handling.
 //
-// The library offers two. With its fast path a heartbeat is handled beside
-// Raft's main loop: it changes term, state and leader while the main loop works
-// with them, a race that can turn a term back. Without it heartbeats queue behind
-// the main loop, which also waits for the disk: when the fsync of enough followers
-// stalls longer than the leader's lease, the leader loses a lease that nobody
-// contests and an election follows (TestHeartbeats shows both).
+// Both of the library's options have a flaw (see TestHeartbeats). Its fast path handles
+// heartbeats concurrently with the main loop, a race that can roll back the term.
+// Without the fast path, heartbeats wait for the main loop, which blocks on disk. If
+// fsync stalls on enough followers, the leader loses its lease and triggers a needless
+// election.
 //
-// So heartbeats queue here, and when the main loop does not take one in time, the
-// transport vouches for it: it answers "yes, in this term you lead me" if that is
-// what Raft's state says, and touches nothing. This is what the main loop would
-// answer. It is true until the main loop grants a vote in a newer term, which it
-// cannot do while it waits, and afterwards the term read here differs. A follower
-// that was stalled marks its contact with the leader itself when its write ends,
-// so it does not campaign either. Whether its disk ever comes back is for the
-// watch to decide, not for an election.
+// This transport queues heartbeats for the main loop. If the loop does not take one in
+// time, and Raft currently follows the sender in that term, the transport acknowledges
+// it without changing any state. The main loop would respond the same way. That holds
+// until the loop votes in a newer term, which it cannot do while blocked, and after
+// which the term check fails.
+//
+// A stalled follower records leader contact when its write completes, so it does not
+// campaign either. A disk that never recovers is handled by diskWatch.
 type transport struct {
 	*raft.NetworkTransport
 
@@ -45,8 +44,8 @@ var (
 	_ raft.WithClose   = (*transport)(nil)
 )
 
-// raftState is what vouching reads of Raft. Each is an atomic or briefly locked
-// read that never waits for the main loop.
+// raftState is the part of Raft that confirmAlive reads. None of its methods wait for
+// the main loop.
 type raftState interface {
 	State() raft.RaftState
 	CurrentTerm() uint64
@@ -54,7 +53,7 @@ type raftState interface {
 	LastIndex() uint64
 }
 
-// transportConfig holds what newTransport needs.
+// transportConfig configures a transport.
 type transportConfig struct {
 	stream    raft.StreamLayer
 	addresses raft.ServerAddressProvider
@@ -64,10 +63,10 @@ type transportConfig struct {
 	patience  time.Duration // 0 means a quarter of the lease
 }
 
-// newTransport starts serving; Raft's main loop may come later.
+// newTransport starts serving, possibly before Raft's main loop starts.
 func newTransport(cfg transportConfig) *transport {
 	if cfg.patience == 0 {
-		// Well under the lease, well over what a healthy main loop takes.
+		// Well below the lease, but well above a healthy main loop's latency.
 		cfg.patience = cfg.timings.Lease / 4
 	}
 	t := &transport{
@@ -81,7 +80,7 @@ func newTransport(cfg transportConfig) *transport {
 		}),
 		patience: cfg.patience,
 		onVouch:  cfg.onVouch,
-		// Twice what the library itself waits for an answer.
+		// Twice Raft's own response timeout.
 		pipes: newPipelines(2*cfg.timings.RPC, cfg.timings.Heartbeat),
 		rpcs:  make(chan raft.RPC),
 		done:  make(chan struct{}),
@@ -91,11 +90,11 @@ func newTransport(cfg transportConfig) *transport {
 	return t
 }
 
-// watch tells the transport whose state it may vouch for.
+// watch sets the Raft instance that confirmAlive consults.
 func (t *transport) watch(r raftState) { t.raft.Store(&r) }
 
-// SetHeartbeatHandler implements raft.Transport. Raft offers its fast path here,
-// and is not taken up on it.
+// SetHeartbeatHandler implements raft.Transport. It ignores the handler, which disables
+// Raft's fast path.
 func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
 // AppendEntriesPipeline implements raft.Transport.
@@ -110,7 +109,7 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 // Consumer implements raft.Transport.
 func (t *transport) Consumer() <-chan raft.RPC { return t.rpcs }
 
-// forward passes everything but heartbeats on to the main loop. It ends with Close.
+// forward passes all other RPCs to the main loop until Close is called.
 func (t *transport) forward() {
 	for {
 		select {
@@ -148,7 +147,7 @@ func (t *transport) heartbeat(rpc raft.RPC) {
 	}
 }
 
-// confirmAlive answers a heartbeat if it would change nothing.
+// confirmAlive acknowledges a heartbeat if handling it would not change Raft's state.
 func (t *transport) confirmAlive(rpc raft.RPC) bool {
 	r := t.raft.Load()
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
@@ -167,9 +166,9 @@ func (t *transport) confirmAlive(rpc raft.RPC) bool {
 	return true
 }
 
-// follows reports whether Raft follows the sender in the sender's term. The term
-// is read last: Raft raises it before it votes, so an old leader is never vouched
-// for after a vote against it.
+// follows reports whether Raft follows the sender in the sender's term. It reads the
+// term last. Raft raises the term before voting, so an old leader is never acknowledged
+// after a vote against it.
 func follows(r raftState, req *raft.AppendEntriesRequest) bool {
 	_, leader := r.LeaderWithID()
 	return leader != "" && string(leader) == string(req.ID) &&

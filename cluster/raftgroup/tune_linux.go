@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tuneConn sets what the standard library does not: see userTimeout. A failure
-// only means that a dead link is noticed later.
+// tuneConn sets keep-alive and TCP_USER_TIMEOUT. Errors are ignored, since they only
+// delay detecting a dead link.
 func tuneConn(c net.Conn) {
 	tcp, ok := c.(*net.TCPConn)
 	if !ok {

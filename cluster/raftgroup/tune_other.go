@@ -4,7 +4,7 @@ package raftgroup
 
 import "net"
 
-// tuneConn sets keep-alive; the rest is known to Linux only.
+// tuneConn sets keep-alive. TCP_USER_TIMEOUT is available only on Linux.
 func tuneConn(c net.Conn) {
 	if tcp, ok := c.(*net.TCPConn); ok {
 		_ = tcp.SetKeepAliveConfig(keepAlive)

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// standbysMax is how many members may wait for a vote. More would cost the leader
-// a copy of each entry without making the group safer.
+// standbysMax limits the standbys. More would add replication work without improving
+// safety.
 const standbysMax = 2
 
 // candidate is a server as planVotes and planStandbys see it.
@@ -15,14 +15,14 @@ type candidate struct {
 	Server
 	role    Role
 	leader  bool
-	known   bool          // listed by the owner; if not, it was removed
-	healthy bool          // in contact, in the leader's term, caught up; of an observer: reachable
+	known   bool          // in Config.Servers; false means removed
+	healthy bool          // reachable and, unless an observer, caught up in the leader's term
 	stable  bool          // healthy for long enough
-	silent  time.Duration // since the leader's own last contact
+	silent  time.Duration // time since it last responded to the leader
 }
 
-// votersWanted says how many of a cluster's nodes should vote. The numbers are
-// odd, because an even one survives no more failures than the odd one below it.
+// votersWanted returns the target number of voters. It is odd, because an even number
+// tolerates no more failures than the odd number below it.
 func votersWanted(nodes int) int {
 	switch {
 	case nodes < 3:
@@ -34,11 +34,12 @@ func votersWanted(nodes int) int {
 	}
 }
 
-// planVotes decides who gets and who loses a vote, the latter in the order in
-// which it must happen. It is a pure function of what the leader sees. A voter
-// that is silent, avoided or removed goes when a stable standby can take its place
-// and keeps its vote until then: an even number would be no safer, and going down
-// to the next odd one could cost the majority. The resulting number is odd.
+// planVotes is a pure function that returns the nodes to promote and, in the required
+// order, to demote. The resulting number of voters is odd.
+//
+// An unreachable, avoided or removed voter keeps its vote until a stable standby can
+// replace it. An even number would be no safer, and dropping to the next odd number
+// could lose the majority.
 func planVotes(all []candidate, replace time.Duration) (promote, demote []NodeID) {
 	voters, standbys := rankVoters(all, replace)
 	wanted := votersWanted(countKnown(all))
@@ -54,8 +55,8 @@ func planVotes(all []candidate, replace time.Duration) (promote, demote []NodeID
 			keep = append(keep, s)
 		}
 	}
-	// Of the others a live one counts most, even if it was removed: it holds the
-	// majority until there is a standby to take its place.
+	// Among the rest prefer live voters, even removed ones. They preserve the majority
+	// until a standby can replace them.
 	for _, like := range []candidate{{healthy: true, known: true}, {healthy: true}, {known: true}, {}} {
 		for _, v := range voters {
 			if len(keep) < wanted && v.known == like.known && v.healthy == like.healthy && !v.worth(replace) {
@@ -67,13 +68,13 @@ func planVotes(all []candidate, replace time.Duration) (promote, demote []NodeID
 		keep = dropOne(keep)
 	}
 	demote = difference(voters, keep)
-	// The least useful first: a live voter that goes before a dead one can take the
-	// majority with it.
+	// Demote the least useful first. Demoting a live voter before a dead one could lose
+	// the majority.
 	slices.Reverse(demote)
 	return difference(keep, voters), demote
 }
 
-// safe reports whether a set of voters has a majority of live ones.
+// hasLiveMajority reports whether a majority of voters is alive.
 func safe(voters []NodeID, alive func(NodeID) bool) bool {
 	n := 0
 	for _, id := range voters {
@@ -84,16 +85,15 @@ func safe(voters []NodeID, alive func(NodeID) bool) bool {
 	return n > len(voters)/2
 }
 
-// worth reports that a voter should keep its vote although others could have it.
+// keepsVote reports whether a voter should stay even if a replacement is available.
 func (c candidate) worth(replace time.Duration) bool {
 	if c.leader {
-		return true // its own contact cannot fail; it hands over before it goes
+		return true // the leader must transfer leadership before it is demoted
 	}
 	return c.known && !c.Avoid && c.silent < replace
 }
 
-// rankVoters returns the voters, the most worth keeping first, and the standbys
-// that may get a vote.
+// rankVoters returns the voters, best first, and the standbys eligible for promotion.
 func rankVoters(all []candidate, replace time.Duration) (voters, standbys []candidate) {
 	for _, c := range all {
 		switch {
@@ -111,7 +111,7 @@ func rankVoters(all []candidate, replace time.Duration) (voters, standbys []cand
 			return 1
 		case c.worth(replace):
 			return 2
-		case c.healthy: // avoided, but it works
+		case c.healthy: // avoided but healthy
 			return 3
 		default:
 			return 4
@@ -124,8 +124,8 @@ func rankVoters(all []candidate, replace time.Duration) (voters, standbys []cand
 	return voters, standbys
 }
 
-// dropOne makes an even number odd: a standby that would be promoted waits for a
-// second one, otherwise the last voter goes.
+// dropOne makes an even count odd. It postpones a promotion if there is one, and
+// otherwise drops the last voter.
 func dropOne(keep []candidate) []candidate {
 	for i := len(keep) - 1; i >= 0; i-- {
 		if keep[i].role != Voter {
@@ -135,8 +135,8 @@ func dropOne(keep []candidate) []candidate {
 	return keep[:len(keep)-1]
 }
 
-// planStandbys decides which one member is removed, or else which one node is
-// added. Nodes that the owner no longer knows are removed by autopilot.
+// planStandbys chooses at most one standby to remove or add. Autopilot handles nodes
+// that are no longer in Config.Servers.
 func planStandbys(all []candidate, replace time.Duration) (remove, add NodeID) {
 	var (
 		standbys, fresh []candidate
@@ -145,8 +145,8 @@ func planStandbys(all []candidate, replace time.Duration) (remove, add NodeID) {
 	for _, c := range all {
 		switch {
 		case c.role == Voter && c.known:
-			// One that was removed keeps its vote until a standby takes it, so it must
-			// not keep that standby out.
+			// Do not count removed voters, or they would keep out the standby that must
+			// replace them.
 			voters++
 		case c.role == Standby && c.known:
 			standbys = append(standbys, c)
@@ -167,7 +167,7 @@ func planStandbys(all []candidate, replace time.Duration) (remove, add NodeID) {
 	case len(standbys) < wanted && len(fresh) > 0:
 		return "", fresh[0].ID
 	case len(standbys) > 0 && len(fresh) > 0:
-		// A silent one comes back by itself, but not in another's place.
+		// Replace an unreachable or avoided standby when another node is available.
 		if last := standbys[len(standbys)-1]; last.silent >= replace || last.Avoid {
 			return last.ID, ""
 		}
@@ -175,8 +175,8 @@ func planStandbys(all []candidate, replace time.Duration) (remove, add NodeID) {
 	return "", ""
 }
 
-// successor returns a healthy voter that can lead instead of a leader that is to
-// be avoided, or nothing.
+// successor returns a healthy voter to take over if the leader is marked Avoid, and ""
+// otherwise.
 func successor(all []candidate) NodeID {
 	i := slices.IndexFunc(all, func(c candidate) bool { return c.leader })
 	if i < 0 || !all[i].Avoid {
@@ -190,8 +190,8 @@ func successor(all []candidate) NodeID {
 	return ""
 }
 
-// countKnown counts the nodes that decide how many should vote, dead ones included:
-// only an operator's act changes the number.
+// countKnown returns the cluster size. It includes dead nodes, so only operator actions
+// change the target number of voters.
 func countKnown(all []candidate) int {
 	n := 0
 	for _, c := range all {
@@ -202,7 +202,7 @@ func countKnown(all []candidate) int {
 	return n
 }
 
-// byChoice puts preferred nodes first; the ids make plans repeatable.
+// byPreference sorts preferred nodes first, then by ID for determinism.
 func byChoice(a, b candidate) int {
 	return cmp.Or(compareBool(b.Prefer, a.Prefer), cmp.Compare(a.ID, b.ID))
 }

@@ -9,12 +9,12 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// txn is a view under construction: a copy whose trees are replaced, never
-// changed, so that the view it started from stays as it is.
+// txn is a view under construction. It replaces trees rather than modifying them, so
+// the original view is unaffected.
 type txn struct{ *View }
 
-// apply returns the view after a command, and its result. A refused command
-// moves only the index, the time and the window of remembered outcomes.
+// apply returns the view after a command, and the command's result. A refused command
+// changes only the index, the time and the deduplication window.
 func (v *View) apply(index Index, cmd *clusterpb.Command) (*View, *clusterpb.Result) {
 	base := *v
 	base.index = index
@@ -24,8 +24,7 @@ func (v *View) apply(index Index, cmd *clusterpb.Command) (*View, *clusterpb.Res
 		return &base, res
 	}
 
-	// base has the new index and time; next may become more. If the command is
-	// refused next is thrown away with whatever run had begun.
+	// Run the command on a copy of base, so that a refusal discards partial changes.
 	next := base
 	res := &clusterpb.Result{}
 	refusal := txn{&next}.admit(cmd)
@@ -45,7 +44,7 @@ func (v *View) apply(index Index, cmd *clusterpb.Command) (*View, *clusterpb.Res
 	return &next, res
 }
 
-// admit holds the rules that are the same for every command.
+// admit performs the checks common to all commands.
 func (d txn) admit(cmd *clusterpb.Command) *clusterpb.Refusal {
 	if len(cmd.GetId()) > maxID {
 		return invalid("command id has %d bytes, at most %d are allowed", len(cmd.GetId()), maxID)
@@ -54,7 +53,7 @@ func (d txn) admit(cmd *clusterpb.Command) *clusterpb.Refusal {
 		return nil
 	}
 	if d.clusterID == "" {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUNDED, "the cluster is not founded")
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUNDED, "the cluster has not been bootstrapped")
 	}
 	if cmd.GetLevel() > d.level {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LEVEL,
@@ -63,7 +62,7 @@ func (d txn) admit(cmd *clusterpb.Command) *clusterpb.Refusal {
 	return nil
 }
 
-// run is one long switch, because it is the table of all commands.
+// run dispatches a command to its handler.
 func (d txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refusal {
 	switch op := cmd.GetOp().(type) {
 	case *clusterpb.Command_FoundCluster:
@@ -113,16 +112,16 @@ func (d txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refus
 	case *clusterpb.Command_RaiseFeatureLevel:
 		return d.raiseFeatureLevel(op.RaiseFeatureLevel.GetFeatureLevel())
 	default:
-		// decode lets nothing else through; guard turns this into a halt.
+		// Unreachable after decode. guard turns the panic into a halt.
 		panic(fmt.Sprintf("no handler for %T", op))
 	}
 }
 
-// initCluster is the one command that an empty state takes. Its level becomes
-// the cluster's: a young cluster need not wait for nodes of older releases.
+// initCluster handles the only command that an empty state accepts. A new cluster has
+// no older nodes, so it starts at the given feature level.
 func (d txn) initCluster(op *clusterpb.FoundCluster) *clusterpb.Refusal {
 	if d.clusterID != "" {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "the cluster %s is founded already", d.clusterID)
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "cluster %s is already bootstrapped", d.clusterID)
 	}
 	if err := checkID("cluster_id", op.GetClusterId()); err != nil {
 		return invalid("%v", err)
@@ -134,28 +133,28 @@ func (d txn) initCluster(op *clusterpb.FoundCluster) *clusterpb.Refusal {
 	return nil
 }
 
-// raiseFeatureLevel is refused while any member knows less, draining, silent or
-// not: it would halt when it comes back. The operator upgrades or removes it.
-// Raising to the present level is fine, as a proposer may repeat itself.
+// raiseFeatureLevel refuses a level that any member does not support, even a draining
+// or unreachable one, which would halt on its return. Raising to the current level
+// succeeds, so retries are safe.
 func (d txn) raiseFeatureLevel(level uint32) *clusterpb.Refusal {
 	if level < d.level {
-		return invalid("the feature level is %d already and cannot fall to %d", d.level, level)
+		return invalid("cannot lower the feature level from %d to %d", d.level, level)
 	}
 	for m := range all(d.members, "") {
 		if m.FeatureLevel < level {
 			return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LEVEL,
-				"node %s (%s) knows feature level %d only: upgrade or remove it", m.Name, m.ID, m.FeatureLevel)
+				"node %s (%s) supports only feature level %d: upgrade or remove it", m.Name, m.ID, m.FeatureLevel)
 		}
 	}
 	d.level = level
 	return nil
 }
 
-// foundEvents decides for ever: two founders would be two groups, each with events that
-// the other does not have.
+// bootstrapEvents records the node that bootstraps the events group. The choice is
+// final, because two such nodes would create two diverging groups.
 func (d txn) foundEvents(node NodeID) *clusterpb.Refusal {
 	if d.eventsFounder != "" {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "node %s founds the events group", d.eventsFounder)
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "node %s was already chosen to bootstrap the events group", d.eventsFounder)
 	}
 	if d.Member(node) == nil {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "no member %q", clip(string(node)))
@@ -164,8 +163,8 @@ func (d txn) foundEvents(node NodeID) *clusterpb.Refusal {
 	return nil
 }
 
-// putLimits replaces all limits of an app. Functions that exceed new ones stay;
-// limits are looked at when something is deployed or invoked.
+// putLimits replaces an app's limits. Existing functions that exceed them remain,
+// because limits are checked only on deploy and invoke.
 func (d txn) putLimits(op *clusterpb.PutLimits) *clusterpb.Refusal {
 	if err := checkApp(op.GetApp()); err != nil {
 		return invalid("%v", err)
@@ -175,7 +174,7 @@ func (d txn) putLimits(op *clusterpb.PutLimits) *clusterpb.Refusal {
 	if old := d.App(name); old != nil {
 		app = *old
 	} else if d.apps.Len() >= maxApps {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has %d apps already", maxApps)
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d apps", maxApps)
 	}
 	app.Limits = op.GetLimits()
 	if app.Limits == nil {
@@ -185,7 +184,7 @@ func (d txn) putLimits(op *clusterpb.PutLimits) *clusterpb.Refusal {
 	return nil
 }
 
-// setApp stores an app, or drops it if nothing holds it any more.
+// setApp stores an app, or deletes it if it has neither functions nor limits.
 func (d txn) setApp(a *App) {
 	if a.Functions == 0 && proto.Size(a.Limits) == 0 {
 		d.apps, _, _ = d.apps.Delete([]byte(a.Name))
@@ -194,7 +193,7 @@ func (d txn) setApp(a *App) {
 	d.apps, _, _ = d.apps.Insert([]byte(a.Name), a)
 }
 
-// countFunctions changes the number of functions of an app by n.
+// countFunctions adds n to an app's function count.
 func (d txn) countFunctions(name AppName, n int) {
 	app := App{Name: name, Created: d.Time(), Limits: &clusterpb.Limits{}}
 	if old := d.App(name); old != nil {
@@ -205,22 +204,22 @@ func (d txn) countFunctions(name AppName, n int) {
 }
 
 const (
-	// windowTime is far above any proposer's retries, which end with the
-	// caller's deadline.
+	// windowTime is the deduplication window. It is much longer than any proposer
+	// retries.
 	windowTime = 10 * time.Minute
 	// windowCount bounds the window's memory to a few megabytes.
 	windowCount = 8192
 )
 
-// outcome is the remembered result of a command with an id.
+// outcome is a command's stored result, used for deduplication.
 type outcome struct {
 	id     string
 	timeMs int64
 	result *clusterpb.Result
 }
 
-// repeated returns the result of an earlier command with the same id, or nil.
-// A refusal is remembered too: the answer to one command must not change.
+// duplicateResult returns the result of an earlier command with the same ID, or nil.
+// Refusals are stored too, so a retry always gets the same result.
 func (v *View) repeated(id string) *clusterpb.Result {
 	if id == "" {
 		return nil
@@ -240,8 +239,8 @@ func (d txn) remember(o *outcome) {
 	d.recent, _, _ = d.recent.Insert(appendBigEndian(nil, o.result.GetIndex()), o)
 }
 
-// forget drops outcomes that are too old or too many. It depends on state time
-// and the log alone, so all replicas forget alike.
+// forget evicts old and excess outcomes. It uses only state time and the log, so it is
+// deterministic.
 func (d txn) forget() {
 	for {
 		key, o, ok := d.recent.Root().Minimum()

@@ -6,9 +6,8 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// putAlias makes or moves an alias. With an expected revision it is a
-// compare-and-set; an alias that should have a revision and does not exist was
-// deleted by someone else, so it is not made again.
+// putAlias creates or moves an alias. With an expected revision it is a
+// compare-and-set, and does not recreate an alias that was deleted concurrently.
 func (d txn) putAlias(op *clusterpb.PutAlias, res *clusterpb.Result) *clusterpb.Refusal {
 	key := FunctionKey{App: AppName(op.GetApp()), Name: FunctionName(op.GetFunction())}
 	a := aliasFromPB(op.GetAlias())
@@ -24,9 +23,9 @@ func (d txn) putAlias(op *clusterpb.PutAlias, res *clusterpb.Result) *clusterpb.
 	case current == nil && op.GetExpectedRevision() != 0:
 		return noAlias(key, a.Name)
 	case current == nil && len(old.Aliases) >= maxAliases:
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "%s has %d aliases already", key, maxAliases)
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "%s has reached its limit of %d aliases", key, maxAliases)
 	case current != nil && op.GetCreateOnly():
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "%s has an alias %q already", key, a.Name)
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "%s already has an alias %q", key, a.Name)
 	}
 	if refusal := checkRevision(current, op.GetExpectedRevision()); refusal != nil {
 		return refusal
@@ -40,8 +39,8 @@ func (d txn) putAlias(op *clusterpb.PutAlias, res *clusterpb.Result) *clusterpb.
 	return nil
 }
 
-// checkAlias checks an alias against its function, and fills in the newest
-// version where none is given.
+// checkAlias validates an alias against its function. A zero version is replaced with
+// the newest.
 func checkAlias(f *Function, a *Alias) *clusterpb.Refusal {
 	if err := CheckAliasName(a.Name); err != nil {
 		return invalid("%v", err)
@@ -54,7 +53,7 @@ func checkAlias(f *Function, a *Alias) *clusterpb.Refusal {
 			return noVersion(VersionKey{App: f.App, Function: f.Name, Number: n})
 		}
 	}
-	// Written so that NaN is refused.
+	// This form also rejects NaN.
 	weighted := a.OtherWeight >= 0 && a.OtherWeight <= 1
 	switch {
 	case a.Other == 0 && a.OtherWeight != 0:
@@ -62,14 +61,14 @@ func checkAlias(f *Function, a *Alias) *clusterpb.Refusal {
 	case a.Other == a.Version:
 		return invalid("a weighted pair needs two different versions")
 	case !weighted:
-		return invalid("other_weight is %v, allowed is 0 to 1", a.OtherWeight)
+		return invalid("other_weight is %v, must be between 0 and 1", a.OtherWeight)
 	case len(a.Description) > maxText:
 		return invalid("description has %d bytes, at most %d are allowed", len(a.Description), maxText)
 	}
 	return nil
 }
 
-// checkRevision compares an alias with what its changer knew; 0 is no check.
+// checkRevision checks an alias's revision, unless expected is 0.
 func checkRevision(a *Alias, expected uint64) *clusterpb.Refusal {
 	if a == nil || expected == 0 || expected == a.Revision {
 		return nil
@@ -78,8 +77,8 @@ func checkRevision(a *Alias, expected uint64) *clusterpb.Refusal {
 		"alias %q is at revision %d, not %d: read it again", a.Name, a.Revision, expected)
 }
 
-// moveAlias puts an alias into a function that may be changed and returns its
-// revision. A version that loses its last name may be dropped by a later deploy.
+// moveAlias stores an alias in f, which must be a clone, and returns its revision. A
+// later deploy may prune a version that no longer has an alias.
 func (d txn) moveAlias(f *Function, a *Alias) uint64 {
 	a.Revision, a.Updated = 1, d.Time()
 	if old := f.Alias(a.Name); old != nil {
@@ -89,8 +88,8 @@ func (d txn) moveAlias(f *Function, a *Alias) uint64 {
 	return a.Revision
 }
 
-// deleteAlias removes any alias but Live. The versions that it named stay until
-// a deploy prunes them.
+// deleteAlias removes any alias except Live. Its versions remain until a deploy prunes
+// them.
 func (d txn) deleteAlias(op *clusterpb.DeleteAlias) *clusterpb.Refusal {
 	key := FunctionKey{App: AppName(op.GetApp()), Name: FunctionName(op.GetFunction())}
 	name := AliasName(op.GetName())
@@ -101,7 +100,7 @@ func (d txn) deleteAlias(op *clusterpb.DeleteAlias) *clusterpb.Refusal {
 	a := old.Alias(name)
 	switch {
 	case name == Live:
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "every function keeps its alias %q", Live)
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "the alias %q cannot be deleted", Live)
 	case a == nil:
 		return noAlias(key, name)
 	}
@@ -115,7 +114,7 @@ func (d txn) deleteAlias(op *clusterpb.DeleteAlias) *clusterpb.Refusal {
 	return nil
 }
 
-// noAlias is the refusal for an unknown alias of a known function.
+// noAlias returns the refusal for an unknown alias.
 func noAlias(key FunctionKey, name AliasName) *clusterpb.Refusal {
 	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "%s has no alias %q", key, clip(string(name)))
 }

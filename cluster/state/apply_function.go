@@ -6,19 +6,18 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// noFunction is the refusal for an unknown function.
+// noFunction returns the refusal for an unknown function.
 func noFunction(k FunctionKey) *clusterpb.Refusal {
 	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "no function %q", clip(k.String()))
 }
 
-// noVersion is the refusal for a version that does not exist, or no longer.
+// noVersion returns the refusal for an unknown version.
 func noVersion(k VersionKey) *clusterpb.Refusal {
 	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "no version %q", clip(k.String()))
 }
 
-// deploy makes the next version. All checks come before the first change, so that
-// a refusal needs no undoing; the code itself was stored before the command was
-// proposed, and is only named here.
+// deploy adds a version. It runs all checks before changing anything. The command only
+// references the code, which the proposer has already stored.
 func (d txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Refusal {
 	if err := checkFunctionKey(op.GetApp(), op.GetName()); err != nil {
 		return invalid("%v", err)
@@ -43,7 +42,7 @@ func (d txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Refu
 		res.Revision = d.moveAlias(f, &Alias{Name: Live, Version: f.LastVersion})
 	}
 	if fresh {
-		// The function carries the last number itself from here on.
+		// The function now tracks its last version number itself.
 		d.retired, _, _ = d.retired.Delete(functionKey(key))
 		d.countFunctions(key.App, 1)
 	}
@@ -54,8 +53,8 @@ func (d txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Refu
 	return nil
 }
 
-// functionToDeploy returns a function that may be changed, and whether it is
-// new. A name that was used before goes on counting.
+// functionToDeploy returns a mutable copy of the function and reports whether it is
+// new. A reused name continues its old version numbering.
 func (d txn) functionToDeploy(key FunctionKey) (f *Function, fresh bool) {
 	if old := d.Function(key.App, key.Name); old != nil {
 		return old.clone(), false
@@ -67,8 +66,8 @@ func (d txn) functionToDeploy(key FunctionKey) (f *Function, fresh bool) {
 	return f, true
 }
 
-// checkDeploy holds what depends on the state: the expected version, limits,
-// and that some member is able to run the code.
+// checkDeploy runs the checks that depend on the state: the expected version, the
+// limits, and that a member can run the code.
 func (d txn) checkDeploy(op *clusterpb.Deploy, f *Function, fresh bool) *clusterpb.Refusal {
 	cfg := op.GetConfig()
 	if want := op.GetExpectedVersion(); want != 0 && want != uint64(f.LastVersion) {
@@ -81,15 +80,15 @@ func (d txn) checkDeploy(op *clusterpb.Deploy, f *Function, fresh bool) *cluster
 		count = app.Functions
 	}
 	limit := clusterpb.RefusalCode_REFUSAL_CODE_LIMIT
-	// Limits of functions bind only new ones: whoever is above a limit that was
-	// lowered can still repair what runs.
+	// Function count limits apply only to new functions, so an app whose limit was
+	// lowered can still update existing ones.
 	switch {
 	case fresh && limits.GetFunctions() > 0 && count >= int(limits.GetFunctions()):
-		return refuse(limit, "app %s has %d functions, as many as its limit allows", f.App, count)
+		return refuse(limit, "app %s has %d functions and has reached its limit", f.App, count)
 	case fresh && d.functions.Len() >= maxFunctions:
-		return refuse(limit, "the cluster has %d functions already", maxFunctions)
+		return refuse(limit, "the cluster has reached its limit of %d functions", maxFunctions)
 	case fresh && d.App(f.App) == nil && d.apps.Len() >= maxApps:
-		return refuse(limit, "the cluster has %d apps already", maxApps)
+		return refuse(limit, "the cluster has reached its limit of %d apps", maxApps)
 	case limits.GetMemoryBytes() > 0 && cfg.GetMemoryBytes() > limits.GetMemoryBytes():
 		return refuse(limit, "memory_bytes is %d, app %s allows %d", cfg.GetMemoryBytes(), f.App, limits.GetMemoryBytes())
 	case limits.GetTimeoutMs() > 0 && cfg.GetTimeoutMs() > limits.GetTimeoutMs():
@@ -97,17 +96,17 @@ func (d txn) checkDeploy(op *clusterpb.Deploy, f *Function, fresh bool) *cluster
 	case d.members.Len() > 0 && !d.runnable(cfg):
 		labels := ""
 		if len(cfg.GetNodeSelector()) > 0 {
-			labels = ", the labels of place"
+			labels = ", the labels in its node selector"
 		}
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NO_NODE,
-			"no node can run it: needed are runtime %q, sandbox level %d%s, and code for a node's machine",
+			"no node can run it: it needs runtime %q, sandbox level %d%s, and code for the node's platform",
 			cfg.GetRuntime(), cfg.GetMinSandbox(), labels)
 	}
 	return nil
 }
 
-// runnable reports whether any member is able to run it. Draining ones count:
-// draining passes.
+// runnable reports whether any member can run cfg. Draining members count, because
+// draining is temporary.
 func (d txn) runnable(cfg *clusterpb.VersionConfig) bool {
 	for m := range all(d.members, "") {
 		if m.Eligible(cfg) {
@@ -117,9 +116,9 @@ func (d txn) runnable(cfg *clusterpb.VersionConfig) bool {
 	return false
 }
 
-// assignFirst cuts the shares of a new version that has a max, so that it can
-// run from its first moment on. The state does not know who is alive; the
-// leader's planner does, and corrects.
+// assignFirst assigns initial shares to a new version that has a max, so that it can
+// run immediately. The leader's planner later adjusts them for liveness, which the
+// state does not know.
 func (d txn) assignFirst(v *Version) {
 	if v.Config.GetMax() == 0 {
 		return
@@ -129,9 +128,8 @@ func (d txn) assignFirst(v *Version) {
 	}
 }
 
-// pruneVersions drops the oldest versions that no alias names, down to
-// KeepVersions in all. The new version is never among them: it is the newest.
-// Nodes finish what runs of a dropped version with the copy that they hold.
+// pruneVersions drops the oldest versions without an alias until KeepVersions remain.
+// Calls that are running a dropped version finish with the node's own copy.
 func (d txn) pruneVersions(f *Function) {
 	excess := len(f.Versions) - KeepVersions
 	f.Versions = slices.DeleteFunc(f.Versions, func(v *Version) bool {
@@ -144,8 +142,8 @@ func (d txn) pruneVersions(f *Function) {
 	})
 }
 
-// deleteFunction leaves the last number behind. If numbers began anew, a node
-// that is behind could serve old code under the name of a new version.
+// deleteFunction removes a function but keeps its last version number. If numbering
+// restarted, a lagging node could serve old code as a new version.
 func (d txn) deleteFunction(op *clusterpb.DeleteFunction) *clusterpb.Refusal {
 	key := FunctionKey{App: AppName(op.GetApp()), Name: FunctionName(op.GetName())}
 	f := d.Function(key.App, key.Name)
@@ -171,8 +169,8 @@ func (d txn) deleteFunction(op *clusterpb.DeleteFunction) *clusterpb.Refusal {
 	return nil
 }
 
-// deleteVersion keeps every alias valid: what one names cannot go. As Live names
-// some version always, a function never loses its last one.
+// deleteVersion removes a version that no alias points to. Live always points to one,
+// so a function never loses its last version.
 func (d txn) deleteVersion(key VersionKey) *clusterpb.Refusal {
 	old := d.Function(key.App, key.Function)
 	if old == nil {
@@ -182,7 +180,7 @@ func (d txn) deleteVersion(key VersionKey) *clusterpb.Refusal {
 		return noVersion(key)
 	}
 	if old.Named(key.Number) {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "an alias names %s: move it first", key)
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "an alias points to %s: move it first", key)
 	}
 	f := old.clone()
 	f.Versions = slices.DeleteFunc(f.Versions, func(v *Version) bool { return v.Key.Number == key.Number })
@@ -192,7 +190,7 @@ func (d txn) deleteVersion(key VersionKey) *clusterpb.Refusal {
 	return nil
 }
 
-// setFunction stores a function that no view has seen yet.
+// setFunction stores f, which must not be shared with an earlier view.
 func (d txn) setFunction(f *Function) {
 	d.functions, _, _ = d.functions.Insert(functionKey(f.Key()), f)
 }

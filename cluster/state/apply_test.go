@@ -29,12 +29,12 @@ const (
 func TestNothingIsAcceptedBeforeTheClusterIsFounded(t *testing.T) {
 	t.Parallel()
 	l := &lab{t: t, store: New(), now: epoch}
-	l.no(member("n1"), clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUNDED, "not founded")
+	l.no(member("n1"), clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUNDED, "not been bootstrapped")
 	found := &clusterpb.Command{Op: &clusterpb.Command_FoundCluster{
 		FoundCluster: &clusterpb.FoundCluster{ClusterId: "c", FeatureLevel: 1},
 	}}
 	l.ok(found)
-	l.no(found, codeExists, "founded already")
+	l.no(found, codeExists, "already bootstrapped")
 	if v := l.view(); v.ClusterID() != "c" || v.FeatureLevel() != 1 {
 		t.Fatalf("cluster %q at level %d", v.ClusterID(), v.FeatureLevel())
 	}
@@ -82,14 +82,14 @@ func TestDeployIsRefusedWhenNoMemberCanRunIt(t *testing.T) {
 	l.ok(member("n1"))
 	l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.Runtime = "wasm" }), codeNoNode, `"wasm"`)
 	l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.MinSandbox = 2 }), codeNoNode, "sandbox level 2")
-	l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.Artifacts[0].Arch = "arm64" }), codeNoNode, "machine")
+	l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.Artifacts[0].Arch = "arm64" }), codeNoNode, "platform")
 	l.ok(deploy("f", func(c *clusterpb.VersionConfig) { c.Artifacts[0].Arch = "" }))
 }
 
 func TestInvalidDeploysAreRefusedWithEveryProblem(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.MemoryBytes, c.TimeoutMs = 1, 901_000 }), codeInvalid, "memory_bytes is 1, allowed is 16777216")
+	l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.MemoryBytes, c.TimeoutMs = 1, 901_000 }), codeInvalid, "memory_bytes is 1, must be between 16777216")
 	l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.MemoryBytes, c.TimeoutMs = 1, 901_000 }), codeInvalid, "timeout_ms is 901000")
 	cases := []struct {
 		words  string
@@ -99,11 +99,11 @@ func TestInvalidDeploysAreRefusedWithEveryProblem(t *testing.T) {
 		{"concurrency is 0", func(c *clusterpb.VersionConfig) { c.Concurrency = 0 }},
 		{"max_queued is missing", func(c *clusterpb.VersionConfig) { c.MaxQueued = nil }},
 		{"more than max", func(c *clusterpb.VersionConfig) { c.Max, c.Min = 2, 3 }},
-		{"artifacts: 0", func(c *clusterpb.VersionConfig) { c.Artifacts = nil }},
+		{"artifacts: got 0", func(c *clusterpb.VersionConfig) { c.Artifacts = nil }},
 		{"not a sha256", func(c *clusterpb.VersionConfig) { c.Artifacts[0].Digest = "abc" }},
-		{"one for linux/amd64 already", func(c *clusterpb.VersionConfig) { c.Artifacts = append(c.Artifacts, c.Artifacts[0]) }},
+		{"duplicate artifact for linux/amd64", func(c *clusterpb.VersionConfig) { c.Artifacts = append(c.Artifacts, c.Artifacts[0]) }},
 		{`"COVEY_X": names that begin`, func(c *clusterpb.VersionConfig) { c.Env = map[string]string{"COVEY_X": "1"} }},
-		{`"A=B" is not a variable`, func(c *clusterpb.VersionConfig) { c.Env = map[string]string{"A=B": "1"} }},
+		{`"A=B" is not a valid environment variable`, func(c *clusterpb.VersionConfig) { c.Env = map[string]string{"A=B": "1"} }},
 		{"env has", func(c *clusterpb.VersionConfig) { c.Env = map[string]string{"A": strings.Repeat("x", maxEnvBytes)} }},
 		{"description has", func(c *clusterpb.VersionConfig) { c.Description = strings.Repeat("x", maxText+1) }},
 	}
@@ -180,7 +180,7 @@ func TestAliasesNameVersionsUnderRevisions(t *testing.T) {
 	drop := func(name string) *clusterpb.Command {
 		return &clusterpb.Command{Op: &clusterpb.Command_DeleteAlias{DeleteAlias: &clusterpb.DeleteAlias{App: "shop", Function: "cart", Name: name}}}
 	}
-	l.no(drop("live"), codeInUse, "keeps")
+	l.no(drop("live"), codeInUse, "cannot be deleted")
 	l.ok(drop("beta"))
 	l.no(drop("beta"), codeNotFound, "beta")
 }
@@ -293,7 +293,7 @@ func TestFeatureLevelNeedsEveryMember(t *testing.T) {
 		return &clusterpb.Command{Op: &clusterpb.Command_RaiseFeatureLevel{RaiseFeatureLevel: &clusterpb.RaiseFeatureLevel{FeatureLevel: n}}}
 	}
 	l.ok(raise(1))
-	l.no(raise(0), codeInvalid, "cannot fall")
+	l.no(raise(0), codeInvalid, "cannot lower")
 	l.no(member("n2", func(m *clusterpb.Member) { m.FeatureLevel = 0 }), codeLevel, "upgrade the node")
 }
 
@@ -305,7 +305,7 @@ func TestJoinTokensAreSpentOncePerNode(t *testing.T) {
 	l.ok(useToken("t", "n1"))
 	l.ok(useToken("t", "n1"))
 	l.ok(useToken("t", "n2"))
-	l.no(useToken("t", "n3"), codeExpired, "2 times")
+	l.no(useToken("t", "n3"), codeExpired, "2 uses")
 	l.ok(useToken("t", "n2"))
 	l.ok(joinToken("short", 0, time.Minute))
 	for i := range 3 {
@@ -381,15 +381,15 @@ func TestAccessKeysAreChecked(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	for words, change := range map[string]func(*clusterpb.Token){
-		"needs a scope":     func(k *clusterpb.Token) { k.Scopes = nil },
-		"uses":              func(k *clusterpb.Token) { k.Uses = 1 },
-		"no hash":           func(k *clusterpb.Token) { k.Hash = make([]byte, 32) },
-		"sealed has 0":      func(k *clusterpb.Token) { k.Sealed = nil },
-		"sealed has 513":    func(k *clusterpb.Token) { k.Sealed = make([]byte, 513) },
-		"sealed secret":     func(k *clusterpb.Token) { k.Kind, k.Hash = clusterpb.TokenKind_TOKEN_KIND_API, make([]byte, 32) },
-		"not a kind":        func(k *clusterpb.Token) { k.Kind = 99 },
-		"app":               func(k *clusterpb.Token) { k.App = "Not An App" },
-		"scope 9 is not a ": func(k *clusterpb.Token) { k.Scopes = []clusterpb.Scope{9} },
+		"needs a scope":   func(k *clusterpb.Token) { k.Scopes = nil },
+		"uses":            func(k *clusterpb.Token) { k.Uses = 1 },
+		"have a hash":     func(k *clusterpb.Token) { k.Hash = make([]byte, 32) },
+		"sealed has 0":    func(k *clusterpb.Token) { k.Sealed = nil },
+		"sealed has 513":  func(k *clusterpb.Token) { k.Sealed = make([]byte, 513) },
+		"sealed secret":   func(k *clusterpb.Token) { k.Kind, k.Hash = clusterpb.TokenKind_TOKEN_KIND_API, make([]byte, 32) },
+		"token kind":      func(k *clusterpb.Token) { k.Kind = 99 },
+		"app":             func(k *clusterpb.Token) { k.App = "Not An App" },
+		"unknown scope 9": func(k *clusterpb.Token) { k.Scopes = []clusterpb.Scope{9} },
 	} {
 		l.no(accessKey("k", hour, change), codeInvalid, words)
 	}
@@ -432,7 +432,7 @@ func TestPlacementRequiresMatchingLabels(t *testing.T) {
 	affine := func(c *clusterpb.VersionConfig) { c.Affinity = true }
 	l := newLab(t)
 	l.ok(member("n1"))
-	l.no(deploy("f", place), codeNoNode, "the labels of place")
+	l.no(deploy("f", place), codeNoNode, "node selector")
 	l.ok(member("n1", labels))
 	l.ok(deploy("f", place, limited(4, 4)))
 	l.ok(deploy("f", affine))

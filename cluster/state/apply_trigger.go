@@ -9,7 +9,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// putSource keeps the message of the command: nobody else has it.
+// putSource creates or updates a source. It takes ownership of the command's message.
 func (d txn) putSource(op *clusterpb.PutSource, res *clusterpb.Result) *clusterpb.Refusal {
 	s := op.GetSource()
 	if err := validateSource(s); err != nil {
@@ -23,7 +23,7 @@ func (d txn) putSource(op *clusterpb.PutSource, res *clusterpb.Result) *clusterp
 	s.CreatedUnixMs = old.GetCreatedUnixMs()
 	if old == nil {
 		if d.sources.Len() >= maxSources {
-			return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has %d sources already", maxSources)
+			return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d sources", maxSources)
 		}
 		s.CreatedUnixMs = d.timeMs
 	}
@@ -33,8 +33,8 @@ func (d txn) putSource(op *clusterpb.PutSource, res *clusterpb.Result) *clusterp
 	return nil
 }
 
-// checkPut holds what a writer expects against what there is. A thing that should have a
-// revision and does not exist was deleted by someone else, so it is not made again.
+// checkPut checks a write's preconditions. A write with an expected revision does not
+// recreate an object that was deleted concurrently.
 func checkPut(name string, exists bool, revision uint64, op interface {
 	GetExpectedRevision() uint64
 	GetCreateOnly() bool
@@ -43,7 +43,7 @@ func checkPut(name string, exists bool, revision uint64, op interface {
 	want := op.GetExpectedRevision()
 	switch {
 	case exists && op.GetCreateOnly():
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "%s exists already", name)
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "%s already exists", name)
 	case !exists && want != 0:
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "%s does not exist", name)
 	case want != 0 && want != revision:
@@ -52,8 +52,8 @@ func checkPut(name string, exists bool, revision uint64, op interface {
 	return nil
 }
 
-// deleteSource drops the definition. What the event plane holds of it is dropped by the
-// proposer, afterwards.
+// deleteSource removes the definition. The proposer then deletes the source's data from
+// the event system.
 func (d txn) deleteSource(op *clusterpb.DeleteSource) *clusterpb.Refusal {
 	key := SourceKey{Kind: SourceKind(op.GetKind()), App: AppName(op.GetApp()), Name: op.GetName()}
 	if d.Source(key) == nil {
@@ -72,8 +72,8 @@ func (d txn) deleteSource(op *clusterpb.DeleteSource) *clusterpb.Refusal {
 	return nil
 }
 
-// needed refuses to delete what triggers are bound to, or have as a destination. kind
-// and name are the destination's.
+// checkUnused refuses to delete an object that triggers are bound to or use as a
+// destination. kind and name identify it as a destination.
 func (d txn) needed(what string, bound []*clusterpb.Trigger, app AppName, kind, name string) *clusterpb.Refusal {
 	var names []string
 	for _, t := range bound {
@@ -90,11 +90,11 @@ func (d txn) needed(what string, bound []*clusterpb.Trigger, app AppName, kind, 
 	if len(names) == 0 {
 		return nil
 	}
-	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "triggers need %s: %s", what, strings.Join(names, ", "))
+	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "%s is used by triggers: %s", what, strings.Join(names, ", "))
 }
 
-// putTrigger checks that function and source exist, so that no trigger leads nowhere.
-// Destinations may come later: two functions can have each other.
+// putTrigger creates or updates a trigger. Its function and source must exist.
+// Destinations need not, so that two functions can refer to each other.
 func (d txn) putTrigger(op *clusterpb.PutTrigger, res *clusterpb.Result) *clusterpb.Refusal {
 	t := op.GetTrigger()
 	if err := validateTrigger(t); err != nil {
@@ -116,7 +116,7 @@ func (d txn) putTrigger(op *clusterpb.PutTrigger, res *clusterpb.Result) *cluste
 		}
 		d.dropTrigger(old)
 	} else if d.triggers.Len() >= maxTriggers {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has %d triggers already", maxTriggers)
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d triggers", maxTriggers)
 	}
 	t.Revision, t.UpdatedUnixMs = uint64(d.index), d.timeMs
 	res.Revision = t.Revision
@@ -124,8 +124,8 @@ func (d txn) putTrigger(op *clusterpb.PutTrigger, res *clusterpb.Result) *cluste
 	return nil
 }
 
-// checkBinding checks both ends of a trigger, and that nobody else has a place that only
-// one can have.
+// checkBinding checks that a trigger's function and source exist, and that an exclusive
+// source has no other trigger.
 func (d txn) checkBinding(t *clusterpb.Trigger) *clusterpb.Refusal {
 	app := AppName(t.GetApp())
 	if fn := (FunctionKey{App: app, Name: FunctionName(t.GetFunction())}); fn.Name != "" && d.Function(fn.App, fn.Name) == nil {
@@ -146,7 +146,7 @@ func (d txn) checkBinding(t *clusterpb.Trigger) *clusterpb.Refusal {
 	}
 	if other != nil && other.GetName() != t.GetName() {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS,
-			"trigger %q takes these events already: a topic gives each trigger its own copy", other.GetName())
+			"trigger %q already consumes these events: use a topic to give each trigger its own copy", other.GetName())
 	}
 	return nil
 }

@@ -7,29 +7,29 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// Assignment is the replicated decision where a version may run. Without one a
-// version that has no max may run on every eligible node, and a version that
-// has a max may run nowhere yet. Shared: do not change it.
+// Assignment records where a version may run. Without one, a version with no max may
+// run on every eligible node, and a version with a max cannot run yet. It is shared and
+// must not be modified.
 type Assignment struct {
 	Version VersionKey
-	// Everywhere lets eligible nodes without a place run it too.
+	// Everywhere also allows eligible nodes that are not in Places.
 	Everywhere bool
-	// Places is ascending by node.
+	// Places is sorted by node.
 	Places []NodeShare
 }
 
 // NodeShare is one node's share.
 type NodeShare struct {
 	Node NodeID
-	// Max instances may exist there; 0 means bounded by memory only.
+	// Max limits the node's instances. 0 means limited only by memory.
 	Max int
-	// Queue invocations may wait there.
+	// Queue limits the node's queued invocations.
 	Queue int
-	// Provisioned instances are kept warm there.
+	// Provisioned is the number of instances that the node keeps warm.
 	Provisioned int
 }
 
-// Place returns the node's place.
+// Place returns the node's share, if it has one.
 func (a *Assignment) Place(node NodeID) (NodeShare, bool) {
 	i, ok := slices.BinarySearchFunc(a.Places, node, func(p NodeShare, n NodeID) int { return cmp.Compare(p.Node, n) })
 	if !ok {
@@ -38,12 +38,12 @@ func (a *Assignment) Place(node NodeID) (NodeShare, bool) {
 	return a.Places[i], true
 }
 
-// Equal reports whether both say the same.
+// Equal reports whether a and b are the same assignment.
 func (a *Assignment) Equal(b *Assignment) bool {
 	return a.Version == b.Version && a.Everywhere == b.Everywhere && slices.Equal(a.Places, b.Places)
 }
 
-// PB returns the assignment as commands carry it.
+// PB converts the assignment to its protobuf form.
 func (a *Assignment) PB() *clusterpb.Assignment {
 	p := &clusterpb.Assignment{Version: a.Version.Ref(), Everywhere: a.Everywhere}
 	for _, pl := range a.Places {
@@ -64,8 +64,8 @@ func assignmentFromPB(p *clusterpb.Assignment) *Assignment {
 	return a
 }
 
-// putAssignments checks each assignment against the state as it is now, which
-// may have moved since the plan was made, and skips those that do not hold.
+// putAssignments revalidates each assignment, because the state may have changed since
+// it was planned, and skips invalid ones.
 func (d txn) putAssignments(op *clusterpb.PutAssignments, res *clusterpb.Result) *clusterpb.Refusal {
 	for _, p := range op.GetPut() {
 		a := assignmentFromPB(p)
@@ -82,19 +82,19 @@ func (d txn) putAssignments(op *clusterpb.PutAssignments, res *clusterpb.Result)
 	return nil
 }
 
-// setAssignment replaces the version's assignment as a whole: places are cut
-// together, so they are never changed one by one.
+// setAssignment replaces a version's whole assignment. Shares are computed together and
+// never changed individually.
 func (d txn) setAssignment(a *Assignment) {
 	d.assignments, _, _ = d.assignments.Insert(appendVersionKey(nil, a.Version), a)
 }
 
-// dropAssignment does nothing if there is none, so that dropping may be repeated.
+// dropAssignment deletes a version's assignment, if it has one.
 func (d txn) dropAssignment(key VersionKey) {
 	d.assignments, _, _ = d.assignments.Delete(appendVersionKey(nil, key))
 }
 
-// checkAssignment returns why an assignment does not hold, or "". Sums are made
-// in 64 bits: a place holds up to 32, and there may be many.
+// checkAssignment returns the reason an assignment is invalid, or "". It sums the
+// 32-bit shares in 64 bits to avoid overflow.
 func (d txn) checkAssignment(a *Assignment) string {
 	v := d.Version(a.Version)
 	if v == nil {
@@ -107,7 +107,7 @@ func (d txn) checkAssignment(a *Assignment) string {
 	var instances, queue, provisioned uint64
 	for i, p := range a.Places {
 		if i > 0 && a.Places[i-1].Node == p.Node {
-			return "two places on node " + string(p.Node)
+			return "two shares on node " + string(p.Node)
 		}
 		if why := d.checkPlace(p, v.Config); why != "" {
 			return why
@@ -118,16 +118,16 @@ func (d txn) checkAssignment(a *Assignment) string {
 	case instances > uint64(v.Config.GetMax()):
 		return "more instances than max"
 	case limited && queue > uint64(v.Config.GetMaxQueued()):
-		return "more waiting than queue"
+		return "queue shares exceed max_queued"
 	case provisioned > uint64(MostProvisioned(v.Config)):
 		return "more provisioned than the version asks for"
 	}
 	return ""
 }
 
-// checkPlace returns why one place does not hold, or "". A node that drains or
-// left since the plan was made fails the whole assignment: the planner sees the
-// same view soon and cuts again, which is better than a share that nobody has.
+// checkPlace returns the reason one share is invalid, or "". A node that started
+// draining or left invalidates the whole assignment. The planner soon recomputes it,
+// which is better than leaving a share unusable.
 func (d txn) checkPlace(p NodeShare, cfg *clusterpb.VersionConfig) string {
 	m := d.Member(p.Node)
 	switch {
@@ -142,7 +142,7 @@ func (d txn) checkPlace(p NodeShare, cfg *clusterpb.VersionConfig) string {
 	case cfg.GetMax() > 0 && p.Provisioned > p.Max:
 		return "node " + string(p.Node) + " has more provisioned than its share"
 	case p.Queue > int(cfg.GetMaxQueued()):
-		return "node " + string(p.Node) + " has more waiting than queue"
+		return "node " + string(p.Node) + " has a queue share above max_queued"
 	}
 	return ""
 }

@@ -7,24 +7,23 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Split divides a version's max and queue, and least provisioned instances, over
-// the nodes that may run it, and returns the places ascending by node.
+// Split divides a version's max, its queue and the given number of provisioned
+// instances among nodes. The result is sorted by node.
 //
-// Shares of max differ by at most one; with fewer instances than nodes some
-// nodes get no place. Queue shares follow max shares. Without a max only nodes
-// with provisioned instances get a place, its Max is 0 (no limit but memory) and
-// its Queue the whole queue. prev are the places until now: nodes that have the
-// greater shares keep them, so that little moves and cutting again changes
-// nothing. Which nodes get the greater shares at first is spread by hash, or all
-// functions would crowd on the same nodes.
+// Shares of max differ by at most one, and some nodes get none if there are fewer
+// instances than nodes. Queue shares are proportional to them. Without a max, only
+// nodes with provisioned instances get a share, with Max 0 and the full queue.
 //
-// Cut is part of the replicated behaviour, because a deploy uses it.
+// Nodes with the larger shares in prev keep them, which minimizes movement and makes
+// Split idempotent. Initial ties are broken by hash, so that functions do not all favor
+// the same nodes.
+//
+// Deploys call Split, so its behavior is part of the replicated state machine.
 func Split(v *Version, nodes []NodeID, prev []NodeShare, least int) []NodeShare {
 	if len(nodes) == 0 {
 		return nil
 	}
-	// All further steps work in the order of preference and break ties by it; the
-	// order of the argument never matters.
+	// Ties are broken by preference order, so the order of nodes does not matter.
 	order := preference(v.Hash, nodes)
 	before := make(map[NodeID]NodeShare, len(prev))
 	for _, p := range prev {
@@ -42,8 +41,8 @@ func Split(v *Version, nodes []NodeID, prev []NodeShare, least int) []NodeShare 
 		places = slices.DeleteFunc(places, func(p NodeShare) bool { return p.Max == 0 })
 		least = min(least, limit)
 	}
-	// A node with a greater share of max has room for the greater share of
-	// provisioned ones, so it comes first.
+	// Give extra provisioned instances to the nodes with the larger max, which have
+	// room for them.
 	spread(places, least, func(p *NodeShare) *int { return &p.Provisioned },
 		func(p NodeShare) (int, int) { return p.Max, before[p.Node].Provisioned })
 	if limit > 0 {
@@ -58,8 +57,8 @@ func Split(v *Version, nodes []NodeID, prev []NodeShare, least int) []NodeShare 
 	return places
 }
 
-// preference orders nodes by a hash of something and the node: the same for every
-// replica, different for every thing that is hashed.
+// preference orders nodes by rendezvous hashing. The order is deterministic and differs
+// for each hash.
 func preference(hash uint64, nodes []NodeID) []NodeID {
 	type scored struct {
 		node  NodeID
@@ -84,9 +83,8 @@ func preference(hash uint64, nodes []NodeID) []NodeID {
 	return order
 }
 
-// spread divides total evenly. The remainder goes, one each, to the places with
-// the greatest room, then to those that had more than the even share, then in
-// the order given.
+// spread divides total evenly. The remainder goes first to the nodes with the most
+// room, then to nodes that already had a larger share, then in slice order.
 func spread(places []NodeShare, total int, field func(*NodeShare) *int, rank func(NodeShare) (room, had int)) {
 	if len(places) == 0 {
 		return
@@ -100,8 +98,8 @@ func spread(places []NodeShare, total int, field func(*NodeShare) *int, rank fun
 	slices.SortStableFunc(first, func(i, j int) int {
 		roomI, hadI := rank(places[i])
 		roomJ, hadJ := rank(places[j])
-		// What a node had counts only as "more than the others", so that a
-		// node keeps a greater share but does not draw a second one to it.
+		// Cap the previous share, so that it only indicates whether it was above the
+		// even share.
 		moreI, moreJ := min(hadI, base+1), min(hadJ, base+1)
 		return cmp.Or(cmp.Compare(roomJ, roomI), cmp.Compare(moreJ, moreI))
 	})
@@ -110,8 +108,8 @@ func spread(places []NodeShare, total int, field func(*NodeShare) *int, rank fun
 	}
 }
 
-// cutQueue divides the queue in proportion to max; what rounding leaves over
-// goes by largest remainder.
+// splitQueue divides the queue in proportion to max, using the largest remainder
+// method.
 func cutQueue(places []NodeShare, queue, limit int) {
 	left := queue
 	remainder := make([]int, len(places))

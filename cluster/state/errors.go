@@ -11,41 +11,39 @@ import (
 var (
 	// ErrNoFunction is returned by Resolve for an unknown app or function.
 	ErrNoFunction = errors.New("no such function")
-	// ErrNoVersion is returned by Resolve for a number that does not exist, or
-	// exists no longer.
+	// ErrNoVersion is returned by Resolve for an unknown version number.
 	ErrNoVersion = errors.New("no such version")
 	// ErrNoAlias is returned by Resolve for an unknown alias.
 	ErrNoAlias = errors.New("no such alias")
-	// ErrUndecodable is wrapped by the HaltError of a command or a snapshot
-	// that is damaged.
+	// ErrUndecodable is wrapped by the HaltError for a corrupt command or snapshot.
 	ErrUndecodable = errors.New("undecodable")
-	// ErrTooNew is wrapped by the HaltError of a command or a snapshot that a
-	// newer release wrote. The cure is to upgrade this node.
+	// ErrTooNew is wrapped by the HaltError for a command or snapshot written by a
+	// newer release. Upgrade this node to fix it.
 	ErrTooNew = errors.New("written by a newer release")
-	// ErrIndex is returned by Apply for an index at or below the last one. It
-	// changes nothing and does not halt: the caller replayed too much.
-	ErrIndex = errors.New("index was applied before")
+	// ErrIndex is returned by Apply for an index that was already applied. The store is
+	// unchanged and does not halt.
+	ErrIndex = errors.New("index was already applied")
 )
 
-// HaltError says that a store stopped applying, where and why. The node stays
-// up for reads of its last state; it must not skip the entry.
+// HaltError describes where and why a store stopped applying. The node must not skip
+// the entry, but keeps serving reads from its last state.
 type HaltError struct {
 	// Index of the entry that could not be applied; 0 for a snapshot.
 	Index Index
-	// Level that the entry needs, if it is known and too high, else 0.
+	// Level is the unsupported feature level that the entry needs, or 0.
 	Level uint32
 	// Err wraps ErrUndecodable or ErrTooNew.
 	Err error
 }
 
-// Error tells the operator what to do.
+// Error implements error.
 func (e *HaltError) Error() string {
 	what := fmt.Sprintf("command %d", e.Index)
 	if e.Index == 0 {
 		what = "snapshot"
 	}
 	if e.Level > 0 {
-		return fmt.Sprintf("apply %s: %v: it needs feature level %d, this release knows %d: upgrade this node",
+		return fmt.Sprintf("apply %s: %v: it needs feature level %d, this release supports %d: upgrade this node",
 			what, e.Err, e.Level, FeatureLevel)
 	}
 	return fmt.Sprintf("apply %s: %v", what, e.Err)
@@ -54,13 +52,13 @@ func (e *HaltError) Error() string {
 // Unwrap returns Err.
 func (e *HaltError) Unwrap() error { return e.Err }
 
-// RefusalError is a refusal as a Go error, for callers that want one.
+// RefusalError is a refusal in the form of a Go error.
 type RefusalError struct {
 	Code    clusterpb.RefusalCode
 	Message string
 }
 
-// Error returns the message, which is meant for the person who asked.
+// Error returns the user-facing message.
 func (e *RefusalError) Error() string { return e.Message }
 
 // Refused returns the refusal of a result as a *RefusalError, or nil.
@@ -71,8 +69,8 @@ func Refused(res *clusterpb.Result) error {
 	return nil
 }
 
-// refuse builds an expected "no". The message is cut, because every replica
-// remembers it for a while.
+// refuse builds a refusal. It truncates the message, because every replica stores it
+// for the deduplication window.
 func refuse(code clusterpb.RefusalCode, format string, args ...any) *clusterpb.Refusal {
 	msg := fmt.Sprintf(format, args...)
 	if len(msg) > maxText {

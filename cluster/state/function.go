@@ -8,45 +8,47 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// Function is a name with its versions and aliases. Shared: do not change it.
+// Function is a named set of versions and aliases. It is shared and must not be
+// modified.
 type Function struct {
 	App  AppName
 	Name FunctionName
-	// Versions is ascending by number and never empty.
+	// Versions is sorted by number and never empty.
 	Versions []*Version
-	// Aliases is ascending by name and always holds Live.
+	// Aliases is sorted by name and always includes Live.
 	Aliases []*Alias
 	Created time.Time
 	// Updated is the time of the last deploy or change of an alias.
 	Updated time.Time
-	// LastVersion is the greatest number ever given.
+	// LastVersion is the highest version number ever assigned.
 	LastVersion VersionNumber
 }
 
-// Version is a numbered, immutable configuration. Shared: do not change it.
+// Version is a numbered configuration. It is shared and must not be modified.
 type Version struct {
 	Key VersionKey
-	// Hash is Key.Hash, kept because the invocation path needs it each time.
+	// Hash caches Key.Hash for the invocation path.
 	Hash uint64
 	// Config has its defaults filled in. Read-only.
 	Config  *clusterpb.VersionConfig
 	Created time.Time
 }
 
-// Timeout is the longest run time of an invocation.
+// Timeout returns the invocation timeout.
 func (v *Version) Timeout() time.Duration {
 	return time.Duration(v.Config.GetTimeoutMs()) * time.Millisecond
 }
 
-// Alias names a version, or a weighted pair. Shared: do not change it.
+// Alias points to a version or to a weighted pair of versions. It is shared and must
+// not be modified.
 type Alias struct {
 	Name    AliasName
 	Version VersionNumber
 	// Other is the second version of a pair, 0 if there is none.
 	Other VersionNumber
-	// OtherWeight is the part of the invocations that go to Other, 0 to 1.
+	// OtherWeight is the fraction of invocations that go to Other, from 0 to 1.
 	OtherWeight float64
-	// Revision grows by one with every change of this alias.
+	// Revision is incremented on every change to this alias.
 	Revision    uint64
 	Description string
 	Updated     time.Time
@@ -66,7 +68,7 @@ func (f *Function) Version(n VersionNumber) *Version {
 	return f.Versions[i]
 }
 
-// Newest returns the version with the greatest number.
+// Newest returns the highest-numbered version.
 func (f *Function) Newest() *Version { return f.Versions[len(f.Versions)-1] }
 
 // Alias returns the alias of that name, or nil.
@@ -78,7 +80,7 @@ func (f *Function) Alias(name AliasName) *Alias {
 	return f.Aliases[i]
 }
 
-// Named reports whether an alias leads to the version.
+// Aliased reports whether an alias points to version n.
 func (f *Function) Named(n VersionNumber) bool {
 	return slices.ContainsFunc(f.Aliases, func(a *Alias) bool { return a.Version == n || a.Other == n })
 }
@@ -90,8 +92,7 @@ func (f *Function) aliasAt(name AliasName) (int, bool) {
 	})
 }
 
-// clone returns a copy whose slices may be changed; what they point to is
-// still shared.
+// clone returns a shallow copy whose slices may be modified.
 func (f *Function) clone() *Function {
 	c := *f
 	c.Versions = slices.Clone(f.Versions)
@@ -99,8 +100,8 @@ func (f *Function) clone() *Function {
 	return &c
 }
 
-// setAlias belongs on a clone: it changes the slice.
-// It keeps the order that aliasAt searches by.
+// setAlias inserts or replaces an alias, keeping the slice sorted. Call it only on a
+// clone.
 func (f *Function) setAlias(a *Alias) {
 	i, ok := f.aliasAt(a.Name)
 	if ok {
@@ -110,7 +111,8 @@ func (f *Function) setAlias(a *Alias) {
 	f.Aliases = slices.Insert(f.Aliases, i, a)
 }
 
-// functionFromPB trusts the order of versions and aliases; restore checks it.
+// functionFromPB converts p. It assumes that versions and aliases are sorted, which
+// loadFunction verifies.
 func functionFromPB(p *clusterpb.Function) *Function {
 	f := &Function{
 		App: AppName(p.GetApp()), Name: FunctionName(p.GetName()),
@@ -126,7 +128,7 @@ func functionFromPB(p *clusterpb.Function) *Function {
 	return f
 }
 
-// newVersion computes the hash once, and shares the configuration.
+// newVersion converts p, sharing its configuration.
 func newVersion(fn FunctionKey, p *clusterpb.Version) *Version {
 	key := VersionKey{App: fn.App, Function: fn.Name, Number: VersionNumber(p.GetNumber())}
 	return &Version{Key: key, Hash: key.Hash(), Config: p.GetConfig(), Created: fromMillis(p.GetCreatedUnixMs())}
@@ -163,8 +165,8 @@ func (a *Alias) toPB() *clusterpb.Alias {
 	}
 }
 
-// State time has millisecond steps and no zone, because the zone belongs to
-// the environment.
+// fromMillis converts state time. It uses UTC so that the result does not depend on the
+// environment.
 func fromMillis(ms int64) time.Time {
 	if ms == 0 {
 		return time.Time{}
@@ -179,13 +181,13 @@ func millis(t time.Time) int64 {
 	return t.UnixMilli()
 }
 
-// App is a namespace. It exists while it has functions or limits. Shared: do
-// not change it.
+// App is a namespace that exists while it has functions or limits. It is shared and
+// must not be modified.
 type App struct {
 	Name AppName
 	// Limits is never nil; a zero field means no limit. Read-only.
 	Limits *clusterpb.Limits
-	// Functions is how many there are.
+	// Functions is the number of functions in the app.
 	Functions int
 	Created   time.Time
 }
@@ -207,10 +209,10 @@ func (a *App) toPB() *clusterpb.App {
 	}
 }
 
-// Resolve finds the version that an invocation goes to. An empty qualifier means
-// Live; otherwise it is Latest, a number, or an alias. pick, in [0, 1), chooses
-// within a weighted pair: the same pick gives the same version. Resolve does not
-// allocate, also when it refuses with ErrNoFunction, ErrNoVersion or ErrNoAlias.
+// Resolve returns the version to invoke. The qualifier is Latest, a version number, an
+// alias, or empty for Live. pick, in [0, 1), deterministically chooses within a
+// weighted pair. Resolve does not allocate, even when it returns ErrNoFunction,
+// ErrNoVersion or ErrNoAlias.
 func (v *View) Resolve(app AppName, name FunctionName, qualifier string, pick float64) (*Version, error) {
 	f := v.Function(app, name)
 	if f == nil {
@@ -219,7 +221,7 @@ func (v *View) Resolve(app AppName, name FunctionName, qualifier string, pick fl
 	if qualifier == Latest {
 		return f.Newest(), nil
 	}
-	// Digits can be nothing but a number, because CheckAliasName refuses them.
+	// This is unambiguous, because CheckAliasName rejects numeric aliases.
 	if n, ok := parseNumber(qualifier); ok {
 		if ver := f.Version(n); ver != nil {
 			return ver, nil
@@ -234,7 +236,7 @@ func (v *View) Resolve(app AppName, name FunctionName, qualifier string, pick fl
 	if a == nil {
 		return nil, ErrNoAlias
 	}
-	// No alias names a version that is gone: deletion and pruning see to it.
+	// Aliased versions are never deleted or pruned.
 	return f.Version(a.pick(pick)), nil
 }
 
@@ -246,9 +248,8 @@ func (a *Alias) pick(pick float64) VersionNumber {
 	return a.Version
 }
 
-// parseNumber reads a version number. Only digits count as one, so an alias may
-// not consist of digits alone. A number too great for any version is still a
-// number, and no version has it.
+// parseNumber parses a string of digits as a version number. An out-of-range value
+// yields a number that no version has.
 func parseNumber(s string) (VersionNumber, bool) {
 	if s == "" {
 		return 0, false
@@ -259,7 +260,7 @@ func parseNumber(s string) (VersionNumber, bool) {
 		if d > 9 {
 			return 0, false
 		}
-		// Beyond this it only has to stay greater than any version.
+		// Saturate instead of overflowing.
 		if n < 1<<60 {
 			n = n*10 + uint64(d)
 		}

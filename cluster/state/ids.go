@@ -10,10 +10,10 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// Own types for ids and names: two strings swap silently in a call.
+// IDs and names have distinct types, so that the compiler catches swapped arguments.
 type (
-	// NodeID is a node's random UUID in its text form. It outlives restarts and
-	// address changes; once removed it never comes back.
+	// NodeID is a node's UUID in text form. It survives restarts and address changes,
+	// and is never reused.
 	NodeID string
 	// ClusterID is the random UUID of a cluster.
 	ClusterID string
@@ -23,10 +23,10 @@ type (
 	FunctionName string
 	// AliasName names an alias within its function.
 	AliasName string
-	// TokenID is the public name of a token; it opens nothing.
+	// TokenID identifies a token. It is not secret.
 	TokenID string
-	// VersionNumber numbers the versions of one function from 1 on. Numbers are
-	// not used again, not even after the function was deleted.
+	// VersionNumber numbers a function's versions, starting at 1. Numbers are never
+	// reused, even after the function is deleted.
 	VersionNumber uint64
 	// Index is a position in the control group's log.
 	Index uint64
@@ -42,7 +42,7 @@ const (
 	Latest = "$LATEST"
 )
 
-// FunctionKey names a function in the cluster.
+// FunctionKey identifies a function in the cluster.
 type FunctionKey struct {
 	App  AppName
 	Name FunctionName
@@ -51,7 +51,7 @@ type FunctionKey struct {
 // String returns "app/name".
 func (k FunctionKey) String() string { return string(k.App) + "/" + string(k.Name) }
 
-// VersionKey names a version in the cluster.
+// VersionKey identifies a version in the cluster.
 type VersionKey struct {
 	App      AppName
 	Function FunctionName
@@ -66,8 +66,8 @@ func (k VersionKey) String() string {
 // FunctionKey returns the key of the version's function.
 func (k VersionKey) FunctionKey() FunctionKey { return FunctionKey{App: k.App, Name: k.Function} }
 
-// Hash returns the xxhash of String, without building it. All nodes agree on
-// it, so it places versions on a ring and names them in gossip.
+// Hash returns the xxhash of k.String without allocating. It identifies the version on
+// the hash ring and in gossip.
 func (k VersionKey) Hash() uint64 {
 	var buf [keyBuffer]byte
 	b := appendFunctionKey(buf[:0], k.App, k.Function)
@@ -75,7 +75,7 @@ func (k VersionKey) Hash() uint64 {
 	return xxhash.Sum64(strconv.AppendUint(b, uint64(k.Number), 10))
 }
 
-// ParseVersionKey reads the form that String writes.
+// ParseVersionKey is the inverse of VersionKey.String.
 func ParseVersionKey(s string) (VersionKey, error) {
 	app, rest, ok := strings.Cut(s, "/")
 	name, number, ok2 := strings.Cut(rest, ":")
@@ -86,7 +86,7 @@ func ParseVersionKey(s string) (VersionKey, error) {
 	return VersionKey{App: AppName(app), Function: FunctionName(name), Number: VersionNumber(n)}, nil
 }
 
-// Ref returns the key as commands carry it.
+// Ref converts the key to its protobuf form.
 func (k VersionKey) Ref() *clusterpb.VersionRef {
 	return &clusterpb.VersionRef{App: string(k.App), Function: string(k.Function), Version: uint64(k.Number)}
 }
@@ -100,8 +100,8 @@ func KeyOf(ref *clusterpb.VersionRef) VersionKey {
 	}
 }
 
-// keyBuffer holds any valid key, so that lookups build theirs on the stack:
-// two names, separators and a decimal or binary number.
+// keyBuffer is large enough for any valid key (two names, separators and a number), so
+// lookups can build keys on the stack.
 const keyBuffer = 2*maxName + 32
 
 func appendFunctionKey(b []byte, app AppName, name FunctionName) []byte {
@@ -110,14 +110,14 @@ func appendFunctionKey(b []byte, app AppName, name FunctionName) []byte {
 	return append(b, name...)
 }
 
-// appendVersionKey keeps versions of a function together and in order.
+// appendVersionKey appends a key that sorts by function, then by version.
 func appendVersionKey(b []byte, k VersionKey) []byte {
 	b = appendFunctionKey(b, k.App, k.Function)
 	b = append(b, ':')
 	return appendBigEndian(b, uint64(k.Number))
 }
 
-// appendBigEndian appends n so that byte order is number order.
+// appendBigEndian appends n so that keys sort numerically.
 func appendBigEndian(b []byte, n uint64) []byte {
 	return append(b, byte(n>>56), byte(n>>48), byte(n>>40), byte(n>>32), byte(n>>24), byte(n>>16), byte(n>>8), byte(n))
 }

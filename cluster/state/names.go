@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// CheckFunctionName says what is wrong with a function's name: it must fit
-// Lambda's pattern and be usable as one label of a host name or path.
+// CheckFunctionName validates a function name. It must match Lambda's pattern and be
+// usable as a host name label or path segment.
 func CheckFunctionName(name FunctionName) error {
 	if !isName(string(name), isWordByte) {
 		return fmt.Errorf("function name %q: want 1 to %d letters, digits, '-' or '_', with a letter or digit at both ends",
@@ -16,7 +16,7 @@ func CheckFunctionName(name FunctionName) error {
 	return nil
 }
 
-// CheckAppName says what is wrong with an app's name: it must be a DNS label.
+// CheckAppName validates an app name, which must be a DNS label.
 func CheckAppName(name AppName) error {
 	if !isName(string(name), func(c byte) bool { return c == '-' || isDigit(c) || isLower(c) }) {
 		return fmt.Errorf("app name %q: want 1 to %d lower-case letters, digits or '-', with a letter or digit at both ends",
@@ -25,8 +25,7 @@ func CheckAppName(name AppName) error {
 	return nil
 }
 
-// CheckAliasName says what is wrong with an alias' name. Digits alone would be
-// a version number.
+// CheckAliasName validates an alias name. It must not look like a version number.
 func CheckAliasName(name AliasName) error {
 	s := string(name)
 	_, number := parseNumber(s)
@@ -38,12 +37,12 @@ func CheckAliasName(name AliasName) error {
 
 func checkApp(name string) error { return CheckAppName(AppName(name)) }
 
-// checkFunctionKey reports both names if both are wrong.
+// checkFunctionKey validates both names.
 func checkFunctionKey(app, name string) error {
 	return errors.Join(checkApp(app), CheckFunctionName(FunctionName(name)))
 }
 
-// checkID accepts UUIDs and ULIDs, and whatever else is safe in a key or path.
+// checkID accepts UUIDs, ULIDs and other IDs that are safe in a key or path.
 func checkID(field, id string) error {
 	if !isWord(id, maxID) {
 		return fmt.Errorf("%s %q: want 1 to %d letters, digits, '-' or '_'", field, clip(id), maxID)
@@ -65,7 +64,8 @@ func isName(s string, allowed func(byte) bool) bool {
 	return true
 }
 
-// isWord is Lambda's pattern [a-zA-Z0-9-_]+ up to a length.
+// isWord reports whether s matches Lambda's pattern [a-zA-Z0-9-_]+ within the length
+// limit.
 func isWord(s string, most int) bool {
 	if s == "" || len(s) > most {
 		return false
@@ -78,7 +78,7 @@ func isWord(s string, most int) bool {
 	return true
 }
 
-// isEnvName is what every shell and runtime can set and read.
+// isEnvName reports whether s is a portable environment variable name.
 func isEnvName(s string) bool {
 	if s == "" || isDigit(s[0]) {
 		return false
@@ -91,8 +91,8 @@ func isEnvName(s string) bool {
 	return true
 }
 
-// isDigest reports whether s is 64 lower-case hexadecimal digits, with or
-// without the algorithm before them.
+// isDigest reports whether s is 64 lowercase hex digits with an optional "sha256:"
+// prefix.
 func isDigest(s string) bool {
 	s = strings.TrimPrefix(s, "sha256:")
 	if len(s) != 64 {
@@ -106,8 +106,7 @@ func isDigest(s string) bool {
 	return true
 }
 
-// Bytes, not runes: every allowed name is ASCII, so a byte of anything else is
-// refused by itself.
+// Valid names are ASCII, so checking bytes rather than runes is enough.
 func isDigit(c byte) bool { return c >= '0' && c <= '9' }
 func isLower(c byte) bool { return c >= 'a' && c <= 'z' }
 
@@ -115,8 +114,7 @@ func isAlnum(c byte) bool { return isDigit(c) || isLower(c) || (c >= 'A' && c <=
 
 func isWordByte(c byte) bool { return isAlnum(c) || c == '-' || c == '_' }
 
-// clip keeps a message readable, and small in every replica's window of
-// outcomes, when the name in it is not.
+// clip truncates an overlong name for use in a message.
 func clip(s string) string {
 	const most = 80
 	if len(s) <= most {

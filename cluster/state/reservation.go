@@ -8,13 +8,14 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// Reservation is how a function's reserved concurrency is cut into shares, and what
-// of it cannot be used for a while. A node starts no execution beyond its share, and
-// none after it lost the leader for a while, so that the sum of all bounds is what
-// can run at once. Shared: do not change it.
+// Reservation divides a function's reserved concurrency into per-node shares, and
+// tracks capacity that is still being released. A node never starts calls beyond its
+// share, and stops starting them some time after losing contact with the leader. The
+// sum of the bounds therefore limits total concurrency. A Reservation is shared and
+// must not be modified.
 type Reservation struct {
 	Function FunctionKey
-	// Places is ascending by node.
+	// Places is sorted by node.
 	Places []ReservedPlace
 	// Longest is the longest timeout of any version while the reservation existed.
 	Longest time.Duration
@@ -23,27 +24,27 @@ type Reservation struct {
 // ReservedPlace is one node's part of a reservation.
 type ReservedPlace struct {
 	Node NodeID
-	// Share is how many executions may run there at once.
+	// Share is the number of concurrent executions allowed on the node.
 	Share int
-	// Releasing is what the node had beyond its share and may not know to be gone.
-	// Nobody else gets it until that is settled.
+	// Releasing is capacity that was taken from the node but that it may still be
+	// using. No other node gets it until it is settled.
 	Releasing int
-	// Since is the index at which Withheld last grew, 0 while nothing is withheld.
+	// Since is the index at which Releasing last increased, or 0 if Releasing is 0.
 	Since Index
 }
 
-// bound is what may run there at most, whatever the node knows.
+// bound returns the maximum that the node may be running, even with a stale view.
 func (p ReservedPlace) bound() int { return p.Share + p.Releasing }
 
-// ShareChange sets one node's share. Settled, if it is the place's Since, says that
-// the node certainly uses no more than the share it has had since then.
+// ShareChange sets one node's share. Setting Settled to the node's Since asserts that
+// the node has stopped using the capacity it was releasing.
 type ShareChange struct {
 	Node    NodeID
 	Share   int
 	Settled Index
 }
 
-// Place returns the node's place, a zero one if it has none.
+// Place returns the node's part of the reservation, which may be empty.
 func (r *Reservation) Place(node NodeID) ReservedPlace {
 	if r == nil {
 		return ReservedPlace{Node: node}
@@ -55,19 +56,19 @@ func (r *Reservation) Place(node NodeID) ReservedPlace {
 	return r.Places[i]
 }
 
-// Reserved is how many executions of the function may run at once in the cluster, or
-// 0 for any number. The version that Live names decides for all: an old one that is
-// still called must not bring its own number along.
+// Reserved returns the function's cluster-wide concurrency limit, or 0 for none. The
+// Live version's setting applies to all versions, so calling an old one cannot bypass
+// it.
 func (f *Function) Reserved() int { return int(f.live().Config.GetReserved()) }
 
-// Rate bounds the calls that enter at one node, or is nil.
+// Rate returns the rate limit per entry node, or nil.
 func (f *Function) Rate() *clusterpb.Rate { return f.live().Config.GetRate() }
 
-// live is the version that Live names; of a pair, the first.
+// live returns the primary version of the Live alias.
 func (f *Function) live() *Version { return f.Version(f.Alias(Live).Version) }
 
-// Runners returns those of the members that may run a version of the function that
-// an alias names: each is able to, and has a share where the version has a max.
+// Runners returns the members that may run at least one aliased version of f. They must
+// be eligible and, if the version has a max, have a share.
 func (v *View) Runners(f *Function, members []*Member) []NodeID {
 	var ids []NodeID
 	for _, m := range members {
@@ -81,14 +82,14 @@ func (v *View) Runners(f *Function, members []*Member) []NodeID {
 	return ids
 }
 
-// CutReserved returns the changes that bring a reservation as near to even shares on
-// the nodes as what is withheld allows; none means that it is there. r may be nil.
-// settled reports what is no longer in use anywhere, see ShareChange.
+// SplitReserved returns the changes that move a reservation as close to even shares as
+// releasing capacity allows. r may be nil. settled reports whether a node has stopped
+// using the capacity it is releasing.
 //
-// Shares on the nodes differ by at most one in the end, and nodes with the greater
-// ones keep them. A share is lowered at once and its difference withheld; it is
-// raised within the node's own bound at once, and beyond it only as far as all bounds
-// together stay within the total.
+// Eventually shares differ by at most one, and nodes with the larger shares keep them.
+// A share is lowered immediately, and the difference becomes Releasing. It is raised
+// immediately up to the node's own bound, and further only while the sum of all bounds
+// stays within the total.
 func CutReserved(f *Function, r *Reservation, nodes []NodeID, settled func(ReservedPlace) bool) []ShareChange {
 	total := f.Reserved()
 	want := evenShares(f, r, nodes, total)
@@ -133,7 +134,7 @@ func CutReserved(f *Function, r *Reservation, nodes []NodeID, settled func(Reser
 	})
 }
 
-// evenShares divides the total over the nodes; without nodes all stays where it is.
+// evenShares divides total among nodes. With no nodes it returns the current shares.
 func evenShares(f *Function, r *Reservation, nodes []NodeID, total int) map[NodeID]int {
 	if len(nodes) == 0 {
 		return r.shares()
@@ -151,7 +152,7 @@ func evenShares(f *Function, r *Reservation, nodes []NodeID, total int) map[Node
 	return want
 }
 
-// shares are the nodes' shares as they are.
+// shares returns the current share of each node.
 func (r *Reservation) shares() map[NodeID]int {
 	shares := make(map[NodeID]int)
 	if r != nil {
@@ -162,9 +163,9 @@ func (r *Reservation) shares() map[NodeID]int {
 	return shares
 }
 
-// with returns the reservation after changes of shares, or why they do not hold.
-// This is where a reservation is kept: no bound rises unless all of them together
-// stay within the total, whatever the proposer planned.
+// with returns the reservation after applying changes, or the reason they are invalid.
+// It enforces the invariant regardless of the plan: no bound may rise unless the sum of
+// all bounds stays within total.
 func (r *Reservation) with(changes []ShareChange, total int, index Index) (*Reservation, string) {
 	next := *r
 	next.Places = slices.Clone(r.Places)
@@ -174,7 +175,7 @@ func (r *Reservation) with(changes []ShareChange, total int, index Index) (*Rese
 		bound := p.bound()
 		if c.Settled != 0 {
 			if c.Settled != p.Since {
-				return nil, "what is withheld on node " + clip(string(c.Node)) + " has changed"
+				return nil, "the capacity being released on node " + clip(string(c.Node)) + " has changed"
 			}
 			bound = p.Share
 		}
@@ -197,13 +198,12 @@ func (r *Reservation) with(changes []ShareChange, total int, index Index) (*Rese
 	case raised && shares > total:
 		return nil, "more shares than reserved"
 	case risen && bounds > total:
-		return nil, "what is reserved may still be in use elsewhere"
+		return nil, "the reserved capacity may still be in use elsewhere"
 	}
 	return &next, ""
 }
 
-// set replaces a place of a reservation that no view has seen yet. An empty place
-// says nothing and is left out.
+// set stores p, or deletes it if it is empty. r must not be shared with a view.
 func (r *Reservation) set(p ReservedPlace) {
 	i, ok := slices.BinarySearchFunc(r.Places, p.Node, func(q ReservedPlace, n NodeID) int { return cmp.Compare(q.Node, n) })
 	switch {
@@ -242,8 +242,8 @@ func reservationFromPB(p *clusterpb.Reservation) *Reservation {
 	return r
 }
 
-// putReservations checks each change against the state as it is now, which may have
-// moved since the plan was made, and skips those that do not hold.
+// putReservations revalidates each change, because the state may have changed since it
+// was planned, and skips invalid ones.
 func (d txn) putReservations(op *clusterpb.PutReservations, res *clusterpb.Result) *clusterpb.Refusal {
 	for _, c := range op.GetChanges() {
 		key := FunctionKey{App: AppName(c.GetApp()), Name: FunctionName(c.GetFunction())}
@@ -258,7 +258,7 @@ func (d txn) putReservations(op *clusterpb.PutReservations, res *clusterpb.Resul
 	return nil
 }
 
-// changeReservation returns why a change does not hold, or "".
+// changeReservation applies a change and returns "", or the reason it is invalid.
 func (d txn) changeReservation(key FunctionKey, shares []ShareChange) string {
 	f := d.Function(key.App, key.Name)
 	if f == nil || f.Reserved() == 0 {
@@ -272,7 +272,7 @@ func (d txn) changeReservation(key FunctionKey, shares []ShareChange) string {
 		case seen[c.Node]:
 			return "two changes for node " + clip(string(c.Node))
 		case c.Share > r.Place(c.Node).Share && (m == nil || m.Draining):
-			return "node " + clip(string(c.Node)) + " is no member, or is draining"
+			return "node " + clip(string(c.Node)) + " is draining or not a member"
 		}
 		seen[c.Node] = true
 	}
@@ -283,11 +283,10 @@ func (d txn) changeReservation(key FunctionKey, shares []ShareChange) string {
 	return why
 }
 
-// fitReservation brings a function's reservation in line with what its live version
-// says now, where that cannot wait for the planner: a function must be able to run
-// from its first moment on, and a number that was lowered holds at once. All else is
-// for the planner, which knows who is alive. A function that reserves nothing any more
-// has no reservation.
+// fitReservation makes the reservation changes that cannot wait for the planner. It
+// gives a new function initial shares, enforces a lowered limit, and drops the
+// reservation if nothing is reserved. The planner, which knows about liveness, does the
+// rest.
 func (d txn) fitReservation(f *Function) {
 	key := f.Key()
 	if f.Reserved() == 0 {
@@ -307,7 +306,7 @@ func (d txn) fitReservation(f *Function) {
 	}
 	if shares == 0 || shares > f.Reserved() {
 		changes := CutReserved(f, r, holders, func(ReservedPlace) bool { return false })
-		// It keeps the same rules as the cutter, so that it never refuses.
+		// SplitReserved follows the same rules, so this should always succeed.
 		if next, why := r.with(changes, f.Reserved(), d.index); why == "" {
 			r = next
 		}
@@ -315,7 +314,7 @@ func (d txn) fitReservation(f *Function) {
 	d.setReservation(r)
 }
 
-// staying yields the members that do not drain.
+// activeMembers yields the members that are not draining.
 func (d txn) staying(yield func(*Member) bool) {
 	for m := range all(d.members, "") {
 		if !m.Draining && !yield(m) {
@@ -324,9 +323,8 @@ func (d txn) staying(yield func(*Member) bool) {
 	}
 }
 
-// reservationOf returns a copy of the function's reservation that may be changed,
-// with the timeouts of today's versions. A version may go while its calls run, so
-// that the longest timeout never falls.
+// reservationOf returns a mutable copy of f's reservation with Longest updated. Longest
+// never decreases, because a deleted version may still have calls running.
 func (d txn) reservationOf(f *Function) *Reservation {
 	r := Reservation{Function: f.Key()}
 	if old := d.Reservation(f.Key()); old != nil {

@@ -93,7 +93,7 @@ func TestShareIsWithheldUntilItIsSettled(t *testing.T) {
 		"has changed":                   {{Node: "n3", Settled: since - 1}},
 		"more shares than reserved":     {{Node: "n1", Share: 9}},
 		"two changes for node n1":       {{Node: "n1", Share: 1}, {Node: "n1", Share: 0}},
-		"is no member":                  {{Node: "n7", Share: 1}},
+		"not a member":                  {{Node: "n7", Share: 1}},
 	} {
 		if got := l.ok(putReservation("till", shares...)).GetSkipped(); len(got) != 1 || !strings.Contains(got[0], words) {
 			t.Errorf("%+v: skipped %q, want %q", shares, got, words)

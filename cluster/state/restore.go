@@ -14,10 +14,9 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// Restore replaces the state by a snapshot and ends a halt. If the snapshot is
-// damaged, cut short or written by a newer release it returns a *HaltError (or
-// the reader's error) and the state stays as it was; whether to go on from there
-// is the caller's decision.
+// Restore replaces the state with a snapshot and clears any halt. If the snapshot is
+// corrupt, truncated or from a newer release, it returns a *HaltError. On any error the
+// state is unchanged.
 func (s *Store) Restore(r io.Reader) error {
 	v, err := ReadSnapshot(r)
 	if err != nil {
@@ -30,8 +29,7 @@ func (s *Store) Restore(r io.Reader) error {
 	return nil
 }
 
-// ReadSnapshot reads a snapshot into a view of its own, as `restore` and
-// `recover` do to look before they act.
+// ReadSnapshot reads a snapshot into a standalone view.
 func ReadSnapshot(r io.Reader) (*View, error) {
 	d := &snapshotReader{r: bufio.NewReader(r), sum: sha256.New()}
 	v, err := d.read()
@@ -41,11 +39,10 @@ func ReadSnapshot(r io.Reader) (*View, error) {
 	return v, nil
 }
 
-// Refound returns the state of a backup as the beginning of another cluster:
-// with a new id, at index 0 and without everything that belongs to the old
-// nodes (members, who founds the events group, tombstones, assignments, reservations, join tokens, usage marks, remembered
-// outcomes). Apps, functions, sources, triggers, limits, API tokens and usage stay. Access keys go
-// too: the key that opens their secrets is the old cluster's and in no backup.
+// ForNewCluster turns a backup into the initial state of a new cluster, at index 0. It
+// keeps apps, functions, sources, triggers, limits, API tokens and usage, and drops
+// everything tied to the old nodes. It also drops access keys, because the key that
+// decrypts them is not in the backup.
 func (v *View) Refound(id ClusterID) *View {
 	next := newView()
 	next.timeMs, next.clusterID, next.level = v.timeMs, id, v.level
@@ -62,13 +59,12 @@ func (v *View) Refound(id ClusterID) *View {
 type snapshotReader struct {
 	r   *bufio.Reader
 	sum hash.Hash
-	// pending is the encoding of the last record, which joins the sum only when
-	// the next one shows that it was not the trailer.
+	// pending holds the last record's bytes. They are added to sum once the record is
+	// known not to be the trailer.
 	pending []byte
 }
 
-// read goes from header to trailer. Nothing of the view is used before the
-// trailer has shown that the stream is whole.
+// read decodes the whole stream. It returns the view only after verifying the trailer.
 func (d *snapshotReader) read() (*View, error) {
 	rec, err := d.next()
 	if err != nil {
@@ -97,7 +93,7 @@ func (d *snapshotReader) read() (*View, error) {
 		}
 		if t := rec.GetTrailer(); t != nil {
 			if t.GetRecords() != count || !bytes.Equal(t.GetSha256(), d.sum.Sum(nil)) {
-				return nil, &HaltError{Err: fmt.Errorf("%w: checksum differs", ErrUndecodable)}
+				return nil, &HaltError{Err: fmt.Errorf("%w: checksum mismatch", ErrUndecodable)}
 			}
 			return v, nil
 		}
@@ -119,18 +115,16 @@ func (d *snapshotReader) next() (*clusterpb.SnapshotRecord, error) {
 	switch {
 	case err == nil:
 		return rec, nil
-	// The reader's own failures come after the end of the stream, which the
-	// decoder reports in two ways.
+	// Check for EOF, which the decoder reports in two ways, before other read errors.
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return nil, &HaltError{Err: fmt.Errorf("%w: it is cut short", ErrUndecodable)}
+		return nil, &HaltError{Err: fmt.Errorf("%w: truncated", ErrUndecodable)}
 	case tee.err != nil:
 		return nil, tee.err
 	}
 	return nil, &HaltError{Err: fmt.Errorf("%w: %w", ErrUndecodable, err)}
 }
 
-// recorder keeps what is read through it, and the reader's own error apart from
-// the decoder's.
+// recorder captures the bytes read, and distinguishes read errors from decoding errors.
 type recorder struct {
 	r   *bufio.Reader
 	buf []byte
@@ -153,8 +147,8 @@ func (t *recorder) ReadByte() (byte, error) {
 	return b, err
 }
 
-// unknownIn refuses fields of a newer release: dropping them here would lose
-// them from the next snapshot, and this replica would differ.
+// unknownIn rejects fields from a newer release. Dropping them would make this replica
+// and its next snapshot diverge.
 func unknownIn(rec *clusterpb.SnapshotRecord) error {
 	if name := unknownField(rec.ProtoReflect()); name != "" {
 		return &HaltError{Err: fmt.Errorf("%w: unknown field in %s", ErrTooNew, name)}
@@ -162,8 +156,8 @@ func unknownIn(rec *clusterpb.SnapshotRecord) error {
 	return nil
 }
 
-// load puts one record into its table. It checks what the code elsewhere relies
-// on, so that a damaged snapshot cannot make a later command panic.
+// load stores one record. It checks invariants, so that a corrupt snapshot cannot make
+// a later command panic.
 func (d txn) load(rec *clusterpb.SnapshotRecord) error {
 	switch r := rec.GetRecord().(type) {
 	case *clusterpb.SnapshotRecord_Member:
@@ -209,8 +203,8 @@ func (d txn) load(rec *clusterpb.SnapshotRecord) error {
 	return nil
 }
 
-// loadFunction checks what lookups rely on: order for binary search, a version
-// for Newest, and that no alias leads nowhere.
+// loadFunction stores a function after checking its invariants: sorted slices, at least
+// one version, and no dangling aliases.
 func (d txn) loadFunction(p *clusterpb.Function) error {
 	f := functionFromPB(p)
 	ok := len(f.Versions) > 0 && f.Alias(Live) != nil
@@ -222,7 +216,7 @@ func (d txn) loadFunction(p *clusterpb.Function) error {
 			(i == 0 || f.Aliases[i-1].Name < a.Name)
 	}
 	if !ok {
-		return &HaltError{Err: fmt.Errorf("%w: function %q is not whole", ErrUndecodable, f.Key())}
+		return &HaltError{Err: fmt.Errorf("%w: function %q is inconsistent", ErrUndecodable, f.Key())}
 	}
 	d.setFunction(f)
 	return nil

@@ -19,11 +19,11 @@ import (
 // one that it writes.
 const snapshotFormat = 1
 
-// maxRecordBytes bounds what a damaged length can make a reader allocate.
+// maxRecordBytes limits the allocation that a corrupt length can cause.
 const maxRecordBytes = 32 << 20
 
-// Snapshot writes the view as a stream: a header, records in a fixed order, a
-// trailer with their count and SHA-256. Equal views write equal bytes.
+// Snapshot writes a header, the records in a fixed order, and a trailer with their
+// count and SHA-256. Equal views produce identical bytes.
 func (v *View) Snapshot(w io.Writer) error {
 	buf := bufio.NewWriter(w)
 	s := &snapshotWriter{w: buf, sum: sha256.New()}
@@ -31,7 +31,7 @@ func (v *View) Snapshot(w io.Writer) error {
 		Format: snapshotFormat, FeatureLevel: v.level, ClusterId: string(v.clusterID),
 		Index: uint64(v.index), TimeUnixMs: v.timeMs, EventsFounder: string(v.eventsFounder),
 	}}})
-	// The header is not counted: it says nothing about what follows.
+	// The header does not count as a record.
 	s.records = 0
 	for rec := range v.records {
 		s.put(rec)
@@ -45,12 +45,11 @@ func (v *View) Snapshot(w io.Writer) error {
 	return nil
 }
 
-// Hash returns the SHA-256, in hexadecimal, of what Snapshot writes. Replicas of
-// one release at the same index have the same hash. It reads the whole state:
-// ask for it rarely.
+// Hash returns the hex SHA-256 of the view's snapshot. Replicas of the same release at
+// the same index have the same hash. It reads the whole state, so it is expensive.
 func (v *View) Hash() string {
 	sum := sha256.New()
-	// Writing to a hash cannot fail, and a view holds only what was decoded.
+	// Writing to a hash cannot fail, and decoded messages can always be re-encoded.
 	if err := v.Snapshot(sum); err != nil {
 		panic(err)
 	}
@@ -89,7 +88,7 @@ func (v *View) records(yield func(*clusterpb.SnapshotRecord) bool) {
 	v.smallRecords(yield)
 }
 
-// smallRecords yields the tables of small rows.
+// smallRecords yields the remaining tables.
 func (v *View) smallRecords(yield func(*clusterpb.SnapshotRecord) bool) {
 	for a := range all(v.assignments, "") {
 		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Assignment{Assignment: a.PB()}}) {
@@ -135,7 +134,7 @@ func (v *View) smallRecords(yield func(*clusterpb.SnapshotRecord) bool) {
 	}
 }
 
-// snapshotWriter keeps the first error, so that its caller reads as a list.
+// snapshotWriter remembers the first error, so that callers check only once.
 type snapshotWriter struct {
 	w       io.Writer
 	sum     hash.Hash
@@ -143,8 +142,8 @@ type snapshotWriter struct {
 	err     error
 }
 
-// put writes one record with its length before it. Deterministic encoding sorts
-// maps, without which equal states would write different bytes.
+// put writes one length-prefixed record. Deterministic encoding sorts map keys, so that
+// equal states produce identical bytes.
 func (s *snapshotWriter) put(rec *clusterpb.SnapshotRecord) {
 	if s.err != nil {
 		return

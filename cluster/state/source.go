@@ -7,10 +7,11 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// SourceKind is what a source is, and the first part of its name in the event plane.
+// SourceKind is the kind of an event source, and the first part of its name in the
+// event system.
 type SourceKind string
 
-// The kinds of sources that people make. Schedules and routes are part of their
+// The kinds of sources that users create. Schedules and routes are part of their
 // triggers.
 const (
 	QueueSource  SourceKind = "queue"
@@ -26,14 +27,14 @@ func SourceKinds() []SourceKind {
 	return []SourceKind{QueueSource, TopicSource, BusSource, StreamSource, BucketSource, TableSource}
 }
 
-// SourceKey names a source in the cluster.
+// SourceKey identifies a source in the cluster.
 type SourceKey struct {
 	Kind SourceKind
 	App  AppName
 	Name string
 }
 
-// String returns KIND/APP/NAME, as the event plane calls it.
+// String returns KIND/APP/NAME, the source's name in the event system.
 func (k SourceKey) String() string { return string(k.Kind) + "/" + string(k.App) + "/" + k.Name }
 
 // SourceKeyOf returns the key of a source.
@@ -43,8 +44,8 @@ func SourceKeyOf(s *clusterpb.Source) SourceKey {
 
 const maxSources = 50_000
 
-// CheckSourceName says what is wrong with the name of a source or a trigger. Buckets'
-// names may have dots, as may those of ordered queues in SQS.
+// CheckSourceName validates a source or trigger name. Dots are allowed, as in S3 bucket
+// names and SQS FIFO queue names.
 func CheckSourceName(name string) error {
 	if !isName(name, func(c byte) bool { return c == '.' || isWordByte(c) }) {
 		return fmt.Errorf("name %q: want 1 to %d letters, digits, '-', '_' or '.', with a letter or digit at both ends",
@@ -74,8 +75,8 @@ func (v *View) Source(key SourceKey) *clusterpb.Source {
 	return s
 }
 
-// Sources returns the sources of an app by kind and name; an empty kind means all
-// kinds, an empty app all sources of all apps.
+// Sources returns an app's sources, sorted by kind and name. An empty kind matches all
+// kinds, and an empty app matches every source.
 func (v *View) Sources(app AppName, kind SourceKind) []*clusterpb.Source {
 	prefix := ""
 	if app != "" {
@@ -87,10 +88,10 @@ func (v *View) Sources(app AppName, kind SourceKind) []*clusterpb.Source {
 	return slices.Collect(all(v.sources, prefix))
 }
 
-// maxKind is as long as the longest kind of anything that has a key here.
+// maxKind is the length of the longest kind used in a key.
 const maxKind = len("function")
 
-// appendSourceKey puts the app first, so that an app's sources lie together.
+// appendSourceKey appends a key that groups sources by app.
 func appendSourceKey(b []byte, k SourceKey) []byte {
 	b = append(b, k.App...)
 	b = append(b, '/')

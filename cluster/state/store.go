@@ -16,22 +16,21 @@ import (
 // the addition only after the cluster has reached the new level.
 const FeatureLevel uint32 = 1
 
-// maxCommandBytes bounds one entry; the log is no place for payloads.
+// maxCommandBytes limits the size of a command. Payloads do not belong in the log.
 const maxCommandBytes = 4 << 20
 
-// Store applies commands in log order and publishes a View after each. Apply
-// and Restore are called by one goroutine at a time (the Raft library's, or an
-// observer's); View and Halted by anyone.
+// Store applies commands in log order and publishes a View after each. Call Apply and
+// Restore from one goroutine at a time. View and Halted are safe for concurrent use.
 type Store struct {
 	view atomic.Pointer[View]
 
-	// mu makes wrong use of Apply slow instead of dangerous.
+	// mu guards against accidental concurrent calls to Apply.
 	mu sync.Mutex
-	// halted is why nothing is applied any more; written under mu.
+	// halted is the reason the store stopped. It is written under mu.
 	halted atomic.Pointer[HaltError]
 }
 
-// New returns an empty store, at index 0 and not founded.
+// New returns an empty store at index 0.
 func New() *Store {
 	s := new(Store)
 	s.view.Store(newView())
@@ -41,8 +40,8 @@ func New() *Store {
 // View returns the state after the last command. It never blocks.
 func (s *Store) View() *View { return s.view.Load() }
 
-// Halted returns why the store stopped applying, or nil. Only Restore of a
-// readable snapshot, or a newer release, ends it.
+// Halted returns the reason the store stopped applying, or nil. Only a successful
+// Restore or an upgrade clears it.
 func (s *Store) Halted() error {
 	if h := s.halted.Load(); h != nil {
 		return h
@@ -50,8 +49,7 @@ func (s *Store) Halted() error {
 	return nil
 }
 
-// Encode returns a command as log entries hold it. The caller fills level, time
-// and id.
+// Encode serializes a command for the log. The caller sets its level, time and ID.
 func Encode(cmd *clusterpb.Command) ([]byte, error) {
 	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(cmd)
 	if err != nil {
@@ -63,10 +61,10 @@ func Encode(cmd *clusterpb.Command) ([]byte, error) {
 	return data, nil
 }
 
-// Apply applies one log entry. An expected "no" is a Refusal in the result, not
-// an error. A *HaltError means that the entry cannot be read: nothing changed,
-// and every later Apply returns the same. ErrIndex means that the index is not
-// above the last one; nothing changed, and the store goes on.
+// Apply applies one log entry. A refusal is part of the result, not an error. A
+// *HaltError means that the entry cannot be applied, and every later call returns it
+// too. ErrIndex means that the index was already applied, and is harmless. Neither
+// error changes the state.
 func (s *Store) Apply(index Index, data []byte) (*clusterpb.Result, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -92,9 +90,9 @@ func (s *Store) Apply(index Index, data []byte) (*clusterpb.Result, error) {
 	return res, nil
 }
 
-// guard turns a panic into a halt. Every node would meet it again after a
-// restart, so a crash would be a crash loop of the whole cluster; halting keeps
-// the nodes up for reads, and the unfinished view is never published.
+// guard turns a panic into a halt. Every node would hit the same panic after each
+// restart, putting the whole cluster in a crash loop. Halting keeps reads available,
+// and the partial view is never published.
 func guard(index Index, work func()) (halt *HaltError) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -105,8 +103,8 @@ func guard(index Index, work func()) (halt *HaltError) {
 	return nil
 }
 
-// decode reads an entry completely or not at all. An unknown field is a newer
-// release's: ignoring it would make replicas differ without a trace.
+// decode parses an entry strictly. An unknown field comes from a newer release, and
+// ignoring it would make replicas silently diverge.
 func decode(index Index, data []byte) (*clusterpb.Command, *HaltError) {
 	cmd := new(clusterpb.Command)
 	if err := proto.Unmarshal(data, cmd); err != nil {
@@ -125,8 +123,7 @@ func decode(index Index, data []byte) (*clusterpb.Command, *HaltError) {
 	return cmd, nil
 }
 
-// unknownField names a message that has fields this release does not know, at
-// any depth, or returns "".
+// unknownField returns the name of a message with unknown fields at any depth, or "".
 func unknownField(m protoreflect.Message) (name string) {
 	if len(m.GetUnknown()) > 0 {
 		return string(m.Descriptor().FullName())

@@ -7,8 +7,8 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// Token is a credential of which only the SHA-256 is known, or, of an access key,
-// only what voters can open. Shared: do not change it.
+// Token is a credential. Its secret is stored as a SHA-256 hash or, for an access key,
+// encrypted. It is shared and must not be modified.
 type Token struct {
 	ID TokenID
 	// Hash is the SHA-256 of the secret, which is random and long, so a fast hash
@@ -17,7 +17,7 @@ type Token struct {
 	Kind clusterpb.TokenKind
 	// Scopes is empty for a join token.
 	Scopes []clusterpb.Scope
-	// App confines the token to one app; empty means all.
+	// App scopes the token to one app. Empty means all apps.
 	App         AppName
 	Description string
 	Created     time.Time
@@ -25,22 +25,23 @@ type Token struct {
 	Expires time.Time
 	// Uses is how many nodes may join with it; 0 means any number.
 	Uses int
-	// UsedBy are the nodes that joined with it, kept only if Uses bounds them.
+	// UsedBy lists the nodes that joined with the token. It is kept only if Uses is
+	// set.
 	UsedBy []NodeID
 	// Sealed is the secret of an access key, encrypted with the key-encryption key
 	// under the token's id; empty for the other kinds.
 	Sealed []byte
 }
 
-// Expired reports whether the token has ended at t.
+// Expired reports whether the token has expired at t.
 func (k *Token) Expired(t time.Time) bool { return !k.Expires.IsZero() && !t.Before(k.Expires) }
 
-// Has reports whether the token carries the scope itself; that admin includes
-// the others is the caller's rule.
+// Has reports whether the token has exactly this scope. It does not treat admin as
+// implying the others.
 func (k *Token) Has(scope clusterpb.Scope) bool { return slices.Contains(k.Scopes, scope) }
 
-// hashed reports whether the token is found by its secret's hash; an access key is
-// found by its id.
+// hashed reports whether the token is looked up by hash. Access keys are looked up by
+// ID.
 func (k *Token) hashed() bool { return k.Kind != clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY }
 
 func tokenFromPB(p *clusterpb.Token) *Token {
@@ -72,20 +73,20 @@ func (k *Token) toPB() *clusterpb.Token {
 	return p
 }
 
-// keepExpired is how long an expired token is kept, so that a person can see
-// why it stopped working.
+// keepExpired is how long an expired token is kept, so that users can see why it
+// stopped working.
 const keepExpired = 7 * day
 
-// maxSealed bounds the encrypted secret of an access key, which has 77 bytes today.
+// maxSealed limits an access key's encrypted secret, which is currently 77 bytes.
 const maxSealed = 512
 
-// noToken is also the answer for a token of the wrong kind: whoever tries API
-// tokens at the join port learns nothing.
+// noToken returns the refusal for an unknown token. It is also used for a token of the
+// wrong kind, so that joining cannot be used to probe for API tokens.
 func noToken(id TokenID) *clusterpb.Refusal {
 	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "no token %q", clip(string(id)))
 }
 
-// putToken never replaces: a token that changes under its bearer is a new one.
+// putToken adds a token. Tokens are immutable, so it never replaces one.
 func (d txn) putToken(p *clusterpb.Token) *clusterpb.Refusal {
 	if err := checkToken(p); err != nil {
 		return invalid("%v", err)
@@ -94,18 +95,17 @@ func (d txn) putToken(p *clusterpb.Token) *clusterpb.Refusal {
 	k := tokenFromPB(p)
 	k.Created, k.UsedBy = d.Time(), nil
 	if d.Token(k.ID) != nil || k.hashed() && d.TokenByHash(k.Hash) != nil {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "token %q, or one with its secret, exists already", k.ID)
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "token %q, or one with the same secret, already exists", k.ID)
 	}
 	if d.tokens.Len() >= maxTokens {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT,
-			"the cluster has %d tokens already: revoke some, or let them expire", maxTokens)
+			"the cluster has reached its limit of %d tokens: delete some, or let them expire", maxTokens)
 	}
 	d.setToken(k)
 	return nil
 }
 
-// revokeToken removes the token at once and for good. A second revocation finds
-// nothing and says so, since ids are typed by people.
+// revokeToken removes a token. It refuses an unknown ID, which may be a typo.
 func (d txn) revokeToken(id TokenID) *clusterpb.Refusal {
 	k := d.Token(id)
 	if k == nil {
@@ -115,8 +115,8 @@ func (d txn) revokeToken(id TokenID) *clusterpb.Refusal {
 	return nil
 }
 
-// useJoinToken spends a use. A node whose join broke off tries again with the
-// same id, and pays once.
+// useJoinToken consumes one use. A node that retries an interrupted join is counted
+// once.
 func (d txn) useJoinToken(op *clusterpb.UseJoinToken) *clusterpb.Refusal {
 	if err := checkID("node", op.GetNode()); err != nil {
 		return invalid("%v", err)
@@ -130,11 +130,11 @@ func (d txn) useJoinToken(op *clusterpb.UseJoinToken) *clusterpb.Refusal {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_REMOVED, "node id %s was removed from this cluster", node)
 	case k.Expired(d.Time()):
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXPIRED, "the join token expired at %s", k.Expires.Format("2006-01-02 15:04:05Z"))
-	// Unbounded tokens keep no list, which could grow with the cluster.
+	// Unlimited tokens do not track nodes, because the list could grow without bound.
 	case k.Uses == 0 || slices.Contains(k.UsedBy, node):
 		return nil
 	case len(k.UsedBy) >= k.Uses:
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXPIRED, "the join token was used %d times, as often as it may be", k.Uses)
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXPIRED, "the join token has reached its limit of %d uses", k.Uses)
 	}
 	used := *k
 	used.UsedBy = append(slices.Clone(k.UsedBy), node)
@@ -142,8 +142,8 @@ func (d txn) useJoinToken(op *clusterpb.UseJoinToken) *clusterpb.Refusal {
 	return nil
 }
 
-// expireTokens drops tokens that expired long ago. It looks at all tokens, which
-// are few, and only when one is added.
+// expireTokens drops tokens that expired more than keepExpired ago. It scans all
+// tokens, but runs only when one is added.
 func (d txn) expireTokens() {
 	before := d.Time().Add(-keepExpired)
 	for k := range all(d.tokens, "") {
@@ -153,7 +153,7 @@ func (d txn) expireTokens() {
 	}
 }
 
-// setToken keeps both tables of tokens in step.
+// setToken stores a token in both indexes.
 func (d txn) setToken(k *Token) {
 	d.tokens, _, _ = d.tokens.Insert([]byte(k.ID), k)
 	if k.hashed() {
@@ -168,9 +168,8 @@ func (d txn) dropToken(k *Token) {
 	}
 }
 
-// checkToken keeps the kinds apart: what a join token opens is not bounded by
-// scopes, an API token does not run out, and an access key has no hash that it
-// could be found by.
+// checkToken validates a token, including the fields that each kind must and must not
+// have.
 func checkToken(t *clusterpb.Token) error {
 	p := new(problems)
 	if err := checkID("id", t.GetId()); err != nil {
@@ -186,11 +185,11 @@ func checkToken(t *clusterpb.Token) error {
 	}
 	p.check(len(t.GetScopes()) <= 8, "scopes: %d, at most 8 are allowed", len(t.GetScopes()))
 	for _, s := range t.GetScopes() {
-		p.check(s > clusterpb.Scope_SCOPE_UNSPECIFIED && s <= clusterpb.Scope_SCOPE_ADMIN, "scope %d is not a scope", s)
+		p.check(s > clusterpb.Scope_SCOPE_UNSPECIFIED && s <= clusterpb.Scope_SCOPE_ADMIN, "unknown scope %d", s)
 	}
 	hash, sealed := len(t.GetHash()), len(t.GetSealed())
 	if t.GetKind() != clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY {
-		p.check(hash == 32, "hash has %d bytes, want the 32 of a SHA-256", hash)
+		p.check(hash == 32, "hash has %d bytes, want 32 for SHA-256", hash)
 		p.check(sealed == 0, "only access keys have a sealed secret")
 	}
 	switch t.GetKind() {
@@ -198,14 +197,14 @@ func checkToken(t *clusterpb.Token) error {
 		p.check(len(t.GetScopes()) > 0, "an API token needs a scope")
 		p.check(t.GetUses() == 0, "only join tokens have uses")
 	case clusterpb.TokenKind_TOKEN_KIND_JOIN:
-		p.check(len(t.GetScopes()) == 0 && t.GetApp() == "", "a join token has no scope and no app")
+		p.check(len(t.GetScopes()) == 0 && t.GetApp() == "", "a join token cannot have a scope or an app")
 	case clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY:
 		p.check(len(t.GetScopes()) > 0, "an access key needs a scope")
 		p.check(t.GetUses() == 0, "only join tokens have uses")
-		p.check(hash == 0, "an access key has no hash")
-		p.check(sealed > 0 && sealed <= maxSealed, "sealed has %d bytes, allowed is 1 to %d", sealed, maxSealed)
+		p.check(hash == 0, "an access key cannot have a hash")
+		p.check(sealed > 0 && sealed <= maxSealed, "sealed has %d bytes, must be between 1 and %d", sealed, maxSealed)
 	default:
-		p.check(false, "kind %d is not a kind of token", t.GetKind())
+		p.check(false, "unknown token kind %d", t.GetKind())
 	}
 	return p.err()
 }

@@ -19,7 +19,7 @@ func (v *View) Trigger(app AppName, name string) *clusterpb.Trigger {
 	return t
 }
 
-// Triggers returns the triggers of an app by name, or of all apps if app is empty.
+// Triggers returns an app's triggers, sorted by name. An empty app matches all apps.
 func (v *View) Triggers(app AppName) []*clusterpb.Trigger {
 	if app == "" {
 		return slices.Collect(all(v.triggers, ""))
@@ -27,19 +27,18 @@ func (v *View) Triggers(app AppName) []*clusterpb.Trigger {
 	return slices.Collect(all(v.triggers, string(app)+"/"))
 }
 
-// QueueTrigger returns the trigger that works a queue off, or nil. It does not
-// allocate.
+// QueueTrigger returns the trigger that consumes a queue, or nil. It does not allocate.
 func (v *View) QueueTrigger(app AppName, queue string) *clusterpb.Trigger {
 	return v.boundTo(string(QueueSource), app, queue)
 }
 
-// AsyncTrigger returns the trigger with the settings of a function's asynchronous
-// calls, or nil: then the defaults apply. It does not allocate.
+// AsyncTrigger returns the trigger that configures a function's asynchronous calls, or
+// nil if the defaults apply. It does not allocate.
 func (v *View) AsyncTrigger(fn FunctionKey) *clusterpb.Trigger {
 	return v.boundTo(boundAsync, fn.App, string(fn.Name))
 }
 
-// SourceTriggers yields the triggers of a source by name.
+// SourceTriggers yields a source's triggers in name order.
 func (v *View) SourceTriggers(key SourceKey) iter.Seq[*clusterpb.Trigger] {
 	if key.Kind != QueueSource {
 		return all(v.bound, key.String()+"/")
@@ -51,16 +50,16 @@ func (v *View) SourceTriggers(key SourceKey) iter.Seq[*clusterpb.Trigger] {
 	}
 }
 
-// FunctionTriggers yields the triggers of a function by name.
+// FunctionTriggers yields a function's triggers in name order.
 func (v *View) FunctionTriggers(fn FunctionKey) iter.Seq[*clusterpb.Trigger] {
 	return all(v.bound, boundFunction+"/"+fn.String()+"/")
 }
 
-// Schedules yields the triggers of all apps that fire by the clock, disabled ones too.
+// Schedules yields all schedule triggers, including disabled ones.
 func (v *View) Schedules() iter.Seq[*clusterpb.Trigger] { return all(v.bound, boundSchedule+"/") }
 
-// Routes yields the triggers of an app that are routes, or of all apps if app is empty,
-// disabled ones too.
+// Routes yields an app's route triggers, including disabled ones. An empty app matches
+// all apps.
 func (v *View) Routes(app AppName) iter.Seq[*clusterpb.Trigger] {
 	if app == "" {
 		return all(v.bound, boundRoute+"/")
@@ -68,14 +67,14 @@ func (v *View) Routes(app AppName) iter.Seq[*clusterpb.Trigger] {
 	return all(v.bound, boundRoute+"/"+string(app)+"/")
 }
 
-// SameTriggers reports whether no source and no trigger changed between two views of
-// one store: what was made from the older one (compiled patterns, tables of routes)
-// still holds. It costs two comparisons.
+// SameTriggers reports whether two views of one store have the same sources and
+// triggers, so that derived data such as route tables can be reused. It only compares
+// pointers.
 func (v *View) SameTriggers(other *View) bool {
 	return other != nil && v.sources == other.sources && v.triggers == other.triggers
 }
 
-// The beginnings of keys in View.bound that are not kinds of sources.
+// Key prefixes in View.bound, in addition to the source kinds.
 const (
 	boundFunction = "function"
 	boundAsync    = "async"
@@ -83,7 +82,7 @@ const (
 	boundRoute    = "route"
 )
 
-// boundTo looks up what can have one trigger only.
+// boundTo returns the trigger of an exclusive source.
 func (v *View) boundTo(kind string, app AppName, name string) *clusterpb.Trigger {
 	if len(app) > maxName || len(name) > maxName {
 		return nil
@@ -95,9 +94,8 @@ func (v *View) boundTo(kind string, app AppName, name string) *clusterpb.Trigger
 	return t
 }
 
-// bindings returns the keys that a trigger is found by: its source and its function.
-// A queue and a function's asynchronous calls have one trigger each, whose name is not
-// part of the key.
+// bindings returns a trigger's index keys, for its source and its function. Queues and
+// asynchronous calls have only one trigger, so their keys omit its name.
 func bindings(t *clusterpb.Trigger) [][]byte {
 	app, name := t.GetApp(), t.GetName()
 	var from string
@@ -140,7 +138,7 @@ func validateTrigger(t *clusterpb.Trigger) error {
 	answers := t.GetRoute().GetResponse() != nil
 	if t.GetFunction() != "" {
 		p.add(CheckFunctionName(FunctionName(t.GetFunction())))
-		p.check(!answers, "a route that answers by itself has no function")
+		p.check(!answers, "a route with a static response cannot have a function")
 	} else {
 		p.check(answers, "function is missing")
 	}

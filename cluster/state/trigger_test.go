@@ -66,8 +66,8 @@ func TestQueueAndAsyncCallsHaveOneTriggerEach(t *testing.T) {
 	l := eventLab(t)
 	l.ok(putTrigger("a", "pack", QueueSource, "orders"))
 	l.ok(putTrigger("b", "pack", "", "", asyncCalls))
-	l.no(putTrigger("c", "bill", QueueSource, "orders"), codeExists, `"a" takes these events`)
-	l.no(putTrigger("c", "pack", "", "", asyncCalls), codeExists, `"b" takes these events`)
+	l.no(putTrigger("c", "bill", QueueSource, "orders"), codeExists, `"a" already consumes these events`)
+	l.no(putTrigger("c", "pack", "", "", asyncCalls), codeExists, `"b" already consumes these events`)
 	l.ok(putTrigger("a", "bill", QueueSource, "orders"))
 }
 
@@ -102,7 +102,7 @@ func TestTriggersThatLeadNowhereAreRefused(t *testing.T) {
 		"function is missing":     func(t *clusterpb.Trigger) { t.Function = "" },
 		"event source is missing": func(t *clusterpb.Trigger) { t.From = nil },
 		"is larger than":          func(t *clusterpb.Trigger) { t.Pattern = strings.Repeat("x", maxTriggerBytes) },
-		"has no function": func(t *clusterpb.Trigger) {
+		"cannot have a function": func(t *clusterpb.Trigger) {
 			routeTo("/")(t)
 			t.GetRoute().Response = &clusterpb.StaticResponse{Status: 200}
 		},
@@ -121,7 +121,7 @@ func TestRevisionsGuardSourcesAndTriggers(t *testing.T) {
 	created := l.view().Trigger("shop", "a").GetCreatedUnixMs()
 	bound := l.view().Trigger("shop", "a").GetBoundUnixMs()
 	put.GetPutTrigger().CreateOnly = true
-	l.no(put, codeExists, "exists already")
+	l.no(put, codeExists, "already exists")
 	put.GetPutTrigger().CreateOnly, put.GetPutTrigger().ExpectedRevision = false, first
 	if l.ok(put).GetRevision() <= first || l.view().Trigger("shop", "a").GetCreatedUnixMs() != created {
 		t.Fatal("the change has no revision of its own, or lost when the trigger was made")

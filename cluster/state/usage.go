@@ -10,17 +10,16 @@ import (
 const (
 	hour = time.Hour
 	day  = 24 * time.Hour
-	// keepHours is how long usage stays split by hour; a month's bill can be
-	// checked hour by hour.
+	// keepHours is the retention of hourly usage, long enough to audit a monthly bill.
 	keepHours = 35 * day
-	// keepDays is how long daily usage stays; a year and a month of grace.
+	// keepDays is the retention of daily usage: a year plus about a month.
 	keepDays = 400 * day
 	// keepBoots is how many boots of a node may still deliver reports.
 	keepBoots = 8
 )
 
-// UsageSpan is what one function consumed in one hour or day. Shared: do not
-// change it.
+// UsageSpan is one function's usage in one hour or day. It is shared and must not be
+// modified.
 type UsageSpan struct {
 	Start time.Time
 	// Length is an hour or, for old usage, a day.
@@ -49,8 +48,8 @@ func (v *View) Usage(from, to time.Time, app AppName) iter.Seq[*UsageSpan] {
 	}
 }
 
-// UsageReported returns the last sequence number that was counted from a boot of
-// a node, 0 if none was; a node uses it to see what it must still send.
+// UsageReported returns the last sequence number recorded for a node's boot, or 0. The
+// node uses it to find reports that it still has to send.
 func (v *View) UsageReported(node NodeID, boot uint64) uint64 {
 	m, _ := v.marks.Get(markKey(node, boot))
 	if m == nil {
@@ -59,12 +58,13 @@ func (v *View) UsageReported(node NodeID, boot uint64) uint64 {
 	return m.seq
 }
 
-// markKey sorts the boots of a node by age.
+// markKey returns a key that sorts a node's boots oldest first.
 func markKey(node NodeID, boot uint64) []byte {
 	return appendBigEndian(append([]byte(node), '/'), boot)
 }
 
-// usageKey puts days before hours, so that merging never meets its own result.
+// usageKey returns a key that sorts days before hours, so that a rollup never revisits
+// its own output.
 func usageKey(s *UsageSpan) []byte {
 	kind := byte('h')
 	if s.Length == day {
@@ -86,8 +86,8 @@ func (s *UsageSpan) toPB() *clusterpb.UsageSpan {
 	return &clusterpb.UsageSpan{StartUnixMs: millis(s.Start), Day: s.Length == day, Usage: s.Usage}
 }
 
-// recordUsage counts a report once. A boot that is older than all those kept
-// counts as a repetition: it is too late to tell.
+// recordUsage counts each report once. A report from a boot too old to be tracked is
+// treated as a duplicate.
 func (d txn) recordUsage(op *clusterpb.RecordUsage, res *clusterpb.Result) *clusterpb.Refusal {
 	node := NodeID(op.GetNode())
 	if d.Member(node) == nil {
@@ -105,7 +105,7 @@ func (d txn) recordUsage(op *clusterpb.RecordUsage, res *clusterpb.Result) *clus
 			return invalid("usage: %v", err)
 		}
 	}
-	// From here on the report is well formed; whether it is new decides the mark.
+	// The report is valid. Skip it if it is a duplicate.
 	if !d.markUsage(node, op.GetBoot(), op.GetSeq()) {
 		res.Duplicate = true
 		return nil
@@ -117,7 +117,7 @@ func (d txn) recordUsage(op *clusterpb.RecordUsage, res *clusterpb.Result) *clus
 	return nil
 }
 
-// markUsage notes the report and says whether it is new.
+// markUsage records a report's sequence number and reports whether it is new.
 func (d txn) markUsage(node NodeID, boot, seq uint64) bool {
 	key := markKey(node, boot)
 	prefix := string(node) + "/"
@@ -146,7 +146,7 @@ func (d txn) markUsage(node NodeID, boot, seq uint64) bool {
 	return true
 }
 
-// addUsage merges a span into the one of the same time and function.
+// addUsage adds s to any existing span for the same time and function.
 func (d txn) addUsage(s *UsageSpan) {
 	key := usageKey(s)
 	if old, ok := d.usage.Get(key); ok {
@@ -155,8 +155,8 @@ func (d txn) addUsage(s *UsageSpan) {
 	d.usage, _, _ = d.usage.Insert(key, s)
 }
 
-// ageUsage merges old hours into days and drops old days. Only the oldest spans
-// are looked at, so it costs nothing while nothing has aged.
+// ageUsage rolls old hours up into days and drops old days. It visits only expired
+// spans, so it is usually free.
 func (d txn) ageUsage() {
 	hours, days := d.timeMs-keepHours.Milliseconds(), d.timeMs-keepDays.Milliseconds()
 	for s := range all(d.usage, "h") {
@@ -175,7 +175,7 @@ func (d txn) ageUsage() {
 	}
 }
 
-// sumUsage makes a new message: both parts may be in older views.
+// sumUsage returns a new message, because older views may share a and b.
 func sumUsage(a, b *clusterpb.Usage) *clusterpb.Usage {
 	return &clusterpb.Usage{
 		App: a.GetApp(), Function: a.GetFunction(),

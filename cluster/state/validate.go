@@ -13,30 +13,30 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// Bounds of what one command may carry and of what the cluster keeps.
+// Limits on commands and on the size of the state.
 const (
-	// KeepVersions is how many versions of a function stay without an alias.
+	// KeepVersions is how many versions of a function are retained without an alias.
 	KeepVersions = 20
 
-	// A DNS label; keys on the stack are sized by it.
+	// The length of a DNS label. It also sizes stack-allocated keys.
 	maxName  = 63
 	maxAlias = 128
 	maxID    = 64
 	maxText  = 1024
-	// Eight times Lambda's, and far below what exec takes.
+	// Eight times Lambda's limit, and far below exec's.
 	maxEnvBytes  = 32 << 10
 	maxLabels    = 64
 	maxArtifacts = 16
 	maxAliases   = 64
-	// What the cluster keeps: a few hundred megabytes at worst.
+	// These limit the state to a few hundred megabytes.
 	maxApps      = 10_000
 	maxFunctions = 50_000
 	maxMembers   = 20_000
 	maxTokens    = 10_000
-	// Lambda's longest.
+	// Lambda's maximum.
 	maxTimeout = 900 * time.Second
 	maxMemory  = 1 << 40
-	// No runtime starts in less.
+	// No runtime can start with less.
 	minMemory      = 16 << 20
 	maxInstances   = 100_000
 	maxConcurrency = 10_000
@@ -55,8 +55,8 @@ const (
 	DefaultStartTimeout = 10 * time.Second
 )
 
-// WithDefaults returns a copy with every field set that may be left out. The
-// proposer of a Deploy calls it; the state machine refuses what it would set.
+// WithDefaults returns a copy of cfg with defaults filled in. The proposer of a Deploy
+// must call it, because the state machine refuses unset fields.
 func WithDefaults(cfg *clusterpb.VersionConfig) *clusterpb.VersionConfig {
 	c := proto.CloneOf(cfg)
 	if c == nil {
@@ -84,7 +84,7 @@ func orDefault[T comparable](v, def T) T {
 // validate reports every problem that would make a deployment of cfg invalid.
 func validate(cfg *clusterpb.VersionConfig) error {
 	p := new(problems)
-	p.check(isWord(cfg.GetRuntime(), maxName), "runtime %q is not a runtime's name", cfg.GetRuntime())
+	p.check(isWord(cfg.GetRuntime(), maxName), "runtime %q is not a valid runtime name", cfg.GetRuntime())
 	p.text("handler", cfg.GetHandler())
 	p.text("description", cfg.GetDescription())
 	between(p, "memory_bytes", cfg.GetMemoryBytes(), minMemory, maxMemory)
@@ -106,30 +106,30 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	return p.err()
 }
 
-// problems collects what is wrong with a command.
+// problems collects validation errors.
 type problems struct{ found []error }
 
 func (p *problems) err() error { return errors.Join(p.found...) }
 
-// check notes a problem unless ok.
+// check records an error unless ok is true.
 func (p *problems) check(ok bool, format string, args ...any) {
 	if !ok {
 		p.found = append(p.found, fmt.Errorf(format, args...))
 	}
 }
 
-// text bounds free text, which every replica keeps in memory.
+// text limits the size of free text, which every replica keeps in memory.
 func (p *problems) text(field, s string) {
 	p.check(len(s) <= maxText, "%s has %d bytes, at most %d are allowed", field, len(s), maxText)
 }
 
-// between says what is allowed, not just that something is not.
+// between checks that n is within an inclusive range.
 func between[T uint32 | uint64](p *problems, field string, n, least, most T) {
-	p.check(n >= least && n <= most, "%s is %d, allowed is %d to %d", field, n, least, most)
+	p.check(n >= least && n <= most, "%s is %d, must be between %d and %d", field, n, least, most)
 }
 
-// env never puts a value into a message: values may be secrets. The order of
-// messages must not depend on the map's.
+// env validates environment variables. Its messages never include values, which may be
+// secrets, and must not depend on map order.
 func (p *problems) env(env map[string]string) {
 	size, bad, reserved := 0, "", ""
 	for k, v := range env {
@@ -142,13 +142,12 @@ func (p *problems) env(env map[string]string) {
 		}
 	}
 	_, empty := env[""]
-	p.check(bad == "" && !empty, "env: %q is not a variable that can be set", bad)
+	p.check(bad == "" && !empty, "env: %q is not a valid environment variable", bad)
 	p.check(reserved == "", "env: %q: names that begin with COVEY_ are reserved", reserved)
 	p.check(size <= maxEnvBytes, "env has %d bytes, at most %d are allowed", size, maxEnvBytes)
 }
 
-// isRuntimeSetting tells the variables that are for a runtime: COVEY_, the runtime's
-// name, and what they set.
+// isRuntimeSetting reports whether name has the form COVEY_<RUNTIME>_<SETTING>.
 func isRuntimeSetting(name string) bool {
 	for _, runtime := range []string{"EXEC", "WASM", "LAMBDA", "PYTHON", "NODEJS"} {
 		if strings.HasPrefix(name, "COVEY_"+runtime+"_") {
@@ -158,7 +157,7 @@ func isRuntimeSetting(name string) bool {
 	return false
 }
 
-// labels are the user's: any text, but not any amount.
+// labels limits the number and size of user labels, but not their content.
 func (p *problems) labels(labels map[string]string) {
 	p.check(len(labels) <= maxLabels, "labels: %d, at most %d are allowed", len(labels), maxLabels)
 	size := 0
@@ -168,26 +167,26 @@ func (p *problems) labels(labels map[string]string) {
 	p.check(size <= maxEnvBytes, "labels have %d bytes, at most %d are allowed", size, maxEnvBytes)
 }
 
-// artifacts: two for one machine would leave the choice to chance.
+// artifacts validates a version's artifacts. Each platform may have only one.
 func (p *problems) artifacts(list []*clusterpb.Artifact) {
-	p.check(len(list) > 0 && len(list) <= maxArtifacts, "artifacts: %d, allowed is 1 to %d", len(list), maxArtifacts)
+	p.check(len(list) > 0 && len(list) <= maxArtifacts, "artifacts: got %d, must be between 1 and %d", len(list), maxArtifacts)
 	seen := make(map[[2]string]bool, len(list))
 	for i, a := range list {
 		machine := [2]string{a.GetOs(), a.GetArch()}
-		p.check(!seen[machine], "artifacts[%d]: there is one for %s/%s already", i, a.GetOs(), a.GetArch())
+		p.check(!seen[machine], "artifacts[%d]: duplicate artifact for %s/%s", i, a.GetOs(), a.GetArch())
 		seen[machine] = true
 		p.check(isDigest(a.GetDigest()), "artifacts[%d]: digest %q is not a sha256 in hexadecimal", i, a.GetDigest())
 		p.check((a.GetOs() == "" || isWord(a.GetOs(), maxName)) && (a.GetArch() == "" || isWord(a.GetArch(), maxName)),
-			"artifacts[%d]: %q/%q is not a machine", i, a.GetOs(), a.GetArch())
+			"artifacts[%d]: %q/%q is not a valid platform", i, a.GetOs(), a.GetArch())
 	}
 }
 
-// invalid is the refusal of a command that its sender must change.
+// invalid returns the refusal for a malformed command.
 func invalid(format string, args ...any) *clusterpb.Refusal {
 	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_INVALID, format, args...)
 }
 
-// add notes a problem that somebody else found.
+// add records err unless it is nil.
 func (p *problems) add(err error) {
 	if err != nil {
 		p.found = append(p.found, err)
@@ -202,7 +201,7 @@ const (
 	everyDay      = 1<<7 - 1
 )
 
-// guarantees checks what the leader or the invocation path has to keep.
+// guarantees validates reserved concurrency, provisioned instances and the rate limit.
 func (p *problems) guarantees(cfg *clusterpb.VersionConfig) {
 	between(p, "reserved", cfg.GetReserved(), 0, maxReserved)
 	p.check(len(cfg.GetProvisioned()) <= maxProvisions,
@@ -216,8 +215,8 @@ func (p *problems) guarantees(cfg *clusterpb.VersionConfig) {
 	}
 }
 
-// provision does not look the zone up: which zones there are depends on the machine.
-// The proposer does.
+// provision validates a window. The proposer looks up the time zone, because the
+// available zones vary between machines.
 func (p *problems) provision(w *clusterpb.Provision, limit uint32) {
 	between(p, "provisioned.count", w.GetCount(), 1, maxInstances)
 	p.check(limit == 0 || w.GetCount() <= limit, "provisioned.count is %d, more than max, which is %d", w.GetCount(), limit)
@@ -227,7 +226,7 @@ func (p *problems) provision(w *clusterpb.Provision, limit uint32) {
 	p.check(isZone(w.GetZone()), "provisioned.zone %q is not a time zone", clip(w.GetZone()))
 }
 
-// isZone reports whether a text looks like a name of the time zone database.
+// isZone reports whether zone is syntactically a time zone name.
 func isZone(zone string) bool {
 	if len(zone) > maxName {
 		return false
@@ -242,8 +241,7 @@ func isZone(zone string) bool {
 	return true
 }
 
-// MostProvisioned is the greatest number of instances that a version keeps warm at
-// any time.
+// MaxProvisioned returns the peak number of instances that a version keeps warm.
 func MostProvisioned(cfg *clusterpb.VersionConfig) int {
 	most := cfg.GetMin()
 	for _, w := range cfg.GetProvisioned() {
@@ -252,22 +250,21 @@ func MostProvisioned(cfg *clusterpb.VersionConfig) int {
 	return int(most)
 }
 
-// MaxNodeLabels bounds the labels of a node, and how many a version may ask for.
+// MaxNodeLabels limits the labels on a node and in a node selector.
 const MaxNodeLabels = 32
 
-// nodeLabels says which of some labels are not well formed. The order of messages
-// must not depend on the map's.
+// nodeLabels validates node labels. Its messages must not depend on map order.
 func (p *problems) nodeLabels(field string, labels map[string]string) {
 	p.check(len(labels) <= MaxNodeLabels, "%s: %d labels, at most %d are allowed", field, len(labels), MaxNodeLabels)
 	for _, name := range slices.Sorted(maps.Keys(labels)) {
 		if err := CheckNodeLabel(name, labels[name]); err != nil {
 			p.check(false, "%s: %w", field, err)
-			return // one is enough to see what is wrong
+			return // report only the first
 		}
 	}
 }
 
-// CheckNodeLabel says what is wrong with a label of a node. A value may be empty.
+// CheckNodeLabel validates a node label. The value may be empty.
 func CheckNodeLabel(name, value string) error {
 	if name == "" || !isLabelText(name) {
 		return fmt.Errorf("label %q: want 1 to %d letters, digits, '-', '_', '.' or '/'", clip(name), maxName)

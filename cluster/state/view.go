@@ -10,41 +10,40 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// View is the state after one command. It never changes and is safe for
-// concurrent use; so is everything that its methods return, as long as nobody
-// writes to it. The methods never block.
+// View is the immutable state after one command. It is safe for concurrent use, and its
+// methods never block. Callers must not modify anything that they return.
 type View struct {
 	index Index
-	// timeMs is kept as it travels: times of later records are compared with it.
+	// timeMs is the state time in Unix milliseconds, as in commands.
 	timeMs    int64
 	clusterID ClusterID
 	level     uint32
-	// eventsFounder is empty until it is decided.
+	// eventsBootstrapNode is empty until a node is chosen.
 	eventsFounder NodeID
 
-	// The tables. Each is a persistent tree: inserting copies one path, and the
-	// views before share the rest.
+	// Each table is a persistent tree. An insert copies one path and shares the rest
+	// with earlier views.
 	members   *iradix.Tree[*Member]
 	removed   *iradix.Tree[*Tombstone]
 	apps      *iradix.Tree[*App]
 	functions *iradix.Tree[*Function]
-	// retired holds the last number of functions that were deleted.
+	// retired holds the last version numbers of deleted functions.
 	retired     *iradix.Tree[*deletedFunction]
 	assignments *iradix.Tree[*Assignment]
-	// reservations holds those of functions whose live version reserves something.
+	// reservations has an entry for each function with reserved concurrency.
 	reservations *iradix.Tree[*Reservation]
-	// sources is keyed by app, kind and name. bound holds the triggers by what they are
-	// bound to, see bindings.
+	// sources is keyed by app, kind and name. bound indexes triggers by source and by
+	// function; see bindings.
 	sources  *iradix.Tree[*clusterpb.Source]
 	triggers *iradix.Tree[*clusterpb.Trigger]
 	bound    *iradix.Tree[*clusterpb.Trigger]
-	// tokens is keyed by id, tokenHashes holds the same by hash.
+	// tokens is keyed by ID. tokenHashes indexes the same tokens by hash.
 	tokens      *iradix.Tree[*Token]
 	tokenHashes *iradix.Tree[*Token]
 	// usage is keyed by kind, start and function, so old spans come first.
 	usage *iradix.Tree[*UsageSpan]
 	marks *iradix.Tree[*usageMark]
-	// outcomes is keyed by command id, recent holds the same by index.
+	// outcomes is keyed by command ID. recent indexes them by log index.
 	outcomes *iradix.Tree[*outcome]
 	recent   *iradix.Tree[*outcome]
 }
@@ -55,7 +54,7 @@ type deletedFunction struct {
 	last VersionNumber
 }
 
-// newView is the state before the first command.
+// newView returns the empty state.
 func newView() *View {
 	return &View{
 		members:      iradix.New[*Member](),
@@ -77,20 +76,20 @@ func newView() *View {
 	}
 }
 
-// Index is the log index of the last command in this view.
+// Index returns the log index of the last command in this view.
 func (v *View) Index() Index { return v.index }
 
-// Time is state time: the greatest time that a command carried.
+// Time returns the state time, which is the latest timestamp of any command.
 func (v *View) Time() time.Time { return fromMillis(v.timeMs) }
 
-// ClusterID is empty until the cluster is founded.
+// ClusterID returns the cluster's ID, or "" before bootstrap.
 func (v *View) ClusterID() ClusterID { return v.clusterID }
 
-// FeatureLevel is the highest level of commands that may be proposed.
+// FeatureLevel returns the highest command level that may be proposed.
 func (v *View) FeatureLevel() uint32 { return v.level }
 
-// EventsBootstrapNode is the node that founds the events group, or has founded it; empty until
-// it is decided.
+// EventsBootstrapNode returns the node chosen to bootstrap the events group, or "" if
+// there is none yet.
 func (v *View) EventsBootstrapNode() NodeID { return v.eventsFounder }
 
 // Function returns a function, or nil. It does not allocate.
@@ -116,8 +115,7 @@ func (v *View) Version(key VersionKey) *Version {
 // of one store.
 func (v *View) SameFunctions(other *View) bool { return other != nil && v.functions == other.functions }
 
-// Functions returns the functions of an app by name, or of all apps if app is
-// empty.
+// Functions returns an app's functions, sorted by name. An empty app matches all apps.
 func (v *View) Functions(app AppName) []*Function {
 	if app == "" {
 		return slices.Collect(all(v.functions, ""))
@@ -135,7 +133,7 @@ func (v *View) App(name AppName) *App {
 	return a
 }
 
-// Apps returns all apps by name.
+// Apps returns all apps, sorted by name.
 func (v *View) Apps() []*App { return slices.Collect(all(v.apps, "")) }
 
 // Assignment returns the assignment of a version, or nil. It does not allocate.
@@ -148,11 +146,10 @@ func (v *View) Assignment(key VersionKey) *Assignment {
 	return a
 }
 
-// Assignments returns all assignments by version.
+// Assignments returns all assignments, sorted by version.
 func (v *View) Assignments() []*Assignment { return slices.Collect(all(v.assignments, "")) }
 
-// Reservation returns how a function's reserved concurrency is cut, or nil. It does
-// not allocate.
+// Reservation returns a function's reservation, or nil. It does not allocate.
 func (v *View) Reservation(key FunctionKey) *Reservation {
 	if len(key.App) > maxName || len(key.Name) > maxName {
 		return nil
@@ -162,7 +159,7 @@ func (v *View) Reservation(key FunctionKey) *Reservation {
 	return r
 }
 
-// Reservations returns all reservations by function.
+// Reservations returns all reservations, sorted by function.
 func (v *View) Reservations() []*Reservation { return slices.Collect(all(v.reservations, "")) }
 
 // Member returns a member, or nil.
@@ -171,19 +168,19 @@ func (v *View) Member(id NodeID) *Member {
 	return m
 }
 
-// Members returns all members by id.
+// Members returns all members, sorted by ID.
 func (v *View) Members() []*Member { return slices.Collect(all(v.members, "")) }
 
 // MemberCount returns the number of members without listing them.
 func (v *View) MemberCount() int { return v.members.Len() }
 
-// Removed reports whether the id was removed, and is burned.
+// Removed reports whether the node was removed and its ID retired.
 func (v *View) Removed(id NodeID) bool {
 	_, ok := v.removed.Get([]byte(id))
 	return ok
 }
 
-// Tombstones returns all removed nodes by id.
+// Tombstones returns all removed nodes, sorted by ID.
 func (v *View) Tombstones() []*Tombstone { return slices.Collect(all(v.removed, "")) }
 
 // Token returns a token by its id, or nil.
@@ -192,17 +189,17 @@ func (v *View) Token(id TokenID) *Token {
 	return k
 }
 
-// TokenByHash returns the token with that SHA-256 of its secret, or nil; also an
-// expired one, so that the caller can say so. It does not allocate.
+// TokenByHash returns the token whose secret has the given SHA-256, or nil. It includes
+// expired tokens, so that callers can report the expiry. It does not allocate.
 func (v *View) TokenByHash(hash [32]byte) *Token {
 	k, _ := v.tokenHashes.Get(hash[:])
 	return k
 }
 
-// Tokens returns all tokens by id.
+// Tokens returns all tokens, sorted by ID.
 func (v *View) Tokens() []*Token { return slices.Collect(all(v.tokens, "")) }
 
-// Digests yields every code digest that a version names, with repetitions.
+// Digests yields the code digests of all versions, possibly with duplicates.
 func (v *View) Digests() iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for f := range all(v.functions, "") {
@@ -217,10 +214,9 @@ func (v *View) Digests() iter.Seq[string] {
 	}
 }
 
-// Share returns what a node may do with a version under the current assignment;
-// false means that the version may not run there (now). Whether the node is
-// able to run it is Member.Eligible's answer, and whether it drains Member's,
-// not this one's. It does not allocate.
+// Share returns a node's share of a version, or false if the current assignment
+// excludes the node. It does not check Member.Eligible or Member.Draining, and does not
+// allocate.
 func (v *View) Share(key VersionKey, node NodeID) (NodeShare, bool) {
 	ver := v.Version(key)
 	if ver == nil {
@@ -238,7 +234,7 @@ func (v *View) Share(key VersionKey, node NodeID) (NodeShare, bool) {
 	return NodeShare{Node: node, Queue: int(ver.Config.GetMaxQueued())}, true
 }
 
-// limits returns the limits of an app, of which an unknown one has none.
+// limits returns an app's limits. An unknown app has none.
 func (v *View) limits(app AppName) *clusterpb.Limits {
 	if a := v.App(app); a != nil && a.Limits != nil {
 		return a.Limits

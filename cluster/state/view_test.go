@@ -128,9 +128,9 @@ func TestAssignmentsAreCheckedAgainWhenApplied(t *testing.T) {
 		words      string
 	}{
 		{"lim", false, []NodeShare{{Node: "n1", Max: 3}, {Node: "n2", Max: 2}}, "more instances than max"},
-		{"lim", false, []NodeShare{{Node: "n1", Max: 2, Queue: 5}, {Node: "n2", Max: 2, Queue: 4}}, "more waiting"},
-		{"lim", false, []NodeShare{{Node: "n1", Max: 1, Queue: 9}}, "more waiting"},
-		{"lim", false, []NodeShare{{Node: "n1", Max: 1}, {Node: "n1", Max: 1}}, "two places"},
+		{"lim", false, []NodeShare{{Node: "n1", Max: 2, Queue: 5}, {Node: "n2", Max: 2, Queue: 4}}, "max_queued"},
+		{"lim", false, []NodeShare{{Node: "n1", Max: 1, Queue: 9}}, "max_queued"},
+		{"lim", false, []NodeShare{{Node: "n1", Max: 1}, {Node: "n1", Max: 1}}, "two shares"},
 		{"lim", false, []NodeShare{{Node: "n1"}}, "does not fit max"},
 		{"lim", false, []NodeShare{{Node: "n1", Max: 1, Provisioned: 2}}, "more provisioned"},
 		{"lim", true, nil, "everywhere"},

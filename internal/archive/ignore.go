@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// IgnoreFile is the file at the top of a folder with patterns of what to leave out.
+// IgnoreFile is the name of the top-level file that lists patterns to exclude.
 const IgnoreFile = ".coveyignore"
 
-// alwaysIgnored is left out of every folder unless a later pattern takes it back:
-// what is not code, and what interpreters and tools write beside code.
+// alwaysIgnored lists version control data and tool caches. They are excluded unless a
+// later pattern includes them again.
 var alwaysIgnored = []string{
 	".git", ".hg", ".svn", ".DS_Store", "/" + IgnoreFile,
 	"__pycache__", "*.pyc", ".venv/", ".pytest_cache/", ".mypy_cache/", "node_modules/.cache",
@@ -18,18 +18,18 @@ var alwaysIgnored = []string{
 
 // pattern is one line of an ignore file.
 type pattern struct {
-	match       *regexp.Regexp // of a path from the top
+	match       *regexp.Regexp // matches paths relative to the root
 	takeBack    bool
 	foldersOnly bool
 }
 
-// patterns are tried in order, and the last that matches decides.
+// patterns is an ordered list in which the last match wins.
 type patterns []pattern
 
-// parsePatterns reads patterns in the syntax of gitignore: '#' comments, '!' takes
-// back, a '/' at the end matches folders alone, one anywhere else ties the pattern
-// to the top, '*' and '?' and '[…]' stay within a name, '**' does not. What lies
-// in a folder that is left out cannot be taken back.
+// parsePatterns parses gitignore syntax. '#' starts a comment and '!' negates. A
+// trailing '/' matches only directories, and any other '/' anchors the pattern to the
+// root. '*', '?' and '[…]' match within one path element, and '**' matches across them.
+// Files in an excluded directory cannot be included again.
 func parsePatterns(lines []string) (patterns, error) {
 	var all patterns
 	for _, line := range lines {
@@ -46,14 +46,14 @@ func parsePatterns(lines []string) (patterns, error) {
 		}
 		rest, anchored := strings.CutPrefix(text, "/")
 		if rest == "" {
-			return nil, fmt.Errorf("%q is not a pattern", line)
+			return nil, fmt.Errorf("%q is not a valid pattern", line)
 		}
 		if !anchored && !strings.Contains(rest, "/") {
 			rest = "**/" + rest
 		}
 		re, err := regexp.Compile(expression(rest))
 		if err != nil {
-			return nil, fmt.Errorf("%q is not a pattern: %w", line, err)
+			return nil, fmt.Errorf("%q is not a valid pattern: %w", line, err)
 		}
 		p.match = re
 		all = append(all, p)
@@ -61,7 +61,7 @@ func parsePatterns(lines []string) (patterns, error) {
 	return all, nil
 }
 
-// expression is a pattern as a regular expression.
+// globToRegexp converts a glob to a regular expression.
 func expression(glob string) string {
 	var b strings.Builder
 	b.WriteString("^")
@@ -98,8 +98,8 @@ func expression(glob string) string {
 	return b.String() + "$"
 }
 
-// ignored reports whether a path is left out, by itself: whoever walks a folder
-// does not descend into one that is.
+// ignored reports whether the path itself is excluded. The caller must skip the
+// contents of excluded directories.
 func (ps patterns) ignored(name string, folder bool) bool {
 	out := false
 	for _, p := range ps {
@@ -110,7 +110,7 @@ func (ps patterns) ignored(name string, folder bool) bool {
 	return out
 }
 
-// covers reports whether the patterns match a file or a folder above it.
+// covers reports whether the patterns match a file or any of its parent directories.
 func (ps patterns) covers(name string) bool {
 	for end, c := range name {
 		if c == '/' && ps.ignored(name[:end], true) {

@@ -8,50 +8,48 @@ import (
 	"unicode/utf8"
 )
 
-// The limits of DefaultLimits.
+// Default limits.
 const (
-	// MaxBytes is what AWS Lambda allows a function to have unzipped.
+	// MaxBytes is AWS Lambda's limit on a function's unzipped size.
 	MaxBytes = 250 << 20
 	maxFiles = 100_000
 	maxName  = 1024
-	// maxPart is what file systems of Linux take as one component of a path.
+	// maxPart is Linux's limit on one path element.
 	maxPart = 255
-	// maxLink bounds the target of a symbolic link.
+	// maxLink limits the length of a symbolic link's target.
 	maxLink = 1024
-	// maxRecord is what one file may take in the directory of an archive on
-	// average: a header, a name, some extra fields.
+	// maxRecord limits the average size of an entry in the zip's central directory.
 	maxRecord = 256
 )
 
-// Limits bound what an archive may hold. Start from DefaultLimits.
+// Limits restricts an archive's contents. Start from DefaultLimits.
 type Limits struct {
-	// Bytes is the size of all files together, unpacked.
+	// Bytes is the total uncompressed size.
 	Bytes int64
-	// Files is the number of files, folders and links.
+	// Files is the number of files, directories and links.
 	Files int
 }
 
-// DefaultLimits returns the limits that deploys are held to.
+// DefaultLimits returns the limits that apply to deploys.
 func DefaultLimits() Limits { return Limits{Bytes: MaxBytes, Files: maxFiles} }
 
 var (
-	// ErrTooLarge is wrapped by the error for an archive or a folder beyond its
-	// Limits. Leave something out, or split the function.
+	// ErrTooLarge means that an archive or directory exceeds its Limits. Exclude some
+	// files or split the function.
 	ErrTooLarge = errors.New("too large")
-	// ErrRefused is wrapped by the error for an archive or a folder with something
-	// in it that code cannot have: a name that leads outside, a device, the
-	// same name twice, a kind of compression that nobody knows. Pack it anew.
+	// ErrRefused means that an archive or directory has a forbidden entry, such as an
+	// escaping path, a device, a duplicate name or an unknown compression method.
 	ErrRefused = errors.New("refused")
-	// ErrNotZip is wrapped by the error for bytes that are no zip.
+	// ErrNotZip means that the data is not a zip file.
 	ErrNotZip = errors.New("not a zip")
 )
 
-// refuse says what is wrong with one entry.
+// refuse returns an ErrRefused error for one entry.
 func refuse(name, format string, args ...any) error {
 	return fmt.Errorf("%q %s: %w", name, fmt.Sprintf(format, args...), ErrRefused)
 }
 
-// mebibytes shows a size to people.
+// mebibytes formats a size in MiB.
 func mebibytes(n int64) string {
 	if n < 10<<20 {
 		return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
@@ -59,7 +57,7 @@ func mebibytes(n int64) string {
 	return fmt.Sprintf("%d MiB", (n+(1<<20)-1)>>20)
 }
 
-// check holds files and bytes against the limits.
+// check checks a file count and total size against the limits.
 func (l Limits) check(files int, bytes int64) error {
 	if files > l.Files {
 		return fmt.Errorf("%d files, at most %d are allowed: %w", files, l.Files, ErrTooLarge)
@@ -70,23 +68,22 @@ func (l Limits) check(files int, bytes int64) error {
 	return nil
 }
 
-// clean returns the name of an entry as a path within the folder, or says why it
-// is none. "." stands for the folder itself.
+// clean validates an entry's name and returns it as a relative path. "." is the root.
 func clean(name string) (string, error) {
 	switch {
 	case !utf8.ValidString(name):
 		return "", refuse(name, "is not UTF-8")
 	case strings.ContainsAny(name, "\\\x00"):
-		return "", refuse(name, "has a backslash or a zero byte in its name")
+		return "", refuse(name, "has a backslash or a NUL byte in its name")
 	case strings.HasPrefix(name, "/"):
 		return "", refuse(name, "is an absolute path")
 	}
 	for part := range strings.SplitSeq(name, "/") {
 		if part == ".." {
-			return "", refuse(name, "leads outside of the folder")
+			return "", refuse(name, "points outside the directory")
 		}
 		if len(part) > maxPart {
-			return "", refuse(name, "has a part of more than %d bytes", maxPart)
+			return "", refuse(name, "has a path element longer than %d bytes", maxPart)
 		}
 	}
 	cleaned := path.Clean(name)
@@ -96,18 +93,18 @@ func clean(name string) (string, error) {
 	return cleaned, nil
 }
 
-// maxHops is how many links a name may lead through, as in Linux.
+// maxHops limits the links followed while resolving a path, as in Linux.
 const maxHops = 40
 
-// checkLink says why a symbolic link may not be in the folder. links are all of
-// the folder's links by name: the parts of a target can be links themselves, and
-// then ".." does not undo them as it does in text.
+// checkLink verifies that a symbolic link stays within the root. It resolves the target
+// through links, the map of all links, because ".." after a link cannot be resolved
+// lexically.
 func checkLink(links map[string]string, name string) error {
 	if t := links[name]; t == "" || len(t) > maxLink || !utf8.ValidString(t) || strings.ContainsRune(t, 0) {
-		return refuse(name, "is a link to nothing that can be")
+		return refuse(name, "is a link with an invalid target")
 	}
 	rest := strings.Split(name, "/")
-	var at []string // where the walk is, free of links
+	var at []string // resolved path so far
 	for hops := 0; len(rest) > 0; {
 		part := rest[0]
 		rest = rest[1:]
@@ -116,7 +113,7 @@ func checkLink(links map[string]string, name string) error {
 			continue
 		case "..":
 			if len(at) == 0 {
-				return refuse(name, "is a link that leads outside of the folder")
+				return refuse(name, "is a link that points outside the directory")
 			}
 			at = at[:len(at)-1]
 			continue
@@ -127,7 +124,7 @@ func checkLink(links map[string]string, name string) error {
 			continue
 		}
 		if hops++; hops > maxHops {
-			return refuse(name, "is a link that leads in a circle")
+			return refuse(name, "is a circular link")
 		}
 		if strings.HasPrefix(target, "/") {
 			return refuse(name, "is a link to the absolute path %q", target)

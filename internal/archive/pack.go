@@ -14,39 +14,38 @@ import (
 	"github.com/klauspost/compress/flate"
 )
 
-// level is deflate's. Changing it changes the digest of everything.
+// level is the deflate level. Changing it changes every digest.
 const level = 6
 
-// epoch is the time of every file: the first that a zip can say.
+// epoch is the timestamp of every entry, the earliest that zip supports.
 var epoch = time.Date(1980, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// Options say what of a folder is packed. The zero value takes everything but
-// what is always left out.
+// Options selects the files to pack. The zero value applies only the default
+// exclusions.
 type Options struct {
-	// Include are patterns of what to take; none takes everything. A folder that
-	// matches is taken with all that is in it.
+	// Include lists patterns to pack. Empty includes everything. A matching directory
+	// is included recursively.
 	Include []string
-	// Exclude are patterns of what to leave out, after those that always hold and
-	// those of the folder's own ignore file. A pattern with '!' takes back.
+	// Exclude lists patterns to omit. They apply after the defaults and the ignore
+	// file. A leading '!' negates a pattern.
 	Exclude []string
 	// Limits default to DefaultLimits.
 	Limits Limits
 }
 
-// File is one file or symbolic link of a folder.
+// File is a regular file or symbolic link.
 type File struct {
-	// Name is the path within the folder.
+	// Name is the path relative to the root.
 	Name string
-	// Exec tells that somebody may execute it.
+	// Exec reports whether any execute bit is set.
 	Exec bool
 	// Link is the target of a symbolic link, and empty for a file.
 	Link string
 	Size int64
 }
 
-// Pack writes the folder as a zip. Folders without files are not kept. Symbolic
-// links stay links and must lead to somewhere within the folder. The limits are
-// checked before the first byte is written.
+// Pack writes root as a zip file, omitting empty directories. Symbolic links are
+// preserved and must point inside root. Limits are checked before anything is written.
 func Pack(w io.Writer, root fs.FS, opts Options) error {
 	files, err := List(root, opts)
 	if err != nil {
@@ -71,7 +70,8 @@ func PackFile(w io.Writer, name string, content io.Reader, exec bool) error {
 	return zw.Close()
 }
 
-// List returns what Pack would pack, by name, or why it would not.
+// List returns the files that Pack would include, sorted by name, or the error that it
+// would fail with.
 func List(root fs.FS, opts Options) ([]File, error) {
 	ignore, include, err := opts.patterns(root)
 	if err != nil {
@@ -104,7 +104,7 @@ func List(root fs.FS, opts Options) ([]File, error) {
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read folder: %w", err)
+		return nil, fmt.Errorf("read directory: %w", err)
 	}
 	var wrong []error
 	for _, e := range files {
@@ -117,7 +117,7 @@ func List(root fs.FS, opts Options) ([]File, error) {
 	return files, errors.Join(wrong...)
 }
 
-// patterns reads the options and the folder's own ignore file.
+// patterns parses the options and the ignore file.
 func (o Options) patterns(root fs.FS) (ignore, include patterns, err error) {
 	lines := slices.Clone(alwaysIgnored)
 	text, err := fs.ReadFile(root, IgnoreFile)
@@ -126,15 +126,15 @@ func (o Options) patterns(root fs.FS) (ignore, include patterns, err error) {
 	}
 	lines = append(lines, strings.Split(string(text), "\n")...)
 	if ignore, err = parsePatterns(append(lines, o.Exclude...)); err != nil {
-		return nil, nil, fmt.Errorf("what to leave out: %w", err)
+		return nil, nil, fmt.Errorf("exclude: %w", err)
 	}
 	if include, err = parsePatterns(o.Include); err != nil {
-		return nil, nil, fmt.Errorf("what to include: %w", err)
+		return nil, nil, fmt.Errorf("include: %w", err)
 	}
 	return ignore, include, nil
 }
 
-// describe looks at one file.
+// describe returns the File for a directory entry.
 func describe(root fs.FS, name string, d fs.DirEntry) (File, error) {
 	e := File{Name: name}
 	if cleaned, err := clean(name); err != nil || cleaned != name {
@@ -152,11 +152,11 @@ func describe(root fs.FS, name string, d fs.DirEntry) (File, error) {
 		e.Link, err = fs.ReadLink(root, name)
 		return e, err
 	default:
-		return e, refuse(name, "is neither a file nor a folder nor a link")
+		return e, refuse(name, "is not a regular file, directory or link")
 	}
 }
 
-// check holds a folder against the limits, and names what makes it large.
+// check enforces the limits. Its error lists the largest paths.
 func (o Options) check(files []File) error {
 	limits := o.Limits
 	if limits == (Limits{}) {
@@ -186,16 +186,17 @@ func (o Options) check(files []File) error {
 	for i, name := range names[:min(len(names), most)] {
 		names[i] = name + " " + mebibytes(parts[name])
 	}
-	return fmt.Errorf("the folder has %w; the largest of it: %s", err, strings.Join(names[:min(len(names), most)], ", "))
+	return fmt.Errorf("the directory has %w; largest paths: %s", err, strings.Join(names[:min(len(names), most)], ", "))
 }
 
-// part is what a person would delete: the first two components of a path.
+// topLevels returns the first two elements of a path, a useful unit for a user to
+// exclude.
 func part(name string) string {
 	parts := strings.SplitN(name, "/", 3)
 	return path.Join(parts[:min(len(parts), 2)]...)
 }
 
-// writer writes zips that depend on nothing but their content.
+// writer writes reproducible zip files.
 type writer struct {
 	*zip.Writer
 	buffer []byte
@@ -207,7 +208,7 @@ func newWriter(w io.Writer) *writer {
 	return zw
 }
 
-// add writes a file or a link of the folder.
+// add writes one file or link from root.
 func (w *writer) add(root fs.FS, e File) error {
 	if e.Link != "" {
 		return w.write(e, strings.NewReader(e.Link))
@@ -216,12 +217,12 @@ func (w *writer) add(root fs.FS, e File) error {
 	if err != nil {
 		return err
 	}
-	defer f.Close() // read only: nothing can be lost
+	defer f.Close() // read-only
 	return w.write(e, f)
 }
 
-// write adds one file. The pieces that reach the compressor are of one size,
-// however the source gives them.
+// write adds one entry. It feeds the compressor fixed-size blocks, so that the output
+// does not depend on read sizes.
 func (w *writer) write(e File, content io.Reader) error {
 	h := &zip.FileHeader{Name: e.Name, Method: zip.Deflate, Modified: epoch}
 	switch {

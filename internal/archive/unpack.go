@@ -15,12 +15,12 @@ import (
 	"github.com/klauspost/compress/flate"
 )
 
-// plan is an archive that has been checked as a whole.
+// plan is a fully validated archive.
 type plan struct {
-	folders []string // parents first, without the top
+	folders []string // parents first, excluding the root
 	files   []planned
 	links   map[string]string
-	bytes   int64 // as the archive says; counted again while writing
+	bytes   int64 // declared size; enforced again while writing
 }
 
 type planned struct {
@@ -29,20 +29,18 @@ type planned struct {
 	from *zip.File
 }
 
-// Check reports why Unpack would refuse the archive, without writing anything. What
-// shows only while data is decompressed, such as a wrong checksum, it does not see.
+// Check validates an archive without writing anything. It misses errors that appear
+// only during decompression, such as a bad checksum.
 func Check(r io.ReaderAt, size int64, limits Limits) error {
 	_, err := read(r, size, limits)
 	return err
 }
 
-// Unpack makes the folder dir, which must not exist, and fills it with what the
-// archive holds: files with mode 0444 or, if anybody may execute them, 0555,
-// folders with 0555, all owned by the caller's user. Nothing is synced. On an
-// error, ctx's included, nothing of dir is left.
+// Unpack extracts an archive into dir, which must not exist. Directories and
+// executables get mode 0555 and other files 0444, all owned by the current user.
+// Nothing is synced. On any error, including cancellation, dir is removed.
 //
-// The errors wrap ErrNotZip, ErrTooLarge or ErrRefused when the archive is at
-// fault.
+// Errors caused by the archive wrap ErrNotZip, ErrTooLarge or ErrRefused.
 func Unpack(ctx context.Context, r io.ReaderAt, size int64, dir string, limits Limits) (err error) {
 	p, err := read(r, size, limits)
 	if err != nil {
@@ -64,8 +62,8 @@ func Unpack(ctx context.Context, r io.ReaderAt, size int64, dir string, limits L
 	return p.write(ctx, root, limits)
 }
 
-// Remove deletes a folder that Unpack made. Its folders are read-only, which
-// keeps anybody but root from deleting what is in them.
+// Remove deletes a tree created by Unpack. It first makes the directories writable,
+// which non-root users need.
 func Remove(dir string) error {
 	err := filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {
 		if err == nil && d.IsDir() {
@@ -81,15 +79,15 @@ func Remove(dir string) error {
 
 // read opens an archive and checks it.
 func read(r io.ReaderAt, size int64, limits Limits) (*plan, error) {
-	// The reader keeps the whole directory in memory, so what it may read of one
-	// is bounded before it knows how many entries there are.
+	// zip.Reader loads the whole central directory into memory, so limit how much of it
+	// can be read.
 	bounded := &boundedReader{r: r, left: int64(limits.Files)*maxRecord + 1<<20}
 	zr, err := zip.NewReader(bounded, size)
 	switch {
 	case bounded.left < 0:
 		return nil, fmt.Errorf("the archive's directory is too long for %d files: %w", limits.Files, ErrTooLarge)
 	case errors.Is(err, zip.ErrInsecurePath):
-		// Names are checked below, and the complaint there says which one.
+		// The name check below produces a better error.
 	case err != nil:
 		return nil, fmt.Errorf("read archive: %w: %w", err, ErrNotZip)
 	}
@@ -98,7 +96,7 @@ func read(r io.ReaderAt, size int64, limits Limits) (*plan, error) {
 	return newPlan(zr, limits)
 }
 
-// boundedReader fails when more than left bytes are read before it is open.
+// boundedReader limits the total bytes read until open is set.
 type boundedReader struct {
 	r    io.ReaderAt
 	left int64
@@ -114,7 +112,7 @@ func (b *boundedReader) ReadAt(p []byte, at int64) (int, error) {
 	return b.r.ReadAt(p, at)
 }
 
-// newPlan checks names, kinds and sizes, and that no entry is in another's way.
+// newPlan validates names, types and sizes, and rejects conflicting entries.
 func newPlan(zr *zip.Reader, limits Limits) (*plan, error) {
 	p := &plan{links: map[string]string{}}
 	if err := limits.check(len(zr.File), 0); err != nil {
@@ -153,23 +151,22 @@ func newPlan(zr *zip.Reader, limits Limits) (*plan, error) {
 	return p, p.settle(folders, taken, limits)
 }
 
-// checkFile refuses what is no file and no link, and what cannot be read.
+// checkFile rejects special files and unsupported encodings.
 func checkFile(f *zip.File, mode fs.FileMode) error {
 	const encrypted = 1
 	switch {
 	case mode.Type() != 0 && mode.Type() != fs.ModeSymlink:
-		return refuse(f.Name, "is neither a file nor a folder nor a link")
+		return refuse(f.Name, "is not a regular file, directory or link")
 	case f.Flags&encrypted != 0:
 		return refuse(f.Name, "is encrypted")
 	case f.Method != zip.Store && f.Method != zip.Deflate:
-		return refuse(f.Name, "is compressed by method %d: use deflate", f.Method)
+		return refuse(f.Name, "uses unsupported compression method %d: use deflate", f.Method)
 	}
 	return nil
 }
 
-// executable reports whether a file becomes 0555. Archives that were made where
-// there are no modes say nothing about it, and then a program must not become
-// unusable.
+// executable reports whether a file gets mode 0555. If the archive has no Unix modes,
+// every file does, so that programs stay runnable.
 func executable(f *zip.File, mode fs.FileMode) bool {
 	const unix, macOS = 3, 19
 	if system := f.CreatorVersion >> 8; system != unix && system != macOS || f.ExternalAttrs>>16 == 0 {
@@ -178,14 +175,14 @@ func executable(f *zip.File, mode fs.FileMode) bool {
 	return mode&0o111 != 0
 }
 
-// addFolder notes a folder and those above it.
+// addDir records a directory and its parents.
 func addFolder(folders map[string]bool, name string) {
 	for ; !folders[name]; name = path.Dir(name) {
 		folders[name] = true
 	}
 }
 
-// readLink reads where a link leads.
+// readLink returns a link's target.
 func readLink(f *zip.File) (string, error) {
 	if f.UncompressedSize64 > maxLink {
 		return "", refuse(f.Name, "is a link longer than %d bytes", maxLink)
@@ -202,13 +199,13 @@ func readLink(f *zip.File) (string, error) {
 	return string(target), nil
 }
 
-// settle checks what only the whole shows: a file where a folder must be, links
-// that leave, and the count of all folders.
+// finish runs the checks that need all entries: file and directory conflicts, escaping
+// links, and the total count.
 func (p *plan) settle(folders, taken map[string]bool, limits Limits) error {
 	delete(folders, ".")
 	for name := range folders {
 		if taken[name] {
-			return refuse(name, "is a file or a link as well as a folder")
+			return refuse(name, "is both a directory and a file or link")
 		}
 		p.folders = append(p.folders, name)
 	}
@@ -223,8 +220,8 @@ func (p *plan) settle(folders, taken map[string]bool, limits Limits) error {
 	return errors.Join(wrong...)
 }
 
-// write fills the folder: links come after all files, so that no file can be
-// written through one, and the folders are closed last, the innermost first.
+// write extracts the archive. It creates links after all files, so that no file is
+// written through one, and finally makes the directories read-only, deepest first.
 func (p *plan) write(ctx context.Context, root *os.Root, limits Limits) error {
 	for _, name := range p.folders {
 		if err := root.Mkdir(name, 0o700); err != nil {
@@ -251,8 +248,8 @@ func (p *plan) write(ctx context.Context, root *os.Root, limits Limits) error {
 	return nil
 }
 
-// write makes one file. left is what all files may still take: sizes that the
-// archive claims are not believed.
+// write extracts one file. left is the remaining byte budget, because declared sizes
+// cannot be trusted.
 func (f planned) write(ctx context.Context, root *os.Root, left *int64, buffer []byte) (err error) {
 	in, err := f.from.Open()
 	if err != nil {
@@ -286,11 +283,10 @@ func (f planned) write(ctx context.Context, root *os.Root, left *int64, buffer [
 	if f.exec {
 		mode = 0o555
 	}
-	return out.Chmod(mode) // not by the mask of the process
+	return out.Chmod(mode) // regardless of the umask
 }
 
-// fault marks an error of reading as one of the archive, unless the disk that
-// it is read from failed.
+// readError marks a read error as ErrRefused, unless it came from the file system.
 func fault(err error) error {
 	if _, ok := errors.AsType[*fs.PathError](err); ok {
 		return err

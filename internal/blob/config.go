@@ -11,18 +11,19 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// ChunkMax bounds the bytes of one chunk on the wire.
+// ChunkMax is the maximum size of a chunk on the wire.
 const ChunkMax = 4 << 20
 
 const (
-	// ownerCount is how many nodes hold each blob once repair has had its turn.
+	// ownerCount is the number of replicas that repair maintains.
 	ownerCount = 3
-	// durableCount is how many of them Put waits for: one may die at once.
+	// durableCount is the number of replicas that Put waits for, enough to survive one
+	// immediate failure.
 	durableCount = 2
 )
 
-// Chunk is a piece of a blob on its way to another node. Offset+len(Data) never
-// passes Size. An empty blob travels as one chunk without data.
+// Chunk is a piece of a blob in transit. Offset+len(Data) never exceeds Size. An empty
+// blob is sent as one chunk with no data.
 type Chunk struct {
 	Digest Digest
 	Size   int64
@@ -30,92 +31,92 @@ type Chunk struct {
 	Data   []byte
 }
 
-// Transport reaches the same store on other nodes. Each method ends with ctx,
-// and returns this package's sentinel errors for what the other side refused.
+// Transport calls the stores on other nodes. Its methods must honor ctx and map remote
+// failures to this package's sentinel errors.
 type Transport interface {
-	// Has tells for each digest whether node holds it.
+	// Has reports, for each digest, whether node has it.
 	Has(ctx context.Context, node string, digests []Digest) ([]bool, error)
-	// Get reads up to len(buf) bytes of d at offset, and tells the blob's size.
+	// Get reads up to len(buf) bytes of d at offset and returns the blob's size.
 	Get(ctx context.Context, node string, d Digest, offset int64, buf []byte) (n int, size int64, err error)
-	// Put hands over one chunk and returns the offset that node wants next, which
-	// is the blob's size once the whole blob is durable there.
+	// Put sends one chunk and returns the offset that node expects next. That is the
+	// blob's size once the blob is durable there.
 	Put(ctx context.Context, node string, c Chunk) (next int64, err error)
 }
 
-// Config is what a Store needs. DefaultConfig fills in everything but the
-// required fields.
+// Config configures a Store. DefaultConfig sets all but the required fields.
 type Config struct {
-	// Dir is the store's own directory, made with 0700 when absent. Required.
+	// Dir is the store's directory. It is created with mode 0700 if necessary.
+	// Required.
 	Dir string
 
-	// Self is this node's id as Owners gives it. Required.
+	// Self is this node's ID, as it appears in Owners. Required.
 	Self string
 
 	// Transport reaches the other nodes. Required.
 	Transport Transport
 
-	// Owners returns every member node in the order in which they own d; the first
-	// three are its owners. It must not block. See Rank. Required.
+	// Owners returns all members in preference order for d; the first three own it. It
+	// must not block. See Rank. Required.
 	Owners func(d Digest) []string
 
-	// Alive tells whether a node is thought to be up. It chooses whom to ask first
-	// and starts the silence clock; a wrong answer costs time, not data. Required.
+	// Alive reports whether a node is believed to be up. It determines which nodes are
+	// tried first and starts the ReplaceAfter timer. A wrong result costs time but not
+	// data. Required.
 	Alive func(node string) bool
 
-	// Referenced yields every digest that the cluster names. It returns an error
-	// while the answer may be stale (no contact to the cluster, applying stopped);
-	// then nothing is deleted. It may ask other nodes, until the context ends. Required.
+	// Referenced yields every digest that the cluster references, and may query other
+	// nodes. It must return an error if the result could be stale, which prevents any
+	// deletion. Required.
 	Referenced func(context.Context) (iter.Seq[Digest], error)
 
-	// Everywhere yields digests whose copies stay on every node that has one: code, which
-	// must run where it ran when nobody else answers. Other copies go once all owners have
-	// theirs. Nil lets all copies stay.
+	// Everywhere yields digests that stay cached on every node that has them, so that
+	// code keeps running when peers are unreachable. Other extra replicas are deleted
+	// once all owners have theirs. Nil keeps all replicas.
 	Everywhere func() iter.Seq[Digest]
 
-	// Logger receives state changes: quarantine, healing, deletion.
+	// Logger logs quarantines, repairs and deletions.
 	Logger zerolog.Logger
 
-	// Registerer receives the metrics; nil exports none.
+	// Registerer registers the metrics. It may be nil.
 	Registerer prometheus.Registerer
 
-	// FS is the disk; nil means the real one. Tests inject faults here.
+	// FS is the file system. Nil means the real one. Tests use it to inject faults.
 	FS FS
 
-	// ChunkSize is the size of the pieces sent, at most ChunkMax. Default 1 MiB.
-	// Smaller costs round trips, larger costs memory per transfer.
+	// ChunkSize is the transfer chunk size, at most ChunkMax. It trades round trips for
+	// memory. Default 1 MiB.
 	ChunkSize int
 
-	// ChunkTimeout bounds one chunk's round trip. Default 20 s. Too low and slow
-	// links never finish; too high and a hung node holds a deploy that long.
+	// ChunkTimeout limits one chunk's round trip. It must allow for slow links, but a
+	// hung node delays a deploy by this long. Default 20s.
 	ChunkTimeout time.Duration
 
-	// SizeMax bounds one blob. Default 4 GiB.
+	// SizeMax is the maximum blob size. Default 4 GiB.
 	SizeMax int64
 
-	// FreeMin is the free disk space that blobs leave to others, above all to the
-	// Raft log. Default 64 MiB; 0 lets blobs fill the disk.
+	// FreeMin is the disk space to leave free, mainly for the Raft log. 0 lets blobs
+	// fill the disk. Default 64 MiB.
 	FreeMin int64
 
-	// OpenMax bounds the descriptors kept open. Default 256. Too low only costs an
-	// open per use.
+	// OpenMax limits the cached file descriptors. A cache miss costs only an open.
+	// Default 256.
 	OpenMax int
 
-	// SilentAfter is how long an owner is away before another takes its place.
-	// Default 10 min. Lower copies code around on every reboot.
+	// ReplaceAfter is how long an owner must be unreachable before it is replaced. A
+	// low value causes copying on every reboot. Default 10m.
 	SilentAfter time.Duration
 
-	// RepairEvery is the pause between looks at what this node should own. Default
-	// one minute.
+	// RepairEvery is the interval between repairs. Default 1m.
 	RepairEvery time.Duration
 
-	// GCAfter is how long a blob that nothing names is kept. Default 24 h. It must
-	// exceed the time between a Put and the command that names its digest.
+	// GCAfter is how long an unreferenced blob is kept. It must exceed the time between
+	// a Put and the command that references the digest. Default 24h.
 	GCAfter time.Duration
 
-	// ScrubEvery is the pause between scrubs. Default 24 h.
+	// ScrubEvery is the interval between scrubs. Default 24h.
 	ScrubEvery time.Duration
 
-	// ScrubRate bounds what a scrub reads in bytes per second. Default 16 MiB.
+	// ScrubRate limits a scrub's reads, in bytes per second. Default 16 MiB.
 	ScrubRate int64
 }
 

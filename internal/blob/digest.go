@@ -13,8 +13,7 @@ import (
 // digestPrefix names the hash in a digest's text form.
 const digestPrefix = "sha256:"
 
-// Digest is the SHA-256 of a blob's bytes and thereby its name. It is valid by
-// construction, so it may become part of a path.
+// Digest is the SHA-256 that identifies a blob. Every value is safe to use in a path.
 type Digest [sha256.Size]byte
 
 // Sum returns the digest of data.
@@ -51,8 +50,8 @@ func (d *Digest) UnmarshalText(text []byte) error {
 
 func (d Digest) hex() string { return hex.EncodeToString(d[:]) }
 
-// parseHex reads exactly 64 lower-case digits, so that a digest has one file
-// name only.
+// parseHex accepts exactly 64 lowercase hex digits, so that each digest has one file
+// name.
 func parseHex(text string) (d Digest, ok bool) {
 	if len(text) != 2*len(d) || strings.ToLower(text) != text {
 		return d, false
@@ -61,12 +60,12 @@ func parseHex(text string) (d Digest, ok bool) {
 	return d, err == nil
 }
 
-// clip keeps hostile input out of error texts and logs.
+// clip truncates untrusted input for errors and logs.
 func clip(text string) string { return text[:min(len(text), 80)] }
 
-// Rank returns nodes in the order in which they own d, by rendezvous hashing:
-// every node computes the same order from the same set, and a node that comes
-// or goes moves only the digests it owns. It is the usual Config.Owners.
+// Rank orders nodes for d by rendezvous hashing. All nodes compute the same order, and
+// adding or removing a node moves only that node's blobs. Use it to implement
+// Config.Owners.
 func Rank(d Digest, nodes []string) []string {
 	type scored struct {
 		score uint64

@@ -7,46 +7,46 @@ import (
 )
 
 var (
-	// ErrNotFound says that no copy exists where it was looked for: on this node
-	// for the Serve methods, on any reachable node for Open.
+	// ErrNotFound means that the blob is not on this node (for the Serve methods) or on
+	// any reachable node (for Open).
 	ErrNotFound = errors.New("blob not found")
 
-	// ErrBadDigest says that a text is not a digest.
+	// ErrBadDigest means that a string is not a valid digest.
 	ErrBadDigest = errors.New("not a sha256 digest")
 
-	// ErrMismatch says that bytes do not have the digest they were sent under.
+	// ErrMismatch means that data does not match its digest.
 	ErrMismatch = errors.New("blob does not match its digest")
 
-	// ErrNoSpace says that the disk is full or under the configured free space.
-	// Nothing was kept; the call may be repeated once there is room.
+	// ErrNoSpace means that the disk is full or below Config.FreeMin. Nothing was
+	// stored; retry once space is freed.
 	ErrNoSpace = errors.New("no space for blob")
 
-	// ErrTooLarge says that a blob exceeds Config.SizeMax.
+	// ErrTooLarge means that a blob exceeds Config.SizeMax.
 	ErrTooLarge = errors.New("blob too large")
 
-	// ErrBusy says that too many blobs are being received at once. Try again.
+	// ErrBusy means that too many uploads are in progress. Retry later.
 	ErrBusy = errors.New("too many blobs being received")
 
-	// ErrBadChunk says that a chunk contradicts its own blob's size or limits.
+	// ErrBadChunk means that a chunk's offset or size is invalid.
 	ErrBadChunk = errors.New("malformed chunk")
 
-	// ErrNotDurable says that Put could not reach enough owners. The bytes may be
-	// kept on some nodes, but nothing may name them. Repeating Put is safe.
+	// ErrNotDurable means that Put could not reach enough owners. Some nodes may have
+	// the blob, but it must not be referenced. Put is safe to retry.
 	ErrNotDurable = errors.New("blob not durable")
 
-	// ErrClosed says that the store was closed.
+	// ErrClosed means that the store is closed.
 	ErrClosed = errors.New("blob store closed")
 )
 
-// NotDurableError tells how far a Put came. It matches ErrNotDurable and its
-// causes.
+// NotDurableError reports how many replicas a failed Put wrote. It wraps ErrNotDurable
+// and its causes.
 type NotDurableError struct {
 	Digest     Digest
 	Have, Need int
 	Causes     []error
 }
 
-// Error names the digest, the counts and every node's cause.
+// Error implements error.
 func (e *NotDurableError) Error() string {
 	msg := fmt.Sprintf("%v: %s is on %d of %d owners", ErrNotDurable, e.Digest, e.Have, e.Need)
 	if cause := errors.Join(e.Causes...); cause != nil {
@@ -55,12 +55,12 @@ func (e *NotDurableError) Error() string {
 	return msg
 }
 
-// Unwrap makes the sentinel and the causes matchable.
+// Unwrap returns ErrNotDurable and the causes.
 func (e *NotDurableError) Unwrap() []error {
 	return append([]error{ErrNotDurable}, e.Causes...)
 }
 
-// diskError names a full disk by our own error, and keeps the cause.
+// diskError wraps disk-full errors with ErrNoSpace.
 func diskError(err error) error {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return fmt.Errorf("%w: %w", ErrNoSpace, err)

@@ -10,24 +10,24 @@ import (
 )
 
 const (
-	// nearOwners is how far along the ring a fetch asks without looking around
-	// first. The owners of a while ago are among them.
+	// nearOwners is how many nodes along the ring a fetch tries before searching the
+	// rest. They include recent former owners.
 	nearOwners = 5
-	// fetchRounds bounds how often a fetch goes through its sources.
+	// fetchRounds limits how many times a fetch tries each source.
 	fetchRounds = 3
-	// askers bounds how many far nodes are asked at once whether they have a copy.
+	// searchConcurrency limits the nodes queried concurrently when searching for a
+	// replica.
 	askers = 8
 )
 
-// fetch copies d from other nodes into this store. It goes on at another node
-// where one failed. Bytes that turn out wrong are thrown away, and then each
-// source is tried alone, so that one rotten source cannot spoil the rest.
+// fetch copies d from other nodes into this store, resuming from another node if one
+// fails.
 func (s *Store) fetch(ctx context.Context, d Digest) error {
 	ring := s.others(d)
 	near := ring[:min(nearOwners, len(ring))]
 	err := s.fetchFrom(ctx, d, near)
 	if err != nil && ctx.Err() == nil && len(ring) > len(near) {
-		// A copy may lie where no owner is any more: a cache, or a former owner.
+		// A cache or a former owner may still have a replica.
 		if holders := s.holders(ctx, d, ring[len(near):]); len(holders) > 0 {
 			err = s.fetchFrom(ctx, d, holders)
 		}
@@ -39,7 +39,7 @@ func (s *Store) fetch(ctx context.Context, d Digest) error {
 	return nil
 }
 
-// others returns the other nodes of d's ring, the living first.
+// others returns the other nodes in d's ring, live ones first.
 func (s *Store) others(d Digest) []string {
 	var ring []string
 	for _, node := range s.aliveFirst(s.cfg.Owners(d)) {
@@ -50,8 +50,8 @@ func (s *Store) others(d Digest) []string {
 	return ring
 }
 
-// fetchFrom pulls from all nodes together, and after wrong bytes from each alone:
-// together they cannot tell which of them lied.
+// fetchFrom downloads d from nodes. If the result is corrupt, it retries each node
+// separately, because it cannot tell which one sent the bad data.
 func (s *Store) fetchFrom(ctx context.Context, d Digest, nodes []string) error {
 	err := s.pull(ctx, d, nodes)
 	if !errors.Is(err, ErrMismatch) {
@@ -70,8 +70,8 @@ func (s *Store) fetchFrom(ctx context.Context, d Digest, nodes []string) error {
 	return errors.Join(causes...)
 }
 
-// pull builds one copy from nodes, which are asked one after the other, each for
-// what is still missing. A node that does not have d is not asked again.
+// pull downloads one copy, asking each node in turn for the remaining bytes. It does
+// not retry a node that lacks d.
 func (s *Store) pull(ctx context.Context, d Digest, nodes []string) error {
 	p := &pulling{store: s, digest: d, buf: make([]byte, s.cfg.ChunkSize)}
 	defer p.discard()
@@ -105,7 +105,7 @@ func (s *Store) pull(ctx context.Context, d Digest, nodes []string) error {
 	return errors.Join(append(causes, ErrNotFound)...)
 }
 
-// pulling is one copy being built.
+// download is a fetch in progress.
 type pulling struct {
 	store  *Store
 	digest Digest
@@ -114,8 +114,8 @@ type pulling struct {
 	size   int64 // known once stage is not nil
 }
 
-// from asks node chunk by chunk. It reports done when all bytes are there; then
-// the error is that of the commit.
+// from downloads chunks from node. If done is true, all bytes have arrived and err is
+// the result of the commit.
 func (p *pulling) from(ctx context.Context, node string) (done bool, err error) {
 	for {
 		var offset int64
@@ -146,21 +146,22 @@ func (p *pulling) from(ctx context.Context, node string) (done bool, err error) 
 	}
 }
 
-// discard throws away what a pull that did not end well has built.
+// discard deletes an unfinished download.
 func (p *pulling) discard() {
 	if p.stage != nil {
 		p.stage.discard()
 	}
 }
 
-// getChunk bounds one question to a node, which may hang without closing anything.
+// getChunk reads one chunk with a timeout, because a node can hang without closing its
+// connection.
 func (s *Store) getChunk(ctx context.Context, node string, d Digest, offset int64, buf []byte) (int, int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.ChunkTimeout)
 	defer cancel()
 	return s.cfg.Transport.Get(ctx, node, d, offset, buf)
 }
 
-// holders asks nodes for d, a few at a time, and returns those that have it.
+// holders returns the nodes that have d, querying a few at a time.
 func (s *Store) holders(ctx context.Context, d Digest, nodes []string) []string {
 	has := make([]bool, len(nodes))
 	var next sync.Mutex
@@ -190,7 +191,8 @@ func (s *Store) holders(ctx context.Context, d Digest, nodes []string) []string 
 	return found
 }
 
-// asksOne counts every failure as no: the search only loses one source by it.
+// nodeHas reports whether node has d. It treats errors as false, which only skips one
+// source.
 func (s *Store) asksOne(ctx context.Context, node string, d Digest) bool {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.ChunkTimeout)
 	defer cancel()
@@ -198,11 +200,10 @@ func (s *Store) asksOne(ctx context.Context, node string, d Digest) bool {
 	return err == nil && len(has) == 1 && has[0]
 }
 
-// Stream reads d from offset on. It is for content that is only passed on: bytes that
-// are not here come from another node, chunk by chunk, and are not kept, so that a
-// reader gets the first byte at once and reading fills no disk. Another node serves
-// only from files that it has verified. The error wraps ErrNotFound when no reachable
-// node has d; when all copies go while it is being read, Read fails.
+// Stream reads d starting at offset. If the blob is not local, it streams verified data
+// from another node without storing it, so the first byte arrives quickly and no disk
+// is used. The error wraps ErrNotFound if no reachable node has d. Read fails if all
+// replicas disappear midway.
 func (s *Store) Stream(ctx context.Context, d Digest, offset int64) (io.ReadCloser, error) {
 	f, err := s.openLocal(ctx, d)
 	if err == nil {
@@ -220,7 +221,7 @@ func (s *Store) Stream(ctx context.Context, d Digest, offset int64) (io.ReadClos
 	r := &remote{store: s, ctx: ctx, digest: d, nodes: slices.Clone(ring[:near]), offset: offset, buf: make([]byte, s.cfg.ChunkSize)}
 	err = r.next()
 	if err != nil && ctx.Err() == nil && len(ring) > near {
-		// As with a fetch: a copy may lie where no owner is any more.
+		// As in fetch, a non-owner may have a replica.
 		r.nodes = s.holders(ctx, d, ring[near:])
 		err = r.next()
 	}
@@ -230,21 +231,21 @@ func (s *Store) Stream(ctx context.Context, d Digest, offset int64) (io.ReadClos
 	return r, nil
 }
 
-// remote is a blob that is read from other nodes.
+// remote streams a blob from other nodes.
 type remote struct {
 	store  *Store
 	ctx    context.Context
 	digest Digest
-	nodes  []string // the first is asked; one that fails goes to the end
+	nodes  []string // tried in order; a failed node moves to the end
 	buf    []byte
-	rest   []byte // of buf, not read yet
-	offset int64  // after rest
+	rest   []byte // unread part of buf
+	offset int64  // offset of the next chunk
 	size   int64
 }
 
 var _ io.ReadCloser = (*remote)(nil)
 
-// Read returns what is there of the chunk at hand.
+// Read implements io.Reader.
 func (r *remote) Read(p []byte) (int, error) {
 	if len(r.rest) == 0 {
 		if r.offset >= r.size {
@@ -259,7 +260,7 @@ func (r *remote) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// next gets one chunk, from the node that gave the last one if it still can.
+// next fetches one chunk, preferring the node that served the previous one.
 func (r *remote) next() error {
 	var causes []error
 	for try := range fetchRounds * len(r.nodes) {
@@ -287,5 +288,5 @@ func (r *remote) next() error {
 	return errors.Join(append(causes, ErrNotFound)...)
 }
 
-// Close has nothing to give back.
+// Close does nothing.
 func (r *remote) Close() error { return nil }

@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// flightKind separates the loads of one digest: a load with a fetch contains
-// one that only verifies.
+// flightKind distinguishes loads of the same digest, because a fetch runs a nested
+// verify.
 type flightKind uint8
 
 const (
@@ -14,14 +14,14 @@ const (
 	flightFetch
 )
 
-// flightKey names a load.
+// flightKey identifies a load.
 type flightKey struct {
 	digest Digest
 	kind   flightKind
 }
 
-// flights lets callers that want the same load share one. A load is cancelled
-// when the last of its callers has gone.
+// flights deduplicates concurrent loads, like singleflight. A load is canceled when its
+// last caller gives up.
 type flights struct {
 	base context.Context
 	stop context.CancelFunc
@@ -32,8 +32,7 @@ type flights struct {
 	closed bool
 }
 
-// flight is one load under way. Its goroutine ends when load returns, which it
-// does soon after cancel.
+// flight is a load in progress.
 type flight struct {
 	done    chan struct{}
 	err     error // written before done is closed
@@ -46,7 +45,7 @@ func (g *flights) init() {
 	g.active = map[flightKey]*flight{}
 }
 
-// close cancels every load and waits for them to end.
+// close cancels all loads and waits for them to return.
 func (g *flights) close() {
 	g.mu.Lock()
 	g.closed = true
@@ -55,8 +54,7 @@ func (g *flights) close() {
 	g.wg.Wait()
 }
 
-// do runs load, or joins the one that is running, and returns when it ends or
-// ctx does.
+// do starts or joins a load, and waits until it finishes or ctx is done.
 func (g *flights) do(ctx context.Context, key flightKey, load func(context.Context) error) error {
 	g.mu.Lock()
 	if g.closed {
@@ -78,16 +76,15 @@ func (g *flights) do(ctx context.Context, key flightKey, load func(context.Conte
 	g.mu.Lock()
 	if fl.waiters--; fl.waiters == 0 {
 		fl.cancel()
-		// Who comes next must not join a load that is being cancelled.
+		// Later callers must not join a canceled load.
 		g.removeLocked(key, fl)
 	}
 	g.mu.Unlock()
 	return ctx.Err()
 }
 
-// startLocked begins a load on a goroutine that close waits for. The load is
-// taken off the table before its waiters wake, so that none of them joins it
-// again.
+// startLocked runs a load in a goroutine that close waits for. The load is unregistered
+// before its waiters wake, so they cannot rejoin it.
 func (g *flights) startLocked(key flightKey, load func(context.Context) error) *flight {
 	ctx, cancel := context.WithCancel(g.base)
 	fl := &flight{done: make(chan struct{}), cancel: cancel}
@@ -103,7 +100,7 @@ func (g *flights) startLocked(key flightKey, load func(context.Context) error) *
 	return fl
 }
 
-// removeLocked takes fl off the table unless another load has its place by now.
+// removeLocked unregisters fl, unless another load has replaced it.
 func (g *flights) removeLocked(key flightKey, fl *flight) {
 	if g.active[key] == fl {
 		delete(g.active, key)

@@ -12,7 +12,7 @@ import (
 type File interface {
 	io.Writer
 	io.Closer
-	// Sync returns once the file's bytes are on the disk.
+	// Sync flushes the file to disk.
 	Sync() error
 	// Chmod sets the permission bits.
 	Chmod(mode fs.FileMode) error
@@ -20,36 +20,36 @@ type File interface {
 	Name() string
 }
 
-// FS is the part of the disk that the store depends on to keep its promises.
-// Reading goes through *os.File, because a descriptor is what callers need.
+// FS holds the file system operations that durability depends on. Open returns an
+// *os.File because callers need a real descriptor.
 type FS interface {
-	// MkdirAll makes a directory and its parents.
+	// MkdirAll creates a directory and its parents.
 	MkdirAll(dir string) error
-	// Create makes a new file for writing under dir, with a name of its own.
+	// Create creates a uniquely named file in dir.
 	Create(dir string) (File, error)
 	// Open opens a file for reading.
 	Open(name string) (*os.File, error)
 	// Rename moves a file within the store.
 	Rename(from, to string) error
-	// Remove deletes a file. One that is absent is not an error.
+	// Remove deletes a file, if it exists.
 	Remove(name string) error
-	// SyncDir returns once the directory's entries are on the disk.
+	// SyncDir flushes a directory's entries to disk.
 	SyncDir(dir string) error
 	// ReadDir lists a directory.
 	ReadDir(dir string) ([]fs.DirEntry, error)
-	// Free returns the bytes that may still be written in dir.
+	// Free returns the bytes available in dir.
 	Free(dir string) (int64, error)
 }
 
-// Disk is the machine's own file system.
+// Disk is the real file system.
 type Disk struct{}
 
 var _ FS = Disk{}
 
-// MkdirAll makes dir with 0700: names of blobs are nobody else's business.
+// MkdirAll creates dir with mode 0700, which keeps blob names private.
 func (Disk) MkdirAll(dir string) error { return os.MkdirAll(dir, 0o700) }
 
-// Create makes a file with 0600 under a random name.
+// Create creates a randomly named file with mode 0600.
 func (Disk) Create(dir string) (File, error) { return os.CreateTemp(dir, "stage-") }
 
 // Open opens name for reading.
@@ -82,5 +82,5 @@ func (Disk) SyncDir(dir string) error {
 // ReadDir is os.ReadDir.
 func (Disk) ReadDir(dir string) ([]fs.DirEntry, error) { return os.ReadDir(dir) }
 
-// Free asks the file system that holds dir.
+// Free returns the bytes available on dir's file system.
 func (Disk) Free(dir string) (int64, error) { return freeBytes(dir) }

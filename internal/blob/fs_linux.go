@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// freeBytes is what an unprivileged writer may still use.
+// freeBytes returns the space available to unprivileged users.
 func freeBytes(dir string) (int64, error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err != nil {
@@ -18,9 +18,9 @@ func freeBytes(dir string) (int64, error) {
 	return int64(st.Bavail) * st.Bsize, nil
 }
 
-// reopen returns a second descriptor of f's inode with an offset of its own. It
-// goes through /proc and not through the path, which may name another inode by
-// now. It touches no disk, so it may be called under a mutex.
+// reopen returns a new descriptor for f's inode with an independent offset. It uses
+// /proc because the path may now refer to another inode. It does no disk I/O, so it is
+// safe to call under a mutex.
 func reopen(f *os.File) (*os.File, error) {
 	conn, err := f.SyscallConn()
 	if err != nil {
@@ -41,8 +41,7 @@ func reopen(f *os.File) (*os.File, error) {
 	return os.NewFile(uintptr(fd), f.Name()), nil
 }
 
-// dropCache makes the next read of f come from the disk, which is what a scrub
-// wants to know about.
+// dropCache evicts f from the page cache, so that a scrub reads from disk.
 func dropCache(f *os.File) {
 	conn, err := f.SyscallConn()
 	if err != nil {
@@ -51,15 +50,14 @@ func dropCache(f *os.File) {
 	_ = conn.Control(func(fd uintptr) { _ = unix.Fadvise(int(fd), 0, 0, unix.FADV_DONTNEED) })
 }
 
-// fileID tells whether a path still names the file that was verified.
+// fileID is used to detect that a file has changed since it was verified.
 type fileID struct {
 	dev, ino     uint64
 	size         int64
 	mtime, ctime syscall.Timespec
 }
 
-// identify reads the inode of an open file, so that it speaks of the file that
-// was verified and not of the path.
+// identify returns the fileID of an open file.
 func identify(f *os.File) (fileID, error) {
 	info, err := f.Stat()
 	if err != nil {

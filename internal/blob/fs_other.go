@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// freeBytes is not asked for outside Linux: a full disk shows itself by ENOSPC.
+// freeBytes reports unlimited space on this platform. A full disk still causes ENOSPC.
 func freeBytes(string) (int64, error) { return math.MaxInt64, nil }
 
 // reopen opens the path again.
@@ -16,7 +16,7 @@ func reopen(f *os.File) (*os.File, error) { return os.Open(f.Name()) }
 
 func dropCache(*os.File) {}
 
-// fileID tells whether a path still names the file that was verified.
+// fileID is used to detect that a file has changed since it was verified.
 type fileID struct {
 	size  int64
 	mtime time.Time

@@ -13,11 +13,10 @@ import (
 	"time"
 )
 
-// Open returns a read-only descriptor of d with an offset of its own, for the
-// caller to close. The file has mode 0555, so any user may execute it by the
-// descriptor. Bytes that are absent or rotten here are fetched from other
-// nodes; callers that want the same blob share one fetch. The error wraps
-// ErrNotFound when no reachable node has it.
+// Open returns a read-only file for d, which the caller must close. Its mode is 0555,
+// so any user can execute it through the descriptor. A missing or corrupt blob is
+// fetched from other nodes, and concurrent callers share the fetch. The error wraps
+// ErrNotFound if no reachable node has it.
 func (s *Store) Open(ctx context.Context, d Digest) (*os.File, error) {
 	return s.open(ctx, d, flightFetch, s.obtain)
 }
@@ -27,10 +26,10 @@ func (s *Store) openLocal(ctx context.Context, d Digest) (*os.File, error) {
 	return s.open(ctx, d, flightVerify, s.verify)
 }
 
-// open uses the handle that is kept, after load has made one.
+// open reopens the cached handle, calling load to create one if necessary.
 func (s *Store) open(ctx context.Context, d Digest, kind flightKind, load func(context.Context, Digest) error) (*os.File, error) {
-	// A handle may be dropped between its loading and our use of it, by the bounded
-	// cache or a collection; more than a few times in a row it is not chance.
+	// The handle may be evicted or collected right after it is loaded, so retry a few
+	// times.
 	for range 4 {
 		f, err := s.use(d)
 		if f != nil || err != nil {
@@ -44,7 +43,7 @@ func (s *Store) open(ctx context.Context, d Digest, kind flightKind, load func(c
 	return nil, fmt.Errorf("open blob %s: %w", d, ErrNotFound)
 }
 
-// use returns a descriptor when one is kept open, and nil when not.
+// openCached reopens d's cached handle. It returns nil if there is none.
 func (s *Store) use(d Digest) (*os.File, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -59,7 +58,7 @@ func (s *Store) use(d Digest) (*os.File, error) {
 	return reopen(e.handle)
 }
 
-// obtain verifies the local file, or replaces it by a fetched one.
+// obtain verifies the local file, or fetches a replacement.
 func (s *Store) obtain(ctx context.Context, d Digest) error {
 	err := s.flights.do(ctx, flightKey{d, flightVerify}, func(ctx context.Context) error { return s.verify(ctx, d) })
 	if errors.Is(err, ErrNotFound) || errors.Is(err, ErrMismatch) {
@@ -68,9 +67,9 @@ func (s *Store) obtain(ctx context.Context, d Digest) error {
 	return err
 }
 
-// verify leaves an open handle behind, hashing the file unless this process did
-// so before and the inode has not changed since. A file that does not match is
-// set aside, and the error wraps ErrMismatch.
+// verify opens d and caches the handle. It hashes the file unless this process already
+// did and the inode is unchanged. A corrupt file is quarantined, and the error wraps
+// ErrMismatch.
 func (s *Store) verify(ctx context.Context, d Digest) error {
 	s.mu.Lock()
 	e := s.entries[d]
@@ -107,8 +106,7 @@ func (s *Store) verify(ctx context.Context, d Digest) error {
 	return nil
 }
 
-// checkFile reads all of r and compares. An unreadable file is as bad as a
-// wrong one.
+// checkFile verifies that r's contents match d. A read error also fails the check.
 func checkFile(ctx context.Context, r io.Reader, d Digest) error {
 	h := sha256.New()
 	if err := copyChecked(ctx, h, r); err != nil {
@@ -117,7 +115,7 @@ func checkFile(ctx context.Context, r io.Reader, d Digest) error {
 	return matches(h, d)
 }
 
-// copyChecked copies and looks at ctx between pieces.
+// copyChecked is like io.Copy but checks ctx between reads.
 func copyChecked(ctx context.Context, w io.Writer, r io.Reader) error {
 	buf := make([]byte, 256<<10)
 	for {
@@ -139,7 +137,7 @@ func copyChecked(ctx context.Context, w io.Writer, r io.Reader) error {
 	}
 }
 
-// matches compares what was hashed with the name it should have.
+// matches returns ErrMismatch unless h's sum is d.
 func matches(h hash.Hash, d Digest) error {
 	if got := Digest(h.Sum(nil)); got != d {
 		return fmt.Errorf("%w: content is %s", ErrMismatch, got)
@@ -147,8 +145,8 @@ func matches(h hash.Hash, d Digest) error {
 	return nil
 }
 
-// keep takes f as e's verified handle, and lets the least used one go when there
-// are too many. It reports whether it took f.
+// cacheHandle caches f as e's verified handle, evicting the least recently used one if
+// necessary. It reports whether it took ownership of f.
 func (s *Store) keep(d Digest, e *entry, f *os.File, id fileID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -162,7 +160,7 @@ func (s *Store) keep(d Digest, e *entry, f *os.File, id fileID) bool {
 	for s.handles.Len() > s.cfg.OpenMax {
 		oldest, ok := s.handles.Back().Value.(*entry)
 		if !ok {
-			panic("blob: the handle list holds something else than entries")
+			panic("blob: unexpected type in the handle list")
 		}
 		s.dropHandleLocked(oldest)
 	}
@@ -175,12 +173,11 @@ func (s *Store) dropHandleLocked(e *entry) {
 		return
 	}
 	s.handles.Remove(e.place)
-	_ = e.handle.Close() // read only: nothing can be lost
+	_ = e.handle.Close() // read-only
 	e.handle, e.place = nil, nil
 }
 
-// forget drops an entry whose file is gone. It does nothing when the entry was
-// replaced meanwhile.
+// forget removes an entry whose file is gone, unless the entry has been replaced.
 func (s *Store) forget(d Digest, e *entry) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -192,14 +189,14 @@ func (s *Store) forget(d Digest, e *entry) bool {
 	return true
 }
 
-// quarantine moves a rotten file out of the way. A file that cannot be moved is
-// deleted: it must not be found again under that name.
+// quarantine moves a corrupt file aside. If that fails it deletes the file, so that it
+// is not found again.
 func (s *Store) quarantine(d Digest, e *entry, cause error) {
 	if !s.forget(d, e) {
 		return
 	}
 	s.metrics.quarantined.Inc()
-	s.log.Error().Err(cause).Stringer("digest", d).Msg("blob set aside")
+	s.log.Error().Err(cause).Stringer("digest", d).Msg("quarantined corrupt blob")
 	aside := filepath.Join(s.dir(quarantineDir), fmt.Sprintf("%s.%d", d.hex(), time.Now().UnixNano()))
 	err := s.fs.Rename(s.path(d), aside)
 	if err != nil {
@@ -209,22 +206,21 @@ func (s *Store) quarantine(d Digest, e *entry, cause error) {
 		err = s.fs.SyncDir(filepath.Dir(s.path(d)))
 	}
 	if err != nil {
-		s.log.Error().Err(err).Stringer("digest", d).Msg("rotten blob could not be moved")
+		s.log.Error().Err(err).Stringer("digest", d).Msg("failed to quarantine corrupt blob")
 	}
 	s.trimQuarantine()
 }
 
-// quarantineMax bounds the rotten files kept for a person to look at.
+// quarantineMax limits the corrupt files kept for inspection.
 const quarantineMax = 16
 
-// trimQuarantine deletes the quarantined files beyond the bound, whichever come
-// first in the directory: none is worth more than another.
+// trimQuarantine deletes arbitrary quarantined files until quarantineMax remain.
 func (s *Store) trimQuarantine() {
 	files, err := s.fs.ReadDir(s.dir(quarantineDir))
 	for i := 0; err == nil && i < len(files)-quarantineMax; i++ {
 		err = s.fs.Remove(filepath.Join(s.dir(quarantineDir), files[i].Name()))
 	}
 	if err != nil {
-		s.log.Warn().Err(err).Msg("quarantine not trimmed")
+		s.log.Warn().Err(err).Msg("failed to trim quarantine")
 	}
 }

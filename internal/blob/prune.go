@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// collectsPerGrace is how often a collection looks within Config.GCAfter.
+// collectsPerGrace is the number of collections per Config.GCAfter.
 const collectsPerGrace = 24
 
-// collectLoop collects at intervals.
+// collectLoop runs garbage collection periodically.
 func (s *Store) collectLoop(ctx context.Context) {
 	tick := time.NewTicker(max(s.cfg.GCAfter/collectsPerGrace, time.Second))
 	defer tick.Stop()
@@ -22,17 +22,17 @@ func (s *Store) collectLoop(ctx context.Context) {
 		case <-tick.C:
 		}
 		if _, err := s.Collect(ctx); err != nil {
-			s.log.Warn().Err(err).Msg("unnamed blobs not collected")
+			s.log.Warn().Err(err).Msg("failed to collect unreferenced blobs")
 		}
 		if _, err := s.PruneReplicas(ctx); err != nil && ctx.Err() == nil {
-			s.log.Debug().Err(err).Msg("surplus blobs not all deleted")
+			s.log.Debug().Err(err).Msg("failed to delete some extra replicas")
 		}
 	}
 }
 
-// Collect deletes the blobs that nothing named for Config.GCAfter and returns how
-// many. The time counts from the first collection of this daemon's life that
-// found a blob unnamed; a restart or a Put of the same bytes begins it anew.
+// Collect deletes blobs that have been unreferenced for Config.GCAfter and returns
+// their number. The period starts when a collection first finds a blob unreferenced. A
+// restart or another Put of the blob resets it.
 func (s *Store) Collect(ctx context.Context) (deleted int, err error) {
 	referenced, err := s.cfg.Referenced(ctx)
 	if err != nil {
@@ -67,14 +67,14 @@ func (s *Store) Collect(ctx context.Context) (deleted int, err error) {
 	}
 	if deleted > 0 {
 		s.metrics.collected.Add(float64(deleted))
-		s.log.Info().Int("count", deleted).Msg("unnamed blobs deleted")
+		s.log.Info().Int("count", deleted).Msg("deleted unreferenced blobs")
 	}
 	return deleted, errors.Join(errs...)
 }
 
-// remove deletes d unless somebody asked for it since it was found due. The file
-// goes under the mutex: between the look and the deletion no Put may decide to
-// rely on this copy. It is one unlink a day at most per blob.
+// remove deletes d unless it was requested after it became due. It unlinks under the
+// mutex, so that a Put cannot start relying on this replica between the check and the
+// deletion. That is rare enough not to cause contention.
 func (s *Store) remove(d Digest, now time.Time) (bool, error) {
 	s.mu.Lock()
 	e := s.entries[d]
@@ -95,20 +95,20 @@ func (s *Store) remove(d Digest, now time.Time) (bool, error) {
 	return true, s.fs.SyncDir(filepath.Dir(s.path(d)))
 }
 
-// hasBatch bounds the digests of one question to a node.
+// hasBatch limits the digests in one Has request.
 const hasBatch = 1000
 
-// PruneReplicas deletes copies that this node does not own and that all owners have, and
-// returns how many: those that came through this node when they were put, and those that
-// it owned before the members changed. What [Config.Everywhere] names stays. Run calls it
-// with each collection.
+// PruneReplicas deletes local replicas that this node does not own, once all owners
+// have them, and returns their number. Such replicas are left by uploads through this
+// node and by membership changes. Blobs in [Config.Everywhere] are kept. Run calls it
+// after each collection.
 func (s *Store) PruneReplicas(ctx context.Context) (dropped int, err error) {
 	if s.cfg.Everywhere == nil {
 		return 0, nil
 	}
 	named, err := s.cfg.Referenced(ctx)
 	if err != nil {
-		return 0, fmt.Errorf("drop surplus blobs: %w", err)
+		return 0, fmt.Errorf("prune replicas: %w", err)
 	}
 	stays := map[Digest]bool{}
 	for d := range s.cfg.Everywhere() {
@@ -116,7 +116,7 @@ func (s *Store) PruneReplicas(ctx context.Context) (dropped int, err error) {
 	}
 	s.noteSilence(time.Now())
 	asked := map[string][]Digest{} // by owner
-	missing := map[Digest]int{}    // owners that have not said yet that they have it
+	missing := map[Digest]int{}    // owners that have not confirmed their replica
 	for d := range named {
 		if stays[d] || !s.present(d) || s.owns(d) {
 			continue
@@ -133,7 +133,7 @@ func (s *Store) PruneReplicas(ctx context.Context) (dropped int, err error) {
 			digests = digests[len(batch):]
 			has, err := s.has(ctx, node, batch)
 			if err != nil {
-				errs = append(errs, fmt.Errorf("ask node %s: %w", node, err))
+				errs = append(errs, fmt.Errorf("query node %s: %w", node, err))
 				break
 			}
 			for i, d := range batch {
@@ -154,23 +154,23 @@ func (s *Store) PruneReplicas(ctx context.Context) (dropped int, err error) {
 		}
 	}
 	if dropped > 0 {
-		s.log.Info().Int("count", dropped).Msg("surplus blobs deleted")
+		s.log.Info().Int("count", dropped).Msg("deleted extra replicas")
 	}
 	return dropped, errors.Join(errs...)
 }
 
-// has bounds one question to a node.
+// has calls Transport.Has with a timeout.
 func (s *Store) has(ctx context.Context, node string, digests []Digest) ([]bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.ChunkTimeout)
 	defer cancel()
 	has, err := s.cfg.Transport.Has(ctx, node, digests)
 	if err == nil && len(has) != len(digests) {
-		err = fmt.Errorf("it answered for %d of %d digests", len(has), len(digests))
+		err = fmt.Errorf("got %d results for %d digests", len(has), len(digests))
 	}
 	return has, err
 }
 
-// drop deletes a file that is here. Who reads it by a descriptor goes on.
+// drop deletes a local blob. Open descriptors remain readable.
 func (s *Store) drop(d Digest) (bool, error) {
 	s.mu.Lock()
 	e := s.entries[d]

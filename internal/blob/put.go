@@ -12,10 +12,9 @@ import (
 	"github.com/covey-dev/covey/internal/backoff"
 )
 
-// Put stores what r yields and returns its digest and size once it is durable on
-// enough owners. On an error nothing may name the digest; repeating is safe and
-// cheap. The error wraps ErrNoSpace, ErrTooLarge or ErrNotDurable where they
-// apply.
+// Put stores r's contents and returns the digest and size once the blob is durable on
+// enough owners. After an error the digest must not be referenced, but retrying is safe
+// and cheap. The error may wrap ErrNoSpace, ErrTooLarge or ErrNotDurable.
 func (s *Store) Put(ctx context.Context, r io.Reader) (Digest, int64, error) {
 	st, err := s.newStage(0)
 	if err != nil {
@@ -36,10 +35,9 @@ func (s *Store) Put(ctx context.Context, r io.Reader) (Digest, int64, error) {
 	return d, size, nil
 }
 
-// replicate returns once durableCount nodes of the ring have d, or all of them
-// when they are fewer. The nodes are tried in the order of ownership, those
-// thought alive first; the remaining owner fetches for itself once the digest is
-// named.
+// replicate copies d until durableCount nodes have it, or all nodes in a smaller
+// cluster. It tries them in ring order, live ones first. The remaining owner fetches
+// the blob once it is referenced.
 func (s *Store) replicate(ctx context.Context, d Digest, size int64) error {
 	ring := s.cfg.Owners(d)
 	need := min(durableCount, max(len(ring), 1))
@@ -67,7 +65,7 @@ func (s *Store) replicate(ctx context.Context, d Digest, size int64) error {
 	return nil
 }
 
-// placing is the progress of one replication.
+// replication tracks the progress of one replicate call.
 type placing struct {
 	need int
 
@@ -78,7 +76,7 @@ type placing struct {
 	causes     []error
 }
 
-// next hands out the next candidate while one more sender is useful.
+// next returns the next candidate, if another replica is needed.
 func (p *placing) next() (node string, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -90,7 +88,7 @@ func (p *placing) next() (node string, ok bool) {
 	return node, true
 }
 
-// done settles a candidate. A failed one makes room for the next.
+// done records the result of a send. A failure lets the next candidate be tried.
 func (p *placing) done(node string, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -102,14 +100,14 @@ func (p *placing) done(node string, err error) {
 	p.have++
 }
 
-// aliveFirst keeps the ring's order among the living and among the others.
+// aliveFirst returns ring with live nodes first, otherwise preserving its order.
 func (s *Store) aliveFirst(ring []string) []string {
 	order := slices.Clone(ring)
 	slices.SortStableFunc(order, func(a, b string) int { return s.absence(a) - s.absence(b) })
 	return order
 }
 
-// absence ranks a node: 0 is thought alive, 1 is not. This node always is.
+// liveRank returns 0 for this node and live nodes, and 1 for the rest.
 func (s *Store) absence(node string) int {
 	if node == s.cfg.Self || s.cfg.Alive(node) {
 		return 0
@@ -117,11 +115,11 @@ func (s *Store) absence(node string) int {
 	return 1
 }
 
-// sendAttempts bounds the tries on one node. Each goes on where the last one
+// sendAttempts limits the attempts per node. Each resumes where the previous one
 // stopped.
 const sendAttempts = 3
 
-// sendTo returns once node has d on its disk.
+// sendTo sends d to node and waits until it is durable there.
 func (s *Store) sendTo(ctx context.Context, node string, d Digest, size int64) error {
 	if node == s.cfg.Self {
 		return nil
@@ -140,12 +138,12 @@ func (s *Store) sendTo(ctx context.Context, node string, d Digest, size int64) e
 	return err
 }
 
-// refused tells errors that another try at the same node would only repeat.
+// isPermanent reports whether retrying on the same node is pointless.
 func refused(err error) bool {
 	return errors.Is(err, ErrNoSpace) || errors.Is(err, ErrTooLarge) || errors.Is(err, ErrMismatch) || errors.Is(err, ErrBadChunk)
 }
 
-// pause waits longer from attempt to attempt, with jitter.
+// retryWait sleeps with jittered exponential backoff.
 func pause(ctx context.Context, attempt int) error {
 	if !backoff.Sleep(ctx, backoff.Delay(50*time.Millisecond, 1600*time.Millisecond, attempt)) {
 		return ctx.Err()
@@ -153,8 +151,8 @@ func pause(ctx context.Context, attempt int) error {
 	return nil
 }
 
-// send pushes d's chunks. The receiver says which offset it wants, so a copy that
-// is already there, or half there, costs one chunk only.
+// send uploads d in chunks. The receiver returns the offset it needs, so at most one
+// redundant chunk is sent.
 func (s *Store) send(ctx context.Context, node string, d Digest, size int64) error {
 	f, err := s.openLocal(ctx, d)
 	if err != nil {
@@ -179,14 +177,14 @@ func (s *Store) send(ctx context.Context, node string, d Digest, size int64) err
 		case next < 0 || next > size:
 			return fmt.Errorf("%w: receiver wants offset %d of %d", ErrBadChunk, next, size)
 		case next <= offset:
-			stuck++ // it lost what it had; one or two of these are a restart
+			stuck++ // the receiver lost its partial data, perhaps in a restart
 		}
 		offset = next
 	}
-	return fmt.Errorf("send blob %s: receiver makes no progress", d)
+	return fmt.Errorf("send blob %s: receiver is making no progress", d)
 }
 
-// putChunk bounds one chunk's round trip.
+// putChunk calls Transport.Put with a timeout.
 func (s *Store) putChunk(ctx context.Context, node string, c Chunk) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.ChunkTimeout)
 	defer cancel()

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// repairLoop repairs at intervals and when kicked.
+// repairLoop runs Repair periodically and after each Wake.
 func (s *Store) repairLoop(ctx context.Context) {
 	tick := time.NewTicker(s.cfg.RepairEvery)
 	defer tick.Stop()
@@ -26,15 +26,15 @@ func (s *Store) repairLoop(ctx context.Context) {
 	}
 }
 
-// Repair fetches every named blob that this node owns and lacks, and returns
-// what it could not fetch. A node owns a digest when it is among the first three
-// of its ring that were not silent for Config.SilentAfter: an owner that only
-// flaps is not replaced. Run calls it at intervals.
+// Repair fetches every referenced blob that this node owns but lacks, and returns the
+// failures. A blob's owners are the first three nodes in its ring, skipping any that
+// have been unreachable for Config.ReplaceAfter, so a flapping owner is not replaced.
+// Run calls it periodically.
 func (s *Store) Repair(ctx context.Context) error {
 	named, err := s.cfg.Referenced(ctx)
 	if err != nil {
-		// Fetching by a stale list would do no harm, but a node that cannot reach the
-		// cluster cannot reach the blobs either.
+		// A stale list would be harmless, but a node that cannot reach the cluster
+		// cannot fetch blobs either.
 		return fmt.Errorf("repair blobs: %w", err)
 	}
 	s.noteSilence(time.Now())
@@ -51,7 +51,7 @@ func (s *Store) Repair(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// heal fetches d and logs the change between failing and not.
+// heal fetches d. It logs only the first of consecutive failures.
 func (s *Store) heal(ctx context.Context, d Digest) error {
 	f, err := s.Open(ctx, d)
 	if err == nil {
@@ -68,7 +68,7 @@ func (s *Store) heal(ctx context.Context, d Digest) error {
 	switch {
 	case ctx.Err() != nil:
 	case err != nil && !failedBefore:
-		s.log.Warn().Err(err).Stringer("digest", d).Msg("blob could not be repaired")
+		s.log.Warn().Err(err).Stringer("digest", d).Msg("failed to repair blob")
 	case err == nil:
 		s.metrics.repaired.Inc()
 		s.log.Info().Stringer("digest", d).Msg("blob repaired")
@@ -76,17 +76,17 @@ func (s *Store) heal(ctx context.Context, d Digest) error {
 	return err
 }
 
-// present reports whether a file of that name is here, verified or not.
+// present reports whether d is stored locally, verified or not.
 func (s *Store) present(d Digest) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.entries[d] != nil
 }
 
-// noteSilence keeps since when each member has been away, by this node's own
+// trackUnreachable records when each member became unreachable, using the local
 // monotonic clock.
 func (s *Store) noteSilence(now time.Time) {
-	members := s.cfg.Owners(Digest{}) // any digest's ring holds them all
+	members := s.cfg.Owners(Digest{}) // every ring contains all members
 	away := make(map[string]time.Time, len(s.silent))
 	for _, node := range members {
 		if s.absence(node) == 0 {
@@ -102,7 +102,7 @@ func (s *Store) noteSilence(now time.Time) {
 	s.mu.Unlock()
 }
 
-// silentSince returns since when a node has been away, if it is.
+// unreachableSince returns when a node became unreachable, if it is.
 func (s *Store) silentSince(node string) (time.Time, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -110,10 +110,10 @@ func (s *Store) silentSince(node string) (time.Time, bool) {
 	return since, ok
 }
 
-// owns reports whether this node is one of d's owners as of now.
+// owns reports whether this node currently owns d.
 func (s *Store) owns(d Digest) bool { return slices.Contains(s.owners(d), s.cfg.Self) }
 
-// owners are the nodes that should have d as of now.
+// owners returns d's current owners.
 func (s *Store) owners(d Digest) []string {
 	ring := s.cfg.Owners(d)
 	owners := make([]string, 0, ownerCount)

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// scrubLoop scrubs at intervals. The first one comes at a random time, so that a
-// cluster that was started at once does not scrub at once.
+// scrubLoop scrubs periodically. The first run is at a random time, so that nodes
+// started together do not scrub together.
 func (s *Store) scrubLoop(ctx context.Context) {
 	timer := time.NewTimer(rand.N(s.cfg.ScrubEvery))
 	defer timer.Stop()
@@ -28,9 +28,8 @@ func (s *Store) scrubLoop(ctx context.Context) {
 	}
 }
 
-// Scrub reads every local blob from the disk, at Config.ScrubRate. Those that do
-// not match their digest are set aside, and fetched anew from other nodes when
-// the cluster names them. It returns how many were rotten.
+// Scrub verifies every local blob, reading at Config.ScrubRate, and returns the number
+// of corrupt ones. It quarantines them and refetches any that are still referenced.
 func (s *Store) Scrub(ctx context.Context) (rotten int, err error) {
 	s.mu.Lock()
 	digests := make([]Digest, 0, len(s.entries))
@@ -55,7 +54,7 @@ func (s *Store) Scrub(ctx context.Context) (rotten int, err error) {
 	return rotten, errors.Join(errors.Join(errs...), s.healNamed(ctx, bad))
 }
 
-// scrubOne reports whether d is sound, or gone meanwhile.
+// scrubOne reports whether d is intact or has been deleted.
 func (s *Store) scrubOne(ctx context.Context, d Digest) (ok bool, err error) {
 	s.mu.Lock()
 	e := s.entries[d]
@@ -68,7 +67,7 @@ func (s *Store) scrubOne(ctx context.Context, d Digest) (ok bool, err error) {
 		if !s.present(d) {
 			return true, nil
 		}
-		// The name is there and the file is not, or cannot be read.
+		// The blob is indexed, but its file is missing or unreadable.
 		s.quarantine(d, e, err)
 		return false, nil
 	}
@@ -85,8 +84,7 @@ func (s *Store) scrubOne(ctx context.Context, d Digest) (ok bool, err error) {
 	return false, nil
 }
 
-// healNamed fetches those of the digests that the cluster names. The others were
-// nobody's.
+// healReferenced refetches the blobs in bad that are still referenced.
 func (s *Store) healNamed(ctx context.Context, bad []Digest) error {
 	if len(bad) == 0 {
 		return nil
@@ -123,7 +121,7 @@ func throttled(ctx context.Context, f *os.File, rate int64) *throttle {
 	return &throttle{ctx: ctx, file: f, rate: rate, start: time.Now()}
 }
 
-// Read reads, and then waits until the bytes so far are within the rate.
+// Read reads and then sleeps as needed to stay within the rate.
 func (t *throttle) Read(p []byte) (int, error) {
 	n, err := t.file.Read(p)
 	t.done += int64(n)

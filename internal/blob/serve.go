@@ -11,19 +11,18 @@ import (
 )
 
 const (
-	// receiveMax bounds the blobs being received at once; the next sender hears
-	// ErrBusy.
+	// receiveMax limits concurrent uploads. Further senders get ErrBusy.
 	receiveMax = 64
-	// receiveIdle is how long a half-received blob waits for its sender.
+	// receiveIdle is the idle timeout of a partial upload.
 	receiveIdle = time.Minute
 )
 
-// receive is a blob that arrives in chunks, in order. Several nodes may send the
-// same one: each hears which offset comes next, so they help each other.
+// upload is a blob arriving in ordered chunks. Several nodes can send the same blob
+// cooperatively, because each is told the next offset.
 type receive struct {
 	store *Store
 	size  int64
-	// last is when the latest chunk came, in Unix nanoseconds.
+	// last is the arrival time of the latest chunk, in Unix nanoseconds.
 	last atomic.Int64
 
 	mu    sync.Mutex
@@ -31,15 +30,15 @@ type receive struct {
 	ended bool
 }
 
-// abandon throws away what came so far. Its sender starts anew.
+// abandon discards the partial data. The sender must start over.
 func (rx *receive) abandon() {
 	rx.mu.Lock()
 	defer rx.mu.Unlock()
 	rx.endLocked()
 }
 
-// endLocked throws the stage away. A chunk that comes later hears ErrBusy, and its
-// sender begins a new receive.
+// endLocked discards the temporary file. A later chunk gets ErrBusy, and its sender
+// starts a new upload.
 func (rx *receive) endLocked() {
 	if rx.stage != nil {
 		rx.stage.discard()
@@ -48,8 +47,8 @@ func (rx *receive) endLocked() {
 	rx.ended = true
 }
 
-// ServeHas answers Transport.Has for this node. A digest that is here is kept for
-// the time of Config.GCAfter from now, because the asker relies on it.
+// ServeHas is the server side of Transport.Has. It resets the Config.GCAfter period of
+// each blob found, because the caller now relies on it.
 func (s *Store) ServeHas(digests []Digest) []bool {
 	has := make([]bool, len(digests))
 	s.mu.Lock()
@@ -63,9 +62,8 @@ func (s *Store) ServeHas(digests []Digest) []bool {
 	return has
 }
 
-// ServeGet answers Transport.Get for this node: it fills buf from offset and
-// returns the blob's size. It never fetches. The bytes come from a file that this
-// process has verified.
+// ServeGet is the server side of Transport.Get. It fills buf from offset and returns
+// the blob's size. It serves only verified local files and never fetches.
 func (s *Store) ServeGet(ctx context.Context, d Digest, offset int64, buf []byte) (n int, size int64, err error) {
 	f, err := s.openLocal(ctx, d)
 	if errors.Is(err, ErrMismatch) {
@@ -90,9 +88,8 @@ func (s *Store) ServeGet(ctx context.Context, d Digest, offset int64, buf []byte
 	return n, size, nil
 }
 
-// ServePut answers Transport.Put for this node. It returns the offset wanted
-// next: the blob's size once the blob is durable here, and the offset to resume
-// from when c is not the chunk that comes next.
+// ServePut is the server side of Transport.Put. It returns the next expected offset,
+// which is the blob's size once the blob is durable. An out-of-order chunk is ignored.
 func (s *Store) ServePut(ctx context.Context, c Chunk) (next int64, err error) {
 	if err := s.checkChunk(c); err != nil {
 		return 0, err
@@ -121,7 +118,7 @@ func (s *Store) ServePut(ctx context.Context, c Chunk) (next int64, err error) {
 	return next, err
 }
 
-// checkChunk refuses what no honest sender sends, before it costs anything.
+// checkChunk rejects malformed and oversized chunks.
 func (s *Store) checkChunk(c Chunk) error {
 	switch n := int64(len(c.Data)); {
 	case n > ChunkMax, c.Size < 0, c.Offset < 0, c.Offset > c.Size, n > c.Size-c.Offset:
@@ -134,8 +131,8 @@ func (s *Store) checkChunk(c Chunk) error {
 	return nil
 }
 
-// holds reports whether a verified copy is here. A copy of an earlier life is
-// verified before its sender may count on it.
+// holds reports whether a verified local replica exists. A file from before the last
+// restart is verified first.
 func (s *Store) holds(ctx context.Context, d Digest) (bool, error) {
 	if s.touch(d) {
 		return true, nil
@@ -150,9 +147,8 @@ func (s *Store) holds(ctx context.Context, d Digest) (bool, error) {
 	return s.touch(d), f.Close()
 }
 
-// receiving finds or begins the receive that c belongs to. It is nil when another
-// sender's last chunk has completed the blob since ServePut looked: a new receive
-// would only wait for its time to run out.
+// uploadFor finds or starts the upload that c belongs to. It returns nil if another
+// sender has just completed the blob, since a new upload would only time out.
 func (s *Store) receiving(c Chunk) (*receive, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -177,13 +173,13 @@ func (s *Store) receiving(c Chunk) (*receive, error) {
 	return rx, nil
 }
 
-// take adds one chunk. An error ends the receive.
+// addChunk appends one chunk. An error aborts the upload.
 func (rx *receive) take(c Chunk) (next int64, err error) {
 	rx.mu.Lock()
 	defer rx.mu.Unlock()
 	rx.last.Store(time.Now().UnixNano())
 	if rx.ended {
-		return 0, ErrBusy // another sender's chunk or the clock ended it just now
+		return 0, ErrBusy // just finished by another sender, or timed out
 	}
 	if rx.stage == nil {
 		if rx.stage, err = rx.store.newStage(c.Size); err != nil {
@@ -202,15 +198,14 @@ func (rx *receive) take(c Chunk) (next int64, err error) {
 		return rx.stage.size, nil
 	}
 	st := rx.stage
-	rx.stage, rx.ended = nil, true // commit ends the stage itself
+	rx.stage, rx.ended = nil, true // commit cleans up the temporary file
 	if err := st.commit(c.Digest); err != nil {
 		return 0, err
 	}
 	return rx.size, nil
 }
 
-// endReceive lets the next chunk of d begin anew. The comparison spares a receive
-// that has begun meanwhile.
+// removeUpload unregisters rx, unless a new upload has replaced it.
 func (s *Store) endReceive(d Digest, rx *receive) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -219,7 +214,7 @@ func (s *Store) endReceive(d Digest, rx *receive) {
 	}
 }
 
-// expireReceives gives up on senders that went silent.
+// expireUploads aborts idle uploads.
 func (s *Store) expireReceives(now time.Time) {
 	var idle []*receive
 	s.mu.Lock()

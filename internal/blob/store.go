@@ -16,13 +16,13 @@ import (
 
 // Directories under Config.Dir.
 const (
-	objectsDir    = "objects"    // the blobs, in 256 directories by first byte
-	stagingDir    = "staging"    // files being written; swept by Open
-	quarantineDir = "quarantine" // what did not match its name, for a person to look at
+	objectsDir    = "objects"    // blobs, sharded into 256 directories by first byte
+	stagingDir    = "staging"    // files being written; emptied by Open
+	quarantineDir = "quarantine" // corrupt files, kept for inspection
 )
 
-// Store is one node's part of the cluster's blobs. It is safe for concurrent
-// use, and serves from Open until Close; Run adds the upkeep.
+// Store holds one node's blobs. It is safe for concurrent use and serves requests from
+// Open until Close. Run adds background maintenance.
 type Store struct {
 	cfg     Config
 	fs      FS
@@ -34,13 +34,13 @@ type Store struct {
 	mu sync.Mutex
 	// entries holds every blob in objectsDir.
 	entries map[Digest]*entry
-	// handles orders the entries that have a descriptor, latest used first.
+	// handles lists the entries with an open descriptor, most recently used first.
 	handles *list.List
-	// receives holds the blobs that other nodes are sending here.
+	// uploads holds the blobs being received from other nodes.
 	receives map[Digest]*receive
-	// silent holds since when each absent node has been away.
+	// unreachable records when each unreachable node went down.
 	silent map[string]time.Time
-	// failing holds the digests whose repair failed last time, to log it once.
+	// failing holds the digests whose last repair failed, to avoid repeated logs.
 	failing map[Digest]bool
 	closed  bool
 }
@@ -48,19 +48,18 @@ type Store struct {
 // entry is one local blob. Store.mu guards it.
 type entry struct {
 	size int64
-	// verified says that this process hashed the file that id names.
+	// verified means that this process has hashed the file identified by id.
 	verified bool
 	id       fileID
-	// handle is nil until verified, and again after the cache let it go.
+	// handle is nil before verification and after eviction.
 	handle *os.File
 	place  *list.Element
-	// unnamed is when a collection first found that nothing names the blob; zero
-	// while something does.
+	// unreferenced is when a collection first found no reference to the blob, or zero.
 	unnamed time.Time
 }
 
-// Open prepares the directory, sweeps what a crash left half written, and
-// indexes what is there. Nothing is read or verified yet.
+// Open creates the store's directories, deletes partial files left by a crash, and
+// indexes the existing blobs. They are verified on first use.
 func Open(cfg Config) (*Store, error) {
 	if cfg.FS == nil {
 		cfg.FS = Disk{}
@@ -98,8 +97,8 @@ func Open(cfg Config) (*Store, error) {
 	return s, nil
 }
 
-// Close ends fetches and receives and closes every descriptor that the store
-// kept. Descriptors that Open handed out stay valid. It may be called twice.
+// Close cancels transfers and closes cached descriptors. Files returned by Open remain
+// valid. Close is idempotent.
 func (s *Store) Close() {
 	s.mu.Lock()
 	s.closed = true
@@ -118,7 +117,7 @@ func (s *Store) Close() {
 	}
 }
 
-// Run repairs, collects and scrubs until ctx ends, then closes the store.
+// Run repairs, collects and scrubs until ctx is done, then closes the store.
 func (s *Store) Run(ctx context.Context) error {
 	var tasks sync.WaitGroup
 	tasks.Go(func() { s.repairLoop(ctx) })
@@ -129,7 +128,7 @@ func (s *Store) Run(ctx context.Context) error {
 	return nil
 }
 
-// sweep removes the staging files of an earlier life.
+// sweep removes staging files left by a previous process.
 func (s *Store) sweep() error {
 	left, err := s.fs.ReadDir(s.dir(stagingDir))
 	if err != nil {
@@ -143,7 +142,7 @@ func (s *Store) sweep() error {
 	return nil
 }
 
-// index enters every file whose place and name say that it is a blob.
+// index adds an entry for every validly named blob file.
 func (s *Store) index() error {
 	shards, err := s.fs.ReadDir(s.dir(objectsDir))
 	if err != nil {
@@ -158,7 +157,7 @@ func (s *Store) index() error {
 			d, ok := parseHex(file.Name())
 			info, err := file.Info()
 			if !ok || err != nil || !info.Mode().IsRegular() || filepath.Dir(s.path(d)) != filepath.Join(s.dir(objectsDir), shard.Name()) {
-				s.log.Warn().Str("file", file.Name()).Msg("ignored a file that is no blob")
+				s.log.Warn().Str("file", file.Name()).Msg("ignoring unexpected file in blob store")
 				continue
 			}
 			s.entries[d] = &entry{size: info.Size()}
@@ -167,12 +166,12 @@ func (s *Store) index() error {
 	return nil
 }
 
-// Wake makes a running store look at once for blobs that it should own. Call it
-// when the cluster names a new digest or the members change.
+// Wake triggers an immediate repair. Call it when a new digest is referenced or the
+// membership changes.
 func (s *Store) Wake() {
 	select {
 	case s.kicked <- struct{}{}:
-	default: // one look is already due
+	default: // a repair is already pending
 	}
 }
 
@@ -188,13 +187,13 @@ func (s *Store) Len() (count int, bytes int64) {
 
 func (s *Store) dir(name string) string { return filepath.Join(s.cfg.Dir, name) }
 
-// path is where d lies. Two levels keep directories small.
+// path returns d's file name. Sharding keeps directories small.
 func (s *Store) path(d Digest) string {
 	name := d.hex()
 	return filepath.Join(s.cfg.Dir, objectsDir, name[:2], name)
 }
 
-// metrics count what the store did. They work unregistered too.
+// metrics holds the store's counters. They work even if not registered.
 type metrics struct {
 	puts, sent, received, fetches    prometheus.Counter
 	repaired, collected, quarantined prometheus.Counter
@@ -212,9 +211,9 @@ func newMetrics(reg prometheus.Registerer, s *Store) (*metrics, error) {
 		sent:        counter("sent_bytes_total", "Bytes of blobs sent to other nodes."),
 		received:    counter("received_bytes_total", "Bytes of blobs received from other nodes."),
 		fetches:     counter("fetches_total", "Blobs fetched from other nodes."),
-		repaired:    counter("repaired_total", "Blobs that this node owned, lacked and fetched."),
-		collected:   counter("collected_total", "Blobs deleted because nothing named them."),
-		quarantined: counter("quarantined_total", "Blobs set aside because they did not match their digest."),
+		repaired:    counter("repaired_total", "Missing blobs that this node fetched as an owner."),
+		collected:   counter("collected_total", "Blobs deleted because they were unreferenced."),
+		quarantined: counter("quarantined_total", "Blobs quarantined because they did not match their digest."),
 	}
 	if reg == nil {
 		return m, nil

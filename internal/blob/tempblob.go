@@ -11,26 +11,25 @@ import (
 	"github.com/covey-dev/covey/internal/etxtbsy"
 )
 
-// blobMode lets every user execute a blob through an inherited descriptor. The
-// store's directories are 0700, so nobody else finds it by path.
+// blobMode lets any user execute a blob through an inherited descriptor. The store's
+// directories are 0700, so other users cannot reach it by path.
 const blobMode = 0o555
 
-// spaceCheckEvery is how many bytes may be written between two looks at the
-// free space.
+// spaceCheckEvery is the number of bytes written between free space checks.
 const spaceCheckEvery = 4 << 20
 
-// tempBlob is a blob being written. One goroutine at a time uses it, and ends it
-// with commit or discard.
+// tempBlob is a blob being written. It is not safe for concurrent use. Finish it with
+// commit or discard.
 type tempBlob struct {
 	store *Store
 	file  File
 	hash  hash.Hash
 	size  int64
-	// checked is the size up to which the free space was looked at.
+	// checked is the size covered by the last free space check.
 	checked int64
 }
 
-// newStage begins a blob of about want bytes; 0 when unknown.
+// newTempBlob starts a blob of about want bytes, or of unknown size if want is 0.
 func (s *Store) newStage(want int64) (*tempBlob, error) {
 	s.mu.Lock()
 	closed := s.closed
@@ -51,8 +50,8 @@ func (s *Store) newStage(want int64) (*tempBlob, error) {
 	return &tempBlob{store: s, file: f, hash: sha256.New(), checked: want}, nil
 }
 
-// checkSpace keeps blobs from taking the last space. It is a courtesy to others on
-// the disk: between the look and the write it may go, and then ENOSPC says so.
+// checkSpace enforces Config.FreeMin. It is best effort, so a later write can still
+// fail with ENOSPC.
 func (s *Store) checkSpace(want int64) error {
 	if s.cfg.FreeMin == 0 {
 		return nil
@@ -62,7 +61,7 @@ func (s *Store) checkSpace(want int64) error {
 		return fmt.Errorf("stage blob: %w", err)
 	}
 	if free-want < s.cfg.FreeMin {
-		return fmt.Errorf("stage blob of %d bytes: %w: %d bytes free, %d are kept for others", want, ErrNoSpace, free, s.cfg.FreeMin)
+		return fmt.Errorf("stage blob of %d bytes: %w: %d bytes free, %d must stay free", want, ErrNoSpace, free, s.cfg.FreeMin)
 	}
 	return nil
 }
@@ -89,19 +88,18 @@ func (st *tempBlob) Write(p []byte) (int, error) {
 
 func (st *tempBlob) digest() Digest { return Digest(st.hash.Sum(nil)) }
 
-// discard throws the staged bytes away.
+// discard deletes the temporary file.
 func (st *tempBlob) discard() {
 	_ = st.file.Close()
 	if err := st.store.fs.Remove(st.file.Name()); err != nil {
-		// The next Open sweeps it.
-		st.store.log.Warn().Err(err).Msg("staging file not removed")
+		// The next Open will remove it.
+		st.store.log.Warn().Err(err).Msg("failed to remove staging file")
 	}
 }
 
-// commit makes the staged bytes the blob d, durably, unless a verified copy is
-// there already. The order matters: the bytes reach the disk before the name
-// does, so a crash in between leaves nothing half visible; the name reaches the
-// disk before the caller hears of it. The stage is ended either way.
+// commit durably stores the data as blob d, unless a verified replica already exists.
+// It syncs the data before the rename, so a crash never exposes a partial blob, and
+// syncs the directory before returning. st cannot be used afterward.
 func (st *tempBlob) commit(d Digest) error {
 	s := st.store
 	if err := matches(st.hash, d); err != nil {
@@ -112,8 +110,8 @@ func (st *tempBlob) commit(d Digest) error {
 		st.discard()
 		return nil
 	}
-	// After a failed fsync the kernel may have dropped the pages, so another try
-	// on the same file could succeed wrongly: the stage is over.
+	// Never retry a failed fsync. The kernel may have dropped the dirty pages, so a
+	// retry could falsely succeed.
 	if err := errors.Join(st.file.Chmod(blobMode), st.file.Sync()); err != nil {
 		st.discard()
 		return fmt.Errorf("commit blob %s: %w", d, diskError(err))
@@ -129,12 +127,12 @@ func (st *tempBlob) commit(d Digest) error {
 	return nil
 }
 
-// publish gives a finished file its name and enters it.
+// publish renames a finished file into place and indexes it.
 func (s *Store) publish(d Digest, from string) error {
 	shard := filepath.Dir(s.path(d))
 	err := s.fs.MkdirAll(shard)
 	if err == nil {
-		err = s.fs.SyncDir(filepath.Dir(shard)) // cheap when the shard is old
+		err = s.fs.SyncDir(filepath.Dir(shard)) // cheap if the shard already existed
 	}
 	if err == nil {
 		err = s.fs.Rename(from, s.path(d))
@@ -143,14 +141,14 @@ func (s *Store) publish(d Digest, from string) error {
 		return errors.Join(err, s.fs.Remove(from))
 	}
 	if err := s.fs.SyncDir(shard); err != nil {
-		// Whether the name survives a power cut is unknown. It goes, so that nobody
-		// counts on it.
+		// The file might not survive a power failure, so remove it rather than rely on
+		// it.
 		return errors.Join(err, s.fs.Remove(s.path(d)))
 	}
 	return s.enter(d)
 }
 
-// enter indexes a file that was just hashed and written, and keeps it open.
+// addEntry indexes a newly written, already verified file and caches its handle.
 func (s *Store) enter(d Digest) error {
 	f, err := s.fs.Open(s.path(d))
 	if err != nil {
@@ -174,8 +172,8 @@ func (s *Store) enter(d Digest) error {
 	return nil
 }
 
-// touch reports whether a verified copy of d is here, and restarts the time that
-// it is kept without a name: somebody is about to name it.
+// touch reports whether a verified replica of d exists, and resets its GC period
+// because it is about to be referenced.
 func (s *Store) touch(d Digest) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,6 +1,6 @@
-// Package boltfile opens bbolt files that live for years and see bursts: without a list of
-// free pages that each commit writes, and without the room that a burst left behind, which
-// such a file never gives back by itself.
+// Package boltfile opens long-lived bbolt files with bursty workloads. It avoids
+// writing the freelist on every commit, and compacts mostly empty files, which bbolt
+// never shrinks.
 package boltfile
 
 import (
@@ -15,29 +15,29 @@ import (
 	"github.com/covey-dev/covey/internal/fsync"
 )
 
-// compactFree is the part of a file that must be free for it to be worth a rewrite.
+// compactFree is the fraction of a file that must be free to justify compaction.
 const compactFree = 0.5
 
-// Options returns the options of every opening. The list of free pages is kept in memory
-// only: writing it cost more than the entries themselves after a burst. Opening then scans
-// the file, unless Close ended it.
+// Options returns the standard bbolt options. The freelist is kept only in memory,
+// because after a burst writing it cost more than the data. Opening must then scan the
+// file, unless it was closed with Close.
 func Options() *bbolt.Options {
 	return &bbolt.Options{
 		NoFreelistSync: true,
 		FreelistType:   bbolt.FreelistMapType,
-		// Another process holds the lock: say so instead of waiting.
+		// Fail instead of blocking if another process holds the lock.
 		Timeout: 2 * time.Second,
 	}
 }
 
-// Full reports that a write failed for lack of space.
+// Full reports whether err means that the disk is full.
 func Full(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// Open opens a file, or makes it, and rewrites it first if it is larger than above and
-// mostly empty. The new one replaces the old one only when it is whole and synced. No room
-// for it is no error: the old one serves. opts is called for each opening.
+// Open opens or creates a file, compacting it first if it is larger than above and
+// mostly empty. Compaction is atomic, and is skipped if the disk is too full. opts is
+// called each time a file is opened.
 func Open(path string, opts func() *bbolt.Options, above int64) (*bbolt.DB, error) {
 	db, err := bbolt.Open(path, 0o600, opts())
 	if err != nil {
@@ -71,8 +71,8 @@ func Open(path string, opts func() *bbolt.Options, above int64) (*bbolt.DB, erro
 	return db, nil
 }
 
-// Compact does to a closed file what Open does, for those who open it themselves. A file
-// that is absent or not larger than above is not touched.
+// Compact compacts a closed file like Open does, for callers that open it themselves.
+// It ignores a missing or small file.
 func Compact(path string, above int64) error {
 	info, err := os.Stat(path)
 	if errors.Is(err, os.ErrNotExist) || err == nil && info.Size() < above {
@@ -88,16 +88,16 @@ func Compact(path string, above int64) error {
 	return db.Close()
 }
 
-// Close closes a file and leaves its list of free pages in it, so that the next opening
-// need not scan it. That costs too much only if it is done with each commit.
+// Close writes the freelist and closes the file, so that the next open need not scan
+// it.
 func Close(db *bbolt.DB) error {
 	db.NoFreelistSync = false
-	// Without room for the list the next opening scans.
+	// If this fails, the next open scans the file.
 	_ = db.Update(func(*bbolt.Tx) error { return nil })
 	return db.Close()
 }
 
-// rewrite copies what is alive into a new, synced file.
+// rewrite copies the live data into a new, synced file.
 func rewrite(tmp string, opts *bbolt.Options, src *bbolt.DB) error {
 	if err := os.Remove(tmp); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
@@ -106,7 +106,7 @@ func rewrite(tmp string, opts *bbolt.Options, src *bbolt.DB) error {
 	if err != nil {
 		return err
 	}
-	dst.NoSync = true // until the end: half a copy is thrown away
+	dst.NoSync = true // sync once at the end; a partial copy is discarded
 	// One transaction per 4 MiB.
 	if err := bbolt.Compact(dst, src, 4<<20); err != nil {
 		return errors.Join(err, dst.Close())

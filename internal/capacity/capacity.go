@@ -10,12 +10,14 @@ type Load struct {
 	Instances, Starting int
 	// Free counts idle slots, InFlight running calls, and Queued calls that wait for a slot.
 	Free, InFlight, Queued int
-	// Busy is how many processors the calls and starts of all versions on the node need. A
-	// call counts for the fraction of its time that its version usually spends computing.
+	// Busy is how many CPUs the calls and starts of all versions on the node need. A
+	// call counts for the fraction of its time that its version usually spends
+	// computing.
 	Busy int
 	// Full reports that the node would refuse the next call.
 	Full bool
-	// Idle is the number of idle tokens: slots that the node offers only to this report's recipient.
+	// Idle is the number of idle hints: slots that the node offers only to this
+	// report's recipient.
 	Idle int
 
 	// The remaining fields are not sent to peers.
@@ -31,13 +33,13 @@ type Load struct {
 // ScaleInput is what a node knows when it decides whether to start another instance.
 type ScaleInput struct {
 	Load
-	// Concurrency is how many calls an instance runs at once.
+	// Concurrency is how many calls an instance runs concurrently.
 	Concurrency int
 	// Service and Cold are the mean durations of a call and of a cold start, or zero if unknown.
 	Service, Cold time.Duration
 	// Lost is the total time that calls have spent queued since the newest instance started.
 	Lost time.Duration
-	// Overloaded reports that running calls already need every processor, so another
-	// instance would not help.
+	// Overloaded reports that running calls already need every CPU, so another instance
+	// would not help.
 	Overloaded bool
 }

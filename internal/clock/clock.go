@@ -1,7 +1,7 @@
-// Package clock is the wall clock as a dependency, so that a test can give one
-// node a wrong one. It is only for times that are stored or shown: certificate
-// lifetimes, token expiry, the time a command carries. Durations are measured
-// with the time package, whose readings are monotonic.
+// Package clock makes the wall clock injectable, so that tests can skew it for one
+// node. Use it only for times that are stored or displayed, such as certificate and
+// token expiry and command timestamps. Measure durations with package time, which is
+// monotonic.
 package clock
 
 import (
@@ -15,13 +15,13 @@ type Clock interface {
 	Now() time.Time
 }
 
-// System is the machine's own clock.
+// System is the system clock.
 type System struct{}
 
 // Now returns time.Now.
 func (System) Now() time.Time { return time.Now() }
 
-// Skewed is a clock that is wrong by a settable offset. The zero value is right.
+// Skewed is a clock with an adjustable offset. The zero value has no offset.
 type Skewed struct {
 	// Base is the clock that the offset is added to; nil means System.
 	Base Clock
@@ -38,6 +38,5 @@ func (s *Skewed) Now() time.Time {
 	return base.Now().Add(time.Duration(s.offset.Load()))
 }
 
-// Skew makes the clock wrong by d from the next reading on; a negative d makes
-// it run behind.
+// Skew sets the offset to d. A negative d puts the clock behind.
 func (s *Skewed) Skew(d time.Duration) { s.offset.Store(int64(d)) }

@@ -14,40 +14,40 @@ import (
 	"time"
 )
 
-// Config bounds what a Client does.
+// Config configures a Client.
 type Config struct {
-	// Allowed are networks that may be reached although they are not public. Default none.
+	// Allowed lists non-public networks that may be reached. Default none.
 	Allowed []netip.Prefix
-	// Timeout bounds one request with its answer. Default 30 s.
+	// Timeout limits a request, including reading its response. Default 30s.
 	Timeout time.Duration
-	// AnswerMax is how much of an answer's body is read, in bytes. Default 64 KiB.
+	// MaxResponseBytes limits how much of a response body is read. Default 64 KiB.
 	AnswerMax int64
 }
 
-// DefaultConfig returns a Config with every default.
+// DefaultConfig returns the default configuration.
 func DefaultConfig() Config {
 	return Config{Timeout: 30 * time.Second, AnswerMax: 64 << 10}
 }
 
-// Validate reports everything that is wrong, by field name.
+// Validate returns an error that lists every invalid field.
 func (c *Config) Validate() error {
 	var errs []error
 	if c.Timeout <= 0 {
 		errs = append(errs, errors.New("timeout: must be positive"))
 	}
 	if c.AnswerMax < 0 {
-		errs = append(errs, errors.New("answer limit: must not be negative"))
+		errs = append(errs, errors.New("response limit: must not be negative"))
 	}
 	return errors.Join(errs...)
 }
 
-// Client sends requests. Safe for concurrent use.
+// Client sends requests. It is safe for concurrent use.
 type Client struct {
 	cfg  Config
 	http *http.Client
 }
 
-// New returns a Client. Close it when it is not needed any more.
+// New returns a Client. The caller must call Close.
 func New(cfg Config) (*Client, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("configure outbound requests: %w", err)
@@ -64,18 +64,18 @@ func New(cfg Config) (*Client, error) {
 	}}, nil
 }
 
-// Close gives idle connections back.
+// Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// Answer is what the other side said. A status other than 2xx is no error.
+// Response is a buffered HTTP response. A non-2xx status is not an error.
 type Answer struct {
 	Status int
 	Header http.Header
-	// Body is cut at Config.AnswerMax.
+	// Body is truncated to Config.MaxResponseBytes.
 	Body []byte
 }
 
-// Send makes one request and reads its answer.
+// Send sends one request and reads its response.
 func (c *Client) Send(ctx context.Context, req *http.Request) (*Answer, error) {
 	if err := CheckURL(req.URL); err != nil {
 		return nil, err
@@ -87,13 +87,13 @@ func (c *Client) Send(ctx context.Context, req *http.Request) (*Answer, error) {
 	defer func() { _ = resp.Body.Close() }()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, c.cfg.AnswerMax))
 	if err != nil {
-		return nil, fmt.Errorf("read answer of %s: %w", req.URL.Host, err)
+		return nil, fmt.Errorf("read response from %s: %w", req.URL.Host, err)
 	}
 	return &Answer{Status: resp.StatusCode, Header: resp.Header, Body: body}, nil
 }
 
-// CheckURL refuses what can be told to be wrong before a connection is made: anything
-// but an absolute http or https URL without a password.
+// CheckURL performs the checks that need no connection. The URL must be absolute, use
+// http or https, and contain no credentials.
 func CheckURL(u *url.URL) error {
 	switch {
 	case u.Scheme != "http" && u.Scheme != "https":
@@ -101,17 +101,16 @@ func CheckURL(u *url.URL) error {
 	case u.Hostname() == "":
 		return fmt.Errorf("%w: the URL has no host", ErrForbidden)
 	case u.User != nil:
-		return fmt.Errorf("%w: the URL has a user", ErrForbidden)
+		return fmt.Errorf("%w: the URL contains credentials", ErrForbidden)
 	}
 	return nil
 }
 
-// ErrForbidden is wrapped by the refusal of an address that is not public and was not
-// allowed. Nothing was sent.
+// ErrForbidden means that an address is neither public nor allowed. Nothing was sent.
 var ErrForbidden = errors.New("the address is not public, and not allowed by the node's configuration")
 
-// special are the networks beside those that netip itself tells apart which are no part
-// of the public internet (RFC 6890 and its successors).
+// special returns the non-public networks (RFC 6890 and its successors) that netip does
+// not classify as such.
 func special() []netip.Prefix {
 	return []netip.Prefix{
 		netip.MustParsePrefix("0.0.0.0/8"),
@@ -140,7 +139,7 @@ type guard struct {
 	special []netip.Prefix
 }
 
-// control is a net.Dialer's: it sees the resolved address of each connection.
+// control implements net.Dialer.Control, which sees each connection's resolved address.
 func (g *guard) control(_, address string, _ syscall.RawConn) error {
 	to, err := netip.ParseAddrPort(address)
 	if err != nil {

@@ -1,8 +1,7 @@
-// Package egress sends HTTP requests to addresses that users chose, without letting
-// them reach what only this machine can reach: its own services, the private network, a
-// cloud's metadata service.
+// Package egress sends HTTP requests to user-supplied URLs while preventing server-side
+// request forgery. It blocks local services, private networks and cloud metadata
+// endpoints.
 //
-// The check is made on the address that is connected to, after the name was resolved, so
-// a name that resolves differently the second time gains nothing. Redirects are not
-// followed and no proxy is asked.
+// It checks the resolved address at connect time, which defeats DNS rebinding. It
+// neither follows redirects nor uses a proxy.
 package egress

@@ -1,15 +1,15 @@
-// Package etxtbsy makes files that this process has written executable without fail.
+// Package etxtbsy prevents "text file busy" errors when executing a newly written file.
 //
-// A child between fork and exec still holds the descriptors that its parent had open
-// for writing, also those that the parent has closed meanwhile, and the kernel refuses
-// to execute a file that anybody has open for writing (ETXTBSY, "text file busy").
+// Between fork and exec, a child holds copies of its parent's descriptors, even ones
+// that the parent has since closed. The kernel refuses to execute a file that any
+// process has open for writing.
 package etxtbsy
 
 import "syscall"
 
-// Settle returns when the given files, which this process has written and closed, can
-// be executed. It blocks for less than a millisecond as a rule, for a second at most,
-// and is safe for concurrent use.
+// Settle waits until the given files, which this process has written and closed, can be
+// executed. It usually takes less than a millisecond, and at most a second per file. It
+// is safe for concurrent use.
 func Settle(paths ...string) {
 	// Go holds ForkLock until the child has called exec. The kernel closes the child's
 	// descriptors a moment later.

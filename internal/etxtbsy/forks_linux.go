@@ -14,9 +14,9 @@ const (
 	mostWait   = time.Second
 )
 
-// awaitWriters returns when nobody has the file open for writing: a read lease is given
-// only then (fcntl(2), F_SETLEASE). Where there are no leases, the caller's wait for
-// the children of this process was all that can be done.
+// awaitWriters waits until no process has the file open for writing, which is when the
+// kernel grants a read lease (see F_SETLEASE in fcntl(2)). If leases are unsupported,
+// it returns immediately.
 func awaitWriters(path string) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -32,5 +32,5 @@ func awaitWriters(path string) {
 		time.Sleep(pause)
 		pause = min(2*pause, lastPause)
 	}
-	_, _ = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_UNLCK) // fails if there is none
+	_, _ = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_UNLCK) // fails harmlessly without a lease
 }

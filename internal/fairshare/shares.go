@@ -1,13 +1,12 @@
-// Package fairshare decides who is next when several want a resource that is held
-// for a while and then given back: memory, or a turn on the processor. It is fair
-// queueing over what each has used: the least use goes first.
+// Package fairshare implements fair queueing for a resource that is held and then
+// released, such as memory or CPU slots. The waiter with the lowest usage goes first.
 //
-// Use is what was held multiplied by the time, and fades: what somebody used ten
-// seconds ago counts a third. So nobody is punished for having had the resource
-// while nobody else wanted it, and nobody saves up for later.
+// Usage is the amount held multiplied by time, and decays to about a third in ten
+// seconds. Using an uncontended resource therefore has no lasting penalty, and idle
+// time earns no credit.
 //
-// It is pure: no clock, no goroutine, no lock. Times come in with each call, so
-// that the executor and a simulator run the same code.
+// The package has no clock, goroutines or locks. Callers pass in the time, so the
+// executor and the simulator can run the same code.
 package fairshare
 
 import (
@@ -17,47 +16,47 @@ import (
 )
 
 const (
-	// memory is how fast use fades: to a third in this time.
+	// decayTime is the time constant of the exponential decay of usage.
 	memory = 10 * time.Second
-	// wantsFor is how long a wish counts that is not renewed.
+	// requestTTL is how long a request lasts unless it is renewed.
 	wantsFor = time.Second
-	// negligible use is forgotten. What is held is counted in bytes or in turns, and
-	// both count as nothing after some minutes.
+	// negligible is the usage below which an account is dropped. Usage in either bytes
+	// or slots reaches it within minutes.
 	negligible = 1e-3
 )
 
-// Shares keeps the accounts of those who hold or want a resource. The zero value
-// is ready for use.
+// Shares tracks the holders of a resource and its waiters. The zero value is ready to
+// use.
 type Shares[K comparable] struct {
 	accounts map[K]*account
 	arrivals uint64
 }
 
-// account is one holder's.
+// account is the state of one key.
 type account struct {
 	held float64
-	used float64   // held × seconds, faded, as of at
+	used float64   // decayed held × seconds
 	at   time.Time // when used was computed
 
-	wants   float64   // 0 for nothing
-	arrival uint64    // orders those of equal use
-	until   time.Time // when the wish lapses
+	wants   float64   // amount requested, or 0
+	arrival uint64    // breaks ties in arrival order
+	until   time.Time // when the request expires
 }
 
-// settle brings the use up to now.
+// update advances the usage to now.
 func (a *account) settle(now time.Time) {
 	dt := now.Sub(a.at).Seconds()
 	if dt <= 0 {
 		return
 	}
-	// The integral of what was held meanwhile, fading, beside the faded old use.
+	// Decay the old usage and add the decayed integral of the amount held.
 	fade := math.Exp(-dt / memory.Seconds())
 	a.used = a.used*fade + a.held*memory.Seconds()*(1-fade)
 	a.at = now
 }
 
-// weight is the use so far, and what is held as if for the fading time: a holder
-// of much is ahead of one of little, even before either has used it.
+// weight returns past usage plus the steady-state usage of holding held+more. A large
+// holder thus ranks as heavier before its usage has accumulated.
 func (a *account) weight(more float64) float64 {
 	return a.used + (a.held+more)*memory.Seconds()
 }
@@ -75,14 +74,14 @@ func (s *Shares[K]) account(k K, now time.Time) *account {
 	return a
 }
 
-// Hold adds n to what k holds; a negative n gives back.
+// Hold adds n to the amount that k holds. A negative n releases.
 func (s *Shares[K]) Hold(k K, n float64, now time.Time) {
 	a := s.account(k, now)
 	a.held = max(0, a.held+n)
 }
 
-// Want says that k waits for n. It has to be renewed every second, which keeps
-// the place; a wish of 0 is none.
+// Want records that k is waiting for n, or cancels its request if n is 0. Renew the
+// request every second to keep its place.
 func (s *Shares[K]) Want(k K, n float64, now time.Time) {
 	a := s.account(k, now)
 	if n > 0 && !a.wanting(now) {
@@ -94,7 +93,7 @@ func (s *Shares[K]) Want(k K, n float64, now time.Time) {
 
 func (a *account) wanting(now time.Time) bool { return a.wants > 0 && now.Before(a.until) }
 
-// Waiting counts those whose wish counts now.
+// Waiting returns the number of active requests.
 func (s *Shares[K]) Waiting(now time.Time) (n int) {
 	for _, a := range s.accounts {
 		if a.wanting(now) {
@@ -104,8 +103,7 @@ func (s *Shares[K]) Waiting(now time.Time) (n int) {
 	return n
 }
 
-// Forget drops the accounts without holdings, wishes and use. It is to be called
-// now and then.
+// Forget drops accounts with no holdings, requests or usage. Call it periodically.
 func (s *Shares[K]) Forget(now time.Time) {
 	for k, a := range s.accounts {
 		if a.settle(now); a.held == 0 && a.used < negligible && !a.wanting(now) {
@@ -114,8 +112,8 @@ func (s *Shares[K]) Forget(now time.Time) {
 	}
 }
 
-// Least returns which of the candidates has used and holds the least, the first
-// among equals. It reports false when there are none.
+// Least returns the candidate with the lowest weight, or the first of equals. It
+// returns false if there are no candidates.
 func (s *Shares[K]) Least(candidates iter.Seq[K], now time.Time) (least K, ok bool) {
 	lowest := math.Inf(1)
 	for k := range candidates {
@@ -126,9 +124,9 @@ func (s *Shares[K]) Least(candidates iter.Seq[K], now time.Time) (least K, ok bo
 	return least, ok
 }
 
-// First returns who is next of those who wait, and for how much: who has used and
-// holds the least, with what it wants. Among equals the first to come is. What is
-// wanted is 0 when nobody waits.
+// First returns the next waiter and the amount it wants, which is 0 if there is none.
+// The next waiter has the lowest weight including its request, with ties broken by
+// arrival.
 func (s *Shares[K]) First(now time.Time) (first K, wants float64) {
 	best := s.first(now, nil)
 	for k, a := range s.accounts {
@@ -139,7 +137,7 @@ func (s *Shares[K]) First(now time.Time) (first K, wants float64) {
 	return first, 0
 }
 
-// first is First without but.
+// first is like First but skips one account.
 func (s *Shares[K]) first(now time.Time, but *account) *account {
 	var best *account
 	for _, a := range s.accounts {
@@ -155,7 +153,7 @@ func (s *Shares[K]) first(now time.Time, but *account) *account {
 	return best
 }
 
-// compare orders two who want, by what they would have then.
+// compare orders two waiters by their weight if their requests were granted.
 func compare(a, b *account) float64 {
 	if b == nil {
 		return -1
@@ -163,8 +161,8 @@ func compare(a, b *account) float64 {
 	return a.weight(a.wants) - b.weight(b.wants)
 }
 
-// Before tells whether k may take n now: nobody waits, or all who do would have
-// more then, or as much and have come later.
+// Before reports whether k may take n now, which is the case if it ranks ahead of every
+// other waiter.
 func (s *Shares[K]) Before(k K, n float64, now time.Time) bool {
 	a := s.account(k, now)
 	w := s.first(now, a)
@@ -175,8 +173,8 @@ func (s *Shares[K]) Before(k K, n float64, now time.Time) bool {
 	return d < 0 || d == 0 && a.wanting(now) && a.arrival < w.arrival
 }
 
-// Yields tells whether k should give n of what it holds to the first who waits:
-// who would still not be ahead of k if it had what it wants.
+// Yields reports whether k should release some of the resource. It should if the first
+// waiter, even with its request granted, would not outweigh k.
 func (s *Shares[K]) Yields(k K, now time.Time) bool {
 	a := s.account(k, now)
 	w := s.first(now, a)

@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 )
 
-// SyncDir returns when the names in a directory are on disk, so that a file that was made,
-// renamed or removed there still is after a crash. What the files hold is synced by itself.
+// SyncDir flushes a directory's entries to disk, so that creations, renames and
+// removals survive a crash. File contents must be synced separately.
 func SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err == nil {

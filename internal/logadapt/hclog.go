@@ -1,6 +1,5 @@
-// Package logadapt lets libraries that log through hclog or the standard logger
-// write into the daemon's zerolog, so that one process has one format. It filters
-// by the level of the zerolog.Logger it is given and knows no level of its own.
+// Package logadapt routes hclog and standard library logging into zerolog, so that the
+// process has one log format. The zerolog.Logger determines the level.
 package logadapt
 
 import (
@@ -16,11 +15,11 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// HCLog is an hclog.Logger over a zerolog.Logger. Make one with NewHCLog. It is
-// immutable but for its level, and safe for concurrent use.
+// HCLog adapts a zerolog.Logger to hclog.Logger. Create one with NewHCLog. It is safe
+// for concurrent use.
 type HCLog struct {
 	base zerolog.Logger // without implied fields
-	out  zerolog.Logger // with them
+	out  zerolog.Logger // with implied fields
 	name string
 	args []any
 	damp *repeatFilter // shared by everything derived from one NewHCLog
@@ -28,9 +27,8 @@ type HCLog struct {
 
 var _ hclog.Logger = (*HCLog)(nil)
 
-// NewHCLog returns a logger whose events carry the field library=name. Of
-// messages that repeat for one peer it writes the first three and then one in
-// thirty seconds.
+// NewHCLog returns a logger that adds the field library=name. A message that repeats
+// for the same peer is logged three times, then once every thirty seconds.
 func NewHCLog(base zerolog.Logger, name string) *HCLog {
 	return build(base, name, nil, &repeatFilter{})
 }
@@ -112,7 +110,7 @@ func (l *HCLog) Named(name string) hclog.Logger {
 // ResetNamed implements hclog.Logger.
 func (l *HCLog) ResetNamed(name string) hclog.Logger { return build(l.base, name, l.args, l.damp) }
 
-// SetLevel implements hclog.Logger and does nothing: the daemon's level counts.
+// SetLevel implements hclog.Logger. It does nothing, because the daemon sets the level.
 func (l *HCLog) SetLevel(hclog.Level) {}
 
 // GetLevel implements hclog.Logger.
@@ -128,8 +126,8 @@ func (l *HCLog) StandardWriter(*hclog.StandardLoggerOptions) io.Writer {
 	return &lineWriter{out: l.out}
 }
 
-// fields turns hclog's alternating keys and values into a map. The key "error"
-// becomes "err", as the whole daemon calls it.
+// fields converts hclog's alternating keys and values to a map. It renames "error" to
+// "err" to match the rest of the daemon.
 func fields(args []any) map[string]any {
 	if len(args) == 0 {
 		return nil
@@ -153,8 +151,8 @@ func fields(args []any) map[string]any {
 	return m
 }
 
-// render makes a value readable in JSON: hclog's lazy formats, errors and
-// durations print as text, everything else as it is.
+// render converts lazy formats, errors and Stringers to text, so that they are readable
+// in JSON.
 func render(v any) any {
 	switch v := v.(type) {
 	case hclog.Format:
@@ -208,21 +206,22 @@ func toHCLog(level zerolog.Level) hclog.Level {
 }
 
 const (
-	// dampFirst messages of a kind pass, and after them one in dampEvery: a peer
-	// that is gone is logged when it goes and now and then, not on each retry.
+	// The first dampFirst repeats of a message are logged, then one per dampEvery, so
+	// that a dead peer is not logged on every retry.
 	dampFirst = 3
 	dampEvery = 30 * time.Second
-	// dampKinds bounds what is remembered; beyond it everything starts anew.
+	// dampKinds limits the distinct messages tracked. The filter resets when it is
+	// reached.
 	dampKinds = 1024
 )
 
-// repeatFilter thins out what a library repeats. Safe for concurrent use.
+// repeatFilter rate-limits repeated messages. It is safe for concurrent use.
 type repeatFilter struct {
 	mu    sync.Mutex
-	kinds map[string]*rate.Sometimes // guarded by mu; message and peer
+	kinds map[string]*rate.Sometimes // keyed by message and peer; guarded by mu
 }
 
-// pass reports whether a message is to be logged.
+// allow reports whether a message should be logged.
 func (d *repeatFilter) pass(msg string, args []any) bool {
 	kind := msg
 	for i := 0; i+1 < len(args); i += 2 {

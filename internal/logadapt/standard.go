@@ -31,8 +31,7 @@ func (w *lineWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// parseLine splits a level such as "[WARN] " or "[ERR]" off a line, also behind
-// the name of the library and a colon, as in "[DEBUG] memberlist: Stream …".
+// parseLine splits a leading level from a line such as "[DEBUG] memberlist: Stream …".
 func parseLine(line string) (zerolog.Level, string) {
 	line = strings.TrimSpace(line)
 	rest, ok := strings.CutPrefix(line, "[")

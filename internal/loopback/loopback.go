@@ -1,9 +1,8 @@
-// Package loopback gives tests addresses on loopback that stay theirs.
+// Package loopback reserves loopback ports for tests.
 //
-// Listening on port 0 and closing again does not: the port is one of those that the
-// kernel hands to outgoing connections and to others who listen on port 0, and by the
-// time that a test listens there it may be taken. The addresses of this package lie
-// below those, and a lock keeps them apart between the test binaries of a machine.
+// Listening on port 0 and closing the listener is racy, because the kernel can reassign
+// the port before the test binds it. This package uses ports below the ephemeral range,
+// with a lock per port that is shared by all test binaries on the machine.
 package loopback
 
 import (
@@ -14,20 +13,20 @@ import (
 	"testing"
 )
 
-// The ports that are handed out. Linux begins its own at 32768.
+// The range of ports to use. Linux's ephemeral range starts at 32768.
 const (
 	firstPort = 16000
 	lastPort  = 31999
 )
 
-// next is the port that is tried next. Binaries begin at different ones.
+// next is the port to try next. Each binary starts at a random one.
 var next = struct {
 	sync.Mutex
 	port int
 }{port: firstPort + rand.IntN(lastPort-firstPort)}
 
-// Address returns HOST:PORT on loopback that nobody listens on, for TCP and UDP. It is
-// the test's until it ends.
+// Address returns a loopback host:port that is free for both TCP and UDP. It stays
+// reserved until the test ends.
 func Address(t testing.TB) string {
 	t.Helper()
 	next.Lock()
@@ -38,7 +37,7 @@ func Address(t testing.TB) string {
 		}
 		lock, err := net.Listen("unix", fmt.Sprintf("@covey-test-port-%d", next.port))
 		if err != nil {
-			continue // another test's
+			continue // reserved by another test
 		}
 		address := fmt.Sprintf("127.0.0.1:%d", next.port)
 		if !free(address) {
@@ -52,7 +51,7 @@ func Address(t testing.TB) string {
 	return ""
 }
 
-// free tells whether nobody listens on the address.
+// free reports whether address can be bound.
 func free(address string) bool {
 	tcp, err := net.Listen("tcp", address)
 	if err != nil {

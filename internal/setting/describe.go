@@ -86,7 +86,7 @@ func (s Setting) FileSchema() Schema {
 func Suggest(word string, known []string) string {
 	plain := func(s string) string { return strings.NewReplacer("_", "", "-", "").Replace(strings.ToLower(s)) }
 	if len(word) > 100 {
-		word = word[:100] // nothing that long is near to anything
+		word = word[:100] // limit the cost; no known word is this long
 	}
 	best, least := "", 1+len(word)/3
 	for _, k := range known {
@@ -100,8 +100,8 @@ func Suggest(word string, known []string) string {
 	return "; choose from " + strings.Join(known, ", ")
 }
 
-// distance counts the letters to insert, delete or change between two words, and
-// neighbours to swap.
+// distance returns the edit distance between a and b, counting a transposition as one
+// edit.
 func distance(a, b string) int {
 	rows := make([][]int, len(a)+1)
 	for i := range rows {

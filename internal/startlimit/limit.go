@@ -1,9 +1,8 @@
-// Package startlimit says how many instances may be starting at once on a node: as many
-// as its processors have room for, which it measures instead of counting. A start
-// that waits for a disk or for another service leaves the processors free, and a
-// node whose processors are busy with calls has no room for starts.
+// Package startlimit adapts the number of concurrent instance starts on a node to the
+// measured CPU pressure. A fixed limit would be too low when starts wait on I/O, and
+// too high when calls already occupy the CPUs.
 //
-// Limit is pure; Pressure reads the kernel.
+// Limit is pure logic. Pressure reads measurements from the kernel.
 package startlimit
 
 import (
@@ -15,37 +14,35 @@ import (
 )
 
 const (
-	// easy and crowded are the pressures below which the limit rises and above which
-	// it falls. Between them it stays, so that it does not swing.
+	// The limit rises below lowPressure and falls above highPressure. The gap between
+	// them prevents oscillation.
 	easy, crowded = 0.4, 0.8
-	// most is how far the limit may rise above what it is without measurements.
-	// It is bounded since starts also take memory, descriptors and locks of the
-	// kernel, which no pressure tells.
+	// maxFactor caps the limit as a multiple of its base. Starts also use memory,
+	// descriptors and kernel locks, which CPU pressure does not reflect.
 	most = 8
-	// stale is how old a measurement may be to be believed.
+	// stale is the age after which a measurement is ignored.
 	stale = 2 * time.Second
 )
 
-// Limit is the number of starts at once. It rises by one for each measurement of
-// easy processors while starts wait, and falls by a quarter for each of crowded
-// ones: slowly up, quickly down, as TCP does.
+// Limit is the number of concurrent starts allowed. Like TCP's congestion window it
+// uses additive increase and multiplicative decrease: plus one under low pressure while
+// starts are waiting, and minus a quarter under high pressure.
 type Limit struct {
 	base  int
 	limit int
-	at    time.Time // of the newest measurement
+	at    time.Time // time of the latest measurement
 }
 
-// NewLimit returns a limit that is base as long as nothing is measured.
+// NewLimit returns a limit that equals base until there are measurements.
 func NewLimit(base int) Limit { return Limit{base: max(base, 1), limit: max(base, 1)} }
 
-// Observe takes a measurement of the time since the last one: the part of it for
-// which something that could have run had to wait for a processor, from 0 to 1.
-// wanted tells that starts waited for the limit; without that it does not rise.
+// Observe records the CPU pressure, from 0 to 1, since the last call. wanted means that
+// starts had to wait for the limit; otherwise it does not rise above base.
 func (l *Limit) Observe(pressure float64, wanted bool, now time.Time) {
 	l.at = now
 	switch {
 	case pressure > crowded:
-		// At half of base calls still get their instances while others run.
+		// Keep at least half of base, so that instances still start under load.
 		l.limit = max(l.limit*3/4, (l.base+1)/2)
 	case pressure < easy && wanted:
 		l.limit = min(l.limit+1, l.base*most)
@@ -54,7 +51,7 @@ func (l *Limit) Observe(pressure float64, wanted bool, now time.Time) {
 	}
 }
 
-// Now returns the limit, which is base again when measurements have stopped.
+// Now returns the current limit. It reverts to base if measurements have stopped.
 func (l *Limit) Now(now time.Time) int {
 	if now.Sub(l.at) > stale {
 		l.limit = l.base
@@ -62,27 +59,26 @@ func (l *Limit) Now(now time.Time) int {
 	return l.limit
 }
 
-// Pressure measures how contended this machine's processors are. The zero value
-// is not usable; see NewPressure. It is for one goroutine.
+// Pressure measures CPU contention. Create one with NewPressure. It is not safe for
+// concurrent use.
 type Pressure struct {
 	proc  string
 	procs int
 
-	total time.Duration // stalled, at the last reading
+	total time.Duration // total stall time at the last reading
 	at    time.Time     // zero before the first reading
 }
 
-// NewPressure measures with the files of proc, normally /proc, for that many
-// processors.
+// NewPressure returns a Pressure that reads from proc, normally /proc, on a machine
+// with procs CPUs.
 func NewPressure(proc string, procs int) *Pressure {
 	return &Pressure{proc: proc, procs: max(procs, 1)}
 }
 
-// Measure returns the part of the time since the last call in which something
-// that could have run had to wait for a processor. Where the kernel does not
-// count that (pressure stall information is off), it is estimated from how much
-// more could run just now than there are processors. It reports false when neither
-// is known, and for the first call of the former.
+// Measure returns the fraction of time since the last call during which a runnable task
+// waited for a CPU. Without pressure stall information (PSI), it estimates this from
+// the current number of runnable tasks. It returns false for the first PSI reading, or
+// if neither source is available.
 func (p *Pressure) Measure(now time.Time) (float64, bool) {
 	total, ok := p.stalled()
 	if !ok {
@@ -96,8 +92,8 @@ func (p *Pressure) Measure(now time.Time) (float64, bool) {
 	return clamp(float64(total-before) / float64(now.Sub(at))), true
 }
 
-// stalled reads how long ever something had to wait for a processor:
-// "some avg10=0.00 avg60=0.00 avg300=0.00 total=MICROSECONDS".
+// stalled parses the total CPU stall time from "some avg10=0.00 avg60=0.00 avg300=0.00
+// total=MICROSECONDS".
 func (p *Pressure) stalled() (time.Duration, bool) {
 	text, err := os.ReadFile(filepath.Join(p.proc, "pressure", "cpu"))
 	if err != nil {
@@ -112,8 +108,8 @@ func (p *Pressure) stalled() (time.Duration, bool) {
 	return time.Duration(us) * time.Microsecond, err == nil
 }
 
-// crowd reads the fourth field of loadavg, "RUNNABLE/ALL". As many waiting as
-// running counts as full pressure.
+// fromLoadavg estimates pressure from loadavg's fourth field, "RUNNABLE/ALL". Two
+// runnable tasks per CPU count as full pressure.
 func (p *Pressure) crowd() (float64, bool) {
 	text, err := os.ReadFile(filepath.Join(p.proc, "loadavg"))
 	if err != nil {

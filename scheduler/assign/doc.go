@@ -1,35 +1,30 @@
-// Package assign is the leader's part of placement: it decides how the
-// cluster-wide max, queue and min of a version are cut into shares per node.
+// Package assign is the leader's part of placement. It divides a version's cluster-wide
+// max, queue and min into per-node shares.
 //
-// Plan is a pure function from a view, the nodes' liveness and a time to
-// changes. Loop wakes it under leadership, batches its changes and proposes
-// them; the state machine checks each again, because the state has moved since.
-// Planning twice without a change between changes nothing, so the leader writes
-// only when something must change.
+// Plan is a pure function of a view, node liveness and the time. Loop runs it on the
+// leader and proposes the changes in batches. The state machine revalidates each one,
+// because the state may have changed. Plan is idempotent, so the leader writes only
+// when necessary.
 //
 // # Rules
 //
-//   - A version with a max gets places on live, eligible members that do not
-//     drain. Shares of max sum to max, shares of queue to queue, and follow each
-//     other.
-//   - A version without a max may run on every eligible node. Only if an alias
-//     names it and it has a min is there an assignment, for its provisioned
-//     instances.
-//   - What is provisioned is the greatest of min and the windows that are open, by
-//     the leader's wall clock.
-//   - A version that no alias names has nothing provisioned: an old version must
-//     not keep instances warm for ever.
-//   - Reserved concurrency is cut evenly over the live members that may run the
-//     function. What is taken from one is granted anew when it says that it uses it no
-//     more, or when nothing of it can run any more: see ReserveLease.
-//   - A member that the leader has not heard of for 15 s loses its shares. If
-//     that would leave none, the shares stay where they are: nobody could use
-//     them elsewhere.
+//   - A version with a max gets shares on live, eligible members that are not draining.
+//     The shares add up to its max and its queue size, in the same proportions.
+//   - A version without a max may run on every eligible node. It has an assignment only
+//     for provisioned instances.
+//   - The provisioned count is the largest of min and any windows that are open
+//     according to the leader's clock.
+//   - A version without an alias has no provisioned instances, so old versions do not
+//     stay warm forever.
+//   - Reserved concurrency is split evenly among the live members that may run the
+//     function. Capacity taken from a node is reassigned once the node confirms its
+//     release, or once its calls must have finished; see ReserveLease.
+//   - A member that the leader has not heard from for 15s loses its shares, unless no
+//     other member could take them.
 //
-// # What it does not promise
+// # Limitations
 //
-// Shares of max and queue are no leases. A node that is cut off goes on with the share that it
-// knows, and a draining node finishes what it has begun, so a version may pass
-// its max until they hear of the change. Shares are even: they do not weigh a
-// node's size or load.
+// Shares of max and queue are not leases. A partitioned node keeps using its last known
+// share and a draining node finishes its calls, so a version can temporarily exceed its
+// max. Shares are not weighted by node size or load.
 package assign

@@ -16,19 +16,18 @@ import (
 )
 
 const (
-	// tick is how often the loop looks for nodes that fell silent.
+	// tick is how often the loop checks for unreachable nodes.
 	tick = time.Second
-	// settle lets a burst of changes (a deploy and its alias, nodes of a rack
-	// that join) become one plan.
+	// debounce coalesces a burst of changes, such as several nodes joining, into one
+	// plan.
 	settle = 50 * time.Millisecond
-	// proposeTimeout is above an election; a proposal that is lost is planned
-	// again.
+	// proposeTimeout is longer than an election. A lost proposal is planned again.
 	proposeTimeout = 5 * time.Second
-	// backoffMax bounds the pause after proposals that fail in a row.
+	// backoffMax caps the backoff after failed proposals.
 	backoffMax = 10 * time.Second
 )
 
-// Cluster is what the loop needs of the control plane. All of it is safe for
+// Cluster is the part of the control plane that the loop uses. It must be safe for
 // concurrent use.
 type Cluster interface {
 	View() *state.View
@@ -37,19 +36,19 @@ type Cluster interface {
 	Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.Result, error)
 }
 
-// Config has no optional fields but Settled and Registerer.
+// Config configures a Loop. Only Settled and Registerer are optional.
 type Config struct {
 	Cluster Cluster
-	// Self is the node that runs the loop, which is never silent to itself.
+	// Self is the node running the loop. It always counts as reachable.
 	Self state.NodeID
-	// Contacts returns when this node itself last heard from each member, as
-	// time.Now of this process. Members may be missing. It must not block.
+	// Contacts returns the local time at which this node last heard directly from each
+	// member. It may omit members and must not block.
 	Contacts func() map[state.NodeID]time.Time
-	// Settled reports that a node itself gave up what is withheld from it of a
-	// function's reserved concurrency since an index. With nil only time settles that.
+	// Settled reports whether a node has confirmed releasing the reserved concurrency
+	// taken from it at index since. If it is nil, the loop waits for the timeout.
 	Settled func(fn state.FunctionKey, node state.NodeID, since state.Index) bool
 	Logger  zerolog.Logger
-	// Registerer gets the loop's metrics; nil keeps them to itself.
+	// Registerer registers the metrics. It may be nil.
 	Registerer prometheus.Registerer
 }
 
@@ -68,14 +67,14 @@ func (c Config) Validate() error {
 	return errors.Join(errs...)
 }
 
-// Loop plans and proposes while this node leads.
+// Loop plans and proposes assignments while this node is the leader.
 type Loop struct {
 	cfg     Config
 	log     zerolog.Logger
 	metrics *metrics
 }
 
-// New checks the configuration. It starts nothing.
+// New validates cfg and returns a Loop. Call Run to start it.
 func New(cfg Config) (*Loop, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("assignment loop: %w", err)
@@ -90,21 +89,21 @@ func New(cfg Config) (*Loop, error) {
 	return &Loop{cfg: cfg, log: cfg.Logger.With().Str("component", "assign").Logger(), metrics: m}, nil
 }
 
-// Run plans until the context ends, which is when leadership does. It may run
-// again after it returned; each run gives every member 15 s to be heard from, as
-// a new leader has heard from nobody yet.
+// Run plans until ctx is done, which should coincide with losing leadership. It may be
+// called again afterward. A new leader has no contact history, so each run gives every
+// member a 15s grace period.
 func (l *Loop) Run(ctx context.Context) {
 	r := &run{Loop: l, first: make(map[state.NodeID]time.Time), waits: waits{said: l.cfg.Settled}}
 	timer := time.NewTimer(tick)
 	defer timer.Stop()
 	failures := 0
 	for ctx.Err() == nil {
-		// The channel is taken before the view, or a view between would be missed.
+		// Get the channel before the view, or a change in between would be missed.
 		changed, pause := l.cfg.Cluster.Changed(), tick
 		began := time.Now()
 		err := r.once(ctx)
-		// A plan of a large cluster costs tens of milliseconds: under constant
-		// writes planning takes a tenth of a core, not all of it.
+		// Planning a large cluster takes tens of milliseconds. Limit it to a tenth of a
+		// core under constant writes.
 		rest := min(max(settle, 9*time.Since(began)), tick)
 		switch {
 		case err == nil:
@@ -115,7 +114,7 @@ func (l *Loop) Run(ctx context.Context) {
 			failures++
 			changed, pause = nil, backoff.Delay(tick/5, backoffMax, failures-1)
 			if failures == 1 {
-				l.log.Warn().Err(err).Msg("assignments were not written, trying again")
+				l.log.Warn().Err(err).Msg("failed to write assignments, retrying")
 			}
 		}
 		timer.Reset(pause)
@@ -132,26 +131,26 @@ func (l *Loop) Run(ctx context.Context) {
 	}
 }
 
-// errSkipped means that the state moved between plan and apply.
-var errSkipped = errors.New("some assignments no longer held when they were applied")
+// errSkipped means that the state changed between planning and applying.
+var errSkipped = errors.New("some assignments were stale when applied")
 
-// run is one term of leadership. It belongs to one goroutine.
+// run is the state of one term as leader. It is used by a single goroutine.
 type run struct {
 	*Loop
-	// first holds when this run saw each member at first.
+	// first records when this run first saw each member.
 	first map[state.NodeID]time.Time
 	waits waits
-	// planned and silent are what the last finished plan was made of; while
-	// neither differs there is nothing to plan.
+	// planned and unreachable are the inputs of the last completed plan. Planning is
+	// skipped while they are unchanged.
 	planned *state.View
 	silent  []state.NodeID
-	// windowed says that the plan holds for its minute only: windows open and close
-	// with the minute.
+	// windowed means that the plan depends on time windows and must be redone every
+	// minute.
 	windowed bool
 	minute   time.Time
 }
 
-// once plans, if anything is new, and proposes.
+// once computes and proposes a plan if any input has changed.
 func (r *run) once(ctx context.Context) error {
 	view, now := r.cfg.Cluster.View(), time.Now()
 	live := r.liveness(view, now)
@@ -185,7 +184,7 @@ func (r *run) once(ctx context.Context) error {
 	return nil
 }
 
-// silentOf lists the silent members in the view's order.
+// unreachableMembers returns the unreachable members, sorted by ID.
 func silentOf(view *state.View, live map[state.NodeID]Liveness, now time.Time) []state.NodeID {
 	var ids []state.NodeID
 	for _, m := range view.Members() {
@@ -212,8 +211,8 @@ func (l *Loop) propose(ctx context.Context, cmd *clusterpb.Command) error {
 	return nil
 }
 
-// liveness joins what was heard with when this run first saw a member, and
-// forgets members that are gone.
+// liveness returns each member's last contact, which is no earlier than when this run
+// first saw it. It forgets removed members.
 func (r *run) liveness(view *state.View, now time.Time) map[state.NodeID]Liveness {
 	contacts := r.cfg.Contacts()
 	live := make(map[state.NodeID]Liveness, view.MemberCount())
@@ -238,7 +237,7 @@ func (r *run) liveness(view *state.View, now time.Time) map[state.NodeID]Livenes
 	return live
 }
 
-// metrics count what the loop did since this daemon started.
+// metrics holds the loop's counters.
 type metrics struct {
 	plans, changes, shares, failures prometheus.Counter
 }
@@ -248,10 +247,10 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 		return prometheus.NewCounter(prometheus.CounterOpts{Namespace: "covey", Subsystem: "assign", Name: name, Help: help})
 	}
 	m := &metrics{
-		plans:    counter("plans_total", "Plans made while this node led."),
-		changes:  counter("changes_total", "Assignments put or dropped."),
+		plans:    counter("plans_total", "Plans computed while this node was the leader."),
+		changes:  counter("changes_total", "Assignments written or deleted."),
 		shares:   counter("reservation_changes_total", "Functions whose shares of reserved concurrency were changed."),
-		failures: counter("failures_total", "Proposals of assignments that failed or were outdated."),
+		failures: counter("failures_total", "Assignment proposals that failed or were stale."),
 	}
 	if reg == nil {
 		return m, nil

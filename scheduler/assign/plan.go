@@ -8,28 +8,27 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// SilentAfter is how long the leader waits for a sign of life before it moves a
-// node's shares. Shorter, a busy or briefly cut off node would lose them for
-// nothing; longer, a dead node's part of max lies idle.
+// UnreachableAfter is how long the leader goes without contact before it moves a node's
+// shares. A shorter time would needlessly move the shares of a busy or briefly
+// partitioned node, and a longer one leaves a dead node's share unused.
 const SilentAfter = 15 * time.Second
 
-// Liveness is what the leader knows about a member.
+// Liveness is the leader's view of a member's health.
 type Liveness struct {
-	// LastContact is when the leader itself last heard from it, not when gossip
-	// said so. It carries a monotonic reading of the leader's clock.
+	// LastContact is when the leader last heard from the member directly, not through
+	// gossip. It has a monotonic clock reading.
 	LastContact time.Time
 }
 
-// Change is one step of a plan: an assignment to put, or one to drop.
+// Change replaces or drops one assignment.
 type Change struct {
 	Version state.VersionKey
 	// Put replaces the version's assignment; nil drops it.
 	Put *state.Assignment
 }
 
-// Plan returns what must change in the assignments, in order of versions. It is
-// deterministic and depends on its arguments alone. A member that live does not
-// name counts as silent.
+// Plan returns the required assignment changes, sorted by version. It is a pure
+// function. A member missing from live counts as unreachable.
 func Plan(view *state.View, live map[state.NodeID]Liveness, now time.Time) []Change {
 	p := planner{view: view}
 	for _, m := range view.Members() {
@@ -55,7 +54,7 @@ func Plan(view *state.View, live map[state.NodeID]Liveness, now time.Time) []Cha
 	return changes
 }
 
-// candidate is a member that does not drain.
+// candidate is a member that is not draining.
 type candidate struct {
 	*state.Member
 	silent bool
@@ -79,16 +78,16 @@ func (p *planner) version(v *state.Version, least int) (Change, bool) {
 	}
 	places := state.Split(v, p.nodes(v.Config, old), prev, least)
 	if len(places) == 0 {
-		// No place is what a missing assignment means for a version with a
-		// max; for one without it means everywhere, which is right as well.
+		// Drop the assignment. The version then runs nowhere if it has a max, and
+		// everywhere otherwise.
 		return Change{Version: v.Key}, old != nil
 	}
 	next := &state.Assignment{Version: v.Key, Everywhere: !limited, Places: places}
 	return Change{Version: v.Key, Put: next}, old == nil || !old.Equal(next)
 }
 
-// nodes returns the members that share a version: the live ones that are able
-// to run it, else the silent ones among them that hold a share already.
+// nodes returns the live, eligible members. If there are none, it returns the
+// unreachable ones that already have a share.
 func (p *planner) nodes(cfg *clusterpb.VersionConfig, old *state.Assignment) []state.NodeID {
 	var live, holders []state.NodeID
 	for _, m := range p.members {
@@ -111,11 +110,11 @@ func (p *planner) nodes(cfg *clusterpb.VersionConfig, old *state.Assignment) []s
 	return holders
 }
 
-// zones finds time zones, each once.
+// zones caches time zones.
 type zones map[string]*time.Location
 
-// of returns a zone. One that this release does not know is UTC: a deploy refuses it,
-// so that it comes from a newer database.
+// of returns the named zone, or UTC if it is unknown. Deploys validate zones, so an
+// unknown one must come from a newer time zone database.
 func (z zones) of(name string) *time.Location {
 	if loc, ok := z[name]; ok {
 		return loc
@@ -128,8 +127,8 @@ func (z zones) of(name string) *time.Location {
 	return loc
 }
 
-// provisionedAt is how many instances of a version are kept warm at a time: the
-// greatest of min and the windows that are open.
+// provisionedAt returns how many instances to keep warm at time now: the largest of min
+// and the open windows.
 func provisionedAt(cfg *clusterpb.VersionConfig, now time.Time, z zones) int {
 	most := cfg.GetMin()
 	for _, w := range cfg.GetProvisioned() {
@@ -140,8 +139,8 @@ func provisionedAt(cfg *clusterpb.VersionConfig, now time.Time, z zones) int {
 	return int(most)
 }
 
-// open reports whether a window is open at a local time. Clocks that are set forward
-// or back move its ends with them, as they move the people it is for.
+// open reports whether a window is open at a local time. Windows follow daylight saving
+// changes.
 func open(w *clusterpb.Provision, at time.Time) bool {
 	minute := uint32(at.Hour()*60 + at.Minute())
 	begins := func(day time.Weekday) bool { return w.GetDays() == 0 || w.GetDays()&(1<<day) != 0 }
@@ -152,12 +151,12 @@ func open(w *clusterpb.Provision, at time.Time) bool {
 		return today
 	case from < to:
 		return today && from <= minute && minute < to
-	default: // over midnight
+	default: // spans midnight
 		return (today && minute >= from) || (begins((at.Weekday()+6)%7) && minute < to)
 	}
 }
 
-// windowed reports whether what is kept warm depends on the time of the week.
+// windowed reports whether any aliased version has provisioning windows.
 func windowed(view *state.View) bool {
 	for _, f := range view.Functions("") {
 		for _, v := range f.Versions {
@@ -170,14 +169,14 @@ func windowed(view *state.View) bool {
 }
 
 const (
-	// batchChanges and batchPlaces bound one command to about a megabyte, so
-	// that a plan of a large cluster does not stall other writes behind it.
+	// batchChanges and batchPlaces limit a command to about a megabyte, so that a large
+	// plan does not stall other writes.
 	batchChanges = 512
 	batchPlaces  = 16_384
 )
 
-// Commands packs changes into as few commands as their bounds allow, in order.
-// The proposer fills in level, time and id.
+// Commands packs changes, in order, into as few commands as the limits allow. The
+// proposer fills in the level, time and ID.
 func Commands(changes []Change) []*clusterpb.Command {
 	var cmds []*clusterpb.Command
 	var op *clusterpb.PutAssignments

@@ -8,29 +8,29 @@ import (
 )
 
 const (
-	// ReserveLease is how long after it last knew the leader's state a node may begin
-	// executions of a function with reserved concurrency. Shorter, an election would
-	// stop such functions; longer, the share of a node that died lies idle for longer.
+	// ReserveLease is how long a node may keep starting calls under reserved
+	// concurrency after it last confirmed the leader's state. A shorter lease would
+	// stall such functions during elections, and a longer one leaves a dead node's
+	// share unused for longer.
 	ReserveLease = 10 * time.Second
-	// reserveGrace is added to the time after which a share is free: a call that runs
-	// into its timeout is ended by force, which takes a moment.
+	// reserveGrace allows time to kill a timed-out call before its share is reassigned.
 	reserveGrace = 2 * time.Second
 )
 
-// ReservationChange is one step of a plan: shares of a function's reserved
-// concurrency that change.
+// ReservationChange lists changes to one function's shares of reserved concurrency.
 type ReservationChange struct {
 	Function state.FunctionKey
 	Shares   []state.ShareChange
 }
 
-// Settled reports whether what is withheld at a place is certainly in use no more.
+// Settled reports whether a node has definitely stopped using the capacity it is
+// releasing.
 type Settled func(fn *state.Reservation, place state.ReservedPlace) bool
 
-// PlanReservations returns what must change in the shares of reserved concurrency, in
-// order of functions. Shares are even over the live members that may run a function
-// under the view's assignments, as far as what is withheld allows. Without such a
-// member they stay where they are.
+// PlanReservations returns the required changes to reserved concurrency, sorted by
+// function. It spreads shares evenly over the live members that may run a function, as
+// far as releasing capacity allows. If there are no such members, the shares stay
+// unchanged.
 func PlanReservations(view *state.View, live map[state.NodeID]Liveness, now time.Time, settled Settled) []ReservationChange {
 	var members []*state.Member
 	var changes []ReservationChange
@@ -51,7 +51,8 @@ func PlanReservations(view *state.View, live map[state.NodeID]Liveness, now time
 	return changes
 }
 
-// liveMembers are those that do not drain and were heard from; never nil.
+// liveMembers returns the reachable members that are not draining. The result is never
+// nil.
 func liveMembers(view *state.View, live map[state.NodeID]Liveness, now time.Time) []*state.Member {
 	members := make([]*state.Member, 0, view.MemberCount())
 	for _, m := range view.Members() {
@@ -62,7 +63,7 @@ func liveMembers(view *state.View, live map[state.NodeID]Liveness, now time.Time
 	return members
 }
 
-// ReservationCommands packs changes into as few commands as their bounds allow.
+// ReservationCommands packs changes into as few commands as the limits allow.
 func ReservationCommands(changes []ReservationChange) []*clusterpb.Command {
 	var cmds []*clusterpb.Command
 	var op *clusterpb.PutReservations
@@ -82,24 +83,23 @@ func ReservationCommands(changes []ReservationChange) []*clusterpb.Command {
 	return cmds
 }
 
-// wait is a share that is withheld since an index, as this run of the loop knows it.
+// wait identifies capacity that a node is releasing.
 type wait struct {
 	function state.FunctionKey
 	node     state.NodeID
 	since    state.Index
 }
 
-// waits holds when this run saw each withheld share at first. The clock is this
-// process's and begins anew with each leader, so that no other machine's clock and no
-// change of leaders can make a wait shorter.
+// waits records when this run first saw each release. The timers are local and restart
+// with each leader, so neither clock skew nor an election can shorten a wait.
 type waits struct {
 	first map[wait]time.Time
-	// said reports that the node itself gave the share up.
+	// confirmed reports whether the node has confirmed the release.
 	said func(fn state.FunctionKey, node state.NodeID, since state.Index) bool
 }
 
-// observe notes what is withheld in a view, forgets what is no longer, and reports
-// whether any of it is settled.
+// observe updates the tracked releases from view and reports whether any of them is
+// settled.
 func (w *waits) observe(view *state.View, now time.Time) (due bool) {
 	seen := make(map[wait]time.Time)
 	for _, r := range view.Reservations() {
@@ -124,9 +124,8 @@ func (w *waits) observe(view *state.View, now time.Time) (due bool) {
 	return due
 }
 
-// settled is the rule of when a share may be granted anew: the node says that it uses
-// no more than it has now, or it may not have begun anything for so long that whatever
-// it began is over.
+// settled reports whether releasing capacity may be reassigned. Either the node has
+// confirmed the release, or its lease and any call started under it have expired.
 func (w *waits) settled(r *state.Reservation, p state.ReservedPlace, now time.Time) bool {
 	first, known := w.first[wait{r.Function, p.Node, p.Since}]
 	return known && (now.Sub(first) >= ReserveLease+r.Longest+reserveGrace || w.said(r.Function, p.Node, p.Since))

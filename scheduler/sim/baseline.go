@@ -8,14 +8,14 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// randomly sends each call to some node.
+// randomPolicy sends each call to a random node.
 type randomly struct{ plain }
 
 func newRandom(*Sim) (policy, error) { return randomly{}, nil }
 
 func (randomly) place(s *Sim, c *call) int32 { return s.any(c) }
 
-// any returns some node that was not tried yet.
+// any returns a random node that has not been tried.
 func (s *Sim) any(c *call) int32 {
 	for range 64 {
 		if n := int32(s.random.below(len(s.nodes))); s.mayTry(c, n) {
@@ -25,7 +25,7 @@ func (s *Sim) any(c *call) int32 {
 	return nowhere
 }
 
-// roundRobin goes round the nodes, each entry by itself from a place of its own.
+// roundRobin cycles through the nodes. Each entry node starts at a random position.
 type roundRobin struct {
 	plain
 	next []int32
@@ -50,7 +50,7 @@ func (p *roundRobin) place(s *Sim, c *call) int32 {
 	return nowhere
 }
 
-// twoChoices takes the less loaded of two random nodes, by gossip.
+// twoChoices picks the less loaded of two random nodes, using gossiped loads.
 type twoChoices struct{ plain }
 
 func newTwoChoices(*Sim) (policy, error) { return twoChoices{}, nil }
@@ -63,8 +63,8 @@ func (twoChoices) place(s *Sim, c *call) int32 {
 	return a
 }
 
-// leastLoaded takes the node that is the least loaded by gossip; ties are broken
-// at random, or all entries would agree on one.
+// leastLoaded picks the node with the lowest gossiped load. It breaks ties randomly, so
+// that entry nodes do not all pick the same one.
 type leastLoaded struct{ plain }
 
 func newLeastLoaded(*Sim) (policy, error) { return leastLoaded{}, nil }
@@ -83,11 +83,11 @@ func (leastLoaded) place(s *Sim, c *call) int32 {
 	return best
 }
 
-// homes orders the nodes for each function.
+// homes places calls by consistent hashing of the function.
 type homes struct {
 	plain
 	ring []homePoint
-	// bounded skips nodes whose load by gossip is over 1.25 times the mean.
+	// bounded skips nodes whose gossiped load exceeds 1.25 times the mean.
 	bounded bool
 }
 
@@ -115,26 +115,25 @@ func newHomes(s *Sim) *homes {
 	return p
 }
 
-// newHome is home-node hashing: a function's calls go to the node it hashes to,
-// and to the next ones when that refuses.
+// newHome returns the home-node policy. Calls go to the node that their function hashes
+// to, or to the next ones if it refuses.
 func newHome(s *Sim) (policy, error) { return newHomes(s), nil }
 
-// newBounded is consistent hashing with bounded loads.
+// newBounded returns a policy of consistent hashing with bounded loads.
 func newBounded(s *Sim) (policy, error) {
 	p := newHomes(s)
 	p.bounded = true
 	return p, nil
 }
 
-// accepts refuses as long as there are others to ask, so that the next home gets
-// the call.
+// accepts refuses when the CPUs are busy, unless this is the last attempt.
 func (p *homes) accepts(_ *Sim, n *node, c *call) bool {
 	return c.sends == maxSends || float64(len(n.jobs)) < n.cpus
 }
 
 func (p *homes) place(s *Sim, c *call) int32 {
 	if c.sends == maxSends-1 {
-		return s.any(c) // all its homes are busy: some node has to take it
+		return s.any(c) // all home nodes are busy, so pick any node
 	}
 	bound := int32(1 << 30)
 	if p.bounded {

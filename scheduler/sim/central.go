@@ -7,34 +7,34 @@ import (
 	"github.com/covey-dev/covey/scheduler"
 )
 
-// central is the bound: one queue that knows everything at once and whose messages are
-// free. Starts, memory and processors cost it what they cost everybody.
+// central is the ideal baseline: a single queue with perfect knowledge and free
+// messages. It pays the same as other policies for starts, memory and CPU.
 //
-// It binds late: a call begins where a slot and a processor are free, and else waits for
-// the first of them in the whole cluster. So nothing ever shares a processor, starts
-// included, and a start that is not worth its time delays nobody who is running.
+// It uses late binding. A call waits until a slot and a CPU are free anywhere in the
+// cluster. No CPU is ever shared, so even a needless start does not slow down running
+// calls.
 type central struct {
 	plain
-	// levels holds the nodes by their number of jobs, and position where each is.
+	// levels groups the nodes by job count. level and position locate each node in it.
 	levels   [][]int32
 	level    []int
 	position []int
 	fns      []centralFunction
-	waiting  []int32 // functions with calls in their queue
+	waiting  []int32 // functions with queued calls
 	serving  bool
 }
 
-// centralFunction is one function over all nodes.
+// centralFunction is one function's cluster-wide state.
 type centralFunction struct {
 	queue     callQueue
-	free      []*pool // with a free slot when they were added
+	free      []*pool // pools that had a free slot when added
 	listed    map[*pool]bool
 	instances int
 	starting  int
 	inFlight  int
-	waits     bool // it stands in central.waiting
+	waits     bool // listed in central.waiting
 	meanRun   int64
-	lost      int64 // what its calls waited since it got an instance
+	lost      int64 // total queueing time since the last start
 }
 
 func newCentral(s *Sim) (policy, error) {
@@ -52,11 +52,11 @@ func newCentral(s *Sim) (policy, error) {
 	return p, nil
 }
 
-// changed moves a node to the level of its jobs.
+// changed moves a node to the level for its job count.
 func (p *central) changed(_ *Sim, n *node) {
 	to := len(n.jobs)
 	if !n.up {
-		to = 1 << 12 // behind everybody
+		to = 1 << 12 // after all live nodes
 	}
 	from := p.level[n.id]
 	if from == to {
@@ -97,14 +97,14 @@ func (p *central) warmest(f *centralFunction) *pool {
 	return best
 }
 
-// coldest returns the least loaded node that has a processor free and memory for a
-// start: free if possible, else held by idle instances.
+// coldest returns the least loaded node with a free CPU and enough memory for a start.
+// It prefers free memory to evicting idle instances.
 func (p *central) coldest(s *Sim, memory int64) *node {
-	const most = 16 // nodes of a level that are looked at
+	const sampleSize = 16 // nodes examined per level
 	for _, list := range p.levels[:min(len(p.levels), s.cfg.CPUs)] {
 		var idle *node
 		offset := s.random.below(max(len(list), 1))
-		for i := range min(len(list), most) {
+		for i := range min(len(list), sampleSize) {
 			n := &s.nodes[list[(offset+i)%len(list)]]
 			if n.memory+memory <= n.budget {
 				return n
@@ -144,8 +144,7 @@ func (p *central) place(s *Sim, c *call) int32 {
 	return held
 }
 
-// worth tells whether another instance is worth its start, by the scheduler's own rule
-// applied to the cluster as if it were one node.
+// shouldStart applies scheduler.ShouldStart to the cluster as if it were one node.
 func (p *central) worth(s *Sim, fn int32) bool {
 	f, g := &p.fns[fn], &s.functions[fn]
 	return scheduler.ShouldStart(capacity.ScaleInput{
@@ -162,8 +161,8 @@ func (p *central) start(s *Sim, n *node, fn int32) bool {
 	return true
 }
 
-// fill gives the free processors of a node to waiting calls: the shortest run first that
-// has a slot there, and else to the start that most calls wait for.
+// fill assigns a node's free CPUs to queued calls. It prefers the shortest call with a
+// free slot there, and otherwise starts the most needed instance.
 func (p *central) fill(s *Sim, n *node) {
 	if p.serving {
 		return
@@ -172,7 +171,7 @@ func (p *central) fill(s *Sim, n *node) {
 	defer func() { p.serving = false }()
 	for idle(n) {
 		var run *pool
-		start, most := int32(-1), 0.0
+		start, bestGain := int32(-1), 0.0
 		for i := 0; i < len(p.waiting); i++ {
 			fn := p.waiting[i]
 			f := &p.fns[fn]
@@ -188,8 +187,8 @@ func (p *central) fill(s *Sim, n *node) {
 			}
 			if run == nil {
 				gain := float64(f.queue.len()-f.starting*s.functions[fn].concurrency) / float64(s.functions[fn].cold)
-				if gain > most && p.worth(s, fn) {
-					start, most = fn, gain
+				if gain > bestGain && p.worth(s, fn) {
+					start, bestGain = fn, gain
 				}
 			}
 		}
@@ -212,7 +211,7 @@ func (p *central) begin(s *Sim, q *pool, cold int64) {
 	s.run(q, q.popFree(), c, cold > 0)
 }
 
-// freed lists the slot, and uses it if somebody waits.
+// freed records the free slot and uses it if a call is queued.
 func (p *central) freed(s *Sim, q *pool, cold int64) {
 	f := &p.fns[q.fn]
 	if cold > 0 {

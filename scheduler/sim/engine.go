@@ -9,46 +9,46 @@ import (
 	"github.com/covey-dev/covey/scheduler/sim/workload"
 )
 
-// Config is one run. All fields but Failures, FailFor and Entries are required;
-// DefaultConfig fills in all but Workload and Policy.
+// Config describes one run. Failures, FailFor and Entries are optional. DefaultConfig
+// sets everything except Workload and Policy.
 type Config struct {
 	Workload workload.Workload
 	Policy   Policy
 
-	// Nodes is the size of the cluster. Each has CPUs processors and Memory bytes
-	// for instances.
+	// Nodes is the cluster size. CPUs and Memory are each node's resources for
+	// instances.
 	Nodes  int
 	CPUs   int
 	Memory int64
-	// Entries is how many nodes, evenly spread, take calls from clients; 0 means
-	// all. Each has a scheduler of its own, which costs the simulation memory.
+	// Entries is the number of evenly spaced entry nodes; 0 means all. Each has its own
+	// scheduler, which costs memory.
 	Entries int
 
-	// Hop is how long a message takes one way.
+	// Hop is the one-way message latency.
 	Hop time.Duration
-	// Staleness is how old gossip is: announcements of warm functions take half of
-	// it to one and a half, and loads are published that seldom.
+	// Staleness is the gossip delay. Loads are published at this interval, and warm
+	// announcements take 0.5 to 1.5 times as long.
 	Staleness time.Duration
 
 	// Queue is how many calls of a function may wait on a node.
 	Queue int
-	// TTL is how long an idle instance is kept when memory is not short.
+	// TTL is how long an idle instance is kept in the absence of memory pressure.
 	TTL time.Duration
-	// Warmup is the part of the workload's length that is not measured, in [0,1).
+	// Warmup is the initial fraction of the workload that is not measured, in [0,1).
 	Warmup float64
 
-	// Failures is how many nodes die while it is measured, each for FailFor; gossip
-	// tells of it after DeadAfter.
+	// Failures is the number of nodes that fail during measurement. Each stays down for
+	// FailFor, and gossip detects it after DeadAfter.
 	Failures  int
 	FailFor   time.Duration
 	DeadAfter time.Duration
 
-	// Seed decides everything that is random outside of the workload.
+	// Seed seeds all randomness outside the workload.
 	Seed uint64
 }
 
-// DefaultConfig returns the settings of the published table without workload and
-// policy.
+// DefaultConfig returns the settings used for the published results. The caller sets
+// Workload and Policy.
 func DefaultConfig() Config {
 	return Config{
 		Nodes: 1000, CPUs: 4, Memory: 8 << 30,
@@ -84,22 +84,22 @@ func (c *Config) Validate() error {
 }
 
 const (
-	// maxSends bounds how many nodes are asked about one call, as in node/invoke.
+	// maxSends limits the nodes tried per call, as in node/invoke.
 	maxSends = 12
-	// retryAfter is when a client that was sent away comes back.
+	// retryAfter is how long a rejected client waits before retrying.
 	retryAfter = int64(time.Second)
-	// nowhere and held are what a policy answers instead of a node: no node may be
-	// asked, or the policy keeps the call for now.
+	// A policy returns nowhere if no node is available, and held if it has queued the
+	// call itself.
 	nowhere, held = int32(-1), int32(-2)
 )
 
-// call is one call on its way.
+// call is a call in flight.
 type call struct {
-	at       int64 // when it came first
+	at       int64 // first arrival time
 	work     int64
 	took     int64
 	coldCost int64
-	queued   int64 // since when it waits for a slot
+	queued   int64 // when it started waiting for a slot
 	fn       int32
 	entry    int32
 	node     int32
@@ -109,13 +109,13 @@ type call struct {
 	cold     bool
 	broken   bool
 	must     bool
-	crowded  bool   // the node would keep it if it must
-	soft     uint32 // which of tried were so
+	crowded  bool   // refused, but would be accepted if forced
+	soft     uint32 // bit mask of the tried nodes that were overloaded
 	bound    bool
-	note     any // the policy's
+	note     any // owned by the policy
 }
 
-// function is what the engine needs of one.
+// function holds the parameters of one function.
 type function struct {
 	cold, memory int64
 	concurrency  int
@@ -135,11 +135,11 @@ type Sim struct {
 	stats     stats
 	gossip    gossip
 	spare     []*call
-	open      int // calls that are not answered yet
+	open      int // unfinished calls
 	ended     bool
 }
 
-// Run simulates the whole workload, lets what is under way finish, and reports.
+// Run simulates the whole workload, drains the calls in flight, and returns a report.
 func Run(cfg Config) (*Report, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("configure simulation: %w", err)
@@ -184,7 +184,7 @@ func Run(cfg Config) (*Report, error) {
 	return s.stats.report(s), nil
 }
 
-// call returns an empty one.
+// call returns a zeroed call, reusing one if possible.
 func (s *Sim) call() *call {
 	if n := len(s.spare); n > 0 {
 		c := s.spare[n-1]
@@ -195,7 +195,7 @@ func (s *Sim) call() *call {
 	return new(call)
 }
 
-// until handles the events up to a time.
+// until handles all events up to time t.
 func (s *Sim) until(t int64) {
 	for len(s.events.list) > 0 && s.events.list[0].at <= t {
 		e := s.events.pop()
@@ -204,8 +204,8 @@ func (s *Sim) until(t int64) {
 	}
 }
 
-// drain lets the calls that are open finish. Its end is bounded, since a policy
-// that holds a call for ever would otherwise stop the simulation.
+// drain finishes the calls in flight. It has a time limit, in case a policy holds a
+// call forever.
 func (s *Sim) drain() {
 	s.ended = true
 	s.stats.close(s)
@@ -252,7 +252,7 @@ func (s *Sim) handle(e *event) {
 	}
 }
 
-// tick happens once a second of virtual time.
+// tick runs once per simulated second.
 func (s *Sim) tick() {
 	if s.ended {
 		return
@@ -261,7 +261,7 @@ func (s *Sim) tick() {
 	s.events.push(event{at: s.now + int64(time.Second), kind: eventTick})
 }
 
-// work finishes the jobs of a node that are done.
+// work completes a node's finished jobs.
 func (s *Sim) work(n *node, gen uint32) {
 	if gen != n.gen || !n.up {
 		return
@@ -276,7 +276,7 @@ func (s *Sim) work(n *node, gen uint32) {
 	s.arm(n)
 }
 
-// arrive lets a call into the cluster through a random entry.
+// arrive submits a call through a random entry node.
 func (s *Sim) arrive(c *call) {
 	for range 100 {
 		c.entry = s.entries[s.random.below(len(s.entries))]
@@ -288,7 +288,7 @@ func (s *Sim) arrive(c *call) {
 	s.place(c)
 }
 
-// place asks the policy, and sends the call where that says.
+// place sends a call to the node that the policy chooses.
 func (s *Sim) place(c *call) {
 	to := nowhere
 	if c.sends < maxSends {
@@ -316,7 +316,7 @@ func (s *Sim) send(c *call, to int32) {
 		s.deliver(c)
 		return
 	}
-	s.stats.count(s, &s.stats.messages, 2) // the call, and later its answer
+	s.stats.count(s, &s.stats.messages, 2) // request and response
 	s.events.push(event{at: s.now + int64(s.cfg.Hop), kind: eventDeliver, call: c})
 }
 
@@ -337,13 +337,13 @@ func (s *Sim) deliver(c *call) {
 	s.back(c, eventRefused)
 }
 
-// answer takes a finished call's answer on its way.
+// respond sends a finished call's response.
 func (s *Sim) answer(n *node, c *call) {
 	c.load = s.peek(n, c.fn)
 	s.back(c, eventReply)
 }
 
-// back sends something back to the entry.
+// back schedules a message to the call's entry node.
 func (s *Sim) back(c *call, kind eventKind) {
 	at := s.now
 	if c.node != c.entry && !s.cfg.Policy.free {
@@ -352,10 +352,10 @@ func (s *Sim) back(c *call, kind eventKind) {
 	s.events.push(event{at: at, kind: kind, call: c})
 }
 
-// reply ends a call, unless nobody is left to pass the answer on.
+// reply completes a call, unless its entry node has failed.
 func (s *Sim) reply(c *call) {
 	if !s.nodes[c.entry].up && !s.cfg.Policy.free {
-		s.arrive(c) // the client tries another entry
+		s.arrive(c) // the client retries through another entry node
 		return
 	}
 	s.policy.answered(s, c, false)
@@ -364,7 +364,7 @@ func (s *Sim) reply(c *call) {
 	s.spare = append(s.spare, c)
 }
 
-// refused tries again elsewhere.
+// refused retries a refused call on another node.
 func (s *Sim) refused(c *call) {
 	s.policy.answered(s, c, true)
 	if c.broken {
@@ -378,7 +378,7 @@ func (s *Sim) refused(c *call) {
 	s.place(c)
 }
 
-// wasTried reports whether a node was asked about this call already.
+// wasTried reports whether the call was already sent to node n.
 func (c *call) wasTried(n int32) bool {
 	for _, t := range c.tried[:c.sends] {
 		if t == n {

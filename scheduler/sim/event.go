@@ -1,36 +1,36 @@
 package sim
 
-// eventKind says what happens.
+// eventKind is the type of an event.
 type eventKind uint8
 
 const (
-	// eventCPU: the next job of a node is done, unless gen is old.
+	// eventCPU: a node's next job finishes. Ignored if gen is stale.
 	eventCPU eventKind = iota
-	// eventDeliver: a call reaches the node that shall run it.
+	// eventDeliver: a call reaches its target node.
 	eventDeliver
-	// eventReply: the answer to a call reaches its entry.
+	// eventReply: a response reaches the entry node.
 	eventReply
-	// eventRefused: a refusal, or the lack of a link, reaches the entry.
+	// eventRefused: a refusal or connection failure reaches the entry node.
 	eventRefused
-	// eventArrive: a client comes back after it was sent away.
+	// eventArrive: a rejected client retries.
 	eventArrive
 	// eventStarved: a pool may ask for memory again.
 	eventStarved
-	// eventFail and eventRecover end a node and bring it back.
+	// eventFail and eventRecover kill and restart a node.
 	eventFail
 	eventRecover
-	// eventTurn: a start has held its turn for long enough.
+	// eventTurn: a start's slot in the start limiter times out.
 	eventTurn
 	// eventTick: once a second of virtual time.
 	eventTick
-	// eventReap: the nodes look for instances that were idle for too long.
+	// eventReap: nodes stop their expired idle instances.
 	eventReap
 	// eventPolicy belongs to the policy.
 	eventPolicy
 )
 
-// event is something that happens at a time. Events of the same time happen in
-// the order in which they were made, which keeps runs repeatable.
+// event is a scheduled event. Simultaneous events run in creation order, which keeps
+// runs reproducible.
 type event struct {
 	at     int64
 	serial uint64
@@ -41,8 +41,7 @@ type event struct {
 	pool   *pool
 }
 
-// events is a heap of four children per parent: flatter than two, so fewer
-// misses.
+// events is a 4-ary heap, which causes fewer cache misses than a binary one.
 type events struct {
 	list   []event
 	serial uint64

@@ -1,26 +1,25 @@
 package sim
 
-// gossip is what nodes hear of each other, late.
+// gossip models the delayed information that nodes have about each other.
 type gossip struct {
 	staleness int64
 	// warm holds every announcement by function, in order.
 	warm [][]warmth
-	// offset spreads the delays of the observers over a half to one and a half of
-	// the staleness.
+	// offset is each node's gossip delay, between 0.5 and 1.5 times the staleness.
 	offset []int64
 
-	// loads is how many jobs each node had when it last published that, and since
-	// when.
+	// loads holds each node's last published job count, and published the time of
+	// publication.
 	loads     []int32
 	published []int64
 
-	// cuts are the broken links, from<<32|to; dead are the nodes that are known to
-	// all as such.
+	// cuts holds broken links, keyed by from<<32|to. dead marks the nodes that gossip
+	// has declared dead.
 	cuts map[int64]struct{}
 	dead []bool
 }
 
-// warmth is the announcement that a node has a function warm, or no longer.
+// announcement says whether a function is warm on a node.
 type warmth struct {
 	at   int64
 	node int32
@@ -41,14 +40,14 @@ func newGossip(s *Sim) gossip {
 	return g
 }
 
-// warmth announces a pool's first instance, or the loss of its last.
+// announce gossips that a pool gained its first instance or lost its last.
 func (s *Sim) warmth(p *pool, warm bool) {
 	s.gossip.warm[p.fn] = append(s.gossip.warm[p.fn], warmth{at: s.now, node: p.node.id, warm: warm})
 	s.stats.deltas++
 }
 
-// load is a node's load as everybody heard it last. Nodes publish it once per
-// staleness, each at its own phase.
+// load returns a node's last published load. Nodes publish once per staleness interval,
+// each at its own phase.
 func (s *Sim) load(n int32) int32 {
 	g := &s.gossip
 	if g.staleness == 0 {
@@ -58,8 +57,8 @@ func (s *Sim) load(n int32) int32 {
 	return g.loads[n]
 }
 
-// publish is called before a node's load changes, so that the load which it had
-// at its last publication is kept.
+// publish records a node's load if a publication is due. Call it before the load
+// changes.
 func (s *Sim) publish(n *node) {
 	g := &s.gossip
 	if g.staleness == 0 || s.now < g.published[n.id]+g.staleness {
@@ -71,10 +70,10 @@ func (s *Sim) publish(n *node) {
 
 func link(from, to int32) int64 { return int64(from)<<32 | int64(to) }
 
-// cut remembers that a link broke.
+// cut records a broken link.
 func (g *gossip) cut(from, to int32) { g.cuts[link(from, to)] = struct{}{} }
 
-// usable reports whether a node may be sent calls as far as another one knows.
+// usable reports whether node from believes that node to is reachable.
 func (s *Sim) usable(from, to int32) bool {
 	if s.gossip.dead[to] {
 		return false

@@ -2,13 +2,13 @@ package sim
 
 import "time"
 
-// joinIdle is join-idle-queue: a node that has a processor free tells a random
-// entry, which sends its next call there; an entry that heard of none sends to
-// some node.
+// joinIdle implements join-idle-queue. A node with a free CPU notifies a random entry
+// node, which sends it the next call. An entry node with an empty queue picks a random
+// node.
 type joinIdle struct {
 	plain
-	queues [][]int32 // by entry, the nodes that reported there
-	told   []bool    // by node: it stands in a queue
+	queues [][]int32 // idle nodes, per entry node
+	told   []bool    // per node: whether it is in a queue
 }
 
 func newJoinIdle(s *Sim) (policy, error) {
@@ -45,14 +45,13 @@ func (p *joinIdle) place(s *Sim, c *call) int32 {
 	return s.any(c)
 }
 
-// pull is the pull-based kind: an instance that falls idle queues up at the
-// function's owner, which hands the calls to the instances; without one it takes
-// the node to which it has the fewest calls under way. Going through the owner
-// costs a hop.
+// pull implements pull-based scheduling. Idle instances register with the function's
+// owner, which dispatches calls to them. If none is idle, the owner picks a node with
+// few calls in flight. Going through the owner costs one hop.
 type pull struct {
 	plain
 	idle        [][]int32 // by function, nodes with an idle instance, newest last
-	outstanding []int32   // by node: what the owners together have there
+	outstanding []int32   // calls in flight, per node
 }
 
 func newPull(s *Sim) (policy, error) {
@@ -64,7 +63,7 @@ func (p *pull) freed(s *Sim, q *pool, _ int64) {
 	s.events.push(event{at: s.now + int64(s.cfg.Hop), kind: eventPolicy, node: q.node.id, gen: uint32(q.fn)})
 }
 
-// event is either an idle instance's message, or a call that came to the owner.
+// event handles an idle instance's registration or a call reaching the owner.
 func (p *pull) event(s *Sim, e *event) {
 	if e.call == nil {
 		p.idle[e.gen] = append(p.idle[e.gen], e.node)
@@ -80,7 +79,7 @@ func (p *pull) event(s *Sim, e *event) {
 		}
 	}
 	if to < 0 {
-		for range 2 { // as its authors do: by connections, among a sample
+		for range 2 { // least connections among a sample, as in the paper
 			if n := s.any(c); n >= 0 && (to < 0 || p.outstanding[n] < p.outstanding[to]) {
 				to = n
 			}
@@ -102,12 +101,12 @@ func (p *pull) place(s *Sim, c *call) int32 {
 
 func (p *pull) answered(_ *Sim, c *call, _ bool) { p.outstanding[c.node]-- }
 
-// lateBinding is batch sampling with late binding: two nodes get a reservation
-// for each call, and the first of them that has a processor free fetches it.
+// lateBinding implements batch sampling with late binding. Two nodes get a reservation
+// for each call, and the first with a free CPU fetches it.
 type lateBinding struct {
 	plain
-	waiting []callQueue // by node, the reservations
-	coming  []int       // by node, calls that it has fetched but not got
+	waiting []callQueue // reservations, per node
+	coming  []int       // calls fetched but not yet received, per node
 }
 
 // probes is how many nodes are asked for each call.
@@ -132,7 +131,7 @@ func (p *lateBinding) place(s *Sim, c *call) int32 {
 	return held
 }
 
-// ticket is the reservation of one call; it outlives the call's own record.
+// ticket is a call's reservation. It outlives the call.
 type ticket struct {
 	call      *call
 	at, round int64
@@ -170,12 +169,12 @@ func (p *lateBinding) fetch(s *Sim, n *node) {
 		t.bound = true
 		p.coming[n.id]++
 		s.stats.count(s, &s.stats.messages, 2)
-		// There and back; the call then is at the node without another hop.
+		// The fetch costs a round trip, whose second half delivers the call.
 		s.events.push(event{at: s.now + int64(s.cfg.Hop), kind: eventPolicy, node: n.id, gen: 1, call: r})
 	}
 }
 
-// membership gives the reservations on a dead node up.
+// membership cancels the reservations on a dead node.
 func (p *lateBinding) membership(s *Sim, n int32, up bool) {
 	if up {
 		return

@@ -6,40 +6,40 @@ import (
 	"slices"
 )
 
-// node is a simulated machine. Its processors are shared equally by the jobs that
-// run, each of which can use one at most. All jobs advance at one rate, so one
-// virtual clock per node tells when each is done.
+// node is a simulated machine. Running jobs share its CPUs equally, using at most one
+// each. All jobs advance at the same rate, so one virtual clock per node determines
+// when each finishes.
 type node struct {
 	id   int32
 	cpus float64
 	up   bool
 
-	// v is the processor time that a job since the beginning would have got, in
-	// nanoseconds, as of at.
+	// v is the virtual time: the CPU nanoseconds that a job running since time zero
+	// would have received. at is when it was last updated.
 	v    float64
 	at   int64
 	jobs []job
-	// calls is how many of the jobs are calls, and not starts.
+	// calls counts the jobs that are calls rather than starts.
 	calls int
-	// gen is the newest eventCPU; older ones are void.
+	// gen identifies the latest eventCPU. Older ones are ignored.
 	gen uint32
 
-	pools []*pool // by function; nil where there never was one
-	used  []*pool // those with instances
-	// idleUntil is a time before which no instance was idle for too long.
+	pools []*pool // by function; nil until first used
+	used  []*pool // pools that have instances
+	// idleUntil is the earliest time at which an idle instance can expire.
 	idleUntil int64
-	// memory is reserved by instances, of budget.
+	// memory is the part of budget that instances have reserved.
 	memory, budget int64
 	// inflation is greedy-dual's clock.
 	inflation float64
 
-	// busy is the processor time spent so far, and crowded the time in which jobs had to
-	// share processors, in nanoseconds.
+	// busy is the total CPU time used, and contended the time during which jobs shared
+	// CPUs, in nanoseconds.
 	busy, crowded float64
 	turns         turns
 }
 
-// job is a call that runs or an instance that starts.
+// job is a running call or a starting instance.
 type job struct {
 	finish float64 // in the node's virtual time
 	serial uint64
@@ -48,7 +48,7 @@ type job struct {
 	begun  int64
 }
 
-// rate is how fast each job advances.
+// rate returns the fraction of a CPU that each job gets.
 func (n *node) rate() float64 { return min(1, n.cpus/float64(len(n.jobs))) }
 
 // advance brings the node's virtual time up to now.
@@ -69,7 +69,8 @@ func (j *job) before(o *job) bool {
 	return j.finish < o.finish || (j.finish == o.finish && j.serial < o.serial)
 }
 
-// add starts a job of so much processor time. The node is advanced to now.
+// add starts a job that needs work nanoseconds of CPU. The caller must advance the node
+// first.
 func (n *node) add(j job, work int64) {
 	j.finish = n.v + float64(max(work, 1))
 	n.jobs = append(n.jobs, j)
@@ -85,7 +86,7 @@ func (n *node) add(j job, work int64) {
 	n.jobs[i] = j
 }
 
-// take removes the job that is done first.
+// take removes and returns the job that finishes first.
 func (n *node) take() job {
 	top := n.jobs[0]
 	last := n.jobs[len(n.jobs)-1]
@@ -112,17 +113,17 @@ func (n *node) take() job {
 	return top
 }
 
-// next is when the first job will be done if nothing changes before.
+// next returns when the first job will finish at the current rate.
 func (n *node) next() int64 {
 	left := max((n.jobs[0].finish-n.v)/n.rate(), 0)
 	return n.at + int64(math.Ceil(left))
 }
 
-// done reports whether the first job is done at the node's virtual time. Half a
-// nanosecond forgives what floating point lost.
+// done reports whether the first job has finished, allowing half a nanosecond for
+// rounding errors.
 func (n *node) done() bool { return len(n.jobs) > 0 && n.jobs[0].finish <= n.v+0.5 }
 
-// planFailures chooses who dies and when.
+// planFailures schedules the node failures.
 func (s *Sim) planFailures() {
 	r := random(s.cfg.Seed ^ 0xdead)
 	span := int64(s.cfg.Workload.Length) - s.stats.from
@@ -140,7 +141,7 @@ func (s *Sim) planFailures() {
 	}
 }
 
-// fail ends a node; the second time it only makes the death known.
+// fail kills a node. A second call makes gossip declare it dead.
 func (s *Sim) fail(n *node) {
 	if !n.up {
 		s.gossip.dead[n.id] = true
@@ -186,7 +187,7 @@ func (s *Sim) fail(n *node) {
 	}
 }
 
-// recover brings a node back, empty.
+// recover restarts a node with no instances.
 func (s *Sim) recover(n *node) {
 	n.up, n.at = true, s.now
 	s.gossip.dead[n.id] = false

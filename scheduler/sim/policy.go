@@ -9,43 +9,44 @@ import (
 	"github.com/covey-dev/covey/scheduler"
 )
 
-// Policy is a way of placing calls.
+// Policy is a placement strategy.
 type Policy struct {
-	// Name is how the table calls it.
+	// Name is the policy's name in reports.
 	Name string
-	// Bound marks what cannot be built.
+	// Bound marks an ideal policy that cannot be implemented.
 	Bound bool
-	// free says that messages take no time.
+	// free means that messages have no latency.
 	free  bool
 	build func(s *Sim) (policy, error)
 }
 
-// policy is a Policy at work. Its methods are called from within the engine and
-// must not submit calls but through Sim's methods.
+// policy is a running Policy. The engine calls its methods, which must submit calls
+// only through Sim.
 type policy interface {
-	// place names the node for a call that is at its entry, or nowhere, or held.
+	// place returns the target node for a call at its entry node, or nowhere or held.
 	place(s *Sim, c *call) int32
-	// answered tells what the entry learns: c.load, and c.broken when refused.
+	// responded is called when the entry node gets a response or refusal. c.load is
+	// set, as is c.broken for a refusal.
 	answered(s *Sim, c *call, refused bool)
-	// accepts is asked by a node that a call was sent to; no is a refusal.
+	// accepts reports whether node n accepts a call sent to it.
 	accepts(s *Sim, n *node, c *call) bool
-	// freed tells that a pool has another free slot, and what the start cost when
-	// the slot is that of an instance that has just started.
+	// freed is called when a pool gains a free slot. cold is the start time if the
+	// instance is new.
 	freed(s *Sim, p *pool, cold int64)
-	// ready and ended tell that a pool has an instance more, or less.
+	// ready and ended are called when a pool gains or loses an instance.
 	ready(s *Sim, p *pool)
 	ended(s *Sim, p *pool)
-	// failed tells of a pool that dies with its node, while it is still whole.
+	// failed is called for each pool on a failed node, before the pool is cleared.
 	failed(s *Sim, p *pool)
-	// changed tells that the number of a node's jobs changed.
+	// changed is called when a node's job count changes.
 	changed(s *Sim, n *node)
-	// membership tells that gossip declared a node dead or alive.
+	// membership is called when gossip declares a node dead or alive.
 	membership(s *Sim, n int32, up bool)
-	// event is one that the policy made.
+	// event handles an event that the policy scheduled.
 	event(s *Sim, e *event)
 }
 
-// plain is the part of a policy that does nothing.
+// basePolicy provides no-op defaults for policy.
 type plain struct{}
 
 func (plain) answered(*Sim, *call, bool)      {}
@@ -61,7 +62,7 @@ func (plain) event(*Sim, *event)              {}
 // mayTry reports whether the call may be sent to a node.
 func (s *Sim) mayTry(c *call, n int32) bool { return !c.wasTried(n) && s.usable(c.entry, n) }
 
-// Policies returns all of them: Covey's own, the practical ones, the bound last.
+// Policies returns all policies, with Covey's first and the ideal bound last.
 func Policies() []Policy {
 	return []Policy{
 		{Name: "covey", build: newCovey},
@@ -78,21 +79,21 @@ func Policies() []Policy {
 	}
 }
 
-// covey is the real scheduler, one per entry.
+// covey runs the real scheduler on each entry node.
 type covey struct {
 	plain
 	epoch    time.Time
 	members  []scheduler.Node
 	index    map[state.NodeID]int32
 	versions []*state.Version
-	entries  []*coveyEntry // by node; nil where nothing enters
+	entries  []*coveyEntry // by node; nil except on entry nodes
 	exclude  []state.NodeID
 	crowded  []state.NodeID
 }
 
-// coveyEntry is a node's scheduler and how much of each function's gossip it has
-// heard. Hearing is delayed until the scheduler is asked about the function,
-// which makes no difference to its answer.
+// coveyEntry is an entry node's scheduler and its position in each function's gossip
+// log. Gossip is delivered lazily, just before a placement, which does not affect the
+// result.
 type coveyEntry struct {
 	sched *scheduler.Scheduler
 	heard []int32
@@ -132,7 +133,7 @@ func newCovey(s *Sim) (policy, error) {
 
 func (p *covey) time(now int64) time.Time { return p.epoch.Add(time.Duration(now)) }
 
-// hear passes on the announcements about a function that have come by now.
+// deliverGossip applies the announcements for a function that have arrived by now.
 func (p *covey) hear(s *Sim, entry, fn int32) {
 	e := p.entries[entry]
 	log := s.gossip.warm[fn]
@@ -189,7 +190,7 @@ func (p *covey) answered(s *Sim, c *call, refused bool) {
 	e.sched.Done(c.note.(scheduler.Decision), out, p.time(s.now))
 }
 
-// accepts is what a node asks before it takes a call that was sent to it.
+// accepts applies scheduler.ShouldTake to forwarded calls.
 func (p *covey) accepts(s *Sim, n *node, c *call) bool {
 	return n.id == c.entry || scheduler.ShouldTake(s.peek(n, c.fn), int(n.cpus), c.must)
 }

@@ -9,28 +9,28 @@ import (
 	"github.com/covey-dev/covey/scheduler"
 )
 
-// starvedPause is how long a pool that got no memory waits before it asks again,
-// as in package executor.
+// starvedBackoff is how long a pool waits after failing to get memory, as in package
+// executor.
 const starvedPause = int64(50 * time.Millisecond)
 
-// reapEvery is how often a node looks for instances that were idle for too long, as in
-// package executor.
+// reapEvery is how often a node checks for expired idle instances, as in package
+// executor.
 const reapEvery = int64(200 * time.Millisecond)
 
-// pool holds the instances of one function on one node, and the calls that wait
-// for one. It behaves as executor's pool does.
+// pool holds one function's instances and queued calls on one node. It models the
+// executor's pool.
 type pool struct {
 	fn   int32
 	node *node
 
-	all      []*instance // ready ones
-	free     []*instance // one entry per free slot, the latest used last
+	all      []*instance // ready instances
+	free     []*instance // one entry per free slot, most recently used last
 	queue    callQueue
 	starting int
 	inFlight int
 
 	meanRun, meanCold int64
-	lost              int64 // what calls waited for slots since an instance came
+	lost              int64 // total queueing time since the last start
 	starved           int64
 	waking            bool
 	listed            bool // in node.used
@@ -42,12 +42,12 @@ type instance struct {
 	busy     int
 	calls    uint64
 	lastUsed int64
-	asked    int64 // when its start was decided
-	began    int64 // when its turn to start came
+	asked    int64 // when the start was requested
+	began    int64 // when the start began
 	clock    float64
 }
 
-// load is what a node tells about one function on itself.
+// load is a node's load for one function.
 type load = capacity.Load
 
 func (s *Sim) pool(n *node, fn int32) *pool {
@@ -59,7 +59,7 @@ func (s *Sim) pool(n *node, fn int32) *pool {
 	return p
 }
 
-// peek is the load of a function on a node.
+// peek returns a function's load on a node.
 func (s *Sim) peek(n *node, fn int32) load {
 	p := n.pools[fn]
 	if p == nil {
@@ -72,7 +72,7 @@ func (s *Sim) peek(n *node, fn int32) load {
 	}
 }
 
-// submit gives a call to a node, and reports false when that refuses it.
+// submit gives a call to a node and reports whether the node accepted it.
 func (s *Sim) submit(n *node, c *call) bool {
 	p := s.pool(n, c.fn)
 	if len(p.free) > 0 {
@@ -99,8 +99,8 @@ func (s *Sim) submit(n *node, c *call) bool {
 // waiting reports whether the call is still the newest in the queue.
 func (c *call) waiting(p *pool) bool { return p.queue.len() > 0 && p.queue.newest() == c }
 
-// grow starts instances as long as calls wait that no starting one will take and
-// the scheduler agrees. The first instance is not the scheduler's to refuse.
+// grow starts instances while queued calls exceed the starting capacity and ShouldStart
+// agrees. It always starts the first instance.
 func (s *Sim) grow(p *pool) {
 	f := &s.functions[p.fn]
 	for p.queue.len() > p.starting*f.concurrency {
@@ -120,7 +120,7 @@ func (s *Sim) grow(p *pool) {
 	}
 }
 
-// starve asks for memory again after a pause.
+// starve schedules another attempt to get memory.
 func (s *Sim) starve(p *pool) {
 	p.starved = s.now + starvedPause
 	if !p.waking {
@@ -129,7 +129,7 @@ func (s *Sim) starve(p *pool) {
 	}
 }
 
-// start begins to start an instance. It reports false when there is no memory.
+// start queues the start of an instance. It returns false if there is no memory.
 func (s *Sim) start(p *pool) bool {
 	n, f := p.node, &s.functions[p.fn]
 	if !s.reserve(n, f.memory) {
@@ -142,7 +142,7 @@ func (s *Sim) start(p *pool) bool {
 	return true
 }
 
-// begin puts a job on the processors.
+// begin starts running a job.
 func (s *Sim) begin(n *node, j job, work int64) {
 	n.advance(s.now)
 	s.publish(n)
@@ -153,7 +153,7 @@ func (s *Sim) begin(n *node, j job, work int64) {
 	s.arm(n)
 }
 
-// arm makes the event of the node's next finished job.
+// arm schedules the event for the node's next job completion.
 func (s *Sim) arm(n *node) {
 	n.gen++
 	if len(n.jobs) > 0 {
@@ -203,7 +203,7 @@ func (s *Sim) finished(n *node, j *job) {
 	s.answer(n, j.call)
 }
 
-// welcome puts a started instance into service: waiting calls first.
+// addInstance puts a started instance into service and gives it any queued calls.
 func (s *Sim) welcome(p *pool, in *instance) {
 	f := &s.functions[p.fn]
 	p.starting--
@@ -249,8 +249,8 @@ func (p *pool) popFree() *instance {
 	return in
 }
 
-// reserve takes memory on a node, ending idle instances in the order of their
-// priority as long as that is needed.
+// reserve reserves memory on a node, evicting idle instances in priority order as
+// needed.
 func (s *Sim) reserve(n *node, memory int64) bool {
 	for n.memory+memory > n.budget {
 		p, in, priority := s.victim(n)
@@ -266,7 +266,7 @@ func (s *Sim) reserve(n *node, memory int64) bool {
 	return true
 }
 
-// victim is the idle instance that is worth the least.
+// victim returns the idle instance with the lowest priority.
 func (s *Sim) victim(n *node) (*pool, *instance, float64) {
 	var least *pool
 	var victim *instance
@@ -285,7 +285,7 @@ func (s *Sim) victim(n *node) (*pool, *instance, float64) {
 	return least, victim, lowest
 }
 
-// idlest is the instance without work that was used the longest time ago.
+// idlest returns the least recently used idle instance.
 func (p *pool) idlest() *instance {
 	// The free slots are in the order of their last use.
 	for _, in := range p.free {
@@ -296,7 +296,7 @@ func (p *pool) idlest() *instance {
 	return nil
 }
 
-// end ends an idle instance.
+// stop stops an idle instance.
 func (s *Sim) end(p *pool, in *instance) {
 	n, f := p.node, &s.functions[p.fn]
 	n.memory -= f.memory
@@ -319,7 +319,7 @@ func remove[T comparable](list []T, x T) []T {
 	return list[:len(list)-1]
 }
 
-// reap ends what was idle for too long on all nodes.
+// reap stops expired idle instances on all nodes.
 func (s *Sim) reap() {
 	if s.ended {
 		return
@@ -351,7 +351,7 @@ func (s *Sim) reapNode(n *node) {
 	n.idleUntil = oldest + int64(s.cfg.TTL)
 }
 
-// callQueue is a queue of calls that grows and is compacted as it moves on.
+// callQueue is a FIFO queue of calls.
 type callQueue struct {
 	list []*call
 	head int

@@ -5,52 +5,51 @@ import (
 	"time"
 )
 
-// Report is what a run measured, of the calls that came after the warm-up.
+// Report holds a run's measurements, excluding the warm-up.
 type Report struct {
 	Policy, Workload string
 	Calls            int
-	// Cold is the part of the calls that waited for a start; ColdFunctions is the
-	// mean over functions of that part.
+	// Cold is the fraction of calls that waited for a start. ColdFunctions is the mean
+	// of that fraction over functions.
 	Cold, ColdFunctions float64
-	// P50, P99 and P999 are slowdowns of all calls: the time until the answer,
-	// divided by the processor time of the run.
+	// P50, P99 and P999 are percentiles of slowdown, which is a call's response time
+	// divided by its CPU time.
 	P50, P99, P999 float64
-	// Geometric is the geometric mean over functions with at least 100 calls of
-	// their p99 slowdown; those with fewer count as one.
+	// Geometric is the geometric mean of the functions' p99 slowdowns. Functions with
+	// fewer than 100 calls are pooled into one.
 	Geometric float64
 	// Mean is the mean slowdown.
 	Mean float64
-	// MeanResponse is the mean time until the answer.
+	// MeanResponse is the mean response time.
 	MeanResponse time.Duration
-	// Imbalance is the mean over time of the deviation between nodes of their jobs,
-	// relative to the mean.
+	// Imbalance is the coefficient of variation of jobs per node, averaged over time.
 	Imbalance float64
-	// Utilization is the part of the processors that was busy, starts included.
+	// Utilization is the fraction of CPU time used, including starts.
 	Utilization float64
-	// Forwards, Refusals and Messages are per call; Busy counts the answers "come
-	// back later" to clients, per call; Broken those that a dead node lost.
+	// Forwards, Refusals, Messages and Busy are averages per call. Busy counts "retry
+	// later" responses to clients. Broken is the number of calls interrupted by a node
+	// failure.
 	Forwards, Refusals, Messages, Busy float64
 	Broken                             int
 	// Starts and Evictions are per second.
 	Starts, Evictions float64
-	// Memory and BusyMemory are the mean bytes that instances held, and those with
-	// work.
+	// Memory and BusyMemory are the mean bytes used by all instances and by busy ones.
 	Memory, BusyMemory float64
-	// Lost calls never got an answer within an hour.
+	// Lost counts the calls that got no response within an hour.
 	Lost int
 }
 
-// pooled is the number of calls from which on a function stands for itself.
+// pooled is the call count below which functions are pooled in Report.Geometric.
 const pooled = 100
 
-// count adds to a counter while it is measured.
+// count adds to a counter during the measurement period.
 func (st *stats) count(s *Sim, counter *int, n int) {
 	if st.in(s.now) {
 		*counter += n
 	}
 }
 
-// stats gathers what Report says.
+// stats accumulates the data for a Report.
 type stats struct {
 	from, to int64
 
@@ -66,10 +65,10 @@ type stats struct {
 
 	imbalance float64
 	samples   int
-	cpu       float64 // busy processor time, measured
+	cpu       float64 // CPU time used during measurement
 	first     bool
 
-	held, working        int64 // bytes now
+	held, working        int64 // current bytes
 	heldSum, workSum     float64
 	heldSince, workSince int64
 }
@@ -88,10 +87,10 @@ func newStats(cfg *Config) stats {
 	}
 }
 
-// in reports whether now is measured.
+// in reports whether now is in the measurement period.
 func (st *stats) in(now int64) bool { return now >= st.from && now <= st.to }
 
-// overlap is how much of the time between two moments is measured.
+// overlap returns how much of [a, b] is in the measurement period.
 func (st *stats) overlap(a, b int64) float64 {
 	return float64(max(min(b, st.to)-max(a, st.from), 0))
 }
@@ -108,7 +107,7 @@ func (st *stats) busyMemory(s *Sim, change int64) {
 	st.working += change
 }
 
-// busyCPU is the processor time spent so far.
+// busyCPU returns the total CPU time used so far.
 func busyCPU(s *Sim) (sum float64) {
 	for i := range s.nodes {
 		s.nodes[i].advance(s.now)
@@ -117,7 +116,7 @@ func busyCPU(s *Sim) (sum float64) {
 	return sum
 }
 
-// sample looks at the nodes once a second.
+// sample records the load imbalance. It runs once a second.
 func (st *stats) sample(s *Sim) {
 	if st.first {
 		st.first = false
@@ -137,7 +136,7 @@ func (st *stats) sample(s *Sim) {
 	}
 }
 
-// close ends the measured time, before what is under way is let finish.
+// close ends the measurement period, before the remaining calls are drained.
 func (st *stats) close(s *Sim) {
 	if !st.first {
 		st.cpu += busyCPU(s)
@@ -162,7 +161,7 @@ func (st *stats) done(s *Sim, c *call) {
 	}
 }
 
-// report closes the books.
+// report computes the final Report.
 func (st *stats) report(s *Sim) *Report {
 	st.memory(s, 0)
 	st.busyMemory(s, 0)
@@ -206,7 +205,7 @@ func (st *stats) report(s *Sim) *Report {
 	return r
 }
 
-// histogram counts slowdowns in steps of two per cent.
+// histogram counts slowdowns in logarithmic buckets that are 2% wide.
 type histogram struct {
 	counts []uint32
 	total  uint64
@@ -214,7 +213,7 @@ type histogram struct {
 
 const histogramStep = 1.02
 
-// add counts one slowdown, which is at least 1 but for rounding.
+// add records one slowdown. Values below 1 occur only through rounding.
 func (h *histogram) add(x float64) {
 	i := 0
 	if x > 1 {
@@ -227,7 +226,7 @@ func (h *histogram) add(x float64) {
 	h.total++
 }
 
-// merge adds another's counts.
+// merge adds o's counts to h.
 func (h *histogram) merge(o *histogram) {
 	if len(h.counts) < len(o.counts) {
 		h.counts = append(h.counts, make([]uint32, len(o.counts)-len(h.counts))...)
@@ -238,7 +237,7 @@ func (h *histogram) merge(o *histogram) {
 	h.total += o.total
 }
 
-// quantile returns the middle of the step that holds the quantile.
+// quantile returns the midpoint of the bucket that contains quantile q.
 func (h *histogram) quantile(q float64) float64 {
 	if h.total == 0 {
 		return 0

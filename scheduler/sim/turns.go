@@ -8,30 +8,30 @@ import (
 )
 
 const (
-	// measureEvery is how often a node measures the contention of its processors, and
-	// startBurst how long a start may hold its turn: both as in package executor.
+	// measureEvery is the interval between CPU pressure measurements, and startBurst is
+	// how long a start may hold its slot. Both match package executor.
 	measureEvery = int64(200 * time.Millisecond)
 	startBurst   = int64(250 * time.Millisecond)
 )
 
-// turns lets the instances of a node start a few at a time, by the code that decides it
-// in package executor: as many as the processors have room for, those functions first
-// that had the fewest turns of late.
+// startLimiter limits concurrent starts on a node with the same code as package
+// executor. The limit follows CPU pressure, and functions with the fewest recent starts
+// go first.
 type turns struct {
 	limit   startlimit.Limit
 	shares  fairshare.Shares[int32]
-	holding []*instance // in the order in which their turns came
+	holding []*instance // in admission order
 	waiting []*instance
 	wanted  bool // a start waited since the last measurement
 
 	measured int64
-	crowded  float64 // node.crowded then
+	crowded  float64 // node.contended at the last measurement
 }
 
-// clock is the simulated time for code that wants a real one.
+// clock converts simulated time to a time.Time.
 func clock(now int64) time.Time { return time.Unix(0, now) }
 
-// observe makes the measurements that were due since the last one.
+// observe catches up on the measurements that are due.
 func (t *turns) observe(n *node, now int64) {
 	due := (now - t.measured) / measureEvery
 	if due == 0 {
@@ -46,13 +46,13 @@ func (t *turns) observe(n *node, now int64) {
 	t.shares.Forget(clock(now))
 }
 
-// queue lets an instance start when its turn comes.
+// queue adds an instance to the start queue.
 func (s *Sim) queue(n *node, in *instance) {
 	n.turns.waiting = append(n.turns.waiting, in)
 	s.serve(n)
 }
 
-// serve gives out the turns that are free.
+// serve admits queued starts while slots are free.
 func (s *Sim) serve(n *node) {
 	t := &n.turns
 	t.observe(n, s.now)
@@ -84,8 +84,7 @@ func (s *Sim) serve(n *node) {
 	t.wanted = t.wanted || len(t.waiting) > 0
 }
 
-// confirm tells whether a start whose turn has come still has a purpose, and takes it
-// off the books if not.
+// confirm reports whether an admitted start is still needed, and cancels it if not.
 func (s *Sim) confirm(in *instance) bool {
 	p := in.p
 	pending := p.starting - 1
@@ -98,8 +97,8 @@ func (s *Sim) confirm(in *instance) bool {
 	return false
 }
 
-// leave gives back the turn of an instance that is ready, or of all that have had it for
-// long enough: those probably wait for something else than a processor.
+// leave releases the slot of a ready instance. It also releases slots held longer than
+// startBurst, because those starts are probably not waiting for a CPU.
 func (s *Sim) leave(n *node, ready *instance) {
 	t := &n.turns
 	kept := t.holding[:0]

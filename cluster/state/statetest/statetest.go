@@ -1,5 +1,4 @@
-// Package statetest makes states of the control plane for tests, by the commands that make
-// them in a cluster.
+// Package statetest builds control plane states for tests by applying real commands.
 package statetest
 
 import (
@@ -16,15 +15,15 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// Cluster is the state of a cluster that exists in a test only. It is not safe for
-// concurrent use, but its views are.
+// Cluster is an in-memory cluster state. It is not safe for concurrent use, but its
+// views are.
 type Cluster struct {
 	*state.Store
 	t     testing.TB
 	index state.Index
 }
 
-// New returns the state of a cluster that was founded and has no node.
+// New returns a bootstrapped state with no nodes.
 func New(t testing.TB) *Cluster {
 	t.Helper()
 	c := &Cluster{Store: state.New(), t: t}
@@ -34,7 +33,7 @@ func New(t testing.TB) *Cluster {
 	return c
 }
 
-// Consistent returns the newest state, which is all that there is.
+// Consistent returns the current view.
 func (c *Cluster) Consistent(context.Context) (*state.View, error) { return c.View(), nil }
 
 // Do applies a command, and fails the test if it is refused.
@@ -53,7 +52,7 @@ func (c *Cluster) Do(cmd *clusterpb.Command) *clusterpb.Result {
 	return result
 }
 
-// Node adds a node with two processors that runs functions in Go.
+// Node adds a node with two CPUs and the Go runtime.
 func (c *Cluster) Node(id state.NodeID) {
 	c.t.Helper()
 	c.Do(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
@@ -62,8 +61,8 @@ func (c *Cluster) Node(id state.NodeID) {
 	}}}})
 }
 
-// Deploy adds a version of a function in Go, whose code is nowhere. What config leaves out
-// has its default; nil leaves out all.
+// Deploy adds a version of a Go function with a dummy artifact. Unset fields get their
+// defaults, and config may be nil.
 func (c *Cluster) Deploy(app, name string, config *clusterpb.VersionConfig) {
 	c.t.Helper()
 	if config == nil {
@@ -74,19 +73,19 @@ func (c *Cluster) Deploy(app, name string, config *clusterpb.VersionConfig) {
 	c.Do(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{App: app, Name: name, Config: state.WithDefaults(config)}}})
 }
 
-// Source makes or changes a queue, topic or another source. It applies no defaults.
+// Source creates or updates a source. It applies no defaults.
 func (c *Cluster) Source(s *clusterpb.Source) {
 	c.t.Helper()
 	c.Do(&clusterpb.Command{Op: &clusterpb.Command_PutSource{PutSource: &clusterpb.PutSource{Source: proto.CloneOf(s)}}})
 }
 
-// Trigger makes or changes a trigger. It applies no defaults.
+// Trigger creates or updates a trigger. It applies no defaults.
 func (c *Cluster) Trigger(t *clusterpb.Trigger) {
 	c.t.Helper()
 	c.Do(&clusterpb.Command{Op: &clusterpb.Command_PutTrigger{PutTrigger: &clusterpb.PutTrigger{Trigger: proto.CloneOf(t)}}})
 }
 
-// On is where a trigger's events come from, if that is a source with a name.
+// On returns a trigger's reference to the named source.
 func On(kind state.SourceKind, name string) *clusterpb.Trigger_Source {
 	return &clusterpb.Trigger_Source{Source: &clusterpb.SourceRef{Kind: string(kind), Name: name}}
 }

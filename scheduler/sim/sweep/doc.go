@@ -1,5 +1,5 @@
-// Package sweep runs the simulator over sizes, loads, staleness and failures, and
-// writes what came out: a table for the terminal, and the table and charts of
-// docs/internals/scheduling.md. A cell is one workload under one setting; all policies of a
-// cell get the same calls.
+// Package sweep runs the simulator across cluster sizes, loads, gossip delays and
+// failures. It renders the results for the terminal and for
+// docs/internals/scheduling.md. A cell is one workload with one configuration, and all
+// policies in a cell get the same calls.
 package sweep

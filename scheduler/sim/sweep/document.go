@@ -17,10 +17,10 @@ const (
 	endMark   = "<!-- make sim: end -->"
 )
 
-var errNoMarks = errors.New("document has no place for the results: " + beginMark + " … " + endMark)
+var errNoMarks = errors.New("document is missing the result markers: " + beginMark + " … " + endMark)
 
-// Write puts the tables between the marks of a document, and the charts into the
-// folder figures beside it.
+// Write inserts the tables between the markers in document, and writes the charts to
+// the adjacent figures directory.
 func (rs *Results) Write(document string) error {
 	text, err := os.ReadFile(document)
 	if err != nil {
@@ -39,7 +39,7 @@ func (rs *Results) Write(document string) error {
 	fmt.Fprintf(&b, "Cold calls in all cells:\n\n%s\n", rs.ColdSweeps())
 	figures := filepath.Join(filepath.Dir(document), "figures")
 	if err := os.MkdirAll(figures, 0o755); err != nil {
-		return fmt.Errorf("make folder for charts: %w", err)
+		return fmt.Errorf("create chart directory: %w", err)
 	}
 	for _, group := range []string{"nodes", "load", "staleness", "failures"} {
 		chart := rs.Chart(group)
@@ -59,7 +59,7 @@ func (rs *Results) Write(document string) error {
 	return nil
 }
 
-// columns are those of the table, from the name on.
+// columns defines the columns of the main table.
 var columns = []struct {
 	head string
 	of   func(r, bound *sim.Report) string
@@ -96,7 +96,7 @@ func number(x float64) string {
 
 func percent(x float64) string { return fmt.Sprintf("%.2f %%", 100*x) }
 
-// markdown writes rows as a table.
+// markdown formats rows as a Markdown table.
 func markdown(rows [][]string) string {
 	var b strings.Builder
 	for i, row := range rows {
@@ -108,7 +108,7 @@ func markdown(rows [][]string) string {
 	return b.String()
 }
 
-// Table is the table of the first cell.
+// Table returns the detailed table for the first cell.
 func (rs *Results) Table() string {
 	first := &rs.list[0]
 	rows := [][]string{nil}
@@ -125,12 +125,12 @@ func (rs *Results) Table() string {
 	return markdown(rows)
 }
 
-// Sweeps is the geometric mean in every other cell.
+// Sweeps returns a table of the geometric means in the remaining cells.
 func (rs *Results) Sweeps() string {
 	return rs.sweeps(func(r *sim.Report) string { return number(r.Geometric) })
 }
 
-// ColdSweeps is the part of the calls that were cold in every other cell.
+// ColdSweeps returns a table of the cold call fractions in the remaining cells.
 func (rs *Results) ColdSweeps() string {
 	return rs.sweeps(func(r *sim.Report) string { return percent(r.Cold) })
 }
@@ -151,14 +151,14 @@ func (rs *Results) sweeps(value func(*sim.Report) string) string {
 	return markdown(rows)
 }
 
-// colors of the policies' lines, ours first.
+// color returns the line color of the ith policy.
 func color(i int) string {
 	colors := []string{"#d62728", "#7f7f7f", "#c7c7c7", "#1f77b4", "#aec7e8", "#2ca02c", "#98df8a", "#9467bd", "#ff7f0e", "#8c564b", "#000000"}
 	return colors[i%len(colors)]
 }
 
-// Chart returns an SVG of the geometric mean over what a group varies, on a
-// logarithmic scale, or "" when the group has fewer than two cells.
+// Chart returns an SVG that plots the geometric mean against a group's parameter on a
+// log scale, or "" if the group has fewer than two cells.
 func (rs *Results) Chart(group string) string {
 	var cells []*result
 	for i := range rs.list {

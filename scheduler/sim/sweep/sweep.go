@@ -13,22 +13,22 @@ import (
 	"github.com/covey-dev/covey/scheduler/sim/workload"
 )
 
-// Options says what is run.
+// Options configures a sweep.
 type Options struct {
-	// Quick runs a small part, for a look within two minutes.
+	// Quick runs a subset that takes under two minutes.
 	Quick bool
-	// Huge adds a cluster of ten thousand nodes, which takes an hour more.
+	// Huge adds a cluster of 10,000 nodes, which takes an extra hour.
 	Huge bool
 	// Progress gets a line for each finished run.
 	Progress io.Writer
-	// Cell is told of the results so far after each cell; nil is fine. A sweep that is
-	// stopped leaves what it has by that.
+	// Cell, if set, is called with the results so far after each cell, so that an
+	// interrupted sweep can save them.
 	Cell func(*Results) error
 }
 
-// cell is one setting.
+// cell is one configuration.
 type cell struct {
-	// group and at place the cell in a chart: what varies, and its value.
+	// group is the parameter being varied, and at is its value.
 	group    string
 	at       float64
 	unit     string
@@ -40,19 +40,19 @@ type cell struct {
 	generate func(workload.Config) (workload.Workload, error)
 }
 
-// result is a cell with what each policy made of it, in the policies' order.
+// result holds a cell's reports, in the order of sim.Policies.
 type result struct {
 	cell
 	reports []*sim.Report
 }
 
-// bound is the report of the policy that cannot be built.
+// bound returns the ideal policy's report.
 func (r *result) bound() *sim.Report { return r.reports[len(r.reports)-1] }
 
-// cells lists the sweep; the first is the one of the table.
+// cells returns the cells to run. The first is used for the main table.
 func cells(o Options) []cell {
 	base := cell{group: "base", nodes: 1000, load: 0.7, stale: time.Second, seed: 1}
-	// What varies is shown at a size that leaves time for all of it.
+	// Vary the parameters on a smaller cluster to save time.
 	size, sizes := 100, []int{10, 100, 1000}
 	loads, ages, seeds := []float64{0.3, 0.5, 0.7, 0.9, 0.95}, []float64{0, 1, 5}, 5
 	if o.Quick {
@@ -90,8 +90,8 @@ func cells(o Options) []cell {
 	return list
 }
 
-// length is how long a cell's workload lasts: shorter the larger the cluster, so
-// that a run has some hundred thousand calls.
+// length returns a workload's duration. Larger clusters get shorter ones, to keep a run
+// to a few hundred thousand calls.
 func length(nodes int, quick bool) time.Duration {
 	calls := 500_000.0
 	switch {
@@ -100,11 +100,11 @@ func length(nodes int, quick bool) time.Duration {
 	case nodes < 1000:
 		calls = 60_000
 	}
-	const perNode = 20 // calls per second, about
+	const perNode = 20 // approximate calls per second
 	return time.Duration(min(max(calls/float64(nodes*perNode), 12), 100) * float64(time.Second))
 }
 
-// key tells cells apart that differ in what is simulated.
+// key is equal for cells that run the same simulation.
 func (c *cell) key() string {
 	generator := ""
 	if c.generate != nil {
@@ -117,12 +117,12 @@ func (c *cell) config(quick bool) (sim.Config, error) {
 	cfg := sim.DefaultConfig()
 	cfg.Nodes, cfg.Staleness, cfg.Failures, cfg.Seed = c.nodes, c.stale, c.fails, c.seed
 	cfg.Entries = min(c.nodes, 1000)
-	cfg.Warmup = 0.6 // a cluster that begins cold with its full load takes a while
+	cfg.Warmup = 0.6 // a cold cluster under full load takes a while to stabilize
 	shape := workload.Config{
 		Functions: max(2*min(c.nodes, 1000), 50), CPUs: c.nodes * cfg.CPUs, Load: c.load,
 		Length: length(c.nodes, quick), Seed: c.seed, RunMax: 500 * time.Millisecond,
-		// Bursts and timers move the load of a short run far from what it shall be. The
-		// unseen generators have them.
+		// Bursts and timers would push a short run far from its target load. The
+		// held-out generators cover bursty traffic.
 		Bursty: -1, Timers: -1,
 	}
 	generate := workload.Azure
@@ -138,7 +138,7 @@ func (c *cell) config(quick bool) (sim.Config, error) {
 func Run(o Options) (*Results, error) {
 	out := &Results{}
 	list := cells(o)
-	known := map[string][]*sim.Report{} // groups meet in the first cell
+	known := map[string][]*sim.Report{} // groups can contain identical cells
 	for i := range list {
 		c := &list[i]
 		res := result{cell: *c}
@@ -149,7 +149,7 @@ func Run(o Options) (*Results, error) {
 		}
 		cfg, err := c.config(o.Quick)
 		if err != nil {
-			return nil, fmt.Errorf("make the calls of %s: %w", c.group, err)
+			return nil, fmt.Errorf("generate workload for %s: %w", c.group, err)
 		}
 		prefix := fmt.Sprintf("%d/%d %s %v%s, %d nodes, load %.0f %%", i+1, len(list), c.group, c.at, c.unit, c.nodes, 100*c.load)
 		if res.reports, err = all(&cfg, prefix, o.Progress); err != nil {
@@ -166,8 +166,8 @@ func Run(o Options) (*Results, error) {
 	return out, nil
 }
 
-// all runs every policy, as many at once as there are processors. Each run is a
-// function of its configuration, so the order does not matter.
+// all runs every policy, one per CPU at a time. Runs are independent, so the order does
+// not matter.
 func all(cfg *sim.Config, prefix string, progress io.Writer) ([]*sim.Report, error) {
 	policies := sim.Policies()
 	reports := make([]*sim.Report, len(policies))
@@ -193,5 +193,5 @@ func all(cfg *sim.Config, prefix string, progress io.Writer) ([]*sim.Report, err
 	return reports, group.Wait()
 }
 
-// Results are what a sweep measured.
+// Results holds a sweep's measurements.
 type Results struct{ list []result }

@@ -6,10 +6,10 @@ import (
 	"math/rand/v2"
 )
 
-// Azure makes a workload in the shape of the published Azure Functions traces:
-// popularity so skewed that 18.6 % of the functions make 99.6 % of the calls,
-// log-normal runs, memory by the published Burr fit, and timers and bursts beside
-// Poisson arrivals. The rates are scaled to the configured load.
+// Azure generates a workload modeled on the published Azure Functions traces. 18.6% of
+// the functions receive 99.6% of the calls, run times are log-normal, and memory
+// follows the published Burr distribution. Arrivals mix Poisson processes, timers and
+// bursts, scaled to the configured load.
 func Azure(c Config) (Workload, error) {
 	if err := c.Validate(); err != nil {
 		return Workload{}, fmt.Errorf("azure workload: %w", err)
@@ -32,7 +32,7 @@ func Azure(c Config) (Workload, error) {
 	return st.workload(c.Name, c.Length), nil
 }
 
-// prepare makes the population and a stream without sources.
+// prepare creates the functions and a stream with no sources.
 func prepare(c Config) (*stream, []float64, *rand.Rand) {
 	r := rand.New(rand.NewPCG(c.Seed, 0x909))
 	functions, rates := population(c, r)
@@ -43,8 +43,8 @@ func prepare(c Config) (*stream, []float64, *rand.Rand) {
 	return st, rates, r
 }
 
-// timerChance is the chance of a rarely called function to be a timer that makes the
-// timers the wanted part of all functions.
+// timerChance returns the probability that a rarely called function must have of being
+// a timer, so that timers make up the given fraction of all functions.
 func timerChance(part float64, rates []float64) float64 {
 	var rare int
 	for _, rate := range rates {
@@ -55,18 +55,18 @@ func timerChance(part float64, rates []float64) float64 {
 	return min(1, part*float64(len(rates))/float64(max(rare, 1)))
 }
 
-// burstShare bounds the part of the load that a function with bursts may have. A burst
-// of a function with a fifth of all runs would be three times the load for ten seconds,
-// and the workload no longer one of the load that it says.
+// burstShare is the largest fraction of the load that a bursty function may have. A
+// burst in a function with a fifth of the load would triple the total for ten seconds,
+// making the configured load meaningless.
 const burstShare = 0.01
 
-// mayBurst says whether a function is small enough for bursts.
+// mayBurst reports whether a function's load is small enough for bursts.
 func (st *stream) mayBurst(function int, rate float64, c Config) bool {
 	return rate*st.functions[function].Mean.Seconds() <= burstShare*c.Load*float64(c.CPUs)
 }
 
-// bursts is the source of a function that is silent for 90 s and then called at ten
-// times its rate for 10 s, on average.
+// bursts returns a source that, on average, is idle for 90s and then runs at ten times
+// its rate for 10s.
 func (st *stream) bursts(function int, rate float64) source {
 	return source{
 		rate: rate * st.swing.peak(), swings: true, pick: one(function),
@@ -74,8 +74,8 @@ func (st *stream) bursts(function int, rate float64) source {
 	}
 }
 
-// pool adds one source for many functions that differ in nothing but their rate: one
-// process for all of them is the same as one for each, and much faster to draw.
+// pool adds one source for many functions that differ only in rate. The merged process
+// is equivalent and much faster to sample.
 func (st *stream) pool(functions []int, rates []float64, levels, stays []float64) {
 	if len(functions) == 0 {
 		return
@@ -92,20 +92,19 @@ func (st *stream) pool(functions []int, rates []float64, levels, stays []float64
 	})
 }
 
-// HeavyTail is Azure with Pareto runs: the same functions and arrivals for the same
-// configuration, but a few runs take hundreds of times the mean of their function.
+// HeavyTail is like Azure with Pareto run times. The functions and arrivals are the
+// same, but a few calls take hundreds of times their function's mean.
 func HeavyTail(c Config) (Workload, error) {
 	c.Name, c.Runs = cmp.Or(c.Name, "heavy tail"), Pareto
 	return Azure(c)
 }
 
-// Markov makes functions in sixteen tenants, each with a Markov chain of its own that
-// lifts and lowers the rates of all its functions together: 0.2, 1 and 4.2 times the
-// mean, for a minute, half a minute and a quarter of one on average. Arrivals are
-// correlated between functions, which neither Azure nor its bursts have. Functions with
-// more than a hundredth of the load stay Poisson, for the reason that they have no bursts.
+// Markov generates correlated arrivals, which Azure lacks. Functions belong to sixteen
+// tenants, each with a Markov chain that scales its rates by 0.2, 1 or 4.2, for an
+// average of 60, 30 and 15 seconds respectively. Functions with more than 1% of the
+// load stay Poisson; see burstShare.
 //
-// Timers and Bursty of the configuration have no effect.
+// Config.Timers and Config.Bursty are ignored.
 func Markov(c Config) (Workload, error) {
 	if err := c.Validate(); err != nil {
 		return Workload{}, fmt.Errorf("markov workload: %w", err)
@@ -113,7 +112,7 @@ func Markov(c Config) (Workload, error) {
 	c = c.withDefaults("markov")
 	st, rates, _ := prepare(c)
 	const tenants = 16
-	// Their mean over time is one.
+	// The time-weighted mean of the levels is 1.
 	levels, stays := []float64{0.2, 1, 4.2}, []float64{60, 30, 15}
 	members := make([][]int, tenants)
 	var large []int
@@ -122,7 +121,7 @@ func Markov(c Config) (Workload, error) {
 			large = append(large, i)
 			continue
 		}
-		// By turns, so that no tenant has only popular functions.
+		// Assign round-robin, so that no tenant has only popular functions.
 		members[i%tenants] = append(members[i%tenants], i)
 	}
 	st.pool(large, rates, nil, nil)

@@ -7,40 +7,39 @@ import (
 	"time"
 )
 
-// The population of "Serverless in the Wild" (USENIX ATC 2020).
+// Parameters from "Serverless in the Wild" (USENIX ATC 2020).
 const (
-	// popularPart of the functions make popularShare of the calls.
+	// popularPart of the functions receive popularShare of the calls.
 	popularPart, popularShare = 0.186, 0.996
-	// Mean runs over functions are log-normal, in seconds.
+	// The functions' mean run times are log-normal, in seconds.
 	runMu, runSigma = -0.38, 2.36
-	// Memory over applications is Burr XII, in MB.
+	// Memory per application follows a Burr XII distribution, in MB.
 	memoryC, memoryK, memoryLambda = 11.652, 0.221, 107.083
 )
 
-// What the publication leaves open, or what keeps a simulation finite.
+// Parameters that the paper omits, and limits that keep a simulation finite.
 const (
 	functionsMax = 1 << 20
 	runMin       = time.Millisecond
 	memoryMax    = 4 << 30
-	// Starts are log-normal around coldMedian, within coldMin and coldMax.
+	// Cold starts are log-normal around coldMedian, clamped to [coldMin, coldMax].
 	coldMedian, coldSigma = 200 * time.Millisecond, 0.6
 	coldMin, coldMax      = 50 * time.Millisecond, 2 * time.Second
 )
 
-// population returns the functions by falling popularity, and their rates in calls per
+// population returns the functions, most popular first, and their rates in calls per
 // second.
 //
-// Runs and memory do not come from independent draws but from a low-discrepancy
-// sequence shifted by the seed, so that every prefix of the popular functions has short
-// and long runs in their parts. With independent draws the run of the single most
-// popular function would decide what a seed's workload is about.
+// Run times and memory come from a low-discrepancy sequence shifted by the seed, so
+// that the popular functions have a representative mix. With independent draws, the run
+// time of the most popular function would dominate each workload.
 func population(c Config, r *rand.Rand) ([]Function, []float64) {
 	functions := make([]Function, c.Functions)
 	rates := popularity(c.Functions)
 	shift, turn := r.Float64(), r.Float64()
 	var busy float64
 	for i := range functions {
-		// The plastic number's sequence, in two dimensions.
+		// The R2 sequence, based on the plastic number.
 		u := fraction(shift + float64(i+1)*0.7548776662466927)
 		v := fraction(turn + float64(i+1)*0.5698402909980532)
 		functions[i] = Function{
@@ -59,10 +58,9 @@ func population(c Config, r *rand.Rand) ([]Function, []float64) {
 	return functions, rates
 }
 
-// popularity returns weights of log-normal shape, falling. A log-normal spans the eight
-// orders of magnitude that were published and has a share of its top that does not
-// depend on how many functions there are, which a power law lacks. Its σ is solved for
-// the published share; n quantiles stand for n functions.
+// popularity returns n log-normal quantiles in descending order, with σ solved to match
+// the published skew. A log-normal spans the published eight orders of magnitude and,
+// unlike a power law, has a skew that is independent of n.
 func popularity(n int) []float64 {
 	weights := make([]float64, n)
 	top := max(1, int(math.Round(popularPart*float64(n))))
@@ -89,8 +87,8 @@ func popularity(n int) []float64 {
 	return weights
 }
 
-// meanRun is the u-quantile of the published mean runs, within the bounds: what lies
-// beyond them is moved inside and not to the bounds, where it would pile up.
+// meanRun returns the u-quantile of the published mean run times. It truncates the
+// distribution rather than clamping it, so values do not pile up at the bounds.
 func meanRun(u float64, most time.Duration) time.Duration {
 	quantile := func(at time.Duration) float64 {
 		return normalCDF((math.Log(at.Seconds()) - runMu) / runSigma)
@@ -100,14 +98,14 @@ func meanRun(u float64, most time.Duration) time.Duration {
 	return time.Duration(seconds * float64(time.Second))
 }
 
-// memoryOf is the u-quantile of the published memory, in bytes.
+// memoryOf returns the u-quantile of the published memory sizes, in bytes.
 func memoryOf(u float64) int64 {
 	u = min(u, 1-1e-9)
 	mb := memoryLambda * math.Pow(math.Pow(1-u, -1/memoryK)-1, 1/memoryC)
 	return min(max(int64(mb*1e6), 1e6), memoryMax)
 }
 
-// coldStart is the time of a start at z standard deviations from the median.
+// coldStart returns the start time at z standard deviations from the median.
 func coldStart(z float64) time.Duration {
 	return min(max(time.Duration(float64(coldMedian)*math.Exp(coldSigma*z)), coldMin), coldMax)
 }

@@ -2,18 +2,18 @@ package workload
 
 import "math/rand/v2"
 
-// source is one stream of arrivals of one function or of several. Its template is
-// shared; each walk copies it and steps the copy. Times are seconds.
+// source is an arrival process for one or more functions. Each iteration works on its
+// own copy. Times are in seconds.
 type source struct {
 	rate float64
-	// first is the first arrival, when it is not to be drawn.
+	// first, if set, fixes the first arrival.
 	first float64
-	// period is that of a timer; zero elsewhere.
+	// period is a timer's period, or zero.
 	period float64
-	// levels multiply the rate, each for an exponential time of mean stays. A source
-	// without levels is a Poisson process.
+	// levels are rate multipliers. Each lasts an exponentially distributed time whose
+	// mean is in stays. Without levels the source is a Poisson process.
 	levels, stays []float64
-	// swings says that the diurnal swing thins it.
+	// swings means that the diurnal cycle applies.
 	swings bool
 	// pick chooses the function.
 	pick picker
@@ -23,7 +23,8 @@ type source struct {
 	started bool
 }
 
-// next returns the arrival after t, or a time from end on when there is none before.
+// next returns the first arrival after t. A result at or after end means that there is
+// none.
 func (s *source) next(t, end float64, r *rand.Rand) float64 {
 	switch {
 	case s.first > 0 && !s.started:
@@ -39,9 +40,9 @@ func (s *source) next(t, end float64, r *rand.Rand) float64 {
 	return s.nextModulated(t, end, r)
 }
 
-// nextModulated steps a Poisson process whose rate changes with the level. What is
-// drawn beyond a change is thrown away and drawn again: the process has no memory. The
-// end bounds the changes that a rarely called function goes through without a call.
+// nextModulated advances a Markov-modulated Poisson process. The process is memoryless,
+// so an arrival drawn past a level change is simply redrawn. end limits the level
+// changes simulated for a rarely called function.
 func (s *source) nextModulated(t, end float64, r *rand.Rand) float64 {
 	if !s.started {
 		s.started = true
@@ -55,14 +56,14 @@ func (s *source) nextModulated(t, end float64, r *rand.Rand) float64 {
 			}
 		}
 		t = s.until
-		// Any other level follows, all alike.
+		// Move to one of the other levels with equal probability.
 		s.level = (s.level + 1 + r.IntN(len(s.levels)-1)) % len(s.levels)
 		s.until = t + r.ExpFloat64()*s.stays[s.level]
 	}
 	return end
 }
 
-// stationary draws the level at time zero by the part of the time spent in each.
+// stationary draws the initial level from the stationary distribution.
 func (s *source) stationary(r *rand.Rand) int {
 	var all float64
 	for _, stay := range s.stays {
@@ -83,16 +84,16 @@ type picker struct {
 	slots []slot
 }
 
-// slot holds a function, its alias, and the part of the slot that is the function's.
+// slot holds a function, its alias, and the probability of picking the function.
 type slot struct {
 	part            float64
 	function, alias int32
 }
 
-// one always picks the same function.
+// one returns a picker that always picks the same function.
 func one(function int) picker { return picker{first: function} }
 
-// newPicker picks each function in proportion to its weight, of which some is positive.
+// newPicker returns a picker for the given weights. At least one must be positive.
 func newPicker(functions []int, weights []float64) picker {
 	if len(functions) == 1 {
 		return one(functions[0])

@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// stream is what a generator prepares once, and walks whenever the calls are asked for.
+// stream is a prepared workload that can be iterated repeatedly.
 type stream struct {
 	seed      uint64
 	functions []Function
-	// means are the functions' mean runs in nanoseconds, close together for the caches.
+	// means holds the mean run times in nanoseconds, packed for cache locality.
 	means   []float64
 	sources []source
 	length  float64
@@ -18,7 +18,7 @@ type stream struct {
 	swing   swing
 }
 
-// swing is a sine around one, divided by its mean over the workload.
+// swing is a sinusoidal rate multiplier, normalized to a mean of 1 over the workload.
 type swing struct{ amplitude, day, mean float64 }
 
 func newSwing(amplitude float64, day, length time.Duration) swing {
@@ -27,7 +27,7 @@ func newSwing(amplitude float64, day, length time.Duration) swing {
 	return swing{amplitude: amplitude, day: d, mean: mean}
 }
 
-// keep says whether the candidate at t stays. Candidates come at peak times the rate.
+// keep thins arrivals drawn at the peak rate. It reports whether to keep the one at t.
 func (s *swing) keep(t float64, r *rand.Rand) bool {
 	if s.amplitude == 0 {
 		return true
@@ -35,7 +35,7 @@ func (s *swing) keep(t float64, r *rand.Rand) bool {
 	return r.Float64()*(1+s.amplitude) < 1+s.amplitude*math.Sin(2*math.Pi*t/s.day)
 }
 
-// peak is the greatest factor on the rate.
+// peak returns the maximum rate multiplier.
 func (s *swing) peak() float64 { return (1 + s.amplitude) / s.mean }
 
 // event is the next arrival of a source.
@@ -44,8 +44,8 @@ type event struct {
 	source int32
 }
 
-// calls walks the stream. Arrivals and runs draw from different generators, so that
-// workloads which differ only in their runs have the same arrivals.
+// calls iterates over the stream. Arrivals and run times use separate generators, so
+// changing the run time distribution does not change the arrivals.
 func (st *stream) calls(yield func(Call) bool) {
 	arrivals := rand.New(rand.NewPCG(st.seed, 0xa221))
 	runs := rand.New(rand.NewPCG(st.seed, 0x2045))
@@ -79,8 +79,8 @@ func (st *stream) calls(yield func(Call) bool) {
 	}
 }
 
-// down restores the order of a heap with four children per node, which is shallower
-// and kinder to caches than one with two. Ties go to the lower source: no chance.
+// down sifts an element down a 4-ary heap, which is more cache-friendly than a binary
+// one. Ties go to the lower source index, for determinism.
 func down(heap []event, i int) {
 	if i >= len(heap) {
 		return
@@ -103,7 +103,7 @@ func down(heap []event, i int) {
 	heap[i] = e
 }
 
-// workload finishes the stream.
+// workload returns the stream as a Workload.
 func (st *stream) workload(name string, length time.Duration) Workload {
 	st.means = make([]float64, len(st.functions))
 	for i, f := range st.functions {

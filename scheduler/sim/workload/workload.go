@@ -9,20 +9,20 @@ import (
 	"time"
 )
 
-// Function is what a workload knows about one function.
+// Function describes one function in a workload.
 type Function struct {
 	Name string
-	// Mean is the mean time of a run; Cold what a start of an instance takes.
+	// Mean is the mean run time and Cold is the cold start time.
 	Mean, Cold time.Duration
-	// Memory is the bytes that an instance holds.
+	// Memory is the size of an instance in bytes.
 	Memory int64
-	// Concurrency is how many calls an instance runs at once, at least one.
+	// Concurrency is the number of concurrent calls per instance, at least 1.
 	Concurrency int
 }
 
 // Call is one call of a function.
 type Call struct {
-	// At is when it arrives, since the beginning. The calls of a workload ascend in it.
+	// At is the arrival time, relative to the start of the workload.
 	At time.Duration
 	// Function is an index into the workload's functions.
 	Function int
@@ -30,59 +30,59 @@ type Call struct {
 	Run time.Duration
 }
 
-// Workload is a set of functions and the calls to them. It is a value to share: nobody
-// changes it once it is made.
+// Workload is a set of functions and the calls to them. It is immutable and may be
+// shared.
 type Workload struct {
 	Name      string
 	Functions []Function
-	// Length is the time that the calls span: each arrives before it.
+	// Length is the workload's duration. Every call arrives before it ends.
 	Length time.Duration
-	// Calls yields the calls in ascending order of At, the same ones whenever it is
-	// called. It is an iter.Seq[Call] and safe for concurrent use.
+	// Calls yields the calls in arrival order, identically on every use. It is an
+	// iter.Seq[Call] and is safe for concurrent use.
 	Calls func(yield func(Call) bool)
 }
 
-// Config says what a generator makes. Zero fields take the defaults.
+// Config configures a generator. Zero fields get their defaults.
 type Config struct {
-	// Name is the workload's. Default: the generator's.
+	// Name is the workload's name. It defaults to the generator's name.
 	Name string
-	// Seed makes workloads that differ. The same seed gives the same calls.
+	// Seed is the random seed. The same seed produces the same calls.
 	Seed uint64
-	// Functions is how many there are. Default 1,000; at least 10, or popularity in
-	// the published shape means nothing.
+	// Functions is the number of functions. It must be at least 10 for the popularity
+	// distribution to be meaningful. Default 1,000.
 	Functions int
-	// Length is the time that the calls span. Default 10 minutes.
+	// Length is the workload's duration. Default 10m.
 	Length time.Duration
-	// CPUs and Load set the rate of calls: the runs that arrive keep Load × CPUs busy
-	// on average. Defaults 8 and 0.7. Load may exceed one, for overload.
+	// CPUs and Load set the call rate, so that Load × CPUs are busy on average. Load
+	// may exceed 1 to model overload. Defaults 8 and 0.7.
 	CPUs int
 	Load float64
 
-	// Swing is the amplitude of the diurnal swing as a part of the mean rate, in
-	// [0, 1). Default 0: none. The mean over Length stays what Load says.
+	// Swing is the amplitude of the diurnal cycle as a fraction of the mean rate, in
+	// [0, 1). It does not change the mean load. Default 0.
 	Swing float64
-	// Day is the period of the swing. Default 24 h. Shorter days show a whole swing
-	// in a short simulation.
+	// Day is the period of the diurnal cycle. Shorten it to fit a full cycle in a short
+	// simulation. Default 24h.
 	Day time.Duration
 
-	// Timers is the part of the functions that are called at regular intervals, taken
-	// from those called at most once a minute. Default 0.156, negative for none.
+	// Timers is the fraction of functions that are called periodically. They are chosen
+	// among functions called at most once a minute. Negative means none. Default 0.156.
 	Timers float64
-	// Bursty is the part of the other functions that are called in bursts: a tenth of
-	// the time at ten times the rate. Functions with more than a hundredth of the load
-	// are left out, or Load would say little. Default 0.2, negative for none.
+	// Bursty is the fraction of the remaining functions that run at ten times their
+	// rate for a tenth of the time. Functions with more than 1% of the load are
+	// excluded. Negative means none. Default 0.2.
 	Bursty float64
 
-	// Runs is the distribution of the runs of one function.
+	// Runs is the distribution of a function's run times.
 	Runs Runs
-	// RunMax bounds the mean run of a function. Default 60 s (96 % of the functions in
-	// the publication are below it). Higher lets a few functions be most of the load.
+	// RunMax caps a function's mean run time. A higher value lets a few functions
+	// dominate the load. The default of 60s covers 96% of the functions in the paper.
 	RunMax time.Duration
-	// Concurrency is each function's. Default 1.
+	// Concurrency is every function's per-instance concurrency. Default 1.
 	Concurrency int
 }
 
-// Validate reports every field that is out of range, by its name.
+// Validate returns an error that lists every invalid field.
 func (c *Config) Validate() error {
 	var errs []error
 	check := func(ok bool, format string, args ...any) {
@@ -105,7 +105,7 @@ func (c *Config) Validate() error {
 	return errors.Join(errs...)
 }
 
-// withDefaults returns the configuration with what is zero filled in.
+// withDefaults returns c with zero fields set to their defaults.
 func (c Config) withDefaults(name string) Config {
 	c.Name = cmp.Or(c.Name, name)
 	c.Functions = cmp.Or(c.Functions, 1000)
@@ -120,23 +120,23 @@ func (c Config) withDefaults(name string) Config {
 	return c
 }
 
-// Runs is the distribution of the runs of one function around their mean.
+// Runs is the distribution of a function's run times around their mean.
 type Runs int
 
 const (
-	// LogNormal is the default, with a σ of 0.5: the largest in a thousand runs takes
-	// about four times the mean.
+	// LogNormal, the default, has σ = 0.5. The slowest of a thousand runs takes about
+	// four times the mean.
 	LogNormal Runs = iota
 	// Exponential has a coefficient of variation of one.
 	Exponential
-	// Pareto has the tail index 1.5, cut at a thousand times its minimum: most runs
-	// are short and a few take hundreds of times the mean.
+	// Pareto has a tail index of 1.5 and is truncated at 1,000 times its minimum. Most
+	// runs are short, and a few take hundreds of times the mean.
 	Pareto
 	// Constant makes each run take the mean.
 	Constant
 )
 
-// run draws the time of one run around its mean, given in nanoseconds.
+// run draws a run time for the given mean in nanoseconds.
 func (d Runs) run(mean float64, r *rand.Rand) time.Duration {
 	factor := 1.0
 	switch d {
@@ -146,7 +146,7 @@ func (d Runs) run(mean float64, r *rand.Rand) time.Duration {
 	case Exponential:
 		factor = r.ExpFloat64()
 	case Pareto:
-		// The inverse of the bounded distribution; the constants give it a mean of one.
+		// Invert the CDF of the bounded distribution, which is scaled to a mean of 1.
 		u := r.Float64()
 		factor = paretoMin * math.Pow(1-u*(1-paretoCut), -1/paretoIndex)
 	case Constant:
@@ -154,9 +154,9 @@ func (d Runs) run(mean float64, r *rand.Rand) time.Duration {
 	return max(time.Duration(mean*factor), time.Microsecond)
 }
 
-// The bounded Pareto: index, part beyond the bound of a thousand times the minimum
-// (1000^-1.5), and the minimum in parts of the mean:
-// (1-1000^-1.5) / (1-1000^-0.5) × (index-1)/index.
+// Parameters of the bounded Pareto distribution: the tail index, the truncated mass
+// (1000^-1.5), and the minimum as a fraction of the mean, (1-1000^-1.5) / (1-1000^-0.5)
+// × (index-1)/index.
 const (
 	paretoIndex = 1.5
 	paretoCut   = 3.1622776601683795e-05
