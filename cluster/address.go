@@ -21,7 +21,7 @@ func (e Endpoint) Advertised(bound net.Addr) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("advertise %s: %w", bound, err)
 	}
-	wantHost, wantPort, err := e.wanted()
+	wantHost, wantPort, err := e.splitAdvertise()
 	if err != nil {
 		return "", err
 	}
@@ -47,7 +47,7 @@ func (e Endpoint) advertisedUnbound() (string, error) {
 }
 
 // splitAdvertise splits Advertise into a host and an optional port.
-func (e Endpoint) wanted() (host, port string, err error) {
+func (e Endpoint) splitAdvertise() (host, port string, err error) {
 	if e.Advertise == "" {
 		return "", "", nil
 	}

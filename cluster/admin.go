@@ -31,7 +31,7 @@ func (c *Cluster) CreateJoinToken(ctx context.Context, ttl time.Duration, uses i
 // joinAddresses returns the peer addresses of this node and a few others.
 func (c *Cluster) joinAddresses() []string {
 	addresses := []string{c.peerAddress}
-	for _, m := range c.introductions() {
+	for _, m := range c.seedMembers() {
 		if a := m.GetPeerAddress(); a != "" && a != c.peerAddress && len(addresses) < tokenAddresses {
 			addresses = append(addresses, a)
 		}
@@ -96,9 +96,9 @@ func (c *Cluster) Leave(ctx context.Context) error {
 	if err := c.SetDraining(ctx, c.id.ID, true); err != nil {
 		return fmt.Errorf("leave cluster: %w", err)
 	}
-	pause := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
-	for c.group.RoleOf(raftgroup.NodeID(c.id.ID)) == raftgroup.Voter || c.votes() {
-		if !pause.Wait(ctx) {
+	delay := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
+	for c.group.RoleOf(raftgroup.NodeID(c.id.ID)) == raftgroup.Voter || c.isVoter() {
+		if !delay.Wait(ctx) {
 			return fmt.Errorf("leave cluster: no other node can replace this voter: %w", ctx.Err())
 		}
 	}
@@ -109,7 +109,7 @@ func (c *Cluster) Leave(ctx context.Context) error {
 }
 
 // isVoter reports whether the replicated state lists this node as a voter.
-func (c *Cluster) votes() bool {
+func (c *Cluster) isVoter() bool {
 	m := c.View().Member(c.id.ID)
 	return m != nil && m.Role == clusterpb.Role_ROLE_VOTER
 }

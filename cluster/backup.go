@@ -37,7 +37,7 @@ func Restore(_ context.Context, cfg Config, r io.Reader) (*InitResult, error) {
 	if err != nil {
 		return nil, fmt.Errorf("restore cluster: %w", err)
 	}
-	result, err := found(cfg, view)
+	result, err := bootstrap(cfg, view)
 	if err != nil {
 		return nil, fmt.Errorf("restore cluster: %w", err)
 	}
@@ -91,7 +91,7 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 		return nil, err
 	}
 	defer os.RemoveAll(scratch)
-	machine, err := newMachine(scratch, cfg.Logger)
+	machine, err := newFSM(scratch, cfg.Logger)
 	if err != nil {
 		return nil, err
 	}
@@ -106,11 +106,11 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 		return nil, err
 	}
 	report := &RecoverReport{RecoverReport: *inner}
-	var burn []*clusterpb.Command
+	var removals []*clusterpb.Command
 	for _, m := range inner.Old {
 		if m.ID != self {
 			report.Removed = append(report.Removed, state.NodeID(m.ID))
-			burn = append(burn, &clusterpb.Command{Op: &clusterpb.Command_RemoveMember{
+			removals = append(removals, &clusterpb.Command{Op: &clusterpb.Command_RemoveMember{
 				RemoveMember: &clusterpb.RemoveMember{Id: string(m.ID)},
 			}})
 		}
@@ -119,5 +119,5 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 		return report, nil
 	}
 	// The new epoch tells observers that their log indexes are no longer valid.
-	return report, errors.Join(dir.setPending(burn), dir.setEpoch(uuid.NewString()), os.RemoveAll(dir.file(copyDir)))
+	return report, errors.Join(dir.setPending(removals), dir.setEpoch(uuid.NewString()), os.RemoveAll(dir.file(copyDir)))
 }

@@ -14,14 +14,14 @@ import (
 // sendCAKeys sends the CA keys to node and waits until it has stored them. It runs on
 // the leader.
 func (c *Cluster) sendCAKeys(ctx context.Context, node state.NodeID) error {
-	custody, ok := c.creds.CAKeys()
+	keys, ok := c.creds.CAKeys()
 	if !ok {
-		return fmt.Errorf("this voter has no CA keys to send: %w", ErrNotHere)
+		return fmt.Errorf("this voter has no CA keys to send: %w", ErrTryAnother)
 	}
 	if m := c.View().Member(node); m == nil {
 		return fmt.Errorf("node %s: %w", node, ErrUnknownNode)
 	}
-	key, kek, err := pki.MarshalCustody(custody)
+	key, kek, err := pki.MarshalCAKeys(keys)
 	if err != nil {
 		return err
 	}
@@ -31,15 +31,15 @@ func (c *Cluster) sendCAKeys(ctx context.Context, node state.NodeID) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timings.RPC)
 	defer cancel()
-	_, err = clusterpb.NewControlServiceClient(conn).TakeCustody(ctx, &clusterpb.TakeCustodyRequest{
+	_, err = clusterpb.NewControlServiceClient(conn).StoreCAKeys(ctx, &clusterpb.StoreCAKeysRequest{
 		AuthorityKey: key, Kek: kek,
 	})
 	return fromStatus(err)
 }
 
 // storeCAKeys stores the CA keys before this node becomes a voter.
-func (c *Cluster) takeCustody(custody pki.CAKeys) error {
-	if err := c.creds.TakeCustody(custody); err != nil {
+func (c *Cluster) storeCAKeys(keys pki.CAKeys) error {
+	if err := c.creds.StoreCAKeys(keys); err != nil {
 		return err
 	}
 	c.caKeysAt.Store(time.Now().UnixNano())
@@ -61,7 +61,7 @@ func (c *Cluster) wipeCAKeys(ctx context.Context) error {
 		if !c.wipeDue(grace) {
 			continue
 		}
-		if err := c.creds.DropCustody(); err != nil {
+		if err := c.creds.WipeCAKeys(); err != nil {
 			c.log.Error().Err(err).Msg("failed to wipe CA keys")
 			continue
 		}

@@ -16,8 +16,8 @@ import (
 )
 
 // renewLoop renews the node's certificate whenever it is due, until ctx is done.
-func (c *Cluster) keepCertificate(ctx context.Context) error {
-	pause := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.Renew)
+func (c *Cluster) renewLoop(ctx context.Context) error {
+	delay := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.Renew)
 	for {
 		next := c.cfg.Timings.Renew
 		if c.renewalDue() {
@@ -25,12 +25,12 @@ func (c *Cluster) keepCertificate(ctx context.Context) error {
 			switch {
 			case err == nil:
 				c.log.Info().Time("expires", c.creds.Identity().Expires()).Msg("certificate renewed")
-				pause.Reset()
+				delay.Reset()
 			case errors.Is(err, ErrRemoved):
 				return fmt.Errorf("renew certificate: %w", err)
 			default:
 				c.log.Warn().Err(err).Time("expires", c.creds.Identity().Expires()).Msg("failed to renew certificate")
-				if !pause.Wait(ctx) {
+				if !delay.Wait(ctx) {
 					return nil
 				}
 				continue
@@ -47,7 +47,7 @@ func (c *Cluster) renewalDue() bool {
 }
 
 // renewLocally renews the certificate if it is due and this node has the CA key.
-func (c *Cluster) renewBySelf() error {
+func (c *Cluster) renewLocally() error {
 	if !c.renewalDue() || !c.creds.Authority().CanSign() {
 		return nil
 	}
@@ -60,7 +60,7 @@ func (c *Cluster) renewBySelf() error {
 // It uses the join protocol because the current certificate may have expired.
 func (c *Cluster) renew(ctx context.Context) error {
 	if c.creds.Authority().CanSign() {
-		return c.renewBySelf()
+		return c.renewLocally()
 	}
 	return c.renewWith(func(req *clusterpb.RenewRequest) ([]byte, error) {
 		err := errNoSource
@@ -137,7 +137,7 @@ func (c *Cluster) renewConfig() *tls.Config {
 // checkRemoved asks peers whether this node was removed. A removed node otherwise sees
 // only failed handshakes, which carry no reason. It returns ErrRemoved if a peer says
 // so, and nil in every other case.
-func (c *Cluster) askRemoved(ctx context.Context) error {
+func (c *Cluster) checkRemoved(ctx context.Context) error {
 	err := c.renewWith(func(req *clusterpb.RenewRequest) ([]byte, error) {
 		for _, address := range c.peerAddresses() {
 			if _, err := c.renewAt(ctx, address, req); errors.Is(err, ErrRemoved) {
@@ -158,7 +158,7 @@ func (c *Cluster) askRemoved(ctx context.Context) error {
 // peerAddresses returns the addresses of the other members, voters first.
 func (c *Cluster) peerAddresses() []string {
 	var found []string
-	for _, m := range c.introductions() {
+	for _, m := range c.seedMembers() {
 		if m.GetId() != string(c.id.ID) {
 			found = append(found, m.GetPeerAddress())
 		}

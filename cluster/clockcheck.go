@@ -16,7 +16,7 @@ const (
 	clockWarn = 500 * time.Millisecond
 	// maxLeaderOffset is the clock offset above which a leader steps down, because it
 	// timestamps commands.
-	clockLead = 5 * time.Second
+	maxLeaderOffset = 5 * time.Second
 )
 
 // clockCheck holds the result of the last clock comparison.
@@ -40,14 +40,14 @@ func (c *Cluster) compareClocks(ctx context.Context) error {
 		}
 		median := medianOffset(offsets)
 		c.clocks.offset.Store(int64(median))
-		c.judgeClock(ctx, median, len(offsets))
+		c.handleClockOffset(ctx, median, len(offsets))
 	}
 	return nil
 }
 
 // handleClockOffset logs when the clock goes out of sync or recovers, and transfers
 // leadership if the offset is too large.
-func (c *Cluster) judgeClock(ctx context.Context, median time.Duration, others int) {
+func (c *Cluster) handleClockOffset(ctx context.Context, median time.Duration, others int) {
 	off := median.Abs() > clockWarn
 	if was := c.clocks.warned.Swap(off); off != was {
 		event, message := c.log.Warn(), "clock is out of sync with peers"
@@ -57,7 +57,7 @@ func (c *Cluster) judgeClock(ctx context.Context, median time.Duration, others i
 		event.Dur("offset", median).Int("nodes", others).Msg(message)
 	}
 	// With only one peer there is no way to tell which clock is wrong.
-	if median.Abs() <= clockLead || others < 2 || !c.group.IsLeader() {
+	if median.Abs() <= maxLeaderOffset || others < 2 || !c.group.IsLeader() {
 		return
 	}
 	c.log.Error().Dur("offset", median).Msg("leader's clock is out of sync, transferring leadership")

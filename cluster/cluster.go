@@ -78,7 +78,7 @@ func Open(cfg Config) (*Cluster, error) {
 	// If a step fails, undo the earlier ones in reverse order.
 	var undo []func() error
 	for _, step := range []func() (func() error, error){
-		c.openDir, c.openMachine, c.openPeerPort, c.openGossip, c.openGroup, c.openRPC,
+		c.openDir, c.openFSM, c.openPeerPort, c.openGossip, c.openGroup, c.openRPC,
 	} {
 		closer, err := step()
 		if err != nil {
@@ -124,13 +124,13 @@ func (c *Cluster) openDir() (func() error, error) {
 }
 
 // openFSM loads the local copy of the state.
-func (c *Cluster) openMachine() (func() error, error) {
-	m, err := newMachine(c.dir.file(copyDir), c.log)
+func (c *Cluster) openFSM() (func() error, error) {
+	m, err := newFSM(c.dir.file(copyDir), c.log)
 	if err != nil {
 		return nil, err
 	}
-	if founded := m.View().ClusterID(); founded != "" && founded != c.id.Cluster {
-		return nil, errors.Join(fmt.Errorf("state of cluster %s: %w", founded, ErrForeign), m.Close())
+	if existing := m.View().ClusterID(); existing != "" && existing != c.id.Cluster {
+		return nil, errors.Join(fmt.Errorf("state of cluster %s: %w", existing, ErrForeign), m.Close())
 	}
 	c.fsm = m
 	return m.Close, nil
@@ -147,7 +147,7 @@ func (c *Cluster) openPeerPort() (func() error, error) {
 	}
 	// If the certificates expired while the whole cluster was down, the voters could
 	// never reconnect. A node with the CA key therefore renews its own first.
-	if err := c.renewBySelf(); err != nil {
+	if err := c.renewLocally(); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
 	c.mux, err = raftgroup.NewMux(raftgroup.MuxConfig{
@@ -243,7 +243,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	tasks.Go(func() error {
 		select {
 		case <-ctx.Done():
-			c.goodbye()
+			c.announceShutdown()
 		case <-c.closing:
 		case <-work.Done():
 		}
@@ -255,8 +255,8 @@ func (c *Cluster) Run(ctx context.Context) error {
 	tasks.Go(func() error { return serve(c.members, rpc) })
 	tasks.Go(func() error { return serve(c.joiners, join) })
 	for _, task := range []func(context.Context) error{
-		c.group.Run, c.gossip.Run, c.follow, c.watchState, c.watchPeers, c.keepMember,
-		c.wipeCAKeys, c.keepCertificate, c.compareClocks,
+		c.group.Run, c.gossip.Run, c.follow, c.watchState, c.watchPeers, c.syncMember,
+		c.wipeCAKeys, c.renewLoop, c.compareClocks,
 	} {
 		tasks.Go(func() error { return task(work) })
 	}
@@ -276,7 +276,7 @@ func serve(s *grpc.Server, l net.Listener) error {
 
 // announceShutdown lets peers react quickly to a graceful shutdown. Each step has a
 // timeout and may fail, since failure detection is the fallback.
-func (c *Cluster) goodbye() {
+func (c *Cluster) announceShutdown() {
 	ctx, cancel := context.WithTimeout(context.Background(), c.cfg.Timings.LeaveTimeout)
 	defer cancel()
 	if c.group.IsLeader() && c.voters() > 1 {
@@ -340,7 +340,7 @@ func (c *Cluster) KEK() []byte { return c.creds.KEK() }
 // LeaderWork before Run.
 func (c *Cluster) LeaderWork(work func(context.Context)) {
 	c.group.LeaderWork(func(ctx context.Context) {
-		if c.awaitFounded(ctx) {
+		if c.awaitBootstrap(ctx) {
 			work(ctx)
 		}
 	})

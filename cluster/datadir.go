@@ -21,15 +21,15 @@ const dirFormat = 1
 
 // Files that this package keeps in the data directory.
 const (
-	lockFile     = "lock"
-	identityFile = "node.json"
-	bootFile     = "boot"
-	peersFile    = "peers.json"
-	foundingFile = "founding"
-	epochFile    = "epoch"
-	keysDir      = "keys"
-	raftDir      = "raft/control"
-	copyDir      = "state"
+	lockFile      = "lock"
+	identityFile  = "node.json"
+	bootFile      = "boot"
+	peersFile     = "peers.json"
+	bootstrapFile = "founding"
+	epochFile     = "epoch"
+	keysDir       = "keys"
+	raftDir       = "raft/control"
+	copyDir       = "state"
 )
 
 // dataDir is a locked data directory.
@@ -64,12 +64,12 @@ func openDataDir(path string) (*dataDir, error) {
 
 // lockTimeout is how long to wait for a process that is about to release the lock: an
 // exiting daemon, or a forked child that holds a copy of the descriptor until it execs.
-const lockPatience = time.Second
+const lockTimeout = time.Second
 
 // takeLock acquires the lock. The kernel releases it when the process exits, even after
 // a crash.
 func takeLock(lock *os.File) error {
-	deadline := time.Now().Add(lockPatience)
+	deadline := time.Now().Add(lockTimeout)
 	for {
 		err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 		switch {
@@ -98,7 +98,7 @@ func (d *dataDir) file(name string) string { return filepath.Join(d.path, name) 
 func (d *dataDir) identity() (identity, error) {
 	data, err := os.ReadFile(d.file(identityFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return identity{}, fmt.Errorf("read %s: %w", d.path, ErrNotFounded)
+		return identity{}, fmt.Errorf("read %s: %w", d.path, ErrNotInitialized)
 	}
 	if err != nil {
 		return identity{}, fmt.Errorf("read identity: %w", err)
@@ -159,7 +159,7 @@ func (d *dataDir) setEpoch(epoch string) error {
 // Only then may this node bootstrap Raft: a node that lost its log must never start a
 // second one.
 func (d *dataDir) bootstrapping() bool {
-	_, err := os.Stat(d.file(foundingFile))
+	_, err := os.Stat(d.file(bootstrapFile))
 	return err == nil
 }
 

@@ -50,7 +50,7 @@ var (
 	ErrExists = errors.New("data directory already holds a node")
 
 	// ErrNotInitialized means that the data directory needs Init or Join first.
-	ErrNotFounded = errors.New("data directory holds no node")
+	ErrNotInitialized = errors.New("data directory holds no node")
 
 	// ErrForeign means that the data directory or the token belongs to another
 	// cluster.
@@ -67,7 +67,7 @@ var (
 
 	// ErrTryAnother means that the caller should try another node. This one lacks the
 	// CA key or the data that an observer requested.
-	ErrNotHere = errors.New("try another node")
+	ErrTryAnother = errors.New("try another node")
 
 	// ErrDenied means that the calling node is not authorized.
 	ErrDenied = errors.New("node is not authorized")
@@ -85,7 +85,7 @@ func errorCodec() rpcerr.Codec {
 		{Reason: "OUTCOME_UNKNOWN", Code: codes.Aborted, Err: ErrOutcomeUnknown},
 		{Reason: "DISK_FULL", Code: codes.ResourceExhausted, Err: ErrDiskFull},
 		{Reason: "REMOVED", Code: codes.PermissionDenied, Err: ErrRemoved},
-		{Reason: "NOT_HERE", Code: codes.FailedPrecondition, Err: ErrNotHere},
+		{Reason: "NOT_HERE", Code: codes.FailedPrecondition, Err: ErrTryAnother},
 		{Reason: "BAD_CREDENTIAL", Code: codes.Unauthenticated, Err: ErrBadCredential},
 		{Reason: "DENIED", Code: codes.PermissionDenied, Err: ErrDenied},
 		{Reason: "NO_LEADER", Code: codes.Unavailable, Err: ErrNoLeader},

@@ -23,7 +23,7 @@ func JoinAs(ctx context.Context, cfg Config, text string, id state.NodeID) error
 		return err
 	}
 	req.Member.Id = string(id)
-	_, err = askToJoin(ctx, cfg, token, req)
+	_, err = tryJoin(ctx, cfg, token, req)
 	return err
 }
 
@@ -33,7 +33,7 @@ func (c *Cluster) PushKeys(ctx context.Context, to state.NodeID) error {
 	if err != nil {
 		return err
 	}
-	_, err = clusterpb.NewControlServiceClient(conn).TakeCustody(ctx, &clusterpb.TakeCustodyRequest{})
+	_, err = clusterpb.NewControlServiceClient(conn).StoreCAKeys(ctx, &clusterpb.StoreCAKeysRequest{})
 	return fromStatus(err)
 }
 

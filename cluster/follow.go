@@ -20,22 +20,22 @@ import (
 
 // maxMissedHeartbeats is how many heartbeats a source may miss, or send without naming
 // a leader, before another source is tried.
-const silentSteps = 3
+const maxMissedHeartbeats = 3
 
 // checkRemovedAfter is the number of consecutive failures after which this node checks
 // whether it was removed.
-const askRemovedAfter = 4
+const checkRemovedAfter = 4
 
 // follow keeps the state up to date while this node is an observer or has lost contact
 // with Raft. It runs until ctx is done.
 func (c *Cluster) follow(ctx context.Context) error {
-	pause := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
+	delay := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
 	var last state.NodeID
 	failures := 0
 	for {
 		if !c.needsFeed() {
 			c.feedLeader.Store(nil)
-			pause.Reset()
+			delay.Reset()
 			failures = 0
 			if !backoff.Sleep(ctx, c.cfg.Timings.Idle/4) {
 				return nil
@@ -48,7 +48,7 @@ func (c *Cluster) follow(ctx context.Context) error {
 			start := time.Now()
 			err = c.followFrom(ctx, last)
 			if time.Since(start) > c.cfg.Timings.Idle {
-				pause.Reset()
+				delay.Reset()
 				failures = 0
 			}
 		}
@@ -57,13 +57,13 @@ func (c *Cluster) follow(ctx context.Context) error {
 		}
 		if err != nil {
 			c.log.Debug().Err(err).Str("peer", string(last)).Msg("feed interrupted")
-			if failures++; failures%askRemovedAfter == 0 {
-				if err := c.askRemoved(ctx); err != nil {
+			if failures++; failures%checkRemovedAfter == 0 {
+				if err := c.checkRemoved(ctx); err != nil {
 					return fmt.Errorf("follow: %w", err)
 				}
 			}
 		}
-		if !pause.Wait(ctx) {
+		if !delay.Wait(ctx) {
 			return nil
 		}
 	}
@@ -127,7 +127,7 @@ func (c *Cluster) followFrom(ctx context.Context, source state.NodeID) error {
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	limit := silentSteps * c.cfg.Timings.Idle
+	limit := maxMissedHeartbeats * c.cfg.Timings.Idle
 	watchdog := time.AfterFunc(limit, func() { cancel(fmt.Errorf("source %s stopped sending: %w", source, ErrUnreachable)) })
 	defer watchdog.Stop()
 
@@ -152,7 +152,7 @@ func (c *Cluster) followFrom(ctx context.Context, source state.NodeID) error {
 		}
 		if step.GetLeader() != "" || step.GetSnapshot() != nil {
 			leaderless = 0
-		} else if leaderless++; leaderless >= silentSteps {
+		} else if leaderless++; leaderless >= maxMissedHeartbeats {
 			return fmt.Errorf("source %s has no leader: %w", source, ErrNoLeader)
 		}
 		if !c.needsFeed() {
@@ -175,12 +175,12 @@ func (in *feedReader) take(step *clusterpb.FollowResponse) error {
 	}
 	in.c.setFeedLeader(step.GetLeader())
 	if step.GetEpoch() != *in.c.epoch.Load() {
-		return fmt.Errorf("feed of epoch %s without a snapshot: %w", step.GetEpoch(), ErrNotHere)
+		return fmt.Errorf("feed of epoch %s without a snapshot: %w", step.GetEpoch(), ErrTryAnother)
 	}
 	for _, e := range step.GetEntries() {
-		answer, ok := in.c.fsm.Apply(raftgroup.Index(e.GetIndex()), e.GetData()).(applied)
-		if ok && answer.err != nil && !errors.Is(answer.err, state.ErrIndex) {
-			return fmt.Errorf("follow: %w: %w", ErrTooNew, answer.err)
+		response, ok := in.c.fsm.Apply(raftgroup.Index(e.GetIndex()), e.GetData()).(applied)
+		if ok && response.err != nil && !errors.Is(response.err, state.ErrIndex) {
+			return fmt.Errorf("follow: %w: %w", ErrTooNew, response.err)
 		}
 	}
 	in.c.fsm.skipTo(state.Index(step.GetIndex()))
@@ -264,7 +264,7 @@ func (c *Cluster) feedTo(req *clusterpb.FollowRequest, stream grpc.ServerStreami
 	node, _ := PeerID(stream.Context())
 	epoch := *c.epoch.Load()
 	if epoch == "" || c.group.RoleOf(raftgroup.NodeID(c.id.ID)) == raftgroup.Observer {
-		return fmt.Errorf("feed commands: %w", ErrNotHere)
+		return fmt.Errorf("feed commands: %w", ErrTryAnother)
 	}
 	after, snapshot := state.Index(req.GetAfter()), req.GetEpoch() != epoch
 	for {
@@ -315,14 +315,14 @@ func (c *Cluster) feedStep(epoch string, through state.Index, batch raftgroup.Ba
 // so it does not need a Raft snapshot.
 func (c *Cluster) feedSnapshot(stream grpc.ServerStreamingServer[clusterpb.FollowResponse], epoch string) (state.Index, error) {
 	if err := c.fsm.Halted(); err != nil {
-		return 0, fmt.Errorf("feed a snapshot: %w: %w", ErrNotHere, err)
+		return 0, fmt.Errorf("feed a snapshot: %w: %w", ErrTryAnother, err)
 	}
 	// Read the position first. The view can then only be newer, and the observer
 	// ignores commands that the snapshot already covers.
 	position, _ := c.fsm.Position()
 	view := c.View()
 	if position == 0 {
-		return 0, fmt.Errorf("feed a snapshot: nothing is committed: %w", ErrNotHere)
+		return 0, fmt.Errorf("feed a snapshot: nothing is committed: %w", ErrTryAnother)
 	}
 	send := func(chunk *clusterpb.SnapshotChunk) error {
 		return stream.Send(&clusterpb.FollowResponse{Index: uint64(position), Epoch: epoch, Snapshot: chunk})

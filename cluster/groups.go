@@ -21,7 +21,7 @@ func (c *Cluster) GroupConfig(name string) raftgroup.Config {
 	cfg := raftgroup.DefaultConfig()
 	cfg.Name, cfg.Dir = name, GroupDir(c.cfg.DataDir, name)
 	cfg.ID, cfg.Advertise = raftgroup.NodeID(c.id.ID), c.peerAddress
-	cfg.Mux, cfg.Servers, cfg.Beside = c.mux, c.servers, c.group
+	cfg.Mux, cfg.Servers, cfg.ShareDiskWith = c.mux, c.servers, c.group
 	cfg.Exit, cfg.Timings, cfg.Disk = c.cfg.Exit, c.cfg.Timings.Raft, c.cfg.Disk
 	cfg.Logger, cfg.Registerer = c.cfg.Logger, c.cfg.Registerer
 	return cfg
@@ -32,8 +32,8 @@ func (c *Cluster) GroupConfig(name string) raftgroup.Config {
 func (c *Cluster) BootstrapsEvents(ctx context.Context) (bool, error) {
 	for {
 		_, changed := c.fsm.Position()
-		if founder := c.View().EventsBootstrapNode(); founder != "" {
-			return founder == c.id.ID, nil
+		if chosen := c.View().EventsBootstrapNode(); chosen != "" {
+			return chosen == c.id.ID, nil
 		}
 		select {
 		case <-changed:
@@ -47,6 +47,6 @@ func (c *Cluster) BootstrapsEvents(ctx context.Context) (bool, error) {
 
 // ReadyConn is like Conn but waits up to a second for the connection to be established.
 // After an error, the caller knows that nothing was sent.
-func (c *Cluster) Reach(ctx context.Context, node state.NodeID) (*grpc.ClientConn, error) {
+func (c *Cluster) ReadyConn(ctx context.Context, node state.NodeID) (*grpc.ClientConn, error) {
 	return c.conns.ready(ctx, node)
 }

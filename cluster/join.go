@@ -52,7 +52,7 @@ func join(ctx context.Context, cfg Config, text string) error {
 		return nil
 	case err == nil:
 		return fmt.Errorf("node of cluster %s: %w", id.Cluster, ErrForeign)
-	case !errors.Is(err, ErrNotFounded):
+	case !errors.Is(err, ErrNotInitialized):
 		return err
 	}
 	key, err := dir.joiningKey()
@@ -63,17 +63,17 @@ func join(ctx context.Context, cfg Config, text string) error {
 	if err != nil {
 		return err
 	}
-	pause := backoff.New(cfg.Timings.Retry, cfg.Timings.RetryMax)
+	delay := backoff.New(cfg.Timings.Retry, cfg.Timings.RetryMax)
 	for {
-		res, err := askToJoin(ctx, cfg, token, req)
+		res, err := tryJoin(ctx, cfg, token, req)
 		if err == nil {
-			return dir.become(cfg, token, key, req, res)
+			return dir.completeJoin(cfg, token, key, req, res)
 		}
 		if errors.Is(err, ErrBadCredential) || errors.Is(err, ErrForeign) || errors.Is(err, ErrRemoved) {
 			return err
 		}
 		cfg.Logger.Warn().Err(err).Msg("failed to join cluster, retrying")
-		if !pause.Wait(ctx) {
+		if !delay.Wait(ctx) {
 			return errors.Join(ctx.Err(), err)
 		}
 	}
@@ -105,7 +105,7 @@ func (d *dataDir) joiningKey() (*ecdsa.PrivateKey, error) {
 }
 
 func joinRequest(cfg Config, token pki.JoinToken, key *ecdsa.PrivateKey) (*clusterpb.JoinRequest, error) {
-	node, err := pki.BirthID(&key.PublicKey)
+	node, err := pki.DeriveNodeID(&key.PublicKey)
 	if err != nil {
 		return nil, err
 	}
@@ -132,7 +132,7 @@ func joinRequest(cfg Config, token pki.JoinToken, key *ecdsa.PrivateKey) (*clust
 
 // tryJoin tries each of the token's addresses once. An address may have been reused by
 // another cluster, so it returns ErrForeign only if all of them were.
-func askToJoin(ctx context.Context, cfg Config, token pki.JoinToken, req *clusterpb.JoinRequest) (*clusterpb.JoinResponse, error) {
+func tryJoin(ctx context.Context, cfg Config, token pki.JoinToken, req *clusterpb.JoinRequest) (*clusterpb.JoinResponse, error) {
 	var errs, foreign []error
 	for _, address := range token.Addresses {
 		var res *clusterpb.JoinResponse
@@ -163,7 +163,7 @@ func askToJoin(ctx context.Context, cfg Config, token pki.JoinToken, req *cluste
 }
 
 // completeJoin validates the response and writes the new member's data directory.
-func (d *dataDir) become(cfg Config, token pki.JoinToken, key *ecdsa.PrivateKey, req *clusterpb.JoinRequest, res *clusterpb.JoinResponse) error {
+func (d *dataDir) completeJoin(cfg Config, token pki.JoinToken, key *ecdsa.PrivateKey, req *clusterpb.JoinRequest, res *clusterpb.JoinResponse) error {
 	authority, err := pki.ParseAuthority(res.GetAuthority(), nil)
 	if err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 // lead runs on the leader. It commits any commands left by a bootstrap or recovery,
 // then keeps reconciling roles, CA keys and the feature level.
 func (c *Cluster) lead(ctx context.Context) {
-	for pause := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax); ; {
+	for delay := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax); ; {
 		err := c.commitPending(ctx)
 		if err == nil {
 			break
@@ -23,7 +23,7 @@ func (c *Cluster) lead(ctx context.Context) {
 			return
 		}
 		c.log.Warn().Err(err).Msg("failed to commit initial commands")
-		if !pause.Wait(ctx) {
+		if !delay.Wait(ctx) {
 			return
 		}
 	}
@@ -130,8 +130,8 @@ func (c *Cluster) reconcileLevel(ctx context.Context) {
 // unless one was already chosen.
 func (c *Cluster) reconcileEvents(ctx context.Context) {
 	if c.View().EventsBootstrapNode() == "" {
-		c.proposeOwn(ctx, &clusterpb.Command{Op: &clusterpb.Command_FoundEvents{
-			FoundEvents: &clusterpb.FoundEvents{Node: string(c.id.ID)},
+		c.proposeOwn(ctx, &clusterpb.Command{Op: &clusterpb.Command_BootstrapEvents{
+			BootstrapEvents: &clusterpb.BootstrapEvents{Node: string(c.id.ID)},
 		}}, "failed to choose a node to bootstrap the events group")
 	}
 }

@@ -57,7 +57,7 @@ type localState struct {
 
 // openLocalState loads the copy into an empty store and returns its log position. It
 // skips unreadable data, which the node then fetches from peers.
-func openCopy(dir string, store *state.Store, log zerolog.Logger) (*localState, state.Index, error) {
+func openLocalState(dir string, store *state.Store, log zerolog.Logger) (*localState, state.Index, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, 0, fmt.Errorf("open local state: %w", err)
 	}

@@ -30,8 +30,8 @@ func encoded(t testing.TB, command *clusterpb.Command) []byte {
 }
 
 func foundCommand(t testing.TB) []byte {
-	return encoded(t, &clusterpb.Command{Op: &clusterpb.Command_FoundCluster{
-		FoundCluster: &clusterpb.FoundCluster{ClusterId: "6ba7b810-9dad-11d1-80b4-00c04fd430c8", FeatureLevel: 1},
+	return encoded(t, &clusterpb.Command{Op: &clusterpb.Command_BootstrapCluster{
+		BootstrapCluster: &clusterpb.BootstrapCluster{ClusterId: "6ba7b810-9dad-11d1-80b4-00c04fd430c8", FeatureLevel: 1},
 	}})
 }
 
@@ -44,7 +44,7 @@ func limitsCommand(t testing.TB, app string, n uint32) []byte {
 // testMachine opens a machine in a directory; it closes with the test.
 func testMachine(t *testing.T, dir string) *fsm {
 	t.Helper()
-	m, err := newMachine(dir, zerolog.Nop())
+	m, err := newFSM(dir, zerolog.Nop())
 	if err != nil {
 		t.Fatal(err)
 	}

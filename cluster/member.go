@@ -39,7 +39,7 @@ func (c *Cluster) gossipMeta() *clusterpb.GossipMeta {
 }
 
 // memberMatches reports whether the stored record m matches d.
-func describes(m *state.Member, d *clusterpb.Member) bool {
+func memberMatches(m *state.Member, d *clusterpb.Member) bool {
 	return m.Name == d.GetName() && m.APIAddress == d.GetApiAddress() && m.PeerAddress == d.GetPeerAddress() &&
 		m.GossipAddress == d.GetGossipAddress() && m.OS == d.GetOs() && m.Arch == d.GetArch() &&
 		m.CPUs == int(d.GetCpus()) && m.MemoryBytes == d.GetMemoryBytes() &&
@@ -50,20 +50,20 @@ func describes(m *state.Member, d *clusterpb.Member) bool {
 // syncMember keeps this node's member record up to date, since a restart can change its
 // address, release or memory. It never creates the record; the voter that handles the
 // join does.
-func (c *Cluster) keepMember(ctx context.Context) error {
-	pause := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
+func (c *Cluster) syncMember(ctx context.Context) error {
+	delay := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
 	for {
 		_, changed := c.fsm.Position()
 		m := c.View().Member(c.id.ID)
-		if m != nil && !describes(m, c.describe()) {
+		if m != nil && !memberMatches(m, c.describe()) {
 			if err := c.record(ctx, c.describe()); err != nil {
 				c.log.Debug().Err(err).Msg("failed to update own member record")
-				if !pause.Wait(ctx) {
+				if !delay.Wait(ctx) {
 					return nil
 				}
 				continue
 			}
-			pause.Reset()
+			delay.Reset()
 		}
 		select {
 		case <-changed:
@@ -112,7 +112,7 @@ func (c *Cluster) watchState(ctx context.Context) error {
 
 // peersDebounce is the minimum interval between peer updates. It coalesces bursts of
 // commands or gossip.
-const peersPause = 20 * time.Millisecond
+const peersDebounce = 20 * time.Millisecond
 
 // Peer is a member of the cluster as this node sees it.
 type Peer struct {
@@ -136,7 +136,7 @@ type Peer struct {
 // Peers returns all members, including this node, sorted by ID. Membership comes from
 // the state; gossip adds liveness and current addresses.
 func (c *Cluster) Peers() []Peer {
-	heard := c.gossip.Peers()
+	gossiped := c.gossip.Peers()
 	members := c.View().Members()
 	peers := make([]Peer, 0, len(members))
 	for _, m := range members {
@@ -146,8 +146,8 @@ func (c *Cluster) Peers() []Peer {
 		}
 		if m.ID == c.id.ID {
 			p.Self, p.Alive, p.Boot = true, true, c.boot
-		} else if h, ok := heard[m.ID]; ok {
-			p.hear(h)
+		} else if h, ok := gossiped[m.ID]; ok {
+			p.mergeGossip(h)
 		}
 		peers = append(peers, p)
 	}
@@ -155,7 +155,7 @@ func (c *Cluster) Peers() []Peer {
 }
 
 // mergeGossip updates p with information from gossip.
-func (p *Peer) hear(h gossip.Peer) {
+func (p *Peer) mergeGossip(h gossip.Peer) {
 	p.Alive, p.Since, p.Boot = h.Alive, h.Since, h.Boot
 	if a := h.Meta.GetPeerAddress(); a != "" {
 		p.PeerAddress = a
@@ -170,7 +170,7 @@ func (c *Cluster) wakePeers() { wake(c.peersChanged) }
 // watchPeers calls OnPeers when peers change, and saves their addresses for the next
 // start.
 func (c *Cluster) watchPeers(ctx context.Context) error {
-	var told []Peer
+	var reported []Peer
 	var written []knownPeer
 	for {
 		select {
@@ -178,20 +178,20 @@ func (c *Cluster) watchPeers(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		if peers := c.Peers(); !slices.Equal(peers, told) {
-			told = peers
+		if peers := c.Peers(); !slices.Equal(peers, reported) {
+			reported = peers
 			if c.cfg.OnPeers != nil {
 				c.cfg.OnPeers(slices.Clone(peers))
 			}
 		}
-		if known := c.known(told); len(known) > 0 && !slices.Equal(known, written) {
+		if known := c.known(reported); len(known) > 0 && !slices.Equal(known, written) {
 			if err := c.dir.setPeers(known); err != nil {
 				c.log.Warn().Err(err).Msg("failed to save peer addresses")
 			} else {
 				written = known
 			}
 		}
-		if !backoff.Sleep(ctx, peersPause) {
+		if !backoff.Sleep(ctx, peersDebounce) {
 			return nil
 		}
 	}
@@ -200,7 +200,7 @@ func (c *Cluster) watchPeers(ctx context.Context) error {
 // known returns the contents for peers.json. A member that gossip has not seen since
 // startup keeps its entry, which may be newer than the state.
 func (c *Cluster) known(peers []Peer) []knownPeer {
-	heard, view := c.gossip.Peers(), c.View()
+	gossiped, view := c.gossip.Peers(), c.View()
 	written := c.dir.peers()
 	var known []knownPeer
 	for _, p := range peers {
@@ -211,7 +211,7 @@ func (c *Cluster) known(peers []Peer) []knownPeer {
 		if m := view.Member(p.ID); m != nil {
 			k.Gossip = m.GossipAddress
 		}
-		if h, ok := heard[p.ID]; ok {
+		if h, ok := gossiped[p.ID]; ok {
 			k.Gossip = h.Address
 		} else if i := slices.IndexFunc(written, func(w knownPeer) bool { return w.ID == p.ID }); i >= 0 {
 			k = written[i]

@@ -122,7 +122,7 @@ func TestOtherPackagesTalkOverThePeerPort(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.New(t)
 	fleet.OnOpen(func(c *cluster.Cluster) { c.RegisterService(whoDesc(), who{}) })
-	fleet.Found()
+	fleet.Bootstrap()
 	fleet.Join()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
@@ -209,7 +209,7 @@ func TestLeadershipFlaps(t *testing.T) {
 			running.Add(-1)
 		})
 	})
-	fleet.Found()
+	fleet.Bootstrap()
 	fleet.Join()
 	fleet.Join()
 	fleet.AwaitSettled()
@@ -283,7 +283,7 @@ func TestLifeCycleInAnyOrder(t *testing.T) {
 		t.Error(err)
 	}
 	// A start that fails half-way leaves nothing behind that the next one misses.
-	other := fleet.Found()
+	other := fleet.Bootstrap()
 	cfg := n.Config()
 	cfg.Peer.Bind = other.Cluster().PeerAddress()
 	if _, err := cluster.Open(cfg); err == nil {
@@ -301,7 +301,7 @@ func TestLifeCycleInAnyOrder(t *testing.T) {
 func TestInterruptedJoinGoesOnAsTheSameNode(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.New(t)
-	first := fleet.Found()
+	first := fleet.Bootstrap()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	token, err := first.Cluster().CreateJoinToken(ctx, time.Hour, 1)

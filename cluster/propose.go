@@ -65,7 +65,7 @@ func (c *Cluster) complete(command *clusterpb.Command) *clusterpb.Command {
 func (c *Cluster) proposeUntil(ctx context.Context, command *clusterpb.Command) (*clusterpb.Result, error) {
 	// sent records whether any attempt may have taken effect.
 	sent := false
-	pause := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
+	delay := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
 	var hint state.NodeID
 	hops := 0
 	for {
@@ -73,7 +73,7 @@ func (c *Cluster) proposeUntil(ctx context.Context, command *clusterpb.Command) 
 		if err == nil {
 			return result, nil
 		}
-		retry, maybe := proposalFailed(err)
+		retry, maybe := classifyProposeError(err)
 		sent = sent || maybe
 		switch {
 		case !retry && sent:
@@ -90,7 +90,7 @@ func (c *Cluster) proposeUntil(ctx context.Context, command *clusterpb.Command) 
 			continue
 		}
 		hint, hops = "", 0
-		if !pause.Wait(ctx) {
+		if !delay.Wait(ctx) {
 			if sent {
 				return nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 			}
@@ -101,7 +101,7 @@ func (c *Cluster) proposeUntil(ctx context.Context, command *clusterpb.Command) 
 
 // classifyProposeError reports whether a retry may succeed, and whether the failed
 // attempt may have taken effect.
-func proposalFailed(err error) (retry, sent bool) {
+func classifyProposeError(err error) (retry, sent bool) {
 	if _, ok := errors.AsType[*rpcerr.NotLeaderError](err); ok {
 		return true, false
 	}
@@ -138,7 +138,7 @@ func (c *Cluster) proposeOnce(ctx context.Context, command *clusterpb.Command, h
 	}
 	if leader == c.id.ID {
 		result, err := c.proposeHere(ctx, command)
-		return result, hinted(err), err
+		return result, leaderHint(err), err
 	}
 	conn, err := c.conns.ready(ctx, leader)
 	if err != nil {
@@ -147,13 +147,13 @@ func (c *Cluster) proposeOnce(ctx context.Context, command *clusterpb.Command, h
 	res, err := clusterpb.NewControlServiceClient(conn).Propose(ctx, &clusterpb.ProposeRequest{Command: command})
 	if err != nil {
 		err = fromStatus(err)
-		return nil, hinted(err), err
+		return nil, leaderHint(err), err
 	}
 	return res.GetResult(), "", nil
 }
 
 // leaderHint returns the leader named in err, if any.
-func hinted(err error) state.NodeID {
+func leaderHint(err error) state.NodeID {
 	if e, ok := errors.AsType[*rpcerr.NotLeaderError](err); ok {
 		return state.NodeID(e.Leader)
 	}
@@ -173,13 +173,13 @@ func (c *Cluster) proposeHere(ctx context.Context, command *clusterpb.Command) (
 	if isClientWrite(command) {
 		propose = c.group.Propose
 	}
-	answer, _, err := propose(ctx, data)
+	response, _, err := propose(ctx, data)
 	if err != nil {
 		return nil, fromGroup(err)
 	}
-	outcome, ok := answer.(applied)
+	outcome, ok := response.(applied)
 	if !ok {
-		return nil, fmt.Errorf("state machine returned %T: %w", answer, ErrOutcomeUnknown)
+		return nil, fmt.Errorf("state machine returned %T: %w", response, ErrOutcomeUnknown)
 	}
 	if outcome.err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, outcome.err)
@@ -261,7 +261,7 @@ func (c *Cluster) awaitPosition(ctx context.Context, index state.Index) error {
 
 // awaitBootstrap waits until the cluster's first command is applied. It returns false
 // if ctx is done first.
-func (c *Cluster) awaitFounded(ctx context.Context) bool {
+func (c *Cluster) awaitBootstrap(ctx context.Context) bool {
 	for {
 		_, changed := c.fsm.Position()
 		if c.View().ClusterID() != "" {

@@ -36,7 +36,7 @@ func (c *Cluster) Consistent(ctx context.Context) (*state.View, error) {
 
 // readIndexUntil retries until it gets a read index or ctx is done.
 func (c *Cluster) readIndexUntil(ctx context.Context) (state.Index, error) {
-	pause := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
+	delay := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
 	var hint state.NodeID
 	hops := 0
 	for {
@@ -53,7 +53,7 @@ func (c *Cluster) readIndexUntil(ctx context.Context) (state.Index, error) {
 			continue
 		}
 		hint, hops = "", 0
-		if !pause.Wait(ctx) {
+		if !delay.Wait(ctx) {
 			return 0, fmt.Errorf("%w: %w", ErrNoLeader, err)
 		}
 	}
@@ -72,7 +72,7 @@ func (c *Cluster) readIndexOnce(ctx context.Context, hint state.NodeID) (state.I
 	}
 	if leader == c.id.ID {
 		index, err := c.reads.get(ctx)
-		return index, hinted(err), err
+		return index, leaderHint(err), err
 	}
 	conn, err := c.conns.get(leader)
 	if err != nil {
@@ -88,7 +88,7 @@ func (c *Cluster) readIndexOnce(ctx context.Context, hint state.NodeID) (state.I
 		if status.Code(err) == codes.DeadlineExceeded && ctx.Err() == nil {
 			err = fmt.Errorf("%w: %w", ErrUnreachable, err)
 		}
-		return 0, hinted(err), err
+		return 0, leaderHint(err), err
 	}
 	return state.Index(res.GetIndex()), "", nil
 }

@@ -198,7 +198,7 @@ func TestOneWayCutIsSurvived(t *testing.T) {
 		}
 		return nil
 	})
-	fleet.MendOneWay(leader, follower)
+	fleet.HealOneWay(leader, follower)
 	fleet.Leader()
 	fleet.AwaitSameState()
 }

@@ -47,7 +47,7 @@ func (s *controlServer) Follow(req *clusterpb.FollowRequest, stream grpc.ServerS
 // Sign implements clusterpb.ControlServiceServer.
 func (s *controlServer) Sign(ctx context.Context, req *clusterpb.SignRequest) (*clusterpb.SignResponse, error) {
 	if !s.c.creds.Authority().CanSign() {
-		return nil, fmt.Errorf("sign: %w", ErrNotHere)
+		return nil, fmt.Errorf("sign: %w", ErrTryAnother)
 	}
 	certificate, err := s.c.signHere(ctx, req)
 	if err != nil {
@@ -58,19 +58,19 @@ func (s *controlServer) Sign(ctx context.Context, req *clusterpb.SignRequest) (*
 
 // StoreCAKeys implements clusterpb.ControlServiceServer. It accepts keys only from a
 // voter.
-func (s *controlServer) TakeCustody(ctx context.Context, req *clusterpb.TakeCustodyRequest) (*clusterpb.TakeCustodyResponse, error) {
+func (s *controlServer) StoreCAKeys(ctx context.Context, req *clusterpb.StoreCAKeysRequest) (*clusterpb.StoreCAKeysResponse, error) {
 	node, _ := PeerID(ctx)
 	if m := s.c.View().Member(node); m == nil || m.Role != clusterpb.Role_ROLE_VOTER {
 		return nil, fmt.Errorf("store CA keys: sender %s is not a voter: %w", node, ErrDenied)
 	}
-	custody, err := pki.ParseCustody(req.GetAuthorityKey(), req.GetKek())
+	keys, err := pki.ParseCAKeys(req.GetAuthorityKey(), req.GetKek())
 	if err != nil {
 		return nil, err
 	}
-	if err := s.c.takeCustody(custody); err != nil {
+	if err := s.c.storeCAKeys(keys); err != nil {
 		return nil, err
 	}
-	return &clusterpb.TakeCustodyResponse{}, nil
+	return &clusterpb.StoreCAKeysResponse{}, nil
 }
 
 // Check implements clusterpb.ControlServiceServer.
@@ -101,7 +101,7 @@ func (s *joinServer) Join(ctx context.Context, req *clusterpb.JoinRequest) (*clu
 		Authority:   s.c.creds.Authority().Certificate(),
 		GossipKey:   s.c.creds.GossipKey(),
 		ClusterId:   string(s.c.id.Cluster),
-		Members:     s.c.introductions(),
+		Members:     s.c.seedMembers(),
 		Epoch:       *s.c.epoch.Load(),
 	}, nil
 }

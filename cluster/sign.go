@@ -13,14 +13,14 @@ import (
 
 // maxSeedMembers limits the members sent to a joining node. It learns the rest from the
 // state.
-const introductionsMax = 16
+const maxSeedMembers = 16
 
 // sign issues a certificate, locally on a voter and otherwise by forwarding to one. The
 // signer authenticates the request itself, so it need not trust the forwarder.
 func (c *Cluster) sign(ctx context.Context, req *clusterpb.SignRequest) ([]byte, error) {
 	if c.creds.Authority().CanSign() {
 		certificate, err := c.signHere(ctx, req)
-		if !errors.Is(err, ErrNotHere) {
+		if !errors.Is(err, ErrTryAnother) {
 			return certificate, err
 		}
 	}
@@ -80,7 +80,7 @@ func (c *Cluster) signHere(ctx context.Context, req *clusterpb.SignRequest) ([]b
 // cannot be used to impersonate a member.
 func (c *Cluster) signJoin(ctx context.Context, req *clusterpb.JoinRequest) ([]byte, error) {
 	node := state.NodeID(req.GetMember().GetId())
-	if err := pki.CheckBirth(req.GetCsr(), node); err != nil {
+	if err := pki.CheckNodeID(req.GetCsr(), node); err != nil {
 		return nil, fmt.Errorf("join: %w: %w", ErrBadCredential, err)
 	}
 	// The token may have just been created or revoked.
@@ -118,7 +118,7 @@ func (c *Cluster) signRenewal(req *clusterpb.RenewRequest) ([]byte, error) {
 		return nil, fmt.Errorf("renew: %w", err)
 	}
 	if c.View().Member(node) == nil {
-		return nil, fmt.Errorf("renew: node %s: %w", node, ErrNotHere)
+		return nil, fmt.Errorf("renew: node %s: %w", node, ErrTryAnother)
 	}
 	return c.issue(req.GetCsr(), node)
 }
@@ -128,7 +128,7 @@ func (c *Cluster) issue(csr []byte, node state.NodeID) ([]byte, error) {
 	certificate, err := c.creds.Authority().Sign(csr, node, c.cfg.Clock.Now())
 	switch {
 	case errors.Is(err, pki.ErrNoAuthority):
-		return nil, fmt.Errorf("sign: %w", ErrNotHere)
+		return nil, fmt.Errorf("sign: %w", ErrTryAnother)
 	case err != nil:
 		return nil, fmt.Errorf("sign: %w: %w", ErrBadCredential, err)
 	}
@@ -136,12 +136,12 @@ func (c *Cluster) issue(csr []byte, node state.NodeID) ([]byte, error) {
 }
 
 // seedMembers returns the members that a new node should contact, voters first.
-func (c *Cluster) introductions() []*clusterpb.Member {
+func (c *Cluster) seedMembers() []*clusterpb.Member {
 	var known []*clusterpb.Member
 	peers := c.gossip.Peers()
 	for _, voting := range []bool{true, false} {
 		for _, m := range c.View().Members() {
-			if (m.Role == clusterpb.Role_ROLE_VOTER) != voting || len(known) >= introductionsMax {
+			if (m.Role == clusterpb.Role_ROLE_VOTER) != voting || len(known) >= maxSeedMembers {
 				continue
 			}
 			known = append(known, &clusterpb.Member{

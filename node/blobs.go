@@ -296,7 +296,7 @@ func (n *Node) prefetch(ctx context.Context, view *state.View, have map[string]b
 	all, budget := true, uint64(maxPrefetchBytes)
 	for _, f := range view.Functions("") {
 		for _, ver := range f.Versions {
-			if !f.Named(ver.Key.Number) || !self.Eligible(ver.Config) {
+			if !f.Aliased(ver.Key.Number) || !self.Eligible(ver.Config) {
 				continue
 			}
 			artifact := self.Artifact(ver.Config)

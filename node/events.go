@@ -37,7 +37,7 @@ func (n *Node) openEvents(context.Context) error {
 	cfg := broker.Config{
 		Group: n.cluster.GroupConfig(eventsGroup), Policy: n.triggers.Policy, ShouldBootstrap: n.cluster.BootstrapsEvents, Live: n.livePeers,
 		Dial: func(ctx context.Context, node string) (*grpc.ClientConn, error) {
-			return n.cluster.Reach(ctx, state.NodeID(node))
+			return n.cluster.ReadyConn(ctx, state.NodeID(node))
 		},
 		Caller: func(ctx context.Context) string {
 			id, _ := cluster.PeerID(ctx)

@@ -174,7 +174,7 @@ type keyServer struct {
 func (s *keyServer) Seal(_ context.Context, req *nodepb.SealRequest) (*nodepb.SealReply, error) {
 	kek := s.node.cluster.KEK()
 	if kek == nil {
-		return nil, fmt.Errorf("seal: %w", cluster.ErrNotHere)
+		return nil, fmt.Errorf("seal: %w", cluster.ErrTryAnother)
 	}
 	sealed, err := pki.Seal(kek, auth.SealName(state.TokenID(req.GetId())), []byte(req.GetSecret()))
 	if err != nil {
@@ -188,7 +188,7 @@ func (s *keyServer) Seal(_ context.Context, req *nodepb.SealRequest) (*nodepb.Se
 func (s *keyServer) Day(_ context.Context, req *nodepb.DayRequest) (*nodepb.DayReply, error) {
 	kek := s.node.cluster.KEK()
 	if kek == nil {
-		return nil, fmt.Errorf("derive key: %w", cluster.ErrNotHere)
+		return nil, fmt.Errorf("derive key: %w", cluster.ErrTryAnother)
 	}
 	now := s.node.cfg.Clock.Now()
 	token, err := auth.FindKey(s.node.cluster.View(), req.GetId(), now)

@@ -261,7 +261,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 		}
 	}
 	if n.cluster, err = cluster.Open(cfg); err != nil {
-		if errors.Is(err, cluster.ErrNotFounded) {
+		if errors.Is(err, cluster.ErrNotInitialized) {
 			return fmt.Errorf("%w: create a cluster with --init, or join one with --join TOKEN", err)
 		}
 		return err

@@ -24,7 +24,7 @@ type Config struct {
 	// MaxRefusals is how many overloaded nodes may refuse a call before the next one
 	// must accept it. A low value queues calls while slots are free elsewhere, and a
 	// high one delays short calls. Default 10.
-	Asks int
+	MaxRefusals int
 
 	// Epsilon lets a node's load reach (1+Epsilon) times the mean before the search
 	// widens. A low value spreads functions and causes more cold starts, and a high one
@@ -36,7 +36,7 @@ type Config struct {
 	Noise float64
 
 	// IdleHintTTL is how long an idle hint is valid. Default 1s.
-	TokenTTL time.Duration
+	IdleHintTTL time.Duration
 
 	// HopCost is the latency of forwarding a call to another node. Default 100µs.
 	HopCost time.Duration
@@ -54,10 +54,10 @@ type Config struct {
 func DefaultConfig() Config {
 	return Config{
 		Forwards:     2,
-		Asks:         10,
+		MaxRefusals:  10,
 		Epsilon:      0.25,
 		Noise:        0.1,
-		TokenTTL:     time.Second,
+		IdleHintTTL:  time.Second,
 		HopCost:      100 * time.Microsecond,
 		FunctionsMax: 1 << 16,
 	}
@@ -73,10 +73,10 @@ func (c *Config) Validate() error {
 	}
 	check(c.Self != "", "Self: empty")
 	check(c.Forwards >= 0, "Forwards: %d is negative", c.Forwards)
-	check(c.Asks >= 0, "MaxRefusals: %d is negative", c.Asks)
+	check(c.MaxRefusals >= 0, "MaxRefusals: %d is negative", c.MaxRefusals)
 	check(c.Epsilon > 0, "Epsilon: %v is not positive", c.Epsilon)
 	check(c.Noise >= 0 && c.Noise < 1, "Noise: %v is not in [0,1)", c.Noise)
-	check(c.TokenTTL > 0, "IdleHintTTL: %v is not positive", c.TokenTTL)
+	check(c.IdleHintTTL > 0, "IdleHintTTL: %v is not positive", c.IdleHintTTL)
 	check(c.HopCost >= 0, "HopCost: %v is negative", c.HopCost)
 	check(c.FunctionsMax >= shardCount, "FunctionsMax: %d is less than %d", c.FunctionsMax, shardCount)
 	return errors.Join(errs...)

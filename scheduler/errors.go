@@ -5,7 +5,7 @@ import "errors"
 var (
 	// ErrNoNode means that no node can run the version right now: none is eligible, or
 	// all are down or were already tried. Retrying later may help.
-	ErrNowhere = errors.New("no node may run this version now")
+	ErrNoNode = errors.New("no node may run this version now")
 
 	// ErrOverloaded means that a node refused a call because it has no free slot or
 	// CPU. It would accept the call with Decision.Force. See Query.Overloaded.

@@ -17,9 +17,9 @@ const (
 	// orderFirst is the initial number of ring nodes cached per version.
 	orderFirst = 16
 	// maxIdleHints limits the idle hints kept per version.
-	tokenMax = 8
+	maxIdleHints = 8
 	// minHalfLife is the minimum time for a reported load to lose half its weight.
-	fadeMin = 50 * time.Millisecond
+	minHalfLife = 50 * time.Millisecond
 	// unknownTook and unknownCold are used until there is a measurement.
 	unknownTook = 10 * time.Millisecond
 	unknownCold = 5 * time.Millisecond
@@ -36,7 +36,7 @@ type function struct {
 	assignment *state.Assignment
 	// allowed is the set of nodes that may run the version. It may be shared and is
 	// read-only.
-	may bits
+	allowed bits
 	// order lists the first allowed nodes in ring order. complete means that it lists
 	// them all.
 	order    []int32
@@ -49,8 +49,8 @@ type function struct {
 	warm    []int32
 	warmSet bits
 
-	tokens     [tokenMax]token
-	tokenCount int
+	hints     [maxIdleHints]idleHint
+	hintCount int
 
 	// estimates holds the load of each node that was sent a call.
 	estimates estimates
@@ -71,8 +71,8 @@ type function struct {
 
 	// Inline storage for order and warm. Most versions run on few nodes, and with many
 	// versions a decision is dominated by cache misses.
-	orderRoom [orderFirst]int32
-	warmRoom  [warmScan]int32
+	orderBuf [orderFirst]int32
+	warmBuf  [warmScan]int32
 }
 
 // warmScan is the longest warm list that is searched linearly.
@@ -80,7 +80,7 @@ const warmScan = 8
 
 func newFunction(hash, seed uint64) *function {
 	f := &function{hash: hash, random: seed ^ hash}
-	f.order, f.warm = f.orderRoom[:0], f.warmRoom[:0]
+	f.order, f.warm = f.orderBuf[:0], f.warmBuf[:0]
 	return f
 }
 
@@ -123,7 +123,7 @@ func (f *function) setWarmLocked(index int32, warm bool) {
 }
 
 // idleHint records that a node had an idle slot.
-type token struct {
+type idleHint struct {
 	node int32
 	at   int64
 }
@@ -134,7 +134,7 @@ func (f *function) refreshLocked(s *Scheduler, t *table, v *state.Version, a *st
 		return
 	}
 	f.table, f.version, f.assignment = t, v, a
-	f.may = t.runners(&s.registry, v, a)
+	f.allowed = t.runners(&s.registry, v, a)
 	f.concurrency = max(int(v.Config.GetConcurrency()), 1)
 	limit := max(orderFirst, 2*want)
 	f.order = f.order[:0]
@@ -143,7 +143,7 @@ func (f *function) refreshLocked(s *Scheduler, t *table, v *state.Version, a *st
 		if t.places != nil {
 			index = t.places[index]
 		}
-		if !f.may.has(index) {
+		if !f.allowed.has(index) {
 			return true
 		}
 		if len(f.order) == limit {
@@ -203,30 +203,30 @@ func (f *function) loadLocked(index int32, now int64) (load float64, e *estimate
 	if e == nil {
 		return 0, nil
 	}
-	fade := max(f.tookLocked(), float64(fadeMin))
+	halfLife := max(f.tookLocked(), float64(minHalfLife))
 	age := max(float64(now-e.at), 0)
-	return float64(e.sent) + e.others*fade/(fade+age), e
+	return float64(e.sent) + e.others*halfLife/(halfLife+age), e
 }
 
 // pushHintLocked records an idle hint, evicting the oldest if necessary.
-func (f *function) pushTokenLocked(index int32, now int64) {
-	if f.tokenCount == tokenMax {
-		copy(f.tokens[:], f.tokens[1:])
-		f.tokenCount--
+func (f *function) pushHintLocked(index int32, now int64) {
+	if f.hintCount == maxIdleHints {
+		copy(f.hints[:], f.hints[1:])
+		f.hintCount--
 	}
-	f.tokens[f.tokenCount] = token{node: index, at: now}
-	f.tokenCount++
+	f.hints[f.hintCount] = idleHint{node: index, at: now}
+	f.hintCount++
 }
 
 // nextLocked returns the next splitmix64 random number.
 func (f *function) nextLocked() uint64 {
 	f.random += 0x9e3779b97f4a7c15
-	return mixed(f.random)
+	return mix64(f.random)
 }
 
 // mix64 is the splitmix64 finalizer. It determines where affinity keys are routed, so
 // it must never change.
-func mixed(z uint64) uint64 {
+func mix64(z uint64) uint64 {
 	z = (z ^ (z >> 30)) * 0xbf58476d1ce4e5b9
 	z = (z ^ (z >> 27)) * 0x94d049bb133111eb
 	return z ^ (z >> 31)

@@ -10,8 +10,8 @@ import (
 // sender forces it. Otherwise it needs a free CPU and either a free slot or no
 // instances at all, in which case the sender expects a cold start. A refusal costs a
 // round trip but updates the sender's load estimate.
-func ShouldTake(l capacity.Load, cpus int, must bool) bool {
-	return must || (l.Busy < max(cpus, 1) && (l.Free > 0 || l.Instances == 0))
+func ShouldTake(l capacity.Load, cpus int, force bool) bool {
+	return force || (l.Busy < max(cpus, 1) && (l.Free > 0 || l.Instances == 0))
 }
 
 // Outcome holds the measurements from one call.
@@ -77,7 +77,7 @@ type estimate struct {
 
 // assumedFull reports whether the node is expected to refuse calls. This expires
 // quickly, because nodes do not announce freed slots.
-func (e *estimate) believedFull(now int64) bool {
+func (e *estimate) assumedFull(now int64) bool {
 	return e != nil && e.full && now-e.at < int64(fullFor)
 }
 

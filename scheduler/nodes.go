@@ -29,15 +29,15 @@ type node struct {
 	// usable is false if the node is down, draining or not a member.
 	usable atomic.Bool
 	// linkDown is set while our link to the node is broken.
-	cut atomic.Bool
+	linkDown atomic.Bool
 	// busy is the node's last reported Load.Busy. reportedAt is the time of that
 	// report, or zero.
-	busy  atomic.Int32
-	heard atomic.Int64
+	busy       atomic.Int32
+	reportedAt atomic.Int64
 }
 
 // routable reports whether calls may currently be sent to the node.
-func (n *node) routable() bool { return n.usable.Load() && !n.cut.Load() }
+func (n *node) routable() bool { return n.usable.Load() && !n.linkDown.Load() }
 
 // table is a snapshot of the membership. It is immutable except for the nodes' flags
 // and the eligibility cache.
@@ -160,11 +160,11 @@ func (s *Scheduler) newTable(nodes []Node) *table {
 
 // SetLink records whether our link to a node is up. Routing to the node stops as soon
 // as it is down. The node need not be known yet.
-func (s *Scheduler) SetLink(id state.NodeID, up bool) { s.registry.intern(id).cut.Store(!up) }
+func (s *Scheduler) SetLink(id state.NodeID, up bool) { s.registry.intern(id).linkDown.Store(!up) }
 
 // eligible returns the members that can run cfg. The set is shared and must not be
 // modified.
-func (t *table) able(cfg *clusterpb.VersionConfig) bits {
+func (t *table) eligible(cfg *clusterpb.VersionConfig) bits {
 	var key strings.Builder
 	fmt.Fprintf(&key, "%s|%d", cfg.GetRuntime(), cfg.GetMinSandbox())
 	for _, a := range cfg.GetArtifacts() {
@@ -191,9 +191,9 @@ func (t *table) able(cfg *clusterpb.VersionConfig) bits {
 // runners returns the eligible nodes that the assignment allows. A version with a max
 // runs only on nodes that have a share.
 func (t *table) runners(s *registry, v *state.Version, a *state.Assignment) bits {
-	able := t.able(v.Config)
+	eligible := t.eligible(v.Config)
 	if v.Config.GetMax() == 0 && (a == nil || a.Everywhere) {
-		return able
+		return eligible
 	}
 	if a == nil {
 		return nil
@@ -201,7 +201,7 @@ func (t *table) runners(s *registry, v *state.Version, a *state.Assignment) bits
 	set := newBits(len(t.members))
 	for i := range a.Places {
 		n := s.lookup(a.Places[i].Node)
-		if n == nil || !able.has(n.index) || (v.Config.GetMax() > 0 && a.Places[i].Max == 0) {
+		if n == nil || !eligible.has(n.index) || (v.Config.GetMax() > 0 && a.Places[i].Max == 0) {
 			continue
 		}
 		set.set(n.index)

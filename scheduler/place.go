@@ -112,11 +112,11 @@ func (s *Scheduler) Place(q *Query) (Decision, error) {
 // order of preference.
 func (s *Scheduler) Runners(v *state.Version, a *state.Assignment) []state.NodeID {
 	t := s.table.Load()
-	may := t.runners(&s.registry, v, a)
+	allowed := t.runners(&s.registry, v, a)
 	var ids []state.NodeID
 	t.ring.walk(v.Hash, len(t.nodes), func(index int32) bool {
 		n := t.nodes[index]
-		if may.has(index) && n.usable.Load() && (n == s.self || n.routable()) {
+		if allowed.has(index) && n.usable.Load() && (n == s.self || n.routable()) {
 			ids = append(ids, n.id)
 		}
 		return true
@@ -138,7 +138,7 @@ type placement struct {
 // decide implements the steps in the package comment.
 func (p *placement) decide() (Decision, error) {
 	self := p.s.self
-	here := p.f.may.has(self.index) && self.usable.Load() && !slices.Contains(p.q.Exclude, self.id)
+	here := p.f.allowed.has(self.index) && self.usable.Load() && !slices.Contains(p.q.Exclude, self.id)
 	if p.q.Key != 0 && p.q.Hops < p.s.cfg.Forwards && p.q.Version.Config.GetAffinity() {
 		if index, ok := p.home(here); ok {
 			d := p.to(index, ReasonKey)
@@ -150,7 +150,7 @@ func (p *placement) decide() (Decision, error) {
 		return p.to(self.index, ReasonWarm), nil
 	}
 	if len(p.q.Overloaded) > 0 {
-		if d, ok := p.settle(here); ok {
+		if d, ok := p.placeRefused(here); ok {
 			return d, nil
 		}
 	}
@@ -162,12 +162,12 @@ func (p *placement) decide() (Decision, error) {
 	case here && p.q.Hops > 0 && !p.q.Local.Full:
 		return p.to(self.index, ReasonKept), nil
 	}
-	if index, ok := p.takeToken(); ok {
+	if index, ok := p.takeHint(); ok {
 		return p.to(index, ReasonIdle), nil
 	}
 	if index, reason, ok := p.choose(here); ok {
 		d := p.to(index, reason)
-		d.Force = !p.worthAsking(here)
+		d.Force = !p.allowRefusal(here)
 		return d, nil
 	}
 	index, full, ok := p.any()
@@ -183,13 +183,13 @@ func (p *placement) decide() (Decision, error) {
 	}
 	// Only nodes that already refused are left. They may have room by now.
 	for _, id := range p.q.Overloaded {
-		if index, ok := p.returnable(id); ok {
+		if index, ok := p.retryable(id); ok {
 			d := p.to(index, ReasonLastHop)
 			d.Force = true
 			return d, nil
 		}
 	}
-	return Decision{}, ErrNowhere
+	return Decision{}, ErrNoNode
 }
 
 func (p *placement) to(index int32, reason Reason) Decision {
@@ -202,14 +202,14 @@ func (p *placement) to(index int32, reason Reason) Decision {
 // stay put across versions. The search is longer if few nodes may run the version.
 func (p *placement) home(here bool) (int32, bool) {
 	r := p.t.ring
-	start := r.from(mixed(p.q.Key))
+	start := r.from(mix64(p.q.Key))
 	for i := range r {
 		at := start + i
 		if at >= len(r) {
 			at -= len(r)
 		}
 		index := r[at].node
-		if (index == p.s.self.index && here) || p.open(index) {
+		if (index == p.s.self.index && here) || p.canForward(index) {
 			return index, true
 		}
 	}
@@ -217,8 +217,8 @@ func (p *placement) home(here bool) (int32, bool) {
 }
 
 // canForward reports whether the call may be forwarded to the given node.
-func (p *placement) open(index int32) bool {
-	if !p.f.may.has(index) || index == p.s.self.index {
+func (p *placement) canForward(index int32) bool {
+	if !p.f.allowed.has(index) || index == p.s.self.index {
 		return false
 	}
 	n := p.t.nodes[index]
@@ -226,12 +226,12 @@ func (p *placement) open(index int32) bool {
 }
 
 // takeHint consumes the newest valid idle hint.
-func (p *placement) takeToken() (int32, bool) {
+func (p *placement) takeHint() (int32, bool) {
 	f := p.f
-	for f.tokenCount > 0 {
-		f.tokenCount--
-		tk := f.tokens[f.tokenCount]
-		if p.now-tk.at <= int64(p.s.cfg.TokenTTL) && p.open(tk.node) {
+	for f.hintCount > 0 {
+		f.hintCount--
+		tk := f.hints[f.hintCount]
+		if p.now-tk.at <= int64(p.s.cfg.IdleHintTTL) && p.canForward(tk.node) {
 			return tk.node, true
 		}
 	}
@@ -249,7 +249,7 @@ func (p *placement) choose(here bool) (int32, Reason, bool) {
 	best, bestCost, bestLoad := int32(-1), 0.0, 0.0
 	consider := func(index int32) {
 		local := index == p.s.self.index
-		if (local && !here) || (!local && !p.open(index)) || index == best {
+		if (local && !here) || (!local && !p.canForward(index)) || index == best {
 			return
 		}
 		cost, load, full := p.cost(index, local)
@@ -318,14 +318,14 @@ func (p *placement) cost(index int32, local bool) (cost, load float64, full bool
 		var e *estimate
 		load, e = p.f.loadLocked(index, p.now)
 		warm = warm || (e != nil && e.instances > 0)
-		full = e.believedFull(p.now)
+		full = e.assumedFull(p.now)
 		if e != nil {
 			instances = int(e.instances)
 		}
 		cost = float64(p.s.cfg.HopCost)
 	}
 	x := (load + 1) / p.slotsOf(index)
-	stretch := max(x, p.stretch(index, local))
+	slowdown := max(x, p.slowdown(index, local))
 	slots := float64(max(instances, 1) * p.f.concurrency)
 	wait := 0.0
 	switch {
@@ -336,7 +336,7 @@ func (p *placement) cost(index int32, local bool) (cost, load float64, full bool
 		// waiting.
 		wait = min(took*(0.5+(load-slots)/slots), cold)
 	}
-	cost += (took+wait)*stretch + took*x/8
+	cost += (took+wait)*slowdown + took*x/8
 	noise := float64(p.f.nextLocked()>>11) / (1 << 53)
 	return cost * (1 + p.s.cfg.Noise*noise), load, full
 }
@@ -360,24 +360,24 @@ func (p *placement) slotsOf(index int32) float64 {
 // full are a last resort, since the assumption may be stale.
 func (p *placement) any() (index int32, full, ok bool) {
 	for _, index := range p.f.order {
-		if !p.open(index) {
+		if !p.canForward(index) {
 			continue
 		}
-		if !p.f.estimates.get(index).believedFull(p.now) {
+		if !p.f.estimates.get(index).assumedFull(p.now) {
 			return index, false, true
 		}
 		full = true
 	}
 	if full {
 		for _, index := range p.f.order {
-			if p.open(index) {
+			if p.canForward(index) {
 				return index, true, true
 			}
 		}
 	}
 	if !p.f.complete {
 		for index := range int32(len(p.t.nodes)) {
-			if p.open(index) {
+			if p.canForward(index) {
 				return index, false, true
 			}
 		}

@@ -63,7 +63,7 @@ func TestIdleTokenGoesBeforeTheHome(t *testing.T) {
 	if d := mustPlace(t, s, Query{Version: v, Now: start.Add(time.Minute)}); d.Node != home {
 		t.Errorf("a token of a minute ago was believed: %s", d.Node)
 	}
-	for range 2 * tokenMax {
+	for range 2 * maxIdleHints {
 		s.Idle(other, v.Hash, start)
 	}
 	s.SetLink(other, false)
@@ -212,7 +212,7 @@ func TestNodeWithoutShareOnlyForwards(t *testing.T) {
 	}
 	s.SetLink(nodeID(2), false)
 	s.SetLink(nodeID(3), false)
-	if _, err := s.Place(&Query{Version: v, Assignment: a, Now: start}); !errors.Is(err, ErrNowhere) {
+	if _, err := s.Place(&Query{Version: v, Assignment: a, Now: start}); !errors.Is(err, ErrNoNode) {
 		t.Errorf("with both links cut: %v, want ErrNowhere", err)
 	}
 	s.SetLink(nodeID(3), true)
@@ -224,7 +224,7 @@ func TestNodeWithoutShareOnlyForwards(t *testing.T) {
 func TestVersionWithMaxAndNoAssignmentRunsNowhere(t *testing.T) {
 	t.Parallel()
 	s := newTest(t, 4)
-	if _, err := s.Place(&Query{Version: version("unplanned", 2), Now: start}); !errors.Is(err, ErrNowhere) {
+	if _, err := s.Place(&Query{Version: version("unplanned", 2), Now: start}); !errors.Is(err, ErrNoNode) {
 		t.Errorf("got %v, want ErrNowhere", err)
 	}
 }
@@ -257,7 +257,7 @@ func TestOnlyNodesWithTheLabelsRunAVersion(t *testing.T) {
 	}
 	label(3, "hdd")
 	s.SetNodes(nodes)
-	if _, err := s.Place(&Query{Version: v, Now: start}); !errors.Is(err, ErrNowhere) {
+	if _, err := s.Place(&Query{Version: v, Now: start}); !errors.Is(err, ErrNoNode) {
 		t.Fatalf("without any node: %v", err)
 	}
 }
@@ -353,7 +353,7 @@ func TestPlaceKeepsItsRules(t *testing.T) {
 				}
 			}
 			d, err := s.Place(&q)
-			may := func(i int) bool {
+			allowed := func(i int) bool {
 				placed := false
 				if a != nil {
 					_, placed = a.Place(nodeID(i))
@@ -361,7 +361,7 @@ func TestPlaceKeepsItsRules(t *testing.T) {
 				everywhere := v.Config.GetMax() == 0 && (a == nil || a.Everywhere)
 				return nodes[i].Usable && (everywhere || placed) && !slices.Contains(q.Exclude, nodeID(i))
 			}
-			checkRules(r, n, &q, d, err, may, cut)
+			checkRules(r, n, &q, d, err, allowed, cut)
 			if err == nil {
 				s.Sent(d)
 				if rapid.Bool().Draw(r, "done") {
@@ -374,10 +374,10 @@ func TestPlaceKeepsItsRules(t *testing.T) {
 	})
 }
 
-func checkRules(r *rapid.T, n int, q *Query, d Decision, err error, may func(int) bool, cut []bool) {
-	possible := may(0)
+func checkRules(r *rapid.T, n int, q *Query, d Decision, err error, allowed func(int) bool, cut []bool) {
+	possible := allowed(0)
 	for i := 1; i < n && q.Hops < 2; i++ {
-		possible = possible || (may(i) && !cut[i])
+		possible = possible || (allowed(i) && !cut[i])
 	}
 	if err != nil {
 		if possible {
@@ -398,7 +398,7 @@ func checkRules(r *rapid.T, n int, q *Query, d Decision, err error, may func(int
 		}
 	}
 	switch {
-	case chosen < 0 || !may(chosen):
+	case chosen < 0 || !allowed(chosen):
 		r.Fatalf("%s may not run this: %+v", d.Node, q)
 	case d.Local != (chosen == 0):
 		r.Fatalf("local is %v for %s", d.Local, d.Node)
@@ -406,7 +406,7 @@ func checkRules(r *rapid.T, n int, q *Query, d Decision, err error, may func(int
 		r.Fatalf("sent over a broken link to %s", d.Node)
 	case !d.Local && q.Hops >= 2:
 		r.Fatal("sent on a third time")
-	case may(0) && q.Local.Free > 0 && !d.Local:
+	case allowed(0) && q.Local.Free > 0 && !d.Local:
 		r.Fatal("a free warm slot here was passed over")
 	case d.Reason == 0 || d.Reason >= reasonEnd:
 		r.Fatalf("reason %d", d.Reason)

@@ -30,15 +30,15 @@ func (p *placement) cpus(index int32) int {
 
 // slowdown estimates the factor, at least 1, by which CPU contention slows a call on a
 // node.
-func (p *placement) stretch(index int32, local bool) float64 {
+func (p *placement) slowdown(index int32, local bool) float64 {
 	busy := float64(p.q.Local.Busy)
 	if !local {
 		n := p.t.nodes[index]
-		heard := n.heard.Load()
-		if heard == 0 {
+		reportedAt := n.reportedAt.Load()
+		if reportedAt == 0 {
 			return 1
 		}
-		age := max(float64(p.now-heard), 0)
+		age := max(float64(p.now-reportedAt), 0)
 		busy = float64(n.busy.Load()) * float64(pressureFor) / (float64(pressureFor) + age)
 	}
 	return max((busy+1)/float64(p.cpus(index)), 1)
@@ -46,9 +46,9 @@ func (p *placement) stretch(index int32, local bool) float64 {
 
 // retryable returns the index of a node that refused with ErrOverloaded, if the call
 // can still be forced on it.
-func (p *placement) returnable(id state.NodeID) (int32, bool) {
+func (p *placement) retryable(id state.NodeID) (int32, bool) {
 	n := p.s.registry.lookup(id)
-	if n == nil || int(n.index) >= len(p.t.nodes) || !p.f.may.has(n.index) || n == p.s.self || !n.routable() ||
+	if n == nil || int(n.index) >= len(p.t.nodes) || !p.f.allowed.has(n.index) || n == p.s.self || !n.routable() ||
 		slices.Contains(p.q.Exclude, id) {
 		return 0, false
 	}
@@ -58,7 +58,7 @@ func (p *placement) returnable(id state.NodeID) (int32, bool) {
 // allowRefusal reports whether an overloaded node should be allowed to refuse the call.
 // That requires an alternative node, and a call long enough to make an extra hop
 // negligible.
-func (p *placement) worthAsking(here bool) bool {
+func (p *placement) allowRefusal(here bool) bool {
 	const hops = 10
 	if p.f.tookLocked() < hops*float64(p.s.cfg.HopCost) {
 		return false
@@ -71,7 +71,7 @@ func (p *placement) worthAsking(here bool) bool {
 		places++
 	}
 	for _, index := range p.f.order {
-		if p.open(index) {
+		if p.canForward(index) {
 			places++
 		}
 		if places > 1 {
@@ -84,8 +84,8 @@ func (p *placement) worthAsking(here bool) bool {
 // placeRefused places a call that overloaded nodes have refused. While attempts remain,
 // it tries the next warm node. It then weighs queueing on a node that has an instance
 // against a cold start. It returns false if no node is available.
-func (p *placement) settle(here bool) (Decision, bool) {
-	last := p.q.Hops >= p.s.cfg.Forwards || len(p.q.Overloaded) >= p.s.cfg.Asks
+func (p *placement) placeRefused(here bool) (Decision, bool) {
+	last := p.q.Hops >= p.s.cfg.Forwards || len(p.q.Overloaded) >= p.s.cfg.MaxRefusals
 	if !last {
 		if index, ok := p.nextWarm(); ok {
 			return p.to(index, ReasonChoice), true
@@ -100,7 +100,7 @@ func (p *placement) settle(here bool) (Decision, bool) {
 		}
 	}
 	for _, id := range p.q.Overloaded {
-		index, ok := p.returnable(id)
+		index, ok := p.retryable(id)
 		switch {
 		case !ok:
 		case p.f.isWarmLocked(index):
@@ -114,7 +114,7 @@ func (p *placement) settle(here bool) (Decision, bool) {
 	p.f.refreshLocked(p.s, p.t, p.q.Version, p.q.Assignment, window)
 	window = min(window, len(p.f.order))
 	for range min(choices, window) {
-		if index := p.f.order[p.f.pickLocked(window)]; !p.open(index) {
+		if index := p.f.order[p.f.pickLocked(window)]; !p.canForward(index) {
 			continue
 		} else if last && p.f.isWarmLocked(index) {
 			p.offer(&wait, index, ReasonWidened, last)
@@ -122,7 +122,7 @@ func (p *placement) settle(here bool) (Decision, bool) {
 			p.offer(&start, index, ReasonWidened, last)
 		}
 	}
-	if wait.Reason == 0 || (start.Reason != 0 && p.pays(&wait, &start)) {
+	if wait.Reason == 0 || (start.Reason != 0 && p.preferStart(&wait, &start)) {
 		return start.Decision, start.Reason != 0
 	}
 	return wait.Decision, true
@@ -135,13 +135,13 @@ type option struct {
 }
 
 // offer replaces o if the given node is cheaper.
-func (p *placement) offer(o *option, index int32, reason Reason, must bool) {
+func (p *placement) offer(o *option, index int32, reason Reason, force bool) {
 	cost, _, full := p.cost(index, index == p.s.self.index)
 	if full || (o.Reason != 0 && cost >= o.cost) {
 		return
 	}
 	*o = option{Decision: p.to(index, reason), cost: cost}
-	o.Force = must
+	o.Force = force
 }
 
 // startWeight is the cost of a start relative to waiting, on a node with a free CPU.
@@ -153,10 +153,10 @@ const startWeight, busyPower = 0.7, 3
 // is a recurring cost and a start is paid once. Starting with probability wait/start
 // balances the two costs across all nodes without coordination. A start also takes CPU
 // from running calls, so it costs more on a busy node.
-func (p *placement) pays(wait, start *option) bool {
+func (p *placement) preferStart(wait, start *option) bool {
 	chance := float64(p.f.nextLocked()>>11) / (1 << 53)
-	stretch := p.stretch(start.index, start.Local)
-	return chance*p.f.coldLocked(p.s)*startWeight*math.Pow(stretch, busyPower) < wait.cost-p.f.tookLocked()
+	slowdown := p.slowdown(start.index, start.Local)
+	return chance*p.f.coldLocked(p.s)*startWeight*math.Pow(slowdown, busyPower) < wait.cost-p.f.tookLocked()
 }
 
 // nextWarm returns the cheapest of a sample of warm nodes that are neither tried nor
@@ -168,7 +168,7 @@ func (p *placement) nextWarm() (int32, bool) {
 		if len(warm) > 2*warmChoices {
 			i = p.f.pickLocked(len(warm))
 		}
-		if !p.open(warm[i]) {
+		if !p.canForward(warm[i]) {
 			continue
 		}
 		if cost, _, full := p.cost(warm[i], false); !full && (best < 0 || cost < lowest) {

@@ -116,12 +116,12 @@ func TestAskingEndsWithANodeThatMust(t *testing.T) {
 			break
 		}
 		refuse(s, d, 3)
-		if crowded = append(crowded, d.Node); len(crowded) > s.cfg.Asks {
+		if crowded = append(crowded, d.Node); len(crowded) > s.cfg.MaxRefusals {
 			t.Fatalf("%d nodes were asked: %v", len(crowded), crowded)
 		}
 	}
-	if len(crowded) != s.cfg.Asks {
-		t.Errorf("%d nodes were asked before one had to, want %d", len(crowded), s.cfg.Asks)
+	if len(crowded) != s.cfg.MaxRefusals {
+		t.Errorf("%d nodes were asked before one had to, want %d", len(crowded), s.cfg.MaxRefusals)
 	}
 }
 
@@ -136,7 +136,7 @@ func TestStartsGoBeyondTheNodesThatAreCrowded(t *testing.T) {
 		warm[id] = true
 	}
 	var crowded []state.NodeID
-	for range s.cfg.Asks {
+	for range s.cfg.MaxRefusals {
 		d := mustPlace(t, s, Query{Version: v, Overloaded: crowded, Local: capacity.Load{Busy: 50, Full: true}})
 		refuse(s, d, 50)
 		crowded = append(crowded, d.Node)
@@ -191,20 +191,20 @@ func TestWhatANodeSaidOfItsProcessorsFades(t *testing.T) {
 	v := version("f", 0)
 	p := placement{s: s, t: s.table.Load(), q: &Query{Version: v}, now: s.nanos(start)}
 	n := s.registry.lookup(nodeID(1))
-	if got := p.stretch(n.index, false); got != 1 {
+	if got := p.slowdown(n.index, false); got != 1 {
 		t.Errorf("an unknown node stretches by %v", got)
 	}
 	n.busy.Store(11)
-	n.heard.Store(p.now)
-	if got := p.stretch(n.index, false); got != 6 {
+	n.reportedAt.Store(p.now)
+	if got := p.slowdown(n.index, false); got != 6 {
 		t.Errorf("11 calls on 2 processors and one more stretch by %v, want 6", got)
 	}
 	p.now += int64(pressureFor)
-	if got := p.stretch(n.index, false); got != 3.25 {
+	if got := p.slowdown(n.index, false); got != 3.25 {
 		t.Errorf("later they stretch by %v, want 3.25", got)
 	}
 	p.now += int64(time.Hour)
-	if got := p.stretch(n.index, false); got != 1 {
+	if got := p.slowdown(n.index, false); got != 1 {
 		t.Errorf("an hour later they stretch by %v", got)
 	}
 }

@@ -68,7 +68,7 @@ func (s *Scheduler) Idle(id state.NodeID, hash uint64, now time.Time) {
 	f := s.function(hash)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.pushTokenLocked(n.index, s.nanos(now))
+	f.pushHintLocked(n.index, s.nanos(now))
 }
 
 // Sent records that a call was sent as decided. Every Sent must be followed by one
@@ -92,16 +92,16 @@ func (s *Scheduler) Done(d Decision, out Outcome, now time.Time) {
 		e.full, e.at = true, at
 	}
 	if out.Took > 0 {
-		f.took = blend(f.took, float64(out.Took))
+		f.took = ewma(f.took, float64(out.Took))
 	}
 	if out.Cold > 0 {
-		f.cold = blend(f.cold, float64(out.Cold))
-		s.cold.Store(int64(blend(float64(s.cold.Load()), float64(out.Cold)))) // a lost update does not matter
+		f.cold = ewma(f.cold, float64(out.Cold))
+		s.cold.Store(int64(ewma(float64(s.cold.Load()), float64(out.Cold)))) // a lost update does not matter
 	}
 	if l := out.Load; l != nil {
 		if n := s.table.Load().at(d.index); n != nil && n != s.self {
 			n.busy.Store(int32(l.Busy))
-			n.heard.Store(at)
+			n.reportedAt.Store(at)
 		}
 		load := float64(l.InFlight + l.Queued)
 		e.others, e.at = max(load-float64(e.sent), 0), at
@@ -109,16 +109,16 @@ func (s *Scheduler) Done(d Decision, out Outcome, now time.Time) {
 		if d.index != s.self.index {
 			f.setWarmLocked(d.index, l.Instances > 0) // fresher than gossip
 		}
-		f.mean = blend(f.mean, load)
-		for range min(l.Idle, tokenMax) {
-			f.pushTokenLocked(d.index, at)
+		f.mean = ewma(f.mean, load)
+		for range min(l.Idle, maxIdleHints) {
+			f.pushHintLocked(d.index, at)
 		}
 	}
 }
 
 // ewma updates an exponentially weighted moving average. The first value initializes
 // it.
-func blend(mean, value float64) float64 {
+func ewma(mean, value float64) float64 {
 	if mean == 0 {
 		return value
 	}
@@ -149,7 +149,7 @@ func (s *Scheduler) function(hash uint64) *function {
 	defer sh.mu.Unlock()
 	if f = sh.functions[hash]; f == nil {
 		if len(sh.functions) >= s.cfg.FunctionsMax/shardCount {
-			sh.forgetLocked()
+			sh.evictLocked()
 		}
 		f = newFunction(hash, s.cfg.Seed)
 		sh.functions[hash] = f
@@ -159,7 +159,7 @@ func (s *Scheduler) function(hash uint64) *function {
 
 // evictLocked drops the least recently used quarter of the functions with no calls in
 // flight. A caller that still holds one can safely keep using it.
-func (sh *shard) forgetLocked() {
+func (sh *shard) evictLocked() {
 	type aged struct {
 		hash uint64
 		last int64

@@ -15,7 +15,7 @@ import (
 func TestConfigReportsEveryProblem(t *testing.T) {
 	t.Parallel()
 	_, err := New(Config{Forwards: -1, Noise: 2})
-	for _, field := range []string{"Self", "Forwards", "Epsilon", "Noise", "TokenTTL", "FunctionsMax"} {
+	for _, field := range []string{"Self", "Forwards", "Epsilon", "Noise", "IdleHintTTL", "FunctionsMax"} {
 		if err == nil || !strings.Contains(err.Error(), field+":") {
 			t.Errorf("%s is not reported in: %v", field, err)
 		}
@@ -131,7 +131,7 @@ func TestConcurrentUse(t *testing.T) {
 			for i := range 500 {
 				v := version(fmt.Sprintf("f%d", i%5), 0)
 				d, err := s.Place(&Query{Version: v, Now: start.Add(time.Duration(i) * time.Millisecond)})
-				if err != nil && !errors.Is(err, ErrNowhere) {
+				if err != nil && !errors.Is(err, ErrNoNode) {
 					t.Error(err)
 					return
 				}

@@ -47,7 +47,7 @@ const (
 	// The cluster's feature level does not allow the command yet.
 	RefusalCode_REFUSAL_CODE_LEVEL RefusalCode = 10
 	// The cluster has not been bootstrapped.
-	RefusalCode_REFUSAL_CODE_NOT_FOUNDED RefusalCode = 11
+	RefusalCode_REFUSAL_CODE_NOT_BOOTSTRAPPED RefusalCode = 11
 )
 
 // Enum value maps for RefusalCode.
@@ -64,21 +64,21 @@ var (
 		8:  "REFUSAL_CODE_NO_NODE",
 		9:  "REFUSAL_CODE_IN_USE",
 		10: "REFUSAL_CODE_LEVEL",
-		11: "REFUSAL_CODE_NOT_FOUNDED",
+		11: "REFUSAL_CODE_NOT_BOOTSTRAPPED",
 	}
 	RefusalCode_value = map[string]int32{
-		"REFUSAL_CODE_UNSPECIFIED": 0,
-		"REFUSAL_CODE_INVALID":     1,
-		"REFUSAL_CODE_NOT_FOUND":   2,
-		"REFUSAL_CODE_EXISTS":      3,
-		"REFUSAL_CODE_CONFLICT":    4,
-		"REFUSAL_CODE_LIMIT":       5,
-		"REFUSAL_CODE_REMOVED":     6,
-		"REFUSAL_CODE_EXPIRED":     7,
-		"REFUSAL_CODE_NO_NODE":     8,
-		"REFUSAL_CODE_IN_USE":      9,
-		"REFUSAL_CODE_LEVEL":       10,
-		"REFUSAL_CODE_NOT_FOUNDED": 11,
+		"REFUSAL_CODE_UNSPECIFIED":      0,
+		"REFUSAL_CODE_INVALID":          1,
+		"REFUSAL_CODE_NOT_FOUND":        2,
+		"REFUSAL_CODE_EXISTS":           3,
+		"REFUSAL_CODE_CONFLICT":         4,
+		"REFUSAL_CODE_LIMIT":            5,
+		"REFUSAL_CODE_REMOVED":          6,
+		"REFUSAL_CODE_EXPIRED":          7,
+		"REFUSAL_CODE_NO_NODE":          8,
+		"REFUSAL_CODE_IN_USE":           9,
+		"REFUSAL_CODE_LEVEL":            10,
+		"REFUSAL_CODE_NOT_BOOTSTRAPPED": 11,
 	}
 )
 
@@ -122,7 +122,7 @@ type Command struct {
 	Id string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
 	// Types that are valid to be assigned to Op:
 	//
-	//	*Command_FoundCluster
+	//	*Command_BootstrapCluster
 	//	*Command_PutMember
 	//	*Command_RemoveMember
 	//	*Command_SetRole
@@ -144,7 +144,7 @@ type Command struct {
 	//	*Command_DeleteSource
 	//	*Command_PutTrigger
 	//	*Command_DeleteTrigger
-	//	*Command_FoundEvents
+	//	*Command_BootstrapEvents
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -208,10 +208,10 @@ func (x *Command) GetOp() isCommand_Op {
 	return nil
 }
 
-func (x *Command) GetFoundCluster() *FoundCluster {
+func (x *Command) GetBootstrapCluster() *BootstrapCluster {
 	if x != nil {
-		if x, ok := x.Op.(*Command_FoundCluster); ok {
-			return x.FoundCluster
+		if x, ok := x.Op.(*Command_BootstrapCluster); ok {
+			return x.BootstrapCluster
 		}
 	}
 	return nil
@@ -406,10 +406,10 @@ func (x *Command) GetDeleteTrigger() *DeleteTrigger {
 	return nil
 }
 
-func (x *Command) GetFoundEvents() *FoundEvents {
+func (x *Command) GetBootstrapEvents() *BootstrapEvents {
 	if x != nil {
-		if x, ok := x.Op.(*Command_FoundEvents); ok {
-			return x.FoundEvents
+		if x, ok := x.Op.(*Command_BootstrapEvents); ok {
+			return x.BootstrapEvents
 		}
 	}
 	return nil
@@ -419,8 +419,8 @@ type isCommand_Op interface {
 	isCommand_Op()
 }
 
-type Command_FoundCluster struct {
-	FoundCluster *FoundCluster `protobuf:"bytes,16,opt,name=found_cluster,json=foundCluster,proto3,oneof"`
+type Command_BootstrapCluster struct {
+	BootstrapCluster *BootstrapCluster `protobuf:"bytes,16,opt,name=bootstrap_cluster,json=bootstrapCluster,proto3,oneof"`
 }
 
 type Command_PutMember struct {
@@ -507,11 +507,11 @@ type Command_DeleteTrigger struct {
 	DeleteTrigger *DeleteTrigger `protobuf:"bytes,43,opt,name=delete_trigger,json=deleteTrigger,proto3,oneof"`
 }
 
-type Command_FoundEvents struct {
-	FoundEvents *FoundEvents `protobuf:"bytes,44,opt,name=found_events,json=foundEvents,proto3,oneof"`
+type Command_BootstrapEvents struct {
+	BootstrapEvents *BootstrapEvents `protobuf:"bytes,44,opt,name=bootstrap_events,json=bootstrapEvents,proto3,oneof"`
 }
 
-func (*Command_FoundCluster) isCommand_Op() {}
+func (*Command_BootstrapCluster) isCommand_Op() {}
 
 func (*Command_PutMember) isCommand_Op() {}
 
@@ -555,10 +555,10 @@ func (*Command_PutTrigger) isCommand_Op() {}
 
 func (*Command_DeleteTrigger) isCommand_Op() {}
 
-func (*Command_FoundEvents) isCommand_Op() {}
+func (*Command_BootstrapEvents) isCommand_Op() {}
 
 // BootstrapCluster is the first command in a cluster's log.
-type FoundCluster struct {
+type BootstrapCluster struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// Initial feature level; at least 1.
@@ -567,20 +567,20 @@ type FoundCluster struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *FoundCluster) Reset() {
-	*x = FoundCluster{}
+func (x *BootstrapCluster) Reset() {
+	*x = BootstrapCluster{}
 	mi := &file_cluster_clusterpb_command_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *FoundCluster) String() string {
+func (x *BootstrapCluster) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*FoundCluster) ProtoMessage() {}
+func (*BootstrapCluster) ProtoMessage() {}
 
-func (x *FoundCluster) ProtoReflect() protoreflect.Message {
+func (x *BootstrapCluster) ProtoReflect() protoreflect.Message {
 	mi := &file_cluster_clusterpb_command_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -592,19 +592,19 @@ func (x *FoundCluster) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use FoundCluster.ProtoReflect.Descriptor instead.
-func (*FoundCluster) Descriptor() ([]byte, []int) {
+// Deprecated: Use BootstrapCluster.ProtoReflect.Descriptor instead.
+func (*BootstrapCluster) Descriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{1}
 }
 
-func (x *FoundCluster) GetClusterId() string {
+func (x *BootstrapCluster) GetClusterId() string {
 	if x != nil {
 		return x.ClusterId
 	}
 	return ""
 }
 
-func (x *FoundCluster) GetFeatureLevel() uint32 {
+func (x *BootstrapCluster) GetFeatureLevel() uint32 {
 	if x != nil {
 		return x.FeatureLevel
 	}
@@ -1907,27 +1907,27 @@ func (x *DeleteTrigger) GetExpectedRevision() uint64 {
 
 // BootstrapEvents chooses the node that bootstraps the events group. The first choice
 // is final.
-type FoundEvents struct {
+type BootstrapEvents struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *FoundEvents) Reset() {
-	*x = FoundEvents{}
+func (x *BootstrapEvents) Reset() {
+	*x = BootstrapEvents{}
 	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *FoundEvents) String() string {
+func (x *BootstrapEvents) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*FoundEvents) ProtoMessage() {}
+func (*BootstrapEvents) ProtoMessage() {}
 
-func (x *FoundEvents) ProtoReflect() protoreflect.Message {
+func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
 	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1939,12 +1939,12 @@ func (x *FoundEvents) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use FoundEvents.ProtoReflect.Descriptor instead.
-func (*FoundEvents) Descriptor() ([]byte, []int) {
+// Deprecated: Use BootstrapEvents.ProtoReflect.Descriptor instead.
+func (*BootstrapEvents) Descriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{24}
 }
 
-func (x *FoundEvents) GetNode() string {
+func (x *BootstrapEvents) GetNode() string {
 	if x != nil {
 		return x.Node
 	}
@@ -2145,13 +2145,13 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xfa\f\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\x92\r\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
 	"timeUnixMs\x12\x0e\n" +
-	"\x02id\x18\x03 \x01(\tR\x02id\x12E\n" +
-	"\rfound_cluster\x18\x10 \x01(\v2\x1e.covey.cluster.v1.FoundClusterH\x00R\ffoundCluster\x12<\n" +
+	"\x02id\x18\x03 \x01(\tR\x02id\x12Q\n" +
+	"\x11bootstrap_cluster\x18\x10 \x01(\v2\".covey.cluster.v1.BootstrapClusterH\x00R\x10bootstrapCluster\x12<\n" +
 	"\n" +
 	"put_member\x18\x11 \x01(\v2\x1b.covey.cluster.v1.PutMemberH\x00R\tputMember\x12E\n" +
 	"\rremove_member\x18\x12 \x01(\v2\x1e.covey.cluster.v1.RemoveMemberH\x00R\fremoveMember\x126\n" +
@@ -2176,10 +2176,10 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\rdelete_source\x18) \x01(\v2\x1e.covey.cluster.v1.DeleteSourceH\x00R\fdeleteSource\x12?\n" +
 	"\vput_trigger\x18* \x01(\v2\x1c.covey.cluster.v1.PutTriggerH\x00R\n" +
 	"putTrigger\x12H\n" +
-	"\x0edelete_trigger\x18+ \x01(\v2\x1f.covey.cluster.v1.DeleteTriggerH\x00R\rdeleteTrigger\x12B\n" +
-	"\ffound_events\x18, \x01(\v2\x1d.covey.cluster.v1.FoundEventsH\x00R\vfoundEventsB\x04\n" +
-	"\x02op\"R\n" +
-	"\fFoundCluster\x12\x1d\n" +
+	"\x0edelete_trigger\x18+ \x01(\v2\x1f.covey.cluster.v1.DeleteTriggerH\x00R\rdeleteTrigger\x12N\n" +
+	"\x10bootstrap_events\x18, \x01(\v2!.covey.cluster.v1.BootstrapEventsH\x00R\x0fbootstrapEventsB\x04\n" +
+	"\x02op\"V\n" +
+	"\x10BootstrapCluster\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12#\n" +
 	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\"=\n" +
@@ -2266,8 +2266,8 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\rDeleteTrigger\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
-	"\x11expected_revision\x18\x03 \x01(\x04R\x10expectedRevision\"!\n" +
-	"\vFoundEvents\x12\x12\n" +
+	"\x11expected_revision\x18\x03 \x01(\x04R\x10expectedRevision\"%\n" +
+	"\x0fBootstrapEvents\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\"8\n" +
 	"\x11RaiseFeatureLevel\x12#\n" +
 	"\rfeature_level\x18\x01 \x01(\rR\ffeatureLevel\"V\n" +
@@ -2280,7 +2280,7 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1a\n" +
 	"\brevision\x18\x04 \x01(\x04R\brevision\x12\x1c\n" +
 	"\tduplicate\x18\x05 \x01(\bR\tduplicate\x12\x18\n" +
-	"\askipped\x18\x06 \x03(\tR\askipped*\xca\x02\n" +
+	"\askipped\x18\x06 \x03(\tR\askipped*\xcf\x02\n" +
 	"\vRefusalCode\x12\x1c\n" +
 	"\x18REFUSAL_CODE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14REFUSAL_CODE_INVALID\x10\x01\x12\x1a\n" +
@@ -2293,8 +2293,8 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x14REFUSAL_CODE_NO_NODE\x10\b\x12\x17\n" +
 	"\x13REFUSAL_CODE_IN_USE\x10\t\x12\x16\n" +
 	"\x12REFUSAL_CODE_LEVEL\x10\n" +
-	"\x12\x1c\n" +
-	"\x18REFUSAL_CODE_NOT_FOUNDED\x10\vB.Z,github.com/covey-dev/covey/cluster/clusterpbb\x06proto3"
+	"\x12!\n" +
+	"\x1dREFUSAL_CODE_NOT_BOOTSTRAPPED\x10\vB.Z,github.com/covey-dev/covey/cluster/clusterpbb\x06proto3"
 
 var (
 	file_cluster_clusterpb_command_proto_rawDescOnce sync.Once
@@ -2313,7 +2313,7 @@ var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo
 var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(RefusalCode)(0),          // 0: covey.cluster.v1.RefusalCode
 	(*Command)(nil),           // 1: covey.cluster.v1.Command
-	(*FoundCluster)(nil),      // 2: covey.cluster.v1.FoundCluster
+	(*BootstrapCluster)(nil),  // 2: covey.cluster.v1.BootstrapCluster
 	(*PutMember)(nil),         // 3: covey.cluster.v1.PutMember
 	(*RemoveMember)(nil),      // 4: covey.cluster.v1.RemoveMember
 	(*SetRole)(nil),           // 5: covey.cluster.v1.SetRole
@@ -2336,7 +2336,7 @@ var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(*DeleteSource)(nil),      // 22: covey.cluster.v1.DeleteSource
 	(*PutTrigger)(nil),        // 23: covey.cluster.v1.PutTrigger
 	(*DeleteTrigger)(nil),     // 24: covey.cluster.v1.DeleteTrigger
-	(*FoundEvents)(nil),       // 25: covey.cluster.v1.FoundEvents
+	(*BootstrapEvents)(nil),   // 25: covey.cluster.v1.BootstrapEvents
 	(*RaiseFeatureLevel)(nil), // 26: covey.cluster.v1.RaiseFeatureLevel
 	(*Refusal)(nil),           // 27: covey.cluster.v1.Refusal
 	(*Result)(nil),            // 28: covey.cluster.v1.Result
@@ -2353,7 +2353,7 @@ var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(*Trigger)(nil),           // 39: covey.cluster.v1.Trigger
 }
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
-	2,  // 0: covey.cluster.v1.Command.found_cluster:type_name -> covey.cluster.v1.FoundCluster
+	2,  // 0: covey.cluster.v1.Command.bootstrap_cluster:type_name -> covey.cluster.v1.BootstrapCluster
 	3,  // 1: covey.cluster.v1.Command.put_member:type_name -> covey.cluster.v1.PutMember
 	4,  // 2: covey.cluster.v1.Command.remove_member:type_name -> covey.cluster.v1.RemoveMember
 	5,  // 3: covey.cluster.v1.Command.set_role:type_name -> covey.cluster.v1.SetRole
@@ -2375,7 +2375,7 @@ var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	22, // 19: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
 	23, // 20: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
 	24, // 21: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
-	25, // 22: covey.cluster.v1.Command.found_events:type_name -> covey.cluster.v1.FoundEvents
+	25, // 22: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
 	29, // 23: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
 	30, // 24: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
 	31, // 25: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
@@ -2407,7 +2407,7 @@ func file_cluster_clusterpb_command_proto_init() {
 	file_cluster_clusterpb_events_proto_init()
 	file_cluster_clusterpb_model_proto_init()
 	file_cluster_clusterpb_command_proto_msgTypes[0].OneofWrappers = []any{
-		(*Command_FoundCluster)(nil),
+		(*Command_BootstrapCluster)(nil),
 		(*Command_PutMember)(nil),
 		(*Command_RemoveMember)(nil),
 		(*Command_SetRole)(nil),
@@ -2429,7 +2429,7 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_DeleteSource)(nil),
 		(*Command_PutTrigger)(nil),
 		(*Command_DeleteTrigger)(nil),
-		(*Command_FoundEvents)(nil),
+		(*Command_BootstrapEvents)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

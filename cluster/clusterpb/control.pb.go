@@ -833,7 +833,7 @@ func (x *SignResponse) GetCertificate() []byte {
 }
 
 // StoreCAKeysRequest carries the CA key and the key-encryption key.
-type TakeCustodyRequest struct {
+type StoreCAKeysRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	AuthorityKey  []byte                 `protobuf:"bytes,1,opt,name=authority_key,json=authorityKey,proto3" json:"authority_key,omitempty"`
 	Kek           []byte                 `protobuf:"bytes,2,opt,name=kek,proto3" json:"kek,omitempty"`
@@ -841,20 +841,20 @@ type TakeCustodyRequest struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *TakeCustodyRequest) Reset() {
-	*x = TakeCustodyRequest{}
+func (x *StoreCAKeysRequest) Reset() {
+	*x = StoreCAKeysRequest{}
 	mi := &file_cluster_clusterpb_control_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *TakeCustodyRequest) String() string {
+func (x *StoreCAKeysRequest) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*TakeCustodyRequest) ProtoMessage() {}
+func (*StoreCAKeysRequest) ProtoMessage() {}
 
-func (x *TakeCustodyRequest) ProtoReflect() protoreflect.Message {
+func (x *StoreCAKeysRequest) ProtoReflect() protoreflect.Message {
 	mi := &file_cluster_clusterpb_control_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -866,19 +866,19 @@ func (x *TakeCustodyRequest) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use TakeCustodyRequest.ProtoReflect.Descriptor instead.
-func (*TakeCustodyRequest) Descriptor() ([]byte, []int) {
+// Deprecated: Use StoreCAKeysRequest.ProtoReflect.Descriptor instead.
+func (*StoreCAKeysRequest) Descriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{14}
 }
 
-func (x *TakeCustodyRequest) GetAuthorityKey() []byte {
+func (x *StoreCAKeysRequest) GetAuthorityKey() []byte {
 	if x != nil {
 		return x.AuthorityKey
 	}
 	return nil
 }
 
-func (x *TakeCustodyRequest) GetKek() []byte {
+func (x *StoreCAKeysRequest) GetKek() []byte {
 	if x != nil {
 		return x.Kek
 	}
@@ -886,26 +886,26 @@ func (x *TakeCustodyRequest) GetKek() []byte {
 }
 
 // StoreCAKeysResponse confirms that the keys are on the receiver's disk.
-type TakeCustodyResponse struct {
+type StoreCAKeysResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *TakeCustodyResponse) Reset() {
-	*x = TakeCustodyResponse{}
+func (x *StoreCAKeysResponse) Reset() {
+	*x = StoreCAKeysResponse{}
 	mi := &file_cluster_clusterpb_control_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *TakeCustodyResponse) String() string {
+func (x *StoreCAKeysResponse) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*TakeCustodyResponse) ProtoMessage() {}
+func (*StoreCAKeysResponse) ProtoMessage() {}
 
-func (x *TakeCustodyResponse) ProtoReflect() protoreflect.Message {
+func (x *StoreCAKeysResponse) ProtoReflect() protoreflect.Message {
 	mi := &file_cluster_clusterpb_control_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -917,8 +917,8 @@ func (x *TakeCustodyResponse) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use TakeCustodyResponse.ProtoReflect.Descriptor instead.
-func (*TakeCustodyResponse) Descriptor() ([]byte, []int) {
+// Deprecated: Use StoreCAKeysResponse.ProtoReflect.Descriptor instead.
+func (*StoreCAKeysResponse) Descriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{15}
 }
 
@@ -1392,10 +1392,10 @@ const file_cluster_clusterpb_control_proto_rawDesc = "" +
 	"\x04kind\"0\n" +
 	"\fSignResponse\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\"K\n" +
-	"\x12TakeCustodyRequest\x12#\n" +
+	"\x12StoreCAKeysRequest\x12#\n" +
 	"\rauthority_key\x18\x01 \x01(\fR\fauthorityKey\x12\x10\n" +
 	"\x03kek\x18\x02 \x01(\fR\x03kek\"\x15\n" +
-	"\x13TakeCustodyResponse\"\x0e\n" +
+	"\x13StoreCAKeysResponse\"\x0e\n" +
 	"\fCheckRequest\"l\n" +
 	"\rCheckResponse\x12 \n" +
 	"\ftime_unix_ns\x18\x01 \x01(\x03R\n" +
@@ -1439,7 +1439,7 @@ const file_cluster_clusterpb_control_proto_rawDesc = "" +
 	"\tReadIndex\x12\".covey.cluster.v1.ReadIndexRequest\x1a#.covey.cluster.v1.ReadIndexResponse\x12M\n" +
 	"\x06Follow\x12\x1f.covey.cluster.v1.FollowRequest\x1a .covey.cluster.v1.FollowResponse0\x01\x12E\n" +
 	"\x04Sign\x12\x1d.covey.cluster.v1.SignRequest\x1a\x1e.covey.cluster.v1.SignResponse\x12Z\n" +
-	"\vTakeCustody\x12$.covey.cluster.v1.TakeCustodyRequest\x1a%.covey.cluster.v1.TakeCustodyResponse\x12H\n" +
+	"\vStoreCAKeys\x12$.covey.cluster.v1.StoreCAKeysRequest\x1a%.covey.cluster.v1.StoreCAKeysResponse\x12H\n" +
 	"\x05Check\x12\x1e.covey.cluster.v1.CheckRequest\x1a\x1f.covey.cluster.v1.CheckResponseB.Z,github.com/covey-dev/covey/cluster/clusterpbb\x06proto3"
 
 var (
@@ -1470,8 +1470,8 @@ var file_cluster_clusterpb_control_proto_goTypes = []any{
 	(*Entry)(nil),               // 11: covey.cluster.v1.Entry
 	(*SignRequest)(nil),         // 12: covey.cluster.v1.SignRequest
 	(*SignResponse)(nil),        // 13: covey.cluster.v1.SignResponse
-	(*TakeCustodyRequest)(nil),  // 14: covey.cluster.v1.TakeCustodyRequest
-	(*TakeCustodyResponse)(nil), // 15: covey.cluster.v1.TakeCustodyResponse
+	(*StoreCAKeysRequest)(nil),  // 14: covey.cluster.v1.StoreCAKeysRequest
+	(*StoreCAKeysResponse)(nil), // 15: covey.cluster.v1.StoreCAKeysResponse
 	(*CheckRequest)(nil),        // 16: covey.cluster.v1.CheckRequest
 	(*CheckResponse)(nil),       // 17: covey.cluster.v1.CheckResponse
 	(*GossipMeta)(nil),          // 18: covey.cluster.v1.GossipMeta
@@ -1498,7 +1498,7 @@ var file_cluster_clusterpb_control_proto_depIdxs = []int32{
 	6,  // 12: covey.cluster.v1.ControlService.ReadIndex:input_type -> covey.cluster.v1.ReadIndexRequest
 	8,  // 13: covey.cluster.v1.ControlService.Follow:input_type -> covey.cluster.v1.FollowRequest
 	12, // 14: covey.cluster.v1.ControlService.Sign:input_type -> covey.cluster.v1.SignRequest
-	14, // 15: covey.cluster.v1.ControlService.TakeCustody:input_type -> covey.cluster.v1.TakeCustodyRequest
+	14, // 15: covey.cluster.v1.ControlService.StoreCAKeys:input_type -> covey.cluster.v1.StoreCAKeysRequest
 	16, // 16: covey.cluster.v1.ControlService.Check:input_type -> covey.cluster.v1.CheckRequest
 	1,  // 17: covey.cluster.v1.JoinService.Join:output_type -> covey.cluster.v1.JoinResponse
 	3,  // 18: covey.cluster.v1.JoinService.Renew:output_type -> covey.cluster.v1.RenewResponse
@@ -1506,7 +1506,7 @@ var file_cluster_clusterpb_control_proto_depIdxs = []int32{
 	7,  // 20: covey.cluster.v1.ControlService.ReadIndex:output_type -> covey.cluster.v1.ReadIndexResponse
 	9,  // 21: covey.cluster.v1.ControlService.Follow:output_type -> covey.cluster.v1.FollowResponse
 	13, // 22: covey.cluster.v1.ControlService.Sign:output_type -> covey.cluster.v1.SignResponse
-	15, // 23: covey.cluster.v1.ControlService.TakeCustody:output_type -> covey.cluster.v1.TakeCustodyResponse
+	15, // 23: covey.cluster.v1.ControlService.StoreCAKeys:output_type -> covey.cluster.v1.StoreCAKeysResponse
 	17, // 24: covey.cluster.v1.ControlService.Check:output_type -> covey.cluster.v1.CheckResponse
 	17, // [17:25] is the sub-list for method output_type
 	9,  // [9:17] is the sub-list for method input_type

@@ -178,7 +178,7 @@ const (
 	ControlService_ReadIndex_FullMethodName   = "/covey.cluster.v1.ControlService/ReadIndex"
 	ControlService_Follow_FullMethodName      = "/covey.cluster.v1.ControlService/Follow"
 	ControlService_Sign_FullMethodName        = "/covey.cluster.v1.ControlService/Sign"
-	ControlService_TakeCustody_FullMethodName = "/covey.cluster.v1.ControlService/TakeCustody"
+	ControlService_StoreCAKeys_FullMethodName = "/covey.cluster.v1.ControlService/StoreCAKeys"
 	ControlService_Check_FullMethodName       = "/covey.cluster.v1.ControlService/Check"
 )
 
@@ -199,7 +199,7 @@ type ControlServiceClient interface {
 	// serve it.
 	Sign(ctx context.Context, in *SignRequest, opts ...grpc.CallOption) (*SignResponse, error)
 	// StoreCAKeys gives the CA keys to a node that is about to become a voter.
-	TakeCustody(ctx context.Context, in *TakeCustodyRequest, opts ...grpc.CallOption) (*TakeCustodyResponse, error)
+	StoreCAKeys(ctx context.Context, in *StoreCAKeysRequest, opts ...grpc.CallOption) (*StoreCAKeysResponse, error)
 	// Check returns the node's clock, feature level and applied index.
 	Check(ctx context.Context, in *CheckRequest, opts ...grpc.CallOption) (*CheckResponse, error)
 }
@@ -261,10 +261,10 @@ func (c *controlServiceClient) Sign(ctx context.Context, in *SignRequest, opts .
 	return out, nil
 }
 
-func (c *controlServiceClient) TakeCustody(ctx context.Context, in *TakeCustodyRequest, opts ...grpc.CallOption) (*TakeCustodyResponse, error) {
+func (c *controlServiceClient) StoreCAKeys(ctx context.Context, in *StoreCAKeysRequest, opts ...grpc.CallOption) (*StoreCAKeysResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(TakeCustodyResponse)
-	err := c.cc.Invoke(ctx, ControlService_TakeCustody_FullMethodName, in, out, cOpts...)
+	out := new(StoreCAKeysResponse)
+	err := c.cc.Invoke(ctx, ControlService_StoreCAKeys_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -298,7 +298,7 @@ type ControlServiceServer interface {
 	// serve it.
 	Sign(context.Context, *SignRequest) (*SignResponse, error)
 	// StoreCAKeys gives the CA keys to a node that is about to become a voter.
-	TakeCustody(context.Context, *TakeCustodyRequest) (*TakeCustodyResponse, error)
+	StoreCAKeys(context.Context, *StoreCAKeysRequest) (*StoreCAKeysResponse, error)
 	// Check returns the node's clock, feature level and applied index.
 	Check(context.Context, *CheckRequest) (*CheckResponse, error)
 	mustEmbedUnimplementedControlServiceServer()
@@ -323,8 +323,8 @@ func (UnimplementedControlServiceServer) Follow(*FollowRequest, grpc.ServerStrea
 func (UnimplementedControlServiceServer) Sign(context.Context, *SignRequest) (*SignResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Sign not implemented")
 }
-func (UnimplementedControlServiceServer) TakeCustody(context.Context, *TakeCustodyRequest) (*TakeCustodyResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method TakeCustody not implemented")
+func (UnimplementedControlServiceServer) StoreCAKeys(context.Context, *StoreCAKeysRequest) (*StoreCAKeysResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method StoreCAKeys not implemented")
 }
 func (UnimplementedControlServiceServer) Check(context.Context, *CheckRequest) (*CheckResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Check not implemented")
@@ -415,20 +415,20 @@ func _ControlService_Sign_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
-func _ControlService_TakeCustody_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(TakeCustodyRequest)
+func _ControlService_StoreCAKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(StoreCAKeysRequest)
 	if err := dec(in); err != nil {
 		return nil, err
 	}
 	if interceptor == nil {
-		return srv.(ControlServiceServer).TakeCustody(ctx, in)
+		return srv.(ControlServiceServer).StoreCAKeys(ctx, in)
 	}
 	info := &grpc.UnaryServerInfo{
 		Server:     srv,
-		FullMethod: ControlService_TakeCustody_FullMethodName,
+		FullMethod: ControlService_StoreCAKeys_FullMethodName,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(ControlServiceServer).TakeCustody(ctx, req.(*TakeCustodyRequest))
+		return srv.(ControlServiceServer).StoreCAKeys(ctx, req.(*StoreCAKeysRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -471,8 +471,8 @@ var ControlService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _ControlService_Sign_Handler,
 		},
 		{
-			MethodName: "TakeCustody",
-			Handler:    _ControlService_TakeCustody_Handler,
+			MethodName: "StoreCAKeys",
+			Handler:    _ControlService_StoreCAKeys_Handler,
 		},
 		{
 			MethodName: "Check",

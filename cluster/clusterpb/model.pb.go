@@ -1747,7 +1747,7 @@ type ReservedPlace struct {
 	// Concurrent executions allowed on the node.
 	Share uint32 `protobuf:"varint,2,opt,name=share,proto3" json:"share,omitempty"`
 	// Capacity that was taken from the node but that it may still be using.
-	Withheld uint32 `protobuf:"varint,3,opt,name=withheld,proto3" json:"withheld,omitempty"`
+	Releasing uint32 `protobuf:"varint,3,opt,name=releasing,proto3" json:"releasing,omitempty"`
 	// Log index at which releasing last increased.
 	Since         uint64 `protobuf:"varint,4,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1798,9 +1798,9 @@ func (x *ReservedPlace) GetShare() uint32 {
 	return 0
 }
 
-func (x *ReservedPlace) GetWithheld() uint32 {
+func (x *ReservedPlace) GetReleasing() uint32 {
 	if x != nil {
-		return x.Withheld
+		return x.Releasing
 	}
 	return 0
 }
@@ -1977,11 +1977,11 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x127\n" +
 	"\x06places\x18\x03 \x03(\v2\x1f.covey.cluster.v1.ReservedPlaceR\x06places\x12\x1d\n" +
 	"\n" +
-	"longest_ms\x18\x04 \x01(\x04R\tlongestMs\"k\n" +
+	"longest_ms\x18\x04 \x01(\x04R\tlongestMs\"m\n" +
 	"\rReservedPlace\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
-	"\x05share\x18\x02 \x01(\rR\x05share\x12\x1a\n" +
-	"\bwithheld\x18\x03 \x01(\rR\bwithheld\x12\x14\n" +
+	"\x05share\x18\x02 \x01(\rR\x05share\x12\x1c\n" +
+	"\treleasing\x18\x03 \x01(\rR\treleasing\x12\x14\n" +
 	"\x05since\x18\x04 \x01(\x04R\x05since*Q\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x11\n" +

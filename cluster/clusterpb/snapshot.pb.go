@@ -326,9 +326,9 @@ type SnapshotHeader struct {
 	Index        uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
 	TimeUnixMs   int64  `protobuf:"varint,5,opt,name=time_unix_ms,json=timeUnixMs,proto3" json:"time_unix_ms,omitempty"`
 	// See BootstrapEvents. Empty until a node is chosen.
-	EventsFounder string `protobuf:"bytes,6,opt,name=events_founder,json=eventsFounder,proto3" json:"events_founder,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	EventsBootstrapNode string `protobuf:"bytes,6,opt,name=events_bootstrap_node,json=eventsBootstrapNode,proto3" json:"events_bootstrap_node,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *SnapshotHeader) Reset() {
@@ -396,9 +396,9 @@ func (x *SnapshotHeader) GetTimeUnixMs() int64 {
 	return 0
 }
 
-func (x *SnapshotHeader) GetEventsFounder() string {
+func (x *SnapshotHeader) GetEventsBootstrapNode() string {
 	if x != nil {
-		return x.EventsFounder
+		return x.EventsBootstrapNode
 	}
 	return ""
 }
@@ -790,7 +790,7 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\x06source\x18\r \x01(\v2\x18.covey.cluster.v1.SourceH\x00R\x06source\x125\n" +
 	"\atrigger\x18\x0e \x01(\v2\x19.covey.cluster.v1.TriggerH\x00R\atrigger\x12=\n" +
 	"\atrailer\x18\x0f \x01(\v2!.covey.cluster.v1.SnapshotTrailerH\x00R\atrailerB\b\n" +
-	"\x06record\"\xcb\x01\n" +
+	"\x06record\"\xd8\x01\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12#\n" +
 	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\x12\x1d\n" +
@@ -798,8 +798,8 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12\x14\n" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12 \n" +
 	"\ftime_unix_ms\x18\x05 \x01(\x03R\n" +
-	"timeUnixMs\x12%\n" +
-	"\x0eevents_founder\x18\x06 \x01(\tR\reventsFounder\"C\n" +
+	"timeUnixMs\x122\n" +
+	"\x15events_bootstrap_node\x18\x06 \x01(\tR\x13eventsBootstrapNode\"C\n" +
 	"\x0fSnapshotTrailer\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\"[\n" +

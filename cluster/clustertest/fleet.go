@@ -77,7 +77,7 @@ func New(t testing.TB, options ...Option) *Fleet {
 func Start(t testing.TB, n int, options ...Option) *Fleet {
 	t.Helper()
 	f := New(t, options...)
-	f.Found()
+	f.Bootstrap()
 	for range n - 1 {
 		f.Join()
 	}
@@ -93,7 +93,7 @@ func (f *Fleet) close() {
 }
 
 // Bootstrap creates and starts the first node.
-func (f *Fleet) Found() *Node {
+func (f *Fleet) Bootstrap() *Node {
 	f.t.Helper()
 	n := f.add()
 	if _, err := cluster.Init(f.t.Context(), n.Config()); err != nil {
@@ -278,7 +278,7 @@ func (f *Fleet) Heal(n *Node) { f.net.isolate(n.link, false) }
 func (f *Fleet) CutOneWay(from, to *Node) { f.net.oneWay(from.link, to.link, true) }
 
 // HealOneWay undoes CutOneWay.
-func (f *Fleet) MendOneWay(from, to *Node) { f.net.oneWay(from.link, to.link, false) }
+func (f *Fleet) HealOneWay(from, to *Node) { f.net.oneWay(from.link, to.link, false) }
 
 // PutLimits commits, through n, a simple write that LimitOf can read back.
 func PutLimits(ctx context.Context, n *Node, app string, limit uint32) error {
@@ -303,7 +303,7 @@ func LimitOf(view *state.View, app string) uint32 {
 // leakTimeout is how long goroutines may take to exit after the last test. memberlist
 // cannot wait for its own, and a running probe lasts until its timeout, which a poor
 // health score extends.
-const leakPatience = 15 * time.Second
+const leakTimeout = 15 * time.Second
 
 // RunMain runs a package's tests and fails if they leak a goroutine. Call it from
 // TestMain.
@@ -314,7 +314,7 @@ func RunMain(m *testing.M) {
 		if err == nil {
 			break
 		}
-		if time.Since(start) > leakPatience {
+		if time.Since(start) > leakTimeout {
 			fmt.Fprintf(os.Stderr, "leaked goroutines: %v\n", err)
 			code = 1
 		}

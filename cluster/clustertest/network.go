@@ -20,8 +20,8 @@ type link struct {
 	// Guarded by net.mu.
 	address string
 	cut     bool
-	deaf    map[*link]bool // Links that this node cannot dial.
-	conns   map[*wire]struct{}
+	blocked map[*link]bool // Links that this node cannot dial.
+	conns   map[*faultConn]struct{}
 }
 
 func newNetwork() *network { return &network{} }
@@ -29,7 +29,7 @@ func newNetwork() *network { return &network{} }
 func (n *network) join() *link {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	l := &link{net: n, conns: map[*wire]struct{}{}, deaf: map[*link]bool{}}
+	l := &link{net: n, conns: map[*faultConn]struct{}{}, blocked: map[*link]bool{}}
 	n.links = append(n.links, l)
 	return l
 }
@@ -53,7 +53,7 @@ func (n *network) isolate(l *link, cut bool) {
 	for _, other := range n.links {
 		for w := range other.conns {
 			if w.from == l || w.to == l {
-				w.die()
+				w.blackhole()
 			}
 		}
 	}
@@ -63,20 +63,20 @@ func (n *network) isolate(l *link, cut bool) {
 func (n *network) oneWay(from, to *link, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	from.deaf[to] = cut
+	from.blocked[to] = cut
 	if !cut {
 		return
 	}
 	for w := range from.conns {
 		if w.to == to {
-			w.die()
+			w.blackhole()
 		}
 	}
 }
 
 // cutLocked reports whether traffic from l to the given link is blocked.
 func (l *link) cutLocked(to *link) bool {
-	return l.cut || (to != nil && (to.cut || l.deaf[to]))
+	return l.cut || (to != nil && (to.cut || l.blocked[to]))
 }
 
 // dial connects to another node's peer port. Across a partition it hangs until ctx is
@@ -95,11 +95,11 @@ func (l *link) dial(ctx context.Context, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &wire{Conn: conn, from: l, to: to, dead: make(chan struct{})}
+	w := &faultConn{Conn: conn, from: l, to: to, dead: make(chan struct{})}
 	l.net.mu.Lock()
 	defer l.net.mu.Unlock()
 	if l.cutLocked(to) {
-		w.die()
+		w.blackhole()
 	}
 	l.conns[w] = struct{}{}
 	return w, nil
@@ -116,7 +116,7 @@ func (n *network) atLocked(address string) *link {
 
 // faultConn is a connection that can start dropping traffic without the peer being
 // notified.
-type wire struct {
+type faultConn struct {
 	net.Conn
 	from, to *link
 
@@ -127,14 +127,14 @@ type wire struct {
 }
 
 // blackhole starts dropping traffic. A pending read is interrupted and then hangs.
-func (w *wire) die() {
+func (w *faultConn) blackhole() {
 	w.once.Do(func() {
 		close(w.dead)
 		_ = w.Conn.SetReadDeadline(time.Now())
 	})
 }
 
-func (w *wire) silent() bool {
+func (w *faultConn) blackholed() bool {
 	select {
 	case <-w.dead:
 		return true
@@ -144,9 +144,9 @@ func (w *wire) silent() bool {
 }
 
 // Read implements net.Conn.
-func (w *wire) Read(p []byte) (int, error) {
+func (w *faultConn) Read(p []byte) (int, error) {
 	n, err := w.Conn.Read(p)
-	if w.silent() {
+	if w.blackholed() {
 		w.mu.Lock()
 		limit := 3 * time.Second // Simulates TCP_USER_TIMEOUT.
 		if !w.read.IsZero() {
@@ -161,27 +161,27 @@ func (w *wire) Read(p []byte) (int, error) {
 }
 
 // Write implements net.Conn. A blackholed connection discards the data.
-func (w *wire) Write(p []byte) (int, error) {
-	if w.silent() {
+func (w *faultConn) Write(p []byte) (int, error) {
+	if w.blackholed() {
 		return len(p), nil
 	}
 	return w.Conn.Write(p)
 }
 
 // SetReadDeadline implements net.Conn.
-func (w *wire) SetReadDeadline(t time.Time) error {
+func (w *faultConn) SetReadDeadline(t time.Time) error {
 	w.mu.Lock()
 	w.read = t
 	w.mu.Unlock()
-	if w.silent() {
+	if w.blackholed() {
 		return nil
 	}
 	return w.Conn.SetReadDeadline(t)
 }
 
 // SetDeadline implements net.Conn.
-func (w *wire) SetDeadline(t time.Time) error {
-	if w.silent() {
+func (w *faultConn) SetDeadline(t time.Time) error {
+	if w.blackholed() {
 		return nil
 	}
 	w.mu.Lock()
@@ -191,7 +191,7 @@ func (w *wire) SetDeadline(t time.Time) error {
 }
 
 // Close implements net.Conn.
-func (w *wire) Close() error {
+func (w *faultConn) Close() error {
 	w.from.net.mu.Lock()
 	delete(w.from.conns, w)
 	w.from.net.mu.Unlock()

@@ -145,12 +145,12 @@ func (n *Node) Err() error {
 }
 
 // Stop shuts the node down gracefully.
-func (n *Node) Stop() { n.end(true) }
+func (n *Node) Stop() { n.shutdown(true) }
 
 // Kill stops the node without notifying its peers, approximating kill -9.
-func (n *Node) Kill() { n.end(false) }
+func (n *Node) Kill() { n.shutdown(false) }
 
-func (n *Node) end(orderly bool) {
+func (n *Node) shutdown(graceful bool) {
 	n.mu.Lock()
 	c, stop, done := n.cluster, n.stop, n.done
 	n.stop = nil
@@ -158,7 +158,7 @@ func (n *Node) end(orderly bool) {
 	if stop == nil {
 		return
 	}
-	if orderly {
+	if graceful {
 		stop()
 		<-done
 	}

@@ -89,15 +89,15 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 }
 
 // NotifyJoin records that a node is alive.
-func (d delegate) NotifyJoin(n *memberlist.Node) { d.note(n, true) }
+func (d delegate) NotifyJoin(n *memberlist.Node) { d.updatePeer(n, true) }
 
 // NotifyUpdate records new metadata.
-func (d delegate) NotifyUpdate(n *memberlist.Node) { d.note(n, true) }
+func (d delegate) NotifyUpdate(n *memberlist.Node) { d.updatePeer(n, true) }
 
 // NotifyLeave records that a node left or died.
-func (d delegate) NotifyLeave(n *memberlist.Node) { d.note(n, false) }
+func (d delegate) NotifyLeave(n *memberlist.Node) { d.updatePeer(n, false) }
 
-func (d delegate) note(n *memberlist.Node, alive bool) {
+func (d delegate) updatePeer(n *memberlist.Node, alive bool) {
 	id, boot, err := parseName(n.Name)
 	if err != nil {
 		return
@@ -106,7 +106,7 @@ func (d delegate) note(n *memberlist.Node, alive bool) {
 	if err := proto.Unmarshal(n.Meta, meta); err != nil {
 		meta = &clusterpb.GossipMeta{}
 	}
-	d.g.note(Peer{
+	d.g.updatePeer(Peer{
 		ID: id, Boot: boot, Meta: meta, Alive: alive,
 		Address: net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port))),
 	})

@@ -61,7 +61,7 @@ type Gossip struct {
 	// generation is incremented whenever peers change.
 	generation atomic.Uint64
 	// alivePeers counts the live peers. It is written under mu.
-	living atomic.Int64
+	alivePeers atomic.Int64
 
 	mu          sync.Mutex
 	meta        *clusterpb.GossipMeta
@@ -109,11 +109,11 @@ func New(cfg Config) (*Gossip, error) {
 // that yields the desired number.
 func newQueue(nodes func() int) *memberlist.TransmitLimitedQueue {
 	return &memberlist.TransmitLimitedQueue{RetransmitMult: 2, NumNodes: func() int {
-		pretended := 5
+		fake := 5
 		for range copies(nodes())/2 - 1 {
-			pretended *= 10
+			fake *= 10
 		}
-		return pretended
+		return fake
 	}}
 }
 
@@ -248,7 +248,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-g.signal:
-			if g.pass() {
+			if g.dispatch() {
 				wait.Reset()
 			}
 		case <-timer.C:
@@ -260,7 +260,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 }
 
 // dispatch delivers pending changes and reports whether peers changed.
-func (g *Gossip) pass() bool {
+func (g *Gossip) dispatch() bool {
 	g.mu.Lock()
 	peers, meta := g.changed, g.metaChanged
 	g.changed, g.metaChanged = false, false
@@ -325,7 +325,7 @@ func (g *Gossip) forgetRemoved() {
 }
 
 // updatePeer records a memberlist event. It ignores events about earlier boots.
-func (g *Gossip) note(p Peer) {
+func (g *Gossip) updatePeer(p Peer) {
 	if p.ID == g.cfg.ID {
 		return
 	}
@@ -367,15 +367,15 @@ func (g *Gossip) broadcast(m *clusterpb.GossipWarm) {
 
 // alive returns the number of live nodes, including this one. It is called for every
 // packet, so the count is maintained incrementally.
-func (g *Gossip) alive() int { return 1 + int(g.living.Load()) }
+func (g *Gossip) alive() int { return 1 + int(g.alivePeers.Load()) }
 
 // countLocked updates alivePeers after p replaces old. A zero Peer means absent.
 func (g *Gossip) countLocked(old, p Peer) {
 	if old.Alive != p.Alive {
 		if p.Alive {
-			g.living.Add(1)
+			g.alivePeers.Add(1)
 		} else {
-			g.living.Add(-1)
+			g.alivePeers.Add(-1)
 		}
 	}
 }

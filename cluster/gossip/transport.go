@@ -47,17 +47,17 @@ func (t *transport) DialTimeout(address string, timeout time.Duration) (net.Conn
 		return nil, err
 	}
 	stop := context.AfterFunc(t.ctx, func() { _ = conn.Close() })
-	return &endingConn{Conn: conn, stop: stop}, nil
+	return &cancelConn{Conn: conn, stop: stop}, nil
 }
 
 // cancelConn is a connection that is closed when a context is canceled.
-type endingConn struct {
+type cancelConn struct {
 	net.Conn
 	stop func() bool
 }
 
 // Close implements net.Conn.
-func (c *endingConn) Close() error {
+func (c *cancelConn) Close() error {
 	c.stop()
 	return c.Conn.Close()
 }

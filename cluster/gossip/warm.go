@@ -77,7 +77,7 @@ func (s *warmSet) advance() {
 }
 
 // gapless reports whether the set reflects exactly the changes up to base.
-func (s *warmSet) whole() bool { return len(s.last) == 0 }
+func (s *warmSet) gapless() bool { return len(s.last) == 0 }
 
 // announce changes our own set and returns the message to broadcast, or nil if
 // nothing changed.
@@ -241,7 +241,7 @@ func (w *warmSets) encode(join bool) []byte {
 	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	size := 0
 	for _, node := range nodes {
-		if !join && !w.sets[node].whole() {
+		if !join && !w.sets[node].gapless() {
 			continue
 		}
 		// 64 bytes cover the id, the numbers and the framing of one set.

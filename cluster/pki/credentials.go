@@ -77,7 +77,7 @@ func CreateCredentials(dir string, authority *Authority, identity *Identity, gos
 		return nil, err
 	}
 	if authority.CanSign() {
-		if err := c.TakeCustody(CAKeys{AuthorityKey: authority.key, KEK: kek}); err != nil {
+		if err := c.StoreCAKeys(CAKeys{AuthorityKey: authority.key, KEK: kek}); err != nil {
 			return nil, err
 		}
 	}
@@ -103,7 +103,7 @@ func OpenCredentials(dir string) (*Credentials, error) {
 		return nil, err
 	}
 	c := &Credentials{dir: dir, gossipKey: gossipKey, authority: authority, identity: identity}
-	return c, c.openCustody()
+	return c, c.loadCAKeys()
 }
 
 // openIdentity reads the node's key and certificate. They share one file, so they
@@ -125,7 +125,7 @@ func openIdentity(dir string) (*Identity, error) {
 }
 
 // loadCAKeys reads the CA keys, if this node has them.
-func (c *Credentials) openCustody() error {
+func (c *Credentials) loadCAKeys() error {
 	keyDER, err := readPEM(filepath.Join(c.dir, authorityKeyFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -192,7 +192,7 @@ func (c *Credentials) SetIdentity(identity *Identity) error {
 }
 
 // CAKeys returns the CA keys and reports whether this node has them.
-func (c *Credentials) CAKeys() (custody CAKeys, ok bool) {
+func (c *Credentials) CAKeys() (keys CAKeys, ok bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return CAKeys{AuthorityKey: c.authority.key, KEK: c.kek}, c.authority.key != nil
@@ -200,33 +200,33 @@ func (c *Credentials) CAKeys() (custody CAKeys, ok bool) {
 
 // StoreCAKeys stores the CA keys. It returns ErrWrongCA if they do not match the
 // cluster's CA.
-func (c *Credentials) TakeCustody(custody CAKeys) error {
+func (c *Credentials) StoreCAKeys(keys CAKeys) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if custody.AuthorityKey == nil || len(custody.KEK) != SymmetricKeySize {
+	if keys.AuthorityKey == nil || len(keys.KEK) != SymmetricKeySize {
 		return fmt.Errorf("store CA keys: %w: incomplete keys", ErrBadRequest)
 	}
-	authority, err := ParseAuthority(c.authority.Certificate(), custody.AuthorityKey)
+	authority, err := ParseAuthority(c.authority.Certificate(), keys.AuthorityKey)
 	if err != nil {
 		return fmt.Errorf("store CA keys: %w", err)
 	}
-	keyDER, err := x509.MarshalECPrivateKey(custody.AuthorityKey)
+	keyDER, err := x509.MarshalECPrivateKey(keys.AuthorityKey)
 	if err != nil {
 		return fmt.Errorf("store CA keys: %w", err)
 	}
 	// Write the CA key last, because its presence means that both keys are stored.
-	if err := fsync.WriteFile(filepath.Join(c.dir, kekFile), encodePEM("COVEY KEY ENCRYPTION KEY", custody.KEK)); err != nil {
+	if err := fsync.WriteFile(filepath.Join(c.dir, kekFile), encodePEM("COVEY KEY ENCRYPTION KEY", keys.KEK)); err != nil {
 		return err
 	}
 	if err := fsync.WriteFile(filepath.Join(c.dir, authorityKeyFile), encodePEM("EC PRIVATE KEY", keyDER)); err != nil {
 		return err
 	}
-	c.authority, c.kek = authority, custody.KEK
+	c.authority, c.kek = authority, keys.KEK
 	return nil
 }
 
 // WipeCAKeys removes the CA keys from memory and disk. It is idempotent.
-func (c *Credentials) DropCustody() error {
+func (c *Credentials) WipeCAKeys() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.authority, c.kek = c.authority.WithoutKey(), nil
@@ -237,16 +237,16 @@ func (c *Credentials) DropCustody() error {
 }
 
 // MarshalCAKeys encodes the keys for transfer over a mutually authenticated connection.
-func MarshalCustody(custody CAKeys) (authorityKey, kek []byte, err error) {
-	der, err := x509.MarshalECPrivateKey(custody.AuthorityKey)
+func MarshalCAKeys(keys CAKeys) (authorityKey, kek []byte, err error) {
+	der, err := x509.MarshalECPrivateKey(keys.AuthorityKey)
 	if err != nil {
 		return nil, nil, fmt.Errorf("marshal authority key: %w", err)
 	}
-	return der, custody.KEK, nil
+	return der, keys.KEK, nil
 }
 
 // ParseCAKeys is the inverse of MarshalCAKeys.
-func ParseCustody(authorityKey, kek []byte) (CAKeys, error) {
+func ParseCAKeys(authorityKey, kek []byte) (CAKeys, error) {
 	key, err := x509.ParseECPrivateKey(authorityKey)
 	if err != nil {
 		return CAKeys{}, fmt.Errorf("%w: %w", ErrBadRequest, err)

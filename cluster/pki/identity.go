@@ -140,7 +140,7 @@ func identity(leaf *x509.Certificate) (state.ClusterID, state.NodeID, error) {
 // DeriveNodeID returns a UUID derived from the hash of a node's first key. Tying the ID
 // to the key stops the holder of a join token from requesting an existing member's
 // certificate. The ID stays the same when the key is later rotated.
-func BirthID(key *ecdsa.PublicKey) (state.NodeID, error) {
+func DeriveNodeID(key *ecdsa.PublicKey) (state.NodeID, error) {
 	der, err := x509.MarshalPKIXPublicKey(key)
 	if err != nil {
 		return "", fmt.Errorf("derive node id: %w", err)
@@ -155,7 +155,7 @@ func BirthID(key *ecdsa.PublicKey) (state.NodeID, error) {
 
 // CheckNodeID verifies a new node's signing request and checks that its ID was derived
 // from the key. It returns ErrBadRequest otherwise.
-func CheckBirth(request []byte, node state.NodeID) error {
+func CheckNodeID(request []byte, node state.NodeID) error {
 	csr, err := x509.ParseCertificateRequest(request)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrBadRequest, err)
@@ -167,7 +167,7 @@ func CheckBirth(request []byte, node state.NodeID) error {
 	if !ok {
 		return fmt.Errorf("%w: key is not ECDSA", ErrBadRequest)
 	}
-	want, err := BirthID(public)
+	want, err := DeriveNodeID(public)
 	if err != nil {
 		return err
 	}

@@ -51,7 +51,7 @@ func (g *Group) manageMembers(ctx context.Context) {
 	for {
 		select {
 		case <-tick.C:
-			m.keepStandbys()
+			m.reconcileStandbys()
 		case <-ctx.Done():
 			return
 		}
@@ -59,18 +59,18 @@ func (g *Group) manageMembers(ctx context.Context) {
 }
 
 // changeContext returns the context for one role change, including its hooks.
-func (m *manager) change() (context.Context, context.CancelFunc) {
+func (m *manager) changeContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(m.ctx, 3*m.g.cfg.Timings.RPC)
 }
 
 // reconcileStandbys makes at most one change: an address update, a removal or an
 // addition.
-func (m *manager) keepStandbys() {
+func (m *manager) reconcileStandbys() {
 	all := m.candidates(m.pilot.GetState())
 	if all == nil {
 		return
 	}
-	ctx, cancel := m.change()
+	ctx, cancel := m.changeContext()
 	defer cancel()
 	if m.updateAddress(ctx, all) {
 		return
@@ -81,7 +81,7 @@ func (m *manager) keepStandbys() {
 	if remove, add := planStandbys(all, m.g.cfg.Timings.Replace); remove == "" && add == "" {
 		return // nothing to do even if every observer is reachable
 	}
-	m.reach(ctx, all)
+	m.pingObservers(ctx, all)
 	remove, add := planStandbys(all, m.g.cfg.Timings.Replace)
 	if remove != "" {
 		m.report(m.g.Remove(ctx, remove), remove)
@@ -92,10 +92,10 @@ func (m *manager) keepStandbys() {
 }
 
 // pingsPerRound is how many observers are pinged per round.
-const reachMax = 3
+const pingsPerRound = 3
 
 // pingObservers pings the next few observers and marks the reachable ones healthy.
-func (m *manager) reach(ctx context.Context, all []candidate) {
+func (m *manager) pingObservers(ctx context.Context, all []candidate) {
 	var observers []int
 	for i, c := range all {
 		if c.role == Observer {
@@ -105,7 +105,7 @@ func (m *manager) reach(ctx context.Context, all []candidate) {
 			}
 		}
 	}
-	for n := range min(reachMax, len(observers)) {
+	for n := range min(pingsPerRound, len(observers)) {
 		c := &all[observers[(m.turn+n)%len(observers)]]
 		pingCtx, cancel := context.WithTimeout(ctx, m.g.cfg.Timings.Dial)
 		c.healthy = m.g.cfg.Mux.Ping(pingCtx, c.Addr, c.ID) == nil
@@ -157,7 +157,7 @@ func (m *manager) candidates(state *autopilot.State) []candidate {
 		if seen, ok := state.Servers[raft.ServerID(s.ID)]; ok {
 			c.healthy = seen.Health.Healthy
 			c.stable = seen.Health.IsStable(time.Now(), state.ServerStabilizationTime(m.AutopilotConfig()))
-			c.silent = m.probe.silence(s.ID)
+			c.unreachable = m.probe.unreachableFor(s.ID)
 		}
 		all = append(all, c)
 		delete(roles, s.ID)
@@ -186,7 +186,7 @@ func (m *manager) NotifyState(*autopilot.State) {}
 
 // FetchServerStats implements autopilot.ApplicationIntegration.
 func (m *manager) FetchServerStats(ctx context.Context, _ map[raft.ServerID]*autopilot.Server) map[raft.ServerID]*autopilot.ServerStats {
-	return m.probe.askAll(ctx)
+	return m.probe.probeAll(ctx)
 }
 
 // KnownServers implements autopilot.ApplicationIntegration. It reports every server as
@@ -259,16 +259,16 @@ func (m *manager) FilterFailedServerRemovals(_ *autopilot.Config, _ *autopilot.S
 func (m *manager) checkMajority(ctx context.Context, id NodeID, votes bool) error {
 	ctx, cancel := context.WithTimeout(ctx, m.g.cfg.Timings.Dial)
 	defer cancel()
-	heard := m.probe.askAll(ctx)
+	probed := m.probe.probeAll(ctx)
 	voters := slices.DeleteFunc(m.g.voters(), func(v NodeID) bool { return v == id })
 	if votes {
 		voters = append(voters, id)
 	}
 	alive := func(id NodeID) bool {
-		stats, ok := heard[raft.ServerID(id)]
+		stats, ok := probed[raft.ServerID(id)]
 		return ok && stats.LastContact >= 0
 	}
-	if !safe(voters, alive) {
+	if !hasLiveMajority(voters, alive) {
 		return fmt.Errorf("change the vote of %s: too few of the voters %v are reachable", id, voters)
 	}
 	return nil
@@ -292,43 +292,43 @@ type pilotRaft struct {
 
 // AddVoter implements autopilot.Raft.
 func (p *pilotRaft) AddVoter(id raft.ServerID, _ raft.ServerAddress, _ uint64, _ time.Duration) raft.IndexFuture {
-	ctx, cancel := p.m.change()
+	ctx, cancel := p.m.changeContext()
 	defer cancel()
 	if err := p.m.checkMajority(ctx, NodeID(id), true); err != nil {
-		return ended{err}
+		return doneFuture{err}
 	}
-	return ended{p.m.g.AddVoter(ctx, p.m.g.server(NodeID(id)))}
+	return doneFuture{p.m.g.AddVoter(ctx, p.m.g.server(NodeID(id)))}
 }
 
 // DemoteVoter implements autopilot.Raft.
 func (p *pilotRaft) DemoteVoter(id raft.ServerID, _ uint64, _ time.Duration) raft.IndexFuture {
-	ctx, cancel := p.m.change()
+	ctx, cancel := p.m.changeContext()
 	defer cancel()
 	if err := p.m.checkMajority(ctx, NodeID(id), false); err != nil {
-		return ended{err}
+		return doneFuture{err}
 	}
-	return ended{p.m.g.Demote(ctx, NodeID(id))}
+	return doneFuture{p.m.g.Demote(ctx, NodeID(id))}
 }
 
 // RemoveServer implements autopilot.Raft.
 func (p *pilotRaft) RemoveServer(id raft.ServerID, _ uint64, _ time.Duration) raft.IndexFuture {
-	ctx, cancel := p.m.change()
+	ctx, cancel := p.m.changeContext()
 	defer cancel()
-	return ended{p.m.g.Remove(ctx, NodeID(id))}
+	return doneFuture{p.m.g.Remove(ctx, NodeID(id))}
 }
 
 // LeadershipTransferToServer implements autopilot.Raft.
 func (p *pilotRaft) LeadershipTransferToServer(id raft.ServerID, _ raft.ServerAddress) raft.Future {
-	ctx, cancel := p.m.change()
+	ctx, cancel := p.m.changeContext()
 	defer cancel()
-	return ended{p.m.g.TransferLeadership(ctx, NodeID(id))}
+	return doneFuture{p.m.g.TransferLeadership(ctx, NodeID(id))}
 }
 
 // doneFuture is a future that has already completed.
-type ended struct{ err error }
+type doneFuture struct{ err error }
 
 // Error implements raft.Future.
-func (e ended) Error() error { return e.err }
+func (e doneFuture) Error() error { return e.err }
 
 // Index implements raft.IndexFuture. Autopilot does not use it.
-func (e ended) Index() uint64 { return 0 }
+func (e doneFuture) Index() uint64 { return 0 }

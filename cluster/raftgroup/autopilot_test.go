@@ -138,7 +138,7 @@ func TestProberTellsSilenceFromHealth(t *testing.T) {
 	ask := func() map[raft.ServerID]*autopilot.ServerStats {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
-		return p.askAll(ctx)
+		return p.probeAll(ctx)
 	}
 	testenv.Eventually(t, "health of all", func() error {
 		for id, s := range ask() {
@@ -152,8 +152,8 @@ func TestProberTellsSilenceFromHealth(t *testing.T) {
 	if s := ask()[raft.ServerID(dead.id)]; s.LastContact >= 0 {
 		t.Errorf("a dead member answered: %+v", s)
 	}
-	if s := p.silence(dead.id); s <= 0 || p.silence(leader.id) != 0 {
-		t.Errorf("silent for %v, the leader itself for %v", s, p.silence(leader.id))
+	if s := p.unreachableFor(dead.id); s <= 0 || p.unreachableFor(leader.id) != 0 {
+		t.Errorf("silent for %v, the leader itself for %v", s, p.unreachableFor(leader.id))
 	}
 	m := &manager{g: leader.group, ctx: t.Context(), probe: p}
 	alive := w.others(leader)[1]
@@ -163,14 +163,14 @@ func TestProberTellsSilenceFromHealth(t *testing.T) {
 	if err := m.checkMajority(t.Context(), dead.id, false); err != nil {
 		t.Errorf("the dead voter may not go: %v", err)
 	}
-	if s := p.silence("new"); s != 0 {
+	if s := p.unreachableFor("new"); s != 0 {
 		t.Errorf("a member that was never asked is silent for %v", s)
 	}
-	p.attend(nil)
-	if s := p.silence(dead.id); s != 0 {
+	p.track(nil)
+	if s := p.unreachableFor(dead.id); s != 0 {
 		t.Errorf("a member that left and may return is silent for %v", s)
 	}
-	if _, err := p.ask(t.Context(), "nobody"); err == nil || errors.Is(err, context.Canceled) {
+	if _, err := p.probe(t.Context(), "nobody"); err == nil || errors.Is(err, context.Canceled) {
 		t.Errorf("asking nobody: %v", err)
 	}
 }
@@ -211,7 +211,7 @@ func TestSlowHandshakeOutlivesTheQuestion(t *testing.T) {
 	defer p.close()
 	for range 3 {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
-		if _, err := p.ask(ctx, "s"); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := p.probe(ctx, "s"); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("question without a connection: %v", err)
 		}
 		cancel()
@@ -219,7 +219,7 @@ func TestSlowHandshakeOutlivesTheQuestion(t *testing.T) {
 	close(ready)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if h, err := p.ask(ctx, "s"); err != nil || h.lastIndex != 7 {
+	if h, err := p.probe(ctx, "s"); err != nil || h.lastIndex != 7 {
 		t.Errorf("answer %+v, %v", h, err)
 	}
 	if n := dials.Load(); n != 1 {

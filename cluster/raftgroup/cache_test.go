@@ -62,8 +62,8 @@ func TestCacheIsBoundedInBytes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if c.bytes > 10_000 || len(c.held) == 0 || len(c.held) > 20 {
-		t.Errorf("holds %d entries, %d bytes", len(c.held), c.bytes)
+	if c.bytes > 10_000 || len(c.entries) == 0 || len(c.entries) > 20 {
+		t.Errorf("holds %d entries, %d bytes", len(c.entries), c.bytes)
 	}
 }
 

@@ -159,7 +159,7 @@ type Config struct {
 	SegmentedLog bool
 	// ShareDiskWith, if set, is a longer-lived group on the same disk. The two share
 	// the watermark and the reserve file, and must have the same Disk settings.
-	Beside *Group
+	ShareDiskWith *Group
 
 	// Servers returns the nodes that may hold a role and their addresses, from the
 	// replicated state. It is called often and concurrently, and must not block. An
@@ -184,7 +184,7 @@ type Config struct {
 	Registerer prometheus.Registerer
 
 	// heartbeatWait overrides the transport's default in tests.
-	vouchAfter time.Duration
+	heartbeatWait time.Duration
 }
 
 // DefaultConfig returns a configuration that lacks only the required fields.

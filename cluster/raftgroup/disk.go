@@ -61,7 +61,7 @@ func (w *diskWatch) StoreLogs(logs []*raft.Log) error {
 	store := func() error { return w.LogStore.StoreLogs(logs) }
 	err := w.try(store)
 	if boltfile.Full(err) {
-		w.space.giveUp(err) // another group may have just released it, so retry regardless
+		w.space.releaseReserve(err) // another group may have just released it, so retry regardless
 		err = w.try(store)
 	}
 	return err
@@ -84,17 +84,17 @@ func (w *diskWatch) SetUint64(key []byte, val uint64) error {
 
 // retryUntilSpace retries a monitored write while the disk is full, until w is closed.
 func (w *diskWatch) retryUntilSpace(write func() error) error {
-	return w.room(func() error { return w.try(write) }, w.stop)
+	return w.retryWhileFull(func() error { return w.try(write) }, w.stop)
 }
 
 // retryWhileFull retries write while the disk is full, until stop is closed.
-func (w *diskWatch) room(write func() error, stop <-chan struct{}) error {
+func (w *diskWatch) retryWhileFull(write func() error, stop <-chan struct{}) error {
 	for {
 		err := write()
 		if !boltfile.Full(err) {
 			return err
 		}
-		if w.space.giveUp(err) {
+		if w.space.releaseReserve(err) {
 			continue
 		}
 		select {
@@ -127,7 +127,7 @@ func (w *diskWatch) try(write func() error) error {
 	switch {
 	case err == nil:
 		w.notFullLocked()
-	case boltfile.Full(err) && (w.fullSince.IsZero() || w.space.roomAfter(w.fullSince)):
+	case boltfile.Full(err) && (w.fullSince.IsZero() || w.space.hadSpaceSince(w.fullSince)):
 		w.notFullLocked()
 		w.fullSince, w.overdue = start, time.AfterFunc(w.cfg.FullMax, w.checkFull)
 	}
@@ -165,7 +165,7 @@ func (w *diskWatch) checkHanging(id uint64) {
 	start, hangs := w.inFlight[id]
 	w.mu.Unlock()
 	if hangs {
-		w.end(fmt.Errorf("a write to the log in %s has been hanging for %v", w.dir, time.Since(start).Round(time.Millisecond)))
+		w.fatal(fmt.Errorf("a write to the log in %s has been hanging for %v", w.dir, time.Since(start).Round(time.Millisecond)))
 	}
 }
 
@@ -173,18 +173,18 @@ func (w *diskWatch) checkHanging(id uint64) {
 func (w *diskWatch) checkFull() {
 	w.mu.Lock()
 	since := w.fullSince
-	if since.IsZero() || w.space.roomAfter(since) {
+	if since.IsZero() || w.space.hadSpaceSince(since) {
 		// Space was freed, even if nothing has been written since.
 		w.notFullLocked()
 		w.mu.Unlock()
 		return
 	}
 	w.mu.Unlock()
-	w.end(fmt.Errorf("the disk of %s has been full for %v", w.dir, time.Since(since).Round(time.Millisecond)))
+	w.fatal(fmt.Errorf("the disk of %s has been full for %v", w.dir, time.Since(since).Round(time.Millisecond)))
 }
 
 // fatal calls exit at most once, and not after close.
-func (w *diskWatch) end(reason error) {
+func (w *diskWatch) fatal(reason error) {
 	select {
 	case <-w.stop:
 		return

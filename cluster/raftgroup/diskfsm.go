@@ -46,7 +46,7 @@ type Copy interface {
 }
 
 // diskAdapter adapts a DiskFSM to raft.FSM.
-type diskBridge struct {
+type diskAdapter struct {
 	*applyProgress
 	fsm DiskFSM
 	// retryUntilSpace retries a write while the disk is full.
@@ -59,16 +59,16 @@ type diskBridge struct {
 	cause  error
 }
 
-var _ raft.BatchingFSM = (*diskBridge)(nil)
+var _ raft.BatchingFSM = (*diskAdapter)(nil)
 
-func newDiskBridge(fsm DiskFSM, insist func(func() error) error, mark func(*raft.SnapshotMeta) error) *diskBridge {
-	return &diskBridge{
-		applyProgress: newTally(fsm.Applied()), fsm: fsm, retryUntilSpace: insist, mark: mark, halted: make(chan struct{}),
+func newDiskAdapter(fsm DiskFSM, retry func(func() error) error, mark func(*raft.SnapshotMeta) error) *diskAdapter {
+	return &diskAdapter{
+		applyProgress: newApplyProgress(fsm.Applied()), fsm: fsm, retryUntilSpace: retry, mark: mark, halted: make(chan struct{}),
 	}
 }
 
 // halt stops applying entries. The state remains readable.
-func (b *diskBridge) halt(err error) {
+func (b *diskAdapter) halt(err error) {
 	b.once.Do(func() {
 		b.cause = fmt.Errorf("%w: %w", ErrHalted, err)
 		close(b.halted)
@@ -76,7 +76,7 @@ func (b *diskBridge) halt(err error) {
 }
 
 // stopped returns the reason for the halt, or nil.
-func (b *diskBridge) stopped() error {
+func (b *diskAdapter) stopped() error {
 	select {
 	case <-b.halted:
 		return b.cause
@@ -86,11 +86,11 @@ func (b *diskBridge) stopped() error {
 }
 
 // Apply implements raft.FSM.
-func (b *diskBridge) Apply(l *raft.Log) any { return b.ApplyBatch([]*raft.Log{l})[0] }
+func (b *diskAdapter) Apply(l *raft.Log) any { return b.ApplyBatch([]*raft.Log{l})[0] }
 
 // ApplyBatch implements raft.BatchingFSM. It skips already applied entries, which Raft
 // replays after a restart.
-func (b *diskBridge) ApplyBatch(logs []*raft.Log) []any {
+func (b *diskAdapter) ApplyBatch(logs []*raft.Log) []any {
 	results := make([]any, len(logs))
 	entries, places := make([]Entry, 0, len(logs)), make([]int, 0, len(logs))
 	known, size := b.fsm.Applied(), 0
@@ -100,15 +100,15 @@ func (b *diskBridge) ApplyBatch(logs []*raft.Log) []any {
 		}
 		size += len(l.Data)
 	}
-	var answers []any
+	var responses []any
 	err := b.stopped()
 	if err == nil && len(entries) > 0 {
 		err = b.retryUntilSpace(func() (err error) {
-			answers, err = b.fsm.Apply(entries)
+			responses, err = b.fsm.Apply(entries)
 			return err
 		})
-		if err == nil && len(answers) != len(entries) {
-			err = fmt.Errorf("%d entries produced %d results", len(entries), len(answers))
+		if err == nil && len(responses) != len(entries) {
+			err = fmt.Errorf("%d entries produced %d results", len(entries), len(responses))
 		}
 		if err != nil {
 			b.halt(err)
@@ -122,7 +122,7 @@ func (b *diskBridge) ApplyBatch(logs []*raft.Log) []any {
 		return results
 	}
 	for i, place := range places {
-		results[place] = answers[i]
+		results[place] = responses[i]
 	}
 	applied, _ := b.progress()
 	b.advance(max(applied, Index(logs[len(logs)-1].Index)), uint64(len(logs)), int64(size))
@@ -134,7 +134,7 @@ type halted struct{ error }
 
 // Snapshot implements raft.FSM. The state is already on disk, so it records only the
 // applied index. It fails on a halted member, which must keep its log.
-func (b *diskBridge) Snapshot() (raft.FSMSnapshot, error) {
+func (b *diskAdapter) Snapshot() (raft.FSMSnapshot, error) {
 	if err := b.stopped(); err != nil {
 		return nil, err
 	}
@@ -142,14 +142,14 @@ func (b *diskBridge) Snapshot() (raft.FSMSnapshot, error) {
 	if err := b.fsm.Sync(); err != nil {
 		return nil, err
 	}
-	b.saved()
+	b.resetCounts()
 	return marker(applied), nil
 }
 
 // Restore implements raft.FSM.
-func (b *diskBridge) Restore(r io.ReadCloser) error {
+func (b *diskAdapter) Restore(r io.ReadCloser) error {
 	defer r.Close()
-	s, err := opened(r)
+	s, err := unwrapSnapshot(r)
 	if err != nil {
 		return err
 	}
@@ -159,16 +159,16 @@ func (b *diskBridge) Restore(r io.ReadCloser) error {
 	if err := b.install(s, r); err != nil {
 		return err
 	}
-	b.saved()
+	b.resetCounts()
 	b.advance(b.fsm.Applied(), 0, 0)
 	return nil
 }
 
 // install loads a received state into the FSM. The state was copied after the snapshot
 // was taken, so it may be ahead of the snapshot's index.
-func (b *diskBridge) install(s *snapshotReader, r io.Reader) error {
+func (b *diskAdapter) install(s *snapshotReader, r io.Reader) error {
 	kind, index, err := readHeader(r)
-	if err == nil && kind != wholeState {
+	if err == nil && kind != fullState {
 		err = errors.New("snapshot contains no state")
 	}
 	if err == nil {
@@ -187,7 +187,7 @@ const (
 	// markedState means that the state is in the FSM and nothing follows the header.
 	markedState = "coveymk1"
 	// fullState means that the full state follows the header.
-	wholeState = "coveyst1"
+	fullState = "coveyst1"
 )
 
 func header(kind string, index Index) []byte {
@@ -200,7 +200,7 @@ func readHeader(r io.Reader) (kind string, index Index, err error) {
 		return "", 0, fmt.Errorf("read snapshot header: %w", err)
 	}
 	kind = string(b[:8])
-	if kind != markedState && kind != wholeState {
+	if kind != markedState && kind != fullState {
 		return "", 0, errors.New("read snapshot header: not a DiskFSM snapshot")
 	}
 	return kind, Index(binary.BigEndian.Uint64(b[8:])), nil

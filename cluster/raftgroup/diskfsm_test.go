@@ -286,12 +286,12 @@ func TestStateWaitsForRoom(t *testing.T) {
 	w.propose("a=1")
 	nd := w.nodes[0]
 	states.of(nd).refuse(fmt.Errorf("write: %w", syscall.ENOSPC))
-	answer := make(chan error, 1)
+	response := make(chan error, 1)
 	go func() { // ends with the answer
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		_, _, err := nd.group.Propose(ctx, []byte("a=2"))
-		answer <- err
+		response <- err
 	}()
 	testenv.Eventually(t, "the entry on its way", func() error {
 		if nd.group.Stats().Commit <= nd.group.Applied() {
@@ -300,7 +300,7 @@ func TestStateWaitsForRoom(t *testing.T) {
 		return nil
 	})
 	states.of(nd).refuse(nil)
-	if err := <-answer; err != nil || nd.fsm.get("a") != "2" {
+	if err := <-response; err != nil || nd.fsm.get("a") != "2" {
 		t.Errorf("after there was room: %v, a=%s", err, nd.fsm.get("a"))
 	}
 }
@@ -352,7 +352,7 @@ func received(t *testing.T, kind string, in, at Index) (snapshots, *diskRecord) 
 		t.Fatal(err)
 	}
 	_, err = sink.Write(header(kind, in))
-	if err == nil && kind == wholeState {
+	if err == nil && kind == fullState {
 		err = json.NewEncoder(sink).Encode(recordState{Count: 7})
 	}
 	if err := errors.Join(err, sink.Close()); err != nil {
@@ -364,8 +364,8 @@ func received(t *testing.T, kind string, in, at Index) (snapshots, *diskRecord) 
 func TestCrashWhileAStateIsInstalled(t *testing.T) {
 	t.Parallel()
 	// The copy was made a little later than the snapshot that it was sent for.
-	s, fsm := received(t, wholeState, 12, 9)
-	b := newDiskBridge(fsm, nil, s.mark)
+	s, fsm := received(t, fullState, 12, 9)
+	b := newDiskAdapter(fsm, nil, s.mark)
 	if err := b.resume(s); err != nil {
 		t.Fatal(err)
 	}
@@ -375,7 +375,7 @@ func TestCrashWhileAStateIsInstalled(t *testing.T) {
 	if meta, err := s.newest(); err != nil || meta.Size != headerSize || meta.Index != 9 {
 		t.Errorf("snapshot %+v, %v", meta, err)
 	}
-	if err := newDiskBridge(fsm, nil, s.mark).resume(s); err != nil || fsm.restored != 1 {
+	if err := newDiskAdapter(fsm, nil, s.mark).resume(s); err != nil || fsm.restored != 1 {
 		t.Errorf("the second start restored %d times: %v", fsm.restored, err)
 	}
 }
@@ -383,7 +383,7 @@ func TestCrashWhileAStateIsInstalled(t *testing.T) {
 func TestLostStateIsNotTakenForAnEmptyOne(t *testing.T) {
 	t.Parallel()
 	s, fsm := received(t, markedState, 9, 9)
-	if err := newDiskBridge(fsm, nil, s.mark).resume(s); !errors.Is(err, ErrDamaged) {
+	if err := newDiskAdapter(fsm, nil, s.mark).resume(s); !errors.Is(err, ErrDamaged) {
 		t.Errorf("resumed without the state: %v", err)
 	}
 }

@@ -60,7 +60,7 @@ func (s *segment) next() uint64 { return s.first + uint64(len(s.ends)) }
 
 // offset returns the file offset of an entry. For s.next() it is the end of the last
 // entry.
-func (s *segment) begins(index uint64) int64 {
+func (s *segment) offset(index uint64) int64 {
 	if index == s.first {
 		return 0
 	}
@@ -197,8 +197,8 @@ func (l *entryLog) GetLog(index uint64, out *raft.Log) error {
 		return raft.ErrLogNotFound
 	}
 	s := l.segments[l.find(index)]
-	data := make([]byte, s.begins(index+1)-s.begins(index))
-	if _, err := s.file.ReadAt(data, s.begins(index)); err != nil {
+	data := make([]byte, s.offset(index+1)-s.offset(index))
+	if _, err := s.file.ReadAt(data, s.offset(index)); err != nil {
 		return fmt.Errorf("read entry %d: %w", index, err)
 	}
 	if _, ok := decodeEntry(data, out); !ok {
@@ -229,7 +229,7 @@ func (l *entryLog) StoreLogs(entries []*raft.Log) error {
 	defer l.writing.Unlock()
 	if last, next := l.last(), entries[0].Index; last != 0 && next != last+1 {
 		if next > last {
-			if err := l.mayMiss(last+1, next-1); err != nil {
+			if err := l.checkGap(last+1, next-1); err != nil {
 				return err
 			}
 			next = l.first
@@ -242,7 +242,7 @@ func (l *entryLog) StoreLogs(entries []*raft.Log) error {
 	if err != nil {
 		return err
 	}
-	end := s.begins(s.next())
+	end := s.offset(s.next())
 	data := l.buffer[:0]
 	ends := make([]int64, len(entries))
 	for i, e := range entries {
@@ -271,7 +271,7 @@ func (l *entryLog) StoreLogs(entries []*raft.Log) error {
 
 // checkGap rejects a gap that no snapshot covers. Raft creates one if it truncates the
 // log, fails to append, and then becomes leader.
-func (l *entryLog) mayMiss(first, last uint64) error {
+func (l *entryLog) checkGap(first, last uint64) error {
 	if l.covered == nil {
 		return nil
 	}
@@ -289,7 +289,7 @@ func (l *entryLog) mayMiss(first, last uint64) error {
 func (l *entryLog) tail(next uint64) (*segment, error) {
 	if n := len(l.segments); n > 0 {
 		s := l.segments[n-1]
-		end := s.begins(s.next())
+		end := s.offset(s.next())
 		if l.torn {
 			if err := errors.Join(s.file.Truncate(end), s.file.Sync()); err != nil {
 				return nil, fmt.Errorf("truncate torn entry: %w", err)
@@ -339,7 +339,7 @@ func (l *entryLog) remove(first, last uint64) error {
 	case first > l.first && last < end:
 		return fmt.Errorf("delete entries %d to %d: range is in the middle of the log", first, last)
 	case last >= end:
-		return l.cut(max(first, l.first))
+		return l.truncate(max(first, l.first))
 	}
 	l.first = last + 1
 	for len(l.segments) > 1 && l.segments[1].first <= l.first {
@@ -352,7 +352,7 @@ func (l *entryLog) remove(first, last uint64) error {
 
 // truncate removes all entries starting at from. It deletes the newest first, so a
 // crash cannot leave a gap.
-func (l *entryLog) cut(from uint64) error {
+func (l *entryLog) truncate(from uint64) error {
 	for n := len(l.segments) - 1; n >= 0 && (l.segments[n].first >= from || from == l.first); n-- {
 		if err := l.drop(n); err != nil {
 			return err

@@ -118,18 +118,18 @@ type logCache struct {
 	LogStore
 	max int
 
-	mu     sync.RWMutex
-	bytes  int
-	oldest uint64 // the cache holds exactly oldest..newest; 0 when empty
-	newest uint64
-	held   map[uint64]*raft.Log
+	mu      sync.RWMutex
+	bytes   int
+	oldest  uint64 // the cache holds exactly oldest..newest; 0 when empty
+	newest  uint64
+	entries map[uint64]*raft.Log
 }
 
 var _ LogStore = (*logCache)(nil)
 
 // newLogCache returns an empty cache in front of inner.
 func newLogCache(inner LogStore, max int) *logCache {
-	return &logCache{LogStore: inner, max: max, held: make(map[uint64]*raft.Log)}
+	return &logCache{LogStore: inner, max: max, entries: make(map[uint64]*raft.Log)}
 }
 
 // entrySize estimates an entry's memory use.
@@ -138,7 +138,7 @@ func entrySize(l *raft.Log) int { return len(l.Data) + len(l.Extensions) + 128 }
 // GetLog implements raft.LogStore. The entry's data is shared with the cache.
 func (c *logCache) GetLog(index uint64, out *raft.Log) error {
 	c.mu.RLock()
-	l, ok := c.held[index]
+	l, ok := c.entries[index]
 	c.mu.RUnlock()
 	if ok {
 		*out = *l
@@ -174,18 +174,18 @@ func (c *logCache) addLocked(l *raft.Log) {
 		c.oldest = l.Index
 	}
 	c.newest = l.Index
-	c.held[l.Index] = l
+	c.entries[l.Index] = l
 	c.bytes += entrySize(l)
 	for c.bytes > c.max && c.oldest < c.newest {
-		c.bytes -= entrySize(c.held[c.oldest])
-		delete(c.held, c.oldest)
+		c.bytes -= entrySize(c.entries[c.oldest])
+		delete(c.entries, c.oldest)
 		c.oldest++
 	}
 }
 
 // clearLocked empties the cache. Rewrites are too rare to justify finer invalidation.
 func (c *logCache) clearLocked() {
-	clear(c.held)
+	clear(c.entries)
 	c.bytes, c.oldest, c.newest = 0, 0, 0
 }
 

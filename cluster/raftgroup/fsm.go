@@ -18,7 +18,7 @@ type applyProgress struct {
 	changed chan struct{} // closed and replaced when applied moves
 }
 
-func newTally(applied Index) *applyProgress {
+func newApplyProgress(applied Index) *applyProgress {
 	return &applyProgress{applied: applied, changed: make(chan struct{})}
 }
 
@@ -48,24 +48,24 @@ func (t *applyProgress) sinceSnapshot() (entries uint64, bytes int64) {
 }
 
 // resetCounts resets the counters after a snapshot.
-func (t *applyProgress) saved() {
+func (t *applyProgress) resetCounts() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.count, t.bytes = 0, 0
 }
 
 // fsmAdapter adapts an FSM to raft.FSM.
-type bridge struct {
+type fsmAdapter struct {
 	*applyProgress
 	fsm FSM
 }
 
-var _ raft.ConfigurationStore = (*bridge)(nil)
+var _ raft.ConfigurationStore = (*fsmAdapter)(nil)
 
-func newBridge(fsm FSM) *bridge { return &bridge{newTally(0), fsm} }
+func newFSMAdapter(fsm FSM) *fsmAdapter { return &fsmAdapter{newApplyProgress(0), fsm} }
 
 // Apply implements raft.FSM.
-func (b *bridge) Apply(l *raft.Log) any {
+func (b *fsmAdapter) Apply(l *raft.Log) any {
 	result := b.fsm.Apply(Index(l.Index), l.Data)
 	b.advance(Index(l.Index), 1, int64(len(l.Data)))
 	return result
@@ -74,37 +74,37 @@ func (b *bridge) Apply(l *raft.Log) any {
 // StoreConfiguration implements raft.ConfigurationStore. The FSM ignores
 // configurations, but Raft refuses to snapshot until the state machine has seen the
 // latest one.
-func (b *bridge) StoreConfiguration(index uint64, _ raft.Configuration) {
+func (b *fsmAdapter) StoreConfiguration(index uint64, _ raft.Configuration) {
 	b.advance(Index(index), 1, 0)
 }
 
 // Snapshot implements raft.FSM.
-func (b *bridge) Snapshot() (raft.FSMSnapshot, error) {
+func (b *fsmAdapter) Snapshot() (raft.FSMSnapshot, error) {
 	s, err := b.fsm.Snapshot()
 	if err != nil {
 		return nil, fmt.Errorf("capture state: %w", err)
 	}
-	b.saved()
+	b.resetCounts()
 	return &persister{s}, nil
 }
 
 // Restore implements raft.FSM.
-func (b *bridge) Restore(r io.ReadCloser) error {
+func (b *fsmAdapter) Restore(r io.ReadCloser) error {
 	defer r.Close()
-	s, err := opened(r)
+	s, err := unwrapSnapshot(r)
 	if err != nil {
 		return err
 	}
 	if err := b.fsm.Restore(s.index, r); err != nil {
 		return fmt.Errorf("restore state at %d: %w", s.index, err)
 	}
-	b.saved()
+	b.resetCounts()
 	b.advance(s.index, 0, 0)
 	return nil
 }
 
 // unwrapSnapshot extracts our snapshotReader from Raft's byte-counting wrapper.
-func opened(r io.ReadCloser) (*snapshotReader, error) {
+func unwrapSnapshot(r io.ReadCloser) (*snapshotReader, error) {
 	for {
 		switch v := r.(type) {
 		case *snapshotReader:

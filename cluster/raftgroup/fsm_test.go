@@ -36,7 +36,7 @@ func (*sink) Close() error  { return nil }
 
 func TestBridgeCountsWhatASnapshotSaves(t *testing.T) {
 	t.Parallel()
-	b := newBridge(newRecord())
+	b := newFSMAdapter(newRecord())
 	_, changed := b.progress()
 	b.Apply(&raft.Log{Index: 3, Data: []byte("a=1")})
 	select {
@@ -63,7 +63,7 @@ func TestBridgeCountsWhatASnapshotSaves(t *testing.T) {
 	if entries, size := b.sinceSnapshot(); entries != 0 || size != 0 {
 		t.Errorf("%d entries, %d bytes after a snapshot", entries, size)
 	}
-	restored := newBridge(newRecord())
+	restored := newFSMAdapter(newRecord())
 	reader := &snapshotReader{ReadCloser: io.NopCloser(&out.Buffer), index: 9}
 	if err := restored.Restore(reader); err != nil {
 		t.Fatal(err)
@@ -76,7 +76,7 @@ func TestBridgeCountsWhatASnapshotSaves(t *testing.T) {
 func TestBridgePassesErrorsOn(t *testing.T) {
 	t.Parallel()
 	boom := errors.New("boom")
-	b := newBridge(broken{boom})
+	b := newFSMAdapter(broken{boom})
 	if got := b.Apply(&raft.Log{Index: 1}); got != boom {
 		t.Errorf("apply answered %v", got)
 	}

@@ -24,7 +24,7 @@ type Group struct {
 	metrics *groupMetrics
 
 	fsm           raft.FSM
-	disk          *diskBridge    // same as fsm for a DiskFSM, otherwise nil
+	disk          *diskAdapter   // same as fsm for a DiskFSM, otherwise nil
 	applyProgress *applyProgress // progress of fsm
 	space         *diskSpace
 	watch         *diskWatch
@@ -90,8 +90,8 @@ func Open(cfg Config) (*Group, error) {
 	}
 	g.transport = newTransport(transportConfig{
 		stream: stream, addresses: g.addresses, timings: cfg.Timings,
-		logger: logadapt.NewHCLog(g.log, "raft-net"), onVouch: g.metrics.vouched.Inc,
-		patience: cfg.vouchAfter,
+		logger: logadapt.NewHCLog(g.log, "raft-net"), onConfirm: g.metrics.confirmed.Inc,
+		heartbeatWait: cfg.heartbeatWait,
 	})
 	undo = append(undo, g.transport.Close)
 	g.raft, err = raft.NewRaft(g.raftConfig(), g.fsm, g.store, g.store, g.snapshots, g.transport)
@@ -148,8 +148,8 @@ func (g *Group) openStores() error {
 		store = g.cfg.Disk.Wrap(store)
 	}
 	g.file = file
-	if g.cfg.Beside != nil {
-		g.space = g.cfg.Beside.space
+	if g.cfg.ShareDiskWith != nil {
+		g.space = g.cfg.ShareDiskWith.space
 	} else {
 		g.space = newDiskSpace(g.cfg.Dir, g.cfg.Disk, g.log)
 	}
@@ -163,11 +163,11 @@ func (g *Group) openStores() error {
 // snapshot install that a crash interrupted.
 func (g *Group) openState() error {
 	if g.cfg.DiskFSM == nil {
-		b := newBridge(g.cfg.FSM)
+		b := newFSMAdapter(g.cfg.FSM)
 		g.fsm, g.applyProgress = b, b.applyProgress
 		return nil
 	}
-	b := newDiskBridge(g.cfg.DiskFSM, g.retryUntilSpace, g.snapshots.mark)
+	b := newDiskAdapter(g.cfg.DiskFSM, g.retryUntilSpace, g.snapshots.mark)
 	if err := b.resume(g.snapshots); err != nil {
 		return err
 	}
@@ -177,13 +177,15 @@ func (g *Group) openState() error {
 
 // retryUntilSpace retries a state machine write until the disk has space or the group
 // is closed.
-func (g *Group) retryUntilSpace(write func() error) error { return g.watch.room(write, g.closing) }
+func (g *Group) retryUntilSpace(write func() error) error {
+	return g.watch.retryWhileFull(write, g.closing)
+}
 
 // closeStores closes the disk monitor first, to release writes that are waiting for
 // space.
 func (g *Group) closeStores() error {
 	g.watch.close()
-	if g.cfg.Beside == nil {
+	if g.cfg.ShareDiskWith == nil {
 		g.space.close()
 	}
 	return g.file.Close()
@@ -272,7 +274,7 @@ func (g *Group) Run(ctx context.Context) error {
 		cancel()
 		return stats.Close()
 	})
-	work.Go(func() error { return g.leading.run(ctx, g.whenLeading) })
+	work.Go(func() error { return g.leading.run(ctx, g.catchUp) })
 	work.Go(func() error { return g.snapshotLoop(ctx) })
 	work.Go(func() error { return g.stepDownLoop(ctx) })
 	work.Go(func() error { return g.serveStats(ctx, stats) })
@@ -294,11 +296,11 @@ func (g *Group) Close() error {
 		// pending ones first: they either commit, or fail when the leader lease
 		// expires.
 		t := g.cfg.Timings
-		g.awaitAnswers(t.Election + 2*t.Lease + time.Second)
+		g.awaitFutures(t.Election + 2*t.Lease + time.Second)
 		g.transport.pipes.close()
 		err := g.raft.Shutdown().Error()
 		err = errors.Join(err, g.transport.Close())
-		if !g.awaitAnswers(time.Second) {
+		if !g.awaitFutures(time.Second) {
 			g.log.Warn().Msg("closed with raft futures still pending")
 		}
 		close(g.ended)
@@ -311,7 +313,7 @@ func (g *Group) Close() error {
 
 // awaitFutures waits up to limit for pending Raft futures and reports whether they all
 // completed.
-func (g *Group) awaitAnswers(limit time.Duration) bool {
+func (g *Group) awaitFutures(limit time.Duration) bool {
 	done := make(chan struct{})
 	// Exits when the last future completes.
 	go func() {

@@ -144,7 +144,7 @@ func (g *Group) LeaderWork(work func(context.Context)) { g.leading.add(work) }
 func (g *Group) Term() uint64 { return g.raft.CurrentTerm() }
 
 // catchUp waits until a new leader's state is current.
-func (g *Group) whenLeading(ctx context.Context) error {
+func (g *Group) catchUp(ctx context.Context) error {
 	g.metrics.leaderships.Inc()
 	for {
 		_, err := g.ReadIndex(ctx)

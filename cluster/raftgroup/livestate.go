@@ -48,7 +48,7 @@ func (l *liveState) Read(p []byte) (int, error) {
 // write feeds the pipe until the copy is fully read or closed.
 func (l *liveState) write() {
 	defer close(l.ended)
-	_, err := l.w.Write(header(wholeState, l.copy.Index()))
+	_, err := l.w.Write(header(fullState, l.copy.Index()))
 	if err == nil {
 		_, err = l.copy.WriteTo(l.w)
 	}
@@ -88,7 +88,7 @@ func (s snapshots) mark(meta *raft.SnapshotMeta) error {
 
 // resume checks at startup that the on-disk state is at least as new as the newest
 // snapshot. It finishes an install that a crash interrupted.
-func (b *diskBridge) resume(s snapshots) error {
+func (b *diskAdapter) resume(s snapshots) error {
 	meta, err := s.newest()
 	if err != nil || meta == nil {
 		return err

@@ -44,7 +44,7 @@ type groupMetrics struct {
 	snapshots   *prometheus.CounterVec
 	write       prometheus.Histogram
 	diskFull    prometheus.Counter
-	vouched     prometheus.Counter
+	confirmed   prometheus.Counter
 	changes     *prometheus.CounterVec
 	set         collectors
 }
@@ -70,11 +70,11 @@ func newGroupMetrics(reg prometheus.Registerer, name string, gauges map[string]f
 		snapshots:   prometheus.NewCounterVec(counter("snapshots_total", "Snapshots taken, by result."), []string{"result"}),
 		write:       prometheus.NewHistogram(seconds("log_write_seconds", "Duration of synced writes to the log store.")),
 		diskFull:    prometheus.NewCounter(counter("disk_full_total", "Writes that failed because the disk was full.")),
-		vouched:     prometheus.NewCounter(counter("heartbeats_confirmed_total", "Heartbeats acknowledged by the transport while Raft was blocked on disk.")),
+		confirmed:   prometheus.NewCounter(counter("heartbeats_confirmed_total", "Heartbeats acknowledged by the transport while Raft was blocked on disk.")),
 		changes:     prometheus.NewCounterVec(counter("role_changes_total", "Role changes made by this leader, by result."), []string{"result"}),
 	}
 	all := []prometheus.Collector{
-		m.proposals, m.commit, m.leaderships, m.snapshots, m.write, m.diskFull, m.vouched, m.changes,
+		m.proposals, m.commit, m.leaderships, m.snapshots, m.write, m.diskFull, m.confirmed, m.changes,
 	}
 	for name, read := range gauges {
 		all = append(all, prometheus.NewGaugeFunc(prometheus.GaugeOpts{

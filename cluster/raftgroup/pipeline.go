@@ -13,25 +13,25 @@ import (
 // finally Shutdown. Closing the pipeline unblocks them all, so we close it when a send
 // times out or the transport closes.
 type pipelines struct {
-	patience time.Duration
+	timeout time.Duration
 	// resendAfter is how long duplicate empty requests are suppressed. Sending one
 	// occasionally detects a dead connection before there is data to replicate.
-	repeat time.Duration
+	resendAfter time.Duration
 
 	mu     sync.Mutex
 	closed bool
 	open   map[*pipeline]struct{}
 }
 
-func newPipelines(patience, repeat time.Duration) *pipelines {
-	return &pipelines{patience: patience, repeat: repeat, open: make(map[*pipeline]struct{})}
+func newPipelines(timeout, resendAfter time.Duration) *pipelines {
+	return &pipelines{timeout: timeout, resendAfter: resendAfter, open: make(map[*pipeline]struct{})}
 }
 
 // add wraps and tracks a pipeline.
 func (s *pipelines) add(inner raft.AppendPipeline) (raft.AppendPipeline, error) {
 	p := &pipeline{
 		AppendPipeline: inner, all: s,
-		answers: make(chan raft.AppendFuture), broken: make(chan struct{}), done: make(chan struct{}),
+		responses: make(chan raft.AppendFuture), broken: make(chan struct{}), done: make(chan struct{}),
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -65,15 +65,15 @@ func (s *pipelines) close() {
 // restarts at a new address.
 type pipeline struct {
 	raft.AppendPipeline
-	all     *pipelines
-	answers chan raft.AppendFuture
-	broken  chan struct{} // closed when a request could not be sent
-	done    chan struct{} // closed by Close
-	once    sync.Once
+	all       *pipelines
+	responses chan raft.AppendFuture
+	broken    chan struct{} // closed when a request could not be sent
+	done      chan struct{} // closed by Close
+	once      sync.Once
 
 	// Used only by the replication goroutine. A sent request either arrives or fails
 	// the whole pipeline.
-	said position
+	last position
 	sent raft.AppendFuture // future of the last request
 	at   time.Time
 	lost *lostRequest // the request that could not be sent
@@ -107,14 +107,14 @@ func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.Appe
 	if p.lost != nil {
 		return p.lost, nil // Raft will see the failure shortly
 	}
-	says := position{term: req.Term, index: req.PrevLogEntry, indexTerm: req.PrevLogTerm, commit: req.LeaderCommitIndex}
-	if len(req.Entries) == 0 && p.sent != nil && says == p.said && time.Since(p.at) < p.all.repeat {
+	pos := position{term: req.Term, index: req.PrevLogEntry, indexTerm: req.PrevLogTerm, commit: req.LeaderCommitIndex}
+	if len(req.Entries) == 0 && p.sent != nil && pos == p.last && time.Since(p.at) < p.all.resendAfter {
 		return p.sent, nil
 	}
-	watchdog := time.AfterFunc(p.all.patience, func() { _ = p.AppendPipeline.Close() })
+	watchdog := time.AfterFunc(p.all.timeout, func() { _ = p.AppendPipeline.Close() })
 	defer watchdog.Stop()
 	future, err := p.AppendPipeline.AppendEntries(req, resp)
-	p.said, p.sent, p.at = says, future, time.Now()
+	p.last, p.sent, p.at = pos, future, time.Now()
 	if err != nil {
 		p.lost = &lostRequest{start: p.at, req: req, err: err}
 		close(p.broken)
@@ -127,21 +127,21 @@ func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.Appe
 }
 
 // Consumer implements raft.AppendPipeline.
-func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.answers }
+func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.responses }
 
 // forward relays responses, ending with the lost request if there is one.
 func (p *pipeline) forward() {
 	for last := false; !last; {
-		var answer raft.AppendFuture
+		var response raft.AppendFuture
 		select {
-		case answer = <-p.AppendPipeline.Consumer():
+		case response = <-p.AppendPipeline.Consumer():
 		case <-p.broken:
-			answer, last = p.lost, true
+			response, last = p.lost, true
 		case <-p.done:
 			return
 		}
 		select {
-		case p.answers <- answer:
+		case p.responses <- response:
 		case <-p.done:
 			return
 		}

@@ -49,11 +49,11 @@ func TestStuckPipelineIsFreed(t *testing.T) {
 			if _, err := p.AppendEntries(req, nil); err != nil {
 				t.Errorf("send ended with %v", err)
 			}
-			answer := <-p.Consumer()
-			if answer.Response().Success || answer.Request() != req || !errors.Is(answer.Error(), raft.ErrPipelineShutdown) {
-				t.Errorf("answer %+v, %v", answer.Response(), answer.Error())
+			response := <-p.Consumer()
+			if response.Response().Success || response.Request() != req || !errors.Is(response.Error(), raft.ErrPipelineShutdown) {
+				t.Errorf("answer %+v, %v", response.Response(), response.Error())
 			}
-			if again, err := p.AppendEntries(req, nil); again != answer || err != nil {
+			if again, err := p.AppendEntries(req, nil); again != response || err != nil {
 				t.Errorf("send after the end: %v, %v", again, err)
 			}
 			want := time.Minute
@@ -91,12 +91,12 @@ func TestClosedTransportOpensNoPipeline(t *testing.T) {
 // countingPipeline keeps what was sent.
 type countingPipeline struct {
 	raft.AppendPipeline
-	sent    []raft.AppendEntriesRequest
-	answers chan raft.AppendFuture
-	err     error
+	sent      []raft.AppendEntriesRequest
+	responses chan raft.AppendFuture
+	err       error
 }
 
-func (p *countingPipeline) Consumer() <-chan raft.AppendFuture { return p.answers }
+func (p *countingPipeline) Consumer() <-chan raft.AppendFuture { return p.responses }
 
 func (p *countingPipeline) Close() error { return nil }
 
@@ -162,19 +162,19 @@ func TestPipelineSaysNothingTwice(t *testing.T) {
 // up when it hears of the request that could not be sent.
 func TestPipelineHandsAnswersOn(t *testing.T) {
 	t.Parallel()
-	inner := &countingPipeline{answers: make(chan raft.AppendFuture)}
+	inner := &countingPipeline{responses: make(chan raft.AppendFuture)}
 	p, err := newPipelines(time.Minute, time.Second).add(inner)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i := range 3 {
 		sent := &lostRequest{start: time.Unix(int64(i), 0)}
-		inner.answers <- sent
+		inner.responses <- sent
 		if got := <-p.Consumer(); got != sent {
 			t.Errorf("answer %d is of %v", i, got.Start())
 		}
 	}
-	inner.answers <- &lostRequest{} // nobody takes it
+	inner.responses <- &lostRequest{} // nobody takes it
 	if err := errors.Join(p.Close(), p.Close()); err != nil {
 		t.Error(err)
 	}

@@ -22,18 +22,18 @@ type prober struct {
 	dials  sync.WaitGroup
 
 	mu       sync.Mutex
-	contacts map[NodeID]*contact
-	heard    map[NodeID]time.Time // time of the last response, or else of the first probe
+	conns    map[NodeID]*probeConn
+	lastSeen map[NodeID]time.Time // time of the last response, or else of the first probe
 }
 
 // probeConn is a connection to a member, possibly still being dialed. The dial outlives
 // the probe that started it. On a busy machine a handshake can exceed the probe
 // timeout, so restarting it for every probe would never succeed.
-type contact struct {
+type probeConn struct {
 	done chan struct{} // closed once conn and err are set
 	conn PeerConn
 	err  error
-	turn sync.Mutex // serializes probes
+	mu   sync.Mutex // serializes probes
 }
 
 // newProber returns a prober for one term as leader.
@@ -41,51 +41,51 @@ func newProber(g *Group) *prober {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &prober{
 		g: g, ctx: ctx, cancel: cancel,
-		contacts: make(map[NodeID]*contact), heard: make(map[NodeID]time.Time),
+		conns: make(map[NodeID]*probeConn), lastSeen: make(map[NodeID]time.Time),
 	}
 }
 
 // unreachableFor returns how long a member has not responded. It returns 0 before the
 // first probe, so that a new standby is not mistaken for a dead one.
-func (p *prober) silence(id NodeID) time.Duration {
+func (p *prober) unreachableFor(id NodeID) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if t, ok := p.heard[id]; ok && id != p.g.cfg.ID {
+	if t, ok := p.lastSeen[id]; ok && id != p.g.cfg.ID {
 		return time.Since(t)
 	}
 	return 0
 }
 
 // track starts tracking new members and forgets removed ones.
-func (p *prober) attend(members []Member) {
+func (p *prober) track(members []Member) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	left := maps.Clone(p.heard)
+	left := maps.Clone(p.lastSeen)
 	for _, m := range members {
-		if _, ok := p.heard[m.ID]; !ok {
-			p.heard[m.ID] = time.Now()
+		if _, ok := p.lastSeen[m.ID]; !ok {
+			p.lastSeen[m.ID] = time.Now()
 		}
 		delete(left, m.ID)
 	}
 	for id := range left {
-		delete(p.heard, id)
+		delete(p.lastSeen, id)
 	}
 }
 
 // probeAll probes all members concurrently. An unresponsive member gets a negative
 // LastContact, which autopilot treats as unhealthy. Omitting it would leave its old
 // statistics in place.
-func (p *prober) askAll(ctx context.Context) map[raft.ServerID]*autopilot.ServerStats {
+func (p *prober) probeAll(ctx context.Context) map[raft.ServerID]*autopilot.ServerStats {
 	var (
 		mu    sync.Mutex
 		stats = make(map[raft.ServerID]*autopilot.ServerStats)
 		wg    sync.WaitGroup
 	)
 	members := p.g.Members()
-	p.attend(members)
+	p.track(members)
 	for _, m := range members {
 		wg.Go(func() {
-			h, err := p.ask(ctx, m.ID)
+			h, err := p.probe(ctx, m.ID)
 			if err != nil {
 				h = health{lastContact: -1}
 			}
@@ -101,11 +101,11 @@ func (p *prober) askAll(ctx context.Context) map[raft.ServerID]*autopilot.Server
 }
 
 // probe probes one member, reusing the previous connection if possible.
-func (p *prober) ask(ctx context.Context, id NodeID) (health, error) {
+func (p *prober) probe(ctx context.Context, id NodeID) (health, error) {
 	if id == p.g.cfg.ID {
 		return p.g.health(), nil
 	}
-	c := p.contact(id)
+	c := p.connect(id)
 	select {
 	case <-c.done:
 	case <-ctx.Done():
@@ -114,21 +114,21 @@ func (p *prober) ask(ctx context.Context, id NodeID) (health, error) {
 	if c.err != nil {
 		return health{}, c.err
 	}
-	h, err := c.ask(ctx)
+	h, err := c.probe(ctx)
 	if err != nil {
 		p.drop(id, c)
 		return health{}, err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.heard[id] = time.Now()
+	p.lastSeen[id] = time.Now()
 	return h, nil
 }
 
 // probe does one round trip within the context's deadline.
-func (c *contact) ask(ctx context.Context) (health, error) {
-	c.turn.Lock()
-	defer c.turn.Unlock()
+func (c *probeConn) probe(ctx context.Context) (health, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		deadline = time.Now().Add(time.Second)
@@ -147,14 +147,14 @@ func (c *contact) ask(ctx context.Context) (health, error) {
 }
 
 // connect returns the cached connection or starts dialing.
-func (p *prober) contact(id NodeID) *contact {
+func (p *prober) connect(id NodeID) *probeConn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if c, ok := p.contacts[id]; ok {
+	if c, ok := p.conns[id]; ok {
 		return c
 	}
-	c := &contact{done: make(chan struct{})}
-	p.contacts[id] = c
+	c := &probeConn{done: make(chan struct{})}
+	p.conns[id] = c
 	p.dials.Go(func() {
 		if c.conn, c.err = p.dial(id); c.err != nil {
 			p.drop(id, c)
@@ -176,11 +176,11 @@ func (p *prober) dial(id NodeID) (PeerConn, error) {
 }
 
 // drop closes a failed connection. The next probe dials again.
-func (p *prober) drop(id NodeID, c *contact) {
+func (p *prober) drop(id NodeID, c *probeConn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.contacts[id] == c {
-		delete(p.contacts, id)
+	if p.conns[id] == c {
+		delete(p.conns, id)
 	}
 	if c.conn != nil {
 		_ = c.conn.Close()
@@ -194,10 +194,10 @@ func (p *prober) close() {
 	p.dials.Wait()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, c := range p.contacts {
+	for _, c := range p.conns {
 		if c.conn != nil {
 			_ = c.conn.Close()
 		}
 	}
-	clear(p.contacts)
+	clear(p.conns)
 }

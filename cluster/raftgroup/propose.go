@@ -67,25 +67,25 @@ func (g *Group) apply(ctx context.Context, data []byte, slots chan struct{}) (an
 	if g.raft.State() != raft.Leader {
 		return nil, 0, g.notLeader()
 	}
-	type answer struct {
+	type response struct {
 		result any
 		index  Index
 		err    error
 	}
 	// Raft futures do not take a context, so wait in a goroutine. The slots limit how
 	// many there are.
-	done := make(chan answer, 1)
+	done := make(chan response, 1)
 	err := g.await(slots, func() {
 		future := g.raft.Apply(data, g.cfg.Timings.Election)
 		if err := future.Error(); err != nil {
-			done <- answer{err: g.classify(err)}
+			done <- response{err: g.classify(err)}
 			return
 		}
 		if h, ok := future.Response().(halted); ok {
-			done <- answer{err: fmt.Errorf("%w: %w", ErrOutcomeUnknown, h.error)}
+			done <- response{err: fmt.Errorf("%w: %w", ErrOutcomeUnknown, h.error)}
 			return
 		}
-		done <- answer{result: future.Response(), index: Index(future.Index())}
+		done <- response{result: future.Response(), index: Index(future.Index())}
 	})
 	if err != nil {
 		return nil, 0, err

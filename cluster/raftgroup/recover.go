@@ -203,10 +203,10 @@ func (c *RecoverConfig) rewrite() error {
 	var fsm raft.FSM
 	halted := func() error { return nil }
 	if c.DiskFSM != nil {
-		b := newDiskBridge(c.DiskFSM, func(write func() error) error { return write() }, snaps.mark)
+		b := newDiskAdapter(c.DiskFSM, func(write func() error) error { return write() }, snaps.mark)
 		err, fsm, halted = b.resume(snaps), b, b.stopped
 	} else {
-		fsm = newBridge(c.FSM)
+		fsm = newFSMAdapter(c.FSM)
 	}
 	if err == nil {
 		err = raft.RecoverCluster(conf, fsm, logs, logs, snaps, transport, voters)

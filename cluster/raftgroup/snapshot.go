@@ -13,7 +13,7 @@ import (
 
 // copyBacklogFactor is the multiple of SnapshotBytes that the log may grow to while a
 // DiskFSM is being copied.
-const patience = 32
+const copyBacklogFactor = 32
 
 // snapshotLoop takes a snapshot when enough entries or bytes have accumulated. Polling
 // is cheap: it reads two counters.
@@ -33,7 +33,7 @@ func (g *Group) snapshotLoop(ctx context.Context) error {
 		// A member that is receiving the full state needs the log that follows it.
 		// Compacting now would force it to start over, and under load it might never
 		// catch up.
-		if g.snapshots.live.Load() > 0 && bytes < patience*g.cfg.Limits.SnapshotBytes {
+		if g.snapshots.live.Load() > 0 && bytes < copyBacklogFactor*g.cfg.Limits.SnapshotBytes {
 			continue
 		}
 		if err := g.Compact(ctx); err != nil && ctx.Err() == nil {

@@ -20,13 +20,13 @@ const minFree = 1 << 20
 // disk fills. All groups on a node share one, because separate reserves could keep a
 // small disk permanently low.
 type diskSpace struct {
-	cfg     DiskConfig
-	dir     string
-	log     zerolog.Logger
-	reserve *reserve
-	low     atomic.Bool
-	free    atomic.Int64
-	room    atomic.Pointer[time.Time] // last time the disk had free space
+	cfg      DiskConfig
+	dir      string
+	log      zerolog.Logger
+	reserve  *reserve
+	low      atomic.Bool
+	free     atomic.Int64
+	lastFree atomic.Pointer[time.Time] // last time the disk had free space
 
 	stop    chan struct{}
 	stopped sync.Once
@@ -49,8 +49,8 @@ func (s *diskSpace) close() {
 }
 
 // releaseReserve deletes the reserve file and reports whether it existed.
-func (s *diskSpace) giveUp(cause error) bool {
-	if !s.reserve.giveUp() {
+func (s *diskSpace) releaseReserve(cause error) bool {
+	if !s.reserve.release() {
 		return false
 	}
 	s.log.Warn().Err(cause).Msg("disk full, deleted reserve file")
@@ -58,8 +58,8 @@ func (s *diskSpace) giveUp(cause error) bool {
 }
 
 // hadSpaceSince reports whether the disk had free space at any time after t.
-func (s *diskSpace) roomAfter(t time.Time) bool {
-	room := s.room.Load()
+func (s *diskSpace) hadSpaceSince(t time.Time) bool {
+	room := s.lastFree.Load()
 	return room != nil && room.After(t)
 }
 
@@ -68,7 +68,7 @@ func (s *diskSpace) watch() {
 	tick := time.NewTicker(min(time.Second, max(s.cfg.FullMax/10, time.Millisecond)))
 	defer tick.Stop()
 	for {
-		s.look()
+		s.poll()
 		select {
 		case <-s.stop:
 			return
@@ -79,7 +79,7 @@ func (s *diskSpace) watch() {
 
 // poll updates the watermark state and recreates the reserve file. It can hang on a
 // frozen file system, so only watch's goroutine calls it.
-func (s *diskSpace) look() {
+func (s *diskSpace) poll() {
 	free, err := s.cfg.Free(s.dir)
 	if err != nil {
 		s.log.Warn().Err(err).Msg("failed to read free disk space")
@@ -88,7 +88,7 @@ func (s *diskSpace) look() {
 	s.free.Store(free)
 	if free >= minFree {
 		now := time.Now()
-		s.room.Store(&now)
+		s.lastFree.Store(&now)
 	}
 	if low := free < s.cfg.Low; low != s.low.Swap(low) {
 		s.log.Warn().Int64("free_bytes", free).Bool("low", low).Msg("disk space crossed the watermark")
@@ -96,7 +96,7 @@ func (s *diskSpace) look() {
 	if free < s.cfg.Low+s.cfg.Reserve {
 		return
 	}
-	if err := s.reserve.take(); err != nil {
+	if err := s.reserve.create(); err != nil {
 		s.log.Warn().Err(err).Msg("failed to create reserve file")
 	}
 }
@@ -115,7 +115,7 @@ func newReserve(dir string, size int64) *reserve {
 }
 
 // create creates the file unless it already has the right size.
-func (r *reserve) take() error {
+func (r *reserve) create() error {
 	if r.size == 0 {
 		return nil
 	}
@@ -133,7 +133,7 @@ func (r *reserve) take() error {
 }
 
 // release deletes the file and reports whether it existed.
-func (r *reserve) giveUp() bool {
+func (r *reserve) release() bool {
 	if r.size == 0 {
 		return false
 	}

@@ -156,13 +156,13 @@ func (g *Group) serveStats(ctx context.Context, l net.Listener) error {
 		}
 		conns.Go(func() {
 			defer func() { <-slots; _ = c.Close() }()
-			g.answerHealth(c)
+			g.serveHealth(c)
 		})
 	}
 }
 
 // serveHealth responds to probes until the connection closes or goes idle.
-func (g *Group) answerHealth(c net.Conn) {
+func (g *Group) serveHealth(c net.Conn) {
 	var ask [1]byte
 	for {
 		// The leader probes every Health interval. After ten missed probes, assume that

@@ -72,18 +72,18 @@ func (s snapshots) Create(version raft.SnapshotVersion, index, term uint64, memb
 	if err != nil {
 		return nil, err
 	}
-	return &steadySink{SnapshotSink: sink, path: filepath.Join(s.dir, "snapshots", sink.ID()+".tmp", "state.bin")}, nil
+	return &syncingSink{SnapshotSink: sink, path: filepath.Join(s.dir, "snapshots", sink.ID()+".tmp", "state.bin")}, nil
 }
 
 // syncingSink periodically syncs a snapshot file while it is being written.
-type steadySink struct {
+type syncingSink struct {
 	raft.SnapshotSink
 	path     string
 	unsynced int
 }
 
 // Write implements io.Writer.
-func (s *steadySink) Write(p []byte) (int, error) {
+func (s *syncingSink) Write(p []byte) (int, error) {
 	n, err := s.SnapshotSink.Write(p)
 	if s.unsynced += n; err != nil || s.unsynced < syncEvery {
 		return n, err

@@ -28,14 +28,14 @@ import (
 type transport struct {
 	*raft.NetworkTransport
 
-	patience time.Duration
-	onVouch  func()
-	raft     atomic.Pointer[raftState]
-	pipes    *pipelines
-	rpcs     chan raft.RPC
-	done     chan struct{}
-	once     sync.Once
-	pump     sync.WaitGroup
+	heartbeatWait time.Duration
+	onConfirm     func()
+	raft          atomic.Pointer[raftState]
+	pipes         *pipelines
+	rpcs          chan raft.RPC
+	done          chan struct{}
+	once          sync.Once
+	pump          sync.WaitGroup
 }
 
 var (
@@ -55,19 +55,19 @@ type raftState interface {
 
 // transportConfig configures a transport.
 type transportConfig struct {
-	stream    raft.StreamLayer
-	addresses raft.ServerAddressProvider
-	logger    hclog.Logger
-	timings   Timings
-	onVouch   func()
-	patience  time.Duration // 0 means a quarter of the lease
+	stream        raft.StreamLayer
+	addresses     raft.ServerAddressProvider
+	logger        hclog.Logger
+	timings       Timings
+	onConfirm     func()
+	heartbeatWait time.Duration // 0 means a quarter of the lease
 }
 
 // newTransport starts serving, possibly before Raft's main loop starts.
 func newTransport(cfg transportConfig) *transport {
-	if cfg.patience == 0 {
+	if cfg.heartbeatWait == 0 {
 		// Well below the lease, but well above a healthy main loop's latency.
-		cfg.patience = cfg.timings.Lease / 4
+		cfg.heartbeatWait = cfg.timings.Lease / 4
 	}
 	t := &transport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
@@ -78,8 +78,8 @@ func newTransport(cfg transportConfig) *transport {
 			MaxPool: 4,
 			Timeout: cfg.timings.RPC,
 		}),
-		patience: cfg.patience,
-		onVouch:  cfg.onVouch,
+		heartbeatWait: cfg.heartbeatWait,
+		onConfirm:     cfg.onConfirm,
 		// Twice Raft's own response timeout.
 		pipes: newPipelines(2*cfg.timings.RPC, cfg.timings.Heartbeat),
 		rpcs:  make(chan raft.RPC),
@@ -127,7 +127,7 @@ func (t *transport) forward() {
 
 // heartbeat runs on the connection's goroutine and may block it.
 func (t *transport) heartbeat(rpc raft.RPC) {
-	timer := time.NewTimer(t.patience)
+	timer := time.NewTimer(t.heartbeatWait)
 	defer timer.Stop()
 	select {
 	case t.rpcs <- rpc:
@@ -160,8 +160,8 @@ func (t *transport) confirmAlive(rpc raft.RPC) bool {
 		LastLog:   (*r).LastIndex(),
 		Success:   true,
 	}, nil)
-	if t.onVouch != nil {
-		t.onVouch()
+	if t.onConfirm != nil {
+		t.onConfirm()
 	}
 	return true
 }

@@ -26,7 +26,7 @@ func electionsAfterStalls(t *testing.T, rounds int, vouchAfter time.Duration, pi
 		c.Timings.Election *= scale
 		c.Timings.Lease *= scale
 		c.Disk.StallMax *= scale
-		c.vouchAfter = vouchAfter
+		c.heartbeatWait = vouchAfter
 	})
 	w.propose("a=0")
 	before := w.leader().group.Stats().Term
@@ -109,14 +109,14 @@ func TestTransportVouchesForTrueFollowersOnly(t *testing.T) {
 			if tt.raft != nil {
 				tr.watch(tt.raft)
 			}
-			answer := make(chan raft.RPCResponse, 1)
-			if got := tr.confirmAlive(raft.RPC{Command: tt.cmd, RespChan: answer}); got != tt.want {
+			response := make(chan raft.RPCResponse, 1)
+			if got := tr.confirmAlive(raft.RPC{Command: tt.cmd, RespChan: response}); got != tt.want {
 				t.Fatalf("vouched %v, want %v", got, tt.want)
 			}
 			if !tt.want {
 				return
 			}
-			resp := (<-answer).Response.(*raft.AppendEntriesResponse)
+			resp := (<-response).Response.(*raft.AppendEntriesResponse)
 			if !resp.Success || resp.Term != 5 || resp.LastLog != 7 {
 				t.Errorf("answered %+v", resp)
 			}

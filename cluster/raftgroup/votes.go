@@ -13,12 +13,12 @@ const standbysMax = 2
 // candidate is a server as planVotes and planStandbys see it.
 type candidate struct {
 	Server
-	role    Role
-	leader  bool
-	known   bool          // in Config.Servers; false means removed
-	healthy bool          // reachable and, unless an observer, caught up in the leader's term
-	stable  bool          // healthy for long enough
-	silent  time.Duration // time since it last responded to the leader
+	role        Role
+	leader      bool
+	known       bool          // in Config.Servers; false means removed
+	healthy     bool          // reachable and, unless an observer, caught up in the leader's term
+	stable      bool          // healthy for long enough
+	unreachable time.Duration // time since it last responded to the leader
 }
 
 // votersWanted returns the target number of voters. It is odd, because an even number
@@ -46,7 +46,7 @@ func planVotes(all []candidate, replace time.Duration) (promote, demote []NodeID
 
 	var keep []candidate
 	for _, v := range voters {
-		if v.worth(replace) && len(keep) < wanted {
+		if v.keepsVote(replace) && len(keep) < wanted {
 			keep = append(keep, v)
 		}
 	}
@@ -59,7 +59,7 @@ func planVotes(all []candidate, replace time.Duration) (promote, demote []NodeID
 	// until a standby can replace them.
 	for _, like := range []candidate{{healthy: true, known: true}, {healthy: true}, {known: true}, {}} {
 		for _, v := range voters {
-			if len(keep) < wanted && v.known == like.known && v.healthy == like.healthy && !v.worth(replace) {
+			if len(keep) < wanted && v.known == like.known && v.healthy == like.healthy && !v.keepsVote(replace) {
 				keep = append(keep, v)
 			}
 		}
@@ -75,7 +75,7 @@ func planVotes(all []candidate, replace time.Duration) (promote, demote []NodeID
 }
 
 // hasLiveMajority reports whether a majority of voters is alive.
-func safe(voters []NodeID, alive func(NodeID) bool) bool {
+func hasLiveMajority(voters []NodeID, alive func(NodeID) bool) bool {
 	n := 0
 	for _, id := range voters {
 		if alive(id) {
@@ -86,11 +86,11 @@ func safe(voters []NodeID, alive func(NodeID) bool) bool {
 }
 
 // keepsVote reports whether a voter should stay even if a replacement is available.
-func (c candidate) worth(replace time.Duration) bool {
+func (c candidate) keepsVote(replace time.Duration) bool {
 	if c.leader {
 		return true // the leader must transfer leadership before it is demoted
 	}
-	return c.known && !c.Avoid && c.silent < replace
+	return c.known && !c.Avoid && c.unreachable < replace
 }
 
 // rankVoters returns the voters, best first, and the standbys eligible for promotion.
@@ -107,9 +107,9 @@ func rankVoters(all []candidate, replace time.Duration) (voters, standbys []cand
 		switch {
 		case c.leader:
 			return 0
-		case c.worth(replace) && c.healthy:
+		case c.keepsVote(replace) && c.healthy:
 			return 1
-		case c.worth(replace):
+		case c.keepsVote(replace):
 			return 2
 		case c.healthy: // avoided but healthy
 			return 3
@@ -120,7 +120,7 @@ func rankVoters(all []candidate, replace time.Duration) (voters, standbys []cand
 	slices.SortFunc(voters, func(a, b candidate) int {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.ID, b.ID))
 	})
-	slices.SortFunc(standbys, byChoice)
+	slices.SortFunc(standbys, byPreference)
 	return voters, standbys
 }
 
@@ -154,12 +154,12 @@ func planStandbys(all []candidate, replace time.Duration) (remove, add NodeID) {
 			fresh = append(fresh, c)
 		}
 	}
-	slices.SortFunc(fresh, byChoice)
+	slices.SortFunc(fresh, byPreference)
 	wanted := max(0, min(standbysMax, countKnown(all)-voters))
 	// The least useful one is last.
 	slices.SortFunc(standbys, func(a, b candidate) int {
 		return cmp.Or(compareBool(b.stable, a.stable), compareBool(b.healthy, a.healthy),
-			compareBool(a.Avoid, b.Avoid), cmp.Compare(a.silent, b.silent), cmp.Compare(a.ID, b.ID))
+			compareBool(a.Avoid, b.Avoid), cmp.Compare(a.unreachable, b.unreachable), cmp.Compare(a.ID, b.ID))
 	})
 	switch {
 	case len(standbys) > wanted:
@@ -168,7 +168,7 @@ func planStandbys(all []candidate, replace time.Duration) (remove, add NodeID) {
 		return "", fresh[0].ID
 	case len(standbys) > 0 && len(fresh) > 0:
 		// Replace an unreachable or avoided standby when another node is available.
-		if last := standbys[len(standbys)-1]; last.silent >= replace || last.Avoid {
+		if last := standbys[len(standbys)-1]; last.unreachable >= replace || last.Avoid {
 			return last.ID, ""
 		}
 	}
@@ -203,7 +203,7 @@ func countKnown(all []candidate) int {
 }
 
 // byPreference sorts preferred nodes first, then by ID for determinism.
-func byChoice(a, b candidate) int {
+func byPreference(a, b candidate) int {
 	return cmp.Or(compareBool(b.Prefer, a.Prefer), cmp.Compare(a.ID, b.ID))
 }
 

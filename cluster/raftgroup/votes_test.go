@@ -26,9 +26,9 @@ func cluster(text string) []candidate {
 			case '*':
 				c.leader = true
 			case '!':
-				c.healthy, c.stable, c.silent = false, false, testReplace
+				c.healthy, c.stable, c.unreachable = false, false, testReplace
 			case '?':
-				c.healthy, c.stable, c.silent = false, false, time.Second
+				c.healthy, c.stable, c.unreachable = false, false, time.Second
 			case '+':
 				c.stable = false
 			case '~':
@@ -158,9 +158,9 @@ func TestVotesSettle(t *testing.T) {
 			}
 			// Autopilot's order: one failed voter, the promotions, the other demotions.
 			change := func(id NodeID, role Role) {
-				had := safe(votersOf(all), aliveIn(all))
+				had := hasLiveMajority(votersOf(all), aliveIn(all))
 				assign(all, []NodeID{id}, role)
-				if had && !safe(votersOf(all), aliveIn(all)) {
+				if had && !hasLiveMajority(votersOf(all), aliveIn(all)) {
 					t.Fatalf("making %s a %s loses the majority: %+v", id, role, all)
 				}
 			}
@@ -215,7 +215,7 @@ func drawCluster(t *rapid.T) []candidate {
 		} else if sick {
 			switch rapid.IntRange(0, 5).Draw(t, "state") {
 			case 0:
-				c.healthy, c.stable, c.silent = false, false, testReplace
+				c.healthy, c.stable, c.unreachable = false, false, testReplace
 			case 1:
 				c.Avoid = true
 			case 2:

@@ -20,7 +20,7 @@ func (v *View) apply(index Index, cmd *clusterpb.Command) (*View, *clusterpb.Res
 	base.index = index
 	base.timeMs = max(v.timeMs, cmd.GetTimeUnixMs())
 	txn{&base}.forget()
-	if res := base.repeated(cmd.GetId()); res != nil {
+	if res := base.duplicateResult(cmd.GetId()); res != nil {
 		return &base, res
 	}
 
@@ -49,11 +49,11 @@ func (d txn) admit(cmd *clusterpb.Command) *clusterpb.Refusal {
 	if len(cmd.GetId()) > maxID {
 		return invalid("command id has %d bytes, at most %d are allowed", len(cmd.GetId()), maxID)
 	}
-	if cmd.GetFoundCluster() != nil {
+	if cmd.GetBootstrapCluster() != nil {
 		return nil
 	}
 	if d.clusterID == "" {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUNDED, "the cluster has not been bootstrapped")
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_BOOTSTRAPPED, "the cluster has not been bootstrapped")
 	}
 	if cmd.GetLevel() > d.level {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LEVEL,
@@ -65,8 +65,8 @@ func (d txn) admit(cmd *clusterpb.Command) *clusterpb.Refusal {
 // run dispatches a command to its handler.
 func (d txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refusal {
 	switch op := cmd.GetOp().(type) {
-	case *clusterpb.Command_FoundCluster:
-		return d.initCluster(op.FoundCluster)
+	case *clusterpb.Command_BootstrapCluster:
+		return d.initCluster(op.BootstrapCluster)
 	case *clusterpb.Command_PutMember:
 		return d.putMember(op.PutMember.GetMember())
 	case *clusterpb.Command_RemoveMember:
@@ -97,8 +97,8 @@ func (d txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refus
 		return d.putTrigger(op.PutTrigger, res)
 	case *clusterpb.Command_DeleteTrigger:
 		return d.deleteTrigger(op.DeleteTrigger)
-	case *clusterpb.Command_FoundEvents:
-		return d.foundEvents(NodeID(op.FoundEvents.GetNode()))
+	case *clusterpb.Command_BootstrapEvents:
+		return d.bootstrapEvents(NodeID(op.BootstrapEvents.GetNode()))
 	case *clusterpb.Command_PutToken:
 		return d.putToken(op.PutToken.GetToken())
 	case *clusterpb.Command_RevokeToken:
@@ -119,7 +119,7 @@ func (d txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refus
 
 // initCluster handles the only command that an empty state accepts. A new cluster has
 // no older nodes, so it starts at the given feature level.
-func (d txn) initCluster(op *clusterpb.FoundCluster) *clusterpb.Refusal {
+func (d txn) initCluster(op *clusterpb.BootstrapCluster) *clusterpb.Refusal {
 	if d.clusterID != "" {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "cluster %s is already bootstrapped", d.clusterID)
 	}
@@ -152,14 +152,14 @@ func (d txn) raiseFeatureLevel(level uint32) *clusterpb.Refusal {
 
 // bootstrapEvents records the node that bootstraps the events group. The choice is
 // final, because two such nodes would create two diverging groups.
-func (d txn) foundEvents(node NodeID) *clusterpb.Refusal {
-	if d.eventsFounder != "" {
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "node %s was already chosen to bootstrap the events group", d.eventsFounder)
+func (d txn) bootstrapEvents(node NodeID) *clusterpb.Refusal {
+	if d.eventsBootstrapNode != "" {
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "node %s was already chosen to bootstrap the events group", d.eventsBootstrapNode)
 	}
 	if d.Member(node) == nil {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "no member %q", clip(string(node)))
 	}
-	d.eventsFounder = node
+	d.eventsBootstrapNode = node
 	return nil
 }
 
@@ -220,7 +220,7 @@ type outcome struct {
 
 // duplicateResult returns the result of an earlier command with the same ID, or nil.
 // Refusals are stored too, so a retry always gets the same result.
-func (v *View) repeated(id string) *clusterpb.Result {
+func (v *View) duplicateResult(id string) *clusterpb.Result {
 	if id == "" {
 		return nil
 	}

@@ -133,7 +133,7 @@ func (d txn) assignFirst(v *Version) {
 func (d txn) pruneVersions(f *Function) {
 	excess := len(f.Versions) - KeepVersions
 	f.Versions = slices.DeleteFunc(f.Versions, func(v *Version) bool {
-		if excess <= 0 || f.Named(v.Key.Number) {
+		if excess <= 0 || f.Aliased(v.Key.Number) {
 			return false
 		}
 		excess--
@@ -152,7 +152,7 @@ func (d txn) deleteFunction(op *clusterpb.DeleteFunction) *clusterpb.Refusal {
 	}
 	bound := slices.Collect(d.FunctionTriggers(key))
 	if !op.GetWithTriggers() {
-		if refusal := d.needed(key.String(), bound, key.App, boundFunction, string(key.Name)); refusal != nil {
+		if refusal := d.checkUnused(key.String(), bound, key.App, boundFunction, string(key.Name)); refusal != nil {
 			return refusal
 		}
 	}
@@ -179,7 +179,7 @@ func (d txn) deleteVersion(key VersionKey) *clusterpb.Refusal {
 	if old.Version(key.Number) == nil {
 		return noVersion(key)
 	}
-	if old.Named(key.Number) {
+	if old.Aliased(key.Number) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "an alias points to %s: move it first", key)
 	}
 	f := old.clone()

@@ -29,9 +29,9 @@ const (
 func TestNothingIsAcceptedBeforeTheClusterIsFounded(t *testing.T) {
 	t.Parallel()
 	l := &lab{t: t, store: New(), now: epoch}
-	l.no(member("n1"), clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUNDED, "not been bootstrapped")
-	found := &clusterpb.Command{Op: &clusterpb.Command_FoundCluster{
-		FoundCluster: &clusterpb.FoundCluster{ClusterId: "c", FeatureLevel: 1},
+	l.no(member("n1"), clusterpb.RefusalCode_REFUSAL_CODE_NOT_BOOTSTRAPPED, "not been bootstrapped")
+	found := &clusterpb.Command{Op: &clusterpb.Command_BootstrapCluster{
+		BootstrapCluster: &clusterpb.BootstrapCluster{ClusterId: "c", FeatureLevel: 1},
 	}}
 	l.ok(found)
 	l.no(found, codeExists, "already bootstrapped")

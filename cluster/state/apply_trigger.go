@@ -61,7 +61,7 @@ func (d txn) deleteSource(op *clusterpb.DeleteSource) *clusterpb.Refusal {
 	}
 	bound := slices.Collect(d.SourceTriggers(key))
 	if !op.GetWithTriggers() {
-		if refusal := d.needed(key.String(), bound, key.App, string(key.Kind), key.Name); refusal != nil {
+		if refusal := d.checkUnused(key.String(), bound, key.App, string(key.Kind), key.Name); refusal != nil {
 			return refusal
 		}
 	}
@@ -74,7 +74,7 @@ func (d txn) deleteSource(op *clusterpb.DeleteSource) *clusterpb.Refusal {
 
 // checkUnused refuses to delete an object that triggers are bound to or use as a
 // destination. kind and name identify it as a destination.
-func (d txn) needed(what string, bound []*clusterpb.Trigger, app AppName, kind, name string) *clusterpb.Refusal {
+func (d txn) checkUnused(what string, bound []*clusterpb.Trigger, app AppName, kind, name string) *clusterpb.Refusal {
 	var names []string
 	for _, t := range bound {
 		names = append(names, t.GetName())

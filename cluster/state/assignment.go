@@ -70,8 +70,8 @@ func (d txn) putAssignments(op *clusterpb.PutAssignments, res *clusterpb.Result)
 	for _, p := range op.GetPut() {
 		a := assignmentFromPB(p)
 		slices.SortFunc(a.Places, func(x, y NodeShare) int { return cmp.Compare(x.Node, y.Node) })
-		if why := d.checkAssignment(a); why != "" {
-			res.Skipped = append(res.Skipped, clip(a.Version.String())+": "+why)
+		if reason := d.checkAssignment(a); reason != "" {
+			res.Skipped = append(res.Skipped, clip(a.Version.String())+": "+reason)
 			continue
 		}
 		d.setAssignment(a)
@@ -109,8 +109,8 @@ func (d txn) checkAssignment(a *Assignment) string {
 		if i > 0 && a.Places[i-1].Node == p.Node {
 			return "two shares on node " + string(p.Node)
 		}
-		if why := d.checkPlace(p, v.Config); why != "" {
-			return why
+		if reason := d.checkPlace(p, v.Config); reason != "" {
+			return reason
 		}
 		instances, queue, provisioned = instances+uint64(p.Max), queue+uint64(p.Queue), provisioned+uint64(p.Provisioned)
 	}
@@ -119,7 +119,7 @@ func (d txn) checkAssignment(a *Assignment) string {
 		return "more instances than max"
 	case limited && queue > uint64(v.Config.GetMaxQueued()):
 		return "queue shares exceed max_queued"
-	case provisioned > uint64(MostProvisioned(v.Config)):
+	case provisioned > uint64(MaxProvisioned(v.Config)):
 		return "more provisioned than the version asks for"
 	}
 	return ""

@@ -81,7 +81,7 @@ func (f *Function) Alias(name AliasName) *Alias {
 }
 
 // Aliased reports whether an alias points to version n.
-func (f *Function) Named(n VersionNumber) bool {
+func (f *Function) Aliased(n VersionNumber) bool {
 	return slices.ContainsFunc(f.Aliases, func(a *Alias) bool { return a.Version == n || a.Other == n })
 }
 

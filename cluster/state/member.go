@@ -50,11 +50,11 @@ type Tombstone struct {
 func (m *Member) Eligible(cfg *clusterpb.VersionConfig) bool {
 	return slices.Contains(m.Runtimes, cfg.GetRuntime()) &&
 		m.SandboxLevel >= int(cfg.GetMinSandbox()) &&
-		m.Artifact(cfg) != nil && m.placed(cfg)
+		m.Artifact(cfg) != nil && m.matchesSelector(cfg)
 }
 
 // matchesSelector reports whether the node matches cfg's node selector.
-func (m *Member) placed(cfg *clusterpb.VersionConfig) bool {
+func (m *Member) matchesSelector(cfg *clusterpb.VersionConfig) bool {
 	for name, value := range cfg.GetNodeSelector() {
 		if has, ok := m.Labels[name]; !ok || has != value {
 			return false
@@ -199,7 +199,7 @@ func (d txn) setMember(m *Member) {
 func checkMember(m *clusterpb.Member) error {
 	p := new(problems)
 	if err := checkID("id", m.GetId()); err != nil {
-		p.found = append(p.found, err)
+		p.errs = append(p.errs, err)
 	}
 	p.check(len(m.GetName()) <= 253, "name has %d bytes, at most 253 are allowed", len(m.GetName()))
 	p.check(len(m.GetRuntimes()) <= 32, "runtimes: %d, at most 32 are allowed", len(m.GetRuntimes()))

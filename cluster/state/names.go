@@ -66,8 +66,8 @@ func isName(s string, allowed func(byte) bool) bool {
 
 // isWord reports whether s matches Lambda's pattern [a-zA-Z0-9-_]+ within the length
 // limit.
-func isWord(s string, most int) bool {
-	if s == "" || len(s) > most {
+func isWord(s string, maxLen int) bool {
+	if s == "" || len(s) > maxLen {
 		return false
 	}
 	for i := range len(s) {
@@ -116,9 +116,9 @@ func isWordByte(c byte) bool { return isAlnum(c) || c == '-' || c == '_' }
 
 // clip truncates an overlong name for use in a message.
 func clip(s string) string {
-	const most = 80
-	if len(s) <= most {
+	const maxLen = 80
+	if len(s) <= maxLen {
 		return s
 	}
-	return strings.ToValidUTF8(s[:most], "") + "…"
+	return strings.ToValidUTF8(s[:maxLen], "") + "…"
 }

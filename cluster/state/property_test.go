@@ -23,7 +23,7 @@ func drawCommand(t *rapid.T) *clusterpb.Command {
 	case 20, 21, 22, 23, 24, 25, 26, 27:
 		cmd = drawEventCommand(t, fn, number)
 	case 28:
-		cmd = foundEvents(node)
+		cmd = bootstrapEvents(node)
 	case 0, 1:
 		cmd = member(node, func(m *clusterpb.Member) {
 			m.FeatureLevel = FeatureLevel
@@ -112,8 +112,8 @@ func drawEventCommand(t *rapid.T, fn string, number uint64) *clusterpb.Command {
 // drawLog draws a founded log, of any feature level.
 func drawLog(t *rapid.T) []*clusterpb.Command {
 	level := rapid.Uint32Range(1, FeatureLevel).Draw(t, "level")
-	found := &clusterpb.Command{Level: 1, TimeUnixMs: epoch, Op: &clusterpb.Command_FoundCluster{
-		FoundCluster: &clusterpb.FoundCluster{ClusterId: "c", FeatureLevel: level},
+	found := &clusterpb.Command{Level: 1, TimeUnixMs: epoch, Op: &clusterpb.Command_BootstrapCluster{
+		BootstrapCluster: &clusterpb.BootstrapCluster{ClusterId: "c", FeatureLevel: level},
 	}}
 	return append([]*clusterpb.Command{found}, rapid.SliceOfN(rapid.Custom(drawCommand), 1, 40).Draw(t, "log")...)
 }
@@ -302,7 +302,7 @@ func TestRefoundKeepsFunctionsAndDropsNodes(t *testing.T) {
 	}}}})
 	l.ok(accessKey("key", 0))
 	old := l.view()
-	v := old.Refound("other")
+	v := old.ForNewCluster("other")
 	if v.ClusterID() != "other" || v.Index() != 0 || v.MemberCount() != 0 || len(v.Tombstones()) != 0 || len(v.Assignments()) != 0 ||
 		v.outcomes.Len() != 0 || len(v.Tokens()) != 1 || v.Token("api") == nil {
 		t.Fatalf("the new cluster keeps something of the old nodes: %+v", v)

@@ -74,7 +74,7 @@ func (v *View) Runners(f *Function, members []*Member) []NodeID {
 	for _, m := range members {
 		if slices.ContainsFunc(f.Versions, func(ver *Version) bool {
 			_, assigned := v.Share(ver.Key, m.ID)
-			return assigned && f.Named(ver.Key.Number) && m.Eligible(ver.Config)
+			return assigned && f.Aliased(ver.Key.Number) && m.Eligible(ver.Config)
 		}) {
 			ids = append(ids, m.ID)
 		}
@@ -90,7 +90,7 @@ func (v *View) Runners(f *Function, members []*Member) []NodeID {
 // A share is lowered immediately, and the difference becomes Releasing. It is raised
 // immediately up to the node's own bound, and further only while the sum of all bounds
 // stays within the total.
-func CutReserved(f *Function, r *Reservation, nodes []NodeID, settled func(ReservedPlace) bool) []ShareChange {
+func SplitReserved(f *Function, r *Reservation, nodes []NodeID, settled func(ReservedPlace) bool) []ShareChange {
 	total := f.Reserved()
 	want := evenShares(f, r, nodes, total)
 	var changes []ShareChange
@@ -223,7 +223,7 @@ func (r *Reservation) toPB() *clusterpb.Reservation {
 	}
 	for _, pl := range r.Places {
 		p.Places = append(p.Places, &clusterpb.ReservedPlace{
-			Node: string(pl.Node), Share: uint32(pl.Share), Withheld: uint32(pl.Releasing), Since: uint64(pl.Since),
+			Node: string(pl.Node), Share: uint32(pl.Share), Releasing: uint32(pl.Releasing), Since: uint64(pl.Since),
 		})
 	}
 	return p
@@ -236,7 +236,7 @@ func reservationFromPB(p *clusterpb.Reservation) *Reservation {
 	}
 	for _, pl := range p.GetPlaces() {
 		r.set(ReservedPlace{
-			Node: NodeID(pl.GetNode()), Share: int(pl.GetShare()), Releasing: int(pl.GetWithheld()), Since: Index(pl.GetSince()),
+			Node: NodeID(pl.GetNode()), Share: int(pl.GetShare()), Releasing: int(pl.GetReleasing()), Since: Index(pl.GetSince()),
 		})
 	}
 	return r
@@ -251,8 +251,8 @@ func (d txn) putReservations(op *clusterpb.PutReservations, res *clusterpb.Resul
 		for _, s := range c.GetShares() {
 			shares = append(shares, ShareChange{NodeID(s.GetNode()), int(s.GetShare()), Index(s.GetSettled())})
 		}
-		if why := d.changeReservation(key, shares); why != "" {
-			res.Skipped = append(res.Skipped, clip(key.String())+": "+why)
+		if reason := d.changeReservation(key, shares); reason != "" {
+			res.Skipped = append(res.Skipped, clip(key.String())+": "+reason)
 		}
 	}
 	return nil
@@ -276,11 +276,11 @@ func (d txn) changeReservation(key FunctionKey, shares []ShareChange) string {
 		}
 		seen[c.Node] = true
 	}
-	next, why := r.with(shares, f.Reserved(), d.index)
-	if why == "" {
+	next, reason := r.with(shares, f.Reserved(), d.index)
+	if reason == "" {
 		d.setReservation(next)
 	}
-	return why
+	return reason
 }
 
 // fitReservation makes the reservation changes that cannot wait for the planner. It
@@ -302,12 +302,12 @@ func (d txn) fitReservation(f *Function) {
 		}
 	}
 	if shares == 0 {
-		holders = d.Runners(f, slices.Collect(d.staying))
+		holders = d.Runners(f, slices.Collect(d.activeMembers))
 	}
 	if shares == 0 || shares > f.Reserved() {
-		changes := CutReserved(f, r, holders, func(ReservedPlace) bool { return false })
+		changes := SplitReserved(f, r, holders, func(ReservedPlace) bool { return false })
 		// SplitReserved follows the same rules, so this should always succeed.
-		if next, why := r.with(changes, f.Reserved(), d.index); why == "" {
+		if next, reason := r.with(changes, f.Reserved(), d.index); reason == "" {
 			r = next
 		}
 	}
@@ -315,7 +315,7 @@ func (d txn) fitReservation(f *Function) {
 }
 
 // activeMembers yields the members that are not draining.
-func (d txn) staying(yield func(*Member) bool) {
+func (d txn) activeMembers(yield func(*Member) bool) {
 	for m := range all(d.members, "") {
 		if !m.Draining && !yield(m) {
 			return

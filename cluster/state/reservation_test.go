@@ -55,13 +55,13 @@ func (l *lab) wantPlaces(want string) {
 func (l *lab) cut(settled bool, nodes ...NodeID) {
 	l.t.Helper()
 	v := l.view()
-	changes := CutReserved(v.Function("shop", "till"), v.Reservation(till), nodes, func(ReservedPlace) bool { return settled })
+	changes := SplitReserved(v.Function("shop", "till"), v.Reservation(till), nodes, func(ReservedPlace) bool { return settled })
 	res := l.ok(putReservation("till", changes...))
 	if len(res.GetSkipped()) > 0 {
 		l.t.Fatalf("skipped %q", res.GetSkipped())
 	}
 	v = l.view()
-	if again := CutReserved(v.Function("shop", "till"), v.Reservation(till), nodes, func(ReservedPlace) bool { return false }); len(again) > 0 {
+	if again := SplitReserved(v.Function("shop", "till"), v.Reservation(till), nodes, func(ReservedPlace) bool { return false }); len(again) > 0 {
 		l.t.Fatalf("cutting again changes %+v", again)
 	}
 }

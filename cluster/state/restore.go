@@ -43,7 +43,7 @@ func ReadSnapshot(r io.Reader) (*View, error) {
 // keeps apps, functions, sources, triggers, limits, API tokens and usage, and drops
 // everything tied to the old nodes. It also drops access keys, because the key that
 // decrypts them is not in the backup.
-func (v *View) Refound(id ClusterID) *View {
+func (v *View) ForNewCluster(id ClusterID) *View {
 	next := newView()
 	next.timeMs, next.clusterID, next.level = v.timeMs, id, v.level
 	next.apps, next.functions, next.retired, next.usage = v.apps, v.functions, v.retired, v.usage
@@ -82,7 +82,7 @@ func (d *snapshotReader) read() (*View, error) {
 	v := newView()
 	v.index, v.timeMs = Index(head.GetIndex()), max(0, head.GetTimeUnixMs())
 	v.clusterID, v.level = ClusterID(head.GetClusterId()), head.GetFeatureLevel()
-	v.eventsFounder = NodeID(head.GetEventsFounder())
+	v.eventsBootstrapNode = NodeID(head.GetEventsBootstrapNode())
 	if err := unknownIn(rec); err != nil {
 		return nil, err
 	}

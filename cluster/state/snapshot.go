@@ -29,7 +29,7 @@ func (v *View) Snapshot(w io.Writer) error {
 	s := &snapshotWriter{w: buf, sum: sha256.New()}
 	s.put(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Header{Header: &clusterpb.SnapshotHeader{
 		Format: snapshotFormat, FeatureLevel: v.level, ClusterId: string(v.clusterID),
-		Index: uint64(v.index), TimeUnixMs: v.timeMs, EventsFounder: string(v.eventsFounder),
+		Index: uint64(v.index), TimeUnixMs: v.timeMs, EventsBootstrapNode: string(v.eventsBootstrapNode),
 	}}})
 	// The header does not count as a record.
 	s.records = 0

@@ -55,7 +55,7 @@ func goldenLab(t testing.TB) *lab {
 	l.ok(putTrigger("nightly", "cart", "", "", everyMinute))
 	l.ok(putTrigger("page", "till", "", "", routeTo("/till/{id}")))
 	l.ok(putTrigger("calls", "till", "", "", asyncCalls))
-	l.ok(foundEvents("n1"))
+	l.ok(bootstrapEvents("n1"))
 	return l
 }
 
@@ -97,7 +97,7 @@ func openGolden(t *testing.T, level string, golden func(testing.TB) *lab) {
 	}
 	beta := got.Function("shop", "cart").Alias("beta")
 	if got.ClusterID() != "cluster-1" || beta.OtherWeight != 0.125 || !got.Removed("n4") || !got.Member("n3").Draining ||
-		got.Token("join-1").UsedBy[0] != "n5" || got.UsageReported("n1", 4) != 7 || got.repeated("01K0GOLDEN").GetVersion() != 2 ||
+		got.Token("join-1").UsedBy[0] != "n5" || got.UsageReported("n1", 4) != 7 || got.duplicateResult("01K0GOLDEN").GetVersion() != 2 ||
 		got.retired.Len() != 1 || got.App("shop").Limits.GetFunctions() != 9 || len(got.Assignment(key("cart", 1)).Places) != 2 {
 		t.Fatal("the file lost something")
 	}

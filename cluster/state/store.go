@@ -110,7 +110,7 @@ func decode(index Index, data []byte) (*clusterpb.Command, *HaltError) {
 	if err := proto.Unmarshal(data, cmd); err != nil {
 		return nil, &HaltError{Index: index, Err: fmt.Errorf("%w: %w", ErrUndecodable, err)}
 	}
-	level := max(cmd.GetLevel(), cmd.GetRaiseFeatureLevel().GetFeatureLevel(), cmd.GetFoundCluster().GetFeatureLevel())
+	level := max(cmd.GetLevel(), cmd.GetRaiseFeatureLevel().GetFeatureLevel(), cmd.GetBootstrapCluster().GetFeatureLevel())
 	if level > FeatureLevel {
 		return nil, &HaltError{Index: index, Level: level, Err: ErrTooNew}
 	}

@@ -173,14 +173,14 @@ func (d txn) dropToken(k *Token) {
 func checkToken(t *clusterpb.Token) error {
 	p := new(problems)
 	if err := checkID("id", t.GetId()); err != nil {
-		p.found = append(p.found, err)
+		p.errs = append(p.errs, err)
 	}
 	p.text("description", t.GetDescription())
 	p.check(t.GetExpiresUnixMs() >= 0, "expires_unix_ms is negative")
 	p.check(t.GetUses() <= maxMembers, "uses is %d, at most %d are allowed", t.GetUses(), maxMembers)
 	if t.GetApp() != "" {
 		if err := checkApp(t.GetApp()); err != nil {
-			p.found = append(p.found, err)
+			p.errs = append(p.errs, err)
 		}
 	}
 	p.check(len(t.GetScopes()) <= 8, "scopes: %d, at most 8 are allowed", len(t.GetScopes()))

@@ -135,12 +135,12 @@ func validateTrigger(t *clusterpb.Trigger) error {
 	p.add(checkApp(t.GetApp()))
 	p.add(CheckSourceName(t.GetName()))
 	p.text("description", t.GetDescription())
-	answers := t.GetRoute().GetResponse() != nil
+	static := t.GetRoute().GetResponse() != nil
 	if t.GetFunction() != "" {
 		p.add(CheckFunctionName(FunctionName(t.GetFunction())))
-		p.check(!answers, "a route with a static response cannot have a function")
+		p.check(!static, "a route with a static response cannot have a function")
 	} else {
-		p.check(answers, "function is missing")
+		p.check(static, "function is missing")
 	}
 	p.check(t.GetQualifier() == "" || t.GetQualifier() == Latest || isWord(t.GetQualifier(), maxAlias),
 		"qualifier %q is neither a version nor an alias", clip(t.GetQualifier()))

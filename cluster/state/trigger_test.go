@@ -170,13 +170,13 @@ func TestTheEventsGroupIsFoundedOnce(t *testing.T) {
 	l := newLab(t)
 	l.ok(member("n1"))
 	l.ok(member("n2"))
-	l.no(foundEvents("n3"), clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "n3")
-	l.ok(foundEvents("n2"))
-	l.no(foundEvents("n1"), clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "n2")
+	l.no(bootstrapEvents("n3"), clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "n3")
+	l.ok(bootstrapEvents("n2"))
+	l.no(bootstrapEvents("n1"), clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "n2")
 	if got := l.view().EventsBootstrapNode(); got != "n2" {
 		t.Fatalf("node %q founds the events group, want n2", got)
 	}
-	if got := l.view().Refound("other").EventsBootstrapNode(); got != "" {
+	if got := l.view().ForNewCluster("other").EventsBootstrapNode(); got != "" {
 		t.Fatalf("a restored cluster has the founder %q of the old one", got)
 	}
 }

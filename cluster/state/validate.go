@@ -107,14 +107,14 @@ func validate(cfg *clusterpb.VersionConfig) error {
 }
 
 // problems collects validation errors.
-type problems struct{ found []error }
+type problems struct{ errs []error }
 
-func (p *problems) err() error { return errors.Join(p.found...) }
+func (p *problems) err() error { return errors.Join(p.errs...) }
 
 // check records an error unless ok is true.
 func (p *problems) check(ok bool, format string, args ...any) {
 	if !ok {
-		p.found = append(p.found, fmt.Errorf(format, args...))
+		p.errs = append(p.errs, fmt.Errorf(format, args...))
 	}
 }
 
@@ -124,8 +124,8 @@ func (p *problems) text(field, s string) {
 }
 
 // between checks that n is within an inclusive range.
-func between[T uint32 | uint64](p *problems, field string, n, least, most T) {
-	p.check(n >= least && n <= most, "%s is %d, must be between %d and %d", field, n, least, most)
+func between[T uint32 | uint64](p *problems, field string, n, lo, hi T) {
+	p.check(n >= lo && n <= hi, "%s is %d, must be between %d and %d", field, n, lo, hi)
 }
 
 // env validates environment variables. Its messages never include values, which may be
@@ -189,7 +189,7 @@ func invalid(format string, args ...any) *clusterpb.Refusal {
 // add records err unless it is nil.
 func (p *problems) add(err error) {
 	if err != nil {
-		p.found = append(p.found, err)
+		p.errs = append(p.errs, err)
 	}
 }
 
@@ -242,12 +242,12 @@ func isZone(zone string) bool {
 }
 
 // MaxProvisioned returns the peak number of instances that a version keeps warm.
-func MostProvisioned(cfg *clusterpb.VersionConfig) int {
-	most := cfg.GetMin()
+func MaxProvisioned(cfg *clusterpb.VersionConfig) int {
+	hi := cfg.GetMin()
 	for _, w := range cfg.GetProvisioned() {
-		most = max(most, w.GetCount())
+		hi = max(hi, w.GetCount())
 	}
-	return int(most)
+	return int(hi)
 }
 
 // MaxNodeLabels limits the labels on a node and in a node selector.

@@ -19,7 +19,7 @@ type View struct {
 	clusterID ClusterID
 	level     uint32
 	// eventsBootstrapNode is empty until a node is chosen.
-	eventsFounder NodeID
+	eventsBootstrapNode NodeID
 
 	// Each table is a persistent tree. An insert copies one path and shares the rest
 	// with earlier views.
@@ -90,7 +90,7 @@ func (v *View) FeatureLevel() uint32 { return v.level }
 
 // EventsBootstrapNode returns the node chosen to bootstrap the events group, or "" if
 // there is none yet.
-func (v *View) EventsBootstrapNode() NodeID { return v.eventsFounder }
+func (v *View) EventsBootstrapNode() NodeID { return v.eventsBootstrapNode }
 
 // Function returns a function, or nil. It does not allocate.
 func (v *View) Function(app AppName, name FunctionName) *Function {

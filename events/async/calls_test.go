@@ -93,8 +93,8 @@ func (o *fixture) Invoke(ctx context.Context, req *plugins.Call) (*plugins.Resul
 }
 
 // Send implements dispatch.Sender.
-func (o *fixture) Send(context.Context, *http.Request) (*egress.Answer, error) {
-	return &egress.Answer{Status: http.StatusOK}, nil
+func (o *fixture) Send(context.Context, *http.Request) (*egress.Response, error) {
+	return &egress.Response{Status: http.StatusOK}, nil
 }
 
 // Put implements dispatch.Blobs.

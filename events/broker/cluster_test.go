@@ -60,7 +60,7 @@ func newTestCluster(t testing.TB, n int, p clusterOptions) *testCluster {
 			f.closeBroker(node)
 		}
 	})
-	f.Found()
+	f.Bootstrap()
 	f.grow(n)
 	return f
 }
@@ -105,7 +105,7 @@ func (f *testCluster) open(c *cluster.Cluster) {
 			return live
 		},
 		Dial: func(ctx context.Context, node string) (*grpc.ClientConn, error) {
-			return c.Reach(ctx, state.NodeID(node))
+			return c.ReadyConn(ctx, state.NodeID(node))
 		},
 		Caller: func(ctx context.Context) string {
 			id, _ := cluster.PeerID(ctx)

@@ -30,7 +30,7 @@ type Blobs interface {
 
 // Sender sends requests to user-supplied URLs. [egress.Client] implements it.
 type Sender interface {
-	Send(ctx context.Context, req *http.Request) (*egress.Answer, error)
+	Send(ctx context.Context, req *http.Request) (*egress.Response, error)
 }
 
 // Config configures a Dispatcher. All dependencies are required.

@@ -39,7 +39,7 @@ type fixture struct {
 	blobs map[string][]byte // guarded by mu
 
 	invoke   func(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
-	response func(*http.Request) (*egress.Answer, error)
+	response func(*http.Request) (*egress.Response, error)
 	exists   func(Destination) bool
 }
 
@@ -52,7 +52,7 @@ func (b *fixture) Invoke(ctx context.Context, req *plugins.Call) (*plugins.Resul
 }
 
 // Send implements Sender.
-func (b *fixture) Send(_ context.Context, req *http.Request) (*egress.Answer, error) {
+func (b *fixture) Send(_ context.Context, req *http.Request) (*egress.Response, error) {
 	b.mu.Lock()
 	b.sent = append(b.sent, req)
 	b.mu.Unlock()
@@ -103,7 +103,7 @@ func run(t *testing.T, test func(t *testing.T, b *fixture)) {
 		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
 			return &plugins.Result{Body: []byte(`"ok"`)}, nil
 		}
-		b.response = func(*http.Request) (*egress.Answer, error) { return &egress.Answer{Status: 200}, nil }
+		b.response = func(*http.Request) (*egress.Response, error) { return &egress.Response{Status: 200}, nil }
 		b.exists = func(Destination) bool { return true }
 		cfg := DefaultConfig()
 		cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = b.fakeBroker, b.fakeBroker, b, b, b

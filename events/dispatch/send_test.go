@@ -20,13 +20,13 @@ const sendF = "send/default/f"
 
 func TestCallbackIsSentUntilItArrives(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
-		b.response = func(req *http.Request) (*egress.Answer, error) {
+		b.response = func(req *http.Request) (*egress.Response, error) {
 			b.mu.Lock()
 			defer b.mu.Unlock()
 			if len(b.sent) < 3 {
-				return &egress.Answer{Status: http.StatusBadGateway}, nil
+				return &egress.Response{Status: http.StatusBadGateway}, nil
 			}
-			return &egress.Answer{Status: http.StatusOK}, nil
+			return &egress.Response{Status: http.StatusOK}, nil
 		}
 		b.call(t, "r1", func(c *Submission) { c.Callback = "https://example.com/done" })
 		time.Sleep(10 * time.Minute)
@@ -49,7 +49,7 @@ func TestCallbackIsSentUntilItArrives(t *testing.T) {
 
 func TestForbiddenCallbackIsNotRetried(t *testing.T) {
 	run(t, func(t *testing.T, b *fixture) {
-		b.response = func(*http.Request) (*egress.Answer, error) { return nil, egress.ErrForbidden }
+		b.response = func(*http.Request) (*egress.Response, error) { return nil, egress.ErrForbidden }
 		b.call(t, "r1", func(c *Submission) { c.Callback = "http://169.254.169.254/" })
 		synctest.Wait()
 		left := b.left(sendF)

@@ -18,9 +18,9 @@ var alwaysIgnored = []string{
 
 // pattern is one line of an ignore file.
 type pattern struct {
-	match       *regexp.Regexp // matches paths relative to the root
-	takeBack    bool
-	foldersOnly bool
+	match   *regexp.Regexp // matches paths relative to the root
+	negated bool
+	dirOnly bool
 }
 
 // patterns is an ordered list in which the last match wins.
@@ -39,10 +39,10 @@ func parsePatterns(lines []string) (patterns, error) {
 		}
 		var p pattern
 		if rest, ok := strings.CutPrefix(text, "!"); ok {
-			p.takeBack, text = true, rest
+			p.negated, text = true, rest
 		}
 		if rest, ok := strings.CutSuffix(text, "/"); ok {
-			p.foldersOnly, text = true, rest
+			p.dirOnly, text = true, rest
 		}
 		rest, anchored := strings.CutPrefix(text, "/")
 		if rest == "" {
@@ -51,7 +51,7 @@ func parsePatterns(lines []string) (patterns, error) {
 		if !anchored && !strings.Contains(rest, "/") {
 			rest = "**/" + rest
 		}
-		re, err := regexp.Compile(expression(rest))
+		re, err := regexp.Compile(globToRegexp(rest))
 		if err != nil {
 			return nil, fmt.Errorf("%q is not a valid pattern: %w", line, err)
 		}
@@ -62,7 +62,7 @@ func parsePatterns(lines []string) (patterns, error) {
 }
 
 // globToRegexp converts a glob to a regular expression.
-func expression(glob string) string {
+func globToRegexp(glob string) string {
 	var b strings.Builder
 	b.WriteString("^")
 	for glob != "" {
@@ -100,11 +100,11 @@ func expression(glob string) string {
 
 // ignored reports whether the path itself is excluded. The caller must skip the
 // contents of excluded directories.
-func (ps patterns) ignored(name string, folder bool) bool {
+func (ps patterns) ignored(name string, isDir bool) bool {
 	out := false
 	for _, p := range ps {
-		if (folder || !p.foldersOnly) && p.match.MatchString(name) {
-			out = !p.takeBack
+		if (isDir || !p.dirOnly) && p.match.MatchString(name) {
+			out = !p.negated
 		}
 	}
 	return out

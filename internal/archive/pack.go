@@ -106,15 +106,15 @@ func List(root fs.FS, opts Options) ([]File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read directory: %w", err)
 	}
-	var wrong []error
+	var errs []error
 	for _, e := range files {
 		if e.Link != "" {
-			wrong = append(wrong, checkLink(links, e.Name))
+			errs = append(errs, checkLink(links, e.Name))
 		}
 	}
 	slices.SortFunc(files, func(a, b File) int { return strings.Compare(a.Name, b.Name) })
-	wrong = append(wrong, opts.check(files))
-	return files, errors.Join(wrong...)
+	errs = append(errs, opts.check(files))
+	return files, errors.Join(errs...)
 }
 
 // patterns parses the options and the ignore file.
@@ -166,7 +166,7 @@ func (o Options) check(files []File) error {
 	parts := map[string]int64{}
 	for _, e := range files {
 		total += e.Size
-		parts[part(e.Name)] += e.Size
+		parts[topLevels(e.Name)] += e.Size
 	}
 	err := limits.check(len(files), total)
 	if err == nil {
@@ -182,16 +182,16 @@ func (o Options) check(files []File) error {
 		}
 		return strings.Compare(a, b)
 	})
-	const most = 3
-	for i, name := range names[:min(len(names), most)] {
+	const maxShown = 3
+	for i, name := range names[:min(len(names), maxShown)] {
 		names[i] = name + " " + mebibytes(parts[name])
 	}
-	return fmt.Errorf("the directory has %w; largest paths: %s", err, strings.Join(names[:min(len(names), most)], ", "))
+	return fmt.Errorf("the directory has %w; largest paths: %s", err, strings.Join(names[:min(len(names), maxShown)], ", "))
 }
 
 // topLevels returns the first two elements of a path, a useful unit for a user to
 // exclude.
-func part(name string) string {
+func topLevels(name string) string {
 	parts := strings.SplitN(name, "/", 3)
 	return path.Join(parts[:min(len(parts), 2)]...)
 }

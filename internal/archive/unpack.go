@@ -17,13 +17,13 @@ import (
 
 // plan is a fully validated archive.
 type plan struct {
-	folders []string // parents first, excluding the root
-	files   []planned
-	links   map[string]string
-	bytes   int64 // declared size; enforced again while writing
+	dirs  []string // parents first, excluding the root
+	files []plannedFile
+	links map[string]string
+	bytes int64 // declared size; enforced again while writing
 }
 
-type planned struct {
+type plannedFile struct {
 	name string
 	exec bool
 	from *zip.File
@@ -118,7 +118,7 @@ func newPlan(zr *zip.Reader, limits Limits) (*plan, error) {
 	if err := limits.check(len(zr.File), 0); err != nil {
 		return nil, fmt.Errorf("the archive has %w", err)
 	}
-	folders, taken := map[string]bool{".": true}, map[string]bool{}
+	dirs, taken := map[string]bool{".": true}, map[string]bool{}
 	for _, f := range zr.File {
 		name, err := clean(f.Name)
 		if err != nil {
@@ -126,7 +126,7 @@ func newPlan(zr *zip.Reader, limits Limits) (*plan, error) {
 		}
 		mode := f.Mode()
 		if mode.IsDir() {
-			addFolder(folders, name)
+			addDir(dirs, name)
 			continue
 		}
 		if err := checkFile(f, mode); err != nil {
@@ -136,7 +136,7 @@ func newPlan(zr *zip.Reader, limits Limits) (*plan, error) {
 			return nil, refuse(f.Name, "is in the archive twice")
 		}
 		taken[name] = true
-		addFolder(folders, path.Dir(name))
+		addDir(dirs, path.Dir(name))
 		if p.bytes += int64(f.UncompressedSize64); f.UncompressedSize64 > uint64(limits.Bytes) || p.bytes > limits.Bytes {
 			return nil, fmt.Errorf("the archive has more than %s unpacked: %w", mebibytes(limits.Bytes), ErrTooLarge)
 		}
@@ -146,9 +146,9 @@ func newPlan(zr *zip.Reader, limits Limits) (*plan, error) {
 			}
 			continue
 		}
-		p.files = append(p.files, planned{name, executable(f, mode), f})
+		p.files = append(p.files, plannedFile{name, executable(f, mode), f})
 	}
-	return p, p.settle(folders, taken, limits)
+	return p, p.finish(dirs, taken, limits)
 }
 
 // checkFile rejects special files and unsupported encodings.
@@ -176,9 +176,9 @@ func executable(f *zip.File, mode fs.FileMode) bool {
 }
 
 // addDir records a directory and its parents.
-func addFolder(folders map[string]bool, name string) {
-	for ; !folders[name]; name = path.Dir(name) {
-		folders[name] = true
+func addDir(dirs map[string]bool, name string) {
+	for ; !dirs[name]; name = path.Dir(name) {
+		dirs[name] = true
 	}
 }
 
@@ -189,41 +189,41 @@ func readLink(f *zip.File) (string, error) {
 	}
 	r, err := f.Open()
 	if err != nil {
-		return "", fmt.Errorf("read link %q: %w", f.Name, fault(err))
+		return "", fmt.Errorf("read link %q: %w", f.Name, readError(err))
 	}
 	defer r.Close()
 	target, err := io.ReadAll(io.LimitReader(r, maxLink+1))
 	if err != nil {
-		return "", fmt.Errorf("read link %q: %w", f.Name, fault(err))
+		return "", fmt.Errorf("read link %q: %w", f.Name, readError(err))
 	}
 	return string(target), nil
 }
 
 // finish runs the checks that need all entries: file and directory conflicts, escaping
 // links, and the total count.
-func (p *plan) settle(folders, taken map[string]bool, limits Limits) error {
-	delete(folders, ".")
-	for name := range folders {
+func (p *plan) finish(dirs, taken map[string]bool, limits Limits) error {
+	delete(dirs, ".")
+	for name := range dirs {
 		if taken[name] {
 			return refuse(name, "is both a directory and a file or link")
 		}
-		p.folders = append(p.folders, name)
+		p.dirs = append(p.dirs, name)
 	}
-	slices.Sort(p.folders)
-	if err := limits.check(len(folders)+len(taken), p.bytes); err != nil {
+	slices.Sort(p.dirs)
+	if err := limits.check(len(dirs)+len(taken), p.bytes); err != nil {
 		return fmt.Errorf("the archive has %w", err)
 	}
-	var wrong []error
+	var errs []error
 	for name := range p.links {
-		wrong = append(wrong, checkLink(p.links, name))
+		errs = append(errs, checkLink(p.links, name))
 	}
-	return errors.Join(wrong...)
+	return errors.Join(errs...)
 }
 
 // write extracts the archive. It creates links after all files, so that no file is
 // written through one, and finally makes the directories read-only, deepest first.
 func (p *plan) write(ctx context.Context, root *os.Root, limits Limits) error {
-	for _, name := range p.folders {
+	for _, name := range p.dirs {
 		if err := root.Mkdir(name, 0o700); err != nil {
 			return fmt.Errorf("unpack: %w", err)
 		}
@@ -240,7 +240,7 @@ func (p *plan) write(ctx context.Context, root *os.Root, limits Limits) error {
 			return fmt.Errorf("unpack: %w", err)
 		}
 	}
-	for _, name := range slices.Backward(append([]string{"."}, p.folders...)) {
+	for _, name := range slices.Backward(append([]string{"."}, p.dirs...)) {
 		if err := root.Chmod(name, 0o555); err != nil {
 			return fmt.Errorf("unpack: %w", err)
 		}
@@ -250,10 +250,10 @@ func (p *plan) write(ctx context.Context, root *os.Root, limits Limits) error {
 
 // write extracts one file. left is the remaining byte budget, because declared sizes
 // cannot be trusted.
-func (f planned) write(ctx context.Context, root *os.Root, left *int64, buffer []byte) (err error) {
+func (f plannedFile) write(ctx context.Context, root *os.Root, left *int64, buffer []byte) (err error) {
 	in, err := f.from.Open()
 	if err != nil {
-		return fault(err)
+		return readError(err)
 	}
 	defer in.Close()
 	out, err := root.OpenFile(f.name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
@@ -276,7 +276,7 @@ func (f planned) write(ctx context.Context, root *os.Root, left *int64, buffer [
 			break
 		}
 		if err != nil {
-			return fault(err)
+			return readError(err)
 		}
 	}
 	mode := fs.FileMode(0o444)
@@ -287,7 +287,7 @@ func (f planned) write(ctx context.Context, root *os.Root, left *int64, buffer [
 }
 
 // readError marks a read error as ErrRefused, unless it came from the file system.
-func fault(err error) error {
+func readError(err error) error {
 	if _, ok := errors.AsType[*fs.PathError](err); ok {
 		return err
 	}

@@ -104,7 +104,7 @@ type Config struct {
 
 	// ReplaceAfter is how long an owner must be unreachable before it is replaced. A
 	// low value causes copying on every reboot. Default 10m.
-	SilentAfter time.Duration
+	ReplaceAfter time.Duration
 
 	// RepairEvery is the interval between repairs. Default 1m.
 	RepairEvery time.Duration
@@ -129,7 +129,7 @@ func DefaultConfig() Config {
 		SizeMax:      4 << 30,
 		FreeMin:      64 << 20,
 		OpenMax:      256,
-		SilentAfter:  10 * time.Minute,
+		ReplaceAfter: 10 * time.Minute,
 		RepairEvery:  time.Minute,
 		GCAfter:      24 * time.Hour,
 		ScrubEvery:   24 * time.Hour,
@@ -157,7 +157,7 @@ func (c *Config) Validate() error {
 	check(c.OpenMax > 0, "OpenMax: %d is not positive", c.OpenMax)
 	check(c.ScrubRate > 0, "ScrubRate: %d is not positive", c.ScrubRate)
 	for name, d := range map[string]time.Duration{
-		"ChunkTimeout": c.ChunkTimeout, "SilentAfter": c.SilentAfter, "RepairEvery": c.RepairEvery,
+		"ChunkTimeout": c.ChunkTimeout, "ReplaceAfter": c.ReplaceAfter, "RepairEvery": c.RepairEvery,
 		"GCAfter": c.GCAfter, "ScrubEvery": c.ScrubEvery,
 	} {
 		check(d > 0, "%s: %v is not positive", name, d)

@@ -17,7 +17,7 @@ const (
 	fetchRounds = 3
 	// searchConcurrency limits the nodes queried concurrently when searching for a
 	// replica.
-	askers = 8
+	searchConcurrency = 8
 )
 
 // fetch copies d from other nodes into this store, resuming from another node if one
@@ -73,12 +73,12 @@ func (s *Store) fetchFrom(ctx context.Context, d Digest, nodes []string) error {
 // pull downloads one copy, asking each node in turn for the remaining bytes. It does
 // not retry a node that lacks d.
 func (s *Store) pull(ctx context.Context, d Digest, nodes []string) error {
-	p := &pulling{store: s, digest: d, buf: make([]byte, s.cfg.ChunkSize)}
+	p := &download{store: s, digest: d, buf: make([]byte, s.cfg.ChunkSize)}
 	defer p.discard()
 	var causes []error
 	for round := range fetchRounds {
 		if round > 0 {
-			if err := pause(ctx, round); err != nil {
+			if err := retryWait(ctx, round); err != nil {
 				return err
 			}
 		}
@@ -106,7 +106,7 @@ func (s *Store) pull(ctx context.Context, d Digest, nodes []string) error {
 }
 
 // download is a fetch in progress.
-type pulling struct {
+type download struct {
 	store  *Store
 	digest Digest
 	buf    []byte
@@ -116,7 +116,7 @@ type pulling struct {
 
 // from downloads chunks from node. If done is true, all bytes have arrived and err is
 // the result of the commit.
-func (p *pulling) from(ctx context.Context, node string) (done bool, err error) {
+func (p *download) from(ctx context.Context, node string) (done bool, err error) {
 	for {
 		var offset int64
 		if p.stage != nil {
@@ -127,7 +127,7 @@ func (p *pulling) from(ctx context.Context, node string) (done bool, err error) 
 			return false, err
 		}
 		if p.stage == nil {
-			if p.stage, err = p.store.newStage(size); err != nil {
+			if p.stage, err = p.store.newTempBlob(size); err != nil {
 				return false, err
 			}
 			p.size = size
@@ -147,7 +147,7 @@ func (p *pulling) from(ctx context.Context, node string) (done bool, err error) 
 }
 
 // discard deletes an unfinished download.
-func (p *pulling) discard() {
+func (p *download) discard() {
 	if p.stage != nil {
 		p.stage.discard()
 	}
@@ -167,7 +167,7 @@ func (s *Store) holders(ctx context.Context, d Digest, nodes []string) []string 
 	var next sync.Mutex
 	at := -1
 	var asking sync.WaitGroup
-	for range min(askers, len(nodes)) {
+	for range min(searchConcurrency, len(nodes)) {
 		asking.Go(func() {
 			for {
 				next.Lock()
@@ -177,7 +177,7 @@ func (s *Store) holders(ctx context.Context, d Digest, nodes []string) []string 
 				if i >= len(nodes) || ctx.Err() != nil {
 					return
 				}
-				has[i] = s.asksOne(ctx, nodes[i], d)
+				has[i] = s.nodeHas(ctx, nodes[i], d)
 			}
 		})
 	}
@@ -193,7 +193,7 @@ func (s *Store) holders(ctx context.Context, d Digest, nodes []string) []string 
 
 // nodeHas reports whether node has d. It treats errors as false, which only skips one
 // source.
-func (s *Store) asksOne(ctx context.Context, node string, d Digest) bool {
+func (s *Store) nodeHas(ctx context.Context, node string, d Digest) bool {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.ChunkTimeout)
 	defer cancel()
 	has, err := s.cfg.Transport.Has(ctx, node, []Digest{d})
@@ -265,7 +265,7 @@ func (r *remote) next() error {
 	var causes []error
 	for try := range fetchRounds * len(r.nodes) {
 		if try > 0 && try%len(r.nodes) == 0 {
-			if err := pause(r.ctx, try/len(r.nodes)); err != nil {
+			if err := retryWait(r.ctx, try/len(r.nodes)); err != nil {
 				return err
 			}
 			causes = nil

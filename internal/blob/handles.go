@@ -31,7 +31,7 @@ func (s *Store) open(ctx context.Context, d Digest, kind flightKind, load func(c
 	// The handle may be evicted or collected right after it is loaded, so retry a few
 	// times.
 	for range 4 {
-		f, err := s.use(d)
+		f, err := s.openCached(d)
 		if f != nil || err != nil {
 			return f, err
 		}
@@ -44,7 +44,7 @@ func (s *Store) open(ctx context.Context, d Digest, kind flightKind, load func(c
 }
 
 // openCached reopens d's cached handle. It returns nil if there is none.
-func (s *Store) use(d Digest) (*os.File, error) {
+func (s *Store) openCached(d Digest) (*os.File, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -54,7 +54,7 @@ func (s *Store) use(d Digest) (*os.File, error) {
 	if e == nil || e.handle == nil {
 		return nil, nil
 	}
-	s.handles.MoveToFront(e.place)
+	s.handles.MoveToFront(e.elem)
 	return reopen(e.handle)
 }
 
@@ -100,7 +100,7 @@ func (s *Store) verify(ctx context.Context, d Digest) error {
 		s.quarantine(d, e, err)
 		return fmt.Errorf("%w: %w", ErrMismatch, err)
 	}
-	if !s.keep(d, e, f, id) {
+	if !s.cacheHandle(d, e, f, id) {
 		_ = f.Close()
 	}
 	return nil
@@ -147,7 +147,7 @@ func matches(h hash.Hash, d Digest) error {
 
 // cacheHandle caches f as e's verified handle, evicting the least recently used one if
 // necessary. It reports whether it took ownership of f.
-func (s *Store) keep(d Digest, e *entry, f *os.File, id fileID) bool {
+func (s *Store) cacheHandle(d Digest, e *entry, f *os.File, id fileID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed || s.entries[d] != e {
@@ -156,7 +156,7 @@ func (s *Store) keep(d Digest, e *entry, f *os.File, id fileID) bool {
 	s.dropHandleLocked(e)
 	e.verified, e.id, e.size = true, id, id.size
 	e.handle = f
-	e.place = s.handles.PushFront(e)
+	e.elem = s.handles.PushFront(e)
 	for s.handles.Len() > s.cfg.OpenMax {
 		oldest, ok := s.handles.Back().Value.(*entry)
 		if !ok {
@@ -172,9 +172,9 @@ func (s *Store) dropHandleLocked(e *entry) {
 	if e.handle == nil {
 		return
 	}
-	s.handles.Remove(e.place)
+	s.handles.Remove(e.elem)
 	_ = e.handle.Close() // read-only
-	e.handle, e.place = nil, nil
+	e.handle, e.elem = nil, nil
 }
 
 // forget removes an entry whose file is gone, unless the entry has been replaced.

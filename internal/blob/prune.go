@@ -48,10 +48,10 @@ func (s *Store) Collect(ctx context.Context) (deleted int, err error) {
 	for d, e := range s.entries {
 		switch {
 		case named[d]:
-			e.unnamed = time.Time{}
-		case e.unnamed.IsZero():
-			e.unnamed = now
-		case now.Sub(e.unnamed) >= s.cfg.GCAfter:
+			e.unreferenced = time.Time{}
+		case e.unreferenced.IsZero():
+			e.unreferenced = now
+		case now.Sub(e.unreferenced) >= s.cfg.GCAfter:
 			due = append(due, d)
 		}
 	}
@@ -78,7 +78,7 @@ func (s *Store) Collect(ctx context.Context) (deleted int, err error) {
 func (s *Store) remove(d Digest, now time.Time) (bool, error) {
 	s.mu.Lock()
 	e := s.entries[d]
-	if e == nil || e.unnamed.IsZero() || now.Sub(e.unnamed) < s.cfg.GCAfter {
+	if e == nil || e.unreferenced.IsZero() || now.Sub(e.unreferenced) < s.cfg.GCAfter {
 		s.mu.Unlock()
 		return false, nil
 	}
@@ -114,7 +114,7 @@ func (s *Store) PruneReplicas(ctx context.Context) (dropped int, err error) {
 	for d := range s.cfg.Everywhere() {
 		stays[d] = true
 	}
-	s.noteSilence(time.Now())
+	s.trackUnreachable(time.Now())
 	asked := map[string][]Digest{} // by owner
 	missing := map[Digest]int{}    // owners that have not confirmed their replica
 	for d := range named {

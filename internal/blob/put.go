@@ -16,7 +16,7 @@ import (
 // enough owners. After an error the digest must not be referenced, but retrying is safe
 // and cheap. The error may wrap ErrNoSpace, ErrTooLarge or ErrNotDurable.
 func (s *Store) Put(ctx context.Context, r io.Reader) (Digest, int64, error) {
-	st, err := s.newStage(0)
+	st, err := s.newTempBlob(0)
 	if err != nil {
 		return Digest{}, 0, err
 	}
@@ -45,7 +45,7 @@ func (s *Store) replicate(ctx context.Context, d Digest, size int64) error {
 	if len(ring) == 0 {
 		candidates = []string{s.cfg.Self} // not yet a member: a cluster of one
 	}
-	p := placing{candidates: candidates, need: need}
+	p := replication{candidates: candidates, need: need}
 	var senders sync.WaitGroup
 	for range need {
 		senders.Go(func() {
@@ -66,7 +66,7 @@ func (s *Store) replicate(ctx context.Context, d Digest, size int64) error {
 }
 
 // replication tracks the progress of one replicate call.
-type placing struct {
+type replication struct {
 	need int
 
 	mu         sync.Mutex
@@ -77,7 +77,7 @@ type placing struct {
 }
 
 // next returns the next candidate, if another replica is needed.
-func (p *placing) next() (node string, ok bool) {
+func (p *replication) next() (node string, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.have+p.busy >= p.need || len(p.candidates) == 0 {
@@ -89,7 +89,7 @@ func (p *placing) next() (node string, ok bool) {
 }
 
 // done records the result of a send. A failure lets the next candidate be tried.
-func (p *placing) done(node string, err error) {
+func (p *replication) done(node string, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.busy--
@@ -103,12 +103,12 @@ func (p *placing) done(node string, err error) {
 // aliveFirst returns ring with live nodes first, otherwise preserving its order.
 func (s *Store) aliveFirst(ring []string) []string {
 	order := slices.Clone(ring)
-	slices.SortStableFunc(order, func(a, b string) int { return s.absence(a) - s.absence(b) })
+	slices.SortStableFunc(order, func(a, b string) int { return s.liveRank(a) - s.liveRank(b) })
 	return order
 }
 
 // liveRank returns 0 for this node and live nodes, and 1 for the rest.
-func (s *Store) absence(node string) int {
+func (s *Store) liveRank(node string) int {
 	if node == s.cfg.Self || s.cfg.Alive(node) {
 		return 0
 	}
@@ -127,11 +127,11 @@ func (s *Store) sendTo(ctx context.Context, node string, d Digest, size int64) e
 	var err error
 	for attempt := range sendAttempts {
 		if attempt > 0 {
-			if err := pause(ctx, attempt); err != nil {
+			if err := retryWait(ctx, attempt); err != nil {
 				return err
 			}
 		}
-		if err = s.send(ctx, node, d, size); err == nil || ctx.Err() != nil || refused(err) {
+		if err = s.send(ctx, node, d, size); err == nil || ctx.Err() != nil || isPermanent(err) {
 			return err
 		}
 	}
@@ -139,12 +139,12 @@ func (s *Store) sendTo(ctx context.Context, node string, d Digest, size int64) e
 }
 
 // isPermanent reports whether retrying on the same node is pointless.
-func refused(err error) bool {
+func isPermanent(err error) bool {
 	return errors.Is(err, ErrNoSpace) || errors.Is(err, ErrTooLarge) || errors.Is(err, ErrMismatch) || errors.Is(err, ErrBadChunk)
 }
 
 // retryWait sleeps with jittered exponential backoff.
-func pause(ctx context.Context, attempt int) error {
+func retryWait(ctx context.Context, attempt int) error {
 	if !backoff.Sleep(ctx, backoff.Delay(50*time.Millisecond, 1600*time.Millisecond, attempt)) {
 		return ctx.Err()
 	}

@@ -155,7 +155,7 @@ func TestChunkBehindTheLastBeginsNothing(t *testing.T) {
 	data := content(1, 300)
 	d := mustPut(t, c.stores["a"], data)
 	// A sender that ServePut told to go on just before another one completed d.
-	rx, err := c.stores["a"].receiving(Chunk{Digest: d, Size: 300, Data: data})
+	rx, err := c.stores["a"].uploadFor(Chunk{Digest: d, Size: 300, Data: data})
 	if rx != nil || err != nil {
 		t.Errorf("a receive of a blob that is whole: %v, %v", rx, err)
 	}
@@ -208,7 +208,7 @@ func TestReceivesAreBoundedAndExpire(t *testing.T) {
 			t.Errorf("one more: got %v", err)
 		}
 		time.Sleep(receiveIdle)
-		s.expireReceives(time.Now())
+		s.expireUploads(time.Now())
 		if n := c.staged("a"); n != 0 {
 			t.Errorf("%d staging files outlived their senders", n)
 		}

@@ -13,14 +13,14 @@ func (s *Store) repairLoop(ctx context.Context) {
 	tick := time.NewTicker(s.cfg.RepairEvery)
 	defer tick.Stop()
 	for {
-		s.expireReceives(time.Now())
+		s.expireUploads(time.Now())
 		if err := s.Repair(ctx); err != nil && ctx.Err() == nil {
 			s.log.Debug().Err(err).Msg("repair incomplete")
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-s.kicked:
+		case <-s.wake:
 		case <-tick.C:
 		}
 	}
@@ -37,7 +37,7 @@ func (s *Store) Repair(ctx context.Context) error {
 		// cannot fetch blobs either.
 		return fmt.Errorf("repair blobs: %w", err)
 	}
-	s.noteSilence(time.Now())
+	s.trackUnreachable(time.Now())
 	var errs []error
 	for d := range named {
 		if ctx.Err() != nil {
@@ -85,28 +85,28 @@ func (s *Store) present(d Digest) bool {
 
 // trackUnreachable records when each member became unreachable, using the local
 // monotonic clock.
-func (s *Store) noteSilence(now time.Time) {
+func (s *Store) trackUnreachable(now time.Time) {
 	members := s.cfg.Owners(Digest{}) // every ring contains all members
-	away := make(map[string]time.Time, len(s.silent))
+	away := make(map[string]time.Time, len(s.unreachable))
 	for _, node := range members {
-		if s.absence(node) == 0 {
+		if s.liveRank(node) == 0 {
 			continue
 		}
 		away[node] = now
-		if since, ok := s.silentSince(node); ok {
+		if since, ok := s.unreachableSince(node); ok {
 			away[node] = since
 		}
 	}
 	s.mu.Lock()
-	s.silent = away
+	s.unreachable = away
 	s.mu.Unlock()
 }
 
 // unreachableSince returns when a node became unreachable, if it is.
-func (s *Store) silentSince(node string) (time.Time, bool) {
+func (s *Store) unreachableSince(node string) (time.Time, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	since, ok := s.silent[node]
+	since, ok := s.unreachable[node]
 	return since, ok
 }
 
@@ -119,7 +119,7 @@ func (s *Store) owners(d Digest) []string {
 	owners := make([]string, 0, ownerCount)
 	now := time.Now()
 	for _, node := range ring {
-		if since, away := s.silentSince(node); away && now.Sub(since) >= s.cfg.SilentAfter {
+		if since, away := s.unreachableSince(node); away && now.Sub(since) >= s.cfg.ReplaceAfter {
 			continue
 		}
 		if owners = append(owners, node); len(owners) == ownerCount {

@@ -30,7 +30,7 @@ func (s *Store) scrubLoop(ctx context.Context) {
 
 // Scrub verifies every local blob, reading at Config.ScrubRate, and returns the number
 // of corrupt ones. It quarantines them and refetches any that are still referenced.
-func (s *Store) Scrub(ctx context.Context) (rotten int, err error) {
+func (s *Store) Scrub(ctx context.Context) (corrupt int, err error) {
 	s.mu.Lock()
 	digests := make([]Digest, 0, len(s.entries))
 	for d := range s.entries {
@@ -42,16 +42,16 @@ func (s *Store) Scrub(ctx context.Context) (rotten int, err error) {
 	var bad []Digest
 	for _, d := range digests {
 		if ctx.Err() != nil {
-			return rotten, ctx.Err()
+			return corrupt, ctx.Err()
 		}
 		ok, err := s.scrubOne(ctx, d)
 		errs = append(errs, err)
 		if !ok {
-			rotten++
+			corrupt++
 			bad = append(bad, d)
 		}
 	}
-	return rotten, errors.Join(errors.Join(errs...), s.healNamed(ctx, bad))
+	return corrupt, errors.Join(errors.Join(errs...), s.healReferenced(ctx, bad))
 }
 
 // scrubOne reports whether d is intact or has been deleted.
@@ -85,7 +85,7 @@ func (s *Store) scrubOne(ctx context.Context, d Digest) (ok bool, err error) {
 }
 
 // healReferenced refetches the blobs in bad that are still referenced.
-func (s *Store) healNamed(ctx context.Context, bad []Digest) error {
+func (s *Store) healReferenced(ctx context.Context, bad []Digest) error {
 	if len(bad) == 0 {
 		return nil
 	}

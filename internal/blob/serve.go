@@ -19,7 +19,7 @@ const (
 
 // upload is a blob arriving in ordered chunks. Several nodes can send the same blob
 // cooperatively, because each is told the next offset.
-type receive struct {
+type upload struct {
 	store *Store
 	size  int64
 	// last is the arrival time of the latest chunk, in Unix nanoseconds.
@@ -31,7 +31,7 @@ type receive struct {
 }
 
 // abandon discards the partial data. The sender must start over.
-func (rx *receive) abandon() {
+func (rx *upload) abandon() {
 	rx.mu.Lock()
 	defer rx.mu.Unlock()
 	rx.endLocked()
@@ -39,7 +39,7 @@ func (rx *receive) abandon() {
 
 // endLocked discards the temporary file. A later chunk gets ErrBusy, and its sender
 // starts a new upload.
-func (rx *receive) endLocked() {
+func (rx *upload) endLocked() {
 	if rx.stage != nil {
 		rx.stage.discard()
 		rx.stage = nil
@@ -55,7 +55,7 @@ func (s *Store) ServeHas(digests []Digest) []bool {
 	defer s.mu.Unlock()
 	for i, d := range digests {
 		if e := s.entries[d]; e != nil {
-			e.unnamed = time.Time{}
+			e.unreferenced = time.Time{}
 			has[i] = true
 		}
 	}
@@ -101,16 +101,16 @@ func (s *Store) ServePut(ctx context.Context, c Chunk) (next int64, err error) {
 	if have {
 		return c.Size, nil
 	}
-	rx, err := s.receiving(c)
+	rx, err := s.uploadFor(c)
 	if err != nil {
 		return 0, err
 	}
 	if rx == nil {
 		return c.Size, nil
 	}
-	next, err = rx.take(c)
+	next, err = rx.addChunk(c)
 	if err != nil || next == c.Size {
-		s.endReceive(c.Digest, rx)
+		s.removeUpload(c.Digest, rx)
 	}
 	if err == nil && next == c.Size {
 		s.metrics.received.Add(float64(c.Size))
@@ -149,13 +149,13 @@ func (s *Store) holds(ctx context.Context, d Digest) (bool, error) {
 
 // uploadFor finds or starts the upload that c belongs to. It returns nil if another
 // sender has just completed the blob, since a new upload would only time out.
-func (s *Store) receiving(c Chunk) (*receive, error) {
+func (s *Store) uploadFor(c Chunk) (*upload, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
 		return nil, ErrClosed
 	}
-	if rx := s.receives[c.Digest]; rx != nil {
+	if rx := s.uploads[c.Digest]; rx != nil {
 		if rx.size != c.Size {
 			return nil, fmt.Errorf("%w: size %d, another sender says %d", ErrBadChunk, c.Size, rx.size)
 		}
@@ -164,17 +164,17 @@ func (s *Store) receiving(c Chunk) (*receive, error) {
 	if s.touchLocked(c.Digest) {
 		return nil, nil
 	}
-	if len(s.receives) >= receiveMax {
+	if len(s.uploads) >= receiveMax {
 		return nil, ErrBusy
 	}
-	rx := &receive{store: s, size: c.Size}
+	rx := &upload{store: s, size: c.Size}
 	rx.last.Store(time.Now().UnixNano())
-	s.receives[c.Digest] = rx
+	s.uploads[c.Digest] = rx
 	return rx, nil
 }
 
 // addChunk appends one chunk. An error aborts the upload.
-func (rx *receive) take(c Chunk) (next int64, err error) {
+func (rx *upload) addChunk(c Chunk) (next int64, err error) {
 	rx.mu.Lock()
 	defer rx.mu.Unlock()
 	rx.last.Store(time.Now().UnixNano())
@@ -182,7 +182,7 @@ func (rx *receive) take(c Chunk) (next int64, err error) {
 		return 0, ErrBusy // just finished by another sender, or timed out
 	}
 	if rx.stage == nil {
-		if rx.stage, err = rx.store.newStage(c.Size); err != nil {
+		if rx.stage, err = rx.store.newTempBlob(c.Size); err != nil {
 			rx.ended = true
 			return 0, err
 		}
@@ -206,22 +206,22 @@ func (rx *receive) take(c Chunk) (next int64, err error) {
 }
 
 // removeUpload unregisters rx, unless a new upload has replaced it.
-func (s *Store) endReceive(d Digest, rx *receive) {
+func (s *Store) removeUpload(d Digest, rx *upload) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.receives[d] == rx {
-		delete(s.receives, d)
+	if s.uploads[d] == rx {
+		delete(s.uploads, d)
 	}
 }
 
 // expireUploads aborts idle uploads.
-func (s *Store) expireReceives(now time.Time) {
-	var idle []*receive
+func (s *Store) expireUploads(now time.Time) {
+	var idle []*upload
 	s.mu.Lock()
-	for d, rx := range s.receives {
+	for d, rx := range s.uploads {
 		if now.UnixNano()-rx.last.Load() >= int64(receiveIdle) {
 			idle = append(idle, rx)
-			delete(s.receives, d)
+			delete(s.uploads, d)
 		}
 	}
 	s.mu.Unlock()

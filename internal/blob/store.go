@@ -29,7 +29,7 @@ type Store struct {
 	log     zerolog.Logger
 	metrics *metrics
 	flights flights
-	kicked  chan struct{}
+	wake    chan struct{}
 
 	mu sync.Mutex
 	// entries holds every blob in objectsDir.
@@ -37,9 +37,9 @@ type Store struct {
 	// handles lists the entries with an open descriptor, most recently used first.
 	handles *list.List
 	// uploads holds the blobs being received from other nodes.
-	receives map[Digest]*receive
+	uploads map[Digest]*upload
 	// unreachable records when each unreachable node went down.
-	silent map[string]time.Time
+	unreachable map[string]time.Time
 	// failing holds the digests whose last repair failed, to avoid repeated logs.
 	failing map[Digest]bool
 	closed  bool
@@ -53,9 +53,9 @@ type entry struct {
 	id       fileID
 	// handle is nil before verification and after eviction.
 	handle *os.File
-	place  *list.Element
+	elem   *list.Element
 	// unreferenced is when a collection first found no reference to the blob, or zero.
-	unnamed time.Time
+	unreferenced time.Time
 }
 
 // Open creates the store's directories, deletes partial files left by a crash, and
@@ -68,15 +68,15 @@ func Open(cfg Config) (*Store, error) {
 		return nil, fmt.Errorf("configure blob store: %w", err)
 	}
 	s := &Store{
-		cfg:      cfg,
-		fs:       cfg.FS,
-		log:      cfg.Logger.With().Str("component", "blob").Logger(),
-		kicked:   make(chan struct{}, 1),
-		entries:  map[Digest]*entry{},
-		handles:  list.New(),
-		receives: map[Digest]*receive{},
-		silent:   map[string]time.Time{},
-		failing:  map[Digest]bool{},
+		cfg:         cfg,
+		fs:          cfg.FS,
+		log:         cfg.Logger.With().Str("component", "blob").Logger(),
+		wake:        make(chan struct{}, 1),
+		entries:     map[Digest]*entry{},
+		handles:     list.New(),
+		uploads:     map[Digest]*upload{},
+		unreachable: map[string]time.Time{},
+		failing:     map[Digest]bool{},
 	}
 	s.flights.init()
 	for _, dir := range []string{objectsDir, stagingDir, quarantineDir} {
@@ -102,12 +102,12 @@ func Open(cfg Config) (*Store, error) {
 func (s *Store) Close() {
 	s.mu.Lock()
 	s.closed = true
-	receives := s.receives
-	s.receives = map[Digest]*receive{}
+	uploads := s.uploads
+	s.uploads = map[Digest]*upload{}
 	s.mu.Unlock()
 
 	s.flights.close()
-	for _, rx := range receives {
+	for _, rx := range uploads {
 		rx.abandon()
 	}
 	s.mu.Lock()
@@ -170,7 +170,7 @@ func (s *Store) index() error {
 // membership changes.
 func (s *Store) Wake() {
 	select {
-	case s.kicked <- struct{}{}:
+	case s.wake <- struct{}{}:
 	default: // a repair is already pending
 	}
 }

@@ -30,7 +30,7 @@ type tempBlob struct {
 }
 
 // newTempBlob starts a blob of about want bytes, or of unknown size if want is 0.
-func (s *Store) newStage(want int64) (*tempBlob, error) {
+func (s *Store) newTempBlob(want int64) (*tempBlob, error) {
 	s.mu.Lock()
 	closed := s.closed
 	s.mu.Unlock()
@@ -145,11 +145,11 @@ func (s *Store) publish(d Digest, from string) error {
 		// it.
 		return errors.Join(err, s.fs.Remove(s.path(d)))
 	}
-	return s.enter(d)
+	return s.addEntry(d)
 }
 
 // addEntry indexes a newly written, already verified file and caches its handle.
-func (s *Store) enter(d Digest) error {
+func (s *Store) addEntry(d Digest) error {
 	f, err := s.fs.Open(s.path(d))
 	if err != nil {
 		return err
@@ -166,7 +166,7 @@ func (s *Store) enter(d Digest) error {
 	}
 	s.entries[d] = e
 	s.mu.Unlock()
-	if !s.keep(d, e, f, id) {
+	if !s.cacheHandle(d, e, f, id) {
 		_ = f.Close()
 	}
 	return nil
@@ -185,6 +185,6 @@ func (s *Store) touchLocked(d Digest) bool {
 	if e == nil || !e.verified {
 		return false
 	}
-	e.unnamed = time.Time{}
+	e.unreferenced = time.Time{}
 	return true
 }

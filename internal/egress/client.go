@@ -21,12 +21,12 @@ type Config struct {
 	// Timeout limits a request, including reading its response. Default 30s.
 	Timeout time.Duration
 	// MaxResponseBytes limits how much of a response body is read. Default 64 KiB.
-	AnswerMax int64
+	MaxResponseBytes int64
 }
 
 // DefaultConfig returns the default configuration.
 func DefaultConfig() Config {
-	return Config{Timeout: 30 * time.Second, AnswerMax: 64 << 10}
+	return Config{Timeout: 30 * time.Second, MaxResponseBytes: 64 << 10}
 }
 
 // Validate returns an error that lists every invalid field.
@@ -35,7 +35,7 @@ func (c *Config) Validate() error {
 	if c.Timeout <= 0 {
 		errs = append(errs, errors.New("timeout: must be positive"))
 	}
-	if c.AnswerMax < 0 {
+	if c.MaxResponseBytes < 0 {
 		errs = append(errs, errors.New("response limit: must not be negative"))
 	}
 	return errors.Join(errs...)
@@ -68,7 +68,7 @@ func New(cfg Config) (*Client, error) {
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
 // Response is a buffered HTTP response. A non-2xx status is not an error.
-type Answer struct {
+type Response struct {
 	Status int
 	Header http.Header
 	// Body is truncated to Config.MaxResponseBytes.
@@ -76,7 +76,7 @@ type Answer struct {
 }
 
 // Send sends one request and reads its response.
-func (c *Client) Send(ctx context.Context, req *http.Request) (*Answer, error) {
+func (c *Client) Send(ctx context.Context, req *http.Request) (*Response, error) {
 	if err := CheckURL(req.URL); err != nil {
 		return nil, err
 	}
@@ -85,11 +85,11 @@ func (c *Client) Send(ctx context.Context, req *http.Request) (*Answer, error) {
 		return nil, fmt.Errorf("send request: %w", err)
 	}
 	defer func() { _ = resp.Body.Close() }()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, c.cfg.AnswerMax))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, c.cfg.MaxResponseBytes))
 	if err != nil {
 		return nil, fmt.Errorf("read response from %s: %w", req.URL.Host, err)
 	}
-	return &Answer{Status: resp.StatusCode, Header: resp.Header, Body: body}, nil
+	return &Response{Status: resp.StatusCode, Header: resp.Header, Body: body}, nil
 }
 
 // CheckURL performs the checks that need no connection. The URL must be absolute, use

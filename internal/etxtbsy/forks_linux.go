@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	firstPause = 20 * time.Microsecond
-	lastPause  = time.Millisecond
-	mostWait   = time.Second
+	minBackoff = 20 * time.Microsecond
+	maxBackoff = time.Millisecond
+	maxWait    = time.Second
 )
 
 // awaitWriters waits until no process has the file open for writing, which is when the
@@ -23,14 +23,14 @@ func awaitWriters(path string) {
 		return
 	}
 	defer f.Close() // read only
-	pause := firstPause
-	for waited := time.Duration(0); waited < mostWait; waited += pause {
+	delay := minBackoff
+	for waited := time.Duration(0); waited < maxWait; waited += delay {
 		_, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
 		if !errors.Is(err, unix.EAGAIN) {
 			break
 		}
-		time.Sleep(pause)
-		pause = min(2*pause, lastPause)
+		time.Sleep(delay)
+		delay = min(2*delay, maxBackoff)
 	}
 	_, _ = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_UNLCK) // fails harmlessly without a lease
 }

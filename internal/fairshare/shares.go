@@ -17,9 +17,9 @@ import (
 
 const (
 	// decayTime is the time constant of the exponential decay of usage.
-	memory = 10 * time.Second
+	decayTime = 10 * time.Second
 	// requestTTL is how long a request lasts unless it is renewed.
-	wantsFor = time.Second
+	requestTTL = time.Second
 	// negligible is the usage below which an account is dropped. Usage in either bytes
 	// or slots reaches it within minutes.
 	negligible = 1e-3
@@ -44,21 +44,21 @@ type account struct {
 }
 
 // update advances the usage to now.
-func (a *account) settle(now time.Time) {
+func (a *account) update(now time.Time) {
 	dt := now.Sub(a.at).Seconds()
 	if dt <= 0 {
 		return
 	}
 	// Decay the old usage and add the decayed integral of the amount held.
-	fade := math.Exp(-dt / memory.Seconds())
-	a.used = a.used*fade + a.held*memory.Seconds()*(1-fade)
+	decay := math.Exp(-dt / decayTime.Seconds())
+	a.used = a.used*decay + a.held*decayTime.Seconds()*(1-decay)
 	a.at = now
 }
 
 // weight returns past usage plus the steady-state usage of holding held+more. A large
 // holder thus ranks as heavier before its usage has accumulated.
 func (a *account) weight(more float64) float64 {
-	return a.used + (a.held+more)*memory.Seconds()
+	return a.used + (a.held+more)*decayTime.Seconds()
 }
 
 func (s *Shares[K]) account(k K, now time.Time) *account {
@@ -70,7 +70,7 @@ func (s *Shares[K]) account(k K, now time.Time) *account {
 		a = &account{at: now}
 		s.accounts[k] = a
 	}
-	a.settle(now)
+	a.update(now)
 	return a
 }
 
@@ -88,7 +88,7 @@ func (s *Shares[K]) Want(k K, n float64, now time.Time) {
 		s.arrivals++
 		a.arrival = s.arrivals
 	}
-	a.wants, a.until = n, now.Add(wantsFor)
+	a.wants, a.until = n, now.Add(requestTTL)
 }
 
 func (a *account) wanting(now time.Time) bool { return a.wants > 0 && now.Before(a.until) }
@@ -106,7 +106,7 @@ func (s *Shares[K]) Waiting(now time.Time) (n int) {
 // Forget drops accounts with no holdings, requests or usage. Call it periodically.
 func (s *Shares[K]) Forget(now time.Time) {
 	for k, a := range s.accounts {
-		if a.settle(now); a.held == 0 && a.used < negligible && !a.wanting(now) {
+		if a.update(now); a.held == 0 && a.used < negligible && !a.wanting(now) {
 			delete(s.accounts, k)
 		}
 	}
@@ -138,13 +138,13 @@ func (s *Shares[K]) First(now time.Time) (first K, wants float64) {
 }
 
 // first is like First but skips one account.
-func (s *Shares[K]) first(now time.Time, but *account) *account {
+func (s *Shares[K]) first(now time.Time, skip *account) *account {
 	var best *account
 	for _, a := range s.accounts {
-		if a == but || !a.wanting(now) {
+		if a == skip || !a.wanting(now) {
 			continue
 		}
-		a.settle(now)
+		a.update(now)
 		switch d := compare(a, best); {
 		case best == nil, d < 0, d == 0 && a.arrival < best.arrival:
 			best = a

@@ -49,7 +49,7 @@ func TestWishThatIsNotRenewedLapses(t *testing.T) {
 	t.Parallel()
 	var s Shares[string]
 	s.Want("gone", 1, epoch)
-	now := epoch.Add(wantsFor)
+	now := epoch.Add(requestTTL)
 	if _, n := s.First(now); n != 0 || s.Waiting(now) != 0 {
 		t.Error("a wish outlives its time")
 	}

@@ -13,9 +13,9 @@ import (
 const (
 	// historySize is the number of idle times kept. It is large enough to tolerate an
 	// outlier or two, and small enough to adapt quickly to a new schedule.
-	remembered = 16
+	historySize = 16
 	// minSamples is the number of idle times needed for a prediction.
-	convincing = 4
+	minSamples = 4
 	// ShortestGap is the minimum idle time recorded. Calls that arrive sooner find a
 	// warm instance anyway, and bursts must not hide a schedule's period.
 	ShortestGap = time.Second
@@ -40,7 +40,7 @@ const (
 // Patterns with several periods are not detected. They fall back to the fixed
 // keep-alive, as in the paper.
 type Arrivals struct {
-	gaps [remembered]time.Duration
+	gaps [historySize]time.Duration
 	n    int // total gaps observed
 }
 
@@ -50,7 +50,7 @@ func (a *Arrivals) Observe(idle time.Duration) {
 	if idle < ShortestGap {
 		return
 	}
-	a.gaps[a.n%remembered] = idle
+	a.gaps[a.n%historySize] = idle
 	a.n++
 }
 
@@ -63,8 +63,8 @@ type Window struct {
 // Expect predicts the window of the next call. It returns false unless arrivals are
 // known to be regular.
 func (a *Arrivals) Expect() (Window, bool) {
-	n := min(a.n, remembered)
-	if n < convincing {
+	n := min(a.n, historySize)
+	if n < minSamples {
 		return Window{}, false
 	}
 	sorted := a.gaps

@@ -43,7 +43,7 @@ func build(base zerolog.Logger, name string, args []any, damp *repeatFilter) *HC
 
 // Log implements hclog.Logger.
 func (l *HCLog) Log(level hclog.Level, msg string, args ...any) {
-	if !l.enabled(level) || !l.damp.pass(msg, args) {
+	if !l.enabled(level) || !l.damp.allow(msg, args) {
 		return
 	}
 	event := l.out.WithLevel(toZero(level))
@@ -222,7 +222,7 @@ type repeatFilter struct {
 }
 
 // allow reports whether a message should be logged.
-func (d *repeatFilter) pass(msg string, args []any) bool {
+func (d *repeatFilter) allow(msg string, args []any) bool {
 	kind := msg
 	for i := 0; i+1 < len(args); i += 2 {
 		if args[i] == "peer" || args[i] == "id" {

@@ -88,9 +88,9 @@ func Suggest(word string, known []string) string {
 	if len(word) > 100 {
 		word = word[:100] // limit the cost; no known word is this long
 	}
-	best, least := "", 1+len(word)/3
+	best, minDist := "", 1+len(word)/3
 	for _, k := range known {
-		if d := distance(plain(word), plain(k)); d <= least && (best == "" || d < distance(plain(word), plain(best))) {
+		if d := distance(plain(word), plain(k)); d <= minDist && (best == "" || d < distance(plain(word), plain(best))) {
 			best = k
 		}
 	}
@@ -117,11 +117,11 @@ func distance(a, b string) int {
 			if a[i-1] != b[j-1] {
 				change++
 			}
-			least := min(change, rows[i-1][j]+1, rows[i][j-1]+1)
+			minDist := min(change, rows[i-1][j]+1, rows[i][j-1]+1)
 			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-				least = min(least, rows[i-2][j-2]+1)
+				minDist = min(minDist, rows[i-2][j-2]+1)
 			}
-			rows[i][j] = least
+			rows[i][j] = minDist
 		}
 	}
 	return rows[len(a)][len(b)]

@@ -16,10 +16,10 @@ import (
 const (
 	// The limit rises below lowPressure and falls above highPressure. The gap between
 	// them prevents oscillation.
-	easy, crowded = 0.4, 0.8
+	lowPressure, highPressure = 0.4, 0.8
 	// maxFactor caps the limit as a multiple of its base. Starts also use memory,
 	// descriptors and kernel locks, which CPU pressure does not reflect.
-	most = 8
+	maxFactor = 8
 	// stale is the age after which a measurement is ignored.
 	stale = 2 * time.Second
 )
@@ -41,12 +41,12 @@ func NewLimit(base int) Limit { return Limit{base: max(base, 1), limit: max(base
 func (l *Limit) Observe(pressure float64, wanted bool, now time.Time) {
 	l.at = now
 	switch {
-	case pressure > crowded:
+	case pressure > highPressure:
 		// Keep at least half of base, so that instances still start under load.
 		l.limit = max(l.limit*3/4, (l.base+1)/2)
-	case pressure < easy && wanted:
-		l.limit = min(l.limit+1, l.base*most)
-	case pressure < easy && l.limit < l.base:
+	case pressure < lowPressure && wanted:
+		l.limit = min(l.limit+1, l.base*maxFactor)
+	case pressure < lowPressure && l.limit < l.base:
 		l.limit++
 	}
 }
@@ -82,7 +82,7 @@ func NewPressure(proc string, procs int) *Pressure {
 func (p *Pressure) Measure(now time.Time) (float64, bool) {
 	total, ok := p.stalled()
 	if !ok {
-		return p.crowd()
+		return p.fromLoadavg()
 	}
 	before, at := p.total, p.at
 	p.total, p.at = total, now
@@ -110,7 +110,7 @@ func (p *Pressure) stalled() (time.Duration, bool) {
 
 // fromLoadavg estimates pressure from loadavg's fourth field, "RUNNABLE/ALL". Two
 // runnable tasks per CPU count as full pressure.
-func (p *Pressure) crowd() (float64, bool) {
+func (p *Pressure) fromLoadavg() (float64, bool) {
 	text, err := os.ReadFile(filepath.Join(p.proc, "loadavg"))
 	if err != nil {
 		return 0, false

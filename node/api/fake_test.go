@@ -196,7 +196,7 @@ const (
 func newFakeNode(t testing.TB) *fakeNode {
 	t.Helper()
 	n := &fakeNode{t: t, store: state.New(), drained: map[state.NodeID]bool{}, secrets: map[state.TokenID]string{}}
-	n.must(&clusterpb.Command{Op: &clusterpb.Command_FoundCluster{FoundCluster: &clusterpb.FoundCluster{
+	n.must(&clusterpb.Command{Op: &clusterpb.Command_BootstrapCluster{BootstrapCluster: &clusterpb.BootstrapCluster{
 		ClusterId: "0b1c5a1e-58a0-4a2d-8f0e-1c1f3c1d2e3f", FeatureLevel: state.FeatureLevel,
 	}}})
 	n.must(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{

@@ -20,7 +20,7 @@ const (
 	tick = time.Second
 	// debounce coalesces a burst of changes, such as several nodes joining, into one
 	// plan.
-	settle = 50 * time.Millisecond
+	debounce = 50 * time.Millisecond
 	// proposeTimeout is longer than an election. A lost proposal is planned again.
 	proposeTimeout = 5 * time.Second
 	// backoffMax caps the backoff after failed proposals.
@@ -93,18 +93,18 @@ func New(cfg Config) (*Loop, error) {
 // called again afterward. A new leader has no contact history, so each run gives every
 // member a 15s grace period.
 func (l *Loop) Run(ctx context.Context) {
-	r := &run{Loop: l, first: make(map[state.NodeID]time.Time), waits: waits{said: l.cfg.Settled}}
+	r := &run{Loop: l, first: make(map[state.NodeID]time.Time), waits: waits{confirmed: l.cfg.Settled}}
 	timer := time.NewTimer(tick)
 	defer timer.Stop()
 	failures := 0
 	for ctx.Err() == nil {
 		// Get the channel before the view, or a change in between would be missed.
-		changed, pause := l.cfg.Cluster.Changed(), tick
+		changed, delay := l.cfg.Cluster.Changed(), tick
 		began := time.Now()
 		err := r.once(ctx)
 		// Planning a large cluster takes tens of milliseconds. Limit it to a tenth of a
 		// core under constant writes.
-		rest := min(max(settle, 9*time.Since(began)), tick)
+		rest := min(max(debounce, 9*time.Since(began)), tick)
 		switch {
 		case err == nil:
 			failures = 0
@@ -112,12 +112,12 @@ func (l *Loop) Run(ctx context.Context) {
 			return
 		default:
 			failures++
-			changed, pause = nil, backoff.Delay(tick/5, backoffMax, failures-1)
+			changed, delay = nil, backoff.Delay(tick/5, backoffMax, failures-1)
 			if failures == 1 {
 				l.log.Warn().Err(err).Msg("failed to write assignments, retrying")
 			}
 		}
-		timer.Reset(pause)
+		timer.Reset(delay)
 		select {
 		case <-ctx.Done():
 			return
@@ -142,8 +142,8 @@ type run struct {
 	waits waits
 	// planned and unreachable are the inputs of the last completed plan. Planning is
 	// skipped while they are unchanged.
-	planned *state.View
-	silent  []state.NodeID
+	planned     *state.View
+	unreachable []state.NodeID
 	// windowed means that the plan depends on time windows and must be redone every
 	// minute.
 	windowed bool
@@ -154,11 +154,11 @@ type run struct {
 func (r *run) once(ctx context.Context) error {
 	view, now := r.cfg.Cluster.View(), time.Now()
 	live := r.liveness(view, now)
-	silent := silentOf(view, live, now)
+	unreachable := unreachableMembers(view, live, now)
 	due := r.waits.observe(view, now)
 	minute := now.Truncate(time.Minute)
 	turned := r.windowed && !minute.Equal(r.minute)
-	if view == r.planned && slices.Equal(silent, r.silent) && !due && !turned {
+	if view == r.planned && slices.Equal(unreachable, r.unreachable) && !due && !turned {
 		return nil
 	}
 	changes := Plan(view, live, now)
@@ -180,15 +180,15 @@ func (r *run) once(ctx context.Context) error {
 		r.metrics.shares.Add(float64(len(reservations)))
 		r.log.Info().Int("changes", len(reservations)).Uint64("index", uint64(view.Index())).Msg("shares of reserved concurrency changed")
 	}
-	r.planned, r.silent, r.windowed, r.minute = view, silent, windowed(view), minute
+	r.planned, r.unreachable, r.windowed, r.minute = view, unreachable, windowed(view), minute
 	return nil
 }
 
 // unreachableMembers returns the unreachable members, sorted by ID.
-func silentOf(view *state.View, live map[state.NodeID]Liveness, now time.Time) []state.NodeID {
+func unreachableMembers(view *state.View, live map[state.NodeID]Liveness, now time.Time) []state.NodeID {
 	var ids []state.NodeID
 	for _, m := range view.Members() {
-		if now.Sub(live[m.ID].LastContact) >= SilentAfter {
+		if now.Sub(live[m.ID].LastContact) >= UnreachableAfter {
 			ids = append(ids, m.ID)
 		}
 	}

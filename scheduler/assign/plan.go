@@ -11,7 +11,7 @@ import (
 // UnreachableAfter is how long the leader goes without contact before it moves a node's
 // shares. A shorter time would needlessly move the shares of a busy or briefly
 // partitioned node, and a longer one leaves a dead node's share unused.
-const SilentAfter = 15 * time.Second
+const UnreachableAfter = 15 * time.Second
 
 // Liveness is the leader's view of a member's health.
 type Liveness struct {
@@ -36,17 +36,17 @@ func Plan(view *state.View, live map[state.NodeID]Liveness, now time.Time) []Cha
 			continue
 		}
 		l, known := live[m.ID]
-		p.members = append(p.members, candidate{m, !known || now.Sub(l.LastContact) >= SilentAfter})
+		p.members = append(p.members, candidate{m, !known || now.Sub(l.LastContact) >= UnreachableAfter})
 	}
 	var changes []Change
 	z := zones{}
 	for _, f := range view.Functions("") {
 		for _, v := range f.Versions {
-			least := 0
-			if f.Named(v.Key.Number) {
-				least = provisionedAt(v.Config, now, z)
+			provisioned := 0
+			if f.Aliased(v.Key.Number) {
+				provisioned = provisionedAt(v.Config, now, z)
 			}
-			if c, ok := p.version(v, least); ok {
+			if c, ok := p.version(v, provisioned); ok {
 				changes = append(changes, c)
 			}
 		}
@@ -57,7 +57,7 @@ func Plan(view *state.View, live map[state.NodeID]Liveness, now time.Time) []Cha
 // candidate is a member that is not draining.
 type candidate struct {
 	*state.Member
-	silent bool
+	unreachable bool
 }
 
 type planner struct {
@@ -66,17 +66,17 @@ type planner struct {
 }
 
 // version plans one version and reports whether anything must change.
-func (p *planner) version(v *state.Version, least int) (Change, bool) {
+func (p *planner) version(v *state.Version, provisioned int) (Change, bool) {
 	old := p.view.Assignment(v.Key)
 	limited := v.Config.GetMax() > 0
-	if !limited && least == 0 {
+	if !limited && provisioned == 0 {
 		return Change{Version: v.Key}, old != nil
 	}
 	var prev []state.NodeShare
 	if old != nil {
 		prev = old.Places
 	}
-	places := state.Split(v, p.nodes(v.Config, old), prev, least)
+	places := state.Split(v, p.nodes(v.Config, old), prev, provisioned)
 	if len(places) == 0 {
 		// Drop the assignment. The version then runs nowhere if it has a max, and
 		// everywhere otherwise.
@@ -94,7 +94,7 @@ func (p *planner) nodes(cfg *clusterpb.VersionConfig, old *state.Assignment) []s
 		if !m.Eligible(cfg) {
 			continue
 		}
-		if !m.silent {
+		if !m.unreachable {
 			live = append(live, m.ID)
 			continue
 		}
@@ -130,13 +130,13 @@ func (z zones) of(name string) *time.Location {
 // provisionedAt returns how many instances to keep warm at time now: the largest of min
 // and the open windows.
 func provisionedAt(cfg *clusterpb.VersionConfig, now time.Time, z zones) int {
-	most := cfg.GetMin()
+	peak := cfg.GetMin()
 	for _, w := range cfg.GetProvisioned() {
-		if w.GetCount() > most && open(w, now.In(z.of(w.GetZone()))) {
-			most = w.GetCount()
+		if w.GetCount() > peak && open(w, now.In(z.of(w.GetZone()))) {
+			peak = w.GetCount()
 		}
 	}
-	return int(most)
+	return int(peak)
 }
 
 // open reports whether a window is open at a local time. Windows follow daylight saving
@@ -160,7 +160,7 @@ func open(w *clusterpb.Provision, at time.Time) bool {
 func windowed(view *state.View) bool {
 	for _, f := range view.Functions("") {
 		for _, v := range f.Versions {
-			if len(v.Config.GetProvisioned()) > 0 && f.Named(v.Key.Number) {
+			if len(v.Config.GetProvisioned()) > 0 && f.Aliased(v.Key.Number) {
 				return true
 			}
 		}

@@ -136,12 +136,12 @@ func checkPlan(t *rapid.T, s *scenario) {
 func checkVersion(t *rapid.T, s *scenario, view *state.View, live map[state.NodeID]Liveness, f *state.Function, v *state.Version) {
 	var able []state.NodeID
 	for _, m := range view.Members() {
-		if m.Eligible(v.Config) && !m.Draining && s.now.Sub(live[m.ID].LastContact) < SilentAfter {
+		if m.Eligible(v.Config) && !m.Draining && s.now.Sub(live[m.ID].LastContact) < UnreachableAfter {
 			able = append(able, m.ID)
 		}
 	}
 	limit, least := int(v.Config.GetMax()), int(v.Config.GetMin())
-	if !f.Named(v.Key.Number) {
+	if !f.Aliased(v.Key.Number) {
 		least = 0
 	}
 	a := view.Assignment(v.Key)

@@ -42,7 +42,7 @@ func PlanReservations(view *state.View, live map[state.NodeID]Liveness, now time
 			members = liveMembers(view, live, now)
 		}
 		r := view.Reservation(f.Key())
-		shares := state.CutReserved(f, r, view.Runners(f, members),
+		shares := state.SplitReserved(f, r, view.Runners(f, members),
 			func(p state.ReservedPlace) bool { return settled(r, p) })
 		if len(shares) > 0 {
 			changes = append(changes, ReservationChange{f.Key(), shares})
@@ -56,7 +56,7 @@ func PlanReservations(view *state.View, live map[state.NodeID]Liveness, now time
 func liveMembers(view *state.View, live map[state.NodeID]Liveness, now time.Time) []*state.Member {
 	members := make([]*state.Member, 0, view.MemberCount())
 	for _, m := range view.Members() {
-		if l, known := live[m.ID]; known && !m.Draining && now.Sub(l.LastContact) < SilentAfter {
+		if l, known := live[m.ID]; known && !m.Draining && now.Sub(l.LastContact) < UnreachableAfter {
 			members = append(members, m)
 		}
 	}
@@ -95,7 +95,7 @@ type wait struct {
 type waits struct {
 	first map[wait]time.Time
 	// confirmed reports whether the node has confirmed the release.
-	said func(fn state.FunctionKey, node state.NodeID, since state.Index) bool
+	confirmed func(fn state.FunctionKey, node state.NodeID, since state.Index) bool
 }
 
 // observe updates the tracked releases from view and reports whether any of them is
@@ -128,5 +128,5 @@ func (w *waits) observe(view *state.View, now time.Time) (due bool) {
 // confirmed the release, or its lease and any call started under it have expired.
 func (w *waits) settled(r *state.Reservation, p state.ReservedPlace, now time.Time) bool {
 	first, known := w.first[wait{r.Function, p.Node, p.Since}]
-	return known && (now.Sub(first) >= ReserveLease+r.Longest+reserveGrace || w.said(r.Function, p.Node, p.Since))
+	return known && (now.Sub(first) >= ReserveLease+r.Longest+reserveGrace || w.confirmed(r.Function, p.Node, p.Since))
 }

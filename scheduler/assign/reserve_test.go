@@ -124,7 +124,7 @@ func TestAllOfAReservationIsHandedOut(t *testing.T) {
 			s.reserve(t)
 		}
 		for range 2 { // what is silent is cut first, and granted anew after a while
-			s.now = s.now.Add(SilentAfter + ReserveLease + reserveTimeout + reserveGrace)
+			s.now = s.now.Add(UnreachableAfter + ReserveLease + reserveTimeout + reserveGrace)
 			s.reserve(t)
 		}
 		view := s.store.View()

@@ -19,20 +19,20 @@ type scenario struct {
 	store *state.Store
 	index state.Index
 	now   time.Time
-	// silent holds since when a node has not been heard from.
-	silent map[state.NodeID]time.Time
-	waits  waits
+	// unreachable holds since when a node has not been heard from.
+	unreachable map[state.NodeID]time.Time
+	waits       waits
 	// settled holds what nodes say that they gave up.
 	settled map[wait]bool
 }
 
 func newScenario() *scenario {
-	s := &scenario{store: state.New(), now: time.UnixMilli(1_790_000_000_000), silent: map[state.NodeID]time.Time{}, settled: map[wait]bool{}}
-	s.waits.said = func(fn state.FunctionKey, node state.NodeID, since state.Index) bool {
+	s := &scenario{store: state.New(), now: time.UnixMilli(1_790_000_000_000), unreachable: map[state.NodeID]time.Time{}, settled: map[wait]bool{}}
+	s.waits.confirmed = func(fn state.FunctionKey, node state.NodeID, since state.Index) bool {
 		return s.settled[wait{fn, node, since}]
 	}
-	_, err := s.do(&clusterpb.Command{Op: &clusterpb.Command_FoundCluster{
-		FoundCluster: &clusterpb.FoundCluster{ClusterId: "c", FeatureLevel: state.FeatureLevel},
+	_, err := s.do(&clusterpb.Command{Op: &clusterpb.Command_BootstrapCluster{
+		BootstrapCluster: &clusterpb.BootstrapCluster{ClusterId: "c", FeatureLevel: state.FeatureLevel},
 	}})
 	if err != nil {
 		panic(err)
@@ -59,7 +59,7 @@ func (s *scenario) live() map[state.NodeID]Liveness {
 	live := map[state.NodeID]Liveness{}
 	for _, m := range s.store.View().Members() {
 		live[m.ID] = Liveness{LastContact: s.now}
-		if since, ok := s.silent[m.ID]; ok {
+		if since, ok := s.unreachable[m.ID]; ok {
 			live[m.ID] = Liveness{LastContact: since}
 		}
 	}
@@ -186,9 +186,9 @@ func (s *scenario) delete(fn string) error {
 
 func (s *scenario) setSilent(id string, on bool) error {
 	if !on {
-		delete(s.silent, state.NodeID(id))
-	} else if _, ok := s.silent[state.NodeID(id)]; !ok {
-		s.silent[state.NodeID(id)] = s.now
+		delete(s.unreachable, state.NodeID(id))
+	} else if _, ok := s.unreachable[state.NodeID(id)]; !ok {
+		s.unreachable[state.NodeID(id)] = s.now
 	}
 	return nil
 }

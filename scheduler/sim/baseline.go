@@ -9,11 +9,11 @@ import (
 )
 
 // randomPolicy sends each call to a random node.
-type randomly struct{ plain }
+type randomPolicy struct{ basePolicy }
 
-func newRandom(*Sim) (policy, error) { return randomly{}, nil }
+func newRandom(*Sim) (policy, error) { return randomPolicy{}, nil }
 
-func (randomly) place(s *Sim, c *call) int32 { return s.any(c) }
+func (randomPolicy) place(s *Sim, c *call) int32 { return s.any(c) }
 
 // any returns a random node that has not been tried.
 func (s *Sim) any(c *call) int32 {
@@ -27,7 +27,7 @@ func (s *Sim) any(c *call) int32 {
 
 // roundRobin cycles through the nodes. Each entry node starts at a random position.
 type roundRobin struct {
-	plain
+	basePolicy
 	next []int32
 }
 
@@ -51,7 +51,7 @@ func (p *roundRobin) place(s *Sim, c *call) int32 {
 }
 
 // twoChoices picks the less loaded of two random nodes, using gossiped loads.
-type twoChoices struct{ plain }
+type twoChoices struct{ basePolicy }
 
 func newTwoChoices(*Sim) (policy, error) { return twoChoices{}, nil }
 
@@ -65,7 +65,7 @@ func (twoChoices) place(s *Sim, c *call) int32 {
 
 // leastLoaded picks the node with the lowest gossiped load. It breaks ties randomly, so
 // that entry nodes do not all pick the same one.
-type leastLoaded struct{ plain }
+type leastLoaded struct{ basePolicy }
 
 func newLeastLoaded(*Sim) (policy, error) { return leastLoaded{}, nil }
 
@@ -85,7 +85,7 @@ func (leastLoaded) place(s *Sim, c *call) int32 {
 
 // homes places calls by consistent hashing of the function.
 type homes struct {
-	plain
+	basePolicy
 	ring []homePoint
 	// bounded skips nodes whose gossiped load exceeds 1.25 times the mean.
 	bounded bool

@@ -14,7 +14,7 @@ import (
 // cluster. No CPU is ever shared, so even a needless start does not slow down running
 // calls.
 type central struct {
-	plain
+	basePolicy
 	// levels groups the nodes by job count. level and position locate each node in it.
 	levels   [][]int32
 	level    []int
@@ -136,7 +136,7 @@ func (p *central) place(s *Sim, c *call) int32 {
 		f.waits = true
 		p.waiting = append(p.waiting, c.fn)
 	}
-	if p.worth(s, c.fn) {
+	if p.shouldStart(s, c.fn) {
 		if n := p.coldest(s, s.functions[c.fn].memory); n != nil {
 			p.start(s, n, c.fn)
 		}
@@ -145,7 +145,7 @@ func (p *central) place(s *Sim, c *call) int32 {
 }
 
 // shouldStart applies scheduler.ShouldStart to the cluster as if it were one node.
-func (p *central) worth(s *Sim, fn int32) bool {
+func (p *central) shouldStart(s *Sim, fn int32) bool {
 	f, g := &p.fns[fn], &s.functions[fn]
 	return scheduler.ShouldStart(capacity.ScaleInput{
 		Load:        capacity.Load{Queued: f.queue.len(), InFlight: f.inFlight, Instances: f.instances, Starting: f.starting},
@@ -187,7 +187,7 @@ func (p *central) fill(s *Sim, n *node) {
 			}
 			if run == nil {
 				gain := float64(f.queue.len()-f.starting*s.functions[fn].concurrency) / float64(s.functions[fn].cold)
-				if gain > bestGain && p.worth(s, fn) {
+				if gain > bestGain && p.shouldStart(s, fn) {
 					start, bestGain = fn, gain
 				}
 			}
@@ -241,7 +241,7 @@ func (p *central) failed(_ *Sim, q *pool) {
 	f.starting -= q.starting
 }
 
-func (p *central) answered(_ *Sim, c *call, refused bool) {
+func (p *central) responded(_ *Sim, c *call, refused bool) {
 	f := &p.fns[c.fn]
 	f.inFlight--
 	if !refused {

@@ -95,24 +95,24 @@ const (
 
 // call is a call in flight.
 type call struct {
-	at       int64 // first arrival time
-	work     int64
-	took     int64
-	coldCost int64
-	queued   int64 // when it started waiting for a slot
-	fn       int32
-	entry    int32
-	node     int32
-	sends    int
-	tried    [maxSends]int32
-	load     load
-	cold     bool
-	broken   bool
-	must     bool
-	crowded  bool   // refused, but would be accepted if forced
-	soft     uint32 // bit mask of the tried nodes that were overloaded
-	bound    bool
-	note     any // owned by the policy
+	at         int64 // first arrival time
+	work       int64
+	took       int64
+	coldCost   int64
+	queued     int64 // when it started waiting for a slot
+	fn         int32
+	entry      int32
+	node       int32
+	sends      int
+	tried      [maxSends]int32
+	load       load
+	cold       bool
+	broken     bool
+	force      bool
+	overloaded bool   // refused, but would be accepted if forced
+	soft       uint32 // bit mask of the tried nodes that were overloaded
+	bound      bool
+	note       any // owned by the policy
 }
 
 // function holds the parameters of one function.
@@ -152,7 +152,7 @@ func Run(cfg Config) (*Report, error) {
 	for i := range s.nodes {
 		s.nodes[i] = node{
 			id: int32(i), cpus: float64(cfg.CPUs), up: true, budget: cfg.Memory,
-			pools: make([]*pool, len(s.functions)), turns: turns{limit: startlimit.NewLimit(max(2, cfg.CPUs))},
+			pools: make([]*pool, len(s.functions)), starts: startLimiter{limit: startlimit.NewLimit(max(2, cfg.CPUs))},
 		}
 	}
 	entries := cfg.Entries
@@ -309,7 +309,7 @@ func (s *Sim) send(c *call, to int32) {
 	if c.sends > 0 {
 		s.stats.count(s, &s.stats.forwards, 1)
 	}
-	c.node, c.broken, c.crowded = to, false, false
+	c.node, c.broken, c.overloaded = to, false, false
 	c.tried[c.sends] = to
 	c.sends++
 	if to == c.entry || s.cfg.Policy.free {
@@ -324,8 +324,8 @@ func (s *Sim) send(c *call, to int32) {
 func (s *Sim) deliver(c *call) {
 	n := &s.nodes[c.node]
 	if n.up {
-		c.crowded = !s.policy.accepts(s, n, c)
-		if !c.crowded && s.submit(n, c) {
+		c.overloaded = !s.policy.accepts(s, n, c)
+		if !c.overloaded && s.submit(n, c) {
 			return
 		}
 	}
@@ -338,7 +338,7 @@ func (s *Sim) deliver(c *call) {
 }
 
 // respond sends a finished call's response.
-func (s *Sim) answer(n *node, c *call) {
+func (s *Sim) respond(n *node, c *call) {
 	c.load = s.peek(n, c.fn)
 	s.back(c, eventReply)
 }
@@ -358,7 +358,7 @@ func (s *Sim) reply(c *call) {
 		s.arrive(c) // the client retries through another entry node
 		return
 	}
-	s.policy.answered(s, c, false)
+	s.policy.responded(s, c, false)
 	s.stats.done(s, c)
 	s.open--
 	s.spare = append(s.spare, c)
@@ -366,7 +366,7 @@ func (s *Sim) reply(c *call) {
 
 // refused retries a refused call on another node.
 func (s *Sim) refused(c *call) {
-	s.policy.answered(s, c, true)
+	s.policy.responded(s, c, true)
 	if c.broken {
 		s.gossip.cut(c.entry, c.node)
 		s.stats.count(s, &s.stats.broken, 1)

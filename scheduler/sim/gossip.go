@@ -4,7 +4,7 @@ package sim
 type gossip struct {
 	staleness int64
 	// warm holds every announcement by function, in order.
-	warm [][]warmth
+	warm [][]announcement
 	// offset is each node's gossip delay, between 0.5 and 1.5 times the staleness.
 	offset []int64
 
@@ -20,7 +20,7 @@ type gossip struct {
 }
 
 // announcement says whether a function is warm on a node.
-type warmth struct {
+type announcement struct {
 	at   int64
 	node int32
 	warm bool
@@ -28,7 +28,7 @@ type warmth struct {
 
 func newGossip(s *Sim) gossip {
 	g := gossip{
-		staleness: int64(s.cfg.Staleness), warm: make([][]warmth, len(s.functions)),
+		staleness: int64(s.cfg.Staleness), warm: make([][]announcement, len(s.functions)),
 		offset: make([]int64, len(s.nodes)), loads: make([]int32, len(s.nodes)),
 		published: make([]int64, len(s.nodes)), cuts: map[int64]struct{}{}, dead: make([]bool, len(s.nodes)),
 	}
@@ -41,8 +41,8 @@ func newGossip(s *Sim) gossip {
 }
 
 // announce gossips that a pool gained its first instance or lost its last.
-func (s *Sim) warmth(p *pool, warm bool) {
-	s.gossip.warm[p.fn] = append(s.gossip.warm[p.fn], warmth{at: s.now, node: p.node.id, warm: warm})
+func (s *Sim) announce(p *pool, warm bool) {
+	s.gossip.warm[p.fn] = append(s.gossip.warm[p.fn], announcement{at: s.now, node: p.node.id, warm: warm})
 	s.stats.deltas++
 }
 

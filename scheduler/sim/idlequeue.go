@@ -6,24 +6,24 @@ import "time"
 // node, which sends it the next call. An entry node with an empty queue picks a random
 // node.
 type joinIdle struct {
-	plain
+	basePolicy
 	queues [][]int32 // idle nodes, per entry node
-	told   []bool    // per node: whether it is in a queue
+	queued []bool    // per node: whether it is in a queue
 }
 
 func newJoinIdle(s *Sim) (policy, error) {
-	p := &joinIdle{queues: make([][]int32, len(s.nodes)), told: make([]bool, len(s.nodes))}
+	p := &joinIdle{queues: make([][]int32, len(s.nodes)), queued: make([]bool, len(s.nodes))}
 	for i := range s.nodes {
-		p.tell(s, &s.nodes[i])
+		p.notify(s, &s.nodes[i])
 	}
 	return p, nil
 }
 
-func (p *joinIdle) tell(s *Sim, n *node) {
-	if p.told[n.id] || !n.up || float64(len(n.jobs)) >= n.cpus {
+func (p *joinIdle) notify(s *Sim, n *node) {
+	if p.queued[n.id] || !n.up || float64(len(n.jobs)) >= n.cpus {
 		return
 	}
-	p.told[n.id] = true
+	p.queued[n.id] = true
 	to := s.entries[s.random.below(len(s.entries))]
 	s.stats.count(s, &s.stats.messages, 1)
 	s.events.push(event{at: s.now + int64(s.cfg.Hop), kind: eventPolicy, node: n.id, gen: uint32(to)})
@@ -31,13 +31,13 @@ func (p *joinIdle) tell(s *Sim, n *node) {
 
 func (p *joinIdle) event(_ *Sim, e *event) { p.queues[e.gen] = append(p.queues[e.gen], e.node) }
 
-func (p *joinIdle) changed(s *Sim, n *node) { p.tell(s, n) }
+func (p *joinIdle) changed(s *Sim, n *node) { p.notify(s, n) }
 
 func (p *joinIdle) place(s *Sim, c *call) int32 {
 	for q := p.queues[c.entry]; len(q) > 0; q = p.queues[c.entry] {
 		n := q[0]
 		p.queues[c.entry] = q[1:]
-		p.told[n] = false
+		p.queued[n] = false
 		if s.mayTry(c, n) {
 			return n
 		}
@@ -49,7 +49,7 @@ func (p *joinIdle) place(s *Sim, c *call) int32 {
 // owner, which dispatches calls to them. If none is idle, the owner picks a node with
 // few calls in flight. Going through the owner costs one hop.
 type pull struct {
-	plain
+	basePolicy
 	idle        [][]int32 // by function, nodes with an idle instance, newest last
 	outstanding []int32   // calls in flight, per node
 }
@@ -99,12 +99,12 @@ func (p *pull) place(s *Sim, c *call) int32 {
 	return held
 }
 
-func (p *pull) answered(_ *Sim, c *call, _ bool) { p.outstanding[c.node]-- }
+func (p *pull) responded(_ *Sim, c *call, _ bool) { p.outstanding[c.node]-- }
 
 // lateBinding implements batch sampling with late binding. Two nodes get a reservation
 // for each call, and the first with a free CPU fetches it.
 type lateBinding struct {
-	plain
+	basePolicy
 	waiting []callQueue // reservations, per node
 	coming  []int       // calls fetched but not yet received, per node
 }

@@ -35,8 +35,8 @@ type node struct {
 
 	// busy is the total CPU time used, and contended the time during which jobs shared
 	// CPUs, in nanoseconds.
-	busy, crowded float64
-	turns         turns
+	busy, contended float64
+	starts          startLimiter
 }
 
 // job is a running call or a starting instance.
@@ -58,7 +58,7 @@ func (n *node) advance(now int64) {
 			n.v += float64(dt) * n.rate()
 			n.busy += float64(dt) * min(float64(len(n.jobs)), n.cpus)
 			if float64(len(n.jobs)) > n.cpus {
-				n.crowded += float64(dt)
+				n.contended += float64(dt)
 			}
 		}
 		n.at = now
@@ -159,7 +159,7 @@ func (s *Sim) fail(n *node) {
 		}
 	}
 	n.jobs, n.calls = n.jobs[:0], 0
-	n.turns.holding, n.turns.waiting = nil, nil
+	n.starts.holding, n.starts.waiting = nil, nil
 	for _, p := range n.pools {
 		if p == nil {
 			continue
@@ -174,7 +174,7 @@ func (s *Sim) fail(n *node) {
 			}
 		}
 		if len(p.all) > 0 {
-			s.warmth(p, false)
+			s.announce(p, false)
 		}
 		p.all, p.free, p.starting, p.inFlight, p.listed = nil, nil, 0, 0, false
 	}

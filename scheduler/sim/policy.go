@@ -27,7 +27,7 @@ type policy interface {
 	place(s *Sim, c *call) int32
 	// responded is called when the entry node gets a response or refusal. c.load is
 	// set, as is c.broken for a refusal.
-	answered(s *Sim, c *call, refused bool)
+	responded(s *Sim, c *call, refused bool)
 	// accepts reports whether node n accepts a call sent to it.
 	accepts(s *Sim, n *node, c *call) bool
 	// freed is called when a pool gains a free slot. cold is the start time if the
@@ -47,17 +47,17 @@ type policy interface {
 }
 
 // basePolicy provides no-op defaults for policy.
-type plain struct{}
+type basePolicy struct{}
 
-func (plain) answered(*Sim, *call, bool)      {}
-func (plain) accepts(*Sim, *node, *call) bool { return true }
-func (plain) freed(*Sim, *pool, int64)        {}
-func (plain) ready(*Sim, *pool)               {}
-func (plain) ended(*Sim, *pool)               {}
-func (plain) failed(*Sim, *pool)              {}
-func (plain) changed(*Sim, *node)             {}
-func (plain) membership(*Sim, int32, bool)    {}
-func (plain) event(*Sim, *event)              {}
+func (basePolicy) responded(*Sim, *call, bool)     {}
+func (basePolicy) accepts(*Sim, *node, *call) bool { return true }
+func (basePolicy) freed(*Sim, *pool, int64)        {}
+func (basePolicy) ready(*Sim, *pool)               {}
+func (basePolicy) ended(*Sim, *pool)               {}
+func (basePolicy) failed(*Sim, *pool)              {}
+func (basePolicy) changed(*Sim, *node)             {}
+func (basePolicy) membership(*Sim, int32, bool)    {}
+func (basePolicy) event(*Sim, *event)              {}
 
 // mayTry reports whether the call may be sent to a node.
 func (s *Sim) mayTry(c *call, n int32) bool { return !c.wasTried(n) && s.usable(c.entry, n) }
@@ -81,14 +81,14 @@ func Policies() []Policy {
 
 // covey runs the real scheduler on each entry node.
 type covey struct {
-	plain
-	epoch    time.Time
-	members  []scheduler.Node
-	index    map[state.NodeID]int32
-	versions []*state.Version
-	entries  []*coveyEntry // by node; nil except on entry nodes
-	exclude  []state.NodeID
-	crowded  []state.NodeID
+	basePolicy
+	epoch      time.Time
+	members    []scheduler.Node
+	index      map[state.NodeID]int32
+	versions   []*state.Version
+	entries    []*coveyEntry // by node; nil except on entry nodes
+	exclude    []state.NodeID
+	overloaded []state.NodeID
 }
 
 // coveyEntry is an entry node's scheduler and its position in each function's gossip
@@ -134,7 +134,7 @@ func newCovey(s *Sim) (policy, error) {
 func (p *covey) time(now int64) time.Time { return p.epoch.Add(time.Duration(now)) }
 
 // deliverGossip applies the announcements for a function that have arrived by now.
-func (p *covey) hear(s *Sim, entry, fn int32) {
+func (p *covey) deliverGossip(s *Sim, entry, fn int32) {
 	e := p.entries[entry]
 	log := s.gossip.warm[fn]
 	for int(e.heard[fn]) < len(log) && log[e.heard[fn]].at+s.gossip.offset[entry] <= s.now {
@@ -147,12 +147,12 @@ func (p *covey) hear(s *Sim, entry, fn int32) {
 }
 
 func (p *covey) place(s *Sim, c *call) int32 {
-	p.hear(s, c.entry, c.fn)
-	p.exclude, p.crowded = p.exclude[:0], p.crowded[:0]
+	p.deliverGossip(s, c.entry, c.fn)
+	p.exclude, p.overloaded = p.exclude[:0], p.overloaded[:0]
 	hops := 0
 	for i, n := range c.tried[:c.sends] {
 		if c.soft&(1<<i) != 0 {
-			p.crowded = append(p.crowded, p.members[n].Member.ID)
+			p.overloaded = append(p.overloaded, p.members[n].Member.ID)
 			continue
 		}
 		p.exclude = append(p.exclude, p.members[n].Member.ID)
@@ -163,19 +163,19 @@ func (p *covey) place(s *Sim, c *call) int32 {
 	e := p.entries[c.entry]
 	d, err := e.sched.Place(&scheduler.Query{
 		Version: p.versions[c.fn], Local: s.peek(&s.nodes[c.entry], c.fn),
-		Hops: hops, Exclude: p.exclude, Overloaded: p.crowded, Now: p.time(s.now),
+		Hops: hops, Exclude: p.exclude, Overloaded: p.overloaded, Now: p.time(s.now),
 	})
 	if err != nil {
 		return nowhere
 	}
 	e.sched.Sent(d)
-	c.note, c.must = d, d.Force
+	c.note, c.force = d, d.Force
 	return p.index[d.Node]
 }
 
-func (p *covey) answered(s *Sim, c *call, refused bool) {
+func (p *covey) responded(s *Sim, c *call, refused bool) {
 	e := p.entries[c.entry]
-	if refused && c.crowded {
+	if refused && c.overloaded {
 		c.soft |= 1 << (c.sends - 1)
 	}
 	out := scheduler.Outcome{Load: &c.load, Refused: refused}
@@ -192,7 +192,7 @@ func (p *covey) answered(s *Sim, c *call, refused bool) {
 
 // accepts applies scheduler.ShouldTake to forwarded calls.
 func (p *covey) accepts(s *Sim, n *node, c *call) bool {
-	return n.id == c.entry || scheduler.ShouldTake(s.peek(n, c.fn), int(n.cpus), c.must)
+	return n.id == c.entry || scheduler.ShouldTake(s.peek(n, c.fn), int(n.cpus), c.force)
 }
 
 func (p *covey) membership(_ *Sim, n int32, up bool) {

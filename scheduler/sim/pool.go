@@ -11,7 +11,7 @@ import (
 
 // starvedBackoff is how long a pool waits after failing to get memory, as in package
 // executor.
-const starvedPause = int64(50 * time.Millisecond)
+const starvedBackoff = int64(50 * time.Millisecond)
 
 // reapEvery is how often a node checks for expired idle instances, as in package
 // executor.
@@ -122,7 +122,7 @@ func (s *Sim) grow(p *pool) {
 
 // starve schedules another attempt to get memory.
 func (s *Sim) starve(p *pool) {
-	p.starved = s.now + starvedPause
+	p.starved = s.now + starvedBackoff
 	if !p.waking {
 		p.waking = true
 		s.events.push(event{at: p.starved, kind: eventStarved, node: p.node.id, pool: p})
@@ -178,7 +178,7 @@ func (s *Sim) run(p *pool, in *instance, c *call, cold bool) {
 func (s *Sim) finished(n *node, j *job) {
 	p := j.in.p
 	if j.call == nil {
-		s.welcome(p, j.in)
+		s.addInstance(p, j.in)
 		return
 	}
 	took := s.now - j.begun
@@ -200,11 +200,11 @@ func (s *Sim) finished(n *node, j *job) {
 		s.policy.freed(s, p, 0)
 	}
 	j.call.took = took
-	s.answer(n, j.call)
+	s.respond(n, j.call)
 }
 
 // addInstance puts a started instance into service and gives it any queued calls.
-func (s *Sim) welcome(p *pool, in *instance) {
+func (s *Sim) addInstance(p *pool, in *instance) {
 	f := &s.functions[p.fn]
 	p.starting--
 	p.lost = 0
@@ -217,7 +217,7 @@ func (s *Sim) welcome(p *pool, in *instance) {
 		p.node.used = append(p.node.used, p)
 	}
 	if len(p.all) == 1 {
-		s.warmth(p, true)
+		s.announce(p, true)
 	}
 	free := false
 	for range f.concurrency {
@@ -257,7 +257,7 @@ func (s *Sim) reserve(n *node, memory int64) bool {
 		if in == nil {
 			return false
 		}
-		s.end(p, in)
+		s.stop(p, in)
 		s.stats.count(s, &s.stats.evictions, 1)
 		n.inflation = max(n.inflation, priority)
 	}
@@ -297,14 +297,14 @@ func (p *pool) idlest() *instance {
 }
 
 // stop stops an idle instance.
-func (s *Sim) end(p *pool, in *instance) {
+func (s *Sim) stop(p *pool, in *instance) {
 	n, f := p.node, &s.functions[p.fn]
 	n.memory -= f.memory
 	s.stats.memory(s, -f.memory)
 	p.all = remove(p.all, in)
 	p.free = slices.DeleteFunc(p.free, func(i *instance) bool { return i == in })
 	if len(p.all) == 0 {
-		s.warmth(p, false)
+		s.announce(p, false)
 		p.listed = false
 		n.used = remove(n.used, p)
 	}
@@ -345,7 +345,7 @@ func (s *Sim) reapNode(n *node) {
 				oldest = min(oldest, in.lastUsed)
 				break
 			}
-			s.end(p, in)
+			s.stop(p, in)
 		}
 	}
 	n.idleUntil = oldest + int64(s.cfg.TTL)

@@ -27,7 +27,7 @@ type Cluster struct {
 func New(t testing.TB) *Cluster {
 	t.Helper()
 	c := &Cluster{Store: state.New(), t: t}
-	c.Do(&clusterpb.Command{Op: &clusterpb.Command_FoundCluster{FoundCluster: &clusterpb.FoundCluster{
+	c.Do(&clusterpb.Command{Op: &clusterpb.Command_BootstrapCluster{BootstrapCluster: &clusterpb.BootstrapCluster{
 		ClusterId: "c", FeatureLevel: state.FeatureLevel,
 	}}})
 	return c

@@ -210,7 +210,7 @@ func refusalStatus(code clusterpb.RefusalCode) (int, wire.Code) {
 		return http.StatusForbidden, wire.CodeLimit
 	case clusterpb.RefusalCode_REFUSAL_CODE_NO_NODE:
 		return http.StatusUnprocessableEntity, wire.CodeNoNode
-	case clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUNDED, clusterpb.RefusalCode_REFUSAL_CODE_LEVEL:
+	case clusterpb.RefusalCode_REFUSAL_CODE_NOT_BOOTSTRAPPED, clusterpb.RefusalCode_REFUSAL_CODE_LEVEL:
 		return http.StatusServiceUnavailable, wire.CodeUnavailable
 	default:
 		// The remaining codes (exists, removed, expired, in use) are all conflicts.

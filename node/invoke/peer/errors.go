@@ -112,7 +112,7 @@ var refusals = [...]struct {
 	{ErrUnknownVersion, codeUnknown},
 	{scheduler.ErrHops, codeHops},
 	{scheduler.ErrOverloaded, codeCrowded},
-	{scheduler.ErrNowhere, codeNowhere},
+	{scheduler.ErrNoNode, codeNowhere},
 }
 
 // wireError is an encoded error. Exactly one of refusal and failure is set.

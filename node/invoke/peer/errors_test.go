@@ -50,7 +50,7 @@ func TestSentinelsSurviveTheWire(t *testing.T) {
 		{ErrDraining, true},
 		{ErrUnknownVersion, true},
 		{scheduler.ErrHops, true},
-		{scheduler.ErrNowhere, true},
+		{scheduler.ErrNoNode, true},
 		{executor.ErrTimeout, false},
 		{context.Canceled, false},
 	} {

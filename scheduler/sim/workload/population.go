@@ -89,11 +89,11 @@ func popularity(n int) []float64 {
 
 // meanRun returns the u-quantile of the published mean run times. It truncates the
 // distribution rather than clamping it, so values do not pile up at the bounds.
-func meanRun(u float64, most time.Duration) time.Duration {
+func meanRun(u float64, limit time.Duration) time.Duration {
 	quantile := func(at time.Duration) float64 {
 		return normalCDF((math.Log(at.Seconds()) - runMu) / runSigma)
 	}
-	low, high := quantile(runMin), quantile(most)
+	low, high := quantile(runMin), quantile(limit)
 	seconds := math.Exp(runMu + runSigma*normalQuantile(low+u*(high-low)))
 	return time.Duration(seconds * float64(time.Second))
 }

@@ -29,7 +29,7 @@ func TestGuardLetsOnlyPublicAndAllowedAddressesPass(t *testing.T) {
 func newClient(t *testing.T, allowed ...string) *Client {
 	t.Helper()
 	cfg := DefaultConfig()
-	cfg.AnswerMax = 8
+	cfg.MaxResponseBytes = 8
 	for _, a := range allowed {
 		cfg.Allowed = append(cfg.Allowed, netip.MustParsePrefix(a))
 	}

@@ -107,10 +107,10 @@ func TestReservedSharesMoveNoMoreThanTheyMust(t *testing.T) {
 			slices.Sort(list)
 			before := r.shares()
 			for range 2 { // once to take away, once to grant what is settled
-				changes := CutReserved(f, r, list, func(ReservedPlace) bool { return true })
-				next, why := r.with(changes, int(total), Index(i+1))
-				if why != "" {
-					t.Fatal(why)
+				changes := SplitReserved(f, r, list, func(ReservedPlace) bool { return true })
+				next, reason := r.with(changes, int(total), Index(i+1))
+				if reason != "" {
+					t.Fatal(reason)
 				}
 				r = next
 			}

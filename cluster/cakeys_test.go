@@ -63,7 +63,7 @@ func TestKeysFollowTheVote(t *testing.T) {
 	}
 
 	// Any voter signs: the founder's keys are not needed any more.
-	founder := fleet.Nodes()[0]
+	chosen := fleet.Nodes()[0]
 	if err := leader.Cluster().SetDraining(ctx, voter.Cluster().ID(), false); err != nil {
 		t.Fatal(err)
 	}
@@ -71,7 +71,7 @@ func TestKeysFollowTheVote(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	founder.Kill()
+	chosen.Kill()
 	fleet.Leader()
 	joiner := fleet.Empty()
 	if err := cluster.Join(ctx, joiner.Config(), token); err != nil {

@@ -24,7 +24,7 @@ import (
 
 const (
 	// firstJoinTokenTTL is the lifetime of the join token that Init creates.
-	firstJoinToken = time.Hour
+	firstJoinTokenTTL = time.Hour
 
 	pendingFile = "pending"
 	restoreFile = "restore"
@@ -51,7 +51,7 @@ type InitResult struct {
 // directory already holds a node, Init returns ErrExists, so a second cluster cannot be
 // created by accident.
 func Init(_ context.Context, cfg Config) (*InitResult, error) {
-	result, err := found(cfg, nil)
+	result, err := bootstrap(cfg, nil)
 	if err != nil {
 		return nil, fmt.Errorf("init cluster: %w", err)
 	}
@@ -60,7 +60,7 @@ func Init(_ context.Context, cfg Config) (*InitResult, error) {
 
 // bootstrap creates the data directory of a new cluster. If view is not nil, it becomes
 // the initial state.
-func found(cfg Config, view *state.View) (*InitResult, error) {
+func bootstrap(cfg Config, view *state.View) (*InitResult, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
@@ -69,11 +69,11 @@ func found(cfg Config, view *state.View) (*InitResult, error) {
 		return nil, err
 	}
 	defer dir.Close()
-	if _, err := dir.identity(); !errors.Is(err, ErrNotFounded) {
+	if _, err := dir.identity(); !errors.Is(err, ErrNotInitialized) {
 		return nil, errors.Join(ErrExists, err)
 	}
 	now := cfg.Clock.Now()
-	id, authority, err := foundKeys(dir, now)
+	id, authority, err := bootstrapKeys(dir, now)
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +89,7 @@ func found(cfg Config, view *state.View) (*InitResult, error) {
 			}
 		}
 		var b bytes.Buffer
-		if err := view.Refound(id.Cluster).Snapshot(&b); err != nil {
+		if err := view.ForNewCluster(id.Cluster).Snapshot(&b); err != nil {
 			return nil, err
 		}
 		if err := fsync.WriteFile(dir.file(restoreFile), b.Bytes()); err != nil {
@@ -102,7 +102,7 @@ func found(cfg Config, view *state.View) (*InitResult, error) {
 	if err := dir.setEpoch(uuid.NewString()); err != nil {
 		return nil, err
 	}
-	if err := fsync.WriteFile(dir.file(foundingFile), nil); err != nil {
+	if err := fsync.WriteFile(dir.file(bootstrapFile), nil); err != nil {
 		return nil, err
 	}
 	// Write the identity last, because it marks the directory as initialized.
@@ -110,7 +110,7 @@ func found(cfg Config, view *state.View) (*InitResult, error) {
 }
 
 // bootstrapKeys creates the CA and the first node's certificate.
-func foundKeys(dir *dataDir, now time.Time) (identity, *pki.Authority, error) {
+func bootstrapKeys(dir *dataDir, now time.Time) (identity, *pki.Authority, error) {
 	fail := func(err error) (identity, *pki.Authority, error) { return identity{}, nil, err }
 	cluster := state.ClusterID(uuid.NewString())
 	authority, err := pki.NewAuthority(cluster, now)
@@ -121,7 +121,7 @@ func foundKeys(dir *dataDir, now time.Time) (identity, *pki.Authority, error) {
 	if err != nil {
 		return fail(err)
 	}
-	node, err := pki.BirthID(&key.PublicKey)
+	node, err := pki.DeriveNodeID(&key.PublicKey)
 	if err != nil {
 		return fail(err)
 	}
@@ -149,7 +149,7 @@ func firstCommands(cfg Config, authority *pki.Authority, result *InitResult) ([]
 		result.AdminToken = "covey_" + pki.NewSecret()
 	}
 	commands := []*clusterpb.Command{
-		{Op: &clusterpb.Command_FoundCluster{FoundCluster: &clusterpb.FoundCluster{
+		{Op: &clusterpb.Command_BootstrapCluster{BootstrapCluster: &clusterpb.BootstrapCluster{
 			ClusterId: string(result.ClusterID), FeatureLevel: state.FeatureLevel,
 		}}},
 		{Op: &clusterpb.Command_PutToken{PutToken: &clusterpb.PutToken{Token: &clusterpb.Token{
@@ -162,7 +162,7 @@ func firstCommands(cfg Config, authority *pki.Authority, result *InitResult) ([]
 		return nil, err
 	}
 	if portOf(address) != "0" {
-		token, command := newJoinToken(authority, []string{address}, cfg.Clock.Now().Add(firstJoinToken), 0)
+		token, command := newJoinToken(authority, []string{address}, cfg.Clock.Now().Add(firstJoinTokenTTL), 0)
 		result.JoinToken = token
 		commands = append(commands, command)
 	}
@@ -229,7 +229,7 @@ func (d *dataDir) pending() (commands []*clusterpb.Command, ok bool, err error) 
 // clearPending deletes the pending commands once they are committed. It deletes the
 // bootstrap marker first, because that file permits starting a new Raft log.
 func (d *dataDir) clearPending() error {
-	for _, name := range []string{foundingFile, restoreFile, pendingFile} {
+	for _, name := range []string{bootstrapFile, restoreFile, pendingFile} {
 		if err := os.Remove(d.file(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("clear pending commands: %w", err)
 		}

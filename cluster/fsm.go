@@ -40,9 +40,9 @@ type applied struct {
 
 // newFSM loads the local copy of the state, so that the node can serve before it
 // reaches a peer.
-func newMachine(dir string, log zerolog.Logger) (*fsm, error) {
+func newFSM(dir string, log zerolog.Logger) (*fsm, error) {
 	m := &fsm{store: state.New(), log: log, changed: make(chan struct{})}
-	c, position, err := openCopy(dir, m.store, log)
+	c, position, err := openLocalState(dir, m.store, log)
 	if err != nil {
 		return nil, err
 	}
@@ -110,7 +110,7 @@ func (m *fsm) Snapshot() (raftgroup.Snapshot, error) {
 	if err := m.Halted(); err != nil {
 		return nil, fmt.Errorf("capture state: %w", err)
 	}
-	return captured{m.View()}, nil
+	return viewSnapshot{m.View()}, nil
 }
 
 // Restore implements raftgroup.FSM. It ignores a snapshot that is older than the state.
@@ -172,10 +172,10 @@ func (m *fsm) Close() error {
 
 // viewSnapshot adapts a view to raftgroup.Snapshot. Views are immutable, so there is
 // nothing to copy or release.
-type captured struct{ view *state.View }
+type viewSnapshot struct{ view *state.View }
 
-var _ raftgroup.Snapshot = captured{}
+var _ raftgroup.Snapshot = viewSnapshot{}
 
-func (c captured) Write(w io.Writer) error { return c.view.Snapshot(w) }
+func (c viewSnapshot) Write(w io.Writer) error { return c.view.Snapshot(w) }
 
-func (c captured) Release() {}
+func (c viewSnapshot) Release() {}

@@ -231,16 +231,16 @@ func TestCustodyIsHandedOverAndWiped(t *testing.T) {
 	if _, ok := standby.CAKeys(); ok {
 		t.Fatal("standby has custody before it was handed over")
 	}
-	custody, _ := voter.CAKeys()
-	der, sent, err := MarshalCustody(custody)
+	keys, _ := voter.CAKeys()
+	der, sent, err := MarshalCAKeys(keys)
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := ParseCustody(der, sent)
+	got, err := ParseCAKeys(der, sent)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := standby.TakeCustody(got); err != nil {
+	if err := standby.StoreCAKeys(got); err != nil {
 		t.Fatal(err)
 	}
 	reopened, err := OpenCredentials(dir)
@@ -251,7 +251,7 @@ func TestCustodyIsHandedOverAndWiped(t *testing.T) {
 		t.Fatal("keys are not on the new voter's disk")
 	}
 	for range 2 { // Wiping is idempotent.
-		if err := standby.DropCustody(); err != nil {
+		if err := standby.WipeCAKeys(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -273,10 +273,10 @@ func TestCustodyOfAnotherClusterIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	other := newAuthority(t, "c")
-	if err := c.TakeCustody(CAKeys{AuthorityKey: other.key, KEK: NewSymmetricKey()}); !errors.Is(err, ErrWrongCA) {
+	if err := c.StoreCAKeys(CAKeys{AuthorityKey: other.key, KEK: NewSymmetricKey()}); !errors.Is(err, ErrWrongCA) {
 		t.Errorf("error is %v, want ErrWrongCA", err)
 	}
-	if err := c.TakeCustody(CAKeys{AuthorityKey: a.key}); !errors.Is(err, ErrBadRequest) {
+	if err := c.StoreCAKeys(CAKeys{AuthorityKey: a.key}); !errors.Is(err, ErrBadRequest) {
 		t.Errorf("without KEK: error is %v, want ErrBadRequest", err)
 	}
 	if c.Authority().CanSign() {

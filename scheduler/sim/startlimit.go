@@ -17,44 +17,44 @@ const (
 // startLimiter limits concurrent starts on a node with the same code as package
 // executor. The limit follows CPU pressure, and functions with the fewest recent starts
 // go first.
-type turns struct {
+type startLimiter struct {
 	limit   startlimit.Limit
 	shares  fairshare.Shares[int32]
 	holding []*instance // in admission order
 	waiting []*instance
 	wanted  bool // a start waited since the last measurement
 
-	measured int64
-	crowded  float64 // node.contended at the last measurement
+	measured  int64
+	contended float64 // node.contended at the last measurement
 }
 
 // clock converts simulated time to a time.Time.
 func clock(now int64) time.Time { return time.Unix(0, now) }
 
 // observe catches up on the measurements that are due.
-func (t *turns) observe(n *node, now int64) {
+func (t *startLimiter) observe(n *node, now int64) {
 	due := (now - t.measured) / measureEvery
 	if due == 0 {
 		return
 	}
 	n.advance(now)
-	pressure := (n.crowded - t.crowded) / float64(now-t.measured)
+	pressure := (n.contended - t.contended) / float64(now-t.measured)
 	for range min(due, 32) {
 		t.limit.Observe(pressure, t.wanted, clock(now))
 	}
-	t.measured, t.crowded, t.wanted = now, n.crowded, len(t.waiting) > 0
+	t.measured, t.contended, t.wanted = now, n.contended, len(t.waiting) > 0
 	t.shares.Forget(clock(now))
 }
 
 // queue adds an instance to the start queue.
 func (s *Sim) queue(n *node, in *instance) {
-	n.turns.waiting = append(n.turns.waiting, in)
+	n.starts.waiting = append(n.starts.waiting, in)
 	s.serve(n)
 }
 
 // serve admits queued starts while slots are free.
 func (s *Sim) serve(n *node) {
-	t := &n.turns
+	t := &n.starts
 	t.observe(n, s.now)
 	for len(t.waiting) > 0 && len(t.holding) < t.limit.Now(clock(s.now)) {
 		at := 0
@@ -100,7 +100,7 @@ func (s *Sim) confirm(in *instance) bool {
 // leave releases the slot of a ready instance. It also releases slots held longer than
 // startBurst, because those starts are probably not waiting for a CPU.
 func (s *Sim) leave(n *node, ready *instance) {
-	t := &n.turns
+	t := &n.starts
 	kept := t.holding[:0]
 	for _, in := range t.holding {
 		if in != ready && s.now-in.began < startBurst {

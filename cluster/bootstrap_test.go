@@ -20,7 +20,7 @@ func TestNodesStartedAtOnceAreOneCluster(t *testing.T) {
 	t.Parallel()
 	for range testenv.Size(1, 100) {
 		fleet := clustertest.New(t)
-		first := fleet.Found()
+		first := fleet.Bootstrap()
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		token, err := first.Cluster().CreateJoinToken(ctx, time.Hour, 0)
 		if err != nil {
@@ -59,8 +59,8 @@ func TestNodesStartedAtOnceAreOneCluster(t *testing.T) {
 func TestNothingButInitFoundsACluster(t *testing.T) {
 	t.Parallel()
 	fleet, foreign := clustertest.New(t), clustertest.New(t)
-	first := fleet.Found()
-	other := foreign.Found()
+	first := fleet.Bootstrap()
+	other := foreign.Bootstrap()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	token, err := first.Cluster().CreateJoinToken(ctx, time.Hour, 0)
@@ -69,7 +69,7 @@ func TestNothingButInitFoundsACluster(t *testing.T) {
 	}
 
 	empty := fleet.Empty()
-	if _, err := cluster.Open(empty.Config()); !errors.Is(err, cluster.ErrNotFounded) {
+	if _, err := cluster.Open(empty.Config()); !errors.Is(err, cluster.ErrNotInitialized) {
 		t.Errorf("open of an empty directory: %v, want ErrNotFounded", err)
 	}
 	other.Kill()
@@ -90,7 +90,7 @@ func TestNothingButInitFoundsACluster(t *testing.T) {
 func TestTokenOfAnotherClusterReachesNobody(t *testing.T) {
 	t.Parallel()
 	ours, theirs := clustertest.New(t), clustertest.New(t)
-	a, b := ours.Found(), theirs.Found()
+	a, b := ours.Bootstrap(), theirs.Bootstrap()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	token, err := a.Cluster().CreateJoinToken(ctx, time.Hour, 0)
@@ -115,7 +115,7 @@ func TestTokenOfAnotherClusterReachesNobody(t *testing.T) {
 func TestJoinTokensAreBounded(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.New(t)
-	first := fleet.Found()
+	first := fleet.Bootstrap()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	once, err := first.Cluster().CreateJoinToken(ctx, time.Hour, 1)
@@ -136,7 +136,7 @@ func TestJoinTokensAreBounded(t *testing.T) {
 		if err := cluster.Join(ctx, n.Config(), token); !errors.Is(err, cluster.ErrBadCredential) {
 			t.Errorf("%s token: %v, want ErrBadCredential", name, err)
 		}
-		if _, err := cluster.Open(n.Config()); !errors.Is(err, cluster.ErrNotFounded) {
+		if _, err := cluster.Open(n.Config()); !errors.Is(err, cluster.ErrNotInitialized) {
 			t.Errorf("%s token left a node behind: %v", name, err)
 		}
 	}
@@ -148,7 +148,7 @@ func TestJoinTokensAreBounded(t *testing.T) {
 func TestDataDirectoryHasOneOwner(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.New(t)
-	n := fleet.Found()
+	n := fleet.Bootstrap()
 	if _, err := cluster.Open(n.Config()); !errors.Is(err, cluster.ErrLocked) {
 		t.Errorf("second open: %v, want ErrLocked", err)
 	}

@@ -19,7 +19,7 @@ import (
 // the same nodes.
 //
 // Deploys call Split, so its behavior is part of the replicated state machine.
-func Split(v *Version, nodes []NodeID, prev []NodeShare, least int) []NodeShare {
+func Split(v *Version, nodes []NodeID, prev []NodeShare, provisioned int) []NodeShare {
 	if len(nodes) == 0 {
 		return nil
 	}
@@ -39,14 +39,14 @@ func Split(v *Version, nodes []NodeID, prev []NodeShare, least int) []NodeShare 
 		func(p NodeShare) (int, int) { return 1, before[p.Node].Max })
 	if limit > 0 {
 		places = slices.DeleteFunc(places, func(p NodeShare) bool { return p.Max == 0 })
-		least = min(least, limit)
+		provisioned = min(provisioned, limit)
 	}
 	// Give extra provisioned instances to the nodes with the larger max, which have
 	// room for them.
-	spread(places, least, func(p *NodeShare) *int { return &p.Provisioned },
+	spread(places, provisioned, func(p *NodeShare) *int { return &p.Provisioned },
 		func(p NodeShare) (int, int) { return p.Max, before[p.Node].Provisioned })
 	if limit > 0 {
-		cutQueue(places, int(v.Config.GetMaxQueued()), limit)
+		splitQueue(places, int(v.Config.GetMaxQueued()), limit)
 	} else {
 		places = slices.DeleteFunc(places, func(p NodeShare) bool { return p.Provisioned == 0 })
 		for i := range places {
@@ -110,7 +110,7 @@ func spread(places []NodeShare, total int, field func(*NodeShare) *int, rank fun
 
 // splitQueue divides the queue in proportion to max, using the largest remainder
 // method.
-func cutQueue(places []NodeShare, queue, limit int) {
+func splitQueue(places []NodeShare, queue, limit int) {
 	left := queue
 	remainder := make([]int, len(places))
 	first := make([]int, len(places))

@@ -113,7 +113,7 @@ func TestErrorsKeepTheirMeaningBetweenNodes(t *testing.T) {
 	if !ok || got.Leader != "n7" {
 		t.Errorf("hint at the leader is lost: %v", got)
 	}
-	if retry, sent := proposalFailed(fromStatus(toStatus(fmt.Errorf("ask: %w", ErrClosed)))); !retry || sent {
+	if retry, sent := classifyProposeError(fromStatus(toStatus(fmt.Errorf("ask: %w", ErrClosed)))); !retry || sent {
 		t.Errorf("another node closes: retry %v, perhaps sent %v; want a retry of what was not sent", retry, sent)
 	}
 	if code := status.Code(toStatus(errors.New("disk on fire"))); code != codes.Internal {
@@ -145,7 +145,7 @@ func TestOutcomeOfAFailedProposal(t *testing.T) {
 		{"other release", status.Error(codes.Unimplemented, "x"), false, false},
 	}
 	for _, tt := range tests {
-		if retry, sent := proposalFailed(tt.err); retry != tt.retry || sent != tt.sent {
+		if retry, sent := classifyProposeError(tt.err); retry != tt.retry || sent != tt.sent {
 			t.Errorf("%s: retry %v, sent %v; want %v, %v", tt.name, retry, sent, tt.retry, tt.sent)
 		}
 	}
@@ -204,7 +204,7 @@ func TestDataDirKeepsWhoTheNodeIs(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer d.Close()
-	if _, err := d.identity(); !errors.Is(err, ErrNotFounded) {
+	if _, err := d.identity(); !errors.Is(err, ErrNotInitialized) {
 		t.Errorf("empty directory: %v, want ErrNotFounded", err)
 	}
 	want := identity{Format: dirFormat, ID: "n", Cluster: "c", Created: time.Unix(1, 0).UTC()}
@@ -234,7 +234,7 @@ func TestDataDirKeepsWhoTheNodeIs(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := d.identity(); err == nil || errors.Is(err, ErrNotFounded) {
+	if _, err := d.identity(); err == nil || errors.Is(err, ErrNotInitialized) {
 		t.Errorf("identity of a newer format: %v", err)
 	}
 	if _, err := d.nextBoot(); err == nil {

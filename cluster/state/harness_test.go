@@ -28,8 +28,8 @@ type lab struct {
 func newLab(t testing.TB) *lab {
 	t.Helper()
 	l := &lab{t: t, store: New(), now: epoch}
-	l.ok(&clusterpb.Command{Op: &clusterpb.Command_FoundCluster{
-		FoundCluster: &clusterpb.FoundCluster{ClusterId: "cluster-1", FeatureLevel: 1},
+	l.ok(&clusterpb.Command{Op: &clusterpb.Command_BootstrapCluster{
+		BootstrapCluster: &clusterpb.BootstrapCluster{ClusterId: "cluster-1", FeatureLevel: 1},
 	}})
 	return l
 }
@@ -73,7 +73,7 @@ func (l *lab) no(cmd *clusterpb.Command, code clusterpb.RefusalCode, words strin
 	a, b := *before, *after
 	if a.members != b.members || a.functions != b.functions || a.assignments != b.assignments || a.tokens != b.tokens ||
 		a.reservations != b.reservations || a.apps != b.apps || a.usage != b.usage || a.retired != b.retired ||
-		a.sources != b.sources || a.triggers != b.triggers || a.bound != b.bound || a.eventsFounder != b.eventsFounder || a.level != b.level {
+		a.sources != b.sources || a.triggers != b.triggers || a.bound != b.bound || a.eventsBootstrapNode != b.eventsBootstrapNode || a.level != b.level {
 		l.t.Fatalf("a refused command changed the state: %v", cmd)
 	}
 }
@@ -186,8 +186,8 @@ func deleteSource(kind SourceKind, name string, withTriggers bool) *clusterpb.Co
 	}}}
 }
 
-func foundEvents(node string) *clusterpb.Command {
-	return &clusterpb.Command{Op: &clusterpb.Command_FoundEvents{FoundEvents: &clusterpb.FoundEvents{Node: node}}}
+func bootstrapEvents(node string) *clusterpb.Command {
+	return &clusterpb.Command{Op: &clusterpb.Command_BootstrapEvents{BootstrapEvents: &clusterpb.BootstrapEvents{Node: node}}}
 }
 
 // putTrigger binds a function to a source, unless the changes say otherwise.
