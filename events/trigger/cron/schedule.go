@@ -16,8 +16,8 @@
 //
 // Across daylight saving changes, an expression with specific hours runs once per local
 // time. Skipped times produce a single run at the end of the gap, and a repeated time
-// runs on its first occurrence. An expression that matches every hour, such as */10 * *
-// * *, follows elapsed time and neither loses nor gains runs.
+// runs on its first occurrence. An expression that matches every hour, such as
+// */10 * * * *, follows elapsed time and neither loses nor gains runs.
 package cron
 
 import (

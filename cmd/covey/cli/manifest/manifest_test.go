@@ -226,7 +226,7 @@ sources:
 `))
 	want := `covey.yaml:2: trigger a: queue and topic: a trigger has only one event source
 covey.yaml:5: trigger b: unknown key "batches", did you mean "batch"?
-covey.yaml:6: trigger c: schedule "rate(5 minuets)": rate wants a number and a unit, such as 30 seconds, 5 minutes, 1 hour or 7 days
+covey.yaml:6: trigger c: schedule "rate(5 minuets)": rate requires a number and a unit, such as 30 seconds, 5 minutes, 1 hour or 7 days
 covey.yaml:7: trigger d must be a mapping of keys to values
 covey.yaml:8: trigger e f: name "e f": want 1 to 63 letters, digits, '-', '_' or '.', with a letter or digit at both ends
 covey.yaml:10: source queue/orders: ordered: must be true or false

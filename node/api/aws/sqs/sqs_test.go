@@ -160,7 +160,7 @@ func TestMessageThatCannotBeGivenDoesNotHoldTheOthersBack(t *testing.T) {
 		reason string
 	}{
 		{"too large", 1<<20 + 1, eventspb.State_STATE_DEAD, "it has 1048577 bytes, and receivers by SQS's API get 1048576 at most"},
-		{"unreadable", 1 << 20, eventspb.State_STATE_DELAYED, "read message: open the event's content: no node has it"},
+		{"unreadable", 1 << 20, eventspb.State_STATE_DELAYED, "read message: open event payload: no node has it"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
