@@ -13,9 +13,9 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// TestAddressChangeOfAllNodesHealsThroughPeersFile restarts both nodes elsewhere, also
-// after their certificates have ended. Only peers.json of one of them says where the
-// other is now, as it does when gossip brought news that could not be committed.
+// Both nodes restart at new addresses, with or without expired certificates. Only one
+// node's peers.json has the other's address, as happens when gossip saw a change that
+// could not be committed.
 func TestAddressChangeOfAllNodesHealsThroughPeersFile(t *testing.T) {
 	t.Parallel()
 	for name, later := range map[string]time.Duration{"soon": 0, "after the certificates": 60 * 24 * time.Hour} {
@@ -51,8 +51,7 @@ func TestAddressChangeOfAllNodesHealsThroughPeersFile(t *testing.T) {
 	}
 }
 
-// TestAddressChangeOfAbsentNodeSurvivesRestart starts a node while the other is away: what
-// was written down about that one is still there at the next start.
+// A node that starts while its peer is down must keep the peer's saved address.
 func TestAddressChangeOfAbsentNodeSurvivesRestart(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 2, clustertest.NewPorts())
@@ -64,7 +63,7 @@ func TestAddressChangeOfAbsentNodeSurvivesRestart(t *testing.T) {
 	want := readDown(t, a)
 	a.Start()
 	a.AwaitReady()
-	if err := clustertest.PutLimits(t.Context(), a, "app", 7); err != nil { // so that it looks at its peers
+	if err := clustertest.PutLimits(t.Context(), a, "app", 7); err != nil { // trigger a peer update
 		t.Fatal(err)
 	}
 	a.Stop()
@@ -73,7 +72,8 @@ func TestAddressChangeOfAbsentNodeSurvivesRestart(t *testing.T) {
 	}
 }
 
-// writeDown puts the addresses of a peer, its own unless given, into a node's peers.json.
+// savePeer writes a peer's addresses to a node's peers.json. They default to the peer's
+// current ones.
 func writeDown(t *testing.T, n *clustertest.Node, peer *cluster.Cluster, addresses ...string) {
 	t.Helper()
 	if len(addresses) == 0 {
@@ -88,7 +88,7 @@ func writeDown(t *testing.T, n *clustertest.Node, peer *cluster.Cluster, address
 	}
 }
 
-// readDown is what a node has written down of its peers, in one form.
+// savedPeers returns a node's peers.json in normalized form.
 func readDown(t *testing.T, n *clustertest.Node) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(n.Dir(), "peers.json"))

@@ -60,7 +60,7 @@ func TestBackupBecomesANewCluster(t *testing.T) {
 	if got := n.Cluster().View().MemberCount(); got != 1 {
 		t.Errorf("restored cluster has %d members, want 1", got)
 	}
-	// It grows and outlives a restart, like any other.
+	// The restored cluster can grow and survives a restart.
 	fresh.Join()
 	n.Kill()
 	n.Start()
@@ -71,9 +71,8 @@ func TestBackupBecomesANewCluster(t *testing.T) {
 	}
 }
 
-// TestRecoverFromLostQuorum: two of three disks are gone for good. The survivor
-// goes on alone, the lost ones are burned, an observer that followed them takes
-// the survivor's state.
+// Two of three disks are lost. The survivor continues alone, the lost IDs are retired,
+// and an observer adopts the survivor's state.
 func TestRecoverFromLostQuorum(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 3)
@@ -121,7 +120,7 @@ func TestRecoverFromLostQuorum(t *testing.T) {
 	if clustertest.LimitOf(view, "kept") != 4 {
 		t.Error("recovery lost the state")
 	}
-	testenv.Eventually(t, "burn the lost nodes", func() error {
+	testenv.Eventually(t, "retire the lost nodes", func() error {
 		for n := range lost {
 			if !survivor.Cluster().View().Removed(n) {
 				return fmt.Errorf("node %s is not removed", n)
@@ -129,17 +128,17 @@ func TestRecoverFromLostQuorum(t *testing.T) {
 		}
 		return nil
 	})
-	// One of them turns out to live. It must not bring the old cluster back.
+	// A lost node returns. It must not revive the old cluster.
 	back := fleet.Nodes()[0]
 	back.Start()
 	testenv.Eventually(t, "be alone", func() error {
 		if leader := back.Cluster().Leader(); leader != "" {
-			return fmt.Errorf("burned node names leader %s", leader)
+			return fmt.Errorf("retired node reports leader %s", leader)
 		}
 		return nil
 	})
 	if _, err := survivor.Cluster().Dial(ctx, back.Cluster().ID(), "covey-rpc"); !errors.Is(err, cluster.ErrRemoved) {
-		t.Errorf("survivor talks to a burned node: %v", err)
+		t.Errorf("survivor connected to a retired node: %v", err)
 	}
 	back.Kill()
 	fleet.Join()
@@ -157,7 +156,7 @@ func TestLeaveHandsTheVoteOver(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := leaving.Err(); !errors.Is(err, cluster.ErrRemoved) {
-		t.Errorf("node that left ended with %v, want ErrRemoved", err)
+		t.Errorf("node that left returned %v, want ErrRemoved", err)
 	}
 	leaving.Kill()
 	fleet.AwaitSettled()

@@ -15,7 +15,7 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// TestNodesStartedAtOnceAreOneCluster: one founds, four join at the same time.
+// One node bootstraps and four join concurrently.
 func TestNodesStartedAtOnceAreOneCluster(t *testing.T) {
 	t.Parallel()
 	for range testenv.Size(1, 100) {
@@ -54,8 +54,7 @@ func TestNodesStartedAtOnceAreOneCluster(t *testing.T) {
 	}
 }
 
-// TestNothingButInitFoundsACluster: no way leads from an empty or a foreign
-// directory to a second cluster.
+// Neither an empty nor a foreign data directory may lead to a second cluster.
 func TestNothingButInitFoundsACluster(t *testing.T) {
 	t.Parallel()
 	fleet, foreign := clustertest.New(t), clustertest.New(t)
@@ -70,7 +69,7 @@ func TestNothingButInitFoundsACluster(t *testing.T) {
 
 	empty := fleet.Empty()
 	if _, err := cluster.Open(empty.Config()); !errors.Is(err, cluster.ErrNotInitialized) {
-		t.Errorf("open of an empty directory: %v, want ErrNotFounded", err)
+		t.Errorf("open of an empty directory: %v, want ErrNotInitialized", err)
 	}
 	other.Kill()
 	if err := cluster.Join(ctx, other.Config(), token); !errors.Is(err, cluster.ErrForeign) {
@@ -85,8 +84,8 @@ func TestNothingButInitFoundsACluster(t *testing.T) {
 	}
 }
 
-// TestTokenOfAnotherClusterReachesNobody: a token whose address now belongs to
-// another cluster is noticed before the secret is sent.
+// If a token's address now belongs to another cluster, the join fails before the secret
+// is sent.
 func TestTokenOfAnotherClusterReachesNobody(t *testing.T) {
 	t.Parallel()
 	ours, theirs := clustertest.New(t), clustertest.New(t)
@@ -102,7 +101,7 @@ func TestTokenOfAnotherClusterReachesNobody(t *testing.T) {
 	if err := cluster.Join(ctx, joiner.Config(), wrong); !errors.Is(err, cluster.ErrForeign) {
 		t.Fatalf("join at another cluster's address: %v, want ErrForeign", err)
 	}
-	// With a good address beside it, the same token works.
+	// The token works once it also has a valid address.
 	both := strings.Replace(token, "@", "@"+b.Cluster().PeerAddress()+",", 1)
 	if err := cluster.Join(ctx, joiner.Config(), both); err != nil {
 		t.Fatalf("join with one good address: %v", err)
@@ -163,8 +162,8 @@ func TestDataDirectoryHasOneOwner(t *testing.T) {
 	}
 }
 
-// TestWipedNodeIsANewNode: the same machine with an empty disk gets a new id,
-// and the old one stays burned once it is removed, even with its old disk.
+// A wiped machine gets a new ID. Once removed, its old ID stays retired even if the old
+// disk returns.
 func TestWipedNodeIsANewNode(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 3)
@@ -197,7 +196,7 @@ func TestWipedNodeIsANewNode(t *testing.T) {
 	fleet.AwaitSettled()
 	victim.Kill()
 
-	// The old disk comes back, say from a backup of the machine.
+	// Restore the old disk, as if from a machine backup.
 	if err := os.RemoveAll(victim.Dir()); err != nil {
 		t.Fatal(err)
 	}

@@ -15,15 +15,14 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// holdsKeys reports whether the voters' keys lie in a node's directory.
+// holdsKeys reports whether a node's directory contains the CA keys.
 func holdsKeys(n *clustertest.Node) bool {
 	_, ca := os.Stat(filepath.Join(n.Dir(), "keys", "ca.key"))
 	_, kek := os.Stat(filepath.Join(n.Dir(), "keys", "kek"))
 	return ca == nil && kek == nil
 }
 
-// TestKeysFollowTheVote: voters have the keys, nobody else has, and a voter that
-// gives its vote away loses them.
+// Only voters have the CA keys, and a demoted voter deletes them.
 func TestKeysFollowTheVote(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 4)
@@ -62,7 +61,7 @@ func TestKeysFollowTheVote(t *testing.T) {
 		t.Error("demoted node still holds the key-encryption key in memory")
 	}
 
-	// Any voter signs: the founder's keys are not needed any more.
+	// Any voter can sign, so the first node is no longer needed.
 	chosen := fleet.Nodes()[0]
 	if err := leader.Cluster().SetDraining(ctx, voter.Cluster().ID(), false); err != nil {
 		t.Fatal(err)
@@ -75,14 +74,13 @@ func TestKeysFollowTheVote(t *testing.T) {
 	fleet.Leader()
 	joiner := fleet.Empty()
 	if err := cluster.Join(ctx, joiner.Config(), token); err != nil {
-		t.Fatalf("join without the founder: %v", err)
+		t.Fatalf("join without the first node: %v", err)
 	}
 	joiner.Start()
 	joiner.AwaitReady()
 }
 
-// TestCertificatesRenewThemselves: after two thirds of their life, everywhere, and
-// without a restart.
+// Every node renews after two thirds of the certificate's lifetime, without a restart.
 func TestCertificatesRenewThemselves(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 2, clustertest.Tune(func(c *cluster.Config) { c.Timings.Renew = 50 * time.Millisecond }))
@@ -108,8 +106,7 @@ func TestCertificatesRenewThemselves(t *testing.T) {
 	}
 }
 
-// TestClusterReturnsAfterTwoMonthsOff: all certificates have ended. Voters renew
-// by themselves, the others from them.
+// All certificates have expired. Voters renew their own, then those of the other nodes.
 func TestClusterReturnsAfterTwoMonthsOff(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 2,

@@ -25,7 +25,7 @@ const (
 	identityFile  = "node.json"
 	bootFile      = "boot"
 	peersFile     = "peers.json"
-	bootstrapFile = "founding"
+	bootstrapFile = "bootstrap"
 	epochFile     = "epoch"
 	keysDir       = "keys"
 	raftDir       = "raft/control"

@@ -8,7 +8,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// JoinAs asks to join under any id and key, as a machine that lies would.
+// JoinAs tries to join with an arbitrary ID and key, like an impostor.
 func JoinAs(ctx context.Context, cfg Config, text string, id state.NodeID) error {
 	token, err := pki.ParseJoinToken(text)
 	if err != nil {
@@ -27,7 +27,7 @@ func JoinAs(ctx context.Context, cfg Config, text string, id state.NodeID) error
 	return err
 }
 
-// PushKeys sends worthless keys to another node.
+// PushKeys sends invalid CA keys to another node.
 func (c *Cluster) PushKeys(ctx context.Context, to state.NodeID) error {
 	conn, err := c.conns.get(to)
 	if err != nil {
@@ -37,10 +37,10 @@ func (c *Cluster) PushKeys(ctx context.Context, to state.NodeID) error {
 	return fromStatus(err)
 }
 
-// TransferLeadership hands the leadership to any other voter.
+// TransferLeadership transfers leadership to any other voter.
 func (c *Cluster) TransferLeadership(ctx context.Context) error {
 	return c.group.TransferLeadership(ctx, "")
 }
 
-// Epoch returns the history of the log that the node's state belongs to.
+// Epoch returns the epoch of the node's state.
 func (c *Cluster) Epoch() string { return *c.epoch.Load() }

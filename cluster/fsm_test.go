@@ -27,7 +27,7 @@ func snapshotOf(t *testing.T, m *fsm) *bytes.Buffer {
 	return &b
 }
 
-// TestMachineTakesEachCommandOnce: from Raft and from the feed, in any overlap.
+// Commands from Raft and from the feed may overlap in any way.
 func TestMachineTakesEachCommandOnce(t *testing.T) {
 	t.Parallel()
 	m := testMachine(t, t.TempDir())
@@ -70,7 +70,7 @@ func TestMachineRestoresForwardAndReplacesAnyway(t *testing.T) {
 		t.Fatalf("restored to position %d, limit %d", position, limitOf(m, "app"))
 	}
 	apply(t, m, 20, limitsCommand(t, "app", 8))
-	// Another history of the log: back to what the snapshot says.
+	// A snapshot from another epoch may move the state backward.
 	if err := m.replace(4, bytes.NewReader(snapshot)); err != nil {
 		t.Fatal(err)
 	}
@@ -89,8 +89,7 @@ func TestMachineRestoresForwardAndReplacesAnyway(t *testing.T) {
 	}
 }
 
-// TestUnknownCommandHaltsAndServes: a command of a newer release stops the
-// applying, on this node for good, and never the reads.
+// A command from a newer release halts the state machine but not reads.
 func TestUnknownCommandHaltsAndServes(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -122,8 +121,8 @@ func TestUnknownCommandHaltsAndServes(t *testing.T) {
 	}
 }
 
-// TestSnapshotOfANewerReleaseHaltsAndServes: the same by way of a snapshot. An
-// error would make Raft end the process.
+// A snapshot from a newer release does the same. Returning an error would make Raft
+// exit the process.
 func TestSnapshotOfANewerReleaseHaltsAndServes(t *testing.T) {
 	t.Parallel()
 	m := testMachine(t, t.TempDir())

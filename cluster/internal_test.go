@@ -36,15 +36,14 @@ func delimited(t *testing.T, m proto.Message) *bytes.Buffer {
 	return &b
 }
 
-// TestReadsShareTheNextRoundOnly: a read never gets the answer to a question that
-// was asked before it came.
+// A read must never use the result of a round that started before it.
 func TestReadsShareTheNextRoundOnly(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var asked atomic.Int64
 		b := newReadBatch(func(context.Context) (state.Index, error) {
 			n := asked.Add(1)
-			time.Sleep(10 * time.Millisecond) // Virtual: a round to the majority.
+			time.Sleep(10 * time.Millisecond) // Simulates a round trip to the majority.
 			return state.Index(n), nil
 		})
 		var wg sync.WaitGroup
@@ -57,7 +56,7 @@ func TestReadsShareTheNextRoundOnly(t *testing.T) {
 		}
 		read(1)
 		synctest.Wait()
-		for range 100 { // They come during round 1, so they need round 2.
+		for range 100 { // These arrive during round 1, so they need round 2.
 			read(2)
 		}
 		wg.Wait()
@@ -104,7 +103,7 @@ func TestErrorsKeepTheirMeaningBetweenNodes(t *testing.T) {
 		if !errors.Is(got, k.Err) || got.Error() != sent.Error() {
 			t.Errorf("%v arrives as %v", sent, got)
 		}
-		// A node in between passes it on unchanged.
+		// A forwarding node passes it on unchanged.
 		if again := fromStatus(toStatus(got)); !errors.Is(again, k.Err) {
 			t.Errorf("%v arrives at the second node as %v", sent, again)
 		}
@@ -114,7 +113,7 @@ func TestErrorsKeepTheirMeaningBetweenNodes(t *testing.T) {
 		t.Errorf("hint at the leader is lost: %v", got)
 	}
 	if retry, sent := classifyProposeError(fromStatus(toStatus(fmt.Errorf("ask: %w", ErrClosed)))); !retry || sent {
-		t.Errorf("another node closes: retry %v, perhaps sent %v; want a retry of what was not sent", retry, sent)
+		t.Errorf("peer closed: retry = %v, sent = %v; want true, false", retry, sent)
 	}
 	if code := status.Code(toStatus(errors.New("disk on fire"))); code != codes.Internal {
 		t.Errorf("unknown error has code %v", code)
@@ -205,7 +204,7 @@ func TestDataDirKeepsWhoTheNodeIs(t *testing.T) {
 	}
 	defer d.Close()
 	if _, err := d.identity(); !errors.Is(err, ErrNotInitialized) {
-		t.Errorf("empty directory: %v, want ErrNotFounded", err)
+		t.Errorf("empty directory: %v, want ErrNotInitialized", err)
 	}
 	want := identity{Format: dirFormat, ID: "n", Cluster: "c", Created: time.Unix(1, 0).UTC()}
 	if err := d.setIdentity(want); err != nil {
@@ -268,7 +267,7 @@ func TestPendingCommandsRoundTrip(t *testing.T) {
 		}
 	}
 	if d.bootstrapping() {
-		t.Error("still founding")
+		t.Error("still bootstrapping")
 	}
 }
 

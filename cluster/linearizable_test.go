@@ -17,7 +17,7 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// registerOp is one operation on the register that the histories are about.
+// registerOp is a read or write of the register.
 type registerOp struct {
 	write bool
 	value uint32
@@ -37,8 +37,8 @@ func register() porcupine.Model {
 	}
 }
 
-// never is when a write of unknown outcome returned: it may take effect at any
-// time.
+// never is the return time of a write with an unknown outcome, which may take effect at
+// any later time.
 const never = int64(1 << 62)
 
 // history collects operations by many clients.
@@ -60,7 +60,7 @@ func (h *history) add(client int, op registerOp, call time.Time, out uint32, ret
 	})
 }
 
-// size returns how many reads and writes were answered so far.
+// size returns the number of completed reads and writes.
 func (h *history) size() (reads, writes int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -75,8 +75,8 @@ func (h *history) size() (reads, writes int) {
 	return reads, writes
 }
 
-// grow waits until enough was read and written since the call to show something;
-// how long that takes is the machine's affair.
+// grow waits until enough new reads and writes have completed to make the test
+// meaningful.
 func (h *history) grow(t *testing.T, when string) {
 	t.Helper()
 	const enough = 5
@@ -90,9 +90,8 @@ func (h *history) grow(t *testing.T, when string) {
 	})
 }
 
-// TestReadsAreLinearizable: clients write and read through all nodes while
-// leaders are cut off; no consistent read is ever older than what was acknowledged
-// before it.
+// Clients read and write through all nodes while leaders are partitioned. A consistent
+// read must never miss an acknowledged write.
 func TestReadsAreLinearizable(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 3)
@@ -118,7 +117,7 @@ func TestReadsAreLinearizable(t *testing.T) {
 		h.grow(t, "before the cut")
 		leader := fleet.Leader()
 		fleet.Isolate(leader)
-		// Past its lease, so that what is answered then is answered by another leader.
+		// Wait out the lease, so that a new leader serves the following requests.
 		<-time.After(3 * cluster.FastTimings().Raft.Lease)
 		h.grow(t, "behind the cut")
 		fleet.Heal(leader)
@@ -129,7 +128,7 @@ func TestReadsAreLinearizable(t *testing.T) {
 	h.check(t)
 }
 
-// check looks for an order of all operations that explains what the reads saw.
+// check verifies that the history is linearizable.
 func (h *history) check(t *testing.T) {
 	t.Helper()
 	seen := map[uint32]bool{}
@@ -146,7 +145,7 @@ func (h *history) check(t *testing.T) {
 		case !in.write:
 			reads++
 		case op.Return == never && !seen[in.value]:
-			// Nobody saw it, so it may as well have come last, and the search is shorter.
+			// No read saw this write. Treating it as last shortens the search.
 			continue
 		default:
 			writes++

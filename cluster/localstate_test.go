@@ -16,7 +16,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// encoded returns a command as the log holds it.
+// encoded returns a command's log encoding.
 func encoded(t testing.TB, command *clusterpb.Command) []byte {
 	t.Helper()
 	if command.Level == 0 {
@@ -41,7 +41,7 @@ func limitsCommand(t testing.TB, app string, n uint32) []byte {
 	}})
 }
 
-// testMachine opens a machine in a directory; it closes with the test.
+// testFSM opens an fsm in a directory and closes it when the test ends.
 func testMachine(t *testing.T, dir string) *fsm {
 	t.Helper()
 	m, err := newFSM(dir, zerolog.Nop())
@@ -80,7 +80,7 @@ func TestCopySurvivesTheEndOfTheProcess(t *testing.T) {
 	for i := range uint32(50) {
 		apply(t, m, raftgroup.Index(10+2*i), limitsCommand(t, "app", i))
 	}
-	// No Close: the process was killed.
+	// Skip Close to simulate a crash.
 	again := testMachine(t, dir)
 	if got, want := again.View().Hash(), m.View().Hash(); got != want {
 		t.Errorf("state differs after the kill")
@@ -91,8 +91,7 @@ func TestCopySurvivesTheEndOfTheProcess(t *testing.T) {
 	}
 }
 
-// TestCopyBecomesASnapshotInTime: the journal does not grow for ever, and what is
-// read back is the same.
+// The journal is compacted into a snapshot that loads as the same state.
 func TestCopyBecomesASnapshotInTime(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -116,8 +115,8 @@ func TestCopyBecomesASnapshotInTime(t *testing.T) {
 	}
 }
 
-// TestDamagedCopyIsAnOlderState: whatever is cut or flipped, the copy loads some
-// earlier state, never a wrong one.
+// After any truncation or bit flip, the copy loads an earlier state and never a wrong
+// one.
 func TestDamagedCopyIsAnOlderState(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -152,7 +151,7 @@ func TestDamagedCopyIsAnOlderState(t *testing.T) {
 		if !hashes[got.View().Hash()] {
 			t.Errorf("%s: loaded a state that never was", name)
 		}
-		// It goes on from there as if nothing had happened.
+		// The node continues normally from there.
 		position, _ := got.Position()
 		if got.View().ClusterID() == "" {
 			apply(t, got, raftgroup.Index(position+1), foundCommand(t))
@@ -179,8 +178,8 @@ func TestDamagedCopyIsAnOlderState(t *testing.T) {
 	}
 }
 
-// TestCopyThatCannotBeWrittenStopsNothing: the state goes on, and the copy comes
-// back as a snapshot once it can.
+// Write failures do not stop the state machine, and a snapshot repairs the copy once
+// writes succeed.
 func TestCopyThatCannotBeWrittenStopsNothing(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -196,7 +195,7 @@ func TestCopyThatCannotBeWrittenStopsNothing(t *testing.T) {
 	m.copy.retry = m.copy.retry.Add(-copyRetry)
 	apply(t, m, 5, limitsCommand(t, "app", 5))
 	if got := limitOf(testMachine(t, dir), "app"); got != 5 {
-		t.Errorf("mended copy reads %d, want 5", got)
+		t.Errorf("repaired copy reads %d, want 5", got)
 	}
 }
 

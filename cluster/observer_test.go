@@ -12,9 +12,8 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// TestObserversFollowAndServe is the life of a node beyond voters and standbys: it
-// agrees with them, writes and reads through the leader, restarts without a
-// quorum, and catches up.
+// An observer converges with the voters, reads and writes through the leader, restarts
+// without a quorum, and catches up.
 func TestObserversFollowAndServe(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 6)
@@ -44,7 +43,7 @@ func TestObserversFollowAndServe(t *testing.T) {
 	}
 	fleet.AwaitSameState()
 
-	// It misses something while it is off, and is told.
+	// It catches up on writes made while it was down.
 	observer.Kill()
 	if err := clustertest.PutLimits(ctx, fleet.Leader(), "x", 2); err != nil {
 		t.Fatal(err)
@@ -53,7 +52,7 @@ func TestObserversFollowAndServe(t *testing.T) {
 	observer.AwaitReady()
 	fleet.AwaitSameState()
 
-	// Everybody else goes; it restarts and still knows.
+	// It keeps its state across a restart while all other nodes are down.
 	for _, n := range fleet.Nodes() {
 		if n != observer {
 			n.Kill()
@@ -72,8 +71,8 @@ func TestObserversFollowAndServe(t *testing.T) {
 	}
 }
 
-// TestLostVoterIsReplaced: a standby takes the vote of a voter that stays away,
-// and the old one comes back as what is needed then, with its id.
+// A standby replaces a voter that stays down. The old voter later returns with the same
+// ID, in any role.
 func TestLostVoterIsReplaced(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 4)

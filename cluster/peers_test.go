@@ -23,7 +23,7 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// told is what a node was told through its callbacks.
+// notifications records a node's callbacks.
 type told struct {
 	mu    sync.Mutex
 	warm  map[string]bool
@@ -81,7 +81,7 @@ func TestPeersAndWarmSetsAreTold(t *testing.T) {
 	})
 }
 
-// whoServer answers with the id of its caller.
+// whoServer responds with the caller's node ID.
 type whoServer interface {
 	Who(context.Context) (string, error)
 }
@@ -116,8 +116,7 @@ func whoDesc() *grpc.ServiceDesc {
 	}
 }
 
-// TestOtherPackagesTalkOverThePeerPort: by gRPC and by connections of their own,
-// and both ends know who the other is.
+// Both gRPC services and raw connections work, and each end can identify the other.
 func TestOtherPackagesTalkOverThePeerPort(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.New(t)
@@ -165,12 +164,12 @@ func TestOtherPackagesTalkOverThePeerPort(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := a.Dial(ctx, "nobody", "covey-test"); !errors.Is(err, cluster.ErrUnknownNode) {
-		t.Errorf("dial of nobody: %v, want ErrUnknownNode", err)
+		t.Errorf("dial of an unknown node: %v, want ErrUnknownNode", err)
 	}
 }
 
-// TestNobodyTakesAMembersPlace: a join token is no licence to be somebody else,
-// and only voters hand over keys.
+// A join token cannot be used to impersonate a member, and only voters may send CA
+// keys.
 func TestNobodyTakesAMembersPlace(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 2)
@@ -193,8 +192,8 @@ func TestNobodyTakesAMembersPlace(t *testing.T) {
 	}
 }
 
-// TestLeadershipFlaps: work for leaders runs on one node at a time, once per
-// leadership, and the cluster takes writes afterwards.
+// Leader work runs once per term on one node at a time, and the cluster accepts writes
+// afterward.
 func TestLeadershipFlaps(t *testing.T) {
 	t.Parallel()
 	var running, most, runs atomic.Int64
@@ -233,7 +232,7 @@ func TestLeadershipFlaps(t *testing.T) {
 	if runs.Load() < int64(testenv.Size(5, 200)) {
 		t.Errorf("leader work ran %d times", runs.Load())
 	}
-	// Two leaderships may overlap for a lease, when the old one cannot know yet.
+	// Two leaders may overlap until the old one's lease expires.
 	if most.Load() > 2 {
 		t.Errorf("leader work ran on %d nodes at a time", most.Load())
 	}
@@ -254,7 +253,7 @@ func TestLifeCycleInAnyOrder(t *testing.T) {
 		}
 		return c
 	}
-	// Closed before it ran, and twice.
+	// Close before Run, and twice.
 	c := open()
 	if err := errors.Join(c.Close(), c.Close()); err != nil {
 		t.Errorf("close before run: %v", err)
@@ -262,19 +261,19 @@ func TestLifeCycleInAnyOrder(t *testing.T) {
 	if err := c.Run(t.Context()); err == nil {
 		t.Error("closed cluster runs")
 	}
-	// Closed at the same time as it runs, by two.
+	// Two concurrent Close calls race with Run.
 	c = open()
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = c.Run(t.Context()) })
 	wg.Go(func() { _ = c.Close() })
 	wg.Go(func() { _ = c.Close() })
 	wg.Wait()
-	// Run with a context that has ended.
+	// Run with a canceled context.
 	c = open()
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := c.Run(ended); err != nil {
-		t.Errorf("run with an ended context: %v", err)
+		t.Errorf("run with a canceled context: %v", err)
 	}
 	if err := c.Run(t.Context()); err == nil {
 		t.Error("cluster runs twice")
@@ -282,7 +281,7 @@ func TestLifeCycleInAnyOrder(t *testing.T) {
 	if err := c.Close(); err != nil {
 		t.Error(err)
 	}
-	// A start that fails half-way leaves nothing behind that the next one misses.
+	// A failed Open must release everything that the next one needs.
 	other := fleet.Bootstrap()
 	cfg := n.Config()
 	cfg.Peer.Bind = other.Cluster().PeerAddress()
@@ -296,8 +295,7 @@ func TestLifeCycleInAnyOrder(t *testing.T) {
 	}
 }
 
-// TestInterruptedJoinGoesOnAsTheSameNode: the answer was lost, the next attempt
-// must not leave a ghost among the members.
+// Retrying after a lost response must not leave an orphaned member.
 func TestInterruptedJoinGoesOnAsTheSameNode(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.New(t)

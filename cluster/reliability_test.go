@@ -13,12 +13,10 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// TestRebootOfAllNodesEndsInOneCluster: every start binds new ports, so each
-// node also comes back on another address.
+// After every node restarts, they must form the same single cluster.
 func TestRebootOfAllNodesEndsInOneCluster(t *testing.T) {
 	t.Parallel()
-	// With fixed ports, as after a power cut: nobody is left who could tell the
-	// others a new address.
+	// Keep the ports, as after a power failure. No node is left to relay new addresses.
 	fleet := clustertest.Start(t, 3)
 	before := fleet.Nodes()[0].Cluster().ClusterID()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
@@ -52,13 +50,13 @@ func TestRebootOfAllNodesEndsInOneCluster(t *testing.T) {
 	}
 }
 
-// TestAddressChangeAfterKill: same id, new ports, no goodbye.
+// A killed node returns with the same ID on new ports.
 func TestAddressChangeAfterKill(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 3, clustertest.NewPorts())
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 	defer cancel()
-	// The leader too: the last round kills it.
+	// The last round kills the leader.
 	victims := []*clustertest.Node{fleet.Nodes()[2], fleet.Leader()}
 	for i, victim := range victims {
 		id, address := victim.Cluster().ID(), victim.Cluster().PeerAddress()
@@ -90,8 +88,8 @@ func TestAddressChangeAfterKill(t *testing.T) {
 	fleet.AwaitSameState()
 }
 
-// TestNoQuorumStillServes: the last of three nodes answers reads, also after a
-// restart, and says of writes that there is no leader.
+// The last of three nodes serves reads, even after a restart, and fails writes with
+// ErrNoLeader.
 func TestNoQuorumStillServes(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 3)
@@ -126,8 +124,8 @@ func TestNoQuorumStillServes(t *testing.T) {
 	check("alone and restarted")
 }
 
-// TestStaleLeaderServesNoConsistentRead: the leader is cut off, another one
-// writes, and the old one must not answer with what it still believes.
+// A partitioned leader must not serve stale reads after a new leader has accepted
+// writes.
 func TestStaleLeaderServesNoConsistentRead(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 3)
@@ -138,8 +136,8 @@ func TestStaleLeaderServesNoConsistentRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	fleet.Isolate(old)
-	// Reads run on the old leader from the cut on; each answer must be as new as
-	// what was acknowledged before it was asked.
+	// Read from the old leader throughout the partition. Each result must include all
+	// previously acknowledged writes.
 	var others []*clustertest.Node
 	for _, n := range fleet.Nodes() {
 		if n != old {
@@ -168,8 +166,7 @@ func TestStaleLeaderServesNoConsistentRead(t *testing.T) {
 	fleet.AwaitSameState()
 }
 
-// TestOneWayCutIsSurvived: the leader cannot reach a follower, which still
-// reaches the leader.
+// The leader cannot reach a follower, but the follower can reach the leader.
 func TestOneWayCutIsSurvived(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 3)
@@ -183,8 +180,8 @@ func TestOneWayCutIsSurvived(t *testing.T) {
 		}
 	}
 	fleet.CutOneWay(leader, follower)
-	// Writes go on, also through the half-deaf node, and it sees them: by another
-	// leader or by the feed.
+	// Writes still succeed through the partitioned node, which sees them via a new
+	// leader or the feed.
 	testenv.Eventually(t, "write through the cut node", func() error {
 		short, cancel := context.WithTimeout(ctx, 3*time.Second)
 		defer cancel()
@@ -203,7 +200,7 @@ func TestOneWayCutIsSurvived(t *testing.T) {
 	fleet.AwaitSameState()
 }
 
-// TestClockOfTheLeaderIsWatched: a leader whose clock is far off hands over.
+// A leader with a badly skewed clock transfers leadership.
 func TestClockOfTheLeaderIsWatched(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 3)
@@ -220,7 +217,7 @@ func TestClockOfTheLeaderIsWatched(t *testing.T) {
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	// Its writes still carry its time; state time does not go back for it.
+	// Its writes still carry its timestamps, but state time must not move backward.
 	before := fleet.Leader().Cluster().View().Time()
 	if err := clustertest.PutLimits(ctx, old, "late", 1); err != nil {
 		t.Fatal(err)
@@ -230,7 +227,7 @@ func TestClockOfTheLeaderIsWatched(t *testing.T) {
 	}
 }
 
-// TestRemovedNodeIsCutOff: every node refuses it at once.
+// Every node rejects a removed node immediately.
 func TestRemovedNodeIsCutOff(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 3)
@@ -248,7 +245,7 @@ func TestRemovedNodeIsCutOff(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := victim.Err(); !errors.Is(err, cluster.ErrRemoved) {
-		t.Errorf("removed node ended with %v, want ErrRemoved", err)
+		t.Errorf("removed node returned %v, want ErrRemoved", err)
 	}
 	if _, err := leader.Cluster().Dial(ctx, id, "covey-rpc"); !errors.Is(err, cluster.ErrRemoved) {
 		t.Errorf("dial of a removed node: %v, want ErrRemoved", err)
@@ -260,8 +257,7 @@ func TestRemovedNodeIsCutOff(t *testing.T) {
 	fleet.AwaitSettled()
 }
 
-// TestQuorumIsNotRemovedByMistake: with one of three voters dead, removing a live
-// one is refused.
+// With one of three voters down, removing a live one is refused.
 func TestQuorumIsNotRemovedByMistake(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 3, clustertest.Tune(func(c *cluster.Config) { c.Timings.Raft.Replace = time.Hour }))

@@ -11,7 +11,8 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// Who asks a node that refuses to connect goes on to another one at once, each time.
+// A refused connection must fail immediately every time, so that the caller can try
+// another node.
 func TestReadyDoesNotWaitForANodeThatRefuses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -20,7 +21,7 @@ func TestReadyDoesNotWaitForANodeThatRefuses(t *testing.T) {
 		defer c.Close()
 		begun := time.Now()
 		for range 20 {
-			synctest.Wait() // gRPC takes note of the last refusal
+			synctest.Wait() // let gRPC register the last failure
 			if _, err := c.ready(t.Context(), "gone"); !errors.Is(err, ErrUnreachable) {
 				t.Fatal(err)
 			}

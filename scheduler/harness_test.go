@@ -9,7 +9,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// start is when every test begins.
+// start is the initial time in every test.
 var start = time.Now()
 
 func nodeID(i int) state.NodeID { return state.NodeID(fmt.Sprintf("node-%04d", i)) }

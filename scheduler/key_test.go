@@ -8,14 +8,14 @@ import (
 	"github.com/covey-dev/covey/internal/capacity"
 )
 
-// keyed is a query with a key, for a version that wants affinity.
+// keyed returns a query with a key, for a version that uses affinity.
 func keyed(key uint64, exclude ...state.NodeID) Query {
 	v := version("f", 0)
 	v.Config.Affinity = true
 	return Query{Version: v, Key: key, Exclude: exclude, Hops: len(exclude)}
 }
 
-// homes returns where each of many keys goes.
+// homes returns the node chosen for each of many keys.
 func homes(t *testing.T, s *Scheduler, keys int) map[uint64]state.NodeID {
 	t.Helper()
 	out := map[uint64]state.NodeID{}
@@ -43,7 +43,7 @@ func TestCallsWithAKeyKeepTheirNode(t *testing.T) {
 			t.Errorf("%s has %d of %d keys", nodeID(i), got, keys)
 		}
 	}
-	// What is warm, free or busy changes nothing, and neither does another node's view.
+	// Warm instances, load and the choice of entry node make no difference.
 	v := keyed(1).Version
 	s.SetWarm(nodeID(3), v.Hash, true)
 	s.Idle(nodeID(4), v.Hash, start)
@@ -101,7 +101,7 @@ func TestRefusedCallWithAKeyGoesToTheNextNode(t *testing.T) {
 			t.Fatalf("key %d went to %s and to %s", key+1, second.Node, again.Node)
 		}
 	}
-	// After the last forward it stays, as any call does.
+	// Like any call, it stays after the last forward.
 	q := keyed(1, nodeID(1), nodeID(2))
 	if d := mustPlace(t, s, q); !d.Local || d.Reason != ReasonLastHop {
 		t.Errorf("got %+v", d)

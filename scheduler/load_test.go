@@ -17,7 +17,7 @@ func TestShouldStart(t *testing.T) {
 		in   capacity.ScaleInput
 		want bool
 	}{
-		{"nobody waits", capacity.ScaleInput{Load: capacity.Load{Instances: 1, InFlight: 1}}, false},
+		{"empty queue", capacity.ScaleInput{Load: capacity.Load{Instances: 1, InFlight: 1}}, false},
 		{"first call", capacity.ScaleInput{Load: capacity.Load{Queued: 1}}, true},
 		{"the first start covers the second slot", capacity.ScaleInput{Load: capacity.Load{Queued: 2, Starting: 1}, Concurrency: 2}, false},
 		{"a burst starts one each", capacity.ScaleInput{Load: capacity.Load{Queued: 3, Starting: 2}}, true},
@@ -28,9 +28,9 @@ func TestShouldStart(t *testing.T) {
 		{"many slots drain a queue", capacity.ScaleInput{Load: capacity.Load{Queued: 8, InFlight: 10, Instances: 10}, Service: ms, Cold: 8 * ms}, false},
 		{"a few slots do not", capacity.ScaleInput{Load: capacity.Load{Queued: 8, InFlight: 2, Instances: 2}, Service: ms, Cold: 8 * ms}, true},
 		{"short waits add up", capacity.ScaleInput{Load: capacity.Load{Queued: 1, InFlight: 1, Instances: 1}, Service: ms, Cold: 5 * ms, Lost: 5 * ms}, true},
-		{"no processor is left for another", capacity.ScaleInput{Load: capacity.Load{Queued: 20, InFlight: 1, Instances: 1}, Service: 20 * ms, Cold: 5 * ms, Overloaded: true}, false},
+		{"no CPU is left for another", capacity.ScaleInput{Load: capacity.Load{Queued: 20, InFlight: 1, Instances: 1}, Service: 20 * ms, Cold: 5 * ms, Overloaded: true}, false},
 		{"the first starts all the same", capacity.ScaleInput{Load: capacity.Load{Queued: 1}, Overloaded: true}, true},
-		{"no call has ended yet", capacity.ScaleInput{Load: capacity.Load{Queued: 1, InFlight: 8, Instances: 8}, Cold: 5 * ms}, true},
+		{"no call has finished yet", capacity.ScaleInput{Load: capacity.Load{Queued: 1, InFlight: 8, Instances: 8}, Cold: 5 * ms}, true},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()

@@ -124,7 +124,7 @@ func TestLessLoadedOfTwoIsChosen(t *testing.T) {
 	v := version("pair", 4)
 	a := assign(v, 1, 2)
 	busy := Outcome{Load: &capacity.Load{InFlight: 1, Queued: 5, Instances: 1}, Took: time.Second}
-	for range 40 { // until node 1 has been chosen once, to report from there
+	for range 40 { // until node 1 is chosen and can report its load
 		d := mustPlace(t, s, Query{Version: v, Assignment: a})
 		s.Sent(d)
 		if d.Node == nodeID(1) {
@@ -142,7 +142,7 @@ func TestLessLoadedOfTwoIsChosen(t *testing.T) {
 	if counts[nodeID(2)] < 120 {
 		t.Errorf("the idle node got %d of 200: %v", counts[nodeID(2)], counts)
 	}
-	// A report of long ago says nothing.
+	// An old report is ignored.
 	late := start.Add(time.Hour)
 	counts = map[state.NodeID]int{}
 	for range 200 {
@@ -163,7 +163,7 @@ func TestRefusalSendsTheNextCallElsewhere(t *testing.T) {
 	s.Done(d, Outcome{Refused: true, Load: &capacity.Load{Full: true, Instances: 1}}, start)
 	for range 20 {
 		if got := mustPlace(t, s, Query{Version: v, Assignment: a}); got.Node == d.Node {
-			t.Fatal("the full node was chosen at once again")
+			t.Fatal("the full node was immediately chosen again")
 		}
 	}
 	seen := map[state.NodeID]bool{}
@@ -171,7 +171,7 @@ func TestRefusalSendsTheNextCallElsewhere(t *testing.T) {
 		seen[mustPlace(t, s, Query{Version: v, Assignment: a, Now: start.Add(time.Second)}).Node] = true
 	}
 	if !seen[d.Node] {
-		t.Error("the node was taken for full for ever")
+		t.Error("the node is still assumed to be full")
 	}
 }
 
@@ -213,7 +213,7 @@ func TestNodeWithoutShareOnlyForwards(t *testing.T) {
 	s.SetLink(nodeID(2), false)
 	s.SetLink(nodeID(3), false)
 	if _, err := s.Place(&Query{Version: v, Assignment: a, Now: start}); !errors.Is(err, ErrNoNode) {
-		t.Errorf("with both links cut: %v, want ErrNowhere", err)
+		t.Errorf("with both links cut: %v, want ErrNoNode", err)
 	}
 	s.SetLink(nodeID(3), true)
 	if d := mustPlace(t, s, Query{Version: v, Assignment: a}); d.Node != nodeID(3) {
@@ -225,7 +225,7 @@ func TestVersionWithMaxAndNoAssignmentRunsNowhere(t *testing.T) {
 	t.Parallel()
 	s := newTest(t, 4)
 	if _, err := s.Place(&Query{Version: version("unplanned", 2), Now: start}); !errors.Is(err, ErrNoNode) {
-		t.Errorf("got %v, want ErrNowhere", err)
+		t.Errorf("got %v, want ErrNoNode", err)
 	}
 }
 
@@ -248,7 +248,7 @@ func TestOnlyNodesWithTheLabelsRunAVersion(t *testing.T) {
 			t.Fatalf("placed on %s", d.Node)
 		}
 	}
-	// The labels move to another node: so does the work.
+	// When the labels move to another node, the calls follow.
 	label(2, "hdd")
 	label(3, "ssd")
 	s.SetNodes(nodes)
@@ -306,8 +306,7 @@ func TestReceiverKeepsWhatItCanTake(t *testing.T) {
 	}
 }
 
-// TestPlaceKeepsItsRules holds random decisions against the rules that have no
-// exception.
+// Random decisions must satisfy the placement invariants.
 func TestPlaceKeepsItsRules(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(r *rapid.T) {
@@ -424,16 +423,15 @@ func TestSpreadFollowsRateTimesDuration(t *testing.T) {
 	}
 	f.took = float64(100 * time.Millisecond)
 	if got := f.demandLocked(); math.Abs(got-100) > 5 {
-		t.Errorf("demand is %.1f, want about 100 calls at once", got)
+		t.Errorf("demand is %.1f, want about 100 concurrent calls", got)
 	}
 	if got := f.spreadLocked(0.25, 10); got < 12 || got > 14 {
 		t.Errorf("spread is %d, want 100×1.25/10", got)
 	}
 }
 
-// TestBurstFillsEveryPlace sends more calls than a version's shares take through
-// one node. Exactly the shares are used: nothing is refused while a node with
-// room was not asked.
+// One entry node sends more calls than the version's shares allow. Every share must be
+// filled before any call is rejected.
 func TestBurstFillsEveryPlace(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(r *rapid.T) {
@@ -453,7 +451,7 @@ func TestBurstFillsEveryPlace(t *testing.T) {
 				if err != nil {
 					break
 				}
-				s.Sent(d) // stays open when it is accepted
+				s.Sent(d) // an accepted call stays in flight
 				i := slices.IndexFunc(a.Places, func(p state.NodeShare) bool { return p.Node == d.Node })
 				if room[i] > 0 {
 					room[i]--

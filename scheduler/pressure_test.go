@@ -16,9 +16,9 @@ func TestShouldTake(t *testing.T) {
 		must bool
 		want bool
 	}{
-		{"free slot and processor", capacity.Load{Free: 1, Instances: 1, Busy: 1}, false, true},
+		{"free slot and CPU", capacity.Load{Free: 1, Instances: 1, Busy: 1}, false, true},
 		{"no load told of", capacity.Load{}, false, true},
-		{"processors busy", capacity.Load{Free: 1, Instances: 1, Busy: 2}, false, false},
+		{"CPUs busy", capacity.Load{Free: 1, Instances: 1, Busy: 2}, false, false},
 		{"instances busy", capacity.Load{Instances: 1, InFlight: 1, Busy: 1}, false, false},
 		{"nothing here yet", capacity.Load{Busy: 1}, false, true},
 		{"it must", capacity.Load{Instances: 1, InFlight: 1, Busy: 9}, true, true},
@@ -29,7 +29,7 @@ func TestShouldTake(t *testing.T) {
 	}
 }
 
-// refuse lets a node refuse a call and tell that it is busy.
+// refuse makes a node refuse a call and report that it is busy.
 func refuse(s *Scheduler, d Decision, busy int) {
 	s.Sent(d)
 	s.Done(d, Outcome{Refused: true, Load: &capacity.Load{Instances: 1, InFlight: 1, Busy: busy}}, start)
@@ -40,7 +40,7 @@ func TestWarmSlotOnABusyNodeIsNotTakenBlindly(t *testing.T) {
 	s := newTest(t, 20)
 	v, _ := awayFrom(t, s)
 	if d := mustPlace(t, s, Query{Version: v, Local: capacity.Load{Free: 1, Instances: 1, Busy: 1}}); !d.Local {
-		t.Errorf("with a processor free the call left for %s", d.Node)
+		t.Errorf("with a CPU free the call left for %s", d.Node)
 	}
 	s.SetWarm(nodeID(5), v.Hash, true)
 	if d := mustPlace(t, s, Query{Version: v, Local: capacity.Load{Free: 1, Instances: 1, Busy: 40}}); d.Local {
@@ -52,24 +52,24 @@ func TestAfterRefusalsTheLeastBusyKeepsTheCall(t *testing.T) {
 	t.Parallel()
 	s := newTest(t, 3)
 	v, _ := awayFrom(t, s)
-	var crowded []state.NodeID
+	var overloaded []state.NodeID
 	busy := map[state.NodeID]int{}
 	for i := range 2 {
-		// Each is asked when the other cannot be.
-		d := mustPlace(t, s, Query{Version: v, Exclude: crowded, Local: capacity.Load{Busy: 50, Full: true}})
+		// Each is tried when the other is unavailable.
+		d := mustPlace(t, s, Query{Version: v, Exclude: overloaded, Local: capacity.Load{Busy: 50, Full: true}})
 		if d.Local {
 			t.Fatalf("attempt %d stayed here", i)
 		}
 		refuse(s, d, 30-20*i)
 		busy[d.Node] = 30 - 20*i
-		crowded = append(crowded, d.Node)
+		overloaded = append(overloaded, d.Node)
 	}
-	d := mustPlace(t, s, Query{Version: v, Overloaded: crowded, Local: capacity.Load{Busy: 50, Full: true}})
+	d := mustPlace(t, s, Query{Version: v, Overloaded: overloaded, Local: capacity.Load{Busy: 50, Full: true}})
 	if !d.Force || busy[d.Node] != 10 {
 		t.Errorf("the call went to %s of %v, must %v", d.Node, busy, d.Force)
 	}
-	// That one has died meanwhile, or has no memory: the other is left.
-	d2 := mustPlace(t, s, Query{Version: v, Overloaded: crowded, Exclude: []state.NodeID{d.Node}, Local: capacity.Load{Busy: 50, Full: true}})
+	// If that node dies or runs out of memory, the other one is used.
+	d2 := mustPlace(t, s, Query{Version: v, Overloaded: overloaded, Exclude: []state.NodeID{d.Node}, Local: capacity.Load{Busy: 50, Full: true}})
 	if !d2.Force || busy[d2.Node] != 30 {
 		t.Errorf("then it went to %s of %v, must %v", d2.Node, busy, d2.Force)
 	}
@@ -80,7 +80,7 @@ func TestCrowdedNodeThatCannotKeepTheCallIsNotTheEnd(t *testing.T) {
 	s := newTest(t, 12)
 	v, home := awayFrom(t, s)
 	refuse(s, mustPlace(t, s, Query{Version: v}), 3)
-	gone := []state.NodeID{home} // crowded when asked, and out of memory when told to keep it
+	gone := []state.NodeID{home} // overloaded at first, then out of memory when forced
 	for range 50 {
 		d := mustPlace(t, s, Query{Version: v, Hops: 1, Overloaded: gone, Exclude: gone, Local: capacity.Load{Full: true}})
 		if d.Local || d.Node == home {
@@ -109,23 +109,23 @@ func TestAskingEndsWithANodeThatMust(t *testing.T) {
 	for i := range 50 {
 		s.SetWarm(nodeID(1+i), v.Hash, true)
 	}
-	var crowded []state.NodeID
+	var overloaded []state.NodeID
 	for {
-		d := mustPlace(t, s, Query{Version: v, Overloaded: crowded, Local: capacity.Load{Busy: 50, Full: true}})
+		d := mustPlace(t, s, Query{Version: v, Overloaded: overloaded, Local: capacity.Load{Busy: 50, Full: true}})
 		if d.Force {
 			break
 		}
 		refuse(s, d, 3)
-		if crowded = append(crowded, d.Node); len(crowded) > s.cfg.MaxRefusals {
-			t.Fatalf("%d nodes were asked: %v", len(crowded), crowded)
+		if overloaded = append(overloaded, d.Node); len(overloaded) > s.cfg.MaxRefusals {
+			t.Fatalf("%d nodes were asked: %v", len(overloaded), overloaded)
 		}
 	}
-	if len(crowded) != s.cfg.MaxRefusals {
-		t.Errorf("%d nodes were asked before one had to, want %d", len(crowded), s.cfg.MaxRefusals)
+	if len(overloaded) != s.cfg.MaxRefusals {
+		t.Errorf("%d nodes were asked before one had to, want %d", len(overloaded), s.cfg.MaxRefusals)
 	}
 }
 
-// An entry that sees a small part of the calls may not know how many nodes they need.
+// An entry node that sees few of the calls may underestimate how many nodes they need.
 func TestStartsGoBeyondTheNodesThatAreCrowded(t *testing.T) {
 	t.Parallel()
 	s := newTest(t, 100)
@@ -135,20 +135,20 @@ func TestStartsGoBeyondTheNodesThatAreCrowded(t *testing.T) {
 		s.SetWarm(id, v.Hash, true)
 		warm[id] = true
 	}
-	var crowded []state.NodeID
+	var overloaded []state.NodeID
 	for range s.cfg.MaxRefusals {
-		d := mustPlace(t, s, Query{Version: v, Overloaded: crowded, Local: capacity.Load{Busy: 50, Full: true}})
+		d := mustPlace(t, s, Query{Version: v, Overloaded: overloaded, Local: capacity.Load{Busy: 50, Full: true}})
 		refuse(s, d, 50)
-		crowded = append(crowded, d.Node)
+		overloaded = append(overloaded, d.Node)
 	}
 	starts := 0
 	for range 100 {
-		if d := mustPlace(t, s, Query{Version: v, Overloaded: crowded, Local: capacity.Load{Busy: 50, Full: true}}); !warm[d.Node] {
+		if d := mustPlace(t, s, Query{Version: v, Overloaded: overloaded, Local: capacity.Load{Busy: 50, Full: true}}); !warm[d.Node] {
 			starts++
 		}
 	}
 	if starts == 0 {
-		t.Error("all calls wait at crowded nodes although half of the nodes are idle")
+		t.Error("all calls wait at overloaded nodes although half of the nodes are idle")
 	}
 }
 
@@ -178,7 +178,7 @@ func TestNodeThatAnsweredIsKnownToBeWarm(t *testing.T) {
 	d := mustPlace(t, s, Query{Version: v, Exclude: []state.NodeID{home}})
 	s.Sent(d)
 	s.Done(d, Outcome{Took: time.Second, Load: &capacity.Load{Instances: 1}}, start)
-	for range 20 { // before any gossip, and although its home is another one
+	for range 20 { // without gossip, and although it is not the home node
 		if got := mustPlace(t, s, Query{Version: v}); got.Node != d.Node {
 			t.Fatalf("the next call went to %s, %s has an instance", got.Node, d.Node)
 		}
@@ -197,7 +197,7 @@ func TestWhatANodeSaidOfItsProcessorsFades(t *testing.T) {
 	n.busy.Store(11)
 	n.reportedAt.Store(p.now)
 	if got := p.slowdown(n.index, false); got != 6 {
-		t.Errorf("11 calls on 2 processors and one more stretch by %v, want 6", got)
+		t.Errorf("slowdown of a 12th call on 2 CPUs is %v, want 6", got)
 	}
 	p.now += int64(pressureFor)
 	if got := p.slowdown(n.index, false); got != 3.25 {

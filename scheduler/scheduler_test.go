@@ -37,7 +37,7 @@ func TestRemovedNodeIsNotUsed(t *testing.T) {
 	s.SetWarm("gossip-came-first", v.Hash, true)
 	for range 50 {
 		if d := mustPlace(t, s, Query{Version: v}); d.Node == home || d.Node == "gossip-came-first" {
-			t.Fatalf("%s is no member", d.Node)
+			t.Fatalf("%s is not a member", d.Node)
 		}
 	}
 }
@@ -150,8 +150,8 @@ func TestConcurrentUse(t *testing.T) {
 	users.Wait()
 }
 
-// BenchmarkPlace measures a decision that goes to another node, at 1,000 nodes
-// and 10,000 versions of which each is warm on eight.
+// BenchmarkPlace measures a remote placement with 1,000 nodes and 10,000 versions, each
+// warm on eight nodes.
 func BenchmarkPlace(b *testing.B) {
 	const nodes, versions = 1000, 10_000
 	s := newTest(b, nodes)
@@ -176,8 +176,7 @@ func BenchmarkPlace(b *testing.B) {
 	}
 }
 
-// BenchmarkPlaceAgain is Place for a call that crowded nodes refused: the next warm one,
-// or the choice where it has to stay.
+// BenchmarkPlaceAgain measures placing a call that overloaded nodes have refused.
 func BenchmarkPlaceAgain(b *testing.B) {
 	for _, refused := range []int{1, 8} {
 		b.Run(fmt.Sprint("refused=", refused), func(b *testing.B) {
@@ -203,8 +202,8 @@ func BenchmarkPlaceAgain(b *testing.B) {
 	}
 }
 
-// BenchmarkPlaceByKey is Place for versions with affinity that all nodes may run, or
-// only some.
+// BenchmarkPlaceByKey measures placement with affinity, with all or only some nodes
+// eligible.
 func BenchmarkPlaceByKey(b *testing.B) {
 	for _, runners := range []int{1000, 4} {
 		b.Run(fmt.Sprint("runners=", runners), func(b *testing.B) {
@@ -227,7 +226,7 @@ func BenchmarkPlaceByKey(b *testing.B) {
 	}
 }
 
-// BenchmarkCallCycle is Place, Sent and Done on one version from all cores.
+// BenchmarkCallCycle runs Place, Sent and Done for one version on all cores.
 func BenchmarkCallCycle(b *testing.B) {
 	s := newTest(b, 1000)
 	v := version("f", 0)

@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// member is one gossip instance under test with what it was told.
+// member is a gossip instance and the callbacks it has received.
 type member struct {
 	*Gossip
 	cfg  Config
@@ -38,7 +38,7 @@ func fast() Timings {
 	}
 }
 
-// start runs a gossip instance; boot 1, cluster "c" and a fixed key unless tuned.
+// start runs a gossip instance. It defaults to boot 1, cluster "c" and a fixed key.
 func start(t *testing.T, id state.NodeID, tune ...func(*Config)) *member {
 	t.Helper()
 	m := &member{known: map[state.NodeID]string{}, gone: map[state.NodeID]bool{}, warm: map[warmKey]bool{}}
@@ -154,15 +154,14 @@ func TestNodesFindEachOtherAndNoticeDeath(t *testing.T) {
 	testenv.Eventually(t, "notice the goodbye", func() error { return a.sees("c", false) })
 }
 
-// TestHighestBootWins: a node that was killed comes back on another address
-// while its old name is still alive or suspect.
+// A killed node returns at a new address while its old name is still alive or suspect.
 func TestHighestBootWins(t *testing.T) {
 	t.Parallel()
 	a := start(t, "a")
 	b := start(t, "b", func(c *Config) { c.Timings.Probe = time.Minute })
 	b.learn("a", a.Address())
 	testenv.Eventually(t, "find each other", func() error { return errors.Join(a.sees("b", true), b.sees("a", true)) })
-	// The second boot starts while the first is up: the worst case for a name.
+	// Worst case: the second boot starts while the first is still up.
 	again := start(t, "b", func(c *Config) { c.Boot = 2 })
 	again.learn("a", a.Address())
 	testenv.Eventually(t, "see the second boot", func() error {
@@ -172,7 +171,7 @@ func TestHighestBootWins(t *testing.T) {
 		return nil
 	})
 	b.stop()
-	// The death of the first boot is old news.
+	// The death of the first boot must be ignored.
 	testenv.Eventually(t, "hear of the first boot's death", func() error {
 		for _, n := range a.list.Members() {
 			if n.Name == nodeName("b", 1) {
@@ -186,14 +185,13 @@ func TestHighestBootWins(t *testing.T) {
 	}
 }
 
-// TestIslandsMerge: two halves that started without knowing each other find
-// together once the state names their addresses.
+// Two groups that started separately merge once they learn each other's addresses.
 func TestIslandsMerge(t *testing.T) {
 	t.Parallel()
 	a, b, c, d := start(t, "a"), start(t, "b"), start(t, "c"), start(t, "d")
 	b.learn("a", a.Address())
 	d.learn("c", c.Address())
-	// Stale seeds: nobody answers there any more.
+	// Stale seed addresses.
 	a.learn("c", "127.0.0.1:1")
 	c.learn("a", "127.0.0.1:1")
 	testenv.Eventually(t, "form islands", func() error { return errors.Join(a.sees("b", true), c.sees("d", true)) })
@@ -203,8 +201,7 @@ func TestIslandsMerge(t *testing.T) {
 	})
 }
 
-// TestClustersNeverMerge: neither another cluster's id nor another key gets
-// through, even at a known address.
+// A node with another cluster ID or key is rejected, even at a known address.
 func TestClustersNeverMerge(t *testing.T) {
 	t.Parallel()
 	a := start(t, "a")
@@ -269,7 +266,7 @@ func TestWarmSetsSpread(t *testing.T) {
 		}
 		return nil
 	})
-	// A node that comes late learns everything from whomever it calls.
+	// A late joiner learns all warm sets from any peer.
 	late := start(t, "d")
 	late.learn("c", c.Address())
 	testenv.Eventually(t, "learn late", func() error {
@@ -312,7 +309,7 @@ func TestLifeCycleInAnyOrder(t *testing.T) {
 	}
 }
 
-// fuzzGossip is a gossip without a network.
+// fuzzGossip returns a Gossip without a network.
 func fuzzGossip() *Gossip {
 	g := &Gossip{
 		cfg:  Config{ID: "self", Admit: func(state.NodeID) error { return nil }},

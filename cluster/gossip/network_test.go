@@ -15,25 +15,24 @@ import (
 )
 
 const (
-	// packetHeaders and segmentHeaders are what IPv4 adds to a UDP packet, and, with
-	// TCP and its handshake spread over it, to each write of a stream.
+	// packetHeaders is the header overhead of a UDP packet. segmentHeaders is that of a
+	// TCP segment, including an amortized handshake.
 	packetHeaders  = 28
 	segmentHeaders = 40
-	// inboxMax is how many packets wait for a member before more are dropped, as a
-	// socket's buffer would.
+	// inboxMax models a socket buffer. Packets beyond it are dropped.
 	inboxMax = 4096
 )
 
 // network carries packets and streams between members in one process. Loss and
 // delay apply to packets; streams, being TCP, lose nothing.
 type network struct {
-	// loss is the share of packets that vanish, in thousandths.
+	// loss is the packet loss rate, in thousandths.
 	loss atomic.Int64
-	// delay is how long a packet is under way.
+	// delay is the packet latency.
 	delay time.Duration
 
 	mu    sync.Mutex
-	rand  *rand.Rand // Decides which packets vanish.
+	rand  *rand.Rand // Decides which packets are lost.
 	ports map[string]*port
 }
 
@@ -64,16 +63,16 @@ type port struct {
 	done    chan struct{}
 	once    sync.Once
 
-	sent   atomic.Int64 // Bytes sent with headers, packets and streams.
-	stream atomic.Int64 // Those of streams only.
-	lost   atomic.Int64 // Packets that found the buffer full.
+	sent   atomic.Int64 // Total bytes sent, including headers.
+	stream atomic.Int64 // Bytes sent over streams.
+	lost   atomic.Int64 // Packets dropped because the buffer was full.
 	// frozen is the time, in Unix nanoseconds, until which the member does not run.
 	frozen atomic.Int64
 }
 
 var _ memberlist.NodeAwareTransport = (*port)(nil)
 
-// listen is a Config's listen.
+// listen implements Config.listen.
 func (n *network) listen(_ context.Context, host string, number int, _ *log.Logger) (memberlist.NodeAwareTransport, int, error) {
 	p := &port{
 		net: n, host: host, number: number, done: make(chan struct{}),
@@ -175,7 +174,7 @@ func (p *port) Shutdown() error {
 	return nil
 }
 
-// countingConn counts what its end sends.
+// countingConn counts the bytes written.
 type countingConn struct {
 	net.Conn
 	port *port

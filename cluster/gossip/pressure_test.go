@@ -8,9 +8,8 @@ import (
 	"time"
 )
 
-// TestSoakMembersUnderCPUPressure: in real time, with every processor taken several
-// times over by others, members are not taken for dead. It depends on the machine
-// by its nature, so it runs in the soak only.
+// Members must not be declared dead while the CPUs are heavily oversubscribed. The test
+// runs in real time and depends on the machine, so it is a soak test.
 func TestSoakMembersUnderCPUPressure(t *testing.T) {
 	s := newSwarm(t, swarmSize(t), newNetwork(3, 0), DefaultTimings())
 	defer s.close()
@@ -30,8 +29,8 @@ func TestSoakMembersUnderCPUPressure(t *testing.T) {
 			}
 		})
 	}
-	s.measure(t, "real time, processors taken", 1, 30*time.Second)
+	s.measure(t, "real time, CPUs saturated", 1, 30*time.Second)
 	cancel()
 	burning.Wait()
-	s.nobodyDied(t, "processors taken")
+	s.nobodyDied(t, "CPUs saturated")
 }

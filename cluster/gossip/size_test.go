@@ -13,7 +13,7 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// swarmSize is how many members the tests of size start; the measurements in
+// swarmSize returns the member count for the scale tests. The measurements in
 // docs/internals/gossip.md set it with COVEY_GOSSIP_MEMBERS.
 func swarmSize(t *testing.T) int {
 	t.Helper()
@@ -30,8 +30,7 @@ func swarmSize(t *testing.T) int {
 	return 40
 }
 
-// span is how long something goes on: full where figures are wanted, a sixth of it
-// where only the behaviour counts.
+// span returns the full duration when taking measurements, and a sixth of it otherwise.
 func span(full time.Duration) time.Duration {
 	if os.Getenv("COVEY_SOAK")+os.Getenv("COVEY_GOSSIP_MEMBERS") == "" {
 		return full / 6
@@ -39,12 +38,12 @@ func span(full time.Duration) time.Duration {
 	return full
 }
 
-// inSwarm runs f with a swarm that has found together, in virtual time.
+// inSwarm runs f in virtual time with a converged swarm.
 func inSwarm(t *testing.T, seed uint64, f func(t *testing.T, s *swarm)) {
 	n := swarmSize(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newSwarm(t, n, newNetwork(seed, 500*time.Microsecond), DefaultTimings())
-		// What memberlist leaves running ends by itself within its timeouts.
+		// memberlist's remaining goroutines exit when their timeouts expire.
 		defer time.Sleep(5 * time.Minute)
 		defer s.close()
 		start := time.Now()
@@ -52,12 +51,12 @@ func inSwarm(t *testing.T, seed uint64, f func(t *testing.T, s *swarm)) {
 			t.Fatal(err)
 		}
 		t.Logf("%d members found together after %v", n, time.Since(start))
-		time.Sleep(span(time.Minute)) // The news of the joins die down.
+		time.Sleep(span(time.Minute)) // Let the join broadcasts die down.
 		f(t, s)
 	})
 }
 
-// measure makes changes at a rate for some time and logs their spread and cost.
+// measure makes changes at a given rate and logs their propagation time and cost.
 func (s *swarm) measure(t *testing.T, name string, perSecond int, span time.Duration) {
 	t.Helper()
 	s.forget()
@@ -82,7 +81,7 @@ func (s *swarm) measure(t *testing.T, name string, perSecond int, span time.Dura
 	}
 }
 
-// nobodyDied fails if a member, all of which live, was declared dead.
+// checkNoDeaths fails the test if any member was declared dead.
 func (s *swarm) nobodyDied(t *testing.T, when string) {
 	t.Helper()
 	t.Logf("%s: suspected %d, declared dead %d", when, s.suspects.Load(), s.deaths.Load())
@@ -91,9 +90,8 @@ func (s *swarm) nobodyDied(t *testing.T, when string) {
 	}
 }
 
-// TestWarmSetsSpreadAtSize: every change reaches everybody, and nobody is taken
-// for dead, whether or not packets are lost. The tests with a swarm are not parallel:
-// they would take the processors from tests in real time.
+// Every change reaches every member and none is declared dead, with or without packet
+// loss. Swarm tests are not parallel, because they would starve real-time tests of CPU.
 func TestWarmSetsSpreadAtSize(t *testing.T) {
 	for _, loss := range []int64{0, 100} {
 		t.Run(fmt.Sprintf("loss %d in 1000", loss), func(t *testing.T) {
@@ -108,8 +106,8 @@ func TestWarmSetsSpreadAtSize(t *testing.T) {
 	}
 }
 
-// TestStarvedMembersAreNotTakenForDead: members that stop for up to a second and
-// a half, a fifth of them at any time, are at worst suspected.
+// A fifth of the members are paused at any time, for up to 1.5s. At worst they become
+// suspect.
 func TestStarvedMembersAreNotTakenForDead(t *testing.T) {
 	inSwarm(t, 2, func(t *testing.T, s *swarm) {
 		ctx, cancel := context.WithCancel(t.Context())

@@ -18,15 +18,15 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// swarm is many members with the real configuration on a network in memory. In a
-// synctest bubble its time is virtual: it does not depend on the machine.
+// swarm runs many members with the production configuration on an in-memory network. In
+// a synctest bubble it is independent of the machine's speed.
 type swarm struct {
 	net     *network
 	members []*Gossip
 	ports   []*port
 	stop    context.CancelFunc
 	running sync.WaitGroup
-	// suspects and deaths count what members said of others.
+	// suspects and deaths count the members' failure reports.
 	suspects, deaths atomic.Int64
 	next             atomic.Uint64 // The number of the last change.
 
@@ -34,10 +34,10 @@ type swarm struct {
 	changes map[uint64]*change
 }
 
-// change is one change of a warm set on its way through the swarm.
+// change tracks the propagation of one warm set change.
 type change struct {
 	start time.Time
-	took  []time.Duration // One per other member that knows, in order.
+	took  []time.Duration // One per member reached, in order.
 }
 
 // swarmID returns an id as long as a real one.
@@ -87,7 +87,7 @@ func (s *swarm) config(i int, timings Timings) Config {
 	}
 }
 
-// sayings counts what members log about each other.
+// logCounter counts the failure reports that members log.
 type sayings struct{ s *swarm }
 
 func (w sayings) Write(line []byte) (int, error) {
@@ -100,7 +100,7 @@ func (w sayings) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// close ends the members and waits for what memberlist leaves running.
+// close stops the members and waits for memberlist's goroutines.
 func (s *swarm) close() {
 	s.stop()
 	var closing sync.WaitGroup
@@ -111,7 +111,7 @@ func (s *swarm) close() {
 	s.running.Wait()
 }
 
-// together says who does not see everybody.
+// converged checks that every member sees all the others.
 func (s *swarm) together() error {
 	for i, g := range s.members {
 		if n := g.alive(); n != len(s.members) {
@@ -121,7 +121,7 @@ func (s *swarm) together() error {
 	return nil
 }
 
-// announce changes function on member i's warm set and follows it.
+// announce changes member i's warm set and tracks the change.
 func (s *swarm) announce(i int, function uint64) {
 	s.mu.Lock()
 	s.changes[function] = &change{start: time.Now()}
@@ -137,7 +137,7 @@ func (s *swarm) learn(_ state.NodeID, function uint64, warm bool) {
 	}
 }
 
-// spread says which change is not known everywhere.
+// spread checks that every change has reached every member.
 func (s *swarm) spread() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -149,15 +149,15 @@ func (s *swarm) spread() error {
 	return nil
 }
 
-// forget starts a new count of changes.
+// forget clears the tracked changes.
 func (s *swarm) forget() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.changes = map[uint64]*change{}
 }
 
-// times returns the medians over all changes of the time until a share of the
-// others knew, the worst time until all knew, and how many are not known by all.
+// times returns the median times for a change to reach given fractions of the members,
+// the worst time to reach all, and the number of incomplete changes.
 func (s *swarm) times() (half, most, all, worst time.Duration, missing int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -184,7 +184,7 @@ func median(d []time.Duration) time.Duration {
 	return d[len(d)/2]
 }
 
-// bytes returns what all members have sent, and how much of it over streams.
+// bytes returns the total bytes sent and the part sent over streams.
 func (s *swarm) bytes() (sent, stream int64) {
 	for _, p := range s.ports {
 		sent += p.sent.Load()
@@ -193,8 +193,8 @@ func (s *swarm) bytes() (sent, stream int64) {
 	return sent, stream
 }
 
-// starve keeps stopping members for up to longest until ctx ends, each after about
-// three seconds of running, as on a machine whose processors are all taken.
+// starve simulates an overloaded machine until ctx is done. It pauses each member for
+// up to longest, about every three seconds.
 func (s *swarm) starve(ctx context.Context, longest time.Duration) {
 	for ctx.Err() == nil {
 		for _, p := range s.ports {
@@ -211,7 +211,7 @@ func (s *swarm) starve(ctx context.Context, longest time.Duration) {
 
 var errTimeout = errors.New("timeout")
 
-// await polls until check holds or the (usually virtual) time is over.
+// await polls until check succeeds or the timeout, usually virtual, expires.
 func await(bound time.Duration, check func() error) error {
 	for deadline := time.Now().Add(bound); ; {
 		err := check()

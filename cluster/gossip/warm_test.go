@@ -23,8 +23,8 @@ func warmOf(w *warmSets, node state.NodeID) []uint64 {
 	return slices.Sorted(maps.Keys(w.sets[node].warm))
 }
 
-// TestWarmSetsConverge: whatever is lost, doubled or late, a full set makes a
-// follower equal to the origin, and nothing old undoes something new.
+// Despite lost, duplicated and delayed messages, a full set brings a follower up to
+// date, and stale changes never override newer ones.
 func TestWarmSetsConverge(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -60,7 +60,7 @@ func TestWarmSetsConverge(t *testing.T) {
 		if diff := cmp.Diff(want, warmOf(follower, "o")); diff != "" {
 			t.Fatalf("warm sets differ (-origin +follower):\n%s", diff)
 		}
-		// Everything that is still under way is old by now.
+		// All messages still in flight are now stale.
 		for _, m := range sent {
 			follower.apply(m)
 		}
@@ -77,8 +77,8 @@ func warmChange(seq, function uint64, warm bool) *clusterpb.GossipWarm {
 	return &clusterpb.GossipWarm{Node: "n", Boot: 1, Seq: seq, Function: function, Warm: warm}
 }
 
-// TestOvertakenChangesLeaveNoGap: packets overtake each other, and once all are
-// there, the set is whole and can repair others.
+// Once all reordered packets have arrived, the set has no gap and can repair other
+// nodes.
 func TestOvertakenChangesLeaveNoGap(t *testing.T) {
 	t.Parallel()
 	w := newWarmSets("self", 1)
@@ -86,7 +86,7 @@ func TestOvertakenChangesLeaveNoGap(t *testing.T) {
 		warmChange(3, 7, false), warmChange(4, 8, true), warmChange(2, 9, true), warmChange(1, 7, true),
 	} {
 		if !w.apply(m) {
-			t.Errorf("change %d is no news", m.GetSeq())
+			t.Errorf("change %d was not treated as new", m.GetSeq())
 		}
 		if w.apply(m) {
 			t.Errorf("change %d is news twice", m.GetSeq())
@@ -100,7 +100,7 @@ func TestOvertakenChangesLeaveNoGap(t *testing.T) {
 	}
 }
 
-// TestASetWithAGapIsOnlyForNewcomers: it would undo what others know.
+// A set with a gap could overwrite newer data on existing members.
 func TestASetWithAGapIsOnlyForNewcomers(t *testing.T) {
 	t.Parallel()
 	w := newWarmSets("self", 1)
@@ -125,7 +125,7 @@ func TestASetWithAGapIsOnlyForNewcomers(t *testing.T) {
 	}
 }
 
-// TestChangesAfterAGapAreBounded: a node that never closes it costs no more.
+// A gap that never closes must not use unbounded memory.
 func TestChangesAfterAGapAreBounded(t *testing.T) {
 	t.Parallel()
 	w := newWarmSets("self", 1)
@@ -185,7 +185,7 @@ func TestPushPullIsBounded(t *testing.T) {
 	}
 }
 
-// TestMetadataFitsTheLimit: a talkative node still tells its addresses.
+// Oversized metadata must still include the addresses.
 func TestMetadataFitsTheLimit(t *testing.T) {
 	t.Parallel()
 	g := &Gossip{meta: &clusterpb.GossipMeta{
@@ -238,7 +238,7 @@ func FuzzParseName(f *testing.F) {
 	})
 }
 
-// TestCopiesReachMemberlist: the queue sends each change as often as copies says.
+// The queue sends each change the number of times that copies returns.
 func TestCopiesReachMemberlist(t *testing.T) {
 	t.Parallel()
 	for nodes, want := range map[int]int{1: 8, 3: 10, 40: 12, 200: 14, 1000: 16, 10_000: 18, 1_000_000: 18} {

@@ -52,7 +52,7 @@ func newIdentity(t *testing.T, a *Authority, node state.NodeID, now time.Time) *
 func TestAuthorityVerifiesItsOwnNodesOnly(t *testing.T) {
 	t.Parallel()
 	ours, theirs := newAuthority(t, "ours"), newAuthority(t, "theirs")
-	same := newAuthority(t, "ours") // Another cluster that took our id.
+	same := newAuthority(t, "ours") // Another cluster with the same ID.
 	tests := []struct {
 		name string
 		id   *Identity
@@ -229,7 +229,7 @@ func TestCustodyIsHandedOverAndWiped(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, ok := standby.CAKeys(); ok {
-		t.Fatal("standby has custody before it was handed over")
+		t.Fatal("standby has the CA keys before receiving them")
 	}
 	keys, _ := voter.CAKeys()
 	der, sent, err := MarshalCAKeys(keys)

@@ -72,8 +72,7 @@ func TestJoinerAcceptsOnlyThePinnedAuthority(t *testing.T) {
 	}
 }
 
-// TestJoinerSeesThroughAnImpostor: whoever shows the right authority's
-// certificate behind a leaf that it did not sign is refused.
+// Presenting the right CA certificate with a leaf that it did not sign is rejected.
 func TestJoinerSeesThroughAnImpostor(t *testing.T) {
 	t.Parallel()
 	ours, theirs := newAuthority(t, "ours"), newAuthority(t, "ours")

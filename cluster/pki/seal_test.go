@@ -16,7 +16,7 @@ func TestSealedSecretsOpenUnderTheirKeyAndName(t *testing.T) {
 		t.Fatal(err)
 	}
 	if bytes.Contains(sealed, secret[:8]) {
-		t.Error("the secret is in what was sealed")
+		t.Error("sealed data contains the plaintext")
 	}
 	again, err := pki.Seal(kek, "access-key:A", secret)
 	if err != nil || bytes.Equal(sealed, again) {

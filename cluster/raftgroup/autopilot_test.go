@@ -25,7 +25,7 @@ func TestRolesGrowWithTheCluster(t *testing.T) {
 		w.add().start()
 		w.settle(step.voters, step.standbys)
 	}
-	// An operator removes nodes, and the vote goes back in a pair.
+	// When nodes are removed, voters are demoted in pairs.
 	for range 2 {
 		leader := w.leader()
 		gone := w.others(leader)[0]
@@ -47,7 +47,7 @@ func TestDemotedVoterComesBackByItself(t *testing.T) {
 		}
 	}
 	voter.kill()
-	testenv.Eventually(t, "the silent voter to be replaced", func() error {
+	testenv.Eventually(t, "the unreachable voter to be replaced", func() error {
 		voters := 0
 		for _, m := range w.leader().group.Members() {
 			if m.Role == Voter && m.ID != voter.id {
@@ -105,7 +105,7 @@ func TestUnreachableNodeIsNotAdded(t *testing.T) {
 	}
 }
 
-// TestUnknownServersChangeNothing starts a leader whose owner has no list yet.
+// The leader starts while Config.Servers is still empty.
 func TestUnknownServersChangeNothing(t *testing.T) {
 	t.Parallel()
 	w := newVoters(t, 3, nil)
@@ -153,7 +153,7 @@ func TestProberTellsSilenceFromHealth(t *testing.T) {
 		t.Errorf("a dead member answered: %+v", s)
 	}
 	if s := p.unreachableFor(dead.id); s <= 0 || p.unreachableFor(leader.id) != 0 {
-		t.Errorf("silent for %v, the leader itself for %v", s, p.unreachableFor(leader.id))
+		t.Errorf("unreachable for %v, the leader itself for %v", s, p.unreachableFor(leader.id))
 	}
 	m := &manager{g: leader.group, ctx: t.Context(), probe: p}
 	alive := w.others(leader)[1]
@@ -164,25 +164,25 @@ func TestProberTellsSilenceFromHealth(t *testing.T) {
 		t.Errorf("the dead voter may not go: %v", err)
 	}
 	if s := p.unreachableFor("new"); s != 0 {
-		t.Errorf("a member that was never asked is silent for %v", s)
+		t.Errorf("a member that was never asked is unreachable for %v", s)
 	}
 	p.track(nil)
 	if s := p.unreachableFor(dead.id); s != 0 {
-		t.Errorf("a member that left and may return is silent for %v", s)
+		t.Errorf("a member that left and may return is unreachable for %v", s)
 	}
 	if _, err := p.probe(t.Context(), "nobody"); err == nil || errors.Is(err, context.Canceled) {
-		t.Errorf("asking nobody: %v", err)
+		t.Errorf("probing an unknown node: %v", err)
 	}
 }
 
-// TestSlowHandshakeOutlivesTheQuestion: each question is given up before a
-// connection stands, and still one dial is all it takes.
+// Every probe times out before the connection is established, yet a single dial
+// suffices.
 func TestSlowHandshakeOutlivesTheQuestion(t *testing.T) {
 	t.Parallel()
 	ca := newAuthority(t)
 	server := newTestMux(t, ca, "s", nil)
 	l := listen(t, server, statProto("test"), MembersOnly)
-	go func() { // ends when the mux closes
+	go func() { // exits when the mux closes
 		for {
 			c, err := l.Accept()
 			if err != nil {

@@ -9,8 +9,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestCacheEqualsStore holds the cache against the store below it under random
-// appends, rewrites, truncations and reads.
+// The cache must match the underlying store under random appends, rewrites, truncations
+// and reads.
 func TestCacheEqualsStore(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -29,7 +29,7 @@ func TestCacheEqualsStore(t *testing.T) {
 				if err := c.StoreLogs(logs); err != nil {
 					t.Fatal(err)
 				}
-			case 2: // a follower drops a suffix that lost
+			case 2: // a follower drops a conflicting suffix
 				if next > 2 {
 					from := rapid.Uint64Range(1, next-1).Draw(t, "from")
 					if err := c.DeleteRange(from, next-1); err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// TestCloseAnswersEverybody: proposals and reads hammer the group while it closes.
-// Raft forgets what is queued when it stops, so nothing may be queued then.
+// Proposals and reads hammer the group while it closes. Raft drops queued futures at
+// shutdown, so none may be queued then.
 func TestCloseAnswersEverybody(t *testing.T) {
 	t.Parallel()
 	for range testenv.Size(3, 50) {
@@ -41,7 +41,7 @@ func TestCloseAnswersEverybody(t *testing.T) {
 			callers.Wait()
 			close(done)
 		}()
-		for _, what := range []string{"close", "answer everybody"} {
+		for _, what := range []string{"close", "complete all requests"} {
 			select {
 			case err := <-done:
 				if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// watched is a disk watch over a faulty store, with an exit that is counted.
+// watched is a diskWatch over a faulty store that records calls to exit.
 type watched struct {
 	*diskWatch
 	store *faultyStore
@@ -59,10 +59,10 @@ func TestWatchEndsProcessWhenWriteHangs(t *testing.T) {
 		release := w.store.hang()
 		done := make(chan error, 1)
 		go func() { done <- w.StoreLog(entry(1)) }()
-		time.Sleep(5 * time.Second) // of the bubble's clock
+		time.Sleep(5 * time.Second) // virtual time
 		synctest.Wait()
 		if w.exited() {
-			t.Error("ended before the limit")
+			t.Error("exited before the limit")
 		}
 		time.Sleep(time.Second)
 		synctest.Wait()
@@ -87,7 +87,7 @@ func TestWatchBearsSlowWrites(t *testing.T) {
 			}
 		}
 		if w.exited() {
-			t.Error("slow writes, each under the limit, ended the process")
+			t.Error("exited although every write was under the limit")
 		}
 	})
 }
@@ -104,7 +104,7 @@ func TestWatchEndsProcessWhenDiskStaysFull(t *testing.T) {
 		time.Sleep(29 * time.Second)
 		synctest.Wait()
 		if w.exited() {
-			t.Error("ended before the limit")
+			t.Error("exited before the limit")
 		}
 		time.Sleep(3 * time.Second)
 		synctest.Wait()
@@ -124,11 +124,11 @@ func TestRoomClearsFullness(t *testing.T) {
 			t.Fatal("append on a full disk succeeded")
 		}
 		time.Sleep(20 * time.Second)
-		w.free.Store(1 << 30) // somebody made room, and nothing is written
+		w.free.Store(1 << 30) // space is freed, but nothing is written
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if w.exited() {
-			t.Error("ended although there was room again")
+			t.Error("exited although space was freed")
 		}
 	})
 }
@@ -186,7 +186,7 @@ func TestReserveIsGivenUpAndTakenBack(t *testing.T) {
 		return nil
 	})
 	w.store.setFull(true)
-	// One refusal gives the reserve up, and the retry meets the same full store.
+	// The first failure releases the reserve, and the retry fails too.
 	if err := w.StoreLog(entry(1)); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatal(err)
 	}
@@ -202,7 +202,7 @@ func TestReserveIsGivenUpAndTakenBack(t *testing.T) {
 	}
 }
 
-// Whoever meets the full disk first gives the reserve up for all.
+// The first group to hit the full disk releases the shared reserve.
 func TestGroupsShareOneReserve(t *testing.T) {
 	t.Parallel()
 	w := newWatched(t, nil)

@@ -26,12 +26,12 @@ type diskRecord struct {
 	path string
 
 	mu       sync.Mutex
-	fail     error // what Apply answers
+	fail     error // returned by Apply
 	applied  int   // entries since the start
 	restored int
 }
 
-// openDiskRecord resumes the file.
+// openDiskRecord loads a diskRecord from its file.
 func openDiskRecord(t testing.TB, r *record, path string) *diskRecord {
 	t.Helper()
 	d := &diskRecord{record: r, path: path}
@@ -108,7 +108,7 @@ func (c diskCopy) Index() Index { return c.index }
 func (c diskCopy) Size() int64  { return int64(c.Len()) }
 func (c diskCopy) Close() error { return nil }
 
-// disks finds the state of each node since its last start.
+// disks tracks each node's current diskRecord.
 type disks struct {
 	mu sync.Mutex
 	by map[NodeID]*diskRecord
@@ -120,14 +120,14 @@ func (d *disks) of(nd *node) *diskRecord {
 	return d.by[nd.id]
 }
 
-// newDiskVoters makes voters whose state is on disk, with a log that is cut soon.
+// newDiskVoters creates voters with on-disk state and frequent log compaction.
 func newDiskVoters(t *testing.T, n int) (*world, *disks) {
 	t.Helper()
 	d := &disks{by: map[NodeID]*diskRecord{}}
 	return newVoters(t, n, d.tune(t)), d
 }
 
-// tune has a node keep its state on disk.
+// tune configures a node to keep its state on disk.
 func (d *disks) tune(t *testing.T) func(*Config) {
 	return func(c *Config) {
 		r := openDiskRecord(t, c.FSM.(*record), filepath.Join(filepath.Dir(c.Dir), "state"))
@@ -139,7 +139,7 @@ func (d *disks) tune(t *testing.T) func(*Config) {
 	}
 }
 
-// load proposes until the returned function is called, which tells how often.
+// load proposes continuously. The returned function stops it and returns the count.
 func (w *world) load() (stop func() int) {
 	ctx, cancel := context.WithCancel(w.t.Context())
 	var wg sync.WaitGroup
@@ -229,7 +229,7 @@ func TestFarBehindMemberGetsTheStateUnderLoad(t *testing.T) {
 		t.Error("there was no load")
 	}
 	w.agree(w.nodes...)
-	// The marker is written once the state is in its place, which agree sees before.
+	// The marker is written after the state is installed, so agree can return first.
 	testenv.Eventually(t, "a marker instead of the state", func() error {
 		meta, err := late.group.snapshots.newest()
 		if err == nil && meta.Size != headerSize {
@@ -237,7 +237,7 @@ func TestFarBehindMemberGetsTheStateUnderLoad(t *testing.T) {
 		}
 		return err
 	})
-	// What was installed survives a restart.
+	// The installed state survives a restart.
 	late.kill()
 	late.start()
 	w.propose("a=1")
@@ -270,11 +270,11 @@ func TestMemberWhoseStateFailsHandsOver(t *testing.T) {
 				return nil
 			}
 		}
-		return errors.New("nobody else leads")
+		return errors.New("no other leader")
 	})
 	w.propose("a=3")
 	w.agree(w.others(old)...)
-	// With a better disk it goes on where it stopped.
+	// Once the disk works again, it resumes where it stopped.
 	old.kill()
 	old.start()
 	w.agree(w.nodes...)
@@ -287,7 +287,7 @@ func TestStateWaitsForRoom(t *testing.T) {
 	nd := w.nodes[0]
 	states.of(nd).refuse(fmt.Errorf("write: %w", syscall.ENOSPC))
 	response := make(chan error, 1)
-	go func() { // ends with the answer
+	go func() { // exits when the proposal returns
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		_, _, err := nd.group.Propose(ctx, []byte("a=2"))
@@ -336,8 +336,8 @@ func TestStateOnDiskMovesToANewGroup(t *testing.T) {
 	}
 }
 
-// received makes the directory of a member that crashed after it had received a state and
-// before the state on disk was replaced by it.
+// received creates the directory of a member that crashed between receiving a snapshot
+// and installing it.
 func received(t *testing.T, kind string, in, at Index) (snapshots, *diskRecord) {
 	t.Helper()
 	dir := t.TempDir()
@@ -363,7 +363,7 @@ func received(t *testing.T, kind string, in, at Index) (snapshots, *diskRecord) 
 
 func TestCrashWhileAStateIsInstalled(t *testing.T) {
 	t.Parallel()
-	// The copy was made a little later than the snapshot that it was sent for.
+	// The copy is slightly ahead of its snapshot's index.
 	s, fsm := received(t, fullState, 12, 9)
 	b := newDiskAdapter(fsm, nil, s.mark)
 	if err := b.resume(s); err != nil {
@@ -421,7 +421,7 @@ func TestRecoverKeepsTheStateOnDisk(t *testing.T) {
 	w.propose("alive=1")
 }
 
-// A large snapshot is synced while Raft writes it, wherever it does.
+// A large snapshot is synced while it is written, which relies on Raft's file layout.
 func TestSnapshotOfSeveralSyncsIsWhole(t *testing.T) {
 	t.Parallel()
 	s, err := openSnapshots(t.TempDir(), nil, hclog.NewNullLogger())

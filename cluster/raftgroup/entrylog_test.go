@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// shelf is an entryLog, and what should be in it.
+// logFixture is an entryLog with its expected contents.
 type shelf struct {
 	*entryLog
 	t     *testing.T
@@ -44,7 +44,7 @@ func (s *shelf) open(dir string) {
 	s.must(err)
 }
 
-// add appends a batch and notes it if that succeeded.
+// add appends a batch and, on success, adds it to the expected contents.
 func (s *shelf) add(size, n int) error {
 	logs := make([]*raft.Log, n)
 	for i := range logs {
@@ -60,8 +60,8 @@ func (s *shelf) add(size, n int) error {
 	return err
 }
 
-// check compares what is in the log with what should be. Entries from before the first may
-// be there again after a restart.
+// check compares the log with the expected contents. Compacted entries may reappear
+// after a restart.
 func (s *shelf) check() {
 	s.t.Helper()
 	first, err := s.FirstIndex()
@@ -108,7 +108,7 @@ func TestEntriesAreWhatWasStored(t *testing.T) {
 			s.must(s.DeleteRange(s.first+uint64(cut), s.first+uint64(n)-1))
 			s.held = s.held[:cut]
 			s.check()
-			s.must(s.add(10, 1)) // before that, a restart finds what was cut off
+			s.must(s.add(10, 1)) // until the next write, a restart restores truncated entries
 		default:
 			s.must(s.Close())
 			s.open(s.dir)
@@ -120,7 +120,7 @@ func TestEntriesAreWhatWasStored(t *testing.T) {
 func TestEntriesGoOnBehindAnInstalledState(t *testing.T) {
 	t.Parallel()
 	s := newShelf(t)
-	_, err := s.tail(1) // for an entry that never came
+	_, err := s.tail(1) // for an entry that was never written
 	s.must(err)
 	s.first = 7
 	s.must(s.add(100, 3))
@@ -155,8 +155,7 @@ func TestEntriesAreReplacedWithAllBehind(t *testing.T) {
 	s.check()
 }
 
-// TestCrashCutsOffTheLastWriteOnly has the file end, or hold something else, at many places
-// of the last write.
+// The file is truncated or corrupted at many offsets within the last write.
 func TestCrashCutsOffTheLastWriteOnly(t *testing.T) {
 	t.Parallel()
 	s := newShelf(t)
@@ -180,7 +179,7 @@ func TestCrashCutsOffTheLastWriteOnly(t *testing.T) {
 				crashed.held = append(crashed.held, s.held[3])
 			}
 			crashed.check()
-			// What is written next is not followed by what was left.
+			// The next write must remove the leftover bytes.
 			s.must(crashed.add(10, 1))
 			s.must(crashed.Close())
 			crashed.open(dir)
@@ -206,7 +205,7 @@ func TestDamageBeforeTheLastFileIsRefused(t *testing.T) {
 	}
 }
 
-// TestFailedWriteLeavesNothing has a write fail because the file is closed under it.
+// The write fails because its file has been closed.
 func TestFailedWriteLeavesNothing(t *testing.T) {
 	t.Parallel()
 	s := newShelf(t)

@@ -13,10 +13,10 @@ type faultyStore struct {
 	LogStore
 
 	mu    sync.Mutex
-	delay time.Duration // the next write waits so long
+	delay time.Duration // delay of the next write
 	gate  chan struct{} // writes wait until it is closed
-	full  bool          // writes meet a full disk
-	fulls int           // how many did
+	full  bool          // writes fail with a full disk
+	fulls int           // number of such failures
 }
 
 func (f *faultyStore) stall(d time.Duration) { f.mu.Lock(); defer f.mu.Unlock(); f.delay = d }
@@ -25,7 +25,7 @@ func (f *faultyStore) setFull(full bool) { f.mu.Lock(); defer f.mu.Unlock(); f.f
 
 func (f *faultyStore) refused() int { f.mu.Lock(); defer f.mu.Unlock(); return f.fulls }
 
-// hang makes writes wait; the returned function ends it.
+// hang blocks writes until the returned function is called.
 func (f *faultyStore) hang() (release func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -75,14 +75,14 @@ func (f *faultyStore) SetUint64(key []byte, v uint64) error {
 	return f.LogStore.SetUint64(key, v)
 }
 
-// memStore is a store without a file.
+// memStore is an in-memory store.
 type memStore struct{ *raft.InmemStore }
 
 func newMemStore() *faultyStore {
 	return &faultyStore{LogStore: memStore{raft.NewInmemStore()}}
 }
 
-// faults gives each node of a world a faulty store.
+// faults gives each node of a testCluster a faulty store.
 type faults struct {
 	mu     sync.Mutex
 	stores map[NodeID]*faultyStore

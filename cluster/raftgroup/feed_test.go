@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-// observer follows a group as a node beyond voters and standbys does.
+// observer follows a group's feed.
 type observer struct {
 	record *record
 	after  Index
 	shots  int
 }
 
-// catchUp polls one member until it has nothing more to tell.
+// catchUp polls one member until there are no more entries.
 func (o *observer) catchUp(t *testing.T, g *Group) {
 	t.Helper()
 	for {

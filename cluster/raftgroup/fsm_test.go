@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// broken is a state machine that can do nothing.
+// broken is a state machine whose methods all fail.
 type broken struct{ err error }
 
 func (b broken) Apply(Index, []byte) any        { return b.err }

@@ -231,7 +231,7 @@ func (g *Group) Bootstrap() error {
 }
 
 // campaign starts an election now: the only voter has no leader to wait for. The library
-// has no call for that, but a follower checks for a leader at once when its heartbeat
+// has no call for that, but a follower checks for a leader as soon as its heartbeat
 // timeout shrinks.
 func (g *Group) campaign() error {
 	usual := g.raft.ReloadableConfig()

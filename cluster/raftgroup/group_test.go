@@ -71,7 +71,7 @@ func TestTransferLeadership(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	err := from.group.TransferLeadership(ctx, to.id)
-	for err != nil && ctx.Err() == nil { // a busy machine needs more time than raft gives
+	for err != nil && ctx.Err() == nil { // Raft's timeout can be too short on a busy machine
 		if from = w.leader(); from == to {
 			break
 		}
@@ -121,7 +121,7 @@ func TestProposalErrorsSayWhatHappened(t *testing.T) {
 		t.Errorf("proposal of a caller that is gone: %v", err)
 	}
 
-	// A caller that leaves keeps its place until the entry is through.
+	// A canceled proposal holds its slot until the entry completes.
 	gate := make(chan struct{})
 	nd.fsm.mu.Lock()
 	nd.fsm.before = func() { <-gate }
@@ -140,7 +140,7 @@ func TestProposalErrorsSayWhatHappened(t *testing.T) {
 		t.Errorf("state %v", nd.fsm.read().Values)
 	}
 	nd.kill()
-	// Not "no leader", which would have callers ask again for ever.
+	// "No leader" would make callers retry forever.
 	if _, _, err := nd.group.Propose(t.Context(), nil); !errors.Is(err, ErrClosed) {
 		t.Errorf("a closed group answered a proposal: %v", err)
 	}
@@ -197,7 +197,7 @@ func TestChangesHaveHooksAndOneAtATime(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			if running++; running > 1 {
-				t.Error("two changes at once")
+				t.Error("two concurrent changes")
 			}
 			if ch.Server.ID == "node-3" {
 				running--
@@ -215,7 +215,7 @@ func TestChangesHaveHooksAndOneAtATime(t *testing.T) {
 	g := w.nodes[0].group
 	two := Server{ID: "node-2", Addr: w.nodes[1].addr}
 	err := errors.Join(g.AddStandby(t.Context(), two), g.AddVoter(t.Context(), two),
-		g.AddVoter(t.Context(), two), // again: no change of role, no hook
+		g.AddVoter(t.Context(), two), // the role is unchanged, so no hook runs
 		g.Demote(t.Context(), "node-2"), g.Demote(t.Context(), "node-2"),
 		g.Remove(t.Context(), "node-2"), g.Remove(t.Context(), "node-2"))
 	if err != nil {
@@ -312,7 +312,7 @@ func TestGroupLifeCycle(t *testing.T) {
 		if err := g.Run(t.Context()); err == nil {
 			t.Error("run twice")
 		}
-		if err := open(c).Close(); err != nil { // everything is free again
+		if err := open(c).Close(); err != nil { // all resources were released
 			t.Error(err)
 		}
 	})

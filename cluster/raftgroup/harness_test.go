@@ -95,9 +95,9 @@ func byName(c *x509.Certificate) (NodeID, error) { return NodeID(c.Subject.Commo
 type record struct {
 	mu      sync.Mutex
 	state   recordState
-	ballast int64   // bytes of zeros behind each snapshot
+	ballast int64   // zero bytes appended to each snapshot
 	before  func()  // called in Apply, outside the lock
-	errs    []error // broken order
+	errs    []error // ordering violations
 }
 
 type recordState struct {
@@ -168,7 +168,7 @@ func (r *record) get(key string) string {
 	return r.state.Values[key]
 }
 
-// frozen is a captured record: its state and its ballast.
+// frozen is a snapshot of a record.
 type frozen struct {
 	state   []byte
 	ballast int64
@@ -201,7 +201,7 @@ func stableLeader(c *Config) {
 	c.Timings.Heartbeat, c.Timings.Election, c.Timings.Lease = 10*time.Second, 10*time.Second, 10*time.Second
 }
 
-// world is a set of nodes on loopback with one group, and the links between them.
+// testCluster is one Raft group on loopback, with links that can be cut.
 type world struct {
 	t      testing.TB
 	ca     *authority
@@ -210,13 +210,13 @@ type world struct {
 
 	mu    sync.Mutex
 	nodes []*node
-	made  int                // nodes ever made: an id is never used again
-	known []Server           // what the "replicated state" lists
+	made  int                // nodes created so far; IDs are never reused
+	known []Server           // returned by Config.Servers
 	cut   map[[2]string]bool // by addresses, both directions
 	conns map[*link]struct{}
 }
 
-// node is one machine of the world; its directory outlives its group.
+// node is one machine in a testCluster. Its directory survives restarts.
 type node struct {
 	w     *world
 	id    NodeID
@@ -230,7 +230,7 @@ type node struct {
 	exits chan error
 }
 
-// link is a dialled connection that the world can break.
+// link is a dialed connection that the test can break.
 type link struct {
 	net.Conn
 	w    *world
@@ -244,7 +244,7 @@ func (l *link) Close() error {
 	return l.Conn.Close()
 }
 
-// newWorld makes n nodes; the first has founded the group. tune may be nil.
+// newTestCluster creates n nodes and bootstraps the first. tune may be nil.
 func newWorld(t testing.TB, n int, tune func(*Config)) *world {
 	t.Helper()
 	w := &world{
@@ -266,7 +266,7 @@ func newWorld(t testing.TB, n int, tune func(*Config)) *world {
 	return w
 }
 
-// newVoters makes a world in which all n nodes vote, without autopilot.
+// newVoters creates a cluster of n voters without autopilot.
 func newVoters(t testing.TB, n int, tune func(*Config)) *world {
 	t.Helper()
 	w := newWorld(t, n, func(c *Config) {
@@ -290,7 +290,7 @@ func newVoters(t testing.TB, n int, tune func(*Config)) *world {
 	return w
 }
 
-// add makes a node and lists it; it is not started.
+// add creates and lists a node without starting it.
 func (w *world) add() *node {
 	w.t.Helper()
 	address := loopback.Address(w.t)
@@ -334,8 +334,8 @@ func (w *world) close() {
 	})
 }
 
-// onDisk keeps the log in its file, for tests that are about it. The others keep
-// it in memory, because the test machine's disk is shared and slow.
+// onDisk keeps the log in a file. Most tests keep it in memory, because the disk is
+// shared and slow.
 func onDisk(c *Config) { c.Disk.Wrap = nil }
 
 // start runs the node on its address and directory, as after a reboot.
@@ -393,7 +393,7 @@ func (nd *node) tryStart() error {
 	return nil
 }
 
-// kill stops the node without telling anybody.
+// kill stops the node without notifying its peers.
 func (nd *node) kill() {
 	if nd.stop != nil {
 		nd.stop()
@@ -405,7 +405,7 @@ func (w *world) dial(ctx context.Context, from, to string) (net.Conn, error) {
 	broken := w.cut[[2]string{from, to}]
 	w.mu.Unlock()
 	if broken {
-		<-ctx.Done() // packets vanish
+		<-ctx.Done() // packets are dropped
 		return nil, ctx.Err()
 	}
 	c, err := (&net.Dialer{}).DialContext(ctx, "tcp", to)
@@ -457,7 +457,7 @@ func (w *world) leader() *node {
 	testenv.Eventually(w.t, "a leader", func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		err := errors.New("nobody leads")
+		err := errors.New("no leader")
 		for _, nd := range w.nodes {
 			if nd.group == nil || !nd.group.IsLeader() {
 				continue
@@ -472,12 +472,12 @@ func (w *world) leader() *node {
 	return found
 }
 
-// propose gets an entry committed by whoever leads, as a client with retries does.
+// propose commits an entry through the current leader, with retries.
 func (w *world) propose(data string) Index {
 	w.t.Helper()
 	var index Index
 	testenv.Eventually(w.t, "a commit", func() error {
-		err := errors.New("nobody leads")
+		err := errors.New("no leader")
 		for _, nd := range w.nodes {
 			if nd.group == nil || !nd.group.IsLeader() {
 				continue

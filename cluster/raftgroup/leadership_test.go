@@ -22,7 +22,7 @@ func TestFlappingLeadershipNeverBlocksRaft(t *testing.T) {
 			defer running.Add(-1)
 			runs.Add(1)
 			<-ctx.Done()
-			time.Sleep(time.Second) // slow to let go
+			time.Sleep(time.Second) // slow to return
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
@@ -60,7 +60,7 @@ func TestLeaderWorkEndsWithLeadership(t *testing.T) {
 		defer l.close()
 		var ends, early atomic.Int32
 		l.add(func(ctx context.Context) { <-ctx.Done(); ends.Add(1) })
-		l.add(func(context.Context) { early.Add(1) }) // returns at once, and is not repeated
+		l.add(func(context.Context) { early.Add(1) }) // returns immediately and is not restarted
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- l.run(ctx, ready) }()
@@ -81,7 +81,7 @@ func TestLeaderWorkEndsWithLeadership(t *testing.T) {
 	})
 }
 
-// Raft says "leader" twice without "lost" between when its channel was full.
+// Raft sends "leader" twice in a row if its channel was full.
 func TestLeadershipAnnouncedTwiceStartsAnew(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

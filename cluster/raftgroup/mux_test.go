@@ -87,7 +87,7 @@ func TestMuxTellsProtocolsApart(t *testing.T) {
 	ca := newAuthority(t)
 	server, client := newTestMux(t, ca, "s", nil), newTestMux(t, ca, "c", nil)
 	for _, proto := range []string{"alpha", "beta"} {
-		go greet(listen(t, server, proto, MembersOnly)) // ends when the mux closes
+		go greet(listen(t, server, proto, MembersOnly)) // exits when the mux closes
 	}
 	for _, proto := range []string{"beta", "alpha"} {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
@@ -211,8 +211,8 @@ func TestAnotherNodeAtTheAddressIsRefused(t *testing.T) {
 	}
 }
 
-// pipeListener is a port in memory, for tests in a bubble of fake time. Its queue
-// is first in, first out, as the kernel's.
+// pipeListener is an in-memory listener for synctest. Like the kernel's, its queue is
+// FIFO.
 type pipeListener struct {
 	conns chan net.Conn
 	done  chan struct{}
@@ -246,8 +246,8 @@ func (l *pipeListener) Close() error {
 
 func (l *pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
 
-// TestMuxBoundsHandshakes: clients that say nothing hold all slots, but only for
-// the timeout, and a good client waits for exactly as long.
+// Idle clients can hold all handshake slots, but delay a real client only until the
+// timeout.
 func TestMuxBoundsHandshakes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -352,7 +352,7 @@ func TestMuxLifeCycle(t *testing.T) {
 	if _, err := m.Listen("p", MembersOnly); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("listen after close: %v", err)
 	}
-	newTestMux(t, ca, "s", func(c *MuxConfig) { c.Registerer = reg }) // metrics are free again
+	newTestMux(t, ca, "s", func(c *MuxConfig) { c.Registerer = reg }) // the metrics were unregistered
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// stuckPipeline blocks in AppendEntries until it is closed, as the library's does
-// when its reader has nobody to hand answers to.
+// stuckPipeline blocks in AppendEntries until it is closed, like Raft's pipeline when
+// its responses are not consumed.
 type stuckPipeline struct{ closed chan struct{} }
 
 func (p *stuckPipeline) AppendEntries(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
@@ -29,8 +29,8 @@ func (p *stuckPipeline) Close() error {
 	return nil
 }
 
-// TestStuckPipelineIsFreed: by its watchdog, and at once when the transport
-// closes, which Raft's Shutdown would otherwise wait for.
+// Both the send timeout and closing the transport unblock a pipeline. Otherwise Raft's
+// Shutdown would hang.
 func TestStuckPipelineIsFreed(t *testing.T) {
 	t.Parallel()
 	for _, closing := range []bool{false, true} {
@@ -44,10 +44,11 @@ func TestStuckPipelineIsFreed(t *testing.T) {
 			if closing {
 				time.AfterFunc(time.Second, all.close)
 			}
-			// Not by an error, see pipeline, but by an answer that says no.
+			// The failure is an unsuccessful response rather than an error; see
+			// pipeline.
 			req := &raft.AppendEntriesRequest{Term: 7}
 			if _, err := p.AppendEntries(req, nil); err != nil {
-				t.Errorf("send ended with %v", err)
+				t.Errorf("send returned %v", err)
 			}
 			response := <-p.Consumer()
 			if response.Response().Success || response.Request() != req || !errors.Is(response.Error(), raft.ErrPipelineShutdown) {
@@ -88,7 +89,7 @@ func TestClosedTransportOpensNoPipeline(t *testing.T) {
 	}
 }
 
-// countingPipeline keeps what was sent.
+// countingPipeline records the requests sent.
 type countingPipeline struct {
 	raft.AppendPipeline
 	sent      []raft.AppendEntriesRequest
@@ -107,8 +108,7 @@ func (p *countingPipeline) AppendEntries(req *raft.AppendEntriesRequest, _ *raft
 
 type sentFuture struct{ raft.AppendFuture }
 
-// TestPipelineSaysNothingTwice: an empty request is sent when it has news, and
-// else once in a while.
+// An empty request is sent when its position changes, and otherwise only occasionally.
 func TestPipelineSaysNothingTwice(t *testing.T) {
 	t.Parallel()
 	at := func(term, index, commit uint64, entries ...*raft.Log) *raft.AppendEntriesRequest {
@@ -142,7 +142,7 @@ func TestPipelineSaysNothingTwice(t *testing.T) {
 				if _, err := p.AppendEntries(tc.first, nil); err != nil {
 					t.Fatal(err)
 				}
-				time.Sleep(tc.after) // in the bubble's time
+				time.Sleep(tc.after) // virtual time
 				future, err := p.AppendEntries(tc.second, nil)
 				if err != nil || future == nil || tc.err != nil && !errors.Is(future.Error(), tc.err) {
 					t.Errorf("second request: future %v, error %v", future, err)
@@ -158,8 +158,8 @@ func TestPipelineSaysNothingTwice(t *testing.T) {
 	}
 }
 
-// TestPipelineHandsAnswersOn: in their order, and the library gives the pipeline
-// up when it hears of the request that could not be sent.
+// Responses arrive in order, ending with the failure that makes Raft abandon the
+// pipeline.
 func TestPipelineHandsAnswersOn(t *testing.T) {
 	t.Parallel()
 	inner := &countingPipeline{responses: make(chan raft.AppendFuture)}
@@ -174,7 +174,7 @@ func TestPipelineHandsAnswersOn(t *testing.T) {
 			t.Errorf("answer %d is of %v", i, got.Start())
 		}
 	}
-	inner.responses <- &lostRequest{} // nobody takes it
+	inner.responses <- &lostRequest{} // never consumed
 	if err := errors.Join(p.Close(), p.Close()); err != nil {
 		t.Error(err)
 	}

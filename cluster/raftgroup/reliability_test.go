@@ -106,8 +106,8 @@ var registerModel = porcupine.Model{
 	},
 }
 
-// contend writes and reads the register x through whoever believes to lead, while
-// disturb runs, and returns what happened.
+// contend reads and writes register x through any self-declared leader while disturb
+// runs, and returns the history.
 func contend(t *testing.T, w *world, disturb func()) []porcupine.Operation {
 	t.Helper()
 	var (
@@ -139,7 +139,8 @@ func contend(t *testing.T, w *world, disturb func()) []porcupine.Operation {
 				_, _, err := nd.group.Propose(ctx, []byte("x="+value))
 				op.Return = now()
 				if errors.Is(err, ErrOutcomeUnknown) {
-					// Its client is busy for ever, so the next operation is another's.
+					// This operation never returns, so the next one needs a new client
+					// ID.
 					op.Return, err = unknown, nil
 					id += 100
 				}
@@ -161,7 +162,7 @@ func contend(t *testing.T, w *world, disturb func()) []porcupine.Operation {
 	for i, nd := range w.nodes {
 		wg.Go(func() { client(i+1, nd) })
 	}
-	// The disturber's own write is part of the history, at an unknown moment.
+	// The write made by disturb happened at an unknown time.
 	call := now()
 	disturb()
 	history0 := porcupine.Operation{ClientId: 50, Input: "cut", Call: call, Return: now()}
@@ -195,7 +196,7 @@ func TestLeaderWithHangingDiskIsReplaced(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Fatal("the leader lives on")
 	}
-	// The process would be gone now, so no client asks it any more.
+	// The process would have exited, so clients stop using it.
 	w.isolate(old)
 	all := w.nodes
 	w.nodes = w.others(old)
@@ -440,7 +441,7 @@ func TestUnreadableSnapshotIsRefused(t *testing.T) {
 	if err := nd.tryStart(); !errors.Is(err, ErrDamaged) {
 		t.Errorf("opened with a damaged snapshot: %v", err)
 	}
-	// And a missing one leaves a gap before the log.
+	// A missing snapshot leaves a gap before the log.
 	if err := os.RemoveAll(filepath.Join(nd.dir, "snapshots")); err != nil {
 		t.Fatal(err)
 	}
@@ -487,8 +488,7 @@ func TestLargeStateIsInstalledWhileClientsRetry(t *testing.T) {
 			}
 		})
 	}
-	// A machine that is too busy to answer heartbeats may lose its leadership on the
-	// way; the operator's command then repeats the installation.
+	// A busy machine may lose leadership partway, so retry as an operator would.
 	testenv.Within(t, 10*time.Minute, "installation", func() error {
 		_, backup, err := source.OpenSnapshot(t.Context(), false)
 		if err != nil {
@@ -616,7 +616,7 @@ func TestDeadVotersAreReplacedOneByOne(t *testing.T) {
 	}
 }
 
-// settle waits until so many members have each role.
+// settle waits until each role has the given number of members.
 func (w *world) settle(voters, standbys int) {
 	w.t.Helper()
 	testenv.Eventually(w.t, "the roles to settle", func() error {
@@ -679,7 +679,7 @@ func TestOverloadIsRefusedAndCostsNoLeader(t *testing.T) {
 	t.Parallel()
 	w := newVoters(t, 3, func(c *Config) {
 		c.Limits.Proposals = 16
-		if !testenv.Soak() { // only an idle machine can blame an election on the overload
+		if !testenv.Soak() { // on a busy machine, an election may have other causes
 			stableLeader(c)
 		}
 	})
@@ -709,7 +709,7 @@ func TestOverloadIsRefusedAndCostsNoLeader(t *testing.T) {
 	}
 	var system error
 	for ctx.Err() == nil && system == nil {
-		// The cluster's own writes pass beside the overload.
+		// System proposals succeed despite the overload.
 		_, _, system = leader.group.ProposeSystem(t.Context(), []byte("c=1"))
 	}
 	wg.Wait()

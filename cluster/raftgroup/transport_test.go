@@ -40,7 +40,7 @@ func electionsAfterStalls(t *testing.T, rounds int, vouchAfter time.Duration, pi
 	return w.leader().group.Stats().Term - before
 }
 
-// TestHeartbeats decides which path heartbeats take; see type transport.
+// TestHeartbeats compares the ways of handling heartbeats; see the transport type.
 func TestHeartbeats(t *testing.T) {
 	t.Parallel()
 	followers := func(w *world, leader *node) []*node { return w.others(leader) }
@@ -55,7 +55,7 @@ func TestHeartbeats(t *testing.T) {
 		{"both followers", 0, followers, false},
 		{"all", 0, func(w *world, _ *node) []*node { return w.nodes }, false},
 		// The plain queue, as if the library's fast path were merely switched off.
-		{"both followers without vouching", time.Hour, followers, true},
+		{"both followers without confirmAlive", time.Hour, followers, true},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -68,7 +68,7 @@ func TestHeartbeats(t *testing.T) {
 	}
 }
 
-// pretender is a Raft in a chosen state.
+// fakeRaft is a raftState with fixed values.
 type pretender struct {
 	state  raft.RaftState
 	term   uint64
@@ -98,7 +98,7 @@ func TestTransportVouchesForTrueFollowersOnly(t *testing.T) {
 		{"leader", pretender{raft.Leader, 5, "boss"}, heartbeat, false},
 		{"shut down", pretender{raft.Shutdown, 5, "boss"}, heartbeat, false},
 		{"follower of another", pretender{raft.Follower, 5, "other"}, heartbeat, false},
-		{"follower of nobody", pretender{raft.Follower, 5, ""}, &raft.AppendEntriesRequest{Term: 5}, false},
+		{"follower without a leader", pretender{raft.Follower, 5, ""}, &raft.AppendEntriesRequest{Term: 5}, false},
 		{"not a heartbeat", pretender{raft.Follower, 5, "boss"}, &raft.RequestVoteRequest{Term: 5}, false},
 		{"before raft is there", nil, heartbeat, false},
 	}
@@ -111,7 +111,7 @@ func TestTransportVouchesForTrueFollowersOnly(t *testing.T) {
 			}
 			response := make(chan raft.RPCResponse, 1)
 			if got := tr.confirmAlive(raft.RPC{Command: tt.cmd, RespChan: response}); got != tt.want {
-				t.Fatalf("vouched %v, want %v", got, tt.want)
+				t.Fatalf("confirmed %v, want %v", got, tt.want)
 			}
 			if !tt.want {
 				return

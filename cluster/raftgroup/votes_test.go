@@ -12,9 +12,9 @@ import (
 
 const testReplace = 30 * time.Second
 
-// cluster parses nodes such as "a:V* b:V! c:S d:O": role Voter, Standby or
-// Observer; * leads, ! is silent for long, ? is silent for a moment, ~ is to be
-// avoided, # was removed, + is healthy but new.
+// cluster parses nodes such as "a:V* b:V! c:S d:O". The letter is the role: Voter,
+// Standby or Observer. The flags are * leader, ! long unreachable, ? briefly
+// unreachable, ~ avoided, # removed and + healthy but new.
 func cluster(text string) []candidate {
 	var all []candidate
 	for _, word := range strings.Fields(text) {
@@ -58,11 +58,11 @@ func TestPlanVotes(t *testing.T) {
 		{"three of six", "a:V* b:V c:V d:S e:S f:O", "", ""},
 		{"seven nodes: two more", "a:V* b:V c:V d:S e:S f:O g:O", "d e", ""},
 		{"six nodes again: two fewer", "a:V* b:V c:V d:V e:V f:S", "", "e d"},
-		{"a silent voter without a standby keeps its vote", "a:V* b:V c:V!", "", ""},
-		{"a silent voter is replaced", "a:V* b:V c:V! d:S", "d", "c"},
-		{"a short silence changes nothing", "a:V* b:V c:V? d:S", "", ""},
-		{"a silent standby replaces nobody", "a:V* b:V c:V! d:S!", "", ""},
-		{"two silent voters, one standby", "a:V* b:V c:V d:V! e:V! f:S g:O", "f", "e"},
+		{"an unreachable voter without a standby keeps its vote", "a:V* b:V c:V!", "", ""},
+		{"an unreachable voter is replaced", "a:V* b:V c:V! d:S", "d", "c"},
+		{"a short outage changes nothing", "a:V* b:V c:V? d:S", "", ""},
+		{"an unreachable standby is not promoted", "a:V* b:V c:V! d:S!", "", ""},
+		{"two unreachable voters, one standby", "a:V* b:V c:V d:V! e:V! f:S g:O", "f", "e"},
 		{"an avoided voter is replaced", "a:V* b:V~ c:V d:S", "d", "b"},
 		{"an avoided voter that is needed stays", "a:V* b:V~ c:V", "", ""},
 		{"an avoided leader hands over first", "a:V*~ b:V c:V d:S", "", ""},
@@ -93,17 +93,17 @@ func TestPlanStandbys(t *testing.T) {
 		name, nodes string
 		remove, add string
 	}{
-		{"nobody to add", "a:V*", "", ""},
+		{"no node to add", "a:V*", "", ""},
 		{"the second node stands by", "a:V* b:O", "", "b"},
 		{"one at a time", "a:V* b:O c:O d:O", "", "b"},
 		{"unreachable nodes are not added", "a:V* b:O? c:O d:O", "", "c"},
-		{"a silent standby stays while nobody is reachable", "a:V* b:V c:V d:S! e:S f:O?", "", ""},
+		{"an unreachable standby stays while no observer is reachable", "a:V* b:V c:V d:S! e:S f:O?", "", ""},
 		{"not more than there are nodes", "a:V* b:V c:V", "", ""},
 		{"at most two", "a:V* b:V c:V d:S e:S f:O", "", ""},
 		{"avoided nodes are not added", "a:V* b:O~ c:O", "", "c"},
 		{"too many after a shrink: the worst goes", "a:V* b:V c:V d:S e:S! f:S", "e", ""},
-		{"a silent standby gives way", "a:V* b:V c:V d:S e:S! f:O", "e", ""},
-		{"a silent standby nobody could replace stays", "a:V* b:V c:V d:S!", "", ""},
+		{"an unreachable standby gives way", "a:V* b:V c:V d:S e:S! f:O", "e", ""},
+		{"an unreachable standby without a replacement stays", "a:V* b:V c:V d:S!", "", ""},
 		{"an avoided standby gives way", "a:V* b:V c:V d:S~ e:S f:O", "d", ""},
 		{"a removed member is autopilot's", "a:V* b:S#", "", ""},
 	}
@@ -140,8 +140,8 @@ func words(ids []NodeID) string {
 	return strings.Join(out, " ")
 }
 
-// TestVotesSettle applies plans to random clusters until nothing changes and
-// checks what must hold then, and on the way.
+// Plans are applied to random clusters until they converge, checking invariants along
+// the way.
 func TestVotesSettle(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {

@@ -237,8 +237,7 @@ func TestLimitsOfAnApp(t *testing.T) {
 	}
 }
 
-// The id of a removed node stays burned, so that a node with an old or a
-// wiped disk cannot come back as a second owner of the id.
+// A removed ID stays retired, so a node with an old or wiped disk cannot reuse it.
 func TestRemovedNodeIDStaysBurned(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
@@ -367,7 +366,7 @@ func TestAccessKeysAreStoredSealed(t *testing.T) {
 		t.Error("an access key is found by the hash that it does not have")
 	}
 	l.no(useToken("k", "n2"), codeNotFound, "k")
-	// A token of another kind is not in its way, nor found instead of it.
+	// Tokens of other kinds neither conflict with it nor shadow it.
 	l.ok(&clusterpb.Command{Op: &clusterpb.Command_PutToken{PutToken: &clusterpb.PutToken{Token: &clusterpb.Token{
 		Id: "api", Hash: make([]byte, 32), Kind: clusterpb.TokenKind_TOKEN_KIND_API, Scopes: []clusterpb.Scope{1},
 	}}}})

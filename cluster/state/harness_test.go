@@ -16,7 +16,7 @@ import (
 // epoch is where state time begins in these tests.
 const epoch = int64(1_790_000_000_000)
 
-// lab drives one store as a log would.
+// harness applies commands to a store in log order.
 type lab struct {
 	t     testing.TB
 	store *Store
@@ -61,7 +61,7 @@ func (l *lab) ok(cmd *clusterpb.Command) *clusterpb.Result {
 	return res
 }
 
-// no applies a command that must be refused with the code and words.
+// no applies a command and expects a refusal with the given code and substring.
 func (l *lab) no(cmd *clusterpb.Command, code clusterpb.RefusalCode, words string) {
 	l.t.Helper()
 	before := l.store.View()
@@ -190,7 +190,7 @@ func bootstrapEvents(node string) *clusterpb.Command {
 	return &clusterpb.Command{Op: &clusterpb.Command_BootstrapEvents{BootstrapEvents: &clusterpb.BootstrapEvents{Node: node}}}
 }
 
-// putTrigger binds a function to a source, unless the changes say otherwise.
+// putTrigger binds a function to a source by default.
 func putTrigger(name, fn string, kind SourceKind, source string, change ...func(*clusterpb.Trigger)) *clusterpb.Command {
 	t := &clusterpb.Trigger{
 		App: "shop", Name: name, Function: fn,

@@ -12,7 +12,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// drawCommand draws a command over few names, so that commands meet each other.
+// drawCommand draws a command from a small set of names, so that commands interact.
 func drawCommand(t *rapid.T) *clusterpb.Command {
 	fn := rapid.SampledFrom([]string{"a", "b", "bad name"}).Draw(t, "fn")
 	node := rapid.SampledFrom([]string{"n1", "n2", "n3"}).Draw(t, "node")
@@ -109,7 +109,7 @@ func drawEventCommand(t *rapid.T, fn string, number uint64) *clusterpb.Command {
 	}
 }
 
-// drawLog draws a founded log, of any feature level.
+// drawLog draws a log that starts with a bootstrap at any feature level.
 func drawLog(t *rapid.T) []*clusterpb.Command {
 	level := rapid.Uint32Range(1, FeatureLevel).Draw(t, "level")
 	found := &clusterpb.Command{Level: 1, TimeUnixMs: epoch, Op: &clusterpb.Command_BootstrapCluster{
@@ -118,7 +118,7 @@ func drawLog(t *rapid.T) []*clusterpb.Command {
 	return append([]*clusterpb.Command{found}, rapid.SliceOfN(rapid.Custom(drawCommand), 1, 40).Draw(t, "log")...)
 }
 
-// replay applies commands from an index on.
+// replay applies commands starting at an index.
 func replay(t *rapid.T, s *Store, after Index, log []*clusterpb.Command) {
 	for i, cmd := range log {
 		data, err := Encode(cmd)
@@ -180,7 +180,7 @@ func TestSameLogGivesSameHashAndOldViewsStay(t *testing.T) {
 	})
 }
 
-// What the code relies on, after any log.
+// The rest of the package relies on these invariants.
 func TestInvariantsHoldAfterAnyLog(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -265,7 +265,7 @@ func checkReservations(t *rapid.T, v *View) {
 	}
 }
 
-// checkTriggers holds the index of triggers against the triggers.
+// checkTriggers verifies that the trigger index matches the triggers.
 func checkTriggers(t *rapid.T, v *View) {
 	keys := 0
 	for _, tr := range v.Triggers("") {

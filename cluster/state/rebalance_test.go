@@ -10,9 +10,8 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// leastMoved is how much has to move at least when shares that were differ from even
-// ones over some nodes: what is on nodes that go, and what the others have beyond the
-// greatest even share, of which only so many nodes may have one.
+// minMoved returns the minimum that must move to even out the shares: everything on
+// departing nodes, plus each remaining node's excess over its even share.
 func leastMoved(before map[NodeID]int, nodes []NodeID, total int) (moved int) {
 	base, rest := total/len(nodes), total%len(nodes)
 	for n, had := range before {
@@ -31,7 +30,7 @@ func leastMoved(before map[NodeID]int, nodes []NodeID, total int) (moved int) {
 	return moved
 }
 
-// movedBy is what nodes lost.
+// movedBy returns the total that nodes lost.
 func movedBy(before, after map[NodeID]int) (moved int) {
 	for n, had := range before {
 		moved += max(had-after[n], 0)
@@ -39,15 +38,14 @@ func movedBy(before, after map[NodeID]int) (moved int) {
 	return moved
 }
 
-// reservedFunction is a function of one version.
+// reservedFunction returns a function with one version.
 func reservedFunction(total uint32) *Function {
 	key := FunctionKey{"shop", "till"}
 	v := newVersion(key, &clusterpb.Version{Number: 1, Config: config(func(c *clusterpb.VersionConfig) { c.Reserved = total })})
 	return &Function{App: key.App, Name: key.Name, Versions: []*Version{v}, Aliases: []*Alias{{Name: Live, Version: 1}}}
 }
 
-// TestRebalancingMovesNoMoreThanItMust changes a membership at random, and compares what
-// moves with the least that even shares allow.
+// After random membership changes, only the minimum amount may move.
 func TestRebalancingMovesNoMoreThanItMust(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -84,7 +82,7 @@ func TestRebalancingMovesNoMoreThanItMust(t *testing.T) {
 	})
 }
 
-// TestReservedSharesMoveNoMoreThanTheyMust is the same for reserved concurrency.
+// The same holds for reserved concurrency.
 func TestReservedSharesMoveNoMoreThanTheyMust(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -106,7 +104,7 @@ func TestReservedSharesMoveNoMoreThanTheyMust(t *testing.T) {
 			}
 			slices.Sort(list)
 			before := r.shares()
-			for range 2 { // once to take away, once to grant what is settled
+			for range 2 { // once to release, once to reassign
 				changes := SplitReserved(f, r, list, func(ReservedPlace) bool { return true })
 				next, reason := r.with(changes, int(total), Index(i+1))
 				if reason != "" {

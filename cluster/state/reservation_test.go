@@ -9,7 +9,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// reservedLab is a cluster whose function till reserves total executions.
+// reservedHarness returns a cluster whose function "till" reserves total executions.
 func reservedLab(t *testing.T, total uint32, nodes ...string) *lab {
 	t.Helper()
 	l := newLab(t)
@@ -26,7 +26,7 @@ func deployReserved(total uint32, change ...func(*clusterpb.VersionConfig)) *clu
 
 var till = FunctionKey{App: "shop", Name: "till"}
 
-// places shows shares and, after a plus, what is withheld.
+// places formats each node's share, with any releasing capacity after a plus sign.
 func (l *lab) places() string {
 	l.t.Helper()
 	r := l.view().Reservation(till)
@@ -51,7 +51,7 @@ func (l *lab) wantPlaces(want string) {
 	}
 }
 
-// cut brings the reservation nearer to even shares on some nodes.
+// split moves the reservation toward even shares on the given nodes.
 func (l *lab) cut(settled bool, nodes ...NodeID) {
 	l.t.Helper()
 	v := l.view()
@@ -86,7 +86,7 @@ func TestShareIsWithheldUntilItIsSettled(t *testing.T) {
 	l.wantPlaces("n1:2 n2:2 n3:0+2")
 	since := l.view().Reservation(till).Place("n3").Since
 	if since != l.index {
-		t.Fatalf("withheld since %d, the command was %d", since, l.index)
+		t.Fatalf("releasing since %d, the command was %d", since, l.index)
 	}
 	for words, shares := range map[string][]ShareChange{
 		"may still be in use elsewhere": {{Node: "n1", Share: 3}},
@@ -126,7 +126,7 @@ func TestLiveVersionDecidesWhatIsReserved(t *testing.T) {
 	t.Parallel()
 	l := reservedLab(t, 6, "n1", "n2")
 	l.ok(deployReserved(4))
-	l.wantPlaces("n1:2+1 n2:2+1") // at once, though what runs goes on
+	l.wantPlaces("n1:2+1 n2:2+1") // immediately, though running calls continue
 	l.ok(putAlias("till", &clusterpb.Alias{Name: "live", Version: 1}, 0))
 	l.cut(false, "n1", "n2")
 	l.wantPlaces("n1:3 n2:3")

@@ -19,7 +19,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the files in testdata")
 
-// goldenLab is a fixed log that touches every table.
+// goldenHarness applies a fixed log that touches every table.
 func goldenLab(t testing.TB) *lab {
 	l := newLab(t)
 	for _, id := range []string{"n1", "n2", "n3", "n4"} {
@@ -59,7 +59,7 @@ func goldenLab(t testing.TB) *lab {
 	return l
 }
 
-// goldens are the logs that testdata holds, one for each feature level.
+// goldens returns the logs stored in testdata, one per feature level.
 func goldens() map[string]func(testing.TB) *lab {
 	return map[string]func(testing.TB) *lab{"1": goldenLab}
 }
@@ -90,8 +90,8 @@ func openGolden(t *testing.T, level string, golden func(testing.TB) *lab) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The golden log still leads to the state in the file: no command changed
-	// its meaning.
+	// The golden log must still produce the stored state, or a command has changed its
+	// meaning.
 	if got.Hash() != want.Hash() {
 		t.Fatalf("the file holds state %s, its log now leads to %s", got.Hash(), want.Hash())
 	}
@@ -112,8 +112,7 @@ func openGolden(t *testing.T, level string, golden func(testing.TB) *lab) {
 	}
 }
 
-// TestGoldenLogReplays applies the log entries in testdata: they must
-// decode for ever, and lead to the state of the golden snapshot.
+// The log entries in testdata must always decode and produce the golden snapshot.
 func TestGoldenLogReplays(t *testing.T) {
 	t.Parallel()
 	for level, golden := range goldens() {
@@ -153,7 +152,7 @@ func replayGolden(t *testing.T, level string, golden func(testing.TB) *lab) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(snapshot(t, s.View()), snap) {
-		t.Fatal("the old log leads to another state than it did")
+		t.Fatal("the golden log now produces a different state")
 	}
 }
 
@@ -216,8 +215,8 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-// FuzzRestore: no input panics or changes the state unless it is a whole
-// snapshot, and what was accepted can take commands.
+// No input may panic, only a complete snapshot may change the state, and a restored
+// state must accept commands.
 func FuzzRestore(f *testing.F) {
 	good := snapshot(f, goldenLab(f).view())
 	f.Add(good)
@@ -240,8 +239,8 @@ func FuzzRestore(f *testing.F) {
 	})
 }
 
-// FuzzApply: no entry panics (guard would turn it into a halt that is neither
-// undecodable nor too new), and an entry applies alike on two replicas.
+// No entry may panic, which guard would report as an unclassified halt, and two
+// replicas must get the same result.
 func FuzzApply(f *testing.F) {
 	for _, data := range goldenLab(f).log {
 		f.Add(data)

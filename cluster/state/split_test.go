@@ -27,7 +27,7 @@ func nodeIDs(n int) []NodeID {
 
 func TestCutKeepsTheWholeOfSmallLimits(t *testing.T) {
 	t.Parallel()
-	// Fewer instances than nodes: some nodes get none, the sum stays whole.
+	// With fewer instances than nodes, some nodes get none and the total is preserved.
 	places := Split(cutVersion(2, 5, 1), nodeIDs(10), nil, 1)
 	if len(places) != 2 || places[0].Max != 1 || places[0].Queue+places[1].Queue != 5 || places[0].Provisioned+places[1].Provisioned != 1 {
 		t.Fatalf("places are %+v", places)
@@ -58,7 +58,7 @@ func TestCutSpreadsFunctionsOverNodes(t *testing.T) {
 	}
 }
 
-// Properties of every cut, also of one that follows a different one.
+// These properties hold for every split, whatever the previous one was.
 func TestCutProperties(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -113,8 +113,7 @@ func checkCut(t *rapid.T, v *Version, nodes []NodeID, places []NodeShare) {
 	}
 }
 
-// A node that goes takes only its own share with it: what the others had may
-// grow, and never shrinks.
+// Removing a node moves only its own share. Other shares never shrink.
 func TestCutMovesLittleWhenANodeGoes(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {

@@ -12,8 +12,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// A command that this release cannot read stops the applying, with a
-// reason, and nothing else.
+// An unreadable command halts the store with a reason and has no other effect.
 func TestUnreadableCommandsHaltTheStore(t *testing.T) {
 	t.Parallel()
 	raise := &clusterpb.Command{Level: 1, Op: &clusterpb.Command_RaiseFeatureLevel{
@@ -63,7 +62,7 @@ func TestUnreadableCommandsHaltTheStore(t *testing.T) {
 	}
 }
 
-// A bug in a command is a halt on every node, not a crash loop of all.
+// A bug in a command must halt the nodes instead of putting them in a crash loop.
 func TestPanicInApplyBecomesAHalt(t *testing.T) {
 	t.Parallel()
 	halt := guard(7, func() { panic("index out of range") })

@@ -8,7 +8,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// eventLab has functions and sources at the level that knows triggers.
+// eventHarness returns a cluster with some functions and sources.
 func eventLab(t testing.TB) *lab {
 	l := newLab(t)
 	l.ok(deploy("pack"))
@@ -174,9 +174,9 @@ func TestTheEventsGroupIsFoundedOnce(t *testing.T) {
 	l.ok(bootstrapEvents("n2"))
 	l.no(bootstrapEvents("n1"), clusterpb.RefusalCode_REFUSAL_CODE_EXISTS, "n2")
 	if got := l.view().EventsBootstrapNode(); got != "n2" {
-		t.Fatalf("node %q founds the events group, want n2", got)
+		t.Fatalf("events bootstrap node is %q, want n2", got)
 	}
 	if got := l.view().ForNewCluster("other").EventsBootstrapNode(); got != "" {
-		t.Fatalf("a restored cluster has the founder %q of the old one", got)
+		t.Fatalf("restored cluster kept the events bootstrap node %q", got)
 	}
 }

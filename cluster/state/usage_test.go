@@ -9,7 +9,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// hourOf is the start of the hour that the lab's time begins in.
+// hourOf is the start of the hour that contains epoch.
 const hourOf = epoch - epoch%3_600_000
 
 func total(v *View, from, to time.Time, app AppName) (spans int, invocations uint64) {
@@ -31,7 +31,7 @@ func TestUsageReportsCountOnce(t *testing.T) {
 	}
 	l.ok(usage("n2", 1, 1, hourOf, "cart", 2))
 	l.ok(usage("n1", 2, 1, hourOf, "cart", 1))
-	// A report of an earlier boot that lay in the journal.
+	// A journaled report from an earlier boot.
 	l.ok(usage("n1", 1, 2, hourOf, "cart", 10))
 	start := time.UnixMilli(hourOf)
 	if spans, n := total(l.view(), start, start.Add(hour), "shop"); spans != 1 || n != 18 {

@@ -11,7 +11,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-// pairLab has cart at versions 1 to 3 with the alias beta split 3 to 1.
+// pairHarness deploys versions 1 to 3 of cart, with the alias beta split 3 to 1.
 func pairLab(t testing.TB) *lab {
 	l := newLab(t)
 	for range 3 {

@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// pack packs a folder that must be fit for it.
+// pack packs a directory or fails the test.
 func pack(t testing.TB, root fs.FS, opts Options) []byte {
 	t.Helper()
 	var b bytes.Buffer
@@ -26,7 +26,7 @@ func pack(t testing.TB, root fs.FS, opts Options) []byte {
 	return b.Bytes()
 }
 
-// names lists what is in an archive.
+// names lists an archive's entries.
 func names(t testing.TB, archive []byte) []string {
 	t.Helper()
 	zr, err := zip.NewReader(bytes.NewReader(archive), int64(len(archive)))
@@ -46,9 +46,8 @@ func link(target string) *fstest.MapFile {
 	return &fstest.MapFile{Data: []byte(target), Mode: fs.ModeSymlink | 0o777}
 }
 
-// The digest of a fixed folder. If this fails after an update of the compressor,
-// write the new one here and say in the changelog that unchanged code is
-// uploaded once more.
+// If this fails after a compressor update, update the digest and note in the changelog
+// that unchanged code will be uploaded once more.
 func TestDigestOfAFixedFolder(t *testing.T) {
 	t.Parallel()
 	const want = "97206956b91740c8a768a27ed2227edecc9357f7fb322dc8a197d64e2293376b"
@@ -90,7 +89,7 @@ func TestPackDependsOnContentAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(pack(t, first, Options{}), pack(t, os.DirFS(second), Options{})) {
-		t.Error("times, modes or empty folders change the bytes")
+		t.Error("times, modes or empty directories change the bytes")
 	}
 }
 
@@ -209,8 +208,8 @@ func TestPackFile(t *testing.T) {
 	if err := PackFile(&b, "tool", strings.NewReader("#!/bin/sh"), true); err != nil {
 		t.Fatal(err)
 	}
-	folder := pack(t, fstest.MapFS{"tool": {Data: []byte("#!/bin/sh"), Mode: 0o755}}, Options{})
-	if !bytes.Equal(b.Bytes(), folder) {
-		t.Error("a file by itself is not packed like a folder with it")
+	directory := pack(t, fstest.MapFS{"tool": {Data: []byte("#!/bin/sh"), Mode: 0o755}}, Options{})
+	if !bytes.Equal(b.Bytes(), directory) {
+		t.Error("PackFile and Pack produce different archives")
 	}
 }

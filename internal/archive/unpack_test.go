@@ -19,14 +19,14 @@ import (
 	"pgregory.net/rapid"
 )
 
-// item is an entry of an archive that is not made by Pack.
+// item is an entry in a handcrafted archive.
 type item struct {
 	name, content string
 	mode          fs.FileMode
 	change        func(h *zip.FileHeader)
 }
 
-// archiveOf writes items as they are.
+// archiveOf writes items without validating them.
 func archiveOf(t testing.TB, items ...item) []byte {
 	t.Helper()
 	var b bytes.Buffer
@@ -54,8 +54,8 @@ func archiveOf(t testing.TB, items ...item) []byte {
 	return b.Bytes()
 }
 
-// unpack unpacks into a fresh folder below a fresh parent, whose other content is
-// returned by a later look.
+// unpack extracts into a new directory under an empty parent, so that tests can detect
+// escapes.
 func unpack(ctx context.Context, t testing.TB, archive []byte, limits Limits) (string, error) {
 	t.Helper()
 	parent, err := os.MkdirTemp(t.TempDir(), "")
@@ -88,7 +88,7 @@ func TestUnpackGivesWhatWasPacked(t *testing.T) {
 		}
 		for name := range root {
 			for up := path.Dir(name); up != "."; up = path.Dir(up) {
-				delete(root, up) // a file where a folder must be
+				delete(root, up) // a file in place of a directory
 			}
 		}
 		for name := range root {
@@ -109,7 +109,7 @@ func TestUnpackGivesWhatWasPacked(t *testing.T) {
 	})
 }
 
-// same compares two folders by name, mode and content.
+// same compares two directories by name, mode and content.
 func same(t *rapid.T, want fstest.MapFS, got fs.FS) {
 	seen := 0
 	err := fs.WalkDir(got, ".", func(name string, d fs.DirEntry, err error) error {
@@ -122,7 +122,7 @@ func same(t *rapid.T, want fstest.MapFS, got fs.FS) {
 		}
 		if d.IsDir() {
 			if info.Mode().Perm() != 0o555 {
-				t.Errorf("folder %q has mode %v", name, info.Mode())
+				t.Errorf("directory %q has mode %v", name, info.Mode())
 			}
 			return nil
 		}
@@ -159,7 +159,7 @@ func TestUnpackRefuses(t *testing.T) {
 		says  string
 	}{
 		{"a way out", []item{{name: "a/../../b"}}, `"a/../../b"`},
-		{"a way out of a folder", []item{{name: "../d/", mode: fs.ModeDir | 0o755}}, "outside"},
+		{"a way out of a directory", []item{{name: "../d/", mode: fs.ModeDir | 0o755}}, "outside"},
 		{"an absolute name", []item{{name: "/etc/passwd"}}, `"/etc/passwd"`},
 		{"a backslash", []item{{name: `a\b`}}, "backslash"},
 		{"a zero byte", []item{{name: "a\x00b"}}, "NUL byte"},
@@ -167,8 +167,8 @@ func TestUnpackRefuses(t *testing.T) {
 		{"a long name", []item{{name: long}}, "longer"},
 		{"a long part", []item{{name: strings.Repeat("x", 256)}}, "255"},
 		{"a name twice", []item{{name: "a"}, {name: "./a"}}, "twice"},
-		{"a file as a folder", []item{{name: "a"}, {name: "a/b"}}, "both a directory"},
-		{"a link as a folder", []item{{name: "a", content: ".", mode: fs.ModeSymlink | 0o777}, {name: "a/b"}}, "both a directory"},
+		{"a file as a directory", []item{{name: "a"}, {name: "a/b"}}, "both a directory"},
+		{"a link as a directory", []item{{name: "a", content: ".", mode: fs.ModeSymlink | 0o777}, {name: "a/b"}}, "both a directory"},
 		{"the top as a file", []item{{name: "."}}, "twice"},
 		{"a link that leads out", []item{{name: "a", content: "../x", mode: fs.ModeSymlink | 0o777}}, "outside"},
 		{"an absolute link", []item{{name: "a", content: "/etc/shadow", mode: fs.ModeSymlink | 0o777}}, "absolute"},
@@ -230,7 +230,7 @@ func TestUnpackStopsAtItsLimits(t *testing.T) {
 		{"one that is too large", archiveOf(t, item{name: "big", content: big.content + "0"})},
 		{"a sum that is too large", archiveOf(t, big, item{name: "b", content: "1"})},
 		{"too many files", archiveOf(t, item{name: "a"}, item{name: "b"}, item{name: "c"}, item{name: "d"})},
-		{"too many folders", archiveOf(t, item{name: "a/b/c/d"})},
+		{"too many directories", archiveOf(t, item{name: "a/b/c/d"})},
 		{"a size that is a lie", lying(t, 1<<20+1)},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -245,7 +245,7 @@ func TestUnpackStopsAtItsLimits(t *testing.T) {
 	}
 }
 
-// lying is an archive whose only file says that it has one byte.
+// lying returns an archive whose only file falsely declares a size of one byte.
 func lying(t testing.TB, size int) []byte {
 	t.Helper()
 	var b bytes.Buffer
@@ -331,14 +331,14 @@ func FuzzUnpack(f *testing.F) {
 		if err != nil {
 			return
 		}
-		// What was unpacked is sound: it can be read through a root, and packed.
+		// The result must be readable through an os.Root and packable again.
 		root, err := os.OpenRoot(dir)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer root.Close()
 		if err := Pack(io.Discard, root.FS(), Options{Limits: limits}); err != nil {
-			t.Errorf("what was unpacked cannot be packed: %v", err)
+			t.Errorf("repack: %v", err)
 		}
 		err = fs.WalkDir(root.FS(), ".", func(name string, d fs.DirEntry, err error) error {
 			if err == nil && d.Type() == fs.ModeSymlink {

@@ -23,7 +23,7 @@ func TestDelayGrowsToItsCapAndEndsWithTheContext(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		if start := time.Now(); p.Wait(ctx) || time.Since(start) != 0 {
-			t.Error("wait goes on after the context ended")
+			t.Error("Wait succeeded after the context was canceled")
 		}
 	})
 }

@@ -15,7 +15,7 @@ import (
 
 var errCrash = errors.New("the machine is off")
 
-// faultFS is a disk that fails. It counts the operations that change something.
+// faultFS is an FS that counts mutating operations and injects failures.
 type faultFS struct {
 	Disk
 	mu  sync.Mutex
@@ -26,8 +26,8 @@ type faultFS struct {
 	// crash makes every later operation fail too, as after a power cut.
 	crash bool
 	free  int64
-	// unsynced holds the files whose bytes are not on the disk, renamed the names
-	// that are not: new name to old.
+	// unsynced holds the files whose data is not synced. renamed maps unsynced renames
+	// from new name to old.
 	unsynced map[string]bool
 	renamed  map[string]string
 }
@@ -36,7 +36,7 @@ func newFaultFS() *faultFS {
 	return &faultFS{free: 1 << 40, unsynced: map[string]bool{}, renamed: map[string]string{}}
 }
 
-// step counts an operation and says how it goes.
+// step counts an operation and returns its injected error, if any.
 func (f *faultFS) step() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -115,8 +115,8 @@ func (f *faultFS) Free(string) (int64, error) {
 	return f.free, nil
 }
 
-// powerCut does to the disk what it may do to what was not synced: bytes are
-// half there, and names are, if undo is set, the old ones.
+// powerCut simulates a power failure. It truncates unsynced files and, if undo is set,
+// reverts unsynced renames.
 func (f *faultFS) powerCut(t *testing.T, undo bool) {
 	t.Helper()
 	for name := range f.unsynced {
@@ -138,7 +138,7 @@ type faultFile struct {
 	fs *faultFS
 }
 
-// Write takes half of the bytes when it fails.
+// Write writes half of the data when it fails.
 func (f *faultFile) Write(p []byte) (int, error) {
 	if err := f.fs.step(); err != nil {
 		n, _ := f.File.Write(p[:len(p)/2])
@@ -164,7 +164,7 @@ func (f *faultFile) Chmod(mode fs.FileMode) error {
 	return f.File.Chmod(mode)
 }
 
-// writers are the two ways in which a blob gets onto a disk.
+// writers lists the two ways to store a blob.
 var writers = map[string]func(ctx context.Context, s *Store, data []byte) error{
 	"put": func(ctx context.Context, s *Store, data []byte) error {
 		_, _, err := s.Put(ctx, bytes.NewReader(data))
@@ -182,11 +182,11 @@ var writers = map[string]func(ctx context.Context, s *Store, data []byte) error{
 	},
 }
 
-// opsMax is more operations than one write takes.
+// opsMax exceeds the number of operations in one write.
 const opsMax = 40
 
-// TestCrashAtEveryOperation cuts the power at each operation of a write. What
-// was reported as durable is there afterwards; whatever is there is whole.
+// The power fails at each operation of a write in turn. Acknowledged blobs must
+// survive, and no partial blob may be visible.
 func TestCrashAtEveryOperation(t *testing.T) {
 	t.Parallel()
 	for name, write := range writers {
@@ -198,14 +198,14 @@ func TestCrashAtEveryOperation(t *testing.T) {
 					completed = crashOnce(t, write, at, undo) || completed
 				}
 				if !completed {
-					t.Errorf("no write ended within %d operations", opsMax)
+					t.Errorf("no write completed within %d operations", opsMax)
 				}
 			})
 		}
 	}
 }
 
-// crashOnce reports whether the write was over before the crash.
+// crashOnce reports whether the write completed before the crash.
 func crashOnce(t *testing.T, write func(context.Context, *Store, []byte) error, at int, undo bool) bool {
 	t.Helper()
 	c := newCluster(t, "a")
@@ -246,8 +246,8 @@ func crashOnce(t *testing.T, write func(context.Context, *Store, []byte) error, 
 	return durable
 }
 
-// TestFullDiskAtEveryOperation runs out of space at each operation of a write.
-// The write says so and leaves nothing, and works when there is room.
+// The disk fills at each operation of a write in turn. The write must fail cleanly and
+// succeed once space is freed.
 func TestFullDiskAtEveryOperation(t *testing.T) {
 	t.Parallel()
 	full := &os.PathError{Op: "write", Path: "x", Err: syscall.ENOSPC}
@@ -321,7 +321,7 @@ func TestUnreadableFileIsReplaced(t *testing.T) {
 	if err := errors.Join(os.Remove(path), os.Mkdir(path, 0o700)); err != nil {
 		t.Fatal(err)
 	}
-	// A directory in its place cannot be read: worse than wrong bytes.
+	// Replace the file with a directory to make it unreadable.
 	if n, err := c.stores["a"].Scrub(t.Context()); err != nil || n != 1 {
 		t.Errorf("scrub found %d, %v", n, err)
 	}

@@ -100,7 +100,7 @@ func TestCallerThatGivesUpEndsTheFetch(t *testing.T) {
 	}
 }
 
-// hung is a Transport whose chunks never come.
+// hung is a Transport that never returns a chunk.
 type hung struct{ *wire }
 
 func (hung) Get(ctx context.Context, _ string, _ Digest, _ int64, _ []byte) (int, int64, error) {
@@ -125,9 +125,9 @@ func TestRottenCopyIsNeverServed(t *testing.T) {
 	data := content(1, 1000)
 	d := mustPut(t, c.stores["a"], data)
 	c.rot("a", d)
-	c.open("a") // a new life, which has verified nothing
+	c.open("a") // after a restart, nothing is verified
 	if _, _, err := c.stores["a"].ServeGet(t.Context(), d, 0, make([]byte, 10)); !errors.Is(err, ErrNotFound) {
-		t.Errorf("a rotten copy was served: %v", err)
+		t.Errorf("a corrupt copy was served: %v", err)
 	}
 	mustRead(t, c.stores["d"], d, data)
 	mustRead(t, c.stores["a"], d, data) // heals itself
@@ -139,7 +139,7 @@ func TestRottenCopyIsNeverServed(t *testing.T) {
 	d = mustPut(t, alone.stores["a"], data)
 	alone.rot("a", d)
 	if _, err := alone.open("a").Open(t.Context(), d); !errors.Is(err, ErrNotFound) {
-		t.Errorf("alone with a rotten copy: %v", err)
+		t.Errorf("alone with a corrupt copy: %v", err)
 	}
 }
 

@@ -21,7 +21,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var errDown = errors.New("node is down")
 
-// cluster is several stores that reach each other by calls.
+// cluster is a set of stores connected in memory.
 type cluster struct {
 	t  testing.TB
 	mu sync.Mutex
@@ -136,7 +136,7 @@ func (c *cluster) holders(d Digest) []string {
 	return nodes
 }
 
-// wire is the cluster as a Transport.
+// wire implements Transport for a cluster.
 type wire struct{ c *cluster }
 
 func (w *wire) to(node string) (*Store, error) {
@@ -182,11 +182,11 @@ func (w *wire) Put(ctx context.Context, node string, c Chunk) (int64, error) {
 			return 0, err
 		}
 	}
-	c.Data = bytes.Clone(c.Data) // as a wire would
+	c.Data = bytes.Clone(c.Data) // as a real transport would
 	return s.ServePut(ctx, c)
 }
 
-// content makes bytes that differ from seed to seed.
+// content returns deterministic data for a seed.
 func content(seed uint64, size int) []byte {
 	b := make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{byte(seed), byte(seed >> 8)}).Read(b)
@@ -218,7 +218,7 @@ func mustRead(t testing.TB, s *Store, d Digest, want []byte) {
 	}
 }
 
-// rot changes one byte of a node's copy behind the store's back.
+// corrupt changes one byte of a node's replica on disk.
 func (c *cluster) rot(node string, d Digest) {
 	c.t.Helper()
 	path := c.stores[node].path(d)

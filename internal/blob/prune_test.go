@@ -15,7 +15,7 @@ func TestCopiesThatNobodyNeedsGo(t *testing.T) {
 	e := c.open("e", func(cfg *Config) {
 		cfg.Everywhere = func() iter.Seq[Digest] { return maps.Keys(everywhere) }
 	})
-	// Both are put through a node that does not own them: it keeps a copy at first.
+	// Both blobs are uploaded through a non-owner, which initially keeps a replica.
 	o, k := mustPut(t, e, object), mustPut(t, e, code)
 	c.name(o, k)
 	drop := func(want int) {

@@ -17,7 +17,7 @@ func TestPutIsDurableOnTwoOwners(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "a", "b", "c", "d", "e")
 	data := content(1, 1000)
-	d := mustPut(t, c.stores["e"], data) // e is no owner
+	d := mustPut(t, c.stores["e"], data) // e is not an owner
 	if got := c.holders(d); !slices.Equal(got, []string{"a", "b", "e"}) {
 		t.Errorf("right after Put the blob is on %v, want the first two owners and a copy here", got)
 	}
@@ -64,7 +64,7 @@ func TestSendResumesAfterAnError(t *testing.T) {
 	}
 	d := mustPut(t, c.stores["a"], content(1, 1000))
 	mustRead(t, c.stores["b"], d, content(1, 1000))
-	// Ten chunks, the one that failed, and the first again to learn where to go on.
+	// Ten chunks, the failed one, and the first one again to get the resume offset.
 	if sent > 12 {
 		t.Errorf("%d chunks were sent for ten", sent)
 	}
@@ -154,7 +154,7 @@ func TestChunkBehindTheLastBeginsNothing(t *testing.T) {
 	c := newCluster(t, "a")
 	data := content(1, 300)
 	d := mustPut(t, c.stores["a"], data)
-	// A sender that ServePut told to go on just before another one completed d.
+	// This sender passed ServePut's check just before another one completed d.
 	rx, err := c.stores["a"].uploadFor(Chunk{Digest: d, Size: 300, Data: data})
 	if rx != nil || err != nil {
 		t.Errorf("a receive of a blob that is whole: %v, %v", rx, err)
@@ -225,7 +225,7 @@ func TestRottenCopyOfAnEarlierLifeIsNotCounted(t *testing.T) {
 	d := mustPut(t, c.stores["a"], data)
 	c.rot("b", d)
 	c.open("b")
-	mustPut(t, c.stores["a"], data) // relies on b anew
+	mustPut(t, c.stores["a"], data) // relies on b again
 	c.setDown(true, "a")
 	mustRead(t, c.stores["b"], d, data)
 }

@@ -54,7 +54,7 @@ func TestRepairFollowsRemovalAtOnceAndSilenceLate(t *testing.T) {
 		if got := c.holders(d); !slices.Equal(got, three) {
 			t.Errorf("a flap moved the blob: on %v", got)
 		}
-		c.setDown(false, "b") // back: the silence begins anew
+		c.setDown(false, "b") // reachable again, which resets the timer
 		c.repairAll(t)
 		c.setDown(true, "b")
 		c.repairAll(t)
@@ -66,7 +66,7 @@ func TestRepairFollowsRemovalAtOnceAndSilenceLate(t *testing.T) {
 		time.Sleep(time.Minute)
 		c.repairAll(t)
 		if got := c.holders(d); !slices.Equal(got, []string{"a", "b", "c", "d"}) {
-			t.Errorf("after ten minutes of silence: on %v", got)
+			t.Errorf("after ten minutes unreachable: on %v", got)
 		}
 		c.mu.Lock()
 		c.order = []string{"b", "c", "d", "e"} // a was removed
@@ -94,7 +94,7 @@ func TestUnnamedBlobsGoAfterADay(t *testing.T) {
 		collect(0)
 		time.Sleep(23 * time.Hour)
 		collect(0)
-		s.ServeHas([]Digest{wanted}) // another node is about to name it
+		s.ServeHas([]Digest{wanted}) // another node is about to reference it
 		c.mu.Lock()
 		c.stale = true
 		c.mu.Unlock()
@@ -113,7 +113,7 @@ func TestUnnamedBlobsGoAfterADay(t *testing.T) {
 		collect(0)
 		time.Sleep(24 * time.Hour)
 		collect(2)
-		mustPut(t, s, content(1, 100)) // and may come back
+		mustPut(t, s, content(1, 100)) // it can be stored again
 	})
 }
 
@@ -194,7 +194,7 @@ func TestRunKeepsTheStoreUp(t *testing.T) {
 			t.Error(err)
 		} else {
 			if err := checkFile(t.Context(), f, first); err != nil {
-				t.Errorf("the scrub left a rotten file: %v", err)
+				t.Errorf("the scrub left a corrupt file: %v", err)
 			}
 			_ = f.Close()
 		}
@@ -224,7 +224,7 @@ func TestBlobAskedForWhileItWasDueStays(t *testing.T) {
 	})
 }
 
-// TestStoreEndsWhileNobodySaysWhatIsNamed has the cluster leave the question unanswered.
+// Config.Referenced blocks until its context is canceled.
 func TestStoreEndsWhileNobodySaysWhatIsNamed(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "a")

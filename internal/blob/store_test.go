@@ -32,7 +32,7 @@ func TestWhatWasPutCanBeRead(t *testing.T) {
 		data := content(uint64(size), size)
 		d := mustPut(t, c.stores["a"], data)
 		mustRead(t, c.stores["a"], d, data)
-		mustPut(t, c.stores["a"], data) // again is fine
+		mustPut(t, c.stores["a"], data) // Put is idempotent
 		mustRead(t, c.stores["a"], d, data)
 	}
 	if n := c.staged("a"); n != 0 {
@@ -78,7 +78,7 @@ func TestAnotherUserCanExecuteByDescriptor(t *testing.T) {
 	}
 	c := newCluster(t, "a", "b")
 	d := mustPut(t, c.stores["a"], program)
-	// The second store got it from the first, so both ways of writing are executed.
+	// The second store received it from the first, which covers both write paths.
 	for _, node := range []string{"a", "b"} {
 		for range 20 { // ETXTBSY would come from a fork at the wrong moment
 			f, err := c.stores[node].Open(t.Context(), d)
@@ -176,7 +176,7 @@ func TestFileChangedWhileNotKeptOpenIsVerifiedAgain(t *testing.T) {
 	c.rot("a", d)
 	mustRead(t, s, d, data) // from b
 	if got := c.gets["b"]; got == 0 {
-		t.Error("the rotten copy was not replaced")
+		t.Error("the corrupt copy was not replaced")
 	}
 }
 

@@ -71,7 +71,7 @@ func TestOpenGivesBackWhatABurstLeft(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			// Half a rewrite from a start before is no obstacle.
+			// A partial compaction from an earlier run must not interfere.
 			if err := os.WriteFile(path+".compact", []byte("half"), 0o600); err != nil {
 				t.Fatal(err)
 			}

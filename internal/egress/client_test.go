@@ -58,7 +58,7 @@ func TestLoopbackIsReachedOnlyIfAllowed(t *testing.T) {
 		_, _ = w.Write([]byte("0123456789"))
 	}))
 	t.Cleanup(server.Close)
-	// By name too: the address counts, not what it was called.
+	// The check applies to the resolved address, so a host name does not bypass it.
 	for _, to := range []string{server.URL, strings.Replace(server.URL, "127.0.0.1", "localhost", 1)} {
 		if _, err := newClient(t).Send(t.Context(), request(t, to)); !errors.Is(err, ErrForbidden) {
 			t.Errorf("%s: got %v, want it to be forbidden", to, err)

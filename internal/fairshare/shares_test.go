@@ -41,7 +41,7 @@ func TestAmongEqualsTheFirstToComeIsNext(t *testing.T) {
 		s.Want(k, 0, epoch)
 	}
 	if _, n := s.First(epoch); n != 0 {
-		t.Error("nobody wants anything")
+		t.Error("no waiters")
 	}
 }
 
@@ -78,11 +78,11 @@ func TestNobodyOvertakesOneWithLess(t *testing.T) {
 	var s Shares[string]
 	s.Hold("much", 5, epoch)
 	if !s.Before("much", 1, epoch) {
-		t.Error("nobody waits, and yet it may not")
+		t.Error("refused although there are no waiters")
 	}
 	s.Want("little", 1, epoch)
 	if s.Before("much", 1, epoch) || s.Before("newcomer", 1, epoch) {
-		t.Error("one who waits is overtaken")
+		t.Error("a waiter was overtaken")
 	}
 	if !s.Before("little", 1, epoch) || !s.Before("tiny", 0.5, epoch) {
 		t.Error("the one with the least may not")
@@ -98,7 +98,7 @@ func TestHolderYieldsToOneWithLess(t *testing.T) {
 	var s Shares[string]
 	s.Hold("a", 2, epoch)
 	if s.Yields("a", epoch) {
-		t.Error("yields to nobody")
+		t.Error("yields although there are no waiters")
 	}
 	s.Want("a", 1, epoch)
 	if s.Yields("a", epoch) {
@@ -115,8 +115,8 @@ func TestHolderYieldsToOneWithLess(t *testing.T) {
 	}
 }
 
-// TestGreedyHoldersEndUpEqual lets holders of which each wants everything hand
-// over one unit per step, as instances do at the ends of their calls.
+// Every holder wants everything and yields one unit per step, as instances do when
+// calls finish.
 func TestGreedyHoldersEndUpEqual(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {

@@ -13,7 +13,7 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// events decodes what was logged.
+// events decodes the log output.
 func events(t *testing.T, out *bytes.Buffer) []map[string]any {
 	t.Helper()
 	var all []map[string]any
@@ -46,7 +46,7 @@ func TestHCLogFollowsTheDaemonsLevel(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
 	log := NewHCLog(zerolog.New(&out).Level(zerolog.WarnLevel), "raft")
-	log.SetLevel(hclog.Trace) // a library may not make itself louder
+	log.SetLevel(hclog.Trace) // a library cannot increase its own verbosity
 	log.Trace("t")
 	log.Debug("d")
 	log.Info("i")

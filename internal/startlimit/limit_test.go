@@ -32,8 +32,8 @@ func TestLimitFollowsTheProcessors(t *testing.T) {
 		{"easy but not wanted", 10, 0, false, 4},
 		{"easy and wanted", 10, 0.1, true, 14},
 		{"in between", 10, 0.6, true, 14},
-		{"crowded once", 1, 0.9, true, 10},
-		{"crowded for long", 100, 1, true, 2},
+		{"overloaded once", 1, 0.9, true, 10},
+		{"overloaded for long", 100, 1, true, 2},
 		{"easy again, unwanted", 100, 0, false, 4},
 		{"easy for long", 1000, 0, true, 32},
 	}

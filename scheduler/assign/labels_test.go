@@ -11,8 +11,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// TestSharesFollowTheLabelsOfNodes lets two nodes change roles, as a restart with
-// other labels does.
+// Two nodes swap labels, as they might after a restart.
 func TestSharesFollowTheLabelsOfNodes(t *testing.T) {
 	t.Parallel()
 	s := newScenario()

@@ -16,7 +16,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// fakeCluster is a control plane of one replica.
+// fakeCluster is a single-replica control plane.
 type fakeCluster struct {
 	mu       sync.Mutex
 	scenario *scenario
@@ -120,7 +120,7 @@ func lead(t *testing.T, c *fakeCluster) (stop func()) {
 	return func() { cancel(); wg.Wait() }
 }
 
-// shares is the text of f's assignment.
+// shares formats f's assignment.
 func (c *fakeCluster) shares() string {
 	a := c.View().Assignment(state.VersionKey{App: "shop", Function: "f", Number: 1})
 	if a == nil {
@@ -152,8 +152,8 @@ func TestLoopPlansAfterADeployAndThenIsQuiet(t *testing.T) {
 	})
 }
 
-// Shares move when the leader itself has not heard from a node for 15 s,
-// counted from the beginning of its leadership at the earliest.
+// Shares move after 15s without direct contact, counted from the start of the term at
+// the earliest.
 func TestLoopMovesSharesAfterSilenceOnly(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -197,7 +197,7 @@ func TestLoopTriesAgainAfterFailedProposals(t *testing.T) {
 		c.fail(errors.New("no quorum"))
 		defer lead(t, c)()
 		time.Sleep(10 * time.Minute)
-		// Capped at 10 s and at least half of that: 60 to 120, and the first few.
+		// A backoff of 5s to 10s gives 60 to 120 attempts, plus the first few.
 		if n := c.count(); n < 55 || n > 140 {
 			t.Fatalf("%d proposals in ten minutes without a quorum", n)
 		}
@@ -241,11 +241,11 @@ func TestLoopEndsWithItsContext(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		l.Run(ctx) // Ended before it began.
+		l.Run(ctx) // Canceled before Run.
 		if c.count() != 0 {
-			t.Fatal("an ended loop proposed")
+			t.Fatal("a canceled loop proposed")
 		}
-		// While it backs off.
+		// Canceled during a backoff.
 		if err := c.scenario.deploy("f", "", 0, 5, 2); err != nil {
 			t.Fatal(err)
 		}

@@ -19,8 +19,8 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "rewrite the transcripts in testdata")
 
-// TestTranscripts runs the scenarios in testdata: blocks of steps, a line
-// "----", and the answers. Review a rewritten file as a diff.
+// TestTranscripts runs the scenarios in testdata. Each block has steps, a "----" line
+// and the expected output. Review the diff after regenerating a file.
 func TestTranscripts(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/*.txt")
@@ -48,7 +48,7 @@ func TestTranscripts(t *testing.T) {
 	}
 }
 
-// transcript replays the steps of a text and fills in the answers.
+// transcript runs the steps in a text and fills in their output.
 func transcript(t *testing.T, text string) string {
 	s := newScenario()
 	var out strings.Builder
@@ -71,7 +71,7 @@ func transcript(t *testing.T, text string) string {
 	return out.String()
 }
 
-// TestPlanProperties lets a random cluster live and checks each plan.
+// TestPlanProperties changes a cluster randomly and checks every plan.
 func TestPlanProperties(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -87,7 +87,7 @@ func TestPlanProperties(t *testing.T) {
 	})
 }
 
-// drawStep changes the cluster; refusals are part of life.
+// drawStep makes a random change, which may be refused.
 func drawStep(t *rapid.T, s *scenario) {
 	node := fmt.Sprint("n", rapid.IntRange(1, 6).Draw(t, "node"))
 	fn := rapid.SampledFrom([]string{"a", "b"}).Draw(t, "fn")
@@ -158,7 +158,7 @@ func checkVersion(t *rapid.T, s *scenario, view *state.View, live map[state.Node
 			t.Fatalf("%s has a place on %+v", v.Key, m)
 		}
 		if len(able) > 0 && !slices.Contains(able, p.Node) {
-			t.Fatalf("%s has a place on the silent node %s", v.Key, p.Node)
+			t.Fatalf("%s has a place on the unreachable node %s", v.Key, p.Node)
 		}
 	}
 	if limit > 0 && (a.Everywhere || sum.Max != limit || sum.Queue != int(v.Config.GetMaxQueued())) {

@@ -12,19 +12,19 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// worker is a node that keeps to the rules: it begins nothing beyond the share that it
-// knows of, and nothing when it knew the leader's state too long ago.
+// worker models a well-behaved node. It starts no calls beyond its known share or after
+// its lease has expired.
 type worker struct {
 	id     string
 	share  int
 	synced time.Time
 	index  state.Index
 	begun  []time.Time
-	// cut off, it hears of nothing.
+	// A partitioned worker receives no updates.
 	cut bool
 }
 
-// reserveTimeout is that of the function under test, the default.
+// reserveTimeout is the default timeout, which the test function uses.
 const reserveTimeout = state.DefaultTimeout
 
 func (w *worker) sync(s *scenario) {
@@ -40,15 +40,15 @@ func (w *worker) begin(now time.Time) {
 	}
 }
 
-// expire ends what ran into its timeout.
+// expire removes timed-out calls.
 func (w *worker) expire(now time.Time) {
 	w.begun = slices.DeleteFunc(w.begun, func(at time.Time) bool { return now.Sub(at) > reserveTimeout })
 }
 
 var reservedFn = state.FunctionKey{App: "shop", Name: "till"}
 
-// TestReservedIsNeverExceeded lets nodes that hear of things late, leaders that come and
-// go, and a planner meet, and counts what runs.
+// Running calls must stay within the reservation despite lagging nodes and leader
+// changes.
 func TestReservedIsNeverExceeded(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -86,7 +86,7 @@ func TestReservedIsNeverExceeded(t *testing.T) {
 			case 8:
 				deploy()
 			default:
-				s.waits.first = nil // another node leads
+				s.waits.first = nil // the leader changes
 			}
 			for _, w := range workers {
 				w.expire(s.now)
@@ -94,7 +94,7 @@ func TestReservedIsNeverExceeded(t *testing.T) {
 			if rapid.IntRange(0, 3).Draw(t, "plan") > 0 {
 				s.reserve(t)
 			}
-			// Whoever can begins as much as it may, whoever is cut off as well.
+			// Every node, even a partitioned one, starts as many calls as it may.
 			for _, w := range workers {
 				if !w.cut && rapid.IntRange(0, 3).Draw(t, "sync") > 0 {
 					w.sync(s)
@@ -106,14 +106,13 @@ func TestReservedIsNeverExceeded(t *testing.T) {
 				running += len(w.begun)
 			}
 			if running > int(reserved) {
-				t.Fatalf("%d run at once, reserved are %d: %s", running, reserved, s.shares())
+				t.Fatalf("%d calls running, %d reserved: %s", running, reserved, s.shares())
 			}
 		}
 	})
 }
 
-// TestAllOfAReservationIsHandedOut: when all is quiet, every execution that is reserved
-// is in somebody's share, and shares differ by at most one.
+// In a stable cluster the shares add up to the reservation and differ by at most one.
 func TestAllOfAReservationIsHandedOut(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -123,7 +122,7 @@ func TestAllOfAReservationIsHandedOut(t *testing.T) {
 			_ = s.deployWith("till", "", 0, 1, 0, rapid.Uint32Range(0, 20).Draw(t, "reserved"))
 			s.reserve(t)
 		}
-		for range 2 { // what is silent is cut first, and granted anew after a while
+		for range 2 { // shares of unreachable nodes are released first and reassigned later
 			s.now = s.now.Add(UnreachableAfter + ReserveLease + reserveTimeout + reserveGrace)
 			s.reserve(t)
 		}
@@ -156,7 +155,8 @@ func TestLoopGrantsAShareAnewWhenItsTimeIsOver(t *testing.T) {
 		c.change(t, func() error { return c.scenario.deployWith("till", "", 0, 1, 0, 4) })
 		stop := lead(t, c)
 		defer stop()
-		// Nobody hears of n2: 15 s, then 10 s, its timeout and 2 s.
+		// n2 is unreachable: 15s to detect it, then the 10s lease, the timeout and 2s
+		// of grace.
 		shares := func() string {
 			synctest.Wait()
 			return c.scenario.shares()
@@ -166,11 +166,11 @@ func TestLoopGrantsAShareAnewWhenItsTimeIsOver(t *testing.T) {
 			want string
 		}{
 			{14 * time.Second, "shop/till: n1 2 n2 2\n"},
-			{3 * time.Second, "shop/till: n1 2 n2 0(+2 withheld)\n"},
-			{38 * time.Second, "shop/till: n1 2 n2 0(+2 withheld)\n"},
+			{3 * time.Second, "shop/till: n1 2 n2 0(+2 releasing)\n"},
+			{38 * time.Second, "shop/till: n1 2 n2 0(+2 releasing)\n"},
 			{5 * time.Second, "shop/till: n1 4\n"},
 		} {
-			time.Sleep(at.wait) // of the bubble
+			time.Sleep(at.wait) // virtual time
 			if got := shares(); got != at.want {
 				t.Errorf("after %v more: %q, want %q", at.wait, got, at.want)
 			}

@@ -14,15 +14,15 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// scenario is a cluster on paper: a store, a clock, and who was heard from.
+// scenario is a simulated cluster: a store, a clock and node liveness.
 type scenario struct {
 	store *state.Store
 	index state.Index
 	now   time.Time
-	// unreachable holds since when a node has not been heard from.
+	// unreachable records when each node became unreachable.
 	unreachable map[state.NodeID]time.Time
 	waits       waits
-	// settled holds what nodes say that they gave up.
+	// settled holds the releases that nodes have confirmed.
 	settled map[wait]bool
 }
 
@@ -68,7 +68,7 @@ func (s *scenario) live() map[state.NodeID]Liveness {
 
 func (s *scenario) plan() []Change { return Plan(s.store.View(), s.live(), s.now) }
 
-// commit applies changes and returns what was skipped.
+// commit applies changes and returns the skipped ones.
 func (s *scenario) commit(changes []Change) ([]string, error) {
 	var skipped []string
 	for _, cmd := range Commands(changes) {
@@ -97,7 +97,7 @@ func (s *scenario) planReserved() []ReservationChange {
 	})
 }
 
-// reserve plans and commits until nothing changes, and shows where the shares are.
+// reserve plans and commits until nothing changes, then formats the shares.
 func (s *scenario) reserve(t require) string {
 	for range 3 {
 		changes := s.planReserved()
@@ -115,12 +115,12 @@ func (s *scenario) reserve(t require) string {
 	return ""
 }
 
-// require is what *testing.T and *rapid.T have in common here.
+// require is the common subset of *testing.T and *rapid.T.
 type require interface {
 	Fatalf(format string, args ...any)
 }
 
-// shares shows every reservation.
+// shares formats every reservation.
 func (s *scenario) shares() string {
 	var b strings.Builder
 	for _, r := range s.store.View().Reservations() {
@@ -128,7 +128,7 @@ func (s *scenario) shares() string {
 		for _, p := range r.Places {
 			fmt.Fprintf(&b, " %s %d", p.Node, p.Share)
 			if p.Releasing > 0 {
-				fmt.Fprintf(&b, "(+%d withheld)", p.Releasing)
+				fmt.Fprintf(&b, "(+%d releasing)", p.Releasing)
 			}
 		}
 		b.WriteString("\n")
@@ -136,7 +136,7 @@ func (s *scenario) shares() string {
 	return b.String()
 }
 
-// giveUp has a node say that it uses no more than its shares.
+// confirmRelease makes a node confirm that it is within its shares.
 func (s *scenario) giveUp(node string) {
 	for _, r := range s.store.View().Reservations() {
 		if p := r.Place(state.NodeID(node)); p.Releasing > 0 {
@@ -148,7 +148,7 @@ func (s *scenario) giveUp(node string) {
 // digestOfTests is the code of every version.
 var digestOfTests = strings.Repeat("a", 64)
 
-// deploy makes a version; an empty arch means code for every machine.
+// deploy adds a version. An empty arch means any platform.
 func (s *scenario) deploy(name, arch string, limit, queue, least uint32) error {
 	return s.deployWith(name, arch, limit, queue, least, 0)
 }
@@ -193,7 +193,7 @@ func (s *scenario) setSilent(id string, on bool) error {
 	return nil
 }
 
-// step runs one line of a transcript and returns its answer.
+// step runs one line of a transcript and returns its output.
 func (s *scenario) step(t *testing.T, line string) string {
 	words := strings.Fields(line)
 	args, options := words[1:], map[string]string{}
@@ -240,9 +240,9 @@ func (s *scenario) step(t *testing.T, line string) string {
 		err = s.drain(args[0], words[0] == "drain")
 	case "remove":
 		err = s.remove(args[0])
-	case "silent", "heard":
+	case "unreachable", "heard":
 		for _, id := range args {
-			err = s.setSilent(id, words[0] == "silent")
+			err = s.setSilent(id, words[0] == "unreachable")
 		}
 	case "wait":
 		d, e := time.ParseDuration(args[0])
@@ -270,8 +270,7 @@ func (s *scenario) step(t *testing.T, line string) string {
 	return ""
 }
 
-// describePlan plans, applies the plan and holds every transcript to the rule
-// that a second plan is empty.
+// describePlan computes and applies a plan, and checks that a second plan is empty.
 func (s *scenario) describePlan(t *testing.T) string {
 	changes := s.plan()
 	skipped, err := s.commit(changes)

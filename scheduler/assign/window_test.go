@@ -42,7 +42,7 @@ func TestWindowsOpenAndCloseByTheClockOfTheirZone(t *testing.T) {
 		{"over midnight, after it", "2026-11-28T05:59:00Z", night, 4},
 		{"over midnight, its end", "2026-11-28T06:00:00Z", night, 1},
 		{"over midnight, the day before", "2026-11-27T05:00:00Z", night, 1},
-		{"a zone that nobody knows is UTC", "2026-11-27T08:00:00Z", day(func(w *clusterpb.Provision) { w.Zone = "Mars/Base" }), 4},
+		{"an unknown zone is UTC", "2026-11-27T08:00:00Z", day(func(w *clusterpb.Provision) { w.Zone = "Mars/Base" }), 4},
 	} {
 		at, err := time.Parse(time.RFC3339, tc.at)
 		if err != nil {
@@ -55,7 +55,7 @@ func TestWindowsOpenAndCloseByTheClockOfTheirZone(t *testing.T) {
 	}
 }
 
-// deployWindow deploys a function with a window of UTC.
+// deployWindow deploys a function with a UTC window.
 func (s *scenario) deployWindow(name string, count, from, to uint32) error {
 	cfg := state.WithDefaults(&clusterpb.VersionConfig{
 		Runtime: "go", MaxQueued: proto.Uint32(10), Artifacts: []*clusterpb.Artifact{{Digest: digestOfTests}},
@@ -69,7 +69,7 @@ func TestLoopFollowsTheWindows(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "n1")
-		// The bubble's clock begins at midnight UTC, the first of January 2000.
+		// The synctest clock starts at midnight UTC on January 1, 2000.
 		c.change(t, func() error { return c.scenario.deployWindow("f", 3, 2, 5) })
 		stop := lead(t, c)
 		defer stop()

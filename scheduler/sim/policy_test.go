@@ -12,8 +12,8 @@ const (
 	tinyCold = 40 * time.Millisecond
 )
 
-// tiny is calls of one function at the given times, on nodes of one processor with
-// gossip that is never old.
+// tiny simulates calls to one function at the given times, on single-CPU nodes with no
+// gossip delay.
 func tiny(t *testing.T, policy string, nodes int, at ...time.Duration) *Report {
 	t.Helper()
 	cfg := DefaultConfig()
@@ -40,12 +40,12 @@ func tiny(t *testing.T, policy string, nodes int, at ...time.Duration) *Report {
 func TestCallsOneAfterTheOtherFindTheWarmInstance(t *testing.T) {
 	t.Parallel()
 	for _, policy := range []string{"covey", "home node", "bounded hashing", "pull", "central (bound)"} {
-		// The second call comes when the first is long done: one start serves both.
+		// The second call arrives long after the first, so one start serves both.
 		if r := tiny(t, policy, 4, 0, time.Second); r.Starts*10 != 1 || r.Cold != 0.5 {
 			t.Errorf("%s: %v starts, %v cold, want 1 and half", policy, r.Starts*10, r.Cold)
 		}
 	}
-	// Going round, each node is cold.
+	// Round robin hits a cold node each time.
 	if r := tiny(t, "round robin", 4, 0, time.Second, 2*time.Second, 3*time.Second); r.Starts*10 != 4 {
 		t.Errorf("round robin: %v starts, want 4", r.Starts*10)
 	}
@@ -65,8 +65,9 @@ func TestCallsAtOnceGoToDifferentNodes(t *testing.T) {
 
 func TestTwoChoicesAvoidsTheBusyNode(t *testing.T) {
 	t.Parallel()
-	// Of six calls at once on two nodes it sends at most by chance (both choices the
-	// same) more than half to one; random choice has no such bound. Both start two.
+	// With six concurrent calls on two nodes, one node gets more than half only if both
+	// choices coincide. Random placement has no such bound. Both policies start two
+	// instances.
 	two, random := tiny(t, "two choices", 2, 0, 1, 2, 3, 4, 5), tiny(t, "random", 2, 0, 1, 2, 3, 4, 5)
 	if two.MeanResponse > random.MeanResponse {
 		t.Errorf("two choices took %v, random %v", two.MeanResponse, random.MeanResponse)

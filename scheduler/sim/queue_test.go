@@ -10,7 +10,7 @@ import (
 	"github.com/covey-dev/covey/scheduler/sim/workload"
 )
 
-// poisson makes calls of one function that starts in no time.
+// poisson generates calls to one function with no cold start time.
 func poisson(rate float64, mean, length time.Duration, concurrency int) workload.Workload {
 	return workload.Workload{
 		Name: "poisson", Length: length,
@@ -47,7 +47,7 @@ func run(t *testing.T, cfg Config) *Report {
 	return r
 }
 
-// single is one node on which calls never wait for an instance.
+// single configures one node on which calls never wait for an instance.
 func single(t *testing.T, w workload.Workload, cpus int) Config {
 	t.Helper()
 	cfg := DefaultConfig()
@@ -75,8 +75,8 @@ func TestOneProcessorIsAnMM1ProcessorSharingQueue(t *testing.T) {
 
 func TestManyProcessorsAreAnMMcQueue(t *testing.T) {
 	t.Parallel()
-	// With exponential runs the number of jobs of processor sharing over c
-	// processors is that of M/M/c, and so is the mean response by Little's law.
+	// With exponential run times, processor sharing on c CPUs has the same job count as
+	// M/M/c and, by Little's law, the same mean response time.
 	const mean, rho, c = 10 * time.Millisecond, 0.8, 4
 	load := rho * c
 	term, sum := 1.0, 0.0
@@ -116,7 +116,7 @@ func TestSameSeedGivesTheSameReport(t *testing.T) {
 
 func TestWorkIsConserved(t *testing.T) {
 	t.Parallel()
-	// What the processors did is what the calls and their starts needed.
+	// The CPU time used equals the work of the calls and their starts.
 	w := poisson(100, 20*time.Millisecond, 30*time.Second, 1)
 	work := 0.0
 	w.Calls(func(c workload.Call) bool { work += c.Run.Seconds(); return true })
@@ -124,5 +124,5 @@ func TestWorkIsConserved(t *testing.T) {
 	cfg.Nodes, cfg.CPUs, cfg.Workload, cfg.Warmup = 3, 2, w, 0
 	cfg.Policy = policyNamed(t, "random")
 	r := run(t, cfg)
-	within(t, "processor time", r.Utilization*30*6, work, 0.01)
+	within(t, "CPU time", r.Utilization*30*6, work, 0.01)
 }

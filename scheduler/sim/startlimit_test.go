@@ -26,8 +26,8 @@ func TestManyStartsTakeTurns(t *testing.T) {
 	cfg := single(t, w, 4)
 	cfg.Warmup = 0
 	r := run(t, cfg)
-	// All at once, each would take as long as all together on four processors: a second.
-	// One after the other they take half of that on average.
+	// Started together on four CPUs, they would all take a second. Staggered, they
+	// average half of that.
 	if all := functions * cold / 4; r.MeanResponse > all*7/10 || r.MeanResponse < all*4/10 {
 		t.Errorf("calls waited %v on average, all starts take %v together", r.MeanResponse, all)
 	}

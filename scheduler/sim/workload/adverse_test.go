@@ -18,8 +18,8 @@ func between(calls []Call, from, to time.Duration) float64 {
 	return n
 }
 
-// dispersion is the variance of the calls per interval over their mean: one for Poisson
-// arrivals, more for bursts, none for a timer.
+// dispersion returns the variance-to-mean ratio of calls per interval: 1 for Poisson
+// arrivals, more for bursts and 0 for a timer.
 func dispersion(calls []Call, length, interval time.Duration) float64 {
 	counts := make([]float64, length/interval)
 	for _, c := range calls {
@@ -112,7 +112,7 @@ func TestTimersAreRegular(t *testing.T) {
 		}
 		last[c.Function] = c.At
 	}
-	// Of the functions with three calls and more; the rarest timers do not show here.
+	// Only functions with at least three calls count, which omits the rarest timers.
 	regular := len(gaps) - len(uneven)
 	if regular < 40 {
 		t.Errorf("%d functions of %d are called at regular intervals", regular, len(gaps))

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// collect walks a workload and checks what every workload promises.
+// collect gathers a workload's calls and checks their invariants.
 func collect(t *testing.T, w Workload) []Call {
 	t.Helper()
 	var calls []Call
@@ -28,7 +28,7 @@ func collect(t *testing.T, w Workload) []Call {
 	return calls
 }
 
-// near fails when a figure is not within a part of what it should be.
+// near fails the test unless a value is within a relative tolerance.
 func near(t *testing.T, what string, got, want, within float64) {
 	t.Helper()
 	if math.IsNaN(got) || math.Abs(got-want) > within*math.Abs(want) {
@@ -36,7 +36,7 @@ func near(t *testing.T, what string, got, want, within float64) {
 	}
 }
 
-// must unwraps a generator's answer.
+// must unwraps a generator's result.
 func must(t testing.TB) func(Workload, error) Workload {
 	return func(w Workload, err error) Workload {
 		t.Helper()
@@ -47,7 +47,7 @@ func must(t testing.TB) func(Workload, error) Workload {
 	}
 }
 
-// load is the part of the CPUs that the calls keep busy.
+// load returns the CPU utilization that the calls cause.
 func load(calls []Call, length time.Duration, cpus int) float64 {
 	var busy time.Duration
 	for _, c := range calls {
@@ -56,7 +56,7 @@ func load(calls []Call, length time.Duration, cpus int) float64 {
 	return busy.Seconds() / length.Seconds() / float64(cpus)
 }
 
-// share is the part of the calls that the most called part of the functions makes.
+// share returns the fraction of calls that go to the most popular functions.
 func share(calls []Call, functions int, part float64) float64 {
 	counts := make([]int, functions)
 	for _, c := range calls {
@@ -84,7 +84,7 @@ func TestAzureHasThePublishedShape(t *testing.T) {
 	}
 	slices.Sort(runs)
 	slices.Sort(memory)
-	// Half below 0.63 s and three quarters below 2.7 s, were it not for the cut at 60 s.
+	// Without the 60s cap, half would be below 0.63s and three quarters below 2.7s.
 	near(t, "median run", runs[2500], 0.61, 0.1)
 	near(t, "third quartile of the runs", runs[3750], 2.7, 0.15)
 	near(t, "median memory in MB", memory[2500], 139.6, 0.02)

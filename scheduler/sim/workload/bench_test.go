@@ -2,7 +2,7 @@ package workload
 
 import "testing"
 
-// BenchmarkAzure reports the calls that are generated per second.
+// BenchmarkAzure measures the call generation rate.
 func BenchmarkAzure(b *testing.B) {
 	for _, functions := range []int{1000, 10000} {
 		b.Run(map[int]string{1000: "functions=1000", 10000: "functions=10000"}[functions], func(b *testing.B) {
