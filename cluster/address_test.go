@@ -31,7 +31,7 @@ func TestAddressChangeOfAllNodesHealsThroughPeersFile(t *testing.T) {
 			b := nodes[1]
 			b.Start()
 			b.AwaitReady()
-			writeDown(t, nodes[0], b.Cluster())
+			savePeer(t, nodes[0], b.Cluster())
 			nodes[0].Start()
 			testenv.Eventually(t, "meet", func() error {
 				for _, n := range nodes {
@@ -59,22 +59,22 @@ func TestAddressChangeOfAbsentNodeSurvivesRestart(t *testing.T) {
 	a, b := fleet.Nodes()[0], fleet.Nodes()[1]
 	b.Kill()
 	a.Kill()
-	writeDown(t, a, b.Cluster(), "127.0.0.1:1", "127.0.0.1:2")
-	want := readDown(t, a)
+	savePeer(t, a, b.Cluster(), "127.0.0.1:1", "127.0.0.1:2")
+	want := savedPeers(t, a)
 	a.Start()
 	a.AwaitReady()
 	if err := clustertest.PutLimits(t.Context(), a, "app", 7); err != nil { // trigger a peer update
 		t.Fatal(err)
 	}
 	a.Stop()
-	if got := readDown(t, a); got != want {
+	if got := savedPeers(t, a); got != want {
 		t.Errorf("peers.json has become %s, was %s", got, want)
 	}
 }
 
 // savePeer writes a peer's addresses to a node's peers.json. They default to the peer's
 // current ones.
-func writeDown(t *testing.T, n *clustertest.Node, peer *cluster.Cluster, addresses ...string) {
+func savePeer(t *testing.T, n *clustertest.Node, peer *cluster.Cluster, addresses ...string) {
 	t.Helper()
 	if len(addresses) == 0 {
 		addresses = []string{peer.PeerAddress(), peer.GossipAddress()}
@@ -89,7 +89,7 @@ func writeDown(t *testing.T, n *clustertest.Node, peer *cluster.Cluster, address
 }
 
 // savedPeers returns a node's peers.json in normalized form.
-func readDown(t *testing.T, n *clustertest.Node) string {
+func savedPeers(t *testing.T, n *clustertest.Node) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(n.Dir(), "peers.json"))
 	var peers []map[string]string

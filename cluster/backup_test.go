@@ -145,7 +145,7 @@ func TestRecoverFromLostQuorum(t *testing.T) {
 	fleet.AwaitSettled()
 }
 
-func TestLeaveHandsTheVoteOver(t *testing.T) {
+func TestLeavingVoterIsReplaced(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 4)
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)

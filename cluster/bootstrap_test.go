@@ -16,7 +16,7 @@ import (
 )
 
 // One node bootstraps and four join concurrently.
-func TestNodesStartedAtOnceAreOneCluster(t *testing.T) {
+func TestConcurrentJoinsFormOneCluster(t *testing.T) {
 	t.Parallel()
 	for range testenv.Size(1, 100) {
 		fleet := clustertest.New(t)
@@ -55,7 +55,7 @@ func TestNodesStartedAtOnceAreOneCluster(t *testing.T) {
 }
 
 // Neither an empty nor a foreign data directory may lead to a second cluster.
-func TestNothingButInitFoundsACluster(t *testing.T) {
+func TestOnlyInitCreatesACluster(t *testing.T) {
 	t.Parallel()
 	fleet, foreign := clustertest.New(t), clustertest.New(t)
 	first := fleet.Bootstrap()
@@ -86,7 +86,7 @@ func TestNothingButInitFoundsACluster(t *testing.T) {
 
 // If a token's address now belongs to another cluster, the join fails before the secret
 // is sent.
-func TestTokenOfAnotherClusterReachesNobody(t *testing.T) {
+func TestJoinRejectsForeignCluster(t *testing.T) {
 	t.Parallel()
 	ours, theirs := clustertest.New(t), clustertest.New(t)
 	a, b := ours.Bootstrap(), theirs.Bootstrap()

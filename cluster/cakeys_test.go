@@ -23,7 +23,7 @@ func holdsKeys(n *clustertest.Node) bool {
 }
 
 // Only voters have the CA keys, and a demoted voter deletes them.
-func TestKeysFollowTheVote(t *testing.T) {
+func TestOnlyVotersHaveCAKeys(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 4)
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)

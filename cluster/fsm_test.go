@@ -28,10 +28,10 @@ func snapshotOf(t *testing.T, m *fsm) *bytes.Buffer {
 }
 
 // Commands from Raft and from the feed may overlap in any way.
-func TestMachineTakesEachCommandOnce(t *testing.T) {
+func TestFSMAppliesEachCommandOnce(t *testing.T) {
 	t.Parallel()
-	m := testMachine(t, t.TempDir())
-	commands := [][]byte{foundCommand(t), limitsCommand(t, "app", 1), limitsCommand(t, "app", 2)}
+	m := testFSM(t, t.TempDir())
+	commands := [][]byte{bootstrapCommand(t), limitsCommand(t, "app", 1), limitsCommand(t, "app", 2)}
 	for i, c := range commands {
 		apply(t, m, raftgroup.Index(i+1), c)
 	}
@@ -54,15 +54,15 @@ func TestMachineTakesEachCommandOnce(t *testing.T) {
 	}
 }
 
-func TestMachineRestoresForwardAndReplacesAnyway(t *testing.T) {
+func TestFSMRestoreAndReplace(t *testing.T) {
 	t.Parallel()
-	source := testMachine(t, t.TempDir())
-	apply(t, source, 1, foundCommand(t))
+	source := testFSM(t, t.TempDir())
+	apply(t, source, 1, bootstrapCommand(t))
 	apply(t, source, 2, limitsCommand(t, "app", 7))
 	snapshot := snapshotOf(t, source).Bytes()
 
 	dir := t.TempDir()
-	m := testMachine(t, dir)
+	m := testFSM(t, dir)
 	if err := m.Restore(5, bytes.NewReader(snapshot)); err != nil {
 		t.Fatal(err)
 	}
@@ -77,7 +77,7 @@ func TestMachineRestoresForwardAndReplacesAnyway(t *testing.T) {
 	if position, _ := m.Position(); position != 4 || limitOf(m, "app") != 7 {
 		t.Errorf("replaced to position %d, limit %d", position, limitOf(m, "app"))
 	}
-	again := testMachine(t, dir)
+	again := testFSM(t, dir)
 	if position, _ := again.Position(); position != 4 || limitOf(again, "app") != 7 {
 		t.Errorf("after a restart position %d, limit %d", position, limitOf(again, "app"))
 	}
@@ -93,8 +93,8 @@ func TestMachineRestoresForwardAndReplacesAnyway(t *testing.T) {
 func TestUnknownCommandHaltsAndServes(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	m := testMachine(t, dir)
-	apply(t, m, 1, foundCommand(t))
+	m := testFSM(t, dir)
+	apply(t, m, 1, bootstrapCommand(t))
 	apply(t, m, 2, limitsCommand(t, "app", 1))
 	newer := protowire.AppendTag(limitsCommand(t, "app", 2), 4000, protowire.VarintType)
 	newer = protowire.AppendVarint(newer, 1)
@@ -116,7 +116,7 @@ func TestUnknownCommandHaltsAndServes(t *testing.T) {
 	if _, err := m.Snapshot(); err == nil {
 		t.Error("halted machine makes a snapshot that lacks a command")
 	}
-	if again := testMachine(t, dir); limitOf(again, "app") != 1 {
+	if again := testFSM(t, dir); limitOf(again, "app") != 1 {
 		t.Error("halted state was not kept")
 	}
 }
@@ -125,8 +125,8 @@ func TestUnknownCommandHaltsAndServes(t *testing.T) {
 // exit the process.
 func TestSnapshotOfANewerReleaseHaltsAndServes(t *testing.T) {
 	t.Parallel()
-	m := testMachine(t, t.TempDir())
-	apply(t, m, 1, foundCommand(t))
+	m := testFSM(t, t.TempDir())
+	apply(t, m, 1, bootstrapCommand(t))
 	apply(t, m, 2, limitsCommand(t, "app", 1))
 	header := &clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Header{Header: &clusterpb.SnapshotHeader{
 		Format: 99, FeatureLevel: 1, ClusterId: "c", Index: 9,

@@ -68,7 +68,7 @@ func TestReadsShareTheNextRoundOnly(t *testing.T) {
 	})
 }
 
-func TestReadThatGivesUpPassesItsTurnOn(t *testing.T) {
+func TestCanceledReadStartsNextRound(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		b := newReadBatch(func(ctx context.Context) (state.Index, error) {
@@ -195,7 +195,7 @@ func TestMedianOfClocks(t *testing.T) {
 	}
 }
 
-func TestDataDirKeepsWhoTheNodeIs(t *testing.T) {
+func TestDataDirPersistsIdentity(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "data")
 	d, err := openDataDir(path)
@@ -271,10 +271,10 @@ func TestPendingCommandsRoundTrip(t *testing.T) {
 	}
 }
 
-func TestFeatureLevelIsTheLeastOfAll(t *testing.T) {
+func TestCommonLevelIsTheMinimum(t *testing.T) {
 	t.Parallel()
-	m := testMachine(t, t.TempDir())
-	apply(t, m, 1, foundCommand(t))
+	m := testFSM(t, t.TempDir())
+	apply(t, m, 1, bootstrapCommand(t))
 	if got := commonLevel(m.View()); got != state.FeatureLevel {
 		t.Errorf("without members %d", got)
 	}

@@ -29,7 +29,7 @@ func encoded(t testing.TB, command *clusterpb.Command) []byte {
 	return data
 }
 
-func foundCommand(t testing.TB) []byte {
+func bootstrapCommand(t testing.TB) []byte {
 	return encoded(t, &clusterpb.Command{Op: &clusterpb.Command_BootstrapCluster{
 		BootstrapCluster: &clusterpb.BootstrapCluster{ClusterId: "6ba7b810-9dad-11d1-80b4-00c04fd430c8", FeatureLevel: 1},
 	}})
@@ -42,7 +42,7 @@ func limitsCommand(t testing.TB, app string, n uint32) []byte {
 }
 
 // testFSM opens an fsm in a directory and closes it when the test ends.
-func testMachine(t *testing.T, dir string) *fsm {
+func testFSM(t *testing.T, dir string) *fsm {
 	t.Helper()
 	m, err := newFSM(dir, zerolog.Nop())
 	if err != nil {
@@ -72,16 +72,16 @@ func limitOf(m *fsm, app string) uint32 {
 	return a.Limits.GetFunctions()
 }
 
-func TestCopySurvivesTheEndOfTheProcess(t *testing.T) {
+func TestLocalStateSurvivesCrash(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	m := testMachine(t, dir)
-	apply(t, m, 3, foundCommand(t))
+	m := testFSM(t, dir)
+	apply(t, m, 3, bootstrapCommand(t))
 	for i := range uint32(50) {
 		apply(t, m, raftgroup.Index(10+2*i), limitsCommand(t, "app", i))
 	}
 	// Skip Close to simulate a crash.
-	again := testMachine(t, dir)
+	again := testFSM(t, dir)
 	if got, want := again.View().Hash(), m.View().Hash(); got != want {
 		t.Errorf("state differs after the kill")
 	}
@@ -92,11 +92,11 @@ func TestCopySurvivesTheEndOfTheProcess(t *testing.T) {
 }
 
 // The journal is compacted into a snapshot that loads as the same state.
-func TestCopyBecomesASnapshotInTime(t *testing.T) {
+func TestLocalStateCompactsJournal(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	m := testMachine(t, dir)
-	apply(t, m, 1, foundCommand(t))
+	m := testFSM(t, dir)
+	apply(t, m, 1, bootstrapCommand(t))
 	m.copy.limit = 2000
 	for i := range uint32(500) {
 		apply(t, m, raftgroup.Index(2+i), limitsCommand(t, fmt.Sprintf("app-%d", i%7), i))
@@ -109,7 +109,7 @@ func TestCopyBecomesASnapshotInTime(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(dir, copySnapshotFile)); err != nil {
 		t.Error(err)
 	}
-	again := testMachine(t, dir)
+	again := testFSM(t, dir)
 	if again.View().Hash() != m.View().Hash() {
 		t.Error("state differs")
 	}
@@ -117,12 +117,12 @@ func TestCopyBecomesASnapshotInTime(t *testing.T) {
 
 // After any truncation or bit flip, the copy loads an earlier state and never a wrong
 // one.
-func TestDamagedCopyIsAnOlderState(t *testing.T) {
+func TestCorruptLocalStateLoadsOlderState(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	m := testMachine(t, dir)
+	m := testFSM(t, dir)
 	hashes := map[string]bool{m.View().Hash(): true}
-	apply(t, m, 1, foundCommand(t))
+	apply(t, m, 1, bootstrapCommand(t))
 	hashes[m.View().Hash()] = true
 	for i := range uint32(20) {
 		if i == 10 {
@@ -147,17 +147,17 @@ func TestDamagedCopyIsAnOlderState(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		got := testMachine(t, other)
+		got := testFSM(t, other)
 		if !hashes[got.View().Hash()] {
 			t.Errorf("%s: loaded a state that never was", name)
 		}
 		// The node continues normally from there.
 		position, _ := got.Position()
 		if got.View().ClusterID() == "" {
-			apply(t, got, raftgroup.Index(position+1), foundCommand(t))
+			apply(t, got, raftgroup.Index(position+1), bootstrapCommand(t))
 		}
 		apply(t, got, raftgroup.Index(position+2), limitsCommand(t, "after", 1))
-		if again := testMachine(t, other); again.View().Hash() != got.View().Hash() {
+		if again := testFSM(t, other); again.View().Hash() != got.View().Hash() {
 			t.Errorf("%s: copy is not usable any more", name)
 		}
 	}
@@ -180,21 +180,21 @@ func TestDamagedCopyIsAnOlderState(t *testing.T) {
 
 // Write failures do not stop the state machine, and a snapshot repairs the copy once
 // writes succeed.
-func TestCopyThatCannotBeWrittenStopsNothing(t *testing.T) {
+func TestLocalStateToleratesWriteErrors(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	m := testMachine(t, dir)
-	apply(t, m, 1, foundCommand(t))
+	m := testFSM(t, dir)
+	apply(t, m, 1, bootstrapCommand(t))
 	apply(t, m, 2, limitsCommand(t, "app", 2))
 	_ = m.copy.journal.Close() // From here on writes fail.
 	apply(t, m, 3, limitsCommand(t, "app", 3))
 	apply(t, m, 4, limitsCommand(t, "app", 4))
-	if got := limitOf(testMachine(t, dir), "app"); got != 2 {
+	if got := limitOf(testFSM(t, dir), "app"); got != 2 {
 		t.Errorf("broken copy reads %d, want the state before the failure", got)
 	}
 	m.copy.retry = m.copy.retry.Add(-copyRetry)
 	apply(t, m, 5, limitsCommand(t, "app", 5))
-	if got := limitOf(testMachine(t, dir), "app"); got != 5 {
+	if got := limitOf(testFSM(t, dir), "app"); got != 5 {
 		t.Errorf("repaired copy reads %d, want 5", got)
 	}
 }

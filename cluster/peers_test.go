@@ -24,18 +24,18 @@ import (
 )
 
 // notifications records a node's callbacks.
-type told struct {
+type notifications struct {
 	mu    sync.Mutex
 	warm  map[string]bool
 	peers []cluster.Peer
 }
 
-func TestPeersAndWarmSetsAreTold(t *testing.T) {
+func TestPeerAndWarmCallbacks(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
-	all := map[string]*told{}
+	all := map[string]*notifications{}
 	fleet := clustertest.Start(t, 2, clustertest.Tune(func(c *cluster.Config) {
-		to := &told{warm: map[string]bool{}}
+		to := &notifications{warm: map[string]bool{}}
 		mu.Lock()
 		all[c.Name] = to
 		mu.Unlock()
@@ -52,7 +52,7 @@ func TestPeersAndWarmSetsAreTold(t *testing.T) {
 	}))
 	a, b := fleet.Nodes()[0].Cluster(), fleet.Nodes()[1]
 	id := b.Cluster().ID()
-	at := func() *told {
+	at := func() *notifications {
 		mu.Lock()
 		defer mu.Unlock()
 		return all["node-a"]
@@ -170,7 +170,7 @@ func TestOtherPackagesTalkOverThePeerPort(t *testing.T) {
 
 // A join token cannot be used to impersonate a member, and only voters may send CA
 // keys.
-func TestNobodyTakesAMembersPlace(t *testing.T) {
+func TestMembersCannotBeImpersonated(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 2)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -296,7 +296,7 @@ func TestLifeCycleInAnyOrder(t *testing.T) {
 }
 
 // Retrying after a lost response must not leave an orphaned member.
-func TestInterruptedJoinGoesOnAsTheSameNode(t *testing.T) {
+func TestInterruptedJoinKeepsNodeID(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.New(t)
 	first := fleet.Bootstrap()

@@ -167,7 +167,7 @@ func TestStaleLeaderServesNoConsistentRead(t *testing.T) {
 }
 
 // The leader cannot reach a follower, but the follower can reach the leader.
-func TestOneWayCutIsSurvived(t *testing.T) {
+func TestAsymmetricPartition(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
@@ -201,7 +201,7 @@ func TestOneWayCutIsSurvived(t *testing.T) {
 }
 
 // A leader with a badly skewed clock transfers leadership.
-func TestClockOfTheLeaderIsWatched(t *testing.T) {
+func TestLeaderWithSkewedClockStepsDown(t *testing.T) {
 	t.Parallel()
 	fleet := clustertest.Start(t, 3)
 	old := fleet.Leader()

@@ -44,7 +44,7 @@ func TestAllNodesAgreeOnTheHome(t *testing.T) {
 	}
 }
 
-func TestIdleTokenGoesBeforeTheHome(t *testing.T) {
+func TestIdleHintOverridesHomeNode(t *testing.T) {
 	t.Parallel()
 	s := newTest(t, 10)
 	v, home := awayFrom(t, s)

@@ -75,7 +75,7 @@ func TestAfterRefusalsTheLeastBusyKeepsTheCall(t *testing.T) {
 	}
 }
 
-func TestCrowdedNodeThatCannotKeepTheCallIsNotTheEnd(t *testing.T) {
+func TestFailedForcedCallIsPlacedAgain(t *testing.T) {
 	t.Parallel()
 	s := newTest(t, 12)
 	v, home := awayFrom(t, s)
@@ -89,7 +89,7 @@ func TestCrowdedNodeThatCannotKeepTheCallIsNotTheEnd(t *testing.T) {
 	}
 }
 
-func TestFullNodesAreAskedAgainBeforeACallIsSentAway(t *testing.T) {
+func TestFullNodesAreRetriedBeforeRejecting(t *testing.T) {
 	t.Parallel()
 	s := newTest(t, 2)
 	v := version("f", 0)
@@ -102,7 +102,7 @@ func TestFullNodesAreAskedAgainBeforeACallIsSentAway(t *testing.T) {
 	}
 }
 
-func TestAskingEndsWithANodeThatMust(t *testing.T) {
+func TestLastAttemptIsForced(t *testing.T) {
 	t.Parallel()
 	s := newTest(t, 100)
 	v, _ := awayFrom(t, s)
@@ -126,7 +126,7 @@ func TestAskingEndsWithANodeThatMust(t *testing.T) {
 }
 
 // An entry node that sees few of the calls may underestimate how many nodes they need.
-func TestStartsGoBeyondTheNodesThatAreCrowded(t *testing.T) {
+func TestStartsSpreadBeyondOverloadedNodes(t *testing.T) {
 	t.Parallel()
 	s := newTest(t, 100)
 	v, _ := awayFrom(t, s)
@@ -152,7 +152,7 @@ func TestStartsGoBeyondTheNodesThatAreCrowded(t *testing.T) {
 	}
 }
 
-func TestShortCallsAndLonelyNodesAreNotAsked(t *testing.T) {
+func TestShortCallsAndSoleCandidatesAreForced(t *testing.T) {
 	t.Parallel()
 	s := newTest(t, 10)
 	v, _ := awayFrom(t, s)
@@ -185,7 +185,7 @@ func TestNodeThatAnsweredIsKnownToBeWarm(t *testing.T) {
 	}
 }
 
-func TestWhatANodeSaidOfItsProcessorsFades(t *testing.T) {
+func TestReportedCPULoadDecays(t *testing.T) {
 	t.Parallel()
 	s := newTest(t, 2)
 	v := version("f", 0)

@@ -13,7 +13,7 @@ import (
 func TestSoakMembersUnderCPUPressure(t *testing.T) {
 	s := newSwarm(t, swarmSize(t), newNetwork(3, 0), DefaultTimings())
 	defer s.close()
-	if err := await(10*time.Minute, s.together); err != nil {
+	if err := await(10*time.Minute, s.converged); err != nil {
 		t.Fatal(err)
 	}
 	s.measure(t, "real time", 1, 10*time.Second)
@@ -32,5 +32,5 @@ func TestSoakMembersUnderCPUPressure(t *testing.T) {
 	s.measure(t, "real time, CPUs saturated", 1, 30*time.Second)
 	cancel()
 	burning.Wait()
-	s.nobodyDied(t, "CPUs saturated")
+	s.checkNoDeaths(t, "CPUs saturated")
 }

@@ -47,7 +47,7 @@ func inSwarm(t *testing.T, seed uint64, f func(t *testing.T, s *swarm)) {
 		defer time.Sleep(5 * time.Minute)
 		defer s.close()
 		start := time.Now()
-		if err := await(10*time.Minute, s.together); err != nil {
+		if err := await(10*time.Minute, s.converged); err != nil {
 			t.Fatal(err)
 		}
 		t.Logf("%d members found together after %v", n, time.Since(start))
@@ -82,7 +82,7 @@ func (s *swarm) measure(t *testing.T, name string, perSecond int, span time.Dura
 }
 
 // checkNoDeaths fails the test if any member was declared dead.
-func (s *swarm) nobodyDied(t *testing.T, when string) {
+func (s *swarm) checkNoDeaths(t *testing.T, when string) {
 	t.Helper()
 	t.Logf("%s: suspected %d, declared dead %d", when, s.suspects.Load(), s.deaths.Load())
 	if n := s.deaths.Load(); n != 0 {
@@ -100,7 +100,7 @@ func TestWarmSetsSpreadAtSize(t *testing.T) {
 				s.measure(t, "idle", 0, span(time.Minute))
 				s.measure(t, "1 change/s", 1, span(30*time.Second))
 				s.measure(t, "10 changes/s", 10, span(30*time.Second))
-				s.nobodyDied(t, "at rest")
+				s.checkNoDeaths(t, "at rest")
 			})
 		})
 	}
@@ -108,7 +108,7 @@ func TestWarmSetsSpreadAtSize(t *testing.T) {
 
 // A fifth of the members are paused at any time, for up to 1.5s. At worst they become
 // suspect.
-func TestStarvedMembersAreNotTakenForDead(t *testing.T) {
+func TestStarvedMembersAreNotDeclaredDead(t *testing.T) {
 	inSwarm(t, 2, func(t *testing.T, s *swarm) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var starving sync.WaitGroup
@@ -117,8 +117,8 @@ func TestStarvedMembersAreNotTakenForDead(t *testing.T) {
 		s.measure(t, "starved, 1 change/s", 1, span(30*time.Second))
 		cancel()
 		starving.Wait()
-		s.nobodyDied(t, "starved")
-		if err := await(10*time.Minute, s.together); err != nil {
+		s.checkNoDeaths(t, "starved")
+		if err := await(10*time.Minute, s.converged); err != nil {
 			t.Error(err)
 		}
 	})

@@ -83,14 +83,14 @@ func (s *swarm) config(i int, timings Timings) Config {
 		},
 		Admit:  func(state.NodeID) error { return nil },
 		Known:  func() map[state.NodeID][]string { return known },
-		OnWarm: s.learn, Timings: timings, Logger: zerolog.New(sayings{s}), listen: s.net.listen,
+		OnWarm: s.learn, Timings: timings, Logger: zerolog.New(logCounter{s}), listen: s.net.listen,
 	}
 }
 
 // logCounter counts the failure reports that members log.
-type sayings struct{ s *swarm }
+type logCounter struct{ s *swarm }
 
-func (w sayings) Write(line []byte) (int, error) {
+func (w logCounter) Write(line []byte) (int, error) {
 	switch {
 	case bytes.Contains(line, []byte("Suspect ")):
 		w.s.suspects.Add(1)
@@ -112,7 +112,7 @@ func (s *swarm) close() {
 }
 
 // converged checks that every member sees all the others.
-func (s *swarm) together() error {
+func (s *swarm) converged() error {
 	for i, g := range s.members {
 		if n := g.alive(); n != len(s.members) {
 			return fmt.Errorf("member %d sees %d of %d", i, n, len(s.members))

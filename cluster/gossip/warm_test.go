@@ -79,7 +79,7 @@ func warmChange(seq, function uint64, warm bool) *clusterpb.GossipWarm {
 
 // Once all reordered packets have arrived, the set has no gap and can repair other
 // nodes.
-func TestOvertakenChangesLeaveNoGap(t *testing.T) {
+func TestReorderedChangesLeaveNoGap(t *testing.T) {
 	t.Parallel()
 	w := newWarmSets("self", 1)
 	for _, m := range []*clusterpb.GossipWarm{

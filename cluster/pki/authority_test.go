@@ -215,7 +215,7 @@ func assertPrivate(t *testing.T, dir string) {
 	}
 }
 
-func TestCustodyIsHandedOverAndWiped(t *testing.T) {
+func TestCAKeysAreStoredAndWiped(t *testing.T) {
 	t.Parallel()
 	a := newAuthority(t, "c")
 	kek := NewSymmetricKey()
@@ -265,7 +265,7 @@ func TestCustodyIsHandedOverAndWiped(t *testing.T) {
 	}
 }
 
-func TestCustodyOfAnotherClusterIsRefused(t *testing.T) {
+func TestForeignCAKeysAreRejected(t *testing.T) {
 	t.Parallel()
 	a := newAuthority(t, "c")
 	c, err := CreateCredentials(t.TempDir(), a.WithoutKey(), newIdentity(t, a, "n", noon), NewSymmetricKey(), nil)

@@ -19,7 +19,7 @@ import (
 
 func TestRolesGrowWithTheCluster(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 1, nil)
+	w := newTestCluster(t, 1, nil)
 	w.settle(1, 0)
 	for _, step := range []struct{ voters, standbys int }{{1, 1}, {3, 0}, {3, 1}, {3, 2}, {3, 2}, {5, 2}} {
 		w.add().start()
@@ -38,7 +38,7 @@ func TestRolesGrowWithTheCluster(t *testing.T) {
 
 func TestDemotedVoterComesBackByItself(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 4, nil)
+	w := newTestCluster(t, 4, nil)
 	w.settle(3, 1)
 	var voter *node
 	for _, nd := range w.others(w.leader()) {
@@ -71,7 +71,7 @@ func TestDemotedVoterComesBackByItself(t *testing.T) {
 
 func TestAvoidedLeaderHandsOverAndLosesItsVote(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 4, nil)
+	w := newTestCluster(t, 4, nil)
 	w.settle(3, 1)
 	old := w.leader()
 	w.mu.Lock()
@@ -90,7 +90,7 @@ func TestAvoidedLeaderHandsOverAndLosesItsVote(t *testing.T) {
 
 func TestUnreachableNodeIsNotAdded(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 1, nil)
+	w := newTestCluster(t, 1, nil)
 	w.add() // never started, and first in line
 	good := w.add()
 	good.start()
@@ -127,7 +127,7 @@ func TestUnknownServersChangeNothing(t *testing.T) {
 	}
 }
 
-func TestProberTellsSilenceFromHealth(t *testing.T) {
+func TestProberDetectsUnreachableMembers(t *testing.T) {
 	t.Parallel()
 	w := newVoters(t, 3, stableLeader)
 	w.propose("a=1")
@@ -177,7 +177,7 @@ func TestProberTellsSilenceFromHealth(t *testing.T) {
 
 // Every probe times out before the connection is established, yet a single dial
 // suffices.
-func TestSlowHandshakeOutlivesTheQuestion(t *testing.T) {
+func TestSlowHandshakeOutlivesProbe(t *testing.T) {
 	t.Parallel()
 	ca := newAuthority(t)
 	server := newTestMux(t, ca, "s", nil)

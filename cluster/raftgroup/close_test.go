@@ -13,10 +13,10 @@ import (
 
 // Proposals and reads hammer the group while it closes. Raft drops queued futures at
 // shutdown, so none may be queued then.
-func TestCloseAnswersEverybody(t *testing.T) {
+func TestCloseCompletesPendingRequests(t *testing.T) {
 	t.Parallel()
 	for range testenv.Size(3, 50) {
-		w := newWorld(t, 1, nil)
+		w := newTestCluster(t, 1, nil)
 		g := w.nodes[0].group
 		var callers sync.WaitGroup
 		for i := range 32 {

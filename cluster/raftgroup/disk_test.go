@@ -52,7 +52,7 @@ func (w *watched) exited() bool {
 
 func entry(i uint64) *raft.Log { return &raft.Log{Index: i, Term: 1, Data: []byte("x")} }
 
-func TestWatchEndsProcessWhenWriteHangs(t *testing.T) {
+func TestWatchExitsWhenWriteHangs(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newWatched(t, nil)
@@ -76,7 +76,7 @@ func TestWatchEndsProcessWhenWriteHangs(t *testing.T) {
 	})
 }
 
-func TestWatchBearsSlowWrites(t *testing.T) {
+func TestWatchToleratesSlowWrites(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newWatched(t, nil)
@@ -92,7 +92,7 @@ func TestWatchBearsSlowWrites(t *testing.T) {
 	})
 }
 
-func TestWatchEndsProcessWhenDiskStaysFull(t *testing.T) {
+func TestWatchExitsWhenDiskStaysFull(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newWatched(t, func(c *DiskConfig) { c.Reserve = 0 })
@@ -114,7 +114,7 @@ func TestWatchEndsProcessWhenDiskStaysFull(t *testing.T) {
 	})
 }
 
-func TestRoomClearsFullness(t *testing.T) {
+func TestFreeingSpacePreventsExit(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newWatched(t, func(c *DiskConfig) { c.Reserve = 0 })
@@ -157,7 +157,7 @@ func TestTermWaitsForRoom(t *testing.T) {
 	})
 }
 
-func TestReserveIsGivenUpAndTakenBack(t *testing.T) {
+func TestReserveIsReleasedAndRecreated(t *testing.T) {
 	t.Parallel()
 	w := newWatched(t, nil)
 	path := filepath.Join(w.dir, reserveFile)

@@ -121,7 +121,7 @@ func (d *disks) of(nd *node) *diskRecord {
 }
 
 // newDiskVoters creates voters with on-disk state and frequent log compaction.
-func newDiskVoters(t *testing.T, n int) (*world, *disks) {
+func newDiskVoters(t *testing.T, n int) (*testCluster, *disks) {
 	t.Helper()
 	d := &disks{by: map[NodeID]*diskRecord{}}
 	return newVoters(t, n, d.tune(t)), d
@@ -140,7 +140,7 @@ func (d *disks) tune(t *testing.T) func(*Config) {
 }
 
 // load proposes continuously. The returned function stops it and returns the count.
-func (w *world) load() (stop func() int) {
+func (w *testCluster) load() (stop func() int) {
 	ctx, cancel := context.WithCancel(w.t.Context())
 	var wg sync.WaitGroup
 	n := 0
@@ -156,7 +156,7 @@ func (w *world) load() (stop func() int) {
 	}
 }
 
-func TestOnlyWhatIsNotOnDiskIsAppliedAgain(t *testing.T) {
+func TestRestartSkipsAppliedEntries(t *testing.T) {
 	t.Parallel()
 	w, states := newDiskVoters(t, 1)
 	nd := w.nodes[0]

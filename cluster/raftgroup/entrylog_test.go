@@ -13,16 +13,16 @@ import (
 )
 
 // logFixture is an entryLog with its expected contents.
-type shelf struct {
+type logFixture struct {
 	*entryLog
 	t     *testing.T
 	first uint64
 	held  [][]byte
 }
 
-func newShelf(t *testing.T) *shelf {
+func newLogFixture(t *testing.T) *logFixture {
 	t.Helper()
-	s := &shelf{t: t, first: 1}
+	s := &logFixture{t: t, first: 1}
 	dir := filepath.Join(t.TempDir(), "odd [1]")
 	s.must(os.Mkdir(dir, 0o700))
 	s.open(dir)
@@ -30,14 +30,14 @@ func newShelf(t *testing.T) *shelf {
 	return s
 }
 
-func (s *shelf) must(err error) {
+func (s *logFixture) must(err error) {
 	s.t.Helper()
 	if err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-func (s *shelf) open(dir string) {
+func (s *logFixture) open(dir string) {
 	s.t.Helper()
 	var err error
 	s.entryLog, err = openEntries(dir)
@@ -45,7 +45,7 @@ func (s *shelf) open(dir string) {
 }
 
 // add appends a batch and, on success, adds it to the expected contents.
-func (s *shelf) add(size, n int) error {
+func (s *logFixture) add(size, n int) error {
 	logs := make([]*raft.Log, n)
 	for i := range logs {
 		index := s.first + uint64(len(s.held)+i)
@@ -62,7 +62,7 @@ func (s *shelf) add(size, n int) error {
 
 // check compares the log with the expected contents. Compacted entries may reappear
 // after a restart.
-func (s *shelf) check() {
+func (s *logFixture) check() {
 	s.t.Helper()
 	first, err := s.FirstIndex()
 	s.must(err)
@@ -87,12 +87,12 @@ func (s *shelf) check() {
 	}
 }
 
-func TestEntriesAreWhatWasStored(t *testing.T) {
+func TestEntryLogMatchesModel(t *testing.T) {
 	t.Parallel()
 	seed := rand.Uint64()
 	t.Log("seed", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
-	s := newShelf(t)
+	s := newLogFixture(t)
 	for range 60 {
 		switch n := len(s.held); {
 		case random.IntN(3) > 0 || n < 2:
@@ -117,9 +117,9 @@ func TestEntriesAreWhatWasStored(t *testing.T) {
 	}
 }
 
-func TestEntriesGoOnBehindAnInstalledState(t *testing.T) {
+func TestEntryLogContinuesAfterSnapshot(t *testing.T) {
 	t.Parallel()
-	s := newShelf(t)
+	s := newLogFixture(t)
 	_, err := s.tail(1) // for an entry that was never written
 	s.must(err)
 	s.first = 7
@@ -146,9 +146,9 @@ func TestEntriesGoOnBehindAnInstalledState(t *testing.T) {
 	}
 }
 
-func TestEntriesAreReplacedWithAllBehind(t *testing.T) {
+func TestOverwriteDiscardsLaterEntries(t *testing.T) {
 	t.Parallel()
-	s := newShelf(t)
+	s := newLogFixture(t)
 	s.must(s.add(100, 5))
 	s.held = s.held[:2]
 	s.must(s.add(20, 1))
@@ -158,7 +158,7 @@ func TestEntriesAreReplacedWithAllBehind(t *testing.T) {
 // The file is truncated or corrupted at many offsets within the last write.
 func TestCrashCutsOffTheLastWriteOnly(t *testing.T) {
 	t.Parallel()
-	s := newShelf(t)
+	s := newLogFixture(t)
 	s.must(s.add(100, 3))
 	synced := s.segments[0].ends[2]
 	s.must(s.add(40, 2))
@@ -169,7 +169,7 @@ func TestCrashCutsOffTheLastWriteOnly(t *testing.T) {
 		damaged := slices.Clone(whole)
 		damaged[at] ^= 1
 		for _, left := range [][]byte{whole[:at], damaged, append(whole[:at:at], make([]byte, 4096)...)} {
-			crashed := &shelf{t: t, first: 1, held: slices.Clone(s.held[:3])}
+			crashed := &logFixture{t: t, first: 1, held: slices.Clone(s.held[:3])}
 			dir := t.TempDir()
 			s.must(os.WriteFile(filepath.Join(dir, name), left, 0o600))
 			crashed.open(dir)
@@ -191,7 +191,7 @@ func TestCrashCutsOffTheLastWriteOnly(t *testing.T) {
 
 func TestDamageBeforeTheLastFileIsRefused(t *testing.T) {
 	t.Parallel()
-	s := newShelf(t)
+	s := newLogFixture(t)
 	s.must(s.add(segmentBytes, 1))
 	s.must(s.add(10, 1))
 	_, err := s.segments[0].file.WriteAt([]byte{0}, 5000)
@@ -208,7 +208,7 @@ func TestDamageBeforeTheLastFileIsRefused(t *testing.T) {
 // The write fails because its file has been closed.
 func TestFailedWriteLeavesNothing(t *testing.T) {
 	t.Parallel()
-	s := newShelf(t)
+	s := newLogFixture(t)
 	s.must(s.add(100, 2))
 	tail := s.segments[0]
 	path, open := tail.file.Name(), tail.file

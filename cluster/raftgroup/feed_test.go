@@ -68,7 +68,7 @@ func TestObserverOfAnyMemberHasTheSameState(t *testing.T) {
 
 func TestLateObserverTakesASnapshot(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 1, func(c *Config) { c.Limits.TrailingEntries = 5 })
+	w := newTestCluster(t, 1, func(c *Config) { c.Limits.TrailingEntries = 5 })
 	nd := w.nodes[0]
 	o := &observer{record: newRecord()}
 	for i := range 40 {
@@ -92,7 +92,7 @@ func TestLateObserverTakesASnapshot(t *testing.T) {
 
 func TestFollowWaitsAndEnds(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 1, nil)
+	w := newTestCluster(t, 1, nil)
 	w.propose("a=1")
 	g := w.nodes[0].group
 	after := g.Applied()
@@ -125,7 +125,7 @@ func TestFollowWaitsAndEnds(t *testing.T) {
 }
 
 // An entry that only the old leader has must not reach an observer.
-func TestFollowTellsCommittedEntriesOnly(t *testing.T) {
+func TestFollowReturnsOnlyCommittedEntries(t *testing.T) {
 	t.Parallel()
 	w := newVoters(t, 3, nil)
 	w.propose("a=1")
@@ -154,7 +154,7 @@ func TestFollowTellsCommittedEntriesOnly(t *testing.T) {
 
 func TestOpenSnapshotWithoutOne(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 1, nil)
+	w := newTestCluster(t, 1, nil)
 	if _, _, err := w.nodes[0].group.OpenSnapshot(t.Context(), false); !errors.Is(err, ErrNoSnapshot) {
 		t.Errorf("error %v", err)
 	}

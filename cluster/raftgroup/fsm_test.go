@@ -34,7 +34,7 @@ func (*sink) ID() string    { return "s" }
 func (*sink) Cancel() error { return nil }
 func (*sink) Close() error  { return nil }
 
-func TestBridgeCountsWhatASnapshotSaves(t *testing.T) {
+func TestAdapterCountsEntriesSinceSnapshot(t *testing.T) {
 	t.Parallel()
 	b := newFSMAdapter(newRecord())
 	_, changed := b.progress()
@@ -73,7 +73,7 @@ func TestBridgeCountsWhatASnapshotSaves(t *testing.T) {
 	}
 }
 
-func TestBridgePassesErrorsOn(t *testing.T) {
+func TestAdapterPropagatesErrors(t *testing.T) {
 	t.Parallel()
 	boom := errors.New("boom")
 	b := newFSMAdapter(broken{boom})

@@ -87,7 +87,7 @@ func TestTransferLeadership(t *testing.T) {
 
 func TestRestartKeepsStateAndAddressMayChange(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 1, onDisk)
+	w := newTestCluster(t, 1, onDisk)
 	w.propose("a=1")
 	nd := w.nodes[0]
 	nd.kill()
@@ -110,7 +110,7 @@ func TestRestartKeepsStateAndAddressMayChange(t *testing.T) {
 
 func TestProposalErrorsSayWhatHappened(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 1, func(c *Config) { c.Limits.EntryBytes, c.Limits.Proposals = 100, 1 })
+	w := newTestCluster(t, 1, func(c *Config) { c.Limits.EntryBytes, c.Limits.Proposals = 100, 1 })
 	nd := w.nodes[0]
 	if _, _, err := nd.group.Propose(t.Context(), make([]byte, 101)); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("large entry: %v", err)
@@ -190,7 +190,7 @@ func TestChangesHaveHooksAndOneAtATime(t *testing.T) {
 		running int
 	)
 	refuse := errors.New("keys not handed over")
-	w := newWorld(t, 3, func(c *Config) {
+	w := newTestCluster(t, 3, func(c *Config) {
 		stableLeader(c)
 		c.ManualMembership = true
 		c.BeforeChange = func(_ context.Context, ch Change) error {
@@ -239,7 +239,7 @@ func TestChangesHaveHooksAndOneAtATime(t *testing.T) {
 func TestStatsDescribeTheMember(t *testing.T) {
 	t.Parallel()
 	reg := prometheus.NewRegistry()
-	w := newWorld(t, 1, func(c *Config) { c.Registerer = reg })
+	w := newTestCluster(t, 1, func(c *Config) { c.Registerer = reg })
 	w.propose("a=1")
 	s := w.nodes[0].group.Stats()
 	if s.State != "Leader" || s.Role != Voter || s.Leader != "node-1" || s.Term == 0 || s.Applied == 0 ||

@@ -202,7 +202,7 @@ func stableLeader(c *Config) {
 }
 
 // testCluster is one Raft group on loopback, with links that can be cut.
-type world struct {
+type testCluster struct {
 	t      testing.TB
 	ca     *authority
 	tune   func(*Config)
@@ -218,7 +218,7 @@ type world struct {
 
 // node is one machine in a testCluster. Its directory survives restarts.
 type node struct {
-	w     *world
+	w     *testCluster
 	id    NodeID
 	addr  string
 	dir   string
@@ -233,7 +233,7 @@ type node struct {
 // link is a dialed connection that the test can break.
 type link struct {
 	net.Conn
-	w    *world
+	w    *testCluster
 	ends [2]string
 }
 
@@ -245,9 +245,9 @@ func (l *link) Close() error {
 }
 
 // newTestCluster creates n nodes and bootstraps the first. tune may be nil.
-func newWorld(t testing.TB, n int, tune func(*Config)) *world {
+func newTestCluster(t testing.TB, n int, tune func(*Config)) *testCluster {
 	t.Helper()
-	w := &world{
+	w := &testCluster{
 		t: t, ca: newAuthority(t), tune: tune,
 		cut: map[[2]string]bool{}, conns: map[*link]struct{}{},
 	}
@@ -267,9 +267,9 @@ func newWorld(t testing.TB, n int, tune func(*Config)) *world {
 }
 
 // newVoters creates a cluster of n voters without autopilot.
-func newVoters(t testing.TB, n int, tune func(*Config)) *world {
+func newVoters(t testing.TB, n int, tune func(*Config)) *testCluster {
 	t.Helper()
-	w := newWorld(t, n, func(c *Config) {
+	w := newTestCluster(t, n, func(c *Config) {
 		c.ManualMembership = true
 		if tune != nil {
 			tune(c)
@@ -291,7 +291,7 @@ func newVoters(t testing.TB, n int, tune func(*Config)) *world {
 }
 
 // add creates and lists a node without starting it.
-func (w *world) add() *node {
+func (w *testCluster) add() *node {
 	w.t.Helper()
 	address := loopback.Address(w.t)
 	w.mu.Lock()
@@ -307,14 +307,14 @@ func (w *world) add() *node {
 	return nd
 }
 
-func (w *world) servers() []Server {
+func (w *testCluster) servers() []Server {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return append([]Server(nil), w.known...)
 }
 
 // forget takes a node off the list, as an operator's removal does.
-func (w *world) forget(id NodeID) {
+func (w *testCluster) forget(id NodeID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var kept []Server
@@ -326,7 +326,7 @@ func (w *world) forget(id NodeID) {
 	w.known = kept
 }
 
-func (w *world) close() {
+func (w *testCluster) close() {
 	w.closed.Do(func() {
 		for _, nd := range w.nodes {
 			nd.kill()
@@ -400,7 +400,7 @@ func (nd *node) kill() {
 	}
 }
 
-func (w *world) dial(ctx context.Context, from, to string) (net.Conn, error) {
+func (w *testCluster) dial(ctx context.Context, from, to string) (net.Conn, error) {
 	w.mu.Lock()
 	broken := w.cut[[2]string{from, to}]
 	w.mu.Unlock()
@@ -424,7 +424,7 @@ func (w *world) dial(ctx context.Context, from, to string) (net.Conn, error) {
 }
 
 // isolate cuts every link of a node; heal restores all links.
-func (w *world) isolate(nd *node) {
+func (w *testCluster) isolate(nd *node) {
 	w.mu.Lock()
 	var broken []*link
 	for _, o := range w.nodes {
@@ -444,14 +444,14 @@ func (w *world) isolate(nd *node) {
 	}
 }
 
-func (w *world) heal() {
+func (w *testCluster) heal() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	clear(w.cut)
 }
 
 // leader waits for a leader that answers a linearizable read.
-func (w *world) leader() *node {
+func (w *testCluster) leader() *node {
 	w.t.Helper()
 	var found *node
 	testenv.Eventually(w.t, "a leader", func() error {
@@ -473,7 +473,7 @@ func (w *world) leader() *node {
 }
 
 // propose commits an entry through the current leader, with retries.
-func (w *world) propose(data string) Index {
+func (w *testCluster) propose(data string) Index {
 	w.t.Helper()
 	var index Index
 	testenv.Eventually(w.t, "a commit", func() error {
@@ -494,7 +494,7 @@ func (w *world) propose(data string) Index {
 }
 
 // agree waits until the given nodes have the same state.
-func (w *world) agree(nodes ...*node) {
+func (w *testCluster) agree(nodes ...*node) {
 	w.t.Helper()
 	testenv.Eventually(w.t, "the same state everywhere", func() error {
 		first := nodes[0].fsm.read()
@@ -507,7 +507,7 @@ func (w *world) agree(nodes ...*node) {
 	})
 }
 
-func (w *world) others(not *node) []*node {
+func (w *testCluster) others(not *node) []*node {
 	var out []*node
 	for _, nd := range w.nodes {
 		if nd != not {

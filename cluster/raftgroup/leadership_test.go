@@ -82,7 +82,7 @@ func TestLeaderWorkEndsWithLeadership(t *testing.T) {
 }
 
 // Raft sends "leader" twice in a row if its channel was full.
-func TestLeadershipAnnouncedTwiceStartsAnew(t *testing.T) {
+func TestRepeatedLeaderNotificationRestartsWork(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := newLeadership()

@@ -113,7 +113,7 @@ func TestMuxTellsProtocolsApart(t *testing.T) {
 	}
 }
 
-func TestMuxTellsWhoCalls(t *testing.T) {
+func TestMuxIdentifiesPeer(t *testing.T) {
 	t.Parallel()
 	ca := newAuthority(t)
 	server, client := newTestMux(t, ca, "s", nil), newTestMux(t, ca, "caller", nil)
@@ -290,7 +290,7 @@ func TestMuxBoundsHandshakes(t *testing.T) {
 	})
 }
 
-func TestMuxDropsWhatNobodyAccepts(t *testing.T) {
+func TestMuxDropsConnectionsBeyondBacklog(t *testing.T) {
 	t.Parallel()
 	ca := newAuthority(t)
 	server := newTestMux(t, ca, "s", func(c *MuxConfig) { c.Backlog = 1 })

@@ -109,7 +109,7 @@ func (p *countingPipeline) AppendEntries(req *raft.AppendEntriesRequest, _ *raft
 type sentFuture struct{ raft.AppendFuture }
 
 // An empty request is sent when its position changes, and otherwise only occasionally.
-func TestPipelineSaysNothingTwice(t *testing.T) {
+func TestPipelineSuppressesDuplicates(t *testing.T) {
 	t.Parallel()
 	at := func(term, index, commit uint64, entries ...*raft.Log) *raft.AppendEntriesRequest {
 		return &raft.AppendEntriesRequest{Term: term, PrevLogEntry: index, PrevLogTerm: 1, LeaderCommitIndex: commit, Entries: entries}
@@ -160,7 +160,7 @@ func TestPipelineSaysNothingTwice(t *testing.T) {
 
 // Responses arrive in order, ending with the failure that makes Raft abandon the
 // pipeline.
-func TestPipelineHandsAnswersOn(t *testing.T) {
+func TestPipelineForwardsResponses(t *testing.T) {
 	t.Parallel()
 	inner := &countingPipeline{responses: make(chan raft.AppendFuture)}
 	p, err := newPipelines(time.Minute, time.Second).add(inner)

@@ -23,11 +23,11 @@ import (
 
 // These tests inject faults. COVEY_SOAK=1 runs them with larger counts.
 
-func TestOnlyBootstrapFounds(t *testing.T) {
+func TestOnlyBootstrapCreatesAGroup(t *testing.T) {
 	t.Parallel()
 	for range testenv.Size(1, 100) {
 		func() {
-			w := &world{t: t, ca: newAuthority(t), cut: map[[2]string]bool{}, conns: map[*link]struct{}{}}
+			w := &testCluster{t: t, ca: newAuthority(t), cut: map[[2]string]bool{}, conns: map[*link]struct{}{}}
 			defer w.close()
 			for range 5 {
 				w.add().start()
@@ -108,7 +108,7 @@ var registerModel = porcupine.Model{
 
 // contend reads and writes register x through any self-declared leader while disturb
 // runs, and returns the history.
-func contend(t *testing.T, w *world, disturb func()) []porcupine.Operation {
+func contend(t *testing.T, w *testCluster, disturb func()) []porcupine.Operation {
 	t.Helper()
 	var (
 		mu      sync.Mutex
@@ -244,7 +244,7 @@ func TestLowDiskRefusesClientsOnly(t *testing.T) {
 	t.Parallel()
 	var free atomic.Int64
 	free.Store(10 << 20)
-	w := newWorld(t, 1, func(c *Config) {
+	w := newTestCluster(t, 1, func(c *Config) {
 		c.Disk.Low = 100 << 20
 		c.Disk.Free = func(string) (int64, error) { return free.Load(), nil }
 	})
@@ -398,7 +398,7 @@ func TestFollowerFarBehindCatchesUpUnderLoad(t *testing.T) {
 
 func TestLogIsBoundedInBytes(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 1, func(c *Config) {
+	w := newTestCluster(t, 1, func(c *Config) {
 		onDisk(c)
 		c.Limits.SnapshotBytes, c.Limits.TrailingBytes = 200<<10, 50<<10
 	})
@@ -419,7 +419,7 @@ func TestLogIsBoundedInBytes(t *testing.T) {
 
 func TestUnreadableSnapshotIsRefused(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 1, onDisk)
+	w := newTestCluster(t, 1, onDisk)
 	nd := w.nodes[0]
 	w.propose("a=1")
 	if err := nd.group.Compact(t.Context()); err != nil {
@@ -459,7 +459,7 @@ func TestUnreadableSnapshotIsRefused(t *testing.T) {
 
 func TestLargeStateIsInstalledWhileClientsRetry(t *testing.T) {
 	t.Parallel()
-	from := newWorld(t, 1, nil)
+	from := newTestCluster(t, 1, nil)
 	from.propose("kept=yes")
 	from.nodes[0].fsm.mu.Lock()
 	from.nodes[0].fsm.ballast = int64(testenv.Size(4<<20, 1<<30))
@@ -570,7 +570,7 @@ func TestRecoverWithOneOfThreeDisks(t *testing.T) {
 	}
 }
 
-func TestRecoverRefusesNonsense(t *testing.T) {
+func TestRecoverRejectsInvalidConfig(t *testing.T) {
 	t.Parallel()
 	me := Server{ID: "a", Addr: "127.0.0.1:1"}
 	for name, cfg := range map[string]RecoverConfig{
@@ -590,7 +590,7 @@ func TestRecoverRefusesNonsense(t *testing.T) {
 func TestDeadVotersAreReplacedOneByOne(t *testing.T) {
 	t.Parallel()
 	nodes := testenv.Size(4, 7)
-	w := newWorld(t, nodes, nil)
+	w := newTestCluster(t, nodes, nil)
 	voters := votersWanted(nodes)
 	w.settle(voters, min(standbysMax, nodes-voters))
 	originals := slices.Clone(w.nodes)
@@ -617,7 +617,7 @@ func TestDeadVotersAreReplacedOneByOne(t *testing.T) {
 }
 
 // settle waits until each role has the given number of members.
-func (w *world) settle(voters, standbys int) {
+func (w *testCluster) settle(voters, standbys int) {
 	w.t.Helper()
 	testenv.Eventually(w.t, "the roles to settle", func() error {
 		members := w.leader().group.Members()

@@ -16,7 +16,7 @@ import (
 // electionsAfterStalls stalls the disks of the given nodes for 2.5 leases per round and
 // counts the elections that follow. Outside a soak run all timings are four times the
 // defaults, so that a busy machine causes no election of its own.
-func electionsAfterStalls(t *testing.T, rounds int, vouchAfter time.Duration, pick func(w *world, leader *node) []*node) uint64 {
+func electionsAfterStalls(t *testing.T, rounds int, vouchAfter time.Duration, pick func(w *testCluster, leader *node) []*node) uint64 {
 	t.Helper()
 	f, scale := newFaults(), testenv.Size[time.Duration](4, 1)
 	w := newVoters(t, 3, func(c *Config) {
@@ -43,17 +43,17 @@ func electionsAfterStalls(t *testing.T, rounds int, vouchAfter time.Duration, pi
 // TestHeartbeats compares the ways of handling heartbeats; see the transport type.
 func TestHeartbeats(t *testing.T) {
 	t.Parallel()
-	followers := func(w *world, leader *node) []*node { return w.others(leader) }
+	followers := func(w *testCluster, leader *node) []*node { return w.others(leader) }
 	tests := []struct {
 		name       string
 		vouchAfter time.Duration
-		pick       func(*world, *node) []*node
+		pick       func(*testCluster, *node) []*node
 		elections  bool
 	}{
-		{"one follower", 0, func(w *world, l *node) []*node { return w.others(l)[:1] }, false},
-		{"leader", 0, func(_ *world, l *node) []*node { return []*node{l} }, false},
+		{"one follower", 0, func(w *testCluster, l *node) []*node { return w.others(l)[:1] }, false},
+		{"leader", 0, func(_ *testCluster, l *node) []*node { return []*node{l} }, false},
 		{"both followers", 0, followers, false},
-		{"all", 0, func(w *world, _ *node) []*node { return w.nodes }, false},
+		{"all", 0, func(w *testCluster, _ *node) []*node { return w.nodes }, false},
 		// The plain queue, as if the library's fast path were merely switched off.
 		{"both followers without confirmAlive", time.Hour, followers, true},
 	}
@@ -69,20 +69,20 @@ func TestHeartbeats(t *testing.T) {
 }
 
 // fakeRaft is a raftState with fixed values.
-type pretender struct {
+type fakeRaft struct {
 	state  raft.RaftState
 	term   uint64
 	leader raft.ServerID
 }
 
-func (p pretender) State() raft.RaftState { return p.state }
-func (p pretender) CurrentTerm() uint64   { return p.term }
-func (p pretender) LastIndex() uint64     { return 7 }
-func (p pretender) LeaderWithID() (raft.ServerAddress, raft.ServerID) {
+func (p fakeRaft) State() raft.RaftState { return p.state }
+func (p fakeRaft) CurrentTerm() uint64   { return p.term }
+func (p fakeRaft) LastIndex() uint64     { return 7 }
+func (p fakeRaft) LeaderWithID() (raft.ServerAddress, raft.ServerID) {
 	return "", p.leader
 }
 
-func TestTransportVouchesForTrueFollowersOnly(t *testing.T) {
+func TestTransportConfirmsOnlyCurrentLeader(t *testing.T) {
 	t.Parallel()
 	heartbeat := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ID: []byte("boss")}, Term: 5}
 	tests := []struct {
@@ -91,15 +91,15 @@ func TestTransportVouchesForTrueFollowersOnly(t *testing.T) {
 		cmd  any
 		want bool
 	}{
-		{"follower of the sender", pretender{raft.Follower, 5, "boss"}, heartbeat, true},
-		{"newer term here", pretender{raft.Follower, 6, "boss"}, heartbeat, false},
-		{"older term here", pretender{raft.Follower, 4, "boss"}, heartbeat, false},
-		{"candidate", pretender{raft.Candidate, 5, "boss"}, heartbeat, false},
-		{"leader", pretender{raft.Leader, 5, "boss"}, heartbeat, false},
-		{"shut down", pretender{raft.Shutdown, 5, "boss"}, heartbeat, false},
-		{"follower of another", pretender{raft.Follower, 5, "other"}, heartbeat, false},
-		{"follower without a leader", pretender{raft.Follower, 5, ""}, &raft.AppendEntriesRequest{Term: 5}, false},
-		{"not a heartbeat", pretender{raft.Follower, 5, "boss"}, &raft.RequestVoteRequest{Term: 5}, false},
+		{"follower of the sender", fakeRaft{raft.Follower, 5, "boss"}, heartbeat, true},
+		{"newer term here", fakeRaft{raft.Follower, 6, "boss"}, heartbeat, false},
+		{"older term here", fakeRaft{raft.Follower, 4, "boss"}, heartbeat, false},
+		{"candidate", fakeRaft{raft.Candidate, 5, "boss"}, heartbeat, false},
+		{"leader", fakeRaft{raft.Leader, 5, "boss"}, heartbeat, false},
+		{"shut down", fakeRaft{raft.Shutdown, 5, "boss"}, heartbeat, false},
+		{"follower of another", fakeRaft{raft.Follower, 5, "other"}, heartbeat, false},
+		{"follower without a leader", fakeRaft{raft.Follower, 5, ""}, &raft.AppendEntriesRequest{Term: 5}, false},
+		{"not a heartbeat", fakeRaft{raft.Follower, 5, "boss"}, &raft.RequestVoteRequest{Term: 5}, false},
 		{"before raft is there", nil, heartbeat, false},
 	}
 	for _, tt := range tests {

@@ -26,9 +26,9 @@ const (
 	codeLevel    = clusterpb.RefusalCode_REFUSAL_CODE_LEVEL
 )
 
-func TestNothingIsAcceptedBeforeTheClusterIsFounded(t *testing.T) {
+func TestCommandsAreRefusedBeforeBootstrap(t *testing.T) {
 	t.Parallel()
-	l := &lab{t: t, store: New(), now: epoch}
+	l := &harness{t: t, store: New(), now: epoch}
 	l.no(member("n1"), clusterpb.RefusalCode_REFUSAL_CODE_NOT_BOOTSTRAPPED, "not been bootstrapped")
 	found := &clusterpb.Command{Op: &clusterpb.Command_BootstrapCluster{
 		BootstrapCluster: &clusterpb.BootstrapCluster{ClusterId: "c", FeatureLevel: 1},
@@ -42,7 +42,7 @@ func TestNothingIsAcceptedBeforeTheClusterIsFounded(t *testing.T) {
 
 func TestDeployNumbersVersionsAndMovesLive(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	for want := uint64(1); want <= 3; want++ {
 		if res := l.ok(deploy("cart")); res.GetVersion() != want || res.GetRevision() != want {
 			t.Fatalf("deploy %d made %v", want, res)
@@ -63,7 +63,7 @@ func TestDeployNumbersVersionsAndMovesLive(t *testing.T) {
 
 func TestVersionNumbersAreNotReusedAfterDelete(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	l.ok(deploy("cart"))
 	l.ok(deploy("cart", limited(4, 4)))
 	l.ok(deleteFunction("cart"))
@@ -78,7 +78,7 @@ func TestVersionNumbersAreNotReusedAfterDelete(t *testing.T) {
 
 func TestDeployIsRefusedWhenNoMemberCanRunIt(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	l.ok(member("n1"))
 	l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.Runtime = "wasm" }), codeNoNode, `"wasm"`)
 	l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.MinSandbox = 2 }), codeNoNode, "sandbox level 2")
@@ -88,7 +88,7 @@ func TestDeployIsRefusedWhenNoMemberCanRunIt(t *testing.T) {
 
 func TestInvalidDeploysAreRefusedWithEveryProblem(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.MemoryBytes, c.TimeoutMs = 1, 901_000 }), codeInvalid, "memory_bytes is 1, must be between 16777216")
 	l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.MemoryBytes, c.TimeoutMs = 1, 901_000 }), codeInvalid, "timeout_ms is 901000")
 	cases := []struct {
@@ -118,7 +118,7 @@ func TestInvalidDeploysAreRefusedWithEveryProblem(t *testing.T) {
 
 func TestRuntimeSettingsMayUseTheReservedPrefix(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	l.ok(member("n1"))
 	setting := func(name string) *clusterpb.Command {
 		return deploy("f", func(c *clusterpb.VersionConfig) { c.Env = map[string]string{name: "1"} })
@@ -158,7 +158,7 @@ func TestNamesFollowLambdaAndDNS(t *testing.T) {
 
 func TestAliasesNameVersionsUnderRevisions(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	l.ok(deploy("cart"))
 	l.ok(deploy("cart"))
 	if res := l.ok(putAlias("cart", &clusterpb.Alias{Name: "beta"}, 0)); res.GetVersion() != 2 || res.GetRevision() != 1 {
@@ -185,9 +185,9 @@ func TestAliasesNameVersionsUnderRevisions(t *testing.T) {
 	l.no(drop("beta"), codeNotFound, "beta")
 }
 
-func TestOldVersionsGoUnlessAnAliasNamesThem(t *testing.T) {
+func TestOldVersionsArePrunedUnlessAliased(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	l.ok(member("n1"))
 	l.ok(deploy("cart", limited(2, 2)))
 	l.ok(putAlias("cart", &clusterpb.Alias{Name: "first", Version: 1}, 0))
@@ -214,7 +214,7 @@ func TestOldVersionsGoUnlessAnAliasNamesThem(t *testing.T) {
 
 func TestLimitsOfAnApp(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	limits := func(lim *clusterpb.Limits) *clusterpb.Command {
 		return &clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{App: "shop", Limits: lim}}}
 	}
@@ -238,9 +238,9 @@ func TestLimitsOfAnApp(t *testing.T) {
 }
 
 // A removed ID stays retired, so a node with an old or wiped disk cannot reuse it.
-func TestRemovedNodeIDStaysBurned(t *testing.T) {
+func TestRemovedNodeIDStaysRetired(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	l.ok(member("n1"))
 	l.ok(member("n2"))
 	l.ok(joinToken("t", 5, time.Hour))
@@ -265,7 +265,7 @@ func TestRemovedNodeIDStaysBurned(t *testing.T) {
 
 func TestMemberRenewalKeepsWhatOperatorsSet(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	l.ok(member("n1", func(m *clusterpb.Member) { m.Role, m.Draining = clusterpb.Role_ROLE_VOTER, true }))
 	first := l.view().Member("n1")
 	if first.Role != clusterpb.Role_ROLE_OBSERVER || first.Draining || first.Joined.UnixMilli() != l.now {
@@ -286,7 +286,7 @@ func TestMemberRenewalKeepsWhatOperatorsSet(t *testing.T) {
 
 func TestFeatureLevelNeedsEveryMember(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	l.ok(member("n1"))
 	raise := func(n uint32) *clusterpb.Command {
 		return &clusterpb.Command{Op: &clusterpb.Command_RaiseFeatureLevel{RaiseFeatureLevel: &clusterpb.RaiseFeatureLevel{FeatureLevel: n}}}
@@ -298,7 +298,7 @@ func TestFeatureLevelNeedsEveryMember(t *testing.T) {
 
 func TestJoinTokensAreSpentOncePerNode(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	l.ok(joinToken("t", 2, time.Hour))
 	l.no(joinToken("t", 2, time.Hour), codeExists, "exists")
 	l.ok(useToken("t", "n1"))
@@ -332,7 +332,7 @@ func TestJoinTokensAreSpentOncePerNode(t *testing.T) {
 
 func TestTokensAreChecked(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	put := func(tok *clusterpb.Token) *clusterpb.Command {
 		return &clusterpb.Command{Op: &clusterpb.Command_PutToken{PutToken: &clusterpb.PutToken{Token: tok}}}
 	}
@@ -353,7 +353,7 @@ func TestTokensAreChecked(t *testing.T) {
 
 func TestAccessKeysAreStoredSealed(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	l.ok(member("n1"))
 	l.ok(accessKey("k", hour))
 	l.ok(accessKey("k2", hour))
@@ -378,7 +378,7 @@ func TestAccessKeysAreStoredSealed(t *testing.T) {
 
 func TestAccessKeysAreChecked(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	for words, change := range map[string]func(*clusterpb.Token){
 		"needs a scope":   func(k *clusterpb.Token) { k.Scopes = nil },
 		"uses":            func(k *clusterpb.Token) { k.Uses = 1 },
@@ -396,7 +396,7 @@ func TestAccessKeysAreChecked(t *testing.T) {
 
 func TestGuaranteesAreBounded(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	l.ok(member("n1"))
 	window := func(change func(*clusterpb.Provision)) func(*clusterpb.VersionConfig) {
 		return func(c *clusterpb.VersionConfig) {
@@ -429,7 +429,7 @@ func TestPlacementRequiresMatchingLabels(t *testing.T) {
 	}
 	place := func(c *clusterpb.VersionConfig) { c.NodeSelector = map[string]string{"disk": "ssd"} }
 	affine := func(c *clusterpb.VersionConfig) { c.Affinity = true }
-	l := newLab(t)
+	l := newHarness(t)
 	l.ok(member("n1"))
 	l.no(deploy("f", place), codeNoNode, "node selector")
 	l.ok(member("n1", labels))
@@ -446,7 +446,7 @@ func TestNodeLabelsAreBounded(t *testing.T) {
 	for i := range MaxNodeLabels + 1 {
 		many[fmt.Sprint("l", i)] = ""
 	}
-	l := newLab(t)
+	l := newHarness(t)
 	l.ok(member("n1"))
 	for words, labels := range map[string]map[string]string{
 		"33 labels":     many,

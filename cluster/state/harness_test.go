@@ -17,7 +17,7 @@ import (
 const epoch = int64(1_790_000_000_000)
 
 // harness applies commands to a store in log order.
-type lab struct {
+type harness struct {
 	t     testing.TB
 	store *Store
 	index Index
@@ -25,9 +25,9 @@ type lab struct {
 	log   [][]byte
 }
 
-func newLab(t testing.TB) *lab {
+func newHarness(t testing.TB) *harness {
 	t.Helper()
-	l := &lab{t: t, store: New(), now: epoch}
+	l := &harness{t: t, store: New(), now: epoch}
 	l.ok(&clusterpb.Command{Op: &clusterpb.Command_BootstrapCluster{
 		BootstrapCluster: &clusterpb.BootstrapCluster{ClusterId: "cluster-1", FeatureLevel: 1},
 	}})
@@ -35,7 +35,7 @@ func newLab(t testing.TB) *lab {
 }
 
 // do applies a command one second after the last one.
-func (l *lab) do(cmd *clusterpb.Command) *clusterpb.Result {
+func (l *harness) do(cmd *clusterpb.Command) *clusterpb.Result {
 	l.t.Helper()
 	l.now += 1000
 	cmd.Level, cmd.TimeUnixMs = max(cmd.Level, 1), l.now
@@ -52,7 +52,7 @@ func (l *lab) do(cmd *clusterpb.Command) *clusterpb.Result {
 	return res
 }
 
-func (l *lab) ok(cmd *clusterpb.Command) *clusterpb.Result {
+func (l *harness) ok(cmd *clusterpb.Command) *clusterpb.Result {
 	l.t.Helper()
 	res := l.do(cmd)
 	if err := Refused(res); err != nil {
@@ -62,7 +62,7 @@ func (l *lab) ok(cmd *clusterpb.Command) *clusterpb.Result {
 }
 
 // no applies a command and expects a refusal with the given code and substring.
-func (l *lab) no(cmd *clusterpb.Command, code clusterpb.RefusalCode, words string) {
+func (l *harness) no(cmd *clusterpb.Command, code clusterpb.RefusalCode, words string) {
 	l.t.Helper()
 	before := l.store.View()
 	res := l.do(cmd)
@@ -78,7 +78,7 @@ func (l *lab) no(cmd *clusterpb.Command, code clusterpb.RefusalCode, words strin
 	}
 }
 
-func (l *lab) view() *View { return l.store.View() }
+func (l *harness) view() *View { return l.store.View() }
 
 func deploy(name string, change ...func(*clusterpb.VersionConfig)) *clusterpb.Command {
 	return &clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{

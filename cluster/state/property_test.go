@@ -287,9 +287,9 @@ func checkTriggers(t *rapid.T, v *View) {
 	}
 }
 
-func TestRefoundKeepsFunctionsAndDropsNodes(t *testing.T) {
+func TestForNewClusterKeepsFunctionsAndDropsNodes(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	l.ok(member("n1"))
 	l.ok(member("n2"))
 	l.ok(removeMember("n2"))

@@ -12,7 +12,7 @@ import (
 
 // minMoved returns the minimum that must move to even out the shares: everything on
 // departing nodes, plus each remaining node's excess over its even share.
-func leastMoved(before map[NodeID]int, nodes []NodeID, total int) (moved int) {
+func minMoved(before map[NodeID]int, nodes []NodeID, total int) (moved int) {
 	base, rest := total/len(nodes), total%len(nodes)
 	for n, had := range before {
 		if !slices.Contains(nodes, n) {
@@ -74,8 +74,8 @@ func TestRebalancingMovesNoMoreThanItMust(t *testing.T) {
 			for _, p := range places {
 				after[p.Node] = p.Max
 			}
-			if got, least := movedBy(before, after), leastMoved(before, list, total); len(before) > 0 && got > least {
-				t.Fatalf("%d of %d moved, %d had to: %v became %v", got, total, least, before, after)
+			if got, minimum := movedBy(before, after), minMoved(before, list, total); len(before) > 0 && got > minimum {
+				t.Fatalf("%d of %d moved, %d had to: %v became %v", got, total, minimum, before, after)
 			}
 			before = after
 		}
@@ -112,8 +112,8 @@ func TestReservedSharesMoveNoMoreThanTheyMust(t *testing.T) {
 				}
 				r = next
 			}
-			if got, least := movedBy(before, r.shares()), leastMoved(before, list, int(total)); len(before) > 0 && got > least {
-				t.Fatalf("%d of %d moved, %d had to: %v became %v", got, total, least, before, r.shares())
+			if got, minimum := movedBy(before, r.shares()), minMoved(before, list, int(total)); len(before) > 0 && got > minimum {
+				t.Fatalf("%d of %d moved, %d had to: %v became %v", got, total, minimum, before, r.shares())
 			}
 		}
 	})

@@ -10,9 +10,9 @@ import (
 )
 
 // reservedHarness returns a cluster whose function "till" reserves total executions.
-func reservedLab(t *testing.T, total uint32, nodes ...string) *lab {
+func reservedHarness(t *testing.T, total uint32, nodes ...string) *harness {
 	t.Helper()
-	l := newLab(t)
+	l := newHarness(t)
 	for _, n := range nodes {
 		l.ok(member(n))
 	}
@@ -27,7 +27,7 @@ func deployReserved(total uint32, change ...func(*clusterpb.VersionConfig)) *clu
 var till = FunctionKey{App: "shop", Name: "till"}
 
 // places formats each node's share, with any releasing capacity after a plus sign.
-func (l *lab) places() string {
+func (l *harness) places() string {
 	l.t.Helper()
 	r := l.view().Reservation(till)
 	if r == nil {
@@ -44,7 +44,7 @@ func (l *lab) places() string {
 	return strings.Join(words, " ")
 }
 
-func (l *lab) wantPlaces(want string) {
+func (l *harness) wantPlaces(want string) {
 	l.t.Helper()
 	if got := l.places(); got != want {
 		l.t.Fatalf("places are %q, want %q", got, want)
@@ -52,7 +52,7 @@ func (l *lab) wantPlaces(want string) {
 }
 
 // split moves the reservation toward even shares on the given nodes.
-func (l *lab) cut(settled bool, nodes ...NodeID) {
+func (l *harness) split(settled bool, nodes ...NodeID) {
 	l.t.Helper()
 	v := l.view()
 	changes := SplitReserved(v.Function("shop", "till"), v.Reservation(till), nodes, func(ReservedPlace) bool { return settled })
@@ -66,9 +66,9 @@ func (l *lab) cut(settled bool, nodes ...NodeID) {
 	}
 }
 
-func TestFirstDeployCutsItsReservation(t *testing.T) {
+func TestFirstDeploySplitsReservation(t *testing.T) {
 	t.Parallel()
-	l := reservedLab(t, 6, "n1", "n2", "n3")
+	l := reservedHarness(t, 6, "n1", "n2", "n3")
 	l.wantPlaces("n1:2 n2:2 n3:2")
 	l.ok(draining("n3", true))
 	l.ok(deploy("other", func(c *clusterpb.VersionConfig) { c.Reserved = 1 }))
@@ -79,10 +79,10 @@ func TestFirstDeployCutsItsReservation(t *testing.T) {
 	l.wantPlaces("none")
 }
 
-func TestShareIsWithheldUntilItIsSettled(t *testing.T) {
+func TestShareIsNotReassignedUntilSettled(t *testing.T) {
 	t.Parallel()
-	l := reservedLab(t, 6, "n1", "n2", "n3")
-	l.cut(false, "n1", "n2")
+	l := reservedHarness(t, 6, "n1", "n2", "n3")
+	l.split(false, "n1", "n2")
 	l.wantPlaces("n1:2 n2:2 n3:0+2")
 	since := l.view().Reservation(till).Place("n3").Since
 	if since != l.index {
@@ -99,36 +99,36 @@ func TestShareIsWithheldUntilItIsSettled(t *testing.T) {
 			t.Errorf("%+v: skipped %q, want %q", shares, got, words)
 		}
 	}
-	l.cut(true, "n1", "n2")
+	l.split(true, "n1", "n2")
 	l.wantPlaces("n1:3 n2:3")
 }
 
-func TestNodeThatComesBackGetsItsOwnShareAtOnce(t *testing.T) {
+func TestReturningNodeRegainsShareImmediately(t *testing.T) {
 	t.Parallel()
-	l := reservedLab(t, 6, "n1", "n2", "n3")
-	l.cut(false, "n1", "n2")
-	l.cut(false, "n1", "n2", "n3")
+	l := reservedHarness(t, 6, "n1", "n2", "n3")
+	l.split(false, "n1", "n2")
+	l.split(false, "n1", "n2", "n3")
 	l.wantPlaces("n1:2 n2:2 n3:2")
 }
 
 func TestSharesGrowWithTheClusterAndMoveOneByOne(t *testing.T) {
 	t.Parallel()
-	l := reservedLab(t, 6, "n1", "n2")
+	l := reservedHarness(t, 6, "n1", "n2")
 	l.wantPlaces("n1:3 n2:3")
 	l.ok(member("n3"))
-	l.cut(false, "n1", "n2", "n3")
+	l.split(false, "n1", "n2", "n3")
 	l.wantPlaces("n1:2+1 n2:2+1")
-	l.cut(true, "n1", "n2", "n3")
+	l.split(true, "n1", "n2", "n3")
 	l.wantPlaces("n1:2 n2:2 n3:2")
 }
 
 func TestLiveVersionDecidesWhatIsReserved(t *testing.T) {
 	t.Parallel()
-	l := reservedLab(t, 6, "n1", "n2")
+	l := reservedHarness(t, 6, "n1", "n2")
 	l.ok(deployReserved(4))
 	l.wantPlaces("n1:2+1 n2:2+1") // immediately, though running calls continue
 	l.ok(putAlias("till", &clusterpb.Alias{Name: "live", Version: 1}, 0))
-	l.cut(false, "n1", "n2")
+	l.split(false, "n1", "n2")
 	l.wantPlaces("n1:3 n2:3")
 	l.ok(deployReserved(0))
 	l.wantPlaces("none")
@@ -138,7 +138,7 @@ func TestLiveVersionDecidesWhatIsReserved(t *testing.T) {
 
 func TestLongestTimeoutOutlivesItsVersion(t *testing.T) {
 	t.Parallel()
-	l := reservedLab(t, 2, "n1")
+	l := reservedHarness(t, 2, "n1")
 	l.ok(deployReserved(2, func(c *clusterpb.VersionConfig) { c.TimeoutMs = 300_000 }))
 	l.ok(deployReserved(2))
 	l.ok(&clusterpb.Command{Op: &clusterpb.Command_DeleteVersion{DeleteVersion: &clusterpb.DeleteVersion{Version: key("till", 2).Ref()}}})
@@ -149,7 +149,7 @@ func TestLongestTimeoutOutlivesItsVersion(t *testing.T) {
 
 func TestReservationFollowsMax(t *testing.T) {
 	t.Parallel()
-	l := reservedLab(t, 0, "n1", "n2", "n3")
+	l := reservedHarness(t, 0, "n1", "n2", "n3")
 	l.ok(deployReserved(6, limited(1, 2)))
 	r, a := l.view().Reservation(till), l.view().Assignment(key("till", 2))
 	if len(r.Places) != 1 || len(a.Places) != 1 || r.Places[0].Node != a.Places[0].Node || r.Places[0].Share != 6 {

@@ -20,8 +20,8 @@ import (
 var update = flag.Bool("update", false, "rewrite the files in testdata")
 
 // goldenHarness applies a fixed log that touches every table.
-func goldenLab(t testing.TB) *lab {
-	l := newLab(t)
+func goldenHarness(t testing.TB) *harness {
+	l := newHarness(t)
 	for _, id := range []string{"n1", "n2", "n3", "n4"} {
 		l.ok(member(id))
 	}
@@ -60,8 +60,8 @@ func goldenLab(t testing.TB) *lab {
 }
 
 // goldens returns the logs stored in testdata, one per feature level.
-func goldens() map[string]func(testing.TB) *lab {
-	return map[string]func(testing.TB) *lab{"1": goldenLab}
+func goldens() map[string]func(testing.TB) *harness {
+	return map[string]func(testing.TB) *harness{"1": goldenHarness}
 }
 
 // TestGoldenSnapshotOpens reads the snapshots in testdata. Once released, a file is
@@ -73,7 +73,7 @@ func TestGoldenSnapshotOpens(t *testing.T) {
 	}
 }
 
-func openGolden(t *testing.T, level string, golden func(testing.TB) *lab) {
+func openGolden(t *testing.T, level string, golden func(testing.TB) *harness) {
 	t.Parallel()
 	path := filepath.Join("testdata", "snapshot-"+level+".bin")
 	want := golden(t).view()
@@ -120,7 +120,7 @@ func TestGoldenLogReplays(t *testing.T) {
 	}
 }
 
-func replayGolden(t *testing.T, level string, golden func(testing.TB) *lab) {
+func replayGolden(t *testing.T, level string, golden func(testing.TB) *harness) {
 	t.Parallel()
 	path := filepath.Join("testdata", "log-"+level+".bin")
 	if *update {
@@ -158,8 +158,8 @@ func replayGolden(t *testing.T, level string, golden func(testing.TB) *lab) {
 
 func TestDamagedSnapshotsAreRefusedAndChangeNothing(t *testing.T) {
 	t.Parallel()
-	good := snapshot(t, goldenLab(t).view())
-	l := newLab(t)
+	good := snapshot(t, goldenHarness(t).view())
+	l := newHarness(t)
 	before := l.view()
 	refuse := func(what string, data []byte) {
 		t.Helper()
@@ -198,10 +198,10 @@ func TestSnapshotsOfNewerReleasesAreRefused(t *testing.T) {
 	}
 }
 
-func TestSnapshotReportsTheDisk(t *testing.T) {
+func TestSnapshotReportsIOErrors(t *testing.T) {
 	t.Parallel()
 	full := errors.New("no space left")
-	v := goldenLab(t).view()
+	v := goldenHarness(t).view()
 	if err := v.Snapshot(writerFunc(func([]byte) (int, error) { return 0, full })); !errors.Is(err, full) {
 		t.Errorf("writing returned %v", err)
 	}
@@ -218,7 +218,7 @@ func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 // No input may panic, only a complete snapshot may change the state, and a restored
 // state must accept commands.
 func FuzzRestore(f *testing.F) {
-	good := snapshot(f, goldenLab(f).view())
+	good := snapshot(f, goldenHarness(f).view())
 	f.Add(good)
 	f.Add(good[:len(good)/2])
 	f.Add([]byte{})
@@ -242,10 +242,10 @@ func FuzzRestore(f *testing.F) {
 // No entry may panic, which guard would report as an unclassified halt, and two
 // replicas must get the same result.
 func FuzzApply(f *testing.F) {
-	for _, data := range goldenLab(f).log {
+	for _, data := range goldenHarness(f).log {
 		f.Add(data)
 	}
-	base := snapshot(f, goldenLab(f).view())
+	base := snapshot(f, goldenHarness(f).view())
 	f.Fuzz(func(t *testing.T, data []byte) {
 		a, b := New(), New()
 		for _, s := range []*Store{a, b} {

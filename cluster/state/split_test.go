@@ -11,9 +11,9 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
 
-func cutVersion(limit, queue, least uint32) *Version {
+func splitVersion(limit, queue, minimum uint32) *Version {
 	return newVersion(FunctionKey{"shop", "cart"}, &clusterpb.Version{Number: 1, Config: &clusterpb.VersionConfig{
-		Max: limit, MaxQueued: proto.Uint32(queue), Min: least,
+		Max: limit, MaxQueued: proto.Uint32(queue), Min: minimum,
 	}})
 }
 
@@ -25,23 +25,23 @@ func nodeIDs(n int) []NodeID {
 	return ids
 }
 
-func TestCutKeepsTheWholeOfSmallLimits(t *testing.T) {
+func TestSplitPreservesSmallLimits(t *testing.T) {
 	t.Parallel()
 	// With fewer instances than nodes, some nodes get none and the total is preserved.
-	places := Split(cutVersion(2, 5, 1), nodeIDs(10), nil, 1)
+	places := Split(splitVersion(2, 5, 1), nodeIDs(10), nil, 1)
 	if len(places) != 2 || places[0].Max != 1 || places[0].Queue+places[1].Queue != 5 || places[0].Provisioned+places[1].Provisioned != 1 {
 		t.Fatalf("places are %+v", places)
 	}
-	if got := Split(cutVersion(2, 5, 1), nil, nil, 1); got != nil {
+	if got := Split(splitVersion(2, 5, 1), nil, nil, 1); got != nil {
 		t.Fatalf("without nodes places are %+v", got)
 	}
-	free := Split(cutVersion(0, 5, 3), nodeIDs(2), nil, 3)
+	free := Split(splitVersion(0, 5, 3), nodeIDs(2), nil, 3)
 	if len(free) != 2 || free[0].Max != 0 || free[0].Queue != 5 || free[0].Provisioned+free[1].Provisioned != 3 {
 		t.Fatalf("without a max places are %+v", free)
 	}
 }
 
-func TestCutSpreadsFunctionsOverNodes(t *testing.T) {
+func TestSplitSpreadsFunctionsOverNodes(t *testing.T) {
 	t.Parallel()
 	used := map[NodeID]int{}
 	for i := range 300 {
@@ -59,34 +59,34 @@ func TestCutSpreadsFunctionsOverNodes(t *testing.T) {
 }
 
 // These properties hold for every split, whatever the previous one was.
-func TestCutProperties(t *testing.T) {
+func TestSplitProperties(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		limit := rapid.Uint32Range(0, 40).Draw(t, "max")
-		least := rapid.Uint32Range(0, 12).Draw(t, "min")
+		minimum := rapid.Uint32Range(0, 12).Draw(t, "min")
 		if limit > 0 {
-			least = min(least, limit)
+			minimum = min(minimum, limit)
 		}
 		queue := rapid.Uint32Range(0, 200).Draw(t, "queue")
-		v := cutVersion(limit, queue, least)
+		v := splitVersion(limit, queue, minimum)
 		all := nodeIDs(12)
 		before := rapid.SliceOfDistinct(rapid.SampledFrom(all), func(n NodeID) NodeID { return n }).Draw(t, "before")
 		nodes := rapid.SliceOfDistinct(rapid.SampledFrom(all), func(n NodeID) NodeID { return n }).Draw(t, "nodes")
-		prev := Split(v, before, nil, int(least))
-		places := Split(v, nodes, prev, int(least))
-		checkCut(t, v, nodes, places)
-		if again := Split(v, nodes, places, int(least)); !slices.Equal(again, places) {
+		prev := Split(v, before, nil, int(minimum))
+		places := Split(v, nodes, prev, int(minimum))
+		checkSplit(t, v, nodes, places)
+		if again := Split(v, nodes, places, int(minimum)); !slices.Equal(again, places) {
 			t.Fatalf("cutting again moved\n%+v to\n%+v", places, again)
 		}
 		slices.Reverse(nodes)
-		if other := Split(v, nodes, prev, int(least)); !slices.Equal(other, places) {
+		if other := Split(v, nodes, prev, int(minimum)); !slices.Equal(other, places) {
 			t.Fatal("the order of the nodes matters")
 		}
 	})
 }
 
-func checkCut(t *rapid.T, v *Version, nodes []NodeID, places []NodeShare) {
-	limit, queue, least := int(v.Config.GetMax()), int(v.Config.GetMaxQueued()), int(v.Config.GetMin())
+func checkSplit(t *rapid.T, v *Version, nodes []NodeID, places []NodeShare) {
+	limit, queue, minimum := int(v.Config.GetMax()), int(v.Config.GetMaxQueued()), int(v.Config.GetMin())
 	var sum NodeShare
 	most, fewest := 0, 1<<30
 	for i, p := range places {
@@ -105,8 +105,8 @@ func checkCut(t *rapid.T, v *Version, nodes []NodeID, places []NodeShare) {
 	if len(nodes) == 0 {
 		return
 	}
-	if sum.Provisioned != least {
-		t.Fatalf("%d provisioned, want %d", sum.Provisioned, least)
+	if sum.Provisioned != minimum {
+		t.Fatalf("%d provisioned, want %d", sum.Provisioned, minimum)
 	}
 	if limit > 0 && (sum.Max != limit || sum.Queue != queue || most-fewest > 1 || len(places) != min(limit, len(nodes))) {
 		t.Fatalf("limit %d, queue %d were cut into %+v", limit, queue, places)
@@ -114,10 +114,10 @@ func checkCut(t *rapid.T, v *Version, nodes []NodeID, places []NodeShare) {
 }
 
 // Removing a node moves only its own share. Other shares never shrink.
-func TestCutMovesLittleWhenANodeGoes(t *testing.T) {
+func TestSplitMovesOnlyRemovedShare(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		v := cutVersion(rapid.Uint32Range(1, 60).Draw(t, "max"), 100, 0)
+		v := splitVersion(rapid.Uint32Range(1, 60).Draw(t, "max"), 100, 0)
 		nodes := nodeIDs(rapid.IntRange(2, 12).Draw(t, "nodes"))
 		prev := Split(v, nodes, nil, 0)
 		gone := rapid.SampledFrom(nodes).Draw(t, "gone")

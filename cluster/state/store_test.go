@@ -40,7 +40,7 @@ func TestUnreadableCommandsHaltTheStore(t *testing.T) {
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			l := newLab(t)
+			l := newHarness(t)
 			l.ok(deploy("cart"))
 			before := l.view()
 			_, err := l.store.Apply(3, c.data)
@@ -76,7 +76,7 @@ func TestPanicInApplyBecomesAHalt(t *testing.T) {
 
 func TestReplayedIndexChangesNothingAndDoesNotHalt(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	before := l.view()
 	if _, err := l.store.Apply(l.index, l.log[0]); !errors.Is(err, ErrIndex) {
 		t.Fatalf("apply returned %v", err)
@@ -93,7 +93,7 @@ func TestReplayedIndexChangesNothingAndDoesNotHalt(t *testing.T) {
 
 func TestCommandLevelAboveTheClusterIsRefused(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	v := *l.view()
 	v.level = 0
 	cmd := deploy("cart")
@@ -106,7 +106,7 @@ func TestCommandLevelAboveTheClusterIsRefused(t *testing.T) {
 
 func TestStateTimeNeverGoesBack(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	want := l.view().Time()
 	l.now -= 60_000
 	l.ok(deploy("cart"))
@@ -117,7 +117,7 @@ func TestStateTimeNeverGoesBack(t *testing.T) {
 
 func TestRepeatedCommandIDGetsTheFirstResult(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	cmd := deploy("cart")
 	cmd.Id = "01J"
 	first := l.ok(cmd)
@@ -141,7 +141,7 @@ func TestRepeatedCommandIDGetsTheFirstResult(t *testing.T) {
 
 func TestWindowOfOutcomesIsBoundedByTimeAndCount(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	cmd := deploy("cart")
 	cmd.Id = "old"
 	l.ok(cmd)
@@ -184,7 +184,7 @@ func encode(t testing.TB, cmd *clusterpb.Command) []byte {
 
 // BenchmarkApplyDeploy is one write into a cluster of 2,000 functions.
 func BenchmarkApplyDeploy(b *testing.B) {
-	l := newLab(b)
+	l := newHarness(b)
 	l.ok(member("n1"))
 	for i := range 2000 {
 		l.ok(deploy(fmt.Sprint("fn-", i)))
@@ -202,7 +202,7 @@ func BenchmarkApplyDeploy(b *testing.B) {
 
 // BenchmarkSnapshot writes a cluster of 2,000 functions.
 func BenchmarkSnapshot(b *testing.B) {
-	l := newLab(b)
+	l := newHarness(b)
 	for i := range 2000 {
 		l.ok(deploy(fmt.Sprint("fn-", i)))
 	}

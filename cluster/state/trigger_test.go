@@ -9,8 +9,8 @@ import (
 )
 
 // eventHarness returns a cluster with some functions and sources.
-func eventLab(t testing.TB) *lab {
-	l := newLab(t)
+func eventHarness(t testing.TB) *harness {
+	l := newHarness(t)
 	l.ok(deploy("pack"))
 	l.ok(deploy("bill"))
 	l.ok(putSource(QueueSource, "orders"))
@@ -26,9 +26,9 @@ func names(triggers []*clusterpb.Trigger) string {
 	return strings.Join(all, " ")
 }
 
-func TestTriggersAreFoundByWhatTheyAreBoundTo(t *testing.T) {
+func TestTriggerIndex(t *testing.T) {
 	t.Parallel()
-	l := eventLab(t)
+	l := eventHarness(t)
 	l.ok(putTrigger("a", "pack", TopicSource, "sales"))
 	l.ok(putTrigger("b", "bill", TopicSource, "sales"))
 	l.ok(putTrigger("c", "pack", QueueSource, "orders"))
@@ -63,7 +63,7 @@ func TestTriggersAreFoundByWhatTheyAreBoundTo(t *testing.T) {
 
 func TestQueueAndAsyncCallsHaveOneTriggerEach(t *testing.T) {
 	t.Parallel()
-	l := eventLab(t)
+	l := eventHarness(t)
 	l.ok(putTrigger("a", "pack", QueueSource, "orders"))
 	l.ok(putTrigger("b", "pack", "", "", asyncCalls))
 	l.no(putTrigger("c", "bill", QueueSource, "orders"), codeExists, `"a" already consumes these events`)
@@ -71,9 +71,9 @@ func TestQueueAndAsyncCallsHaveOneTriggerEach(t *testing.T) {
 	l.ok(putTrigger("a", "bill", QueueSource, "orders"))
 }
 
-func TestWhatTriggersNeedCannotBeDeletedWithoutSayingSo(t *testing.T) {
+func TestTriggersBlockDeletion(t *testing.T) {
 	t.Parallel()
-	l := eventLab(t)
+	l := eventHarness(t)
 	l.ok(putTrigger("a", "pack", QueueSource, "orders", func(t *clusterpb.Trigger) {
 		t.OnFailure = &clusterpb.Destination{Kind: "topic", Name: "sales"}
 		t.OnSuccess = &clusterpb.Destination{Kind: "function", Name: "bill:live"}
@@ -95,7 +95,7 @@ func TestWhatTriggersNeedCannotBeDeletedWithoutSayingSo(t *testing.T) {
 
 func TestTriggersThatLeadNowhereAreRefused(t *testing.T) {
 	t.Parallel()
-	l := eventLab(t)
+	l := eventHarness(t)
 	l.no(putTrigger("a", "none", QueueSource, "orders"), codeNotFound, "no function")
 	l.no(putTrigger("a", "pack", QueueSource, "none"), codeNotFound, "no source")
 	for words, change := range map[string]func(*clusterpb.Trigger){
@@ -115,7 +115,7 @@ func TestTriggersThatLeadNowhereAreRefused(t *testing.T) {
 
 func TestRevisionsGuardSourcesAndTriggers(t *testing.T) {
 	t.Parallel()
-	l := eventLab(t)
+	l := eventHarness(t)
 	put := putTrigger("a", "pack", QueueSource, "orders")
 	first := l.ok(put).GetRevision()
 	created := l.view().Trigger("shop", "a").GetCreatedUnixMs()
@@ -142,7 +142,7 @@ func TestRevisionsGuardSourcesAndTriggers(t *testing.T) {
 }
 
 func TestLookupsOfTriggersDoNotAllocate(t *testing.T) {
-	l := eventLab(t)
+	l := eventHarness(t)
 	l.ok(putTrigger("a", "pack", QueueSource, "orders"))
 	l.ok(putTrigger("b", "pack", "", "", asyncCalls))
 	v, before := l.view(), l.view()
@@ -165,9 +165,9 @@ func TestLookupsOfTriggersDoNotAllocate(t *testing.T) {
 	}
 }
 
-func TestTheEventsGroupIsFoundedOnce(t *testing.T) {
+func TestEventsBootstrapNodeIsChosenOnce(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	l.ok(member("n1"))
 	l.ok(member("n2"))
 	l.no(bootstrapEvents("n3"), clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "n3")

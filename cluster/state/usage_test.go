@@ -22,7 +22,7 @@ func total(v *View, from, to time.Time, app AppName) (spans int, invocations uin
 
 func TestUsageReportsCountOnce(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	l.ok(member("n1"))
 	l.ok(member("n2"))
 	l.ok(usage("n1", 1, 1, hourOf, "cart", 5))
@@ -57,7 +57,7 @@ func TestUsageReportsCountOnce(t *testing.T) {
 
 func TestUsageReportsAreChecked(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	l.no(usage("n1", 1, 1, hourOf, "cart", 1), codeNotFound, "n1")
 	l.ok(member("n1"))
 	l.no(usage("n1", 1, 1, hourOf+1, "cart", 1), codeInvalid, "start of a past hour")
@@ -68,7 +68,7 @@ func TestUsageReportsAreChecked(t *testing.T) {
 
 func TestUsageBootsAreBounded(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	l.ok(member("n1"))
 	for boot := uint64(1); boot <= keepBoots+2; boot++ {
 		l.ok(usage("n1", boot, 1, hourOf, "cart", 1))
@@ -81,9 +81,9 @@ func TestUsageBootsAreBounded(t *testing.T) {
 	}
 }
 
-func TestOldUsageMergesIntoDaysAndThenGoes(t *testing.T) {
+func TestOldUsageIsRolledUpAndExpires(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	l.ok(member("n1"))
 	midnight := epoch - epoch%day.Milliseconds()
 	for i := range int64(24) {

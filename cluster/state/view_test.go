@@ -12,8 +12,8 @@ import (
 )
 
 // pairHarness deploys versions 1 to 3 of cart, with the alias beta split 3 to 1.
-func pairLab(t testing.TB) *lab {
-	l := newLab(t)
+func pairHarness(t testing.TB) *harness {
+	l := newHarness(t)
 	for range 3 {
 		l.ok(deploy("cart"))
 	}
@@ -24,7 +24,7 @@ func pairLab(t testing.TB) *lab {
 
 func TestResolveFindsTheVersionOfAQualifier(t *testing.T) {
 	t.Parallel()
-	v := pairLab(t).view()
+	v := pairHarness(t).view()
 	cases := []struct {
 		fn, qualifier string
 		pick          float64
@@ -63,7 +63,7 @@ func TestResolveFindsTheVersionOfAQualifier(t *testing.T) {
 // TestReadPathDoesNotAllocate is not parallel: AllocsPerRun counts the whole
 // process.
 func TestReadPathDoesNotAllocate(t *testing.T) {
-	l := pairLab(t)
+	l := pairHarness(t)
 	l.ok(member("n1"))
 	l.ok(deploy("lim", limited(4, 8)))
 	v := l.view()
@@ -87,7 +87,7 @@ func TestReadPathDoesNotAllocate(t *testing.T) {
 
 func TestShareFollowsAssignmentAndMax(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	l.ok(deploy("free", func(c *clusterpb.VersionConfig) { c.MaxQueued = proto.Uint32(5) }))
 	l.ok(deploy("lim", limited(1, 8)))
 	if p, ok := l.view().Share(key("free", 1), "n1"); !ok || p.Max != 0 || p.Queue != 5 {
@@ -113,7 +113,7 @@ func TestShareFollowsAssignmentAndMax(t *testing.T) {
 
 func TestAssignmentsAreCheckedAgainWhenApplied(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	for _, n := range []string{"n1", "n2", "n3"} {
 		l.ok(member(n))
 	}
@@ -166,7 +166,7 @@ func TestAssignmentsAreCheckedAgainWhenApplied(t *testing.T) {
 
 func TestListsAreInOrderAndOfOneApp(t *testing.T) {
 	t.Parallel()
-	l := newLab(t)
+	l := newHarness(t)
 	for _, n := range []string{"b", "a", "c"} {
 		l.ok(deploy(n))
 	}
@@ -217,7 +217,7 @@ func TestVersionKeyHasOneTextForm(t *testing.T) {
 }
 
 func BenchmarkResolve(b *testing.B) {
-	l := pairLab(b)
+	l := pairHarness(b)
 	for i := range 500 {
 		l.ok(deploy("fn-" + string(rune('a'+i%26)) + "-" + digest(string(rune(i)))[:20]))
 	}

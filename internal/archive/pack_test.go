@@ -93,7 +93,7 @@ func TestPackDependsOnContentAlone(t *testing.T) {
 	}
 }
 
-func TestPackLeavesOutWhatIsNoCode(t *testing.T) {
+func TestPackDefaultExclusions(t *testing.T) {
 	t.Parallel()
 	root := fstest.MapFS{
 		"main.py": file(""), "main.pyc": file(""), "__pycache__/main.pyc": file(""), ".git/HEAD": file(""),

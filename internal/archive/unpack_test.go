@@ -74,7 +74,7 @@ func unpack(ctx context.Context, t testing.TB, archive []byte, limits Limits) (s
 	return dir, err
 }
 
-func TestUnpackGivesWhatWasPacked(t *testing.T) {
+func TestPackUnpackRoundTrip(t *testing.T) {
 	t.Parallel()
 	word := rapid.StringMatching(`[a-cÄ. -]{1,3}`).Filter(func(s string) bool { return s != "." && s != ".." })
 	rapid.Check(t, func(rt *rapid.T) {
@@ -192,7 +192,7 @@ func TestUnpackRefuses(t *testing.T) {
 	}
 }
 
-func TestUnpackTakesWhatOtherToolsMake(t *testing.T) {
+func TestUnpackAcceptsThirdPartyArchives(t *testing.T) {
 	t.Parallel()
 	archive := archiveOf(t,
 		item{name: "./", mode: fs.ModeDir | 0o755},
@@ -280,7 +280,7 @@ func TestDirectoryOfAnArchiveIsBounded(t *testing.T) {
 	}
 }
 
-func TestUnpackSeesDamage(t *testing.T) {
+func TestUnpackDetectsCorruption(t *testing.T) {
 	t.Parallel()
 	archive := archiveOf(t, item{name: "a", content: strings.Repeat("some text ", 100)})
 	broken := bytes.Clone(archive)

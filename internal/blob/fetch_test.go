@@ -42,7 +42,7 @@ func TestFetchResumesAtAnotherOwner(t *testing.T) {
 	}
 }
 
-func TestSourceThatLiesDoesNotSpoilTheFetch(t *testing.T) {
+func TestFetchSurvivesCorruptSource(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "a", "b", "c", "d")
 	data := content(1, 1000)
@@ -82,7 +82,7 @@ func TestBlobThatIsNowhereIsNotFound(t *testing.T) {
 	}
 }
 
-func TestCallerThatGivesUpEndsTheFetch(t *testing.T) {
+func TestFetchIsCanceledWithItsCaller(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "a", "b", "c", "d")
 	d := mustPut(t, c.stores["a"], content(1, 1000))
@@ -108,7 +108,7 @@ func (hung) Get(ctx context.Context, _ string, _ Digest, _ int64, _ []byte) (int
 	return 0, 0, ctx.Err()
 }
 
-func TestNodeThatHangsIsGivenUp(t *testing.T) {
+func TestHungNodeTimesOut(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b")
@@ -119,12 +119,12 @@ func TestNodeThatHangsIsGivenUp(t *testing.T) {
 	})
 }
 
-func TestRottenCopyIsNeverServed(t *testing.T) {
+func TestCorruptReplicaIsNeverServed(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "a", "b", "c", "d")
 	data := content(1, 1000)
 	d := mustPut(t, c.stores["a"], data)
-	c.rot("a", d)
+	c.corrupt("a", d)
 	c.open("a") // after a restart, nothing is verified
 	if _, _, err := c.stores["a"].ServeGet(t.Context(), d, 0, make([]byte, 10)); !errors.Is(err, ErrNotFound) {
 		t.Errorf("a corrupt copy was served: %v", err)
@@ -137,7 +137,7 @@ func TestRottenCopyIsNeverServed(t *testing.T) {
 
 	alone := newCluster(t, "a")
 	d = mustPut(t, alone.stores["a"], data)
-	alone.rot("a", d)
+	alone.corrupt("a", d)
 	if _, err := alone.open("a").Open(t.Context(), d); !errors.Is(err, ErrNotFound) {
 		t.Errorf("alone with a corrupt copy: %v", err)
 	}
@@ -148,7 +148,7 @@ func TestQuarantineIsBounded(t *testing.T) {
 	c := newCluster(t, "a")
 	for i := range quarantineMax + 5 {
 		d := mustPut(t, c.stores["a"], content(uint64(i), 64))
-		c.rot("a", d)
+		c.corrupt("a", d)
 	}
 	if n, err := c.stores["a"].Scrub(t.Context()); err != nil || n != quarantineMax+5 {
 		t.Errorf("scrub found %d, %v", n, err)

@@ -110,7 +110,7 @@ func (c *cluster) setDown(down bool, nodes ...string) {
 	}
 }
 
-func (c *cluster) name(digests ...Digest) {
+func (c *cluster) reference(digests ...Digest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, d := range digests {
@@ -118,7 +118,7 @@ func (c *cluster) name(digests ...Digest) {
 	}
 }
 
-func (c *cluster) unname(d Digest) {
+func (c *cluster) unreference(d Digest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.named, d)
@@ -219,7 +219,7 @@ func mustRead(t testing.TB, s *Store, d Digest, want []byte) {
 }
 
 // corrupt changes one byte of a node's replica on disk.
-func (c *cluster) rot(node string, d Digest) {
+func (c *cluster) corrupt(node string, d Digest) {
 	c.t.Helper()
 	path := c.stores[node].path(d)
 	data, err := os.ReadFile(path)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestCopiesThatNobodyNeedsGo(t *testing.T) {
+func TestExtraReplicasArePruned(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "a", "b", "c", "d", "e")
 	object, code := content(1, 500), content(2, 500)
@@ -17,7 +17,7 @@ func TestCopiesThatNobodyNeedsGo(t *testing.T) {
 	})
 	// Both blobs are uploaded through a non-owner, which initially keeps a replica.
 	o, k := mustPut(t, e, object), mustPut(t, e, code)
-	c.name(o, k)
+	c.reference(o, k)
 	drop := func(want int) {
 		t.Helper()
 		if n, err := e.PruneReplicas(t.Context()); err != nil || n != want {

@@ -106,7 +106,7 @@ func TestSizeLimitHolds(t *testing.T) {
 	}
 }
 
-func TestReceiverTellsWhereToGoOn(t *testing.T) {
+func TestReceiverReturnsResumeOffset(t *testing.T) {
 	t.Parallel()
 	s := newCluster(t, "a").stores["a"]
 	data := content(1, 300)
@@ -149,7 +149,7 @@ func TestTwoSendersHelpEachOther(t *testing.T) {
 	}
 }
 
-func TestChunkBehindTheLastBeginsNothing(t *testing.T) {
+func TestLateChunkStartsNoUpload(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "a")
 	data := content(1, 300)
@@ -161,7 +161,7 @@ func TestChunkBehindTheLastBeginsNothing(t *testing.T) {
 	}
 }
 
-func TestReceiverRefusesNonsense(t *testing.T) {
+func TestReceiverRejectsInvalidChunks(t *testing.T) {
 	t.Parallel()
 	s := newCluster(t, "a").stores["a"]
 	for name, c := range map[string]Chunk{
@@ -218,12 +218,12 @@ func TestReceivesAreBoundedAndExpire(t *testing.T) {
 	})
 }
 
-func TestRottenCopyOfAnEarlierLifeIsNotCounted(t *testing.T) {
+func TestCorruptReplicaIsNotCountedAfterRestart(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "a", "b")
 	data := content(1, 300)
 	d := mustPut(t, c.stores["a"], data)
-	c.rot("b", d)
+	c.corrupt("b", d)
 	c.open("b")
 	mustPut(t, c.stores["a"], data) // relies on b again
 	c.setDown(true, "a")

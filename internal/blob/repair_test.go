@@ -23,7 +23,7 @@ func (c *cluster) repairAll(t *testing.T) {
 	}
 }
 
-func TestThirdOwnerFetchesWhatIsNamed(t *testing.T) {
+func TestThirdOwnerFetchesReferencedBlobs(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "a", "b", "c", "d")
 	d := mustPut(t, c.stores["a"], content(1, 300))
@@ -31,19 +31,19 @@ func TestThirdOwnerFetchesWhatIsNamed(t *testing.T) {
 	if got := c.holders(d); !slices.Equal(got, []string{"a", "b"}) {
 		t.Errorf("unnamed: on %v", got)
 	}
-	c.name(d)
+	c.reference(d)
 	c.repairAll(t)
 	if got := c.holders(d); !slices.Equal(got, []string{"a", "b", "c"}) {
 		t.Errorf("named: on %v", got)
 	}
 }
 
-func TestRepairFollowsRemovalAtOnceAndSilenceLate(t *testing.T) {
+func TestRepairReplacesRemovedAndUnreachableOwners(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c", "d", "e")
 		d := mustPut(t, c.stores["a"], content(1, 300))
-		c.name(d)
+		c.reference(d)
 		c.repairAll(t)
 		three := []string{"a", "b", "c"}
 
@@ -78,13 +78,13 @@ func TestRepairFollowsRemovalAtOnceAndSilenceLate(t *testing.T) {
 	})
 }
 
-func TestUnnamedBlobsGoAfterADay(t *testing.T) {
+func TestUnreferencedBlobsAreCollected(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "a")
 		s := c.stores["a"]
 		named, unnamed, wanted := mustPut(t, s, content(1, 100)), mustPut(t, s, content(2, 100)), mustPut(t, s, content(3, 100))
-		c.name(named)
+		c.reference(named)
 		collect := func(want int) {
 			t.Helper()
 			if n, err := s.Collect(t.Context()); err != nil || n != want {
@@ -109,7 +109,7 @@ func TestUnnamedBlobsGoAfterADay(t *testing.T) {
 		if !s.present(named) || s.present(unnamed) || !s.present(wanted) {
 			t.Errorf("present: %v %v %v", s.present(named), s.present(unnamed), s.present(wanted))
 		}
-		c.unname(named)
+		c.unreference(named)
 		collect(0)
 		time.Sleep(24 * time.Hour)
 		collect(2)
@@ -117,14 +117,14 @@ func TestUnnamedBlobsGoAfterADay(t *testing.T) {
 	})
 }
 
-func TestScrubHealsWhatIsNamed(t *testing.T) {
+func TestScrubRepairsReferencedBlobs(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "a", "b")
 	data := content(1, 1000)
 	d, other := mustPut(t, c.stores["a"], data), mustPut(t, c.stores["a"], content(2, 1000))
-	c.name(d)
-	c.rot("a", d)
-	c.rot("a", other)
+	c.reference(d)
+	c.corrupt("a", d)
+	c.corrupt("a", other)
 	n, err := c.stores["a"].Scrub(t.Context())
 	if err != nil || n != 2 {
 		t.Errorf("scrub found %d, %v", n, err)
@@ -159,7 +159,7 @@ func TestScrubKeepsItsRate(t *testing.T) {
 	})
 }
 
-func TestRunKeepsTheStoreUp(t *testing.T) {
+func TestRunPerformsMaintenance(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
@@ -169,21 +169,21 @@ func TestRunKeepsTheStoreUp(t *testing.T) {
 		synctest.Wait()
 
 		first, second := mustPut(t, c.stores["a"], content(1, 300)), mustPut(t, c.stores["a"], content(2, 300))
-		c.name(first)
+		c.reference(first)
 		time.Sleep(c.stores["c"].cfg.RepairEvery + time.Second)
 		synctest.Wait()
 		if !c.stores["c"].present(first) {
 			t.Error("not repaired at the interval")
 		}
-		c.name(second)
+		c.reference(second)
 		c.stores["c"].Wake()
 		c.stores["c"].Wake()
 		synctest.Wait()
 		if !c.stores["c"].present(second) {
 			t.Error("not repaired when kicked")
 		}
-		c.rot("c", first)
-		c.unname(second)
+		c.corrupt("c", first)
+		c.unreference(second)
 		time.Sleep(50 * time.Hour)
 		synctest.Wait()
 		if c.stores["c"].present(second) {
@@ -208,7 +208,7 @@ func TestRunKeepsTheStoreUp(t *testing.T) {
 	})
 }
 
-func TestBlobAskedForWhileItWasDueStays(t *testing.T) {
+func TestRequestedBlobEscapesCollection(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newCluster(t, "a").stores["a"]
@@ -225,7 +225,7 @@ func TestBlobAskedForWhileItWasDueStays(t *testing.T) {
 }
 
 // Config.Referenced blocks until its context is canceled.
-func TestStoreEndsWhileNobodySaysWhatIsNamed(t *testing.T) {
+func TestRunStopsWhileReferencedBlocks(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "a")
 	asked := make(chan struct{})

@@ -25,7 +25,7 @@ func TestConfigReportsEveryProblem(t *testing.T) {
 	}
 }
 
-func TestWhatWasPutCanBeRead(t *testing.T) {
+func TestPutOpenRoundTrip(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "a")
 	for _, size := range []int{0, 1, 99, 100, 101, 1 << 20} {
@@ -133,7 +133,7 @@ func (f *countingFS) Open(name string) (*os.File, error) {
 	return f.Disk.Open(name)
 }
 
-func TestFilesAreVerifiedOncePerLife(t *testing.T) {
+func TestFilesAreVerifiedOncePerProcess(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "a")
 	data := content(3, 1000)
@@ -173,7 +173,7 @@ func TestFileChangedWhileNotKeptOpenIsVerifiedAgain(t *testing.T) {
 	data := content(4, 300)
 	d := mustPut(t, s, data)
 	mustPut(t, s, content(5, 300)) // pushes the first out of the cache
-	c.rot("a", d)
+	c.corrupt("a", d)
 	mustRead(t, s, d, data) // from b
 	if got := c.gets["b"]; got == 0 {
 		t.Error("the corrupt copy was not replaced")

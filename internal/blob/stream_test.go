@@ -41,7 +41,7 @@ func TestStreamKeepsNothing(t *testing.T) {
 	}
 }
 
-func TestStreamGoesOnAtAnotherOwner(t *testing.T) {
+func TestStreamFailsOverToAnotherOwner(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "a", "b", "c", "d")
 	data := content(1, 1000)

@@ -50,7 +50,7 @@ func count(t *testing.T, db *bbolt.DB) (n int) {
 	return n
 }
 
-func TestOpenGivesBackWhatABurstLeft(t *testing.T) {
+func TestOpenCompactsMostlyEmptyFile(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		name  string

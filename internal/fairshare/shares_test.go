@@ -27,7 +27,7 @@ func TestTheLeastUseGoesFirst(t *testing.T) {
 	}
 }
 
-func TestAmongEqualsTheFirstToComeIsNext(t *testing.T) {
+func TestTiesGoToFirstArrival(t *testing.T) {
 	t.Parallel()
 	var s Shares[int]
 	for k := range 20 {
@@ -45,7 +45,7 @@ func TestAmongEqualsTheFirstToComeIsNext(t *testing.T) {
 	}
 }
 
-func TestWishThatIsNotRenewedLapses(t *testing.T) {
+func TestUnrenewedRequestExpires(t *testing.T) {
 	t.Parallel()
 	var s Shares[string]
 	s.Want("gone", 1, epoch)
@@ -58,7 +58,7 @@ func TestWishThatIsNotRenewedLapses(t *testing.T) {
 	}
 }
 
-func TestUseFades(t *testing.T) {
+func TestUsageDecays(t *testing.T) {
 	t.Parallel()
 	var s Shares[string]
 	now := epoch
@@ -73,7 +73,7 @@ func TestUseFades(t *testing.T) {
 	}
 }
 
-func TestNobodyOvertakesOneWithLess(t *testing.T) {
+func TestLighterWaiterIsNotOvertaken(t *testing.T) {
 	t.Parallel()
 	var s Shares[string]
 	s.Hold("much", 5, epoch)
@@ -93,7 +93,7 @@ func TestNobodyOvertakesOneWithLess(t *testing.T) {
 	}
 }
 
-func TestHolderYieldsToOneWithLess(t *testing.T) {
+func TestHolderYieldsToLighterWaiter(t *testing.T) {
 	t.Parallel()
 	var s Shares[string]
 	s.Hold("a", 2, epoch)

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestPriorityPrefersWhatIsCalledOftenDearAndSmall(t *testing.T) {
+func TestPriorityWeighsFrequencyCostAndSize(t *testing.T) {
 	t.Parallel()
 	base := Priority(5, 10, 100*time.Millisecond, 128<<20)
 	cases := []struct {

@@ -128,7 +128,7 @@ func FuzzParseLine(f *testing.F) {
 	})
 }
 
-func TestHCLogThinsOutWhatRepeats(t *testing.T) {
+func TestHCLogRateLimitsRepeats(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer

@@ -9,7 +9,7 @@ import (
 
 var epoch = time.Unix(1_700_000_000, 0)
 
-func TestLimitFollowsTheProcessors(t *testing.T) {
+func TestLimitFollowsCPUPressure(t *testing.T) {
 	t.Parallel()
 	l, now := NewLimit(4), epoch
 	if n := l.Now(now); n != 4 {

@@ -154,7 +154,7 @@ func TestLoopPlansAfterADeployAndThenIsQuiet(t *testing.T) {
 
 // Shares move after 15s without direct contact, counted from the start of the term at
 // the earliest.
-func TestLoopMovesSharesAfterSilenceOnly(t *testing.T) {
+func TestLoopMovesSharesOfUnreachableNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "n1", "n2")

@@ -103,7 +103,7 @@ func drawStep(t *rapid.T, s *scenario) {
 	case 6:
 		_ = s.remove(node)
 	case 7:
-		_ = s.setSilent(node, small < 5)
+		_ = s.setUnreachable(node, small < 5)
 	case 8:
 		s.now = s.now.Add(time.Duration(small) * 2 * time.Second)
 	case 9:
@@ -140,13 +140,13 @@ func checkVersion(t *rapid.T, s *scenario, view *state.View, live map[state.Node
 			able = append(able, m.ID)
 		}
 	}
-	limit, least := int(v.Config.GetMax()), int(v.Config.GetMin())
+	limit, minimum := int(v.Config.GetMax()), int(v.Config.GetMin())
 	if !f.Aliased(v.Key.Number) {
-		least = 0
+		minimum = 0
 	}
 	a := view.Assignment(v.Key)
 	if a == nil {
-		if len(able) > 0 && (limit > 0 || least > 0) {
+		if len(able) > 0 && (limit > 0 || minimum > 0) {
 			t.Fatalf("%s has no assignment, though %v could run it", v.Key, able)
 		}
 		return
@@ -167,15 +167,15 @@ func checkVersion(t *rapid.T, s *scenario, view *state.View, live map[state.Node
 	if limit == 0 && (!a.Everywhere || sum.Max != 0) {
 		t.Fatalf("%s has no max, its assignment is %+v", v.Key, a)
 	}
-	if sum.Provisioned != least {
-		t.Fatalf("%s has %d provisioned, want %d", v.Key, sum.Provisioned, least)
+	if sum.Provisioned != minimum {
+		t.Fatalf("%s has %d provisioned, want %d", v.Key, sum.Provisioned, minimum)
 	}
 	if len(able) > 0 && limit > 0 && len(a.Places) != min(limit, len(able)) {
 		t.Fatalf("%s has %d places, able are %v", v.Key, len(a.Places), able)
 	}
 }
 
-func TestUnknownMembersCountAsSilent(t *testing.T) {
+func TestUnknownMembersCountAsUnreachable(t *testing.T) {
 	t.Parallel()
 	s := newScenario()
 	for _, err := range []error{s.node("n1", "amd64", "go"), s.node("n2", "amd64", "go"), s.deploy("f", "", 4, 8, 0)} {

@@ -72,12 +72,12 @@ func TestReservedIsNeverExceeded(t *testing.T) {
 			switch rapid.IntRange(0, 9).Draw(t, "step") {
 			case 0, 1:
 				w.cut = !w.cut
-				_ = s.setSilent(w.id, w.cut)
+				_ = s.setUnreachable(w.id, w.cut)
 			case 2:
 				w.begun = w.begun[rapid.IntRange(0, len(w.begun)).Draw(t, "ended"):]
 			case 3:
 				if p := s.store.View().Reservation(reservedFn).Place(state.NodeID(w.id)); w.index >= p.Since && len(w.begun) <= p.Share {
-					s.giveUp(w.id)
+					s.confirmRelease(w.id)
 				}
 			case 4, 5, 6:
 				s.now = s.now.Add(time.Duration(rapid.IntRange(1, 20).Draw(t, "seconds")) * time.Second)
@@ -113,7 +113,7 @@ func TestReservedIsNeverExceeded(t *testing.T) {
 }
 
 // In a stable cluster the shares add up to the reservation and differ by at most one.
-func TestAllOfAReservationIsHandedOut(t *testing.T) {
+func TestReservationIsFullyAssigned(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		s := newScenario()
@@ -135,20 +135,20 @@ func TestAllOfAReservationIsHandedOut(t *testing.T) {
 		if able == 0 || r == nil {
 			return
 		}
-		sum, least, most := 0, 0, 0
+		sum, minimum, maximum := 0, 0, 0
 		if len(r.Places) == able {
-			least = r.Places[0].Share
+			minimum = r.Places[0].Share
 		}
 		for _, p := range r.Places {
-			sum, least, most = sum+p.Share, min(least, p.Share), max(most, p.Share)
+			sum, minimum, maximum = sum+p.Share, min(minimum, p.Share), max(maximum, p.Share)
 		}
-		if sum != f.Reserved() || most-least > 1 {
+		if sum != f.Reserved() || maximum-minimum > 1 {
 			t.Fatalf("%d reserved over %d nodes: %s", f.Reserved(), able, s.shares())
 		}
 	})
 }
 
-func TestLoopGrantsAShareAnewWhenItsTimeIsOver(t *testing.T) {
+func TestLoopReassignsShareAfterTimeout(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "n1", "n2")

@@ -137,7 +137,7 @@ func (s *scenario) shares() string {
 }
 
 // confirmRelease makes a node confirm that it is within its shares.
-func (s *scenario) giveUp(node string) {
+func (s *scenario) confirmRelease(node string) {
 	for _, r := range s.store.View().Reservations() {
 		if p := r.Place(state.NodeID(node)); p.Releasing > 0 {
 			s.settled[wait{r.Function, p.Node, p.Since}] = true
@@ -149,13 +149,13 @@ func (s *scenario) giveUp(node string) {
 var digestOfTests = strings.Repeat("a", 64)
 
 // deploy adds a version. An empty arch means any platform.
-func (s *scenario) deploy(name, arch string, limit, queue, least uint32) error {
-	return s.deployWith(name, arch, limit, queue, least, 0)
+func (s *scenario) deploy(name, arch string, limit, queue, minimum uint32) error {
+	return s.deployWith(name, arch, limit, queue, minimum, 0)
 }
 
-func (s *scenario) deployWith(name, arch string, limit, queue, least, reserved uint32) error {
+func (s *scenario) deployWith(name, arch string, limit, queue, minimum, reserved uint32) error {
 	cfg := state.WithDefaults(&clusterpb.VersionConfig{
-		Runtime: "go", Max: limit, MaxQueued: proto.Uint32(queue), Min: least, Reserved: reserved,
+		Runtime: "go", Max: limit, MaxQueued: proto.Uint32(queue), Min: minimum, Reserved: reserved,
 		Artifacts: []*clusterpb.Artifact{{Arch: arch, Digest: digestOfTests}},
 	})
 	_, err := s.do(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{App: "shop", Name: name, Config: cfg}}})
@@ -184,7 +184,7 @@ func (s *scenario) delete(fn string) error {
 	return err
 }
 
-func (s *scenario) setSilent(id string, on bool) error {
+func (s *scenario) setUnreachable(id string, on bool) error {
 	if !on {
 		delete(s.unreachable, state.NodeID(id))
 	} else if _, ok := s.unreachable[state.NodeID(id)]; !ok {
@@ -242,14 +242,14 @@ func (s *scenario) step(t *testing.T, line string) string {
 		err = s.remove(args[0])
 	case "unreachable", "heard":
 		for _, id := range args {
-			err = s.setSilent(id, words[0] == "unreachable")
+			err = s.setUnreachable(id, words[0] == "unreachable")
 		}
 	case "wait":
 		d, e := time.ParseDuration(args[0])
 		s.now, err = s.now.Add(d), e
 	case "settled":
 		for _, id := range args {
-			s.giveUp(id)
+			s.confirmRelease(id)
 		}
 	case "reserve":
 		return s.reserve(t)

@@ -82,17 +82,17 @@ func (h *events) pop() event {
 		if first >= n {
 			break
 		}
-		least := first
+		smallest := first
 		for c := first + 1; c < min(first+4, n); c++ {
-			if h.before(&h.list[c], &h.list[least]) {
-				least = c
+			if h.before(&h.list[c], &h.list[smallest]) {
+				smallest = c
 			}
 		}
-		if !h.before(&h.list[least], &last) {
+		if !h.before(&h.list[smallest], &last) {
 			break
 		}
-		h.list[i] = h.list[least]
-		i = least
+		h.list[i] = h.list[smallest]
+		i = smallest
 	}
 	h.list[i] = last
 	return top

@@ -51,7 +51,7 @@ func TestCallsOneAfterTheOtherFindTheWarmInstance(t *testing.T) {
 	}
 }
 
-func TestCallsAtOnceGoToDifferentNodes(t *testing.T) {
+func TestConcurrentCallsGoToDifferentNodes(t *testing.T) {
 	t.Parallel()
 	for _, policy := range []string{"round robin", "least loaded", "join idle queue", "central (bound)"} {
 		// Each of two nodes starts an instance and runs one call: nothing is shared.
@@ -87,7 +87,7 @@ func TestLateBindingWaitsForTheFirstFreeNode(t *testing.T) {
 	}
 }
 
-func TestBoundIsNotBeatenWhenNothingIsShort(t *testing.T) {
+func TestBoundIsNotBeatenWithAmpleResources(t *testing.T) {
 	t.Parallel()
 	bound := tiny(t, "central (bound)", 3, 0, time.Second, time.Second+1)
 	for _, p := range Policies() {

@@ -268,7 +268,7 @@ func (s *Sim) reserve(n *node, memory int64) bool {
 
 // victim returns the idle instance with the lowest priority.
 func (s *Sim) victim(n *node) (*pool, *instance, float64) {
-	var least *pool
+	var smallest *pool
 	var victim *instance
 	lowest := math.Inf(1)
 	for _, p := range n.used {
@@ -279,10 +279,10 @@ func (s *Sim) victim(n *node) (*pool, *instance, float64) {
 		f := &s.functions[p.fn]
 		worth := in.clock + float64(in.calls)*float64(p.meanCold)/1e6/(float64(f.memory)/(1<<20))
 		if worth < lowest {
-			least, victim, lowest = p, in, worth
+			smallest, victim, lowest = p, in, worth
 		}
 	}
-	return least, victim, lowest
+	return smallest, victim, lowest
 }
 
 // idlest returns the least recently used idle instance.

@@ -127,7 +127,7 @@ func TestParetoRunsHaveAHeavyTail(t *testing.T) {
 	if len(light) != len(tail) {
 		t.Fatalf("%d calls and %d: the arrivals differ", len(light), len(tail))
 	}
-	var over, least float64
+	var over, smallest float64
 	for i, call := range tail {
 		if light[i].At != call.At || light[i].Function != call.Function {
 			t.Fatalf("call %d differs in more than its run", i)
@@ -137,13 +137,13 @@ func TestParetoRunsHaveAHeavyTail(t *testing.T) {
 			over++
 		}
 		if x < 0.32 {
-			least++
+			smallest++
 		}
 	}
 	want := (math.Pow(10/paretoMin, -paretoIndex) - paretoCut) / (1 - paretoCut)
 	near(t, "part beyond ten times the mean", over/float64(len(tail)), want, 0.1)
-	if least > 0 {
-		t.Errorf("%g runs are shorter than the least", least)
+	if smallest > 0 {
+		t.Errorf("%g runs are shorter than the least", smallest)
 	}
 }
 

@@ -87,18 +87,18 @@ func down(heap []event, i int) {
 	}
 	e := heap[i]
 	for {
-		least, best := i, e
+		smallest, best := i, e
 		for child := 4*i + 1; child <= 4*i+4 && child < len(heap); child++ {
 			c := heap[child]
 			if c.at < best.at || c.at == best.at && c.source < best.source {
-				least, best = child, c
+				smallest, best = child, c
 			}
 		}
-		if least == i {
+		if smallest == i {
 			break
 		}
 		heap[i] = best
-		i = least
+		i = smallest
 	}
 	heap[i] = e
 }
