@@ -1,6 +1,7 @@
-// Package aws gives programs that were written for Amazon's cloud an endpoint inside of their instance: it passes the
-// requests of their clients (boto3, the SDKs for JavaScript and Go) on to the node as host calls. The node knows whose
-// they are from the connection, so the credentials that the clients ask for are placeholders.
+// Package aws provides an AWS endpoint inside an instance. It forwards requests from
+// AWS clients (boto3 and the JavaScript and Go SDKs) to the node as host calls. The
+// node identifies the function by its connection, so the credentials given to the
+// clients are placeholders.
 package aws
 
 import (
@@ -17,18 +18,19 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-// maxRequest is the most that a request may carry. The node has the last word, at 6 MiB by default.
+// maxRequest caps the request body. The node applies its own limit, 6 MiB by default.
 const maxRequest = 64 << 20
 
-// The variables that clients read.
+// Environment variables read by AWS clients.
 const (
 	EnvEndpoint = "AWS_ENDPOINT_URL"
 	envKey      = "AWS_ACCESS_KEY_ID"
 	envSecret   = "AWS_SECRET_ACCESS_KEY"
 )
 
-// Environment returns what has clients find the endpoint at an address. It is empty for a function that has credentials or
-// an endpoint of its own, given by get: it means the real cloud.
+// Environment returns the variables that point AWS clients at address. get reads the
+// function's environment. If the function sets its own credentials or endpoint, it is
+// targeting the real AWS and Environment returns nil.
 func Environment(address string, get func(name string) string) map[string]string {
 	if address == "" || get(EnvEndpoint) != "" || get(envKey) != "" {
 		return nil
@@ -38,15 +40,16 @@ func Environment(address string, get func(name string) string) map[string]string
 	}
 }
 
-// Response is an answer to a client. Header has a length only if it answers HEAD.
+// Response is a response to an AWS client. Header includes Content-Length only for
+// HEAD.
 type Response struct {
 	Status int
 	Header http.Header
 	Body   []byte
 }
 
-// Forward has the node answer a request on behalf of the call that ctx belongs to. prefix is the part of the path that is
-// the endpoint's.
+// Forward sends r to the node on behalf of the call in ctx. It strips prefix, the
+// endpoint's mount point, from the path.
 func Forward(ctx context.Context, r *http.Request, prefix string) *Response {
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxRequest+1))
 	switch {
@@ -70,7 +73,7 @@ func Forward(ctx context.Context, r *http.Request, prefix string) *Response {
 	if err != nil {
 		status := http.StatusInternalServerError
 		if errors.Is(err, covey.ErrNotStarted) {
-			status = http.StatusServiceUnavailable // which clients take for an invitation to try again
+			status = http.StatusServiceUnavailable // clients retry on 503
 		}
 		return refuse(status, "ServiceUnavailable", err.Error())
 	}
@@ -81,17 +84,17 @@ func Forward(ctx context.Context, r *http.Request, prefix string) *Response {
 			out.Status = cmp.Or(status, http.StatusBadGateway)
 			continue
 		}
-		// Not with Add: clients want the names of an object's metadata as they were given.
+		// Avoid Header.Add, which would change the case of object metadata names.
 		out.Header[a.Name] = append(out.Header[a.Name], a.Value)
 	}
 	return out
 }
 
-// refuse answers in the form that most clients can read.
+// errorResponse builds an error in the JSON format that most clients understand.
 func refuse(status int, code, message string) *Response {
 	body, err := json.Marshal(map[string]string{"__type": code, "message": message})
 	if err != nil {
-		body = nil // the status says enough
+		body = nil // the status code is enough
 	}
 	return &Response{Status: status, Header: http.Header{"Content-Type": {"application/json"}}, Body: body}
 }

@@ -16,27 +16,30 @@ import (
 )
 
 const (
-	// headerRequestID names the call on whose behalf something is asked, or that a request is.
+	// headerRequestID identifies the call that a request belongs to.
 	headerRequestID = "X-Covey-Request-Id"
-	// maxHostInput is the most that a host call takes. The node has the last word.
+	// maxHostInput caps the payload of a host call. The node applies its own limit too.
 	maxHostInput = 64 << 20
 )
 
-// api is the web server on the instance's loopback that makes host calls for the program. Its address is in COVEY_API.
-// A process of the mode stdio gets one that names its call; a web server sends the call's request id in the header
-// X-Covey-Request-Id, or leaves it out if the instance takes one call at a time.
+// api is a loopback HTTP server that makes host calls for the program. COVEY_API holds
+// its URL. In stdio mode the URL identifies the call. In http mode the program sends
+// the X-Covey-Request-Id header, which is optional if only one call is running.
 //
 //	POST $COVEY_API/invoke/NAME[:QUALIFIER]
 //
-// invokes another function of the same app with the body, within the call's deadline. The answer is its output with
-// status 200; 502 with {"errorType", "errorMessage", "stackTrace", "unhandled"} for an error of that function; 503 with the
-// same fields if it did not start, so that it may be tried again; 400 if the request belongs to no running call.
+// invokes another function of the same app within the call's deadline. It returns:
+//   - 200 with the function's output
+//   - 502 with {"errorType", "errorMessage", "stackTrace", "unhandled"} if the function
+//     failed
+//   - 503 with the same fields if the function did not start, so a retry is safe
+//   - 400 if the request does not belong to a running call
 //
-//	$COVEY_API/aws
+// $COVEY_API/aws is the endpoint for AWS clients, exported as AWS_ENDPOINT_URL. See
+// package aws.
 //
-// is the endpoint of AWS's clients, which find it in AWS_ENDPOINT_URL; see package aws.
-//
-// There are no credentials: who reaches the address is inside the instance.
+// The server does not authenticate: any client that can reach it is inside the
+// instance.
 type api struct {
 	listener net.Listener
 
@@ -44,12 +47,12 @@ type api struct {
 	calls map[string]*apiCall // by request id
 }
 
-// apiCall is a running call. An attempt that overlaps with an earlier one takes its place.
+// apiCall is a running call. If two attempts overlap, the later replaces the earlier.
 type apiCall struct{ ctx context.Context }
 
 func newAPI() *api { return &api{calls: make(map[string]*apiCall)} }
 
-// listen opens the server before anybody knows for whom.
+// listen starts the server. It runs before the function is known.
 func (a *api) listen() error {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -61,14 +64,15 @@ func (a *api) listen() error {
 	mux.HandleFunc("POST /calls/{id}/invoke/{name}", a.invoke)
 	mux.HandleFunc("/aws/", a.aws)
 	mux.HandleFunc("/calls/{id}/aws/", a.aws)
-	mux.HandleFunc("/", a.aws) // the URLs of queues, which begin with the host alone
+	mux.HandleFunc("/", a.aws) // queue URLs have no /aws prefix
 	server := &http.Server{Handler: mux, MaxHeaderBytes: 64 << 10}
-	// It serves until the process ends.
+	// The server runs until the process exits.
 	go func() { _ = server.Serve(listener) }()
 	return nil
 }
 
-// address is what goes into COVEY_API: for one call, or for all.
+// address returns the value of COVEY_API for one call, or for all if requestID is
+// empty.
 func (a *api) address(requestID string) string {
 	switch {
 	case a.listener == nil:
@@ -79,7 +83,7 @@ func (a *api) address(requestID string) string {
 	return "http://" + a.listener.Addr().String() + "/calls/" + url.PathEscape(requestID)
 }
 
-// enter makes the call known until the returned function is called.
+// register adds a running call and returns a function that removes it.
 func (a *api) enter(ctx context.Context, requestID string) (leave func()) {
 	c := &apiCall{ctx: ctx}
 	a.mu.Lock()
@@ -124,7 +128,7 @@ func (a *api) invoke(w http.ResponseWriter, r *http.Request) {
 		answerError(w, http.StatusBadRequest, &covey.Error{Type: "BadBody", Message: err.Error()})
 		return
 	}
-	// The host call ends with its call, and with the program's request for it.
+	// Cancel the host call when either the parent call or the HTTP request is done.
 	ctx, cancel := context.WithCancel(call)
 	defer cancel()
 	stop := context.AfterFunc(r.Context(), cancel)
@@ -141,8 +145,9 @@ func (a *api) invoke(w http.ResponseWriter, r *http.Request) {
 	answerError(w, status, err)
 }
 
-// aws serves a client of AWS's. One in a web server does not say which call it works for: then it is the one that
-// most functions led to, so that loops end.
+// aws handles a request from an AWS client. In http mode the client does not identify
+// its call, so the request is attributed to the most deeply nested one. That keeps the
+// recursion limit effective.
 func (a *api) aws(w http.ResponseWriter, r *http.Request) {
 	call := a.call(r)
 	if call == nil && r.PathValue("id") == "" {
@@ -171,7 +176,7 @@ func (a *api) deepest() (found context.Context) {
 	return found
 }
 
-// answerError answers in the form that a program can hand on as its own error.
+// writeError writes err in a format that the program can report as its own error.
 func answerError(w http.ResponseWriter, status int, err error) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)

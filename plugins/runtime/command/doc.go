@@ -1,38 +1,46 @@
-// Package command is the runtime `exec`: any program is a function. In the mode "stdio" each call is a process with the
-// event on standard input and the answer on standard output; in the mode "http" the program is a web server that
-// lives as long as the instance.
+// Package command implements the exec runtime, which runs any program as a function. In
+// stdio mode, each call starts a process that reads the event from stdin and writes the
+// response to stdout. In http mode, the program is a web server that runs for the
+// lifetime of the instance.
 //
-// The handler of the function names a program in its code and arguments ([stdio.Words]), or one of the machine's by
-// its absolute path; without a handler it is the only executable file of the code. Programs run in the folder of
-// the code, which they cannot change. These variables of the function's environment are for this package:
+// The function's handler is a command line (see [stdio.Words]). The program is either a
+// path within the code or an absolute path on the node. The default is the only
+// executable file in the code. The working directory is the read-only code directory.
 //
-//	COVEY_EXEC_MODE          stdio (the default) or http
-//	COVEY_EXEC_INIT          stdio: 1 runs the program once before the first call, with this variable set and no input;
-//	                         an exit status other than zero is a failed initialisation
-//	COVEY_EXEC_STREAM        stdio: 1 sends output as it comes, without a limit on its size
-//	COVEY_EXEC_CONTENT_TYPE  stdio: the content type of the output
-//	COVEY_EXEC_HEALTH        http: a path that must answer with a status below 400 before the first call
-//	COVEY_EXEC_START_MS      http: how long the server may take to listen; default 10000
-//	PORT                     http: the server's port; without it a free one is chosen, and passed in this variable
+// These variables in the function's environment configure the runtime:
 //
-// What a call looks like in the environment of a process is documented at [stdio.Environment]. A process that ends with a status other
-// than zero failed, and what it wrote to standard error says how ([stdio.Stderr.Failure]). A call that nobody waits for any
-// longer is ended with SIGTERM, and with SIGKILL a second later; what a process leaves running ends with its call.
+//	COVEY_EXEC_MODE          stdio (default) or http
+//	COVEY_EXEC_INIT          stdio: 1 runs the program once before the first call, with this
+//	                         variable set and no input; a non-zero exit fails initialisation
+//	COVEY_EXEC_STREAM        stdio: 1 streams the output, with no size limit
+//	COVEY_EXEC_CONTENT_TYPE  stdio: content type of the output
+//	COVEY_EXEC_HEALTH        http: path that must return a status below 400 before the first call
+//	COVEY_EXEC_START_MS      http: startup timeout (default 10000)
+//	PORT                     http: the server's port; the runtime sets it to a free one if unset
+//
+// [stdio.Environment] lists the variables that describe a call. A non-zero exit status
+// fails the call, with an error built from stderr (see [stdio.Stderr.Failure]). When a
+// call is cancelled, its process gets SIGTERM, then SIGKILL a second later. Background
+// processes are killed when the call finishes.
 //
 // # HTTP servers
 //
-// A call with the attributes of a web request (http-method, http-path, http-query, http-host, http-header-…, as the
-// node's OpenFaaS route sets them) is that request; any other is a POST to /. What is known of the call comes in headers named like
-// the variables above (X-Covey-Request-Id, X-Covey-Deadline-Ms, …). Status and headers of the answer go back. An answer
-// with a Content-Length is sent in one piece, one without is streamed. The header X-Covey-Error-Type makes an answer the
-// function's error, with the body as its message; as a trailer it ends a stream with one. When the server ends, so does
-// the instance, with the same status.
+// If a call has HTTP attributes (http-method, http-path, http-query, http-host and
+// http-header-…, set by the node's OpenFaaS route), the server receives the original
+// request. Other calls become POST /. Headers such as X-Covey-Request-Id and
+// X-Covey-Deadline-Ms carry the call's metadata.
 //
-// # The platform's side
+// The caller receives the response status and headers. A response is buffered if it has
+// a Content-Length and streamed otherwise. The X-Covey-Error-Type header marks a
+// response as a function error, with the body as the message; as a trailer, it fails a
+// stream. If the server exits, the instance exits with the same status.
 //
-// COVEY_API is the address of a web server inside the instance that makes host calls for the program; see [api].
+// # Host calls
+//
+// COVEY_API holds the URL of a server in the instance that makes host calls for the
+// program. See [api].
 //
 // # gRPC plugins
 //
-// The runtime `plugin` finds its program in the same way; see [PluginMain].
+// The plugin runtime locates its program the same way. See [PluginMain].
 package command

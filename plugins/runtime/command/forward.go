@@ -16,7 +16,7 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-// The attributes in which the node describes a web request.
+// Attributes that the node uses to describe an HTTP request.
 const (
 	attributeMethod       = "http-method"
 	attributePath         = "http-path"
@@ -27,11 +27,11 @@ const (
 )
 
 const (
-	// headerErrorType makes an answer an error of the function, as a header or as a trailer.
+	// headerErrorType, as a header or trailer, marks a response as a function error.
 	headerErrorType = "X-Covey-Error-Type"
-	// headerUnhandled, if "true", says that the function fell over it.
+	// headerUnhandled is "true" if the function did not handle the error.
 	headerUnhandled = "X-Covey-Error-Unhandled"
-	// maxErrorBody is as much of an error's body as is its message.
+	// maxErrorBody limits how much of the body is used as the error message.
 	maxErrorBody = 64 << 10
 )
 
@@ -43,7 +43,7 @@ func (s *server) handle(ctx context.Context, payload []byte, w io.Writer) ([]byt
 	defer func() { used, peak := s.usage(); covey.AddUsage(ctx, used, peak) }()
 	request, err := s.request(ctx, &i, payload)
 	if err != nil {
-		return nil, covey.Errorf("BadRequest", "make the request: %v", err)
+		return nil, covey.Errorf("BadRequest", "build request: %v", err)
 	}
 	response, err := s.client.Do(request)
 	if err != nil {
@@ -68,7 +68,7 @@ func (s *server) handle(ctx context.Context, payload []byte, w io.Writer) ([]byt
 	return s.whole(ctx, response)
 }
 
-// request is the call as the web request that it was, or as a POST.
+// request rebuilds the call's original HTTP request. Other calls become POST /.
 func (s *server) request(ctx context.Context, i *covey.Invocation, payload []byte) (*http.Request, error) {
 	method, path, others := i.Attributes[attributeMethod], i.Attributes[attributePath], map[string]string{}
 	if method == "" {
@@ -81,7 +81,7 @@ func (s *server) request(ctx context.Context, i *covey.Invocation, payload []byt
 	if err != nil {
 		return nil, err
 	}
-	request.URL.Path = path // which came decoded
+	request.URL.Path = path // already decoded
 	request.URL.RawQuery = i.Attributes[attributeQuery]
 	for name, value := range i.Attributes {
 		header, ok := strings.CutPrefix(name, attributeHeaderPrefix)
@@ -97,13 +97,14 @@ func (s *server) request(ctx context.Context, i *covey.Invocation, payload []byt
 		}
 	}
 	if request.Header.Get("User-Agent") == "" {
-		request.Header.Set("User-Agent", "") // net/http would speak in the caller's name
+		request.Header.Set("User-Agent", "") // suppress net/http's default
 	}
 	describe(request.Header, i, others)
 	return request, nil
 }
 
-// describe adds what is known of the call, over anything that a caller may have sent in these names.
+// setInvocationHeaders adds the call's metadata to h, after removing any X-Covey-
+// headers that the caller sent.
 func describe(h http.Header, i *covey.Invocation, attributes map[string]string) {
 	for name := range h {
 		if strings.HasPrefix(name, "X-Covey-") {
@@ -130,13 +131,14 @@ func describe(h http.Header, i *covey.Invocation, attributes map[string]string) 
 		set("X-Covey-Deadline-Ms", strconv.FormatInt(i.Deadline.UnixMilli(), 10))
 	}
 	if len(attributes) > 0 {
-		// Strings always encode. Headers take no line ends, and JSON has none.
+		// Encoding strings cannot fail. The result has no newlines, so it is valid in a
+		// header.
 		all, _ := json.Marshal(attributes)
 		set("X-Covey-Attributes", string(all))
 	}
 }
 
-// ofConnection tells the headers that speak of one connection, not of the message.
+// isHopByHop reports whether a header applies to a single connection.
 func ofConnection(name string) bool {
 	switch name {
 	case "Connection", "Keep-Alive", "Proxy-Connection", "Proxy-Authenticate", "Proxy-Authorization", "Te", "Trailer",
@@ -146,11 +148,11 @@ func ofConnection(name string) bool {
 	return false
 }
 
-// whole returns an output whose size is known.
+// readBody reads a response body of known length.
 func (s *server) whole(ctx context.Context, response *http.Response) ([]byte, error) {
 	size := response.ContentLength
 	if most := covey.MaxOutput(ctx); most > 0 && size > most {
-		return nil, covey.Errorf("ResponseTooLarge", "output of %d bytes, %d allowed; leave out the Content-Length to stream it", size, most)
+		return nil, covey.Errorf("ResponseTooLarge", "output is %d bytes, limit is %d; omit Content-Length to stream it", size, most)
 	}
 	if response.Request.Method == http.MethodHead {
 		size = 0
@@ -162,7 +164,7 @@ func (s *server) whole(ctx context.Context, response *http.Response) ([]byte, er
 	return output, nil
 }
 
-// stream passes an output on as it comes.
+// stream copies the response body to w as it arrives.
 func (s *server) stream(ctx context.Context, response *http.Response, w io.Writer) error {
 	b, _ := buffers.Get().(*[]byte)
 	defer buffers.Put(b)
@@ -188,7 +190,8 @@ func (s *server) stream(ctx context.Context, response *http.Response, w io.Write
 	}
 }
 
-// failed is the error that an answer says it is. A body in JSON has the fields that [stdio.Stderr.Failure] reads.
+// functionError converts an error response to an error. A JSON body uses the same
+// fields as [stdio.Stderr.Failure].
 func (s *server) failed(ctx context.Context, response *http.Response) error {
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxErrorBody))
 	if err != nil {
@@ -208,16 +211,16 @@ func (s *server) failed(ctx context.Context, response *http.Response) error {
 	return failure
 }
 
-// broken is the error of a request that got no answer, or half of one. If the server has died of it, this process
-// dies too and the node concludes the rest.
+// transportError returns the error for a missing or truncated response. If the server
+// has died, this process exits instead and the node reports the crash.
 func (s *server) broken(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return stdio.Expired(ctx)
 	}
 	select {
 	case <-s.dead:
-		select {} // [server.follow] ends the process.
+		select {} // [server.exitWithServer] exits the process.
 	case <-time.After(deathWait):
 	}
-	return s.output.failure("NoAnswer", fmt.Sprintf("the server broke the request off (%v)", err))
+	return s.output.failure("NoAnswer", fmt.Sprintf("the server aborted the request (%v)", err))
 }

@@ -12,7 +12,7 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-// The variables of the function's environment that are for the runtime.
+// Environment variables that configure the runtime.
 const (
 	envMode        = "COVEY_EXEC_MODE"
 	envInit        = "COVEY_EXEC_INIT"
@@ -29,23 +29,23 @@ const (
 	modeHTTP  = "http"
 )
 
-// host is the process as the host of one function's program.
+// host runs one function's program.
 type host struct {
 	setup   *covey.Setup
 	program *executable
-	env     []string // of every process
+	env     []string // shared by all processes
 	log     *stdio.Log
 	api     *api
 	running family
-	server  *server // nil unless the program is one
+	server  *server // nil in stdio mode
 }
 
-// Main runs the runtime as a process that a node started. It does not return.
+// Main is the entry point of the runtime process. It does not return.
 func Main() {
 	adoptOrphans()
 	h := &host{log: stdio.NewLog(os.Stderr), api: newAPI()}
 	if err := h.api.listen(); err != nil {
-		// Most functions have nothing to ask; those that do find no COVEY_API.
+		// Most functions make no host calls, so continue without COVEY_API.
 		fmt.Fprintln(os.Stderr, "covey: listen for host calls:", err)
 	}
 	covey.ServeRuntime(h.become, covey.OnShutdown(func() {
@@ -55,7 +55,8 @@ func Main() {
 	}))
 }
 
-// become makes the process the function's host. There is nothing to prepare, but a handler that names nothing shows.
+// load binds the process to a function. During preparation it only validates the
+// handler and the mode.
 func (h *host) become(ctx context.Context, s *covey.Setup) (covey.RuntimeHandler, error) {
 	var err error
 	if h.program, err = find(s.Code, s.Handler); err != nil {
@@ -66,7 +67,7 @@ func (h *host) become(ctx context.Context, s *covey.Setup) (covey.RuntimeHandler
 	mode := s.Env.Get(envMode)
 	switch {
 	case mode != "" && mode != modeStdio && mode != modeHTTP:
-		return nil, covey.Errorf("BadSetting", "%s is %q; it can be %s and %s", envMode, mode, modeStdio, modeHTTP)
+		return nil, covey.Errorf("BadSetting", "%s is %q; use %s or %s", envMode, mode, modeStdio, modeHTTP)
 	case s.Preparing:
 		return nil, nil
 	case mode == modeHTTP:
@@ -91,10 +92,10 @@ func (h *host) initialise(ctx context.Context) error {
 	return err
 }
 
-// maxInitOutput is far more than an initialisation has to say; nobody reads it.
+// maxInitOutput is a generous limit on the output of the init run, which is discarded.
 const maxInitOutput = 1 << 20
 
-// apiEnv returns a copy of the environment of every process, with the address for host calls of one call.
+// apiEnv returns a copy of the shared environment plus the host call URLs for one call.
 func (h *host) apiEnv(requestID string) []string {
 	env := make([]string, len(h.env), len(h.env)+8)
 	copy(env, h.env)

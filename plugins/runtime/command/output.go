@@ -8,15 +8,16 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-// serverOutput is what a server writes to standard output and standard error. Which call a line belongs to, the
-// line itself must say.
+// serverOutput logs a server's stdout and stderr. A line is attributed to a call only
+// if it carries the request id.
 type serverOutput struct {
 	mu     sync.Mutex
 	stderr *stdio.Stderr
 	timer  *time.Timer // logs the last line if no other follows
 }
 
-// flushAfter is how long the last line waits for being a typed error of a server that does not start.
+// flushAfter is how long the last line is held back in case it turns out to be the
+// structured error of a failed start.
 const flushAfter = 100 * time.Millisecond
 
 // Write logs whole lines. The last one is logged a little later.
@@ -37,7 +38,7 @@ func (o *serverOutput) flush() {
 	o.stderr.Flush()
 }
 
-// failure is the error that the last output speaks of.
+// failure builds an error from the most recent output.
 func (o *serverOutput) failure(typ, what string) *covey.Error {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -16,15 +16,16 @@ import (
 )
 
 const (
-	// grace is what a process has between SIGTERM and SIGKILL.
+	// grace is the delay between SIGTERM and SIGKILL.
 	grace = time.Second
-	// linger is how long output is awaited that a left process may hold open, once the program has ended.
+	// linger is how long to wait for output after the program exits, in case a
+	// background process holds the pipe open.
 	linger = 50 * time.Millisecond
-	// copyBuffer is as much as a pipe holds.
+	// copyBuffer matches the capacity of a pipe.
 	copyBuffer = 64 << 10
 )
 
-// run is one process for one call.
+// run holds the environment and I/O of one call's process.
 type run struct {
 	env    []string
 	input  []byte
@@ -32,25 +33,26 @@ type run struct {
 	output io.Writer
 }
 
-// buffers holds what output passes through.
+// buffers pools the buffers for copying output.
 var buffers = sync.Pool{New: func() any { b := make([]byte, copyBuffer); return &b }}
 
-// perform runs the program to its end. It returns what the process used, unless it did not start, and nil or how it failed.
+// execute runs the program to completion. It returns the resource usage, which is nil
+// if the process did not start, and the call's error.
 func (h *host) perform(ctx context.Context, r *run) (*syscall.Rusage, error) {
 	stdin, err := inputFile(r.input)
 	if err != nil {
-		return nil, fmt.Errorf("pass the input: %w", err)
+		return nil, fmt.Errorf("create stdin: %w", err)
 	}
 	defer stdin.Close()
 	stdout, outEnd, err := newPipe()
 	if err != nil {
-		return nil, fmt.Errorf("pass the output: %w", err)
+		return nil, fmt.Errorf("create stdout pipe: %w", err)
 	}
 	defer stdout.Close()
 	stderr, errEnd, err := newPipe()
 	if err != nil {
 		_ = syscall.Close(outEnd)
-		return nil, fmt.Errorf("pass the output: %w", err)
+		return nil, fmt.Errorf("create stderr pipe: %w", err)
 	}
 	defer stderr.Close()
 	p, err := h.running.start(h.program, r.env, []uintptr{stdin.Fd(), uintptr(outEnd), uintptr(errEnd)})
@@ -77,7 +79,7 @@ func (h *host) perform(ctx context.Context, r *run) (*syscall.Rusage, error) {
 	return &p.usage, r.outcome(ctx, p, copyErr)
 }
 
-// outcome is the error of a call whose process has ended.
+// outcome returns the call's error, if any, after its process has exited.
 func (r *run) outcome(ctx context.Context, p *process, copyErr error) error {
 	var large *tooLargeError
 	switch {
@@ -89,9 +91,9 @@ func (r *run) outcome(ctx context.Context, p *process, copyErr error) error {
 		return stdio.Expired(ctx)
 	case copyErr != nil:
 		r.stderr.Flush()
-		return fmt.Errorf("pass the output on: %w", copyErr)
+		return fmt.Errorf("forward output: %w", copyErr)
 	case p.status.Signaled():
-		return r.stderr.Failure("Signal", fmt.Sprintf("ended by signal %d (%v)", p.status.Signal(), p.status.Signal()))
+		return r.stderr.Failure("Signal", fmt.Sprintf("killed by signal %d (%v)", p.status.Signal(), p.status.Signal()))
 	case p.status.ExitStatus() != 0:
 		return r.stderr.Failure("ExitCode", fmt.Sprintf("exit status %d", p.status.ExitStatus()))
 	}
@@ -99,7 +101,8 @@ func (r *run) outcome(ctx context.Context, p *process, copyErr error) error {
 	return nil
 }
 
-// copyAll copies until the end of from. It goes on reading after a failed write only so far as its caller ends the process.
+// copyAll copies until EOF or a write error. After a write error the caller must kill
+// the process, because the pipe is no longer drained.
 func copyAll(to io.Writer, from io.Reader) error {
 	b, _ := buffers.Get().(*[]byte)
 	defer buffers.Put(b)
@@ -111,25 +114,25 @@ func copyAll(to io.Writer, from io.Reader) error {
 			}
 		}
 		if err != nil {
-			return nil // The end; a pipe has no other errors.
+			return nil // EOF is the only error that a pipe returns.
 		}
 	}
 }
 
-// collector keeps an output up to a size.
+// collector buffers output up to a limit.
 type collector struct {
 	most int64 // zero for no limit
 	b    []byte
 }
 
-// tooLargeError says that a program wrote more than the node takes.
+// tooLargeError means that the output exceeded the node's limit.
 type tooLargeError struct{ most int64 }
 
 func (e *tooLargeError) Error() string {
-	return fmt.Sprintf("the output has more than %d bytes; set %s=1 to stream it", e.most, envStream)
+	return fmt.Sprintf("output exceeds %d bytes; set %s=1 to stream it", e.most, envStream)
 }
 
-// Write fails once there is more than the node takes.
+// Write fails once the output exceeds the limit.
 func (c *collector) Write(p []byte) (int, error) {
 	if c.most > 0 && int64(len(c.b)+len(p)) > c.most {
 		return 0, &tooLargeError{most: c.most}
@@ -138,13 +141,15 @@ func (c *collector) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// pipe is the reading end of a program's output. It ends when all its writers have, or soon after the program.
+// pipe is the read end of a program's output. It returns EOF when all writers have
+// closed it, or shortly after the program exits.
 type pipe struct {
 	file *os.File
-	over atomic.Bool // the program has ended
+	over atomic.Bool // the program has exited
 }
 
-// newPipe returns the ends of a pipe: ours, which does not hold a thread while it waits, and the program's.
+// newPipe returns a non-blocking read end and the descriptor for the program to write
+// to.
 func newPipe() (*pipe, int, error) {
 	var ends [2]int
 	if err := pipe2(ends[:]); err != nil {
@@ -156,12 +161,12 @@ func newPipe() (*pipe, int, error) {
 	return &pipe{file: os.NewFile(uintptr(ends[0]), "output")}, ends[1], nil
 }
 
-// Read returns io.EOF at the end.
+// Read implements [io.Reader].
 func (p *pipe) Read(b []byte) (int, error) {
 	for {
 		over := p.over.Load()
 		if over {
-			// What was written before the end is there already.
+			// Everything that the program wrote is already in the pipe.
 			if err := p.file.SetReadDeadline(time.Now().Add(linger)); err != nil {
 				return 0, io.EOF
 			}
@@ -176,10 +181,10 @@ func (p *pipe) Read(b []byte) (int, error) {
 	}
 }
 
-// ended tells that the program has, so that only a process that it left behind could write more.
+// markExited records that the program has exited. Only its orphans can still write.
 func (p *pipe) ended() {
 	p.over.Store(true)
-	// A reader that waits is woken up and looks again.
+	// Wake a blocked reader so that it sees the flag.
 	_ = p.file.SetReadDeadline(time.Now())
 }
 

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// family is the processes that run for the calls of this instance. The zero value is empty.
+// processSet counts the processes running this instance's calls. The zero value is
+// ready to use.
 type family struct {
 	mu      sync.Mutex
 	running int
@@ -21,11 +22,12 @@ type process struct {
 	usage  syscall.Rusage
 
 	mu     sync.Mutex
-	reaped bool // its number may belong to somebody else
+	reaped bool // the pid may have been reused
 	kills  *time.Timer
 }
 
-// start runs the program in a process group of its own, with these descriptors as its standard ones.
+// start runs the program in a new process group, with files as stdin, stdout and
+// stderr.
 func (f *family) start(program *executable, env []string, files []uintptr) (*process, error) {
 	f.mu.Lock()
 	f.running++
@@ -46,11 +48,11 @@ func (f *family) leave() {
 	f.running--
 }
 
-// wait returns when the program has ended, and every process of its group with it.
+// wait waits for the program to exit, then kills and reaps the rest of its group.
 func (p *process) wait() {
 	awaitExit(p)
 	p.mu.Lock()
-	// Until it is reaped, nobody else gets its number, and the group is this one.
+	// The pid cannot be reused before it is reaped, so this signals the right group.
 	_ = syscall.Kill(-p.pid, syscall.SIGKILL)
 	if p.kills != nil {
 		p.kills.Stop()
@@ -71,8 +73,8 @@ func (p *process) reapLocked() {
 	p.reaped = true
 }
 
-// reapGroup reaps what is left of the group, which was killed a moment ago and is ours to reap if its parents have
-// gone. Processes that get the group's number later are not in danger: nothing is killed here.
+// reapGroup reaps the killed members of the group that were reparented to this process.
+// It kills nothing, so it is safe even if the group id is reused.
 func (p *process) reapGroup() {
 	pause := 50 * time.Microsecond
 	for range 20 {
@@ -88,7 +90,7 @@ func (p *process) reapGroup() {
 	}
 }
 
-// end asks the program to end, and makes it end if it does not.
+// terminate sends SIGTERM, followed by SIGKILL after the grace period.
 func (p *process) end() {
 	p.signal(syscall.SIGTERM)
 	p.mu.Lock()
@@ -98,20 +100,21 @@ func (p *process) end() {
 	}
 }
 
-// kill ends the program at once.
+// kill sends SIGKILL.
 func (p *process) kill() { p.signal(syscall.SIGKILL) }
 
 func (p *process) signal(s syscall.Signal) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.reaped {
-		// It may have just ended; then there is nothing to do.
+		// An error means that the process has just exited.
 		_ = syscall.Kill(-p.pid, s)
 	}
 }
 
-// clear ends the processes that left their group and outlived their call. While other calls run they cannot
-// be told from those calls' own, and they live until the last of these ends.
+// killOrphans kills processes that escaped their group and outlived their call. It
+// cannot distinguish them from the processes of running calls, so it acts only when no
+// call is running.
 func (f *family) clear() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -124,7 +127,7 @@ func (f *family) clear() {
 		pid, err := syscall.Wait4(-1, &status, syscall.WNOHANG, nil)
 		switch {
 		case errors.Is(err, syscall.ECHILD):
-			return // The usual case: there is nobody.
+			return // The usual case: no children.
 		case err != nil || pid > 0:
 			continue
 		}
@@ -136,8 +139,8 @@ func (f *family) clear() {
 	}
 }
 
-// reapOrphans reaps the children that this process did not start. It is for hosts whose only process of their own
-// is that one.
+// reapOrphans reaps every exited child except own, which must be the only process that
+// the host started.
 func reapOrphans(own int) {
 	for _, child := range children() {
 		if child != own {
@@ -147,7 +150,7 @@ func reapOrphans(own int) {
 	}
 }
 
-// retry repeats a system call that a signal interrupted.
+// retry calls f again for as long as it fails with EINTR.
 func retry(f func() error) {
 	for errors.Is(f(), syscall.EINTR) {
 	}

@@ -11,14 +11,14 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-// executable is what a handler names.
+// executable is a resolved handler.
 type executable struct {
 	path string
-	args []string // the program's own name first
+	args []string // including argv[0]
 	dir  string
 }
 
-// maxListed is how many files an error lists.
+// maxListed limits the number of files listed in an error.
 const maxListed = 30
 
 // find looks for the handler's program in the code.
@@ -37,7 +37,7 @@ func find(code, handler string) (*executable, error) {
 	path := words[0]
 	if !filepath.IsAbs(path) {
 		if !filepath.IsLocal(path) {
-			return nil, covey.Errorf("BadHandler", "handler %q leads out of the code", handler)
+			return nil, covey.Errorf("BadHandler", "handler %q is outside the code directory", handler)
 		}
 		path = filepath.Join(code, path)
 	}
@@ -51,7 +51,7 @@ func find(code, handler string) (*executable, error) {
 	return &executable{path: path, args: words, dir: code}, nil
 }
 
-// onlyExecutable returns the one file of the code that can be run.
+// onlyExecutable returns the only executable file under code.
 func onlyExecutable(code string) (string, error) {
 	var found []string
 	err := walk(code, func(path string, d fs.DirEntry) {
@@ -63,14 +63,14 @@ func onlyExecutable(code string) (string, error) {
 	case err != nil:
 		return "", covey.Errorf("NoProgram", "read the code: %v", err)
 	case len(found) == 0:
-		return "", covey.Errorf("NoProgram", "no file of the code is executable, and no handler names a program; %s", listing(code))
+		return "", covey.Errorf("NoProgram", "the code has no executable file and no handler is set; %s", listing(code))
 	case len(found) > 1:
-		return "", covey.Errorf("NoProgram", "several files of the code are executable (%s); name one as the handler", list(found))
+		return "", covey.Errorf("NoProgram", "the code has several executable files (%s); set one as the handler", list(found))
 	}
 	return found[0], nil
 }
 
-// walk calls f for each file below code, with its path in code.
+// walk calls f with the relative path of each file under code.
 func walk(code string, f func(path string, d fs.DirEntry)) error {
 	return filepath.WalkDir(code, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -84,7 +84,7 @@ func walk(code string, f func(path string, d fs.DirEntry)) error {
 	})
 }
 
-// listing says what there is in the code.
+// listing describes the contents of code for an error message.
 func listing(code string) string {
 	var all []string
 	if err := walk(code, func(path string, _ fs.DirEntry) { all = append(all, path) }); err != nil {

@@ -18,19 +18,20 @@ import (
 )
 
 const (
-	// defaultStart is the executor's own default for a start, which ends the process anyway.
+	// defaultStartTimeout matches the executor's default, after which it kills the
+	// process.
 	defaultStart = 10 * time.Second
-	// firstTry and slowestTry are the pauses between two questions whether the server listens: short at first,
-	// because a cold start waits for the answer.
+	// Bounds of the readiness polling interval. It starts short because it adds to cold
+	// start latency.
 	firstTry, slowestTry = 200 * time.Microsecond, 5 * time.Millisecond
-	// idleMost is less than servers keep an idle connection, so that a request never meets a connection which the
-	// server is closing.
+	// idleConnTimeout is shorter than typical server keep-alive timeouts, so that a
+	// request does not race with the server closing the connection.
 	idleMost = time.Second
-	// deathWait is how long a broken request waits to see whether the server died of it.
+	// exitWait is how long a failed request waits to see whether the server crashed.
 	deathWait = 100 * time.Millisecond
 )
 
-// server is the program as a web server.
+// server is a program running in http mode.
 type server struct {
 	host    *host
 	process *process
@@ -38,9 +39,9 @@ type server struct {
 	client  *http.Client
 	base    string // http://address:port
 
-	dead chan struct{} // closed when it has ended
-	over atomic.Bool   // its end is wanted
-	cpu  atomic.Int64  // processor time already reported
+	dead chan struct{} // closed when the process has exited
+	over atomic.Bool   // the exit is expected
+	cpu  atomic.Int64  // CPU time already reported
 	peak struct {
 		sync.Mutex
 		bytes uint64
@@ -48,13 +49,13 @@ type server struct {
 	}
 }
 
-// startServer starts the program and returns when it takes requests.
+// startServer starts the program and waits until it accepts requests.
 func (h *host) startServer(ctx context.Context) (*server, error) {
 	limit := defaultStart
 	if v := h.setup.Env.Get(envStart); v != "" {
 		ms, err := strconv.ParseUint(v, 10, 31)
 		if err != nil || ms == 0 {
-			return nil, covey.Errorf("BadSetting", "%s is %q, which is no number of milliseconds", envStart, v)
+			return nil, covey.Errorf("BadSetting", "%s is %q; use a positive number of milliseconds", envStart, v)
 		}
 		limit = time.Duration(ms) * time.Millisecond
 	}
@@ -72,7 +73,7 @@ func (h *host) startServer(ctx context.Context) (*server, error) {
 			DisableCompression: true, MaxIdleConnsPerHost: int(h.setup.Concurrency), IdleConnTimeout: idleMost,
 			WriteBufferSize: 32 << 10, ReadBufferSize: 32 << 10,
 		},
-		// A redirect is the caller's to follow.
+		// Return redirects to the caller.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	if err := s.start(env); err != nil {
@@ -84,12 +85,12 @@ func (h *host) startServer(ctx context.Context) (*server, error) {
 		s.process.kill()
 		return nil, err
 	}
-	// From now on the server's end is the instance's.
+	// From here on, the instance exits if the server does.
 	go s.follow()
 	return s, nil
 }
 
-// freePort returns a port that nobody listens on.
+// freePort returns an unused port.
 func freePort() (string, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -100,7 +101,7 @@ func freePort() (string, error) {
 	return port, err
 }
 
-// start starts the process, and what follows it until its end.
+// start starts the process and the goroutines that monitor it.
 func (s *server) start(env []string) error {
 	null, err := os.Open(os.DevNull)
 	if err != nil {
@@ -111,7 +112,7 @@ func (s *server) start(env []string) error {
 	if err != nil {
 		return err
 	}
-	// Standard output goes where standard error goes: this process's own says go-plugin's first line.
+	// Merge stdout into stderr. Our own stdout is reserved for the go-plugin handshake.
 	s.process, err = s.host.running.start(s.host.program, env, []uintptr{null.Fd(), uintptr(end), uintptr(end)})
 	_ = syscall.Close(end)
 	if err != nil {
@@ -132,7 +133,7 @@ func (s *server) start(env []string) error {
 	return nil
 }
 
-// reapOrphans reaps what the server's children leave behind, as long as it runs.
+// reapOrphans reaps orphaned descendants until the server exits.
 func (s *server) reapOrphans() {
 	died := make(chan os.Signal, 1)
 	signal.Notify(died, syscall.SIGCHLD)
@@ -147,10 +148,10 @@ func (s *server) reapOrphans() {
 	}
 }
 
-// awaitReady returns when the server listens on the port and says that it is healthy.
+// awaitReady waits until the server listens on port and passes its health check.
 func (s *server) awaitReady(ctx context.Context, port string, limit time.Duration) error {
 	health := s.host.setup.Env.Get(envHealth)
-	last := error(errors.New("nothing listens there"))
+	last := error(errors.New("nothing is listening"))
 	for pause := firstTry; ; pause = min(2*pause, slowestTry) {
 		address, err := dial(ctx, port)
 		if err == nil {
@@ -164,7 +165,7 @@ func (s *server) awaitReady(ctx context.Context, port string, limit time.Duratio
 		}
 		select {
 		case <-s.dead:
-			return s.output.failure("StartFailed", "the server ended before it listened on port "+port+": "+s.process.ending())
+			return s.output.failure("StartFailed", "the server exited before listening on port "+port+": "+s.process.ending())
 		case <-ctx.Done():
 			return s.output.failure("StartTimeout", fmt.Sprintf("the server is not ready on port %s after %v: %v", port, limit, last))
 		case <-time.After(pause):
@@ -172,7 +173,7 @@ func (s *server) awaitReady(ctx context.Context, port string, limit time.Duratio
 	}
 }
 
-// dial returns the address at which something listens on the port.
+// dial returns the loopback address, IPv4 or IPv6, that accepts connections on port.
 func dial(ctx context.Context, port string) (string, error) {
 	var first error
 	for _, host := range []string{"127.0.0.1", "::1"} {
@@ -188,7 +189,7 @@ func dial(ctx context.Context, port string) (string, error) {
 	return "", first
 }
 
-// healthy asks the server for the path that says so, if there is one.
+// healthy requests the health check path, if one is set.
 func (s *server) healthy(ctx context.Context, path string) error {
 	if path == "" {
 		return nil
@@ -206,12 +207,13 @@ func (s *server) healthy(ctx context.Context, path string) error {
 	}
 	defer response.Body.Close()
 	if response.StatusCode >= http.StatusBadRequest {
-		return fmt.Errorf("GET %s answers with status %d", path, response.StatusCode)
+		return fmt.Errorf("GET %s returned status %d", path, response.StatusCode)
 	}
 	return nil
 }
 
-// follow ends the instance with its server. The exit of this process tells the node about the calls that ran.
+// exitWithServer exits this process if the server exits unexpectedly. The node then
+// fails the calls in flight.
 func (s *server) follow() {
 	<-s.dead
 	s.output.flush()
@@ -225,7 +227,7 @@ func (s *server) follow() {
 	os.Exit(status.ExitStatus())
 }
 
-// shutDown asks the server to end, and returns when it has.
+// shutDown terminates the server and waits for it to exit.
 func (s *server) shutDown() {
 	s.over.Store(true)
 	s.process.end()
@@ -233,22 +235,22 @@ func (s *server) shutDown() {
 	s.output.flush()
 }
 
-// ending says how the process ended.
+// exitDescription describes how the process exited.
 func (p *process) ending() string {
 	if p.status.Signaled() {
-		return fmt.Sprintf("ended by signal %d (%v)", p.status.Signal(), p.status.Signal())
+		return fmt.Sprintf("killed by signal %d (%v)", p.status.Signal(), p.status.Signal())
 	}
 	return fmt.Sprintf("exit status %d", p.status.ExitStatus())
 }
 
-// usage returns the processor time that the server used since the last question, and its greatest size. As in the
-// SDK, calls that run at once share the time in the order in which they end.
+// usage returns the server's CPU time since the previous sample, and its peak memory.
+// As in the SDK, time used by concurrent calls is charged to whichever finishes next.
 func (s *server) usage() (time.Duration, uint64) {
 	now := int64(cpuTime(s.process.pid))
 	used := time.Duration(max(now-s.cpu.Swap(now), 0))
 	s.peak.Lock()
 	defer s.peak.Unlock()
-	// The kernel makes that file anew for each reader, so it is not asked for by every call.
+	// Reading /proc/PID/status is too expensive to do on every call.
 	if t := time.Now(); t.Sub(s.peak.asked) > 250*time.Millisecond {
 		s.peak.asked, s.peak.bytes = t, peakOf(s.process.pid)
 	}

@@ -10,17 +10,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// adoptOrphans makes processes whose parents have gone children of this one, so that they can be found and reaped.
-// In a sandbox this process may be the first anyway.
+// adoptOrphans makes this process a subreaper, so that it can find and reap orphans. In
+// a sandbox it may already be pid 1.
 func adoptOrphans() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
 
-// groupLeader starts a process group, which dies with this process.
+// groupLeader returns the attributes for a process group leader that dies with its
+// parent.
 func groupLeader() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }
 
-// inputFile returns a file that holds b and is at its beginning. A file, unlike a pipe, needs nobody who fills it
-// while the program reads.
+// inputFile returns a file containing b, at offset 0. Unlike a pipe, a file needs no
+// goroutine to feed it.
 func inputFile(b []byte) (*os.File, error) {
 	fd, err := unix.MemfdCreate("input", unix.MFD_CLOEXEC)
 	if err != nil {
@@ -30,7 +31,7 @@ func inputFile(b []byte) (*os.File, error) {
 	if len(b) == 0 {
 		return f, nil
 	}
-	// Written at its place, the offset stays where it is.
+	// WriteAt leaves the offset at 0.
 	if _, err := f.WriteAt(b, 0); err != nil {
 		_ = f.Close()
 		return nil, err
@@ -40,12 +41,13 @@ func inputFile(b []byte) (*os.File, error) {
 
 func pipe2(ends []int) error { return syscall.Pipe2(ends, syscall.O_CLOEXEC) }
 
-// awaitExit returns when the process has ended, and does not reap it.
+// awaitExit waits for the process to exit without reaping it.
 func awaitExit(p *process) {
 	retry(func() error { return unix.Waitid(unix.P_PID, p.pid, nil, unix.WEXITED|unix.WNOWAIT, nil) })
 }
 
-// children returns the processes whose parent this one is. Kernels are built without a shorter way.
+// children returns the pids of this process's children. It scans /proc because not
+// every kernel has CONFIG_PROC_CHILDREN.
 func children() []int {
 	dir, err := os.Open("/proc")
 	if err != nil {
@@ -66,7 +68,8 @@ func children() []int {
 		if err != nil {
 			continue
 		}
-		// The name may hold anything, parentheses too; state and parent follow the last one.
+		// The command name may contain parentheses. The state and ppid follow the last
+		// one.
 		fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 		if len(fields) > 1 && string(fields[1]) == strconv.Itoa(os.Getpid()) {
 			found = append(found, pid)
@@ -75,12 +78,12 @@ func children() []int {
 	return found
 }
 
-// peakMemory is the greatest resident size in bytes; Linux counts kilobytes.
+// peakMemory returns the peak RSS in bytes. Linux reports kilobytes.
 func peakMemory(u *syscall.Rusage) uint64 { return uint64(u.Maxrss) << 10 }
 
-// cpuTime is the processor time that a running process used so far.
+// cpuTime returns the CPU time that a running process has used.
 func cpuTime(pid int) time.Duration {
-	const scheduled = 2 // the clock that counts what the scheduler gave
+	const scheduled = 2 // CPUCLOCK_SCHED
 	var ts unix.Timespec
 	if err := unix.ClockGettime(int32(^pid<<3|scheduled), &ts); err != nil {
 		return 0
@@ -88,7 +91,7 @@ func cpuTime(pid int) time.Duration {
 	return time.Duration(ts.Nano())
 }
 
-// peakOf is the greatest resident size of a running process in bytes.
+// peakOf returns the peak RSS of a running process in bytes.
 func peakOf(pid int) uint64 {
 	status, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
 	if err != nil {

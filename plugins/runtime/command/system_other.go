@@ -10,10 +10,10 @@ import (
 
 func adoptOrphans() {}
 
-// groupLeader starts a process group.
+// groupLeader returns the attributes for a process group leader.
 func groupLeader() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
-// inputFile returns a file that holds b and is at its beginning.
+// inputFile returns a file containing b, at offset 0.
 func inputFile(b []byte) (*os.File, error) {
 	f, err := os.CreateTemp("", "input")
 	if err != nil {
@@ -41,8 +41,8 @@ func pipe2(ends []int) error {
 	return nil
 }
 
-// awaitExit cannot look without reaping. A number that is given away again before the group is ended is the risk
-// of systems on which nodes are only tried out.
+// awaitExit has to reap the process, so its pid could be reused before the group is
+// killed. That risk is acceptable on platforms used only for development.
 func awaitExit(p *process) {
 	var status syscall.WaitStatus
 	var usage syscall.Rusage
@@ -57,7 +57,7 @@ func awaitExit(p *process) {
 
 func children() []int { return nil }
 
-// peakMemory is the greatest resident size in bytes.
+// peakMemory returns the peak RSS in bytes.
 func peakMemory(u *syscall.Rusage) uint64 { return uint64(u.Maxrss) }
 
 func cpuTime(int) time.Duration { return 0 }

@@ -16,12 +16,12 @@ import (
 const (
 	apiVersion = "2018-06-01"
 	accepted   = `{"status":"OK"}` + "\n"
-	// maxError is how much of an error's description is read.
+	// maxError limits how much of an error body is read.
 	maxError = 1 << 20
-	// defaultMaxOutput is Lambda's limit, for a node that names none.
+	// defaultMaxOutput is Lambda's limit. It applies if the node sets none.
 	defaultMaxOutput = 6<<20 + 100
-	// exitPatience is how long a program whose answer broke off may take to end. It does so at once, if that
-	// is why.
+	// exitWait is how long to wait after a truncated response to see whether the
+	// program crashed.
 	exitPatience = 250 * time.Millisecond
 
 	headerErrorType    = "Lambda-Runtime-Function-Error-Type"
@@ -29,10 +29,10 @@ const (
 	headerResponseMode = "Lambda-Runtime-Function-Response-Mode"
 )
 
-// emptyEvent is what a function gets for a call without a payload: events are JSON.
+// emptyEvent replaces an empty payload, because Lambda events must be JSON.
 var emptyEvent = []byte("{}")
 
-// apiError is a refusal in the form that runtime interface clients know.
+// apiError is an error response in the Runtime API's format.
 type apiError struct {
 	status  int
 	typ     string
@@ -50,10 +50,10 @@ func (e *apiError) body() string {
 	return string(b) + "\n"
 }
 
-// refuse answers with an error. It reports whether the connection can go on.
+// refuse sends an error response and reports whether the connection is still usable.
 func (c *conn) refuse(e *apiError) bool { return c.answer(e.status, e.body()) }
 
-// route serves one request, and reports whether the connection can go on.
+// route serves one request and reports whether the connection is still usable.
 func (h *host) route(c *conn, in *bufio.Reader, r *http.Request) bool {
 	path, ok := strings.CutPrefix(r.URL.Path, "/"+apiVersion+"/")
 	if !ok {
@@ -77,7 +77,7 @@ func (h *host) route(c *conn, in *bufio.Reader, r *http.Request) bool {
 		case ok && found && verb == "error":
 			serve = func() bool { return h.serveError(c, r, id) }
 		default:
-			return c.refuse(&apiError{404, "NotFound", "there is no " + path})
+			return c.refuse(&apiError{404, "NotFound", "no such route: " + path})
 		}
 	}
 	if r.Method != want {
@@ -86,8 +86,8 @@ func (h *host) route(c *conn, in *bufio.Reader, r *http.Request) bool {
 	return serve()
 }
 
-// serveNext waits for an event. Meanwhile nothing but the end of the connection can come on it, and a client that
-// sends its next request early waits its turn.
+// serveNext waits for an event while watching for the connection to close. A pipelined
+// request is not read until the poll completes.
 func (h *host) serveNext(c *conn, in *bufio.Reader) bool {
 	p, refused := h.poll(c)
 	if refused != nil {
@@ -101,7 +101,7 @@ func (h *host) serveNext(c *conn, in *bufio.Reader) bool {
 	return true
 }
 
-// serveInitError takes the reason why the program cannot initialise.
+// serveInitError receives the program's initialisation error.
 func (h *host) serveInitError(c *conn, r *http.Request) bool {
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxError))
 	if err != nil {
@@ -113,7 +113,7 @@ func (h *host) serveInitError(c *conn, r *http.Request) bool {
 	return c.answer(http.StatusAccepted, accepted)
 }
 
-// serveError takes a call's error.
+// serveError receives a call's error.
 func (h *host) serveError(c *conn, r *http.Request, id string) bool {
 	call, refused := h.answering(id)
 	if refused != nil {
@@ -128,7 +128,7 @@ func (h *host) serveError(c *conn, r *http.Request, id string) bool {
 	return c.answer(http.StatusAccepted, accepted)
 }
 
-// serveResponse takes a call's answer.
+// serveResponse receives a call's response.
 func (h *host) serveResponse(c *conn, r *http.Request, id string) bool {
 	mode := r.Header.Get(headerResponseMode)
 	streaming := strings.EqualFold(mode, "streaming") || mode == "" && streamsUnsaid(r)
@@ -167,27 +167,28 @@ func (h *host) serveResponse(c *conn, r *http.Request, id string) bool {
 	return c.answer(http.StatusAccepted, accepted)
 }
 
-// streamsUnsaid tells a streamed answer of AWS's client for Go, which sends all answers alike, in chunks and ready to
-// report an error behind them: those of handlers that return values are JSON, those of readers are not.
+// isImplicitStream detects a streamed response from AWS's Go client. That client sends
+// every response chunked with an error trailer, so only the content type differs: JSON
+// if the handler returned a value, something else if it returned a reader.
 func streamsUnsaid(r *http.Request) bool {
 	_, announced := r.Trailer[headerErrorType]
 	return announced && r.ContentLength < 0 && !strings.HasPrefix(r.Header.Get("Content-Type"), "application/json")
 }
 
-// brokenOff ends a call whose answer did not arrive whole. If the program is gone the whole instance ends, which
-// says more.
+// failTruncated fails a call whose response was cut short. It waits first, because if
+// the program crashed, the instance's exit gives a more useful error.
 func (h *host) brokenOff(call *call, err error) {
-	// The connection must not count as open meanwhile, because the handling of the program's end waits for it.
+	// Do not block: the exit handler waits for this connection to close.
 	time.AfterFunc(exitPatience, func() {
 		h.answered(call, result{err: &covey.Error{
-			Type: "Runtime.TruncatedResponse", Message: "the function's answer broke off: " + err.Error(), Unhandled: true,
+			Type: "Runtime.TruncatedResponse", Message: "the function's response was truncated: " + err.Error(), Unhandled: true,
 		}})
 	})
 }
 
 var errTooLarge = errors.New("too large")
 
-// readBody reads a whole answer of up to most bytes.
+// readBody reads a request body of at most limit bytes.
 func readBody(r *http.Request, most int64) ([]byte, error) {
 	if r.ContentLength > most {
 		return nil, errTooLarge

@@ -10,30 +10,30 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-// call is one invocation on its way through the program.
+// call is one invocation in flight.
 type call struct {
 	covey.Invocation
 	ctx     context.Context
 	payload []byte
-	w       io.Writer // takes a streamed answer; used by one goroutine at a time
+	w       io.Writer // receives a streamed response; not for concurrent use
 	done    chan result
 
-	taken     time.Time // when the program got it
-	answering bool      // guarded by the host's mutex; its answer is being read
+	taken     time.Time // when the program received the call
+	answering bool      // guarded by host.mu; the response is being read
 }
 
-// result is how a call ended. A streamed answer has no body left.
+// result is the outcome of a call. body is empty if the response was streamed.
 type result struct {
 	body []byte
 	err  error
 }
 
 func newCall(ctx context.Context, payload []byte, w io.Writer) *call {
-	// Room for one, because the caller is sometimes not waiting yet.
+	// done is buffered because the receiver may not be waiting yet.
 	return &call{Invocation: covey.FromContext(ctx), ctx: ctx, payload: payload, w: w, done: make(chan result, 1)}
 }
 
-// submit gives the call to the program, or keeps it until the program asks.
+// submit queues the call for the program's next poll.
 func (h *host) submit(c *call) {
 	h.mu.Lock()
 	h.queue = append(h.queue, c)
@@ -41,8 +41,8 @@ func (h *host) submit(c *call) {
 	h.dispatch()
 }
 
-// dispatch hands out calls while there are both calls and polls. A connection that broke gets nothing, and its
-// call goes to the next: the program cannot have seen it.
+// dispatch delivers queued calls to waiting polls. If a write fails, the program cannot
+// have seen the call, so it is requeued.
 func (h *host) dispatch() {
 	for {
 		c, p := h.match()
@@ -62,8 +62,9 @@ func (h *host) dispatch() {
 	}
 }
 
-// match takes a call and a poll, if there are both. Calls that nobody waits for any more are dropped. Two attempts
-// at one call have the same id and do not run at once, because the program's answer would not tell which is meant.
+// match dequeues a call and a poll if both are available, dropping cancelled calls. Two
+// attempts of one call never run concurrently: they share an id, so the response would
+// be ambiguous.
 func (h *host) match() (*call, *poll) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -89,10 +90,10 @@ func (h *host) match() (*call, *poll) {
 	return c, p
 }
 
-// poll is a request for the next event that waits on a connection.
+// poll is a pending request for the next event.
 type poll struct {
 	conn *conn
-	over chan struct{} // closed once it is answered or given up
+	over chan struct{} // closed when the poll is served or abandoned
 }
 
 // poll registers a request for the next event.
@@ -106,9 +107,9 @@ func (h *host) poll(c *conn) (*poll, *apiError) {
 	switch most := int(h.setup.Concurrency); {
 	case len(h.running) >= most:
 		h.mu.Unlock()
-		return nil, &apiError{403, "InvalidStateTransition", "the running invocation has no answer yet"}
+		return nil, &apiError{403, "InvalidStateTransition", "the current invocation has no response yet"}
 	case len(h.polls)+len(h.running) >= most:
-		// Only a connection that is gone, and whose end was not noticed yet, can wait beside all the others.
+		// An extra poll means that the oldest belongs to a dead connection.
 		h.polls[0].conn.abandon()
 		close(h.polls[0].over)
 		h.polls = slices.Delete(h.polls, 0, 1)
@@ -123,40 +124,40 @@ func (h *host) poll(c *conn) (*poll, *apiError) {
 	return p, nil
 }
 
-// giveUp forgets a poll whose connection is gone.
+// removePoll drops a poll whose connection has closed.
 func (h *host) giveUp(p *poll) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.polls = slices.DeleteFunc(h.polls, func(x *poll) bool { return x == p })
 }
 
-// answering claims the call that the program begins to answer.
+// beginResponse looks up a running call and marks its response as started.
 func (h *host) answering(id string) (*call, *apiError) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	c := h.running[id]
 	switch {
 	case c == nil && id != "" && id == h.last, c != nil && c.answering:
-		return nil, &apiError{403, "InvalidStateTransition", "the invocation has an answer already"}
+		return nil, &apiError{403, "InvalidStateTransition", "the invocation already has a response"}
 	case c == nil:
-		return nil, &apiError{400, "InvalidRequestID", "no invocation of this request id is running"}
+		return nil, &apiError{400, "InvalidRequestID", "no running invocation has this request id"}
 	}
 	c.answering = true
 	return c, nil
 }
 
-// answered ends a call.
+// complete delivers the result of a call.
 func (h *host) answered(c *call, r result) {
 	h.mu.Lock()
 	delete(h.running, c.RequestID)
 	h.last = c.RequestID
 	h.mu.Unlock()
 	c.done <- r
-	// The caller comes before the program, which is told next that its answer has arrived.
+	// Let the result reach the caller before acknowledging it to the program.
 	runtime.Gosched()
 }
 
-// report closes the account of a call: its log lines, and what the program used for it.
+// report flushes a finished call's logs and records its resource usage.
 func (h *host) report(c *call) {
 	if c.taken.IsZero() {
 		return // It was dropped before the program saw it.

@@ -14,11 +14,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sampleEvery is how old the known greatest size of the program may be. Asking costs the kernel more than a
-// short call takes.
+// sampleEvery is the minimum interval between peak memory samples. A sample costs more
+// than a short call.
 const sampleEvery = 100 * time.Millisecond
 
-// child starts the function's program and sees it end.
+// child starts and monitors the function's program.
 type child struct {
 	output *output
 	null   *os.File
@@ -30,31 +30,31 @@ type child struct {
 	code string
 
 	mu      sync.Mutex
-	pid     int           // guarded by mu; 0 while there is none
-	cpu     time.Duration // guarded by mu; already accounted
-	status  *os.File      // guarded by mu; what the kernel says of it
+	pid     int           // guarded by mu; 0 if not running
+	cpu     time.Duration // guarded by mu; already reported
+	status  *os.File      // guarded by mu; /proc/PID/status
 	peak    uint64        // guarded by mu; in bytes
 	sampled time.Time     // guarded by mu
 }
 
-// start asks for one run of the program.
+// start is a request to run the program.
 type start struct {
 	begun chan<- error
 	ended func(exit)
 }
 
-// exit is how the program ended.
+// exit describes how the program exited.
 type exit struct {
-	status int // what a shell would call it: 128 and the signal's number, if it was one
+	status int // 128 plus the signal number if killed, as in a shell
 	signal syscall.Signal
 }
 
 // String completes "the program …".
 func (e exit) String() string {
 	if e.signal != 0 {
-		return fmt.Sprintf("was ended by signal %d (%s)", e.signal, e.signal)
+		return fmt.Sprintf("was killed by signal %d (%s)", e.signal, e.signal)
 	}
-	return fmt.Sprintf("ended with exit status %d", e.status)
+	return fmt.Sprintf("exited with status %d", e.status)
 }
 
 func newChild(j *journal) (*child, error) {
@@ -67,17 +67,17 @@ func newChild(j *journal) (*child, error) {
 		return nil, err
 	}
 	c := &child{output: output, null: null, starts: make(chan start)}
-	// It lives as long as the process.
+	// This goroutine runs until the process exits.
 	go c.run()
 	return c, nil
 }
 
-// use says what to start.
+// use sets the program to start.
 func (c *child) use(p *program, env []string, folder string) {
 	c.path, c.args, c.env, c.code = p.path, p.args, env, folder
 }
 
-// start starts the program. ended is called once it has ended.
+// start starts the program and calls ended when it exits.
 func (c *child) start(ended func(exit)) error {
 	begun := make(chan error, 1)
 	c.starts <- start{begun: begun, ended: ended}
@@ -87,8 +87,8 @@ func (c *child) start(ended func(exit)) error {
 	return nil
 }
 
-// run is the one thread that starts programs: the kernel ends them when the thread that started them ends, so
-// that none outlives this process, whatever ends it.
+// run starts programs from one locked OS thread. The kernel sends Pdeathsig when the
+// parent thread exits, so a program dies exactly when this process does.
 func (c *child) run() {
 	runtime.LockOSThread()
 	for s := range c.starts {
@@ -109,7 +109,7 @@ func (c *child) fork() (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	// Without it the program's size stays unknown, which hurts nobody.
+	// On error, peak memory is simply not reported.
 	status, _ := os.Open("/proc/" + strconv.Itoa(pid) + "/status")
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -117,8 +117,8 @@ func (c *child) fork() (int, error) {
 	return pid, nil
 }
 
-// wait waits for the program's end. In a sandbox this process is the first of its kind, and inherits the
-// programs whose parents have ended: they are waited for too.
+// wait waits for the program to exit. In a sandbox this process is pid 1, so it also
+// reaps orphans.
 func (c *child) wait(pid int) exit {
 	for {
 		var status syscall.WaitStatus
@@ -137,12 +137,11 @@ func (c *child) wait(pid int) exit {
 		case err == nil && status.Exited():
 			return exit{status: status.ExitStatus()}
 		}
-		return exit{status: 1} // The kernel lost it, which it does not do.
+		return exit{status: 1} // Should not happen.
 	}
 }
 
-// usage returns the processor time that the program used since it was last asked, and the greatest size that it
-// is known to have had.
+// usage returns the program's CPU time since the previous sample, and its peak memory.
 func (c *child) usage() (cpu time.Duration, peak uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -161,16 +160,16 @@ func (c *child) usage() (cpu time.Duration, peak uint64) {
 	return cpu, c.peak
 }
 
-// processClock is the clock that counts a process's time on the processor (see clock_getcpuclockid).
+// processClock returns the id of a process's CPU clock. See clock_getcpuclockid(3).
 func processClock(pid int) int32 {
 	const scheduled = 2
 	return ^int32(pid)<<3 | scheduled
 }
 
-// readPeak finds the greatest resident size in what the kernel says of a process.
+// readPeak reads the peak RSS from /proc/PID/status.
 func readPeak(status *os.File) uint64 {
 	var buf [2048]byte
-	n, _ := status.ReadAt(buf[:], 0) // The end of the file is an error too.
+	n, _ := status.ReadAt(buf[:], 0) // io.EOF is expected.
 	_, rest, found := bytes.Cut(buf[:n], []byte("VmHWM:"))
 	if !found {
 		return 0

@@ -2,7 +2,8 @@ package lambda
 
 import _ "embed"
 
-// Our runtime interface clients, for packages that come without AWS's own. They are files beside the program.
+// File names of the fallback runtime interface clients, used when a package lacks
+// AWS's.
 const (
 	pythonClient = "covey_lambda.py"
 	nodeClient   = "covey-lambda.cjs"

@@ -1,12 +1,15 @@
-// Package lambda is the runtime that runs unmodified AWS Lambda packages. Its process is started blank, and once
-// it knows its function it starts the function's own program beside it and serves the Lambda Runtime API
-// (2018-06-01) to it on a loopback port of their sandbox.
+// Package lambda is the runtime for unmodified AWS Lambda packages. Its process can be
+// prewarmed. Once it is assigned a function, it starts the function's program as a
+// child and serves it the Lambda Runtime API (2018-06-01) on a loopback port in the
+// sandbox.
 //
-// The program is the package's bootstrap, or an interpreter with a runtime interface client for the package's
-// handler: AWS's own client where the package or the machine has it, and one of ours otherwise. See program.go for
-// what is chosen when, environment.go for what the program finds around it, and api.go for the API.
+// The program is either the package's bootstrap or an interpreter running a runtime
+// interface client: AWS's if the package or node has it, and ours otherwise. program.go
+// selects the program, environment.go builds its environment, and api.go serves the
+// API.
 //
-// An invocation is over when its answer is complete; the program's next poll overlaps with whatever happens then.
-// A program that ends during a call takes this process with it, under the same exit status, so that the node sees
-// an instance that ended. One that ends between calls is started again, as on AWS.
+// An invocation finishes when its response is complete, without waiting for the next
+// poll. If the program exits during a call, this process exits with the same status so
+// that the node sees a crashed instance. If it exits between calls, it is restarted, as
+// on AWS.
 package lambda

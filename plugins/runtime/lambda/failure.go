@@ -8,10 +8,12 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-// failureOf reads a runtime interface client's description of an error. typ is what its header says.
+// failureOf parses an error reported by a runtime interface client. typ is the value of
+// the error type header.
 //
-// Lambda does not tell an error that a function returned from one that it fell over. A stack tells: the clients
-// for Go and Rust send one for a panic only, those for other languages for each exception.
+// Lambda does not distinguish handled from unhandled errors, so an error with a stack
+// trace counts as unhandled. The Go and Rust clients send one only for panics; other
+// clients send one for every exception.
 func failureOf(typ string, body []byte) *covey.Error {
 	var described struct {
 		Message    string          `json:"errorMessage"`
@@ -39,7 +41,7 @@ func failureOf(typ string, body []byte) *covey.Error {
 	return e
 }
 
-// stack makes lines of a stack in any of the clients' forms: a text, texts, or frames.
+// stack formats a stack trace sent as a string, a list of strings or a list of frames.
 func stack(raw json.RawMessage) string {
 	if len(raw) == 0 {
 		return ""

@@ -12,7 +12,7 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-// Main is the runtime's process. It does not return.
+// Main is the entry point of the runtime process. It does not return.
 func Main() {
 	h, err := newHost()
 	if err != nil {
@@ -22,29 +22,30 @@ func Main() {
 	covey.ServeRuntime(h.become)
 }
 
-// host is one instance: the function's program, and the calls on their way through it.
+// host manages one instance's program and its calls in flight.
 type host struct {
 	api     *server
 	journal *journal
 	child   *child
-	clients string // the folder of our runtime interface clients
+	clients string // directory of the fallback clients
 
-	// Set by become, before the program starts.
+	// Set by load before the program starts.
 	setup    *covey.Setup
 	identity identity
 
 	mu      sync.Mutex
-	polls   []*poll          // guarded by mu; requests for an event that wait, the oldest first
-	queue   []*call          // guarded by mu; calls that the program has not taken
-	running map[string]*call // guarded by mu; taken and not answered, by request id
-	last    string           // guarded by mu; the request answered last
+	polls   []*poll          // guarded by mu; oldest first
+	queue   []*call          // guarded by mu; not yet delivered to the program
+	running map[string]*call // guarded by mu; awaiting a response, by request id
+	last    string           // guarded by mu; id of the last completed call
 	life    *life            // guarded by mu; the running program
 }
 
-// newHost does all that can be done before anybody knows the function, because a blank process has time.
+// newHost does all the function-independent setup, so that it happens during
+// prewarming.
 func newHost() (*host, error) {
-	// A relay that passes one call on at a time gains nothing from a second processor: handing work from one to
-	// the other costs it a third of its time.
+	// Relaying one call at a time gains nothing from a second CPU, and the handoffs
+	// would take a third of the time.
 	runtime.GOMAXPROCS(1)
 	h := &host{journal: newJournal(os.Stderr), running: make(map[string]*call)}
 	var err error
@@ -61,7 +62,7 @@ func newHost() (*host, error) {
 	return h, h.api.warmUp()
 }
 
-// writeClients puts our clients where the program can read them: a folder of the process's own.
+// writeClients writes the fallback clients to a new temporary directory.
 func writeClients() (string, error) {
 	folder, err := os.MkdirTemp(os.Getenv("HOME"), ".lambda-")
 	if err != nil {
@@ -75,12 +76,12 @@ func writeClients() (string, error) {
 	return folder, nil
 }
 
-// become starts the function's program and waits until it asks for its first event.
+// load starts the function's program and waits for its first poll.
 func (h *host) become(_ context.Context, setup *covey.Setup) (covey.RuntimeHandler, error) {
 	program, err := choose(setup, h.clients)
 	switch {
 	case err != nil && setup.Preparing:
-		return nil, nil // Whoever calls it hears of it; here its environment is not even known.
+		return nil, nil // The environment is unknown during preparation; the first call reports any error.
 	case err != nil:
 		return nil, err
 	case setup.Preparing:

@@ -13,25 +13,25 @@ import (
 )
 
 const (
-	// readSize holds a request's head and the smaller answers.
+	// readSize fits the request headers and a small body.
 	readSize = 16 << 10
-	// joinBelow is up to which size head and event are sent in one piece by copying.
+	// Events smaller than joinBelow are copied into the same buffer as their headers.
 	joinBelow = 64 << 10
-	// settleTime is how long the connections of a program that ended may take to be read out. They take
-	// microseconds, unless one of its own children holds one open.
+	// drainTimeout bounds the wait for an exited program's connections to drain. That
+	// takes microseconds unless a child of the program holds one open.
 	settleTime = time.Second
 )
 
-// server speaks HTTP/1.1 to the program. It reads requests with net/http and writes answers itself: a poll is
-// answered by the goroutine that has the event, without waking the one that reads the connection, which is what
-// net/http's own server would need.
+// server is a minimal HTTP/1.1 server for the program. It parses requests with net/http
+// but writes its own responses, so the goroutine with an event can respond to a poll
+// directly. [http.Server] would have to wake the connection's goroutine.
 type server struct {
 	host     *host
 	listener net.Listener
 
 	mu    sync.Mutex
 	conns map[*conn]struct{} // guarded by mu
-	empty chan struct{}      // guarded by mu; closed when the last connection ends, if anybody waits for that
+	empty chan struct{}      // guarded by mu; if non-nil, closed when conns becomes empty
 }
 
 // newServer listens and serves for as long as the process lives.
@@ -41,7 +41,7 @@ func newServer(h *host) (*server, error) {
 		return nil, fmt.Errorf("open runtime API: %w", err)
 	}
 	s := &server{host: h, listener: listener, conns: make(map[*conn]struct{})}
-	// It ends with the process: only that closes the listener.
+	// This goroutine runs until the process exits.
 	go s.accept()
 	return s, nil
 }
@@ -52,7 +52,7 @@ func (s *server) accept() {
 	for {
 		nc, err := s.listener.Accept()
 		if err != nil {
-			// Out of descriptors, for instance: the program has some of them and may close one.
+			// The error, such as running out of descriptors, may be temporary.
 			time.Sleep(10 * time.Millisecond)
 			continue
 		}
@@ -75,7 +75,7 @@ func (s *server) leave(c *conn) {
 	}
 }
 
-// settle waits until the connections of a program that ended are read out.
+// awaitDrain waits until an exited program's connections have been read to EOF.
 func (s *server) settle() {
 	s.mu.Lock()
 	empty := s.empty
@@ -95,37 +95,37 @@ func (s *server) settle() {
 	}
 }
 
-// warmUp runs one request through, so that the first one of the program finds everything in memory.
+// warmUp sends one request to page in the code that the program's first request needs.
 func (s *server) warmUp() error {
 	nc, err := net.Dial("tcp4", s.address())
 	if err != nil {
-		return fmt.Errorf("try runtime API: %w", err)
+		return fmt.Errorf("warm up runtime API: %w", err)
 	}
 	defer nc.Close()
 	if _, err := io.WriteString(nc, "GET /"+apiVersion+"/ping HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"); err != nil {
-		return fmt.Errorf("try runtime API: %w", err)
+		return fmt.Errorf("warm up runtime API: %w", err)
 	}
 	if _, err := io.ReadAll(nc); err != nil {
-		return fmt.Errorf("try runtime API: %w", err)
+		return fmt.Errorf("warm up runtime API: %w", err)
 	}
 	return nil
 }
 
-// conn is one connection of the program.
+// conn is a connection from the program.
 type conn struct {
 	net.Conn
 	server *server
-	out    []byte // space for an answer; used by whoever answers the one request that is open
+	out    []byte // response buffer, owned by the goroutine responding to the current request
 }
 
-// serve answers one request after another.
+// serve handles requests sequentially.
 func (c *conn) serve() {
 	defer c.server.leave(c)
 	in := bufio.NewReaderSize(c, readSize)
 	for {
 		r, err := http.ReadRequest(in)
 		if err != nil {
-			return // Closed, mostly; nobody reads what could be said about a request that is none.
+			return // Usually EOF. A malformed request gets no response.
 		}
 		if strings.EqualFold(r.Header.Get("Expect"), "100-continue") {
 			r.Body = &expected{ReadCloser: r.Body, conn: c}
@@ -133,17 +133,17 @@ func (c *conn) serve() {
 		if !c.server.host.route(c, in, r) {
 			return
 		}
-		// The next request begins behind the body.
+		// Skip any unread body to reach the next request.
 		if _, err := io.Copy(io.Discard, r.Body); err != nil || r.Close {
 			return
 		}
 	}
 }
 
-// abandon breaks the connection off.
+// abandon closes the connection.
 func (c *conn) abandon() { _ = c.Close() }
 
-// expected asks for the body when it is first read.
+// continueReader sends 100 Continue when the body is first read.
 type expected struct {
 	io.ReadCloser
 	conn  *conn
@@ -160,7 +160,7 @@ func (e *expected) Read(p []byte) (int, error) {
 	return e.ReadCloser.Read(p)
 }
 
-// answer sends a small answer. It reports whether the connection can go on.
+// respond sends a small response and reports whether the connection is still usable.
 func (c *conn) answer(status int, body string) bool {
 	c.out = append(c.out[:0], "HTTP/1.1 "...)
 	c.out = strconv.AppendInt(c.out, int64(status), 10)
@@ -172,7 +172,7 @@ func (c *conn) answer(status int, body string) bool {
 	return err == nil
 }
 
-// event answers a poll with a call.
+// sendEvent responds to a poll with a call.
 func (c *conn) event(call *call, i *identity) error {
 	payload := call.payload
 	if len(payload) == 0 {

@@ -7,12 +7,12 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-// life is one run of the program, from its start to its exit.
+// programRun tracks one run of the program, from start to exit.
 type life struct {
 	ready  chan struct{} // closed by its first poll
-	failed chan error    // gets why it never polled; has room for one
-	polled bool          // guarded by the host's mutex
-	served int           // guarded by the host's mutex; calls that it took
+	failed chan error    // receives the startup error; buffered
+	polled bool          // guarded by host.mu
+	served int           // guarded by host.mu; number of calls delivered
 }
 
 // start starts the program and waits until it is ready.
@@ -35,23 +35,23 @@ func (h *host) start() error {
 	}
 }
 
-// initFailed takes the program's own report that it cannot initialise.
+// initFailed records an initialisation error reported by the program.
 func (h *host) initFailed(err error) *apiError {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.life == nil || h.life.polled {
-		return &apiError{403, "InvalidStateTransition", "initialisation is over"}
+		return &apiError{403, "InvalidStateTransition", "initialisation has already finished"}
 	}
 	select {
 	case h.life.failed <- err:
-	default: // The first report counts.
+	default: // Keep the first error.
 	}
 	return nil
 }
 
-// exited handles the end of the program.
+// exited handles the program's exit.
 func (h *host) exited(l *life, e exit) {
-	// What it said last may still be on its way through a connection.
+	// Its last response may still be unread.
 	h.api.settle()
 	h.mu.Lock()
 	for _, p := range h.polls {
@@ -67,8 +67,8 @@ func (h *host) exited(l *life, e exit) {
 		default:
 		}
 	case again:
-		// It left of its own accord after an answer, as Go programs do after a panic. A program that fails
-		// to come up again ends the instance.
+		// It exited after responding, as Go programs do after a panic. If the restart
+		// fails, the instance exits.
 		go h.restart(e)
 	default:
 		os.Exit(e.status)
@@ -76,20 +76,21 @@ func (h *host) exited(l *life, e exit) {
 }
 
 func (h *host) restart(e exit) {
-	h.journal.note("the function's program " + e.String() + " between calls and is started again")
+	h.journal.note("the function's program " + e.String() + " between calls; restarting it")
 	err := h.start()
 	if err == nil {
 		return
 	}
-	h.journal.note("start the function's program again: " + err.Error())
+	h.journal.note("restart the function's program: " + err.Error())
 	os.Exit(max(e.status, 1))
 }
 
-// beforeReady is the error of a program that ended while it started. What it printed says why.
+// beforeReady returns the error for a program that exited during startup, including its
+// output.
 func (e exit) beforeReady(printed string) *covey.Error {
-	message := fmt.Sprintf("the function's program %s before it asked for its first event", e)
+	message := fmt.Sprintf("the function's program %s before requesting its first event", e)
 	if printed != "" {
-		message += "; it said:\n" + printed
+		message += "; output:\n" + printed
 	}
 	return &covey.Error{Type: "Runtime.ExitError", Message: message}
 }

@@ -12,24 +12,24 @@ import (
 )
 
 const (
-	// lineTime is the format of the time in a structured line.
+	// lineTime is the timestamp format of structured lines.
 	lineTime = "2006-01-02T15:04:05.000000Z07:00"
-	// tailSize is how much of what a program printed before it failed to start goes into its error.
+	// tailSize limits how much output is included in a startup error.
 	tailSize = 4 << 10
 )
 
-// journal writes to the node: the lines that Lambda writes about a call, and what the program prints.
+// journal sends the node Lambda's START, END and REPORT lines and the program's output.
 type journal struct {
 	mu   sync.Mutex
 	to   io.Writer
 	buf  []byte // guarded by mu
 	keep bool   // guarded by mu; the program is starting
-	last []byte // guarded by mu; the end of what it printed meanwhile
+	last []byte // guarded by mu; tail of the startup output
 }
 
 func newJournal(to io.Writer) *journal { return &journal{to: to} }
 
-// start says that the program gets a call.
+// start logs the START line.
 func (j *journal) start(c *call) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -38,7 +38,7 @@ func (j *journal) start(c *call) {
 	j.flushLocked()
 }
 
-// end says that a call is over, and what it took. People's tools read these lines, so their form is Lambda's.
+// end logs the END and REPORT lines. Tools parse them, so they follow Lambda's format.
 func (j *journal) end(c *call, took, initTook time.Duration, memory, peak uint64) {
 	var b strings.Builder
 	b.WriteString("REPORT RequestId: " + c.RequestID)
@@ -57,7 +57,7 @@ func (j *journal) end(c *call, took, initTook time.Duration, memory, peak uint64
 	j.flushLocked()
 }
 
-// note says something that belongs to no call.
+// note logs a message that is not tied to a call.
 func (j *journal) note(message string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -65,7 +65,7 @@ func (j *journal) note(message string) {
 	j.flushLocked()
 }
 
-// printed passes on whole lines of the program.
+// printed forwards complete lines of program output.
 func (j *journal) printed(lines [][]byte) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -81,7 +81,7 @@ func (j *journal) printed(lines [][]byte) {
 	j.flushLocked()
 }
 
-// remember and forget frame the time in which the program starts.
+// startCapture keeps the tail of the output until stopCapture is called.
 func (j *journal) remember() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -94,7 +94,7 @@ func (j *journal) forget() {
 	j.keep, j.last = false, nil
 }
 
-// tail returns the end of what the program printed since remember.
+// tail returns the captured output.
 func (j *journal) tail() string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -102,20 +102,20 @@ func (j *journal) tail() string {
 }
 
 func (j *journal) flushLocked() {
-	// If the node does not read any more, it is gone.
+	// A write fails only if the node is gone.
 	_, _ = j.to.Write(j.buf)
 	if cap(j.buf) > 1<<20 {
 		j.buf = nil
 	}
 }
 
-// milliseconds is a time as Lambda prints it.
+// milliseconds formats d as Lambda does.
 func milliseconds(d time.Duration) string {
 	return strconv.FormatFloat(float64(d)/float64(time.Millisecond), 'f', 2, 64)
 }
 
-// appendLine appends a structured line of level info. It is written out by hand because three of them go with
-// each call.
+// appendLine appends a structured info line. It avoids encoding/json because every call
+// logs three lines.
 func appendLine(b []byte, at time.Time, requestID, message string) []byte {
 	b = append(b, `{"@level":"info","@message":`...)
 	b = appendJSON(b, message)
@@ -142,7 +142,7 @@ func appendJSON(b []byte, s string) []byte {
 			b = append(b, c)
 		default:
 			r, size := utf8.DecodeRuneInString(s[i:])
-			b = utf8.AppendRune(b, r) // Replaces what is no UTF-8.
+			b = utf8.AppendRune(b, r) // Replaces invalid UTF-8.
 			i += size
 			continue
 		}
@@ -151,9 +151,8 @@ func appendJSON(b []byte, s string) []byte {
 	return append(b, '"')
 }
 
-// translate reads a line of the program. Lines in Lambda's own JSON format, which the runtime interface clients'
-// loggers write, become structured lines of the node's, with their level and under their call. All others stay as
-// they are.
+// translate converts a line in Lambda's JSON log format to the node's structured
+// format, keeping its level and request id. It returns other lines unchanged.
 func translate(line []byte) (message, structured []byte) {
 	if len(line) == 0 || line[0] != '{' {
 		return line, line
@@ -183,7 +182,7 @@ func translate(line []byte) (message, structured []byte) {
 	return []byte(text), structured
 }
 
-// take removes the first of the names that holds a text, and returns it.
+// take removes and returns the first of the named fields that is a string.
 func take(fields map[string]json.RawMessage, names ...string) string {
 	for _, name := range names {
 		var s string
@@ -195,10 +194,10 @@ func take(fields map[string]json.RawMessage, names ...string) string {
 	return ""
 }
 
-// messageOf finds a line's message, which may be an object, or an error.
+// messageOf extracts a line's message, which may be a string, an object or an error.
 func messageOf(fields map[string]json.RawMessage) (string, bool) {
 	if m := take(fields, "message", "msg"); m != "" {
-		// AWS's client for Node.js has no other way to keep a line in one piece.
+		// AWS's Node.js client replaces LF with CR to keep a message on one line.
 		return strings.ReplaceAll(m, "\r", "\n"), true
 	}
 	if raw, ok := fields["message"]; ok {
@@ -214,7 +213,7 @@ func messageOf(fields map[string]json.RawMessage) (string, bool) {
 	return "", false
 }
 
-// levelOf gives a level the node's name, or "" if it is none.
+// levelOf maps a Lambda log level to the node's. It returns "" for an unknown level.
 func levelOf(level string) string {
 	switch strings.ToUpper(level) {
 	case "FATAL", "CRITICAL", "ERROR":
@@ -231,7 +230,8 @@ func levelOf(level string) string {
 	return ""
 }
 
-// lines cuts text into whole lines and what is left. Without an end a line may have most bytes.
+// lines splits text into complete lines and a remainder. A remainder of limit bytes or
+// more counts as a line.
 func lines(text []byte, most int) (whole [][]byte, rest []byte) {
 	for {
 		n := bytes.IndexByte(text, '\n')

@@ -8,12 +8,13 @@ import (
 	"syscall"
 )
 
-// maxLine is where a line without an end is passed on. A structured line should fit.
+// maxLine is the size at which an unterminated line is flushed. It is large enough for
+// a structured line.
 const maxLine = 256 << 10
 
-// output is what the program prints on its standard output and error, which are one stream as on Lambda: that
-// keeps their order. A goroutine reads it when there is something, and whoever ends a call reads what is
-// there by then, so that it goes before the call's last lines.
+// output reads the program's stdout and stderr. As on Lambda, they share one pipe to
+// preserve their order. A goroutine drains the pipe, and each call also flushes it so
+// that the output precedes the END line.
 type output struct {
 	journal *journal
 	r, w    *os.File
@@ -21,7 +22,7 @@ type output struct {
 
 	mu   sync.Mutex
 	buf  []byte // guarded by mu
-	rest []byte // guarded by mu; a line without its end
+	rest []byte // guarded by mu; an unterminated line
 }
 
 func newOutput(j *journal) (*output, error) {
@@ -39,7 +40,7 @@ func newOutput(j *journal) (*output, error) {
 	return o, nil
 }
 
-// pump passes on what has been printed so far, also if its line has no end yet.
+// flush forwards all pending output, including an unterminated line.
 func (o *output) pump() {
 	_ = o.conn.Control(func(fd uintptr) { o.drain(int(fd)) })
 	o.mu.Lock()
@@ -50,7 +51,7 @@ func (o *output) pump() {
 	}
 }
 
-// drain reads until the pipe is empty. It reports whether the pipe has ended.
+// drain reads until the pipe is empty and reports whether it reached EOF.
 func (o *output) drain(fd int) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -11,14 +11,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What is in the folder of a prepared cache, beside a bootstrap that could not be run where it was.
+// Contents of the prepared cache. It may also hold an executable copy of the bootstrap.
 const (
-	clientFolder      = "client" // our client for Python, compiled
+	clientFolder      = "client" // our Python client, compiled
 	pythonCacheFolder = "python" // the package's modules, compiled
 	envPythonCache    = "_COVEY_LAMBDA_PYTHON_CACHE"
 )
 
-// prepare computes what depends on the package alone.
+// prepare fills the cache with artifacts that depend only on the package.
 func prepare(s *covey.Setup, p *program, clients string) error {
 	switch p.family {
 	case provided:

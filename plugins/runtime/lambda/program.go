@@ -13,22 +13,22 @@ import (
 )
 
 const (
-	// envRuntime says what a package is for, as a deployment's Runtime does on AWS: "python3.12", "nodejs20.x",
-	// "provided.al2023", "java21". It goes before envExecution, with which functions say the same.
+	// envRuntime holds an AWS runtime identifier such as "python3.12", "nodejs20.x",
+	// "provided.al2023" or "java21". It takes precedence over envExecution.
 	envRuntime      = "COVEY_LAMBDA_RUNTIME"
 	envExecution    = "AWS_EXECUTION_ENV"
 	executionPrefix = "AWS_Lambda_"
 	bootstrapName   = "bootstrap"
 	javaClient      = "com.amazonaws.services.lambda.runtime.api.client.AWSLambda"
 	javaClientJar   = "aws-lambda-java-runtime-interface-client*.jar"
-	// javaHeapPercent leaves room for what the machine of Java takes beside its heap.
+	// javaHeapPercent leaves room for the JVM's non-heap memory.
 	javaHeapPercent = 75
 )
 
-// pythonStart runs our client from the folder in the first argument.
+// pythonStart runs our client from the directory given as the first argument.
 const pythonStart = "import sys; sys.path[0] = sys.argv.pop(1); import covey_lambda; covey_lambda.main()"
 
-// family is a group of Lambda runtimes that are started alike.
+// family is a group of Lambda runtimes that start the same way.
 type family string
 
 const (
@@ -38,24 +38,25 @@ const (
 	java     family = "java"
 )
 
-// defaultHandlers are what Lambda's consoles fill in for a new function.
+// defaultHandlers matches the defaults of the Lambda console.
 var defaultHandlers = map[family]string{
 	provided: bootstrapName, python: "lambda_function.lambda_handler", nodejs: "index.handler",
 }
 
-// program is what to start for a package.
+// program is the command that runs a package.
 type program struct {
 	family  family
 	path    string
-	args    []string // beginning with the program's name
+	args    []string // including argv[0]
 	handler string
-	// execution is the runtime's identifier, or empty for one of the machine's own kind.
+	// execution is the runtime identifier. It is empty for a custom bootstrap.
 	execution string
 	env       map[string]string
-	clients   string // the folder of our clients
+	clients   string // directory of the fallback clients
 }
 
-// choose decides what to start: what the deployment declares, or what the package's files say.
+// choose selects the program from the declared runtime, or else from the package's
+// files.
 func choose(s *covey.Setup, clients string) (*program, error) {
 	if s.Cache != "" && isFolder(filepath.Join(s.Cache, clientFolder)) {
 		clients = filepath.Join(s.Cache, clientFolder)
@@ -73,7 +74,7 @@ func choose(s *covey.Setup, clients string) (*program, error) {
 		p.handler = defaultHandlers[p.family]
 	}
 	if p.handler == "" {
-		return nil, wrongPackage("a package for Java needs a handler such as example.Handler::handleRequest")
+		return nil, wrongPackage("a Java package needs a handler such as example.Handler::handleRequest")
 	}
 	switch p.family {
 	case python:
@@ -88,12 +89,12 @@ func choose(s *covey.Setup, clients string) (*program, error) {
 	return p, err
 }
 
-// wrongPackage is the error of a package that cannot be started.
+// invalidPackage returns the error for a package that cannot be started.
 func wrongPackage(format string, args ...any) error {
 	return &covey.Error{Type: "Runtime.InvalidEntrypoint", Message: fmt.Sprintf(format, args...)}
 }
 
-// familyOf finds out what kind of package it is.
+// familyOf detects the package's runtime family.
 func familyOf(s *covey.Setup, declared string) (family, error) {
 	for _, f := range []family{provided, python, nodejs, java} {
 		if strings.HasPrefix(declared, string(f)) {
@@ -104,8 +105,8 @@ func familyOf(s *covey.Setup, declared string) (family, error) {
 		return provided, nil
 	}
 	if declared != "" {
-		return "", wrongPackage("packages for the Lambda runtime %q need a program named bootstrap at their top: "+
-			"without one, Python, Node.js and Java are what can be run", declared)
+		return "", wrongPackage("packages for the Lambda runtime %q need a program named bootstrap at their root: "+
+			"only Python, Node.js and Java run without one", declared)
 	}
 	switch {
 	case strings.Contains(s.Handler, "::"):
@@ -116,8 +117,8 @@ func familyOf(s *covey.Setup, declared string) (family, error) {
 				return f, nil
 			}
 		}
-		return "", wrongPackage("the package has no bootstrap, no lambda_function.py and no index.js or index.mjs at its top, " +
-			"and the deployment names no handler")
+		return "", wrongPackage("the package has no bootstrap, lambda_function.py, index.js or index.mjs at its root, " +
+			"and no handler is set")
 	}
 	for _, f := range []family{python, nodejs, java} {
 		if f.has(s.Code, s.Handler) {
@@ -127,7 +128,7 @@ func familyOf(s *covey.Setup, declared string) (family, error) {
 	return "", wrongPackage("the package has no bootstrap, and no Python module, Node.js file or Java class for the handler %q", s.Handler)
 }
 
-// has tells whether the package holds what a handler of this family names.
+// has reports whether the package contains the handler's file for this family.
 func (f family) has(code, handler string) bool {
 	anyOf := func(path string, endings ...string) bool {
 		return slices.ContainsFunc(endings, func(e string) bool { return isFile(filepath.Join(code, path+e)) })
@@ -137,7 +138,7 @@ func (f family) has(code, handler string) bool {
 	case python:
 		return found && anyOf(strings.ReplaceAll(module, ".", "/"), ".py", "/__init__.py")
 	case nodejs:
-		// Everything behind the first dot of the file's name is a path within the module.
+		// Everything after the first dot in the file name is a path within the module.
 		folder, file := filepath.Split(handler)
 		name, _, dot := strings.Cut(file, ".")
 		return dot && anyOf(folder+name, ".js", ".mjs", ".cjs")
@@ -162,18 +163,18 @@ func findBootstrap(code string) string {
 	return ""
 }
 
-// bootstrap starts the package's own program.
+// bootstrap configures p to run the package's bootstrap.
 func (p *program) bootstrap(s *covey.Setup) error {
-	p.execution = "" // Lambda tells such programs nothing.
+	p.execution = "" // Lambda leaves it unset for custom runtimes.
 	source := findBootstrap(s.Code)
 	if source == "" {
-		return wrongPackage("the package has no program named bootstrap at its top")
+		return wrongPackage("the package has no program named bootstrap at its root")
 	}
 	p.path, p.args = source, []string{source}
 	if unix.Access(source, unix.X_OK) == nil || s.Preparing {
 		return nil
 	}
-	// Archives made on some systems carry no modes, and the folder is read-only.
+	// Some archives lack file modes and the directory is read-only, so run a copy.
 	if s.Cache != "" {
 		if cached := filepath.Join(s.Cache, bootstrapName); unix.Access(cached, unix.X_OK) == nil {
 			p.path = cached
@@ -184,7 +185,7 @@ func (p *program) bootstrap(s *covey.Setup) error {
 	return copyProgram(source, p.path)
 }
 
-// interpreter finds the first of some programs on the machine.
+// interpreter returns the path of the first of names found in PATH.
 func interpreter(names ...string) (string, error) {
 	for _, name := range names {
 		if path, err := exec.LookPath(name); err == nil {
@@ -202,17 +203,19 @@ func (p *program) python(s *covey.Setup) error {
 	if p.execution == "" || p.execution == string(python) {
 		p.execution = pythonVersion(path)
 	}
-	// Imported and not run as a script, because only imports use what was compiled before.
+	// Import the client instead of running it as a script: only imports use cached
+	// bytecode.
 	p.path, p.args = path, []string{path, "-c", pythonStart, p.clients}
 	if s.Cache != "" {
 		p.env[envPythonCache] = filepath.Join(s.Cache, pythonCacheFolder)
 	}
-	// The package's folder is read-only.
+	// The package directory is read-only.
 	p.env["PYTHONDONTWRITEBYTECODE"] = "1"
 	return nil
 }
 
-// pythonVersion reads the version off the name of the file that path leads to, such as python3.11.
+// pythonVersion derives a version such as python3.11 from the target of the symlink at
+// path.
 func pythonVersion(path string) string {
 	if real, err := filepath.EvalSymlinks(path); err == nil && strings.HasPrefix(filepath.Base(real), "python3.") {
 		return filepath.Base(real)
@@ -232,7 +235,8 @@ func (p *program) node() error {
 	return nil
 }
 
-// java starts AWS's client, which only the package or the machine can bring along.
+// java configures p to run AWS's Java client, which the package or the node must
+// provide.
 func (p *program) java(s *covey.Setup) error {
 	path, err := interpreter("java")
 	if err != nil {
@@ -257,8 +261,8 @@ func (p *program) java(s *covey.Setup) error {
 		}
 	}
 	if !client {
-		return wrongPackage("the package for Java lacks AWS's runtime interface client: put the jar of " +
-			"com.amazonaws:aws-lambda-java-runtime-interface-client and those it needs into the package's lib folder")
+		return wrongPackage("the Java package lacks AWS's runtime interface client: add " +
+			"com.amazonaws:aws-lambda-java-runtime-interface-client and its dependencies to the package's lib directory")
 	}
 	p.path = path
 	p.args = []string{path, "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto"}

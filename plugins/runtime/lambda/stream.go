@@ -14,19 +14,19 @@ import (
 )
 
 const (
-	// preludeType announces that status and headers come before the body.
+	// preludeType marks a stream that starts with a status and headers.
 	preludeType = "application/vnd.awslambda.http-integration-response"
-	// maxPrelude is more than any HTTP server takes as headers.
+	// maxPrelude exceeds the header limit of any HTTP server.
 	maxPrelude = 1 << 20
-	// chunkSize is how much of a streamed answer is passed on at once.
+	// chunkSize is the buffer size for forwarding a stream.
 	chunkSize = 32 << 10
 )
 
 // preludeEnd separates status and headers from the body.
 var preludeEnd = make([]byte, 8)
 
-// serveStream passes a streamed answer on as it comes. When its reader is gone the rest is read all the same,
-// because the function cannot be told.
+// serveStream forwards a streamed response as it arrives. The API cannot cancel a
+// stream, so if the caller goes away the rest is discarded.
 func (h *host) serveStream(c *conn, r *http.Request, call *call) bool {
 	body := io.Reader(r.Body)
 	if t := r.Header.Get("Content-Type"); strings.HasPrefix(t, preludeType) {
@@ -51,13 +51,13 @@ func (h *host) serveStream(c *conn, r *http.Request, call *call) bool {
 	return c.answer(http.StatusAccepted, accepted)
 }
 
-// badPrelude ends a call whose answer has no readable status and headers.
+// badPrelude fails a call whose prelude cannot be parsed.
 func (h *host) badPrelude(c *conn, r *http.Request, call *call, err error) bool {
 	if _, broken := io.Copy(io.Discard, r.Body); broken != nil {
 		h.brokenOff(call, broken)
 		return false
 	}
-	// A function that fails before it has written anything reports only that.
+	// A function that fails before its first write sends only the error trailer.
 	failure := trailed(r)
 	if failure == nil {
 		failure = &covey.Error{Type: "Runtime.InvalidPrelude", Message: err.Error(), Unhandled: true}
@@ -66,7 +66,8 @@ func (h *host) badPrelude(c *conn, r *http.Request, call *call, err error) bool 
 	return c.answer(http.StatusAccepted, accepted)
 }
 
-// pass copies r to w to its end. The two errors are those of writing and of reading.
+// copyAndDrain copies r to w, reading to EOF even if a write fails. It returns the
+// write and read errors separately.
 func pass(w io.Writer, r io.Reader) (werr, rerr error) {
 	buf := make([]byte, chunkSize)
 	for {
@@ -83,7 +84,7 @@ func pass(w io.Writer, r io.Reader) (werr, rerr error) {
 	}
 }
 
-// trailed returns the error that the function hung at the end of its answer, or nil.
+// trailerError returns the error in the response's trailers, or nil.
 func trailed(r *http.Request) error {
 	typ, encoded := r.Trailer.Get(headerErrorType), r.Trailer.Get(headerErrorBody)
 	if typ == "" && encoded == "" {
@@ -96,7 +97,7 @@ func trailed(r *http.Request) error {
 	return failureOf(typ, body)
 }
 
-// prelude is what an HTTP caller gets before the body.
+// prelude holds the HTTP status and headers of a streamed response.
 type prelude struct {
 	Status            int                 `json:"statusCode"`
 	Headers           map[string]any      `json:"headers"`
@@ -104,34 +105,34 @@ type prelude struct {
 	Cookies           []string            `json:"cookies"`
 }
 
-// readPrelude takes status and headers off the front of an answer and returns the rest.
+// readPrelude consumes and applies the prelude, and returns the rest of the body.
 func readPrelude(call *call, body io.Reader) (io.Reader, error) {
 	var head []byte
 	buf := make([]byte, 4<<10)
 	for {
 		n, err := body.Read(buf)
-		// The end may have come in two pieces.
+		// The delimiter may span two reads.
 		from := max(0, len(head)-len(preludeEnd))
 		head = append(head, buf[:n]...)
 		if i := bytes.Index(head[from:], preludeEnd); i >= 0 {
 			i += from
 			var p prelude
 			if err := json.Unmarshal(head[:i], &p); err != nil {
-				return nil, fmt.Errorf("read status and headers of the answer: %w", err)
+				return nil, fmt.Errorf("parse response prelude: %w", err)
 			}
 			p.apply(call)
 			return io.MultiReader(bytes.NewReader(head[i+len(preludeEnd):]), body), nil
 		}
 		switch {
 		case len(head) > maxPrelude:
-			return nil, errors.New("the answer's status and headers have no end")
+			return nil, errors.New("the response prelude is not terminated")
 		case err != nil:
-			return nil, fmt.Errorf("read status and headers of the answer: %w", err)
+			return nil, fmt.Errorf("read response prelude: %w", err)
 		}
 	}
 }
 
-// apply says to the node what the prelude says to Lambda.
+// apply sets the call's response status and headers.
 func (p *prelude) apply(call *call) {
 	covey.SetStatus(call.ctx, p.Status)
 	set := func(name, value string) {

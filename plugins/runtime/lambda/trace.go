@@ -8,8 +8,8 @@ import (
 	"unicode/utf8"
 )
 
-// xrayTrace turns a W3C traceparent into the form of AWS X-Ray, which splits the trace's id after its first
-// four bytes. Anything else gives "".
+// xrayTrace converts a W3C traceparent to the AWS X-Ray format, which splits the trace
+// id after four bytes. It returns "" for invalid input.
 func xrayTrace(traceparent string) string {
 	const length = len("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01")
 	if len(traceparent) < length || traceparent[2] != '-' || traceparent[35] != '-' || traceparent[52] != '-' {
@@ -32,8 +32,8 @@ func isHex(s string) bool {
 	return true
 }
 
-// headerJSON makes JSON fit a header: on one line, and in ASCII, because clients read headers in various
-// encodings. Text that is not JSON gives "".
+// headerJSON re-encodes JSON as one line of ASCII, because clients disagree on header
+// encodings. It returns "" for invalid JSON.
 func headerJSON(text string) string {
 	var compact bytes.Buffer
 	if text == "" || json.Compact(&compact, []byte(text)) != nil {

@@ -1,9 +1,11 @@
-// Package nodejs is the runtime for functions written in JavaScript: a program for Node.js 18 or newer, as files, and how
-// to start it. A process of it is a blank, which becomes a function when SETUP arrives on the data plane. The program
-// needs no npm packages and is in the folder js; the SDK that functions see is plugins/sdk/node.
+// Package nodejs embeds the JavaScript runtime and provides the command that starts it.
+// The runtime, in the js directory, needs Node.js 18 or later and no npm packages. Its
+// process is prewarmed and loads a function when it receives SETUP. The SDK is in
+// plugins/sdk/node.
 //
-// What it does not do: it takes no lanes, because Node cannot receive descriptors, and it cannot set the limit of
-// V8's heap once it is known, so an instance that takes more than its memory ends by its cgroup.
+// The runtime does not support bulk connections, because Node cannot receive
+// descriptors. It also cannot change V8's heap limit after startup, so only the cgroup
+// enforces the memory limit.
 package nodejs
 
 import (
@@ -20,13 +22,14 @@ import (
 //go:embed js
 var program embed.FS
 
-// Link is where a sandbox should show Files a second time. The SDK's npm package is a folder among them, and this is
-// above the function's code, so ES modules find it without a hook. In Node before 22.15 that spares them a thread.
+// Link is a second mount point for Files in the sandbox. It puts the SDK on the normal
+// module resolution path, so ES modules need no hook. Before Node 22.15 that saves a
+// thread.
 const Link = "/var/node_modules"
 
-// Files returns the files that a process of the runtime needs, with main.js at the top and the SDK in its folder.
+// Files returns the runtime's files, with main.js and the SDK directory at the root.
 func Files() fs.FS {
-	// An archive in memory is the plainest way to make one file system out of two.
+	// An in-memory archive is the simplest way to merge two file systems.
 	var b bytes.Buffer
 	w := zip.NewWriter(&b)
 	js, err := fs.Sub(program, "js")
@@ -38,32 +41,34 @@ func Files() fs.FS {
 		r, err = zip.NewReader(bytes.NewReader(b.Bytes()), int64(b.Len()))
 	}
 	if err != nil {
-		panic("embedded files: " + err.Error()) // They were read when the binary was built.
+		panic("embedded files: " + err.Error()) // Embedded files are always readable.
 	}
 	return r
 }
 
-// Interpreters returns where Node.js may be, to be tried in order.
+// Interpreters returns the candidate paths of Node.js, in order of preference.
 func Interpreters() []string {
 	return []string{"/usr/local/bin/node", "/usr/bin/node", "/usr/bin/nodejs"}
 }
 
-// Command returns the arguments that start a blank: interpreter runs the program whose files lie in dir.
+// Command returns the command line that starts the runtime unpacked in dir.
 func Command(interpreter, dir string) []string {
 	return []string{
 		interpreter,
-		// The young generation is three times this. Newer versions of V8 take more, which suits no small instance.
+		// The young generation is three times this size. The default in newer V8
+		// versions is too large for small instances.
 		"--max-semi-space-size=16",
-		// Collect when the heap has grown by half, not to the multiple that suits a machine of one's own: an instance's
-		// limit is not known yet, and cannot be set later. Larger instances change this.
+		// Collect when the heap has grown by half. The memory limit is not known yet,
+		// so assume a small instance; larger ones raise this later.
 		"--heap-growing-percent=50",
-		// What a blank has compiled in advance must be there still when it has waited long.
+		// Keep warmed-up bytecode however long the process stays idle.
 		"--no-flush-bytecode",
 		path.Join(dir, "main.js"),
 	}
 }
 
-// Probe returns the arguments that print the interpreter's version and end with status 0 if this package can use it.
+// Probe returns a command line that prints the interpreter's version and succeeds if it
+// is supported.
 func Probe(interpreter string) []string {
 	return []string{interpreter, "-e", `console.log(process.version); process.exit(parseInt(process.versions.node) >= 18 ? 0 : 1)`}
 }

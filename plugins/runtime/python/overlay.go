@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// overlay shows the SDK in a folder of the runtime's own files.
+// overlay merges the SDK into a directory of the runtime's files.
 type overlay struct {
 	own fs.FS
 	at  string
@@ -16,7 +16,7 @@ type overlay struct {
 
 var _ fs.ReadDirFS = overlay{}
 
-// Open opens a file of either. A folder that both have is the runtime's own; ReadDir lists both.
+// Open opens a file from either tree, preferring the runtime's.
 func (o overlay) Open(name string) (fs.File, error) {
 	file, err := o.own.Open(name)
 	if inner, ok := strings.CutPrefix(name, o.at+"/"); err != nil && ok {
@@ -25,7 +25,7 @@ func (o overlay) Open(name string) (fs.File, error) {
 	return file, err
 }
 
-// ReadDir lists a folder.
+// ReadDir lists the entries of both trees.
 func (o overlay) ReadDir(name string) ([]fs.DirEntry, error) {
 	entries, err := fs.ReadDir(o.own, name)
 	inner, ok := strings.CutPrefix(path.Clean(name)+"/", o.at+"/")

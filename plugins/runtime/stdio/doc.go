@@ -1,6 +1,7 @@
-// Package stdio is what the runtimes share whose function is a program that reads its event from standard
-// input and answers on standard output: how a handler names the program and its arguments ([Words]), what a call
-// looks like in the environment ([Environment]), and what standard error means ([Stderr]).
+// Package stdio holds the conventions for programs that read an event from stdin and
+// write the response to stdout: the handler syntax ([Words]), the variables that
+// describe a call ([Environment]) and the handling of stderr ([Stderr]).
 //
-// It starts nothing. The package for `exec` runs such a program as a process, the one for `wasm` inside its own.
+// The exec runtime runs such a program as a child process, and the wasm runtime runs it
+// in-process.
 package stdio

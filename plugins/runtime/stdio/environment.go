@@ -9,21 +9,19 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-// Environment returns base and the variables that describe a call. All but the first four are there only if
-// the call has something to say:
+// Environment returns a copy of base plus the variables that describe a call. The first
+// five are always set; the rest are omitted when empty.
 //
-//	COVEY_REQUEST_ID    the same in every attempt at one call
-//	COVEY_ATTEMPT       counts from 1
+//	COVEY_REQUEST_ID    the same for every attempt of a call
+//	COVEY_ATTEMPT       starts at 1
 //	COVEY_APP, COVEY_FUNCTION, COVEY_VERSION
-//	COVEY_NODE          the id of the node
-//	COVEY_DEADLINE_MS   when the caller gives up, in milliseconds since 1970
-//	COVEY_CONTENT_TYPE  the payload's
-//	COVEY_TRACE         a W3C traceparent
-//	COVEY_DEPTH         how many functions called each other up to this call
-//	COVEY_ATTRIBUTES    the attributes as a JSON object
-//	COVEY_ATTR_NAME     each of them by itself, its name in capitals with _ for what is no letter or digit
-//
-// The strings of base are shared with the result.
+//	COVEY_NODE          node id
+//	COVEY_DEADLINE_MS   deadline in Unix milliseconds
+//	COVEY_CONTENT_TYPE  content type of the payload
+//	COVEY_TRACE         W3C traceparent
+//	COVEY_DEPTH         nesting depth of function-to-function calls
+//	COVEY_ATTRIBUTES    all attributes as a JSON object
+//	COVEY_ATTR_NAME     one attribute; NAME is upper case, with _ for non-alphanumerics
 func Environment(base []string, i covey.Invocation) []string {
 	env := make([]string, len(base), len(base)+10+len(i.Attributes))
 	copy(env, base)
@@ -35,7 +33,7 @@ func Environment(base []string, i covey.Invocation) []string {
 		"COVEY_VERSION="+strconv.FormatUint(i.Version, 10),
 	)
 	add := func(name, value string) {
-		// The kernel ends a variable at a zero byte, so nobody else can be trusted with the rest.
+		// An environment variable cannot contain a NUL byte.
 		if value != "" && strings.IndexByte(value, 0) < 0 {
 			env = append(env, name+"="+value)
 		}
@@ -61,7 +59,7 @@ func Environment(base []string, i covey.Invocation) []string {
 	return env
 }
 
-// variable makes a name that shells take.
+// variable converts name to a valid shell variable name.
 func variable(name string) string {
 	return strings.Map(func(c rune) rune {
 		switch {
@@ -74,8 +72,9 @@ func variable(name string) string {
 	}, name)
 }
 
-// Base returns the environment that all calls share: the process's own without what concerns the platform, and over
-// it the function's. hidden names variables of the function's that are not for the program.
+// Base returns the environment shared by all calls: own without the platform's
+// variables, overridden by the function's. Function variables listed in hidden are
+// omitted.
 func Base(own []string, s *covey.Setup, hidden ...string) []string {
 	var env []string
 	for _, v := range own {

@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// nodesTurn is how long an answer after the deadline is held back.
+// timeoutReplyDelay is how long a response is delayed once its deadline has passed.
 const nodesTurn = 500 * time.Millisecond
 
-// Expired returns the error of a call whose context has ended. If its deadline has passed, the node ends the instance
-// and gives its caller an answer of its own, which one from here would only race with: so it comes late, for a node
-// that let the instance live.
+// Expired returns the error for a call whose context is done. On a timeout, the node
+// kills the instance and responds to the caller itself. Expired sleeps to avoid racing
+// with that, so its error is seen only if the node keeps the instance alive.
 func Expired(ctx context.Context) error {
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		time.Sleep(nodesTurn)

@@ -13,40 +13,42 @@ import (
 )
 
 const (
-	// maxLine is where a line without an end is cut.
+	// maxLine is the size at which an unterminated line is split.
 	maxLine = 64 << 10
-	// maxTail is how much of the last output an error carries as its stack, and tailLines how many lines of
-	// it as its message.
+	// An error includes the last maxTail bytes of output as its stack and the last
+	// tailLines lines in its message.
 	maxTail   = 16 << 10
 	tailLines = 20
 )
 
-// Log is where log lines go: standard error of the process, in most cases. Its methods are safe for concurrent use.
+// Log writes log lines, usually to the process's stderr. It is safe for concurrent use.
 type Log struct {
 	mu sync.Mutex
 	w  io.Writer
 }
 
-// NewLog returns a Log that gives w one line with each Write.
+// NewLog returns a Log that calls w.Write once per line.
 func NewLog(w io.Writer) *Log { return &Log{w: w} }
 
-// Stderr takes what a program writes to standard error during one call. Each line becomes a log line of the call. A line
-// in the format of go-plugin's logs (a JSON object with "@message") keeps its level and fields. The last line is kept
-// back until it is known how the call ended, because it may be a typed error; see [Stderr.Failure].
+// Stderr turns a program's stderr into log lines for one call. A line in go-plugin's
+// log format (a JSON object with "@message") keeps its level and fields. The last line
+// is held back until the call finishes, because it may be a typed error. See
+// [Stderr.Failure].
 type Stderr struct {
 	log       *Log
 	requestID string
-	line      []byte // the line that has not ended yet
-	last      []byte // the last whole line, not logged yet
+	line      []byte // the current, unterminated line
+	last      []byte // the last complete line, not yet logged
 	tail      []byte
 }
 
 var _ io.Writer = (*Stderr)(nil)
 
-// Stderr returns the standard error of the call with that request id; with none, of the program outside of calls.
+// Stderr returns a writer for one call. An empty requestID is for output outside any
+// call.
 func (l *Log) Stderr(requestID string) *Stderr { return &Stderr{log: l, requestID: requestID} }
 
-// Write never fails: what cannot be logged is lost.
+// Write never fails. It drops output that cannot be logged.
 func (s *Stderr) Write(p []byte) (int, error) {
 	n := len(p)
 	s.keep(p)
@@ -63,7 +65,7 @@ func (s *Stderr) Write(p []byte) (int, error) {
 	}
 }
 
-// keep appends to the tail and forgets its beginning.
+// keep appends p to the tail, discarding old output.
 func (s *Stderr) keep(p []byte) {
 	s.tail = append(s.tail, p...)
 	if len(s.tail) <= 2*maxTail {
@@ -72,7 +74,7 @@ func (s *Stderr) keep(p []byte) {
 	s.tail = append(s.tail[:0], s.tail[len(s.tail)-maxTail:]...)
 }
 
-// flush logs the line that was kept back.
+// flush logs the held-back line.
 func (s *Stderr) flush() {
 	if len(bytes.TrimSpace(s.last)) > 0 {
 		s.log.write(s.last, s.requestID)
@@ -80,24 +82,24 @@ func (s *Stderr) flush() {
 	s.last = s.last[:0]
 }
 
-// Flush logs what was kept back. It ends a call that succeeded.
+// Flush logs all buffered output. Use it when a call succeeds.
 func (s *Stderr) Flush() {
 	s.flush()
 	s.last, s.line = s.line, nil
 	s.flush()
 }
 
-// typedError is a failure in the words of the program: its last line, as a JSON object.
+// typedError is the JSON error that a program can print as its last line.
 type typedError struct {
 	Type    string          `json:"errorType"`
 	Message string          `json:"errorMessage"`
 	Stack   json.RawMessage `json:"stackTrace"` // a string, or a list of lines
 }
 
-// Failure ends a call whose program failed, and returns the error. If the last line is a JSON object with
-// "errorType" and "errorMessage" (and perhaps "stackTrace", a string or a list of lines), that is the error and
-// not logged. Otherwise the program fell over something: the error is unhandled, of type typ; its message is
-// what, and the last lines after it.
+// Failure returns the error for a failed program. If the last line is a JSON object
+// with "errorType", "errorMessage" and optionally "stackTrace" (a string or a list of
+// lines), it becomes the error and is not logged. Otherwise the error is unhandled and
+// has type typ; its message is the what argument followed by the last lines of output.
 func (s *Stderr) Failure(typ, what string) *covey.Error {
 	if len(s.line) > 0 {
 		s.flush()
@@ -115,7 +117,7 @@ func (s *Stderr) Failure(typ, what string) *covey.Error {
 	return e
 }
 
-// Tail returns the last output, whole lines as far as possible.
+// Tail returns the most recent output, starting at a line boundary if possible.
 func (s *Stderr) Tail() string {
 	tail := s.tail
 	if len(tail) > maxTail {
@@ -154,7 +156,7 @@ func parseTyped(line []byte) *covey.Error {
 	if json.Unmarshal(e.Stack, &lines) == nil {
 		stack = strings.Join(lines, "\n")
 	} else {
-		// Anything else is no stack, and the error is worth more than its form.
+		// Ignore a malformed stack rather than lose the error.
 		_ = json.Unmarshal(e.Stack, &stack)
 	}
 	return &covey.Error{Type: e.Type, Message: e.Message, Stack: stack}
@@ -176,7 +178,7 @@ func (l *Log) Entry(requestID, level, message string) {
 	_, _ = l.w.Write(append(entry(fields, message, requestID), '\n'))
 }
 
-// structured is line in the format of go-plugin's logs, under the request id.
+// structured converts line to go-plugin's log format and adds the request id.
 func structured(line []byte, requestID string) []byte {
 	line = bytes.TrimSuffix(line, []byte{'\r'})
 	if line[0] == '{' {
@@ -185,7 +187,7 @@ func structured(line []byte, requestID string) []byte {
 			if requestID == "" {
 				return line
 			}
-			// A string always encodes, and what was decoded too.
+			// Encoding a string or already decoded JSON cannot fail.
 			fields["request_id"], _ = json.Marshal(requestID)
 			out, _ := json.Marshal(fields)
 			return out
@@ -200,20 +202,19 @@ func entry(fields map[string]any, message, requestID string) []byte {
 	if requestID != "" {
 		fields["request_id"] = requestID
 	}
-	// Strings always encode.
+	// Encoding strings cannot fail.
 	out, _ := json.Marshal(fields)
 	return out
 }
 
-// Encode is an error as [Stderr.Failure] reads it from a program, so that programs can hand on what a host call
-// gave them. It adds whether the other function did not return the error but fell over it, and whether it was no function
-// but the platform that failed.
+// Encode formats err the way [Stderr.Failure] expects, so that a program can propagate
+// a host call's error. It adds the "unhandled" and "platform" flags.
 func Encode(err error) []byte {
 	failure := new(covey.Error)
 	if !errors.As(err, &failure) {
 		failure = &covey.Error{Type: "HostCallFailed", Message: err.Error()}
 	}
-	// Strings always encode.
+	// Encoding strings cannot fail.
 	out, _ := json.Marshal(map[string]any{
 		"errorType": failure.Type, "errorMessage": failure.Message, "stackTrace": failure.Stack, "unhandled": failure.Unhandled,
 		"platform": failure.Platform,

@@ -5,14 +5,14 @@ import (
 	"strings"
 )
 
-// Words splits a handler into the program and its arguments, as a shell would split a line without variables,
-// patterns and redirections: blanks separate words; within '…' everything stands for itself; within "…" a backslash
-// takes the meaning off a quote or a backslash, and elsewhere off any character. Quotes with nothing in them
-// make an empty word.
+// Words splits a handler into a program and arguments using shell quoting rules,
+// without variables, globs or redirections. Whitespace separates words. Text in single
+// quotes is literal. In double quotes, a backslash escapes only a quote or a backslash;
+// outside quotes it escapes any character. Empty quotes produce an empty word.
 func Words(s string) ([]string, error) {
 	var words []string
 	var word strings.Builder
-	begun := false // a word has begun, though it may be empty
+	begun := false // the word may still be empty
 	var quote rune // the quote that is open, or 0
 	escaped := false
 	for _, c := range s {
@@ -44,9 +44,9 @@ func Words(s string) ([]string, error) {
 	}
 	switch {
 	case quote != 0:
-		return nil, errors.New("a quote is not closed")
+		return nil, errors.New("unterminated quote")
 	case escaped:
-		return nil, errors.New("a backslash stands at the end")
+		return nil, errors.New("trailing backslash")
 	case begun:
 		words = append(words, word.String())
 	}

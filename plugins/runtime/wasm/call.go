@@ -15,7 +15,7 @@ import (
 	"github.com/tetratelabs/wazero/sys"
 )
 
-// grace is what a module that asks whether it was cancelled has to come to an end.
+// grace is how long a module that polls for cancellation gets to exit on its own.
 const grace = 100 * time.Millisecond
 
 // call is one run of the module.
@@ -26,27 +26,27 @@ type call struct {
 	env       []string
 	input     []byte
 	stderr    *stdio.Stderr
-	most      int64     // of output in bytes, zero for no limit
-	stream    io.Writer // takes the output instead, if set
+	most      int64     // in bytes; zero for no limit
+	stream    io.Writer // if set, receives the output instead
 
 	output  []byte
-	guest   context.Context // ends the module
+	guest   context.Context // cancelling it stops the module
 	abort   context.CancelCauseFunc
-	failure *covey.Error // what the module said to fail with
-	answer  []byte       // of the last host call
+	failure *covey.Error // set by covey.fail
+	answer  []byte       // from the last host call
 }
 
-// callKey finds the call in the context that the functions of the host get.
+// callKey is the context key that host functions use to find the call.
 type callKey struct{}
 
-// run instantiates the module, runs it to its end, and gives everything back that it had.
+// run runs a new instance of the module to completion and releases its memory.
 func (c *call) run() error {
 	m := c.host.module
 	c.guest, c.abort = context.WithCancelCause(context.WithoutCancel(c.ctx))
 	defer c.abort(nil)
 	stop := context.AfterFunc(c.ctx, func() {
 		if m.polite && errors.Is(c.ctx.Err(), context.Canceled) {
-			// Nothing waits for this timer, and a call that has ended does not mind.
+			// The timer is harmless if it fires after the call has finished.
 			time.AfterFunc(grace, func() { c.abort(c.ctx.Err()) })
 			return
 		}
@@ -59,10 +59,10 @@ func (c *call) run() error {
 	return c.outcome(c.start(ctx))
 }
 
-// start runs the module and returns what wazero says of it.
+// start runs the module and returns wazero's error.
 func (c *call) start(ctx context.Context) (err error) {
 	defer func() {
-		// wazero does not check whether it gets the memory that a module begins with.
+		// wazero panics if the initial memory cannot be allocated.
 		if v := recover(); v != nil {
 			err = covey.Errorf("OutOfMemory", "start the module: %v", v)
 		}
@@ -78,7 +78,7 @@ func (c *call) start(ctx context.Context) (err error) {
 	return err
 }
 
-// outcome is the error of a call whose module has ended with err.
+// outcome converts the module's exit error to the call's error.
 func (c *call) outcome(err error) error {
 	var exit *sys.ExitError
 	var typed *covey.Error
@@ -110,15 +110,15 @@ func (c *call) outcome(err error) error {
 	return failure
 }
 
-// check ends the module if its call has ended.
+// check stops the module if the call has been aborted.
 func (c *call) check() {
 	if c.guest.Err() != nil {
-		// wazero passes this on as the end of the module.
+		// wazero treats this panic as the module exiting.
 		panic(sys.NewExitError(sys.ExitCodeContextCanceled))
 	}
 }
 
-// sleep waits as long as the module wants to, unless its call ends.
+// sleep implements the WASI sleep. Aborting the call interrupts it.
 func (c *call) sleep(ns int64) {
 	timer := time.NewTimer(time.Duration(ns))
 	defer timer.Stop()
@@ -129,21 +129,21 @@ func (c *call) sleep(ns int64) {
 	}
 }
 
-// stdout is where the module's output goes.
+// stdout receives the module's output.
 type stdout call
 
-// Write ends a module that writes more than anybody takes.
+// Write aborts the module if the output exceeds the limit or cannot be sent.
 func (w *stdout) Write(p []byte) (int, error) {
 	c := (*call)(w)
 	if c.stream != nil {
 		n, err := c.stream.Write(p)
 		if err != nil {
-			c.abort(fmt.Errorf("pass the output on: %w", err))
+			c.abort(fmt.Errorf("forward output: %w", err))
 		}
 		return n, err
 	}
 	if c.most > 0 && int64(len(c.output)+len(p)) > c.most {
-		err := covey.Errorf("ResponseTooLarge", "the output has more than %d bytes; set %s=1 to stream it", c.most, envStream)
+		err := covey.Errorf("ResponseTooLarge", "output exceeds %d bytes; set %s=1 to stream it", c.most, envStream)
 		c.abort(err)
 		return 0, err
 	}

@@ -1,48 +1,57 @@
-// Package wasm is the runtime `wasm`: a function is a WebAssembly module for WASI preview 1 with the event on standard
-// input and the answer on standard output. Modules are compiled to machine code once, when a version is prepared, and run
-// by wazero inside this process. Each call gets a fresh instance of the module, so that nothing survives from call
-// to call but files in /tmp; making one takes microseconds.
+// Package wasm implements the wasm runtime. A function is a WASI preview 1 module that
+// reads the event from stdin and writes the response to stdout. The module is compiled
+// to machine code once, when its version is prepared, and wazero runs it in this
+// process. Each call gets a fresh module instance, which takes microseconds to create.
+// Only files in /tmp persist between calls.
 //
-// The handler names the module in the function's code and arguments for it ([stdio.Words]); without a handler it is
-// the only file that ends in .wasm. A module sees the environment of [stdio.Environment], its code as the folder /,
-// which it cannot change, and a private /tmp. There is no network. These variables of the function's environment are for
-// this package:
+// The handler is the module's path followed by arguments (see [stdio.Words]). The
+// default is the only .wasm file in the code. A module gets the variables of
+// [stdio.Environment], its code mounted read-only at /, a private /tmp and no network.
 //
-//	COVEY_WASM_INIT          1 runs the module once before the first call, with this variable set and no input; an exit
-//	                         status other than zero is a failed initialisation
-//	COVEY_WASM_STREAM        1 sends output as it comes, without a limit on its size
-//	COVEY_WASM_CONTENT_TYPE  the content type of the output
+// These variables in the function's environment configure the runtime:
 //
-// An exit status other than zero is a failed call, and what went to standard error says how ([stdio.Stderr.Failure]). A
-// trap is an unhandled error with the stack of the module. All memories of the calls that run at once share the memory
-// of the instance; a module that cannot get more sees memory.grow fail. A call that is cancelled or has passed its
-// deadline is ended, wherever the module is: package checkpoint sees to that.
+//	COVEY_WASM_INIT          1 runs the module once before the first call, with this variable
+//	                         set and no input; a non-zero exit fails initialisation
+//	COVEY_WASM_STREAM        1 streams the output, with no size limit
+//	COVEY_WASM_CONTENT_TYPE  content type of the output
 //
-// # The interface for modules
+// A non-zero exit status fails the call, with an error built from stderr (see
+// [stdio.Stderr.Failure]). A trap is an unhandled error with the module's stack trace.
+// Concurrent calls share the instance's memory limit, and memory.grow fails when it is
+// reached. Package checkpoint ensures that a cancelled or timed-out call can be stopped
+// at any point.
 //
-// Beside WASI a module may import these functions from the module "covey". Texts are UTF-8 in the module's memory, given
-// as address and length; all arguments are i32.
+// # Host functions
+//
+// In addition to WASI, a module can import these functions from "covey". All arguments
+// are i32. Strings are UTF-8, passed as an address and a length.
 //
 //	fail(type, type_len, message, message_len)
-//	    makes the call fail with a typed error, however the module ends afterwards. Exit after it.
+//	    Fails the call with a typed error, regardless of the exit status. The module
+//	    should exit afterwards.
 //	log(level, message, message_len)
-//	    logs one entry, which may have several lines. Levels: 0 trace, 1 debug, 2 info, 3 warn, 4 error.
+//	    Logs one entry, which may span lines. Levels: 0 trace, 1 debug, 2 info, 3 warn,
+//	    4 error.
 //	invoke(name, name_len, payload, payload_len) -> i64
-//	    invokes another function of the same app, as NAME or NAME:QUALIFIER. The lower 32 bits of the result are the
-//	    length of the answer, the upper ones say what it is: 0 the output; 1 an error of that function, as JSON with
-//	    errorType, errorMessage, stackTrace and unhandled; 2 the same, but the function certainly did not start.
+//	    Invokes NAME or NAME:QUALIFIER in the same app. The low 32 bits of the result are
+//	    the reply's length and the high 32 bits its kind: 0 for output, 1 for an error
+//	    (JSON with errorType, errorMessage, stackTrace and unhandled), and 2 for an error
+//	    where the function did not start.
 //	ask(request, request_len, payload, payload_len) -> i64
-//	    asks the platform for anything that plugins/frame/operation.go lists: events for queues and topics, items of tables
-//	    and buckets. The request is JSON with op, target and, if need be, contentType, attributes (an object of texts) and
-//	    timeoutMs. The result is that of invoke, but an output begins with a line of JSON: contentType and attributes.
-//	    An error has the field platform too, which is true if no other function made it.
+//	    Performs any operation in plugins/frame/operation.go, such as sending an event or
+//	    reading an item. The request is JSON with op, target and optionally contentType,
+//	    attributes (an object of strings) and timeoutMs. The result is as for invoke, but
+//	    output starts with a line of JSON holding contentType and attributes. An error's
+//	    platform field is true if the platform failed rather than a function.
 //	result(to)
-//	    copies the answer of the last invoke or ask to the address.
-//	set_content_type(text, len), set_status(status), set_attribute(name, name_len, value, value_len)
-//	    say things beside the output; before the first byte of a streamed one.
+//	    Copies the reply of the last invoke or ask to the given address.
+//	set_content_type(text, len)
+//	set_status(status)
+//	set_attribute(name, name_len, value, value_len)
+//	    Set response metadata. When streaming, call them before the first write.
 //	cancelled() -> i32
-//	    is 1 once nobody waits for the call any longer. A module that imports it gets a tenth of a second to come to
-//	    an end by itself.
+//	    Returns 1 once the call is cancelled. A module that imports it gets 100 ms to
+//	    exit on its own.
 //
-// The SDK for Go, plugins/sdk/go, is made of these functions when it is compiled for GOOS=wasip1.
+// The Go SDK (plugins/sdk/go) uses these functions when built with GOOS=wasip1.
 package wasm

@@ -12,17 +12,18 @@ import (
 	"github.com/tetratelabs/wazero/imports/wasi_snapshot_preview1"
 )
 
-// engine is wazero with everything in it that does not depend on the function.
+// engine is the function-independent wazero state.
 //
-// wazero fixes its cache's folder when the engine is made, which is before anybody knows for which function. So the
-// folder that it keeps its files in is a link, and useCache turns it.
+// wazero needs its cache directory when the engine is created, before the function is
+// known. useCache therefore replaces that directory with a symlink later.
 type engine struct {
 	runtime wazero.Runtime
-	link    string // what wazero takes for its folder
-	name    string // of that folder: it tells wazero's version and the machine
+	link    string // path of wazero's cache directory
+	name    string // base name of link; encodes the wazero version and platform
 }
 
-// newEngine makes the engine and the modules that functions import. It keeps a folder in private.
+// newEngine creates the engine and the host modules. Its cache directory goes under
+// private.
 func newEngine(ctx context.Context, private string) (*engine, error) {
 	dir, err := os.MkdirTemp(private, "wazero")
 	if err != nil {
@@ -37,7 +38,7 @@ func newEngine(ctx context.Context, private string) (*engine, error) {
 		return nil, err
 	}
 	if len(entries) != 1 {
-		return nil, fmt.Errorf("the cache %s has %d folders, not one", dir, len(entries))
+		return nil, fmt.Errorf("cache %s has %d directories, expected 1", dir, len(entries))
 	}
 	e := &engine{link: filepath.Join(dir, entries[0].Name()), name: entries[0].Name()}
 	config := wazero.NewRuntimeConfig().WithCompilationCache(cache)
@@ -48,10 +49,10 @@ func newEngine(ctx context.Context, private string) (*engine, error) {
 	return e, exportHost(ctx, e.runtime)
 }
 
-// forget takes the cache away: what is compiled from now on is kept in memory alone.
+// detachCache removes the cache link. Modules compiled afterwards stay in memory only.
 func (e *engine) forget() error { return os.RemoveAll(e.link) }
 
-// useCache makes the engine keep compiled modules in cache, and find them there. Without a cache it keeps none.
+// useCache points the engine at a cache directory. An empty cache disables caching.
 func (e *engine) useCache(cache string, fill bool) error {
 	if err := e.forget(); err != nil {
 		return err
@@ -68,7 +69,7 @@ func (e *engine) useCache(cache string, fill bool) error {
 	return os.Symlink(target, e.link)
 }
 
-// publishCache lets every user read what was compiled: instances run as others than the one that prepared.
+// publishCache makes the cache world-readable, because instances run as other users.
 func (e *engine) publishCache(cache string) error {
 	return filepath.WalkDir(cache, func(path string, d fs.DirEntry, err error) error {
 		switch {
@@ -84,7 +85,7 @@ func (e *engine) publishCache(cache string) error {
 // compile returns the machine code of a module, from the cache if it is there.
 func (e *engine) compile(ctx context.Context, binary []byte) (compiled wazero.CompiledModule, err error) {
 	defer func() {
-		// Some modules that are not valid make wazero's validator panic instead of saying so.
+		// wazero's validator panics on some invalid modules.
 		if v := recover(); v != nil {
 			err = fmt.Errorf("the module is not valid: %v", v)
 		}
@@ -93,8 +94,9 @@ func (e *engine) compile(ctx context.Context, binary []byte) (compiled wazero.Co
 	if err == nil {
 		return compiled, nil
 	}
-	// It may be the cache that is wrong, damaged or of another version, and not the module. Without a cache, compiling
-	// ends with the error that nothing could be written; the engine has the code in memory by then.
+	// The cache may be corrupt or from another version, so retry without it. That
+	// attempt fails to write the cache but leaves the code in memory, where the third
+	// attempt finds it.
 	if err := e.forget(); err != nil {
 		return nil, err
 	}

@@ -14,23 +14,23 @@ import (
 	"github.com/tetratelabs/wazero/api"
 )
 
-// hostModule is the name under which modules import what the package comment describes.
+// hostModule is the import module of the host functions. See the package comment.
 const hostModule = "covey"
 
-// checkpointName is the function that modules call at their checkpoints. They import it without knowing.
+// checkpointName is the import that package checkpoint injects.
 const checkpointName = "checkpoint"
 
-// What an answer of invoke or ask is.
+// Reply kinds of invoke and ask.
 const (
 	answerOutput     = 0
 	answerError      = 1
 	answerNotStarted = 2
 )
 
-// levels are the log levels by their number.
+// levels maps log level numbers to names.
 var levels = [...]string{"trace", "debug", "info", "warn", "error"}
 
-// function is one function of the host: what it takes, what it returns, what it does.
+// function defines a host function.
 type function struct {
 	name    string
 	params  int
@@ -38,7 +38,7 @@ type function struct {
 	run     func(c *call, m api.Module, stack []uint64)
 }
 
-// exportHost makes the module "covey".
+// exportHost instantiates the "covey" module.
 func exportHost(ctx context.Context, r wazero.Runtime) error {
 	functions := []function{
 		{"fail", 4, nil, func(c *call, m api.Module, stack []uint64) {
@@ -56,7 +56,7 @@ func exportHost(ctx context.Context, r wazero.Runtime) error {
 		}},
 		{"result", 1, nil, func(c *call, m api.Module, stack []uint64) {
 			if !m.Memory().Write(uint32(stack[0]), c.answer) {
-				panic(errors.New("covey.result: the address is outside of the memory"))
+				panic(errors.New("covey.result: address is out of bounds"))
 			}
 		}},
 		{"set_content_type", 2, nil, func(c *call, m api.Module, stack []uint64) {
@@ -91,21 +91,21 @@ func exportHost(ctx context.Context, r wazero.Runtime) error {
 	return err
 }
 
-// text copies a text out of the module's memory. A module that gives a wrong address has a trap.
+// text copies a string from the module's memory. An invalid address traps.
 func text(m api.Module, address, size uint64) string {
 	b, ok := m.Memory().Read(uint32(address), uint32(size))
 	if !ok {
-		panic(fmt.Errorf("%d bytes at %d are outside of the memory", uint32(size), uint32(address)))
+		panic(fmt.Errorf("%d bytes at %d are out of bounds", uint32(size), uint32(address)))
 	}
 	return string(b)
 }
 
-// invoke calls another function and keeps its answer for the module to fetch.
+// invoke calls another function and stores the reply for the module to fetch.
 func (c *call) invoke(name string, payload []byte) uint64 {
 	return c.keep(covey.Invoke(c.ctx, name, payload))
 }
 
-// ask makes any host call.
+// ask makes an arbitrary host call.
 func (c *call) ask(head, payload []byte) uint64 {
 	var q struct {
 		Op          string            `json:"op"`
@@ -115,7 +115,7 @@ func (c *call) ask(head, payload []byte) uint64 {
 		TimeoutMS   int64             `json:"timeoutMs"`
 	}
 	if err := json.Unmarshal(head, &q); err != nil {
-		return c.keep(nil, covey.Errorf(frame.ErrorInvalid, "the request is not what plugins/runtime/wasm describes: %v", err))
+		return c.keep(nil, covey.Errorf(frame.ErrorInvalid, "invalid request (see plugins/runtime/wasm): %v", err))
 	}
 	request := &frame.HostRequest{Op: q.Op, Target: q.Target, ContentType: q.ContentType}
 	for name, value := range q.Attributes {
@@ -142,7 +142,7 @@ func (c *call) ask(head, payload []byte) uint64 {
 	return c.keep(append(append(line, '\n'), output...), err)
 }
 
-// keep keeps the answer of a host call for the module to fetch, and returns its kind and its length.
+// storeReply saves a reply for covey.result and returns its kind and length.
 func (c *call) keep(output []byte, err error) uint64 {
 	if err == nil {
 		c.answer = output

@@ -15,28 +15,29 @@ import (
 	"github.com/tetratelabs/wazero"
 )
 
-// The variables of the function's environment that are for the runtime.
+// Environment variables that configure the runtime.
 const (
 	envInit        = "COVEY_WASM_INIT"
 	envStream      = "COVEY_WASM_STREAM"
 	envContentType = "COVEY_WASM_CONTENT_TYPE"
 )
 
-// host is the process as the host of one function's module.
+// host runs one function's module.
 type host struct {
 	engine *engine
 	log    *stdio.Log
 	setup  *covey.Setup
 	module *module
-	config wazero.ModuleConfig // what all calls have in common but for the environment
-	env    []string            // of all calls
+	config wazero.ModuleConfig // shared by all calls; has no environment
+	env    []string            // shared by all calls
 	memory *budget
 }
 
-// Main runs the runtime as a process that a node started. It does not return.
+// Main is the entry point of the runtime process. It does not return.
 func Main() {
 	ctx := context.Background()
-	// The heap is small beside what compiling and calls pass through it; collecting it seldom costs little memory.
+	// The live heap is small relative to the allocation rate, so collecting less often
+	// costs little memory.
 	debug.SetGCPercent(400)
 	debug.SetMemoryLimit(hostMemory)
 	e, err := newEngine(ctx, os.TempDir())
@@ -46,13 +47,13 @@ func Main() {
 	}
 	h := &host{engine: e, log: stdio.NewLog(os.Stderr)}
 	if err := h.warmUp(ctx); err != nil {
-		// Slower first calls are no reason not to serve.
+		// Not fatal: the first calls are just slower.
 		fmt.Fprintln(os.Stderr, "covey: warm up:", err)
 	}
 	covey.ServeRuntime(h.become)
 }
 
-// become makes the process the function's host, or only compiles the module into the cache.
+// load binds the process to a function. During preparation it only fills the cache.
 func (h *host) become(ctx context.Context, s *covey.Setup) (covey.RuntimeHandler, error) {
 	path, args, err := find(s.Code, s.Handler)
 	if err != nil {
@@ -78,21 +79,22 @@ func (h *host) become(ctx context.Context, s *covey.Setup) (covey.RuntimeHandler
 	return h.handle, nil
 }
 
-// baseConfig is what every instance of every module has. It has no name: that is what modules are told apart by, and
-// copies of one must have none.
+// baseConfig returns the settings common to all modules. The name is empty because
+// wazero allows multiple instances of a module only if they are anonymous.
 func baseConfig(args []string) wazero.ModuleConfig {
 	return wazero.NewModuleConfig().WithName("").WithStartFunctions().WithArgs(args...).
 		WithSysWalltime().WithSysNanotime().WithRandSource(rand.Reader)
 }
 
-// withFiles shows a module the code and a private folder.
+// withFiles mounts the code and a private /tmp.
 func withFiles(config wazero.ModuleConfig, code string) wazero.ModuleConfig {
 	files := wazero.NewFSConfig().WithReadOnlyDirMount(code, "/").WithDirMount(os.TempDir(), "/tmp")
 	return config.WithFSConfig(files)
 }
 
-// withEnv adds an environment to a config that has none. Configs made from one that has some share its memory, and calls
-// at the same time would see each other's variables.
+// withEnv adds env to config, which must have no environment yet. Otherwise derived
+// configs would share a backing array and concurrent calls would see each other's
+// variables.
 func withEnv(config wazero.ModuleConfig, env []string) wazero.ModuleConfig {
 	for _, variable := range env {
 		name, value, _ := strings.Cut(variable, "=")
@@ -107,7 +109,7 @@ func (h *host) initialise(ctx context.Context) error {
 	return c.run()
 }
 
-// maxInitOutput is far more than an initialisation has to say; nobody reads it.
+// maxInitOutput is a generous limit on the output of the init run, which is discarded.
 const maxInitOutput = 1 << 20
 
 // handle runs one call in a fresh instance.

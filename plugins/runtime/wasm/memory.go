@@ -8,36 +8,37 @@ import (
 )
 
 const (
-	// hostMemory is what this process needs for itself of its limit, with one call at a time.
+	// hostMemory is the runtime's own memory use at a concurrency of 1.
 	hostMemory = 24 << 20
-	// callMemory is what it needs more for each further call at once. wazero keeps 1.2 MiB for a running module that Go
-	// has compiled, and the rest spares the process collecting garbage all the time.
+	// callMemory is the overhead of each additional concurrent call. wazero uses 1.2
+	// MiB per running Go module; the rest is headroom for the garbage collector.
 	callMemory = 2 << 20
-	// keepMost is the size up to which a memory is cleared and used again instead of being given back: clearing costs
-	// less than the interrupts with which the kernel tells all processors that pages are gone.
+	// Memories up to maxPooledSize are zeroed and reused, which is cheaper than the TLB
+	// shootdown caused by unmapping them.
 	keepMost = 512 << 10
-	// keepCount is how many are kept.
+	// maxPooled is the number of memories kept for reuse.
 	keepCount = 8
-	// leastMemory is what modules get of a limit that is hardly above that: they rather find out themselves.
+	// minMemory is the smallest budget. With a very low limit, modules still get to
+	// try.
 	leastMemory = 1 << 20
 )
 
-// budget is the memory that all modules of the instance have together.
+// budget is the memory limit shared by all running modules.
 type budget struct {
 	most uint64 // zero for no limit
 	used atomic.Uint64
 
 	mu   sync.Mutex
-	kept [][]byte // cleared memories
+	kept [][]byte // zeroed memories for reuse
 }
 
-// ownMemory is what this process needs for itself when it runs so many calls at once.
+// ownMemory returns the runtime's own memory use at the given concurrency.
 func ownMemory(concurrency uint32) uint64 {
 	return hostMemory + uint64(max(concurrency, 1)-1)*callMemory
 }
 
-// newBudget makes the budget of an instance with so much memory, zero for no limit, of which the process needs own
-// for itself.
+// newBudget returns the budget left after subtracting own from limit. A limit of zero
+// means unlimited.
 func newBudget(limit, own uint64) *budget {
 	switch {
 	case limit == 0:
@@ -48,7 +49,7 @@ func newBudget(limit, own uint64) *budget {
 	return &budget{most: limit - own}
 }
 
-// take takes n bytes, or nothing.
+// take charges n bytes to the budget if they fit, and reports whether they did.
 func (b *budget) take(n uint64) bool {
 	if b.used.Add(n) <= b.most || b.most == 0 {
 		return true
@@ -59,7 +60,7 @@ func (b *budget) take(n uint64) bool {
 
 func (b *budget) give(n uint64) { b.used.Add(-n) }
 
-// reserve returns zeroed memory for a module that may grow to most bytes.
+// reserve returns zeroed memory for a module that may grow to maxSize bytes.
 func (b *budget) reserve(most uint64) ([]byte, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -71,7 +72,7 @@ func (b *budget) reserve(most uint64) ([]byte, error) {
 	return reserve(most)
 }
 
-// release takes memory back of which the module used the first so many bytes.
+// release pools or unmaps a memory. used is the size that the module grew it to.
 func (b *budget) release(reserved []byte, used uint64) {
 	b.give(used)
 	if used <= keepMost && reserved != nil {
@@ -86,8 +87,8 @@ func (b *budget) release(reserved []byte, used uint64) {
 	unreserve(reserved)
 }
 
-// allocator gives one module its memory, outside of Go's heap: the kernel makes only those pages that the module
-// touches, and has large ones back at once.
+// allocator allocates a module's memory outside the Go heap, so pages are committed
+// only when touched and large memories are freed immediately.
 type allocator struct {
 	budget *budget
 	given  []*memory
@@ -95,19 +96,19 @@ type allocator struct {
 
 var _ experimental.MemoryAllocator = (*allocator)(nil)
 
-// Allocate reserves addresses for a memory of up to most bytes.
+// Allocate reserves address space for up to maxSize bytes.
 func (a *allocator) Allocate(_, most uint64) experimental.LinearMemory {
 	if a.budget.most > 0 {
 		most = min(most, a.budget.most)
 	}
 	m := &memory{budget: a.budget}
-	// Without addresses the first Reallocate fails, which is all that there is to say.
+	// An error surfaces when the first Reallocate fails.
 	m.reserved, _ = a.budget.reserve(most)
 	a.given = append(a.given, m)
 	return m
 }
 
-// release gives everything back. The module must have ended.
+// release frees all memories. The module must have exited.
 func (a *allocator) release() {
 	for _, m := range a.given {
 		a.budget.release(m.reserved, m.size)
@@ -122,7 +123,7 @@ type memory struct {
 	size     uint64
 }
 
-// Reallocate grows the memory at its place, or returns nil.
+// Reallocate grows the memory in place. It returns nil on failure.
 func (m *memory) Reallocate(size uint64) []byte {
 	if size > uint64(len(m.reserved)) || size > m.size && !m.budget.take(size-m.size) {
 		return nil

@@ -20,18 +20,19 @@ import (
 // module is the function's code.
 type module struct {
 	compiled wazero.CompiledModule
-	// polite says that the module asks whether its call was cancelled, and so gets time to end by itself.
+	// pollsCancel is true if the module imports covey.cancelled, and so gets a grace
+	// period.
 	polite bool
 }
 
 const (
-	// entry is what a command module exports for its host to call.
+	// entry is the entry point of a WASI command.
 	entry = "_start"
-	// maxListed is how many files an error lists.
+	// maxListed limits the number of files listed in an error.
 	maxListed = 30
 )
 
-// find returns the path of the handler's module and the arguments, the module's name first.
+// find returns the path of the handler's module and its arguments, including argv[0].
 func find(code, handler string) (path string, args []string, err error) {
 	args, err = stdio.Words(handler)
 	if err != nil {
@@ -39,7 +40,7 @@ func find(code, handler string) (path string, args []string, err error) {
 	}
 	if len(args) > 0 {
 		if !filepath.IsLocal(args[0]) {
-			return "", nil, covey.Errorf("BadHandler", "handler %q leads out of the code", handler)
+			return "", nil, covey.Errorf("BadHandler", "handler %q is outside the code directory", handler)
 		}
 		return filepath.Join(code, args[0]), args, nil
 	}
@@ -59,9 +60,9 @@ func find(code, handler string) (path string, args []string, err error) {
 	case err != nil:
 		return "", nil, covey.Errorf("NoModule", "read the code: %v", err)
 	case len(modules) == 0:
-		return "", nil, covey.Errorf("NoModule", "no file of the code ends in .wasm, and no handler names one; the code has: %s", list(all))
+		return "", nil, covey.Errorf("NoModule", "no .wasm file found and no handler is set; the code has: %s", list(all))
 	case len(modules) > 1:
-		return "", nil, covey.Errorf("NoModule", "the code has several modules (%s); name one as the handler", list(modules))
+		return "", nil, covey.Errorf("NoModule", "the code has several modules (%s); set one as the handler", list(modules))
 	}
 	return filepath.Join(code, modules[0]), modules, nil
 }
@@ -74,8 +75,8 @@ func list(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// load compiles the module in a file of the code and checks that it is a command. While preparing, the module with
-// checkpoints goes into the cache too, beside its machine code.
+// load compiles the module at path and checks that it is a WASI command. If fill is
+// set, it caches the rewritten module alongside the machine code.
 func (e *engine) load(ctx context.Context, path, cache string, fill bool) (*module, error) {
 	checked := filepath.Join(cache, fmt.Sprintf("%s.%d", url.PathEscape(path), checkpoint.Version))
 	binary, err := os.ReadFile(checked)
@@ -104,7 +105,7 @@ func (e *engine) load(ctx context.Context, path, cache string, fill bool) (*modu
 	return &module{compiled: compiled, polite: imports(compiled.ImportedFunctions(), "cancelled")}, nil
 }
 
-// insertCheckpoints reads a module, and makes it one that can be ended.
+// insertCheckpoints reads a module and rewrites it to be interruptible.
 func insertCheckpoints(path string) ([]byte, error) {
 	binary, err := os.ReadFile(path)
 	if err != nil {

@@ -14,7 +14,7 @@ func reserve(size uint64) ([]byte, error) {
 
 func unreserve(b []byte) {
 	if b != nil {
-		// It can only fail for what is no mapping.
+		// Munmap fails only if b is not a mapping.
 		_ = unix.Munmap(b)
 	}
 }

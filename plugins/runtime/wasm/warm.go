@@ -9,13 +9,13 @@ import (
 	"github.com/covey-dev/covey/plugins/runtime/wasm/checkpoint"
 )
 
-// warmModule does a little of what modules do: warm/warm.c.
+// warmModule is a small, typical module built from warm/warm.c.
 //
 //go:embed warm/warm.wasm
 var warmModule []byte
 
-// warmUp runs a small module in the way that the function's will run, so that code and heap are in place when
-// somebody waits. It compiles twice, because the second time is the one from the cache.
+// warmUp runs a small module to page in code and grow the heap before the first call.
+// It compiles twice so that it also exercises the cache hit path.
 func (h *host) warmUp(ctx context.Context) error {
 	checked, err := checkpoint.Insert(warmModule, hostModule, checkpointName)
 	if err != nil {
@@ -39,6 +39,6 @@ func (h *host) warmUp(ctx context.Context) error {
 			return err
 		}
 	}
-	// Removing files takes time that nobody has later.
+	// Remove the files now rather than during a cold start.
 	return h.engine.forget()
 }

@@ -12,12 +12,12 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// exchange is how a call came and its answer goes.
+// exchange holds a call's transport state.
 type exchange struct {
 	in       *frame.Incoming
 	stream   *frame.StreamWriter // set by the first Write of a streamed output
 	began    time.Time
-	usedCPU  time.Duration // by other processes, for this call
+	usedCPU  time.Duration // reported through AddUsage
 	usedPeak uint64
 }
 
@@ -27,7 +27,7 @@ func (r *runtime) handle(in *frame.Incoming) {
 	c := &call{runtime: r, exchange: exchange{in: in, began: time.Now()}}
 	var head frame.Invoke
 	if err := head.Parse(in.Head()); err != nil || in.Type() != frame.InvokeCall {
-		_ = in.Fail(nil, &frame.Failure{Kind: frame.KindPlatform, Type: "BadCall", Message: "the call cannot be read"})
+		_ = in.Fail(nil, &frame.Failure{Kind: frame.KindPlatform, Type: "BadCall", Message: "malformed call"})
 		return
 	}
 	if head.Remaining > 0 {
@@ -53,15 +53,16 @@ func (c *call) invoke() (output []byte, err error) {
 			err = &panicError{value: v, stack: string(debug.Stack())}
 			return
 		}
-		// runtime.Goexit ends this goroutine whatever we do; the caller gets an answer first.
-		c.finish(nil, &panicError{value: "the handler ended its goroutine"})
+		// runtime.Goexit cannot be recovered, so respond before the goroutine exits.
+		c.finish(nil, &panicError{value: "the handler called runtime.Goexit"})
 	}()
 	output, err = c.runtime.run(c)
 	returned = true
 	return output, err
 }
 
-// finish sends the answer. An answer that cannot be sent means that the node is gone, and the process ends.
+// finish sends the response. Send errors are ignored: they mean that the node is gone
+// and the process is about to exit.
 func (c *call) finish(output []byte, err error) {
 	switch {
 	case err != nil && c.stream != nil:
@@ -79,7 +80,7 @@ func (c *call) answer(output []byte) {
 	if most := c.runtime.maxOutput.Load(); most > 0 && int64(len(output)) > most {
 		_ = c.in.Fail(nil, &frame.Failure{
 			Kind: frame.KindFunction, Type: "ResponseTooLarge",
-			Message: fmt.Sprintf("output of %d bytes, %d allowed; stream it instead", len(output), most),
+			Message: fmt.Sprintf("output is %d bytes, limit is %d; stream it instead", len(output), most),
 		})
 		return
 	}
@@ -89,8 +90,8 @@ func (c *call) answer(output []byte) {
 	_ = c.in.Answer(frame.ResultReply, &c.result, output)
 }
 
-// stats measures a call that began then. The processor time of calls that ran at once is reported by the
-// first to end, so that the sum over all calls is what the process used.
+// stats returns a call's resource usage. CPU time used by concurrent calls is charged
+// to whichever finishes next, so the total matches the process's.
 func (r *runtime) stats(began time.Time) frame.Stats {
 	s := frame.Stats{Run: time.Since(began)}
 	if r.initTime.Load() != 0 {
@@ -105,12 +106,13 @@ func (r *runtime) stats(began time.Time) frame.Stats {
 	return s
 }
 
-// streamWriter is the writer of a streamed output.
+// streamWriter writes a streamed response.
 type streamWriter call
 
 var _ io.Writer = (*streamWriter)(nil)
 
-// Write sends p at once. The first Write fixes content type, status and attributes.
+// Write sends p immediately. The first Write also sends the content type, status and
+// attributes.
 func (w *streamWriter) Write(p []byte) (int, error) {
 	c := (*call)(w)
 	if c.stream == nil {

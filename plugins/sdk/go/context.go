@@ -7,17 +7,17 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// call is one invocation, and the context that its handler gets.
+// call is one invocation. It doubles as the handler's context.
 type call struct {
 	context.Context
-	runtime    *runtime // nil in tests of handlers
+	runtime    *runtime // nil in unit tests
 	invocation Invocation
 	payload    []byte
 	result     frame.Result
 	exchange
 }
 
-// Value finds the call itself, so that it costs no further context.
+// Value returns c for callKey, which saves allocating another context.
 func (c *call) Value(key any) any {
 	if key == (callKey{}) {
 		return c
@@ -33,26 +33,28 @@ func fromContext(ctx context.Context) *call {
 	return c
 }
 
-// Invocation is what a handler can know about its call.
+// Invocation describes the current call.
 type Invocation struct {
-	// RequestID is the same in every attempt at one call.
+	// RequestID is the same for every attempt of a call.
 	RequestID string
-	// Attempt counts from 1. A higher one says that an earlier attempt may have had effects.
+	// Attempt starts at 1. If it is higher, an earlier attempt may have had side
+	// effects.
 	Attempt int
-	// App, Function and Version say what runs.
+	// App, Function and Version identify the running function.
 	App, Function string
 	Version       uint64
-	// Node is the id of the node that runs it.
+	// Node is the id of the node running the call.
 	Node string
-	// Deadline is when the caller gives up and the instance is ended; zero means never. The context has it too.
+	// Deadline is when the call times out and the instance is killed, or zero if there
+	// is none. It is also the context's deadline.
 	Deadline time.Time
-	// ContentType is the payload's.
+	// ContentType is the content type of the payload.
 	ContentType string
 	// Trace is a W3C traceparent, or empty.
 	Trace string
-	// Depth counts how many functions called each other up to this call.
+	// Depth is the nesting depth of function-to-function calls.
 	Depth int
-	// Attributes came with the call, such as the HTTP method and path of a web request.
+	// Attributes holds request metadata, such as the HTTP method and path.
 	Attributes map[string]string
 }
 
@@ -64,8 +66,9 @@ func FromContext(ctx context.Context) Invocation {
 	return Invocation{}
 }
 
-// NewContext returns a context that belongs to the invocation, to test a handler without a node. What the
-// handler sets (content type, status, attributes) goes nowhere, and host calls fail.
+// NewContext returns a context for testing a handler without a node. The content type,
+// status and attributes that the handler sets are discarded. Host calls fail unless you
+// add [WithPlatform].
 func NewContext(parent context.Context, i Invocation) context.Context {
 	return &call{Context: parent, invocation: i}
 }
@@ -99,15 +102,16 @@ func SetContentType(ctx context.Context, contentType string) {
 	}
 }
 
-// SetStatus sets the HTTP status that a web caller sees, if the route passes it on. It does not make the call a failure.
+// SetStatus sets the HTTP status on routes that forward it. An error status does not
+// fail the call.
 func SetStatus(ctx context.Context, status int) {
 	if c := fromContext(ctx); c != nil && status >= 100 && status <= 999 {
 		c.result.Status = uint16(status)
 	}
 }
 
-// SetAttribute adds an attribute to the output, such as an HTTP header for a web caller. The setters must
-// not be used by several goroutines of one call at once.
+// SetAttribute adds response metadata, such as an HTTP header. The setters are not safe
+// for concurrent use within a call.
 func SetAttribute(ctx context.Context, name, value string) {
 	if c := fromContext(ctx); c != nil {
 		c.result.Attributes = append(c.result.Attributes, frame.Attribute{Name: name, Value: value})

@@ -1,5 +1,5 @@
-// Package covey is the SDK for functions written in Go. A function is a main package that calls one of
-// [Serve], [ServeJSON] and [ServeStream]:
+// Package covey is the SDK for functions written in Go. A function is a main package
+// that calls [Serve], [ServeJSON] or [ServeStream]:
 //
 //	func main() {
 //		covey.Serve(func(ctx context.Context, payload []byte) ([]byte, error) {
@@ -8,13 +8,16 @@
 //		})
 //	}
 //
-// The node starts the program, sends it calls over a socket that it inherits, and stops it when it has been
-// idle. One instance gets one call at a time unless the function was deployed with a higher concurrency; state in
-// package variables lives as long as the instance.
+// The node starts the program, sends it calls over an inherited socket, and stops it
+// when it is idle. An instance handles one call at a time unless the function is
+// deployed with a higher concurrency. Package variables persist for the lifetime of the
+// instance.
 //
-// Compiled with GOOS=wasip1 GOARCH=wasm, the same program is a WebAssembly module, of which each call gets a fresh
-// instance: package variables last for one call, and OnInit's functions run before each.
+// With GOOS=wasip1 GOARCH=wasm, the same program builds as a WebAssembly module. Each
+// call then gets a fresh instance: package variables are reset and [OnInit] functions
+// run every time.
 //
-// A cold start waits for this package, so it links no RPC framework and does little before the first call:
-// it prints go-plugin's handshake and then speaks plugins/frame. For a stock gRPC plugin, see plugins/grpcplugin.
+// To keep cold starts short, the package links no RPC framework. It prints the
+// go-plugin handshake and then speaks the plugins/frame protocol. For a standard gRPC
+// plugin, see plugins/grpcplugin.
 package covey

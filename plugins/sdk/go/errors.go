@@ -8,31 +8,34 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// ErrNotStarted is wrapped by the error of a host call that certainly had no effect: it may be tried again.
+// ErrNotStarted means that a host call had no effect and is safe to retry.
 var ErrNotStarted = frame.ErrNotStarted
 
-// What went wrong on the platform, for errors.Is.
+// Platform errors, for use with errors.Is.
 var (
 	// ErrNotFound means that there is no such function, source or item.
-	ErrNotFound = &Error{Type: frame.ErrorNotFound, Message: "there is no such thing", Platform: true}
-	// ErrConflict means that an item has another revision than [IfRevision] said.
-	ErrConflict = &Error{Type: frame.ErrorConflict, Message: "somebody else changed the item", Platform: true}
-	// ErrOutcomeUnknown means that what was asked for may have happened or not.
+	ErrNotFound = &Error{Type: frame.ErrorNotFound, Message: "not found", Platform: true}
+	// ErrConflict means that an item's revision does not match [IfRevision].
+	ErrConflict = &Error{Type: frame.ErrorConflict, Message: "the item was modified concurrently", Platform: true}
+	// ErrOutcomeUnknown means that the operation may or may not have taken effect.
 	ErrOutcomeUnknown = &Error{Type: frame.ErrorOutcomeUnknown, Message: "the outcome is unknown", Platform: true}
 )
 
-// Error is an error with a type that crosses the process boundary. A handler returns one (wrapped or not) to
-// let callers branch on Type; [Invoke] returns one for the error of the function that it called.
+// Error is an error whose type is preserved across processes. A handler returns one,
+// optionally wrapped, so that callers can branch on Type. [Invoke] returns one when the
+// called function fails.
 type Error struct {
 	// Type is a short stable name such as "NotFound".
 	Type string
-	// Message is for people.
+	// Message is a human-readable description.
 	Message string
-	// Stack is where the function fell over the error, if it did; lines for people.
+	// Stack is a human-readable stack trace, if available.
 	Stack string
-	// Platform is true if Covey and not the function failed. It is ignored in a handler's error.
+	// Platform is true if Covey failed rather than the function. It is ignored in a
+	// handler's error.
 	Platform bool
-	// Unhandled is true if the function did not return the error but fell over it.
+	// Unhandled is true if the function panicked or threw instead of returning the
+	// error.
 	Unhandled bool
 }
 
@@ -41,16 +44,16 @@ func Errorf(typ, format string, args ...any) *Error {
 	return &Error{Type: typ, Message: fmt.Sprintf(format, args...)}
 }
 
-// Error returns type and message.
+// Error returns the type and the message.
 func (e *Error) Error() string { return e.Type + ": " + e.Message }
 
-// Is tells errors of the platform that have the same type for the same.
+// Is reports whether e and target are platform errors of the same type.
 func (e *Error) Is(target error) bool {
 	t, ok := target.(*Error) //nolint:errorlint // errors.Is unwraps
 	return ok && e.Platform && t.Platform && e.Type == t.Type
 }
 
-// panicError is what a handler panicked with.
+// panicError wraps a recovered panic.
 type panicError struct {
 	value any
 	stack string
@@ -60,7 +63,7 @@ func (e *panicError) Error() string { return fmt.Sprint("panic: ", e.value) }
 
 // The two functions below carry errors across the process boundary, one each way.
 
-// failureOf is how the node learns of a handler's error.
+// failureOf converts a handler's error to its wire form.
 func failureOf(err error) *frame.Failure {
 	var p *panicError
 	var typed *Error
@@ -81,7 +84,8 @@ func failureOf(err error) *frame.Failure {
 	return &frame.Failure{Type: typeName(err), Message: err.Error()}
 }
 
-// typeName is the Go type of the innermost error without its package: the outer ones are mostly fmt's.
+// typeName returns the unqualified type name of the innermost error. The outer errors
+// are usually fmt wrappers.
 func typeName(err error) string {
 	for inner := errors.Unwrap(err); inner != nil; inner = errors.Unwrap(err) {
 		err = inner
@@ -90,7 +94,7 @@ func typeName(err error) string {
 	return name[strings.LastIndexByte(name, '.')+1:]
 }
 
-// errorOf is what a host call's caller gets.
+// errorOf converts a host call's failure to an Error.
 func errorOf(f *frame.Failure) *Error {
 	return &Error{
 		Type: f.Type, Message: f.Message, Stack: f.Stack,

@@ -11,55 +11,57 @@ import (
 // Source is a queue, topic, bus or stream of the function's app.
 type Source struct{ name string }
 
-// Queue returns a queue: each message is worked off by one function.
+// Queue returns a queue. Each message is processed by one function.
 func Queue(name string) Source { return Source{"queue/" + name} }
 
 // Topic returns a topic: each event goes to every trigger on it.
 func Topic(name string) Source { return Source{"topic/" + name} }
 
-// Bus returns an event bus: each event goes to the triggers whose pattern it meets. Patterns look at the type
-// ([WithType]) as detail-type, at the attribute "source" as source, and at the payload as detail.
+// Bus returns an event bus. Each event goes to the triggers whose pattern matches it.
+// In a pattern, detail-type is the event's type ([WithType]), source is its "source"
+// attribute and detail is its payload.
 func Bus(name string) Source { return Source{"bus/" + name} }
 
-// Stream returns a stream, which keeps events in order for whoever reads them, now or later.
+// Stream returns a stream, which retains events in order for current and future
+// consumers.
 func Stream(name string) Source { return Source{"stream/" + name} }
 
-// Send gives an event to the source and returns its id, once the event is on the disks of a majority of the machines.
-// payload is sent as it is if it is bytes or a string, and as JSON if it is anything else. It must be given a
-// handler's context, or OnInit's.
+// Send publishes an event and returns its id once a majority of nodes have persisted
+// it. A []byte or string payload is sent unchanged; other values are encoded as JSON.
+// ctx must come from a handler or [OnInit].
 //
-// An error that wraps [ErrNotStarted] had no effect; after one for which errors.Is(err, [ErrOutcomeUnknown]) holds,
-// repeat the call with the same [WithDedup].
+// After [ErrNotStarted], the event was not sent. After [ErrOutcomeUnknown], retry with
+// the same [WithDedup] id.
 func (s Source) Send(ctx context.Context, payload any, options ...EventOption) (id string, err error) {
 	return send(ctx, frame.OpSend, s.name, payload, options)
 }
 
-// EventOption says something about an event beside its payload.
+// EventOption configures an event.
 type EventOption func(*frame.HostRequest)
 
 // WithKey keeps events with the same key in order.
 func WithKey(key string) EventOption { return WithAttribute(frame.OptionKey, key) }
 
-// WithType says what kind of event it is, such as "order.placed".
+// WithType sets the event type, such as "order.placed".
 func WithType(name string) EventOption { return WithAttribute("type", name) }
 
-// WithDelay has a queue hold the message back for so long.
+// WithDelay delays delivery of a queue message by d.
 func WithDelay(d time.Duration) EventOption {
 	return WithAttribute(frame.OptionDelay, strconv.FormatInt(d.Milliseconds(), 10))
 }
 
-// WithDedup makes a second event with the same id disappear if it comes within ten minutes, so that a handler that is
-// tried again sends once.
+// WithDedup drops any further event with the same id for ten minutes, so that a retried
+// handler does not send duplicates.
 func WithDedup(id string) EventOption { return WithAttribute(frame.OptionDedup, id) }
 
-// WithAttribute adds a fact beside the payload, which triggers can filter by and functions get.
+// WithAttribute adds metadata that triggers can filter on and functions can read.
 func WithAttribute(name, value string) EventOption {
 	return func(r *frame.HostRequest) {
 		r.Attributes = append(r.Attributes, frame.Attribute{Name: name, Value: value})
 	}
 }
 
-// send makes a host call that accepts something and answers with its id.
+// send submits an event or asynchronous call and returns its id.
 func send(ctx context.Context, op, target string, payload any, options []EventOption) (string, error) {
 	body, contentType, err := encode(payload)
 	if err != nil {

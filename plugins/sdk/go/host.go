@@ -11,11 +11,11 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// ServeRuntime is for programs that host other people's code: a runtime. The process waits until the node says
-// which function it is to become, calls become once, and serves the calls with the handler that become
-// returned. An error of become is the function's failed initialisation; an *[Error] carries type and stack to
-// whoever deployed it. With Setup.Preparing, the process ends after become instead, and the handler is not used.
-// ServeRuntime does not return.
+// ServeRuntime runs a runtime, a program that hosts user code. It waits for the node to
+// assign a function, calls load once, and serves calls with the returned handler. An
+// error from load fails initialisation; use an *[Error] to report a type and stack. If
+// Setup.Preparing is set, the process exits after load instead. ServeRuntime does not
+// return.
 func ServeRuntime(become func(ctx context.Context, s *Setup) (RuntimeHandler, error), opts ...Option) {
 	var handler RuntimeHandler
 	run := func(c *call) ([]byte, error) { return handler(c, c.payload, (*streamWriter)(c)) }
@@ -28,8 +28,8 @@ func ServeRuntime(become func(ctx context.Context, s *Setup) (RuntimeHandler, er
 	}))
 }
 
-// AddUsage adds to what the node is told of a call what other processes used for it: processor time, and
-// the greatest resident size of one of them in bytes. It is for runtimes; the process's own use is known.
+// AddUsage lets a runtime report the CPU time and peak RSS, in bytes, that child
+// processes used for a call. The SDK measures the current process itself.
 func AddUsage(ctx context.Context, cpu time.Duration, peakMemory uint64) {
 	if c := fromContext(ctx); c != nil {
 		c.usedCPU += cpu
@@ -37,8 +37,8 @@ func AddUsage(ctx context.Context, cpu time.Duration, peakMemory uint64) {
 	}
 }
 
-// MaxOutput is how many bytes of output the node takes from the call of ctx in one piece, so that a runtime need not
-// collect more than it can send; zero if the node does not say.
+// MaxOutput returns the node's limit on a buffered response in bytes, or zero if it has
+// none. Runtimes use it to bound their buffers.
 func MaxOutput(ctx context.Context) int64 {
 	c := fromContext(ctx)
 	if c == nil || c.runtime == nil {
@@ -47,8 +47,8 @@ func MaxOutput(ctx context.Context) int64 {
 	return c.runtime.maxOutput.Load()
 }
 
-// HostCall makes any host call on behalf of the call that ctx belongs to. It is for runtimes; functions have methods for
-// what they need.
+// HostCall makes an arbitrary host call on behalf of the call in ctx. It is meant for
+// runtimes; functions should use the typed API.
 func HostCall(ctx context.Context, request *frame.HostRequest, payload []byte) ([]byte, frame.HostResult, error) {
 	reply, err := ask(ctx, request, payload)
 	if err != nil {
@@ -57,17 +57,18 @@ func HostCall(ctx context.Context, request *frame.HostRequest, payload []byte) (
 	return reply.body, frame.HostResult{ContentType: reply.contentType, Attributes: reply.attributes}, nil
 }
 
-// errDone ends a process that has nothing to serve: it only prepared, or nobody needed it.
+// errDone signals a clean exit: the process finished preparing or was never assigned a
+// function.
 var errDone = errors.New("done")
 
-// setUp waits for SETUP and becomes what it says.
+// setUp waits for SETUP and loads the function.
 func (r *runtime) setUp(become func(context.Context, *Setup) (RuntimeHandler, error)) error {
 	r.read()
 	var setup *Setup
 	select {
 	case setup = <-r.setup:
 	case err := <-r.ended:
-		// Nobody became of it: the node is gone, or needs this process no more.
+		// The node closed the connection without assigning a function.
 		if err == nil || errors.Is(err, frame.ErrClosed) {
 			return errDone
 		}
@@ -91,7 +92,7 @@ func (r *runtime) setUp(become func(context.Context, *Setup) (RuntimeHandler, er
 func (r *runtime) initFailed(err error) error {
 	failure := failureOf(err)
 	failure.Kind = frame.KindInit
-	// If this does not arrive, the exit of the process says the same.
+	// If this is lost, the node still sees the process exit.
 	_ = r.session.Send(frame.ErrorReply, nil, failure.AppendTo(nil))
 	r.session.Flush()
 	return fmt.Errorf("initialise: %w", err)

@@ -6,9 +6,10 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// Invoke calls another function of the same app and returns its output. name may carry a qualifier, as in
-// "resize:3" or "resize:beta". It must be given a handler's context, or OnInit's; the call takes the context's deadline along.
-// An error of the function comes back as *[Error]; an error that wraps [ErrNotStarted] may be tried again.
+// Invoke calls another function in the same app and returns its output. name may have a
+// qualifier, as in "resize:3" or "resize:beta". ctx must come from a handler or
+// [OnInit], and its deadline applies to the call. If the function fails, the error
+// wraps an *[Error]. An error that wraps [ErrNotStarted] is safe to retry.
 func Invoke(ctx context.Context, name string, payload []byte) ([]byte, error) {
 	reply, err := ask(ctx, &frame.HostRequest{Op: frame.OpInvoke, Target: name}, payload)
 	if err != nil {
@@ -17,8 +18,9 @@ func Invoke(ctx context.Context, name string, payload []byte) ([]byte, error) {
 	return reply.body, nil
 }
 
-// Submit has another function called later and returns the id of the call as soon as the call is safe: it is made even if
-// every machine restarts, and again if it fails. payload and options are those of [Source.Send].
+// Submit invokes another function asynchronously and returns the call's id once it is
+// persisted. The call survives a restart of every node and is retried on failure. See
+// [Source.Send] for payload and options.
 func Submit(ctx context.Context, name string, payload any, options ...EventOption) (id string, err error) {
 	return send(ctx, frame.OpSubmit, name, payload, options)
 }

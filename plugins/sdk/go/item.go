@@ -12,32 +12,34 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// Store is a table or a bucket of the function's app. Its methods must be given a handler's context, or OnInit's.
+// Store is a table or bucket in the function's app. Its methods need a context from a
+// handler or [OnInit].
 type Store struct{ name string }
 
-// Table returns a table: small values by key, up to 64 KiB each, that can be changed without losing what others write.
+// Table returns a key-value table. It holds values of up to 64 KiB and supports
+// conditional writes.
 func Table(name string) Store { return Store{"table/" + name} }
 
-// Bucket returns a bucket: objects by key. One call carries up to 6 MiB; larger objects are read in parts, with
-// [WithRange].
+// Bucket returns an object bucket. One call transfers up to 6 MiB; use [WithRange] to
+// read larger objects.
 func Bucket(name string) Store { return Store{"bucket/" + name} }
 
-// Item is a value under a key.
+// Item is a table entry or an object.
 type Item struct {
 	Key string
-	// Value is nil in a list of objects.
+	// Value is nil when listing a bucket.
 	Value       []byte
 	ContentType string
-	// Revision grows with each write to the key; see [IfRevision].
+	// Revision increases with each write to the key. See [IfRevision].
 	Revision uint64
 	Modified time.Time
-	// Size is that of the whole object, also when Value is a part of it.
+	// Size is the size of the whole object, even if Value holds only a range.
 	Size int64
-	// Metadata is what was stored beside an object.
+	// Metadata is an object's user-defined metadata.
 	Metadata map[string]string
 }
 
-// Decode reads the value as JSON.
+// Decode unmarshals the JSON value into v.
 func (i *Item) Decode(v any) error {
 	if err := json.Unmarshal(i.Value, v); err != nil {
 		return fmt.Errorf("decode item %s: %w", i.Key, err)
@@ -45,7 +47,7 @@ func (i *Item) Decode(v any) error {
 	return nil
 }
 
-// ItemOption changes what a method of [Store] does.
+// ItemOption configures a [Store] operation.
 type ItemOption func(*frame.HostRequest)
 
 func itemOption(name string, value int64) ItemOption {
@@ -54,14 +56,15 @@ func itemOption(name string, value int64) ItemOption {
 	}
 }
 
-// IfRevision writes only if the item has this revision; 0 means only if there is none. Otherwise errors.Is(err,
-// [ErrConflict]) holds for the error: read the item again and start over.
+// IfRevision makes a write conditional on the item's revision; 0 means that the item
+// must not exist. On a mismatch the write fails with [ErrConflict]: read the item again
+// and retry.
 func IfRevision(revision uint64) ItemOption { return itemOption(frame.OptionRevision, int64(revision)) }
 
-// WithTTL has an item of a table go by itself after so long.
+// WithTTL makes a table item expire after d.
 func WithTTL(d time.Duration) ItemOption { return itemOption(frame.OptionTTL, d.Milliseconds()) }
 
-// WithRange reads length bytes of an object from an offset on.
+// WithRange reads length bytes of an object, starting at offset.
 func WithRange(offset, length int64) ItemOption {
 	return func(r *frame.HostRequest) {
 		itemOption(frame.OptionOffset, offset)(r)
@@ -69,12 +72,13 @@ func WithRange(offset, length int64) ItemOption {
 	}
 }
 
-// WithContentType says what an object is. Without it that follows from the value.
+// WithContentType sets an object's content type. The default depends on the value's
+// type.
 func WithContentType(contentType string) ItemOption {
 	return func(r *frame.HostRequest) { r.ContentType = contentType }
 }
 
-// WithMetadata stores a note beside an object.
+// WithMetadata adds metadata to an object.
 func WithMetadata(name, value string) ItemOption {
 	return func(r *frame.HostRequest) {
 		r.Attributes = append(r.Attributes, frame.Attribute{Name: name, Value: value})
@@ -89,7 +93,7 @@ func (s Store) ask(ctx context.Context, op, key string, request frame.HostReques
 	return ask(ctx, &request, body)
 }
 
-// Get returns an item. If there is none, errors.Is(err, [ErrNotFound]) holds for the error.
+// Get returns an item, or an error that matches [ErrNotFound].
 func (s Store) Get(ctx context.Context, key string, options ...ItemOption) (*Item, error) {
 	reply, err := s.ask(ctx, frame.OpGet, key, frame.HostRequest{}, nil, options)
 	if err != nil {
@@ -111,8 +115,8 @@ func (s Store) Get(ctx context.Context, key string, options ...ItemOption) (*Ite
 	return item, nil
 }
 
-// Put writes an item and returns its revision. value is stored as it is if it is bytes or a string, and as JSON if it is
-// anything else.
+// Put writes an item and returns its revision. A []byte or string is stored unchanged;
+// other values are encoded as JSON.
 func (s Store) Put(ctx context.Context, key string, value any, options ...ItemOption) (revision uint64, err error) {
 	body, contentType, err := encode(value)
 	if err != nil {
@@ -125,14 +129,14 @@ func (s Store) Put(ctx context.Context, key string, value any, options ...ItemOp
 	return reply.number(frame.OptionRevision), nil
 }
 
-// Delete removes an item. It is no error if there is none.
+// Delete removes an item. Deleting a missing item is not an error.
 func (s Store) Delete(ctx context.Context, key string, options ...ItemOption) error {
 	_, err := s.ask(ctx, frame.OpDelete, key, frame.HostRequest{}, nil, options)
 	return err
 }
 
-// List returns the items whose keys begin with prefix, in the order of their keys, page by page. After an error there
-// are no further ones.
+// List iterates in key order over the items whose keys start with prefix, fetching
+// pages as needed. It stops after an error.
 func (s Store) List(ctx context.Context, prefix string) iter.Seq2[*Item, error] {
 	return func(yield func(*Item, error) bool) {
 		for after := ""; ; {

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// Logger returns a logger whose lines the node files under the invocation of ctx (`covey logs --request-id ID`).
+// Logger returns a logger that tags its lines with the request id in ctx, for `covey
+// logs --request-id ID`.
 func Logger(ctx context.Context) *slog.Logger {
 	logger := slog.New(LogHandler())
 	if id := FromContext(ctx).RequestID; id != "" {
@@ -17,8 +18,9 @@ func Logger(ctx context.Context) *slog.Logger {
 	return logger
 }
 
-// LogHandler returns a handler that writes the lines which a node understands. Records logged with a handler's
-// context (slog.InfoContext) are filed under its invocation. To send everything there:
+// LogHandler returns a handler that writes the node's log format. Records logged with a
+// call's context (slog.InfoContext) are tagged with its request id. To make it the
+// default:
 //
 //	slog.SetDefault(slog.New(covey.LogHandler()))
 func LogHandler() slog.Handler { return &logHandler{inner: newJSONHandler(os.Stderr)} }
@@ -28,7 +30,7 @@ const requestIDKey = "request_id"
 // hclogTime is the format that go-plugin parses.
 const hclogTime = "2006-01-02T15:04:05.000000Z07:00"
 
-// newJSONHandler writes go-plugin's log format: JSON with the standard keys behind an "@".
+// newJSONHandler writes go-plugin's log format: JSON with "@" before the standard keys.
 func newJSONHandler(w io.Writer) slog.Handler {
 	return slog.NewJSONHandler(w, &slog.HandlerOptions{Level: slog.LevelDebug, ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
 		if len(groups) > 0 {
@@ -64,15 +66,15 @@ func levelName(l slog.Level) string {
 	return "error"
 }
 
-// logHandler adds the request id of the context.
+// logHandler adds the request id from the context.
 type logHandler struct {
 	inner  slog.Handler
-	tagged bool // the id is among the attributes already
+	tagged bool // the attributes already include the id
 }
 
 var _ slog.Handler = (*logHandler)(nil)
 
-// Enabled lets everything through; the node filters.
+// Enabled always returns true. The node does the filtering.
 func (h *logHandler) Enabled(context.Context, slog.Level) bool { return true }
 
 // Handle writes the record as one line.
@@ -93,7 +95,7 @@ func (h *logHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	return &logHandler{inner: h.inner.WithAttrs(attrs), tagged: tagged}
 }
 
-// WithGroup returns a handler that puts what follows under name.
+// WithGroup returns a handler that nests later attributes under name.
 func (h *logHandler) WithGroup(name string) slog.Handler {
 	return &logHandler{inner: h.inner.WithGroup(name), tagged: h.tagged}
 }

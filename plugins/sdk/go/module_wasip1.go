@@ -14,9 +14,9 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// A function that is compiled to WebAssembly is a program that runs one call: each gets a fresh instance of the module. The
-// event comes on standard input, the answer goes to standard output, and the environment describes the call. The rest is in
-// these functions of the host, which plugins/runtime/wasm describes.
+// Under WebAssembly, each call runs in a fresh module instance. The event arrives on
+// stdin, the response goes to stdout and the environment describes the call. Everything
+// else uses these host functions, which are documented in plugins/runtime/wasm.
 
 //go:wasmimport covey fail
 func hostFail(typ, message string)
@@ -39,18 +39,20 @@ func hostSetAttribute(name, value string)
 //go:wasmimport covey cancelled
 func hostCancelled() uint32
 
-// askCancelled is how often a handler that waits learns whether somebody still waits for it.
+// cancelPollInterval is how often the module checks for cancellation while the handler
+// is blocked.
 const askCancelled = 5 * time.Millisecond
 
-// runtime is the host as the module reaches it.
+// runtime is the module's interface to the host.
 type runtime struct{}
 
-// exchange is how the answer goes.
+// exchange holds a call's transport state.
 type exchange struct {
-	said bool // what the result has beside the output
+	said bool // content type, status and attributes
 }
 
-// serve runs the one call of this instance, or only its initialisation.
+// serve runs this instance's single call, or only initialises if COVEY_WASM_INIT is
+// set.
 func serve(run func(*call) ([]byte, error), opts []Option) {
 	var o options
 	for _, opt := range opts {
@@ -89,7 +91,8 @@ func serve(run func(*call) ([]byte, error), opts []Option) {
 	os.Exit(0)
 }
 
-// exitOn ends the call with an error, if there is one. A panic needs no help: Go's runtime tells of it, and the host reads that.
+// exitOn fails the call and exits if err is not nil. Panics need no handling, because
+// the host reads the trace from stderr.
 func exitOn(err error) {
 	if err == nil {
 		return
@@ -119,12 +122,12 @@ func described() Invocation {
 	return i
 }
 
-// streamWriter is the writer of the output.
+// streamWriter writes the response.
 type streamWriter call
 
 var _ io.Writer = (*streamWriter)(nil)
 
-// Write sends p. The first one fixes content type, status and attributes.
+// Write sends p. The first Write also sends the content type, status and attributes.
 func (w *streamWriter) Write(p []byte) (int, error) {
 	if !w.said {
 		w.said = true
@@ -145,7 +148,7 @@ func (w *streamWriter) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// hostCall asks the host, which asks the node. No other goroutine runs meanwhile.
+// hostCall sends a request to the node through the host. It blocks all goroutines.
 func (r *runtime) hostCall(_ context.Context, request *frame.HostRequest, payload []byte) (*answer, error) {
 	head, err := json.Marshal(map[string]any{
 		"op": request.Op, "target": request.Target, "contentType": request.ContentType, "attributes": toMap(request.Attributes),
@@ -166,7 +169,7 @@ func (r *runtime) hostCall(_ context.Context, request *frame.HostRequest, payloa
 		Attributes  map[string]string `json:"attributes"`
 	}
 	if err := json.Unmarshal(facts, &said); err != nil {
-		return nil, fmt.Errorf("read answer: %w", err)
+		return nil, fmt.Errorf("read reply: %w", err)
 	}
 	reply := &answer{body: body, contentType: said.ContentType}
 	for name, value := range said.Attributes {
@@ -175,7 +178,7 @@ func (r *runtime) hostCall(_ context.Context, request *frame.HostRequest, payloa
 	return reply, nil
 }
 
-// refused is the error that a host call came back with.
+// parseHostError decodes the error of a failed host call.
 func refused(text []byte, kind uint64) error {
 	const notStarted = 2
 	var f struct {

@@ -11,32 +11,32 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// Platform answers what a handler under test asks for; see [WithPlatform]. op is one of the names in
-// plugins/frame/operation.go, such as "send" or "get".
+// Platform handles host calls in a unit test. See [WithPlatform]. op is one of the
+// names in plugins/frame/operation.go, such as "send" or "get".
 type Platform func(ctx context.Context, op, target string, attributes map[string]string, payload []byte) (output []byte, facts map[string]string, err error)
 
 type platformKey struct{}
 
-// WithPlatform returns a context whose host calls go to p, to test a handler without a node. Make it of the one from
-// [NewContext].
+// WithPlatform returns a context whose host calls go to p, for testing a handler
+// without a node. ctx should come from [NewContext].
 func WithPlatform(ctx context.Context, p Platform) context.Context {
 	return context.WithValue(ctx, platformKey{}, p)
 }
 
-// answer is what a host call brings back.
+// hostReply is the result of a host call.
 type answer struct {
 	body        []byte
 	contentType string
 	attributes  frame.Attributes
 }
 
-// number reads a fact; 0 if it is missing.
+// number returns a numeric attribute, or 0 if it is missing.
 func (a *answer) number(name string) uint64 {
 	n, _ := strconv.ParseUint(a.attributes.Get(name), 10, 64)
 	return n
 }
 
-// ask makes a host call. Its errors name what was asked for.
+// callHost makes a host call and adds the operation and target to any error.
 func ask(ctx context.Context, request *frame.HostRequest, payload []byte) (*answer, error) {
 	reply, err := route(ctx, request, payload)
 	if err != nil {
@@ -45,7 +45,7 @@ func ask(ctx context.Context, request *frame.HostRequest, payload []byte) (*answ
 	return reply, nil
 }
 
-// errNoCall is what host calls get where there is no node.
+// errNoCall is returned for a host call made outside a handler.
 var errNoCall = errors.New("the context does not belong to a call")
 
 func route(ctx context.Context, request *frame.HostRequest, payload []byte) (*answer, error) {
@@ -66,7 +66,7 @@ func route(ctx context.Context, request *frame.HostRequest, payload []byte) (*an
 	return c.runtime.hostCall(ctx, request, payload)
 }
 
-// pretend asks the test.
+// callFake sends a host call to a test's Platform.
 func pretend(ctx context.Context, p Platform, request *frame.HostRequest, payload []byte) (*answer, error) {
 	body, facts, err := p(ctx, request.Op, request.Target, toMap(request.Attributes), payload)
 	if err != nil {
@@ -79,7 +79,8 @@ func pretend(ctx context.Context, p Platform, request *frame.HostRequest, payloa
 	return reply, nil
 }
 
-// encode turns a payload into bytes and their content type: bytes and strings go as they are, all else as JSON.
+// encode returns the bytes and content type of a payload. Values other than bytes and
+// strings are encoded as JSON.
 func encode(payload any) ([]byte, string, error) {
 	switch p := payload.(type) {
 	case nil:

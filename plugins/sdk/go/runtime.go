@@ -20,24 +20,24 @@ import (
 
 const (
 	cookieKey, cookieValue = "COVEY_PLUGIN", "1"
-	// dataPlaneFD is where the node put this process's end of the data plane.
+	// dataPlaneFD is the inherited socket to the node.
 	dataPlaneFD = 3
 	agent       = "covey-sdk-go/1"
-	// maxPayload is more than any node sends; the node's own limit is what counts.
+	// maxPayload is a sanity limit. The node enforces a lower one.
 	maxPayload = 1 << 30
-	// maxLanes is more than any node opens.
+	// maxBulkConns is a sanity limit. The node opens fewer.
 	maxLanes = 64
 )
 
-// init keeps programs that user code starts from inheriting the data plane. It cannot wait for Serve,
-// because package-level code of the user's may start a program before main does.
+// init stops child processes from inheriting the data plane socket. Serve would be too
+// late, because the user's package initialisers may start a process before main runs.
 func init() {
 	if os.Getenv(cookieKey) == cookieValue {
 		syscall.CloseOnExec(dataPlaneFD)
 	}
 }
 
-// runtime is the process as an instance of its function.
+// runtime holds the state of the instance.
 type runtime struct {
 	run     func(*call) ([]byte, error)
 	started time.Time // when Serve was called
@@ -46,13 +46,13 @@ type runtime struct {
 	socket  *frame.Socket
 	session *frame.Session
 	reader  sync.Once
-	ended   chan error  // gets the session's end once
-	setup   chan *Setup // gets the node's SETUP, in a runtime
+	ended   chan error  // receives the result of session.Run
+	setup   chan *Setup // receives SETUP; used by ServeRuntime
 
 	maxOutput atomic.Int64  // the node's limit; 0 until its HELLO
-	initTime  atomic.Int64  // taken by the first reply
-	cpu       atomic.Int64  // processor time already reported
-	quit      chan struct{} // closed when the process shall end once idle
+	initTime  atomic.Int64  // reported with the first response
+	cpu       atomic.Int64  // CPU time already reported
+	quit      chan struct{} // closed when draining is complete
 	quitOnce  sync.Once
 
 	mu       sync.Mutex
@@ -61,13 +61,13 @@ type runtime struct {
 	draining bool
 }
 
-// lane is a further connection for large bodies.
+// bulkConn is an extra connection for large bodies.
 type lane struct {
 	session *frame.Session
-	drained bool // guarded by the runtime's mutex
+	drained bool // guarded by runtime.mu
 }
 
-// serve runs the process's one function.
+// serve runs the function and exits the process.
 func serve(run func(*call) ([]byte, error), opts []Option) {
 	if os.Getenv(cookieKey) != cookieValue {
 		fmt.Fprintln(os.Stderr, "This program is a Covey function; a node starts it.\nDeploy it with: covey deploy NAME "+os.Args[0])
@@ -85,7 +85,7 @@ func serve(run func(*call) ([]byte, error), opts []Option) {
 	os.Exit(0)
 }
 
-// serve returns when the process shall exit.
+// serve returns when the process should exit.
 func (r *runtime) serve(o *options) error {
 	r.ended = make(chan error, 1)
 	r.setup = make(chan *Setup, 1)
@@ -105,7 +105,7 @@ func (r *runtime) serve(o *options) error {
 	r.admit()
 	select {
 	case err := <-r.ended:
-		// The node is gone or wants no more of us, and nobody waits for what still runs.
+		// The connection is closed, so there is no point in waiting for running calls.
 		if errors.Is(err, frame.ErrProtocol) {
 			return err
 		}
@@ -119,9 +119,9 @@ func (r *runtime) serve(o *options) error {
 	}
 }
 
-// open prints go-plugin's handshake and greets the node.
+// open prints the go-plugin handshake and sends HELLO.
 func (r *runtime) open() error {
-	// Not through os.Stdout, which the function may have replaced.
+	// Bypass os.Stdout, which the function may have replaced.
 	if _, err := syscall.Write(syscall.Stdout, []byte(frame.Handshake)); err != nil {
 		return fmt.Errorf("print handshake: %w", err)
 	}
@@ -141,7 +141,8 @@ func (r *runtime) open() error {
 	}, nil)
 }
 
-// config is what the first connection and the lanes have in common. Calls are held until READY is written.
+// config returns the settings common to all connections. Calls are held until READY is
+// written.
 func (r *runtime) config() frame.SessionConfig {
 	return frame.SessionConfig{Handler: r.handle, Hold: true, Direct: true, MaxBody: maxPayload, Pool: &r.pool}
 }
@@ -168,7 +169,8 @@ func (r *runtime) initOne(f func(context.Context) error) (err error) {
 	return f(&call{Context: context.Background(), runtime: r})
 }
 
-// read starts reading the first connection: when calls are admitted, or when initialisation makes a host call.
+// read starts reading the main connection, once. That happens when calls are admitted,
+// or earlier if initialisation makes a host call.
 func (r *runtime) read() {
 	r.reader.Do(func() {
 		go func() { r.ended <- r.session.Run() }()
@@ -188,7 +190,7 @@ func (r *runtime) admit() {
 	r.read()
 }
 
-// control handles the node's frames that belong to no call.
+// control handles frames that are not part of a call.
 func (r *runtime) control(h frame.Header, payload []byte) error {
 	switch {
 	case h.Type == frame.Hello && h.Flags&frame.FlagLane != 0:
@@ -221,19 +223,19 @@ func (r *runtime) control(h frame.Header, payload []byte) error {
 	return nil
 }
 
-// openLane serves the connection that came with the frame.
+// openBulkConn serves the connection whose descriptor arrived with the frame.
 func (r *runtime) openLane() error {
 	file := r.socket.TakeFile()
 	if file == nil {
-		return fmt.Errorf("%w: lane without a descriptor", frame.ErrProtocol)
+		return fmt.Errorf("%w: bulk connection without a descriptor", frame.ErrProtocol)
 	}
 	conn, err := frame.FileConn(file)
 	if err != nil {
-		return fmt.Errorf("open lane: %w", err)
+		return fmt.Errorf("open bulk connection: %w", err)
 	}
 	socket, err := frame.NewSocket(conn, false)
 	if err != nil {
-		return fmt.Errorf("open lane: %w", err)
+		return fmt.Errorf("open bulk connection: %w", err)
 	}
 	l := new(lane)
 	config := r.config()
@@ -249,13 +251,13 @@ func (r *runtime) openLane() error {
 	defer r.mu.Unlock()
 	if len(r.lanes) == maxLanes {
 		_ = l.session.Close()
-		return errors.New("open lane: too many")
+		return errors.New("too many bulk connections")
 	}
 	r.lanes = append(slices.Clone(r.lanes), l)
 	if r.ready {
 		l.session.Admit()
 	}
-	// A lane ends with the node's end of it; the process does not wait for it.
+	// The goroutine runs until the node closes the connection or the process exits.
 	go r.runLane(l)
 	return nil
 }
@@ -268,8 +270,8 @@ func (r *runtime) runLane(l *lane) {
 	r.quitIfIdleLocked()
 }
 
-// drain refuses further calls and ends the process when the running ones have ended. The node drains each
-// lane too, in order with the calls on it, so that none is lost between.
+// drain refuses new calls and exits once the running ones have finished. The node sends
+// a separate DRAIN on each bulk connection, after its calls, so that none is lost.
 func (r *runtime) drain() {
 	r.session.Drain()
 	r.mu.Lock()
@@ -286,7 +288,7 @@ func (r *runtime) drainLane(l *lane) {
 	r.quitIfIdleLocked()
 }
 
-// leave is called at the end of each call; the last one after drain ends the process.
+// leave runs after each call. When draining, the last call triggers the exit.
 func (r *runtime) leave() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -305,7 +307,7 @@ func (r *runtime) quitIfIdleLocked() {
 	r.quitOnce.Do(func() { close(r.quit) })
 }
 
-// flush waits until every answer was written.
+// flush waits until all responses have been written.
 func (r *runtime) flush() {
 	r.session.Flush()
 	r.mu.Lock()
@@ -316,7 +318,7 @@ func (r *runtime) flush() {
 	}
 }
 
-// hostCall asks the node for something.
+// hostCall sends a request to the node and waits for the reply.
 func (r *runtime) hostCall(ctx context.Context, request *frame.HostRequest, payload []byte) (*answer, error) {
 	r.read()
 	got, err := r.session.Call(ctx, frame.HostCallRequest, request, payload)
@@ -328,7 +330,7 @@ func (r *runtime) hostCall(ctx context.Context, request *frame.HostRequest, payl
 	case frame.HostReply:
 		var result frame.HostResult
 		if err := result.Parse(got.Head); err != nil {
-			return nil, fmt.Errorf("read answer: %w", err)
+			return nil, fmt.Errorf("read reply: %w", err)
 		}
 		return &answer{body: bytes.Clone(got.Body), contentType: result.ContentType, attributes: result.Attributes}, nil
 	case frame.RefusedReply:
@@ -344,5 +346,5 @@ func (r *runtime) hostCall(ctx context.Context, request *frame.HostRequest, payl
 		}
 		return nil, errorOf(&f)
 	}
-	return nil, fmt.Errorf("%w: %s answers a host call", frame.ErrProtocol, got.Type)
+	return nil, fmt.Errorf("%w: unexpected %s in reply to a host call", frame.ErrProtocol, got.Type)
 }

@@ -2,5 +2,5 @@ package covey
 
 import "syscall"
 
-// peakMemory is the greatest resident size in bytes; Linux counts kilobytes.
+// peakMemory returns the peak RSS in bytes. Linux reports kilobytes.
 func peakMemory(u *syscall.Rusage) uint64 { return uint64(u.Maxrss) << 10 }

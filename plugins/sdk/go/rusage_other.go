@@ -4,5 +4,5 @@ package covey
 
 import "syscall"
 
-// peakMemory is the greatest resident size in bytes.
+// peakMemory returns the peak RSS in bytes.
 func peakMemory(u *syscall.Rusage) uint64 { return uint64(u.Maxrss) }

@@ -1,6 +1,6 @@
-// Package node holds the SDK for functions written for Node.js, as files. The runtime shows them to the function as
-// the package "covey", so that a function finds it without installing anything; to test a function outside a node,
-// install the folder:
+// Package node embeds the Node.js SDK. The runtime provides it as the "covey" package,
+// so functions need not install it. To test a function outside a node, install it from
+// this directory:
 //
 //	npm install --save-dev PATH/plugins/sdk/node/covey
 package node
@@ -13,5 +13,5 @@ import (
 //go:embed covey
 var files embed.FS
 
-// Files returns the SDK: one folder, "covey", which is an npm package.
+// Files returns a file system containing the "covey" npm package.
 func Files() fs.FS { return files }

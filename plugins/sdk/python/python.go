@@ -1,5 +1,5 @@
-// Package python holds the SDK that functions in Python import, so that Go programs can ship it. The SDK itself is
-// the folder covey beside this file, and an ordinary Python package.
+// Package python embeds the Python SDK, an ordinary Python package in the covey
+// directory.
 package python
 
 import (
@@ -10,5 +10,5 @@ import (
 //go:embed covey/*.py
 var files embed.FS
 
-// Files returns the SDK: the package folder "covey" at its top.
+// Files returns a file system containing the "covey" package.
 func Files() fs.FS { return files }

@@ -1,7 +1,7 @@
 'use strict';
-// Runtime interface client for AWS Lambda packages in JavaScript, for packages that come without AWS's own. It needs
-// nothing but Node.js 18 or newer. AWS's client (aws-lambda-ric) is used instead where the package or the machine
-// has one that loads.
+// Fallback runtime interface client for Node.js Lambda packages. It requires only
+// Node.js 18 or later. If the package or the node has a working copy of AWS's client
+// (aws-lambda-ric), that is used instead.
 
 const fs = require('fs');
 const net = require('net');
@@ -19,7 +19,7 @@ const PRELUDE_TYPE = 'application/vnd.awslambda.http-integration-response';
 const ERROR_TYPE = 'Lambda-Runtime-Function-Error-Type';
 const ERROR_BODY = 'Lambda-Runtime-Function-Error-Body';
 
-// Fault is an error of the package, in the words that AWS has for it.
+// Fault is a runtime error with one of AWS's error types.
 class Fault extends Error {
   constructor(kind, message) {
     super(message);
@@ -29,7 +29,7 @@ class Fault extends Error {
 
 // --- The connection to the Runtime API.
 
-// Connection carries one request after another.
+// Connection sends requests one at a time.
 class Connection {
   constructor(address) {
     const at = address.lastIndexOf(':');
@@ -37,7 +37,7 @@ class Connection {
     this.port = Number(address.slice(at + 1));
     this.pieces = [];
     this.size = 0;
-    this.want = 0; // the size at which looking again makes sense
+    this.want = 0; // bytes needed before parsing again
     this.waiting = null;
   }
 
@@ -47,9 +47,9 @@ class Connection {
     this.socket.on('data', (piece) => {
       this.pieces.push(piece);
       this.size += piece.length;
-      if (this.size >= this.want) this.look();
+      if (this.size >= this.want) this.parse();
     });
-    const gone = (error) => this.fail(error || new Error('the Runtime API has gone'));
+    const gone = (error) => this.fail(error || new Error('the Runtime API closed the connection'));
     this.socket.on('error', gone);
     this.socket.on('close', () => gone());
   }
@@ -61,8 +61,8 @@ class Connection {
     else this.broken = error;
   }
 
-  // look hands over the answer once it is whole.
-  look() {
+  // parse resolves the pending request once its response is complete.
+  parse() {
     if (!this.waiting) return;
     const all = this.pieces.length === 1 ? this.pieces[0] : Buffer.concat(this.pieces);
     this.pieces = [all];
@@ -94,7 +94,7 @@ class Connection {
     });
   }
 
-  // head sends a request's first part.
+  // head opens the connection and returns the request line and headers.
   head(method, route, headers) {
     this.open();
     let text = `${method} ${API}${route} HTTP/1.1\r\nHost: ${this.host}:${this.port}\r\n`;
@@ -110,7 +110,7 @@ class Connection {
     return this.response();
   }
 
-  // report tells of an error.
+  // report posts an error.
   report(route, error) {
     const described = describe(error);
     return this.request('POST', route, JSON.stringify(described), {
@@ -119,7 +119,7 @@ class Connection {
     });
   }
 
-  // While a handler runs, the connection must not count as something that it still waits for.
+  // The socket must not keep the event loop alive while a handler runs.
   ref() {
     if (this.socket) this.socket.ref();
   }
@@ -131,7 +131,7 @@ class Connection {
 
 const oneLine = (text) => String(text).replace(/[^ -~]/g, '?');
 
-// describe gives an error the form that the Runtime API takes.
+// describe converts an error to the Runtime API's format.
 function describe(error) {
   if (error instanceof Error || (error && typeof error.name === 'string' && typeof error.stack === 'string')) {
     return { errorType: error.name, errorMessage: error.message, stackTrace: String(error.stack).split('\n') };
@@ -139,9 +139,9 @@ function describe(error) {
   return { errorType: error === null ? 'object' : typeof error, errorMessage: String(error), stackTrace: [] };
 }
 
-// --- Streamed answers.
+// --- Streamed responses.
 
-// ResponseStream sends what is written to it at once, in chunks, and an error behind them.
+// ResponseStream sends each write immediately as a chunk, and errors as trailers.
 class ResponseStream extends Writable {
   constructor(connection, id, options) {
     super({ decodeStrings: true, ...options });
@@ -152,7 +152,7 @@ class ResponseStream extends Writable {
     this.answered = new Promise((resolve, reject) => {
       this.settle = { resolve, reject };
     });
-    this.answered.catch(() => {}); // Whoever waits for it handles it.
+    this.answered.catch(() => {}); // Handled where it is awaited.
   }
 
   setContentType(type) {
@@ -160,7 +160,7 @@ class ResponseStream extends Writable {
     this.type = type;
   }
 
-  // write takes what is no text and no bytes as JSON, as AWS's streams do.
+  // write encodes values other than strings and bytes as JSON, as AWS's streams do.
   write(chunk, encoding, callback) {
     if (typeof chunk !== 'string' && !(chunk instanceof Uint8Array)) chunk = JSON.stringify(chunk);
     return super.write(chunk, encoding, callback);
@@ -232,7 +232,7 @@ class HttpResponseStream {
 
 // --- Logs.
 
-const calls = new AsyncLocalStorage(); // the request id of the call that runs
+const calls = new AsyncLocalStorage(); // request id of the running call
 
 function patchConsole() {
   const json = (process.env.AWS_LAMBDA_LOG_FORMAT || '').toUpperCase() === 'JSON';
@@ -245,7 +245,7 @@ function patchConsole() {
     const line = json
       ? jsonLine({ timestamp, level, requestId }, parameters)
       : `${timestamp}\t${requestId}\t${level}\t${util.format(...parameters)}`.replace(/\n/g, '\r');
-    // Written at once, because the process may be ended right after.
+    // Write synchronously, because the process may be killed right afterwards.
     writeAll(line + '\n');
   };
   for (const [name, level] of [
@@ -275,14 +275,14 @@ function writeAll(text) {
     try {
       at += fs.writeSync(1, data, at);
     } catch (error) {
-      if (error.code !== 'EAGAIN') return; // Nobody reads any more.
+      if (error.code !== 'EAGAIN') return; // The reader has gone away.
     }
   }
 }
 
 // --- The package.
 
-// load returns the function that the handler's name leads to: FOLDER/FILE.EXPORT, where EXPORT may be a path.
+// load resolves a handler of the form DIR/FILE.EXPORT. EXPORT may be a dotted path.
 async function load(root, handler) {
   if (handler.includes('..')) {
     throw new Fault('MalformedHandlerName', `'${handler}' is not a valid handler name.`);
@@ -330,7 +330,7 @@ function isFile(file) {
   return info !== undefined && info.isFile();
 }
 
-// typeOf finds out what .js files in a folder are.
+// typeOf returns the module type of the .js files in a directory.
 function typeOf(folder) {
   for (;;) {
     if (path.basename(folder) === 'node_modules') return 'commonjs';
@@ -351,8 +351,8 @@ function typeOf(folder) {
 // --- Calls.
 
 let current = ''; // the request id of the latest call
-const running = new Set(); // functions that report the failure of a call that runs
-const idle = new Map(); // by request id, what to do when there is nothing left to wait for
+const running = new Set(); // error reporters of the running calls
+const idle = new Map(); // by request id: callbacks for when the event loop is empty
 
 const environment = () => ({
   functionName: process.env.AWS_LAMBDA_FUNCTION_NAME,
@@ -377,14 +377,14 @@ function contextOf(headers) {
   };
 }
 
-// run calls a handler in any of its forms and returns what it answers with.
+// run calls an async or callback-style handler and resolves to its result.
 function run(handler, id, event, context) {
   return new Promise((resolve, reject) => {
     const finish = (error, value) => {
       if (error !== undefined && error !== null) reject(error);
       else resolve(value);
     };
-    // What an empty event loop means, until the handler says more: whatever it waited for will never come.
+    // If the event loop empties before the handler finishes, it never will finish.
     const isAsync = handler.constructor && handler.constructor.name === 'AsyncFunction';
     idle.set(id, () => (isAsync ? reject(neverSettled()) : resolve(null)));
     const callback = (error, value) => {
@@ -399,7 +399,7 @@ function run(handler, id, event, context) {
   });
 }
 
-const neverSettled = () => new Fault('NodeJsExit', 'nothing is left that could settle the promise of the handler');
+const neverSettled = () => new Fault('NodeJsExit', 'the event loop is empty but the promise of the handler never settled');
 
 async function answer(connection, id, value) {
   let body;
@@ -416,7 +416,7 @@ async function answer(connection, id, value) {
 async function stream(handler, connection, id, event, context) {
   const mark = handler[HIGH_WATER_MARK];
   const out = new ResponseStream(connection, id, mark ? { highWaterMark: mark } : {});
-  out.on('error', () => {}); // It shows below.
+  out.on('error', () => {}); // Handled below.
   const nothingLeft = new Promise((_, reject) => idle.set(id, () => reject(neverSettled())));
   nothingLeft.catch(() => {});
   try {
@@ -432,16 +432,16 @@ async function stream(handler, connection, id, event, context) {
   await out.answered;
 }
 
-// serve runs one call after another, for ever.
+// serve runs calls sequentially, forever.
 async function serve(handler, connection, alone) {
   for (;;) {
     connection.ref();
     const { status, headers, body } = await connection.request('GET', '/invocation/next');
-    if (status !== 200) throw new Error(`the Runtime API answers ${status} to a request for the next event`);
+    if (status !== 200) throw new Error(`get next event: the Runtime API returned ${status}`);
     const id = headers['lambda-runtime-aws-request-id'];
     current = id;
     if (alone) {
-      // The variable is the process's.
+      // The variable is process-wide, so concurrent calls cannot use it.
       if (headers['lambda-runtime-trace-id']) process.env._X_AMZN_TRACE_ID = headers['lambda-runtime-trace-id'];
       else delete process.env._X_AMZN_TRACE_ID;
     }
@@ -468,7 +468,7 @@ async function serve(handler, connection, alone) {
 
 // --- The process.
 
-// findOfficial looks for AWS's client and returns the file that starts it.
+// findOfficial returns the entry point of AWS's client, if it is installed.
 function findOfficial(root) {
   const folders = [path.join(root, 'node_modules'), ...(process.env.NODE_PATH || '').split(':')];
   folders.push('/usr/local/lib/node_modules', '/usr/lib/node_modules', '/usr/share/nodejs');
@@ -486,19 +486,21 @@ async function runOfficial(file, handler) {
     await import(pathToFileURL(file));
     return true;
   } catch (error) {
-    process.stderr.write(`aws-lambda-ric does not load here, Covey's own client is used: ${error.message}\n`);
+    process.stderr.write(`cannot load aws-lambda-ric, using Covey's client instead: ${error.message}
+`);
     return false;
   }
 }
 
 let ending = false; // the process is about to exit
 
-// watch reports errors that no handler took to the calls that run, and ends the process.
+// watch makes an uncaught error fail all running calls and exit the process.
 function watch(address) {
   const end = (status) => async (error) => {
     ending = true;
     console.error(error);
-    // Without a call it is the initialisation that failed; if that is over, the API refuses the report.
+    // With no call running, report an init error. The API rejects it if init has
+    // finished.
     const reports = running.size > 0 ? [...running] : [(e) => new Connection(address).report('/init/error', e)];
     await Promise.allSettled(reports.map((report) => report(error)));
     process.exit(status);
@@ -543,7 +545,7 @@ async function main() {
     await new Connection(address).report('/init/error', error);
     process.exit(1);
   }
-  // Promises that were rejected while the module loaded show by now.
+  // Let unhandled rejections from loading the module surface.
   await new Promise(setImmediate);
   if (ending) return;
   for (let i = 0; i < count; i++) {

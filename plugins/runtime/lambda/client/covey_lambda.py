@@ -1,9 +1,9 @@
-"""Runtime interface client for AWS Lambda packages in Python, for packages that come without AWS's own.
+"""Fallback runtime interface client for Python Lambda packages.
 
-It needs nothing but the standard library of Python 3.9 or newer. AWS's client (awslambdaric) is used
-instead where the package or the machine has one that loads.
+It requires only the standard library of Python 3.9 or later. If the package or the node
+has a working copy of AWS's client (awslambdaric), that is used instead.
 
-With --prepare CODE CACHE it compiles the package's modules into the cache and ends.
+With --prepare CODE CACHE, it compiles the package's modules into the cache and exits.
 """
 
 import importlib
@@ -19,12 +19,12 @@ import time
 import traceback
 
 API = "/2018-06-01/runtime"
-# Also in importlib.util, whose import takes as long as a short call.
+# importlib.util exports this too, but importing it takes as long as a short call.
 MAGIC_NUMBER = importlib._bootstrap_external.MAGIC_NUMBER
 
 
 class Fault(Exception):
-    """An error of the package, in the words that AWS has for it."""
+    """A runtime error with one of AWS's error types."""
 
     def __init__(self, kind, message, trace=None):
         super().__init__(message)
@@ -36,7 +36,7 @@ class Fault(Exception):
 
 
 class Connection:
-    """A connection that carries one request after another. The API is on this machine's loopback and trusted."""
+    """Sends requests one at a time. The API is on loopback and is trusted."""
 
     def __init__(self, address):
         host, _, port = address.rpartition(":")
@@ -81,18 +81,18 @@ class Connection:
         while view:
             n = self.socket.recv_into(view)
             if n == 0:
-                raise ConnectionError("the Runtime API has gone")
+                raise ConnectionError("the Runtime API closed the connection")
             view = view[n:]
         return int(lines[0].split(" ")[1]), headers, bytes(body)
 
     def _more(self):
         piece = self.socket.recv(65536)
         if not piece:
-            raise ConnectionError("the Runtime API has gone")
+            raise ConnectionError("the Runtime API closed the connection")
         self.buffer += piece
 
     def report(self, path, error):
-        """Reports an error, which is a dictionary."""
+        """Posts an error dictionary."""
         headers = [
             ("Content-Type", "application/json"),
             ("Lambda-Runtime-Function-Error-Type", one_line(error["errorType"])),
@@ -109,7 +109,7 @@ def to_json(value):
 
 
 def to_plain(value):
-    """Gives JSON what it does not know: decimals, which the clients of AWS's databases return."""
+    """Converts decimals, which AWS database clients return, for JSON encoding."""
     import decimal
 
     if isinstance(value, decimal.Decimal):
@@ -117,7 +117,7 @@ def to_plain(value):
     raise TypeError("Object of type %s is not JSON serializable" % type(value).__name__)
 
 
-# --- What the handler gets beside its event.
+# --- The handler's context.
 
 
 class Plain:
@@ -167,13 +167,13 @@ class LambdaContext:
 
 # --- Logs.
 
-current = threading.local()  # request_id: of the call that the thread runs
+current = threading.local()  # request_id identifies the thread's current call
 
 RESERVED = frozenset(logging.LogRecord("", 0, "", 0, "", (), None).__dict__) | {"message", "asctime", "taskName"}
 
 
 class JSONFormatter(logging.Formatter):
-    """Lambda's JSON format: one line a record, filed under its call."""
+    """Lambda's JSON format: one line per record, tagged with the request id."""
 
     def format(self, record):
         stamp = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(record.created))
@@ -208,7 +208,7 @@ class TextFormatter(logging.Formatter):
 
 
 def set_up_logging():
-    # Lambda's functions see their prints at once.
+    # On Lambda, printed lines appear in the log immediately.
     for stream in (sys.stdout, sys.stderr):
         if hasattr(stream, "reconfigure"):
             stream.reconfigure(line_buffering=True, errors="backslashreplace")
@@ -224,7 +224,7 @@ def set_up_logging():
 
 
 def log_error(error):
-    """Logs the error of a call or of the initialisation, as AWS's client does."""
+    """Logs a call or initialisation error, as AWS's client does."""
     text = "%s: %s" % (error["errorType"], error["errorMessage"])
     if error["stackTrace"]:
         text += "\n" + "".join(error["stackTrace"]).rstrip("\n")
@@ -235,7 +235,7 @@ def log_error(error):
 
 
 def load(handler):
-    """Returns the function that the handler's name leads to."""
+    """Resolves a handler name to a function."""
     module_name, dot, function_name = handler.rpartition(".")
     if not dot or not module_name or not function_name:
         raise Fault("Runtime.MalformedHandlerName", "Bad handler '%s': not of the form module.function" % handler)
@@ -261,14 +261,14 @@ HIDDEN = (os.path.abspath(__file__), "<frozen importlib._bootstrap>", "<frozen i
 
 
 def trace_of(error):
-    """The error's stack without what is above and beside the package: this file and the import machinery."""
+    """Returns the traceback without frames from this file or the import machinery."""
     frames = traceback.extract_tb(error.__traceback__)
     skip = (importlib.__file__,) + HIDDEN
     return traceback.format_list([f for f in frames if f.filename not in skip])
 
 
 def describe(error, request_id=""):
-    """The error in the form that the Runtime API takes."""
+    """Converts an error to the Runtime API's format."""
     kind, trace = type(error).__name__, None
     if isinstance(error, Fault):
         kind, trace = error.kind, error.trace
@@ -297,23 +297,23 @@ def give_answer(answer):
 
 
 def flush():
-    """Sends off a line without an end."""
+    """Flushes any unterminated line."""
     for stream in (sys.stdout, sys.stderr):
         try:
             stream.flush()
         except Exception:
-            pass  # The function's own stream, or none.
+            pass  # The function replaced or closed the stream.
 
 
 def serve(function, address, alone):
-    """Runs one call after another, for ever."""
+    """Runs calls sequentially, forever."""
     connection = Connection(address)
     while True:
         status, headers, body = connection.request("GET", "/invocation/next")
         if status != 200:
-            raise ConnectionError("the Runtime API answers %d to a request for the next event" % status)
+            raise ConnectionError("get next event: the Runtime API returned %d" % status)
         request_id = current.request_id = headers["lambda-runtime-aws-request-id"]
-        if alone:  # The variable is the process's.
+        if alone:  # The variable is process-wide.
             if "lambda-runtime-trace-id" in headers:
                 os.environ["_X_AMZN_TRACE_ID"] = headers["lambda-runtime-trace-id"]
             else:
@@ -335,12 +335,12 @@ def serve(function, address, alone):
             "POST", "/invocation/%s/response" % request_id, answer, [("Content-Type", content_type)]
         )
         if status >= 500:
-            raise ConnectionError("the Runtime API answers %d to a response" % status)
+            raise ConnectionError("post response: the Runtime API returned %d" % status)
         del answer
 
 
 def serve_many(function, address, count):
-    """Runs that many calls at once, each in a thread. The first that cannot go on ends the process."""
+    """Serves calls on count threads. If any thread fails, the process exits."""
 
     def run():
         try:
@@ -362,7 +362,7 @@ def cached_path(cache, source):
 
 
 class CachedLoader(importlib.machinery.SourceFileLoader):
-    """Takes a module's code from the cache. The package does not change, so nothing is compared."""
+    """Loads bytecode from the cache. The package is immutable, so entries are never stale."""
 
     cache = ""
 
@@ -378,7 +378,7 @@ class CachedLoader(importlib.machinery.SourceFileLoader):
 
 
 def use_cache(cache, root):
-    """Makes imports from the package's folder use the cache."""
+    """Makes imports from the package directory use the cache."""
     loader = type("Loader", (CachedLoader,), {"cache": cache})
     machinery = importlib.machinery
     extensions = (machinery.ExtensionFileLoader, machinery.EXTENSION_SUFFIXES)
@@ -387,7 +387,7 @@ def use_cache(cache, root):
 
     def hook(path):
         if path != root and not path.startswith(root + "/"):
-            raise ImportError("not of the package", path=path)
+            raise ImportError("outside the package", path=path)
         return machinery.FileFinder(path, extensions, sources, compiled)
 
     sys.path_hooks.insert(0, hook)
@@ -427,14 +427,14 @@ def compile_module(path, target):
 
 
 def run_official(handler):
-    """Runs AWS's client, if there is one that loads. It returns only if there is none."""
+    """Runs AWS's client. Returns only if the client is missing or fails to load."""
     try:
         if importlib.machinery.PathFinder.find_spec("awslambdaric") is None:
             return
         from awslambdaric import __main__ as official
-        import runtime_client  # noqa: F401  Its compiled part may be for another version of Python.
+        import runtime_client  # noqa: F401  This extension may be built for another Python version.
     except ImportError as error:
-        sys.stderr.write("awslambdaric does not load here, Covey's own client is used: %s\n" % error)
+        sys.stderr.write("cannot load awslambdaric, using Covey's client instead: %s\n" % error)
         return
     official.main(["awslambdaric", handler])
     sys.exit(0)
@@ -445,14 +445,14 @@ def main():
         prepare(sys.argv[2], sys.argv[3])
         return
     root = os.environ["LAMBDA_TASK_ROOT"]
-    sys.path[0] = root  # In place of the folder of this file.
+    sys.path[0] = root  # Replaces this file's directory.
     cache = os.environ.pop("_COVEY_LAMBDA_PYTHON_CACHE", "")
     if cache and os.path.isdir(cache):
         use_cache(cache, root)
     handler = os.environ["_HANDLER"]
     address = os.environ["AWS_LAMBDA_RUNTIME_API"]
     count = int(os.environ.get("AWS_LAMBDA_MAX_CONCURRENCY", "1"))
-    if count == 1:  # AWS's client takes several calls with several processes, and needs a part of AWS for it.
+    if count == 1:  # For concurrency, AWS's client uses multiple processes and an AWS-only component.
         run_official(handler)
     set_up_logging()
     try:

@@ -1,4 +1,4 @@
-// One call: its handler, its answer, its stream.
+// Runs the handler for one call and sends its response.
 'use strict';
 
 const { Context } = require('./covey/context.js');
@@ -11,10 +11,10 @@ const { flags, maxPayload, types } = require('./frames.js');
 
 const { kinds } = codec;
 
-// calls finds the call of a context.
+// calls maps each context to its call.
 const calls = new WeakMap();
 
-// runningCall is the call that the running code belongs to, if it is not over.
+// runningCall returns the call of the current async context, unless it has finished.
 function runningCall() {
 	const context = shared.storage.getStore();
 	const call = context && calls.get(context);
@@ -25,7 +25,7 @@ function attributesOf(pairs) {
 	const attributes = {};
 	for (const [name, value] of pairs) {
 		if (!Object.hasOwn(attributes, name)) {
-			// Not an assignment, because a name may be "__proto__".
+			// Plain assignment would mishandle the name "__proto__".
 			Object.defineProperty(attributes, name, { value, enumerable: true, configurable: true, writable: true });
 		}
 	}
@@ -33,7 +33,7 @@ function attributesOf(pairs) {
 }
 
 class Call {
-	// sender is a Session, or what stands in for one; runtime has what all calls share.
+	// runtime holds the state shared by all calls, including the session.
 	constructor(runtime, id, head, body) {
 		this.runtime = runtime;
 		this.id = id;
@@ -47,7 +47,7 @@ class Call {
 		});
 		this.streaming = false;
 		this.credit = 0;
-		this.wake = null; // of the stream that waits for credit
+		this.wake = null; // resumes a stream that is waiting for credit
 		this.cancelled = false;
 		calls.set(this.context, this);
 	}
@@ -74,7 +74,7 @@ class Call {
 		this.wake?.();
 	}
 
-	// answer ends the call with the handler's value.
+	// respond completes the call with the handler's return value.
 	answer(value) {
 		if (this.over || this.streaming) {
 			return;
@@ -103,7 +103,7 @@ class Call {
 		}
 		const most = this.runtime.maxOutput;
 		if (body.length * 3 > most && Buffer.byteLength(body) > most) {
-			throw new CoveyError('ResponseTooLarge', `output of ${Buffer.byteLength(body)} bytes, ${most} allowed; stream it instead`);
+			throw new CoveyError('ResponseTooLarge', `output is ${Buffer.byteLength(body)} bytes, limit is ${most}; stream it instead`);
 		}
 		const { response } = this.context;
 		const stats = this.runtime.stats(this.began);
@@ -113,7 +113,7 @@ class Call {
 		this.end();
 	}
 
-	// fail ends the call with an error.
+	// fail completes the call with an error.
 	fail(err, kind) {
 		if (this.over) {
 			return;
@@ -130,7 +130,7 @@ class Call {
 		this.runtime.session.done(this.id);
 	}
 
-	// stream sends what an iterable yields, piece by piece, no faster than it is read.
+	// stream sends the chunks of an iterable, with backpressure.
 	async stream(iterable) {
 		let begun = false;
 		try {
@@ -171,7 +171,7 @@ class Call {
 		});
 	}
 
-	// send sends a piece of a stream. It returns a promise only if it has to wait for credit.
+	// send sends one chunk. It returns a promise only if it has to wait for credit.
 	send(bytes) {
 		if (bytes.length <= this.credit && bytes.length <= maxPayload && !this.cancelled && !this.over) {
 			this.credit -= bytes.length;
@@ -191,7 +191,7 @@ class Call {
 				return;
 			}
 			if (this.cancelled) {
-				throw new CoveyError('Cancelled', 'nobody reads the stream any more');
+				throw new CoveyError('Cancelled', 'the caller stopped reading the stream');
 			}
 			const n = Math.min(this.credit, bytes.length - at, maxPayload);
 			this.credit -= n;
@@ -228,7 +228,7 @@ function runHandler(call) {
 	}
 }
 
-// runCallback runs a handler that takes a callback, and may return a promise all the same.
+// runCallback runs a callback-style handler, which may also return a promise.
 function runCallback(call, handler, event) {
 	const value = handler(event, call.context, (err, answer) => {
 		if (err !== undefined && err !== null) {
@@ -242,7 +242,7 @@ function runCallback(call, handler, event) {
 	}
 }
 
-// isStream reports whether a value is to be sent piece by piece: an async iterable, or a generator that runs.
+// isStream reports whether value is an async iterable or a generator object.
 function isStream(value) {
 	if (typeof value !== 'object' || value === null) {
 		return false;
@@ -258,7 +258,7 @@ function bytesOf(piece) {
 	if (piece instanceof Uint8Array) {
 		return piece;
 	}
-	throw new TypeError(`a stream consists of strings and bytes, not of ${piece === null ? 'null' : typeof piece}`);
+	throw new TypeError(`a stream must yield strings or bytes, not ${piece === null ? 'null' : typeof piece}`);
 }
 
 module.exports = { Call, isStream, runningCall };

@@ -1,6 +1,6 @@
-// The messages of the data plane; plugins/frame/DESIGN.md says what they mean. Numbers are LEB128, strings have their
-// length in front, durations are microseconds. Messages grow at their end only: a field that the sender did not
-// know reads as zero, and what the reader does not know is left over.
+// Encodes and decodes the messages specified in plugins/frame/DESIGN.md. Numbers are
+// LEB128, strings are length-prefixed and durations are in microseconds. New fields are
+// only ever appended: missing fields read as zero and unknown ones are ignored.
 'use strict';
 
 class ProtocolError extends Error {}
@@ -21,7 +21,7 @@ class Reader {
 			if (i === 9 && c > 1) {
 				throw new ProtocolError('number overflows');
 			}
-			// Beyond 2^53 precision is lost, which no field of this protocol minds.
+			// Precision is lost above 2^53, which no field needs.
 			value += (c & 0x7f) * factor;
 			if (c < 0x80) {
 				return value;
@@ -29,7 +29,7 @@ class Reader {
 			factor *= 128;
 		}
 		if (factor > 1) {
-			throw new ProtocolError('number is cut off');
+			throw new ProtocolError('number is truncated');
 		}
 		return 0;
 	}
@@ -40,7 +40,7 @@ class Reader {
 			return '';
 		}
 		if (n > this.end - this.at) {
-			throw new ProtocolError('string is cut off');
+			throw new ProtocolError('string is truncated');
 		}
 		const start = this.at;
 		this.at += n;
@@ -54,9 +54,9 @@ class Reader {
 
 	attributes() {
 		const n = this.uint();
-		// A pair takes two bytes at least.
+		// Each pair takes at least two bytes.
 		if (n > (this.end - this.at) / 2) {
-			throw new ProtocolError('attributes are cut off');
+			throw new ProtocolError('attributes are truncated');
 		}
 		const pairs = [];
 		for (let i = 0; i < n; i++) {
@@ -102,7 +102,8 @@ class Writer {
 		this.at += this.buffer.write(value, this.at, 'utf8');
 	}
 
-	// ascii writes a short string, which is faster than a call into the buffer's own code, unless it has other letters.
+	// ascii is a fast path for short strings that avoids a native call. It returns
+	// false if value is not ASCII.
 	ascii(value) {
 		this.reserve(value.length + 1);
 		const start = this.at;
@@ -139,10 +140,10 @@ class Writer {
 
 const kinds = { function: 0, unhandled: 1, init: 2, platform: 3 };
 
-// maxText keeps a failure inside one frame whatever a deep recursion left behind.
+// maxText keeps a failure within one frame, even with a very deep stack trace.
 const maxText = 64 << 10;
 
-// cut returns at most maxText bytes of a text, whole letters only.
+// cut truncates text to maxText bytes at a character boundary.
 function cut(text) {
 	text = text.slice(0, maxText);
 	return text.length * 3 <= maxText ? text : Buffer.from(text).subarray(0, maxText).toString().replace(/\ufffd$/, '');

@@ -1,4 +1,4 @@
-// console inside a function: what it prints becomes lines of the log with their level, filed under their call.
+// Turns console output into log lines with a level and a request id.
 'use strict';
 
 const fs = require('node:fs');
@@ -7,7 +7,7 @@ const shared = require('./covey/shared.js');
 const { write } = require('./covey/log.js');
 
 const stderr = 2;
-// patience is how long a line waits for a reader of a full pipe, in milliseconds.
+// timeoutMs is how long a write waits on a full pipe.
 const patience = 5000;
 
 const plain = { colors: false };
@@ -16,7 +16,7 @@ function replace(console) {
 	const print = (level) => (...args) => {
 		write(level, formatWithOptions(plain, ...args), undefined, shared.storage.getStore()?.requestId ?? '');
 	};
-	// The other methods of console end in these.
+	// The other console methods delegate to these.
 	console.log = console.info = print('info');
 	console.debug = print('debug');
 	console.warn = print('warn');
@@ -24,8 +24,8 @@ function replace(console) {
 	console.dir = (value, options) => console.log('%s', inspect(value, { customInspect: false, ...options }));
 }
 
-// writeAll writes text to a descriptor before it returns, so that a process that ends abruptly has said everything. A
-// pipe that process.stderr has made non-blocking may be full.
+// writeAll writes synchronously, so that no output is lost if the process dies. It
+// retries on EAGAIN because process.stderr may have made the pipe non-blocking.
 function writeAll(fd, text) {
 	const bytes = Buffer.from(text);
 	const until = Date.now() + patience;
@@ -34,7 +34,7 @@ function writeAll(fd, text) {
 			at += fs.writeSync(fd, bytes, at);
 		} catch (err) {
 			if (err.code !== 'EAGAIN' || Date.now() > until) {
-				return; // Nobody reads it.
+				return; // The reader has gone away.
 			}
 			Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1);
 		}

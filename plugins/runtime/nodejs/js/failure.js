@@ -1,17 +1,18 @@
-// What the node learns of an error.
+// Converts errors to the failures reported to the node.
 'use strict';
 
 const { CoveyError } = require('./covey/errors.js');
 const { kinds } = require('./codec.js');
 
-// failureOf describes what a handler threw (kind unhandled), gave to its callback (kind function) or what was thrown
-// while the function was loaded (kind init). A CoveyError is one that the function meant, wherever it comes from.
+// failureOf converts an error that a handler threw (kind unhandled), passed to its
+// callback (kind function) or threw while loading (kind init). A thrown CoveyError
+// counts as handled.
 function failureOf(err, kind) {
 	try {
 		return describe(err, kind);
 	} catch {
-		// A getter of the error threw.
-		return { kind, type: 'Error', message: 'an error that cannot be read', stack: '' };
+		// A getter on the error threw.
+		return { kind, type: 'Error', message: 'unreadable error', stack: '' };
 	}
 }
 
@@ -28,7 +29,7 @@ function describe(err, kind) {
 	return { kind, type: typeOf(err), message: trim(err.message ?? err), stack };
 }
 
-// typeOf is the most telling name that an error has: its name, its class, or its code.
+// typeOf returns the first specific one of the error's name, class and code.
 function typeOf(err) {
 	for (const name of [err.name, err.constructor?.name, err.code]) {
 		if (typeof name === 'string' && name !== '' && name !== 'Error' && name !== 'Object') {
@@ -47,8 +48,7 @@ function withCause(err) {
 	return text;
 }
 
-// trim leaves out the runtime and Node's loader, which tell the function's author nothing, from stacks of calls and of
-// require.
+// trim removes runtime and Node loader frames from call stacks and require stacks.
 function trim(text) {
 	return String(text ?? '').split('\n').filter((line) => !(/^(?:\s+at|-) /.test(line) && hidden(line))).join('\n');
 }

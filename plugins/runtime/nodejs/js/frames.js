@@ -1,4 +1,4 @@
-// Frames: sixteen bytes of header and a payload. plugins/frame/DESIGN.md has the table.
+// A frame is a 16-byte header followed by a payload. See plugins/frame/DESIGN.md.
 'use strict';
 
 const { ProtocolError } = require('./codec.js');
@@ -23,18 +23,17 @@ function writeHeader(buffer, at, length, type, flag, head, id) {
 	buffer.writeUInt32LE(Math.floor(id / 0x100000000), at + 12);
 }
 
-// FrameReader takes frames off a byte stream. It calls
+// FrameReader parses frames from a byte stream. For each frame it calls
+// handler.sink(header). If that returns { buffer, at }, the reader copies the payload
+// there and calls handler.filled(header). Otherwise it calls handler.frame(header,
+// buffer, start, end, owned), and reuses the buffer afterwards unless owned is true.
 //
-//	handler.sink(header), which may return { buffer, at } to have the payload copied there and handler.filled(header)
-//	called after it, and otherwise
-//	handler.frame(header, buffer, start, end, owned) with the payload, which is overwritten afterwards unless owned.
-//
-// The header is the same object each time. What these throw, push throws.
+// The header object is reused. Exceptions from the handler propagate out of push.
 class FrameReader {
 	constructor(handler) {
 		this.handler = handler;
 		this.header = { length: 0, type: 0, flags: 0, head: 0, id: 0 };
-		this.partial = null; // a frame that has not arrived whole, from its header on
+		this.partial = null; // an incomplete frame, including its header
 		this.have = 0;
 		this.need = 0;
 		this.sink = null;
@@ -78,7 +77,7 @@ class FrameReader {
 		return at + size;
 	}
 
-	// begin keeps what has arrived of a frame, or of its header.
+	// begin buffers the start of an incomplete frame or header.
 	begin(need, buffer, at, n) {
 		this.partial = Buffer.allocUnsafeSlow(need);
 		this.have = buffer.copy(this.partial, 0, at, n);
@@ -86,7 +85,7 @@ class FrameReader {
 		return n;
 	}
 
-	// complete adds to what begin kept.
+	// complete appends to the incomplete frame.
 	complete(buffer, at, n) {
 		const size = Math.min(this.need - this.have, n - at);
 		buffer.copy(this.partial, this.have, at, at + size);
@@ -110,7 +109,7 @@ class FrameReader {
 		return at + size;
 	}
 
-	// divert asks for a sink.
+	// divert asks the handler for a sink and reports whether it got one.
 	divert() {
 		const sink = this.header.length > 0 ? this.handler.sink(this.header) : null;
 		if (!sink) {

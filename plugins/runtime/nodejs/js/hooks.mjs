@@ -1,4 +1,4 @@
-// A hook for Node before 22.15 that says where the SDK is; see provide.js.
+// Resolves the SDK on Node versions before 22.15. See provide.js.
 let url;
 
 export function initialize(data) {

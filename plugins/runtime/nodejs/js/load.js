@@ -1,4 +1,4 @@
-// Finding the function's handler.
+// Loads the function's handler.
 'use strict';
 
 const fs = require('node:fs');
@@ -8,11 +8,11 @@ const { CoveyError } = require('./covey/errors.js');
 const { locate } = require('./sources.js');
 
 const defaultHandler = 'index.handler';
-// deepStack lets a stack reach beyond Node's loader to the line of the function's that loads.
+// deepStack is enough stack frames to get past Node's loader to the user's code.
 const deepStack = 40;
 const extensions = ['.js', '.mjs', '.cjs'];
 
-// load returns the function that "file.export" names in the folder code.
+// load resolves a "file.export" handler in the code directory.
 async function load(code, handler) {
 	const { stackTraceLimit } = Error;
 	Error.stackTraceLimit = deepStack;
@@ -50,7 +50,7 @@ async function importModule(file, code) {
 	}
 }
 
-// find splits a handler's name at the first dot of its last part and finds the file.
+// find splits a handler name at the first dot of its last element and locates the file.
 function find(code, name) {
 	const slash = name.lastIndexOf('/') + 1;
 	const dot = name.indexOf('.', slash);
@@ -65,10 +65,10 @@ function find(code, name) {
 		}
 	}
 	const tried = extensions.map((e) => name.slice(0, dot) + e).join(', ');
-	throw new CoveyError('HandlerNotFound', `the handler "${name}" needs one of ${tried}, and there is none`);
+	throw new CoveyError('HandlerNotFound', `no file found for the handler "${name}"; tried ${tried}`);
 }
 
-// isModule reports whether Node takes the file for an ES module.
+// isModule reports whether Node treats the file as an ES module.
 function isModule(file, code) {
 	if (file.endsWith('.mjs')) {
 		return true;

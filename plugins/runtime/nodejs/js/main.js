@@ -1,5 +1,5 @@
-// A blank: a process that waits until a node tells it which function to become. plugins/frame/DESIGN.md has the protocol
-// that it speaks on descriptor 3.
+// Entry point of a prewarmed process, which waits for the node to assign it a function.
+// It speaks the protocol in plugins/frame/DESIGN.md on descriptor 3.
 'use strict';
 
 const fs = require('node:fs');
@@ -30,7 +30,7 @@ function isSocket(fd) {
 
 function main() {
 	if (process.env.COVEY_PLUGIN !== '1') {
-		die('this program is a runtime of Covey; a node starts it', 2);
+		die('this program is a Covey runtime and must be started by a node', 2);
 	}
 	if (!isSocket(dataPlane)) {
 		die('a runtime needs the data plane on descriptor 3', 1);
@@ -58,7 +58,7 @@ function main() {
 			die(err.message, 1);
 		}
 	};
-	// The node is gone, or needs this process no more, and nobody waits for what still runs.
+	// Once the node closes the connection, running calls have no one to respond to.
 	socket.on('close', () => process.exit(0));
 	socket.on('error', () => {}); // 'close' follows.
 	process.on('exit', () => output.flush());

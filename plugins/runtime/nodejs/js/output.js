@@ -1,14 +1,13 @@
-// What goes out: frames are collected and leave together, in one system call, as soon as the code that made
-// them has nothing more to say.
+// Buffers outgoing frames and writes them in one system call at the end of the tick.
 'use strict';
 
 const fs = require('node:fs');
 const { Writer } = require('./codec.js');
 const { flags, headerSize, maxPayload, types, writeHeader } = require('./frames.js');
 
-// bufferSize is how much is collected before it leaves early.
+// bufferSize is the initial size of the buffer. It is flushed early when half full.
 const bufferSize = 64 << 10;
-// smallBody is the largest body that is copied to leave with what was collected.
+// smallBody is the largest body that is copied into the buffer.
 const smallBody = 16 << 10;
 // maxHead is the largest head; it shares the first frame with the body.
 const maxHead = 0xffff;
@@ -19,7 +18,7 @@ class Output {
 	#fd;
 	#socket;
 
-	// Without a socket everything is thrown away.
+	// If socket is null, all output is discarded.
 	constructor(fd, socket) {
 		this.#fd = fd;
 		this.#socket = socket;
@@ -45,7 +44,7 @@ class Output {
 		this.#end(start, headEnd, type, 0, id);
 	}
 
-	// stream opens an answer of unknown length.
+	// stream starts a response of unknown length.
 	stream(type, id, head) {
 		const [start, headEnd] = this.#begin(head);
 		this.#end(start, headEnd, type, flags.stream, id);
@@ -81,7 +80,7 @@ class Output {
 			head(w);
 			if (w.at - start - headerSize > maxHead) {
 				w.at = start;
-				throw new RangeError('content type and attributes are more than 64 KiB');
+				throw new RangeError('content type and attributes exceed 64 KiB');
 			}
 		}
 		return [start, w.at];
@@ -92,7 +91,8 @@ class Output {
 		writeHeader(w.buffer, start, w.at - start - headerSize, type, flag, headEnd - start - headerSize, id);
 		if (!this.#scheduled) {
 			this.#scheduled = true;
-			// After the microtasks, so that calls which end together are answered together.
+			// Flush after the microtasks, so that calls that finish together share a
+			// write.
 			process.nextTick(this.#tick);
 		}
 	}
@@ -130,7 +130,7 @@ class Output {
 		this.#socket.uncork();
 	}
 
-	// flush sends what was collected.
+	// flush writes the buffered frames.
 	flush() {
 		const w = this.#w;
 		const n = w.at;
@@ -150,7 +150,7 @@ class Output {
 		}
 	}
 
-	// try writes without waiting and returns how many bytes went.
+	// try writes without blocking and returns the number of bytes written.
 	#try(buffer, n) {
 		try {
 			return fs.writeSync(this.#fd, buffer, 0, n);
@@ -158,13 +158,13 @@ class Output {
 			if (err.code === 'EAGAIN') {
 				return 0;
 			}
-			// The node is gone. The socket finds that out too, and the process ends with it.
+			// The node is gone. Closing the socket exits the process.
 			this.#socket.destroy();
 			return n;
 		}
 	}
 
-	// drained calls done when everything has left.
+	// drained calls done once all output has been written.
 	drained(done) {
 		this.flush();
 		if (this.#socket === null || this.#socket.destroyed || this.#socket.writableLength === 0) {

@@ -1,4 +1,4 @@
-// How functions find the SDK without installing it.
+// Makes the SDK available to functions that have not installed it.
 'use strict';
 
 const fs = require('node:fs');
@@ -10,7 +10,8 @@ const { imports } = require('./sources.js');
 const name = 'covey';
 const note = 'imports-covey';
 
-// provideToRequire makes require find the SDK, after everything else. own is the function's NODE_PATH, if it has one.
+// provideToRequire appends the SDK to require's search path. own is the function's
+// NODE_PATH, if any.
 function provideToRequire(own) {
 	process.env.NODE_PATH = own ? `${own}${path.delimiter}${__dirname}` : __dirname;
 	Module._initPaths();
@@ -21,12 +22,13 @@ function provideToRequire(own) {
 	}
 }
 
-// provideToImport makes import find it, for which Node has no variable: where it is not found by itself, a hook says
-// where it is. Node before 22.15 runs hooks in a thread of their own, which costs a lot of time, so there it is done
-// only for a function that needs it.
+// provideToImport makes the SDK importable. import ignores NODE_PATH, so this takes a
+// resolve hook unless Node already finds the SDK. Before 22.15, hooks run in a separate
+// thread that is slow to start, so the hook is registered only if the function needs
+// it.
 function provideToImport(code, cache) {
 	if (found(path.resolve(code))) {
-		return; // In the sandbox a folder above the code has the SDK.
+		return; // The sandbox mounts the SDK in a parent directory.
 	}
 	const url = pathToFileURL(path.join(__dirname, name, 'index.mjs')).href;
 	if (Module.registerHooks) {
@@ -39,13 +41,14 @@ function provideToImport(code, cache) {
 	}
 }
 
-// found tells whether Node finds the SDK from dir by itself.
+// found reports whether Node's normal resolution finds the SDK from dir.
 function found(dir) {
 	const above = path.dirname(dir);
 	return fs.existsSync(path.join(dir, 'node_modules', name)) || (above !== dir && found(above));
 }
 
-// noteImport leaves in the cache whether the function's own code imports the SDK, so that its starts need not look for it.
+// noteImport caches whether the function imports the SDK, to save a scan on every
+// start.
 function noteImport(code, cache) {
 	fs.writeFileSync(path.join(cache, note), String(imports(code, name)));
 }

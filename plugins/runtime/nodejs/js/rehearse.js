@@ -1,5 +1,5 @@
-// What a blank does while it waits: it plays the start and some calls of functions that answer nobody, so that the code
-// which a real start waits for is loaded and compiled. Nothing of it is left but that.
+// Warms up an idle process by loading and calling dummy functions, so that the code on
+// the cold start path is already compiled. It has no other lasting effect.
 'use strict';
 
 const path = require('node:path');
@@ -10,8 +10,8 @@ const { types, writeHeader } = require('./frames.js');
 const { Output } = require('./output.js');
 const { Runtime } = require('./runtime.js');
 
-// What functions, and the packages that they bring, use most of Node. An ES module needs a facade of each, which is made
-// here too.
+// The most commonly used built-in modules. Importing them also builds their ES module
+// facades.
 const common = [
 	'assert', 'buffer', 'child_process', 'crypto', 'events', 'fs', 'fs/promises', 'http', 'https', 'module', 'os', 'path', 'process',
 	'querystring', 'stream', 'stream/promises', 'string_decoder', 'timers/promises', 'url', 'util', 'zlib',
@@ -32,7 +32,7 @@ async function rehearse() {
 function play(handler) {
 	return new Promise((resolve) => {
 		const runtime = new Runtime(new Output(-1, null), {
-			exit: resolve, // A rehearsal that fails costs time later, and nothing else.
+			exit: resolve, // A failed warm-up only makes the cold start slower.
 			ready: () => {
 				for (let n = 0; n < calls; n++) {
 					push(runtime, types.invoke, n + 1, writeInvoke, Buffer.from(JSON.stringify({ n, name: 'quail' })));

@@ -1,4 +1,5 @@
-// The process as an instance: it waits for SETUP, becomes the function, serves its calls and ends.
+// The lifecycle of an instance: wait for SETUP, load the function, serve calls and
+// exit.
 'use strict';
 
 const v8 = require('node:v8');
@@ -17,18 +18,19 @@ const { ProtocolError, kinds } = codec;
 
 const version = 1;
 const window = 1 << 20;
-// smallMemory is the memory up to which an instance collects garbage early, in bytes.
+// Instances with up to smallMemory bytes collect garbage more often.
 const smallMemory = 512 << 20;
 
 class Runtime {
-	#setup; // what the function is, once that is known
+	#setup; // the SETUP message, once received
 	#held = []; // calls that wait for READY
 	#ready = false;
 	#usedCPU = 0; // microseconds already reported
-	#initTime = 0; // milliseconds, taken by the first answer
+	#initTime = 0; // milliseconds; reported with the first response
 	#stage;
 
-	// stage is where it plays: exit(status) ends the process, and ready(), if given, is called once it is ready for calls.
+	// hooks.exit(status) exits the process. The optional hooks.ready() runs after READY
+	// is sent.
 	constructor(output, stage) {
 		this.session = new Session(output, this);
 		this.handler = undefined;
@@ -44,12 +46,12 @@ class Runtime {
 		}), null);
 	}
 
-	// control handles what belongs to no call.
+	// control handles frames that are not part of a call.
 	control(type, flag, head, body) {
 		switch (type) {
 		case types.hello:
 			if ((flag & flags.lane) !== 0) {
-				throw new ProtocolError('a lane, which this side does not take');
+				throw new ProtocolError('bulk connections are not supported');
 			}
 			this.#greet(codec.readGreeting(head));
 			break;
@@ -76,11 +78,11 @@ class Runtime {
 		}
 	}
 
-	// become makes the process the function.
+	// initialise loads the function.
 	async become(setup) {
 		const began = performance.now();
 		const usage = process.resourceUsage();
-		this.#usedCPU = usage.userCPUTime + usage.systemCPUTime; // of the blank, which no call pays for
+		this.#usedCPU = usage.userCPUTime + usage.systemCPUTime; // do not charge prewarming to a call
 		try {
 			for (const [name, value] of setup.env) {
 				process.env[name] = value;
@@ -102,7 +104,7 @@ class Runtime {
 			return;
 		}
 		if (setup.preparing) {
-			// Node writes the cache when the process ends, if not before.
+			// Without this API, Node writes the cache on exit.
 			Module.flushCompileCache?.();
 			this.#stage.exit(0);
 			return;
@@ -126,7 +128,7 @@ class Runtime {
 		this.session.output.drained(() => this.#stage.exit(1));
 	}
 
-	// call takes a call of the node's.
+	// call accepts a call from the node.
 	call(id, head, body) {
 		const call = new Call(this, id, head, body);
 		this.session.served.set(id, call);
@@ -137,21 +139,21 @@ class Runtime {
 		}
 	}
 
-	// drain refuses further calls and ends the process when the running ones have ended.
+	// drain refuses new calls and exits once the running ones have finished.
 	drain() {
 		this.session.draining = true;
 		this.idle();
 	}
 
-	// idle is called when a call has ended.
+	// idle runs after each call finishes.
 	idle() {
 		if (this.session.draining && this.session.served.size === 0) {
 			this.session.output.drained(() => this.#stage.exit(0));
 		}
 	}
 
-	// stats measures a call that began then. The processor time of calls that ran at once is reported by the first to end,
-	// so that the sum over all calls is what the process used.
+	// stats returns a call's resource usage. CPU time used by concurrent calls is
+	// charged to whichever finishes next, so the total matches the process's.
 	stats(began) {
 		const usage = process.resourceUsage();
 		const used = usage.userCPUTime + usage.systemCPUTime;
@@ -164,7 +166,7 @@ class Runtime {
 		return stats;
 	}
 
-	// host gives the SDK its way to the node.
+	// host returns the SDK's interface to the node.
 	host() {
 		const ask = (context, op, target, body, { contentType, signal, attributes = [] }) => {
 			const left = context?.getRemainingTimeInMillis() ?? Infinity;
@@ -178,17 +180,18 @@ class Runtime {
 	}
 }
 
-// limitMemory says how far V8's heap may grow between two collections, which is all that can be set while it runs: the
-// limit of the heap cannot. A blank starts with what suits a small instance (see Command in nodejs.go); in a large one
-// fewer collections are worth more than the memory.
+// limitMemory sets how much V8's heap may grow between collections; the heap limit
+// itself cannot change at run time. The process starts with a setting for small
+// instances (see Command in nodejs.go). Large instances trade memory for fewer
+// collections.
 function limitMemory(memory) {
 	if (memory === 0 || memory > smallMemory) {
 		v8.setFlagsFromString(`--heap-growing-percent=${memory === 0 || memory > 2 * smallMemory ? 0 : 100}`);
 	}
 }
 
-// catchErrors gives an error that nobody caught to the call whose code threw it. Outside of calls it ends the process, as
-// Node does, unless the function has a handler of its own.
+// catchErrors makes an uncaught error fail the call that threw it. Outside a call, the
+// error exits the process as usual, unless the function has installed its own listener.
 function catchErrors() {
 	process.on('uncaughtException', (err) => uncaught(err, 'uncaughtException'));
 	process.on('unhandledRejection', (reason) => uncaught(reason, 'unhandledRejection'));

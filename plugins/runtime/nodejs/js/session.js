@@ -1,4 +1,5 @@
-// The calls on the data plane, both ways: what arrives is sorted to its call, and host calls find their answers.
+// Multiplexes calls in both directions, routing each incoming frame to its invocation
+// or host call.
 'use strict';
 
 const { CoveyError } = require('./covey/errors.js');
@@ -7,34 +8,34 @@ const { FrameReader, flags, headerSize, types } = require('./frames.js');
 
 const { ProtocolError, Reader, kinds } = codec;
 
-// maxBody is more than any node sends; the node's own limit is what counts.
+// maxBody is a sanity limit. The node enforces a lower one.
 const maxBody = 1 << 30;
-// maxServed bounds the calls being served at once. A node sends no more than the function's concurrency.
+// maxServed limits concurrent calls. The node never exceeds the function's concurrency.
 const maxServed = 1024;
 
 // Assembly is a body that arrives in chunks.
 class Assembly {
 	constructor(buffer, start, end) {
 		if (end - start !== 8) {
-			throw new ProtocolError('body in chunks without a length');
+			throw new ProtocolError('chunked body has no length');
 		}
 		this.size = Number(buffer.readBigUInt64LE(start));
 		if (this.size === 0) {
-			throw new ProtocolError('body of 0 bytes in chunks');
+			throw new ProtocolError('chunked body has length 0');
 		}
 		this.buffer = null;
-		this.at = 0; // filled up to here
+		this.at = 0; // bytes received
 	}
 
 	allocate() {
 		this.buffer = Buffer.allocUnsafeSlow(this.size);
 	}
 
-	// admit checks the next chunk.
+	// admit validates the next chunk.
 	admit(header) {
 		const free = this.size - this.at;
 		if (header.head !== 0 || header.length === 0 || header.length > free) {
-			throw new ProtocolError(`chunk of ${header.length} bytes where ${free} are missing`);
+			throw new ProtocolError(`chunk of ${header.length} bytes with ${free} remaining`);
 		}
 		if ((header.length === free) !== ((header.flags & flags.end) !== 0)) {
 			throw new ProtocolError(`body ends at ${this.at + header.length} of ${this.size} bytes`);
@@ -43,20 +44,21 @@ class Assembly {
 	}
 }
 
-// Session gets bytes by push and gives
-//
-//	node.call(id, head, body) for a whole INVOKE; the call must be ended with done(id),
-//	node.control(type, head, body) for what belongs to no call, as Readers.
+// Session receives bytes through push and calls:
+//   - node.call(id, head, body) for a complete INVOKE, which must be finished with
+//     done(id)
+//   - node.control(type, flags, head, body) for control frames; head and body are
+//     Readers
 class Session {
 	#reader = new FrameReader(this);
 	#lastId = 0;
-	#host = new Map(); // host calls that wait for an answer
+	#host = new Map(); // host calls awaiting a reply
 	#arriving = new Map(); // calls whose body is not complete
 
 	constructor(output, node) {
 		this.output = output;
 		this.node = node;
-		this.served = new Map(); // calls from their first frame to their last answer
+		this.served = new Map(); // calls in flight
 		this.draining = false;
 		this.peerWindow = 1 << 20;
 	}
@@ -65,7 +67,7 @@ class Session {
 		this.#reader.push(buffer, n);
 	}
 
-	// sink tells the frame reader where the chunk of a known body goes.
+	// sink returns the destination for a chunk of a known body.
 	sink(header) {
 		if (header.type !== types.chunk) {
 			return null;
@@ -76,12 +78,12 @@ class Session {
 			return assembly.admit(header);
 		}
 		if ((header.flags & flags.answer) !== 0 && this.#host.has(header.id)) {
-			throw new ProtocolError('chunk before its answer');
+			throw new ProtocolError('chunk before its reply');
 		}
 		return null;
 	}
 
-	// filled is called when a chunk is in its place.
+	// filled runs after a chunk has been copied to its sink.
 	filled(header) {
 		if ((header.flags & flags.end) === 0) {
 			return;
@@ -127,7 +129,7 @@ class Session {
 			this.node.control(header.type, header.flags, new Reader(buffer, start, body), new Reader(buffer, body, end));
 			break;
 		default:
-			// A chunk of a call that is over, or what the other side has no reason to send.
+			// Ignore chunks of finished calls and unexpected frame types.
 		}
 	}
 
@@ -138,7 +140,7 @@ class Session {
 		}
 		const assembly = (header.flags & flags.more) !== 0 ? new Assembly(buffer, body, end) : undefined;
 		if (this.draining) {
-			this.refuse(id, 'draining', 'no further calls are taken');
+			this.refuse(id, 'draining', 'not accepting new calls');
 			return;
 		}
 		if (this.served.size >= maxServed) {
@@ -171,13 +173,14 @@ class Session {
 		this.output.failure(types.refused, id, (w) => codec.writeRefusal(w, { code, message }));
 	}
 
-	// done forgets a call that was answered.
+	// done removes a completed call.
 	done(id) {
 		this.served.delete(id);
 		this.node.idle?.();
 	}
 
-	// hostCall asks the node for something. It resolves to { contentType, attributes, body }.
+	// hostCall sends a request to the node. It resolves to { contentType, attributes,
+	// body }.
 	hostCall(request, body, signal) {
 		if (signal?.aborted) {
 			return Promise.reject(signal.reason);
@@ -214,16 +217,16 @@ class Session {
 	#answer(header, buffer, start, body, end) {
 		const call = this.#host.get(header.id);
 		if (call === undefined) {
-			return; // Given up.
+			return; // Already cancelled.
 		}
 		if (call.assembly !== undefined || (header.flags & flags.stream) !== 0) {
-			throw new ProtocolError('an answer that no node gives');
+			throw new ProtocolError('duplicate or streamed reply to a host call');
 		}
 		if ((header.flags & flags.more) !== 0) {
 			call.head = codec.readHostResult(new Reader(buffer, start, body));
 			call.assembly = new Assembly(buffer, body, end);
 			if (call.assembly.size > maxBody) {
-				throw new ProtocolError(`answer of ${call.assembly.size} bytes`);
+				throw new ProtocolError(`reply of ${call.assembly.size} bytes is too large`);
 			}
 			call.assembly.allocate();
 			return;
@@ -237,7 +240,7 @@ class Session {
 	}
 }
 
-// errorOf is what the maker of a host call gets.
+// errorOf converts an ERROR or REFUSED reply to a CoveyError.
 function errorOf(type, r) {
 	if (type === types.refused) {
 		const { code, message } = codec.readRefusal(r);
@@ -249,7 +252,7 @@ function errorOf(type, r) {
 	});
 }
 
-// copy takes bytes out of a buffer that is about to be overwritten.
+// copy copies bytes out of a buffer that is about to be reused.
 function copy(buffer, start, end) {
 	const b = Buffer.allocUnsafe(end - start);
 	buffer.copy(b, 0, start, end);

@@ -1,4 +1,4 @@
-// The function's own source files.
+// Scans the function's source files.
 'use strict';
 
 const { spawnSync } = require('node:child_process');
@@ -8,7 +8,7 @@ const path = require('node:path');
 const most = 20;
 const patience = 5000;
 
-// sources yields the files that may be ES modules, without those of packages.
+// sources yields the files that may be ES modules, skipping node_modules.
 function* sources(dir) {
 	for (const entry of fs.readdirSync(dir, { withFileTypes: true })) {
 		const file = path.join(dir, entry.name);
@@ -20,7 +20,7 @@ function* sources(dir) {
 	}
 }
 
-// imports reports whether a module of the function's own imports a package.
+// imports reports whether any of the function's own modules imports the named package.
 function imports(code, name) {
 	const statement = new RegExp(`(?:\\bfrom|\\bimport\\s*\\(?)\\s*['"]${name}['"]`);
 	for (const file of sources(code)) {
@@ -31,7 +31,8 @@ function imports(code, name) {
 	return false;
 }
 
-// locate adds file and line to the syntax error of an ES module, which Node tells only where it ends the process with it.
+// locate adds the file and line to an ES module syntax error. Node prints them only
+// when the error is fatal.
 function locate(err, code, first) {
 	let left = most;
 	for (const file of new Set([first, ...sources(code)])) {

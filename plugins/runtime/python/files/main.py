@@ -1,10 +1,10 @@
-"""The Python runtime of Covey. A node starts it; it becomes a function when the node says which."""
+"""Entry point of Covey's Python runtime. A node starts it and later assigns it a function."""
 
 import os
 import sys
 
 if __name__ == "__main__":
-    # At the end of the search path, so that nothing of a function is ever hidden by what is ours.
+    # Append, so that the runtime's modules never shadow the function's.
     sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "lib"))
     from covey_runtime import process
 

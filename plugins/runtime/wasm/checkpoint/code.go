@@ -4,7 +4,8 @@ import (
 	"encoding/binary"
 )
 
-// check is the instructions of one checkpoint: count down, and at zero begin anew and call the host.
+// check returns the instructions of one checkpoint. They decrement the counter and,
+// when it reaches zero, reset it and call the host.
 func (w *rewriter) check() []byte {
 	const (
 		globalGet, globalSet = 0x23, 0x24
@@ -24,7 +25,7 @@ func (w *rewriter) check() []byte {
 	return append(out, opEnd)
 }
 
-// code rewrites the functions.
+// code rewrites the code section.
 func (w *rewriter) code(r *reader) []byte {
 	n := r.uint()
 	out := binary.AppendUvarint(make([]byte, 0, len(r.b)+len(r.b)/4), n)
@@ -41,11 +42,11 @@ func (w *rewriter) code(r *reader) []byte {
 	return out
 }
 
-// function rewrites one function: its declarations of local variables, then its instructions.
+// function rewrites one function body: local declarations followed by instructions.
 func (w *rewriter) function(out []byte, f *reader, check []byte) []byte {
 	for n := f.uint(); n > 0 && f.err == nil; n-- {
-		f.leb()  // how many
-		f.byte() // of which type
+		f.leb()  // count
+		f.byte() // type
 	}
 	out = append(out, f.b[:f.at]...)
 	if calls(f) {
@@ -71,7 +72,7 @@ func (w *rewriter) function(out []byte, f *reader, check []byte) []byte {
 	return append(out, f.b[copied:]...)
 }
 
-// calls tells whether the rest of the function calls others.
+// calls reports whether the rest of the function contains a call.
 func calls(f *reader) bool {
 	ahead := *f
 	for !ahead.done() {
@@ -84,12 +85,12 @@ func calls(f *reader) bool {
 			skipInstruction(&ahead, op)
 		}
 	}
-	// An instruction that is not understood is met again.
+	// The caller will hit any decoding error itself.
 	return false
 }
 
-// names returns the name section with the new indices of functions, or nil for another custom section. Names are for
-// people, so what is wrong with them is left out.
+// names returns the name section with updated function indices. It returns nil for
+// other custom sections, and for a malformed one, since names are only a debugging aid.
 func (w *rewriter) names(body []byte) []byte {
 	const name, ofModule, ofFunctions = "name", 0, 1
 	r := &reader{b: body}

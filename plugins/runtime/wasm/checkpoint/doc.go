@@ -1,15 +1,15 @@
-// Package checkpoint rewrites a WebAssembly module so that it cannot run for long without calling its host. The host can then
-// end it, wherever it is, and the Go runtime, which cannot interrupt machine code that it did not make, gets its
-// turn.
+// Package checkpoint rewrites a WebAssembly module to call its host periodically. This
+// lets the host stop the module at any point, and yields to the Go runtime, which
+// cannot preempt foreign machine code.
 //
-// wazero has something for this too: it leaves the machine code at the head of every loop. That costs some 25 ns for
-// each turn, and made hashing five times as slow. Here the module counts down a global variable of its own at the head of
-// each loop, and on entry to each function that calls others (so that recursion counts), and calls the host when
-// [Every] is used up. It is written in the module's own instructions, and what it calls is an import, so nothing
-// depends on how the engine works.
+// wazero's own mechanism exits machine code on every loop iteration. That costs about
+// 25 ns each time and made hashing five times slower. Instead, the rewritten module
+// decrements a global counter at each loop header and on entry to each non-leaf
+// function (to cover recursion), and calls the host once per [Every] steps. Checkpoints
+// are plain WebAssembly calling an import, so they do not depend on engine internals.
 //
-// The import gets the index after the module's own imports, and all functions of the module one more than they had;
-// the name section follows. Debug information, which speaks of places in the old code, is left out, like all other
-// custom sections. Modules of WebAssembly 2.0 are understood (that is what wazero runs); the result is not
-// validated, because the engine validates it anyway.
+// The new import goes after the existing ones, which shifts the index of every defined
+// function by one. The name section is updated to match. Other custom sections are
+// dropped, including debug information, whose offsets would be stale. The package
+// supports WebAssembly 2.0, as wazero does, and leaves validation to the engine.
 package checkpoint

@@ -7,14 +7,14 @@ import (
 	"fmt"
 )
 
-// Every is how many loops and calls a module makes between two calls of its host: enough that the host costs
-// nothing, and no more than a fraction of a millisecond.
+// Every is the number of loop iterations and calls between host calls. It makes the
+// overhead negligible while keeping the interval well under a millisecond.
 const Every = 4096
 
-// Version changes when the result for the same module does.
+// Version must be incremented whenever the output for a given module changes.
 const Version = 1
 
-// The sections of a module.
+// Section ids.
 const (
 	sectionCustom  = 0
 	sectionType    = 1
@@ -34,7 +34,7 @@ type section struct {
 	body []byte
 }
 
-// rewriter is what has to be known to rewrite the sections.
+// rewriter holds the state needed to rewrite the sections.
 type rewriter struct {
 	from, name string
 	typ        uint64 // index of the type () -> ()
@@ -42,8 +42,8 @@ type rewriter struct {
 	global     uint64 // index of the counter
 }
 
-// Insert returns the module with checkpoints that call the function name of the module from, which takes and
-// returns nothing.
+// Insert returns module with checkpoints that call the import from.name, which has no
+// parameters or results.
 func Insert(module []byte, from, name string) ([]byte, error) {
 	sections, err := split(module)
 	if err != nil {
@@ -74,7 +74,7 @@ func Insert(module []byte, from, name string) ([]byte, error) {
 // split returns the sections of a module.
 func split(module []byte) ([]section, error) {
 	if !bytes.HasPrefix(module, []byte(header)) {
-		return nil, errors.New("this is no WebAssembly module of version 1")
+		return nil, errors.New("not a version 1 WebAssembly module")
 	}
 	var sections []section
 	r := &reader{b: module, at: len(header)}
@@ -84,7 +84,7 @@ func split(module []byte) ([]section, error) {
 	return sections, r.err
 }
 
-// withSection adds an empty section where it belongs if there is none.
+// withSection inserts an empty section with this id, in order, if it is missing.
 func withSection(sections []section, id byte) []section {
 	at := len(sections)
 	for i, s := range sections {
@@ -101,7 +101,7 @@ func withSection(sections []section, id byte) []section {
 	return append(added, sections[at:]...)
 }
 
-// count finds the indices of what will be added.
+// count computes the indices of the new type, import and global.
 func (w *rewriter) count(sections []section) error {
 	for _, s := range sections {
 		r := &reader{b: s.body}
@@ -131,17 +131,17 @@ func countImports(r *reader) (functions, globals uint64) {
 		case 0: // function: a type
 			r.leb()
 			functions++
-		case 1: // table: what it holds, and limits
+		case 1: // table: element type and limits
 			r.byte()
 			limits(r)
 		case 2: // memory
 			limits(r)
-		case 3: // global: type and whether it changes
+		case 3: // global: type and mutability
 			r.byte()
 			r.byte()
 			globals++
 		default:
-			r.fail(fmt.Errorf("import of kind %d", kind))
+			r.fail(fmt.Errorf("unknown import kind %d", kind))
 		}
 	}
 	return functions, globals
@@ -155,7 +155,7 @@ func limits(r *reader) {
 	}
 }
 
-// section returns the new body of a section, or nil for one that is left out.
+// section returns the rewritten body of a section, or nil to drop it.
 func (w *rewriter) section(s section) ([]byte, error) {
 	r := &reader{b: s.body}
 	var out []byte
@@ -210,7 +210,7 @@ func (w *rewriter) globals(r *reader) []byte {
 	n := r.uint()
 	out := binary.AppendUvarint(nil, n+1)
 	for ; n > 0 && r.err == nil; n-- {
-		out = append(out, r.skip(2)...) // type and whether it changes
+		out = append(out, r.skip(2)...) // type and mutability
 		out = w.expression(out, r)
 	}
 	const i32, changes, i32Const = 0x7F, 1, 0x41
@@ -257,8 +257,9 @@ func (w *rewriter) exports(r *reader) []byte {
 	return out
 }
 
-// elements rewrites the indices of functions in tables. The lowest bits of a segment's kind say that it is not
-// active, that it names its table or is declared only, and that it holds expressions.
+// elements rewrites the function indices in element segments. In a segment's kind, bit
+// 0 means not active, bit 1 an explicit table index or a declarative segment, and bit 2
+// that the elements are expressions.
 func (w *rewriter) elements(r *reader) []byte {
 	n := r.uint()
 	out := binary.AppendUvarint(nil, n)
@@ -273,7 +274,7 @@ func (w *rewriter) elements(r *reader) []byte {
 			out = w.expression(out, r)
 		}
 		if passive || explicit {
-			out = append(out, r.byte()) // what kind of element
+			out = append(out, r.byte()) // element kind
 		}
 		count := r.uint()
 		out = binary.AppendUvarint(out, count)
@@ -288,7 +289,7 @@ func (w *rewriter) elements(r *reader) []byte {
 	return out
 }
 
-// appendSigned appends a signed number.
+// appendSigned appends v as signed LEB128.
 func appendSigned(out []byte, v int64) []byte {
 	for {
 		c := byte(v & 0x7F)

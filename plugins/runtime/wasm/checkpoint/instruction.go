@@ -2,7 +2,7 @@ package checkpoint
 
 import "fmt"
 
-// The instructions that matter here by themselves.
+// Opcodes that need special handling.
 const (
 	opLoop     = 0x03
 	opCall     = 0x10
@@ -13,7 +13,7 @@ const (
 	opEnd      = 0x0B
 )
 
-// skipInstruction passes over what follows an opcode of one byte, except for the functions that opCall and opRefFunc name.
+// skipInstruction skips the immediates of op. The caller handles opCall and opRefFunc.
 func skipInstruction(r *reader, op byte) {
 	switch {
 	case op == opMisc:
@@ -59,27 +59,27 @@ func skipControl(r *reader, op byte) {
 	case 0xD0: // ref.null
 		r.leb()
 	default:
-		r.fail(fmt.Errorf("instruction 0x%02x is not of WebAssembly 2.0", op))
+		r.fail(fmt.Errorf("instruction 0x%02x is not in WebAssembly 2.0", op))
 	}
 }
 
-// skipMisc passes over the second half of the instructions behind opMisc.
+// skipMisc skips the rest of an instruction with the opMisc prefix.
 func skipMisc(r *reader) {
 	switch op := r.uint(); {
 	case op <= 7: // saturating conversions
 	case op == 9, op == 11, op == 13, op >= 15 && op <= 17: // one index
 		r.leb()
-	case op == 8, op == 10, op == 12, op == 14: // two
+	case op == 8, op == 10, op == 12, op == 14: // two indices
 		r.leb()
 		r.leb()
 	default:
-		r.fail(fmt.Errorf("instruction 0x%02x %d is not of WebAssembly 2.0", opMisc, op))
+		r.fail(fmt.Errorf("instruction 0x%02x %d is not in WebAssembly 2.0", opMisc, op))
 	}
 }
 
-// skipVector passes over the second half of the instructions behind opVector.
+// skipVector skips the rest of an instruction with the opVector prefix.
 func skipVector(r *reader) {
-	const last = 0xFF // f64x2.convert_low_i32x4_u is the last of WebAssembly 2.0
+	const last = 0xFF // f64x2.convert_low_i32x4_u, the highest opcode in WebAssembly 2.0
 	switch op := r.uint(); {
 	case op <= 11, op == 92, op == 93: // loads and stores
 		r.leb()
@@ -93,6 +93,6 @@ func skipVector(r *reader) {
 		r.leb()
 		r.byte()
 	case op > last:
-		r.fail(fmt.Errorf("instruction 0x%02x %d is not of WebAssembly 2.0", opVector, op))
+		r.fail(fmt.Errorf("instruction 0x%02x %d is not in WebAssembly 2.0", opVector, op))
 	}
 }

@@ -5,8 +5,8 @@ import (
 	"errors"
 )
 
-// errTruncated is the error of a module that ends too early.
-var errTruncated = errors.New("the module is cut off")
+// errTruncated reports an unexpected end of input.
+var errTruncated = errors.New("the module is truncated")
 
 // reader reads the binary format. After its first error it returns zeros.
 type reader struct {
@@ -34,7 +34,7 @@ func (r *reader) byte() byte {
 	return c
 }
 
-// skip passes over n bytes and returns them.
+// skip consumes and returns n bytes.
 func (r *reader) skip(n uint64) []byte {
 	if n > uint64(len(r.b)-r.at) {
 		r.fail(errTruncated)
@@ -56,11 +56,11 @@ func (r *reader) uint() uint64 {
 	return v
 }
 
-// leb passes over a number, signed or not.
+// leb skips a signed or unsigned LEB128 number.
 func (r *reader) leb() {
 	for r.byte()&0x80 != 0 {
 	}
 }
 
-// bytes reads a length and so many bytes.
+// bytes reads a length-prefixed byte string.
 func (r *reader) bytes() []byte { return r.skip(r.uint()) }

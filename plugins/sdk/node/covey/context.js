@@ -1,11 +1,11 @@
-// What a handler knows of its call, and what it says beside its answer.
+// The handler's context: request and response metadata.
 'use strict';
 
 const shared = require('./shared.js');
 const { invoke } = require('./invoke.js');
 const { bind } = require('./log.js');
 
-// longest is the longest timer that Node has; a deadline beyond it never comes.
+// maxTimerMs is Node's maximum timer delay. Later deadlines are ignored.
 const longest = 2 ** 31 - 1;
 
 class Context {
@@ -33,7 +33,7 @@ class Context {
 		return this.deadline === undefined ? Infinity : Math.max(0, this.deadline.getTime() - Date.now());
 	}
 
-	// signal is made when somebody asks, because most handlers do not.
+	// signal is created lazily, because most handlers never use it.
 	get signal() {
 		if (this.#abort === undefined) {
 			this.#abort = new AbortController();
@@ -45,13 +45,13 @@ class Context {
 		return this.#abort.signal;
 	}
 
-	cancel(reason = new DOMException('nobody waits for this call any more', 'AbortError')) {
+	cancel(reason = new DOMException('the call was cancelled', 'AbortError')) {
 		clearTimeout(this.#timer);
-		this.signal; // A handler that asks later must find it aborted.
+		this.signal; // Create it now, so that a later reader sees it aborted.
 		this.#abort.abort(reason);
 	}
 
-	// end stops the timer of a call that is over.
+	// end stops the deadline timer when the call finishes.
 	end() {
 		clearTimeout(this.#timer);
 	}

@@ -1,4 +1,4 @@
-// Errors that cross the process boundary with their type.
+// Errors whose type is preserved across processes.
 'use strict';
 
 const brand = Symbol.for('covey.error');
@@ -21,7 +21,7 @@ class CoveyError extends Error {
 		return true;
 	}
 
-	// An error of another copy of the SDK is one of this class too.
+	// Make instanceof work across multiple copies of the SDK.
 	static [Symbol.hasInstance](value) {
 		return typeof value === 'object' && value !== null && value[brand] === true;
 	}

@@ -1,4 +1,4 @@
-// The ES module is the CommonJS one, so that a function that mixes both has one SDK.
+// Re-exports the CommonJS module, so that require and import share one copy of the SDK.
 import { createRequire } from 'node:module';
 
 const covey = createRequire(import.meta.url)('./index.js');

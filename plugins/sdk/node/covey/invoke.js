@@ -1,10 +1,10 @@
-// Calls of other functions, and the bodies of calls.
+// Invokes other functions, and encodes and decodes payloads.
 'use strict';
 
 const shared = require('./shared.js');
 
-// encode turns a value into a body and the content type that says how: bytes and strings go as they are,
-// everything else as JSON.
+// encode returns the body and content type for a value. Values other than bytes and
+// strings are encoded as JSON.
 function encode(value) {
 	if (typeof value === 'string') {
 		return { body: Buffer.from(value), contentType: 'text/plain; charset=utf-8' };
@@ -20,11 +20,12 @@ function encode(value) {
 
 const json = /^application\/(?:[^;]+\+)?json\s*(?:;|$)/i;
 const text = /^text\//i;
-// Clients say this of any body: curl of what -d gives it, others when they do not know.
+// Clients send these types by default, regardless of the body (for example, curl -d).
 const vague = /^application\/(?:octet-stream|x-www-form-urlencoded)\s*(?:;|$)/i;
 
-// decode is the value of a body: JSON if the content type says so or there is none, a string if it is text, else
-// the bytes. Of a vague type it is JSON if it looks and reads like it. It throws SyntaxError on broken JSON.
+// decode parses a body as JSON if the content type is JSON or missing, and throws
+// SyntaxError if it is invalid. It returns text as a string and anything else as bytes.
+// A body with a generic content type is parsed as JSON if possible.
 function decode(body, contentType) {
 	if (contentType === '' || contentType === 'application/json' || json.test(contentType)) {
 		return JSON.parse(body.toString());
@@ -52,10 +53,10 @@ const nothing = { body: new Uint8Array(0), contentType: 'application/json' };
 async function invoke(name, payload, options = {}) {
 	const context = options.context ?? shared.storage.getStore();
 	if (Object.hasOwn(context ?? {}, 'invoke')) {
-		return context.invoke(name, payload); // The stub of a test.
+		return context.invoke(name, payload); // A test stub.
 	}
 	if (!shared.host) {
-		throw new Error(`invoke ${name}: there is no node; give testContext an invoke to stand in`);
+		throw new Error(`invoke ${name}: there is no node; pass an invoke stub to testContext`);
 	}
 	const { body, contentType } = payload === undefined ? nothing : encode(payload);
 	const answer = await shared.host.invoke(context, String(name), body, {
@@ -65,7 +66,8 @@ async function invoke(name, payload, options = {}) {
 	return options.raw ? answer.body : decodeAnswer(answer);
 }
 
-// decodeAnswer is lenient where decode is not: what another function calls JSON, or nothing at all, may be anything.
+// decodeReply is a lenient decode. It returns the bytes if the content type is missing
+// or wrong.
 function decodeAnswer({ body, contentType }) {
 	if (contentType === '' || body.length === 0) {
 		return body;

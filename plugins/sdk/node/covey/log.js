@@ -1,13 +1,13 @@
-// The logger: one line of hclog's JSON for each message, which the node files under its call.
+// Logs each message as a line of hclog JSON, tagged with the request id.
 'use strict';
 
 const { inspect } = require('node:util');
 const shared = require('./shared.js');
 
-// maxLine keeps a line below the length at which nodes cut lines in two.
+// maxLine is below the length at which the node splits lines.
 const maxLine = 15 * 1024;
 
-// plain replaces what JSON cannot say, or says badly.
+// plain converts values that JSON.stringify mishandles.
 function plain(key, value) {
 	if (typeof value === 'bigint') {
 		return String(value);
@@ -27,7 +27,7 @@ function stringify(line) {
 	}
 }
 
-// format returns the lines of a message: more than one if it is too long for one.
+// format returns the log line for a message, or several if the message is too long.
 function format(level, message, fields, requestId, now = new Date()) {
 	const line = {
 		...fields,
@@ -44,7 +44,7 @@ function format(level, message, fields, requestId, now = new Date()) {
 		const rest = inspect(fields, { maxStringLength: 1000, maxArrayLength: 20, depth: 2 }).slice(0, 4000);
 		return format(level, `${message} ${rest}`, undefined, requestId, now);
 	}
-	// A pair of surrogates must stay together.
+	// Do not split a surrogate pair.
 	let middle = message.length >> 1;
 	middle += (message.charCodeAt(middle) & 0xfc00) === 0xdc00 ? 1 : 0;
 	return format(level, message.slice(0, middle), undefined, requestId, now) +
@@ -58,7 +58,7 @@ function write(level, message, fields, requestId) {
 		shared.host.write(format(level, message, fields, requestId));
 		return;
 	}
-	// In a unit test a person reads it.
+	// Use a human-readable format in unit tests.
 	const extra = fields && Object.keys(fields).length > 0 ? ' ' + stringify(fields) : '';
 	process.stderr.write(`${level}: ${message}${extra}\n`);
 }

@@ -6,22 +6,23 @@ const { encode } = require('./invoke.js');
 
 const nothing = { body: Buffer.alloc(0), contentType: '' };
 
-// ask makes a host call for the current call. options are pairs; those without a value are left out.
+// ask makes a host call for the current call. options holds [name, value] pairs;
+// undefined values are omitted.
 async function ask(op, target, { body, contentType }, options = []) {
 	const context = shared.storage.getStore();
 	const attributes = options.filter(([, value]) => value !== undefined).map(([name, value]) => [name, String(value)]);
 	let answer;
 	if (Object.hasOwn(context ?? {}, 'platform')) {
-		answer = await context.platform(op, target, Buffer.from(body), Object.fromEntries(attributes)); // That of a test.
+		answer = await context.platform(op, target, Buffer.from(body), Object.fromEntries(attributes)); // A test stub.
 	} else if (shared.host?.ask) {
 		answer = await shared.host.ask(context, op, target, body, { contentType, attributes, signal: context?.signal });
 	} else {
-		throw new Error(`${op} ${target}: there is no node that can do it; give testContext a platform to stand in`);
+		throw new Error(`${op} ${target}: there is no node; pass a platform stub to testContext`);
 	}
 	return { body: Buffer.from(answer.body ?? ''), contentType: answer.contentType ?? '', facts: Object.fromEntries(answer.attributes ?? []) };
 }
 
-// accepted has the platform accept something, and resolves to its id.
+// enqueue submits an event or asynchronous call and resolves to its id.
 async function accepted(op, target, payload, { type, key, dedup, delay, attributes = {}, contentType } = {}) {
 	const encoded = payload === undefined ? nothing : encode(payload);
 	const { facts } = await ask(op, target, { body: encoded.body, contentType: contentType ?? encoded.contentType }, [

@@ -1,4 +1,4 @@
-"""What a Covey function in Python may use: its call, typed errors, logging, and the rest of its app.
+"""The Python SDK for Covey functions: call context, typed errors, logging and app resources.
 
 A function is a callable that gets an event and the call's context::
 
@@ -9,7 +9,7 @@ A function is a callable that gets an event and the call's context::
             raise covey.Error("MissingName", "the input has no name")
         return {"greeting": f"Hello, {event['name']}!"}
 
-The package needs nothing but the standard library, and works without a node: make a Context and call the handler
+The package needs only the standard library and works without a node: create a Context and call the handler
 (see covey.testing for host calls).
 """
 

@@ -1,30 +1,31 @@
-"""A call as its handler sees it."""
+"""The context passed to a handler."""
 
 import threading
 import time
 from contextvars import ContextVar
 
 _current = ContextVar("covey_context", default=None)
-# Guards the making of the events of all contexts, which few handlers ask for.
+# Guards the lazy creation of cancellation events. Few handlers use them, so one lock is
+# enough.
 _making = threading.Lock()
 
 
 def current():
-    """Return the Context of the call that this code runs for, or None outside a call.
+    """Return the Context of the current call, or None outside a call.
 
-    Tasks and asyncio.to_thread take it along; a thread that a handler starts does not.
+    Tasks and asyncio.to_thread inherit it. Threads started by the handler do not.
     """
     return _current.get()
 
 
 def raw(handler):
-    """Mark a handler that wants its event as bytes, whatever the content type says."""
+    """Decorate a handler to receive its event as bytes, regardless of content type."""
     handler.__covey_raw__ = True
     return handler
 
 
 class Context:
-    """One call: who calls, until when, and what is to be said beside the answer."""
+    """The request metadata, deadline and response metadata of one call."""
 
     __slots__ = (
         "app",
@@ -63,24 +64,24 @@ class Context:
         timeout=None,
         payload=b"",
     ):
-        """Make the context of a call, to test a handler without a node. timeout is in seconds."""
+        """Create a context for testing a handler without a node. timeout is in seconds."""
         self.request_id = request_id
-        """The same in every attempt at one call."""
+        """The same for every attempt of a call."""
         self.attempt = attempt
-        """Counts from 1. A higher one says that an earlier attempt may have had effects."""
+        """Starts at 1. If it is higher, an earlier attempt may have had side effects."""
         self.app = app
         self.function = function
         self.version = version
         self.node = node
         """The id of the node that runs the call."""
         self.content_type = content_type
-        """The payload's."""
+        """The content type of the payload."""
         self.trace = trace
         """A W3C traceparent, or empty."""
         self.depth = depth
-        """How many functions called each other up to this call."""
+        """The nesting depth of function-to-function calls."""
         self.attributes = {} if attributes is None else dict(attributes)
-        """What came beside the payload, such as the HTTP method and path of a web request."""
+        """Request metadata, such as the HTTP method and path."""
         self._deadline = None if timeout is None else time.monotonic() + timeout
         self._payload = payload
         self._event = None
@@ -92,25 +93,25 @@ class Context:
 
     @property
     def payload(self):
-        """The bytes that the event was made of."""
+        """The raw bytes of the event."""
         if type(self._payload) is not bytes:
             self._payload = bytes(self._payload)
         return self._payload
 
     @property
     def deadline(self):
-        """When the caller gives up and the instance is ended, as time.time() counts; None means never."""
+        """The Unix time at which the call times out and the instance is killed, or None."""
         return None if self._deadline is None else time.time() + self._deadline - time.monotonic()
 
     def remaining(self):
-        """Return the seconds left until the deadline, not below zero; None if there is none."""
+        """Return the seconds until the deadline (never negative), or None if there is none."""
         return None if self._deadline is None else max(self._deadline - time.monotonic(), 0.0)
 
     @property
     def cancelled(self):
-        """A threading.Event that is set when nobody waits for the call any more.
+        """A threading.Event that is set when the call is cancelled.
 
-        Handlers that take long look at it, or wait for it. An async handler is cancelled as a task instead.
+        Long-running handlers should check it. An async handler's task is cancelled instead.
         """
         with _making:
             if self._event is None:
@@ -126,17 +127,17 @@ class Context:
                 self._event.set()
 
     def set_content_type(self, content_type):
-        """Set the content type of the answer. A generator must do so before it yields."""
+        """Set the response's content type. A generator must call this before it yields."""
         self._reply_content_type = content_type
 
     def set_status(self, status):
-        """Set the HTTP status that a web caller sees, if the route passes it on. The call does not fail by it."""
+        """Set the HTTP status on routes that forward it. An error status does not fail the call."""
         if not 100 <= status <= 999:
-            raise ValueError(f"{status} is no HTTP status")
+            raise ValueError(f"{status} is not an HTTP status")
         self._reply_status = status
 
     def set_attribute(self, name, value):
-        """Add an attribute to the answer, such as an HTTP header for a web caller."""
+        """Add response metadata, such as an HTTP header."""
         if self._reply_attributes is None:
             self._reply_attributes = []
         self._reply_attributes.append((name, str(value)))

@@ -1,10 +1,10 @@
-"""The errors that cross the boundary of the process."""
+"""Errors whose type is preserved across processes."""
 
 
 class Error(Exception):
     """An error with a type that callers can branch on.
 
-    A handler raises one to answer its caller; invoke raises one for the error of the function that it called.
+    A handler raises one to fail its call. invoke raises one when the called function fails.
     """
 
     def __init__(self, type, message="", *, stack="", platform=False, unhandled=False):
@@ -12,43 +12,43 @@ class Error(Exception):
         self.type = type
         """A short stable name such as "NotFound"."""
         self.message = message
-        """For people."""
+        """A human-readable description."""
         self.stack = stack
-        """Where the other function fell over the error, if it did; lines for people."""
+        """The called function's stack trace, if available."""
         self.platform = platform
-        """True if Covey and not the function failed. Ignored in a handler's error."""
+        """True if Covey failed rather than the function. Ignored in a handler's error."""
         self.unhandled = unhandled
-        """True if the function did not choose the error but fell over it."""
+        """True if the function failed with an unexpected exception or panic."""
 
     def __str__(self):
         return f"{self.type}: {self.message}"
 
 
 class NotStarted(Error):
-    """A host call that certainly had no effect: it may be tried again."""
+    """The host call had no effect and is safe to retry."""
 
     def __init__(self, type, message="", *, retry_after=0.0):
         super().__init__(type, message, platform=True)
         self.retry_after = retry_after
-        """The node's advice in seconds; zero if it gives none."""
+        """The suggested retry delay in seconds, or zero."""
 
 
 class NotFound(Error):
     """There is no such function or source."""
 
-    def __init__(self, message="there is no such thing"):
+    def __init__(self, message="not found"):
         super().__init__("NotFound", message, platform=True)
 
 
 class Conflict(Error):
-    """Somebody else changed the item: it has another revision than put or delete said."""
+    """The item's revision does not match the one passed to put or delete."""
 
-    def __init__(self, message="somebody else changed the item"):
+    def __init__(self, message="the item was modified concurrently"):
         super().__init__("Conflict", message, platform=True)
 
 
 class Cancelled(Error):
-    """Nobody waits for the call any more."""
+    """The call was cancelled or timed out."""
 
-    def __init__(self, message="the caller has given up"):
+    def __init__(self, message="the call was cancelled"):
         super().__init__("Cancelled", message)

@@ -6,7 +6,7 @@ from ._context import current
 
 
 class Reply(bytes):
-    """The answer of another function: its bytes, and what it said beside them."""
+    """Another function's response: bytes with a content type and attributes."""
 
     content_type = ""
     attributes = {}
@@ -18,16 +18,16 @@ class Reply(bytes):
         return self
 
     def json(self):
-        """Return the value that the bytes hold as JSON."""
+        """Parse the bytes as JSON."""
         return json.loads(self)
 
     def text(self):
-        """Return the bytes as UTF-8."""
+        """Decode the bytes as UTF-8."""
         return str(self, "utf-8")
 
 
 class _Absent:
-    """Stands for the node where there is none."""
+    """The placeholder used outside a node."""
 
     def call(self, op, target, body, content_type, context, options=()):
         raise RuntimeError(f"{op} {target}: there is no node; see covey.testing")
@@ -36,13 +36,13 @@ class _Absent:
         self.call(op, target, body, content_type, context)
 
 
-# The runtime, or a test, puts the node here.
+# Replaced by the runtime or by a test.
 _node = _Absent()
 _dumps = json.JSONEncoder(separators=(",", ":"), allow_nan=False, ensure_ascii=False).encode
 
 
 def encode(payload):
-    """Return a payload, or a handler's answer, as bytes and its content type."""
+    """Return (bytes, content type) for a payload or a handler's result."""
     if isinstance(payload, str):
         return payload.encode(), "text/plain; charset=utf-8"
     if isinstance(payload, (bytes, bytearray)):
@@ -52,22 +52,22 @@ def encode(payload):
     text = _dumps(payload)
     try:
         return text.encode(), "application/json"
-    except UnicodeEncodeError:  # Half a surrogate pair, which only an escape can express.
+    except UnicodeEncodeError:  # A lone surrogate must be escaped.
         return json.dumps(payload).encode(), "application/json"
 
 
 def invoke(name, payload=None):
-    """Call another function of the same app and return its answer, a Reply, which is bytes with a method json().
+    """Call another function in the same app and return its Reply (bytes with a json method).
 
-    name may carry a qualifier, as in "resize:3" or "resize:beta". Bytes and text go as they are, anything else as
-    JSON. The call takes the deadline of the current call along. An error of the function comes back as Error; one
-    of class NotStarted had no effect and may be tried again.
+    name may have a qualifier, as in "resize:3" or "resize:beta". Payloads other than bytes
+    and text are encoded as JSON. The current call's deadline applies. Raises Error if the
+    function fails, or NotStarted if the call had no effect and is safe to retry.
     """
     body, content_type = encode(payload)
     return _node.call("invoke", name, body, content_type, current())
 
 
 async def ainvoke(name, payload=None):
-    """invoke for async handlers."""
+    """The async version of invoke."""
     body, content_type = encode(payload)
     return await _node.acall("invoke", name, body, content_type, current())

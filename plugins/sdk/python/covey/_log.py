@@ -1,4 +1,4 @@
-"""Log lines that a node understands: JSON on standard error, one object a line, filed under its call."""
+"""Logs to stderr in the node's format: one JSON object per line, with the request id."""
 
 import json
 import logging
@@ -7,9 +7,9 @@ import time
 
 from ._context import current
 
-# Every record has these; what else it has came with extra={…} and becomes a field.
+# Standard record attributes. Any others came from extra={…} and become fields.
 _STANDARD = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName", "request_id"}
-# A node cuts lines of 16 KiB, which would tear the JSON apart.
+# The node splits lines at 16 KiB, which would corrupt the JSON.
 _MAX_LINE = 16000
 _MAX_PART = 2500
 
@@ -44,7 +44,7 @@ class LogHandler(logging.Handler):
 
 
 def write_line(level, message, request_id="", fields=None, created=None, fd=2):
-    """Write one log line; one that is too long becomes several."""
+    """Write a log line, splitting it if it is too long."""
     head = {"@timestamp": _timestamp(time.time() if created is None else created), "@level": _level(level)}
     if request_id:
         head["request_id"] = request_id
@@ -62,7 +62,7 @@ def write_line(level, message, request_id="", fields=None, created=None, fd=2):
 def _encode(fields):
     try:
         text = json.dumps(fields, separators=(",", ":"), ensure_ascii=False, default=str, allow_nan=False)
-    except (TypeError, ValueError):  # Keys that are no strings, or a cycle.
+    except (TypeError, ValueError):  # Non-string keys or a cycle.
         text = json.dumps({str(k): str(v) for k, v in fields.items()}, ensure_ascii=False)
     return text.encode(errors="backslashreplace") + b"\n"
 

@@ -11,10 +11,10 @@ from ._host import Reply, encode
 
 
 def _twins(steps):
-    """Return a function that waits for its answer, and its twin for async handlers.
+    """Build blocking and async versions of an operation.
 
-    steps is a generator that yields what it asks the node for, as (op, target, body, content type, options), and gets
-    the Reply or the error there.
+    steps is a generator function. It yields one request as (op, target, body, content type,
+    options) and is resumed with the Reply or the error.
     """
 
     @functools.wraps(steps)
@@ -30,7 +30,7 @@ def _twins(steps):
                 running.send(reply)
         except StopIteration as end:
             return end.value
-        raise RuntimeError(f"{op} asks twice")
+        raise RuntimeError(f"{op} yielded more than one request")
 
     @functools.wraps(steps)
     async def awaited(*args, **kwargs):
@@ -45,7 +45,7 @@ def _twins(steps):
                 running.send(reply)
         except StopIteration as end:
             return end.value
-        raise RuntimeError(f"{op} asks twice")
+        raise RuntimeError(f"{op} yielded more than one request")
 
     wait.__name__ = steps.__name__[1:]
     awaited.__name__ = "a" + wait.__name__
@@ -53,13 +53,13 @@ def _twins(steps):
 
 
 def _options(attributes, **options):
-    """Return the pairs that go with a request; options that are None are left out."""
+    """Return a request's attribute pairs, omitting options that are None."""
     pairs = [(name, str(value)) for name, value in (attributes or {}).items()]
     return pairs + [("covey-" + name, str(value)) for name, value in options.items() if value is not None]
 
 
 def _accepted(op, target, payload, type, key, dedup, delay, attributes):
-    """Ask the node to accept something, and return its id."""
+    """Submit an event or asynchronous call and return its id."""
     body, content_type = encode(payload)
     delay = None if delay is None else int(delay * 1000)
     options = _options(attributes, key=key, dedup=dedup, delay=delay)
@@ -70,10 +70,10 @@ def _accepted(op, target, payload, type, key, dedup, delay, attributes):
 
 
 def _submit(name, payload=None, *, key=None, dedup=None, attributes=None):
-    """Have another function called later, and return the id of the call as soon as the call is safe.
+    """Invoke another function asynchronously and return the call's id once it is persisted.
 
-    It is made even if every machine restarts, and again if it fails. key keeps calls with the same one in order; dedup
-    makes a second call with the same one disappear if it comes within ten minutes.
+    The call survives a restart of every node and is retried on failure. Calls with the same
+    key run in order. Further calls with the same dedup id are dropped for ten minutes.
     """
     return (yield from _accepted("submit", name, payload, None, key, dedup, None, attributes))
 
@@ -88,12 +88,15 @@ class Source:
         self._target = f"{kind}/{name}"
 
     def _send(self, payload=None, *, type=None, key=None, dedup=None, delay=None, attributes=None):
-        """Send an event and return its id, once the event is on the disks of a majority of the machines.
+        """Send an event and return its id once a majority of nodes have persisted it.
 
-        Bytes and text go as they are, anything else as JSON. type says what kind of event it is, such as
-        "order.placed"; key keeps events with the same one in order; dedup makes a second event with the same one
-        disappear if it comes within ten minutes; delay has a queue hold the message back for so many seconds;
-        attributes are facts that triggers can filter by and functions get.
+        Payloads other than bytes and text are encoded as JSON.
+
+        type: the event type, such as "order.placed".
+        key: events with the same key are delivered in order.
+        dedup: further events with the same id are dropped for ten minutes.
+        delay: seconds before a queue delivers the message.
+        attributes: metadata that triggers can filter on and functions can read.
         """
         return (yield from _accepted("send", self._target, payload, type, key, dedup, delay, attributes))
 
@@ -101,15 +104,15 @@ class Source:
 
 
 class Item(Reply):
-    """A value under a key: its bytes, with the methods json() and text()."""
+    """A table entry or an object: bytes with json and text methods."""
 
     key = ""
     revision = 0
-    """Grows with each write to the key."""
+    """Increases with each write to the key."""
     modified = 0.0
-    """When it was written, as time.time() counts."""
+    """The Unix time of the last write."""
     size = 0
-    """The size of the whole object, also when these bytes are a part of it. In a list of objects there are no bytes."""
+    """The size of the whole object, even for a range read or a bucket listing (which has no bytes)."""
 
     @classmethod
     def _make(cls, key, body, content_type, revision, modified, size, attributes=None):
@@ -125,7 +128,7 @@ class Store:
         self._target = f"{kind}/{name}/"
 
     def _get(self, key, *, offset=None, length=None):
-        """Return an Item, or None if there is none. offset and length select a part of an object."""
+        """Return an Item, or None if it does not exist. offset and length select a byte range."""
         try:
             reply = yield "get", self._target + key, b"", "", _options(None, offset=offset, length=length)
         except NotFound:
@@ -145,11 +148,11 @@ class Store:
     get, aget = _twins(_get)
 
     def _put(self, key, value, *, revision=None, ttl=None, content_type=None, attributes=None):
-        """Write an item and return its revision. Bytes and text are stored as they are, anything else as JSON.
+        """Write an item and return its revision. Values other than bytes and text are stored as JSON.
 
-        With revision the item must have this one, and 0 means that there must be none; otherwise Conflict is raised: get
-        the item again and start over. An item of a table goes by itself after ttl seconds. content_type and attributes
-        are an object's.
+        revision makes the write conditional; 0 means that the item must not exist. A mismatch
+        raises Conflict: get the item again and retry. A table item expires after ttl seconds.
+        content_type and attributes apply to objects.
         """
         body, encoded = encode(value)
         ttl = None if ttl is None else int(ttl * 1000)
@@ -160,7 +163,7 @@ class Store:
     put, aput = _twins(_put)
 
     def _delete(self, key, *, revision=None):
-        """Remove an item; nothing happens if there is none. revision is the condition that put has."""
+        """Remove an item if it exists. revision works as in put."""
         yield "delete", self._target + key, b"", "", _options(None, revision=revision)
 
     delete, adelete = _twins(_delete)
@@ -177,14 +180,14 @@ class Store:
     _next, _anext = _twins(_page)
 
     def list(self, prefix=""):
-        """Yield the items whose keys begin with prefix, in the order of their keys."""
+        """Yield the items whose keys start with prefix, in key order."""
         after = ""
         while after is not None:
             items, after = self._next(prefix, after)
             yield from items
 
     async def alist(self, prefix=""):
-        """list for async handlers."""
+        """The async version of list."""
         after = ""
         while after is not None:
             items, after = await self._anext(prefix, after)
@@ -193,7 +196,7 @@ class Store:
 
 
 def queue(name):
-    """Return a queue: each message is worked off by one function."""
+    """Return a queue. Each message is processed by one function."""
     return Source("queue", name)
 
 
@@ -203,20 +206,20 @@ def topic(name):
 
 
 def bus(name):
-    """Return an event bus: each event goes to the triggers whose pattern it meets."""
+    """Return an event bus. Each event goes to the triggers whose pattern matches it."""
     return Source("bus", name)
 
 
 def stream(name):
-    """Return a stream, which keeps events in order for whoever reads them, now or later."""
+    """Return a stream, which retains events in order for current and future consumers."""
     return Source("stream", name)
 
 
 def table(name):
-    """Return a table: small values by key, up to 64 KiB each."""
+    """Return a key-value table. Values can be up to 64 KiB."""
     return Store("table", name)
 
 
 def bucket(name):
-    """Return a bucket: objects by key. One call carries up to 6 MiB; larger objects are read in parts."""
+    """Return an object bucket. One call transfers up to 6 MiB; read larger objects in ranges."""
     return Store("bucket", name)

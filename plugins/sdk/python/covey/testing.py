@@ -1,4 +1,4 @@
-"""Helps to test a handler without a node."""
+"""Helpers for testing a handler without a node."""
 
 import json
 from base64 import b64encode
@@ -29,15 +29,15 @@ class _Fake:
 
 @contextmanager
 def call(context=None, invoke=None, platform=None):
-    """Run the code inside as if for one call, and yield its Context.
+    """Run the enclosed code as one call and yield its Context.
 
-    invoke stands for the functions that are called: it gets their name and the payload (a Reply, which is bytes with
-    a method json()) and returns, or raises, what they answer::
+    invoke is a stub for other functions. It receives the name and the payload (a Reply)
+    and returns the result or raises an error::
 
         with covey.testing.call(invoke=lambda name, payload: {"ok": True}) as context:
             assert handler({"id": 7}, context) == {"ok": True}
 
-    platform stands for queues, tables and the like: see Platform.
+    platform is a fake for queues, tables and other resources. See Platform.
     """
     context = context or Context("test")
     node, _host._node = _host._node, _Fake(invoke, platform)
@@ -60,15 +60,15 @@ class Platform:
     """
 
     def __init__(self, items=None):
-        """items are what the tables and buckets hold at first, by "table/NAME/KEY" or "bucket/NAME/KEY"."""
+        """items holds the initial data, keyed by "table/NAME/KEY" or "bucket/NAME/KEY"."""
         self.sent = []
-        """What was sent and submitted, as pairs of target and payload."""
+        """Sent events and submitted calls, as (target, payload) pairs."""
         self.items = {key: encode(value)[0] for key, value in (items or {}).items()}
         self._revisions = dict.fromkeys(self.items, 1)
         self._last = 1
 
     def __call__(self, op, target, payload):
-        """Answer one host call."""
+        """Handle one host call."""
         if op in ("send", "submit"):
             self.sent.append((target, bytes(payload)))
             return Reply(b"", "", {"covey-id": str(len(self.sent))})

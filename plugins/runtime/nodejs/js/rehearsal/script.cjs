@@ -1,4 +1,4 @@
-// A function for rehearse.js to play.
+// A dummy function for warmup.js.
 'use strict';
 
 const covey = require('covey');

@@ -41,7 +41,7 @@ class Tasks:
 
     def _create(self, call):
         task = self._loop.create_task(self._run(call))
-        self._tasks.add(task)  # The loop alone would not keep it alive.
+        self._tasks.add(task)  # The loop holds only a weak reference.
         task.add_done_callback(self._tasks.discard)
 
     def _cancel(self, task):
@@ -54,7 +54,8 @@ class Tasks:
         instance, context = self._instance, call.context
         began = time.perf_counter()
         task = asyncio.current_task()
-        # From the task itself: one that is cancelled before its first step would never answer.
+        # Set this inside the task: a task cancelled before it starts would never
+        # respond.
         call.on_cancel = lambda: self._cancel(task)
         _current.set(context)
         try:
@@ -72,7 +73,7 @@ class Tasks:
 
 
 async def settle(call, output, began):
-    """Await what a handler returned, and return the frame that ends the call."""
+    """Await a handler's result and return the call's final frame."""
     if hasattr(output, "__await__"):
         output = await output
     if hasattr(output, "__anext__"):
@@ -92,7 +93,7 @@ async def settle(call, output, began):
 
 
 class AsyncStream:
-    """call.Stream for a task."""
+    """The asyncio counterpart of call.Stream."""
 
     def __init__(self, call, credit):
         self._call = call
@@ -102,7 +103,7 @@ class AsyncStream:
         self._waiting = None
 
     def grant(self, n):
-        """Allow n further bytes; from any thread."""
+        """Add n bytes of credit. Safe to call from any thread."""
         if get_ident() == self._thread:
             self._add(n)
         else:
@@ -116,10 +117,10 @@ class AsyncStream:
             self._waiting.set_result(None)
 
     def wake(self):
-        """Do nothing: the task that waits is cancelled itself."""
+        """Do nothing: cancelling the task already wakes it."""
 
     async def write(self, chunk):
-        """Send a chunk, waiting while the reader is behind."""
+        """Send a chunk, waiting for credit if necessary."""
         data = memoryview(encode_chunk(chunk))
         if self._call.context._is_cancelled:
             raise Cancelled()
@@ -134,14 +135,14 @@ class AsyncStream:
 
 
 class BackgroundLoop:
-    """An event loop on a thread, for handlers that do not look async but return something to await."""
+    """An event loop on its own thread, for plain handlers that return an awaitable."""
 
     def __init__(self):
         self._loop = asyncio.new_event_loop()
         start_new_thread(self._loop.run_forever, ())
 
     def run(self, call, output, began):
-        """Return the frame that ends the call."""
+        """Await output on the loop and return the call's final frame."""
         future = asyncio.run_coroutine_threadsafe(settle(call, output, began), self._loop)
         call.on_cancel = future.cancel
         try:

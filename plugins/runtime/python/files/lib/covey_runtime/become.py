@@ -1,4 +1,4 @@
-"""From a blank process to a function: environment, search path, module, handler."""
+"""Loads a function into a prewarmed process."""
 
 import builtins
 import importlib
@@ -9,24 +9,24 @@ import time
 from covey import Error
 
 DEFAULT_HANDLER = "main.handler"
-# Folders of the code that are searched for modules too, where people put what they vendor.
+# Conventional directories for vendored dependencies. They are added to sys.path.
 VENDORED = ("vendor", "python", "site-packages")
 _CO_COROUTINE, _CO_ASYNC_GENERATOR = 0x80, 0x200
 
 
 def prepare_process(setup):
-    """Give the process what belongs to the function, before any of its code runs."""
+    """Apply the function's environment and search path before its code runs."""
     os.environ.update(setup.env)
     os.environ.pop("COVEY_PLUGIN", None)
     if "TZ" in os.environ:
         time.tzset()
-    # The blank drew its random state when it started. It is no one else's, but may be old.
+    # The seed is unique to this process but dates from prewarming, so refresh it.
     random = sys.modules.get("random")
     if random is not None:
         random.seed()
-    # Python defines these outside of isolated mode only.
+    # The site module normally defines these, but the runtime starts without it.
     builtins.exit = builtins.quit = sys.exit
-    # The code's folders are searched first, and its bytecode is found in the cache.
+    # Search the function's directories first, and read their bytecode from the cache.
     folders = [setup.code] + [os.path.join(setup.code, name) for name in VENDORED]
     sys.path[:0] = [f for f in folders if os.path.isdir(f)]
     if setup.cache:
@@ -43,12 +43,12 @@ def load(setup):
         where = getattr(module, "__file__", None) or "the standard library"
         raise Error("HandlerNotFound", f"module {module_name} ({where}) has no {function}") from None
     if not callable(handler):
-        raise Error("HandlerNotFound", f"{module_name}.{function} is no function")
+        raise Error("HandlerNotFound", f"{module_name}.{function} is not a function")
     return handler
 
 
 def split_handler(handler):
-    """Return module and function of "module.function"; the module may have dots or slashes."""
+    """Split "module.function". The module part may contain dots or slashes."""
     module, _, function = handler.rpartition(".")
     module = module.strip("/").replace("/", ".")
     if not module or not function or ".." in module:
@@ -57,7 +57,7 @@ def split_handler(handler):
 
 
 def is_async(handler):
-    """Tell whether calling the handler gives something to await or an async generator."""
+    """Return whether the handler is a coroutine or async generator function."""
     while hasattr(handler, "func"):  # functools.partial
         handler = handler.func
     code = getattr(handler, "__code__", None)
@@ -67,10 +67,10 @@ def is_async(handler):
 
 
 def compile_all(code, cache):
-    """Write the bytecode of all modules below code into cache, where sys.pycache_prefix finds it.
+    """Compile all modules under code into cache, in the layout of sys.pycache_prefix.
 
-    Code never changes, so that bytecode is not held against its source again. What does not compile (templates, other
-    versions of Python) is left to whoever imports it.
+    The code is immutable, so the bytecode is never checked against its source. Files that
+    fail to compile, such as templates, are skipped; importing one reports the error.
     """
     import importlib.util
     import py_compile

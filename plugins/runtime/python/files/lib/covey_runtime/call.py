@@ -1,4 +1,4 @@
-"""One call of the function: from the frame that opened it to its answer."""
+"""Runs one call, from its INVOKE frame to its response."""
 
 import json
 import threading
@@ -12,13 +12,13 @@ from . import failure, wire
 
 _new_context = Context.__new__
 _decode = json.JSONDecoder().decode
-# Answers that certainly are neither a generator nor something to await.
+# Result types that cannot be generators or awaitables.
 _PLAIN = frozenset((dict, list, str, bytes, int, float, bool, type(None)))
 _END = (wire.CHUNK, wire.ANSWER | wire.END, b"", b"")
 
 
 def parse_context(head, body):
-    """Return the Context that the head of an INVOKE describes."""
+    """Build a Context from an INVOKE frame."""
     d = wire.Decoder(head)
     c = _new_context(Context)
     c.request_id = d.string()
@@ -44,10 +44,10 @@ def parse_context(head, body):
 
 
 def event(context, raw=False):
-    """Return what a handler gets as its event.
+    """Decode the payload into the handler's event.
 
-    A payload that is said to be JSON must be. One of which nothing is said (curl says what it says of a form unless
-    told otherwise) is taken as JSON if it can be. Anything else stays bytes.
+    A payload declared as JSON must parse. One with no content type, or with curl's default
+    form type, is parsed as JSON if possible. Anything else is passed as bytes.
     """
     payload = context._payload
     if raw:
@@ -61,7 +61,7 @@ def event(context, raw=False):
         try:
             return _decode(str(payload, "utf-8"))
         except ValueError as err:
-            raise Error("InvalidInput", f"the payload is no JSON: {err}") from None
+            raise Error("InvalidInput", f"the payload is not valid JSON: {err}") from None
     if not kind or kind == "application/x-www-form-urlencoded":
         try:
             return _decode(str(payload, "utf-8"))
@@ -71,7 +71,7 @@ def event(context, raw=False):
 
 
 class Call:
-    """A call while it is served. Only the thread that runs the handler sends."""
+    """A call in flight. Only the thread running the handler sends its frames."""
 
     __slots__ = ("instance", "conn", "id", "context", "assembly", "stream", "on_cancel", "host_calls")
 
@@ -87,7 +87,7 @@ class Call:
         self.host_calls = None
 
     def cancel(self):
-        """Tell the handler that nobody waits; called by the thread that reads."""
+        """Cancel the call. Runs on the reading thread."""
         self.context._cancel()
         if self.stream is not None:
             self.stream.wake()
@@ -98,7 +98,7 @@ class Call:
             self.on_cancel()
 
     def run(self, handler, raw):
-        """Run a handler that is no coroutine function and return the frame that ends the call."""
+        """Run a synchronous handler and return the call's final frame."""
         began = time.perf_counter()
         context = self.context
         token = _current.set(context)
@@ -121,11 +121,11 @@ class Call:
             _current.reset(token)
 
     def answer(self, output, began):
-        """Return the frame of a successful end."""
+        """Return the final frame for a handler that returned output."""
         body, content_type = encode(output)
         instance = self.instance
         if instance.max_output and len(body) > instance.max_output:
-            message = f"output of {len(body)} bytes, {instance.max_output} allowed; stream it instead"
+            message = f"output is {len(body)} bytes, limit is {instance.max_output}; stream it instead"
             return wire.ERROR, 0, b"", wire.failure(wire.KIND_FUNCTION, "ResponseTooLarge", message)
         context = self.context
         head = wire.result(
@@ -136,12 +136,12 @@ class Call:
             *instance.usage(),
         )
         if len(head) > wire.MAX_HEAD:
-            message = f"attributes of {len(head)} bytes, {wire.MAX_HEAD} allowed"
+            message = f"attributes are {len(head)} bytes, limit is {wire.MAX_HEAD}"
             return wire.ERROR, 0, b"", wire.failure(wire.KIND_FUNCTION, "ResponseTooLarge", message)
         return wire.RESULT, 0, head, body
 
     def failed(self, exc):
-        """Return the frame of an end by an exception."""
+        """Return the final frame for a handler that raised exc."""
         return wire.ERROR, 0, b"", wire.failure(*failure.of(exc))
 
     def _run_stream(self, chunks):
@@ -155,13 +155,13 @@ class Call:
         return self.end_of_stream()
 
     def end_of_stream(self):
-        """Return the frame of a stream's good end; one without chunks is an empty answer."""
+        """Return the frame that closes the stream, or an empty response if it had no chunks."""
         if self.stream is None:
             return self.answer(b"", time.perf_counter())
         return _END
 
     def open_stream(self, first, make):
-        """Return the stream of the answer, and open it before its first chunk, which says what it is of."""
+        """Return the response stream, opening it if needed. The first chunk sets the default content type."""
         if self.stream is None:
             context = self.context
             content_type = context._reply_content_type or _stream_type(first)
@@ -180,13 +180,13 @@ def _stream_type(chunk):
 
 
 def encode_chunk(chunk):
-    """Return a yielded value as bytes: bytes and text as they are, anything else as one line of JSON."""
+    """Encode a yielded value. Values other than bytes and text become a line of JSON."""
     data, content_type = encode(chunk)
     return data + b"\n" if content_type == "application/json" else data
 
 
 class Stream:
-    """The answer of a generator, paced by the credit that its reader gives."""
+    """A generator's streamed response, with credit-based flow control."""
 
     def __init__(self, call, credit):
         self._call = call
@@ -194,7 +194,7 @@ class Stream:
         self._changed = threading.Condition()
 
     def grant(self, n):
-        """Allow n further bytes."""
+        """Add n bytes of credit."""
         with self._changed:
             self._credit += n
             self._changed.notify()
@@ -202,12 +202,12 @@ class Stream:
             raise wire.ProtocolError("credit overflows")
 
     def wake(self):
-        """Make a write that waits look whether the call was cancelled."""
+        """Wake a blocked write so that it notices cancellation."""
         with self._changed:
             self._changed.notify()
 
     def write(self, chunk):
-        """Send a chunk, waiting while the reader is behind. It raises Cancelled when nobody reads."""
+        """Send a chunk, waiting for credit if necessary. Raises Cancelled if the call is cancelled."""
         data = memoryview(encode_chunk(chunk))
         while data:
             n = self._take(len(data))

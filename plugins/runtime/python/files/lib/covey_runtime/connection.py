@@ -1,4 +1,4 @@
-"""One socket to the node: whole frames in, whole messages out."""
+"""Reads and writes frames on a socket to the node."""
 
 import array
 import socket
@@ -6,9 +6,9 @@ from _thread import allocate_lock
 
 from . import wire
 
-# Bodies of 32 KiB and more come on lanes, so that this takes in most frames whole.
+# Bodies of 32 KiB or more use bulk connections, so most frames fit in one read.
 _CHUNK = 64 << 10
-# From here on a body is sent from where it lies instead of behind its header.
+# Larger messages are sent without copying the body.
 _DIRECT = 64 << 10
 _MAX_FILES = 16
 _FILES_SPACE = socket.CMSG_SPACE(_MAX_FILES * 4)
@@ -25,23 +25,23 @@ class Connection:
         self.sock = sock
         self.fd = sock.fileno()
         self.calls = {}
-        """The node's calls here that are not answered yet, by their id."""
+        """Calls in flight on this connection, by id."""
         self.draining = False
         self.files = []
-        """Descriptors that came beside the frames and nobody has taken."""
+        """Descriptors received but not yet used."""
         self._carries_files = carries_files
         self._rest = b""
-        self._large = None  # (header, payload, how much of it is there) of a frame that is coming in
+        self._large = None  # (frame, payload view, bytes received) of a partly read frame
         self._sending = allocate_lock()
 
     def read(self, flags=0):
-        """Receive once and return the frames that are complete now: (type, flags, head length, id, payload).
+        """Receive once and return the complete frames as (type, flags, head length, id, payload).
 
-        It raises EOFError at the end, BlockingIOError if there is nothing (with MSG_DONTWAIT), and ProtocolError.
+        Raises EOFError, ProtocolError, or BlockingIOError if MSG_DONTWAIT finds no data.
         """
         try:
             return self._read(flags)
-        except ConnectionError as err:  # The node closed a lane that it had not read to its end.
+        except ConnectionError as err:  # The node closed a bulk connection with unread data.
             raise EOFError from err
 
     def _read(self, flags):
@@ -107,7 +107,7 @@ class Connection:
         return (frame,)
 
     def send(self, type_, flags, id_, head=b"", body=b""):
-        """Send a message, in several frames if its body is large. It may raise OSError: the node is gone."""
+        """Send a message, splitting a large body into chunks. Raises OSError if the node is gone."""
         size = len(head) + len(body)
         if size <= _DIRECT:
             data = _pack(size, type_, flags, len(head), id_) + head + body
@@ -140,17 +140,17 @@ class Connection:
 
 
 class Assembly:
-    """A body that comes in chunks."""
+    """Reassembles a chunked body."""
 
     def __init__(self, size):
         self.body = bytearray(size)
         self._filled = 0
 
     def add(self, flags, head, payload):
-        """Take a chunk and tell whether the body is complete."""
+        """Append a chunk and return whether the body is complete."""
         free = len(self.body) - self._filled
         if head or not payload or len(payload) > free:
-            raise wire.ProtocolError(f"chunk of {len(payload)} bytes where {free} are missing")
+            raise wire.ProtocolError(f"chunk of {len(payload)} bytes with {free} remaining")
         end = self._filled + len(payload)
         self.body[self._filled : end] = payload
         self._filled = end

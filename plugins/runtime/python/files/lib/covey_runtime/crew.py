@@ -1,26 +1,26 @@
-"""Threads that run the calls which come while the main thread is busy."""
+"""Worker threads for calls that arrive while the main thread is busy."""
 
 import threading
 from _thread import allocate_lock
 from _queue import SimpleQueue
 
-# A sandbox has room for 256 threads and processes; the function may want some too.
+# The sandbox allows 256 threads and processes. Leave some for the function.
 _MOST = 192
 
 
 class Crew:
-    """Starts threads as they are needed and keeps them. put is for the thread that reads."""
+    """Starts threads on demand and keeps them. Only the reading thread calls put."""
 
     def __init__(self, instance, concurrency):
         self._instance = instance
         self._most = min(concurrency, _MOST)
         self._queue = SimpleQueue()
         self._lock = allocate_lock()
-        self._free = 0  # threads that wait or are about to, less the calls that wait
+        self._free = 0  # idle threads minus queued calls
         self._threads = 0
 
     def put(self, call):
-        """Have a call run soon. False means that there is no thread to run it and none can be started."""
+        """Queue a call. Returns False if there are no workers and none can be started."""
         with self._lock:
             self._free -= 1
             if self._free < 0 and self._threads < self._most:
@@ -35,7 +35,7 @@ class Crew:
     def _start(self):
         try:
             threading.Thread(target=self._work, name=f"call-{self._threads}", daemon=True).start()
-        except RuntimeError:  # No room; the threads that there are take the call once they are free.
+        except RuntimeError:  # Thread limit reached; an existing worker will run the call.
             self._threads -= 1
             self._free -= 1
             return False

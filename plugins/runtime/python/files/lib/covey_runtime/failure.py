@@ -1,4 +1,4 @@
-"""Exceptions on their way out of the process, and into it."""
+"""Converts between exceptions and protocol failures."""
 
 import os
 import traceback
@@ -8,12 +8,12 @@ from covey import Conflict, Error, NotFound, NotStarted
 from . import wire
 
 _OURS = os.path.dirname(os.path.abspath(__file__))
-# Errors of the platform that functions tell apart.
+# Platform errors that have their own exception class.
 _MEANT = {"Conflict": Conflict, "NotFound": NotFound}
 
 
 def of(exc, kind=wire.KIND_UNHANDLED):
-    """Return kind, type, message and stack of an exception. kind is for one that is no covey.Error."""
+    """Return (kind, type, message, stack). A covey.Error overrides the default kind."""
     if isinstance(exc, Error):
         if kind == wire.KIND_UNHANDLED:
             kind = wire.KIND_UNHANDLED if exc.unhandled else wire.KIND_FUNCTION
@@ -25,7 +25,7 @@ def of(exc, kind=wire.KIND_UNHANDLED):
 
 
 def trace(exc):
-    """Return the traceback as Python prints it, without the runtime's own frames at its top."""
+    """Format the traceback without the runtime's leading frames."""
     frames = exc.__traceback__
     while frames is not None and frames.tb_frame.f_code.co_filename.startswith(_OURS):
         frames = frames.tb_next
@@ -39,11 +39,11 @@ def _text(exc):
     try:
         return str(exc)
     except Exception:
-        return "(the exception has no text)"
+        return "(unprintable exception)"
 
 
 def from_answer(type_, body):
-    """Return the exception for an ERROR or a REFUSED that answered a host call."""
+    """Convert an ERROR or REFUSED reply to an exception."""
     if type_ == wire.REFUSED:
         code, message, retry_after = wire.parse_refusal(body)
         return NotStarted(code, message, retry_after=retry_after)

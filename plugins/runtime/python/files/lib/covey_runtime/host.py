@@ -1,4 +1,4 @@
-"""Host calls: what a function asks of its node."""
+"""Host calls: requests from a function to its node."""
 
 import asyncio
 from _thread import allocate_lock, get_ident
@@ -9,17 +9,17 @@ from . import failure, wire
 
 
 class HostCall:
-    """A host call that waits for its answer. The first outcome counts."""
+    """A pending host call. The first outcome wins."""
 
     def __init__(self, notify):
         self.assembly = None
         self.head = b""
         self._notify = notify
         self._outcome = None
-        self._open = allocate_lock()  # whoever gets it ends the call
+        self._open = allocate_lock()  # acquired by the first outcome
 
     def answer(self, type_, head, body):
-        """Take what the node said."""
+        """Complete the call with the node's reply."""
         try:
             if type_ == wire.HOSTREPLY:
                 content_type, attributes = wire.parse_host_result(head)
@@ -30,7 +30,7 @@ class HostCall:
             self._end(Error("BadAnswer", str(err), platform=True))
 
     def fail(self, exc):
-        """Give up."""
+        """Complete the call with an exception."""
         self._end(exc)
 
     def _end(self, outcome):
@@ -39,20 +39,20 @@ class HostCall:
             self._notify()
 
     def result(self):
-        """Return the answer, or raise what came instead."""
+        """Return the reply or raise the error."""
         if isinstance(self._outcome, BaseException):
             raise self._outcome
         return self._outcome
 
 
 class Node:
-    """The node as covey.invoke knows it."""
+    """The SDK's interface to the node."""
 
     def __init__(self, instance):
         self._instance = instance
 
     def call(self, op, target, body, content_type, context, options=()):
-        """Make a host call and wait for its answer."""
+        """Make a host call and block until it completes."""
         done = allocate_lock()
         done.acquire()
         host_call = HostCall(done.release)
@@ -63,7 +63,7 @@ class Node:
             try:
                 remaining = None if context is None else context.remaining()
                 if not done.acquire(timeout=-1 if remaining is None else remaining):
-                    host_call.fail(Cancelled("the time of the call is over"))
+                    host_call.fail(Cancelled("deadline exceeded"))
                 return host_call.result()
             finally:
                 self._close(host_call, id_, context)
@@ -71,7 +71,7 @@ class Node:
             instance.watch(False)
 
     async def acall(self, op, target, body, content_type, context, options=()):
-        """Make a host call and await its answer."""
+        """Make a host call and await its reply."""
         loop = asyncio.get_running_loop()
         done = loop.create_future()
 
@@ -82,7 +82,7 @@ class Node:
         thread = get_ident()
         host_call = HostCall(lambda: end() if get_ident() == thread else loop.call_soon_threadsafe(end))
         instance = self._instance
-        # The instance's own loop reads by itself.
+        # The instance's loop reads replies itself. Other loops need the watcher.
         blind = loop is not instance.loop
         if blind:
             instance.watch(True)
@@ -92,7 +92,7 @@ class Node:
                 await asyncio.wait_for(done, None if context is None else context.remaining())
                 return host_call.result()
             except asyncio.TimeoutError:
-                raise Cancelled("the time of the call is over") from None
+                raise Cancelled("deadline exceeded") from None
             finally:
                 self._close(host_call, id_, context)
         finally:

@@ -1,9 +1,9 @@
-"""The process as an instance of its function: who reads, who runs calls, and when it ends.
+"""Reads frames, schedules calls and shuts the process down.
 
-The main thread takes a call off the socket and runs it itself, which spares a call two switches of threads.
-While it is busy, the watcher reads in its stead: cancellations, credit, and further calls, which go to threads of
-their own if the function takes several at once and wait if not. The watcher sleeps on an epoll that the main thread
-opens when it begins a call and shuts when it has ended, so that an ordinary call does not wake it.
+The main thread reads a call and runs it itself, which saves two thread switches. While it
+is busy, a watcher thread reads cancellations, credit and new calls. New calls go to worker
+threads if the function allows concurrency, and are queued otherwise. The watcher blocks on
+an epoll that is armed only during a call, so an ordinary call does not wake it.
 """
 
 import atexit
@@ -36,14 +36,14 @@ class Instance:
         self.handler = None
         self.raw = False
         self.loop = None
-        """The event loop of an async function; it reads by itself."""
+        """The event loop of an async function. It does its own reading."""
         self.start_task = None
         """Starts a call on that loop, from any thread."""
         self.host_calls = {}
         self.max_output = 0
         self.drained = False
         self.window = WINDOW
-        """How much of a stream the node takes before it gives credit."""
+        """Initial stream credit, in bytes."""
         self._connections = {self.first.fd: self.first}
         self._pending = deque()
         self._crew = None
@@ -51,12 +51,13 @@ class Instance:
         self._init_time = 0
         self._cpu = 0
         self._background = None
-        # Held by whoever reads, also while the main thread waits for the node.
+        # Held by the reading thread, including while the main thread blocks on the
+        # socket.
         self._reading = allocate_lock()
         self._gate_lock = allocate_lock()
-        self._answering = set()  # calls whose answers are being sent
-        self._busy = False  # the main thread runs a call
-        self._watchers = 0  # host calls that somebody has to read the answers of
+        self._answering = set()  # calls whose responses are being sent
+        self._busy = False  # the main thread is running a call
+        self._watchers = 0  # host calls that need the watcher to read their reply
         self._epoll = select.epoll()
         self._epoll.register(self.first.fd, select.EPOLLIN)
         self._gate = select.epoll()
@@ -69,7 +70,7 @@ class Instance:
         self.first.send(wire.HELLO, 0, 0, wire.greeting(WINDOW, AGENT))
 
     def wait_for_setup(self):
-        """Return the node's SETUP, or None if it ended the connection instead."""
+        """Return the node's SETUP, or None if the connection closes first."""
         with self._reading:
             while self.setup is None:
                 try:
@@ -112,7 +113,7 @@ class Instance:
             self.finish(call, frame)
 
     def _next(self):
-        """Wait for a call to be run here."""
+        """Wait for the next call for the main thread."""
         pending = self._pending
         with self._reading:
             while True:
@@ -136,16 +137,16 @@ class Instance:
                     self.broken(err)
 
     def finish(self, call, frame):
-        """Answer a call with the frame that ends it."""
-        # Before the answer, or its reader could see the log end before the last line.
+        """Send a call's final frame."""
+        # Flush first, so that the log is complete when the caller gets the response.
         flush()
         self._answering.add(call)
-        # The slot is free before the answer leaves, or the next call could find it taken.
+        # Release the slot before responding, or the next call could find it in use.
         call.conn.calls.pop(call.id, None)
         try:
             call.conn.send(frame[0], frame[1], call.id, frame[2], frame[3])
         except OSError:
-            pass  # The node is gone, as the reader is about to find out.
+            pass  # The node is gone; the reader will see EOF.
         self._answering.discard(call)
         if self.first.draining:
             self.check_drained()
@@ -165,7 +166,7 @@ class Instance:
                 self.broken(err)
 
     def watch(self, wanted):
-        """Have the watcher read (True) until everybody who asked for it wants it no more (False)."""
+        """Add (True) or drop (False) a reference that keeps the watcher reading."""
         with self._gate_lock:
             self._watchers += 1 if wanted else -1
             open_ = self._watchers or self._busy
@@ -178,7 +179,7 @@ class Instance:
         return list(self._connections.values())
 
     def read_ready(self, conn):
-        """Read what is there; for the event loop."""
+        """Read without blocking. Called by the event loop."""
         with self._reading:
             try:
                 self._take(conn, _DONTWAIT)
@@ -213,7 +214,7 @@ class Instance:
             self.loop.call_soon_threadsafe(self._drop, conn)
 
     def _drop(self, conn):
-        """Forget a lane that the node has closed."""
+        """Remove a bulk connection that the node has closed."""
         if self._connections.get(conn.fd) is not conn:
             return
         if self.loop is not None:
@@ -232,7 +233,7 @@ class Instance:
     def _take(self, conn, flags):
         for type_, frame_flags, head, id_, payload in conn.read(flags):
             if type_ == wire.INVOKE and not frame_flags & wire.MORE:
-                # A large payload is shown, not copied.
+                # Use a view to avoid copying a large payload.
                 body = payload[head:] if type(payload) is bytes else memoryview(payload)[head:]
                 self._admit(conn, id_, payload[:head], body, 0)
             else:
@@ -256,11 +257,11 @@ class Instance:
         elif type_ in (wire.HOSTREPLY, wire.ERROR, wire.REFUSED) and id_:
             self._host_answer(type_, flags, head, id_, payload)
         elif type_ == wire.HOSTCALL:
-            conn.send(wire.REFUSED, 0, id_, b"", wire.refusal("busy", "this side serves no host calls"))
+            conn.send(wire.REFUSED, 0, id_, b"", wire.refusal("busy", "instances do not serve host calls"))
         elif type_ == wire.DRAIN:
             self.drain(conn)
         elif conn is not self.first:
-            pass  # Lanes carry calls only.
+            pass  # Bulk connections carry only calls.
         elif type_ == wire.HELLO and flags & wire.LANE:
             self._open_lane()
         elif type_ == wire.HELLO:
@@ -272,15 +273,15 @@ class Instance:
                 raise wire.ProtocolError("SETUP out of order")
             self.setup = wire.Setup(payload[head:])
 
-    # Calls of the node.
+    # Incoming calls.
 
     def _admit(self, conn, id_, head, body, size):
-        """Register a call and start it, if its body is there."""
+        """Register a call, and start it if its body is complete."""
         if not id_ or id_ in conn.calls:
             raise wire.ProtocolError(f"call id {id_} is in use")
         refusal = None
         if conn.draining:
-            refusal = ("draining", "no further calls are taken")
+            refusal = ("draining", "not accepting new calls")
         elif len(conn.calls) >= MAX_CALLS:
             refusal = ("busy", f"{len(conn.calls)} calls are running")
         elif size > wire.MAX_BODY:
@@ -291,7 +292,7 @@ class Instance:
         try:
             context = parse_context(head, body)
         except wire.ProtocolError:
-            failed = wire.failure(wire.KIND_PLATFORM, "BadCall", "the call cannot be read")
+            failed = wire.failure(wire.KIND_PLATFORM, "BadCall", "malformed call")
             conn.send(wire.ERROR, 0, id_, b"", failed)
             return
         call = Call(self, conn, id_, context)
@@ -304,7 +305,7 @@ class Instance:
     def _chunk(self, conn, flags, head, id_, payload):
         call = conn.calls.get(id_)
         if call is None or call.assembly is None:
-            return  # Refused or cancelled; the rest was on the way.
+            return  # The call was refused or cancelled while chunks were in flight.
         if call.assembly.add(flags, head, payload):
             call.context._payload = call.assembly.body
             call.assembly = None
@@ -319,14 +320,14 @@ class Instance:
         call.cancel()
 
     def _start(self, call):
-        """Give a complete call to whoever runs it; called by the thread that reads."""
+        """Schedule a complete call. Runs on the reading thread."""
         if self.loop is not None:
             self.start_task(call)
         elif not (self._busy and self._crew is not None and self._crew.put(call)):
             self._pending.append(call)
 
     def start_pending(self):
-        """Start what came before the event loop; called on the loop's thread."""
+        """Start calls that arrived before the event loop started. Runs on the loop's thread."""
         with self._reading:
             while self._pending:
                 self.start_task(self._pending.popleft())
@@ -339,10 +340,10 @@ class Instance:
             return self._background
 
     def usage(self):
-        """Return init time, processor time and peak memory as the node wants to know them.
+        """Return (init time, CPU time, peak memory) for a RESULT frame.
 
-        The processor time of calls that ran at once is reported by the first to end, so that the sum over all is
-        what the process used.
+        CPU time used by concurrent calls is charged to whichever finishes next, so the
+        total matches the process's.
         """
         used = resource.getrusage(resource.RUSAGE_SELF)
         cpu = int((used.ru_utime + used.ru_stime) * 1e6)
@@ -362,15 +363,15 @@ class Instance:
 
     def _host_answer(self, type_, flags, head, id_, payload):
         if flags & wire.STREAM:
-            raise wire.ProtocolError("a streamed answer to a host call")
+            raise wire.ProtocolError("streamed reply to a host call")
         if flags & wire.MORE:
             size = wire.size(payload[head:])
             host_call = self.host_calls.get(id_)
             if size > wire.MAX_BODY:
-                raise wire.ProtocolError(f"answer of {size} bytes")
+                raise wire.ProtocolError(f"reply of {size} bytes is too large")
             if host_call is not None:
                 if host_call.assembly is not None:
-                    raise wire.ProtocolError("second answer to one host call")
+                    raise wire.ProtocolError("duplicate reply to a host call")
                 host_call.head, host_call.assembly = payload[:head], Assembly(size)
             return
         host_call = self.host_calls.pop(id_, None)
@@ -382,20 +383,20 @@ class Instance:
         if host_call is None:
             return
         if host_call.assembly is None:
-            raise wire.ProtocolError("chunk before its answer")
+            raise wire.ProtocolError("chunk before its reply")
         if host_call.assembly.add(flags, head, payload):
             self.host_calls.pop(id_, None)
             host_call.answer(wire.HOSTREPLY, host_call.head, host_call.assembly.body)
 
-    # Lanes and the end.
+    # Bulk connections and shutdown.
 
     def _open_lane(self):
         if not self.first.files:
-            raise wire.ProtocolError("lane without a descriptor")
+            raise wire.ProtocolError("bulk connection without a descriptor")
         sock = socket.socket(fileno=self.first.files.pop(0))
         sock.setblocking(True)
         if len(self._connections) > MAX_LANES:
-            raise wire.ProtocolError("too many lanes")
+            raise wire.ProtocolError("too many bulk connections")
         lane = Connection(sock)
         self._connections[lane.fd] = lane
         self._epoll.register(lane.fd, select.EPOLLIN)
@@ -403,38 +404,38 @@ class Instance:
             self.add_reader(lane)
 
     def add_reader(self, conn):
-        """Let the event loop read a connection, from whatever thread this is."""
+        """Register a connection with the event loop. Safe to call from any thread."""
         self.loop.call_soon_threadsafe(self.loop.add_reader, conn.fd, self.read_ready, conn)
 
     def drain(self, conn):
-        """Take no further calls on a connection."""
+        """Stop accepting calls on a connection."""
         conn.draining = True
         self.check_drained()
 
     def check_drained(self):
-        """End the process once all is drained and answered."""
+        """Stop serving once every connection is drained and every response is sent."""
         for conn in self.connections():
             if not conn.draining or conn.calls:
                 return
         if self._answering:
-            return  # Whoever answers looks here again.
+            return  # finish checks again.
         self.drained = True
         if self.loop is not None:
             self.loop.call_soon_threadsafe(self.loop.stop)
             return
-        try:  # The main thread may wait for the node.
+        try:  # Wake the main thread if it is blocked reading.
             self.first.sock.shutdown(socket.SHUT_RD)
         except OSError:
             pass
 
     def broken(self, err):
-        """End the process because the node broke the protocol, or because nobody would read any more."""
+        """Exit after a protocol violation or a failure in the reader."""
         text = f"covey: {err}\n" if isinstance(err, wire.ProtocolError) else failure.trace(err)
         os.write(2, text.encode(errors="replace"))
         self.leave_at_once(1)
 
     def leave(self, status):
-        """End the process after what user code has registered for that."""
+        """Run the atexit handlers and exit."""
         try:
             atexit._run_exitfuncs()
         except BaseException as exc:
@@ -442,20 +443,20 @@ class Instance:
         self.leave_at_once(status)
 
     def exit(self, exc):
-        """End the process as a SystemExit asks for."""
+        """Exit with the status of a SystemExit."""
         if exc.code is None or isinstance(exc.code, int):
             self.leave((exc.code or 0) & 0xFF)
         os.write(2, f"{exc.code}\n".encode(errors="replace"))
         self.leave(1)
 
     def leave_at_once(self, status):
-        """End the process, whatever else runs in it."""
+        """Exit immediately, without waiting for other threads."""
         flush()
         os._exit(status)
 
 
 def flush():
-    """Let what was printed leave the process."""
+    """Flush stdout and stderr."""
     for stream in (sys.stdout, sys.stderr):
         try:
             stream.flush()

@@ -1,11 +1,11 @@
-"""What a blank process does before it knows for whom: load what functions commonly import, and warm up."""
+"""Prewarming: imports common modules and exercises the call path."""
 
 import importlib
 import os
 import sys
 
-# Each costs the start of a blank a moment and its memory a little, and spares functions that import it milliseconds.
-# hashlib, ssl and what needs them are left out: libcrypto takes three megabytes.
+# Each module costs a little memory and prewarming time, and saves milliseconds of cold
+# start. hashlib, ssl and their dependents are omitted because libcrypto takes 3 MB.
 _MODULES = (
     "__future__",
     "base64",
@@ -33,7 +33,7 @@ _MODULES = (
 
 
 def load():
-    """Import the modules; one that this Python lacks is left out."""
+    """Import the modules, skipping any that are not installed."""
     _load_asyncio()
     for name in _MODULES:
         try:
@@ -43,7 +43,7 @@ def load():
 
 
 class _LateSSL:
-    """Stands for the module ssl inside asyncio until somebody uses it there."""
+    """A placeholder in asyncio that imports ssl on first use."""
 
     def __getattr__(self, name):
         import ssl
@@ -51,13 +51,14 @@ class _LateSSL:
         for module in list(sys.modules.values()):
             if getattr(module, "ssl", None) is self:
                 module.ssl = ssl
-        # Python 3.11 and later define this beside the import, if there is an ssl.
+        # Python 3.11 and later define this at import time, but only if ssl is
+        # available.
         sys.modules["asyncio.sslproto"].SSLAgainErrors = (ssl.SSLWantReadError, ssl.SSLSyscallError)
         return getattr(ssl, name)
 
 
 def _load_asyncio():
-    """Import asyncio without ssl, which takes as much memory as all the rest and is for those who have a network."""
+    """Import asyncio without ssl, which doubles memory use and is needed only with a network."""
     if "ssl" in sys.modules or "asyncio" in sys.modules:
         return
     sys.modules["ssl"] = None
@@ -72,7 +73,7 @@ def _load_asyncio():
 
 
 def warm_up():
-    """Walk the path of a call once, so that the first real one finds it walked."""
+    """Exercise the call path so that the first real call is fast."""
     import socket
     import time
 

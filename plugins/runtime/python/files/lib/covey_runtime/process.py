@@ -1,4 +1,4 @@
-"""The life of the process, from a blank to its end."""
+"""The lifecycle of the process, from prewarming to exit."""
 
 import gc
 import logging
@@ -20,7 +20,7 @@ def main():
         sys.stderr.write("covey: a runtime needs the data plane on descriptor 3; a node starts it\n")
         os._exit(2)
     preload.load()
-    # Only now, because the modules of the runtime need some of those.
+    # Import these after preload, which must be the first to import asyncio.
     import covey
 
     from . import aio, become, failure  # noqa: F401
@@ -29,7 +29,7 @@ def main():
 
     for stream in (sys.stdout, sys.stderr):
         if stream is not None:
-            # A line leaves as it is printed, although there is a pipe behind it.
+            # Pipes are block-buffered by default.
             stream.reconfigure(line_buffering=True)
     root = logging.getLogger()
     root.addHandler(covey.LogHandler())
@@ -37,7 +37,7 @@ def main():
     preload.warm_up()
     instance = Instance(sock)
     covey._host._node = Node(instance)
-    # What the blank has loaded stays for ever; the function's collections need not look at it again.
+    # Preloaded objects are permanent, so exclude them from future collections.
     gc.collect()
     gc.freeze()
     gc.disable()
@@ -57,7 +57,7 @@ def main():
 
 
 def _open():
-    """Return the socket of the data plane, closed to the programs that the function starts."""
+    """Return the data plane socket. Child processes do not inherit it."""
     try:
         if not stat.S_ISSOCK(os.fstat(_DATA_PLANE).st_mode):
             return None
@@ -70,7 +70,7 @@ def _open():
 
 
 def _become(instance, setup, began):
-    """Load the function, say READY and return what serves its calls."""
+    """Load the function, send READY and return the serve loop."""
     from covey._log import write_line
 
     from . import aio, become, failure

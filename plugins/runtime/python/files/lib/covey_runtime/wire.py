@@ -1,4 +1,4 @@
-"""The frames' encoding, as plugins/frame/DESIGN.md describes it. Numbers are little endian."""
+"""The frame encoding specified in plugins/frame/DESIGN.md. Numbers are little-endian."""
 
 import struct
 
@@ -9,7 +9,7 @@ MAX_HEAD = (1 << 16) - 1
 VERSION = 1
 # The go-plugin handshake that selects frames on descriptor 3.
 HANDSHAKE = b"1|2|fd|3|frames\n"
-# More than any node sends; the node's own limit is what counts.
+# A sanity limit. The node enforces a lower one.
 MAX_BODY = 1 << 30
 
 HELLO, READY, INVOKE, CHUNK, CREDIT, CANCEL, RESULT, ERROR, REFUSED, HOSTCALL, HOSTREPLY, DRAIN, SETUP = range(1, 14)
@@ -18,10 +18,10 @@ LAST_TYPE = PONG
 
 MORE, STREAM, END, LANE, ANSWER = 1, 2, 4, 8, 16
 
-# Whose fault a failure is.
+# Failure kinds.
 KIND_FUNCTION, KIND_UNHANDLED, KIND_INIT, KIND_PLATFORM = range(4)
 
-# A failure's texts are cut so that it fits into one frame.
+# A failure's strings are truncated so that it fits in one frame.
 _MAX_TEXT = 64 << 10
 _SMALL = tuple(bytes((i,)) for i in range(128))
 _U64 = struct.Struct("<Q")
@@ -29,11 +29,11 @@ _U32 = struct.Struct("<I")
 
 
 class ProtocolError(Exception):
-    """The node broke the wire format; nothing more can be read."""
+    """The node violated the protocol. The connection is unusable."""
 
 
 def uint(n):
-    """Encode a number that is not negative."""
+    """Encode an unsigned varint."""
     if n < 128:
         return _SMALL[n]
     out = bytearray()
@@ -45,7 +45,7 @@ def uint(n):
 
 
 def string(text):
-    """Encode a text with its length in front."""
+    """Encode a length-prefixed string."""
     data = text.encode(errors="replace")
     return uint(len(data)) + data
 
@@ -65,7 +65,7 @@ def attributes(pairs):
 
 
 def u64(n):
-    """Encode the length of a body that comes in chunks."""
+    """Encode the length of a chunked body."""
     return _U64.pack(n)
 
 
@@ -77,17 +77,17 @@ def credit(payload):
 
 
 def size(body):
-    """Decode the length of a body that comes in chunks."""
+    """Decode the length of a chunked body."""
     if len(body) != 8:
-        raise ProtocolError("a body in chunks without a length")
+        raise ProtocolError("chunked body has no length")
     n = _U64.unpack(body)[0]
     if not 0 < n <= 1 << 62:
-        raise ProtocolError(f"body of {n} bytes in chunks")
+        raise ProtocolError(f"chunked body has invalid length {n}")
     return n
 
 
 class Decoder:
-    """Reads the fields of a message in their order. Missing fields are zero, further ones are left over."""
+    """Reads a message's fields in order. Missing fields are zero and extra ones are ignored."""
 
     __slots__ = ("_data", "_pos")
 
@@ -118,21 +118,21 @@ class Decoder:
                     break
                 self._pos = pos
                 return n
-        raise ProtocolError("number overflows" if shift == 70 else "number is cut off")
+        raise ProtocolError("number overflows" if shift == 70 else "number is truncated")
 
     def uint32(self):
-        """Read a number, capped."""
+        """Read a number and clamp it to 32 bits."""
         return min(self.uint(), 0xFFFFFFFF)
 
     def string(self):
-        """Read a text."""
+        """Read a string."""
         n = self.uint()
         if not n:
             return ""
         start = self._pos
         end = start + n
         if end > len(self._data):
-            raise ProtocolError("string is cut off")
+            raise ProtocolError("string is truncated")
         self._pos = end
         return str(self._data[start:end], "utf-8", "replace")
 
@@ -147,7 +147,7 @@ class Decoder:
         """Read a list of (name, value) pairs."""
         n = self.uint()
         if n > (len(self._data) - self._pos) // 2:
-            raise ProtocolError("attributes are cut off")
+            raise ProtocolError("attributes are truncated")
         return [(self.string(), self.string()) for _ in range(n)]
 
 
@@ -157,7 +157,7 @@ def greeting(window, agent):
 
 
 def parse_greeting(head):
-    """Return window and largest body of the node, which must speak our version."""
+    """Check the node's protocol version and return (window, maximum body size)."""
     d = Decoder(head)
     least, greatest, window, max_body = d.uint32(), d.uint32(), d.uint32(), d.uint()
     agent = d.string()
@@ -167,7 +167,7 @@ def parse_greeting(head):
 
 
 class Setup:
-    """The function that this process is to become."""
+    """The function that this process should load."""
 
     __slots__ = (
         "app",
@@ -230,7 +230,7 @@ def refusal(code, message):
 
 
 def parse_refusal(body):
-    """Return code, message and the seconds after which to try again."""
+    """Return (code, message, retry delay in seconds)."""
     d = Decoder(body)
     return d.string(), d.string(), d.duration()
 
