@@ -54,9 +54,9 @@ func Forward(ctx context.Context, r *http.Request, prefix string) *Response {
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxRequest+1))
 	switch {
 	case err != nil:
-		return refuse(http.StatusBadRequest, "IncompleteBody", err.Error())
+		return errorResponse(http.StatusBadRequest, "IncompleteBody", err.Error())
 	case len(body) > maxRequest:
-		return refuse(http.StatusRequestEntityTooLarge, "EntityTooLarge", "the request is too large")
+		return errorResponse(http.StatusRequestEntityTooLarge, "EntityTooLarge", "the request is too large")
 	}
 	uri := strings.TrimPrefix(r.URL.RequestURI(), prefix)
 	if !strings.HasPrefix(uri, "/") {
@@ -75,7 +75,7 @@ func Forward(ctx context.Context, r *http.Request, prefix string) *Response {
 		if errors.Is(err, covey.ErrNotStarted) {
 			status = http.StatusServiceUnavailable // clients retry on 503
 		}
-		return refuse(status, "ServiceUnavailable", err.Error())
+		return errorResponse(status, "ServiceUnavailable", err.Error())
 	}
 	out := &Response{Status: http.StatusOK, Header: http.Header{}, Body: output}
 	for _, a := range result.Attributes {
@@ -91,7 +91,7 @@ func Forward(ctx context.Context, r *http.Request, prefix string) *Response {
 }
 
 // errorResponse builds an error in the JSON format that most clients understand.
-func refuse(status int, code, message string) *Response {
+func errorResponse(status int, code, message string) *Response {
 	body, err := json.Marshal(map[string]string{"__type": code, "message": message})
 	if err != nil {
 		body = nil // the status code is enough

@@ -84,7 +84,7 @@ func (a *api) address(requestID string) string {
 }
 
 // register adds a running call and returns a function that removes it.
-func (a *api) enter(ctx context.Context, requestID string) (leave func()) {
+func (a *api) register(ctx context.Context, requestID string) (leave func()) {
 	c := &apiCall{ctx: ctx}
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -120,12 +120,12 @@ func (a *api) call(r *http.Request) context.Context {
 func (a *api) invoke(w http.ResponseWriter, r *http.Request) {
 	call := a.call(r)
 	if call == nil {
-		answerError(w, http.StatusBadRequest, &covey.Error{Type: "NoCall", Message: "no running call has this request id"})
+		writeError(w, http.StatusBadRequest, &covey.Error{Type: "NoCall", Message: "no running call has this request id"})
 		return
 	}
 	payload, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxHostInput))
 	if err != nil {
-		answerError(w, http.StatusBadRequest, &covey.Error{Type: "BadBody", Message: err.Error()})
+		writeError(w, http.StatusBadRequest, &covey.Error{Type: "BadBody", Message: err.Error()})
 		return
 	}
 	// Cancel the host call when either the parent call or the HTTP request is done.
@@ -142,7 +142,7 @@ func (a *api) invoke(w http.ResponseWriter, r *http.Request) {
 	if errors.Is(err, covey.ErrNotStarted) {
 		status = http.StatusServiceUnavailable
 	}
-	answerError(w, status, err)
+	writeError(w, status, err)
 }
 
 // aws handles a request from an AWS client. In http mode the client does not identify
@@ -154,7 +154,7 @@ func (a *api) aws(w http.ResponseWriter, r *http.Request) {
 		call = a.deepest()
 	}
 	if call == nil {
-		answerError(w, http.StatusBadRequest, &covey.Error{Type: "NoCall", Message: "no call is running"})
+		writeError(w, http.StatusBadRequest, &covey.Error{Type: "NoCall", Message: "no call is running"})
 		return
 	}
 	prefix := ""
@@ -177,7 +177,7 @@ func (a *api) deepest() (found context.Context) {
 }
 
 // writeError writes err in a format that the program can report as its own error.
-func answerError(w http.ResponseWriter, status int, err error) {
+func writeError(w http.ResponseWriter, status int, err error) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
 	_, _ = w.Write(append(stdio.Encode(err), '\n'))

@@ -38,7 +38,7 @@ const (
 // handle sends one call to the server.
 func (s *server) handle(ctx context.Context, payload []byte, w io.Writer) ([]byte, error) {
 	i := covey.FromContext(ctx)
-	done := s.host.api.enter(ctx, i.RequestID)
+	done := s.host.api.register(ctx, i.RequestID)
 	defer done()
 	defer func() { used, peak := s.usage(); covey.AddUsage(ctx, used, peak) }()
 	request, err := s.request(ctx, &i, payload)
@@ -47,16 +47,16 @@ func (s *server) handle(ctx context.Context, payload []byte, w io.Writer) ([]byt
 	}
 	response, err := s.client.Do(request)
 	if err != nil {
-		return nil, s.broken(ctx, err)
+		return nil, s.transportError(ctx, err)
 	}
 	defer response.Body.Close()
 	if response.Header.Get(headerErrorType) != "" {
-		return nil, s.failed(ctx, response)
+		return nil, s.functionError(ctx, response)
 	}
 	covey.SetStatus(ctx, response.StatusCode)
 	covey.SetContentType(ctx, response.Header.Get("Content-Type"))
 	for name, values := range response.Header {
-		if name != "Content-Type" && !ofConnection(name) {
+		if name != "Content-Type" && !isHopByHop(name) {
 			for _, value := range values {
 				covey.SetAttribute(ctx, name, value)
 			}
@@ -65,7 +65,7 @@ func (s *server) handle(ctx context.Context, payload []byte, w io.Writer) ([]byt
 	if response.ContentLength < 0 {
 		return nil, s.stream(ctx, response, w)
 	}
-	return s.whole(ctx, response)
+	return s.readBody(ctx, response)
 }
 
 // request rebuilds the call's original HTTP request. Other calls become POST /.
@@ -86,7 +86,7 @@ func (s *server) request(ctx context.Context, i *covey.Invocation, payload []byt
 	for name, value := range i.Attributes {
 		header, ok := strings.CutPrefix(name, attributeHeaderPrefix)
 		switch {
-		case ok && !ofConnection(http.CanonicalHeaderKey(header)):
+		case ok && !isHopByHop(http.CanonicalHeaderKey(header)):
 			request.Header.Set(header, value)
 		case name == attributeHost:
 			request.Host = value
@@ -99,13 +99,13 @@ func (s *server) request(ctx context.Context, i *covey.Invocation, payload []byt
 	if request.Header.Get("User-Agent") == "" {
 		request.Header.Set("User-Agent", "") // suppress net/http's default
 	}
-	describe(request.Header, i, others)
+	setInvocationHeaders(request.Header, i, others)
 	return request, nil
 }
 
 // setInvocationHeaders adds the call's metadata to h, after removing any X-Covey-
 // headers that the caller sent.
-func describe(h http.Header, i *covey.Invocation, attributes map[string]string) {
+func setInvocationHeaders(h http.Header, i *covey.Invocation, attributes map[string]string) {
 	for name := range h {
 		if strings.HasPrefix(name, "X-Covey-") {
 			h.Del(name)
@@ -139,7 +139,7 @@ func describe(h http.Header, i *covey.Invocation, attributes map[string]string) 
 }
 
 // isHopByHop reports whether a header applies to a single connection.
-func ofConnection(name string) bool {
+func isHopByHop(name string) bool {
 	switch name {
 	case "Connection", "Keep-Alive", "Proxy-Connection", "Proxy-Authenticate", "Proxy-Authorization", "Te", "Trailer",
 		"Transfer-Encoding", "Upgrade", "Content-Length":
@@ -149,17 +149,17 @@ func ofConnection(name string) bool {
 }
 
 // readBody reads a response body of known length.
-func (s *server) whole(ctx context.Context, response *http.Response) ([]byte, error) {
+func (s *server) readBody(ctx context.Context, response *http.Response) ([]byte, error) {
 	size := response.ContentLength
-	if most := covey.MaxOutput(ctx); most > 0 && size > most {
-		return nil, covey.Errorf("ResponseTooLarge", "output is %d bytes, limit is %d; omit Content-Length to stream it", size, most)
+	if limit := covey.MaxOutput(ctx); limit > 0 && size > limit {
+		return nil, covey.Errorf("ResponseTooLarge", "output is %d bytes, limit is %d; omit Content-Length to stream it", size, limit)
 	}
 	if response.Request.Method == http.MethodHead {
 		size = 0
 	}
 	output := make([]byte, size)
 	if _, err := io.ReadFull(response.Body, output); err != nil {
-		return nil, s.broken(ctx, err)
+		return nil, s.transportError(ctx, err)
 	}
 	return output, nil
 }
@@ -178,7 +178,7 @@ func (s *server) stream(ctx context.Context, response *http.Response, w io.Write
 		switch {
 		case err == nil:
 		case !errors.Is(err, io.EOF):
-			return s.broken(ctx, err)
+			return s.transportError(ctx, err)
 		case response.Trailer.Get(headerErrorType) != "":
 			return &covey.Error{
 				Type: response.Trailer.Get(headerErrorType), Message: response.Trailer.Get("X-Covey-Error-Message"),
@@ -192,10 +192,10 @@ func (s *server) stream(ctx context.Context, response *http.Response, w io.Write
 
 // functionError converts an error response to an error. A JSON body uses the same
 // fields as [stdio.Stderr.Failure].
-func (s *server) failed(ctx context.Context, response *http.Response) error {
+func (s *server) functionError(ctx context.Context, response *http.Response) error {
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxErrorBody))
 	if err != nil {
-		return s.broken(ctx, err)
+		return s.transportError(ctx, err)
 	}
 	failure := &covey.Error{
 		Type: response.Header.Get(headerErrorType), Message: strings.TrimSpace(string(body)),
@@ -213,14 +213,14 @@ func (s *server) failed(ctx context.Context, response *http.Response) error {
 
 // transportError returns the error for a missing or truncated response. If the server
 // has died, this process exits instead and the node reports the crash.
-func (s *server) broken(ctx context.Context, err error) error {
+func (s *server) transportError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return stdio.Expired(ctx)
 	}
 	select {
 	case <-s.dead:
 		select {} // [server.exitWithServer] exits the process.
-	case <-time.After(deathWait):
+	case <-time.After(exitWait):
 	}
 	return s.output.failure("NoAnswer", fmt.Sprintf("the server aborted the request (%v)", err))
 }

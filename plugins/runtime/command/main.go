@@ -36,7 +36,7 @@ type host struct {
 	env     []string // shared by all processes
 	log     *stdio.Log
 	api     *api
-	running family
+	running processSet
 	server  *server // nil in stdio mode
 }
 
@@ -48,7 +48,7 @@ func Main() {
 		// Most functions make no host calls, so continue without COVEY_API.
 		fmt.Fprintln(os.Stderr, "covey: listen for host calls:", err)
 	}
-	covey.ServeRuntime(h.become, covey.OnShutdown(func() {
+	covey.ServeRuntime(h.load, covey.OnShutdown(func() {
 		if h.server != nil {
 			h.server.shutDown()
 		}
@@ -57,7 +57,7 @@ func Main() {
 
 // load binds the process to a function. During preparation it only validates the
 // handler and the mode.
-func (h *host) become(ctx context.Context, s *covey.Setup) (covey.RuntimeHandler, error) {
+func (h *host) load(ctx context.Context, s *covey.Setup) (covey.RuntimeHandler, error) {
 	var err error
 	if h.program, err = find(s.Code, s.Handler); err != nil {
 		return nil, err
@@ -86,8 +86,8 @@ func (h *host) become(ctx context.Context, s *covey.Setup) (covey.RuntimeHandler
 
 // initialise runs the program once without a call.
 func (h *host) initialise(ctx context.Context) error {
-	_, err := h.perform(ctx, &run{
-		env: append(h.apiEnv(""), envInit+"=1"), stderr: h.log.Stderr(""), output: &collector{most: maxInitOutput},
+	_, err := h.execute(ctx, &run{
+		env: append(h.apiEnv(""), envInit+"=1"), stderr: h.log.Stderr(""), output: &collector{limit: maxInitOutput},
 	})
 	return err
 }
@@ -111,17 +111,17 @@ func (h *host) apiEnv(requestID string) []string {
 // handle runs one call as a process.
 func (h *host) handle(ctx context.Context, payload []byte, w io.Writer) ([]byte, error) {
 	i := covey.FromContext(ctx)
-	done := h.api.enter(ctx, i.RequestID)
+	done := h.api.register(ctx, i.RequestID)
 	defer done()
 	if t := h.setup.Env.Get(envContentType); t != "" {
 		covey.SetContentType(ctx, t)
 	}
-	out := &collector{most: covey.MaxOutput(ctx)}
+	out := &collector{limit: covey.MaxOutput(ctx)}
 	r := &run{env: stdio.Environment(h.apiEnv(i.RequestID), i), input: payload, stderr: h.log.Stderr(i.RequestID), output: out}
 	if h.setup.Env.Get(envStream) != "" {
 		r.output = w
 	}
-	usage, err := h.perform(ctx, r)
+	usage, err := h.execute(ctx, r)
 	if usage != nil {
 		covey.AddUsage(ctx, time.Duration(usage.Utime.Nano()+usage.Stime.Nano()), peakMemory(usage))
 	}

@@ -9,26 +9,26 @@ import (
 
 // processSet counts the processes running this instance's calls. The zero value is
 // ready to use.
-type family struct {
+type processSet struct {
 	mu      sync.Mutex
 	running int
 }
 
 // process is one running program, and its process group.
 type process struct {
-	family *family
-	pid    int
-	status syscall.WaitStatus
-	usage  syscall.Rusage
+	processSet *processSet
+	pid        int
+	status     syscall.WaitStatus
+	usage      syscall.Rusage
 
-	mu     sync.Mutex
-	reaped bool // the pid may have been reused
-	kills  *time.Timer
+	mu        sync.Mutex
+	reaped    bool // the pid may have been reused
+	killTimer *time.Timer
 }
 
 // start runs the program in a new process group, with files as stdin, stdout and
 // stderr.
-func (f *family) start(program *executable, env []string, files []uintptr) (*process, error) {
+func (f *processSet) start(program *executable, env []string, files []uintptr) (*process, error) {
 	f.mu.Lock()
 	f.running++
 	f.mu.Unlock()
@@ -39,10 +39,10 @@ func (f *family) start(program *executable, env []string, files []uintptr) (*pro
 		f.leave()
 		return nil, err
 	}
-	return &process{family: f, pid: pid}, nil
+	return &process{processSet: f, pid: pid}, nil
 }
 
-func (f *family) leave() {
+func (f *processSet) leave() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.running--
@@ -54,14 +54,14 @@ func (p *process) wait() {
 	p.mu.Lock()
 	// The pid cannot be reused before it is reaped, so this signals the right group.
 	_ = syscall.Kill(-p.pid, syscall.SIGKILL)
-	if p.kills != nil {
-		p.kills.Stop()
+	if p.killTimer != nil {
+		p.killTimer.Stop()
 	}
 	if !p.reaped {
 		p.reapLocked()
 	}
 	p.mu.Unlock()
-	p.family.leave()
+	p.processSet.leave()
 	p.reapGroup()
 }
 
@@ -76,7 +76,7 @@ func (p *process) reapLocked() {
 // reapGroup reaps the killed members of the group that were reparented to this process.
 // It kills nothing, so it is safe even if the group id is reused.
 func (p *process) reapGroup() {
-	pause := 50 * time.Microsecond
+	backoff := 50 * time.Microsecond
 	for range 20 {
 		if syscall.Kill(-p.pid, 0) != nil {
 			return
@@ -85,18 +85,18 @@ func (p *process) reapGroup() {
 		if pid, _ := syscall.Wait4(-p.pid, &status, syscall.WNOHANG, nil); pid > 0 {
 			continue
 		}
-		time.Sleep(pause)
-		pause = min(2*pause, 10*time.Millisecond)
+		time.Sleep(backoff)
+		backoff = min(2*backoff, 10*time.Millisecond)
 	}
 }
 
 // terminate sends SIGTERM, followed by SIGKILL after the grace period.
-func (p *process) end() {
+func (p *process) terminate() {
 	p.signal(syscall.SIGTERM)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.reaped {
-		p.kills = time.AfterFunc(grace, p.kill)
+		p.killTimer = time.AfterFunc(grace, p.kill)
 	}
 }
 
@@ -115,10 +115,10 @@ func (p *process) signal(s syscall.Signal) {
 // killOrphans kills processes that escaped their group and outlived their call. It
 // cannot distinguish them from the processes of running calls, so it acts only when no
 // call is running.
-func (f *family) clear() {
+func (f *processSet) killOrphans() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	pause := 50 * time.Microsecond
+	backoff := 50 * time.Microsecond
 	for range 30 {
 		if f.running > 0 {
 			return
@@ -134,8 +134,8 @@ func (f *family) clear() {
 		for _, child := range children() {
 			_ = syscall.Kill(child, syscall.SIGKILL)
 		}
-		time.Sleep(pause)
-		pause = min(2*pause, 10*time.Millisecond)
+		time.Sleep(backoff)
+		backoff = min(2*backoff, 10*time.Millisecond)
 	}
 }
 

@@ -20,15 +20,15 @@ import (
 const (
 	// defaultStartTimeout matches the executor's default, after which it kills the
 	// process.
-	defaultStart = 10 * time.Second
+	defaultStartTimeout = 10 * time.Second
 	// Bounds of the readiness polling interval. It starts short because it adds to cold
 	// start latency.
-	firstTry, slowestTry = 200 * time.Microsecond, 5 * time.Millisecond
+	minPollInterval, maxPollInterval = 200 * time.Microsecond, 5 * time.Millisecond
 	// idleConnTimeout is shorter than typical server keep-alive timeouts, so that a
 	// request does not race with the server closing the connection.
-	idleMost = time.Second
+	idleConnTimeout = time.Second
 	// exitWait is how long a failed request waits to see whether the server crashed.
-	deathWait = 100 * time.Millisecond
+	exitWait = 100 * time.Millisecond
 )
 
 // server is a program running in http mode.
@@ -39,19 +39,19 @@ type server struct {
 	client  *http.Client
 	base    string // http://address:port
 
-	dead chan struct{} // closed when the process has exited
-	over atomic.Bool   // the exit is expected
-	cpu  atomic.Int64  // CPU time already reported
-	peak struct {
+	dead     chan struct{} // closed when the process has exited
+	stopping atomic.Bool   // the exit is expected
+	cpu      atomic.Int64  // CPU time already reported
+	peak     struct {
 		sync.Mutex
-		bytes uint64
-		asked time.Time
+		bytes     uint64
+		sampledAt time.Time
 	}
 }
 
 // startServer starts the program and waits until it accepts requests.
 func (h *host) startServer(ctx context.Context) (*server, error) {
-	limit := defaultStart
+	limit := defaultStartTimeout
 	if v := h.setup.Env.Get(envStart); v != "" {
 		ms, err := strconv.ParseUint(v, 10, 31)
 		if err != nil || ms == 0 {
@@ -70,7 +70,7 @@ func (h *host) startServer(ctx context.Context) (*server, error) {
 	s := &server{host: h, dead: make(chan struct{}), output: &serverOutput{stderr: h.log.Stderr("")}}
 	s.client = &http.Client{
 		Transport: &http.Transport{
-			DisableCompression: true, MaxIdleConnsPerHost: int(h.setup.Concurrency), IdleConnTimeout: idleMost,
+			DisableCompression: true, MaxIdleConnsPerHost: int(h.setup.Concurrency), IdleConnTimeout: idleConnTimeout,
 			WriteBufferSize: 32 << 10, ReadBufferSize: 32 << 10,
 		},
 		// Return redirects to the caller.
@@ -86,7 +86,7 @@ func (h *host) startServer(ctx context.Context) (*server, error) {
 		return nil, err
 	}
 	// From here on, the instance exits if the server does.
-	go s.follow()
+	go s.exitWithServer()
 	return s, nil
 }
 
@@ -126,7 +126,7 @@ func (s *server) start(env []string) error {
 	go s.reapOrphans()
 	go func() {
 		s.process.wait()
-		output.ended()
+		output.markExited()
 		<-copied
 		close(s.dead)
 	}()
@@ -152,7 +152,7 @@ func (s *server) reapOrphans() {
 func (s *server) awaitReady(ctx context.Context, port string, limit time.Duration) error {
 	health := s.host.setup.Env.Get(envHealth)
 	last := error(errors.New("nothing is listening"))
-	for pause := firstTry; ; pause = min(2*pause, slowestTry) {
+	for backoff := minPollInterval; ; backoff = min(2*backoff, maxPollInterval) {
 		address, err := dial(ctx, port)
 		if err == nil {
 			s.base = "http://" + address
@@ -165,10 +165,10 @@ func (s *server) awaitReady(ctx context.Context, port string, limit time.Duratio
 		}
 		select {
 		case <-s.dead:
-			return s.output.failure("StartFailed", "the server exited before listening on port "+port+": "+s.process.ending())
+			return s.output.failure("StartFailed", "the server exited before listening on port "+port+": "+s.process.exitDescription())
 		case <-ctx.Done():
 			return s.output.failure("StartTimeout", fmt.Sprintf("the server is not ready on port %s after %v: %v", port, limit, last))
-		case <-time.After(pause):
+		case <-time.After(backoff):
 		}
 	}
 }
@@ -214,10 +214,10 @@ func (s *server) healthy(ctx context.Context, path string) error {
 
 // exitWithServer exits this process if the server exits unexpectedly. The node then
 // fails the calls in flight.
-func (s *server) follow() {
+func (s *server) exitWithServer() {
 	<-s.dead
 	s.output.flush()
-	if s.over.Load() {
+	if s.stopping.Load() {
 		return
 	}
 	status := s.process.status
@@ -229,14 +229,14 @@ func (s *server) follow() {
 
 // shutDown terminates the server and waits for it to exit.
 func (s *server) shutDown() {
-	s.over.Store(true)
-	s.process.end()
+	s.stopping.Store(true)
+	s.process.terminate()
 	<-s.dead
 	s.output.flush()
 }
 
 // exitDescription describes how the process exited.
-func (p *process) ending() string {
+func (p *process) exitDescription() string {
 	if p.status.Signaled() {
 		return fmt.Sprintf("killed by signal %d (%v)", p.status.Signal(), p.status.Signal())
 	}
@@ -251,8 +251,8 @@ func (s *server) usage() (time.Duration, uint64) {
 	s.peak.Lock()
 	defer s.peak.Unlock()
 	// Reading /proc/PID/status is too expensive to do on every call.
-	if t := time.Now(); t.Sub(s.peak.asked) > 250*time.Millisecond {
-		s.peak.asked, s.peak.bytes = t, peakOf(s.process.pid)
+	if t := time.Now(); t.Sub(s.peak.sampledAt) > 250*time.Millisecond {
+		s.peak.sampledAt, s.peak.bytes = t, peakOf(s.process.pid)
 	}
 	return used, s.peak.bytes
 }

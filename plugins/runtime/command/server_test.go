@@ -57,9 +57,9 @@ func serveTest() {
 		_, _ = w.Write(body)
 	})
 	go func() {
-		asked := make(chan os.Signal, 1)
-		signal.Notify(asked, syscall.SIGTERM)
-		<-asked
+		sampledAt := make(chan os.Signal, 1)
+		signal.Notify(sampledAt, syscall.SIGTERM)
+		<-sampledAt
 		fmt.Println("saying good-bye")
 		os.Exit(5)
 	}()

@@ -22,7 +22,7 @@ const (
 	defaultMaxOutput = 6<<20 + 100
 	// exitWait is how long to wait after a truncated response to see whether the
 	// program crashed.
-	exitPatience = 250 * time.Millisecond
+	exitWait = 250 * time.Millisecond
 
 	headerErrorType    = "Lambda-Runtime-Function-Error-Type"
 	headerErrorBody    = "Lambda-Runtime-Function-Error-Body"
@@ -51,7 +51,7 @@ func (e *apiError) body() string {
 }
 
 // refuse sends an error response and reports whether the connection is still usable.
-func (c *conn) refuse(e *apiError) bool { return c.answer(e.status, e.body()) }
+func (c *conn) refuse(e *apiError) bool { return c.respond(e.status, e.body()) }
 
 // route serves one request and reports whether the connection is still usable.
 func (h *host) route(c *conn, in *bufio.Reader, r *http.Request) bool {
@@ -63,7 +63,7 @@ func (h *host) route(c *conn, in *bufio.Reader, r *http.Request) bool {
 	var serve func() bool
 	switch path {
 	case "ping":
-		want, serve = http.MethodGet, func() bool { return c.answer(http.StatusOK, "pong") }
+		want, serve = http.MethodGet, func() bool { return c.respond(http.StatusOK, "pong") }
 	case "runtime/invocation/next":
 		want, serve = http.MethodGet, func() bool { return h.serveNext(c, in) }
 	case "runtime/init/error":
@@ -94,10 +94,10 @@ func (h *host) serveNext(c *conn, in *bufio.Reader) bool {
 		return c.refuse(refused)
 	}
 	if _, err := in.Peek(1); err != nil {
-		h.giveUp(p)
+		h.removePoll(p)
 		return false
 	}
-	<-p.over
+	<-p.done
 	return true
 }
 
@@ -110,77 +110,77 @@ func (h *host) serveInitError(c *conn, r *http.Request) bool {
 	if refused := h.initFailed(failureOf(r.Header.Get(headerErrorType), body)); refused != nil {
 		return c.refuse(refused)
 	}
-	return c.answer(http.StatusAccepted, accepted)
+	return c.respond(http.StatusAccepted, accepted)
 }
 
 // serveError receives a call's error.
 func (h *host) serveError(c *conn, r *http.Request, id string) bool {
-	call, refused := h.answering(id)
+	call, refused := h.beginResponse(id)
 	if refused != nil {
 		return c.refuse(refused)
 	}
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxError))
 	if err != nil {
-		h.brokenOff(call, err)
+		h.failTruncated(call, err)
 		return false
 	}
-	h.answered(call, result{err: failureOf(r.Header.Get(headerErrorType), body)})
-	return c.answer(http.StatusAccepted, accepted)
+	h.complete(call, result{err: failureOf(r.Header.Get(headerErrorType), body)})
+	return c.respond(http.StatusAccepted, accepted)
 }
 
 // serveResponse receives a call's response.
 func (h *host) serveResponse(c *conn, r *http.Request, id string) bool {
 	mode := r.Header.Get(headerResponseMode)
-	streaming := strings.EqualFold(mode, "streaming") || mode == "" && streamsUnsaid(r)
+	streaming := strings.EqualFold(mode, "streaming") || mode == "" && isImplicitStream(r)
 	if mode != "" && !streaming && !strings.EqualFold(mode, "buffered") {
 		return c.refuse(&apiError{400, "InvalidFunctionResponseMode", "the response mode " + mode + " is unknown"})
 	}
-	call, refused := h.answering(id)
+	call, refused := h.beginResponse(id)
 	if refused != nil {
 		return c.refuse(refused)
 	}
 	if streaming {
 		return h.serveStream(c, r, call)
 	}
-	most := covey.MaxOutput(call.ctx)
-	if most == 0 {
-		most = defaultMaxOutput
+	limit := covey.MaxOutput(call.ctx)
+	if limit == 0 {
+		limit = defaultMaxOutput
 	}
-	body, err := readBody(r, most)
+	body, err := readBody(r, limit)
 	switch {
 	case errors.Is(err, errTooLarge):
-		message := fmt.Sprintf("Exceeded maximum allowed payload size (%d bytes).", most)
-		h.answered(call, result{err: &covey.Error{Type: "ResponseTooLarge", Message: message}})
+		message := fmt.Sprintf("Exceeded maximum allowed payload size (%d bytes).", limit)
+		h.complete(call, result{err: &covey.Error{Type: "ResponseTooLarge", Message: message}})
 		return c.refuse(&apiError{413, "RequestEntityTooLarge", message})
 	case err != nil:
-		h.brokenOff(call, err)
+		h.failTruncated(call, err)
 		return false
 	}
-	if failure := trailed(r); failure != nil {
-		h.answered(call, result{err: failure})
-		return c.answer(http.StatusAccepted, accepted)
+	if failure := trailerError(r); failure != nil {
+		h.complete(call, result{err: failure})
+		return c.respond(http.StatusAccepted, accepted)
 	}
 	if t := r.Header.Get("Content-Type"); t != "" {
 		covey.SetContentType(call.ctx, t)
 	}
-	h.answered(call, result{body: body})
-	return c.answer(http.StatusAccepted, accepted)
+	h.complete(call, result{body: body})
+	return c.respond(http.StatusAccepted, accepted)
 }
 
 // isImplicitStream detects a streamed response from AWS's Go client. That client sends
 // every response chunked with an error trailer, so only the content type differs: JSON
 // if the handler returned a value, something else if it returned a reader.
-func streamsUnsaid(r *http.Request) bool {
+func isImplicitStream(r *http.Request) bool {
 	_, announced := r.Trailer[headerErrorType]
 	return announced && r.ContentLength < 0 && !strings.HasPrefix(r.Header.Get("Content-Type"), "application/json")
 }
 
 // failTruncated fails a call whose response was cut short. It waits first, because if
 // the program crashed, the instance's exit gives a more useful error.
-func (h *host) brokenOff(call *call, err error) {
+func (h *host) failTruncated(call *call, err error) {
 	// Do not block: the exit handler waits for this connection to close.
-	time.AfterFunc(exitPatience, func() {
-		h.answered(call, result{err: &covey.Error{
+	time.AfterFunc(exitWait, func() {
+		h.complete(call, result{err: &covey.Error{
 			Type: "Runtime.TruncatedResponse", Message: "the function's response was truncated: " + err.Error(), Unhandled: true,
 		}})
 	})
@@ -189,8 +189,8 @@ func (h *host) brokenOff(call *call, err error) {
 var errTooLarge = errors.New("too large")
 
 // readBody reads a request body of at most limit bytes.
-func readBody(r *http.Request, most int64) ([]byte, error) {
-	if r.ContentLength > most {
+func readBody(r *http.Request, limit int64) ([]byte, error) {
+	if r.ContentLength > limit {
 		return nil, errTooLarge
 	}
 	if r.ContentLength >= 0 {
@@ -198,8 +198,8 @@ func readBody(r *http.Request, most int64) ([]byte, error) {
 		_, err := io.ReadFull(r.Body, body)
 		return body, err
 	}
-	body, err := io.ReadAll(io.LimitReader(r.Body, most+1))
-	if err == nil && int64(len(body)) > most {
+	body, err := io.ReadAll(io.LimitReader(r.Body, limit+1))
+	if err == nil && int64(len(body)) > limit {
 		return nil, errTooLarge
 	}
 	return body, err

@@ -47,8 +47,8 @@ func TestEventCarriesLambdasHeaders(t *testing.T) {
 		}
 	}
 	ms, err := strconv.ParseInt(resp.Header.Get("Lambda-Runtime-Deadline-Ms"), 10, 64)
-	if left := time.UnixMilli(ms).Sub(before); err != nil || left <= 0 || left > patience+time.Second {
-		t.Errorf("deadline in %v (%v), want within %v", left, err, patience)
+	if left := time.UnixMilli(ms).Sub(before); err != nil || left <= 0 || left > timeout+time.Second {
+		t.Errorf("deadline in %v (%v), want within %v", left, err, timeout)
 	}
 	if got := p.respond(t, call.RequestID, strings.NewReader(`"done"`), nil, 202); got != `{"status":"OK"}`+"\n" {
 		t.Errorf("accepted with %q", got)
@@ -197,7 +197,7 @@ var streaming = http.Header{"Lambda-Runtime-Function-Response-Mode": {"streaming
 func TestStreamArrivesPieceByPiece(t *testing.T) {
 	t.Parallel()
 	p := startPuppet(t, nil)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	r, w := io.Pipe()
 	var program sync.WaitGroup

@@ -69,11 +69,11 @@ func programs(b *testing.B, run func(b *testing.B, code, handler string)) {
 	})
 	b.Run("python", func(b *testing.B) {
 		testenv.Program(b, "python3")
-		run(b, folder(b, "python"), "lambda_function.lambda_handler")
+		run(b, dir(b, "python"), "lambda_function.lambda_handler")
 	})
 	b.Run("node", func(b *testing.B) {
 		testenv.Program(b, "node")
-		run(b, folder(b, "node"), "index.handler")
+		run(b, dir(b, "node"), "index.handler")
 	})
 }
 

@@ -18,8 +18,8 @@ type call struct {
 	w       io.Writer // receives a streamed response; not for concurrent use
 	done    chan result
 
-	taken     time.Time // when the program received the call
-	answering bool      // guarded by host.mu; the response is being read
+	taken      time.Time // when the program received the call
+	responding bool      // guarded by host.mu; the response is being read
 }
 
 // result is the outcome of a call. body is empty if the response was streamed.
@@ -51,8 +51,8 @@ func (h *host) dispatch() {
 		}
 		c.taken = time.Now()
 		h.journal.start(c)
-		err := p.conn.event(c, &h.identity)
-		close(p.over)
+		err := p.conn.sendEvent(c, &h.identity)
+		close(p.done)
 		if err != nil {
 			h.mu.Lock()
 			delete(h.running, c.RequestID)
@@ -86,38 +86,38 @@ func (h *host) match() (*call, *poll) {
 	h.queue = slices.Delete(h.queue, i, i+1)
 	h.polls = slices.Delete(h.polls, 0, 1)
 	h.running[c.RequestID] = c
-	h.life.served++
+	h.run.served++
 	return c, p
 }
 
 // poll is a pending request for the next event.
 type poll struct {
 	conn *conn
-	over chan struct{} // closed when the poll is served or abandoned
+	done chan struct{} // closed when the poll is served or abandoned
 }
 
 // poll registers a request for the next event.
 func (h *host) poll(c *conn) (*poll, *apiError) {
-	p := &poll{conn: c, over: make(chan struct{})}
+	p := &poll{conn: c, done: make(chan struct{})}
 	h.mu.Lock()
-	if h.life == nil {
+	if h.run == nil {
 		h.mu.Unlock()
 		return nil, &apiError{403, "InvalidStateTransition", "there is no function yet"}
 	}
-	switch most := int(h.setup.Concurrency); {
-	case len(h.running) >= most:
+	switch limit := int(h.setup.Concurrency); {
+	case len(h.running) >= limit:
 		h.mu.Unlock()
 		return nil, &apiError{403, "InvalidStateTransition", "the current invocation has no response yet"}
-	case len(h.polls)+len(h.running) >= most:
+	case len(h.polls)+len(h.running) >= limit:
 		// An extra poll means that the oldest belongs to a dead connection.
 		h.polls[0].conn.abandon()
-		close(h.polls[0].over)
+		close(h.polls[0].done)
 		h.polls = slices.Delete(h.polls, 0, 1)
 	}
 	h.polls = append(h.polls, p)
-	if !h.life.polled {
-		h.life.polled = true
-		close(h.life.ready)
+	if !h.run.polled {
+		h.run.polled = true
+		close(h.run.ready)
 	}
 	h.mu.Unlock()
 	h.dispatch()
@@ -125,29 +125,29 @@ func (h *host) poll(c *conn) (*poll, *apiError) {
 }
 
 // removePoll drops a poll whose connection has closed.
-func (h *host) giveUp(p *poll) {
+func (h *host) removePoll(p *poll) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.polls = slices.DeleteFunc(h.polls, func(x *poll) bool { return x == p })
 }
 
 // beginResponse looks up a running call and marks its response as started.
-func (h *host) answering(id string) (*call, *apiError) {
+func (h *host) beginResponse(id string) (*call, *apiError) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	c := h.running[id]
 	switch {
-	case c == nil && id != "" && id == h.last, c != nil && c.answering:
+	case c == nil && id != "" && id == h.last, c != nil && c.responding:
 		return nil, &apiError{403, "InvalidStateTransition", "the invocation already has a response"}
 	case c == nil:
 		return nil, &apiError{400, "InvalidRequestID", "no running invocation has this request id"}
 	}
-	c.answering = true
+	c.responding = true
 	return c, nil
 }
 
 // complete delivers the result of a call.
-func (h *host) answered(c *call, r result) {
+func (h *host) complete(c *call, r result) {
 	h.mu.Lock()
 	delete(h.running, c.RequestID)
 	h.last = c.RequestID
@@ -163,7 +163,7 @@ func (h *host) report(c *call) {
 		return // It was dropped before the program saw it.
 	}
 	took := time.Since(c.taken)
-	h.child.output.pump()
+	h.child.output.flush()
 	cpu, peak := h.child.usage()
 	covey.AddUsage(c.ctx, cpu, peak)
 	h.journal.end(c, took, h.identity.takeInit(), h.setup.Memory, peak)

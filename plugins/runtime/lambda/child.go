@@ -73,8 +73,8 @@ func newChild(j *journal) (*child, error) {
 }
 
 // use sets the program to start.
-func (c *child) use(p *program, env []string, folder string) {
-	c.path, c.args, c.env, c.code = p.path, p.args, env, folder
+func (c *child) use(p *program, env []string, dir string) {
+	c.path, c.args, c.env, c.code = p.path, p.args, env, dir
 }
 
 // start starts the program and calls ended when it exits.
@@ -82,7 +82,7 @@ func (c *child) start(ended func(exit)) error {
 	begun := make(chan error, 1)
 	c.starts <- start{begun: begun, ended: ended}
 	if err := <-begun; err != nil {
-		return wrongPackage("start %s: %v", c.path, err) //nolint:errorlint // It goes to the deployer as text.
+		return invalidPackage("start %s: %v", c.path, err) //nolint:errorlint // It goes to the deployer as text.
 	}
 	return nil
 }
@@ -130,7 +130,7 @@ func (c *child) wait(pid int) exit {
 		_ = c.status.Close()
 		c.pid, c.status = 0, nil
 		c.mu.Unlock()
-		c.output.pump()
+		c.output.flush()
 		switch {
 		case err == nil && status.Signaled():
 			return exit{status: 128 + int(status.Signal()), signal: status.Signal()}

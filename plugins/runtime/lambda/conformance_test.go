@@ -50,8 +50,8 @@ func target(t *testing.T, setup *covey.Setup, lacks ...plugintest.Capability) pl
 	return out
 }
 
-// folder returns a folder of testdata as a package's.
-func folder(t testing.TB, name string) string {
+// dir returns a folder of testdata as a package's.
+func dir(t testing.TB, name string) string {
 	t.Helper()
 	path, err := filepath.Abs(filepath.Join("testdata", name))
 	if err != nil {
@@ -81,7 +81,7 @@ func TestGoConforms(t *testing.T) {
 func TestIntegrationPythonConforms(t *testing.T) {
 	t.Parallel()
 	testenv.Program(t, "python3")
-	setup := &covey.Setup{Code: folder(t, "python"), Handler: "lambda_function.lambda_handler"}
+	setup := &covey.Setup{Code: dir(t, "python"), Handler: "lambda_function.lambda_handler"}
 	// AWS's Python runtime does not stream either.
 	plugintest.Run(t, target(t, setup, plugintest.TellsReturnedErrors, plugintest.Streams))
 }
@@ -90,7 +90,7 @@ func TestIntegrationNodeConforms(t *testing.T) {
 	t.Parallel()
 	testenv.Program(t, "node")
 	setup := &covey.Setup{
-		Code: folder(t, "node"), Handler: "index.handler",
+		Code: dir(t, "node"), Handler: "index.handler",
 		Env: frame.Attributes{{Name: "AWS_EXECUTION_ENV", Value: "AWS_Lambda_nodejs20.x"}},
 	}
 	plugintest.Run(t, target(t, setup, plugintest.TellsReturnedErrors))

@@ -43,7 +43,7 @@ func (i *identity) prepare() {
 }
 
 // setFunction sets the remaining fields.
-func (i *identity) become(s *covey.Setup, _ *program) {
+func (i *identity) setFunction(s *covey.Setup, _ *program) {
 	i.began = time.Now()
 	i.version = strconv.FormatUint(s.Version, 10)
 	i.timeout = s.Timeout
@@ -169,10 +169,10 @@ func (i *identity) environment(s *covey.Setup, p *program, api string) []string 
 // searchPaths adds the package and its layers to the program, library and module paths.
 func (v variables) searchPaths(code string) {
 	roots := layers(code)
-	within := func(folders ...string) []string {
+	within := func(dirs ...string) []string {
 		var out []string
 		for _, root := range roots {
-			for _, f := range folders {
+			for _, f := range dirs {
 				out = append(out, filepath.Join(root, f))
 			}
 		}
@@ -199,22 +199,22 @@ func layers(code string) []string {
 			}
 		}
 	}
-	if opt := filepath.Join(code, "opt"); isFolder(opt) {
+	if opt := filepath.Join(code, "opt"); isDir(opt) {
 		out = append(out, opt)
 	}
 	return out
 }
 
-func isFolder(path string) bool {
+func isDir(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.IsDir()
 }
 
 // megabytes converts a memory limit to MB. Zero (unlimited) becomes Lambda's maximum.
 func megabytes(memory uint64) uint64 {
-	const greatest = 10240
+	const lambdaMax = 10240
 	if memory == 0 {
-		return greatest
+		return lambdaMax
 	}
 	return memory >> 20
 }

@@ -19,7 +19,7 @@ func Main() {
 		fmt.Fprintln(os.Stderr, "lambda:", err)
 		os.Exit(1)
 	}
-	covey.ServeRuntime(h.become)
+	covey.ServeRuntime(h.load)
 }
 
 // host manages one instance's program and its calls in flight.
@@ -38,7 +38,7 @@ type host struct {
 	queue   []*call          // guarded by mu; not yet delivered to the program
 	running map[string]*call // guarded by mu; awaiting a response, by request id
 	last    string           // guarded by mu; id of the last completed call
-	life    *life            // guarded by mu; the running program
+	run     *programRun      // guarded by mu; the running program
 }
 
 // newHost does all the function-independent setup, so that it happens during
@@ -64,20 +64,20 @@ func newHost() (*host, error) {
 
 // writeClients writes the fallback clients to a new temporary directory.
 func writeClients() (string, error) {
-	folder, err := os.MkdirTemp(os.Getenv("HOME"), ".lambda-")
+	dir, err := os.MkdirTemp(os.Getenv("HOME"), ".lambda-")
 	if err != nil {
 		return "", fmt.Errorf("write clients: %w", err)
 	}
 	for name, text := range map[string]string{pythonClient: pythonSource, nodeClient: nodeSource} {
-		if err := os.WriteFile(filepath.Join(folder, name), []byte(text), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 			return "", fmt.Errorf("write clients: %w", err)
 		}
 	}
-	return folder, nil
+	return dir, nil
 }
 
 // load starts the function's program and waits for its first poll.
-func (h *host) become(_ context.Context, setup *covey.Setup) (covey.RuntimeHandler, error) {
+func (h *host) load(_ context.Context, setup *covey.Setup) (covey.RuntimeHandler, error) {
 	program, err := choose(setup, h.clients)
 	switch {
 	case err != nil && setup.Preparing:
@@ -91,7 +91,7 @@ func (h *host) become(_ context.Context, setup *covey.Setup) (covey.RuntimeHandl
 		runtime.GOMAXPROCS(min(runtime.NumCPU(), int(setup.Concurrency)))
 	}
 	h.setup = setup
-	h.identity.become(setup, program)
+	h.identity.setFunction(setup, program)
 	h.child.use(program, h.identity.environment(setup, program, h.api.address()), setup.Code)
 	if err := h.start(); err != nil {
 		return nil, err

@@ -19,7 +19,7 @@ const (
 	joinBelow = 64 << 10
 	// drainTimeout bounds the wait for an exited program's connections to drain. That
 	// takes microseconds unless a child of the program holds one open.
-	settleTime = time.Second
+	drainTimeout = time.Second
 )
 
 // server is a minimal HTTP/1.1 server for the program. It parses requests with net/http
@@ -76,7 +76,7 @@ func (s *server) leave(c *conn) {
 }
 
 // awaitDrain waits until an exited program's connections have been read to EOF.
-func (s *server) settle() {
+func (s *server) awaitDrain() {
 	s.mu.Lock()
 	empty := s.empty
 	if empty == nil && len(s.conns) > 0 {
@@ -87,11 +87,11 @@ func (s *server) settle() {
 	if empty == nil {
 		return
 	}
-	patience := time.NewTimer(settleTime)
-	defer patience.Stop()
+	timeout := time.NewTimer(drainTimeout)
+	defer timeout.Stop()
 	select {
 	case <-empty:
-	case <-patience.C:
+	case <-timeout.C:
 	}
 }
 
@@ -128,7 +128,7 @@ func (c *conn) serve() {
 			return // Usually EOF. A malformed request gets no response.
 		}
 		if strings.EqualFold(r.Header.Get("Expect"), "100-continue") {
-			r.Body = &expected{ReadCloser: r.Body, conn: c}
+			r.Body = &continueReader{ReadCloser: r.Body, conn: c}
 		}
 		if !c.server.host.route(c, in, r) {
 			return
@@ -144,13 +144,13 @@ func (c *conn) serve() {
 func (c *conn) abandon() { _ = c.Close() }
 
 // continueReader sends 100 Continue when the body is first read.
-type expected struct {
+type continueReader struct {
 	io.ReadCloser
 	conn  *conn
 	asked bool
 }
 
-func (e *expected) Read(p []byte) (int, error) {
+func (e *continueReader) Read(p []byte) (int, error) {
 	if !e.asked {
 		e.asked = true
 		if _, err := io.WriteString(e.conn, "HTTP/1.1 100 Continue\r\n\r\n"); err != nil {
@@ -161,7 +161,7 @@ func (e *expected) Read(p []byte) (int, error) {
 }
 
 // respond sends a small response and reports whether the connection is still usable.
-func (c *conn) answer(status int, body string) bool {
+func (c *conn) respond(status int, body string) bool {
 	c.out = append(c.out[:0], "HTTP/1.1 "...)
 	c.out = strconv.AppendInt(c.out, int64(status), 10)
 	c.out = append(append(c.out, ' '), http.StatusText(status)...)
@@ -173,7 +173,7 @@ func (c *conn) answer(status int, body string) bool {
 }
 
 // sendEvent responds to a poll with a call.
-func (c *conn) event(call *call, i *identity) error {
+func (c *conn) sendEvent(call *call, i *identity) error {
 	payload := call.payload
 	if len(payload) == 0 {
 		payload = emptyEvent

@@ -21,8 +21,8 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-// patience is how long a test waits for what must happen.
-const patience = time.Minute
+// timeout is how long a test waits for what must happen.
+const timeout = time.Minute
 
 // blank is one process of the runtime, started ahead as a node does.
 type blank struct {
@@ -124,7 +124,7 @@ func (b *blank) invoke(t testing.TB, id string, body []byte) []byte {
 
 // try runs a call and returns its whole output.
 func (b *blank) try(call *plugins.Call) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	reply, err := b.conn.Invoke(ctx, call)
 	if err != nil {
@@ -217,7 +217,7 @@ func startPuppet(t *testing.T, change func(*covey.Setup)) *puppet {
 
 // request sends a request to the Runtime API and returns the answer with its body read.
 func (p *puppet) request(method, path string, body io.Reader, header http.Header) (*http.Response, string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, method, "http://"+p.env["AWS_LAMBDA_RUNTIME_API"]+"/2018-06-01/"+path, body)
 	if err != nil {
@@ -279,7 +279,7 @@ type outcome struct {
 func (p *puppet) send(call *plugins.Call) <-chan outcome {
 	out := make(chan outcome, 1)
 	go func() {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		defer cancel()
 		reply, err := p.conn.Invoke(ctx, call)
 		if err != nil {

@@ -82,13 +82,13 @@ func (j *journal) printed(lines [][]byte) {
 }
 
 // startCapture keeps the tail of the output until stopCapture is called.
-func (j *journal) remember() {
+func (j *journal) startCapture() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.keep, j.last = true, nil
 }
 
-func (j *journal) forget() {
+func (j *journal) stopCapture() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.keep, j.last = false, nil
@@ -232,14 +232,14 @@ func levelOf(level string) string {
 
 // lines splits text into complete lines and a remainder. A remainder of limit bytes or
 // more counts as a line.
-func lines(text []byte, most int) (whole [][]byte, rest []byte) {
+func lines(text []byte, limit int) (whole [][]byte, rest []byte) {
 	for {
 		n := bytes.IndexByte(text, '\n')
 		switch {
 		case n >= 0:
 			whole = append(whole, bytes.TrimSuffix(text[:n], []byte("\r")))
 			text = text[n+1:]
-		case len(text) >= most:
+		case len(text) >= limit:
 			return append(whole, text), nil
 		default:
 			return whole, text

@@ -41,7 +41,7 @@ func newOutput(j *journal) (*output, error) {
 }
 
 // flush forwards all pending output, including an unterminated line.
-func (o *output) pump() {
+func (o *output) flush() {
 	_ = o.conn.Control(func(fd uintptr) { o.drain(int(fd)) })
 	o.mu.Lock()
 	defer o.mu.Unlock()

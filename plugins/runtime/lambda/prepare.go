@@ -13,9 +13,9 @@ import (
 
 // Contents of the prepared cache. It may also hold an executable copy of the bootstrap.
 const (
-	clientFolder      = "client" // our Python client, compiled
-	pythonCacheFolder = "python" // the package's modules, compiled
-	envPythonCache    = "_COVEY_LAMBDA_PYTHON_CACHE"
+	clientDir      = "client" // our Python client, compiled
+	pythonCacheDir = "python" // the package's modules, compiled
+	envPythonCache = "_COVEY_LAMBDA_PYTHON_CACHE"
 )
 
 // prepare fills the cache with artifacts that depend only on the package.

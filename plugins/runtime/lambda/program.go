@@ -58,8 +58,8 @@ type program struct {
 // choose selects the program from the declared runtime, or else from the package's
 // files.
 func choose(s *covey.Setup, clients string) (*program, error) {
-	if s.Cache != "" && isFolder(filepath.Join(s.Cache, clientFolder)) {
-		clients = filepath.Join(s.Cache, clientFolder)
+	if s.Cache != "" && isDir(filepath.Join(s.Cache, clientDir)) {
+		clients = filepath.Join(s.Cache, clientDir)
 	}
 	p := &program{handler: s.Handler, clients: clients, env: map[string]string{}}
 	p.execution = s.Env.Get(envRuntime)
@@ -74,7 +74,7 @@ func choose(s *covey.Setup, clients string) (*program, error) {
 		p.handler = defaultHandlers[p.family]
 	}
 	if p.handler == "" {
-		return nil, wrongPackage("a Java package needs a handler such as example.Handler::handleRequest")
+		return nil, invalidPackage("a Java package needs a handler such as example.Handler::handleRequest")
 	}
 	switch p.family {
 	case python:
@@ -90,7 +90,7 @@ func choose(s *covey.Setup, clients string) (*program, error) {
 }
 
 // invalidPackage returns the error for a package that cannot be started.
-func wrongPackage(format string, args ...any) error {
+func invalidPackage(format string, args ...any) error {
 	return &covey.Error{Type: "Runtime.InvalidEntrypoint", Message: fmt.Sprintf(format, args...)}
 }
 
@@ -105,7 +105,7 @@ func familyOf(s *covey.Setup, declared string) (family, error) {
 		return provided, nil
 	}
 	if declared != "" {
-		return "", wrongPackage("packages for the Lambda runtime %q need a program named bootstrap at their root: "+
+		return "", invalidPackage("packages for the Lambda runtime %q need a program named bootstrap at their root: "+
 			"only Python, Node.js and Java run without one", declared)
 	}
 	switch {
@@ -117,7 +117,7 @@ func familyOf(s *covey.Setup, declared string) (family, error) {
 				return f, nil
 			}
 		}
-		return "", wrongPackage("the package has no bootstrap, lambda_function.py, index.js or index.mjs at its root, " +
+		return "", invalidPackage("the package has no bootstrap, lambda_function.py, index.js or index.mjs at its root, " +
 			"and no handler is set")
 	}
 	for _, f := range []family{python, nodejs, java} {
@@ -125,7 +125,7 @@ func familyOf(s *covey.Setup, declared string) (family, error) {
 			return f, nil
 		}
 	}
-	return "", wrongPackage("the package has no bootstrap, and no Python module, Node.js file or Java class for the handler %q", s.Handler)
+	return "", invalidPackage("the package has no bootstrap, and no Python module, Node.js file or Java class for the handler %q", s.Handler)
 }
 
 // has reports whether the package contains the handler's file for this family.
@@ -139,9 +139,9 @@ func (f family) has(code, handler string) bool {
 		return found && anyOf(strings.ReplaceAll(module, ".", "/"), ".py", "/__init__.py")
 	case nodejs:
 		// Everything after the first dot in the file name is a path within the module.
-		folder, file := filepath.Split(handler)
+		dir, file := filepath.Split(handler)
 		name, _, dot := strings.Cut(file, ".")
-		return dot && anyOf(folder+name, ".js", ".mjs", ".cjs")
+		return dot && anyOf(dir+name, ".js", ".mjs", ".cjs")
 	case java:
 		return anyOf(strings.ReplaceAll(handler, ".", "/"), ".class")
 	}
@@ -155,8 +155,8 @@ func isFile(path string) bool {
 
 // findBootstrap looks for the program where Lambda does: in the package, then in its layers.
 func findBootstrap(code string) string {
-	for _, folder := range append([]string{code}, layers(code)...) {
-		if path := filepath.Join(folder, bootstrapName); isFile(path) {
+	for _, dir := range append([]string{code}, layers(code)...) {
+		if path := filepath.Join(dir, bootstrapName); isFile(path) {
 			return path
 		}
 	}
@@ -168,7 +168,7 @@ func (p *program) bootstrap(s *covey.Setup) error {
 	p.execution = "" // Lambda leaves it unset for custom runtimes.
 	source := findBootstrap(s.Code)
 	if source == "" {
-		return wrongPackage("the package has no program named bootstrap at its root")
+		return invalidPackage("the package has no program named bootstrap at its root")
 	}
 	p.path, p.args = source, []string{source}
 	if unix.Access(source, unix.X_OK) == nil || s.Preparing {
@@ -192,7 +192,7 @@ func interpreter(names ...string) (string, error) {
 			return path, nil
 		}
 	}
-	return "", wrongPackage("this node has no %s, which the package needs", names[len(names)-1])
+	return "", invalidPackage("this node has no %s, which the package needs", names[len(names)-1])
 }
 
 func (p *program) python(s *covey.Setup) error {
@@ -207,7 +207,7 @@ func (p *program) python(s *covey.Setup) error {
 	// bytecode.
 	p.path, p.args = path, []string{path, "-c", pythonStart, p.clients}
 	if s.Cache != "" {
-		p.env[envPythonCache] = filepath.Join(s.Cache, pythonCacheFolder)
+		p.env[envPythonCache] = filepath.Join(s.Cache, pythonCacheDir)
 	}
 	// The package directory is read-only.
 	p.env["PYTHONDONTWRITEBYTECODE"] = "1"
@@ -253,15 +253,15 @@ func (p *program) java(s *covey.Setup) error {
 		jars = append(jars, filepath.Join(root, "java", "lib"))
 	}
 	client := isFile(filepath.Join(s.Code, strings.ReplaceAll(javaClient, ".", "/")+".class"))
-	for _, folder := range append(jars, "/usr/share/java") {
-		found, err := filepath.Glob(filepath.Join(folder, javaClientJar))
+	for _, dir := range append(jars, "/usr/share/java") {
+		found, err := filepath.Glob(filepath.Join(dir, javaClientJar))
 		if err == nil && len(found) > 0 && !client {
 			client = true
 			classpath = append(classpath, found[0])
 		}
 	}
 	if !client {
-		return wrongPackage("the Java package lacks AWS's runtime interface client: add " +
+		return invalidPackage("the Java package lacks AWS's runtime interface client: add " +
 			"com.amazonaws:aws-lambda-java-runtime-interface-client and its dependencies to the package's lib directory")
 	}
 	p.path = path

@@ -38,37 +38,37 @@ func (h *host) serveStream(c *conn, r *http.Request, call *call) bool {
 	} else if t != "" {
 		covey.SetContentType(call.ctx, t)
 	}
-	werr, err := pass(call.w, body)
+	werr, err := copyAndDrain(call.w, body)
 	if err != nil {
-		h.brokenOff(call, err)
+		h.failTruncated(call, err)
 		return false
 	}
-	failure := trailed(r)
+	failure := trailerError(r)
 	if failure == nil {
 		failure = werr
 	}
-	h.answered(call, result{err: failure})
-	return c.answer(http.StatusAccepted, accepted)
+	h.complete(call, result{err: failure})
+	return c.respond(http.StatusAccepted, accepted)
 }
 
 // badPrelude fails a call whose prelude cannot be parsed.
 func (h *host) badPrelude(c *conn, r *http.Request, call *call, err error) bool {
 	if _, broken := io.Copy(io.Discard, r.Body); broken != nil {
-		h.brokenOff(call, broken)
+		h.failTruncated(call, broken)
 		return false
 	}
 	// A function that fails before its first write sends only the error trailer.
-	failure := trailed(r)
+	failure := trailerError(r)
 	if failure == nil {
 		failure = &covey.Error{Type: "Runtime.InvalidPrelude", Message: err.Error(), Unhandled: true}
 	}
-	h.answered(call, result{err: failure})
-	return c.answer(http.StatusAccepted, accepted)
+	h.complete(call, result{err: failure})
+	return c.respond(http.StatusAccepted, accepted)
 }
 
 // copyAndDrain copies r to w, reading to EOF even if a write fails. It returns the
 // write and read errors separately.
-func pass(w io.Writer, r io.Reader) (werr, rerr error) {
+func copyAndDrain(w io.Writer, r io.Reader) (werr, rerr error) {
 	buf := make([]byte, chunkSize)
 	for {
 		n, err := r.Read(buf)
@@ -85,7 +85,7 @@ func pass(w io.Writer, r io.Reader) (werr, rerr error) {
 }
 
 // trailerError returns the error in the response's trailers, or nil.
-func trailed(r *http.Request) error {
+func trailerError(r *http.Request) error {
 	typ, encoded := r.Trailer.Get(headerErrorType), r.Trailer.Get(headerErrorBody)
 	if typ == "" && encoded == "" {
 		return nil

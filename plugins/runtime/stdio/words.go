@@ -12,8 +12,8 @@ import (
 func Words(s string) ([]string, error) {
 	var words []string
 	var word strings.Builder
-	begun := false // the word may still be empty
-	var quote rune // the quote that is open, or 0
+	inWord := false // the word may still be empty
+	var quote rune  // the quote that is open, or 0
 	escaped := false
 	for _, c := range s {
 		switch {
@@ -24,22 +24,22 @@ func Words(s string) ([]string, error) {
 			word.WriteRune(c)
 			escaped = false
 		case c == '\\' && quote != '\'':
-			escaped, begun = true, true
+			escaped, inWord = true, true
 		case quote != 0 && c == quote:
 			quote = 0
 		case quote != 0:
 			word.WriteRune(c)
 		case c == '\'' || c == '"':
-			quote, begun = c, true
+			quote, inWord = c, true
 		case c == ' ' || c == '\t' || c == '\n':
-			if begun {
+			if inWord {
 				words = append(words, word.String())
 				word.Reset()
-				begun = false
+				inWord = false
 			}
 		default:
 			word.WriteRune(c)
-			begun = true
+			inWord = true
 		}
 	}
 	switch {
@@ -47,7 +47,7 @@ func Words(s string) ([]string, error) {
 		return nil, errors.New("unterminated quote")
 	case escaped:
 		return nil, errors.New("trailing backslash")
-	case begun:
+	case inWord:
 		words = append(words, word.String())
 	}
 	return words, nil

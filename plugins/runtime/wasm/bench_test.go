@@ -131,7 +131,7 @@ func BenchmarkHash(b *testing.B) {
 	for _, name := range []string{"checked", "unchecked"} {
 		b.Run(name, func(b *testing.B) {
 			h := newHost(b)
-			handler, err := h.become(context.Background(), &covey.Setup{Code: hashCode})
+			handler, err := h.load(context.Background(), &covey.Setup{Code: hashCode})
 			if err != nil {
 				b.Fatal(err)
 			}
@@ -161,7 +161,7 @@ func BenchmarkCall(b *testing.B) {
 			if c.code == "" {
 				c.code = conformance(b)
 			}
-			handler, err := newHost(b).become(context.Background(), &covey.Setup{Code: c.code})
+			handler, err := newHost(b).load(context.Background(), &covey.Setup{Code: c.code})
 			if err != nil {
 				b.Fatal(err)
 			}

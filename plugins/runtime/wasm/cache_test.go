@@ -68,7 +68,7 @@ func TestServingUsesTheCache(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(code, "probe.wasm"), []byte("gone"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	handler, err := newHost(t).become(context.Background(), &covey.Setup{Code: code, Cache: cache})
+	handler, err := newHost(t).load(context.Background(), &covey.Setup{Code: code, Cache: cache})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +109,7 @@ func TestServingNeedsNoUsableCache(t *testing.T) {
 				}
 			}
 		}
-		handler, err := newHost(t).become(context.Background(), &covey.Setup{Code: code, Cache: broken})
+		handler, err := newHost(t).load(context.Background(), &covey.Setup{Code: code, Cache: broken})
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 			continue

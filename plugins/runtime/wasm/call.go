@@ -26,14 +26,14 @@ type call struct {
 	env       []string
 	input     []byte
 	stderr    *stdio.Stderr
-	most      int64     // in bytes; zero for no limit
+	maxOutput int64     // in bytes; zero for no limit
 	stream    io.Writer // if set, receives the output instead
 
 	output  []byte
 	guest   context.Context // cancelling it stops the module
 	abort   context.CancelCauseFunc
 	failure *covey.Error // set by covey.fail
-	answer  []byte       // from the last host call
+	reply   []byte       // from the last host call
 }
 
 // callKey is the context key that host functions use to find the call.
@@ -45,7 +45,7 @@ func (c *call) run() error {
 	c.guest, c.abort = context.WithCancelCause(context.WithoutCancel(c.ctx))
 	defer c.abort(nil)
 	stop := context.AfterFunc(c.ctx, func() {
-		if m.polite && errors.Is(c.ctx.Err(), context.Canceled) {
+		if m.pollsCancel && errors.Is(c.ctx.Err(), context.Canceled) {
 			// The timer is harmless if it fires after the call has finished.
 			time.AfterFunc(grace, func() { c.abort(c.ctx.Err()) })
 			return
@@ -142,8 +142,8 @@ func (w *stdout) Write(p []byte) (int, error) {
 		}
 		return n, err
 	}
-	if c.most > 0 && int64(len(c.output)+len(p)) > c.most {
-		err := covey.Errorf("ResponseTooLarge", "output exceeds %d bytes; set %s=1 to stream it", c.most, envStream)
+	if c.maxOutput > 0 && int64(len(c.output)+len(p)) > c.maxOutput {
+		err := covey.Errorf("ResponseTooLarge", "output exceeds %d bytes; set %s=1 to stream it", c.maxOutput, envStream)
 		c.abort(err)
 		return 0, err
 	}

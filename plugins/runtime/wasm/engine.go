@@ -50,11 +50,11 @@ func newEngine(ctx context.Context, private string) (*engine, error) {
 }
 
 // detachCache removes the cache link. Modules compiled afterwards stay in memory only.
-func (e *engine) forget() error { return os.RemoveAll(e.link) }
+func (e *engine) detachCache() error { return os.RemoveAll(e.link) }
 
 // useCache points the engine at a cache directory. An empty cache disables caching.
 func (e *engine) useCache(cache string, fill bool) error {
-	if err := e.forget(); err != nil {
+	if err := e.detachCache(); err != nil {
 		return err
 	}
 	if cache == "" {
@@ -97,7 +97,7 @@ func (e *engine) compile(ctx context.Context, binary []byte) (compiled wazero.Co
 	// The cache may be corrupt or from another version, so retry without it. That
 	// attempt fails to write the cache but leaves the code in memory, where the third
 	// attempt finds it.
-	if err := e.forget(); err != nil {
+	if err := e.detachCache(); err != nil {
 		return nil, err
 	}
 	compiled, err = e.runtime.CompileModule(ctx, binary)

@@ -22,9 +22,9 @@ const checkpointName = "checkpoint"
 
 // Reply kinds of invoke and ask.
 const (
-	answerOutput     = 0
-	answerError      = 1
-	answerNotStarted = 2
+	replyOutput     = 0
+	replyError      = 1
+	replyNotStarted = 2
 )
 
 // levels maps log level numbers to names.
@@ -55,7 +55,7 @@ func exportHost(ctx context.Context, r wazero.Runtime) error {
 			stack[0] = c.ask([]byte(text(m, stack[0], stack[1])), []byte(text(m, stack[2], stack[3])))
 		}},
 		{"result", 1, nil, func(c *call, m api.Module, stack []uint64) {
-			if !m.Memory().Write(uint32(stack[0]), c.answer) {
+			if !m.Memory().Write(uint32(stack[0]), c.reply) {
 				panic(errors.New("covey.result: address is out of bounds"))
 			}
 		}},
@@ -102,7 +102,7 @@ func text(m api.Module, address, size uint64) string {
 
 // invoke calls another function and stores the reply for the module to fetch.
 func (c *call) invoke(name string, payload []byte) uint64 {
-	return c.keep(covey.Invoke(c.ctx, name, payload))
+	return c.storeReply(covey.Invoke(c.ctx, name, payload))
 }
 
 // ask makes an arbitrary host call.
@@ -115,7 +115,7 @@ func (c *call) ask(head, payload []byte) uint64 {
 		TimeoutMS   int64             `json:"timeoutMs"`
 	}
 	if err := json.Unmarshal(head, &q); err != nil {
-		return c.keep(nil, covey.Errorf(frame.ErrorInvalid, "invalid request (see plugins/runtime/wasm): %v", err))
+		return c.storeReply(nil, covey.Errorf(frame.ErrorInvalid, "invalid request (see plugins/runtime/wasm): %v", err))
 	}
 	request := &frame.HostRequest{Op: q.Op, Target: q.Target, ContentType: q.ContentType}
 	for name, value := range q.Attributes {
@@ -129,29 +129,29 @@ func (c *call) ask(head, payload []byte) uint64 {
 	}
 	output, result, err := covey.HostCall(ctx, request, payload)
 	if err != nil {
-		return c.keep(nil, err)
+		return c.storeReply(nil, err)
 	}
-	facts := struct {
+	header := struct {
 		ContentType string            `json:"contentType"`
 		Attributes  map[string]string `json:"attributes"`
 	}{result.ContentType, map[string]string{}}
 	for _, a := range result.Attributes {
-		facts.Attributes[a.Name] = a.Value
+		header.Attributes[a.Name] = a.Value
 	}
-	line, err := json.Marshal(facts)
-	return c.keep(append(append(line, '\n'), output...), err)
+	line, err := json.Marshal(header)
+	return c.storeReply(append(append(line, '\n'), output...), err)
 }
 
 // storeReply saves a reply for covey.result and returns its kind and length.
-func (c *call) keep(output []byte, err error) uint64 {
+func (c *call) storeReply(output []byte, err error) uint64 {
 	if err == nil {
-		c.answer = output
-		return answerOutput<<32 | uint64(uint32(len(output)))
+		c.reply = output
+		return replyOutput<<32 | uint64(uint32(len(output)))
 	}
-	kind := uint64(answerError)
+	kind := uint64(replyError)
 	if errors.Is(err, covey.ErrNotStarted) {
-		kind = answerNotStarted
+		kind = replyNotStarted
 	}
-	c.answer = stdio.Encode(err)
-	return kind<<32 | uint64(uint32(len(c.answer)))
+	c.reply = stdio.Encode(err)
+	return kind<<32 | uint64(uint32(len(c.reply)))
 }

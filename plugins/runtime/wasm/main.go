@@ -50,11 +50,11 @@ func Main() {
 		// Not fatal: the first calls are just slower.
 		fmt.Fprintln(os.Stderr, "covey: warm up:", err)
 	}
-	covey.ServeRuntime(h.become)
+	covey.ServeRuntime(h.load)
 }
 
 // load binds the process to a function. During preparation it only fills the cache.
-func (h *host) become(ctx context.Context, s *covey.Setup) (covey.RuntimeHandler, error) {
+func (h *host) load(ctx context.Context, s *covey.Setup) (covey.RuntimeHandler, error) {
 	path, args, err := find(s.Code, s.Handler)
 	if err != nil {
 		return nil, err
@@ -105,7 +105,7 @@ func withEnv(config wazero.ModuleConfig, env []string) wazero.ModuleConfig {
 
 // initialise runs the module once without a call.
 func (h *host) initialise(ctx context.Context) error {
-	c := &call{host: h, ctx: ctx, env: append(slices.Clone(h.env), envInit+"=1"), stderr: h.log.Stderr(""), most: maxInitOutput}
+	c := &call{host: h, ctx: ctx, env: append(slices.Clone(h.env), envInit+"=1"), stderr: h.log.Stderr(""), maxOutput: maxInitOutput}
 	return c.run()
 }
 
@@ -120,7 +120,7 @@ func (h *host) handle(ctx context.Context, payload []byte, w io.Writer) ([]byte,
 	}
 	c := &call{
 		host: h, ctx: ctx, env: stdio.Environment(h.env, i), input: payload, requestID: i.RequestID,
-		stderr: h.log.Stderr(i.RequestID), most: covey.MaxOutput(ctx),
+		stderr: h.log.Stderr(i.RequestID), maxOutput: covey.MaxOutput(ctx),
 	}
 	if h.setup.Env.Get(envStream) != "" {
 		c.stream = w

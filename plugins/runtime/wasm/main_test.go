@@ -82,7 +82,7 @@ func prepare(t testing.TB, code, cache string) {
 	if err := os.MkdirAll(cache, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := newHost(t).become(context.Background(), &covey.Setup{Code: code, Cache: cache, Preparing: true}); err != nil {
+	if _, err := newHost(t).load(context.Background(), &covey.Setup{Code: code, Cache: cache, Preparing: true}); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -15,18 +15,18 @@ const (
 	callMemory = 2 << 20
 	// Memories up to maxPooledSize are zeroed and reused, which is cheaper than the TLB
 	// shootdown caused by unmapping them.
-	keepMost = 512 << 10
+	maxPooledSize = 512 << 10
 	// maxPooled is the number of memories kept for reuse.
-	keepCount = 8
+	maxPooled = 8
 	// minMemory is the smallest budget. With a very low limit, modules still get to
 	// try.
-	leastMemory = 1 << 20
+	minMemory = 1 << 20
 )
 
 // budget is the memory limit shared by all running modules.
 type budget struct {
-	most uint64 // zero for no limit
-	used atomic.Uint64
+	limit uint64 // zero for no limit
+	used  atomic.Uint64
 
 	mu   sync.Mutex
 	kept [][]byte // zeroed memories for reuse
@@ -43,43 +43,43 @@ func newBudget(limit, own uint64) *budget {
 	switch {
 	case limit == 0:
 		return &budget{}
-	case limit < own+leastMemory:
-		return &budget{most: leastMemory}
+	case limit < own+minMemory:
+		return &budget{limit: minMemory}
 	}
-	return &budget{most: limit - own}
+	return &budget{limit: limit - own}
 }
 
 // take charges n bytes to the budget if they fit, and reports whether they did.
 func (b *budget) take(n uint64) bool {
-	if b.used.Add(n) <= b.most || b.most == 0 {
+	if b.used.Add(n) <= b.limit || b.limit == 0 {
 		return true
 	}
-	b.give(n)
+	b.refund(n)
 	return false
 }
 
-func (b *budget) give(n uint64) { b.used.Add(-n) }
+func (b *budget) refund(n uint64) { b.used.Add(-n) }
 
 // reserve returns zeroed memory for a module that may grow to maxSize bytes.
-func (b *budget) reserve(most uint64) ([]byte, error) {
+func (b *budget) reserve(maxSize uint64) ([]byte, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if last := len(b.kept) - 1; last >= 0 && uint64(len(b.kept[last])) == most {
+	if last := len(b.kept) - 1; last >= 0 && uint64(len(b.kept[last])) == maxSize {
 		kept := b.kept[last]
 		b.kept = b.kept[:last]
 		return kept, nil
 	}
-	return reserve(most)
+	return reserve(maxSize)
 }
 
 // release pools or unmaps a memory. used is the size that the module grew it to.
 func (b *budget) release(reserved []byte, used uint64) {
-	b.give(used)
-	if used <= keepMost && reserved != nil {
+	b.refund(used)
+	if used <= maxPooledSize && reserved != nil {
 		clear(reserved[:used])
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		if len(b.kept) < keepCount {
+		if len(b.kept) < maxPooled {
 			b.kept = append(b.kept, reserved)
 			return
 		}
@@ -90,30 +90,30 @@ func (b *budget) release(reserved []byte, used uint64) {
 // allocator allocates a module's memory outside the Go heap, so pages are committed
 // only when touched and large memories are freed immediately.
 type allocator struct {
-	budget *budget
-	given  []*memory
+	budget   *budget
+	memories []*memory
 }
 
 var _ experimental.MemoryAllocator = (*allocator)(nil)
 
 // Allocate reserves address space for up to maxSize bytes.
-func (a *allocator) Allocate(_, most uint64) experimental.LinearMemory {
-	if a.budget.most > 0 {
-		most = min(most, a.budget.most)
+func (a *allocator) Allocate(_, maxSize uint64) experimental.LinearMemory {
+	if a.budget.limit > 0 {
+		maxSize = min(maxSize, a.budget.limit)
 	}
 	m := &memory{budget: a.budget}
 	// An error surfaces when the first Reallocate fails.
-	m.reserved, _ = a.budget.reserve(most)
-	a.given = append(a.given, m)
+	m.reserved, _ = a.budget.reserve(maxSize)
+	a.memories = append(a.memories, m)
 	return m
 }
 
 // release frees all memories. The module must have exited.
 func (a *allocator) release() {
-	for _, m := range a.given {
+	for _, m := range a.memories {
 		a.budget.release(m.reserved, m.size)
 	}
-	a.given = nil
+	a.memories = nil
 }
 
 // memory is the linear memory of one module.

@@ -22,7 +22,7 @@ type module struct {
 	compiled wazero.CompiledModule
 	// pollsCancel is true if the module imports covey.cancelled, and so gets a grace
 	// period.
-	polite bool
+	pollsCancel bool
 }
 
 const (
@@ -102,7 +102,7 @@ func (e *engine) load(ctx context.Context, path, cache string, fill bool) (*modu
 			return nil, covey.Errorf("BadModule", "%s imports %s.%s, and there is no module %s", filepath.Base(path), from, name, from)
 		}
 	}
-	return &module{compiled: compiled, polite: imports(compiled.ImportedFunctions(), "cancelled")}, nil
+	return &module{compiled: compiled, pollsCancel: imports(compiled.ImportedFunctions(), "cancelled")}, nil
 }
 
 // insertCheckpoints reads a module and rewrites it to be interruptible.

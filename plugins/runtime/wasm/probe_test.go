@@ -22,7 +22,7 @@ func probe(t testing.TB, module string, change func(*covey.Setup)) (covey.Runtim
 	if change != nil {
 		change(s)
 	}
-	return newHost(t).become(context.Background(), s)
+	return newHost(t).load(context.Background(), s)
 }
 
 func mustProbe(t testing.TB, module string, change func(*covey.Setup)) covey.RuntimeHandler {
@@ -44,7 +44,7 @@ func TestCallsAtOnceHaveTheirOwnEnvironment(t *testing.T) {
 	t.Parallel()
 	// Three variables, so that a list of them has room for more.
 	env := frame.Attributes{{Name: "A", Value: "1"}, {Name: "B", Value: "2"}, {Name: "C", Value: "3"}}
-	handler, err := newHost(t).become(t.Context(), &covey.Setup{Code: conformance(t), Cache: prepared(t), Env: env, Concurrency: 4})
+	handler, err := newHost(t).load(t.Context(), &covey.Setup{Code: conformance(t), Cache: prepared(t), Env: env, Concurrency: 4})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -110,7 +110,7 @@ func TestModulesThatCannotServe(t *testing.T) {
 		{"cut off", garbage, "", "cut off"},
 		{"no WebAssembly", "testdata", "probe.c", "no WebAssembly"},
 	} {
-		_, err := newHost(t).become(context.Background(), &covey.Setup{Code: c.code, Handler: c.handler})
+		_, err := newHost(t).load(context.Background(), &covey.Setup{Code: c.code, Handler: c.handler})
 		if err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got %v, want %q in it", c.name, err, c.want)
 		}
@@ -186,7 +186,7 @@ func TestFunctionInGoIsAModuleAsItIs(t *testing.T) {
 	if out, err := compile(filepath.Join(code, "hello.wasm"), "../../examples/hello"); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	handler, err := newHost(t).become(t.Context(), &covey.Setup{Code: code, Concurrency: 1})
+	handler, err := newHost(t).load(t.Context(), &covey.Setup{Code: code, Concurrency: 1})
 	if err != nil {
 		t.Fatal(err)
 	}

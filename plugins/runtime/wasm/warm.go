@@ -40,5 +40,5 @@ func (h *host) warmUp(ctx context.Context) error {
 		}
 	}
 	// Remove the files now rather than during a cold start.
-	return h.engine.forget()
+	return h.engine.detachCache()
 }

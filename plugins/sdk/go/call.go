@@ -72,15 +72,15 @@ func (c *call) finish(output []byte, err error) {
 	case c.stream != nil:
 		_ = c.stream.Close()
 	default:
-		c.answer(output)
+		c.respond(output)
 	}
 }
 
-func (c *call) answer(output []byte) {
-	if most := c.runtime.maxOutput.Load(); most > 0 && int64(len(output)) > most {
+func (c *call) respond(output []byte) {
+	if limit := c.runtime.maxOutput.Load(); limit > 0 && int64(len(output)) > limit {
 		_ = c.in.Fail(nil, &frame.Failure{
 			Kind: frame.KindFunction, Type: "ResponseTooLarge",
-			Message: fmt.Sprintf("output is %d bytes, limit is %d; stream it instead", len(output), most),
+			Message: fmt.Sprintf("output is %d bytes, limit is %d; stream it instead", len(output), limit),
 		})
 		return
 	}

@@ -71,7 +71,7 @@ func send(ctx context.Context, op, target string, payload any, options []EventOp
 	for _, option := range options {
 		option(request)
 	}
-	reply, err := ask(ctx, request, body)
+	reply, err := callHost(ctx, request, body)
 	if err != nil {
 		return "", err
 	}

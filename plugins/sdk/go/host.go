@@ -16,13 +16,13 @@ import (
 // error from load fails initialisation; use an *[Error] to report a type and stack. If
 // Setup.Preparing is set, the process exits after load instead. ServeRuntime does not
 // return.
-func ServeRuntime(become func(ctx context.Context, s *Setup) (RuntimeHandler, error), opts ...Option) {
+func ServeRuntime(load func(ctx context.Context, s *Setup) (RuntimeHandler, error), opts ...Option) {
 	var handler RuntimeHandler
 	run := func(c *call) ([]byte, error) { return handler(c, c.payload, (*streamWriter)(c)) }
 	serve(run, append(opts, func(o *options) {
-		o.become = func(ctx context.Context, s *Setup) (RuntimeHandler, error) {
+		o.load = func(ctx context.Context, s *Setup) (RuntimeHandler, error) {
 			var err error
-			handler, err = become(ctx, s)
+			handler, err = load(ctx, s)
 			return handler, err
 		}
 	}))
@@ -50,7 +50,7 @@ func MaxOutput(ctx context.Context) int64 {
 // HostCall makes an arbitrary host call on behalf of the call in ctx. It is meant for
 // runtimes; functions should use the typed API.
 func HostCall(ctx context.Context, request *frame.HostRequest, payload []byte) ([]byte, frame.HostResult, error) {
-	reply, err := ask(ctx, request, payload)
+	reply, err := callHost(ctx, request, payload)
 	if err != nil {
 		return nil, frame.HostResult{}, err
 	}
@@ -62,7 +62,7 @@ func HostCall(ctx context.Context, request *frame.HostRequest, payload []byte) (
 var errDone = errors.New("done")
 
 // setUp waits for SETUP and loads the function.
-func (r *runtime) setUp(become func(context.Context, *Setup) (RuntimeHandler, error)) error {
+func (r *runtime) setUp(load func(context.Context, *Setup) (RuntimeHandler, error)) error {
 	r.read()
 	var setup *Setup
 	select {
@@ -76,7 +76,7 @@ func (r *runtime) setUp(become func(context.Context, *Setup) (RuntimeHandler, er
 	}
 	r.started = time.Now()
 	err := r.initOne(func(ctx context.Context) error {
-		_, err := become(ctx, setup)
+		_, err := load(ctx, setup)
 		return err
 	})
 	if err != nil {

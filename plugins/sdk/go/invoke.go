@@ -11,7 +11,7 @@ import (
 // [OnInit], and its deadline applies to the call. If the function fails, the error
 // wraps an *[Error]. An error that wraps [ErrNotStarted] is safe to retry.
 func Invoke(ctx context.Context, name string, payload []byte) ([]byte, error) {
-	reply, err := ask(ctx, &frame.HostRequest{Op: frame.OpInvoke, Target: name}, payload)
+	reply, err := callHost(ctx, &frame.HostRequest{Op: frame.OpInvoke, Target: name}, payload)
 	if err != nil {
 		return nil, err
 	}

@@ -85,17 +85,17 @@ func WithMetadata(name, value string) ItemOption {
 	}
 }
 
-func (s Store) ask(ctx context.Context, op, key string, request frame.HostRequest, body []byte, options []ItemOption) (*answer, error) {
+func (s Store) callHost(ctx context.Context, op, key string, request frame.HostRequest, body []byte, options []ItemOption) (*hostReply, error) {
 	request.Op, request.Target = op, s.name+"/"+key
 	for _, option := range options {
 		option(&request)
 	}
-	return ask(ctx, &request, body)
+	return callHost(ctx, &request, body)
 }
 
 // Get returns an item, or an error that matches [ErrNotFound].
 func (s Store) Get(ctx context.Context, key string, options ...ItemOption) (*Item, error) {
-	reply, err := s.ask(ctx, frame.OpGet, key, frame.HostRequest{}, nil, options)
+	reply, err := s.callHost(ctx, frame.OpGet, key, frame.HostRequest{}, nil, options)
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +122,7 @@ func (s Store) Put(ctx context.Context, key string, value any, options ...ItemOp
 	if err != nil {
 		return 0, err
 	}
-	reply, err := s.ask(ctx, frame.OpPut, key, frame.HostRequest{ContentType: contentType}, body, options)
+	reply, err := s.callHost(ctx, frame.OpPut, key, frame.HostRequest{ContentType: contentType}, body, options)
 	if err != nil {
 		return 0, err
 	}
@@ -131,7 +131,7 @@ func (s Store) Put(ctx context.Context, key string, value any, options ...ItemOp
 
 // Delete removes an item. Deleting a missing item is not an error.
 func (s Store) Delete(ctx context.Context, key string, options ...ItemOption) error {
-	_, err := s.ask(ctx, frame.OpDelete, key, frame.HostRequest{}, nil, options)
+	_, err := s.callHost(ctx, frame.OpDelete, key, frame.HostRequest{}, nil, options)
 	return err
 }
 
@@ -142,7 +142,7 @@ func (s Store) List(ctx context.Context, prefix string) iter.Seq2[*Item, error] 
 		for after := ""; ; {
 			var page frame.ItemPage
 			request := frame.HostRequest{Attributes: frame.Attributes{{Name: frame.OptionAfter, Value: after}}}
-			reply, err := s.ask(ctx, frame.OpList, prefix, request, nil, nil)
+			reply, err := s.callHost(ctx, frame.OpList, prefix, request, nil, nil)
 			if err == nil {
 				err = json.Unmarshal(reply.body, &page)
 			}

@@ -41,14 +41,14 @@ func hostCancelled() uint32
 
 // cancelPollInterval is how often the module checks for cancellation while the handler
 // is blocked.
-const askCancelled = 5 * time.Millisecond
+const cancelPollInterval = 5 * time.Millisecond
 
 // runtime is the module's interface to the host.
 type runtime struct{}
 
 // exchange holds a call's transport state.
 type exchange struct {
-	said bool // content type, status and attributes
+	metadataSent bool // content type, status and attributes
 }
 
 // serve runs this instance's single call, or only initialises if COVEY_WASM_INIT is
@@ -69,7 +69,7 @@ func serve(run func(*call) ([]byte, error), opts []Option) {
 	if c.payload, err = io.ReadAll(os.Stdin); err != nil {
 		exitOn(fmt.Errorf("read the event: %w", err))
 	}
-	c.invocation = described()
+	c.invocation = invocationFromEnv()
 	ctx, cancel := context.WithCancel(context.Background())
 	if !c.invocation.Deadline.IsZero() {
 		ctx, cancel = context.WithDeadline(ctx, c.invocation.Deadline)
@@ -77,7 +77,7 @@ func serve(run func(*call) ([]byte, error), opts []Option) {
 	c.Context = ctx
 	go func() {
 		for hostCancelled() == 0 {
-			time.Sleep(askCancelled)
+			time.Sleep(cancelPollInterval)
 		}
 		cancel()
 	}()
@@ -102,8 +102,8 @@ func exitOn(err error) {
 	os.Exit(1)
 }
 
-// described reads the invocation from the environment.
-func described() Invocation {
+// invocationFromEnv reads the invocation from the environment.
+func invocationFromEnv() Invocation {
 	number := func(name string) int64 {
 		n, _ := strconv.ParseInt(os.Getenv(name), 10, 64)
 		return n
@@ -129,8 +129,8 @@ var _ io.Writer = (*streamWriter)(nil)
 
 // Write sends p. The first Write also sends the content type, status and attributes.
 func (w *streamWriter) Write(p []byte) (int, error) {
-	if !w.said {
-		w.said = true
+	if !w.metadataSent {
+		w.metadataSent = true
 		if w.result.ContentType != "" {
 			hostSetContentType(w.result.ContentType)
 		}
@@ -149,7 +149,7 @@ func (w *streamWriter) Write(p []byte) (int, error) {
 }
 
 // hostCall sends a request to the node through the host. It blocks all goroutines.
-func (r *runtime) hostCall(_ context.Context, request *frame.HostRequest, payload []byte) (*answer, error) {
+func (r *runtime) hostCall(_ context.Context, request *frame.HostRequest, payload []byte) (*hostReply, error) {
 	head, err := json.Marshal(map[string]any{
 		"op": request.Op, "target": request.Target, "contentType": request.ContentType, "attributes": toMap(request.Attributes),
 		"timeoutMs": request.Remaining.Milliseconds(),
@@ -161,25 +161,25 @@ func (r *runtime) hostCall(_ context.Context, request *frame.HostRequest, payloa
 	body := make([]byte, uint32(n))
 	hostResult(bytesOf(body))
 	if kind := n >> 32; kind != 0 {
-		return nil, refused(body, kind)
+		return nil, parseHostError(body, kind)
 	}
-	facts, body, _ := bytes.Cut(body, []byte("\n"))
-	var said struct {
+	line, body, _ := bytes.Cut(body, []byte("\n"))
+	var header struct {
 		ContentType string            `json:"contentType"`
 		Attributes  map[string]string `json:"attributes"`
 	}
-	if err := json.Unmarshal(facts, &said); err != nil {
+	if err := json.Unmarshal(line, &header); err != nil {
 		return nil, fmt.Errorf("read reply: %w", err)
 	}
-	reply := &answer{body: body, contentType: said.ContentType}
-	for name, value := range said.Attributes {
+	reply := &hostReply{body: body, contentType: header.ContentType}
+	for name, value := range header.Attributes {
 		reply.attributes = append(reply.attributes, frame.Attribute{Name: name, Value: value})
 	}
 	return reply, nil
 }
 
 // parseHostError decodes the error of a failed host call.
-func refused(text []byte, kind uint64) error {
+func parseHostError(text []byte, kind uint64) error {
 	const notStarted = 2
 	var f struct {
 		Type      string `json:"errorType"`

@@ -13,7 +13,7 @@ import (
 
 // Platform handles host calls in a unit test. See [WithPlatform]. op is one of the
 // names in plugins/frame/operation.go, such as "send" or "get".
-type Platform func(ctx context.Context, op, target string, attributes map[string]string, payload []byte) (output []byte, facts map[string]string, err error)
+type Platform func(ctx context.Context, op, target string, attributes map[string]string, payload []byte) (output []byte, replyAttributes map[string]string, err error)
 
 type platformKey struct{}
 
@@ -24,20 +24,20 @@ func WithPlatform(ctx context.Context, p Platform) context.Context {
 }
 
 // hostReply is the result of a host call.
-type answer struct {
+type hostReply struct {
 	body        []byte
 	contentType string
 	attributes  frame.Attributes
 }
 
 // number returns a numeric attribute, or 0 if it is missing.
-func (a *answer) number(name string) uint64 {
+func (a *hostReply) number(name string) uint64 {
 	n, _ := strconv.ParseUint(a.attributes.Get(name), 10, 64)
 	return n
 }
 
 // callHost makes a host call and adds the operation and target to any error.
-func ask(ctx context.Context, request *frame.HostRequest, payload []byte) (*answer, error) {
+func callHost(ctx context.Context, request *frame.HostRequest, payload []byte) (*hostReply, error) {
 	reply, err := route(ctx, request, payload)
 	if err != nil {
 		return nil, fmt.Errorf("%s %s: %w", request.Op, request.Target, err)
@@ -48,9 +48,9 @@ func ask(ctx context.Context, request *frame.HostRequest, payload []byte) (*answ
 // errNoCall is returned for a host call made outside a handler.
 var errNoCall = errors.New("the context does not belong to a call")
 
-func route(ctx context.Context, request *frame.HostRequest, payload []byte) (*answer, error) {
+func route(ctx context.Context, request *frame.HostRequest, payload []byte) (*hostReply, error) {
 	if p, ok := ctx.Value(platformKey{}).(Platform); ok {
-		return pretend(ctx, p, request, payload)
+		return callFake(ctx, p, request, payload)
 	}
 	c := fromContext(ctx)
 	if c == nil || c.runtime == nil {
@@ -67,13 +67,13 @@ func route(ctx context.Context, request *frame.HostRequest, payload []byte) (*an
 }
 
 // callFake sends a host call to a test's Platform.
-func pretend(ctx context.Context, p Platform, request *frame.HostRequest, payload []byte) (*answer, error) {
-	body, facts, err := p(ctx, request.Op, request.Target, toMap(request.Attributes), payload)
+func callFake(ctx context.Context, p Platform, request *frame.HostRequest, payload []byte) (*hostReply, error) {
+	body, replyAttributes, err := p(ctx, request.Op, request.Target, toMap(request.Attributes), payload)
 	if err != nil {
 		return nil, err
 	}
-	reply := &answer{body: body}
-	for name, value := range facts {
+	reply := &hostReply{body: body}
+	for name, value := range replyAttributes {
 		reply.attributes = append(reply.attributes, frame.Attribute{Name: name, Value: value})
 	}
 	return reply, nil

@@ -149,8 +149,8 @@ func (r *runtime) config() frame.SessionConfig {
 
 // initialise runs the user's initialisation and reports its failure to the node.
 func (r *runtime) initialise(o *options) (err error) {
-	if o.become != nil {
-		return r.setUp(o.become)
+	if o.load != nil {
+		return r.setUp(o.load)
 	}
 	for _, f := range o.init {
 		if err := r.initOne(f); err != nil {
@@ -319,7 +319,7 @@ func (r *runtime) flush() {
 }
 
 // hostCall sends a request to the node and waits for the reply.
-func (r *runtime) hostCall(ctx context.Context, request *frame.HostRequest, payload []byte) (*answer, error) {
+func (r *runtime) hostCall(ctx context.Context, request *frame.HostRequest, payload []byte) (*hostReply, error) {
 	r.read()
 	got, err := r.session.Call(ctx, frame.HostCallRequest, request, payload)
 	if err != nil {
@@ -332,7 +332,7 @@ func (r *runtime) hostCall(ctx context.Context, request *frame.HostRequest, payl
 		if err := result.Parse(got.Head); err != nil {
 			return nil, fmt.Errorf("read reply: %w", err)
 		}
-		return &answer{body: bytes.Clone(got.Body), contentType: result.ContentType, attributes: result.Attributes}, nil
+		return &hostReply{body: bytes.Clone(got.Body), contentType: result.ContentType, attributes: result.Attributes}, nil
 	case frame.RefusedReply:
 		refusal := new(frame.Refusal)
 		if err := refusal.Parse(got.Body); err != nil {

@@ -16,7 +16,7 @@ type options struct {
 	init     []func(context.Context) error
 	shutdown []func()
 	// load is set by ServeRuntime. It returns the handler for the function in SETUP.
-	become func(context.Context, *Setup) (RuntimeHandler, error)
+	load func(context.Context, *Setup) (RuntimeHandler, error)
 }
 
 // Setup describes the function that a runtime should load.

@@ -18,7 +18,7 @@ const calls = new WeakMap();
 function runningCall() {
 	const context = shared.storage.getStore();
 	const call = context && calls.get(context);
-	return call && !call.over ? call : undefined;
+	return call && !call.finished ? call : undefined;
 }
 
 function attributesOf(pairs) {
@@ -37,7 +37,7 @@ class Call {
 	constructor(runtime, id, head, body) {
 		this.runtime = runtime;
 		this.id = id;
-		this.over = false;
+		this.finished = false;
 		this.began = 0;
 		this.context = new Context({
 			...head,
@@ -58,7 +58,7 @@ class Call {
 	}
 
 	cancel() {
-		if (this.over || this.cancelled) {
+		if (this.finished || this.cancelled) {
 			return;
 		}
 		this.cancelled = true;
@@ -75,8 +75,8 @@ class Call {
 	}
 
 	// respond completes the call with the handler's return value.
-	answer(value) {
-		if (this.over || this.streaming) {
+	respond(value) {
+		if (this.finished || this.streaming) {
 			return;
 		}
 		if (isStream(value)) {
@@ -85,13 +85,13 @@ class Call {
 			return;
 		}
 		try {
-			this.sendAnswer(value);
+			this.sendResponse(value);
 		} catch (err) {
 			this.fail(err, kinds.unhandled);
 		}
 	}
 
-	sendAnswer(value) {
+	sendResponse(value) {
 		let body;
 		let contentType;
 		if (typeof value === 'string') {
@@ -101,9 +101,9 @@ class Call {
 		} else {
 			[body, contentType] = [JSON.stringify(value) ?? 'null', 'application/json'];
 		}
-		const most = this.runtime.maxOutput;
-		if (body.length * 3 > most && Buffer.byteLength(body) > most) {
-			throw new CoveyError('ResponseTooLarge', `output is ${Buffer.byteLength(body)} bytes, limit is ${most}; stream it instead`);
+		const limit = this.runtime.maxOutput;
+		if (body.length * 3 > limit && Buffer.byteLength(body) > limit) {
+			throw new CoveyError('ResponseTooLarge', `output is ${Buffer.byteLength(body)} bytes, limit is ${limit}; stream it instead`);
 		}
 		const { response } = this.context;
 		const stats = this.runtime.stats(this.began);
@@ -115,7 +115,7 @@ class Call {
 
 	// fail completes the call with an error.
 	fail(err, kind) {
-		if (this.over) {
+		if (this.finished) {
 			return;
 		}
 		const failure = failureOf(err, kind);
@@ -124,7 +124,7 @@ class Call {
 	}
 
 	end() {
-		this.over = true;
+		this.finished = true;
 		this.context.end();
 		this.wake?.();
 		this.runtime.session.done(this.id);
@@ -144,16 +144,16 @@ class Call {
 				if (wait !== undefined) {
 					await wait;
 				}
-				if (this.over) {
+				if (this.finished) {
 					return;
 				}
 			}
 			if (!begun) {
 				this.streaming = false;
-				this.answer(Buffer.alloc(0));
+				this.respond(Buffer.alloc(0));
 				return;
 			}
-			if (!this.over) {
+			if (!this.finished) {
 				this.runtime.session.output.chunk(this.id, Buffer.alloc(0), flags.end);
 				this.end();
 			}
@@ -173,7 +173,7 @@ class Call {
 
 	// send sends one chunk. It returns a promise only if it has to wait for credit.
 	send(bytes) {
-		if (bytes.length <= this.credit && bytes.length <= maxPayload && !this.cancelled && !this.over) {
+		if (bytes.length <= this.credit && bytes.length <= maxPayload && !this.cancelled && !this.finished) {
 			this.credit -= bytes.length;
 			this.runtime.session.output.chunk(this.id, bytes, 0);
 			return undefined;
@@ -183,11 +183,11 @@ class Call {
 
 	async sendSlowly(bytes) {
 		for (let at = 0; at < bytes.length;) {
-			while (this.credit <= 0 && !this.cancelled && !this.over) {
+			while (this.credit <= 0 && !this.cancelled && !this.finished) {
 				await new Promise((resolve) => (this.wake = resolve));
 				this.wake = null;
 			}
-			if (this.over) {
+			if (this.finished) {
 				return;
 			}
 			if (this.cancelled) {
@@ -219,9 +219,9 @@ function runHandler(call) {
 		}
 		const value = handler(event, context);
 		if (typeof value?.then === 'function') {
-			value.then((v) => call.answer(v), (err) => call.fail(err, kinds.unhandled));
+			value.then((v) => call.respond(v), (err) => call.fail(err, kinds.unhandled));
 		} else {
-			call.answer(value);
+			call.respond(value);
 		}
 	} catch (err) {
 		call.fail(err, kinds.unhandled);
@@ -234,11 +234,11 @@ function runCallback(call, handler, event) {
 		if (err !== undefined && err !== null) {
 			call.fail(err, kinds.function);
 		} else {
-			call.answer(answer);
+			call.respond(answer);
 		}
 	});
 	if (typeof value?.then === 'function') {
-		value.then((v) => v !== undefined && call.answer(v), (err) => call.fail(err, kinds.unhandled));
+		value.then((v) => v !== undefined && call.respond(v), (err) => call.fail(err, kinds.unhandled));
 	}
 }
 

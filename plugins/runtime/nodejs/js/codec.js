@@ -193,13 +193,13 @@ function writeRefusal(w, { code, message }) {
 
 function readGreeting(r) {
 	return {
-		least: r.uint(), greatest: r.uint(), window: r.uint(), maxBody: r.uint(), agent: r.string(), attributes: r.attributes(),
+		minVersion: r.uint(), maxVersion: r.uint(), window: r.uint(), maxBody: r.uint(), agent: r.string(), attributes: r.attributes(),
 	};
 }
 
-function writeGreeting(w, { least, greatest, window, maxBody, agent, attributes }) {
-	w.uint(least);
-	w.uint(greatest);
+function writeGreeting(w, { minVersion, maxVersion, window, maxBody, agent, attributes }) {
+	w.uint(minVersion);
+	w.uint(maxVersion);
 	w.uint(window);
 	w.uint(maxBody);
 	w.string(agent);

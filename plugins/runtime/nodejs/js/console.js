@@ -8,7 +8,7 @@ const { write } = require('./covey/log.js');
 
 const stderr = 2;
 // timeoutMs is how long a write waits on a full pipe.
-const patience = 5000;
+const timeoutMs = 5000;
 
 const plain = { colors: false };
 
@@ -28,7 +28,7 @@ function replace(console) {
 // retries on EAGAIN because process.stderr may have made the pipe non-blocking.
 function writeAll(fd, text) {
 	const bytes = Buffer.from(text);
-	const until = Date.now() + patience;
+	const until = Date.now() + timeoutMs;
 	for (let at = 0; at < bytes.length;) {
 		try {
 			at += fs.writeSync(fd, bytes, at);

@@ -18,9 +18,9 @@ function failureOf(err, kind) {
 
 function describe(err, kind) {
 	if (err instanceof CoveyError) {
-		const meant = kind === kinds.unhandled && !err.unhandled ? kinds.function : kind;
+		const actualKind = kind === kinds.unhandled && !err.unhandled ? kinds.function : kind;
 		const stack = err.unhandled ? err.remoteStack : kind === kinds.init ? trim(err.stack) : '';
-		return { kind: meant, type: err.type, message: err.message, stack };
+		return { kind: actualKind, type: err.type, message: err.message, stack };
 	}
 	if (typeof err !== 'object' || err === null) {
 		return { kind, type: typeof err, message: String(err), stack: kind === kinds.function ? '' : `thrown: ${String(err)}` };

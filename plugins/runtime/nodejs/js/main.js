@@ -8,7 +8,7 @@ const { Output } = require('./output.js');
 const { ProtocolError } = require('./codec.js');
 const { Runtime, catchErrors, replaceConsole, shared } = require('./runtime.js');
 const { provideToRequire } = require('./provide.js');
-const { rehearse } = require('./rehearse.js');
+const { warmUp } = require('./warmup.js');
 
 const dataPlane = 3;
 const readBuffer = 64 << 10;
@@ -69,7 +69,7 @@ function main() {
 	replaceConsole();
 	catchErrors();
 	provideToRequire();
-	rehearse();
+	warmUp();
 }
 
 main();

@@ -27,20 +27,20 @@ class Runtime {
 	#ready = false;
 	#usedCPU = 0; // microseconds already reported
 	#initTime = 0; // milliseconds; reported with the first response
-	#stage;
+	#hooks;
 
 	// hooks.exit(status) exits the process. The optional hooks.ready() runs after READY
 	// is sent.
-	constructor(output, stage) {
+	constructor(output, hooks) {
 		this.session = new Session(output, this);
 		this.handler = undefined;
 		this.maxOutput = Infinity;
-		this.#stage = stage;
+		this.#hooks = hooks;
 	}
 
 	hello() {
 		this.session.output.message(types.hello, 0, (w) => codec.writeGreeting(w, {
-			least: version, greatest: version, window, maxBody, agent: 'covey-runtime-nodejs/1',
+			minVersion: version, maxVersion: version, window, maxBody, agent: 'covey-runtime-nodejs/1',
 			// Node cannot receive descriptors.
 			attributes: [['lanes', '0']],
 		}), null);
@@ -60,7 +60,7 @@ class Runtime {
 				throw new ProtocolError('SETUP out of order');
 			}
 			this.#setup = codec.readSetup(body);
-			this.become(this.#setup);
+			this.initialise(this.#setup);
 			break;
 		case types.drain:
 			this.drain();
@@ -69,8 +69,8 @@ class Runtime {
 	}
 
 	#greet(hello) {
-		if (hello.least > version || hello.greatest < version) {
-			throw new ProtocolError(`${hello.agent} speaks versions ${hello.least} to ${hello.greatest}, this side ${version}`);
+		if (hello.minVersion > version || hello.maxVersion < version) {
+			throw new ProtocolError(`${hello.agent} speaks versions ${hello.minVersion} to ${hello.maxVersion}, this side ${version}`);
 		}
 		this.session.peerWindow = hello.window;
 		if (hello.maxBody > 0) {
@@ -79,7 +79,7 @@ class Runtime {
 	}
 
 	// initialise loads the function.
-	async become(setup) {
+	async initialise(setup) {
 		const began = performance.now();
 		const usage = process.resourceUsage();
 		this.#usedCPU = usage.userCPUTime + usage.systemCPUTime; // do not charge prewarming to a call
@@ -106,7 +106,7 @@ class Runtime {
 		if (setup.preparing) {
 			// Without this API, Node writes the cache on exit.
 			Module.flushCompileCache?.();
-			this.#stage.exit(0);
+			this.#hooks.exit(0);
 			return;
 		}
 		this.#initTime = performance.now() - began;
@@ -119,13 +119,13 @@ class Runtime {
 		for (const call of this.#held.splice(0)) {
 			call.run();
 		}
-		this.#stage.ready?.();
+		this.#hooks.ready?.();
 	}
 
 	#initFailed(err) {
 		const failure = failureOf(err, kinds.init);
 		this.session.output.failure(types.error, 0, (w) => codec.writeFailure(w, failure));
-		this.session.output.drained(() => this.#stage.exit(1));
+		this.session.output.drained(() => this.#hooks.exit(1));
 	}
 
 	// call accepts a call from the node.
@@ -148,7 +148,7 @@ class Runtime {
 	// idle runs after each call finishes.
 	idle() {
 		if (this.session.draining && this.session.served.size === 0) {
-			this.session.output.drained(() => this.#stage.exit(0));
+			this.session.output.drained(() => this.#hooks.exit(0));
 		}
 	}
 

@@ -117,7 +117,7 @@ class Session {
 		case types.error:
 		case types.refused:
 			if (header.id !== 0) {
-				this.#answer(header, buffer, start, body, end);
+				this.#reply(header, buffer, start, body, end);
 			}
 			break;
 		case types.ping:
@@ -214,7 +214,7 @@ class Session {
 		return call;
 	}
 
-	#answer(header, buffer, start, body, end) {
+	#reply(header, buffer, start, body, end) {
 		const call = this.#host.get(header.id);
 		if (call === undefined) {
 			return; // Already cancelled.

@@ -5,8 +5,8 @@ const { spawnSync } = require('node:child_process');
 const fs = require('node:fs');
 const path = require('node:path');
 
-const most = 20;
-const patience = 5000;
+const limit = 20;
+const timeoutMs = 5000;
 
 // sources yields the files that may be ES modules, skipping node_modules.
 function* sources(dir) {
@@ -34,9 +34,9 @@ function imports(code, name) {
 // locate adds the file and line to an ES module syntax error. Node prints them only
 // when the error is fatal.
 function locate(err, code, first) {
-	let left = most;
+	let left = limit;
 	for (const file of new Set([first, ...sources(code)])) {
-		const { status, stderr } = spawnSync(process.execPath, ['--check', file], { encoding: 'utf8', timeout: patience });
+		const { status, stderr } = spawnSync(process.execPath, ['--check', file], { encoding: 'utf8', timeout: timeoutMs });
 		if (status !== 0 && stderr.startsWith(file)) {
 			err.stack = `${stderr.split('\n\n')[0]}\n\n${err.stack}`;
 			return;

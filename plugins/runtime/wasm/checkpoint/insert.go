@@ -148,9 +148,9 @@ func countImports(r *reader) (functions, globals uint64) {
 }
 
 func limits(r *reader) {
-	hasMost := r.byte()&1 != 0
+	hasMax := r.byte()&1 != 0
 	r.leb()
-	if hasMost {
+	if hasMax {
 		r.leb()
 	}
 }
@@ -213,8 +213,8 @@ func (w *rewriter) globals(r *reader) []byte {
 		out = append(out, r.skip(2)...) // type and mutability
 		out = w.expression(out, r)
 	}
-	const i32, changes, i32Const = 0x7F, 1, 0x41
-	out = append(out, i32, changes, i32Const)
+	const i32, mutable, i32Const = 0x7F, 1, 0x41
+	out = append(out, i32, mutable, i32Const)
 	out = appendSigned(out, Every)
 	return append(out, opEnd)
 }

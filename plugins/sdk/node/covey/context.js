@@ -6,7 +6,7 @@ const { invoke } = require('./invoke.js');
 const { bind } = require('./log.js');
 
 // maxTimerMs is Node's maximum timer delay. Later deadlines are ignored.
-const longest = 2 ** 31 - 1;
+const maxTimerMs = 2 ** 31 - 1;
 
 class Context {
 	#abort;
@@ -38,7 +38,7 @@ class Context {
 		if (this.#abort === undefined) {
 			this.#abort = new AbortController();
 			const left = this.getRemainingTimeInMillis();
-			if (left < longest) {
+			if (left < maxTimerMs) {
 				this.#timer = setTimeout(() => this.cancel(new DOMException('the deadline has passed', 'TimeoutError')), left).unref();
 			}
 		}

@@ -21,7 +21,7 @@ function encode(value) {
 const json = /^application\/(?:[^;]+\+)?json\s*(?:;|$)/i;
 const text = /^text\//i;
 // Clients send these types by default, regardless of the body (for example, curl -d).
-const vague = /^application\/(?:octet-stream|x-www-form-urlencoded)\s*(?:;|$)/i;
+const generic = /^application\/(?:octet-stream|x-www-form-urlencoded)\s*(?:;|$)/i;
 
 // decode parses a body as JSON if the content type is JSON or missing, and throws
 // SyntaxError if it is invalid. It returns text as a string and anything else as bytes.
@@ -33,7 +33,7 @@ function decode(body, contentType) {
 	if (text.test(contentType)) {
 		return body.toString();
 	}
-	if (vague.test(contentType)) {
+	if (generic.test(contentType)) {
 		if (body[0] === 0x7b || body[0] === 0x5b) {
 			try {
 				return JSON.parse(body.toString());
@@ -48,7 +48,7 @@ function decode(body, contentType) {
 	return body;
 }
 
-const nothing = { body: new Uint8Array(0), contentType: 'application/json' };
+const emptyBody = { body: new Uint8Array(0), contentType: 'application/json' };
 
 async function invoke(name, payload, options = {}) {
 	const context = options.context ?? shared.storage.getStore();
@@ -58,17 +58,17 @@ async function invoke(name, payload, options = {}) {
 	if (!shared.host) {
 		throw new Error(`invoke ${name}: there is no node; pass an invoke stub to testContext`);
 	}
-	const { body, contentType } = payload === undefined ? nothing : encode(payload);
-	const answer = await shared.host.invoke(context, String(name), body, {
+	const { body, contentType } = payload === undefined ? emptyBody : encode(payload);
+	const reply = await shared.host.invoke(context, String(name), body, {
 		contentType: options.contentType ?? contentType,
 		signal: options.signal ?? context?.signal,
 	});
-	return options.raw ? answer.body : decodeAnswer(answer);
+	return options.raw ? reply.body : decodeReply(reply);
 }
 
 // decodeReply is a lenient decode. It returns the bytes if the content type is missing
 // or wrong.
-function decodeAnswer({ body, contentType }) {
+function decodeReply({ body, contentType }) {
 	if (contentType === '' || body.length === 0) {
 		return body;
 	}

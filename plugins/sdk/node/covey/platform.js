@@ -4,34 +4,34 @@
 const shared = require('./shared.js');
 const { encode } = require('./invoke.js');
 
-const nothing = { body: Buffer.alloc(0), contentType: '' };
+const emptyBody = { body: Buffer.alloc(0), contentType: '' };
 
 // ask makes a host call for the current call. options holds [name, value] pairs;
 // undefined values are omitted.
 async function ask(op, target, { body, contentType }, options = []) {
 	const context = shared.storage.getStore();
 	const attributes = options.filter(([, value]) => value !== undefined).map(([name, value]) => [name, String(value)]);
-	let answer;
+	let reply;
 	if (Object.hasOwn(context ?? {}, 'platform')) {
-		answer = await context.platform(op, target, Buffer.from(body), Object.fromEntries(attributes)); // A test stub.
+		reply = await context.platform(op, target, Buffer.from(body), Object.fromEntries(attributes)); // A test stub.
 	} else if (shared.host?.ask) {
-		answer = await shared.host.ask(context, op, target, body, { contentType, attributes, signal: context?.signal });
+		reply = await shared.host.ask(context, op, target, body, { contentType, attributes, signal: context?.signal });
 	} else {
 		throw new Error(`${op} ${target}: there is no node; pass a platform stub to testContext`);
 	}
-	return { body: Buffer.from(answer.body ?? ''), contentType: answer.contentType ?? '', facts: Object.fromEntries(answer.attributes ?? []) };
+	return { body: Buffer.from(reply.body ?? ''), contentType: reply.contentType ?? '', metadata: Object.fromEntries(reply.attributes ?? []) };
 }
 
 // enqueue submits an event or asynchronous call and resolves to its id.
-async function accepted(op, target, payload, { type, key, dedup, delay, attributes = {}, contentType } = {}) {
-	const encoded = payload === undefined ? nothing : encode(payload);
-	const { facts } = await ask(op, target, { body: encoded.body, contentType: contentType ?? encoded.contentType }, [
+async function enqueue(op, target, payload, { type, key, dedup, delay, attributes = {}, contentType } = {}) {
+	const encoded = payload === undefined ? emptyBody : encode(payload);
+	const { metadata } = await ask(op, target, { body: encoded.body, contentType: contentType ?? encoded.contentType }, [
 		...Object.entries(attributes), ['type', type], ['covey-key', key], ['covey-dedup', dedup], ['covey-delay', delay],
 	]);
-	return facts['covey-id'] ?? '';
+	return metadata['covey-id'] ?? '';
 }
 
-const submit = (name, payload, options) => accepted('submit', String(name), payload, options);
+const submit = (name, payload, options) => enqueue('submit', String(name), payload, options);
 
 class Source {
 	#target;
@@ -41,7 +41,7 @@ class Source {
 	}
 
 	send(payload, options) {
-		return accepted('send', this.#target, payload, options);
+		return enqueue('send', this.#target, payload, options);
 	}
 }
 
@@ -73,38 +73,38 @@ class Store {
 	}
 
 	async get(key, { offset, length } = {}) {
-		let answer;
+		let reply;
 		try {
-			answer = await ask('get', this.#target + key, nothing, [['covey-offset', offset], ['covey-length', length]]);
+			reply = await ask('get', this.#target + key, emptyBody, [['covey-offset', offset], ['covey-length', length]]);
 		} catch (err) {
 			if (err.platform && err.type === 'NotFound') {
 				return undefined;
 			}
 			throw err;
 		}
-		const { body, contentType, facts } = answer;
+		const { body, contentType, metadata } = reply;
 		return new Item({
-			key, value: body, contentType, revision: facts['covey-revision'] ?? 0, modified: facts['covey-modified'] ?? 0,
-			size: facts['covey-size'] ?? body.length,
-			attributes: Object.fromEntries(Object.entries(facts).filter(([name]) => !name.startsWith('covey-'))),
+			key, value: body, contentType, revision: metadata['covey-revision'] ?? 0, modified: metadata['covey-modified'] ?? 0,
+			size: metadata['covey-size'] ?? body.length,
+			attributes: Object.fromEntries(Object.entries(metadata).filter(([name]) => !name.startsWith('covey-'))),
 		});
 	}
 
 	async put(key, value, { revision, ttl, contentType, attributes = {} } = {}) {
 		const encoded = encode(value);
-		const { facts } = await ask('put', this.#target + key, { body: encoded.body, contentType: contentType ?? encoded.contentType }, [
+		const { metadata } = await ask('put', this.#target + key, { body: encoded.body, contentType: contentType ?? encoded.contentType }, [
 			...Object.entries(attributes), ['covey-revision', revision], ['covey-ttl', ttl],
 		]);
-		return Number(facts['covey-revision'] ?? 0);
+		return Number(metadata['covey-revision'] ?? 0);
 	}
 
 	async delete(key, { revision } = {}) {
-		await ask('delete', this.#target + key, nothing, [['covey-revision', revision]]);
+		await ask('delete', this.#target + key, emptyBody, [['covey-revision', revision]]);
 	}
 
 	async* list(prefix = '') {
 		for (let after = ''; after !== undefined;) {
-			const { body } = await ask('list', this.#target + prefix, nothing, [['covey-after', after]]);
+			const { body } = await ask('list', this.#target + prefix, emptyBody, [['covey-after', after]]);
 			const page = JSON.parse(body.toString());
 			for (const item of page.items) {
 				yield new Item({ ...item, value: Buffer.from(item.value ?? '', 'base64') });

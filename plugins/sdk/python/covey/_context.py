@@ -7,7 +7,7 @@ from contextvars import ContextVar
 _current = ContextVar("covey_context", default=None)
 # Guards the lazy creation of cancellation events. Few handlers use them, so one lock is
 # enough.
-_making = threading.Lock()
+_event_lock = threading.Lock()
 
 
 def current():
@@ -113,7 +113,7 @@ class Context:
 
         Long-running handlers should check it. An async handler's task is cancelled instead.
         """
-        with _making:
+        with _event_lock:
             if self._event is None:
                 self._event = threading.Event()
                 if self._is_cancelled:
@@ -121,7 +121,7 @@ class Context:
             return self._event
 
     def _cancel(self):
-        with _making:
+        with _event_lock:
             self._is_cancelled = True
             if self._event is not None:
                 self._event.set()

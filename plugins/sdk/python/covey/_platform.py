@@ -10,7 +10,7 @@ from ._errors import NotFound
 from ._host import Reply, encode
 
 
-def _twins(steps):
+def _sync_and_async(steps):
     """Build blocking and async versions of an operation.
 
     steps is a generator function. It yields one request as (op, target, body, content type,
@@ -58,7 +58,7 @@ def _options(attributes, **options):
     return pairs + [("covey-" + name, str(value)) for name, value in options.items() if value is not None]
 
 
-def _accepted(op, target, payload, type, key, dedup, delay, attributes):
+def _enqueue(op, target, payload, type, key, dedup, delay, attributes):
     """Submit an event or asynchronous call and return its id."""
     body, content_type = encode(payload)
     delay = None if delay is None else int(delay * 1000)
@@ -75,10 +75,10 @@ def _submit(name, payload=None, *, key=None, dedup=None, attributes=None):
     The call survives a restart of every node and is retried on failure. Calls with the same
     key run in order. Further calls with the same dedup id are dropped for ten minutes.
     """
-    return (yield from _accepted("submit", name, payload, None, key, dedup, None, attributes))
+    return (yield from _enqueue("submit", name, payload, None, key, dedup, None, attributes))
 
 
-submit, asubmit = _twins(_submit)
+submit, asubmit = _sync_and_async(_submit)
 
 
 class Source:
@@ -98,9 +98,9 @@ class Source:
         delay: seconds before a queue delivers the message.
         attributes: metadata that triggers can filter on and functions can read.
         """
-        return (yield from _accepted("send", self._target, payload, type, key, dedup, delay, attributes))
+        return (yield from _enqueue("send", self._target, payload, type, key, dedup, delay, attributes))
 
-    send, asend = _twins(_send)
+    send, asend = _sync_and_async(_send)
 
 
 class Item(Reply):
@@ -133,19 +133,19 @@ class Store:
             reply = yield "get", self._target + key, b"", "", _options(None, offset=offset, length=length)
         except NotFound:
             return None
-        facts = reply.attributes
-        metadata = {name: value for name, value in facts.items() if not name.startswith("covey-")}
+        attrs = reply.attributes
+        metadata = {name: value for name, value in attrs.items() if not name.startswith("covey-")}
         return Item._make(
             key,
             reply,
             reply.content_type,
-            facts.get("covey-revision", 0),
-            facts.get("covey-modified", 0),
-            facts.get("covey-size", len(reply)),
+            attrs.get("covey-revision", 0),
+            attrs.get("covey-modified", 0),
+            attrs.get("covey-size", len(reply)),
             metadata,
         )
 
-    get, aget = _twins(_get)
+    get, aget = _sync_and_async(_get)
 
     def _put(self, key, value, *, revision=None, ttl=None, content_type=None, attributes=None):
         """Write an item and return its revision. Values other than bytes and text are stored as JSON.
@@ -160,13 +160,13 @@ class Store:
         reply = yield "put", self._target + key, body, content_type or encoded, options
         return int(reply.attributes.get("covey-revision", 0))
 
-    put, aput = _twins(_put)
+    put, aput = _sync_and_async(_put)
 
     def _delete(self, key, *, revision=None):
         """Remove an item if it exists. revision works as in put."""
         yield "delete", self._target + key, b"", "", _options(None, revision=revision)
 
-    delete, adelete = _twins(_delete)
+    delete, adelete = _sync_and_async(_delete)
 
     def _page(self, prefix, after):
         reply = yield "list", self._target + prefix, b"", "", _options(None, after=after)
@@ -177,7 +177,7 @@ class Store:
         ]
         return items, page.get("next")
 
-    _next, _anext = _twins(_page)
+    _next, _anext = _sync_and_async(_page)
 
     def list(self, prefix=""):
         """Yield the items whose keys start with prefix, in key order."""

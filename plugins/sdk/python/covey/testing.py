@@ -86,8 +86,8 @@ class Platform:
             self._revisions.pop(target, None)
         elif revision == 0:
             raise NotFound()
-        facts = {"covey-revision": str(self._revisions.get(target, 0))}
-        return Reply(self.items[target] if op == "get" else b"", "", facts)
+        attrs = {"covey-revision": str(self._revisions.get(target, 0))}
+        return Reply(self.items[target] if op == "get" else b"", "", attrs)
 
     def _list(self, target):
         store = len("/".join(target.split("/", 2)[:2])) + 1

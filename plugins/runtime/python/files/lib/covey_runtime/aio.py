@@ -89,7 +89,7 @@ async def settle(call, output, began):
         for chunk in output:
             await call.open_stream(chunk, AsyncStream).write(chunk)
         return call.end_of_stream()
-    return call.answer(output, began)
+    return call.respond(output, began)
 
 
 class AsyncStream:
@@ -112,7 +112,7 @@ class AsyncStream:
     def _add(self, n):
         self._credit += n
         if self._credit > 1 << 32:
-            self._call.instance.broken(wire.ProtocolError("credit overflows"))
+            self._call.instance.fatal(wire.ProtocolError("credit overflows"))
         if self._waiting is not None and not self._waiting.done():
             self._waiting.set_result(None)
 

@@ -107,12 +107,12 @@ class Call:
                 raise Cancelled()
             output = handler(event(context, raw), context)
             if type(output) in _PLAIN:
-                return self.answer(output, began)
+                return self.respond(output, began)
             if hasattr(output, "__next__"):
                 return self._run_stream(output)
             if hasattr(output, "__await__") or hasattr(output, "__anext__"):
                 return self.instance.background().run(self, output, began)
-            return self.answer(output, began)
+            return self.respond(output, began)
         except SystemExit:
             raise
         except BaseException as exc:
@@ -120,7 +120,7 @@ class Call:
         finally:
             _current.reset(token)
 
-    def answer(self, output, began):
+    def respond(self, output, began):
         """Return the final frame for a handler that returned output."""
         body, content_type = encode(output)
         instance = self.instance
@@ -157,7 +157,7 @@ class Call:
     def end_of_stream(self):
         """Return the frame that closes the stream, or an empty response if it had no chunks."""
         if self.stream is None:
-            return self.answer(b"", time.perf_counter())
+            return self.respond(b"", time.perf_counter())
         return _END
 
     def open_stream(self, first, make):
@@ -180,7 +180,7 @@ def _stream_type(chunk):
 
 
 def encode_chunk(chunk):
-    """Encode a yielded value. Values other than bytes and text become a line of JSON."""
+    """Encode a yielded value. Values other than bytes and text loader a line of JSON."""
     data, content_type = encode(chunk)
     return data + b"\n" if content_type == "application/json" else data
 

@@ -9,7 +9,7 @@ from . import wire
 
 _OURS = os.path.dirname(os.path.abspath(__file__))
 # Platform errors that have their own exception class.
-_MEANT = {"Conflict": Conflict, "NotFound": NotFound}
+_PLATFORM_ERRORS = {"Conflict": Conflict, "NotFound": NotFound}
 
 
 def of(exc, kind=wire.KIND_UNHANDLED):
@@ -42,14 +42,14 @@ def _text(exc):
         return "(unprintable exception)"
 
 
-def from_answer(type_, body):
+def from_reply(type_, body):
     """Convert an ERROR or REFUSED reply to an exception."""
     if type_ == wire.REFUSED:
         code, message, retry_after = wire.parse_refusal(body)
         return NotStarted(code, message, retry_after=retry_after)
     kind, error_type, message, stack = wire.parse_failure(body)
-    if kind == wire.KIND_PLATFORM and error_type in _MEANT:
-        return _MEANT[error_type](message)
+    if kind == wire.KIND_PLATFORM and error_type in _PLATFORM_ERRORS:
+        return _PLATFORM_ERRORS[error_type](message)
     return Error(
         error_type,
         message,

@@ -18,14 +18,14 @@ class HostCall:
         self._outcome = None
         self._open = allocate_lock()  # acquired by the first outcome
 
-    def answer(self, type_, head, body):
+    def respond(self, type_, head, body):
         """Complete the call with the node's reply."""
         try:
             if type_ == wire.HOSTREPLY:
                 content_type, attributes = wire.parse_host_result(head)
                 self._end(Reply(body, content_type, dict(attributes)))
             else:
-                self._end(failure.from_answer(type_, body))
+                self._end(failure.from_reply(type_, body))
         except wire.ProtocolError as err:
             self._end(Error("BadAnswer", str(err), platform=True))
 
@@ -83,8 +83,8 @@ class Node:
         host_call = HostCall(lambda: end() if get_ident() == thread else loop.call_soon_threadsafe(end))
         instance = self._instance
         # The instance's loop reads replies itself. Other loops need the watcher.
-        blind = loop is not instance.loop
-        if blind:
+        needs_watcher = loop is not instance.loop
+        if needs_watcher:
             instance.watch(True)
         try:
             id_ = self._open(host_call, op, target, body, content_type, context, options)
@@ -96,7 +96,7 @@ class Node:
             finally:
                 self._close(host_call, id_, context)
         finally:
-            if blind:
+            if needs_watcher:
                 instance.watch(False)
 
     def _open(self, host_call, op, target, body, content_type, context, options):

@@ -18,7 +18,7 @@ from collections import deque
 from . import aio, failure, wire
 from .call import Call, parse_context
 from .connection import Assembly, Connection
-from .crew import Crew
+from .workers import WorkerPool
 
 AGENT = "covey-runtime-python/1"
 WINDOW = 1 << 20
@@ -46,7 +46,7 @@ class Instance:
         """Initial stream credit, in bytes."""
         self._connections = {self.first.fd: self.first}
         self._pending = deque()
-        self._crew = None
+        self._workers = None
         self._last_host_call = 0
         self._init_time = 0
         self._cpu = 0
@@ -54,14 +54,14 @@ class Instance:
         # Held by the reading thread, including while the main thread blocks on the
         # socket.
         self._reading = allocate_lock()
-        self._gate_lock = allocate_lock()
-        self._answering = set()  # calls whose responses are being sent
+        self._watch_lock = allocate_lock()
+        self._responding = set()  # calls whose responses are being sent
         self._busy = False  # the main thread is running a call
         self._watchers = 0  # host calls that need the watcher to read their reply
         self._epoll = select.epoll()
         self._epoll.register(self.first.fd, select.EPOLLIN)
-        self._gate = select.epoll()
-        self._gate.register(self._epoll.fileno(), 0)
+        self._watch_epoll = select.epoll()
+        self._watch_epoll.register(self._epoll.fileno(), 0)
         start_new_thread(self._watch, ())
 
     def greet(self):
@@ -78,7 +78,7 @@ class Instance:
                 except EOFError:
                     return None
                 except wire.ProtocolError as err:
-                    self.broken(err)
+                    self.fatal(err)
         return self.setup
 
     def init_failed(self, exc):
@@ -90,7 +90,7 @@ class Instance:
         self.handler, self.raw = handler, raw
         self._init_time = init_micros
         if self.setup.concurrency > 1:
-            self._crew = Crew(self, self.setup.concurrency)
+            self._workers = WorkerPool(self, self.setup.concurrency)
         self.first.send(wire.READY, 0, 0)
 
     # Serving on the main thread.
@@ -98,15 +98,15 @@ class Instance:
     def serve(self):
         """Run calls until the node drains the instance."""
         handler, raw = self.handler, self.raw
-        modify, inner = self._gate.modify, self._epoll.fileno()
+        modify, inner = self._watch_epoll.modify, self._epoll.fileno()
         while True:
             call = self._next()
             if call is None:
                 return
-            with self._gate_lock:
+            with self._watch_lock:
                 modify(inner, select.EPOLLIN)
             frame = call.run(handler, raw)
-            with self._gate_lock:
+            with self._watch_lock:
                 self._busy = False
                 if not self._watchers:
                     modify(inner, 0)
@@ -120,7 +120,7 @@ class Instance:
                 if pending:
                     call = pending.popleft()
                     self._busy = True
-                    while pending and self._crew is not None and self._crew.put(pending[0]):
+                    while pending and self._workers is not None and self._workers.put(pending[0]):
                         pending.popleft()
                     return call
                 if self.drained:
@@ -132,22 +132,22 @@ class Instance:
                         self._take_all(-1)
                 except EOFError:
                     if not self.drained:
-                        self.leave_at_once(0)
+                        self.exit_now(0)
                 except wire.ProtocolError as err:
-                    self.broken(err)
+                    self.fatal(err)
 
     def finish(self, call, frame):
         """Send a call's final frame."""
         # Flush first, so that the log is complete when the caller gets the response.
         flush()
-        self._answering.add(call)
+        self._responding.add(call)
         # Release the slot before responding, or the next call could find it in use.
         call.conn.calls.pop(call.id, None)
         try:
             call.conn.send(frame[0], frame[1], call.id, frame[2], frame[3])
         except OSError:
             pass  # The node is gone; the reader will see EOF.
-        self._answering.discard(call)
+        self._responding.discard(call)
         if self.first.draining:
             self.check_drained()
 
@@ -155,22 +155,22 @@ class Instance:
         """Read while the main thread is busy."""
         while True:
             try:
-                self._gate.poll()
+                self._watch_epoll.poll()
                 with self._reading:
                     self._take_all(0)
             except EOFError:
                 if not self.drained:
-                    self.leave_at_once(0)
+                    self.exit_now(0)
                 return
             except BaseException as err:
-                self.broken(err)
+                self.fatal(err)
 
     def watch(self, wanted):
         """Add (True) or drop (False) a reference that keeps the watcher reading."""
-        with self._gate_lock:
+        with self._watch_lock:
             self._watchers += 1 if wanted else -1
             open_ = self._watchers or self._busy
-            self._gate.modify(self._epoll.fileno(), select.EPOLLIN if open_ else 0)
+            self._watch_epoll.modify(self._epoll.fileno(), select.EPOLLIN if open_ else 0)
 
     # Reading.
 
@@ -188,7 +188,7 @@ class Instance:
             except EOFError:
                 self._ended(conn)
             except BaseException as err:
-                self.broken(err)
+                self.fatal(err)
 
     def _take_all(self, timeout):
         for fd, _ in self._epoll.poll(timeout):
@@ -207,7 +207,7 @@ class Instance:
             if self.loop is None:
                 raise EOFError
             if not self.drained:
-                self.leave_at_once(0)
+                self.exit_now(0)
         elif self.loop is None:
             self._drop(conn)
         else:
@@ -255,7 +255,7 @@ class Instance:
         elif type_ == wire.INVOKE:
             self._admit(conn, id_, payload[:head], b"", wire.size(payload[head:]))
         elif type_ in (wire.HOSTREPLY, wire.ERROR, wire.REFUSED) and id_:
-            self._host_answer(type_, flags, head, id_, payload)
+            self._host_reply(type_, flags, head, id_, payload)
         elif type_ == wire.HOSTCALL:
             conn.send(wire.REFUSED, 0, id_, b"", wire.refusal("busy", "instances do not serve host calls"))
         elif type_ == wire.DRAIN:
@@ -323,7 +323,7 @@ class Instance:
         """Schedule a complete call. Runs on the reading thread."""
         if self.loop is not None:
             self.start_task(call)
-        elif not (self._busy and self._crew is not None and self._crew.put(call)):
+        elif not (self._busy and self._workers is not None and self._workers.put(call)):
             self._pending.append(call)
 
     def start_pending(self):
@@ -334,7 +334,7 @@ class Instance:
 
     def background(self):
         """Return the event loop for handlers that turn out to be async when they are called."""
-        with self._gate_lock:
+        with self._watch_lock:
             if self._background is None:
                 self._background = aio.BackgroundLoop()
             return self._background
@@ -355,13 +355,13 @@ class Instance:
 
     def add_host_call(self, host_call):
         """Register a host call and return its id."""
-        with self._gate_lock:
+        with self._watch_lock:
             self._last_host_call += 1
             id_ = self._last_host_call
         self.host_calls[id_] = host_call
         return id_
 
-    def _host_answer(self, type_, flags, head, id_, payload):
+    def _host_reply(self, type_, flags, head, id_, payload):
         if flags & wire.STREAM:
             raise wire.ProtocolError("streamed reply to a host call")
         if flags & wire.MORE:
@@ -376,7 +376,7 @@ class Instance:
             return
         host_call = self.host_calls.pop(id_, None)
         if host_call is not None:
-            host_call.answer(type_, payload[:head], payload[head:])
+            host_call.respond(type_, payload[:head], payload[head:])
 
     def _host_chunk(self, flags, head, id_, payload):
         host_call = self.host_calls.get(id_)
@@ -386,7 +386,7 @@ class Instance:
             raise wire.ProtocolError("chunk before its reply")
         if host_call.assembly.add(flags, head, payload):
             self.host_calls.pop(id_, None)
-            host_call.answer(wire.HOSTREPLY, host_call.head, host_call.assembly.body)
+            host_call.respond(wire.HOSTREPLY, host_call.head, host_call.assembly.body)
 
     # Bulk connections and shutdown.
 
@@ -417,7 +417,7 @@ class Instance:
         for conn in self.connections():
             if not conn.draining or conn.calls:
                 return
-        if self._answering:
+        if self._responding:
             return  # finish checks again.
         self.drained = True
         if self.loop is not None:
@@ -428,28 +428,28 @@ class Instance:
         except OSError:
             pass
 
-    def broken(self, err):
+    def fatal(self, err):
         """Exit after a protocol violation or a failure in the reader."""
         text = f"covey: {err}\n" if isinstance(err, wire.ProtocolError) else failure.trace(err)
         os.write(2, text.encode(errors="replace"))
-        self.leave_at_once(1)
+        self.exit_now(1)
 
-    def leave(self, status):
+    def shut_down(self, status):
         """Run the atexit handlers and exit."""
         try:
             atexit._run_exitfuncs()
         except BaseException as exc:
             os.write(2, failure.trace(exc).encode(errors="replace"))
-        self.leave_at_once(status)
+        self.exit_now(status)
 
     def exit(self, exc):
         """Exit with the status of a SystemExit."""
         if exc.code is None or isinstance(exc.code, int):
-            self.leave((exc.code or 0) & 0xFF)
+            self.shut_down((exc.code or 0) & 0xFF)
         os.write(2, f"{exc.code}\n".encode(errors="replace"))
-        self.leave(1)
+        self.shut_down(1)
 
-    def leave_at_once(self, status):
+    def exit_now(self, status):
         """Exit immediately, without waiting for other threads."""
         flush()
         os._exit(status)

@@ -23,7 +23,7 @@ def main():
     # Import these after preload, which must be the first to import asyncio.
     import covey
 
-    from . import aio, become, failure  # noqa: F401
+    from . import aio, failure, loader  # noqa: F401
     from .host import Node
     from .instance import Instance
 
@@ -45,15 +45,15 @@ def main():
     try:
         setup = instance.wait_for_setup()
         if setup is None:
-            instance.leave_at_once(0)
-        serve = _become(instance, setup, time.perf_counter())
+            instance.exit_now(0)
+        serve = _initialise(instance, setup, time.perf_counter())
         serve()
     except SystemExit as exc:
         instance.exit(exc)
     except BaseException as exc:
         os.write(2, failure.trace(exc).encode(errors="backslashreplace"))
-        instance.leave_at_once(1)
-    instance.leave(0)
+        instance.exit_now(1)
+    instance.shut_down(0)
 
 
 def _open():
@@ -69,21 +69,21 @@ def _open():
     return sock
 
 
-def _become(instance, setup, began):
+def _initialise(instance, setup, began):
     """Load the function, send READY and return the serve loop."""
     from covey._log import write_line
 
-    from . import aio, become, failure
+    from . import aio, failure, loader
 
     if setup.preparing:
         gc.enable()
         if setup.cache:
-            become.compile_all(setup.code, setup.cache)
-        instance.leave_at_once(0)
+            loader.compile_all(setup.code, setup.cache)
+        instance.exit_now(0)
     try:
-        become.prepare_process(setup)
-        handler = become.load(setup)
-        tasks = aio.Tasks(instance) if become.is_async(handler) else None
+        loader.prepare_process(setup)
+        handler = loader.load(setup)
+        tasks = aio.Tasks(instance) if loader.is_async(handler) else None
     except SystemExit:
         raise
     except BaseException as exc:
@@ -92,7 +92,7 @@ def _become(instance, setup, began):
         except OSError:
             pass
         write_line(logging.ERROR, "initialise: " + failure.trace(exc))
-        instance.leave(1)
+        instance.shut_down(1)
     gc.freeze()
     gc.enable()
     raw = getattr(handler, "__covey_raw__", False)

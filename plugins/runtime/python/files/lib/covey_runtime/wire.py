@@ -159,10 +159,10 @@ def greeting(window, agent):
 def parse_greeting(head):
     """Check the node's protocol version and return (window, maximum body size)."""
     d = Decoder(head)
-    least, greatest, window, max_body = d.uint32(), d.uint32(), d.uint32(), d.uint()
+    min_version, max_version, window, max_body = d.uint32(), d.uint32(), d.uint32(), d.uint()
     agent = d.string()
-    if not least <= VERSION <= greatest:
-        raise ProtocolError(f"{agent} speaks versions {least} to {greatest}, this side {VERSION}")
+    if not min_version <= VERSION <= max_version:
+        raise ProtocolError(f"{agent} speaks versions {min_version} to {max_version}, this side {VERSION}")
     return window, max_body
 
 

@@ -8,7 +8,7 @@ import (
 )
 
 // programRun tracks one run of the program, from start to exit.
-type life struct {
+type programRun struct {
 	ready  chan struct{} // closed by its first poll
 	failed chan error    // receives the startup error; buffered
 	polled bool          // guarded by host.mu
@@ -17,10 +17,10 @@ type life struct {
 
 // start starts the program and waits until it is ready.
 func (h *host) start() error {
-	h.journal.remember()
-	l := &life{ready: make(chan struct{}), failed: make(chan error, 1)}
+	h.journal.startCapture()
+	l := &programRun{ready: make(chan struct{}), failed: make(chan error, 1)}
 	h.mu.Lock()
-	h.life = l
+	h.run = l
 	h.mu.Unlock()
 	if err := h.child.start(func(e exit) { h.exited(l, e) }); err != nil {
 		return err
@@ -28,7 +28,7 @@ func (h *host) start() error {
 	select {
 	case <-l.ready:
 		h.identity.ready()
-		h.journal.forget()
+		h.journal.stopCapture()
 		return nil
 	case err := <-l.failed:
 		return err
@@ -39,23 +39,23 @@ func (h *host) start() error {
 func (h *host) initFailed(err error) *apiError {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.life == nil || h.life.polled {
+	if h.run == nil || h.run.polled {
 		return &apiError{403, "InvalidStateTransition", "initialisation has already finished"}
 	}
 	select {
-	case h.life.failed <- err:
+	case h.run.failed <- err:
 	default: // Keep the first error.
 	}
 	return nil
 }
 
 // exited handles the program's exit.
-func (h *host) exited(l *life, e exit) {
+func (h *host) exited(l *programRun, e exit) {
 	// Its last response may still be unread.
-	h.api.settle()
+	h.api.awaitDrain()
 	h.mu.Lock()
 	for _, p := range h.polls {
-		close(p.over)
+		close(p.done)
 	}
 	h.polls = nil
 	polled, again := l.polled, l.served > 0 && len(h.running) == 0

@@ -2,7 +2,7 @@
 'use strict';
 
 const covey = require('covey');
-const { prop } = require('rehearsal');
+const { prop } = require('dummy');
 
 exports.handler = async (event, context) => {
 	const left = context.getRemainingTimeInMillis();

@@ -19,17 +19,17 @@ const common = [
 
 const calls = 20;
 
-async function rehearse() {
+async function warmUp() {
 	for (const name of common) {
 		await import(`node:${name}`);
 	}
-	format('info', formatWithOptions({}, 'rehearsal %s', 1), { n: 1 }, 'rehearsal');
+	format('info', formatWithOptions({}, 'dummy %s', 1), { n: 1 }, 'dummy');
 	for (const handler of ['script.handler', 'module.handler']) {
-		await play(handler);
+		await exercise(handler);
 	}
 }
 
-function play(handler) {
+function exercise(handler) {
 	return new Promise((resolve) => {
 		const runtime = new Runtime(new Output(-1, null), {
 			exit: resolve, // A failed warm-up only makes the cold start slower.
@@ -56,23 +56,23 @@ function push(runtime, type, id, writeHead, body) {
 
 function writeSetup(handler) {
 	const w = new Writer(4096);
-	['rehearsal', 'rehearsal'].forEach((text) => w.string(text));
+	['dummy', 'dummy'].forEach((text) => w.string(text));
 	w.uint(1);
-	[handler, path.join(__dirname, 'rehearsal'), ''].forEach((text) => w.string(text));
+	[handler, path.join(__dirname, 'dummy'), ''].forEach((text) => w.string(text));
 	[0, 0, 1, 0].forEach((n) => w.uint(n)); // memory, timeout, concurrency, preparing
 	w.attributes([]);
 	return w.buffer.subarray(0, w.at);
 }
 
 function writeInvoke(w) {
-	w.string('rehearsal');
+	w.string('dummy');
 	w.uint(1);
 	w.millis(1000);
-	['rehearsal', 'rehearsal'].forEach((text) => w.string(text));
+	['dummy', 'dummy'].forEach((text) => w.string(text));
 	w.uint(1);
 	['node', 'application/json', ''].forEach((text) => w.string(text));
 	w.uint(0);
 	w.attributes([['name', 'value']]);
 }
 
-module.exports = { rehearse };
+module.exports = { warmUp };

@@ -5,15 +5,15 @@ from _thread import allocate_lock
 from _queue import SimpleQueue
 
 # The sandbox allows 256 threads and processes. Leave some for the function.
-_MOST = 192
+_MAX_THREADS = 192
 
 
-class Crew:
+class WorkerPool:
     """Starts threads on demand and keeps them. Only the reading thread calls put."""
 
     def __init__(self, instance, concurrency):
         self._instance = instance
-        self._most = min(concurrency, _MOST)
+        self._max_threads = min(concurrency, _MAX_THREADS)
         self._queue = SimpleQueue()
         self._lock = allocate_lock()
         self._free = 0  # idle threads minus queued calls
@@ -23,7 +23,7 @@ class Crew:
         """Queue a call. Returns False if there are no workers and none can be started."""
         with self._lock:
             self._free -= 1
-            if self._free < 0 and self._threads < self._most:
+            if self._free < 0 and self._threads < self._max_threads:
                 self._threads += 1
                 self._free += 1
                 if not self._start() and self._threads == 0:

@@ -27,8 +27,8 @@ def prepare_process(setup):
     # The site module normally defines these, but the runtime starts without it.
     builtins.exit = builtins.quit = sys.exit
     # Search the function's directories first, and read their bytecode from the cache.
-    folders = [setup.code] + [os.path.join(setup.code, name) for name in VENDORED]
-    sys.path[:0] = [f for f in folders if os.path.isdir(f)]
+    dirs = [setup.code] + [os.path.join(setup.code, name) for name in VENDORED]
+    sys.path[:0] = [f for f in dirs if os.path.isdir(f)]
     if setup.cache:
         sys.pycache_prefix = setup.cache
 
@@ -77,12 +77,12 @@ def compile_all(code, cache):
 
     sys.pycache_prefix = cache
     compiled = 0
-    for folder, folders, files in os.walk(code):
-        folders[:] = sorted(f for f in folders if f != "__pycache__")
+    for parent, dirs, files in os.walk(code):
+        dirs[:] = sorted(f for f in dirs if f != "__pycache__")
         for name in sorted(files):
             if not name.endswith(".py"):
                 continue
-            source = os.path.join(folder, name)
+            source = os.path.join(parent, name)
             try:
                 py_compile.compile(
                     source,

@@ -38,7 +38,7 @@ var buffers = sync.Pool{New: func() any { b := make([]byte, copyBuffer); return 
 
 // execute runs the program to completion. It returns the resource usage, which is nil
 // if the process did not start, and the call's error.
-func (h *host) perform(ctx context.Context, r *run) (*syscall.Rusage, error) {
+func (h *host) execute(ctx context.Context, r *run) (*syscall.Rusage, error) {
 	stdin, err := inputFile(r.input)
 	if err != nil {
 		return nil, fmt.Errorf("create stdin: %w", err)
@@ -61,7 +61,7 @@ func (h *host) perform(ctx context.Context, r *run) (*syscall.Rusage, error) {
 	if err != nil {
 		return nil, covey.Errorf("StartFailed", "start %s: %v", h.program.path, err)
 	}
-	stop := context.AfterFunc(ctx, p.end)
+	stop := context.AfterFunc(ctx, p.terminate)
 	var readers sync.WaitGroup
 	readers.Go(func() { copyAll(r.stderr, stderr) })
 	var copyErr error
@@ -72,9 +72,9 @@ func (h *host) perform(ctx context.Context, r *run) (*syscall.Rusage, error) {
 	})
 	p.wait()
 	stop()
-	h.running.clear()
-	stdout.ended()
-	stderr.ended()
+	h.running.killOrphans()
+	stdout.markExited()
+	stderr.markExited()
 	readers.Wait()
 	return &p.usage, r.outcome(ctx, p, copyErr)
 }
@@ -121,21 +121,21 @@ func copyAll(to io.Writer, from io.Reader) error {
 
 // collector buffers output up to a limit.
 type collector struct {
-	most int64 // zero for no limit
-	b    []byte
+	limit int64 // zero for no limit
+	b     []byte
 }
 
 // tooLargeError means that the output exceeded the node's limit.
-type tooLargeError struct{ most int64 }
+type tooLargeError struct{ limit int64 }
 
 func (e *tooLargeError) Error() string {
-	return fmt.Sprintf("output exceeds %d bytes; set %s=1 to stream it", e.most, envStream)
+	return fmt.Sprintf("output exceeds %d bytes; set %s=1 to stream it", e.limit, envStream)
 }
 
 // Write fails once the output exceeds the limit.
 func (c *collector) Write(p []byte) (int, error) {
-	if c.most > 0 && int64(len(c.b)+len(p)) > c.most {
-		return 0, &tooLargeError{most: c.most}
+	if c.limit > 0 && int64(len(c.b)+len(p)) > c.limit {
+		return 0, &tooLargeError{limit: c.limit}
 	}
 	c.b = append(c.b, p...)
 	return len(p), nil
@@ -144,8 +144,8 @@ func (c *collector) Write(p []byte) (int, error) {
 // pipe is the read end of a program's output. It returns EOF when all writers have
 // closed it, or shortly after the program exits.
 type pipe struct {
-	file *os.File
-	over atomic.Bool // the program has exited
+	file   *os.File
+	exited atomic.Bool // the program has exited
 }
 
 // newPipe returns a non-blocking read end and the descriptor for the program to write
@@ -164,7 +164,7 @@ func newPipe() (*pipe, int, error) {
 // Read implements [io.Reader].
 func (p *pipe) Read(b []byte) (int, error) {
 	for {
-		over := p.over.Load()
+		over := p.exited.Load()
 		if over {
 			// Everything that the program wrote is already in the pipe.
 			if err := p.file.SetReadDeadline(time.Now().Add(linger)); err != nil {
@@ -182,8 +182,8 @@ func (p *pipe) Read(b []byte) (int, error) {
 }
 
 // markExited records that the program has exited. Only its orphans can still write.
-func (p *pipe) ended() {
-	p.over.Store(true)
+func (p *pipe) markExited() {
+	p.exited.Store(true)
 	// Wake a blocked reader so that it sees the flag.
 	_ = p.file.SetReadDeadline(time.Now())
 }
