@@ -8,25 +8,25 @@ import (
 )
 
 const (
-	// freeFailures is how many instances in a row may fail before starts are
-	// delayed: a single bad event must not stop a function.
+	// freeFailures is the number of consecutive failures at which backoff begins. One
+	// bad event must not take a function down.
 	freeFailures = 3
 	backoffBase  = 500 * time.Millisecond
 	backoffMax   = 30 * time.Second
 )
 
-// crashLoop counts the instances in a row that ended without completing a call,
-// and says when the next may start. The pool's lock guards it.
+// crashLoop counts consecutive instances that exited without completing a call, and
+// computes the start backoff. It is guarded by pool.mu.
 type crashLoop struct {
 	failures int
-	last     time.Time // of the newest failure counted
+	last     time.Time // when the last counted failure occurred
 	until    time.Time
 	reason   string
 }
 
-// fail counts an instance whose start was decided at asked. Instances that were
-// started together fail together, and are counted once: those started before the
-// newest counted failure learned nothing from it.
+// fail records the failure of an instance requested at the given time. Instances that
+// start together tend to fail together, so one requested before the last counted
+// failure is not counted again.
 func (b *crashLoop) fail(now, asked time.Time, reason string) {
 	b.reason = reason
 	if !b.last.IsZero() && asked.Before(b.last) {
@@ -38,11 +38,11 @@ func (b *crashLoop) fail(now, asked time.Time, reason string) {
 		return
 	}
 	delay := backoff.Exponential(backoffBase, backoffMax, b.failures-freeFailures)
-	// A tenth of jitter keeps the nodes of a cluster from trying in step.
+	// 10% jitter keeps the nodes from retrying in lockstep.
 	b.until = now.Add(delay - time.Duration(rand.Int64N(int64(delay/10))))
 }
 
-// succeed forgets all failures: an instance completed a call.
+// succeed resets the backoff after an instance completes a call.
 func (b *crashLoop) succeed() {
 	if b.failures > 0 {
 		*b = crashLoop{}
@@ -52,7 +52,7 @@ func (b *crashLoop) succeed() {
 // active reports whether starts are delayed.
 func (b *crashLoop) active(now time.Time) bool { return now.Before(b.until) }
 
-// err returns the refusal for the callers of key.
+// err returns the error that calls get during the backoff.
 func (b *crashLoop) err(key Key) error {
 	return &CrashLoopError{Key: key, Until: b.until.Round(0), Failures: b.failures, Reason: b.reason}
 }

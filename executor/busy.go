@@ -6,45 +6,45 @@ import (
 	"time"
 )
 
-// processor is one whole processor in what wanted counts.
+// milliCPU is the number of demand units in one CPU.
 const processor = 1000
 
-// cpuDemand counts the processors that calls and starts want, in thousandths. It
-// changes with each call, where a measurement of the kernel would be a moment old
-// and would count other programs that no placement can move.
+// cpuDemand estimates the CPU needed by running calls and starts, in thousandths of a
+// CPU. A kernel measurement would lag, and would include programs that the scheduler
+// cannot move.
 type cpuDemand struct{ calls, starts atomic.Int64 }
 
-// call adds what a call wants, or takes it back.
+// addCall adds a call's demand. A negative value removes it.
 func (w *cpuDemand) call(thousandths int64) {
 	if thousandths != 0 {
 		w.calls.Add(thousandths)
 	}
 }
 
-// crowd is how many times the processors of this machine are wanted by calls.
+// loadFactor returns the demand of running calls divided by the number of CPUs.
 func (w *cpuDemand) crowd() float64 {
 	return float64(w.calls.Load()) / float64(processor*runtime.NumCPU())
 }
 
-// processors is the count, rounded.
+// cpus returns the total demand, rounded to whole CPUs.
 func (w *cpuDemand) processors() int {
 	return int((w.calls.Load() + w.starts.Load() + processor/2) / processor)
 }
 
-// cpuFraction is the part of their time for which the calls of a version use a
-// processor, in thousandths, as a moving average. Until one has told, calls count
-// for nothing: how many of them run is known anyway.
+// cpuFraction is a moving average of the CPU utilisation of a version's calls, in
+// thousandths. It is zero until the first sample; the number of calls in flight is
+// tracked separately.
 type cpuFraction struct {
 	mean  float64
 	known bool
 }
 
-// part returns it.
+// millis returns the current average.
 func (c *cpuFraction) part() int64 { return int64(c.mean) }
 
-// observe learns from a call that ended by itself, while calls wanted so many
-// times the processors that there are. Beside others a call takes longer and
-// seems to compute less. One that does not tell its processor time teaches nothing.
+// observe adds a sample from a completed call. Contention makes a call look less
+// CPU-bound, so the sample is scaled by loadFactor. Calls that report no CPU time are
+// ignored.
 func (c *cpuFraction) observe(cpu, took time.Duration, crowd float64) {
 	if cpu <= 0 || took <= 0 {
 		return

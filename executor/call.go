@@ -11,27 +11,27 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// cancelGrace is how long a function may go on with a call whose caller is gone
-// before its instance is ended.
+// cancelGrace is how long a cancelled call may keep running before its instance is
+// killed.
 const cancelGrace = time.Second
 
-// slot is room for one call in an instance. One call at a time uses it, so its
-// parts are reused without a lock.
+// slot is an instance's capacity for one call. Only one call uses it at a time, so its
+// fields need no lock.
 type slot struct {
 	in *instance
-	// call is filled for each call, so that a warm call allocates none.
+	// call is reused so that a warm call does not allocate one.
 	call  plugins.Call
 	limit *limit
-	// functionLimiter is what the call has to leave at its end, nil for most.
+	// functionLimiter, if not nil, is released along with the slot.
 	functionLimiter *functionLimiter
-	// wants is the part of a processor that the call counts for, and cpu what it
-	// said at its end to have used.
+	// cpuDemand is the call's estimated demand, and cpu the time that it reported
+	// using.
 	wants int64
 	cpu   time.Duration
 }
 
-// limit ends the instance when a call takes too long. It is reused as long as it
-// has not fired; whoever wins the race between firing and stopping decides.
+// callTimer kills the instance when a call times out. It is reused until it fires. The
+// result of timer.Stop decides a race between completion and timeout.
 type limit struct {
 	timer *time.Timer
 	fired atomic.Bool
@@ -63,8 +63,8 @@ func (s *slot) disarm() bool {
 
 const reasonTimeout = "call exceeded its time limit"
 
-// run hands the call to the slot's instance and waits for the answer. It gives
-// the slot back in the end, which for a stream is when its reader is done.
+// run sends the call to the slot's instance and waits for the response. It releases the
+// slot when the call finishes, which for a stream is when the reader is done.
 func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Result, error) {
 	in, began := s.in, time.Now()
 	if err := ctx.Err(); err != nil {
@@ -82,7 +82,7 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 		in.p.release(s, began, 0)
 		return nil, fmt.Errorf("call %s: %w: %w", in.p.key, context.DeadlineExceeded, plugins.ErrNotStarted)
 	}
-	// Armed before the call leaves, so that there is no moment without a limit.
+	// Arm the timer before sending, so that the call is always bounded.
 	s.fill(req, remaining)
 	in.log.begin(&req.RequestID)
 	s.arm(remaining, reasonTimeout)
@@ -90,7 +90,7 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 	took := time.Since(began)
 
 	if err != nil {
-		resp = new(plugins.Result) // a failed call has a cost too
+		resp = new(plugins.Result) // failed calls report usage too
 	}
 	resp.Instance, resp.Cold = in.id, g.cold
 	in.addSteps(resp, g, took)
@@ -112,8 +112,8 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 		return resp, nil
 	}
 	if !s.disarm() {
-		// The answer came, but the limit had fired: the instance is being ended,
-		// and telling success would leave its end unexplained.
+		// The response lost the race with the timer. The instance is being killed, so
+		// report the timeout that explains why.
 		resp.Release()
 		<-in.dead
 		in.p.release(s, time.Now(), 0)
@@ -125,8 +125,8 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 	return resp, nil
 }
 
-// fill copies the call into the slot and adds what only the executor knows. The data plane
-// does not keep the copy after Invoke.
+// fill copies the call into the slot and sets the executor's fields. The data plane
+// does not retain the copy after Invoke.
 func (s *slot) fill(call *plugins.Call, remaining time.Duration) {
 	key, c := s.in.p.key, &s.call
 	*c = *call
@@ -161,7 +161,7 @@ func (in *instance) addSteps(r *plugins.Result, g grant, took time.Duration) {
 	r.AddStep(plugins.StepRun, took)
 }
 
-// observe records what the instance measured itself.
+// observe records the usage that the instance reported.
 func (in *instance) observe(r *plugins.Result, g grant, took time.Duration) {
 	in.observePeak(int64(min(r.Stats.PeakMemory, 1<<62)))
 	r.Usage.MemoryPeak = in.peak.Load()
@@ -171,7 +171,7 @@ func (in *instance) observe(r *plugins.Result, g grant, took time.Duration) {
 	}
 }
 
-// failed finishes the response of a call that went wrong.
+// failed completes the result of a failed call and records its usage.
 func (s *slot) failed(resp *plugins.Result, took time.Duration, err error) (*plugins.Result, error) {
 	if errors.Is(err, plugins.ErrNotStarted) {
 		return nil, err
@@ -182,13 +182,13 @@ func (s *slot) failed(resp *plugins.Result, took time.Duration, err error) (*plu
 	return resp, err
 }
 
-// fail sorts out a call that ended in an error, frees its slot and returns what
-// the caller is told.
+// fail classifies a call's error, releases the slot and returns the error for the
+// caller.
 func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 	in, p := s.in, s.in.p
 	if said, ok := errors.AsType[*plugins.FunctionError](err); ok && s.disarm() {
 		in.log.failure(s.call.RequestID, said)
-		p.release(s, time.Now(), max(took, 1)) // a function that says no works
+		p.release(s, time.Now(), max(took, 1)) // a function error still counts as a completed call
 		return err
 	}
 	started := !errors.Is(err, plugins.ErrNotStarted)
@@ -205,8 +205,7 @@ func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 	case s.limit == nil || s.limit.fired.Load():
 		return s.lost(ErrTimeout)
 	}
-	// The instance is gone or going. How it ended is what the caller has to know,
-	// and only the supervisor does.
+	// The instance is exiting. Wait for its supervisor to find out why.
 	if _, ok := errors.AsType[*plugins.ExitError](err); ok || errors.Is(err, plugins.ErrClosed) {
 		exit := s.lost(nil)
 		if !started {
@@ -214,17 +213,17 @@ func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 		}
 		return exit
 	}
-	// The instance, or the data plane before it, refused this call alone.
+	// Only this call was refused; the instance is still healthy.
 	s.disarm()
 	p.release(s, time.Now(), 0)
 	return fmt.Errorf("call %s: %w", p.key, err)
 }
 
-// lost waits for the end of an instance that took its call with it, and returns
-// err, or an ExitError that says how it ended.
+// lost waits for an instance that is dying during a call. It returns err, or an
+// ExitError if err is nil.
 func (s *slot) lost(err error) error {
 	in := s.in
-	<-in.dead // bounded: the supervisor ends the process by force
+	<-in.dead // bounded, because the supervisor kills the process
 	if s.limit != nil {
 		s.disarm()
 	}
@@ -235,16 +234,15 @@ func (s *slot) lost(err error) error {
 	return &plugins.ExitError{Cause: in.exit}
 }
 
-// settler is an error of the data plane that knows when the instance is done
-// with a call that its caller has left.
+// settler is a data plane error that signals when the instance has finished a cancelled
+// call.
 type settler interface {
 	error
 	Settled() <-chan struct{}
 }
 
-// abandon keeps the slot of a call whose caller is gone until the function is
-// done with it: the instance may still be working, and the next call must not
-// run beside it. A function that does not stop is ended.
+// abandon holds the slot of a cancelled call until the function has finished it, so
+// that the next call cannot overlap. It kills the instance after cancelGrace.
 func (s *slot) abandon(err error) {
 	in, p := s.in, s.in.p
 	if s.limit != nil {
@@ -265,17 +263,17 @@ func (s *slot) abandon(err error) {
 		case <-settled:
 		case <-in.dead:
 		case <-timer.C:
-			in.end(endNow, "call went on after its caller was gone")
+			in.end(endNow, "call kept running after it was cancelled")
 			<-in.dead
 		}
 		p.release(s, time.Now(), 0)
 	}
 	if !p.e.spawn(wait) {
-		p.release(s, time.Now(), 0) // closing: the instance is being ended
+		p.release(s, time.Now(), 0) // shutting down, so the instance is being killed
 	}
 }
 
-// ceilMillisecond rounds up, as calls are billed.
+// ceilMillisecond rounds d up to the billing granularity.
 func ceilMillisecond(d time.Duration) time.Duration {
 	return (d + time.Millisecond - 1).Truncate(time.Millisecond)
 }

@@ -15,19 +15,19 @@ import (
 )
 
 const (
-	// maxLine is where a line of output is cut into two.
+	// maxLine is the length at which a line of output is split.
 	maxLine = 16 << 10
-	// readSize times maxReads is twice the capacity of a pipe. A reader stops there, so that
-	// a function that prints without pause cannot hold up calls and log queries.
+	// readSize times maxReads is twice the capacity of a pipe. A reader stops there, so
+	// that a function that prints continuously cannot block calls and log queries.
 	readSize, maxReads = 8 << 10, 16
 	// tailBytes is how much of a failed start's output goes into its error.
 	tailBytes = 4 << 10
 )
 
-// instanceLog takes the output of one instance into its function's log and files
-// the lines by request. Structured lines say which request they belong to. Plain
-// ones belong to the call in the instance, if it takes one at a time; the output
-// is therefore read before the next call begins.
+// instanceLog copies an instance's output to its function's log and attributes each
+// line to a request. Structured lines carry a request id. If the instance runs one call
+// at a time, plain lines belong to the current call, so pending output is read before
+// the next call starts.
 type instanceLog struct {
 	into      *functionLog
 	version   uint64
@@ -40,7 +40,7 @@ type instanceLog struct {
 	outputs []*output // set before the process runs
 
 	mu    sync.Mutex
-	early []byte // guarded by mu; the end of what it printed before its first call
+	early []byte // guarded by mu; tail of the output before the first call
 }
 
 // instance returns the log of a new instance.
@@ -48,28 +48,28 @@ func (s *logStore) instance(key Key, id string, exclusive bool) *instanceLog {
 	return &instanceLog{into: s.function(key.App, key.Function), version: key.Version, instance: id, exclusive: exclusive}
 }
 
-// begin says that a call begins.
+// begin marks the start of a call.
 func (l *instanceLog) begin(requestID *string) {
 	if l.exclusive && l.plain.Load() {
-		l.pump() // what is there was printed for the call before
+		l.pump() // pending output belongs to the previous call
 	}
 	l.request.Store(requestID)
 }
 
-// pump reads what the instance has printed so far.
+// flush reads all pending output.
 func (l *instanceLog) pump() {
 	for _, o := range l.outputs {
 		o.pump()
 	}
 }
 
-// platform adds a line of ours.
+// platform logs a message from the executor.
 func (l *instanceLog) platform(message string) {
 	l.into.append([]LogLine{l.line(StreamPlatform, message)})
 }
 
-// failure adds why a call failed, after what it printed. Who waits for the answer reads it
-// there, but nobody waits for a call that an event began.
+// failure logs a call's error after its output. An asynchronous call has no caller to
+// see the error otherwise.
 func (l *instanceLog) failure(requestID string, e *plugins.FunctionError) {
 	l.pump()
 	line := l.line(StreamPlatform, strings.TrimSpace("call failed: "+e.Type+": "+e.Message+"\n"+e.Stack))
@@ -77,8 +77,8 @@ func (l *instanceLog) failure(requestID string, e *plugins.FunctionError) {
 	l.into.append([]LogLine{line})
 }
 
-// line makes a line of now, filed under the call in the instance if it takes one
-// at a time.
+// line creates a timestamped line. In exclusive mode it is attributed to the current
+// call.
 func (l *instanceLog) line(stream, message string) LogLine {
 	line := LogLine{
 		Time: l.into.s.clock.Now().UTC(), Version: l.version, Instance: l.instance, Stream: stream, Message: message,
@@ -89,7 +89,7 @@ func (l *instanceLog) line(stream, message string) LogLine {
 	return line
 }
 
-// write takes whole lines of output.
+// write logs complete lines of output.
 func (l *instanceLog) write(stream string, raw [][]byte) {
 	lines := make([]LogLine, 0, len(raw))
 	for _, b := range raw {
@@ -104,7 +104,7 @@ func (l *instanceLog) write(stream string, raw [][]byte) {
 			l.plain.Store(true)
 		case parsed.RequestID != "":
 			line.RequestID = parsed.RequestID
-		case line.RequestID != "": // like a plain line, it does not name its request
+		case line.RequestID != "": // no request id, so treat it as a plain line
 			l.plain.Store(true)
 		}
 		lines = append(lines, line)
@@ -114,8 +114,7 @@ func (l *instanceLog) write(stream string, raw [][]byte) {
 	}
 }
 
-// remember keeps the end of what is printed before the first call, for the error
-// of a start that fails.
+// keepTail saves recent startup output for use in a StartError.
 func (l *instanceLog) remember(message string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -125,17 +124,16 @@ func (l *instanceLog) remember(message string) {
 	}
 }
 
-// tail returns the end of what the instance printed before its first call.
+// tail returns the last output printed before the first call.
 func (l *instanceLog) tail() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return strings.ToValidUTF8(string(l.early), "\uFFFD")
 }
 
-// output is one stream of an instance: the read end of a pipe. It is read by its
-// own goroutine when there is something, or by whoever needs it read now; mu
-// makes reading and filing one step, so that after pump returns everything that
-// was in the pipe is in the log.
+// output is the read end of an instance's stdout or stderr. A goroutine drains it, and
+// other goroutines can flush it on demand. mu makes reading and logging atomic, so when
+// flush returns, everything that was in the pipe is in the log.
 type output struct {
 	l      *instanceLog
 	stream string
@@ -145,13 +143,13 @@ type output struct {
 	handshake plugins.HandshakeFilter
 
 	mu   sync.Mutex
-	buf  []byte // guarded by mu; read space
-	rest []byte // guarded by mu; a line without its end
+	buf  []byte // guarded by mu; read buffer
+	rest []byte // guarded by mu; an unterminated line
 	done bool   // guarded by mu
 }
 
-// open makes a pipe for one stream and returns the end that the instance writes
-// to, which the caller closes once the instance has it.
+// open creates a pipe for one stream and returns the write end. The caller closes it
+// after starting the instance.
 func (l *instanceLog) open(stream string, handshake plugins.HandshakeFilter) (*os.File, error) {
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -163,7 +161,7 @@ func (l *instanceLog) open(stream string, handshake plugins.HandshakeFilter) (*o
 	return w, nil
 }
 
-// adopt takes over the read end of a pipe that the instance writes one stream to.
+// adopt takes ownership of the read end of an existing pipe.
 func (l *instanceLog) adopt(stream string, r *os.File, handshake plugins.HandshakeFilter) error {
 	conn, err := r.SyscallConn()
 	if err != nil {
@@ -186,7 +184,7 @@ func (o *output) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// run reads until every writer is gone or the pipe is closed.
+// run reads until EOF or until the pipe is closed.
 func (o *output) run() {
 	var empty, ended bool
 	read := func(fd uintptr) bool {
@@ -198,8 +196,7 @@ func (o *output) run() {
 			break
 		}
 	}
-	// On a busy machine close may have lost patience before this goroutine had its
-	// first turn.
+	// On a busy machine, close may time out before this goroutine first runs.
 	o.pump()
 	o.finish()
 }
@@ -214,26 +211,25 @@ func (o *output) finish() {
 	o.done = true
 }
 
-// pump reads what is in the pipe without waiting for more.
+// flush reads the pipe without blocking.
 func (o *output) pump() {
 	_ = o.conn.Control(func(fd uintptr) { o.drain(int(fd)) })
 }
 
-// drain reads until the pipe is empty or has ended, at most maxReads times.
+// drain reads until the pipe is empty or at EOF, at most maxReads times.
 func (o *output) drain(fd int) (empty, ended bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.buf == nil {
 		o.buf = make([]byte, readSize)
 	}
-	// done stops a reader that comes after the pipe was closed, whose number may
-	// be another file by then.
+	// Check done, because a closed pipe's descriptor may have been reused.
 	for reads := 0; reads < maxReads && !o.done; reads++ {
 		n, err := syscall.Read(fd, o.buf)
 		switch {
 		case errors.Is(err, syscall.EINTR):
 		case errors.Is(err, syscall.EAGAIN):
-			o.buf = nil // thousands of silent instances must not hold memory
+			o.buf = nil // thousands of quiet instances must not each hold a buffer
 			return true, false
 		case err != nil || n <= 0:
 			return false, true
@@ -244,7 +240,7 @@ func (o *output) drain(fd int) (empty, ended bool) {
 	return false, o.done
 }
 
-// fileLocked cuts output into lines and hands the whole ones on.
+// splitLinesLocked buffers b and logs any complete lines.
 func (o *output) fileLocked(b []byte) {
 	o.rest = append(o.rest, b...)
 	var lines [][]byte
@@ -279,8 +275,8 @@ func (o *output) fileLocked(b []byte) {
 	o.rest = append(o.rest[:0], text...)
 }
 
-// close waits until everything printed is in the log. The writers are gone
-// already; if one is not, it does not wait for it.
+// close waits until all output is logged. The writers should have exited; if one has
+// not, close stops waiting after exitGrace.
 func (l *instanceLog) close(readers *sync.WaitGroup) {
 	stop := time.AfterFunc(exitGrace, func() {
 		for _, o := range l.outputs {

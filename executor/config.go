@@ -19,62 +19,58 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// fallbackMemory is assumed of a machine that does not tell its memory.
+// fallbackMemory is used when the machine's memory cannot be determined.
 const fallbackMemory = 1 << 30
 
-// Config is what an Executor is told and given. Start from DefaultConfig.
+// Config configures an Executor. Start from DefaultConfig.
 type Config struct {
 	// DataDir is the node's data directory; logs go to DataDir/logs. Required,
 	// absolute.
 	DataDir string
-	// Node is the id of this node, which functions are told. Required.
+	// Node is this node's id, which is passed to functions. Required.
 	Node string
 
 	// Sandbox starts the processes. Required.
 	Sandbox *sandbox.Sandbox
-	// Code opens the artifact with the given digest, verified, for reading: a program
-	// for "go", an archive for other runtimes. The executor closes the file. Required.
+	// Code verifies and opens the artifact with the given digest: a binary for "go", an
+	// archive for other runtimes. The executor closes the file. Required.
 	Code func(ctx context.Context, digest string) (*os.File, error)
-	// Runtimes are what this node hosts besides "go"; see hosts.Detect.
+	// Runtimes lists the available runtimes other than "go". See [runtimes.Detect].
 	Runtimes []runtimes.Runtime
-	// Host serves what functions ask of the platform; the key says who asks. Nil
-	// refuses all of it.
+	// Host serves host calls from functions. If nil, they are all refused.
 	Host func(ctx context.Context, caller Key, call *plugins.HostCall) (*plugins.HostReply, error)
-	// Scale decides whether waiting calls justify one more instance. It is asked
-	// often and must be quick and must not call the executor. It is not asked
-	// where no instance exists, or where calls would be refused otherwise. Nil
-	// always starts one.
+	// Scale decides whether the queued calls justify another instance. It is called
+	// often, so it must be fast, and it must not call the executor. It is bypassed for
+	// the first instance and when the queue is full. If nil, the executor always scales
+	// up.
 	Scale func(capacity.ScaleInput) bool
-	// Share returns how many calls of a function this node may run at once now, or
-	// why none may begin, as an error that wraps plugins.ErrNotStarted. It is asked
-	// for functions whose Spec says Reserved, under a lock: it must be quick and must
-	// not call the executor. With nil such functions do not run.
+	// Share returns this node's current share of a function's reserved concurrency, or
+	// an error wrapping plugins.ErrNotStarted if no call may start. It applies to
+	// functions with Spec.Reserved. It runs under a lock, so it must be fast and must
+	// not call the executor. If nil, such functions cannot run.
 	Share func(app, function string) (int, error)
-	// OnWarm is told when a version gets its first usable instance here and when
-	// it has lost its last one, in order, from one goroutine of Run. May be nil.
+	// OnWarm is called when a version gains its first ready instance or loses its last.
+	// Calls are made in order, from Run's goroutine. Optional.
 	OnWarm func(key Key, warm bool)
-	// Meter gets the final figures of every call that reached an instance, on
-	// the goroutine of the call. It must not block. May be nil.
+	// Meter receives the usage of every call that reached an instance. It runs on the
+	// call's goroutine and must not block. Optional.
 	Meter func(plugins.Usage)
 
-	// Memory is the budget in bytes that the limits of all living instances
-	// share; default four fifths of the machine's. Too small a budget ends idle
-	// instances early and refuses calls, too large a one invites the kernel to
-	// end processes of its own choice.
+	// Memory bounds the sum of all instances' memory limits, in bytes. The default is
+	// 80% of the machine's memory. Too low a value evicts instances early and refuses
+	// calls; too high a value risks the OOM killer.
 	Memory int64
-	// Starts is how many instances may be starting at once where the contention of
-	// the processors cannot be measured; default their number, at least 2. Where it
-	// can, starts are between half and eight times as many. Too many make every one
-	// of them slower, too few leave a burst of cold calls waiting.
+	// Starts is the base limit on concurrent instance starts. The default is the number
+	// of CPUs, and at least 2. If CPU pressure can be measured, the limit adapts
+	// between half and eight times this value. Too many starts slow each other down;
+	// too few delay a burst of cold calls.
 	Starts int
-	// StartTimeout bounds a start of a version that says nothing else; default
-	// 10 s.
+	// StartTimeout applies to versions that do not set their own. The default is 10s.
 	StartTimeout time.Duration
-	// MaxBody is the largest event or answer in bytes that is not a stream;
-	// default 6 MiB.
+	// MaxBody limits an event or buffered response, in bytes. The default is 6 MiB.
 	MaxBody int
-	// LogBytes bounds the log kept of each function on disk; default 8 MiB. Too
-	// small a bound loses what one busy minute printed.
+	// LogBytes limits each function's log on disk. The default is 8 MiB. A low value
+	// may not hold even one busy minute of output.
 	LogBytes int64
 
 	Logger     zerolog.Logger
@@ -82,8 +78,8 @@ type Config struct {
 	Clock      clock.Clock
 }
 
-// DefaultConfig returns the defaults. DataDir, Node, Sandbox and Code are left
-// for the caller.
+// DefaultConfig returns the defaults. The caller must set DataDir, Node, Sandbox and
+// Code.
 func DefaultConfig() Config {
 	return Config{
 		Memory:       machineMemory() / 5 * 4,
@@ -97,7 +93,7 @@ func DefaultConfig() Config {
 	}
 }
 
-// Validate reports everything that is wrong with the configuration at once.
+// Validate returns all configuration errors, joined.
 func (c *Config) Validate() error {
 	var errs []error
 	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }

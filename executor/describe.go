@@ -6,22 +6,23 @@ import (
 	"time"
 )
 
-// InstanceInfo describes an instance at one moment.
+// InstanceInfo is a snapshot of an instance.
 type InstanceInfo struct {
 	ID    string
 	Key   Key
 	State State
 	// Pid is the process id, 0 while starting.
 	Pid int
-	// Asked is when its start was decided, LastUsed when its last call ended.
+	// Asked is when the instance was requested, and LastUsed when its last call
+	// finished.
 	Asked, LastUsed time.Time
-	// InFlight is the number of calls in it.
+	// InFlight is the number of running calls.
 	InFlight int
-	// MemoryLimit and MemoryPeak are bytes.
+	// MemoryLimit and MemoryPeak are in bytes.
 	MemoryLimit, MemoryPeak int64
 }
 
-// Instances lists everything that lives here, by version and id.
+// Instances lists all instances, sorted by version and id.
 func (e *Executor) Instances() []InstanceInfo {
 	var out []InstanceInfo
 	for _, p := range *e.pools.Load() {
@@ -56,19 +57,18 @@ func (p *pool) describe(out []InstanceInfo) []InstanceInfo {
 	return out
 }
 
-// Failure describes a version whose newest instances ended without completing a
-// call.
+// Failure describes a version whose latest instances exited without completing a call.
 type Failure struct {
 	Key Key
-	// Failures is how many in a row did.
+	// Failures is the number of consecutive failures.
 	Failures int
-	// Until is when the next start is allowed; zero if it is now.
+	// Until is when the backoff expires, or zero if there is none.
 	Until time.Time
-	// Reason is why the last of them failed.
+	// Reason describes the last failure.
 	Reason string
 }
 
-// Failing lists the versions that do not come up here, by key.
+// Failing lists the versions whose instances are failing, sorted by key.
 func (e *Executor) Failing() []Failure {
 	var out []Failure
 	now := time.Now()

@@ -1,22 +1,20 @@
-// Package executor runs functions on one node. It keeps a pool of instances for
-// each version that is called here, gives every call a free slot of an instance,
-// a place in a bounded queue or a refusal, and starts, supervises and ends the
-// processes behind them through package sandbox.
+// Package executor runs functions on one node. It keeps a pool of instances for each
+// version. A call gets a free slot in an instance, waits in a bounded queue, or is
+// refused. The executor starts, supervises and stops the processes through package
+// sandbox.
 //
-// An instance goes starting → ready ⇄ busy → draining → dead and never back.
-// What the package promises:
+// An instance moves through starting → ready ⇄ busy → draining → dead. The package
+// guarantees the following:
 //
-//   - A refused call certainly did not start: such errors wrap
-//     plugins.ErrNotStarted, and sending the call again is safe.
-//   - A timeout is reported only after everything that the instance started is
-//     gone, and an instance with work in flight is never reaped.
-//   - Everything that can pile up is bounded: queues by the version's limit,
-//     instances by its maximum and by the node's memory, concurrent starts by
-//     the processors, logs by their size on disk.
-//   - A warm call takes no lock but that of its own version's pool, which is
-//     never held across I/O or a callback.
+//   - A refused call did not start. Its error wraps plugins.ErrNotStarted, and it is
+//     safe to retry.
+//   - A timeout is reported only after all of the instance's processes are gone. An
+//     instance with calls in flight is never evicted.
+//   - All resources are bounded: queues by the version's limit, instances by its
+//     maximum and the node's memory, concurrent starts by the CPUs, and logs by size.
+//   - A warm call locks only its own version's pool. That lock is never held across I/O
+//     or a callback.
 //
-// It knows nothing of the cluster: which versions exist, how many instances this
-// node may have and where code comes from is told to it. Whether waiting calls
-// justify another instance is asked of the Scale hook.
+// The executor is unaware of the cluster. Its caller supplies the versions, the
+// instance limits and the code, and the Scale hook decides when to add an instance.
 package executor

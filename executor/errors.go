@@ -9,45 +9,43 @@ import (
 )
 
 var (
-	// ErrQueueFull says that every instance that this node may have is busy and
-	// the queue is at its limit. Try another node, or later.
+	// ErrQueueFull means that the queue is full and no more instances can start. Retry
+	// later or on another node.
 	ErrQueueFull = fmt.Errorf("queue is full: %w", plugins.ErrNotStarted)
 
-	// ErrNoCapacity says that the version has no instance here and that the
-	// memory of this node has no room for one, even after ending idle ones.
+	// ErrNoCapacity means that the version has no instance and there is not enough
+	// memory for one, even after evicting idle instances.
 	ErrNoCapacity = fmt.Errorf("no memory for another instance: %w", plugins.ErrNotStarted)
 
-	// ErrReserved says that this node's share of the function's reserved concurrency
-	// is in use. Try another node, or later.
+	// ErrReserved means that this node's share of the function's reserved concurrency
+	// is in use. Retry later or on another node.
 	ErrReserved = fmt.Errorf("this node's share of the reserved concurrency is in use: %w", plugins.ErrNotStarted)
 
-	// ErrDraining says that the executor takes no new calls because its node is
-	// being emptied.
+	// ErrDraining means that the node is draining and accepts no new calls.
 	ErrDraining = fmt.Errorf("executor is draining: %w", plugins.ErrNotStarted)
 
-	// ErrClosed says that Run has not begun or has returned.
+	// ErrClosed means that Run has not started or has returned.
 	ErrClosed = fmt.Errorf("executor is not running: %w", plugins.ErrNotStarted)
 
-	// ErrTimeout says that a call ran longer than its version allows or than
-	// its caller waits. The instance and everything that it started are gone
-	// when this is returned; what the call did before is unknown.
+	// ErrTimeout means that a call exceeded its version's timeout or its caller's
+	// deadline. All of the instance's processes are gone by the time it is returned.
+	// The call may have had side effects.
 	ErrTimeout = errors.New("function timed out")
 )
 
-// StartError says that an instance could not be started, so that the calls that
-// waited for it did not start either. It is final for them; whether a later
-// start may go better is for the caller to judge.
+// StartError is returned to calls that were waiting for an instance that failed to
+// start. The executor does not retry them; the caller decides whether to.
 type StartError struct {
 	Key Key
 	// Reason is one line for the function's author.
 	Reason string
-	// Log is the end of what the instance printed before it was given up.
+	// Log is the tail of the instance's output.
 	Log string
 	// Err is the cause.
 	Err error
 }
 
-// Error says which version did not start, and why.
+// Error names the version and the reason.
 func (e *StartError) Error() string {
 	return fmt.Sprintf("start instance of %s: %s", e.Key, e.Reason)
 }
@@ -55,19 +53,19 @@ func (e *StartError) Error() string {
 // Unwrap returns the cause and plugins.ErrNotStarted.
 func (e *StartError) Unwrap() []error { return []error{e.Err, plugins.ErrNotStarted} }
 
-// CrashLoopError refuses a call because the version's instances kept ending
-// before they completed a single call. The next start is tried after Until.
+// CrashLoopError means that the version is in backoff, because its instances repeatedly
+// exited without completing a call.
 type CrashLoopError struct {
 	Key Key
-	// Until is when a call will cause the next start.
+	// Until is when the backoff expires.
 	Until time.Time
-	// Failures is how many instances in a row failed.
+	// Failures is the number of consecutive failures.
 	Failures int
-	// Reason is why the last of them did.
+	// Reason describes the last failure.
 	Reason string
 }
 
-// Error says how often instances failed and why the last one did.
+// Error includes the failure count and the last reason.
 func (e *CrashLoopError) Error() string {
 	return fmt.Sprintf("%s keeps crashing (%d times, next start at %s): %s",
 		e.Key, e.Failures, e.Until.Format(time.RFC3339), e.Reason)

@@ -23,7 +23,7 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// phase is the life cycle of an Executor.
+// phase is the lifecycle state of an Executor.
 type phase int32
 
 const (
@@ -33,43 +33,45 @@ const (
 	phaseClosed
 )
 
-// Executor runs calls in instances on this node. New wires it and Run works; all
-// methods are safe for concurrent use, and calls are refused while Run does not.
+// Executor runs calls in instances on this node. It accepts calls only while Run is
+// running. All methods are safe for concurrent use.
 type Executor struct {
 	cfg    Config
 	launch launcher
-	hosts  *runtimes.Pool // nil with a launcher that needs none
+	hosts  *runtimes.Pool // nil with a test launcher
 	logs   *logStore
 	m      *metrics
 	log    zerolog.Logger
 
 	phase atomic.Int32
 
-	// pools is replaced whole under mu, so that a warm call finds its pool
-	// without a lock.
+	// pools is copy-on-write under mu, so that a warm call finds its pool without
+	// locking.
 	pools            atomic.Pointer[map[Key]*pool]
 	functionLimiters functionLimiters
-	mu               sync.Mutex      // guards writes of pools; locked before a pool's own
-	ctx              context.Context // ended when Run ends; the parent of starts
+	mu               sync.Mutex      // guards writes to pools; acquired before pool.mu
+	ctx              context.Context // parent of instance contexts; cancelled when Run stops
 	cancel           context.CancelFunc
 	life             sync.Mutex     // orders the last wg.Go before wg.Wait
-	wg               sync.WaitGroup // every goroutine of every instance
+	wg               sync.WaitGroup // tracks all instance goroutines
 
 	memory     *memoryBudget
-	startSlots startLimiter // bounds how many instances use the processor to start
-	// pressure measures the processors for the turnstile; nil leaves it at its base.
+	startSlots startLimiter // limits concurrent starts
+	// pressure measures CPU pressure for startSlots. If nil, the limit stays at its
+	// base.
 	pressure func(now time.Time) (float64, bool)
-	serial   atomic.Uint64 // numbers the instances of this life of the daemon
-	boot     string        // tells instances of different lives apart in the logs
+	serial   atomic.Uint64 // last instance number
+	boot     string        // keeps instance ids unique across restarts
 
-	wake       chan struct{} // tells Run that a pool's warmth or demand has changed
-	scaleRetry atomic.Bool   // the Scale hook refused an instance to waiting calls
-	cpuDemand  cpuDemand     // processors, by what runs and starts
-	// contended is what was logged last; only Run's goroutine touches it.
+	wake       chan struct{} // wakes Run when a pool's instances or demand change
+	scaleRetry atomic.Bool   // the Scale hook declined while calls were queued
+	cpuDemand  cpuDemand     // from running calls and starts
+	// contended is the last logged state of memory contention. Only Run's goroutine
+	// uses it.
 	contended bool
 }
 
-// New checks the configuration and wires an Executor. It starts nothing.
+// New validates cfg and creates an Executor. Call Run to start it.
 func New(cfg Config) (*Executor, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("executor configuration: %w", err)
@@ -92,7 +94,7 @@ func New(cfg Config) (*Executor, error) {
 	return e, nil
 }
 
-// newExecutor is New with the process starter as a dependency.
+// newExecutor is New with an injectable launcher.
 func newExecutor(cfg Config, launch launcher) (*Executor, error) {
 	logs, err := openLogStore(cfg)
 	if err != nil {
@@ -116,25 +118,25 @@ func newExecutor(cfg Config, launch launcher) (*Executor, error) {
 	return e, nil
 }
 
-// Run reaps, scales and watches the instances until ctx ends. It then ends every
-// instance, calls in flight included, and returns when nothing of the executor
-// is left. Call Drain first to let calls finish. It can be called once.
+// Run scales, monitors and evicts instances until ctx is done. It then kills all
+// instances, including busy ones, and waits for cleanup to finish. Call Drain first to
+// let calls complete. Run can be called only once.
 func (e *Executor) Run(ctx context.Context) error {
 	if !e.phase.CompareAndSwap(int32(phaseNew), int32(phaseRunning)) {
-		return errors.New("executor runs already or has been closed")
+		return errors.New("executor is already running or closed")
 	}
 	var ahead sync.WaitGroup
 	if e.hosts != nil {
 		ahead.Go(func() { e.hosts.Run(ctx) })
 	}
-	// The loop ends first: it must not start instances that close would miss.
+	// The loop must stop before close, or it could start an instance that close misses.
 	e.maintain(ctx)
 	e.close()
 	ahead.Wait()
 	return nil
 }
 
-// close ends every instance and waits for all goroutines.
+// close kills all instances and waits for their goroutines.
 func (e *Executor) close() {
 	e.life.Lock()
 	e.phase.Store(int32(phaseClosed))
@@ -151,20 +153,19 @@ func (e *Executor) close() {
 	}
 }
 
-// Invoke runs one call of the version that spec describes: in a free instance,
-// in one that it starts, or after a wait in the version's queue. It returns when
-// the answer (or the first byte of a stream) is here. ctx and the request's
-// deadline bound wait and run together; the end of ctx is passed on to the
-// instance. A call that reached an instance has a result even if it failed, which
-// reports its usage. The instance's log keeps a pointer to the call's RequestID, so
-// the caller must never overwrite that field.
+// Invoke runs one call of the version in spec, queueing it or starting an instance if
+// necessary. It returns when the response, or the start of a stream, arrives. ctx and
+// the request's deadline cover both queueing and running, and cancellation is forwarded
+// to the instance. If the call reached an instance, the result reports its usage even
+// on failure. The instance's log keeps a pointer to req.RequestID, so the caller must
+// never overwrite that field.
 //
-// Errors that wrap plugins.ErrNotStarted: the call did not start. Otherwise:
-// *plugins.FunctionError from the function, ErrTimeout, *plugins.ExitError when
-// the instance died during the call, or ctx's error.
+// An error that wraps plugins.ErrNotStarted means that the call did not start. The
+// other errors are *plugins.FunctionError, ErrTimeout, *plugins.ExitError if the
+// instance died during the call, and ctx's error.
 func (e *Executor) Invoke(ctx context.Context, spec *Spec, req *plugins.Call) (*plugins.Result, error) {
-	// A slot can turn out to be dead before its instance's end was noticed.
-	// Then the call did not start, and another slot is tried.
+	// A slot's instance may have died unnoticed. The call has not started in that case,
+	// so try another slot.
 	for attempt := 0; ; attempt++ {
 		p, err := e.pool(spec)
 		if err != nil {
@@ -179,13 +180,13 @@ func (e *Executor) Invoke(ctx context.Context, spec *Spec, req *plugins.Call) (*
 			entered.leave()
 		}
 		if errors.Is(err, errPoolGone) {
-			e.dropPools([]*pool{p}) // unless Run did already
+			e.dropPools([]*pool{p}) // Run may have done this already
 			continue
 		}
 		if err != nil {
 			return nil, err
 		}
-		g.slot.functionLimiter = entered // left when the slot is released
+		g.slot.functionLimiter = entered // released with the slot
 		if err := entered.confirm(); err != nil {
 			p.release(g.slot, time.Now(), 0)
 			return nil, err
@@ -197,18 +198,17 @@ func (e *Executor) Invoke(ctx context.Context, spec *Spec, req *plugins.Call) (*
 	}
 }
 
-// maxSlotTries bounds how many dead instances one call may discover.
+// maxSlotTries limits a call's retries on dead instances.
 const maxSlotTries = 3
 
-// lostSlot tells whether a call failed because its instance was gone already. A
-// refusal by a living instance is not that: it would only be refused again.
+// lostSlot reports whether a call failed because its instance was already dead. A
+// refusal by a live instance does not count, since a retry would be refused too.
 func lostSlot(err error) bool {
 	exit, ok := errors.AsType[*plugins.ExitError](err)
 	return ok && errors.Is(err, plugins.ErrNotStarted) && exit != nil
 }
 
-// pool returns the pool of the spec's version, made if need be, with the spec as
-// its newest.
+// pool returns the version's pool, creating it if needed, and updates its spec.
 func (e *Executor) pool(spec *Spec) (*pool, error) {
 	switch phase(e.phase.Load()) {
 	case phaseRunning:
@@ -230,8 +230,8 @@ func (e *Executor) pool(spec *Spec) (*pool, error) {
 	return p, nil
 }
 
-// addPool makes the pool of a version that is called for the first time. The spec
-// is checked here only, not on every call.
+// addPool creates a version's pool. The spec is validated here rather than on every
+// call.
 func (e *Executor) addPool(spec *Spec) (*pool, error) {
 	if err := spec.Validate(); err != nil {
 		return nil, fmt.Errorf("spec of %s: %w: %w", spec.Key, err, plugins.ErrNotStarted)
@@ -249,7 +249,7 @@ func (e *Executor) addPool(spec *Spec) (*pool, error) {
 	return p, nil
 }
 
-// dropPools forgets the given pools, which are shut.
+// dropPools removes closed pools.
 func (e *Executor) dropPools(gone []*pool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -267,13 +267,12 @@ func (e *Executor) dropPools(gone []*pool) {
 	}
 }
 
-// sameFunction tells whether two versions are of one function.
+// sameFunction reports whether both keys belong to the same function.
 func (k Key) sameFunction(other Key) bool { return k.App == other.App && k.Function == other.Function }
 
-// Reconcile tells which versions are wanted on this node: it keeps the Min of
-// each warm, and ends the instances of every version that is not among them,
-// each after its last call. It does not wait for either. While Run does not run
-// it does nothing.
+// Reconcile sets the versions that this node should run. It keeps Min instances of each
+// warm, and stops instances of other versions once they are idle. It does not block,
+// and does nothing unless Run is running.
 func (e *Executor) Reconcile(specs []Spec) {
 	if phase(e.phase.Load()) != phaseRunning {
 		return
@@ -285,7 +284,7 @@ func (e *Executor) Reconcile(specs []Spec) {
 		runtimes[spec.Runtime] = true
 		known := (*e.pools.Load())[spec.Key] != nil
 		if spec.Min == 0 && !known {
-			continue // made by the first call
+			continue // the first call creates the pool
 		}
 		p, err := e.pool(spec)
 		if err != nil {
@@ -306,9 +305,8 @@ func (e *Executor) Reconcile(specs []Spec) {
 	}
 }
 
-// Prepare has everything here that a start of the spec's version needs: its code, and
-// what can be computed from the code ahead. It blocks until that is done, which for a
-// large WebAssembly module can take a minute.
+// Prepare fetches and precompiles the version's code. It blocks until done, which can
+// take a minute for a large WebAssembly module.
 func (e *Executor) Prepare(ctx context.Context, spec *Spec) error {
 	if spec.Runtime != runtimeGo {
 		if e.hosts == nil {
@@ -323,9 +321,9 @@ func (e *Executor) Prepare(ctx context.Context, spec *Spec) error {
 	return code.Close()
 }
 
-// Drain refuses new calls, waits until those in flight and in queues have ended,
-// and then ends all instances. When ctx ends first, it ends them with their
-// calls and returns ctx's error. It is idempotent, and final.
+// Drain refuses new calls, waits for running and queued calls, and then stops all
+// instances. If ctx is done first, it kills them and returns ctx's error. Drain is
+// idempotent and cannot be undone.
 func (e *Executor) Drain(ctx context.Context) error {
 	if !e.phase.CompareAndSwap(int32(phaseRunning), int32(phaseDraining)) &&
 		phase(e.phase.Load()) != phaseDraining {
@@ -339,25 +337,26 @@ func (e *Executor) Drain(ctx context.Context) error {
 		}
 		return true
 	})
-	// Nothing is in flight, or no time is left: either way instances may go.
+	// Either all calls have finished or time has run out.
 	for _, p := range *e.pools.Load() {
 		p.shut(ErrDraining)
 	}
-	// An instance gives its memory back when the last of it is gone.
+	// An instance releases its memory only after it is fully cleaned up.
 	gone := func() bool { return e.memory.inUse() == 0 }
 	if err != nil {
 		return fmt.Errorf("drain executor: %w", err)
 	}
 	if err := poll(ctx, drainPoll, gone); err != nil {
-		return fmt.Errorf("end instances: %w", err)
+		return fmt.Errorf("stop instances: %w", err)
 	}
 	return nil
 }
 
-// drainPoll is how often Drain looks; it happens once in the life of a node.
+// drainPoll is Drain's polling interval. Polling is fine because a node drains only
+// once.
 const drainPoll = 5 * time.Millisecond
 
-// poll waits until done returns true, or for the end of ctx.
+// poll waits until done returns true or ctx is done.
 func poll(ctx context.Context, every time.Duration, done func() bool) error {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
@@ -371,8 +370,8 @@ func poll(ctx context.Context, every time.Duration, done func() bool) error {
 	return nil
 }
 
-// Load returns how busy a version is here. It takes no lock; the figures are
-// each exact but may be a moment apart. A version never called here is all zero.
+// Load returns a version's load on this node. It does not lock the pool, so the counts
+// are not a consistent snapshot. They are zero for an unknown version.
 func (e *Executor) Load(key Key) capacity.Load {
 	p := (*e.pools.Load())[key]
 	if p == nil {
@@ -387,8 +386,8 @@ func (e *Executor) Load(key Key) capacity.Load {
 	return l
 }
 
-// spawn runs f on a goroutine that Run waits for. It reports false when the
-// executor is closed.
+// spawn runs f on a goroutine that Run waits for. It returns false if the executor is
+// closed.
 func (e *Executor) spawn(f func()) bool {
 	e.life.Lock()
 	defer e.life.Unlock()
@@ -399,7 +398,7 @@ func (e *Executor) spawn(f func()) bool {
 	return true
 }
 
-// poke wakes Run without blocking.
+// notify wakes Run without blocking.
 func (e *Executor) poke() {
 	select {
 	case e.wake <- struct{}{}:
@@ -407,11 +406,11 @@ func (e *Executor) poke() {
 	}
 }
 
-// byKey orders for listings.
+// byKey orders keys by app, function and version.
 func byKey(a, b Key) int {
 	return cmp.Or(strings.Compare(a.App, b.App), strings.Compare(a.Function, b.Function), cmp.Compare(a.Version, b.Version))
 }
 
-// bootID names this life of an executor, so that its instances differ from those
-// of any other in logs and in the sandbox.
+// bootID returns a random prefix that keeps instance ids unique across executors and
+// restarts.
 func bootID() string { return strconv.FormatUint(rand.Uint64()>>24, 36) }

@@ -11,18 +11,18 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// function names a function, of which a gate counts all versions.
+// function identifies a function across all its versions.
 type function struct{ app, name string }
 
-// functionLimiters are this node's parts of reserved concurrency. One is made with the first call
-// of a function that has a share, and stays: what it counts must not be forgotten while
-// a call is under way, and it is small.
+// functionLimiters holds the limiters for reserved concurrency. A limiter is created on
+// first use and never removed: it is small, and its count must outlive any call in
+// flight.
 type functionLimiters struct {
 	mu  sync.Mutex
 	all map[function]*functionLimiter // guarded by mu
 }
 
-// of returns the gate of a key's function.
+// of returns the limiter for key's function.
 func (gs *functionLimiters) of(e *Executor, key Key) *functionLimiter {
 	fn := function{key.App, key.Function}
 	gs.mu.Lock()
@@ -38,7 +38,7 @@ func (gs *functionLimiters) of(e *Executor, key Key) *functionLimiter {
 	return g
 }
 
-// list returns all gates.
+// list returns all limiters.
 func (gs *functionLimiters) list() []*functionLimiter {
 	gs.mu.Lock()
 	defer gs.mu.Unlock()
@@ -49,22 +49,22 @@ func (gs *functionLimiters) list() []*functionLimiter {
 	return list
 }
 
-// functionLimiter lets no more calls of a function into instances than this node's share of its
-// reserved concurrency. Whoever is let in counts until its slot is free again, which
-// after a timeout is when the instance is gone.
+// functionLimiter limits a function's running calls to this node's share of its
+// reserved concurrency. An admitted call counts until its slot is released, which after
+// a timeout is when the instance is gone.
 type functionLimiter struct {
 	e  *Executor
 	fn function
 
-	// The figures, written under mu and read without it.
+	// Written under mu, read without it.
 	running, waiting atomic.Int32
 
 	mu    sync.Mutex
-	queue []chan error // guarded by mu; each gets one value: let in, or refused
+	queue []chan error // guarded by mu; each receives nil if admitted, or an error
 }
 
-// shareLocked asks for the share of this moment. It is asked under the lock, so that a
-// share cannot be given up between the answer and the decision made by it.
+// shareLocked returns the current share. Holding the lock ensures that the node cannot
+// release the share between this read and the admission based on it.
 func (g *functionLimiter) shareLocked() (int, error) {
 	if g.e.cfg.Share == nil {
 		return 0, ErrReserved
@@ -72,7 +72,7 @@ func (g *functionLimiter) shareLocked() (int, error) {
 	return g.e.cfg.Share(g.fn.app, g.fn.name)
 }
 
-// share is the share of this moment, 0 when no call may begin.
+// share returns the current share, or 0 if no call may start.
 func (g *functionLimiter) share() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -83,7 +83,7 @@ func (g *functionLimiter) share() int {
 	return share
 }
 
-// enter lets a call in, at once or after a wait in order. At most room calls wait.
+// enter admits a call, queueing it in FIFO order if necessary. room limits the queue.
 func (g *functionLimiter) enter(ctx context.Context, deadline time.Time, room int) error {
 	g.mu.Lock()
 	share, err := g.shareLocked()
@@ -108,7 +108,7 @@ func (g *functionLimiter) enter(ctx context.Context, deadline time.Time, room in
 	return g.await(ctx, deadline, turn)
 }
 
-// await waits for a call's turn.
+// await waits until a queued call is admitted or refused.
 func (g *functionLimiter) await(ctx context.Context, deadline time.Time, turn chan error) error {
 	var expired <-chan time.Time
 	if !deadline.IsZero() {
@@ -131,7 +131,7 @@ func (g *functionLimiter) await(ctx context.Context, deadline time.Time, turn ch
 	g.waiting.Store(int32(len(g.queue)))
 	left -= len(g.queue)
 	g.mu.Unlock()
-	// Whoever let it in did so under the lock and has filled the channel.
+	// If serve dequeued the call, it has already sent the result under the lock.
 	if left == 0 && <-turn == nil {
 		g.leave()
 	}
@@ -139,8 +139,8 @@ func (g *functionLimiter) await(ctx context.Context, deadline time.Time, turn ch
 	return fmt.Errorf("wait for reserved concurrency of %s/%s: %w: %w", g.fn.app, g.fn.name, err, plugins.ErrNotStarted)
 }
 
-// confirm asks again, when a call that was let in has its slot: it may have waited for
-// a start for longer than a share is good for. It may be called on a nil gate.
+// confirm rechecks the share once an admitted call has a slot, because the share may
+// have expired during a cold start. g may be nil.
 func (g *functionLimiter) confirm() error {
 	if g == nil {
 		return nil
@@ -159,7 +159,7 @@ func (g *functionLimiter) confirm() error {
 	return err
 }
 
-// leave ends a call that was let in. It may be called on a nil gate.
+// leave releases an admitted call. g may be nil.
 func (g *functionLimiter) leave() {
 	if g == nil {
 		return
@@ -170,7 +170,8 @@ func (g *functionLimiter) leave() {
 	g.serve()
 }
 
-// serve lets in whoever waits and may, and sends everybody away when nobody may.
+// serve admits as many queued calls as the share allows. Without a share, it refuses
+// them all.
 func (g *functionLimiter) serve() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -198,22 +199,22 @@ func (g *functionLimiter) refuse(reason string) {
 	g.e.m.refused.WithLabelValues(g.fn.app+"/"+g.fn.name, reason).Inc()
 }
 
-// enter takes a call's part of reserved concurrency. The gate is nil for a function
-// that reserves nothing.
+// enter admits a call under reserved concurrency. It returns a nil limiter if the
+// function has no reservation.
 func (e *Executor) enter(ctx context.Context, spec *Spec, req *plugins.Call) (*functionLimiter, error) {
 	if !spec.Reserved {
 		return nil, nil
 	}
 	deadline := req.Deadline
 	if _, bounded := ctx.Deadline(); !bounded && deadline.IsZero() {
-		// As in a pool's queue: beyond a whole call in front of it there is little hope.
+		// Use the same default as the pool's queue: one start plus one full call.
 		deadline = time.Now().Add(spec.Timeout + e.cfg.StartTimeout)
 	}
 	g := e.functionLimiters.of(e, spec.Key)
 	return g, g.enter(ctx, deadline, spec.Queue)
 }
 
-// serveLimiters lets in whoever waits for a share that has grown, or was lost.
+// serveLimiters applies changed shares to the queued calls.
 func (e *Executor) serveLimiters() {
 	for _, g := range e.functionLimiters.list() {
 		if g.waiting.Load() > 0 {
@@ -222,9 +223,8 @@ func (e *Executor) serveLimiters() {
 	}
 }
 
-// Reserved returns how many calls of a function are let in under its reserved
-// concurrency here. Whoever is let in later is so by the share that Config.Share
-// returns after this call.
+// Reserved returns the number of a function's calls admitted under reserved
+// concurrency. Any later admission is based on a fresh result from Config.Share.
 func (e *Executor) Reserved(app, name string) int {
 	g := e.functionLimiters.of(e, Key{App: app, Function: name})
 	g.mu.Lock()

@@ -9,8 +9,8 @@ import (
 	"github.com/covey-dev/covey/internal/capacity"
 )
 
-// startLocked decides to start an instance, which is then done on a goroutine of
-// its own. When Run has ended meanwhile it closes the pool instead.
+// startLocked starts an instance on a new goroutine. If Run has stopped, it closes the
+// pool instead.
 func (p *pool) startLocked(spec *Spec, now time.Time) {
 	e := p.e
 	in := &instance{
@@ -34,9 +34,9 @@ func (p *pool) startLocked(spec *Spec, now time.Time) {
 	p.all[in] = struct{}{}
 }
 
-// grow starts instances as long as calls wait that no starting one will take,
-// the limits allow it, and the Scale hook agrees. The first instance of a version
-// is not the hook's to refuse.
+// grow starts instances while more calls are queued than the starting instances can
+// take, subject to the limits and the Scale hook. The hook cannot veto a version's
+// first instance.
 func (p *pool) grow() {
 	for {
 		now := time.Now()
@@ -65,15 +65,15 @@ func (p *pool) grow() {
 	}
 }
 
-// shortLocked tells whether a further instance would have a call at once and is
-// allowed.
+// needsInstanceLocked reports whether another instance is allowed and would get a call
+// immediately.
 func (p *pool) shortLocked(now time.Time) bool {
 	spec := p.spec.Load()
 	return p.queue.n > int(p.starting.Load())*spec.concurrency() && p.mayStartLocked(spec, now)
 }
 
-// scaleInputLocked gathers what the Scale hook is asked about, so that the hook
-// itself runs without the lock.
+// scaleInputLocked snapshots the Scale hook's input, so that the hook can run without
+// the lock.
 func (p *pool) scaleInputLocked(now time.Time) capacity.ScaleInput {
 	return capacity.ScaleInput{
 		Load: p.load(), Concurrency: p.spec.Load().concurrency(),
@@ -81,32 +81,32 @@ func (p *pool) scaleInputLocked(now time.Time) capacity.ScaleInput {
 	}
 }
 
-// scale asks the hook.
+// scale calls the Scale hook.
 func (e *Executor) scale(in capacity.ScaleInput) bool {
 	return e.cfg.Scale == nil || e.cfg.Scale(in)
 }
 
-// ensureMin starts what is missing of the instances that are kept warm.
+// ensureMin starts instances until the pool has its minimum.
 func (p *pool) ensureMin() {
 	now := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	spec := p.spec.Load()
-	// Crash loops and memory hold it back through mayStartLocked; Run comes again.
+	// If a crash loop or lack of memory blocks a start, Run retries later.
 	for !p.retired && int(p.ready.Load()+p.starting.Load()) < p.leastLocked(now) && p.mayStartLocked(spec, now) {
 		p.startLocked(spec, now)
 	}
 }
 
-// errNotNeeded ends a start whose calls were served by others meanwhile.
-var errNotNeeded = errors.New("start is not needed any more")
+// errNotNeeded aborts a start whose calls have been served by other instances.
+var errNotNeeded = errors.New("instance is no longer needed")
 
-// confirm tells, when a start's turn has come, whether it still has a purpose.
-// If not, it is taken off the books, so that nobody counts on it.
+// confirm reports whether an instance is still needed after waiting for the start
+// limiter. If not, it stops counting the instance as starting.
 func (p *pool) confirm(in *instance) bool {
 	p.mu.Lock()
 	spec := p.spec.Load()
-	pending := int(p.starting.Load()) - 1 // without this one
+	pending := int(p.starting.Load()) - 1 // excluding this one
 	alone := p.ready.Load() == 0 && pending == 0
 	floor := int(p.ready.Load())+pending < p.leastLocked(time.Now()) || in.prewarms
 	waiting := p.queue.n > pending*spec.concurrency()
@@ -116,7 +116,7 @@ func (p *pool) confirm(in *instance) bool {
 		p.mu.Unlock()
 		agreed := p.e.scale(ask)
 		p.mu.Lock()
-		// Calls may have come to count on this start while the hook thought.
+		// More calls may have queued for this instance while the hook ran.
 		pending = int(p.starting.Load()) - 1
 		alone = p.ready.Load() == 0 && pending == 0
 		waiting = p.queue.n > pending*spec.concurrency() &&
@@ -131,14 +131,14 @@ func (p *pool) confirm(in *instance) bool {
 	return false
 }
 
-// markReady puts a started instance into service: waiting calls first.
+// markReady puts an instance into service and gives its slots to queued calls.
 func (p *pool) markReady(in *instance) {
 	now := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.starting.Add(-1)
 	if in.why != "" {
-		in.state = StateDraining // asked to end while it started
+		in.state = StateDraining // stopped during startup
 		return
 	}
 	in.state, in.readyAt, in.lastUsed = StateReady, now, now
@@ -146,8 +146,8 @@ func (p *pool) markReady(in *instance) {
 	p.meanCold = average(p.meanCold, now.Sub(in.asked))
 	p.lost = 0
 	p.memoryDeniedUntil = time.Time{}
-	// Calls that wait get their slots under the same lock under which the start
-	// stops counting as room in the queue: nobody can slip in between.
+	// Grant the slots in the same critical section that decrements starting, so that no
+	// new call can jump the queue.
 	for i := range in.spec.concurrency() {
 		s := &slot{in: in}
 		if w := p.queue.pop(); w != nil {
@@ -157,7 +157,7 @@ func (p *pool) markReady(in *instance) {
 			p.slots = append(p.slots, s)
 		}
 	}
-	p.queue.keepAll() // they stand behind calls that run now
+	p.queue.keepAll() // the rest are now queued behind running calls
 	p.queued.Store(int32(p.queue.n))
 	p.free.Store(int32(len(p.slots)))
 	p.endIfRetiredLocked(in)

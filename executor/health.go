@@ -13,7 +13,7 @@ type health struct{ interval, timeout time.Duration }
 // within half a minute.
 func defaultHealth() health { return health{interval: 15 * time.Second, timeout: 10 * time.Second} }
 
-// watch checks the instance's health until it exits, disconnects or is told to end.
+// watch checks the instance's health until it exits, disconnects or is stopped.
 func (in *instance) watch() {
 	checks := time.Tick(in.health.interval)
 	for {
@@ -30,8 +30,9 @@ func (in *instance) watch() {
 	}
 }
 
-// checkHealth ends an idle instance that fails a ping. A busy one is left to its call's
-// timeout, because a single-threaded runtime cannot answer while the function computes.
+// checkHealth kills an idle instance that fails a ping. A busy one is left to its
+// call's timeout, because a single-threaded runtime cannot respond while the function
+// computes.
 func (in *instance) checkHealth() {
 	p := in.p
 	p.mu.Lock()

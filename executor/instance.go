@@ -12,11 +12,11 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// State is where an instance is in its life. It only moves forward.
+// State is the lifecycle state of an instance.
 type State int
 
-// The states. An instance is busy while a call is in it, which Instances shows;
-// inside, ready and busy are one state with a count of calls.
+// Instance states. Only Instances reports StateBusy; internally, a busy instance is
+// StateReady with a non-zero call count.
 const (
 	StateStarting State = iota
 	StateReady
@@ -30,8 +30,7 @@ func (s State) String() string {
 	return [...]string{"starting", "ready", "busy", "draining", "dead"}[s]
 }
 
-// process is what the executor needs of a started instance; *sandbox.Process is
-// the real one.
+// process is the subset of *sandbox.Process that the executor uses.
 type process interface {
 	Pid() int
 	Done() <-chan struct{}
@@ -41,7 +40,7 @@ type process interface {
 	CPUTime() time.Duration
 }
 
-// plane calls and stops an instance; *plugins.Client is the real one.
+// plane is the subset of *plugins.Client that the executor uses.
 type plane interface {
 	Ready(ctx context.Context) error
 	Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error)
@@ -53,111 +52,110 @@ type plane interface {
 	Wait()
 }
 
-// launched is a started instance in its parts.
+// launched holds the resources of a started instance.
 type launched struct {
 	process process
 	plane   plane
 	health  health
-	// fetch and spawn are how long it took to have the code, and the process.
+	// fetch and spawn are the times taken to get the code and the process.
 	fetch, spawn time.Duration
-	// close frees what belongs to the instance beside process and plane, after
-	// both have ended. It waits until all their output is in the log. May be nil.
+	// close releases the remaining resources after process and plane have stopped, and
+	// waits for their output to be logged. It may be nil.
 	close func()
 }
 
-// launcher starts instances; a test injects failures here.
+// launcher starts instances. Tests replace it to inject failures.
 type launcher interface {
-	// compile does what happens once for a version and may take longer than any start.
+	// compile does one-time work for a version. It is not subject to the start timeout.
 	compile(ctx context.Context, spec *Spec) error
 	launch(ctx context.Context, in *instance) (*launched, error)
-	// limitsMemory tells whether the kernel holds instances to their limit.
+	// limitsMemory reports whether the kernel enforces memory limits.
 	limitsMemory() bool
 }
 
-// endKind says how an instance is to be ended.
+// stopMode selects how an instance is stopped.
 type endKind int
 
 const (
-	// endNow ends the process at once: there is nothing to wait for, or what
-	// runs must not go on.
+	// stopNow kills the process immediately.
 	endNow endKind = iota
-	// endGraceful lets the process end by itself for a moment. It has no calls.
+	// stopGraceful gives an idle process drainGrace to exit.
 	endGraceful
 )
 
 const (
-	// drainGrace is how long an instance may take to end by itself.
+	// drainGrace is the timeout for a graceful shutdown.
 	drainGrace = time.Second
-	// exitGrace is how long a process may outlive its end of the data plane
-	// before it is ended: long enough to learn its exit code.
+	// exitGrace is how long to wait for an exit code after a process disconnects,
+	// before killing it.
 	exitGrace = 250 * time.Millisecond
 )
 
-// reasonDisconnected is said of a process that lives on without its data plane,
-// which it has closed or garbled.
+// reasonDisconnected applies to a process that closed or corrupted its connection but
+// kept running.
 const reasonDisconnected = "its connection to the node broke"
 
-// instance is one execution environment of a version. Its supervisor goroutine,
-// which runs supervise, owns the process; everything else asks it to end.
+// instance is one execution environment of a version. Its supervise goroutine owns the
+// process; other goroutines can only request a stop.
 type instance struct {
 	id   string
 	p    *pool
 	spec *Spec
-	// asked is when the start was decided, began when its turn came, and readyAt
-	// when it took calls.
+	// When the instance was requested, began launching and became ready.
 	asked, began, readyAt time.Time
 
-	*launched // nil until the process runs; the supervisor sets it
+	*launched // set by the supervisor once the process is running
 	log       *instanceLog
 
-	// ctx ends with the first request to end the instance, or with its end.
+	// ctx is cancelled when a stop is requested or the instance exits.
 	ctx    context.Context
 	cancel context.CancelFunc
-	dead   chan struct{} // closed when nothing of the instance is left
-	exit   *Exit         // how it ended; set before dead is closed, nil if it never ran
+	dead   chan struct{} // closed when cleanup is complete
+	exit   *Exit         // set before dead is closed; nil if the process never ran
 
-	reserved   bool         // holds memory; the supervisor's
-	overMemory atomic.Bool  // ended by us for its memory
-	peak       atomic.Int64 // greatest memory seen
+	reserved   bool         // holds a memory reservation; supervisor only
+	overMemory atomic.Bool  // killed by watchMemory
+	peak       atomic.Int64 // highest memory reading
 
 	// Guarded by p.mu.
 	state    State
 	busy     int
-	calls    uint64    // all that it got so far
-	served   bool      // completed a call
-	prewarms bool      // started ahead of a call that has not come yet
-	until    time.Time // until when that call is expected
-	yielding bool      // ends for another version once its calls have ended
+	calls    uint64    // total calls received
+	served   bool      // has completed a call
+	prewarms bool      // prewarmed for a predicted call that has not arrived
+	until    time.Time // end of the predicted arrival window
+	yielding bool      // will stop when idle, to free memory for another version
 	lastUsed time.Time
 	clock    keepalive.Clock // at the last use
 	how      endKind
-	why      string // set by the first endLocked
+	why      string // set by the first stopLocked
 }
 
-// Exit is how an instance ended. It is the cause within a *plugins.ExitError.
+// Exit describes how an instance exited. It is the Cause of a *plugins.ExitError.
 type Exit struct {
 	Instance string
 	sandbox.State
-	// Reason is why the executor ended it, or empty when it ended by itself.
+	// Reason is why the executor stopped the instance, or empty if it exited on its
+	// own.
 	Reason string
 }
 
-// Error describes the end in words for the function's author.
+// Error describes the exit for the function's author.
 func (e *Exit) Error() string {
 	switch {
 	case e.OOM:
 		return "instance exceeded its memory limit"
 	case e.Reason != "":
-		return "instance was ended: " + e.Reason
+		return "instance was stopped: " + e.Reason
 	case e.Signal != 0:
-		return "instance was ended by signal: " + e.Signal.String()
+		return "instance was killed by signal: " + e.Signal.String()
 	default:
 		return fmt.Sprintf("instance exited with code %d", e.Code)
 	}
 }
 
-// endLocked asks the supervisor to end the instance, and keeps calls away from
-// it from now on. Only the first request counts.
+// stopLocked takes the instance out of service and asks its supervisor to stop it. Only
+// the first request has any effect.
 func (p *pool) endLocked(in *instance, how endKind, why string) {
 	if in.why != "" {
 		return
@@ -167,14 +165,14 @@ func (p *pool) endLocked(in *instance, how endKind, why string) {
 	in.cancel()
 }
 
-// end is endLocked for callers without the lock.
+// stop acquires the pool's lock and calls stopLocked.
 func (in *instance) end(how endKind, why string) {
 	in.p.mu.Lock()
 	defer in.p.mu.Unlock()
 	in.p.endLocked(in, how, why)
 }
 
-// detachLocked takes an instance out of service. Calls in it are not touched.
+// detachLocked takes an instance out of service without affecting its running calls.
 func (p *pool) detachLocked(in *instance) {
 	if in.state != StateReady {
 		return
@@ -184,10 +182,10 @@ func (p *pool) detachLocked(in *instance) {
 	p.withdrawLocked(in)
 }
 
-// idleLocked reports whether the instance could be ended without harm.
+// idleLocked reports whether the instance is ready and has no calls.
 func (in *instance) idleLocked() bool { return in.state == StateReady && in.busy == 0 }
 
-// supervise is the life of an instance. It returns when nothing of it is left.
+// supervise runs an instance from start to cleanup.
 func (in *instance) supervise() {
 	p := in.p
 	defer func() {
@@ -210,12 +208,12 @@ func (in *instance) supervise() {
 	in.removeDead(nil)
 }
 
-// finish ends process and data plane, and learns how the process ended.
+// finish stops the process and the data plane, and records the exit status.
 func (in *instance) finish(how endKind, why string) {
 	grace := time.Duration(0)
 	switch {
 	case why == "":
-		grace = exitGrace // it went away by itself
+		grace = exitGrace // it exited or disconnected on its own
 	case how == endGraceful:
 		in.plane.Drain()
 		grace = drainGrace
@@ -232,10 +230,10 @@ func (in *instance) finish(how endKind, why string) {
 		}
 		timer.Stop()
 	}
-	// In every case, and also after a good exit: the process may have left others
-	// running. It returns when all of them are gone.
+	// Kill even after a clean exit, in case the process left children. Kill waits until
+	// they are all gone.
 	in.plane.Kill()
-	// The plane then ends by itself, which tells it which calls had started.
+	// Let the data plane read to EOF, so that it can determine which calls had started.
 	timer := time.NewTimer(exitGrace)
 	select {
 	case <-in.plane.Done():
@@ -253,13 +251,13 @@ func (in *instance) finish(how endKind, why string) {
 	in.observePeak(in.exit.Peak)
 }
 
-// removeDead takes a dead instance out of its pool. cause is what waiting calls are
-// told if it was their only hope.
+// removeDead removes a dead instance from its pool. If it was the last one, queued
+// calls fail with cause.
 func (in *instance) removeDead(cause error) {
 	p := in.p
 	p.mu.Lock()
-	// An instance that came up but never completed a call is as bad as one that
-	// did not come up. One that we ended for a reason of our own is neither.
+	// Exiting without completing a call counts as a failed start, unless the executor
+	// stopped the instance.
 	switch {
 	case in.state == StateStarting:
 		p.starting.Add(-1)
@@ -273,7 +271,7 @@ func (in *instance) removeDead(cause error) {
 	if in.exit != nil {
 		in.report()
 	}
-	// Only now: memory that is given back earlier would be promised twice.
+	// Releasing the memory any earlier would overcommit it.
 	if in.reserved {
 		p.e.memory.release(p.key, in.spec.Memory, in.yielding, time.Now())
 	}
@@ -284,7 +282,7 @@ func (in *instance) removeDead(cause error) {
 	p.settle(cause)
 }
 
-// report tells log and metrics how the instance ended.
+// report records the exit in the log and metrics.
 func (in *instance) report() {
 	reason := "ended"
 	if in.exit.Reason == "" || in.exit.Reason == reasonDisconnected {
@@ -300,10 +298,10 @@ func (in *instance) report() {
 		in.log.platform(in.exit.Error())
 	}
 	event.Str("function", in.p.key.String()).Str("instance", in.id).Str("reason", in.exit.Error()).
-		Int64("peak_bytes", in.peak.Load()).Msg("instance ended")
+		Int64("peak_bytes", in.peak.Load()).Msg("instance exited")
 }
 
-// observePeak keeps the greatest memory reading.
+// observePeak records the highest memory reading.
 func (in *instance) observePeak(bytes int64) {
 	for {
 		old := in.peak.Load()

@@ -8,22 +8,21 @@ import (
 )
 
 const (
-	// maintainEvery is how often Run looks for instances to end or to start.
-	// Idle times are kept to this precision.
+	// maintainEvery is the maintenance interval, and so the precision of idle timeouts.
 	maintainEvery = 200 * time.Millisecond
-	// scaleRetryEvery is how often the Scale hook is asked again while calls wait
-	// that it did not start an instance for.
+	// scaleRetryEvery is how often the Scale hook is retried after it declines while
+	// calls are queued.
 	scaleRetryEvery = 5 * time.Millisecond
 )
 
-// retryScale asks Run to ask the hook again soon.
+// retryScale schedules another call to the Scale hook.
 func (e *Executor) retryScale() {
 	if !e.scaleRetry.Swap(true) {
 		e.poke()
 	}
 }
 
-// maintain is Run's loop: everything that happens without a call.
+// maintain is Run's background loop.
 func (e *Executor) maintain(ctx context.Context) {
 	slow := time.NewTicker(maintainEvery)
 	defer slow.Stop()
@@ -39,8 +38,7 @@ func (e *Executor) maintain(ctx context.Context) {
 				fast.Reset(scaleRetryEvery)
 			}
 		case <-fast.C:
-			// Cleared before the pools are asked, so that a refusal while they
-			// are is not lost.
+			// Clear the flag first, so that a retry requested by grow is not lost.
 			e.scaleRetry.Store(false)
 			for _, p := range *e.pools.Load() {
 				if p.queued.Load() > 0 {
@@ -53,8 +51,8 @@ func (e *Executor) maintain(ctx context.Context) {
 	}
 }
 
-// maintainOnce ends what is idle for too long, starts what is missing of the warm
-// minimum, watches memory and forgets pools that nobody uses.
+// maintainOnce evicts idle instances, restores minimums, checks memory and drops unused
+// pools.
 func (e *Executor) maintainOnce() {
 	now := time.Now()
 	var unused []*pool
@@ -79,7 +77,7 @@ func (e *Executor) maintainOnce() {
 	}
 }
 
-// measure lets the number of starts at once follow the processors.
+// measure adjusts the start limit to the CPU pressure.
 func (e *Executor) measure(now time.Time) {
 	var pressure float64
 	var ok bool
@@ -89,8 +87,8 @@ func (e *Executor) measure(now time.Time) {
 	e.startSlots.observe(pressure, ok, now)
 }
 
-// tidyMemory forgets who waited for memory, and logs when the first begins to wait
-// and when nobody does any more.
+// pruneMemoryWaiters drops expired memory requests and logs when contention starts or
+// stops.
 func (e *Executor) tidyMemory(now time.Time) {
 	e.memory.tidy(now)
 	waiting := int(e.memory.contended.Load())
@@ -100,15 +98,15 @@ func (e *Executor) tidyMemory(now time.Time) {
 	e.contended = waiting > 0
 	if e.contended {
 		e.log.Warn().Int("waiting", waiting).Int64("budget_bytes", e.memory.budget).
-			Msg("functions wait for memory and share it by turns")
+			Msg("functions are waiting for memory and taking turns")
 	} else {
-		e.log.Info().Msg("no function waits for memory any more")
+		e.log.Info().Msg("functions are no longer waiting for memory")
 	}
 }
 
-// announce tells OnWarm which pools got their first instance or lost their last.
-// It compares states instead of passing events on, so that quick changes cannot
-// arrive in the wrong order. Only Run's goroutine calls it.
+// announce calls OnWarm for pools that gained their first instance or lost their last.
+// It compares state rather than forwarding events, so rapid changes cannot be
+// reordered. Only Run's goroutine calls it.
 func (e *Executor) announce() {
 	for key, p := range *e.pools.Load() {
 		warm := p.ready.Load() > 0
@@ -122,8 +120,8 @@ func (e *Executor) announce() {
 	}
 }
 
-// reap ends instances that had no call for the version's idle time, oldest
-// first, down to the warm minimum.
+// reap evicts instances that have been idle for IdleTTL, oldest first, down to the
+// minimum.
 func (p *pool) reap(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -133,7 +131,7 @@ func (p *pool) reap(now time.Time) {
 			p.evictLocked(in, evictUnused)
 		}
 	}
-	// At most once for each instance; the idlest is the next to go each time.
+	// The range only bounds the number of iterations.
 	for range p.all {
 		in := p.idlestLocked()
 		if in == nil || now.Sub(in.lastUsed) < spec.IdleTTL || int(p.ready.Load()) <= p.leastLocked(now) {
@@ -143,29 +141,28 @@ func (p *pool) reap(now time.Time) {
 	}
 }
 
-// eviction is a reason of ours to end an instance that is well.
+// eviction is a reason to stop a healthy instance.
 type eviction struct {
-	label string // in the metrics
+	label string // metric label
 	why   string
 	how   endKind
 }
 
-// The evictions. Where a call waits for the memory, they are not gentle.
+// Evictions that free memory for a waiting call skip the graceful shutdown.
 var (
 	evictIdle   = eviction{"idle", "idle", endGraceful}
 	evictMemory = eviction{"memory", "memory was needed for another function", endNow}
-	evictUnused = eviction{"unused", "the call that it was started ahead of did not come", endGraceful}
-	evictShare  = eviction{"share", "another function's turn to have the memory", endNow}
+	evictUnused = eviction{"unused", "prewarmed for a call that never came", endGraceful}
+	evictShare  = eviction{"share", "memory was yielded to another function", endNow}
 )
 
-// evictLocked ends an instance without work.
+// evictLocked stops an idle instance.
 func (p *pool) evictLocked(in *instance, ev eviction) {
 	p.m.evictions.WithLabelValues(ev.label).Inc()
 	p.endLocked(in, ev.how, ev.why)
 }
 
-// idlestLocked returns the instance without work that was used the longest time
-// ago, or nil.
+// idlestLocked returns the least recently used idle instance, or nil.
 func (p *pool) idlestLocked() *instance {
 	var idlest *instance
 	for in := range p.all {
@@ -176,8 +173,8 @@ func (p *pool) idlestLocked() *instance {
 	return idlest
 }
 
-// idlePriority returns what keeping the pool's idlest instance is worth. It
-// reports false when there is none that may give way.
+// idlePriority returns the keep-alive priority of the least recently used idle
+// instance. It returns false if no instance can be evicted.
 func (p *pool) idlePriority() (float64, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -188,7 +185,8 @@ func (p *pool) idlePriority() (float64, bool) {
 	return keepalive.Priority(in.clock, in.calls, p.meanCold, in.spec.Memory), true
 }
 
-// evict ends the idlest instance, or returns nil when there is none any more.
+// evict stops and returns the least recently used idle instance, or nil if none can be
+// evicted.
 func (p *pool) evict() *instance {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -200,9 +198,8 @@ func (p *pool) evict() *instance {
 	return in
 }
 
-// watchMemory reads the memory of instances with work, and ends those over their
-// limit. It stands in for the kernel where that does not enforce the limit, and
-// is a little late.
+// watchMemory kills busy instances that exceed their memory limit. It is a polling
+// fallback for nodes where the kernel does not enforce the limit.
 func (p *pool) watchMemory() {
 	p.mu.Lock()
 	if p.inFlight.Load() == 0 {
@@ -219,7 +216,7 @@ func (p *pool) watchMemory() {
 	for _, in := range busy {
 		used, err := in.process.Memory()
 		if err != nil {
-			continue // it is ending
+			continue // it is exiting
 		}
 		in.observePeak(used)
 		if used > in.spec.Memory {

@@ -41,14 +41,14 @@ var (
 	_ plane    = (*plugins.Client)(nil)
 )
 
-// spawned is an instance's process and what belongs to it.
+// spawned holds a new process and its resources.
 type spawned struct {
 	process *sandbox.Process
 	conn    *net.UnixConn
-	setup   *plugins.Setup // what the process has to be told first; nil for none
-	release func()         // gives back what the process used; nil for nothing
+	setup   *plugins.Setup // sent before any call; may be nil
+	release func()         // called after the process exits; may be nil
 
-	fetch, spawn time.Duration // how long it took to have the code, and the process
+	fetch, spawn time.Duration // time taken to get the code and the process
 }
 
 func (l *processLauncher) compile(ctx context.Context, spec *Spec) error {
@@ -108,15 +108,14 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 	}, nil
 }
 
-// execute starts the function's own program. It is one straight line: what each
-// step opens is closed by the steps after it, or when one of them fails.
+// execute starts the function's own binary.
 func (l *processLauncher) execute(ctx context.Context, in *instance, filter plugins.HandshakeFilter) (*spawned, error) {
 	begun := time.Now()
 	code, err := l.code(ctx, in.spec.Digest)
 	if err != nil {
 		return nil, fmt.Errorf("open code: %w", err)
 	}
-	defer code.Close() // read only: nothing can be lost
+	defer code.Close() // read-only, so the error does not matter
 	fetched := time.Now()
 	ours, theirs, err := plugins.Pair()
 	if err != nil {
@@ -151,11 +150,11 @@ func (l *processLauncher) execute(ctx context.Context, in *instance, filter plug
 	return &spawned{process: p, conn: ours, fetch: fetched.Sub(begun), spawn: time.Since(fetched)}, nil
 }
 
-// become takes a process of the version's runtime and says whom it is to become.
+// takeRuntime takes a process of the version's runtime and builds its SETUP message.
 func (l *processLauncher) become(ctx context.Context, in *instance, filter plugins.HandshakeFilter) (*spawned, error) {
 	spec := in.spec
 	if level := l.sandbox.Level(); level < spec.MinLevel {
-		return nil, fmt.Errorf("%w: %v is demanded, this node has %v", sandbox.ErrLevel, spec.MinLevel, level)
+		return nil, fmt.Errorf("%w: %v is required, this node has %v", sandbox.ErrLevel, spec.MinLevel, level)
 	}
 	h, err := l.hosts.Take(ctx, spec.Runtime, spec.Digest, spec.Handler, spec.Memory)
 	if err != nil {
@@ -177,18 +176,18 @@ func (l *processLauncher) become(ctx context.Context, in *instance, filter plugi
 	return &spawned{process: h.Process, conn: h.Conn, setup: setup, release: h.Release, fetch: h.Fetched, spawn: h.Spawned}, nil
 }
 
-// limitsMemory tells whether the sandbox does.
+// limitsMemory reports whether the sandbox enforces memory limits.
 func (l *processLauncher) limitsMemory() bool {
 	return l.sandbox.Level() >= sandbox.LevelLimited
 }
 
-// environment is the function's environment plus go-plugin's handshake variables.
+// environment returns the function's environment plus go-plugin's handshake variables.
 func environment(spec *Spec) []string {
 	return append(functionEnvironment(spec), plugins.Environment()...)
 }
 
-// functionEnvironment is what a function finds in its environment: who it is, its own
-// variables, and defaults. Ours win over its own, its own over the defaults.
+// functionEnvironment builds a function's environment. Platform variables override the
+// function's, which override the defaults.
 func functionEnvironment(spec *Spec) []string {
 	ours := map[string]string{
 		"COVEY_APP":                   spec.App,
@@ -198,7 +197,7 @@ func functionEnvironment(spec *Spec) []string {
 	}
 	defaults := map[string]string{"PATH": "/usr/local/bin:/usr/bin:/bin"}
 	if spec.Runtime == runtimeGo {
-		// The program then collects garbage harder instead of being ended.
+		// Make the garbage collector work harder before the process is OOM-killed.
 		defaults["GOMEMLIMIT"] = strconv.FormatInt(spec.Memory/10*9, 10)
 	}
 	env := make([]string, 0, len(ours)+len(defaults)+len(spec.Env)+2)

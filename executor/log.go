@@ -11,7 +11,7 @@ import (
 const (
 	StreamStdout   = "stdout"
 	StreamStderr   = "stderr"
-	StreamPlatform = "platform" // said by the executor about an instance
+	StreamPlatform = "platform" // messages from the executor
 )
 
 // LogLine is one line of a function's log.
@@ -22,39 +22,38 @@ type LogLine struct {
 	// RequestID is the call that the line belongs to, or empty.
 	RequestID string `json:"request_id,omitempty"`
 	Stream    string `json:"stream"`
-	// Level is that of a structured line, or empty.
+	// Level is set only for structured lines.
 	Level   string `json:"level,omitempty"`
 	Message string `json:"message"`
-	// Fields are the further fields of a structured line, a JSON object.
+	// Fields holds the remaining fields of a structured line as a JSON object.
 	Fields json.RawMessage `json:"fields,omitempty"`
 }
 
 // LogQuery selects lines of one function's log on this node.
 type LogQuery struct {
 	App, Function string
-	// Version selects one version, 0 all of them.
+	// Version selects one version; 0 means all.
 	Version uint64
 	// RequestID selects the lines of one call; empty means all.
 	RequestID string
-	// Since leaves out what is older; zero means nothing.
+	// Since, if set, excludes older lines.
 	Since time.Time
-	// Tail leaves out all but the last so many matching lines that exist when
-	// the query begins; 0 means none is left out.
+	// Tail limits the existing lines to the last Tail matches; 0 means no limit.
 	Tail int
-	// Follow goes on with new lines until the context ends.
+	// Follow streams new lines until the context is done.
 	Follow bool
 }
 
-// match tells whether a line is asked for.
+// match reports whether l satisfies the query.
 func (q *LogQuery) match(l *LogLine) bool {
 	return (q.Version == 0 || q.Version == l.Version) &&
 		(q.RequestID == "" || q.RequestID == l.RequestID) &&
 		!l.Time.Before(q.Since)
 }
 
-// Logs returns the lines of a function's log on this node, oldest first. What
-// instances have printed before the call is in it; instances may be gone long
-// since. A query that follows ends without an error when ctx does.
+// Logs returns a function's log lines on this node, oldest first. It includes output
+// printed up to this call, from both live and past instances. With Follow, the sequence
+// stops without an error when ctx is done.
 func (e *Executor) Logs(ctx context.Context, q LogQuery) iter.Seq2[LogLine, error] {
 	return func(yield func(LogLine, error) bool) {
 		for _, p := range *e.pools.Load() {
@@ -66,12 +65,12 @@ func (e *Executor) Logs(ctx context.Context, q LogQuery) iter.Seq2[LogLine, erro
 	}
 }
 
-// pumpLogs takes what living instances have printed into the log.
+// flushLogs logs the pending output of the pool's instances.
 func (p *pool) pumpLogs() {
 	p.mu.Lock()
 	logs := make([]*instanceLog, 0, len(p.all))
 	for in := range p.all {
-		if in.state != StateStarting { // it has no output that could be read yet
+		if in.state != StateStarting { // a starting instance's pipes may not exist yet
 			logs = append(logs, in.log)
 		}
 	}

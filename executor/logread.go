@@ -12,17 +12,17 @@ import (
 	"os"
 )
 
-// maxStoredLine bounds one line of a log file: a message and its fields, escaped.
+// maxStoredLine bounds an encoded line in a log file.
 const maxStoredLine = 1 << 20
 
-// position is a place in a function's log.
+// position is an offset in a function's log.
 type position struct {
 	segment uint64
 	offset  int64
 }
 
-// read passes the lines that match q to yield, and then, if q follows, those
-// that come, until ctx ends or yield returns false.
+// read yields the lines that match q. With q.Follow, it continues until ctx is done or
+// yield returns false.
 func (l *functionLog) read(ctx context.Context, q *LogQuery, yield func(LogLine, error) bool) {
 	var at position
 	pass := func(line LogLine) bool { return ctx.Err() == nil && yield(line, nil) }
@@ -37,8 +37,8 @@ func (l *functionLog) read(ctx context.Context, q *LogQuery, yield func(LogLine,
 			}
 		}
 	}
-	// Each round reads up to the end that it saw; the channel was taken together
-	// with that end, so a line that comes meanwhile is not missed.
+	// end and changed are read atomically, so a line appended during the scan is not
+	// missed.
 	for more := true; err == nil; {
 		if at, more, err = l.scan(at, end, q, pass); err != nil || !more || !q.Follow {
 			break
@@ -55,8 +55,8 @@ func (l *functionLog) read(ctx context.Context, q *LogQuery, yield func(LogLine,
 	}
 }
 
-// end returns how far the log can be read now and, if wanted, a channel that is
-// closed when there is more.
+// end returns the current end of the log. If follow is set, it also returns a channel
+// that the next append closes.
 func (l *functionLog) end(follow bool) (position, <-chan struct{}, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -78,9 +78,8 @@ func (l *functionLog) end(follow bool) (position, <-chan struct{}, error) {
 	return position{newest, info.Size()}, l.changed, nil
 }
 
-// scan passes the matching lines between two positions to add, and returns where
-// it stopped and whether add wants more. Files that were deleted meanwhile are
-// passed over.
+// scan calls add for the matching lines between two positions, skipping deleted
+// segments. It returns the new position, and false if add stopped the scan.
 func (l *functionLog) scan(at, end position, q *LogQuery, add func(LogLine) bool) (position, bool, error) {
 	numbers, err := l.numbers()
 	if err != nil {
@@ -108,13 +107,13 @@ func (l *functionLog) scan(at, end position, q *LogQuery, add func(LogLine) bool
 	return end, true, nil
 }
 
-// scanFile reads the lines of a file from one offset to another, -1 for its end.
+// scanFile scans the lines between two offsets. If to is -1, it reads to EOF.
 func scanFile(path string, from, to int64, q *LogQuery, add func(LogLine) bool) (bool, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return false, fmt.Errorf("open log: %w", err)
 	}
-	defer f.Close() // read only: nothing can be lost
+	defer f.Close() // read-only, so the error does not matter
 	if to < 0 {
 		info, err := f.Stat()
 		if err != nil {
@@ -131,7 +130,7 @@ func scanFile(path string, from, to int64, q *LogQuery, add func(LogLine) bool) 
 		}
 		var line LogLine
 		if json.Unmarshal(sc.Bytes(), &line) != nil {
-			continue // the half line of a crash
+			continue // a partial line left by a crash
 		}
 		if q.match(&line) && !add(line) {
 			return false, nil
@@ -150,10 +149,10 @@ type ring struct {
 	n    int
 }
 
-// newRing returns an empty ring; it takes memory only for lines that come.
+// newRing returns an empty ring that grows on demand.
 func newRing(n int) *ring { return &ring{n: n} }
 
-// add keeps a line in the place of the oldest. It always wants more.
+// add stores a line, replacing the oldest if the ring is full. It always returns true.
 func (r *ring) add(line LogLine) bool {
 	if len(r.kept) < r.n {
 		r.kept = append(r.kept, line)
@@ -164,7 +163,7 @@ func (r *ring) add(line LogLine) bool {
 	return true
 }
 
-// lines returns what is kept, oldest first.
+// lines returns the stored lines, oldest first.
 func (r *ring) lines() []LogLine {
 	return append(r.kept[r.next:len(r.kept):len(r.kept)], r.kept[:r.next]...)
 }

@@ -22,19 +22,18 @@ import (
 )
 
 const (
-	// logSegments is how many files a function's log is cut into; the oldest is
-	// deleted when a new one is begun.
+	// logSegments is the number of files in a function's log. Rotation deletes the
+	// oldest.
 	logSegments = 8
 	minLogBytes = logSegments * 16 << 10
 	// logIdle is how long a log file without new lines stays open.
 	logIdle = time.Minute
 )
 
-// logStore keeps the logs of all functions below one directory, one folder per
-// app and function.
+// logStore stores function logs, with one directory per app and function.
 type logStore struct {
 	dir     string
-	segment int64 // bytes after which a file is full
+	segment int64 // segment size in bytes
 	clock   clock.Clock
 	log     zerolog.Logger
 	dropped atomic.Uint64 // lines that could not be written
@@ -43,12 +42,11 @@ type logStore struct {
 	functions map[[2]string]*functionLog // guarded by mu
 }
 
-// openLogStore finds what earlier lives of the daemon have left; files are opened
-// when they are needed.
+// openLogStore creates the log directory if needed. Log files are opened lazily.
 func openLogStore(cfg Config) (*logStore, error) {
 	dir := filepath.Join(cfg.DataDir, "logs")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("make log directory: %w", err)
+		return nil, fmt.Errorf("create log directory: %w", err)
 	}
 	return &logStore{
 		dir: dir, segment: cfg.LogBytes / logSegments, clock: cfg.Clock, log: cfg.Logger,
@@ -56,7 +54,7 @@ func openLogStore(cfg Config) (*logStore, error) {
 	}, nil
 }
 
-// function returns the log of a function, which needs not exist on disk.
+// function returns a function's log, which may not exist on disk yet.
 func (s *logStore) function(app, name string) *functionLog {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -69,13 +67,12 @@ func (s *logStore) function(app, name string) *functionLog {
 	return l
 }
 
-// folder makes a name safe as one element of a path, without two names becoming
-// the same folder.
+// dirName escapes name into a safe, unique path element.
 func folder(name string) string {
 	return "_" + url.PathEscape(name)
 }
 
-// closeIdle closes the files of functions that print nothing.
+// closeIdle closes files that have not been written for logIdle.
 func (s *logStore) closeIdle(now time.Time) {
 	for _, l := range s.list() {
 		l.mu.Lock()
@@ -86,7 +83,7 @@ func (s *logStore) closeIdle(now time.Time) {
 	}
 }
 
-// list returns all logs, so that no lock is held while they are worked on.
+// list returns a snapshot of the logs, for use without holding s.mu.
 func (s *logStore) list() []*functionLog {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -108,8 +105,8 @@ func (s *logStore) close() error {
 	return errors.Join(errs...)
 }
 
-// functionLog is one function's log: numbered files of JSON lines, of which the
-// last is written to.
+// functionLog is one function's log: numbered segments of JSON lines. Writes go to the
+// last segment.
 type functionLog struct {
 	s   *logStore
 	dir string
@@ -117,14 +114,14 @@ type functionLog struct {
 	mu      sync.Mutex
 	file    *os.File      // guarded by mu; nil while closed
 	last    uint64        // guarded by mu; number of the newest file
-	size    int64         // guarded by mu; bytes of it that readers may read
-	written time.Time     // guarded by mu; of the newest line
-	changed chan struct{} // guarded by mu; closed at the next append, nil if nobody waits
+	size    int64         // guarded by mu; readable size of the newest file
+	written time.Time     // guarded by mu; time of the last append
+	changed chan struct{} // guarded by mu; closed by the next append; nil without followers
 	failing bool          // guarded by mu; the last append failed, and was logged
 }
 
-// append writes lines. Lines that cannot be written are counted and lost: a full
-// disk must not stop functions.
+// append writes lines. On error it counts and drops them, so that a full disk does not
+// stop functions.
 func (l *functionLog) append(lines []LogLine) {
 	var buf bytes.Buffer
 	enc := json.NewEncoder(&buf)
@@ -140,7 +137,7 @@ func (l *functionLog) append(lines []LogLine) {
 	if err := l.writeLocked(buf.Bytes()); err != nil {
 		l.s.dropped.Add(uint64(len(lines)))
 		if !l.failing {
-			l.s.log.Warn().Str("path", l.dir).Err(err).Msg("function log cannot be written")
+			l.s.log.Warn().Str("path", l.dir).Err(err).Msg("cannot write function log")
 		}
 		l.failing = true
 		return
@@ -153,8 +150,8 @@ func (l *functionLog) append(lines []LogLine) {
 	}
 }
 
-// writeLocked adds whole lines to the newest file, or to a new one if they do not
-// fit. It does not sync: a log is not worth a disk write per line.
+// writeLocked appends complete lines, rotating first if they do not fit. It does not
+// fsync, which would be too expensive for logs.
 func (l *functionLog) writeLocked(b []byte) error {
 	if l.file == nil {
 		if err := l.openLocked(); err != nil {
@@ -171,18 +168,18 @@ func (l *functionLog) writeLocked(b []byte) error {
 		l.size += int64(n)
 		return nil
 	}
-	// Half a line would spoil the next one.
+	// Remove the partial line, which would corrupt the next one.
 	if cut := l.file.Truncate(l.size); cut != nil {
 		err = errors.Join(err, cut, l.closeLocked())
 	}
 	return fmt.Errorf("append to log: %w", err)
 }
 
-// openLocked opens the newest file for writing, or a new one when there is none
-// or a crash has left half a line in it.
+// openLocked opens the newest segment for writing. It creates a new one if there is
+// none or if a crash left a partial line.
 func (l *functionLog) openLocked() error {
 	if err := os.MkdirAll(l.dir, 0o700); err != nil {
-		return fmt.Errorf("make log directory: %w", err)
+		return fmt.Errorf("create log directory: %w", err)
 	}
 	numbers, err := l.numbers()
 	if err != nil {
@@ -207,13 +204,13 @@ func (l *functionLog) openLocked() error {
 	return nil
 }
 
-// inspectSegment returns a file's size, and whether it ends with a whole line.
+// inspectSegment returns a file's size and whether its last line is complete.
 func inspectSegment(path string) (size int64, whole bool, err error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return 0, false, fmt.Errorf("open log: %w", err)
 	}
-	defer f.Close() // read only: nothing can be lost
+	defer f.Close() // read-only, so the error does not matter
 	info, err := f.Stat()
 	if err != nil {
 		return 0, false, fmt.Errorf("inspect log: %w", err)
@@ -228,7 +225,7 @@ func inspectSegment(path string) (size int64, whole bool, err error) {
 	return info.Size(), end[0] == '\n', nil
 }
 
-// createLocked begins a file that did not exist.
+// createLocked creates a new segment.
 func (l *functionLog) createLocked(number uint64) error {
 	f, err := os.OpenFile(l.path(number), os.O_WRONLY|os.O_CREATE|os.O_APPEND|os.O_EXCL, 0o600)
 	if err != nil {
@@ -238,7 +235,7 @@ func (l *functionLog) createLocked(number uint64) error {
 	return nil
 }
 
-// rotateLocked begins a new file and deletes those that are too many.
+// rotateLocked starts a new segment and deletes the oldest beyond logSegments.
 func (l *functionLog) rotateLocked() error {
 	if err := l.closeLocked(); err != nil {
 		return err
@@ -272,12 +269,12 @@ func (l *functionLog) closeLocked() error {
 	return nil
 }
 
-// path pads the number, so that the files sort by age for a person too.
+// path returns a segment's path, zero-padded so that listings sort by age.
 func (l *functionLog) path(number uint64) string {
 	return filepath.Join(l.dir, fmt.Sprintf("%012d.log", number))
 }
 
-// numbers lists the files on disk, oldest first.
+// numbers lists the segment numbers on disk, oldest first.
 func (l *functionLog) numbers() ([]uint64, error) {
 	entries, err := os.ReadDir(l.dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -2,5 +2,5 @@
 
 package executor
 
-// machineMemory returns a careful guess: only Linux nodes run functions so far.
+// machineMemory returns a conservative default. Only Linux nodes run functions.
 func machineMemory() int64 { return fallbackMemory }

@@ -11,29 +11,28 @@ import (
 	"github.com/covey-dev/covey/internal/keepalive"
 )
 
-// memoryBudget shares the node's memory among instances. Each one takes its limit from
-// the decision to start it until nothing of it is left, so that the instances of
-// a node can never need more than the budget. Idle ones are what gives way.
+// memoryBudget divides the node's memory among instances. Each instance reserves its
+// full limit from launch until cleanup, so memory is never overcommitted. Idle
+// instances are evicted to make room.
 type memoryBudget struct {
 	budget int64
 
 	mu     sync.Mutex
 	used   int64                 // guarded by mu
-	shares fairshare.Shares[Key] // guarded by mu; who holds and who waits for memory
-	// yielding is what instances hold that end for those who wait.
+	shares fairshare.Shares[Key] // guarded by mu; memory held and wanted by each version
+	// yielding is the memory about to be freed by yielding instances.
 	yielding int64 // guarded by mu
 
-	// contended counts the versions that wait for memory. It may count some for a
-	// moment that do not wait any more.
+	// contended counts the versions waiting for memory. It may briefly overcount.
 	contended atomic.Int32
 
 	aging keepalive.Clock // guarded by mu
-	// aged is a copy of aging, as the bits of a float64, for the path of a call.
+	// aged mirrors aging as float64 bits, so that calls can read it without the lock.
 	aged atomic.Uint64
 }
 
-// reserve takes n bytes for key. Without them it tells whether it is for key to
-// make room, and not for another version that waits and has had less.
+// reserve tries to reserve n bytes for key. If it fails, next reports whether key is
+// first in line and so may evict instances.
 func (l *memoryBudget) reserve(key Key, n int64, now time.Time) (taken, next bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -49,7 +48,7 @@ func (l *memoryBudget) reserve(key Key, n int64, now time.Time) (taken, next boo
 	return true, true
 }
 
-// release gives n bytes back that key had.
+// release frees n bytes reserved by key.
 func (l *memoryBudget) release(key Key, n int64, yielded bool, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -60,8 +59,8 @@ func (l *memoryBudget) release(key Key, n int64, yielded bool, now time.Time) {
 	}
 }
 
-// want says that calls of key wait for n bytes; 0 takes that back. It has to be
-// repeated every second.
+// want records that key is waiting for n bytes; 0 withdraws the request. A request must
+// be renewed every second.
 func (l *memoryBudget) want(key Key, n int64, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -75,7 +74,7 @@ func (l *memoryBudget) wantLocked(key Key, n int64, now time.Time) {
 	}
 }
 
-// tidy forgets those who neither hold nor want anything any more.
+// prune drops versions that neither hold nor want memory.
 func (l *memoryBudget) tidy(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -83,7 +82,7 @@ func (l *memoryBudget) tidy(now time.Time) {
 	l.contended.Store(int32(l.shares.Waiting(now)))
 }
 
-// next returns the version that waits and has had the least.
+// next returns the waiting version with the lowest recent usage.
 func (l *memoryBudget) next(now time.Time) (Key, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -91,8 +90,8 @@ func (l *memoryBudget) next(now time.Time) (Key, bool) {
 	return key, wants > 0
 }
 
-// yields tells whether an instance of key, with n bytes, should end for a version
-// that waits and has had less. No more do than that one needs.
+// yields reports whether an n-byte instance of key should stop in favour of a waiting
+// version with lower recent usage. It frees no more instances than that version needs.
 func (l *memoryBudget) yields(key Key, n int64, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -105,19 +104,19 @@ func (l *memoryBudget) yields(key Key, n int64, now time.Time) bool {
 	return true
 }
 
-// inUse returns what is reserved, which is 0 only when no instance is left.
+// inUse returns the reserved bytes. It is 0 only when all instances are gone.
 func (l *memoryBudget) inUse() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.used
 }
 
-// clock is the keep-alive policy's.
+// clock returns the keep-alive policy's aging clock.
 func (l *memoryBudget) clock() keepalive.Clock {
 	return keepalive.Clock(math.Float64frombits(l.aged.Load()))
 }
 
-// evicted tells the policy what the instance was worth that gave way.
+// evicted advances the aging clock to the priority of an evicted instance.
 func (l *memoryBudget) evicted(priority float64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -125,9 +124,9 @@ func (l *memoryBudget) evicted(priority float64) {
 	l.aged.Store(math.Float64bits(float64(l.aging)))
 }
 
-// reserve takes memory for an instance, ending idle instances of other versions
-// in the order of their priority as long as that is needed. It reports false
-// when all that is left is in use or kept warm on purpose, or due to others first.
+// reserve reserves memory for an instance, evicting idle instances in priority order as
+// needed. It returns false if nothing more can be evicted or another version is first
+// in line.
 func (e *Executor) reserve(ctx context.Context, key Key, memory int64) bool {
 	for {
 		taken, next := e.memory.reserve(key, memory, time.Now())
@@ -146,7 +145,7 @@ func (e *Executor) reserve(ctx context.Context, key Key, memory int64) bool {
 	}
 }
 
-// victim ends the idle instance that is worth the least, or returns nil.
+// evictOne stops and returns the idle instance with the lowest priority, or nil.
 func (e *Executor) victim() *instance {
 	for {
 		var least *pool
@@ -159,7 +158,7 @@ func (e *Executor) victim() *instance {
 		if least == nil {
 			return nil
 		}
-		// A call may have taken it meanwhile; then look again.
+		// Retry if a call has taken the instance in the meantime.
 		if in := least.evict(); in != nil {
 			e.memory.evicted(lowest)
 			return in

@@ -11,8 +11,8 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// metrics is everything the executor exports. Counters are per function and add
-// up over its versions; gauges are read from the pools when they are scraped.
+// metrics holds the executor's metrics. Counters are per function, summed over
+// versions. Gauges are read from the pools at scrape time.
 type metrics struct {
 	registerer prometheus.Registerer
 	e          *Executor
@@ -25,7 +25,7 @@ type metrics struct {
 	startLimit, startQueue, memoryQueue                           *prometheus.Desc
 }
 
-// poolMetrics are the metrics of one function, looked up once.
+// poolMetrics caches the metrics of one function.
 type poolMetrics struct {
 	drops, crashLoop, gone, noMemory, startFailed prometheus.Counter // refused calls by reason
 	ok, failed, timedOut, lost, cancelled         prometheus.Counter // calls by outcome
@@ -36,7 +36,7 @@ type poolMetrics struct {
 
 var _ prometheus.Collector = (*metrics)(nil)
 
-// newMetrics is one straight list of what is exported.
+// newMetrics creates and registers the metrics.
 func newMetrics(registerer prometheus.Registerer, e *Executor) (*metrics, error) {
 	const ns, sub = "covey", "executor"
 	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
@@ -58,31 +58,31 @@ func newMetrics(registerer prometheus.Registerer, e *Executor) (*metrics, error)
 		refused:    counter("refused_total", "Calls that did not start, by reason.", "reason"),
 		cold:       counter("cold_calls_total", "Calls that waited for an instance to start."),
 		starts:     counter("starts_total", "Instances started, by result.", "result"),
-		exits:      counter("exits_total", "Instances that ended after they were ready, by reason.", "reason"),
-		evictions:  counter("evictions_total", "Healthy instances ended by the node, by reason.", "reason"),
-		prewarms:   counter("prewarms_total", "Instances started ahead of an expected call, by whether it came.", "result"),
-		duration: histogram("call_duration_seconds", "Time of calls in instances.",
+		exits:      counter("exits_total", "Instances that exited after becoming ready, by reason.", "reason"),
+		evictions:  counter("evictions_total", "Healthy instances evicted by the node, by reason.", "reason"),
+		prewarms:   counter("prewarms_total", "Instances prewarmed for a predicted call, by whether they were used.", "result"),
+		duration: histogram("call_duration_seconds", "Time that calls spend running in an instance.",
 			prometheus.ExponentialBuckets(50e-6, 2.5, 16)),
 		startSeconds: histogram("start_duration_seconds", "Time from launching an instance until it is ready.",
 			prometheus.ExponentialBuckets(500e-6, 2, 15)),
 		startSteps: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Namespace: ns, Subsystem: sub, Name: "start_step_duration_seconds",
-			Help:    "Time of the steps of starts that a call waited for.",
+			Help:    "Duration of each step of a cold start that a call waited for.",
 			Buckets: prometheus.ExponentialBuckets(50e-6, 2.5, 14),
 		}, []string{"runtime", "step"}),
 		depth:       desc("queue_depth", "Calls waiting for a slot.", "function"),
-		limit:       desc("queue_limit", "Calls that may wait for a slot.", "function"),
-		inFlight:    desc("in_flight", "Calls in instances.", "function"),
-		instances:   desc("instances", "Living instances by state.", "function", "state"),
-		reserved:    desc("memory_reserved_bytes", "Memory limits of all living instances."),
-		budget:      desc("memory_budget_bytes", "Memory that instances may have together."),
-		share:       desc("reserved_quota", "Calls that reserved concurrency lets run here at once.", "function"),
-		entered:     desc("reserved_in_use", "Calls that reserved concurrency has let in.", "function"),
-		waiting:     desc("reserved_waiting", "Calls that wait for reserved concurrency.", "function"),
-		startLimit:  desc("start_limit", "Instances that may be starting at once, by how contended the processors are."),
-		startQueue:  desc("start_queue_depth", "Starts waiting for their turn."),
-		memoryQueue: desc("memory_queue_depth", "Versions whose calls wait for memory."),
-		logLines:    desc("log_lines_dropped_total", "Lines of output that could not be kept."),
+		limit:       desc("queue_limit", "Maximum number of queued calls.", "function"),
+		inFlight:    desc("in_flight", "Calls running in instances.", "function"),
+		instances:   desc("instances", "Current instances, by state.", "function", "state"),
+		reserved:    desc("memory_reserved_bytes", "Sum of the memory limits of all instances."),
+		budget:      desc("memory_budget_bytes", "Total memory available to instances."),
+		share:       desc("reserved_quota", "This node's share of the reserved concurrency.", "function"),
+		entered:     desc("reserved_in_use", "Calls admitted under reserved concurrency.", "function"),
+		waiting:     desc("reserved_waiting", "Calls waiting for reserved concurrency.", "function"),
+		startLimit:  desc("start_limit", "Limit on concurrent instance starts, adjusted for CPU pressure."),
+		startQueue:  desc("start_queue_depth", "Starts waiting for the start limiter."),
+		memoryQueue: desc("memory_queue_depth", "Versions waiting for memory."),
+		logLines:    desc("log_lines_dropped_total", "Lines of function output that could not be written."),
 	}
 	return m, registerer.Register(m)
 }
@@ -90,8 +90,7 @@ func newMetrics(registerer prometheus.Registerer, e *Executor) (*metrics, error)
 // unregister lets another executor in the process register its own.
 func (m *metrics) unregister() { m.registerer.Unregister(m) }
 
-// vectors are the metrics that count by themselves; the others are read from the
-// pools.
+// vectors returns the counters and histograms.
 func (m *metrics) vectors() []prometheus.Collector {
 	return []prometheus.Collector{m.calls, m.refused, m.cold, m.starts, m.exits, m.evictions, m.prewarms, m.duration, m.startSeconds, m.startSteps}
 }
@@ -132,7 +131,7 @@ func (m *metrics) started(runtime string, steps []plugins.Step) {
 	}
 }
 
-// forget drops a function's series once it has no pool left.
+// forget deletes a function's series after its last pool is dropped.
 func (m *metrics) forget(key Key) {
 	labels := prometheus.Labels{"function": key.App + "/" + key.Function}
 	for _, v := range []interface {
@@ -155,7 +154,7 @@ func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect sends the counters, and the gauges as the pools have them now.
+// Collect sends the counters and the current gauges.
 func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	for _, v := range m.vectors() {
 		v.Collect(ch)

@@ -13,60 +13,60 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// errPoolGone tells Invoke that the pool was dropped while the call looked it
-// up, so that it must look again.
+// errPoolGone makes Invoke retry when a pool is dropped concurrently.
 var errPoolGone = errors.New("pool was dropped")
 
-// pool keeps the instances of one version and the calls that wait for one.
+// pool holds one version's instances and queued calls.
 //
-// Invariants, all under mu: a call waits only while no slot is free, and at most
-// the version's queue plus the slots of starting instances wait.
+// Invariants under mu: calls are queued only while no slot is free, and the queue never
+// exceeds Spec.Queue plus the slots of starting instances.
 type pool struct {
 	e    *Executor
 	key  Key
 	m    *poolMetrics
 	spec atomic.Pointer[Spec]
 
-	// The figures of Load, written under mu and read without it.
+	// Counters for Load. Written under mu, read without it.
 	ready, starting, inFlight, free, queued atomic.Int32
-	// warm is what OnWarm was told last; only Run's goroutine touches it.
+	// warm is the last value passed to OnWarm. Only Run's goroutine uses it.
 	warm bool
 
 	mu                sync.Mutex
-	closed            error                  // guarded by mu; why the pool takes no calls
-	retired           bool                   // guarded by mu; instances end when they run out of work
-	slots             []*slot                // guarded by mu; the free ones, the latest used last
+	closed            error                  // guarded by mu; if set, calls are refused with it
+	retired           bool                   // guarded by mu; instances stop when idle
+	slots             []*slot                // guarded by mu; free slots, most recently used last
 	all               map[*instance]struct{} // guarded by mu; every instance that is not dead
 	queue             waitQueue              // guarded by mu
 	failing           crashLoop              // guarded by mu
-	prewarms          prewarms               // guarded by mu; instances that were asked for before calls
-	memoryDeniedUntil time.Time              // guarded by mu; until then memory is not asked for again, zero when it was there
+	prewarms          prewarms               // guarded by mu; set by Warm
+	memoryDeniedUntil time.Time              // guarded by mu; end of the memory backoff, or zero
 	meanRun           time.Duration          // guarded by mu; moving average, 0 while unknown
 	meanCold          time.Duration          // guarded by mu; moving average, 0 while unknown
 	lost              time.Duration          // guarded by mu; see ScaleInput.Lost
-	cpuFraction       cpuFraction            // guarded by mu; what part of their time calls compute
+	cpuFraction       cpuFraction            // guarded by mu
 
 	arrivalStats arrivalStats // guarded by mu
 	waiters      waiters
 }
 
-// newPool returns an empty pool; instances come with calls, or with Min.
+// newPool returns an empty pool.
 func newPool(e *Executor, spec *Spec) *pool {
 	p := &pool{e: e, key: spec.Key, m: e.m.pool(spec.Key), all: map[*instance]struct{}{}}
 	p.spec.Store(spec)
 	return p
 }
 
-// adopt takes new shares for this node. What they allow takes effect at once,
-// what they forbid as soon as instances end by themselves.
+// adopt applies this node's new shares. Higher limits take effect immediately, and
+// lower ones as instances exit.
 func (p *pool) adopt(spec *Spec) {
 	p.spec.Store(spec)
 }
 
-// acquire finds a slot for a call, or waits for one within the queue's bounds.
+// acquire returns a free slot, queueing for one if necessary.
 func (p *pool) acquire(ctx context.Context, deadline time.Time, patient bool) (grant, error) {
 	p.mu.Lock()
-	// The slot used last, so that what is not needed falls idle and can go.
+	// Take the most recently used slot, so that surplus instances go idle and are
+	// evicted.
 	if n := len(p.slots); n > 0 && p.closed == nil {
 		s := p.slots[n-1]
 		p.slots = p.slots[:n-1]
@@ -83,7 +83,7 @@ func (p *pool) acquire(ctx context.Context, deadline time.Time, patient bool) (g
 	return p.await(ctx, deadline, w)
 }
 
-// takeLocked accounts for a call in s.
+// takeLocked marks s as in use.
 func (p *pool) takeLocked(s *slot) {
 	s.in.busy++
 	s.in.calls++
@@ -97,11 +97,11 @@ func (p *pool) takeLocked(s *slot) {
 		p.settleGuessLocked(s.in, true)
 	}
 	p.free.Store(int32(len(p.slots)))
-	p.retired = false // whoever calls it wants it
+	p.retired = false // a call revives the pool
 }
 
-// enqueueLocked admits a call to the queue, or says why not. A full queue starts
-// an instance wherever one is allowed: refusing is worse than a cold start.
+// enqueueLocked queues or refuses a call. If the queue is full it starts an instance
+// when allowed, because a cold start is better than a refusal.
 func (p *pool) enqueueLocked(now time.Time, patient bool) (*waiter, error) {
 	if p.closed != nil {
 		return nil, p.closed
@@ -121,7 +121,7 @@ func (p *pool) enqueueLocked(now time.Time, patient bool) (*waiter, error) {
 		}
 	}
 	w := p.waiters.get(now)
-	// Who stands behind calls in instances keeps the place when they have to go.
+	// A call queued behind running instances keeps its place even if they are evicted.
 	w.patient = patient || p.ready.Load() > 0
 	p.queue.push(w)
 	p.queued.Store(int32(p.queue.n))
@@ -129,30 +129,29 @@ func (p *pool) enqueueLocked(now time.Time, patient bool) (*waiter, error) {
 	return w, nil
 }
 
-// roomLocked is how many calls may wait: a call that a starting instance will
-// take at once needs no place in the queue.
+// queueLimitLocked returns how many calls may wait. Calls that a starting instance will
+// take do not count against Spec.Queue.
 func (p *pool) roomLocked(spec *Spec) int {
 	return spec.Queue + int(p.starting.Load())*spec.concurrency()
 }
 
-// mayStartLocked tells whether the hard limits allow one more instance.
+// mayStartLocked reports whether the hard limits allow another instance.
 func (p *pool) mayStartLocked(spec *Spec, now time.Time) bool {
 	count := int(p.ready.Load() + p.starting.Load())
 	starved := (count > 0 || p.queue.patient > 0) && now.Before(p.memoryDeniedUntil)
-	// After memory was missing, one start at a time finds out whether it still is.
+	// After a memory shortage, probe with one start at a time.
 	starved = starved || p.probingLocked(now) && p.starting.Load() > 0
 	return p.closed == nil && (spec.Max == 0 || count < spec.Max) && !p.failing.active(now) && !starved
 }
 
-// probingLocked tells whether memory was missing a moment ago.
+// probingLocked reports whether the pool was recently denied memory.
 func (p *pool) probingLocked(now time.Time) bool {
 	return now.Before(p.memoryDeniedUntil.Add(probeFor))
 }
 
 // await waits for the grant of a queued call.
 func (p *pool) await(ctx context.Context, deadline time.Time, w *waiter) (grant, error) {
-	// A caller without a deadline of its own must not wait for ever: longer than a
-	// start and a whole call in front of it there is little hope.
+	// Without a deadline, wait no longer than one start plus one full call.
 	var expired <-chan time.Time
 	if _, bounded := ctx.Deadline(); !bounded || !deadline.IsZero() {
 		spec := p.spec.Load()
@@ -182,10 +181,10 @@ func (p *pool) await(ctx context.Context, deadline time.Time, w *waiter) (grant,
 	return g, g.err
 }
 
-// leave gives up a queued call's place, or the slot that it has just got.
+// leave removes a call from the queue, or releases the slot that it was just granted.
 func (p *pool) leave(w *waiter) grant {
 	p.mu.Lock()
-	// Whoever granted a slot did so under the lock and has filled the channel.
+	// If w has been dequeued, its grant was already sent under the lock.
 	left := p.queue.remove(w)
 	p.queued.Store(int32(p.queue.n))
 	if p.queue.n == 0 && p.e.memory.contended.Load() > 0 {
@@ -200,12 +199,12 @@ func (p *pool) leave(w *waiter) grant {
 	return grant{}
 }
 
-// release takes a slot back after its call and hands it on: to the longest
-// waiting call, or to the free ones. took is the run time of a call that ended
-// by itself, from which the pool learns, or 0.
+// release gives a slot to the oldest queued call or to the free list. took is the
+// duration of a completed call, for the pool's statistics, or 0 if the call did not
+// complete.
 func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 	in, entered, cpu := s.in, s.functionLimiter, s.cpu
-	s.functionLimiter, s.cpu = nil, 0 // before the slot is somebody else's
+	s.functionLimiter, s.cpu = nil, 0 // reset before another call gets the slot
 	p.mu.Lock()
 	in.busy--
 	p.cpuFraction.observe(cpu, took, p.e.cpuDemand.crowd())
@@ -231,12 +230,12 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 	}
 	p.mu.Unlock()
 	if contended && idle {
-		p.e.feed() // it may give way
+		p.e.feed() // the instance can now be evicted
 	}
 	entered.leave()
 }
 
-// offerLocked gives a slot to the first waiter, or keeps it free.
+// offerLocked gives a slot to the first waiter or adds it to the free list.
 func (p *pool) offerLocked(s *slot, now time.Time) bool {
 	w := p.queue.pop()
 	if w == nil {
@@ -251,7 +250,7 @@ func (p *pool) offerLocked(s *slot, now time.Time) bool {
 	return true
 }
 
-// average moves mean an eighth of the way to a new value.
+// average updates an exponential moving average with a weight of 1/8.
 func average(mean, value time.Duration) time.Duration {
 	if mean == 0 {
 		return value
@@ -259,10 +258,10 @@ func average(mean, value time.Duration) time.Duration {
 	return mean + (value-mean)/8
 }
 
-// settle restores the invariants after the pool has lost an instance, or hoped
-// for one in vain: without any instance nobody can wait but patiently for memory,
-// and with fewer starting fewer can. cause is what callers are told in the first
-// case; nil means that nothing speaks against starting another one.
+// reconcileQueue restores the invariants after an instance exits or fails to start. If
+// no instance remains, it fails the queued calls with cause, except those that can wait
+// for memory; a nil cause keeps them queued for another start. Otherwise it trims the
+// queue to its new limit.
 func (p *pool) settle(cause error) {
 	hopeless := errors.Is(cause, ErrNoCapacity) && p.e.hopeless(p)
 	p.mu.Lock()
@@ -286,7 +285,7 @@ func (p *pool) settle(cause error) {
 	p.e.poke()
 }
 
-// countRefusedLocked tells the metrics why waiting calls were sent away.
+// countRefusedLocked records refused calls in the metrics.
 func (p *pool) countRefusedLocked(n int, cause error) {
 	switch {
 	case errors.Is(cause, ErrNoCapacity):
@@ -296,7 +295,7 @@ func (p *pool) countRefusedLocked(n int, cause error) {
 	}
 }
 
-// refuseLocked sends the newest waiters away until no more than keep are left.
+// refuseLocked refuses the newest waiters until at most keep remain.
 func (p *pool) refuseLocked(keep int, cause error) (refused int) {
 	for ; p.queue.n > keep; refused++ {
 		p.queue.popNewest().ch <- grant{err: cause}
@@ -305,7 +304,7 @@ func (p *pool) refuseLocked(keep int, cause error) (refused int) {
 	return refused
 }
 
-// refuseHastyLocked sends those away who do not want to wait for memory.
+// refuseFailFastLocked refuses the waiters that will not wait for memory.
 func (p *pool) refuseHastyLocked(cause error) (refused int) {
 	for w := p.queue.head; w != nil; {
 		next := w.next
@@ -319,8 +318,8 @@ func (p *pool) refuseHastyLocked(cause error) (refused int) {
 	return refused
 }
 
-// shut ends the pool: waiting calls are refused with err, and so are later ones;
-// instances end at once, with their calls.
+// shutdown refuses queued and future calls with err and kills all instances, including
+// busy ones.
 func (p *pool) shut(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -331,8 +330,7 @@ func (p *pool) shut(err error) {
 	}
 }
 
-// retire ends idle instances, and busy ones after their last call. A later call
-// of the version revives the pool.
+// retire stops each instance as soon as it is idle. A later call revives the pool.
 func (p *pool) retire() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -342,23 +340,23 @@ func (p *pool) retire() {
 	}
 }
 
-// revive takes retire back.
+// revive undoes retire.
 func (p *pool) revive() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.retired = false
 }
 
-// endIfRetiredLocked ends an instance that has no work and will get none.
+// stopIfRetiredLocked stops an idle instance of a retired pool if no calls are queued.
 func (p *pool) endIfRetiredLocked(in *instance) {
 	if p.retired && in.idleLocked() && p.queue.n == 0 {
 		p.endLocked(in, endGraceful, "version is no longer wanted here")
 	}
 }
 
-// dropIfUnused closes a retired pool without instances and reports whether it
-// did; Run then forgets it. OnWarm must have been told that it is cold, which
-// nobody could do afterwards.
+// dropIfUnused closes an empty, retired pool and reports whether Run can remove it.
+// OnWarm must already have reported the pool cold, since that is impossible after
+// removal.
 func (p *pool) dropIfUnused() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -368,7 +366,7 @@ func (p *pool) dropIfUnused() bool {
 	return p.closed != nil && errors.Is(p.closed, errPoolGone)
 }
 
-// load returns the figures of Load without taking the lock.
+// load reads the pool's counters without locking.
 func (p *pool) load() capacity.Load {
 	spec := p.spec.Load()
 	return capacity.Load{
@@ -378,7 +376,7 @@ func (p *pool) load() capacity.Load {
 	}
 }
 
-// startTimeout is the version's own, or the executor's.
+// startTimeout returns the version's start timeout or the executor's default.
 func (p *pool) startTimeout(spec *Spec) time.Duration {
 	if spec.StartTimeout > 0 {
 		return spec.StartTimeout
@@ -386,7 +384,7 @@ func (p *pool) startTimeout(spec *Spec) time.Duration {
 	return p.e.cfg.StartTimeout
 }
 
-// withdrawLocked takes an instance's slots from the free ones.
+// withdrawLocked removes an instance's slots from the free list.
 func (p *pool) withdrawLocked(in *instance) {
 	p.slots = slices.DeleteFunc(p.slots, func(s *slot) bool { return s.in == in })
 	p.free.Store(int32(len(p.slots)))

@@ -6,18 +6,18 @@ import (
 	"github.com/covey-dev/covey/internal/keepalive"
 )
 
-// arrivalStats is what a pool knows of its version's arrivals. The pool's lock guards it.
+// arrivalStats tracks the gaps between a version's calls. It is guarded by pool.mu.
 type arrivalStats struct {
 	arrivals keepalive.Arrivals
-	// idle is when the last call ended, zero while one runs.
+	// idleSince is when the last call finished, or zero while a call is running.
 	idle time.Time
-	// woken is the idle time's beginning that the running calls ended.
+	// prevIdleSince is the start of the idle period before the running calls.
 	woken time.Time
-	// prewarms tells that an instance was started for the call that is expected next.
+	// prewarmed is true if an instance was started for the next predicted call.
 	prewarms bool
 }
 
-// ended learns from a call that took so long and after which none is left.
+// ended records that the last running call, which lasted took, has finished.
 func (r *arrivalStats) ended(now time.Time, took time.Duration) {
 	if !r.woken.IsZero() {
 		r.arrivals.Observe(now.Add(-took).Sub(r.woken))
@@ -26,14 +26,14 @@ func (r *arrivalStats) ended(now time.Time, took time.Duration) {
 	r.idle, r.prewarms = now, false
 }
 
-// began notes that a call ended the idle time.
+// began records the first call after an idle period.
 func (r *arrivalStats) began() {
 	r.woken, r.idle = r.idle, time.Time{}
 }
 
-// prewarm starts an instance of a version without one whose calls come regularly,
-// a little before the next is expected. It is a guess, so it takes only memory that
-// is free and only a turn that nobody waits for.
+// prewarm starts an instance of a cold version with regular traffic shortly before its
+// next predicted call. Because that is speculative, it uses only spare memory and start
+// capacity.
 func (p *pool) prewarm(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -52,17 +52,18 @@ func (p *pool) prewarm(now time.Time) {
 		in.prewarms, in.until = true, r.idle.Add(w.To)
 	}
 	p.e.log.Debug().Str("function", p.key.String()).Time("expected_until", r.idle.Add(w.To)).
-		Msg("instance is started ahead of its call")
+		Msg("prewarming an instance for a predicted call")
 }
 
-// spare tells whether memory is free, and a turn to start, without anybody missing it.
+// hasSpareCapacity reports whether an instance can start without delaying or evicting
+// another.
 func (e *Executor) spare(memory int64) bool {
 	limit, queued := e.startSlots.figures()
 	return limit > 0 && queued == 0 && e.memory.contended.Load() == 0 &&
 		e.memory.inUse()+memory <= e.memory.budget
 }
 
-// settleGuessLocked counts an instance that was started ahead, once.
+// countPrewarmLocked records, once, whether a speculative instance was used.
 func (p *pool) settleGuessLocked(in *instance, used bool) {
 	if !in.prewarms {
 		return

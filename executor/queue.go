@@ -5,38 +5,37 @@ import (
 	"time"
 )
 
-// grant is what a waiting call gets: a slot, or the reason why it gets none.
+// grant is the outcome of waiting: a slot or an error.
 type grant struct {
 	slot *slot
 	err  error
-	// waited is the whole wait for the slot.
+	// waited is the total time spent waiting.
 	waited time.Duration
-	// cold tells that the slot's instance became ready while the call waited,
-	// and first that it is the instance's first call.
+	// cold is true if the instance became ready during the wait, and first if this is
+	// its first call.
 	cold, first bool
 }
 
-// waiter is a call in a queue. Its channel has room for the one grant that it
-// gets, so that granting never blocks.
+// waiter is a queued call. Its channel is buffered, so granting never blocks.
 type waiter struct {
 	ch         chan grant
 	since      time.Time
 	prev, next *waiter
 	queued     bool
-	// patient calls stay when there is no memory for an instance; others are told at
-	// once, so that they can go to another node.
+	// waitForMemory keeps the call queued when there is no memory for an instance.
+	// Otherwise it fails fast so that it can try another node.
 	patient bool
 }
 
-// waitQueue holds calls in the order of their arrival. Taking one out of the
-// middle is cheap, since callers leave at any time. The pool's lock guards it.
+// waitQueue is a FIFO of calls. It is a linked list because any call can be cancelled.
+// It is guarded by pool.mu.
 type waitQueue struct {
 	head, tail *waiter
 	n          int
-	patient    int // of them
+	patient    int // number with waitForMemory set
 }
 
-// push adds a call that came last.
+// push appends w.
 func (q *waitQueue) push(w *waiter) {
 	w.prev, w.next, w.queued = q.tail, nil, true
 	if q.tail == nil {
@@ -51,7 +50,7 @@ func (q *waitQueue) push(w *waiter) {
 	}
 }
 
-// pop takes the oldest waiter, or returns nil.
+// pop removes and returns the oldest waiter, or nil.
 func (q *waitQueue) pop() *waiter {
 	w := q.head
 	if w != nil {
@@ -60,7 +59,7 @@ func (q *waitQueue) pop() *waiter {
 	return w
 }
 
-// popNewest takes the waiter that came last, or returns nil.
+// popNewest removes and returns the newest waiter, or nil.
 func (q *waitQueue) popNewest() *waiter {
 	w := q.tail
 	if w != nil {
@@ -69,8 +68,8 @@ func (q *waitQueue) popNewest() *waiter {
 	return w
 }
 
-// remove takes w out. It reports false when w was not in the queue any more, and
-// a grant is in its channel instead.
+// remove unlinks w. It returns false if w was already dequeued, in which case its
+// channel holds a grant.
 func (q *waitQueue) remove(w *waiter) bool {
 	if !w.queued {
 		return false
@@ -93,7 +92,7 @@ func (q *waitQueue) remove(w *waiter) bool {
 	return true
 }
 
-// keepAll makes all waiters patient.
+// keepAll sets waitForMemory on every waiter.
 func (q *waitQueue) keepAll() {
 	if q.patient == q.n {
 		return
@@ -104,8 +103,8 @@ func (q *waitQueue) keepAll() {
 	q.patient = q.n
 }
 
-// waiters recycles waiters. One is given back only by its caller, which has
-// emptied the channel or left the queue before.
+// waiters recycles waiters. Only the owning call returns one, after it is dequeued and
+// its channel is empty.
 type waiters struct{ pool sync.Pool }
 
 // get returns a waiter with an empty channel.
@@ -118,5 +117,5 @@ func (ws *waiters) get(now time.Time) *waiter {
 	return w
 }
 
-// put takes a waiter back.
+// put returns w to the pool.
 func (ws *waiters) put(w *waiter) { ws.pool.Put(w) }

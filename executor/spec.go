@@ -9,7 +9,7 @@ import (
 	"github.com/covey-dev/covey/executor/sandbox"
 )
 
-// Key names one version of one function.
+// Key identifies a version of a function.
 type Key struct {
 	App, Function string
 	Version       uint64
@@ -20,49 +20,48 @@ func (k Key) String() string {
 	return k.App + "/" + k.Function + ":" + strconv.FormatUint(k.Version, 10)
 }
 
-// Spec says how a version is run on this node. Everything but Queue, Max and Min
-// is fixed for a version; those are this node's shares and may change with every
-// call. A Spec is not changed once it was given to the executor.
+// Spec describes how to run a version on this node. Queue, Max and Min are this node's
+// shares and may differ between calls; the other fields are fixed for a version. A Spec
+// must not be modified after it is passed to the executor.
 type Spec struct {
 	Key
 
-	// Runtime is how the code is hosted: "go", or one of Config.Runtimes.
+	// Runtime is "go" or the name of one of Config.Runtimes.
 	Runtime string
 	// Handler names the entry point within the code, for runtimes that need it.
 	Handler string
-	// Digest names the code for Config.Code.
+	// Digest identifies the code for Config.Code.
 	Digest string
 
-	// Memory is each instance's limit in bytes, and what it takes of the node's
-	// budget while it lives.
+	// Memory is each instance's limit in bytes. It is reserved from the node's budget.
 	Memory int64
 	// Timeout bounds one call from its start in an instance to its last byte.
 	Timeout time.Duration
-	// IdleTTL is how long an instance without work is kept.
+	// IdleTTL is how long an idle instance is kept.
 	IdleTTL time.Duration
-	// StartTimeout bounds the time from exec to READY, the function's own
-	// initialisation included; 0 means Config.StartTimeout.
+	// StartTimeout bounds the time from exec to READY, including the function's
+	// initialisation; 0 means Config.StartTimeout.
 	StartTimeout time.Duration
 
-	// Concurrency is how many calls an instance runs at once; 0 means 1.
+	// Concurrency is the number of concurrent calls per instance; 0 means 1.
 	Concurrency int
-	// Queue is how many calls may wait here while nothing is free.
+	// Queue is the maximum number of calls waiting for a slot.
 	Queue int
-	// Max is how many instances this node may have; 0 leaves it to memory.
+	// Max limits the instances on this node; with 0, only memory limits them.
 	Max int
-	// Min is how many instances are kept warm here, idle or not.
+	// Min is the number of instances kept warm even when idle.
 	Min int
 
-	// Reserved bounds the calls of all versions of the function by Config.Share.
+	// Reserved limits concurrent calls, across all versions, to Config.Share.
 	Reserved bool
 
 	// Env is the function's environment.
 	Env map[string]string
-	// MinLevel refuses to start instances in a weaker sandbox.
+	// MinLevel is the minimum sandbox level required to start an instance.
 	MinLevel sandbox.Level
 }
 
-// Validate reports everything that is wrong with the spec at once.
+// Validate returns all errors in the spec, joined.
 func (s *Spec) Validate() error {
 	var errs []error
 	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
@@ -81,5 +80,5 @@ func (s *Spec) Validate() error {
 	return errors.Join(errs...)
 }
 
-// concurrency is how many calls an instance runs at once.
+// concurrency returns Concurrency with its default applied.
 func (s *Spec) concurrency() int { return max(s.Concurrency, 1) }

@@ -11,21 +11,19 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// startBurst is how long a starting instance may hold its share of the start
-// limit. The limit is there for the processors, and an initialisation that is
-// still running after that is probably waiting for something else.
+// startBurst is how long a start may hold its start limiter slot. The limiter protects
+// the CPUs, and a start that takes longer is probably waiting on something else.
 const startBurst = 250 * time.Millisecond
 
-// starvedPause is how long a version that has instances or patient calls, but got
-// no memory for another instance, waits before it tries again. It is woken sooner
-// when memory is freed and it is next.
+// memoryBackoff is the retry delay after a pool with instances or memory waiters is
+// denied memory. The pool is woken sooner if memory is freed and it is first in line.
 const starvedPause = 50 * time.Millisecond
 
-// probeFor is how long after that starts are tried one at a time.
+// probeFor is how long after the backoff a pool starts only one instance at a time.
 const probeFor = time.Second
 
-// start brings the instance from nothing to READY. After an error nothing of a
-// process is left.
+// start launches the instance and waits for READY. On error, no process is left
+// running.
 func (in *instance) start() error {
 	p, e := in.p, in.p.e
 	if err := e.launch.compile(in.ctx, in.spec); err != nil {
@@ -45,7 +43,7 @@ func (in *instance) start() error {
 			leave()
 		}
 	}()
-	// It may have waited for its turn, and the world has changed.
+	// Demand may have dropped while waiting for the limiter.
 	if !p.confirm(in) {
 		return errNotNeeded
 	}
@@ -83,8 +81,8 @@ func (in *instance) start() error {
 	return nil
 }
 
-// startFailed says what calls that waited for this start are told, nil if they
-// need not be told anything, and counts the failure.
+// startFailed records a failed start and returns the error for the queued calls, or nil
+// if they can keep waiting.
 func (in *instance) startFailed(err error) error {
 	p := in.p
 	p.mu.Lock()
@@ -102,7 +100,8 @@ func (in *instance) startFailed(err error) error {
 		p.mu.Unlock()
 		return err
 	}
-	// The reason is told to other nodes, and a function can say anything.
+	// The reason comes from the function and is sent to other nodes, so it must be
+	// valid UTF-8.
 	cause := &StartError{Key: p.key, Reason: strings.ToValidUTF8(err.Error(), "\uFFFD"), Log: in.log.tail(), Err: err}
 	if _, died := errors.AsType[*plugins.ExitError](err); died && in.exit != nil {
 		cause.Reason = in.exit.Error() + " before it was ready"
@@ -120,7 +119,7 @@ func (in *instance) startFailed(err error) error {
 	in.log.platform(said)
 	event := p.e.log.Debug()
 	if failures == 1 || failures == freeFailures {
-		event = p.e.log.Warn() // the first of a row, and the one that delays starts
+		event = p.e.log.Warn() // the first failure, and the one that triggers backoff
 	}
 	event.Str("function", p.key.String()).Str("instance", in.id).Int("failures", failures).
 		Time("next_start", until).Err(err).Msg("instance failed to start")

@@ -9,21 +9,21 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// stream passes a streamed answer on, and keeps the slot until its end. Like any
-// reader it is for one goroutine.
+// stream forwards a streamed response and holds the slot until it finishes. It is not
+// safe for concurrent use.
 type stream struct {
 	s     *slot
 	inner io.ReadCloser
-	ctx   context.Context // the call's
+	ctx   context.Context // the call's context
 	began time.Time
 	usage plugins.Usage
-	err   error // how it ended; nil while it goes on
+	err   error // final error; nil while streaming
 }
 
 var _ io.ReadCloser = (*stream)(nil)
 
-// Read returns the function's output as it comes. It ends with io.EOF, or with
-// one of the errors that Invoke returns.
+// Read reads the function's output. The final error is io.EOF or one of Invoke's
+// errors.
 func (st *stream) Read(b []byte) (int, error) {
 	if st.err != nil {
 		return 0, st.err
@@ -37,7 +37,7 @@ func (st *stream) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// Close ends the stream. Before its end it cancels the call.
+// Close cancels the call if the stream has not finished.
 func (st *stream) Close() error {
 	if st.err != nil {
 		return nil
@@ -49,10 +49,10 @@ func (st *stream) Close() error {
 	return err
 }
 
-// finish gives the slot back once the stream has ended by itself.
+// finish releases the slot after the stream returns EOF or an error.
 func (st *stream) finish(err error) {
 	s, took := st.s, time.Since(st.began)
-	_ = st.inner.Close() // it has told its end already
+	_ = st.inner.Close() // Read already returned the error
 	switch {
 	case !errors.Is(err, io.EOF):
 		st.err = s.fail(st.ctx, leftStream{error: err, inner: st.inner}, took)
@@ -69,7 +69,7 @@ func (st *stream) finish(err error) {
 	st.account(st.err)
 }
 
-// account tells meter and metrics what the whole call took.
+// account records the usage of the whole call.
 func (st *stream) account(err error) {
 	took := time.Since(st.began)
 	st.usage.Billed = ceilMillisecond(took)
@@ -78,8 +78,7 @@ func (st *stream) account(err error) {
 	st.s.in.p.e.count(st.s.in.p, &st.usage, took, err)
 }
 
-// leftStream is the error of a stream that ended before its end, with the means
-// to learn when the function is done with it.
+// abortedStream is the error of an unfinished stream. It implements settler.
 type leftStream struct {
 	error
 	inner io.ReadCloser
@@ -87,8 +86,8 @@ type leftStream struct {
 
 func (l leftStream) Unwrap() error { return l.error }
 
-// Settled is closed when the function is done with the call, if the data plane
-// can tell.
+// Settled returns a channel that is closed when the function finishes the call, or nil
+// if the data plane cannot tell.
 func (l leftStream) Settled() <-chan struct{} {
 	if s, ok := l.inner.(interface{ Settled() <-chan struct{} }); ok {
 		return s.Settled()

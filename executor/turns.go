@@ -10,26 +10,26 @@ import (
 	"github.com/covey-dev/covey/internal/startlimit"
 )
 
-// startLimiter lets instances start a few at a time. Among versions that wait for a turn
-// the one goes first that has used the fewest turns of late, so that the thousand
-// starts of one function do not stand before the single one of another.
+// startLimiter limits concurrent instance starts. The waiting version with the lowest
+// recent usage goes first, so a thousand starts of one function cannot starve a single
+// start of another.
 type startLimiter struct {
 	mu      sync.Mutex
 	limit   startlimit.Limit      // guarded by mu
-	running int                   // guarded by mu; turns that are taken
-	queued  int                   // guarded by mu; turns that are waited for
-	lines   []*line               // guarded by mu; of versions that wait, in order of arrival
-	shares  fairshare.Shares[Key] // guarded by mu; of turns
-	crowded bool                  // guarded by mu; a start waited since the last measurement
+	running int                   // guarded by mu; slots in use
+	queued  int                   // guarded by mu; waiting starts
+	lines   []*line               // guarded by mu; one per waiting version, in arrival order
+	shares  fairshare.Shares[Key] // guarded by mu; recent slot usage
+	crowded bool                  // guarded by mu; a start has waited since the last measurement
 }
 
-// line is the starts of one version that wait for their turn.
+// startQueue holds the waiting starts of one version.
 type line struct {
 	key        Key
-	startSlots []chan struct{} // closed when the turn has come
+	startSlots []chan struct{} // each is closed when granted a slot
 }
 
-// enter waits for a turn to start an instance of key, which leave gives back.
+// enter waits for a start slot. The caller must release it with leave.
 func (g *startLimiter) enter(ctx context.Context, key Key) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -54,12 +54,12 @@ func (g *startLimiter) enter(ctx context.Context, key Key) error {
 	left := g.dequeueLocked(key, turn)
 	g.mu.Unlock()
 	if !left {
-		g.leave(key) // the turn came at the same moment
+		g.leave(key) // the grant raced with the cancellation
 	}
 	return ctx.Err()
 }
 
-// leave gives a turn back.
+// leave releases a start slot.
 func (g *startLimiter) leave(key Key) {
 	now := time.Now()
 	g.mu.Lock()
@@ -69,7 +69,8 @@ func (g *startLimiter) leave(key Key) {
 	g.serveLocked(now)
 }
 
-// observe takes a measurement of the processors, which ok says is one.
+// observe updates the limit from a CPU pressure sample. ok is false if there is no
+// sample.
 func (g *startLimiter) observe(pressure float64, ok bool, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -81,7 +82,7 @@ func (g *startLimiter) observe(pressure float64, ok bool, now time.Time) {
 	g.serveLocked(now)
 }
 
-// figures returns the limit, and how many starts wait for their turn.
+// stats returns the current limit and the number of waiting starts.
 func (g *startLimiter) figures() (limit, queued int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -105,8 +106,8 @@ func (g *startLimiter) queueLocked(key Key, turn chan struct{}) {
 	g.lines = append(g.lines, &line{key: key, startSlots: []chan struct{}{turn}})
 }
 
-// dequeueLocked takes a turn out of its line. It reports false when it is not
-// there, because it has come.
+// dequeueLocked removes a waiter. It returns false if the waiter was already granted a
+// slot.
 func (g *startLimiter) dequeueLocked(key Key, turn chan struct{}) bool {
 	for i, l := range g.lines {
 		at := slices.Index(l.startSlots, turn)
@@ -123,7 +124,7 @@ func (g *startLimiter) dequeueLocked(key Key, turn chan struct{}) bool {
 	return false
 }
 
-// serveLocked gives out the turns that are free.
+// serveLocked grants the free slots.
 func (g *startLimiter) serveLocked(now time.Time) {
 	for g.queued > 0 && g.running < g.limit.Now(now) {
 		key, _ := g.shares.Least(func(yield func(Key) bool) {

@@ -2,20 +2,19 @@ package executor
 
 import "time"
 
-// aheadFor is how long instances that Warm asked for are kept as if they were part of
-// the version's minimum. It outlasts the time between two requests of one who waits for
-// them, and from the last one to the first calls.
+// warmTTL is how long Warm raises a version's minimum. It covers the interval between
+// repeated Warm requests, and from the last request to the first calls.
 const aheadFor = 30 * time.Second
 
-// prewarms is how many instances a version shall have before it is called.
+// warmRequest is a temporary minimum number of instances.
 type prewarms struct {
 	instances int
 	until     time.Time
 }
 
-// Warm has at least n instances of the spec's version here, within its Max, and keeps
-// them for half a minute even if nobody calls them. It does not wait until they are
-// ready: Load tells, and Failing why they do not get there.
+// Warm ensures that the version has at least n instances, up to its Max, and keeps them
+// for 30 seconds even if idle. It does not wait: use Load to check progress and Failing
+// for errors.
 func (e *Executor) Warm(spec *Spec, n int) error {
 	p, err := e.pool(spec)
 	if err != nil {
@@ -29,7 +28,7 @@ func (e *Executor) Warm(spec *Spec, n int) error {
 	return nil
 }
 
-// leastLocked is how many instances are kept without any call.
+// minInstancesLocked returns the number of instances to keep even when idle.
 func (p *pool) leastLocked(now time.Time) int {
 	least := p.spec.Load().Min
 	if now.Before(p.prewarms.until) {

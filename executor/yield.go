@@ -2,16 +2,16 @@ package executor
 
 import "time"
 
-// tenure is how long an instance that works is kept at least before it has to end
-// for another version, and startWorth how many times its start: what is gained by
-// sharing must not be lost in starts.
+// A busy instance yields its memory only after running for both minLifetime and
+// minLifetimeFactor times its cold start time. Otherwise restarts would cost more than
+// sharing gains.
 const (
 	tenure     = time.Second
 	startWorth = 10
 )
 
-// starveLocked notes that there was no memory for in. If calls go on waiting, or
-// the warm minimum is missing, the version stands in line for it.
+// denyMemoryLocked starts the memory backoff. If calls remain queued or the pool is
+// below its minimum, the version joins the queue for memory.
 func (p *pool) starveLocked(in *instance, now time.Time) {
 	p.memoryDeniedUntil = now.Add(starvedPause)
 	spec := p.spec.Load()
@@ -20,7 +20,7 @@ func (p *pool) starveLocked(in *instance, now time.Time) {
 	}
 }
 
-// feed lets the version try again that waits for memory and is next.
+// wakeMemoryWaiter lets the first version waiting for memory retry.
 func (e *Executor) feed() {
 	now := time.Now()
 	key, ok := e.memory.next(now)
@@ -32,21 +32,20 @@ func (e *Executor) feed() {
 		return
 	}
 	p.mu.Lock()
-	p.memoryDeniedUntil = now // it may try at once, with one start
+	p.memoryDeniedUntil = now // allow one probing start immediately
 	p.mu.Unlock()
 	p.grow()
 	p.ensureMin()
 }
 
-// yieldLocked decides, at the end of a call, whether the instance goes on with the
-// next one or ends for a version that waits for memory and has had less. One with
-// further calls in it gets no new ones from then on. It reports whether the slot
-// is gone.
+// yieldLocked decides, after a call, whether the instance should stop to free memory
+// for a waiting version with lower recent usage. A yielding instance finishes its other
+// calls but gets no new ones. It reports whether the slot was withdrawn.
 func (p *pool) yieldLocked(in *instance, now time.Time) bool {
 	if !in.yielding {
 		least := max(tenure, startWorth*p.meanCold)
 		if in.idleLocked() && p.queue.n == 0 {
-			return false // it gives way by itself, if its memory is needed at all
+			return false // normal idle eviction applies
 		}
 		if now.Sub(in.readyAt) < least || int(p.ready.Load()) <= p.spec.Load().Min ||
 			!p.e.memory.yields(p.key, in.spec.Memory, now) {
@@ -61,15 +60,15 @@ func (p *pool) yieldLocked(in *instance, now time.Time) bool {
 	return true
 }
 
-// hopeless tells that waiting for memory is in vain: there is no instance here that
-// could ever end for one of p.
+// neverFits reports whether waiting for memory is pointless, because p's instances
+// exceed the budget or no instance can ever be evicted.
 func (e *Executor) hopeless(p *pool) bool {
 	if p.spec.Load().Memory > e.memory.budget {
 		return true
 	}
 	for _, other := range *e.pools.Load() {
 		other.mu.Lock()
-		living := len(other.all) // those that are ending included: they free memory
+		living := len(other.all) // includes stopping instances, which will free memory
 		other.mu.Unlock()
 		if living > other.spec.Load().Min {
 			return false

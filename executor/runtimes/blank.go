@@ -14,26 +14,24 @@ import (
 )
 
 const (
-	// warmPoolSize is how many processes of a runtime wait while the runtime is in use.
-	// One idle Python takes some 8 MiB; a burst beyond them starts processes of its own.
+	// warmPoolSize is the number of prewarmed processes per runtime in use. An idle
+	// Python process takes about 8 MiB. Larger bursts start processes on demand.
 	warmPoolSize = 2
-	// refillAfter is how long a Pool rests after a blank was taken, because somebody
-	// waits for what the blank is becoming, and nobody for the next blank.
+	// refillAfter delays the refill after a process is taken, so that it does not
+	// compete with the cold start.
 	refillAfter = 25 * time.Millisecond
-	// blankRetry is the pause after a blank that could not be started.
+	// prewarmBackoff is the delay after a failed start.
 	blankRetry = 5 * time.Second
 )
 
-// prewarmed is a process of a runtime that is no function yet, and its ends of
-// everything.
+// prewarmed is a runtime process that has no function yet.
 type prewarmed struct {
 	process        *sandbox.Process
 	conn           *net.UnixConn
-	stdout, stderr *os.File // what it prints; read ends
+	stdout, stderr *os.File // read ends
 }
 
-// start starts a process of a runtime. paths are what it is to see besides the
-// runtime's own files.
+// start starts a runtime process that can read paths as well as the runtime's files.
 func (p *Pool) start(ctx context.Context, rt *Runtime, paths ...string) (_ *prewarmed, err error) {
 	b := &prewarmed{}
 	var theirs [3]*os.File
@@ -51,16 +49,16 @@ func (p *Pool) start(ctx context.Context, rt *Runtime, paths ...string) (_ *prew
 		return nil, fmt.Errorf("open data plane: %w", err)
 	}
 	if b.stdout, theirs[1], err = os.Pipe(); err != nil {
-		return nil, fmt.Errorf("open pipe for output: %w", err)
+		return nil, fmt.Errorf("create stdout pipe: %w", err)
 	}
 	if b.stderr, theirs[2], err = os.Pipe(); err != nil {
-		return nil, fmt.Errorf("open pipe for errors: %w", err)
+		return nil, fmt.Errorf("create stderr pipe: %w", err)
 	}
 	if rt.Files != "" {
 		paths = append(paths, rt.Files)
 	}
 	b.process, err = p.cfg.Sandbox.Start(ctx, sandbox.Spec{
-		Instance: fmt.Sprintf("blank-%s-%d", rt.Name, p.serial.Add(1)), Code: rt.Program, Path: rt.Path, Args: rt.Args,
+		Instance: fmt.Sprintf("prewarmed-%s-%d", rt.Name, p.serial.Add(1)), Code: rt.Program, Path: rt.Path, Args: rt.Args,
 		Env: append(plugins.Environment(), "PATH=/usr/local/bin:/usr/bin:/bin", "LANG=C.UTF-8"), DirEnv: plugins.SocketDirKey,
 		Files: theirs[:1], Stdout: theirs[1], Stderr: theirs[2], ReadPaths: paths,
 		Pids: rt.Pids,
@@ -71,7 +69,7 @@ func (p *Pool) start(ctx context.Context, rt *Runtime, paths ...string) (_ *prew
 	return b, nil
 }
 
-// discard ends a blank that nobody takes.
+// discard kills the process and closes its descriptors.
 func (b *prewarmed) discard() {
 	if b.process != nil {
 		b.process.Kill()
@@ -95,20 +93,20 @@ func (b *prewarmed) dead() bool {
 	}
 }
 
-// warmPool has the blanks of one runtime.
+// warmPool holds the prewarmed processes of one runtime.
 type warmPool struct {
 	pool *Pool
 	rt   *Runtime
-	wake chan struct{} // capacity 1: something below has changed
+	wake chan struct{} // capacity 1; signals a change to the fields below
 
 	mu     sync.Mutex
 	wanted bool
 	ready  []*prewarmed
-	taken  time.Time // when the last one was
-	failed bool      // the last start did; logged once
+	taken  time.Time // time of the last take
+	failed bool      // the last start failed and was logged
 }
 
-// want says whether blanks are wanted.
+// want enables or disables prewarming.
 func (s *warmPool) want(wanted bool) {
 	s.mu.Lock()
 	changed := s.wanted != wanted
@@ -126,14 +124,14 @@ func (s *warmPool) poke() {
 	}
 }
 
-// take returns a waiting blank, or nil.
+// take returns a prewarmed process, or nil.
 func (s *warmPool) take() *prewarmed {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.taken = time.Now()
 	defer s.poke()
 	for len(s.ready) > 0 {
-		b := s.ready[0] // the one that has had the most time to get ready
+		b := s.ready[0] // the oldest is the most likely to be ready
 		s.ready = s.ready[1:]
 		if !b.dead() {
 			return b
@@ -143,7 +141,8 @@ func (s *warmPool) take() *prewarmed {
 	return nil
 }
 
-// keep has the shelf filled while blanks are wanted, and empty else. It ends with ctx.
+// maintain keeps the pool full while prewarming is enabled and empty otherwise, until
+// ctx is done.
 func (s *warmPool) keep(ctx context.Context) {
 	defer s.clear()
 	for {
@@ -166,7 +165,7 @@ func (s *warmPool) keep(ctx context.Context) {
 	}
 }
 
-// next says how long to wait before another blank is made, or that none is needed.
+// next returns the delay before starting another process, or idle if none is needed.
 func (s *warmPool) next() (wait time.Duration, idle bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -186,14 +185,14 @@ func (s *warmPool) next() (wait time.Duration, idle bool) {
 	return max(0, refillAfter-time.Since(s.taken)), false
 }
 
-// add makes a blank. It returns how long to wait before the next one.
+// add starts a process and returns the delay before the next.
 func (s *warmPool) add(ctx context.Context) time.Duration {
 	b, err := s.pool.start(ctx, s.rt)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil {
 		if !s.failed && !errors.Is(err, context.Canceled) {
-			s.pool.log.Warn().Str("runtime", s.rt.Name).Err(err).Msg("runtime does not start ahead")
+			s.pool.log.Warn().Str("runtime", s.rt.Name).Err(err).Msg("cannot prewarm runtime")
 		}
 		s.failed = true
 		return blankRetry
@@ -203,7 +202,7 @@ func (s *warmPool) add(ctx context.Context) time.Duration {
 	return 0
 }
 
-// clear ends what waits.
+// clear kills all prewarmed processes.
 func (s *warmPool) clear() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -18,39 +18,38 @@ import (
 	"github.com/covey-dev/covey/executor/sandbox"
 )
 
-// Source is what the package of a runtime says about it.
+// Source describes how to detect and start a runtime.
 type Source struct {
-	// Name is the runtime's.
+	// Name is the runtime's name.
 	Name string
-	// Prepares: see Runtime.
+	// Prepares is copied to [Runtime.Prepares].
 	Prepares bool
-	// Compiles: see Runtime.
+	// Compiles is copied to [Runtime.Compiles].
 	Compiles bool
-	// Pids: see Runtime.
+	// Pids is copied to [Runtime.Pids].
 	Pids int
 
-	// Arguments are for a runtime that is hosted by a program of ours: the whole
-	// argument vector. The rest of the fields are empty then.
+	// Arguments is the argv of a runtime built into the covey binary. If it is set, the
+	// fields below are unused.
 	Arguments []string
 
-	// Files are what the runtime's interpreter runs.
+	// Files holds the code that the interpreter runs.
 	Files fs.FS
-	// Link is where functions see Files too; empty for nowhere.
+	// Link is an optional second path at which functions see Files.
 	Link string
-	// Interpreters are absolute paths, the first that will do is taken.
+	// Interpreters lists absolute paths. The first that passes Probe is used.
 	Interpreters []string
-	// Command is the argument vector for an interpreter with Files in dir.
+	// Command returns the argv that runs the Files unpacked in dir.
 	Command func(interpreter, dir string) []string
-	// Compile is an argument vector that computes something from the files in dir and
-	// leaves it there; nil for nothing.
+	// Compile, if set, returns an argv that precompiles the files in dir in place.
 	Compile func(interpreter, dir string) []string
-	// Probe is an argument vector that ends with status 0, and the version on
-	// standard output, if the interpreter will do.
+	// Probe returns an argv that prints the version and exits with 0 if the interpreter
+	// is supported.
 	Probe func(interpreter string) []string
 }
 
-// Links are the symbolic links that a sandbox must have (sandbox.Config.Links) for the
-// functions of a node with that data directory to find the files of runtimes.
+// Links returns the symlinks, for sandbox.Config.Links, through which functions find
+// the runtime files under dataDir.
 func Links(dataDir string, sources []Source) [][2]string {
 	var links [][2]string
 	for _, src := range sources {
@@ -61,18 +60,17 @@ func Links(dataDir string, sources []Source) [][2]string {
 	return links
 }
 
-// filesDir is where the files of a runtime are.
+// filesDir returns the directory of a runtime's files.
 func filesDir(dataDir, runtime string) string {
 	return filepath.Join(dataDir, "runtimes", runtime)
 }
 
-// DetectConfig is what Detect works with.
+// DetectConfig configures Detect.
 type DetectConfig struct {
-	// DataDir is the node's; the files of runtimes are written to DataDir/runtimes.
+	// DataDir is the node's data directory. Runtime files go in DataDir/runtimes.
 	DataDir string
 	Sandbox *sandbox.Sandbox
-	// Program is the binary that hosts runtimes of ours, open for reading. Nil leaves
-	// them out.
+	// Program is the open covey binary. If nil, the built-in runtimes are omitted.
 	Program *os.File
 	Sources []Source
 	Logger  zerolog.Logger
@@ -81,16 +79,15 @@ type DetectConfig struct {
 const (
 	// probeTimeout bounds one run of an interpreter.
 	probeTimeout = 10 * time.Second
-	// versionMax is how much of an answer is read.
+	// versionMax limits how much probe output is read.
 	versionMax = 200
 )
 
-// Detect returns the runtimes that this machine can host, in the order of sources. It
-// blocks while interpreters are asked. One that does not answer rightly is logged and
-// left out.
+// Detect probes the interpreters and returns the runtimes that this machine supports,
+// in the order of cfg.Sources. It logs and skips a runtime whose probes fail.
 func Detect(ctx context.Context, cfg DetectConfig) ([]Runtime, error) {
 	if err := removeAll(filesDir(cfg.DataDir, "")); err != nil {
-		return nil, fmt.Errorf("empty runtimes directory: %w", err)
+		return nil, fmt.Errorf("clear runtimes directory: %w", err)
 	}
 	found := make([]*Runtime, len(cfg.Sources))
 	var probes sync.WaitGroup
@@ -117,7 +114,7 @@ func Detect(ctx context.Context, cfg DetectConfig) ([]Runtime, error) {
 	return all, ctx.Err()
 }
 
-// interpreter returns the runtime with the first interpreter that will do, or nil.
+// interpreter returns the runtime using the first supported interpreter, or nil.
 func (c *DetectConfig) interpreter(ctx context.Context, src Source, dir string) *Runtime {
 	var tried []string
 	for _, path := range src.Interpreters {
@@ -134,24 +131,23 @@ func (c *DetectConfig) interpreter(ctx context.Context, src Source, dir string) 
 		tried = append(tried, path+": "+err.Error())
 	}
 	if len(tried) > 0 {
-		c.Logger.Warn().Str("runtime", src.Name).Strs("tried", tried).Msg("no interpreter will do")
+		c.Logger.Warn().Str("runtime", src.Name).Strs("tried", tried).Msg("no supported interpreter found")
 	}
 	return nil
 }
 
-// compile lets an interpreter compile its files. Without that it starts slower.
+// compile precompiles the runtime's files. A failure only makes starts slower.
 func (c *DetectConfig) compile(ctx context.Context, src Source, path, dir string) {
 	if src.Compile == nil {
 		return
 	}
 	_, err := c.run(ctx, src.Compile(path, dir), dir)
 	if err = errors.Join(err, seal(dir)); err != nil {
-		c.Logger.Warn().Str("runtime", src.Name).Err(err).Msg("files of the runtime are not compiled")
+		c.Logger.Warn().Str("runtime", src.Name).Err(err).Msg("cannot precompile runtime files")
 	}
 }
 
-// run runs a command that may write to the given folders, and returns the first line
-// that it prints.
+// run runs a command with write access to dirs and returns its first line of output.
 func (c *DetectConfig) run(ctx context.Context, args []string, folders ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -172,18 +168,18 @@ func (c *DetectConfig) run(ctx context.Context, args []string, folders ...string
 	select {
 	case <-p.Done():
 	case <-ctx.Done():
-		return "", errors.New("does not answer")
+		return "", errors.New("timed out")
 	}
 	_ = out.SetReadDeadline(time.Now().Add(time.Second))
-	text, _ := io.ReadAll(io.LimitReader(out, versionMax)) // what could be read is better than nothing
+	text, _ := io.ReadAll(io.LimitReader(out, versionMax)) // partial output is still useful
 	line, _, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
 	if st := p.State(); st.Code != 0 {
-		return "", fmt.Errorf("ended with code %d: %s", st.Code, line)
+		return "", fmt.Errorf("exited with code %d: %s", st.Code, line)
 	}
 	return line, nil
 }
 
-// writeFiles copies files to dir, for everybody to read and nobody to change.
+// writeFiles copies files to dir, world-readable and read-only.
 func writeFiles(dir string, files fs.FS) error {
 	return fs.WalkDir(files, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -201,7 +197,7 @@ func writeFiles(dir string, files fs.FS) error {
 	})
 }
 
-// Names returns what a node says that it can host: "go", and the given ones.
+// Names returns the sorted runtime names that a node advertises, including "go".
 func Names(runtimes []Runtime) []string {
 	names := []string{"go"}
 	for _, rt := range runtimes {

@@ -1,17 +1,16 @@
-// Package runtimes has the processes of runtimes ready before anybody knows for whom.
+// Package runtimes prewarms runtime processes and prepares function code for them.
 //
-// An instance of every runtime but "go" is a process of that runtime: an interpreter
-// or one of our own programs, which becomes the function when it is told so. Starting
-// an interpreter takes tens of milliseconds, and nothing of that depends on the
-// function. So a Pool keeps a few started, confined and waiting: the blanks. A blank
-// never saw code of a function; it becomes one function and no other.
+// Except for "go", every instance runs in a runtime process: an interpreter or the
+// covey binary, which loads a function on request. Starting an interpreter takes tens
+// of milliseconds and does not depend on the function, so a [Pool] keeps a few
+// sandboxed processes ready. A prewarmed process has never seen user code and is used
+// for exactly one function.
 //
-// What a function needs besides is a folder with its code. Trees unpacks archives
-// into folders that belong to the daemon, once per life of the daemon, and keeps them
-// while instances use them. Where a runtime can compute something from code alone
-// (bytecode, machine code), Prepare lets a process of its own do that, ahead, and the
-// result is shown to instances beside the code.
+// The pool also unpacks code archives into a cache owned by the daemon. The cache is
+// cleared at startup and keeps each directory at least while instances use it. If a
+// runtime can precompile code to bytecode or machine code, [Pool.Prepare] does so in a
+// separate process, and the result is mounted alongside the code.
 //
-// Detect finds out which runtimes a machine can host: interpreters are asked for
-// their version inside the sandbox, where they will have to run.
+// [Detect] finds the runtimes that a machine supports by probing interpreters inside
+// the sandbox.
 package runtimes

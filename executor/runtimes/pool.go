@@ -16,21 +16,21 @@ import (
 	"github.com/covey-dev/covey/executor/sandbox"
 )
 
-// Config is what a Pool is given.
+// Config configures a Pool.
 type Config struct {
-	// DataDir is the node's data directory; unpacked code lies in DataDir/trees.
+	// DataDir is the node's data directory; code is unpacked in DataDir/trees.
 	// Required, absolute.
 	DataDir string
 	// Sandbox starts the processes. Required.
 	Sandbox *sandbox.Sandbox
-	// Code opens the archive with the given digest, verified. Required.
+	// Code verifies and opens the archive with the given digest. Required.
 	Code func(ctx context.Context, digest string) (*os.File, error)
-	// Runtimes are what this node hosts; see Detect.
+	// Runtimes lists the available runtimes. See Detect.
 	Runtimes []Runtime
 	Logger   zerolog.Logger
 }
 
-// Validate reports everything that is wrong with the configuration at once.
+// Validate returns all configuration errors, joined.
 func (c *Config) Validate() error {
 	var errs []error
 	if !filepath.IsAbs(c.DataDir) {
@@ -47,21 +47,20 @@ func (c *Config) Validate() error {
 	return errors.Join(errs...)
 }
 
-// Pool has processes and code ready. It is safe for concurrent use.
+// Pool provides prewarmed processes and unpacked code. It is safe for concurrent use.
 type Pool struct {
 	cfg       Config
 	log       zerolog.Logger
 	codeCache *codeCache
-	shelfs    map[string]*warmPool // by runtime; not changed after New
+	shelfs    map[string]*warmPool // by runtime; immutable after New
 	serial    atomic.Uint64
-	work      sync.WaitGroup // blanks being ended
+	work      sync.WaitGroup // processes being discarded
 
-	ctx    context.Context // ended when Run ends; the parent of preparations
+	ctx    context.Context // parent of preparations; cancelled when Run stops
 	cancel context.CancelFunc
 }
 
-// New checks the configuration and empties the folder of unpacked code. It starts
-// nothing.
+// New validates cfg and clears the code cache. Call Run to start prewarming.
 func New(cfg Config) (*Pool, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("runtimes configuration: %w", err)
@@ -79,11 +78,11 @@ func New(cfg Config) (*Pool, error) {
 	return p, err
 }
 
-// Run keeps blanks of the wanted runtimes waiting until ctx ends, and returns when
-// none is left. Hosts that were taken are their takers'.
+// Run prewarms the wanted runtimes until ctx is done, then kills the unused processes.
+// Hosts returned by Take belong to the caller.
 func (p *Pool) Run(ctx context.Context) {
 	var keepers sync.WaitGroup
-	if p.cfg.Sandbox.Shows() { // else a process must know its code when it starts
+	if p.cfg.Sandbox.Shows() { // otherwise the code must be known when a process starts
 		for _, s := range p.shelfs {
 			keepers.Go(func() { s.keep(ctx) })
 		}
@@ -95,43 +94,41 @@ func (p *Pool) Run(ctx context.Context) {
 	p.codeCache.work.Wait()
 }
 
-// Want says which runtimes are in use, so that processes of these, and of no others,
-// wait.
+// Want sets which runtimes to prewarm.
 func (p *Pool) Want(runtimes map[string]bool) {
 	for name, s := range p.shelfs {
 		s.want(runtimes[name])
 	}
 }
 
-// Has tells whether this node hosts the runtime.
+// Has reports whether the runtime is available.
 func (p *Pool) Has(runtime string) bool { return p.shelfs[runtime] != nil }
 
-// Host is a process that sees the code of the function that it is to become, but has
-// not been told yet.
+// Host is a runtime process that has a function's code mounted and is waiting for
+// SETUP.
 type Host struct {
 	Process *sandbox.Process
-	// Conn is the daemon's end of the data plane. Stdout and Stderr are the read ends
-	// of what the process prints. The taker closes all three.
+	// Conn is the daemon's end of the data plane, and Stdout and Stderr are the read
+	// ends of the output pipes. The caller must close all three.
 	Conn           *net.UnixConn
 	Stdout, Stderr *os.File
 	// Code and Cache are paths as the process sees them; Cache may be empty.
 	Code, Cache string
-	// Fetched is how long it took to have the code, Spawned to have the process.
+	// Fetched and Spawned are the times taken to get the code and the process.
 	Fetched, Spawned time.Duration
 
 	release func()
 }
 
-// Release gives the code back once the process has ended.
+// Release drops the reference to the code. Call it after the process has exited.
 func (h *Host) Release() { h.release() }
 
-// maxDead bounds how many blanks that died while they waited one Take discovers.
+// maxDead limits Take's attempts when prewarmed processes turn out to be dead.
 const maxDead = 3
 
-// Take returns a process of the runtime that sees the code with the given digest and
-// is limited to memory bytes: one that was waiting, or a new one. After an error
-// nothing is left. It blocks while code is fetched and unpacked, and prepared for the
-// handler where the runtime compiles.
+// Take returns a prewarmed or new runtime process, with the code mounted and its memory
+// limited to the given bytes. It blocks while the code is fetched, unpacked and, if the
+// runtime requires it, compiled. On error it releases everything.
 func (p *Pool) Take(ctx context.Context, runtime, digest, handler string, memory int64) (*Host, error) {
 	s := p.shelfs[runtime]
 	if s == nil {
@@ -179,8 +176,8 @@ func (p *Pool) Take(ctx context.Context, runtime, digest, handler string, memory
 	return h, nil
 }
 
-// processFor returns a process for the tree: a waiting one where it can be shown the
-// code, else a new one that is started with it.
+// processFor returns a prewarmed process if possible. If the sandbox cannot mount into
+// a running process, it starts one with access to t.
 func (p *Pool) processFor(ctx context.Context, s *warmPool, t *codeDir) (*prewarmed, error) {
 	if !p.cfg.Sandbox.Shows() {
 		return p.start(ctx, s.rt, t.path)
@@ -191,7 +188,7 @@ func (p *Pool) processFor(ctx context.Context, s *warmPool, t *codeDir) (*prewar
 	return p.start(ctx, s.rt)
 }
 
-// setup gives a process what depends on the function.
+// setup applies the function's memory limit and mounts.
 func (p *Pool) setup(b *prewarmed, t *codeDir, runtime string, memory int64) error {
 	if err := b.process.Limit(memory); err != nil {
 		return err
@@ -200,7 +197,7 @@ func (p *Pool) setup(b *prewarmed, t *codeDir, runtime string, memory int64) err
 		return nil
 	}
 	places := []sandbox.Place{{Source: t.path, Target: sandbox.TaskDir}}
-	// What AWS Lambda's layers would have put there.
+	// AWS Lambda mounts layers at /opt.
 	if opt := filepath.Join(t.path, "opt"); isDir(opt) {
 		places = append(places, sandbox.Place{Source: opt, Target: sandbox.OptDir})
 	}
@@ -210,7 +207,7 @@ func (p *Pool) setup(b *prewarmed, t *codeDir, runtime string, memory int64) err
 	return b.process.Show(places...)
 }
 
-// isDir tells whether path is a directory, and not a link to one.
+// isDir reports whether path is a directory, without following symlinks.
 func isDir(path string) bool {
 	info, err := os.Lstat(path)
 	return err == nil && info.IsDir()

@@ -18,16 +18,16 @@ const (
 	// prepareTimeout bounds a preparation. Compiling the largest module that fits
 	// into an archive takes about a minute on a slow machine.
 	prepareTimeout = 3 * time.Minute
-	// prepareMemory limits a process that prepares. Compilers take more than what they
-	// compile will take.
+	// prepareMemory is the memory limit during preparation. Compiling needs more memory
+	// than running.
 	prepareMemory = 1 << 30
-	// saidMax is how much of what a preparing process printed is logged.
+	// maxStderrTail limits the output logged for a failed preparation.
 	saidMax = 2 << 10
 )
 
-// Prepare has the code with the given digest unpacked and, where the runtime can
-// compute something from it, prepared. It blocks until that is done. Failing to
-// prepare is logged and no error: instances work without.
+// Prepare unpacks the code and precompiles it if the runtime supports that. It blocks
+// until done. A failure to precompile is only logged, because instances can run without
+// the cache.
 func (p *Pool) Prepare(ctx context.Context, runtime, digest, handler string) error {
 	s := p.shelfs[runtime]
 	if s == nil {
@@ -41,7 +41,7 @@ func (p *Pool) Prepare(ctx context.Context, runtime, digest, handler string) err
 	return p.prepared(ctx, s.rt, t, handler)
 }
 
-// Compile is Prepare for runtimes whose instances cannot do without; for others it returns at once.
+// Compile calls Prepare if the runtime has Compiles set, and does nothing otherwise.
 func (p *Pool) Compile(ctx context.Context, runtime, digest, handler string) error {
 	if s := p.shelfs[runtime]; s == nil || !s.rt.Compiles {
 		return nil
@@ -49,8 +49,8 @@ func (p *Pool) Compile(ctx context.Context, runtime, digest, handler string) err
 	return p.Prepare(ctx, runtime, digest, handler)
 }
 
-// prepared returns when the tree is prepared for a runtime, whoever does it. When ctx
-// ends before, the work goes on for the next who asks.
+// ensurePrepared starts preparing t for a runtime if necessary and waits for it. If ctx
+// is done first, preparation continues in the background.
 func (p *Pool) prepared(ctx context.Context, rt *Runtime, t *codeDir, handler string) error {
 	if !rt.Prepares || !p.cfg.Sandbox.Shows() {
 		return nil
@@ -67,7 +67,7 @@ func (p *Pool) prepared(ctx context.Context, rt *Runtime, t *codeDir, handler st
 	}
 }
 
-// prepare fulfils a claim.
+// prepare runs a preparation and records its result.
 func (p *Pool) prepare(rt *Runtime, t *codeDir, handler string) {
 	begun := time.Now()
 	path, err := p.compute(rt, t, handler)
@@ -79,17 +79,17 @@ func (p *Pool) prepare(rt *Runtime, t *codeDir, handler string) {
 	p.codeCache.settle(t, rt.Name, path)
 }
 
-// compute runs a process that fills a folder, and returns the folder.
+// compute runs a process that fills a new cache directory, and returns the directory.
 func (p *Pool) compute(rt *Runtime, t *codeDir, handler string) (path string, err error) {
 	ctx, cancel := context.WithTimeout(p.ctx, prepareTimeout)
 	defer cancel()
 	path = t.path + "." + rt.Name + "-" + strconv.FormatUint(p.serial.Add(1), 10)
 	if err := os.Mkdir(path, 0o755); err != nil {
-		return "", fmt.Errorf("make cache directory: %w", err)
+		return "", fmt.Errorf("create cache directory: %w", err)
 	}
 	defer func() {
 		if err != nil {
-			_ = os.RemoveAll(path) // at worst it lies there until the next start
+			_ = os.RemoveAll(path) // otherwise removed at the next startup
 		}
 	}()
 	b, err := p.start(ctx, rt)
@@ -112,7 +112,7 @@ func (p *Pool) compute(rt *Runtime, t *codeDir, handler string) (path string, er
 	return path, seal(path)
 }
 
-// prepare tells the process what to do and waits for its end.
+// prepare sends a SETUP with Preparing set and waits for the process to exit.
 func (b *prewarmed) prepare(ctx context.Context, handler string) error {
 	conn := plugins.NewConn(b.conn, plugins.ConnConfig{})
 	defer conn.Close()
@@ -128,21 +128,21 @@ func (b *prewarmed) prepare(ctx context.Context, handler string) error {
 		return fmt.Errorf("prepare: %w", context.Cause(ctx))
 	}
 	if st := b.process.State(); st.Code != 0 {
-		return fmt.Errorf("process ended with code %d, signal %d, and said %q: %w", st.Code, st.Signal, b.said(), ready)
+		return fmt.Errorf("process exited with code %d, signal %d, output %q: %w", st.Code, st.Signal, b.said(), ready)
 	}
 	return nil
 }
 
-// said returns the end of what a dead process printed.
+// stderrTail returns the last stderr output of an exited process.
 func (b *prewarmed) said() string {
 	_ = b.stderr.SetReadDeadline(time.Now().Add(time.Second))
-	text, _ := io.ReadAll(io.LimitReader(b.stderr, 64<<10)) // what could be read is better than nothing
+	text, _ := io.ReadAll(io.LimitReader(b.stderr, 64<<10)) // partial output is still useful
 	return string(text[max(0, len(text)-saidMax):])
 }
 
-// seal makes a folder that a process has filled the daemon's own, for everybody to
-// read: nothing in it is writable, and nothing is left that is neither a file nor a
-// folder. Nobody has it open any more.
+// seal takes ownership of a directory written by a sandboxed process, which must have
+// exited. It makes the contents read-only and world-readable, and removes anything
+// other than regular files and directories.
 func seal(dir string) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {

@@ -5,37 +5,35 @@ import (
 	"os"
 )
 
-// Runtime says how the processes of a runtime are started on this machine.
+// Runtime describes how to start a runtime's processes on this machine.
 type Runtime struct {
-	// Name is what the configuration of a version calls the runtime.
+	// Name is the name used in a function's configuration.
 	Name string
-	// Program is the program, executed by descriptor; nil if Path is set.
+	// Program is executed by descriptor. It is nil if Path is set.
 	Program *os.File
-	// Path is the program's path as the sandbox shows it.
+	// Path is the program's path inside the sandbox.
 	Path string
 	// Args is the whole argument vector.
 	Args []string
-	// Files is a folder that the program needs to see, or empty.
+	// Files is an optional directory that the program needs to read.
 	Files string
-	// Pids limits processes and threads of an instance together; 0 for the sandbox's
-	// default.
+	// Pids limits an instance's processes plus threads; 0 means the sandbox's default.
 	Pids int
-	// Prepares tells that a process can compute something from code alone.
+	// Prepares is true if the runtime can precompile code.
 	Prepares bool
-	// Compiles tells that an instance without what was prepared takes as long as the
-	// preparation, and more memory than its limit may be. So a start waits for it.
+	// Compiles is true if starts must wait for preparation. Without it, an instance
+	// would take just as long to compile and might exceed its memory limit.
 	Compiles bool
-	// Version is what the program says about itself, for people.
+	// Version is the interpreter's version, for display.
 	Version string
 }
 
 var (
-	// ErrRuntime says that this node does not host the runtime. The cluster sends no
-	// calls of such a function here, unless the node lost an interpreter meanwhile.
+	// ErrRuntime means that this node lacks the runtime. The cluster routes such calls
+	// here only if the node has recently lost an interpreter.
 	ErrRuntime = errors.New("runtime is not available on this node")
-	// ErrCode is wrapped by the error for code that cannot be unpacked. It is the
-	// archive's fault, and will be so again.
+	// ErrCode means that the archive is invalid. Retrying will not help.
 	ErrCode = errors.New("code cannot be unpacked")
-	// ErrClosed is returned after Run has ended.
-	ErrClosed = errors.New("pool of runtimes is closed")
+	// ErrClosed is returned after Run has stopped.
+	ErrClosed = errors.New("runtime pool is closed")
 )

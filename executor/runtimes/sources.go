@@ -5,8 +5,8 @@ import (
 	"github.com/covey-dev/covey/plugins/runtime/python"
 )
 
-// Sources are the runtimes that this release knows besides "go". Those without an
-// interpreter are run by the covey binary itself (`covey runtime NAME`).
+// Sources returns the supported runtimes other than "go". The covey binary itself runs
+// the ones without an interpreter (`covey runtime NAME`).
 func Sources() []Source {
 	return []Source{
 		{
@@ -17,9 +17,9 @@ func Sources() []Source {
 			Name: "nodejs", Prepares: true, Files: nodejs.Files(), Link: nodejs.Link, Interpreters: nodejs.Interpreters(),
 			Command: nodejs.Command, Probe: nodejs.Probe,
 		},
-		// A program for each call that runs, with threads of its own.
+		// Each running call has its own process and threads.
 		{Name: "exec", Pids: 1024, Arguments: []string{"covey", "runtime", "exec"}},
-		// A package's program and what it starts, beside its host.
+		// The limit covers the runtime, the package's program and its children.
 		{Name: "lambda", Prepares: true, Pids: 1024, Arguments: []string{"covey", "runtime", "lambda"}},
 		{Name: "plugin", Arguments: []string{"covey", "runtime", "plugin"}},
 		{Name: "wasm", Prepares: true, Compiles: true, Arguments: []string{"covey", "runtime", "wasm"}},

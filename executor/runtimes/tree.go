@@ -18,13 +18,12 @@ import (
 	"github.com/covey-dev/covey/internal/etxtbsy"
 )
 
-// keptBytes bounds the unpacked code that no instance uses. Less means that code is
-// unpacked again more often, more takes disk from the blob store.
+// maxUnusedBytes bounds the unpacked code that no instance is using. A lower value
+// means more unpacking; a higher one takes disk space from the blob store.
 const keptBytes = 2 << 30
 
-// codeCache are folders of unpacked code. They are emptied when the daemon starts, so
-// that what a disk has done to them meanwhile does not matter: the archives are
-// verified when they are opened.
+// codeCache holds directories of unpacked code. It is cleared at startup, so earlier
+// corruption on disk does not matter; archives are verified when opened.
 type codeCache struct {
 	dir  string
 	code func(ctx context.Context, digest string) (*os.File, error)
@@ -36,11 +35,11 @@ type codeCache struct {
 	clock uint64              // counts releases
 }
 
-// unpackTimeout bounds fetching and unpacking an archive. Only a disk that hangs, or
-// owners of the code that do not answer, need more.
+// unpackTimeout bounds fetching and unpacking an archive. Only a hung disk or
+// unreachable peers should exceed it.
 const unpackTimeout = 5 * time.Minute
 
-// codeDir is one archive, unpacked.
+// codeDir is an unpacked archive.
 type codeDir struct {
 	digest string
 	path   string
@@ -49,25 +48,25 @@ type codeDir struct {
 	size int64
 	err  error
 
-	// Guarded by the mutex of trees.
+	// Guarded by codeCache.mu.
 	holds  int
 	used   uint64                   // clock at the last release
-	caches map[string]string        // what was prepared, by runtime
-	claims map[string]chan struct{} // by runtime, closed when its preparation has ended
+	caches map[string]string        // prepared directories, by runtime
+	claims map[string]chan struct{} // by runtime; closed when preparation finishes
 }
 
-// newTrees empties dir.
+// newCodeCache clears dir and returns an empty cache.
 func newTrees(dir string, code func(context.Context, string) (*os.File, error), log zerolog.Logger) (*codeCache, error) {
 	if err := removeAll(dir); err != nil {
-		return nil, fmt.Errorf("empty code directory: %w", err)
+		return nil, fmt.Errorf("clear code directory: %w", err)
 	}
 	if err := os.MkdirAll(dir, 0o711); err != nil {
-		return nil, fmt.Errorf("make code directory: %w", err)
+		return nil, fmt.Errorf("create code directory: %w", err)
 	}
 	return &codeCache{dir: dir, code: code, log: log, all: map[string]*codeDir{}}, nil
 }
 
-// removeAll deletes a directory with trees in it, whose folders are read-only.
+// removeAll deletes dir, including read-only subdirectories.
 func removeAll(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -84,11 +83,11 @@ func removeAll(dir string) error {
 	return os.RemoveAll(dir)
 }
 
-// hold returns the tree of a digest, unpacked, for release to give back. Callers that
-// want the same one share the work, which goes on when one of them leaves.
+// acquire returns the unpacked code for a digest. The caller must release it.
+// Concurrent callers share one unpacking, which continues if they cancel.
 func (ts *codeCache) hold(ctx context.Context, digest string) (*codeDir, error) {
 	if digest == "" || strings.ContainsAny(digest, "/.") {
-		return nil, fmt.Errorf("digest %q names no code", digest)
+		return nil, fmt.Errorf("invalid digest %q", digest)
 	}
 	ts.mu.Lock()
 	t := ts.all[digest]
@@ -98,7 +97,7 @@ func (ts *codeCache) hold(ctx context.Context, digest string) (*codeDir, error) 
 			caches: map[string]string{}, claims: map[string]chan struct{}{},
 		}
 		ts.all[digest] = t
-		t.holds++ // by the work itself: whoever waits for it may leave
+		t.holds++ // fill holds its own reference, because callers may cancel
 		ts.work.Go(func() { ts.fill(context.WithoutCancel(ctx), t) })
 	}
 	t.holds++
@@ -116,8 +115,8 @@ func (ts *codeCache) hold(ctx context.Context, digest string) (*codeDir, error) 
 	return t, nil
 }
 
-// fill unpacks, and gives its hold back. A failure is told to everybody who waits, and
-// forgotten.
+// fill unpacks t and drops its reference. An error goes to all current waiters and is
+// not cached.
 func (ts *codeCache) fill(ctx context.Context, t *codeDir) {
 	ctx, cancel := context.WithTimeout(ctx, unpackTimeout)
 	defer cancel()
@@ -153,7 +152,8 @@ func (ts *codeCache) unpack(ctx context.Context, t *codeDir) (int64, error) {
 	return size, err
 }
 
-// survey adds up the files below dir, and lists those that can be executed.
+// scanDir returns the total size of the files under dir and the paths of the
+// executables.
 func survey(dir string) (size int64, programs []string, err error) {
 	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -175,7 +175,7 @@ func survey(dir string) (size int64, programs []string, err error) {
 	return size, programs, nil
 }
 
-// release gives back what hold returned.
+// release drops a reference from acquire.
 func (ts *codeCache) release(t *codeDir) {
 	ts.mu.Lock()
 	ts.clock++
@@ -185,8 +185,7 @@ func (ts *codeCache) release(t *codeDir) {
 	ts.trim()
 }
 
-// trim deletes trees that nobody holds, those that were used longest ago first, until
-// the rest is within keptBytes.
+// trim deletes unused directories in LRU order until the rest fit in maxUnusedBytes.
 func (ts *codeCache) trim() {
 	ts.mu.Lock()
 	var idle []*codeDir
@@ -205,10 +204,11 @@ func (ts *codeCache) trim() {
 		}
 		kept -= t.size
 		delete(ts.all, t.digest)
-		// Renamed under the lock, so that the same code can be unpacked anew at once.
+		// Rename under the lock, so that the same code can be unpacked again
+		// immediately.
 		old := t.path + ".old"
 		if err := os.Rename(t.path, old); err != nil {
-			ts.log.Warn().Str("digest", t.digest).Err(err).Msg("unpacked code not moved away")
+			ts.log.Warn().Str("digest", t.digest).Err(err).Msg("cannot rename unpacked code")
 			continue
 		}
 		gone = append(gone, old)
@@ -219,21 +219,20 @@ func (ts *codeCache) trim() {
 	ts.mu.Unlock()
 	for _, path := range gone {
 		if err := archive.Remove(path); err != nil {
-			ts.log.Warn().Str("path", path).Err(err).Msg("unpacked code not removed")
+			ts.log.Warn().Str("path", path).Err(err).Msg("cannot remove unpacked code")
 		}
 	}
 }
 
-// cache returns the folder that was prepared for a runtime, or "".
+// cache returns the directory prepared for a runtime, or "".
 func (ts *codeCache) cache(t *codeDir, runtime string) string {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	return t.caches[runtime]
 }
 
-// claim reports whether the caller shall prepare the tree for a runtime, because nobody
-// has tried. done is closed when whoever it is has settled. The caller's claim holds
-// the tree until then.
+// beginPrepare reports whether the caller is the first to prepare t for a runtime. If
+// so, the caller holds a reference and must call finishPrepare, which closes done.
 func (ts *codeCache) claim(t *codeDir, runtime string) (mine bool, done <-chan struct{}) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
@@ -246,8 +245,8 @@ func (ts *codeCache) claim(t *codeDir, runtime string) (mine bool, done <-chan s
 	return true, claim
 }
 
-// settle ends a claim. An empty path says that there is no cache, and never will be:
-// what failed once will fail again.
+// finishPrepare records the result of a preparation. An empty path means that it
+// failed; it is not retried, since it would fail again.
 func (ts *codeCache) settle(t *codeDir, runtime, path string) {
 	ts.mu.Lock()
 	if path != "" {

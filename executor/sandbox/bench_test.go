@@ -43,7 +43,7 @@ func BenchmarkStart(b *testing.B) {
 				}
 				b.StopTimer()
 				p.Kill()
-				testenv.Poll(b, berthReady(s))
+				testenv.Poll(b, jailReady(s))
 				b.StartTimer()
 			}
 		})
@@ -79,18 +79,18 @@ func BenchmarkShow(b *testing.B) {
 				}
 				b.StopTimer()
 				p.Kill()
-				testenv.Poll(b, berthReady(s))
+				testenv.Poll(b, jailReady(s))
 				b.StartTimer()
 			}
 		})
 	}
 }
 
-// berthReady is the condition of a node that is not in the middle of a burst.
-func berthReady(s *Sandbox) func() error {
+// jailReady is the condition of a node that is not in the middle of a burst.
+func jailReady(s *Sandbox) func() error {
 	return func() error {
 		if len(s.jailPool.ready) < jailsReady/2 {
-			return errors.New("berths are still being made")
+			return errors.New("jails are still being made")
 		}
 		return nil
 	}

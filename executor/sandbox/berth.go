@@ -14,44 +14,43 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// jail is what one instance owns besides its processes: a slot, the private
-// directory, a cgroup and a network namespace. Directory and cgroup are used
-// once; about the namespace see netns.go.
+// jail holds an instance's resources: a slot, a private directory, a cgroup and a
+// network namespace. The directory and cgroup are never reused. See netns.go for the
+// namespace.
 type jail struct {
 	slot   uint32
 	dir    string
-	cgroup *cgroup  // nil where there are none
-	net    *os.File // nil where there are none
-	parked *Process // nil where none can be; it owns the berth then
+	cgroup *cgroup  // nil if unavailable
+	net    *os.File // nil if unavailable
+	parked *Process // if not nil, it owns the jail
 }
 
-// jailPool makes berths ahead of need. Making one takes the kernel longer than
-// all the rest of a start.
+// jailPool creates jails in advance, because creating one takes longer than the rest of
+// a start.
 type jailPool struct {
 	sandbox *Sandbox
 	network bool
 
 	ready  chan *jail
-	latest atomic.Int64  // when a berth was taken last, in Unix nanoseconds
-	few    chan struct{} // wakes fill from its rest when few are ready
-	failed chan error    // for takers, while making fails
-	used   chan *os.File // network namespaces whose instance is gone
+	latest atomic.Int64  // time of the last take, in Unix nanoseconds
+	few    chan struct{} // wakes fill when the pool runs low
+	failed chan error    // delivers creation errors to take
+	used   chan *os.File // network namespaces available for reuse
 	stop   chan struct{}
 	done   sync.WaitGroup
 }
 
-// jailsReady covers a burst of starts. An idle berth costs the kernel about
+// jailsReady covers a burst of starts. An idle jail costs the kernel about
 // 100 KB, most of it for the network namespace.
 const jailsReady = 8
 
-// refillAfter is how long fill rests after a start. Making a berth and starting
-// an instance want the same locks of the kernel (those of cgroups and of network
-// namespaces) and the same processors, and only for the latter somebody waits.
-// When half of the berths are gone it is a burst, and resting would delay it.
+// refillAfter delays the refill after a start. Creating a jail competes with the start
+// for CPU and for the kernel's cgroup and network namespace locks. The delay is skipped
+// during a burst, when half the jails are gone.
 const refillAfter = 25 * time.Millisecond
 
-// startJailPool gives the sandbox its berths. It makes a first one to see whether it
-// can be done, with a network namespace in it if network is set.
+// startJailPool starts the pool and checks that it can create a jail. If network is
+// set, jails get a network namespace.
 func (s *Sandbox) startJailPool(network bool) error {
 	b := &jailPool{
 		sandbox: s, network: network, ready: make(chan *jail, jailsReady), few: make(chan struct{}, 1),
@@ -68,8 +67,8 @@ func (s *Sandbox) startJailPool(network bool) error {
 	return err
 }
 
-// fill ends with close. It runs on a thread of its own, which moves from one new
-// network namespace to the next.
+// fill creates jails until close. It needs a dedicated thread because it enters each
+// new network namespace.
 func (b *jailPool) fill(first chan<- error) {
 	next, err := b.makeParked()
 	first <- err
@@ -78,7 +77,7 @@ func (b *jailPool) fill(first chan<- error) {
 	}
 	for {
 		if err != nil {
-			// Two attempts for each start that finds nothing ready: see take.
+			// Retry only when a start receives the error. See take.
 			select {
 			case b.failed <- err:
 			case <-b.stop:
@@ -99,19 +98,19 @@ func (b *jailPool) fill(first chan<- error) {
 	}
 }
 
-// makeParked makes a berth with a stage in it, where stages can be parked.
+// makeParked creates a jail with a parked shim, if the mode supports parking.
 func (b *jailPool) makeParked() (*jail, error) {
 	next, err := b.make()
 	if err != nil || !b.sandbox.mode.template {
 		return next, err
 	}
 	if err := b.sandbox.park(next); err != nil {
-		return nil, fmt.Errorf("park stage: %w", err)
+		return nil, fmt.Errorf("park shim: %w", err)
 	}
 	return next, nil
 }
 
-// newJail makes a berth without a stage, for an instance that cannot be parked.
+// newJail creates a jail without a shim, for an instance that cannot use a parked one.
 func (b *jailPool) newJail() (next *jail, err error) {
 	var done sync.WaitGroup
 	ownThread(&done, func() { next, err = b.make() })
@@ -119,7 +118,7 @@ func (b *jailPool) newJail() (next *jail, err error) {
 	return next, err
 }
 
-// drop gives back a berth that was not used.
+// drop releases an unused jail.
 func (b *jailPool) drop(old *jail) {
 	if old.parked != nil {
 		old.parked.Kill()
@@ -128,8 +127,8 @@ func (b *jailPool) drop(old *jail) {
 	b.discard(old)
 }
 
-// rest returns when it is time to make another berth, or with false when there
-// shall be no more.
+// awaitRefill waits until the next jail is due. It returns false if the pool is
+// closing.
 func (b *jailPool) rest() bool {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -148,8 +147,8 @@ func (b *jailPool) rest() bool {
 	}
 }
 
-// take returns a berth, waiting for one if none is ready. A first error may be
-// older than what has been given back since; a second one is fresh.
+// take returns a jail, waiting if none is ready. It ignores the first error, which may
+// be stale.
 func (b *jailPool) take() (next *jail, err error) {
 	b.latest.Store(time.Now().UnixNano())
 	if len(b.ready) <= jailsReady/2 {
@@ -173,7 +172,7 @@ func (b *jailPool) take() (next *jail, err error) {
 	return nil, err
 }
 
-// close ends the making and discards what was not used.
+// close stops the pool and discards the unused jails.
 func (b *jailPool) close() {
 	close(b.stop)
 	b.done.Wait()
@@ -189,7 +188,7 @@ func (b *jailPool) close() {
 	}
 }
 
-// make runs on a thread of its own; see freshNet.
+// create creates a jail. It must run on a dedicated thread; see freshNet.
 func (b *jailPool) make() (*jail, error) {
 	s := b.sandbox
 	slot, err := s.slots.take()
@@ -214,7 +213,7 @@ func (b *jailPool) make() (*jail, error) {
 	return next, nil
 }
 
-// makeDir makes the private directory.
+// makeDir creates the private directory.
 func (s *Sandbox) makeDir(b *jail) error {
 	dir := filepath.Join(s.runDir, strconv.FormatUint(uint64(b.slot), 36))
 	dirs := []string{dir}
@@ -236,7 +235,7 @@ func (s *Sandbox) makeDir(b *jail) error {
 	return nil
 }
 
-// discard gives back what a berth holds; nil is fine.
+// discard releases a jail's resources. old may be nil.
 func (b *jailPool) discard(old *jail) {
 	if old == nil {
 		return
@@ -244,15 +243,15 @@ func (b *jailPool) discard(old *jail) {
 	if old.net != nil {
 		select {
 		case b.used <- old.net:
-		default: // more used ones than a burst needs
+		default: // enough are already kept for reuse
 			_ = old.net.Close()
 		}
 	}
 	old.cgroup.remove()
 	if old.dir != "" {
 		if err := removeAll(old.dir); err != nil {
-			// The slot is lost with its directory, rather than shown to a next owner.
-			b.sandbox.log.Warn().Err(err).Msg("private directory not removed")
+			// Leak the slot rather than expose its files to the next instance.
+			b.sandbox.log.Warn().Err(err).Msg("cannot remove private directory")
 			return
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// restingBerths returns berths of which n are ready and one was taken just now.
+// restingBerths returns jails of which n are ready and one was taken just now.
 func restingBerths(n int) *jailPool {
 	b := &jailPool{ready: make(chan *jail, jailsReady), few: make(chan struct{}, 1), stop: make(chan struct{})}
 	for range n + 1 {
@@ -35,7 +35,7 @@ func TestBerthsAreMadeAfterTheStartThatTookOne(t *testing.T) {
 				b := restingBerths(tc.ready)
 				began := time.Now()
 				if !b.rest() {
-					t.Error("rest says that no more berths are wanted")
+					t.Error("rest says that no more jails are wanted")
 				}
 				if took := time.Since(began); took != tc.want {
 					t.Errorf("rested %v, want %v", took, tc.want)
@@ -69,7 +69,7 @@ func TestBerthsStopEndsTheRest(t *testing.T) {
 		synctest.Wait()
 		close(b.stop)
 		if <-done {
-			t.Error("rest wants another berth after the stop")
+			t.Error("rest wants another jail after the stop")
 		}
 	})
 }

@@ -17,16 +17,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// remove ends everything below the tree and removes it.
+// remove kills all processes in the tree and deletes it.
 func (t cgroupTree) remove() {
 	for _, dir := range t.dirs {
 		removeCgroups(dir)
 	}
 }
 
-// removeCgroups ends every process below dir and removes dir; what cannot be
-// removed (a daemon's directory that is in use) stays. It reports whether there
-// was a process.
+// removeCgroups kills the processes in the cgroups under dir and removes dir unless it
+// is still in use. It reports whether it found any process.
 func removeCgroups(dir string) (ended bool) {
 	children, err := os.ReadDir(dir)
 	if err != nil {
@@ -41,9 +40,9 @@ func removeCgroups(dir string) (ended bool) {
 	return ended
 }
 
-// endCgroup kills what is in the cgroup, waits for it to be gone, and removes the
-// directory. Version 2 has a file for the killing; in version 1 a pids limit of
-// zero keeps a fork bomb from outrunning the signals, where there is one.
+// killCgroup kills the cgroup's processes, waits for them and removes the directory.
+// Version 2 has cgroup.kill. In version 1, setting pids.max to zero, where available,
+// stops a fork bomb from outrunning the signals.
 func endCgroup(dir string) (ended bool) {
 	deadline := time.Now().Add(2 * time.Second)
 	_ = writeFile(filepath.Join(dir, "cgroup.kill"), "1")
@@ -57,7 +56,7 @@ func endCgroup(dir string) (ended bool) {
 		if err == nil || errors.Is(err, fs.ErrNotExist) || time.Now().After(deadline) {
 			return ended
 		}
-		// A dead process leaves its cgroup a moment after its parent was told.
+		// A dead process leaves its cgroup shortly after its parent is notified.
 		<-time.After(wait)
 	}
 }
@@ -69,7 +68,7 @@ func cgroupPids(dir string) []int {
 	}
 	var pids []int
 	for field := range strings.FieldsSeq(string(text)) {
-		// Zero stands for a process outside of our pid namespace.
+		// A process outside our pid namespace is listed as 0.
 		if pid, err := strconv.Atoi(field); err == nil && pid > 0 {
 			pids = append(pids, pid)
 		}
@@ -77,14 +76,14 @@ func cgroupPids(dir string) []int {
 	return pids
 }
 
-// cgroup is one instance's.
+// cgroup is the cgroup of one instance.
 type cgroup struct {
 	version int
 	dirs    map[string]string
-	join    []*os.File // v1: the tasks of each hierarchy, v2: the directory
+	join    []*os.File // v1: each hierarchy's tasks file; v2: the directory
 }
 
-// create makes a cgroup without limits. It returns nil when there are no cgroups.
+// create creates a cgroup with no limits. It returns nil if cgroups are unavailable.
 func (t cgroupTree) create(name string) (*cgroup, error) {
 	if t.version == 0 {
 		return nil, nil
@@ -97,9 +96,9 @@ func (t cgroupTree) create(name string) (*cgroup, error) {
 			return nil, &os.PathError{Op: "mkdir", Path: dir, Err: err}
 		}
 		c.dirs[controller] = dir
-		// Not cgroup.procs: moving a process as a whole makes the kernel wait until no
-		// other one forks, which is an RCU grace period of 10 ms and more. The stage
-		// moves itself, and has one thread.
+		// Avoid cgroup.procs: moving a whole process waits for an RCU grace period of
+		// 10 ms or more. The shim is single-threaded, so it can move itself through
+		// tasks.
 		path, flags := filepath.Join(dir, "tasks"), unix.O_WRONLY
 		if c.version == 2 {
 			path, flags = dir, unix.O_PATH|unix.O_DIRECTORY
@@ -114,7 +113,7 @@ func (t cgroupTree) create(name string) (*cgroup, error) {
 	return c, nil
 }
 
-// limit sets the limits; a nil cgroup has none, and a memory of 0 means that.
+// limit sets the memory and pid limits. A memory of 0 means unlimited. c may be nil.
 func (c *cgroup) limit(memory int64, pids int) error {
 	err := c.limitMemory(memory)
 	if c == nil || c.version == 1 {
@@ -126,18 +125,18 @@ func (c *cgroup) limit(memory int64, pids int) error {
 	return err
 }
 
-// limitMemory sets the limit of memory alone.
+// limitMemory sets only the memory limit.
 func (c *cgroup) limitMemory(memory int64) error {
 	if c == nil || memory <= 0 {
 		return nil
 	}
 	if c.version == 1 {
 		err := c.set("memory", "memory.limit_in_bytes", memory)
-		_ = c.set("memory", "memory.memsw.limit_in_bytes", memory) // where swap is counted
+		_ = c.set("memory", "memory.memsw.limit_in_bytes", memory) // exists only with swap accounting
 		return err
 	}
 	err := c.set("", "memory.max", memory)
-	// Without swap, and as a whole: half an instance is of no use.
+	// Disable swap, and make an OOM kill take down the whole instance.
 	_ = c.set("", "memory.swap.max", 0)
 	_ = c.set("", "memory.oom.group", 1)
 	return err
@@ -148,7 +147,7 @@ func (c *cgroup) set(controller, file string, value int64) error {
 	return writeFile(filepath.Join(c.dirs[controller], file), strconv.FormatInt(value, 10))
 }
 
-// closeJoin closes what only a start needs.
+// closeJoin closes the descriptors used to join the cgroup.
 func (c *cgroup) closeJoin() {
 	if c == nil {
 		return
@@ -159,7 +158,7 @@ func (c *cgroup) closeJoin() {
 	c.join = nil
 }
 
-// remove ends what is left in the cgroup and removes it.
+// remove kills any remaining processes and deletes the cgroup.
 func (c *cgroup) remove() {
 	if c == nil {
 		return
@@ -170,7 +169,7 @@ func (c *cgroup) remove() {
 	}
 }
 
-// memory returns the memory in use that the kernel could not simply drop.
+// memory returns the working set: usage minus inactive file cache.
 func (c *cgroup) memory() (int64, error) {
 	usage, inactive, dir := "memory.current", "inactive_file", c.dirs[""]
 	if c.version == 1 {
@@ -184,7 +183,7 @@ func (c *cgroup) memory() (int64, error) {
 	return max(0, used-droppable), err
 }
 
-// peak returns the most memory that was in use, 0 when the kernel does not say.
+// peak returns the peak memory usage, or 0 if the kernel does not report it.
 func (c *cgroup) peak() int64 {
 	path := filepath.Join(c.dirs[""], "memory.peak")
 	if c.version == 1 {
@@ -194,7 +193,7 @@ func (c *cgroup) peak() int64 {
 	return n
 }
 
-// cpu returns the CPU time of everything that ever ran here.
+// cpu returns the cgroup's cumulative CPU time.
 func (c *cgroup) cpu() (time.Duration, error) {
 	if c.version == 1 {
 		return 0, errors.ErrUnsupported
@@ -203,7 +202,7 @@ func (c *cgroup) cpu() (time.Duration, error) {
 	return time.Duration(n) * time.Microsecond, err
 }
 
-// oom tells whether the kernel killed something here for its memory.
+// oom reports whether a process in the cgroup was OOM-killed.
 func (c *cgroup) oom() bool {
 	path := filepath.Join(c.dirs[""], "memory.events")
 	if c.version == 1 {
@@ -213,8 +212,8 @@ func (c *cgroup) oom() bool {
 	return n > 0
 }
 
-// writeFile writes a control file, which must exist: in a cgroup file system
-// O_CREATE and O_TRUNC mean nothing, elsewhere they would hide a mistake.
+// writeFile writes an existing control file. It omits O_CREATE and O_TRUNC, which
+// cgroupfs does not need and which would hide a wrong path.
 func writeFile(path, value string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {

@@ -14,23 +14,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// cgroupTree is where this daemon's instances get their cgroups: one directory
-// per instance in each of dirs. Version 2 has a single hierarchy, version 1 one
-// per controller. The zero value means that there are no cgroups to be had.
+// cgroupTree is the parent of this daemon's instance cgroups. Each instance has a
+// directory in each of dirs. Version 2 has one hierarchy; version 1 has one per
+// controller. The zero value means that cgroups are unavailable.
 type cgroupTree struct {
 	version int
 	dirs    map[string]string // controller → the daemon's directory; v2: "" → directory
 }
 
-// v1Controllers are the hierarchies joined under version 1. Each costs every start
-// a move of some 50 µs, so there is one: under version 1 the daemon is root, and
-// the limit of processes per user does what the pids controller would.
+// v1Controllers lists the hierarchies joined under version 1. Each adds about 50 µs to
+// a start, so pids is omitted: the daemon is root under version 1, and the per-user
+// process limit does the same job.
 var v1Controllers = []string{"memory"}
 
 // v2Controllers are enabled for the instances under version 2.
 var v2Controllers = []string{"memory", "pids", "cpu"}
 
-// cgroupMount is a mounted hierarchy and the daemon's place in it.
+// cgroupMount is a mounted hierarchy and the daemon's cgroup in it.
 type cgroupMount struct {
 	version     int
 	controllers []string
@@ -38,8 +38,8 @@ type cgroupMount struct {
 	root        string // the mount point
 }
 
-// openCgroups makes the daemon's directories named name, preferring version 2.
-// The error says why no memory limit can be had.
+// openCgroups creates the daemon's cgroup tree, preferring version 2. An error explains
+// why memory limits are unavailable.
 func openCgroups(parent, name string) (cgroupTree, error) {
 	mounts, err := cgroupMounts()
 	if err != nil {
@@ -85,7 +85,7 @@ func openCgroups(parent, name string) (cgroupTree, error) {
 	return tree, nil
 }
 
-// cgroupMounts reads the hierarchies that matter here.
+// cgroupMounts returns the relevant mounted hierarchies.
 func cgroupMounts() ([]cgroupMount, error) {
 	info, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {
@@ -98,8 +98,8 @@ func cgroupMounts() ([]cgroupMount, error) {
 	return parseCgroupMounts(string(info), string(own)), nil
 }
 
-// parseCgroupMounts joins the mount points of mountinfo with the paths of
-// /proc/self/cgroup. Both formats are those of proc(5) and cgroups(7).
+// parseCgroupMounts joins the mount points in mountinfo with the paths in
+// /proc/self/cgroup. See proc(5) and cgroups(7) for the formats.
 func parseCgroupMounts(mountinfo, own string) []cgroupMount {
 	paths := map[string]string{} // controller, or "" for version 2 → path
 	for line := range strings.Lines(own) {
@@ -146,9 +146,9 @@ func parseCgroupMounts(mountinfo, own string) []cgroupMount {
 	return mounts
 }
 
-// prepareV2 makes dir below base with the controllers that instances need. A
-// cgroup with processes cannot hand controllers down, so a daemon alone in its
-// cgroup (a systemd unit with Delegate=yes) first moves into one beside dir.
+// prepareV2 creates dir under base and enables the controllers. A cgroup that contains
+// processes cannot delegate controllers, so if the daemon is alone in base (a systemd
+// unit with Delegate=yes), it first moves to a sibling of dir.
 func prepareV2(base, dir string) error {
 	has, err := os.ReadFile(filepath.Join(base, "cgroup.controllers"))
 	if err != nil {
@@ -160,7 +160,7 @@ func prepareV2(base, dir string) error {
 	if err := enableV2(base); errors.Is(err, unix.EBUSY) {
 		procs, _ := os.ReadFile(filepath.Join(base, "cgroup.procs"))
 		if strings.TrimSpace(string(procs)) != strconv.Itoa(os.Getpid()) {
-			return fmt.Errorf("%s holds other processes than this daemon: %w", base, err)
+			return fmt.Errorf("%s contains processes other than this daemon: %w", base, err)
 		}
 		if err := os.MkdirAll(filepath.Join(base, "covey-daemon"), 0o755); err != nil {
 			return err
@@ -180,7 +180,7 @@ func prepareV2(base, dir string) error {
 	return enableV2(dir)
 }
 
-// enableV2 hands the controllers down; only memory must succeed.
+// enableV2 enables the controllers for dir's children. Only memory is required.
 func enableV2(dir string) error {
 	var memory error
 	for _, controller := range v2Controllers {

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// check reports everything that is wrong with a spec.
+// check returns all errors in spec, joined.
 func (s *Sandbox) check(spec *Spec) error {
 	var errs []error
 	if spec.Instance == "" || strings.Trim(spec.Instance, instanceLetters) != "" {
@@ -26,8 +26,8 @@ func (s *Sandbox) check(spec *Spec) error {
 		if path != filepath.Clean(path) || !filepath.IsAbs(path) {
 			errs = append(errs, fmt.Errorf("path %q is not a clean absolute path", path))
 		}
-		// A path inside the data directory shows only itself, and is the caller's
-		// choice; one above would show everything.
+		// The caller may expose a path inside the data directory, but never the whole
+		// directory.
 		if rel, err := filepath.Rel(path, s.cfg.DataDir); err == nil && rel != ".." && !strings.HasPrefix(rel, "../") {
 			errs = append(errs, fmt.Errorf("path %q contains the data directory", path))
 		}
@@ -46,7 +46,7 @@ func (s *Sandbox) check(spec *Spec) error {
 
 const instanceLetters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_"
 
-// Defaults of Spec.
+// Defaults for Spec.
 const (
 	defaultPids   = 256
 	defaultNoFile = 1024

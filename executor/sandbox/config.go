@@ -8,46 +8,46 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// Config says where a Sandbox keeps its things. Start from DefaultConfig.
+// Config configures a Sandbox. Start from DefaultConfig.
 type Config struct {
-	// DataDir is the daemon's data directory: the one place that instances must
-	// never see. It also identifies the daemon: New ends what an earlier daemon
-	// of the same directory left behind. Required, absolute.
+	// DataDir is the daemon's data directory, which instances must never see. It also
+	// identifies the daemon: New cleans up after a previous daemon that used it.
+	// Required, absolute.
 	DataDir string
 
-	// RunDir holds the instances' private directories. Empty means a fresh
-	// directory in /dev/shm where instances have memory cgroups, to which what they
-	// write there is charged; else DataDir/run; else, where that would make Unix
-	// socket paths too long or unreachable, one below os.TempDir. Nothing but the
-	// file system's size bounds what functions write to a RunDir on a disk.
+	// RunDir holds the instances' private directories. If memory cgroups are available,
+	// the default is a new directory in /dev/shm, where writes are charged to the
+	// instance. Otherwise it is DataDir/run, or a directory in os.TempDir if that would
+	// make socket paths too long or unreachable. On disk, only the size of the file
+	// system limits what functions write.
 	RunDir string
 
-	// CgroupParent is the cgroup, relative to the mount point of each hierarchy,
-	// below which the instances' cgroups are made. Empty means the daemon's own
-	// cgroup, so that limits set on the daemon's service hold for its functions.
+	// CgroupParent is the parent of the instances' cgroups, relative to each
+	// hierarchy's mount point. The default is the daemon's own cgroup, so that limits
+	// on its service also apply to functions.
 	CgroupParent string
 
-	// UIDBase and UIDCount are the range of user ids for instances when the
-	// daemon is root; default 620000 and 60000. One id serves one instance at a
-	// time. Too small a range refuses starts (ErrNoUID); a range that overlaps
-	// real users lets functions read those users' files.
+	// UIDBase and UIDCount define the uids for instances when the daemon is root. The
+	// defaults are 620000 and 60000. Each running instance needs its own uid; Start
+	// returns ErrNoUID if they run out. If the range overlaps real users, functions can
+	// read those users' files.
 	UIDBase, UIDCount uint32
 
-	// Links are symbolic links in every instance's root directory, as pairs of target
-	// and absolute place. A target that an instance does not see leads nowhere.
-	// Sandboxes without a root directory of their own have none.
+	// Links lists symlinks to create in every instance's root, as (target, absolute
+	// path) pairs. A link dangles if the instance cannot see its target. Links are
+	// ignored without a mount namespace.
 	Links [][2]string
 
-	// Logger receives the detected features once, and cleanup that went wrong.
+	// Logger receives the detected features and any cleanup errors.
 	Logger zerolog.Logger
 }
 
-// DefaultConfig returns the defaults; DataDir is left for the caller.
+// DefaultConfig returns the defaults. The caller must set DataDir.
 func DefaultConfig() Config {
 	return Config{UIDBase: 620000, UIDCount: 60000, Logger: zerolog.Nop()}
 }
 
-// Validate reports everything that is wrong with the configuration at once.
+// Validate returns all configuration errors, joined.
 func (c Config) Validate() error {
 	var errs []error
 	if !filepath.IsAbs(c.DataDir) {
@@ -57,10 +57,10 @@ func (c Config) Validate() error {
 		errs = append(errs, fmt.Errorf("RunDir %q is not an absolute path", c.RunDir))
 	}
 	if c.UIDBase < 1000 {
-		errs = append(errs, fmt.Errorf("UIDBase %d is below 1000, where system users live", c.UIDBase))
+		errs = append(errs, fmt.Errorf("UIDBase %d is below 1000, the range reserved for system users", c.UIDBase))
 	}
 	if c.UIDCount == 0 || uint64(c.UIDBase)+uint64(c.UIDCount) >= 1<<32-1 {
-		errs = append(errs, fmt.Errorf("UIDCount %d does not give a range of user ids", c.UIDCount))
+		errs = append(errs, fmt.Errorf("UIDCount %d does not form a valid range of user ids", c.UIDCount))
 	}
 	return errors.Join(errs...)
 }

@@ -9,13 +9,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// limits adds the resource limits. They come before the change of user, because
-// without CAP_SYS_RESOURCE nobody may set those of another user's process.
-// RLIMIT_AS is not among them: Node, wasm and Go reserve far more address space
-// than they use.
+// limits adds the resource limits. They precede the uid change, because setting another
+// user's limits requires CAP_SYS_RESOURCE. RLIMIT_AS is not set: Node, wasm and Go
+// reserve far more address space than they use.
 func (s *script) limits(noFile, pids int, ownUser bool) {
 	set := func(name string, resource int, value uint64) {
-		// A lower hard limit of the daemon's own cannot be exceeded.
+		// Stay within the daemon's own hard limit.
 		var have unix.Rlimit
 		if unix.Getrlimit(resource, &have) == nil {
 			value = min(value, have.Max)
@@ -26,15 +25,15 @@ func (s *script) limits(noFile, pids int, ownUser bool) {
 	set("core dumps", unix.RLIMIT_CORE, 0)
 	set("message queues", unix.RLIMIT_MSGQUEUE, 0)
 	set("pending signals", unix.RLIMIT_SIGPENDING, 1024)
-	if ownUser { // the kernel counts per user, so a shared one cannot be limited
+	if ownUser { // RLIMIT_NPROC is per user, so it needs a dedicated uid
 		set("processes", unix.RLIMIT_NPROC, uint64(pids))
 	}
 }
 
-// defaultSignals gives every signal its default action; a daemon started by
-// nohup, for example, would hand down that SIGHUP is ignored.
+// defaultSignals resets all signal dispositions. Under nohup, for example, the instance
+// would otherwise inherit an ignored SIGHUP.
 func (s *script) defaultSignals() {
-	zero := s.words(0, 0, 0, 0) // struct sigaction of the kernel: SIG_DFL
+	zero := s.words(0, 0, 0, 0) // kernel struct sigaction with SIG_DFL
 	for sig := uintptr(1); sig < 32; sig++ {
 		if sig != uintptr(unix.SIGKILL) && sig != uintptr(unix.SIGSTOP) {
 			s.sys("reset signals", unix.SYS_RT_SIGACTION, sig, zero, 0, 8)
@@ -43,8 +42,8 @@ func (s *script) defaultSignals() {
 	s.sys("unblock signals", unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK, zero, 0, 8)
 }
 
-// identity adds the change to a user of the instance's own. With the last user
-// id 0 the capabilities go too.
+// identity switches to the instance's uid and gid. Leaving uid 0 also drops all
+// capabilities.
 func (s *script) identity(uid uint32) {
 	id := uintptr(uid)
 	s.sys("drop groups", unix.SYS_SETGROUPS, 0, 0)
@@ -52,7 +51,7 @@ func (s *script) identity(uid uint32) {
 	s.sys("set user", unix.SYS_SETRESUID, id, id, id)
 }
 
-// dropCapabilities ends what a user namespace gave for the preparation.
+// dropCapabilities drops the capabilities that the user namespace granted for setup.
 func (s *script) dropCapabilities() {
 	s.sys("clear ambient capabilities", unix.SYS_PRCTL, unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0)
 	for c := uintptr(0); c <= unix.CAP_LAST_CAP; c++ {
@@ -62,7 +61,7 @@ func (s *script) dropCapabilities() {
 	s.sys("drop capabilities", unix.SYS_CAPSET, header, s.words(0, 0, 0))
 }
 
-// noNewPrivs makes set-user-id programs and file capabilities powerless.
+// noNewPrivs disables setuid programs and file capabilities.
 func (s *script) noNewPrivs() {
 	s.sys("set no_new_privs", unix.SYS_PRCTL, unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
 }
@@ -72,13 +71,13 @@ const (
 	landlockRead = unix.LANDLOCK_ACCESS_FS_EXECUTE | unix.LANDLOCK_ACCESS_FS_READ_FILE | unix.LANDLOCK_ACCESS_FS_READ_DIR
 	landlockFile = unix.LANDLOCK_ACCESS_FS_EXECUTE | unix.LANDLOCK_ACCESS_FS_READ_FILE
 	landlockAll  = unix.LANDLOCK_ACCESS_FS_MAKE_SYM<<1 - 1 // every right of the first ABI
-	// Later rights, of ABI 2, 3 and 5: linking across directories, truncating,
-	// commands to devices.
+	// Rights added in ABI 2, 3 and 5: cross-directory links, truncation and device
+	// ioctls.
 	landlockRefer    = unix.LANDLOCK_ACCESS_FS_REFER
 	landlockTruncate = unix.LANDLOCK_ACCESS_FS_TRUNCATE
 	landlockIoctl    = unix.LANDLOCK_ACCESS_FS_IOCTL_DEV
-	// landlockUnix is connecting to sockets that have a path. Before its ABI,
-	// instances of one user can reach each other's.
+	// landlockUnix controls connecting to pathname sockets. On older ABIs, instances
+	// that share a uid can reach each other's sockets.
 	landlockUnix    = unix.LANDLOCK_ACCESS_FS_RESOLVE_UNIX
 	landlockUnixABI = 9
 )
@@ -92,17 +91,17 @@ func landlockABI() int {
 	return int(abi)
 }
 
-// landlockRules describes what an instance may touch where there is no mount
-// namespace to hide the rest.
+// landlockRules lists the paths that an instance may access when there is no mount
+// namespace.
 type landlockRules struct {
 	abi      int
 	write    []string
 	read     []string
-	isolated bool // no connecting to abstract sockets and no signals outward
+	isolated bool // block abstract sockets and signals outside the sandbox
 }
 
-// ruleset builds the rules as a descriptor that a stage can enforce on itself.
-// Paths that do not exist are left out: there is nothing to allow.
+// ruleset builds a ruleset descriptor for the shim to enforce on itself. It skips paths
+// that do not exist.
 func (r landlockRules) ruleset() (*os.File, error) {
 	handled := uint64(landlockAll)
 	for abi, right := range map[int]uint64{2: landlockRefer, 3: landlockTruncate, 5: landlockIoctl, landlockUnixABI: landlockUnix} {
@@ -111,7 +110,7 @@ func (r landlockRules) ruleset() (*os.File, error) {
 		}
 	}
 	attr := unix.LandlockRulesetAttr{Handled_access_fs: handled}
-	size := uintptr(8) // the kernel refuses fields that it does not know
+	size := uintptr(8) // the kernel rejects unknown fields
 	if r.abi >= 6 && r.isolated {
 		attr.Scoped = unix.LANDLOCK_SCOPE_ABSTRACT_UNIX_SOCKET | unix.LANDLOCK_SCOPE_SIGNAL
 		size = 24
@@ -156,7 +155,7 @@ func (r landlockRules) ruleset() (*os.File, error) {
 	return rules, nil
 }
 
-// landlock adds the step that enforces a ruleset; no_new_privs comes first.
+// landlock adds the step that enforces a ruleset. It must follow no_new_privs.
 func (s *script) landlock(fd int) {
 	s.sys("enforce landlock", unix.SYS_LANDLOCK_RESTRICT_SELF, uintptr(fd), 0)
 }

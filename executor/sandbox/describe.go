@@ -7,30 +7,30 @@ import (
 	"slices"
 )
 
-// Feature is one mechanism that this machine has or lacks.
+// Feature describes the availability of one isolation mechanism.
 type Feature struct {
 	Name string
 	OK   bool
-	// Detail says why not, or which variant.
+	// Detail gives the variant, or the reason that the feature is unavailable.
 	Detail string
 }
 
-// Description says what New found out; it does not change afterwards.
+// Description holds the features that New detected. It never changes.
 type Description struct {
 	Level    Level
 	Features []Feature
-	// Warnings say what is missing and what follows from it, for an operator.
+	// Warnings explain missing features and their consequences to an operator.
 	Warnings []string
 }
 
 // Level returns the level of every instance on this machine.
 func (s *Sandbox) Level() Level { return s.about.Level }
 
-// LimitsMemory tells whether the kernel enforces Spec.Memory. Where it does not,
-// watch Process.Memory.
+// LimitsMemory reports whether the kernel enforces Spec.Memory. If not, poll
+// Process.Memory.
 func (s *Sandbox) LimitsMemory() bool { return s.tree.version != 0 }
 
-// Describe returns what this machine offers. The caller may keep it.
+// Describe returns a copy of the detected features.
 func (s *Sandbox) Describe() Description {
 	d := s.about
 	d.Features = slices.Clone(d.Features)
@@ -42,7 +42,7 @@ func (s *Sandbox) warn(format string, args ...any) {
 	s.about.Warnings = append(s.about.Warnings, fmt.Sprintf(format, args...))
 }
 
-// describe sets the description after the mode was chosen, and logs it once.
+// describe builds and logs the description of the chosen mode.
 func (s *Sandbox) describe(failed []error) {
 	network := s.jailPool.network || s.mode.userns
 	memory := s.tree.version != 0
@@ -55,14 +55,14 @@ func (s *Sandbox) describe(failed []error) {
 		s.warn("not available: %v", err)
 	}
 	if !s.mode.namespaces {
-		s.warn("an instance that escapes its process group ends only when the daemon starts again")
+		s.warn("an instance that escapes its process group is killed only when the daemon restarts")
 		s.warn("functions share the host's network")
 	}
 	if s.mode.landlock && !s.mode.uids && landlockABI() < landlockUnixABI {
 		s.warn("functions can connect to each other's Unix sockets: this kernel's landlock does not cover them")
 	}
 	if d.Level == LevelNone {
-		s.warn("functions can read whatever the daemon's user can read, its data directory included")
+		s.warn("functions can read every file that the daemon can, including its data directory")
 	}
 	s.log.Info().Stringer("level", d.Level).Str("mode", s.mode.name).Msg("sandbox detected")
 	for _, warning := range d.Warnings {
@@ -70,7 +70,7 @@ func (s *Sandbox) describe(failed []error) {
 	}
 }
 
-// detail names the version of the cgroups in use.
+// detail returns the cgroup version in use.
 func (t cgroupTree) detail() string {
 	if t.version == 0 {
 		return ""

@@ -1,58 +1,54 @@
-// Package sandbox starts the processes of instances and confines them. It is the
-// only place of the project that starts a process, and knows nothing of
-// functions, invocations or plugins: it gets a program and descriptors, and gives
-// back a Process that ends as a whole.
+// Package sandbox starts and isolates instance processes. It is the only package
+// through which the daemon starts them, and it knows nothing about functions or
+// plugins. It takes a program and descriptors, and returns a [Process] that represents
+// the whole process tree.
 //
-// # What it promises
+// # Guarantees
 //
-// On a machine where the daemon is root (LevelIsolated and above), an instance
+// When the daemon runs as root (LevelIsolated and above), an instance:
 //
-//   - runs under a user id of its own, without capabilities, unable to gain any;
-//   - inherits the descriptors and the environment it was given and nothing else;
-//   - sees its private directory, a private /tmp, read-only system directories
-//     and its own processes: neither the daemon's data nor other instances'
-//     files, sockets, memory, environments or descriptors;
-//   - has a network of its own with nothing but loopback, unless told otherwise;
-//   - is limited in memory, processes and descriptors;
-//   - ends completely: with its code, on Kill, and when the daemon dies, be it by
-//     kill -9, whatever it does to survive.
+//   - runs under its own uid, with no capabilities and no way to gain any;
+//   - inherits only the descriptors and environment in its Spec;
+//   - sees only its private directory, a private /tmp, read-only system directories and
+//     its own processes, and not the daemon's data or other instances' files, sockets,
+//     memory, environments or descriptors;
+//   - has its own network with only loopback, unless Spec.Network is set;
+//   - has limits on memory, processes and descriptors;
+//   - is killed entirely when its main process exits, on Kill, or when the daemon dies,
+//     even by SIGKILL.
 //
-// Elsewhere it promises less, says so (Describe), and refuses instances that
-// demand more (Spec.MinLevel).
+// On other machines the guarantees are weaker. Describe reports them, and Start refuses
+// instances that require more (Spec.MinLevel).
 //
-// It is a wall against mistakes, curiosity and common exploits. It is not a wall
-// between hostile tenants: all instances share a kernel. Nor does it bound what a
-// function writes to its private directory where that is on a disk (Config.RunDir),
-// or what it does with a network that it was given.
+// The sandbox protects against mistakes, snooping and common exploits. It does not
+// isolate hostile tenants, because all instances share a kernel. It also does not limit
+// writes to an on-disk private directory (Config.RunDir) or the use of the host
+// network, if granted.
 //
 // # How a start works
 //
-// New prepares what every start needs. A thread stands in a mount namespace whose
-// root shows what instances may see (launcher.go, namespace.go). Berths, made
-// ahead, hold a user id, a directory, a cgroup and a network namespace each
-// (berth.go). A script of system calls is written (plan.go, script.go), and the
-// stage, a few hundred bytes of assembly, forked from that thread (stage.go). The
-// stage, in new namespaces, performs the script:
+// New sets up a launcher thread in a mount namespace that contains only what instances
+// may see (launcher.go, namespace.go). It also fills a pool of jails, each with a uid,
+// a directory, a cgroup and a network namespace (jail.go). A start builds a script of
+// system calls (plan.go, script.go) and forks the shim, a few hundred bytes of assembly
+// (shim.go), from the launcher thread. The shim runs the script in new namespaces:
 //
-//	set death signal            it dies with the daemon
-//	join cgroup and network     what needs power comes first
+//	set death signal         die with the daemon
+//	join cgroup and network  privileged steps come first
 //	mount /proc, /tmp, Dir
-//	limits, hide                nobody traces process 1
-//	fork ─┬─ process 1: wait, reap, tell how process 2 ended, exit
-//	      └─ process 2: own session, user id, no_new_privs, filter, exec
+//	rlimits, non-dumpable    pid 1 cannot be traced
+//	fork ─┬─ pid 1: reap children, report pid 2's exit status, exit
+//	      └─ pid 2: setsid, setuid, no_new_privs, seccomp, exec
 //
-// Process 1 is never the function's code, because the kernel drops signals with
-// default action there and somebody has to reap orphans. When it ends, for
-// whatever reason, the kernel ends everything else in the pid namespace before
-// its parent learns of it: that is what Kill and Done wait for.
+// The function never runs as pid 1, which ignores signals with default actions and has
+// to reap orphans. When pid 1 exits, the kernel kills the rest of the namespace before
+// notifying the parent. Kill and Done rely on that.
 //
-// Almost all of that happens before anybody asks: a berth comes with a stage that
-// has stopped right before the exec and waits for an order (park.go). What is left
-// for Start is one message, and the exec itself.
+// Most of this happens in advance. Each jail has a parked shim that waits just before
+// the exec (park.go), so Start costs only one message and the exec. BenchmarkStart
+// measures the overhead over a bare exec.
 //
-// BenchmarkStart measures what all of it adds to a bare exec.
-//
-// Linux 5.12 or newer is needed. Which mechanisms are used is decided once, by
-// trying (mode.go): containers, security modules and sysctls disable them in ways
-// that no version number tells.
+// The package requires Linux 5.12 or later. It selects mechanisms once, by trying them
+// (mode.go), because containers, security modules and sysctls can disable them on any
+// kernel version.
 package sandbox

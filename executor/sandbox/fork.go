@@ -14,11 +14,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// failureSize is the length of a failure that the stage reports; its other
-// message, the greeting, is shorter.
+// failureSize is the size of the shim's failure report. Its only other message, the
+// greeting, is shorter.
 const failureSize = 16
 
-// run writes the script, forks the stage, and waits for the code to be executed.
+// run writes the script, forks the shim, and waits for the code to be executed.
 func (s *Sandbox) run(p *Process, pl *plan) error {
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -30,8 +30,8 @@ func (s *Sandbox) run(p *Process, pl *plan) error {
 	}
 	theirs := os.NewFile(uintptr(pair[1]), "report")
 	pl.owned = append(pl.owned, theirs)
-	// Credentials of the sender come with each message: that is how the daemon
-	// learns the process id of the code, which sits in a namespace.
+	// SO_PASSCRED gives the daemon the sender's pid, translated out of the instance's
+	// pid namespace.
 	if err := unix.SetsockoptInt(pair[0], unix.SOL_SOCKET, unix.SO_PASSCRED, 1); err != nil {
 		return os.NewSyscallError("setsockopt", err)
 	}
@@ -56,7 +56,7 @@ func (s *Sandbox) run(p *Process, pl *plan) error {
 	if err := s.fork(p, pl); err != nil {
 		return err
 	}
-	// The stage has its copies; with ours gone, its death ends the wait below.
+	// Close our copies, so that the wait below returns if the shim dies.
 	pl.close()
 	p.jail.cgroup.closeJoin()
 	if pl.park {
@@ -80,11 +80,10 @@ func (s *Sandbox) run(p *Process, pl *plan) error {
 	return nil
 }
 
-// setupTimeout bounds the time from fork to exec. Only a machine that swaps itself
-// to death needs more.
+// setupTimeout bounds the time from fork to exec. Only a thrashing machine exceeds it.
 const setupTimeout = 20 * time.Second
 
-// watch ends when the process and everything of it is gone.
+// watch starts a goroutine that reaps the process and releases its resources.
 func (s *Sandbox) watch(p *Process) {
 	s.running.Go(func() {
 		p.waitExit()
@@ -95,11 +94,10 @@ func (s *Sandbox) watch(p *Process) {
 	})
 }
 
-// await returns when the code runs, or with the failure that the stage reports.
-// Either way the stage's ends of the socket are closed then, and only that wakes
-// this thread: the messages before wait in the socket.
+// await waits until the shim execs or fails. Both close its end of the socket, so await
+// wakes only once, on hangup, and then reads the queued messages.
 func (p *Process) await(fd int, script *script) error {
-	closed := []unix.PollFd{{Fd: int32(fd)}} // POLLHUP needs no asking
+	closed := []unix.PollFd{{Fd: int32(fd)}} // POLLHUP is always reported
 	deadline := time.Now().Add(setupTimeout)
 	for {
 		n, err := unix.Poll(closed, int(time.Until(deadline).Milliseconds())+1)
@@ -110,7 +108,7 @@ func (p *Process) await(fd int, script *script) error {
 			return os.NewSyscallError("poll", err)
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("the stage does not finish within %v", setupTimeout)
+			return fmt.Errorf("the shim did not finish within %v", setupTimeout)
 		}
 	}
 	for {
@@ -120,11 +118,10 @@ func (p *Process) await(fd int, script *script) error {
 	}
 }
 
-// errStageDied is the end of a stage before it had anything to say.
-var errStageDied = errors.New("the stage died before the code was executed")
+// errShimDied means that the shim exited without sending a message.
+var errStageDied = errors.New("the shim died before the code was executed")
 
-// listen takes one message of the stage: its greeting, or the failure that it
-// reports. It returns false at the end of all messages.
+// readMessage reads the shim's greeting or failure report. It returns false at EOF.
 func (p *Process) listen(fd int, script *script, flags int) (said bool, err error) {
 	var message [failureSize]byte
 	oob := make([]byte, unix.CmsgSpace(unix.SizeofUcred))
@@ -134,7 +131,7 @@ func (p *Process) listen(fd int, script *script, flags int) (said bool, err erro
 		case errors.Is(err, unix.EINTR):
 			continue
 		case err != nil:
-			return false, fmt.Errorf("read what the stage says: %w", err)
+			return false, fmt.Errorf("read from the shim: %w", err)
 		case n == failureSize:
 			return false, script.failure(message[:])
 		case n == 0 && p.pid == 0:
@@ -160,8 +157,7 @@ func senderPid(oob []byte) int {
 	return 0
 }
 
-// fork runs the stage with the plan's script on the launcher's thread. The pid
-// of the stage, and a descriptor of it, go to p.
+// fork starts the shim from the launcher thread and stores its pid and pidfd in p.
 func (s *Sandbox) fork(p *Process, pl *plan) error {
 	text, err := pl.script.encode(pl.report)
 	if err != nil {
@@ -189,7 +185,7 @@ func (s *Sandbox) fork(p *Process, pl *plan) error {
 	if err != nil {
 		return os.NewSyscallError("fork", err)
 	}
-	// Through the runtime's poller a thousand waiting instances cost no thread.
+	// Use the runtime's poller, so that waiting does not take a thread per instance.
 	if err := unix.SetNonblock(p.stageFD, true); err != nil {
 		p.kill()
 		p.reap()
@@ -199,7 +195,7 @@ func (s *Sandbox) fork(p *Process, pl *plan) error {
 	return nil
 }
 
-// scriptFile returns a descriptor at the start of a file in memory.
+// scriptFile returns a memfd containing text, at offset 0.
 func scriptFile(text []byte) (*os.File, error) {
 	fd, err := unix.MemfdCreate("script", unix.MFD_CLOEXEC)
 	if err != nil {
@@ -213,7 +209,7 @@ func scriptFile(text []byte) (*os.File, error) {
 	return f, nil
 }
 
-// forkAttr says what the clone call itself has to do.
+// forkAttr returns the attributes for the clone call.
 func (s *Sandbox) forkAttr(pl *plan, pidFD *int) *syscall.SysProcAttr {
 	attr := &syscall.SysProcAttr{PidFD: pidFD}
 	if s.mode.namespaces {
@@ -227,7 +223,7 @@ func (s *Sandbox) forkAttr(pl *plan, pidFD *int) *syscall.SysProcAttr {
 		uid, gid := os.Getuid(), os.Getgid()
 		attr.UidMappings = []syscall.SysProcIDMap{{ContainerID: uid, HostID: uid, Size: 1}}
 		attr.GidMappings = []syscall.SysProcIDMap{{ContainerID: gid, HostID: gid, Size: 1}}
-		// Executing the stage would drop what a user other than 0 has.
+		// A non-root user would otherwise lose its capabilities when it execs the shim.
 		attr.AmbientCaps = []uintptr{unix.CAP_SYS_ADMIN, unix.CAP_NET_ADMIN, unix.CAP_SETPCAP}
 	}
 	if pl.cgroup != nil && pl.cgroup.version == 2 {
@@ -237,9 +233,9 @@ func (s *Sandbox) forkAttr(pl *plan, pidFD *int) *syscall.SysProcAttr {
 	return attr
 }
 
-// makeTargets makes the places of the instance's own mounts in the template. It
-// runs on the launcher's thread, whose root that is. The names stay: they are
-// small numbers, and paths that some function reads.
+// makeTargets creates the instance's mount points in the template. It runs on the
+// launcher thread, whose root is the template. They are never removed; their names are
+// only slot numbers and paths that functions read.
 func (s *Sandbox) makeTargets(pl *plan) error {
 	if !s.mode.template {
 		return nil
@@ -251,7 +247,7 @@ func (s *Sandbox) makeTargets(pl *plan) error {
 	}
 	for path, isDir := range pl.shown {
 		if inTmp(path) {
-			continue // mountTmp makes it
+			continue // mountTmp creates it
 		}
 		if err := makeTarget("/", path, isDir); err != nil {
 			return err

@@ -11,22 +11,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// launcher starts stages from one operating system thread that lives as long as
-// the daemon. Three things hang on that thread:
+// launcher starts shims from one OS thread that lives as long as the daemon, for three
+// reasons:
 //
-//   - The death signal: the kernel sends it when the thread that made a child
-//     ends, not the process. Go ends threads when it likes; this one it cannot.
-//   - The root: a mount namespace belongs to a thread. In a template launcher the
-//     thread stands in the finished root of the instances, and a child gets a
-//     copy of that for the price of one clone flag.
-//   - Order: forks are serialized by the syscall package anyhow, so a second
-//     thread would only wait.
+//   - The kernel sends the death signal when the parent thread exits, and Go may
+//     terminate other threads.
+//   - A mount namespace belongs to a thread. In template mode, this thread's root is
+//     the prepared instance root, and a child gets a copy with a single clone flag.
+//   - The syscall package serializes forks, so more threads would not help.
 type launcher struct {
 	requests chan func()
 	done     sync.WaitGroup
 }
 
-// startLauncher runs prepare on the new thread first and fails with it.
+// startLauncher starts the thread and runs prepare on it, returning any error.
 func startLauncher(prepare func() error) (*launcher, error) {
 	l := &launcher{requests: make(chan func())}
 	ready := make(chan error, 1)
@@ -47,9 +45,8 @@ func startLauncher(prepare func() error) (*launcher, error) {
 	return l, nil
 }
 
-// ownThread runs f in a goroutine, counted by wg, on a thread that no other
-// goroutine will ever use and that ends with f. It is never the process's first
-// thread, for that one cannot end, and /proc/self shows its namespaces.
+// ownThread runs f, tracked by wg, on a dedicated thread that exits when f returns. It
+// avoids the main thread, which cannot exit and whose namespaces appear in /proc/self.
 func ownThread(wg *sync.WaitGroup, f func()) {
 	wg.Go(func() {
 		runtime.LockOSThread()
@@ -57,7 +54,7 @@ func ownThread(wg *sync.WaitGroup, f func()) {
 			f()
 			return
 		}
-		// Hold the first thread until the next goroutine has found another.
+		// Occupy the main thread until the next goroutine has locked a different one.
 		elsewhere := make(chan struct{})
 		wg.Go(func() {
 			runtime.LockOSThread()
@@ -76,17 +73,17 @@ func (l *launcher) do(f func()) {
 	<-done
 }
 
-// close ends the thread, and with it every child that still lives.
+// close stops the thread, which kills any remaining children.
 func (l *launcher) close() {
 	close(l.requests)
 	l.done.Wait()
 }
 
-// templateStage is where a template root keeps the stage; only root may see it.
+// templateShim is the shim's path in the template. Only root can read it.
 const templateStage = "/.stage"
 
-// enterTemplate moves the calling thread into a mount namespace of its own whose
-// root is the layout, mounted on scratch, an empty directory.
+// enterTemplate moves the calling thread into a new mount namespace, builds layout on
+// the empty directory scratch and makes that the root.
 func enterTemplate(layout *rootLayout, scratch string, stage []byte) error {
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
 		return os.NewSyscallError("unshare", err)

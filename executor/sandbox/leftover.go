@@ -18,51 +18,50 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Names inside the run directory; slots are named by numbers, without a dot.
+// Entries in the run directory. The dot distinguishes them from slot directories.
 const (
-	stageFile = ".stage" // the program of stage.go
+	stageFile = ".stage" // the shim executable
 	rootDir   = ".root"  // an empty directory to build roots on
 	tempDir   = ".tmp"   // see Sandbox.TempDir
 	noteFile  = ".note"  // a copy of leftoverFile
-	lockFile  = ".lock"  // locked while the daemon lives
+	lockFile  = ".lock"  // locked while the daemon runs
 )
 
-// leftoverFile, in the data directory, says what a daemon that was killed could
-// not undo.
+// leftoverFile, in the data directory, lists the resources to clean up after a crash.
 const leftoverFile = "sandbox.json"
 
-// markerName is an environment variable by which instances without a pid
-// namespace are recognized. A hostile one can shed it, which is why the level of
-// such a machine is a low one.
+// markerName is an environment variable that identifies an instance's processes when
+// there is no pid namespace. A hostile process can drop it, which is why such machines
+// have a low level.
 const markerName = "COVEY_SANDBOX"
 
-// mark is the environment variable of a process. A colon ends the daemon's part,
-// a slash the slot's, so that no mark is the beginning of another.
+// mark returns p's marker variable. The colon and slash terminators ensure that no
+// marker is a prefix of another.
 func (s *Sandbox) mark(p *Process) string {
 	return markerName + "=" + s.id + ":" + filepath.Base(p.jail.dir) + "/"
 }
 
-// orphans is the content of leftoverFile.
+// leftovers is the format of leftoverFile.
 type orphans struct {
 	RunDir  string   `json:"run_dir"`
 	Cgroups []string `json:"cgroups,omitempty"`
-	// Loose says that instances may have outlived the daemon, for want of a pid
-	// namespace; OwnUIDs how their processes are found.
+	// Loose is true if there was no pid namespace, so instances may have outlived the
+	// daemon. OwnUIDs holds the uid base, count and offset for finding them.
 	Loose   bool     `json:"loose,omitempty"`
 	OwnUIDs []uint32 `json:"own_uids,omitempty"`
 }
 
-// sharedMemory is where every Linux has a file system in memory.
+// sharedMemory is the standard tmpfs mount on Linux.
 const sharedMemory = "/dev/shm"
 
-// makeRunDir makes the directory of the private directories, in memory where the
-// instances' memory is limited: what a function writes there is charged to its own
-// limit, so it can fill neither the disk under the daemon's log nor the memory.
+// makeRunDir creates the parent of the private directories. With memory cgroups it uses
+// tmpfs: writes then count against the function's limit, so it can exhaust neither the
+// daemon's disk nor the node's memory.
 func (s *Sandbox) makeRunDir(stage []byte) error {
 	dir, temp := filepath.Join(s.cfg.DataDir, "run"), ""
-	// A Unix socket's path has at most 107 bytes; go-plugin's names and ours take
-	// 30. And without a mount namespace, another user cannot pass the data
-	// directory to get below it.
+	// A Unix socket path is limited to 107 bytes, of which go-plugin's names and ours
+	// take 30. Also, without a mount namespace, other users cannot traverse the data
+	// directory.
 	const socketRoom = 77
 	switch {
 	case s.cfg.RunDir != "":
@@ -73,7 +72,7 @@ func (s *Sandbox) makeRunDir(stage []byte) error {
 		temp = os.TempDir()
 	}
 	if temp != "" {
-		// Anybody may write there, so the name must not be known beforehand.
+		// The parent is world-writable, so the name must be unpredictable.
 		var err error
 		if dir, err = os.MkdirTemp(temp, runPrefix); err != nil {
 			return err
@@ -99,8 +98,8 @@ func (s *Sandbox) makeRunDir(stage []byte) error {
 // directories. Close removes it, or the next daemon does after a crash.
 func (s *Sandbox) TempDir() string { return filepath.Join(s.runDir, tempDir) }
 
-// lockRunDir tells other daemons that this run directory is in use. One that looks
-// for orphans may hold the lock for a moment.
+// lockRunDir marks the run directory as in use. It waits, because another daemon
+// scanning for orphans may briefly hold the lock.
 func (s *Sandbox) lockRunDir() error {
 	err := os.WriteFile(filepath.Join(s.runDir, lockFile), nil, 0o600)
 	if err == nil {
@@ -114,9 +113,8 @@ func inMemory(path string) bool {
 	return unix.Statfs(path, &st) == nil && st.Type == unix.TMPFS_MAGIC && st.Flags&unix.ST_NOEXEC == 0
 }
 
-// writeProgram writes an executable. No fork may happen meanwhile: the child
-// would hold the descriptor for a moment, and a file that somebody may write
-// cannot be executed.
+// writeProgram writes an executable while blocking forks. A child would briefly inherit
+// the writable descriptor, causing ETXTBSY on exec.
 func writeProgram(path string, text []byte, perm os.FileMode) error {
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
@@ -128,7 +126,7 @@ func (s *Sandbox) removeRunDir() {
 		return
 	}
 	if err := removeAll(s.runDir); err != nil {
-		s.log.Warn().Err(err).Msg("run directory not removed")
+		s.log.Warn().Err(err).Msg("cannot remove run directory")
 	}
 	if s.lock != nil {
 		_ = s.lock.Close()
@@ -136,7 +134,7 @@ func (s *Sandbox) removeRunDir() {
 	}
 }
 
-// saveLeftovers notes what the next daemon has to undo if this one is killed.
+// saveLeftovers records what the next daemon must clean up if this one crashes.
 func (s *Sandbox) saveLeftovers() error {
 	left := orphans{RunDir: s.runDir, Loose: !s.mode.namespaces}
 	for _, dir := range s.tree.dirs {
@@ -164,16 +162,15 @@ func (s *Sandbox) dropLeftovers() {
 	_ = os.Remove(filepath.Join(s.cfg.DataDir, leftoverFile))
 }
 
-// endLeftovers ends what a killed daemon of this data directory left running and
-// removes what it left lying about. A process in a pid namespace died with the
-// daemon, so usually there are only empty directories to remove. It fails when
-// that daemon lives.
+// cleanLeftovers kills the processes and removes the directories left by a crashed
+// daemon with the same data directory. Processes in a pid namespace die with the
+// daemon, so usually only directories remain. It fails if that daemon is still running.
 func (s *Sandbox) endLeftovers() error {
 	left, err := readNote(filepath.Join(s.cfg.DataDir, leftoverFile))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
-		s.log.Warn().Err(err).Msg("note of an earlier daemon is unreadable")
+		s.log.Warn().Err(err).Msg("cannot read the previous daemon's sandbox state")
 	default:
 		lock, err := waitLock(left.RunDir)
 		if err != nil {
@@ -187,9 +184,9 @@ func (s *Sandbox) endLeftovers() error {
 	return nil
 }
 
-// waitLock takes the lock of a run directory. A child that was forked just before
-// its daemon was killed holds the lock until it executes the stage. A directory
-// that is gone needs no lock; nil is closed as well as any file.
+// waitLock locks a run directory. It retries, because a child forked just before its
+// daemon died holds the lock until it execs the shim. If the directory is gone, it
+// returns a nil file, which is safe to close.
 func waitLock(runDir string) (*os.File, error) {
 	deadline := time.Now().Add(2 * time.Second)
 	for {
@@ -204,7 +201,7 @@ func waitLock(runDir string) (*os.File, error) {
 	}
 }
 
-// tryLock takes the lock of a run directory if nobody has it.
+// tryLock locks a run directory without blocking.
 func tryLock(runDir string) (*os.File, error) {
 	lock, err := os.OpenFile(filepath.Join(runDir, lockFile), os.O_RDWR, 0)
 	if err != nil {
@@ -231,7 +228,7 @@ func readNote(path string) (orphans, error) {
 	return left, nil
 }
 
-// undo does what the daemon that left would have done in Close.
+// cleanUp does what the previous daemon's Close would have done.
 func (s *Sandbox) undo(left orphans) {
 	ended := false
 	for _, dir := range left.Cgroups {
@@ -241,20 +238,20 @@ func (s *Sandbox) undo(left orphans) {
 		ended = s.endLoose(left) || ended
 	}
 	if err := removeAll(left.RunDir); err != nil {
-		s.log.Warn().Err(err).Msg("run directory of an earlier daemon not removed")
+		s.log.Warn().Err(err).Msg("cannot remove the previous daemon's run directory")
 	}
 	if ended {
-		s.log.Warn().Msg("ended instances of an earlier daemon")
+		s.log.Warn().Msg("killed instances left by a previous daemon")
 	}
 }
 
-// runPrefix begins the name of a run directory outside of the data directory.
+// runPrefix is the name prefix of run directories outside the data directory.
 const runPrefix = "covey-run-"
 
-// endOrphans undoes what daemons left that died and whose data directories are
-// gone or not started again. It takes those of its own user alone, and only once
-// nobody holds their lock. What may still run is left to its own next daemon,
-// which knows its marks.
+// cleanOrphanedRunDirs cleans up after other daemons that crashed and were never
+// restarted. It touches only unlocked directories owned by this user. If instances may
+// still be running, it leaves the directory to its own daemon, which knows their
+// markers.
 func (s *Sandbox) endOrphans(parent string) {
 	dirs, _ := filepath.Glob(filepath.Join(parent, runPrefix+"*"))
 	for _, dir := range dirs {
@@ -264,7 +261,7 @@ func (s *Sandbox) endOrphans(parent string) {
 		}
 		lock, err := tryLock(dir)
 		if err != nil {
-			continue // in use, or being made
+			continue // in use or being created
 		}
 		left, err := readNote(filepath.Join(dir, noteFile))
 		if err == nil && !left.Loose && left.RunDir == dir {
@@ -274,7 +271,7 @@ func (s *Sandbox) endOrphans(parent string) {
 	}
 }
 
-// endLoose finds instances by their mark, and by their user id where each had one.
+// killStrays kills a previous daemon's instances, finding them by marker and by uid.
 func (s *Sandbox) endLoose(left orphans) bool {
 	ended := endProcesses(func(pid int) bool { return hasEnv(pid, markerName+"="+s.id+":") })
 	if len(left.OwnUIDs) != 3 {
@@ -291,8 +288,8 @@ func (s *Sandbox) endLoose(left orphans) bool {
 	return ended
 }
 
-// endProcesses kills the processes that match, until none is left or two seconds
-// have passed. It reports whether there was one.
+// killProcesses kills matching processes until none remain, for at most two seconds. It
+// reports whether it found any.
 func endProcesses(match func(pid int) bool) (ended bool) {
 	deadline := time.Now().Add(2 * time.Second)
 	for wait := time.Millisecond; ; wait = min(2*wait, 50*time.Millisecond) {
@@ -311,8 +308,8 @@ func endProcesses(match func(pid int) bool) (ended bool) {
 	}
 }
 
-// killIf kills a living process if it still matches once it is held, so that a
-// pid that changed hands meanwhile is spared.
+// killIf kills a process if it still matches after its pidfd is opened. That guards
+// against pid reuse.
 func killIf(pid int, match func(int) bool) bool {
 	fd, err := unix.PidfdOpen(pid, 0)
 	if err != nil {
@@ -325,7 +322,8 @@ func killIf(pid int, match func(int) bool) bool {
 	return unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0) == nil
 }
 
-// hasEnv tells whether the process was started with a variable that begins so.
+// hasEnv reports whether the process's initial environment has an entry with this
+// prefix.
 func hasEnv(pid int, prefix string) bool {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
 	if err != nil {
@@ -339,7 +337,7 @@ func hasEnv(pid int, prefix string) bool {
 	return false
 }
 
-// ownedBy tells whether the process's real user is uid.
+// ownedBy reports whether the process's real uid is uid.
 func ownedBy(pid int, uid uint32) bool {
 	ids, err := statusField(pid, "Uid:")
 	if err != nil {
@@ -349,7 +347,7 @@ func ownedBy(pid int, uid uint32) bool {
 	return real == strconv.FormatUint(uint64(uid), 10)
 }
 
-// statusField returns a line of /proc/PID/status without its name.
+// statusField returns the value of a field in /proc/PID/status.
 func statusField(pid int, name string) (string, error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
@@ -363,9 +361,9 @@ func statusField(pid int, name string) (string, error) {
 	return "", fmt.Errorf("no %s in status of process %d", name, pid)
 }
 
-// removeAll removes a directory whose content a hostile program made. Without
-// root it may have locked its own directories; it cannot lead out of them,
-// because os.RemoveAll does not follow links.
+// removeAll removes a directory written by an untrusted program. When not root, it may
+// first have to restore permissions. Symlinks are safe because os.RemoveAll does not
+// follow them.
 func removeAll(dir string) error {
 	err := os.RemoveAll(dir)
 	if err == nil || os.Geteuid() == 0 {

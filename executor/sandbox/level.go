@@ -2,29 +2,29 @@ package sandbox
 
 import "fmt"
 
-// Level says how much of the sandbox a machine can give. Levels are ordered:
-// a higher one includes the lower ones, so callers compare them with < and >=.
+// Level is the strength of isolation that a machine provides. Each level includes the
+// lower ones, so levels can be compared with < and >=.
 type Level int
 
-// The levels, weakest first. A node publishes its own, and a function may
-// demand a least one (Spec.MinLevel).
+// The levels, weakest first. A node advertises its level, and a function can require a
+// minimum (Spec.MinLevel).
 const (
-	// LevelNone is a process group, resource limits and an empty environment:
-	// protection against accidents only.
+	// LevelNone provides a process group, resource limits and a clean environment. It
+	// protects only against accidents.
 	LevelNone Level = iota
-	// LevelHidden adds no_new_privs, a data directory that the instance cannot
-	// see, and other instances whose memory, files and environment it cannot
-	// read (a uid per instance, or landlock where the daemon is not root).
+	// LevelHidden adds no_new_privs and hides the data directory and other instances'
+	// memory, files and environment. It uses a uid per instance, or landlock if the
+	// daemon is not root.
 	LevelHidden
-	// LevelIsolated adds pid, mount, ipc and uts namespaces and the system call
-	// filter. From here on nothing of an instance outlives the daemon.
+	// LevelIsolated adds pid, mount, ipc and uts namespaces and the seccomp filter. At
+	// this level and above, no instance process outlives the daemon.
 	LevelIsolated
-	// LevelLimited adds an empty network namespace and kernel-enforced limits
-	// of memory and processes by cgroup.
+	// LevelLimited adds an empty network namespace and cgroup limits on memory and
+	// processes.
 	LevelLimited
 )
 
-// String returns the level's name as ParseLevel reads it.
+// String returns the name that ParseLevel accepts.
 func (l Level) String() string {
 	switch l {
 	case LevelNone:

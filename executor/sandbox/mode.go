@@ -4,21 +4,20 @@ package sandbox
 
 import "os"
 
-// mode is one way of confining instances: a combination of mechanisms that was
-// found to work on this machine. Cgroups are apart, because they limit rather
-// than hide, and either can be had without the other.
+// mode is a combination of isolation mechanisms. Cgroups are handled separately,
+// because they limit rather than isolate and are available independently.
 type mode struct {
 	name string
-	// uids gives every instance a user id of its own; needs root.
+	// uids gives each instance its own uid. It requires root.
 	uids bool
-	// userns gives every instance a user namespace, which is how a daemon without
-	// root comes by the other namespaces.
+	// userns gives each instance a user namespace, which lets a non-root daemon create
+	// the other namespaces.
 	userns bool
-	// namespaces: pid, mount, ipc and uts, with the stage as process 1, and the
-	// network's.
+	// namespaces enables the pid, mount, ipc, uts and network namespaces, with the shim
+	// as pid 1.
 	namespaces bool
-	// template copies a mount namespace that was prepared once. Without it every
-	// start builds its root anew.
+	// template copies a prepared mount namespace instead of building the root on every
+	// start.
 	template bool
 	// landlock restricts paths where there is no mount namespace.
 	landlock bool
@@ -26,7 +25,7 @@ type mode struct {
 	seccomp bool
 }
 
-// modesFor lists what to try, best first. The last needs nothing at all.
+// modesFor lists the modes to try, strongest first. The last has no requirements.
 func modesFor(euid int) []mode {
 	if euid == 0 {
 		return []mode{
@@ -45,8 +44,8 @@ func modesFor(euid int) []mode {
 	}
 }
 
-// level returns what the mode amounts to, given what cgroups and the network
-// add.
+// level returns the mode's level, given whether network isolation and memory limits are
+// available.
 func (m mode) level(network, memory bool) Level {
 	switch {
 	case m.namespaces && m.seccomp && network && memory:
@@ -59,7 +58,7 @@ func (m mode) level(network, memory bool) Level {
 	return LevelNone
 }
 
-// features says what the mode has, for Describe.
+// features lists the mode's mechanisms for Describe.
 func (m mode) features() []Feature {
 	euid := "needs root"
 	if os.Geteuid() == 0 {

@@ -55,7 +55,7 @@ func TestModesDescribeThemselves(t *testing.T) {
 		if d.Level < LevelLimited && len(d.Warnings) == 0 {
 			t.Errorf("level %v without a warning", d.Level)
 		}
-		if d.Level == LevelNone && !strings.Contains(strings.Join(d.Warnings, "\n"), "data directory included") {
+		if d.Level == LevelNone && !strings.Contains(strings.Join(d.Warnings, "\n"), "including its data directory") {
 			t.Errorf("warnings %q", d.Warnings)
 		}
 		d.Features[0].Name = "changed"

@@ -11,20 +11,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// rootLayout is what an instance's file system is made of: a small tmpfs with a
-// chosen few of the host's paths bound into it, read-only. A list of what is
-// shown, not of what is hidden: the data directory, home directories and the
-// sockets of other services are absent because nobody put them there.
+// rootLayout describes an instance's file system: a small tmpfs with selected host
+// paths bound read-only. It is an allowlist, so the data directory, home directories
+// and other services' sockets are absent.
 type rootLayout struct {
-	dirs  []string    // empty directories to make, parents first
-	binds []string    // host directories shown read-only at the same place
-	files []string    // host files shown likewise
-	nodes []string    // host device nodes shown
-	links [][2]string // symbolic links: target, place
+	dirs  []string    // empty directories to create, parents first
+	binds []string    // host directories, read-only at the same path
+	files []string    // host files, likewise
+	nodes []string    // host device nodes
+	links [][2]string // symlinks: target, path
 }
 
-// Candidates for binds; those that the host lacks are left out. The files of
-// /etc are what the C library reads to resolve names, users and times.
+// Host paths visible to instances, if they exist. libc needs the /etc files to resolve
+// host names, users and time zones.
 var (
 	shownDirs = []string{
 		"/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/nix/store",
@@ -37,8 +36,8 @@ var (
 	shownNodes = []string{"/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom"}
 )
 
-// hostLayout looks at the host and returns the layout of every instance's root.
-// runDir becomes a path of empty directories: the places of the private ones.
+// hostLayout inspects the host and returns the root layout for all instances. It
+// includes an empty runDir in which to mount the private directory.
 func hostLayout(runDir string, links [][2]string) rootLayout {
 	var l rootLayout
 	l.mkdir("/proc", "/tmp", "/etc", sharedMemory, TaskDir, CacheDir, OptDir)
@@ -89,13 +88,12 @@ func (l *rootLayout) mkdir(paths ...string) {
 	}
 }
 
-// frame adds the steps that make the layout below root, an existing directory,
-// but for files and nodes. They need CAP_SYS_ADMIN over a mount namespace of the
-// caller's own.
+// build adds the steps that create the layout, except files and device nodes, on the
+// existing directory root. They need CAP_SYS_ADMIN in a private mount namespace.
 func (l *rootLayout) frame(s *script, root string) {
 	s.sys("make mounts private", unix.SYS_MOUNT, 0, s.str("/"), 0, unix.MS_REC|unix.MS_PRIVATE, 0)
-	// Not MS_NODEV: a template has its device nodes right here, and making others
-	// takes a capability that no instance has.
+	// No MS_NODEV, because the template's device nodes live on this mount. Instances
+	// lack the capability to create others.
 	s.sys("mount root", unix.SYS_MOUNT, s.str("tmpfs"), s.str(root), s.str("tmpfs"), unix.MS_NOSUID, s.str("mode=755,size=4m"))
 	s.mkdirs(root, l.dirs)
 	for _, path := range l.binds {
@@ -106,8 +104,8 @@ func (l *rootLayout) frame(s *script, root string) {
 	}
 }
 
-// bindFiles adds the steps that show files and nodes by one mount each, as an
-// unprivileged user must.
+// bindFiles adds a bind mount for each file and device node, the only option for an
+// unprivileged user.
 func (l *rootLayout) bindFiles(s *script, root string) {
 	for _, path := range l.files {
 		s.bind(path, root+path, unix.MOUNT_ATTR_RDONLY|unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
@@ -117,9 +115,9 @@ func (l *rootLayout) bindFiles(s *script, root string) {
 	}
 }
 
-// copyFiles does by ordinary calls what bindFiles does by mounts. Each start
-// copies the template's mounts, so twenty fewer make it a third faster; a changed
-// resolv.conf is seen only after the daemon's next start.
+// copyFiles is an alternative to bindFiles that creates copies. Every start clones the
+// template's mounts, so having twenty fewer makes it a third faster. The drawback is
+// that changes to files such as resolv.conf need a daemon restart.
 func (l *rootLayout) copyFiles(root string) error {
 	for _, path := range l.files {
 		text, err := os.ReadFile(path)
@@ -145,21 +143,21 @@ func (l *rootLayout) copyFiles(root string) error {
 	return nil
 }
 
-// mkdirs adds the steps that make directories below root.
+// mkdirs adds the steps that create directories under root.
 func (s *script) mkdirs(root string, dirs []string) {
 	for _, dir := range dirs {
-		// A directory may be listed twice; a real failure shows at the mount.
+		// A directory may be listed twice. A real failure surfaces at the mount.
 		s.sys("make "+dir, unix.SYS_MKDIRAT, atCWD, s.str(root+dir), 0o755).optional = true
 	}
 }
 
-// touch adds the step that makes an empty file, if there is nothing yet.
+// touch adds a step that creates an empty file unless the path exists.
 func (s *script) touch(path string) {
 	s.sys("make "+path, unix.SYS_MKNODAT, atCWD, s.str(path), unix.S_IFREG|0o644, 0).optional = true
 }
 
-// pivot adds the steps that make root the root and drop everything else. The old
-// root is stacked on the new one for a moment, so that it needs no place in it.
+// pivot adds the steps that switch to the new root and detach the old one.
+// pivot_root(".", ".") stacks the old root on the new one, so it needs no mount point.
 func (s *script) pivot(root string) {
 	s.sys("enter root", unix.SYS_CHDIR, s.str(root))
 	s.sys("change root", unix.SYS_PIVOT_ROOT, s.str("."), s.str("."))
@@ -167,9 +165,9 @@ func (s *script) pivot(root string) {
 	s.sys("enter new root", unix.SYS_CHDIR, s.str("/"))
 }
 
-// bind adds the steps that show a host path at target. The target is made when
-// its directory exists. Attributes are only added to those of the source, which
-// a user namespace insists on.
+// bind adds the steps that bind-mount source at target, creating a file target if its
+// directory exists. attrs are added to the source's attributes, because a user
+// namespace cannot clear them.
 func (s *script) bind(source, target string, attrs uint64) {
 	if info, err := os.Stat(source); err == nil && !info.IsDir() {
 		s.touch(target)
@@ -194,16 +192,16 @@ func (s *script) mountProc(target string) {
 		unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, 0)
 }
 
-// moveMount places a mount that openTree detached from the host at target.
+// moveMount attaches a mount from openTree at target.
 func (s *script) moveMount(name string, fd int, target string) {
 	s.sys(name, unix.SYS_MOVE_MOUNT, uintptr(fd), s.str(""), atCWD, s.str(target), unix.MOVE_MOUNT_F_EMPTY_PATH)
 }
 
-// atCWD is AT_FDCWD as an argument of a step.
+// atCWD is AT_FDCWD as a uintptr.
 const atCWD = ^uintptr(0) - 99
 
-// openTree returns a detached copy of the mount at path, with attributes added.
-// The caller's mounts are as they were.
+// openTree returns a detached copy of the mount at path with attrs added. It does not
+// change the caller's mounts.
 func openTree(path string, attrs uint64) (*os.File, error) {
 	fd, err := unix.OpenTree(unix.AT_FDCWD, path, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|unix.AT_RECURSIVE)
 	if err != nil {
@@ -218,7 +216,7 @@ func openTree(path string, attrs uint64) (*os.File, error) {
 	return tree, nil
 }
 
-// shown tells whether path is visible in every root already.
+// visible reports whether the layout already includes path.
 func (l *rootLayout) shown(path string) bool {
 	for _, bound := range l.binds {
 		if path == bound || strings.HasPrefix(path, bound+"/") {
@@ -228,8 +226,7 @@ func (l *rootLayout) shown(path string) bool {
 	return slices.Contains(l.files, path)
 }
 
-// makeTarget makes the place for a mount of source below root, by ordinary
-// calls of the calling thread.
+// makeTarget creates a mount point under root directly, without a script.
 func makeTarget(root, path string, dir bool) error {
 	target := filepath.Join(root, path)
 	if dir {

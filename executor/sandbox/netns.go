@@ -9,14 +9,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Network namespaces are dear: one takes the kernel longer to make than all the
-// rest of a start, and longer still to take apart. So a used one serves again,
-// provided that the kernel counts no socket in it: none open, none lingering, none
-// whose descriptor went elsewhere. Nothing else can be left by an instance, which
-// has no capabilities to change interfaces, routes or settings.
+// Network namespaces are expensive: creating one takes longer than the rest of a start,
+// and destroying one takes longer still. A namespace is therefore reused if it has no
+// sockets, whether open, in TIME_WAIT or passed to another process. An instance can
+// leave no other state, because it lacks the capabilities to change interfaces, routes
+// or settings.
 
-// freshNet moves the calling thread into a network namespace without sockets,
-// preferably a used one, and returns a descriptor of it.
+// freshNet moves the calling thread into an empty network namespace, reusing one if
+// possible, and returns its descriptor.
 func (b *jailPool) freshNet() (*os.File, error) {
 	for {
 		select {
@@ -31,14 +31,13 @@ func (b *jailPool) freshNet() (*os.File, error) {
 	}
 }
 
-// countsNoSocket asks the kernel about the calling thread's network namespace.
+// netnsIsEmpty reports whether the calling thread's network namespace has no sockets.
 func countsNoSocket() bool {
 	text, err := os.ReadFile("/proc/thread-self/net/sockstat")
 	return err == nil && noSockets(string(text))
 }
 
-// noSockets reads a sockstat: the sockets of all families in use, and those of TCP
-// that wait for their last packets.
+// noSockets reports whether sockstat shows no sockets in use and none in TIME_WAIT.
 func noSockets(sockstat string) bool {
 	used, waiting := false, false
 	for line := range strings.Lines(sockstat) {
@@ -55,8 +54,8 @@ func noSockets(sockstat string) bool {
 	return used && waiting
 }
 
-// newNetNamespace moves the calling thread into a new network namespace, sets its
-// loopback up and returns a descriptor of it.
+// newNetNamespace moves the calling thread into a new network namespace, brings up
+// loopback and returns the namespace's descriptor.
 func newNetNamespace() (*os.File, error) {
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		return nil, os.NewSyscallError("unshare", err)

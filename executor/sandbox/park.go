@@ -10,33 +10,30 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Everything of a start that does not depend on the instance can be done before
-// anybody asks for one: the fork, the namespaces, the mounts, the change of user
-// and the filter, which together take longer than to execute a small program. So a
-// berth comes with a parked stage: a process that has done all that and waits,
-// confined already, for an order. The order is one message with a second script and
-// the instance's descriptors; the stage reads the script, puts the descriptors in
-// their places and executes the code. A parked stage costs two processes of a few
-// pages each.
+// The fork, namespaces, mounts, uid change and seccomp filter do not depend on the
+// instance, and together take longer than executing a small program. Each jail
+// therefore has a parked shim that has already done them and waits, fully sandboxed,
+// for an exec request. The request is one message with a second script and the
+// instance's descriptors. That script renumbers the descriptors and executes the code.
+// A parked shim costs two processes of a few pages each.
 //
-// Instances with limits, paths or a network of their own are started the long way:
-// what they need takes power that a parked stage has given up.
+// Instances with custom limits, extra paths or host networking take the slow path,
+// because they need privileges that a parked shim has dropped.
 
-// parkedFiles is how many of Spec.Files an order can bring.
+// parkedFiles is the maximum number of Spec.Files in an exec request.
 const parkedFiles = 4
 
-// errParkedGone says that a parked stage has died, for whatever reason, before it
-// got its order: another one may do.
-var errParkedGone = errors.New("the parked stage is gone")
+// errParkedGone means that a parked shim died before receiving its request. The caller
+// can try another.
+var errParkedGone = errors.New("the parked shim is gone")
 
-// parkable tells whether an order can describe the instance. Defaults are set.
+// parkable reports whether a parked shim can run spec, whose defaults must be set.
 func parkable(spec *Spec) bool {
 	return spec.Pids == defaultPids && spec.NoFile == defaultNoFile && spec.TmpSize == defaultTmp &&
 		!spec.Network && len(spec.ReadPaths)+len(spec.WritePaths) == 0 && len(spec.Files) <= parkedFiles
 }
 
-// park starts a stage in the berth, which belongs to the stage's Process then, also
-// after an error.
+// park starts a parked shim. Its Process takes ownership of the jail, even on error.
 func (s *Sandbox) park(b *jail) error {
 	p := s.newProcess(b)
 	if err := s.enter(); err != nil {
@@ -47,7 +44,7 @@ func (s *Sandbox) park(b *jail) error {
 	spec := &Spec{Instance: "parked"}
 	setDefaults(spec)
 	for range parkedFiles {
-		spec.Files = append(spec.Files, s.null) // keeps their numbers free of ours
+		spec.Files = append(spec.Files, s.null) // reserve these descriptor numbers
 	}
 	pl := s.planFor(b, spec)
 	defer pl.close()
@@ -60,8 +57,7 @@ func (s *Sandbox) park(b *jail) error {
 	return nil
 }
 
-// awaitGreeting returns when the stage is parked, or with the failure that it
-// reports.
+// awaitGreeting waits until the shim is parked or reports a failure.
 func (p *Process) awaitGreeting(fd int, script *script) error {
 	timeout := unix.NsecToTimeval(setupTimeout.Nanoseconds())
 	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &timeout); err != nil {
@@ -69,32 +65,31 @@ func (p *Process) awaitGreeting(fd int, script *script) error {
 	}
 	_, err := p.listen(fd, script, 0)
 	if errors.Is(err, unix.EAGAIN) {
-		return fmt.Errorf("the stage is not parked within %v", setupTimeout)
+		return fmt.Errorf("the shim did not park within %v", setupTimeout)
 	}
 	return err
 }
 
-// awaitExec adds the steps by which a parked stage waits for its order and goes on
-// with the script that comes with it. When the daemon has closed its end instead,
-// nothing was received, and the stage is done.
+// awaitExec adds the steps that wait for an exec request and jump to its script. If the
+// daemon closes the socket instead, the shim exits.
 func (p *plan) awaitExec() {
 	s := p.script
-	const most = 4 + parkedFiles // descriptors: script, output, errors, code, files
+	const most = 4 + parkedFiles // script, stdout, stderr, code and files
 	control := s.put(make([]byte, unix.CmsgSpace(4*most)))
 	iov := s.words(uint64(s.words(0)), 8)
 	message := s.words(0, 0, uint64(iov), 1, uint64(control), uint64(unix.CmsgSpace(4*most)), 0) // struct msghdr
-	receive := s.sys("wait for an order", unix.SYS_RECVMSG, uintptr(p.report), message, unix.MSG_CMSG_CLOEXEC)
+	receive := s.sys("wait for exec request", unix.SYS_RECVMSG, uintptr(p.report), message, unix.MSG_CMSG_CLOEXEC)
 	receive.want = 0
 	at := len(s.steps) - 1
-	s.sys("read the order", unix.SYS_READ, uintptr(p.next()), orderBase, scriptSize/2)
-	follow := s.sys("follow the order", unix.SYS_GETPID)
-	follow.want, follow.jump = 2, orderBase+scriptHeader // the code's process is always number 2
+	s.sys("read exec script", unix.SYS_READ, uintptr(p.next()), orderBase, scriptSize/2)
+	follow := s.sys("run exec script", unix.SYS_GETPID)
+	follow.want, follow.jump = 2, orderBase+scriptHeader // this process is always pid 2
 	s.steps[at].target = s.next()
 	s.sys("exit", unix.SYS_EXIT_GROUP, 0)
 }
 
-// order makes a parked stage an instance. It returns like startIn, or with
-// errParkedGone.
+// execParked makes a parked shim execute spec. It returns the same errors as startIn,
+// or errParkedGone.
 func (s *Sandbox) order(p *Process, spec *Spec, probe bool) error {
 	report := p.takeReport()
 	if report < 0 {
@@ -110,7 +105,7 @@ func (s *Sandbox) order(p *Process, spec *Spec, probe bool) error {
 		err = p.await(report, script)
 	}
 	if errors.Is(err, unix.ECONNRESET) {
-		err = errParkedGone // it died without having read the order
+		err = errParkedGone // it died before reading the request
 	}
 	if err != nil {
 		p.Kill()
@@ -118,7 +113,7 @@ func (s *Sandbox) order(p *Process, spec *Spec, probe bool) error {
 	return err
 }
 
-// send writes the order and hands it to the stage with the instance's descriptors.
+// send builds the exec script and sends it to the shim with the instance's descriptors.
 func (s *Sandbox) send(p *Process, report int, spec *Spec, probe bool) (*script, error) {
 	pl := s.planFor(p.jail, spec)
 	pl.probe = probe
@@ -128,7 +123,7 @@ func (s *Sandbox) send(p *Process, report int, spec *Spec, probe bool) (*script,
 	if err != nil {
 		return nil, err
 	}
-	text, err := pl.script.encode(0) // the stage knows already where to report
+	text, err := pl.script.encode(0) // the shim already has its report descriptor
 	if err != nil {
 		return nil, err
 	}
@@ -148,8 +143,8 @@ func (s *Sandbox) send(p *Process, report int, spec *Spec, probe bool) (*script,
 	return pl.script, os.NewSyscallError("sendmsg", err)
 }
 
-// placeFiles writes the order and returns the descriptors that go with it, in order,
-// behind the script itself; the stage gets them under the numbers from received on.
+// placeFiles writes the exec script and returns the descriptors to send after it. In
+// the shim, the script arrives as descriptor received and the others follow in order.
 func (p *plan) placeFiles(received int, null *os.File) ([]*os.File, error) {
 	s := p.script
 	files := []*os.File{null, null}
@@ -171,7 +166,7 @@ func (p *plan) placeFiles(received int, null *os.File) ([]*os.File, error) {
 			return nil, err
 		}
 		if keep {
-			after := 3 + len(p.spec.Files) // one of ours at most, /dev/null, which has served
+			after := 3 + len(p.spec.Files) // at worst this replaces /dev/null, which is no longer needed
 			s.sys("keep code open", unix.SYS_DUP3, uintptr(p.code), uintptr(after), 0)
 			p.code = after
 		}
@@ -180,8 +175,8 @@ func (p *plan) placeFiles(received int, null *os.File) ([]*os.File, error) {
 	return files, nil
 }
 
-// takeReport returns the socket to a parked stage, which the caller owns then, or -1
-// when somebody else has taken it.
+// takeReport transfers ownership of the shim's socket to the caller. It returns -1 if
+// the socket was already taken.
 func (p *Process) takeReport() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -42,7 +42,7 @@ func TestParkableIsWhatAnOrderCanSay(t *testing.T) {
 	}
 }
 
-// parkedSandbox returns a sandbox that parks its stages.
+// parkedSandbox returns a sandbox that parks its shims.
 func parkedSandbox(t *testing.T) *Sandbox {
 	t.Helper()
 	testenv.Root(t)
@@ -53,7 +53,7 @@ func parkedSandbox(t *testing.T) *Sandbox {
 	return s
 }
 
-// takeParked returns a parked stage, which the test drops.
+// takeParked returns a parked shim, which the test drops.
 func takeParked(t *testing.T, s *Sandbox) *Process {
 	t.Helper()
 	b, err := s.jailPool.take()
@@ -61,7 +61,7 @@ func takeParked(t *testing.T, s *Sandbox) *Process {
 		t.Fatal(err)
 	}
 	if b.parked == nil {
-		t.Fatal("no stage is parked in the berth")
+		t.Fatal("no stage is parked in the jail")
 	}
 	t.Cleanup(b.parked.Kill)
 	return b.parked
@@ -110,7 +110,7 @@ func TestIntegrationParkedStageReportsWhatTheKernelRefuses(t *testing.T) {
 func TestIntegrationStartPassesOverStagesThatDied(t *testing.T) {
 	t.Parallel()
 	s := parkedSandbox(t)
-	testenv.Poll(t, berthReady(s))
+	testenv.Poll(t, jailReady(s))
 	s.mu.Lock()
 	parked := slices.Collect(maps.Keys(s.living))
 	for _, p := range parked {

@@ -11,47 +11,46 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// plan is everything that one start needs: the script and the descriptors that
-// the stage inherits. The comments give the order, and the order is the security:
-// what needs power comes first, what takes it away comes last.
+// plan holds the script and descriptors for one start. Security depends on the order of
+// the steps: privileged steps come first, and dropping privileges comes last.
 type plan struct {
 	mode    mode
 	spec    *Spec
 	dir     string // the private directory, the same path inside and outside
 	uid     uint32
-	root    string // where the root is built; "" when the stage stands in it
+	root    string // where to build the root; "" in template mode
 	layout  *rootLayout
 	filter  []unix.SockFilter
 	env     []string
 	probe   bool // exit with 0 instead of executing the code
-	park    bool // wait for an order instead; see park.go
+	park    bool // wait for an exec request instead; see park.go
 	cgroup  *cgroup
 	network *os.File // namespace to join
 
-	// shown are the paths that attach adds to the template, with whether each is
-	// a directory: their places are made before the fork.
+	// mountPoints lists the paths to create in the template before the fork. The value
+	// is true for a directory.
 	shown map[string]bool
 
 	script *script
-	files  []*os.File // descriptors 0, 1, … of the stage
-	owned  []*os.File // those that close closes
+	files  []*os.File // descriptors 0, 1, … of the shim
+	owned  []*os.File // closed by close
 	code   int        // descriptor of the code, or 0
 	first  int        // first descriptor that the code must not inherit
 	null   int
 	report int
-	exit   int // -1 without a process 1
+	exit   int // -1 without a pid namespace
 }
 
 // hostname is what instances see instead of the machine's own.
 const hostname = "covey"
 
-// add makes f a descriptor of the stage and returns its number there.
+// add passes f to the shim and returns its descriptor number there.
 func (p *plan) add(f *os.File) int {
 	p.files = append(p.files, f)
 	return len(p.files) - 1
 }
 
-// own is add for a file that is closed with the plan.
+// own is like add, but the plan also closes f.
 func (p *plan) own(f *os.File) int {
 	p.owned = append(p.owned, f)
 	return p.add(f)
@@ -64,10 +63,10 @@ func (p *plan) close() {
 	p.owned = nil
 }
 
-// descriptors lays out the stage's descriptors: the script, stdout and stderr,
-// the instance's files, the code, then what serves the preparation only.
+// descriptors lays out the shim's descriptors: the script, stdout, stderr, the
+// instance's files, the code, and then those used only for setup.
 func (p *plan) descriptors(null, report, exit *os.File) error {
-	p.files = make([]*os.File, 3, 16+len(p.spec.Files)) // 0 is filled in by start
+	p.files = make([]*os.File, 3, 16+len(p.spec.Files)) // Sandbox.fork fills in 0
 	p.files[1], p.files[2] = null, null
 	if p.spec.Stdout != nil {
 		p.files[1] = p.spec.Stdout
@@ -94,7 +93,7 @@ func (p *plan) descriptors(null, report, exit *os.File) error {
 	return nil
 }
 
-// write makes the script.
+// write builds the script.
 func (p *plan) write() error {
 	s := newScript()
 	p.script = s
@@ -119,16 +118,15 @@ func (p *plan) write() error {
 	return p.become()
 }
 
-// guard makes the stage die with the daemon. If the daemon died before the call,
-// nobody reads the pipe any more and the write fails, which ends the stage too.
+// guard makes the shim die with the daemon. If the daemon is already dead, the write to
+// the pipe fails and the shim exits.
 func (p *plan) guard() {
 	s := p.script
 	s.sys("set death signal", unix.SYS_PRCTL, unix.PR_SET_PDEATHSIG, uintptr(unix.SIGKILL), 0, 0, 0)
-	s.sys("find the daemon alive", unix.SYS_WRITE, uintptr(p.exit), s.str("S"), 1)
+	s.sys("check that the daemon is alive", unix.SYS_WRITE, uintptr(p.exit), s.str("S"), 1)
 }
 
-// namespaces adds what an instance has for itself: network, /proc, /tmp and the
-// private directory.
+// namespaces sets up the instance's network, /proc, /tmp and private directory.
 func (p *plan) namespaces() error {
 	s := p.script
 	switch {
@@ -148,8 +146,8 @@ func (p *plan) namespaces() error {
 	return nil
 }
 
-// loopback sets lo up in the network namespace that came with the user's. Nothing
-// else opens descriptors here, so the socket's number is known: the next one.
+// loopback brings up lo in the network namespace created with the user namespace. The
+// socket's number is predictable because no other descriptor is opened here.
 func (p *plan) loopback() {
 	s := p.script
 	socket := uintptr(p.next())
@@ -161,14 +159,13 @@ func (p *plan) loopback() {
 	s.sys("close socket", unix.SYS_CLOSE, socket)
 }
 
-// next is replaced by the number of the first free descriptor when all are known.
+// next returns a placeholder for the shim's first free descriptor.
 func (p *plan) next() int { return nextDescriptor }
 
-// nextDescriptor stands for the first free descriptor of the stage, whose number
-// is known only after the last add; seal replaces it.
+// nextDescriptor is that placeholder. The real number is known only after the last add.
 const nextDescriptor = 1<<31 - 1
 
-// seal fills in the number that next stood for.
+// seal replaces nextDescriptor with the real number.
 func (p *plan) seal() {
 	for i := range p.script.steps {
 		for k, arg := range p.script.steps[i].args {
@@ -179,8 +176,7 @@ func (p *plan) seal() {
 	}
 }
 
-// preferVictim makes the kernel choose an instance before the daemon when the
-// whole machine is out of memory.
+// raiseOOMScore makes the OOM killer prefer instances over the daemon.
 func (p *plan) preferVictim() {
 	s := p.script
 	open := s.sys("open oom_score_adj", unix.SYS_OPENAT, atCWD, s.str("/proc/self/oom_score_adj"), unix.O_WRONLY, 0)
@@ -189,12 +185,12 @@ func (p *plan) preferVictim() {
 	s.sys("close oom_score_adj", unix.SYS_CLOSE, uintptr(p.next())).optional = true
 }
 
-// fork splits the stage into process 1 and the process that becomes the code.
-// Process 1 keeps one descriptor, on which it tells how process 2 ended; then it
-// ends too, and the kernel ends whatever else is in the pid namespace.
+// fork splits the shim into pid 1 and pid 2, which executes the code. Pid 1 keeps a
+// single descriptor, on which it reports pid 2's exit status. It then exits, and the
+// kernel kills the rest of the namespace.
 func (p *plan) fork() {
 	s := p.script
-	// Process 1 is not to be traced or read by what it guards, whatever its user.
+	// Prevent the instance from tracing or reading pid 1, even if they share a uid.
 	s.sys("hide process 1", unix.SYS_PRCTL, unix.PR_SET_DUMPABLE, 0, 0, 0, 0)
 	fork := s.sys("fork", unix.SYS_CLONE, uintptr(unix.SIGCHLD), 0, 0, 0, 0)
 	at := len(s.steps) - 1
@@ -205,18 +201,18 @@ func (p *plan) fork() {
 	status := s.words(0)
 	wait := s.next()
 	reap := s.sys("reap", unix.SYS_WAIT4, ^uintptr(0), status, unix.WALL, 0)
-	reap.want = 2 // the first process made here is always number 2
+	reap.want = 2 // the first child is always pid 2
 	reaped := len(s.steps) - 1
-	again := s.sys("go on reaping", unix.SYS_GETPID)
+	again := s.sys("continue reaping", unix.SYS_GETPID)
 	again.want, again.target = 1, wait // always true: an unconditional jump
 	s.steps[reaped].target = s.next()
-	s.sys("tell exit status", unix.SYS_WRITE, 0, status, 4).optional = true
+	s.sys("report exit status", unix.SYS_WRITE, 0, status, 4).optional = true
 	s.sys("exit", unix.SYS_EXIT_GROUP, 0)
 
 	s.steps[at].target = s.next()
 }
 
-// become turns the calling process into the instance's code.
+// confineAndExec adds the steps that drop privileges and then execute the code or park.
 func (p *plan) become() error {
 	s := p.script
 	s.sys("start session", unix.SYS_SETSID)
@@ -231,8 +227,8 @@ func (p *plan) become() error {
 	}
 	s.sys("enter private directory", unix.SYS_CHDIR, s.str(p.dir))
 	if !p.mode.namespaces {
-		// After the change of user, which clears it. The greeting below fails when
-		// the daemon is gone already.
+		// Changing uid clears the death signal, so set it afterwards. If the daemon is
+		// already dead, the greeting below fails.
 		s.sys("set death signal", unix.SYS_PRCTL, unix.PR_SET_PDEATHSIG, uintptr(unix.SIGKILL), 0, 0, 0)
 	}
 	s.noNewPrivs()
@@ -245,7 +241,7 @@ func (p *plan) become() error {
 	}
 	inherited := p.first
 	if p.park {
-		inherited = 3 // the order says which more
+		inherited = 3 // the exec request supplies the rest
 	}
 	s.sys("mark descriptors", unix.SYS_CLOSE_RANGE, uintptr(inherited), 1<<32-1, unix.CLOSE_RANGE_CLOEXEC)
 	if p.mode.seccomp {
@@ -261,7 +257,7 @@ func (p *plan) become() error {
 	return nil
 }
 
-// exec adds the last step, which is the first of the instance's code.
+// exec adds the final step, which executes the instance's code.
 func (p *plan) exec() {
 	s := p.script
 	if p.probe {
@@ -279,8 +275,9 @@ func (p *plan) exec() {
 	}
 }
 
-// isScript tells whether a program begins with "#!": its interpreter opens it by
-// the descriptor's name, so that descriptor has to survive. Programs never see it.
+// isScript reports whether code starts with "#!". A script's descriptor must survive
+// the exec, because the interpreter opens it through /dev/fd. Binaries do not inherit
+// it.
 func isScript(code *os.File) (bool, error) {
 	var magic [2]byte
 	if _, err := code.ReadAt(magic[:], 0); err != nil {
@@ -289,8 +286,7 @@ func isScript(code *os.File) (bool, error) {
 	return magic == [2]byte{'#', '!'}, nil
 }
 
-// landlockRules lists what an instance may touch when the whole file system is
-// still in sight.
+// landlockRules lists the paths that an instance may access without a mount namespace.
 func (p *plan) landlockRules() landlockRules {
 	r := landlockRules{abi: landlockABI(), isolated: true, write: []string{p.dir}}
 	r.read = append(r.read, shownDirs...)
@@ -303,7 +299,7 @@ func (p *plan) landlockRules() landlockRules {
 		r.read = append(r.read, p.spec.Path)
 	}
 	if p.spec.Code != nil {
-		// Executing a descriptor opens the file once more, by the rules.
+		// execveat reopens the file, which is subject to the rules.
 		r.read = append(r.read, fmt.Sprintf("/proc/self/fd/%d", p.spec.Code.Fd()))
 	}
 	return r

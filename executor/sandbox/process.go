@@ -13,57 +13,56 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Process is a started instance with everything that it has started since. Its
-// methods are safe for concurrent use and may be called after it has ended.
+// Process is a running instance, including all its descendants. Its methods are safe
+// for concurrent use and may be called after it exits.
 type Process struct {
 	sandbox *Sandbox
 	jail    *jail
 
-	stage     int // child of the daemon: process 1 of the instance, or the code itself
-	stageFD   int // pidfd of stage
+	stage     int // the daemon's child: the instance's pid 1, or the code itself
+	stageFD   int // pidfd of shim
 	stagePoll *os.File
-	exit      int // pipe on which process 1 tells how the code ended, or -1
-	pid       int // the code
-	received  int // first descriptor that an order brings, while the stage is parked
+	exit      int // pipe on which pid 1 reports the exit status, or -1
+	pid       int // the main process
+	received  int // number of the first descriptor that a parked shim will receive
 
 	done chan struct{} // closed when no process is left and state is set
-	gone chan struct{} // closed when directory, cgroup and slot are given back
+	gone chan struct{} // closed when the jail has been released
 
 	mu     sync.Mutex
 	state  State
-	reaped bool // stage and pid may belong to somebody else from now on
-	report int  // the daemon's end of the socket to a parked stage, or -1
+	reaped bool // the pids may have been reused
+	report int  // the daemon's end of the socket to a parked shim, or -1
 }
 
-// Pid returns the process id of the instance's code as the daemon sees it.
+// Pid returns the pid of the instance's main process, in the daemon's namespace.
 func (p *Process) Pid() int { return p.pid }
 
-// Dir returns the private directory: writable for the instance, at the same path
-// inside and outside, and removed after the end. Sockets that the daemon is to
-// reach belong here.
+// Dir returns the instance's writable private directory, which is removed after it
+// exits. The path is the same inside and outside, so it suits sockets that the daemon
+// connects to.
 func (p *Process) Dir() string { return p.jail.dir }
 
-// Done is closed when no process of the instance is left. State is final then;
-// the private directory may exist a moment longer.
+// Done is closed when all of the instance's processes have exited and State is final.
+// The private directory may exist a little longer.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// State returns how the instance's code ended.
+// State returns the exit state of the main process.
 func (p *Process) State() State {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.state
 }
 
-// Kill ends everything of the instance and returns when all of it is gone:
-// processes, cgroup, private directory. Calling it again, or late, is fine.
+// Kill kills the instance and waits until its processes, cgroup and private directory
+// are gone. It is idempotent.
 func (p *Process) Kill() {
 	p.kill()
 	<-p.gone
 }
 
-// kill sends the signal only. The death of process 1 is the death of its pid
-// namespace; what the others have used is not counted to it then, so it is read
-// before.
+// kill sends SIGKILL without waiting. It reads the usage first, because processes that
+// die with pid 1 are not included in its rusage.
 func (p *Process) kill() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -75,8 +74,8 @@ func (p *Process) kill() {
 	_ = unix.Kill(p.stage, unix.SIGKILL)
 }
 
-// Signal sends sig to the instance's code, not to its descendants. It returns
-// os.ErrProcessDone after the end.
+// Signal sends sig to the main process only. It returns os.ErrProcessDone if that has
+// exited.
 func (p *Process) Signal(sig os.Signal) error {
 	number, ok := sig.(syscall.Signal)
 	if !ok {
@@ -94,7 +93,7 @@ func (p *Process) Signal(sig os.Signal) error {
 	return err
 }
 
-// waitExit returns when the stage is dead, but not reaped yet.
+// waitExit waits for the shim to exit without reaping it.
 func (p *Process) waitExit() {
 	conn, err := p.stagePoll.SyscallConn()
 	if err == nil {
@@ -106,17 +105,16 @@ func (p *Process) waitExit() {
 		})
 	}
 	if err != nil {
-		p.sandbox.log.Warn().Err(err).Str("dir", p.Dir()).Msg("waiting in a thread for an instance")
+		p.sandbox.log.Warn().Err(err).Str("dir", p.Dir()).Msg("cannot poll pidfd; falling back to a blocking wait")
 	}
 }
 
-// reap collects the stage, waiting for its death, ends what escaped it, and sets
-// the state.
+// reap waits for the shim, kills any surviving descendants and sets the final state.
 func (p *Process) reap() {
 	if p.stagePoll != nil {
 		defer p.stagePoll.Close()
 	}
-	// Without reaping first: until then the ids are not anybody else's.
+	// Do not reap yet, so that the pid and process group id cannot be reused.
 	for {
 		err := unix.Waitid(unix.P_PID, p.stage, nil, unix.WEXITED|unix.WNOWAIT, nil)
 		if !errors.Is(err, unix.EINTR) {
@@ -148,7 +146,7 @@ func (p *Process) reap() {
 	} else if status.Signaled() {
 		final.Signal = status.Signal()
 	}
-	// The stage's usage includes all descendants that were waited for.
+	// The shim's usage includes all descendants that were waited for.
 	used := time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 	final.CPUTime = max(final.CPUTime, used, p.state.CPUTime)
 	if p.jail.cgroup == nil {
@@ -157,8 +155,8 @@ func (p *Process) reap() {
 	p.state = final
 }
 
-// toldStatus returns what process 1 wrote before it exited. Without a word it was
-// killed, and the code with it.
+// reportedStatus returns the status that pid 1 wrote. If it wrote none, it was killed
+// along with the code.
 func (p *Process) toldStatus() unix.WaitStatus {
 	var b [8]byte // the guard's byte, then the status
 	n, _ := unix.Read(p.exit, b[:])
@@ -168,8 +166,8 @@ func (p *Process) toldStatus() unix.WaitStatus {
 	return unix.WaitStatus(binary.NativeEndian.Uint32(b[1:]))
 }
 
-// sweep ends descendants of an instance that has no pid namespace: by cgroup, by
-// user id, by process group and by the mark in the environment, whichever exist.
+// sweep kills the descendants of an instance without a pid namespace. It finds them by
+// process group, cgroup, and uid or environment marker.
 func (p *Process) sweep() {
 	if p.sandbox.mode.namespaces {
 		return
@@ -188,7 +186,7 @@ func (p *Process) sweep() {
 	endProcesses(match)
 }
 
-// release gives back what the instance had.
+// release frees the instance's resources.
 func (p *Process) release() {
 	s := p.sandbox
 	if p.exit >= 0 {

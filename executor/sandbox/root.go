@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// attach completes a copy of the template.
+// attach adds the instance's own mounts to its copy of the template.
 func (p *plan) attach() error {
 	s := p.script
 	s.mountProc("/proc")
@@ -40,13 +40,13 @@ func (p *plan) attach() error {
 	return nil
 }
 
-// view is a host path that the instance sees, at the same place.
+// bindMount is a host path mounted at the same path in the instance.
 type view struct {
 	path  string
-	attrs uint64 // of the mount
+	attrs uint64 // mount attributes
 }
 
-// views are the paths that the spec asks for and that no root shows anyway.
+// bindMounts returns the spec's paths that the layout does not already include.
 func (p *plan) views() []view {
 	var all []view
 	for _, path := range p.spec.ReadPaths {
@@ -60,7 +60,7 @@ func (p *plan) views() []view {
 	return all
 }
 
-// buildRoot makes the whole root in the instance's own mount namespace.
+// buildRoot builds the root from scratch in the instance's mount namespace.
 func (p *plan) buildRoot() {
 	s := p.script
 	layout := *p.layout
@@ -79,8 +79,8 @@ func (p *plan) buildRoot() {
 	}
 	layout.frame(s, p.root)
 	layout.bindFiles(s, p.root)
-	// Before the old root goes: in a user namespace the kernel wants to see that
-	// a whole /proc was visible already.
+	// Mount /proc before detaching the old root. In a user namespace, the kernel
+	// requires a fully visible /proc to exist already.
 	s.mountProc(p.root + "/proc")
 	p.mountTmp(p.root)
 	s.bind(p.dir, p.root+p.dir, unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
@@ -91,8 +91,8 @@ func (p *plan) buildRoot() {
 	s.sys("protect root", unix.SYS_MOUNT_SETATTR, atCWD, s.str("/"), 0, s.words(unix.MOUNT_ATTR_RDONLY, 0, 0, 0), 32)
 }
 
-// mountTmp mounts the private /tmp, which is /dev/shm as well, and makes anew the
-// places for other mounts that it covers.
+// mountTmp mounts the private /tmp, binds it at /dev/shm and recreates the mount points
+// that it hides.
 func (p *plan) mountTmp(root string) {
 	s := p.script
 	s.mountTmpfs(root+"/tmp", "mode=1777,size="+strconv.FormatInt(p.spec.TmpSize, 10))
@@ -115,7 +115,7 @@ func (p *plan) mountTmp(root string) {
 	}
 }
 
-// inTmp tells whether the private /tmp covers the path.
+// inTmp reports whether the private /tmp hides path.
 func inTmp(path string) bool {
 	return strings.HasPrefix(path, "/tmp/") || strings.HasPrefix(path, sharedMemory+"/")
 }

@@ -15,21 +15,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Sandbox starts instances, confined as well as this machine can. It is safe for
+// Sandbox starts instances with the strongest isolation available. It is safe for
 // concurrent use.
 type Sandbox struct {
 	cfg      Config
 	log      zerolog.Logger
-	id       string // names the data directory where a path cannot
+	id       string // hash of the data directory
 	runDir   string
-	lock     *os.File // of runDir
+	lock     *os.File // holds the lock on runDir
 	mode     mode
 	tree     cgroupTree
 	layout   rootLayout
 	filter   []unix.SockFilter
 	null     *os.File
 	launch   *launcher
-	visit    *nsThread // with a template only
+	visit    *nsThread // template mode only
 	jailPool *jailPool
 	slots    *slots
 	about    Description
@@ -37,14 +37,14 @@ type Sandbox struct {
 	mu     sync.Mutex
 	living map[*Process]struct{}
 	closed bool
-	// running counts starts, and processes with their cleanup; Close waits for it.
+	// running tracks starts, and processes until their cleanup is done. Close waits for
+	// it.
 	running sync.WaitGroup
 }
 
-// New finds out what the machine can do, ends what an earlier daemon of the same
-// data directory left behind, and prepares for starts. It tries each combination
-// of mechanisms on a real child instead of reading versions, because containers,
-// security modules and sysctls switch mechanisms off in ways no version tells.
+// New cleans up after any previous daemon with the same data directory and detects the
+// available isolation. It tries each mode on a real child process, because containers,
+// security modules and sysctls can disable mechanisms on any kernel version.
 func New(cfg Config) (*Sandbox, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -78,7 +78,7 @@ func newWith(cfg Config, modes []mode) (*Sandbox, error) {
 	}
 	var noCgroups error
 	if s.tree, noCgroups = openCgroups(cfg.CgroupParent, "covey-"+s.id); noCgroups != nil {
-		s.warn("memory is watched, not limited: %v", noCgroups)
+		s.warn("memory limits are enforced by polling, not by the kernel: %v", noCgroups)
 	}
 	warnings := len(s.about.Warnings)
 	var failed []error
@@ -98,7 +98,7 @@ func newWith(cfg Config, modes []mode) (*Sandbox, error) {
 	return nil, errors.Join(ErrUnsupported, errors.Join(failed...), s.Close())
 }
 
-// tryMode prepares everything for m and starts a child in it that does nothing.
+// tryMode sets up mode m and tests it with a child that exits immediately.
 func (s *Sandbox) tryMode(m mode, stage []byte) error {
 	s.mode = m
 	if err := s.makeRunDir(stage); err != nil {
@@ -121,7 +121,7 @@ func (s *Sandbox) tryMode(m mode, stage []byte) error {
 			return err
 		}
 	}
-	// In a user namespace the clone call makes the network namespace too.
+	// With a user namespace, clone creates the network namespace too.
 	err = s.startJailPool(m.namespaces && !m.userns)
 	if err != nil && m.namespaces && !m.userns {
 		s.warn("functions share the host's network: %v", err)
@@ -136,7 +136,7 @@ func (s *Sandbox) tryMode(m mode, stage []byte) error {
 	}
 	<-p.gone
 	if st := p.State(); st.Code != 0 {
-		return fmt.Errorf("probe ended with code %d, signal %v", st.Code, st.Signal)
+		return fmt.Errorf("probe exited with code %d, signal %v", st.Code, st.Signal)
 	}
 	return nil
 }
@@ -158,8 +158,8 @@ func (s *Sandbox) dropMode() {
 	s.removeRunDir()
 }
 
-// Close ends every instance, waits until nothing of them is left, and gives back
-// what New prepared. Starts that follow return ErrClosed.
+// Close kills all instances, waits for them and releases the sandbox's resources. Start
+// returns ErrClosed afterwards.
 func (s *Sandbox) Close() error {
 	s.mu.Lock()
 	if s.closed {
@@ -178,9 +178,9 @@ func (s *Sandbox) Close() error {
 	return s.null.Close()
 }
 
-// Start starts an instance. It returns once the code has been executed; a
-// *SetupError says what the kernel refused before that. The context only bounds
-// the starting: the instance lives on until it exits or Kill ends it.
+// Start starts an instance and returns once the exec has succeeded. A failed setup step
+// yields a *SetupError. ctx applies only to starting; the instance runs until it exits
+// or is killed.
 func (s *Sandbox) Start(ctx context.Context, spec Spec) (*Process, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -189,7 +189,7 @@ func (s *Sandbox) Start(ctx context.Context, spec Spec) (*Process, error) {
 		return nil, err
 	}
 	if s.about.Level < spec.MinLevel {
-		return nil, fmt.Errorf("%w: %v is demanded, this node has %v", ErrLevel, spec.MinLevel, s.about.Level)
+		return nil, fmt.Errorf("%w: %v is required, this node has %v", ErrLevel, spec.MinLevel, s.about.Level)
 	}
 	p, err := s.start(&spec, false)
 	if err != nil {
@@ -198,8 +198,7 @@ func (s *Sandbox) Start(ctx context.Context, spec Spec) (*Process, error) {
 	return p, nil
 }
 
-// start takes a berth and starts an instance in it, by the stage that is parked
-// there if there is one that will do.
+// start starts an instance in a pooled jail, using its parked shim if possible.
 func (s *Sandbox) start(spec *Spec, probe bool) (*Process, error) {
 	if err := s.enter(); err != nil {
 		return nil, err
@@ -214,7 +213,7 @@ func (s *Sandbox) start(spec *Spec, probe bool) (*Process, error) {
 		case b.parked == nil:
 			return s.startIn(b, spec, probe)
 		case !parkable(spec):
-			// Its directory and cgroup go with it, and a new berth is made.
+			// Killing the shim destroys its jail, so create a new one.
 			b.parked.Kill()
 			if b, err = s.jailPool.newJail(); err != nil {
 				return nil, err
@@ -232,8 +231,8 @@ func (s *Sandbox) newProcess(b *jail) *Process {
 	return &Process{sandbox: s, jail: b, done: make(chan struct{}), gone: make(chan struct{}), exit: -1, report: -1}
 }
 
-// startIn runs the stage. The Process owns the berth afterwards; on failure the
-// berth is discarded here.
+// startIn starts an instance with a new shim. On success the Process owns the jail; on
+// failure the jail is discarded.
 func (s *Sandbox) startIn(b *jail, spec *Spec, probe bool) (_ *Process, err error) {
 	p := s.newProcess(b)
 	defer func() {
@@ -258,7 +257,7 @@ func (s *Sandbox) startIn(b *jail, spec *Spec, probe bool) (_ *Process, err erro
 	return p, nil
 }
 
-// planFor returns what is to be done in a berth, before the first step of it.
+// planFor returns a plan, with no steps yet, for running spec in a jail.
 func (s *Sandbox) planFor(b *jail, spec *Spec) *plan {
 	pl := &plan{
 		mode: s.mode, spec: spec, dir: b.dir, uid: s.slots.uid(b.slot), layout: &s.layout,
@@ -273,7 +272,7 @@ func (s *Sandbox) planFor(b *jail, spec *Spec) *plan {
 	return pl
 }
 
-// enter counts a process that is about to start, unless the sandbox is closed.
+// enter registers a start, unless the sandbox is closed.
 func (s *Sandbox) enter() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Layout of a script in the stage's memory; the assembly knows it too. A header
-// (the descriptor for reports, then room for one report), the steps, the data.
+// Layout of a script in the shim's memory, which must match the assembly: a header (the
+// report descriptor and space for one report), then the steps, then the data.
 const (
 	scriptBase   = 0x10000000
 	scriptSize   = 4 << 20
@@ -19,53 +19,52 @@ const (
 	stepSize     = 80
 	stepsMax     = 256
 	dataOffset   = scriptHeader + stepsMax*stepSize
-	// orderBase is where a parked stage reads its second script (park.go).
+	// execScriptBase is where a parked shim loads its second script. See park.go.
 	orderBase = scriptBase + scriptSize/2
 )
 
-// step is one system call. The stage performs the steps in order; a failing one
-// is reported and ends the process, unless it is optional.
+// step is one system call. The shim runs the steps in order. If a required step fails,
+// it reports the error and exits.
 type step struct {
 	name     string // for SetupError
 	nr       uintptr
 	args     [6]uintptr
-	want     uintptr // when the result is want and target is set, go on there
+	want     uintptr // jump to target, if set, when the result equals want
 	target   label
-	jump     uintptr // like target, as an address: in another script
-	optional bool    // failing is no reason to stop
+	jump     uintptr // like target, but an address in another script
+	optional bool    // ignore errors
 }
 
 // label is the index of a step plus one, so that the zero value means none.
 type label int
 
-// script is a list of system calls and the memory that they point into. It is
-// either encoded for the stage or, with newLocalScript, run by the calling
-// thread itself.
+// script is a list of system calls and the memory that their arguments point to. It is
+// either encoded for the shim or, if created by newLocalScript, run on the calling
+// thread.
 type script struct {
 	steps  []step
 	data   []byte
 	base   uintptr // address of data[0] where the script runs
-	origin uintptr // address of the whole script in the stage's memory
+	origin uintptr // address of the whole script in the shim's memory
 }
 
 func newScript() *script { return newScriptAt(scriptBase) }
 
-// newScriptAt returns a script for a place in the stage's memory.
+// newScriptAt returns a script to be loaded at origin in the shim's memory.
 func newScriptAt(origin uintptr) *script {
 	return &script{
 		origin: origin, base: origin + dataOffset, data: make([]byte, 0, 8<<10), steps: make([]step, 0, 96),
 	}
 }
 
-// newLocalScript returns a script for run. Its data must not move while steps
-// point into it, hence the capacity, which run checks.
+// newLocalScript returns a script for run. Steps point into its data, so the data is
+// preallocated and run checks that it has not moved.
 func newLocalScript() *script {
 	data := make([]byte, 0, 1<<16)
 	return &script{data: data, base: uintptr(unsafe.Pointer(unsafe.SliceData(data)))}
 }
 
-// sys appends a step and returns it for further settings, which must be made
-// before the next step is appended.
+// sys appends a step and returns it. The pointer is valid only until the next append.
 func (s *script) sys(name string, nr uintptr, args ...uintptr) *step {
 	st := step{name: name, nr: nr}
 	copy(st.args[:], args)
@@ -87,14 +86,14 @@ func (s *script) put(b []byte) uintptr {
 	return at
 }
 
-// str places a C string.
+// str stores a C string.
 func (s *script) str(v string) uintptr {
 	b := make([]byte, len(v)+1)
 	copy(b, v)
 	return s.put(b)
 }
 
-// strs places a null-terminated vector of C strings, as execve wants it.
+// strs stores a null-terminated array of C strings, as execve expects.
 func (s *script) strs(vs []string) uintptr {
 	table := make([]byte, 0, 8*len(vs)+8)
 	for _, v := range vs {
@@ -103,7 +102,7 @@ func (s *script) strs(vs []string) uintptr {
 	return s.put(binary.LittleEndian.AppendUint64(table, 0))
 }
 
-// words places 64-bit values: the layout of most kernel structures used here.
+// words stores 64-bit values, which is enough for most kernel structs used here.
 func (s *script) words(vs ...uint64) uintptr {
 	var b []byte
 	for _, v := range vs {
@@ -112,8 +111,7 @@ func (s *script) words(vs ...uint64) uintptr {
 	return s.put(b)
 }
 
-// encode returns the bytes that the stage reads. Reports go to the descriptor
-// report of the stage's process.
+// encode serializes the script. The shim writes failures to its descriptor report.
 func (s *script) encode(report int) ([]byte, error) {
 	if len(s.steps) > stepsMax || dataOffset+len(s.data) > scriptSize/2 {
 		return nil, fmt.Errorf("arguments, environment and paths are too long: %w", unix.E2BIG)
@@ -141,22 +139,21 @@ func (s *script) encode(report int) ([]byte, error) {
 	return append(out, s.data...), nil
 }
 
-// at returns the address of a step in the stage's memory.
+// at returns the address of a step in the shim's memory.
 func (s *script) at(l label) uintptr { return s.origin + scriptHeader + uintptr(l-1)*stepSize }
 
-// failure turns a report of the stage into an error.
+// failure converts the shim's failure report to an error.
 func (s *script) failure(report []byte) error {
 	at := binary.LittleEndian.Uint64(report)
 	errno := unix.Errno(-int64(binary.LittleEndian.Uint64(report[8:])))
 	i := (int(at) - int(s.at(1))) / stepSize
 	if i < 0 || i >= len(s.steps) {
-		return fmt.Errorf("report of the stage names no step: %w", errno)
+		return fmt.Errorf("the shim reported an unknown step: %w", errno)
 	}
 	return &SetupError{Step: s.steps[i].name, Errno: errno}
 }
 
-// run performs the steps on the calling thread; only for local scripts, without
-// jumps.
+// run executes a local script on the calling thread. It does not support jumps.
 func (s *script) run() error {
 	if uintptr(unsafe.Pointer(unsafe.SliceData(s.data))) != s.base {
 		return fmt.Errorf("paths of the root file system are too long: %w", unix.E2BIG)

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// stageProgram writes the stage to a file and returns its path.
+// stageProgram writes the shim to a file and returns its path.
 func stageProgram(t *testing.T) string {
 	t.Helper()
 	text, err := stageELF()
@@ -30,7 +30,7 @@ func stageProgram(t *testing.T) string {
 	return path
 }
 
-// perform runs a script by the stage, with reports on descriptor 3.
+// perform runs a script by the shim, with reports on descriptor 3.
 func perform(t *testing.T, s *script) (stdout string, report []byte, err error) {
 	t.Helper()
 	text, err := s.encode(3)

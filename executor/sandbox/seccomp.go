@@ -9,15 +9,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The filter refuses the system calls that no function needs and that kernel
-// exploits start from: mounting, namespaces, tracing, loading code into the
-// kernel, key rings, and the calls that reach into other processes. It is a list
-// of what is refused, because the Go runtime, Node and Python follow the kernel's
-// new calls faster than a list of what is allowed could. The kernel evaluates
-// such a filter once per call number when it is loaded, so calls that it always
-// allows cost nothing afterwards.
+// The filter blocks system calls that functions do not need and that kernel exploits
+// commonly use: mounts, namespaces, tracing, loading kernel code, keyrings and access
+// to other processes. It is a denylist, because Go, Node and Python adopt new system
+// calls faster than an allowlist could be maintained. The kernel caches the result per
+// call number, so calls that are always allowed cost nothing.
 
-// refusedCalls answer EPERM.
+// refusedCalls fail with EPERM.
 var refusedCalls = []uint32{
 	unix.SYS_MOUNT, unix.SYS_UMOUNT2, unix.SYS_PIVOT_ROOT, unix.SYS_CHROOT, unix.SYS_MOVE_MOUNT,
 	unix.SYS_OPEN_TREE, unix.SYS_FSOPEN, unix.SYS_FSCONFIG, unix.SYS_FSMOUNT, unix.SYS_FSPICK,
@@ -32,13 +30,13 @@ var refusedCalls = []uint32{
 	unix.SYS_MIGRATE_PAGES, unix.SYS_MOVE_PAGES, unix.SYS_VHANGUP, unix.SYS_FANOTIFY_INIT,
 }
 
-// absentCalls answer ENOSYS, so that libraries take the older way: clone3 hides
-// its flags from a filter, and io_uring runs calls that no filter sees.
+// absentCalls fail with ENOSYS, so that libraries fall back to older calls. A filter
+// cannot inspect clone3's flags, and io_uring bypasses it entirely.
 var absentCalls = []uint32{
 	unix.SYS_CLONE3, unix.SYS_IO_URING_SETUP, unix.SYS_IO_URING_ENTER, unix.SYS_IO_URING_REGISTER,
 }
 
-// namespaceFlags are the flags of clone that make a namespace.
+// namespaceFlags are the clone flags that create a namespace.
 const namespaceFlags = unix.CLONE_NEWNS | unix.CLONE_NEWUTS | unix.CLONE_NEWIPC | unix.CLONE_NEWUSER |
 	unix.CLONE_NEWPID | unix.CLONE_NEWNET | unix.CLONE_NEWCGROUP
 
@@ -50,12 +48,11 @@ const (
 	dataArg1 = 24
 )
 
-// x32Bit marks calls of amd64's third, forgotten interface, whose numbers would
-// slip past the comparisons.
+// x32Bit marks calls in the x32 ABI, whose numbers would otherwise bypass the filter.
 const x32Bit = 0x40000000
 
-// filterProgram returns the classic BPF program. Every refusal is a comparison
-// followed by its own return, which needs no jumps to count.
+// filterProgram returns the classic BPF program. Each rule is a comparison followed by
+// its own return, which avoids computing jump offsets.
 func filterProgram() []unix.SockFilter {
 	arch := map[string]uint32{"amd64": unix.AUDIT_ARCH_X86_64, "arm64": unix.AUDIT_ARCH_AARCH64}[runtime.GOARCH]
 	load := func(offset uint32) unix.SockFilter {
@@ -82,8 +79,8 @@ func filterProgram() []unix.SockFilter {
 		program = append(program, unless(unix.BPF_JEQ, nr), ret(unix.EPERM))
 	}
 	return append(program,
-		// clone with a namespace flag; the flags are the first argument on both
-		// machines. ioctl TIOCSTI types into another session's terminal.
+		// Block clone with a namespace flag (the first argument on both architectures)
+		// and ioctl TIOCSTI, which injects input into a terminal.
 		unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_CLONE, Jf: 3},
 		load(dataArg0), unless(unix.BPF_JSET, namespaceFlags), ret(unix.EPERM),
 		load(dataNr),

@@ -14,27 +14,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Shows tells whether Process.Show works on this machine. Where it does not, paths
-// can be given to a start only (Spec.ReadPaths).
+// CanMount reports whether Process.Mount is supported. If not, paths must be given at
+// start, in Spec.ReadPaths.
 func (s *Sandbox) Shows() bool { return s.mode.template }
 
-// Show makes host directories visible in a running instance, read-only. It returns
-// os.ErrProcessDone after the end of the instance, and errors.ErrUnsupported where
-// Shows is false.
+// Mount mounts host directories read-only in a running instance. It returns
+// os.ErrProcessDone if the instance has exited, and errors.ErrUnsupported if CanMount
+// is false.
 func (p *Process) Show(places ...Place) error {
 	return p.mount(places, unix.MOUNT_ATTR_RDONLY|unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
 }
 
-// Share is Show for a directory that the instance may write to: it is given to the
-// instance's user. The caller must trust nothing that it finds there later.
+// MountWritable is like Mount, but changes the directory's owner to the instance's user
+// and allows writes. The caller must treat its contents as untrusted afterwards.
 func (p *Process) Share(place Place) error {
 	if err := p.sandbox.giveAll(place.Source, p.jail); err != nil {
-		return fmt.Errorf("share %s: %w", place.Source, err)
+		return fmt.Errorf("chown %s: %w", place.Source, err)
 	}
 	return p.mount([]Place{place}, unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
 }
 
-// giveAll gives a directory with everything in it to the berth's user.
+// chownAll recursively changes the owner of dir to the jail's user.
 func (s *Sandbox) giveAll(dir string, b *jail) error {
 	if !s.mode.uids {
 		return nil
@@ -48,26 +48,26 @@ func (s *Sandbox) giveAll(dir string, b *jail) error {
 	})
 }
 
-// mount places copies of mounts in the instance's mount namespace. One visit does for
-// all, because going there and back is most of the price.
+// mount attaches bind mounts in the instance's mount namespace. It does them in one
+// batch because switching namespaces is most of the cost.
 func (p *Process) mount(places []Place, attrs uint64) error {
 	s := p.sandbox
 	if !s.mode.template {
-		return fmt.Errorf("show directories: %w", errors.ErrUnsupported)
+		return fmt.Errorf("mount directories: %w", errors.ErrUnsupported)
 	}
 	trees := make([]*os.File, 0, len(places))
 	defer func() {
 		for _, tree := range trees {
-			_ = tree.Close() // what is mounted stays
+			_ = tree.Close() // attached mounts are unaffected
 		}
 	}()
 	for _, place := range places {
 		if !filepath.IsAbs(place.Source) {
-			return fmt.Errorf("show %s: not an absolute path", place.Source)
+			return fmt.Errorf("mount %s: not an absolute path", place.Source)
 		}
 		tree, err := openTree(place.Source, attrs)
 		if err != nil {
-			return fmt.Errorf("show %s: %w", place.Source, err)
+			return fmt.Errorf("mount %s: %w", place.Source, err)
 		}
 		trees = append(trees, tree)
 	}
@@ -75,16 +75,16 @@ func (p *Process) mount(places []Place, attrs uint64) error {
 		for i, place := range places {
 			err := unix.MoveMount(int(trees[i].Fd()), "", unix.AT_FDCWD, place.Target, unix.MOVE_MOUNT_F_EMPTY_PATH)
 			if err != nil {
-				return fmt.Errorf("show %s at %s: %w", place.Source, place.Target, os.NewSyscallError("move_mount", err))
+				return fmt.Errorf("mount %s at %s: %w", place.Source, place.Target, os.NewSyscallError("move_mount", err))
 			}
 		}
 		return nil
 	})
 }
 
-// Limit sets the memory limit of a running instance, in bytes; 0 leaves it as it is.
-// It fails when the instance uses more already. Without a memory cgroup it does
-// nothing: watch Memory there.
+// Limit sets a running instance's memory limit in bytes; 0 leaves it unchanged. It
+// fails if the instance already uses more. Without a memory cgroup it does nothing, so
+// poll Memory instead.
 func (p *Process) Limit(memory int64) error {
 	if err := p.jail.cgroup.limitMemory(memory); err != nil {
 		return fmt.Errorf("limit memory to %d bytes: %w", memory, err)
@@ -92,22 +92,22 @@ func (p *Process) Limit(memory int64) error {
 	return nil
 }
 
-// nsThread is a thread that goes into instances' mount namespaces. The namespace of
-// an instance that ends meanwhile lives on until the thread has left it.
+// nsThread is a thread that enters instances' mount namespaces. If an instance exits
+// meanwhile, its namespace survives until the thread leaves.
 type nsThread struct {
 	requests chan func()
 	home     *os.File      // the daemon's own mount namespace
-	ended    chan struct{} // closed when the thread has ended
+	ended    chan struct{} // closed when the thread exits
 	done     sync.WaitGroup
 }
 
-// startVisitor returns once the thread is ready.
+// startNSThread starts the thread and waits until it is ready.
 func startVisitor() (*nsThread, error) {
 	v := &nsThread{requests: make(chan func()), ended: make(chan struct{})}
 	ready := make(chan error, 1)
 	ownThread(&v.done, func() {
 		defer close(v.ended)
-		err := unix.Unshare(unix.CLONE_FS) // a thread that shares root and directory cannot move
+		err := unix.Unshare(unix.CLONE_FS) // setns fails if the root and cwd are shared with other threads
 		if err == nil {
 			v.home, err = os.Open("/proc/thread-self/ns/mnt")
 		}
@@ -122,7 +122,7 @@ func startVisitor() (*nsThread, error) {
 	})
 	if err := <-ready; err != nil {
 		v.done.Wait()
-		return nil, fmt.Errorf("start visitor: %w", err)
+		return nil, fmt.Errorf("start namespace thread: %w", err)
 	}
 	return v, nil
 }
@@ -135,10 +135,10 @@ func (v *nsThread) run(p *Process, f func() error) error {
 		if err == nil {
 			err = f()
 		}
-		done <- err // the caller need not wait for the way home
+		done <- err // the caller need not wait for the switch back
 		if err := unix.Setns(int(v.home.Fd()), unix.CLONE_NEWNS); err != nil {
-			// A thread that cannot go home must not do anything else; it ends with this
-			// goroutine, and later requests find nobody.
+			// A thread stuck in an instance's namespace must not be reused. Exit it;
+			// later requests get ErrClosed.
 			runtime.Goexit()
 		}
 	}
@@ -164,7 +164,7 @@ func (v *nsThread) enter(p *Process) error {
 	return os.NewSyscallError("setns", err)
 }
 
-// close ends the thread.
+// close stops the thread.
 func (v *nsThread) close() {
 	close(v.requests)
 	v.done.Wait()

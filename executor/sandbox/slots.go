@@ -7,19 +7,19 @@ import (
 	"sync"
 )
 
-// slots hands out small numbers to living instances. A number stands for a
-// private directory and, when the daemon is root, for a user id: both are free
-// again once everything of their last owner is gone.
+// slots allocates small numbers to instances. A number determines the private directory
+// and, if the daemon is root, the uid. It is reused only after its previous owner is
+// fully cleaned up.
 type slots struct {
 	base, count, offset uint32
 
 	mu   sync.Mutex
-	free []uint32 // given back
-	next uint32   // first that was never used
+	free []uint32 // released slots
+	next uint32   // lowest slot never used
 }
 
-// newSlots lets the ids begin at a place in the range that the data directory
-// chooses, so that several daemons on a machine rarely share one.
+// newSlots offsets the uids by a hash of the data directory, so that daemons on the
+// same machine rarely collide.
 func newSlots(cfg Config) *slots {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(cfg.DataDir))
@@ -30,7 +30,7 @@ func (s *slots) take() (uint32, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.free) > 0 {
-		slot := s.free[0] // the one that was given back longest ago
+		slot := s.free[0] // least recently released
 		s.free = s.free[1:]
 		return slot, nil
 	}
@@ -47,5 +47,5 @@ func (s *slots) give(slot uint32) {
 	s.free = append(s.free, slot)
 }
 
-// uid is the user id that belongs to a slot.
+// uid returns the uid for a slot.
 func (s *slots) uid(slot uint32) uint32 { return s.base + (s.offset+slot)%s.count }

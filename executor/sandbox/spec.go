@@ -6,23 +6,22 @@ import (
 	"time"
 )
 
-// Places in an instance's root that are empty directories until Show fills them.
-// They are named as AWS Lambda names its own, because programs exist that look
-// there.
+// Mount points in an instance's root, for use with Process.Mount. They follow AWS
+// Lambda's paths, which some programs hard-code.
 const (
 	// TaskDir is for the function's code.
 	TaskDir = "/var/task"
-	// CacheDir is for what was computed from the code ahead.
+	// CacheDir is for precompiled code.
 	CacheDir = "/var/cache/covey"
-	// OptDir is for what several functions share.
+	// OptDir is for shared dependencies, such as Lambda layers.
 	OptDir = "/opt"
 )
 
-// Place is a directory of the host and where instances see it.
+// Mount maps a host directory to a path in an instance.
 type Place struct {
-	// Source is an absolute path of the host.
+	// Source is an absolute path on the host.
 	Source string
-	// Target is TaskDir, CacheDir or OptDir, and must be empty still.
+	// Target is TaskDir, CacheDir or OptDir, and must not be mounted yet.
 	Target string
 }
 
@@ -32,20 +31,18 @@ type Spec struct {
 	// '-' and '_' only.
 	Instance string
 
-	// Code is the program: it is executed by descriptor, so its path needs not
-	// be visible to the instance. The instance's user is another one, so the
-	// file's mode must let others read and execute it (0555), or the start fails
-	// with EACCES at step "exec"; the directory above may be closed. No descriptor
-	// may be open for writing (ETXTBSY). The caller keeps it open until Start
-	// returns. Exactly one of Code and Path is set.
+	// Code is the program. It is executed by descriptor, so the instance needs no
+	// access to its directory. The file must be world-readable and executable (0555),
+	// or the "exec" step fails with EACCES. It must not be open for writing (ETXTBSY).
+	// The caller keeps it open until Start returns. Set exactly one of Code and Path.
 	Code *os.File
-	// Path is an absolute path of a program as the instance sees it.
+	// Path is the program's absolute path inside the instance.
 	Path string
 
-	// Args is the whole argument vector; nil means the instance's name alone.
+	// Args includes argv[0]. The default is just the instance name.
 	Args []string
-	// Env is the whole environment. Start adds HOME and TMPDIR where missing,
-	// and nothing of the daemon's own environment.
+	// Env is the environment. Start adds HOME and TMPDIR if missing, and inherits
+	// nothing from the daemon.
 	Env []string
 	// DirEnv, if set, names one more variable, whose value is the private directory.
 	DirEnv string
@@ -56,40 +53,40 @@ type Spec struct {
 	// Stdout and Stderr are descriptors 1 and 2; nil means /dev/null.
 	Stdout, Stderr *os.File
 
-	// Memory is the limit in bytes, 0 for none. Without a memory cgroup the
-	// limit is not enforced here: watch Process.Memory.
+	// Memory is the limit in bytes, or 0 for none. Without a memory cgroup, the caller
+	// must enforce it by polling Process.Memory.
 	Memory int64
 	// Pids limits processes and threads together; 0 means 256.
 	Pids int
 	// NoFile limits open descriptors; 0 means 1024.
 	NoFile int
-	// TmpSize limits the private /tmp in bytes; 0 means 512 MiB. It is memory,
-	// and counts as such.
+	// TmpSize limits the private /tmp in bytes; 0 means 512 MiB. Files there count
+	// towards Memory.
 	TmpSize int64
 
-	// Network leaves the instance in the host's network. Otherwise it has a
-	// network namespace of its own with nothing but loopback.
+	// Network gives the instance the host's network. Otherwise it gets its own network
+	// namespace with only loopback.
 	Network bool
-	// ReadPaths are further absolute paths that the instance may read.
+	// ReadPaths lists additional absolute paths that the instance may read.
 	ReadPaths []string
-	// WritePaths are absolute paths of directories that the instance may write to. They
-	// are given to the instance's user with everything in them; nobody gives them back.
+	// WritePaths lists absolute directories that the instance may write to. Start
+	// recursively changes their owner to the instance's user and never restores it.
 	WritePaths []string
-	// MinLevel refuses the start (ErrLevel) where the machine gives less.
+	// MinLevel makes Start fail with ErrLevel if the machine's level is lower.
 	MinLevel Level
 }
 
-// State is how a process ended. The zero value is that of a living process.
+// State describes how a process exited. The zero value means that it is still running.
 type State struct {
-	// Exited is false while the process lives.
+	// Exited is false while the process is running.
 	Exited bool
-	// Code is the exit code, or -1 when a signal ended the process.
+	// Code is the exit code, or -1 if a signal killed the process.
 	Code int
-	// Signal ended the process, 0 for none.
+	// Signal is the signal that killed the process, or 0.
 	Signal syscall.Signal
-	// OOM says that the kernel killed something of the instance for its memory.
+	// OOM is true if any process of the instance was OOM-killed.
 	OOM bool
-	// CPUTime and Peak are the last readings, of everything in the instance.
+	// CPUTime and Peak are the final readings for the whole instance.
 	CPUTime time.Duration
 	Peak    int64
 }

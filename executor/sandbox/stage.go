@@ -10,43 +10,40 @@ import (
 	"unsafe"
 )
 
-// The stage is the program between the launcher and a function's code: a few
-// hundred bytes of assembly that read a script (script.go) and perform its
-// system calls one by one. It exists because two jobs can be done by nobody
-// else:
+// The shim runs between the launcher and a function's code. It is a few hundred bytes
+// of assembly that read a script (script.go) and make its system calls in order. It
+// exists for two reasons:
 //
-//   - Between clone and exec, a child of a Go program may run no Go code, and
-//     what syscall.ForkExec offers there (no mounts, no limits before the uid
-//     drop, no filter) is too little. With a script the policy stays in Go, as
-//     data that a test can read, and the part that cannot be Go has no policy.
-//   - A pid namespace needs a process 1 that reaps orphans and takes the others
-//     with it. A function should not be process 1: the kernel drops signals
-//     with default action there (SIGTERM, SIGABRT would do nothing), and zombies
-//     of its grandchildren would pile up. A stage that waits costs two pages.
+//   - Go code cannot run between clone and exec, and syscall.ForkExec does not support
+//     mounts, rlimits before the uid change, or seccomp. A script keeps the policy in
+//     Go, as testable data, and leaves none in the assembly.
+//   - A pid namespace needs an init process to reap orphans. If the function were pid
+//     1, signals such as SIGTERM and SIGABRT would be ignored and zombies would
+//     accumulate. A waiting shim costs two pages.
 //
-// The assembly is position-independent, so stageELF lifts it out of the daemon's
-// own text and wraps it in an ELF header: no compiler, no blob in the repository,
-// no second file to install.
+// The assembly is position-independent, so shimELF copies it from the daemon's text
+// segment and adds an ELF header. That avoids a compiler, a checked-in binary and a
+// second file to install.
 
 // shim is never called: it is the text that stageELF copies.
 //
 //lint:ignore U1000 the assembly needs the declaration
 func shim()
 
-// stageAddr returns the address of stage's first instruction. (The Go value of
+// stageAddr returns the address of shim's first instruction. (The Go value of
 // an assembly function is the address of a wrapper.)
 func stageAddr() unsafe.Pointer
 
-// stageEnd follows the last instruction of stage.
+// stageEnd follows the last instruction of shim.
 const stageEnd = "CoveyEnd"
 
 const (
 	stageBase = 0x400000 // where the text is mapped
-	stageMax  = 1024     // more than the text will ever have
-	pageAlign = 0x10000  // the largest page size of the supported machines
+	stageMax  = 1024     // upper bound on the text size
+	pageAlign = 0x10000  // largest page size of the supported architectures
 )
 
-// stageELF returns a static executable made of stage.
+// shimELF returns the shim as a static executable.
 func stageELF() ([]byte, error) {
 	text := unsafe.Slice((*byte)(stageAddr()), stageMax)
 	n := bytes.Index(text, []byte(stageEnd))
@@ -72,7 +69,7 @@ func stageELF() ([]byte, error) {
 	return f.buf, nil
 }
 
-// elfWriter appends little-endian fields; both supported machines are so.
+// elfWriter appends fields in little-endian order, which both architectures use.
 type elfWriter struct{ buf []byte }
 
 func (w *elfWriter) bytes(b []byte) { w.buf = append(w.buf, b...) }
@@ -91,8 +88,7 @@ func (w *elfWriter) u64(vs ...uint64) {
 	}
 }
 
-// program appends a program header whose content, if any, starts at the file's
-// first byte.
+// program appends a program header for a segment at file offset 0.
 func (w *elfWriter) program(kind, flags uint32, addr, fileSize, memSize uint64) {
 	w.u32(kind)
 	w.u32(flags)

@@ -2,7 +2,7 @@
 
 #include "textflag.h"
 
-// See stage.go for what this program is and how it gets into a file of its own.
+// shim.go explains this program and how it becomes an executable.
 // R19 holds the current step, R20 the base of the script.
 #define BASE   $0x10000000
 #define SIZE   $0x400000

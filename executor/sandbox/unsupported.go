@@ -10,20 +10,20 @@ import (
 	"time"
 )
 
-// Instances need Linux on amd64 or arm64. Elsewhere the package exists so that
-// the command line client can be built; New fails and nothing else is reached.
+// The sandbox requires Linux on amd64 or arm64. These stubs let the CLI build on other
+// platforms. New always fails, so the rest is unreachable.
 
 // Sandbox starts instances.
 type Sandbox struct{}
 
-// Feature is one mechanism that this machine has or lacks.
+// Feature describes the availability of one isolation mechanism.
 type Feature struct {
 	Name   string
 	OK     bool
 	Detail string
 }
 
-// Description says what New found out.
+// Description holds the features that New detected.
 type Description struct {
 	Level    Level
 	Features []Feature
@@ -41,13 +41,13 @@ func (*Sandbox) Level() Level { return LevelNone }
 // LimitsMemory returns false.
 func (*Sandbox) LimitsMemory() bool { return false }
 
-// Describe returns nothing.
+// Describe returns the zero Description.
 func (*Sandbox) Describe() Description { return Description{} }
 
 // Start returns ErrUnsupported.
 func (*Sandbox) Start(context.Context, Spec) (*Process, error) { return nil, ErrUnsupported }
 
-// TempDir returns nothing.
+// TempDir returns "".
 func (*Sandbox) TempDir() string { return "" }
 
 // Shows returns false.
@@ -56,13 +56,13 @@ func (*Sandbox) Shows() bool { return false }
 // Close does nothing.
 func (*Sandbox) Close() error { return nil }
 
-// Process is a started instance; there are none.
+// Process is a running instance.
 type Process struct{}
 
 // Pid returns 0.
 func (*Process) Pid() int { return 0 }
 
-// Dir returns nothing.
+// Dir returns "".
 func (*Process) Dir() string { return "" }
 
 // Done returns nil.

@@ -13,11 +13,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Memory returns the bytes that the instance uses now: what its cgroup is charged
-// with, less what the kernel could drop at once; without a cgroup the
-// proportional set size of its processes. The second costs a walk over their page
-// tables, about a millisecond per 100 MB: ask a few times a second, not more.
-// After the end it returns os.ErrProcessDone.
+// Memory returns the instance's current usage in bytes: the cgroup's working set or,
+// without a cgroup, the total PSS of its processes. Reading PSS walks page tables at
+// about 1 ms per 100 MB, so call it at most a few times a second. It returns
+// os.ErrProcessDone after the instance exits.
 func (p *Process) Memory() (int64, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -29,7 +28,7 @@ func (p *Process) Memory() (int64, error) {
 	}
 	var sum int64
 	for _, pid := range p.processes() {
-		// A process that ended meanwhile uses nothing.
+		// A process that has just exited counts as zero.
 		n, _ := readKB(fmt.Sprintf("/proc/%d/smaps_rollup", pid), "Pss:")
 		sum += n
 	}
@@ -37,8 +36,8 @@ func (p *Process) Memory() (int64, error) {
 	return sum, nil
 }
 
-// Peak returns the most memory the instance has used so far. Without a cgroup it
-// is the highest reading of Memory, or of one process by itself.
+// Peak returns the instance's peak memory usage. Without a cgroup, it is the highest
+// result of Memory or the highest peak RSS of any one process.
 func (p *Process) Peak() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -72,9 +71,8 @@ func (p *Process) CPUTime() time.Duration {
 	return t
 }
 
-// cpuTime asks the cgroup, which counts everything. Where there is none it reads
-// the CPU clock of the code's process, which is exact but leaves out children
-// that it has started.
+// cpuTime reads the cgroup's total. It falls back to the main process's CPU clock,
+// which is exact but excludes children.
 func (p *Process) cpuTime() (time.Duration, error) {
 	if p.jail.cgroup != nil {
 		if t, err := p.jail.cgroup.cpu(); err == nil {
@@ -82,7 +80,7 @@ func (p *Process) cpuTime() (time.Duration, error) {
 		}
 	}
 	var ts unix.Timespec
-	// The clock id of another process, as clock_getcpuclockid(3) makes it.
+	// Build the clock id as clock_getcpuclockid(3) does.
 	const schedClock = 2
 	if err := unix.ClockGettime(int32(^p.pid<<3|schedClock), &ts); err != nil {
 		return 0, os.NewSyscallError("clock_gettime", err)
@@ -90,8 +88,7 @@ func (p *Process) cpuTime() (time.Duration, error) {
 	return time.Duration(ts.Nano()), nil
 }
 
-// processes returns the stage and its descendants. Orphans are among them, since
-// process 1 adopts them.
+// processes returns the shim and its descendants, including orphans adopted by pid 1.
 func (p *Process) processes() []int {
 	list := []int{p.stage}
 	for i := 0; i < len(list) && i < 1<<12; i++ {
