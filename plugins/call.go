@@ -12,10 +12,10 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// Attributes are name and value pairs beside a body.
+// Attributes are name-value pairs that accompany a body.
 type Attributes = frame.Attributes
 
-// Stats are what the instance measured itself about one call.
+// Stats holds an instance's own measurements of one call.
 type Stats = frame.Stats
 
 // MaxDepth is the longest chain of invocations that may lead to a call. A longer chain is
@@ -199,7 +199,8 @@ type Usage struct {
 	Billed time.Duration `json:"billed_ns"`
 	// Init is the duration of a cold start. If several calls waited for it, only one is charged.
 	Init time.Duration `json:"init_ns"`
-	// CPU is the processor time that the instance reported, capped at what the machine could supply.
+	// CPU is the CPU time that the instance reported, capped at what the machine could
+	// supply.
 	CPU time.Duration `json:"cpu_ns"`
 	// MemoryLimit and MemoryPeak are in bytes. The peak covers the instance's life so far.
 	MemoryLimit int64 `json:"memory_limit_bytes"`
@@ -208,9 +209,10 @@ type Usage struct {
 	BytesIn, BytesOut int64 `json:"-"`
 }
 
-// HostCall is a function's request to its node. The identity of the function is the Conn that it came on.
+// HostCall is a function's request to its node. The connection identifies the function.
 type HostCall struct {
-	// HostRequest carries request id, operation (frame.Op…), target, content type and attributes.
+	// HostRequest holds the request id, operation (frame.Op…), target, content type and
+	// attributes.
 	frame.HostRequest
 	// Body is valid until the handler returns.
 	Body []byte
@@ -219,7 +221,7 @@ type HostCall struct {
 // OpInvoke is the host call that invokes another function of the same app. Package frame has the others.
 const OpInvoke = frame.OpInvoke
 
-// HostReply answers a HostCall.
+// HostReply is the response to a HostCall.
 type HostReply struct {
 	frame.HostResult
 	Body []byte

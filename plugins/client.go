@@ -25,7 +25,7 @@ type Process interface {
 	Dir() string
 	// Done is closed when the process has exited.
 	Done() <-chan struct{}
-	// Kill returns when nothing of the process is left.
+	// Kill kills the process and its descendants, and waits until they are gone.
 	Kill()
 	// CPUTime and Peak are its CPU time and peak memory in bytes so far.
 	CPUTime() time.Duration
@@ -51,8 +51,8 @@ type ClientConfig struct {
 	FlushOutput func()
 	// Stdout and Stderr receive the output that plugin.Serve redirects over gRPC.
 	Stdout, Stderr io.Writer
-	// TempDir is where go-plugin makes a directory for each client. It must be on the
-	// same mount as Process.Dir and out of the process's reach.
+	// TempDir is where go-plugin creates a directory for each client. It must be on the
+	// same mount as Process.Dir and inaccessible to the process.
 	TempDir string
 }
 
@@ -139,9 +139,10 @@ func (c *Client) Drain() {
 	c.wg.Go(func() { _ = c.runner.frames.Drain() })
 }
 
-// Kill has go-plugin kill the process, and returns when nothing of it is left.
+// Kill kills the process through go-plugin and waits until it is gone.
 func (c *Client) Kill() {
-	// With a working connection, go-plugin would wait forever for an answer to Shutdown.
+	// With a working connection, go-plugin would wait forever for a response to
+	// Shutdown.
 	c.grpc.disconnect()
 	c.wg.Go(func() {
 		c.plugin.Kill()

@@ -15,44 +15,47 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// Hello is what an instance said about itself before READY.
+// Hello is the greeting that an instance sends before READY.
 type Hello = frame.Greeting
 
-// Setup is the function that a runtime's process is to become.
+// Setup describes the function that a runtime process should load.
 type Setup = frame.Setup
 
-// FD is the descriptor on which an instance finds its end of the data plane.
+// FD is the descriptor of the data plane socket in an instance.
 const FD = 3
 
 const (
-	// defaultMaxBody is Lambda's limit of a synchronous call.
+	// defaultMaxBody is Lambda's limit for a synchronous call.
 	defaultMaxBody = 6 << 20
-	// laneBody is the least body that leaves the shared connection. Below it copying is cheaper than
-	// handing the call to another connection.
+	// bulkThreshold is the smallest body sent on a bulk connection. Smaller bodies are
+	// cheaper to copy.
 	laneBody = 32 << 10
-	// maxHostCalls bounds the host calls that one instance may have running.
+	// maxHostCalls limits an instance's concurrent host calls.
 	maxHostCalls = 64
 	agent        = "covey-node/1"
 )
 
-// ConnConfig configures a Conn. Its zero value is usable, without host calls.
+// ConnConfig configures a Conn. The zero value is valid and refuses host calls.
 type ConnConfig struct {
-	// Logger gets debug events about the protocol only.
+	// Logger receives protocol debug events.
 	Logger zerolog.Logger
 	// Host serves the function's host calls. Nil refuses them.
 	Host HostHandler
 	// MaxBody is the largest request or unstreamed reply in bytes. Default 6 MiB.
 	MaxBody int
-	// MaxLanes bounds the further connections for large bodies. Default 8; a call that finds none free
-	// shares the first connection.
+	// MaxBulkConns limits the extra connections for large bodies. The default is 8. If
+	// all are busy, a call uses the main connection.
 	MaxLanes int
-	// Pool supplies buffers and should be shared by all Conns of a node. Nil makes one.
+	// Pool supplies buffers and should be shared by all of a node's Conns. If nil, the
+	// Conn creates its own.
 	Pool *frame.Pool
 }
 
-// Conn is the node's end of the data plane to one instance. Its methods are safe for concurrent use.
+// Conn is the node's end of the data plane to one instance. It is safe for concurrent
+// use.
 //
-// To tell exactly which calls started, end the process first and let Done close before Close.
+// To determine exactly which calls started, kill the process and wait for Done before
+// calling Close.
 type Conn struct {
 	cfg     ConnConfig
 	session *frame.Session
@@ -65,17 +68,18 @@ type Conn struct {
 	mu      sync.Mutex
 	hello   Hello
 	greeted bool
-	initErr error // why READY will never come
+	initErr error // why initialisation failed
 	drained bool
 }
 
 var _ protocol = (*Conn)(nil)
 
-// Pair makes the two ends of a data plane: the connection for NewConn, and the file that the process
-// inherits as descriptor 3. The caller closes the file once the process has started.
+// Pair creates a data plane: a connection for NewConn, and a file for the process to
+// inherit as descriptor 3. The caller closes the file after starting the process.
 func Pair() (*net.UnixConn, *os.File, error) { return frame.SocketPair() }
 
-// NewConn takes over c, greets the instance and starts reading. Close must be called in the end.
+// NewConn takes ownership of c, sends HELLO and starts reading. The caller must call
+// Close.
 func NewConn(c *net.UnixConn, cfg ConnConfig) *Conn {
 	if cfg.MaxBody == 0 {
 		cfg.MaxBody = defaultMaxBody
@@ -88,7 +92,8 @@ func NewConn(c *net.UnixConn, cfg ConnConfig) *Conn {
 	config := conn.sessionConfig()
 	config.Control = conn.control
 	conn.session = newSession(c, config)
-	// HELLO comes before any call. If it cannot be sent, the session ends with the reason.
+	// HELLO must precede all calls. A send error closes the session and is reported
+	// there.
 	_ = conn.session.Send(frame.Hello, &frame.Greeting{
 		Least: frame.ProtocolVersion, Greatest: frame.ProtocolVersion,
 		Window: frame.DefaultWindow, MaxBody: uint64(cfg.MaxBody), Agent: agent,
@@ -105,13 +110,13 @@ func (c *Conn) sessionConfig() frame.SessionConfig {
 	return config
 }
 
-// run reads the first connection until it ends.
+// run reads the main connection until it closes.
 func (c *Conn) run() {
 	err := c.session.Run()
-	c.cfg.Logger.Debug().Err(err).Msg("data plane ended")
+	c.cfg.Logger.Debug().Err(err).Msg("data plane closed")
 }
 
-// control handles the frames that belong to no call.
+// control handles frames that are not part of a call.
 func (c *Conn) control(h frame.Header, payload []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -138,7 +143,7 @@ func (c *Conn) control(h frame.Header, payload []byte) error {
 		if !isClosed(c.ready) && c.initErr == nil {
 			c.initErr = &InitError{Type: f.Type, Message: f.Message, Stack: f.Stack}
 		}
-		return fmt.Errorf("instance gave up: %w", &f)
+		return fmt.Errorf("instance failed: %w", &f)
 	}
 	return nil
 }
@@ -159,19 +164,20 @@ func (c *Conn) greetLocked(h frame.Header, payload []byte) error {
 	return nil
 }
 
-// Setup tells a runtime's process which function it is to become. It is sent once, before any call, and does
-// not wait for the process. Processes of functions that were built with an SDK need none.
+// Setup tells a runtime process which function to load, without waiting for it. Send it
+// once, before any call. A binary built with an SDK does not need it.
 func (c *Conn) Setup(s *Setup) error {
 	return c.session.Send(frame.SetupFrame, nil, s.AppendTo(nil))
 }
 
-// Ready waits until the instance is ready for calls. It fails with *InitError when initialisation failed
-// and with *ExitError (both wrap ErrNotStarted) when the process went away first.
+// Ready waits until the instance accepts calls. It returns an *InitError if
+// initialisation failed, or an *ExitError if the process exited first. Both wrap
+// ErrNotStarted.
 func (c *Conn) Ready(ctx context.Context) (Hello, error) {
 	select {
 	case <-c.ready:
 	case <-c.session.Done():
-		// Both may be closed; READY came first then.
+		// If both channels are closed, READY came first.
 		if !isClosed(c.ready) {
 			return Hello{}, c.beforeReady(c.session.Err())
 		}
@@ -183,10 +189,13 @@ func (c *Conn) Ready(ctx context.Context) (Hello, error) {
 	return c.hello, nil
 }
 
-// Invoke runs one call. It may be called before Ready: the call then waits in the socket and the instance
-// reads it once it is ready, which spares a cold start one wake-up; if the instance dies first, the error
-// wraps ErrNotStarted. call.Remaining is lowered to ctx's deadline if it has one. When ctx ends the instance
-// is told to cancel and a *CanceledError is returned, but the instance may still be busy with the call.
+// Invoke runs one call, capping call.Remaining at ctx's deadline. If ctx is done,
+// Invoke sends CANCEL and returns a *CanceledError, but the instance may still be
+// running the call.
+//
+// Invoke may be called before Ready. The call then waits in the socket, which saves a
+// wake-up during a cold start. If the instance dies before it is ready, the error wraps
+// ErrNotStarted.
 func (c *Conn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 	if deadline, ok := ctx.Deadline(); ok {
 		if left := time.Until(deadline); call.Remaining == 0 || left < call.Remaining {
@@ -221,15 +230,15 @@ func (c *Conn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 	return reply, nil
 }
 
-// takesLanes reports whether a large body may leave the first connection. Until its HELLO nobody knows what the instance
-// can, and nothing else is on the first connection yet.
+// supportsBulk reports whether the instance accepts bulk connections. That is unknown
+// before its HELLO, but the main connection is idle then anyway.
 func (c *Conn) takesLanes() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.greeted && c.hello.Attributes.Get(frame.LanesAttribute) != frame.NoLanes
 }
 
-// openLane makes a connection and hands its other end to the instance.
+// openBulkConn creates a connection and sends its other end to the instance.
 func (c *Conn) openLane(context.Context) (*frame.Session, error) {
 	conn, file, err := frame.SocketPair()
 	if err != nil {
@@ -241,28 +250,31 @@ func (c *Conn) openLane(context.Context) (*frame.Session, error) {
 	}
 	config := c.sessionConfig()
 	config.Lane = true
-	// Host calls come on the first connection only.
+	// Host calls use only the main connection.
 	config.Handler = nil
 	return newSession(conn, config), nil
 }
 
-// newSession makes a session that never waits for the peer to read. A node takes no descriptors from a function.
+// newSession creates a session whose writes never block. It accepts no descriptors from
+// the function.
 func newSession(c *net.UnixConn, config frame.SessionConfig) *frame.Session {
 	socket, err := frame.NewSocket(c, false)
 	if err != nil {
-		// Only a closed connection has no descriptor; the session finds that out itself.
+		// This fails only if c is closed, which the session will detect.
 		return frame.NewSession(c, config)
 	}
 	return frame.NewSession(socket, config)
 }
 
-// Ping checks that the instance still answers. It must not overlap another Ping or Close.
+// Ping checks that the instance is responsive. It must not overlap another Ping or
+// Close.
 func (c *Conn) Ping(ctx context.Context) error {
 	select {
-	case <-c.pong: // a late answer to an earlier ping
+	case <-c.pong: // a late reply to an earlier ping
 	default:
 	}
-	// Send may block if the instance has stopped reading. If it fails, the session ends.
+	// Send may block if the instance has stopped reading. If it fails, the session
+	// closes.
 	c.wg.Go(func() { _ = c.session.Send(frame.Ping, nil, nil) })
 	select {
 	case <-c.pong:
@@ -274,31 +286,32 @@ func (c *Conn) Ping(ctx context.Context) error {
 	}
 }
 
-// Drain tells the instance to take no further calls and to exit once the running ones have ended. It does
-// not wait for either. Calls after Drain are refused here.
+// Drain asks the instance to refuse new calls and exit once the running ones finish. It
+// does not wait.
 func (c *Conn) Drain() error {
-	// Each connection is drained in order with the calls on it, so that the instance misses none.
+	// Each connection gets its own DRAIN after its calls, so that the instance misses
+	// none.
 	if err := c.lanes.Drain(); err != nil {
 		return err
 	}
 	return c.session.Send(frame.Drain, nil, nil)
 }
 
-// Draining reports whether the instance itself said that it takes no further calls.
+// Draining reports whether the instance has sent DRAIN.
 func (c *Conn) Draining() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.drained
 }
 
-// InFlight returns how many calls on the first connection wait for an answer.
+// InFlight returns the number of calls in flight on the main connection.
 func (c *Conn) InFlight() int { return c.session.InFlight() }
 
-// Done is closed when the instance's end is gone or the Conn was closed.
+// Done is closed when either side closes the connection.
 func (c *Conn) Done() <-chan struct{} { return c.session.Done() }
 
-// Close ends the connection and waits for its goroutines, host calls included. Calls in flight fail with
-// ErrClosed. Idempotent.
+// Close closes the connection and waits for its goroutines, including host calls. Calls
+// in flight fail with ErrClosed. Close is idempotent.
 func (c *Conn) Close() error {
 	c.closed.Store(true)
 	err := c.session.Close()
@@ -316,20 +329,20 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// started reports whether calls may have started, waiting until that is certain.
+// started reports whether calls may have started, waiting until that is known.
 func (c *Conn) started(ctx context.Context) bool {
 	select {
 	case <-c.ready:
 		return true
 	case <-c.session.Done():
-		// The session ended with everything read that the instance wrote, unless we closed it.
+		// The session has read everything that the instance wrote, unless we closed it.
 		return isClosed(c.ready) || c.closed.Load()
 	case <-ctx.Done():
 		return true
 	}
 }
 
-// beforeReady is the error of an instance that ended before READY.
+// beforeReady returns the error for an instance that disconnected before READY.
 func (c *Conn) beforeReady(cause error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -342,7 +355,8 @@ func (c *Conn) beforeReady(cause error) error {
 	return &ExitError{Cause: fmt.Errorf("%w: %w", ErrNotStarted, withoutClosed(cause))}
 }
 
-// withoutClosed keeps callers from taking the end of the instance for a Conn that they closed.
+// withoutClosed hides ErrClosed, so that an instance's exit is not mistaken for a local
+// Close.
 func withoutClosed(err error) error {
 	if errors.Is(err, frame.ErrClosed) {
 		return errors.New(err.Error())

@@ -1,11 +1,11 @@
-// Package plugins is the node's side of the boundary to the processes that run functions.
+// Package plugins is the node's interface to the processes that run functions.
 //
-// Every such process is a go-plugin plugin. A [Client] has go-plugin start it, check its
-// handshake and stop it. The protocol version that go-plugin negotiates selects how calls
-// travel: over gRPC to a stock plugin (plugins/grpcplugin), or as frames on an inherited
-// socket to our SDKs and runtimes ([Conn], plugins/frame).
+// Every such process is a go-plugin plugin. A [Client] uses go-plugin to start it,
+// check its handshake and stop it. The negotiated protocol version selects the
+// transport: gRPC for a stock plugin (plugins/grpcplugin), or frames on an inherited
+// socket for our SDKs and runtimes ([Conn], plugins/frame).
 //
-// Errors tell whether a call certainly did not start ([ErrNotStarted]), and a process that
-// dies becomes an [ExitError]. The package trusts nothing that a process sends. Sandboxing
-// and timeouts are the executor's job.
+// An error wraps [ErrNotStarted] if the call is known not to have started, and is an
+// [ExitError] if the process died. All input from a process is untrusted. The executor
+// is responsible for sandboxing and timeouts.
 package plugins

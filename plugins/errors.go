@@ -10,18 +10,18 @@ import (
 )
 
 var (
-	// ErrNotStarted is wrapped by every error after which the call certainly did not start: the instance
-	// refused it, died before READY, or never got the call's last byte. Such a call may be sent again.
+	// ErrNotStarted means that a call did not start and is safe to retry: the instance
+	// refused it, died before READY, or never received all of it.
 	ErrNotStarted = frame.ErrNotStarted
 
-	// ErrClosed is wrapped by the errors of a Conn that its owner closed.
+	// ErrClosed means that the Conn's owner closed it.
 	ErrClosed = frame.ErrClosed
 )
 
 // RefusedError means that the instance refused the call. It wraps [ErrNotStarted].
 type RefusedError = frame.Refusal
 
-// FunctionError is what the function itself answered: an error that it returned, or a panic.
+// FunctionError is an error that the function returned, or a panic.
 type FunctionError struct {
 	// Type is a short stable name, chosen by the function or derived from the Go type of its error.
 	Type, Message string
@@ -31,37 +31,38 @@ type FunctionError struct {
 	Unhandled bool
 }
 
-// Error returns type and message.
+// Error returns the type and the message.
 func (e *FunctionError) Error() string { return "function: " + e.Type + ": " + e.Message }
 
-// InitError means that the instance could not initialise. No call started in it.
+// InitError means that the instance failed to initialise, so no call started.
 type InitError struct {
 	Type, Message, Stack string
 }
 
-// Error returns type and message.
+// Error returns the type and the message.
 func (e *InitError) Error() string { return "initialise instance: " + e.Type + ": " + e.Message }
 
 // Unwrap returns [ErrNotStarted].
 func (e *InitError) Unwrap() error { return ErrNotStarted }
 
-// ExitError means that the instance's end of the connection went away, because the process exited or was
-// killed. Whether the call had an effect is unknown, unless the error wraps ErrNotStarted.
+// ExitError means that the connection closed because the process exited or was killed.
+// The call's outcome is unknown unless the error wraps ErrNotStarted.
 type ExitError struct {
-	// Cause is what the transport said.
+	// Cause is the underlying error.
 	Cause error
 }
 
-// Error names the cause.
+// Error describes the cause.
 func (e *ExitError) Error() string { return "instance ended: " + e.Cause.Error() }
 
 // Unwrap returns the cause.
 func (e *ExitError) Unwrap() error { return e.Cause }
 
-// The two functions below carry errors across the process boundary: answerError and callError turn what came
-// from the instance into this package's errors, failure turns a host handler's error into what the function gets.
+// replyError and callError convert an instance's failures to this package's errors.
+// failure converts in the other direction, for host calls.
 
-// answerError is nil for a result, whose head it parses into result, and the error that any other answer is.
+// replyError parses a RESULT into result and returns nil. It converts any other reply
+// to an error.
 func answerError(a *frame.Answer, result *frame.Result) error {
 	switch a.Type {
 	case frame.ResultReply:
@@ -72,7 +73,7 @@ func answerError(a *frame.Answer, result *frame.Result) error {
 	case frame.RefusedReply:
 		refusal := new(RefusedError)
 		if err := refusal.Parse(a.Body); err != nil {
-			// Even a garbled refusal is one.
+			// A malformed refusal still means that the call did not start.
 			return fmt.Errorf("%w: read refusal: %w", ErrNotStarted, err)
 		}
 		return refusal
@@ -83,14 +84,14 @@ func answerError(a *frame.Answer, result *frame.Result) error {
 		}
 		return functionError(&f)
 	}
-	return fmt.Errorf("%w: %s answers a call", frame.ErrProtocol, a.Type)
+	return fmt.Errorf("%w: unexpected %s in reply to a call", frame.ErrProtocol, a.Type)
 }
 
 func functionError(f *frame.Failure) *FunctionError {
 	return &FunctionError{Type: f.Type, Message: f.Message, Stack: f.Stack, Unhandled: f.Kind != frame.KindFunction}
 }
 
-// callError names the error of a call that got no answer.
+// callError classifies the error of a call that got no reply.
 func (c *Conn) callError(ctx context.Context, err error) error {
 	switch {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded), errors.Is(err, frame.ErrTooLarge):
@@ -105,11 +106,11 @@ func (c *Conn) callError(ctx context.Context, err error) error {
 	return &ExitError{Cause: withoutClosed(err)}
 }
 
-// CanceledError is the error of a call whose context ended before its answer; see its method Settled for when
-// the instance is free again.
+// CanceledError means that a call's context was done before the reply arrived. Its
+// Settled method signals when the instance has finished the call.
 type CanceledError = frame.CanceledError
 
-// failure is what a function gets of an error of its host call.
+// failure converts a host call's error to its wire form.
 func failure(err error) *frame.Failure {
 	var function *FunctionError
 	var f *frame.Failure
@@ -126,14 +127,15 @@ func failure(err error) *frame.Failure {
 	return &frame.Failure{Kind: frame.KindPlatform, Type: "HostCallFailed", Message: err.Error()}
 }
 
-// replyStream is a Result's Stream: it names errors and gives its lane back.
+// replyStream implements Result.Stream. It converts errors and releases the bulk
+// connection.
 type replyStream struct {
 	io.ReadCloser
 	conn *Conn
-	lane *frame.Session // nil on the first connection
+	lane *frame.Session // nil on the main connection
 }
 
-// Read names how the function ended: *FunctionError, *ExitError, or the context's error.
+// Read reports a failure as a *FunctionError, an *ExitError or the context's error.
 func (s *replyStream) Read(p []byte) (int, error) {
 	n, err := s.ReadCloser.Read(p)
 	if err == nil || errors.Is(err, io.EOF) {
@@ -149,8 +151,8 @@ func (s *replyStream) Read(p []byte) (int, error) {
 	return n, fmt.Errorf("read stream: %w", err)
 }
 
-// Settled is closed once the instance is done with a stream that was given up before its end; it is nil for
-// any other.
+// Settled returns a channel that is closed when the instance finishes an abandoned
+// stream. It returns nil if the stream was not abandoned.
 func (s *replyStream) Settled() <-chan struct{} {
 	if inner, ok := s.ReadCloser.(interface{ Settled() <-chan struct{} }); ok {
 		return inner.Settled()
@@ -158,7 +160,7 @@ func (s *replyStream) Settled() <-chan struct{} {
 	return nil
 }
 
-// Close gives up the rest of the stream.
+// Close abandons the rest of the stream.
 func (s *replyStream) Close() error {
 	err := s.ReadCloser.Close()
 	if s.lane != nil {
@@ -168,7 +170,7 @@ func (s *replyStream) Close() error {
 	return err
 }
 
-// streamed makes the reply of an answer that streams.
+// streamed builds the Result for a streamed reply.
 func (c *Conn) streamed(answer frame.Answer, lane *frame.Session) (*Result, error) {
 	reply := &Result{answer: answer, Stream: &replyStream{ReadCloser: answer.Stream, conn: c, lane: lane}}
 	if err := reply.Parse(answer.Head); err != nil {

@@ -141,7 +141,7 @@ func (c *grpcConn) open(ctx context.Context, client *plugin.Client, r *sandboxRu
 	}
 	c.client = rpc.(*plugin.GRPCClient).Conn
 	if isClosed(c.done) {
-		return handshakeError("the plugin does not answer on its socket; serve gRPC there, without TLS")
+		return handshakeError("the plugin does not respond on its socket; serve gRPC there, without TLS")
 	}
 	function, err := rpc.Dispense(grpcplugin.Name)
 	if err != nil {
@@ -223,7 +223,7 @@ func (c *grpcConn) invoke(req *functionpb.InvokeRequest, deadline time.Time) (*R
 	return reply, nil
 }
 
-// stats asks the kernel for what our SDKs report themselves.
+// stats reads from the kernel the usage that our SDKs would report themselves.
 func (c *grpcConn) stats(began time.Time) Stats {
 	cpu := c.process.CPUTime()
 	stats := Stats{Run: time.Since(began), CPU: cpu - time.Duration(c.usedCPU.Swap(int64(cpu)))}
@@ -233,12 +233,12 @@ func (c *grpcConn) stats(began time.Time) Stats {
 	return stats
 }
 
-// Ping makes go-plugin's health check, with the deadline that go-plugin's Ping lacks.
+// Ping runs go-plugin's health check, with the deadline that go-plugin's Ping lacks.
 func (c *grpcConn) Ping(ctx context.Context) error {
 	resp, err := grpc_health_v1.NewHealthClient(c.client).Check(ctx, &grpc_health_v1.HealthCheckRequest{Service: plugin.GRPCServiceName})
 	switch code := status.Code(err); {
 	case code == codes.Unimplemented, code == codes.NotFound:
-		return nil // The plugin has no health service, but it answered.
+		return nil // The plugin has no health service, but it responded.
 	case err != nil:
 		return fmt.Errorf("ping: %w", err)
 	case resp.GetStatus() != grpc_health_v1.HealthCheckResponse_SERVING:
@@ -258,7 +258,7 @@ func (c *grpcConn) markDone() {
 	}
 }
 
-// disconnect fails every RPC at once, including go-plugin's own.
+// disconnect immediately fails every RPC, including go-plugin's own.
 func (c *grpcConn) disconnect() {
 	c.markDone()
 	// The socket goes first, or gRPC would wait for a plugin that has stopped reading.

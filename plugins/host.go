@@ -11,7 +11,7 @@ import (
 func (c *Conn) serveHostCall(in *frame.Incoming) {
 	var call HostCall
 	if err := call.Parse(in.Head()); err != nil || in.Type() != frame.HostCallRequest {
-		_ = in.Fail(nil, &frame.Failure{Kind: frame.KindPlatform, Type: "BadHostCall", Message: "the host call cannot be read"})
+		_ = in.Fail(nil, &frame.Failure{Kind: frame.KindPlatform, Type: "BadHostCall", Message: "malformed host call"})
 		return
 	}
 	call.Body = in.Body()
@@ -19,7 +19,7 @@ func (c *Conn) serveHostCall(in *frame.Incoming) {
 		in.SetTimeout(call.Remaining)
 	}
 	reply, err := c.cfg.Host(in.Context(), &call)
-	// An answer that cannot be sent ends the session, and the function with it.
+	// A send error closes the session, which stops the instance.
 	switch {
 	case errors.Is(err, ErrNotStarted):
 		_ = in.Refuse(nil, refusal(err))
@@ -41,8 +41,8 @@ func refusal(err error) *frame.Refusal {
 	return &frame.Refusal{Code: "not_started", Message: err.Error()}
 }
 
-// HostHandler serves host calls. It runs on a goroutine of the Conn, with a context that ends when the
-// function cancels the call or the instance is gone. A *FunctionError that it returns reaches the function
-// as the other function's error, an error that wraps ErrNotStarted as one that may be tried again, and any
-// other as a platform error with its text.
+// HostHandler serves host calls. Its context is cancelled if the function cancels the
+// call or the instance exits. The function receives a *FunctionError as the callee's
+// error, an error wrapping ErrNotStarted as a retryable refusal, and anything else as a
+// platform error.
 type HostHandler func(ctx context.Context, call *HostCall) (*HostReply, error)

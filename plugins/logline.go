@@ -14,9 +14,9 @@ type LogLine struct {
 	// Level is "trace", "debug", "info", "warn" or "error"; "" for a line that is not structured.
 	Level   string
 	Message string
-	// RequestID is the invocation that wrote the line, if it says so.
+	// RequestID is the invocation that wrote the line, if the line identifies it.
 	RequestID string
-	// Fields are the further fields as a JSON object, or nil.
+	// Fields holds the remaining fields as a JSON object, or nil.
 	Fields json.RawMessage
 }
 
@@ -51,7 +51,7 @@ func ParseLogLine(line []byte, now time.Time) LogLine {
 		}
 	}
 	if len(fields) > 0 {
-		// A map of raw messages that came out of Unmarshal always goes back in.
+		// Re-encoding JSON that was just decoded cannot fail.
 		l.Fields, _ = json.Marshal(fields)
 	}
 	return l

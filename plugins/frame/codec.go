@@ -14,19 +14,19 @@ type Appender interface {
 // Raw is an already encoded head.
 type Raw []byte
 
-// AppendTo appends the bytes as they are.
+// AppendTo appends the bytes unchanged.
 func (r Raw) AppendTo(b []byte) []byte { return append(b, r...) }
 
 // AppendUint appends v in the form that [Decoder.Uint] reads.
 func AppendUint(b []byte, v uint64) []byte { return binary.AppendUvarint(b, v) }
 
-// AppendString appends s with its length in front.
+// AppendString appends a length-prefixed string.
 func AppendString(b []byte, s string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-// AppendDuration appends d in whole microseconds, rounded up so that a short time does not become zero,
-// which means none. Negative durations count as zero.
+// AppendDuration appends d in microseconds. It rounds up, because zero means none. A
+// negative duration is encoded as zero.
 func AppendDuration(b []byte, d time.Duration) []byte {
 	if d <= 0 {
 		return append(b, 0)
@@ -34,23 +34,23 @@ func AppendDuration(b []byte, d time.Duration) []byte {
 	return binary.AppendUvarint(b, uint64((d+time.Microsecond-1)/time.Microsecond))
 }
 
-// Decoder reads the fields of a message in the order in which they were appended. Messages grow at their
-// end only: a field that the sender did not know reads as its zero value, and bytes that the reader does
-// not know are left over. The first malformed field makes all later reads return zero values and [Decoder.Err]
-// tell why, so that a caller checks once.
+// Decoder reads a message's fields in order. New fields are only ever appended, so
+// missing fields read as zero and unknown ones are left unread. After a malformed
+// field, all reads return zero values, so the caller needs to check [Decoder.Err] only
+// once.
 type Decoder struct {
 	rest string
 	err  error
 }
 
-// NewDecoder returns a Decoder over a copy of head: the strings it returns share that one copy and stay
-// valid after the frame's buffer is reused.
+// NewDecoder returns a Decoder over a copy of head. The strings that it returns share
+// that copy, so they stay valid after the frame's buffer is reused.
 func NewDecoder(head []byte) Decoder { return Decoder{rest: string(head)} }
 
 // Err returns the first error, which wraps [ErrProtocol].
 func (d *Decoder) Err() error { return d.err }
 
-// Rest returns what has not been read yet.
+// Rest returns the unread bytes.
 func (d *Decoder) Rest() string { return d.rest }
 
 // Uint reads an unsigned number.
@@ -68,7 +68,7 @@ func (d *Decoder) Uint() uint64 {
 		}
 	}
 	if len(d.rest) > 0 {
-		return d.fail("number is cut off")
+		return d.fail("number is truncated")
 	}
 	return 0
 }
@@ -77,7 +77,7 @@ func (d *Decoder) Uint() uint64 {
 func (d *Decoder) String() string {
 	n := d.Uint()
 	if n > uint64(len(d.rest)) {
-		d.fail("string is cut off")
+		d.fail("string is truncated")
 		return ""
 	}
 	s := d.rest[:n]
@@ -85,7 +85,7 @@ func (d *Decoder) String() string {
 	return s
 }
 
-// Duration reads what [AppendDuration] wrote.
+// Duration reads a value written by [AppendDuration].
 func (d *Decoder) Duration() time.Duration {
 	const most = uint64(1<<63-1) / uint64(time.Microsecond)
 	v := d.Uint()
@@ -104,13 +104,13 @@ func (d *Decoder) fail(why string) uint64 {
 	return 0
 }
 
-// Attribute is one name and value that travels beside a body.
+// Attribute is a name-value pair that accompanies a body.
 type Attribute struct{ Name, Value string }
 
-// Attributes are pairs in the order in which they were set. Names are compared exactly.
+// Attributes is an ordered list of pairs. Names are case-sensitive.
 type Attributes []Attribute
 
-// Get returns the first value of that name, or "".
+// Get returns the first value for name, or "".
 func (a Attributes) Get(name string) string {
 	for i := range a {
 		if a[i].Name == name {
@@ -120,7 +120,7 @@ func (a Attributes) Get(name string) string {
 	return ""
 }
 
-// AppendAttributes appends the pairs with their count in front.
+// AppendAttributes appends the number of pairs, then the pairs.
 func AppendAttributes(b []byte, a Attributes) []byte {
 	b = AppendUint(b, uint64(len(a)))
 	for i := range a {
@@ -129,15 +129,15 @@ func AppendAttributes(b []byte, a Attributes) []byte {
 	return b
 }
 
-// Attributes reads what [AppendAttributes] wrote.
+// Attributes reads a list written by [AppendAttributes].
 func (d *Decoder) Attributes() Attributes {
 	n := d.Uint()
 	if n == 0 {
 		return nil
 	}
-	// A pair takes two bytes at least, so the count cannot ask for more memory than the message has.
+	// Each pair takes at least two bytes. Checking that bounds the allocation.
 	if n > uint64(len(d.rest)/2) {
-		d.fail("attributes are cut off")
+		d.fail("attributes are truncated")
 		return nil
 	}
 	a := make(Attributes, 0, n)

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// callContext is the context of one incoming call. Most handlers never wait on it, so the channel, and the
-// timer for the deadline, are made when somebody first asks for them.
+// callContext is the context of an incoming call. Most handlers never wait on it, so
+// its channel and timer are created lazily.
 type callContext struct {
-	deadline time.Time // zero means none; fixed before the handler sees the context
+	deadline time.Time // zero means none; set before the handler uses the context
 
 	mu    sync.Mutex
 	cause error           // why it was cancelled
-	inner context.Context // made by the first Done
+	inner context.Context // created by the first call to Done
 	stop  context.CancelCauseFunc
 }
 
@@ -22,8 +22,8 @@ var _ context.Context = (*callContext)(nil)
 // Deadline returns the time set by Incoming.SetTimeout.
 func (c *callContext) Deadline() (time.Time, bool) { return c.deadline, !c.deadline.IsZero() }
 
-// Done returns the channel of a context of the standard library, so that contexts derived from this one
-// need no goroutine to follow it.
+// Done returns the channel of a standard context, so that derived contexts need no
+// goroutine to propagate cancellation.
 func (c *callContext) Done() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -43,7 +43,7 @@ func (c *callContext) Done() <-chan struct{} {
 	return c.inner.Done()
 }
 
-// Err returns nil until the context ends.
+// Err returns nil until the context is done.
 func (c *callContext) Err() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -58,7 +58,7 @@ func (c *callContext) Err() error {
 	return nil
 }
 
-// Value finds nothing but what package context itself asks for.
+// Value supports only the internal keys of package context.
 func (c *callContext) Value(key any) any {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -68,7 +68,7 @@ func (c *callContext) Value(key any) any {
 	return c.inner.Value(key)
 }
 
-// cancel ends the context. Only the first cause counts.
+// cancel cancels the context, keeping the first cause.
 func (c *callContext) cancel(cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -1,12 +1,15 @@
-// Package frame is the wire between a node and its plugins, and between two nodes: length-prefixed frames
-// over a reliable byte stream, many calls multiplexed on one connection, in both directions.
+// Package frame implements the protocol between a node and its plugins, and between
+// nodes. It multiplexes calls in both directions as length-prefixed frames on a
+// reliable byte stream.
 //
-// The package has three layers. [Header], [Reader] and [Writer] move single frames; the Writer combines the
-// frames of concurrent callers into one system call and knows which of them left this process whole.
-// [Session] runs calls over one connection: bodies of any size, streams under flow control, cancellation.
-// [Invoke], [Result], [Failure] and their kin are the messages, in a compact binary form of their own, so
-// that a function which links this package links no serialisation library.
+// The package has three layers:
+//   - [Header], [Reader] and [Writer] handle single frames. The Writer batches
+//     concurrent frames into one system call and tracks which were fully written.
+//   - [Session] runs calls on a connection, with large bodies, flow-controlled streams
+//     and cancellation.
+//   - [Invoke], [Result], [Failure] and the other messages use a compact custom
+//     encoding, so that functions need not link a serialisation library.
 //
-// It promises that a caller whose call certainly did not start is told so ([ErrNotStarted]). It does not
-// retry, authenticate or log, and it imports nothing but the standard library.
+// If a call is known not to have started, its error wraps [ErrNotStarted]. The package
+// does not retry, authenticate or log, and imports only the standard library.
 package frame

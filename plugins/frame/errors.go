@@ -3,17 +3,17 @@ package frame
 import "errors"
 
 var (
-	// ErrNotStarted is wrapped by every error after which the call certainly did not start: it was refused,
-	// or the connection failed before the call's last byte left. Such a call may be sent again.
+	// ErrNotStarted means that a call did not start and is safe to retry: it was
+	// refused, or the connection failed before its last byte was written.
 	ErrNotStarted = errors.New("call did not start")
 
-	// ErrClosed is wrapped by the error of every call on a session that has ended, whatever the transport
-	// said. Without ErrNotStarted beside it the outcome of the call is unknown.
+	// ErrClosed means that the session has closed, for any reason. The call's outcome
+	// is unknown unless the error also wraps ErrNotStarted.
 	ErrClosed = errors.New("session closed")
 
-	// ErrProtocol is wrapped when the other side broke the wire format. The session ends with it.
+	// ErrProtocol means that the peer violated the protocol. It closes the session.
 	ErrProtocol = errors.New("protocol violation")
 
-	// ErrTooLarge is wrapped when a head or a body exceeds its limit.
+	// ErrTooLarge means that a head or body exceeds its limit.
 	ErrTooLarge = errors.New("too large")
 )

@@ -5,56 +5,56 @@ import (
 	"fmt"
 )
 
-// HeaderSize is the length in bytes of the fixed head of every frame.
+// HeaderSize is the size of a frame header in bytes.
 const HeaderSize = 16
 
-// MaxPayload is the largest payload of one frame. A larger body travels in several frames, so that no
-// frame keeps a shared connection busy for long and no length field can make a reader allocate more.
+// MaxPayload is the maximum payload of a frame. Larger bodies are split, which bounds
+// both the time that a frame occupies a shared connection and the reader's allocation.
 const MaxPayload = 1 << 20
 
 // MaxHead is the largest encoded message head; it shares the first frame with the body.
 const MaxHead = 1<<16 - 1
 
-// ProtocolVersion is the version of this wire format that the package speaks.
+// ProtocolVersion is the protocol version that this package implements.
 const ProtocolVersion = 1
 
 // Handshake is the go-plugin handshake that a process prints on stdout to select frames on descriptor 3.
 const Handshake = "1|2|fd|3|frames\n"
 
-// Type says what a frame means.
+// Type is a frame type.
 type Type uint8
 
-// The types of frames. Their numbers are part of the wire format and never change meaning.
+// Frame types. The values are part of the protocol and must not change.
 const (
-	// Hello is the first frame of each side: versions and limits.
+	// Hello is each side's first frame. It carries versions and limits.
 	Hello Type = iota + 1
-	// Ready says that an instance has finished its initialisation and reads calls from now on.
+	// Ready signals that an instance has initialised and accepts calls.
 	Ready
-	// InvokeCall opens a call of a function.
+	// InvokeCall starts a function call.
 	InvokeCall
 	// Chunk continues the body of the call with the same id.
 	Chunk
-	// Credit allows the sender of a stream so many more bytes.
+	// Credit lets a stream's sender send more bytes.
 	Credit
-	// Cancel says that nobody waits for the call any more.
+	// Cancel cancels a call.
 	Cancel
-	// ResultReply ends a call that succeeded.
+	// ResultReply completes a successful call.
 	ResultReply
-	// ErrorReply ends a call that failed after it may have started.
+	// ErrorReply fails a call that may have started.
 	ErrorReply
-	// RefusedReply ends a call that certainly did not start.
+	// RefusedReply rejects a call that did not start.
 	RefusedReply
-	// HostCallRequest opens a call from a function to its node.
+	// HostCallRequest starts a call from a function to its node.
 	HostCallRequest
-	// HostReply ends a host call that succeeded.
+	// HostReply completes a successful host call.
 	HostReply
-	// Drain announces that the sender takes no further calls.
+	// Drain announces that the connection will carry no new calls.
 	Drain
-	// SetupFrame tells a runtime's process which function it becomes; see [Setup].
+	// SetupFrame tells a runtime process which function to load. See [Setup].
 	SetupFrame
 	// Ping is the node's health check.
 	Ping
-	// Pong answers a Ping.
+	// Pong is the reply to a Ping.
 	Pong
 
 	typeEnd
@@ -65,7 +65,7 @@ var typeNames = [typeEnd]string{
 	"PING", "PONG",
 }
 
-// String returns the name that the documents use.
+// String returns the name used in DESIGN.md.
 func (t Type) String() string {
 	if t == 0 || t >= typeEnd {
 		return fmt.Sprintf("TYPE(%d)", uint8(t))
@@ -76,7 +76,7 @@ func (t Type) String() string {
 // opensCall reports whether a frame of this type starts a call.
 func (t Type) opensCall() bool { return t == InvokeCall || t == HostCallRequest }
 
-// endsCall reports whether a frame of this type answers a call.
+// endsCall reports whether a frame of this type is a reply.
 func (t Type) endsCall() bool {
 	return t == ResultReply || t == ErrorReply || t == RefusedReply || t == HostReply
 }
@@ -85,20 +85,23 @@ func (t Type) endsCall() bool {
 type Flags uint8
 
 const (
-	// FlagMore says that the body follows in CHUNK frames; this frame carries its length instead.
+	// FlagMore means that the body follows in CHUNK frames, and this frame carries its
+	// length.
 	FlagMore Flags = 1 << iota
-	// FlagStream says that a body of unknown length follows in CHUNK frames, paced by CREDIT.
+	// FlagStream means that a body of unknown length follows in CHUNK frames, paced by
+	// CREDIT.
 	FlagStream
 	// FlagEnd marks the last CHUNK of a body.
 	FlagEnd
-	// FlagLane marks a HELLO that hands over another connection (a descriptor beside the bytes).
+	// FlagBulk marks a HELLO that carries the descriptor of a bulk connection.
 	FlagLane
-	// FlagAnswer tells a CHUNK of an answer from a CHUNK of a call: each side numbers its own calls.
+	// FlagReply marks a CHUNK as part of a reply. The id is not enough, because each
+	// side numbers its own calls.
 	FlagAnswer
 )
 
-// Header is the fixed head of a frame: little endian, payload length u32, type u8, flags u8, head length
-// u16, call id u64. The first Head bytes of the payload are the message's head, the rest its body.
+// Header is a frame header. Its fields are encoded in order, little-endian. The first
+// Head bytes of the payload are the message head, and the rest is the body.
 type Header struct {
 	Length uint32
 	Type   Type
@@ -107,7 +110,7 @@ type Header struct {
 	ID     uint64
 }
 
-// AppendTo appends the sixteen bytes of the header.
+// AppendTo appends the encoded header.
 func (h Header) AppendTo(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint32(b, h.Length)
 	b = append(b, byte(h.Type), byte(h.Flags))
@@ -115,8 +118,8 @@ func (h Header) AppendTo(b []byte) []byte {
 	return binary.LittleEndian.AppendUint64(b, h.ID)
 }
 
-// ParseHeader decodes and checks a header. b must hold at least HeaderSize bytes. Its errors wrap
-// [ErrProtocol], after which nothing more can be read from the connection.
+// ParseHeader decodes and validates the first HeaderSize bytes of b. An error wraps
+// [ErrProtocol] and leaves the connection unusable.
 func ParseHeader(b []byte) (Header, error) {
 	if len(b) < HeaderSize {
 		return Header{}, fmt.Errorf("%w: header of %d bytes", ErrProtocol, len(b))

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Incoming is a call of the other side while its handler runs. Its methods are for the handler's goroutine.
+// Incoming is a call from the peer. Only the handler's goroutine may use it.
 type Incoming struct {
 	s          *Session
 	id         uint64
@@ -21,16 +21,16 @@ type Incoming struct {
 	assembly   assembly
 	ctx        callContext
 	answered   bool
-	stream     *StreamWriter // guarded by the session's mutex
+	stream     *StreamWriter // guarded by Session.mu
 }
 
-// Type is InvokeCall or HostCallRequest.
+// Type returns InvokeCall or HostCallRequest.
 func (in *Incoming) Type() Type { return in.typ }
 
-// Head is the encoded message head.
+// Head returns the encoded message head.
 func (in *Incoming) Head() []byte { return in.head.Bytes()[:in.headLen] }
 
-// Body is the whole body.
+// Body returns the whole body.
 func (in *Incoming) Body() []byte {
 	if in.body != nil {
 		return in.body.Bytes()
@@ -38,8 +38,8 @@ func (in *Incoming) Body() []byte {
 	return in.head.Bytes()[in.headLen:]
 }
 
-// TakeBody returns the body as memory that the caller owns, so that it may be kept after the handler returns.
-// Body is empty afterwards.
+// TakeBody transfers ownership of the body to the caller, who may keep it after the
+// handler returns. Body is empty afterwards.
 func (in *Incoming) TakeBody() []byte {
 	if in.body != nil {
 		b := in.body.Bytes()
@@ -51,21 +51,22 @@ func (in *Incoming) TakeBody() []byte {
 	return b
 }
 
-// SetTimeout bounds the context, from now. It must be called before Context, at most once.
+// SetTimeout sets the context's deadline. Call it at most once, before Context.
 func (in *Incoming) SetTimeout(d time.Duration) { in.ctx.deadline = time.Now().Add(d) }
 
-// Context ends when the caller cancels, the timeout passes, the session ends, or the handler returns. It
-// may be kept longer than the Incoming.
+// Context returns a context that is done when the caller cancels, the timeout expires,
+// the session closes or the handler returns. It may outlive the Incoming.
 func (in *Incoming) Context() context.Context { return &in.ctx }
 
-// Answer ends the call with a frame of type t. Only the first answer counts. If head or body is too large the
-// caller gets an ERROR of type ResponseTooLarge, and Answer an error that wraps [ErrTooLarge].
+// Reply completes the call with a frame of type t. Later replies are ignored. If head
+// or body is too large, it sends a ResponseTooLarge ERROR instead and returns an error
+// wrapping [ErrTooLarge].
 func (in *Incoming) Answer(t Type, head Appender, body []byte) error {
 	if in.answered {
 		return nil
 	}
 	in.answered = true
-	// The slot is free before the answer leaves, or the caller's next call could find it taken.
+	// Release the slot before replying, or the peer's next call could find it in use.
 	in.release()
 	var err error
 	if len(body) > in.s.cfg.MaxBody {
@@ -80,20 +81,20 @@ func (in *Incoming) Answer(t Type, head Appender, body []byte) error {
 	return err
 }
 
-// Fail ends the call with an ERROR.
+// Fail replies with an ERROR.
 func (in *Incoming) Fail(head Appender, f *Failure) error {
 	return in.Answer(ErrorReply, head, f.AppendTo(nil))
 }
 
-// Refuse ends the call with a REFUSED: the caller may take it that nothing has started.
+// Refuse replies with REFUSED, which guarantees that the call had no effect.
 func (in *Incoming) Refuse(head Appender, r *Refusal) error {
 	return in.Answer(RefusedReply, head, r.AppendTo(nil))
 }
 
-// Stream begins a streamed answer of type t, which the handler must close before it returns.
+// Stream starts a streamed reply of type t. The handler must close it before returning.
 func (in *Incoming) Stream(t Type, head Appender) (*StreamWriter, error) {
 	if in.answered {
-		return nil, errors.New("start stream: the call is answered")
+		return nil, errors.New("start stream: the call already has a reply")
 	}
 	in.answered = true
 	w := &StreamWriter{in: in, credit: in.s.peerWindow.Load(), more: make(chan struct{}, 1)}
@@ -105,19 +106,19 @@ func (in *Incoming) Stream(t Type, head Appender) (*StreamWriter, error) {
 
 func (in *Incoming) send(h Header, head Appender, body []byte) error {
 	if _, err := in.s.w.Message(h, head, body); err != nil {
-		return fmt.Errorf("answer call: %w", err)
+		return fmt.Errorf("send reply: %w", err)
 	}
 	return nil
 }
 
-// release forgets the call, so that its id can no longer be cancelled.
+// release unregisters the call. A later CANCEL has no effect.
 func (in *Incoming) release() {
 	in.s.mu.Lock()
 	delete(in.s.served, in.id)
 	in.s.mu.Unlock()
 }
 
-// readCall takes the first frame of a call.
+// readCall reads the first frame of a call.
 func (s *Session) readCall(h Header) error {
 	first := int(h.Length)
 	var size uint64
@@ -149,7 +150,7 @@ func (s *Session) readCall(h Header) error {
 	return nil
 }
 
-// admit registers the call, or says why not.
+// admit registers or refuses a call.
 func (s *Session) admit(in *Incoming, size uint64) (*Refusal, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -159,9 +160,9 @@ func (s *Session) admit(in *Incoming, size uint64) (*Refusal, error) {
 	case in.id == 0 || s.served[in.id] != nil:
 		return nil, fmt.Errorf("%w: call id %d is in use", ErrProtocol, in.id)
 	case s.cfg.Handler == nil:
-		return &Refusal{Code: RefusedBusy, Message: "this side serves no calls"}, nil
+		return &Refusal{Code: RefusedBusy, Message: "this endpoint does not serve calls"}, nil
 	case s.draining:
-		return &Refusal{Code: RefusedDraining, Message: "no further calls are taken"}, nil
+		return &Refusal{Code: RefusedDraining, Message: "not accepting new calls"}, nil
 	case len(s.served) >= s.cfg.MaxIncoming:
 		return &Refusal{Code: RefusedBusy, Message: fmt.Sprintf("%d calls are running", len(s.served))}, nil
 	case size > uint64(s.cfg.MaxBody):
@@ -175,13 +176,13 @@ func (s *Session) admit(in *Incoming, size uint64) (*Refusal, error) {
 	return nil, nil
 }
 
-// readCallChunk continues the body of a call of the other side.
+// readCallChunk reads a chunk of an incoming call's body.
 func (s *Session) readCallChunk(h Header) error {
 	s.mu.Lock()
 	in := s.served[h.ID]
 	s.mu.Unlock()
 	if in == nil || in.assembly.buf == nil {
-		return nil // Refused or cancelled; the rest was on the way.
+		return nil // The call was refused or cancelled while chunks were in flight.
 	}
 	complete, err := s.readChunk(&in.assembly, h)
 	if complete && err == nil {
@@ -191,7 +192,7 @@ func (s *Session) readCallChunk(h Header) error {
 	return err
 }
 
-// start runs the handler of a complete call, or holds the call.
+// start runs the handler for a complete call, or holds the call until Admit.
 func (s *Session) start(in *Incoming) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -200,7 +201,8 @@ func (s *Session) start(in *Incoming) {
 	case s.holding:
 		s.held = append(s.held, in)
 	default:
-		// Under the lock, so that no handler starts after fail; Run waits for handlers after that.
+		// Holding the lock ensures that no handler starts after fail, when Run waits
+		// for them.
 		s.serving.Add(1)
 		select {
 		case s.work <- in:
@@ -211,11 +213,12 @@ func (s *Session) start(in *Incoming) {
 	}
 }
 
-// maxIdle bounds the goroutines of a session that wait for another call.
+// maxIdle limits a session's idle handler goroutines.
 const maxIdle = 64
 
-// serve runs handlers, one after the other, until there is none to run and enough goroutines wait for one. A
-// new goroutine for each call would have to grow its stack each time, which costs more than the rest of serving.
+// serve runs handlers until the session closes or has enough idle goroutines.
+// Goroutines are reused because growing a new stack costs more than the rest of serving
+// a call.
 func (s *Session) serve(in *Incoming) {
 	defer s.handlers.Done()
 	for in != nil {
@@ -225,12 +228,12 @@ func (s *Session) serve(in *Incoming) {
 }
 
 func (s *Session) handle(in *Incoming) {
-	// Deferred, because a handler may end its goroutine.
+	// Deferred in case the handler calls runtime.Goexit.
 	defer s.finish(in)
 	s.cfg.Handler(in)
 }
 
-// next waits for a call. It returns nil when the goroutine shall end.
+// next waits for a call. It returns nil if the goroutine should exit.
 func (s *Session) next() *Incoming {
 	defer s.idle.Add(-1)
 	if s.idle.Add(1) > maxIdle {
@@ -244,11 +247,11 @@ func (s *Session) next() *Incoming {
 	}
 }
 
-// finish makes up for what a handler left undone and frees what it held.
+// finish sends any missing reply, closes any open stream and frees the call's buffers.
 func (s *Session) finish(in *Incoming) {
 	s.serving.Add(-1)
 	if !in.answered {
-		_ = in.Fail(nil, &Failure{Kind: KindPlatform, Type: "NoAnswer", Message: "the handler returned without an answer"})
+		_ = in.Fail(nil, &Failure{Kind: KindPlatform, Type: "NoAnswer", Message: "the handler returned without replying"})
 	}
 	if in.stream != nil {
 		_ = in.stream.Close()
@@ -259,7 +262,7 @@ func (s *Session) finish(in *Incoming) {
 	in.head, in.body = nil, nil
 }
 
-// cancelServed tells the handler that nobody waits. A call that is not complete yet is forgotten.
+// cancelServed cancels an incoming call, and drops it if its body is incomplete.
 func (s *Session) cancelServed(id uint64) {
 	s.mu.Lock()
 	in := s.served[id]
@@ -272,7 +275,7 @@ func (s *Session) cancelServed(id uint64) {
 	}
 }
 
-// readCredit passes credit on to the stream it is for.
+// readCredit adds credit to the call's stream.
 func (s *Session) readCredit(h Header) error {
 	var b [creditSize]byte
 	if h.Length != creditSize {

@@ -11,16 +11,18 @@ import (
 	"sync"
 )
 
-// LanesConfig says how lanes are made.
+// BulkPoolConfig configures a BulkPool.
 type LanesConfig struct {
-	// Open makes a session with Lane set over a connection of its own. Required.
+	// Open creates a session with Bulk set, on a new connection. Required.
 	Open func(ctx context.Context) (*Session, error)
-	// Max bounds the lanes. Default 8. Each lane keeps two descriptors and two read buffers.
+	// Max limits the number of connections. The default is 8. Each uses two descriptors
+	// and two read buffers.
 	Max int
 }
 
-// Lanes is a pool of further sessions to one peer for large bodies, one call at a time on each, so that a
-// large body delays nobody and is sent without a copy. It is safe for concurrent use.
+// BulkPool is a pool of extra sessions to one peer for large bodies. Each carries one
+// call at a time, so a large body is sent without copying and delays no other call. It
+// is safe for concurrent use.
 type Lanes struct {
 	cfg LanesConfig
 	wg  sync.WaitGroup
@@ -32,7 +34,7 @@ type Lanes struct {
 	closed bool
 }
 
-// NewLanes returns an empty pool.
+// NewBulkPool returns an empty pool.
 func NewLanes(cfg LanesConfig) *Lanes {
 	if cfg.Max == 0 {
 		cfg.Max = 8
@@ -40,7 +42,8 @@ func NewLanes(cfg LanesConfig) *Lanes {
 	return &Lanes{cfg: cfg, all: make(map[*Session]struct{})}
 }
 
-// Get returns an idle lane or a new one, or nil when Max lanes are busy. The caller gives it back with Put.
+// Get returns an idle or new session, or nil if Max are busy. The caller must return it
+// with Put.
 func (l *Lanes) Get(ctx context.Context) (*Session, error) {
 	l.mu.Lock()
 	for n := len(l.idle); n > 0; n = len(l.idle) {
@@ -60,7 +63,7 @@ func (l *Lanes) Get(ctx context.Context) (*Session, error) {
 		return nil, nil
 	}
 	l.making++
-	// Counted before the lock is given up, so that Close waits for the lane being made.
+	// Add under the lock, so that Close waits for the connection being opened.
 	l.wg.Add(1)
 	l.mu.Unlock()
 	s, err := l.cfg.Open(ctx)
@@ -69,7 +72,7 @@ func (l *Lanes) Get(ctx context.Context) (*Session, error) {
 	l.making--
 	if err != nil {
 		l.wg.Done()
-		return nil, fmt.Errorf("open lane: %w", err)
+		return nil, fmt.Errorf("open bulk connection: %w", err)
 	}
 	l.all[s] = struct{}{}
 	go l.run(s)
@@ -80,7 +83,7 @@ func (l *Lanes) Get(ctx context.Context) (*Session, error) {
 	return s, nil
 }
 
-// run reads a lane until it ends. What ended it reaches the calls on it.
+// run reads a session until it closes. Its calls receive the error.
 func (l *Lanes) run(s *Session) {
 	defer l.wg.Done()
 	_ = s.Run()
@@ -89,7 +92,7 @@ func (l *Lanes) run(s *Session) {
 	l.mu.Unlock()
 }
 
-// Put gives a lane back once its call has ended, stream included.
+// Put returns a session after its call, including any stream, has finished.
 func (l *Lanes) Put(s *Session) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -98,7 +101,7 @@ func (l *Lanes) Put(s *Session) {
 	}
 }
 
-// Trim ends the lanes that carry no call. Later calls open new ones.
+// Trim closes the idle sessions. Later calls open new ones.
 func (l *Lanes) Trim() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -108,7 +111,7 @@ func (l *Lanes) Trim() {
 	l.idle = nil
 }
 
-// Drain sends DRAIN on all lanes and opens no more. Calls on them go on.
+// Drain sends DRAIN on all sessions and stops opening new ones. Running calls continue.
 func (l *Lanes) Drain() error {
 	l.mu.Lock()
 	l.closed = true
@@ -124,7 +127,7 @@ func (l *Lanes) Drain() error {
 	return errors.Join(errs...)
 }
 
-// Close ends all lanes and waits for them. Idempotent.
+// Close closes all sessions and waits for them. It is idempotent.
 func (l *Lanes) Close() {
 	l.mu.Lock()
 	l.closed = true

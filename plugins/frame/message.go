@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// Invoke is the head of an INVOKE frame: everything about a call but its payload.
+// Invoke is the head of an INVOKE frame. It holds a call's metadata.
 type Invoke struct {
 	RequestID string
-	// Attempt counts from 1.
+	// Attempt starts at 1.
 	Attempt uint32
 	// Remaining is the time left until the caller's deadline when the frame was written; zero means none.
 	Remaining time.Duration
@@ -21,7 +21,7 @@ type Invoke struct {
 	ContentType string
 	// Trace is a W3C traceparent, or empty.
 	Trace string
-	// Depth counts how many functions called each other up to this call.
+	// Depth is the nesting depth of function-to-function calls.
 	Depth      uint8
 	Attributes Attributes
 }
@@ -49,7 +49,7 @@ func (m *Invoke) Parse(head []byte) error {
 	return m.ParseFrom(&d)
 }
 
-// ParseFrom decodes m from a message that holds it as its last part.
+// ParseFrom decodes m from the end of an enclosing message.
 func (m *Invoke) ParseFrom(d *Decoder) error {
 	m.RequestID = d.String()
 	m.Attempt = d.uint32()
@@ -65,23 +65,23 @@ func (m *Invoke) ParseFrom(d *Decoder) error {
 	return d.Err()
 }
 
-// Stats are what an instance measured itself about one call.
+// Stats holds an instance's own measurements of one call.
 type Stats struct {
-	// Run is the time in the handler.
+	// Run is the time spent in the handler.
 	Run time.Duration
-	// Init is the time that initialisation took, in the reply to an instance's first call only.
+	// Init is the initialisation time. It is set only for an instance's first call.
 	Init time.Duration
-	// CPU is the processor time of the whole process during the call; with several calls at once it counts
-	// theirs too.
+	// CPU is the process's CPU time during the call, including that of concurrent
+	// calls.
 	CPU time.Duration
-	// PeakMemory is the greatest resident size of the process so far, in bytes; zero if unknown.
+	// PeakMemory is the process's peak RSS in bytes, or zero if unknown.
 	PeakMemory uint64
 }
 
 // Result is the head of a RESULT frame.
 type Result struct {
 	ContentType string
-	// Status is an HTTP status for callers that speak HTTP; zero leaves the choice to the node.
+	// Status is the status for HTTP callers. If it is zero, the node chooses.
 	Status     uint16
 	Attributes Attributes
 	Stats      Stats
@@ -106,7 +106,7 @@ func (m *Result) Parse(head []byte) error {
 	return m.ParseFrom(&d)
 }
 
-// ParseFrom decodes m from a message that holds it as its last part.
+// ParseFrom decodes m from the end of an enclosing message.
 func (m *Result) ParseFrom(d *Decoder) error {
 	m.ContentType = d.String()
 	m.Status = uint16(min(d.Uint(), math.MaxUint16))
@@ -115,7 +115,7 @@ func (m *Result) ParseFrom(d *Decoder) error {
 	return d.Err()
 }
 
-// FailureKind says whose fault a failure is.
+// FailureKind identifies the source of a failure.
 type FailureKind uint8
 
 const (
@@ -125,11 +125,12 @@ const (
 	KindUnhandled
 	// KindInit is a failed initialisation.
 	KindInit
-	// KindPlatform is an error of the platform, not of the function.
+	// KindPlatform is a failure of the platform rather than the function.
 	KindPlatform
 )
 
-// Failure is the body of an ERROR frame. It is an error so that a stream can end with one.
+// Failure is the body of an ERROR frame. It implements error so that a stream's Read
+// can return it.
 type Failure struct {
 	Kind FailureKind
 	// Type is a short stable name that a caller can branch on, such as "ValidationError".
@@ -141,7 +142,7 @@ type Failure struct {
 
 var _ Appender = (*Failure)(nil)
 
-// Error returns type and message.
+// Error returns the type and the message.
 func (m *Failure) Error() string {
 	if m.Type == "" {
 		return m.Message
@@ -149,10 +150,10 @@ func (m *Failure) Error() string {
 	return m.Type + ": " + m.Message
 }
 
-// maxStack keeps a failure inside one frame whatever a deep recursion left behind.
+// maxStack keeps a failure within one frame, even with a very deep stack trace.
 const maxStack = 64 << 10
 
-// AppendTo appends the encoded message, its texts cut to 64 KiB each.
+// AppendTo appends the encoded message, truncating each string to 64 KiB.
 func (m *Failure) AppendTo(b []byte) []byte {
 	b = AppendUint(b, uint64(m.Kind))
 	b = AppendString(b, cut(m.Type))
@@ -172,16 +173,17 @@ func (m *Failure) Parse(body []byte) error {
 
 func cut(s string) string { return s[:min(len(s), maxStack)] }
 
-// Refusal is the body of a REFUSED frame: the call certainly did not start.
+// Refusal is the body of a REFUSED frame. It means that the call did not start.
 type Refusal struct {
-	// Code is a short stable name: "busy", "draining", "too_large", or one of the layer above.
+	// Code is "busy", "draining", "too_large", or a stable name defined by a higher
+	// layer.
 	Code    string
 	Message string
-	// RetryAfter is the refusing side's advice; zero means none.
+	// RetryAfter is the suggested retry delay, or zero.
 	RetryAfter time.Duration
 }
 
-// The codes with which a session itself refuses a call.
+// Refusal codes used by Session.
 const (
 	RefusedBusy     = "busy"
 	RefusedDraining = "draining"
@@ -190,7 +192,7 @@ const (
 
 var _ Appender = (*Refusal)(nil)
 
-// Error returns code and message.
+// Error returns the code and the message.
 func (m *Refusal) Error() string { return "refused (" + m.Code + "): " + m.Message }
 
 // Unwrap returns [ErrNotStarted].
@@ -212,18 +214,19 @@ func (m *Refusal) Parse(body []byte) error {
 
 // Greeting is the head of a HELLO frame.
 type Greeting struct {
-	// Least and Greatest are the protocol versions that the sender speaks.
+	// MinVersion and MaxVersion bound the protocol versions that the sender supports.
 	Least, Greatest uint32
-	// Window is how many bytes of a stream the sender accepts before it has given further credit.
+	// Window is the initial credit, in bytes, for streams that the sender reads.
 	Window uint32
-	// MaxBody is the largest body that the sender accepts; zero means that it does not say.
+	// MaxBody is the largest body that the sender accepts, or zero if unspecified.
 	MaxBody uint64
 	// Agent names the sender's software, such as "covey-sdk-go/1".
 	Agent      string
 	Attributes Attributes
 }
 
-// An instance that cannot receive descriptors says in its Greeting that it takes no lanes.
+// An instance that cannot receive descriptors sets this Greeting attribute to disable
+// bulk connections.
 const (
 	LanesAttribute = "lanes"
 	NoLanes        = "0"
@@ -253,7 +256,7 @@ func (m *Greeting) Parse(head []byte) error {
 	return d.Err()
 }
 
-// Negotiate returns the greatest protocol version that both the sender and this package speak. Its error
+// Negotiate returns the highest protocol version that both sides support. Its error
 // wraps [ErrProtocol].
 func (m *Greeting) Negotiate() (uint32, error) {
 	if m.Least > ProtocolVersion || m.Greatest < ProtocolVersion {
@@ -262,8 +265,8 @@ func (m *Greeting) Negotiate() (uint32, error) {
 	return ProtocolVersion, nil
 }
 
-// HostRequest is the head of a HOSTCALL frame: a function asks its node for something. Who asks is known
-// from the connection, never from the message.
+// HostRequest is the head of a HOSTCALL frame, a request from a function to its node.
+// The node identifies the function by its connection, never by the message.
 type HostRequest struct {
 	// RequestID is the invocation on whose behalf the call is made.
 	RequestID string
@@ -272,7 +275,7 @@ type HostRequest struct {
 	// Target is what the operation acts on, such as a function's name.
 	Target      string
 	ContentType string
-	// Remaining is the time left of the caller's deadline; zero means none.
+	// Remaining is the time until the caller's deadline; zero means none.
 	Remaining  time.Duration
 	Attributes Attributes
 }

@@ -1,100 +1,104 @@
 package frame
 
-// The operations of host calls: what a function asks of the platform. A function reaches what belongs to its
-// own app, which its connection tells; no operation names an app.
+// Host call operations. A function can access only its own app, which the node
+// determines from the connection.
 //
-// What a name means never changes. An operation that needs another shape gets another name, and options are only
-// added: a node ignores those that it does not know. An operation that it does not know fails with
-// [ErrorUnknownOperation], so that a function can do without.
+// An operation's meaning never changes; an incompatible change needs a new name.
+// Options may be added, and a node ignores unknown ones. An unknown operation fails
+// with [ErrorUnknownOperation], so that the function can fall back.
 const (
-	// OpInvoke calls the function Target, which may have a ":qualifier". Body, content type and attributes are the
-	// call's, and the answer's.
+	// OpInvoke calls the function Target, which may have a ":qualifier". The body,
+	// content type and attributes are passed through in both directions.
 	OpInvoke = "invoke"
-	// OpSubmit accepts such a call, answers with OptionID, and sees to it that it is made. OptionKey keeps calls in
-	// order, OptionDedup makes a repetition harmless.
+	// OpSubmit is an asynchronous, durable OpInvoke. It accepts OptionKey and
+	// OptionDedup, and returns OptionID.
 	OpSubmit = "submit"
-	// OpSend gives an event to a source: Target is "queue/NAME", "topic/NAME", "bus/NAME" or "stream/NAME".
-	// Attributes are the event's. It takes OptionKey, OptionDedup and, for queues, OptionDelay, and answers with
-	// OptionID and OptionPosition.
+	// OpSend publishes an event, with its attributes, to "queue/NAME", "topic/NAME",
+	// "bus/NAME" or "stream/NAME". It accepts OptionKey, OptionDedup and, for queues,
+	// OptionDelay. It returns OptionID and OptionPosition.
 	OpSend = "send"
-	// OpGet reads an item: Target is "table/NAME/KEY" or "bucket/NAME/KEY". The answer's body is the content, its
-	// attributes are OptionRevision, OptionModified, OptionSize and an object's metadata. Of an object it takes
-	// OptionOffset and OptionLength.
+	// OpGet reads "table/NAME/KEY" or "bucket/NAME/KEY". For objects it accepts
+	// OptionOffset and OptionLength. It returns the value as the body, along with
+	// OptionRevision, OptionModified, OptionSize and any object metadata.
 	OpGet = "get"
-	// OpPut writes one, and answers with its OptionRevision. It takes OptionRevision as a condition, and for tables
-	// OptionTTL. Attributes are an object's metadata.
+	// OpPut writes an item and returns its OptionRevision. It accepts OptionRevision as
+	// a condition and, for tables, OptionTTL. Other attributes become object metadata.
 	OpPut = "put"
-	// OpDelete removes one; if there is none, nothing happens. It takes OptionRevision as a condition.
+	// OpDelete removes an item if it exists. It accepts OptionRevision as a condition.
 	OpDelete = "delete"
-	// OpList answers with an [ItemPage] in JSON: Target is "table/NAME/PREFIX" or "bucket/NAME/PREFIX". It takes
-	// OptionAfter and OptionMax.
+	// OpList returns a JSON [ItemPage] for "table/NAME/PREFIX" or "bucket/NAME/PREFIX".
+	// It accepts OptionAfter and OptionMax.
 	OpList = "list"
-	// OpAWS answers a request that a client of AWS's made: Target is the method and the URI with a space between them,
-	// attributes are the headers. The answer's are too, but for OptionStatus. There are S3, SQS and Lambda's Invoke.
+	// OpAWS serves an S3, SQS or Lambda Invoke request from an AWS client. Target is
+	// "METHOD URI". Attributes carry the headers in both directions, and the reply adds
+	// OptionStatus.
 	OpAWS = "aws"
 )
 
-// OptionPrefix begins the names of all attributes that belong to the operation. The others are the user's, and
-// travel with the call, the event or the object.
+// OptionPrefix marks the attributes reserved for the operation. Other attributes belong
+// to the user and stay with the call, event or object.
 const OptionPrefix = "covey-"
 
-// The options of host calls, and facts about their results. Numbers are decimal, times Unix milliseconds.
+// Host call options and result metadata. Numbers are decimal and times are Unix
+// milliseconds.
 const (
-	// OptionTrace is the W3C traceparent that the operation belongs to; for any operation.
+	// OptionTrace is a W3C traceparent. Every operation accepts it.
 	OptionTrace = "covey-trace"
-	// OptionKey puts calls or events with the same one in order.
+	// OptionKey orders the calls or events that share a key.
 	OptionKey = "covey-key"
-	// OptionDedup makes a second call or event with the same one, ten minutes long, disappear.
+	// OptionDedup drops further calls or events with the same id for ten minutes.
 	OptionDedup = "covey-dedup"
-	// OptionDelay is how many milliseconds a message waits before it is worked off. Without it the queue's own holds.
+	// OptionDelay delays a message's delivery, in milliseconds. It defaults to the
+	// queue's delay.
 	OptionDelay = "covey-delay"
 	// OptionID is the id of an accepted call or event.
 	OptionID = "covey-id"
-	// OptionPosition is an event's place in its queue or stream.
+	// OptionPosition is an event's position in its queue or stream.
 	OptionPosition = "covey-position"
-	// OptionRevision is an item's revision, which grows with each write. As a condition it is the one that the item
-	// must have; 0 means that there must be none.
+	// OptionRevision is an item's revision, which increases with each write. As a
+	// condition it must match; 0 means that the item must not exist.
 	OptionRevision = "covey-revision"
 	// OptionModified is when an item was written.
 	OptionModified = "covey-modified"
 	// OptionSize is the size of a whole object.
 	OptionSize = "covey-size"
-	// OptionTTL is how many milliseconds from now an item lasts.
+	// OptionTTL is an item's time to live, in milliseconds.
 	OptionTTL = "covey-ttl"
-	// OptionOffset and OptionLength select a part of an object.
+	// OptionOffset and OptionLength select a byte range of an object.
 	OptionOffset = "covey-offset"
 	OptionLength = "covey-length"
-	// OptionAfter leaves out the keys up to this one, itself included; OptionMax bounds the number of items.
+	// OptionAfter starts a listing after this key. OptionMax limits the number of
+	// items.
 	OptionAfter = "covey-after"
 	OptionMax   = "covey-max"
 	// OptionStatus is an HTTP status.
 	OptionStatus = "covey-status"
 )
 
-// The types of failures of host calls that a function can act on. They come with [KindPlatform].
+// Host call error types that a function can handle. They have [KindPlatform].
 const (
 	// ErrorUnknownOperation means that the node is too old.
 	ErrorUnknownOperation = "UnknownOperation"
-	// ErrorInvalid means that the request makes no sense; repeating it does not help.
+	// ErrorInvalid means that the request is malformed. Retrying will not help.
 	ErrorInvalid = "InvalidRequest"
 	// ErrorNotFound means that there is no such function, source or item.
 	ErrorNotFound = "NotFound"
-	// ErrorConflict means that an item has another revision than the condition says.
+	// ErrorConflict means that an item's revision does not match the condition.
 	ErrorConflict = "Conflict"
-	// ErrorTooLarge means that a content is larger than what fits.
+	// ErrorTooLarge means that a payload exceeds its limit.
 	ErrorTooLarge = "TooLarge"
-	// ErrorOutcomeUnknown means that the change may have happened or not.
+	// ErrorOutcomeUnknown means that the operation may or may not have taken effect.
 	ErrorOutcomeUnknown = "OutcomeUnknown"
 )
 
-// ItemPage answers OpList.
+// ItemPage is the result of OpList.
 type ItemPage struct {
 	Items []PageItem `json:"items"`
 	// Next is OptionAfter for the next page; empty on the last one.
 	Next string `json:"next,omitempty"`
 }
 
-// PageItem is an item in a list. Only those of tables have a value.
+// PageItem is an entry in an ItemPage. Value is set only for tables.
 type PageItem struct {
 	Key      string `json:"key"`
 	Revision uint64 `json:"revision"`

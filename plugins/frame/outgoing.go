@@ -9,41 +9,44 @@ import (
 	"time"
 )
 
-// Answer is the end of a call. Head and Body are valid until Release.
+// Reply is the peer's response to a call. Head and Body are valid until Release.
 type Answer struct {
 	// Type is ResultReply, ErrorReply, RefusedReply or HostReply.
 	Type Type
-	// Head is the message head, to be parsed by whoever knows it.
+	// Head is the encoded message head.
 	Head []byte
-	// Body is the output; of an ERROR it is a [Failure] and of a REFUSED a [Refusal].
+	// Body is the output, an encoded [Failure] for ERROR, or an encoded [Refusal] for
+	// REFUSED.
 	Body []byte
-	// Stream is set instead of Body when the output is streamed. It must be read to its end or closed. A
-	// *Failure from Read is how the other side ended it.
+	// Stream replaces Body for streamed output. It must be read to EOF or closed. Read
+	// returns a *Failure if the peer fails the stream.
 	Stream io.ReadCloser
 
 	head, body *Buffer
 }
 
-// Release returns the buffers. It must be called once for each Answer, after the Stream was closed.
+// Release frees the buffers. Call it once per Reply, after closing Stream.
 func (a *Answer) Release() {
 	a.head.Release()
 	a.body.Release()
 	*a = Answer{}
 }
 
-// call is one call of this side, from its frame to its answer.
+// call is an outgoing call in flight.
 type call struct {
 	id uint64
-	// woken gets one value when answer or err is set. It has room for it, so that the reader never waits.
+	// woken is signalled when reply or err is set. It is buffered so that the reader
+	// never blocks.
 	woken  chan struct{}
 	answer Answer
 	err    error
 	body   assembly
-	stream *streamReader // set while the answer streams
-	timer  *time.Timer   // made by the first deadline
+	stream *streamReader // set for a streamed reply
+	timer  *time.Timer   // created on first use
 }
 
-// until returns a channel for the end of the wait, which stop must follow; nil without a deadline.
+// until returns a channel that fires at deadline, or nil if deadline is zero. Call stop
+// afterwards.
 func (c *call) until(deadline time.Time) <-chan time.Time {
 	if deadline.IsZero() {
 		return nil
@@ -62,7 +65,7 @@ func (c *call) stop() {
 	}
 }
 
-// fail tells the caller that the session ended.
+// fail delivers the session's error to the caller.
 func (c *call) fail(err error) {
 	if c.stream != nil {
 		c.stream.end(err)
@@ -79,21 +82,24 @@ func (p *Pool) getCall() *call {
 	return &call{woken: make(chan struct{}, 1)}
 }
 
-// putCall keeps c for reuse. Its woken channel must be empty and nobody else may know it.
+// putCall recycles c, which must have an empty woken channel and no other references.
 func (p *Pool) putCall(c *call) {
 	c.answer, c.err, c.body, c.stream = Answer{}, nil, assembly{}, nil
 	p.calls.Put(c)
 }
 
-// Call sends one call (InvokeCall or HostCallRequest) and waits for its answer. body must not change before
-// Call returns. When ctx ends, the other side is told to cancel and the error wraps ctx's; a stream is cut
-// off by ctx until it is closed. Errors of the transport wrap [ErrClosed], and [ErrNotStarted] too when the
-// call certainly did not start. ERROR and REFUSED are answers, not errors.
+// Call sends an InvokeCall or HostCallRequest and waits for the reply. body must not
+// change until Call returns. If ctx is done, Call sends CANCEL and returns an error
+// wrapping ctx's. ctx also applies to a stream until it is closed.
+//
+// Transport errors wrap [ErrClosed], and also [ErrNotStarted] if the call did not
+// start. ERROR and REFUSED are returned as replies, not errors.
 func (s *Session) Call(ctx context.Context, t Type, head Appender, body []byte) (Answer, error) {
 	return s.CallUntil(ctx, time.Time{}, t, head, body)
 }
 
-// CallUntil is [Session.Call] with a deadline, unless that is zero. It costs less than a context with one.
+// CallUntil is [Session.Call] with an optional deadline, which is cheaper than a
+// context deadline.
 func (s *Session) CallUntil(ctx context.Context, deadline time.Time, t Type, head Appender, body []byte) (Answer, error) {
 	if err := ctx.Err(); err != nil {
 		return Answer{}, notStarted(err)
@@ -114,15 +120,15 @@ func (s *Session) CallUntil(ctx context.Context, deadline time.Time, t Type, hea
 	}
 	if cause := c.wait(ctx, deadline); cause != nil {
 		if settled := s.leave(c.id); settled != nil {
-			// c is left to the garbage collector: the reader may be filling its body.
+			// Do not recycle c: the reader may still be filling its body.
 			_, _ = s.w.Message(Header{Type: Cancel, ID: c.id}, nil, nil)
 			return Answer{}, &CanceledError{Cause: cause, settled: settled}
 		}
-		// The answer is already being handed over.
+		// The reply is already being delivered.
 		<-c.woken
 	}
 	if c.err != nil {
-		// The reader may still be filling the body, so c is not used again.
+		// Do not recycle c: the reader may still be filling its body.
 		err := s.classify(c.err, end)
 		if cause := context.Cause(ctx); cause != nil {
 			err = fmt.Errorf("%w (%w)", cause, err)
@@ -138,7 +144,8 @@ func (s *Session) CallUntil(ctx context.Context, deadline time.Time, t Type, hea
 	return answer, nil
 }
 
-// wait returns nil when the answer is there, or why nobody waits for it any longer.
+// wait returns nil when the call completes, or an error if ctx or the deadline expires
+// first.
 func (c *call) wait(ctx context.Context, deadline time.Time) error {
 	defer c.stop()
 	select {
@@ -157,7 +164,8 @@ func (s *Session) sendCall(ctx context.Context, c *call, t Type, head Appender, 
 		stop := context.AfterFunc(ctx, func() { _ = s.Close() })
 		defer func() {
 			if !stop() {
-				// It is about to close the lane, which nobody may take for a good one meanwhile.
+				// The callback is about to close the session. Close it now so that it
+				// cannot be reused.
 				_ = s.Close()
 			}
 		}()
@@ -181,7 +189,7 @@ func (s *Session) register() (*call, error) {
 	return c, nil
 }
 
-// unregister forgets the call and reports whether this caller was the one to do it.
+// unregister removes the call and reports whether it was still registered.
 func (s *Session) unregister(c *call) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -192,18 +200,19 @@ func (s *Session) unregister(c *call) bool {
 	return true
 }
 
-// classify adds ErrNotStarted to err if the call's last byte did not leave.
+// classify adds ErrNotStarted to err if the call was not fully written.
 func (s *Session) classify(err error, end uint64) error {
 	if !s.w.Sent(end) {
 		return notStarted(err)
 	}
-	return fmt.Errorf("wait for answer: %w", err)
+	return fmt.Errorf("wait for reply: %w", err)
 }
 
-// notStarted marks err as one after which the call certainly did not start.
+// notStarted wraps err with ErrNotStarted.
 func notStarted(err error) error { return fmt.Errorf("%w: %w", ErrNotStarted, err) }
 
-// readAnswer takes the first frame of an answer, which is the only one unless the body is large or streamed.
+// readReply reads the first frame of a reply. More follow only if the body is large or
+// streamed.
 func (s *Session) readAnswer(h Header) error {
 	if h.Flags&(FlagMore|FlagStream) != 0 {
 		return s.readLongAnswer(h)
@@ -215,7 +224,7 @@ func (s *Session) readAnswer(h Header) error {
 	s.mu.Lock()
 	c := s.calls[h.ID]
 	if c == nil {
-		// The caller has given up, and this was the end of its call.
+		// The call was abandoned, and the peer has now finished it.
 		s.settleLocked(h.ID)
 		s.mu.Unlock()
 		buf.Release()
@@ -245,7 +254,7 @@ func (s *Session) readLongAnswer(h Header) error {
 		return nil
 	}
 	if c.stream != nil || c.body.buf != nil {
-		return fmt.Errorf("%w: second answer to one call", ErrProtocol)
+		return fmt.Errorf("%w: duplicate reply to a call", ErrProtocol)
 	}
 	answer := Answer{Type: h.Type, Head: head.Bytes(), head: head}
 	if h.Flags&FlagStream != 0 {
@@ -274,8 +283,8 @@ func (s *Session) readLongAnswer(h Header) error {
 	return nil
 }
 
-// refuseAnswer gives the caller an error instead of a body that is too large. The chunks that follow belong
-// to no call and are skipped.
+// rejectLargeReply fails a call whose reply is too large. The remaining chunks are
+// skipped because the call is no longer registered.
 func (s *Session) refuseAnswer(c *call, size uint64) error {
 	if !s.unregister(c) {
 		return nil
@@ -287,7 +296,7 @@ func (s *Session) refuseAnswer(c *call, size uint64) error {
 	return nil
 }
 
-// readAnswerChunk continues the answer to a call of this side.
+// readReplyChunk reads a chunk of a reply.
 func (s *Session) readAnswerChunk(h Header) error {
 	s.mu.Lock()
 	c := s.calls[h.ID]
@@ -301,7 +310,7 @@ func (s *Session) readAnswerChunk(h Header) error {
 	case c.stream != nil:
 		return s.readStreamChunk(c, h)
 	case c.body.buf == nil:
-		return fmt.Errorf("%w: chunk before its answer", ErrProtocol)
+		return fmt.Errorf("%w: chunk before its reply", ErrProtocol)
 	}
 	complete, err := s.readChunk(&c.body, h)
 	if err != nil || !complete {
@@ -310,7 +319,7 @@ func (s *Session) readAnswerChunk(h Header) error {
 	if s.unregister(c) {
 		c.woken <- struct{}{}
 	} else {
-		s.settle(h.ID) // The caller left since c was looked up.
+		s.settle(h.ID) // The call was abandoned after the lookup.
 	}
 	return nil
 }
@@ -329,7 +338,7 @@ func (s *Session) readStreamChunk(c *call, h Header) error {
 	if s.unregister(c) {
 		c.stream.end(io.EOF)
 	} else {
-		s.settle(h.ID) // The reader left since c was looked up.
+		s.settle(h.ID) // The stream was abandoned after the lookup.
 	}
 	return nil
 }

@@ -6,25 +6,25 @@ import (
 )
 
 const (
-	leastClass    = 9  // 512 B: the usual head and a small body
-	greatestClass = 23 // 8 MiB: the default largest body and some
+	leastClass    = 9  // 512 B: a typical head and a small body
+	greatestClass = 23 // 8 MiB: fits the default maximum body
 )
 
-// Pool keeps buffers for reuse, by powers of two. Its zero value is ready, it is safe for concurrent use,
-// and the garbage collector empties it. Sessions of one process share one, because idle connections would
-// otherwise each keep their own.
+// Pool recycles buffers in power-of-two size classes. The zero value is ready to use
+// and is safe for concurrent use. Sessions should share one Pool, so that idle
+// connections do not each hold buffers. The garbage collector frees unused buffers.
 type Pool struct {
 	classes [greatestClass - leastClass + 1]sync.Pool
 	calls   sync.Pool
 }
 
-// Buffer is a byte slice with one owner, who releases it.
+// Buffer is a pooled byte slice. Its owner must release it.
 type Buffer struct {
 	b    []byte
 	pool *Pool
 }
 
-// Get returns a buffer of n bytes with arbitrary content.
+// Get returns a buffer of n bytes, which are not zeroed.
 func (p *Pool) Get(n int) *Buffer {
 	class := max(bits.Len(uint(max(n, 1)-1)), leastClass)
 	if class > greatestClass {
@@ -37,14 +37,14 @@ func (p *Pool) Get(n int) *Buffer {
 	return &Buffer{b: make([]byte, n, 1<<class), pool: p}
 }
 
-// empty returns a buffer of length zero with room for n bytes.
+// empty returns an empty buffer with capacity for n bytes.
 func (p *Pool) empty(n int) *Buffer {
 	buf := p.Get(n)
 	buf.b = buf.b[:0]
 	return buf
 }
 
-// grow returns buf, or a larger one with its content, with room for n more bytes.
+// grow ensures capacity for n more bytes, moving to a larger buffer if needed.
 func (p *Pool) grow(buf *Buffer, n int) *Buffer {
 	if cap(buf.b)-len(buf.b) >= n {
 		return buf
@@ -55,7 +55,7 @@ func (p *Pool) grow(buf *Buffer, n int) *Buffer {
 	return larger
 }
 
-// Bytes returns the content, which is valid until Release. A nil buffer has none.
+// Bytes returns the contents, which are valid until Release. b may be nil.
 func (b *Buffer) Bytes() []byte {
 	if b == nil {
 		return nil
@@ -63,14 +63,15 @@ func (b *Buffer) Bytes() []byte {
 	return b.b
 }
 
-// Release gives the buffer back. The caller must not touch its bytes afterwards. A nil buffer is fine.
+// Release returns the buffer to its pool. Its bytes must not be used afterwards. b may
+// be nil.
 func (b *Buffer) Release() {
 	if b == nil || b.pool == nil {
 		return
 	}
 	class := bits.Len(uint(cap(b.b) - 1))
 	if cap(b.b) != 1<<class || class > greatestClass {
-		return // Grown by an append; it fits no class.
+		return // An append changed the capacity, so it fits no class.
 	}
 	b.pool.classes[class-leastClass].Put(b)
 }

@@ -10,12 +10,13 @@ import (
 // idle instances cost sixteen megabytes.
 const readBuffer = 16 << 10
 
-// Reader takes frames off a byte stream. It is not safe for concurrent use. Each frame is read by
-// [Reader.Next], or by [Reader.Header] followed by [Reader.Payload] into memory of the caller's choice.
+// Reader reads frames from a byte stream. Use [Reader.Next], or [Reader.Header]
+// followed by [Reader.Payload] to supply your own buffer. It is not safe for concurrent
+// use.
 type Reader struct {
 	r    *bufio.Reader
 	pool *Pool
-	left int // bytes of the current frame's payload that nobody has taken yet
+	left int // unread bytes of the current payload
 }
 
 // NewReader returns a Reader on r with buffers from pool.
@@ -37,8 +38,8 @@ func (r *Reader) Next() (Header, *Buffer, error) {
 	return h, buf, nil
 }
 
-// Header reads the next frame's header and skips what was left of the last frame. At a clean end of the
-// stream it returns io.EOF, inside a frame io.ErrUnexpectedEOF.
+// Header skips the rest of the current frame and reads the next header. It returns
+// io.EOF between frames and io.ErrUnexpectedEOF within one.
 func (r *Reader) Header() (Header, error) {
 	if r.left > 0 {
 		n := r.left
@@ -58,7 +59,7 @@ func (r *Reader) Header() (Header, error) {
 	if err != nil {
 		return Header{}, err
 	}
-	// Cannot fail: the bytes were just peeked at.
+	// This cannot fail after Peek.
 	_, _ = r.r.Discard(HeaderSize)
 	r.left = int(h.Length)
 	return h, nil
@@ -74,7 +75,7 @@ func (r *Reader) Payload(p []byte) error {
 	return unexpected(err)
 }
 
-// unexpected turns an end of the stream inside a frame into the error that says so.
+// unexpected converts io.EOF to io.ErrUnexpectedEOF.
 func unexpected(err error) error {
 	if err == io.EOF { //nolint:errorlint // io.Reader promises the bare value.
 		return io.ErrUnexpectedEOF

@@ -14,42 +14,46 @@ import (
 	"time"
 )
 
-// Defaults of SessionConfig.
+// Defaults for SessionConfig.
 const (
 	DefaultMaxBody     = 6<<20 + 64<<10
 	DefaultWindow      = 1 << 20
 	DefaultMaxIncoming = 1024
 )
 
-// SessionConfig says how one connection is used. Its zero value is usable.
+// SessionConfig configures a Session. The zero value is valid.
 type SessionConfig struct {
-	// Handler serves the calls of the other side, at the same time, on goroutines that serve others later. Nil
-	// refuses them.
-	// The Incoming, its head and its body are invalid once Handler returns.
+	// Handler serves the peer's calls concurrently, on reused goroutines. If nil, calls
+	// are refused. The Incoming, its head and its body are invalid after Handler
+	// returns.
 	Handler func(*Incoming)
-	// Control receives HELLO, READY, DRAIN, PING, PONG, and an ERROR that answers no call (id 0), on the reading
-	// goroutine: it must not block or keep payload. An error ends the session. Nil ignores them.
+	// Control receives HELLO, SETUP, READY, DRAIN, PING, PONG and ERROR with id 0. It
+	// runs on the reading goroutine and must not block or retain payload. An error
+	// closes the session. If nil, these frames are ignored.
 	Control func(h Header, payload []byte) error
-	// Hold keeps calls that come in waiting until [Session.Admit].
+	// Hold queues incoming calls until [Session.Admit].
 	Hold bool
-	// Direct sends large bodies straight from the caller's memory, so the caller waits until the peer has
-	// read them, whatever its context says. Without it bodies are copied and the caller is free.
+	// Direct sends large bodies without copying. The caller then blocks until the peer
+	// has read them, regardless of its context.
 	Direct bool
-	// Lane says that the connection carries one call at a time: Direct, and a call whose context ends
-	// while its body is being sent ends the session.
+	// Bulk marks a connection that carries one call at a time. It implies Direct.
+	// Cancelling a call while its body is being sent closes the session.
 	Lane bool
-	// MaxIncoming bounds the calls being served at once; more are refused as busy. Default 1024.
+	// MaxIncoming limits concurrent incoming calls; more are refused as busy. The
+	// default is 1024.
 	MaxIncoming int
-	// MaxBody bounds a body that is not streamed, in either direction. Default 6 MiB and 64 KiB.
+	// MaxBody limits non-streamed bodies in both directions. The default is 6 MiB + 64
+	// KiB.
 	MaxBody int
-	// Window is how much of an incoming stream may wait to be read. Default 1 MiB. Below 64 KiB streams
-	// crawl; every open stream may take this much memory.
+	// Window is the maximum unread data buffered per incoming stream. The default is 1
+	// MiB. Values below 64 KiB make streams slow.
 	Window int
-	// Pool supplies buffers; sessions may share one. Nil makes one.
+	// Pool supplies buffers and may be shared. If nil, the session creates its own.
 	Pool *Pool
 }
 
-// Session runs calls both ways over one connection. All methods are safe for concurrent use.
+// Session runs calls in both directions on one connection. It is safe for concurrent
+// use.
 type Session struct {
 	cfg        SessionConfig
 	conn       net.Conn
@@ -58,27 +62,27 @@ type Session struct {
 	peerWindow atomic.Int64
 	inFlight   atomic.Int64
 	serving    atomic.Int64   // handlers running
-	handlers   sync.WaitGroup // goroutines that run handlers or wait for a call
-	idle       atomic.Int64   // those that wait
-	work       chan *Incoming // hands them calls; unbuffered, so that none is left in it
+	handlers   sync.WaitGroup // handler goroutines, busy or idle
+	idle       atomic.Int64   // idle handler goroutines
+	work       chan *Incoming // unbuffered, so that no call is stranded in it
 	done       chan struct{}
 
 	mu       sync.Mutex
-	calls    map[uint64]*call         // calls of this side that wait for an answer
-	left     map[uint64]chan struct{} // calls of this side that were given up, until the other side has ended them
-	served   map[uint64]*Incoming     // calls of the other side, from first frame to last answer
-	held     []*Incoming              // complete calls that wait for Admit
+	calls    map[uint64]*call         // outgoing calls awaiting a reply
+	left     map[uint64]chan struct{} // cancelled outgoing calls that the peer has not finished
+	served   map[uint64]*Incoming     // incoming calls in flight
+	held     []*Incoming              // complete calls waiting for Admit
 	holding  bool
 	draining bool
 	lastID   uint64
-	err      error // why the session ended; set once, before done is closed
-	writeErr error // why nothing more can be sent
+	err      error // why the session closed; set once, before done is closed
+	writeErr error // the first write error
 }
 
-// lingerTimeout bounds how long a session whose connection takes no more bytes goes on reading.
+// lingerTimeout bounds how long a session keeps reading after a write error.
 const lingerTimeout = time.Second
 
-// NewSession wraps conn, which it owns from now on. Nothing is read before [Session.Run].
+// NewSession takes ownership of conn. Call [Session.Run] to start reading.
 func NewSession(conn net.Conn, cfg SessionConfig) *Session {
 	if cfg.MaxIncoming == 0 {
 		cfg.MaxIncoming = DefaultMaxIncoming
@@ -110,8 +114,8 @@ func NewSession(conn net.Conn, cfg SessionConfig) *Session {
 	return s
 }
 
-// Run reads until the connection ends or [Session.Close] is called, and returns once every handler has
-// returned. The error says why the session ended; it is nil after Close.
+// Run reads until the session closes, then waits for all handlers. It returns the
+// cause, or nil after [Session.Close].
 func (s *Session) Run() error {
 	err := s.read()
 	s.mu.Lock()
@@ -127,22 +131,23 @@ func (s *Session) Run() error {
 	s.w.Wait()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.err == errClosedHere { //nolint:errorlint // The very value that Close set.
+	if s.err == errClosedHere { //nolint:errorlint // Close sets this exact value.
 		return nil
 	}
 	return s.err
 }
 
-// errClosedHere marks a session that its own side closed.
-var errClosedHere = fmt.Errorf("%w by this side", ErrClosed)
+// errClosedHere marks a session that was closed locally.
+var errClosedHere = fmt.Errorf("%w locally", ErrClosed)
 
-// Close ends the connection and every call on it. It does not wait; [Session.Run] does. Idempotent.
+// Close closes the connection and fails all calls. Unlike [Session.Run], it does not
+// wait for handlers. It is idempotent.
 func (s *Session) Close() error {
 	s.fail(errClosedHere)
 	return nil
 }
 
-// Err returns why the session ended, or nil while it lasts.
+// Err returns the reason that the session closed, or nil while it is open.
 func (s *Session) Err() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -152,18 +157,19 @@ func (s *Session) Err() error {
 // Done is closed when the session has failed or was closed.
 func (s *Session) Done() <-chan struct{} { return s.done }
 
-// InFlight returns the number of calls this side waits for.
+// InFlight returns the number of outgoing calls awaiting a reply.
 func (s *Session) InFlight() int { return int(s.inFlight.Load()) }
 
-// Serving returns the number of calls of the other side that are not answered yet.
+// Serving returns the number of incoming calls in flight.
 func (s *Session) Serving() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.served)
 }
 
-// Send writes a frame that belongs to no call: HELLO, SETUP, READY, DRAIN, PING, PONG, or an ERROR with body. An error
-// means that the peer did not get the whole frame. A peer that got it and went away at once is none.
+// Send writes a control frame: HELLO, SETUP, READY, DRAIN, PING, PONG or ERROR. It
+// returns an error only if the frame was not fully written, even if the peer
+// disconnects right afterwards.
 func (s *Session) Send(t Type, head Appender, body []byte) error {
 	if end, err := s.w.Message(Header{Type: t}, head, body); err != nil && !s.w.Sent(end) {
 		return fmt.Errorf("send %s: %w", t, err)
@@ -171,22 +177,22 @@ func (s *Session) Send(t Type, head Appender, body []byte) error {
 	return nil
 }
 
-// Flush waits until everything sent so far has gone into the connection, or cannot.
+// Flush waits until all buffered frames have been written or a write fails.
 func (s *Session) Flush() { s.w.Sent(0) }
 
-// SendLane hands f, one end of a connection, to the peer, and closes it here. The session must be on a
-// [Socket].
+// SendBulkConn sends the socket f to the peer and closes the local copy. The session
+// must use a [Socket].
 func (s *Session) SendLane(f *os.File) error {
 	if err := s.w.File(Header{Type: Hello, Flags: FlagLane}, f); err != nil {
-		return fmt.Errorf("send lane: %w", err)
+		return fmt.Errorf("send bulk connection: %w", err)
 	}
 	return nil
 }
 
-// SetPeerWindow sets how much of a stream the peer accepts before it gives credit, as its HELLO said.
+// SetPeerWindow sets the initial stream credit from the peer's HELLO.
 func (s *Session) SetPeerWindow(n int) { s.peerWindow.Store(int64(n)) }
 
-// Admit starts the calls that were held, and holds no more.
+// Admit starts the held calls and stops holding new ones.
 func (s *Session) Admit() {
 	s.mu.Lock()
 	held := s.held
@@ -197,16 +203,16 @@ func (s *Session) Admit() {
 	}
 }
 
-// Drain refuses calls that come in from now on. Those being served go on.
+// Drain refuses new incoming calls. Running calls continue.
 func (s *Session) Drain() {
 	s.mu.Lock()
 	s.draining = true
 	s.mu.Unlock()
 }
 
-// linger is called when the connection takes no more bytes. What the peer sent before it went away is still
-// to be read (answers, or the READY that decides whether a call can have started), so the reader ends the
-// session, soon.
+// linger handles a write error. The peer may already have sent replies, or the READY
+// that determines whether calls could have started, so the reader gets a little longer
+// before it closes the session.
 func (s *Session) linger(err error) {
 	s.mu.Lock()
 	s.writeErr = err
@@ -214,7 +220,8 @@ func (s *Session) linger(err error) {
 	_ = s.conn.SetReadDeadline(time.Now().Add(lingerTimeout))
 }
 
-// fail ends the session once: the connection closes, so that reader and flusher return, and every call is told.
+// fail closes the connection, which unblocks the reader and flusher, and fails every
+// call. Only its first call has any effect.
 func (s *Session) fail(err error) {
 	s.mu.Lock()
 	if s.err != nil {
@@ -242,7 +249,7 @@ func (s *Session) fail(err error) {
 	}
 }
 
-// read dispatches frames until one cannot be read.
+// read dispatches frames until an error occurs.
 func (s *Session) read() error {
 	for {
 		h, err := s.r.Header()
@@ -283,7 +290,7 @@ func (s *Session) readControl(h Header) error {
 	return s.cfg.Control(h, buf.Bytes())
 }
 
-// readSize reads the length of a body that comes in chunks and follows the head.
+// readSize reads the length of a chunked body, which follows the head.
 func (s *Session) readSize(h Header) (uint64, error) {
 	var b [8]byte
 	if int(h.Length)-int(h.Head) != len(b) {
@@ -299,17 +306,18 @@ func (s *Session) readSize(h Header) (uint64, error) {
 	return n, nil
 }
 
-// assembly is a body that arrives in chunks. It belongs to the reading goroutine until it is complete.
+// assembly is a chunked body being reassembled. The reading goroutine owns it until it
+// is complete.
 type assembly struct {
 	buf    *Buffer
 	filled int
 }
 
-// readChunk reads one chunk into its place and reports whether the body is complete.
+// readChunk appends a chunk to a and reports whether the body is complete.
 func (s *Session) readChunk(a *assembly, h Header) (bool, error) {
 	free := len(a.buf.Bytes()) - a.filled
 	if h.Head != 0 || h.Length == 0 || int(h.Length) > free {
-		return false, fmt.Errorf("%w: chunk of %d bytes where %d are missing", ErrProtocol, h.Length, free)
+		return false, fmt.Errorf("%w: chunk of %d bytes with %d remaining", ErrProtocol, h.Length, free)
 	}
 	if err := s.r.Payload(a.buf.Bytes()[a.filled:][:h.Length]); err != nil {
 		return false, err

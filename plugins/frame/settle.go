@@ -2,31 +2,33 @@
 
 package frame
 
-// CanceledError is the error of a call whose context ended before its answer. The other side has been told,
-// but may be busy with the call for a while; whoever gives it room for one call at a time has to wait.
+// CanceledError means that a call's context was done before the reply arrived. The peer
+// has been notified but may still be running the call. A caller that limits the peer's
+// concurrency must wait for Settled.
 type CanceledError struct {
-	// Cause is why the context ended.
+	// Cause is the context's cause.
 	Cause error
 
 	settled <-chan struct{}
 }
 
-// Canceled returns the error for an abandoned call that has ended once settled is closed.
+// Canceled returns the error for an abandoned call. settled must be closed when the
+// peer finishes it.
 func Canceled(cause error, settled <-chan struct{}) *CanceledError {
 	return &CanceledError{Cause: cause, settled: settled}
 }
 
-// Error names the cause.
-func (e *CanceledError) Error() string { return "wait for answer: " + e.Cause.Error() }
+// Error describes the cause.
+func (e *CanceledError) Error() string { return "wait for reply: " + e.Cause.Error() }
 
 // Unwrap returns the cause.
 func (e *CanceledError) Unwrap() error { return e.Cause }
 
-// Settled is closed once the other side has ended the call, or the session has ended.
+// Settled is closed when the peer finishes the call or the session closes.
 func (e *CanceledError) Settled() <-chan struct{} { return e.settled }
 
-// leave forgets a call whose caller has given up, until the other side has ended it. It returns nil if the
-// call has ended already, and else a channel that is closed when it does.
+// abandon stops waiting for a call. It returns a channel that is closed when the peer
+// finishes the call, or nil if it already has.
 func (s *Session) leave(id uint64) <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -39,7 +41,7 @@ func (s *Session) leave(id uint64) <-chan struct{} {
 	return settled
 }
 
-// settle notes that the other side has ended a call that was left.
+// settle records that the peer has finished an abandoned call.
 func (s *Session) settle(id uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -2,25 +2,27 @@ package frame
 
 import "time"
 
-// Setup is the body of a SETUP frame: the function that a runtime's process is to become, and what it may use.
-// A process of a runtime is started before anybody knows for whom, and does nothing but wait for this.
+// Setup is the body of a SETUP frame. It assigns a function and its limits to a waiting
+// runtime process.
 type Setup struct {
 	App, Function string
 	Version       uint64
-	// Handler names the entry point within Code, in the runtime's own form; empty means the runtime's default.
+	// Handler is the entry point within Code. Its syntax and default depend on the
+	// runtime.
 	Handler string
-	// Code is the folder of the function's code as the process sees it. It is read-only.
+	// Code is the read-only code directory, as the process sees it.
 	Code string
-	// Cache is a folder for what can be computed from Code alone: writable while Preparing, read-only later,
-	// and empty if nothing was prepared.
+	// Cache is a directory for artifacts derived from Code. It is writable only while
+	// Preparing, and is "" if nothing was prepared.
 	Cache string
 	// Memory is the instance's limit in bytes, zero for none.
 	Memory uint64
-	// Timeout is the longest that one call may take.
+	// Timeout is the maximum duration of a call.
 	Timeout time.Duration
-	// Concurrency is how many calls come at once, at least 1.
+	// Concurrency is the maximum number of concurrent calls, at least 1.
 	Concurrency uint32
-	// Preparing asks to fill Cache and exit with status 0 instead of serving. READY is not sent.
+	// Preparing tells the process to fill Cache and exit with status 0, without sending
+	// READY.
 	Preparing bool
 	// Env is the function's whole environment.
 	Env Attributes

@@ -10,11 +10,12 @@ import (
 	"syscall"
 )
 
-// maxFiles bounds the descriptors that wait to be taken. A peer that sends more is broken.
+// maxFiles limits the received descriptors waiting for TakeFile. Only a faulty peer
+// exceeds it.
 const maxFiles = 64
 
-// Socket is a Unix stream socket that carries descriptors beside the bytes and can write without waiting.
-// One goroutine may read and one may write at a time; TakeFile belongs to the reader.
+// Socket is a Unix stream socket with descriptor passing and non-blocking writes. It
+// supports one reader and one writer at a time. Only the reader may call TakeFile.
 type Socket struct {
 	*net.UnixConn
 	raw syscall.RawConn
@@ -30,12 +31,12 @@ type Socket struct {
 	accepting, closed bool
 }
 
-// NewSocket takes over c. With acceptFiles, descriptors that come in are kept, close-on-exec, for TakeFile;
-// otherwise the kernel drops them.
+// NewSocket takes ownership of c. If acceptFiles is set, received descriptors are
+// marked close-on-exec and kept for TakeFile. Otherwise the kernel drops them.
 func NewSocket(c *net.UnixConn, acceptFiles bool) (*Socket, error) {
 	raw, err := c.SyscallConn()
 	if err != nil {
-		return nil, fmt.Errorf("reach descriptor of socket: %w", err)
+		return nil, fmt.Errorf("get socket descriptor: %w", err)
 	}
 	s := &Socket{UnixConn: c, raw: raw, accepting: acceptFiles}
 	s.readFn, s.writeFn = s.recv, s.send
@@ -45,7 +46,7 @@ func NewSocket(c *net.UnixConn, acceptFiles bool) (*Socket, error) {
 	return s, nil
 }
 
-// Read reads bytes, and takes in descriptors if the socket accepts them.
+// Read reads bytes and, if enabled, receives descriptors.
 func (s *Socket) Read(p []byte) (int, error) {
 	if s.oob == nil || len(p) == 0 {
 		return s.UnixConn.Read(p)
@@ -70,7 +71,7 @@ func (s *Socket) Read(p []byte) (int, error) {
 	return s.rn, nil
 }
 
-// recv is one recvmsg; it reports false to wait until the socket is readable.
+// recv calls recvmsg once. It returns false to wait until the socket is readable.
 func (s *Socket) recv(fd uintptr) bool {
 	for {
 		s.rn, s.roob, _, _, s.rerr = syscall.Recvmsg(int(fd), s.rp, s.oob, recvFlags)
@@ -105,8 +106,8 @@ func (s *Socket) keepFiles(oob []byte) error {
 	return nil
 }
 
-// TakeFile returns the descriptor that came in first, or nil. A descriptor arrives no later than the first
-// byte of the message that it was sent with.
+// TakeFile returns the oldest received descriptor, or nil. A descriptor arrives no
+// later than the first byte of its message.
 func (s *Socket) TakeFile() *os.File {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -118,7 +119,7 @@ func (s *Socket) TakeFile() *os.File {
 	return f
 }
 
-// TryWrite writes what fits into the socket's buffer now; n may be less than len(p) without an error.
+// TryWrite writes without blocking. It may return n < len(p) with a nil error.
 func (s *Socket) TryWrite(p []byte) (n int, err error) {
 	s.wp, s.wn, s.werr = p, 0, nil
 	err = s.raw.Write(s.writeFn)
@@ -129,7 +130,8 @@ func (s *Socket) TryWrite(p []byte) (n int, err error) {
 	return s.wn, err
 }
 
-// send writes until the socket would block. It always reports true, so that nothing waits.
+// send writes until the socket would block. It always returns true, so the poller never
+// waits.
 func (s *Socket) send(fd uintptr) bool {
 	for s.wn < len(s.wp) {
 		n, err := syscall.Write(int(fd), s.wp[s.wn:])
@@ -147,13 +149,13 @@ func (s *Socket) send(fd uintptr) bool {
 	return true
 }
 
-// writeFile writes p with a descriptor beside its first byte, waiting for room.
+// writeFile writes p with a descriptor attached to its first byte. It may block.
 func (s *Socket) writeFile(p []byte, f *os.File) (int, error) {
 	n, _, err := s.WriteMsgUnix(p, syscall.UnixRights(int(f.Fd())), nil)
 	return n, err
 }
 
-// Close closes the socket and the descriptors nobody took.
+// Close closes the socket and any received descriptors that were not taken.
 func (s *Socket) Close() error {
 	s.mu.Lock()
 	for _, f := range s.files {
@@ -169,7 +171,7 @@ func (s *Socket) Close() error {
 func SocketPair() (*net.UnixConn, *os.File, error) {
 	fds, err := socketpair()
 	if err != nil {
-		return nil, nil, fmt.Errorf("make socket pair: %w", err)
+		return nil, nil, fmt.Errorf("create socket pair: %w", err)
 	}
 	other := os.NewFile(uintptr(fds[1]), "data-plane")
 	c, err := FileConn(os.NewFile(uintptr(fds[0]), "data-plane"))
@@ -180,17 +182,17 @@ func SocketPair() (*net.UnixConn, *os.File, error) {
 	return c, other, nil
 }
 
-// FileConn turns a Unix socket's file into a connection and closes the file in any case.
+// FileConn converts a Unix socket file to a connection. It always closes f.
 func FileConn(f *os.File) (*net.UnixConn, error) {
 	c, err := net.FileConn(f)
 	_ = f.Close()
 	if err != nil {
-		return nil, fmt.Errorf("open socket of descriptor: %w", err)
+		return nil, fmt.Errorf("open socket from descriptor: %w", err)
 	}
 	u, ok := c.(*net.UnixConn)
 	if !ok {
 		_ = c.Close()
-		return nil, fmt.Errorf("open socket of descriptor: %T is not a Unix socket", c)
+		return nil, fmt.Errorf("open socket from descriptor: %T is not a Unix socket", c)
 	}
 	return u, nil
 }

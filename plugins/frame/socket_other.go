@@ -4,8 +4,8 @@ package frame
 
 import "syscall"
 
-// recvFlags is empty: these systems cannot receive descriptors close-on-exec in one step. Nodes run on
-// Linux; elsewhere the package only has to serve development.
+// recvFlags is zero because these systems cannot set close-on-exec atomically on
+// receipt. They are used only for development.
 const recvFlags = 0
 
 func socketpair() ([2]int, error) {

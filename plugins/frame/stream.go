@@ -11,11 +11,11 @@ import (
 	"time"
 )
 
-// creditSize is the payload of a CREDIT frame.
+// creditSize is the payload size of a CREDIT frame.
 const creditSize = 4
 
-// streamReader is the caller's end of a streamed answer. The session's reader pushes chunks, never more
-// than the window, and the caller takes them.
+// streamReader is the caller's end of a streamed reply. It buffers up to one window of
+// chunks.
 type streamReader struct {
 	s  *Session
 	id uint64
@@ -23,12 +23,12 @@ type streamReader struct {
 	mu      sync.Mutex
 	more    sync.Cond
 	chunks  []*Buffer
-	off     int // bytes already taken of the first chunk
-	queued  int // bytes in chunks that are not taken yet
-	owed    int // bytes taken since the last CREDIT
+	off     int // read offset in the first chunk
+	queued  int // unread bytes
+	owed    int // bytes read since the last CREDIT
 	err     error
-	stop    func() bool     // ends the watch on the caller's context
-	settled <-chan struct{} // set when the stream was given up before its end
+	stop    func() bool     // stops watching the caller's context
+	settled <-chan struct{} // set if the stream was abandoned
 }
 
 var _ io.ReadCloser = (*streamReader)(nil)
@@ -39,7 +39,7 @@ func newStreamReader(s *Session, id uint64) *streamReader {
 	return r
 }
 
-// watch cuts the stream off when ctx ends, or at the deadline.
+// watch abandons the stream when ctx is done or the deadline passes.
 func (r *streamReader) watch(ctx context.Context, deadline time.Time) {
 	if !deadline.IsZero() {
 		r.follow(context.WithDeadline(ctx, deadline))
@@ -48,7 +48,7 @@ func (r *streamReader) watch(ctx context.Context, deadline time.Time) {
 	}
 }
 
-// follow is watch for a context that is cancelled when the stream is closed.
+// follow abandons the stream when ctx is done, and calls cancel on Close.
 func (r *streamReader) follow(ctx context.Context, cancel context.CancelFunc) {
 	stopped := context.AfterFunc(ctx, func() { r.abandon(context.Cause(ctx)) })
 	stop := func() bool {
@@ -60,7 +60,7 @@ func (r *streamReader) follow(ctx context.Context, cancel context.CancelFunc) {
 	r.mu.Unlock()
 }
 
-// push adds a chunk; false means that it exceeds the credit.
+// push adds a chunk. It returns false if the chunk exceeds the credit.
 func (r *streamReader) push(b *Buffer) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -78,7 +78,7 @@ func (r *streamReader) push(b *Buffer) bool {
 	return true
 }
 
-// end makes Read return err once the chunks are used up. Only the first end counts.
+// end makes Read return err after the buffered chunks. The first error wins.
 func (r *streamReader) end(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -88,7 +88,7 @@ func (r *streamReader) end(err error) {
 	r.more.Broadcast()
 }
 
-// finish ends the stream with the frame that answered the call after all.
+// finish handles a reply frame in mid-stream, which must be an ERROR.
 func (r *streamReader) finish(h Header, body []byte) error {
 	if h.Type != ErrorReply {
 		return fmt.Errorf("%w: %s inside a stream", ErrProtocol, h.Type)
@@ -101,7 +101,7 @@ func (r *streamReader) finish(h Header, body []byte) error {
 	return nil
 }
 
-// Read returns what has arrived, waiting for the first byte.
+// Read blocks until data is available.
 func (r *streamReader) Read(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
@@ -124,7 +124,7 @@ func (r *streamReader) Read(p []byte) (int, error) {
 	r.queued -= n
 	r.owed += n
 	credit := 0
-	// Half a window at a time: the writer need not stop, and few frames are spent on it.
+	// Granting half a window at a time keeps the writer busy with few CREDIT frames.
 	if r.owed >= r.s.cfg.Window/2 && r.err == nil {
 		credit, r.owed = r.owed, 0
 	}
@@ -132,13 +132,13 @@ func (r *streamReader) Read(p []byte) (int, error) {
 	if credit > 0 {
 		var b [creditSize]byte
 		binary.LittleEndian.PutUint32(b[:], uint32(credit))
-		// A failure ends the session, which ends the stream.
+		// A write error closes the session, which fails the stream.
 		_, _ = r.s.w.Message(Header{Type: Credit, ID: r.id}, nil, b[:])
 	}
 	return n, nil
 }
 
-// Close gives up the rest of the stream and tells the other side if there is one.
+// Close discards unread data and cancels the call if it is still running.
 func (r *streamReader) Close() error {
 	r.abandon(ErrClosed)
 	r.mu.Lock()
@@ -153,7 +153,7 @@ func (r *streamReader) Close() error {
 	return nil
 }
 
-// abandon cancels the call unless the stream has ended.
+// abandon cancels the call unless the stream has finished.
 func (r *streamReader) abandon(err error) {
 	r.end(err)
 	settled := r.s.leave(r.id)
@@ -166,25 +166,25 @@ func (r *streamReader) abandon(err error) {
 	_, _ = r.s.w.Message(Header{Type: Cancel, ID: r.id}, nil, nil)
 }
 
-// Settled is closed once the other side is done with a stream that was closed, or cut off, before its end.
-// It is nil for a stream that ended by itself.
+// Settled returns a channel that is closed when the peer finishes an abandoned stream.
+// It returns nil if the stream was not abandoned.
 func (r *streamReader) Settled() <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.settled
 }
 
-// StreamWriter sends a streamed answer. Its methods may be used by one goroutine at a time.
+// StreamWriter sends a streamed reply. It is not safe for concurrent use.
 type StreamWriter struct {
 	in *Incoming
 
 	mu     sync.Mutex
 	credit int64
-	more   chan struct{} // has room for one wake-up, so that the session's reader never waits
+	more   chan struct{} // buffered, so that the session's reader never blocks
 	closed bool
 }
 
-// grant adds credit. It reports false if the sum is more than any window.
+// grant adds credit. It returns false if the total exceeds any valid window.
 func (w *StreamWriter) grant(n uint32) bool {
 	w.mu.Lock()
 	w.credit += int64(n)
@@ -197,7 +197,7 @@ func (w *StreamWriter) grant(n uint32) bool {
 	return ok
 }
 
-// take waits for credit and returns how many of want bytes may go.
+// take waits for credit and consumes up to want bytes of it.
 func (w *StreamWriter) take(want int) (int, error) {
 	for {
 		w.mu.Lock()
@@ -216,8 +216,8 @@ func (w *StreamWriter) take(want int) (int, error) {
 	}
 }
 
-// Write sends p at once, in as many frames as the reader's credit takes, and waits for credit. It returns
-// the context's cause when the caller is gone.
+// Write sends p without buffering, waiting for credit as needed. If the call is
+// cancelled, it returns the context's cause.
 func (w *StreamWriter) Write(p []byte) (int, error) {
 	if w.closed {
 		return 0, fmt.Errorf("write stream: %w", io.ErrClosedPipe)
@@ -239,7 +239,7 @@ func (w *StreamWriter) Write(p []byte) (int, error) {
 	return sent, nil
 }
 
-// Close ends the stream well. Idempotent.
+// Close completes the stream successfully. It is idempotent.
 func (w *StreamWriter) Close() error {
 	if w.closed {
 		return nil
@@ -249,7 +249,7 @@ func (w *StreamWriter) Close() error {
 	return w.chunk(nil, FlagEnd)
 }
 
-// Fail ends the stream with an error that the reader gets from Read as a *Failure.
+// Fail aborts the stream. The reader's Read returns f.
 func (w *StreamWriter) Fail(f *Failure) error {
 	if w.closed {
 		return nil

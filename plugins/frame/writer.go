@@ -14,51 +14,56 @@ import (
 )
 
 const (
-	// keepBuffer is the largest write buffer that an idle Writer keeps; it has two.
+	// keepBuffer is the maximum size of each of the two buffers that an idle Writer
+	// retains.
 	keepBuffer = 16 << 10
-	// yieldBelow is how much must be buffered for a flusher not to wait for more.
+	// With fewer than yieldBelow bytes buffered, the flusher may yield to batch more
+	// frames.
 	yieldBelow = 32 << 10
-	// directBody is the least body that a direct writer sends from the caller's memory. Below it one copy
-	// costs less than a vectored write.
+	// directBody is the smallest body that a direct writer sends without copying. For
+	// smaller ones, a copy is cheaper than a vectored write.
 	directBody = 16 << 10
-	// stallTimeout ends a connection whose peer has read nothing for so long. It guards callers of
-	// connections that cannot write without waiting (TLS); a healthy peer always reads.
+	// stallTimeout fails a connection whose peer has stopped reading. It protects
+	// callers on connections that lack non-blocking writes, such as TLS.
 	stallTimeout = 10 * time.Second
 )
 
-// errEOF is io.EOF under a name that does not read like a comparison.
+// errEOF is an alias for io.EOF.
 var errEOF = io.EOF
 
-// Writer sends frames on one connection for many goroutines. The first to come becomes the flusher and
-// writes for all who come while it is writing, so that under load one system call carries many frames.
+// Writer sends frames from many goroutines on one connection. The first caller becomes
+// the flusher and also writes any frames that arrive meanwhile, so under load one
+// system call carries many frames.
 //
-// On a [Socket] no caller waits for a peer that does not read: what does not fit is left to a goroutine of
-// the Writer, which Wait waits for. On other connections the flusher waits, for ten seconds at most.
+// On a [Socket], callers do not block on a slow peer: a background goroutine writes the
+// data that does not fit. On other connections the flusher blocks for up to ten
+// seconds.
 type Writer struct {
 	conn   net.Conn
-	socket *Socket // conn if it can write without waiting, or nil
+	socket *Socket // conn, if it supports non-blocking writes
 	pool   *Pool
 	direct bool // see SessionConfig.Direct
 	wg     sync.WaitGroup
-	// busy reports whether other callers are likely to have frames soon, in which case the flusher lets
-	// them run before it writes.
+	// busy reports whether other goroutines are likely to send soon. If so, the flusher
+	// yields before writing.
 	busy func() bool
-	// failed is told the error that ended the Writer, without any lock held. It must be idempotent.
+	// failed is called, with no lock held, when the Writer fails. It must be
+	// idempotent.
 	failed func(error)
 
 	mu       sync.Mutex
 	idle     sync.Cond // signalled when flushing becomes false
-	buf      *Buffer   // frames accepted but not taken by a flusher
+	buf      *Buffer   // frames waiting to be flushed
 	spare    *Buffer   // the buffer of the last flush, or nil
 	files    []sentFile
 	flushing bool
 	err      error
 	accepted uint64 // bytes of all frames accepted so far
-	flushed  uint64 // bytes that the connection took
+	flushed  uint64 // bytes written to the connection
 	deadline time.Time
 }
 
-// sentFile is a descriptor that travels with the n bytes at off of the buffer.
+// sentFile is a descriptor attached to the n bytes at offset off in the buffer.
 type sentFile struct {
 	off, n int
 	file   *os.File
@@ -72,9 +77,10 @@ func NewWriter(conn net.Conn, pool *Pool, direct bool) *Writer {
 	return w
 }
 
-// Message sends a frame with head and body, or several if the body is large; h needs only Type, Flags and
-// ID. The result is the message's end in the stream, for [Writer.Sent]. An error means that the connection
-// failed, now or before, or wraps [ErrTooLarge] when nothing was sent.
+// Message sends a head and body, using several frames if the body is large. Only Type,
+// Flags and ID need to be set in h. It returns the message's end offset in the stream,
+// for [Writer.Sent]. An error means that the connection has failed, unless it wraps
+// [ErrTooLarge], in which case nothing was sent.
 func (w *Writer) Message(h Header, head Appender, body []byte) (end uint64, err error) {
 	w.mu.Lock()
 	if w.err != nil {
@@ -96,8 +102,8 @@ func (w *Writer) Message(h Header, head Appender, body []byte) (end uint64, err 
 	return end, w.flushLocked()
 }
 
-// File sends a frame without payload that carries a descriptor, and closes the file when it was sent or
-// cannot be. Only a Writer on a [Socket] can.
+// File sends an empty frame that carries f, and closes f whether or not that succeeds.
+// It requires a [Socket].
 func (w *Writer) File(h Header, f *os.File) error {
 	w.mu.Lock()
 	if w.err != nil || w.socket == nil {
@@ -116,11 +122,11 @@ func (w *Writer) File(h Header, f *os.File) error {
 	return w.flushLocked()
 }
 
-// never is an end that is never reached.
+// never returns an end offset that is never reached.
 func (w *Writer) never() uint64 { return 1<<64 - 1 }
 
-// Sent reports whether everything up to end went into the connection. It must only be asked after a write
-// has failed or the connection was closed, because it waits for the write that may be under way.
+// Sent reports whether everything up to end was written. It waits for any write in
+// progress, so it can block unless the connection has failed or closed.
 func (w *Writer) Sent(end uint64) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -139,14 +145,16 @@ func (w *Writer) Fail(err error) {
 	w.mu.Unlock()
 }
 
-// Wait returns when no goroutine of the Writer is left. Fail must have been called and the connection closed.
+// Wait waits for the Writer's goroutines. Call Fail and close the connection first.
 func (w *Writer) Wait() {
-	// While somebody flushes, a goroutine may yet begin; afterwards none can, because writing has failed.
+	// A flush in progress may still start a goroutine. None can start after it, because
+	// the Writer has failed.
 	w.Sent(0)
 	w.wg.Wait()
 }
 
-// flushLocked writes what is buffered unless somebody does already. It unlocks.
+// flushLocked writes the buffered frames unless a flush is in progress. It releases the
+// lock.
 func (w *Writer) flushLocked() error {
 	if w.flushing {
 		w.mu.Unlock()
@@ -154,7 +162,7 @@ func (w *Writer) flushLocked() error {
 	}
 	w.flushing = true
 	if len(w.buf.b) < yieldBelow && w.busy != nil && w.busy() {
-		// Callers that are about to send get the chance to share this system call.
+		// Let other senders add their frames to this system call.
 		w.mu.Unlock()
 		runtime.Gosched()
 		w.mu.Lock()
@@ -178,8 +186,8 @@ func (w *Writer) flushLocked() error {
 	return w.stopLocked()
 }
 
-// finish writes a buffer from off on, waiting for the peer, and then what came meanwhile. It ends when
-// nothing is left or the connection is closed.
+// finish writes the rest of buf, from off, and any later frames with blocking writes.
+// It returns when the buffer is empty or the connection fails.
 func (w *Writer) finish(buf *Buffer, off int, files []sentFile) {
 	for {
 		n, err := w.writeAll(buf.b[off:], files)
@@ -205,7 +213,8 @@ func (w *Writer) takeLocked() (*Buffer, []sentFile) {
 	return buf, files
 }
 
-// settleLocked counts n bytes of buf as written and keeps the buffer, or returns it if it is large.
+// settleLocked records a write of n bytes and keeps buf as the spare unless it is
+// large.
 func (w *Writer) settleLocked(buf *Buffer, n int, err error) {
 	w.flushed += uint64(n)
 	if cap(buf.b) <= keepBuffer && w.spare == nil {
@@ -225,7 +234,7 @@ func (w *Writer) add(n int) {
 	w.mu.Unlock()
 }
 
-// stopLocked ends the flusher's turn and unlocks.
+// stopLocked finishes a flush and releases the lock.
 func (w *Writer) stopLocked() error {
 	w.flushing = false
 	err := w.err
@@ -243,7 +252,7 @@ func (w *Writer) stopLocked() error {
 	return err
 }
 
-// write sends b; on a socket perhaps less of it, instead of waiting.
+// write writes b. On a Socket it returns a short count instead of blocking.
 func (w *Writer) write(b []byte) (int, error) {
 	if w.socket != nil {
 		return w.socket.TryWrite(b)
@@ -254,9 +263,9 @@ func (w *Writer) write(b []byte) (int, error) {
 	return w.conn.Write(b)
 }
 
-// extend moves the write deadline if little is left of it; moving it on every write would cost more than the
-// accuracy is worth. A large write gets longer: no useful connection is slower than 64 KiB/s. Only the
-// flusher is here, so deadline needs no lock.
+// extend renews the write deadline when it is about to expire; renewing on every write
+// would be too expensive. Large writes get extra time, assuming at least 64 KiB/s. Only
+// the flusher calls extend, so deadline needs no lock.
 func (w *Writer) extend(size int) error {
 	now := time.Now()
 	more := time.Duration(size>>16) * time.Second
@@ -300,8 +309,8 @@ func (w *Writer) writeWithFile(b []byte, n int, f sentFile) (int, error) {
 	return n, err
 }
 
-// messageDirect writes a large message from the caller's memory, after waiting for its turn. It is called
-// with the lock held and releases it.
+// messageDirect waits for any flush in progress, then writes a large message without
+// copying it. It is called with the lock held and releases it.
 func (w *Writer) messageDirect(h Header, head Appender, body []byte) (uint64, error) {
 	for w.flushing && w.err == nil {
 		w.idle.Wait()
@@ -332,7 +341,7 @@ func (w *Writer) messageDirect(h Header, head Appender, body []byte) (uint64, er
 	if err != nil && w.err == nil {
 		w.err = err
 	}
-	// Small frames of others may have come meanwhile.
+	// Other goroutines may have buffered small frames meanwhile.
 	w.flushing = false
 	if w.err == nil && len(w.buf.b) > 0 {
 		return end, w.flushLocked()
@@ -340,10 +349,11 @@ func (w *Writer) messageDirect(h Header, head Appender, body []byte) (uint64, er
 	return end, w.stopLocked()
 }
 
-// messageSize estimates the frames of a message with a body of n bytes and a usual head.
+// messageSize estimates the encoded size of a message with an n-byte body.
 func messageSize(n int) int { return n + HeaderSize*(n/MaxPayload+2) + 256 }
 
-// target is where vectors go: net.Buffers needs the bare connection to write them in one system call.
+// target returns the underlying connection, which net.Buffers needs in order to use
+// writev.
 func (w *Writer) target() io.Writer {
 	if w.socket != nil {
 		return w.socket.UnixConn
@@ -351,7 +361,7 @@ func (w *Writer) target() io.Writer {
 	return w.conn
 }
 
-// appendMessage appends the frames of one message. If it fails, the result is b unchanged.
+// appendMessage appends the frames of one message. On error it returns b unchanged.
 func appendMessage(b []byte, h Header, head Appender, body []byte) ([]byte, error) {
 	start := len(b)
 	b = append(b, make([]byte, HeaderSize)...)
@@ -408,7 +418,7 @@ func vectorMessage(h Header, head Appender, body []byte) (net.Buffers, int, erro
 	return vector, size, nil
 }
 
-// chunkHeader is the header of the next chunk when left bytes of the body remain.
+// chunkHeader returns the header of the next chunk when left bytes remain.
 func chunkHeader(first Header, left int) Header {
 	c := Header{Type: Chunk, ID: first.ID, Length: uint32(min(left, MaxPayload))}
 	if first.Type.endsCall() {

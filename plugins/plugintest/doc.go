@@ -1,7 +1,7 @@
-// Package plugintest is the conformance suite for runtimes: what a function may rely on, whatever language it
-// is written in and whoever hosts it. The program under test implements the operations of plugintest/program (in Go,
-// plugins/examples/conformance); the host is anything that can start it and invoke it ([Target]).
+// Package plugintest is the conformance suite for runtimes. It checks the behaviour
+// that a function can rely on in any language and on any host. The program under test
+// implements the operations in plugintest/program; plugins/examples/conformance is the
+// Go version. A [Target] starts and invokes it.
 //
-// A host that cannot run some cases says so in Target.Lacks, and those cases are reported as skipped. There
-// is no other way around a case.
+// The only way to omit a case is to list the capability that it needs in Target.Lacks.
 package plugintest

@@ -14,10 +14,11 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// Platform is sources, tables and buckets in memory: what a function finds on a node, for tests. Its method Host is a
-// plugins.HostHandler. The zero value is empty and ready; it is safe for concurrent use.
+// Platform is an in-memory fake of event sources, tables and buckets. Its Host method
+// is a plugins.HostHandler. The zero value is ready to use and is safe for concurrent
+// use.
 type Platform struct {
-	// PageSize is how many items one answer to a listing has; 0 means 100.
+	// PageSize is the number of items per page of a listing; 0 means 100.
 	PageSize int
 
 	mu       sync.Mutex
@@ -32,7 +33,7 @@ type Sent struct {
 	Target      string
 	ContentType string
 	Body        []byte
-	// Attributes have the options of the operation too.
+	// Attributes includes the operation's options.
 	Attributes map[string]string
 }
 
@@ -44,7 +45,7 @@ type stored struct {
 	modified    time.Time
 }
 
-// Sent returns what functions have sent and submitted so far.
+// Sent returns the events and calls recorded so far.
 func (p *Platform) Sent() []Sent {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -75,7 +76,7 @@ func (p *Platform) putLocked(key string, s stored) uint64 {
 	return s.revision
 }
 
-// Host answers one host call.
+// Host serves one host call.
 func (p *Platform) Host(_ context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -85,7 +86,7 @@ func (p *Platform) Host(_ context.Context, call *plugins.HostCall) (*plugins.Hos
 	}
 	item, exists := p.items[call.Target]
 	if want := call.Attributes.Get(frame.OptionRevision); want != "" && want != strconv.FormatUint(item.revision, 10) {
-		return nil, problem(frame.ErrorConflict, call.Target+" has another revision")
+		return nil, problem(frame.ErrorConflict, call.Target+" has a different revision")
 	}
 	switch call.Op {
 	case frame.OpSend, frame.OpSubmit:

@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// platformCases are what a function may rely on when it uses the rest of its app.
+// platformCases returns the cases for queues, asynchronous calls, tables and buckets.
 func platformCases() []testCase {
 	return []testCase{
 		{"send to a queue", ReachesPlatform, testSend},
@@ -59,7 +59,7 @@ func testSubmit(t *testing.T, target Target) {
 	}
 }
 
-// testCount has others write between the function's reading and its writing.
+// testCount injects conflicting writes between the function's read and write.
 func testCount(t *testing.T, target Target) {
 	p := &Platform{}
 	intruders := 2
@@ -92,6 +92,6 @@ func testCollect(t *testing.T, target Target) {
 		t.Errorf("the handler found %q", got.Data)
 	}
 	if p.Get("bucket/inbox/a/1") != nil || p.Get("bucket/inbox/a/ünï") != nil || p.Get("bucket/inbox/b/5") == nil {
-		t.Error("the handler deleted something else")
+		t.Error("the handler deleted the wrong objects")
 	}
 }

@@ -16,15 +16,16 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// Process is a program under test that is started as a plain process: without a sandbox and limits, which
-// is enough to develop an SDK or a runtime.
+// Process runs the program under test without a sandbox or limits, which is enough for
+// developing an SDK or runtime.
 type Process struct {
 	// Command is the program and its arguments.
 	Command []string
-	// Env is the process's environment beside the handshake; nothing is inherited.
+	// Env is added to the handshake variables. Nothing is inherited.
 	Env []string
-	// Setup, if set, is sent to the process, which is one of a runtime then. The suite fills in everything but
-	// Handler, Code and Cache; Options.Env goes there instead of into the process's environment.
+	// Setup, if set, marks the process as a runtime. The suite fills in all fields
+	// except Handler, Code and Cache, and sends Options.Env in it instead of setting
+	// the process's environment.
 	Setup *plugins.Setup
 }
 
@@ -54,7 +55,7 @@ type processFunction struct {
 
 var _ Function = (*processFunction)(nil)
 
-// Invoke runs one call and ends the process if its deadline passes.
+// Invoke runs one call and kills the process if the deadline passes.
 func (f *processFunction) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
 	conn, cmd, err := f.instance()
 	if err != nil {
@@ -113,7 +114,7 @@ func (f *processFunction) instance() (*plugins.Conn, *exec.Cmd, error) {
 	return f.conn, f.cmd, nil
 }
 
-// setup is the process's SETUP with the case's options in it.
+// setup returns the SETUP message with the case's options applied.
 func (f *processFunction) setup() *plugins.Setup {
 	s := *f.process.Setup
 	s.App, s.Function, s.Version = "default", "conformance", 1
@@ -134,7 +135,7 @@ func (f *processFunction) collect(s *bufio.Scanner) {
 	}
 }
 
-// Logs returns what was logged so far.
+// Logs returns the lines logged so far for a request.
 func (f *processFunction) Logs(requestID string) ([]plugins.LogLine, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -22,15 +22,15 @@ import (
 )
 
 const (
-	// patience is how long a case waits for what must happen.
+	// waitTimeout bounds every wait in a case.
 	patience = time.Minute
-	// largeBody is the size of body that every host must take in both directions.
+	// largeBody is the body size that every host must accept in both directions.
 	largeBody = 6 << 20
-	// crowd is how many calls one instance must take at once.
+	// concurrentCalls is the concurrency that every instance must support.
 	crowd = 64
 )
 
-// testCase is one thing that a function may rely on.
+// testCase checks one guarantee.
 type testCase struct {
 	name  string
 	needs Capability // "" if any host can run it
@@ -76,10 +76,10 @@ func Run(t *testing.T, target Target) {
 	}
 }
 
-// lacks tells whether the host cannot do something. No case needs nothing.
+// lacks reports whether the host lacks c. Every host has the empty capability.
 func (t Target) lacks(c Capability) bool { return c != "" && slices.Contains(t.Lacks, c) }
 
-// requestID names the n-th call of a case. Request ids must differ, because logs are filed by them.
+// requestID returns a unique id for a case's nth call. Logs are looked up by id.
 func requestID(t *testing.T, n int) string {
 	return fmt.Sprintf("%s-%d", strings.ReplaceAll(t.Name(), "/", "-"), n)
 }
@@ -126,7 +126,7 @@ func mustInvoke(t *testing.T, f Function, n int, in program.Input) program.Outpu
 	return out
 }
 
-// mustWorkAgain checks that the function takes a call after what happened to it before.
+// mustWorkAgain checks that the function still serves calls.
 func mustWorkAgain(t *testing.T, f Function) {
 	t.Helper()
 	if got := mustInvoke(t, f, 1000, program.Input{Op: program.OpEcho, Data: "still here"}); got.Data != "still here" {
@@ -213,7 +213,8 @@ func testExit(t *testing.T, target Target) {
 	switch {
 	case errors.As(err, &exit):
 	case errors.As(err, &function):
-		// Where each call is a program of its own, the program ends and not the instance. It must say how.
+		// With a process per call, the instance survives. The error must include the
+		// exit status.
 		if !function.Unhandled || !strings.Contains(function.Message, "3") {
 			t.Errorf("got %+v, want an unhandled error that names the exit status", function)
 		}
@@ -253,22 +254,22 @@ func testInitExit(t *testing.T, target Target) {
 
 func testTimeout(t *testing.T, target Target) {
 	f := target.Start(t, Options{})
-	mustInvoke(t, f, 0, program.Input{Op: program.OpEcho}) // So that the time below is not spent on the start.
+	mustInvoke(t, f, 0, program.Input{Op: program.OpEcho}) // Keep the cold start out of the timeout below.
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	_, err := invokeContext(ctx, f, requestID(t, 1), program.Input{Op: program.OpHang})
 	if err == nil || errors.Is(err, plugins.ErrNotStarted) {
-		t.Fatalf("got %v, want an error that does not claim that the call did not start", err)
+		t.Fatalf("got %v, want an error other than ErrNotStarted", err)
 	}
 	var function *plugins.FunctionError
 	if errors.As(err, &function) {
-		t.Errorf("got %v, which blames the function's own answer", err)
+		t.Errorf("got %v, want an error other than *FunctionError", err)
 	}
 	mustWorkAgain(t, f)
 }
 
 func testCancellation(t *testing.T, target Target) {
-	// Two calls at once, so that a host which ends the instance of a cancelled call does not pass by that.
+	// Use a concurrency of 2, so that a host cannot pass by killing the instance.
 	f := target.Start(t, Options{Concurrency: 2})
 	mustInvoke(t, f, 0, program.Input{Op: program.OpEcho})
 	n := 0
@@ -281,8 +282,8 @@ func testCancellation(t *testing.T, target Target) {
 		}
 		return out, err
 	}
-	// A call that is cancelled before its handler waits may end without having seen it; how long it takes to get that
-	// far is the machine's affair. So later attempts cancel later.
+	// A handler may miss a cancellation that arrives before it starts. That timing
+	// depends on the machine, so retry with longer delays.
 	for delay := 50 * time.Millisecond; delay < patience; delay *= 4 {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		time.AfterFunc(delay, cancel)
@@ -335,7 +336,7 @@ func testTooLargeOutput(t *testing.T, target Target) {
 	mustWorkAgain(t, f)
 }
 
-// lines is the output of OpStream.
+// lines returns the expected output of OpStream.
 func lines(n int) string {
 	var b strings.Builder
 	for i := range n {
@@ -346,7 +347,8 @@ func lines(n int) string {
 
 func testStream(t *testing.T, target Target) {
 	f := target.Start(t, Options{Env: map[string]string{program.EnvStream: "1"}})
-	// One that ends before its first credit, and one longer than the window, so that flow control is needed.
+	// The first stream needs no extra credit. The second exceeds the window and
+	// exercises flow control.
 	for i, n := range []int{1, 120_000} {
 		body, err := invoke(t, f, requestID(t, i), program.Input{Op: program.OpStream, N: n})
 		if err != nil {
@@ -376,14 +378,14 @@ func testConcurrent(t *testing.T, target Target) {
 			if _, err := invoke(t, f, requestID(t, i+1), program.Input{Op: program.OpMeet, N: crowd}); err != nil {
 				t.Errorf("call %d: %v", i, err)
 			}
-			// What a call is told about itself is its own, whoever else is told at that moment.
+			// Concurrent calls must not see each other's metadata.
 			id, got := requestID(t, crowd+i+1), program.Seen{}
 			body, err := invoke(t, f, id, program.Input{Op: program.OpContext})
 			if err == nil {
 				err = json.Unmarshal(body, &got)
 			}
 			if err != nil || got.RequestID != id {
-				t.Errorf("call %s was told that it is %q: %v", id, got.RequestID, err)
+				t.Errorf("call %s saw request id %q: %v", id, got.RequestID, err)
 			}
 		})
 	}
@@ -406,7 +408,7 @@ func testLogs(t *testing.T, target Target) {
 				return fmt.Errorf("the lines of call %d are %+v, want %q among them", i, got, want)
 			}
 			if slices.ContainsFunc(got, func(l plugins.LogLine) bool { return strings.HasPrefix(l.Message, fmt.Sprint("egg ", 1-i)) }) {
-				t.Errorf("the lines of call %d hold another call's: %+v", i, got)
+				t.Errorf("the log of call %d contains another call's line: %+v", i, got)
 			}
 			return nil
 		})
@@ -455,7 +457,7 @@ func testMemory(t *testing.T, target Target) {
 		t.Errorf("got %+v", got)
 	}
 	if _, err := invoke(t, f, requestID(t, 1), program.Input{Op: program.OpAllocate, N: 512 << 20}); err == nil {
-		t.Fatal("an instance of 64 MiB took 512 MiB")
+		t.Fatal("an instance limited to 64 MiB allocated 512 MiB")
 	}
 	mustWorkAgain(t, f)
 }

@@ -1,4 +1,4 @@
-// Command conformance is the Go program that the conformance suite of plugins/plugintest drives.
+// Command conformance is the Go program under test for the plugins/plugintest suite.
 package main
 
 import (
@@ -35,7 +35,8 @@ func main() {
 	covey.ServeJSON(s.handle, initialise)
 }
 
-// become makes the program the function that it is anyway, to show that a runtime passes the suite too.
+// load serves the same operations through ServeRuntime, so that the suite covers
+// runtimes too.
 func (s *server) become(_ context.Context, setup *covey.Setup) (covey.RuntimeHandler, error) {
 	if setup.Preparing {
 		return nil, prepare(setup)
@@ -66,7 +67,7 @@ func (s *server) become(_ context.Context, setup *covey.Setup) (covey.RuntimeHan
 	}, nil
 }
 
-// prepare leaves in the cache what the code folder holds.
+// prepare writes the file names in the code directory to the cache.
 func prepare(setup *covey.Setup) error {
 	entries, err := os.ReadDir(setup.Code)
 	if err != nil {
@@ -96,7 +97,7 @@ type server struct {
 	cancelled atomic.Int64
 
 	mu      sync.Mutex
-	met     map[int]chan struct{} // closed when so many calls are there
+	met     map[int]chan struct{} // met[n] is closed when n calls have arrived
 	waiting map[int]int
 }
 
@@ -155,7 +156,7 @@ func seen(ctx context.Context) program.Seen {
 	return s
 }
 
-// meet waits until n calls are here.
+// meet is a barrier for n calls.
 func (s *server) meet(ctx context.Context, n int) error {
 	s.mu.Lock()
 	if s.met[n] == nil {
@@ -194,7 +195,7 @@ func allocate(n int) int {
 	return len(b)
 }
 
-// stream runs OpStream, and any other operation with its output in one piece.
+// stream runs OpStream. Other operations write their output as a single chunk.
 func (s *server) stream(ctx context.Context, payload []byte, w io.Writer) error {
 	var in program.Input
 	if err := json.Unmarshal(payload, &in); err != nil {

@@ -1,4 +1,4 @@
-// Command echo is the smallest function: it answers with its payload. Benchmarks use it.
+// Command echo is a minimal function that returns its payload. Benchmarks use it.
 package main
 
 import (

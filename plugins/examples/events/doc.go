@@ -1,5 +1,9 @@
-// Package events holds examples of functions that run because something happened, each a folder that `covey deploy`
-// takes as it is: an order that three functions hear of (invoice, parcel, stock), a stream of sensor readings
-// (sensor-totals), a change in a table (price-alert), a schedule (nightly-report), a webhook (github-webhook) and an
-// upload (photo-thumbnail).
+// Package events holds examples of event-driven functions. Each folder is ready for
+// `covey deploy`:
+//   - invoice, parcel and stock subscribe to the same order topic
+//   - sensor-totals consumes a stream
+//   - price-alert reacts to table changes
+//   - nightly-report runs on a schedule
+//   - github-webhook receives a webhook
+//   - photo-thumbnail reacts to uploads
 package events

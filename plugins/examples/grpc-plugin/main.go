@@ -29,7 +29,7 @@ type input struct {
 	Save string `json:"save"`
 	// Send publishes the greeting to a source such as "queue/greetings".
 	Send string `json:"send"`
-	// SleepMS delays the answer, to try out scaling and timeouts.
+	// SleepMS delays the response, to try out scaling and timeouts.
 	SleepMS int `json:"sleep_ms"`
 }
 
@@ -45,7 +45,7 @@ func main() {
 	})
 }
 
-// Invoke answers with a greeting.
+// Invoke returns a greeting.
 func (g greeter) Invoke(ctx context.Context, req *grpcplugin.Request) (*grpcplugin.Response, error) {
 	var in input
 	if err := json.Unmarshal(req.Payload, &in); err != nil && len(req.Payload) > 0 {

@@ -1,4 +1,4 @@
-// Command hello greets in JSON. It is the function that docs/guides/go.md builds.
+// Command hello returns a JSON greeting. It is the example in docs/guides/go.md.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// A template tag for HTML: what is put into the template is escaped, unless it is HTML already.
+// A template tag that escapes interpolated values unless they are already HTML.
 
 class HTML {
 	constructor(text) {

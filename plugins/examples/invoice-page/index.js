@@ -3,7 +3,7 @@
 //	{"number": "2026-17", "date": "2026-05-04", "due": "2026-06-03", "locale": "de-DE", "currency": "EUR", "from": "…", "to": "…",
 //	 "tax": 19, "lines": [{"text": "Birdseed, 5 kg", "quantity": 3, "price": 12.49, "tax": 7}], "note": "…"}
 //
-// of which number, date and lines are needed. Deploy the folder with --runtime nodejs.
+// Only number, date and lines are required. Deploy the folder with --runtime nodejs.
 
 import { CoveyError, log } from 'covey';
 import { total } from './invoice.js';

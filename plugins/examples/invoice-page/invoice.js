@@ -1,18 +1,19 @@
-// What an invoice adds up to. Money is counted in the currency's smallest unit, because fractions of ten do not add up in
-// binary.
+// Computes invoice totals. Amounts are in the currency's minor unit to avoid
+// floating-point errors.
 
 import { CoveyError } from 'covey';
 
-// digits is how many digits a currency has after the point: two for euros, none for yen.
+// digits returns a currency's number of decimal places: two for euros, zero for yen.
 export function digits(currency) {
 	try {
 		return new Intl.NumberFormat('en', { style: 'currency', currency }).resolvedOptions().maximumFractionDigits;
 	} catch {
-		throw new CoveyError('InvalidInvoice', `"${currency}" is no currency`);
+		throw new CoveyError('InvalidInvoice', `"${currency}" is not a currency`);
 	}
 }
 
-// total checks an invoice and returns its lines with their sums, the tax by rate, and the sums of all.
+// total validates an invoice and returns its line amounts, the tax per rate, and the
+// totals.
 export function total(invoice) {
 	const { currency = 'EUR', lines } = invoice;
 	const unit = 10 ** digits(currency);
@@ -40,7 +41,7 @@ export function total(invoice) {
 	return { currency, lines: sums, taxes, net: net / unit, gross: gross / unit };
 }
 
-// round rounds halves away from zero, as merchants do.
+// round rounds half away from zero, the commercial convention.
 function round(x) {
 	return Math.sign(x) * Math.round(Math.abs(x) * (1 + Number.EPSILON));
 }

@@ -1,4 +1,4 @@
-// The invoice as a page, in the words and formats of its language.
+// Renders an invoice as a localised HTML page.
 
 import { CoveyError } from 'covey';
 import { html } from './html.js';
@@ -19,7 +19,8 @@ td.n, th.n { text-align: right; white-space: nowrap }
 tfoot tr:last-child { font-weight: bold }
 </style>`;
 
-// formats are made once for each language and currency: making one costs more than the rest of a page.
+// formats caches formatters by locale and currency. Creating them costs more than
+// rendering a page.
 const formats = new Map();
 
 function formatsFor(locale, currency) {
@@ -34,7 +35,7 @@ function formatsFor(locale, currency) {
 				date: new Intl.DateTimeFormat(locale, { dateStyle: 'long', timeZone: 'UTC' }),
 			};
 		} catch {
-			throw new CoveyError('InvalidInvoice', `"${locale}" is no language`);
+			throw new CoveyError('InvalidInvoice', `"${locale}" is not a locale`);
 		}
 		if (formats.size > 100) {
 			formats.clear();
@@ -47,7 +48,7 @@ function formatsFor(locale, currency) {
 function date(f, text) {
 	const day = new Date(text);
 	if (Number.isNaN(day.getTime())) {
-		throw new CoveyError('InvalidInvoice', `"${text}" is no date`);
+		throw new CoveyError('InvalidInvoice', `"${text}" is not a date`);
 	}
 	return html`<time datetime="${day.toISOString().slice(0, 10)}">${f.date.format(day)}</time>`;
 }

@@ -1,5 +1,6 @@
-// Command lambda-conformance is the Lambda program in Go that the conformance suite of plugins/plugintest drives. It
-// is an ordinary bootstrap made with AWS's library, and knows nothing of Covey but the suite's vocabulary.
+// Command lambda-conformance is the Lambda program under test for the
+// plugins/plugintest suite. It is an ordinary bootstrap built with AWS's library, and
+// imports only the suite's types from Covey.
 package main
 
 import (
@@ -42,7 +43,7 @@ func main() {
 // server is the state of one program.
 type server struct {
 	mu      sync.Mutex
-	met     map[int]chan struct{} // guarded by mu; closed when so many calls are there
+	met     map[int]chan struct{} // guarded by mu; met[n] is closed when n calls have arrived
 	waiting map[int]int           // guarded by mu
 }
 
@@ -79,8 +80,8 @@ func (s *server) handle(ctx context.Context, in program.Input) (any, error) {
 	return nil, fmt.Errorf("unknown operation %q", in.Op)
 }
 
-// seen reads Lambda's context in the suite's terms: the app is the account of the function's ARN, and the trace is
-// in the form of AWS X-Ray.
+// seen converts Lambda's context for the suite. The app is the account in the
+// function's ARN, and the trace arrives in X-Ray format.
 func seen(ctx context.Context) (program.Seen, error) {
 	lc, ok := lambdacontext.FromContext(ctx)
 	if !ok {
@@ -107,7 +108,7 @@ func seen(ctx context.Context) (program.Seen, error) {
 	return out, nil
 }
 
-// meet waits until n calls are here.
+// meet is a barrier for n calls.
 func (s *server) meet(ctx context.Context, n int) error {
 	s.mu.Lock()
 	if s.met[n] == nil {
@@ -141,11 +142,11 @@ func allocate(n int) int {
 	return len(b)
 }
 
-// stream runs OpStream, and any other operation with its output in one piece.
+// stream runs OpStream. Other operations write their output as a single chunk.
 func (s *server) stream(ctx context.Context, in program.Input) (io.Reader, error) {
 	if in.Op == program.OpStream {
 		r, w := io.Pipe()
-		go write(w, in) // It ends with the last line, or with the reader.
+		go write(w, in) // Exits after the last line, or when the reader closes.
 		return r, nil
 	}
 	out, err := s.handle(ctx, in)

@@ -1,7 +1,8 @@
-// Command lambda-go is an AWS Lambda function as people have it: made with AWS's library, it takes a batch of orders
-// from a queue, and says which messages of the batch are to be delivered again. Nothing in it knows of Covey.
+// Command lambda-go is a typical AWS Lambda function with no Covey-specific code. It
+// processes a batch of orders from a queue and reports which messages to redeliver.
 //
-// Built as a file named bootstrap it is a package for Lambda's runtime provided.al2023, and for Covey's runtime lambda.
+// Build it as a file named bootstrap. It then runs on Lambda's provided.al2023 runtime
+// and on Covey's lambda runtime.
 package main
 
 import (
@@ -30,7 +31,7 @@ func main() {
 	lambda.Start(handle)
 }
 
-// handle books a batch. One bad message does not hold up the others.
+// handle processes a batch. One bad message does not block the others.
 func handle(ctx context.Context, batch events.SQSEvent) (events.SQSEventResponse, error) {
 	var out events.SQSEventResponse
 	for _, m := range batch.Records {

@@ -1,14 +1,14 @@
-// An AWS Lambda function as people have it: behind a function URL that streams, it renders a page and sends each part
-// as soon as it is there.
+// A typical AWS Lambda function for a streaming function URL. It sends each part of a
+// page as soon as it is rendered.
 //
-// Zipped with this file at its top it is a package for Lambda's runtimes nodejs18.x and newer, and for Covey's
-// runtime lambda. The handler is index.handler.
+// Zip it with this file at the root and set the handler to index.handler. It runs on
+// Lambda's nodejs18.x or later and on Covey's lambda runtime.
 
 import { setTimeout as wait } from 'node:timers/promises';
 
 const escape = (text) => String(text).replace(/[&<>"]/g, (c) => `&#${c.charCodeAt(0)};`);
 
-// A slow source of data: in a real function a database or another service.
+// Simulates a slow data source, such as a database.
 async function* sightings(count) {
   const birds = ['quail', 'wren', 'heron', 'kestrel'];
   for (let i = 0; i < count; i++) {

@@ -1,7 +1,7 @@
-"""An AWS Lambda function as people have it: behind an HTTP API, it takes sales as CSV and answers with a summary.
+"""A typical AWS Lambda function behind an HTTP API. It summarises a CSV file of sales.
 
-Zipped with this file at its top it is a package for Lambda's runtimes python3.9 and newer, and for Covey's runtime
-lambda. The handler is lambda_function.lambda_handler.
+Zip it with this file at the root and set the handler to lambda_function.lambda_handler.
+It runs on Lambda's python3.9 or later and on Covey's lambda runtime.
 """
 
 import base64
@@ -16,7 +16,7 @@ logger = logging.getLogger()
 
 
 class BadRow(Exception):
-    """A row that cannot be counted."""
+    """A malformed row."""
 
 
 def lambda_handler(event, context):
@@ -33,7 +33,7 @@ def lambda_handler(event, context):
 
 
 def summarise(text):
-    """Adds up the columns item, count and price."""
+    """Totals the count and revenue of each item."""
     totals = collections.defaultdict(lambda: [0, decimal.Decimal()])
     rows = 0
     for rows, row in enumerate(csv.DictReader(text), start=1):

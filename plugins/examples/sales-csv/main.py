@@ -1,14 +1,14 @@
-"""Sums up a CSV file of sales.
+"""Totals a CSV file of sales.
 
 The payload is the file, with a header line and at least the columns date (YYYY-MM-DD), region, product, quantity and
 unit_price, in any order. The attribute "by" names one or more columns to group by, separated by commas; "month" and
-"year" are made of the date. Without it, one line sums up all. The answer is a stream of JSON lines, the largest
+"year" are derived from the date. Without it, only the totals are sent. The response is a stream of JSON lines, the largest
 revenue first, and a last line with the totals::
 
     {"region": "north", "orders": 17, "quantity": 40, "revenue": "1234.50"}
     {"total": {"orders": 17, "quantity": 40, "revenue": "1234.50", "first": "2026-01-02", "last": "2026-11-30"}}
 
-Money is decimal from end to end. A line that cannot be read fails the call and names its number.
+Amounts use decimal arithmetic. A malformed line fails the call with its line number.
 """
 
 import csv
@@ -21,7 +21,7 @@ REQUIRED = ("date", "region", "product", "quantity", "unit_price")
 
 
 class Sum:
-    """What is added up of a group of sales."""
+    """The totals of a group of sales."""
 
     __slots__ = ("orders", "quantity", "revenue")
 
@@ -92,7 +92,7 @@ def add_up(lines, by, context):
 
 
 def key_of(name, columns):
-    """Return a function that takes a group's key out of a row."""
+    """Return a function that extracts a group key from a row."""
     date = columns["date"]
     if name == "month":
         return lambda row: row[date][:7]

@@ -1,10 +1,11 @@
-// Command thumbnail makes a small JPEG of a JPEG or PNG picture. The payload is the picture itself, with the
-// size in the attributes "width", "height" and "quality", or a JSON envelope:
+// Command thumbnail scales a JPEG or PNG image down to a JPEG thumbnail. The payload is
+// either the image, with options in the "width", "height" and "quality" attributes, or
+// a JSON envelope:
 //
 //	{"image": "<base64>", "width": 320, "height": 320, "quality": 85}
 //
-// The result fits into width × height and keeps the picture's proportions; it is never larger than the
-// picture. Pictures that a camera stored turned come out upright.
+// The result fits within width × height, keeps the aspect ratio and is never enlarged.
+// Exif orientation is applied.
 package main
 
 import (
@@ -19,7 +20,7 @@ import (
 
 func main() { covey.Serve(handle) }
 
-// request is what is asked for.
+// request is the function's input.
 type request struct {
 	Image   []byte `json:"image"`
 	Width   int    `json:"width"`
@@ -27,7 +28,7 @@ type request struct {
 	Quality int    `json:"quality"`
 }
 
-// handle is the function.
+// handle returns the thumbnail for one image.
 func handle(ctx context.Context, payload []byte) ([]byte, error) {
 	r, err := parse(payload, covey.FromContext(ctx).Attributes)
 	if err != nil {
@@ -41,10 +42,10 @@ func handle(ctx context.Context, payload []byte) ([]byte, error) {
 	return out, nil
 }
 
-// parse reads either form of the input and fills in what is not given.
+// parse reads either input format and applies the defaults.
 func parse(payload []byte, attributes map[string]string) (request, error) {
 	var r request
-	if len(payload) > 0 && payload[0] == '{' { // No picture begins so.
+	if len(payload) > 0 && payload[0] == '{' { // Neither JPEG nor PNG starts with a brace.
 		if err := json.Unmarshal(payload, &r); err != nil {
 			return request{}, covey.Errorf("InvalidInput", "decode envelope: %v", err)
 		}

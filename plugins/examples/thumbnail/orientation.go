@@ -6,7 +6,7 @@ import (
 	"image"
 )
 
-// turned is the orientation that a camera noted in the file: 1 is upright, the others are the numbers of Exif.
+// exifOrientation is the value of the Exif orientation tag. 1 is upright.
 type turned uint16
 
 // orientation finds the Exif orientation of a JPEG. Anything that is missing or malformed counts as upright.
@@ -17,7 +17,7 @@ func orientation(file []byte) turned {
 	for file = file[2:]; len(file) >= 4 && file[0] == 0xff; {
 		marker, size := file[1], int(binary.BigEndian.Uint16(file[2:]))
 		if marker == 0xda || size < 2 || len(file) < 2+size {
-			return 1 // The picture itself begins, or the file is cut off.
+			return 1 // Reached the image data, or the file is truncated.
 		}
 		if segment := file[4 : 2+size]; marker == 0xe1 && bytes.HasPrefix(segment, []byte("Exif\x00\x00")) {
 			return tiffOrientation(segment[6:])
@@ -56,7 +56,7 @@ func tiffOrientation(tiff []byte) turned {
 	return 1
 }
 
-// swapsSides reports whether the upright picture is as wide as the stored one is high.
+// swapsSides reports whether the orientation swaps width and height.
 func (t turned) swapsSides() bool { return t >= 5 }
 
 // apply returns the upright picture.

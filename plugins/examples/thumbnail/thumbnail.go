@@ -13,9 +13,10 @@ import (
 )
 
 const (
-	// maxSide is the greatest width and height of a thumbnail.
+	// maxSide is the maximum width and height of a thumbnail.
 	maxSide = 4096
-	// maxPixels bounds the picture before it is decoded: a file of a few kilobytes can claim gigabytes.
+	// maxPixels is checked before decoding, because a tiny file can expand to
+	// gigabytes.
 	maxPixels = 50_000_000
 )
 
@@ -42,15 +43,15 @@ func thumbnail(r request) ([]byte, error) {
 		size.X, size.Y = size.Y, size.X
 	}
 	small := image.NewRGBA(image.Rectangle{Max: size})
-	// Catmull-Rom keeps edges sharp, but its cost grows with the picture's size, so plain halving comes first. At
-	// more than twice the final size halving loses nothing that would be left to see.
+	// Catmull-Rom keeps edges sharp but is slow on large images, so halve the image
+	// first. Halving down to twice the final size causes no visible loss.
 	source := opaque(picture)
 	for source.Rect.Dx() >= 4*size.X && source.Rect.Dy() >= 4*size.Y {
 		source = halve(source)
 	}
 	draw.CatmullRom.Scale(small, small.Bounds(), source, source.Bounds(), draw.Src, nil)
 	var out bytes.Buffer
-	// Turning the small picture costs a hundredth of turning the large one.
+	// Rotating after scaling is about a hundred times cheaper.
 	if err := jpeg.Encode(&out, turn.apply(small), &jpeg.Options{Quality: r.Quality}); err != nil {
 		return nil, fmt.Errorf("encode thumbnail: %w", err)
 	}
@@ -73,15 +74,15 @@ func halve(in *image.RGBA) *image.RGBA {
 		lower := in.Pix[(2*y+1)*in.Stride:][:in.Stride]
 		row := out.Pix[y*out.Stride:][:out.Stride]
 		for i := range row {
-			j := i + i&^3 // Channel i%4 of pixel i/4 lies twice as far right.
+			j := i + i&^3 // Channel i%4 of source pixel 2*(i/4).
 			row[i] = uint8((uint(upper[j]) + uint(upper[j+4]) + uint(lower[j]) + uint(lower[j+4]) + 2) / 4)
 		}
 	}
 	return out
 }
 
-// fit returns the largest size with the proportions of size that fits into width × height, without
-// enlarging. A bound of zero does not bound.
+// fit scales size down to fit within width × height, keeping its aspect ratio. A bound
+// of zero means maxSide.
 func fit(size image.Point, width, height int) image.Point {
 	if width == 0 {
 		width = maxSide
@@ -92,7 +93,7 @@ func fit(size image.Point, width, height int) image.Point {
 	if size.X <= width && size.Y <= height {
 		return size
 	}
-	// Compare the proportions without division: the side that is relatively longer decides.
+	// Cross-multiply to find the limiting side without dividing.
 	if size.X*height >= size.Y*width {
 		return image.Pt(width, max(1, (size.Y*width+size.X/2)/size.X))
 	}

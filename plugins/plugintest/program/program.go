@@ -1,5 +1,5 @@
-// Package program is the vocabulary between the conformance suite and the program under test. It is apart from
-// the suite so that the program links nothing of the host.
+// Package program defines the protocol between the conformance suite and the program
+// under test. It is a separate package so that the program does not link the host.
 package program
 
 // The environment of the program under test.
@@ -11,7 +11,7 @@ const (
 	EnvStream = "CONFORMANCE_STREAM"
 )
 
-// ArgRuntime is the argument that makes the Go program a runtime, which waits for SETUP to become the function.
+// ArgRuntime makes the Go program act as a runtime and wait for SETUP.
 const ArgRuntime = "runtime"
 
 // Values of EnvInit.
@@ -23,49 +23,51 @@ const (
 
 // The operations of the program under test.
 const (
-	// OpEcho answers with the Data that came in, as {"data": …}.
+	// OpEcho returns {"data": Data}.
 	OpEcho = "echo"
-	// OpContext answers with a [Seen].
+	// OpContext returns a [Seen].
 	OpContext = "context"
 	// OpError fails with an error of type Type and message Data.
 	OpError = "error"
 	// OpPanic panics (raises, throws) with Data.
 	OpPanic = "panic"
-	// OpExit ends the process with status N.
+	// OpExit exits the process with status N.
 	OpExit = "exit"
 	// OpHang never returns and ignores cancellation.
 	OpHang = "hang"
-	// OpWait returns when the call is cancelled, and counts that.
+	// OpWait blocks until the call is cancelled and increments a counter.
 	OpWait = "wait"
-	// OpCancelled answers with the count of OpWait, as {"n": …}.
+	// OpCancelled returns OpWait's counter as {"n": …}.
 	OpCancelled = "cancelled"
-	// OpHash answers with length and SHA-256 of Data, as {"n": …, "data": hex}.
+	// OpHash returns the length and SHA-256 of Data as {"n": …, "data": hex}.
 	OpHash = "hash"
-	// OpProduce answers with a JSON string of N bytes, quotes included.
+	// OpProduce returns a JSON string of N bytes, including the quotes.
 	OpProduce = "produce"
-	// OpStream writes N lines "line 0\n", "line 1\n", …, each by itself, then fails like OpError if Type is set.
+	// OpStream writes the N lines "line 0", "line 1", … one at a time, each with a
+	// newline. It then fails like OpError if Type is set.
 	OpStream = "stream"
-	// OpMeet returns when N calls of it run at once in one instance.
+	// OpMeet blocks until N such calls are running concurrently in one instance.
 	OpMeet = "meet"
 	// OpLog logs Data with the runtime's logger at level "info".
 	OpLog = "log"
-	// OpEnv answers with the environment variable Data, as {"data": …}.
+	// OpEnv returns the environment variable named Data as {"data": …}.
 	OpEnv = "env"
-	// OpInvoke invokes the function Type with the payload Data. It answers {"data": output}, or fails with the
-	// error that it got.
+	// OpInvoke invokes the function Type with the payload Data. It returns {"data":
+	// output} or propagates the error.
 	OpInvoke = "invoke"
-	// OpSend sends Data as text to the queue Type, with type "placed", key "nest", the attribute colour=brown and a delay
-	// of 1.5 s. It answers {"data": id}.
+	// OpSend sends Data as text to the queue Type, with type "placed", key "nest", the
+	// attribute colour=brown and a delay of 1.5 s. It returns {"data": id}.
 	OpSend = "send"
-	// OpSubmit has the function Type called later with Data as text, with the dedup id "once". It answers {"data": id}.
+	// OpSubmit invokes the function Type asynchronously, with Data as text and the
+	// dedup id "once". It returns {"data": id}.
 	OpSubmit = "submit"
-	// OpCount adds N to the number that the table Type has under Data, or to 0 if there is none, and answers with the sum as
-	// {"n": …}. It starts over when somebody else changed the number meanwhile.
+	// OpCount adds N to the number at key Data in table Type, which defaults to 0. It
+	// retries on conflict and returns the sum as {"n": …}.
 	OpCount = "count"
-	// OpCollect reads and deletes all objects of the bucket Type whose keys begin with Data, and answers with what they
-	// held, one after the other, as {"data": …}.
+	// OpCollect reads and deletes the objects with prefix Data in bucket Type. It
+	// returns their concatenated contents as {"data": …}.
 	OpCollect = "collect"
-	// OpAllocate takes N bytes of memory, writes to all of it, and answers {"n": N}.
+	// OpAllocate allocates and touches N bytes, and returns {"n": N}.
 	OpAllocate = "allocate"
 )
 
@@ -77,13 +79,13 @@ type Input struct {
 	N    int    `json:"n,omitempty"`
 }
 
-// Output is the answer of most operations, as JSON.
+// Output is the JSON result of most operations.
 type Output struct {
 	Data string `json:"data,omitempty"`
 	N    int    `json:"n,omitempty"`
 }
 
-// Seen is what a handler saw of its call.
+// Seen is the call metadata that a handler received.
 type Seen struct {
 	RequestID   string            `json:"request_id"`
 	App         string            `json:"app"`

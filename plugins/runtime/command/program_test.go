@@ -41,14 +41,14 @@ func TestFindProgram(t *testing.T) {
 		{name: "the only executable", files: one, want: []string{"bin/tool"}},
 		{name: "by name, with arguments", files: one, handler: "bin/tool -a 'b c'", want: []string{"bin/tool", "-a", "b c"}},
 		{name: "of the machine", files: one, handler: "/bin/sh -c exit", want: []string{"/bin/sh", "-c", "exit"}},
-		{name: "several executables", files: map[string]string{"a*": "", "b*": ""}, err: "several files of the code are executable (a, b)"},
+		{name: "several executables", files: map[string]string{"a*": "", "b*": ""}, err: "several executable files (a, b)"},
 		{name: "none", files: map[string]string{"a": "", "b/c": ""}, err: "the code has: a, b/c"},
 		{name: "empty code", err: "the code is empty"},
 		{name: "not executable", files: one, handler: "README", err: "README is not executable"},
 		{name: "a folder", files: one, handler: "bin", err: "is not executable"},
 		{name: "missing", files: one, handler: "tool", err: "the code has: README, bin/tool"},
-		{name: "outside", files: one, handler: "../tool", err: "leads out of the code"},
-		{name: "quote", files: one, handler: "'tool", err: "a quote is not closed"},
+		{name: "outside", files: one, handler: "../tool", err: "outside the code"},
+		{name: "quote", files: one, handler: "'tool", err: "unterminated quote"},
 	} {
 		dir := code(t, c.files)
 		got, err := find(dir, c.handler)

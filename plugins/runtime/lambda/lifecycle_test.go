@@ -196,8 +196,8 @@ func TestIntegrationProgramThatLeavesByItselfEndsTheInstance(t *testing.T) {
 func TestExitDuringInitShowsWhatItSaid(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ script, want string }{
-		"exit":   {"#!/bin/sh\necho first; echo 'no nest' >&2; exit 3\n", "ended with exit status 3 before it asked for its first event; it said:\nfirst\nno nest"},
-		"signal": {"#!/bin/sh\nkill -9 $$\n", "was ended by signal 9 (killed) before"},
+		"exit":   {"#!/bin/sh\necho first; echo 'no nest' >&2; exit 3\n", "exited with status 3 before requesting its first event; output:\nfirst\nno nest"},
+		"signal": {"#!/bin/sh\nkill -9 $$\n", "was killed by signal 9 (killed) before"},
 		"no program": {
 			"#!/no/such/interpreter\n", "start /",
 		},
@@ -275,7 +275,7 @@ func TestIntegrationFailuresInJavaScript(t *testing.T) {
 	cases := map[string]struct{ source, typ, message string }{
 		"callback":      {"exports.handler = (e, c, done) => done(new TypeError('x'));", "TypeError", "x"},
 		"text":          {"exports.handler = (e, c, done) => done('x');", "string", "x"},
-		"never settled": {"exports.handler = async () => { await new Promise(() => {}); };", "Runtime.NodeJsExit", "nothing is left"},
+		"never settled": {"exports.handler = async () => { await new Promise(() => {}); };", "Runtime.NodeJsExit", "never settled"},
 		"circular":      {"exports.handler = async () => { const a = {}; a.a = a; return a; };", "Runtime.MarshalError", "circular"},
 		"rejection":     {"exports.handler = async () => { Promise.reject(new Error('left')); await new Promise((r) => setTimeout(r, 1e5)); };", "Runtime.UnhandledPromiseRejection", "left"},
 		"late throw":    {"exports.handler = async () => { setTimeout(() => { throw new RangeError('late'); }, 1); await new Promise((r) => setTimeout(r, 1e5)); };", "RangeError", "late"},

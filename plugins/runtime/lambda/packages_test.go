@@ -191,7 +191,7 @@ const api = 'http://' + process.env.AWS_LAMBDA_RUNTIME_API + '/2018-06-01/runtim
 	}
 	put("import './missing.node';")
 	b := startWith(t, setup)
-	if got := string(b.invoke(t, "a", nil)); got != `"ours"` || !strings.Contains(b.output.String(), "does not load here") {
+	if got := string(b.invoke(t, "a", nil)); got != `"ours"` || !strings.Contains(b.output.String(), "cannot load aws-lambda-ric") {
 		t.Errorf("with a client that does not load: %s", got)
 	}
 }

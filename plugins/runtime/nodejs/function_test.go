@@ -108,7 +108,7 @@ func TestIntegrationErrors(t *testing.T) {
 		{"nothing", "undefined", "undefined", "thrown: undefined", false},
 		{"circular", "TypeError", "Converting circular structure", "TypeError", false},
 		{"cause", "Error", "outer", "caused by: Error: inner", false},
-		{"hostile", "Error", "an error that cannot be read", "", false},
+		{"hostile", "Error", "unreadable error", "", false},
 		{"deep", "RangeError", "Maximum call stack size exceeded", "index.js:14", false},
 		{"later", "TypeError", "from a timer", "index.js:15", false},
 		{"floating", "RangeError", "floats", "index.js:16", false},

@@ -289,7 +289,7 @@ func TestIntegrationInitFailureIsShown(t *testing.T) {
 		"broken.handler":    {"SyntaxError", "def handler(event, context)"},
 		"absent.handler":    {"ModuleNotFoundError", "No module named 'absent'"},
 		"main.absent":       {"HandlerNotFound", "has no absent"},
-		"main.NOT_CALLABLE": {"HandlerNotFound", "no function"},
+		"main.NOT_CALLABLE": {"HandlerNotFound", "not a function"},
 		"handler":           {"HandlerNotFound", "module.function"},
 		"../main.handler":   {"HandlerNotFound", "module.function"},
 	} {

@@ -77,7 +77,7 @@ func TestErrorsOfModules(t *testing.T) {
 		{name: "exit status", event: "x", typ: "ExitCode", message: "exit status 7: leaving", unhandled: true},
 		{name: "trap", event: "t", typ: "Trap", message: "unreachable", stack: "_start", unhandled: true},
 		{name: "what was written before a trap", event: "t", typ: "Trap", message: "about to fall", unhandled: true},
-		{name: "address outside of the memory", event: "w", typ: "Trap", message: "outside of the memory", stack: "_start", unhandled: true},
+		{name: "address out of bounds", event: "w", typ: "Trap", message: "out of bounds", stack: "_start", unhandled: true},
 		{name: "nothing to say", event: "", success: true},
 	} {
 		_, err := do(t.Context(), handler, c.event)
@@ -103,12 +103,12 @@ func TestModulesThatCannotServe(t *testing.T) {
 		{"no module", none, "", "the code has: "},
 		{"several modules", "testdata", "", "large.wasm, library.wasm"},
 		{"missing", "testdata", "absent.wasm", "absent.wasm"},
-		{"outside", "testdata", "../probe.wasm", "leads out"},
+		{"outside", "testdata", "../probe.wasm", "outside the code"},
 		{"quote", "testdata", "'probe.wasm", "quote"},
 		{"no command", "testdata", "library.wasm", "exports no function _start"},
 		{"unknown import", "testdata", "stranger.wasm", "elsewhere.missing"},
-		{"cut off", garbage, "", "cut off"},
-		{"no WebAssembly", "testdata", "probe.c", "no WebAssembly"},
+		{"truncated", garbage, "", "truncated"},
+		{"not a version 1", "testdata", "probe.c", "not a version 1"},
 	} {
 		_, err := newHost(t).load(context.Background(), &covey.Setup{Code: c.code, Handler: c.handler})
 		if err == nil || !strings.Contains(err.Error(), c.want) {

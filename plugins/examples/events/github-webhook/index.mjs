@@ -1,4 +1,5 @@
-// Takes webhooks of GitHub, whose signature was checked before, and has each push to the main branch built.
+// Queues a build for each push to the default branch. Covey has already verified the
+// webhook's signature.
 import { queue } from 'covey';
 
 export const handler = async ({ headers, body, isBase64Encoded }) => {

@@ -1,4 +1,4 @@
-"""One of three functions that hear of each order: writes the invoice."""
+"""Writes the invoice for an order. One of three subscribers to the order topic."""
 
 import covey
 
@@ -11,6 +11,6 @@ def handler(order, context):
         total += price
         lines.append(f"{item['count']:>4} x {item['name']:<20} {price / 100:>10.2f}")
     lines.append(f"{'Total':<27} {total / 100:>10.2f}")
-    # The same order gives the same object, so it does no harm if an event comes twice.
+    # The write is idempotent, so a redelivered event is harmless.
     covey.bucket("invoices").put(f"{order['id']}.txt", "\n".join(lines) + "\n")
     return {"cents": total}

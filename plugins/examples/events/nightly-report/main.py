@@ -1,4 +1,4 @@
-"""Writes every night which items are running out."""
+"""Writes a nightly report of the items that are low in stock."""
 
 import csv
 import io

@@ -1,4 +1,4 @@
-"""Makes a thumbnail of each photo that is put into a bucket, with the function of plugins/examples/thumbnail."""
+"""Creates a thumbnail for each uploaded photo by calling plugins/examples/thumbnail."""
 
 import covey
 
@@ -7,7 +7,7 @@ def handler(event, context):
     key = event["object"]["key"]
     photo = covey.bucket("photos").get(key)
     if photo is None:
-        return {"gone": key}  # Deleted since.
+        return {"gone": key}  # Deleted after the upload.
     small = covey.invoke("thumbnail", bytes(photo))
     covey.bucket("thumbnails").put(key, bytes(small), content_type="image/jpeg")
     return {"key": key, "bytes": len(small)}

@@ -1,4 +1,4 @@
-// Hears of each change in the table of prices, and tells those who wait for a better one.
+// Watches the price table and publishes an alert when a price drops by 10% or more.
 import { topic } from 'covey';
 
 export const handler = async ({ key, old: before, new: now, revision }) => {
@@ -6,7 +6,7 @@ export const handler = async ({ key, old: before, new: now, revision }) => {
 		return { told: false };
 	}
 	const text = `${key} costs ${(now.cents / 100).toFixed(2)} instead of ${(before.cents / 100).toFixed(2)}`;
-	// The revision is the change's own, so that one that comes twice is told once.
+	// The revision identifies the change, so a redelivery does not send a second alert.
 	await topic('price-drops').send({ item: key, text }, { type: 'price.dropped', dedup: `${key}/${revision}` });
 	return { told: true };
 };

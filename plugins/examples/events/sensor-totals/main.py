@@ -1,4 +1,4 @@
-"""Keeps count, mean, least and greatest value of each sensor, out of a stream of readings."""
+"""Tracks the count, sum, minimum and maximum of each sensor in a stream of readings."""
 
 from collections import defaultdict
 
@@ -15,7 +15,7 @@ def handler(readings, context):
 
 
 def add(sensor, batch):
-    """Add readings to what is known of a sensor. A sensor numbers its readings, so those that come twice count once."""
+    """Add readings to a sensor's totals, using their sequence numbers to skip duplicates."""
     sensors = covey.table("sensors")
     while True:
         item = sensors.get(sensor)

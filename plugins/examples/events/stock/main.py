@@ -1,4 +1,4 @@
-"""One of three functions that hear of each order: takes what was sold out of the stock."""
+"""Deducts an order from the stock. One of three subscribers to the order topic."""
 
 import covey
 
@@ -8,7 +8,7 @@ def handler(order, context):
 
 
 def take(name, count, order):
-    """Take an item out of the stock once per order, whoever else does so at the same time."""
+    """Deduct an item exactly once per order, retrying on concurrent updates."""
     stock = covey.table("stock")
     while True:
         item = stock.get(name)
@@ -16,7 +16,7 @@ def take(name, count, order):
             raise covey.Error("UnknownItem", name)
         now = item.json()
         if order in now["orders"]:
-            return now["left"]  # The event has come before.
+            return now["left"]  # The event was redelivered.
         now = {"left": now["left"] - count, "orders": now["orders"][-99:] + [order]}
         try:
             stock.put(name, now, revision=item.revision)

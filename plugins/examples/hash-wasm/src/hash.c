@@ -1,7 +1,7 @@
-// The function hash: answers with the SHA-256 of its event, in hexadecimal.
+// The hash function returns the SHA-256 of its event in hexadecimal.
 //
-// Without a C library the module has a good kilobyte. It asks for two functions of WASI. Build it with clang 14 or newer
-// and its linker for WebAssembly (Debian: clang, lld):
+// It uses no C library and only two WASI functions, so the module is just over 1 KB. Build it with clang 14 or later
+// and its WebAssembly linker (Debian: clang, lld):
 //
 //	clang --target=wasm32 -O2 -mbulk-memory -nostdlib -Wl,--strip-all -o ../hash.wasm hash.c
 
@@ -22,7 +22,7 @@ int fd_write(int fd, struct io *from, int n, unsigned long *done);
 
 enum { BLOCK = 64, BUFFER = 1 << 16 };
 
-// The first 32 bits of the fractions of the cube roots of the first 64 primes.
+// The first 32 bits of the fractional parts of the cube roots of the first 64 primes.
 static const u32 K[64] = {
 	0x428a2f98, 0x71374491, 0xb5c0fbcf, 0xe9b5dba5, 0x3956c25b, 0x59f111f1, 0x923f82a4, 0xab1c5ed5,
 	0xd807aa98, 0x12835b01, 0x243185be, 0x550c7dc3, 0x72be5d74, 0x80deb1fe, 0x9bdc06a7, 0xc19bf174,
@@ -60,7 +60,7 @@ static void compress(const u8 *p) {
 	state[4] += e, state[5] += f, state[6] += g, state[7] += h;
 }
 
-// fill reads until the buffer holds BUFFER bytes or the event has ended.
+// fill reads until the buffer holds BUFFER bytes or stdin is at EOF.
 static unsigned long fill(void) {
 	unsigned long have = 0, n;
 	do {
@@ -81,7 +81,7 @@ void _start(void) {
 		for (unsigned long i = 0; i + BLOCK <= have; i += BLOCK) compress(buffer + i);
 	} while (have == BUFFER);
 
-	// What is left of the last block, a one, zeros, and the length in bits.
+	// Pad the last block with a one bit, zeros and the length in bits.
 	u8 *rest = buffer + have / BLOCK * BLOCK;
 	unsigned long n = have % BLOCK, end = n < 56 ? BLOCK : 2 * BLOCK;
 	rest[n++] = 0x80;

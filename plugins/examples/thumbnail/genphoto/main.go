@@ -1,5 +1,6 @@
-// Command genphoto draws the photograph-sized picture that demo and tests use: mountains at dusk over a lake,
-// from noise alone, the same bytes each time. It is free of anybody's rights.
+// Command genphoto generates the photo-sized image used by the demo and tests:
+// mountains over a lake at dusk. The image is procedural, deterministic and free of
+// third-party copyright.
 package main
 
 import (
@@ -44,7 +45,7 @@ func write(path string) error {
 	return f.Close()
 }
 
-// pixel is a colour while it is being mixed, each part from 0 to 1.
+// pixel is a colour with components from 0 to 1.
 type pixel struct{ r, g, b float64 }
 
 func mix(a, b pixel, t float64) pixel {
@@ -73,7 +74,7 @@ func draw() image.Image {
 	return img
 }
 
-// land is what stands above the horizon: sky, sun, clouds, and ridges that grow darker as they come nearer.
+// land draws the sky, sun and clouds, and ridges that darken towards the foreground.
 func land(x, y float64) pixel {
 	p := mix(pixel{0.16, 0.22, 0.42}, pixel{0.98, 0.66, 0.40}, math.Pow(y/horizon, 1.6))
 	sun := math.Hypot(x-2050, (y-900)*1.05)
@@ -96,7 +97,7 @@ func land(x, y float64) pixel {
 	return p
 }
 
-// water mirrors the land, torn by waves that are longer the nearer they are.
+// water reflects the land, distorted by waves that lengthen towards the foreground.
 func water(x, y float64) pixel {
 	depth := (y - horizon) / (height - horizon)
 	wave := fractal(x/(60+depth*260), y/(5+depth*26), 3) - 0.5

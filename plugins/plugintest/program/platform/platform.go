@@ -1,5 +1,5 @@
-// Package platform has the operations of programs under test that use the rest of their app, for those that are written with
-// the SDK for Go.
+// Package platform implements the conformance suite's platform operations with the Go
+// SDK.
 package platform
 
 import (
@@ -34,7 +34,7 @@ func count(ctx context.Context, table covey.Store, key string, n int) (int, erro
 		item, err := table.Get(ctx, key)
 		switch {
 		case errors.Is(err, covey.ErrNotFound):
-			item = &covey.Item{} // Revision 0: there must still be none when it is written.
+			item = &covey.Item{} // Revision 0 requires that the item still does not exist.
 		case err != nil:
 			return 0, err
 		default:
@@ -50,7 +50,7 @@ func count(ctx context.Context, table covey.Store, key string, n int) (int, erro
 	}
 }
 
-// collect empties a folder of a bucket.
+// collect reads and deletes the objects under a prefix.
 func collect(ctx context.Context, bucket covey.Store, prefix string) (string, error) {
 	var all []byte
 	for found, err := range bucket.List(ctx, prefix) {

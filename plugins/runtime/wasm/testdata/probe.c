@@ -1,4 +1,4 @@
-// A module for tests that does what the first byte of its event says. Build it, and the two that cannot run, with
+// A test module whose behaviour depends on the first byte of its event. Build it and its invalid variants with
 //
 //	clang --target=wasm32 -O1 -nostdlib -o probe.wasm probe.c
 //	clang --target=wasm32 -O1 -nostdlib -DSTRANGER -o stranger.wasm probe.c
@@ -58,7 +58,7 @@ void _start(void) {
 	case 't': say(2, "about to fall\n", 14); __builtin_trap();
 	case 'x': say(2, "leaving\n", 8); proc_exit(7);
 	case 'f': fail("NotFound", 8, "no such worm", 12); break;
-	case 'w': fail((char *)0xfffffff0, 100, "", 0); break; // outside of the memory
+	case 'w': fail((char *)0xfffffff0, 100, "", 0); break; // out of bounds
 	case 'u': set_status(202); break;
 	case 's': { // sleeps for an hour
 		static u64 subscription[6] = {0, 0, 1, 3600ull * 1000000000};
@@ -67,12 +67,12 @@ void _start(void) {
 		say(1, "slept", 5);
 		break;
 	}
-	case 'g': { // takes all the memory that there is
+	case 'g': { // allocates all available memory
 		while (__builtin_wasm_memory_grow(0, 1) != -1ul) sink++;
 		number(__builtin_wasm_memory_size(0));
 		break;
 	}
-	case 'o': { // opens a file, for writing if it is in /tmp; the preopened folders are 3 and 4
+	case 'o': { // opens a file, for writing if it is in /tmp; the preopened directories are 3 and 4
 		int fd, tmp = event[1] == 't';
 		number(path_open(tmp ? 4 : 3, 1, event + 2, n - 2, event[1] == 'r' ? 0 : 1, event[1] == 'r' ? 0x2 : 0x42, 0, 0, &fd));
 		break;

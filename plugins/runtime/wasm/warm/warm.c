@@ -1,4 +1,4 @@
-// The module with which the runtime warms up: it copies its input to its output. Build it with
+// The runtime warms up with this module, which copies stdin to stdout. Build it with
 //
 //	clang --target=wasm32 -O2 -nostdlib -Wl,--strip-all -o warm.wasm warm.c
 
