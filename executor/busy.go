@@ -7,7 +7,7 @@ import (
 )
 
 // milliCPU is the number of demand units in one CPU.
-const processor = 1000
+const milliCPU = 1000
 
 // cpuDemand estimates the CPU needed by running calls and starts, in thousandths of a
 // CPU. A kernel measurement would lag, and would include programs that the scheduler
@@ -15,20 +15,20 @@ const processor = 1000
 type cpuDemand struct{ calls, starts atomic.Int64 }
 
 // addCall adds a call's demand. A negative value removes it.
-func (w *cpuDemand) call(thousandths int64) {
+func (w *cpuDemand) addCall(thousandths int64) {
 	if thousandths != 0 {
 		w.calls.Add(thousandths)
 	}
 }
 
 // loadFactor returns the demand of running calls divided by the number of CPUs.
-func (w *cpuDemand) crowd() float64 {
-	return float64(w.calls.Load()) / float64(processor*runtime.NumCPU())
+func (w *cpuDemand) loadFactor() float64 {
+	return float64(w.calls.Load()) / float64(milliCPU*runtime.NumCPU())
 }
 
 // cpus returns the total demand, rounded to whole CPUs.
-func (w *cpuDemand) processors() int {
-	return int((w.calls.Load() + w.starts.Load() + processor/2) / processor)
+func (w *cpuDemand) cpus() int {
+	return int((w.calls.Load() + w.starts.Load() + milliCPU/2) / milliCPU)
 }
 
 // cpuFraction is a moving average of the CPU utilisation of a version's calls, in
@@ -40,16 +40,16 @@ type cpuFraction struct {
 }
 
 // millis returns the current average.
-func (c *cpuFraction) part() int64 { return int64(c.mean) }
+func (c *cpuFraction) millis() int64 { return int64(c.mean) }
 
 // observe adds a sample from a completed call. Contention makes a call look less
 // CPU-bound, so the sample is scaled by loadFactor. Calls that report no CPU time are
 // ignored.
-func (c *cpuFraction) observe(cpu, took time.Duration, crowd float64) {
+func (c *cpuFraction) observe(cpu, took time.Duration, loadFactor float64) {
 	if cpu <= 0 || took <= 0 {
 		return
 	}
-	now := min(float64(cpu)/float64(took)*max(crowd, 1), 1) * processor
+	now := min(float64(cpu)/float64(took)*max(loadFactor, 1), 1) * milliCPU
 	if !c.known {
 		c.mean, c.known = now, true
 		return

@@ -10,26 +10,26 @@ import (
 func TestCallsCountForWhatTheyCompute(t *testing.T) {
 	t.Parallel()
 	var c cpuFraction
-	if c.part() != 0 {
-		t.Errorf("an unknown version counts for %d", c.part())
+	if c.millis() != 0 {
+		t.Errorf("an unknown version counts for %d", c.millis())
 	}
 	c.observe(0, time.Second, 1) // told nothing
 	c.observe(time.Second, time.Second, 1)
-	if c.part() != processor {
-		t.Errorf("one that computes all the time counts for %d", c.part())
+	if c.millis() != milliCPU {
+		t.Errorf("one that computes all the time counts for %d", c.millis())
 	}
 	for range 100 {
 		c.observe(100*time.Millisecond, time.Second, 1)
 	}
-	if p := c.part(); p < 95 || p > 110 {
+	if p := c.millis(); p < 95 || p > 110 {
 		t.Errorf("one that mostly waits counts for %d, want about 100", p)
 	}
 	// Four on each processor take four times as long, and want as much as ever.
 	for range 100 {
 		c.observe(250*time.Millisecond, time.Second, 4)
 	}
-	if p := c.part(); p < 990 {
-		t.Errorf("in a crowd it counts for %d, want about %d", p, processor)
+	if p := c.millis(); p < 990 {
+		t.Errorf("in a crowd it counts for %d, want about %d", p, milliCPU)
 	}
 }
 
@@ -40,7 +40,7 @@ func TestBusyCountsAllVersionsAndIsZeroAgain(t *testing.T) {
 		calls := []<-chan error{r.start(t.Context(), spec, "first")}
 		p := (*r.pools.Load())[spec.Key]
 		p.mu.Lock()
-		p.cpuFraction = cpuFraction{mean: processor, known: true}
+		p.cpuFraction = cpuFraction{mean: milliCPU, known: true}
 		p.mu.Unlock()
 		for range 3 {
 			calls = append(calls, r.start(t.Context(), spec, "more"))
@@ -50,7 +50,7 @@ func TestBusyCountsAllVersionsAndIsZeroAgain(t *testing.T) {
 		if got := r.Load(other.Key).Busy; got != 3 {
 			t.Errorf("%d processors are wanted, want those of three calls", got)
 		}
-		if got, want := r.cpuDemand.crowd(), 3/float64(runtime.NumCPU()); got != want {
+		if got, want := r.cpuDemand.loadFactor(), 3/float64(runtime.NumCPU()); got != want {
 			t.Errorf("crowd is %v, want %v", got, want)
 		}
 		close(b.open)

@@ -21,18 +21,18 @@ type slot struct {
 	in *instance
 	// call is reused so that a warm call does not allocate one.
 	call  plugins.Call
-	limit *limit
+	limit *callTimer
 	// functionLimiter, if not nil, is released along with the slot.
 	functionLimiter *functionLimiter
 	// cpuDemand is the call's estimated demand, and cpu the time that it reported
 	// using.
-	wants int64
-	cpu   time.Duration
+	cpuDemand int64
+	cpu       time.Duration
 }
 
 // callTimer kills the instance when a call times out. It is reused until it fires. The
 // result of timer.Stop decides a race between completion and timeout.
-type limit struct {
+type callTimer struct {
 	timer *time.Timer
 	fired atomic.Bool
 }
@@ -43,10 +43,10 @@ func (s *slot) arm(d time.Duration, why string) {
 		s.limit.timer.Reset(d)
 		return
 	}
-	l, in := &limit{}, s.in
+	l, in := &callTimer{}, s.in
 	l.timer = time.AfterFunc(d, func() {
 		l.fired.Store(true)
-		in.end(endNow, why)
+		in.stop(stopNow, why)
 	})
 	s.limit = l
 }
@@ -99,7 +99,7 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 		MemoryLimit: in.spec.Memory, BytesIn: int64(len(req.Body)),
 	}
 	if g.first {
-		resp.Usage.Init = in.readyAt.Sub(in.asked)
+		resp.Usage.Init = in.readyAt.Sub(in.requestedAt)
 	}
 	if err != nil {
 		err = s.fail(ctx, err, took)
@@ -186,15 +186,15 @@ func (s *slot) failed(resp *plugins.Result, took time.Duration, err error) (*plu
 // caller.
 func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 	in, p := s.in, s.in.p
-	if said, ok := errors.AsType[*plugins.FunctionError](err); ok && s.disarm() {
-		in.log.failure(s.call.RequestID, said)
+	if fnErr, ok := errors.AsType[*plugins.FunctionError](err); ok && s.disarm() {
+		in.log.failure(s.call.RequestID, fnErr)
 		p.release(s, time.Now(), max(took, 1)) // a function error still counts as a completed call
 		return err
 	}
 	started := !errors.Is(err, plugins.ErrNotStarted)
 	switch {
 	case errors.Is(ctx.Err(), context.DeadlineExceeded) && started:
-		in.end(endNow, reasonTimeout)
+		in.stop(stopNow, reasonTimeout)
 		return s.lost(ErrTimeout)
 	case ctx.Err() != nil:
 		s.abandon(err)
@@ -263,7 +263,7 @@ func (s *slot) abandon(err error) {
 		case <-settled:
 		case <-in.dead:
 		case <-timer.C:
-			in.end(endNow, "call kept running after it was cancelled")
+			in.stop(stopNow, "call kept running after it was cancelled")
 			<-in.dead
 		}
 		p.release(s, time.Now(), 0)

@@ -51,15 +51,15 @@ func (s *logStore) instance(key Key, id string, exclusive bool) *instanceLog {
 // begin marks the start of a call.
 func (l *instanceLog) begin(requestID *string) {
 	if l.exclusive && l.plain.Load() {
-		l.pump() // pending output belongs to the previous call
+		l.flush() // pending output belongs to the previous call
 	}
 	l.request.Store(requestID)
 }
 
 // flush reads all pending output.
-func (l *instanceLog) pump() {
+func (l *instanceLog) flush() {
 	for _, o := range l.outputs {
-		o.pump()
+		o.flush()
 	}
 }
 
@@ -71,7 +71,7 @@ func (l *instanceLog) platform(message string) {
 // failure logs a call's error after its output. An asynchronous call has no caller to
 // see the error otherwise.
 func (l *instanceLog) failure(requestID string, e *plugins.FunctionError) {
-	l.pump()
+	l.flush()
 	line := l.line(StreamPlatform, strings.TrimSpace("call failed: "+e.Type+": "+e.Message+"\n"+e.Stack))
 	line.RequestID, line.Level = requestID, "error"
 	l.into.append([]LogLine{line})
@@ -96,7 +96,7 @@ func (l *instanceLog) write(stream string, raw [][]byte) {
 		line := l.line(stream, "")
 		parsed := plugins.ParseLogLine(b, line.Time)
 		if l.request.Load() == nil {
-			l.remember(parsed.Message)
+			l.keepTail(parsed.Message)
 		}
 		line.Level, line.Message, line.Fields = parsed.Level, strings.ToValidUTF8(parsed.Message, "\uFFFD"), parsed.Fields
 		switch {
@@ -115,7 +115,7 @@ func (l *instanceLog) write(stream string, raw [][]byte) {
 }
 
 // keepTail saves recent startup output for use in a StartError.
-func (l *instanceLog) remember(message string) {
+func (l *instanceLog) keepTail(message string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.early = append(append(l.early, message...), '\n')
@@ -179,7 +179,7 @@ func (o *output) Write(b []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !o.done {
-		o.fileLocked(b)
+		o.splitLinesLocked(b)
 	}
 	return len(b), nil
 }
@@ -197,7 +197,7 @@ func (o *output) run() {
 		}
 	}
 	// On a busy machine, close may time out before this goroutine first runs.
-	o.pump()
+	o.flush()
 	o.finish()
 }
 
@@ -206,13 +206,13 @@ func (o *output) finish() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.rest) > 0 {
-		o.fileLocked([]byte("\n"))
+		o.splitLinesLocked([]byte("\n"))
 	}
 	o.done = true
 }
 
 // flush reads the pipe without blocking.
-func (o *output) pump() {
+func (o *output) flush() {
 	_ = o.conn.Control(func(fd uintptr) { o.drain(int(fd)) })
 }
 
@@ -234,14 +234,14 @@ func (o *output) drain(fd int) (empty, ended bool) {
 		case err != nil || n <= 0:
 			return false, true
 		default:
-			o.fileLocked(o.buf[:n])
+			o.splitLinesLocked(o.buf[:n])
 		}
 	}
 	return false, o.done
 }
 
 // splitLinesLocked buffers b and logs any complete lines.
-func (o *output) fileLocked(b []byte) {
+func (o *output) splitLinesLocked(b []byte) {
 	o.rest = append(o.rest, b...)
 	var lines [][]byte
 	text := o.rest

@@ -43,7 +43,7 @@ func (p *pool) describe(out []InstanceInfo) []InstanceInfo {
 	defer p.mu.Unlock()
 	for in := range p.all {
 		info := InstanceInfo{
-			ID: in.id, Key: p.key, State: in.state, Asked: in.asked, LastUsed: in.lastUsed,
+			ID: in.id, Key: p.key, State: in.state, Asked: in.requestedAt, LastUsed: in.lastUsed,
 			InFlight: in.busy, MemoryLimit: in.spec.Memory, MemoryPeak: in.peak.Load(),
 		}
 		if in.state == StateReady || in.state == StateDraining {

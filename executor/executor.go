@@ -52,12 +52,12 @@ type Executor struct {
 	mu               sync.Mutex      // guards writes to pools; acquired before pool.mu
 	ctx              context.Context // parent of instance contexts; cancelled when Run stops
 	cancel           context.CancelFunc
-	life             sync.Mutex     // orders the last wg.Go before wg.Wait
+	spawnMu          sync.Mutex     // orders the last wg.Go before wg.Wait
 	wg               sync.WaitGroup // tracks all instance goroutines
 
 	memory     *memoryBudget
 	startSlots startLimiter // limits concurrent starts
-	// pressure measures CPU pressure for startSlots. If nil, the limit stays at its
+	// pressure measures CPU pressure for waiters. If nil, the limit stays at its
 	// base.
 	pressure func(now time.Time) (float64, bool)
 	serial   atomic.Uint64 // last instance number
@@ -138,12 +138,12 @@ func (e *Executor) Run(ctx context.Context) error {
 
 // close kills all instances and waits for their goroutines.
 func (e *Executor) close() {
-	e.life.Lock()
+	e.spawnMu.Lock()
 	e.phase.Store(int32(phaseClosed))
-	e.life.Unlock()
+	e.spawnMu.Unlock()
 	e.cancel()
 	for _, p := range *e.pools.Load() {
-		p.shut(ErrClosed)
+		p.shutdown(ErrClosed)
 	}
 	e.wg.Wait()
 	e.announce()
@@ -339,7 +339,7 @@ func (e *Executor) Drain(ctx context.Context) error {
 	})
 	// Either all calls have finished or time has run out.
 	for _, p := range *e.pools.Load() {
-		p.shut(ErrDraining)
+		p.shutdown(ErrDraining)
 	}
 	// An instance releases its memory only after it is fully cleaned up.
 	gone := func() bool { return e.memory.inUse() == 0 }
@@ -375,10 +375,10 @@ func poll(ctx context.Context, every time.Duration, done func() bool) error {
 func (e *Executor) Load(key Key) capacity.Load {
 	p := (*e.pools.Load())[key]
 	if p == nil {
-		return capacity.Load{Busy: e.cpuDemand.processors()}
+		return capacity.Load{Busy: e.cpuDemand.cpus()}
 	}
 	l := p.load()
-	l.Busy = e.cpuDemand.processors()
+	l.Busy = e.cpuDemand.cpus()
 	if p.spec.Load().Reserved {
 		g := e.functionLimiters.of(e, key)
 		l.Entered, l.Waiting = int(g.running.Load()), int(g.waiting.Load())
@@ -389,8 +389,8 @@ func (e *Executor) Load(key Key) capacity.Load {
 // spawn runs f on a goroutine that Run waits for. It returns false if the executor is
 // closed.
 func (e *Executor) spawn(f func()) bool {
-	e.life.Lock()
-	defer e.life.Unlock()
+	e.spawnMu.Lock()
+	defer e.spawnMu.Unlock()
 	if phase(e.phase.Load()) == phaseClosed {
 		return false
 	}
@@ -399,7 +399,7 @@ func (e *Executor) spawn(f func()) bool {
 }
 
 // notify wakes Run without blocking.
-func (e *Executor) poke() {
+func (e *Executor) notify() {
 	select {
 	case e.wake <- struct{}{}:
 	default:

@@ -47,6 +47,6 @@ func (in *instance) checkHealth() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err != nil && in.ctx.Err() == nil && in.idleLocked() && in.calls == calls {
-		p.endLocked(in, endNow, "health check failed: "+err.Error())
+		p.stopLocked(in, stopNow, "health check failed: "+err.Error())
 	}
 }

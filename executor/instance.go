@@ -74,13 +74,13 @@ type launcher interface {
 }
 
 // stopMode selects how an instance is stopped.
-type endKind int
+type stopMode int
 
 const (
 	// stopNow kills the process immediately.
-	endNow endKind = iota
+	stopNow stopMode = iota
 	// stopGraceful gives an idle process drainGrace to exit.
-	endGraceful
+	stopGraceful
 )
 
 const (
@@ -102,7 +102,7 @@ type instance struct {
 	p    *pool
 	spec *Spec
 	// When the instance was requested, began launching and became ready.
-	asked, began, readyAt time.Time
+	requestedAt, began, readyAt time.Time
 
 	*launched // set by the supervisor once the process is running
 	log       *instanceLog
@@ -118,17 +118,17 @@ type instance struct {
 	peak       atomic.Int64 // highest memory reading
 
 	// Guarded by p.mu.
-	state    State
-	busy     int
-	calls    uint64    // total calls received
-	served   bool      // has completed a call
-	prewarms bool      // prewarmed for a predicted call that has not arrived
-	until    time.Time // end of the predicted arrival window
-	yielding bool      // will stop when idle, to free memory for another version
-	lastUsed time.Time
-	clock    keepalive.Clock // at the last use
-	how      endKind
-	why      string // set by the first stopLocked
+	state         State
+	busy          int
+	calls         uint64    // total calls received
+	served        bool      // has completed a call
+	speculative   bool      // prewarmed for a predicted call that has not arrived
+	expectedUntil time.Time // end of the predicted arrival window
+	yielding      bool      // will stop when idle, to free memory for another version
+	lastUsed      time.Time
+	clock         keepalive.Clock // at the last use
+	stopMode      stopMode
+	stopReason    string // set by the first stopLocked
 }
 
 // Exit describes how an instance exited. It is the Cause of a *plugins.ExitError.
@@ -156,20 +156,20 @@ func (e *Exit) Error() string {
 
 // stopLocked takes the instance out of service and asks its supervisor to stop it. Only
 // the first request has any effect.
-func (p *pool) endLocked(in *instance, how endKind, why string) {
-	if in.why != "" {
+func (p *pool) stopLocked(in *instance, how stopMode, why string) {
+	if in.stopReason != "" {
 		return
 	}
-	in.how, in.why = how, why
+	in.stopMode, in.stopReason = how, why
 	p.detachLocked(in)
 	in.cancel()
 }
 
 // stop acquires the pool's lock and calls stopLocked.
-func (in *instance) end(how endKind, why string) {
+func (in *instance) stop(how stopMode, why string) {
 	in.p.mu.Lock()
 	defer in.p.mu.Unlock()
-	in.p.endLocked(in, how, why)
+	in.p.stopLocked(in, how, why)
 }
 
 // detachLocked takes an instance out of service without affecting its running calls.
@@ -202,19 +202,19 @@ func (in *instance) supervise() {
 	in.watch()
 	p.mu.Lock()
 	p.detachLocked(in)
-	how, why := in.how, in.why
+	how, why := in.stopMode, in.stopReason
 	p.mu.Unlock()
 	in.finish(how, why)
 	in.removeDead(nil)
 }
 
 // finish stops the process and the data plane, and records the exit status.
-func (in *instance) finish(how endKind, why string) {
+func (in *instance) finish(how stopMode, why string) {
 	grace := time.Duration(0)
 	switch {
 	case why == "":
 		grace = exitGrace // it exited or disconnected on its own
-	case how == endGraceful:
+	case how == stopGraceful:
 		in.plane.Drain()
 		grace = drainGrace
 	}
@@ -261,11 +261,11 @@ func (in *instance) removeDead(cause error) {
 	switch {
 	case in.state == StateStarting:
 		p.starting.Add(-1)
-	case in.exit != nil && in.why == "" && !in.served:
-		p.failing.fail(time.Now(), in.asked, in.exit.Error())
+	case in.exit != nil && in.stopReason == "" && !in.served:
+		p.failing.fail(time.Now(), in.requestedAt, in.exit.Error())
 	}
 	in.state = StateDead
-	p.settleGuessLocked(in, false)
+	p.countPrewarmLocked(in, false)
 	delete(p.all, in)
 	p.mu.Unlock()
 	if in.exit != nil {
@@ -277,9 +277,9 @@ func (in *instance) removeDead(cause error) {
 	}
 	close(in.dead)
 	if in.reserved && p.e.memory.contended.Load() > 0 {
-		p.e.feed()
+		p.e.wakeMemoryWaiter()
 	}
-	p.settle(cause)
+	p.reconcileQueue(cause)
 }
 
 // report records the exit in the log and metrics.

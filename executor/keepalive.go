@@ -18,7 +18,7 @@ const (
 // retryScale schedules another call to the Scale hook.
 func (e *Executor) retryScale() {
 	if !e.scaleRetry.Swap(true) {
-		e.poke()
+		e.notify()
 	}
 }
 
@@ -68,7 +68,7 @@ func (e *Executor) maintainOnce() {
 		}
 	}
 	e.measure(now)
-	e.tidyMemory(now)
+	e.pruneMemoryWaiters(now)
 	e.announce()
 	e.serveLimiters()
 	e.logs.closeIdle(now)
@@ -89,8 +89,8 @@ func (e *Executor) measure(now time.Time) {
 
 // pruneMemoryWaiters drops expired memory requests and logs when contention starts or
 // stops.
-func (e *Executor) tidyMemory(now time.Time) {
-	e.memory.tidy(now)
+func (e *Executor) pruneMemoryWaiters(now time.Time) {
+	e.memory.prune(now)
 	waiting := int(e.memory.contended.Load())
 	if (waiting > 0) == e.contended {
 		return
@@ -127,14 +127,14 @@ func (p *pool) reap(now time.Time) {
 	defer p.mu.Unlock()
 	spec := p.spec.Load()
 	for in := range p.all {
-		if in.prewarms && in.idleLocked() && now.After(in.until) && int(p.ready.Load()) > spec.Min {
+		if in.speculative && in.idleLocked() && now.After(in.expectedUntil) && int(p.ready.Load()) > spec.Min {
 			p.evictLocked(in, evictUnused)
 		}
 	}
 	// The range only bounds the number of iterations.
 	for range p.all {
 		in := p.idlestLocked()
-		if in == nil || now.Sub(in.lastUsed) < spec.IdleTTL || int(p.ready.Load()) <= p.leastLocked(now) {
+		if in == nil || now.Sub(in.lastUsed) < spec.IdleTTL || int(p.ready.Load()) <= p.minInstancesLocked(now) {
 			return
 		}
 		p.evictLocked(in, evictIdle)
@@ -145,21 +145,21 @@ func (p *pool) reap(now time.Time) {
 type eviction struct {
 	label string // metric label
 	why   string
-	how   endKind
+	how   stopMode
 }
 
 // Evictions that free memory for a waiting call skip the graceful shutdown.
 var (
-	evictIdle   = eviction{"idle", "idle", endGraceful}
-	evictMemory = eviction{"memory", "memory was needed for another function", endNow}
-	evictUnused = eviction{"unused", "prewarmed for a call that never came", endGraceful}
-	evictShare  = eviction{"share", "memory was yielded to another function", endNow}
+	evictIdle   = eviction{"idle", "idle", stopGraceful}
+	evictMemory = eviction{"memory", "memory was needed for another function", stopNow}
+	evictUnused = eviction{"unused", "prewarmed for a call that never came", stopGraceful}
+	evictShare  = eviction{"share", "memory was yielded to another function", stopNow}
 )
 
 // evictLocked stops an idle instance.
 func (p *pool) evictLocked(in *instance, ev eviction) {
 	p.m.evictions.WithLabelValues(ev.label).Inc()
-	p.endLocked(in, ev.how, ev.why)
+	p.stopLocked(in, ev.how, ev.why)
 }
 
 // idlestLocked returns the least recently used idle instance, or nil.
@@ -179,7 +179,7 @@ func (p *pool) idlePriority() (float64, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	in := p.idlestLocked()
-	if in == nil || int(p.ready.Load()) <= p.leastLocked(time.Now()) {
+	if in == nil || int(p.ready.Load()) <= p.minInstancesLocked(time.Now()) {
 		return 0, false
 	}
 	return keepalive.Priority(in.clock, in.calls, p.meanCold, in.spec.Memory), true
@@ -191,7 +191,7 @@ func (p *pool) evict() *instance {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	in := p.idlestLocked()
-	if in == nil || int(p.ready.Load()) <= p.leastLocked(time.Now()) {
+	if in == nil || int(p.ready.Load()) <= p.minInstancesLocked(time.Now()) {
 		return nil
 	}
 	p.evictLocked(in, evictMemory)
@@ -221,7 +221,7 @@ func (p *pool) watchMemory() {
 		in.observePeak(used)
 		if used > in.spec.Memory {
 			in.overMemory.Store(true)
-			in.end(endNow, "memory limit exceeded")
+			in.stop(stopNow, "memory limit exceeded")
 		}
 	}
 }

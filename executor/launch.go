@@ -61,7 +61,7 @@ func (l *processLauncher) compile(ctx context.Context, spec *Spec) error {
 // launch has go-plugin start the instance's process and negotiate its protocol. From
 // here on, the process's output goes to the instance's log.
 func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, error) {
-	spawn := l.become
+	spawn := l.takeRuntime
 	if in.spec.Runtime == runtimeGo {
 		spawn = l.execute
 	}
@@ -70,7 +70,7 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 	stdout, stderr := in.log.writer(StreamStdout), in.log.writer(StreamStderr)
 	config := plugins.ClientConfig{
 		ConnConfig:  plugins.ConnConfig{Logger: l.log, MaxBody: l.maxBody, Pool: &l.buffers},
-		FlushOutput: in.log.pump, Stdout: stdout, Stderr: stderr, TempDir: l.sandbox.TempDir(),
+		FlushOutput: in.log.flush, Stdout: stdout, Stderr: stderr, TempDir: l.sandbox.TempDir(),
 		Spawn: func(ctx context.Context, filter plugins.HandshakeFilter) (_ plugins.Spawned, err error) {
 			if sp, err = spawn(ctx, in, filter); err != nil {
 				return plugins.Spawned{}, err
@@ -151,7 +151,7 @@ func (l *processLauncher) execute(ctx context.Context, in *instance, filter plug
 }
 
 // takeRuntime takes a process of the version's runtime and builds its SETUP message.
-func (l *processLauncher) become(ctx context.Context, in *instance, filter plugins.HandshakeFilter) (*spawned, error) {
+func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, filter plugins.HandshakeFilter) (*spawned, error) {
 	spec := in.spec
 	if level := l.sandbox.Level(); level < spec.MinLevel {
 		return nil, fmt.Errorf("%w: %v is required, this node has %v", sandbox.ErrLevel, spec.MinLevel, level)

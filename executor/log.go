@@ -58,7 +58,7 @@ func (e *Executor) Logs(ctx context.Context, q LogQuery) iter.Seq2[LogLine, erro
 	return func(yield func(LogLine, error) bool) {
 		for _, p := range *e.pools.Load() {
 			if p.key.App == q.App && p.key.Function == q.Function {
-				p.pumpLogs()
+				p.flushLogs()
 			}
 		}
 		e.logs.function(q.App, q.Function).read(ctx, &q, yield)
@@ -66,7 +66,7 @@ func (e *Executor) Logs(ctx context.Context, q LogQuery) iter.Seq2[LogLine, erro
 }
 
 // flushLogs logs the pending output of the pool's instances.
-func (p *pool) pumpLogs() {
+func (p *pool) flushLogs() {
 	p.mu.Lock()
 	logs := make([]*instanceLog, 0, len(p.all))
 	for in := range p.all {
@@ -76,6 +76,6 @@ func (p *pool) pumpLogs() {
 	}
 	p.mu.Unlock()
 	for _, l := range logs {
-		l.pump()
+		l.flush()
 	}
 }

@@ -320,7 +320,7 @@ func TestOutputIsInTheLogWhenPumpReturns(t *testing.T) {
 		if _, err := fmt.Fprintln(w, "said in", id); err != nil {
 			t.Fatal(err)
 		}
-		l.pump()
+		l.flush()
 	}
 	for i := range 300 {
 		id := fmt.Sprint("r-", i)
@@ -359,7 +359,7 @@ func TestOutputIsCutIntoLines(t *testing.T) {
 				if _, err := w.WriteString(text); err != nil {
 					t.Fatal(err)
 				}
-				l.pump()
+				l.flush()
 			}
 			if err := w.Close(); err != nil {
 				t.Fatal(err)

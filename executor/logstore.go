@@ -61,14 +61,14 @@ func (s *logStore) function(app, name string) *functionLog {
 	key := [2]string{app, name}
 	l := s.functions[key]
 	if l == nil {
-		l = &functionLog{s: s, dir: filepath.Join(s.dir, folder(app), folder(name))}
+		l = &functionLog{s: s, dir: filepath.Join(s.dir, dirName(app), dirName(name))}
 		s.functions[key] = l
 	}
 	return l
 }
 
 // dirName escapes name into a safe, unique path element.
-func folder(name string) string {
+func dirName(name string) string {
 	return "_" + url.PathEscape(name)
 }
 

@@ -75,7 +75,7 @@ func (l *memoryBudget) wantLocked(key Key, n int64, now time.Time) {
 }
 
 // prune drops versions that neither hold nor want memory.
-func (l *memoryBudget) tidy(now time.Time) {
+func (l *memoryBudget) prune(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.shares.Forget(now)
@@ -133,7 +133,7 @@ func (e *Executor) reserve(ctx context.Context, key Key, memory int64) bool {
 		if taken || !next {
 			return taken
 		}
-		victim := e.victim()
+		victim := e.evictOne()
 		if victim == nil {
 			return false
 		}
@@ -146,20 +146,20 @@ func (e *Executor) reserve(ctx context.Context, key Key, memory int64) bool {
 }
 
 // evictOne stops and returns the idle instance with the lowest priority, or nil.
-func (e *Executor) victim() *instance {
+func (e *Executor) evictOne() *instance {
 	for {
-		var least *pool
+		var victim *pool
 		lowest := math.Inf(1)
 		for _, p := range *e.pools.Load() {
 			if v, ok := p.idlePriority(); ok && v < lowest {
-				least, lowest = p, v
+				victim, lowest = p, v
 			}
 		}
-		if least == nil {
+		if victim == nil {
 			return nil
 		}
 		// Retry if a call has taken the instance in the meantime.
-		if in := least.evict(); in != nil {
+		if in := victim.evict(); in != nil {
 			e.memory.evicted(lowest)
 			return in
 		}

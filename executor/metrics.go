@@ -191,7 +191,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 	gauge(m.reserved, int(m.e.memory.inUse()))
 	gauge(m.budget, int(m.e.cfg.Memory))
-	limit, queued := m.e.startSlots.figures()
+	limit, queued := m.e.startSlots.stats()
 	gauge(m.startLimit, limit)
 	gauge(m.startQueue, queued)
 	gauge(m.memoryQueue, int(m.e.memory.contended.Load()))

@@ -38,7 +38,7 @@ type pool struct {
 	all               map[*instance]struct{} // guarded by mu; every instance that is not dead
 	queue             waitQueue              // guarded by mu
 	failing           crashLoop              // guarded by mu
-	prewarms          prewarms               // guarded by mu; set by Warm
+	warmRequest       warmRequest            // guarded by mu; set by Warm
 	memoryDeniedUntil time.Time              // guarded by mu; end of the memory backoff, or zero
 	meanRun           time.Duration          // guarded by mu; moving average, 0 while unknown
 	meanCold          time.Duration          // guarded by mu; moving average, 0 while unknown
@@ -63,7 +63,7 @@ func (p *pool) adopt(spec *Spec) {
 }
 
 // acquire returns a free slot, queueing for one if necessary.
-func (p *pool) acquire(ctx context.Context, deadline time.Time, patient bool) (grant, error) {
+func (p *pool) acquire(ctx context.Context, deadline time.Time, waitForMemory bool) (grant, error) {
 	p.mu.Lock()
 	// Take the most recently used slot, so that surplus instances go idle and are
 	// evicted.
@@ -74,7 +74,7 @@ func (p *pool) acquire(ctx context.Context, deadline time.Time, patient bool) (g
 		p.mu.Unlock()
 		return grant{slot: s}, nil
 	}
-	w, err := p.enqueueLocked(time.Now(), patient)
+	w, err := p.enqueueLocked(time.Now(), waitForMemory)
 	p.mu.Unlock()
 	if err != nil {
 		return grant{}, err
@@ -87,14 +87,14 @@ func (p *pool) acquire(ctx context.Context, deadline time.Time, patient bool) (g
 func (p *pool) takeLocked(s *slot) {
 	s.in.busy++
 	s.in.calls++
-	s.wants = p.cpuFraction.part()
-	p.e.cpuDemand.call(s.wants)
+	s.cpuDemand = p.cpuFraction.millis()
+	p.e.cpuDemand.addCall(s.cpuDemand)
 	p.inFlight.Add(1)
-	if !p.arrivalStats.idle.IsZero() {
+	if !p.arrivalStats.idleSince.IsZero() {
 		p.arrivalStats.began()
 	}
-	if s.in.prewarms {
-		p.settleGuessLocked(s.in, true)
+	if s.in.speculative {
+		p.countPrewarmLocked(s.in, true)
 	}
 	p.free.Store(int32(len(p.slots)))
 	p.retired = false // a call revives the pool
@@ -102,7 +102,7 @@ func (p *pool) takeLocked(s *slot) {
 
 // enqueueLocked queues or refuses a call. If the queue is full it starts an instance
 // when allowed, because a cold start is better than a refusal.
-func (p *pool) enqueueLocked(now time.Time, patient bool) (*waiter, error) {
+func (p *pool) enqueueLocked(now time.Time, waitForMemory bool) (*waiter, error) {
 	if p.closed != nil {
 		return nil, p.closed
 	}
@@ -111,7 +111,7 @@ func (p *pool) enqueueLocked(now time.Time, patient bool) (*waiter, error) {
 		p.m.crashLoop.Inc()
 		return nil, p.failing.err(p.key)
 	}
-	if p.queue.n >= p.roomLocked(spec) {
+	if p.queue.n >= p.queueLimitLocked(spec) {
 		if !p.mayStartLocked(spec, now) {
 			p.m.drops.Inc()
 			return nil, ErrQueueFull
@@ -122,7 +122,7 @@ func (p *pool) enqueueLocked(now time.Time, patient bool) (*waiter, error) {
 	}
 	w := p.waiters.get(now)
 	// A call queued behind running instances keeps its place even if they are evicted.
-	w.patient = patient || p.ready.Load() > 0
+	w.waitForMemory = waitForMemory || p.ready.Load() > 0
 	p.queue.push(w)
 	p.queued.Store(int32(p.queue.n))
 	p.retired = false
@@ -131,14 +131,14 @@ func (p *pool) enqueueLocked(now time.Time, patient bool) (*waiter, error) {
 
 // queueLimitLocked returns how many calls may wait. Calls that a starting instance will
 // take do not count against Spec.Queue.
-func (p *pool) roomLocked(spec *Spec) int {
+func (p *pool) queueLimitLocked(spec *Spec) int {
 	return spec.Queue + int(p.starting.Load())*spec.concurrency()
 }
 
 // mayStartLocked reports whether the hard limits allow another instance.
 func (p *pool) mayStartLocked(spec *Spec, now time.Time) bool {
 	count := int(p.ready.Load() + p.starting.Load())
-	starved := (count > 0 || p.queue.patient > 0) && now.Before(p.memoryDeniedUntil)
+	starved := (count > 0 || p.queue.memoryWaiters > 0) && now.Before(p.memoryDeniedUntil)
 	// After a memory shortage, probe with one start at a time.
 	starved = starved || p.probingLocked(now) && p.starting.Load() > 0
 	return p.closed == nil && (spec.Max == 0 || count < spec.Max) && !p.failing.active(now) && !starved
@@ -155,11 +155,11 @@ func (p *pool) await(ctx context.Context, deadline time.Time, w *waiter) (grant,
 	var expired <-chan time.Time
 	if _, bounded := ctx.Deadline(); !bounded || !deadline.IsZero() {
 		spec := p.spec.Load()
-		most := spec.Timeout + p.startTimeout(spec)
+		timeout := spec.Timeout + p.startTimeout(spec)
 		if !deadline.IsZero() {
-			most = deadline.Sub(w.since)
+			timeout = deadline.Sub(w.since)
 		}
-		timer := time.NewTimer(most)
+		timer := time.NewTimer(timeout)
 		defer timer.Stop()
 		expired = timer.C
 	}
@@ -207,8 +207,8 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 	s.functionLimiter, s.cpu = nil, 0 // reset before another call gets the slot
 	p.mu.Lock()
 	in.busy--
-	p.cpuFraction.observe(cpu, took, p.e.cpuDemand.crowd())
-	p.e.cpuDemand.call(-s.wants)
+	p.cpuFraction.observe(cpu, took, p.e.cpuDemand.loadFactor())
+	p.e.cpuDemand.addCall(-s.cpuDemand)
 	in.lastUsed = now
 	in.clock = p.e.memory.clock()
 	if p.inFlight.Add(-1) == 0 {
@@ -222,7 +222,7 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 	contended := p.e.memory.contended.Load() > 0
 	if in.state == StateReady && (!contended && !in.yielding || !p.yieldLocked(in, now)) {
 		p.offerLocked(s, now)
-		p.endIfRetiredLocked(in)
+		p.stopIfRetiredLocked(in)
 	}
 	idle := in.idleLocked()
 	if contended && p.queue.n == 0 {
@@ -230,7 +230,7 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 	}
 	p.mu.Unlock()
 	if contended && idle {
-		p.e.feed() // the instance can now be evicted
+		p.e.wakeMemoryWaiter() // the instance can now be evicted
 	}
 	entered.leave()
 }
@@ -262,8 +262,8 @@ func average(mean, value time.Duration) time.Duration {
 // no instance remains, it fails the queued calls with cause, except those that can wait
 // for memory; a nil cause keeps them queued for another start. Otherwise it trims the
 // queue to its new limit.
-func (p *pool) settle(cause error) {
-	hopeless := errors.Is(cause, ErrNoCapacity) && p.e.hopeless(p)
+func (p *pool) reconcileQueue(cause error) {
+	neverFits := errors.Is(cause, ErrNoCapacity) && p.e.neverFits(p)
 	p.mu.Lock()
 	if p.ready.Load()+p.starting.Load() == 0 {
 		if cause == nil && p.failing.active(time.Now()) {
@@ -271,18 +271,18 @@ func (p *pool) settle(cause error) {
 		}
 		switch {
 		case cause == nil:
-		case errors.Is(cause, ErrNoCapacity) && !hopeless:
-			p.countRefusedLocked(p.refuseHastyLocked(cause), cause)
+		case errors.Is(cause, ErrNoCapacity) && !neverFits:
+			p.countRefusedLocked(p.refuseFailFastLocked(cause), cause)
 		default:
 			p.countRefusedLocked(p.refuseLocked(0, cause), cause)
 		}
 	} else {
-		p.m.drops.Add(float64(p.refuseLocked(p.roomLocked(p.spec.Load()), ErrQueueFull)))
+		p.m.drops.Add(float64(p.refuseLocked(p.queueLimitLocked(p.spec.Load()), ErrQueueFull)))
 	}
 	p.mu.Unlock()
 	p.grow()
 	p.ensureMin()
-	p.e.poke()
+	p.e.notify()
 }
 
 // countRefusedLocked records refused calls in the metrics.
@@ -305,10 +305,10 @@ func (p *pool) refuseLocked(keep int, cause error) (refused int) {
 }
 
 // refuseFailFastLocked refuses the waiters that will not wait for memory.
-func (p *pool) refuseHastyLocked(cause error) (refused int) {
+func (p *pool) refuseFailFastLocked(cause error) (refused int) {
 	for w := p.queue.head; w != nil; {
 		next := w.next
-		if !w.patient && p.queue.remove(w) {
+		if !w.waitForMemory && p.queue.remove(w) {
 			w.ch <- grant{err: cause}
 			refused++
 		}
@@ -320,13 +320,13 @@ func (p *pool) refuseHastyLocked(cause error) (refused int) {
 
 // shutdown refuses queued and future calls with err and kills all instances, including
 // busy ones.
-func (p *pool) shut(err error) {
+func (p *pool) shutdown(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.closed = err
 	p.refuseLocked(0, err)
 	for in := range p.all {
-		p.endLocked(in, endNow, "node is stopping")
+		p.stopLocked(in, stopNow, "node is stopping")
 	}
 }
 
@@ -336,7 +336,7 @@ func (p *pool) retire() {
 	defer p.mu.Unlock()
 	p.retired = true
 	for in := range p.all {
-		p.endIfRetiredLocked(in)
+		p.stopIfRetiredLocked(in)
 	}
 }
 
@@ -348,9 +348,9 @@ func (p *pool) revive() {
 }
 
 // stopIfRetiredLocked stops an idle instance of a retired pool if no calls are queued.
-func (p *pool) endIfRetiredLocked(in *instance) {
+func (p *pool) stopIfRetiredLocked(in *instance) {
 	if p.retired && in.idleLocked() && p.queue.n == 0 {
-		p.endLocked(in, endGraceful, "version is no longer wanted here")
+		p.stopLocked(in, stopGraceful, "version is no longer wanted here")
 	}
 }
 

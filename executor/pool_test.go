@@ -378,7 +378,7 @@ func TestWarmStartsInstancesAheadOfCallsAndKeepsThemAWhile(t *testing.T) {
 		if err != nil || resp.Cold {
 			t.Errorf("first call: cold %v, %v", resp.Cold, err)
 		}
-		time.Sleep(aheadFor)
+		time.Sleep(warmTTL)
 		if l := r.Load(spec.Key); l.Instances != 0 {
 			t.Errorf("load is %+v long after", l)
 		}

@@ -24,15 +24,15 @@ type waiter struct {
 	queued     bool
 	// waitForMemory keeps the call queued when there is no memory for an instance.
 	// Otherwise it fails fast so that it can try another node.
-	patient bool
+	waitForMemory bool
 }
 
 // waitQueue is a FIFO of calls. It is a linked list because any call can be cancelled.
 // It is guarded by pool.mu.
 type waitQueue struct {
-	head, tail *waiter
-	n          int
-	patient    int // number with waitForMemory set
+	head, tail    *waiter
+	n             int
+	memoryWaiters int // number with waitForMemory set
 }
 
 // push appends w.
@@ -45,8 +45,8 @@ func (q *waitQueue) push(w *waiter) {
 	}
 	q.tail = w
 	q.n++
-	if w.patient {
-		q.patient++
+	if w.waitForMemory {
+		q.memoryWaiters++
 	}
 }
 
@@ -86,21 +86,21 @@ func (q *waitQueue) remove(w *waiter) bool {
 	}
 	w.prev, w.next, w.queued = nil, nil, false
 	q.n--
-	if w.patient {
-		q.patient--
+	if w.waitForMemory {
+		q.memoryWaiters--
 	}
 	return true
 }
 
 // keepAll sets waitForMemory on every waiter.
 func (q *waitQueue) keepAll() {
-	if q.patient == q.n {
+	if q.memoryWaiters == q.n {
 		return
 	}
 	for w := q.head; w != nil; w = w.next {
-		w.patient = true
+		w.waitForMemory = true
 	}
-	q.patient = q.n
+	q.memoryWaiters = q.n
 }
 
 // waiters recycles waiters. Only the owning call returns one, after it is dequeued and

@@ -27,7 +27,7 @@ func TestIntegrationRuntimesConformance(t *testing.T) {
 	goBuild(t, filepath.Join(programs, "lambda/bootstrap"), "../plugins/examples/lambda-conformance")
 	invokesOnly := []plugintest.Capability{plugintest.ReachesPlatform}
 	beyondLambda := []plugintest.Capability{
-		plugintest.ServesHostCalls, plugintest.ReachesPlatform, plugintest.TellsCancellation, plugintest.TellsFullContext,
+		plugintest.ServesHostCalls, plugintest.ReachesPlatform, plugintest.PropagatesCancellation, plugintest.ProvidesFullContext,
 	}
 	for _, tc := range []struct {
 		name, code string
@@ -50,10 +50,10 @@ func TestIntegrationRuntimesConformance(t *testing.T) {
 		{"lambda Go", programs + "/lambda", hostedRuntime{Runtime: have["lambda"], lacks: beyondLambda, memory: 1 << 30}},
 		{"lambda Python", "../plugins/runtime/lambda/testdata/python", hostedRuntime{
 			Runtime: have["lambda"], handler: "lambda_function.lambda_handler", memory: 1 << 30,
-			lacks: append(beyondLambda, plugintest.TellsReturnedErrors, plugintest.Streams),
+			lacks: append(beyondLambda, plugintest.DistinguishesHandledErrors, plugintest.Streams),
 		}},
 		{"lambda Node.js", "../plugins/runtime/lambda/testdata/node", hostedRuntime{
-			Runtime: have["lambda"], handler: "index.handler", lacks: append(beyondLambda, plugintest.TellsReturnedErrors),
+			Runtime: have["lambda"], handler: "index.handler", lacks: append(beyondLambda, plugintest.DistinguishesHandledErrors),
 		}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

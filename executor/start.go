@@ -17,7 +17,7 @@ const startBurst = 250 * time.Millisecond
 
 // memoryBackoff is the retry delay after a pool with instances or memory waiters is
 // denied memory. The pool is woken sooner if memory is freed and it is first in line.
-const starvedPause = 50 * time.Millisecond
+const memoryBackoff = 50 * time.Millisecond
 
 // probeFor is how long after the backoff a pool starts only one instance at a time.
 const probeFor = time.Second
@@ -32,9 +32,9 @@ func (in *instance) start() error {
 	if err := e.startSlots.enter(in.ctx, p.key); err != nil {
 		return err
 	}
-	e.cpuDemand.starts.Add(processor)
+	e.cpuDemand.starts.Add(milliCPU)
 	leave := func() {
-		e.cpuDemand.starts.Add(-processor)
+		e.cpuDemand.starts.Add(-milliCPU)
 		e.startSlots.leave(p.key)
 	}
 	burst := time.AfterFunc(startBurst, leave)
@@ -68,7 +68,7 @@ func (in *instance) start() error {
 		if _, died := errors.AsType[*plugins.ExitError](err); !died {
 			why = err.Error()
 		}
-		in.finish(endNow, why)
+		in.finish(stopNow, why)
 		if why == "" {
 			return cmp.Or(plugins.CookieError(in.log.tail()), err)
 		}
@@ -86,7 +86,7 @@ func (in *instance) start() error {
 func (in *instance) startFailed(err error) error {
 	p := in.p
 	p.mu.Lock()
-	closed, stopped := p.closed, in.why != ""
+	closed, stopped := p.closed, in.stopReason != ""
 	p.mu.Unlock()
 	switch {
 	case errors.Is(err, errNotNeeded):
@@ -96,7 +96,7 @@ func (in *instance) startFailed(err error) error {
 	case errors.Is(err, ErrNoCapacity):
 		p.m.starts.WithLabelValues("no_memory").Inc()
 		p.mu.Lock()
-		p.starveLocked(in, time.Now())
+		p.denyMemoryLocked(in, time.Now())
 		p.mu.Unlock()
 		return err
 	}
@@ -108,15 +108,15 @@ func (in *instance) startFailed(err error) error {
 		cause.Err = &plugins.ExitError{Cause: in.exit}
 	}
 	p.mu.Lock()
-	p.failing.fail(time.Now(), in.asked, cause.Reason)
+	p.failing.fail(time.Now(), in.requestedAt, cause.Reason)
 	failures, until := p.failing.failures, p.failing.until
 	p.mu.Unlock()
 	p.m.starts.WithLabelValues("failed").Inc()
-	said := "start failed: " + cause.Reason
-	if initial, ok := errors.AsType[*plugins.InitError](err); ok && initial.Stack != "" {
-		said += "\n" + initial.Stack
+	message := "start failed: " + cause.Reason
+	if initErr, ok := errors.AsType[*plugins.InitError](err); ok && initErr.Stack != "" {
+		message += "\n" + initErr.Stack
 	}
-	in.log.platform(said)
+	in.log.platform(message)
 	event := p.e.log.Debug()
 	if failures == 1 || failures == freeFailures {
 		event = p.e.log.Warn() // the first failure, and the one that triggers backoff

@@ -44,7 +44,7 @@ func (st *stream) Close() error {
 	}
 	err := st.inner.Close()
 	st.err = io.ErrClosedPipe
-	st.s.abandon(leftStream{error: io.ErrClosedPipe, inner: st.inner})
+	st.s.abandon(abortedStream{error: io.ErrClosedPipe, inner: st.inner})
 	st.account(context.Canceled)
 	return err
 }
@@ -55,7 +55,7 @@ func (st *stream) finish(err error) {
 	_ = st.inner.Close() // Read already returned the error
 	switch {
 	case !errors.Is(err, io.EOF):
-		st.err = s.fail(st.ctx, leftStream{error: err, inner: st.inner}, took)
+		st.err = s.fail(st.ctx, abortedStream{error: err, inner: st.inner}, took)
 	case s.disarm():
 		s.in.p.release(s, time.Now(), max(took, 1))
 		st.err = io.EOF
@@ -79,20 +79,20 @@ func (st *stream) account(err error) {
 }
 
 // abortedStream is the error of an unfinished stream. It implements settler.
-type leftStream struct {
+type abortedStream struct {
 	error
 	inner io.ReadCloser
 }
 
-func (l leftStream) Unwrap() error { return l.error }
+func (l abortedStream) Unwrap() error { return l.error }
 
 // Settled returns a channel that is closed when the function finishes the call, or nil
 // if the data plane cannot tell.
-func (l leftStream) Settled() <-chan struct{} {
+func (l abortedStream) Settled() <-chan struct{} {
 	if s, ok := l.inner.(interface{ Settled() <-chan struct{} }); ok {
 		return s.Settled()
 	}
 	return nil
 }
 
-var _ settler = leftStream{}
+var _ settler = abortedStream{}

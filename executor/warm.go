@@ -4,10 +4,10 @@ import "time"
 
 // warmTTL is how long Warm raises a version's minimum. It covers the interval between
 // repeated Warm requests, and from the last request to the first calls.
-const aheadFor = 30 * time.Second
+const warmTTL = 30 * time.Second
 
 // warmRequest is a temporary minimum number of instances.
-type prewarms struct {
+type warmRequest struct {
 	instances int
 	until     time.Time
 }
@@ -21,7 +21,7 @@ func (e *Executor) Warm(spec *Spec, n int) error {
 		return err
 	}
 	p.mu.Lock()
-	p.prewarms = prewarms{instances: n, until: time.Now().Add(aheadFor)}
+	p.warmRequest = warmRequest{instances: n, until: time.Now().Add(warmTTL)}
 	p.retired = false
 	p.mu.Unlock()
 	p.ensureMin()
@@ -29,10 +29,10 @@ func (e *Executor) Warm(spec *Spec, n int) error {
 }
 
 // minInstancesLocked returns the number of instances to keep even when idle.
-func (p *pool) leastLocked(now time.Time) int {
-	least := p.spec.Load().Min
-	if now.Before(p.prewarms.until) {
-		least = max(least, p.prewarms.instances)
+func (p *pool) minInstancesLocked(now time.Time) int {
+	n := p.spec.Load().Min
+	if now.Before(p.warmRequest.until) {
+		n = max(n, p.warmRequest.instances)
 	}
-	return least
+	return n
 }

@@ -6,22 +6,22 @@ import "time"
 // minLifetimeFactor times its cold start time. Otherwise restarts would cost more than
 // sharing gains.
 const (
-	tenure     = time.Second
-	startWorth = 10
+	minLifetime       = time.Second
+	minLifetimeFactor = 10
 )
 
 // denyMemoryLocked starts the memory backoff. If calls remain queued or the pool is
 // below its minimum, the version joins the queue for memory.
-func (p *pool) starveLocked(in *instance, now time.Time) {
-	p.memoryDeniedUntil = now.Add(starvedPause)
+func (p *pool) denyMemoryLocked(in *instance, now time.Time) {
+	p.memoryDeniedUntil = now.Add(memoryBackoff)
 	spec := p.spec.Load()
-	if p.queue.patient > 0 || int(p.ready.Load()) < spec.Min {
+	if p.queue.memoryWaiters > 0 || int(p.ready.Load()) < spec.Min {
 		p.e.memory.want(p.key, in.spec.Memory, now)
 	}
 }
 
 // wakeMemoryWaiter lets the first version waiting for memory retry.
-func (e *Executor) feed() {
+func (e *Executor) wakeMemoryWaiter() {
 	now := time.Now()
 	key, ok := e.memory.next(now)
 	if !ok {
@@ -43,11 +43,11 @@ func (e *Executor) feed() {
 // calls but gets no new ones. It reports whether the slot was withdrawn.
 func (p *pool) yieldLocked(in *instance, now time.Time) bool {
 	if !in.yielding {
-		least := max(tenure, startWorth*p.meanCold)
+		lifetime := max(minLifetime, minLifetimeFactor*p.meanCold)
 		if in.idleLocked() && p.queue.n == 0 {
 			return false // normal idle eviction applies
 		}
-		if now.Sub(in.readyAt) < least || int(p.ready.Load()) <= p.spec.Load().Min ||
+		if now.Sub(in.readyAt) < lifetime || int(p.ready.Load()) <= p.spec.Load().Min ||
 			!p.e.memory.yields(p.key, in.spec.Memory, now) {
 			return false
 		}
@@ -62,7 +62,7 @@ func (p *pool) yieldLocked(in *instance, now time.Time) bool {
 
 // neverFits reports whether waiting for memory is pointless, because p's instances
 // exceed the budget or no instance can ever be evicted.
-func (e *Executor) hopeless(p *pool) bool {
+func (e *Executor) neverFits(p *pool) bool {
 	if p.spec.Load().Memory > e.memory.budget {
 		return true
 	}

@@ -110,7 +110,7 @@ type Result struct {
 	Load *capacity.Load
 
 	steps    [4]Step      // backs Steps, so that a warm call does not allocate them
-	answer   frame.Answer // owns Body
+	reply    frame.Answer // owns Body
 	release  func()
 	released bool
 }
@@ -125,7 +125,7 @@ func (r *Result) Release() {
 	if r.Stream != nil {
 		_ = r.Stream.Close() // the caller no longer wants the output
 	}
-	r.answer.Release()
+	r.reply.Release()
 	r.Body = nil
 	if r.release != nil {
 		r.release()

@@ -29,7 +29,7 @@ const (
 	defaultMaxBody = 6 << 20
 	// bulkThreshold is the smallest body sent on a bulk connection. Smaller bodies are
 	// cheaper to copy.
-	laneBody = 32 << 10
+	bulkThreshold = 32 << 10
 	// maxHostCalls limits an instance's concurrent host calls.
 	maxHostCalls = 64
 	agent        = "covey-node/1"
@@ -45,7 +45,7 @@ type ConnConfig struct {
 	MaxBody int
 	// MaxBulkConns limits the extra connections for large bodies. The default is 8. If
 	// all are busy, a call uses the main connection.
-	MaxLanes int
+	MaxBulkConns int
 	// Pool supplies buffers and should be shared by all of a node's Conns. If nil, the
 	// Conn creates its own.
 	Pool *frame.Pool
@@ -57,13 +57,13 @@ type ConnConfig struct {
 // To determine exactly which calls started, kill the process and wait for Done before
 // calling Close.
 type Conn struct {
-	cfg     ConnConfig
-	session *frame.Session
-	lanes   *frame.Lanes
-	wg      sync.WaitGroup
-	ready   chan struct{} // closed by READY
-	pong    chan struct{} // signaled by PONG
-	closed  atomic.Bool   // Close was called
+	cfg      ConnConfig
+	session  *frame.Session
+	bulkPool *frame.Lanes
+	wg       sync.WaitGroup
+	ready    chan struct{} // closed by READY
+	pong     chan struct{} // signaled by PONG
+	closed   atomic.Bool   // Close was called
 
 	mu      sync.Mutex
 	hello   Hello
@@ -88,7 +88,7 @@ func NewConn(c *net.UnixConn, cfg ConnConfig) *Conn {
 		cfg.Pool = new(frame.Pool)
 	}
 	conn := &Conn{cfg: cfg, ready: make(chan struct{}), pong: make(chan struct{}, 1)}
-	conn.lanes = frame.NewLanes(frame.LanesConfig{Open: conn.openLane, Max: cfg.MaxLanes})
+	conn.bulkPool = frame.NewLanes(frame.LanesConfig{Open: conn.openBulkConn, Max: cfg.MaxBulkConns})
 	config := conn.sessionConfig()
 	config.Control = conn.control
 	conn.session = newSession(c, config)
@@ -202,28 +202,28 @@ func (c *Conn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 			call.Remaining = left
 		}
 	}
-	session, lane := c.session, (*frame.Session)(nil)
-	if len(call.Body) >= laneBody && c.takesLanes() {
+	session, bulkConn := c.session, (*frame.Session)(nil)
+	if len(call.Body) >= bulkThreshold && c.supportsBulk() {
 		var err error
-		if lane, err = c.lanes.Get(ctx); err != nil {
+		if bulkConn, err = c.bulkPool.Get(ctx); err != nil {
 			return nil, c.callError(ctx, fmt.Errorf("%w: %w", ErrNotStarted, err))
 		}
-		if lane != nil {
-			session = lane
+		if bulkConn != nil {
+			session = bulkConn
 		}
 	}
 	answer, err := session.Call(ctx, frame.InvokeCall, &call.Invoke, call.Body)
 	if err == nil && answer.Stream != nil {
-		return c.streamed(answer, lane)
+		return c.streamed(answer, bulkConn)
 	}
-	if lane != nil {
-		c.lanes.Put(lane)
+	if bulkConn != nil {
+		c.bulkPool.Put(bulkConn)
 	}
 	if err != nil {
 		return nil, c.callError(ctx, err)
 	}
-	reply := &Result{answer: answer, Body: answer.Body}
-	if err := answerError(&answer, &reply.Result); err != nil {
+	reply := &Result{reply: answer, Body: answer.Body}
+	if err := replyError(&answer, &reply.Result); err != nil {
 		answer.Release()
 		return nil, err
 	}
@@ -232,14 +232,14 @@ func (c *Conn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 
 // supportsBulk reports whether the instance accepts bulk connections. That is unknown
 // before its HELLO, but the main connection is idle then anyway.
-func (c *Conn) takesLanes() bool {
+func (c *Conn) supportsBulk() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.greeted && c.hello.Attributes.Get(frame.LanesAttribute) != frame.NoLanes
 }
 
 // openBulkConn creates a connection and sends its other end to the instance.
-func (c *Conn) openLane(context.Context) (*frame.Session, error) {
+func (c *Conn) openBulkConn(context.Context) (*frame.Session, error) {
 	conn, file, err := frame.SocketPair()
 	if err != nil {
 		return nil, err
@@ -291,7 +291,7 @@ func (c *Conn) Ping(ctx context.Context) error {
 func (c *Conn) Drain() error {
 	// Each connection gets its own DRAIN after its calls, so that the instance misses
 	// none.
-	if err := c.lanes.Drain(); err != nil {
+	if err := c.bulkPool.Drain(); err != nil {
 		return err
 	}
 	return c.session.Send(frame.Drain, nil, nil)
@@ -315,7 +315,7 @@ func (c *Conn) Done() <-chan struct{} { return c.session.Done() }
 func (c *Conn) Close() error {
 	c.closed.Store(true)
 	err := c.session.Close()
-	c.lanes.Close()
+	c.bulkPool.Close()
 	c.wg.Wait()
 	return err
 }

@@ -22,7 +22,7 @@ type instance struct {
 	wg      sync.WaitGroup
 
 	greeting frame.Greeting // sent by hello
-	lanes    atomic.Int64   // opened so far
+	bulkPool atomic.Int64   // opened so far
 }
 
 // connect makes a Conn and an instance that has said nothing yet.
@@ -43,7 +43,7 @@ func connect(t *testing.T, cfg ConnConfig, handler func(*frame.Incoming)) (*Conn
 	config := frame.SessionConfig{Handler: handler, Direct: true}
 	config.Control = func(h frame.Header, _ []byte) error {
 		if h.Flags&frame.FlagLane != 0 {
-			i.openLane(handler)
+			i.openBulkConn(handler)
 		}
 		if h.Type == frame.Drain {
 			i.session.Drain()
@@ -60,18 +60,18 @@ func connect(t *testing.T, cfg ConnConfig, handler func(*frame.Incoming)) (*Conn
 	return c, i
 }
 
-func (i *instance) openLane(handler func(*frame.Incoming)) {
-	i.lanes.Add(1)
+func (i *instance) openBulkConn(handler func(*frame.Incoming)) {
+	i.bulkPool.Add(1)
 	conn, err := frame.FileConn(i.socket.TakeFile())
 	if err != nil {
 		i.t.Error(err)
 		return
 	}
-	lane := frame.NewSession(conn, frame.SessionConfig{Handler: handler, Lane: true})
-	i.wg.Go(func() { _ = lane.Run() })
+	bulkConn := frame.NewSession(conn, frame.SessionConfig{Handler: handler, Lane: true})
+	i.wg.Go(func() { _ = bulkConn.Run() })
 	i.wg.Go(func() {
 		<-i.session.Done()
-		_ = lane.Close()
+		_ = bulkConn.Close()
 	})
 }
 
@@ -117,7 +117,7 @@ func TestInvokeOverBothKindsOfConnection(t *testing.T) {
 		t.Fatalf("Ready: %+v, %v", hello, err)
 	}
 	var wg sync.WaitGroup
-	for _, size := range []int{0, 100, laneBody - 1, laneBody, 6 << 20} {
+	for _, size := range []int{0, 100, bulkThreshold - 1, bulkThreshold, 6 << 20} {
 		for range 3 {
 			wg.Go(func() {
 				got, err := invoke(t, c, make([]byte, size))
@@ -156,7 +156,7 @@ func TestInstanceMayTakeNoLanes(t *testing.T) {
 	if got, err := invoke(t, c, make([]byte, 6<<20)); err != nil || len(got) != 6<<20 {
 		t.Errorf("got %d bytes, %v", len(got), err)
 	}
-	if i.lanes.Load() != 0 {
+	if i.bulkPool.Load() != 0 {
 		t.Error("a lane was opened")
 	}
 }
@@ -165,7 +165,7 @@ func TestInvokeBeforeReadyWaits(t *testing.T) {
 	t.Parallel()
 	c, i := connect(t, ConnConfig{}, echo)
 	var wg sync.WaitGroup
-	for _, size := range []int{10, laneBody} {
+	for _, size := range []int{10, bulkThreshold} {
 		wg.Go(func() {
 			if got, err := invoke(t, c, make([]byte, size)); err != nil || len(got) != size {
 				t.Errorf("got %d bytes, %v", len(got), err)
@@ -197,7 +197,7 @@ func TestEndBeforeReadyDidNotStart(t *testing.T) {
 		{name: "ready without hello", end: func(i *instance) { _ = i.session.Send(frame.Ready, nil, nil) }},
 	}
 	for _, tc := range cases {
-		for _, size := range []int{10, laneBody} {
+		for _, size := range []int{10, bulkThreshold} {
 			t.Run(tc.name, func(t *testing.T) {
 				t.Parallel()
 				c, i := connect(t, ConnConfig{}, echo)
@@ -246,7 +246,7 @@ func TestReadyIsReadBeforeTheEnd(t *testing.T) {
 
 func TestExitMidCallIsUnknown(t *testing.T) {
 	t.Parallel()
-	for _, size := range []int{10, laneBody} {
+	for _, size := range []int{10, bulkThreshold} {
 		started := make(chan struct{})
 		c, i := connect(t, ConnConfig{}, func(in *frame.Incoming) {
 			close(started)
@@ -391,7 +391,7 @@ func TestStreamErrorsAreNamed(t *testing.T) {
 		t.Errorf("got %v, want the function's error", f)
 	}
 	// Behind a large body the stream rides on a lane, which must come back when it is closed.
-	if _, ok := errors.AsType[*ExitError](read(make([]byte, laneBody), i.exit)); !ok {
+	if _, ok := errors.AsType[*ExitError](read(make([]byte, bulkThreshold), i.exit)); !ok {
 		t.Error("the end of the instance is not named")
 	}
 }
@@ -468,13 +468,13 @@ func TestDrainRefusesFurtherCalls(t *testing.T) {
 	t.Parallel()
 	c, i := connect(t, ConnConfig{}, echo)
 	i.ready()
-	if _, err := invoke(t, c, make([]byte, laneBody)); err != nil {
+	if _, err := invoke(t, c, make([]byte, bulkThreshold)); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.Drain(); err != nil {
 		t.Fatal(err)
 	}
-	for _, size := range []int{10, laneBody} {
+	for _, size := range []int{10, bulkThreshold} {
 		if _, err := invoke(t, c, make([]byte, size)); !errors.Is(err, ErrNotStarted) {
 			t.Errorf("%d bytes: got %v, want ErrNotStarted", size, err)
 		}

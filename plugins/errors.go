@@ -63,7 +63,7 @@ func (e *ExitError) Unwrap() error { return e.Cause }
 
 // replyError parses a RESULT into result and returns nil. It converts any other reply
 // to an error.
-func answerError(a *frame.Answer, result *frame.Result) error {
+func replyError(a *frame.Answer, result *frame.Result) error {
 	switch a.Type {
 	case frame.ResultReply:
 		if err := result.Parse(a.Head); err != nil {
@@ -131,8 +131,8 @@ func failure(err error) *frame.Failure {
 // connection.
 type replyStream struct {
 	io.ReadCloser
-	conn *Conn
-	lane *frame.Session // nil on the main connection
+	conn     *Conn
+	bulkConn *frame.Session // nil on the main connection
 }
 
 // Read reports a failure as a *FunctionError, an *ExitError or the context's error.
@@ -163,16 +163,16 @@ func (s *replyStream) Settled() <-chan struct{} {
 // Close abandons the rest of the stream.
 func (s *replyStream) Close() error {
 	err := s.ReadCloser.Close()
-	if s.lane != nil {
-		s.conn.lanes.Put(s.lane)
-		s.lane = nil
+	if s.bulkConn != nil {
+		s.conn.bulkPool.Put(s.bulkConn)
+		s.bulkConn = nil
 	}
 	return err
 }
 
 // streamed builds the Result for a streamed reply.
-func (c *Conn) streamed(answer frame.Answer, lane *frame.Session) (*Result, error) {
-	reply := &Result{answer: answer, Stream: &replyStream{ReadCloser: answer.Stream, conn: c, lane: lane}}
+func (c *Conn) streamed(answer frame.Answer, bulkConn *frame.Session) (*Result, error) {
+	reply := &Result{reply: answer, Stream: &replyStream{ReadCloser: answer.Stream, conn: c, bulkConn: bulkConn}}
 	if err := reply.Parse(answer.Head); err != nil {
 		_ = reply.Stream.Close()
 		answer.Release()

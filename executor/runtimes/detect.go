@@ -148,7 +148,7 @@ func (c *DetectConfig) compile(ctx context.Context, src Source, path, dir string
 }
 
 // run runs a command with write access to dirs and returns its first line of output.
-func (c *DetectConfig) run(ctx context.Context, args []string, folders ...string) (string, error) {
+func (c *DetectConfig) run(ctx context.Context, args []string, dirs ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	out, theirs, err := os.Pipe()
@@ -158,7 +158,7 @@ func (c *DetectConfig) run(ctx context.Context, args []string, folders ...string
 	defer out.Close()
 	p, err := c.Sandbox.Start(ctx, sandbox.Spec{
 		Instance: "probe", Path: args[0], Args: args, Stdout: theirs, Stderr: theirs, Env: []string{"LANG=C.UTF-8"},
-		WritePaths: folders,
+		WritePaths: dirs,
 	})
 	_ = theirs.Close() // the process has its own copy
 	if err != nil {

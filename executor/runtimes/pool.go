@@ -52,7 +52,7 @@ type Pool struct {
 	cfg       Config
 	log       zerolog.Logger
 	codeCache *codeCache
-	shelfs    map[string]*warmPool // by runtime; immutable after New
+	warmPools map[string]*warmPool // by runtime; immutable after New
 	serial    atomic.Uint64
 	work      sync.WaitGroup // processes being discarded
 
@@ -66,15 +66,15 @@ func New(cfg Config) (*Pool, error) {
 		return nil, fmt.Errorf("runtimes configuration: %w", err)
 	}
 	p := &Pool{
-		cfg: cfg, log: cfg.Logger.With().Str("component", "hosts").Logger(), shelfs: map[string]*warmPool{},
+		cfg: cfg, log: cfg.Logger.With().Str("component", "hosts").Logger(), warmPools: map[string]*warmPool{},
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	for i := range cfg.Runtimes {
 		rt := &cfg.Runtimes[i]
-		p.shelfs[rt.Name] = &warmPool{pool: p, rt: rt, wake: make(chan struct{}, 1)}
+		p.warmPools[rt.Name] = &warmPool{pool: p, rt: rt, wake: make(chan struct{}, 1)}
 	}
 	var err error
-	p.codeCache, err = newTrees(filepath.Join(cfg.DataDir, "trees"), cfg.Code, p.log)
+	p.codeCache, err = newCodeCache(filepath.Join(cfg.DataDir, "trees"), cfg.Code, p.log)
 	return p, err
 }
 
@@ -82,9 +82,9 @@ func New(cfg Config) (*Pool, error) {
 // Hosts returned by Take belong to the caller.
 func (p *Pool) Run(ctx context.Context) {
 	var keepers sync.WaitGroup
-	if p.cfg.Sandbox.Shows() { // otherwise the code must be known when a process starts
-		for _, s := range p.shelfs {
-			keepers.Go(func() { s.keep(ctx) })
+	if p.cfg.Sandbox.CanMount() { // otherwise the code must be known when a process starts
+		for _, s := range p.warmPools {
+			keepers.Go(func() { s.maintain(ctx) })
 		}
 	}
 	<-ctx.Done()
@@ -96,13 +96,13 @@ func (p *Pool) Run(ctx context.Context) {
 
 // Want sets which runtimes to prewarm.
 func (p *Pool) Want(runtimes map[string]bool) {
-	for name, s := range p.shelfs {
+	for name, s := range p.warmPools {
 		s.want(runtimes[name])
 	}
 }
 
 // Has reports whether the runtime is available.
-func (p *Pool) Has(runtime string) bool { return p.shelfs[runtime] != nil }
+func (p *Pool) Has(runtime string) bool { return p.warmPools[runtime] != nil }
 
 // Host is a runtime process that has a function's code mounted and is waiting for
 // SETUP.
@@ -130,17 +130,17 @@ const maxDead = 3
 // limited to the given bytes. It blocks while the code is fetched, unpacked and, if the
 // runtime requires it, compiled. On error it releases everything.
 func (p *Pool) Take(ctx context.Context, runtime, digest, handler string, memory int64) (*Host, error) {
-	s := p.shelfs[runtime]
+	s := p.warmPools[runtime]
 	if s == nil {
 		return nil, fmt.Errorf("%w: %q", ErrRuntime, runtime)
 	}
 	begun := time.Now()
-	t, err := p.codeCache.hold(ctx, digest)
+	t, err := p.codeCache.acquire(ctx, digest)
 	if err != nil {
 		return nil, err
 	}
 	if s.rt.Compiles {
-		if err := p.prepared(ctx, s.rt, t, handler); err != nil {
+		if err := p.ensurePrepared(ctx, s.rt, t, handler); err != nil {
 			p.codeCache.release(t)
 			return nil, err
 		}
@@ -167,7 +167,7 @@ func (p *Pool) Take(ctx context.Context, runtime, digest, handler string, memory
 		Process: b.process, Conn: b.conn, Stdout: b.stdout, Stderr: b.stderr, Code: t.path,
 		Fetched: fetched, Spawned: time.Since(begun) - fetched, release: func() { p.codeCache.release(t) },
 	}
-	if p.cfg.Sandbox.Shows() {
+	if p.cfg.Sandbox.CanMount() {
 		h.Code = sandbox.TaskDir
 		if p.codeCache.cache(t, runtime) != "" {
 			h.Cache = sandbox.CacheDir
@@ -179,7 +179,7 @@ func (p *Pool) Take(ctx context.Context, runtime, digest, handler string, memory
 // processFor returns a prewarmed process if possible. If the sandbox cannot mount into
 // a running process, it starts one with access to t.
 func (p *Pool) processFor(ctx context.Context, s *warmPool, t *codeDir) (*prewarmed, error) {
-	if !p.cfg.Sandbox.Shows() {
+	if !p.cfg.Sandbox.CanMount() {
 		return p.start(ctx, s.rt, t.path)
 	}
 	if b := s.take(); b != nil {
@@ -193,18 +193,18 @@ func (p *Pool) setup(b *prewarmed, t *codeDir, runtime string, memory int64) err
 	if err := b.process.Limit(memory); err != nil {
 		return err
 	}
-	if !p.cfg.Sandbox.Shows() {
+	if !p.cfg.Sandbox.CanMount() {
 		return nil
 	}
-	places := []sandbox.Place{{Source: t.path, Target: sandbox.TaskDir}}
+	mounts := []sandbox.Mount{{Source: t.path, Target: sandbox.TaskDir}}
 	// AWS Lambda mounts layers at /opt.
 	if opt := filepath.Join(t.path, "opt"); isDir(opt) {
-		places = append(places, sandbox.Place{Source: opt, Target: sandbox.OptDir})
+		mounts = append(mounts, sandbox.Mount{Source: opt, Target: sandbox.OptDir})
 	}
 	if cache := p.codeCache.cache(t, runtime); cache != "" {
-		places = append(places, sandbox.Place{Source: cache, Target: sandbox.CacheDir})
+		mounts = append(mounts, sandbox.Mount{Source: cache, Target: sandbox.CacheDir})
 	}
-	return b.process.Show(places...)
+	return b.process.Mount(mounts...)
 }
 
 // isDir reports whether path is a directory, without following symlinks.

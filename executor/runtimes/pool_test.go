@@ -41,7 +41,7 @@ var builtRuntime = sync.OnceValues(func() (string, error) {
 
 // newPool runs a pool with the runtime "test"; digests name archives of the given
 // folders.
-func newPool(t *testing.T, folders map[string]fs.FS, change ...func(*Runtime)) *Pool {
+func newPool(t *testing.T, dirs map[string]fs.FS, change ...func(*Runtime)) *Pool {
 	t.Helper()
 	path, err := builtRuntime()
 	if err != nil {
@@ -62,7 +62,7 @@ func newPool(t *testing.T, folders map[string]fs.FS, change ...func(*Runtime)) *
 		f(&rt)
 	}
 	p, err := New(Config{
-		DataDir: box.DataDir, Sandbox: s, Code: packed(t, folders), Logger: zerolog.New(zerolog.NewTestWriter(t)),
+		DataDir: box.DataDir, Sandbox: s, Code: packed(t, dirs), Logger: zerolog.New(zerolog.NewTestWriter(t)),
 		Runtimes: []Runtime{rt},
 	})
 	if err != nil {
@@ -82,10 +82,10 @@ func newPool(t *testing.T, folders map[string]fs.FS, change ...func(*Runtime)) *
 }
 
 // packed returns a source of code.
-func packed(t *testing.T, folders map[string]fs.FS) func(context.Context, string) (*os.File, error) {
+func packed(t *testing.T, dirs map[string]fs.FS) func(context.Context, string) (*os.File, error) {
 	dir := t.TempDir()
 	return func(_ context.Context, digest string) (*os.File, error) {
-		folder, ok := folders[digest]
+		folder, ok := dirs[digest]
 		if !ok {
 			return nil, fs.ErrNotExist
 		}
@@ -152,7 +152,7 @@ func TestTakeGivesAProcessThatSeesTheCode(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(root, h.Code, "main.txt"), nil, 0o600); err == nil {
 		t.Error("code can be written to")
 	}
-	if text, err := os.ReadFile(filepath.Join(root, sandbox.OptDir, "shared.txt")); p.cfg.Sandbox.Shows() && (err != nil || string(text) != "layer") {
+	if text, err := os.ReadFile(filepath.Join(root, sandbox.OptDir, "shared.txt")); p.cfg.Sandbox.CanMount() && (err != nil || string(text) != "layer") {
 		t.Errorf("layer is %q, %v", text, err)
 	}
 }
@@ -161,10 +161,10 @@ func TestIntegrationBlanksWaitWhileTheRuntimeIsWanted(t *testing.T) {
 	t.Parallel()
 	testenv.Root(t)
 	p := newPool(t, hello())
-	if !p.cfg.Sandbox.Shows() {
+	if !p.cfg.Sandbox.CanMount() {
 		testenv.Missing(t, "mount namespaces")
 	}
-	s := p.shelfs["test"]
+	s := p.warmPools["test"]
 	p.Want(map[string]bool{"test": true})
 	full := func() error {
 		if n := s.waiting(); n != warmPoolSize {
@@ -197,9 +197,9 @@ func TestIntegrationBlanksWaitWhileTheRuntimeIsWanted(t *testing.T) {
 func TestTakePassesOverBlanksThatDied(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, hello())
-	s := p.shelfs["test"]
+	s := p.warmPools["test"]
 	p.Want(map[string]bool{"test": true})
-	if p.cfg.Sandbox.Shows() {
+	if p.cfg.Sandbox.CanMount() {
 		testenv.Poll(t, func() error {
 			if s.waiting() != warmPoolSize {
 				return errors.New("not full")
@@ -242,7 +242,7 @@ func TestIntegrationPrepareLeavesACacheThatInstancesSee(t *testing.T) {
 	t.Parallel()
 	testenv.Root(t)
 	p := newPool(t, hello())
-	if !p.cfg.Sandbox.Shows() {
+	if !p.cfg.Sandbox.CanMount() {
 		testenv.Missing(t, "mount namespaces")
 	}
 	for range 2 { // the second does nothing
@@ -275,7 +275,7 @@ func TestIntegrationStartsOfCompiledCodeWaitForIt(t *testing.T) {
 	t.Parallel()
 	testenv.Root(t)
 	p := newPool(t, hello(), func(rt *Runtime) { rt.Compiles = true })
-	if !p.cfg.Sandbox.Shows() {
+	if !p.cfg.Sandbox.CanMount() {
 		testenv.Missing(t, "mount namespaces")
 	}
 	over, cancel := context.WithCancel(t.Context())

@@ -22,28 +22,28 @@ const (
 	// than running.
 	prepareMemory = 1 << 30
 	// maxStderrTail limits the output logged for a failed preparation.
-	saidMax = 2 << 10
+	maxStderrTail = 2 << 10
 )
 
 // Prepare unpacks the code and precompiles it if the runtime supports that. It blocks
 // until done. A failure to precompile is only logged, because instances can run without
 // the cache.
 func (p *Pool) Prepare(ctx context.Context, runtime, digest, handler string) error {
-	s := p.shelfs[runtime]
+	s := p.warmPools[runtime]
 	if s == nil {
 		return fmt.Errorf("%w: %q", ErrRuntime, runtime)
 	}
-	t, err := p.codeCache.hold(ctx, digest)
+	t, err := p.codeCache.acquire(ctx, digest)
 	if err != nil {
 		return err
 	}
 	defer p.codeCache.release(t)
-	return p.prepared(ctx, s.rt, t, handler)
+	return p.ensurePrepared(ctx, s.rt, t, handler)
 }
 
 // Compile calls Prepare if the runtime has Compiles set, and does nothing otherwise.
 func (p *Pool) Compile(ctx context.Context, runtime, digest, handler string) error {
-	if s := p.shelfs[runtime]; s == nil || !s.rt.Compiles {
+	if s := p.warmPools[runtime]; s == nil || !s.rt.Compiles {
 		return nil
 	}
 	return p.Prepare(ctx, runtime, digest, handler)
@@ -51,11 +51,11 @@ func (p *Pool) Compile(ctx context.Context, runtime, digest, handler string) err
 
 // ensurePrepared starts preparing t for a runtime if necessary and waits for it. If ctx
 // is done first, preparation continues in the background.
-func (p *Pool) prepared(ctx context.Context, rt *Runtime, t *codeDir, handler string) error {
-	if !rt.Prepares || !p.cfg.Sandbox.Shows() {
+func (p *Pool) ensurePrepared(ctx context.Context, rt *Runtime, t *codeDir, handler string) error {
+	if !rt.Prepares || !p.cfg.Sandbox.CanMount() {
 		return nil
 	}
-	mine, done := p.codeCache.claim(t, rt.Name)
+	mine, done := p.codeCache.beginPrepare(t, rt.Name)
 	if mine {
 		p.codeCache.work.Go(func() { p.prepare(rt, t, handler) })
 	}
@@ -76,7 +76,7 @@ func (p *Pool) prepare(rt *Runtime, t *codeDir, handler string) {
 		event = p.log.Warn().Err(err)
 	}
 	event.Str("runtime", rt.Name).Str("digest", t.digest).Float64("took_ms", time.Since(begun).Seconds()*1e3).Msg("code prepared")
-	p.codeCache.settle(t, rt.Name, path)
+	p.codeCache.finishPrepare(t, rt.Name, path)
 }
 
 // compute runs a process that fills a new cache directory, and returns the directory.
@@ -99,8 +99,8 @@ func (p *Pool) compute(rt *Runtime, t *codeDir, handler string) (path string, er
 	defer b.discard()
 	for _, step := range []func() error{
 		func() error { return b.process.Limit(prepareMemory) },
-		func() error { return b.process.Show(sandbox.Place{Source: t.path, Target: sandbox.TaskDir}) },
-		func() error { return b.process.Share(sandbox.Place{Source: path, Target: sandbox.CacheDir}) },
+		func() error { return b.process.Mount(sandbox.Mount{Source: t.path, Target: sandbox.TaskDir}) },
+		func() error { return b.process.MountWritable(sandbox.Mount{Source: path, Target: sandbox.CacheDir}) },
 	} {
 		if err := step(); err != nil {
 			return "", err
@@ -128,16 +128,16 @@ func (b *prewarmed) prepare(ctx context.Context, handler string) error {
 		return fmt.Errorf("prepare: %w", context.Cause(ctx))
 	}
 	if st := b.process.State(); st.Code != 0 {
-		return fmt.Errorf("process exited with code %d, signal %d, output %q: %w", st.Code, st.Signal, b.said(), ready)
+		return fmt.Errorf("process exited with code %d, signal %d, output %q: %w", st.Code, st.Signal, b.stderrTail(), ready)
 	}
 	return nil
 }
 
 // stderrTail returns the last stderr output of an exited process.
-func (b *prewarmed) said() string {
+func (b *prewarmed) stderrTail() string {
 	_ = b.stderr.SetReadDeadline(time.Now().Add(time.Second))
 	text, _ := io.ReadAll(io.LimitReader(b.stderr, 64<<10)) // partial output is still useful
-	return string(text[max(0, len(text)-saidMax):])
+	return string(text[max(0, len(text)-maxStderrTail):])
 }
 
 // seal takes ownership of a directory written by a sandboxed process, which must have

@@ -54,17 +54,17 @@ func BenchmarkStart(b *testing.B) {
 // its code and its cache. Both directories come at once, and then one by one.
 func BenchmarkShow(b *testing.B) {
 	s := newSandbox(b)
-	if !s.Shows() {
+	if !s.CanMount() {
 		b.Skip("directories cannot be shown to a running instance here")
 	}
-	places := []Place{{b.TempDir(), TaskDir}, {b.TempDir(), CacheDir}}
+	places := []Mount{{b.TempDir(), TaskDir}, {b.TempDir(), CacheDir}}
 	for _, c := range []struct {
 		name string
 		show func(p *Process) error
 	}{
 		{"limit", func(p *Process) error { return p.Limit(64 << 20) }},
-		{"together", func(p *Process) error { return p.Show(places...) }},
-		{"apart", func(p *Process) error { return errors.Join(p.Show(places[0]), p.Show(places[1])) }},
+		{"together", func(p *Process) error { return p.Mount(places...) }},
+		{"apart", func(p *Process) error { return errors.Join(p.Mount(places[0]), p.Mount(places[1])) }},
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			for b.Loop() {

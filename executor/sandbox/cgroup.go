@@ -33,7 +33,7 @@ func removeCgroups(dir string) (ended bool) {
 	}
 	for _, child := range children {
 		if child.IsDir() {
-			ended = endCgroup(filepath.Join(dir, child.Name())) || ended
+			ended = killCgroup(filepath.Join(dir, child.Name())) || ended
 		}
 	}
 	_ = os.Remove(dir)
@@ -43,7 +43,7 @@ func removeCgroups(dir string) (ended bool) {
 // killCgroup kills the cgroup's processes, waits for them and removes the directory.
 // Version 2 has cgroup.kill. In version 1, setting pids.max to zero, where available,
 // stops a fork bomb from outrunning the signals.
-func endCgroup(dir string) (ended bool) {
+func killCgroup(dir string) (ended bool) {
 	deadline := time.Now().Add(2 * time.Second)
 	_ = writeFile(filepath.Join(dir, "cgroup.kill"), "1")
 	_ = writeFile(filepath.Join(dir, "pids.max"), "0")
@@ -165,7 +165,7 @@ func (c *cgroup) remove() {
 	}
 	c.closeJoin()
 	for _, dir := range c.dirs {
-		endCgroup(dir)
+		killCgroup(dir)
 	}
 }
 

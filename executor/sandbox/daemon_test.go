@@ -140,7 +140,7 @@ func measureLeaks(id, dataDir string) leakReport {
 	var r leakReport
 	fds, _ := os.ReadDir("/proc/self/fd")
 	r.Descriptors = len(fds)
-	r.Children = len((&Process{stage: os.Getpid()}).processes()) - 1
+	r.Children = len((&Process{shim: os.Getpid()}).processes()) - 1
 	mounts, _ := os.ReadFile("/proc/self/mountinfo")
 	r.Mounts = string(mounts)
 	r.Namespace, _ = os.Readlink("/proc/self/ns/mnt")

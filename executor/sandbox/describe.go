@@ -24,7 +24,7 @@ type Description struct {
 }
 
 // Level returns the level of every instance on this machine.
-func (s *Sandbox) Level() Level { return s.about.Level }
+func (s *Sandbox) Level() Level { return s.description.Level }
 
 // LimitsMemory reports whether the kernel enforces Spec.Memory. If not, poll
 // Process.Memory.
@@ -32,21 +32,21 @@ func (s *Sandbox) LimitsMemory() bool { return s.tree.version != 0 }
 
 // Describe returns a copy of the detected features.
 func (s *Sandbox) Describe() Description {
-	d := s.about
+	d := s.description
 	d.Features = slices.Clone(d.Features)
 	d.Warnings = slices.Clone(d.Warnings)
 	return d
 }
 
 func (s *Sandbox) warn(format string, args ...any) {
-	s.about.Warnings = append(s.about.Warnings, fmt.Sprintf(format, args...))
+	s.description.Warnings = append(s.description.Warnings, fmt.Sprintf(format, args...))
 }
 
 // describe builds and logs the description of the chosen mode.
 func (s *Sandbox) describe(failed []error) {
 	network := s.jailPool.network || s.mode.userns
 	memory := s.tree.version != 0
-	d := &s.about
+	d := &s.description
 	d.Level = s.mode.level(network, memory)
 	d.Features = append(s.mode.features(),
 		Feature{Name: "network namespace", OK: network},

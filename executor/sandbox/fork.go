@@ -66,7 +66,7 @@ func (s *Sandbox) run(p *Process, pl *plan) error {
 		err = p.await(pair[0], pl.script)
 	}
 	s.mu.Lock()
-	s.living[p] = struct{}{}
+	s.processes[p] = struct{}{}
 	if s.closed {
 		p.kill()
 	}
@@ -112,17 +112,17 @@ func (p *Process) await(fd int, script *script) error {
 		}
 	}
 	for {
-		if said, err := p.listen(fd, script, unix.MSG_DONTWAIT); err != nil || !said {
+		if more, err := p.readMessage(fd, script, unix.MSG_DONTWAIT); err != nil || !more {
 			return err
 		}
 	}
 }
 
 // errShimDied means that the shim exited without sending a message.
-var errStageDied = errors.New("the shim died before the code was executed")
+var errShimDied = errors.New("the shim died before the code was executed")
 
 // readMessage reads the shim's greeting or failure report. It returns false at EOF.
-func (p *Process) listen(fd int, script *script, flags int) (said bool, err error) {
+func (p *Process) readMessage(fd int, script *script, flags int) (more bool, err error) {
 	var message [failureSize]byte
 	oob := make([]byte, unix.CmsgSpace(unix.SizeofUcred))
 	for {
@@ -135,7 +135,7 @@ func (p *Process) listen(fd int, script *script, flags int) (said bool, err erro
 		case n == failureSize:
 			return false, script.failure(message[:])
 		case n == 0 && p.pid == 0:
-			return false, errStageDied
+			return false, errShimDied
 		case n > 0:
 			p.pid = senderPid(oob[:oobn])
 		}
@@ -169,29 +169,29 @@ func (s *Sandbox) fork(p *Process, pl *plan) error {
 	}
 	defer script.Close()
 	pl.files[0] = script
-	attr := &syscall.ProcAttr{Sys: s.forkAttr(pl, &p.stageFD), Files: make([]uintptr, len(pl.files))}
+	attr := &syscall.ProcAttr{Sys: s.forkAttr(pl, &p.shimFD), Files: make([]uintptr, len(pl.files))}
 	for i, f := range pl.files {
 		attr.Files[i] = f.Fd()
 	}
-	stage := filepath.Join(s.runDir, stageFile)
+	shim := filepath.Join(s.runDir, shimFile)
 	if s.mode.template {
-		stage = templateStage
+		shim = templateShim
 	}
 	s.launch.do(func() {
 		if err = s.makeTargets(pl); err == nil {
-			p.stage, err = syscall.ForkExec(stage, []string{stageFile}, attr)
+			p.shim, err = syscall.ForkExec(shim, []string{shimFile}, attr)
 		}
 	})
 	if err != nil {
 		return os.NewSyscallError("fork", err)
 	}
 	// Use the runtime's poller, so that waiting does not take a thread per instance.
-	if err := unix.SetNonblock(p.stageFD, true); err != nil {
+	if err := unix.SetNonblock(p.shimFD, true); err != nil {
 		p.kill()
 		p.reap()
 		return os.NewSyscallError("set pidfd non-blocking", err)
 	}
-	p.stagePoll = os.NewFile(uintptr(p.stageFD), "pidfd")
+	p.shimPoll = os.NewFile(uintptr(p.shimFD), "pidfd")
 	return nil
 }
 
@@ -245,7 +245,7 @@ func (s *Sandbox) makeTargets(pl *plan) error {
 			return err
 		}
 	}
-	for path, isDir := range pl.shown {
+	for path, isDir := range pl.mountPoints {
 		if inTmp(path) {
 			continue // mountTmp creates it
 		}

@@ -80,23 +80,23 @@ func (l *launcher) close() {
 }
 
 // templateShim is the shim's path in the template. Only root can read it.
-const templateStage = "/.stage"
+const templateShim = "/.shim"
 
 // enterTemplate moves the calling thread into a new mount namespace, builds layout on
 // the empty directory scratch and makes that the root.
-func enterTemplate(layout *rootLayout, scratch string, stage []byte) error {
+func enterTemplate(layout *rootLayout, scratch string, shim []byte) error {
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
 		return os.NewSyscallError("unshare", err)
 	}
 	s := newLocalScript()
-	layout.frame(s, scratch)
+	layout.build(s, scratch)
 	if err := s.run(); err != nil {
 		return err
 	}
 	if err := layout.copyFiles(scratch); err != nil {
 		return err
 	}
-	if err := writeProgram(filepath.Join(scratch, templateStage), stage, 0o500); err != nil {
+	if err := writeProgram(filepath.Join(scratch, templateShim), shim, 0o500); err != nil {
 		return err
 	}
 	s = newLocalScript()

@@ -20,11 +20,11 @@ import (
 
 // Entries in the run directory. The dot distinguishes them from slot directories.
 const (
-	stageFile = ".stage" // the shim executable
-	rootDir   = ".root"  // an empty directory to build roots on
-	tempDir   = ".tmp"   // see Sandbox.TempDir
-	noteFile  = ".note"  // a copy of leftoverFile
-	lockFile  = ".lock"  // locked while the daemon runs
+	shimFile = ".shim" // the shim executable
+	rootDir  = ".root" // an empty directory to build roots on
+	tempDir  = ".tmp"  // see Sandbox.TempDir
+	noteFile = ".note" // a copy of leftoverFile
+	lockFile = ".lock" // locked while the daemon runs
 )
 
 // leftoverFile, in the data directory, lists the resources to clean up after a crash.
@@ -42,7 +42,7 @@ func (s *Sandbox) mark(p *Process) string {
 }
 
 // leftovers is the format of leftoverFile.
-type orphans struct {
+type leftovers struct {
 	RunDir  string   `json:"run_dir"`
 	Cgroups []string `json:"cgroups,omitempty"`
 	// Loose is true if there was no pid namespace, so instances may have outlived the
@@ -57,7 +57,7 @@ const sharedMemory = "/dev/shm"
 // makeRunDir creates the parent of the private directories. With memory cgroups it uses
 // tmpfs: writes then count against the function's limit, so it can exhaust neither the
 // daemon's disk nor the node's memory.
-func (s *Sandbox) makeRunDir(stage []byte) error {
+func (s *Sandbox) makeRunDir(shim []byte) error {
 	dir, temp := filepath.Join(s.cfg.DataDir, "run"), ""
 	// A Unix socket path is limited to 107 bytes, of which go-plugin's names and ours
 	// take 30. Also, without a mount namespace, other users cannot traverse the data
@@ -91,7 +91,7 @@ func (s *Sandbox) makeRunDir(stage []byte) error {
 	if err := s.lockRunDir(); err != nil {
 		return err
 	}
-	return writeProgram(filepath.Join(dir, stageFile), stage, 0o700)
+	return writeProgram(filepath.Join(dir, shimFile), shim, 0o700)
 }
 
 // TempDir returns a scratch directory for the daemon, on the same mount as the private
@@ -136,7 +136,7 @@ func (s *Sandbox) removeRunDir() {
 
 // saveLeftovers records what the next daemon must clean up if this one crashes.
 func (s *Sandbox) saveLeftovers() error {
-	left := orphans{RunDir: s.runDir, Loose: !s.mode.namespaces}
+	left := leftovers{RunDir: s.runDir, Loose: !s.mode.namespaces}
 	for _, dir := range s.tree.dirs {
 		left.Cgroups = append(left.Cgroups, dir)
 	}
@@ -165,8 +165,8 @@ func (s *Sandbox) dropLeftovers() {
 // cleanLeftovers kills the processes and removes the directories left by a crashed
 // daemon with the same data directory. Processes in a pid namespace die with the
 // daemon, so usually only directories remain. It fails if that daemon is still running.
-func (s *Sandbox) endLeftovers() error {
-	left, err := readNote(filepath.Join(s.cfg.DataDir, leftoverFile))
+func (s *Sandbox) cleanLeftovers() error {
+	left, err := readLeftovers(filepath.Join(s.cfg.DataDir, leftoverFile))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
@@ -176,11 +176,11 @@ func (s *Sandbox) endLeftovers() error {
 		if err != nil {
 			return fmt.Errorf("data directory %s is in use: %w", s.cfg.DataDir, err)
 		}
-		s.undo(left)
+		s.cleanUp(left)
 		_ = lock.Close()
 	}
-	s.endOrphans(sharedMemory)
-	s.endOrphans(os.TempDir())
+	s.cleanOrphanedRunDirs(sharedMemory)
+	s.cleanOrphanedRunDirs(os.TempDir())
 	return nil
 }
 
@@ -213,8 +213,8 @@ func tryLock(runDir string) (*os.File, error) {
 	return lock, nil
 }
 
-func readNote(path string) (orphans, error) {
-	var left orphans
+func readLeftovers(path string) (leftovers, error) {
+	var left leftovers
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return left, err
@@ -229,13 +229,13 @@ func readNote(path string) (orphans, error) {
 }
 
 // cleanUp does what the previous daemon's Close would have done.
-func (s *Sandbox) undo(left orphans) {
+func (s *Sandbox) cleanUp(left leftovers) {
 	ended := false
 	for _, dir := range left.Cgroups {
 		ended = removeCgroups(dir) || ended
 	}
 	if left.Loose {
-		ended = s.endLoose(left) || ended
+		ended = s.killStrays(left) || ended
 	}
 	if err := removeAll(left.RunDir); err != nil {
 		s.log.Warn().Err(err).Msg("cannot remove the previous daemon's run directory")
@@ -252,7 +252,7 @@ const runPrefix = "covey-run-"
 // restarted. It touches only unlocked directories owned by this user. If instances may
 // still be running, it leaves the directory to its own daemon, which knows their
 // markers.
-func (s *Sandbox) endOrphans(parent string) {
+func (s *Sandbox) cleanOrphanedRunDirs(parent string) {
 	dirs, _ := filepath.Glob(filepath.Join(parent, runPrefix+"*"))
 	for _, dir := range dirs {
 		var st unix.Stat_t
@@ -263,17 +263,17 @@ func (s *Sandbox) endOrphans(parent string) {
 		if err != nil {
 			continue // in use or being created
 		}
-		left, err := readNote(filepath.Join(dir, noteFile))
+		left, err := readLeftovers(filepath.Join(dir, noteFile))
 		if err == nil && !left.Loose && left.RunDir == dir {
-			s.undo(left)
+			s.cleanUp(left)
 		}
 		_ = lock.Close()
 	}
 }
 
 // killStrays kills a previous daemon's instances, finding them by marker and by uid.
-func (s *Sandbox) endLoose(left orphans) bool {
-	ended := endProcesses(func(pid int) bool { return hasEnv(pid, markerName+"="+s.id+":") })
+func (s *Sandbox) killStrays(left leftovers) bool {
+	ended := killProcesses(func(pid int) bool { return hasEnv(pid, markerName+"="+s.id+":") })
 	if len(left.OwnUIDs) != 3 {
 		return ended
 	}
@@ -282,7 +282,7 @@ func (s *Sandbox) endLoose(left orphans) bool {
 	for _, entry := range entries {
 		if slot, err := strconv.ParseUint(entry.Name(), 36, 32); err == nil && then.count > 0 {
 			uid := then.uid(uint32(slot))
-			ended = endProcesses(func(pid int) bool { return ownedBy(pid, uid) }) || ended
+			ended = killProcesses(func(pid int) bool { return ownedBy(pid, uid) }) || ended
 		}
 	}
 	return ended
@@ -290,7 +290,7 @@ func (s *Sandbox) endLoose(left orphans) bool {
 
 // killProcesses kills matching processes until none remain, for at most two seconds. It
 // reports whether it found any.
-func endProcesses(match func(pid int) bool) (ended bool) {
+func killProcesses(match func(pid int) bool) (ended bool) {
 	deadline := time.Now().Add(2 * time.Second)
 	for wait := time.Millisecond; ; wait = min(2*wait, 50*time.Millisecond) {
 		found := false

@@ -66,7 +66,7 @@ func TestIntegrationOrphansOfDeadDaemonsAreRemoved(t *testing.T) {
 		if err != nil || !strings.HasPrefix(line, "ready") {
 			t.Fatalf("daemon says %q, %v", line, err)
 		}
-		note, err := readNote(filepath.Join(dataDir, leftoverFile))
+		note, err := readLeftovers(filepath.Join(dataDir, leftoverFile))
 		if err != nil || len(note.Cgroups) == 0 {
 			t.Fatalf("note %+v, %v", note, err)
 		}
@@ -167,7 +167,7 @@ func TestEndProcessesSparesOthers(t *testing.T) {
 	}
 	mark := "SANDBOX_TEST_MARK=" + filepath.Base(t.TempDir()) + t.Name()
 	marked, other := start(mark+":1/"), start(mark+"x")
-	if !endProcesses(func(pid int) bool { return hasEnv(pid, mark+":") }) {
+	if !killProcesses(func(pid int) bool { return hasEnv(pid, mark+":") }) {
 		t.Error("found nothing to end")
 	}
 	err := marked.Wait()
@@ -177,7 +177,7 @@ func TestEndProcessesSparesOthers(t *testing.T) {
 	if err := other.Process.Signal(unix.Signal(0)); err != nil {
 		t.Errorf("the other process: %v", err)
 	}
-	if endProcesses(func(pid int) bool { return hasEnv(pid, mark+":") }) {
+	if killProcesses(func(pid int) bool { return hasEnv(pid, mark+":") }) {
 		t.Error("found the dead again")
 	}
 }

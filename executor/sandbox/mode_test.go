@@ -94,8 +94,8 @@ func TestSlotsAreNotSharedWhileInUse(t *testing.T) {
 	if _, err := s.take(); err == nil {
 		t.Error("a fourth of three")
 	}
-	s.give(2)
-	s.give(0)
+	s.release(2)
+	s.release(0)
 	if slot, err := s.take(); slot != 2 || err != nil {
 		t.Errorf("got %d, %v; the one given back first is the cleanest", slot, err)
 	}

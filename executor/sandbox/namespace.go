@@ -25,15 +25,15 @@ type rootLayout struct {
 // Host paths visible to instances, if they exist. libc needs the /etc files to resolve
 // host names, users and time zones.
 var (
-	shownDirs = []string{
+	visibleDirs = []string{
 		"/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/nix/store",
 		"/etc/ssl", "/etc/pki", "/etc/ca-certificates", "/etc/alternatives",
 	}
-	shownFiles = []string{
+	visibleFiles = []string{
 		"/etc/passwd", "/etc/group", "/etc/hosts", "/etc/resolv.conf", "/etc/nsswitch.conf",
 		"/etc/ld.so.cache", "/etc/localtime", "/etc/services", "/etc/protocols", "/etc/mime.types",
 	}
-	shownNodes = []string{"/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom"}
+	visibleNodes = []string{"/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom"}
 )
 
 // hostLayout inspects the host and returns the root layout for all instances. It
@@ -44,7 +44,7 @@ func hostLayout(runDir string, links [][2]string) rootLayout {
 	if !inTmp(runDir) {
 		l.mkdir(runDir)
 	}
-	for _, dir := range shownDirs {
+	for _, dir := range visibleDirs {
 		info, err := os.Lstat(dir)
 		switch {
 		case err != nil:
@@ -57,12 +57,12 @@ func hostLayout(runDir string, links [][2]string) rootLayout {
 			l.binds = append(l.binds, dir)
 		}
 	}
-	for _, file := range shownFiles {
+	for _, file := range visibleFiles {
 		if info, err := os.Stat(file); err == nil && info.Mode().IsRegular() {
 			l.files = append(l.files, file)
 		}
 	}
-	for _, node := range shownNodes {
+	for _, node := range visibleNodes {
 		if _, err := os.Stat(node); err == nil {
 			l.nodes = append(l.nodes, node)
 		}
@@ -90,7 +90,7 @@ func (l *rootLayout) mkdir(paths ...string) {
 
 // build adds the steps that create the layout, except files and device nodes, on the
 // existing directory root. They need CAP_SYS_ADMIN in a private mount namespace.
-func (l *rootLayout) frame(s *script, root string) {
+func (l *rootLayout) build(s *script, root string) {
 	s.sys("make mounts private", unix.SYS_MOUNT, 0, s.str("/"), 0, unix.MS_REC|unix.MS_PRIVATE, 0)
 	// No MS_NODEV, because the template's device nodes live on this mount. Instances
 	// lack the capability to create others.
@@ -217,7 +217,7 @@ func openTree(path string, attrs uint64) (*os.File, error) {
 }
 
 // visible reports whether the layout already includes path.
-func (l *rootLayout) shown(path string) bool {
+func (l *rootLayout) visible(path string) bool {
 	for _, bound := range l.binds {
 		if path == bound || strings.HasPrefix(path, bound+"/") {
 			return true

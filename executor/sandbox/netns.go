@@ -21,7 +21,7 @@ func (b *jailPool) freshNet() (*os.File, error) {
 	for {
 		select {
 		case ns := <-b.used:
-			if err := unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET); err == nil && countsNoSocket() {
+			if err := unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET); err == nil && netnsIsEmpty() {
 				return ns, nil
 			}
 			_ = ns.Close()
@@ -32,7 +32,7 @@ func (b *jailPool) freshNet() (*os.File, error) {
 }
 
 // netnsIsEmpty reports whether the calling thread's network namespace has no sockets.
-func countsNoSocket() bool {
+func netnsIsEmpty() bool {
 	text, err := os.ReadFile("/proc/thread-self/net/sockstat")
 	return err == nil && noSockets(string(text))
 }

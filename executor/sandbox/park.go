@@ -63,7 +63,7 @@ func (p *Process) awaitGreeting(fd int, script *script) error {
 	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &timeout); err != nil {
 		return os.NewSyscallError("setsockopt", err)
 	}
-	_, err := p.listen(fd, script, 0)
+	_, err := p.readMessage(fd, script, 0)
 	if errors.Is(err, unix.EAGAIN) {
 		return fmt.Errorf("the shim did not park within %v", setupTimeout)
 	}
@@ -74,23 +74,23 @@ func (p *Process) awaitGreeting(fd int, script *script) error {
 // daemon closes the socket instead, the shim exits.
 func (p *plan) awaitExec() {
 	s := p.script
-	const most = 4 + parkedFiles // script, stdout, stderr, code and files
-	control := s.put(make([]byte, unix.CmsgSpace(4*most)))
+	const maxFDs = 4 + parkedFiles // script, stdout, stderr, code and files
+	control := s.put(make([]byte, unix.CmsgSpace(4*maxFDs)))
 	iov := s.words(uint64(s.words(0)), 8)
-	message := s.words(0, 0, uint64(iov), 1, uint64(control), uint64(unix.CmsgSpace(4*most)), 0) // struct msghdr
+	message := s.words(0, 0, uint64(iov), 1, uint64(control), uint64(unix.CmsgSpace(4*maxFDs)), 0) // struct msghdr
 	receive := s.sys("wait for exec request", unix.SYS_RECVMSG, uintptr(p.report), message, unix.MSG_CMSG_CLOEXEC)
 	receive.want = 0
 	at := len(s.steps) - 1
-	s.sys("read exec script", unix.SYS_READ, uintptr(p.next()), orderBase, scriptSize/2)
+	s.sys("read exec script", unix.SYS_READ, uintptr(p.next()), execScriptBase, scriptSize/2)
 	follow := s.sys("run exec script", unix.SYS_GETPID)
-	follow.want, follow.jump = 2, orderBase+scriptHeader // this process is always pid 2
+	follow.want, follow.jump = 2, execScriptBase+scriptHeader // this process is always pid 2
 	s.steps[at].target = s.next()
 	s.sys("exit", unix.SYS_EXIT_GROUP, 0)
 }
 
 // execParked makes a parked shim execute spec. It returns the same errors as startIn,
 // or errParkedGone.
-func (s *Sandbox) order(p *Process, spec *Spec, probe bool) error {
+func (s *Sandbox) execParked(p *Process, spec *Spec, probe bool) error {
 	report := p.takeReport()
 	if report < 0 {
 		return errParkedGone
@@ -118,7 +118,7 @@ func (s *Sandbox) send(p *Process, report int, spec *Spec, probe bool) (*script,
 	pl := s.planFor(p.jail, spec)
 	pl.probe = probe
 	pl.environment(s.mark(p))
-	pl.script = newScriptAt(orderBase)
+	pl.script = newScriptAt(execScriptBase)
 	files, err := pl.placeFiles(p.received, s.null)
 	if err != nil {
 		return nil, err
@@ -127,13 +127,13 @@ func (s *Sandbox) send(p *Process, report int, spec *Spec, probe bool) (*script,
 	if err != nil {
 		return nil, err
 	}
-	order, err := scriptFile(text)
+	request, err := scriptFile(text)
 	if err != nil {
 		return nil, err
 	}
-	defer order.Close()
+	defer request.Close()
 	rights := make([]int, 0, len(files)+1)
-	for _, f := range append([]*os.File{order}, files...) {
+	for _, f := range append([]*os.File{request}, files...) {
 		rights = append(rights, int(f.Fd()))
 	}
 	err = unix.Sendmsg(report, []byte{'O'}, unix.UnixRights(rights...), nil, unix.MSG_NOSIGNAL)

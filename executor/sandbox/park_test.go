@@ -61,13 +61,13 @@ func takeParked(t *testing.T, s *Sandbox) *Process {
 		t.Fatal(err)
 	}
 	if b.parked == nil {
-		t.Fatal("no stage is parked in the jail")
+		t.Fatal("no shim is parked in the jail")
 	}
 	t.Cleanup(b.parked.Kill)
 	return b.parked
 }
 
-func TestIntegrationParkedStageBecomesTheInstance(t *testing.T) {
+func TestIntegrationParkedShimBecomesTheInstance(t *testing.T) {
 	t.Parallel()
 	s := parkedSandbox(t)
 	p := takeParked(t, s)
@@ -79,7 +79,7 @@ func TestIntegrationParkedStageBecomesTheInstance(t *testing.T) {
 	spec := &Spec{Instance: "x", Path: "/bin/sh", Args: []string{"sh", "-c", "echo $$ $WORD; exit 5"}, Env: []string{"WORD=moss"}, Stdout: theirs}
 	setDefaults(spec)
 	pid := p.Pid()
-	err = s.order(p, spec, false)
+	err = s.execParked(p, spec, false)
 	_ = theirs.Close()
 	if err != nil {
 		t.Fatal(err)
@@ -93,7 +93,7 @@ func TestIntegrationParkedStageBecomesTheInstance(t *testing.T) {
 	}
 }
 
-func TestIntegrationParkedStageReportsWhatTheKernelRefuses(t *testing.T) {
+func TestIntegrationParkedShimReportsWhatTheKernelRefuses(t *testing.T) {
 	t.Parallel()
 	s := parkedSandbox(t)
 	_, err := s.Start(t.Context(), Spec{Instance: "x", Path: "/no/such/program"})
@@ -107,12 +107,12 @@ func TestIntegrationParkedStageReportsWhatTheKernelRefuses(t *testing.T) {
 	}
 }
 
-func TestIntegrationStartPassesOverStagesThatDied(t *testing.T) {
+func TestIntegrationStartPassesOverShimsThatDied(t *testing.T) {
 	t.Parallel()
 	s := parkedSandbox(t)
 	testenv.Poll(t, jailReady(s))
 	s.mu.Lock()
-	parked := slices.Collect(maps.Keys(s.living))
+	parked := slices.Collect(maps.Keys(s.processes))
 	for _, p := range parked {
 		p.kill()
 	}
@@ -144,7 +144,7 @@ func TestIntegrationOrderAfterCloseIsRefused(t *testing.T) {
 	s := parkedSandbox(t)
 	p := takeParked(t, s)
 	p.Kill()
-	if err := s.order(p, &Spec{Instance: "x", Path: "/bin/true"}, false); !errors.Is(err, errParkedGone) {
+	if err := s.execParked(p, &Spec{Instance: "x", Path: "/bin/true"}, false); !errors.Is(err, errParkedGone) {
 		t.Errorf("got %v, want errParkedGone", err)
 	}
 }

@@ -29,7 +29,7 @@ type plan struct {
 
 	// mountPoints lists the paths to create in the template before the fork. The value
 	// is true for a directory.
-	shown map[string]bool
+	mountPoints map[string]bool
 
 	script *script
 	files  []*os.File // descriptors 0, 1, … of the shim
@@ -110,12 +110,12 @@ func (p *plan) write() error {
 			return err
 		}
 	}
-	p.preferVictim()
+	p.raiseOOMScore()
 	s.limits(p.spec.NoFile, p.spec.Pids, p.mode.uids)
 	if p.mode.namespaces {
 		p.fork()
 	}
-	return p.become()
+	return p.confineAndExec()
 }
 
 // guard makes the shim die with the daemon. If the daemon is already dead, the write to
@@ -177,7 +177,7 @@ func (p *plan) seal() {
 }
 
 // raiseOOMScore makes the OOM killer prefer instances over the daemon.
-func (p *plan) preferVictim() {
+func (p *plan) raiseOOMScore() {
 	s := p.script
 	open := s.sys("open oom_score_adj", unix.SYS_OPENAT, atCWD, s.str("/proc/self/oom_score_adj"), unix.O_WRONLY, 0)
 	open.optional = true
@@ -213,7 +213,7 @@ func (p *plan) fork() {
 }
 
 // confineAndExec adds the steps that drop privileges and then execute the code or park.
-func (p *plan) become() error {
+func (p *plan) confineAndExec() error {
 	s := p.script
 	s.sys("start session", unix.SYS_SETSID)
 	s.sys("set stdin", unix.SYS_DUP3, uintptr(p.null), 0, 0)
@@ -289,11 +289,11 @@ func isScript(code *os.File) (bool, error) {
 // landlockRules lists the paths that an instance may access without a mount namespace.
 func (p *plan) landlockRules() landlockRules {
 	r := landlockRules{abi: landlockABI(), isolated: true, write: []string{p.dir}}
-	r.read = append(r.read, shownDirs...)
-	r.read = append(r.read, shownFiles...)
+	r.read = append(r.read, visibleDirs...)
+	r.read = append(r.read, visibleFiles...)
 	r.read = append(r.read, "/proc", "/sys/kernel/mm/transparent_hugepage")
 	r.read = append(r.read, p.spec.ReadPaths...)
-	r.write = append(r.write, shownNodes...)
+	r.write = append(r.write, visibleNodes...)
 	r.write = append(r.write, p.spec.WritePaths...)
 	if p.spec.Path != "" {
 		r.read = append(r.read, p.spec.Path)

@@ -19,12 +19,12 @@ type Process struct {
 	sandbox *Sandbox
 	jail    *jail
 
-	stage     int // the daemon's child: the instance's pid 1, or the code itself
-	stageFD   int // pidfd of shim
-	stagePoll *os.File
-	exit      int // pipe on which pid 1 reports the exit status, or -1
-	pid       int // the main process
-	received  int // number of the first descriptor that a parked shim will receive
+	shim     int // the daemon's child: the instance's pid 1, or the code itself
+	shimFD   int // pidfd of shim
+	shimPoll *os.File
+	exit     int // pipe on which pid 1 reports the exit status, or -1
+	pid      int // the main process
+	received int // number of the first descriptor that a parked shim will receive
 
 	done chan struct{} // closed when no process is left and state is set
 	gone chan struct{} // closed when the jail has been released
@@ -66,12 +66,12 @@ func (p *Process) Kill() {
 func (p *Process) kill() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.reaped || p.stage == 0 {
+	if p.reaped || p.shim == 0 {
 		return
 	}
 	p.state.CPUTime, _ = p.cpuTime()
 	p.state.Peak = p.peakLocked()
-	_ = unix.Kill(p.stage, unix.SIGKILL)
+	_ = unix.Kill(p.shim, unix.SIGKILL)
 }
 
 // Signal sends sig to the main process only. It returns os.ErrProcessDone if that has
@@ -95,7 +95,7 @@ func (p *Process) Signal(sig os.Signal) error {
 
 // waitExit waits for the shim to exit without reaping it.
 func (p *Process) waitExit() {
-	conn, err := p.stagePoll.SyscallConn()
+	conn, err := p.shimPoll.SyscallConn()
 	if err == nil {
 		// A pidfd becomes readable when its process is dead.
 		err = conn.Read(func(fd uintptr) bool {
@@ -111,12 +111,12 @@ func (p *Process) waitExit() {
 
 // reap waits for the shim, kills any surviving descendants and sets the final state.
 func (p *Process) reap() {
-	if p.stagePoll != nil {
-		defer p.stagePoll.Close()
+	if p.shimPoll != nil {
+		defer p.shimPoll.Close()
 	}
 	// Do not reap yet, so that the pid and process group id cannot be reused.
 	for {
-		err := unix.Waitid(unix.P_PID, p.stage, nil, unix.WEXITED|unix.WNOWAIT, nil)
+		err := unix.Waitid(unix.P_PID, p.shim, nil, unix.WEXITED|unix.WNOWAIT, nil)
 		if !errors.Is(err, unix.EINTR) {
 			break
 		}
@@ -132,14 +132,14 @@ func (p *Process) reap() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for {
-		_, err := unix.Wait4(p.stage, &status, 0, &usage)
+		_, err := unix.Wait4(p.shim, &status, 0, &usage)
 		if !errors.Is(err, unix.EINTR) {
 			break
 		}
 	}
 	p.reaped = true
 	if p.exit >= 0 {
-		status = p.toldStatus()
+		status = p.reportedStatus()
 	}
 	if status.Exited() {
 		final.Code = status.ExitStatus()
@@ -157,7 +157,7 @@ func (p *Process) reap() {
 
 // reportedStatus returns the status that pid 1 wrote. If it wrote none, it was killed
 // along with the code.
-func (p *Process) toldStatus() unix.WaitStatus {
+func (p *Process) reportedStatus() unix.WaitStatus {
 	var b [8]byte // the guard's byte, then the status
 	n, _ := unix.Read(p.exit, b[:])
 	if n < 5 {
@@ -172,18 +172,18 @@ func (p *Process) sweep() {
 	if p.sandbox.mode.namespaces {
 		return
 	}
-	_ = unix.Kill(-p.stage, unix.SIGKILL)
+	_ = unix.Kill(-p.shim, unix.SIGKILL)
 	if p.jail.cgroup != nil {
 		for _, dir := range p.jail.cgroup.dirs {
-			endCgroup(dir)
+			killCgroup(dir)
 		}
 	}
-	match := func(pid int) bool { return pid != p.stage && hasEnv(pid, p.sandbox.mark(p)) }
+	match := func(pid int) bool { return pid != p.shim && hasEnv(pid, p.sandbox.mark(p)) }
 	if p.sandbox.mode.uids {
 		uid := p.sandbox.slots.uid(p.jail.slot)
-		match = func(pid int) bool { return pid != p.stage && ownedBy(pid, uid) }
+		match = func(pid int) bool { return pid != p.shim && ownedBy(pid, uid) }
 	}
-	endProcesses(match)
+	killProcesses(match)
 }
 
 // release frees the instance's resources.
@@ -197,6 +197,6 @@ func (p *Process) release() {
 	}
 	s.jailPool.discard(p.jail)
 	s.mu.Lock()
-	delete(s.living, p)
+	delete(s.processes, p)
 	s.mu.Unlock()
 }

@@ -22,15 +22,15 @@ func (p *plan) attach() error {
 		return err
 	}
 	s.moveMount("mount private directory", p.own(dir), p.dir)
-	for _, v := range p.views() {
+	for _, v := range p.bindMounts() {
 		info, err := os.Stat(v.path)
 		if err != nil {
 			return err
 		}
-		if p.shown == nil {
-			p.shown = map[string]bool{}
+		if p.mountPoints == nil {
+			p.mountPoints = map[string]bool{}
 		}
-		p.shown[v.path] = info.IsDir()
+		p.mountPoints[v.path] = info.IsDir()
 		tree, err := openTree(v.path, v.attrs)
 		if err != nil {
 			return err
@@ -41,21 +41,21 @@ func (p *plan) attach() error {
 }
 
 // bindMount is a host path mounted at the same path in the instance.
-type view struct {
+type bindMount struct {
 	path  string
 	attrs uint64 // mount attributes
 }
 
 // bindMounts returns the spec's paths that the layout does not already include.
-func (p *plan) views() []view {
-	var all []view
+func (p *plan) bindMounts() []bindMount {
+	var all []bindMount
 	for _, path := range p.spec.ReadPaths {
-		if !p.layout.shown(path) {
-			all = append(all, view{path, unix.MOUNT_ATTR_RDONLY | unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV})
+		if !p.layout.visible(path) {
+			all = append(all, bindMount{path, unix.MOUNT_ATTR_RDONLY | unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV})
 		}
 	}
 	for _, path := range p.spec.WritePaths {
-		all = append(all, view{path, unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV})
+		all = append(all, bindMount{path, unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV})
 	}
 	return all
 }
@@ -68,7 +68,7 @@ func (p *plan) buildRoot() {
 	if !inTmp(p.dir) {
 		layout.mkdir(p.dir)
 	}
-	for _, v := range p.views() {
+	for _, v := range p.bindMounts() {
 		if inTmp(v.path) {
 			continue
 		}
@@ -77,14 +77,14 @@ func (p *plan) buildRoot() {
 			layout.mkdir(v.path)
 		}
 	}
-	layout.frame(s, p.root)
+	layout.build(s, p.root)
 	layout.bindFiles(s, p.root)
 	// Mount /proc before detaching the old root. In a user namespace, the kernel
 	// requires a fully visible /proc to exist already.
 	s.mountProc(p.root + "/proc")
 	p.mountTmp(p.root)
 	s.bind(p.dir, p.root+p.dir, unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
-	for _, v := range p.views() {
+	for _, v := range p.bindMounts() {
 		s.bind(v.path, p.root+v.path, v.attrs)
 	}
 	s.pivot(p.root)

@@ -18,25 +18,25 @@ import (
 // Sandbox starts instances with the strongest isolation available. It is safe for
 // concurrent use.
 type Sandbox struct {
-	cfg      Config
-	log      zerolog.Logger
-	id       string // hash of the data directory
-	runDir   string
-	lock     *os.File // holds the lock on runDir
-	mode     mode
-	tree     cgroupTree
-	layout   rootLayout
-	filter   []unix.SockFilter
-	null     *os.File
-	launch   *launcher
-	visit    *nsThread // template mode only
-	jailPool *jailPool
-	slots    *slots
-	about    Description
+	cfg         Config
+	log         zerolog.Logger
+	id          string // hash of the data directory
+	runDir      string
+	lock        *os.File // holds the lock on runDir
+	mode        mode
+	tree        cgroupTree
+	layout      rootLayout
+	filter      []unix.SockFilter
+	null        *os.File
+	launch      *launcher
+	nsThread    *nsThread // template mode only
+	jailPool    *jailPool
+	slots       *slots
+	description Description
 
-	mu     sync.Mutex
-	living map[*Process]struct{}
-	closed bool
+	mu        sync.Mutex
+	processes map[*Process]struct{}
+	closed    bool
 	// running tracks starts, and processes until their cleanup is done. Close waits for
 	// it.
 	running sync.WaitGroup
@@ -59,12 +59,12 @@ func newWith(cfg Config, modes []mode) (*Sandbox, error) {
 	s := &Sandbox{
 		cfg: cfg, log: cfg.Logger.With().Str("component", "sandbox").Logger(),
 		id: fmt.Sprintf("%016x", h.Sum64()), filter: filterProgram(),
-		slots: newSlots(cfg), living: map[*Process]struct{}{},
+		slots: newSlots(cfg), processes: map[*Process]struct{}{},
 	}
 	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
 		return nil, err
 	}
-	if err := s.endLeftovers(); err != nil {
+	if err := s.cleanLeftovers(); err != nil {
 		return nil, err
 	}
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
@@ -72,7 +72,7 @@ func newWith(cfg Config, modes []mode) (*Sandbox, error) {
 		return nil, err
 	}
 	s.null = null
-	stage, err := stageELF()
+	shim, err := shimELF()
 	if err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
@@ -80,10 +80,10 @@ func newWith(cfg Config, modes []mode) (*Sandbox, error) {
 	if s.tree, noCgroups = openCgroups(cfg.CgroupParent, "covey-"+s.id); noCgroups != nil {
 		s.warn("memory limits are enforced by polling, not by the kernel: %v", noCgroups)
 	}
-	warnings := len(s.about.Warnings)
+	warnings := len(s.description.Warnings)
 	var failed []error
 	for _, m := range modes {
-		err := s.tryMode(m, stage)
+		err := s.tryMode(m, shim)
 		if err == nil {
 			err = s.saveLeftovers()
 		}
@@ -91,7 +91,7 @@ func newWith(cfg Config, modes []mode) (*Sandbox, error) {
 			s.describe(failed)
 			return s, nil
 		}
-		s.about.Warnings = s.about.Warnings[:warnings]
+		s.description.Warnings = s.description.Warnings[:warnings]
 		failed = append(failed, fmt.Errorf("%s: %w", m.name, err))
 		s.dropMode()
 	}
@@ -99,16 +99,16 @@ func newWith(cfg Config, modes []mode) (*Sandbox, error) {
 }
 
 // tryMode sets up mode m and tests it with a child that exits immediately.
-func (s *Sandbox) tryMode(m mode, stage []byte) error {
+func (s *Sandbox) tryMode(m mode, shim []byte) error {
 	s.mode = m
-	if err := s.makeRunDir(stage); err != nil {
+	if err := s.makeRunDir(shim); err != nil {
 		return err
 	}
 	s.layout = hostLayout(s.runDir, s.cfg.Links)
 	scratch := filepath.Join(s.runDir, rootDir)
 	launch, err := startLauncher(func() error {
 		if m.template {
-			return enterTemplate(&s.layout, scratch, stage)
+			return enterTemplate(&s.layout, scratch, shim)
 		}
 		return nil
 	})
@@ -117,7 +117,7 @@ func (s *Sandbox) tryMode(m mode, stage []byte) error {
 	}
 	s.launch = launch
 	if m.template {
-		if s.visit, err = startVisitor(); err != nil {
+		if s.nsThread, err = startNSThread(); err != nil {
 			return err
 		}
 	}
@@ -147,9 +147,9 @@ func (s *Sandbox) dropMode() {
 		s.jailPool.close()
 		s.jailPool = nil
 	}
-	if s.visit != nil {
-		s.visit.close()
-		s.visit = nil
+	if s.nsThread != nil {
+		s.nsThread.close()
+		s.nsThread = nil
 	}
 	if s.launch != nil {
 		s.launch.close()
@@ -167,7 +167,7 @@ func (s *Sandbox) Close() error {
 		return nil
 	}
 	s.closed = true
-	for p := range s.living {
+	for p := range s.processes {
 		p.kill()
 	}
 	s.mu.Unlock()
@@ -188,8 +188,8 @@ func (s *Sandbox) Start(ctx context.Context, spec Spec) (*Process, error) {
 	if err := s.check(&spec); err != nil {
 		return nil, err
 	}
-	if s.about.Level < spec.MinLevel {
-		return nil, fmt.Errorf("%w: %v is required, this node has %v", ErrLevel, spec.MinLevel, s.about.Level)
+	if s.description.Level < spec.MinLevel {
+		return nil, fmt.Errorf("%w: %v is required, this node has %v", ErrLevel, spec.MinLevel, s.description.Level)
 	}
 	p, err := s.start(&spec, false)
 	if err != nil {
@@ -220,7 +220,7 @@ func (s *Sandbox) start(spec *Spec, probe bool) (*Process, error) {
 			}
 			return s.startIn(b, spec, probe)
 		}
-		err = s.order(b.parked, spec, probe)
+		err = s.execParked(b.parked, spec, probe)
 		if !errors.Is(err, errParkedGone) {
 			return b.parked, err
 		}
@@ -244,7 +244,7 @@ func (s *Sandbox) startIn(b *jail, spec *Spec, probe bool) (_ *Process, err erro
 		return nil, err
 	}
 	for _, path := range spec.WritePaths {
-		if err := s.giveAll(path, b); err != nil {
+		if err := s.chownAll(path, b); err != nil {
 			return nil, err
 		}
 	}

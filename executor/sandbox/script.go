@@ -20,7 +20,7 @@ const (
 	stepsMax     = 256
 	dataOffset   = scriptHeader + stepsMax*stepSize
 	// execScriptBase is where a parked shim loads its second script. See park.go.
-	orderBase = scriptBase + scriptSize/2
+	execScriptBase = scriptBase + scriptSize/2
 )
 
 // step is one system call. The shim runs the steps in order. If a required step fails,

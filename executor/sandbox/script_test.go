@@ -16,14 +16,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// stageProgram writes the shim to a file and returns its path.
-func stageProgram(t *testing.T) string {
+// shimProgram writes the shim to a file and returns its path.
+func shimProgram(t *testing.T) string {
 	t.Helper()
-	text, err := stageELF()
+	text, err := shimELF()
 	if err != nil {
 		t.Fatal(err)
 	}
-	path := filepath.Join(t.TempDir(), "stage")
+	path := filepath.Join(t.TempDir(), "shim")
 	if err := writeProgram(path, text, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func perform(t *testing.T, s *script) (stdout string, report []byte, err error) 
 		t.Fatal(err)
 	}
 	defer r.Close()
-	cmd := exec.Command(stageProgram(t))
+	cmd := exec.Command(shimProgram(t))
 	var out bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.ExtraFiles = file, &out, []*os.File{w}
 	err = cmd.Run()
@@ -57,9 +57,9 @@ func perform(t *testing.T, s *script) (stdout string, report []byte, err error) 
 	return out.String(), report[:n], err
 }
 
-func TestStageIsAStaticProgramWithoutWritableText(t *testing.T) {
+func TestShimIsAStaticProgramWithoutWritableText(t *testing.T) {
 	t.Parallel()
-	f, err := elf.Open(stageProgram(t))
+	f, err := elf.Open(shimProgram(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +74,7 @@ func TestStageIsAStaticProgramWithoutWritableText(t *testing.T) {
 	}
 }
 
-func TestStagePerformsStepsJumpsAndReports(t *testing.T) {
+func TestShimPerformsStepsJumpsAndReports(t *testing.T) {
 	t.Parallel()
 	t.Run("in order", func(t *testing.T) {
 		t.Parallel()

@@ -41,7 +41,7 @@ func (s *slots) take() (uint32, error) {
 	return s.next - 1, nil
 }
 
-func (s *slots) give(slot uint32) {
+func (s *slots) release(slot uint32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.free = append(s.free, slot)

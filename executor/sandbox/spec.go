@@ -18,7 +18,7 @@ const (
 )
 
 // Mount maps a host directory to a path in an instance.
-type Place struct {
+type Mount struct {
 	// Source is an absolute path on the host.
 	Source string
 	// Target is TaskDir, CacheDir or OptDir, and must not be mounted yet.

@@ -50,8 +50,8 @@ func (*Sandbox) Start(context.Context, Spec) (*Process, error) { return nil, Err
 // TempDir returns "".
 func (*Sandbox) TempDir() string { return "" }
 
-// Shows returns false.
-func (*Sandbox) Shows() bool { return false }
+// CanMount returns false.
+func (*Sandbox) CanMount() bool { return false }
 
 // Close does nothing.
 func (*Sandbox) Close() error { return nil }
@@ -86,11 +86,11 @@ func (*Process) Peak() int64 { return 0 }
 // CPUTime returns 0.
 func (*Process) CPUTime() time.Duration { return 0 }
 
-// Show returns ErrUnsupported.
-func (*Process) Show(...Place) error { return ErrUnsupported }
+// Mount returns ErrUnsupported.
+func (*Process) Mount(...Mount) error { return ErrUnsupported }
 
-// Share returns ErrUnsupported.
-func (*Process) Share(Place) error { return ErrUnsupported }
+// MountWritable returns ErrUnsupported.
+func (*Process) MountWritable(Mount) error { return ErrUnsupported }
 
 // Limit returns ErrUnsupported.
 func (*Process) Limit(int64) error { return ErrUnsupported }

@@ -90,7 +90,7 @@ func (p *Process) cpuTime() (time.Duration, error) {
 
 // processes returns the shim and its descendants, including orphans adopted by pid 1.
 func (p *Process) processes() []int {
-	list := []int{p.stage}
+	list := []int{p.shim}
 	for i := 0; i < len(list) && i < 1<<12; i++ {
 		dir := fmt.Sprintf("/proc/%d/task", list[i])
 		tasks, err := os.ReadDir(dir)

@@ -87,9 +87,9 @@ func (d *Decoder) String() string {
 
 // Duration reads a value written by [AppendDuration].
 func (d *Decoder) Duration() time.Duration {
-	const most = uint64(1<<63-1) / uint64(time.Microsecond)
+	const maxMicros = uint64(1<<63-1) / uint64(time.Microsecond)
 	v := d.Uint()
-	if v > most {
+	if v > maxMicros {
 		d.fail("duration overflows")
 		return 0
 	}

@@ -20,7 +20,7 @@ type Incoming struct {
 	headLen    int
 	assembly   assembly
 	ctx        callContext
-	answered   bool
+	replied    bool
 	stream     *StreamWriter // guarded by Session.mu
 }
 
@@ -62,10 +62,10 @@ func (in *Incoming) Context() context.Context { return &in.ctx }
 // or body is too large, it sends a ResponseTooLarge ERROR instead and returns an error
 // wrapping [ErrTooLarge].
 func (in *Incoming) Answer(t Type, head Appender, body []byte) error {
-	if in.answered {
+	if in.replied {
 		return nil
 	}
-	in.answered = true
+	in.replied = true
 	// Release the slot before replying, or the peer's next call could find it in use.
 	in.release()
 	var err error
@@ -93,10 +93,10 @@ func (in *Incoming) Refuse(head Appender, r *Refusal) error {
 
 // Stream starts a streamed reply of type t. The handler must close it before returning.
 func (in *Incoming) Stream(t Type, head Appender) (*StreamWriter, error) {
-	if in.answered {
+	if in.replied {
 		return nil, errors.New("start stream: the call already has a reply")
 	}
-	in.answered = true
+	in.replied = true
 	w := &StreamWriter{in: in, credit: in.s.peerWindow.Load(), more: make(chan struct{}, 1)}
 	in.s.mu.Lock()
 	in.stream = w
@@ -250,7 +250,7 @@ func (s *Session) next() *Incoming {
 // finish sends any missing reply, closes any open stream and frees the call's buffers.
 func (s *Session) finish(in *Incoming) {
 	s.serving.Add(-1)
-	if !in.answered {
+	if !in.replied {
 		_ = in.Fail(nil, &Failure{Kind: KindPlatform, Type: "NoAnswer", Message: "the handler returned without replying"})
 	}
 	if in.stream != nil {

@@ -228,7 +228,7 @@ type Greeting struct {
 // An instance that cannot receive descriptors sets this Greeting attribute to disable
 // bulk connections.
 const (
-	LanesAttribute = "lanes"
+	LanesAttribute = "bulk"
 	NoLanes        = "0"
 )
 

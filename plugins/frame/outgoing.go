@@ -38,7 +38,7 @@ type call struct {
 	// woken is signalled when reply or err is set. It is buffered so that the reader
 	// never blocks.
 	woken  chan struct{}
-	answer Answer
+	reply  Answer
 	err    error
 	body   assembly
 	stream *streamReader // set for a streamed reply
@@ -84,7 +84,7 @@ func (p *Pool) getCall() *call {
 
 // putCall recycles c, which must have an empty woken channel and no other references.
 func (p *Pool) putCall(c *call) {
-	c.answer, c.err, c.body, c.stream = Answer{}, nil, assembly{}, nil
+	c.reply, c.err, c.body, c.stream = Answer{}, nil, assembly{}, nil
 	p.calls.Put(c)
 }
 
@@ -119,7 +119,7 @@ func (s *Session) CallUntil(ctx context.Context, deadline time.Time, t Type, hea
 		return Answer{}, notStarted(err)
 	}
 	if cause := c.wait(ctx, deadline); cause != nil {
-		if settled := s.leave(c.id); settled != nil {
+		if settled := s.abandon(c.id); settled != nil {
 			// Do not recycle c: the reader may still be filling its body.
 			_, _ = s.w.Message(Header{Type: Cancel, ID: c.id}, nil, nil)
 			return Answer{}, &CanceledError{Cause: cause, settled: settled}
@@ -135,13 +135,13 @@ func (s *Session) CallUntil(ctx context.Context, deadline time.Time, t Type, hea
 		}
 		return Answer{}, err
 	}
-	answer := c.answer
+	reply := c.reply
 	if c.stream != nil {
 		c.stream.watch(ctx, deadline)
-		return answer, nil
+		return reply, nil
 	}
 	s.cfg.Pool.putCall(c)
-	return answer, nil
+	return reply, nil
 }
 
 // wait returns nil when the call completes, or an error if ctx or the deadline expires
@@ -213,9 +213,9 @@ func notStarted(err error) error { return fmt.Errorf("%w: %w", ErrNotStarted, er
 
 // readReply reads the first frame of a reply. More follow only if the body is large or
 // streamed.
-func (s *Session) readAnswer(h Header) error {
+func (s *Session) readReply(h Header) error {
 	if h.Flags&(FlagMore|FlagStream) != 0 {
-		return s.readLongAnswer(h)
+		return s.readLongReply(h)
 	}
 	buf := s.cfg.Pool.Get(int(h.Length))
 	if err := s.r.Payload(buf.Bytes()); err != nil {
@@ -237,12 +237,12 @@ func (s *Session) readAnswer(h Header) error {
 		defer buf.Release()
 		return c.stream.finish(h, payload[h.Head:])
 	}
-	c.answer = Answer{Type: h.Type, Head: payload[:h.Head:h.Head], Body: payload[h.Head:], head: buf}
+	c.reply = Answer{Type: h.Type, Head: payload[:h.Head:h.Head], Body: payload[h.Head:], head: buf}
 	c.woken <- struct{}{}
 	return nil
 }
 
-func (s *Session) readLongAnswer(h Header) error {
+func (s *Session) readLongReply(h Header) error {
 	head := s.cfg.Pool.Get(int(h.Head))
 	if err := s.r.Payload(head.Bytes()); err != nil {
 		return err
@@ -256,17 +256,17 @@ func (s *Session) readLongAnswer(h Header) error {
 	if c.stream != nil || c.body.buf != nil {
 		return fmt.Errorf("%w: duplicate reply to a call", ErrProtocol)
 	}
-	answer := Answer{Type: h.Type, Head: head.Bytes(), head: head}
+	reply := Answer{Type: h.Type, Head: head.Bytes(), head: head}
 	if h.Flags&FlagStream != 0 {
 		stream := newStreamReader(s, c.id)
-		answer.Stream = stream
+		reply.Stream = stream
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.calls[h.ID] != c {
 			return nil
 		}
 		// The call stays registered until the stream ends.
-		c.stream, c.answer = stream, answer
+		c.stream, c.reply = stream, reply
 		c.woken <- struct{}{}
 		return nil
 	}
@@ -275,29 +275,29 @@ func (s *Session) readLongAnswer(h Header) error {
 		return err
 	}
 	if size > uint64(s.cfg.MaxBody) {
-		return s.refuseAnswer(c, size)
+		return s.rejectLargeReply(c, size)
 	}
-	answer.body = s.cfg.Pool.Get(int(size))
-	answer.Body = answer.body.Bytes()
-	c.answer, c.body = answer, assembly{buf: answer.body}
+	reply.body = s.cfg.Pool.Get(int(size))
+	reply.Body = reply.body.Bytes()
+	c.reply, c.body = reply, assembly{buf: reply.body}
 	return nil
 }
 
 // rejectLargeReply fails a call whose reply is too large. The remaining chunks are
 // skipped because the call is no longer registered.
-func (s *Session) refuseAnswer(c *call, size uint64) error {
+func (s *Session) rejectLargeReply(c *call, size uint64) error {
 	if !s.unregister(c) {
 		return nil
 	}
 	f := Failure{Kind: KindPlatform, Type: "ResponseTooLarge", Message: fmt.Sprintf("response of %d bytes, %d allowed", size, s.cfg.MaxBody)}
 	body := f.AppendTo(nil)
-	c.answer = Answer{Type: ErrorReply, Body: body}
+	c.reply = Answer{Type: ErrorReply, Body: body}
 	c.woken <- struct{}{}
 	return nil
 }
 
 // readReplyChunk reads a chunk of a reply.
-func (s *Session) readAnswerChunk(h Header) error {
+func (s *Session) readReplyChunk(h Header) error {
 	s.mu.Lock()
 	c := s.calls[h.ID]
 	s.mu.Unlock()

@@ -6,15 +6,15 @@ import (
 )
 
 const (
-	leastClass    = 9  // 512 B: a typical head and a small body
-	greatestClass = 23 // 8 MiB: fits the default maximum body
+	minClass = 9  // 512 B: a typical head and a small body
+	maxClass = 23 // 8 MiB: fits the default maximum body
 )
 
 // Pool recycles buffers in power-of-two size classes. The zero value is ready to use
 // and is safe for concurrent use. Sessions should share one Pool, so that idle
 // connections do not each hold buffers. The garbage collector frees unused buffers.
 type Pool struct {
-	classes [greatestClass - leastClass + 1]sync.Pool
+	classes [maxClass - minClass + 1]sync.Pool
 	calls   sync.Pool
 }
 
@@ -26,11 +26,11 @@ type Buffer struct {
 
 // Get returns a buffer of n bytes, which are not zeroed.
 func (p *Pool) Get(n int) *Buffer {
-	class := max(bits.Len(uint(max(n, 1)-1)), leastClass)
-	if class > greatestClass {
+	class := max(bits.Len(uint(max(n, 1)-1)), minClass)
+	if class > maxClass {
 		return &Buffer{b: make([]byte, n)}
 	}
-	if buf, ok := p.classes[class-leastClass].Get().(*Buffer); ok {
+	if buf, ok := p.classes[class-minClass].Get().(*Buffer); ok {
 		buf.b = buf.b[:n]
 		return buf
 	}
@@ -70,8 +70,8 @@ func (b *Buffer) Release() {
 		return
 	}
 	class := bits.Len(uint(cap(b.b) - 1))
-	if cap(b.b) != 1<<class || class > greatestClass {
+	if cap(b.b) != 1<<class || class > maxClass {
 		return // An append changed the capacity, so it fits no class.
 	}
-	b.pool.classes[class-leastClass].Put(b)
+	b.pool.classes[class-minClass].Put(b)
 }

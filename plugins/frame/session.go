@@ -67,16 +67,16 @@ type Session struct {
 	work       chan *Incoming // unbuffered, so that no call is stranded in it
 	done       chan struct{}
 
-	mu       sync.Mutex
-	calls    map[uint64]*call         // outgoing calls awaiting a reply
-	left     map[uint64]chan struct{} // cancelled outgoing calls that the peer has not finished
-	served   map[uint64]*Incoming     // incoming calls in flight
-	held     []*Incoming              // complete calls waiting for Admit
-	holding  bool
-	draining bool
-	lastID   uint64
-	err      error // why the session closed; set once, before done is closed
-	writeErr error // the first write error
+	mu        sync.Mutex
+	calls     map[uint64]*call         // outgoing calls awaiting a reply
+	abandoned map[uint64]chan struct{} // cancelled outgoing calls that the peer has not finished
+	served    map[uint64]*Incoming     // incoming calls in flight
+	held      []*Incoming              // complete calls waiting for Admit
+	holding   bool
+	draining  bool
+	lastID    uint64
+	err       error // why the session closed; set once, before done is closed
+	writeErr  error // the first write error
 }
 
 // lingerTimeout bounds how long a session keeps reading after a write error.
@@ -97,16 +97,16 @@ func NewSession(conn net.Conn, cfg SessionConfig) *Session {
 		cfg.Pool = new(Pool)
 	}
 	s := &Session{
-		cfg:     cfg,
-		conn:    conn,
-		r:       NewReader(conn, cfg.Pool),
-		w:       NewWriter(conn, cfg.Pool, cfg.Direct || cfg.Lane),
-		work:    make(chan *Incoming),
-		done:    make(chan struct{}),
-		calls:   make(map[uint64]*call),
-		left:    make(map[uint64]chan struct{}),
-		served:  make(map[uint64]*Incoming),
-		holding: cfg.Hold,
+		cfg:       cfg,
+		conn:      conn,
+		r:         NewReader(conn, cfg.Pool),
+		w:         NewWriter(conn, cfg.Pool, cfg.Direct || cfg.Lane),
+		work:      make(chan *Incoming),
+		done:      make(chan struct{}),
+		calls:     make(map[uint64]*call),
+		abandoned: make(map[uint64]chan struct{}),
+		served:    make(map[uint64]*Incoming),
+		holding:   cfg.Hold,
 	}
 	s.peerWindow.Store(DefaultWindow)
 	s.w.failed = s.linger
@@ -234,7 +234,7 @@ func (s *Session) fail(err error) {
 	s.err = err
 	calls, served := s.calls, s.served
 	s.calls, s.served, s.held = nil, nil, nil
-	for id := range s.left {
+	for id := range s.abandoned {
 		s.settleLocked(id)
 	}
 	close(s.done)
@@ -260,9 +260,9 @@ func (s *Session) read() error {
 		case h.Type.opensCall():
 			err = s.readCall(h)
 		case h.ID != 0 && h.Type.endsCall():
-			err = s.readAnswer(h)
+			err = s.readReply(h)
 		case h.Type == Chunk && h.Flags&FlagAnswer != 0:
-			err = s.readAnswerChunk(h)
+			err = s.readReplyChunk(h)
 		case h.Type == Chunk:
 			err = s.readCallChunk(h)
 		case h.Type == Credit:

@@ -29,7 +29,7 @@ func (e *CanceledError) Settled() <-chan struct{} { return e.settled }
 
 // abandon stops waiting for a call. It returns a channel that is closed when the peer
 // finishes the call, or nil if it already has.
-func (s *Session) leave(id uint64) <-chan struct{} {
+func (s *Session) abandon(id uint64) <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.calls[id] == nil {
@@ -37,7 +37,7 @@ func (s *Session) leave(id uint64) <-chan struct{} {
 	}
 	delete(s.calls, id)
 	settled := make(chan struct{})
-	s.left[id] = settled
+	s.abandoned[id] = settled
 	return settled
 }
 
@@ -49,8 +49,8 @@ func (s *Session) settle(id uint64) {
 }
 
 func (s *Session) settleLocked(id uint64) {
-	if settled, ok := s.left[id]; ok {
+	if settled, ok := s.abandoned[id]; ok {
 		close(settled)
-		delete(s.left, id)
+		delete(s.abandoned, id)
 	}
 }

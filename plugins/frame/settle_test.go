@@ -65,7 +65,7 @@ func TestCancelledCallSettlesWhenItsHandlerReturns(t *testing.T) {
 			settledSoon(t, canceled.Settled())
 			client.mu.Lock()
 			defer client.mu.Unlock()
-			if n := len(client.left); n != 0 {
+			if n := len(client.abandoned); n != 0 {
 				t.Errorf("%d calls are remembered for ever", n)
 			}
 		})
@@ -133,7 +133,7 @@ func TestStreamEndsWhileItsReaderLeaves(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.stream = newStreamReader(s, c.id)
-	settled := s.leave(c.id)
+	settled := s.abandon(c.id)
 	unsettled(t, settled)
 	if err := s.readStreamChunk(c, Header{Type: Chunk, Flags: FlagAnswer | FlagEnd, ID: c.id}); err != nil {
 		t.Fatal(err)

@@ -95,7 +95,7 @@ func (s *Socket) keepFiles(oob []byte) error {
 			return fmt.Errorf("parse descriptors: %w", err)
 		}
 		for _, fd := range fds {
-			f := os.NewFile(uintptr(fd), "lane")
+			f := os.NewFile(uintptr(fd), "bulk")
 			if s.closed || len(s.files) == maxFiles {
 				_ = f.Close()
 				continue

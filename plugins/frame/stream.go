@@ -156,7 +156,7 @@ func (r *streamReader) Close() error {
 // abandon cancels the call unless the stream has finished.
 func (r *streamReader) abandon(err error) {
 	r.end(err)
-	settled := r.s.leave(r.id)
+	settled := r.s.abandon(r.id)
 	if settled == nil {
 		return
 	}

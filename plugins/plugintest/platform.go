@@ -81,12 +81,12 @@ func (p *Platform) Host(_ context.Context, call *plugins.HostCall) (*plugins.Hos
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	reply := &plugins.HostReply{}
-	fact := func(name string, value uint64) {
+	addAttribute := func(name string, value uint64) {
 		reply.Attributes = append(reply.Attributes, frame.Attribute{Name: name, Value: strconv.FormatUint(value, 10)})
 	}
 	item, exists := p.items[call.Target]
 	if want := call.Attributes.Get(frame.OptionRevision); want != "" && want != strconv.FormatUint(item.revision, 10) {
-		return nil, problem(frame.ErrorConflict, call.Target+" has a different revision")
+		return nil, platformError(frame.ErrorConflict, call.Target+" has a different revision")
 	}
 	switch call.Op {
 	case frame.OpSend, frame.OpSubmit:
@@ -95,15 +95,15 @@ func (p *Platform) Host(_ context.Context, call *plugins.HostCall) (*plugins.Hos
 			attributes[a.Name] = a.Value
 		}
 		p.sent = append(p.sent, Sent{call.Target, call.ContentType, slices.Clone(call.Body), attributes})
-		fact(frame.OptionID, uint64(len(p.sent)))
+		addAttribute(frame.OptionID, uint64(len(p.sent)))
 	case frame.OpGet:
 		if !exists {
-			return nil, problem(frame.ErrorNotFound, call.Target)
+			return nil, platformError(frame.ErrorNotFound, call.Target)
 		}
 		reply.Body, reply.ContentType, reply.Attributes = item.value, item.contentType, slices.Clone(item.metadata)
-		fact(frame.OptionRevision, item.revision)
-		fact(frame.OptionModified, uint64(item.modified.UnixMilli()))
-		fact(frame.OptionSize, uint64(len(item.value)))
+		addAttribute(frame.OptionRevision, item.revision)
+		addAttribute(frame.OptionModified, uint64(item.modified.UnixMilli()))
+		addAttribute(frame.OptionSize, uint64(len(item.value)))
 	case frame.OpPut:
 		item = stored{value: slices.Clone(call.Body), contentType: call.ContentType}
 		for _, a := range call.Attributes {
@@ -111,13 +111,13 @@ func (p *Platform) Host(_ context.Context, call *plugins.HostCall) (*plugins.Hos
 				item.metadata = append(item.metadata, a)
 			}
 		}
-		fact(frame.OptionRevision, p.putLocked(call.Target, item))
+		addAttribute(frame.OptionRevision, p.putLocked(call.Target, item))
 	case frame.OpDelete:
 		delete(p.items, call.Target)
 	case frame.OpList:
 		return p.listLocked(call)
 	default:
-		return nil, problem(frame.ErrorUnknownOperation, call.Op)
+		return nil, platformError(frame.ErrorUnknownOperation, call.Op)
 	}
 	return reply, nil
 }
@@ -125,7 +125,7 @@ func (p *Platform) Host(_ context.Context, call *plugins.HostCall) (*plugins.Hos
 func (p *Platform) listLocked(call *plugins.HostCall) (*plugins.HostReply, error) {
 	parts := strings.SplitAfterN(call.Target, "/", 3)
 	if len(parts) != 3 {
-		return nil, problem(frame.ErrorInvalid, call.Target)
+		return nil, platformError(frame.ErrorInvalid, call.Target)
 	}
 	store, size := parts[0]+parts[1], p.PageSize
 	if size == 0 {
@@ -152,6 +152,6 @@ func (p *Platform) listLocked(call *plugins.HostCall) (*plugins.HostReply, error
 	return &plugins.HostReply{Body: body}, err
 }
 
-func problem(kind, message string) error {
+func platformError(kind, message string) error {
 	return &frame.Failure{Kind: frame.KindPlatform, Type: kind, Message: message}
 }

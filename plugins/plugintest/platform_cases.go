@@ -62,10 +62,10 @@ func testSubmit(t *testing.T, target Target) {
 // testCount injects conflicting writes between the function's read and write.
 func testCount(t *testing.T, target Target) {
 	p := &Platform{}
-	intruders := 2
+	conflicts := 2
 	f := target.Start(t, Options{Host: func(ctx context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {
-		if call.Op == frame.OpPut && intruders > 0 {
-			intruders--
+		if call.Op == frame.OpPut && conflicts > 0 {
+			conflicts--
 			p.Put("table/totals/eggs", []byte("10"))
 		}
 		return p.Host(ctx, call)

@@ -118,7 +118,7 @@ func (f *processFunction) instance() (*plugins.Conn, *exec.Cmd, error) {
 func (f *processFunction) setup() *plugins.Setup {
 	s := *f.process.Setup
 	s.App, s.Function, s.Version = "default", "conformance", 1
-	s.Timeout, s.Concurrency, s.Memory = patience, uint32(max(f.options.Concurrency, 1)), uint64(f.options.Memory)
+	s.Timeout, s.Concurrency, s.Memory = waitTimeout, uint32(max(f.options.Concurrency, 1)), uint64(f.options.Memory)
 	s.Env = slices.Clone(s.Env)
 	for k, v := range f.options.Env {
 		s.Env = append(s.Env, frame.Attribute{Name: k, Value: v})

@@ -23,11 +23,11 @@ import (
 
 const (
 	// waitTimeout bounds every wait in a case.
-	patience = time.Minute
+	waitTimeout = time.Minute
 	// largeBody is the body size that every host must accept in both directions.
 	largeBody = 6 << 20
 	// concurrentCalls is the concurrency that every instance must support.
-	crowd = 64
+	concurrentCalls = 64
 )
 
 // testCase checks one guarantee.
@@ -48,7 +48,7 @@ func cases() []testCase {
 		{"init failure", "", testInitFailure},
 		{"init exit", "", testInitExit},
 		{"timeout", "", testTimeout},
-		{"cancellation", TellsCancellation, testCancellation},
+		{"cancellation", PropagatesCancellation, testCancellation},
 		{"large input", "", testLargeInput},
 		{"large output", "", testLargeOutput},
 		{"too large output", "", testTooLargeOutput},
@@ -87,7 +87,7 @@ func requestID(t *testing.T, n int) string {
 // invoke runs one operation and returns the whole output.
 func invoke(t *testing.T, f Function, id string, in program.Input) ([]byte, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	return invokeContext(ctx, f, id, in)
 }
@@ -145,7 +145,7 @@ func testEcho(t *testing.T, target Target) {
 
 func testContext(t *testing.T, target Target) {
 	f := target.Start(t, Options{})
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	call := &plugins.Call{Body: []byte(`{"op":"context"}`)}
 	call.RequestID, call.Attempt = requestID(t, 0), 3
@@ -162,15 +162,15 @@ func testContext(t *testing.T, target Target) {
 	if err := json.Unmarshal(reply.Body, &got); err != nil {
 		t.Fatalf("output %.100q: %v", reply.Body, err)
 	}
-	if got.RemainingMS <= 0 || got.RemainingMS > patience.Milliseconds() {
-		t.Errorf("remaining time of %d ms, want up to %v", got.RemainingMS, patience)
+	if got.RemainingMS <= 0 || got.RemainingMS > waitTimeout.Milliseconds() {
+		t.Errorf("remaining time of %d ms, want up to %v", got.RemainingMS, waitTimeout)
 	}
 	want := program.Seen{
 		RequestID: call.RequestID, App: "default", Function: "conformance", Version: 1, Attempt: 3, Node: "node-7",
 		Trace: call.Trace, ContentType: "application/json", Attributes: map[string]string{"http.method": "PUT"},
 		RemainingMS: got.RemainingMS,
 	}
-	if target.lacks(TellsFullContext) {
+	if target.lacks(ProvidesFullContext) {
 		want.Attempt, want.Node, want.ContentType, want.Attributes = 0, "", "", nil
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
@@ -185,7 +185,7 @@ func testTypedError(t *testing.T, target Target) {
 	if !errors.As(err, &function) {
 		t.Fatalf("got %v, want a *FunctionError", err)
 	}
-	unhandled := function.Unhandled && !target.lacks(TellsReturnedErrors)
+	unhandled := function.Unhandled && !target.lacks(DistinguishesHandledErrors)
 	if function.Type != "NotFound" || function.Message != "no such bird" || unhandled {
 		t.Errorf("got %+v", function)
 	}
@@ -284,8 +284,8 @@ func testCancellation(t *testing.T, target Target) {
 	}
 	// A handler may miss a cancellation that arrives before it starts. That timing
 	// depends on the machine, so retry with longer delays.
-	for delay := 50 * time.Millisecond; delay < patience; delay *= 4 {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+	for delay := 50 * time.Millisecond; delay < waitTimeout; delay *= 4 {
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		time.AfterFunc(delay, cancel)
 		if _, err := invokeNext(ctx, program.OpWait); !errors.Is(err, context.Canceled) {
 			t.Fatalf("got %v, want context.Canceled", err)
@@ -370,16 +370,16 @@ func testFailingStream(t *testing.T, target Target) {
 }
 
 func testConcurrent(t *testing.T, target Target) {
-	f := target.Start(t, Options{Concurrency: crowd})
+	f := target.Start(t, Options{Concurrency: concurrentCalls})
 	mustInvoke(t, f, 0, program.Input{Op: program.OpEcho})
 	var wg sync.WaitGroup
-	for i := range crowd {
+	for i := range concurrentCalls {
 		wg.Go(func() {
-			if _, err := invoke(t, f, requestID(t, i+1), program.Input{Op: program.OpMeet, N: crowd}); err != nil {
+			if _, err := invoke(t, f, requestID(t, i+1), program.Input{Op: program.OpMeet, N: concurrentCalls}); err != nil {
 				t.Errorf("call %d: %v", i, err)
 			}
 			// Concurrent calls must not see each other's metadata.
-			id, got := requestID(t, crowd+i+1), program.Seen{}
+			id, got := requestID(t, concurrentCalls+i+1), program.Seen{}
 			body, err := invoke(t, f, id, program.Input{Op: program.OpContext})
 			if err == nil {
 				err = json.Unmarshal(body, &got)

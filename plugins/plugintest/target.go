@@ -44,13 +44,13 @@ const (
 	Streams Capability = "streams output"
 	// PropagatesCancellation means that a handler is notified when its call is
 	// cancelled.
-	TellsCancellation Capability = "propagates cancellation to the handler"
+	PropagatesCancellation Capability = "propagates cancellation to the handler"
 	// DistinguishesHandledErrors means that returned errors are not reported as
 	// unhandled.
-	TellsReturnedErrors Capability = "distinguishes handled from unhandled errors"
+	DistinguishesHandledErrors Capability = "distinguishes handled from unhandled errors"
 	// ProvidesFullContext means that a handler receives the attempt, node, content type
 	// and attributes.
-	TellsFullContext Capability = "provides attempt, node, content type and attributes"
+	ProvidesFullContext Capability = "provides attempt, node, content type and attributes"
 )
 
 // Target is a host and the program under test.

@@ -24,7 +24,7 @@ import (
 func main() {
 	s := &server{met: make(map[int]chan struct{}), waiting: make(map[int]int)}
 	if len(os.Args) > 1 && os.Args[1] == program.ArgRuntime {
-		covey.ServeRuntime(s.become)
+		covey.ServeRuntime(s.load)
 	}
 	initialise := covey.OnInit(func(context.Context) error {
 		return initialise(os.Getenv(program.EnvInit))
@@ -37,7 +37,7 @@ func main() {
 
 // load serves the same operations through ServeRuntime, so that the suite covers
 // runtimes too.
-func (s *server) become(_ context.Context, setup *covey.Setup) (covey.RuntimeHandler, error) {
+func (s *server) load(_ context.Context, setup *covey.Setup) (covey.RuntimeHandler, error) {
 	if setup.Preparing {
 		return nil, prepare(setup)
 	}

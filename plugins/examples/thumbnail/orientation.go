@@ -7,10 +7,10 @@ import (
 )
 
 // exifOrientation is the value of the Exif orientation tag. 1 is upright.
-type turned uint16
+type exifOrientation uint16
 
 // orientation finds the Exif orientation of a JPEG. Anything that is missing or malformed counts as upright.
-func orientation(file []byte) turned {
+func orientation(file []byte) exifOrientation {
 	if !bytes.HasPrefix(file, []byte{0xff, 0xd8}) {
 		return 1
 	}
@@ -28,7 +28,7 @@ func orientation(file []byte) turned {
 }
 
 // tiffOrientation reads tag 0x0112 of the first directory.
-func tiffOrientation(tiff []byte) turned {
+func tiffOrientation(tiff []byte) exifOrientation {
 	if len(tiff) < 8 {
 		return 1
 	}
@@ -46,7 +46,7 @@ func tiffOrientation(tiff []byte) turned {
 			return 1
 		}
 		if order.Uint16(entries) == 0x0112 {
-			if t := turned(order.Uint16(entries[8:])); t >= 1 && t <= 8 {
+			if t := exifOrientation(order.Uint16(entries[8:])); t >= 1 && t <= 8 {
 				return t
 			}
 			return 1
@@ -57,10 +57,10 @@ func tiffOrientation(tiff []byte) turned {
 }
 
 // swapsSides reports whether the orientation swaps width and height.
-func (t turned) swapsSides() bool { return t >= 5 }
+func (t exifOrientation) swapsSides() bool { return t >= 5 }
 
 // apply returns the upright picture.
-func (t turned) apply(stored *image.RGBA) *image.RGBA {
+func (t exifOrientation) apply(stored *image.RGBA) *image.RGBA {
 	if t == 1 {
 		return stored
 	}

@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 
 // beyondLambda is what Lambda's contract has no place for.
 var beyondLambda = []plugintest.Capability{
-	plugintest.ServesHostCalls, plugintest.ReachesPlatform, plugintest.TellsCancellation, plugintest.TellsFullContext,
+	plugintest.ServesHostCalls, plugintest.ReachesPlatform, plugintest.PropagatesCancellation, plugintest.ProvidesFullContext,
 }
 
 // host is the runtime's process for a package.
@@ -83,7 +83,7 @@ func TestIntegrationPythonConforms(t *testing.T) {
 	testenv.Program(t, "python3")
 	setup := &covey.Setup{Code: dir(t, "python"), Handler: "lambda_function.lambda_handler"}
 	// AWS's Python runtime does not stream either.
-	plugintest.Run(t, target(t, setup, plugintest.TellsReturnedErrors, plugintest.Streams))
+	plugintest.Run(t, target(t, setup, plugintest.DistinguishesHandledErrors, plugintest.Streams))
 }
 
 func TestIntegrationNodeConforms(t *testing.T) {
@@ -93,5 +93,5 @@ func TestIntegrationNodeConforms(t *testing.T) {
 		Code: dir(t, "node"), Handler: "index.handler",
 		Env: frame.Attributes{{Name: "AWS_EXECUTION_ENV", Value: "AWS_Lambda_nodejs20.x"}},
 	}
-	plugintest.Run(t, target(t, setup, plugintest.TellsReturnedErrors))
+	plugintest.Run(t, target(t, setup, plugintest.DistinguishesHandledErrors))
 }

@@ -26,7 +26,7 @@ const (
 	// maxPayload is a sanity limit. The node enforces a lower one.
 	maxPayload = 1 << 30
 	// maxBulkConns is a sanity limit. The node opens fewer.
-	maxLanes = 64
+	maxBulkConns = 64
 )
 
 // init stops child processes from inheriting the data plane socket. Serve would be too
@@ -55,14 +55,14 @@ type runtime struct {
 	quit      chan struct{} // closed when draining is complete
 	quitOnce  sync.Once
 
-	mu       sync.Mutex
-	lanes    []*lane
-	ready    bool
-	draining bool
+	mu        sync.Mutex
+	bulkConns []*bulkConn
+	ready     bool
+	draining  bool
 }
 
 // bulkConn is an extra connection for large bodies.
-type lane struct {
+type bulkConn struct {
 	session *frame.Session
 	drained bool // guarded by runtime.mu
 }
@@ -181,10 +181,10 @@ func (r *runtime) read() {
 func (r *runtime) admit() {
 	r.mu.Lock()
 	r.ready = true
-	lanes := r.lanes
+	bulkConns := r.bulkConns
 	r.mu.Unlock()
 	r.session.Admit()
-	for _, l := range lanes {
+	for _, l := range bulkConns {
 		l.session.Admit()
 	}
 	r.read()
@@ -194,7 +194,7 @@ func (r *runtime) admit() {
 func (r *runtime) control(h frame.Header, payload []byte) error {
 	switch {
 	case h.Type == frame.Hello && h.Flags&frame.FlagLane != 0:
-		return r.openLane()
+		return r.openBulkConn()
 	case h.Type == frame.Hello:
 		var hello frame.Greeting
 		if err := hello.Parse(payload[:h.Head]); err != nil {
@@ -224,7 +224,7 @@ func (r *runtime) control(h frame.Header, payload []byte) error {
 }
 
 // openBulkConn serves the connection whose descriptor arrived with the frame.
-func (r *runtime) openLane() error {
+func (r *runtime) openBulkConn() error {
 	file := r.socket.TakeFile()
 	if file == nil {
 		return fmt.Errorf("%w: bulk connection without a descriptor", frame.ErrProtocol)
@@ -237,36 +237,36 @@ func (r *runtime) openLane() error {
 	if err != nil {
 		return fmt.Errorf("open bulk connection: %w", err)
 	}
-	l := new(lane)
+	l := new(bulkConn)
 	config := r.config()
 	config.Lane = true
 	config.Control = func(h frame.Header, _ []byte) error {
 		if h.Type == frame.Drain {
-			r.drainLane(l)
+			r.drainBulkConn(l)
 		}
 		return nil
 	}
 	l.session = frame.NewSession(socket, config)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.lanes) == maxLanes {
+	if len(r.bulkConns) == maxBulkConns {
 		_ = l.session.Close()
 		return errors.New("too many bulk connections")
 	}
-	r.lanes = append(slices.Clone(r.lanes), l)
+	r.bulkConns = append(slices.Clone(r.bulkConns), l)
 	if r.ready {
 		l.session.Admit()
 	}
 	// The goroutine runs until the node closes the connection or the process exits.
-	go r.runLane(l)
+	go r.runBulkConn(l)
 	return nil
 }
 
-func (r *runtime) runLane(l *lane) {
+func (r *runtime) runBulkConn(l *bulkConn) {
 	_ = l.session.Run()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.lanes = slices.DeleteFunc(slices.Clone(r.lanes), func(x *lane) bool { return x == l })
+	r.bulkConns = slices.DeleteFunc(slices.Clone(r.bulkConns), func(x *bulkConn) bool { return x == l })
 	r.quitIfIdleLocked()
 }
 
@@ -280,7 +280,7 @@ func (r *runtime) drain() {
 	r.quitIfIdleLocked()
 }
 
-func (r *runtime) drainLane(l *lane) {
+func (r *runtime) drainBulkConn(l *bulkConn) {
 	l.session.Drain()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -299,7 +299,7 @@ func (r *runtime) quitIfIdleLocked() {
 	if !r.draining || r.session.Serving() > 0 {
 		return
 	}
-	for _, l := range r.lanes {
+	for _, l := range r.bulkConns {
 		if !l.drained || l.session.Serving() > 0 {
 			return
 		}
@@ -311,9 +311,9 @@ func (r *runtime) quitIfIdleLocked() {
 func (r *runtime) flush() {
 	r.session.Flush()
 	r.mu.Lock()
-	lanes := r.lanes
+	bulkConns := r.bulkConns
 	r.mu.Unlock()
-	for _, l := range lanes {
+	for _, l := range bulkConns {
 		l.session.Flush()
 	}
 }

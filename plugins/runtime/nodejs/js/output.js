@@ -53,12 +53,12 @@ class Output {
 	// chunk sends at most maxPayload bytes of a stream.
 	chunk(id, body, flag) {
 		if (body.length > smallBody) {
-			this.#piece(id, body, flag | flags.answer);
+			this.#piece(id, body, flag | flags.reply);
 			return;
 		}
 		const [start, headEnd] = this.#begin(null);
 		this.#w.bytes(body);
-		this.#end(start, headEnd, types.chunk, flag | flags.answer, id);
+		this.#end(start, headEnd, types.chunk, flag | flags.reply, id);
 	}
 
 	// failure sends an ERROR or REFUSED, whose body is written by write.
@@ -110,10 +110,10 @@ class Output {
 		w.buffer.writeBigUInt64LE(BigInt(body.length), w.at);
 		w.at += 8;
 		this.#end(start, headEnd, type, flags.more, id);
-		const answer = type === types.hostCall ? 0 : flags.answer;
+		const reply = type === types.hostCall ? 0 : flags.reply;
 		for (let at = 0; at < body.length; at += maxPayload) {
 			const end = Math.min(at + maxPayload, body.length);
-			this.#piece(id, body.subarray(at, end), answer | (end === body.length ? flags.end : 0));
+			this.#piece(id, body.subarray(at, end), reply | (end === body.length ? flags.end : 0));
 		}
 	}
 

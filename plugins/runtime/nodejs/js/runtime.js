@@ -42,7 +42,7 @@ class Runtime {
 		this.session.output.message(types.hello, 0, (w) => codec.writeGreeting(w, {
 			minVersion: version, maxVersion: version, window, maxBody, agent: 'covey-runtime-nodejs/1',
 			// Node cannot receive descriptors.
-			attributes: [['lanes', '0']],
+			attributes: [['bulk', '0']],
 		}), null);
 	}
 
@@ -50,7 +50,7 @@ class Runtime {
 	control(type, flag, head, body) {
 		switch (type) {
 		case types.hello:
-			if ((flag & flags.lane) !== 0) {
+			if ((flag & flags.bulk) !== 0) {
 				throw new ProtocolError('bulk connections are not supported');
 			}
 			this.#greet(codec.readGreeting(head));

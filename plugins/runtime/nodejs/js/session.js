@@ -72,12 +72,12 @@ class Session {
 		if (header.type !== types.chunk) {
 			return null;
 		}
-		const calls = (header.flags & flags.answer) !== 0 ? this.#host : this.#arriving;
+		const calls = (header.flags & flags.reply) !== 0 ? this.#host : this.#arriving;
 		const assembly = calls.get(header.id)?.assembly;
 		if (assembly !== undefined) {
 			return assembly.admit(header);
 		}
-		if ((header.flags & flags.answer) !== 0 && this.#host.has(header.id)) {
+		if ((header.flags & flags.reply) !== 0 && this.#host.has(header.id)) {
 			throw new ProtocolError('chunk before its reply');
 		}
 		return null;
@@ -88,7 +88,7 @@ class Session {
 		if ((header.flags & flags.end) === 0) {
 			return;
 		}
-		if ((header.flags & flags.answer) !== 0) {
+		if ((header.flags & flags.reply) !== 0) {
 			const call = this.#take(header.id);
 			call.resolve({ ...call.head, body: call.assembly.buffer });
 			return;

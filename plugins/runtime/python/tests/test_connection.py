@@ -53,7 +53,7 @@ class ConnectionTest(unittest.TestCase):
     def test_large_body_goes_in_chunks(self):
         writer = Connection(self.left)
         body = os.urandom(2 * wire.MAX_PAYLOAD + 5)
-        for type_, flag in ((wire.RESULT, wire.ANSWER), (wire.HOSTCALL, 0)):
+        for type_, flag in ((wire.RESULT, wire.REPLY), (wire.HOSTCALL, 0)):
             thread = threading.Thread(target=writer.send, args=(type_, 0, 7, b"head", body))
             thread.start()
             frames = self.receive(4)
@@ -96,7 +96,7 @@ class ConnectionTest(unittest.TestCase):
         r, w = os.pipe()
         self.addCleanup(os.close, r)
         self.left.sendall(wire.HEADER.pack(0, wire.CANCEL, 0, 0, 1))
-        hello = wire.HEADER.pack(0, wire.HELLO, wire.LANE, 0, 0)
+        hello = wire.HEADER.pack(0, wire.HELLO, wire.BULK, 0, 0)
         self.left.sendmsg([hello], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", [w]))])
         os.close(w)
         self.left.sendall(wire.HEADER.pack(0, wire.CANCEL, 0, 0, 2))

@@ -63,7 +63,7 @@ class GoldenTest(unittest.TestCase):
         self.assertEqual(wire.parse_host_result(GOLDEN["host result"]), ("text/html", [("a", "b")]))
 
     def test_header(self):
-        self.assertEqual(wire.HEADER.pack(70000, wire.RESULT, wire.MORE | wire.ANSWER, 300, 1 << 50), GOLDEN["header"])
+        self.assertEqual(wire.HEADER.pack(70000, wire.RESULT, wire.MORE | wire.REPLY, 300, 1 << 50), GOLDEN["header"])
 
 
 class MalformedTest(unittest.TestCase):

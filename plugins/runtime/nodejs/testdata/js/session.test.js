@@ -103,7 +103,7 @@ test('an answer that no node gives ends a host call\'s session', async () => {
 	const answers = {
 		stream: [frame(types.hostReply, flags.stream, 1, none, none)],
 		twice: [frame(types.hostReply, flags.more, 1, none, size(5)), frame(types.hostReply, 0, 1, none, none)],
-		'chunk first': [frame(types.chunk, flags.answer | flags.end, 1, none, Buffer.from('x'))],
+		'chunk first': [frame(types.chunk, flags.reply | flags.end, 1, none, Buffer.from('x'))],
 	};
 	for (const [name, frames] of Object.entries(answers)) {
 		const { s } = session();
@@ -117,7 +117,7 @@ test('late frames are skipped', () => {
 	const { s, kept } = session();
 	const b = Buffer.concat([
 		frame(types.hostReply, 0, 90, none, Buffer.from('xx')), frame(types.hostReply, flags.more, 91, none, size(5)),
-		frame(types.chunk, flags.answer | flags.end, 91, none, Buffer.from('xxxxx')), frame(types.chunk, flags.end, 92, none, Buffer.from('xxx')),
+		frame(types.chunk, flags.reply | flags.end, 91, none, Buffer.from('xxxxx')), frame(types.chunk, flags.end, 92, none, Buffer.from('xxx')),
 		frame(types.cancel, 0, 93, none, none), frame(types.credit, 0, 94, none, Buffer.from('xxxx')), frame(types.error, 0, 0, none, none),
 		frame(types.invoke, 0, 1, head, Buffer.from('mine')),
 	]);
@@ -138,7 +138,7 @@ test('calls are refused while draining, and one whose body is on its way is forg
 test('random bytes end in a protocol error or in nothing', () => {
 	let seed = 1;
 	const random = () => (seed = (seed * 1103515245 + 12345) % 2 ** 31) / 2 ** 31;
-	const seeds = [...large, frame(types.hostReply, flags.more, 1, none, size(5)), frame(types.chunk, flags.answer, 1, none, Buffer.from('xx'))];
+	const seeds = [...large, frame(types.hostReply, flags.more, 1, none, size(5)), frame(types.chunk, flags.reply, 1, none, Buffer.from('xx'))];
 	for (let round = 0; round < 3000; round++) {
 		const { s } = session();
 		s.hostCall({ requestId: '', op: 'invoke', target: 'f', contentType: '', remaining: 0, attributes: [] }, none).catch(() => {});

@@ -130,7 +130,7 @@ class AsyncStream:
                 await self._waiting
             n = min(self._credit, len(data), wire.MAX_PAYLOAD)
             self._credit -= n
-            self._call.conn.send(wire.CHUNK, wire.ANSWER, self._call.id, b"", data[:n])
+            self._call.conn.send(wire.CHUNK, wire.REPLY, self._call.id, b"", data[:n])
             data = data[n:]
 
 

@@ -14,7 +14,7 @@ _new_context = Context.__new__
 _decode = json.JSONDecoder().decode
 # Result types that cannot be generators or awaitables.
 _PLAIN = frozenset((dict, list, str, bytes, int, float, bool, type(None)))
-_END = (wire.CHUNK, wire.ANSWER | wire.END, b"", b"")
+_END = (wire.CHUNK, wire.REPLY | wire.END, b"", b"")
 
 
 def parse_context(head, body):
@@ -211,7 +211,7 @@ class Stream:
         data = memoryview(encode_chunk(chunk))
         while data:
             n = self._take(len(data))
-            self._call.conn.send(wire.CHUNK, wire.ANSWER, self._call.id, b"", data[:n])
+            self._call.conn.send(wire.CHUNK, wire.REPLY, self._call.id, b"", data[:n])
             data = data[n:]
 
     def _take(self, want):

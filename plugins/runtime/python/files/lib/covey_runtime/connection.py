@@ -129,7 +129,7 @@ class Connection:
             self.sock.sendall(memoryview(body)[sent - len(header) :])
 
     def _send_chunks(self, type_, flags, id_, head, body):
-        chunk_flags = wire.ANSWER if type_ in (wire.RESULT, wire.ERROR) else 0
+        chunk_flags = wire.REPLY if type_ in (wire.RESULT, wire.ERROR) else 0
         first = _pack(len(head) + 8, type_, flags | wire.MORE, len(head), id_) + head + wire.u64(len(body))
         with self._sending:
             self.sock.sendall(first)

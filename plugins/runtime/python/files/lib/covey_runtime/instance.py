@@ -23,7 +23,7 @@ from .workers import WorkerPool
 AGENT = "covey-runtime-python/1"
 WINDOW = 1 << 20
 MAX_CALLS = 1024
-MAX_LANES = 64
+MAX_BULK_CONNS = 64
 _DONTWAIT = socket.MSG_DONTWAIT
 
 
@@ -241,7 +241,7 @@ class Instance:
 
     def _dispatch(self, conn, type_, flags, head, id_, payload):
         if type_ == wire.CHUNK:
-            if flags & wire.ANSWER:
+            if flags & wire.REPLY:
                 self._host_chunk(flags, head, id_, payload)
             else:
                 self._chunk(conn, flags, head, id_, payload)
@@ -262,8 +262,8 @@ class Instance:
             self.drain(conn)
         elif conn is not self.first:
             pass  # Bulk connections carry only calls.
-        elif type_ == wire.HELLO and flags & wire.LANE:
-            self._open_lane()
+        elif type_ == wire.HELLO and flags & wire.BULK:
+            self._open_bulk_conn()
         elif type_ == wire.HELLO:
             self.window, self.max_output = wire.parse_greeting(payload[:head])
         elif type_ == wire.PING:
@@ -390,18 +390,18 @@ class Instance:
 
     # Bulk connections and shutdown.
 
-    def _open_lane(self):
+    def _open_bulk_conn(self):
         if not self.first.files:
             raise wire.ProtocolError("bulk connection without a descriptor")
         sock = socket.socket(fileno=self.first.files.pop(0))
         sock.setblocking(True)
-        if len(self._connections) > MAX_LANES:
+        if len(self._connections) > MAX_BULK_CONNS:
             raise wire.ProtocolError("too many bulk connections")
-        lane = Connection(sock)
-        self._connections[lane.fd] = lane
-        self._epoll.register(lane.fd, select.EPOLLIN)
+        bulk = Connection(sock)
+        self._connections[bulk.fd] = bulk
+        self._epoll.register(bulk.fd, select.EPOLLIN)
         if self.loop is not None:
-            self.add_reader(lane)
+            self.add_reader(bulk)
 
     def add_reader(self, conn):
         """Register a connection with the event loop. Safe to call from any thread."""

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// restingBerths returns jails of which n are ready and one was taken just now.
-func restingBerths(n int) *jailPool {
-	b := &jailPool{ready: make(chan *jail, jailsReady), few: make(chan struct{}, 1), stop: make(chan struct{})}
+// restingJails returns jails of which n are ready and one was taken just now.
+func restingJails(n int) *jailPool {
+	b := &jailPool{ready: make(chan *jail, jailsReady), low: make(chan struct{}, 1), stop: make(chan struct{})}
 	for range n + 1 {
 		b.ready <- &jail{}
 	}
@@ -18,7 +18,7 @@ func restingBerths(n int) *jailPool {
 	return b
 }
 
-func TestBerthsAreMadeAfterTheStartThatTookOne(t *testing.T) {
+func TestJailsAreMadeAfterTheStartThatTookOne(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		name  string
@@ -32,9 +32,9 @@ func TestBerthsAreMadeAfterTheStartThatTookOne(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				b := restingBerths(tc.ready)
+				b := restingJails(tc.ready)
 				began := time.Now()
-				if !b.rest() {
+				if !b.awaitRefill() {
 					t.Error("rest says that no more jails are wanted")
 				}
 				if took := time.Since(began); took != tc.want {
@@ -45,13 +45,13 @@ func TestBerthsAreMadeAfterTheStartThatTookOne(t *testing.T) {
 	}
 }
 
-func TestBerthsBeginningBurstEndsTheRest(t *testing.T) {
+func TestJailsBeginningBurstEndsTheRest(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := restingBerths(jailsReady / 2)
+		b := restingJails(jailsReady / 2)
 		began := time.Now()
 		done := make(chan bool)
-		go func() { done <- b.rest() }()
+		go func() { done <- b.awaitRefill() }()
 		synctest.Wait()
 		_, _ = b.take()
 		if !<-done || time.Since(began) != 0 {
@@ -60,12 +60,12 @@ func TestBerthsBeginningBurstEndsTheRest(t *testing.T) {
 	})
 }
 
-func TestBerthsStopEndsTheRest(t *testing.T) {
+func TestJailsStopEndsTheRest(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := restingBerths(jailsReady - 1)
+		b := restingJails(jailsReady - 1)
 		done := make(chan bool)
-		go func() { done <- b.rest() }()
+		go func() { done <- b.awaitRefill() }()
 		synctest.Wait()
 		close(b.stop)
 		if <-done {

@@ -25,30 +25,30 @@ import (
 // segment and adds an ELF header. That avoids a compiler, a checked-in binary and a
 // second file to install.
 
-// shim is never called: it is the text that stageELF copies.
+// shim is never called: it is the text that shimELF copies.
 //
 //lint:ignore U1000 the assembly needs the declaration
 func shim()
 
-// stageAddr returns the address of shim's first instruction. (The Go value of
+// shimAddr returns the address of shim's first instruction. (The Go value of
 // an assembly function is the address of a wrapper.)
-func stageAddr() unsafe.Pointer
+func shimAddr() unsafe.Pointer
 
-// stageEnd follows the last instruction of shim.
-const stageEnd = "CoveyEnd"
+// shimEnd follows the last instruction of shim.
+const shimEnd = "CoveyEnd"
 
 const (
-	stageBase = 0x400000 // where the text is mapped
-	stageMax  = 1024     // upper bound on the text size
+	shimBase  = 0x400000 // where the text is mapped
+	shimMax   = 1024     // upper bound on the text size
 	pageAlign = 0x10000  // largest page size of the supported architectures
 )
 
 // shimELF returns the shim as a static executable.
-func stageELF() ([]byte, error) {
-	text := unsafe.Slice((*byte)(stageAddr()), stageMax)
-	n := bytes.Index(text, []byte(stageEnd))
+func shimELF() ([]byte, error) {
+	text := unsafe.Slice((*byte)(shimAddr()), shimMax)
+	n := bytes.Index(text, []byte(shimEnd))
 	if n < 0 {
-		return nil, fmt.Errorf("%w: stage has no end mark", ErrUnsupported)
+		return nil, fmt.Errorf("%w: shim has no end mark", ErrUnsupported)
 	}
 	const headers = 64 + 3*56
 	machine := map[string]uint16{"amd64": 62, "arm64": 183}[runtime.GOARCH]
@@ -58,11 +58,11 @@ func stageELF() ([]byte, error) {
 	f.bytes(make([]byte, 9))
 	f.u16(2, machine) // ET_EXEC
 	f.u32(1)
-	f.u64(stageBase+headers, 64, 0) // entry, program headers, no sections
+	f.u64(shimBase+headers, 64, 0) // entry, program headers, no sections
 	f.u32(0)
 	f.u16(64, 56, 3, 0, 0, 0)
 	size := uint64(headers + n)
-	f.program(1, 5, stageBase, size, size)     // text: read, execute
+	f.program(1, 5, shimBase, size, size)      // text: read, execute
 	f.program(1, 6, scriptBase, 0, scriptSize) // script: read, write, zeroed
 	f.program(0x6474e551, 6, 0, 0, 0)          // GNU_STACK: not executable
 	f.bytes(text[:n])

@@ -27,11 +27,11 @@ type Lanes struct {
 	cfg LanesConfig
 	wg  sync.WaitGroup
 
-	mu     sync.Mutex
-	idle   []*Session
-	all    map[*Session]struct{}
-	making int
-	closed bool
+	mu      sync.Mutex
+	idle    []*Session
+	all     map[*Session]struct{}
+	opening int
+	closed  bool
 }
 
 // NewBulkPool returns an empty pool.
@@ -58,18 +58,18 @@ func (l *Lanes) Get(ctx context.Context) (*Session, error) {
 		l.mu.Unlock()
 		return nil, ErrClosed
 	}
-	if len(l.all)+l.making >= l.cfg.Max {
+	if len(l.all)+l.opening >= l.cfg.Max {
 		l.mu.Unlock()
 		return nil, nil
 	}
-	l.making++
+	l.opening++
 	// Add under the lock, so that Close waits for the connection being opened.
 	l.wg.Add(1)
 	l.mu.Unlock()
 	s, err := l.cfg.Open(ctx)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.making--
+	l.opening--
 	if err != nil {
 		l.wg.Done()
 		return nil, fmt.Errorf("open bulk connection: %w", err)

@@ -9,8 +9,8 @@
 #define FIRST  $0x10000040
 #define STEP   $80
 
-// func stage()
-TEXT ·stage(SB), NOSPLIT|NOFRAME, $0
+// func shim()
+TEXT ·shim(SB), NOSPLIT|NOFRAME, $0
 	// The script is on descriptor 0: read(0, BASE, SIZE).
 	MOVD $63, R8
 	MOVD $0, R0
@@ -62,8 +62,8 @@ failed:
 	WORD $0x65766f43
 	WORD $0x646e4579
 
-// func stageAddr() unsafe.Pointer
-TEXT ·stageAddr(SB), NOSPLIT, $0-8
-	MOVD $·stage(SB), R0
+// func shimAddr() unsafe.Pointer
+TEXT ·shimAddr(SB), NOSPLIT, $0-8
+	MOVD $·shim(SB), R0
 	MOVD R0, ret+0(FP)
 	RET

@@ -16,26 +16,26 @@ import (
 
 // CanMount reports whether Process.Mount is supported. If not, paths must be given at
 // start, in Spec.ReadPaths.
-func (s *Sandbox) Shows() bool { return s.mode.template }
+func (s *Sandbox) CanMount() bool { return s.mode.template }
 
 // Mount mounts host directories read-only in a running instance. It returns
 // os.ErrProcessDone if the instance has exited, and errors.ErrUnsupported if CanMount
 // is false.
-func (p *Process) Show(places ...Place) error {
-	return p.mount(places, unix.MOUNT_ATTR_RDONLY|unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
+func (p *Process) Mount(mounts ...Mount) error {
+	return p.mount(mounts, unix.MOUNT_ATTR_RDONLY|unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
 }
 
 // MountWritable is like Mount, but changes the directory's owner to the instance's user
 // and allows writes. The caller must treat its contents as untrusted afterwards.
-func (p *Process) Share(place Place) error {
-	if err := p.sandbox.giveAll(place.Source, p.jail); err != nil {
-		return fmt.Errorf("chown %s: %w", place.Source, err)
+func (p *Process) MountWritable(mount Mount) error {
+	if err := p.sandbox.chownAll(mount.Source, p.jail); err != nil {
+		return fmt.Errorf("chown %s: %w", mount.Source, err)
 	}
-	return p.mount([]Place{place}, unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
+	return p.mount([]Mount{mount}, unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
 }
 
 // chownAll recursively changes the owner of dir to the jail's user.
-func (s *Sandbox) giveAll(dir string, b *jail) error {
+func (s *Sandbox) chownAll(dir string, b *jail) error {
 	if !s.mode.uids {
 		return nil
 	}
@@ -50,32 +50,32 @@ func (s *Sandbox) giveAll(dir string, b *jail) error {
 
 // mount attaches bind mounts in the instance's mount namespace. It does them in one
 // batch because switching namespaces is most of the cost.
-func (p *Process) mount(places []Place, attrs uint64) error {
+func (p *Process) mount(mounts []Mount, attrs uint64) error {
 	s := p.sandbox
 	if !s.mode.template {
 		return fmt.Errorf("mount directories: %w", errors.ErrUnsupported)
 	}
-	trees := make([]*os.File, 0, len(places))
+	trees := make([]*os.File, 0, len(mounts))
 	defer func() {
 		for _, tree := range trees {
 			_ = tree.Close() // attached mounts are unaffected
 		}
 	}()
-	for _, place := range places {
-		if !filepath.IsAbs(place.Source) {
-			return fmt.Errorf("mount %s: not an absolute path", place.Source)
+	for _, mount := range mounts {
+		if !filepath.IsAbs(mount.Source) {
+			return fmt.Errorf("mount %s: not an absolute path", mount.Source)
 		}
-		tree, err := openTree(place.Source, attrs)
+		tree, err := openTree(mount.Source, attrs)
 		if err != nil {
-			return fmt.Errorf("mount %s: %w", place.Source, err)
+			return fmt.Errorf("mount %s: %w", mount.Source, err)
 		}
 		trees = append(trees, tree)
 	}
-	return s.visit.run(p, func() error {
-		for i, place := range places {
-			err := unix.MoveMount(int(trees[i].Fd()), "", unix.AT_FDCWD, place.Target, unix.MOVE_MOUNT_F_EMPTY_PATH)
+	return s.nsThread.run(p, func() error {
+		for i, mount := range mounts {
+			err := unix.MoveMount(int(trees[i].Fd()), "", unix.AT_FDCWD, mount.Target, unix.MOVE_MOUNT_F_EMPTY_PATH)
 			if err != nil {
-				return fmt.Errorf("mount %s at %s: %w", place.Source, place.Target, os.NewSyscallError("move_mount", err))
+				return fmt.Errorf("mount %s at %s: %w", mount.Source, mount.Target, os.NewSyscallError("move_mount", err))
 			}
 		}
 		return nil
@@ -102,7 +102,7 @@ type nsThread struct {
 }
 
 // startNSThread starts the thread and waits until it is ready.
-func startVisitor() (*nsThread, error) {
+func startNSThread() (*nsThread, error) {
 	v := &nsThread{requests: make(chan func()), ended: make(chan struct{})}
 	ready := make(chan error, 1)
 	ownThread(&v.done, func() {
@@ -157,7 +157,7 @@ func (v *nsThread) enter(p *Process) error {
 	if p.reaped {
 		return os.ErrProcessDone
 	}
-	err := unix.Setns(p.stageFD, unix.CLONE_NEWNS)
+	err := unix.Setns(p.shimFD, unix.CLONE_NEWNS)
 	if errors.Is(err, unix.ESRCH) {
 		return os.ErrProcessDone
 	}

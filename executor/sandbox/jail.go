@@ -33,7 +33,7 @@ type jailPool struct {
 
 	ready  chan *jail
 	latest atomic.Int64  // time of the last take, in Unix nanoseconds
-	few    chan struct{} // wakes fill when the pool runs low
+	low    chan struct{} // wakes fill when the pool runs low
 	failed chan error    // delivers creation errors to take
 	used   chan *os.File // network namespaces available for reuse
 	stop   chan struct{}
@@ -53,7 +53,7 @@ const refillAfter = 25 * time.Millisecond
 // set, jails get a network namespace.
 func (s *Sandbox) startJailPool(network bool) error {
 	b := &jailPool{
-		sandbox: s, network: network, ready: make(chan *jail, jailsReady), few: make(chan struct{}, 1),
+		sandbox: s, network: network, ready: make(chan *jail, jailsReady), low: make(chan struct{}, 1),
 		failed: make(chan error), stop: make(chan struct{}), used: make(chan *os.File, jailsReady),
 	}
 	s.jailPool = b
@@ -91,7 +91,7 @@ func (b *jailPool) fill(first chan<- error) {
 				return
 			}
 		}
-		if !b.rest() {
+		if !b.awaitRefill() {
 			return
 		}
 		next, err = b.makeParked()
@@ -100,7 +100,7 @@ func (b *jailPool) fill(first chan<- error) {
 
 // makeParked creates a jail with a parked shim, if the mode supports parking.
 func (b *jailPool) makeParked() (*jail, error) {
-	next, err := b.make()
+	next, err := b.create()
 	if err != nil || !b.sandbox.mode.template {
 		return next, err
 	}
@@ -113,7 +113,7 @@ func (b *jailPool) makeParked() (*jail, error) {
 // newJail creates a jail without a shim, for an instance that cannot use a parked one.
 func (b *jailPool) newJail() (next *jail, err error) {
 	var done sync.WaitGroup
-	ownThread(&done, func() { next, err = b.make() })
+	ownThread(&done, func() { next, err = b.create() })
 	done.Wait()
 	return next, err
 }
@@ -129,7 +129,7 @@ func (b *jailPool) drop(old *jail) {
 
 // awaitRefill waits until the next jail is due. It returns false if the pool is
 // closing.
-func (b *jailPool) rest() bool {
+func (b *jailPool) awaitRefill() bool {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -140,7 +140,7 @@ func (b *jailPool) rest() bool {
 		timer.Reset(wait)
 		select {
 		case <-timer.C:
-		case <-b.few:
+		case <-b.low:
 		case <-b.stop:
 			return false
 		}
@@ -153,7 +153,7 @@ func (b *jailPool) take() (next *jail, err error) {
 	b.latest.Store(time.Now().UnixNano())
 	if len(b.ready) <= jailsReady/2 {
 		select {
-		case b.few <- struct{}{}:
+		case b.low <- struct{}{}:
 		default:
 		}
 	}
@@ -189,7 +189,7 @@ func (b *jailPool) close() {
 }
 
 // create creates a jail. It must run on a dedicated thread; see freshNet.
-func (b *jailPool) make() (*jail, error) {
+func (b *jailPool) create() (*jail, error) {
 	s := b.sandbox
 	slot, err := s.slots.take()
 	if err != nil {
@@ -255,5 +255,5 @@ func (b *jailPool) discard(old *jail) {
 			return
 		}
 	}
-	b.sandbox.slots.give(old.slot)
+	b.sandbox.slots.release(old.slot)
 }

@@ -20,7 +20,7 @@ import (
 
 // maxUnusedBytes bounds the unpacked code that no instance is using. A lower value
 // means more unpacking; a higher one takes disk space from the blob store.
-const keptBytes = 2 << 30
+const maxUnusedBytes = 2 << 30
 
 // codeCache holds directories of unpacked code. It is cleared at startup, so earlier
 // corruption on disk does not matter; archives are verified when opened.
@@ -49,14 +49,14 @@ type codeDir struct {
 	err  error
 
 	// Guarded by codeCache.mu.
-	holds  int
-	used   uint64                   // clock at the last release
-	caches map[string]string        // prepared directories, by runtime
-	claims map[string]chan struct{} // by runtime; closed when preparation finishes
+	refs     int
+	used     uint64                   // clock at the last release
+	caches   map[string]string        // prepared directories, by runtime
+	prepared map[string]chan struct{} // by runtime; closed when preparation finishes
 }
 
 // newCodeCache clears dir and returns an empty cache.
-func newTrees(dir string, code func(context.Context, string) (*os.File, error), log zerolog.Logger) (*codeCache, error) {
+func newCodeCache(dir string, code func(context.Context, string) (*os.File, error), log zerolog.Logger) (*codeCache, error) {
 	if err := removeAll(dir); err != nil {
 		return nil, fmt.Errorf("clear code directory: %w", err)
 	}
@@ -85,7 +85,7 @@ func removeAll(dir string) error {
 
 // acquire returns the unpacked code for a digest. The caller must release it.
 // Concurrent callers share one unpacking, which continues if they cancel.
-func (ts *codeCache) hold(ctx context.Context, digest string) (*codeDir, error) {
+func (ts *codeCache) acquire(ctx context.Context, digest string) (*codeDir, error) {
 	if digest == "" || strings.ContainsAny(digest, "/.") {
 		return nil, fmt.Errorf("invalid digest %q", digest)
 	}
@@ -94,13 +94,13 @@ func (ts *codeCache) hold(ctx context.Context, digest string) (*codeDir, error) 
 	if t == nil {
 		t = &codeDir{
 			digest: digest, path: filepath.Join(ts.dir, digest), ready: make(chan struct{}),
-			caches: map[string]string{}, claims: map[string]chan struct{}{},
+			caches: map[string]string{}, prepared: map[string]chan struct{}{},
 		}
 		ts.all[digest] = t
-		t.holds++ // fill holds its own reference, because callers may cancel
+		t.refs++ // fill holds its own reference, because callers may cancel
 		ts.work.Go(func() { ts.fill(context.WithoutCancel(ctx), t) })
 	}
-	t.holds++
+	t.refs++
 	ts.mu.Unlock()
 	select {
 	case <-t.ready:
@@ -147,14 +147,14 @@ func (ts *codeCache) unpack(ctx context.Context, t *codeDir) (int64, error) {
 	case err != nil:
 		return 0, fmt.Errorf("unpack code: %w", err)
 	}
-	size, programs, err := survey(t.path)
+	size, programs, err := scanDir(t.path)
 	etxtbsy.Settle(programs...)
 	return size, err
 }
 
 // scanDir returns the total size of the files under dir and the paths of the
 // executables.
-func survey(dir string) (size int64, programs []string, err error) {
+func scanDir(dir string) (size int64, programs []string, err error) {
 	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
@@ -179,7 +179,7 @@ func survey(dir string) (size int64, programs []string, err error) {
 func (ts *codeCache) release(t *codeDir) {
 	ts.mu.Lock()
 	ts.clock++
-	t.holds--
+	t.refs--
 	t.used = ts.clock
 	ts.mu.Unlock()
 	ts.trim()
@@ -191,7 +191,7 @@ func (ts *codeCache) trim() {
 	var idle []*codeDir
 	var kept int64
 	for _, t := range ts.all {
-		if t.holds == 0 {
+		if t.refs == 0 {
 			idle = append(idle, t)
 			kept += t.size
 		}
@@ -199,7 +199,7 @@ func (ts *codeCache) trim() {
 	slices.SortFunc(idle, func(a, b *codeDir) int { return int(int64(a.used) - int64(b.used)) })
 	var gone []string
 	for _, t := range idle {
-		if kept <= keptBytes {
+		if kept <= maxUnusedBytes {
 			break
 		}
 		kept -= t.size
@@ -233,26 +233,26 @@ func (ts *codeCache) cache(t *codeDir, runtime string) string {
 
 // beginPrepare reports whether the caller is the first to prepare t for a runtime. If
 // so, the caller holds a reference and must call finishPrepare, which closes done.
-func (ts *codeCache) claim(t *codeDir, runtime string) (mine bool, done <-chan struct{}) {
+func (ts *codeCache) beginPrepare(t *codeDir, runtime string) (mine bool, done <-chan struct{}) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
-	if claim := t.claims[runtime]; claim != nil {
+	if claim := t.prepared[runtime]; claim != nil {
 		return false, claim
 	}
 	claim := make(chan struct{})
-	t.claims[runtime] = claim
-	t.holds++
+	t.prepared[runtime] = claim
+	t.refs++
 	return true, claim
 }
 
 // finishPrepare records the result of a preparation. An empty path means that it
 // failed; it is not retried, since it would fail again.
-func (ts *codeCache) settle(t *codeDir, runtime, path string) {
+func (ts *codeCache) finishPrepare(t *codeDir, runtime, path string) {
 	ts.mu.Lock()
 	if path != "" {
 		t.caches[runtime] = path
 	}
-	close(t.claims[runtime])
+	close(t.prepared[runtime])
 	ts.mu.Unlock()
 	ts.release(t)
 }

@@ -9,8 +9,8 @@
 #define FIRST  $0x10000040
 #define STEP   $80
 
-// func stage()
-TEXT ·stage(SB), NOSPLIT|NOFRAME, $0
+// func shim()
+TEXT ·shim(SB), NOSPLIT|NOFRAME, $0
 	// The script is on descriptor 0: read(0, BASE, SIZE).
 	XORL AX, AX
 	XORL DI, DI
@@ -63,8 +63,8 @@ failed:
 	LONG $0x65766f43
 	LONG $0x646e4579
 
-// func stageAddr() unsafe.Pointer
-TEXT ·stageAddr(SB), NOSPLIT, $0-8
-	LEAQ ·stage(SB), AX
+// func shimAddr() unsafe.Pointer
+TEXT ·shimAddr(SB), NOSPLIT, $0-8
+	LEAQ ·shim(SB), AX
 	MOVQ AX, ret+0(FP)
 	RET

@@ -14,13 +14,13 @@ import (
 func (p *pool) startLocked(spec *Spec, now time.Time) {
 	e := p.e
 	in := &instance{
-		id:       e.boot + "-" + strconv.FormatUint(e.serial.Add(1), 36),
-		p:        p,
-		spec:     spec,
-		asked:    now,
-		lastUsed: now,
-		clock:    e.memory.clock(),
-		dead:     make(chan struct{}),
+		id:          e.boot + "-" + strconv.FormatUint(e.serial.Add(1), 36),
+		p:           p,
+		spec:        spec,
+		requestedAt: now,
+		lastUsed:    now,
+		clock:       e.memory.clock(),
+		dead:        make(chan struct{}),
 	}
 	in.ctx, in.cancel = context.WithCancel(e.ctx)
 	in.log = e.logs.instance(p.key, in.id, spec.concurrency() == 1)
@@ -41,7 +41,7 @@ func (p *pool) grow() {
 	for {
 		now := time.Now()
 		p.mu.Lock()
-		if !p.shortLocked(now) {
+		if !p.needsInstanceLocked(now) {
 			starved := p.queue.n > 0 && p.probingLocked(now)
 			p.mu.Unlock()
 			if starved {
@@ -58,7 +58,7 @@ func (p *pool) grow() {
 			}
 			p.mu.Lock()
 		}
-		if p.shortLocked(now) {
+		if p.needsInstanceLocked(now) {
 			p.startLocked(p.spec.Load(), now)
 		}
 		p.mu.Unlock()
@@ -67,7 +67,7 @@ func (p *pool) grow() {
 
 // needsInstanceLocked reports whether another instance is allowed and would get a call
 // immediately.
-func (p *pool) shortLocked(now time.Time) bool {
+func (p *pool) needsInstanceLocked(now time.Time) bool {
 	spec := p.spec.Load()
 	return p.queue.n > int(p.starting.Load())*spec.concurrency() && p.mayStartLocked(spec, now)
 }
@@ -77,7 +77,7 @@ func (p *pool) shortLocked(now time.Time) bool {
 func (p *pool) scaleInputLocked(now time.Time) capacity.ScaleInput {
 	return capacity.ScaleInput{
 		Load: p.load(), Concurrency: p.spec.Load().concurrency(),
-		Service: p.meanRun, Cold: p.meanCold, Lost: p.lost, Overloaded: p.e.cpuDemand.crowd() >= 1,
+		Service: p.meanRun, Cold: p.meanCold, Lost: p.lost, Overloaded: p.e.cpuDemand.loadFactor() >= 1,
 	}
 }
 
@@ -93,7 +93,7 @@ func (p *pool) ensureMin() {
 	defer p.mu.Unlock()
 	spec := p.spec.Load()
 	// If a crash loop or lack of memory blocks a start, Run retries later.
-	for !p.retired && int(p.ready.Load()+p.starting.Load()) < p.leastLocked(now) && p.mayStartLocked(spec, now) {
+	for !p.retired && int(p.ready.Load()+p.starting.Load()) < p.minInstancesLocked(now) && p.mayStartLocked(spec, now) {
 		p.startLocked(spec, now)
 	}
 }
@@ -108,7 +108,7 @@ func (p *pool) confirm(in *instance) bool {
 	spec := p.spec.Load()
 	pending := int(p.starting.Load()) - 1 // excluding this one
 	alone := p.ready.Load() == 0 && pending == 0
-	floor := int(p.ready.Load())+pending < p.leastLocked(time.Now()) || in.prewarms
+	floor := int(p.ready.Load())+pending < p.minInstancesLocked(time.Now()) || in.speculative
 	waiting := p.queue.n > pending*spec.concurrency()
 	if !floor && waiting && !alone && p.queue.n <= spec.Queue+pending*spec.concurrency() {
 		ask := p.scaleInputLocked(time.Now())
@@ -123,7 +123,7 @@ func (p *pool) confirm(in *instance) bool {
 			(agreed || alone || p.queue.n > spec.Queue+pending*spec.concurrency())
 	}
 	defer p.mu.Unlock()
-	if in.why == "" && (floor || waiting) {
+	if in.stopReason == "" && (floor || waiting) {
 		return true
 	}
 	p.starting.Add(-1)
@@ -137,13 +137,13 @@ func (p *pool) markReady(in *instance) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.starting.Add(-1)
-	if in.why != "" {
+	if in.stopReason != "" {
 		in.state = StateDraining // stopped during startup
 		return
 	}
 	in.state, in.readyAt, in.lastUsed = StateReady, now, now
 	p.ready.Add(1)
-	p.meanCold = average(p.meanCold, now.Sub(in.asked))
+	p.meanCold = average(p.meanCold, now.Sub(in.requestedAt))
 	p.lost = 0
 	p.memoryDeniedUntil = time.Time{}
 	// Grant the slots in the same critical section that decrements starting, so that no
@@ -160,6 +160,6 @@ func (p *pool) markReady(in *instance) {
 	p.queue.keepAll() // the rest are now queued behind running calls
 	p.queued.Store(int32(p.queue.n))
 	p.free.Store(int32(len(p.slots)))
-	p.endIfRetiredLocked(in)
-	p.e.poke()
+	p.stopIfRetiredLocked(in)
+	p.e.notify()
 }

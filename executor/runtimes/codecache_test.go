@@ -20,7 +20,7 @@ func TestHoldUnpacksOnceForAll(t *testing.T) {
 	t.Parallel()
 	var opened atomic.Int64
 	source := packed(t, hello())
-	ts, err := newTrees(filepath.Join(t.TempDir(), "trees"), func(ctx context.Context, digest string) (*os.File, error) {
+	ts, err := newCodeCache(filepath.Join(t.TempDir(), "trees"), func(ctx context.Context, digest string) (*os.File, error) {
 		opened.Add(1)
 		return source(ctx, digest)
 	}, zerolog.Nop())
@@ -30,7 +30,7 @@ func TestHoldUnpacksOnceForAll(t *testing.T) {
 	var all sync.WaitGroup
 	for range 8 {
 		all.Go(func() {
-			tree, err := ts.hold(t.Context(), "d1")
+			tree, err := ts.acquire(t.Context(), "d1")
 			if err != nil {
 				t.Error(err)
 				return
@@ -43,7 +43,7 @@ func TestHoldUnpacksOnceForAll(t *testing.T) {
 		t.Errorf("code was opened %d times", n)
 	}
 	// A later life of the daemon begins with nothing.
-	if _, err := newTrees(ts.dir, source, zerolog.Nop()); err != nil {
+	if _, err := newCodeCache(ts.dir, source, zerolog.Nop()); err != nil {
 		t.Fatal(err)
 	}
 	if entries, err := os.ReadDir(ts.dir); err != nil || len(entries) != 0 {
@@ -53,16 +53,16 @@ func TestHoldUnpacksOnceForAll(t *testing.T) {
 
 func TestHoldForgetsWhatFailed(t *testing.T) {
 	t.Parallel()
-	folders := map[string]fs.FS{}
-	ts, err := newTrees(filepath.Join(t.TempDir(), "trees"), packed(t, folders), zerolog.Nop())
+	dirs := map[string]fs.FS{}
+	ts, err := newCodeCache(filepath.Join(t.TempDir(), "trees"), packed(t, dirs), zerolog.Nop())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ts.hold(t.Context(), "d1"); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := ts.acquire(t.Context(), "d1"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("got %v", err)
 	}
-	folders["d1"] = fstest.MapFS{"f": {Data: []byte("x")}}
-	tree, err := ts.hold(t.Context(), "d1")
+	dirs["d1"] = fstest.MapFS{"f": {Data: []byte("x")}}
+	tree, err := ts.acquire(t.Context(), "d1")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,31 +75,31 @@ func TestCodeThatIsNoArchiveIsTheCodesFault(t *testing.T) {
 	if err := os.WriteFile(path, []byte("not a zip at all"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	ts, err := newTrees(filepath.Join(t.TempDir(), "trees"), func(context.Context, string) (*os.File, error) { return os.Open(path) }, zerolog.Nop())
+	ts, err := newCodeCache(filepath.Join(t.TempDir(), "trees"), func(context.Context, string) (*os.File, error) { return os.Open(path) }, zerolog.Nop())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ts.hold(t.Context(), "d1"); !errors.Is(err, ErrCode) {
+	if _, err := ts.acquire(t.Context(), "d1"); !errors.Is(err, ErrCode) {
 		t.Errorf("got %v, want ErrCode", err)
 	}
 }
 
 func TestTrimKeepsWhatIsHeld(t *testing.T) {
 	t.Parallel()
-	folders := map[string]fs.FS{}
+	dirs := map[string]fs.FS{}
 	for _, d := range []string{"a", "b", "c"} {
-		folders[d] = fstest.MapFS{"f": {Data: []byte(d)}}
+		dirs[d] = fstest.MapFS{"f": {Data: []byte(d)}}
 	}
-	ts, err := newTrees(filepath.Join(t.TempDir(), "trees"), packed(t, folders), zerolog.Nop())
+	ts, err := newCodeCache(filepath.Join(t.TempDir(), "trees"), packed(t, dirs), zerolog.Nop())
 	if err != nil {
 		t.Fatal(err)
 	}
 	held := map[string]*codeDir{}
-	for d := range folders {
-		if held[d], err = ts.hold(t.Context(), d); err != nil {
+	for d := range dirs {
+		if held[d], err = ts.acquire(t.Context(), d); err != nil {
 			t.Fatal(err)
 		}
-		held[d].size = keptBytes // each alone fills what may be kept
+		held[d].size = maxUnusedBytes // each alone fills what may be kept
 	}
 	ts.release(held["a"])
 	ts.release(held["b"])
@@ -110,7 +110,7 @@ func TestTrimKeepsWhatIsHeld(t *testing.T) {
 		}
 	}
 	// What was deleted is unpacked again.
-	again, err := ts.hold(t.Context(), "a")
+	again, err := ts.acquire(t.Context(), "a")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,7 +21,7 @@ const (
 	// compete with the cold start.
 	refillAfter = 25 * time.Millisecond
 	// prewarmBackoff is the delay after a failed start.
-	blankRetry = 5 * time.Second
+	prewarmBackoff = 5 * time.Second
 )
 
 // prewarmed is a runtime process that has no function yet.
@@ -113,11 +113,11 @@ func (s *warmPool) want(wanted bool) {
 	s.wanted = wanted
 	s.mu.Unlock()
 	if changed {
-		s.poke()
+		s.notify()
 	}
 }
 
-func (s *warmPool) poke() {
+func (s *warmPool) notify() {
 	select {
 	case s.wake <- struct{}{}:
 	default:
@@ -129,7 +129,7 @@ func (s *warmPool) take() *prewarmed {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.taken = time.Now()
-	defer s.poke()
+	defer s.notify()
 	for len(s.ready) > 0 {
 		b := s.ready[0] // the oldest is the most likely to be ready
 		s.ready = s.ready[1:]
@@ -143,7 +143,7 @@ func (s *warmPool) take() *prewarmed {
 
 // maintain keeps the pool full while prewarming is enabled and empty otherwise, until
 // ctx is done.
-func (s *warmPool) keep(ctx context.Context) {
+func (s *warmPool) maintain(ctx context.Context) {
 	defer s.clear()
 	for {
 		wait, idle := s.next()
@@ -195,7 +195,7 @@ func (s *warmPool) add(ctx context.Context) time.Duration {
 			s.pool.log.Warn().Str("runtime", s.rt.Name).Err(err).Msg("cannot prewarm runtime")
 		}
 		s.failed = true
-		return blankRetry
+		return prewarmBackoff
 	}
 	s.failed = false
 	s.ready = append(s.ready, b)

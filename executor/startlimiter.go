@@ -14,19 +14,19 @@ import (
 // recent usage goes first, so a thousand starts of one function cannot starve a single
 // start of another.
 type startLimiter struct {
-	mu      sync.Mutex
-	limit   startlimit.Limit      // guarded by mu
-	running int                   // guarded by mu; slots in use
-	queued  int                   // guarded by mu; waiting starts
-	lines   []*line               // guarded by mu; one per waiting version, in arrival order
-	shares  fairshare.Shares[Key] // guarded by mu; recent slot usage
-	crowded bool                  // guarded by mu; a start has waited since the last measurement
+	mu        sync.Mutex
+	limit     startlimit.Limit      // guarded by mu
+	running   int                   // guarded by mu; slots in use
+	queued    int                   // guarded by mu; waiting starts
+	queues    []*startQueue         // guarded by mu; one per waiting version, in arrival order
+	shares    fairshare.Shares[Key] // guarded by mu; recent slot usage
+	saturated bool                  // guarded by mu; a start has waited since the last measurement
 }
 
 // startQueue holds the waiting starts of one version.
-type line struct {
-	key        Key
-	startSlots []chan struct{} // each is closed when granted a slot
+type startQueue struct {
+	key     Key
+	waiters []chan struct{} // each is closed when granted a slot
 }
 
 // enter waits for a start slot. The caller must release it with leave.
@@ -75,15 +75,15 @@ func (g *startLimiter) observe(pressure float64, ok bool, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if ok {
-		g.limit.Observe(pressure, g.crowded, now)
+		g.limit.Observe(pressure, g.saturated, now)
 	}
-	g.crowded = g.queued > 0
+	g.saturated = g.queued > 0
 	g.shares.Forget(now)
 	g.serveLocked(now)
 }
 
 // stats returns the current limit and the number of waiting starts.
-func (g *startLimiter) figures() (limit, queued int) {
+func (g *startLimiter) stats() (limit, queued int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.limit.Now(time.Now()), g.queued
@@ -96,27 +96,27 @@ func (g *startLimiter) takeLocked(key Key, now time.Time) {
 
 func (g *startLimiter) queueLocked(key Key, turn chan struct{}) {
 	g.queued++
-	g.crowded = true
-	for _, l := range g.lines {
+	g.saturated = true
+	for _, l := range g.queues {
 		if l.key == key {
-			l.startSlots = append(l.startSlots, turn)
+			l.waiters = append(l.waiters, turn)
 			return
 		}
 	}
-	g.lines = append(g.lines, &line{key: key, startSlots: []chan struct{}{turn}})
+	g.queues = append(g.queues, &startQueue{key: key, waiters: []chan struct{}{turn}})
 }
 
 // dequeueLocked removes a waiter. It returns false if the waiter was already granted a
 // slot.
 func (g *startLimiter) dequeueLocked(key Key, turn chan struct{}) bool {
-	for i, l := range g.lines {
-		at := slices.Index(l.startSlots, turn)
+	for i, l := range g.queues {
+		at := slices.Index(l.waiters, turn)
 		if l.key != key || at < 0 {
 			continue
 		}
-		l.startSlots = slices.Delete(l.startSlots, at, at+1)
-		if len(l.startSlots) == 0 {
-			g.lines = slices.Delete(g.lines, i, i+1)
+		l.waiters = slices.Delete(l.waiters, at, at+1)
+		if len(l.waiters) == 0 {
+			g.queues = slices.Delete(g.queues, i, i+1)
 		}
 		g.queued--
 		return true
@@ -128,14 +128,14 @@ func (g *startLimiter) dequeueLocked(key Key, turn chan struct{}) bool {
 func (g *startLimiter) serveLocked(now time.Time) {
 	for g.queued > 0 && g.running < g.limit.Now(now) {
 		key, _ := g.shares.Least(func(yield func(Key) bool) {
-			for _, l := range g.lines {
+			for _, l := range g.queues {
 				if !yield(l.key) {
 					return
 				}
 			}
 		}, now)
-		at := slices.IndexFunc(g.lines, func(l *line) bool { return l.key == key })
-		turn := g.lines[at].startSlots[0]
+		at := slices.IndexFunc(g.queues, func(l *startQueue) bool { return l.key == key })
+		turn := g.queues[at].waiters[0]
 		g.dequeueLocked(key, turn)
 		g.takeLocked(key, now)
 		close(turn)

@@ -135,8 +135,8 @@ func TestTurnThatNobodyWaitsForAnyMoreIsNotLost(t *testing.T) {
 		cancel()
 		g.leave(key(0))
 		wg.Wait()
-		if g.running != 0 || g.queued != 0 || len(g.lines) != 0 {
-			t.Errorf("at rest %d run and %d wait in %d lines", g.running, g.queued, len(g.lines))
+		if g.running != 0 || g.queued != 0 || len(g.queues) != 0 {
+			t.Errorf("at rest %d run and %d wait in %d lines", g.running, g.queued, len(g.queues))
 		}
 		if err := g.enter(t.Context(), key(1)); err != nil {
 			t.Error(err)
