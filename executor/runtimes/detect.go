@@ -16,6 +16,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/plugins/runtime/nodejs"
+	"github.com/covey-dev/covey/plugins/runtime/python"
 )
 
 // Source describes how to detect and start a runtime.
@@ -205,4 +207,58 @@ func Names(runtimes []Runtime) []string {
 	}
 	slices.Sort(names)
 	return names
+}
+
+// Runtime describes how to start a runtime's processes on this machine.
+type Runtime struct {
+	// Name is the name used in a function's configuration.
+	Name string
+	// Program is executed by descriptor. It is nil if Path is set.
+	Program *os.File
+	// Path is the program's path inside the sandbox.
+	Path string
+	// Args is the whole argument vector.
+	Args []string
+	// Files is an optional directory that the program needs to read.
+	Files string
+	// Pids limits an instance's processes plus threads; 0 means the sandbox's default.
+	Pids int
+	// Prepares is true if the runtime can precompile code.
+	Prepares bool
+	// Compiles is true if starts must wait for preparation. Without it, an instance
+	// would take just as long to compile and might exceed its memory limit.
+	Compiles bool
+	// Version is the interpreter's version, for display.
+	Version string
+}
+
+var (
+	// ErrRuntime means that this node lacks the runtime. The cluster routes such calls
+	// here only if the node has recently lost an interpreter.
+	ErrRuntime = errors.New("runtime is not available on this node")
+	// ErrCode means that the archive is invalid. Retrying will not help.
+	ErrCode = errors.New("code cannot be unpacked")
+	// ErrClosed is returned after Run has stopped.
+	ErrClosed = errors.New("runtime pool is closed")
+)
+
+// Sources returns the supported runtimes other than "go". The covey binary itself runs
+// the ones without an interpreter (`covey runtime NAME`).
+func Sources() []Source {
+	return []Source{
+		{
+			Name: "python", Prepares: true, Files: python.Files(), Interpreters: python.Interpreters(),
+			Command: python.Command, Compile: python.Compile, Probe: python.Probe,
+		},
+		{
+			Name: "nodejs", Prepares: true, Files: nodejs.Files(), Link: nodejs.Link, Interpreters: nodejs.Interpreters(),
+			Command: nodejs.Command, Probe: nodejs.Probe,
+		},
+		// Each running call has its own process and threads.
+		{Name: "exec", Pids: 1024, Arguments: []string{"covey", "runtime", "exec"}},
+		// The limit covers the runtime, the package's program and its children.
+		{Name: "lambda", Prepares: true, Pids: 1024, Arguments: []string{"covey", "runtime", "lambda"}},
+		{Name: "plugin", Arguments: []string{"covey", "runtime", "plugin"}},
+		{Name: "wasm", Prepares: true, Compiles: true, Arguments: []string{"covey", "runtime", "wasm"}},
+	}
 }

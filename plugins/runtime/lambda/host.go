@@ -2,6 +2,7 @@ package lambda
 
 import (
 	"context"
+	_ "embed"
 	"fmt"
 	"io"
 	"os"
@@ -107,3 +108,17 @@ func (h *host) handle(ctx context.Context, payload []byte, w io.Writer) ([]byte,
 	h.report(c)
 	return r.body, r.err
 }
+
+// File names of the fallback runtime interface clients, used when a package lacks
+// AWS's.
+const (
+	pythonClient = "covey_lambda.py"
+	nodeClient   = "covey-lambda.cjs"
+)
+
+var (
+	//go:embed client/covey_lambda.py
+	pythonSource string
+	//go:embed client/covey-lambda.cjs
+	nodeSource string
+)

@@ -1,10 +1,13 @@
 package stdio
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
@@ -90,4 +93,17 @@ func Base(own []string, s *covey.Setup, hidden ...string) []string {
 		}
 	}
 	return env
+}
+
+// timeoutReplyDelay is how long a response is delayed once its deadline has passed.
+const timeoutReplyDelay = 500 * time.Millisecond
+
+// Expired returns the error for a call whose context is done. On a timeout, the node
+// kills the instance and responds to the caller itself. Expired sleeps to avoid racing
+// with that, so its error is seen only if the node keeps the instance alive.
+func Expired(ctx context.Context) error {
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		time.Sleep(timeoutReplyDelay)
+	}
+	return ctx.Err()
 }

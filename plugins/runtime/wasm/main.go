@@ -3,6 +3,7 @@ package wasm
 import (
 	"context"
 	"crypto/rand"
+	_ "embed"
 	"fmt"
 	"io"
 	"os"
@@ -10,9 +11,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/covey-dev/covey/plugins/runtime/stdio"
-	covey "github.com/covey-dev/covey/plugins/sdk/go"
 	"github.com/tetratelabs/wazero"
+
+	"github.com/covey-dev/covey/plugins/runtime/stdio"
+	"github.com/covey-dev/covey/plugins/runtime/wasm/checkpoint"
+	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
 // Environment variables that configure the runtime.
@@ -127,4 +130,38 @@ func (h *host) handle(ctx context.Context, payload []byte, w io.Writer) ([]byte,
 	}
 	err := c.run()
 	return c.output, err
+}
+
+// warmModule is a small, typical module built from warm/warm.c.
+//
+//go:embed warm/warm.wasm
+var warmModule []byte
+
+// warmUp runs a small module to page in code and grow the heap before the first call.
+// It compiles twice so that it also exercises the cache hit path.
+func (h *host) warmUp(ctx context.Context) error {
+	checked, err := checkpoint.Insert(warmModule, hostModule, checkpointName)
+	if err != nil {
+		return err
+	}
+	config := withFiles(baseConfig([]string{"warm"}), os.TempDir())
+	for range 2 {
+		compiled, err := h.engine.compile(ctx, checked)
+		if err != nil {
+			return err
+		}
+		warm := &host{engine: h.engine, log: h.log, module: &module{compiled: compiled}, config: config, memory: newBudget(0, 0)}
+		c := &call{host: warm, ctx: ctx, env: []string{"A=B"}, input: []byte("warm"), stderr: h.log.Stderr("")}
+		if err := c.run(); err != nil {
+			return err
+		}
+		if string(c.output) != "warm" {
+			return fmt.Errorf("the module wrote %q", c.output)
+		}
+		if err := compiled.Close(ctx); err != nil {
+			return err
+		}
+	}
+	// Remove the files now rather than during a cold start.
+	return h.engine.detachCache()
 }
