@@ -17,8 +17,8 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// instantLauncher starts instances that answer at once, so that a benchmark sees
-// the executor alone.
+// instantLauncher starts instances that respond immediately, so that a benchmark
+// measures only the executor.
 type instantLauncher struct{}
 
 func (l *instantLauncher) compile(context.Context, *Spec) error { return nil }
@@ -52,8 +52,8 @@ func (p *instantInstance) Invoke(context.Context, *plugins.Call) (*plugins.Resul
 	return new(plugins.Result), nil
 }
 
-// BenchmarkWarmInvoke measures a call of a warm version: what the executor adds
-// to a call, and the whole of it on the real echo example.
+// BenchmarkWarmInvoke measures a warm call: the executor's overhead alone, and end to
+// end with the echo example.
 func BenchmarkWarmInvoke(b *testing.B) {
 	b.Run("fake", func(b *testing.B) {
 		cfg := testConfig(b)

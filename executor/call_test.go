@@ -21,7 +21,7 @@ func withHandler(h handler) func(*Config, *fakeLauncher) {
 	return func(_ *Config, l *fakeLauncher) { l.handler = h }
 }
 
-// hang ignores its context, as a bad function does.
+// hang blocks and ignores its context, like a misbehaving function.
 func hang(_ context.Context, f *fakeInstance, _ *plugins.Call) (*plugins.Result, error) {
 	<-f.gone
 	return nil, plugins.ErrClosed
@@ -101,7 +101,7 @@ func TestCrashFailsOnlyTheCallsOfTheInstance(t *testing.T) {
 		}
 		exit, ok := errors.AsType[*Exit](err)
 		if !ok || exit.Code != 3 || !strings.Contains(exit.Error(), "code 3") {
-			t.Errorf("how it ended is %+v", exit)
+			t.Errorf("exit state is %+v", exit)
 		}
 		if err := <-good; err != nil {
 			t.Errorf("the other instance's call got %v", err)
@@ -112,8 +112,8 @@ func TestCrashFailsOnlyTheCallsOfTheInstance(t *testing.T) {
 	})
 }
 
-// A process that dies between two calls costs nobody anything, even when a call
-// gets to it before its supervisor has seen the end.
+// A process that dies between calls fails no call, even if one reaches it before its
+// supervisor notices.
 func TestDeathOfAnIdleInstanceIsNotSeenByCallers(t *testing.T) {
 	onFakes(t, nil, func(t *testing.T, r *rig) {
 		for range 20 {
@@ -150,7 +150,7 @@ func TestFunctionErrorLeavesTheInstanceWarm(t *testing.T) {
 			}
 		}
 		if said != 3 {
-			t.Errorf("the log tells of %d failures, want 3", said)
+			t.Errorf("the log has %d failures, want 3", said)
 		}
 	})
 }
@@ -189,7 +189,7 @@ func TestCancellationReachesTheInstance(t *testing.T) {
 		if err := <-result; !errors.Is(err, context.Canceled) || time.Since(began) != 0 {
 			t.Errorf("the caller got %v after %v", err, time.Since(began))
 		}
-		// Its slot is not free before the handler has returned.
+		// The slot stays in use until the handler returns.
 		if err := r.call(t.Context(), spec, "next"); err != nil {
 			t.Error(err)
 		}
@@ -197,7 +197,7 @@ func TestCancellationReachesTheInstance(t *testing.T) {
 			t.Errorf("the next call waited %v, want %v", waited, cleanup)
 		}
 		if f := r.l.instances(); len(f) != 1 || f[0].crowd() != 1 {
-			t.Errorf("%d instances, at most %d calls at once; want 1 and 1", len(f), f[0].crowd())
+			t.Errorf("%d instances, peak concurrency %d; want 1 and 1", len(f), f[0].crowd())
 		}
 	})
 }
@@ -214,7 +214,7 @@ func TestInstanceThatIgnoresCancellationIsEnded(t *testing.T) {
 		}
 		synctest.Wait()
 		if r.l.living() != 1 {
-			t.Error("the instance was ended without a grace")
+			t.Error("the instance was killed without a grace period")
 		}
 		time.Sleep(cancelGrace)
 		synctest.Wait()
@@ -224,7 +224,7 @@ func TestInstanceThatIgnoresCancellationIsEnded(t *testing.T) {
 	})
 }
 
-// streaming answers with the given reader as a stream.
+// streaming returns the given reader as a streamed response.
 func streaming(inner io.Reader, settled chan struct{}) handler {
 	return func(context.Context, *fakeInstance, *plugins.Call) (*plugins.Result, error) {
 		return &plugins.Result{Stream: &fakeStream{Reader: inner, settled: settled}}, nil
@@ -291,7 +291,7 @@ func TestStreamThatIsClosedEarlyCancelsTheCall(t *testing.T) {
 	})
 }
 
-// endless never gives a byte, until the instance ends.
+// endless blocks until the instance exits.
 type endless struct{ gone <-chan struct{} }
 
 func (e endless) Read([]byte) (int, error) {
@@ -352,7 +352,7 @@ func TestCallWhoseCallerIsGoneDoesNotStart(t *testing.T) {
 	})
 }
 
-// deafPlane is a connection that breaks while its process lives on.
+// brokenPlane is a connection that breaks while its process keeps running.
 type deafPlane struct {
 	fakePlane
 	broken chan struct{}
@@ -396,7 +396,7 @@ func TestProcessWithoutItsConnectionIsEnded(t *testing.T) {
 	})
 }
 
-// stuck blocks until its context ends, as a stream of a function that is idle.
+// stuck blocks until its context is done, like an idle stream.
 type stuck struct{ ctx context.Context }
 
 func (s stuck) Read([]byte) (int, error) {

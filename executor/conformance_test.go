@@ -26,7 +26,7 @@ import (
 	"github.com/covey-dev/covey/plugins/plugintest/program"
 )
 
-// TestConformance runs the suite on the real executor, with nothing left out.
+// TestConformance runs the full suite on the real executor.
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	binary(t, "conformance")
@@ -39,8 +39,7 @@ func TestConformance(t *testing.T) {
 	})
 }
 
-// TestHostedConformance runs it against a runtime: a process that waits, and becomes the
-// function when it is called.
+// TestHostedConformance runs the suite on a prewarmed runtime process.
 func TestHostedConformance(t *testing.T) {
 	t.Parallel()
 	binary(t, "conformance")
@@ -65,13 +64,13 @@ type hostedRuntime struct {
 	runtimes.Runtime
 	code    fs.FS
 	handler string
-	env     map[string]string // beside that of a case
-	stream  string            // variable that asks for streamed output; "" if none is needed
-	memory  int64             // limit of an instance where a case has none; 0 for the usual
+	env     map[string]string // added to each case's environment
+	stream  string            // variable that enables streaming; "" if none is needed
+	memory  int64             // memory limit for cases that set none; 0 for the default
 	lacks   []plugintest.Capability
 }
 
-// run runs the suite on one executor, each case with a version of its own.
+// run runs the suite on one executor, with a separate version for each case.
 func (h hostedRuntime) run(t *testing.T) {
 	path := packFolder(t, h.code)
 	var versions atomic.Uint64
@@ -100,7 +99,7 @@ func (h hostedRuntime) run(t *testing.T) {
 			}
 		}).sized(cmp.Or(o.Memory, h.memory))
 	}
-	// As a node does: code is prepared at a deploy, and processes wait.
+	// Prepare the code and prewarm processes, as a node does on deploy.
 	first := spec(versions.Add(1), plugintest.Options{})
 	if err := e.Prepare(t.Context(), first); err != nil {
 		t.Fatal(err)
@@ -108,7 +107,7 @@ func (h hostedRuntime) run(t *testing.T) {
 	e.Reconcile([]Spec{*first})
 	t.Run("suite", func(t *testing.T) {
 		plugintest.Run(t, plugintest.Target{Lacks: h.lacks, Start: func(t *testing.T, o plugintest.Options) plugintest.Function {
-			version := first.Version // which the case about the context wants to see
+			version := first.Version // expected by the context case
 			if !strings.HasSuffix(t.Name(), "/context") {
 				version = versions.Add(1)
 			}
@@ -121,7 +120,7 @@ func (h hostedRuntime) run(t *testing.T) {
 	})
 }
 
-// packFolder returns the path of an archive of code.
+// packDir archives a directory and returns the archive's path.
 func packFolder(t *testing.T, code fs.FS) string {
 	t.Helper()
 	var b bytes.Buffer
@@ -174,7 +173,7 @@ func (f *target) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Resul
 	return f.e.Invoke(ctx, f.spec, call)
 }
 
-// Logs returns the kept lines of one request.
+// Logs returns the stored lines of one request.
 func (f *target) Logs(id string) ([]plugins.LogLine, error) {
 	var out []plugins.LogLine
 	q := LogQuery{App: f.spec.App, Function: f.spec.Function, RequestID: id}

@@ -142,7 +142,7 @@ func TestExecutorRefusesCallsWhileItDoesNotRun(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		if err := e.Run(ctx); err != nil {
-			t.Errorf("Run with an ended context: %v", err)
+			t.Errorf("Run with a cancelled context: %v", err)
 		}
 		check("after")
 		if err := e.Run(t.Context()); err == nil {
@@ -159,7 +159,7 @@ func TestTwoExecutorsLiveSideBySide(t *testing.T) {
 		}
 		other.stop(t)
 		if err := r.call(t.Context(), testSpec(), "c"); err != nil {
-			t.Errorf("after the other one ended: %v", err)
+			t.Errorf("after the other executor stopped: %v", err)
 		}
 	})
 }

@@ -19,9 +19,9 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// fakeLauncher starts instances that are nothing but memory, and fails as told.
+// fakeLauncher starts in-memory instances and can inject failures.
 type fakeLauncher struct {
-	// launched, if set, decides about the n-th start, from 1. It may block.
+	// launched, if set, is called for the nth start, counting from 1. It may block.
 	onLaunch func(ctx context.Context, n int, f *fakeInstance) error
 
 	mu       sync.Mutex
@@ -33,7 +33,7 @@ type fakeLauncher struct {
 	compiles time.Duration // how long that takes
 }
 
-// fakeInstance is process and data plane in one.
+// fakeInstance implements both the process and the data plane.
 type fakeInstance struct {
 	l        *fakeLauncher
 	n        int
@@ -42,7 +42,7 @@ type fakeInstance struct {
 	gone     chan struct{}
 	once     sync.Once
 	state    sandbox.State
-	drains   bool // ends by itself when drained
+	drains   bool // exits when drained
 
 	mu      sync.Mutex
 	memory  int64 // guarded by mu
@@ -81,7 +81,7 @@ func (l *fakeLauncher) instances() []*fakeInstance {
 	return append([]*fakeInstance(nil), l.started...)
 }
 
-// living counts the instances whose process has not ended.
+// living counts the instances that have not exited.
 func (l *fakeLauncher) living() (n int) {
 	for _, f := range l.instances() {
 		select {
@@ -93,7 +93,7 @@ func (l *fakeLauncher) living() (n int) {
 	return n
 }
 
-// calls at once in the instance, at most.
+// peakConcurrency returns the highest number of concurrent calls in the instance.
 func (f *fakeInstance) crowd() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -106,7 +106,7 @@ func (f *fakeInstance) set(change func()) {
 	change()
 }
 
-// exit ends the process as its own code would.
+// exit simulates the process exiting on its own.
 func (f *fakeInstance) exit(state sandbox.State) {
 	f.once.Do(func() {
 		state.Exited = true
@@ -176,7 +176,7 @@ func (p fakePlane) Ready(ctx context.Context) error {
 
 func notStarted(err error) error { return fmt.Errorf("%w: %w", err, plugins.ErrNotStarted) }
 
-// Invoke runs the handler, and loses the call when the process ends first.
+// Invoke runs the handler. The call fails if the process exits first.
 func (p fakePlane) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result, error) {
 	select {
 	case <-p.gone:
@@ -189,7 +189,7 @@ func (p fakePlane) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Res
 		reply *plugins.Result
 		err   error
 	}
-	// The handler may go on after its caller has left, as in a real process.
+	// As in a real process, the handler may keep running after cancellation.
 	results := make(chan result, 1)
 	inner, cancel := context.WithCancel(ctx)
 	copied := *call
@@ -211,7 +211,7 @@ func (p fakePlane) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Res
 	}
 }
 
-// canceledCall is what the data plane answers to a caller that gave up.
+// canceledCall is the data plane's error for a cancelled call.
 type canceledCall struct {
 	error
 	settled <-chan struct{}
@@ -220,7 +220,7 @@ type canceledCall struct {
 func (c canceledCall) Unwrap() error            { return c.error }
 func (c canceledCall) Settled() <-chan struct{} { return c.settled }
 
-// echo answers with the call's body.
+// echo returns the call's body.
 func echo(_ context.Context, _ *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 	return &plugins.Result{Body: call.Body, Result: frame.Result{ContentType: call.ContentType}}, nil
 }
@@ -244,8 +244,7 @@ func testConfig(t testing.TB) Config {
 	return cfg
 }
 
-// newRig starts an executor; stop ends it and fails the test if it leaves
-// something behind.
+// newRig starts an executor. stop shuts it down and fails the test on any leak.
 func newRig(t testing.TB, change func(*Config, *fakeLauncher)) *rig {
 	t.Helper()
 	cfg, l := testConfig(t), &fakeLauncher{handler: echo}
@@ -315,7 +314,7 @@ func request(id string) *plugins.Call {
 	return &plugins.Call{Invoke: frame.Invoke{RequestID: id}, Body: []byte(id)}
 }
 
-// call invokes and checks that the answer is the request's own.
+// call invokes the function and checks that the response matches the request.
 func (r *rig) call(ctx context.Context, spec *Spec, id string) error {
 	resp, err := r.Invoke(ctx, spec, request(id))
 	if err != nil {
@@ -360,7 +359,7 @@ func (b *barrier) held() int {
 	return b.holding
 }
 
-// fakeStream is a streamed answer under a test's control.
+// fakeStream is a streamed response controlled by the test.
 type fakeStream struct {
 	io.Reader
 	closed  bool

@@ -28,7 +28,7 @@ func TestIdleInstancesGoAfterTheirOwnTime(t *testing.T) {
 		}
 		time.Sleep(1900 * time.Millisecond)
 		if r.Load(short.Key).Instances != 1 {
-			t.Error("an instance was ended before its time")
+			t.Error("an instance was evicted before its idle timeout")
 		}
 		time.Sleep(time.Second)
 		if r.Load(short.Key).Instances != 0 || r.Load(long.Key).Instances != 1 {
@@ -85,7 +85,7 @@ func TestMemoryGivesWayToTheMoreValuable(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		// The cheap one was used last, and goes all the same.
+		// The cheap instance is evicted even though it was used last.
 		if err := r.call(t.Context(), named("third", sized), "r"); err != nil {
 			t.Fatal(err)
 		}
@@ -116,7 +116,7 @@ func TestFrequencyOfLongAgoLosesItsWeight(t *testing.T) {
 			}
 		}
 		if l := r.Load(named("once-popular").Key); l.Instances != 0 {
-			t.Error("a version that nobody calls any more holds its memory for ever")
+			t.Error("a version with no recent calls was never evicted")
 		}
 	})
 }
@@ -135,7 +135,7 @@ func TestNoCapacityWhenAllMemoryIsInUse(t *testing.T) {
 		if !errors.Is(err, ErrNoCapacity) || !errors.Is(err, plugins.ErrNotStarted) {
 			t.Errorf("got %v", err)
 		}
-		// A further call of the busy version waits, for there is an instance to wait for.
+		// Another call to the busy version queues, because it has an instance.
 		waiting := make(chan error, 1)
 		go func() { waiting <- r.call(t.Context(), named("busy"), "w") }()
 		synctest.Wait()

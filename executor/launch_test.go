@@ -86,7 +86,7 @@ func TestRealStartsThatFailSayWhy(t *testing.T) {
 	}
 }
 
-// What a function printed is readable when its instance is gone, by request.
+// A function's output can be queried by request id after its instance has exited.
 func TestLogsOutliveTheirRealInstance(t *testing.T) {
 	t.Parallel()
 	e := newReal(t, newSandbox(t), nil)
@@ -99,7 +99,7 @@ func TestLogsOutliveTheirRealInstance(t *testing.T) {
 			t.Fatal(err)
 		}
 		resp.Release()
-		// At once: nothing has to settle before the log is complete.
+		// The log must be complete without waiting.
 		if got := logged(t, e, spec.Key, id); !slices.Contains(got, "egg of "+id) {
 			t.Errorf("right after %s its log is %q", id, got)
 		}

@@ -209,7 +209,7 @@ func TestFollowSeesEveryLineOnce(t *testing.T) {
 	s := testStore(t, func(cfg *Config) { cfg.LogBytes = 1 << 20 })
 	log := s.function("default", "hello")
 	log.append([]LogLine{{Message: "0"}, {Message: "1"}})
-	const n = 4000 // through several files
+	const n = 4000 // spans several segments
 	next, stop := iter.Pull2(func(yield func(LogLine, error) bool) {
 		log.read(t.Context(), &LogQuery{Tail: 1, Follow: true}, yield)
 	})
@@ -221,7 +221,7 @@ func TestFollowSeesEveryLineOnce(t *testing.T) {
 			t.Fatalf("line %d is %q, %v, %v", i, line.Message, err, ok)
 		}
 	}
-	expect(1) // the reader is there now
+	expect(1) // the reader has caught up
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() {
@@ -260,7 +260,7 @@ func TestLogThatCannotBeWrittenLosesLinesOnly(t *testing.T) {
 	t.Parallel()
 	s := testStore(t, nil)
 	log := s.function("default", "hello")
-	if err := os.WriteFile(filepath.Dir(log.dir), nil, 0o600); err != nil { // in the way of the folder
+	if err := os.WriteFile(filepath.Dir(log.dir), nil, 0o600); err != nil { // blocks the log directory
 		t.Fatal(err)
 	}
 	log.append([]LogLine{{Message: "lost"}, {Message: "lost"}})
@@ -372,8 +372,8 @@ func TestOutputIsCutIntoLines(t *testing.T) {
 	}
 }
 
-// A process that survives its instance, with the pipe in its hands, must not
-// keep the executor waiting.
+// A process that outlives its instance and holds the pipe open must not block the
+// executor.
 func TestClosingALogDoesNotWaitForAForgottenWriter(t *testing.T) {
 	t.Parallel()
 	l, w, readers := opened(t, testStore(t, nil), nil)
@@ -384,8 +384,8 @@ func TestClosingALogDoesNotWaitForAForgottenWriter(t *testing.T) {
 	}
 }
 
-// TestOutputIsReadAlthoughItsReaderIsLate ends a reader's time before its first
-// turn, which a busy machine does to an instance that ends.
+// On a busy machine, the read deadline can expire before the reader goroutine first
+// runs.
 func TestOutputIsReadAlthoughItsReaderIsLate(t *testing.T) {
 	t.Parallel()
 	s := testStore(t, nil)

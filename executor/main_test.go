@@ -47,7 +47,7 @@ func (b *exampleBuilder) build(name string) (string, error) {
 	return path, nil
 }
 
-// binary builds an example, so that the time is not spent in a start.
+// binary builds an example in advance, so that the build does not count as start time.
 func binary(t testing.TB, name string) string {
 	t.Helper()
 	path, err := examples.build(name)

@@ -13,7 +13,7 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// slow answers after a while.
+// slow responds after a delay.
 func slow(took time.Duration) handler {
 	return func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
 		timer := time.NewTimer(took)
@@ -27,7 +27,7 @@ func slow(took time.Duration) handler {
 	}
 }
 
-// patiently is call for a caller that waits for memory.
+// callWaiting is like call, but waits for memory.
 func (r *rig) patiently(ctx context.Context, spec *Spec, id string) error {
 	req := request(id)
 	req.Wait = true
@@ -38,7 +38,7 @@ func (r *rig) patiently(ctx context.Context, spec *Spec, id string) error {
 	return err
 }
 
-// flood sends calls of a version that take all the memory and go on for long.
+// flood sends enough slow calls to one version to use all the memory.
 func (r *rig) flood(t *testing.T, wg *sync.WaitGroup, spec *Spec, calls int, done func(error)) {
 	t.Helper()
 	for range calls {
@@ -75,14 +75,14 @@ func TestThousandSlowCallsDoNotStarveASingleOne(t *testing.T) {
 				if err := r.patiently(t.Context(), named("single"), "s"); err != nil {
 					t.Errorf("the single call: %v", err)
 				}
-				// The end of a call that runs, a start and its own run.
+				// Allow for one running call, one start and the call itself.
 				if took := time.Since(began); took > 7*time.Second {
 					t.Errorf("the single call took %v", took)
 				}
 				if n := series(t, registry)["evictions_total[default/many share]"]; n != 1 {
 					t.Errorf("%v instances gave way, want 1", n)
 				}
-				wg.Wait() // the many are served too
+				wg.Wait() // the flood is served too
 			})
 		})
 	}
@@ -108,7 +108,7 @@ func TestImpatientCallIsToldAtOnce(t *testing.T) {
 		}
 		wg.Wait()
 		if n := len(r.l.instances()); n != 1 {
-			t.Errorf("%d instances, so that many gave way to nobody", n)
+			t.Errorf("%d instances: some yielded although no call was waiting", n)
 		}
 	})
 }
@@ -149,7 +149,7 @@ func TestTwoGreedyFunctionsShareTheMemory(t *testing.T) {
 		cancel()
 		wg.Wait()
 		a, b := served["first"], served["second"]
-		// 8 instances serve 16 calls a second, less what starts cost.
+		// 8 instances serve 16 calls a second, minus the cost of starts.
 		if total := a + b; total < 800 || min(a, b) < 2*total/5 {
 			t.Errorf("served %v in a minute", served)
 		}
@@ -170,7 +170,7 @@ func TestMinimumIsNoTurnOfAnybody(t *testing.T) {
 			}
 		})
 		if err := r.patiently(t.Context(), named("single"), "s"); !errors.Is(err, ErrNoCapacity) {
-			t.Errorf("waiting in vain ended in %v", err)
+			t.Errorf("a call that can never get memory returned %v", err)
 		}
 		wg.Wait()
 		if n := len(r.l.instances()); n != 1 {
@@ -197,7 +197,7 @@ func TestCallThatLeavesTheLineForMemoryCostsNobody(t *testing.T) {
 		}
 		wg.Wait()
 		if n := len(r.l.instances()); n != 1 {
-			t.Errorf("%d instances, so that many gave way to nobody", n)
+			t.Errorf("%d instances: some yielded although no call was waiting", n)
 		}
 	})
 }

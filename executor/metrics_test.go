@@ -14,8 +14,8 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// series reads the executor's metrics by name and labels, those without a value
-// and histograms left out.
+// series returns the executor's metrics by name and labels, omitting zero values and
+// histograms.
 func series(t *testing.T, g prometheus.Gatherer) map[string]float64 {
 	t.Helper()
 	families, err := g.Gather()
@@ -124,7 +124,7 @@ func TestOutcomesAreTold(t *testing.T) {
 					}
 				}
 				if n := series(t, registry)["calls_total[default/hello "+c.want+"]"]; n != 1 {
-					t.Errorf("%v calls are told, want 1", n)
+					t.Errorf("%v calls recorded, want 1", n)
 				}
 			})
 		})

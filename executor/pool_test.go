@@ -103,7 +103,7 @@ func TestWaitWithoutADeadlineIsBounded(t *testing.T) {
 		running := make(chan error, 1)
 		go func() { running <- r.call(t.Context(), spec, "r") }()
 		time.Sleep(time.Second)
-		// A shorter timeout for the second call only: the limit is the newest spec's.
+		// Shorten the timeout for the second call only. The latest spec applies.
 		hasty := testSpec(func(s *Spec) { s.Max, s.Timeout, s.StartTimeout = 1, time.Second, time.Second })
 		began := time.Now()
 		err := r.call(t.Context(), hasty, "w")
@@ -208,8 +208,8 @@ func TestScaleHookIsAskedAgainWhileCallsWait(t *testing.T) {
 	})
 }
 
-// Starts are decided when calls come, but done a few at a time. Those whose calls
-// were served meanwhile do not happen.
+// Starts queue at the limiter and are dropped if their calls are served in the
+// meantime.
 func TestStartsThatAreNotNeededAnyMoreDoNotHappen(t *testing.T) {
 	onFakes(t, func(cfg *Config, l *fakeLauncher) {
 		cfg.Starts = 2
@@ -245,7 +245,7 @@ func TestReconcileEndsVersionsThatAreNotWanted(t *testing.T) {
 		r.Reconcile(nil)
 		time.Sleep(10 * time.Second)
 		if r.l.living() != 1 {
-			t.Fatal("an instance with a call in it was ended")
+			t.Fatal("a busy instance was stopped")
 		}
 		close(b.open)
 		if err := <-result; err != nil {
@@ -290,8 +290,8 @@ func TestReconcileKeepsTheMinimumWarm(t *testing.T) {
 	})
 }
 
-// TestAccountsBalance throws random calls, crashes and changes of shares at a
-// pool and checks at rest that nothing was lost or counted twice.
+// TestAccountsBalance applies random calls, crashes and share changes to a pool, then
+// checks that nothing was lost or counted twice.
 func TestAccountsBalance(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {

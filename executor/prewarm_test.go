@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// onSchedule calls a version every quarter of an hour, for which it is kept a
-// minute, and returns how many of the later calls were cold.
+// onSchedule calls a version with a one-minute idle timeout every 15 minutes, and
+// returns how many of the later calls were cold.
 func (r *rig) onSchedule(t *testing.T, spec *Spec) (cold int) {
 	t.Helper()
 	for i := range 9 {
@@ -37,7 +37,7 @@ func TestRegularCallsFindAnInstanceStartedAhead(t *testing.T) {
 		if cold := r.onSchedule(t, spec); cold != 0 {
 			t.Errorf("%d of 4 calls on schedule were cold", cold)
 		}
-		// The schedule ends: one guess is wrong, and no more are made.
+		// When the calls stop, one prediction is wasted and no more are made.
 		time.Sleep(time.Hour)
 		got := series(t, registry)
 		if got["prewarms_total[default/hello used]"] < 4 || got["prewarms_total[default/hello wasted]"] != 1 {
@@ -56,7 +56,7 @@ func TestGuessTakesNoMemoryFromAnybody(t *testing.T) {
 	}, func(t *testing.T, r *rig) {
 		spec := testSpec(func(s *Spec) { s.IdleTTL = 5 * time.Minute })
 		_ = r.onSchedule(t, spec)
-		// At the last quarter an instance waits for its call. It gives way.
+		// In the last interval, the prewarmed instance is evicted.
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		r.l.handler = newBarrier().handle

@@ -23,7 +23,7 @@ import (
 	"github.com/covey-dev/covey/plugins/plugintest/program"
 )
 
-// newSandbox returns the best sandbox of the machine.
+// newSandbox returns the strongest sandbox available.
 func newSandbox(t testing.TB, change ...func(*sandbox.Config)) *sandbox.Sandbox {
 	t.Helper()
 	cfg := sandbox.DefaultConfig()
@@ -89,7 +89,7 @@ func realSpec(name string, change ...func(*Spec)) *Spec {
 	return s
 }
 
-// operation makes a request of the conformance program.
+// operation builds a request for the conformance program.
 func operation(t testing.TB, id string, in program.Input) *plugins.Call {
 	t.Helper()
 	body, err := json.Marshal(in)
@@ -211,7 +211,7 @@ func TestRealCrashSaysHow(t *testing.T) {
 	}
 }
 
-// A stopped process keeps its connection; only a question finds it out.
+// A stopped process keeps its connection open, so only a ping detects it.
 func TestStoppedProcessFailsItsHealthCheck(t *testing.T) {
 	t.Parallel()
 	e := newReal(t, newSandbox(t), nil)
@@ -223,7 +223,7 @@ func TestStoppedProcessFailsItsHealthCheck(t *testing.T) {
 		t.Fatal(err)
 	}
 	resp.Release()
-	// Many questions are answered before.
+	// Let several pings succeed first.
 	healthy := time.After(time.Second)
 	<-healthy
 	all := e.Instances()
@@ -241,8 +241,7 @@ func TestStoppedProcessFailsItsHealthCheck(t *testing.T) {
 	})
 }
 
-// A caller that leaves costs nobody else anything: the function hears of it, and
-// its instance stays.
+// Cancellation reaches the function and leaves its instance running.
 func TestCancelledCallKeepsItsRealInstance(t *testing.T) {
 	t.Parallel()
 	binary(t, "conformance")

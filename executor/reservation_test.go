@@ -16,7 +16,7 @@ import (
 
 var errNoLeader = fmt.Errorf("no leader: %w", plugins.ErrNotStarted)
 
-// shares is a node's share that tests change; below zero none may begin.
+// shares is an adjustable node share. A negative value refuses all calls.
 type shares struct{ atomic.Int32 }
 
 func (s *shares) of(string, string) (int, error) {
@@ -26,7 +26,7 @@ func (s *shares) of(string, string) (int, error) {
 	return 0, errNoLeader
 }
 
-// withShare holds every call until the barrier opens, and lets n in at once.
+// withShare sets a share of n and blocks every call until the barrier opens.
 func withShare(n int32, s *shares, b *barrier) func(*Config, *fakeLauncher) {
 	s.Store(n)
 	return func(c *Config, l *fakeLauncher) {
@@ -38,7 +38,7 @@ func reserved(change ...func(*Spec)) *Spec {
 	return testSpec(append([]func(*Spec){func(s *Spec) { s.Reserved = true }}, change...)...)
 }
 
-// start calls and sends how it went.
+// start makes a call in the background and sends its result.
 func (r *rig) start(ctx context.Context, spec *Spec, id string) <-chan error {
 	done := make(chan error, 1)
 	go func() { done <- r.call(ctx, spec, id) }()
@@ -62,7 +62,7 @@ func TestShareCountsAllVersionsAndSlots(t *testing.T) {
 		if l := r.Load(one.Key); l.Entered != 3 || l.Waiting != 7 || r.Reserved("default", "hello") != 3 {
 			t.Errorf("load is %+v", l)
 		}
-		// A share that grows is used at once.
+		// A larger share takes effect immediately.
 		s.Store(5)
 		r.Reconcile([]Spec{*one, *two})
 		synctest.Wait()
@@ -76,7 +76,7 @@ func TestShareCountsAllVersionsAndSlots(t *testing.T) {
 			}
 		}
 		if n := r.Reserved("default", "hello"); n != 0 {
-			t.Errorf("%d calls are counted after all have ended", n)
+			t.Errorf("%d calls are still counted after all have finished", n)
 		}
 	})
 }
@@ -90,7 +90,7 @@ func TestShareRefusesBeyondTheQueue(t *testing.T) {
 		if err := <-r.start(t.Context(), spec, "3"); !errors.Is(err, ErrReserved) || !errors.Is(err, plugins.ErrNotStarted) {
 			t.Errorf("beyond the queue: %v", err)
 		}
-		// A caller that leaves makes room.
+		// A cancelled call frees its place in the queue.
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		if err := <-r.start(ctx, spec, "4"); !errors.Is(err, ErrReserved) {
@@ -120,7 +120,7 @@ func TestNothingBeginsWithoutALeader(t *testing.T) {
 		if err := <-waiting; !errors.Is(err, errNoLeader) {
 			t.Errorf("a call that waited: %v", err)
 		}
-		// What runs goes on, and so does what reserves nothing.
+		// Running calls and functions without a reservation are unaffected.
 		close(b.open)
 		for _, c := range []<-chan error{running, other} {
 			if err := <-c; err != nil {
@@ -130,8 +130,7 @@ func TestNothingBeginsWithoutALeader(t *testing.T) {
 	})
 }
 
-// A call that waits for a start is let in by a share that may be gone when the instance
-// is ready.
+// The share that admitted a call may be gone by the time its instance is ready.
 func TestShareIsAskedForAgainAfterAStart(t *testing.T) {
 	for name, tc := range map[string]struct {
 		share int32
@@ -162,7 +161,7 @@ func TestShareIsAskedForAgainAfterAStart(t *testing.T) {
 					t.Errorf("%d calls ran, %d were refused, the share is %d", ran.Load(), refused, tc.share)
 				}
 				if n := r.Reserved("default", "hello"); n != 0 {
-					t.Errorf("%d calls are counted after all have ended", n)
+					t.Errorf("%d calls are still counted after all have finished", n)
 				}
 			})
 		})
@@ -209,12 +208,12 @@ func TestWaitForAShareEndsWithTheCaller(t *testing.T) {
 	})
 }
 
-// Calls that crash, time out, leave and end while the share goes up and down: what
-// begins is never beyond the share of that moment, and nothing is left behind.
+// Calls crash, time out, cancel and complete while the share changes. No call may start
+// beyond the current share, and nothing may leak.
 func TestShareHoldsUnderEverything(t *testing.T) {
 	var s shares
 	var mu sync.Mutex
-	running := map[*fakeInstance]int{} // what runs in an instance ends with it
+	running := map[*fakeInstance]int{} // an instance's calls die with it
 	count := func(f *fakeInstance, d int) (sum int) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -261,9 +260,9 @@ func TestShareHoldsUnderEverything(t *testing.T) {
 		}
 		wg.Wait()
 		s.Store(4)
-		time.Sleep(time.Minute) // crash loops are over
+		time.Sleep(time.Minute) // crash loop backoffs have expired
 		if n := r.Reserved("default", "hello"); n != 0 {
-			t.Errorf("%d calls are counted after all have ended", n)
+			t.Errorf("%d calls are still counted after all have finished", n)
 		}
 		if err := r.call(t.Context(), reserved(), "e"); err != nil {
 			t.Errorf("afterwards: %v", err)

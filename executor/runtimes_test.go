@@ -15,13 +15,13 @@ import (
 	"github.com/covey-dev/covey/plugins/plugintest"
 )
 
-// TestIntegrationRuntimesConformance runs the suite against every runtime that the machine has, on
-// the real executor. On a machine that lacks a runtime it says so; in CI it fails.
+// TestIntegrationRuntimesConformance runs the suite against every runtime on the real
+// executor. A missing runtime is skipped locally and fails in CI.
 func TestIntegrationRuntimesConformance(t *testing.T) {
 	t.Parallel()
 	testenv.Root(t)
 	have := detected(t)
-	programs := t.TempDir() // those that are compiled
+	programs := t.TempDir() // compiled runtimes
 	goBuild(t, filepath.Join(programs, "native/conformance"), "../plugins/runtime/stdio/testdata/conformance")
 	goBuild(t, filepath.Join(programs, "wasm/conformance.wasm"), "../plugins/runtime/stdio/testdata/conformance", "GOOS=wasip1", "GOARCH=wasm")
 	goBuild(t, filepath.Join(programs, "lambda/bootstrap"), "../plugins/examples/lambda-conformance")
@@ -66,8 +66,8 @@ func TestIntegrationRuntimesConformance(t *testing.T) {
 	}
 }
 
-// detected returns the machine's runtimes by name; the covey binary is built for those
-// that it hosts itself.
+// detected returns the available runtimes by name. It builds the covey binary for the
+// built-in ones.
 func detected(t *testing.T) map[string]runtimes.Runtime {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "covey")

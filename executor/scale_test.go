@@ -13,7 +13,7 @@ func TestCallsCountForWhatTheyCompute(t *testing.T) {
 	if c.millis() != 0 {
 		t.Errorf("an unknown version counts for %d", c.millis())
 	}
-	c.observe(0, time.Second, 1) // told nothing
+	c.observe(0, time.Second, 1) // no CPU time reported
 	c.observe(time.Second, time.Second, 1)
 	if c.millis() != milliCPU {
 		t.Errorf("one that computes all the time counts for %d", c.millis())
@@ -24,7 +24,7 @@ func TestCallsCountForWhatTheyCompute(t *testing.T) {
 	if p := c.millis(); p < 95 || p > 110 {
 		t.Errorf("one that mostly waits counts for %d, want about 100", p)
 	}
-	// Four on each processor take four times as long, and want as much as ever.
+	// Four calls per CPU take four times as long, but their demand is unchanged.
 	for range 100 {
 		c.observe(250*time.Millisecond, time.Second, 4)
 	}

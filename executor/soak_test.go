@@ -20,10 +20,9 @@ import (
 	"github.com/covey-dev/covey/plugins/plugintest/program"
 )
 
-// TestCrashesLeaveNothingBehind starts instances that crash in a call, over and over, of
-// a program and of hosted runtimes, beside a function that must not notice. Afterwards
-// nothing of them is left: no process, descriptor, cgroup, directory or memory. The soak
-// of `make soak` has ten thousand of them.
+// TestCrashesLeaveNothingBehind repeatedly crashes native and hosted instances
+// alongside a function that must be unaffected. No process, descriptor, cgroup,
+// directory or memory may leak. `make soak` runs ten thousand crashes.
 func TestCrashesLeaveNothingBehind(t *testing.T) {
 	cycles := 60
 	if testenv.Soak() {
@@ -35,7 +34,7 @@ func TestCrashesLeaveNothingBehind(t *testing.T) {
 	quiet := realSpec("conformance", func(s *Spec) { s.Version = 99 }).sized(0)
 	r.mustEcho(t, quiet, "quiet")
 	specs := r.specs()
-	for _, s := range specs { // what is made once does not count
+	for _, s := range specs { // exclude one-time allocations
 		r.crash(t, s, "first")
 	}
 	before := r.settled(t)
@@ -51,22 +50,22 @@ func TestCrashesLeaveNothingBehind(t *testing.T) {
 	r.mustEcho(t, quiet, "after all")
 	after := r.settled(t)
 	t.Logf("before %+v, after %d crashes %+v", before, cycles, after)
-	// A few descriptors and goroutines come and go. One leaked per crash would be more.
+	// Allow small fluctuations. One leak per crash would exceed them.
 	if after.processes > before.processes || after.descriptors > before.descriptors+16 ||
 		after.cgroups > before.cgroups || after.directories > before.directories || after.goroutines > before.goroutines+30 {
 		t.Errorf("before %+v, after %+v", before, after)
 	}
-	// The heap may keep what it has grown to, but a leak of a kilobyte each shows in a soak.
+	// The heap may not shrink, but a leak of 1 KB per crash shows in a soak.
 	if grown := int64(after.heap) - int64(before.heap); grown > 8<<20+int64(cycles)<<10 {
 		t.Errorf("the heap grew by %d bytes in %d crashes", grown, cycles)
 	}
 }
 
-// crashRig is an executor with functions that crash when they are told to.
+// crashRig is an executor with functions that crash on request.
 type crashRig struct {
 	*Executor
 	runDir string // where the sandbox keeps private directories
-	cgroup string // the name of the cgroup below which those of instances are
+	cgroup string // parent cgroup of the instances
 	hosted map[string]runtimes.Runtime
 }
 
@@ -82,7 +81,7 @@ func newCrashRig(t *testing.T, have map[string]runtimes.Runtime) *crashRig {
 	} {
 		archives[name] = packFolder(t, os.DirFS(dir))
 	}
-	dir, err := os.MkdirTemp("", "covey-soak-") // short, because sockets lie below it
+	dir, err := os.MkdirTemp("", "covey-soak-") // short, to fit socket paths
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +106,7 @@ func newCrashRig(t *testing.T, have map[string]runtimes.Runtime) *crashRig {
 	return r
 }
 
-// specs are one version of each kind of instance that this machine has.
+// specs returns one version for each available runtime.
 func (r *crashRig) specs() []*Spec {
 	specs := []*Spec{realSpec("conformance").sized(0)}
 	for _, name := range []string{"python", "nodejs"} {
@@ -121,7 +120,7 @@ func (r *crashRig) specs() []*Spec {
 	return specs
 }
 
-// crash makes an instance that completes a call and then falls over.
+// crash starts an instance that completes one call and then crashes.
 func (r *crashRig) crash(t *testing.T, spec *Spec, id string) {
 	r.mustEcho(t, spec, id)
 	resp, err := r.Invoke(t.Context(), spec, operation(t, id+"-crash", program.Input{Op: program.OpExit, N: 3}))
@@ -140,13 +139,13 @@ func (r *crashRig) mustEcho(t *testing.T, spec *Spec, id string) {
 	resp.Release()
 }
 
-// leftovers is what could be left behind.
+// leftovers counts the resources that could leak.
 type leftovers struct {
 	processes, descriptors, cgroups, directories, goroutines int
 	heap                                                     uint64
 }
 
-// settled returns what there is once the executor has come to rest.
+// settled returns the counts once the executor is idle.
 func (r *crashRig) settled(t *testing.T) leftovers {
 	t.Helper()
 	var now leftovers
@@ -179,7 +178,7 @@ func entries(dir string) int {
 	return len(list)
 }
 
-// childrenOfThis counts the processes that this one has started and that are not gone.
+// childrenOfThis counts this process's remaining children.
 func childrenOfThis() int {
 	n := 0
 	lists, _ := filepath.Glob("/proc/self/task/*/children")
@@ -190,7 +189,7 @@ func childrenOfThis() int {
 	return n
 }
 
-// cgroups are the directories of the rig's cgroup in all hierarchies.
+// cgroups returns the rig's cgroup directory in each hierarchy.
 func (r *crashRig) cgroups() []string {
 	v1, _ := filepath.Glob("/sys/fs/cgroup/*/" + r.cgroup)
 	v2, _ := filepath.Glob("/sys/fs/cgroup/" + r.cgroup)
@@ -206,7 +205,7 @@ func (r *crashRig) find(pattern string) (all []string) {
 	return all
 }
 
-// privates are the private directories of instances.
+// privateDirs returns the instances' private directories.
 func (r *crashRig) privates() []string {
 	found, _ := filepath.Glob(filepath.Join(r.runDir, "covey-*", "[0-9a-z]*"))
 	return found

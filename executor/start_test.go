@@ -145,7 +145,7 @@ func TestMinimumOfACrashingVersionBacksOff(t *testing.T) {
 	}, func(t *testing.T, r *rig) {
 		r.Reconcile([]Spec{*testSpec(func(s *Spec) { s.Min = 1 })})
 		time.Sleep(5 * time.Minute)
-		// Three at once, then a start after 0.5, 1, 2 … 16 s and then every 30 s.
+		// Three immediate starts, then backoffs of 0.5, 1, 2 … 16 s, then 30 s.
 		if n := len(r.l.instances()); n < 10 || n > 25 {
 			t.Errorf("%d starts in five minutes", n)
 		}

@@ -43,7 +43,7 @@ func TestStartsOfOneFunctionDoNotStandBeforeAnothers(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		if at := slices.Index(launched, "single"); at < 0 || at > 2 {
-			t.Errorf("the single start came as number %d of %d", at+1, len(launched))
+			t.Errorf("the single start was number %d of %d", at+1, len(launched))
 		}
 	})
 }
@@ -96,17 +96,17 @@ func TestStartsFollowThePressureOfTheProcessors(t *testing.T) {
 			return n
 		}
 		if n := burst(1); n <= 8 || n > 32 {
-			t.Errorf("%d starts at once on idle processors, base 4", n)
+			t.Errorf("%d concurrent starts on idle CPUs, base 4", n)
 		}
 		set(1, true)
 		time.Sleep(10 * time.Second)
 		if n := burst(2); n != 2 {
-			t.Errorf("%d starts at once on crowded processors, want half of 4", n)
+			t.Errorf("%d concurrent starts on overloaded CPUs, want half of 4", n)
 		}
 		set(0, false)
 		time.Sleep(10 * time.Second)
 		if n := burst(3); n != 4 {
-			t.Errorf("%d starts at once without measurements, want 4", n)
+			t.Errorf("%d concurrent starts without measurements, want 4", n)
 		}
 		cancel()
 		wg.Wait()

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// spawn starts bin without tidying up, for benchmarks.
+// spawn starts bin without registering cleanup, for benchmarks.
 func spawn(b *testing.B, bin string) (*exec.Cmd, *Conn) {
 	b.Helper()
 	local, remote, err := Pair()
@@ -67,7 +67,8 @@ func BenchmarkColdStart(b *testing.B) {
 	b.ReportMetric(float64(took[len(took)*99/100].Microseconds()), "p99-µs")
 }
 
-// BenchmarkInvoke measures warm calls to a real process. cpu-µs/op is the processor time of both processes.
+// BenchmarkInvoke measures warm calls to a real process. cpu-µs/op covers both
+// processes.
 func BenchmarkInvoke(b *testing.B) {
 	bin := buildEcho(b)
 	for _, callers := range []int{1, 16, 64} {
@@ -118,7 +119,7 @@ func cpuOfSelf() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// cpuOf reads what the scheduler counted for every thread of a process.
+// cpuOf sums the CPU time of a process's threads.
 func cpuOf(b *testing.B, pid int) time.Duration {
 	b.Helper()
 	files, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
@@ -129,7 +130,7 @@ func cpuOf(b *testing.B, pid int) time.Duration {
 	for _, f := range files {
 		text, err := os.ReadFile(f)
 		if err != nil {
-			continue // The thread has ended.
+			continue // The thread has exited.
 		}
 		var ns int64
 		if _, err := fmt.Sscan(string(text), &ns); err == nil {

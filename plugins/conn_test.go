@@ -14,7 +14,7 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// instance is the other end of a Conn: what an SDK does, as little of it as a test needs.
+// instance is a minimal fake SDK at the other end of a Conn.
 type instance struct {
 	t       *testing.T
 	socket  *frame.Socket
@@ -25,7 +25,7 @@ type instance struct {
 	bulkPool atomic.Int64   // opened so far
 }
 
-// connect makes a Conn and an instance that has said nothing yet.
+// connect creates a Conn and an instance that has not sent HELLO.
 func connect(t *testing.T, cfg ConnConfig, handler func(*frame.Incoming)) (*Conn, *instance) {
 	t.Helper()
 	local, file, err := Pair()
@@ -79,14 +79,14 @@ func (i *instance) hello() {
 	_ = i.session.Send(frame.Hello, &i.greeting, nil)
 }
 
-// ready says HELLO and READY and begins to read.
+// ready sends HELLO and READY and starts reading.
 func (i *instance) ready() {
 	i.hello()
 	_ = i.session.Send(frame.Ready, nil, nil)
 	i.wg.Go(func() { _ = i.session.Run() })
 }
 
-// exit is the end of the process.
+// exit simulates the process exiting.
 func (i *instance) exit() {
 	_ = i.session.Close()
 	_ = i.socket.Close()
@@ -136,7 +136,7 @@ func TestInvokeOverBothKindsOfConnection(t *testing.T) {
 func TestInstanceMayTakeNoLanes(t *testing.T) {
 	t.Parallel()
 	c, i := connect(t, ConnConfig{}, echo)
-	// Until HELLO it is unknown, and the first connection does for that one.
+	// Support is unknown before HELLO, so that call uses the main connection.
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		if got, err := invoke(t, c, make([]byte, 6<<20)); err != nil || len(got) != 6<<20 {
@@ -157,7 +157,7 @@ func TestInstanceMayTakeNoLanes(t *testing.T) {
 		t.Errorf("got %d bytes, %v", len(got), err)
 	}
 	if i.bulkPool.Load() != 0 {
-		t.Error("a lane was opened")
+		t.Error("a bulk connection was opened")
 	}
 }
 
@@ -176,14 +176,13 @@ func TestInvokeBeforeReadyWaits(t *testing.T) {
 	wg.Wait()
 }
 
-// TestEndBeforeReadyDidNotStart covers the ways in which an instance does not get ready. The calls were
-// written whole, and still certainly did not start.
+// If an instance never becomes ready, even fully written calls did not start.
 func TestEndBeforeReadyDidNotStart(t *testing.T) {
 	t.Parallel()
 	cases := []struct {
 		name string
 		end  func(*instance)
-		init bool // an *InitError is wanted, else an *ExitError
+		init bool // want an *InitError rather than an *ExitError
 	}{
 		{name: "at once", end: func(*instance) {}},
 		{name: "after hello", end: (*instance).hello},
@@ -221,8 +220,8 @@ func TestEndBeforeReadyDidNotStart(t *testing.T) {
 	}
 }
 
-// TestReadyIsReadBeforeTheEnd is the narrow case: the instance dies with READY on its way, so that writes to it
-// fail while READY is still to be read. Whoever overlooked it would say of a call in flight that it did not start.
+// The instance dies just after sending READY, so writes fail while READY is still
+// unread. Missing it would wrongly report a call in flight as not started.
 func TestReadyIsReadBeforeTheEnd(t *testing.T) {
 	t.Parallel()
 	for range 50 {
@@ -349,7 +348,7 @@ func TestRemainingIsTheLesserOfCallAndContext(t *testing.T) {
 		}
 		reply.Release()
 		if got := <-seen; got <= most-10*time.Second || got > most {
-			t.Errorf("call with %v in a context of a minute says that %v remain", own, got)
+			t.Errorf("call with %v under a one-minute context has %v remaining", own, got)
 		}
 	}
 }
@@ -390,7 +389,8 @@ func TestStreamErrorsAreNamed(t *testing.T) {
 	if f, ok := errors.AsType[*FunctionError](read([]byte("fail"), func() {})); !ok || f.Type != "Torn" {
 		t.Errorf("got %v, want the function's error", f)
 	}
-	// Behind a large body the stream rides on a lane, which must come back when it is closed.
+	// After a large request the stream uses a bulk connection, which Close must
+	// release.
 	if _, ok := errors.AsType[*ExitError](read(make([]byte, bulkThreshold), i.exit)); !ok {
 		t.Error("the end of the instance is not named")
 	}

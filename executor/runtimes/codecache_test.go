@@ -42,7 +42,7 @@ func TestHoldUnpacksOnceForAll(t *testing.T) {
 	if n := opened.Load(); n != 1 {
 		t.Errorf("code was opened %d times", n)
 	}
-	// A later life of the daemon begins with nothing.
+	// After a restart, the cache is empty.
 	if _, err := newCodeCache(ts.dir, source, zerolog.Nop()); err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +99,7 @@ func TestTrimKeepsWhatIsHeld(t *testing.T) {
 		if held[d], err = ts.acquire(t.Context(), d); err != nil {
 			t.Fatal(err)
 		}
-		held[d].size = maxUnusedBytes // each alone fills what may be kept
+		held[d].size = maxUnusedBytes // each one fills the cache on its own
 	}
 	ts.release(held["a"])
 	ts.release(held["b"])
@@ -109,7 +109,7 @@ func TestTrimKeepsWhatIsHeld(t *testing.T) {
 			t.Errorf("code %s is there: %v, want %v", d, got, want)
 		}
 	}
-	// What was deleted is unpacked again.
+	// Evicted code is unpacked again.
 	again, err := ts.acquire(t.Context(), "a")
 	if err != nil {
 		t.Fatal(err)

@@ -25,7 +25,7 @@ import (
 	"github.com/covey-dev/covey/plugins/plugintest/program"
 )
 
-// builtRuntime is a Go program that is a runtime, built once.
+// builtRuntime is a runtime written in Go, built once.
 var builtRuntime = sync.OnceValues(func() (string, error) {
 	dir, err := os.MkdirTemp("", "covey-hosts-")
 	if err != nil {
@@ -39,8 +39,8 @@ var builtRuntime = sync.OnceValues(func() (string, error) {
 	return path, os.Chmod(dir, 0o755)
 })
 
-// newPool runs a pool with the runtime "test"; digests name archives of the given
-// folders.
+// newPool runs a pool with the runtime "test". Digests refer to archives of the given
+// directories.
 func newPool(t *testing.T, dirs map[string]fs.FS, change ...func(*Runtime)) *Pool {
 	t.Helper()
 	path, err := builtRuntime()
@@ -107,7 +107,7 @@ func hello() map[string]fs.FS {
 	}}
 }
 
-// become makes a host the conformance program's function.
+// load makes a host load the conformance function.
 func become(t *testing.T, h *Host) *plugins.Conn {
 	t.Helper()
 	conn := plugins.NewConn(h.Conn, plugins.ConnConfig{})
@@ -129,7 +129,7 @@ func become(t *testing.T, h *Host) *plugins.Conn {
 	return conn
 }
 
-// waiting is how many blanks wait.
+// waiting returns the number of prewarmed processes.
 func (s *warmPool) waiting() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -144,7 +144,7 @@ func TestTakeGivesAProcessThatSeesTheCode(t *testing.T) {
 		t.Fatal(err)
 	}
 	become(t, h)
-	// Through the process's own root, as it sees the world.
+	// Look through the process's own root.
 	root := fmt.Sprintf("/proc/%d/root", h.Process.Pid())
 	if text, err := os.ReadFile(filepath.Join(root, h.Code, "main.txt")); err != nil || string(text) != "hello" {
 		t.Errorf("code is %q, %v", text, err)

@@ -11,10 +11,9 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// BenchmarkStart is one start of a small program, from the call to the program's
-// end; the difference between bare and sandboxed is what the sandbox adds to a
-// cold start. The end of the instance, which happens off the path of a call, is
-// not counted.
+// BenchmarkStart measures a small program from Start to exit. The difference between
+// bare and sandboxed is the sandbox's cold start overhead. Cleanup is excluded because
+// it is off the call path.
 func BenchmarkStart(b *testing.B) {
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
 	if err != nil {
@@ -50,8 +49,8 @@ func BenchmarkStart(b *testing.B) {
 	}
 }
 
-// BenchmarkShow is what becoming a function costs a waiting process: its memory limit,
-// its code and its cache. Both directories come at once, and then one by one.
+// BenchmarkMount measures setting the memory limit and mounting the code and cache in a
+// prewarmed process, both in one batch and separately.
 func BenchmarkShow(b *testing.B) {
 	s := newSandbox(b)
 	if !s.CanMount() {
@@ -86,7 +85,7 @@ func BenchmarkShow(b *testing.B) {
 	}
 }
 
-// jailReady is the condition of a node that is not in the middle of a burst.
+// jailReady describes a node that is not in the middle of a burst.
 func jailReady(s *Sandbox) func() error {
 	return func() error {
 		if len(s.jailPool.ready) < jailsReady/2 {

@@ -58,8 +58,8 @@ func TestParseCgroupMounts(t *testing.T) {
 	}
 }
 
-// fakeV2 makes the files of a version 2 cgroup in an ordinary directory: on
-// machines that mount version 1 the real ones are not to be had.
+// fakeV2 creates cgroup v2 files in an ordinary directory, for machines that mount only
+// version 1.
 func fakeV2(t *testing.T, dir string, files map[string]string) {
 	t.Helper()
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -96,7 +96,7 @@ func TestVersion2Limits(t *testing.T) {
 			t.Errorf("%s is %q, want %q", name, got, want)
 		}
 	}
-	// Without a pids controller the limit per user has to do.
+	// Without a pids controller, RLIMIT_NPROC applies instead.
 	if err := os.Remove(filepath.Join(dir, "pids.max")); err != nil {
 		t.Fatal(err)
 	}
@@ -155,7 +155,7 @@ func TestVersion2IsPrepared(t *testing.T) {
 			t.Errorf("%s hands down %q", d, got)
 		}
 	}
-	// A controller that is named as a part of another word is not there.
+	// A controller name must match as a whole word.
 	fakeV2(t, base, map[string]string{"cgroup.controllers": "memoryless\n"})
 	if err := prepareV2(base, dir); err == nil {
 		t.Error("memoryless passes for memory")
@@ -191,7 +191,7 @@ func TestIntegrationVersion2KillsAndRemoves(t *testing.T) {
 		}
 		b.cgroup.remove()
 		b.cgroup = c
-		// An unlimited instance that joins by the clone call.
+		// An instance without limits, which joins the cgroup through clone.
 		token := "version-2-" + s.id
 		p, err := s.startIn(b, &Spec{
 			Instance: "two", Path: "/bin/sh", Pids: 100, NoFile: 100,

@@ -18,8 +18,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// childPrograms are what the tests run as instances, and outside of a sandbox
-// as daemons.
+// childPrograms lists the programs that tests run as instances or as unsandboxed
+// daemons.
 func childPrograms() map[string]func() {
 	return map[string]func(){
 		"daemon":    childDaemon,
@@ -42,20 +42,20 @@ func childPrograms() map[string]func() {
 	}
 }
 
-// forever waits for a signal. (A bare select{} would be a deadlock to the runtime.)
+// forever waits for a signal. The runtime would report a bare select{} as a deadlock.
 func forever() {
 	for {
 		<-time.After(time.Hour)
 	}
 }
 
-// childSleep says what it knows about itself and waits for a signal.
+// childSleep prints information about itself and waits for a signal.
 func childSleep() {
 	fmt.Println("ready")
 	forever()
 }
 
-// childSuicide tries to end process 1, and what the kernel lets it reach.
+// childSuicide tries to kill pid 1 and every other process that it can signal.
 func childSuicide() {
 	answer(map[string]string{
 		"kill 1":  outcome(unix.Kill(1, unix.SIGKILL)),
@@ -64,14 +64,14 @@ func childSuicide() {
 	})
 }
 
-// childEscape does what a program does that wants to survive: it ignores
-// SIGTERM, and leaves a grandchild in a session of its own without descriptors.
+// childEscape tries to survive: it ignores SIGTERM and leaves a grandchild in a new
+// session with no descriptors.
 func childEscape() {
 	signal.Ignore(syscall.SIGTERM, syscall.SIGHUP, syscall.SIGINT)
 	token := os.Args[1]
 	again := func(program string) {
 		cmd := exec.Command("/proc/self/exe", token)
-		cmd.Env = []string{childVariable + "=" + program} // sheds the sandbox's mark, if it can
+		cmd.Env = []string{childVariable + "=" + program} // drops the sandbox's marker
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 		if err := cmd.Start(); err != nil {
 			fmt.Println("cannot escape:", err)
@@ -83,7 +83,7 @@ func childEscape() {
 	forever()
 }
 
-// childLinger forks once more, so that its parent is gone, and closes everything.
+// childLinger forks again to orphan itself, and closes all descriptors.
 func childLinger() {
 	signal.Ignore(syscall.SIGTERM, syscall.SIGHUP, syscall.SIGINT)
 	if os.Getppid() != 1 && len(os.Args) == 2 {
@@ -100,8 +100,7 @@ func childLinger() {
 	forever()
 }
 
-// childOrphans makes grandchildren that outlive their parents and end, and tells
-// how many zombies it sees afterwards.
+// childOrphans creates orphans that exit, and reports how many zombies remain.
 func childOrphans() {
 	for range 5 {
 		if out, err := exec.Command("/bin/sh", "-c", "(sleep 0.01 &) ; exit 0").CombinedOutput(); err != nil {
@@ -137,7 +136,7 @@ func childOrphans() {
 	answer(report)
 }
 
-// spyReport is what childSpy finds out.
+// spyReport is childSpy's output.
 type spyReport struct {
 	UID, GID, Pid int
 	NoNewPrivs    string
@@ -147,7 +146,7 @@ type spyReport struct {
 	Descriptors   map[string]string
 	Dir           string
 	Hostname      string
-	Attempts      map[string]string // what was tried → outcome
+	Attempts      map[string]string // attempt → outcome
 	Environs      string            // environments of other processes that could be read
 	Interfaces    []string
 	Processes     int
@@ -163,7 +162,7 @@ func childSpy() {
 	for fd := range 256 {
 		if link, err := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", fd)); err == nil {
 			flags, _ := unix.FcntlInt(uintptr(fd), unix.F_GETFD, 0)
-			if flags&unix.FD_CLOEXEC == 0 { // the others are the Go runtime's
+			if flags&unix.FD_CLOEXEC == 0 { // the others belong to the Go runtime
 				r.Descriptors[strconv.Itoa(fd)] = link
 			}
 		}
@@ -238,7 +237,7 @@ func childForbidden() {
 	})
 }
 
-// childServe listens on a socket in the private directory and answers once.
+// childServe listens on a socket in the private directory and responds once.
 func childServe() {
 	dir, _ := os.Getwd()
 	l, err := net.Listen("unix", filepath.Join(dir, "plugin.sock"))
@@ -266,7 +265,7 @@ func childAbstract() {
 	forever()
 }
 
-// childHog touches as many MiB as its argument says, then waits.
+// childHog touches the given number of MiB, then waits.
 func childHog() {
 	mib, _ := strconv.Atoi(os.Args[1])
 	memory := make([]byte, mib<<20)
@@ -291,7 +290,7 @@ func childSpin() {
 	forever()
 }
 
-// childForks starts processes until it may not.
+// childForks starts processes until it hits the limit.
 func childForks() {
 	for n := 0; ; n++ {
 		if err := exec.Command("/bin/sleep", "60").Start(); err != nil || n == 200 {
@@ -301,7 +300,7 @@ func childForks() {
 	}
 }
 
-// childLitter fills the places it may write to.
+// childLitter writes files to every writable location.
 func childLitter() {
 	dir, _ := os.Getwd()
 	attempt := map[string]string{}

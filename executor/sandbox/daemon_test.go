@@ -21,8 +21,8 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// daemonConfig is the Config of a child that plays the daemon; it gets the data
-// directory and the index of the mode by arguments.
+// daemonConfig is the Config of a child acting as the daemon. Its arguments give the
+// data directory and mode index.
 func daemonConfig() (Config, []mode) {
 	cfg := DefaultConfig()
 	cfg.DataDir = os.Args[1]
@@ -30,7 +30,7 @@ func daemonConfig() (Config, []mode) {
 	return cfg, modesFor(os.Geteuid())[i:]
 }
 
-// must ends a child program on an error.
+// must exits a child program on error.
 func must[T any](v T, err error) T {
 	if err != nil {
 		fmt.Println(err)
@@ -39,8 +39,8 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// childDaemon starts an instance that wants to survive, says so, and waits to be
-// killed.
+// childDaemon starts an instance that tries to survive, reports that it has, and waits
+// to be killed.
 func childDaemon() {
 	s := must(newWith(daemonConfig()))
 	code := must(os.Open("/proc/self/exe"))
@@ -93,7 +93,7 @@ func TestIntegrationNothingSurvivesKillOfDaemon(t *testing.T) {
 			cmd, out := startDaemon(t, "daemon", dataDir, i, token)
 			line, err := out.ReadString('\n')
 			if err != nil || !strings.HasPrefix(line, "ready "+m.name) {
-				t.Fatalf("daemon in mode %q says %q, %v", m.name, line, err)
+				t.Fatalf("daemon in mode %q printed %q, %v", m.name, line, err)
 			}
 			// The daemon itself has the token too.
 			testenv.Poll(t, func() error {
@@ -109,7 +109,7 @@ func TestIntegrationNothingSurvivesKillOfDaemon(t *testing.T) {
 			if m.namespaces {
 				testenv.Poll(t, noneWithToken(token))
 			}
-			// Without a pid namespace, the next daemon ends the rest.
+			// Without a pid namespace, the next daemon kills the survivors.
 			cfg := DefaultConfig()
 			cfg.DataDir = dataDir
 			s, err := newWith(cfg, []mode{m})
@@ -128,7 +128,7 @@ func TestIntegrationNothingSurvivesKillOfDaemon(t *testing.T) {
 	}
 }
 
-// leakReport is what a daemon has at one moment that it could leak.
+// leakReport is a snapshot of the resources that a daemon could leak.
 type leakReport struct {
 	Descriptors, Children int
 	Mounts, Namespace     string
@@ -152,11 +152,11 @@ func measureLeaks(id, dataDir string) leakReport {
 	return r
 }
 
-// childLeaks starts and ends many instances in all the ways there are, some of
-// them at the same time, and tells what is left.
+// childLeaks starts and stops many instances in every possible way, some concurrently,
+// and reports the resources left over.
 func childLeaks() {
 	cfg, modes := daemonConfig()
-	// Once beforehand, so that what the runtime opens lazily is open.
+	// Run once first, so that lazily opened descriptors are in the baseline.
 	must(0, must(newWith(cfg, modes)).Close())
 	before := measureLeaks("", cfg.DataDir)
 	s := must(newWith(cfg, modes))
@@ -222,7 +222,7 @@ func TestIntegrationNothingLeaks(t *testing.T) {
 	}
 }
 
-// childDescribe prints what New finds, for tests as another user.
+// childDescribe prints the detected features, for tests that run as another user.
 func childDescribe() {
 	cfg, modes := daemonConfig()
 	s := must(newWith(cfg, modes))
@@ -230,11 +230,11 @@ func childDescribe() {
 	must(0, s.Close())
 }
 
-// nobody is the user of the tests without root.
+// nobody is the uid for unprivileged tests.
 const nobody = 65534
 
-// TestIntegrationUnprivilegedRunsTheSuite runs this package's tests once more as a user who
-// is nobody, by descriptor, because the test binary is in a private directory.
+// TestIntegrationUnprivilegedRunsTheSuite reruns this package's tests as the user
+// "nobody". It executes the test binary by descriptor because its directory is private.
 func TestIntegrationUnprivilegedRunsTheSuite(t *testing.T) {
 	t.Parallel()
 	testenv.Root(t)

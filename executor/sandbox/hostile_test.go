@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestModesHideTheDaemonAndOthers lets one instance look for everything that
-// belongs to the daemon and to another instance.
+// TestModesHideTheDaemonAndOthers has an instance try to access the resources of the
+// daemon and of another instance.
 func TestModesHideTheDaemonAndOthers(t *testing.T) {
 	forEachMode(t, hides, func(t *testing.T, s *Sandbox) {
 		secrets := []string{"admin.token", "ca.key", "blob/sha256"}
@@ -24,7 +24,7 @@ func TestModesHideTheDaemonAndOthers(t *testing.T) {
 			if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 				t.Fatal(err)
 			}
-			// The mode is not what protects them here.
+			// Do not rely on file permissions here.
 			mode := os.FileMode(0o644)
 			if !s.mode.namespaces {
 				mode = 0o600
@@ -64,9 +64,9 @@ func TestModesHideTheDaemonAndOthers(t *testing.T) {
 	})
 }
 
-// harmless tells whether a target that was reached is the instance's own: in
-// another pid namespace small numbers are other processes, and with a data
-// directory in /tmp an instance sees the empty path to its own directory.
+// harmless reports whether a reachable target is the instance's own. In a pid
+// namespace, low pids are its own processes. If the data directory is in /tmp, it sees
+// the empty parents of its private directory.
 func harmless(s *Sandbox, target string, r spyReport) bool {
 	if s.mode.landlock && !s.mode.uids && landlockABI() < landlockUnixABI && strings.HasPrefix(target, "unix:") {
 		return true // the gap that Describe warns of

@@ -14,7 +14,7 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// restingJails returns jails of which n are ready and one was taken just now.
+// restingJails returns a pool with n jails ready and one just taken.
 func restingJails(n int) *jailPool {
 	b := &jailPool{ready: make(chan *jail, jailsReady), low: make(chan struct{}, 1), stop: make(chan struct{})}
 	for range n + 1 {
@@ -41,7 +41,7 @@ func TestJailsAreMadeAfterTheStartThatTookOne(t *testing.T) {
 				b := restingJails(tc.ready)
 				began := time.Now()
 				if !b.awaitRefill() {
-					t.Error("rest says that no more jails are wanted")
+					t.Error("awaitRefill reported that the pool is closing")
 				}
 				if took := time.Since(began); took != tc.want {
 					t.Errorf("rested %v, want %v", took, tc.want)
@@ -61,7 +61,7 @@ func TestJailsBeginningBurstEndsTheRest(t *testing.T) {
 		synctest.Wait()
 		_, _ = b.take()
 		if !<-done || time.Since(began) != 0 {
-			t.Errorf("rest went on for %v", time.Since(began))
+			t.Errorf("awaitRefill blocked for %v", time.Since(began))
 		}
 	})
 }
@@ -95,8 +95,7 @@ func TestNoSockets(t *testing.T) {
 	}
 }
 
-// TestIntegrationNetworkNamespaceServesAgainOnlyWhenEmpty watches which namespaces instances
-// get after others that did and did not leave a socket behind.
+// A network namespace is reused only if the previous instance left no socket in it.
 func TestIntegrationNetworkNamespaceServesAgainOnlyWhenEmpty(t *testing.T) {
 	t.Parallel()
 	testenv.Root(t)
@@ -129,7 +128,8 @@ func TestIntegrationNetworkNamespaceServesAgainOnlyWhenEmpty(t *testing.T) {
 			return
 		}
 		was := inode(first)
-		// A socket that outlives its instance, as one that was passed on would.
+		// Simulate a socket that was passed to another process and outlives its
+		// instance.
 		socket, err := socketHere()
 		if err != nil {
 			done <- err.Error()

@@ -53,9 +53,9 @@ func TestUnreadableNoteIsReportedAndHarmless(t *testing.T) {
 	}
 }
 
-// TestIntegrationOrphansOfDeadDaemonsAreRemoved wipes the data directory of a killed daemon,
-// so that only another one can clean up, and kills a second that is spared because
-// its user lives.
+// TestIntegrationOrphansOfDeadDaemonsAreRemoved wipes a killed daemon's data directory,
+// so that only another daemon can clean up. A run directory that is still in use must
+// be spared.
 func TestIntegrationOrphansOfDeadDaemonsAreRemoved(t *testing.T) {
 	t.Parallel()
 	testenv.Root(t)
@@ -64,7 +64,7 @@ func TestIntegrationOrphansOfDeadDaemonsAreRemoved(t *testing.T) {
 		cmd, out := startDaemon(t, "daemon", dataDir, 0, "orphan-"+kind+strconv.Itoa(os.Getpid()))
 		line, err := out.ReadString('\n')
 		if err != nil || !strings.HasPrefix(line, "ready") {
-			t.Fatalf("daemon says %q, %v", line, err)
+			t.Fatalf("daemon printed %q, %v", line, err)
 		}
 		note, err := readLeftovers(filepath.Join(dataDir, leftoverFile))
 		if err != nil || len(note.Cgroups) == 0 {
@@ -95,8 +95,8 @@ func TestIntegrationOrphansOfDeadDaemonsAreRemoved(t *testing.T) {
 	}
 }
 
-// TestLookingForOrphansHindersNoStart holds the lock of a directory that is being
-// made, as another daemon does that looks whether it is an orphan.
+// Another daemon that is scanning for orphans may hold the lock of a run directory
+// while it is being created.
 func TestLookingForOrphansHindersNoStart(t *testing.T) {
 	t.Parallel()
 	s := &Sandbox{runDir: t.TempDir()}

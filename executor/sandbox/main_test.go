@@ -20,9 +20,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// childVariable makes the test binary a program for instances: its value names
-// an entry of childPrograms. So the hostile programs are built with the test and
-// executed by descriptor, like real functions.
+// childVariable makes the test binary run the named entry of childPrograms. The hostile
+// programs are thus built with the test and executed by descriptor, like real
+// functions.
 const childVariable = "SANDBOX_TEST_CHILD"
 
 // raceOption keeps a program that was built with the race detector from waiting
@@ -44,8 +44,8 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// newSandbox returns a sandbox of the given modes, or of the machine's best, and
-// closes it with the test.
+// newSandbox returns a sandbox with the given modes, or the strongest available, and
+// closes it after the test.
 func newSandbox(t testing.TB, modes ...mode) *Sandbox {
 	t.Helper()
 	cfg := DefaultConfig()
@@ -66,14 +66,13 @@ func newSandbox(t testing.TB, modes ...mode) *Sandbox {
 	return s
 }
 
-// What a mode promises, to choose those that a test is about.
+// Predicates that select modes by their guarantees.
 func anything(mode) bool     { return true }
 func hides(m mode) bool      { return m.uids || m.landlock }
 func endsAll(m mode) bool    { return m.uids || m.namespaces }
 func namespaced(m mode) bool { return m.namespaces }
 
-// forEachMode runs a test in every mode that the user can have and that promises
-// what the test is about.
+// forEachMode runs a test in every available mode that has the required guarantee.
 func forEachMode(t *testing.T, promises func(mode) bool, test func(t *testing.T, s *Sandbox)) {
 	t.Helper()
 	t.Parallel()
@@ -157,7 +156,7 @@ func (c *child) line(t testing.TB) string {
 	}
 }
 
-// wait waits for the end and returns the state.
+// wait waits for the child to exit and returns its state.
 func (c *child) wait(t testing.TB) State {
 	t.Helper()
 	select {
@@ -168,13 +167,13 @@ func (c *child) wait(t testing.TB) State {
 	return c.State()
 }
 
-// reportOf runs a child program to its end and decodes what it prints.
+// reportOf runs a child program to completion and decodes its output.
 func reportOf[T any](t testing.TB, s *Sandbox, program string, change ...func(*Spec)) T {
 	t.Helper()
 	c := startChild(t, s, program, change...)
 	text := c.output(t)
 	if st := c.wait(t); st.Code != 0 {
-		t.Fatalf("%s ended with %+v: %s", program, st, text)
+		t.Fatalf("%s exited with %+v: %s", program, st, text)
 	}
 	var v T
 	if err := json.Unmarshal([]byte(text), &v); err != nil {
@@ -183,7 +182,7 @@ func reportOf[T any](t testing.TB, s *Sandbox, program string, change ...func(*S
 	return v
 }
 
-// withToken returns the living processes whose command line contains token.
+// withToken returns the running processes whose command line contains token.
 func withToken(token string) []string {
 	var found []string
 	files, _ := filepath.Glob("/proc/[0-9]*/cmdline")
@@ -206,7 +205,7 @@ func noneWithToken(token string) func() error {
 	}
 }
 
-// answer prints a report as JSON.
+// printReport prints a report as JSON.
 func answer(v any) {
 	if err := json.NewEncoder(os.Stdout).Encode(v); err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -214,7 +213,7 @@ func answer(v any) {
 	}
 }
 
-// outcome is what an attempt came to, as text for a report.
+// outcome formats the result of an attempt for a report.
 func outcome(err error) string {
 	switch {
 	case err == nil:

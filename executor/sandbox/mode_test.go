@@ -65,7 +65,7 @@ func TestModesDescribeThemselves(t *testing.T) {
 	})
 }
 
-// TestIntegrationFallsBackWhenAModeDoesNotWork gives a machine's best mode a step that fails.
+// TestIntegrationFallsBackWhenAModeDoesNotWork makes a step of the strongest mode fail.
 func TestIntegrationFallsBackWhenAModeDoesNotWork(t *testing.T) {
 	t.Parallel()
 	testenv.Root(t)

@@ -89,7 +89,7 @@ func TestIntegrationParkedShimBecomesTheInstance(t *testing.T) {
 	}
 	<-p.Done()
 	if st := p.State(); st.Code != 5 || p.Pid() != pid {
-		t.Errorf("ended with %+v, process %d was %d", st, p.Pid(), pid)
+		t.Errorf("exited with %+v, process %d was %d", st, p.Pid(), pid)
 	}
 }
 

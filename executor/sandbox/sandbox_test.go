@@ -23,15 +23,15 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// The tests named TestModes… run in every mode that a user can have, and once
-// more as nobody (TestUnprivilegedRunsTheSuite).
+// Tests named TestModes… run in every available mode, and again without privileges in
+// TestIntegrationUnprivilegedRunsTheSuite.
 
 func TestModesExitCodeAndSignal(t *testing.T) {
 	forEachMode(t, anything, func(t *testing.T, s *Sandbox) {
 		if st := startChild(t, s, "exit3").wait(t); st.Code != 3 || st.Signal != 0 || !st.Exited || st.OOM {
 			t.Errorf("exit 3 gives %+v", st)
 		}
-		// Default actions of signals, which process 1 of a pid namespace has not.
+		// Default signal actions must apply, which they would not for pid 1.
 		for _, sig := range []syscall.Signal{unix.SIGTERM, unix.SIGABRT, unix.SIGSEGV, unix.SIGPIPE, unix.SIGHUP, unix.SIGUSR2, unix.SIGKILL} {
 			c := startChild(t, s, "shell", func(spec *Spec) {
 				spec.Code, spec.Path = nil, "/bin/sh"
@@ -59,13 +59,13 @@ func TestModesSignalReachesTheCode(t *testing.T) {
 		if err := c.Signal(unix.SIGTERM); !errors.Is(err, os.ErrProcessDone) {
 			t.Errorf("signal after the end: %v", err)
 		}
-		c.Kill() // late, and harmless
+		c.Kill() // harmless after exit
 	})
 }
 
 func TestModesOnlyGivenDescriptorsAndEnvironment(t *testing.T) {
 	forEachMode(t, anything, func(t *testing.T, s *Sandbox) {
-		// A descriptor of the daemon that is not even close-on-exec.
+		// A daemon descriptor without close-on-exec.
 		leaky, err := os.Open("/etc/passwd")
 		if err != nil {
 			t.Fatal(err)
@@ -116,7 +116,7 @@ func TestModesKillEndsDescendants(t *testing.T) {
 		if got := c.line(t); got != "ready" {
 			t.Fatal(got)
 		}
-		// The directory's name may be another's soon, so look for a file in it.
+		// The directory name may be reused, so check for a file in it.
 		mark := filepath.Join(c.Dir(), "mark")
 		if err := os.WriteFile(mark, nil, 0o600); err != nil {
 			t.Fatal(err)
@@ -162,7 +162,7 @@ func TestModesSocketInDirIsReachable(t *testing.T) {
 		}
 		defer conn.Close()
 		if text, err := io.ReadAll(conn); string(text) != "hello" {
-			t.Errorf("socket says %q, %v", text, err)
+			t.Errorf("socket returned %q, %v", text, err)
 		}
 	})
 }
@@ -179,7 +179,7 @@ func TestModesWritableIsPrivateAndRemoved(t *testing.T) {
 			`"` + dir + `":"written"`, `"/usr":"refused"`, `"/etc":"refused"`, `"/":"refused"`,
 			`"/proc/sys/kernel":"refused"`, `"umask":"022"`,
 		}
-		if !s.mode.userns { // there the private /tmp may hold the place of the directory
+		if !s.mode.userns { // the private /tmp may contain the directory's mount point
 			wants = append(wants, `"`+filepath.Dir(dir)+`":"refused"`)
 		}
 		for _, want := range wants {
@@ -233,13 +233,13 @@ func TestModesScriptByDescriptor(t *testing.T) {
 		defer code.Close()
 		c := startChild(t, s, "script", func(spec *Spec) { spec.Code, spec.Args = code, []string{"script", "hello"} })
 		if got := c.output(t); got != "hello from /dev/fd/3\n" {
-			t.Errorf("script says %q", got)
+			t.Errorf("script printed %q", got)
 		}
 	})
 }
 
-// Not for another user without a mount namespace, who cannot pass the test's
-// private directories.
+// Without a mount namespace, another uid cannot traverse the test's private
+// directories, so that mode is excluded.
 func TestModesReadPaths(t *testing.T) {
 	forEachMode(t, func(m mode) bool { return m.namespaces || m.landlock && !m.uids }, func(t *testing.T, s *Sandbox) {
 		dir := t.TempDir()
@@ -372,7 +372,7 @@ func TestOneSandboxPerDataDirectory(t *testing.T) {
 	}
 	select {
 	case <-c.Done():
-		t.Error("the attempt ended an instance of the first")
+		t.Error("the attempt killed an instance of the first sandbox")
 	default:
 	}
 }

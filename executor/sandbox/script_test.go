@@ -30,7 +30,7 @@ func shimProgram(t *testing.T) string {
 	return path
 }
 
-// perform runs a script by the shim, with reports on descriptor 3.
+// perform runs a script in the shim, with reports on descriptor 3.
 func perform(t *testing.T, s *script) (stdout string, report []byte, err error) {
 	t.Helper()
 	text, err := s.encode(3)
@@ -142,7 +142,7 @@ func TestScriptHasLimits(t *testing.T) {
 	var report [failureSize]byte
 	binary.LittleEndian.PutUint64(report[:], 12)
 	if err := newScript().failure(report[:]); err == nil {
-		t.Error("a report of no step is no error")
+		t.Error("a report with an unknown step returned no error")
 	}
 }
 
@@ -168,7 +168,7 @@ func TestLocalScriptRunsInTheCaller(t *testing.T) {
 	}
 }
 
-// TestPowerIsGivenUpInOrder holds the order of the steps that doc.go promises.
+// The steps must run in the order documented in doc.go.
 func TestPowerIsGivenUpInOrder(t *testing.T) {
 	t.Parallel()
 	for _, m := range []mode{modesFor(0)[0], modesFor(0)[1], modesFor(nobody)[0], modesFor(0)[3]} {

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// filterCase is a call and what the filter says to it.
+// filterCase is a system call and the expected verdict.
 type filterCase struct {
 	name       string
 	arch, nr   uint32
@@ -18,8 +18,8 @@ type filterCase struct {
 	want       uint32
 }
 
-// TestFilterProgram runs the program by an interpreter of BPF, for calls that a
-// test cannot make: of other architectures, and those that would end the machine.
+// TestFilterProgram runs the filter in a BPF interpreter. That covers calls that a test
+// cannot make, such as reboot or calls from other architectures.
 func TestFilterProgram(t *testing.T) {
 	t.Parallel()
 	program := filterProgram()
@@ -63,8 +63,8 @@ func TestFilterProgram(t *testing.T) {
 		cases = append(cases, filterCase{"refused call", arch, nr, 0, 0, refuse(unix.EPERM)})
 	}
 	for _, tc := range cases {
-		// The interpreter loads big-endian, as packets are; the kernel loads
-		// seccomp_data in its own order. The values are what matters.
+		// The interpreter loads words big-endian, whereas the kernel uses native order.
+		// Only the values matter.
 		data := make([]byte, 64)
 		binary.BigEndian.PutUint32(data[dataNr:], tc.nr)
 		binary.BigEndian.PutUint32(data[dataArch:], tc.arch)

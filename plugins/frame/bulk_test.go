@@ -9,7 +9,8 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// socketLanes makes lanes to an echo over one first connection, as a node and an instance do.
+// socketBulkPool opens bulk connections to an echo server through a main connection, as
+// a node does.
 func socketLanes(t *testing.T, most int) *Lanes {
 	t.Helper()
 	a, b := sockets(t)
@@ -82,15 +83,15 @@ func TestLanesAreBounded(t *testing.T) {
 		t.Fatalf("got %v, %v", first, err)
 	}
 	if second, err := lanes.Get(t.Context()); second != nil || err != nil {
-		t.Errorf("a second lane: %v, %v", second, err)
+		t.Errorf("second bulk connection: %v, %v", second, err)
 	}
 	lanes.Put(first)
 	if again, err := lanes.Get(t.Context()); again != first || err != nil {
-		t.Errorf("got %v, %v, want the first lane again", again, err)
+		t.Errorf("got %v, %v, want the first connection again", again, err)
 	}
 }
 
-// TestBrokenLaneIsReplaced checks that a lane which a cancelled call left unusable is not handed out again.
+// A connection broken by a cancelled call must not be reused.
 func TestBrokenLaneIsReplaced(t *testing.T) {
 	t.Parallel()
 	lanes := socketLanes(t, 1)
@@ -125,14 +126,14 @@ func TestLanesAfterClose(t *testing.T) {
 	}
 	answer, err := s.Call(t.Context(), InvokeCall, nil, nil)
 	if err != nil {
-		t.Errorf("the call on a drained lane: %v", err)
+		t.Errorf("call on a drained connection: %v", err)
 	}
 	answer.Release()
 	lanes.Put(s)
 	lanes.Close()
 	lanes.Close()
 	if s.Err() == nil {
-		t.Error("the lane outlived its pool")
+		t.Error("the connection outlived its pool")
 	}
 }
 

@@ -26,8 +26,8 @@ func frames(parts ...any) []byte {
 	return b
 }
 
-// TestBrokenPeerEndsSession feeds what no honest peer sends. Each must end the session with ErrProtocol,
-// not with a panic, a hang or a large allocation.
+// Each protocol violation must close the session with ErrProtocol, without a panic, a
+// hang or a large allocation.
 func TestBrokenPeerEndsSession(t *testing.T) {
 	t.Parallel()
 	cases := map[string][]byte{
@@ -39,8 +39,8 @@ func TestBrokenPeerEndsSession(t *testing.T) {
 		"end before the length":   frames(Header{Type: InvokeCall, ID: 1, Flags: FlagMore, Length: 8}, uint64(5), Header{Type: Chunk, ID: 1, Length: 3, Flags: FlagEnd}, "xxx"),
 		"empty chunk":             frames(Header{Type: InvokeCall, ID: 1, Flags: FlagMore, Length: 8}, uint64(5), Header{Type: Chunk, ID: 1}),
 		"credit without amount":   frames(Header{Type: Credit, ID: 1}),
-		"chunk before its answer": frames(Header{Type: Chunk, ID: 1, Flags: FlagAnswer | FlagEnd}),
-		"second answer":           frames(Header{Type: ResultReply, ID: 1, Flags: FlagStream}, Header{Type: ResultReply, ID: 1, Flags: FlagStream}),
+		"chunk before its reply":  frames(Header{Type: Chunk, ID: 1, Flags: FlagAnswer | FlagEnd}),
+		"duplicate reply":         frames(Header{Type: ResultReply, ID: 1, Flags: FlagStream}, Header{Type: ResultReply, ID: 1, Flags: FlagStream}),
 		"result inside a stream":  frames(Header{Type: ResultReply, ID: 1, Flags: FlagStream}, Header{Type: ResultReply, ID: 1}),
 		"stream beyond its credit": frames(
 			Header{Type: ResultReply, ID: 1, Flags: FlagStream}, Header{Type: Chunk, ID: 1, Flags: FlagAnswer, Length: 9}, "123456789"),
@@ -53,7 +53,7 @@ func TestBrokenPeerEndsSession(t *testing.T) {
 			var wg sync.WaitGroup
 			defer wg.Wait()
 			wg.Go(func() {
-				// Call 1 waits for the answers that some of the cases give.
+				// Some cases send replies to call 1.
 				answer, err := s.Call(t.Context(), InvokeCall, nil, nil)
 				if err == nil {
 					answer.Release()
@@ -75,7 +75,7 @@ func TestBrokenPeerEndsSession(t *testing.T) {
 	}
 }
 
-// TestLateFramesAreSkipped sends what belongs to calls that are over, which honest peers do too.
+// Well-behaved peers can also send frames for calls that have finished.
 func TestLateFramesAreSkipped(t *testing.T) {
 	t.Parallel()
 	a, c := sockets(t)

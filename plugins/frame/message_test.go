@@ -9,13 +9,13 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// message is what all messages have in common.
+// message is implemented by all messages.
 type message interface {
 	Appender
 	Parse([]byte) error
 }
 
-// messages returns one full example of each message beside an empty one of its type.
+// messages returns a populated and an empty value of each message type.
 func messages() map[string][2]message {
 	attributes := Attributes{{"http.method", "PUT"}, {"", ""}, {"path", strings.Repeat("/x", 100)}}
 	return map[string][2]message{
@@ -56,8 +56,7 @@ func TestMessageRoundTrip(t *testing.T) {
 	}
 }
 
-// TestMessageGrows is about two versions of one message: what the sender adds is skipped, what it does not
-// know yet reads as zero.
+// Across versions, unknown fields are ignored and missing fields read as zero.
 func TestMessageGrows(t *testing.T) {
 	t.Parallel()
 	var got Refusal
@@ -118,7 +117,7 @@ func TestNegotiate(t *testing.T) {
 	}
 }
 
-// FuzzMessages feeds every decoder, and checks that what one accepts means the same after another trip.
+// FuzzMessages checks that any input that a decoder accepts survives a round trip.
 func FuzzMessages(f *testing.F) {
 	for _, m := range messages() {
 		f.Add(m[0].AppendTo(nil))

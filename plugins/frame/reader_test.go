@@ -63,7 +63,7 @@ func TestPoolReusesByClass(t *testing.T) {
 	}
 	grown := p.empty(1)
 	grown.b = append(grown.b, make([]byte, 700)...)
-	grown.Release() // Fits no class any more, which must not matter.
+	grown.Release() // Releasing a buffer that fits no class must be safe.
 	var none *Buffer
 	none.Release()
 	if none.Bytes() != nil {

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// BenchmarkCall measures one echo over a socket pair with both ends in this process. cpu-µs/op is the
-// processor time of both.
+// BenchmarkCall measures an echo over an in-process socket pair. cpu-µs/op covers both
+// ends.
 func BenchmarkCall(b *testing.B) {
 	for _, callers := range []int{1, 16, 64} {
 		for _, size := range []int{100, 10 << 10, 1 << 20} {
@@ -69,7 +69,7 @@ func BenchmarkMessage(b *testing.B) {
 	}
 }
 
-// BenchmarkTCP measures the same echo over a connection that cannot write without waiting.
+// BenchmarkTCP measures the same echo on a connection without non-blocking writes.
 func BenchmarkTCP(b *testing.B) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// run starts a session on c and ends it with the test.
+// run starts a session on c and closes it after the test.
 func run(t testing.TB, c net.Conn, cfg SessionConfig) *Session {
 	t.Helper()
 	s := NewSession(c, cfg)
@@ -60,7 +60,7 @@ func pair(t testing.TB, client, server SessionConfig) (c, s *Session) {
 	return run(t, a, client), run(t, b, server)
 }
 
-// echo answers with head and body of the call.
+// echo replies with the call's head and body.
 func echo(in *Incoming) {
 	_ = in.Answer(ResultReply, Raw(in.Head()), in.Body())
 }
@@ -161,8 +161,7 @@ func TestCancelReachesHandler(t *testing.T) {
 	})
 }
 
-// TestCallLeavesPeerThatDoesNotRead is about a frozen process: its socket is full, and callers must still
-// keep their deadlines.
+// Deadlines must still apply when the peer is frozen and its socket is full.
 func TestCallLeavesPeerThatDoesNotRead(t *testing.T) {
 	t.Parallel()
 	for name, cfg := range map[string]SessionConfig{"shared": {}, "lane": {Lane: true}} {
@@ -273,8 +272,8 @@ func TestPeerGoneMidCallIsUnknown(t *testing.T) {
 	}
 }
 
-// TestUnsentCallDidNotStart fills the socket of a peer that reads nothing and then ends it: the second call
-// never left this process.
+// TestUnsentCallDidNotStart fills an unread socket and then closes the peer, so the
+// second call is never written.
 func TestUnsentCallDidNotStart(t *testing.T) {
 	t.Parallel()
 	a, b := sockets(t)
@@ -349,7 +348,8 @@ func TestContextHasTimeout(t *testing.T) {
 		if _, ok := ctx.Deadline(); !ok {
 			t.Error("no deadline")
 		}
-		// A derived context must follow, which the standard library does through Done and Value.
+		// Cancellation must propagate to a derived context, which relies on Done and
+		// Value.
 		derived, cancel := context.WithCancel(ctx)
 		defer cancel()
 		<-derived.Done()
@@ -373,7 +373,7 @@ func TestContextEndsLazily(t *testing.T) {
 	}
 	c = new(callContext)
 	if c.Err() != nil || c.Value(c) != nil {
-		t.Error("a new context has ended")
+		t.Error("a new context is already done")
 	}
 	c.cancel(errBroken)
 	c.cancel(errors.New("later"))
@@ -424,8 +424,7 @@ func TestDeadlineEndsTheWait(t *testing.T) {
 	<-ended
 }
 
-// A goroutine that has served serves the next call too, unless its handler has
-// ended it.
+// A handler goroutine is reused unless the handler calls runtime.Goexit.
 func TestHandlersShareGoroutines(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -503,7 +502,7 @@ func TestSessionLifeCycle(t *testing.T) {
 	})
 }
 
-// lastWords is a connection that ends right behind what was written to it.
+// closeAfterWrite is a connection that closes immediately after a write.
 type lastWords struct {
 	net.Conn
 	after func()
@@ -521,7 +520,7 @@ func TestSendThatArrivedIsNoError(t *testing.T) {
 	s := NewSession(conn, SessionConfig{})
 	conn.after = func() { s.w.Fail(ErrClosed) }
 	if err := s.Send(Drain, nil, nil); err != nil {
-		t.Errorf("a frame that was written whole: %v", err)
+		t.Errorf("fully written frame: %v", err)
 	}
 	if err := s.Send(Drain, nil, nil); !errors.Is(err, ErrClosed) {
 		t.Errorf("a frame behind the end: %v", err)

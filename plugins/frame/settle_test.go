@@ -121,7 +121,7 @@ func TestClosedStreamSettlesWhenItsHandlerReturns(t *testing.T) {
 	answer.Release()
 }
 
-// TestStreamEndsWhileItsReaderLeaves has the end of a stream looked up before its reader left and handled after.
+// The reader abandons the stream between the lookup and the handling of its last chunk.
 func TestStreamEndsWhileItsReaderLeaves(t *testing.T) {
 	t.Parallel()
 	near, far := net.Pipe()

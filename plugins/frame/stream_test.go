@@ -11,7 +11,7 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// streaming answers with n bytes in pieces of the given size, then fails if it should.
+// streaming replies with n bytes in chunks of the given size, then optionally fails.
 func streaming(n, piece int, failure *Failure) func(*Incoming) {
 	return func(in *Incoming) {
 		w, err := in.Stream(ResultReply, Raw("head"))
@@ -122,7 +122,7 @@ func TestStreamEndsWithSession(t *testing.T) {
 	}
 }
 
-// TestClosingStreamCancels checks both ways in which a caller loses interest.
+// TestClosingStreamCancels covers both Close and context cancellation.
 func TestClosingStreamCancels(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"close", "context"} {

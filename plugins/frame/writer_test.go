@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// shortConn takes a number of bytes and then fails.
+// shortConn accepts a fixed number of bytes and then fails.
 type shortConn struct {
 	net.Conn
 	left int
@@ -61,7 +61,7 @@ func TestWriterWritesWhatReaderReads(t *testing.T) {
 			}
 			head, got := readMessage(t, &conn.got)
 			if string(head) != "hi" || !bytes.Equal(got, body) {
-				t.Errorf("direct %v, %d bytes: head %q and %d bytes came out", direct, size, head, len(got))
+				t.Errorf("direct %v, %d bytes: read head %q and %d bytes", direct, size, head, len(got))
 			}
 		}
 	}
@@ -105,7 +105,8 @@ func TestWriterRefusesLongHead(t *testing.T) {
 	}
 }
 
-// TestWriterCombines checks that frames which come while a write is under way share the next write.
+// TestWriterCombines checks that frames sent during a write are batched into the next
+// one.
 func TestWriterCombines(t *testing.T) {
 	t.Parallel()
 	conn := &slowConn{entered: make(chan struct{}), proceed: make(chan struct{})}

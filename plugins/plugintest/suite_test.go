@@ -10,13 +10,13 @@ import (
 	"github.com/covey-dev/covey/plugins/plugintest/program"
 )
 
-// TestGoSDK runs the suite against the Go SDK, on a host that is as small as a host can be.
+// TestGoSDK runs the suite against the Go SDK on a minimal host.
 func TestGoSDK(t *testing.T) {
 	t.Parallel()
 	plugintest.Run(t, plugintest.ProcessTarget(plugintest.Process{Command: []string{conformance(t)}}))
 }
 
-// TestGoRuntime runs it against a runtime: a process that is told what it is after it was started.
+// TestGoRuntime runs the suite against a runtime built with ServeRuntime.
 func TestGoRuntime(t *testing.T) {
 	t.Parallel()
 	plugintest.Run(t, plugintest.ProcessTarget(plugintest.Process{

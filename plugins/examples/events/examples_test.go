@@ -22,7 +22,7 @@ import (
 	"github.com/covey-dev/covey/plugins/runtime/python"
 )
 
-// start runs an example in its runtime, with a platform in memory.
+// start runs an example in its runtime with an in-memory platform.
 func start(t *testing.T, name string, host plugins.HostHandler) plugintest.Function {
 	t.Helper()
 	testenv.Integration(t)
@@ -51,7 +51,7 @@ func start(t *testing.T, name string, host plugins.HostHandler) plugintest.Funct
 	return nil
 }
 
-// run gives a function an event and returns its answer.
+// run sends an event to a function and returns its response.
 func run(t *testing.T, f plugintest.Function, event []byte) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -75,7 +75,7 @@ func read(t *testing.T, file string) []byte {
 	return content
 }
 
-// wantJSON compares what a platform holds with what it should.
+// wantJSON compares stored JSON with the expected value.
 func wantJSON(t *testing.T, what string, got []byte, want string) {
 	t.Helper()
 	var g, w any
@@ -91,7 +91,7 @@ func wantJSON(t *testing.T, what string, got []byte, want string) {
 	}
 }
 
-// TestIntegrationOrderIsWorkedOffByThree gives each of them the order twice, as may happen.
+// Each subscriber receives the order twice, to simulate redelivery.
 func TestIntegrationOrderIsWorkedOffByThree(t *testing.T) {
 	t.Parallel()
 	p := &plugintest.Platform{}
@@ -216,8 +216,8 @@ func TestIntegrationPushToTheMainBranchIsBuilt(t *testing.T) {
 	wantJSON(t, "build", sent[0].Body, `{"repository":"birds/nest","commit":"59b20b8d5c6ff8d09518454d4dd8b7b30f095ab5"}`)
 }
 
-// TestIntegrationPhotoBecomesAThumbnail runs both functions: the one that hears of the photo, and the
-// one that it calls.
+// TestIntegrationPhotoBecomesAThumbnail runs both the triggered function and the one
+// that it calls.
 func TestIntegrationPhotoBecomesAThumbnail(t *testing.T) {
 	t.Parallel()
 	program := filepath.Join(t.TempDir(), "thumbnail")

@@ -1,4 +1,4 @@
-// Package hashwasm_test tests the function hash, a WebAssembly module made from C, on the runtime that hosts it.
+// Package hashwasm_test tests the hash example, compiled from C, on the wasm runtime.
 package hashwasm_test
 
 import (
@@ -33,7 +33,7 @@ func TestHashIsSHA256(t *testing.T) {
 	})
 	f := target.Start(t, plugintest.Options{})
 	random := rand.New(rand.NewPCG(1, 2))
-	// Around the ends of blocks and of the module's buffer.
+	// Sizes around the block and buffer boundaries.
 	for _, size := range []int{0, 1, 55, 56, 63, 64, 65, 119, 120, 1<<16 - 1, 1 << 16, 1<<16 + 1, 3<<16 + 57, 5 << 20} {
 		event := make([]byte, size)
 		for i := range event {

@@ -28,7 +28,8 @@ func interpreter(t *testing.T) string {
 	return ""
 }
 
-// install lays the function and the runtime side by side and returns both folders.
+// install unpacks the function and the runtime side by side and returns both
+// directories.
 func install(t *testing.T) (code, runtime string) {
 	t.Helper()
 	dir := t.TempDir()

@@ -1,5 +1,5 @@
-// Package pdftext_test tests the function pdf-text, a Debian tool behind a few lines of shell, on the runtime that
-// hosts it.
+// Package pdftext_test tests the pdf-text example, a shell wrapper for pdftotext, on
+// the exec runtime.
 package pdftext_test
 
 import (

@@ -1,4 +1,4 @@
-// Package sales holds the test of an example in Python.
+// Package sales tests the sales-csv Python example.
 package sales
 
 import (
@@ -43,7 +43,7 @@ func TestIntegrationUnits(t *testing.T) {
 	}
 }
 
-// sums are the function's lines.
+// sums is a line of the function's output.
 type sums struct {
 	Region   string
 	Orders   int
@@ -52,7 +52,7 @@ type sums struct {
 	Total    *sums
 }
 
-// TestIntegrationLargeFile runs the function in its runtime with about as large a file as a call may have.
+// TestIntegrationLargeFile runs the function on a file close to the payload limit.
 func TestIntegrationLargeFile(t *testing.T) {
 	t.Parallel()
 	file, want := generate(6<<20 - 100)
@@ -99,10 +99,11 @@ func TestIntegrationLargeFile(t *testing.T) {
 	}
 }
 
-// sum is what the function shall find.
+// sum is an expected total.
 type sum struct{ orders, quantity, cents int }
 
-// generate makes a file of the given size and what is in it, by region; "" is the total.
+// generate returns a file of the given size and its totals by region; "" is the grand
+// total.
 func generate(size int) ([]byte, map[string]sum) {
 	random := rand.New(rand.NewPCG(1, 2))
 	var b bytes.Buffer

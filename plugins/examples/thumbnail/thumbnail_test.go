@@ -18,7 +18,7 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-// photo is a picture as large as a camera's.
+// photo is a camera-sized image.
 func photo(t testing.TB) []byte {
 	t.Helper()
 	b, err := os.ReadFile("testdata/photo.jpg")
@@ -38,12 +38,13 @@ func run(t testing.TB, payload []byte, attributes map[string]string) (image.Imag
 	}
 	small, err := jpeg.Decode(bytes.NewReader(out))
 	if err != nil {
-		t.Fatalf("the output is no JPEG: %v", err)
+		t.Fatalf("the output is not a JPEG: %v", err)
 	}
 	return small, nil
 }
 
-// brightness is the mean of a part of a picture, from 0 to 255, at some ten thousand points.
+// brightness returns a region's mean brightness, from 0 to 255, sampled at about ten
+// thousand points.
 func brightness(img image.Image, r image.Rectangle) float64 {
 	sum, n := 0.0, 0
 	for y := r.Min.Y; y < r.Max.Y; y += max(1, r.Dy()/100) {
@@ -75,7 +76,7 @@ func TestPhotoBecomesThumbnail(t *testing.T) {
 	if got := small.Bounds().Size(); got != image.Pt(320, 213) {
 		t.Errorf("the thumbnail has %v pixels", got)
 	}
-	// It must show the same: each ninth of the thumbnail is about as bright as that of the photograph.
+	// Each cell of a 3×3 grid must be about as bright as in the original.
 	for i := range 9 {
 		ninth := func(img image.Image) image.Rectangle {
 			w, h := img.Bounds().Dx()/3, img.Bounds().Dy()/3
@@ -114,7 +115,7 @@ func TestSizes(t *testing.T) {
 	}
 }
 
-// encode makes a PNG.
+// encode encodes a PNG.
 func encode(t *testing.T, img image.Image) []byte {
 	t.Helper()
 	var b bytes.Buffer
@@ -151,7 +152,7 @@ func TestTransparencyBecomesWhite(t *testing.T) {
 func TestRefusals(t *testing.T) {
 	t.Parallel()
 	picture := encode(t, image.NewRGBA(image.Rect(0, 0, 2, 2)))
-	// A PNG header alone claims the size; nothing may be allocated for it.
+	// Only the PNG header declares this size, and it must not cause an allocation.
 	bomb := bytes.Clone(picture)
 	binary.BigEndian.PutUint32(bomb[16:], 1<<20)
 	binary.BigEndian.PutUint32(bomb[20:], 1<<10)

@@ -13,7 +13,7 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// open starts the runtime and waits for its first answer.
+// open starts the runtime and waits for its first response.
 func open(b testing.TB, s *plugins.Setup, output io.Writer) (*plugins.Conn, *exec.Cmd) {
 	b.Helper()
 	local, remote, err := plugins.Pair()
@@ -54,7 +54,8 @@ func ask(b testing.TB, conn *plugins.Conn, body []byte) {
 	reply.Release()
 }
 
-// BenchmarkProcess is a call that is a process (cat), BenchmarkBareProcess the same process without the runtime.
+// BenchmarkProcess measures a stdio call to cat. BenchmarkBareProcess is the baseline
+// without the runtime.
 func BenchmarkProcess(b *testing.B) {
 	conn, _ := open(b, &plugins.Setup{Code: b.TempDir(), Handler: "/bin/cat"}, nil)
 	event := bytes.Repeat([]byte("x"), 100)
@@ -74,7 +75,8 @@ func BenchmarkBareProcess(b *testing.B) {
 	}
 }
 
-// BenchmarkServer is a call that is a request, BenchmarkBareServer the same request without the runtime.
+// BenchmarkServer measures a call in http mode. BenchmarkBareServer is the baseline
+// without the runtime.
 func BenchmarkServer(b *testing.B) {
 	conn, _ := open(b, benchServer(b, ""), nil)
 	event := bytes.Repeat([]byte("x"), 100)

@@ -10,7 +10,8 @@ import (
 	"github.com/covey-dev/covey/plugins/plugintest/program"
 )
 
-// target runs this package's runtime with the program under test. Programs keep what they remember in TMPDIR.
+// target runs the program under test on this runtime. The program keeps its state in
+// TMPDIR.
 func target(t *testing.T, env frame.Attributes) plugintest.Target {
 	target := plugintest.ProcessTarget(plugintest.Process{
 		Command: []string{os.Args[0]},

@@ -34,7 +34,7 @@ var built struct {
 	out  []byte
 }
 
-// conformance returns a folder of code with the program under test.
+// conformance returns a code directory containing the program under test.
 func conformance(t testing.TB) string {
 	t.Helper()
 	built.once.Do(func() {

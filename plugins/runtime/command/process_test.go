@@ -18,7 +18,7 @@ import (
 	"github.com/covey-dev/covey/plugins/plugintest"
 )
 
-// patience is how long a test waits for what must happen.
+// waitTimeout bounds every wait in a test.
 const patience = 20 * time.Second
 
 // shell starts the runtime with a shell script as the function.
@@ -57,12 +57,12 @@ func call(ctx context.Context, f plugintest.Function, event string, attributes .
 	return f.Invoke(ctx, c)
 }
 
-// gone waits until no process has the number.
+// gone waits until the pid no longer exists.
 func gone(t *testing.T, pid string) {
 	t.Helper()
 	n, err := strconv.Atoi(strings.TrimSpace(pid))
 	if err != nil || n <= 1 {
-		t.Fatalf("%q is no process", pid)
+		t.Fatalf("%q is not a pid", pid)
 	}
 	testenv.Poll(t, func() error {
 		if err := syscall.Kill(n, 0); err == nil {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// code makes a folder with files; names that end in * are executable.
+// code creates a directory of files. Names ending in * are executable.
 func code(t *testing.T, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()

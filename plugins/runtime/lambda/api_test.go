@@ -108,7 +108,7 @@ func TestAnswersOutOfTurnAreRefused(t *testing.T) {
 func TestAnswerDoesNotWaitForTheNextPoll(t *testing.T) {
 	t.Parallel()
 	p := startPuppet(t, nil)
-	for i := range 3 { // Never a poll before the call is there.
+	for i := range 3 { // Poll only after the call has arrived.
 		id := fmt.Sprint("call-", i)
 		out := p.send(newCall(id, nil))
 		p.next(t)
@@ -143,7 +143,7 @@ func TestTooLargeAnswer(t *testing.T) {
 	}
 }
 
-// neverEnding is a reader without an end.
+// neverEnding is an infinite reader.
 type neverEnding struct{}
 
 func (neverEnding) Read(p []byte) (int, error) {
@@ -226,7 +226,7 @@ func TestStreamArrivesPieceByPiece(t *testing.T) {
 	buf := make([]byte, 3)
 	for _, want := range []string{"one", "two"} {
 		if want == "two" {
-			_, _ = io.WriteString(w, want) // Written only now, when the first piece has arrived.
+			_, _ = io.WriteString(w, want) // Write this only after the first chunk has arrived.
 		}
 		if _, err := io.ReadFull(reply.Stream, buf); err != nil || string(buf) != want {
 			t.Fatalf("got %q, %v, want %q", buf, err, want)
@@ -370,7 +370,7 @@ func TestConcurrentPolls(t *testing.T) {
 	t.Parallel()
 	p := startPuppet(t, func(s *covey.Setup) { s.Concurrency = 3 })
 	if p.env["AWS_LAMBDA_MAX_CONCURRENCY"] != "3" {
-		t.Errorf("the program may take %q calls at once", p.env["AWS_LAMBDA_MAX_CONCURRENCY"])
+		t.Errorf("the program's maximum concurrency is %q", p.env["AWS_LAMBDA_MAX_CONCURRENCY"])
 	}
 	outs := map[string]<-chan outcome{}
 	for _, id := range []string{"a", "b", "c"} {

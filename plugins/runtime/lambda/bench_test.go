@@ -18,7 +18,7 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// settle waits until the process has done what it does before it is needed: until it uses the processor no more.
+// settle waits until prewarming is done and the process stops using CPU.
 func (b *blank) settle(t testing.TB) {
 	t.Helper()
 	tick := time.NewTicker(10 * time.Millisecond)
@@ -34,7 +34,7 @@ func (b *blank) settle(t testing.TB) {
 	}
 }
 
-// processorTime is what a process has used so far.
+// cpuTime returns a process's CPU time so far.
 func processorTime(pid int) time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(^int32(pid)<<3|2, &ts); err != nil {
@@ -77,7 +77,7 @@ func programs(b *testing.B, run func(b *testing.B, code, handler string)) {
 	})
 }
 
-// BenchmarkWarm is one call after another of 100 bytes: the program's own work is next to nothing.
+// BenchmarkWarm measures sequential 100-byte calls to a trivial program.
 func BenchmarkWarm(b *testing.B) {
 	programs(b, func(b *testing.B, code, handler string) {
 		p := startBlank(b)
@@ -102,7 +102,7 @@ func BenchmarkWarm(b *testing.B) {
 	})
 }
 
-// BenchmarkCold is the time from SETUP to the first answer.
+// BenchmarkCold measures the time from SETUP to the first response.
 func BenchmarkCold(b *testing.B) {
 	programs(b, func(b *testing.B, code, handler string) {
 		body := []byte(`{"op":"echo","data":"x"}`)
@@ -122,7 +122,7 @@ func BenchmarkCold(b *testing.B) {
 	})
 }
 
-// BenchmarkColdFloor is what the program takes by itself: from its exec to the request for its first event.
+// BenchmarkColdFloor measures the program alone, from exec to its first poll.
 func BenchmarkColdFloor(b *testing.B) {
 	code := build(b, "github.com/covey-dev/covey/plugins/examples/lambda-conformance")
 	listener, err := net.Listen("tcp4", "127.0.0.1:0")
@@ -156,7 +156,8 @@ func BenchmarkColdFloor(b *testing.B) {
 	reportTimes(b, took)
 }
 
-// reportTimes reports the median and the least, which other work on the machine disturbs less than the mean.
+// reportTimes reports the median and minimum, which are less sensitive to noise than
+// the mean.
 func reportTimes(b *testing.B, took []time.Duration) {
 	slices.Sort(took)
 	b.ReportMetric(0, "ns/op")

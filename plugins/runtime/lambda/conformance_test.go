@@ -13,7 +13,7 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-// envHost makes the test's own program the runtime's process.
+// envHost makes the test binary act as the runtime.
 const envHost = "COVEY_TEST_LAMBDA_HOST"
 
 func TestMain(m *testing.M) {
@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// beyondLambda is what Lambda's contract has no place for.
+// beyondLambda lists the capabilities that Lambda's API does not support.
 var beyondLambda = []plugintest.Capability{
 	plugintest.ServesHostCalls, plugintest.ReachesPlatform, plugintest.PropagatesCancellation, plugintest.ProvidesFullContext,
 }
@@ -50,7 +50,7 @@ func target(t *testing.T, setup *covey.Setup, lacks ...plugintest.Capability) pl
 	return out
 }
 
-// dir returns a folder of testdata as a package's.
+// dir returns the path of a package in testdata.
 func dir(t testing.TB, name string) string {
 	t.Helper()
 	path, err := filepath.Abs(filepath.Join("testdata", name))
@@ -60,7 +60,7 @@ func dir(t testing.TB, name string) string {
 	return path
 }
 
-// build makes a package of a Go program.
+// build builds a Go program into a Lambda package.
 func build(t testing.TB, pkg string) string {
 	t.Helper()
 	code := t.TempDir()

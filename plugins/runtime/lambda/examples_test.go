@@ -9,7 +9,7 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-// example is the folder of an example as a package's.
+// example returns the path of an example package.
 func example(t *testing.T, name string) string {
 	t.Helper()
 	code, err := filepath.Abs(filepath.Join("..", "..", "examples", name))

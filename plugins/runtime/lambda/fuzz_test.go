@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 )
 
-// What comes from a function or its caller may be anything.
+// Input from a function or its caller is untrusted.
 
 func FuzzFailure(f *testing.F) {
 	f.Add("T", []byte(`{"errorType":"A","errorMessage":"b","stackTrace":["c",{"path":"d","line":1,"label":"e"},3]}`))

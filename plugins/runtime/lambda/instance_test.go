@@ -21,10 +21,10 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-// timeout is how long a test waits for what must happen.
+// timeout bounds every wait in a test.
 const timeout = time.Minute
 
-// blank is one process of the runtime, started ahead as a node does.
+// prewarmed is a runtime process started before it has a function.
 type blank struct {
 	conn   *plugins.Conn
 	cmd    *exec.Cmd
@@ -49,7 +49,7 @@ func (b *lockedBuffer) String() string {
 	return b.buf.String()
 }
 
-// startBlank starts a process of the runtime. It ends with the test.
+// startPrewarmed starts a runtime process and stops it after the test.
 func startBlank(t testing.TB) *blank {
 	t.Helper()
 	local, remote, err := plugins.Pair()
@@ -84,7 +84,7 @@ func (b *blank) stop() {
 	})
 }
 
-// lines returns what was logged under a request id; "" is for the lines of none.
+// lines returns the log lines of a request id; "" selects lines without one.
 func (b *blank) lines(requestID string) []plugins.LogLine {
 	var out []plugins.LogLine
 	for line := range strings.Lines(b.output.String()) {
@@ -95,7 +95,7 @@ func (b *blank) lines(requestID string) []plugins.LogLine {
 	return out
 }
 
-// reported waits until all that a call left in the log is there.
+// reported waits until a call's log is complete.
 func (b *blank) reported(t testing.TB, requestID string) {
 	t.Helper()
 	testenv.Poll(t, func() error {
@@ -150,7 +150,7 @@ func setupOf(code, handler string, env ...string) *covey.Setup {
 	return s
 }
 
-// write makes a package of the given files.
+// write creates a package from the given files.
 func write(t testing.TB, files map[string]string) string {
 	t.Helper()
 	code := t.TempDir()
@@ -159,8 +159,8 @@ func write(t testing.TB, files map[string]string) string {
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		// Written by a process of its own: while this one has a program open for writing,
-		// a child that it starts for another test would keep it from being executed.
+		// Write from a separate process. Otherwise a child forked by another test could
+		// inherit the writable descriptor and cause ETXTBSY.
 		tee := exec.Command("sh", "-c", `cat >"$0" && chmod 755 "$0"`, path)
 		tee.Stdin = strings.NewReader(text)
 		if out, err := tee.CombinedOutput(); err != nil {
@@ -170,14 +170,15 @@ func write(t testing.TB, files map[string]string) string {
 	return code
 }
 
-// puppet is an instance whose program does nothing: the test speaks to the Runtime API in its place.
+// apiDriver is an instance with an idle program, so that the test can call the Runtime
+// API itself.
 type puppet struct {
 	*blank
 	env    map[string]string // of the program
 	client *http.Client
 }
 
-// puppetScript leaves its environment behind, and lives for a while.
+// idleScript saves its environment and sleeps.
 const puppetScript = `#!/bin/sh
 pwd > "$PUPPET.new"
 env >> "$PUPPET.new"
@@ -185,7 +186,7 @@ mv "$PUPPET.new" "$PUPPET"
 exec sleep 60
 `
 
-// startPuppet starts one. Requests to its API may wait as long as the test does.
+// startAPIDriver starts an apiDriver. Its requests may block until the test times out.
 func startPuppet(t *testing.T, change func(*covey.Setup)) *puppet {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "puppet")
@@ -215,7 +216,7 @@ func startPuppet(t *testing.T, change func(*covey.Setup)) *puppet {
 	return p
 }
 
-// request sends a request to the Runtime API and returns the answer with its body read.
+// request sends a request to the Runtime API and reads the whole response.
 func (p *puppet) request(method, path string, body io.Reader, header http.Header) (*http.Response, string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -238,7 +239,7 @@ func (p *puppet) request(method, path string, body io.Reader, header http.Header
 	return resp, string(text), err
 }
 
-// do is request for the goroutine of the test.
+// do is like request, but must run on the test's goroutine.
 func (p *puppet) do(t *testing.T, method, path string, body io.Reader, header http.Header) (*http.Response, string) {
 	t.Helper()
 	resp, text, err := p.request(method, path, body, header)
@@ -258,7 +259,7 @@ func (p *puppet) next(t *testing.T) (*http.Response, string) {
 	return resp, body
 }
 
-// respond answers a call, and checks the API's answer to that.
+// respond posts a call's response and checks the API's status.
 func (p *puppet) respond(t *testing.T, id string, body io.Reader, header http.Header, want int) string {
 	t.Helper()
 	resp, text := p.do(t, "POST", "runtime/invocation/"+id+"/response", body, header)
@@ -268,14 +269,14 @@ func (p *puppet) respond(t *testing.T, id string, body io.Reader, header http.He
 	return text
 }
 
-// outcome is how a call ended.
+// outcome is the result of a call.
 type outcome struct {
 	reply *plugins.Result
 	body  []byte
 	err   error
 }
 
-// send starts a call, whose outcome comes on the channel.
+// send starts a call and returns a channel for its outcome.
 func (p *puppet) send(call *plugins.Call) <-chan outcome {
 	out := make(chan outcome, 1)
 	go func() {
@@ -297,7 +298,7 @@ func (p *puppet) send(call *plugins.Call) <-chan outcome {
 	return out
 }
 
-// failure waits for the outcome of a call that the function failed.
+// failure waits for a call to fail with a function error.
 func failure(t *testing.T, out <-chan outcome) *plugins.FunctionError {
 	t.Helper()
 	o := <-out

@@ -153,7 +153,7 @@ func TestIntegrationExitDuringACallEndsTheInstance(t *testing.T) {
 		}
 		_ = b.cmd.Wait()
 		if got := b.cmd.ProcessState.ExitCode(); got != want {
-			t.Errorf("the host ended with status %d, want %d", got, want)
+			t.Errorf("the host exited with status %d, want %d", got, want)
 		}
 	}
 }
@@ -170,7 +170,7 @@ exports.handler = (event, context, callback) => {
 	for i := range 5 {
 		seen[string(b.invoke(t, fmt.Sprint("call-", i), []byte(`{"leave":true}`)))] = true
 		testenv.Poll(t, func() error {
-			if n := strings.Count(b.output.String(), "exit status 3 between calls"); n < i+1 {
+			if n := strings.Count(b.output.String(), "status 3 between calls"); n < i+1 {
 				return fmt.Errorf("%d exits", n)
 			}
 			return nil
@@ -187,9 +187,9 @@ func TestIntegrationProgramThatLeavesByItselfEndsTheInstance(t *testing.T) {
 	if _, err := b.conn.Ready(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	_ = b.cmd.Wait() // Without a call in between, nothing says that the next run would stay.
+	_ = b.cmd.Wait() // A program that exits without serving a call is not restarted.
 	if got := b.cmd.ProcessState.ExitCode(); got != 5 {
-		t.Errorf("the host ended with status %d", got)
+		t.Errorf("the host exited with status %d", got)
 	}
 }
 
@@ -355,14 +355,14 @@ func TestDrainFinishesTheCall(t *testing.T) {
 	if err := p.conn.Drain(); err != nil {
 		t.Fatal(err)
 	}
-	// The process may end before the program hears that its answer has arrived.
+	// The process may exit before acknowledging the program's response.
 	_, _, _ = p.request("POST", "runtime/invocation/a/response", strings.NewReader("1"), nil)
 	if o := <-out; o.err != nil || string(o.body) != "1" {
 		t.Errorf("got %q, %v", o.body, o.err)
 	}
 	_ = p.cmd.Wait()
 	if got := p.cmd.ProcessState.ExitCode(); got != 0 {
-		t.Errorf("the host ended with status %d", got)
+		t.Errorf("the host exited with status %d", got)
 	}
 }
 

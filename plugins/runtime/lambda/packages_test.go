@@ -14,7 +14,7 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-// prepare runs the preparing process of a package and returns its cache.
+// prepare prepares a package and returns its cache.
 func prepare(t *testing.T, setup *covey.Setup) string {
 	t.Helper()
 	s := *setup
@@ -22,7 +22,7 @@ func prepare(t *testing.T, setup *covey.Setup) string {
 	b := startWith(t, &s)
 	_ = b.cmd.Wait()
 	if got := b.cmd.ProcessState.ExitCode(); got != 0 {
-		t.Fatalf("preparing ended with status %d", got)
+		t.Fatalf("preparation exited with status %d", got)
 	}
 	return s.Cache
 }
@@ -59,14 +59,14 @@ func TestIntegrationPreparedPythonModulesAreUsed(t *testing.T) {
 	})
 	setup := setupOf(code, "app.handler")
 	setup.Cache = prepare(t, setup)
-	// Sources do not change under a version; that this one did and nobody noticed shows what was read.
+	// Changing the source has no effect, which proves that the cached bytecode is used.
 	if err := os.WriteFile(filepath.Join(code, "pkg/part.py"), []byte("VALUE = 2\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	if got := startWith(t, setup).invoke(t, "a", nil); string(got) != "1" {
 		t.Errorf("got %s", got)
 	}
-	// What another version of Python compiled is not used.
+	// Bytecode from another Python version is ignored.
 	if err := os.WriteFile(filepath.Join(setup.Cache, "python", code, "pkg/part.pyc"), []byte("else"), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -95,7 +95,7 @@ func TestIntegrationModulesOfLayersAreFound(t *testing.T) {
 	}
 }
 
-// The package brings AWS's own runtime interface client for Python.
+// The package includes AWS's runtime interface client for Python.
 func TestIntegrationAWSClientForPython(t *testing.T) {
 	t.Parallel()
 	testenv.Program(t, "python3")
@@ -127,7 +127,7 @@ def handler(event, context):
 	}
 }
 
-// The package brings AWS's own runtime interface client for Java.
+// The package includes AWS's runtime interface client for Java.
 func TestIntegrationAWSClientForJava(t *testing.T) {
 	t.Parallel()
 	testenv.Program(t, "javac")

@@ -12,7 +12,7 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-// files makes a package of empty files.
+// files creates a package of empty files.
 func files(t *testing.T, names ...string) string {
 	t.Helper()
 	code := t.TempDir()

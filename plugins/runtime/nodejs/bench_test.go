@@ -24,7 +24,7 @@ var benchFunctions = map[string]map[string]string{
 		export const handler = async (event) => ({ hello: createHash('sha256').update(event.name).digest('hex') });`},
 }
 
-// settled waits until a blank does nothing any more: its processor time stands still.
+// settled waits until a prewarmed process stops using CPU.
 func settled(b *testing.B, i *instance) {
 	b.Helper()
 	last := ""
@@ -43,10 +43,10 @@ func settled(b *testing.B, i *instance) {
 		}
 		last = used
 	}
-	b.Fatal("the blank does not come to rest")
+	b.Fatal("the prewarmed process never became idle")
 }
 
-// BenchmarkStart measures from SETUP to the first answer, and the blank before it.
+// BenchmarkStart measures prewarming, and the time from SETUP to the first response.
 func BenchmarkStart(b *testing.B) {
 	dir, node := install(b), interpreter(b)
 	for name, files := range benchFunctions {
@@ -99,7 +99,7 @@ func memory(b *testing.B, i *instance) int {
 	return pss
 }
 
-// BenchmarkBlank measures how long a blank takes until its HELLO is there.
+// BenchmarkPrewarm measures the time from process start to HELLO.
 func BenchmarkBlank(b *testing.B) {
 	dir, node := install(b), interpreter(b)
 	code := folder(b, benchFunctions["cjs"])

@@ -18,7 +18,7 @@ import (
 // js is a function of one CommonJS file.
 func js(text string) map[string]string { return map[string]string{"index.js": text} }
 
-// TestIntegrationEventsAndAnswers covers what a handler gets for an input and what its value becomes.
+// This test covers how events are decoded and results are encoded.
 func TestIntegrationEventsAndAnswers(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`
@@ -75,7 +75,7 @@ func TestIntegrationEventsAndAnswers(t *testing.T) {
 	}
 }
 
-// TestIntegrationErrors covers what becomes of what a handler throws.
+// TestIntegrationErrors covers how thrown values are reported.
 func TestIntegrationErrors(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`
@@ -143,7 +143,7 @@ func TestIntegrationCallbacks(t *testing.T) {
 	}
 }
 
-// TestIntegrationErrorOutsideCallEndsProcess has code run wild after its call, while another call runs.
+// Code from a finished call throws while another call is running.
 func TestIntegrationErrorOutsideCallEndsProcess(t *testing.T) {
 	t.Parallel()
 	for _, wild := range []string{`throw new Error('wild')`, `Promise.reject(new Error('wild'))`} {
@@ -164,12 +164,12 @@ func TestIntegrationErrorOutsideCallEndsProcess(t *testing.T) {
 		}
 		wg.Wait()
 		if status := i.wait(t); status != 1 || !strings.Contains(i.stderr.String(), "Error: wild") {
-			t.Errorf("status %d, said %s", status, i.stderr.String())
+			t.Errorf("status %d, output %s", status, i.stderr.String())
 		}
 	}
 }
 
-// TestIntegrationFunctionMayCatchItself has a function with a handler of its own for what nobody caught.
+// The function installs its own listener for uncaught errors.
 func TestIntegrationFunctionMayCatchItself(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`
@@ -218,8 +218,8 @@ func TestIntegrationStreams(t *testing.T) {
 	}
 }
 
-// TestIntegrationStreamIsPaced reads nothing of an endless stream: the function may run ahead by the window, no more, and
-// stops when the reader goes away.
+// If an infinite stream is not read, the function may run at most one window ahead, and
+// it stops when the reader closes.
 func TestIntegrationStreamIsPaced(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`
@@ -255,7 +255,7 @@ func TestIntegrationStreamIsPaced(t *testing.T) {
 	if n, err := io.ReadFull(reply.Stream, buf); err != nil {
 		t.Fatalf("%d bytes, %v", n, err)
 	}
-	// It is ahead by the window at most, and the piece that waits.
+	// Allow one window plus the pending chunk.
 	if s := watch(); s.Made > len(buf)+3<<20 || s.Ended {
 		t.Errorf("after %d bytes: %+v", len(buf), s)
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/covey-dev/covey/plugins/plugintest"
 )
 
-// TestIntegrationGuideRuns runs every program of the guide's part on JavaScript: the handlers in the runtime, and the unit test
-// against the first of them.
+// TestIntegrationGuideRuns runs every handler in the JavaScript guide, and its unit
+// test against the first handler.
 func TestIntegrationGuideRuns(t *testing.T) {
 	t.Parallel()
 	guide, err := os.ReadFile("../../../docs/guides/nodejs.md")

@@ -15,21 +15,21 @@ import (
 	"github.com/covey-dev/covey/plugins/runtime/nodejs"
 )
 
-// patience is how long a test waits for what must happen.
+// waitTimeout bounds every wait in a test.
 const patience = 20 * time.Second
 
-// instance is a process of the runtime, as a node has it.
+// instance is the node's handle on a runtime process.
 type instance struct {
 	conn   *plugins.Conn
 	cmd    *exec.Cmd
 	stdout io.ReadCloser
 	stderr bytes.Buffer  // may be read once done is closed
-	done   chan struct{} // closed when the process has ended
+	done   chan struct{} // closed when the process has exited
 }
 
 func (i *instance) Pid() int { return i.cmd.Process.Pid }
 
-// blank starts a process that waits for SETUP.
+// prewarm starts a process that waits for SETUP.
 func blank(t testing.TB, cfg plugins.ConnConfig) *instance {
 	t.Helper()
 	return blankIn(t, interpreter(t), install(t), cfg)
@@ -70,7 +70,7 @@ func blankIn(t testing.TB, interpreter, dir string, cfg plugins.ConnConfig) *ins
 	return i
 }
 
-// become makes a blank the function whose files are given by name.
+// load loads a function into a prewarmed process.
 func (i *instance) become(t testing.TB, setup plugins.Setup) {
 	t.Helper()
 	setup.App, setup.Function, setup.Version, setup.Concurrency = "default", "test", 1, 64
@@ -79,7 +79,7 @@ func (i *instance) become(t testing.TB, setup plugins.Setup) {
 	}
 }
 
-// start runs the function whose files are given by name and text.
+// start runs a function, given its file names and contents.
 func start(t testing.TB, files map[string]string) *instance {
 	t.Helper()
 	i := blank(t, plugins.ConnConfig{})
@@ -87,7 +87,7 @@ func start(t testing.TB, files map[string]string) *instance {
 	return i
 }
 
-// folder writes files into a new folder.
+// writeDir writes files to a new directory.
 func folder(t testing.TB, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -124,7 +124,7 @@ func (i *instance) invoke(t testing.TB, call plugins.Call) (*plugins.Result, []b
 	return reply, body, err
 }
 
-// wait waits for the end of the process and returns its status.
+// wait waits for the process to exit and returns its status.
 func (i *instance) wait(t testing.TB) int {
 	t.Helper()
 	select {

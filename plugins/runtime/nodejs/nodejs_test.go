@@ -32,8 +32,7 @@ func interpreter(t testing.TB) string {
 	return ""
 }
 
-// install writes the runtime's files where an interpreter can read them: in a folder beside those of functions, as in
-// the sandbox.
+// install unpacks the runtime next to the functions' directories, as in the sandbox.
 func install(t testing.TB) string {
 	t.Helper()
 	parent := t.TempDir()
@@ -47,7 +46,7 @@ func install(t testing.TB) string {
 	return dir
 }
 
-// process is how the suite starts the runtime with code in it.
+// process describes how the suite starts the runtime with the given code.
 func process(t testing.TB, code string) plugintest.Process {
 	t.Helper()
 	path, err := filepath.Abs(code)
@@ -74,7 +73,7 @@ func TestFilesAreWhole(t *testing.T) {
 	}
 	err := fs.WalkDir(nodejs.Files(), ".", func(path string, _ fs.DirEntry, err error) error {
 		if strings.Contains(path, "test") {
-			t.Errorf("%s is no part of the runtime", path)
+			t.Errorf("%s is not part of the runtime", path)
 		}
 		return err
 	})

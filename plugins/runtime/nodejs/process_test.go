@@ -21,7 +21,8 @@ import (
 	"github.com/covey-dev/covey/plugins/runtime/nodejs"
 )
 
-// TestIntegrationHandlersAreFound covers the forms in which a function's code may come, with the SDK and without.
+// TestIntegrationHandlersAreFound covers each supported code layout, with and without
+// the SDK.
 func TestIntegrationHandlersAreFound(t *testing.T) {
 	t.Parallel()
 	const script, module = `const { log } = require('covey'); exports.handler = () => typeof log.info;`,
@@ -126,7 +127,7 @@ func TestIntegrationFailedStartSaysWhy(t *testing.T) {
 	}
 }
 
-// TestIntegrationLogLinesKnowTheirCall has two calls at once print in turns, with every means of printing.
+// Two concurrent calls interleave their output, using every logging method.
 func TestIntegrationLogLinesKnowTheirCall(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`
@@ -197,7 +198,8 @@ func TestIntegrationHandshakeAndPing(t *testing.T) {
 	}
 }
 
-// TestIntegrationDrainFinishesCalls drains while calls run and one has a large answer to send.
+// TestIntegrationDrainFinishesCalls drains while calls are running, one with a large
+// response.
 func TestIntegrationDrainFinishesCalls(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`exports.handler = ({ n }) => new Promise((r) => setTimeout(r, 30, Buffer.alloc(n)));`))
@@ -228,7 +230,7 @@ func TestIntegrationDrainFinishesCalls(t *testing.T) {
 	}
 }
 
-// TestIntegrationBlankEnds covers the ends of a process that never became a function.
+// This test covers the ways to stop a process that never loaded a function.
 func TestIntegrationBlankEnds(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*instance){
@@ -240,7 +242,7 @@ func TestIntegrationBlankEnds(t *testing.T) {
 			i := blank(t, plugins.ConnConfig{})
 			end(i)
 			if status := i.wait(t); status != 0 || i.stderr.Len() > 0 {
-				t.Errorf("exit status %d, said %s", status, i.stderr.String())
+				t.Errorf("exit status %d, output %s", status, i.stderr.String())
 			}
 		})
 	}
@@ -257,7 +259,7 @@ func TestIntegrationRefusesToRunByHand(t *testing.T) {
 		cmd.Env = c.env
 		out, err := cmd.CombinedOutput()
 		if cmd.ProcessState.ExitCode() != c.status || !bytes.HasPrefix(out, []byte("covey: ")) {
-			t.Errorf("env %v: %v, said %s", c.env, err, out)
+			t.Errorf("env %v: %v, output %s", c.env, err, out)
 		}
 	}
 }
@@ -275,7 +277,7 @@ func TestIntegrationDataPlaneIsNotInherited(t *testing.T) {
 	}
 }
 
-// TestIntegrationEnvironment covers variables that mean something to Node itself.
+// TestIntegrationEnvironment covers variables that Node itself interprets.
 func TestIntegrationEnvironment(t *testing.T) {
 	t.Parallel()
 	i := blank(t, plugins.ConnConfig{})
@@ -304,7 +306,7 @@ func TestIntegrationPreparing(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	if _, err := i.conn.Ready(ctx); err == nil {
-		t.Error("READY came")
+		t.Error("unexpected READY")
 	}
 	if status := i.wait(t); status != 0 {
 		t.Errorf("exit status %d: %s", status, i.stderr.String())

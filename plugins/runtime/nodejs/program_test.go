@@ -14,7 +14,7 @@ import (
 	"github.com/covey-dev/covey/plugins/runtime/nodejs"
 )
 
-// TestIntegrationProgram runs the tests of the program's own parts, which are in JavaScript.
+// TestIntegrationProgram runs the runtime's JavaScript unit tests.
 func TestIntegrationProgram(t *testing.T) {
 	t.Parallel()
 	path := interpreter(t)
@@ -40,7 +40,7 @@ func TestIntegrationProgram(t *testing.T) {
 	}
 }
 
-// goldens are messages as this module's own encoders write them.
+// goldens are messages encoded by plugins/frame.
 func goldens(t *testing.T) map[string]string {
 	t.Helper()
 	messages := map[string]frame.Appender{

@@ -20,21 +20,21 @@ import (
 	"github.com/covey-dev/covey/plugins/runtime/python"
 )
 
-// patience is how long a test waits for what must happen.
+// waitTimeout bounds every wait in a test.
 const patience = time.Minute
 
-// function is a process that has become a function.
+// function is a runtime process with a function loaded.
 type function struct {
 	t      *testing.T
 	cmd    *exec.Cmd
 	conn   *plugins.Conn
 	stdout io.Reader
 	stderr lockedBuffer
-	done   chan struct{} // closed when the process has ended
+	done   chan struct{} // closed when the process has exited
 	calls  int
 }
 
-// lockedBuffer collects output that is looked at while it comes in.
+// lockedBuffer is a buffer that can be read while it is being written.
 type lockedBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -52,7 +52,8 @@ func (b *lockedBuffer) String() string {
 	return b.b.String()
 }
 
-// become starts the runtime and makes it the handler of testdata/behaviour. change may change the SETUP.
+// load starts the runtime with a handler from testdata/behaviour. change may modify the
+// SETUP.
 func become(t *testing.T, handler string, host plugins.HostHandler, change func(*plugins.Setup)) *function {
 	t.Helper()
 	dir := install(t)
@@ -103,7 +104,7 @@ func become(t *testing.T, handler string, host plugins.HostHandler, change func(
 	return f
 }
 
-// reply is the whole answer of a call.
+// reply is a call's complete response.
 type reply struct {
 	body string
 	frame.Result
@@ -237,7 +238,8 @@ func TestIntegrationGeneratorStreamsValues(t *testing.T) {
 	}
 }
 
-// TestIntegrationStreamIsPacedAndClosed checks that a generator does not run ahead of its reader, and learns when that is gone.
+// TestIntegrationStreamIsPacedAndClosed checks that a generator does not outrun its
+// reader and is closed along with it.
 func TestIntegrationStreamIsPacedAndClosed(t *testing.T) {
 	t.Parallel()
 	for handler, closed := range map[string]string{"main.endless_or_state": "sync", "main.endless_async": "async"} {
@@ -252,7 +254,7 @@ func TestIntegrationStreamIsPacedAndClosed(t *testing.T) {
 			if _, err := io.ReadFull(answer.Stream, make([]byte, 3<<20)); err != nil {
 				t.Fatal(err)
 			}
-			// Three megabytes are read, and one and a half may be on the way.
+			// 3 MB have been read, and 1.5 MB may be in flight.
 			produced := func(want string) error {
 				if r := f.must(`"state"`); !strings.Contains(r.body, want) {
 					return fmt.Errorf("state %s, want %s in it", r.body, want)
@@ -387,7 +389,7 @@ func TestIntegrationExitStatusOfAHandlerIsTheProcesses(t *testing.T) {
 	}
 }
 
-// TestIntegrationCallsWaitForTheirTurn sends more calls than the function takes at once.
+// This test sends more calls than the function's concurrency.
 func TestIntegrationCallsWaitForTheirTurn(t *testing.T) {
 	t.Parallel()
 	f := become(t, "main.slow", nil, nil)
@@ -412,12 +414,12 @@ func TestIntegrationHandlersThatTurnOutToBeAsync(t *testing.T) {
 	testCancelled(t, "main.hidden_wait", nil, `["hidden"]`)
 }
 
-// testCancelled cancels a call of a handler and waits until it has noted that.
+// testCancelled cancels a call and waits until the handler notices.
 func testCancelled(t *testing.T, handler string, host plugins.HostHandler, state string) {
 	t.Helper()
 	f := become(t, handler, host, func(s *plugins.Setup) { s.Concurrency = 2 })
 	f.must(`"state"`)
-	// Without a deadline, which the function would know of and might be first to notice.
+	// Use no deadline, because the function might notice that first.
 	ctx, cancel := context.WithCancel(t.Context())
 	time.AfterFunc(50*time.Millisecond, cancel)
 	if _, err := f.invoke(ctx, "", "null"); !errors.Is(err, context.Canceled) {

@@ -17,7 +17,7 @@ import (
 	"github.com/covey-dev/covey/plugins/runtime/python"
 )
 
-// blank is a process that waits to become a function.
+// prewarmed is a process waiting for SETUP.
 type blank struct {
 	cmd     *exec.Cmd
 	session *frame.Session
@@ -26,7 +26,7 @@ type blank struct {
 	wg      sync.WaitGroup
 }
 
-// startBlank starts a blank with the runtime in dir. It does not wait for it.
+// startPrewarmed starts the runtime in dir without waiting for it.
 func startBlank(tb testing.TB, dir string) *blank {
 	tb.Helper()
 	local, remote, err := plugins.Pair()
@@ -59,14 +59,14 @@ func startBlank(tb testing.TB, dir string) *blank {
 	return b
 }
 
-// stop ends the process.
+// stop stops the process.
 func (b *blank) stop() {
 	_ = b.cmd.Process.Kill()
 	_ = b.session.Close()
 	b.wg.Wait()
 }
 
-// become sends SETUP for a handler of testdata/bench.
+// load sends SETUP for a handler in testdata/bench.
 func (b *blank) become(tb testing.TB, handler, cache string, concurrency int) {
 	tb.Helper()
 	code, err := filepath.Abs("testdata/bench")
@@ -95,7 +95,7 @@ func (b *blank) call(tb testing.TB) {
 	answer.Release()
 }
 
-// median reports the middle of what was measured.
+// median reports the median measurement.
 func median(b *testing.B, name string, took []time.Duration) {
 	slices.Sort(took)
 	b.ReportMetric(float64(took[len(took)/2].Nanoseconds())/1e6, name)
@@ -121,7 +121,8 @@ func BenchmarkBlankStart(b *testing.B) {
 	median(b, "bare-ms", bare)
 }
 
-// BenchmarkBecome measures from SETUP to READY and to the answer of a call that was sent with it.
+// BenchmarkLoad measures the time from SETUP to READY, and to the response of a call
+// sent with it.
 func BenchmarkBecome(b *testing.B) {
 	dir := install(b)
 	for _, handler := range []string{"main.handler", "main.coroutine"} {
@@ -187,7 +188,8 @@ func BenchmarkCall(b *testing.B) {
 	}
 }
 
-// BenchmarkMemory reports the proportional size of one of eight blanks, and of bare interpreters beside them.
+// BenchmarkMemory reports the average PSS of eight prewarmed processes, and of bare
+// interpreters for comparison.
 func BenchmarkMemory(b *testing.B) {
 	dir := install(b)
 	for b.Loop() {
@@ -241,7 +243,7 @@ func pss(b *testing.B, processes []*exec.Cmd) float64 {
 	return float64(sum) / 1024 / float64(len(processes))
 }
 
-// prepare fills a cache folder for the code of a test program, as a node does at deploy time.
+// prepare fills a cache directory for a test program, as a node does on deploy.
 func prepare(tb testing.TB, dir, code string) string {
 	tb.Helper()
 	code, err := filepath.Abs(code)
@@ -258,7 +260,7 @@ func prepare(tb testing.TB, dir, code string) string {
 	<-p.session.Done()
 	select {
 	case <-p.ready:
-		tb.Error("a process that only prepares said READY")
+		tb.Error("a preparing process sent READY")
 	default:
 	}
 	return cache

@@ -15,8 +15,8 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// TestIntegrationCrowd has many callers do everything at once: small and large bodies, streams that are read or given up, host
-// calls, failures, and calls that are cancelled while they run.
+// TestIntegrationMixedLoad runs many concurrent callers with small and large bodies,
+// completed and abandoned streams, host calls, failures and cancellations.
 func TestIntegrationCrowd(t *testing.T) {
 	t.Parallel()
 	for _, handler := range []string{"mixed.handler", "mixed.coroutine"} {
@@ -46,7 +46,7 @@ func TestIntegrationCrowd(t *testing.T) {
 	}
 }
 
-// mixed makes one call of any kind and checks what comes back.
+// mixed makes one call of a random kind and checks the result.
 func (f *function) mixed(random *rand.Rand) error {
 	data := strings.Repeat("egg ", 1<<random.IntN(16))
 	input := map[string]any{"op": [...]string{"echo", "echo", "stream", "host", "fail", "wait"}[random.IntN(6)], "data": data, "n": 3}

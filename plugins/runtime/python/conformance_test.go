@@ -18,14 +18,14 @@ import (
 // interpreter is the Python that Debian installs, which functions in a sandbox see too.
 const interpreter = "/usr/bin/python3"
 
-// needPython skips the test where there is no interpreter, and fails it where there must be one.
+// needPython skips the test if Python is missing, or fails it in CI.
 func needPython(t testing.TB) {
 	t.Helper()
 	probe := python.Probe(interpreter)
 	testenv.Program(t, probe[0], probe[1:]...)
 }
 
-// installed is the folder with the runtime, which all tests of this package share.
+// installed is the runtime directory shared by all tests.
 var installed = sync.OnceValues(func() (string, error) {
 	dir, err := os.MkdirTemp("", "covey-python")
 	if err != nil {

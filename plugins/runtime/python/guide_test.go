@@ -12,8 +12,8 @@ import (
 	"github.com/covey-dev/covey/plugins/plugintest"
 )
 
-// TestIntegrationGuideRuns runs every program of the guide's part on Python: the handlers in the runtime, and the unit test
-// against the first of them.
+// TestIntegrationGuideRuns runs every handler in the Python guide, and its unit test
+// against the first handler.
 func TestIntegrationGuideRuns(t *testing.T) {
 	t.Parallel()
 	guide, err := os.ReadFile("../../../docs/guides/python.md")

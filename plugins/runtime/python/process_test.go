@@ -21,7 +21,7 @@ import (
 	"github.com/covey-dev/covey/plugins/runtime/python"
 )
 
-// ended waits for the end of the process and returns its status and the rest of its output.
+// ended waits for the process to exit and returns its status and remaining output.
 func (f *function) ended() (int, string) {
 	f.t.Helper()
 	select {
@@ -36,8 +36,8 @@ func (f *function) ended() (int, string) {
 	return f.cmd.ProcessState.ExitCode(), strings.TrimPrefix(string(out), frame.Handshake)
 }
 
-// drain asks the process to end. A process that does so before the call has returned makes it fail, so that only the
-// exit status tells.
+// drain asks the process to exit. The request can fail if the process exits first, so
+// only the exit status is meaningful.
 func (f *function) drain() { _ = f.conn.Drain() }
 
 func TestIntegrationProbeAndInterpreters(t *testing.T) {
@@ -74,7 +74,7 @@ func TestIntegrationDrainEndsTheProcessAfterItsCalls(t *testing.T) {
 				t.Fatal(err)
 			}
 			var wg sync.WaitGroup
-			for _, size := range []int{0, 1 << 20} { // The second goes over a lane.
+			for _, size := range []int{0, 1 << 20} { // The second uses a bulk connection.
 				wg.Go(func() {
 					body := `{"send":1}` + strings.Repeat(" ", size)
 					r, err := f.conn.Invoke(t.Context(), &plugins.Call{Body: []byte(body)})
@@ -158,7 +158,7 @@ func TestIntegrationProcessWithoutDataPlaneSaysSo(t *testing.T) {
 	}
 }
 
-// TestIntegrationMalformedFramesEndTheProcess sends what no honest node sends.
+// Each case is a protocol violation.
 func TestIntegrationMalformedFramesEndTheProcess(t *testing.T) {
 	t.Parallel()
 	header := func(h frame.Header, rest string) string { return string(h.AppendTo(nil)) + rest }
@@ -202,7 +202,7 @@ func TestIntegrationMalformedFramesEndTheProcess(t *testing.T) {
 	}
 }
 
-// otherFunction answers host calls with three times what they sent.
+// otherFunction replies to a host call with its payload repeated three times.
 func otherFunction(_ context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {
 	reply := &plugins.HostReply{Body: []byte(strings.Repeat(string(call.Body), 3))}
 	reply.ContentType = call.ContentType
@@ -215,7 +215,7 @@ func TestIntegrationHostCallsFromEverywhere(t *testing.T) {
 		t.Run(handler, func(t *testing.T) {
 			t.Parallel()
 			f := become(t, handler, otherFunction, nil)
-			// The larger one goes, and comes back, in chunks.
+			// The larger payload is chunked in both directions.
 			for _, n := range []int{1, 100_000, 2 << 20} {
 				want(t, f.must(fmt.Sprintf(`{"send":%d}`, n)), fmt.Sprintf(`{"n":%d,"type":"text/plain; charset=utf-8"}`, 3*n))
 			}
@@ -230,7 +230,7 @@ func TestIntegrationHostCallsDuringInit(t *testing.T) {
 	want(t, f.must("null"), `{"early":{"for":"eager"},"threaded":[{"for":"thread"}]}`)
 }
 
-// otherFunctionOnce answers with what was sent.
+// otherFunctionOnce echoes the payload.
 func otherFunctionOnce(_ context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {
 	return &plugins.HostReply{Body: append([]byte(nil), call.Body...)}, nil
 }
@@ -243,7 +243,8 @@ func TestIntegrationHostCallEndsWithItsCall(t *testing.T) {
 	}, `["Cancelled"]`)
 }
 
-// TestIntegrationPreparedBytecodeIsUsed changes the code behind a cache's back, which a node never does, to see which is run.
+// TestIntegrationPreparedBytecodeIsUsed modifies the source after caching it, to see
+// which version runs.
 func TestIntegrationPreparedBytecodeIsUsed(t *testing.T) {
 	t.Parallel()
 	dir := install(t)
@@ -268,7 +269,7 @@ func TestIntegrationPreparedBytecodeIsUsed(t *testing.T) {
 		want(t, f.must("null"), body)
 	}
 	if _, err := os.Stat(filepath.Join(code, "__pycache__")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the runtime wrote into the code's folder: %v", err)
+		t.Errorf("the runtime wrote to the code directory: %v", err)
 	}
 }
 

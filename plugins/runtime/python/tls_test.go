@@ -15,7 +15,8 @@ import (
 	"time"
 )
 
-// TestIntegrationAsyncioHasTLS checks that asyncio finds ssl although a blank loads the one without the other.
+// TestIntegrationAsyncioHasTLS checks that asyncio can use ssl despite being preloaded
+// without it.
 func TestIntegrationAsyncioHasTLS(t *testing.T) {
 	t.Parallel()
 	certificate, key := selfSigned(t)

@@ -13,7 +13,8 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// golden are messages as plugins/frame encodes them; tests/test_wire.py knows what is in them.
+// golden holds messages encoded by plugins/frame. tests/test_wire.py checks their
+// contents.
 func golden() map[string][]byte {
 	appended := func(m frame.Appender) []byte { return m.AppendTo(nil) }
 	return map[string][]byte{

@@ -14,7 +14,7 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-// logged is the lines that came out, decoded.
+// logged returns the decoded log lines.
 func logged(t *testing.T, out *bytes.Buffer) []map[string]any {
 	t.Helper()
 	var lines []map[string]any
@@ -112,7 +112,7 @@ func TestFailures(t *testing.T) {
 	}
 }
 
-// TestErrorsCanBeHandedOn encodes an error of a host call and reads it as a program's.
+// An encoded host call error must parse as a program's typed error.
 func TestErrorsCanBeHandedOn(t *testing.T) {
 	t.Parallel()
 	s := NewLog(new(bytes.Buffer)).Stderr("")

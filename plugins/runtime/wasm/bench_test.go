@@ -14,10 +14,10 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-// hashCode is the folder of the example hash, a small module.
+// hashCode is the directory of the hash example, a small module.
 const hashCode = "../../examples/hash-wasm"
 
-// blank starts a runtime's process and waits until it waits.
+// prewarm starts a runtime process and waits until it is idle.
 func blank(b *testing.B, kind string) (*plugins.Conn, *exec.Cmd) {
 	b.Helper()
 	local, remote, err := plugins.Pair()
@@ -37,7 +37,7 @@ func blank(b *testing.B, kind string) (*plugins.Conn, *exec.Cmd) {
 	if err := cmd.Start(); err != nil {
 		b.Fatal(err)
 	}
-	// Nothing tells that it waits; this is much longer than it takes.
+	// There is no readiness signal, so wait far longer than needed.
 	<-time.After(150 * time.Millisecond)
 	return plugins.NewConn(local, plugins.ConnConfig{}), cmd
 }
@@ -48,7 +48,7 @@ func end(conn *plugins.Conn, cmd *exec.Cmd) {
 	_ = cmd.Wait()
 }
 
-// BenchmarkSetupToFirstAnswer is a cold start but for the process: what is left of one when a blank process waits.
+// BenchmarkSetupToFirstResponse measures a cold start on a prewarmed process.
 func BenchmarkSetupToFirstAnswer(b *testing.B) {
 	for _, c := range []struct {
 		name, kind, code, event string
@@ -93,7 +93,7 @@ func BenchmarkSetupToFirstAnswer(b *testing.B) {
 	}
 }
 
-// BenchmarkWarm is calls to a process that serves.
+// BenchmarkWarm measures warm calls.
 func BenchmarkWarm(b *testing.B) {
 	for _, c := range []struct{ name, kind, code, event string }{
 		{"floor", "floor", hashCode, "x"},
@@ -154,7 +154,7 @@ func BenchmarkHash(b *testing.B) {
 	}
 }
 
-// BenchmarkCall is a call inside the process.
+// BenchmarkCall measures an in-process call.
 func BenchmarkCall(b *testing.B) {
 	for _, c := range []struct{ name, code, event string }{{"small", hashCode, "x"}, {"go", "", `{"op":"echo"}`}} {
 		b.Run(c.name, func(b *testing.B) {

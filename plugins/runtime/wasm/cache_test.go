@@ -11,7 +11,7 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-// folder copies a module of testdata to a folder of its own, and prepares it.
+// preparedCopy copies a testdata module to a new directory and prepares it.
 func folder(t *testing.T) (code, cache string) {
 	t.Helper()
 	code, cache = t.TempDir(), t.TempDir()
@@ -60,7 +60,7 @@ func TestPreparingFillsTheCacheForEveryUser(t *testing.T) {
 	}
 }
 
-// TestServingUsesTheCache takes the module away, so that only what was prepared is left.
+// TestServingUsesTheCache deletes the module, leaving only the cache.
 func TestServingUsesTheCache(t *testing.T) {
 	t.Parallel()
 	code, cache := folder(t)
@@ -103,7 +103,7 @@ func TestServingNeedsNoUsableCache(t *testing.T) {
 				if err := breakIt(path); err != nil {
 					t.Fatal(err)
 				}
-				// As read-only as it is in a sandbox, for any user.
+				// Read-only for every user, as in a sandbox.
 				if err := os.Chmod(filepath.Dir(path), 0o555); err != nil {
 					t.Fatal(err)
 				}

@@ -43,7 +43,7 @@ var built struct {
 	prepareTo string
 }
 
-// conformance returns a folder of code with the program under test.
+// conformance returns a code directory containing the program under test.
 func conformance(t testing.TB) string {
 	t.Helper()
 	built.once.Do(func() {
@@ -58,14 +58,15 @@ func conformance(t testing.TB) string {
 	return filepath.Join(built.dir, "code")
 }
 
-// compile makes a module of a Go program.
+// compile builds a Go program as a module.
 func compile(to, program string) (output []byte, err error) {
 	build := exec.Command("go", "build", "-trimpath", "-o", to, program)
 	build.Env = append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm")
 	return build.CombinedOutput()
 }
 
-// prepared returns a folder with the compiled program under test, as a node makes one at a deploy.
+// prepared returns a cache directory for the program under test, as a node builds on
+// deploy.
 func prepared(t testing.TB) string {
 	t.Helper()
 	code := conformance(t)
@@ -87,7 +88,7 @@ func prepare(t testing.TB, code, cache string) {
 	}
 }
 
-// newHost returns the host as it waits for SETUP.
+// newHost returns a host that is ready for SETUP.
 func newHost(t testing.TB) *host {
 	t.Helper()
 	e, err := newEngine(context.Background(), t.TempDir())

@@ -15,7 +15,7 @@ import (
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
-// probe returns the handler of one of the modules in testdata (probe.c), as it serves.
+// probe loads one of the modules built from testdata/probe.c and returns its handler.
 func probe(t testing.TB, module string, change func(*covey.Setup)) (covey.RuntimeHandler, error) {
 	t.Helper()
 	s := &covey.Setup{Code: "testdata", Handler: module, Concurrency: 1}
@@ -42,7 +42,7 @@ func do(ctx context.Context, handler covey.RuntimeHandler, event string) (string
 
 func TestCallsAtOnceHaveTheirOwnEnvironment(t *testing.T) {
 	t.Parallel()
-	// Three variables, so that a list of them has room for more.
+	// With three variables, the slice has spare capacity.
 	env := frame.Attributes{{Name: "A", Value: "1"}, {Name: "B", Value: "2"}, {Name: "C", Value: "3"}}
 	handler, err := newHost(t).load(t.Context(), &covey.Setup{Code: conformance(t), Cache: prepared(t), Env: env, Concurrency: 4})
 	if err != nil {
@@ -117,8 +117,8 @@ func TestModulesThatCannotServe(t *testing.T) {
 	}
 }
 
-// TestModulesAreEnded cancels calls that would run for ever, in a loop, in a recursion and in a sleep. The process
-// goes on.
+// Cancellation must stop an infinite loop, a recursion and a sleep without killing the
+// process.
 func TestModulesAreEnded(t *testing.T) {
 	t.Parallel()
 	handler := mustProbe(t, "probe.wasm", nil)
@@ -146,7 +146,7 @@ func TestModulesAreEnded(t *testing.T) {
 func TestMemoryIsLimited(t *testing.T) {
 	t.Parallel()
 	handler := mustProbe(t, "probe.wasm", func(s *covey.Setup) { s.Memory = hostMemory + 2<<20 })
-	// Twice, because what the first took must be free again.
+	// Run twice to check that the first call's memory is released.
 	for range 2 {
 		if pages, err := do(t.Context(), handler, "g"); err != nil || pages != "32" {
 			t.Errorf("the module got %s pages of 64 KiB (%v), want 32", pages, err)
@@ -164,7 +164,7 @@ func TestFilesOfModules(t *testing.T) {
 	name := filepath.Base(t.TempDir())
 	for _, c := range []struct{ name, event, want string }{
 		{"the code", "or" + "probe.c", "0"},
-		{"writing to the code", "oc" + name, "52"}, // ENOSYS, wazero's word for read-only
+		{"writing to the code", "oc" + name, "52"}, // wazero returns ENOSYS for a read-only mount
 		{"what is above the code", "or" + "../main.go", "63"},
 	} {
 		if got, err := do(t.Context(), handler, c.event); err != nil || got != c.want {
@@ -179,7 +179,7 @@ func TestFilesOfModules(t *testing.T) {
 	}
 }
 
-// TestFunctionInGoIsAModuleAsItIs compiles the function of docs/guides/go.md.
+// This test compiles the example in docs/guides/go.md.
 func TestFunctionInGoIsAModuleAsItIs(t *testing.T) {
 	t.Parallel()
 	code := t.TempDir()

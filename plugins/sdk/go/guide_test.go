@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestGuideBuilds builds every whole program of docs/guides/go.md in a module of its own, as a new
-// user's would be, with nothing but this repository and the module cache.
+// TestGuideBuilds builds every complete program in docs/guides/go.md as a separate
+// module, as a new user would, using only this repository and the module cache.
 func TestGuideBuilds(t *testing.T) {
 	t.Parallel()
 	root, err := filepath.Abs("../../..")

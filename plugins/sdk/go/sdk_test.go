@@ -20,11 +20,9 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// The process as a whole is tested by plugins/plugintest, which drives plugins/examples/conformance, and by
-// executor, which starts it through go-plugin. Here are the parts that need no process.
+// These tests need no process. plugins/plugintest and executor test the SDK end to end.
 
-// TestFunctionsLinkLittle holds the promise that a cold start waits for: none of these may come back through
-// an innocent import.
+// Heavy dependencies slow down cold starts, so none may be imported, even indirectly.
 func TestFunctionsLinkLittle(t *testing.T) {
 	t.Parallel()
 	out, err := exec.Command("go", "list", "-deps", "github.com/covey-dev/covey/plugins/examples/echo").Output()

@@ -1,4 +1,4 @@
-"""Frames over a real socket, in all sizes and pieces."""
+"""Tests frames of various sizes and fragmentations over a real socket."""
 
 import array
 import os

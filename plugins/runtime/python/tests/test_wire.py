@@ -1,4 +1,4 @@
-"""The codec against bytes that plugins/frame made, and against bytes that nobody should."""
+"""Tests the codec against golden bytes from plugins/frame and against malformed input."""
 
 import json
 import os
@@ -47,7 +47,7 @@ class GoldenTest(unittest.TestCase):
 
     def test_long_failure(self):
         self.assertEqual(wire.failure(wire.KIND_FUNCTION, "T", "x" * 100000), GOLDEN["long failure"])
-        # A character is not cut into two.
+        # Truncation must not split a character.
         self.assertEqual(wire.parse_failure(wire.failure(0, "T", "é" * 40000))[2], "é" * 32768)
         self.assertEqual(len(wire.parse_failure(wire.failure(0, "T", "a" + "é" * 40000))[2]), 32768)
 
@@ -68,7 +68,7 @@ class GoldenTest(unittest.TestCase):
 
 class MalformedTest(unittest.TestCase):
     def test_messages_that_are_cut_off(self):
-        """Every prefix decodes, with zeros for what is missing, or is a protocol error; nothing else."""
+        """Every prefix either decodes with zero values or raises ProtocolError."""
         for name, parse in (("setup", wire.Setup), ("invoke", lambda b: call.parse_context(b, b""))):
             data = GOLDEN[name]
             for n in range(len(data)):

@@ -12,7 +12,8 @@ import (
 	"github.com/tetratelabs/wazero/sys"
 )
 
-// modules are real ones: from C, with and without names, with a table, a large memory, nothing imported.
+// modules are real modules compiled from C, covering names, no names, a table, a large
+// memory and no imports.
 func modules(t testing.TB) map[string][]byte {
 	t.Helper()
 	all := map[string][]byte{}
@@ -58,8 +59,8 @@ func TestModulesStayValid(t *testing.T) {
 	}
 }
 
-// TestIndicesFollow runs a module that has everything with an index: the export is a function, the table
-// holds two, one names the other, and the start function does both.
+// TestIndicesFollow runs a module that uses function indices everywhere: in an export,
+// a table, a call and the start section.
 func TestIndicesFollow(t *testing.T) {
 	t.Parallel()
 	module := join(
@@ -98,7 +99,7 @@ func TestIndicesFollow(t *testing.T) {
 	}
 }
 
-// function is the code of a function without variables.
+// function encodes a function body with no locals.
 func function(instructions ...byte) []byte {
 	return appendBytes(nil, append(append([]byte{0}, instructions...), opEnd))
 }
@@ -161,7 +162,7 @@ func FuzzInsert(f *testing.F) {
 	f.Fuzz(func(t *testing.T, module []byte) {
 		out, err := Insert(module, "host", "checkpoint")
 		if !valid(r, module) {
-			return // What it becomes is the engine's to judge.
+			return // The engine validates the output.
 		}
 		if err != nil {
 			t.Fatalf("a valid module is refused: %v", err)
@@ -174,7 +175,8 @@ func FuzzInsert(f *testing.F) {
 	})
 }
 
-// valid tells what wazero says of a module. Its validator panics on some that are not valid.
+// valid returns wazero's verdict on a module. Its validator panics on some invalid
+// ones.
 func valid(r wazero.Runtime, module []byte) (ok bool) {
 	defer func() {
 		if recover() != nil {

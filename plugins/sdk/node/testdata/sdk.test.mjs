@@ -1,4 +1,4 @@
-// The SDK as the author of a function meets it in a unit test: installed, without a node.
+// Tests the installed SDK without a node, as a function's unit tests would use it.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { createRequire } from 'node:module';
@@ -50,7 +50,7 @@ test('a context says what it was told and remembers what is set', () => {
 
 test('the signal aborts at the deadline and when cancelled', async () => {
 	const late = testContext({ deadline: new Date(Date.now() + 5) });
-	// The timer alone keeps no process alive.
+	// The timer alone does not keep the process alive.
 	const alive = setInterval(() => {}, 1000);
 	await new Promise((resolve) => late.signal.addEventListener('abort', resolve));
 	clearInterval(alive);

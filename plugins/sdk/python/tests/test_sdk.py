@@ -1,4 +1,4 @@
-"""The SDK as a function's own tests use it: without a node."""
+"""Tests the SDK without a node, as a function's unit tests would use it."""
 
 import asyncio
 import json

@@ -1,4 +1,5 @@
-// The Lambda function in JavaScript that the conformance suite drives. It knows nothing of Covey.
+// The JavaScript Lambda function for the conformance suite. It has no Covey-specific
+// code.
 
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';

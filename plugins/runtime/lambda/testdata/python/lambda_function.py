@@ -1,4 +1,4 @@
-"""The Lambda function in Python that the conformance suite drives. It knows nothing of Covey."""
+"""The Python Lambda function for the conformance suite. It has no Covey-specific code."""
 
 import hashlib
 import logging

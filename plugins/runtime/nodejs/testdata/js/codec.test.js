@@ -1,4 +1,5 @@
-// Messages against golden bytes, which program_test.go makes with plugins/frame.
+// Checks the codec against golden bytes that program_test.go generates with
+// plugins/frame.
 'use strict';
 
 const assert = require('node:assert/strict');
@@ -12,7 +13,7 @@ const reader = (name, n) => {
 };
 
 const written = (write) => {
-	const w = new codec.Writer(1); // So that it has to grow.
+	const w = new codec.Writer(1); // Force the buffer to grow.
 	write(w);
 	return w.buffer.subarray(0, w.at).toString('hex');
 };

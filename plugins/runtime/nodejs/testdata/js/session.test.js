@@ -1,4 +1,4 @@
-// Frames and calls, fed with what a node sends and with what none does.
+// Tests the session with valid and invalid frames.
 'use strict';
 
 const assert = require('node:assert/strict');
@@ -25,7 +25,7 @@ function size(n) {
 const none = Buffer.alloc(0);
 const head = Buffer.from(golden.invoke, 'hex');
 
-// session returns one whose calls, answers and control frames are kept.
+// session returns a Session that records its calls, replies and control frames.
 function session() {
 	const kept = { calls: [], sent: [], control: [] };
 	const output = {
@@ -58,7 +58,7 @@ test('a stream of frames is read however it is cut', () => {
 	]);
 	for (let step = 1; step <= bytes.length; step++) {
 		const { s, kept } = session();
-		const buffer = Buffer.alloc(step); // It is overwritten, as the socket's is.
+		const buffer = Buffer.alloc(step); // Overwrite the buffer, as the socket does.
 		for (let at = 0; at < bytes.length; at += step) {
 			s.push(buffer, bytes.copy(buffer, 0, at, at + step));
 		}
@@ -146,7 +146,7 @@ test('random bytes end in a protocol error or in nothing', () => {
 		for (let n = random() * 4; n > 1; n--) {
 			b[Math.floor(random() * b.length)] = random() * 256;
 		}
-		// A length that would ask for a gigabyte is a node's right, but not this test's.
+		// A 1 GB length is valid but too expensive for this test.
 		try {
 			for (let at = 0; at < b.length; at += 7) {
 				s.push(b.subarray(at, at + 7), Math.min(7, b.length - at));

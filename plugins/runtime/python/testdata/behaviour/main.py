@@ -1,4 +1,4 @@
-"""Handlers that show one thing each; see behaviour_test.go."""
+"""Handlers that each exercise one behaviour. See behaviour_test.go."""
 
 import asyncio
 import atexit
@@ -19,7 +19,7 @@ produced = 0
 
 
 def describe(event, context):
-    """Tell what the event is."""
+    """Describe the event."""
     return {"type": type(event).__name__, "repr": repr(event), "payload": context.payload.decode("latin-1")}
 
 
@@ -29,7 +29,7 @@ def describe_raw(event, context):
 
 
 def answers(event, context):
-    """Answer with the kind of value that is asked for."""
+    """Return a value of the requested type."""
     return {
         "none": None,
         "text": "chirp é",
@@ -58,7 +58,7 @@ def objects(event, context):
 
 
 def endless(event, context):
-    """Stream until nobody reads."""
+    """Stream until cancelled."""
     global produced
     try:
         while True:
@@ -96,7 +96,7 @@ def nothing(event, context):
 
 
 def deep(event, context):
-    """Fall over deep inside."""
+    """Raise from a nested call."""
 
     def fall():
         raise LookupError("no worm")
@@ -123,7 +123,7 @@ def logs(event, context):
 
 
 def inherited(event, context):
-    """Tell whether a child can reach the data plane."""
+    """Report whether a child process inherits the data plane."""
     script = "import os\ntry:\n os.fstat(3); print('open')\nexcept OSError:\n print('closed')"
     return subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, close_fds=False).stdout.strip()
 

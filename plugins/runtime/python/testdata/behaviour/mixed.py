@@ -1,4 +1,4 @@
-"""Handlers for a crowd of callers that do everything at once."""
+"""Handlers for the mixed load test."""
 
 import asyncio
 import random
@@ -11,7 +11,7 @@ def handler(event, context):
     op = event["op"]
     if op == "wait":
         if not context.cancelled.wait(10):
-            raise RuntimeError("nobody cancelled")
+            raise RuntimeError("the call was not cancelled")
         raise covey.Cancelled()
     if op == "stream":
         return (event["data"] for _ in range(event["n"]))
@@ -27,7 +27,7 @@ async def coroutine(event, context):
     op = event["op"]
     if op == "wait":
         await asyncio.sleep(10)
-        raise RuntimeError("nobody cancelled")
+        raise RuntimeError("the call was not cancelled")
     if op == "stream":
         return stream(event)
     if op == "host":

@@ -1,4 +1,4 @@
-"""Talks TLS to itself with asyncio, which a blank loads without ssl."""
+"""Makes a loopback TLS connection with asyncio, which is preloaded without ssl."""
 
 import asyncio
 

@@ -17,7 +17,7 @@ import (
 	"github.com/covey-dev/covey/plugins/plugintest/program"
 )
 
-// failure is a typed error, as the last line on standard error or the body of an error's answer.
+// failure is a typed error, sent as the last line of stderr or as a response body.
 type failure struct {
 	Type    string `json:"errorType"`
 	Message string `json:"errorMessage"`
@@ -66,7 +66,8 @@ func handle(payload []byte, w io.Writer) error {
 	return err
 }
 
-// operate runs one operation whose state, if any, is in files: each call is a process of its own.
+// operate runs one operation. State is kept in files because each call is a new
+// process.
 func operate(in program.Input) (any, error) {
 	switch in.Op {
 	case program.OpEcho:
@@ -147,7 +148,7 @@ func allocate(n int) int {
 	return len(b)
 }
 
-// add makes one more file in a folder of the private directory, and count tells how many there are.
+// add increments a counter stored as files in the private directory. count reads it.
 func add(name string) error {
 	dir := filepath.Join(os.TempDir(), name)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -161,13 +162,13 @@ func count(name string) int {
 	return len(entries)
 }
 
-// meet waits until n calls are here.
+// meet is a barrier for n calls.
 func meet(n int) error {
 	name := fmt.Sprint("meet-", n)
 	if err := add(name); err != nil {
 		return err
 	}
-	// A crowd that looks too often keeps its last members from coming.
+	// Polling too often would starve the calls that have yet to start.
 	pause := time.Duration(n) * 15 * time.Millisecond
 	for begun := time.Now(); time.Since(begun) < 50*time.Second; time.Sleep(pause) {
 		if count(name) >= n {

@@ -22,7 +22,7 @@ func main() {
 	}, covey.OnInit(func(context.Context) error { return typed(initialise()) }))
 }
 
-// typed has the SDK know the type of an error.
+// typed converts an error to the SDK's typed error.
 func typed(err error) error {
 	if f, ok := errors.AsType[*failure](err); ok {
 		return covey.Errorf(f.Type, "%s", f.Message)

@@ -38,12 +38,12 @@ func main() {
 	}
 }
 
-// initialising says whether this process is the one that shall fail: the one before the first call, or a server.
+// initialising reports whether this process is the init run or a server.
 func initialising() bool { return os.Getenv(envInit) != "" || os.Getenv("PORT") != "" }
 
 const envInit = "COVEY_EXEC_INIT"
 
-// fail ends the process with an error.
+// fail exits with an error.
 func fail(err error) {
 	var f *failure
 	if !errors.As(err, &f) {
@@ -55,14 +55,15 @@ func fail(err error) {
 	os.Exit(1)
 }
 
-// waitCancelled returns when the host asks the process to end.
+// waitCancelled waits for SIGTERM.
 func waitCancelled() {
 	asked := make(chan os.Signal, 1)
 	signal.Notify(asked, syscall.SIGTERM)
 	<-asked
 }
 
-// usePlatform runs what processes have no way to do but through clients of AWS's.
+// usePlatform covers the operations that exec programs can perform only through AWS
+// clients.
 func usePlatform(in program.Input) (program.Output, error) {
 	return program.Output{}, &failure{Type: "UnknownOp", Message: in.Op}
 }
@@ -83,7 +84,8 @@ func logAs(requestID, message string) {
 
 func invoke(name string, payload []byte) ([]byte, error) { return invokeFor("", name, payload) }
 
-// invokeFor asks the platform to invoke another function, for the call that COVEY_API names or that one.
+// invokeFor invokes another function on behalf of the given call, or the one in
+// COVEY_API.
 func invokeFor(requestID, name string, payload []byte) ([]byte, error) {
 	request, err := http.NewRequest(http.MethodPost, os.Getenv("COVEY_API")+"/invoke/"+name, bytes.NewReader(payload))
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/covey-dev/covey/plugins/plugintest/program"
 )
 
-// serve runs the web server if there is a port for one.
+// serve runs the web server if a port is set.
 func serve() bool {
 	port := os.Getenv("PORT")
 	if port == "" {
@@ -29,7 +29,7 @@ func serve() bool {
 	return true
 }
 
-// server keeps in memory what the process of a single call keeps in files.
+// server holds in memory the state that stdio mode keeps in files.
 type server struct {
 	cancelled atomic.Int64
 
@@ -72,7 +72,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(body)
 }
 
-// operate runs what differs in a server, and leaves the rest to the process's own.
+// operate handles the operations that differ in http mode and delegates the rest.
 func (s *server) operate(r *http.Request, in program.Input) (any, error) {
 	id := r.Header.Get("X-Covey-Request-Id")
 	switch in.Op {

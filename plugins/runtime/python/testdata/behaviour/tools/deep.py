@@ -1,4 +1,4 @@
-"""A module in a folder, which is a package without an __init__.py."""
+"""A module in a namespace package."""
 
 
 def handler(event, context):
