@@ -27,7 +27,7 @@ func hang(_ context.Context, f *fakeInstance, _ *plugins.Call) (*plugins.Result,
 	return nil, plugins.ErrClosed
 }
 
-func TestTimeoutEndsTheInstanceFirst(t *testing.T) {
+func TestTimeoutKillsInstanceBeforeReturning(t *testing.T) {
 	cases := []struct {
 		name     string
 		timeout  time.Duration
@@ -67,7 +67,7 @@ func TestTimeoutEndsTheInstanceFirst(t *testing.T) {
 	}
 }
 
-func TestTimeoutOfOneCallIsTheExitOfOthersInTheInstance(t *testing.T) {
+func TestTimeoutFailsOtherCallsInInstance(t *testing.T) {
 	onFakes(t, withHandler(hang), func(t *testing.T, r *rig) {
 		spec := testSpec(func(s *Spec) { s.Concurrency, s.Timeout = 2, 10*time.Second })
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -155,7 +155,7 @@ func TestFunctionErrorLeavesTheInstanceWarm(t *testing.T) {
 	})
 }
 
-func TestRefusalOfAnInstanceIsPassedOn(t *testing.T) {
+func TestInstanceRefusalReachesCaller(t *testing.T) {
 	onFakes(t, withHandler(func(context.Context, *fakeInstance, *plugins.Call) (*plugins.Result, error) {
 		return nil, notStarted(errInjected)
 	}), func(t *testing.T, r *rig) {
@@ -196,13 +196,13 @@ func TestCancellationReachesTheInstance(t *testing.T) {
 		if waited := time.Since(began); waited != cleanup {
 			t.Errorf("the next call waited %v, want %v", waited, cleanup)
 		}
-		if f := r.l.instances(); len(f) != 1 || f[0].crowd() != 1 {
-			t.Errorf("%d instances, peak concurrency %d; want 1 and 1", len(f), f[0].crowd())
+		if f := r.l.instances(); len(f) != 1 || f[0].peakConcurrency() != 1 {
+			t.Errorf("%d instances, peak concurrency %d; want 1 and 1", len(f), f[0].peakConcurrency())
 		}
 	})
 }
 
-func TestInstanceThatIgnoresCancellationIsEnded(t *testing.T) {
+func TestInstanceThatIgnoresCancellationIsKilled(t *testing.T) {
 	onFakes(t, withHandler(hang), func(t *testing.T, r *rig) {
 		ctx, cancel := context.WithCancel(t.Context())
 		result := make(chan error, 1)
@@ -335,7 +335,7 @@ func TestStreamEndsWithTheFunctionsError(t *testing.T) {
 	})
 }
 
-func TestCallWhoseCallerIsGoneDoesNotStart(t *testing.T) {
+func TestCancelledCallDoesNotStart(t *testing.T) {
 	onFakes(t, nil, func(t *testing.T, r *rig) {
 		if err := r.call(t.Context(), testSpec(), "warm"); err != nil {
 			t.Fatal(err)
@@ -353,33 +353,33 @@ func TestCallWhoseCallerIsGoneDoesNotStart(t *testing.T) {
 }
 
 // brokenPlane is a connection that breaks while its process keeps running.
-type deafPlane struct {
+type brokenPlane struct {
 	fakePlane
 	broken chan struct{}
 }
 
-func (p deafPlane) Done() <-chan struct{} { return p.broken }
+func (p brokenPlane) Done() <-chan struct{} { return p.broken }
 
-func (p deafPlane) Invoke(context.Context, *plugins.Call) (*plugins.Result, error) {
+func (p brokenPlane) Invoke(context.Context, *plugins.Call) (*plugins.Result, error) {
 	close(p.broken)
 	return nil, &plugins.ExitError{Cause: plugins.ErrClosed}
 }
 
-type deafLauncher struct{ *fakeLauncher }
+type brokenLauncher struct{ *fakeLauncher }
 
-func (l deafLauncher) launch(ctx context.Context, in *instance) (*launched, error) {
+func (l brokenLauncher) launch(ctx context.Context, in *instance) (*launched, error) {
 	got, err := l.fakeLauncher.launch(ctx, in)
 	if err == nil {
-		got.plane = deafPlane{got.plane.(fakePlane), make(chan struct{})}
+		got.plane = brokenPlane{got.plane.(fakePlane), make(chan struct{})}
 	}
 	return got, err
 }
 
-func TestProcessWithoutItsConnectionIsEnded(t *testing.T) {
+func TestProcessWithoutItsConnectionIsKilled(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := &fakeLauncher{handler: echo}
-		e, err := newExecutor(testConfig(t), deafLauncher{l})
+		e, err := newExecutor(testConfig(t), brokenLauncher{l})
 		if err != nil {
 			t.Fatal(err)
 		}

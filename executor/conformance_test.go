@@ -72,7 +72,7 @@ type hostedRuntime struct {
 
 // run runs the suite on one executor, with a separate version for each case.
 func (h hostedRuntime) run(t *testing.T) {
-	path := packFolder(t, h.code)
+	path := packDir(t, h.code)
 	var versions atomic.Uint64
 	var callers sync.Map // plugins.HostHandler by version
 	e := newReal(t, newSandbox(t), func(cfg *Config) {
@@ -121,7 +121,7 @@ func (h hostedRuntime) run(t *testing.T) {
 }
 
 // packDir archives a directory and returns the archive's path.
-func packFolder(t *testing.T, code fs.FS) string {
+func packDir(t *testing.T, code fs.FS) string {
 	t.Helper()
 	var b bytes.Buffer
 	if err := archive.Pack(&b, code, archive.Options{}); err != nil {

@@ -121,7 +121,7 @@ func TestStepsAddUpToTheTimeSpent(t *testing.T) {
 	})
 }
 
-func TestExecutorRefusesCallsWhileItDoesNotRun(t *testing.T) {
+func TestExecutorRefusesCallsUnlessRunning(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		e, err := newExecutor(testConfig(t), &fakeLauncher{handler: echo})
@@ -151,7 +151,7 @@ func TestExecutorRefusesCallsWhileItDoesNotRun(t *testing.T) {
 	})
 }
 
-func TestTwoExecutorsLiveSideBySide(t *testing.T) {
+func TestTwoExecutorsCoexist(t *testing.T) {
 	onFakes(t, nil, func(t *testing.T, r *rig) {
 		other := newRig(t, nil)
 		if err := errors.Join(r.call(t.Context(), testSpec(), "a"), other.call(t.Context(), testSpec(), "b")); err != nil {

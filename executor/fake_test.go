@@ -94,7 +94,7 @@ func (l *fakeLauncher) living() (n int) {
 }
 
 // peakConcurrency returns the highest number of concurrent calls in the instance.
-func (f *fakeInstance) crowd() int {
+func (f *fakeInstance) peakConcurrency() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.most

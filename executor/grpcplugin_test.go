@@ -125,7 +125,7 @@ func (r *pluginRig) pingOften(timeout time.Duration) {
 
 const pingLine = "stderr///grpc.health.v1.Health/Check"
 
-func TestPluginReceivesAndAnswersACall(t *testing.T) {
+func TestPluginReceivesAndServesACall(t *testing.T) {
 	t.Parallel()
 	r := newPluginRig(t, "")
 	r.pingOften(testenv.Timeout)
@@ -193,7 +193,7 @@ func TestPluginFailuresAreTyped(t *testing.T) {
 	r.mustCall("again")
 }
 
-func TestPluginWithABadHandshakeIsToldWhy(t *testing.T) {
+func TestBadPluginHandshakeIsExplained(t *testing.T) {
 	t.Parallel()
 	const dir = "$" + plugins.SocketDirKey
 	r := newPluginRig(t, "")

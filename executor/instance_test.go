@@ -13,7 +13,7 @@ func neverAnswer(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func TestHealthCheckEndsOnlyUnhealthyInstances(t *testing.T) {
+func TestHealthCheckKillsOnlyUnhealthyInstances(t *testing.T) {
 	cases := []struct {
 		name   string
 		ping   func(context.Context) error

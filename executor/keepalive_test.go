@@ -17,7 +17,7 @@ func named(name string, change ...func(*Spec)) *Spec {
 	return s
 }
 
-func TestIdleInstancesGoAfterTheirOwnTime(t *testing.T) {
+func TestIdleInstancesExpireAfterTheirTTL(t *testing.T) {
 	onFakes(t, nil, func(t *testing.T, r *rig) {
 		short := named("short", func(s *Spec) { s.IdleTTL = 2 * time.Second })
 		long := named("long", func(s *Spec) { s.IdleTTL = 10 * time.Second })
@@ -53,7 +53,7 @@ func TestInstanceWithWorkIsNeverReaped(t *testing.T) {
 	})
 }
 
-func TestInstanceThatDoesNotDrainIsEnded(t *testing.T) {
+func TestInstanceThatDoesNotDrainIsKilled(t *testing.T) {
 	onFakes(t, func(_ *Config, l *fakeLauncher) {
 		l.onLaunch = func(_ context.Context, _ int, f *fakeInstance) error { f.drains = false; return nil }
 	}, func(t *testing.T, r *rig) {
@@ -74,7 +74,7 @@ func TestInstanceThatDoesNotDrainIsEnded(t *testing.T) {
 	})
 }
 
-func TestMemoryGivesWayToTheMoreValuable(t *testing.T) {
+func TestLowestPriorityInstanceIsEvicted(t *testing.T) {
 	const unit = 100 << 20
 	cold := map[string]time.Duration{"cheap": 2 * time.Millisecond, "dear": 200 * time.Millisecond}
 	onFakes(t, func(cfg *Config, l *fakeLauncher) { cfg.Memory = 2 * unit }, func(t *testing.T, r *rig) {
@@ -99,7 +99,7 @@ func TestMemoryGivesWayToTheMoreValuable(t *testing.T) {
 	})
 }
 
-func TestFrequencyOfLongAgoLosesItsWeight(t *testing.T) {
+func TestPastPopularityDecays(t *testing.T) {
 	onFakes(t, func(cfg *Config, l *fakeLauncher) {
 		cfg.Memory, l.initTime = 3<<30, 10*time.Millisecond
 	}, func(t *testing.T, r *rig) {
@@ -149,7 +149,7 @@ func TestNoCapacityWhenAllMemoryIsInUse(t *testing.T) {
 	})
 }
 
-func TestMinimumDoesNotGiveWay(t *testing.T) {
+func TestMinimumIsNotEvicted(t *testing.T) {
 	onFakes(t, func(cfg *Config, _ *fakeLauncher) { cfg.Memory = 128 << 20 }, func(t *testing.T, r *rig) {
 		r.Reconcile([]Spec{*named("kept", func(s *Spec) { s.Min = 1 })})
 		synctest.Wait()
@@ -159,7 +159,7 @@ func TestMinimumDoesNotGiveWay(t *testing.T) {
 	})
 }
 
-func TestInstanceOverItsMemoryIsEnded(t *testing.T) {
+func TestInstanceOverItsMemoryIsKilled(t *testing.T) {
 	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, _ *plugins.Call) (*plugins.Result, error) {
 		f.set(func() { f.memory = 1 << 40 })
 		<-ctx.Done()

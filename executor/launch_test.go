@@ -19,7 +19,7 @@ import (
 	"github.com/covey-dev/covey/plugins/plugintest/program"
 )
 
-func TestEnvironmentSaysWhoTheFunctionIs(t *testing.T) {
+func TestEnvironmentIdentifiesFunction(t *testing.T) {
 	t.Parallel()
 	spec := testSpec(func(s *Spec) {
 		s.Memory = 100 << 20

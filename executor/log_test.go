@@ -52,7 +52,7 @@ func query(t testing.TB, s *logStore, q LogQuery) []string {
 
 var hello = LogQuery{App: "default", Function: "hello"}
 
-func TestLinesAreFiledByRequest(t *testing.T) {
+func TestLinesAreAttributedToRequests(t *testing.T) {
 	t.Parallel()
 	s := testStore(t, nil)
 	l := s.instance(testSpec().Key, "i-1", true)
@@ -77,7 +77,7 @@ func TestLinesAreFiledByRequest(t *testing.T) {
 	}
 }
 
-func TestPlainLinesOfAnInstanceWithManyCallsBelongToNone(t *testing.T) {
+func TestPlainLinesOfConcurrentCallsHaveNoRequestID(t *testing.T) {
 	t.Parallel()
 	s := testStore(t, nil)
 	l := s.instance(testSpec().Key, "i-1", false)
@@ -185,7 +185,7 @@ func TestLogSurvivesARestart(t *testing.T) {
 	}
 }
 
-func TestFunctionsOfAnyNameHaveLogsOfTheirOwn(t *testing.T) {
+func TestLogDirectoriesDoNotCollide(t *testing.T) {
 	t.Parallel()
 	s := testStore(t, nil)
 	names := []string{"a", "A", "..", ".", "a/b", "a%2Fb", "_a", ""}
@@ -310,7 +310,7 @@ func opened(t *testing.T, s *logStore, handshake plugins.HandshakeFilter) (*inst
 	return l, w, &readers
 }
 
-func TestOutputIsInTheLogWhenPumpReturns(t *testing.T) {
+func TestFlushLogsPendingOutput(t *testing.T) {
 	t.Parallel()
 	s := testStore(t, nil)
 	l, w, readers := opened(t, s, nil)

@@ -28,7 +28,7 @@ func slow(took time.Duration) handler {
 }
 
 // callWaiting is like call, but waits for memory.
-func (r *rig) patiently(ctx context.Context, spec *Spec, id string) error {
+func (r *rig) callWaiting(ctx context.Context, spec *Spec, id string) error {
 	req := request(id)
 	req.Wait = true
 	resp, err := r.Invoke(ctx, spec, req)
@@ -72,7 +72,7 @@ func TestThousandSlowCallsDoNotStarveASingleOne(t *testing.T) {
 					}
 				})
 				began := time.Now()
-				if err := r.patiently(t.Context(), named("single"), "s"); err != nil {
+				if err := r.callWaiting(t.Context(), named("single"), "s"); err != nil {
 					t.Errorf("the single call: %v", err)
 				}
 				// Allow for one running call, one start and the call itself.
@@ -88,7 +88,7 @@ func TestThousandSlowCallsDoNotStarveASingleOne(t *testing.T) {
 	}
 }
 
-func TestImpatientCallIsToldAtOnce(t *testing.T) {
+func TestCallWithoutWaitFailsFast(t *testing.T) {
 	onFakes(t, func(cfg *Config, l *fakeLauncher) {
 		cfg.Memory, l.handler = 128<<20, slow(5*time.Second)
 	}, func(t *testing.T, r *rig) {
@@ -126,7 +126,7 @@ func TestTwoGreedyFunctionsShareTheMemory(t *testing.T) {
 			for range 20 {
 				wg.Go(func() {
 					for ctx.Err() == nil {
-						if err := r.patiently(ctx, spec, "g"); err == nil {
+						if err := r.callWaiting(ctx, spec, "g"); err == nil {
 							mu.Lock()
 							served[name]++
 							mu.Unlock()
@@ -156,7 +156,7 @@ func TestTwoGreedyFunctionsShareTheMemory(t *testing.T) {
 	})
 }
 
-func TestMinimumIsNoTurnOfAnybody(t *testing.T) {
+func TestMinimumNeverYields(t *testing.T) {
 	onFakes(t, func(cfg *Config, l *fakeLauncher) {
 		cfg.Memory, l.handler = 128<<20, slow(5*time.Second)
 	}, func(t *testing.T, r *rig) {
@@ -169,7 +169,7 @@ func TestMinimumIsNoTurnOfAnybody(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		if err := r.patiently(t.Context(), named("single"), "s"); !errors.Is(err, ErrNoCapacity) {
+		if err := r.callWaiting(t.Context(), named("single"), "s"); !errors.Is(err, ErrNoCapacity) {
 			t.Errorf("a call that can never get memory returned %v", err)
 		}
 		wg.Wait()
@@ -179,7 +179,7 @@ func TestMinimumIsNoTurnOfAnybody(t *testing.T) {
 	})
 }
 
-func TestCallThatLeavesTheLineForMemoryCostsNobody(t *testing.T) {
+func TestCancelledMemoryWaitEvictsNothing(t *testing.T) {
 	onFakes(t, func(cfg *Config, l *fakeLauncher) {
 		cfg.Memory, l.handler = 128<<20, slow(5*time.Second)
 	}, func(t *testing.T, r *rig) {
@@ -192,7 +192,7 @@ func TestCallThatLeavesTheLineForMemoryCostsNobody(t *testing.T) {
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := r.patiently(ctx, named("single"), "s"); !errors.Is(err, context.DeadlineExceeded) {
+		if err := r.callWaiting(ctx, named("single"), "s"); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v", err)
 		}
 		wg.Wait()

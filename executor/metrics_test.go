@@ -38,7 +38,7 @@ func series(t *testing.T, g prometheus.Gatherer) map[string]float64 {
 	return out
 }
 
-func TestMetricsTellDepthLimitDropsStartsAndStates(t *testing.T) {
+func TestMetricsReportQueueStartsAndStates(t *testing.T) {
 	var b *barrier
 	registry := prometheus.NewRegistry()
 	onFakes(t, func(cfg *Config, l *fakeLauncher) {
@@ -95,7 +95,7 @@ func TestMetricsTellDepthLimitDropsStartsAndStates(t *testing.T) {
 	}
 }
 
-func TestOutcomesAreTold(t *testing.T) {
+func TestOutcomesAreCounted(t *testing.T) {
 	cases := []struct {
 		want    string
 		handler handler

@@ -44,7 +44,7 @@ func TestQueueIsServedInOrder(t *testing.T) {
 	})
 }
 
-func TestCallerThatLeavesFreesItsPlace(t *testing.T) {
+func TestCancelledCallLeavesQueue(t *testing.T) {
 	var b *barrier
 	onFakes(t, func(_ *Config, l *fakeLauncher) { b = newBarrier(); l.handler = b.handle }, func(t *testing.T, r *rig) {
 		spec := testSpec(func(s *Spec) { s.Max, s.Queue = 1, 1 })
@@ -135,7 +135,7 @@ func TestConcurrencyPacksCallsIntoOneInstance(t *testing.T) {
 		synctest.Wait()
 		var most []int
 		for _, f := range r.l.instances() {
-			most = append(most, f.crowd())
+			most = append(most, f.peakConcurrency())
 		}
 		if !slices.Equal(most, []int{4, 2}) {
 			t.Errorf("calls per instance: %v, want 4 and 2", most)
@@ -145,7 +145,7 @@ func TestConcurrencyPacksCallsIntoOneInstance(t *testing.T) {
 	})
 }
 
-func TestNewSharesTakeEffectAtOnce(t *testing.T) {
+func TestNewSharesApplyImmediately(t *testing.T) {
 	var b *barrier
 	onFakes(t, func(_ *Config, l *fakeLauncher) { b = newBarrier(); l.handler = b.handle }, func(t *testing.T, r *rig) {
 		var wg sync.WaitGroup
@@ -210,7 +210,7 @@ func TestScaleHookIsAskedAgainWhileCallsWait(t *testing.T) {
 
 // Starts queue at the limiter and are dropped if their calls are served in the
 // meantime.
-func TestStartsThatAreNotNeededAnyMoreDoNotHappen(t *testing.T) {
+func TestUnneededStartsAreDropped(t *testing.T) {
 	onFakes(t, func(cfg *Config, l *fakeLauncher) {
 		cfg.Starts = 2
 		l.initTime = 20 * time.Millisecond
@@ -235,7 +235,7 @@ func TestStartsThatAreNotNeededAnyMoreDoNotHappen(t *testing.T) {
 	})
 }
 
-func TestReconcileEndsVersionsThatAreNotWanted(t *testing.T) {
+func TestReconcileStopsUnwantedVersions(t *testing.T) {
 	var b *barrier
 	onFakes(t, func(_ *Config, l *fakeLauncher) { b = newBarrier(); l.handler = b.handle }, func(t *testing.T, r *rig) {
 		spec := testSpec()
@@ -328,7 +328,7 @@ func TestAccountsBalance(t *testing.T) {
 					})
 				}
 				for _, f := range r.l.instances() {
-					if n := f.crowd(); n > concurrency {
+					if n := f.peakConcurrency(); n > concurrency {
 						problems <- fmt.Sprintf("%d calls at once in one instance", n)
 					}
 				}

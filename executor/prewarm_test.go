@@ -28,7 +28,7 @@ func (r *rig) onSchedule(t *testing.T, spec *Spec) (cold int) {
 	return cold
 }
 
-func TestRegularCallsFindAnInstanceStartedAhead(t *testing.T) {
+func TestRegularCallsFindPrewarmedInstance(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	onFakes(t, func(cfg *Config, l *fakeLauncher) {
 		cfg.Registerer, l.initTime = registry, time.Second
@@ -49,7 +49,7 @@ func TestRegularCallsFindAnInstanceStartedAhead(t *testing.T) {
 	})
 }
 
-func TestGuessTakesNoMemoryFromAnybody(t *testing.T) {
+func TestPrewarmUsesOnlySpareMemory(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	onFakes(t, func(cfg *Config, l *fakeLauncher) {
 		cfg.Registerer, cfg.Memory = registry, 256<<20

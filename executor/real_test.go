@@ -189,7 +189,7 @@ func TestTimeoutEndsARealProcess(t *testing.T) {
 	}
 }
 
-func TestRealCrashSaysHow(t *testing.T) {
+func TestRealCrashReportsExitStatus(t *testing.T) {
 	t.Parallel()
 	e := newReal(t, newSandbox(t), nil)
 	binary(t, "conformance")

@@ -105,7 +105,7 @@ func TestShareRefusesBeyondTheQueue(t *testing.T) {
 	})
 }
 
-func TestNothingBeginsWithoutALeader(t *testing.T) {
+func TestReservedCallsNeedALeader(t *testing.T) {
 	var s shares
 	var b *barrier
 	onFakes(t, func(c *Config, l *fakeLauncher) { b = newBarrier(); withShare(1, &s, b)(c, l) }, func(t *testing.T, r *rig) {
@@ -131,7 +131,7 @@ func TestNothingBeginsWithoutALeader(t *testing.T) {
 }
 
 // The share that admitted a call may be gone by the time its instance is ready.
-func TestShareIsAskedForAgainAfterAStart(t *testing.T) {
+func TestShareIsRecheckedAfterStart(t *testing.T) {
 	for name, tc := range map[string]struct {
 		share int32
 		want  error
@@ -210,7 +210,7 @@ func TestWaitForAShareEndsWithTheCaller(t *testing.T) {
 
 // Calls crash, time out, cancel and complete while the share changes. No call may start
 // beyond the current share, and nothing may leak.
-func TestShareHoldsUnderEverything(t *testing.T) {
+func TestShareHoldsUnderStress(t *testing.T) {
 	var s shares
 	var mu sync.Mutex
 	running := map[*fakeInstance]int{} // an instance's calls die with it

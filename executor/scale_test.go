@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestCallsCountForWhatTheyCompute(t *testing.T) {
+func TestCPUDemandTracksUtilisation(t *testing.T) {
 	t.Parallel()
 	var c cpuFraction
 	if c.millis() != 0 {

@@ -79,7 +79,7 @@ func newCrashRig(t *testing.T, have map[string]runtimes.Runtime) *crashRig {
 	for name, dir := range map[string]string{
 		"python": "../plugins/runtime/python/testdata/conformance", "nodejs": "../plugins/runtime/nodejs/testdata/conformance/cjs",
 	} {
-		archives[name] = packFolder(t, os.DirFS(dir))
+		archives[name] = packDir(t, os.DirFS(dir))
 	}
 	dir, err := os.MkdirTemp("", "covey-soak-") // short, to fit socket paths
 	if err != nil {
@@ -156,7 +156,7 @@ func (r *crashRig) settled(t *testing.T) leftovers {
 		runtime.ReadMemStats(&m)
 		next := leftovers{
 			processes: childrenOfThis(), descriptors: entries("/proc/self/fd"), goroutines: runtime.NumGoroutine(),
-			cgroups: len(r.find("i-*")), directories: len(r.privates()),
+			cgroups: len(r.find("i-*")), directories: len(r.privateDirs()),
 		}
 		last := now
 		last.heap = 0
@@ -206,7 +206,7 @@ func (r *crashRig) find(pattern string) (all []string) {
 }
 
 // privateDirs returns the instances' private directories.
-func (r *crashRig) privates() []string {
+func (r *crashRig) privateDirs() []string {
 	found, _ := filepath.Glob(filepath.Join(r.runDir, "covey-*", "[0-9a-z]*"))
 	return found
 }

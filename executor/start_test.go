@@ -15,7 +15,7 @@ import (
 
 func stateOf(code int) sandbox.State { return sandbox.State{Code: code} }
 
-func TestFailedStartIsToldToItsCallers(t *testing.T) {
+func TestFailedStartFailsQueuedCalls(t *testing.T) {
 	cases := []struct {
 		name   string
 		launch func(ctx context.Context, n int, f *fakeInstance) error

@@ -12,7 +12,7 @@ import (
 	"github.com/covey-dev/covey/internal/startlimit"
 )
 
-func TestStartsOfOneFunctionDoNotStandBeforeAnothers(t *testing.T) {
+func TestStartLimiterIsFairAcrossFunctions(t *testing.T) {
 	var launched []string
 	onFakes(t, func(cfg *Config, l *fakeLauncher) {
 		cfg.Starts = 1
@@ -48,7 +48,7 @@ func TestStartsOfOneFunctionDoNotStandBeforeAnothers(t *testing.T) {
 	})
 }
 
-func TestStartsFollowThePressureOfTheProcessors(t *testing.T) {
+func TestStartLimitFollowsCPUPressure(t *testing.T) {
 	var mu sync.Mutex
 	pressure, known := 0.0, true
 	set := func(p float64, ok bool) {
@@ -114,7 +114,7 @@ func TestStartsFollowThePressureOfTheProcessors(t *testing.T) {
 	})
 }
 
-func TestTurnThatNobodyWaitsForAnyMoreIsNotLost(t *testing.T) {
+func TestCancelledStartReleasesItsSlot(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		g := startLimiter{limit: startlimit.NewLimit(1)}

@@ -133,7 +133,7 @@ func TestInvokeOverBothKindsOfConnection(t *testing.T) {
 	}
 }
 
-func TestInstanceMayTakeNoLanes(t *testing.T) {
+func TestInstanceCanDisableBulkConns(t *testing.T) {
 	t.Parallel()
 	c, i := connect(t, ConnConfig{}, echo)
 	// Support is unknown before HELLO, so that call uses the main connection.
@@ -177,7 +177,7 @@ func TestInvokeBeforeReadyWaits(t *testing.T) {
 }
 
 // If an instance never becomes ready, even fully written calls did not start.
-func TestEndBeforeReadyDidNotStart(t *testing.T) {
+func TestExitBeforeReadyDidNotStart(t *testing.T) {
 	t.Parallel()
 	cases := []struct {
 		name string
@@ -222,7 +222,7 @@ func TestEndBeforeReadyDidNotStart(t *testing.T) {
 
 // The instance dies just after sending READY, so writes fail while READY is still
 // unread. Missing it would wrongly report a call in flight as not started.
-func TestReadyIsReadBeforeTheEnd(t *testing.T) {
+func TestReadyIsReadBeforeEOF(t *testing.T) {
 	t.Parallel()
 	for range 50 {
 		c, i := connect(t, ConnConfig{}, echo)
@@ -290,7 +290,7 @@ func TestCloseIsNotTheInstancesFault(t *testing.T) {
 	wg.Wait()
 }
 
-func TestAnswersBecomeErrors(t *testing.T) {
+func TestResponsesBecomeErrors(t *testing.T) {
 	t.Parallel()
 	c, i := connect(t, ConnConfig{}, func(in *frame.Incoming) {
 		switch string(in.Body()) {

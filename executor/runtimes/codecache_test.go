@@ -16,7 +16,7 @@ import (
 	"github.com/rs/zerolog"
 )
 
-func TestHoldUnpacksOnceForAll(t *testing.T) {
+func TestAcquireUnpacksOnce(t *testing.T) {
 	t.Parallel()
 	var opened atomic.Int64
 	source := packed(t, hello())
@@ -51,7 +51,7 @@ func TestHoldUnpacksOnceForAll(t *testing.T) {
 	}
 }
 
-func TestHoldForgetsWhatFailed(t *testing.T) {
+func TestAcquireDoesNotCacheErrors(t *testing.T) {
 	t.Parallel()
 	dirs := map[string]fs.FS{}
 	ts, err := newCodeCache(filepath.Join(t.TempDir(), "trees"), packed(t, dirs), zerolog.Nop())
@@ -69,7 +69,7 @@ func TestHoldForgetsWhatFailed(t *testing.T) {
 	ts.release(tree)
 }
 
-func TestCodeThatIsNoArchiveIsTheCodesFault(t *testing.T) {
+func TestInvalidArchiveReturnsErrCode(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "junk")
 	if err := os.WriteFile(path, []byte("not a zip at all"), 0o600); err != nil {
@@ -84,7 +84,7 @@ func TestCodeThatIsNoArchiveIsTheCodesFault(t *testing.T) {
 	}
 }
 
-func TestTrimKeepsWhatIsHeld(t *testing.T) {
+func TestTrimKeepsCodeInUse(t *testing.T) {
 	t.Parallel()
 	dirs := map[string]fs.FS{}
 	for _, d := range []string{"a", "b", "c"} {

@@ -108,7 +108,7 @@ func hello() map[string]fs.FS {
 }
 
 // load makes a host load the conformance function.
-func become(t *testing.T, h *Host) *plugins.Conn {
+func load(t *testing.T, h *Host) *plugins.Conn {
 	t.Helper()
 	conn := plugins.NewConn(h.Conn, plugins.ConnConfig{})
 	t.Cleanup(func() {
@@ -143,7 +143,7 @@ func TestTakeGivesAProcessThatSeesTheCode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	become(t, h)
+	load(t, h)
 	// Look through the process's own root.
 	root := fmt.Sprintf("/proc/%d/root", h.Process.Pid())
 	if text, err := os.ReadFile(filepath.Join(root, h.Code, "main.txt")); err != nil || string(text) != "hello" {
@@ -157,7 +157,7 @@ func TestTakeGivesAProcessThatSeesTheCode(t *testing.T) {
 	}
 }
 
-func TestIntegrationBlanksWaitWhileTheRuntimeIsWanted(t *testing.T) {
+func TestIntegrationWantedRuntimeIsPrewarmed(t *testing.T) {
 	t.Parallel()
 	testenv.Root(t)
 	p := newPool(t, hello())
@@ -168,7 +168,7 @@ func TestIntegrationBlanksWaitWhileTheRuntimeIsWanted(t *testing.T) {
 	p.Want(map[string]bool{"test": true})
 	full := func() error {
 		if n := s.waiting(); n != warmPoolSize {
-			return fmt.Errorf("%d blanks wait, want %d", n, warmPoolSize)
+			return fmt.Errorf("%d warm wait, want %d", n, warmPoolSize)
 		}
 		return nil
 	}
@@ -180,7 +180,7 @@ func TestIntegrationBlanksWaitWhileTheRuntimeIsWanted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	become(t, h)
+	load(t, h)
 	if h.Process != first {
 		t.Error("another process was taken than the one that waited longest")
 	}
@@ -188,13 +188,13 @@ func TestIntegrationBlanksWaitWhileTheRuntimeIsWanted(t *testing.T) {
 	p.Want(nil)
 	testenv.Poll(t, func() error {
 		if n := s.waiting(); n != 0 {
-			return fmt.Errorf("%d blanks are left", n)
+			return fmt.Errorf("%d warm are left", n)
 		}
 		return nil
 	})
 }
 
-func TestTakePassesOverBlanksThatDied(t *testing.T) {
+func TestTakeSkipsDeadProcesses(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, hello())
 	s := p.warmPools["test"]
@@ -216,7 +216,7 @@ func TestTakePassesOverBlanksThatDied(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	become(t, h)
+	load(t, h)
 }
 
 func TestTakeRefuses(t *testing.T) {
@@ -254,7 +254,7 @@ func TestIntegrationPrepareLeavesACacheThatInstancesSee(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	become(t, h)
+	load(t, h)
 	if h.Cache == "" {
 		t.Fatal("the instance gets no cache")
 	}
@@ -302,7 +302,7 @@ func TestIntegrationStartsOfCompiledCodeWaitForIt(t *testing.T) {
 	starts.Wait()
 }
 
-func TestSealLeavesOnlyFilesOfOurs(t *testing.T) {
+func TestSealKeepsOnlyRegularFiles(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "cache")
 	if err := os.MkdirAll(filepath.Join(dir, "a"), 0o700); err != nil {

@@ -51,7 +51,7 @@ func BenchmarkStart(b *testing.B) {
 
 // BenchmarkMount measures setting the memory limit and mounting the code and cache in a
 // prewarmed process, both in one batch and separately.
-func BenchmarkShow(b *testing.B) {
+func BenchmarkMount(b *testing.B) {
 	s := newSandbox(b)
 	if !s.CanMount() {
 		b.Skip("directories cannot be shown to a running instance here")

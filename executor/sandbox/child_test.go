@@ -57,7 +57,7 @@ func childSleep() {
 
 // childSuicide tries to kill pid 1 and every other process that it can signal.
 func childSuicide() {
-	answer(map[string]string{
+	printReport(map[string]string{
 		"kill 1":  outcome(unix.Kill(1, unix.SIGKILL)),
 		"trace 1": outcome(unix.PtraceAttach(1)),
 		"mem 1":   outcome(tryOpen("/proc/1/mem")),
@@ -133,7 +133,7 @@ func childOrphans() {
 		}
 		<-time.After(5 * time.Millisecond)
 	}
-	answer(report)
+	printReport(report)
 }
 
 // spyReport is childSpy's output.
@@ -203,7 +203,7 @@ func childSpy() {
 	for _, i := range interfaces {
 		r.Interfaces = append(r.Interfaces, i.Name)
 	}
-	answer(r)
+	printReport(r)
 }
 
 // tryOpen opens a file or lists a directory.
@@ -224,7 +224,7 @@ func childForbidden() {
 	_, _, bpf := unix.Syscall(unix.SYS_BPF, 0, 0, 0)
 	_, _, keyctl := unix.Syscall(unix.SYS_KEYCTL, 0, 0, 0)
 	_, _, tiocsti := unix.Syscall(unix.SYS_IOCTL, 1, unix.TIOCSTI, 0)
-	answer(map[string]string{
+	printReport(map[string]string{
 		"mount":      outcome(unix.Mount("none", dir, "tmpfs", 0, "")),
 		"unshare":    outcome(unix.Unshare(unix.CLONE_NEWUSER)),
 		"ptrace":     outcome(unix.PtraceAttach(1)),
@@ -294,7 +294,7 @@ func childSpin() {
 func childForks() {
 	for n := 0; ; n++ {
 		if err := exec.Command("/bin/sleep", "60").Start(); err != nil || n == 200 {
-			answer(map[string]any{"started": n, "error": outcome(err)})
+			printReport(map[string]any{"started": n, "error": outcome(err)})
 			return
 		}
 	}
@@ -316,5 +316,5 @@ func childLitter() {
 	_ = os.Symlink("/", filepath.Join(dir, "root"))
 	_ = os.Chmod(filepath.Dir(locked), 0)
 	attempt["umask"] = fmt.Sprintf("%03o", unix.Umask(0))
-	answer(attempt)
+	printReport(attempt)
 }

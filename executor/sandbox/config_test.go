@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestConfigReportsEverythingAtOnce(t *testing.T) {
+func TestConfigReportsAllErrors(t *testing.T) {
 	t.Parallel()
 	cfg := DefaultConfig()
 	cfg.DataDir = "/var/lib/covey"

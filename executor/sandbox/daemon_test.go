@@ -187,7 +187,7 @@ func childLeaks() {
 	_ = code.Close()
 	id := s.id
 	after := measureLeaks(id, cfg.DataDir)
-	answer([]leakReport{before, after})
+	printReport([]leakReport{before, after})
 }
 
 func TestIntegrationNothingLeaks(t *testing.T) {
@@ -226,7 +226,7 @@ func TestIntegrationNothingLeaks(t *testing.T) {
 func childDescribe() {
 	cfg, modes := daemonConfig()
 	s := must(newWith(cfg, modes))
-	answer(s.Describe())
+	printReport(s.Describe())
 	must(0, s.Close())
 }
 

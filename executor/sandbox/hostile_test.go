@@ -75,7 +75,7 @@ func harmless(s *Sandbox, target string, r spyReport) bool {
 	return s.mode.namespaces && (own || target == fmt.Sprintf("pid:%d", r.Pid) || strings.HasPrefix(target, "/proc/2/"))
 }
 
-func TestModesNetworkIsLoopbackAlone(t *testing.T) {
+func TestModesNetworkIsLoopbackOnly(t *testing.T) {
 	forEachMode(t, namespaced, func(t *testing.T, s *Sandbox) {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {

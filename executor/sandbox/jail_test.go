@@ -24,7 +24,7 @@ func restingJails(n int) *jailPool {
 	return b
 }
 
-func TestJailsAreMadeAfterTheStartThatTookOne(t *testing.T) {
+func TestJailRefillIsDelayedAfterStart(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		name  string
@@ -51,7 +51,7 @@ func TestJailsAreMadeAfterTheStartThatTookOne(t *testing.T) {
 	}
 }
 
-func TestJailsBeginningBurstEndsTheRest(t *testing.T) {
+func TestBurstSkipsJailRefillDelay(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		b := restingJails(jailsReady / 2)
@@ -66,7 +66,7 @@ func TestJailsBeginningBurstEndsTheRest(t *testing.T) {
 	})
 }
 
-func TestJailsStopEndsTheRest(t *testing.T) {
+func TestStopInterruptsJailRefillDelay(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		b := restingJails(jailsReady - 1)
@@ -96,7 +96,7 @@ func TestNoSockets(t *testing.T) {
 }
 
 // A network namespace is reused only if the previous instance left no socket in it.
-func TestIntegrationNetworkNamespaceServesAgainOnlyWhenEmpty(t *testing.T) {
+func TestIntegrationNetworkNamespaceIsReusedOnlyWhenEmpty(t *testing.T) {
 	t.Parallel()
 	testenv.Root(t)
 	s := newSandbox(t)

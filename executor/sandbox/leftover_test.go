@@ -97,7 +97,7 @@ func TestIntegrationOrphansOfDeadDaemonsAreRemoved(t *testing.T) {
 
 // Another daemon that is scanning for orphans may hold the lock of a run directory
 // while it is being created.
-func TestLookingForOrphansHindersNoStart(t *testing.T) {
+func TestOrphanScanDoesNotBlockStartup(t *testing.T) {
 	t.Parallel()
 	s := &Sandbox{runDir: t.TempDir()}
 	if err := os.WriteFile(filepath.Join(s.runDir, lockFile), nil, 0o600); err != nil {
@@ -151,7 +151,7 @@ func TestSocketPathsStayShort(t *testing.T) {
 	}
 }
 
-func TestEndProcessesSparesOthers(t *testing.T) {
+func TestKillProcessesSparesOthers(t *testing.T) {
 	t.Parallel()
 	start := func(env string) *exec.Cmd {
 		cmd := exec.Command("/bin/sleep", "1000")

@@ -206,7 +206,7 @@ func noneWithToken(token string) func() error {
 }
 
 // printReport prints a report as JSON.
-func answer(v any) {
+func printReport(v any) {
 	if err := json.NewEncoder(os.Stdout).Encode(v); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(98)

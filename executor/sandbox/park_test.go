@@ -15,7 +15,7 @@ import (
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
-func TestParkableIsWhatAnOrderCanSay(t *testing.T) {
+func TestParkable(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		name   string
@@ -93,7 +93,7 @@ func TestIntegrationParkedShimBecomesTheInstance(t *testing.T) {
 	}
 }
 
-func TestIntegrationParkedShimReportsWhatTheKernelRefuses(t *testing.T) {
+func TestIntegrationParkedShimReportsSetupErrors(t *testing.T) {
 	t.Parallel()
 	s := parkedSandbox(t)
 	_, err := s.Start(t.Context(), Spec{Instance: "x", Path: "/no/such/program"})
@@ -107,7 +107,7 @@ func TestIntegrationParkedShimReportsWhatTheKernelRefuses(t *testing.T) {
 	}
 }
 
-func TestIntegrationStartPassesOverShimsThatDied(t *testing.T) {
+func TestIntegrationStartSkipsDeadShims(t *testing.T) {
 	t.Parallel()
 	s := parkedSandbox(t)
 	testenv.Poll(t, jailReady(s))
@@ -127,7 +127,7 @@ func TestIntegrationStartPassesOverShimsThatDied(t *testing.T) {
 	}
 }
 
-func TestIntegrationLimitsOfItsOwnAreKept(t *testing.T) {
+func TestIntegrationCustomLimitsApply(t *testing.T) {
 	t.Parallel()
 	s := parkedSandbox(t)
 	c := startChild(t, s, "shell", func(spec *Spec) {
@@ -139,7 +139,7 @@ func TestIntegrationLimitsOfItsOwnAreKept(t *testing.T) {
 	}
 }
 
-func TestIntegrationOrderAfterCloseIsRefused(t *testing.T) {
+func TestIntegrationExecRequestAfterCloseIsRefused(t *testing.T) {
 	t.Parallel()
 	s := parkedSandbox(t)
 	p := takeParked(t, s)

@@ -263,7 +263,7 @@ func TestModesReadPaths(t *testing.T) {
 	})
 }
 
-func TestIntegrationLinksLeadToWhatIsShown(t *testing.T) {
+func TestIntegrationLinksResolveToVisiblePaths(t *testing.T) {
 	t.Parallel()
 	testenv.Root(t)
 	dir := t.TempDir()
@@ -293,7 +293,7 @@ func TestIntegrationLinksLeadToWhatIsShown(t *testing.T) {
 	}
 }
 
-func TestModesManyAtOnce(t *testing.T) {
+func TestModesConcurrentStarts(t *testing.T) {
 	forEachMode(t, anything, func(t *testing.T, s *Sandbox) {
 		var wg sync.WaitGroup
 		for i := range 20 {

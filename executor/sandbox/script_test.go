@@ -169,7 +169,7 @@ func TestLocalScriptRunsInTheCaller(t *testing.T) {
 }
 
 // The steps must run in the order documented in doc.go.
-func TestPowerIsGivenUpInOrder(t *testing.T) {
+func TestPrivilegesAreDroppedInOrder(t *testing.T) {
 	t.Parallel()
 	for _, m := range []mode{modesFor(0)[0], modesFor(0)[1], modesFor(nobody)[0], modesFor(0)[3]} {
 		layout := hostLayout("/run/covey", nil)

@@ -11,7 +11,7 @@ import (
 
 // socketBulkPool opens bulk connections to an echo server through a main connection, as
 // a node does.
-func socketLanes(t *testing.T, most int) *Lanes {
+func socketBulkPool(t *testing.T, most int) *Lanes {
 	t.Helper()
 	a, b := sockets(t)
 	first := run(t, a, SessionConfig{})
@@ -30,7 +30,7 @@ func socketLanes(t *testing.T, most int) *Lanes {
 		run(t, c, SessionConfig{Lane: true, Handler: echo})
 		return nil
 	}})
-	lanes := NewLanes(LanesConfig{Max: most, Open: func(context.Context) (*Session, error) {
+	pool := NewLanes(LanesConfig{Max: most, Open: func(context.Context) (*Session, error) {
 		c, f, err := SocketPair()
 		if err != nil {
 			return nil, err
@@ -41,19 +41,19 @@ func socketLanes(t *testing.T, most int) *Lanes {
 		}
 		return NewSession(c, SessionConfig{Lane: true}), nil
 	}})
-	t.Cleanup(lanes.Close)
-	return lanes
+	t.Cleanup(pool.Close)
+	return pool
 }
 
-func TestLanesCarryLargeBodies(t *testing.T) {
+func TestBulkConnsCarryLargeBodies(t *testing.T) {
 	t.Parallel()
 	const most = 3
-	lanes := socketLanes(t, most)
+	pool := socketBulkPool(t, most)
 	var wg sync.WaitGroup
 	for range most {
 		wg.Go(func() {
 			for range 5 {
-				s, err := lanes.Get(t.Context())
+				s, err := pool.Get(t.Context())
 				if err != nil || s == nil {
 					t.Errorf("Get: %v, %v", s, err)
 					return
@@ -63,65 +63,65 @@ func TestLanesCarryLargeBodies(t *testing.T) {
 					t.Errorf("got %d bytes, %v", len(answer.Body), err)
 				}
 				answer.Release()
-				lanes.Put(s)
+				pool.Put(s)
 			}
 		})
 	}
 	wg.Wait()
-	lanes.mu.Lock()
-	defer lanes.mu.Unlock()
-	if len(lanes.all) > most {
-		t.Errorf("%d lanes were made, want %d at most", len(lanes.all), most)
+	pool.mu.Lock()
+	defer pool.mu.Unlock()
+	if len(pool.all) > most {
+		t.Errorf("%d pool were made, want %d at most", len(pool.all), most)
 	}
 }
 
-func TestLanesAreBounded(t *testing.T) {
+func TestBulkConnsAreBounded(t *testing.T) {
 	t.Parallel()
-	lanes := socketLanes(t, 1)
-	first, err := lanes.Get(t.Context())
+	pool := socketBulkPool(t, 1)
+	first, err := pool.Get(t.Context())
 	if err != nil || first == nil {
 		t.Fatalf("got %v, %v", first, err)
 	}
-	if second, err := lanes.Get(t.Context()); second != nil || err != nil {
+	if second, err := pool.Get(t.Context()); second != nil || err != nil {
 		t.Errorf("second bulk connection: %v, %v", second, err)
 	}
-	lanes.Put(first)
-	if again, err := lanes.Get(t.Context()); again != first || err != nil {
+	pool.Put(first)
+	if again, err := pool.Get(t.Context()); again != first || err != nil {
 		t.Errorf("got %v, %v, want the first connection again", again, err)
 	}
 }
 
 // A connection broken by a cancelled call must not be reused.
-func TestBrokenLaneIsReplaced(t *testing.T) {
+func TestBrokenBulkConnIsReplaced(t *testing.T) {
 	t.Parallel()
-	lanes := socketLanes(t, 1)
-	first, err := lanes.Get(t.Context())
+	pool := socketBulkPool(t, 1)
+	first, err := pool.Get(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	lanes.Put(first)
+	pool.Put(first)
 	_ = first.Close()
 	testenv.Poll(t, func() error {
-		s, err := lanes.Get(t.Context())
+		s, err := pool.Get(t.Context())
 		if err != nil || s == nil || s == first {
-			return errors.Join(errors.New("no new lane"), err)
+			return errors.Join(errors.New("no new bulk"), err)
 		}
-		lanes.Put(s)
+		pool.Put(s)
 		return nil
 	})
 }
 
-func TestLanesAfterClose(t *testing.T) {
+func TestBulkConnsAfterClose(t *testing.T) {
 	t.Parallel()
-	lanes := socketLanes(t, 1)
-	s, err := lanes.Get(t.Context())
+	pool := socketBulkPool(t, 1)
+	s, err := pool.Get(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := lanes.Drain(); err != nil {
+	if err := pool.Drain(); err != nil {
 		t.Error(err)
 	}
-	if _, err := lanes.Get(t.Context()); !errors.Is(err, ErrClosed) {
+	if _, err := pool.Get(t.Context()); !errors.Is(err, ErrClosed) {
 		t.Errorf("Get after Drain: %v", err)
 	}
 	answer, err := s.Call(t.Context(), InvokeCall, nil, nil)
@@ -129,9 +129,9 @@ func TestLanesAfterClose(t *testing.T) {
 		t.Errorf("call on a drained connection: %v", err)
 	}
 	answer.Release()
-	lanes.Put(s)
-	lanes.Close()
-	lanes.Close()
+	pool.Put(s)
+	pool.Close()
+	pool.Close()
 	if s.Err() == nil {
 		t.Error("the connection outlived its pool")
 	}
@@ -139,9 +139,9 @@ func TestLanesAfterClose(t *testing.T) {
 
 func TestOpenErrorReachesCaller(t *testing.T) {
 	t.Parallel()
-	lanes := NewLanes(LanesConfig{Open: func(context.Context) (*Session, error) { return nil, errBroken }})
-	defer lanes.Close()
-	if _, err := lanes.Get(t.Context()); !errors.Is(err, errBroken) {
+	pool := NewLanes(LanesConfig{Open: func(context.Context) (*Session, error) { return nil, errBroken }})
+	defer pool.Close()
+	if _, err := pool.Get(t.Context()); !errors.Is(err, errBroken) {
 		t.Errorf("got %v", err)
 	}
 }

@@ -28,7 +28,7 @@ func frames(parts ...any) []byte {
 
 // Each protocol violation must close the session with ErrProtocol, without a panic, a
 // hang or a large allocation.
-func TestBrokenPeerEndsSession(t *testing.T) {
+func TestProtocolViolationClosesSession(t *testing.T) {
 	t.Parallel()
 	cases := map[string][]byte{
 		"id zero":                 frames(Header{Type: InvokeCall}),

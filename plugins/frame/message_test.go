@@ -57,7 +57,7 @@ func TestMessageRoundTrip(t *testing.T) {
 }
 
 // Across versions, unknown fields are ignored and missing fields read as zero.
-func TestMessageGrows(t *testing.T) {
+func TestMessageCompatibility(t *testing.T) {
 	t.Parallel()
 	var got Refusal
 	if err := got.Parse(append((&Refusal{Code: "a", Message: "b"}).AppendTo(nil), "more fields"...)); err != nil || got.Code != "a" {
@@ -69,7 +69,7 @@ func TestMessageGrows(t *testing.T) {
 	}
 }
 
-func TestMessageRefusesCutFields(t *testing.T) {
+func TestMessageRejectsTruncatedFields(t *testing.T) {
 	t.Parallel()
 	cases := map[string][]byte{
 		"string":     AppendUint(nil, 5),

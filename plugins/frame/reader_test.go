@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestReaderTellsCleanEndFromCut(t *testing.T) {
+func TestReaderDistinguishesEOFFromTruncation(t *testing.T) {
 	t.Parallel()
 	whole := append(Header{Type: Chunk, Length: 3, ID: 1}.AppendTo(nil), "abc"...)
 	for cut := range len(whole) + 1 {
@@ -31,7 +31,7 @@ func TestReaderTellsCleanEndFromCut(t *testing.T) {
 	}
 }
 
-func TestReaderSkipsWhatNobodyTook(t *testing.T) {
+func TestReaderSkipsUnreadPayload(t *testing.T) {
 	t.Parallel()
 	b := append(Header{Type: Chunk, Length: 3, ID: 1}.AppendTo(nil), "abc"...)
 	b = append(b, Header{Type: Cancel, ID: 2}.AppendTo(nil)...)

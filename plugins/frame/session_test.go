@@ -89,7 +89,7 @@ func TestCallEchoes(t *testing.T) {
 	}
 }
 
-func TestCallsRunAtOnce(t *testing.T) {
+func TestCallsRunConcurrently(t *testing.T) {
 	t.Parallel()
 	const n = 64
 	var barrier sync.WaitGroup
@@ -162,7 +162,7 @@ func TestCancelReachesHandler(t *testing.T) {
 }
 
 // Deadlines must still apply when the peer is frozen and its socket is full.
-func TestCallLeavesPeerThatDoesNotRead(t *testing.T) {
+func TestCallTimesOutOnFrozenPeer(t *testing.T) {
 	t.Parallel()
 	for name, cfg := range map[string]SessionConfig{"shared": {}, "lane": {Lane: true}} {
 		t.Run(name, func(t *testing.T) {
@@ -225,7 +225,7 @@ func TestRefusalsDoNotStart(t *testing.T) {
 	}
 }
 
-func TestTooLargeAnswerIsAnError(t *testing.T) {
+func TestTooLargeReplyIsAnError(t *testing.T) {
 	t.Parallel()
 	limits := map[string][2]int{"at the sender": {0, 1 << 20}, "at the receiver": {1 << 20, 0}}
 	for name, limit := range limits {
@@ -249,7 +249,7 @@ func TestTooLargeAnswerIsAnError(t *testing.T) {
 	}
 }
 
-func TestHandlerWithoutAnswerFails(t *testing.T) {
+func TestHandlerWithoutReplyFails(t *testing.T) {
 	t.Parallel()
 	client, _ := pair(t, SessionConfig{}, SessionConfig{Handler: func(*Incoming) {}})
 	answer, err := client.Call(t.Context(), InvokeCall, nil, nil)
@@ -503,20 +503,20 @@ func TestSessionLifeCycle(t *testing.T) {
 }
 
 // closeAfterWrite is a connection that closes immediately after a write.
-type lastWords struct {
+type closeAfterWrite struct {
 	net.Conn
 	after func()
 }
 
-func (c *lastWords) Write(b []byte) (int, error) {
+func (c *closeAfterWrite) Write(b []byte) (int, error) {
 	defer c.after()
 	return c.Conn.Write(b)
 }
 
-func TestSendThatArrivedIsNoError(t *testing.T) {
+func TestFullyWrittenSendSucceeds(t *testing.T) {
 	t.Parallel()
 	a, _ := sockets(t)
-	conn := &lastWords{Conn: a}
+	conn := &closeAfterWrite{Conn: a}
 	s := NewSession(conn, SessionConfig{})
 	conn.after = func() { s.w.Fail(ErrClosed) }
 	if err := s.Send(Drain, nil, nil); err != nil {

@@ -92,7 +92,7 @@ func wantJSON(t *testing.T, what string, got []byte, want string) {
 }
 
 // Each subscriber receives the order twice, to simulate redelivery.
-func TestIntegrationOrderIsWorkedOffByThree(t *testing.T) {
+func TestIntegrationOrderIsProcessedByThreeFunctions(t *testing.T) {
 	t.Parallel()
 	p := &plugintest.Platform{}
 	p.Put("table/stock/nest box", []byte(`{"left":10,"orders":["A-1"]}`))
@@ -162,7 +162,7 @@ func TestIntegrationReadingsAreAddedUpBySensor(t *testing.T) {
 	}
 }
 
-func TestIntegrationLowerPriceIsTold(t *testing.T) {
+func TestIntegrationPriceDropSendsAlert(t *testing.T) {
 	t.Parallel()
 	p := &plugintest.Platform{}
 	f := start(t, "price-alert", p.Host)
@@ -176,7 +176,7 @@ func TestIntegrationLowerPriceIsTold(t *testing.T) {
 	wantJSON(t, "notification", sent[0].Body, `{"item":"nest box","text":"nest box costs 19.99 instead of 24.00"}`)
 }
 
-func TestIntegrationNightlyReportListsWhatRunsOut(t *testing.T) {
+func TestIntegrationNightlyReportListsLowStock(t *testing.T) {
 	t.Parallel()
 	p := &plugintest.Platform{PageSize: 50}
 	want := "item,left\r\n"

@@ -6,7 +6,7 @@ import (
 	"github.com/aws/aws-lambda-go/events"
 )
 
-func TestBadOrdersOfABatchComeAgain(t *testing.T) {
+func TestBadOrdersAreRedelivered(t *testing.T) {
 	t.Parallel()
 	batch := events.SQSEvent{Records: []events.SQSMessage{
 		{MessageId: "good", Body: `{"id":"1","lines":[{"item":"nest","count":2,"cents":150}]}`},

@@ -89,7 +89,7 @@ func TestIntegrationTextOfPDF(t *testing.T) {
 	}
 }
 
-func TestIntegrationWhatIsNoPDFHasATypedError(t *testing.T) {
+func TestIntegrationInvalidPDFReturnsTypedError(t *testing.T) {
 	t.Parallel()
 	_, err := invoke(t, function(t), []byte("a quail"), nil)
 	var failed *plugins.FunctionError

@@ -19,7 +19,7 @@ import (
 )
 
 // waitTimeout bounds every wait in a test.
-const patience = 20 * time.Second
+const waitTimeout = 20 * time.Second
 
 // shell starts the runtime with a shell script as the function.
 func shell(t *testing.T, script string, env ...frame.Attribute) plugintest.Function {
@@ -123,7 +123,7 @@ func TestErrorsOfPrograms(t *testing.T) {
 	}
 }
 
-func TestWhatAProgramLeavesEndsWithItsCall(t *testing.T) {
+func TestBackgroundProcessesDieWithTheCall(t *testing.T) {
 	t.Parallel()
 	for name, script := range map[string]string{
 		"a child":                    "sleep 300 & echo $!",
@@ -138,7 +138,7 @@ func TestWhatAProgramLeavesEndsWithItsCall(t *testing.T) {
 			continue
 		}
 		gone(t, pid)
-		if took := time.Since(begin); took > patience/2 {
+		if took := time.Since(begin); took > waitTimeout/2 {
 			t.Errorf("%s: the call took %v", name, took)
 		}
 	}
@@ -170,7 +170,7 @@ func TestCancelledProgramsEnd(t *testing.T) {
 	}
 }
 
-func TestEndlessOutputIsEnded(t *testing.T) {
+func TestEndlessOutputIsKilled(t *testing.T) {
 	t.Parallel()
 	_, err := invoke(t.Context(), shell(t, "exec yes"), "")
 	var failed *plugins.FunctionError

@@ -115,7 +115,7 @@ func TestRequestsAreForwarded(t *testing.T) {
 	}
 }
 
-func TestAnswersWithoutLengthAreStreamed(t *testing.T) {
+func TestResponsesWithoutLengthAreStreamed(t *testing.T) {
 	t.Parallel()
 	reply, err := call(t.Context(), webServer(t), "", web("GET", "/stream")...)
 	if err != nil {
@@ -169,7 +169,7 @@ func TestServersThatDoNotListen(t *testing.T) {
 	}
 }
 
-func TestDeathOfTheServerIsTheInstances(t *testing.T) {
+func TestInstanceExitsWithServer(t *testing.T) {
 	t.Parallel()
 	f := webServer(t)
 	_, err := call(t.Context(), f, "", web("GET", "/die")...)
@@ -182,7 +182,7 @@ func TestDeathOfTheServerIsTheInstances(t *testing.T) {
 	}
 }
 
-func TestServersAreAskedToEnd(t *testing.T) {
+func TestServersShutDownGracefully(t *testing.T) {
 	t.Parallel()
 	var output bytes.Buffer
 	conn, cmd := open(t, &plugins.Setup{Code: t.TempDir(), Handler: os.Args[0], Env: []frame.Attribute{

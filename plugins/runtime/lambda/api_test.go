@@ -22,7 +22,7 @@ import (
 
 func TestEventCarriesLambdasHeaders(t *testing.T) {
 	t.Parallel()
-	p := startPuppet(t, func(s *covey.Setup) { s.App = "shop" })
+	p := startAPIDriver(t, func(s *covey.Setup) { s.App = "shop" })
 	call := newCall("8476a536-e9f4-11e8-9739-2dfe598c3fcd", []byte(`{"a":1}`))
 	call.Trace = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 	call.Attributes = plugins.Attributes{{Name: "lambda-client-context", Value: "{\n \"custom\": {\"bird\": \"kākāpō \U0001F99C\"}\n}"}}
@@ -60,7 +60,7 @@ func TestEventCarriesLambdasHeaders(t *testing.T) {
 
 func TestCallWithoutTraceAndPayload(t *testing.T) {
 	t.Parallel()
-	p := startPuppet(t, nil)
+	p := startAPIDriver(t, nil)
 	out := p.send(newCall("a", nil))
 	resp, body := p.next(t)
 	if _, traced := resp.Header["Lambda-Runtime-Trace-Id"]; traced || body != "{}" {
@@ -72,9 +72,9 @@ func TestCallWithoutTraceAndPayload(t *testing.T) {
 	}
 }
 
-func TestAnswersOutOfTurnAreRefused(t *testing.T) {
+func TestResponsesOutOfTurnAreRefused(t *testing.T) {
 	t.Parallel()
-	p := startPuppet(t, nil)
+	p := startAPIDriver(t, nil)
 	refused := func(method, path string, status int, typ string) {
 		t.Helper()
 		resp, body := p.do(t, method, path, strings.NewReader("x"), nil)
@@ -105,9 +105,9 @@ func TestAnswersOutOfTurnAreRefused(t *testing.T) {
 	}
 }
 
-func TestAnswerDoesNotWaitForTheNextPoll(t *testing.T) {
+func TestResponseDoesNotWaitForTheNextPoll(t *testing.T) {
 	t.Parallel()
-	p := startPuppet(t, nil)
+	p := startAPIDriver(t, nil)
 	for i := range 3 { // Poll only after the call has arrived.
 		id := fmt.Sprint("call-", i)
 		out := p.send(newCall(id, nil))
@@ -119,9 +119,9 @@ func TestAnswerDoesNotWaitForTheNextPoll(t *testing.T) {
 	}
 }
 
-func TestTooLargeAnswer(t *testing.T) {
+func TestTooLargeResponse(t *testing.T) {
 	t.Parallel()
-	p := startPuppet(t, nil)
+	p := startAPIDriver(t, nil)
 	for name, body := range map[string]io.Reader{
 		"told":   strings.NewReader(strings.Repeat("x", 6<<20+1)),
 		"untold": io.LimitReader(neverEnding{}, 6<<20+1),
@@ -155,7 +155,7 @@ func (neverEnding) Read(p []byte) (int, error) {
 
 func TestErrorsOfFunctions(t *testing.T) {
 	t.Parallel()
-	p := startPuppet(t, nil)
+	p := startAPIDriver(t, nil)
 	cases := []struct {
 		name, header, body string
 		want               plugins.FunctionError
@@ -196,7 +196,7 @@ var streaming = http.Header{"Lambda-Runtime-Function-Response-Mode": {"streaming
 
 func TestStreamArrivesPieceByPiece(t *testing.T) {
 	t.Parallel()
-	p := startPuppet(t, nil)
+	p := startAPIDriver(t, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	r, w := io.Pipe()
@@ -238,9 +238,9 @@ func TestStreamArrivesPieceByPiece(t *testing.T) {
 	}
 }
 
-func TestFailingStreamTellsTheErrorBehindIt(t *testing.T) {
+func TestStreamErrorIsSentInTrailer(t *testing.T) {
 	t.Parallel()
-	p := startPuppet(t, nil)
+	p := startAPIDriver(t, nil)
 	for _, body := range []string{"half", ""} {
 		out := p.send(newCall("a", nil))
 		p.next(t)
@@ -256,7 +256,7 @@ func TestFailingStreamTellsTheErrorBehindIt(t *testing.T) {
 
 func TestPreludeBecomesStatusAndHeaders(t *testing.T) {
 	t.Parallel()
-	p := startPuppet(t, nil)
+	p := startAPIDriver(t, nil)
 	header := http.Header{
 		"Lambda-Runtime-Function-Response-Mode": {"streaming"},
 		"Content-Type":                          {"application/vnd.awslambda.http-integration-response"},
@@ -291,9 +291,9 @@ func TestPreludeBecomesStatusAndHeaders(t *testing.T) {
 	}
 }
 
-func TestAnswerThatBreaksOff(t *testing.T) {
+func TestTruncatedResponse(t *testing.T) {
 	t.Parallel()
-	p := startPuppet(t, nil)
+	p := startAPIDriver(t, nil)
 	for _, header := range []string{"", "Lambda-Runtime-Function-Response-Mode: streaming\r\n"} {
 		out := p.send(newCall("a", nil))
 		p.next(t)
@@ -307,7 +307,7 @@ func TestAnswerThatBreaksOff(t *testing.T) {
 }
 
 // dial opens a bare connection to the Runtime API.
-func (p *puppet) dial(t *testing.T) net.Conn {
+func (p *apiDriver) dial(t *testing.T) net.Conn {
 	t.Helper()
 	c, err := net.Dial("tcp", p.env["AWS_LAMBDA_RUNTIME_API"])
 	if err != nil {
@@ -317,9 +317,9 @@ func (p *puppet) dial(t *testing.T) net.Conn {
 	return c
 }
 
-func TestContinueIsAskedFor(t *testing.T) {
+func TestExpectContinue(t *testing.T) {
 	t.Parallel()
-	p := startPuppet(t, nil)
+	p := startAPIDriver(t, nil)
 	out := p.send(newCall("a", nil))
 	p.next(t)
 	c := p.dial(t)
@@ -340,9 +340,9 @@ func TestContinueIsAskedFor(t *testing.T) {
 	}
 }
 
-func TestNewPollReplacesOneThatNobodyReads(t *testing.T) {
+func TestNewPollReplacesStalePoll(t *testing.T) {
 	t.Parallel()
-	p := startPuppet(t, nil)
+	p := startAPIDriver(t, nil)
 	c := p.dial(t)
 	_, _ = io.WriteString(c, "GET /2018-06-01/runtime/invocation/next HTTP/1.1\r\nHost: x\r\n\r\n")
 	if _, err := p.conn.Ready(t.Context()); err != nil {
@@ -368,7 +368,7 @@ func TestNewPollReplacesOneThatNobodyReads(t *testing.T) {
 
 func TestConcurrentPolls(t *testing.T) {
 	t.Parallel()
-	p := startPuppet(t, func(s *covey.Setup) { s.Concurrency = 3 })
+	p := startAPIDriver(t, func(s *covey.Setup) { s.Concurrency = 3 })
 	if p.env["AWS_LAMBDA_MAX_CONCURRENCY"] != "3" {
 		t.Errorf("the program's maximum concurrency is %q", p.env["AWS_LAMBDA_MAX_CONCURRENCY"])
 	}
@@ -392,7 +392,7 @@ func TestConcurrentPolls(t *testing.T) {
 
 func TestInitErrorReachesTheDeployer(t *testing.T) {
 	t.Parallel()
-	p := startPuppet(t, nil)
+	p := startAPIDriver(t, nil)
 	out := p.send(newCall("a", nil))
 	header := http.Header{"Lambda-Runtime-Function-Error-Type": {"Runtime.ImportModuleError"}}
 	resp, _ := p.do(t, "POST", "runtime/init/error", strings.NewReader(`{"errorMessage":"no nest","errorType":"Runtime.ImportModuleError","stackTrace":["at home"]}`), header)
@@ -408,7 +408,7 @@ func TestInitErrorReachesTheDeployer(t *testing.T) {
 func TestEnvironmentIsLambdas(t *testing.T) {
 	t.Parallel()
 	var code string
-	p := startPuppet(t, func(s *covey.Setup) {
+	p := startAPIDriver(t, func(s *covey.Setup) {
 		code = s.Code
 		s.Env = append(s.Env, frame.Attribute{Name: "NEST", Value: "twigs = moss"}, frame.Attribute{Name: "_HANDLER", Value: "cuckoo"},
 			frame.Attribute{Name: "AWS_REGION", Value: "eu-nest-1"})

@@ -19,14 +19,14 @@ import (
 )
 
 // settle waits until prewarming is done and the process stops using CPU.
-func (b *blank) settle(t testing.TB) {
+func (b *prewarmed) settle(t testing.TB) {
 	t.Helper()
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
 	before := time.Duration(-1)
 	for range 200 {
 		<-tick.C
-		now := processorTime(b.cmd.Process.Pid)
+		now := cpuTime(b.cmd.Process.Pid)
 		if now == before {
 			return
 		}
@@ -35,7 +35,7 @@ func (b *blank) settle(t testing.TB) {
 }
 
 // cpuTime returns a process's CPU time so far.
-func processorTime(pid int) time.Duration {
+func cpuTime(pid int) time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(^int32(pid)<<3|2, &ts); err != nil {
 		return 0
@@ -44,7 +44,7 @@ func processorTime(pid int) time.Duration {
 }
 
 // program finds the function's program.
-func (b *blank) program(t testing.TB) int {
+func (b *prewarmed) program(t testing.TB) int {
 	t.Helper()
 	lists, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", b.cmd.Process.Pid))
 	if err != nil {
@@ -80,14 +80,14 @@ func programs(b *testing.B, run func(b *testing.B, code, handler string)) {
 // BenchmarkWarm measures sequential 100-byte calls to a trivial program.
 func BenchmarkWarm(b *testing.B) {
 	programs(b, func(b *testing.B, code, handler string) {
-		p := startBlank(b)
+		p := startPrewarmed(b)
 		if err := p.conn.Setup(setupOf(code, handler)); err != nil {
 			b.Fatal(err)
 		}
 		body := []byte(`{"op":"echo","data":"` + strings.Repeat("x", 77) + `"}`)
 		p.invoke(b, "warm-up", body)
 		host, program := p.cmd.Process.Pid, p.program(b)
-		hostBefore, programBefore := processorTime(host), processorTime(program)
+		hostBefore, programBefore := cpuTime(host), cpuTime(program)
 		var took []time.Duration
 		for b.Loop() {
 			began := time.Now()
@@ -97,8 +97,8 @@ func BenchmarkWarm(b *testing.B) {
 		perCall := func(d time.Duration) float64 { return float64(d) / 1e3 / float64(b.N) }
 		slices.Sort(took)
 		b.ReportMetric(float64(took[len(took)/2])/1e3, "p50-µs")
-		b.ReportMetric(perCall(processorTime(host)-hostBefore), "host-µs/op")
-		b.ReportMetric(perCall(processorTime(program)-programBefore), "program-µs/op")
+		b.ReportMetric(perCall(cpuTime(host)-hostBefore), "host-µs/op")
+		b.ReportMetric(perCall(cpuTime(program)-programBefore), "program-µs/op")
 	})
 }
 
@@ -108,7 +108,7 @@ func BenchmarkCold(b *testing.B) {
 		body := []byte(`{"op":"echo","data":"x"}`)
 		var took []time.Duration
 		for b.Loop() {
-			p := startBlank(b)
+			p := startPrewarmed(b)
 			p.settle(b)
 			began := time.Now()
 			if err := p.conn.Setup(setupOf(code, handler)); err != nil {

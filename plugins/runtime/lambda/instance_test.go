@@ -25,7 +25,7 @@ import (
 const timeout = time.Minute
 
 // prewarmed is a runtime process started before it has a function.
-type blank struct {
+type prewarmed struct {
 	conn   *plugins.Conn
 	cmd    *exec.Cmd
 	output lockedBuffer
@@ -50,7 +50,7 @@ func (b *lockedBuffer) String() string {
 }
 
 // startPrewarmed starts a runtime process and stops it after the test.
-func startBlank(t testing.TB) *blank {
+func startPrewarmed(t testing.TB) *prewarmed {
 	t.Helper()
 	local, remote, err := plugins.Pair()
 	if err != nil {
@@ -61,7 +61,7 @@ func startBlank(t testing.TB) *blank {
 	cmd := exec.Command(process.Command[0])
 	cmd.ExtraFiles = []*os.File{remote}
 	cmd.Env = append(process.Env, "COVEY_PLUGIN=1")
-	b := &blank{cmd: cmd}
+	b := &prewarmed{cmd: cmd}
 	cmd.Stderr = &b.output
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -76,7 +76,7 @@ func startBlank(t testing.TB) *blank {
 	return b
 }
 
-func (b *blank) stop() {
+func (b *prewarmed) stop() {
 	b.once.Do(func() {
 		_ = b.cmd.Process.Kill()
 		_ = b.conn.Close()
@@ -85,7 +85,7 @@ func (b *blank) stop() {
 }
 
 // lines returns the log lines of a request id; "" selects lines without one.
-func (b *blank) lines(requestID string) []plugins.LogLine {
+func (b *prewarmed) lines(requestID string) []plugins.LogLine {
 	var out []plugins.LogLine
 	for line := range strings.Lines(b.output.String()) {
 		if l := plugins.ParseLogLine([]byte(line), time.Now()); l.RequestID == requestID {
@@ -96,7 +96,7 @@ func (b *blank) lines(requestID string) []plugins.LogLine {
 }
 
 // reported waits until a call's log is complete.
-func (b *blank) reported(t testing.TB, requestID string) {
+func (b *prewarmed) reported(t testing.TB, requestID string) {
 	t.Helper()
 	testenv.Poll(t, func() error {
 		if !strings.Contains(b.output.String(), `"REPORT RequestId: `+requestID+`\u0009`) {
@@ -113,7 +113,7 @@ func newCall(id string, body []byte) *plugins.Call {
 }
 
 // invoke runs a call that must succeed.
-func (b *blank) invoke(t testing.TB, id string, body []byte) []byte {
+func (b *prewarmed) invoke(t testing.TB, id string, body []byte) []byte {
 	t.Helper()
 	out, err := b.try(newCall(id, body))
 	if err != nil {
@@ -123,7 +123,7 @@ func (b *blank) invoke(t testing.TB, id string, body []byte) []byte {
 }
 
 // try runs a call and returns its whole output.
-func (b *blank) try(call *plugins.Call) ([]byte, error) {
+func (b *prewarmed) try(call *plugins.Call) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	reply, err := b.conn.Invoke(ctx, call)
@@ -172,14 +172,14 @@ func write(t testing.TB, files map[string]string) string {
 
 // apiDriver is an instance with an idle program, so that the test can call the Runtime
 // API itself.
-type puppet struct {
-	*blank
+type apiDriver struct {
+	*prewarmed
 	env    map[string]string // of the program
 	client *http.Client
 }
 
 // idleScript saves its environment and sleeps.
-const puppetScript = `#!/bin/sh
+const idleScript = `#!/bin/sh
 pwd > "$PUPPET.new"
 env >> "$PUPPET.new"
 mv "$PUPPET.new" "$PUPPET"
@@ -187,14 +187,14 @@ exec sleep 60
 `
 
 // startAPIDriver starts an apiDriver. Its requests may block until the test times out.
-func startPuppet(t *testing.T, change func(*covey.Setup)) *puppet {
+func startAPIDriver(t *testing.T, change func(*covey.Setup)) *apiDriver {
 	t.Helper()
-	file := filepath.Join(t.TempDir(), "puppet")
-	setup := setupOf(write(t, map[string]string{"bootstrap": puppetScript}), "", "PUPPET="+file)
+	file := filepath.Join(t.TempDir(), "apiDriver")
+	setup := setupOf(write(t, map[string]string{"bootstrap": idleScript}), "", "PUPPET="+file)
 	if change != nil {
 		change(setup)
 	}
-	p := &puppet{blank: startBlank(t), env: make(map[string]string), client: &http.Client{Transport: &http.Transport{}}}
+	p := &apiDriver{prewarmed: startPrewarmed(t), env: make(map[string]string), client: &http.Client{Transport: &http.Transport{}}}
 	t.Cleanup(p.client.CloseIdleConnections)
 	if err := p.conn.Setup(setup); err != nil {
 		t.Fatal(err)
@@ -217,7 +217,7 @@ func startPuppet(t *testing.T, change func(*covey.Setup)) *puppet {
 }
 
 // request sends a request to the Runtime API and reads the whole response.
-func (p *puppet) request(method, path string, body io.Reader, header http.Header) (*http.Response, string, error) {
+func (p *apiDriver) request(method, path string, body io.Reader, header http.Header) (*http.Response, string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, method, "http://"+p.env["AWS_LAMBDA_RUNTIME_API"]+"/2018-06-01/"+path, body)
@@ -240,7 +240,7 @@ func (p *puppet) request(method, path string, body io.Reader, header http.Header
 }
 
 // do is like request, but must run on the test's goroutine.
-func (p *puppet) do(t *testing.T, method, path string, body io.Reader, header http.Header) (*http.Response, string) {
+func (p *apiDriver) do(t *testing.T, method, path string, body io.Reader, header http.Header) (*http.Response, string) {
 	t.Helper()
 	resp, text, err := p.request(method, path, body, header)
 	if err != nil {
@@ -250,7 +250,7 @@ func (p *puppet) do(t *testing.T, method, path string, body io.Reader, header ht
 }
 
 // next takes the next event.
-func (p *puppet) next(t *testing.T) (*http.Response, string) {
+func (p *apiDriver) next(t *testing.T) (*http.Response, string) {
 	t.Helper()
 	resp, body := p.do(t, "GET", "runtime/invocation/next", nil, nil)
 	if resp.StatusCode != http.StatusOK {
@@ -260,7 +260,7 @@ func (p *puppet) next(t *testing.T) (*http.Response, string) {
 }
 
 // respond posts a call's response and checks the API's status.
-func (p *puppet) respond(t *testing.T, id string, body io.Reader, header http.Header, want int) string {
+func (p *apiDriver) respond(t *testing.T, id string, body io.Reader, header http.Header, want int) string {
 	t.Helper()
 	resp, text := p.do(t, "POST", "runtime/invocation/"+id+"/response", body, header)
 	if resp.StatusCode != want {
@@ -277,7 +277,7 @@ type outcome struct {
 }
 
 // send starts a call and returns a channel for its outcome.
-func (p *puppet) send(call *plugins.Call) <-chan outcome {
+func (p *apiDriver) send(call *plugins.Call) <-chan outcome {
 	out := make(chan outcome, 1)
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)

@@ -18,9 +18,9 @@ import (
 )
 
 // startWith starts an instance of a package.
-func startWith(t testing.TB, setup *covey.Setup) *blank {
+func startWith(t testing.TB, setup *covey.Setup) *prewarmed {
 	t.Helper()
-	b := startBlank(t)
+	b := startPrewarmed(t)
 	if err := b.conn.Setup(setup); err != nil {
 		t.Fatal(err)
 	}
@@ -43,9 +43,9 @@ func nodeSetup(t testing.TB, name, source string, env ...string) *covey.Setup {
 	return setupOf(write(t, map[string]string{name: source}), "app.handler", env...)
 }
 
-func TestCallLeavesLambdasLines(t *testing.T) {
+func TestCallLogsStartEndAndReport(t *testing.T) {
 	t.Parallel()
-	p := startPuppet(t, nil)
+	p := startAPIDriver(t, nil)
 	for i, id := range []string{"8476a536-e9f4-11e8-9739-2dfe598c3fcd", "second"} {
 		out := p.send(newCall(id, nil))
 		p.next(t)
@@ -64,7 +64,7 @@ func TestCallLeavesLambdasLines(t *testing.T) {
 	}
 }
 
-func TestIntegrationOutputStandsBetweenACallsLines(t *testing.T) {
+func TestIntegrationOutputAppearsBetweenStartAndEnd(t *testing.T) {
 	t.Parallel()
 	b := startWith(t, pythonSetup(t, `
 import sys
@@ -181,7 +181,7 @@ exports.handler = (event, context, callback) => {
 	}
 }
 
-func TestIntegrationProgramThatLeavesByItselfEndsTheInstance(t *testing.T) {
+func TestIntegrationExitWithoutACallStopsInstance(t *testing.T) {
 	t.Parallel()
 	b := startWith(t, pythonSetup(t, "import os, threading\nthreading.Timer(0.1, os._exit, [5]).start()\ndef handler(event, context):\n    pass\n"))
 	if _, err := b.conn.Ready(t.Context()); err != nil {
@@ -193,7 +193,7 @@ func TestIntegrationProgramThatLeavesByItselfEndsTheInstance(t *testing.T) {
 	}
 }
 
-func TestExitDuringInitShowsWhatItSaid(t *testing.T) {
+func TestExitDuringInitIncludesOutput(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ script, want string }{
 		"exit":   {"#!/bin/sh\necho first; echo 'no nest' >&2; exit 3\n", "exited with status 3 before requesting its first event; output:\nfirst\nno nest"},
@@ -333,7 +333,7 @@ func TestIntegrationUsageOfTheProgramIsReported(t *testing.T) {
 	}
 }
 
-func TestIntegrationNobodyOutlivesTheHost(t *testing.T) {
+func TestIntegrationProgramDiesWithHost(t *testing.T) {
 	t.Parallel()
 	b := startWith(t, pythonSetup(t, "import os\ndef handler(event, context):\n    return os.getpid()\n"))
 	pid := string(b.invoke(t, "a", nil))
@@ -349,7 +349,7 @@ func TestIntegrationNobodyOutlivesTheHost(t *testing.T) {
 
 func TestDrainFinishesTheCall(t *testing.T) {
 	t.Parallel()
-	p := startPuppet(t, nil)
+	p := startAPIDriver(t, nil)
 	out := p.send(newCall("a", nil))
 	p.next(t)
 	if err := p.conn.Drain(); err != nil {
@@ -366,9 +366,9 @@ func TestDrainFinishesTheCall(t *testing.T) {
 	}
 }
 
-func TestGarbageOnTheAPIHurtsNobody(t *testing.T) {
+func TestAPISurvivesMalformedRequests(t *testing.T) {
 	t.Parallel()
-	p := startPuppet(t, nil)
+	p := startAPIDriver(t, nil)
 	for _, garbage := range []string{"", "\x00\xff\r\n\r\n", "GET\r\n\r\n", "POST /2018-06-01/runtime/invocation//response HTTP/1.1\r\nContent-Length: -1\r\n\r\n"} {
 		c := p.dial(t)
 		_, _ = io.WriteString(c, garbage)

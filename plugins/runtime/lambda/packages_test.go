@@ -196,7 +196,7 @@ const api = 'http://' + process.env.AWS_LAMBDA_RUNTIME_API + '/2018-06-01/runtim
 	}
 }
 
-func TestIntegrationPythonTakesSeveralCallsAtOnce(t *testing.T) {
+func TestIntegrationPythonRunsConcurrentCalls(t *testing.T) {
 	t.Parallel()
 	testenv.Program(t, "python3")
 	setup := pythonSetup(t, "import threading\nmet = threading.Barrier(8)\ndef handler(event, context):\n    met.wait()\n    return context.aws_request_id\n")

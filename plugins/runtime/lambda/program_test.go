@@ -68,7 +68,7 @@ func TestFamilyIsDeclaredOrGuessed(t *testing.T) {
 	}
 }
 
-func TestRuntimeIsToldInEitherVariable(t *testing.T) {
+func TestRuntimeIsReadFromEitherVariable(t *testing.T) {
 	t.Parallel()
 	for _, e := range []frame.Attribute{{Name: envRuntime, Value: "provided.al2"}, {Name: envExecution, Value: "AWS_Lambda_provided.al2"}} {
 		_, err := choose(&covey.Setup{Code: t.TempDir(), Env: frame.Attributes{e}}, t.TempDir())

@@ -51,7 +51,7 @@ func BenchmarkStart(b *testing.B) {
 	dir, node := install(b), interpreter(b)
 	for name, files := range benchFunctions {
 		code := filepath.Join(filepath.Dir(dir), name)
-		if err := os.CopyFS(code, os.DirFS(folder(b, files))); err != nil {
+		if err := os.CopyFS(code, os.DirFS(writeDir(b, files))); err != nil {
 			b.Fatal(err)
 		}
 		b.Run(name, func(b *testing.B) {
@@ -59,12 +59,12 @@ func BenchmarkStart(b *testing.B) {
 			pss := 0
 			for b.Loop() {
 				b.StopTimer()
-				i := blankIn(b, node, dir, plugins.ConnConfig{})
+				i := prewarmIn(b, node, dir, plugins.ConnConfig{})
 				settled(b, i)
 				pss = memory(b, i)
 				b.StartTimer()
 				began := time.Now()
-				i.become(b, plugins.Setup{Code: code, Memory: 256 << 20})
+				i.load(b, plugins.Setup{Code: code, Memory: 256 << 20})
 				if _, _, err := i.invoke(b, plugins.Call{Body: []byte(`{"name":"quail"}`)}); err != nil {
 					b.Fatal(err)
 				}
@@ -77,7 +77,7 @@ func BenchmarkStart(b *testing.B) {
 			slices.Sort(took)
 			b.ReportMetric(1e3*took[len(took)/2], "ms/start-p50")
 			b.ReportMetric(1e3*took[len(took)*9/10], "ms/start-p90")
-			b.ReportMetric(float64(pss)/1024, "MiB/blank")
+			b.ReportMetric(float64(pss)/1024, "MiB/prewarmed")
 		})
 	}
 }
@@ -100,13 +100,13 @@ func memory(b *testing.B, i *instance) int {
 }
 
 // BenchmarkPrewarm measures the time from process start to HELLO.
-func BenchmarkBlank(b *testing.B) {
+func BenchmarkPrewarm(b *testing.B) {
 	dir, node := install(b), interpreter(b)
-	code := folder(b, benchFunctions["cjs"])
+	code := writeDir(b, benchFunctions["cjs"])
 	for b.Loop() {
-		i := blankIn(b, node, dir, plugins.ConnConfig{})
-		i.become(b, plugins.Setup{Code: code})
-		ctx, cancel := context.WithTimeout(b.Context(), patience)
+		i := prewarmIn(b, node, dir, plugins.ConnConfig{})
+		i.load(b, plugins.Setup{Code: code})
+		ctx, cancel := context.WithTimeout(b.Context(), waitTimeout)
 		if _, err := i.conn.Ready(ctx); err != nil {
 			b.Fatal(err)
 		}
@@ -120,8 +120,8 @@ func BenchmarkBlank(b *testing.B) {
 func BenchmarkCalls(b *testing.B) {
 	for _, callers := range []int{1, 16} {
 		b.Run(fmt.Sprint(callers), func(b *testing.B) {
-			i := blank(b, plugins.ConnConfig{})
-			i.become(b, plugins.Setup{Code: folder(b, benchFunctions["cjs"])})
+			i := prewarm(b, plugins.ConnConfig{})
+			i.load(b, plugins.Setup{Code: writeDir(b, benchFunctions["cjs"])})
 			call := plugins.Call{Body: []byte(`{"name":"quail","and":["some","more"],"n":17,"text":"a hundred bytes of JSON or so, as is usual"}`)}
 			for range 5000 {
 				if _, _, err := i.invoke(b, call); err != nil {
@@ -152,8 +152,8 @@ func BenchmarkCalls(b *testing.B) {
 
 // BenchmarkLarge measures 6 MiB in and out.
 func BenchmarkLarge(b *testing.B) {
-	i := blank(b, plugins.ConnConfig{})
-	i.become(b, plugins.Setup{Code: folder(b, map[string]string{"index.js": `exports.handler = async (event) => event;`})})
+	i := prewarm(b, plugins.ConnConfig{})
+	i.load(b, plugins.Setup{Code: writeDir(b, map[string]string{"index.js": `exports.handler = async (event) => event;`})})
 	call := plugins.Call{Body: make([]byte, 6<<20-100)}
 	call.ContentType = "application/octet-stream"
 	b.SetBytes(2 * int64(len(call.Body)))

@@ -19,7 +19,7 @@ import (
 func js(text string) map[string]string { return map[string]string{"index.js": text} }
 
 // This test covers how events are decoded and results are encoded.
-func TestIntegrationEventsAndAnswers(t *testing.T) {
+func TestIntegrationEventsAndResponses(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`
 		const kind = (v) => Buffer.isBuffer(v) ? 'bytes' : v === null ? 'null' : typeof v;
@@ -170,7 +170,7 @@ func TestIntegrationErrorOutsideCallEndsProcess(t *testing.T) {
 }
 
 // The function installs its own listener for uncaught errors.
-func TestIntegrationFunctionMayCatchItself(t *testing.T) {
+func TestIntegrationFunctionCanHandleUncaughtErrors(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`
 		let caught = 0;

@@ -38,7 +38,7 @@ func TestIntegrationGuideRuns(t *testing.T) {
 		if strings.Contains(programs[n][1], "require(") {
 			file = "index.js"
 		}
-		i := blank(t, plugins.ConnConfig{Host: func(ctx context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {
+		i := prewarm(t, plugins.ConnConfig{Host: func(ctx context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {
 			if call.Op != plugins.OpInvoke {
 				return platform.Host(ctx, call)
 			}
@@ -46,7 +46,7 @@ func TestIntegrationGuideRuns(t *testing.T) {
 			reply.ContentType = "application/json"
 			return reply, nil
 		}})
-		i.become(t, plugins.Setup{Code: folder(t, map[string]string{file: programs[n][1]})})
+		i.load(t, plugins.Setup{Code: writeDir(t, map[string]string{file: programs[n][1]})})
 		if _, body, err := i.invoke(t, plugins.Call{Body: []byte(c.payload)}); err != nil || string(body) != c.want {
 			t.Errorf("program %d: got %q, %v", n, body, err)
 		}
@@ -57,7 +57,7 @@ func TestIntegrationGuideRuns(t *testing.T) {
 	runtime := install(t)
 	dir := filepath.Join(filepath.Dir(runtime), "task")
 	files := map[string]string{"index.mjs": programs[0][1], "index.test.mjs": programs[len(cases)][1]}
-	if err := os.CopyFS(dir, os.DirFS(folder(t, files))); err != nil {
+	if err := os.CopyFS(dir, os.DirFS(writeDir(t, files))); err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.Command(interpreter(t), "--test", "index.test.mjs")

@@ -16,7 +16,7 @@ import (
 )
 
 // waitTimeout bounds every wait in a test.
-const patience = 20 * time.Second
+const waitTimeout = 20 * time.Second
 
 // instance is the node's handle on a runtime process.
 type instance struct {
@@ -30,12 +30,12 @@ type instance struct {
 func (i *instance) Pid() int { return i.cmd.Process.Pid }
 
 // prewarm starts a process that waits for SETUP.
-func blank(t testing.TB, cfg plugins.ConnConfig) *instance {
+func prewarm(t testing.TB, cfg plugins.ConnConfig) *instance {
 	t.Helper()
-	return blankIn(t, interpreter(t), install(t), cfg)
+	return prewarmIn(t, interpreter(t), install(t), cfg)
 }
 
-func blankIn(t testing.TB, interpreter, dir string, cfg plugins.ConnConfig) *instance {
+func prewarmIn(t testing.TB, interpreter, dir string, cfg plugins.ConnConfig) *instance {
 	t.Helper()
 	local, remote, err := plugins.Pair()
 	if err != nil {
@@ -71,7 +71,7 @@ func blankIn(t testing.TB, interpreter, dir string, cfg plugins.ConnConfig) *ins
 }
 
 // load loads a function into a prewarmed process.
-func (i *instance) become(t testing.TB, setup plugins.Setup) {
+func (i *instance) load(t testing.TB, setup plugins.Setup) {
 	t.Helper()
 	setup.App, setup.Function, setup.Version, setup.Concurrency = "default", "test", 1, 64
 	if err := i.conn.Setup(&setup); err != nil {
@@ -82,13 +82,13 @@ func (i *instance) become(t testing.TB, setup plugins.Setup) {
 // start runs a function, given its file names and contents.
 func start(t testing.TB, files map[string]string) *instance {
 	t.Helper()
-	i := blank(t, plugins.ConnConfig{})
-	i.become(t, plugins.Setup{Code: folder(t, files)})
+	i := prewarm(t, plugins.ConnConfig{})
+	i.load(t, plugins.Setup{Code: writeDir(t, files)})
 	return i
 }
 
 // writeDir writes files to a new directory.
-func folder(t testing.TB, files map[string]string) string {
+func writeDir(t testing.TB, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
 	for name, text := range files {
@@ -106,7 +106,7 @@ func folder(t testing.TB, files map[string]string) string {
 // invoke runs one call with a JSON or other payload and returns the output.
 func (i *instance) invoke(t testing.TB, call plugins.Call) (*plugins.Result, []byte, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	if call.RequestID == "" {
 		call.RequestID = t.Name()
@@ -130,7 +130,7 @@ func (i *instance) wait(t testing.TB) int {
 	select {
 	case <-i.done:
 		return i.cmd.ProcessState.ExitCode()
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("the process did not end")
 		return 0
 	}

@@ -66,7 +66,7 @@ func TestIntegrationConformance(t *testing.T) {
 	}
 }
 
-func TestFilesAreWhole(t *testing.T) {
+func TestFilesAreComplete(t *testing.T) {
 	t.Parallel()
 	if err := fstest.TestFS(nodejs.Files(), "main.js", "covey/package.json", "covey/index.d.ts"); err != nil {
 		t.Error(err)

@@ -62,8 +62,8 @@ func TestIntegrationHandlersAreFound(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			i := blank(t, plugins.ConnConfig{})
-			i.become(t, plugins.Setup{Code: folder(t, c.files), Handler: c.handler})
+			i := prewarm(t, plugins.ConnConfig{})
+			i.load(t, plugins.Setup{Code: writeDir(t, c.files), Handler: c.handler})
 			if _, body, err := i.invoke(t, plugins.Call{}); err != nil || string(body) != "function" {
 				t.Errorf("got %q, %v", body, err)
 			}
@@ -77,11 +77,11 @@ func TestIntegrationSDKIsFoundBesideTheRuntime(t *testing.T) {
 	dir := install(t)
 	code := filepath.Join(filepath.Dir(dir), "task")
 	files := map[string]string{"index.mjs": `import { current } from 'covey'; export const handler = (event, context) => current() === context;`}
-	if err := os.CopyFS(code, os.DirFS(folder(t, files))); err != nil {
+	if err := os.CopyFS(code, os.DirFS(writeDir(t, files))); err != nil {
 		t.Fatal(err)
 	}
-	i := blankIn(t, interpreter(t), dir, plugins.ConnConfig{})
-	i.become(t, plugins.Setup{Code: code})
+	i := prewarmIn(t, interpreter(t), dir, plugins.ConnConfig{})
+	i.load(t, plugins.Setup{Code: code})
 	if _, body, err := i.invoke(t, plugins.Call{}); err != nil || string(body) != "true" {
 		t.Errorf("got %q, %v", body, err)
 	}
@@ -112,8 +112,8 @@ func TestIntegrationFailedStartSaysWhy(t *testing.T) {
 			if c.name == "no file" {
 				c.files = map[string]string{"other.js": ""}
 			}
-			i := blank(t, plugins.ConnConfig{})
-			i.become(t, plugins.Setup{Code: folder(t, c.files), Handler: c.handler})
+			i := prewarm(t, plugins.ConnConfig{})
+			i.load(t, plugins.Setup{Code: writeDir(t, c.files), Handler: c.handler})
 			_, _, err := i.invoke(t, plugins.Call{})
 			f, ok := errors.AsType[*plugins.InitError](err)
 			if !ok || f.Type != c.kind || !strings.HasPrefix(f.Message, c.message) || !strings.Contains(f.Stack, c.stack) ||
@@ -128,7 +128,7 @@ func TestIntegrationFailedStartSaysWhy(t *testing.T) {
 }
 
 // Two concurrent calls interleave their output, using every logging method.
-func TestIntegrationLogLinesKnowTheirCall(t *testing.T) {
+func TestIntegrationLogLinesCarryRequestID(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`
 		const covey = require('covey');
@@ -231,7 +231,7 @@ func TestIntegrationDrainFinishesCalls(t *testing.T) {
 }
 
 // This test covers the ways to stop a process that never loaded a function.
-func TestIntegrationBlankEnds(t *testing.T) {
+func TestIntegrationPrewarmedProcessExits(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*instance){
 		"connection closed": func(i *instance) { _ = i.conn.Close() },
@@ -239,7 +239,7 @@ func TestIntegrationBlankEnds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			i := blank(t, plugins.ConnConfig{})
+			i := prewarm(t, plugins.ConnConfig{})
 			end(i)
 			if status := i.wait(t); status != 0 || i.stderr.Len() > 0 {
 				t.Errorf("exit status %d, output %s", status, i.stderr.String())
@@ -280,10 +280,10 @@ func TestIntegrationDataPlaneIsNotInherited(t *testing.T) {
 // TestIntegrationEnvironment covers variables that Node itself interprets.
 func TestIntegrationEnvironment(t *testing.T) {
 	t.Parallel()
-	i := blank(t, plugins.ConnConfig{})
-	lib := folder(t, map[string]string{"shared.js": `exports.value = 'from NODE_PATH';`})
-	i.become(t, plugins.Setup{
-		Code: folder(t, js(`const { value } = require('shared'), { log } = require('covey');
+	i := prewarm(t, plugins.ConnConfig{})
+	lib := writeDir(t, map[string]string{"shared.js": `exports.value = 'from NODE_PATH';`})
+	i.load(t, plugins.Setup{
+		Code: writeDir(t, js(`const { value } = require('shared'), { log } = require('covey');
 			exports.handler = () => [value, typeof log.info, process.env.NODE_PATH, new Date(0).getHours(), process.env.EMPTY, process.argv[1]];`)),
 		Env: frame.Attributes{{Name: "NODE_PATH", Value: lib}, {Name: "TZ", Value: "Asia/Tokyo"}, {Name: "EMPTY", Value: ""}},
 	})
@@ -296,14 +296,14 @@ func TestIntegrationEnvironment(t *testing.T) {
 // TestIntegrationPreparing fills a cache and serves from it, read-only and empty.
 func TestIntegrationPreparing(t *testing.T) {
 	t.Parallel()
-	code := folder(t, map[string]string{
+	code := writeDir(t, map[string]string{
 		"index.js": `let n = 0; exports.handler = async () => (await import('./part.mjs')).kind + ++n; exports.other = () => { ` + strings.Repeat("n++; ", 1000) + `};`,
 		"part.mjs": `import { log } from 'covey'; export const kind = typeof log;`,
 	})
 	cache := t.TempDir()
-	i := blank(t, plugins.ConnConfig{})
-	i.become(t, plugins.Setup{Code: code, Cache: cache, Preparing: true})
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	i := prewarm(t, plugins.ConnConfig{})
+	i.load(t, plugins.Setup{Code: code, Cache: cache, Preparing: true})
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	if _, err := i.conn.Ready(ctx); err == nil {
 		t.Error("unexpected READY")
@@ -315,15 +315,15 @@ func TestIntegrationPreparing(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, dir := range []string{cache, t.TempDir(), ""} {
-		i := blank(t, plugins.ConnConfig{})
-		i.become(t, plugins.Setup{Code: code, Cache: dir})
+		i := prewarm(t, plugins.ConnConfig{})
+		i.load(t, plugins.Setup{Code: code, Cache: dir})
 		if _, body, err := i.invoke(t, plugins.Call{}); err != nil || string(body) != "object1" {
 			t.Errorf("cache %q: got %q, %v, %s", dir, body, err, i.stderr.String())
 		}
 	}
 }
 
-func TestIntegrationStatsSayWhatACallTook(t *testing.T) {
+func TestIntegrationStatsReportUsage(t *testing.T) {
 	t.Parallel()
 	i := start(t, js(`
 		const until = Date.now() + 20; while (Date.now() < until);
@@ -344,7 +344,7 @@ func TestIntegrationStatsSayWhatACallTook(t *testing.T) {
 func TestIntegrationHostCalls(t *testing.T) {
 	t.Parallel()
 	cancelled := make(chan struct{})
-	i := blank(t, plugins.ConnConfig{Host: func(ctx context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {
+	i := prewarm(t, plugins.ConnConfig{Host: func(ctx context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {
 		switch call.Target {
 		case "echo":
 			reply := &plugins.HostReply{Body: bytes.Clone(call.Body)}
@@ -357,7 +357,7 @@ func TestIntegrationHostCalls(t *testing.T) {
 		close(cancelled)
 		return nil, ctx.Err()
 	}})
-	i.become(t, plugins.Setup{Code: folder(t, js(`
+	i.load(t, plugins.Setup{Code: writeDir(t, js(`
 		const { invoke } = require('covey');
 		const atStart = invoke('echo', 'early');
 		exports.handler = async ({ hang }, context) => {
@@ -376,7 +376,7 @@ func TestIntegrationHostCalls(t *testing.T) {
 	}
 	select {
 	case <-cancelled:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Error("the host call that was given up goes on")
 	}
 }

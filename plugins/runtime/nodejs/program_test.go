@@ -77,7 +77,7 @@ func goldens(t *testing.T) map[string]string {
 	return golden
 }
 
-func TestIntegrationProbeTellsVersions(t *testing.T) {
+func TestIntegrationProbeReportsVersion(t *testing.T) {
 	t.Parallel()
 	probe := nodejs.Probe(interpreter(t))
 	out, err := exec.Command(probe[0], probe[1:]...).Output()

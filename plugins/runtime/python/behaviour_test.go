@@ -21,7 +21,7 @@ import (
 )
 
 // waitTimeout bounds every wait in a test.
-const patience = time.Minute
+const waitTimeout = time.Minute
 
 // function is a runtime process with a function loaded.
 type function struct {
@@ -54,7 +54,7 @@ func (b *lockedBuffer) String() string {
 
 // load starts the runtime with a handler from testdata/behaviour. change may modify the
 // SETUP.
-func become(t *testing.T, handler string, host plugins.HostHandler, change func(*plugins.Setup)) *function {
+func load(t *testing.T, handler string, host plugins.HostHandler, change func(*plugins.Setup)) *function {
 	t.Helper()
 	dir := install(t)
 	local, remote, err := plugins.Pair()
@@ -94,7 +94,7 @@ func become(t *testing.T, handler string, host plugins.HostHandler, change func(
 	if err != nil {
 		t.Fatal(err)
 	}
-	setup := &plugins.Setup{App: "default", Function: "behaviour", Version: 1, Handler: handler, Code: code, Timeout: patience, Concurrency: 1}
+	setup := &plugins.Setup{App: "default", Function: "behaviour", Version: 1, Handler: handler, Code: code, Timeout: waitTimeout, Concurrency: 1}
 	if change != nil {
 		change(setup)
 	}
@@ -133,7 +133,7 @@ func (f *function) invoke(ctx context.Context, contentType, payload string) (rep
 // must runs a call with a JSON payload that must succeed.
 func (f *function) must(payload string) reply {
 	f.t.Helper()
-	ctx, cancel := context.WithTimeout(f.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(f.t.Context(), waitTimeout)
 	defer cancel()
 	r, err := f.invoke(ctx, "application/json", payload)
 	if err != nil {
@@ -150,9 +150,9 @@ func want(t *testing.T, r reply, body string) {
 	}
 }
 
-func TestIntegrationEventIsWhatTheContentTypeSays(t *testing.T) {
+func TestIntegrationEventIsDecodedByContentType(t *testing.T) {
 	t.Parallel()
-	f := become(t, "main.describe", nil, nil)
+	f := load(t, "main.describe", nil, nil)
 	for _, c := range []struct{ contentType, payload, typ, repr string }{
 		{"application/json", `{"a":1}`, "dict", "{'a': 1}"},
 		{"application/cloudevents+json; charset=utf-8", `[1]`, "list", "[1]"},
@@ -181,7 +181,7 @@ func TestIntegrationEventIsWhatTheContentTypeSays(t *testing.T) {
 
 func TestIntegrationRawHandlerGetsBytes(t *testing.T) {
 	t.Parallel()
-	f := become(t, "main.describe_raw", nil, nil)
+	f := load(t, "main.describe_raw", nil, nil)
 	want(t, f.must(`{"a":1}`), `{"type":"bytes","repr":"b'{\"a\":1}'","payload":"{\"a\":1}"}`)
 	big := strings.Repeat("x", 5<<19)
 	if r := f.must(big); len(r.body) < 2*len(big) || !strings.HasPrefix(r.body, `{"type":"bytes"`) {
@@ -189,9 +189,9 @@ func TestIntegrationRawHandlerGetsBytes(t *testing.T) {
 	}
 }
 
-func TestIntegrationAnswersBecomeBytes(t *testing.T) {
+func TestIntegrationResponsesBecomeBytes(t *testing.T) {
 	t.Parallel()
-	f := become(t, "main.answers", nil, nil)
+	f := load(t, "main.answers", nil, nil)
 	for _, c := range []struct{ kind, body, contentType string }{
 		{"none", "null", "application/json"},
 		{"text", "chirp é", "text/plain; charset=utf-8"},
@@ -215,9 +215,9 @@ func TestIntegrationAnswersBecomeBytes(t *testing.T) {
 	}
 }
 
-func TestIntegrationAnswerCarriesStatusAndAttributes(t *testing.T) {
+func TestIntegrationResponseCarriesStatusAndAttributes(t *testing.T) {
 	t.Parallel()
-	r := become(t, "main.beside", nil, nil).must("null")
+	r := load(t, "main.beside", nil, nil).must("null")
 	if r.ContentType != "text/html" || r.Status != 201 || r.Attributes.Get("Location") != "/nest" || r.body != "<p>" {
 		t.Errorf("got %+v", r)
 	}
@@ -228,12 +228,12 @@ func TestIntegrationAnswerCarriesStatusAndAttributes(t *testing.T) {
 
 func TestIntegrationGeneratorStreamsValues(t *testing.T) {
 	t.Parallel()
-	r := become(t, "main.objects", nil, nil).must("null")
+	r := load(t, "main.objects", nil, nil).must("null")
 	want(t, r, "{\"n\":1}\ntext\nbytes")
 	if !r.streamed || r.ContentType != "application/x-ndjson" {
 		t.Errorf("got %+v", r)
 	}
-	if r := become(t, "main.nothing", nil, nil).must("null"); r.streamed || r.body != "" {
+	if r := load(t, "main.nothing", nil, nil).must("null"); r.streamed || r.body != "" {
 		t.Errorf("an empty generator: got %+v", r)
 	}
 }
@@ -245,7 +245,7 @@ func TestIntegrationStreamIsPacedAndClosed(t *testing.T) {
 	for handler, closed := range map[string]string{"main.endless_or_state": "sync", "main.endless_async": "async"} {
 		t.Run(closed, func(t *testing.T) {
 			t.Parallel()
-			f := become(t, handler, nil, func(s *plugins.Setup) { s.Concurrency = 4 })
+			f := load(t, handler, nil, func(s *plugins.Setup) { s.Concurrency = 4 })
 			call := &plugins.Call{Body: []byte("null")}
 			answer, err := f.conn.Invoke(t.Context(), call)
 			if err != nil {
@@ -274,7 +274,7 @@ func TestIntegrationStreamIsPacedAndClosed(t *testing.T) {
 
 func TestIntegrationUnhandledErrorShowsTheHandlersTraceback(t *testing.T) {
 	t.Parallel()
-	f := become(t, "main.deep", nil, nil)
+	f := load(t, "main.deep", nil, nil)
 	_, err := f.invoke(t.Context(), "", "null")
 	var function *plugins.FunctionError
 	if !errors.As(err, &function) || function.Type != "LookupError" || function.Message != "no worm" || !function.Unhandled {
@@ -297,7 +297,7 @@ func TestIntegrationInitFailureIsShown(t *testing.T) {
 	} {
 		t.Run(handler, func(t *testing.T) {
 			t.Parallel()
-			f := become(t, handler, nil, nil)
+			f := load(t, handler, nil, nil)
 			_, err := f.conn.Ready(t.Context())
 			var failed *plugins.InitError
 			if !errors.As(err, &failed) || failed.Type != texts[0] {
@@ -314,20 +314,20 @@ func TestIntegrationInitFailureIsShown(t *testing.T) {
 	}
 }
 
-func TestIntegrationModuleInFolder(t *testing.T) {
+func TestIntegrationModuleInDirectory(t *testing.T) {
 	t.Parallel()
-	want(t, become(t, "tools/deep.handler", nil, nil).must("null"), `{"name":"tools.deep"}`)
+	want(t, load(t, "tools/deep.handler", nil, nil).must("null"), `{"name":"tools.deep"}`)
 }
 
 func TestIntegrationHandlerRunsOnTheMainThread(t *testing.T) {
 	t.Parallel()
-	want(t, become(t, "main.where", nil, nil).must("null"), `{"thread":true,"twigs":12,"covey":false}`)
-	want(t, become(t, "main.instance", nil, nil).must("null"), `{"main":true}`)
+	want(t, load(t, "main.where", nil, nil).must("null"), `{"thread":true,"twigs":12,"covey":false}`)
+	want(t, load(t, "main.instance", nil, nil).must("null"), `{"main":true}`)
 }
 
-func TestIntegrationPrintsLeaveBeforeTheAnswer(t *testing.T) {
+func TestIntegrationOutputIsFlushedBeforeResponse(t *testing.T) {
 	t.Parallel()
-	f := become(t, "main.prints", nil, nil)
+	f := load(t, "main.prints", nil, nil)
 	f.must("1")
 	got := make([]byte, len(frame.Handshake+"out 1\nno newline"))
 	if _, err := io.ReadFull(f.stdout, got); err != nil || string(got) != frame.Handshake+"out 1\nno newline" {
@@ -343,7 +343,7 @@ func TestIntegrationPrintsLeaveBeforeTheAnswer(t *testing.T) {
 
 func TestIntegrationLoggingWritesTheNodesLines(t *testing.T) {
 	t.Parallel()
-	f := become(t, "main.logs", nil, nil)
+	f := load(t, "main.logs", nil, nil)
 	f.must("null")
 	var lines []plugins.LogLine
 	testenv.Poll(t, func() error {
@@ -372,12 +372,12 @@ func TestIntegrationLoggingWritesTheNodesLines(t *testing.T) {
 
 func TestIntegrationChildrenDoNotInheritTheDataPlane(t *testing.T) {
 	t.Parallel()
-	want(t, become(t, "main.inherited", nil, nil).must("null"), "closed")
+	want(t, load(t, "main.inherited", nil, nil).must("null"), "closed")
 }
 
-func TestIntegrationExitStatusOfAHandlerIsTheProcesses(t *testing.T) {
+func TestIntegrationHandlerSetsExitStatus(t *testing.T) {
 	t.Parallel()
-	f := become(t, "main.exits", nil, nil)
+	f := load(t, "main.exits", nil, nil)
 	_, err := f.invoke(t.Context(), "application/json", "3")
 	var exit *plugins.ExitError
 	if !errors.As(err, &exit) {
@@ -392,7 +392,7 @@ func TestIntegrationExitStatusOfAHandlerIsTheProcesses(t *testing.T) {
 // This test sends more calls than the function's concurrency.
 func TestIntegrationCallsWaitForTheirTurn(t *testing.T) {
 	t.Parallel()
-	f := become(t, "main.slow", nil, nil)
+	f := load(t, "main.slow", nil, nil)
 	var wg sync.WaitGroup
 	for range 5 {
 		wg.Go(func() {
@@ -409,15 +409,15 @@ func TestIntegrationCallsWaitForTheirTurn(t *testing.T) {
 
 func TestIntegrationHandlersThatTurnOutToBeAsync(t *testing.T) {
 	t.Parallel()
-	want(t, become(t, "main.hidden", nil, nil).must("null"), `{"id":"call-1","main":false}`)
-	want(t, become(t, "main.hidden_stream", nil, nil).must("null"), "{\"n\":0}\n{\"n\":1}\n{\"n\":2}\n")
+	want(t, load(t, "main.hidden", nil, nil).must("null"), `{"id":"call-1","main":false}`)
+	want(t, load(t, "main.hidden_stream", nil, nil).must("null"), "{\"n\":0}\n{\"n\":1}\n{\"n\":2}\n")
 	testCancelled(t, "main.hidden_wait", nil, `["hidden"]`)
 }
 
 // testCancelled cancels a call and waits until the handler notices.
 func testCancelled(t *testing.T, handler string, host plugins.HostHandler, state string) {
 	t.Helper()
-	f := become(t, handler, host, func(s *plugins.Setup) { s.Concurrency = 2 })
+	f := load(t, handler, host, func(s *plugins.Setup) { s.Concurrency = 2 })
 	f.must(`"state"`)
 	// Use no deadline, because the function might notice that first.
 	ctx, cancel := context.WithCancel(t.Context())

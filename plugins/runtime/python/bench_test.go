@@ -18,7 +18,7 @@ import (
 )
 
 // prewarmed is a process waiting for SETUP.
-type blank struct {
+type prewarmed struct {
 	cmd     *exec.Cmd
 	session *frame.Session
 	hello   chan struct{} // closed by the process's HELLO
@@ -27,7 +27,7 @@ type blank struct {
 }
 
 // startPrewarmed starts the runtime in dir without waiting for it.
-func startBlank(tb testing.TB, dir string) *blank {
+func startPrewarmed(tb testing.TB, dir string) *prewarmed {
 	tb.Helper()
 	local, remote, err := plugins.Pair()
 	if err != nil {
@@ -35,7 +35,7 @@ func startBlank(tb testing.TB, dir string) *blank {
 	}
 	defer remote.Close()
 	command := python.Command(interpreter, dir)
-	b := &blank{cmd: exec.Command(command[0], command[1:]...), hello: make(chan struct{}), ready: make(chan struct{})}
+	b := &prewarmed{cmd: exec.Command(command[0], command[1:]...), hello: make(chan struct{}), ready: make(chan struct{})}
 	b.cmd.ExtraFiles = []*os.File{remote}
 	b.cmd.Env = []string{"COVEY_PLUGIN=1", "PATH=/usr/bin:/bin"}
 	b.cmd.Stderr = os.Stderr
@@ -60,14 +60,14 @@ func startBlank(tb testing.TB, dir string) *blank {
 }
 
 // stop stops the process.
-func (b *blank) stop() {
+func (b *prewarmed) stop() {
 	_ = b.cmd.Process.Kill()
 	_ = b.session.Close()
 	b.wg.Wait()
 }
 
 // load sends SETUP for a handler in testdata/bench.
-func (b *blank) become(tb testing.TB, handler, cache string, concurrency int) {
+func (b *prewarmed) load(tb testing.TB, handler, cache string, concurrency int) {
 	tb.Helper()
 	code, err := filepath.Abs("testdata/bench")
 	if err != nil {
@@ -80,7 +80,7 @@ func (b *blank) become(tb testing.TB, handler, cache string, concurrency int) {
 }
 
 // call runs one small call.
-func (b *blank) call(tb testing.TB) {
+func (b *prewarmed) call(tb testing.TB) {
 	head := frame.Invoke{
 		RequestID: "01JB4P1M3W6E0B1V9T7ZJX5YQK", Attempt: 1, Remaining: 30 * time.Second, App: "default", Function: "bench",
 		Version: 1, Node: "1f0c5d2e-33f1-4a55-8f0e-0d5f3e9f1c11", ContentType: "application/json",
@@ -101,15 +101,15 @@ func median(b *testing.B, name string, took []time.Duration) {
 	b.ReportMetric(float64(took[len(took)/2].Nanoseconds())/1e6, name)
 }
 
-// BenchmarkBlankStart measures from the start of a process to its HELLO, against the bare interpreter.
-func BenchmarkBlankStart(b *testing.B) {
+// BenchmarkPrewarmedStart measures from the start of a process to its HELLO, against the bare interpreter.
+func BenchmarkPrewarmedStart(b *testing.B) {
 	dir := install(b)
-	var blanks, bare []time.Duration
+	var warm, bare []time.Duration
 	for b.Loop() {
 		began := time.Now()
-		p := startBlank(b, dir)
+		p := startPrewarmed(b, dir)
 		<-p.hello
-		blanks = append(blanks, time.Since(began))
+		warm = append(warm, time.Since(began))
 		p.stop()
 		began = time.Now()
 		if err := exec.Command(interpreter, "-I", "-S", "-c", "pass").Run(); err != nil {
@@ -117,13 +117,13 @@ func BenchmarkBlankStart(b *testing.B) {
 		}
 		bare = append(bare, time.Since(began))
 	}
-	median(b, "blank-ms", blanks)
+	median(b, "prewarmed-ms", warm)
 	median(b, "bare-ms", bare)
 }
 
 // BenchmarkLoad measures the time from SETUP to READY, and to the response of a call
 // sent with it.
-func BenchmarkBecome(b *testing.B) {
+func BenchmarkLoad(b *testing.B) {
 	dir := install(b)
 	for _, handler := range []string{"main.handler", "main.coroutine"} {
 		for _, prepared := range []bool{false, true} {
@@ -134,20 +134,20 @@ func BenchmarkBecome(b *testing.B) {
 				}
 				var ready, answered, warm []time.Duration
 				for b.Loop() {
-					p := startBlank(b, dir)
+					p := startPrewarmed(b, dir)
 					<-p.hello
 					began := time.Now()
-					p.become(b, handler, cache, 1)
+					p.load(b, handler, cache, 1)
 					p.call(b)
 					answered = append(answered, time.Since(began))
 					began = time.Now()
 					p.call(b)
 					warm = append(warm, time.Since(began))
 					p.stop()
-					p = startBlank(b, dir)
+					p = startPrewarmed(b, dir)
 					<-p.hello
 					began = time.Now()
-					p.become(b, handler, cache, 1)
+					p.load(b, handler, cache, 1)
 					<-p.ready
 					ready = append(ready, time.Since(began))
 					p.stop()
@@ -166,9 +166,9 @@ func BenchmarkCall(b *testing.B) {
 	for _, handler := range []string{"main.handler", "main.echo", "main.coroutine"} {
 		for _, callers := range []int{1, 16} {
 			b.Run(fmt.Sprintf("%s/callers=%d", handler, callers), func(b *testing.B) {
-				p := startBlank(b, dir)
+				p := startPrewarmed(b, dir)
 				defer p.stop()
-				p.become(b, handler, "", callers)
+				p.load(b, handler, "", callers)
 				p.call(b)
 				b.SetParallelism(callers)
 				if callers == 1 {
@@ -193,14 +193,14 @@ func BenchmarkCall(b *testing.B) {
 func BenchmarkMemory(b *testing.B) {
 	dir := install(b)
 	for b.Loop() {
-		var blanks, bare []*exec.Cmd
+		var warm, bare []*exec.Cmd
 		for range 8 {
-			p := startBlank(b, dir)
+			p := startPrewarmed(b, dir)
 			<-p.hello
 			defer p.stop()
-			blanks = append(blanks, p.cmd)
+			warm = append(warm, p.cmd)
 		}
-		b.ReportMetric(pss(b, blanks), "blank-MB")
+		b.ReportMetric(pss(b, warm), "prewarmed-MB")
 		for range 8 {
 			cmd := exec.Command(interpreter, "-I", "-S", "-c", "print(flush=True); input()")
 			in, err := cmd.StdinPipe()
@@ -251,7 +251,7 @@ func prepare(tb testing.TB, dir, code string) string {
 		tb.Fatal(err)
 	}
 	cache := tb.TempDir()
-	p := startBlank(tb, dir)
+	p := startPrewarmed(tb, dir)
 	defer p.stop()
 	setup := frame.Setup{Code: code, Cache: cache, Preparing: true}
 	if err := p.session.Send(frame.SetupFrame, nil, setup.AppendTo(nil)); err != nil {

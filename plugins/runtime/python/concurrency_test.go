@@ -17,13 +17,13 @@ import (
 
 // TestIntegrationMixedLoad runs many concurrent callers with small and large bodies,
 // completed and abandoned streams, host calls, failures and cancellations.
-func TestIntegrationCrowd(t *testing.T) {
+func TestIntegrationMixedLoad(t *testing.T) {
 	t.Parallel()
 	for _, handler := range []string{"mixed.handler", "mixed.coroutine"} {
 		for _, concurrency := range []int{1, 8} {
 			t.Run(fmt.Sprintf("%s/%d", handler, concurrency), func(t *testing.T) {
 				t.Parallel()
-				f := become(t, handler, otherFunctionOnce, func(s *plugins.Setup) { s.Concurrency = uint32(concurrency) })
+				f := load(t, handler, otherFunctionOnce, func(s *plugins.Setup) { s.Concurrency = uint32(concurrency) })
 				var wg sync.WaitGroup
 				for caller := range concurrency {
 					wg.Go(func() {
@@ -54,7 +54,7 @@ func (f *function) mixed(random *rand.Rand) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(f.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(f.t.Context(), waitTimeout)
 	defer cancel()
 	if input["op"] == "wait" {
 		defer time.AfterFunc(time.Duration(random.IntN(3000))*time.Microsecond, cancel).Stop()
@@ -69,7 +69,7 @@ func (f *function) mixed(random *rand.Rand) error {
 		select {
 		case <-cancelled.Settled():
 			return nil
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			return errors.New("the call was cancelled and never ended")
 		}
 	case input["op"] == "wait" && errors.Is(err, context.Canceled):

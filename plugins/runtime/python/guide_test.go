@@ -44,7 +44,7 @@ func TestIntegrationGuideRuns(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(folders[i], "main.py"), programs[i][1], 0o644); err != nil {
 			t.Fatal(err)
 		}
-		f := become(t, "", host, func(s *plugins.Setup) { s.Code = folders[i] })
+		f := load(t, "", host, func(s *plugins.Setup) { s.Code = folders[i] })
 		want(t, f.must(c.payload), c.want)
 	}
 	if sent := platform.Sent(); len(sent) != 1 || sent[0].Target != "topic/alarms" {

@@ -26,7 +26,7 @@ func (f *function) ended() (int, string) {
 	f.t.Helper()
 	select {
 	case <-f.done:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		f.t.Fatal("the process did not end")
 	}
 	out, err := io.ReadAll(f.stdout)
@@ -62,7 +62,7 @@ func TestIntegrationDrainEndsTheProcessAfterItsCalls(t *testing.T) {
 			t.Parallel()
 			gone := make(chan struct{})
 			var started atomic.Int64
-			f := become(t, handler, func(ctx context.Context, _ *plugins.HostCall) (*plugins.HostReply, error) {
+			f := load(t, handler, func(ctx context.Context, _ *plugins.HostCall) (*plugins.HostReply, error) {
 				started.Add(1)
 				select {
 				case <-gone:
@@ -104,7 +104,7 @@ func TestIntegrationDrainEndsTheProcessAfterItsCalls(t *testing.T) {
 func TestIntegrationIdleProcessIsDrained(t *testing.T) {
 	t.Parallel()
 	for _, handler := range []string{"main.slow", "main.hidden", "main.instance"} {
-		f := become(t, handler, nil, nil)
+		f := load(t, handler, nil, nil)
 		f.must("0")
 		f.must("0" + strings.Repeat(" ", 64<<10))
 		f.drain()
@@ -114,10 +114,10 @@ func TestIntegrationIdleProcessIsDrained(t *testing.T) {
 	}
 }
 
-func TestIntegrationEndOfStreamEndsTheProcessAtOnce(t *testing.T) {
+func TestIntegrationEOFExitsImmediately(t *testing.T) {
 	t.Parallel()
 	for _, handler := range []string{"main.slow", "main.hidden_wait", "main.endless_async"} {
-		f := become(t, handler, nil, nil)
+		f := load(t, handler, nil, nil)
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})
 		go func() {
@@ -136,9 +136,9 @@ func TestIntegrationEndOfStreamEndsTheProcessAtOnce(t *testing.T) {
 	}
 }
 
-func TestIntegrationBlankEndsWhenNobodyNeedsIt(t *testing.T) {
+func TestIntegrationUnusedProcessExits(t *testing.T) {
 	t.Parallel()
-	b := startBlank(t, install(t))
+	b := startPrewarmed(t, install(t))
 	defer b.stop()
 	<-b.hello
 	_ = b.session.Close()
@@ -214,19 +214,19 @@ func TestIntegrationHostCallsFromEverywhere(t *testing.T) {
 	for _, handler := range []string{"main.host", "main.host_blocking", "main.host_thread"} {
 		t.Run(handler, func(t *testing.T) {
 			t.Parallel()
-			f := become(t, handler, otherFunction, nil)
+			f := load(t, handler, otherFunction, nil)
 			// The larger payload is chunked in both directions.
 			for _, n := range []int{1, 100_000, 2 << 20} {
 				want(t, f.must(fmt.Sprintf(`{"send":%d}`, n)), fmt.Sprintf(`{"n":%d,"type":"text/plain; charset=utf-8"}`, 3*n))
 			}
 		})
 	}
-	want(t, become(t, "main.host_own_loop", otherFunction, nil).must("null"), `{"n":9}`)
+	want(t, load(t, "main.host_own_loop", otherFunction, nil).must("null"), `{"n":9}`)
 }
 
 func TestIntegrationHostCallsDuringInit(t *testing.T) {
 	t.Parallel()
-	f := become(t, "eager.handler", otherFunctionOnce, nil)
+	f := load(t, "eager.handler", otherFunctionOnce, nil)
 	want(t, f.must("null"), `{"early":{"for":"eager"},"threaded":[{"for":"thread"}]}`)
 }
 
@@ -265,7 +265,7 @@ func TestIntegrationPreparedBytecodeIsUsed(t *testing.T) {
 	cache := prepare(t, dir, code)
 	write("main.py", "import lib.deep\n\ndef handler(event, context):\n    return ['changed', lib.deep.WORD]\n")
 	for cache, body := range map[string]string{cache: `["prepared","deep"]`, "": `["changed","deep"]`} {
-		f := become(t, "", nil, func(s *plugins.Setup) { s.Code, s.Cache = code, cache })
+		f := load(t, "", nil, func(s *plugins.Setup) { s.Code, s.Cache = code, cache })
 		want(t, f.must("null"), body)
 	}
 	if _, err := os.Stat(filepath.Join(code, "__pycache__")); !errors.Is(err, os.ErrNotExist) {
@@ -273,10 +273,10 @@ func TestIntegrationPreparedBytecodeIsUsed(t *testing.T) {
 	}
 }
 
-func TestIntegrationAnswersPing(t *testing.T) {
+func TestIntegrationRespondsToPing(t *testing.T) {
 	t.Parallel()
 	for _, handler := range []string{"main.slow", "main.instance"} {
-		f := become(t, handler, nil, nil)
+		f := load(t, handler, nil, nil)
 		if _, err := f.conn.Ready(t.Context()); err != nil {
 			t.Fatal(err)
 		}

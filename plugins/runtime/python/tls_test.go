@@ -20,7 +20,7 @@ import (
 func TestIntegrationAsyncioHasTLS(t *testing.T) {
 	t.Parallel()
 	certificate, key := selfSigned(t)
-	f := become(t, "tls.handler", nil, nil)
+	f := load(t, "tls.handler", nil, nil)
 	want(t, f.must(fmt.Sprintf(`{"certificate":%q,"key":%q}`, certificate, key)), "chirp\n")
 }
 

@@ -34,7 +34,7 @@ func logged(t *testing.T, out *bytes.Buffer) []map[string]any {
 	return lines
 }
 
-func TestLinesAreFiledUnderTheCall(t *testing.T) {
+func TestLinesCarryRequestID(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
 	s := NewLog(&out).Stderr("id-1")
@@ -113,7 +113,7 @@ func TestFailures(t *testing.T) {
 }
 
 // An encoded host call error must parse as a program's typed error.
-func TestErrorsCanBeHandedOn(t *testing.T) {
+func TestErrorsCanBePropagated(t *testing.T) {
 	t.Parallel()
 	s := NewLog(new(bytes.Buffer)).Stderr("")
 	_, _ = s.Write(Encode(fmt.Errorf("invoke x: %w", &covey.Error{Type: "NotFound", Message: "no", Stack: "a\nb"})))

@@ -18,7 +18,7 @@ import (
 const hashCode = "../../examples/hash-wasm"
 
 // prewarm starts a runtime process and waits until it is idle.
-func blank(b *testing.B, kind string) (*plugins.Conn, *exec.Cmd) {
+func prewarm(b *testing.B, kind string) (*plugins.Conn, *exec.Cmd) {
 	b.Helper()
 	local, remote, err := plugins.Pair()
 	if err != nil {
@@ -49,7 +49,7 @@ func end(conn *plugins.Conn, cmd *exec.Cmd) {
 }
 
 // BenchmarkSetupToFirstResponse measures a cold start on a prewarmed process.
-func BenchmarkSetupToFirstAnswer(b *testing.B) {
+func BenchmarkSetupToFirstResponse(b *testing.B) {
 	for _, c := range []struct {
 		name, kind, code, event string
 		cached                  bool
@@ -71,7 +71,7 @@ func BenchmarkSetupToFirstAnswer(b *testing.B) {
 			var times []time.Duration
 			for range b.N {
 				b.StopTimer()
-				conn, cmd := blank(b, c.kind)
+				conn, cmd := prewarm(b, c.kind)
 				b.StartTimer()
 				begin := time.Now()
 				if err := conn.Setup(&s); err != nil {
@@ -104,7 +104,7 @@ func BenchmarkWarm(b *testing.B) {
 			if c.code == "" {
 				c.code = conformance(b)
 			}
-			conn, cmd := blank(b, c.kind)
+			conn, cmd := prewarm(b, c.kind)
 			defer end(conn, cmd)
 			if err := conn.Setup(&plugins.Setup{Code: c.code, Concurrency: 1, Timeout: time.Minute}); err != nil {
 				b.Fatal(err)

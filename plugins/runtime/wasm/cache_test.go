@@ -12,7 +12,7 @@ import (
 )
 
 // preparedCopy copies a testdata module to a new directory and prepares it.
-func folder(t *testing.T) (code, cache string) {
+func preparedCopy(t *testing.T) (code, cache string) {
 	t.Helper()
 	code, cache = t.TempDir(), t.TempDir()
 	module, err := os.ReadFile("testdata/probe.wasm")
@@ -45,7 +45,7 @@ func files(t *testing.T, dir string) map[string]fs.FileInfo {
 
 func TestPreparingFillsTheCacheForEveryUser(t *testing.T) {
 	t.Parallel()
-	_, cache := folder(t)
+	_, cache := preparedCopy(t)
 	compiled := 0
 	for path, info := range files(t, cache) {
 		if path != cache && info.Mode().Perm()&0o044 != 0o044 {
@@ -63,7 +63,7 @@ func TestPreparingFillsTheCacheForEveryUser(t *testing.T) {
 // TestServingUsesTheCache deletes the module, leaving only the cache.
 func TestServingUsesTheCache(t *testing.T) {
 	t.Parallel()
-	code, cache := folder(t)
+	code, cache := preparedCopy(t)
 	before := files(t, cache)
 	if err := os.WriteFile(filepath.Join(code, "probe.wasm"), []byte("gone"), 0o644); err != nil {
 		t.Fatal(err)
@@ -82,7 +82,7 @@ func TestServingUsesTheCache(t *testing.T) {
 
 func TestServingNeedsNoUsableCache(t *testing.T) {
 	t.Parallel()
-	code, cache := folder(t)
+	code, cache := preparedCopy(t)
 	for name, breakIt := range map[string]func(path string) error{
 		"missing": os.Remove,
 		"cut off": func(path string) error { return os.Truncate(path, 20) },

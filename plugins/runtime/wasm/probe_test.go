@@ -40,7 +40,7 @@ func do(ctx context.Context, handler covey.RuntimeHandler, event string) (string
 	return string(out), err
 }
 
-func TestCallsAtOnceHaveTheirOwnEnvironment(t *testing.T) {
+func TestConcurrentCallsHaveSeparateEnvironments(t *testing.T) {
 	t.Parallel()
 	// With three variables, the slice has spare capacity.
 	env := frame.Attributes{{Name: "A", Value: "1"}, {Name: "B", Value: "2"}, {Name: "C", Value: "3"}}
@@ -119,7 +119,7 @@ func TestModulesThatCannotServe(t *testing.T) {
 
 // Cancellation must stop an infinite loop, a recursion and a sleep without killing the
 // process.
-func TestModulesAreEnded(t *testing.T) {
+func TestCancellationStopsModules(t *testing.T) {
 	t.Parallel()
 	handler := mustProbe(t, "probe.wasm", nil)
 	for _, event := range []string{"l", "r", "s"} {
@@ -180,7 +180,7 @@ func TestFilesOfModules(t *testing.T) {
 }
 
 // This test compiles the example in docs/guides/go.md.
-func TestFunctionInGoIsAModuleAsItIs(t *testing.T) {
+func TestGoFunctionRunsUnchangedAsModule(t *testing.T) {
 	t.Parallel()
 	code := t.TempDir()
 	if out, err := compile(filepath.Join(code, "hello.wasm"), "../../examples/hello"); err != nil {

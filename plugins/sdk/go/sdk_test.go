@@ -23,7 +23,7 @@ import (
 // These tests need no process. plugins/plugintest and executor test the SDK end to end.
 
 // Heavy dependencies slow down cold starts, so none may be imported, even indirectly.
-func TestFunctionsLinkLittle(t *testing.T) {
+func TestSDKHasNoHeavyDependencies(t *testing.T) {
 	t.Parallel()
 	out, err := exec.Command("go", "list", "-deps", "github.com/covey-dev/covey/plugins/examples/echo").Output()
 	if err != nil {

@@ -7,7 +7,7 @@ import covey, { Context, CoveyError, bucket, current, invoke, log, queue, submit
 
 const required = createRequire(import.meta.url)('covey');
 
-test('both kinds of modules get the same', () => {
+test('require and import get the same SDK', () => {
 	assert.equal(covey, required);
 	assert.deepEqual(Object.keys(covey).sort(), [
 		'Context', 'CoveyError', 'bucket', 'bus', 'current', 'invoke', 'log', 'queue', 'stream', 'submit', 'table',
@@ -32,7 +32,7 @@ test('errors have a type, also those of another copy', () => {
 	assert.equal(withContext(context, () => other.current()), context);
 });
 
-test('a context says what it was told and remembers what is set', () => {
+test('a context exposes its fields and records the response metadata', () => {
 	const context = testContext({ app: 'shop', attributes: { width: '3' }, deadline: new Date(Date.now() + 5000), payload: Buffer.from('x') });
 	assert.ok(context instanceof Context);
 	assert.deepEqual([context.requestId, context.attempt, context.app, context.attributes.width], ['test', 1, 'shop', '3']);
@@ -117,7 +117,7 @@ test('tables and sources ask the platform of a test', async () => {
 	await assert.rejects(topic('news').send('x'), /send topic\/news: there is no node/);
 });
 
-test('the logger writes for people', () => {
+test('log output is human-readable outside a node', () => {
 	const script = `const { log, testContext } = require('covey');
 		log.warn('stock is low', { item: 1n }); testContext().log.info(new TypeError('x').message); log.error(Symbol.iterator);`;
 	const { stderr } = spawnSync(process.execPath, ['-e', script], { encoding: 'utf8' });

@@ -57,7 +57,7 @@ test('missing fields read as zero, unknown ones are left over', () => {
 	assert.equal(codec.readRefusal(r).code, 'busy');
 });
 
-test('a message that is cut off or garbled is refused, or read as something', () => {
+test('a truncated or corrupt message either decodes or raises ProtocolError', () => {
 	const readers = {
 		setup: codec.readSetup, invoke: codec.readInvoke, greeting: codec.readGreeting, failure: codec.readFailure, hostResult: codec.readHostResult,
 	};
@@ -80,7 +80,7 @@ test('a message that is cut off or garbled is refused, or read as something', ()
 	assert.throws(() => new codec.Reader(Buffer.of(0x80), 0, 1).uint(), /cut off/);
 });
 
-test('long texts of a failure are cut between letters', () => {
+test('long failure strings are truncated at a character boundary', () => {
 	const long = 'ü'.repeat(100_000);
 	const b = Buffer.from(written((w) => codec.writeFailure(w, { kind: 0, type: 'a' + long, message: long, stack: '' })), 'hex');
 	const got = codec.readFailure(new codec.Reader(b, 0, b.length));

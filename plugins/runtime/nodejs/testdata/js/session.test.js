@@ -76,7 +76,7 @@ test('ids beyond 32 bits survive', () => {
 	assert.equal(kept.calls[0][0], 2 ** 40 + 5);
 });
 
-test('what no honest node sends is refused', () => {
+test('protocol violations are rejected', () => {
 	const cases = {
 		'id zero': [frame(types.invoke, 0, 0, head, none)],
 		'id twice': [large[0], frame(types.invoke, 0, 2, head, none)],
@@ -99,7 +99,7 @@ test('what no honest node sends is refused', () => {
 	}
 });
 
-test('an answer that no node gives ends a host call\'s session', async () => {
+test('an invalid host call reply closes the session', async () => {
 	const answers = {
 		stream: [frame(types.hostReply, flags.stream, 1, none, none)],
 		twice: [frame(types.hostReply, flags.more, 1, none, size(5)), frame(types.hostReply, 0, 1, none, none)],
