@@ -47,7 +47,7 @@ func TestUnreadableNoteIsReportedAndHarmless(t *testing.T) {
 		if _, err := os.Stat(precious); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		if !strings.Contains(log.String(), "unreadable") {
+		if !strings.Contains(log.String(), "cannot read") {
 			t.Errorf("%s: log says %s", name, log.String())
 		}
 	}

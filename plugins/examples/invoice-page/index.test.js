@@ -45,7 +45,7 @@ test('what comes from the input is escaped', async () => {
 test('a bad invoice is refused with a reason', async () => {
 	for (const [change, message] of [
 		[{ number: undefined }, /no number/], [{ lines: [] }, /needs lines/], [{ lines: [{}] }, /price of line 1 is not a number/],
-		[{ date: 'soon' }, /"soon" is no date/], [{ currency: 'shells' }, /"shells" is no currency/], [{ locale: '?' }, /"\?" is no language/],
+		[{ date: 'soon' }, /"soon" is not a date/], [{ currency: 'shells' }, /"shells" is not a currency/], [{ locale: '?' }, /"\?" is not a locale/],
 		[{ lines: [{ price: 1, quantity: NaN }] }, /quantity of line 1/],
 	]) {
 		await assert.rejects(handler({ ...invoice, ...change }, testContext()), (err) => err instanceof CoveyError && err.type === 'InvalidInvoice' && message.test(err.message));

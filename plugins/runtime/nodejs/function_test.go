@@ -210,7 +210,7 @@ func TestIntegrationStreams(t *testing.T) {
 	if _, body, err := i.invoke(t, plugins.Call{Body: []byte(`{"as":"empty"}`)}); err != nil || len(body) != 0 {
 		t.Errorf("empty: %q, %v", body, err)
 	}
-	for as, message := range map[string]string{"wrong": "a stream consists of strings and bytes, not of number", "early": "early"} {
+	for as, message := range map[string]string{"wrong": "a stream must yield strings or bytes, not number", "early": "early"} {
 		_, _, err := i.invoke(t, plugins.Call{Body: []byte(`{"as":"` + as + `"}`)})
 		if f, ok := errors.AsType[*plugins.FunctionError](err); !ok || f.Message != message {
 			t.Errorf("%s: got %v", as, err)

@@ -77,7 +77,7 @@ test('a truncated or corrupt message either decodes or raises ProtocolError', ()
 	}
 	assert.ok(refused > 100);
 	assert.throws(() => new codec.Reader(Buffer.alloc(11, 0xff), 0, 11).uint(), /overflows/);
-	assert.throws(() => new codec.Reader(Buffer.of(0x80), 0, 1).uint(), /cut off/);
+	assert.throws(() => new codec.Reader(Buffer.of(0x80), 0, 1).uint(), /truncated/);
 });
 
 test('long failure strings are truncated at a character boundary', () => {
