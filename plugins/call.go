@@ -109,8 +109,8 @@ type Result struct {
 	// Load is the load that a peer reported with its result or refusal, or nil.
 	Load *capacity.Load
 
-	steps    [4]Step      // backs Steps, so that a warm call does not allocate them
-	reply    frame.Answer // owns Body
+	steps    [4]Step     // backs Steps, so that a warm call does not allocate them
+	reply    frame.Reply // owns Body
 	release  func()
 	released bool
 }

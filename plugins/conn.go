@@ -59,7 +59,7 @@ type ConnConfig struct {
 type Conn struct {
 	cfg      ConnConfig
 	session  *frame.Session
-	bulkPool *frame.Lanes
+	bulkPool *frame.BulkPool
 	wg       sync.WaitGroup
 	ready    chan struct{} // closed by READY
 	pong     chan struct{} // signaled by PONG
@@ -88,14 +88,14 @@ func NewConn(c *net.UnixConn, cfg ConnConfig) *Conn {
 		cfg.Pool = new(frame.Pool)
 	}
 	conn := &Conn{cfg: cfg, ready: make(chan struct{}), pong: make(chan struct{}, 1)}
-	conn.bulkPool = frame.NewLanes(frame.LanesConfig{Open: conn.openBulkConn, Max: cfg.MaxBulkConns})
+	conn.bulkPool = frame.NewBulkPool(frame.BulkPoolConfig{Open: conn.openBulkConn, Max: cfg.MaxBulkConns})
 	config := conn.sessionConfig()
 	config.Control = conn.control
 	conn.session = newSession(c, config)
 	// HELLO must precede all calls. A send error closes the session and is reported
 	// there.
 	_ = conn.session.Send(frame.Hello, &frame.Greeting{
-		Least: frame.ProtocolVersion, Greatest: frame.ProtocolVersion,
+		MinVersion: frame.ProtocolVersion, MaxVersion: frame.ProtocolVersion,
 		Window: frame.DefaultWindow, MaxBody: uint64(cfg.MaxBody), Agent: agent,
 	}, nil)
 	conn.wg.Go(conn.run)
@@ -149,7 +149,7 @@ func (c *Conn) control(h frame.Header, payload []byte) error {
 }
 
 func (c *Conn) greetLocked(h frame.Header, payload []byte) error {
-	if c.greeted || h.Flags&frame.FlagLane != 0 {
+	if c.greeted || h.Flags&frame.FlagBulk != 0 {
 		return fmt.Errorf("%w: HELLO out of order", frame.ErrProtocol)
 	}
 	if err := c.hello.Parse(payload[:h.Head]); err != nil {
@@ -235,7 +235,7 @@ func (c *Conn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 func (c *Conn) supportsBulk() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.greeted && c.hello.Attributes.Get(frame.LanesAttribute) != frame.NoLanes
+	return c.greeted && c.hello.Attributes.Get(frame.BulkAttribute) != frame.NoBulk
 }
 
 // openBulkConn creates a connection and sends its other end to the instance.
@@ -244,12 +244,12 @@ func (c *Conn) openBulkConn(context.Context) (*frame.Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.session.SendLane(file); err != nil {
+	if err := c.session.SendBulkConn(file); err != nil {
 		_ = conn.Close()
 		return nil, err
 	}
 	config := c.sessionConfig()
-	config.Lane = true
+	config.Bulk = true
 	// Host calls use only the main connection.
 	config.Handler = nil
 	return newSession(conn, config), nil
@@ -383,7 +383,7 @@ func (c *Conn) serveHostCall(in *frame.Incoming) {
 	case err != nil:
 		_ = in.Fail(nil, failure(err))
 	default:
-		_ = in.Answer(frame.HostReply, &reply.HostResult, reply.Body)
+		_ = in.Reply(frame.HostReply, &reply.HostResult, reply.Body)
 		if reply.Release != nil {
 			reply.Release()
 		}

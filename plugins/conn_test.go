@@ -36,13 +36,13 @@ func connect(t *testing.T, cfg ConnConfig, handler func(*frame.Incoming)) (*Conn
 	if err != nil {
 		t.Fatal(err)
 	}
-	i := &instance{t: t, greeting: frame.Greeting{Least: 1, Greatest: 1, Window: 1 << 20, Agent: "test"}}
+	i := &instance{t: t, greeting: frame.Greeting{MinVersion: 1, MaxVersion: 1, Window: 1 << 20, Agent: "test"}}
 	if i.socket, err = frame.NewSocket(remote, true); err != nil {
 		t.Fatal(err)
 	}
 	config := frame.SessionConfig{Handler: handler, Direct: true}
 	config.Control = func(h frame.Header, _ []byte) error {
-		if h.Flags&frame.FlagLane != 0 {
+		if h.Flags&frame.FlagBulk != 0 {
 			i.openBulkConn(handler)
 		}
 		if h.Type == frame.Drain {
@@ -67,7 +67,7 @@ func (i *instance) openBulkConn(handler func(*frame.Incoming)) {
 		i.t.Error(err)
 		return
 	}
-	bulkConn := frame.NewSession(conn, frame.SessionConfig{Handler: handler, Lane: true})
+	bulkConn := frame.NewSession(conn, frame.SessionConfig{Handler: handler, Bulk: true})
 	i.wg.Go(func() { _ = bulkConn.Run() })
 	i.wg.Go(func() {
 		<-i.session.Done()
@@ -93,7 +93,7 @@ func (i *instance) exit() {
 }
 
 func echo(in *frame.Incoming) {
-	_ = in.Answer(frame.ResultReply, &frame.Result{ContentType: "text/plain"}, in.Body())
+	_ = in.Reply(frame.ResultReply, &frame.Result{ContentType: "text/plain"}, in.Body())
 }
 
 // invoke runs one call and returns its body.
@@ -150,7 +150,7 @@ func TestInstanceCanDisableBulkConns(t *testing.T) {
 			t.Fatal("the call is not on the first connection")
 		}
 	}
-	i.greeting.Attributes = frame.Attributes{{Name: frame.LanesAttribute, Value: frame.NoLanes}}
+	i.greeting.Attributes = frame.Attributes{{Name: frame.BulkAttribute, Value: frame.NoBulk}}
 	i.ready()
 	wg.Wait()
 	if got, err := invoke(t, c, make([]byte, 6<<20)); err != nil || len(got) != 6<<20 {
@@ -191,7 +191,7 @@ func TestExitBeforeReadyDidNotStart(t *testing.T) {
 			_ = i.session.Send(frame.ErrorReply, nil, (&frame.Failure{Kind: frame.KindInit, Type: "NoNest"}).AppendTo(nil))
 		}},
 		{name: "other version", init: true, end: func(i *instance) {
-			_ = i.session.Send(frame.Hello, &frame.Greeting{Least: 7, Greatest: 9}, nil)
+			_ = i.session.Send(frame.Hello, &frame.Greeting{MinVersion: 7, MaxVersion: 9}, nil)
 		}},
 		{name: "ready without hello", end: func(i *instance) { _ = i.session.Send(frame.Ready, nil, nil) }},
 	}
@@ -301,7 +301,7 @@ func TestResponsesBecomeErrors(t *testing.T) {
 		case "refused":
 			_ = in.Refuse(nil, &frame.Refusal{Code: "full", RetryAfter: time.Second})
 		case "nonsense":
-			_ = in.Answer(frame.HostReply, nil, nil)
+			_ = in.Reply(frame.HostReply, nil, nil)
 		}
 	})
 	i.ready()
@@ -418,7 +418,7 @@ func TestHostCalls(t *testing.T) {
 	if _, err := c.Ready(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	ask := func(target string) frame.Answer {
+	ask := func(target string) frame.Reply {
 		t.Helper()
 		request := &frame.HostRequest{RequestID: "r", Op: OpInvoke, Target: target, Remaining: time.Minute}
 		answer, err := i.session.Call(t.Context(), frame.HostCallRequest, request, []byte("hi"))

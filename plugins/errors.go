@@ -63,7 +63,7 @@ func (e *ExitError) Unwrap() error { return e.Cause }
 
 // replyError parses a RESULT into result and returns nil. It converts any other reply
 // to an error.
-func replyError(a *frame.Answer, result *frame.Result) error {
+func replyError(a *frame.Reply, result *frame.Result) error {
 	switch a.Type {
 	case frame.ResultReply:
 		if err := result.Parse(a.Head); err != nil {
@@ -171,7 +171,7 @@ func (s *replyStream) Close() error {
 }
 
 // streamed builds the Result for a streamed reply.
-func (c *Conn) streamed(answer frame.Answer, bulkConn *frame.Session) (*Result, error) {
+func (c *Conn) streamed(answer frame.Reply, bulkConn *frame.Session) (*Result, error) {
 	reply := &Result{reply: answer, Stream: &replyStream{ReadCloser: answer.Stream, conn: c, bulkConn: bulkConn}}
 	if err := reply.Parse(answer.Head); err != nil {
 		_ = reply.Stream.Close()

@@ -12,7 +12,7 @@ import (
 )
 
 // BulkPoolConfig configures a BulkPool.
-type LanesConfig struct {
+type BulkPoolConfig struct {
 	// Open creates a session with Bulk set, on a new connection. Required.
 	Open func(ctx context.Context) (*Session, error)
 	// Max limits the number of connections. The default is 8. Each uses two descriptors
@@ -23,8 +23,8 @@ type LanesConfig struct {
 // BulkPool is a pool of extra sessions to one peer for large bodies. Each carries one
 // call at a time, so a large body is sent without copying and delays no other call. It
 // is safe for concurrent use.
-type Lanes struct {
-	cfg LanesConfig
+type BulkPool struct {
+	cfg BulkPoolConfig
 	wg  sync.WaitGroup
 
 	mu      sync.Mutex
@@ -35,16 +35,16 @@ type Lanes struct {
 }
 
 // NewBulkPool returns an empty pool.
-func NewLanes(cfg LanesConfig) *Lanes {
+func NewBulkPool(cfg BulkPoolConfig) *BulkPool {
 	if cfg.Max == 0 {
 		cfg.Max = 8
 	}
-	return &Lanes{cfg: cfg, all: make(map[*Session]struct{})}
+	return &BulkPool{cfg: cfg, all: make(map[*Session]struct{})}
 }
 
 // Get returns an idle or new session, or nil if Max are busy. The caller must return it
 // with Put.
-func (l *Lanes) Get(ctx context.Context) (*Session, error) {
+func (l *BulkPool) Get(ctx context.Context) (*Session, error) {
 	l.mu.Lock()
 	for n := len(l.idle); n > 0; n = len(l.idle) {
 		s := l.idle[n-1]
@@ -84,7 +84,7 @@ func (l *Lanes) Get(ctx context.Context) (*Session, error) {
 }
 
 // run reads a session until it closes. Its calls receive the error.
-func (l *Lanes) run(s *Session) {
+func (l *BulkPool) run(s *Session) {
 	defer l.wg.Done()
 	_ = s.Run()
 	l.mu.Lock()
@@ -93,7 +93,7 @@ func (l *Lanes) run(s *Session) {
 }
 
 // Put returns a session after its call, including any stream, has finished.
-func (l *Lanes) Put(s *Session) {
+func (l *BulkPool) Put(s *Session) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.closed && s.Err() == nil {
@@ -102,7 +102,7 @@ func (l *Lanes) Put(s *Session) {
 }
 
 // Trim closes the idle sessions. Later calls open new ones.
-func (l *Lanes) Trim() {
+func (l *BulkPool) Trim() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, s := range l.idle {
@@ -112,7 +112,7 @@ func (l *Lanes) Trim() {
 }
 
 // Drain sends DRAIN on all sessions and stops opening new ones. Running calls continue.
-func (l *Lanes) Drain() error {
+func (l *BulkPool) Drain() error {
 	l.mu.Lock()
 	l.closed = true
 	l.idle = nil
@@ -128,7 +128,7 @@ func (l *Lanes) Drain() error {
 }
 
 // Close closes all sessions and waits for them. It is idempotent.
-func (l *Lanes) Close() {
+func (l *BulkPool) Close() {
 	l.mu.Lock()
 	l.closed = true
 	l.idle = nil

@@ -11,12 +11,12 @@ import (
 
 // socketBulkPool opens bulk connections to an echo server through a main connection, as
 // a node does.
-func socketBulkPool(t *testing.T, most int) *Lanes {
+func socketBulkPool(t *testing.T, most int) *BulkPool {
 	t.Helper()
 	a, b := sockets(t)
 	first := run(t, a, SessionConfig{})
 	run(t, b, SessionConfig{Control: func(h Header, _ []byte) error {
-		if h.Flags&FlagLane == 0 {
+		if h.Flags&FlagBulk == 0 {
 			return nil
 		}
 		file := b.TakeFile()
@@ -27,19 +27,19 @@ func socketBulkPool(t *testing.T, most int) *Lanes {
 		if err != nil {
 			return err
 		}
-		run(t, c, SessionConfig{Lane: true, Handler: echo})
+		run(t, c, SessionConfig{Bulk: true, Handler: echo})
 		return nil
 	}})
-	pool := NewLanes(LanesConfig{Max: most, Open: func(context.Context) (*Session, error) {
+	pool := NewBulkPool(BulkPoolConfig{Max: most, Open: func(context.Context) (*Session, error) {
 		c, f, err := SocketPair()
 		if err != nil {
 			return nil, err
 		}
-		if err := first.SendLane(f); err != nil {
+		if err := first.SendBulkConn(f); err != nil {
 			_ = c.Close()
 			return nil, err
 		}
-		return NewSession(c, SessionConfig{Lane: true}), nil
+		return NewSession(c, SessionConfig{Bulk: true}), nil
 	}})
 	t.Cleanup(pool.Close)
 	return pool
@@ -139,7 +139,7 @@ func TestBulkConnsAfterClose(t *testing.T) {
 
 func TestOpenErrorReachesCaller(t *testing.T) {
 	t.Parallel()
-	pool := NewLanes(LanesConfig{Open: func(context.Context) (*Session, error) { return nil, errBroken }})
+	pool := NewBulkPool(BulkPoolConfig{Open: func(context.Context) (*Session, error) { return nil, errBroken }})
 	defer pool.Close()
 	if _, err := pool.Get(t.Context()); !errors.Is(err, errBroken) {
 		t.Errorf("got %v", err)

@@ -95,10 +95,10 @@ const (
 	// FlagEnd marks the last CHUNK of a body.
 	FlagEnd
 	// FlagBulk marks a HELLO that carries the descriptor of a bulk connection.
-	FlagLane
+	FlagBulk
 	// FlagReply marks a CHUNK as part of a reply. The id is not enough, because each
 	// side numbers its own calls.
-	FlagAnswer
+	FlagReply
 )
 
 // Header is a frame header. Its fields are encoded in order, little-endian. The first

@@ -7,7 +7,7 @@ import (
 
 func TestHeaderRoundTrip(t *testing.T) {
 	t.Parallel()
-	want := Header{Length: MaxPayload, Type: Chunk, Flags: FlagEnd | FlagAnswer, Head: 7, ID: 1<<63 + 5}
+	want := Header{Length: MaxPayload, Type: Chunk, Flags: FlagEnd | FlagReply, Head: 7, ID: 1<<63 + 5}
 	b := want.AppendTo(nil)
 	if len(b) != HeaderSize {
 		t.Fatalf("header of %d bytes", len(b))

@@ -39,11 +39,11 @@ func TestProtocolViolationClosesSession(t *testing.T) {
 		"end before the length":   frames(Header{Type: InvokeCall, ID: 1, Flags: FlagMore, Length: 8}, uint64(5), Header{Type: Chunk, ID: 1, Length: 3, Flags: FlagEnd}, "xxx"),
 		"empty chunk":             frames(Header{Type: InvokeCall, ID: 1, Flags: FlagMore, Length: 8}, uint64(5), Header{Type: Chunk, ID: 1}),
 		"credit without amount":   frames(Header{Type: Credit, ID: 1}),
-		"chunk before its reply":  frames(Header{Type: Chunk, ID: 1, Flags: FlagAnswer | FlagEnd}),
+		"chunk before its reply":  frames(Header{Type: Chunk, ID: 1, Flags: FlagReply | FlagEnd}),
 		"duplicate reply":         frames(Header{Type: ResultReply, ID: 1, Flags: FlagStream}, Header{Type: ResultReply, ID: 1, Flags: FlagStream}),
 		"result inside a stream":  frames(Header{Type: ResultReply, ID: 1, Flags: FlagStream}, Header{Type: ResultReply, ID: 1}),
 		"stream beyond its credit": frames(
-			Header{Type: ResultReply, ID: 1, Flags: FlagStream}, Header{Type: Chunk, ID: 1, Flags: FlagAnswer, Length: 9}, "123456789"),
+			Header{Type: ResultReply, ID: 1, Flags: FlagStream}, Header{Type: Chunk, ID: 1, Flags: FlagReply, Length: 9}, "123456789"),
 	}
 	for name, b := range cases {
 		t.Run(name, func(t *testing.T) {
@@ -83,7 +83,7 @@ func TestLateFramesAreSkipped(t *testing.T) {
 	b := frames(
 		Header{Type: ResultReply, ID: 90, Length: 2}, "xx",
 		Header{Type: ResultReply, ID: 91, Flags: FlagMore, Length: 8}, uint64(5),
-		Header{Type: Chunk, ID: 91, Flags: FlagAnswer | FlagEnd, Length: 5}, "xxxxx",
+		Header{Type: Chunk, ID: 91, Flags: FlagReply | FlagEnd, Length: 5}, "xxxxx",
 		Header{Type: Chunk, ID: 92, Length: 3, Flags: FlagEnd}, "xxx",
 		Header{Type: Cancel, ID: 93}, Header{Type: Credit, ID: 94, Length: 4}, "\x01\x00\x00\x00",
 		Header{Type: Drain},
@@ -113,7 +113,7 @@ func TestLateFramesAreSkipped(t *testing.T) {
 func FuzzSession(f *testing.F) {
 	f.Add(frames(Header{Type: InvokeCall, ID: 1, Length: 2, Head: 1}, "hb", Header{Type: Cancel, ID: 1}))
 	f.Add(frames(Header{Type: InvokeCall, ID: 1, Flags: FlagMore, Length: 8}, uint64(3), Header{Type: Chunk, ID: 1, Flags: FlagEnd, Length: 3}, "abc"))
-	f.Add(frames(Header{Type: ResultReply, ID: 1, Flags: FlagStream}, Header{Type: Chunk, ID: 1, Flags: FlagAnswer | FlagEnd, Length: 1}, "x"))
+	f.Add(frames(Header{Type: ResultReply, ID: 1, Flags: FlagStream}, Header{Type: Chunk, ID: 1, Flags: FlagReply | FlagEnd, Length: 1}, "x"))
 	f.Add(frames(Header{Type: Hello, Length: 1, Head: 1}, "x", Header{Type: Credit, ID: 1, Length: 4}, "\x01\x00\x00\x00"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		here, there := net.Pipe()

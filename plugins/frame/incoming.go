@@ -61,7 +61,7 @@ func (in *Incoming) Context() context.Context { return &in.ctx }
 // Reply completes the call with a frame of type t. Later replies are ignored. If head
 // or body is too large, it sends a ResponseTooLarge ERROR instead and returns an error
 // wrapping [ErrTooLarge].
-func (in *Incoming) Answer(t Type, head Appender, body []byte) error {
+func (in *Incoming) Reply(t Type, head Appender, body []byte) error {
 	if in.replied {
 		return nil
 	}
@@ -83,12 +83,12 @@ func (in *Incoming) Answer(t Type, head Appender, body []byte) error {
 
 // Fail replies with an ERROR.
 func (in *Incoming) Fail(head Appender, f *Failure) error {
-	return in.Answer(ErrorReply, head, f.AppendTo(nil))
+	return in.Reply(ErrorReply, head, f.AppendTo(nil))
 }
 
 // Refuse replies with REFUSED, which guarantees that the call had no effect.
 func (in *Incoming) Refuse(head Appender, r *Refusal) error {
-	return in.Answer(RefusedReply, head, r.AppendTo(nil))
+	return in.Reply(RefusedReply, head, r.AppendTo(nil))
 }
 
 // Stream starts a streamed reply of type t. The handler must close it before returning.

@@ -215,7 +215,7 @@ func (m *Refusal) Parse(body []byte) error {
 // Greeting is the head of a HELLO frame.
 type Greeting struct {
 	// MinVersion and MaxVersion bound the protocol versions that the sender supports.
-	Least, Greatest uint32
+	MinVersion, MaxVersion uint32
 	// Window is the initial credit, in bytes, for streams that the sender reads.
 	Window uint32
 	// MaxBody is the largest body that the sender accepts, or zero if unspecified.
@@ -228,16 +228,16 @@ type Greeting struct {
 // An instance that cannot receive descriptors sets this Greeting attribute to disable
 // bulk connections.
 const (
-	LanesAttribute = "bulk"
-	NoLanes        = "0"
+	BulkAttribute = "bulk"
+	NoBulk        = "0"
 )
 
 var _ Appender = (*Greeting)(nil)
 
 // AppendTo appends the encoded message.
 func (m *Greeting) AppendTo(b []byte) []byte {
-	b = AppendUint(b, uint64(m.Least))
-	b = AppendUint(b, uint64(m.Greatest))
+	b = AppendUint(b, uint64(m.MinVersion))
+	b = AppendUint(b, uint64(m.MaxVersion))
 	b = AppendUint(b, uint64(m.Window))
 	b = AppendUint(b, m.MaxBody)
 	b = AppendString(b, m.Agent)
@@ -247,8 +247,8 @@ func (m *Greeting) AppendTo(b []byte) []byte {
 // Parse decodes head into m.
 func (m *Greeting) Parse(head []byte) error {
 	d := NewDecoder(head)
-	m.Least = d.uint32()
-	m.Greatest = d.uint32()
+	m.MinVersion = d.uint32()
+	m.MaxVersion = d.uint32()
 	m.Window = d.uint32()
 	m.MaxBody = d.Uint()
 	m.Agent = d.String()
@@ -259,8 +259,8 @@ func (m *Greeting) Parse(head []byte) error {
 // Negotiate returns the highest protocol version that both sides support. Its error
 // wraps [ErrProtocol].
 func (m *Greeting) Negotiate() (uint32, error) {
-	if m.Least > ProtocolVersion || m.Greatest < ProtocolVersion {
-		return 0, fmt.Errorf("%w: %s speaks versions %d to %d, this side %d", ErrProtocol, m.Agent, m.Least, m.Greatest, ProtocolVersion)
+	if m.MinVersion > ProtocolVersion || m.MaxVersion < ProtocolVersion {
+		return 0, fmt.Errorf("%w: %s speaks versions %d to %d, this side %d", ErrProtocol, m.Agent, m.MinVersion, m.MaxVersion, ProtocolVersion)
 	}
 	return ProtocolVersion, nil
 }

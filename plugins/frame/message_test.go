@@ -29,7 +29,7 @@ func messages() map[string][2]message {
 		}, new(Result)},
 		"failure":  {&Failure{Kind: KindUnhandled, Type: "Panic", Message: "boom", Stack: "main.go:1"}, new(Failure)},
 		"refusal":  {&Refusal{Code: RefusedBusy, Message: "full", RetryAfter: time.Second}, new(Refusal)},
-		"greeting": {&Greeting{Least: 1, Greatest: 2, Window: 1 << 20, MaxBody: 6 << 20, Agent: "test", Attributes: attributes}, new(Greeting)},
+		"greeting": {&Greeting{MinVersion: 1, MaxVersion: 2, Window: 1 << 20, MaxBody: 6 << 20, Agent: "test", Attributes: attributes}, new(Greeting)},
 		"host request": {&HostRequest{
 			RequestID: "r", Op: "invoke", Target: "other:3", ContentType: "a/b", Remaining: time.Second, Attributes: attributes,
 		}, new(HostRequest)},
@@ -110,7 +110,7 @@ func TestNegotiate(t *testing.T) {
 		least, greatest uint32
 		ok              bool
 	}{{1, 1, true}, {0, 9, true}, {2, 9, false}, {0, 0, false}} {
-		_, err := (&Greeting{Least: c.least, Greatest: c.greatest}).Negotiate()
+		_, err := (&Greeting{MinVersion: c.least, MaxVersion: c.greatest}).Negotiate()
 		if (err == nil) != c.ok {
 			t.Errorf("versions %d to %d: %v", c.least, c.greatest, err)
 		}

@@ -10,7 +10,7 @@ import (
 )
 
 // Reply is the peer's response to a call. Head and Body are valid until Release.
-type Answer struct {
+type Reply struct {
 	// Type is ResultReply, ErrorReply, RefusedReply or HostReply.
 	Type Type
 	// Head is the encoded message head.
@@ -26,10 +26,10 @@ type Answer struct {
 }
 
 // Release frees the buffers. Call it once per Reply, after closing Stream.
-func (a *Answer) Release() {
+func (a *Reply) Release() {
 	a.head.Release()
 	a.body.Release()
-	*a = Answer{}
+	*a = Reply{}
 }
 
 // call is an outgoing call in flight.
@@ -38,7 +38,7 @@ type call struct {
 	// woken is signalled when reply or err is set. It is buffered so that the reader
 	// never blocks.
 	woken  chan struct{}
-	reply  Answer
+	reply  Reply
 	err    error
 	body   assembly
 	stream *streamReader // set for a streamed reply
@@ -84,7 +84,7 @@ func (p *Pool) getCall() *call {
 
 // putCall recycles c, which must have an empty woken channel and no other references.
 func (p *Pool) putCall(c *call) {
-	c.reply, c.err, c.body, c.stream = Answer{}, nil, assembly{}, nil
+	c.reply, c.err, c.body, c.stream = Reply{}, nil, assembly{}, nil
 	p.calls.Put(c)
 }
 
@@ -94,35 +94,35 @@ func (p *Pool) putCall(c *call) {
 //
 // Transport errors wrap [ErrClosed], and also [ErrNotStarted] if the call did not
 // start. ERROR and REFUSED are returned as replies, not errors.
-func (s *Session) Call(ctx context.Context, t Type, head Appender, body []byte) (Answer, error) {
+func (s *Session) Call(ctx context.Context, t Type, head Appender, body []byte) (Reply, error) {
 	return s.CallUntil(ctx, time.Time{}, t, head, body)
 }
 
 // CallUntil is [Session.Call] with an optional deadline, which is cheaper than a
 // context deadline.
-func (s *Session) CallUntil(ctx context.Context, deadline time.Time, t Type, head Appender, body []byte) (Answer, error) {
+func (s *Session) CallUntil(ctx context.Context, deadline time.Time, t Type, head Appender, body []byte) (Reply, error) {
 	if err := ctx.Err(); err != nil {
-		return Answer{}, notStarted(err)
+		return Reply{}, notStarted(err)
 	}
 	if len(body) > s.cfg.MaxBody {
-		return Answer{}, notStarted(fmt.Errorf("%w: body of %d bytes, %d allowed", ErrTooLarge, len(body), s.cfg.MaxBody))
+		return Reply{}, notStarted(fmt.Errorf("%w: body of %d bytes, %d allowed", ErrTooLarge, len(body), s.cfg.MaxBody))
 	}
 	c, err := s.register()
 	if err != nil {
-		return Answer{}, notStarted(err)
+		return Reply{}, notStarted(err)
 	}
 	s.inFlight.Add(1)
 	defer s.inFlight.Add(-1)
 	end, err := s.sendCall(ctx, c, t, head, body)
 	if err != nil && (tooLarge(err) || !s.w.Sent(end)) && s.unregister(c) {
 		s.cfg.Pool.putCall(c)
-		return Answer{}, notStarted(err)
+		return Reply{}, notStarted(err)
 	}
 	if cause := c.wait(ctx, deadline); cause != nil {
 		if settled := s.abandon(c.id); settled != nil {
 			// Do not recycle c: the reader may still be filling its body.
 			_, _ = s.w.Message(Header{Type: Cancel, ID: c.id}, nil, nil)
-			return Answer{}, &CanceledError{Cause: cause, settled: settled}
+			return Reply{}, &CanceledError{Cause: cause, settled: settled}
 		}
 		// The reply is already being delivered.
 		<-c.woken
@@ -133,7 +133,7 @@ func (s *Session) CallUntil(ctx context.Context, deadline time.Time, t Type, hea
 		if cause := context.Cause(ctx); cause != nil {
 			err = fmt.Errorf("%w (%w)", cause, err)
 		}
-		return Answer{}, err
+		return Reply{}, err
 	}
 	reply := c.reply
 	if c.stream != nil {
@@ -160,7 +160,7 @@ func (c *call) wait(ctx context.Context, deadline time.Time) error {
 
 // sendCall writes the call's frames.
 func (s *Session) sendCall(ctx context.Context, c *call, t Type, head Appender, body []byte) (uint64, error) {
-	if s.cfg.Lane && len(body) >= directBody && ctx.Done() != nil {
+	if s.cfg.Bulk && len(body) >= directBody && ctx.Done() != nil {
 		stop := context.AfterFunc(ctx, func() { _ = s.Close() })
 		defer func() {
 			if !stop() {
@@ -237,7 +237,7 @@ func (s *Session) readReply(h Header) error {
 		defer buf.Release()
 		return c.stream.finish(h, payload[h.Head:])
 	}
-	c.reply = Answer{Type: h.Type, Head: payload[:h.Head:h.Head], Body: payload[h.Head:], head: buf}
+	c.reply = Reply{Type: h.Type, Head: payload[:h.Head:h.Head], Body: payload[h.Head:], head: buf}
 	c.woken <- struct{}{}
 	return nil
 }
@@ -256,7 +256,7 @@ func (s *Session) readLongReply(h Header) error {
 	if c.stream != nil || c.body.buf != nil {
 		return fmt.Errorf("%w: duplicate reply to a call", ErrProtocol)
 	}
-	reply := Answer{Type: h.Type, Head: head.Bytes(), head: head}
+	reply := Reply{Type: h.Type, Head: head.Bytes(), head: head}
 	if h.Flags&FlagStream != 0 {
 		stream := newStreamReader(s, c.id)
 		reply.Stream = stream
@@ -291,7 +291,7 @@ func (s *Session) rejectLargeReply(c *call, size uint64) error {
 	}
 	f := Failure{Kind: KindPlatform, Type: "ResponseTooLarge", Message: fmt.Sprintf("response of %d bytes, %d allowed", size, s.cfg.MaxBody)}
 	body := f.AppendTo(nil)
-	c.reply = Answer{Type: ErrorReply, Body: body}
+	c.reply = Reply{Type: ErrorReply, Body: body}
 	c.woken <- struct{}{}
 	return nil
 }

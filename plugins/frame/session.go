@@ -38,7 +38,7 @@ type SessionConfig struct {
 	Direct bool
 	// Bulk marks a connection that carries one call at a time. It implies Direct.
 	// Cancelling a call while its body is being sent closes the session.
-	Lane bool
+	Bulk bool
 	// MaxIncoming limits concurrent incoming calls; more are refused as busy. The
 	// default is 1024.
 	MaxIncoming int
@@ -100,7 +100,7 @@ func NewSession(conn net.Conn, cfg SessionConfig) *Session {
 		cfg:       cfg,
 		conn:      conn,
 		r:         NewReader(conn, cfg.Pool),
-		w:         NewWriter(conn, cfg.Pool, cfg.Direct || cfg.Lane),
+		w:         NewWriter(conn, cfg.Pool, cfg.Direct || cfg.Bulk),
 		work:      make(chan *Incoming),
 		done:      make(chan struct{}),
 		calls:     make(map[uint64]*call),
@@ -182,8 +182,8 @@ func (s *Session) Flush() { s.w.Sent(0) }
 
 // SendBulkConn sends the socket f to the peer and closes the local copy. The session
 // must use a [Socket].
-func (s *Session) SendLane(f *os.File) error {
-	if err := s.w.File(Header{Type: Hello, Flags: FlagLane}, f); err != nil {
+func (s *Session) SendBulkConn(f *os.File) error {
+	if err := s.w.File(Header{Type: Hello, Flags: FlagBulk}, f); err != nil {
 		return fmt.Errorf("send bulk connection: %w", err)
 	}
 	return nil
@@ -261,7 +261,7 @@ func (s *Session) read() error {
 			err = s.readCall(h)
 		case h.ID != 0 && h.Type.endsCall():
 			err = s.readReply(h)
-		case h.Type == Chunk && h.Flags&FlagAnswer != 0:
+		case h.Type == Chunk && h.Flags&FlagReply != 0:
 			err = s.readReplyChunk(h)
 		case h.Type == Chunk:
 			err = s.readCallChunk(h)

@@ -62,12 +62,12 @@ func pair(t testing.TB, client, server SessionConfig) (c, s *Session) {
 
 // echo replies with the call's head and body.
 func echo(in *Incoming) {
-	_ = in.Answer(ResultReply, Raw(in.Head()), in.Body())
+	_ = in.Reply(ResultReply, Raw(in.Head()), in.Body())
 }
 
 func TestCallEchoes(t *testing.T) {
 	t.Parallel()
-	configs := map[string]SessionConfig{"copying": {}, "direct": {Direct: true}, "lane": {Lane: true}}
+	configs := map[string]SessionConfig{"copying": {}, "direct": {Direct: true}, "lane": {Bulk: true}}
 	for name, cfg := range configs {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -125,7 +125,7 @@ func TestCallsGoBothWays(t *testing.T) {
 			return
 		}
 		defer answer.Release()
-		_ = in.Answer(ResultReply, nil, append([]byte("re: "), answer.Body...))
+		_ = in.Reply(ResultReply, nil, append([]byte("re: "), answer.Body...))
 	}})
 	answer, err := client.Call(t.Context(), InvokeCall, nil, []byte("hi"))
 	if err != nil || string(answer.Body) != "re: hi" {
@@ -164,7 +164,7 @@ func TestCancelReachesHandler(t *testing.T) {
 // Deadlines must still apply when the peer is frozen and its socket is full.
 func TestCallTimesOutOnFrozenPeer(t *testing.T) {
 	t.Parallel()
-	for name, cfg := range map[string]SessionConfig{"shared": {}, "lane": {Lane: true}} {
+	for name, cfg := range map[string]SessionConfig{"shared": {}, "lane": {Bulk: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a, _ := sockets(t)
@@ -232,7 +232,7 @@ func TestTooLargeReplyIsAnError(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			client, _ := pair(t, SessionConfig{MaxBody: limit[0]}, SessionConfig{MaxBody: limit[1], Handler: func(in *Incoming) {
-				_ = in.Answer(ResultReply, nil, make([]byte, 2<<20))
+				_ = in.Reply(ResultReply, nil, make([]byte, 2<<20))
 			}})
 			for range 2 { // The second call shows that the session survived the first.
 				answer, err := client.Call(t.Context(), InvokeCall, nil, nil)
@@ -433,7 +433,7 @@ func TestHandlersShareGoroutines(t *testing.T) {
 			if n := in.s.idle.Load(); n != 0 {
 				t.Errorf("%d goroutines were idle during a call", n)
 			}
-			_ = in.Answer(ResultReply, nil, nil)
+			_ = in.Reply(ResultReply, nil, nil)
 			if len(in.Body()) > 0 {
 				runtime.Goexit()
 			}

@@ -34,8 +34,8 @@ func TestCancelledCallSettlesWhenItsHandlerReturns(t *testing.T) {
 		name string
 		end  func(in *Incoming)
 	}{
-		{"answer", func(in *Incoming) { _ = in.Answer(ResultReply, nil, []byte("late")) }},
-		{"long answer", func(in *Incoming) { _ = in.Answer(ResultReply, nil, make([]byte, 3<<20)) }},
+		{"answer", func(in *Incoming) { _ = in.Reply(ResultReply, nil, []byte("late")) }},
+		{"long answer", func(in *Incoming) { _ = in.Reply(ResultReply, nil, make([]byte, 3<<20)) }},
 		{"failure", func(in *Incoming) { _ = in.Fail(nil, &Failure{Message: "cancelled"}) }},
 		{"stream", func(in *Incoming) {
 			if w, err := in.Stream(ResultReply, nil); err == nil {
@@ -135,7 +135,7 @@ func TestStreamEndsWhileItsReaderLeaves(t *testing.T) {
 	c.stream = newStreamReader(s, c.id)
 	settled := s.abandon(c.id)
 	unsettled(t, settled)
-	if err := s.readStreamChunk(c, Header{Type: Chunk, Flags: FlagAnswer | FlagEnd, ID: c.id}); err != nil {
+	if err := s.readStreamChunk(c, Header{Type: Chunk, Flags: FlagReply | FlagEnd, ID: c.id}); err != nil {
 		t.Fatal(err)
 	}
 	settledSoon(t, settled)

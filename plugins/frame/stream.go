@@ -260,5 +260,5 @@ func (w *StreamWriter) Fail(f *Failure) error {
 }
 
 func (w *StreamWriter) chunk(p []byte, flags Flags) error {
-	return w.in.send(Header{Type: Chunk, Flags: flags | FlagAnswer, ID: w.in.id}, nil, p)
+	return w.in.send(Header{Type: Chunk, Flags: flags | FlagReply, ID: w.in.id}, nil, p)
 }

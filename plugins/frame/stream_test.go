@@ -29,7 +29,7 @@ func streaming(n, piece int, failure *Failure) func(*Incoming) {
 	}
 }
 
-func callStream(t *testing.T, s *Session) Answer {
+func callStream(t *testing.T, s *Session) Reply {
 	t.Helper()
 	answer, err := s.Call(t.Context(), InvokeCall, nil, nil)
 	if err != nil {

@@ -422,7 +422,7 @@ func vectorMessage(h Header, head Appender, body []byte) (net.Buffers, int, erro
 func chunkHeader(first Header, left int) Header {
 	c := Header{Type: Chunk, ID: first.ID, Length: uint32(min(left, MaxPayload))}
 	if first.Type.endsCall() {
-		c.Flags |= FlagAnswer
+		c.Flags |= FlagReply
 	}
 	if left <= MaxPayload {
 		c.Flags |= FlagEnd

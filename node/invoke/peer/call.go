@@ -79,7 +79,7 @@ func (p *peer) putLane(lane *frame.Session) {
 }
 
 // reply decodes a reply frame into a result and an error.
-func (p *peer) reply(answer frame.Answer, lane *frame.Session) (*plugins.Result, error) {
+func (p *peer) reply(answer frame.Reply, lane *frame.Session) (*plugins.Result, error) {
 	in := &received{answer: answer, lane: lane, from: p}
 	r := &in.result
 	r.OnRelease(in.release)
@@ -116,7 +116,7 @@ func (p *peer) reply(answer frame.Answer, lane *frame.Session) (*plugins.Result,
 // received holds the link's resources until a peer's result is released.
 type received struct {
 	result   plugins.Result
-	answer   frame.Answer
+	answer   frame.Reply
 	lane     *frame.Session
 	from     *peer
 	streamed bool

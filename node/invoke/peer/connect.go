@@ -23,7 +23,7 @@ var errIdle = errors.New("connection was idle")
 // greeting returns this node's HELLO frame.
 func (l *Link) greeting() *frame.Greeting {
 	return &frame.Greeting{
-		Least: versionLeast, Greatest: versionGreatest,
+		MinVersion: versionLeast, MaxVersion: versionGreatest,
 		Window: frame.DefaultWindow, MaxBody: uint64(l.cfg.BodyMax), Agent: "covey-node",
 	}
 }
@@ -34,10 +34,10 @@ func negotiate(head []byte) (uint32, error) {
 	if err := g.Parse(head); err != nil {
 		return 0, fmt.Errorf("read HELLO: %w", err)
 	}
-	version := min(g.Greatest, versionGreatest)
-	if version < max(g.Least, versionLeast) {
+	version := min(g.MaxVersion, versionGreatest)
+	if version < max(g.MinVersion, versionLeast) {
 		return 0, fmt.Errorf("peer speaks link versions %d to %d, this node %d to %d",
-			g.Least, g.Greatest, versionLeast, versionGreatest)
+			g.MinVersion, g.MaxVersion, versionLeast, versionGreatest)
 	}
 	return version, nil
 }
@@ -212,7 +212,7 @@ func (p *peer) openLane(ctx context.Context) (*frame.Session, error) {
 		return nil, fmt.Errorf("dial: %w", err)
 	}
 	s := frame.NewSession(nc, frame.SessionConfig{
-		Lane: true, MaxBody: p.link.cfg.BodyMax, Pool: &p.link.pool,
+		Bulk: true, MaxBody: p.link.cfg.BodyMax, Pool: &p.link.pool,
 	})
 	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
 	err = s.Send(frame.Hello, p.link.greeting(), nil)

@@ -133,7 +133,7 @@ func TestStrangersAreTurnedAway(t *testing.T) {
 		name  string
 		hello *frame.Greeting
 	}{
-		{"newer than we are", &frame.Greeting{Least: 100, Greatest: 200}},
+		{"newer than we are", &frame.Greeting{MinVersion: 100, MaxVersion: 200}},
 		{"older than we are", &frame.Greeting{}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

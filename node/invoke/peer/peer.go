@@ -35,7 +35,7 @@ type peer struct {
 	// broken is the last connection error. It is nil while connected and before the
 	// first attempt.
 	broken error
-	lanes  *frame.Lanes
+	lanes  *frame.BulkPool
 	// signal is closed, and replaced, when anything above or a slot changes.
 	signal chan struct{}
 
@@ -285,8 +285,8 @@ func (p *peer) report() {
 	}
 }
 
-func (p *peer) newLanes() *frame.Lanes {
-	return frame.NewLanes(frame.LanesConfig{Open: p.openLane, Max: p.link.cfg.Lanes})
+func (p *peer) newLanes() *frame.BulkPool {
+	return frame.NewBulkPool(frame.BulkPoolConfig{Open: p.openLane, Max: p.link.cfg.Lanes})
 }
 
 // resetLanes closes all dedicated connections and fails their calls.

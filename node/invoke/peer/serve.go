@@ -99,7 +99,7 @@ const opPing = "ping"
 func (l *Link) handle(from state.NodeID, in *frame.Incoming) {
 	if in.Type() == frame.HostCallRequest {
 		// Ping is the only host call. Treat unknown ones the same way.
-		_ = in.Answer(frame.HostReply, nil, nil)
+		_ = in.Reply(frame.HostReply, nil, nil)
 		return
 	}
 	if l.draining.Load() {
@@ -128,7 +128,7 @@ func (l *Link) handle(from state.NodeID, in *frame.Incoming) {
 	case reply.Stream != nil:
 		l.sendStream(in, reply)
 	default:
-		err := in.Answer(frame.ResultReply, &report{reply: reply, result: true}, reply.Body)
+		err := in.Reply(frame.ResultReply, &report{reply: reply, result: true}, reply.Body)
 		if errors.Is(err, frame.ErrTooLarge) {
 			l.sendError(in, reply, &RemoteError{Code: "response_too_large", Message: err.Error()})
 		}

@@ -55,8 +55,8 @@ func goldens(t *testing.T) map[string]string {
 			Attributes: frame.Attributes{{Name: "http.method", Value: "PUT"}, {Name: "http.method", Value: "GET"}},
 		},
 		"greeting": &frame.Greeting{
-			Least: 1, Greatest: 2, Window: 1 << 20, MaxBody: 1 << 33, Agent: "test/1",
-			Attributes: frame.Attributes{{Name: frame.LanesAttribute, Value: frame.NoLanes}},
+			MinVersion: 1, MaxVersion: 2, Window: 1 << 20, MaxBody: 1 << 33, Agent: "test/1",
+			Attributes: frame.Attributes{{Name: frame.BulkAttribute, Value: frame.NoBulk}},
 		},
 		"failure":    &frame.Failure{Kind: frame.KindUnhandled, Type: "NotFound", Message: "kein Vogel 🐦", Stack: "a\nb"},
 		"refusal":    &frame.Refusal{Code: frame.RefusedBusy, Message: "all busy", RetryAfter: 250 * time.Millisecond},

@@ -51,7 +51,7 @@ func startPrewarmed(tb testing.TB, dir string) *prewarmed {
 		}
 		return nil
 	}})
-	if err := b.session.Send(frame.Hello, &frame.Greeting{Least: 1, Greatest: 1, Window: 1 << 20, MaxBody: 6 << 20}, nil); err != nil {
+	if err := b.session.Send(frame.Hello, &frame.Greeting{MinVersion: 1, MaxVersion: 1, Window: 1 << 20, MaxBody: 6 << 20}, nil); err != nil {
 		tb.Fatal(err)
 	}
 	b.wg.Go(func() { _ = b.session.Run() })

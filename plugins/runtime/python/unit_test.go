@@ -28,7 +28,7 @@ func golden() map[string][]byte {
 			Version: 1 << 40, Node: "node-7", ContentType: "text/csv", Trace: "00-4bf9-00f0-01", Depth: 4,
 			Attributes: frame.Attributes{{Name: "http.method", Value: "PUT"}, {Name: "ünï", Value: "é"}},
 		}),
-		"greeting": appended(&frame.Greeting{Least: 1, Greatest: 1, Window: 1 << 20, MaxBody: 1 << 30, Agent: "covey-runtime-python/1"}),
+		"greeting": appended(&frame.Greeting{MinVersion: 1, MaxVersion: 1, Window: 1 << 20, MaxBody: 1 << 30, Agent: "covey-runtime-python/1"}),
 		"result": appended(&frame.Result{
 			ContentType: "text/html", Status: 201, Attributes: frame.Attributes{{Name: "a", Value: "ü"}},
 			Stats: frame.Stats{Run: 1500 * time.Microsecond, CPU: (1 << 33) * time.Microsecond, PeakMemory: 64 << 20},
@@ -42,7 +42,7 @@ func golden() map[string][]byte {
 			RequestID: "id", Op: "invoke", Target: "other:live", ContentType: "application/json", Remaining: 1100 * time.Nanosecond,
 		}),
 		"host result": appended(&frame.HostResult{ContentType: "text/html", Attributes: frame.Attributes{{Name: "a", Value: "b"}}}),
-		"header":      frame.Header{Length: 70000, Type: frame.ResultReply, Flags: frame.FlagMore | frame.FlagAnswer, Head: 300, ID: 1 << 50}.AppendTo(nil),
+		"header":      frame.Header{Length: 70000, Type: frame.ResultReply, Flags: frame.FlagMore | frame.FlagReply, Head: 300, ID: 1 << 50}.AppendTo(nil),
 	}
 }
 

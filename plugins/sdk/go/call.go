@@ -87,7 +87,7 @@ func (c *call) respond(output []byte) {
 	c.result.Stats = c.runtime.stats(c.began)
 	c.result.Stats.CPU += c.usedCPU
 	c.result.Stats.PeakMemory = max(c.result.Stats.PeakMemory, c.usedPeak)
-	_ = c.in.Answer(frame.ResultReply, &c.result, output)
+	_ = c.in.Reply(frame.ResultReply, &c.result, output)
 }
 
 // stats returns a call's resource usage. CPU time used by concurrent calls is charged

@@ -136,7 +136,7 @@ func (r *runtime) open() error {
 	config.Control = r.control
 	r.session = frame.NewSession(r.socket, config)
 	return r.session.Send(frame.Hello, &frame.Greeting{
-		Least: frame.ProtocolVersion, Greatest: frame.ProtocolVersion,
+		MinVersion: frame.ProtocolVersion, MaxVersion: frame.ProtocolVersion,
 		Window: frame.DefaultWindow, MaxBody: maxPayload, Agent: agent,
 	}, nil)
 }
@@ -193,7 +193,7 @@ func (r *runtime) admit() {
 // control handles frames that are not part of a call.
 func (r *runtime) control(h frame.Header, payload []byte) error {
 	switch {
-	case h.Type == frame.Hello && h.Flags&frame.FlagLane != 0:
+	case h.Type == frame.Hello && h.Flags&frame.FlagBulk != 0:
 		return r.openBulkConn()
 	case h.Type == frame.Hello:
 		var hello frame.Greeting
@@ -239,7 +239,7 @@ func (r *runtime) openBulkConn() error {
 	}
 	l := new(bulkConn)
 	config := r.config()
-	config.Lane = true
+	config.Bulk = true
 	config.Control = func(h frame.Header, _ []byte) error {
 		if h.Type == frame.Drain {
 			r.drainBulkConn(l)
