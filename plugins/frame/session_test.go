@@ -67,7 +67,7 @@ func echo(in *Incoming) {
 
 func TestCallEchoes(t *testing.T) {
 	t.Parallel()
-	configs := map[string]SessionConfig{"copying": {}, "direct": {Direct: true}, "lane": {Bulk: true}}
+	configs := map[string]SessionConfig{"copying": {}, "direct": {Direct: true}, "bulk": {Bulk: true}}
 	for name, cfg := range configs {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -164,7 +164,7 @@ func TestCancelReachesHandler(t *testing.T) {
 // Deadlines must still apply when the peer is frozen and its socket is full.
 func TestCallTimesOutOnFrozenPeer(t *testing.T) {
 	t.Parallel()
-	for name, cfg := range map[string]SessionConfig{"shared": {}, "lane": {Bulk: true}} {
+	for name, cfg := range map[string]SessionConfig{"shared": {}, "bulk": {Bulk: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a, _ := sockets(t)

@@ -93,7 +93,7 @@ func TestIntegrationFailedStartSaysWhy(t *testing.T) {
 		name, handler, kind, message, stack string
 		files                               map[string]string
 	}{
-		{"no file", "", "HandlerNotFound", `the handler "index.handler"; tried index.js, index.mjs, index.cjs`, "", js("")},
+		{"no file", "", "HandlerNotFound", `no file found for the handler "index.handler"; tried index.js, index.mjs, index.cjs`, "", js("")},
 		{"no export", "", "HandlerNotFound", `index.js exports no function "handler"; it exports other`, "", js("exports.other = 1")},
 		{"no form", "index", "BadHandler", `the handler "index" does not have the form`, "", nil},
 		{"outside", "../index.handler", "BadHandler", `the handler "../index.handler" does not`, "", nil},

@@ -171,7 +171,7 @@ func TestIntegrationMalformedFramesEndTheProcess(t *testing.T) {
 		"no body length":  header(frame.Header{Length: 1, Head: 1, Type: frame.InvokeCall, Flags: frame.FlagMore, ID: 1}, "\x00"),
 		"setup cut off":   header(frame.Header{Length: 2, Type: frame.SetupFrame}, "\x7fx"),
 		"hello too new":   header(frame.Header{Length: 2, Head: 2, Type: frame.Hello}, "\x09\x09"),
-		"lane without fd": header(frame.Header{Type: frame.Hello, Flags: frame.FlagBulk}, ""),
+		"bulk without fd": header(frame.Header{Type: frame.Hello, Flags: frame.FlagBulk}, ""),
 		"short credit":    header(frame.Header{Length: 1, Type: frame.Credit, ID: 1}, "x"),
 		"stray answer":    header(frame.Header{Length: 0, Type: frame.HostReply, Flags: frame.FlagStream, ID: 1}, ""),
 	} {

@@ -288,10 +288,10 @@ async function load(root, handler) {
     throw new Fault('MalformedHandlerName', `'${handler}' is not a valid handler name.`);
   }
   const base = path.basename(handler);
-  const folder = handler.slice(0, handler.length - base.length);
+  const directory = handler.slice(0, handler.length - base.length);
   const dot = base.indexOf('.');
   if (dot <= 0) throw new Fault('MalformedHandlerName', 'Bad handler');
-  const exported = await loadModule(root, path.join(folder, base.slice(0, dot)));
+  const exported = await loadModule(root, path.join(directory, base.slice(0, dot)));
   let found = exported;
   for (const key of base.slice(dot + 1).split('.')) found = found && found[key];
   if (!found) throw new Fault('HandlerNotFound', `${handler} is undefined or not exported`);
@@ -331,10 +331,10 @@ function isFile(file) {
 }
 
 // typeOf returns the module type of the .js files in a directory.
-function typeOf(folder) {
+function typeOf(directory) {
   for (;;) {
-    if (path.basename(folder) === 'node_modules') return 'commonjs';
-    const file = path.join(folder, 'package.json');
+    if (path.basename(directory) === 'node_modules') return 'commonjs';
+    const file = path.join(directory, 'package.json');
     if (isFile(file)) {
       try {
         return JSON.parse(fs.readFileSync(file, 'utf8')).type || 'commonjs';
@@ -342,9 +342,9 @@ function typeOf(folder) {
         return 'commonjs';
       }
     }
-    const parent = path.dirname(folder);
-    if (parent === folder) return 'commonjs';
-    folder = parent;
+    const parent = path.dirname(directory);
+    if (parent === directory) return 'commonjs';
+    directory = parent;
   }
 }
 
@@ -470,10 +470,10 @@ async function serve(handler, connection, alone) {
 
 // findOfficial returns the entry point of AWS's client, if it is installed.
 function findOfficial(root) {
-  const folders = [path.join(root, 'node_modules'), ...(process.env.NODE_PATH || '').split(':')];
-  folders.push('/usr/local/lib/node_modules', '/usr/lib/node_modules', '/usr/share/nodejs');
-  for (const folder of folders) {
-    const file = folder && path.join(folder, 'aws-lambda-ric', 'bin', 'index.mjs');
+  const dirs = [path.join(root, 'node_modules'), ...(process.env.NODE_PATH || '').split(':')];
+  dirs.push('/usr/local/lib/node_modules', '/usr/lib/node_modules', '/usr/share/nodejs');
+  for (const directory of dirs) {
+    const file = directory && path.join(directory, 'aws-lambda-ric', 'bin', 'index.mjs');
     if (file && isFile(file)) return file;
   }
   return undefined;

@@ -404,11 +404,11 @@ def prepare(code, cache):
     unchecked = py_compile.PycInvalidationMode.UNCHECKED_HASH
     py_compile.compile(os.path.join(own, os.path.basename(__file__)), doraise=True, invalidation_mode=unchecked)
     target = os.path.join(cache, "python")
-    for folder, folders, files in os.walk(code):
-        folders[:] = [f for f in folders if f not in ("__pycache__", "node_modules", ".git")]
+    for directory, dirs, files in os.walk(code):
+        dirs[:] = [f for f in dirs if f not in ("__pycache__", "node_modules", ".git")]
         for name in files:
             if name.endswith(".py"):
-                compile_module(os.path.join(folder, name), target)
+                compile_module(os.path.join(directory, name), target)
 
 
 def compile_module(path, target):
