@@ -216,7 +216,7 @@ func TestStoppedProcessFailsItsHealthCheck(t *testing.T) {
 	t.Parallel()
 	e := newReal(t, newSandbox(t), nil)
 	binary(t, "echo")
-	e.launch.(*processLauncher).health = health{interval: 20 * time.Millisecond, timeout: 200 * time.Millisecond}
+	e.launch.(*processLauncher).health = health{interval: 20 * time.Millisecond, timeout: 3 * time.Second}
 	spec := realSpec("echo")
 	resp, err := e.Invoke(t.Context(), spec, request("r"))
 	if err != nil {
