@@ -10,36 +10,36 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// KeyPrefix starts the id of every access key. AWS's own begin with AKIA or ASIA;
-// ours differ, so that neither people nor leak scanners take one for the other.
+// KeyPrefix starts every access key ID. It differs from AWS's AKIA and ASIA so that
+// people and leak scanners can tell the keys apart.
 const KeyPrefix = "CVKA"
 
-// The lengths are those of AWS's keys, because tools know them by that.
+// Keys have the same lengths as AWS keys, because tools recognize them by length.
 const (
 	keyIDRandom   = 10 // bytes, 16 characters in base32
 	keySecretSize = 30 // bytes, 40 characters in base64
 )
 
-// NewAccessKey makes an access key: its id and its secret. The caller shows the
-// secret once and keeps it sealed.
+// NewAccessKey generates an access key. The caller shows the secret once and stores it
+// sealed.
 func NewAccessKey() (id state.TokenID, secret string) {
 	var raw [keyIDRandom + keySecretSize]byte
-	_, _ = rand.Read(raw[:]) // ends the program rather than fail
+	_, _ = rand.Read(raw[:]) // never returns an error
 	id = state.TokenID(KeyPrefix + base32.StdEncoding.EncodeToString(raw[:keyIDRandom]))
 	return id, base64.StdEncoding.EncodeToString(raw[keyIDRandom:])
 }
 
-// SealName is the name that an access key's secret is sealed under.
+// SealName returns the name under which an access key's secret is sealed.
 func SealName(id state.TokenID) string { return "access-key:" + string(id) }
 
-// Keys finds access keys. [state.View] is one.
+// Keys looks up access keys. [state.View] implements it.
 type Keys interface {
 	// Token returns nil for an unknown id.
 	Token(id state.TokenID) *state.Token
 }
 
-// FindKey returns the access key with an id, or [ErrUnknownKey] or [ErrExpiredKey].
-// That a request names a key proves nothing yet.
+// FindKey returns the access key with the given ID, or [ErrUnknownKey] or
+// [ErrExpiredKey]. It does not authenticate the request.
 func FindKey(keys Keys, id string, now time.Time) (*state.Token, error) {
 	token := keys.Token(state.TokenID(id))
 	switch {
@@ -51,6 +51,6 @@ func FindKey(keys Keys, id string, now time.Time) (*state.Token, error) {
 	return token, nil
 }
 
-// HolderOf returns who a request comes from that was signed with an access key. The
-// caller has verified the signature.
+// PrincipalOf returns the principal of an access key. The caller must have verified the
+// request's signature.
 func HolderOf(key *state.Token) Principal { return holder(key) }

@@ -1,12 +1,12 @@
-// Package auth decides who a caller is and what it may do. It knows bearer
-// tokens and access keys, both with scopes; routes and errors on the wire are
-// node/api's, AWS's signatures package sigv4's.
+// Package auth authenticates and authorizes callers, using bearer tokens and access
+// keys. Both carry scopes. Routes and HTTP errors are in node/api, and AWS signatures
+// in package sigv4.
 //
-// A token is 256 random bits and is kept as its SHA-256 alone, so that neither
-// a backup nor a copy of the Raft log opens anything. A slow hash would add
-// nothing against a guess at 256 bits, and would be paid on each call.
+// A token is 256 random bits. Only its SHA-256 is stored, so a backup or a copy of the
+// Raft log does not reveal it. A slow hash would add cost to every call and no security
+// for a secret of that size.
 //
-// An access key is the exception, because a signature can only be checked with the
-// secret: the cluster keeps it sealed (cluster/pki), voters open it, and all
-// other nodes ask them for what follows from it and a day. See [Keyring].
+// Access keys cannot be hashed, because verifying a signature takes the secret. The
+// cluster stores the secret sealed (cluster/pki). Only voters can unseal it; other
+// nodes ask a voter for a derived key that is valid for one day. See [Keyring].
 package auth

@@ -11,27 +11,27 @@ import (
 )
 
 const (
-	// maxKept bounds the keyring: about 200 KiB.
+	// maxCachedKeys limits the keyring to about 200 KiB.
 	maxKept = 1024
-	// maxAsk bounds one question, however patient its caller is.
+	// fetchTimeout bounds one fetch, regardless of the caller's deadline.
 	maxAsk = 4 * time.Second
-	// slack is how early a day begins for a node whose clock runs behind.
+	// skewMargin is how early the next day's key becomes available, to allow for slow
+	// clocks.
 	slack = 2 * sigv4.Window
 )
 
-// Source knows the secrets of access keys and derives the key of a day, or finds
-// somebody who does. It returns [ErrUnknownKey], [ErrLostKey], [ErrNoKeeper] or the
-// context's error.
+// Source derives the day key of an access key, locally or by asking a voter. It fails
+// with [ErrUnknownKey], [ErrLostKey], [ErrNoVoter] or the context's error.
 type Source func(ctx context.Context, key *state.Token, day string) (sigv4.Key, error)
 
-// Keyring remembers the keys that signatures are checked with, per access key and
-// day. Secrets never get here. It is safe for concurrent use.
+// Keyring caches the derived keys that verify signatures, by access key and day. It
+// never sees the secrets. It is safe for concurrent use.
 type Keyring struct {
 	source Source
 
 	mu    sync.RWMutex
-	kept  map[slot]kept    // guarded by mu; at most maxKept
-	under map[slot]*asking // guarded by mu; the questions that are under way
+	kept  map[slot]kept    // guarded by mu; at most maxCachedKeys
+	under map[slot]*asking // guarded by mu
 }
 
 type slot struct {
@@ -39,34 +39,35 @@ type slot struct {
 	day string
 }
 
-// kept is the key of a day. It is of use for the access key with just this secret.
+// cachedKey is a day key. It is valid only while the access key has the same sealed
+// secret.
 type kept struct {
 	key    sigv4.Key
 	sealed []byte
 }
 
-// asking is a question that others wait for too.
+// keyFetch is a fetch in flight, shared by concurrent callers.
 type asking struct {
 	done chan struct{} // closed once key and err are set
 	key  sigv4.Key
 	err  error
 }
 
-// NewKeyring returns an empty keyring over a source.
+// NewKeyring returns an empty keyring that fetches keys from source.
 func NewKeyring(source Source) *Keyring {
 	return &Keyring{source: source, kept: map[slot]kept{}, under: map[slot]*asking{}}
 }
 
-// UsefulDay reports whether signatures of a day can be valid at now: from the
-// oldest that a presigned URL may have to the one that begins now. Nobody is given
-// the key of another day.
+// ValidDay reports whether a signature dated day can be valid at now. The range runs
+// from the oldest possible presigned URL to the day that is about to start. Keys for
+// other days are never issued.
 func UsefulDay(day string, now time.Time) bool {
 	begin, ok := sigv4.ParseDay(day)
 	return ok && begin.Before(now.Add(slack)) && begin.After(now.Add(-sigv4.MaxExpires-24*time.Hour-slack))
 }
 
-// DayKey returns the key of an access key for a day. It asks the source when it
-// does not know, once for all who wait, and then its errors are the source's.
+// DayKey returns the derived key for an access key and a day. On a cache miss,
+// concurrent callers share one call to the source and receive its error.
 func (r *Keyring) DayKey(ctx context.Context, key *state.Token, day string) (sigv4.Key, error) {
 	at := slot{key.ID, day}
 	r.mu.RLock()
@@ -92,8 +93,8 @@ func (r *Keyring) DayKey(ctx context.Context, key *state.Token, day string) (sig
 	return mine.key, mine.err
 }
 
-// ask puts the question on the goroutine of the first who needs the answer, and
-// goes on if that one leaves: the others wait for it.
+// fetch calls the source on the first caller's goroutine. It ignores that caller's
+// cancellation, because other callers may be waiting.
 func (r *Keyring) ask(ctx context.Context, at slot, key *state.Token, q *asking) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxAsk)
 	defer cancel()
@@ -102,7 +103,7 @@ func (r *Keyring) ask(ctx context.Context, at slot, key *state.Token, q *asking)
 	defer r.mu.Unlock()
 	delete(r.under, at)
 	if q.err == nil {
-		for other := range r.kept { // any will do: it is asked for again
+		for other := range r.kept { // evict at random
 			if len(r.kept) < maxKept {
 				break
 			}
@@ -113,8 +114,8 @@ func (r *Keyring) ask(ctx context.Context, at slot, key *state.Token, q *asking)
 	close(q.done)
 }
 
-// Sweep forgets the keys of access keys that were revoked or have expired, and of
-// days that are over. Requests are refused without it; it is for the memory.
+// Sweep evicts the keys of revoked or expired access keys and of days that are no
+// longer valid. It only frees memory: such requests are rejected either way.
 func (r *Keyring) Sweep(keys Keys, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

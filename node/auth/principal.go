@@ -8,15 +8,15 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 )
 
-// maxSecret bounds what is hashed for a caller that is not known yet.
+// maxSecret limits how many bytes are hashed for an unauthenticated caller.
 const maxSecret = 256
 
-// Action is what a request wants to do. The scopes of a token allow it.
+// Action is a class of operations that a token's scopes can allow.
 type Action uint8
 
-// The actions. A route names the one that it needs.
+// Each route requires one of these actions.
 const (
-	// Read looks at functions, logs, usage and records.
+	// Read views functions, logs, usage and records.
 	Read Action = iota + 1
 	// Invoke calls a function.
 	Invoke
@@ -26,7 +26,7 @@ const (
 	Admin
 )
 
-// String returns the name of the scope that allows just this action.
+// String returns the name of the corresponding scope.
 func (a Action) String() string {
 	switch a {
 	case Read:
@@ -42,28 +42,28 @@ func (a Action) String() string {
 	}
 }
 
-// Cluster is given for the app when an action is on no app but on the cluster.
-// A token that is confined to an app never allows such an action.
+// Cluster takes the place of the app in cluster-wide actions. A token scoped to an app
+// never allows them.
 const Cluster state.AppName = ""
 
-// Principal is an authenticated caller. The zero value may do nothing.
+// Principal is an authenticated caller. The zero value has no permissions.
 type Principal struct {
 	// ID is the public id of the caller's token or access key, for records and logs.
 	ID state.TokenID
-	// App confines the caller to one app; empty means all.
+	// App restricts the caller to one app. Empty means all apps.
 	App state.AppName
 
 	allowed uint8 // bit a is set when Action a is allowed
 }
 
-// Tokens finds what is known of a token. [state.View] is one.
+// Tokens looks up tokens. [state.View] implements it.
 type Tokens interface {
 	// TokenByHash returns nil for an unknown hash.
 	TokenByHash(hash [32]byte) *state.Token
 }
 
-// Authenticate returns who sends the given Authorization header at now, or
-// [ErrNoToken] or [ErrBadToken]. It does not block and does not allocate.
+// Authenticate returns the principal for an Authorization header, or [ErrNoToken] or
+// [ErrBadToken]. It neither blocks nor allocates.
 func Authenticate(tokens Tokens, header string, now time.Time) (Principal, error) {
 	secret, ok := bearer(header)
 	if !ok {
@@ -74,8 +74,8 @@ func Authenticate(tokens Tokens, header string, now time.Time) (Principal, error
 	}
 	hash := HashOf(secret)
 	token := tokens.TokenByHash(hash)
-	// The look-up compares hashes, whose timing tells nothing about a secret
-	// that has them; the comparison here guards against a look-up by prefix.
+	// The lookup compares hashes, so its timing reveals nothing about the secret.
+	// Comparing again guards against an implementation that matches by prefix.
 	if token == nil || subtle.ConstantTimeCompare(token.Hash[:], hash[:]) != 1 {
 		return Principal{}, ErrBadToken
 	}
@@ -85,18 +85,19 @@ func Authenticate(tokens Tokens, header string, now time.Time) (Principal, error
 	return holder(token), nil
 }
 
-// holder is the caller that a token or an access key speaks for.
+// newPrincipal returns the principal of a token or access key.
 func holder(token *state.Token) Principal {
 	return Principal{ID: token.ID, App: token.App, allowed: allowed(token.Scopes)}
 }
 
-// Function is the caller that a function is: it may read and invoke in its own app.
+// Function returns the principal of a function, which may read and invoke within its
+// own app.
 func Function(app state.AppName, name string) Principal {
 	return Principal{ID: state.TokenID(name), App: app, allowed: 1<<Read | 1<<Invoke}
 }
 
-// Allows returns nil if the caller may do the action in the app, or [ErrDenied].
-// For an action on the cluster as a whole app is [Cluster].
+// Allows returns [ErrDenied] unless the caller may perform action in app. Pass
+// [Cluster] for cluster-wide actions.
 func (p Principal) Allows(action Action, app state.AppName) error {
 	if p.allowed&(1<<action) == 0 {
 		return ErrDenied
@@ -107,14 +108,14 @@ func (p Principal) Allows(action Action, app state.AppName) error {
 	return nil
 }
 
-// Sees reports whether the caller may learn that something of the app exists.
+// Sees reports whether the app's resources are visible to the caller.
 func (p Principal) Sees(app state.AppName) bool { return p.App == "" || p.App == app }
 
-// Any reports whether the caller's scopes allow the action somewhere.
+// Any reports whether the caller may perform action in at least one app.
 func (p Principal) Any(action Action) bool { return p.allowed&(1<<action) != 0 }
 
-// bearer returns the token in an Authorization header; the scheme's case does
-// not matter (RFC 9110).
+// bearer extracts the token from an Authorization header. The scheme is
+// case-insensitive (RFC 9110).
 func bearer(header string) (string, bool) {
 	const scheme = "bearer "
 	if len(header) <= len(scheme) {
@@ -132,8 +133,8 @@ func bearer(header string) (string, bool) {
 	return header[len(scheme):], true
 }
 
-// allowed is what scopes add up to. Deploying includes reading and calling,
-// because whoever deploys must see and try what he did; admin includes all.
+// allowed converts scopes to a bit set of actions. Deploy implies read and invoke,
+// which are needed to check a deployment. Admin implies everything.
 func allowed(scopes []clusterpb.Scope) uint8 {
 	var bits uint8
 	for _, scope := range scopes {
@@ -147,7 +148,7 @@ func allowed(scopes []clusterpb.Scope) uint8 {
 		case clusterpb.Scope_SCOPE_ADMIN:
 			bits |= 1<<Admin | 1<<Deploy | 1<<Invoke | 1<<Read
 		default:
-			// A scope of a newer release allows nothing here.
+			// Unknown scopes grant nothing.
 		}
 	}
 	return bits

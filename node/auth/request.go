@@ -10,23 +10,23 @@ import (
 	"github.com/covey-dev/covey/node/auth/sigv4"
 )
 
-// Known is what requests are authenticated by. [state.View] is one.
+// Credentials looks up tokens and access keys. [state.View] implements it.
 type Known interface {
 	Keys
 	Tokens
 }
 
-// Requests finds out who sends requests to services of AWS's.
+// Verifier authenticates requests to the AWS-compatible services.
 type Requests struct {
-	// Known returns the newest tokens and access keys.
+	// Credentials returns the current tokens and access keys.
 	Known func() Known
 	// DayKey is [Keyring.DayKey].
 	DayKey func(ctx context.Context, key *state.Token, day string) (sigv4.Key, error)
 	Clock  clock.Clock
 }
 
-// Object authenticates a request to S3, signed or with a bearer token, by its head. The
-// body is what it carries; it is proven once it was read to its end.
+// Object authenticates an S3 request from its headers, by signature or bearer token.
+// The returned body is verified only once it has been read to EOF.
 func (q *Requests) Object(r *http.Request) (Principal, *sigv4.Body, error) {
 	if header := r.Header.Get("Authorization"); header != "" && !strings.HasPrefix(header, "AWS") {
 		who, err := Authenticate(q.Known(), header, q.Clock.Now())
@@ -39,9 +39,9 @@ func (q *Requests) Object(r *http.Request) (Principal, *sigv4.Body, error) {
 	return who, claim.Body(day), nil
 }
 
-// Signed authenticates a request to another service, whose clients sign the body as a
-// whole. It reads it with read, which bounds it, once the head shows that the access key
-// exists.
+// Signed authenticates a request to a service other than S3, where the signature covers
+// the whole body. It calls read only if the access key exists; read must limit the
+// body's size.
 func (q *Requests) Signed(r *http.Request, service string, read func() ([]byte, error)) (Principal, []byte, error) {
 	who, claim, day, err := q.signer(r, service)
 	if err != nil {
@@ -57,8 +57,8 @@ func (q *Requests) Signed(r *http.Request, service string, read func() ([]byte, 
 	return who, body, nil
 }
 
-// signer returns who has the access key that a request names. For S3 that proves the
-// head; for others VerifyBody does.
+// signer returns the principal of the request's access key. For S3 it also verifies the
+// headers. For other services the caller must call VerifyBody.
 func (q *Requests) signer(r *http.Request, service string) (Principal, *sigv4.Claim, sigv4.Key, error) {
 	fail := func(err error) (Principal, *sigv4.Claim, sigv4.Key, error) { return Principal{}, nil, sigv4.Key{}, err }
 	if !sigv4.Signed(r) {

@@ -8,8 +8,8 @@ import (
 	"hash/crc32"
 )
 
-// Prefix starts every API token, so that leak scanners know one when they see
-// it; the last characters are a checksum, so that they can rule out the rest.
+// Prefix starts every API token so that leak scanners can recognize it. Tokens end in a
+// checksum, which lets scanners discard false positives.
 const Prefix = "covey_"
 
 const (
@@ -17,16 +17,16 @@ const (
 	checksumBytes = 4
 )
 
-// encoding has no characters that end a word when a person double-clicks.
+// encoding uses only letters and digits, so a double click selects the whole token.
 func encoding() *base32.Encoding {
 	return base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 }
 
-// Hash is how a token is known to the cluster: the SHA-256 of its text.
+// Hash is the SHA-256 of a token, the only form that the cluster stores.
 type Hash [sha256.Size]byte
 
-// HashOf returns the hash of a token's whole text. It does not allocate for a
-// text that can be a token.
+// HashOf hashes a token, including its prefix. It allocates only if secret is too long
+// to be a token.
 func HashOf(secret string) Hash {
 	if len(secret) > maxSecret {
 		return sha256.Sum256([]byte(secret))
@@ -35,10 +35,10 @@ func HashOf(secret string) Hash {
 	return sha256.Sum256(buf[:copy(buf[:], secret)])
 }
 
-// NewSecret makes a token. The caller shows it once and keeps its hash.
+// NewSecret generates a token. The caller shows it once and stores its hash.
 func NewSecret() string {
 	var raw [secretBytes + checksumBytes]byte
-	// crypto/rand.Read does not fail: it ends the program first.
+	// crypto/rand.Read never returns an error.
 	_, _ = rand.Read(raw[:secretBytes])
 	binary.BigEndian.PutUint32(raw[secretBytes:], crc32.ChecksumIEEE(raw[:secretBytes]))
 	return Prefix + encoding().EncodeToString(raw[:])

@@ -14,19 +14,18 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// Later are the settings of a call that nobody waits for.
+// AsyncOptions configures an asynchronous invocation.
 type Later struct {
-	// Callback is a URL that gets what the call led to; may be empty.
+	// Callback is an optional URL that receives the result.
 	Callback string
-	// Key makes a repetition within ten minutes lead to the first call; empty leaves that to
-	// the request id.
+	// Key deduplicates invocations for ten minutes. It defaults to the request ID.
 	Key string
 }
 
-// InvokeAsync has a call stored and run later, and returns its id.
+// InvokeAsync enqueues an invocation and returns its ID.
 func (c *Client) InvokeAsync(ctx context.Context, call *Call, later Later) (string, error) {
 	req := c.invocation(call)
-	// The cluster knows the request id again, so a second try adds no second call.
+	// The cluster deduplicates by request ID, so retries are safe.
 	req.invocation, req.repeatable = false, true
 	req.header.Set(wire.HeaderAsync, "true")
 	if later.Callback != "" {
@@ -45,7 +44,7 @@ func (c *Client) InvokeAsync(ctx context.Context, call *Call, later Later) (stri
 	return out.ID, err
 }
 
-// invocationPath is the route of an asynchronous call.
+// invocationPath returns the path of an asynchronous invocation.
 func invocationPath(app, id string) string {
 	if app == "" {
 		app = "default"
@@ -53,19 +52,19 @@ func invocationPath(app, id string) string {
 	return "/v1/apps/" + url.PathEscape(app) + "/invocations/" + url.PathEscape(id)
 }
 
-// Invocation tells how far an asynchronous call is.
+// Invocation returns the status of an asynchronous invocation.
 func (c *Client) Invocation(ctx context.Context, app, id string) (*wire.Invocation, error) {
 	var out wire.Invocation
 	return &out, c.fetch(ctx, http.MethodGet, invocationPath(app, id), nil, &out, true)
 }
 
-// The pauses between questions while a call is waited for.
+// Bounds of the polling interval in WaitInvocation.
 const (
 	askFirst = 20 * time.Millisecond
 	askLast  = 2 * time.Second
 )
 
-// WaitInvocation asks until an asynchronous call is over or ctx ends.
+// WaitInvocation polls until an asynchronous invocation finishes or ctx is done.
 func (c *Client) WaitInvocation(ctx context.Context, app, id string) (*wire.Invocation, error) {
 	for pause := askFirst; ; pause = min(pause*3/2, askLast) {
 		in, err := c.Invocation(ctx, app, id)
@@ -80,7 +79,7 @@ func (c *Client) WaitInvocation(ctx context.Context, app, id string) (*wire.Invo
 	}
 }
 
-// InvocationResult copies what the function answered to w.
+// InvocationResult copies the function's response to w.
 func (c *Client) InvocationResult(ctx context.Context, app, id string, w io.Writer) error {
 	req := &request{method: http.MethodGet, path: invocationPath(app, id) + "/result", id: newID(), repeatable: true, header: http.Header{}}
 	return c.do(ctx, req, func(resp *http.Response) error {
@@ -89,13 +88,13 @@ func (c *Client) InvocationResult(ctx context.Context, app, id string, w io.Writ
 		}
 		n, err := io.Copy(w, resp.Body)
 		if err != nil && n > 0 {
-			return &callerError{err: fmt.Errorf("the result ends after %d bytes: %w", n, err)}
+			return &callerError{err: fmt.Errorf("result truncated after %d bytes: %w", n, err)}
 		}
 		return err
 	})
 }
 
-// CancelInvocation ends an asynchronous call that is not over.
+// CancelInvocation cancels an unfinished asynchronous invocation.
 func (c *Client) CancelInvocation(ctx context.Context, app, id string) error {
 	return c.fetch(ctx, http.MethodDelete, invocationPath(app, id), nil, nil, true)
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Client talks to one cluster. Make it with [New] and end it with Close.
+// Client is a client for one cluster. Create it with [New] and release it with Close.
 type Client struct {
 	cfg       Config
 	http      *http.Client
@@ -21,12 +21,12 @@ type Client struct {
 type endpoint struct {
 	base   *url.URL
 	prefix string
-	// failed is when a connection to it failed last, in Unix nanoseconds; 0 when
-	// it worked since.
+	// failed is the time of the last connection failure in Unix nanoseconds, or 0 after
+	// a success.
 	failed atomic.Int64
 }
 
-// avoidFor is how long an address that failed is tried after the others only.
+// avoidFor is how long a failed endpoint is tried only as a last resort.
 const avoidFor = 3 * time.Second
 
 // New returns a client. It opens no connection until it is used.
@@ -36,7 +36,7 @@ func New(cfg Config) (*Client, error) {
 	}
 	c := &Client{cfg: cfg, http: &http.Client{
 		Transport: cfg.transport(),
-		// A node never redirects; whoever does would get the token.
+		// Nodes never redirect, and following a redirect could leak the token.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
 	for _, a := range cfg.Addresses {
@@ -49,7 +49,7 @@ func New(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// Close ends idle connections. Calls that are open go on.
+// Close closes idle connections. It does not interrupt calls in flight.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
 // Addresses returns the base URLs that the client uses.
@@ -61,9 +61,8 @@ func (c *Client) Addresses() []string {
 	return all
 }
 
-// pick returns the address for a request's attempt: the addresses in turn, one
-// that is not known to have failed before one that has, and never the one that
-// was just tried while there is another.
+// pick chooses an endpoint round-robin, preferring healthy ones. It returns last only
+// if there is no other.
 func (c *Client) pick(last *endpoint) *endpoint {
 	n := uint32(len(c.endpoints))
 	start := c.next.Add(1)
@@ -87,7 +86,7 @@ func (c *Client) pick(last *endpoint) *endpoint {
 	return fallback
 }
 
-// markFailed and markWorking remember whether an address can be talked to.
+// markFailed and markWorking record whether the endpoint is reachable.
 func (e *endpoint) markFailed() { e.failed.Store(time.Now().UnixNano()) }
 
 func (e *endpoint) markWorking() {

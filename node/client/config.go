@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Config says which cluster a [Client] talks to, and how hard it tries.
+// Config holds a [Client]'s addresses, credentials and retry policy.
 type Config struct {
 	// Addresses are the API addresses of some nodes: "host:port" or a URL. One
 	// is enough; with several the client survives the loss of a node.
@@ -20,21 +20,21 @@ type Config struct {
 	Token string
 	// TLS is used for https addresses; nil means the system's roots.
 	TLS *tls.Config
-	// MaxAttempts is how often one request is sent at most, the first included.
-	// Default 10; 1 never sends again.
+	// MaxAttempts limits the attempts per request, including the first. The default is
+	// 10; 1 disables retries.
 	MaxAttempts int
-	// BackoffMin and BackoffMax bound the wait between attempts once every
-	// address was tried; it doubles, with jitter. Defaults 50 ms and 2 s. Too
-	// low hammers a cluster that recovers, too high delays the first success.
+	// BackoffMin and BackoffMax bound the jittered exponential backoff that starts once
+	// every address has been tried. The defaults are 50 ms and 2 s. Low values hammer a
+	// recovering cluster; high values delay the first success.
 	BackoffMin, BackoffMax time.Duration
-	// DialTimeout bounds connecting to one address. Default 2 s: beyond it a
-	// machine that is off costs every call that long.
+	// DialTimeout limits each connection attempt, and so the delay that a powered-off
+	// machine adds to a call. The default is 2 s.
 	DialTimeout time.Duration
 	// MaxConns bounds the connections to one address; 0 means no bound.
 	MaxConns int
 }
 
-// DefaultConfig returns a Config with every default, without addresses.
+// DefaultConfig returns the defaults. The caller must set Addresses.
 func DefaultConfig() Config {
 	return Config{
 		MaxAttempts: 10,
@@ -44,7 +44,7 @@ func DefaultConfig() Config {
 	}
 }
 
-// Validate reports everything that is wrong, by field name.
+// Validate reports all invalid fields.
 func (c *Config) Validate() error {
 	var errs []error
 	if len(c.Addresses) == 0 {
@@ -84,8 +84,8 @@ func parseAddress(address string) (*url.URL, error) {
 	return u, nil
 }
 
-// transport keeps enough idle connections for many callers, and gives them up
-// sooner than a node does, so that the node is never the one to close.
+// transport returns a transport with a large idle pool. Its idle timeout is shorter
+// than a node's, so the client always closes first.
 func (c *Config) transport() *http.Transport {
 	return &http.Transport{
 		DialContext:         (&net.Dialer{Timeout: c.DialTimeout, KeepAlive: 15 * time.Second}).DialContext,
@@ -96,8 +96,8 @@ func (c *Config) transport() *http.Transport {
 		MaxConnsPerHost:     c.MaxConns,
 		IdleConnTimeout:     45 * time.Second,
 		DisableCompression:  true,
-		// One request per connection at a time: then "was the last byte written"
-		// has an answer, on which resending rests. HTTP/2 hides it.
+		// Safe retries depend on knowing whether the request's last byte was written.
+		// HTTP/2 multiplexing hides that.
 		ForceAttemptHTTP2: false,
 		TLSNextProto:      map[string]func(string, *tls.Conn) http.RoundTripper{},
 		Proxy:             http.ProxyFromEnvironment,

@@ -1,12 +1,11 @@
-// Package client talks to a Covey cluster over HTTP. It takes the addresses of
-// several nodes and needs any one of them to answer.
+// Package client is an HTTP client for a Covey cluster. It takes the addresses of
+// several nodes and works as long as one of them responds.
 //
-// It sends a call again when that is right, always under the same request id:
-// a call that certainly did not start goes to another node; one whose outcome
-// is unknown (the connection broke after the request was written) is sent again
-// with a mark that lets it run only if the function declares itself idempotent.
-// So a caller sees a clear answer, a clear refusal, or [*UnknownOutcomeError],
-// and nothing runs twice that must not.
+// Retries reuse the request ID. A call that is known not to have started is retried on
+// another node. If the outcome is unknown, because the connection broke after the
+// request was written, the retry is marked so that it runs only if the function is
+// declared idempotent. The caller therefore gets a response, a definite error or
+// [*UnknownOutcomeError], and a non-idempotent function never runs twice.
 //
 // A Client is safe for concurrent use.
 package client

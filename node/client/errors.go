@@ -8,38 +8,38 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// What an [*Error] can be matched with, by errors.Is. One sentinel stands for
-// every code that a caller would treat alike.
+// Sentinels for matching an [*Error] with errors.Is. Each covers a group of codes that
+// callers handle alike.
 var (
-	// ErrInvalid says that the request itself is wrong.
+	// ErrInvalid means that the request is invalid.
 	ErrInvalid = errors.New("invalid request")
-	// ErrNotFound says that what the request names does not exist.
+	// ErrNotFound means that the resource does not exist.
 	ErrNotFound = errors.New("not found")
-	// ErrDenied says that the token is missing, wrong, or not enough.
+	// ErrDenied means that the token is missing, invalid or insufficient.
 	ErrDenied = errors.New("denied")
-	// ErrConflict says that somebody else was faster, or that it exists.
+	// ErrConflict means that the resource already exists or was changed concurrently.
 	ErrConflict = errors.New("conflict")
-	// ErrBusy says that a limit is reached; later it may work.
+	// ErrBusy means that a limit was reached. A later retry may succeed.
 	ErrBusy = errors.New("no capacity")
-	// ErrUnavailable says that the cluster cannot do it now: no quorum, no node
-	// that answers, a node that drains.
+	// ErrUnavailable means that the cluster has no quorum, or that nodes are
+	// unreachable or draining.
 	ErrUnavailable = errors.New("unavailable")
-	// ErrTimeout says that it took too long.
+	// ErrTimeout means that the request timed out.
 	ErrTimeout = errors.New("timeout")
-	// ErrFunction says that the function failed, not the platform.
+	// ErrFunction means that the function failed, as opposed to the platform.
 	ErrFunction = errors.New("function error")
 )
 
-// Error is an error that the cluster answered with.
+// Error is an error response from the cluster.
 type Error struct {
 	wire.Problem
-	// RetryAfter is how long the server asks to wait; 0 when it does not.
+	// RetryAfter is the delay requested by the server, or 0.
 	RetryAfter time.Duration
-	// Address is the node that answered.
+	// Address is the node that responded.
 	Address string
 }
 
-// Error returns the code and the detail, without the HTTP around them.
+// Error returns the code and the detail.
 func (e *Error) Error() string {
 	if e.Problem.Error != nil {
 		return fmt.Sprintf("function error: %s: %s", e.Problem.Error.Type, e.Problem.Error.Message)
@@ -54,7 +54,7 @@ func (e *Error) Error() string {
 // Is matches the sentinel of the code.
 func (e *Error) Is(target error) bool { return target == sentinel(e.Code) }
 
-// sentinel gives each code its class. A code of a newer release has none.
+// sentinel returns the sentinel for code, or nil if it has none.
 func sentinel(code wire.Code) error {
 	switch code {
 	case wire.CodeBadRequest, wire.CodeMethod, wire.CodeTooLarge, wire.CodeTooDeep, wire.CodeNotImplemented, wire.CodeNoNode:
@@ -78,12 +78,11 @@ func sentinel(code wire.Code) error {
 	}
 }
 
-// UnknownOutcomeError says that the call was sent and its answer lost: it may
-// or may not have run, and may not be repeated because the function does not
-// declare itself idempotent.
+// UnknownOutcomeError means that a call was sent but its response was lost. The call
+// may have run, and is safe to retry only if the function is idempotent.
 type UnknownOutcomeError struct {
 	RequestID string
-	// Err is how the answer was lost.
+	// Err is the error that lost the response.
 	Err error
 }
 
@@ -93,11 +92,11 @@ func (e *UnknownOutcomeError) Error() string {
 
 func (e *UnknownOutcomeError) Unwrap() error { return e.Err }
 
-// UnreachableError says that no address could be talked to. The request
-// certainly did not start. It is [ErrUnavailable].
+// UnreachableError means that no node was reachable, so the request did not start. It
+// matches [ErrUnavailable].
 type UnreachableError struct {
 	Addresses []string
-	// Err is what the last address did.
+	// Err is the error from the last attempt.
 	Err error
 }
 

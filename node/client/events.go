@@ -10,9 +10,9 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// Publish publishes events to a queue, topic, bus or stream, all or none. When it returns
-// they are on the disks of a majority. It is sent again after an unknown outcome, which
-// adds nothing twice.
+// Publish atomically publishes events to a queue, topic, bus or stream. On success they
+// are durable on a majority of voters. Retries after an unknown outcome are
+// deduplicated.
 func (c *Client) Publish(ctx context.Context, app, kind, name string, events ...wire.Publication) ([]wire.Published, error) {
 	var out wire.List[wire.Published]
 	path := appPath(app, "sources", kind, name, "events", "batch")
@@ -22,11 +22,11 @@ func (c *Client) Publish(ctx context.Context, app, kind, name string, events ...
 
 // ReadQuery selects records of a source.
 type ReadQuery struct {
-	// From is the first position, and Since the first time; neither means the oldest
+	// From and Since set the starting position or time. The default is the oldest
 	// record.
 	From  uint64
 	Since time.Time
-	// Max is 100 unless given. Wait is how long to wait for a first record.
+	// Max defaults to 100. Wait is how long to wait for the first record.
 	Max  int
 	Wait time.Duration
 }
@@ -52,22 +52,22 @@ func setCount(values url.Values, key string, n int) {
 	}
 }
 
-// Receive takes messages of a queue; none is no error. They are the caller's until they
-// are settled or their time is over. It is not sent again after an unknown outcome: the
-// first answer's messages come back by themselves.
+// Receive leases zero or more messages until they are settled or their visibility
+// timeout expires. It does not retry after an unknown outcome; messages in a lost
+// response are redelivered when their leases expire.
 func (c *Client) Receive(ctx context.Context, app, queue string, in wire.ReceiveRequest) ([]wire.Received, error) {
 	var out wire.List[wire.Received]
 	err := c.fetch(ctx, http.MethodPost, appPath(app, "sources", "queue", queue, "receive"), in, &out, false)
 	return out.Items, err
 }
 
-// Settle says what became of received messages. [ErrConflict] means that one of them is
-// not the caller's any more; then none was settled.
+// Settle reports the outcome of received messages. If any lease was lost, it settles
+// nothing and returns [ErrConflict].
 func (c *Client) Settle(ctx context.Context, app, queue string, leases ...wire.Settlement) error {
 	return c.fetch(ctx, http.MethodPost, appPath(app, "sources", "queue", queue, "settle"), wire.SettleRequest{Leases: leases}, nil, false)
 }
 
-// Backlog counts what waits in an app.
+// Backlog returns the sizes of an app's queues and streams.
 func (c *Client) Backlog(ctx context.Context, app string) (*wire.Backlog, error) {
 	var out wire.Backlog
 	return &out, c.fetch(ctx, http.MethodGet, appPath(app, "backlog"), nil, &out, true)
@@ -75,15 +75,15 @@ func (c *Client) Backlog(ctx context.Context, app string) (*wire.Backlog, error)
 
 // BrowseQuery selects messages of a queue.
 type BrowseQuery struct {
-	// Dead means the dead letters, else all others.
+	// Dead selects dead letters instead of live messages.
 	Dead bool
-	// After is the place of the last message that is known already.
+	// After is the sequence number of the last message on the previous page.
 	After uint64
-	Max   int // 100 unless given
+	Max   int // default 100
 }
 
-// Browse looks at messages without receiving them. kind is "queue", "trigger", "async" or
-// "send", and name that of the queue, trigger or function.
+// Browse lists messages without leasing them. kind is "queue", "trigger", "async" or
+// "send", and name identifies the queue, trigger or function.
 func (c *Client) Browse(ctx context.Context, app, kind, name string, query BrowseQuery) (*wire.StoredEvents, error) {
 	values := url.Values{}
 	if query.Dead {
@@ -97,15 +97,15 @@ func (c *Client) Browse(ctx context.Context, app, kind, name string, query Brows
 	return &out, c.fetch(ctx, http.MethodGet, withQuery(appPath(app, "backlog", kind, name), values), nil, &out, true)
 }
 
-// Purge deletes messages that are not at work, and returns how many. kind and name are
-// those of Browse.
+// Purge deletes messages that are not in flight and returns the count. See Browse for
+// kind and name.
 func (c *Client) Purge(ctx context.Context, app, kind, name string, in wire.Selection) (uint64, error) {
 	var out wire.Moved
 	err := c.fetch(ctx, http.MethodPost, appPath(app, "backlog", kind, name, "purge"), in, &out, true)
 	return out.Moved, err
 }
 
-// Redrive has dead letters tried again, from their first attempt on, and returns how many.
+// Redrive requeues dead letters with their attempts reset and returns the count.
 func (c *Client) Redrive(ctx context.Context, app, kind, name string, seqs ...uint64) (uint64, error) {
 	var out wire.Moved
 	err := c.fetch(ctx, http.MethodPost, appPath(app, "backlog", kind, name, "redrive"), wire.Selection{Seqs: seqs}, &out, true)

@@ -22,39 +22,40 @@ type Call struct {
 	Body []byte
 	// ContentType of the body; default "application/json".
 	ContentType string
-	// RequestID to use; empty makes one. See [wire.ValidRequestID].
+	// RequestID is generated if empty. See [wire.ValidRequestID].
 	RequestID string
-	// Key says which calls belong together, see [wire.HeaderKey].
+	// Key groups related calls. See [wire.HeaderKey].
 	Key string
 	// Trace is a W3C traceparent.
 	Trace string
-	// Attributes are facts for the function beside the body. Names keep letters,
-	// digits and hyphens, and arrive in lower case.
+	// Attributes is metadata for the function. Names may contain letters, digits and
+	// hyphens, and arrive in lower case.
 	Attributes map[string]string
-	// Logs asks for the end of the call's log.
+	// Logs requests the tail of the call's log.
 	Logs bool
 }
 
-// Reply is the answer of a function.
+// Reply is a function's response.
 type Reply struct {
 	RequestID   string
 	Body        []byte
 	ContentType string
 	// Status is the HTTP status, which a function may choose.
 	Status int
-	// Version ran ("app/name:3"), on Node, Cold or not.
+	// Version ("app/name:3") and Node identify the code that ran and where. Cold is set
+	// after a cold start.
 	Version, Node string
 	Cold          bool
-	// Timing is the Server-Timing header: the parts of the time spent.
+	// Timing is the Server-Timing header.
 	Timing string
-	// Logs is the end of the call's log, if it was asked for.
+	// Logs is the tail of the call's log, if requested.
 	Logs []byte
 }
 
-// Invoke calls a function and returns its whole answer. It sends the call again
-// by the rules of the package. Errors: [*Error] for what the cluster answered,
-// which is [ErrFunction] when the function failed; [*UnknownOutcomeError];
-// [*UnreachableError]; the context's.
+// Invoke calls a function and returns its buffered response, retrying as the package
+// documentation describes. It fails with [*Error], which matches [ErrFunction] if the
+// function failed, or with [*UnknownOutcomeError], [*UnreachableError] or the context's
+// error.
 func (c *Client) Invoke(ctx context.Context, call *Call) (*Reply, error) {
 	var reply *Reply
 	err := c.do(ctx, c.invocation(call), func(resp *http.Response) error {
@@ -72,15 +73,15 @@ func (c *Client) Invoke(ctx context.Context, call *Call) (*Reply, error) {
 	return reply, nil
 }
 
-// InvokeTo calls a function and copies its answer to w as it arrives. Once the
-// first byte was written to w the call is not sent again. Reply.Body is nil.
+// InvokeTo calls a function and streams its response to w. It does not retry once it
+// has written to w. Reply.Body is nil.
 func (c *Client) InvokeTo(ctx context.Context, call *Call, w io.Writer) (*Reply, error) {
 	var reply *Reply
 	err := c.do(ctx, c.invocation(call), func(resp *http.Response) error {
 		reply = newReply(resp)
 		n, err := io.Copy(w, resp.Body)
 		if err != nil && n > 0 {
-			return &callerError{err: &UnknownOutcomeError{RequestID: reply.RequestID, Err: fmt.Errorf("answer ends after %d bytes: %w", n, err)}}
+			return &callerError{err: &UnknownOutcomeError{RequestID: reply.RequestID, Err: fmt.Errorf("response truncated after %d bytes: %w", n, err)}}
 		}
 		return err
 	})
@@ -90,7 +91,7 @@ func (c *Client) InvokeTo(ctx context.Context, call *Call, w io.Writer) (*Reply,
 	return reply, nil
 }
 
-// invocation is the request of a call.
+// invocation builds the request for a call.
 func (c *Client) invocation(call *Call) *request {
 	app := call.App
 	if app == "" {
@@ -127,7 +128,7 @@ func (c *Client) invocation(call *Call) *request {
 	return req
 }
 
-// readBody reads the answer whole; with a known length in one allocation.
+// readBody reads the whole response, in one allocation if its length is known.
 func readBody(resp *http.Response) ([]byte, error) {
 	if n := resp.ContentLength; n >= 0 && n <= 64<<20 {
 		body := make([]byte, n)
@@ -137,7 +138,7 @@ func readBody(resp *http.Response) ([]byte, error) {
 	return io.ReadAll(resp.Body)
 }
 
-// newReply reads what the headers say.
+// newReply builds a Reply from the response headers.
 func newReply(resp *http.Response) *Reply {
 	h := resp.Header
 	reply := &Reply{

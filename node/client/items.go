@@ -13,7 +13,8 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// itemPath is the route of a table's items, or of one. The slashes of a key stay.
+// itemPath returns the path of an item, or of all items if key is empty. Slashes in key
+// are not escaped.
 func itemPath(app, table, key string) string {
 	path := appPath(app, "tables", table, "items")
 	for part := range strings.SplitSeq(key, "/") {
@@ -22,14 +23,14 @@ func itemPath(app, table, key string) string {
 	return strings.TrimSuffix(path, "/")
 }
 
-// ItemWrite says how an item is written. The zero value writes it whatever is there, for
-// as long as the table says.
+// ItemWrite holds write options. The zero value writes unconditionally with the table's
+// TTL.
 type ItemWrite struct {
-	// Revision is the one that the item must have.
+	// Revision, if set, must match the item's current revision.
 	Revision uint64
-	// New means that there must be none.
+	// New requires that the item does not exist.
 	New bool
-	// TTL is how long it lasts.
+	// TTL is the item's lifetime.
 	TTL time.Duration
 }
 
@@ -44,8 +45,8 @@ func (w ItemWrite) header() http.Header {
 	return h
 }
 
-// Items returns up to most items of a table whose keys begin with prefix and sort after a
-// key; most 0 means 100.
+// Items returns up to limit items whose keys start with prefix and sort after the key
+// after. A limit of 0 means 100.
 func (c *Client) Items(ctx context.Context, app, table, prefix, after string, most int) (*wire.Items, error) {
 	values := url.Values{}
 	if prefix != "" {
@@ -59,7 +60,7 @@ func (c *Client) Items(ctx context.Context, app, table, prefix, after string, mo
 	return &out, c.fetch(ctx, http.MethodGet, withQuery(appPath(app, "tables", table, "items"), values), nil, &out, true)
 }
 
-// Item returns the value of an item and its revision, or an error that is [ErrNotFound].
+// Item returns an item's value and revision, or an error matching [ErrNotFound].
 func (c *Client) Item(ctx context.Context, app, table, key string) (value []byte, revision uint64, err error) {
 	req := &request{method: http.MethodGet, path: itemPath(app, table, key), id: newID(), repeatable: true, header: http.Header{}}
 	err = c.do(ctx, req, func(resp *http.Response) error {
@@ -75,8 +76,8 @@ func (c *Client) Item(ctx context.Context, app, table, key string) (value []byte
 	return value, revision, err
 }
 
-// PutItem writes an item and returns its revision. [ErrConflict] means that the item is not
-// what w expects. An unconditional write is sent again after an unknown outcome.
+// PutItem writes an item and returns its revision, or [ErrConflict] if a condition in w
+// fails. Only unconditional writes are retried after an unknown outcome.
 func (c *Client) PutItem(ctx context.Context, app, table, key string, value []byte, w ItemWrite) (revision uint64, err error) {
 	path := itemPath(app, table, key)
 	if w.TTL > 0 {
@@ -92,8 +93,8 @@ func (c *Client) PutItem(ctx context.Context, app, table, key string, value []by
 	return out.Revision, err
 }
 
-// DeleteItem deletes an item; w.Revision is the one that it must have. One that is not
-// there is no error.
+// DeleteItem deletes an item, conditionally if w.Revision is set. Deleting a missing
+// item is not an error.
 func (c *Client) DeleteItem(ctx context.Context, app, table, key string, w ItemWrite) error {
 	req := &request{method: http.MethodDelete, path: itemPath(app, table, key), id: newID(), repeatable: w.Revision == 0, header: w.header()}
 	return c.do(ctx, req, func(resp *http.Response) error { return readJSON(resp, nil) })

@@ -13,7 +13,7 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// functionPath is the route of a function or of something below it.
+// functionPath returns the path of a function or one of its subresources.
 func functionPath(app, name string, rest ...string) string {
 	path := "/v1/apps/" + url.PathEscape(app) + "/functions"
 	if name != "" {
@@ -25,8 +25,8 @@ func functionPath(app, name string, rest ...string) string {
 	return path
 }
 
-// fetch sends a management request with a JSON body, if in is not nil, and
-// reads a JSON answer into out, if that is not nil.
+// fetch sends in as a JSON request and decodes the response into out. Either may be
+// nil.
 func (c *Client) fetch(ctx context.Context, method, path string, in, out any, repeatable bool, header ...string) error {
 	req := &request{method: method, path: path, id: newID(), repeatable: repeatable, header: http.Header{}}
 	for i := 0; i+1 < len(header); i += 2 {
@@ -72,14 +72,14 @@ func (c *Client) Upload(ctx context.Context, open func() (io.ReadCloser, error),
 	return &out, err
 }
 
-// Deploy makes a new version of a function.
+// Deploy creates a new version of a function.
 func (c *Client) Deploy(ctx context.Context, app, name string, in wire.DeployRequest) (*wire.Deployed, error) {
 	var out wire.Deployed
-	// Repeatable because the cluster knows the request id of a deploy again.
+	// Retries are safe because the cluster deduplicates deploys by request ID.
 	return &out, c.fetch(ctx, http.MethodPut, functionPath(app, name), in, &out, true)
 }
 
-// list reads a list.
+// list fetches the items of a list route.
 func list[T any](ctx context.Context, c *Client, path string) ([]T, error) {
 	var out wire.List[T]
 	err := c.fetch(ctx, http.MethodGet, path, nil, &out, true)
@@ -100,8 +100,8 @@ func (c *Client) Function(ctx context.Context, app, name string) (*wire.Function
 	return &out, c.fetch(ctx, http.MethodGet, functionPath(app, name), nil, &out, true)
 }
 
-// DeleteFunction removes a function with all its versions and aliases. Triggers that
-// need it keep it.
+// DeleteFunction deletes a function with its versions and aliases. It fails if a
+// trigger uses the function.
 func (c *Client) DeleteFunction(ctx context.Context, app, name string) error {
 	return c.fetch(ctx, http.MethodDelete, functionPath(app, name), nil, nil, true)
 }
@@ -116,7 +116,7 @@ func (c *Client) Versions(ctx context.Context, app, name string) ([]wire.Version
 	return list[wire.Version](ctx, c, functionPath(app, name, "versions"))
 }
 
-// DeleteVersion removes one version that no alias names.
+// DeleteVersion deletes a version that no alias points to.
 func (c *Client) DeleteVersion(ctx context.Context, app, name string, version uint64) error {
 	path := functionPath(app, name, "versions", strconv.FormatUint(version, 10))
 	return c.fetch(ctx, http.MethodDelete, path, nil, nil, true)
@@ -127,8 +127,8 @@ func (c *Client) Aliases(ctx context.Context, app, name string) ([]wire.Alias, e
 	return list[wire.Alias](ctx, c, functionPath(app, name, "aliases"))
 }
 
-// PutAlias makes or moves an alias. A revision other than 0 must be the one that
-// the alias has, or the change is refused with [ErrConflict].
+// PutAlias creates or moves an alias. It returns [ErrConflict] if revision is neither 0
+// nor the alias's current revision.
 func (c *Client) PutAlias(ctx context.Context, app, name, alias string, in wire.AliasChange, revision uint64) (*wire.Alias, error) {
 	var out wire.Alias
 	return &out, c.fetch(ctx, http.MethodPut, functionPath(app, name, "aliases", alias), in, &out, true, ifMatch(revision)...)

@@ -14,7 +14,7 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// readJSON reads an answer into out, if that is not nil.
+// readJSON decodes a response into out, or discards it if out is nil.
 func readJSON(resp *http.Response, out any) error {
 	if resp.StatusCode/100 != 2 {
 		return readProblem(resp, resp.Request.URL.Host)
@@ -26,7 +26,7 @@ func readJSON(resp *http.Response, out any) error {
 	return json.NewDecoder(resp.Body).Decode(out)
 }
 
-// ObjectInfo is an object of a bucket in a listing.
+// ObjectInfo describes an object in a listing.
 type ObjectInfo struct {
 	Key      string    `xml:"Key" json:"key"`
 	Bytes    int64     `xml:"Size" json:"bytes"`
@@ -37,13 +37,13 @@ type ObjectInfo struct {
 // ObjectPage is a page of a listing.
 type ObjectPage struct {
 	Objects []ObjectInfo `xml:"Contents"`
-	// Folders are what keys have in common up to the next slash.
+	// Folders lists the common key prefixes up to the next slash.
 	Folders []string `xml:"CommonPrefixes>Prefix"`
-	// Next is where the next page begins; empty on the last one.
+	// Next is the continuation token. It is empty on the last page.
 	Next string `xml:"NextContinuationToken"`
 }
 
-// objectPath is the route of a bucket, or of an object in it, in S3's API.
+// objectPath returns the S3 path of a bucket or object.
 func objectPath(app, bucket, key string) string {
 	path := "/s3/" + url.PathEscape(app) + "/" + url.PathEscape(bucket)
 	if key != "" {
@@ -52,8 +52,8 @@ func objectPath(app, bucket, key string) string {
 	return path
 }
 
-// Objects lists a bucket's objects by key, those below further slashes as folders unless
-// all is set. next is that of the page before.
+// Objects lists a bucket's objects in key order. Unless all is set, keys with further
+// slashes are grouped into folders. next comes from the previous page.
 func (c *Client) Objects(ctx context.Context, app, bucket, prefix, next string, all bool) (*ObjectPage, error) {
 	values := url.Values{"list-type": {"2"}}
 	if prefix != "" {
@@ -74,19 +74,18 @@ func (c *Client) Objects(ctx context.Context, app, bucket, prefix, next string, 
 	return &out, err
 }
 
-// GetObject writes an object's content. A content that breaks off is an error, after a
-// part of it was written.
+// GetObject copies an object to w. On error, w may have received part of it.
 func (c *Client) GetObject(ctx context.Context, app, bucket, key string, w io.Writer) error {
 	return c.object(ctx, &request{method: http.MethodGet, path: objectPath(app, bucket, key)}, func(resp *http.Response) error {
 		if _, err := io.Copy(w, resp.Body); err != nil {
-			return &callerError{err: fmt.Errorf("the object breaks off: %w", err)}
+			return &callerError{err: fmt.Errorf("download interrupted: %w", err)}
 		}
 		return nil
 	})
 }
 
 // PutObject stores an object. open is called for each attempt and must return the same
-// content; size is its length, or -1 if nobody knows.
+// data. size is its length, or -1 if unknown.
 func (c *Client) PutObject(ctx context.Context, app, bucket, key, contentType string, open func() (io.ReadCloser, error), size int64) error {
 	req := &request{
 		method: http.MethodPut, path: objectPath(app, bucket, key), repeatable: size >= 0, size: size, header: http.Header{},
@@ -99,12 +98,12 @@ func (c *Client) PutObject(ctx context.Context, app, bucket, key, contentType st
 	return c.object(ctx, req, func(*http.Response) error { return nil })
 }
 
-// DeleteObject deletes an object. One that is not there is no error.
+// DeleteObject deletes an object. Deleting a missing object is not an error.
 func (c *Client) DeleteObject(ctx context.Context, app, bucket, key string) error {
 	return c.object(ctx, &request{method: http.MethodDelete, path: objectPath(app, bucket, key), repeatable: true}, func(*http.Response) error { return nil })
 }
 
-// object sends a request to S3's API, whose errors have a form of their own.
+// object sends an S3 request and converts its XML errors.
 func (c *Client) object(ctx context.Context, req *request, read func(*http.Response) error) error {
 	req.id = newID()
 	if req.header == nil {
@@ -122,12 +121,12 @@ func (c *Client) object(ctx context.Context, req *request, read func(*http.Respo
 		if resp.StatusCode == http.StatusServiceUnavailable {
 			problem.Resend = wire.ResendIfIdempotent
 		}
-		// It is an answer, not a lost one.
+		// Keep do from treating this as a lost response.
 		return &callerError{err: &Error{Address: resp.Request.URL.Host, Problem: problem}}
 	})
 }
 
-// objectCode is the code that the rest of the API has for a status.
+// objectCode maps an HTTP status to a native API error code.
 func objectCode(status int) wire.Code {
 	switch status {
 	case http.StatusBadRequest, http.StatusRequestedRangeNotSatisfiable:

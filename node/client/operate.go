@@ -18,7 +18,7 @@ import (
 // maxLine bounds one line of a log stream.
 const maxLine = 1 << 20
 
-// Status returns the cluster as the node that answers sees it.
+// Status returns the cluster's status as seen by the responding node.
 func (c *Client) Status(ctx context.Context) (*wire.Status, error) {
 	var out wire.Status
 	return &out, c.fetch(ctx, http.MethodGet, "/v1/status", nil, &out, true)
@@ -29,12 +29,12 @@ func (c *Client) Nodes(ctx context.Context) ([]wire.NodeStatus, error) {
 	return list[wire.NodeStatus](ctx, c, "/v1/nodes")
 }
 
-// Drain starts or ends the evacuation of a node.
+// Drain starts or stops draining a node.
 func (c *Client) Drain(ctx context.Context, node string, on bool) error {
 	return c.fetch(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(node)+"/drain", wire.DrainRequest{On: on}, nil, true)
 }
 
-// RemoveNode burns a node's id; it never comes back under it.
+// RemoveNode removes a node and permanently retires its ID.
 func (c *Client) RemoveNode(ctx context.Context, node string) error {
 	return c.fetch(ctx, http.MethodDelete, "/v1/nodes/"+url.PathEscape(node), nil, nil, true)
 }
@@ -44,20 +44,20 @@ func (c *Client) Tokens(ctx context.Context) ([]wire.Token, error) {
 	return list[wire.Token](ctx, c, "/v1/tokens")
 }
 
-// CreateToken makes an API token. It is not sent again after an unknown outcome,
-// because the secret of the first one would be lost and stay valid.
+// CreateToken creates an API token. It does not retry after an unknown outcome, which
+// could leave behind a valid token whose secret was lost.
 func (c *Client) CreateToken(ctx context.Context, in wire.TokenRequest) (*wire.NewToken, error) {
 	var out wire.NewToken
 	return &out, c.fetch(ctx, http.MethodPost, "/v1/tokens", in, &out, false)
 }
 
-// CreateJoinToken makes a token for machines to join with.
+// CreateJoinToken creates a token that lets machines join the cluster.
 func (c *Client) CreateJoinToken(ctx context.Context, in wire.JoinTokenRequest) (*wire.JoinToken, error) {
 	var out wire.JoinToken
 	return &out, c.fetch(ctx, http.MethodPost, "/v1/join-tokens", in, &out, false)
 }
 
-// RevokeToken ends a token.
+// RevokeToken revokes a token.
 func (c *Client) RevokeToken(ctx context.Context, id string) error {
 	return c.fetch(ctx, http.MethodDelete, "/v1/tokens/"+url.PathEscape(id), nil, nil, true)
 }
@@ -73,15 +73,15 @@ func (c *Client) Usage(ctx context.Context, query wire.UsageQuery) (*wire.UsageR
 	return &out, c.fetch(ctx, http.MethodGet, withQuery("/v1/usage", values), nil, &out, true)
 }
 
-// Explain returns what became of an invocation.
+// Explain returns the record of an invocation.
 func (c *Client) Explain(ctx context.Context, requestID string) (*wire.Record, error) {
 	var out wire.Record
 	return &out, c.fetch(ctx, http.MethodGet, "/v1/explain/"+url.PathEscape(requestID), nil, &out, true)
 }
 
-// Logs yields lines of functions' logs, with Follow until ctx ends. The last
-// yield has an error if the stream broke. It is not resumed, because a caller
-// can do that better, from the time of the last line.
+// Logs yields function log lines. With Follow it continues until ctx is done. If the
+// stream breaks it yields an error and stops; the caller can resume from the time of
+// the last line.
 func (c *Client) Logs(ctx context.Context, query wire.LogQuery) iter.Seq2[wire.LogLine, error] {
 	return lines[wire.LogLine](ctx, c, logsPath(query), maxLine)
 }
@@ -89,8 +89,8 @@ func (c *Client) Logs(ctx context.Context, query wire.LogQuery) iter.Seq2[wire.L
 // maxTop bounds one report of Top, which has a row for each node and version.
 const maxTop = 64 << 20
 
-// Top yields what the cluster did in each interval, until ctx ends or Count were
-// given. The last yield has an error if the stream broke.
+// Top yields one activity report per interval, until ctx is done or Count is reached.
+// If the stream breaks it yields an error and stops.
 func (c *Client) Top(ctx context.Context, query wire.TopQuery) iter.Seq2[wire.Top, error] {
 	values := url.Values{}
 	if query.Interval > 0 {
@@ -102,7 +102,7 @@ func (c *Client) Top(ctx context.Context, query wire.TopQuery) iter.Seq2[wire.To
 	return lines[wire.Top](ctx, c, withQuery("/v1/top", values), maxTop)
 }
 
-// lines yields the lines of a stream of JSON.
+// lines decodes a stream of newline-delimited JSON.
 func lines[T any](ctx context.Context, c *Client, path string, most int) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		stopped := false
@@ -113,7 +113,7 @@ func lines[T any](ctx context.Context, c *Client, path string, most int) iter.Se
 			scan.Buffer(nil, most)
 			for scan.Scan() {
 				if len(scan.Bytes()) == 0 {
-					continue // a sign of life
+					continue // keepalive
 				}
 				var line T
 				if err := json.Unmarshal(scan.Bytes(), &line); err != nil {
@@ -125,7 +125,7 @@ func lines[T any](ctx context.Context, c *Client, path string, most int) iter.Se
 				}
 			}
 			if err := scan.Err(); err != nil {
-				// Sending it again would repeat lines.
+				// A retry would duplicate lines.
 				return &callerError{err: fmt.Errorf("read stream: %w", err)}
 			}
 			return nil
@@ -150,7 +150,7 @@ func (c *Client) Backup(ctx context.Context, w io.Writer) error {
 	})
 }
 
-// logsPath is the route and the query of a log request.
+// logsPath returns the path and query of a log request.
 func logsPath(query wire.LogQuery) string {
 	app := query.App
 	if app == "" {

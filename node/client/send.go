@@ -19,28 +19,28 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// maxProblem bounds what is read of an error answer.
+// maxProblem limits how much of an error response is read.
 const maxProblem = 1 << 20
 
-// request is one logical request: what is sent, possibly more than once.
+// request is one logical request, which may take several attempts.
 type request struct {
 	method, path string
 	id           string
 	header       http.Header
-	// body returns the body from its start, each time; nil means none. size is
-	// -1 when unknown.
+	// body returns a fresh reader for each attempt, and is nil if there is no body.
+	// size is -1 if unknown.
 	body func() (io.Reader, error)
 	size int64
-	// repeatable means that the server makes repetition harmless: it only reads,
-	// or it knows the request id again.
+	// idempotent is set if the request is read-only or deduplicated by the server.
 	repeatable bool
-	// invocation lets the server decide whether an unknown outcome is repeated.
+	// invocation lets the server decide whether to run a retry after an unknown
+	// outcome.
 	invocation bool
 }
 
-// sendError is a request that got no answer.
+// sendError reports an attempt that got no response.
 type sendError struct {
-	// started tells that the server may have acted on it.
+	// started is set if the server may have acted on the request.
 	started bool
 	err     error
 }
@@ -48,12 +48,12 @@ type sendError struct {
 func (e *sendError) Error() string { return e.err.Error() }
 func (e *sendError) Unwrap() error { return e.err }
 
-// do sends the request until it is answered, may not be sent again, or attempts
-// or time run out. consume reads a good answer; its failure counts as a lost
-// answer. It must be repeatable with the request.
+// do sends req until it succeeds, cannot be retried, or runs out of attempts or time.
+// consume reads a successful response and may be called once per attempt. Its failure
+// counts as a lost response.
 func (c *Client) do(ctx context.Context, req *request, consume func(*http.Response) error) error {
 	var last *endpoint
-	var lost error // how an answer was lost; set means that it may have run
+	var lost error // first lost response; if set, the request may have run
 	for attempt := 1; ; attempt++ {
 		ep := c.pick(last)
 		last = ep
@@ -69,7 +69,7 @@ func (c *Client) do(ctx context.Context, req *request, consume func(*http.Respon
 			wait = retryAfter(err)
 			if leaving(err) && len(c.endpoints) > 1 {
 				ep.markFailed()
-				wait = 0 // it asks to wait for its own next start
+				wait = 0 // Retry-After applies only to the draining node
 			}
 		case maybeStarted:
 			if lost == nil {
@@ -89,7 +89,7 @@ func (c *Client) do(ctx context.Context, req *request, consume func(*http.Respon
 	}
 }
 
-// giveUp names the failure that the caller gets.
+// finalError chooses the error to return after the last attempt.
 func (c *Client) giveUp(req *request, lost, err error) error {
 	if answer, ok := errors.AsType[*Error](err); ok {
 		if lost != nil && answer.Resend != wire.ResendNo {
@@ -106,17 +106,18 @@ func (c *Client) giveUp(req *request, lost, err error) error {
 type failure int
 
 const (
-	// final: asking again gives the same answer.
+	// final means that a retry would get the same response.
 	final failure = iota
-	// neverStarted: it certainly did not start.
+	// neverStarted means that the request did not start.
 	neverStarted
-	// maybeStarted: it may have run.
+	// maybeStarted means that the request may have run.
 	maybeStarted
-	// refusedRepeat: a repetition was refused because of what it repeats.
+	// retryRejected means that the server rejected a retry of a non-idempotent
+	// function.
 	refusedRepeat
 )
 
-// classify tells what an attempt's failure says about the request.
+// classify determines from an attempt's error whether the request may have run.
 func classify(err error) failure {
 	if sent, ok := errors.AsType[*sendError](err); ok {
 		if sent.started {
@@ -141,8 +142,8 @@ func classify(err error) failure {
 
 // attempt sends the request to one address, once.
 func (c *Client) attempt(ctx context.Context, ep *endpoint, req *request, repeated bool, consume func(*http.Response) error) error {
-	// written is set when the last byte was handed to the connection: until
-	// then a node cannot have the whole body, and no function has started.
+	// written is set once the last byte has been written. Before that, the node lacks
+	// the full body and cannot have started the function.
 	var written atomic.Bool
 	trace := &httptrace.ClientTrace{WroteRequest: func(info httptrace.WroteRequestInfo) {
 		if info.Err == nil {
@@ -161,7 +162,7 @@ func (c *Client) attempt(ctx context.Context, ep *endpoint, req *request, repeat
 		return &sendError{started: written.Load(), err: fmt.Errorf("%s %s: %w", req.method, ep.prefix+req.path, unwrapURL(err))}
 	}
 	defer resp.Body.Close()
-	if !resp.Close { // a node that stops finishes its calls with this header
+	if !resp.Close { // a node that is shutting down sends Connection: close
 		ep.markWorking()
 	}
 	if resp.Header.Get(wire.HeaderError) != "" || isProblem(resp) {
@@ -171,13 +172,13 @@ func (c *Client) attempt(ctx context.Context, ep *endpoint, req *request, repeat
 		if _, ok := errors.AsType[*callerError](err); ok {
 			return err
 		}
-		return &sendError{started: true, err: fmt.Errorf("read answer of %s: %w", ep.prefix, err)}
+		return &sendError{started: true, err: fmt.Errorf("read response from %s: %w", ep.prefix, err)}
 	}
 	return nil
 }
 
-// build makes the HTTP request of one attempt. The token is set here and nowhere
-// else, and redirects are not followed, so it goes to configured addresses only.
+// build creates the HTTP request for one attempt. Only build sets the token, and
+// redirects are not followed, so the token reaches only configured addresses.
 func (c *Client) build(ctx context.Context, ep *endpoint, req *request, repeated bool) (*http.Request, error) {
 	var body io.Reader
 	if req.body != nil {
@@ -211,9 +212,9 @@ func (c *Client) build(ctx context.Context, ep *endpoint, req *request, repeated
 	return hreq, nil
 }
 
-// pause waits before the next attempt: not at all while there are addresses
-// that were not tried yet, then longer each time, and at least as long as the
-// server asked for. It returns false when the context ends first.
+// waitToRetry sleeps before the next attempt, for at least atLeast. Exponential backoff
+// starts once every address has been tried. It returns false if ctx is done or would
+// expire first.
 func (c *Client) pause(ctx context.Context, attempt int, atLeast time.Duration) bool {
 	wait := atLeast
 	if rounds := attempt / len(c.endpoints); rounds > 0 {
@@ -228,22 +229,21 @@ func (c *Client) pause(ctx context.Context, attempt int, atLeast time.Duration) 
 	return backoff.Sleep(ctx, wait)
 }
 
-// leaving tells whether a node said that it is about to stop: it is avoided then,
-// because it closes its connections soon, whatever is on its way on them.
+// isDraining reports whether the node is shutting down. Such a node is avoided because
+// it will soon close its connections, even with requests in transit.
 func leaving(err error) bool {
 	answer, ok := errors.AsType[*Error](err)
 	return ok && answer.Code == wire.CodeDraining
 }
 
-// noQuorum tells whether a node said that it sees no quorum. It waited for an
-// election before it did, so asking the same node again only takes longer;
-// another node may see the majority.
+// noQuorum reports whether the node sees no quorum. It has already waited for an
+// election, so only other nodes are worth trying.
 func noQuorum(err error) bool {
 	answer, ok := errors.AsType[*Error](err)
 	return ok && answer.Code == wire.CodeNoQuorum
 }
 
-// retryAfter is how long the server asked to wait.
+// retryAfter returns the delay requested by the server.
 func retryAfter(err error) time.Duration {
 	if answer, ok := errors.AsType[*Error](err); ok {
 		return answer.RetryAfter
@@ -251,7 +251,7 @@ func retryAfter(err error) time.Duration {
 	return 0
 }
 
-// unwrapURL drops the method and the address that net/http puts around a cause.
+// unwrapURL strips the method and URL that net/http adds to an error.
 func unwrapURL(err error) error {
 	if inner := errors.Unwrap(err); inner != nil {
 		return inner
@@ -259,14 +259,13 @@ func unwrapURL(err error) error {
 	return err
 }
 
-// isProblem recognises an error document that lacks our header, as one that went
-// through a proxy may.
+// isProblem recognizes an error document even if a proxy has removed the error header.
 func isProblem(resp *http.Response) bool {
 	return resp.StatusCode >= 400 && resp.Header.Get("Content-Type") == "application/problem+json"
 }
 
-// readProblem turns an error answer into an *Error, also when something in
-// between answered in its own way.
+// readProblem converts an error response, including one generated by a proxy, to an
+// *Error.
 func readProblem(resp *http.Response, address string) error {
 	e := &Error{Address: address}
 	raw, err := io.ReadAll(io.LimitReader(resp.Body, maxProblem))
@@ -289,8 +288,8 @@ func readProblem(resp *http.Response, address string) error {
 	return e
 }
 
-// callerError is a failure of the caller's own reader or writer, which sending
-// again would not cure.
+// callerError wraps an error that a retry cannot fix, such as a failure of the caller's
+// writer.
 type callerError struct{ err error }
 
 func (e *callerError) Error() string { return e.err.Error() }

@@ -10,7 +10,7 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// appPath is a route below an app, each part escaped.
+// appPath returns a path under an app, escaping each part.
 func appPath(app string, parts ...string) string {
 	path := "/v1/apps/" + url.PathEscape(app)
 	for _, part := range parts {
@@ -45,20 +45,20 @@ func (c *Client) Source(ctx context.Context, app, kind, name string) (*wire.Sour
 	return &out, c.fetch(ctx, http.MethodGet, appPath(app, "sources", kind, name), nil, &out, true)
 }
 
-// PutSource makes a source or replaces its settings. A revision other than 0 must be the
-// one that it has.
+// PutSource creates a source or replaces its settings. A non-zero revision must match
+// the current one.
 func (c *Client) PutSource(ctx context.Context, app, kind, name string, in wire.SourceSpec, revision uint64) (*wire.Source, error) {
 	var out wire.Source
 	return &out, c.fetch(ctx, http.MethodPut, appPath(app, "sources", kind, name), in, &out, true, ifMatch(revision)...)
 }
 
-// DeleteSource deletes a source and all that it holds. Its triggers are deleted only if
-// the caller says so; otherwise they keep it, and the error is [ErrConflict].
+// DeleteSource deletes a source and its data. If the source has triggers, it deletes
+// them too when triggers is set, and otherwise returns [ErrConflict].
 func (c *Client) DeleteSource(ctx context.Context, app, kind, name string, triggers bool) error {
 	return c.fetch(ctx, http.MethodDelete, appPath(app, "sources", kind, name)+along(triggers), nil, nil, true)
 }
 
-// along is the query that takes triggers along with what they need.
+// cascadeQuery returns the query that also deletes dependent triggers.
 func along(triggers bool) string {
 	if triggers {
 		return "?triggers=true"
@@ -84,8 +84,8 @@ func (c *Client) Trigger(ctx context.Context, app, name string) (*wire.Trigger, 
 	return &out, c.fetch(ctx, http.MethodGet, appPath(app, "triggers", name), nil, &out, true)
 }
 
-// PutTrigger makes a trigger or replaces it as a whole. A revision other than 0 must be
-// the one that it has.
+// PutTrigger creates or replaces a trigger. A non-zero revision must match the current
+// one.
 func (c *Client) PutTrigger(ctx context.Context, app, name string, in wire.TriggerSpec, revision uint64) (*wire.Trigger, error) {
 	var out wire.Trigger
 	return &out, c.fetch(ctx, http.MethodPut, appPath(app, "triggers", name), in, &out, true, ifMatch(revision)...)
@@ -97,8 +97,8 @@ func (c *Client) SwitchTrigger(ctx context.Context, app, name string, on bool) (
 	return &out, c.fetch(ctx, http.MethodPost, appPath(app, "triggers", name, "switch"), wire.Switch{On: on}, &out, true)
 }
 
-// Replay has a trigger get what its source has kept since a time again; the zero time
-// means everything.
+// Replay redelivers the source's retained events to a trigger, starting at since. The
+// zero time replays everything.
 func (c *Client) Replay(ctx context.Context, app, name string, since time.Time) error {
 	in := wire.ReplayRequest{From: "all"}
 	if !since.IsZero() {
@@ -107,7 +107,7 @@ func (c *Client) Replay(ctx context.Context, app, name string, since time.Time) 
 	return c.fetch(ctx, http.MethodPost, appPath(app, "triggers", name, "replay"), in, nil, true)
 }
 
-// DeleteTrigger deletes a trigger and what waits for it.
+// DeleteTrigger deletes a trigger and its backlog.
 func (c *Client) DeleteTrigger(ctx context.Context, app, name string) error {
 	return c.fetch(ctx, http.MethodDelete, appPath(app, "triggers", name), nil, nil, true)
 }

@@ -12,16 +12,15 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// warmEvery is the pause between two looks at a warm-up.
+// warmPollInterval is how often WarmUp checks progress.
 const warmEvery = 200 * time.Millisecond
 
-// ErrNotWarm says that the instances of a version did not get ready: they fail, or the
-// time was over.
+// ErrNotWarm means that a version's instances failed to start or did not start in time.
 var ErrNotWarm = errors.New("the version does not get ready")
 
-// WarmUp starts instances of a version before calls go to it and waits until they are
-// ready. It tells progress, if that is not nil, of each report. It fails with
-// [ErrNotWarm] as soon as the instances of a node cannot start, and when ctx ends.
+// WarmUp starts instances of a version ahead of traffic and waits until they are ready.
+// It passes each report to progress, which may be nil. It returns [ErrNotWarm] as soon
+// as a node cannot start its instances or ctx is done.
 func (c *Client) WarmUp(ctx context.Context, app, name string, version uint64, in wire.WarmRequest, progress func(*wire.WarmReport)) error {
 	path := functionPath(app, name, "versions", strconv.FormatUint(version, 10), "warm") + "?consistent=true"
 	tick := time.NewTicker(warmEvery)
@@ -54,7 +53,7 @@ func (c *Client) WarmUp(ctx context.Context, app, name string, version uint64, i
 	}
 }
 
-// warmth says in words what is missing.
+// describeUnready describes the nodes that still lack instances.
 func warmth(nodes []wire.WarmNode) string {
 	if len(nodes) == 0 {
 		return "no live node may run it"

@@ -17,14 +17,14 @@ import (
 
 type principalKey struct{}
 
-// Principal is the function that a request to Config.Services comes from. Outside of such
-// requests it is one that may do nothing.
+// Principal returns the function that sent a request to Config.Services. For any other
+// context it returns a principal without permissions.
 func Principal(ctx context.Context) auth.Principal {
 	who, _ := ctx.Value(principalKey{}).(auth.Principal)
 	return who
 }
 
-// aws has a request of an AWS client answered by the service that it is for.
+// aws routes a request from an AWS client to its service.
 func (s *Server) aws(ctx context.Context, r *request) (*plugins.HostReply, error) {
 	method, uri, _ := strings.Cut(r.Target, " ")
 	who := auth.Function(state.AppName(r.caller.App), r.caller.String())
@@ -56,27 +56,28 @@ func (s *Server) aws(ctx context.Context, r *request) (*plugins.HostReply, error
 	}
 	if out.overflowed {
 		out = &recorder{header: http.Header{}, most: answerSlack}
-		fail(out, http.StatusRequestEntityTooLarge, "EntityTooLarge", "the answer has more than one call carries; ask for a part of it")
+		fail(out, http.StatusRequestEntityTooLarge, "EntityTooLarge", "the response is too large for a host call; request a range")
 	}
 	return out.reply(method), nil
 }
 
-// serve runs a handler as an http.Server does: handlers cut an answer short by a panic, which would end the node here.
+// serve runs h and recovers from panics, as http.Server does. Handlers panic to abort a
+// response, which would otherwise crash the node.
 func serve(h http.Handler, w http.ResponseWriter, r *http.Request) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("the answer broke off: %v", p)
+			err = fmt.Errorf("response aborted: %v", p)
 		}
 	}()
 	h.ServeHTTP(w, r)
 	return nil
 }
 
-// answerSlack is what an answer may have beyond the content that it carries, and what clients read at once: 8 MiB of an
-// object unless they are told otherwise.
+// responseSlack is how far a response may exceed MaxBody. It allows for encoding
+// overhead and for the 8 MiB ranges that S3 clients read by default.
 const answerSlack = 4 << 20
 
-// serviceOf reads for which service a request was signed.
+// serviceOf returns the service in the request's credential scope.
 func serviceOf(r *http.Request) string {
 	_, scope, _ := strings.Cut(r.Header.Get("Authorization"), "Credential=")
 	scope, _, _ = strings.Cut(scope, ",")
@@ -87,10 +88,10 @@ func serviceOf(r *http.Request) string {
 	return "s3" // presigned, or anonymous
 }
 
-// recorder keeps an answer for a function, up to a size.
+// recorder buffers a response of limited size.
 type recorder struct {
 	header     http.Header
-	sent       http.Header // as it was when the status was written
+	sent       http.Header // snapshot taken by WriteHeader
 	status     int
 	body       bytes.Buffer
 	most       int64
@@ -102,12 +103,12 @@ var _ http.ResponseWriter = (*recorder)(nil)
 func (w *recorder) Header() http.Header { return w.header }
 
 func (w *recorder) WriteHeader(status int) {
-	if w.status == 0 && status >= http.StatusOK { // the others are about the connection
+	if w.status == 0 && status >= http.StatusOK { // ignore 1xx
 		w.status, w.sent = status, w.header.Clone()
 	}
 }
 
-var errOverflow = errors.New("the answer is too large for a host call")
+var errOverflow = errors.New("the response is too large for a host call")
 
 func (w *recorder) Write(p []byte) (int, error) {
 	w.WriteHeader(http.StatusOK)
@@ -122,7 +123,7 @@ func (w *recorder) reply(method string) *plugins.HostReply {
 	w.WriteHeader(http.StatusOK)
 	reply := facts(frame.OptionStatus, strconv.Itoa(w.status))
 	if method != http.MethodHead {
-		w.sent.Del("Content-Length") // whoever sends it counts
+		w.sent.Del("Content-Length") // the SDK sets it when it relays the body
 		reply.Body = w.body.Bytes()
 	}
 	for name, values := range w.sent {

@@ -1,9 +1,9 @@
-// Package hostcall serves what functions ask of the platform: calls of other functions,
-// events for queues, topics, buses and streams, and the items of tables and buckets. It
-// translates between the operations of plugins/frame and the services that the HTTP API
-// uses too.
+// Package hostcall serves the calls that functions make to the platform: invoking other
+// functions, sending events to queues, topics, buses and streams, and accessing tables
+// and buckets. It maps the operations of plugins/frame to the services behind the HTTP
+// API.
 //
-// Who asks is the instance at the other end of the connection, not what the message says.
-// A function reaches its own app only. What it causes carries on its depth and its trace,
-// so that functions that set each other off come to an end.
+// The caller is identified by its connection, never by the message, and can reach only
+// its own app. Invocations and events inherit the caller's depth and trace, so a loop
+// of functions that trigger each other terminates.
 package hostcall

@@ -12,7 +12,7 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// failures says which type of failure a function sees for an error.
+// failures maps errors to the failure types that functions see.
 var failures = []struct {
 	err  error
 	kind string
@@ -35,8 +35,8 @@ var failures = []struct {
 	{events.ErrOutcomeUnknown, frame.ErrorOutcomeUnknown},
 }
 
-// failure gives an error the type that a function can branch on. After the errors that
-// wrap plugins.ErrNotStarted the function may try again.
+// failure converts err to a typed failure that a function can branch on. Errors that
+// wrap plugins.ErrNotStarted are safe to retry.
 func failure(err error) error {
 	if err == nil || errors.Is(err, plugins.ErrNotStarted) {
 		return err

@@ -10,13 +10,13 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// requestOf is the invocation that a function asks for.
+// requestOf builds the invocation that r requests.
 func requestOf(r *request) (*plugins.Call, error) {
 	name, qualifier, _ := strings.Cut(r.Target, ":")
 	if strings.Contains(name, "/") {
-		return nil, problem(frame.ErrorInvalid, "a function reaches functions of its own app %s only", r.caller.App)
+		return nil, problem(frame.ErrorInvalid, "a function can only call functions in its own app %s", r.caller.App)
 	}
-	// The body is borrowed until Serve returns, which is after the call ends.
+	// The body stays valid until Serve returns, which is after the call finishes.
 	call := plugins.NewCall("", r.caller.App, name, r.ContentType, r.Body)
 	call.Qualifier, call.Caller, call.Depth = qualifier, r.caller.String(), r.depth
 	call.Key, call.Trace = r.options[frame.OptionKey], r.options[frame.OptionTrace]
@@ -24,7 +24,7 @@ func requestOf(r *request) (*plugins.Call, error) {
 	return &call, nil
 }
 
-// invoke runs another function and waits for its answer.
+// invoke calls another function and waits for its response.
 func (s *Server) invoke(ctx context.Context, r *request) (*plugins.HostReply, error) {
 	req, err := requestOf(r)
 	if err != nil {
@@ -51,7 +51,7 @@ func (s *Server) invoke(ctx context.Context, r *request) (*plugins.HostReply, er
 	return reply, nil
 }
 
-// submit accepts a call that is made later.
+// submit enqueues an asynchronous invocation.
 func (s *Server) submit(ctx context.Context, r *request) (*plugins.HostReply, error) {
 	req, err := requestOf(r)
 	if err != nil {

@@ -36,7 +36,7 @@ func (s *Server) item(ctx context.Context, r *request) (*plugins.HostReply, erro
 
 func (r *request) table(name string) table.Table { return table.Table{App: r.caller.App, Name: name} }
 
-// expected is the revision that an item must have, or nil.
+// expected returns the revision that a conditional write requires, or nil.
 func (r *request) expected() (*uint64, error) {
 	n, err := r.number(frame.OptionRevision, -1)
 	if err != nil || n < 0 {
@@ -68,7 +68,8 @@ func (s *Server) putItem(ctx context.Context, r *request, name, key string) (*pl
 	if w.TTL, err = r.millis(frame.OptionTTL, 0); err != nil {
 		return nil, err
 	}
-	// After a timeout the table may still write, and then the memory is another call's.
+	// Copy the body: after a timeout the write may continue while another call reuses
+	// the buffer.
 	revision, err := s.cfg.Tables.Put(ctx, r.table(name), key, bytes.Clone(r.Body), w)
 	if err != nil {
 		return nil, err
@@ -84,7 +85,7 @@ func (s *Server) deleteItem(ctx context.Context, r *request, name, key string) (
 	return facts(), s.cfg.Tables.Delete(ctx, r.table(name), key, revision)
 }
 
-// pageBytes is about how many bytes of values one page has; JSON makes a third more of it.
+// pageBytes is the approximate total size of the values in a page. Base64 adds a third.
 const pageBytes = 1 << 20
 
 func (s *Server) listItems(ctx context.Context, r *request, name, prefix string) (*plugins.HostReply, error) {

@@ -11,13 +11,13 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// awsLambda serves Lambda's Invoke: POST /2015-03-31/functions/NAME/invocations. The name
-// may be an ARN, whose account is passed over: a function reaches its own app.
+// awsLambda serves Lambda's Invoke: POST /2015-03-31/functions/NAME/invocations. NAME
+// may be an ARN. Its account is ignored, because a function can reach only its own app.
 func (s *Server) awsLambda(ctx context.Context, r *request, req *http.Request, w http.ResponseWriter) {
 	name, ok := strings.CutPrefix(req.URL.Path, "/2015-03-31/functions/")
 	name, ok2 := strings.CutSuffix(name, "/invocations")
 	if !ok || !ok2 || req.Method != http.MethodPost {
-		fail(w, http.StatusNotImplemented, "NotImplemented", "of Lambda's operations there is only Invoke here")
+		fail(w, http.StatusNotImplemented, "NotImplemented", "Invoke is the only supported Lambda operation")
 		return
 	}
 	if _, short, found := strings.Cut(name, ":function:"); found {
@@ -29,7 +29,7 @@ func (s *Server) awsLambda(ctx context.Context, r *request, req *http.Request, w
 	}
 	call := *r
 	call.HostCall = &plugins.HostCall{HostRequest: r.HostRequest, Body: r.Body}
-	call.Target, call.attributes = name, nil // the headers are not the call's
+	call.Target, call.attributes = name, nil // do not forward HTTP headers as attributes
 	if req.Header.Get("X-Amz-Invocation-Type") == "Event" {
 		if _, err := s.submit(ctx, &call); err != nil {
 			failLambda(w, err)
@@ -44,13 +44,13 @@ func (s *Server) awsLambda(ctx context.Context, r *request, req *http.Request, w
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(reply.Body) // the recorder notes if it is too much
+	_, _ = w.Write(reply.Body) // the recorder tracks overflow
 	if reply.Release != nil {
 		reply.Release()
 	}
 }
 
-// failLambda tells of an error as Lambda does: one of the function has status 200.
+// failLambda writes an error in Lambda's format, where function errors have status 200.
 func failLambda(w http.ResponseWriter, err error) {
 	if f, ok := errors.AsType[*plugins.FunctionError](err); ok {
 		kind := "Handled"
@@ -73,7 +73,7 @@ func failLambda(w http.ResponseWriter, err error) {
 	fail(w, http.StatusInternalServerError, "ServiceException", err.Error())
 }
 
-// fail answers with an error as clients of AWS's JSON services read it.
+// fail writes an error in the AWS JSON format.
 func fail(w http.ResponseWriter, status int, code, message string) {
 	w.Header().Set("X-Amzn-Errortype", code)
 	answer(w, status, map[string]string{"__type": code, "message": message})
@@ -82,7 +82,7 @@ func fail(w http.ResponseWriter, status int, code, message string) {
 func answer(w http.ResponseWriter, status int, value map[string]string) {
 	body, err := json.Marshal(value)
 	if err != nil {
-		body = nil // the status says enough
+		body = nil // the status is sufficient
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)

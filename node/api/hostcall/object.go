@@ -11,14 +11,15 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// headerType is where objects keep their content type, as S3's clients send it.
+// headerType is the stored header that holds an object's content type, as in the S3
+// API.
 const headerType = "Content-Type"
 
 func (r *request) bucket(name string) bucket.Bucket {
 	return bucket.Bucket{App: r.caller.App, Name: name}
 }
 
-// condition is what an object must meet to be written, or nil.
+// condition returns the precondition of a write, or nil.
 func (r *request) condition() (bucket.Condition, error) {
 	want, err := r.expected()
 	if want == nil || err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// source reads KIND/NAME and what follows it.
+// source parses a target of the form KIND/NAME[/REST].
 func (r *request) source(kinds ...state.SourceKind) (key state.SourceKey, rest string, err error) {
 	kind, name, _ := strings.Cut(r.Target, "/")
 	name, rest, _ = strings.Cut(name, "/")
@@ -21,20 +21,20 @@ func (r *request) source(kinds ...state.SourceKind) (key state.SourceKey, rest s
 	return state.SourceKey{Kind: state.SourceKind(kind), App: state.AppName(r.caller.App), Name: name}, rest, nil
 }
 
-// send gives an event to a queue, a topic, a bus or a stream.
+// send publishes an event to a queue, topic, bus or stream.
 func (s *Server) send(ctx context.Context, r *request) (*plugins.HostReply, error) {
 	to, rest, err := r.source(state.QueueSource, state.TopicSource, state.BusSource, state.StreamSource)
 	if err != nil {
 		return nil, err
 	}
 	if rest != "" {
-		return nil, problem(frame.ErrorInvalid, "a function reaches sources of its own app %s only, and their names have no slash", r.caller.App)
+		return nil, problem(frame.ErrorInvalid, "a function can only reach sources in its own app %s, and a source name cannot contain a slash", r.caller.App)
 	}
-	delay, err := r.millis(frame.OptionDelay, -1) // the queue's own
+	delay, err := r.millis(frame.OptionDelay, -1) // -1 selects the queue's default
 	if err != nil {
 		return nil, err
 	}
-	// What caused the event is not for the function to say.
+	// A function must not be able to forge the caller, depth or trace.
 	for name := range r.cause() {
 		delete(r.attributes, name)
 	}

@@ -21,40 +21,40 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// Invoker runs functions; [invoke.Path] is the real one.
+// Invoker runs functions. Package invoke implements it.
 type Invoker interface {
 	Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
-	// Depth is how many invocations led to one that runs here.
+	// Depth returns the length of the call chain that led to a local invocation.
 	Depth(requestID string) uint8
 }
 
-// Calls accepts calls that nobody waits for; package async has the real one.
+// Calls accepts asynchronous invocations.
 type Calls interface {
 	Accept(ctx context.Context, call *dispatch.Submission) (id string, err error)
 }
 
-// Publisher takes events in; [publish.Publisher] is the real one.
+// Publisher publishes events. [publish.Publisher] implements it.
 type Publisher interface {
 	Publish(ctx context.Context, to state.SourceKey, all ...publish.Event) ([]*eventspb.Receipt, error)
 }
 
-// Config is what a Server works with. All of it but Services is required.
+// Config configures a Server. All fields except Services are required.
 type Config struct {
 	Invoker   Invoker
 	Calls     Calls
 	Publisher Publisher
 	Tables    *table.Store
 	Buckets   *bucket.Store
-	// View is asked which tables and buckets there are.
+	// View returns the cluster state, which defines the tables and buckets.
 	View func() *state.View
-	// Services are those of AWS's by the name that requests are signed for, "s3" for instance. They get to know who asks
-	// with [Principal].
+	// Services maps SigV4 service names, such as "s3", to handlers. Handlers identify
+	// the caller with [Principal].
 	Services map[string]http.Handler
-	// MaxBody bounds the body of an answer, in bytes.
+	// MaxBody limits a response body, in bytes.
 	MaxBody int64
 }
 
-// Server answers host calls. Safe for concurrent use.
+// Server serves host calls. It is safe for concurrent use.
 type Server struct{ cfg Config }
 
 // New returns a Server.
@@ -65,17 +65,17 @@ func New(cfg Config) (*Server, error) {
 	return &Server{cfg: cfg}, nil
 }
 
-// request is a host call, taken apart.
+// request is a parsed host call.
 type request struct {
 	*plugins.HostCall
 	caller executor.Key
-	// options belong to the operation, attributes to the user.
+	// options control the operation. attributes are user data.
 	options, attributes map[string]string
-	// depth is that of what the call causes.
+	// depth applies to the invocations and events that this call causes.
 	depth uint8
 }
 
-// Serve answers one host call of a function. It is executor.Config.Host.
+// Serve handles one host call. It implements executor.Config.Host.
 func (s *Server) Serve(ctx context.Context, caller executor.Key, call *plugins.HostCall) (*plugins.HostReply, error) {
 	r := &request{HostCall: call, caller: caller, options: map[string]string{}, depth: s.cfg.Invoker.Depth(call.RequestID) + 1}
 	for _, a := range call.Attributes {
@@ -111,7 +111,7 @@ func (s *Server) answer(ctx context.Context, r *request) (*plugins.HostReply, er
 	return nil, problem(frame.ErrorUnknownOperation, "there is no host call %q here", r.Op)
 }
 
-// cause is what everything that the call writes has on it.
+// cause returns the attributes attached to every event that the call produces.
 func (r *request) cause() map[string]string {
 	cause := map[string]string{events.AttrDepth: strconv.Itoa(int(r.depth)), events.AttrCaller: r.caller.String()}
 	if trace := r.options[frame.OptionTrace]; trace != "" {
@@ -120,7 +120,7 @@ func (r *request) cause() map[string]string {
 	return cause
 }
 
-// number reads an option; def if it is missing.
+// number parses an integer option, or returns def if it is missing.
 func (r *request) number(name string, def int64) (int64, error) {
 	text := r.options[name]
 	if text == "" {
@@ -128,12 +128,12 @@ func (r *request) number(name string, def int64) (int64, error) {
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || n < 0 {
-		return 0, problem(frame.ErrorInvalid, "%s is not a number from 0 on: %q", name, text)
+		return 0, problem(frame.ErrorInvalid, "%s must be a non-negative integer, not %q", name, text)
 	}
 	return n, nil
 }
 
-// millis reads an option that is a time span.
+// millis parses a duration option given in milliseconds.
 func (r *request) millis(name string, def time.Duration) (time.Duration, error) {
 	n, err := r.number(name, -1)
 	if err != nil || n < 0 {
@@ -142,10 +142,10 @@ func (r *request) millis(name string, def time.Duration) (time.Duration, error) 
 	return time.Duration(min(n, maxMillis)) * time.Millisecond, nil
 }
 
-// maxMillis is ten years: far beyond it a duration overflows.
+// maxMillis caps durations at ten years to prevent overflow.
 const maxMillis = 10 * 365 * 24 * 3600 * 1000
 
-// facts makes an answer without a body. Facts are pairs of name and value.
+// newReply returns a reply without a body. pairs alternates attribute names and values.
 func facts(pairs ...string) *plugins.HostReply {
 	reply := &plugins.HostReply{}
 	for i := 0; i < len(pairs); i += 2 {

@@ -14,27 +14,26 @@ import (
 )
 
 const (
-	// maxChunkLine bounds the line before a chunk and each trailer.
+	// maxChunkLine limits the length of a chunk header or trailer.
 	maxChunkLine = 4 << 10
-	// maxTrailers bounds the trailers.
+	// maxTrailers limits the number of trailers.
 	maxTrailers = 16
-	// emptySum is the SHA-256 of nothing.
+	// emptySum is the SHA-256 of the empty string.
 	emptySum = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
 )
 
-// Body is the content of a request to S3, without the frames that clients put around
-// its chunks, and checked as far as they signed it. What it yields is proven only once
-// Read has returned [io.EOF]: until then nobody may rely on it.
+// Body reads the payload of an S3 request. It removes the chunk framing and verifies
+// any signatures. Callers must not trust the data until Read has returned [io.EOF].
 type Body struct {
-	// Trailer holds the headers that came after the content, once it was read.
+	// Trailer holds the trailing headers once the payload has been read.
 	Trailer http.Header
 
 	read func(p []byte) (int, error)
 	err  error
 }
 
-// Read returns what is next of the content. Its error is an [*Error] when the content
-// is not what was signed.
+// Read implements [io.Reader]. It returns an [*Error] if the payload does not match its
+// signature.
 func (b *Body) Read(p []byte) (int, error) {
 	if b.err != nil {
 		return 0, b.err
@@ -44,7 +43,7 @@ func (b *Body) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Body returns the content of a request whose head [Claim.VerifyHead] found right.
+// Body returns the request's payload. Call it after [Claim.VerifyHead] succeeds.
 func (c *Claim) Body(day Key) *Body {
 	b := &Body{Trailer: http.Header{}}
 	switch c.declared {
@@ -58,8 +57,8 @@ func (c *Claim) Body(day Key) *Body {
 	return b
 }
 
-// UnsignedBody returns the content of a request whose sender is known otherwise, so that
-// signatures are passed over.
+// UnsignedBody returns the payload of a request that was authenticated by other means.
+// It ignores chunk signatures.
 func UnsignedBody(r *http.Request) *Body {
 	c := &Claim{r: r, declared: unsignedPayload}
 	if strings.HasPrefix(r.Header.Get("X-Amz-Content-Sha256"), "STREAMING-") {
@@ -68,7 +67,7 @@ func UnsignedBody(r *http.Request) *Body {
 	return c.Body(Key{})
 }
 
-// hashed compares the body with the hash that was signed.
+// hashReader checks the body against the signed hash.
 type hashed struct {
 	claim *Claim
 	sum   hash.Hash
@@ -83,19 +82,19 @@ func (h *hashed) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// chunks takes a body apart that is sent as SIZE[;chunk-signature=…] CRLF DATA CRLF, up
-// to a chunk of size 0 and trailers.
+// chunkReader decodes a body of the form SIZE[;chunk-signature=…] CRLF DATA CRLF,
+// terminated by an empty chunk and trailers.
 type chunks struct {
 	body    *Body
 	in      *bufio.Reader
 	claim   *Claim
-	key     Key    // of the signatures; not used if there are none
-	last    string // the signature before, in hex
-	claimed string // that of the chunk at hand
+	key     Key    // signing key; unused for unsigned chunks
+	last    string // previous signature, in hex
+	claimed string // signature of the current chunk
 	sum     hash.Hash
-	left    int64 // of the chunk at hand
+	left    int64 // unread bytes of the current chunk
 	total   int64
-	want    int64 // the length of all content, or -1
+	want    int64 // declared payload length, or -1
 	begun   bool
 }
 
@@ -130,8 +129,8 @@ func (k *chunks) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// next ends the chunk at hand and begins another. After the last one it returns io.EOF,
-// or what is wrong with the whole.
+// next verifies the current chunk and starts the next. After the last chunk it checks
+// the trailers and the length, and returns io.EOF.
 func (k *chunks) next() error {
 	if k.begun {
 		if err := k.line(func(text string) bool { return text == "" }); err != nil {
@@ -160,7 +159,7 @@ func (k *chunks) next() error {
 	return io.EOF
 }
 
-// line reads a line and has it understood.
+// line reads one line and passes it to parse.
 func (k *chunks) line(understand func(text string) bool) error {
 	raw, err := k.in.ReadSlice('\n')
 	switch {
@@ -169,12 +168,12 @@ func (k *chunks) line(understand func(text string) bool) error {
 	case err != nil && !errors.Is(err, bufio.ErrBufferFull):
 		return err
 	case err != nil || !understand(strings.TrimSuffix(strings.TrimSuffix(string(raw), "\n"), "\r")):
-		return &Error{Code: IncompleteBody, Message: "The body is not in the form that x-amz-content-sha256 says: its chunks are malformed."}
+		return &Error{Code: IncompleteBody, Message: "The body does not match the encoding declared in x-amz-content-sha256: its chunks are malformed."}
 	}
 	return nil
 }
 
-// head reads the line before a chunk.
+// head parses a chunk header.
 func (k *chunks) head(text string) bool {
 	size, extension, _ := strings.Cut(text, ";")
 	n, err := strconv.ParseUint(size, 16, 62)
@@ -196,19 +195,19 @@ func (k *chunks) compare() error {
 	return k.verify("AWS4-HMAC-SHA256-PAYLOAD", emptySum+"\n"+hex.EncodeToString(k.sum.Sum(nil)))
 }
 
-// verify compares the claimed signature, which each next one builds on.
+// verify checks the claimed signature. Each signature is chained to the previous one.
 func (k *chunks) verify(kind, content string) error {
 	c := k.claim
 	scope := strings.Join([]string{c.Day, c.region, c.service, terminator}, "/")
 	want := mac(k.key[:], strings.Join([]string{kind, c.timestamp, scope, k.last, content}, "\n"))
 	k.last = hex.EncodeToString(want[:])
 	if subtle.ConstantTimeCompare([]byte(k.last), []byte(k.claimed)) != 1 {
-		return invalid("The signature of a chunk, or of the trailers, does not match: the content was changed, or is not what was signed.")
+		return invalid("The signature of a chunk or of the trailers does not match the payload.")
 	}
 	return nil
 }
 
-// trailers reads the headers after the content, up to an empty line or the end.
+// trailers reads the trailing headers up to an empty line or EOF.
 func (k *chunks) trailers() error {
 	canonical := sha256.New()
 	for range maxTrailers {
@@ -242,7 +241,7 @@ func (k *chunks) trailers() error {
 	return &Error{Code: IncompleteBody, Message: "There are too many trailers."}
 }
 
-// sealed checks the signature of the trailers.
+// verifyTrailers checks the signature of the trailers.
 func (k *chunks) sealed(canonical hash.Hash) error {
 	if k.claim.declared != signedTrailers {
 		return nil
@@ -250,7 +249,7 @@ func (k *chunks) sealed(canonical hash.Hash) error {
 	return k.verify("AWS4-HMAC-SHA256-TRAILER", hex.EncodeToString(canonical.Sum(nil)))
 }
 
-// signingKey is what the signatures of a request are made with.
+// signingKey derives the request's signing key from the day key.
 func (c *Claim) signingKey(day Key) Key {
 	key := day
 	for _, part := range []string{c.region, c.service, terminator} {

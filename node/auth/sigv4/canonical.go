@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// appendRequest appends the canonical form of the request: what its signature is
-// over. payload is the body's hash in hexadecimal, as the client wrote it.
+// appendRequest appends the canonical request. payload is the body's hash in hex,
+// exactly as the client sent it.
 func (c *Claim) appendRequest(dst []byte, payload string) ([]byte, error) {
 	dst = append(dst, c.r.Method...)
 	dst = append(dst, '\n')
@@ -37,8 +37,8 @@ func (c *Claim) appendRequest(dst []byte, payload string) ([]byte, error) {
 	return append(dst, payload...), nil
 }
 
-// appendPath appends a path that came encoded, encoded once more, without empty
-// and dot segments. The second encoding is the rule of all services but S3.
+// appendPath removes empty and dot segments from an escaped path and appends it,
+// escaped a second time. All services except S3 require the double escaping.
 func appendPath(dst []byte, path string) []byte {
 	if !strings.Contains(path, "//") && !strings.Contains(path, "/.") && strings.HasPrefix(path, "/") {
 		return appendEncoded(dst, path, true)
@@ -63,9 +63,9 @@ func appendPath(dst []byte, path string) []byte {
 	return dst
 }
 
-// appendQuery appends the query in canonical form: decoded as the handlers decode
-// it, encoded in the one way that AWS prescribes, sorted by name, then by value.
-// Of a presigned URL all is signed but the signature.
+// appendQuery appends the canonical query: decoded the way handlers decode it,
+// re-encoded as AWS specifies, and sorted by name and value. For a presigned URL it
+// omits the signature parameter.
 func appendQuery(dst []byte, raw string, presigned bool) ([]byte, error) {
 	if raw == "" {
 		return dst, nil
@@ -110,15 +110,14 @@ func appendQuery(dst []byte, raw string, presigned bool) ([]byte, error) {
 }
 
 func errQuery() error {
-	return invalid("The query string is malformed, so that no signature can cover it.")
+	return invalid("The query string is malformed and cannot be verified.")
 }
 
-// appendHeader appends the values of a header, given in lower case, with their
-// spaces trimmed: none at the ends, one inside. A header that is absent has the
-// value "", which is what a client cannot have signed by mistake.
+// appendHeader appends the trimmed values of the header with the given lower-case name.
+// A missing header counts as empty.
 func appendHeader(dst []byte, r *http.Request, name string) []byte {
 	switch name {
-	case "host": // net/http keeps it apart
+	case "host": // net/http removes it from Header
 		return appendTrimmed(dst, r.Host)
 	case "transfer-encoding": // likewise
 		return appendTrimmed(dst, strings.Join(r.TransferEncoding, ","))
@@ -136,11 +135,11 @@ func appendHeader(dst []byte, r *http.Request, name string) []byte {
 	return dst
 }
 
-// appendTrimmed appends a value with each run of spaces made one.
+// appendTrimmed appends value, trimmed and with runs of spaces collapsed.
 func appendTrimmed(dst []byte, value string) []byte {
 	value = strings.Trim(value, " \t")
 	for i := range len(value) {
-		if value[i] == ' ' && value[i-1] == ' ' { // the first is no space
+		if value[i] == ' ' && value[i-1] == ' ' { // value[0] is never a space
 			continue
 		}
 		dst = append(dst, value[i])
@@ -148,8 +147,8 @@ func appendTrimmed(dst []byte, value string) []byte {
 	return dst
 }
 
-// appendEncoded percent-encodes all but the unreserved characters of RFC 3986, and
-// slashes where they are kept.
+// appendEncoded percent-encodes everything except the unreserved characters of RFC 3986
+// and, if slash is set, slashes.
 func appendEncoded(dst []byte, s string, slash bool) []byte {
 	const digits = "0123456789ABCDEF"
 	for i := range len(s) {

@@ -1,33 +1,36 @@
 package sigv4
 
-// Code is AWS's name for a refusal, which its clients show and act on.
+// Code is an AWS error code. Clients display it and act on it.
 type Code string
 
-// The refusals of this package and of those who use it.
+// Error codes used by this package and its callers.
 const (
-	// MissingToken: nothing in the request says who sends it.
+	// MissingToken means that the request has no credentials.
 	MissingToken Code = "MissingAuthenticationTokenException"
-	// IncompleteSignature: the parts of a signature are missing or malformed.
+	// IncompleteSignature means that parts of the signature are missing or malformed.
 	IncompleteSignature Code = "IncompleteSignatureException"
-	// InvalidSignature: the signature is not that of the request, or not of now.
+	// InvalidSignature means that the signature is wrong or outside its validity
+	// period.
 	InvalidSignature Code = "InvalidSignatureException"
-	// UnrecognizedClient: the access key is unknown, or not of this kind.
+	// UnrecognizedClient means that the credentials are unknown or of an unsupported
+	// kind.
 	UnrecognizedClient Code = "UnrecognizedClientException"
-	// ExpiredToken: the access key has ended.
+	// ExpiredToken means that the access key has expired.
 	ExpiredToken Code = "ExpiredTokenException"
-	// InvalidRequest: S3 needs something that is missing.
+	// InvalidRequest means that a header that S3 requires is missing or invalid.
 	InvalidRequest Code = "InvalidRequest"
-	// Skewed: the client's clock is too far off; S3's clients correct it by themselves.
+	// Skewed means that the client's clock is too far off. S3 clients compensate
+	// automatically.
 	Skewed Code = "RequestTimeTooSkewed"
-	// ExpiredURL: the time of a presigned URL to S3 has run out.
+	// ExpiredURL means that a presigned S3 URL has expired.
 	ExpiredURL Code = "AccessDenied"
-	// IncompleteBody: the content of a request to S3 is malformed or cut.
+	// IncompleteBody means that an S3 payload is malformed or truncated.
 	IncompleteBody Code = "IncompleteBody"
-	// ContentMismatch: the content is not the one whose hash was signed.
+	// ContentMismatch means that the payload does not match the signed hash.
 	ContentMismatch Code = "XAmzContentSHA256Mismatch"
 )
 
-// Error is a refusal, for the client that signed the request.
+// Error tells the client why its request was rejected.
 type Error struct {
 	Code    Code
 	Message string

@@ -11,25 +11,25 @@ import (
 )
 
 const (
-	// algorithm is the only one that is understood.
+	// algorithm is the only supported signing algorithm.
 	algorithm = "AWS4-HMAC-SHA256"
 	// terminator ends every credential scope.
 	terminator = "aws4_request"
-	// basicTime is how AWS writes times, dayForm their day.
+	// basicTime and dayLayout are the AWS timestamp and date layouts.
 	basicTime = "20060102T150405Z"
 	dayForm   = "20060102"
-	// maxScope bounds the parts of a credential that come from the client.
+	// maxScope limits the length of a credential.
 	maxScope = 128
 )
 
-// Window is how far a request's time may be from the node's.
+// Window is the maximum clock skew between a client and the node.
 const Window = 5 * time.Minute
 
-// MaxExpires is the longest time for which a URL can be presigned.
+// MaxExpires is the maximum lifetime of a presigned URL.
 const MaxExpires = 7 * 24 * time.Hour
 
-// Claim is what a request says about who signed it. It belongs to the request that
-// it was parsed from, which must not be changed meanwhile.
+// Claim is a parsed but unverified signature. It refers to its request, which must not
+// be modified while the Claim is in use.
 type Claim struct {
 	// KeyID is the access key's id.
 	KeyID string
@@ -39,19 +39,19 @@ type Claim struct {
 	r         *http.Request
 	region    string
 	service   string
-	timestamp string // as it is signed
-	// names are the signed headers, sorted; list is how the client wrote them.
+	timestamp string // as it appears in the string to sign
+	// names holds the signed headers, sorted. list is the client's original string.
 	names     []string
 	list      string
 	signature [32]byte
-	// declared is the body's hash that a header gives; empty if none does.
+	// declared is the body hash from X-Amz-Content-Sha256, if any.
 	declared  string
 	presigned bool
 }
 
-// Signed reports whether the request carries a signature of AWS's, good or bad:
-// then [Parse] is for it. A request with another kind of Authorization is not
-// signed, whatever its query says. It does not allocate.
+// Signed reports whether r carries an AWS signature, valid or not. A request with
+// another Authorization scheme counts as unsigned regardless of its query. Signed does
+// not allocate.
 func Signed(r *http.Request) bool {
 	if auth := r.Header["Authorization"]; len(auth) > 0 {
 		return strings.HasPrefix(auth[0], "AWS")
@@ -59,13 +59,13 @@ func Signed(r *http.Request) bool {
 	return strings.Contains(r.URL.RawQuery, "X-Amz-Signature=") || strings.Contains(r.URL.RawQuery, "X-Amz-Algorithm=")
 }
 
-// Parse reads the signature of a request that arrived at now and is for a service.
-// Its error is an [*Error]. A claim is no proof: that is what Verify is for.
+// Parse reads the signature of a request for service that arrived at now. The caller
+// must still verify the claim. Errors are of type [*Error].
 func Parse(r *http.Request, service string, now time.Time) (*Claim, error) {
 	c := &Claim{r: r, service: service}
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return nil, invalid("The query string is malformed, so that no signature can cover it.")
+		return nil, invalid("The query string is malformed and cannot be verified.")
 	}
 	auth := r.Header["Authorization"]
 	c.presigned = len(auth) == 0
@@ -93,17 +93,17 @@ func Parse(r *http.Request, service string, now time.Time) (*Claim, error) {
 	return c, c.time(p, now)
 }
 
-// parts are the texts that a signature consists of.
+// parts holds the raw components of a signature.
 type parts struct {
 	credential, signedHeaders, signature string
-	// date is the request's time; httpDate says that it came from the header Date.
+	// date is the signing time. httpDate is set if it came from the Date header.
 	date     time.Time
 	httpDate bool
-	// expires is how long a presigned URL holds.
+	// expires is the lifetime of a presigned URL.
 	expires time.Duration
 }
 
-// fromHeader takes the Authorization header apart.
+// fromHeader parses the Authorization header.
 func fromHeader(auth string, header http.Header) (parts, error) {
 	name, rest, _ := strings.Cut(auth, " ")
 	if name != algorithm {
@@ -157,7 +157,7 @@ func fromHeader(auth string, header http.Header) (parts, error) {
 	return p, nil
 }
 
-// fromQuery takes the parameters of a presigned URL.
+// fromQuery parses the parameters of a presigned URL.
 func fromQuery(query url.Values) (parts, error) {
 	var p parts
 	var name, date, expires string
@@ -197,8 +197,8 @@ func unsupported(name string) error {
 	return incomplete("Unsupported AWS 'algorithm': " + quote(name) + ". Only " + algorithm + " is supported.")
 }
 
-// credential reads KEY/DAY/REGION/SERVICE/aws4_request. Any region will do: it is
-// part of what is signed, and this cluster is in none.
+// credential parses KEY/DAY/REGION/SERVICE/aws4_request. A cluster has no region, so
+// any is accepted; the signature still covers it.
 func (c *Claim) credential(p parts) error {
 	fields := strings.Split(p.credential, "/")
 	strange := func(c rune) bool { return c <= ' ' || c > '~' }
@@ -220,7 +220,8 @@ func (c *Claim) credential(p parts) error {
 	return nil
 }
 
-// headers reads the list of signed headers and sees that it covers what it must.
+// headers parses the list of signed headers and checks that it includes the required
+// ones.
 func (c *Claim) headers(p parts) error {
 	c.list, c.names = p.signedHeaders, strings.Split(p.signedHeaders, ";")
 	for i, name := range c.names {
@@ -235,7 +236,7 @@ func (c *Claim) headers(p parts) error {
 		return invalid("'Date' must be a 'SignedHeader' in the AWS Authorization, since there is no 'X-Amz-Date'.")
 	}
 	for name := range c.r.Header {
-		// Whoever passes a request on must not be able to change what it asks for.
+		// A proxy must not be able to change the meaning of a request.
 		if strings.HasPrefix(name, "X-Amz-") && !c.covers(strings.ToLower(name)) {
 			return invalid("There were headers present in the request which were not signed: " + quote(strings.ToLower(name)) + ".")
 		}
@@ -253,8 +254,8 @@ func (c *Claim) covers(name string) bool {
 	return ok
 }
 
-// payload reads the body's hash, where the client sends one. AWS's clients leave it
-// out for services other than S3: then the body itself is what was signed.
+// payload parses the body hash, if present. AWS clients omit it for services other than
+// S3, in which case it is computed from the body.
 func (c *Claim) payload(parts) error {
 	if c.service == ServiceS3 {
 		return c.payloadS3()
@@ -272,8 +273,7 @@ func (c *Claim) payload(parts) error {
 	return nil
 }
 
-// time refuses a signature that is not of now, in AWS's words, which show both
-// times.
+// time rejects a signature outside its validity period, with the same messages as AWS.
 func (c *Claim) time(p parts, now time.Time) error {
 	date, text := p.date, func(t time.Time) string { return t.UTC().Format(basicTime) }
 	earliest, latest := now.Add(-Window), now.Add(Window)
@@ -295,7 +295,7 @@ func (c *Claim) time(p parts, now time.Time) error {
 	return nil
 }
 
-// isHeaderName reports whether s is a header's name in lower case (RFC 9110).
+// isHeaderName reports whether s is a valid lower-case header name (RFC 9110).
 func isHeaderName(s string) bool {
 	for i := range len(s) {
 		switch c := s[i]; {
@@ -307,7 +307,7 @@ func isHeaderName(s string) bool {
 	return s != ""
 }
 
-// quote shows a text of the client's, cut where it is long.
+// quote truncates and quotes client input for an error message.
 func quote(s string) string {
 	const most = 64
 	if len(s) > most {

@@ -7,11 +7,11 @@ import (
 	"strings"
 )
 
-// ServiceS3 is the service whose signatures follow rules of their own: paths are
-// encoded once and as they are, and the body may be unsigned, or signed piece by piece.
+// ServiceS3 has its own signing rules: paths are escaped once and not normalized, and
+// the body may be unsigned or signed in chunks.
 const ServiceS3 = "s3"
 
-// What S3's clients declare in place of the body's hash.
+// Values that S3 clients send instead of a body hash.
 const (
 	unsignedPayload  = "UNSIGNED-PAYLOAD"
 	signedChunks     = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD"
@@ -19,8 +19,8 @@ const (
 	unsignedTrailers = "STREAMING-UNSIGNED-PAYLOAD-TRAILER"
 )
 
-// Service returns the service that a request says it is signed for, or nothing. It
-// tells whose request it is, and proves nothing.
+// Service returns the service named in the request's credential scope, or "". The
+// result is unverified and suitable only for routing.
 func Service(r *http.Request) string {
 	credential := ""
 	if auth := r.Header["Authorization"]; len(auth) > 0 {
@@ -32,7 +32,7 @@ func Service(r *http.Request) string {
 	} else if strings.Contains(r.URL.RawQuery, "X-Amz-Credential=") {
 		_, credential, _ = strings.Cut(r.URL.RawQuery, "X-Amz-Credential=")
 		credential, _, _ = strings.Cut(credential, "&")
-		credential, _ = url.QueryUnescape(credential) // "" for nonsense
+		credential, _ = url.QueryUnescape(credential) // "" if malformed
 	}
 	parts := strings.Split(credential, "/")
 	if len(parts) != 5 {
@@ -41,8 +41,7 @@ func Service(r *http.Request) string {
 	return parts[3]
 }
 
-// payloadS3 reads what S3's clients must declare of the body, and what a presigned URL
-// may leave out.
+// payloadS3 parses X-Amz-Content-Sha256, which S3 requires except in presigned URLs.
 func (c *Claim) payloadS3() error {
 	values := c.r.Header["X-Amz-Content-Sha256"]
 	switch {

@@ -9,16 +9,16 @@ import (
 	"time"
 )
 
-// Key is what an access key's secret and one day give. It opens nothing on other
-// days and does not lead back to the secret, so it may be kept and passed on where
-// the secret may not. The keys of all regions follow from it: a stranger who knows
-// an access key's id can make up regions, and must not make anybody work for each.
+// Key is derived from an access key's secret and a date. It is useless for other dates
+// and does not reveal the secret, so it can be cached and sent to other nodes. It is
+// independent of the region, so an attacker who knows a key ID cannot force cache
+// misses by inventing regions.
 type Key [sha256.Size]byte
 
-// DayKey derives the key of a day, YYYYMMDD.
+// DayKey derives the key for a day given as YYYYMMDD.
 func DayKey(secret, day string) Key { return mac([]byte("AWS4"+secret), day) }
 
-// ParseDay returns the beginning of a day; ok is false for anything else.
+// ParseDay parses YYYYMMDD and returns the start of that day.
 func ParseDay(day string) (t time.Time, ok bool) {
 	t, err := time.Parse(dayForm, day)
 	return t, err == nil
@@ -32,9 +32,9 @@ func mac(key []byte, text string) Key {
 	return sum
 }
 
-// VerifyHead compares the signature before the body is read, if the client sent
-// the body's hash along; otherwise all is left to VerifyBody. Its error is an
-// [*Error].
+// VerifyHead verifies the signature without reading the body, if the client declared
+// the body's hash. Otherwise it verifies nothing and VerifyBody must be called. Errors
+// are of type [*Error].
 func (c *Claim) VerifyHead(day Key) error {
 	if c.declared == "" {
 		return nil
@@ -42,8 +42,8 @@ func (c *Claim) VerifyHead(day Key) error {
 	return c.compare(day, c.declared)
 }
 
-// VerifyBody proves that the whole request, with this body, was signed with the
-// key. It is enough by itself. Its error is an [*Error].
+// VerifyBody verifies the whole request, including body. It does not depend on
+// VerifyHead. Errors are of type [*Error].
 func (c *Claim) VerifyBody(day Key, body []byte) error {
 	sum := sha256.Sum256(body)
 	payload := hex.EncodeToString(sum[:])
@@ -57,7 +57,7 @@ func (c *Claim) VerifyBody(day Key, body []byte) error {
 	return c.compare(day, payload)
 }
 
-// compare computes the signature that the request should have.
+// compare computes the expected signature and compares it with the claimed one.
 func (c *Claim) compare(day Key, payload string) error {
 	var buf [1024]byte // enough for most requests
 	request, err := c.appendRequest(buf[:0], payload)
@@ -75,11 +75,11 @@ func (c *Claim) compare(day Key, payload string) error {
 	return mismatch(request, toSign)
 }
 
-// mostShown is the longest canonical request that is shown to its sender.
+// maxEchoed is the size of the largest canonical request included in an error.
 const mostShown = 8 << 10
 
-// mismatch is AWS's answer to a wrong signature. Showing the client what it should
-// have signed gives nothing away: all of it came from there.
+// mismatch returns the AWS error for a wrong signature. Echoing the canonical request
+// leaks nothing, since all of it came from the client.
 func mismatch(request, toSign []byte) error {
 	text := "The request signature we calculated does not match the signature you provided. " +
 		"Check your AWS Secret Access Key and signing method. Consult the service documentation for details."

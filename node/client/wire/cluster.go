@@ -2,17 +2,17 @@ package wire
 
 import "time"
 
-// NodeStatus is what is known of one node.
+// NodeStatus describes one node.
 type NodeStatus struct {
 	ID   string `json:"id"`
 	Name string `json:"name"`
 	// Role is "voter", "standby" or "observer".
 	Role   string `json:"role"`
 	Leader bool   `json:"leader"`
-	// Alive is gossip's opinion, and decides nothing.
+	// Alive comes from gossip and is only advisory.
 	Alive    bool `json:"alive"`
 	Draining bool `json:"draining"`
-	// API, Peer and Gossip are the addresses that others reach it at.
+	// API, Peer and Gossip are the advertised addresses.
 	API    string `json:"api"`
 	Peer   string `json:"peer"`
 	Gossip string `json:"gossip"`
@@ -21,9 +21,9 @@ type NodeStatus struct {
 	Arch     string   `json:"arch"`
 	CPUs     int      `json:"cpus"`
 	Runtimes []string `json:"runtimes,omitempty"`
-	// Labels are what its operator says of it, for functions that ask for it.
+	// Labels are set by the operator and matched by node selectors.
 	Labels map[string]string `json:"labels,omitempty"`
-	// Sandbox is the level its functions run at; Warnings say what lacks.
+	// Sandbox is the node's sandbox level. Warnings lists missing capabilities.
 	Sandbox  string   `json:"sandbox"`
 	Warnings []string `json:"warnings,omitempty"`
 
@@ -34,27 +34,27 @@ type NodeStatus struct {
 	InFlight          int   `json:"in_flight"`
 	Queued            int   `json:"queued"`
 
-	// Index is how far the node has applied the control state.
+	// Index is the last control log index that the node has applied.
 	Index uint64 `json:"index"`
 	// Build is the version of its binary.
 	Build  string    `json:"build"`
 	Joined time.Time `json:"joined"`
-	// Functions is the load by version; Error says why the node did not answer,
-	// in which case what it alone knows is zero.
+	// Functions is the load by version. If the node did not respond, Error says why and
+	// the fields that it reports itself are zero.
 	Functions []Load `json:"functions,omitempty"`
 	Error     string `json:"error,omitempty"`
 }
 
-// Status is the cluster as the answering node sees it.
+// Status describes the cluster as seen by the responding node.
 type Status struct {
 	ClusterID string `json:"cluster_id"`
-	// Node and Name are the answering node.
+	// Node and Name identify the responding node.
 	Node string `json:"node"`
 	Name string `json:"name"`
 	Role string `json:"role"`
-	// Leader is the id of the leading voter; empty when there is none.
+	// Leader is the leader's ID, or empty if there is no leader.
 	Leader string `json:"leader,omitempty"`
-	// Quorum tells whether control writes are possible now.
+	// Quorum reports whether the control plane can accept writes.
 	Quorum bool `json:"quorum"`
 	// Voters, Standbys, Observers and Alive count nodes.
 	Voters    int `json:"voters"`
@@ -68,15 +68,15 @@ type Status struct {
 	Functions    int       `json:"functions"`
 	Build        string    `json:"build"`
 	Started      time.Time `json:"started"`
-	// Warnings are for people: one copy votes, a clock is off, a sandbox is low.
+	// Warnings describes problems such as a single voter, clock skew or a weak sandbox.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// Check is one part of a node's readiness.
+// Check is the result of one readiness check.
 type Check struct {
 	Name string `json:"name"`
 	OK   bool   `json:"ok"`
-	// Detail says what is wrong, or how well it is.
+	// Detail explains the result.
 	Detail string `json:"detail,omitempty"`
 }
 
@@ -85,13 +85,13 @@ type DrainRequest struct {
 	On bool `json:"on"`
 }
 
-// The names of scopes, each of which allows what its comment says.
+// Token scopes.
 const (
-	// ScopeRead allows to look at functions, logs and usage.
+	// ScopeRead allows viewing functions, logs and usage.
 	ScopeRead = "read"
-	// ScopeInvoke allows to call functions, and nothing else.
+	// ScopeInvoke allows calling functions.
 	ScopeInvoke = "invoke"
-	// ScopeDeploy allows to change functions, and to read and call them.
+	// ScopeDeploy allows changing, viewing and calling functions.
 	ScopeDeploy = "deploy"
 	// ScopeAdmin allows everything.
 	ScopeAdmin = "admin"
@@ -99,12 +99,11 @@ const (
 
 // The kinds of tokens.
 const (
-	// KindAPI opens the HTTP API.
+	// KindAPI grants access to the HTTP API.
 	KindAPI = "api"
 	// KindJoin lets a machine become a node.
 	KindJoin = "join"
-	// KindAWSKey is an access key: an id and a secret that AWS's clients sign
-	// requests with (SigV4).
+	// KindAWSKey is an access key: an ID and a secret for SigV4 signatures.
 	KindAWSKey = "aws-key"
 )
 
@@ -112,17 +111,19 @@ const (
 type TokenRequest struct {
 	// Kind is KindAPI, which is the default, or KindAWSKey.
 	Kind string `json:"kind,omitempty"`
-	// Description says what it is for, in lists.
+	// Description is shown in token lists.
 	Description string `json:"description,omitempty"`
-	// Scopes are needed for an API token; an access key without gets ScopeInvoke.
+	// Scopes is required for an API token. For an access key it defaults to
+	// ScopeInvoke.
 	Scopes []string `json:"scopes,omitempty"`
-	// App confines the token to one app; empty means all.
+	// App scopes the token to one app. Empty means all apps.
 	App string `json:"app,omitempty"`
-	// TTLSeconds is its lifetime; 0 means 90 days, a negative one for ever.
+	// TTLSeconds is the token's lifetime. 0 means 90 days; a negative value means no
+	// expiry.
 	TTLSeconds int64 `json:"ttl_seconds,omitempty"`
 }
 
-// Token is what is known of a token; never the token itself.
+// Token is a token's metadata. It never includes the secret.
 type Token struct {
 	ID          string    `json:"id"`
 	Kind        string    `json:"kind"`
@@ -130,15 +131,15 @@ type Token struct {
 	Scopes      []string  `json:"scopes,omitempty"`
 	App         string    `json:"app,omitempty"`
 	Created     time.Time `json:"created"`
-	// Expires is the zero time for a token that does not.
+	// Expires is zero if the token never expires.
 	Expires time.Time `json:"expires,omitzero"`
 	// Uses is how many nodes may join with a join token, Used how many did.
 	Uses int `json:"uses,omitempty"`
 	Used int `json:"used,omitempty"`
 }
 
-// NewToken is the answer to [TokenRequest], and the only time Secret is shown. The
-// ID of an access key is what AWS calls the access key id.
+// NewToken is the response to [TokenRequest], and the only place where Secret appears.
+// For an access key, ID is the AWS access key ID.
 type NewToken struct {
 	Token
 	Secret string `json:"secret"`
@@ -152,12 +153,12 @@ type JoinTokenRequest struct {
 	Uses int `json:"uses,omitempty"`
 }
 
-// JoinToken is the answer to [JoinTokenRequest].
+// JoinToken is the response to [JoinTokenRequest].
 type JoinToken struct {
 	Token string `json:"token"`
 }
 
-// App is a namespace and the limits it has; a limit of 0 is none of its own.
+// App is a namespace with its limits. A limit of 0 is unset.
 type App struct {
 	Name      string    `json:"name"`
 	Functions int       `json:"functions"`
@@ -165,7 +166,7 @@ type App struct {
 	Limits    Limits    `json:"limits"`
 }
 
-// Limits bound what an app may use.
+// Limits caps an app's resource use.
 type Limits struct {
 	Functions            uint32 `json:"functions,omitempty"`
 	MemoryBytes          uint64 `json:"memory_bytes,omitempty"`
@@ -176,7 +177,7 @@ type Limits struct {
 	BodyBytes            uint64 `json:"body_bytes,omitempty"`
 }
 
-// List wraps every list, so that a field can be added beside the items.
+// List wraps every list response, so that fields can be added later.
 type List[T any] struct {
 	Items []T `json:"items"`
 }

@@ -1,9 +1,7 @@
-// Package wire is the JSON of Covey's HTTP API: what the management routes
-// take and give, the header names, and the error document. The server
-// (node/api) and the client (node/client) share it, so that neither can drift
-// from the other; openapi.yaml in node/api describes the same shapes to
-// everybody else.
+// Package wire defines the JSON types, header names and error document of Covey's HTTP
+// API. The server (node/api) and the client (node/client) share it so that they cannot
+// drift apart. node/api/openapi.yaml describes the same types for other clients.
 //
-// It is plain data and imports nothing of ours, so that a program using the
-// client links none of the server.
+// It imports no other Covey package, so programs that use the client do not link the
+// server.
 package wire

@@ -4,8 +4,7 @@ import (
 	"time"
 )
 
-// Redacted stands in for the value of an environment variable, which is shown
-// to nobody once it is deployed.
+// Redacted replaces the values of environment variables, which the API never returns.
 const Redacted = "(redacted)"
 
 // Artifact is the code of a version for one operating system and architecture.
@@ -18,7 +17,7 @@ type Artifact struct {
 	Size   uint64 `json:"size"`
 }
 
-// FunctionSpec is what a version is made of. A zero field means the default.
+// FunctionSpec defines a version. A zero field selects the default.
 type FunctionSpec struct {
 	// Runtime says how the code is hosted; default "go".
 	Runtime string `json:"runtime,omitempty"`
@@ -29,39 +28,39 @@ type FunctionSpec struct {
 	TimeoutMS uint64 `json:"timeout_ms,omitempty"`
 	// StartTimeoutMS limits the start of an instance.
 	StartTimeoutMS uint64 `json:"start_timeout_ms,omitempty"`
-	// Concurrency is how many calls an instance takes at once; default 1.
+	// Concurrency is the number of concurrent calls per instance; default 1.
 	Concurrency uint32 `json:"concurrency,omitempty"`
-	// MaxQueued is how many calls may wait, in the whole cluster when Max is set and
-	// per node otherwise; absent means 128, and 0 that none may.
+	// MaxQueued limits waiting calls: across the cluster if Max is set, otherwise per
+	// node. The default is 128; 0 disables queueing.
 	MaxQueued *uint32 `json:"max_queued,omitempty"`
-	// Min and Max bound the instances in the whole cluster; a Max of 0 means as
-	// many as memory holds.
+	// Min and Max bound the number of instances in the cluster. If Max is 0, only
+	// memory limits it.
 	Min uint32 `json:"min,omitempty"`
 	Max uint32 `json:"max,omitempty"`
-	// Reserved is how many calls of the function run at once in the whole cluster, at
-	// most; 0 means any number. Of all versions, the one that "live" names decides.
+	// Reserved limits the function's concurrent calls across the cluster; 0 means no
+	// limit. The value in the "live" version applies to all versions.
 	Reserved uint32 `json:"reserved,omitempty"`
-	// Provisioned keeps instances warm at certain times, beside Min.
+	// Provisioned keeps instances warm on a schedule.
 	Provisioned []Provision `json:"provisioned,omitempty"`
-	// Rate bounds the calls of the function that enter at one node. As with Reserved,
-	// the version that "live" names decides.
+	// Rate limits the function's calls per entry node. As with Reserved, the value in
+	// the "live" version applies.
 	Rate *Rate `json:"rate,omitempty"`
 	// IdleTTLMS is how long an unused instance is kept; default 600,000.
 	IdleTTLMS uint64 `json:"idle_ttl_ms,omitempty"`
-	// Env is the environment; values are shown as [Redacted] ever after.
+	// Env is the environment. Responses show its values as [Redacted].
 	Env map[string]string `json:"env,omitempty"`
 	// Idempotent allows a call whose outcome is unknown to be run again.
 	Idempotent bool `json:"idempotent,omitempty"`
-	// MinSandbox is the least sandbox level of a node that may run this.
+	// MinSandbox is the minimum sandbox level that a node must provide.
 	MinSandbox uint32 `json:"min_sandbox,omitempty"`
-	// NodeSelector is the labels that a node must have to run this, with their values.
+	// NodeSelector lists the labels that a node must have to run the version.
 	NodeSelector map[string]string `json:"node_selector,omitempty"`
-	// Affinity sends calls with the same key to the same node, while that may run
-	// this.
+	// Affinity routes calls with the same key to the same node while it remains
+	// eligible.
 	Affinity    bool              `json:"affinity,omitempty"`
 	Labels      map[string]string `json:"labels,omitempty"`
 	Description string            `json:"description,omitempty"`
-	// Artifacts is the code, at most one for each kind of machine.
+	// Artifacts holds the code, at most one artifact per platform.
 	Artifacts []Artifact `json:"artifacts"`
 }
 
@@ -82,11 +81,10 @@ type Version struct {
 	Spec     FunctionSpec `json:"spec"`
 }
 
-// Deployed is the answer to [DeployRequest]: the new version, and what the
-// deployer should know about it.
+// Deployed is the response to [DeployRequest].
 type Deployed struct {
 	Version
-	// Warnings are for people: only some nodes can run it, and why not the others.
+	// Warnings explains, for example, why some nodes cannot run the version.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
@@ -94,8 +92,8 @@ type Deployed struct {
 type Alias struct {
 	Name    string `json:"name"`
 	Version uint64 `json:"version"`
-	// Other is the second version of a pair and OtherWeight its part of the
-	// calls, 0 to 1.
+	// Other is the second version of a pair, and OtherWeight its fraction of the calls,
+	// from 0 to 1.
 	Other       uint64  `json:"other,omitempty"`
 	OtherWeight float64 `json:"other_weight,omitempty"`
 	Description string  `json:"description,omitempty"`
@@ -106,30 +104,31 @@ type Alias struct {
 
 // AliasChange is the body of a PUT on an alias.
 type AliasChange struct {
-	// Version to name; 0 means the newest.
+	// Version is the target; 0 means the newest.
 	Version     uint64  `json:"version,omitempty"`
 	Other       uint64  `json:"other,omitempty"`
 	OtherWeight float64 `json:"other_weight,omitempty"`
 	Description string  `json:"description,omitempty"`
 }
 
-// WarmRequest asks for instances of a version before calls go to it.
+// WarmRequest starts instances of a version ahead of traffic.
 type WarmRequest struct {
-	// Alias whose versions the version is to stand in for; default "live". As many
-	// nodes are warmed up as those are warm on, and at least one.
+	// Alias is the alias that the version will take over; default "live". The version
+	// is warmed on as many nodes as the alias's versions, and on at least one.
 	Alias string `json:"alias,omitempty"`
-	// Instances on each node; 0 means as many as it has of the alias's versions. No
-	// node gets more than its share of the version's max.
+	// Instances is the count per node; 0 matches the node's instances of the alias's
+	// versions. It is capped at the node's share of the version's Max.
 	Instances int `json:"instances,omitempty"`
-	// Nodes are those of the report before, in a request that is repeated: without
-	// them they would be chosen anew.
+	// Nodes is copied from the previous report when polling. If it is empty, nodes are
+	// chosen again.
 	Nodes []WarmNode `json:"nodes,omitempty"`
 }
 
-// WarmReport tells how far a warm-up is.
+// WarmReport reports the progress of a warm-up.
 type WarmReport struct {
 	Version uint64 `json:"version"`
-	// Ready says that every node has what it should, Failed that one will not get there.
+	// Ready is set when every node has its instances, and Failed when a node cannot
+	// start them.
 	Ready  bool       `json:"ready"`
 	Failed bool       `json:"failed,omitempty"`
 	Nodes  []WarmNode `json:"nodes"`
@@ -139,11 +138,11 @@ type WarmReport struct {
 type WarmNode struct {
 	Node string `json:"node"`
 	Name string `json:"name,omitempty"`
-	// Wanted instances of which some are Ready and others Starting.
+	// Wanted, Ready and Starting count instances.
 	Wanted   int `json:"wanted"`
 	Ready    int `json:"ready"`
 	Starting int `json:"starting,omitempty"`
-	// Problem says why there are fewer than wanted; with Failed it will not pass.
+	// Problem explains missing instances. Failed marks the problem as permanent.
 	Problem string `json:"problem,omitempty"`
 	Failed  bool   `json:"failed,omitempty"`
 }
@@ -152,11 +151,11 @@ type WarmNode struct {
 type RollbackRequest struct {
 	// Alias to move; default "live".
 	Alias string `json:"alias,omitempty"`
-	// Version to go to; 0 means the newest one older than the alias names now.
+	// Version is the target; 0 means the newest version before the alias's current one.
 	Version uint64 `json:"version,omitempty"`
 }
 
-// Function is a function with what its aliases point to.
+// Function describes a function and its aliases.
 type Function struct {
 	App  string `json:"app"`
 	Name string `json:"name"`
@@ -166,9 +165,9 @@ type Function struct {
 	Versions int       `json:"versions"`
 	Updated  time.Time `json:"updated"`
 	Aliases  []Alias   `json:"aliases,omitempty"`
-	// Current is what an unqualified call runs; only in a description.
+	// Current is the version that unqualified calls run. Lists omit it.
 	Current *Version `json:"current,omitempty"`
-	// Placements are the nodes that have instances now; only in a description.
+	// Placements are the nodes that have instances. Lists omit them.
 	Placements []Placement `json:"placements,omitempty"`
 	// Quotas divide the reserved concurrency among nodes. Lists omit them.
 	Quotas []Quota `json:"quotas,omitempty"`
@@ -178,14 +177,14 @@ type Function struct {
 type Quota struct {
 	Node string `json:"node"`
 	Name string `json:"name"`
-	// Quota is how many calls may run there at once.
+	// Quota is the node's limit on concurrent calls.
 	Quota int `json:"quota"`
-	// Releasing is what the node had beyond that and may still use: nobody else gets
-	// it until the node says so, or until calls that began there must be over.
+	// Releasing is former quota that the node may still be using. It is reassigned once
+	// the node confirms the release or its calls must have timed out.
 	Releasing int `json:"releasing,omitempty"`
 }
 
-// Placement is what a node does for a function now.
+// Placement is a function's current load on one node.
 type Placement struct {
 	Node    string `json:"node"`
 	Name    string `json:"name"`
@@ -206,7 +205,7 @@ type Load struct {
 	Problem string `json:"problem,omitempty"`
 }
 
-// Upload is the answer to an upload of code.
+// Upload is the response to a code upload.
 type Upload struct {
 	Digest string `json:"digest"`
 	Size   int64  `json:"size"`

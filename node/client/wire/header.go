@@ -1,10 +1,9 @@
 package wire
 
-// Headers of the native invocation route. All of them are stripped from what a
-// function sees.
+// Headers of the native invocation route. They are not passed to the function.
 const (
-	// HeaderRequestID carries the request id both ways. A caller may choose it
-	// (see [ValidRequestID]) and must keep it when it sends a call again.
+	// HeaderRequestID carries the request ID in both directions. A caller may choose it
+	// (see [ValidRequestID]) and must reuse it on retries.
 	HeaderRequestID = "X-Covey-Request-Id"
 	// HeaderVersion names the version that ran, "app/name:3".
 	HeaderVersion = "X-Covey-Version"
@@ -15,45 +14,42 @@ const (
 	// HeaderFunctionError is set, to "Handled" or "Unhandled", when the function
 	// failed rather than the platform.
 	HeaderFunctionError = "X-Covey-Function-Error"
-	// HeaderError carries the [Code] of an error of the platform. A function
-	// cannot set it, so its absence tells a function's own status apart.
+	// HeaderError carries the [Code] of a platform error. Functions cannot set it, so
+	// it distinguishes platform errors from a function's own status.
 	HeaderError = "X-Covey-Error"
-	// HeaderLog asks with "tail" for the end of the call's log, and carries it
-	// back in base64.
+	// HeaderLog, set to "tail", requests the tail of the call's log. In the response it
+	// carries the log in base64.
 	HeaderLog = "X-Covey-Log"
 	// HeaderTimeout is how long the caller waits, in milliseconds.
 	HeaderTimeout = "X-Covey-Timeout-Ms"
-	// HeaderKey says which calls belong together: those with the same one get the same
-	// version of a weighted alias and, if the function wants affinity, the same node.
+	// HeaderKey groups related calls. Calls with the same key get the same version of a
+	// weighted alias and, if the function has affinity, the same node.
 	HeaderKey = "X-Covey-Key"
-	// HeaderResend, set to "unknown", marks a call sent again after its outcome
-	// became unknown: it runs only if the function declares itself idempotent,
-	// and is refused with [CodeNotIdempotent] otherwise.
+	// HeaderResend, set to "unknown", marks a retry after an unknown outcome. The call
+	// is rejected with [CodeNotIdempotent] unless the function is declared idempotent.
 	HeaderResend = "X-Covey-Resend"
-	// HeaderAsync, set to "true", has the call answered with 202 once it is stored, and run
-	// later; see [Accepted].
+	// HeaderAsync, set to "true", makes the call asynchronous: the node responds with
+	// 202 once it is stored. See [Accepted].
 	HeaderAsync = "X-Covey-Async"
-	// HeaderIdempotencyKey makes a repetition of an asynchronous call within ten minutes
-	// lead to the first one.
+	// HeaderIdempotencyKey deduplicates asynchronous calls for ten minutes.
 	HeaderIdempotencyKey = "Idempotency-Key"
-	// HeaderCallback is a URL that gets what an asynchronous call led to.
+	// HeaderCallback is a URL that receives the result of an asynchronous call.
 	HeaderCallback = "X-Callback-Url"
 	// HeaderAttributePrefix starts the name of a header that becomes an attribute
 	// of the call: "X-Covey-Attribute-Width: 200" is the attribute "width".
 	HeaderAttributePrefix = "X-Covey-Attribute-"
-	// HeaderIndex is the control state's index that an answer to a management
-	// request stands for.
+	// HeaderIndex is the control log index that a management response reflects.
 	HeaderIndex = "X-Covey-Index"
 )
 
 // ResendUnknown is the value of [HeaderResend].
 const ResendUnknown = "unknown"
 
-// maxRequestID is the longest request id that is taken from a caller.
+// maxRequestID limits the length of a caller's request ID.
 const maxRequestID = 64
 
-// ValidRequestID reports whether a caller may use id as a request id: 1 to 64
-// letters, digits, dots, underscores and hyphens, which ULIDs and UUIDs are.
+// ValidRequestID reports whether id consists of 1 to 64 letters, digits, dots,
+// underscores and hyphens. ULIDs and UUIDs qualify.
 func ValidRequestID(id string) bool {
 	if id == "" || len(id) > maxRequestID {
 		return false

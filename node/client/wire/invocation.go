@@ -5,9 +5,10 @@ import (
 	"time"
 )
 
-// Accepted answers an asynchronous call: it is on the disks of a majority and will run.
+// Accepted confirms that an asynchronous call is durable on a majority of voters and
+// will run.
 type Accepted struct {
-	// ID finds the call again. It is that of an earlier call with the same idempotency key.
+	// ID identifies the call. A deduplicated call gets the ID of the original.
 	ID string `json:"id"`
 }
 
@@ -20,26 +21,27 @@ const (
 	InvocationCancelled = "cancelled"
 )
 
-// Invocation is an asynchronous call and how far it is. It is known until a day after its
-// end.
+// Invocation is the status of an asynchronous call. It is retained for a day after the
+// call finishes.
 type Invocation struct {
 	ID       string `json:"id"`
 	App      string `json:"app"`
 	Function string `json:"function"`
-	// Version is the one that ran last; 0 if none did yet.
+	// Version is the version of the last attempt, or 0 before the first.
 	Version  uint64 `json:"version,omitempty"`
 	Status   string `json:"status"`
 	Attempts uint32 `json:"attempts"`
 	// Reason says why the last attempt failed.
 	Reason   string    `json:"reason,omitempty"`
 	Accepted time.Time `json:"accepted"`
-	// Next is when a call that failed is tried again.
+	// Next is the time of the next retry.
 	Next     time.Time `json:"next,omitzero"`
 	Finished time.Time `json:"finished,omitzero"`
-	// Node has the call or had it last; Took is how long it ran there.
+	// Node and Took are the node and duration of the current or last attempt.
 	Node string        `json:"node,omitempty"`
 	Took time.Duration `json:"took_ns,omitempty"`
-	// HTTPStatus, ContentType and Bytes describe the answer, which has a route of its own.
+	// HTTPStatus, ContentType and Bytes describe the result, which is fetched
+	// separately.
 	HTTPStatus  int    `json:"http_status,omitempty"`
 	ContentType string `json:"content_type,omitempty"`
 	Bytes       int64  `json:"bytes,omitempty"`
@@ -47,12 +49,12 @@ type Invocation struct {
 	Error json.RawMessage `json:"error,omitempty"`
 }
 
-// Over tells that nothing more will happen to the call by itself.
+// Done reports whether the call has reached a terminal state.
 func (i *Invocation) Over() bool {
 	return i.Status != InvocationWaiting && i.Status != InvocationRunning
 }
 
-// Invocations is a list of calls. More tells that there are others beside them.
+// Invocations is a list of calls. More is set if the list was truncated.
 type Invocations struct {
 	List[Invocation]
 	More bool `json:"more,omitempty"`

@@ -14,7 +14,7 @@ type Item struct {
 	Expires  time.Time `json:"expires,omitzero"`
 }
 
-// Value is the value, from wherever it is.
+// Value returns the value from Text or Bytes.
 func (i *Item) Value() []byte {
 	if i.Bytes != nil {
 		return i.Bytes
@@ -25,26 +25,26 @@ func (i *Item) Value() []byte {
 // Items is a page of a table.
 type Items struct {
 	Items []Item `json:"items"`
-	// More says that there are others after the last one.
+	// More is set if there is another page.
 	More bool `json:"more,omitempty"`
 }
 
-// Revision answers a write.
+// Revision is the response to a write.
 type Revision struct {
 	Revision uint64 `json:"revision"`
 }
 
-// ItemChange is the content of an event that tells of a written item: of a table with its
-// values, of a bucket without.
+// ItemChange is the payload of a change event. It includes values for tables but not
+// for buckets.
 type ItemChange struct {
 	Key string `json:"key"`
-	// Change is "created", also for an item that was written again, or "removed".
+	// Change is "created", which includes overwrites, or "removed".
 	Change  string `json:"change"`
 	Expired bool   `json:"expired,omitempty"`
 	// Revisions of the old and the new item; 0 means that there is none.
 	OldRevision uint64 `json:"old_revision,omitempty"`
 	Revision    uint64 `json:"revision,omitempty"`
-	// Old and New are the items of a table.
+	// Old and New are set only for tables.
 	Old *Item `json:"old,omitempty"`
 	New *Item `json:"new,omitempty"`
 }

@@ -3,7 +3,7 @@ package wire
 // Code is the stable name of an error. Clients switch on it, never on the text.
 type Code string
 
-// The codes of the API. A code is never given a second meaning.
+// API error codes. The meaning of a code never changes.
 const (
 	CodeBadRequest      Code = "bad_request"
 	CodeUnauthenticated Code = "unauthenticated"
@@ -32,14 +32,14 @@ const (
 	CodeInternal        Code = "internal"
 )
 
-// Resend tells what may be done with a call that got an error.
+// Resend indicates whether a failed call may be retried.
 type Resend string
 
-// The answers to "may I send this call again?".
+// Values of Resend.
 const (
-	// ResendNo means that sending it again gives the same answer.
+	// ResendNo means that a retry would get the same response.
 	ResendNo Resend = "no"
-	// ResendSafe means that the call certainly did not start.
+	// ResendSafe means that the call did not start.
 	ResendSafe Resend = "safe"
 	// ResendIfIdempotent means that it may have run.
 	ResendIfIdempotent Resend = "if_idempotent"
@@ -56,11 +56,11 @@ type Problem struct {
 	Code      Code   `json:"code"`
 	RequestID string `json:"request_id"`
 	Resend    Resend `json:"resend"`
-	// Error is what the function raised, for [CodeFunctionError] alone.
+	// Error is set only for [CodeFunctionError].
 	Error *FunctionError `json:"error,omitempty"`
 }
 
-// FunctionError is what a function raised, in the shape Lambda gave it.
+// FunctionError is an error raised by a function, in Lambda's format.
 type FunctionError struct {
 	Type    string   `json:"errorType"`
 	Message string   `json:"errorMessage"`

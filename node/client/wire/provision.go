@@ -9,24 +9,24 @@ import (
 
 // Provision keeps instances warm at certain times of the week.
 type Provision struct {
-	// Count is how many instances are warm in the whole cluster. Of windows that
-	// overlap, and of Min, the greatest counts.
+	// Count is the number of warm instances in the cluster. The largest of Min and all
+	// active windows applies.
 	Count uint32 `json:"count"`
-	// From and To are times of day such as 08:00; To is not part of the window and may
-	// be 24:00, or lie on the next day. Both empty means the whole day.
+	// From and To are times of day such as 08:00. To is exclusive and may be 24:00 or
+	// fall on the next day. If both are empty, the window is the whole day.
 	From string `json:"from,omitempty"`
 	To   string `json:"to,omitempty"`
-	// Days are those on which the window begins, such as mon-fri or sat,sun; empty
+	// Days lists the days on which the window starts, such as mon-fri or sat,sun. Empty
 	// means every day.
 	Days string `json:"days,omitempty"`
-	// Zone is a name of the time zone database; empty means UTC.
+	// Zone is an IANA time zone. Empty means UTC.
 	Zone string `json:"zone,omitempty"`
 }
 
-// Rate bounds the calls of a function that enter at one node.
+// Rate limits a function's calls per entry node.
 type Rate struct {
 	PerSecond uint32 `json:"per_second"`
-	// Burst is how many calls may come at once, at least PerSecond.
+	// Burst is the maximum burst size. It is at least PerSecond.
 	Burst uint32 `json:"burst,omitempty"`
 }
 
@@ -48,8 +48,9 @@ func MinutesOfDay(text string) (uint32, error) {
 // TimeOfDay is the inverse of MinutesOfDay.
 func TimeOfDay(minutes uint32) string { return fmt.Sprintf("%02d:%02d", minutes/60, minutes%60) }
 
-// DaySet reads days: bit 0 is Sunday. No text is every day, as 0. Both ',' and '+'
-// separate, and a range such as fri-mon may lead over the end of the week.
+// DaySet parses a list of days into a bit set, with Sunday as bit 0. Empty text returns
+// 0, meaning every day. Days are separated by ',' or '+', and ranges such as fri-mon
+// may wrap around.
 func DaySet(text string) (set uint32, err error) {
 	if text == "" {
 		return 0, nil
@@ -73,7 +74,7 @@ func DaySet(text string) (set uint32, err error) {
 	return set, nil
 }
 
-// dayOf is a day's number, or negative.
+// dayOf returns a day's number, or -1.
 func dayOf(name string) int {
 	if i := strings.Index(days, name); len(name) == 3 && i >= 0 && i%4 == 0 {
 		return i / 4
@@ -81,7 +82,7 @@ func dayOf(name string) int {
 	return -1
 }
 
-// DayNames is the inverse of DaySet, without ranges but for mon-fri.
+// DayNames is the inverse of DaySet. The only range that it emits is mon-fri.
 func DayNames(set uint32) string {
 	const weekdays = 0b0111110
 	var names []string
@@ -96,7 +97,7 @@ func DayNames(set uint32) string {
 	return strings.Join(names, ",")
 }
 
-// Check reports what is wrong with the window.
+// Check validates the window.
 func (p Provision) Check() error {
 	if p.Count == 0 {
 		return errors.New("count must be a whole number from 1 on")

@@ -8,11 +8,11 @@ type LogQuery struct {
 	Function string
 	// RequestID selects one invocation's lines; empty means all.
 	RequestID string
-	// Since leaves out older lines; the zero time means all that is kept.
+	// Since excludes older lines. Zero means all retained lines.
 	Since time.Time
-	// Tail is how many of the newest lines to give; 0 means all.
+	// Tail limits the result to the newest lines; 0 means all.
 	Tail int
-	// Follow keeps the answer open for new lines until the caller leaves.
+	// Follow streams new lines until the caller disconnects.
 	Follow bool
 }
 
@@ -40,7 +40,7 @@ type UsageQuery struct {
 	Since, Until time.Time
 }
 
-// UsageRow is what one function used in one hour.
+// UsageRow is one function's usage in one hour.
 type UsageRow struct {
 	App         string    `json:"app"`
 	Function    string    `json:"function"`
@@ -57,20 +57,20 @@ type UsageRow struct {
 	BytesOut    uint64 `json:"bytes_out"`
 }
 
-// UsageReport is the committed hours and what live nodes add to them.
+// UsageReport combines committed usage with the uncommitted usage of live nodes.
 type UsageReport struct {
 	Rows []UsageRow `json:"rows"`
-	// Missing names the nodes that did not answer, whose last hours lack.
+	// Missing lists the nodes that did not respond. Their recent usage is not included.
 	Missing []string `json:"missing,omitempty"`
 }
 
-// Step is one part of an invocation's time.
+// Step is a timed phase of an invocation.
 type Step struct {
 	Name string        `json:"name"`
 	Took time.Duration `json:"took_ns"`
 }
 
-// Usage is what one invocation is charged for.
+// Usage is the metered usage of one invocation.
 type Usage struct {
 	Billed      time.Duration `json:"billed_ns"`
 	Init        time.Duration `json:"init_ns"`
@@ -79,18 +79,18 @@ type Usage struct {
 	MemoryPeak  int64         `json:"memory_peak_bytes"`
 }
 
-// Record is what became of one invocation.
+// Record describes the path and outcome of one invocation.
 type Record struct {
 	RequestID string `json:"request_id"`
 	App       string `json:"app"`
 	Function  string `json:"function"`
 	Version   uint64 `json:"version"`
 	Caller    string `json:"caller,omitempty"`
-	// Queue is the queue whose event led to the call, if one did, and EarlierAttempts how
-	// often the event was tried before.
+	// Queue is the source of the triggering event, if any. EarlierAttempts counts that
+	// event's previous deliveries.
 	Queue           string `json:"queue,omitempty"`
 	EarlierAttempts uint32 `json:"earlier_attempts,omitempty"`
-	// Keyed tells that the call came with a key.
+	// Keyed is set if the call had a key.
 	Keyed    bool            `json:"keyed,omitempty"`
 	Entry    string          `json:"entry_node"`
 	Start    time.Time       `json:"start"`
@@ -103,15 +103,15 @@ type Record struct {
 	Usage    Usage           `json:"usage"`
 }
 
-// AttemptRecord is one sending of a call to one node.
+// AttemptRecord describes one attempt on one node.
 type AttemptRecord struct {
 	Node string `json:"node"`
-	// Reason says why that node.
+	// Reason is why the node was chosen.
 	Reason string        `json:"reason"`
 	Cold   bool          `json:"cold"`
 	Steps  []Step        `json:"steps"`
 	Took   time.Duration `json:"took_ns"`
 	Error  string        `json:"error,omitempty"`
-	// Started tells whether the function may have begun in a failed attempt.
+	// Started is set if the function may have started in a failed attempt.
 	Started bool `json:"started"`
 }

@@ -2,36 +2,36 @@ package wire
 
 import "time"
 
-// TopQuery asks for the traffic of the cluster.
+// TopQuery requests a stream of activity reports.
 type TopQuery struct {
 	// Interval is the time between two reports; 0 means one second.
 	Interval time.Duration
-	// Count is how many reports to give; 0 means until the caller leaves.
+	// Count is the number of reports; 0 streams until the caller disconnects.
 	Count int
 }
 
-// Top is what a cluster did in one interval and has in hand at its end.
+// Top reports the cluster's activity during one interval and its load at the end.
 type Top struct {
 	Time time.Time `json:"time"`
-	// WindowMS is the length of the interval as it was.
+	// WindowMS is the measured length of the interval.
 	WindowMS  int64  `json:"window_ms"`
 	ClusterID string `json:"cluster_id"`
 	// Leader is a name; empty when there is none.
 	Leader string `json:"leader,omitempty"`
-	// Alive counts nodes by gossip's opinion.
+	// Alive counts the nodes that gossip considers alive.
 	Alive          int     `json:"alive"`
 	CallsPerSecond float64 `json:"calls_per_second"`
 	InFlight       int     `json:"in_flight"`
 	Queued         int     `json:"queued"`
-	// Nodes is by name, Functions by app, name and version. A version that had no
-	// call and has no instance is left out.
+	// Nodes is sorted by name, and Functions by app, name and version. Versions without
+	// calls or instances are omitted.
 	Nodes     []TopNode     `json:"nodes"`
 	Functions []TopFunction `json:"functions"`
-	// Missing names the nodes that did not answer, whose part lacks everywhere.
+	// Missing lists the nodes that did not respond. All totals exclude them.
 	Missing []string `json:"missing,omitempty"`
 }
 
-// TopNode is one node's part.
+// TopNode reports one node's activity.
 type TopNode struct {
 	ID       string `json:"id"`
 	Name     string `json:"name"`
@@ -39,10 +39,10 @@ type TopNode struct {
 	Leader   bool   `json:"leader"`
 	Alive    bool   `json:"alive"`
 	Draining bool   `json:"draining"`
-	// Error says that the node did not answer; the numbers are zero then.
+	// Error is set if the node did not respond, in which case the numbers are zero.
 	Error string `json:"error,omitempty"`
-	// CPUPercent is of all processors of the machine, whatever used them; nil
-	// where that is not known.
+	// CPUPercent is the utilization of all the machine's CPUs by all processes, or nil
+	// if unknown.
 	CPUPercent        *float64 `json:"cpu_percent,omitempty"`
 	MemoryUsedBytes   int64    `json:"memory_used_bytes"`
 	MemoryBudgetBytes int64    `json:"memory_budget_bytes"`
@@ -52,16 +52,16 @@ type TopNode struct {
 	Starting int `json:"starting"`
 	InFlight int `json:"in_flight"`
 	Queued   int `json:"queued"`
-	// CallsPerSecond ran there, wherever they entered the cluster.
+	// CallsPerSecond counts calls that ran on the node, regardless of their entry node.
 	CallsPerSecond float64 `json:"calls_per_second"`
 }
 
-// TopFunction is one version's part. Calls are counted when they are over.
+// TopFunction reports one version's activity. Calls are counted when they finish.
 type TopFunction struct {
 	App      string `json:"app"`
 	Function string `json:"function"`
 	Version  uint64 `json:"version"`
-	// Aliases lead to it, alone or with a weight.
+	// Aliases lists the aliases that point to the version, including weighted ones.
 	Aliases []string `json:"aliases,omitempty"`
 
 	Calls     uint64 `json:"calls"`
@@ -75,7 +75,8 @@ type TopFunction struct {
 
 	InFlight int `json:"in_flight"`
 	Queued   int `json:"queued"`
-	// Instances can take calls, on that many Nodes; Starting will soon.
+	// Instances counts ready instances, Nodes the nodes that host them, and Starting
+	// the instances that are not yet ready.
 	Instances int `json:"instances"`
 	Starting  int `json:"starting"`
 	Nodes     int `json:"nodes"`

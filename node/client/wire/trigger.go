@@ -6,29 +6,29 @@ import (
 
 // Source is a queue, topic, bus, stream, bucket or table.
 type Source struct {
-	// Kind is one of these words.
+	// Kind is "queue", "topic", "bus", "stream", "bucket" or "table".
 	Kind string `json:"kind"`
 	App  string `json:"app"`
 	Name string `json:"name"`
 	SourceSpec
-	// Revision changes with each change, and is the ETag of the source.
+	// Revision changes on every update and serves as the ETag.
 	Revision uint64    `json:"revision"`
 	Created  time.Time `json:"created"`
 	Updated  time.Time `json:"updated"`
-	// Triggers are the names of those that get its events.
+	// Triggers names the triggers that receive the source's events.
 	Triggers []string `json:"triggers,omitempty"`
 }
 
-// Trigger is the binding of a function to where its events come from.
+// Trigger binds a function to an event source.
 type Trigger struct {
 	App  string `json:"app"`
 	Name string `json:"name"`
 	TriggerSpec
-	// Revision changes with each change, and is the ETag of the trigger.
+	// Revision changes on every update and serves as the ETag.
 	Revision uint64    `json:"revision"`
 	Created  time.Time `json:"created"`
 	Updated  time.Time `json:"updated"`
-	// Warnings are for the person who made or changed it.
+	// Warnings is set in the response to a create or update.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
@@ -37,7 +37,7 @@ type Switch struct {
 	On bool `json:"on"`
 }
 
-// ReplayRequest has a trigger get events again.
+// ReplayRequest redelivers retained events to a trigger.
 type ReplayRequest struct {
 	// From is "all", or a time in RFC 3339.
 	From string `json:"from"`

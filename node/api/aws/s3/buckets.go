@@ -9,11 +9,11 @@ import (
 	"github.com/covey-dev/covey/node/auth"
 )
 
-// region is what clients are told when they ask where a bucket is: nowhere in
-// particular, which S3 writes as an empty text and means us-east-1.
+// region is reported for every bucket. It is the region that S3 implies by an empty
+// location constraint.
 const region = "us-east-1"
 
-// maxDocument bounds the documents that clients send: a thousand long keys.
+// maxDocument limits XML request bodies. It fits a thousand long keys.
 const maxDocument = 4 << 20
 
 type bucketsBody struct {
@@ -43,8 +43,7 @@ func (c *call) listBuckets() error {
 	return nil
 }
 
-// createBucket makes a bucket. Its document says where in the world, which is of no
-// meaning here.
+// createBucket creates a bucket and ignores the location constraint in the body.
 func (c *call) createBucket() error {
 	if _, err := io.Copy(io.Discard, io.LimitReader(c.body, maxDocument)); err != nil {
 		return err
@@ -82,7 +81,7 @@ func (c *call) location() error {
 	return nil
 }
 
-// versioning says that it was never turned on.
+// versioning reports that versioning was never enabled.
 func (c *call) versioning() error {
 	c.reply(http.StatusOK, struct {
 		XMLName xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ VersioningConfiguration"`
@@ -90,7 +89,7 @@ func (c *call) versioning() error {
 	return nil
 }
 
-// document reads a client's document. It is proven before it is looked at.
+// document reads, verifies and then decodes an XML request body.
 func (c *call) document(into any) error {
 	check, err := c.checksums(c.body)
 	if err != nil {
@@ -136,7 +135,7 @@ type keyError struct {
 	Message string `xml:"Message"`
 }
 
-// deletesMax is how many objects one request may delete.
+// maxDeletes is the maximum number of objects in a DeleteObjects request.
 const deletesMax = 1000
 
 func (c *call) deleteObjects() error {
@@ -151,7 +150,7 @@ func (c *call) deleteObjects() error {
 	keys := make([]string, 0, len(in.Objects))
 	for _, o := range in.Objects {
 		if o.VersionID != "" && o.VersionID != "null" {
-			out.Errors = append(out.Errors, keyError{o.Key, "NotImplemented", "Buckets have no versions."})
+			out.Errors = append(out.Errors, keyError{o.Key, "NotImplemented", "Object versions are not supported."})
 			continue
 		}
 		keys = append(keys, o.Key)
@@ -184,7 +183,7 @@ func (c *call) deleteObject() error {
 	return c.empty(http.StatusNoContent)
 }
 
-// mayRead makes sure of what copying needs besides writing.
+// mayRead checks the read scope, which a copy needs for its source.
 func (c *call) mayRead() error {
 	if err := c.who.Allows(auth.Read, appName(c.at.App)); err != nil {
 		return errors.Join(err)

@@ -1,7 +1,7 @@
 package s3
 
 import (
-	"crypto/md5"  //nolint:gosec // what S3's clients send; it protects nothing here
+	"crypto/md5"  //nolint:gosec // a checksum required by the protocol, not a security measure
 	"crypto/sha1" //nolint:gosec // likewise
 	"crypto/sha256"
 	"encoding/base64"
@@ -16,13 +16,13 @@ import (
 	"github.com/covey-dev/covey/node/auth/sigv4"
 )
 
-// checksumPrefix begins the headers and trailers with checksums.
+// checksumPrefix starts the names of checksum headers and trailers.
 const checksumPrefix = "X-Amz-Checksum-"
 
-// nvme is the polynomial of CRC-64/NVME, reversed as hash/crc64 wants it.
+// nvme is the CRC-64/NVME polynomial in the reversed form that hash/crc64 expects.
 const nvme = 0x9a6c9329ac4bc9b5
 
-// newChecksum returns the hash of S3's name for it, or nil.
+// newChecksum returns the hash for an S3 algorithm name, or nil if it is unknown.
 func newChecksum(algorithm string) hash.Hash {
 	switch algorithm {
 	case "crc32":
@@ -39,14 +39,15 @@ func newChecksum(algorithm string) hash.Hash {
 	return nil
 }
 
-// checked reads a body and compares it with what its sender says of it.
+// checksumReader hashes a body as it is read, for comparison with the client's
+// checksums.
 type checked struct {
 	io.Reader
 	body *sigv4.Body
 	// md5 and sum are nil if the client sent none.
 	md5, sum hash.Hash
 	wantMD5  string
-	// name is the algorithm's. want is empty if it comes as a trailer.
+	// name is the algorithm. want is empty if the checksum arrives in a trailer.
 	name, want string
 }
 
@@ -83,7 +84,8 @@ func (c *call) checksums(body *sigv4.Body) (*checked, error) {
 	return k, nil
 }
 
-// verify compares once all was read, and notes the checksum in o if there is one.
+// verify compares the checksums after the body has been read. If o is not nil, it
+// records the checksum there.
 func (k *checked) verify(o *eventspb.Object) error {
 	if k.md5 != nil && base64.StdEncoding.EncodeToString(k.md5.Sum(nil)) != k.wantMD5 {
 		return errDigest

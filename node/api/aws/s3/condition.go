@@ -9,7 +9,7 @@ import (
 	"github.com/covey-dev/covey/events/bucket"
 )
 
-// matches reports whether a list of ETags, or "*", names an object's.
+// matches reports whether list contains etag or "*".
 func matches(list, etag string) bool {
 	for one := range strings.SplitSeq(list, ",") {
 		one = strings.Trim(strings.TrimPrefix(strings.TrimSpace(one), "W/"), `"`)
@@ -20,15 +20,15 @@ func matches(list, etag string) bool {
 	return false
 }
 
-// since reports whether an object was modified after a time that a header gives. A time
-// that cannot be read counts for nothing (RFC 9110).
+// since reports whether o was modified after the time in header. If the time is
+// invalid, ok is false and the header must be ignored (RFC 9110).
 func since(o *bucket.Object, header string) (after, ok bool) {
 	t, err := http.ParseTime(header)
 	return o.Modified.Truncate(time.Second).After(t), err == nil
 }
 
-// conditions compares an object with the four conditional headers, in the order of RFC
-// 9110. Those of a copy's source begin with a prefix.
+// conditions evaluates the four conditional headers in the order of RFC 9110. prefix
+// selects the variants for a copy source.
 func conditions(h http.Header, prefix string, o *bucket.Object) error {
 	if match := h.Get(prefix + "If-Match"); match != "" {
 		if !matches(match, o.GetEtag()) {
@@ -47,8 +47,8 @@ func conditions(h http.Header, prefix string, o *bucket.Object) error {
 	return nil
 }
 
-// condition is what a write or a deletion asks of the object that is there: If-Match
-// with an ETag, and If-None-Match with a star. It is nil without both.
+// condition returns the precondition of a write or delete, from If-Match and
+// "If-None-Match: *". It returns nil if neither is set.
 func (c *call) condition() (bucket.Condition, error) {
 	match, none := c.r.Header.Get("If-Match"), c.r.Header.Get("If-None-Match")
 	switch {
@@ -70,7 +70,8 @@ func (c *call) condition() (bucket.Condition, error) {
 	}, nil
 }
 
-// copyCondition is that of a copy's source, where "not modified" is a refusal too.
+// copyCondition evaluates the conditions on a copy source, where "not modified" is a
+// failed precondition.
 func copyCondition(h http.Header, o *bucket.Object) error {
 	err := conditions(h, "X-Amz-Copy-Source-", o)
 	if errors.Is(err, errNotModified) {

@@ -1,15 +1,15 @@
-// Package s3 serves buckets by the API of Amazon S3, so that its clients work with a
-// cluster as they are: objects with ranges and conditions, listings, copies, multipart
+// Package s3 serves buckets through the Amazon S3 API, so that S3 clients work
+// unmodified. It supports range and conditional requests, listings, copies, multipart
 // uploads and presigned URLs.
 //
-// A request names its bucket in one of three ways: /BUCKET/KEY, as most clients do when
-// they are given an endpoint; by a host BUCKET.s3.DOMAIN or BUCKET.localhost; or as
-// /s3/APP/BUCKET/KEY, which reaches any app and takes a bearer token too. Without an app
-// it is the one that the access key is confined to, else "default".
+// A request names its bucket in one of three ways: by the path /BUCKET/KEY, as most
+// clients do with a custom endpoint; by the host BUCKET.s3.DOMAIN or BUCKET.localhost;
+// or by the path /s3/APP/BUCKET/KEY, which reaches any app and also accepts a bearer
+// token. The first two use the app that the access key is scoped to, or "default".
 //
-// Reading needs the scope read, writing objects invoke, because functions run by it, and
-// making or deleting buckets deploy.
+// Reading needs the read scope. Writing objects needs invoke, because writes can
+// trigger functions. Creating and deleting buckets needs deploy.
 //
-// What S3 has beyond that (versions, ACLs, encryption by its keys, tags, policies,
-// lifecycles, locks) is refused by name, never passed over.
+// Other S3 features (versions, ACLs, server-side encryption, tags, policies, lifecycles
+// and locks) are rejected with an error that names them.
 package s3

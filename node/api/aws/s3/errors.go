@@ -17,19 +17,19 @@ import (
 	"github.com/covey-dev/covey/node/auth/sigv4"
 )
 
-// Errors that what implements [Buckets] returns.
+// Errors returned by implementations of [Buckets].
 var (
-	// ErrBucketExists says that there is a bucket of that name.
-	ErrBucketExists = errors.New("the bucket exists")
-	// ErrBucketName says that a bucket cannot have that name.
-	ErrBucketName = errors.New("the bucket's name is not valid")
-	// ErrUnavailable says that the cluster cannot answer now.
-	ErrUnavailable = errors.New("the cluster cannot answer now")
-	// ErrInUse says that a bucket has triggers, which must go first.
-	ErrInUse = errors.New("triggers use the bucket")
+	// ErrBucketExists means that the name is taken.
+	ErrBucketExists = errors.New("the bucket already exists")
+	// ErrBucketName means that the name is not a valid bucket name.
+	ErrBucketName = errors.New("invalid bucket name")
+	// ErrUnavailable means that the control plane cannot serve the request.
+	ErrUnavailable = errors.New("the cluster is unavailable")
+	// ErrInUse means that the bucket still has triggers.
+	ErrInUse = errors.New("the bucket has triggers; delete them first")
 )
 
-// refusal is an error as S3 names it.
+// apiError is an S3 error response.
 type refusal struct {
 	status        int
 	code, message string
@@ -51,14 +51,14 @@ var (
 	errMethod      = refuse(http.StatusMethodNotAllowed, "MethodNotAllowed", "The specified method is not allowed against this resource.")
 	errNoBucket    = refuse(http.StatusNotFound, "NoSuchBucket", "The specified bucket does not exist.")
 	errNotEmpty    = refuse(http.StatusConflict, "BucketNotEmpty", "The bucket you tried to delete is not empty.")
-	errACL         = refuse(http.StatusBadRequest, "AccessControlListNotSupported", "Buckets have no ACLs: who may is a matter of access keys.")
+	errACL         = refuse(http.StatusBadRequest, "AccessControlListNotSupported", "ACLs are not supported. Use access keys to control access.")
 	errXML         = refuse(http.StatusBadRequest, "MalformedXML", "The XML you provided was not well-formed or did not validate against our published schema.")
 	errRange       = refuse(http.StatusRequestedRangeNotSatisfiable, "InvalidRange", "The requested range is not satisfiable.")
 	errDigest      = refuse(http.StatusBadRequest, "BadDigest", "The Content-MD5 or checksum value that you specified did not match what the server received.")
 	errNotModified = refuse(http.StatusNotModified, "NotModified", "The object was not modified.")
 )
 
-// known is how errors of other packages appear. The first that matches counts.
+// errorMappings maps other packages' errors to S3 errors. The first match wins.
 func known() []struct {
 	err    error
 	status int
@@ -94,7 +94,7 @@ func known() []struct {
 		{events.ErrDiskFull, http.StatusInsufficientStorage, "InsufficientStorage"},
 		{io.ErrUnexpectedEOF, http.StatusBadRequest, "IncompleteBody"},
 		{os.ErrDeadlineExceeded, http.StatusBadRequest, "RequestTimeout"},
-		// What a client may simply send again.
+		// Retryable errors.
 		{auth.ErrNoKeeper, http.StatusServiceUnavailable, "ServiceUnavailable"},
 		{events.ErrUnavailable, http.StatusServiceUnavailable, "ServiceUnavailable"},
 		{events.ErrOutcomeUnknown, http.StatusServiceUnavailable, "ServiceUnavailable"},
@@ -102,12 +102,12 @@ func known() []struct {
 		{blob.ErrNotDurable, http.StatusServiceUnavailable, "ServiceUnavailable"},
 		{blob.ErrBusy, http.StatusServiceUnavailable, "SlowDown"},
 		{ErrUnavailable, http.StatusServiceUnavailable, "ServiceUnavailable"},
-		{context.Canceled, 499, "RequestCanceled"}, // nobody reads it
+		{context.Canceled, 499, "RequestCanceled"}, // the client is gone
 	}
 }
 
-// refusalOf is the one place where an error becomes S3's. What it does not know is
-// internal, without a word of the cause.
+// toAPIError maps any error to an S3 error. Unknown errors become an InternalError that
+// does not reveal the cause.
 func refusalOf(err error) *refusal {
 	if e, ok := errors.AsType[*refusal](err); ok {
 		return e
@@ -120,10 +120,10 @@ func refusalOf(err error) *refusal {
 			return &refusal{k.status, k.code, k.err.Error()}
 		}
 	}
-	return &refusal{http.StatusInternalServerError, "InternalError", "We encountered an internal error. The node's log has the cause, under the request id."}
+	return &refusal{http.StatusInternalServerError, "InternalError", "We encountered an internal error. Search the node's log for the request ID."}
 }
 
-// signatureRefusal gives a refusal of a signature the code that S3's clients know.
+// signatureError maps a SigV4 error to the code that S3 clients expect.
 func signatureRefusal(e *sigv4.Error) *refusal {
 	switch e.Code {
 	case sigv4.InvalidSignature:
@@ -139,7 +139,7 @@ func signatureRefusal(e *sigv4.Error) *refusal {
 	}
 }
 
-// errorBody is the document of an error.
+// errorBody is the XML body of an error response.
 type errorBody struct {
 	XMLName   xml.Name `xml:"Error"`
 	Code      string   `xml:"Code"`
@@ -148,37 +148,37 @@ type errorBody struct {
 	RequestID string   `xml:"RequestId"`
 }
 
-// discardMax bounds what is taken in of a refused body: clients that send it without
-// asking look for an answer only then.
+// maxDiscard limits how much of a rejected body is drained. Clients that do not send
+// Expect read the response only after sending the body.
 const discardMax = 16 << 20
 
-// fail answers with an error. One that comes after the answer has begun cuts it, so that
-// no client takes it for whole.
+// fail writes an error response. If the response has already started, it aborts it so
+// that the client notices the truncation.
 func (c *call) fail(err error) {
 	e := refusalOf(err)
 	if e.status == http.StatusInternalServerError {
-		c.log.Error().Err(err).Str("invocation", c.id).Str("path", c.r.URL.Path).Msg("bucket request failed inside")
+		c.log.Error().Err(err).Str("invocation", c.id).Str("path", c.r.URL.Path).Msg("S3 request failed")
 	}
 	if c.status == statusBegun {
 		c.status = e.status
 		if e.status != 499 {
-			c.log.Warn().Err(err).Str("invocation", c.id).Msg("object broke off while it was read")
+			c.log.Warn().Err(err).Str("invocation", c.id).Msg("object download interrupted")
 		}
-		panic(http.ErrAbortHandler) // net/http's own way to cut an answer short
+		panic(http.ErrAbortHandler) // net/http aborts the response
 	}
 	c.status = e.status
 	if c.r.Header.Get("Expect") != "" {
-		// Who asked first is not told to go on. AWS's clients then count on a connection
-		// that ends.
+		// The client gets no 100 Continue. AWS clients then expect the connection to
+		// close.
 		c.w.Header().Set("Connection", "close")
 	} else if c.r.ContentLength != 0 {
-		_, _ = io.CopyN(io.Discard, c.r.Body, discardMax) // a client that left shows when it is answered
+		_, _ = io.CopyN(io.Discard, c.r.Body, discardMax) // a disconnect surfaces when the response is written
 	}
 	if e.status == http.StatusServiceUnavailable {
 		c.w.Header().Set("Retry-After", "1")
 	}
 	if e.status != http.StatusNotModified {
-		for _, name := range storedHeaders() { // those of an object that is not sent
+		for _, name := range storedHeaders() { // they describe the object, not the error
 			c.w.Header().Del(name)
 		}
 	}
@@ -189,26 +189,26 @@ func (c *call) fail(err error) {
 	c.reply(e.status, errorBody{Code: e.code, Message: e.message, Resource: c.r.URL.Path, RequestID: c.id})
 }
 
-// reply answers with a document.
+// reply writes an XML response.
 func (c *call) reply(status int, document any) {
 	raw, err := xml.Marshal(document)
 	if err != nil {
-		raw = nil // its types are ours and can be written
+		raw = nil // unreachable: the response types always marshal
 	}
 	raw = append([]byte(xml.Header), raw...)
 	c.w.Header().Set("Content-Type", "application/xml")
 	c.w.Header().Set("Content-Length", strconv.Itoa(len(raw)))
 	c.status = status
 	c.w.WriteHeader(status)
-	_, _ = c.w.Write(raw) // a client that left needs no answer
+	_, _ = c.w.Write(raw) // fails only if the client disconnected
 }
 
-// empty answers without a document.
+// empty writes a response without a body.
 func (c *call) empty(status int) error {
 	c.status = status
 	c.w.WriteHeader(status)
 	return nil
 }
 
-// stamp writes a time as S3's documents have it.
+// formatTime formats t for an S3 XML response.
 func stamp(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }

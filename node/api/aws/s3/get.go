@@ -10,18 +10,19 @@ import (
 	"github.com/covey-dev/covey/events/bucket"
 )
 
-// span is a part of an object's content.
+// span is a byte range of an object.
 type span struct{ offset, length int64 }
 
-// parseRange reads a Range header for content of a size. Without ok the whole content is
-// meant: the header is absent, malformed, or names several ranges, which S3 does not do.
+// parseRange parses a Range header for an object of the given size. If the header is
+// missing, malformed or has several ranges, which S3 does not support, it returns the
+// whole object and ok is false.
 func parseRange(header string, size int64) (s span, ok bool, err error) {
 	text, found := strings.CutPrefix(header, "bytes=")
 	from, to, dash := strings.Cut(text, "-")
 	if !found || !dash || strings.Contains(text, ",") {
 		return span{0, size}, false, nil
 	}
-	if from == "" { // the last bytes
+	if from == "" { // suffix range
 		n, err := strconv.ParseUint(to, 10, 63)
 		switch {
 		case err != nil:
@@ -46,7 +47,8 @@ func parseRange(header string, size int64) (s span, ok bool, err error) {
 	return span{int64(first), min(int64(last), size-1) - int64(first) + 1}, true, nil
 }
 
-// partSpan returns where a part of a multipart upload lies, and how many there are.
+// partSpan returns the byte range of one part of a multipart object, and the number of
+// parts.
 func partSpan(o *bucket.Object, number int) (s span, count int, err error) {
 	for i, piece := range o.GetPieces() {
 		if piece.GetPart() || i == 0 {
@@ -68,7 +70,7 @@ func partSpan(o *bucket.Object, number int) (s span, count int, err error) {
 	return s, count, nil
 }
 
-// span finds out which part of an object a request wants.
+// span returns the requested byte range.
 func (c *call) span(o *bucket.Object) (s span, partial bool, err error) {
 	header := c.r.Header.Get("Range")
 	if !c.has("partNumber") {
@@ -79,7 +81,7 @@ func (c *call) span(o *bucket.Object) (s span, partial bool, err error) {
 	}
 	number, err := strconv.Atoi(c.param("partNumber"))
 	if err != nil || number < 1 || number > bucket.MaxParts || header != "" {
-		return span{}, false, invalidArgument("partNumber must be a number from 1 to 10000, and goes without Range")
+		return span{}, false, invalidArgument("partNumber must be a number from 1 to 10000 and cannot be combined with Range")
 	}
 	s, count, err := partSpan(o, number)
 	if strings.Contains(o.GetEtag(), "-") {
@@ -121,11 +123,11 @@ func (c *call) getObject() error {
 	return c.send(status, o, part)
 }
 
-// statusBegun marks an answer whose content is on its way.
+// statusStreaming marks a response whose body is being sent.
 const statusBegun = 0
 
-// send sends content. It reads the first bytes before the status, so that content that
-// cannot be read at all is a plain error.
+// send streams a range of an object. It reads the first bytes before writing the
+// status, so an unreadable object gets a regular error response.
 func (c *call) send(status int, o *bucket.Object, part span) error {
 	content := c.cfg.Objects.Read(c.ctx(), o, part.offset, part.length)
 	defer func() { _ = content.Close() }()
@@ -138,7 +140,7 @@ func (c *call) send(status int, o *bucket.Object, part span) error {
 	c.w.WriteHeader(status)
 	for left := part.length; left > 0; {
 		if _, err := c.w.Write(buf[:n]); err != nil {
-			c.status = status // the client left
+			c.status = status // the client disconnected
 			return nil
 		}
 		if left -= int64(n); left == 0 {
@@ -152,7 +154,7 @@ func (c *call) send(status int, o *bucket.Object, part span) error {
 	return nil
 }
 
-// describe sets the headers that tell of an object.
+// describe sets the response headers for an object.
 func (c *call) describe(o *bucket.Object) {
 	h := c.w.Header()
 	h.Set("Content-Type", "binary/octet-stream")
@@ -160,7 +162,7 @@ func (c *call) describe(o *bucket.Object) {
 		h.Set(name, value)
 	}
 	for name, value := range o.GetMetadata() {
-		// As S3 sends them: clients take the names as they come.
+		// Use lower case like S3, because clients do not normalize these names.
 		h[strings.ToLower(metadataPrefix)+name] = []string{value}
 	}
 	for _, name := range storedHeaders() {
@@ -171,7 +173,7 @@ func (c *call) describe(o *bucket.Object) {
 	h.Set("ETag", `"`+o.GetEtag()+`"`)
 	h.Set("Last-Modified", o.Modified.UTC().Format(http.TimeFormat))
 	h.Set("Accept-Ranges", "bytes")
-	// Objects come from the address of the API. What a browser shows of them must not
-	// act in its name.
+	// Objects share the API's origin, so browsers must not run them with its
+	// privileges.
 	h.Set("Content-Security-Policy", "sandbox")
 }

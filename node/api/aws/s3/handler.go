@@ -20,42 +20,42 @@ import (
 	"github.com/covey-dev/covey/node/auth/sigv4"
 )
 
-// Buckets knows which buckets there are.
+// Buckets manages bucket definitions.
 type Buckets interface {
-	// Has reports whether a bucket exists. It must know of each one whose making was
-	// answered, on whichever node.
+	// Has reports whether a bucket exists. It must see every bucket whose creation was
+	// acknowledged by any node.
 	Has(ctx context.Context, app, name string) (bool, error)
-	// List returns the buckets of an app by name.
+	// List returns an app's buckets, sorted by name.
 	List(app string) []BucketInfo
-	// Create makes a bucket, or returns [ErrBucketExists].
+	// Create creates a bucket or returns [ErrBucketExists].
 	Create(ctx context.Context, app, name string) error
 	// Delete deletes an empty bucket.
 	Delete(ctx context.Context, app, name string) error
 }
 
-// BucketInfo is a bucket in a list.
+// BucketInfo describes a bucket in a listing.
 type BucketInfo struct {
 	Name    string
 	Created time.Time
 }
 
-// Admit finds out who sends a request, by its head. The body is the request's content,
-// which is proven once it was read to its end. [access.Requests.Object] is one.
+// Admit authenticates a request from its headers. The returned body is verified once it
+// has been read to EOF. [auth.Verifier.Object] implements it.
 type Admit func(r *http.Request) (auth.Principal, *sigv4.Body, error)
 
-// Config is what a Handler needs. All but Logger and Registerer are required.
+// Config configures a Handler. All fields except Logger and Registerer are required.
 type Config struct {
 	Objects *bucket.Store
 	Buckets Buckets
 	Admit   Admit
-	// Patience is how long a client may send nothing of a body. Too low cuts off bad
-	// networks; too high lets slow clients hold connections.
+	// IdleTimeout is how long a client may stall while sending a body. A low value cuts
+	// off poor networks; a high one lets slow clients hold connections.
 	Patience   time.Duration
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer
 }
 
-// Handler answers requests to S3. It is safe for concurrent use.
+// Handler serves the S3 API. It is safe for concurrent use.
 type Handler struct {
 	cfg     Config
 	log     zerolog.Logger
@@ -64,10 +64,10 @@ type Handler struct {
 
 var _ http.Handler = (*Handler)(nil)
 
-// New returns a handler, or an error if something is missing.
+// New returns a handler, or an error if cfg is incomplete.
 func New(cfg Config) (*Handler, error) {
 	if cfg.Objects == nil || cfg.Buckets == nil || cfg.Admit == nil || cfg.Patience <= 0 {
-		return nil, errors.New("configure s3: Objects, Buckets, Admit and Patience are required")
+		return nil, errors.New("configure s3: Objects, Buckets, Admit and IdleTimeout are required")
 	}
 	h := &Handler{cfg: cfg, log: cfg.Logger.With().Str("component", "s3").Logger()}
 	h.metrics = prometheus.NewHistogramVec(prometheus.HistogramOpts{
@@ -82,7 +82,7 @@ func New(cfg Config) (*Handler, error) {
 	return h, nil
 }
 
-// call is one request.
+// call holds the state of one request.
 type call struct {
 	*Handler
 	w     http.ResponseWriter
@@ -91,26 +91,26 @@ type call struct {
 	body  *sigv4.Body
 	who   auth.Principal
 	id    string
-	at    bucket.Bucket // Name is empty for the service itself
-	key   string        // empty for the bucket
-	// status is what was answered.
+	at    bucket.Bucket // Name is empty in ListBuckets
+	key   string        // empty in bucket operations
+	// status is the response status.
 	status int
 }
 
 func (c *call) ctx() context.Context { return c.r.Context() }
 
-// WithAdmit returns the same service with another way of identifying callers.
+// WithAdmit returns a copy of h that authenticates callers with admit.
 func (h *Handler) WithAdmit(admit Admit) *Handler {
 	other := *h
 	other.cfg.Admit = admit
 	return &other
 }
 
-// ServeHTTP answers one request.
+// ServeHTTP implements [http.Handler].
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	begin := time.Now()
 	body := idleio.NewReader(w, r.Body, h.cfg.Patience)
-	r = r.WithContext(r.Context()) // a copy: net/http looks at the body of its own when it ends
+	r = r.WithContext(r.Context()) // copy, because net/http inspects the original's Body afterwards
 	r.Body = io.NopCloser(body)
 	c := &call{Handler: h, w: w, r: r, id: ulid.Make().String(), status: http.StatusOK}
 	w.Header().Set("X-Amz-Request-Id", c.id)
@@ -122,7 +122,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.metrics.WithLabelValues(name, strconv.Itoa(c.status)).Observe(time.Since(begin).Seconds())
 }
 
-// serve authenticates, finds the operation, authorises and runs it.
+// serve authenticates, routes, authorizes and runs the request.
 func (c *call) serve() (name string, err error) {
 	name = "unknown"
 	if c.who, c.body, err = c.cfg.Admit(c.r); err != nil {
@@ -152,8 +152,8 @@ func (c *call) serve() (name string, err error) {
 		}
 	}
 	if c.r.Header.Get("Expect") != "" && c.r.ContentLength == 0 {
-		// net/http only says "continue" when there is something to come. AWS's clients
-		// ask for empty objects too, and get lost without it.
+		// net/http sends 100 Continue only for a non-empty body, but AWS clients also
+		// expect it for empty objects.
 		c.w.WriteHeader(http.StatusContinue)
 	}
 	return op.name, op.run(c)

@@ -12,7 +12,7 @@ import (
 	"github.com/covey-dev/covey/events/bucket"
 )
 
-// listBody is the document of both versions of a listing.
+// listBody is the response of ListObjects and ListObjectsV2.
 type listBody struct {
 	XMLName      xml.Name     `xml:"http://s3.amazonaws.com/doc/2006-03-01/ ListBucketResult"`
 	Name         string       `xml:"Name"`
@@ -47,8 +47,8 @@ type prefixBody struct {
 	Prefix string `xml:"Prefix"`
 }
 
-// encoder returns how keys are written: as they are, or as in a URL, which XML has no
-// trouble with.
+// encoder returns the requested key encoding: none, or URL encoding, which is always
+// safe in XML.
 func (c *call) encoder() (encode func(string) string, kind string, err error) {
 	switch c.param("encoding-type") {
 	case "":
@@ -59,7 +59,7 @@ func (c *call) encoder() (encode func(string) string, kind string, err error) {
 	return nil, "", invalidArgument("Invalid Encoding Method specified in Request")
 }
 
-// count reads a parameter that bounds a page.
+// count parses a paging parameter, which defaults to and is capped at limit.
 func (c *call) count(name string, most int) (int, error) {
 	text := c.param(name)
 	if text == "" {

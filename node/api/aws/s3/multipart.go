@@ -33,7 +33,7 @@ func (c *call) createUpload() error {
 	return nil
 }
 
-// upload finds the upload that a request is about.
+// upload looks up the multipart upload named in the request.
 func (c *call) upload() (*bucket.Upload, error) {
 	return c.cfg.Objects.Upload(c.ctx(), c.at, c.key, c.param("uploadId"))
 }
@@ -73,8 +73,8 @@ type partCopyBody struct {
 	ETag         string   `xml:"ETag"`
 }
 
-// copyPart makes a part of an object that is there. Its content is read, because a part
-// has an ETag of its own.
+// copyPart creates a part from an existing object. It has to read the data to compute
+// the part's ETag.
 func (c *call) copyPart() error {
 	number, err := c.partNumber()
 	if err != nil {
@@ -129,8 +129,8 @@ type completedBody struct {
 	ETag     string   `xml:"ETag"`
 }
 
-// completeUpload makes the object. Checksums in the headers of this request are those of
-// the object, of which each part was checked when it came.
+// completeUpload assembles the object. It ignores checksum headers, which describe the
+// whole object; each part was verified on upload.
 func (c *call) completeUpload() error {
 	raw, err := io.ReadAll(io.LimitReader(c.body, maxDocument+1))
 	if err != nil {

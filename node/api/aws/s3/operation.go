@@ -11,7 +11,7 @@ import (
 	"github.com/covey-dev/covey/node/auth"
 )
 
-// operation is one of S3's.
+// operation is an S3 API operation.
 type operation struct {
 	name   string
 	action auth.Action
@@ -23,7 +23,7 @@ const Prefix = "/s3/"
 
 func appName(app string) state.AppName { return state.AppName(app) }
 
-// locate finds out which bucket and object a request is about.
+// locate determines the request's app, bucket and key.
 func (c *call) locate() error {
 	query, err := url.ParseQuery(c.r.URL.RawQuery)
 	if err != nil {
@@ -35,7 +35,7 @@ func (c *call) locate() error {
 		c.at.App = string(state.DefaultApp)
 	}
 	path := strings.TrimPrefix(c.r.URL.Path, "/")
-	if rest, ok := strings.CutPrefix(c.r.URL.Path, Prefix); ok { // no bucket has so short a name
+	if rest, ok := strings.CutPrefix(c.r.URL.Path, Prefix); ok { // "s3" is too short for a bucket name
 		c.at.App, path, _ = strings.Cut(rest, "/")
 	} else if name := hostBucket(c.r.Host); name != "" {
 		c.at.Name, c.key = name, path
@@ -45,8 +45,8 @@ func (c *call) locate() error {
 	return nil
 }
 
-// hostBucket returns the bucket that a host name begins with: BUCKET.s3.DOMAIN, as with
-// AWS, or BUCKET.localhost.
+// hostBucket extracts the bucket from a host of the form BUCKET.s3.DOMAIN or
+// BUCKET.localhost.
 func hostBucket(host string) string {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
@@ -65,8 +65,8 @@ func (c *call) has(name string) bool { return c.query[name] != nil }
 
 func (c *call) param(name string) string { return url.Values(c.query).Get(name) }
 
-// operation tells what a request asks for: by its method, by whether it names an object,
-// and by what S3 calls subresources.
+// operation routes a request by its method, its subresources and whether it names an
+// object.
 func (c *call) operation() (operation, error) {
 	for name := range c.query {
 		if slices.Contains(unsupportedParameters(), name) {
@@ -150,7 +150,8 @@ func (c *call) objectOperation() (operation, error) {
 	return operation{}, errMethod
 }
 
-// unsupportedParameters are subresources that would change the meaning of a request.
+// unsupportedParameters lists subresources that cannot be ignored, because they change
+// the meaning of a request.
 func unsupportedParameters() []string {
 	return []string{
 		"accelerate", "acl", "analytics", "attributes", "cors", "encryption", "intelligent-tiering", "inventory", "legal-hold",
@@ -160,7 +161,7 @@ func unsupportedParameters() []string {
 	}
 }
 
-// refuseUnsupported refuses headers that ask for what an object would not get.
+// refuseUnsupported rejects headers that request unsupported features.
 func refuseUnsupported(h http.Header) error {
 	for name, values := range h {
 		switch {

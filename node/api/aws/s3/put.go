@@ -9,15 +9,15 @@ import (
 	"github.com/covey-dev/covey/events/bucket"
 )
 
-// metadataPrefix begins the headers with a writer's notes.
+// metadataPrefix starts the names of user metadata headers.
 const metadataPrefix = "X-Amz-Meta-"
 
-// storedHeaders are kept with an object and given back to its readers.
+// storedHeaders lists the headers that are stored with an object and returned on reads.
 func storedHeaders() []string {
 	return []string{"Content-Type", "Content-Encoding", "Content-Disposition", "Content-Language", "Cache-Control", "Expires"}
 }
 
-// notes returns the headers and metadata that a request gives an object.
+// objectMetadata extracts the headers and user metadata to store with an object.
 func notes(h http.Header) (headers, metadata map[string]string) {
 	headers, metadata = map[string]string{}, map[string]string{}
 	for _, name := range storedHeaders() {
@@ -37,7 +37,7 @@ func notes(h http.Header) (headers, metadata map[string]string) {
 	return headers, metadata
 }
 
-// contentEncoding leaves out the encoding that is only for the way here.
+// contentEncoding removes aws-chunked, which applies only to the upload.
 func contentEncoding(value string) string {
 	var kept []string
 	for one := range strings.SplitSeq(value, ",") {
@@ -67,7 +67,7 @@ func (c *call) putObject() error {
 	return c.empty(http.StatusOK)
 }
 
-// stored tells the ETag and the checksum of what was written.
+// setChecksumHeaders reports the ETag and checksum of a written object.
 func (c *call) stored(o *bucket.Object) {
 	c.w.Header().Set("ETag", `"`+o.GetEtag()+`"`)
 	if o.GetChecksum() != "" {
@@ -76,7 +76,7 @@ func (c *call) stored(o *bucket.Object) {
 	}
 }
 
-// source finds the object that a copy is made of: BUCKET/KEY of the same app.
+// source looks up the copy source, given as BUCKET/KEY in the same app.
 func (c *call) source() (*bucket.Object, error) {
 	if err := c.mayRead(); err != nil {
 		return nil, err

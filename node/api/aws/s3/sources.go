@@ -13,15 +13,15 @@ import (
 	"github.com/covey-dev/covey/events/trigger"
 )
 
-// Control is the part of the control state that has the definitions of buckets.
+// Control is the subset of the control plane that stores bucket definitions.
 type Control interface {
 	View() *state.View
-	// Consistent returns a state that no acknowledged write is missing from.
+	// Consistent returns a view that includes every acknowledged write.
 	Consistent(ctx context.Context) (*state.View, error)
 	Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.Result, error)
 }
 
-// Sources are the buckets that the cluster's state defines.
+// Sources implements [Buckets] on the cluster state.
 type Sources struct{ Control Control }
 
 var _ Buckets = Sources{}
@@ -30,8 +30,8 @@ func bucketKey(app, name string) state.SourceKey {
 	return state.SourceKey{Kind: state.BucketSource, App: state.AppName(app), Name: name}
 }
 
-// Has implements [Buckets]. Only for a bucket that is not known here the cluster is
-// asked, so that known ones work without a quorum of the control plane.
+// Has implements [Buckets]. It makes a consistent read only if the local view lacks the
+// bucket, so known buckets work without a control plane quorum.
 func (s Sources) Has(ctx context.Context, app, name string) (bool, error) {
 	if s.Control.View().Source(bucketKey(app, name)) != nil {
 		return true, nil
@@ -52,7 +52,7 @@ func (s Sources) List(app string) []BucketInfo {
 	return all
 }
 
-// s3Name is what S3's clients let pass as a bucket's name.
+// s3Name matches the bucket names that S3 clients accept.
 var s3Name = regexp.MustCompile(`^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$`)
 
 // Create implements [Buckets].

@@ -1,12 +1,11 @@
-// Package sqs serves queues by the API of Amazon SQS: what applications do with queues,
-// in the JSON protocol and in the older one of forms and XML. Queues are made and deleted
-// by Covey's own commands.
+// Package sqs serves queues through the Amazon SQS API, in both the JSON protocol and
+// the older query protocol. It covers the messaging operations; queues are created and
+// deleted with Covey's own commands.
 //
-// A queue's URL is http://ADDRESS/APP/QUEUE; an account number of twelve digits in place
-// of the app means the one that the access key is confined to, or "default". All
-// operations need the scope invoke.
+// A queue's URL is http://ADDRESS/APP/QUEUE. A twelve-digit account number in place of
+// APP selects the app that the access key is scoped to, or "default". All operations
+// need the invoke scope, and PurgeQueue needs deploy.
 //
-// A message that was received as often as its queue allows becomes a dead letter of the
-// queue, where `covey dlq` finds it. One of more than 1 MiB becomes one as soon as
-// somebody would receive it.
+// A message that reaches the queue's receive limit is dead-lettered; see `covey dlq`. A
+// message over 1 MiB is dead-lettered on the first attempt to receive it.
 package sqs

@@ -12,10 +12,10 @@ import (
 	"github.com/covey-dev/covey/node/auth/sigv4"
 )
 
-// refusal is an error as SQS names it.
+// apiError is an SQS error response.
 type refusal struct {
 	status int
-	// code is its name in the older protocol.
+	// code is the error code in the query protocol.
 	code, message string
 }
 
@@ -29,12 +29,12 @@ func invalid(message string) error {
 
 var (
 	errNoQueue     = refuse(http.StatusBadRequest, "AWS.SimpleQueueService.NonExistentQueue", "The specified queue does not exist.")
-	errOperation   = refuse(http.StatusBadRequest, "InvalidAction", "This cluster does not have that operation of SQS.")
+	errOperation   = refuse(http.StatusBadRequest, "InvalidAction", "This SQS operation is not supported.")
 	errReceipt     = refuse(http.StatusBadRequest, "ReceiptHandleIsInvalid", "The input receipt handle is invalid.")
 	errNotInFlight = refuse(http.StatusBadRequest, "AWS.SimpleQueueService.MessageNotInflight", "The message referred to is not in flight.")
 )
 
-// name is the error's name in the newer protocol.
+// name returns the error code in the JSON protocol.
 func (e *refusal) name() string {
 	if e.code == "AWS.SimpleQueueService.NonExistentQueue" {
 		return "QueueDoesNotExist"
@@ -49,7 +49,7 @@ func (e *refusal) fault() string {
 	return "Receiver"
 }
 
-// refusalOf is the one place where an error becomes SQS's.
+// toAPIError maps any error to an SQS error.
 func refusalOf(err error) *refusal {
 	if e, ok := errors.AsType[*refusal](err); ok {
 		return e
@@ -61,7 +61,7 @@ func refusalOf(err error) *refusal {
 		return &refusal{http.StatusBadRequest, "InvalidParameterValue", "The request is too large."}
 	}
 	if errors.Is(err, events.ErrInvalid) {
-		return &refusal{http.StatusBadRequest, "InvalidParameterValue", err.Error()} // it says what is wrong
+		return &refusal{http.StatusBadRequest, "InvalidParameterValue", err.Error()} // keep the validation details
 	}
 	for _, known := range []struct {
 		err    error
@@ -86,14 +86,14 @@ func refusalOf(err error) *refusal {
 			return &refusal{known.status, known.code, known.err.Error()}
 		}
 	}
-	return &refusal{http.StatusInternalServerError, "InternalFailure", "The node's log has the cause, under the request id."}
+	return &refusal{http.StatusInternalServerError, "InternalFailure", "Internal error. Search the node's log for the request ID."}
 }
 
-// refused is refusalOf for a whole request; what nobody expected is logged.
+// requestError is like toAPIError but also logs internal errors.
 func (c *call) refused(err error) *refusal {
 	e := refusalOf(err)
 	if e.status == http.StatusInternalServerError && c.ctx().Err() == nil {
-		c.log.Error().Err(err).Str("invocation", c.id).Msg("queue request failed inside")
+		c.log.Error().Err(err).Str("invocation", c.id).Msg("SQS request failed")
 	}
 	return e
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/covey-dev/covey/node/auth"
 )
 
-// Queues is the part of the event plane that queues need.
+// Queues is the subset of the event broker that the handler uses.
 type Queues interface {
 	Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*events.Work, error)
 	Extend(ctx context.Context, claim *eventspb.Lease, lease time.Duration) error
@@ -29,11 +29,11 @@ type Queues interface {
 	Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error)
 }
 
-// Admit finds out who sends a request, and reads its body with read.
-// [access.Requests.Signed] is one.
+// Admit authenticates a request and reads its body with read. [auth.Verifier.Signed]
+// implements it.
 type Admit func(r *http.Request, service string, read func() ([]byte, error)) (auth.Principal, []byte, error)
 
-// Config is what a Handler needs; all of it but Logger is required.
+// Config configures a Handler. All fields except Logger are required.
 type Config struct {
 	Queues    Queues
 	Publisher *publish.Publisher
@@ -43,7 +43,7 @@ type Config struct {
 	Logger    zerolog.Logger
 }
 
-// Handler answers requests to SQS. It is safe for concurrent use.
+// Handler serves the SQS API. It is safe for concurrent use.
 type Handler struct {
 	cfg Config
 	log zerolog.Logger
@@ -51,7 +51,7 @@ type Handler struct {
 
 var _ http.Handler = (*Handler)(nil)
 
-// New returns a handler, or an error if something is missing.
+// New returns a handler, or an error if cfg is incomplete.
 func New(cfg Config) (*Handler, error) {
 	if cfg.Queues == nil || cfg.Publisher == nil || cfg.View == nil || cfg.Admit == nil || cfg.Clock == nil {
 		return nil, errors.New("configure sqs: Queues, Publisher, View, Admit and Clock are required")
@@ -59,26 +59,26 @@ func New(cfg Config) (*Handler, error) {
 	return &Handler{cfg: cfg, log: cfg.Logger.With().Str("component", "sqs").Logger()}, nil
 }
 
-// Service is the name that requests are signed for.
+// Service is the SigV4 service name.
 const Service = "sqs"
 
-// maxBody bounds a request: ten messages of the greatest size that SQS has, in base64.
+// maxBody limits the request size. It fits ten messages of 256 KiB in base64.
 const maxBody = 4 << 20
 
-// call is one request.
+// call holds the state of one request.
 type call struct {
 	*Handler
 	r    *http.Request
 	who  auth.Principal
 	id   string
 	in   input
-	base string // of queue URLs
+	base string // prefix of queue URLs
 }
 
 func (c *call) ctx() context.Context { return c.r.Context() }
 
-// operation answers a request; its result is a pointer to a struct that both protocols
-// can write.
+// operation handles a request and returns a pointer to a struct that both protocols can
+// encode.
 type operation func(*call) (any, error)
 
 func operations() map[string]operation {
@@ -92,14 +92,14 @@ func operations() map[string]operation {
 	}
 }
 
-// WithAdmit returns the same service with another way of identifying callers.
+// WithAdmit returns a copy of h that authenticates callers with admit.
 func (h *Handler) WithAdmit(admit Admit) *Handler {
 	other := *h
 	other.cfg.Admit = admit
 	return &other
 }
 
-// ServeHTTP answers one request.
+// ServeHTTP implements [http.Handler].
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c := &call{Handler: h, r: r, id: ulid.Make().String(), base: "http://" + r.Host}
 	if r.TLS != nil {
@@ -112,8 +112,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		p.fail(w, c, err)
 		return
 	}
-	// A receiver may wait longer than bodies may take to arrive. It fails only where there
-	// are no deadlines, as in some tests.
+	// A long poll can outlast the read deadline. Clearing it fails only on writers
+	// without deadlines, as in some tests.
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
 	c.who = who
 	name, err := p.parse(r, body, &c.in)
@@ -134,7 +134,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p.answer(w, c, name, out)
 }
 
-// queue finds the queue that a request is about, and sees whether its sender may use it.
+// queue resolves the request's queue and authorizes the caller.
 func (c *call) queue() (state.SourceKey, *clusterpb.Source, error) {
 	path := strings.Trim(c.in.QueueURL, "/")
 	if _, rest, ok := strings.Cut(path, "://"); ok {
@@ -159,7 +159,7 @@ func (c *call) find(account, name string) (state.SourceKey, *clusterpb.Source, e
 	return key, source, nil
 }
 
-// app is the one that an account stands for.
+// app maps the account part of a queue URL to an app.
 func (c *call) app(account string) state.AppName {
 	if account != "" && (len(account) != 12 || strings.Trim(account, "0123456789") != "") {
 		return state.AppName(account)

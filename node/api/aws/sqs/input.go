@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// entry is what one message has to itself: the fields of an operation on one message, and
-// of the entries of a batch.
+// entry holds the per-message parameters of a single-message operation or a batch
+// entry.
 type entry struct {
 	ID                string               `json:"Id"`
 	Body              string               `json:"MessageBody"`
@@ -22,7 +22,7 @@ type entry struct {
 	Visibility        *number              `json:"VisibilityTimeout"`
 }
 
-// input is the parameters of all operations.
+// input is the union of all operations' parameters.
 type input struct {
 	entry
 	QueueURL              string   `json:"QueueUrl"`
@@ -37,10 +37,10 @@ type input struct {
 	MessageAttributeNames []string `json:"MessageAttributeNames"`
 }
 
-// number is an integer, which forms have as a text.
+// number is an integer that may arrive as a string, as it does in forms.
 type number int
 
-// UnmarshalJSON reads both.
+// UnmarshalJSON accepts a number or a quoted number.
 func (n *number) UnmarshalJSON(raw []byte) error {
 	v, err := strconv.Atoi(strings.Trim(string(raw), `"`))
 	*n = number(v)
@@ -54,8 +54,8 @@ func orElse(n *number, otherwise number) number {
 	return *n
 }
 
-// pairs and named are maps, which the older protocol writes as elements with a name and a
-// value each.
+// stringMap and attributeMap are encoded as lists of Name and Value elements in the
+// query protocol.
 type (
 	pairs map[string]string
 	named map[string]attribute
@@ -80,8 +80,9 @@ func elements[V any](e *xml.Encoder, start xml.StartElement, all map[string]V) e
 	return nil
 }
 
-// lists are the names that forms have for lists, and mapped those for maps. Their
-// elements are numbered: AttributeName.1, Attribute.1.Name, Attribute.1.Value.
+// listParams maps the form names of list parameters to their JSON names, and mapParams
+// does the same for maps. Forms number the elements: AttributeName.1, Attribute.1.Name,
+// Attribute.1.Value.
 func lists() map[string]string {
 	return map[string]string{
 		"SendMessageBatchRequestEntry": "Entries", "DeleteMessageBatchRequestEntry": "Entries",
@@ -92,23 +93,23 @@ func lists() map[string]string {
 
 func mapped() map[string]string { return map[string]string{"MessageAttribute": "MessageAttributes"} }
 
-// maxParts is how deep the names of parameters go: SQS's own have seven parts at most.
+// maxParts limits the nesting of parameter names. SQS uses at most seven parts.
 const maxParts = 8
 
-// parseForm reads the parameters of a form as if they had come in JSON.
+// parseForm decodes form parameters by converting them to the equivalent JSON.
 func parseForm(form map[string][]string, into *input) error {
 	tree := map[string]any{}
 	for key, values := range form {
 		at := tree
 		parts := strings.SplitN(key, ".", maxParts+1)
 		if len(parts) > maxParts {
-			return invalid("A parameter's name has more parts than any that SQS knows.")
+			return invalid("A parameter name is nested too deeply.")
 		}
 		for _, part := range parts[:len(parts)-1] {
 			next, ok := at[part].(map[string]any)
 			if !ok {
 				if at[part] != nil {
-					return invalid("The parameter " + key + " is there in two forms.")
+					return invalid("The parameter " + key + " conflicts with another parameter.")
 				}
 				next = map[string]any{}
 				at[part] = next
@@ -117,7 +118,7 @@ func parseForm(form map[string][]string, into *input) error {
 		}
 		last := parts[len(parts)-1]
 		if at[last] != nil {
-			return invalid("The parameter " + key + " is there in two forms.")
+			return invalid("The parameter " + key + " conflicts with another parameter.")
 		}
 		at[last] = values[0]
 	}
@@ -131,7 +132,7 @@ func parseForm(form map[string][]string, into *input) error {
 	return nil
 }
 
-// restore gives lists and maps back the form that they have in JSON.
+// restore converts numbered form elements to JSON lists and maps.
 func restore(tree map[string]any) map[string]any {
 	out := map[string]any{}
 	for name, value := range tree {
@@ -160,7 +161,7 @@ func restore(tree map[string]any) map[string]any {
 	return out
 }
 
-// inOrder returns numbered elements by their numbers.
+// inOrder returns the elements sorted by their numeric keys.
 func inOrder(numbered map[string]any) []any {
 	keys := slices.SortedFunc(maps.Keys(numbered), func(a, b string) int {
 		if len(a) != len(b) {

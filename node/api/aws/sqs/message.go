@@ -1,7 +1,7 @@
 package sqs
 
 import (
-	"crypto/md5" //nolint:gosec // SQS's clients check what they sent by it; it protects nothing here
+	"crypto/md5" //nolint:gosec // a checksum required by the protocol, not a security measure
 	"encoding/base64"
 	"encoding/binary"
 	"encoding/hex"
@@ -12,7 +12,7 @@ import (
 	"github.com/covey-dev/covey/events"
 )
 
-// attribute is an attribute of a message as SQS's clients have it.
+// attribute is an SQS message attribute.
 type attribute struct {
 	DataType    string `json:"DataType" xml:"DataType"`
 	StringValue string `json:"StringValue,omitempty" xml:"StringValue,omitempty"`
@@ -20,11 +20,11 @@ type attribute struct {
 	BinaryValue string `json:"BinaryValue,omitempty" xml:"BinaryValue,omitempty"`
 }
 
-// typePrefix begins the attributes of events that keep the type of another one, where it
-// is not String.
+// typePrefix marks an event attribute that records the SQS data type of another
+// attribute. It is omitted for String.
 const typePrefix = "sqs-type."
 
-// toEvent turns a message's attributes into those of an event.
+// toEvent converts message attributes to event attributes.
 func toEvent(all map[string]attribute) map[string]string {
 	out := map[string]string{}
 	for name, a := range all {
@@ -39,8 +39,7 @@ func toEvent(all map[string]attribute) map[string]string {
 	return out
 }
 
-// fromEvent is the inverse of toEvent. Attributes that the platform sets are not the
-// sender's.
+// fromEvent is the inverse of toEvent. It omits attributes set by the platform.
 func fromEvent(all map[string]string) map[string]attribute {
 	out := map[string]attribute{}
 	for name, value := range all {
@@ -59,8 +58,8 @@ func fromEvent(all map[string]string) map[string]attribute {
 	return out
 }
 
-// only keeps the attributes that a receiver asked for: names, "All" or ".*", or the
-// beginning of names with ".*" behind it.
+// selectAttributes returns the attributes that match wanted. A pattern is a name,
+// "All", ".*", or a prefix followed by ".*".
 func only[V any](all map[string]V, wanted []string) map[string]V {
 	out := map[string]V{}
 	for name, value := range all {
@@ -74,13 +73,13 @@ func only[V any](all map[string]V, wanted []string) map[string]V {
 	return out
 }
 
-// sumOf is the MD5 of a text.
+// sumOf returns the MD5 of text in hex.
 func sumOf(text string) string {
 	sum := md5.Sum([]byte(text)) //nolint:gosec // see above
 	return hex.EncodeToString(sum[:])
 }
 
-// sumOfAttributes is the MD5 of attributes in the form that SQS prescribes; empty for
+// sumOfAttributes returns the attributes' MD5 as SQS specifies it, or "" if there are
 // none.
 func sumOfAttributes(all map[string]attribute) string {
 	if len(all) == 0 {
@@ -100,7 +99,7 @@ func sumOfAttributes(all map[string]attribute) string {
 			text(a.StringValue)
 			continue
 		}
-		raw, _ := base64.StdEncoding.DecodeString(a.BinaryValue) // checked when it came
+		raw, _ := base64.StdEncoding.DecodeString(a.BinaryValue) // validated on send
 		b = append(b, 2)
 		text(string(raw))
 	}

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// protocol is one of the two ways in which clients speak.
+// protocol is one of the two SQS wire protocols.
 type protocol interface {
 	// parse returns the name of the operation and fills in its parameters.
 	parse(r *http.Request, body []byte, into *input) (operation string, err error)
@@ -17,10 +17,10 @@ type protocol interface {
 	fail(w http.ResponseWriter, c *call, err error)
 }
 
-// targetPrefix begins the header that names an operation.
+// targetPrefix precedes the operation name in X-Amz-Target.
 const targetPrefix = "AmazonSQS."
 
-// protocolOf tells them apart: only newer clients name the operation in a header.
+// protocolOf detects the protocol. Only JSON clients send X-Amz-Target.
 func protocolOf(r *http.Request) protocol {
 	if r.Header.Get("X-Amz-Target") != "" {
 		return jsonProtocol{}
@@ -34,10 +34,10 @@ func write(w http.ResponseWriter, c *call, status int, kind string, body []byte)
 	h.Set("Content-Length", strconv.Itoa(len(body)))
 	h.Set("X-Amzn-Requestid", c.id)
 	w.WriteHeader(status)
-	_, _ = w.Write(body) // a client that left needs no answer
+	_, _ = w.Write(body) // fails only if the client disconnected
 }
 
-// jsonProtocol is that of today's clients.
+// jsonProtocol is used by current clients.
 type jsonProtocol struct{}
 
 const jsonKind = "application/x-amz-json-1.0"
@@ -53,7 +53,7 @@ func (jsonProtocol) parse(r *http.Request, body []byte, into *input) (string, er
 func (jsonProtocol) answer(w http.ResponseWriter, c *call, _ string, out any) {
 	body, err := json.Marshal(out)
 	if err != nil {
-		body = []byte("{}") // its types are ours and can be written
+		body = []byte("{}") // unreachable: the response types always marshal
 	}
 	write(w, c, http.StatusOK, jsonKind, body)
 }
@@ -68,7 +68,7 @@ func (jsonProtocol) fail(w http.ResponseWriter, c *call, err error) {
 	write(w, c, e.status, jsonKind, body)
 }
 
-// formProtocol takes forms and answers in XML.
+// formProtocol is the query protocol: form requests and XML responses.
 type formProtocol struct{}
 
 const xmlKind = "text/xml"
@@ -96,12 +96,12 @@ func (formProtocol) answer(w http.ResponseWriter, c *call, operation string, out
 		ID      string `xml:"ResponseMetadata>RequestId"`
 	}{xml.Name{Space: "http://queue.amazonaws.com/doc/2012-11-05/", Local: operation + "Response"}, inside{operation + "Result", out}, c.id})
 	if err != nil {
-		result = nil // its types are ours and can be written
+		result = nil // unreachable: the response types always marshal
 	}
 	write(w, c, http.StatusOK, xmlKind, append([]byte(xml.Header), result...))
 }
 
-// inside writes a value under a name that its type does not know.
+// namedElement encodes a value under an element name chosen at run time.
 type inside struct {
 	name  string
 	value any

@@ -49,7 +49,7 @@ func (c *call) attributes() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	info := &eventspb.QueueInfo{} // a queue that never had a message is not known there
+	info := &eventspb.QueueInfo{} // the broker does not list a queue until its first message
 	for _, q := range found.GetQueues() {
 		if q.GetQueue() == key.String() {
 			info = q
@@ -73,10 +73,11 @@ func (c *call) attributes() (any, error) {
 	return &attributesBody{only(all, c.in.AttributeNames)}, nil
 }
 
-// purgeStep is how many messages the event plane removes in one transaction at most.
+// purgeStep is the maximum number of messages that the broker removes per transaction.
 const purgeStep = 10_000
 
-// purge takes the scope that it takes everywhere: events that were accepted are lost.
+// purge requires the deploy scope, as in the native API, because it discards accepted
+// events.
 func (c *call) purge() (any, error) {
 	key, _, err := c.queue()
 	if err == nil {

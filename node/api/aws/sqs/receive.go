@@ -12,17 +12,17 @@ import (
 	"github.com/covey-dev/covey/events/publish"
 )
 
-// Bounds of SQS's.
+// SQS limits.
 const (
 	receiveMax = 10
 	waitMax    = 20
 	hideMax    = 12 * 60 * 60
-	// contentMax is the largest message that is given to a receiver.
+	// maxMessageBytes is the size of the largest message that can be sent or received.
 	contentMax = 1 << 20
 )
 
-// unreadPause is how long a message rests whose content could not be read. Without it a
-// receiver that asks again would get it again at once.
+// unreadableBackoff delays a message whose payload could not be read, so that the next
+// receive does not pick it up immediately.
 const unreadPause = 5 * time.Second
 
 type receivedBody struct {
@@ -70,23 +70,23 @@ func (c *call) receive() (any, error) {
 	return out, nil
 }
 
-// keep holds back a message that cannot be given to its receiver: for good if it is too
-// large, else for a while.
+// settleUndeliverable dead-letters an oversized message, and delays one that cannot be
+// delivered for any other reason.
 func (c *call) keep(d *eventspb.Delivery, cause error) {
 	s := &eventspb.Settle{Lease: d.GetLease(), Verdict: eventspb.Verdict_VERDICT_RELEASE, Reason: cause.Error()}
 	if errors.Is(cause, publish.ErrTooLarge) {
 		s.Verdict = eventspb.Verdict_VERDICT_DEAD
-		s.Reason = fmt.Sprintf("it has %d bytes, and receivers by SQS's API get %d at most", d.GetMessage().GetBlobBytes(), contentMax)
+		s.Reason = fmt.Sprintf("message has %d bytes; the SQS API delivers at most %d", d.GetMessage().GetBlobBytes(), contentMax)
 	} else {
 		s.NotBeforeUnixMs = c.cfg.Clock.Now().Add(unreadPause).UnixMilli()
 	}
-	err := c.cfg.Queues.Settle(c.ctx(), s) // if that fails, it comes back when its time is over
+	err := c.cfg.Queues.Settle(c.ctx(), s) // on failure, the lease expires and the message is redelivered
 	if c.ctx().Err() == nil {
-		c.log.Warn().Err(errors.Join(cause, err)).Str("invocation", c.id).Str("message", d.GetMessage().GetId()).Msg("message cannot be given to its receiver")
+		c.log.Warn().Err(errors.Join(cause, err)).Str("invocation", c.id).Str("message_id", d.GetMessage().GetId()).Msg("cannot deliver message")
 	}
 }
 
-// message shows a delivery with the attributes that were asked for.
+// message converts a delivery to an SQS message with the requested attributes.
 func (c *call) message(d *eventspb.Delivery) (received, error) {
 	m := d.GetMessage()
 	body, err := c.cfg.Publisher.Payload(c.ctx(), m, contentMax)
@@ -96,7 +96,7 @@ func (c *call) message(d *eventspb.Delivery) (received, error) {
 	about := map[string]string{
 		"SenderId": m.GetAttributes()[events.AttrCaller], "SentTimestamp": strconv.FormatInt(m.GetTimeUnixMs(), 10),
 		"ApproximateReceiveCount": strconv.FormatUint(uint64(d.GetLease().GetAttempt()), 10),
-		// The time of the first one is not kept; this is the earliest that it can have been.
+		// The first receive time is not stored. The send time is a lower bound.
 		"ApproximateFirstReceiveTimestamp": strconv.FormatInt(m.GetTimeUnixMs(), 10),
 	}
 	if m.GetKey() != "" {
@@ -111,7 +111,8 @@ func (c *call) message(d *eventspb.Delivery) (received, error) {
 	}, nil
 }
 
-// receiptOf and claimOf are each other's inverse. The queue is named beside.
+// receiptOf encodes a lease as a receipt handle, and leaseOf decodes it. The handle
+// omits the queue, which every request names.
 func receiptOf(claim *eventspb.Lease) string {
 	return strconv.FormatUint(claim.GetSeq(), 10) + "." + strconv.FormatUint(uint64(claim.GetAttempt()), 10)
 }
@@ -126,7 +127,7 @@ func claimOf(queue, receipt string) (*eventspb.Lease, error) {
 	return &eventspb.Lease{Queue: queue, Seq: seq, Attempt: uint32(attempt)}, nil
 }
 
-// eachEntry does something with the receipt of each entry of a batch.
+// eachEntry calls do for each batch entry and collects the successes and failures.
 func (c *call) eachEntry(do func(*call, entry) error) ([]done, []failed, error) {
 	entries, err := c.entries()
 	if err != nil {
@@ -152,8 +153,8 @@ type empty struct{}
 
 func (c *call) remove() (any, error) { return &empty{}, c.removeOne(c.in.entry) }
 
-// removeOne deletes a message. One that was deleted, or handed out again, is no error, as
-// with SQS: its receiver has done what it could.
+// removeOne deletes a message. As in SQS, it succeeds even if the message was already
+// deleted or redelivered.
 func (c *call) removeOne(e entry) error {
 	key, _, err := c.queue()
 	if err != nil {
@@ -180,8 +181,8 @@ func (c *call) removeBatch() (any, error) {
 
 func (c *call) hide() (any, error) { return &empty{}, c.hideOne(c.in.entry) }
 
-// hideOne sets how long a message is its receiver's, from now. With 0 it is given back,
-// or is a dead letter if that was the last time.
+// changeVisibilityOne restarts a message's visibility timeout. A timeout of 0 returns
+// the message to the queue, or dead-letters it if it has reached the receive limit.
 func (c *call) hideOne(e entry) error {
 	key, source, err := c.queue()
 	if err != nil {
@@ -198,7 +199,7 @@ func (c *call) hideOne(e entry) error {
 	if seconds > 0 {
 		err = c.cfg.Queues.Extend(c.ctx(), claim, time.Duration(seconds)*time.Second)
 	} else {
-		s := &eventspb.Settle{Lease: claim, Verdict: eventspb.Verdict_VERDICT_RETRY, Reason: "its receiver gave it back"}
+		s := &eventspb.Settle{Lease: claim, Verdict: eventspb.Verdict_VERDICT_RETRY, Reason: "returned by the receiver"}
 		if claim.GetAttempt() >= source.GetMaxReceives() {
 			s.Verdict = eventspb.Verdict_VERDICT_DEAD
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/covey-dev/covey/events/publish"
 )
 
-// sent answers for one message.
+// sendResult is the response for one sent message.
 type sent struct {
 	ID            string `json:"Id,omitempty" xml:"Id,omitempty"`
 	MessageID     string `json:"MessageId" xml:"MessageId"`
@@ -19,7 +19,7 @@ type sent struct {
 	Sequence      string `json:"SequenceNumber,omitempty" xml:"SequenceNumber,omitempty"`
 }
 
-// delayMax is SQS's longest delay.
+// maxDelay is the longest delay that SQS allows, in seconds.
 const delayMax = 900
 
 func (c *call) send() (any, error) {
@@ -39,7 +39,7 @@ type sentBatch struct {
 	Failed     []failed `json:"Failed,omitempty" xml:"BatchResultErrorEntry"`
 }
 
-// failed is an entry of a batch that came to nothing.
+// batchError reports a failed batch entry.
 type failed struct {
 	ID          string `json:"Id" xml:"Id"`
 	Code        string `json:"Code" xml:"Code"`
@@ -52,10 +52,10 @@ func failure(id string, err error) failed {
 	return failed{ID: id, Code: e.code, Message: e.message, SenderFault: e.status < 500}
 }
 
-// batchMax is how many entries a batch may have.
+// maxBatch is the maximum number of entries in a batch.
 const batchMax = 10
 
-// entries checks what all batches have in common.
+// entries validates and returns the entries of a batch.
 func (c *call) entries() ([]entry, error) {
 	seen := map[string]bool{}
 	for _, e := range c.in.Entries {
@@ -73,8 +73,7 @@ func (c *call) entries() ([]entry, error) {
 	return c.in.Entries, nil
 }
 
-// sendBatch stores all messages of a batch at once: either all succeed or the request
-// fails.
+// sendBatch stores a batch atomically.
 func (c *call) sendBatch() (any, error) {
 	key, _, err := c.queue()
 	if err != nil {
@@ -132,5 +131,5 @@ func (c *call) publish(key state.SourceKey, entries ...entry) ([]sent, error) {
 	return all, nil
 }
 
-// sequence is a place in a queue as a text that sorts.
+// sequence formats a sequence number so that it sorts lexically.
 func sequence(r *eventspb.Receipt) string { return fmt.Sprintf("%020d", r.GetSeq()) }

@@ -1,5 +1,5 @@
-// Package sigv4test signs requests in tests. It shares no code with the package
-// that checks signatures, so that both cannot be wrong in the same way.
+// Package sigv4test signs requests in tests. It shares no code with package sigv4, so
+// the two are unlikely to share a bug.
 package sigv4test
 
 import (
@@ -14,15 +14,14 @@ import (
 	"time"
 )
 
-// Signer signs requests to Lambda as AWS's clients do: the host and every header
-// X-Amz-….
+// Signer signs Lambda requests like an AWS client, covering Host and all X-Amz-…
+// headers.
 type Signer struct {
 	// ID and Secret are the access key.
 	ID, Secret string
-	// At is the time of the signature; zero is now.
+	// At is the signing time. Zero means now.
 	At time.Time
-	// Hash is sent as the body's hash, unless it is empty; "body" stands for the
-	// right one.
+	// Hash, if set, is sent as the body hash. The value "body" sends the correct hash.
 	Hash string
 }
 
@@ -68,7 +67,7 @@ func (s Signer) Sign(r *http.Request, body []byte) {
 		", SignedHeaders="+strings.Join(names, ";")+", Signature="+hex.EncodeToString(signature))
 }
 
-// twice encodes a path for the second time.
+// doubleEscape escapes an already escaped path.
 func twice(u *url.URL) string {
 	return strings.ReplaceAll(strings.ReplaceAll(u.EscapedPath(), "%", "%25"), ":", "%3A")
 }

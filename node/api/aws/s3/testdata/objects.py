@@ -69,7 +69,7 @@ for algorithm in ["CRC32", "SHA1", "SHA256"]:
     sums = s3.head_object(Bucket="boto", Key="sum", ChecksumMode="ENABLED")
     assert sums["Checksum" + algorithm], sums
 
-# A file large enough to go in parts, there and back, and a copy of it.
+# Multipart upload, download and copy.
 content = os.urandom(1 << 20) * 17
 s3.upload_fileobj(io.BytesIO(content), "boto", "large", Config=TransferConfig(multipart_threshold=5 << 20, multipart_chunksize=5 << 20))
 back = io.BytesIO()
@@ -80,7 +80,7 @@ assert s3.head_object(Bucket="boto", Key="copy")["ContentLength"] == len(content
 s3.copy_object(CopySource={"Bucket": "boto", "Key": name}, Bucket="boto", Key="b", MetadataDirective="REPLACE", Metadata={"k": "v"})
 assert s3.head_object(Bucket="boto", Key="b")["Metadata"] == {"k": "v"}
 
-# Uploads that are given up.
+# Aborted uploads.
 upload = s3.create_multipart_upload(Bucket="boto", Key="never")["UploadId"]
 s3.upload_part(Bucket="boto", Key="never", UploadId=upload, PartNumber=3, Body=b"part")
 assert [p["PartNumber"] for p in s3.list_parts(Bucket="boto", Key="never", UploadId=upload)["Parts"]] == [3]
@@ -96,14 +96,14 @@ for operation in ["list_objects_v2", "list_objects"]:
 top = s3.list_objects_v2(Bucket="boto", Delimiter="/")
 assert [p["Prefix"] for p in top["CommonPrefixes"]] == ["a folder/"] and top["KeyCount"] == 5, top
 
-# URLs that need no key.
+# Presigned URLs.
 url = s3.generate_presigned_url("get_object", Params={"Bucket": "boto", "Key": name})
 assert urllib.request.urlopen(url).read() == b"hello"
 url = s3.generate_presigned_url("put_object", Params={"Bucket": "boto", "Key": "by url"})
 urllib.request.urlopen(urllib.request.Request(url, data=b"there", method="PUT"))
 assert s3.get_object(Bucket="boto", Key="by url")["Body"].read() == b"there"
 
-# The bucket as part of the host's name.
+# Virtual-hosted addressing.
 if "127.0.0.1" in endpoint:
     named = endpoint.replace("127.0.0.1", "localhost")
     request = urllib.request.Request(

@@ -34,7 +34,7 @@ queue = sqs.get_queue_url(QueueName="orders")["QueueUrl"]
 assert sqs.list_queues(QueueNamePrefix="ord")["QueueUrls"] == [queue]
 refused("AWS.SimpleQueueService.NonExistentQueue", sqs.get_queue_url, QueueName="nothing")
 
-# One message there and back.
+# Send and receive one message.
 attributes = {
     "kind": {"DataType": "String", "StringValue": "order"},
     "n": {"DataType": "Number", "StringValue": "7"},
@@ -48,7 +48,7 @@ assert got[0]["Attributes"]["ApproximateReceiveCount"] == "1", got
 assert got[0]["MD5OfMessageAttributes"] == sent["MD5OfMessageAttributes"], got
 assert not sqs.receive_message(QueueUrl=queue).get("Messages")
 
-# Given back, received again, kept for longer, and deleted.
+# Return it, receive it again, extend its lease and delete it.
 sqs.change_message_visibility(QueueUrl=queue, ReceiptHandle=got[0]["ReceiptHandle"], VisibilityTimeout=0)
 again = sqs.receive_message(QueueUrl=queue, AttributeNames=["ApproximateReceiveCount"], WaitTimeSeconds=5)["Messages"][0]
 assert again["Attributes"] == {"ApproximateReceiveCount": "2"} and "MessageAttributes" not in again, again

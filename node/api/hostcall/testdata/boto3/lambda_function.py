@@ -1,4 +1,4 @@
-"""A function as people write it for AWS: its clients know nothing of Covey."""
+"""An ordinary AWS Lambda function with no Covey-specific code."""
 
 import json
 
