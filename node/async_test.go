@@ -32,7 +32,7 @@ func TestAsynchronousCallsRunAndCallBack(t *testing.T) {
 	deploy(t, c, "echo", "echo", wire.FunctionSpec{})
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	defer cancel()
-	id, err := cl.InvokeAsync(ctx, &client.Call{Function: "echo", Body: []byte("hello")}, client.Later{Callback: server.URL})
+	id, err := cl.InvokeAsync(ctx, &client.Call{Function: "echo", Body: []byte("hello")}, client.AsyncOptions{Callback: server.URL})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +56,7 @@ func TestAsynchronousCallsRunAndCallBack(t *testing.T) {
 	if err != nil || record.Queue != "async/default/echo" {
 		t.Errorf("record %+v, %v", record, err)
 	}
-	if _, err := cl.InvokeAsync(ctx, &client.Call{Function: "nobody"}, client.Later{}); !errors.Is(err, client.ErrNotFound) {
+	if _, err := cl.InvokeAsync(ctx, &client.Call{Function: "nobody"}, client.AsyncOptions{}); !errors.Is(err, client.ErrNotFound) {
 		t.Errorf("unknown function: %v", err)
 	}
 }

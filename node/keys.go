@@ -56,14 +56,14 @@ func (a accessKeys) DayKey(ctx context.Context, key *state.Token, day string) (s
 
 // source fetches a signing key on a keyring miss.
 func (a accessKeys) source(ctx context.Context, key *state.Token, day string) (sigv4.Key, error) {
-	if !auth.UsefulDay(day, a.node.cfg.Clock.Now()) {
+	if !auth.ValidDay(day, a.node.cfg.Clock.Now()) {
 		return sigv4.Key{}, auth.ErrUnknownKey // its signature is refused anyway
 	}
 	if kek := a.node.cluster.KEK(); kek != nil {
 		return dayKey(kek, key, day)
 	}
 	var out sigv4.Key
-	answer := auth.ErrNoKeeper
+	answer := auth.ErrNoVoter
 	err := a.askVoters(ctx, func(ctx context.Context, voter nodepb.KeysClient) (bool, error) {
 		reply, err := voter.Day(ctx, &nodepb.DayRequest{Id: string(key.ID), Day: day})
 		if err != nil {
@@ -91,7 +91,7 @@ func (a accessKeys) source(ctx context.Context, key *state.Token, day string) (s
 		return out, nil
 	case err != nil:
 		// A voter that did not respond may be the only one that knows the key so far.
-		return sigv4.Key{}, fmt.Errorf("ask for access key %s: %w: %w", key.ID, auth.ErrNoKeeper, err)
+		return sigv4.Key{}, fmt.Errorf("ask for access key %s: %w: %w", key.ID, auth.ErrNoVoter, err)
 	}
 	return sigv4.Key{}, fmt.Errorf("ask for access key %s: %w", key.ID, answer)
 }
@@ -192,7 +192,7 @@ func (s *keyServer) Day(_ context.Context, req *nodepb.DayRequest) (*nodepb.DayR
 	}
 	now := s.node.cfg.Clock.Now()
 	token, err := auth.FindKey(s.node.cluster.View(), req.GetId(), now)
-	if err != nil || !auth.UsefulDay(req.GetDay(), now) {
+	if err != nil || !auth.ValidDay(req.GetDay(), now) {
 		return &nodepb.DayReply{Outcome: nodepb.DayOutcome_DAY_OUTCOME_UNKNOWN}, nil
 	}
 	key, err := dayKey(kek, token, req.GetDay())

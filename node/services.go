@@ -32,12 +32,12 @@ func (n *Node) openServices(context.Context) (err error) {
 	s.publisher = publish.New(n.events, contentStore{n.blobs}, control{n.cluster}, n.cfg.Clock)
 	s.buckets = bucket.New(n.events, n.blobs, n.cfg.Clock)
 	s.tables = table.New(n.events, n.cfg.Clock)
-	requests := &auth.Requests{
-		Known: func() auth.Known { return n.cluster.View() }, DayKey: n.keyring.DayKey, Clock: n.cfg.Clock,
+	requests := &auth.Verifier{
+		Credentials: func() auth.Credentials { return n.cluster.View() }, DayKey: n.keyring.DayKey, Clock: n.cfg.Clock,
 	}
 	s.s3, err = s3.New(s3.Config{
 		Objects: s.buckets, Buckets: s3.Sources{Control: control{n.cluster}}, Admit: requests.Object,
-		Patience: api.DefaultConfig().BodyTimeout, Logger: n.log, Registerer: n.registry,
+		IdleTimeout: api.DefaultConfig().BodyTimeout, Logger: n.log, Registerer: n.registry,
 	})
 	if err != nil {
 		return err

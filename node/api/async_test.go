@@ -153,7 +153,7 @@ func TestStoredCallsCanBeAskedFor(t *testing.T) {
 	s := newServer(t, n)
 	do(s, "POST", "/v1/functions/echo/invocations?async=true", n.invoker, "event", wire.HeaderRequestID, "r1", "Content-Type", "text/plain")
 	const path = "/v1/apps/default/invocations"
-	if got := into[wire.Invocation](t, do(s, "GET", path+"/r1", n.invoker, ""), http.StatusOK); got.Status != wire.InvocationSucceeded || got.Function != "echo" || !got.Over() {
+	if got := into[wire.Invocation](t, do(s, "GET", path+"/r1", n.invoker, ""), http.StatusOK); got.Status != wire.InvocationSucceeded || got.Function != "echo" || !got.Done() {
 		t.Errorf("status %+v", got)
 	}
 	if w := do(s, "GET", path+"/r1/result", n.invoker, ""); w.Code != http.StatusOK || w.Body.String() != "event" || w.Header().Get("Content-Type") != "text/plain" {

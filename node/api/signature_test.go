@@ -161,7 +161,7 @@ func TestSignaturesAreRefusedInAWSsWords(t *testing.T) {
 	t.Run("no voter", func(t *testing.T) {
 		n := newFakeNode(t)
 		sig := sigv4test.Signer{ID: "CVKATEST", Secret: n.accessKey("CVKATEST", "", nil, clusterpb.Scope_SCOPE_INVOKE), At: now}
-		n.dayErr = fmt.Errorf("ask: %w", auth.ErrNoKeeper)
+		n.dayErr = fmt.Errorf("ask: %w", auth.ErrNoVoter)
 		refusedLambda(t, signed(newServer(t, n), sig, lambda, "x"), http.StatusServiceUnavailable, "ServiceException", "no voter is reachable")
 		n.dayErr = fmt.Errorf("ask: %w", auth.ErrLostKey)
 		refusedLambda(t, signed(newServer(t, n), sig, lambda, "x"), http.StatusForbidden, unknown, "create another one")

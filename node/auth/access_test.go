@@ -75,7 +75,7 @@ func TestScopesAllowWhatTheySay(t *testing.T) {
 		{clusterpb.Scope_SCOPE_ADMIN, []auth.Action{auth.Read, auth.Invoke, auth.Deploy, auth.Admin}},
 		{clusterpb.Scope(99), nil},
 	} {
-		who, err := auth.Authenticate(tokenFor(secret, nil, tc.scope), "Bearer "+secret, time.Now())
+		principal, err := auth.Authenticate(tokenFor(secret, nil, tc.scope), "Bearer "+secret, time.Now())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -84,10 +84,10 @@ func TestScopesAllowWhatTheySay(t *testing.T) {
 			for _, a := range tc.want {
 				want = want || a == action
 			}
-			if got := who.Allows(action, "default") == nil; got != want {
+			if got := principal.Allows(action, "default") == nil; got != want {
 				t.Errorf("scope %v, action %v: allowed is %v, want %v", tc.scope, action, got, want)
 			}
-			if who.Any(action) != want {
+			if principal.Any(action) != want {
 				t.Errorf("scope %v, action %v: Any disagrees with Allows", tc.scope, action)
 			}
 		}
@@ -98,19 +98,19 @@ func TestConfinedTokenStaysInItsApp(t *testing.T) {
 	t.Parallel()
 	secret := auth.NewSecret()
 	tokens := tokenFor(secret, func(k *state.Token) { k.App = "billing" }, clusterpb.Scope_SCOPE_ADMIN)
-	who, err := auth.Authenticate(tokens, "Bearer "+secret, time.Now())
+	principal, err := auth.Authenticate(tokens, "Bearer "+secret, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := who.Allows(auth.Deploy, "billing"); err != nil {
+	if err := principal.Allows(auth.Deploy, "billing"); err != nil {
 		t.Errorf("own app: %v", err)
 	}
 	for _, app := range []state.AppName{"default", "billing2", auth.Cluster} {
-		if err := who.Allows(auth.Read, app); !errors.Is(err, auth.ErrDenied) {
+		if err := principal.Allows(auth.Read, app); !errors.Is(err, auth.ErrDenied) {
 			t.Errorf("app %q: got %v, want ErrDenied", app, err)
 		}
 	}
-	if who.Sees("default") || !who.Sees("billing") {
+	if principal.Sees("default") || !principal.Sees("billing") {
 		t.Error("sees another app, or not its own")
 	}
 }

@@ -53,4 +53,4 @@ func FindKey(keys Keys, id string, now time.Time) (*state.Token, error) {
 
 // PrincipalOf returns the principal of an access key. The caller must have verified the
 // request's signature.
-func HolderOf(key *state.Token) Principal { return holder(key) }
+func PrincipalOf(key *state.Token) Principal { return newPrincipal(key) }

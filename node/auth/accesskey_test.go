@@ -49,9 +49,9 @@ func TestFindKey(t *testing.T) {
 			t.Errorf("%q: %v, want %v", id, err, want)
 		}
 	}
-	who := auth.HolderOf(known["K"])
-	if who.ID != "K" || who.Allows(auth.Invoke, "default") != nil || who.Allows(auth.Read, "default") == nil {
-		t.Errorf("the holder is %+v", who)
+	principal := auth.PrincipalOf(known["K"])
+	if principal.ID != "K" || principal.Allows(auth.Invoke, "default") != nil || principal.Allows(auth.Read, "default") == nil {
+		t.Errorf("the holder is %+v", principal)
 	}
 	// An access key is no bearer token, not even by the hash that it does not have.
 	if _, err := auth.Authenticate(tokenFor("", func(k *state.Token) {

@@ -17,7 +17,7 @@ var (
 	ErrLostKey = errors.New("the access key's secret was sealed with a key that this cluster no longer has")
 	// ErrNoVoter means that this node needs a voter to verify the access key and cannot
 	// reach one. Cached keys keep working until midnight UTC.
-	ErrNoKeeper = errors.New("cannot verify the access key: no voter is reachable")
+	ErrNoVoter = errors.New("cannot verify the access key: no voter is reachable")
 	// ErrDenied means that the caller is authenticated but not authorized.
 	ErrDenied = errors.New("the token does not allow this")
 )

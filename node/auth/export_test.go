@@ -10,11 +10,11 @@ import (
 func (r *Keyring) Kept() int {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	return len(r.kept)
+	return len(r.cache)
 }
 
 // MaxKept is the most that it remembers.
-const MaxKept = maxKept
+const MaxKept = maxCachedKeys
 
 // WellFormed checks a token's prefix, length and checksum, as a leak scanner would.
 func WellFormed(text string) bool {

@@ -12,12 +12,12 @@ import (
 
 const (
 	// maxCachedKeys limits the keyring to about 200 KiB.
-	maxKept = 1024
+	maxCachedKeys = 1024
 	// fetchTimeout bounds one fetch, regardless of the caller's deadline.
-	maxAsk = 4 * time.Second
+	fetchTimeout = 4 * time.Second
 	// skewMargin is how early the next day's key becomes available, to allow for slow
 	// clocks.
-	slack = 2 * sigv4.Window
+	skewMargin = 2 * sigv4.Window
 )
 
 // Source derives the day key of an access key, locally or by asking a voter. It fails
@@ -29,9 +29,9 @@ type Source func(ctx context.Context, key *state.Token, day string) (sigv4.Key, 
 type Keyring struct {
 	source Source
 
-	mu    sync.RWMutex
-	kept  map[slot]kept    // guarded by mu; at most maxCachedKeys
-	under map[slot]*asking // guarded by mu
+	mu       sync.RWMutex
+	cache    map[slot]cachedKey // guarded by mu; at most maxCachedKeys
+	inFlight map[slot]*keyFetch // guarded by mu
 }
 
 type slot struct {
@@ -41,13 +41,13 @@ type slot struct {
 
 // cachedKey is a day key. It is valid only while the access key has the same sealed
 // secret.
-type kept struct {
+type cachedKey struct {
 	key    sigv4.Key
 	sealed []byte
 }
 
 // keyFetch is a fetch in flight, shared by concurrent callers.
-type asking struct {
+type keyFetch struct {
 	done chan struct{} // closed once key and err are set
 	key  sigv4.Key
 	err  error
@@ -55,15 +55,15 @@ type asking struct {
 
 // NewKeyring returns an empty keyring that fetches keys from source.
 func NewKeyring(source Source) *Keyring {
-	return &Keyring{source: source, kept: map[slot]kept{}, under: map[slot]*asking{}}
+	return &Keyring{source: source, cache: map[slot]cachedKey{}, inFlight: map[slot]*keyFetch{}}
 }
 
 // ValidDay reports whether a signature dated day can be valid at now. The range runs
 // from the oldest possible presigned URL to the day that is about to start. Keys for
 // other days are never issued.
-func UsefulDay(day string, now time.Time) bool {
+func ValidDay(day string, now time.Time) bool {
 	begin, ok := sigv4.ParseDay(day)
-	return ok && begin.Before(now.Add(slack)) && begin.After(now.Add(-sigv4.MaxExpires-24*time.Hour-slack))
+	return ok && begin.Before(now.Add(skewMargin)) && begin.After(now.Add(-sigv4.MaxExpires-24*time.Hour-skewMargin))
 }
 
 // DayKey returns the derived key for an access key and a day. On a cache miss,
@@ -71,13 +71,13 @@ func UsefulDay(day string, now time.Time) bool {
 func (r *Keyring) DayKey(ctx context.Context, key *state.Token, day string) (sigv4.Key, error) {
 	at := slot{key.ID, day}
 	r.mu.RLock()
-	k, ok := r.kept[at]
+	k, ok := r.cache[at]
 	r.mu.RUnlock()
 	if ok && bytes.Equal(k.sealed, key.Sealed) {
 		return k.key, nil
 	}
 	r.mu.Lock()
-	if other := r.under[at]; other != nil {
+	if other := r.inFlight[at]; other != nil {
 		r.mu.Unlock()
 		select {
 		case <-other.done:
@@ -86,30 +86,30 @@ func (r *Keyring) DayKey(ctx context.Context, key *state.Token, day string) (sig
 			return sigv4.Key{}, ctx.Err()
 		}
 	}
-	mine := &asking{done: make(chan struct{})}
-	r.under[at] = mine
+	mine := &keyFetch{done: make(chan struct{})}
+	r.inFlight[at] = mine
 	r.mu.Unlock()
-	r.ask(ctx, at, key, mine)
+	r.fetch(ctx, at, key, mine)
 	return mine.key, mine.err
 }
 
 // fetch calls the source on the first caller's goroutine. It ignores that caller's
 // cancellation, because other callers may be waiting.
-func (r *Keyring) ask(ctx context.Context, at slot, key *state.Token, q *asking) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxAsk)
+func (r *Keyring) fetch(ctx context.Context, at slot, key *state.Token, q *keyFetch) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), fetchTimeout)
 	defer cancel()
 	q.key, q.err = r.source(ctx, key, at.day)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.under, at)
+	delete(r.inFlight, at)
 	if q.err == nil {
-		for other := range r.kept { // evict at random
-			if len(r.kept) < maxKept {
+		for other := range r.cache { // evict at random
+			if len(r.cache) < maxCachedKeys {
 				break
 			}
-			delete(r.kept, other)
+			delete(r.cache, other)
 		}
-		r.kept[at] = kept{key: q.key, sealed: key.Sealed}
+		r.cache[at] = cachedKey{key: q.key, sealed: key.Sealed}
 	}
 	close(q.done)
 }
@@ -119,10 +119,10 @@ func (r *Keyring) ask(ctx context.Context, at slot, key *state.Token, q *asking)
 func (r *Keyring) Sweep(keys Keys, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for at, k := range r.kept {
+	for at, k := range r.cache {
 		key, err := FindKey(keys, string(at.id), now)
-		if err != nil || !bytes.Equal(key.Sealed, k.sealed) || !UsefulDay(at.day, now) {
-			delete(r.kept, at)
+		if err != nil || !bytes.Equal(key.Sealed, k.sealed) || !ValidDay(at.day, now) {
+			delete(r.cache, at)
 		}
 	}
 }

@@ -98,12 +98,12 @@ func TestKeyringDoesNotWaitForEver(t *testing.T) {
 		ring := auth.NewKeyring(func(ctx context.Context, _ *state.Token, _ string) (sigv4.Key, error) {
 			if hang {
 				<-ctx.Done()
-				return sigv4.Key{}, errors.Join(auth.ErrNoKeeper, ctx.Err())
+				return sigv4.Key{}, errors.Join(auth.ErrNoVoter, ctx.Err())
 			}
 			return sigv4.Key{}, nil
 		})
 		begin := time.Now()
-		if _, err := ring.DayKey(t.Context(), accessKey("K"), "20261128"); !errors.Is(err, auth.ErrNoKeeper) {
+		if _, err := ring.DayKey(t.Context(), accessKey("K"), "20261128"); !errors.Is(err, auth.ErrNoVoter) {
 			t.Errorf("got %v", err)
 		}
 		if took := time.Since(begin); took > 5*time.Second {
@@ -173,7 +173,7 @@ func TestUsefulDays(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := auth.UsefulDay(tc.day, now); got != tc.want {
+		if got := auth.ValidDay(tc.day, now); got != tc.want {
 			t.Errorf("%s at %s: %v", tc.day, tc.now, got)
 		}
 	}

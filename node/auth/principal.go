@@ -82,11 +82,11 @@ func Authenticate(tokens Tokens, header string, now time.Time) (Principal, error
 	if token.Kind != clusterpb.TokenKind_TOKEN_KIND_API || token.Expired(now) {
 		return Principal{}, ErrBadToken
 	}
-	return holder(token), nil
+	return newPrincipal(token), nil
 }
 
 // newPrincipal returns the principal of a token or access key.
-func holder(token *state.Token) Principal {
+func newPrincipal(token *state.Token) Principal {
 	return Principal{ID: token.ID, App: token.App, allowed: allowed(token.Scopes)}
 }
 

@@ -11,15 +11,15 @@ import (
 )
 
 // Credentials looks up tokens and access keys. [state.View] implements it.
-type Known interface {
+type Credentials interface {
 	Keys
 	Tokens
 }
 
 // Verifier authenticates requests to the AWS-compatible services.
-type Requests struct {
+type Verifier struct {
 	// Credentials returns the current tokens and access keys.
-	Known func() Known
+	Credentials func() Credentials
 	// DayKey is [Keyring.DayKey].
 	DayKey func(ctx context.Context, key *state.Token, day string) (sigv4.Key, error)
 	Clock  clock.Clock
@@ -27,23 +27,23 @@ type Requests struct {
 
 // Object authenticates an S3 request from its headers, by signature or bearer token.
 // The returned body is verified only once it has been read to EOF.
-func (q *Requests) Object(r *http.Request) (Principal, *sigv4.Body, error) {
+func (q *Verifier) Object(r *http.Request) (Principal, *sigv4.Body, error) {
 	if header := r.Header.Get("Authorization"); header != "" && !strings.HasPrefix(header, "AWS") {
-		who, err := Authenticate(q.Known(), header, q.Clock.Now())
-		return who, sigv4.UnsignedBody(r), err
+		principal, err := Authenticate(q.Credentials(), header, q.Clock.Now())
+		return principal, sigv4.UnsignedBody(r), err
 	}
-	who, claim, day, err := q.signer(r, sigv4.ServiceS3)
+	principal, claim, day, err := q.signer(r, sigv4.ServiceS3)
 	if err != nil {
 		return Principal{}, nil, err
 	}
-	return who, claim.Body(day), nil
+	return principal, claim.Body(day), nil
 }
 
 // Signed authenticates a request to a service other than S3, where the signature covers
 // the whole body. It calls read only if the access key exists; read must limit the
 // body's size.
-func (q *Requests) Signed(r *http.Request, service string, read func() ([]byte, error)) (Principal, []byte, error) {
-	who, claim, day, err := q.signer(r, service)
+func (q *Verifier) Signed(r *http.Request, service string, read func() ([]byte, error)) (Principal, []byte, error) {
+	principal, claim, day, err := q.signer(r, service)
 	if err != nil {
 		return Principal{}, nil, err
 	}
@@ -54,12 +54,12 @@ func (q *Requests) Signed(r *http.Request, service string, read func() ([]byte, 
 	if err := claim.VerifyBody(day, body); err != nil {
 		return Principal{}, nil, err
 	}
-	return who, body, nil
+	return principal, body, nil
 }
 
 // signer returns the principal of the request's access key. For S3 it also verifies the
 // headers. For other services the caller must call VerifyBody.
-func (q *Requests) signer(r *http.Request, service string) (Principal, *sigv4.Claim, sigv4.Key, error) {
+func (q *Verifier) signer(r *http.Request, service string) (Principal, *sigv4.Claim, sigv4.Key, error) {
 	fail := func(err error) (Principal, *sigv4.Claim, sigv4.Key, error) { return Principal{}, nil, sigv4.Key{}, err }
 	if !sigv4.Signed(r) {
 		return fail(ErrNoToken)
@@ -69,7 +69,7 @@ func (q *Requests) signer(r *http.Request, service string) (Principal, *sigv4.Cl
 	if err != nil {
 		return fail(err)
 	}
-	key, err := FindKey(q.Known(), claim.KeyID, now)
+	key, err := FindKey(q.Credentials(), claim.KeyID, now)
 	if err != nil {
 		return fail(err)
 	}
@@ -80,5 +80,5 @@ func (q *Requests) signer(r *http.Request, service string) (Principal, *sigv4.Cl
 	if err := claim.VerifyHead(day); err != nil {
 		return fail(err)
 	}
-	return HolderOf(key), claim, day, nil
+	return PrincipalOf(key), claim, day, nil
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // AsyncOptions configures an asynchronous invocation.
-type Later struct {
+type AsyncOptions struct {
 	// Callback is an optional URL that receives the result.
 	Callback string
 	// Key deduplicates invocations for ten minutes. It defaults to the request ID.
@@ -23,16 +23,16 @@ type Later struct {
 }
 
 // InvokeAsync enqueues an invocation and returns its ID.
-func (c *Client) InvokeAsync(ctx context.Context, call *Call, later Later) (string, error) {
+func (c *Client) InvokeAsync(ctx context.Context, call *Call, opts AsyncOptions) (string, error) {
 	req := c.invocation(call)
 	// The cluster deduplicates by request ID, so retries are safe.
-	req.invocation, req.repeatable = false, true
+	req.invocation, req.idempotent = false, true
 	req.header.Set(wire.HeaderAsync, "true")
-	if later.Callback != "" {
-		req.header.Set(wire.HeaderCallback, later.Callback)
+	if opts.Callback != "" {
+		req.header.Set(wire.HeaderCallback, opts.Callback)
 	}
-	if later.Key != "" {
-		req.header.Set(wire.HeaderIdempotencyKey, later.Key)
+	if opts.Key != "" {
+		req.header.Set(wire.HeaderIdempotencyKey, opts.Key)
 	}
 	var out wire.Accepted
 	err := c.do(ctx, req, func(resp *http.Response) error {
@@ -60,15 +60,15 @@ func (c *Client) Invocation(ctx context.Context, app, id string) (*wire.Invocati
 
 // Bounds of the polling interval in WaitInvocation.
 const (
-	askFirst = 20 * time.Millisecond
-	askLast  = 2 * time.Second
+	minPollInterval = 20 * time.Millisecond
+	maxPollInterval = 2 * time.Second
 )
 
 // WaitInvocation polls until an asynchronous invocation finishes or ctx is done.
 func (c *Client) WaitInvocation(ctx context.Context, app, id string) (*wire.Invocation, error) {
-	for pause := askFirst; ; pause = min(pause*3/2, askLast) {
+	for pause := minPollInterval; ; pause = min(pause*3/2, maxPollInterval) {
 		in, err := c.Invocation(ctx, app, id)
-		if err != nil || in.Over() {
+		if err != nil || in.Done() {
 			return in, err
 		}
 		select {
@@ -81,7 +81,7 @@ func (c *Client) WaitInvocation(ctx context.Context, app, id string) (*wire.Invo
 
 // InvocationResult copies the function's response to w.
 func (c *Client) InvocationResult(ctx context.Context, app, id string, w io.Writer) error {
-	req := &request{method: http.MethodGet, path: invocationPath(app, id) + "/result", id: newID(), repeatable: true, header: http.Header{}}
+	req := &request{method: http.MethodGet, path: invocationPath(app, id) + "/result", id: newID(), idempotent: true, header: http.Header{}}
 	return c.do(ctx, req, func(resp *http.Response) error {
 		if resp.StatusCode != http.StatusOK {
 			return readProblem(resp, resp.Request.URL.Host)

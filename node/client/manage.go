@@ -27,8 +27,8 @@ func functionPath(app, name string, rest ...string) string {
 
 // fetch sends in as a JSON request and decodes the response into out. Either may be
 // nil.
-func (c *Client) fetch(ctx context.Context, method, path string, in, out any, repeatable bool, header ...string) error {
-	req := &request{method: method, path: path, id: newID(), repeatable: repeatable, header: http.Header{}}
+func (c *Client) fetch(ctx context.Context, method, path string, in, out any, idempotent bool, header ...string) error {
+	req := &request{method: method, path: path, id: newID(), idempotent: idempotent, header: http.Header{}}
 	for i := 0; i+1 < len(header); i += 2 {
 		req.header.Set(header[i], header[i+1])
 	}
@@ -58,7 +58,7 @@ func (c *Client) fetch(ctx context.Context, method, path string, in, out any, re
 func (c *Client) Upload(ctx context.Context, open func() (io.ReadCloser, error), size int64) (*wire.Upload, error) {
 	var out wire.Upload
 	req := &request{
-		method: http.MethodPost, path: "/v1/code", id: newID(), repeatable: true, size: size, header: http.Header{},
+		method: http.MethodPost, path: "/v1/code", id: newID(), idempotent: true, size: size, header: http.Header{},
 		// The transport closes the body of a request when it is done with it.
 		body: func() (io.Reader, error) { return open() },
 	}
@@ -108,7 +108,7 @@ func (c *Client) DeleteFunction(ctx context.Context, app, name string) error {
 
 // DeleteFunctionWithTriggers removes a function and the triggers that run it.
 func (c *Client) DeleteFunctionWithTriggers(ctx context.Context, app, name string) error {
-	return c.fetch(ctx, http.MethodDelete, functionPath(app, name)+along(true), nil, nil, true)
+	return c.fetch(ctx, http.MethodDelete, functionPath(app, name)+cascadeQuery(true), nil, nil, true)
 }
 
 // Versions lists the versions of a function, oldest first.

@@ -66,7 +66,7 @@ func (c *Client) Objects(ctx context.Context, app, bucket, prefix, next string, 
 		values.Set("delimiter", "/")
 	}
 	var out ObjectPage
-	err := c.object(ctx, &request{method: http.MethodGet, path: objectPath(app, bucket, "") + "?" + values.Encode(), repeatable: true},
+	err := c.object(ctx, &request{method: http.MethodGet, path: objectPath(app, bucket, "") + "?" + values.Encode(), idempotent: true},
 		func(resp *http.Response) error { return xml.NewDecoder(resp.Body).Decode(&out) })
 	for i := range out.Objects {
 		out.Objects[i].ETag = strings.Trim(out.Objects[i].ETag, `"`)
@@ -88,7 +88,7 @@ func (c *Client) GetObject(ctx context.Context, app, bucket, key string, w io.Wr
 // data. size is its length, or -1 if unknown.
 func (c *Client) PutObject(ctx context.Context, app, bucket, key, contentType string, open func() (io.ReadCloser, error), size int64) error {
 	req := &request{
-		method: http.MethodPut, path: objectPath(app, bucket, key), repeatable: size >= 0, size: size, header: http.Header{},
+		method: http.MethodPut, path: objectPath(app, bucket, key), idempotent: size >= 0, size: size, header: http.Header{},
 		// The transport closes the body of a request when it is done with it.
 		body: func() (io.Reader, error) { return open() },
 	}
@@ -100,7 +100,7 @@ func (c *Client) PutObject(ctx context.Context, app, bucket, key, contentType st
 
 // DeleteObject deletes an object. Deleting a missing object is not an error.
 func (c *Client) DeleteObject(ctx context.Context, app, bucket, key string) error {
-	return c.object(ctx, &request{method: http.MethodDelete, path: objectPath(app, bucket, key), repeatable: true}, func(*http.Response) error { return nil })
+	return c.object(ctx, &request{method: http.MethodDelete, path: objectPath(app, bucket, key), idempotent: true}, func(*http.Response) error { return nil })
 }
 
 // object sends an S3 request and converts its XML errors.

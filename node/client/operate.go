@@ -103,14 +103,14 @@ func (c *Client) Top(ctx context.Context, query wire.TopQuery) iter.Seq2[wire.To
 }
 
 // lines decodes a stream of newline-delimited JSON.
-func lines[T any](ctx context.Context, c *Client, path string, most int) iter.Seq2[T, error] {
+func lines[T any](ctx context.Context, c *Client, path string, limit int) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		stopped := false
 		var none T
-		req := &request{method: http.MethodGet, path: path, id: newID(), repeatable: true}
+		req := &request{method: http.MethodGet, path: path, id: newID(), idempotent: true}
 		err := c.do(ctx, req, func(resp *http.Response) error {
 			scan := bufio.NewScanner(resp.Body)
-			scan.Buffer(nil, most)
+			scan.Buffer(nil, limit)
 			for scan.Scan() {
 				if len(scan.Bytes()) == 0 {
 					continue // keepalive
@@ -138,7 +138,7 @@ func lines[T any](ctx context.Context, c *Client, path string, most int) iter.Se
 
 // Backup writes a backup of the cluster to w: state and code at one index.
 func (c *Client) Backup(ctx context.Context, w io.Writer) error {
-	req := &request{method: http.MethodGet, path: "/v1/backup", id: newID(), repeatable: true}
+	req := &request{method: http.MethodGet, path: "/v1/backup", id: newID(), idempotent: true}
 	return c.do(ctx, req, func(resp *http.Response) error {
 		if resp.StatusCode/100 != 2 {
 			return readProblem(resp, resp.Request.URL.Host)

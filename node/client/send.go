@@ -32,7 +32,7 @@ type request struct {
 	body func() (io.Reader, error)
 	size int64
 	// idempotent is set if the request is read-only or deduplicated by the server.
-	repeatable bool
+	idempotent bool
 	// invocation lets the server decide whether to run a retry after an unknown
 	// outcome.
 	invocation bool
@@ -67,7 +67,7 @@ func (c *Client) do(ctx context.Context, req *request, consume func(*http.Respon
 		case neverStarted:
 			again = true
 			wait = retryAfter(err)
-			if leaving(err) && len(c.endpoints) > 1 {
+			if isDraining(err) && len(c.endpoints) > 1 {
 				ep.markFailed()
 				wait = 0 // Retry-After applies only to the draining node
 			}
@@ -75,22 +75,22 @@ func (c *Client) do(ctx context.Context, req *request, consume func(*http.Respon
 			if lost == nil {
 				lost = err
 			}
-			again = req.repeatable || req.invocation
-		case refusedRepeat:
+			again = req.idempotent || req.invocation
+		case retryRejected:
 			return &UnknownOutcomeError{RequestID: req.id, Err: lost}
 		case final:
 		}
 		if ctx.Err() != nil || noQuorum(err) && attempt >= len(c.endpoints) {
 			again = false
 		}
-		if !again || attempt >= c.cfg.MaxAttempts || !c.pause(ctx, attempt, wait) {
-			return c.giveUp(req, lost, err)
+		if !again || attempt >= c.cfg.MaxAttempts || !c.waitToRetry(ctx, attempt, wait) {
+			return c.finalError(req, lost, err)
 		}
 	}
 }
 
 // finalError chooses the error to return after the last attempt.
-func (c *Client) giveUp(req *request, lost, err error) error {
+func (c *Client) finalError(req *request, lost, err error) error {
 	if answer, ok := errors.AsType[*Error](err); ok {
 		if lost != nil && answer.Resend != wire.ResendNo {
 			return &UnknownOutcomeError{RequestID: req.id, Err: errors.Join(lost, err)}
@@ -114,7 +114,7 @@ const (
 	maybeStarted
 	// retryRejected means that the server rejected a retry of a non-idempotent
 	// function.
-	refusedRepeat
+	retryRejected
 )
 
 // classify determines from an attempt's error whether the request may have run.
@@ -130,7 +130,7 @@ func classify(err error) failure {
 	case !ok:
 		return final
 	case answer.Code == wire.CodeNotIdempotent:
-		return refusedRepeat
+		return retryRejected
 	case answer.Resend == wire.ResendSafe:
 		return neverStarted
 	case answer.Resend == wire.ResendIfIdempotent:
@@ -215,7 +215,7 @@ func (c *Client) build(ctx context.Context, ep *endpoint, req *request, repeated
 // waitToRetry sleeps before the next attempt, for at least atLeast. Exponential backoff
 // starts once every address has been tried. It returns false if ctx is done or would
 // expire first.
-func (c *Client) pause(ctx context.Context, attempt int, atLeast time.Duration) bool {
+func (c *Client) waitToRetry(ctx context.Context, attempt int, atLeast time.Duration) bool {
 	wait := atLeast
 	if rounds := attempt / len(c.endpoints); rounds > 0 {
 		wait = max(wait, backoff.Delay(c.cfg.BackoffMin, c.cfg.BackoffMax, rounds-1))
@@ -231,7 +231,7 @@ func (c *Client) pause(ctx context.Context, attempt int, atLeast time.Duration) 
 
 // isDraining reports whether the node is shutting down. Such a node is avoided because
 // it will soon close its connections, even with requests in transit.
-func leaving(err error) bool {
+func isDraining(err error) bool {
 	answer, ok := errors.AsType[*Error](err)
 	return ok && answer.Code == wire.CodeDraining
 }

@@ -55,11 +55,11 @@ func (c *Client) PutSource(ctx context.Context, app, kind, name string, in wire.
 // DeleteSource deletes a source and its data. If the source has triggers, it deletes
 // them too when triggers is set, and otherwise returns [ErrConflict].
 func (c *Client) DeleteSource(ctx context.Context, app, kind, name string, triggers bool) error {
-	return c.fetch(ctx, http.MethodDelete, appPath(app, "sources", kind, name)+along(triggers), nil, nil, true)
+	return c.fetch(ctx, http.MethodDelete, appPath(app, "sources", kind, name)+cascadeQuery(triggers), nil, nil, true)
 }
 
 // cascadeQuery returns the query that also deletes dependent triggers.
-func along(triggers bool) string {
+func cascadeQuery(triggers bool) string {
 	if triggers {
 		return "?triggers=true"
 	}

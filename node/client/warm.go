@@ -13,7 +13,7 @@ import (
 )
 
 // warmPollInterval is how often WarmUp checks progress.
-const warmEvery = 200 * time.Millisecond
+const warmPollInterval = 200 * time.Millisecond
 
 // ErrNotWarm means that a version's instances failed to start or did not start in time.
 var ErrNotWarm = errors.New("the version does not get ready")
@@ -23,7 +23,7 @@ var ErrNotWarm = errors.New("the version does not get ready")
 // as a node cannot start its instances or ctx is done.
 func (c *Client) WarmUp(ctx context.Context, app, name string, version uint64, in wire.WarmRequest, progress func(*wire.WarmReport)) error {
 	path := functionPath(app, name, "versions", strconv.FormatUint(version, 10), "warm") + "?consistent=true"
-	tick := time.NewTicker(warmEvery)
+	tick := time.NewTicker(warmPollInterval)
 	defer tick.Stop()
 	var last wire.WarmReport
 	for {
@@ -31,7 +31,7 @@ func (c *Client) WarmUp(ctx context.Context, app, name string, version uint64, i
 		err := c.fetch(ctx, http.MethodPost, path, in, &report, true)
 		switch {
 		case err != nil && ctx.Err() != nil:
-			return fmt.Errorf("%w in time: %s: %w", ErrNotWarm, warmth(last.Nodes), ctx.Err())
+			return fmt.Errorf("%w in time: %s: %w", ErrNotWarm, describeUnready(last.Nodes), ctx.Err())
 		case err != nil:
 			return err
 		}
@@ -43,18 +43,18 @@ func (c *Client) WarmUp(ctx context.Context, app, name string, version uint64, i
 		case report.Ready:
 			return nil
 		case report.Failed:
-			return fmt.Errorf("%w: %s", ErrNotWarm, warmth(report.Nodes))
+			return fmt.Errorf("%w: %s", ErrNotWarm, describeUnready(report.Nodes))
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%w in time: %s: %w", ErrNotWarm, warmth(last.Nodes), ctx.Err())
+			return fmt.Errorf("%w in time: %s: %w", ErrNotWarm, describeUnready(last.Nodes), ctx.Err())
 		case <-tick.C:
 		}
 	}
 }
 
 // describeUnready describes the nodes that still lack instances.
-func warmth(nodes []wire.WarmNode) string {
+func describeUnready(nodes []wire.WarmNode) string {
 	if len(nodes) == 0 {
 		return "no live node may run it"
 	}

@@ -113,7 +113,7 @@ func putObject(ctx context.Context, p *publisher, e *event) error {
 const objectsKept = 100
 
 func invokeAsync(ctx context.Context, p *publisher, e *event) error {
-	_, err := p.client.InvokeAsync(ctx, &client.Call{Function: p.source.name, Body: []byte(e.text())}, client.Later{})
+	_, err := p.client.InvokeAsync(ctx, &client.Call{Function: p.source.name, Body: []byte(e.text())}, client.AsyncOptions{})
 	return err
 }
 

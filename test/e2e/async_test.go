@@ -49,7 +49,7 @@ func TestAcceptedWorkSurvivesTheNodeThatHasIt(t *testing.T) {
 	}
 	var ids []string
 	for range calls {
-		id, err := cl.InvokeAsync(ctx, &client.Call{Function: "work", Body: order}, client.Later{})
+		id, err := cl.InvokeAsync(ctx, &client.Call{Function: "work", Body: order}, client.AsyncOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -129,9 +129,9 @@ func startEvents(file string, functions ...string) (address, token string, stop 
 	cfg.Async = unused{}
 	cfg.Events, cfg.Publisher = backend, publish.New(backend, nil, c, clock.System{})
 	cfg.Tables = tables.New(backend, clock.System{})
-	requests := &auth.Requests{Known: func() auth.Known { return c.View() }, Clock: clock.System{}}
+	requests := &auth.Verifier{Credentials: func() auth.Credentials { return c.View() }, Clock: clock.System{}}
 	objects, err := s3.New(s3.Config{
-		Objects: bucket.New(backend, buckettest.NewBlobs(), clock.System{}), Buckets: s3.Sources{Control: c}, Admit: requests.Object, Patience: time.Minute,
+		Objects: bucket.New(backend, buckettest.NewBlobs(), clock.System{}), Buckets: s3.Sources{Control: c}, Admit: requests.Object, IdleTimeout: time.Minute,
 	})
 	if err != nil {
 		return "", "", nil, err

@@ -142,7 +142,7 @@ func (g invocationCommands) showReply(r *client.Reply) error {
 
 // invokeAsync submits an asynchronous call and optionally waits for its result.
 func (g invocationCommands) invokeAsync(ctx context.Context, c *client.Client, call *client.Call, in *invokeFlags) error {
-	id, err := c.InvokeAsync(ctx, call, client.Later{Callback: in.callback, Key: in.idempotencyKey})
+	id, err := c.InvokeAsync(ctx, call, client.AsyncOptions{Callback: in.callback, Key: in.idempotencyKey})
 	if err != nil {
 		return fmt.Errorf("invoke %s/%s: %w", call.App, call.Function, err)
 	}
@@ -208,7 +208,7 @@ func (g invocationCommands) invocationShowCommand() *cobra.Command {
 				return fmt.Errorf("show %s: %w", args[0], err)
 			}
 			switch {
-			case result && !in.Over():
+			case result && !in.Done():
 				return fmt.Errorf("%s has not finished (status %s); use --wait", in.ID, in.Status)
 			case result:
 				return g.showResult(cmd.Context(), c, in)

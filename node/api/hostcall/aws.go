@@ -42,7 +42,7 @@ func (s *Server) aws(ctx context.Context, r *request) (*plugins.HostReply, error
 			req.Header.Add(a.Name, a.Value)
 		}
 	}
-	out := &recorder{header: http.Header{}, most: s.cfg.MaxBody + answerSlack}
+	out := &recorder{header: http.Header{}, limit: s.cfg.MaxBody + responseSlack}
 	service := serviceOf(req)
 	switch handler := s.cfg.Services[service]; {
 	case service == "lambda":
@@ -55,7 +55,7 @@ func (s *Server) aws(ctx context.Context, r *request) (*plugins.HostReply, error
 		}
 	}
 	if out.overflowed {
-		out = &recorder{header: http.Header{}, most: answerSlack}
+		out = &recorder{header: http.Header{}, limit: responseSlack}
 		fail(out, http.StatusRequestEntityTooLarge, "EntityTooLarge", "the response is too large for a host call; request a range")
 	}
 	return out.reply(method), nil
@@ -75,7 +75,7 @@ func serve(h http.Handler, w http.ResponseWriter, r *http.Request) (err error) {
 
 // responseSlack is how far a response may exceed MaxBody. It allows for encoding
 // overhead and for the 8 MiB ranges that S3 clients read by default.
-const answerSlack = 4 << 20
+const responseSlack = 4 << 20
 
 // serviceOf returns the service in the request's credential scope.
 func serviceOf(r *http.Request) string {
@@ -94,7 +94,7 @@ type recorder struct {
 	sent       http.Header // snapshot taken by WriteHeader
 	status     int
 	body       bytes.Buffer
-	most       int64
+	limit      int64
 	overflowed bool
 }
 
@@ -112,7 +112,7 @@ var errOverflow = errors.New("the response is too large for a host call")
 
 func (w *recorder) Write(p []byte) (int, error) {
 	w.WriteHeader(http.StatusOK)
-	if int64(w.body.Len()+len(p)) > w.most {
+	if int64(w.body.Len()+len(p)) > w.limit {
 		w.overflowed = true
 		return 0, errOverflow
 	}
@@ -121,7 +121,7 @@ func (w *recorder) Write(p []byte) (int, error) {
 
 func (w *recorder) reply(method string) *plugins.HostReply {
 	w.WriteHeader(http.StatusOK)
-	reply := facts(frame.OptionStatus, strconv.Itoa(w.status))
+	reply := newReply(frame.OptionStatus, strconv.Itoa(w.status))
 	if method != http.MethodHead {
 		w.sent.Del("Content-Length") // the SDK sets it when it relays the body
 		reply.Body = w.body.Bytes()

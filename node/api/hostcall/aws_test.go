@@ -57,7 +57,7 @@ func (b buckets) Has(_ context.Context, app, name string) (bool, error) {
 // services are the fixture's, for whoever is known by its connection.
 func (n *nest) services() map[string]http.Handler {
 	objects, err := s3.New(s3.Config{
-		Objects: n.cfg.Buckets, Buckets: buckets{view: n.cfg.View}, Patience: time.Minute,
+		Objects: n.cfg.Buckets, Buckets: buckets{view: n.cfg.View}, IdleTimeout: time.Minute,
 		Admit: func(r *http.Request) (auth.Principal, *sigv4.Body, error) {
 			return Principal(r.Context()), sigv4.UnsignedBody(r), nil
 		},

@@ -61,5 +61,5 @@ func (s *Server) submit(ctx context.Context, r *request) (*plugins.HostReply, er
 	if err != nil {
 		return nil, err
 	}
-	return facts(frame.OptionID, id), nil
+	return newReply(frame.OptionID, id), nil
 }

@@ -51,7 +51,7 @@ func (s *Server) getItem(ctx context.Context, r *request, name, key string) (*pl
 	if err != nil {
 		return nil, err
 	}
-	reply := facts(
+	reply := newReply(
 		frame.OptionRevision, decimal(item.GetRevision()), frame.OptionModified, decimal(uint64(item.GetModifiedUnixMs())),
 		frame.OptionSize, decimal(uint64(len(item.GetValue()))),
 	)
@@ -74,7 +74,7 @@ func (s *Server) putItem(ctx context.Context, r *request, name, key string) (*pl
 	if err != nil {
 		return nil, err
 	}
-	return facts(frame.OptionRevision, decimal(revision)), nil
+	return newReply(frame.OptionRevision, decimal(revision)), nil
 }
 
 func (s *Server) deleteItem(ctx context.Context, r *request, name, key string) (*plugins.HostReply, error) {
@@ -82,18 +82,18 @@ func (s *Server) deleteItem(ctx context.Context, r *request, name, key string) (
 	if err != nil {
 		return nil, err
 	}
-	return facts(), s.cfg.Tables.Delete(ctx, r.table(name), key, revision)
+	return newReply(), s.cfg.Tables.Delete(ctx, r.table(name), key, revision)
 }
 
 // pageBytes is the approximate total size of the values in a page. Base64 adds a third.
 const pageBytes = 1 << 20
 
 func (s *Server) listItems(ctx context.Context, r *request, name, prefix string) (*plugins.HostReply, error) {
-	most, err := r.number(frame.OptionMax, table.MaxList)
+	limit, err := r.number(frame.OptionMax, table.MaxList)
 	if err != nil {
 		return nil, err
 	}
-	items, more, err := s.cfg.Tables.List(ctx, r.table(name), prefix, r.options[frame.OptionAfter], int(min(most, table.MaxList)))
+	items, more, err := s.cfg.Tables.List(ctx, r.table(name), prefix, r.options[frame.OptionAfter], int(min(limit, table.MaxList)))
 	if err != nil {
 		return nil, err
 	}

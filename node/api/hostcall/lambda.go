@@ -58,7 +58,7 @@ func failLambda(w http.ResponseWriter, err error) {
 			kind = "Unhandled"
 		}
 		w.Header().Set("X-Amz-Function-Error", kind)
-		answer(w, http.StatusOK, map[string]string{"errorType": f.Type, "errorMessage": f.Message})
+		writeJSON(w, http.StatusOK, map[string]string{"errorType": f.Type, "errorMessage": f.Message})
 		return
 	}
 	failed := failure(err)
@@ -76,10 +76,10 @@ func failLambda(w http.ResponseWriter, err error) {
 // fail writes an error in the AWS JSON format.
 func fail(w http.ResponseWriter, status int, code, message string) {
 	w.Header().Set("X-Amzn-Errortype", code)
-	answer(w, status, map[string]string{"__type": code, "message": message})
+	writeJSON(w, status, map[string]string{"__type": code, "message": message})
 }
 
-func answer(w http.ResponseWriter, status int, value map[string]string) {
+func writeJSON(w http.ResponseWriter, status int, value map[string]string) {
 	body, err := json.Marshal(value)
 	if err != nil {
 		body = nil // the status is sufficient

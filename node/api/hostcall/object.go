@@ -51,7 +51,7 @@ func (s *Server) getObject(ctx context.Context, r *request, name, key string) (*
 	if length > s.cfg.MaxBody {
 		return nil, problem(frame.ErrorTooLarge, "the object has %d bytes; one call carries %d, so read it in parts", o.GetBytes(), s.cfg.MaxBody)
 	}
-	reply := facts(
+	reply := newReply(
 		frame.OptionRevision, decimal(o.Revision), frame.OptionModified, decimal(uint64(o.Modified.UnixMilli())),
 		frame.OptionSize, decimal(uint64(o.GetBytes())),
 	)
@@ -84,7 +84,7 @@ func (s *Server) putObject(ctx context.Context, r *request, name, key string) (*
 	if err != nil {
 		return nil, err
 	}
-	return facts(frame.OptionRevision, decimal(o.Revision), frame.OptionSize, decimal(uint64(o.GetBytes()))), nil
+	return newReply(frame.OptionRevision, decimal(o.Revision), frame.OptionSize, decimal(uint64(o.GetBytes()))), nil
 }
 
 func (s *Server) deleteObject(ctx context.Context, r *request, name, key string) (*plugins.HostReply, error) {
@@ -92,16 +92,16 @@ func (s *Server) deleteObject(ctx context.Context, r *request, name, key string)
 	if err != nil {
 		return nil, err
 	}
-	return facts(), s.cfg.Buckets.Remove(ctx, r.bucket(name), key, condition)
+	return newReply(), s.cfg.Buckets.Remove(ctx, r.bucket(name), key, condition)
 }
 
 func (s *Server) listObjects(ctx context.Context, r *request, name, prefix string) (*plugins.HostReply, error) {
-	most, err := r.number(frame.OptionMax, bucket.MaxList)
+	limit, err := r.number(frame.OptionMax, bucket.MaxList)
 	if err != nil {
 		return nil, err
 	}
 	found, err := s.cfg.Buckets.List(ctx, r.bucket(name), bucket.ListRequest{
-		Prefix: prefix, After: r.options[frame.OptionAfter], Max: int(min(max(most, 1), bucket.MaxList)),
+		Prefix: prefix, After: r.options[frame.OptionAfter], Max: int(min(max(limit, 1), bucket.MaxList)),
 	})
 	if err != nil {
 		return nil, err

@@ -45,5 +45,5 @@ func (s *Server) send(ctx context.Context, r *request) (*plugins.HostReply, erro
 	if err != nil {
 		return nil, err
 	}
-	return facts(frame.OptionID, receipts[0].GetId(), frame.OptionPosition, decimal(receipts[0].GetSeq())), nil
+	return newReply(frame.OptionID, receipts[0].GetId(), frame.OptionPosition, decimal(receipts[0].GetSeq())), nil
 }

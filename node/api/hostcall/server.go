@@ -91,11 +91,11 @@ func (s *Server) Serve(ctx context.Context, caller executor.Key, call *plugins.H
 	if call.Op != frame.OpInvoke {
 		ctx = events.WithCause(ctx, r.cause())
 	}
-	reply, err := s.answer(ctx, r)
+	reply, err := s.route(ctx, r)
 	return reply, failure(err)
 }
 
-func (s *Server) answer(ctx context.Context, r *request) (*plugins.HostReply, error) {
+func (s *Server) route(ctx context.Context, r *request) (*plugins.HostReply, error) {
 	switch r.Op {
 	case frame.OpInvoke:
 		return s.invoke(ctx, r)
@@ -146,7 +146,7 @@ func (r *request) millis(name string, def time.Duration) (time.Duration, error) 
 const maxMillis = 10 * 365 * 24 * 3600 * 1000
 
 // newReply returns a reply without a body. pairs alternates attribute names and values.
-func facts(pairs ...string) *plugins.HostReply {
+func newReply(pairs ...string) *plugins.HostReply {
 	reply := &plugins.HostReply{}
 	for i := 0; i < len(pairs); i += 2 {
 		reply.Attributes = append(reply.Attributes, frame.Attribute{Name: pairs[i], Value: pairs[i+1]})

@@ -315,7 +315,7 @@ func (in *exchange) admitLambda() (auth.Principal, error) {
 	if err := claim.VerifyBody(day, in.body); err != nil {
 		return anonymous, err
 	}
-	caller := auth.HolderOf(key)
+	caller := auth.PrincipalOf(key)
 	return caller, caller.Allows(auth.Invoke, in.app)
 }
 

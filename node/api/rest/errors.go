@@ -89,7 +89,7 @@ func FailureOf(err error) Failure {
 		{auth.ErrUnknownKey, Failure{Status: http.StatusForbidden, Code: wire.CodeUnauthenticated, Resend: wire.ResendNo}},
 		{auth.ErrExpiredKey, Failure{Status: http.StatusForbidden, Code: wire.CodeUnauthenticated, Resend: wire.ResendNo}},
 		{auth.ErrLostKey, Failure{Status: http.StatusForbidden, Code: wire.CodeUnauthenticated, Resend: wire.ResendNo}},
-		{auth.ErrNoKeeper, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeUnavailable, Resend: wire.ResendSafe, retryAfter: time.Second}},
+		{auth.ErrNoVoter, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeUnavailable, Resend: wire.ResendSafe, retryAfter: time.Second}},
 		{auth.ErrDenied, Failure{Status: http.StatusForbidden, Code: wire.CodeDenied, Resend: wire.ResendNo}},
 		{plugins.ErrNotFound, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},
 		{state.ErrNoFunction, Failure{Status: http.StatusNotFound, Code: wire.CodeNotFound, Resend: wire.ResendNo}},

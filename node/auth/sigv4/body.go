@@ -52,7 +52,7 @@ func (c *Claim) Body(day Key) *Body {
 	case signedChunks, signedTrailers, unsignedTrailers:
 		b.read = c.chunks(b, day).Read
 	default:
-		b.read = (&hashed{claim: c, sum: sha256.New()}).Read
+		b.read = (&hashReader{claim: c, sum: sha256.New()}).Read
 	}
 	return b
 }
@@ -68,12 +68,12 @@ func UnsignedBody(r *http.Request) *Body {
 }
 
 // hashReader checks the body against the signed hash.
-type hashed struct {
+type hashReader struct {
 	claim *Claim
 	sum   hash.Hash
 }
 
-func (h *hashed) Read(p []byte) (int, error) {
+func (h *hashReader) Read(p []byte) (int, error) {
 	n, err := h.claim.r.Body.Read(p)
 	h.sum.Write(p[:n])
 	if errors.Is(err, io.EOF) && !strings.EqualFold(hex.EncodeToString(h.sum.Sum(nil)), h.claim.declared) {
@@ -84,7 +84,7 @@ func (h *hashed) Read(p []byte) (int, error) {
 
 // chunkReader decodes a body of the form SIZE[;chunk-signature=…] CRLF DATA CRLF,
 // terminated by an empty chunk and trailers.
-type chunks struct {
+type chunkReader struct {
 	body    *Body
 	in      *bufio.Reader
 	claim   *Claim
@@ -98,8 +98,8 @@ type chunks struct {
 	begun   bool
 }
 
-func (c *Claim) chunks(b *Body, day Key) *chunks {
-	k := &chunks{
+func (c *Claim) chunks(b *Body, day Key) *chunkReader {
+	k := &chunkReader{
 		body: b, in: bufio.NewReaderSize(c.r.Body, maxChunkLine), claim: c, key: c.signingKey(day),
 		last: hex.EncodeToString(c.signature[:]), sum: sha256.New(), want: -1,
 	}
@@ -109,9 +109,9 @@ func (c *Claim) chunks(b *Body, day Key) *chunks {
 	return k
 }
 
-func (k *chunks) signed() bool { return k.claim.declared != unsignedTrailers }
+func (k *chunkReader) signed() bool { return k.claim.declared != unsignedTrailers }
 
-func (k *chunks) Read(p []byte) (int, error) {
+func (k *chunkReader) Read(p []byte) (int, error) {
 	if k.left == 0 {
 		if err := k.next(); err != nil {
 			return 0, err
@@ -131,7 +131,7 @@ func (k *chunks) Read(p []byte) (int, error) {
 
 // next verifies the current chunk and starts the next. After the last chunk it checks
 // the trailers and the length, and returns io.EOF.
-func (k *chunks) next() error {
+func (k *chunkReader) next() error {
 	if k.begun {
 		if err := k.line(func(text string) bool { return text == "" }); err != nil {
 			return err
@@ -160,21 +160,21 @@ func (k *chunks) next() error {
 }
 
 // line reads one line and passes it to parse.
-func (k *chunks) line(understand func(text string) bool) error {
+func (k *chunkReader) line(parse func(text string) bool) error {
 	raw, err := k.in.ReadSlice('\n')
 	switch {
 	case errors.Is(err, io.EOF):
 		return io.ErrUnexpectedEOF
 	case err != nil && !errors.Is(err, bufio.ErrBufferFull):
 		return err
-	case err != nil || !understand(strings.TrimSuffix(strings.TrimSuffix(string(raw), "\n"), "\r")):
+	case err != nil || !parse(strings.TrimSuffix(strings.TrimSuffix(string(raw), "\n"), "\r")):
 		return &Error{Code: IncompleteBody, Message: "The body does not match the encoding declared in x-amz-content-sha256: its chunks are malformed."}
 	}
 	return nil
 }
 
 // head parses a chunk header.
-func (k *chunks) head(text string) bool {
+func (k *chunkReader) head(text string) bool {
 	size, extension, _ := strings.Cut(text, ";")
 	n, err := strconv.ParseUint(size, 16, 62)
 	if err != nil {
@@ -188,7 +188,7 @@ func (k *chunks) head(text string) bool {
 }
 
 // compare checks the signature of the chunk that was read.
-func (k *chunks) compare() error {
+func (k *chunkReader) compare() error {
 	if !k.signed() {
 		return nil
 	}
@@ -196,7 +196,7 @@ func (k *chunks) compare() error {
 }
 
 // verify checks the claimed signature. Each signature is chained to the previous one.
-func (k *chunks) verify(kind, content string) error {
+func (k *chunkReader) verify(kind, content string) error {
 	c := k.claim
 	scope := strings.Join([]string{c.Day, c.region, c.service, terminator}, "/")
 	want := mac(k.key[:], strings.Join([]string{kind, c.timestamp, scope, k.last, content}, "\n"))
@@ -208,11 +208,11 @@ func (k *chunks) verify(kind, content string) error {
 }
 
 // trailers reads the trailing headers up to an empty line or EOF.
-func (k *chunks) trailers() error {
+func (k *chunkReader) trailers() error {
 	canonical := sha256.New()
 	for range maxTrailers {
 		if _, err := k.in.Peek(1); errors.Is(err, io.EOF) {
-			return k.sealed(canonical)
+			return k.verifyTrailers(canonical)
 		}
 		end := false
 		err := k.line(func(text string) bool {
@@ -235,14 +235,14 @@ func (k *chunks) trailers() error {
 			return err
 		}
 		if end {
-			return k.sealed(canonical)
+			return k.verifyTrailers(canonical)
 		}
 	}
 	return &Error{Code: IncompleteBody, Message: "There are too many trailers."}
 }
 
 // verifyTrailers checks the signature of the trailers.
-func (k *chunks) sealed(canonical hash.Hash) error {
+func (k *chunkReader) verifyTrailers(canonical hash.Hash) error {
 	if k.claim.declared != signedTrailers {
 		return nil
 	}

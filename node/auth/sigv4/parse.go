@@ -17,7 +17,7 @@ const (
 	terminator = "aws4_request"
 	// basicTime and dayLayout are the AWS timestamp and date layouts.
 	basicTime = "20060102T150405Z"
-	dayForm   = "20060102"
+	dayLayout = "20060102"
 	// maxScope limits the length of a credential.
 	maxScope = 128
 )
@@ -213,9 +213,9 @@ func (c *Claim) credential(p parts) error {
 		return invalid("Credential should be scoped with a valid terminator: '" + terminator + "', not " + quote(fields[4]) + ".")
 	case fields[3] != c.service:
 		return invalid("Credential should be scoped to correct service: '" + c.service + "', not " + quote(fields[3]) + ".")
-	case c.Day != c.timestamp[:len(dayForm)]:
+	case c.Day != c.timestamp[:len(dayLayout)]:
 		return invalid("Date in Credential scope does not match YYYYMMDD from ISO-8601 version of date from HTTP: " +
-			quote(c.Day) + " != '" + c.timestamp[:len(dayForm)] + "', from '" + c.timestamp + "'.")
+			quote(c.Day) + " != '" + c.timestamp[:len(dayLayout)] + "', from '" + c.timestamp + "'.")
 	}
 	return nil
 }
@@ -309,9 +309,9 @@ func isHeaderName(s string) bool {
 
 // quote truncates and quotes client input for an error message.
 func quote(s string) string {
-	const most = 64
-	if len(s) > most {
-		s = strings.ToValidUTF8(s[:most], "") + "…"
+	const maxLen = 64
+	if len(s) > maxLen {
+		s = strings.ToValidUTF8(s[:maxLen], "") + "…"
 	}
 	return "'" + s + "'"
 }

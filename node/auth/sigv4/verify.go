@@ -20,7 +20,7 @@ func DayKey(secret, day string) Key { return mac([]byte("AWS4"+secret), day) }
 
 // ParseDay parses YYYYMMDD and returns the start of that day.
 func ParseDay(day string) (t time.Time, ok bool) {
-	t, err := time.Parse(dayForm, day)
+	t, err := time.Parse(dayLayout, day)
 	return t, err == nil
 }
 
@@ -76,14 +76,14 @@ func (c *Claim) compare(day Key, payload string) error {
 }
 
 // maxEchoed is the size of the largest canonical request included in an error.
-const mostShown = 8 << 10
+const maxEchoed = 8 << 10
 
 // mismatch returns the AWS error for a wrong signature. Echoing the canonical request
 // leaks nothing, since all of it came from the client.
 func mismatch(request, toSign []byte) error {
 	text := "The request signature we calculated does not match the signature you provided. " +
 		"Check your AWS Secret Access Key and signing method. Consult the service documentation for details."
-	if len(request) <= mostShown {
+	if len(request) <= maxEchoed {
 		text += "\n\nThe Canonical String for this request should have been\n'" + strings.ToValidUTF8(string(request), "�") +
 			"'\n\nThe String-to-Sign should have been\n'" + string(toSign) + "'\n"
 	}

@@ -50,7 +50,7 @@ type Invocation struct {
 }
 
 // Done reports whether the call has reached a terminal state.
-func (i *Invocation) Over() bool {
+func (i *Invocation) Done() bool {
 	return i.Status != InvocationWaiting && i.Status != InvocationRunning
 }
 

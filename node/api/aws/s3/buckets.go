@@ -37,7 +37,7 @@ func (c *call) owner() owner { return owner{ID: c.at.App, DisplayName: c.at.App}
 func (c *call) listBuckets() error {
 	out := bucketsBody{Owner: c.owner()}
 	for _, b := range c.cfg.Buckets.List(c.at.App) {
-		out.Buckets = append(out.Buckets, bucketEntry{Name: b.Name, CreationDate: stamp(b.Created)})
+		out.Buckets = append(out.Buckets, bucketEntry{Name: b.Name, CreationDate: formatTime(b.Created)})
 	}
 	c.reply(http.StatusOK, out)
 	return nil
@@ -136,14 +136,14 @@ type keyError struct {
 }
 
 // maxDeletes is the maximum number of objects in a DeleteObjects request.
-const deletesMax = 1000
+const maxDeletes = 1000
 
 func (c *call) deleteObjects() error {
 	var in deleteBody
 	if err := c.document(&in); err != nil {
 		return err
 	}
-	if len(in.Objects) == 0 || len(in.Objects) > deletesMax {
+	if len(in.Objects) == 0 || len(in.Objects) > maxDeletes {
 		return errXML
 	}
 	var out deletedBody
@@ -185,7 +185,7 @@ func (c *call) deleteObject() error {
 
 // mayRead checks the read scope, which a copy needs for its source.
 func (c *call) mayRead() error {
-	if err := c.who.Allows(auth.Read, appName(c.at.App)); err != nil {
+	if err := c.principal.Allows(auth.Read, appName(c.at.App)); err != nil {
 		return errors.Join(err)
 	}
 	return nil

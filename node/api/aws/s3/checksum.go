@@ -41,7 +41,7 @@ func newChecksum(algorithm string) hash.Hash {
 
 // checksumReader hashes a body as it is read, for comparison with the client's
 // checksums.
-type checked struct {
+type checksumReader struct {
 	io.Reader
 	body *sigv4.Body
 	// md5 and sum are nil if the client sent none.
@@ -53,8 +53,8 @@ type checked struct {
 
 // checksums prepares to check a body against Content-MD5 and one x-amz-checksum-…, given
 // as a header or announced as a trailer.
-func (c *call) checksums(body *sigv4.Body) (*checked, error) {
-	k := &checked{Reader: body, body: body, wantMD5: c.r.Header.Get("Content-Md5")}
+func (c *call) checksums(body *sigv4.Body) (*checksumReader, error) {
+	k := &checksumReader{Reader: body, body: body, wantMD5: c.r.Header.Get("Content-Md5")}
 	var into []io.Writer
 	if k.wantMD5 != "" {
 		k.md5 = md5.New() //nolint:gosec // see above
@@ -86,7 +86,7 @@ func (c *call) checksums(body *sigv4.Body) (*checked, error) {
 
 // verify compares the checksums after the body has been read. If o is not nil, it
 // records the checksum there.
-func (k *checked) verify(o *eventspb.Object) error {
+func (k *checksumReader) verify(o *eventspb.Object) error {
 	if k.md5 != nil && base64.StdEncoding.EncodeToString(k.md5.Sum(nil)) != k.wantMD5 {
 		return errDigest
 	}

@@ -30,14 +30,14 @@ var (
 )
 
 // apiError is an S3 error response.
-type refusal struct {
+type apiError struct {
 	status        int
 	code, message string
 }
 
-func (e *refusal) Error() string { return e.message }
+func (e *apiError) Error() string { return e.message }
 
-func refuse(status int, code, message string) error { return &refusal{status, code, message} }
+func refuse(status int, code, message string) error { return &apiError{status, code, message} }
 
 func invalidArgument(message string) error {
 	return refuse(http.StatusBadRequest, "InvalidArgument", message)
@@ -59,7 +59,7 @@ var (
 )
 
 // errorMappings maps other packages' errors to S3 errors. The first match wins.
-func known() []struct {
+func errorMappings() []struct {
 	err    error
 	status int
 	code   string
@@ -95,7 +95,7 @@ func known() []struct {
 		{io.ErrUnexpectedEOF, http.StatusBadRequest, "IncompleteBody"},
 		{os.ErrDeadlineExceeded, http.StatusBadRequest, "RequestTimeout"},
 		// Retryable errors.
-		{auth.ErrNoKeeper, http.StatusServiceUnavailable, "ServiceUnavailable"},
+		{auth.ErrNoVoter, http.StatusServiceUnavailable, "ServiceUnavailable"},
 		{events.ErrUnavailable, http.StatusServiceUnavailable, "ServiceUnavailable"},
 		{events.ErrOutcomeUnknown, http.StatusServiceUnavailable, "ServiceUnavailable"},
 		{events.ErrOverloaded, http.StatusServiceUnavailable, "SlowDown"},
@@ -108,34 +108,34 @@ func known() []struct {
 
 // toAPIError maps any error to an S3 error. Unknown errors become an InternalError that
 // does not reveal the cause.
-func refusalOf(err error) *refusal {
-	if e, ok := errors.AsType[*refusal](err); ok {
+func toAPIError(err error) *apiError {
+	if e, ok := errors.AsType[*apiError](err); ok {
 		return e
 	}
 	if e, ok := errors.AsType[*sigv4.Error](err); ok {
-		return signatureRefusal(e)
+		return signatureError(e)
 	}
-	for _, k := range known() {
+	for _, k := range errorMappings() {
 		if errors.Is(err, k.err) {
-			return &refusal{k.status, k.code, k.err.Error()}
+			return &apiError{k.status, k.code, k.err.Error()}
 		}
 	}
-	return &refusal{http.StatusInternalServerError, "InternalError", "We encountered an internal error. Search the node's log for the request ID."}
+	return &apiError{http.StatusInternalServerError, "InternalError", "We encountered an internal error. Search the node's log for the request ID."}
 }
 
 // signatureError maps a SigV4 error to the code that S3 clients expect.
-func signatureRefusal(e *sigv4.Error) *refusal {
+func signatureError(e *sigv4.Error) *apiError {
 	switch e.Code {
 	case sigv4.InvalidSignature:
-		return &refusal{http.StatusForbidden, "SignatureDoesNotMatch", e.Message}
+		return &apiError{http.StatusForbidden, "SignatureDoesNotMatch", e.Message}
 	case sigv4.IncompleteSignature:
-		return &refusal{http.StatusBadRequest, "AuthorizationHeaderMalformed", e.Message}
+		return &apiError{http.StatusBadRequest, "AuthorizationHeaderMalformed", e.Message}
 	case sigv4.UnrecognizedClient:
-		return &refusal{http.StatusForbidden, "InvalidToken", e.Message}
+		return &apiError{http.StatusForbidden, "InvalidToken", e.Message}
 	case sigv4.Skewed, sigv4.ExpiredURL:
-		return &refusal{http.StatusForbidden, string(e.Code), e.Message}
+		return &apiError{http.StatusForbidden, string(e.Code), e.Message}
 	default:
-		return &refusal{http.StatusBadRequest, string(e.Code), e.Message}
+		return &apiError{http.StatusBadRequest, string(e.Code), e.Message}
 	}
 }
 
@@ -150,16 +150,16 @@ type errorBody struct {
 
 // maxDiscard limits how much of a rejected body is drained. Clients that do not send
 // Expect read the response only after sending the body.
-const discardMax = 16 << 20
+const maxDiscard = 16 << 20
 
 // fail writes an error response. If the response has already started, it aborts it so
 // that the client notices the truncation.
 func (c *call) fail(err error) {
-	e := refusalOf(err)
+	e := toAPIError(err)
 	if e.status == http.StatusInternalServerError {
 		c.log.Error().Err(err).Str("invocation", c.id).Str("path", c.r.URL.Path).Msg("S3 request failed")
 	}
-	if c.status == statusBegun {
+	if c.status == statusStreaming {
 		c.status = e.status
 		if e.status != 499 {
 			c.log.Warn().Err(err).Str("invocation", c.id).Msg("object download interrupted")
@@ -172,7 +172,7 @@ func (c *call) fail(err error) {
 		// close.
 		c.w.Header().Set("Connection", "close")
 	} else if c.r.ContentLength != 0 {
-		_, _ = io.CopyN(io.Discard, c.r.Body, discardMax) // a disconnect surfaces when the response is written
+		_, _ = io.CopyN(io.Discard, c.r.Body, maxDiscard) // a disconnect surfaces when the response is written
 	}
 	if e.status == http.StatusServiceUnavailable {
 		c.w.Header().Set("Retry-After", "1")
@@ -211,4 +211,4 @@ func (c *call) empty(status int) error {
 }
 
 // formatTime formats t for an S3 XML response.
-func stamp(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }
+func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }

@@ -102,7 +102,7 @@ func (c *call) getObject() error {
 	}
 	part, partial, err := c.span(o)
 	if err != nil {
-		if refusalOf(err).status == http.StatusRequestedRangeNotSatisfiable {
+		if toAPIError(err).status == http.StatusRequestedRangeNotSatisfiable {
 			c.w.Header().Set("Content-Range", fmt.Sprintf("bytes */%d", o.GetBytes()))
 		}
 		return err
@@ -124,7 +124,7 @@ func (c *call) getObject() error {
 }
 
 // statusStreaming marks a response whose body is being sent.
-const statusBegun = 0
+const statusStreaming = 0
 
 // send streams a range of an object. It reads the first bytes before writing the
 // status, so an unreadable object gets a regular error response.
@@ -136,7 +136,7 @@ func (c *call) send(status int, o *bucket.Object, part span) error {
 	if err != nil {
 		return fmt.Errorf("read object: %w", err)
 	}
-	c.status = statusBegun
+	c.status = statusStreaming
 	c.w.WriteHeader(status)
 	for left := part.length; left > 0; {
 		if _, err := c.w.Write(buf[:n]); err != nil {

@@ -50,9 +50,9 @@ type Config struct {
 	Admit   Admit
 	// IdleTimeout is how long a client may stall while sending a body. A low value cuts
 	// off poor networks; a high one lets slow clients hold connections.
-	Patience   time.Duration
-	Logger     zerolog.Logger
-	Registerer prometheus.Registerer
+	IdleTimeout time.Duration
+	Logger      zerolog.Logger
+	Registerer  prometheus.Registerer
 }
 
 // Handler serves the S3 API. It is safe for concurrent use.
@@ -66,7 +66,7 @@ var _ http.Handler = (*Handler)(nil)
 
 // New returns a handler, or an error if cfg is incomplete.
 func New(cfg Config) (*Handler, error) {
-	if cfg.Objects == nil || cfg.Buckets == nil || cfg.Admit == nil || cfg.Patience <= 0 {
+	if cfg.Objects == nil || cfg.Buckets == nil || cfg.Admit == nil || cfg.IdleTimeout <= 0 {
 		return nil, errors.New("configure s3: Objects, Buckets, Admit and IdleTimeout are required")
 	}
 	h := &Handler{cfg: cfg, log: cfg.Logger.With().Str("component", "s3").Logger()}
@@ -85,14 +85,14 @@ func New(cfg Config) (*Handler, error) {
 // call holds the state of one request.
 type call struct {
 	*Handler
-	w     http.ResponseWriter
-	r     *http.Request
-	query map[string][]string
-	body  *sigv4.Body
-	who   auth.Principal
-	id    string
-	at    bucket.Bucket // Name is empty in ListBuckets
-	key   string        // empty in bucket operations
+	w         http.ResponseWriter
+	r         *http.Request
+	query     map[string][]string
+	body      *sigv4.Body
+	principal auth.Principal
+	id        string
+	at        bucket.Bucket // Name is empty in ListBuckets
+	key       string        // empty in bucket operations
 	// status is the response status.
 	status int
 }
@@ -109,7 +109,7 @@ func (h *Handler) WithAdmit(admit Admit) *Handler {
 // ServeHTTP implements [http.Handler].
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	begin := time.Now()
-	body := idleio.NewReader(w, r.Body, h.cfg.Patience)
+	body := idleio.NewReader(w, r.Body, h.cfg.IdleTimeout)
 	r = r.WithContext(r.Context()) // copy, because net/http inspects the original's Body afterwards
 	r.Body = io.NopCloser(body)
 	c := &call{Handler: h, w: w, r: r, id: ulid.Make().String(), status: http.StatusOK}
@@ -125,10 +125,10 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // serve authenticates, routes, authorizes and runs the request.
 func (c *call) serve() (name string, err error) {
 	name = "unknown"
-	if c.who, c.body, err = c.cfg.Admit(c.r); err != nil {
+	if c.principal, c.body, err = c.cfg.Admit(c.r); err != nil {
 		return name, err
 	}
-	c.r = c.r.WithContext(events.WithCause(c.ctx(), map[string]string{events.AttrCaller: string(c.who.ID)}))
+	c.r = c.r.WithContext(events.WithCause(c.ctx(), map[string]string{events.AttrCaller: string(c.principal.ID)}))
 	if err := c.locate(); err != nil {
 		return name, err
 	}
@@ -136,7 +136,7 @@ func (c *call) serve() (name string, err error) {
 	if err != nil {
 		return name, err
 	}
-	if err := c.who.Allows(op.action, appName(c.at.App)); err != nil {
+	if err := c.principal.Allows(op.action, appName(c.at.App)); err != nil {
 		return op.name, err
 	}
 	if err := refuseUnsupported(c.r.Header); err != nil {

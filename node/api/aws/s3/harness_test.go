@@ -106,8 +106,8 @@ func newServer(t testing.TB) *server {
 			Scopes: []clusterpb.Scope{clusterpb.Scope_SCOPE_DEPLOY},
 		},
 	}
-	requests := &auth.Requests{
-		Known: func() auth.Known { return known }, Clock: clock.System{},
+	requests := &auth.Verifier{
+		Credentials: func() auth.Credentials { return known }, Clock: clock.System{},
 		DayKey: func(_ context.Context, k *state.Token, day string) (sigv4.Key, error) {
 			return sigv4.DayKey(string(k.ID), day), nil
 		},
@@ -115,7 +115,7 @@ func newServer(t testing.TB) *server {
 	s := &server{t: t, items: buckettest.NewItems(), blobs: buckettest.NewBlobs()}
 	h, err := s3.New(s3.Config{
 		Objects: bucket.New(s.items, s.blobs, clock.System{}), Buckets: &buckets{}, Admit: requests.Object,
-		Patience: time.Minute, Logger: zerolog.New(zerolog.NewTestWriter(t)),
+		IdleTimeout: time.Minute, Logger: zerolog.New(zerolog.NewTestWriter(t)),
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -60,16 +60,16 @@ func (c *call) encoder() (encode func(string) string, kind string, err error) {
 }
 
 // count parses a paging parameter, which defaults to and is capped at limit.
-func (c *call) count(name string, most int) (int, error) {
+func (c *call) count(name string, limit int) (int, error) {
 	text := c.param(name)
 	if text == "" {
-		return most, nil
+		return limit, nil
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 0 {
 		return 0, invalidArgument("Argument " + name + " must be an integer between 0 and 2147483647")
 	}
-	return min(n, most), nil
+	return min(n, limit), nil
 }
 
 func (c *call) listObjects() error {
@@ -123,7 +123,7 @@ func (c *call) listObjects() error {
 	}
 	for _, o := range l.Objects {
 		out.Contents = append(out.Contents, entry{
-			Key: encode(o.Key), LastModified: stamp(o.Modified), ETag: `"` + o.GetEtag() + `"`, Size: o.GetBytes(),
+			Key: encode(o.Key), LastModified: formatTime(o.Modified), ETag: `"` + o.GetEtag() + `"`, Size: o.GetBytes(),
 			Owner: who, StorageClass: "STANDARD",
 		})
 	}

@@ -21,7 +21,7 @@ type uploadBody struct {
 
 func (c *call) createUpload() error {
 	upload := &eventspb.Upload{Key: c.key, ChecksumAlgorithm: strings.ToLower(c.r.Header.Get("X-Amz-Checksum-Algorithm"))}
-	upload.Headers, upload.Metadata = notes(c.r.Header)
+	upload.Headers, upload.Metadata = objectMetadata(c.r.Header)
 	u, err := c.cfg.Objects.Begin(c.ctx(), c.at, upload)
 	if err != nil {
 		return err
@@ -63,7 +63,7 @@ func (c *call) uploadPart() error {
 	if err != nil {
 		return err
 	}
-	c.stored(o)
+	c.setChecksumHeaders(o)
 	return c.empty(http.StatusOK)
 }
 
@@ -99,7 +99,7 @@ func (c *call) copyPart() error {
 	if err != nil {
 		return err
 	}
-	c.reply(http.StatusOK, partCopyBody{LastModified: stamp(o.Modified), ETag: `"` + o.GetEtag() + `"`})
+	c.reply(http.StatusOK, partCopyBody{LastModified: formatTime(o.Modified), ETag: `"` + o.GetEtag() + `"`})
 	return nil
 }
 
@@ -204,7 +204,7 @@ func (c *call) listParts() error {
 		Bucket: c.at.Name, Key: c.key, UploadID: u.ID, PartNumberMarker: after, MaxParts: limit, IsTruncated: more, StorageClass: "STANDARD",
 	}
 	for _, part := range parts {
-		out.Parts = append(out.Parts, partEntry{part.Number(), stamp(part.Modified), `"` + part.GetEtag() + `"`, part.GetBytes()})
+		out.Parts = append(out.Parts, partEntry{part.Number(), formatTime(part.Modified), `"` + part.GetEtag() + `"`, part.GetBytes()})
 		out.NextMarker = part.Number()
 	}
 	c.reply(http.StatusOK, out)
@@ -260,7 +260,7 @@ func (c *call) listUploads() error {
 			out.IsTruncated = true
 			break
 		}
-		out.Uploads = append(out.Uploads, uploadEntry{encode(u.GetKey()), u.ID, stamp(u.Started), "STANDARD"})
+		out.Uploads = append(out.Uploads, uploadEntry{encode(u.GetKey()), u.ID, formatTime(u.Started), "STANDARD"})
 		out.NextKey, out.NextID = encode(u.GetKey()), u.ID
 	}
 	c.reply(http.StatusOK, out)

@@ -30,7 +30,7 @@ func (c *call) locate() error {
 		return invalidArgument("the query string is malformed")
 	}
 	c.query = query
-	c.at.App = string(c.who.App)
+	c.at.App = string(c.principal.App)
 	if c.at.App == "" {
 		c.at.App = string(state.DefaultApp)
 	}

@@ -18,7 +18,7 @@ func storedHeaders() []string {
 }
 
 // objectMetadata extracts the headers and user metadata to store with an object.
-func notes(h http.Header) (headers, metadata map[string]string) {
+func objectMetadata(h http.Header) (headers, metadata map[string]string) {
 	headers, metadata = map[string]string{}, map[string]string{}
 	for _, name := range storedHeaders() {
 		value := h.Get(name)
@@ -58,17 +58,17 @@ func (c *call) putObject() error {
 		return err
 	}
 	w := bucket.WriteOptions{If: condition, Check: body.verify}
-	w.Headers, w.Metadata = notes(c.r.Header)
+	w.Headers, w.Metadata = objectMetadata(c.r.Header)
 	o, err := c.cfg.Objects.Put(c.ctx(), c.at, c.key, body, w)
 	if err != nil {
 		return err
 	}
-	c.stored(o)
+	c.setChecksumHeaders(o)
 	return c.empty(http.StatusOK)
 }
 
 // setChecksumHeaders reports the ETag and checksum of a written object.
-func (c *call) stored(o *bucket.Object) {
+func (c *call) setChecksumHeaders(o *bucket.Object) {
 	c.w.Header().Set("ETag", `"`+o.GetEtag()+`"`)
 	if o.GetChecksum() != "" {
 		c.w.Header().Set(checksumPrefix+o.GetChecksumAlgorithm(), o.GetChecksum())
@@ -120,7 +120,7 @@ func (c *call) copyObject() error {
 	switch directive := c.r.Header.Get("X-Amz-Metadata-Directive"); directive {
 	case "", "COPY":
 	case "REPLACE":
-		w.Headers, w.Metadata = notes(c.r.Header)
+		w.Headers, w.Metadata = objectMetadata(c.r.Header)
 	default:
 		return invalidArgument("Unknown metadata directive.")
 	}
@@ -128,6 +128,6 @@ func (c *call) copyObject() error {
 	if err != nil {
 		return err
 	}
-	c.reply(http.StatusOK, copyBody{LastModified: stamp(done.Modified), ETag: `"` + done.GetEtag() + `"`})
+	c.reply(http.StatusOK, copyBody{LastModified: formatTime(done.Modified), ETag: `"` + done.GetEtag() + `"`})
 	return nil
 }

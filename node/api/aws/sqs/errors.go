@@ -13,15 +13,15 @@ import (
 )
 
 // apiError is an SQS error response.
-type refusal struct {
+type apiError struct {
 	status int
 	// code is the error code in the query protocol.
 	code, message string
 }
 
-func (e *refusal) Error() string { return e.message }
+func (e *apiError) Error() string { return e.message }
 
-func refuse(status int, code, message string) error { return &refusal{status, code, message} }
+func refuse(status int, code, message string) error { return &apiError{status, code, message} }
 
 func invalid(message string) error {
 	return refuse(http.StatusBadRequest, "InvalidParameterValue", message)
@@ -35,14 +35,14 @@ var (
 )
 
 // name returns the error code in the JSON protocol.
-func (e *refusal) name() string {
+func (e *apiError) name() string {
 	if e.code == "AWS.SimpleQueueService.NonExistentQueue" {
 		return "QueueDoesNotExist"
 	}
 	return e.code[strings.LastIndex(e.code, ".")+1:]
 }
 
-func (e *refusal) fault() string {
+func (e *apiError) fault() string {
 	if e.status < http.StatusInternalServerError {
 		return "Sender"
 	}
@@ -50,18 +50,18 @@ func (e *refusal) fault() string {
 }
 
 // toAPIError maps any error to an SQS error.
-func refusalOf(err error) *refusal {
-	if e, ok := errors.AsType[*refusal](err); ok {
+func toAPIError(err error) *apiError {
+	if e, ok := errors.AsType[*apiError](err); ok {
 		return e
 	}
 	if e, ok := errors.AsType[*sigv4.Error](err); ok {
-		return &refusal{http.StatusForbidden, string(e.Code), e.Message}
+		return &apiError{http.StatusForbidden, string(e.Code), e.Message}
 	}
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return &refusal{http.StatusBadRequest, "InvalidParameterValue", "The request is too large."}
+		return &apiError{http.StatusBadRequest, "InvalidParameterValue", "The request is too large."}
 	}
 	if errors.Is(err, events.ErrInvalid) {
-		return &refusal{http.StatusBadRequest, "InvalidParameterValue", err.Error()} // keep the validation details
+		return &apiError{http.StatusBadRequest, "InvalidParameterValue", err.Error()} // keep the validation details
 	}
 	for _, known := range []struct {
 		err    error
@@ -80,18 +80,18 @@ func refusalOf(err error) *refusal {
 		{events.ErrDiskFull, http.StatusServiceUnavailable, "ServiceUnavailable"},
 		{blob.ErrNoSpace, http.StatusServiceUnavailable, "ServiceUnavailable"},
 		{blob.ErrNotDurable, http.StatusServiceUnavailable, "ServiceUnavailable"},
-		{auth.ErrNoKeeper, http.StatusServiceUnavailable, "ServiceUnavailable"},
+		{auth.ErrNoVoter, http.StatusServiceUnavailable, "ServiceUnavailable"},
 	} {
 		if errors.Is(err, known.err) {
-			return &refusal{known.status, known.code, known.err.Error()}
+			return &apiError{known.status, known.code, known.err.Error()}
 		}
 	}
-	return &refusal{http.StatusInternalServerError, "InternalFailure", "Internal error. Search the node's log for the request ID."}
+	return &apiError{http.StatusInternalServerError, "InternalFailure", "Internal error. Search the node's log for the request ID."}
 }
 
 // requestError is like toAPIError but also logs internal errors.
-func (c *call) refused(err error) *refusal {
-	e := refusalOf(err)
+func (c *call) requestError(err error) *apiError {
+	e := toAPIError(err)
 	if e.status == http.StatusInternalServerError && c.ctx().Err() == nil {
 		c.log.Error().Err(err).Str("invocation", c.id).Msg("SQS request failed")
 	}

@@ -68,11 +68,11 @@ const maxBody = 4 << 20
 // call holds the state of one request.
 type call struct {
 	*Handler
-	r    *http.Request
-	who  auth.Principal
-	id   string
-	in   input
-	base string // prefix of queue URLs
+	r         *http.Request
+	principal auth.Principal
+	id        string
+	in        input
+	base      string // prefix of queue URLs
 }
 
 func (c *call) ctx() context.Context { return c.r.Context() }
@@ -86,7 +86,7 @@ func operations() map[string]operation {
 		"SendMessage": (*call).send, "SendMessageBatch": (*call).sendBatch,
 		"ReceiveMessage": (*call).receive,
 		"DeleteMessage":  (*call).remove, "DeleteMessageBatch": (*call).removeBatch,
-		"ChangeMessageVisibility": (*call).hide, "ChangeMessageVisibilityBatch": (*call).hideBatch,
+		"ChangeMessageVisibility": (*call).changeVisibility, "ChangeMessageVisibilityBatch": (*call).changeVisibilityBatch,
 		"GetQueueUrl": (*call).queueURL, "GetQueueAttributes": (*call).attributes,
 		"ListQueues": (*call).list, "PurgeQueue": (*call).purge,
 	}
@@ -115,7 +115,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	// A long poll can outlast the read deadline. Clearing it fails only on writers
 	// without deadlines, as in some tests.
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
-	c.who = who
+	c.principal = who
 	name, err := p.parse(r, body, &c.in)
 	if err != nil {
 		p.fail(w, c, err)
@@ -131,7 +131,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		p.fail(w, c, err)
 		return
 	}
-	p.answer(w, c, name, out)
+	p.respond(w, c, name, out)
 }
 
 // queue resolves the request's queue and authorizes the caller.
@@ -149,7 +149,7 @@ func (c *call) queue() (state.SourceKey, *clusterpb.Source, error) {
 
 func (c *call) find(account, name string) (state.SourceKey, *clusterpb.Source, error) {
 	key := state.SourceKey{Kind: state.QueueSource, App: c.app(account), Name: name}
-	if err := c.who.Allows(auth.Invoke, key.App); err != nil {
+	if err := c.principal.Allows(auth.Invoke, key.App); err != nil {
 		return key, nil, err
 	}
 	source := c.cfg.View().Source(key)
@@ -164,8 +164,8 @@ func (c *call) app(account string) state.AppName {
 	if account != "" && (len(account) != 12 || strings.Trim(account, "0123456789") != "") {
 		return state.AppName(account)
 	}
-	if c.who.App != "" {
-		return c.who.App
+	if c.principal.App != "" {
+		return c.principal.App
 	}
 	return state.DefaultApp
 }

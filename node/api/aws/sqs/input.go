@@ -57,15 +57,19 @@ func orElse(n *number, otherwise number) number {
 // stringMap and attributeMap are encoded as lists of Name and Value elements in the
 // query protocol.
 type (
-	pairs map[string]string
-	named map[string]attribute
+	stringMap    map[string]string
+	attributeMap map[string]attribute
 )
 
 // MarshalXML writes one element for each pair.
-func (p pairs) MarshalXML(e *xml.Encoder, start xml.StartElement) error { return elements(e, start, p) }
+func (p stringMap) MarshalXML(e *xml.Encoder, start xml.StartElement) error {
+	return elements(e, start, p)
+}
 
 // MarshalXML writes one element for each attribute.
-func (n named) MarshalXML(e *xml.Encoder, start xml.StartElement) error { return elements(e, start, n) }
+func (n attributeMap) MarshalXML(e *xml.Encoder, start xml.StartElement) error {
+	return elements(e, start, n)
+}
 
 func elements[V any](e *xml.Encoder, start xml.StartElement, all map[string]V) error {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
@@ -83,7 +87,7 @@ func elements[V any](e *xml.Encoder, start xml.StartElement, all map[string]V) e
 // listParams maps the form names of list parameters to their JSON names, and mapParams
 // does the same for maps. Forms number the elements: AttributeName.1, Attribute.1.Name,
 // Attribute.1.Value.
-func lists() map[string]string {
+func listParams() map[string]string {
 	return map[string]string{
 		"SendMessageBatchRequestEntry": "Entries", "DeleteMessageBatchRequestEntry": "Entries",
 		"ChangeMessageVisibilityBatchRequestEntry": "Entries", "AttributeName": "AttributeNames",
@@ -91,7 +95,7 @@ func lists() map[string]string {
 	}
 }
 
-func mapped() map[string]string { return map[string]string{"MessageAttribute": "MessageAttributes"} }
+func mapParams() map[string]string { return map[string]string{"MessageAttribute": "MessageAttributes"} }
 
 // maxParts limits the nesting of parameter names. SQS uses at most seven parts.
 const maxParts = 8
@@ -141,11 +145,11 @@ func restore(tree map[string]any) map[string]any {
 			out[name] = value
 			continue
 		}
-		if list := lists()[name]; list != "" {
+		if list := listParams()[name]; list != "" {
 			out[list] = inOrder(inner)
 			continue
 		}
-		if object := mapped()[name]; object != "" {
+		if object := mapParams()[name]; object != "" {
 			all := map[string]any{}
 			for _, element := range inOrder(inner) {
 				if pair, ok := element.(map[string]any); ok {

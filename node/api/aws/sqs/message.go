@@ -60,7 +60,7 @@ func fromEvent(all map[string]string) map[string]attribute {
 
 // selectAttributes returns the attributes that match wanted. A pattern is a name,
 // "All", ".*", or a prefix followed by ".*".
-func only[V any](all map[string]V, wanted []string) map[string]V {
+func selectAttributes[V any](all map[string]V, wanted []string) map[string]V {
 	out := map[string]V{}
 	for name, value := range all {
 		for _, want := range wanted {

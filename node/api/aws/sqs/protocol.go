@@ -13,7 +13,7 @@ import (
 type protocol interface {
 	// parse returns the name of the operation and fills in its parameters.
 	parse(r *http.Request, body []byte, into *input) (operation string, err error)
-	answer(w http.ResponseWriter, c *call, operation string, out any)
+	respond(w http.ResponseWriter, c *call, operation string, out any)
 	fail(w http.ResponseWriter, c *call, err error)
 }
 
@@ -50,7 +50,7 @@ func (jsonProtocol) parse(r *http.Request, body []byte, into *input) (string, er
 	return name, nil
 }
 
-func (jsonProtocol) answer(w http.ResponseWriter, c *call, _ string, out any) {
+func (jsonProtocol) respond(w http.ResponseWriter, c *call, _ string, out any) {
 	body, err := json.Marshal(out)
 	if err != nil {
 		body = []byte("{}") // unreachable: the response types always marshal
@@ -59,7 +59,7 @@ func (jsonProtocol) answer(w http.ResponseWriter, c *call, _ string, out any) {
 }
 
 func (jsonProtocol) fail(w http.ResponseWriter, c *call, err error) {
-	e := c.refused(err)
+	e := c.requestError(err)
 	body, err := json.Marshal(map[string]string{"__type": "com.amazonaws.sqs#" + e.name(), "message": e.message})
 	if err != nil {
 		body = []byte("{}")
@@ -89,12 +89,12 @@ func (formProtocol) parse(r *http.Request, body []byte, into *input) (string, er
 	return form.Get("Action"), parseForm(form, into)
 }
 
-func (formProtocol) answer(w http.ResponseWriter, c *call, operation string, out any) {
+func (formProtocol) respond(w http.ResponseWriter, c *call, operation string, out any) {
 	result, err := xml.Marshal(struct {
 		XMLName xml.Name
 		Result  any
 		ID      string `xml:"ResponseMetadata>RequestId"`
-	}{xml.Name{Space: "http://queue.amazonaws.com/doc/2012-11-05/", Local: operation + "Response"}, inside{operation + "Result", out}, c.id})
+	}{xml.Name{Space: "http://queue.amazonaws.com/doc/2012-11-05/", Local: operation + "Response"}, namedElement{operation + "Result", out}, c.id})
 	if err != nil {
 		result = nil // unreachable: the response types always marshal
 	}
@@ -102,18 +102,18 @@ func (formProtocol) answer(w http.ResponseWriter, c *call, operation string, out
 }
 
 // namedElement encodes a value under an element name chosen at run time.
-type inside struct {
+type namedElement struct {
 	name  string
 	value any
 }
 
 // MarshalXML writes the value.
-func (i inside) MarshalXML(e *xml.Encoder, _ xml.StartElement) error {
+func (i namedElement) MarshalXML(e *xml.Encoder, _ xml.StartElement) error {
 	return e.EncodeElement(i.value, xml.StartElement{Name: xml.Name{Local: i.name}})
 }
 
 func (formProtocol) fail(w http.ResponseWriter, c *call, err error) {
-	e := c.refused(err)
+	e := c.requestError(err)
 	body, err := xml.Marshal(struct {
 		XMLName xml.Name `xml:"http://queue.amazonaws.com/doc/2012-11-05/ ErrorResponse"`
 		Type    string   `xml:"Error>Type"`

@@ -24,7 +24,7 @@ type listBody struct {
 
 func (c *call) list() (any, error) {
 	app := c.app("")
-	if err := c.who.Allows(auth.Invoke, app); err != nil {
+	if err := c.principal.Allows(auth.Invoke, app); err != nil {
 		return nil, err
 	}
 	out := &listBody{}
@@ -37,7 +37,7 @@ func (c *call) list() (any, error) {
 }
 
 type attributesBody struct {
-	Attributes pairs `json:"Attributes,omitempty" xml:"Attribute"`
+	Attributes stringMap `json:"Attributes,omitempty" xml:"Attribute"`
 }
 
 func (c *call) attributes() (any, error) {
@@ -64,13 +64,13 @@ func (c *call) attributes() (any, error) {
 		"LastModifiedTimestamp":                 number(uint64(source.GetUpdatedUnixMs()) / 1000),
 		"VisibilityTimeout":                     number(source.GetVisibilityTimeoutMs() / 1000),
 		"DelaySeconds":                          number(source.GetDelayMs() / 1000),
-		"MaximumMessageSize":                    number(contentMax),
+		"MaximumMessageSize":                    number(maxMessageBytes),
 		"QueueArn":                              "arn:aws:sqs:us-east-1:" + string(key.App) + ":" + key.Name,
 	}
 	if source.GetOrdered() {
 		all["FifoQueue"] = "true"
 	}
-	return &attributesBody{only(all, c.in.AttributeNames)}, nil
+	return &attributesBody{selectAttributes(all, c.in.AttributeNames)}, nil
 }
 
 // purgeStep is the maximum number of messages that the broker removes per transaction.
@@ -81,7 +81,7 @@ const purgeStep = 10_000
 func (c *call) purge() (any, error) {
 	key, _, err := c.queue()
 	if err == nil {
-		err = c.who.Allows(auth.Deploy, key.App)
+		err = c.principal.Allows(auth.Deploy, key.App)
 	}
 	if err != nil {
 		return nil, err

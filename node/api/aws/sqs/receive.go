@@ -14,29 +14,29 @@ import (
 
 // SQS limits.
 const (
-	receiveMax = 10
-	waitMax    = 20
-	hideMax    = 12 * 60 * 60
+	maxReceive    = 10
+	maxWait       = 20
+	maxVisibility = 12 * 60 * 60
 	// maxMessageBytes is the size of the largest message that can be sent or received.
-	contentMax = 1 << 20
+	maxMessageBytes = 1 << 20
 )
 
 // unreadableBackoff delays a message whose payload could not be read, so that the next
 // receive does not pick it up immediately.
-const unreadPause = 5 * time.Second
+const unreadableBackoff = 5 * time.Second
 
 type receivedBody struct {
 	Messages []received `json:"Messages,omitempty" xml:"Message"`
 }
 
 type received struct {
-	MessageID         string `json:"MessageId" xml:"MessageId"`
-	Receipt           string `json:"ReceiptHandle" xml:"ReceiptHandle"`
-	BodySum           string `json:"MD5OfBody" xml:"MD5OfBody"`
-	Body              string `json:"Body" xml:"Body"`
-	Attributes        pairs  `json:"Attributes,omitempty" xml:"Attribute"`
-	AttributesSum     string `json:"MD5OfMessageAttributes,omitempty" xml:"MD5OfMessageAttributes,omitempty"`
-	MessageAttributes named  `json:"MessageAttributes,omitempty" xml:"MessageAttribute"`
+	MessageID         string       `json:"MessageId" xml:"MessageId"`
+	Receipt           string       `json:"ReceiptHandle" xml:"ReceiptHandle"`
+	BodySum           string       `json:"MD5OfBody" xml:"MD5OfBody"`
+	Body              string       `json:"Body" xml:"Body"`
+	Attributes        stringMap    `json:"Attributes,omitempty" xml:"Attribute"`
+	AttributesSum     string       `json:"MD5OfMessageAttributes,omitempty" xml:"MD5OfMessageAttributes,omitempty"`
+	MessageAttributes attributeMap `json:"MessageAttributes,omitempty" xml:"MessageAttribute"`
 }
 
 func (c *call) receive() (any, error) {
@@ -45,7 +45,7 @@ func (c *call) receive() (any, error) {
 		return nil, err
 	}
 	limit, wait, hidden := orElse(c.in.Max, 1), orElse(c.in.Wait, 0), orElse(c.in.Visibility, 0)
-	if limit < 1 || limit > receiveMax || wait < 0 || wait > waitMax || hidden < 0 || hidden > hideMax {
+	if limit < 1 || limit > maxReceive || wait < 0 || wait > maxWait || hidden < 0 || hidden > maxVisibility {
 		return nil, invalid("MaxNumberOfMessages must be 1 to 10, WaitTimeSeconds 0 to 20 and VisibilityTimeout 0 to 43200.")
 	}
 	lease := int64(source.GetVisibilityTimeoutMs())
@@ -61,7 +61,7 @@ func (c *call) receive() (any, error) {
 		for _, task := range work.Tasks {
 			m, err := c.message(task.Delivery)
 			if err != nil {
-				c.keep(task.Delivery, err)
+				c.settleUndeliverable(task.Delivery, err)
 				continue
 			}
 			out.Messages = append(out.Messages, m)
@@ -72,13 +72,13 @@ func (c *call) receive() (any, error) {
 
 // settleUndeliverable dead-letters an oversized message, and delays one that cannot be
 // delivered for any other reason.
-func (c *call) keep(d *eventspb.Delivery, cause error) {
+func (c *call) settleUndeliverable(d *eventspb.Delivery, cause error) {
 	s := &eventspb.Settle{Lease: d.GetLease(), Verdict: eventspb.Verdict_VERDICT_RELEASE, Reason: cause.Error()}
 	if errors.Is(cause, publish.ErrTooLarge) {
 		s.Verdict = eventspb.Verdict_VERDICT_DEAD
-		s.Reason = fmt.Sprintf("message has %d bytes; the SQS API delivers at most %d", d.GetMessage().GetBlobBytes(), contentMax)
+		s.Reason = fmt.Sprintf("message has %d bytes; the SQS API delivers at most %d", d.GetMessage().GetBlobBytes(), maxMessageBytes)
 	} else {
-		s.NotBeforeUnixMs = c.cfg.Clock.Now().Add(unreadPause).UnixMilli()
+		s.NotBeforeUnixMs = c.cfg.Clock.Now().Add(unreadableBackoff).UnixMilli()
 	}
 	err := c.cfg.Queues.Settle(c.ctx(), s) // on failure, the lease expires and the message is redelivered
 	if c.ctx().Err() == nil {
@@ -89,7 +89,7 @@ func (c *call) keep(d *eventspb.Delivery, cause error) {
 // message converts a delivery to an SQS message with the requested attributes.
 func (c *call) message(d *eventspb.Delivery) (received, error) {
 	m := d.GetMessage()
-	body, err := c.cfg.Publisher.Payload(c.ctx(), m, contentMax)
+	body, err := c.cfg.Publisher.Payload(c.ctx(), m, maxMessageBytes)
 	if err != nil {
 		return received{}, fmt.Errorf("read message: %w", err)
 	}
@@ -103,21 +103,21 @@ func (c *call) message(d *eventspb.Delivery) (received, error) {
 		about["MessageGroupId"] = m.GetKey()
 		about["SequenceNumber"] = fmt.Sprintf("%020d", d.GetLease().GetSeq())
 	}
-	attributes := only(fromEvent(m.GetAttributes()), c.in.MessageAttributeNames)
+	attributes := selectAttributes(fromEvent(m.GetAttributes()), c.in.MessageAttributeNames)
 	return received{
 		MessageID: m.GetId(), Receipt: receiptOf(d.GetLease()), Body: string(body), BodySum: sumOf(string(body)),
-		Attributes:        only(about, append(c.in.AttributeNames, c.in.SystemAttributeNames...)),
+		Attributes:        selectAttributes(about, append(c.in.AttributeNames, c.in.SystemAttributeNames...)),
 		MessageAttributes: attributes, AttributesSum: sumOfAttributes(attributes),
 	}, nil
 }
 
 // receiptOf encodes a lease as a receipt handle, and leaseOf decodes it. The handle
 // omits the queue, which every request names.
-func receiptOf(claim *eventspb.Lease) string {
-	return strconv.FormatUint(claim.GetSeq(), 10) + "." + strconv.FormatUint(uint64(claim.GetAttempt()), 10)
+func receiptOf(lease *eventspb.Lease) string {
+	return strconv.FormatUint(lease.GetSeq(), 10) + "." + strconv.FormatUint(uint64(lease.GetAttempt()), 10)
 }
 
-func claimOf(queue, receipt string) (*eventspb.Lease, error) {
+func leaseOf(queue, receipt string) (*eventspb.Lease, error) {
 	first, second, _ := strings.Cut(receipt, ".")
 	seq, err := strconv.ParseUint(first, 10, 64)
 	attempt, bad := strconv.ParseUint(second, 10, 32)
@@ -128,13 +128,13 @@ func claimOf(queue, receipt string) (*eventspb.Lease, error) {
 }
 
 // eachEntry calls do for each batch entry and collects the successes and failures.
-func (c *call) eachEntry(do func(*call, entry) error) ([]done, []failed, error) {
+func (c *call) eachEntry(do func(*call, entry) error) ([]done, []batchError, error) {
 	entries, err := c.entries()
 	if err != nil {
 		return nil, nil, err
 	}
 	var good []done
-	var bad []failed
+	var bad []batchError
 	for _, e := range entries {
 		if err := do(c, e); err != nil {
 			bad = append(bad, failure(e.ID, err))
@@ -160,11 +160,11 @@ func (c *call) removeOne(e entry) error {
 	if err != nil {
 		return err
 	}
-	claim, err := claimOf(key.String(), e.Receipt)
+	lease, err := leaseOf(key.String(), e.Receipt)
 	if err != nil {
 		return err
 	}
-	err = c.cfg.Queues.Settle(c.ctx(), &eventspb.Settle{Lease: claim, Verdict: eventspb.Verdict_VERDICT_DONE})
+	err = c.cfg.Queues.Settle(c.ctx(), &eventspb.Settle{Lease: lease, Verdict: eventspb.Verdict_VERDICT_DONE})
 	if errors.Is(err, events.ErrLeaseLost) {
 		return nil
 	}
@@ -174,33 +174,33 @@ func (c *call) removeOne(e entry) error {
 func (c *call) removeBatch() (any, error) {
 	good, bad, err := c.eachEntry((*call).removeOne)
 	return &struct {
-		Successful []done   `json:"Successful" xml:"DeleteMessageBatchResultEntry"`
-		Failed     []failed `json:"Failed,omitempty" xml:"BatchResultErrorEntry"`
+		Successful []done       `json:"Successful" xml:"DeleteMessageBatchResultEntry"`
+		Failed     []batchError `json:"Failed,omitempty" xml:"BatchResultErrorEntry"`
 	}{good, bad}, err
 }
 
-func (c *call) hide() (any, error) { return &empty{}, c.hideOne(c.in.entry) }
+func (c *call) changeVisibility() (any, error) { return &empty{}, c.changeVisibilityOne(c.in.entry) }
 
 // changeVisibilityOne restarts a message's visibility timeout. A timeout of 0 returns
 // the message to the queue, or dead-letters it if it has reached the receive limit.
-func (c *call) hideOne(e entry) error {
+func (c *call) changeVisibilityOne(e entry) error {
 	key, source, err := c.queue()
 	if err != nil {
 		return err
 	}
-	claim, err := claimOf(key.String(), e.Receipt)
+	lease, err := leaseOf(key.String(), e.Receipt)
 	if err != nil {
 		return err
 	}
 	seconds := orElse(e.Visibility, -1)
-	if seconds < 0 || seconds > hideMax {
+	if seconds < 0 || seconds > maxVisibility {
 		return invalid("VisibilityTimeout must be 0 to 43200.")
 	}
 	if seconds > 0 {
-		err = c.cfg.Queues.Extend(c.ctx(), claim, time.Duration(seconds)*time.Second)
+		err = c.cfg.Queues.Extend(c.ctx(), lease, time.Duration(seconds)*time.Second)
 	} else {
-		s := &eventspb.Settle{Lease: claim, Verdict: eventspb.Verdict_VERDICT_RETRY, Reason: "returned by the receiver"}
-		if claim.GetAttempt() >= source.GetMaxReceives() {
+		s := &eventspb.Settle{Lease: lease, Verdict: eventspb.Verdict_VERDICT_RETRY, Reason: "returned by the receiver"}
+		if lease.GetAttempt() >= source.GetMaxReceives() {
 			s.Verdict = eventspb.Verdict_VERDICT_DEAD
 		}
 		err = c.cfg.Queues.Settle(c.ctx(), s)
@@ -211,10 +211,10 @@ func (c *call) hideOne(e entry) error {
 	return err
 }
 
-func (c *call) hideBatch() (any, error) {
-	good, bad, err := c.eachEntry((*call).hideOne)
+func (c *call) changeVisibilityBatch() (any, error) {
+	good, bad, err := c.eachEntry((*call).changeVisibilityOne)
 	return &struct {
-		Successful []done   `json:"Successful" xml:"ChangeMessageVisibilityBatchResultEntry"`
-		Failed     []failed `json:"Failed,omitempty" xml:"BatchResultErrorEntry"`
+		Successful []done       `json:"Successful" xml:"ChangeMessageVisibilityBatchResultEntry"`
+		Failed     []batchError `json:"Failed,omitempty" xml:"BatchResultErrorEntry"`
 	}{good, bad}, err
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // sendResult is the response for one sent message.
-type sent struct {
+type sendResult struct {
 	ID            string `json:"Id,omitempty" xml:"Id,omitempty"`
 	MessageID     string `json:"MessageId" xml:"MessageId"`
 	BodySum       string `json:"MD5OfMessageBody" xml:"MD5OfMessageBody"`
@@ -20,7 +20,7 @@ type sent struct {
 }
 
 // maxDelay is the longest delay that SQS allows, in seconds.
-const delayMax = 900
+const maxDelay = 900
 
 func (c *call) send() (any, error) {
 	key, _, err := c.queue()
@@ -35,25 +35,25 @@ func (c *call) send() (any, error) {
 }
 
 type sentBatch struct {
-	Successful []sent   `json:"Successful" xml:"SendMessageBatchResultEntry"`
-	Failed     []failed `json:"Failed,omitempty" xml:"BatchResultErrorEntry"`
+	Successful []sendResult `json:"Successful" xml:"SendMessageBatchResultEntry"`
+	Failed     []batchError `json:"Failed,omitempty" xml:"BatchResultErrorEntry"`
 }
 
 // batchError reports a failed batch entry.
-type failed struct {
+type batchError struct {
 	ID          string `json:"Id" xml:"Id"`
 	Code        string `json:"Code" xml:"Code"`
 	Message     string `json:"Message" xml:"Message"`
 	SenderFault bool   `json:"SenderFault" xml:"SenderFault"`
 }
 
-func failure(id string, err error) failed {
-	e := refusalOf(err)
-	return failed{ID: id, Code: e.code, Message: e.message, SenderFault: e.status < 500}
+func failure(id string, err error) batchError {
+	e := toAPIError(err)
+	return batchError{ID: id, Code: e.code, Message: e.message, SenderFault: e.status < 500}
 }
 
 // maxBatch is the maximum number of entries in a batch.
-const batchMax = 10
+const maxBatch = 10
 
 // entries validates and returns the entries of a batch.
 func (c *call) entries() ([]entry, error) {
@@ -67,7 +67,7 @@ func (c *call) entries() ([]entry, error) {
 	switch n := len(c.in.Entries); {
 	case n == 0:
 		return nil, refuse(400, "EmptyBatchRequest", "There should be at least one entry in the request.")
-	case n > batchMax:
+	case n > maxBatch:
 		return nil, refuse(400, "TooManyEntriesInBatchRequest", "Maximum number of entries per request are 10.")
 	}
 	return c.in.Entries, nil
@@ -94,13 +94,13 @@ func (c *call) sendBatch() (any, error) {
 }
 
 // publish stores messages.
-func (c *call) publish(key state.SourceKey, entries ...entry) ([]sent, error) {
+func (c *call) publish(key state.SourceKey, entries ...entry) ([]sendResult, error) {
 	out := make([]publish.Event, len(entries))
 	for i, e := range entries {
 		if e.Body == "" {
 			return nil, refuse(400, "MissingParameter", "The request must contain the parameter MessageBody.")
 		}
-		if len(e.Body) > contentMax {
+		if len(e.Body) > maxMessageBytes {
 			return nil, invalid("One or more parameters are invalid. Reason: Message must be shorter than 1048576 bytes.")
 		}
 		if err := checkAttributes(e.MessageAttributes); err != nil {
@@ -108,10 +108,10 @@ func (c *call) publish(key state.SourceKey, entries ...entry) ([]sent, error) {
 		}
 		out[i] = publish.Event{
 			Key: e.Group, ContentType: "text/plain; charset=utf-8", Body: []byte(e.Body), Dedup: e.Dedup, Delay: -1,
-			Attributes: events.ExternalAttributes(string(c.who.ID), toEvent(e.MessageAttributes)),
+			Attributes: events.ExternalAttributes(string(c.principal.ID), toEvent(e.MessageAttributes)),
 		}
 		if e.Delay != nil {
-			if *e.Delay < 0 || *e.Delay > delayMax {
+			if *e.Delay < 0 || *e.Delay > maxDelay {
 				return nil, invalid("Value for parameter DelaySeconds is invalid. Reason: DelaySeconds must be >= 0 and <= 900.")
 			}
 			out[i].Delay = time.Duration(*e.Delay) * time.Second
@@ -121,9 +121,9 @@ func (c *call) publish(key state.SourceKey, entries ...entry) ([]sent, error) {
 	if err != nil {
 		return nil, err
 	}
-	all := make([]sent, len(entries))
+	all := make([]sendResult, len(entries))
 	for i, e := range entries {
-		all[i] = sent{MessageID: receipts[i].GetId(), BodySum: sumOf(e.Body), AttributesSum: sumOfAttributes(e.MessageAttributes)}
+		all[i] = sendResult{MessageID: receipts[i].GetId(), BodySum: sumOf(e.Body), AttributesSum: sumOfAttributes(e.MessageAttributes)}
 		if e.Group != "" {
 			all[i].Sequence = sequence(receipts[i])
 		}

@@ -63,8 +63,8 @@ func (lost) Open(context.Context, string) (io.ReadCloser, error) {
 func start(t testing.TB, open bool) (string, *eventstest.Broker) {
 	t.Helper()
 	plane, store := eventstest.Broker(eventstest.New(t, nil)), defined(t)
-	requests := &auth.Requests{
-		Known: func() auth.Known { return known{} }, Clock: clock.System{},
+	requests := &auth.Verifier{
+		Credentials: func() auth.Credentials { return known{} }, Clock: clock.System{},
 		DayKey: func(_ context.Context, k *state.Token, day string) (sigv4.Key, error) {
 			return sigv4.DayKey(string(k.ID), day), nil
 		},

@@ -46,7 +46,7 @@ func (s Signer) Sign(r *http.Request, body []byte) {
 		}
 	}
 	slices.Sort(names)
-	lines := []string{r.Method, twice(r.URL), r.URL.RawQuery}
+	lines := []string{r.Method, doubleEscape(r.URL), r.URL.RawQuery}
 	for _, name := range names {
 		value := r.Header.Get(name)
 		if name == "host" {
@@ -68,7 +68,7 @@ func (s Signer) Sign(r *http.Request, body []byte) {
 }
 
 // doubleEscape escapes an already escaped path.
-func twice(u *url.URL) string {
+func doubleEscape(u *url.URL) string {
 	return strings.ReplaceAll(strings.ReplaceAll(u.EscapedPath(), "%", "%25"), ":", "%3A")
 }
 
