@@ -23,7 +23,7 @@ import (
 // Queues is the subset of the event broker that the handler uses.
 type Queues interface {
 	Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*events.Work, error)
-	Extend(ctx context.Context, claim *eventspb.Lease, lease time.Duration) error
+	Extend(ctx context.Context, lease *eventspb.Lease, timeout time.Duration) error
 	Settle(ctx context.Context, settles ...*eventspb.Settle) error
 	Commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outcome, error)
 	Inspect(ctx context.Context, prefix string) (*eventspb.InspectResponse, error)

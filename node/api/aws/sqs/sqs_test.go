@@ -159,7 +159,7 @@ func TestMessageThatCannotBeGivenDoesNotHoldTheOthersBack(t *testing.T) {
 		place  eventspb.State
 		reason string
 	}{
-		{"too large", 1<<20 + 1, eventspb.State_STATE_DEAD, "it has 1048577 bytes, and receivers by SQS's API get 1048576 at most"},
+		{"too large", 1<<20 + 1, eventspb.State_STATE_DEAD, "message has 1048577 bytes; the SQS API delivers at most 1048576"},
 		{"unreadable", 1 << 20, eventspb.State_STATE_DELAYED, "read message: open event payload: no node has it"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
