@@ -1,6 +1,6 @@
 // Package httpserver serves HTTP with limits on connections and slow clients, and drains
 // gracefully. Small plain-text POST requests take a fast path that bypasses net/http's
-// server (docs/adr/0014-small-calls.md).
+// server (docs/adr/0014-http-fast-path.md).
 package httpserver
 
 import (
