@@ -245,7 +245,7 @@ func TestIntegrationAWSCommandInvokes(t *testing.T) {
 	// Another of Lambda's operations is no riddle.
 	cmd := exec.Command(awsCLI, "lambda", "list-functions", "--endpoint-url", "http://"+c.nodes[0].api)
 	cmd.Env = awsEnvironment(t, "AWS_ACCESS_KEY_ID="+id, "AWS_SECRET_ACCESS_KEY="+secret)
-	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "(UnknownOperationException) when calling the ListFunctions operation: Of AWS's operations") {
+	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "(UnknownOperationException) when calling the ListFunctions operation: Covey supports Lambda's Invoke") {
 		t.Errorf("list-functions: %v\n%s", err, out)
 	}
 	c.covey("token", "delete", id, "--data-dir", c.nodes[0].dir)

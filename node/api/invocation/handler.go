@@ -38,7 +38,7 @@ type AccessKeys interface {
 	DayKey(ctx context.Context, key *state.Token, day string) (sigv4.Key, error)
 }
 
-// Handler serves invocations in every dialect.
+// Handler serves invocations through the native, Lambda and OpenFaaS APIs.
 // It is safe for concurrent use. api.Config documents its fields.
 type Handler struct {
 	Control    rest.Control
