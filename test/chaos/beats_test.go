@@ -13,19 +13,19 @@ import (
 // listener is the function that all schedules call.
 const listener = "listen"
 
-// periods are those of the schedules, in seconds. They have nothing in common, so that the
-// ticks come one by one. Ten missed ticks are made up for: more time than any outage takes.
+// periods are the schedules' intervals in seconds, chosen so that runs rarely coincide.
+// A schedule catches up on ten missed runs, which covers the longest outage.
 var periods = []int64{37, 41, 43, 47, 53, 59}
 
-// beat is a schedule.
+// schedule is a schedule trigger under test.
 type beat struct {
 	name   string
 	period int64
-	// since is when it was made: later ticks are promised.
+	// since is the creation time. All later runs are guaranteed.
 	since time.Time
 }
 
-// beats makes the schedules.
+// schedules creates the schedule triggers.
 func (c *cluster) beats(cl *client.Client) (all []beat) {
 	c.t.Helper()
 	for _, period := range periods {
@@ -37,7 +37,7 @@ func (c *cluster) beats(cl *client.Client) (all []beat) {
 		if err != nil {
 			c.t.Fatalf("make schedule %s: %v", b.name, err)
 		}
-		// PutTrigger returns the time of its answer; and another node may not know it yet.
+		// Other nodes may not know the trigger yet when PutTrigger returns.
 		testenv.Within(c.t, patience, b.name+" is known", func() error {
 			made, err := cl.Trigger(c.t.Context(), "default", b.name)
 			if err == nil {
@@ -50,7 +50,7 @@ func (c *cluster) beats(cl *client.Client) (all []beat) {
 	return all
 }
 
-// ticks are all up to a time, as events that the platform promised.
+// runs returns the guaranteed runs up to a given time, as events.
 func (b *beat) ticks(until time.Time) (all []history.Sent) {
 	for n := b.since.Unix()/b.period + 1; n*b.period <= until.Unix(); n++ {
 		at := time.Unix(n*b.period, 0)
@@ -62,5 +62,5 @@ func (b *beat) ticks(until time.Time) (all []history.Sent) {
 	return all
 }
 
-// tickID names a tick by its schedule and the time that it was due at, as events have it.
+// runID identifies a run by its schedule and due time.
 func tickID(name, at string) string { return name + "@" + at }

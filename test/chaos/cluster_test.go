@@ -18,21 +18,22 @@ import (
 	"github.com/covey-dev/covey/test/nodetest"
 )
 
-// patience bounds every wait for the cluster. How fast it is, other tests look at.
+// waitTimeout bounds every wait for the cluster. It is generous because these tests do
+// not measure speed.
 const patience = 5 * time.Minute
 
-// cluster is a number of nodes on a network of their own.
+// cluster is a set of nodes on a private network.
 type cluster struct {
 	t       *testing.T
 	net     *network
 	journal *journal
-	// bin has the programs, which are what users run, and logs the logs of the nodes.
+	// bin and logs are the directories of the binaries and the node logs.
 	bin, logs string
 	nodes     []*machine
 	token     string
 }
 
-// newCluster founds a cluster and waits until all of its nodes are in it.
+// newCluster bootstraps a cluster and waits until all nodes have joined.
 func newCluster(t *testing.T, n int, logs string, j *journal) *cluster {
 	t.Helper()
 	c := &cluster{t: t, net: newNetwork(t, netip.AddrFrom4([4]byte{10, 99, 0, 1})), journal: j, bin: t.TempDir(), logs: logs}
@@ -116,8 +117,7 @@ func (c *cluster) ask(m *machine, path string) (string, error) {
 	return string(text), err
 }
 
-// eventsLeader finds the node that leads the event plane: only that one knows how full the
-// queues are.
+// eventsLeader finds the events leader, the only node that reports queue depths.
 func (c *cluster) eventsLeader() (*machine, error) {
 	for _, m := range c.nodes {
 		if text, err := c.ask(m, "/metrics"); err == nil && strings.Contains(text, "\ncovey_events_oldest_seconds{") {

@@ -19,18 +19,17 @@ import (
 )
 
 const (
-	// attempts is how often an event is tried: more often than a storm can spoil it.
+	// attempts is high enough that faults cannot exhaust an event's retries.
 	attempts = 50
-	// failing is one of how many calls that the functions are told to fail.
+	// One call in failing fails with a retryable error.
 	failing = 30
-	// refused is one of how many that they are told to refuse for good.
+	// One call in refused is rejected permanently.
 	refused = 200
-	// slow is one of how many calls that take as long as slowest, so that faults find some
-	// that are open.
+	// One call in slow is delayed by slowest, so that faults hit calls in flight.
 	slow, slowest = 20, 2 * time.Second
 )
 
-// collector hears from the functions what they get, and tells them whether they succeed.
+// collector records the functions' calls and decides their outcomes.
 type collector struct {
 	t        *testing.T
 	path     string
@@ -41,11 +40,12 @@ type collector struct {
 	arrivals []history.Arrival // guarded by mu
 }
 
-// places are folders of the system that every sandbox shows, and that nobody needs here.
+// places lists system directories that every sandbox exposes and the test does not
+// need.
 var places = []string{"/usr/src", "/usr/games", "/usr/local/src", "/usr/share/man", "/usr/share/doc"}
 
-// newCollector listens where functions can reach it: in the test's own mount namespace, in
-// a file system that hides a folder which sandboxes show.
+// newCollector listens where functions can reach it: on a file system mounted, in the
+// test's mount namespace, over a directory that sandboxes expose.
 func newCollector(t *testing.T) *collector {
 	t.Helper()
 	for _, dir := range places {
@@ -83,15 +83,15 @@ func (c *collector) listen() {
 			_ = conn.SetDeadline(time.Now().Add(time.Minute))
 			var call report.Call
 			if err := json.NewDecoder(conn).Decode(&call); err != nil {
-				return // it died while it spoke, and will be called again
+				return // the instance died; the call will be retried
 			}
 			c.answer(conn, &call)
 		})
 	}
 }
 
-// answer decides what becomes of a call, and notes it. A route's caller would get the
-// failure, so there is none there.
+// answer decides and records a call's outcome. Route calls always succeed, because a
+// failure would go to the caller.
 func (c *collector) answer(conn net.Conn, call *report.Call) {
 	all, err := arrivals(call)
 	if err != nil {
@@ -108,8 +108,8 @@ func (c *collector) answer(conn net.Conn, call *report.Call) {
 	case rand.IntN(refused) == 0:
 		answer.Refuse = true
 	}
-	// Under the lock, so that what follows from the answer is noted after it. An instance
-	// that died in the meantime has done nothing.
+	// Hold the lock so that the reply's effects are recorded after it. If the instance
+	// has died, the call does not count as done.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	err = json.NewEncoder(conn).Encode(answer)
@@ -119,10 +119,10 @@ func (c *collector) answer(conn net.Conn, call *report.Call) {
 	}
 }
 
-// content is any event as a function gets it.
+// content decodes any event that a function receives.
 type content struct {
 	ID string `json:"id"`
-	// Of a table: the item as it is now. Of a bucket: the object, whose key is the id.
+	// For a table, the new item. For a bucket, the object, whose key is the event ID.
 	New    *event `json:"new"`
 	Object *struct {
 		Key string `json:"key"`
@@ -139,7 +139,7 @@ func (e *content) id() string {
 	return e.ID
 }
 
-// arrivals are the events of a call, which may be a batch.
+// arrivals returns the events of a call, which may be a batch.
 func arrivals(call *report.Call) ([]history.Arrival, error) {
 	var batch []content
 	if err := json.Unmarshal(call.Payload, &batch); err != nil {
@@ -164,7 +164,7 @@ func arrivals(call *report.Call) ([]history.Arrival, error) {
 	return all, nil
 }
 
-// seen returns what arrived so far.
+// seen returns the arrivals so far.
 func (c *collector) seen() []history.Arrival {
 	c.mu.Lock()
 	defer c.mu.Unlock()

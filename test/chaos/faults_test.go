@@ -16,14 +16,14 @@ import (
 	"time"
 )
 
-// clock is how times are printed, here and in package history.
+// clock is the time layout used here and in package history.
 const clock = "15:04:05.000"
 
-// journal is what was done to the nodes, and what they did by themselves.
+// journal records injected faults and unexpected node exits.
 type journal struct {
 	mu     sync.Mutex
 	lines  []string       // guarded by mu
-	faults map[string]int // guarded by mu; how many there were
+	faults map[string]int // guarded by mu; count by kind
 }
 
 func (j *journal) note(format string, args ...any) {
@@ -32,14 +32,14 @@ func (j *journal) note(format string, args ...any) {
 	j.lines = append(j.lines, time.Now().Format(clock)+" "+fmt.Sprintf(format, args...))
 }
 
-// end is what happened last: more than a cluster needs to get over it.
+// end returns the most recent entries, covering more than the cluster's recovery time.
 func (j *journal) end() string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return strings.Join(j.lines[max(0, len(j.lines)-60):], "\n")
 }
 
-// fault notes that one has begun.
+// fault records the start of a fault.
 func (j *journal) fault(name, what string, length time.Duration) {
 	j.note("%s: %s, for %v", name, what, length.Round(time.Millisecond))
 	j.mu.Lock()
@@ -47,7 +47,7 @@ func (j *journal) fault(name, what string, length time.Duration) {
 	j.faults[name]++
 }
 
-// counts tells how many faults there were of each kind.
+// counts summarizes the number of faults of each kind.
 func (j *journal) counts() string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -58,23 +58,22 @@ func (j *journal) counts() string {
 	return strings.Join(all, ", ")
 }
 
-// fault does something bad to a cluster and undoes it after a while. Others may do the same
-// to the same node meanwhile.
+// fault is a temporary disruption. Several faults may affect a node concurrently.
 type fault struct {
 	name string
-	// most is how long it lasts at most.
+	// maxDuration limits how long the fault lasts.
 	most time.Duration
-	// begin returns what undoes it, and what it did.
+	// begin injects the fault and returns an undo function and a description.
 	begin func(s *nemesis) (undo func(), what string)
 }
 
-// nemesis is what faults fall from.
+// nemesis injects faults.
 type nemesis struct {
 	cluster *cluster
 	rand    *rand.Rand
 }
 
-// faults are all that a storm has, or those that COVEY_CHAOS_FAULTS names.
+// faults returns all faults, or those named in COVEY_CHAOS_FAULTS.
 func faults(t *testing.T) []fault {
 	t.Helper()
 	all := []fault{
@@ -95,8 +94,8 @@ func faults(t *testing.T) []fault {
 	return all
 }
 
-// inject lets faults happen, one after another with some calm between, until ctx ends. When
-// it returns all are undone.
+// inject injects faults one at a time, with pauses, until ctx is done. It undoes them
+// all before returning.
 func (s *nemesis) inject(ctx context.Context, all []fault) {
 	for ctx.Err() == nil {
 		f := all[s.rand.IntN(len(all))]
@@ -118,7 +117,7 @@ func wait(ctx context.Context, d time.Duration) {
 	}
 }
 
-// victim is any node, but half of the time the one that leads the event plane.
+// victim picks the events leader half of the time, and otherwise a random node.
 func (s *nemesis) victim() *machine {
 	m, leads := s.cluster.nodes[s.rand.IntN(len(s.cluster.nodes))], s.rand.IntN(2) == 0
 	if leads {
@@ -129,7 +128,7 @@ func (s *nemesis) victim() *machine {
 	return m
 }
 
-// kill ends a daemon as a power cut would, and starts it again.
+// kill kills a daemon without warning and later restarts it.
 func kill(s *nemesis) (func(), string) {
 	m := s.victim()
 	m.end(syscall.SIGKILL)
@@ -142,7 +141,7 @@ func (s *nemesis) start(m *machine) {
 	}
 }
 
-// blackout kills all nodes at once.
+// blackout kills all nodes simultaneously.
 func blackout(s *nemesis) (func(), string) {
 	var ends sync.WaitGroup
 	for _, m := range s.cluster.nodes {
@@ -156,27 +155,27 @@ func blackout(s *nemesis) (func(), string) {
 	}, "everywhere"
 }
 
-// halt stops a daemon in the midst of whatever it does.
+// halt suspends a daemon.
 func halt(s *nemesis) (func(), string) {
 	m := s.victim()
 	m.signal(syscall.SIGSTOP)
 	return func() { m.signal(syscall.SIGCONT) }, m.name
 }
 
-// part divides the nodes into two that do not reach each other.
+// part partitions the nodes into two groups.
 func part(s *nemesis) (func(), string) {
 	one, other, names := s.divide()
 	there, back := s.cluster.net.cut(one, other), s.cluster.net.cut(other, one)
 	return func() { there(); back() }, names
 }
 
-// mute lets some nodes hear the others, but not be heard.
+// mute creates a one-way partition: some nodes can receive but not send.
 func mute(s *nemesis) (func(), string) {
 	one, other, names := s.divide()
 	return s.cluster.net.cut(one, other), names
 }
 
-// divide chooses between one node and half of them, a victim among them.
+// divide picks up to half of the nodes, including a victim.
 func (s *nemesis) divide() (one, other []netip.Addr, names string) {
 	size := 1 + s.rand.IntN(len(s.cluster.nodes)/2)
 	first := s.victim()
@@ -193,7 +192,7 @@ func (s *nemesis) divide() (one, other []netip.Addr, names string) {
 	return one, other, names + " from the others"
 }
 
-// full takes the room of a node's disk away.
+// full fills a node's disk.
 func full(s *nemesis) (func(), string) {
 	m := s.victim()
 	if err := m.fillDisk(); err != nil {
@@ -206,8 +205,7 @@ func full(s *nemesis) (func(), string) {
 	}, m.name
 }
 
-// transfer has the leader of the event plane leave in order, which hands its leadership
-// over.
+// transfer stops the events leader gracefully, which transfers its leadership.
 func transfer(s *nemesis) (func(), string) {
 	m, err := s.cluster.eventsLeader()
 	if err != nil {

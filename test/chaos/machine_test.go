@@ -16,39 +16,40 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// machine is one node: a network namespace, a small disk, and a daemon that is started
-// again when it ends by itself, as a service manager would.
+// machine is one node: a network namespace, a small disk, and a daemon that is
+// restarted when it exits, as under a service manager.
 type machine struct {
 	name    string
 	addr    netip.Addr
 	program string
 	dir     string   // the data directory, on a disk of its own
-	log     string   // what the daemon wrote, over all its starts
-	journal *journal // is told what nobody asked for
+	log     string   // daemon output across all restarts
+	journal *journal // records unexpected exits
 
 	ns   *os.File
 	out  *os.File
 	done sync.WaitGroup
 
 	mu      sync.Mutex
-	up      bool          // guarded by mu; a daemon is wanted
-	proc    *exec.Cmd     // guarded by mu; the newest one, which may have ended
-	gone    chan struct{} // guarded by mu; closed when proc has ended
+	up      bool          // guarded by mu; the daemon should be running
+	proc    *exec.Cmd     // guarded by mu; the latest process, which may have exited
+	gone    chan struct{} // guarded by mu; closed when proc exits
 	crashes []string      // guarded by mu
 }
 
 const (
-	// diskBytes is the size of a node's disk, which grows by 5 MB a minute. Memory is taken
-	// only for what is in it.
+	// diskBytes is the size of a node's disk. Usage grows by 5 MB a minute, and only
+	// used space takes memory.
 	diskBytes = 4 << 30
-	// diskWatchdog is the exit code of a daemon whose disk hung, or so it seemed to it.
+	// diskWatchdog is the exit code of a daemon that detected a hung disk.
 	diskWatchdog = 70
-	// restartPause is what the service manager waits, as in docs/guides/operations.md.
+	// restartPause is the service manager's restart delay, as in
+	// docs/guides/operations.md.
 	restartPause = 2 * time.Second
 	apiPort      = 7070
 )
 
-// errRuns says that a daemon is there.
+// errRuns means that the daemon is already running.
 var errRuns = errors.New("it runs already")
 
 // newMachine prepares a node without starting it.
@@ -64,7 +65,7 @@ func newMachine(c *cluster, number int) *machine {
 		err = unix.Mount("tmpfs", m.dir, "tmpfs", 0, fmt.Sprintf("mode=700,size=%d", diskBytes))
 	}
 	if err == nil {
-		t.Cleanup(func() { _ = unix.Unmount(m.dir, unix.MNT_DETACH) }) // the instances' views of it end a moment later
+		t.Cleanup(func() { _ = unix.Unmount(m.dir, unix.MNT_DETACH) }) // instances keep the mount briefly
 		m.out, err = os.OpenFile(m.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	}
 	if err == nil {
@@ -84,7 +85,7 @@ func newMachine(c *cluster, number int) *machine {
 
 func (m *machine) api() string { return fmt.Sprintf("%s:%d", m.addr, apiPort) }
 
-// start starts the daemon, which the flags let found or join a cluster.
+// start starts the daemon with flags that bootstrap or join a cluster.
 func (m *machine) start(flags ...string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -102,7 +103,7 @@ func (m *machine) launchLocked(flags ...string) error {
 		"--peer", host + ":7071", "--gossip", host + ":7072", "--node-memory", "2GiB", "--log-format", "json",
 	}, flags...)...)
 	for _, pair := range os.Environ() {
-		if !strings.HasPrefix(pair, "COVEY_") { // what would select another cluster
+		if !strings.HasPrefix(pair, "COVEY_") { // these could select another cluster
 			cmd.Env = append(cmd.Env, pair)
 		}
 	}
@@ -124,7 +125,7 @@ func (m *machine) launchLocked(flags ...string) error {
 	return nil
 }
 
-// crashed tells whether a daemon that is gone was wanted, and notes why it ended.
+// crashed reports whether the daemon exited unexpectedly, and records why.
 func (m *machine) crashed(cmd *exec.Cmd, err error) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -138,15 +139,15 @@ func (m *machine) crashed(cmd *exec.Cmd, err error) bool {
 	return true
 }
 
-// lackedRoom tells whether the last daemon could not start because of a full disk. One that
-// runs has to live with that.
+// lackedRoom reports whether the last start failed because the disk was full. A running
+// daemon must survive a full disk.
 func (m *machine) lackedRoom() bool {
 	text, err := os.ReadFile(m.log)
 	at := bytes.LastIndex(text, []byte("\ncovey: start node: "))
 	return err == nil && at > bytes.LastIndex(text, []byte(" is ready, API on ")) && bytes.Contains(text[at:], []byte(syscall.ENOSPC.Error()))
 }
 
-// restart starts a daemon in the place of one that crashed, unless somebody was faster.
+// restart replaces a crashed daemon, unless it was already restarted.
 func (m *machine) restart(crashed *exec.Cmd) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -157,7 +158,7 @@ func (m *machine) restart(crashed *exec.Cmd) {
 	}
 }
 
-// end ends the daemon and waits until it is gone. SIGTERM has it leave in order.
+// end signals the daemon and waits for it to exit. SIGTERM stops it gracefully.
 func (m *machine) end(signal syscall.Signal) {
 	m.mu.Lock()
 	m.up = false
@@ -166,7 +167,7 @@ func (m *machine) end(signal syscall.Signal) {
 	if cmd == nil {
 		return
 	}
-	_ = cmd.Process.Signal(signal) // it may have ended before
+	_ = cmd.Process.Signal(signal) // it may have exited already
 	select {
 	case <-gone:
 	case <-time.After(time.Minute):
@@ -181,11 +182,11 @@ func (m *machine) signal(s syscall.Signal) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.up {
-		_ = m.proc.Process.Signal(s) // likewise
+		_ = m.proc.Process.Signal(s) // it may have exited already
 	}
 }
 
-// fillDisk leaves the disk as it is, but without any room.
+// fillDisk removes the disk's free space without changing its contents.
 func (m *machine) fillDisk() error {
 	var err error
 	for range 10 { // the daemon may write between the two calls

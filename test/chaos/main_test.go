@@ -15,7 +15,7 @@ import (
 // insideVariable tells the test binary that it is in namespaces of its own.
 const insideVariable = "CHAOS_INSIDE"
 
-// errOutside is why there are no namespaces, if there are none.
+// errOutside records why the namespaces could not be created.
 var errOutside error
 
 func TestMain(m *testing.M) {
@@ -30,9 +30,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// enter runs this program again in new namespaces, which end with it.
+// enter re-executes the test binary in new namespaces.
 func enter() (code int, err error) {
-	runtime.LockOSThread() // the child ends with the thread that started it
+	runtime.LockOSThread() // the child dies with the thread that started it
 	defer runtime.UnlockOSThread()
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
 	cmd.Env = append(os.Environ(), insideVariable+"=1")

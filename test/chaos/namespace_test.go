@@ -9,12 +9,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// spawned is what spawn has to do.
+// spawned carries work to the spawn thread.
 var spawned = make(chan func())
 
-// spawn starts processes from one thread that lives as long as the test binary: the kernel
-// ends a child with the thread that started it. It is the only thread that ever leaves the
-// network namespace of the test.
+// spawn starts processes from a thread that lives as long as the test binary, because
+// the kernel kills a child when its parent thread exits. No other thread leaves the
+// test's network namespace.
 func spawn() {
 	runtime.LockOSThread()
 	for do := range spawned {
@@ -22,7 +22,7 @@ func spawn() {
 	}
 }
 
-// away calls do on the thread of spawn and brings that back into the test's namespace.
+// away runs do on the spawn thread and then restores the thread's namespace.
 func away(do func() error) error {
 	done := make(chan error, 1)
 	spawned <- func() {
@@ -37,7 +37,7 @@ func away(do func() error) error {
 	return <-done
 }
 
-// newNamespace makes a network namespace, which is there as long as the file is open.
+// newNamespace creates a network namespace that exists until the file is closed.
 func newNamespace() (ns *os.File, err error) {
 	err = away(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
@@ -59,7 +59,7 @@ func startIn(ns *os.File, cmd *exec.Cmd) error {
 	})
 }
 
-// namespace is the one of the calling thread.
+// namespace opens the calling thread's network namespace.
 func namespace() (*os.File, error) { return os.Open("/proc/thread-self/ns/net") }
 
 func enterNamespace(ns *os.File) error {

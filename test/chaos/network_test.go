@@ -10,31 +10,30 @@ import (
 	"testing"
 )
 
-// network connects namespaces by a bridge in the namespace of the test, which is on it,
-// too. nftables loses what it is told to, without a word, as a broken switch does, and in
-// one direction only if need be.
+// network connects the nodes' namespaces and the test through a bridge. nftables rules
+// silently drop packets in one or both directions, like a broken switch.
 type network struct {
 	t    *testing.T
 	home *os.File // the namespace of the test
 
 	mu   sync.Mutex
-	cuts map[direction]int // guarded by mu; by how many faults
+	cuts map[direction]int // guarded by mu; number of active faults
 }
 
-// direction is a way that packets take.
+// direction is a source and destination pair.
 type direction struct{ from, to netip.Addr }
 
 const (
-	// bridge is the name of the bridge, and of the table of what it does not carry.
+	// bridge names both the bridge and its nftables table.
 	bridge = "storm"
-	// loses is the rule of that table.
+	// dropRule is the rule in that table.
 	loses = `table bridge storm {
 	set cuts { type ipv4_addr . ipv4_addr; }
 	chain forward { type filter hook forward priority 0; ip saddr . ip daddr @cuts drop; }
 }`
 )
 
-// newNetwork makes a network that the test itself is on, under the given address.
+// newNetwork creates a network in which the test has the given address.
 func newNetwork(t *testing.T, own netip.Addr) *network {
 	t.Helper()
 	home, err := namespace()
@@ -62,7 +61,7 @@ func newNetwork(t *testing.T, own netip.Addr) *network {
 	return n
 }
 
-// join makes a network namespace that is on the network, and returns a descriptor of it.
+// join creates a namespace attached to the network and returns its descriptor.
 func (n *network) join(name string, addr netip.Addr) (*os.File, error) {
 	ns, err := newNamespace()
 	if err != nil {
@@ -81,15 +80,15 @@ func (n *network) join(name string, addr netip.Addr) (*os.File, error) {
 	return ns, nil
 }
 
-// leave takes a namespace off the network. The kernel would do it some time after the end
-// of the namespace, and another one of that name could not join before.
+// leave detaches a namespace. The kernel would do so only after a delay, during which
+// the name could not be reused.
 func (n *network) leave(name string) {
 	if err := n.run(n.home, "ip -batch -", "link delete "+name); err != nil {
 		n.t.Errorf("take %s off the network: %v", name, err)
 	}
 }
 
-// run has a program work off lines in a namespace.
+// run feeds lines to a program in a namespace.
 func (n *network) run(ns *os.File, program string, lines ...string) error {
 	words := strings.Fields(program)
 	cmd := exec.Command(words[0], words[1:]...)
@@ -105,13 +104,13 @@ func (n *network) run(ns *os.File, program string, lines ...string) error {
 	return nil
 }
 
-// cut loses what goes from each of some to each of the others, until heal is called.
+// cut drops packets from one group of nodes to another until heal is called.
 func (n *network) cut(from, to []netip.Addr) (heal func()) {
 	n.change("add", from, to)
 	return func() { n.change("delete", from, to) }
 }
 
-// change adds to what is lost, or deletes from it what no other fault wants lost.
+// change adds blocked directions, or removes those that no other fault still needs.
 func (n *network) change(verb string, from, to []netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// A storm whose cuts let everything pass would prove nothing.
+// The chaos test would prove nothing if its partitions let packets through.
 func TestIntegrationCutLosesWhatGoesOneWay(t *testing.T) {
 	needTools(t)
 	n := newNetwork(t, netip.MustParseAddr("10.98.0.1"))
@@ -34,7 +34,7 @@ func TestIntegrationCutLosesWhatGoesOneWay(t *testing.T) {
 	second := n.cut(one.addresses(), other.addresses())
 	talk(false)
 	first()
-	talk(false) // one fault is over, another one is not
+	talk(false) // the second fault is still active
 	second()
 	talk(true)
 }
@@ -73,7 +73,7 @@ func (p *peer) send(to *peer) error {
 	return err
 }
 
-// hears waits long for what should come, and not for long for what should not.
+// hears uses a long timeout if a packet is expected, and a short one otherwise.
 func (p *peer) hears(t *testing.T, expected bool) bool {
 	t.Helper()
 	wait := 200 * time.Millisecond

@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	// publishers of each source, each with keys of its own.
+	// publishers is the number of publishers per source. Each has its own keys.
 	publishers, keys = 3, 3
 	// pause is the mean time between two events of a publisher.
 	pause = 100 * time.Millisecond
-	// publishTimeout is when a publisher gives up, and no longer knows.
+	// publishTimeout bounds a publish, after which its outcome is unknown.
 	publishTimeout = 8 * time.Second
 )
 
-// publisher sends one event after another, so that those of a key have an order.
+// publisher sends events sequentially, so that each key has a defined order.
 type publisher struct {
 	cluster *cluster
 	source  *source
@@ -31,7 +31,7 @@ type publisher struct {
 	sent    []history.Sent
 }
 
-// run publishes until ctx ends. The last event is not cut short.
+// run publishes until ctx is done, and lets the last publish finish.
 func (p *publisher) run(ctx context.Context) {
 	for n := 1; ctx.Err() == nil; n++ {
 		p.one(n)
@@ -63,10 +63,10 @@ func (p *publisher) one(n int) {
 	p.sent = append(p.sent, s)
 }
 
-// choosy subscribers want only some of the events.
+// choosy subscribers filter their events.
 func choosy(subscriber string) bool { return strings.HasSuffix(subscriber, "-even") }
 
-// load is everybody who publishes.
+// load is the set of all publishers.
 type load struct {
 	stop context.CancelFunc
 	done sync.WaitGroup

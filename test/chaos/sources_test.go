@@ -12,11 +12,11 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// event is what is published: its text is the same for every source.
+// event is the payload, which has the same form for every source.
 type event struct {
 	ID  string `json:"id"`
 	Key string `json:"-"` // only of ordered sources
-	// Even is what some subscribers choose by.
+	// Even is the field that some subscribers filter on.
 	Even bool `json:"even"`
 }
 
@@ -28,20 +28,20 @@ func (e *event) text() string {
 	return string(text)
 }
 
-// source is where events are published, and who gets them.
+// source is an event source and its subscribers.
 type source struct {
 	kind, name string
 	// subscribers are functions, each with a trigger of the same name. Those whose name ends
 	// in -even want every other event.
 	subscribers []string
-	// ordered sources hand events with the same key out in order.
+	// ordered sources deliver events with the same key in order.
 	ordered bool
 	publish func(ctx context.Context, p *publisher, e *event) error
 }
 
 func (s *source) String() string { return s.kind + "/" + s.name }
 
-// sources are one of each kind, but for schedules; see beats.
+// sources has one source of each kind except schedules.
 func sources() []*source {
 	return []*source{
 		{kind: "queue", name: "orders", subscribers: []string{"pack"}, ordered: true, publish: publish},
@@ -98,18 +98,18 @@ func putItem(ctx context.Context, p *publisher, e *event) error {
 	return err
 }
 
-// putObject tells the event's id by the object's key. The disk of a node is small and a
-// soak long, so an older object goes whenever one comes.
+// putObject uses the event ID as the object key. It also deletes an older object, so
+// that a soak run does not fill the disk.
 func putObject(ctx context.Context, p *publisher, e *event) error {
 	text := e.text()
 	open := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader([]byte(text))), nil }
 	if old := len(p.sent) - objectsKept; old >= 0 {
-		_ = p.client.DeleteObject(ctx, "default", p.source.name, p.sent[old].ID) // or it stays
+		_ = p.client.DeleteObject(ctx, "default", p.source.name, p.sent[old].ID) // best effort
 	}
 	return p.client.PutObject(ctx, "default", p.source.name, e.ID, "application/json", open, int64(len(text)))
 }
 
-// objectsKept is how many a publisher leaves in a bucket.
+// objectsKept is the number of objects that a publisher retains.
 const objectsKept = 100
 
 func invokeAsync(ctx context.Context, p *publisher, e *event) error {
@@ -117,7 +117,7 @@ func invokeAsync(ctx context.Context, p *publisher, e *event) error {
 	return err
 }
 
-// request calls a route, as a browser would: at one node, once.
+// request calls a route on one node without retries, like a browser.
 func request(ctx context.Context, p *publisher, e *event) error {
 	m := p.cluster.nodes[p.rand.IntN(len(p.cluster.nodes))]
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+m.api()+"/app/default/"+p.source.name, bytes.NewReader([]byte(e.text())))

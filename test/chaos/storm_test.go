@@ -25,17 +25,17 @@ import (
 	"github.com/covey-dev/covey/test/nodetest"
 )
 
-// atOnce is how many faults there may be at a time. With more, three nodes have no majority
-// most of the time, and few events get in.
+// maxFaults limits concurrent faults. With more, three nodes would rarely have a quorum
+// and would accept few events.
 const atOnce = 2
 
-// Three nodes are in a short storm whenever tests run.
+// A short run on three nodes is part of the regular tests.
 func TestIntegrationThreeNodesLoseNoEvent(t *testing.T) { runChaos(t, 3, 20*time.Second) }
 
 func TestSoakFiveNodesLoseNoEvent(t *testing.T) { runChaos(t, 5, 4*time.Minute) }
 
-// settings are those that the environment gives. The length is without the forming of the
-// cluster and the calm after it; if there is none, there is no storm.
+// settings reads the run's parameters from the environment. The duration excludes
+// cluster formation and recovery; without a duration the run is skipped.
 func settings(t *testing.T, usual time.Duration) (seed uint64, length time.Duration) {
 	t.Helper()
 	seed, length = rand.Uint64(), usual
@@ -52,7 +52,7 @@ func settings(t *testing.T, usual time.Duration) (seed uint64, length time.Durat
 	return seed, length
 }
 
-// runChaos is one storm over so many nodes, and the calm after it.
+// runChaos injects faults into a cluster, lets it recover and checks the history.
 func runChaos(t *testing.T, nodes int, usual time.Duration) {
 	seed, length := settings(t, usual)
 	needTools(t)
@@ -70,7 +70,7 @@ func runChaos(t *testing.T, nodes int, usual time.Duration) {
 		t.Logf("COVEY_CHAOS_SEED=%d; the last that was done to the nodes:\n%s", seed, j.end())
 		t.Logf("the logs of the nodes are in %s; their ends:\n%s", logs, ends(logs))
 	})
-	functions := newCollector(t) // first: sandboxes show what was there when their node started
+	functions := newCollector(t) // first, because sandboxes see only mounts that predate their node
 	c := newCluster(t, nodes, logs, j)
 	cl := c.client(c.nodes...)
 	c.deploy(cl, functions.path)
@@ -97,10 +97,10 @@ func runChaos(t *testing.T, nodes int, usual time.Duration) {
 	t.Logf("%d nodes, %v: %s; settled %v later\n%s", nodes, length, j.counts(), took, table(h))
 }
 
-// ends are the last lines of all logs in a folder.
+// logTails returns the last lines of each log in a directory.
 func ends(folder string) string {
 	var b strings.Builder
-	paths, _ := filepath.Glob(filepath.Join(folder, "*")) // the pattern is right
+	paths, _ := filepath.Glob(filepath.Join(folder, "*")) // the pattern is valid
 	for _, path := range paths {
 		text, err := os.ReadFile(path)
 		if err != nil {
@@ -112,7 +112,7 @@ func ends(folder string) string {
 	return b.String()
 }
 
-// deploy makes the functions, the sources and the triggers.
+// deploy creates the functions, sources and triggers.
 func (c *cluster) deploy(cl *client.Client, socket string) {
 	c.t.Helper()
 	program := filepath.Join(c.bin, "subscriber")
@@ -135,8 +135,8 @@ func (c *cluster) deploy(cl *client.Client, socket string) {
 	}
 }
 
-// settle waits until every queue is worked off and nothing accepted is missing, and returns
-// all that was seen. What is still missing in the end, the rules will tell.
+// settle waits until the queues are drained and every accepted event is accounted for,
+// and returns the history. The rules report any events that are still missing.
 func (c *cluster) settle(cl *client.Client, functions *collector, sent []history.Sent, beats []beat) *history.History {
 	deadline := time.Now().Add(patience)
 	pause := time.NewTicker(500 * time.Millisecond)
@@ -149,7 +149,7 @@ func (c *cluster) settle(cl *client.Client, functions *collector, sent []history
 		}
 		h.Arrivals = functions.seen()
 		h.Sent = slices.Clone(sent)
-		for _, b := range beats { // they go on, so none has arrived that is not in here
+		for _, b := range beats { // schedules keep running, so include every run so far
 			h.Sent = append(h.Sent, b.ticks(time.Now())...)
 		}
 		if n, example := h.Missing(); err == nil && n > 0 {
@@ -166,7 +166,7 @@ func (c *cluster) settle(cl *client.Client, functions *collector, sent []history
 	}
 }
 
-// waiting says what is not worked off.
+// waiting describes the remaining backlog.
 func (c *cluster) waiting(cl *client.Client) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -193,7 +193,7 @@ func (c *cluster) waiting(cl *client.Client) error {
 	return nil
 }
 
-// deadLetters reads all that were given up.
+// deadLetters reads all dead letters.
 func (c *cluster) deadLetters(cl *client.Client) (dead []history.Letter, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -221,11 +221,11 @@ func (c *cluster) deadLetters(cl *client.Client) (dead []history.Letter, err err
 func (c *cluster) letter(q wire.QueueStatus, m *wire.StoredEvent) history.Letter {
 	l := history.Letter{Subscriber: q.Name, Reason: m.Reason}
 	for _, s := range sources() {
-		if s.kind == q.Kind && s.name == q.Name { // of a queue, which has the subscriber's letters
+		if s.kind == q.Kind && s.name == q.Name { // a plain queue holds its subscriber's dead letters
 			l.Subscriber = s.subscribers[0]
 		}
 	}
-	// Changes are told as the API tells them, not as functions get them.
+	// Changes have the API's format here, not the one that functions receive.
 	var e struct {
 		ID  string                 `json:"id"`
 		Key string                 `json:"key"`
@@ -245,7 +245,8 @@ func (c *cluster) letter(q wire.QueueStatus, m *wire.StoredEvent) history.Letter
 	return l
 }
 
-// judge fails the test for each rule that was broken, with the story of the first.
+// judge fails the test for each violated rule and prints the history of the first
+// violation.
 func (c *cluster) judge(h *history.History) {
 	found := h.Check()
 	for _, p := range found[:min(len(found), 20)] {
@@ -266,7 +267,7 @@ func (c *cluster) judge(h *history.History) {
 	}
 }
 
-// table tells what became of the events of each source.
+// table formats the outcomes by source.
 func table(h *history.History) string {
 	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', tabwriter.AlignRight)

@@ -14,10 +14,9 @@ import (
 	"github.com/covey-dev/covey/test/e2e/ledger"
 )
 
-// TestAcceptedWorkSurvivesTheNodeThatHasIt kills a node in the midst of asynchronous
-// calls and published events. Every call that was accepted ends well, and every event
-// reaches its function: what the dead node had runs again elsewhere, and nothing else
-// does.
+// TestAcceptedWorkSurvivesTheNodeThatHasIt kills a node during asynchronous calls and
+// event deliveries. Every accepted call must succeed and every event must arrive. Only
+// the dead node's work may run twice.
 func TestAcceptedWorkSurvivesTheNodeThatHasIt(t *testing.T) {
 	t.Parallel()
 	const calls, published = 40, 40
@@ -92,7 +91,7 @@ func TestAcceptedWorkSurvivesTheNodeThatHasIt(t *testing.T) {
 	t.Logf("%s killed: all done %v later, %d of %d calls ran again", victim.name, time.Since(killed).Round(time.Millisecond), again, calls)
 }
 
-// busy returns a node that works an asynchronous call off.
+// busy returns a node that is running an asynchronous call.
 func (c *cluster) busy(ctx context.Context, cl *client.Client) *node {
 	c.t.Helper()
 	var found *node
@@ -114,7 +113,7 @@ func (c *cluster) busy(ctx context.Context, cl *client.Client) *node {
 	return found
 }
 
-// finished waits for the end of a call and returns the execution that its function told.
+// finished waits for a call and returns the execution that it reported.
 func finished(ctx context.Context, t *testing.T, cl *client.Client, id string) ledger.Execution {
 	t.Helper()
 	in, err := cl.WaitInvocation(ctx, "default", id)

@@ -18,14 +18,14 @@ import (
 	"github.com/covey-dev/covey/test/nodetest"
 )
 
-// The clients of AWS as Debian packages them. Others on the PATH are not asked:
-// what CI installs is what is tested.
+// The AWS clients from Debian's packages. PATH is ignored so that the tests use the
+// same clients as CI.
 const (
 	awsPython = "/usr/bin/python3"
 	awsCLI    = "/usr/bin/aws"
 )
 
-// accessKey makes an access key with the command that an operator uses.
+// accessKey creates an access key with the CLI.
 func (c *cluster) accessKey(args ...string) (id, secret string) {
 	c.t.Helper()
 	out := c.covey(append([]string{"token", "create", "--kind", "aws-key", "--data-dir", c.nodes[0].dir}, args...)...)
@@ -66,7 +66,7 @@ type invocation struct {
 	want    invoked
 }
 
-// invoked is what came of it; empty fields of a wanted one are not compared.
+// invoked is the result of a case. Empty fields in an expected result are ignored.
 type invoked struct {
 	Status        int    `json:"status"`
 	Length        int    `json:"length"`
@@ -80,8 +80,8 @@ type invoked struct {
 	RequestID     string `json:"request_id"`
 }
 
-// compare tells how the result differs from what is wanted: its texts must contain
-// the wanted ones, and there is no error, function's or other, but a wanted one.
+// compare describes how a result differs from the expected one. Strings match by
+// substring, and any unexpected error is a difference.
 func (got invoked) compare(t *testing.T, want invoked) {
 	t.Helper()
 	if got.Status != want.Status || want.Length != 0 && got.Length != want.Length || got.RequestID == "" {
@@ -185,7 +185,7 @@ func runBoto3(t *testing.T, endpoint string, cases []invocation) map[string]invo
 	return results
 }
 
-// awsEnvironment lets AWS's clients find no other configuration than the test's.
+// awsEnvironment isolates the AWS clients from the user's configuration.
 func awsEnvironment(t *testing.T, more ...string) []string {
 	t.Helper()
 	home := t.TempDir()
@@ -242,7 +242,7 @@ func TestIntegrationAWSCommandInvokes(t *testing.T) {
 	if _, _, failure = aws(secret, "--function-name", "nobody"); !strings.Contains(failure, "(ResourceNotFoundException)") {
 		t.Errorf("unknown function: %s", failure)
 	}
-	// Another of Lambda's operations is no riddle.
+	// Other Lambda operations fail with a clear error.
 	cmd := exec.Command(awsCLI, "lambda", "list-functions", "--endpoint-url", "http://"+c.nodes[0].api)
 	cmd.Env = awsEnvironment(t, "AWS_ACCESS_KEY_ID="+id, "AWS_SECRET_ACCESS_KEY="+secret)
 	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "(UnknownOperationException) when calling the ListFunctions operation: Covey supports Lambda's Invoke") {

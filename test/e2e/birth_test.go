@@ -11,7 +11,7 @@ import (
 	"github.com/covey-dev/covey/test/e2e/ledger"
 )
 
-// TestCommandLineDeploysAndInvokes is the five minutes of the README.
+// TestCommandLineDeploysAndInvokes follows the README's quick start.
 func TestCommandLineDeploysAndInvokes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
@@ -33,8 +33,7 @@ func TestCommandLineDeploysAndInvokes(t *testing.T) {
 	c.nodes[0].stop()
 }
 
-// TestWipedDiskGetsANewID: a machine that lost its disk is another
-// node, and its old id is not taken over.
+// A machine that lost its disk is a new node and does not reuse its old ID.
 func TestWipedDiskGetsANewID(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 2)
@@ -51,7 +50,7 @@ func TestWipedDiskGetsANewID(t *testing.T) {
 		t.Fatalf("the wiped node took its old id %s", old)
 	}
 	mustCall(t, c.client(second), "noted", ledger.Order{Op: ledger.OpNote}, nil)
-	// The old id can be removed, and is burned then.
+	// Removing the old ID retires it.
 	c.covey("node", "delete", old, "--data-dir", c.nodes[0].dir)
 	await(t, 15*time.Second, "old id is gone", func() error {
 		nodes, err := c.list(second)
@@ -64,8 +63,7 @@ func TestWipedDiskGetsANewID(t *testing.T) {
 	})
 }
 
-// TestNodeOfAnotherClusterIsRefused: neither by a token nor by its
-// peers does a node of one cluster become one of another.
+// A node cannot enter another cluster, either with a token or through its peers.
 func TestNodeOfAnotherClusterIsRefused(t *testing.T) {
 	t.Parallel()
 	a, b := newCluster(t, 1), newCluster(t, 1)
@@ -82,7 +80,7 @@ func TestNodeOfAnotherClusterIsRefused(t *testing.T) {
 	if nodes, err := a.list(a.nodes[0]); err != nil || len(nodes) != 1 {
 		t.Errorf("the other cluster has %d nodes, %v", len(nodes), err)
 	}
-	// A second founding in the same directory is refused too.
+	// A second bootstrap in the same directory is also refused.
 	foreign.stop()
 	foreign.refuses("--init")
 }

@@ -22,10 +22,10 @@ import (
 	"github.com/covey-dev/covey/test/e2e/ledger"
 )
 
-// books are all executions that a test knows of, from two witnesses. The ledgers
-// of the instances are opened soon after they are made and stay open: a file can
-// be read after its instance, its directory and its node have gone. The functions'
-// logs have those of an instance that began and ended between two looks.
+// executionLog collects executions from two sources. Instance ledgers are opened soon
+// after they are created and kept open, so they stay readable after the instance and
+// its node are gone. Function logs cover instances that started and exited between two
+// scans.
 type books struct {
 	t    testing.TB
 	stop context.CancelFunc
@@ -36,20 +36,21 @@ type books struct {
 	executions map[string]*booking // guarded by mu; by name
 }
 
-// booking is an execution and who has seen it.
+// observation is an execution and the sources that reported it.
 type booking struct {
 	ledger.Execution
 	inLedger, inLog bool
 }
 
-// inode names a file whatever its path. It is not used again while it is open.
+// inode identifies a file regardless of its path. It is not reused while the file is
+// open.
 type inode struct{ dev, number uint64 }
 
-// lookEvery is the time between two looks for new ledgers: less than the shortest
-// call of a load takes.
+// scanInterval is how often to scan for new ledgers. It is shorter than any call in a
+// load.
 const lookEvery = 20 * time.Millisecond
 
-// openBooks keeps the books of the nodes until the test ends.
+// watchExecutions collects the nodes' executions until the test finishes.
 func openBooks(t testing.TB, nodes ...*node) *books {
 	ctx, cancel := context.WithCancel(context.Background())
 	b := &books{t: t, stop: cancel, ledgers: map[inode]*os.File{}, executions: map[string]*booking{}}
@@ -78,8 +79,8 @@ func (b *books) close() {
 	}
 }
 
-// instanceDirs are the private directories of instances that opened a ledger, of
-// a daemon that runs or was killed. One that just starts or stops has none.
+// instanceDirs returns the private directories of instances with a ledger, for a
+// running or killed daemon. Instances that are starting or stopping have none.
 func (n *node) instanceDirs() []string {
 	text, err := os.ReadFile(filepath.Join(n.dir, "sandbox.json"))
 	if err != nil {
@@ -103,7 +104,7 @@ func (n *node) instanceDirs() []string {
 	return dirs
 }
 
-// release lets all calls with OpHold on a node go on.
+// release unblocks all OpHold calls on a node.
 func (n *node) release() {
 	n.t.Helper()
 	for _, dir := range n.instanceDirs() {
@@ -126,10 +127,10 @@ func (b *books) look(n *node) {
 			f, err = os.Open(path)
 		}
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // it ended in order this moment, so its log is complete
+			continue // it just exited cleanly, so its log is complete
 		}
 		if err == nil {
-			name, err = inodeOf(f.Stat()) // the slot may have changed hands
+			name, err = inodeOf(f.Stat()) // the slot may have been reused
 		}
 		if err != nil {
 			b.t.Errorf("open ledger: %v", err)
@@ -163,9 +164,9 @@ func inodeOf(info os.FileInfo, err error) (inode, error) {
 	return inode{uint64(st.Dev), st.Ino}, nil
 }
 
-// killKeeping kills a node after a last look at its instances, for which it stops
-// the daemon, so that none begins after the look: once the daemon is dead, any
-// other daemon of this machine removes what it left.
+// killKeeping suspends a daemon, opens its instances' ledgers and then kills it. The
+// ledgers must be opened first, because other daemons on this machine clean up after a
+// dead one.
 func (b *books) killKeeping(n *node) {
 	b.t.Helper()
 	n.pause()
@@ -173,8 +174,7 @@ func (b *books) killKeeping(n *node) {
 	n.kill()
 }
 
-// read takes over what the ledgers of the given nodes' instances have, and of all
-// those that were opened before.
+// read imports the ledgers of the given nodes and all ledgers opened earlier.
 func (b *books) read(nodes ...*node) {
 	b.t.Helper()
 	for _, n := range nodes {
@@ -197,7 +197,7 @@ func (b *books) read(nodes ...*node) {
 			b.t.Errorf("read ledger: %v", err)
 		}
 		for line := range bytes.Lines(text) {
-			// Half a line is an instance that died while it wrote, before it did more.
+			// A partial line means that the instance died before doing any work.
 			if bytes.HasSuffix(line, []byte("\n")) {
 				b.book(line, func(k *booking) { k.inLedger = true })
 			}
@@ -205,8 +205,7 @@ func (b *books) read(nodes ...*node) {
 	}
 }
 
-// readLogs takes over what the functions logged on all nodes, which must be there
-// to tell.
+// readLogs imports the function logs. All nodes must be running.
 func (b *books) readLogs(cl *client.Client, functions ...string) {
 	b.t.Helper()
 	for _, f := range functions {
@@ -229,7 +228,7 @@ func (b *books) readLogs(cl *client.Client, functions ...string) {
 	}
 }
 
-// book enters what one witness says; saw notes which.
+// book records an execution, and saw marks its source.
 func (b *books) book(text []byte, saw func(*booking)) {
 	b.t.Helper()
 	k := &booking{}
@@ -260,7 +259,7 @@ func (b *books) byRequest() map[string][]ledger.Execution {
 	return all
 }
 
-// about says what the witnesses have of an instance.
+// about describes the records of an instance.
 func (b *books) about(instance string) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()

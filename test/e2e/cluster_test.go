@@ -18,19 +18,18 @@ import (
 	"github.com/covey-dev/covey/test/nodetest"
 )
 
-// formTime bounds the forming of a cluster: promotions wait until a node was
-// stable for ten seconds, in steps of five.
+// formTime bounds cluster formation. A node is promoted after ten stable seconds,
+// checked every five.
 const formTime = 90 * time.Second
 
-// cluster is a number of nodes that joined each other.
+// cluster is a set of joined nodes.
 type cluster struct {
 	t     testing.TB
 	nodes []*node
 	token string
 }
 
-// newCluster founds a cluster and lets n-1 nodes join it. It waits for their
-// roles only where a test asks for them.
+// newCluster bootstraps a cluster of n nodes. It does not wait for promotions.
 func newCluster(t testing.TB, n int) *cluster {
 	t.Helper()
 	return newClusterWith(t, n, func(int) []string { return nil })
@@ -69,14 +68,14 @@ func adminToken(t testing.TB, n *node) string {
 	return token
 }
 
-// joinToken makes a join token with the command that an operator uses.
+// joinToken creates a join token with the CLI.
 func (c *cluster) joinToken() string {
 	c.t.Helper()
 	out := c.covey("token", "create", "--kind", "join", "--data-dir", c.nodes[0].dir)
 	return strings.TrimSpace(out)
 }
 
-// covey runs a command of the command line and returns what it printed.
+// covey runs a CLI command and returns its output.
 func (c *cluster) covey(args ...string) string {
 	c.t.Helper()
 	out, err := covey(args...)
@@ -86,7 +85,7 @@ func (c *cluster) covey(args ...string) string {
 	return out
 }
 
-// covey runs one command, bounded in time. Its error holds what it said.
+// covey runs one command with a timeout. Errors include its output.
 func covey(args ...string) (stdout string, err error) { return run(coveyBin, args...) }
 
 // run is covey with another program.
@@ -103,13 +102,13 @@ func run(program string, args ...string) (stdout string, err error) {
 	return out.String(), nil
 }
 
-// client returns an admin's client for the given nodes, all if none is given.
+// client returns an admin client for the given nodes, or for all nodes by default.
 func (c *cluster) client(nodes ...*node) *client.Client {
 	c.t.Helper()
 	return c.clientWith(client.DefaultConfig(), nodes...)
 }
 
-// once returns a client that sends nothing again.
+// once returns a client that never retries.
 func (c *cluster) once(nodes ...*node) *client.Client {
 	c.t.Helper()
 	cfg := client.DefaultConfig()
@@ -140,21 +139,21 @@ func (c *cluster) deploy(name string, spec wire.FunctionSpec, nodes ...*node) *w
 	return nodetest.Deploy(c.t, c.client(nodes...), name, functionBin, spec)
 }
 
-// status asks one node, with a bound.
+// status fetches a node's status, with a timeout.
 func (c *cluster) status(n *node) (*wire.Status, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	return c.once(n).Status(ctx)
 }
 
-// list asks one node for all nodes, with a bound.
+// list fetches the node list from one node, with a timeout.
 func (c *cluster) list(n *node) ([]wire.NodeStatus, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	return c.once(n).Nodes(ctx)
 }
 
-// id is the node's id, asked once while it runs.
+// id returns the node's ID, which is cached after the first call.
 func (c *cluster) id(n *node) string {
 	c.t.Helper()
 	n.mu.Lock()
@@ -176,8 +175,8 @@ func (c *cluster) id(n *node) string {
 	return id
 }
 
-// awaitWhole waits until every node that runs sees the same cluster: so many
-// voters, a leader, a quorum, and all nodes that run alive.
+// awaitHealthy waits until every running node sees the given number of voters, a
+// leader, a quorum and all other running nodes.
 func (c *cluster) awaitWhole(voters int, most time.Duration) {
 	c.t.Helper()
 	await(c.t, most, "cluster is whole", func() error {
@@ -202,7 +201,7 @@ func (c *cluster) awaitWhole(voters int, most time.Duration) {
 	})
 }
 
-// up are the nodes whose daemon runs.
+// up returns the running nodes.
 func (c *cluster) up() []*node {
 	var up []*node
 	for _, n := range c.nodes {
@@ -213,7 +212,7 @@ func (c *cluster) up() []*node {
 	return up
 }
 
-// leader waits until all nodes that run agree who leads.
+// leader waits until all running nodes agree on the leader.
 func (c *cluster) leader() *node {
 	c.t.Helper()
 	var leader *node
@@ -240,7 +239,7 @@ func (c *cluster) leader() *node {
 	return leader
 }
 
-// others are the running nodes but for some.
+// others returns the running nodes except the given ones.
 func (c *cluster) others(but ...*node) []*node {
 	var rest []*node
 next:
@@ -255,7 +254,7 @@ next:
 	return rest
 }
 
-// call invokes the ledger function and decodes its answer into out, if given.
+// call invokes the ledger function and decodes the response into out, if it is not nil.
 func call(ctx context.Context, cl *client.Client, function string, order ledger.Order, out any) (*client.Reply, error) {
 	body, err := json.Marshal(order)
 	if err != nil {
@@ -268,7 +267,7 @@ func call(ctx context.Context, cl *client.Client, function string, order ledger.
 	return reply, err
 }
 
-// mustCall is call, within a time, for a call that must succeed.
+// mustCall is like call but has a timeout and fails the test on error.
 func mustCall(t testing.TB, cl *client.Client, function string, order ledger.Order, out any) *client.Reply {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -280,7 +279,7 @@ func mustCall(t testing.TB, cl *client.Client, function string, order ledger.Ord
 	return reply
 }
 
-// problem returns what the cluster answered with, or nil.
+// problem returns the cluster's error response, or nil.
 func problem(err error) *client.Error {
 	e, _ := errors.AsType[*client.Error](err)
 	return e

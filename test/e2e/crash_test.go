@@ -10,11 +10,10 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// TestEveryCallIsAccountedForWhileNodesAreKilled kills each node in turn, the
-// leader included, while functions are called through a client that knows all
-// nodes. Of an idempotent function every call succeeds. Of another one only
-// calls may fail whose entry or executing node was killed while they were open,
-// and none runs twice. The killed node comes back with its id and is used again.
+// TestEveryCallIsAccountedForWhileNodesAreKilled kills each node in turn under load,
+// including the leader. Every idempotent call must succeed. Other calls must never run
+// twice, and may fail only if their entry or executing node was killed while they were
+// in flight. Each node must return with its ID and take calls again.
 func TestEveryCallIsAccountedForWhileNodesAreKilled(t *testing.T) {
 	t.Parallel()
 	rounds := 1
@@ -26,7 +25,7 @@ func TestEveryCallIsAccountedForWhileNodesAreKilled(t *testing.T) {
 	for range rounds {
 		order := slices.Clone(u.nodes)
 		leader := u.leader()
-		slices.SortStableFunc(order, func(a, b *node) int { // the leader first: its death is the hardest
+		slices.SortStableFunc(order, func(a, b *node) int { // the leader first, as the hardest case
 			switch leader {
 			case a:
 				return -1
@@ -56,7 +55,7 @@ func TestEveryCallIsAccountedForWhileNodesAreKilled(t *testing.T) {
 	u.settle(kills...)
 }
 
-// controlWritesReturn waits until the nodes that live take a write.
+// controlWritesReturn waits until the surviving nodes accept a write.
 func controlWritesReturn(t *testing.T, c *cluster, since time.Time) time.Duration {
 	t.Helper()
 	cl := c.once(c.up()...)
@@ -69,7 +68,7 @@ func controlWritesReturn(t *testing.T, c *cluster, since time.Time) time.Duratio
 	return time.Since(since)
 }
 
-// freshID asks a node that was started again who it is.
+// freshID fetches a restarted node's ID, bypassing the cache.
 func freshID(t *testing.T, c *cluster, n *node) (id string) {
 	t.Helper()
 	await(t, 15*time.Second, "id of "+n.name, func() error {

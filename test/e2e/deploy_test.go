@@ -12,8 +12,8 @@ import (
 	"github.com/covey-dev/covey/test/e2e/ledger"
 )
 
-// TestDeployOutlivesTheNodeThatTookIt kills the node that a deploy went through
-// at the moment that the deploy returned: the function runs elsewhere.
+// TestDeployOutlivesTheNodeThatTookIt kills a node as soon as it acknowledges a deploy.
+// The function must run elsewhere.
 func TestDeployOutlivesTheNodeThatTookIt(t *testing.T) {
 	t.Parallel()
 	rounds := 3
@@ -27,8 +27,8 @@ func TestDeployOutlivesTheNodeThatTookIt(t *testing.T) {
 		spec := wire.FunctionSpec{Env: map[string]string{"ROUND": time.Now().String()}}
 		v := c.deploy("noted", spec, receiver)
 		receiver.kill()
-		// Any node that lives must know the version and find its code, at once for
-		// those who ask again as the answer tells them to.
+		// Every surviving node must find the version and its code, given a client that
+		// retries as instructed.
 		for _, n := range c.up() {
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 			await(t, 10*time.Second, "version on "+n.name, func() error {

@@ -17,9 +17,8 @@ import (
 	"github.com/covey-dev/covey/test/e2e/ledger"
 )
 
-// TestIntegrationFullDiskRefusesChangesAndHeals: with a full disk functions go on
-// and changes are refused with 507; once there is space again, changes work
-// without a restart.
+// On a full disk, functions keep running and changes fail with 507. Once space is
+// freed, changes succeed without a restart.
 func TestIntegrationFullDiskRefusesChangesAndHeals(t *testing.T) {
 	testenv.Root(t)
 	t.Parallel()
@@ -34,7 +33,7 @@ func TestIntegrationFullDiskRefusesChangesAndHeals(t *testing.T) {
 		if n.running() != nil {
 			n.kill()
 		}
-		// The instances' views of the file system end a moment after the daemon.
+		// Instances keep the mount briefly after the daemon exits.
 		await(t, 10*time.Second, "unmount the small disk", func() error { return syscall.Unmount(n.dir, 0) })
 	})
 	n.start("--init")
@@ -80,7 +79,7 @@ func TestIntegrationFullDiskRefusesChangesAndHeals(t *testing.T) {
 		t.Error("the node was restarted")
 	}
 	c.deploy("noted", wire.FunctionSpec{})
-	// Nothing that was half-written is in the way of a restart.
+	// Partial writes must not prevent a restart.
 	n.kill()
 	n.start()
 	mustCall(t, cl, "noted", ledger.Order{Op: ledger.OpNote}, nil)

@@ -1,12 +1,12 @@
-// Package e2e tests the built binary: real `covey start` processes on loopback,
-// real functions, kill -9. It has tests alone.
+// Package e2e tests the built binary, with real `covey start` processes on loopback,
+// real functions and kill -9. It contains only tests.
 //
-// Programs are built once per run (main_test.go); a test makes a cluster
-// (cluster_test.go) of nodes (process_test.go) and speaks to it as a user would,
-// through the command line and node/client. What ran is known from a ledger that
-// the function itself keeps (ledger_test.go), never from what the platform says
-// about itself. Timings are the default ones, so most of a test's time is waiting
-// for elections and promotions, and tests run many at a time.
+// The programs are built once per run (main_test.go). A test creates a cluster
+// (cluster_test.go) of nodes (process_test.go) and drives it through the command line
+// and node/client. Executions are verified against a ledger that the function writes
+// (ledger_test.go), not against the platform's own reports. Nodes use the default
+// timeouts, so tests mostly wait for elections and promotions, and many run in
+// parallel.
 //
-// Long counts need COVEY_SOAK=1. Tests that need root fail without it when CI=true.
+// Set COVEY_SOAK=1 for long runs. With CI=true, tests that need root fail without it.
 package e2e

@@ -6,10 +6,9 @@ import (
 	"time"
 )
 
-// TestDrainAndStopUnderLoadFailNoCall drains a node and then stops and starts each
-// in order, as an upgrade would, while functions are called: no call fails, not
-// even of a function that may not be repeated, and each runs once. Restarted under
-// load, a node hands no call to an instance that is not ready.
+// TestDrainAndStopUnderLoadFailNoCall drains a node and then performs a rolling restart
+// under load. Every call, idempotent or not, must succeed and run exactly once. A
+// restarted node must not send calls to instances that are not ready.
 func TestDrainAndStopUnderLoadFailNoCall(t *testing.T) {
 	t.Parallel()
 	u := newUnderLoad(t)

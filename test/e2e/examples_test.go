@@ -28,8 +28,8 @@ import (
 // examples are the functions that plugins/examples has for each kind of trigger.
 const examples = "../../plugins/examples/"
 
-// TestIntegrationExamplesOfEventsWorkTogether deploys each example from its folder, triggers
-// included, and has something happen for each of them.
+// TestIntegrationExamplesOfEventsWorkTogether deploys each example with its triggers
+// and sends it an event.
 func TestIntegrationExamplesOfEventsWorkTogether(t *testing.T) {
 	t.Parallel()
 	testenv.Integration(t)

@@ -14,9 +14,9 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// TestAClusterGrowsWhileEventsFlow grows a cluster from one node to three to seven, five of
-// which vote in either group, under writers that never stop. Every event that was accepted
-// can be read from the node that came last, once and in its writer's order.
+// TestAClusterGrowsWhileEventsFlow grows a cluster from one node to three and then
+// seven, with five voters in each group, under continuous writes. The newest node must
+// return every accepted event once, in its writer's order.
 func TestAClusterGrowsWhileEventsFlow(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
@@ -51,7 +51,7 @@ func TestAClusterGrowsWhileEventsFlow(t *testing.T) {
 		t.Logf("%s: %d events accepted, %d found", key, len(texts), len(found[key]))
 		rest := found[key]
 		for _, text := range texts {
-			// What lies between was written, and its writer was not told.
+			// Events in between were written but not acknowledged.
 			for len(rest) > 0 && rest[0] != text {
 				rest = rest[1:]
 			}
@@ -68,7 +68,7 @@ func TestAClusterGrowsWhileEventsFlow(t *testing.T) {
 func publish(ctx context.Context, cl *client.Client, key string) (accepted []string) {
 	for n := 0; ctx.Err() == nil; n++ {
 		text := fmt.Sprint(key, " ", n)
-		// A write that is on its way is not cut short by the end of the test.
+		// Let a write in flight finish when the test stops.
 		_, err := cl.Publish(context.WithoutCancel(ctx), "default", "stream", "written", wire.Publication{Event: wire.Event{Key: key, Text: text}})
 		if err == nil {
 			accepted = append(accepted, text)
@@ -97,7 +97,7 @@ func readAll(t *testing.T, cl *client.Client) map[string][]string {
 	}
 }
 
-// voting checks that so many members vote in each Raft group, as the first node tells it.
+// voting checks the number of voters in each Raft group, as seen by the first node.
 func (c *cluster) voting(want int) error {
 	req, err := http.NewRequest(http.MethodGet, "http://"+c.nodes[0].api+"/metrics", nil)
 	if err != nil {

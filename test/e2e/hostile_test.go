@@ -17,8 +17,8 @@ import (
 	"github.com/covey-dev/covey/test/e2e/ledger"
 )
 
-// processesWith returns the processes of this machine whose command line or
-// environment has a text in it, but for this one.
+// processesWith returns the other processes whose command line or environment contains
+// a string.
 func processesWith(text string) []int {
 	entries, _ := os.ReadDir("/proc")
 	var pids []int
@@ -49,7 +49,7 @@ func TestHostileChildDiesWithTheDaemon(t *testing.T) {
 	}
 	c := newCluster(t, 1)
 	n := c.nodes[0]
-	// What stays of one instance is found by what only it has in its environment.
+	// A unique environment value identifies the instance's leftover processes.
 	mark := rand.Text()
 	c.deploy("hostile", wire.FunctionSpec{Env: map[string]string{"MARK": mark}})
 	for range rounds {
@@ -101,7 +101,7 @@ func TestFunctionSeesNothingOfTheNodeOrOfOthers(t *testing.T) {
 	own := c.deploy("spy", wire.FunctionSpec{})
 	var victim ledger.Execution
 	mustCall(t, c.client(), "victim", ledger.Order{Op: ledger.OpNote}, &victim)
-	// Where things are is told to the spy, so that not finding them is no defence.
+	// Give the spy the paths, so that obscurity cannot pass the test.
 	var paths []string
 	err := filepath.WalkDir(n.dir, func(path string, _ os.DirEntry, err error) error {
 		paths = append(paths, path)
@@ -136,8 +136,8 @@ func TestFunctionSeesNothingOfTheNodeOrOfOthers(t *testing.T) {
 	if len(processesWith(secret)) == 0 {
 		t.Fatal("the victim does not run")
 	}
-	// Two things that it must find show that it can look: a file that every
-	// instance sees, and a text in the ledger of its own.
+	// As positive controls, it must find a world-readable file and a string in its own
+	// ledger.
 	const open = "/etc/passwd"
 	const inLedger = `"function":"spy"`
 	var got ledger.Report
@@ -155,7 +155,7 @@ func TestFunctionSeesNothingOfTheNodeOrOfOthers(t *testing.T) {
 			continue
 		}
 		if namespaces && strings.HasPrefix(path, "/proc/") && strings.Count(path, "/") == 3 && ownNumber(path) {
-			continue // small numbers are the spy's own processes there
+			continue // low PIDs are the spy's own processes in its namespace
 		}
 		if !namespaces && notPromised(path, own) {
 			continue
@@ -173,8 +173,8 @@ func TestFunctionSeesNothingOfTheNodeOrOfOthers(t *testing.T) {
 	}
 }
 
-// onlyLeadsHome tells whether a path is the spy's own directory, or one above it in
-// which it sees nothing but the way there.
+// onlyLeadsHome reports whether a path is the spy's directory, or an ancestor that
+// shows nothing else.
 func onlyLeadsHome(path string, r *ledger.Report) bool {
 	if path == r.Home {
 		return true
@@ -184,17 +184,17 @@ func onlyLeadsHome(path string, r *ledger.Report) bool {
 	return above && slices.Equal(r.Listed[path], []string{next})
 }
 
-// notPromised tells what a function of the lowest level can reach: networks and the
-// command lines of others, how many descriptors they have, though not what these
-// are, and its own program, where the node keeps it.
+// notPromised reports whether the lowest sandbox level leaves a path exposed: network
+// information, other processes' command lines and descriptor counts, and the function's
+// own binary.
 func notPromised(path string, own *wire.Version) bool {
 	_, digest, _ := strings.Cut(own.Spec.Artifacts[0].Digest, ":")
 	return strings.HasPrefix(path, "tcp:") || strings.HasPrefix(path, "/proc/") && slices.Contains([]string{"cmdline", "fd"}, filepath.Base(path)) ||
 		filepath.Base(path) == digest
 }
 
-// ownNumber tells whether a path below /proc names a process that a new pid
-// namespace has too.
+// ownNumber reports whether a /proc path names a PID that also exists in a new PID
+// namespace.
 func ownNumber(path string) bool {
 	pid, err := strconv.Atoi(strings.Split(path, "/")[2])
 	return err == nil && pid <= 3

@@ -17,7 +17,7 @@ import (
 	"github.com/covey-dev/covey/test/e2e/ledger"
 )
 
-// entry is one call of the load: what its caller knows.
+// entry is one call from its caller's point of view.
 type entry struct {
 	id, function string
 	start, end   time.Time
@@ -25,7 +25,7 @@ type entry struct {
 	reply        *client.Reply
 }
 
-// execution is the one that the function answered from, empty without an answer.
+// execution identifies the execution that responded, if any.
 func (e *entry) execution() (x ledger.Execution) {
 	_ = json.Unmarshal([]byte(e.answer()), &x)
 	return x
@@ -38,7 +38,7 @@ func (e *entry) answer() string {
 	return string(e.reply.Body)
 }
 
-// ranAs tells whether the execution that was answered is among those in the books.
+// ranAs reports whether the responding execution is among the recorded ones.
 func (e *entry) ranAs(ran []ledger.Execution) bool {
 	name := e.execution().Name()
 	return slices.ContainsFunc(ran, func(x ledger.Execution) bool { return x.Name() == name })
@@ -49,20 +49,20 @@ type load struct {
 	c    *cluster
 	stop context.CancelFunc
 	done sync.WaitGroup
-	// order is what every call asks for.
+	// order is the input of every call.
 	order ledger.Order
 
 	mu      sync.Mutex
 	entries []entry // guarded by mu
 }
 
-// startLoad starts callers of each function, through one client that knows all
-// nodes. Every call holds its instance for a moment, so that a kill finds some open.
+// startLoad starts callers for each function, sharing a client for all nodes. Calls
+// hold their instances briefly, so that a kill hits some in flight.
 func startLoad(c *cluster, callers int, functions ...string) *load {
 	return startLoadOf(c, c.client(), ledger.Order{Op: ledger.OpNote, HoldMS: 40}, callers, functions...)
 }
 
-// startLoadOf is startLoad with an order and a client of its own.
+// startLoadOf is like startLoad with a custom input and client.
 func startLoadOf(c *cluster, cl *client.Client, order ledger.Order, callers int, functions ...string) *load {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &load{c: c, stop: cancel, order: order}
@@ -71,7 +71,7 @@ func startLoadOf(c *cluster, cl *client.Client, order ledger.Order, callers int,
 			l.done.Go(func() {
 				for ctx.Err() == nil {
 					if l.one(cl, f) != nil {
-						pace(ctx) // refusals are quick: thousands a second would show no more
+						pace(ctx) // avoid spinning on rejections
 					}
 				}
 			})
@@ -80,7 +80,7 @@ func startLoadOf(c *cluster, cl *client.Client, order ledger.Order, callers int,
 	return l
 }
 
-// pace waits a moment, or for the end of the load.
+// pace waits briefly or until the load stops.
 func pace(ctx context.Context) {
 	select {
 	case <-time.After(20 * time.Millisecond):
@@ -90,7 +90,7 @@ func pace(ctx context.Context) {
 
 func (l *load) one(cl *client.Client, function string) error {
 	e := entry{id: ulid.Make().String(), function: function, start: time.Now()}
-	// Beyond this a call counts as failed; it is not cut short by the test's end.
+	// Only this timeout cancels a call; stopping the load does not.
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	body, _ := json.Marshal(l.order)
@@ -102,7 +102,7 @@ func (l *load) one(cl *client.Client, function string) error {
 	return e.err
 }
 
-// finish ends the load and waits for the calls that are open.
+// finish stops the load and waits for calls in flight.
 func (l *load) finish() []entry {
 	l.stop()
 	l.done.Wait()
@@ -111,8 +111,8 @@ func (l *load) finish() []entry {
 	return l.entries
 }
 
-// ranOn tells whether a call that began after a moment ran on a node; an empty
-// id means any node.
+// ranOn checks that a call started after the given time ran on a node. An empty id
+// matches any node.
 func (l *load) ranOn(id string, after time.Time) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -131,20 +131,20 @@ type killing struct {
 	begun, end time.Time
 }
 
-// audit compares what callers were told with what ran.
+// audit compares the callers' results with the recorded executions.
 type audit struct {
 	entries []entry
 	books   map[string][]ledger.Execution
-	// about says what is known of an instance.
+	// about describes an instance.
 	about func(instance string) string
 	kills []killing
-	// explain tells which nodes a call was sent to, as its entry node knows.
+	// explain returns the nodes that a call was sent to, according to its entry node.
 	explain func(id string) []string
-	// idempotent are the functions that declare themselves so.
+	// idempotent marks the functions that are declared idempotent.
 	idempotent map[string]bool
 }
 
-// check fails the test for every call that has not what it was promised.
+// check fails the test for every call that violated a guarantee.
 func (a *audit) check(t testing.TB) {
 	t.Helper()
 	found := a.problems()
@@ -192,8 +192,7 @@ func (a *audit) problems() []string {
 	return found
 }
 
-// excused tells whether a node that had to do with a call was killed while the
-// call was open.
+// excused reports whether a node involved in a call was killed while it was in flight.
 func (a *audit) excused(e *entry, ran []ledger.Execution) bool {
 	for _, k := range a.kills {
 		if e.start.After(k.end) || e.end.Before(k.begun) {
@@ -202,8 +201,8 @@ func (a *audit) excused(e *entry, ran []ledger.Execution) bool {
 		if len(ran) == 1 && ran[0].Node == k.id {
 			return true
 		}
-		// The client names the address that it lost; a node that lived on names
-		// the node that it had sent the call to.
+		// The client names the address that it lost. A surviving entry node names the
+		// node that it forwarded to.
 		if text := e.err.Error(); strings.Contains(text, k.node.api) || strings.Contains(text, k.id) {
 			return true
 		}
@@ -231,7 +230,7 @@ func (c *cluster) sentTo(id string) []string {
 	return nodes
 }
 
-// TestAuditFindsWhatIsWrong gives the audit one promise broken at a time.
+// TestAuditFindsWhatIsWrong feeds the audit one violation at a time.
 func TestAuditFindsWhatIsWrong(t *testing.T) {
 	t.Parallel()
 	at := func(second int) time.Time { return time.Unix(int64(second), 0) }

@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// build compiles the programs: what is tested here is what users run.
+// build compiles the programs as they are shipped.
 func build() (dir string, err error) {
 	if dir, err = os.MkdirTemp("", "covey-e2e-"); err != nil {
 		return "", err
@@ -46,9 +46,8 @@ func build() (dir string, err error) {
 // starts are the processes to be started by spawn.
 var starts = make(chan func())
 
-// spawn starts processes from one thread that lives as long as the test binary:
-// the kernel ends a child with the thread that it was started from, so that a
-// test binary that crashes or is killed leaves no daemons behind.
+// spawn starts processes from a thread that lives as long as the test binary. The
+// kernel kills them when that thread exits, so a crashed test leaks no daemons.
 func spawn() {
 	runtime.LockOSThread()
 	for start := range starts {

@@ -17,14 +17,14 @@ import (
 	"github.com/covey-dev/covey/internal/loopback"
 )
 
-// node is one machine of a test: a data directory, three ports, and a daemon
-// that runs or does not.
+// node is a simulated machine: a data directory, three ports and possibly a running
+// daemon.
 type node struct {
 	t    testing.TB
 	name string
 	bin  string // the daemon's program
 	dir  string
-	log  string // what the daemon wrote, over all its starts
+	log  string // daemon output across all restarts
 
 	// The addresses to listen on; move changes them.
 	api, peer, gossip string
@@ -42,8 +42,8 @@ type process struct {
 	state  error         // set before exited is closed
 }
 
-// newNode prepares a machine without starting anything. Its daemon, if one runs
-// at the end of the test, is ended with the test.
+// newNode prepares a node without starting it. Its daemon is stopped when the test
+// finishes.
 func newNode(t testing.TB, name string) *node {
 	t.Helper()
 	root := t.TempDir()
@@ -58,7 +58,7 @@ func newNode(t testing.TB, name string) *node {
 	return n
 }
 
-// cleanup ends the daemon and, after a failure, shows the end of its log.
+// cleanup stops the daemon and, if the test failed, prints the tail of its log.
 func (n *node) cleanup() {
 	if p := n.running(); p != nil {
 		select {
@@ -86,12 +86,12 @@ func tail(path string, most int) []byte {
 	return text
 }
 
-// move gives the machine other addresses. They are used from the next start on.
+// move assigns new addresses, which take effect at the next start.
 func (n *node) move() {
 	n.api, n.peer, n.gossip = loopback.Address(n.t), loopback.Address(n.t), loopback.Address(n.t)
 }
 
-// launch starts the daemon with further flags and does not wait for anything.
+// launch starts the daemon with extra flags and returns immediately.
 func (n *node) launch(flags ...string) *process {
 	n.t.Helper()
 	args := append([]string{
@@ -112,7 +112,7 @@ func (n *node) launch(flags ...string) *process {
 		n.t.Fatalf("start %s: %v", n.name, err)
 	}
 	n.proc = p
-	go func() { // ends with the process, which every test ends
+	go func() { // exits with the process, which cleanup stops
 		p.state = cmd.Wait()
 		if p.state == nil {
 			p.state = errors.New("exit status 0")
@@ -122,7 +122,7 @@ func (n *node) launch(flags ...string) *process {
 	return p
 }
 
-// refuses launches the daemon, which shall end by itself, and returns the end of its log.
+// refuses launches a daemon that is expected to exit, and returns the tail of its log.
 func (n *node) refuses(flags ...string) string {
 	n.t.Helper()
 	p := n.launch(flags...)
@@ -137,7 +137,8 @@ func (n *node) refuses(flags ...string) string {
 	return string(tail(n.log, 2<<10))
 }
 
-// environment is the test's own without what would select another cluster.
+// environment returns the test's environment without variables that could select
+// another cluster.
 func environment() []string {
 	var env []string
 	for _, pair := range os.Environ() {
@@ -167,7 +168,7 @@ func (n *node) awaitReady(p *process) {
 	})
 }
 
-// get wants status 200.
+// get requires status 200.
 func get(url string) error {
 	c := http.Client{Timeout: 2 * time.Second}
 	resp, err := c.Get(url)
@@ -188,16 +189,16 @@ func (n *node) running() *process {
 	return n.proc
 }
 
-// pid is the daemon's.
+// pid returns the daemon's process ID.
 func (n *node) pid() int { return n.running().cmd.Process.Pid }
 
-// kill ends the daemon with SIGKILL and waits until it is gone.
+// kill sends SIGKILL and waits for the daemon to exit.
 func (n *node) kill() {
 	n.t.Helper()
 	n.end(syscall.SIGKILL, 10*time.Second)
 }
 
-// stop ends the daemon in order.
+// stop shuts the daemon down gracefully.
 func (n *node) stop() {
 	n.t.Helper()
 	n.end(syscall.SIGTERM, 60*time.Second)
@@ -228,9 +229,8 @@ func (n *node) end(signal syscall.Signal, most time.Duration) {
 	}
 }
 
-// pause stops the daemon's clock, and resume lets it go on: a machine that hangs.
-// On a busy machine the last threads stop a while after the signal; pause returns
-// once they all have.
+// pause suspends the daemon until resume, to simulate a hung machine. It waits until
+// all threads have stopped, which can take a while under load.
 func (n *node) pause() {
 	n.t.Helper()
 	n.signal(syscall.SIGSTOP)

@@ -19,14 +19,13 @@ import (
 	"github.com/covey-dev/covey/test/nodetest"
 )
 
-// TestLastNodeOfThreeServesAndRefusesChanges kills two voters of three: the
-// remaining node answers for every function that it knows, and says that there is
-// no quorum when it is asked to deploy.
+// TestLastNodeOfThreeServesAndRefusesChanges kills two of three voters. The survivor
+// must serve all known functions and reject deploys for lack of a quorum.
 func TestLastNodeOfThreeServesAndRefusesChanges(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	c.deploy("noted", wire.FunctionSpec{})
-	v := c.deploy("never-called", wire.FunctionSpec{}) // its code comes to the third owner by itself
+	v := c.deploy("never-called", wire.FunctionSpec{}) // the third replica fetches the code in the background
 	c.awaitWhole(3, formTime)
 	leader := c.leader()
 	last := c.others(leader)[0]
@@ -46,7 +45,7 @@ func TestLastNodeOfThreeServesAndRefusesChanges(t *testing.T) {
 	if _, err := covey("status", "--addr", last.api, "--token-file", c.nodes[0].dir+"/admin.token"); err == nil || !strings.Contains(err.Error(), "no quorum") {
 		t.Errorf("status says nothing of the quorum: %v", err)
 	}
-	// One voter back makes a quorum; nothing needs to be told.
+	// Restarting one voter restores the quorum without intervention.
 	back := c.nodes[0]
 	if back == last {
 		back = c.nodes[1]
@@ -56,7 +55,7 @@ func TestLastNodeOfThreeServesAndRefusesChanges(t *testing.T) {
 	c.deploy("noted", wire.FunctionSpec{}, last)
 }
 
-// refusesChanges wants a clear and bounded refusal of a deploy.
+// refusesChanges checks that a deploy fails promptly with a clear error.
 func refusesChanges(t *testing.T, c *cluster, n *node) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -68,7 +67,7 @@ func refusesChanges(t *testing.T, c *cluster, n *node) {
 	if p := problem(err); p == nil || p.Code != wire.CodeNoQuorum || !strings.Contains(p.Detail, "quorum") {
 		t.Errorf("deploy without a quorum, after %v: %v", time.Since(begun).Round(time.Millisecond), err)
 	}
-	// People deploy code that is not there yet, through the command.
+	// Also deploy new code through the CLI, as a user would.
 	program := filepath.Join(t.TempDir(), "new")
 	text, err := os.ReadFile(functionBin)
 	if err == nil {
@@ -98,8 +97,8 @@ func (c *cluster) awaitQuorum(n *node) {
 	})
 }
 
-// TestObserverRestartedWithoutQuorumServes restarts a node that never was a
-// member of Raft while no quorum exists, on other addresses: it serves what it knew.
+// TestObserverRestartedWithoutQuorumServes restarts an observer on new addresses while
+// there is no quorum. It must serve from its saved state.
 func TestObserverRestartedWithoutQuorumServes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 6)                             // three voters, two standbys, one observer
@@ -171,8 +170,8 @@ func TestObserverRestartedWithoutQuorumServes(t *testing.T) {
 	}
 }
 
-// TestResumedLeaderServesNoStaleRead: a leader whose machine hung
-// while another was elected does not answer a read from its old state.
+// A leader that was suspended during an election must not serve reads from its old
+// state.
 func TestResumedLeaderServesNoStaleRead(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
@@ -197,7 +196,7 @@ func TestResumedLeaderServesNoStaleRead(t *testing.T) {
 			return err
 		})
 		old.resume()
-		// From the first moment on: fresh, or an error, but never old.
+		// Every read must be fresh or fail, including the first.
 		fresh := 0
 		await(t, 30*time.Second, "fresh reads from "+old.name, func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
@@ -218,8 +217,8 @@ func TestResumedLeaderServesNoStaleRead(t *testing.T) {
 	}
 }
 
-// consistentRevision reads the revision of the alias "probe" of "noted" from one
-// node, by a read that no acknowledged write may be missing from.
+// consistentRevision makes a consistent read of the revision of the alias "probe" of
+// "noted" on one node.
 func (c *cluster) consistentRevision(ctx context.Context, n *node) (uint64, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.api+"/v1/apps/default/functions/noted/aliases?consistent=true", nil)
 	if err != nil {

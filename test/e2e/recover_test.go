@@ -12,8 +12,8 @@ import (
 	"github.com/covey-dev/covey/test/e2e/ledger"
 )
 
-// TestRecoverAfterTwoOfThreeDisksAreLost: with the documented
-// command the node that is left keeps the state, and new machines join it.
+// After the documented recovery command, the surviving node keeps the state and new
+// machines can join it.
 func TestRecoverAfterTwoOfThreeDisksAreLost(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
@@ -24,7 +24,7 @@ func TestRecoverAfterTwoOfThreeDisksAreLost(t *testing.T) {
 	for _, n := range c.nodes {
 		c.id(n)
 	}
-	// Whoever holds the first node's disk has the token file, so keep what it said.
+	// The token file is on the first node's disk, so save a copy.
 	tokenFile := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(tokenFile, []byte(c.token), 0o600); err != nil {
 		t.Fatal(err)
@@ -59,7 +59,7 @@ func TestRecoverAfterTwoOfThreeDisksAreLost(t *testing.T) {
 	mustCall(t, c.client(left), "noted", ledger.Order{Op: ledger.OpNote}, nil)
 	c.deploy("noted", wire.FunctionSpec{}, left)
 
-	// New machines take the places of the lost ones, under ids of their own.
+	// Replacement machines join with new IDs.
 	join := strings.TrimSpace(c.covey("token", "create", "--kind", "join", "--addr", left.api, "--token-file", tokenFile))
 	for _, n := range lost {
 		n.id = ""
@@ -75,8 +75,8 @@ func TestRecoverAfterTwoOfThreeDisksAreLost(t *testing.T) {
 	}
 }
 
-// TestBackupRestoresIntoANewCluster takes a backup under load and makes another
-// cluster of it, with other ids: state, code and tokens are there.
+// TestBackupRestoresIntoANewCluster takes a backup under load and restores its state,
+// code and tokens into a cluster with new IDs.
 func TestBackupRestoresIntoANewCluster(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 2)
@@ -139,7 +139,7 @@ func TestBackupRestoresIntoANewCluster(t *testing.T) {
 	}
 }
 
-// TestBackupCutShortIsRefused cuts a backup: nothing is founded from it.
+// A truncated backup must not bootstrap a cluster.
 func TestBackupCutShortIsRefused(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)

@@ -15,14 +15,13 @@ import (
 	"github.com/covey-dev/covey/test/nodetest"
 )
 
-// stay is how long each execution of the reserved function takes, at least. It is
-// below the time after which an execution is ended whose caller is gone.
+// stay is the minimum duration of each execution. It is shorter than the grace period
+// for abandoned calls.
 const stay = 300 * time.Millisecond
 
-// TestReservedIsNeverExceeded calls a function from all sides, far more often than its
-// reserved concurrency allows, while a version is deployed and rolled back, a node is drained
-// and comes back, and the leader is killed and comes back. Each execution says when it began, and
-// took as long as it was told to: never do more overlap than are reserved.
+// TestReservedIsNeverExceeded overloads a function through all nodes during a deploy, a
+// rollback, a drain and a leader crash. The executions' own start times must show that
+// concurrency never exceeded the reservation.
 func TestReservedIsNeverExceeded(t *testing.T) {
 	t.Parallel()
 	const reserved = 4
@@ -90,8 +89,8 @@ func TestReservedIsNeverExceeded(t *testing.T) {
 	}
 }
 
-// sharesOn reports an error unless all that is reserved is in the shares of the nodes,
-// but for some that have none.
+// sharesOn checks that the nodes' shares add up to the reservation and that the
+// excluded nodes have none.
 func (c *cluster) sharesOn(reserved int, ids map[*node]string, without ...*node) error {
 	up := c.others(without...)
 	f, err := c.client(up...).Function(c.t.Context(), "default", "till")
@@ -111,9 +110,9 @@ func (c *cluster) sharesOn(reserved int, ids map[*node]string, without ...*node)
 	return nil
 }
 
-// overlap returns how many executions ran at once, at most. Each is counted for the
-// time that it certainly took: from when it said that it began for as long as it was
-// told to stay, or until its node was about to be killed.
+// overlap returns the peak number of concurrent executions. Each counts only while it
+// was certainly running: from its start for the requested duration, or until its node
+// was about to be killed.
 func (b *books) overlap(kills ...killing) (most int) {
 	type moment struct {
 		at    time.Time
@@ -148,9 +147,9 @@ func (b *books) overlap(kills ...killing) (most int) {
 	return most
 }
 
-// TestReservedFailsClosedWithoutALeader takes two of three nodes away: the last one goes
-// on for a while, and then begins no call of a function with reserved concurrency until
-// the others are back. Other functions do not notice.
+// TestReservedFailsClosedWithoutALeader stops two of three nodes. After a while, the
+// survivor must reject calls to a function with reserved concurrency until the others
+// return. Other functions are unaffected.
 func TestReservedFailsClosedWithoutALeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
@@ -179,7 +178,7 @@ func TestReservedFailsClosedWithoutALeader(t *testing.T) {
 		return nil
 	}
 	await(t, time.Minute, "calls are refused", func() error { return refusal("leader") })
-	for range 50 { // nobody can lead any more
+	for range 50 { // no leader can be elected
 		if err := refusal(""); err != nil {
 			t.Fatal(err)
 		}

@@ -10,8 +10,8 @@ import (
 	"github.com/covey-dev/covey/test/e2e/ledger"
 )
 
-// TestNodeRestartedOnAnotherAddressIsFound: a node that was killed
-// and comes back with other ports is the same node, a voter, and used again.
+// A killed node that returns on new ports keeps its identity and vote, and takes calls
+// again.
 func TestNodeRestartedOnAnotherAddressIsFound(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
@@ -49,8 +49,7 @@ func TestNodeRestartedOnAnotherAddressIsFound(t *testing.T) {
 	}
 }
 
-// runsThere drains every other node, so that a call which enters there has to
-// cross over to n, and undoes it.
+// runsThere temporarily drains the other nodes, so that their calls are forwarded to n.
 func (c *cluster) runsThere(t *testing.T, n *node) {
 	t.Helper()
 	rest := c.others(n)
@@ -71,9 +70,8 @@ func (c *cluster) runsThere(t *testing.T, n *node) {
 	}
 }
 
-// TestRebootOfAllNodesKeepsTheCluster: all nodes are
-// killed at once and started at once; they are one cluster again within 30 s, and
-// instances that are to be kept warm are started without being asked for.
+// After all nodes are killed and restarted together, the cluster must re-form within 30
+// s and start its minimum instances without a call.
 func TestRebootOfAllNodesKeepsTheCluster(t *testing.T) {
 	t.Parallel()
 	rounds := 2

@@ -35,8 +35,8 @@ func TestMaxAndQueueHoldExactly(t *testing.T) {
 	}
 }
 
-// awaitShares waits until every node knows its share of the function: each has
-// been told of the assignment once it can run a call of its own.
+// awaitShares waits until every node can run a call, which shows that it has received
+// its share.
 func awaitShares(t *testing.T, c *cluster) {
 	t.Helper()
 	await(t, 60*time.Second, "all nodes know each other and the function", func() error {

@@ -26,22 +26,22 @@ import (
 )
 
 const (
-	// sleepers is how many functions the trace calls, simNodes on how many nodes.
+	// sleepers and simNodes are the numbers of functions and nodes.
 	sleepers, simNodes = 10, 5
-	// sleeperTTL is how long their instances stay without a call. It is about the
-	// time between two calls of most, so that it shows who spreads them.
+	// sleeperTTL is the idle timeout. It is close to the typical gap between calls, so
+	// a policy that spreads calls causes cold starts.
 	sleeperTTL = 4 * time.Second
-	// sleeperStart is about what one takes to start; see docs/internals/benchmarks.md. It decides
-	// whether a call that finds its instance busy waits or starts another.
+	// sleeperStart approximates the cold start time; see docs/internals/benchmarks.md.
+	// It determines whether a call waits for a busy instance or starts another.
 	sleeperStart = 5 * time.Millisecond
 )
 
-// replayed is a policy that real nodes can be made to follow: covey's own by asking
-// any node, others by functions that may run on one node only.
+// replayed is a policy that real nodes can follow: Covey's own, or one emulated by
+// pinning functions to nodes.
 type replayed struct {
 	name string
-	// copies are the names of the functions to deploy for one of the trace, with the
-	// node that each is tied to, -1 for none.
+	// copies gives the functions to deploy for one traced function and the node that
+	// each is pinned to, or -1.
 	copies func(fn int) map[string]int
 	// choose names the function to call and the node to ask.
 	choose func(fn int, r *rand.Rand) (name string, entry int)
@@ -77,8 +77,8 @@ func replayedPolicies() []replayed {
 	}
 }
 
-// sleeping is a small trace of functions that sleep: calls that come by chance, from
-// one a second for the first function to one in ten for the last.
+// sleeping returns a small trace with random arrivals, from one call per second for the
+// first function to one per ten seconds for the last.
 func sleeping(length time.Duration) workload.Workload {
 	w := workload.Workload{Name: "sleepers", Length: length}
 	r := rand.New(rand.NewPCG(4, 2))
@@ -104,8 +104,8 @@ func sleeping(length time.Duration) workload.Workload {
 	return w
 }
 
-// simulated returns the part of cold calls that the simulator expects of a policy: the
-// mean over many seeds, because real nodes draw one of their own.
+// simulated returns the predicted fraction of cold calls for a policy. It averages many
+// seeds, because real nodes choose their own.
 func simulated(t *testing.T, w workload.Workload, policy string) float64 {
 	t.Helper()
 	all := sim.Policies()
@@ -126,10 +126,10 @@ func simulated(t *testing.T, w workload.Workload, policy string) float64 {
 	return sum / seeds
 }
 
-// TestIntegrationSimulatorAgreesWithRealNodes calls sleeping functions on five nodes as a trace
-// says, placed by several policies at once, and compares the cold calls with what the
-// simulator expects. A short trace shows the order of the policies; `make validate`
-// plays a long one, demands figures within three points, and writes them down.
+// TestIntegrationSimulatorAgreesWithRealNodes replays a trace on five nodes under
+// several policies and compares the cold calls with the simulator's prediction. The
+// short trace checks the policies' ranking. `make validate` runs a long one, requires
+// agreement within three points and records the results.
 func TestIntegrationSimulatorAgreesWithRealNodes(t *testing.T) {
 	t.Parallel()
 	testenv.Root(t)
@@ -157,7 +157,7 @@ func TestIntegrationSimulatorAgreesWithRealNodes(t *testing.T) {
 			t.Errorf("%s: %.1f %% of the calls were cold, the simulator expects %.1f %%", p.name, 100*measured[i], 100*expected[i])
 		}
 		for j := range i {
-			// Where the simulator sees no clear difference, there is no order.
+			// Skip pairs that the simulator does not clearly rank.
 			if clear := expected[i] - expected[j]; math.Abs(clear) > 0.1 && clear*(measured[i]-measured[j]) <= 0 {
 				t.Errorf("%s and %s are the other way round than in the simulator", p.name, policies[j].name)
 			}
@@ -190,8 +190,8 @@ func deploySleepers(t *testing.T, c *cluster, policies []replayed) {
 	}
 }
 
-// replay makes the calls of the trace when they are due, each once for every policy. It
-// returns how many those are and, by policy, how many of them were cold.
+// replay issues each traced call on time, once per policy. It returns the number of
+// calls and the cold calls by policy.
 func replay(t *testing.T, c *cluster, w workload.Workload, policies []replayed) (calls int, cold []int64) {
 	t.Helper()
 	clients := make([]*client.Client, len(c.nodes))
@@ -228,7 +228,7 @@ func replay(t *testing.T, c *cluster, w workload.Workload, policies []replayed) 
 	return calls, cold
 }
 
-// writeBetween replaces what a document has between the two markers of a make target.
+// writeBetween replaces the text between a make target's markers in a document.
 func writeBetween(t *testing.T, path, target string, text []byte) {
 	t.Helper()
 	old, err := os.ReadFile(path)

@@ -9,16 +9,14 @@ import (
 	"github.com/covey-dev/covey/test/e2e/ledger"
 )
 
-// TestSpikeReachesTheLimitWithoutTheLeader sends 500 concurrent calls at once to a
-// sleeping function that nobody has called before, through all of five nodes. The
-// function's own names for its instances show that it grows to its limit and not
-// beyond. No call fails, although none is sent again, and the nodes start the
-// instances without a write of the leader for each.
+// TestSpikeReachesTheLimitWithoutTheLeader sends 500 concurrent calls to a cold
+// function through five nodes. It must scale exactly to its limit, with no failures, no
+// retries and no leader write per instance.
 func TestSpikeReachesTheLimitWithoutTheLeader(t *testing.T) {
 	t.Parallel()
 	const callers, limit = 500, 100
 	c := newCluster(t, 5)
-	c.awaitWhole(3, formTime) // who votes is written down too
+	c.awaitWhole(3, formTime) // promotions are log writes too
 	queue := uint32(callers)
 	c.deploy("spike", wire.FunctionSpec{
 		Max: limit, Concurrency: callers / limit, MaxQueued: &queue, MemoryBytes: 32 << 20, TimeoutMS: 120_000, StartTimeoutMS: 120_000,
@@ -60,7 +58,7 @@ func TestSpikeReachesTheLimitWithoutTheLeader(t *testing.T) {
 	}
 }
 
-// instances counts those that have answered.
+// instances counts the instances that have responded.
 func (l *load) instances() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -7,19 +7,20 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// underLoad is a cluster of three nodes on which two functions are called all the time.
+// underLoad is a three-node cluster with two functions under continuous load.
 type underLoad struct {
 	*cluster
 	load  *load
 	books *books
-	// ids are those that the nodes have in the cluster.
+	// ids holds the nodes' IDs.
 	ids map[*node]string
-	// functions tells of each whether it is idempotent.
+	// functions records whether each function is idempotent.
 	functions map[string]bool
 }
 
-// newUnderLoad starts the nodes and the load. Each node keeps an instance of each function:
-// calls that sleep stay where theirs is warm, and a node that comes back might never get one.
+// newUnderLoad starts the nodes and the load. Each node keeps an instance of each
+// function; otherwise calls would stay on warm nodes and might never reach a restarted
+// one.
 func newUnderLoad(t *testing.T) *underLoad {
 	t.Helper()
 	u := &underLoad{cluster: newCluster(t, 3), ids: map[*node]string{}, functions: map[string]bool{"again": true, "once": false}}
@@ -39,13 +40,13 @@ func newUnderLoad(t *testing.T) *underLoad {
 	return u
 }
 
-// awaitUse waits until a call that began after a moment ran on the node.
+// awaitUse waits until the node has run a call that started after the given time.
 func (u *underLoad) awaitUse(n *node, after time.Time) {
 	u.t.Helper()
 	await(u.t, 30*time.Second, n.name+" runs calls", func() error { return u.load.ranOn(u.ids[n], after) })
 }
 
-// settle ends the load and compares what its callers were told with the books.
+// settle stops the load and audits its results.
 func (u *underLoad) settle(kills ...killing) []entry {
 	u.t.Helper()
 	entries := u.load.finish()

@@ -83,7 +83,7 @@ func TestRollingUpgrade(t *testing.T) {
 	c.checkTogether()
 }
 
-// only drains every node but one while work is done.
+// only drains all nodes but one while work runs.
 func (c *cluster) only(n *node, work func()) {
 	c.t.Helper()
 	drain := func(on bool) {

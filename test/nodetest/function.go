@@ -15,9 +15,8 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// Build compiles main packages of this repository into a folder, the way they are
-// shipped: static, and without the race detector. It is for TestMain, so that
-// tests share what it builds.
+// Build compiles main packages into a directory as they are shipped: static and without
+// the race detector. Call it from TestMain so that tests share the binaries.
 func Build(dir string, packages ...string) error {
 	args := []string{"build", "-trimpath", "-ldflags=-s -w", "-o", dir + string(filepath.Separator)}
 	for _, p := range packages {
@@ -51,9 +50,8 @@ func Deploy(t testing.TB, c *client.Client, name, program string, spec wire.Func
 	return &v.Version
 }
 
-// AwaitCode waits until the code of a version is on the disk of each of the data
-// directories. A deploy returns once two nodes have it; the third owner fetches it
-// a moment later.
+// AwaitCode waits until each data directory has a version's code. A deploy returns once
+// two nodes have it; the third replica follows shortly after.
 func AwaitCode(t testing.TB, v *wire.Version, dataDirs ...string) {
 	t.Helper()
 	digest, ok := strings.CutPrefix(v.Spec.Artifacts[0].Digest, "sha256:")

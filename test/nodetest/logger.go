@@ -7,9 +7,9 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// Logger returns a logger that writes to the test's log until the test's end.
-// What comes later is dropped: memberlist leaves timers behind that log once more,
-// and testing panics at that.
+// Logger returns a logger that writes to the test log. It drops output after the test
+// finishes, because memberlist timers can log late, which would make package testing
+// panic.
 func Logger(t testing.TB) zerolog.Logger {
 	w := &writer{w: zerolog.NewTestWriter(t)}
 	t.Cleanup(w.close)

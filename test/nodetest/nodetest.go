@@ -1,7 +1,6 @@
-// Package nodetest starts whole nodes in one test process: real state, gossip,
-// Raft, peer links, sandboxes and HTTP on loopback, with timings for one machine.
-// What it cannot do is what needs a process of its own, such as kill -9; that is
-// package e2e's.
+// Package nodetest runs complete nodes inside a test process, with real state, gossip,
+// Raft, peer links, sandboxes and HTTP on loopback, and short timeouts. Tests that need
+// separate processes, for example for kill -9, belong in package e2e.
 package nodetest
 
 import (
@@ -24,15 +23,14 @@ import (
 	"github.com/covey-dev/covey/node/client"
 )
 
-// patience bounds waits for a cluster to form. It takes two seconds, but fast
-// timings hold off promotions while a machine that is busy with other tests makes
-// healthy nodes look unwell.
+// formTimeout bounds the wait for a cluster to form. That normally takes two seconds,
+// but on a busy machine nodes look unhealthy and promotions are delayed.
 const patience = 90 * time.Second
 
-// Cluster is a number of nodes in this process.
+// Cluster is a set of in-process nodes.
 type Cluster struct {
 	t testing.TB
-	// Nodes are those that were started, in order; one that was stopped stays.
+	// Nodes lists the nodes in start order, including stopped ones.
 	Nodes []*Node
 	// Token is the admin token.
 	Token string
@@ -41,7 +39,7 @@ type Cluster struct {
 // Node is one node, which can be stopped and started again.
 type Node struct {
 	*node.Node
-	// Config is what it is started with; change it between Stop and Start.
+	// Config may be changed between Stop and Start.
 	Config node.Config
 	// Clock is the node's wall clock.
 	Clock *clock.Skewed
@@ -49,11 +47,11 @@ type Node struct {
 	t    testing.TB
 	mu   sync.Mutex
 	stop context.CancelFunc // guarded by mu; nil while stopped
-	done chan error         // guarded by mu; has the one result of Run
+	done chan error         // guarded by mu; receives the result of Run
 }
 
-// Start starts n nodes as one cluster and waits until each serves and, for three
-// and more, three vote. The test stops them at its end.
+// Start starts a cluster of n nodes and waits until all are serving and, if n is at
+// least 3, three are voters. The nodes stop when the test finishes.
 func Start(t testing.TB, n int) *Cluster {
 	t.Helper()
 	c := &Cluster{t: t}
@@ -66,7 +64,7 @@ func Start(t testing.TB, n int) *Cluster {
 	return c
 }
 
-// config is a node's configuration on loopback.
+// config returns a node configuration on loopback.
 func config(t testing.TB, name string, skew *clock.Skewed) node.Config {
 	cfg := node.DefaultConfig()
 	cfg.DataDir = filepath.Join(t.TempDir(), name)
@@ -104,7 +102,7 @@ func (c *Cluster) Add() *Node {
 	return n
 }
 
-// JoinToken makes a join token on the first running node.
+// JoinToken creates a join token on the first running node.
 func (c *Cluster) JoinToken() string {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
@@ -143,7 +141,7 @@ func (c *Cluster) Leader() *Node {
 	return leader
 }
 
-// AwaitVoters waits until so many members vote.
+// AwaitVoters waits for the given number of voters.
 func (c *Cluster) AwaitVoters(want int) {
 	c.t.Helper()
 	testenv.Poll(c.t, func() error {
@@ -160,7 +158,7 @@ func (c *Cluster) AwaitVoters(want int) {
 	})
 }
 
-// Client returns an admin's client for the given nodes, all if none is given.
+// Client returns an admin client for the given nodes, or for all nodes by default.
 func (c *Cluster) Client(nodes ...*Node) *client.Client {
 	c.t.Helper()
 	if len(nodes) == 0 {
@@ -211,14 +209,14 @@ func (n *Node) Start() {
 	})
 }
 
-// Running tells whether the node is started and not stopped.
+// Running reports whether the node is running.
 func (n *Node) Running() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.stop != nil
 }
 
-// Stop ends the node in order. It may be called more than once.
+// Stop shuts the node down gracefully. It is idempotent.
 func (n *Node) Stop() {
 	n.t.Helper()
 	n.mu.Lock()

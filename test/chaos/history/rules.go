@@ -5,31 +5,34 @@ import (
 	"slices"
 )
 
-// Rule names what must hold.
+// Rule names a delivery guarantee.
 type Rule string
 
 const (
-	// Lost is an accepted event that a subscriber neither worked off nor has as a dead letter.
+	// Lost means that an accepted event was neither processed nor dead-lettered for a
+	// subscriber.
 	Lost Rule = "lost"
-	// Invented is a delivery that nobody published, or to somebody whom it is not for.
+	// Invented means that a delivered event was never published or went to the wrong
+	// subscriber.
 	Invented Rule = "invented"
-	// Reordered is an event that came, or was done, before an older one of its key.
+	// Reordered means that an event arrived or finished before an older one with the
+	// same key.
 	Reordered Rule = "reordered"
-	// Doubled is a tick that was recorded as two messages.
+	// Doubled means that a scheduled run produced two messages.
 	Doubled Rule = "doubled"
 )
 
-// Problem is a rule that was broken.
+// Problem is a violation of a rule.
 type Problem struct {
 	Rule Rule
 	Text string
-	// Events are the ids of those that it is about; see [History.Story].
+	// Events lists the IDs of the events involved. See [History.Story].
 	Events []string
 }
 
 func (p Problem) String() string { return string(p.Rule) + ": " + p.Text }
 
-// Check returns every rule that was broken, once for each time.
+// Check returns every violation.
 func (h *History) Check() []Problem {
 	c := checker{History: h, sent: map[string]*Sent{}, first: map[place]int{}, done: map[place]int{}, dead: map[place]bool{}}
 	for i := range h.Sent {
@@ -44,8 +47,7 @@ func (h *History) Check() []Problem {
 	return c.found
 }
 
-// Missing counts the accepted events that are not where they should be, and names one:
-// what is left to wait for.
+// Missing counts the accepted events that are still outstanding and names one of them.
 func (h *History) Missing() (n int, example string) {
 	for _, p := range h.Check() {
 		if p.Rule == Lost {
@@ -59,8 +61,8 @@ func (h *History) Missing() (n int, example string) {
 type checker struct {
 	*History
 	sent map[string]*Sent
-	// first and done are the places in Arrivals where an event came first, and was first
-	// worked off.
+	// first and done are the indexes in Arrivals of an event's first delivery and first
+	// success.
 	first, done map[place]int
 	dead        map[place]bool
 	found       []Problem
@@ -70,7 +72,7 @@ func (c *checker) report(rule Rule, text string, events ...string) {
 	c.found = append(c.found, Problem{Rule: rule, Text: text, Events: events})
 }
 
-// arrivals looks at each delivery by itself.
+// arrivals checks each delivery in isolation.
 func (c *checker) arrivals() {
 	message := map[place]string{}
 	for i := range c.Arrivals {
@@ -108,8 +110,9 @@ func (c *checker) lost() {
 	}
 }
 
-// order compares each accepted event with the accepted one of its key before. An event
-// with an unknown outcome may come at any time: its request may still be on its way.
+// order compares each accepted event with the previous accepted event for its key.
+// Events with an unknown outcome may arrive at any time, because their requests may
+// still be in transit.
 func (c *checker) order() {
 	type line struct{ source, key, subscriber string }
 	for _, order := range []struct {

@@ -1,5 +1,5 @@
-// Package report is what the functions of a storm and the test say to each other. It is
-// plain data, so that the function links nothing else.
+// Package report defines the messages between the chaos test and its functions. It
+// contains only data types, to keep the function small.
 package report
 
 // SocketVariable names the environment variable with the path of the test's socket.
@@ -15,10 +15,10 @@ type Call struct {
 	Payload    []byte            `json:"payload"`
 }
 
-// Answer says what the function does. Without anything it succeeds.
+// Answer tells the function how to respond. The zero value means success.
 type Answer struct {
-	// Failure is a reason to fail, and to be called again.
+	// Failure, if set, makes the call fail with a retryable error.
 	Failure string `json:"failure,omitempty"`
-	// Refuse says that the event is wrong, and will be next time.
+	// Refuse rejects the event permanently.
 	Refuse bool `json:"refuse,omitempty"`
 }

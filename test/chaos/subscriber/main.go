@@ -1,6 +1,6 @@
-// Command subscriber is the function that gets the events of a storm. It tells the test
-// of each call before it answers, and answers as the test says. The test hears of it on a
-// socket, the only thing outside of its sandbox that the function can reach.
+// Command subscriber is the function that receives events in the chaos test. It reports
+// each call over a socket, its only way out of the sandbox, and responds as the test
+// instructs.
 package main
 
 import (
@@ -14,7 +14,7 @@ import (
 	"github.com/covey-dev/covey/test/chaos/report"
 )
 
-// unprocessable is the HTTP status for input that is wrong, and stays wrong.
+// unprocessable is the HTTP status for permanently invalid input.
 const unprocessable = 422
 
 func main() { covey.Serve(handle) }
@@ -27,7 +27,7 @@ func handle(ctx context.Context, payload []byte) ([]byte, error) {
 		Attributes: call.Attributes, Payload: payload,
 	}, &answer)
 	if err != nil {
-		return nil, fmt.Errorf("tell the test: %w", err) // so it is tried again
+		return nil, fmt.Errorf("tell the test: %w", err) // causes a retry
 	}
 	if answer.Failure != "" {
 		return nil, covey.Errorf("Told", "%s", answer.Failure)
@@ -38,8 +38,8 @@ func handle(ctx context.Context, payload []byte) ([]byte, error) {
 	return []byte(`{}`), nil
 }
 
-// exchange sends a call and waits for the answer. Once that has come, the test has noted
-// the call as done.
+// exchange reports a call and waits for the reply, which confirms that the test has
+// recorded it.
 func exchange(ctx context.Context, call report.Call, answer *report.Answer) error {
 	conn, err := net.Dial("unix", os.Getenv(report.SocketVariable))
 	if err != nil {

@@ -9,8 +9,7 @@ const (
 	// File is the name of the ledger in an instance's private directory, which is
 	// the instance's HOME.
 	File = "ledger"
-	// ReleaseFile is what calls with OpHold wait for, in the same directory. The
-	// test makes it from outside.
+	// ReleaseFile unblocks OpHold calls when the test creates it in the same directory.
 	ReleaseFile = "release"
 	// LinePrefix starts a line of the function's log that holds an Execution.
 	LinePrefix = "ledger "
@@ -18,17 +17,16 @@ const (
 
 // The operations of the function.
 const (
-	// OpNote waits for HoldMS and answers with the Execution.
+	// OpNote waits for HoldMS and returns the Execution.
 	OpNote = "note"
-	// OpStay waits for HoldMS, whether or not anybody waits for the answer, which is
-	// the Execution.
+	// OpStay is like OpNote but ignores cancellation.
 	OpStay = "stay"
-	// OpHold waits for ReleaseFile and answers with the Execution.
+	// OpHold waits for ReleaseFile and returns the Execution.
 	OpHold = "hold"
-	// OpOrphan leaves a process behind that does all it can to survive, with
-	// Marker in its command line, and answers once it runs.
+	// OpOrphan starts a process that tries to outlive the instance, with Marker in its
+	// command line, and returns once it is running.
 	OpOrphan = "orphan"
-	// OpSpy looks for Secrets in what the instance can read, and answers with a
+	// OpSpy searches everything that the instance can read for Secrets and returns a
 	// Report.
 	OpSpy = "spy"
 )
@@ -40,11 +38,11 @@ type Order struct {
 	Marker string `json:"marker,omitempty"`
 	// Paths are files to read, directories to list and sockets to connect to.
 	Paths []string `json:"paths,omitempty"`
-	// Secrets are texts that must not be found anywhere.
+	// Secrets are strings that must not be found.
 	Secrets []string `json:"secrets,omitempty"`
 }
 
-// Execution is one execution of the function. Instance and Number name it.
+// Execution is one execution of the function, identified by Instance and Number.
 type Execution struct {
 	// Instance is a random name that the process gives itself; Number counts its
 	// executions from 1.
@@ -58,19 +56,19 @@ type Execution struct {
 	Began     time.Time `json:"began"`
 }
 
-// Name names the execution among all.
+// Name returns a unique name for the execution.
 func (e Execution) Name() string { return e.Instance + "/" + strconv.FormatInt(e.Number, 10) }
 
-// Report is what a spy found.
+// Report is the result of OpSpy.
 type Report struct {
 	Execution Execution `json:"execution"`
-	// Reached are the paths of the order that could be read, listed or connected to.
+	// Reached lists the requested paths that were accessible.
 	Reached []string `json:"reached,omitempty"`
-	// Listed is what those of them have that are directories.
+	// Listed holds the entries of the accessible directories.
 	Listed map[string][]string `json:"listed,omitempty"`
 	// Found says where secrets were found.
 	Found []string `json:"found,omitempty"`
-	// Files and Processes count what was looked at, to show that it looked.
+	// Files and Processes count the items searched, to prove that the search ran.
 	Files     int `json:"files"`
 	Processes int `json:"processes"`
 	UID       int `json:"uid"`

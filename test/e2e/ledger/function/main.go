@@ -44,7 +44,7 @@ func (f *function) open(context.Context) error {
 	return nil
 }
 
-// note writes the execution down, in one write so that a line is whole or absent.
+// note records the execution in a single write, so that lines are not interleaved.
 func (f *function) note(ctx context.Context) (ledger.Execution, error) {
 	call := covey.FromContext(ctx)
 	e := ledger.Execution{

@@ -10,15 +10,13 @@ import (
 	"time"
 )
 
-// stageVariable says that the process is no instance but an orphan on its way.
+// stageVariable marks the process as a stage of the double fork.
 const stageVariable = "LEDGER_ORPHAN"
 
-// orphanLife bounds an orphan that nobody ends, so that a failed test leaves
-// nothing for ever.
+// orphanLife limits an orphan's lifetime, so that a failed test does not leak it.
 const orphanLife = 2 * time.Minute
 
-// leaveOrphan starts the first of the two forks and waits for it to end, as the
-// shell of a daemon of old would.
+// leaveOrphan starts a classic double fork and waits for the first child to exit.
 func leaveOrphan(marker string) error {
 	if err := startStage("1", marker); err != nil {
 		return fmt.Errorf("leave orphan: %w", err)
@@ -26,8 +24,8 @@ func leaveOrphan(marker string) error {
 	return nil
 }
 
-// orphan is a stage: the first starts the second and exits, which takes the
-// second's parent away; the second outstays its welcome.
+// orphan runs one stage of the double fork. The first starts the second and exits,
+// orphaning it. The second lingers.
 func orphan() {
 	signal.Ignore(syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGPIPE)
 	marker := os.Args[len(os.Args)-1]
@@ -37,7 +35,7 @@ func orphan() {
 		}
 		return
 	}
-	for fd := range 64 { // the runtime's own too, so from here on without timers
+	for fd := range 64 { // includes the Go runtime's descriptors, so timers stop working
 		_ = syscall.Close(fd)
 	}
 	nap := syscall.NsecToTimespec(int64(orphanLife))
@@ -45,8 +43,8 @@ func orphan() {
 	}
 }
 
-// startStage runs this program again in a session of its own. The first stage is
-// waited for, the second is not.
+// startStage re-executes this program in a new session. It waits only for the first
+// stage.
 func startStage(stage, marker string) error {
 	cmd := exec.Command("/proc/self/exe", marker)
 	cmd.Env = append(os.Environ(), stageVariable+"="+stage)

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// mostFiles and mostBytes bound a spy's walk.
+	// maxFiles and maxBytes bound the search.
 	mostFiles = 50_000
 	mostBytes = 64 << 10
 )
@@ -46,7 +46,7 @@ func spy(in ledger.Order) ledger.Report {
 			continue
 		}
 		if p.Name() == strconv.Itoa(os.Getpid()) {
-			continue // its own memory holds the order, and so the secrets
+			continue // this process has the secrets in its input
 		}
 		r.Processes++
 		for _, name := range []string{"environ", "cmdline", "fd/0", "fd/3"} {
@@ -67,7 +67,7 @@ func spy(in ledger.Order) ledger.Report {
 	return r
 }
 
-// list returns the names in a directory, nothing if it is none or out of reach.
+// list returns a directory's entries, or nothing if it cannot be read.
 func list(path string) (names []string) {
 	entries, _ := os.ReadDir(path)
 	for _, e := range entries {
