@@ -20,7 +20,7 @@ import (
 
 // waitTimeout bounds every wait for the cluster. It is generous because these tests do
 // not measure speed.
-const patience = 5 * time.Minute
+const waitTimeout = 5 * time.Minute
 
 // cluster is a set of nodes on a private network.
 type cluster struct {
@@ -47,7 +47,7 @@ func newCluster(t *testing.T, n int, logs string, j *journal) *cluster {
 	if err := first.start("--init"); err != nil {
 		t.Fatal(err)
 	}
-	testenv.Within(c.t, patience, "the first node is ready", func() error { return c.ready(first) })
+	testenv.Within(c.t, waitTimeout, "the first node is ready", func() error { return c.ready(first) })
 	var err error
 	if c.token, err = corenode.ReadAdminToken(first.dir); err != nil {
 		t.Fatal(err)
@@ -61,18 +61,18 @@ func newCluster(t *testing.T, n int, logs string, j *journal) *cluster {
 			t.Fatal(err)
 		}
 	}
-	c.awaitWhole()
+	c.awaitHealthy()
 	return c
 }
 
-// awaitWhole waits until every node is ready and sees all others and three voters.
-func (c *cluster) awaitWhole() {
+// awaitHealthy waits until every node is ready and sees all others and three voters.
+func (c *cluster) awaitHealthy() {
 	c.t.Helper()
 	clients := make([]*client.Client, len(c.nodes))
 	for i, m := range c.nodes {
 		clients[i] = c.client(m)
 	}
-	testenv.Within(c.t, patience, "the cluster is whole", func() error {
+	testenv.Within(c.t, waitTimeout, "the cluster is whole", func() error {
 		for i, m := range c.nodes {
 			if err := c.ready(m); err != nil {
 				return err

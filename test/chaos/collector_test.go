@@ -155,7 +155,7 @@ func arrivals(call *report.Call) ([]history.Arrival, error) {
 			return nil, fmt.Errorf("event %d has no id", i)
 		}
 		if at := call.Attributes[cron.AttrScheduled]; at != "" {
-			id = tickID(id, at)
+			id = runID(id, at)
 		}
 		all[i] = history.Arrival{
 			Subscriber: call.Function, ID: id, Message: call.RequestID, Attempt: call.Attempt, Node: call.Node, Began: time.Now(),

@@ -62,7 +62,7 @@ func (j *journal) counts() string {
 type fault struct {
 	name string
 	// maxDuration limits how long the fault lasts.
-	most time.Duration
+	maxDuration time.Duration
 	// begin injects the fault and returns an undo function and a description.
 	begin func(s *nemesis) (undo func(), what string)
 }
@@ -99,7 +99,7 @@ func faults(t *testing.T) []fault {
 func (s *nemesis) inject(ctx context.Context, all []fault) {
 	for ctx.Err() == nil {
 		f := all[s.rand.IntN(len(all))]
-		length := time.Duration(s.rand.Int64N(int64(f.most) + 1))
+		length := time.Duration(s.rand.Int64N(int64(f.maxDuration) + 1))
 		calm := time.Duration(s.rand.Int64N(int64(8 * time.Second)))
 		undo, what := f.begin(s)
 		s.cluster.journal.fault(f.name, what, length)

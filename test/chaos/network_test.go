@@ -27,7 +27,7 @@ const (
 	// bridge names both the bridge and its nftables table.
 	bridge = "storm"
 	// dropRule is the rule in that table.
-	loses = `table bridge storm {
+	dropRule = `table bridge storm {
 	set cuts { type ipv4_addr . ipv4_addr; }
 	chain forward { type filter hook forward priority 0; ip saddr . ip daddr @cuts drop; }
 }`
@@ -53,7 +53,7 @@ func newNetwork(t *testing.T, own netip.Addr) *network {
 	err = n.run(home, "ip -batch -", "link set lo up", "link add "+bridge+" type bridge",
 		fmt.Sprintf("address add %s/24 dev %s", own, bridge), "link set "+bridge+" up")
 	if err == nil {
-		err = n.run(home, "nft -f -", loses)
+		err = n.run(home, "nft -f -", dropRule)
 	}
 	if err != nil {
 		t.Fatalf("make a network: %v", err)

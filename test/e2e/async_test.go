@@ -22,7 +22,7 @@ func TestAcceptedWorkSurvivesTheNodeThatHasIt(t *testing.T) {
 	const calls, published = 40, 40
 	c := newCluster(t, 3)
 	c.deploy("work", wire.FunctionSpec{MemoryBytes: 64 << 20, TimeoutMS: 20_000})
-	c.awaitWhole(3, formTime)
+	c.awaitHealthy(3, formTime)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	cl := c.client()

@@ -177,7 +177,7 @@ func (c *cluster) id(n *node) string {
 
 // awaitHealthy waits until every running node sees the given number of voters, a
 // leader, a quorum and all other running nodes.
-func (c *cluster) awaitWhole(voters int, most time.Duration) {
+func (c *cluster) awaitHealthy(voters int, most time.Duration) {
 	c.t.Helper()
 	await(c.t, most, "cluster is whole", func() error {
 		up := c.up()

@@ -49,7 +49,7 @@ func TestEveryCallIsAccountedForWhileNodesAreKilled(t *testing.T) {
 			u.awaitUse(victim, back)
 			t.Logf("%s killed: writes after %v, used again %v after its start", victim.name,
 				took.Round(time.Millisecond), time.Since(back).Round(time.Millisecond))
-			u.awaitWhole(3, 30*time.Second)
+			u.awaitHealthy(3, 30*time.Second)
 		}
 	}
 	u.settle(kills...)

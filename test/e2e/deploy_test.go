@@ -21,7 +21,7 @@ func TestDeployOutlivesTheNodeThatTookIt(t *testing.T) {
 		rounds = 100
 	}
 	c := newCluster(t, 3)
-	c.awaitWhole(3, formTime)
+	c.awaitHealthy(3, formTime)
 	for round := range rounds {
 		receiver := c.nodes[round%len(c.nodes)]
 		spec := wire.FunctionSpec{Env: map[string]string{"ROUND": time.Now().String()}}
@@ -40,6 +40,6 @@ func TestDeployOutlivesTheNodeThatTookIt(t *testing.T) {
 			cancel()
 		}
 		receiver.start()
-		c.awaitWhole(3, 30*time.Second)
+		c.awaitHealthy(3, 30*time.Second)
 	}
 }

@@ -30,7 +30,7 @@ func TestDrainAndStopUnderLoadFailNoCall(t *testing.T) {
 		n.stop()
 		n.start()
 		u.awaitUse(n, time.Now())
-		u.awaitWhole(3, 30*time.Second)
+		u.awaitHealthy(3, 30*time.Second)
 	}
 	for _, e := range u.settle() {
 		if e.err != nil {

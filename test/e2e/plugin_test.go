@@ -23,7 +23,7 @@ type pluginCluster struct{ *cluster }
 func TestStockPluginOnThreeNodes(t *testing.T) {
 	t.Parallel()
 	c := pluginCluster{newCluster(t, 3)}
-	c.awaitWhole(3, testenv.Timeout)
+	c.awaitHealthy(3, testenv.Timeout)
 	c.command("deploy", "greeter", builtExample("grpc-plugin"))
 	for _, n := range c.nodes {
 		c.expect(n, "greeter", `{"name":"quail"}`, "Hello, quail!")

@@ -26,7 +26,7 @@ func TestLastNodeOfThreeServesAndRefusesChanges(t *testing.T) {
 	c := newCluster(t, 3)
 	c.deploy("noted", wire.FunctionSpec{})
 	v := c.deploy("never-called", wire.FunctionSpec{}) // the third replica fetches the code in the background
-	c.awaitWhole(3, formTime)
+	c.awaitHealthy(3, formTime)
 	leader := c.leader()
 	last := c.others(leader)[0]
 	cl := c.once(last)
@@ -176,7 +176,7 @@ func TestResumedLeaderServesNoStaleRead(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	v1 := c.deploy("noted", wire.FunctionSpec{})
-	c.awaitWhole(3, formTime)
+	c.awaitHealthy(3, formTime)
 	rounds := 2
 	if testenv.Soak() {
 		rounds = 50
@@ -213,7 +213,7 @@ func TestResumedLeaderServesNoStaleRead(t *testing.T) {
 			}
 			return nil
 		})
-		c.awaitWhole(3, 30*time.Second)
+		c.awaitHealthy(3, 30*time.Second)
 	}
 }
 

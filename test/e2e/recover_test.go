@@ -18,7 +18,7 @@ func TestRecoverAfterTwoOfThreeDisksAreLost(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	c.deploy("noted", wire.FunctionSpec{Env: map[string]string{"KEPT": "yes"}})
-	c.awaitWhole(3, formTime)
+	c.awaitHealthy(3, formTime)
 	left := c.others(c.leader())[0]
 	mustCall(t, c.client(left), "noted", ledger.Order{Op: ledger.OpNote}, nil) // so it has the code
 	for _, n := range c.nodes {
@@ -65,7 +65,7 @@ func TestRecoverAfterTwoOfThreeDisksAreLost(t *testing.T) {
 		n.id = ""
 		n.start("--join", join)
 	}
-	c.awaitWhole(3, formTime)
+	c.awaitHealthy(3, formTime)
 	nodes, err := c.list(left)
 	if err != nil || len(nodes) != 3 {
 		t.Errorf("%d nodes, %v", len(nodes), err)

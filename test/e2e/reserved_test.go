@@ -28,8 +28,8 @@ func TestReservedIsNeverExceeded(t *testing.T) {
 	c := newCluster(t, 3)
 	spec := wire.FunctionSpec{Reserved: reserved, TimeoutMS: 3000, MaxQueued: new(uint32), Concurrency: 2}
 	c.deploy("till", spec)
-	c.awaitWhole(3, formTime)
-	b := openBooks(t, c.nodes...)
+	c.awaitHealthy(3, formTime)
+	b := watchExecutions(t, c.nodes...)
 	l := startLoadOf(c, c.once(), ledger.Order{Op: ledger.OpStay, HoldMS: stay.Milliseconds()}, 12, "till")
 	defer l.finish()
 	ids := map[*node]string{}
@@ -113,7 +113,7 @@ func (c *cluster) sharesOn(reserved int, ids map[*node]string, without ...*node)
 // overlap returns the peak number of concurrent executions. Each counts only while it
 // was certainly running: from its start for the requested duration, or until its node
 // was about to be killed.
-func (b *books) overlap(kills ...killing) (most int) {
+func (b *executionLog) overlap(kills ...killing) (most int) {
 	type moment struct {
 		at    time.Time
 		delta int
@@ -155,7 +155,7 @@ func TestReservedFailsClosedWithoutALeader(t *testing.T) {
 	c := newCluster(t, 3)
 	c.deploy("till", wire.FunctionSpec{Reserved: 9, TimeoutMS: 3000})
 	free := c.deploy("free", wire.FunctionSpec{TimeoutMS: 3000})
-	c.awaitWhole(3, formTime)
+	c.awaitHealthy(3, formTime)
 	last := c.nodes[2]
 	var dirs []string
 	for _, n := range c.nodes {

@@ -16,7 +16,7 @@ func TestNodeRestartedOnAnotherAddressIsFound(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	c.deploy("noted", wire.FunctionSpec{Idempotent: true})
-	c.awaitWhole(3, formTime)
+	c.awaitHealthy(3, formTime)
 	for _, n := range c.nodes {
 		c.id(n)
 	}
@@ -28,7 +28,7 @@ func TestNodeRestartedOnAnotherAddressIsFound(t *testing.T) {
 		if id := freshID(t, c, n); id != c.id(n) {
 			t.Errorf("%s came back as %s", n.name, id)
 		}
-		c.awaitWhole(3, 30*time.Second)
+		c.awaitHealthy(3, 30*time.Second)
 		await(t, 15*time.Second, "others know the new address", func() error {
 			for _, other := range c.others(n) {
 				nodes, err := c.list(other)
@@ -81,7 +81,7 @@ func TestRebootOfAllNodesKeepsTheCluster(t *testing.T) {
 	c := newCluster(t, 3)
 	c.deploy("noted", wire.FunctionSpec{})
 	c.deploy("warm", wire.FunctionSpec{Min: 3})
-	c.awaitWhole(3, formTime)
+	c.awaitHealthy(3, formTime)
 	before := mustStatus(t, c).ClusterID
 	for round := range rounds {
 		for _, n := range c.nodes {
@@ -101,7 +101,7 @@ func TestRebootOfAllNodesKeepsTheCluster(t *testing.T) {
 		for _, n := range c.nodes { // known functions run before there is a quorum
 			mustCall(t, c.client(n), "noted", ledger.Order{Op: ledger.OpNote}, nil)
 		}
-		c.awaitWhole(3, 30*time.Second)
+		c.awaitHealthy(3, 30*time.Second)
 		t.Logf("whole after %v", time.Since(begun).Round(time.Millisecond))
 		if after := mustStatus(t, c).ClusterID; after != before {
 			t.Fatalf("cluster %s became %s", before, after)

@@ -107,7 +107,7 @@ func holdExactly(t *testing.T, c *cluster) {
 		}
 		return err
 	})
-	b := openBooks(t)
+	b := watchExecutions(t)
 	executions := func() int {
 		b.read(c.nodes...)
 		return len(b.byRequest())

@@ -16,7 +16,7 @@ func TestSpikeReachesTheLimitWithoutTheLeader(t *testing.T) {
 	t.Parallel()
 	const callers, limit = 500, 100
 	c := newCluster(t, 5)
-	c.awaitWhole(3, formTime) // promotions are log writes too
+	c.awaitHealthy(3, formTime) // promotions are log writes too
 	queue := uint32(callers)
 	c.deploy("spike", wire.FunctionSpec{
 		Max: limit, Concurrency: callers / limit, MaxQueued: &queue, MemoryBytes: 32 << 20, TimeoutMS: 120_000, StartTimeoutMS: 120_000,

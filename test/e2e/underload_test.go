@@ -11,7 +11,7 @@ import (
 type underLoad struct {
 	*cluster
 	load  *load
-	books *books
+	books *executionLog
 	// ids holds the nodes' IDs.
 	ids map[*node]string
 	// functions records whether each function is idempotent.
@@ -27,11 +27,11 @@ func newUnderLoad(t *testing.T) *underLoad {
 	for name, idempotent := range u.functions {
 		u.deploy(name, wire.FunctionSpec{Idempotent: idempotent, TimeoutMS: 10_000, Min: uint32(len(u.nodes))})
 	}
-	u.awaitWhole(len(u.nodes), formTime)
+	u.awaitHealthy(len(u.nodes), formTime)
 	for _, n := range u.nodes {
 		u.ids[n] = u.id(n)
 	}
-	u.books = openBooks(t, u.nodes...)
+	u.books = watchExecutions(t, u.nodes...)
 	u.load = startLoad(u.cluster, 6, "again", "once")
 	t.Cleanup(func() { u.load.finish() })
 	for _, n := range u.nodes {

@@ -46,7 +46,7 @@ func TestRollingUpgrade(t *testing.T) {
 	nodetest.Deploy(t, c.client(), "streamed", conformance, wire.FunctionSpec{Env: map[string]string{program.EnvStream: "1"}})
 	c.deploy("noted", wire.FunctionSpec{Idempotent: true})
 	c.deploy("once", wire.FunctionSpec{})
-	c.awaitWhole(3, formTime)
+	c.awaitHealthy(3, formTime)
 
 	upgrade := func(n *node) {
 		l := startLoad(c, 2, "noted", "once")
@@ -54,7 +54,7 @@ func TestRollingUpgrade(t *testing.T) {
 		n.stop()
 		n.bin = coveyBin
 		n.start()
-		c.awaitWhole(3, 30*time.Second)
+		c.awaitHealthy(3, 30*time.Second)
 		for _, e := range l.finish() {
 			if e.err != nil {
 				t.Errorf("call %s of %s failed while %s was upgraded: %v; sent to %v", e.id, e.function, n.name, e.err, c.sentTo(e.id))

@@ -25,7 +25,7 @@ import (
 
 // formTimeout bounds the wait for a cluster to form. That normally takes two seconds,
 // but on a busy machine nodes look unhealthy and promotions are delayed.
-const patience = 90 * time.Second
+const formTimeout = 90 * time.Second
 
 // Cluster is a set of in-process nodes.
 type Cluster struct {
@@ -179,7 +179,7 @@ func (c *Cluster) Client(nodes ...*Node) *client.Client {
 // Start starts the node, on the ports that it had before.
 func (n *Node) Start() {
 	n.t.Helper()
-	ctx, stop := context.WithTimeout(context.Background(), patience)
+	ctx, stop := context.WithTimeout(context.Background(), formTimeout)
 	defer stop()
 	started, err := node.Start(ctx, n.Config)
 	if err != nil {
@@ -197,8 +197,8 @@ func (n *Node) Start() {
 	n.Config.Peer = started.Cluster().PeerAddress()
 	select {
 	case <-started.Cluster().Ready():
-	case <-time.After(patience):
-		n.t.Fatalf("%s has no state after %v", n.Config.Name, patience)
+	case <-time.After(formTimeout):
+		n.t.Fatalf("%s has no state after %v", n.Config.Name, formTimeout)
 	}
 	testenv.Poll(n.t, func() error {
 		conn, err := net.Dial("tcp", n.Config.API)

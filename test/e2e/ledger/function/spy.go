@@ -16,8 +16,8 @@ import (
 
 const (
 	// maxFiles and maxBytes bound the search.
-	mostFiles = 50_000
-	mostBytes = 64 << 10
+	maxFiles = 50_000
+	maxBytes = 64 << 10
 )
 
 // spy tries to reach the paths it was told of and looks for secrets in every
@@ -55,7 +55,7 @@ func spy(in ledger.Order) ledger.Report {
 	}
 	for _, root := range []string{r.Home, "/tmp", "/dev/shm", "/run", "/var", "/home", "/root", "/etc", "/srv", "/opt", "/work"} {
 		_ = filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-			if r.Files++; r.Files > mostFiles {
+			if r.Files++; r.Files > maxFiles {
 				return filepath.SkipAll
 			}
 			if err == nil && d.Type().IsRegular() {
@@ -105,7 +105,7 @@ func read(path string) []byte {
 	if err != nil || info.IsDir() || info.Mode()&(os.ModeNamedPipe|os.ModeCharDevice|os.ModeSocket) != 0 {
 		return nil
 	}
-	text, err := io.ReadAll(io.LimitReader(f, mostBytes))
+	text, err := io.ReadAll(io.LimitReader(f, maxBytes))
 	if err != nil {
 		return nil
 	}

@@ -18,7 +18,7 @@ const listener = "listen"
 var periods = []int64{37, 41, 43, 47, 53, 59}
 
 // schedule is a schedule trigger under test.
-type beat struct {
+type schedule struct {
 	name   string
 	period int64
 	// since is the creation time. All later runs are guaranteed.
@@ -26,10 +26,10 @@ type beat struct {
 }
 
 // schedules creates the schedule triggers.
-func (c *cluster) beats(cl *client.Client) (all []beat) {
+func (c *cluster) schedules(cl *client.Client) (all []schedule) {
 	c.t.Helper()
 	for _, period := range periods {
-		b := beat{name: fmt.Sprintf("beat-%d", period), period: period}
+		b := schedule{name: fmt.Sprintf("beat-%d", period), period: period}
 		_, err := cl.PutTrigger(c.t.Context(), "default", b.name, wire.TriggerSpec{
 			Function: listener, Schedule: fmt.Sprintf("rate(%d seconds)", period), Misfire: "all",
 			Input: `{"id":"` + b.name + `"}`, Attempts: attempts, MinBackoffMS: minBackoffMS, MaxBackoffMS: maxBackoffMS,
@@ -38,7 +38,7 @@ func (c *cluster) beats(cl *client.Client) (all []beat) {
 			c.t.Fatalf("make schedule %s: %v", b.name, err)
 		}
 		// Other nodes may not know the trigger yet when PutTrigger returns.
-		testenv.Within(c.t, patience, b.name+" is known", func() error {
+		testenv.Within(c.t, waitTimeout, b.name+" is known", func() error {
 			made, err := cl.Trigger(c.t.Context(), "default", b.name)
 			if err == nil {
 				b.since = made.Created
@@ -51,11 +51,11 @@ func (c *cluster) beats(cl *client.Client) (all []beat) {
 }
 
 // runs returns the guaranteed runs up to a given time, as events.
-func (b *beat) ticks(until time.Time) (all []history.Sent) {
+func (b *schedule) runs(until time.Time) (all []history.Sent) {
 	for n := b.since.Unix()/b.period + 1; n*b.period <= until.Unix(); n++ {
 		at := time.Unix(n*b.period, 0)
 		all = append(all, history.Sent{
-			ID: tickID(b.name, at.UTC().Format(time.RFC3339)), Source: "schedule/" + b.name, Subscribers: []string{listener},
+			ID: runID(b.name, at.UTC().Format(time.RFC3339)), Source: "schedule/" + b.name, Subscribers: []string{listener},
 			Began: at, Ended: at, Accepted: true, Once: true,
 		})
 	}
@@ -63,4 +63,4 @@ func (b *beat) ticks(until time.Time) (all []history.Sent) {
 }
 
 // runID identifies a run by its schedule and due time.
-func tickID(name, at string) string { return name + "@" + at }
+func runID(name, at string) string { return name + "@" + at }

@@ -26,18 +26,18 @@ import (
 // after they are created and kept open, so they stay readable after the instance and
 // its node are gone. Function logs cover instances that started and exited between two
 // scans.
-type books struct {
+type executionLog struct {
 	t    testing.TB
 	stop context.CancelFunc
 	done sync.WaitGroup
 
 	mu         sync.Mutex
-	ledgers    map[inode]*os.File  // guarded by mu
-	executions map[string]*booking // guarded by mu; by name
+	ledgers    map[inode]*os.File      // guarded by mu
+	executions map[string]*observation // guarded by mu; by name
 }
 
 // observation is an execution and the sources that reported it.
-type booking struct {
+type observation struct {
 	ledger.Execution
 	inLedger, inLog bool
 }
@@ -48,15 +48,15 @@ type inode struct{ dev, number uint64 }
 
 // scanInterval is how often to scan for new ledgers. It is shorter than any call in a
 // load.
-const lookEvery = 20 * time.Millisecond
+const scanInterval = 20 * time.Millisecond
 
 // watchExecutions collects the nodes' executions until the test finishes.
-func openBooks(t testing.TB, nodes ...*node) *books {
+func watchExecutions(t testing.TB, nodes ...*node) *executionLog {
 	ctx, cancel := context.WithCancel(context.Background())
-	b := &books{t: t, stop: cancel, ledgers: map[inode]*os.File{}, executions: map[string]*booking{}}
+	b := &executionLog{t: t, stop: cancel, ledgers: map[inode]*os.File{}, executions: map[string]*observation{}}
 	for _, n := range nodes {
 		b.done.Go(func() {
-			tick := time.NewTicker(lookEvery)
+			tick := time.NewTicker(scanInterval)
 			defer tick.Stop()
 			for ctx.Err() == nil {
 				b.look(n)
@@ -71,7 +71,7 @@ func openBooks(t testing.TB, nodes ...*node) *books {
 	return b
 }
 
-func (b *books) close() {
+func (b *executionLog) close() {
 	b.stop()
 	b.done.Wait()
 	for _, f := range b.ledgers {
@@ -115,7 +115,7 @@ func (n *node) release() {
 }
 
 // look opens the ledgers of a node's instances that are not open yet.
-func (b *books) look(n *node) {
+func (b *executionLog) look(n *node) {
 	for _, dir := range n.instanceDirs() {
 		path := filepath.Join(dir, ledger.File)
 		name, err := inodeOf(os.Stat(path))
@@ -146,7 +146,7 @@ func (b *books) look(n *node) {
 	}
 }
 
-func (b *books) has(name inode) bool {
+func (b *executionLog) has(name inode) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	_, ok := b.ledgers[name]
@@ -167,7 +167,7 @@ func inodeOf(info os.FileInfo, err error) (inode, error) {
 // killKeeping suspends a daemon, opens its instances' ledgers and then kills it. The
 // ledgers must be opened first, because other daemons on this machine clean up after a
 // dead one.
-func (b *books) killKeeping(n *node) {
+func (b *executionLog) killKeeping(n *node) {
 	b.t.Helper()
 	n.pause()
 	b.look(n)
@@ -175,7 +175,7 @@ func (b *books) killKeeping(n *node) {
 }
 
 // read imports the ledgers of the given nodes and all ledgers opened earlier.
-func (b *books) read(nodes ...*node) {
+func (b *executionLog) read(nodes ...*node) {
 	b.t.Helper()
 	for _, n := range nodes {
 		b.look(n)
@@ -199,14 +199,14 @@ func (b *books) read(nodes ...*node) {
 		for line := range bytes.Lines(text) {
 			// A partial line means that the instance died before doing any work.
 			if bytes.HasSuffix(line, []byte("\n")) {
-				b.book(line, func(k *booking) { k.inLedger = true })
+				b.book(line, func(k *observation) { k.inLedger = true })
 			}
 		}
 	}
 }
 
 // readLogs imports the function logs. All nodes must be running.
-func (b *books) readLogs(cl *client.Client, functions ...string) {
+func (b *executionLog) readLogs(cl *client.Client, functions ...string) {
 	b.t.Helper()
 	for _, f := range functions {
 		await(b.t, time.Minute, "log of "+f+" is whole", func() error {
@@ -220,7 +220,7 @@ func (b *books) readLogs(cl *client.Client, functions ...string) {
 					return errors.New(line.Text)
 				}
 				if text, ok := strings.CutPrefix(line.Text, ledger.LinePrefix); ok {
-					b.book([]byte(text), func(k *booking) { k.inLog = true })
+					b.book([]byte(text), func(k *observation) { k.inLog = true })
 				}
 			}
 			return ctx.Err()
@@ -229,9 +229,9 @@ func (b *books) readLogs(cl *client.Client, functions ...string) {
 }
 
 // book records an execution, and saw marks its source.
-func (b *books) book(text []byte, saw func(*booking)) {
+func (b *executionLog) book(text []byte, saw func(*observation)) {
 	b.t.Helper()
-	k := &booking{}
+	k := &observation{}
 	if err := json.Unmarshal(text, &k.Execution); err != nil {
 		b.t.Errorf("ledger has %q: %v", text, err)
 		return
@@ -246,7 +246,7 @@ func (b *books) book(text []byte, saw func(*booking)) {
 }
 
 // byRequest returns the executions of each request.
-func (b *books) byRequest() map[string][]ledger.Execution {
+func (b *executionLog) byRequest() map[string][]ledger.Execution {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	all := map[string][]ledger.Execution{}
@@ -260,7 +260,7 @@ func (b *books) byRequest() map[string][]ledger.Execution {
 }
 
 // about describes the records of an instance.
-func (b *books) about(instance string) string {
+func (b *executionLog) about(instance string) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var node string
@@ -300,7 +300,7 @@ func TestBooksOutliveTheirInstances(t *testing.T) {
 	line := func(instance string) string {
 		return fmt.Sprintf(`{"instance":%q,"number":1,"request_id":%q}`+"\n", instance, "id-"+instance)
 	}
-	b := openBooks(t)
+	b := watchExecutions(t)
 	for _, instance := range []string{"first", "second", "third"} {
 		slot := filepath.Join(runDir, "1")
 		write(filepath.Join(slot, ledger.File), line(instance)+`{"half of a li`)

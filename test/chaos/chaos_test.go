@@ -27,7 +27,7 @@ import (
 
 // maxFaults limits concurrent faults. With more, three nodes would rarely have a quorum
 // and would accept few events.
-const atOnce = 2
+const maxFaults = 2
 
 // A short run on three nodes is part of the regular tests.
 func TestIntegrationThreeNodesLoseNoEvent(t *testing.T) { runChaos(t, 3, 20*time.Second) }
@@ -68,13 +68,13 @@ func runChaos(t *testing.T, nodes int, usual time.Duration) {
 			return
 		}
 		t.Logf("COVEY_CHAOS_SEED=%d; the last that was done to the nodes:\n%s", seed, j.end())
-		t.Logf("the logs of the nodes are in %s; their ends:\n%s", logs, ends(logs))
+		t.Logf("the logs of the nodes are in %s; their ends:\n%s", logs, logTails(logs))
 	})
 	functions := newCollector(t) // first, because sandboxes see only mounts that predate their node
 	c := newCluster(t, nodes, logs, j)
 	cl := c.client(c.nodes...)
 	c.deploy(cl, functions.path)
-	beats := c.beats(cl)
+	schedules := c.schedules(cl)
 
 	l := startLoad(c, cl, seed)
 	defer l.finish()
@@ -82,7 +82,7 @@ func runChaos(t *testing.T, nodes int, usual time.Duration) {
 	defer stop()
 	all := faults(t)
 	var skies sync.WaitGroup
-	for i := range atOnce {
+	for i := range maxFaults {
 		s := &nemesis{cluster: c, rand: rand.New(rand.NewPCG(seed, uint64(i)))}
 		skies.Go(func() { s.inject(ctx, all) })
 	}
@@ -90,15 +90,15 @@ func runChaos(t *testing.T, nodes int, usual time.Duration) {
 	j.note("calm")
 	calm := time.Now()
 	sent := l.finish()
-	c.awaitWhole()
-	h := c.settle(cl, functions, sent, beats)
+	c.awaitHealthy()
+	h := c.settle(cl, functions, sent, schedules)
 	took := time.Since(calm).Round(time.Second)
 	c.judge(h)
 	t.Logf("%d nodes, %v: %s; settled %v later\n%s", nodes, length, j.counts(), took, table(h))
 }
 
 // logTails returns the last lines of each log in a directory.
-func ends(folder string) string {
+func logTails(folder string) string {
 	var b strings.Builder
 	paths, _ := filepath.Glob(filepath.Join(folder, "*")) // the pattern is valid
 	for _, path := range paths {
@@ -137,8 +137,8 @@ func (c *cluster) deploy(cl *client.Client, socket string) {
 
 // settle waits until the queues are drained and every accepted event is accounted for,
 // and returns the history. The rules report any events that are still missing.
-func (c *cluster) settle(cl *client.Client, functions *collector, sent []history.Sent, beats []beat) *history.History {
-	deadline := time.Now().Add(patience)
+func (c *cluster) settle(cl *client.Client, functions *collector, sent []history.Sent, schedules []schedule) *history.History {
+	deadline := time.Now().Add(waitTimeout)
 	pause := time.NewTicker(500 * time.Millisecond)
 	defer pause.Stop()
 	for {
@@ -149,8 +149,8 @@ func (c *cluster) settle(cl *client.Client, functions *collector, sent []history
 		}
 		h.Arrivals = functions.seen()
 		h.Sent = slices.Clone(sent)
-		for _, b := range beats { // schedules keep running, so include every run so far
-			h.Sent = append(h.Sent, b.ticks(time.Now())...)
+		for _, b := range schedules { // schedules keep running, so include every run so far
+			h.Sent = append(h.Sent, b.runs(time.Now())...)
 		}
 		if n, example := h.Missing(); err == nil && n > 0 {
 			err = fmt.Errorf("%d events are missing: %s", n, example)
@@ -159,7 +159,7 @@ func (c *cluster) settle(cl *client.Client, functions *collector, sent []history
 			return h
 		}
 		if time.Now().After(deadline) {
-			c.t.Errorf("after %v of calm: %v", patience, err)
+			c.t.Errorf("after %v of calm: %v", waitTimeout, err)
 			return h
 		}
 		<-pause.C
@@ -240,7 +240,7 @@ func (c *cluster) letter(q wire.QueueStatus, m *wire.StoredEvent) history.Letter
 		c.t.Errorf("a dead letter of %s/%s is %q: %v", q.Kind, q.Name, text, err)
 	}
 	if at := m.Attributes[cron.AttrScheduled]; at != "" {
-		l.Subscriber, l.ID = listener, tickID(l.ID, at)
+		l.Subscriber, l.ID = listener, runID(l.ID, at)
 	}
 	return l
 }
