@@ -19,8 +19,8 @@ import (
 	"github.com/covey-dev/covey/test/nodetest"
 )
 
-// TestObjectsOutliveTheNodeThatTookThem stores an object through one node with a client
-// that is not ours, reads it through another one, and again when the first is gone.
+// TestObjectsOutliveTheNodeThatTookThem stores an object with a third-party client and
+// reads it through another node, before and after the first node stops.
 func TestObjectsOutliveTheNodeThatTookThem(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3)

@@ -46,15 +46,14 @@ func hosts(t *testing.T, c *nodetest.Cluster, function string) map[string]*clien
 	return found
 }
 
-// TestAnswerIsTheSameThroughEveryEntry calls a function through the node that runs
-// it and through another one: what the caller gets must not depend on it.
+// The response must not depend on whether the call was forwarded.
 func TestAnswerIsTheSameThroughEveryEntry(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3)
 	deploy(t, c, "f", "conformance", wire.FunctionSpec{Max: 1, TimeoutMS: 20_000})
 	deploy(t, c, "s", "conformance", wire.FunctionSpec{Max: 1, Env: map[string]string{program.EnvStream: "1"}})
 	for entry, cl := range hosts(t, c, "f") {
-		// One after the other: they share an instance, whose end is everybody's.
+		// Run sequentially, because the cases share an instance and some kill it.
 		t.Run(entry, func(t *testing.T) {
 			checkAnswers(t, cl)
 		})
@@ -145,8 +144,8 @@ func checkAnswers(t *testing.T, cl *client.Client) {
 	})
 }
 
-// TestTimeoutEndsTheInstanceBeforeTheAnswer lets a function hang beyond its own
-// timeout: 504 through every entry, and nothing of it runs any more by then.
+// A function that exceeds its timeout gets a 504 through every entry node, and is
+// killed before the response is sent.
 func TestTimeoutEndsTheInstanceBeforeTheAnswer(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3)

@@ -24,8 +24,7 @@ func nested(t *testing.T, in program.Input) string {
 	return string(raw)
 }
 
-// TestFunctionInvokesOthersOfItsApp makes host calls that stay on the node and
-// such that cross to another one, and those that must be refused.
+// TestFunctionInvokesOthersOfItsApp covers local, forwarded and rejected host calls.
 func TestFunctionInvokesOthersOfItsApp(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3)
@@ -101,7 +100,7 @@ func TestFunctionsKeepDataAndSendEvents(t *testing.T) {
 		defer at.Close()
 		run := func(in program.Input) (out program.Output) {
 			t.Helper()
-			// A node may hear of a source a moment after its maker had an answer.
+			// A node may learn of a source shortly after its creation is acknowledged.
 			testenv.Poll(t, func() error {
 				reply, err := at.Invoke(t.Context(), order("f", in))
 				if err != nil {

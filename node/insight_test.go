@@ -82,8 +82,7 @@ func TestEveryNodeTellsWhatHappenedAnywhere(t *testing.T) {
 	}
 }
 
-// TestUsageAndLogsNameNodesThatDoNotAnswer stops a node: the report and the log say
-// what they lack.
+// With a node stopped, usage reports and logs must name it as missing.
 func TestUsageAndLogsNameNodesThatDoNotAnswer(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 2)
@@ -109,8 +108,8 @@ func TestUsageAndLogsNameNodesThatDoNotAnswer(t *testing.T) {
 	}
 }
 
-// TestAppLogFollowsAllItsFunctions follows the log of an app through another node
-// than the one that runs the calls.
+// TestAppLogFollowsAllItsFunctions follows an app's log through a node that does not
+// run the calls.
 func TestAppLogFollowsAllItsFunctions(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 2)

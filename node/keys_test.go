@@ -24,7 +24,7 @@ import (
 	"github.com/covey-dev/covey/test/nodetest"
 )
 
-// newKey makes an access key through a node.
+// newKey creates an access key through a node.
 func newKey(t testing.TB, c *nodetest.Cluster, n *nodetest.Node) sigv4test.Signer {
 	t.Helper()
 	cl := c.Client(n)
@@ -72,8 +72,7 @@ func awaitCall(t testing.TB, n *nodetest.Node, key sigv4test.Signer, want int) {
 	})
 }
 
-// TestAccessKeysWorkOnNodesThatHoldNoSecrets: of two nodes one votes and can open
-// secrets; the other asks it.
+// Only one of the two nodes is a voter and can unseal secrets. The other must ask it.
 func TestAccessKeysWorkOnNodesThatHoldNoSecrets(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 2)
@@ -97,8 +96,7 @@ func TestAccessKeysWorkOnNodesThatHoldNoSecrets(t *testing.T) {
 		return nil
 	})
 
-	// Without a voter the standby goes on with the key that it knows, and says of
-	// another that it cannot tell.
+	// Without a voter, the standby accepts a cached key and cannot verify any other.
 	voter.Stop()
 	if status, kind := signedCall(t, standby, known); status != http.StatusNotFound {
 		t.Errorf("a known key alone: %d %s", status, kind)
@@ -117,8 +115,8 @@ func TestAccessKeysWorkOnNodesThatHoldNoSecrets(t *testing.T) {
 	awaitCall(t, standby, fresh, http.StatusNotFound)
 }
 
-// TestSecretsOfAccessKeysAreNowhere looks for a secret in all that the nodes keep
-// and in a backup, and restores that backup, which leaves the key out.
+// TestSecretsOfAccessKeysAreNowhere searches the data directories and a backup for a
+// secret, and checks that a restore drops the key.
 func TestSecretsOfAccessKeysAreNowhere(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 2)

@@ -8,7 +8,7 @@ import (
 	"github.com/covey-dev/covey/scheduler/assign"
 )
 
-// handLease is a lease by a clock that the test moves.
+// manualLease is a lease with a clock that the test controls.
 func handLease() (*lease, *time.Duration) {
 	now := new(time.Duration)
 	return &lease{since: func() time.Duration { return *now }}, now
@@ -21,7 +21,7 @@ func TestLeaseEndsTenSecondsAfterTheQuestion(t *testing.T) {
 		t.Error("a node that never heard of the leader has a lease")
 	}
 	*now = time.Hour
-	// The answer takes its time: what the leader did meanwhile is not in it.
+	// A slow response does not reflect the leader's later writes.
 	if err := l.renew(func() error { *now += 4 * time.Second; return nil }); err != nil || !l.valid() {
 		t.Fatalf("after an answer: %v, valid %v", err, l.valid())
 	}
@@ -51,7 +51,7 @@ func TestLeaseIsNotRenewedWithoutAnAnswer(t *testing.T) {
 	if l.valid() {
 		t.Error("a node that was cut off for 12 s has a lease")
 	}
-	// An answer to an old question is worth no more for being late.
+	// A late response must not extend the lease.
 	if err := l.renew(func() error { *now += assign.ReserveLease; return nil }); err != nil || l.valid() {
 		t.Errorf("a late answer: %v, valid %v", err, l.valid())
 	}

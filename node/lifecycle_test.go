@@ -17,7 +17,7 @@ import (
 	"github.com/covey-dev/covey/test/nodetest"
 )
 
-// config is a node on loopback that founds a cluster.
+// config configures a loopback node that bootstraps a cluster.
 func config(t *testing.T) node.Config {
 	t.Helper()
 	cfg := node.DefaultConfig()
@@ -89,7 +89,7 @@ func TestNodeThatIsClosedBeforeRunLeavesNothing(t *testing.T) {
 	}
 }
 
-// TestRunStopsAtOnceWhenItIsToldBeforeIt runs a node under a context that has ended.
+// Run must return immediately if its context is already canceled.
 func TestRunStopsAtOnceWhenItIsToldBeforeIt(t *testing.T) {
 	t.Parallel()
 	n, err := node.Start(t.Context(), config(t))
@@ -110,8 +110,8 @@ func TestRunStopsAtOnceWhenItIsToldBeforeIt(t *testing.T) {
 	}
 }
 
-// TestStartThatFailsLeavesNothing makes each later part of a start fail and then
-// starts for good: what an earlier part had opened must be closed.
+// TestStartThatFailsLeavesNothing fails each startup step in turn and then starts
+// successfully, which shows that earlier steps released their resources.
 func TestStartThatFailsLeavesNothing(t *testing.T) {
 	t.Parallel()
 	taken, err := net.Listen("tcp", "127.0.0.1:0")

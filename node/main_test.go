@@ -15,7 +15,7 @@ import (
 	"github.com/covey-dev/covey/test/nodetest"
 )
 
-// functions is where the functions of the tests are, built once per run.
+// functions is the directory of the test functions, which are built once per run.
 var functions string
 
 func TestMain(m *testing.M) {

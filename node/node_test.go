@@ -46,7 +46,7 @@ func TestThreeNodesServeThroughAnyNodeAndWithoutQuorum(t *testing.T) {
 	for _, n := range c.Nodes {
 		nodetest.AwaitCode(t, v, n.Config.DataDir)
 	}
-	// Two of three go: known functions answer, deploys are refused.
+	// With two of three nodes down, known functions run and deploys are rejected.
 	leader := c.Leader()
 	var last *nodetest.Node
 	for _, n := range c.Nodes {

@@ -14,10 +14,9 @@ import (
 	"github.com/covey-dev/covey/test/nodetest"
 )
 
-// TestVoterThatWasReplacedReturnsWithItsID: a voter that is off for long
-// is replaced by a standby, and is demoted, not removed. It comes back under its
-// id, follows, and is used. Its absence is five minutes with COVEY_SOAK=1; the
-// tests' timings replace a voter after three seconds.
+// A voter that stays down is replaced by a standby and demoted, not removed. It must
+// return with its ID, catch up and take calls. The test timings replace a voter after
+// three seconds; with COVEY_SOAK=1 it stays down for five minutes.
 func TestVoterThatWasReplacedReturnsWithItsID(t *testing.T) {
 	t.Parallel()
 	absence := 4 * time.Second
@@ -97,7 +96,7 @@ func TestProvisionedInstancesMoveWithTheNodes(t *testing.T) {
 	awaitSpread(t, cl, map[string]bool{"node-1": true, "node-2": true, "node-3": true})
 	drain(last, true)
 	awaitSpread(t, cl, map[string]bool{"node-1": true, "node-2": true})
-	// A drained node still is an entry.
+	// A drained node still accepts and forwards calls.
 	entry := c.Client(last)
 	defer entry.Close()
 	reply, err := entry.Invoke(t.Context(), order("warm", program.Input{Op: program.OpEcho}))

@@ -11,8 +11,7 @@ import (
 	"github.com/covey-dev/covey/test/nodetest"
 )
 
-// TestTopShowsTheWholeClusterThroughAnyNode calls a function through each node and
-// watches through each: the calls of all are in the sums, once.
+// Through any node, the totals must count every node's calls exactly once.
 func TestTopShowsTheWholeClusterThroughAnyNode(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3)
@@ -70,8 +69,7 @@ func TestTopShowsTheWholeClusterThroughAnyNode(t *testing.T) {
 	}
 }
 
-// TestTopNamesNodesThatDoNotAnswer stops a node while somebody watches, and starts
-// it again: it is there, with why its numbers lack, and then with numbers.
+// A stopped node is listed with an error, and with its figures again after a restart.
 func TestTopNamesNodesThatDoNotAnswer(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 2)

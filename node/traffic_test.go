@@ -23,8 +23,8 @@ import (
 	"github.com/covey-dev/covey/test/nodetest"
 )
 
-// steady is a function of which all versions of a test fit into a node's memory, and
-// which a machine that is busy with other tests does not fail.
+// steady is a function whose versions all fit in a node's memory and that tolerates a
+// busy machine.
 func steady() wire.FunctionSpec {
 	return wire.FunctionSpec{MemoryBytes: 32 << 20, StartTimeoutMS: 120_000, TimeoutMS: 120_000, Idempotent: true}
 }
@@ -117,7 +117,7 @@ func TestVersionThatDoesNotInitialiseIsNotWarm(t *testing.T) {
 	}
 }
 
-// traffic is a stream of calls, and which versions may answer them.
+// traffic is a stream of calls and the versions allowed to serve them.
 type traffic struct {
 	cluster *nodetest.Cluster
 	http    http.Client
@@ -128,15 +128,14 @@ type traffic struct {
 	answers sync.Map // version → true
 }
 
-// epoch begins a time in which these versions may answer.
+// epoch starts a period in which the given versions may serve calls.
 func (tr *traffic) epoch(versions ...uint64) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	tr.allowed = append(tr.allowed, versions)
 }
 
-// call makes one call through a node, without the client library, which would send it
-// again if it could.
+// call sends one call, bypassing the client library to avoid its retries.
 func (tr *traffic) call(ctx context.Context, entry *nodetest.Node) error {
 	body, err := json.Marshal(program.Input{Op: program.OpEcho})
 	if err != nil {
@@ -175,7 +174,7 @@ func (tr *traffic) call(ctx context.Context, entry *nodetest.Node) error {
 	return nil
 }
 
-// flow waits until some more calls were answered.
+// flow waits for more calls to complete.
 func (tr *traffic) flow(t *testing.T) {
 	t.Helper()
 	from := tr.calls.Load()
@@ -187,8 +186,8 @@ func (tr *traffic) flow(t *testing.T) {
 	})
 }
 
-// turn moves "live" while calls flow: until every node knows of it, the old versions may
-// answer as well.
+// turn moves "live" under load. The old versions may serve calls until every node has
+// seen the change.
 func (tr *traffic) turn(t *testing.T, move func() (*wire.Alias, error), old, next []uint64) {
 	t.Helper()
 	tr.epoch(slices.Concat(old, next)...)
@@ -231,7 +230,7 @@ func TestNoCallFailsWhileVersionsChange(t *testing.T) {
 	for i := range 6 {
 		callers.Go(func() {
 			for ctx.Err() == nil {
-				// A call that is under way at the end is finished, not cut.
+				// Let a call in flight finish.
 				if err := tr.call(t.Context(), c.Nodes[i%len(c.Nodes)]); err != nil {
 					t.Errorf("through %s: %v", c.Nodes[i%len(c.Nodes)].Config.Name, err)
 					return
@@ -251,7 +250,7 @@ func TestNoCallFailsWhileVersionsChange(t *testing.T) {
 	}
 	live := v.Number
 	for range 2 {
-		// A version in the cold, one after a warm-up, weights, and back.
+		// Switch to a cold version, a warmed one, a weighted pair, and back.
 		cold := successor(t, cl, v, nil)
 		tr.turn(t, put(wire.AliasChange{Version: cold}), []uint64{live}, []uint64{cold})
 		warm := successor(t, cl, v, map[string]string{"A": "1"})

@@ -14,8 +14,8 @@ import (
 	"github.com/covey-dev/covey/test/nodetest"
 )
 
-// An event goes all the way: from a topic through its trigger to the function, and the
-// record of it to a queue that somebody receives from.
+// An event travels from a topic through a trigger to the function, and its result
+// record reaches a destination queue.
 func TestAnEventRunsItsFunctionAndIsToldOf(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 1)

@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// Budgets of the style guide: where a file or a function must be split.
+// Size limits for files and functions.
 const (
 	maxSourceLines   = 800
 	maxTestLines     = 1000
@@ -30,7 +30,7 @@ type source struct {
 	file *ast.File
 }
 
-// sources parses every Go file of the repository that a person wrote.
+// sources parses every handwritten Go file in the repository.
 func sources(t *testing.T) []source {
 	t.Helper()
 	all, err := parseSources()
@@ -155,7 +155,7 @@ func TestErrorsKeepTheirCause(t *testing.T) {
 	}
 }
 
-// needsInit are the files whose func init cannot be a constructor's work.
+// needsInit lists the files whose init cannot be replaced by a constructor.
 var needsInit = map[string]bool{
 	// Must come before the package-level code of a function, which may start
 	// programs that would inherit the data plane.
@@ -192,7 +192,7 @@ func TestStateReadsNoClock(t *testing.T) {
 
 func TestTestsDoNotSleep(t *testing.T) {
 	t.Parallel()
-	// Inside testing/synctest a sleep takes no time and is how time passes.
+	// Inside testing/synctest, sleeping only advances the fake clock.
 	for _, s := range sources(t) {
 		if s.test() && strings.Contains(s.text, "time.Sleep(") && !strings.Contains(s.text, `"testing/synctest"`) {
 			t.Errorf("%s sleeps: poll for the condition, or use testing/synctest", s.path)

@@ -17,8 +17,7 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// fakeCalls remembers what it accepted. The calls are done at once, with their event as
-// the answer.
+// fakeCalls records accepted calls and completes them immediately by echoing the event.
 type fakeCalls struct {
 	mu       sync.Mutex
 	accepted []dispatch.Submission // guarded by mu

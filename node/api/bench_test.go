@@ -10,8 +10,7 @@ import (
 	"testing"
 )
 
-// BenchmarkFront compares a call through the front, with a function that costs
-// nothing, with a bare handler that reads and answers the same body.
+// BenchmarkFront compares an API call to a no-op function with a bare echo handler.
 func BenchmarkFront(b *testing.B) {
 	for _, size := range []int{100, 10 << 10} {
 		body := strings.Repeat("x", size)
@@ -97,7 +96,7 @@ func BenchmarkHandler(b *testing.B) {
 	}
 }
 
-// nowhere is a response writer that costs nothing.
+// discardWriter is a no-op response writer.
 type nowhere struct{ header http.Header }
 
 func (n *nowhere) Header() http.Header         { return n.header }

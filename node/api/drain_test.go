@@ -103,8 +103,8 @@ func TestStoppingNodeAnswersWhatIsOnItsWay(t *testing.T) {
 	}
 }
 
-// lateListener gives connections whose first Read notices nothing until it is woken, as on
-// a machine that is too busy to run who waits there.
+// lateListener returns connections whose first Read stalls until woken, as on an
+// overloaded machine.
 type lateListener struct {
 	net.Listener
 	reading chan struct{} // gets a value for each Read that notices nothing

@@ -23,8 +23,8 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// newEventServer has a real event plane on one disk, and sources of the app default: the
-// queue orders and the topic sales.
+// newEventServer uses a real single-node broker, with the queue orders and the topic
+// sales in the default app.
 func newEventServer(t *testing.T) (*Server, *fakeNode, eventstest.Broker) {
 	t.Helper()
 	n := newFakeNode(t)
@@ -38,7 +38,7 @@ func newEventServer(t *testing.T) (*Server, *fakeNode, eventstest.Broker) {
 	return s, n, plane
 }
 
-// TestEventsAndCallsShareAConnection has both answered without net/http.
+// Both events and calls take the fast path.
 func TestEventsAndCallsShareAConnection(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
@@ -63,7 +63,7 @@ func TestEventsAndCallsShareAConnection(t *testing.T) {
 	}
 }
 
-// contents keeps large contents in memory.
+// contents stores large payloads in memory.
 type contents struct{ sync.Map }
 
 func (c *contents) Put(_ context.Context, r io.Reader) (string, int64, error) {
@@ -78,7 +78,7 @@ func (c *contents) Open(_ context.Context, digest string) (io.ReadCloser, error)
 	return io.NopCloser(bytes.NewReader(content.([]byte))), nil
 }
 
-// TestLargeMessagesAreReceivedWhole takes messages of which an answer has room for one.
+// The messages are so large that only one fits in a response.
 func TestLargeMessagesAreReceivedWhole(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
@@ -130,7 +130,7 @@ func TestMessagesAreSentReceivedAndSettled(t *testing.T) {
 	refused(t, do(s, "POST", ordersPath+"/settle", n.invoker, settle(m.Lease, "done")), http.StatusConflict, wire.CodeConflict)
 	refused(t, do(s, "POST", ordersPath+"/settle", n.invoker, settle("x", "done")), http.StatusBadRequest, wire.CodeBadRequest)
 
-	// A dead letter is seen, tried again, and purged.
+	// Browse, redrive and purge a dead letter.
 	dead := into[wire.StoredEvents](t, do(s, "GET", waitPath+"?dead=true", n.reader, ""), http.StatusOK)
 	if len(dead.Items) != 1 || dead.Items[0].Reason != "broken" || dead.Items[0].State != "dead" || dead.Items[0].ID != m.ID {
 		t.Errorf("dead letters %+v", dead)

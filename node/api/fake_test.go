@@ -140,7 +140,7 @@ func (n *fakeNode) DayKey(_ context.Context, key *state.Token, day string) (sigv
 	return sigv4.DayKey(n.secrets[key.ID], day), n.dayErr
 }
 
-// must applies a command that the test needs to have held.
+// must applies a command and fails the test if it is rejected.
 func (n *fakeNode) must(cmd *clusterpb.Command) {
 	n.t.Helper()
 	result, err := n.Propose(context.Background(), cmd)

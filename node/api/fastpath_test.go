@@ -11,8 +11,7 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// TestOneConnectionTakesAllKindsOfRequests mixes what quick answers with what it
-// leaves to net/http, in every order that matters.
+// TestOneConnectionTakesAllKindsOfRequests interleaves fast-path and net/http requests.
 func TestOneConnectionTakesAllKindsOfRequests(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
@@ -64,8 +63,7 @@ func TestOneConnectionTakesAllKindsOfRequests(t *testing.T) {
 	}
 }
 
-// TestAnswersOfAllFormsEndWhereTheyShould wants each answer to be followed by the
-// next one on the same connection.
+// Each response must be framed so that the next can follow on the same connection.
 func TestAnswersOfAllFormsEndWhereTheyShould(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)

@@ -18,10 +18,10 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// The front suite: what a front door must get right on the wire, whatever
-// serves it. It talks raw TCP, because a good client hides these cases.
+// These tests check the server's HTTP behavior on the wire. They use raw TCP because a
+// well-behaved client hides these cases.
 
-// soon bounds waits for what must happen; never reached when all is well.
+// soon is the timeout for expected events. A passing test never reaches it.
 const soon = 10 * time.Second
 
 // raw is one raw connection.
@@ -76,7 +76,7 @@ func (c *raw) closed() {
 	}
 }
 
-// head is the start of a call; more follows by the test's choice.
+// head is the start of a request, which each test completes.
 func (n *fakeNode) head(more string) string {
 	return "POST " + native + " HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer " + n.invoker + "\r\n" + more
 }
@@ -244,8 +244,8 @@ func TestSmugglingIsRefused(t *testing.T) {
 		return echo(ctx, req)
 	}
 	_, address, _ := listen(t, n)
-	// smuggled would run as a second request if the front took the first one's
-	// length for another than a proxy before it does.
+	// smuggled would run as a second request if the server and a proxy disagreed about
+	// the first one's length.
 	smuggled := n.head("Content-Length: 0\r\n\r\n")
 	for _, tc := range []struct{ name, request string }{
 		{"two lengths", n.head("Content-Length: 4\r\nContent-Length: 0\r\n\r\nping") + smuggled},
@@ -281,7 +281,7 @@ func TestSmugglingIsRefused(t *testing.T) {
 			t.Errorf("%s: %d calls ran", tc.name, n)
 		}
 	}
-	// These may be understood in one way, and nothing may run after it.
+	// The server may accept these, but must not run anything that follows.
 	for _, tc := range []struct{ name, request string }{
 		{"length and coding", n.head("Content-Length: 4\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n") + smuggled},
 		{"folded header", n.head("X: a\r\n Transfer-Encoding: chunked\r\nContent-Length: 4\r\n\r\nping") + "junk\r\n\r\n" + smuggled},
@@ -332,7 +332,7 @@ func TestConnectionLimits(t *testing.T) {
 			}
 			c.closed()
 			held[0].Close()
-			// The place comes back once the server has seen the end.
+			// The slot is released once the server sees the connection close.
 			deadline := time.Now().Add(soon)
 			for {
 				c := dial(t, address)
@@ -374,8 +374,8 @@ func TestSlowClientsAreCutOff(t *testing.T) {
 	})
 	t.Run("chunked body", func(t *testing.T) {
 		t.Parallel()
-		// Its length is unknown, so it gets the time of the largest one; that
-		// it is bounded at all is what httpserver.TransferTime says.
+		// A body of unknown length gets the deadline of the largest one. See
+		// httpserver.TransferTime.
 		if httpserver.TransferTime(64<<10) != time.Second {
 			t.Errorf("64 KiB get %v", httpserver.TransferTime(64<<10))
 		}
@@ -408,7 +408,7 @@ func TestSlowClientsAreCutOff(t *testing.T) {
 	})
 }
 
-// endless is a stream without end.
+// endless is an infinite stream.
 type endless struct{ ended chan error }
 
 func (e *endless) Read(p []byte) (int, error) { return len(p), nil }

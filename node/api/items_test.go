@@ -70,7 +70,7 @@ func TestItemsAreWrittenReadAndWatched(t *testing.T) {
 	}
 }
 
-// TestSignedRequestsReachTheirService has requests that only their signature tells apart.
+// The requests differ only in the service that they are signed for.
 func TestSignedRequestsReachTheirService(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)

@@ -22,7 +22,7 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// into decodes a good answer.
+// into decodes a successful response.
 func into[T any](t *testing.T, w *httptest.ResponseRecorder, status int) T {
 	t.Helper()
 	var out T
@@ -35,7 +35,7 @@ func into[T any](t *testing.T, w *httptest.ResponseRecorder, status int) T {
 	return out
 }
 
-// refused checks that an answer is an error with the code.
+// refused requires an error response with the given code.
 func refused(t *testing.T, w *httptest.ResponseRecorder, status int, code wire.Code) {
 	t.Helper()
 	if w.Code != status || w.Header().Get(wire.HeaderError) != string(code) {
@@ -272,7 +272,7 @@ func TestExplainHidesOtherApps(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The client's type must lose nothing of the node's.
+	// The client's type must preserve every field.
 	back, err := json.Marshal(got)
 	if diff := cmp.Diff(string(want), string(back)); err != nil || diff != "" {
 		t.Errorf("record differs, %v:\n%s", err, diff)

@@ -11,7 +11,7 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// join adds a member beside the fake node's own, which has go only.
+// join adds a second member. The fake node itself has only the go runtime.
 func (n *fakeNode) join(name, arch string, level uint32, runtimes ...string) {
 	n.must(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
 		Id: "id-" + name, Name: name, ApiAddress: "127.0.0.1:1", PeerAddress: "127.0.0.1:2", GossipAddress: "127.0.0.1:3",
@@ -73,7 +73,7 @@ func TestDeployThatNoNodeHasTheLabelsForSaysWhichLack(t *testing.T) {
 	}
 }
 
-// label joins a member that can do what the fake node's own can, or changes its labels.
+// label adds a member with the fake node's capabilities, or changes its labels.
 func (n *fakeNode) label(name string, labels map[string]string) {
 	n.must(&clusterpb.Command{Op: &clusterpb.Command_PutMember{PutMember: &clusterpb.PutMember{Member: &clusterpb.Member{
 		Id: "id-" + name, Name: name, ApiAddress: "127.0.0.1:1", PeerAddress: "127.0.0.1:2", GossipAddress: "127.0.0.1:3",

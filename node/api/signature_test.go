@@ -37,7 +37,7 @@ func signed(s http.Handler, sig sigv4test.Signer, path, body string, header ...s
 	return w
 }
 
-// refusedLambda wants an error of Lambda's.
+// refusedLambda requires an error in Lambda's format.
 func refusedLambda(t *testing.T, w *httptest.ResponseRecorder, status int, kind, words string) {
 	t.Helper()
 	var doc struct {
@@ -89,11 +89,11 @@ func TestSignedRequestsInvoke(t *testing.T) {
 	if w := signed(s, sig, lambda, "x", "X-Amz-Invocation-Type", "DryRun"); w.Code != http.StatusNoContent {
 		t.Errorf("dry run: %d %s", w.Code, w.Body)
 	}
-	// A bearer token opens the route as before.
+	// A bearer token also works on this route.
 	if w := do(s, "POST", lambda, n.invoker, "x"); w.Code != http.StatusOK {
 		t.Errorf("bearer token: %d", w.Code)
 	}
-	// And a signature opens no other: its client is told so in a form that it knows.
+	// Other routes reject signatures, with an error in the AWS format.
 	for _, path := range []string{"/2015-03-31/functions", "/v1/tokens"} {
 		refusedLambda(t, signed(s, sig, path, "{}"), http.StatusNotFound, "UnknownOperationException", "Its other endpoints need a bearer token")
 	}

@@ -63,7 +63,7 @@ func TestTopRefuses(t *testing.T) {
 	}
 }
 
-// TestTopEndsWhenTheNodeDrains: whoever watches must not hold up a stop.
+// An open stream must not delay shutdown.
 func TestTopEndsWhenTheNodeDrains(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)

@@ -76,7 +76,7 @@ func TestTriggersBindFunctionsToSources(t *testing.T) {
 		t.Errorf("another function has the triggers %+v", list.Items)
 	}
 
-	// Nothing that it needs goes without it.
+	// A trigger's dependencies cannot be deleted while it exists.
 	refused(t, do(s, "DELETE", ordersPath, n.deployer, ""), http.StatusConflict, wire.CodeConflict)
 	refused(t, do(s, "DELETE", echoPath, n.deployer, ""), http.StatusConflict, wire.CodeConflict)
 	if w := do(s, "DELETE", echoPath+"?triggers=true", n.deployer, ""); w.Code != http.StatusNoContent {

@@ -53,7 +53,7 @@ func TestFindKey(t *testing.T) {
 	if principal.ID != "K" || principal.Allows(auth.Invoke, "default") != nil || principal.Allows(auth.Read, "default") == nil {
 		t.Errorf("the holder is %+v", principal)
 	}
-	// An access key is no bearer token, not even by the hash that it does not have.
+	// An access key must not work as a bearer token, even through its empty hash.
 	if _, err := auth.Authenticate(tokenFor("", func(k *state.Token) {
 		k.Kind = clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY
 	}), "Bearer x", now); !errors.Is(err, auth.ErrBadToken) {

@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// Kept returns how many keys the keyring remembers.
+// Kept returns the number of cached keys.
 func (r *Keyring) Kept() int {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return len(r.cache)
 }
 
-// MaxKept is the most that it remembers.
+// MaxKept is the cache's capacity.
 const MaxKept = maxCachedKeys
 
 // WellFormed checks a token's prefix, length and checksum, as a leak scanner would.

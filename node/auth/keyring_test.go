@@ -15,7 +15,7 @@ import (
 	"github.com/covey-dev/covey/node/auth/sigv4"
 )
 
-// counting is a source that derives from the id, and counts.
+// counting is a source that derives keys from the ID and counts its calls.
 func counting(asked *atomic.Int64) auth.Source {
 	return func(_ context.Context, key *state.Token, day string) (sigv4.Key, error) {
 		asked.Add(1)
@@ -40,7 +40,7 @@ func TestKeyringAsksOnce(t *testing.T) {
 	if _, err := ring.DayKey(t.Context(), k, "20261129"); err != nil || asked.Load() != 2 {
 		t.Errorf("another day: asked %d times, %v", asked.Load(), err)
 	}
-	// An id that came back with another secret is another key.
+	// An ID reused with a new secret must miss the cache.
 	other := accessKey("K")
 	other.Sealed = []byte("other")
 	if got, err := ring.DayKey(t.Context(), other, "20261128"); err != nil || got != sigv4.DayKey("other", "20261128") {

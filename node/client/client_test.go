@@ -24,8 +24,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fakeNode is a node that answers what a test tells it to, and remembers what
-// it was asked.
+// fakeNode sends scripted responses and records requests.
 type fakeNode struct {
 	*httptest.Server
 
@@ -82,7 +81,7 @@ func problem(status int, code wire.Code, resend wire.Resend, header ...string) f
 	}
 }
 
-// closedAddress is one that nobody listens on.
+// closedAddress returns an address with no listener.
 func closedAddress(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -155,8 +154,8 @@ func TestCertainlyNotStartedIsSentAgainUnderItsID(t *testing.T) {
 	}
 }
 
-// TestNodeThatDrainsIsAvoided has a node refuse because it stops: later calls go to
-// another one at once, for the first would close its connections under them.
+// After a node reports that it is draining, later calls must go straight to another
+// node.
 func TestNodeThatDrainsIsAvoided(t *testing.T) {
 	t.Parallel()
 	leaving := serve(t, func(w http.ResponseWriter, r *http.Request, nth int) {
@@ -330,7 +329,7 @@ func TestRetryAfterIsHeeded(t *testing.T) {
 	defer cancel()
 	start := time.Now()
 	_, err := c.Invoke(ctx, call())
-	// An hour does not fit into the minute, so there is no point in waiting.
+	// The delay exceeds the deadline, so the client must not wait.
 	if !errors.Is(err, client.ErrBusy) || len(n.asked()) != 1 || time.Since(start) > 10*time.Second {
 		t.Errorf("got %v after %d attempts", err, len(n.asked()))
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// split makes a second version and gives it a part of the calls of "live".
+// split deploys a second version and gives it a fraction of the "live" traffic.
 func (w *world) split(weight float64) {
 	w.t.Helper()
 	w.store.Do(&clusterpb.Command{Op: &clusterpb.Command_PutAlias{PutAlias: &clusterpb.PutAlias{
@@ -55,7 +55,7 @@ func TestCallsWithTheSameKeyGetTheSameVersion(t *testing.T) {
 			t.Errorf("customer-%d lost version 2 when its weight grew", i)
 		}
 	}
-	// These keys are what they are: no chance is in this.
+	// The keys are fixed, so the result is deterministic.
 	if math.Abs(float64(few)/keys-0.25) > 0.08 || math.Abs(float64(more)/keys-0.6) > 0.08 {
 		t.Errorf("%d, then %d of %d keys got version 2", few, more, keys)
 	}

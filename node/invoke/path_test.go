@@ -25,8 +25,8 @@ import (
 
 const self state.NodeID = "node-a"
 
-// world is a node's invocation path over the real state and scheduler, with an
-// executor and a peer link that do what the test says.
+// fixture is an invocation path with the real state and scheduler, and a fake executor
+// and peer link.
 type world struct {
 	t     *testing.T
 	store *statetest.Cluster

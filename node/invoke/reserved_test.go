@@ -110,7 +110,7 @@ func TestRateBoundsTheCallsThatEnterHere(t *testing.T) {
 	if !ok || refused == 0 || refused > 97 || !strings.Contains(busy.Reason, "rate limit") || busy.RetryAfter <= 0 {
 		t.Errorf("%d of 100 calls were refused, the last with %v", refused, last)
 	}
-	// Calls that other nodes let in are not counted again here.
+	// Calls admitted by other nodes are not counted again.
 	call := &plugins.Call{Invoke: frame.Invoke{RequestID: "r", App: "default", Function: "f", Version: 1, Attempt: 1}}
 	if _, err := w.path.Serve(t.Context(), "node-b", call); err != nil {
 		t.Errorf("a call from another node: %v", err)

@@ -112,8 +112,8 @@ func TestSampleTellsWhatChanged(t *testing.T) {
 	want(text, "f:1 g:2 ")
 }
 
-// TestTrafficForgetsWhatIsDeleted calls more versions than are deployed: memory and
-// metrics stay bounded, and no metric of a living function falls.
+// As versions are deleted, memory and metrics must stay bounded, and no counter of an
+// existing function may decrease.
 func TestTrafficForgetsWhatIsDeleted(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, nil)
@@ -178,7 +178,7 @@ func TestCountingAllocatesNothing(t *testing.T) {
 	}
 }
 
-// BenchmarkCount is what counting adds to a call.
+// BenchmarkCount measures the overhead of counting a call.
 func BenchmarkCount(b *testing.B) {
 	r := &run{path: &Path{cfg: Config{Self: self}}}
 	resp := &plugins.Result{Node: string(self)}

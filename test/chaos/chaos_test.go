@@ -56,7 +56,7 @@ func settings(t *testing.T, usual time.Duration) (seed uint64, length time.Durat
 func runChaos(t *testing.T, nodes int, usual time.Duration) {
 	seed, length := settings(t, usual)
 	needTools(t)
-	logs, err := os.MkdirTemp("", "covey-storm-logs-")
+	logs, err := os.MkdirTemp("", "covey-chaos-logs-")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -56,7 +56,7 @@ func newCollector(t *testing.T) *collector {
 			t.Fatalf("make a place for the collector: %v", err)
 		}
 		t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
-		c := &collector{t: t, path: filepath.Join(dir, "storm")}
+		c := &collector{t: t, path: filepath.Join(dir, "chaos")}
 		var err error
 		if c.listener, err = net.Listen("unix", c.path); err == nil {
 			err = os.Chmod(c.path, 0o666)

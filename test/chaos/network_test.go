@@ -25,9 +25,9 @@ type direction struct{ from, to netip.Addr }
 
 const (
 	// bridge names both the bridge and its nftables table.
-	bridge = "storm"
+	bridge = "chaos"
 	// dropRule is the rule in that table.
-	dropRule = `table bridge storm {
+	dropRule = `table bridge chaos {
 	set cuts { type ipv4_addr . ipv4_addr; }
 	chain forward { type filter hook forward priority 0; ip saddr . ip daddr @cuts drop; }
 }`

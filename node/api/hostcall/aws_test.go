@@ -34,7 +34,7 @@ import (
 	"github.com/covey-dev/covey/plugins/runtime/lambda"
 )
 
-// envRuntime makes the test's own program a process of the runtime lambda.
+// envRuntime makes the test binary act as the lambda runtime.
 const envRuntime = "COVEY_TEST_LAMBDA"
 
 func TestMain(m *testing.M) {
@@ -44,7 +44,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// buckets are those of the fixture's state; nobody makes others.
+// buckets serves the fixture's fixed set of buckets.
 type buckets struct {
 	s3.Buckets
 	view func() *state.View
@@ -54,7 +54,7 @@ func (b buckets) Has(_ context.Context, app, name string) (bool, error) {
 	return b.view().Source(state.SourceKey{Kind: state.BucketSource, App: state.AppName(app), Name: name}) != nil, nil
 }
 
-// services are the fixture's, for whoever is known by its connection.
+// services returns the AWS services, which identify callers by their connection.
 func (n *nest) services() map[string]http.Handler {
 	objects, err := s3.New(s3.Config{
 		Objects: n.cfg.Buckets, Buckets: buckets{view: n.cfg.View}, IdleTimeout: time.Minute,
@@ -128,7 +128,7 @@ func TestIntegrationFunctionsWrittenForAWSFindTheirServices(t *testing.T) {
 	}
 }
 
-// torn is a blob store whose contents break off after their first part.
+// torn is a blob store whose reads fail partway through.
 type torn struct{ *buckettest.Blobs }
 
 func (b torn) Stream(ctx context.Context, d blob.Digest, offset int64) (io.ReadCloser, error) {

@@ -27,7 +27,7 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// nest is a Server over a real event plane. It stands in for the functions too.
+// fixture is a Server on a real broker. It also fakes the functions.
 type nest struct {
 	*Server
 	t     *testing.T
@@ -36,7 +36,7 @@ type nest struct {
 	calls []*dispatch.Submission
 }
 
-// depth is that of every call that runs here.
+// depth is reported for every local call.
 const depth = 3
 
 func open(t *testing.T) *nest {
@@ -105,7 +105,7 @@ func (n *nest) must(op, target, body string, options ...string) *plugins.HostRep
 	return reply
 }
 
-// wantFailure checks what the function can branch on.
+// wantFailure checks the failure type that the function sees.
 func (n *nest) wantFailure(kind string, err error) {
 	n.t.Helper()
 	if f, ok := errors.AsType[*frame.Failure](err); !ok || f.Type != kind || f.Kind != frame.KindPlatform {

@@ -6,8 +6,7 @@ import (
 	"github.com/covey-dev/covey/node/auth/sigv4"
 )
 
-// BenchmarkVerify is all of a verification of a real client's request, without the
-// look-up of the key.
+// BenchmarkVerify verifies a real client's request, excluding the key lookup.
 func BenchmarkVerify(b *testing.B) {
 	g := readGolden(b)
 	for _, c := range g.Cases {

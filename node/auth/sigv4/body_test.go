@@ -109,8 +109,8 @@ func TestUnsignedTrailersAreRead(t *testing.T) {
 	}
 }
 
-// FuzzChunks has any body read: what comes out is never longer than what went in, and
-// what the published signatures cover is the only content that passes.
+// FuzzChunks checks that the output is never longer than the input and that only the
+// signed payload verifies.
 func FuzzChunks(f *testing.F) {
 	f.Add(chunkedBody(), true)
 	f.Add("5\r\nhello\r\n0\r\nx-amz-checksum-crc32:NhCmhg==\r\n\r\n", false)

@@ -117,8 +117,8 @@ func FuzzAuthorization(f *testing.F) {
 	})
 }
 
-// FuzzQuery: the canonical form means what the query means to a handler, is the
-// canonical form of itself, and never panics.
+// FuzzQuery checks that canonicalization preserves meaning, is idempotent and never
+// panics.
 func FuzzQuery(f *testing.F) {
 	for _, raw := range []string{"a=1&b=2", "a=%2B+x&a", "%zz", "a;b", "X-Amz-Signature=1", "=&=", "a%3Db=c"} {
 		f.Add(raw)

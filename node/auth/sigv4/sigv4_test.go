@@ -42,7 +42,7 @@ func request(t testing.TB, text string) *http.Request {
 	return r
 }
 
-// verify does all of a verification.
+// verify runs every verification step.
 func verify(r *http.Request, service, secret string, body []byte, now time.Time) error {
 	claim, err := sigv4.Parse(r, service, now)
 	if err != nil {
@@ -55,7 +55,7 @@ func verify(r *http.Request, service, secret string, body []byte, now time.Time)
 	return claim.VerifyBody(day, body)
 }
 
-// refused wants an error with a code and a piece of its message.
+// refused requires an error with the given code and message substring.
 func refused(t *testing.T, err error, code sigv4.Code, words string) {
 	t.Helper()
 	e, ok := errors.AsType[*sigv4.Error](err)
@@ -76,8 +76,7 @@ func TestPublishedExampleVerifies(t *testing.T) {
 	if err := claim.VerifyBody(sigv4.DayKey(docSecret, claim.Day), nil); err != nil {
 		t.Error(err)
 	}
-	// The hashes that the documentation gives for the steps in between show in what
-	// a client is told whose secret is wrong.
+	// The error for a wrong secret must contain the documented intermediate hashes.
 	err = claim.VerifyBody(sigv4.DayKey("wrong", claim.Day), nil)
 	refused(t, err, sigv4.InvalidSignature, "AWS4-HMAC-SHA256\n20150830T123600Z\n20150830/us-east-1/iam/aws4_request\n"+
 		"f536975d06c0309214f805bb90ccff089219ecd68b2577efef23edd43b7e1a59'")
@@ -86,7 +85,7 @@ func TestPublishedExampleVerifies(t *testing.T) {
 		"content-type;host;x-amz-date\ne3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855'")
 }
 
-// golden is what testdata/generate.py wrote.
+// golden is the output of testdata/generate.py.
 type golden struct {
 	Key, Secret string
 	Cases       []goldenCase
@@ -136,7 +135,7 @@ func readGolden(t testing.TB) golden {
 	return g
 }
 
-// TestRequestsOfARealClientVerify takes what AWS's own client put on the wire.
+// TestRequestsOfARealClientVerify uses requests captured from botocore.
 func TestRequestsOfARealClientVerify(t *testing.T) {
 	t.Parallel()
 	g := readGolden(t)

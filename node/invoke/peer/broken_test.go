@@ -91,7 +91,7 @@ func TestPokeEndsThePauseBetweenAttempts(t *testing.T) {
 	st.wait(t, "b:true")
 	mustCall(t, a, "b")
 
-	// A node that calls needs no poke.
+	// A node that makes a call needs no wake-up.
 	n.setCut(true)
 	st.wait(t, "b:false")
 	n.setCut(false)
@@ -127,7 +127,7 @@ func (c *frozenConn) Close() error {
 
 func TestPeerThatVanishedBreaksTheLink(t *testing.T) {
 	t.Parallel()
-	// Fake time: in real time a busy machine is what a ping's timeout takes it for, a peer that vanished.
+	// Use fake time, because on a busy machine a real ping could time out.
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork()
 		n.pipes = true
@@ -155,8 +155,8 @@ func TestPeerThatVanishedBreaksTheLink(t *testing.T) {
 	})
 }
 
-// cutConn fails after so many bytes in one direction, taking the last ones only
-// in part.
+// cutConn fails after a given number of bytes in one direction, with a partial final
+// transfer.
 type cutConn struct {
 	net.Conn
 	left  *atomic.Int64
@@ -188,10 +188,9 @@ func (c *cutConn) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// TestCutAtEveryByte breaks the only connection after each number of bytes of a
-// call or of its answer. Whatever the moment: a call that is said not to have
-// started has not; one whose last byte did not leave is said so; and nothing
-// runs twice.
+// TestCutAtEveryByte breaks the connection at every offset of a call and its response.
+// A call reported as not started must not have run, an incompletely sent call must be
+// reported as not started, and nothing may run twice.
 func TestCutAtEveryByte(t *testing.T) {
 	t.Parallel()
 	for _, direction := range []string{"call", "answer"} {

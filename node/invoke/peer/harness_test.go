@@ -32,7 +32,7 @@ type network struct {
 	// wrap changes a connection on the dialler's side.
 	wrap func(net.Conn) net.Conn
 	cut  bool // refuse to dial
-	// pipes makes nodes that start from now on be reached in memory, for tests whose time is fake.
+	// pipes connects nodes started afterwards in memory, for tests that use fake time.
 	pipes     bool
 	listeners map[state.NodeID]*pipeListener
 }
@@ -132,7 +132,7 @@ func (n *network) dial(from state.NodeID) func(context.Context, state.NodeID) (n
 	}
 }
 
-// setCut makes dialling fail or work, and breaks what is open when it fails.
+// setCut blocks or unblocks dialing. Blocking also breaks open connections.
 func (n *network) setCut(cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -206,7 +206,7 @@ func (n *network) startStoppable(t testing.TB, id state.NodeID, handler Handler,
 	return l, stop
 }
 
-// echo answers with the body, and a load that names the hops.
+// echo returns the body and reports the hop count in the load.
 func echo(_ context.Context, _ state.NodeID, c *plugins.Call) (*plugins.Result, error) {
 	return &plugins.Result{
 		Result: frame.Result{ContentType: c.ContentType},
@@ -215,7 +215,7 @@ func echo(_ context.Context, _ state.NodeID, c *plugins.Call) (*plugins.Result, 
 	}, nil
 }
 
-// states records what OnState said.
+// states records the OnState callbacks.
 type states struct {
 	mu  sync.Mutex
 	all []string

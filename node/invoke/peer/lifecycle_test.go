@@ -126,7 +126,7 @@ func TestNoCallIsLostToIdling(t *testing.T) {
 	}
 }
 
-// TestStrangersAreTurnedAway speaks to a link by hand.
+// TestStrangersAreTurnedAway uses a raw connection to a link.
 func TestStrangersAreTurnedAway(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {

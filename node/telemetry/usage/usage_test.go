@@ -147,7 +147,7 @@ func TestCrashLosesAtMostTenSeconds(t *testing.T) {
 		time.Sleep(flushEvery + time.Second)
 		synctest.Wait()
 
-		// What a crash leaves: the journal as it is now, its last line cut.
+		// Simulate a crash by truncating the journal's last line.
 		raw, err := os.ReadFile(filepath.Join(dir, "usage.journal"))
 		if err != nil {
 			t.Fatal(err)

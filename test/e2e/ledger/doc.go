@@ -1,12 +1,9 @@
-// Package ledger is what the end-to-end tests and their function say to each
-// other. The function (package function below) writes down every execution before
-// it does anything else, in two places of which at least one survives whatever
-// the test does to the node:
+// Package ledger defines the messages between the end-to-end tests and their function.
+// Before doing any work, the function records each execution in two places, at least
+// one of which survives any fault. The first is a file in the instance's private
+// directory, which the test keeps open and which does not depend on the node. The
+// second is the function's log, which the node keeps after a clean exit removes that
+// directory.
 //
-//   - a file in the instance's private directory, which a test opens soon after it
-//     was made and keeps open. A write to it needs no help of the node;
-//   - a line of the function's log, which the node keeps when an instance ends in
-//     order and its directory goes.
-//
-// It is plain data, so that the function links nothing else.
+// The package contains only data types, to keep the function small.
 package ledger

@@ -78,7 +78,7 @@ func (k keys) TokenByHash(hash [32]byte) *state.Token {
 	return nil
 }
 
-// The access keys: one may everything, one reads, one is confined to another app.
+// The access keys: admin, read-only, and scoped to another app.
 const (
 	adminKey  = "CVKAADMIN"
 	readerKey = "CVKAREADER"
@@ -126,7 +126,7 @@ func newServer(t testing.TB) *server {
 	return s
 }
 
-// minio returns a client of MinIO's with an access key.
+// minio returns a MinIO client for an access key.
 func (s *server) minio(key string) *minio.Client {
 	s.t.Helper()
 	c, err := minio.New(s.host, &minio.Options{Creds: credentials.NewStaticV4(key, key, "")})

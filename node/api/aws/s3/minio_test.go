@@ -21,7 +21,7 @@ func random(size int) []byte {
 	return b
 }
 
-// wantCode wants an error of S3's.
+// wantCode requires an S3 error with the given code.
 func wantCode(t *testing.T, err error, code string) {
 	t.Helper()
 	if got := minio.ToErrorResponse(err).Code; got != code {
@@ -29,7 +29,7 @@ func wantCode(t *testing.T, err error, code string) {
 	}
 }
 
-// TestMinioKeepsObjects runs the client of MinIO through what an application does.
+// TestMinioKeepsObjects runs typical operations with the MinIO client.
 func TestMinioKeepsObjects(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
@@ -92,7 +92,7 @@ func TestMinioUploadsInParts(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := random(11<<20 + 3)
-	// Of unknown size, which the client sends in parts of the size it is told.
+	// With an unknown size, the client uses a multipart upload.
 	put, err := c.PutObject(ctx, "films", "film", io.MultiReader(bytes.NewReader(want)), -1, minio.PutObjectOptions{PartSize: 5 << 20})
 	if err != nil {
 		t.Fatal(err)

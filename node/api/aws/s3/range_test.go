@@ -2,7 +2,7 @@ package s3
 
 import "testing"
 
-// FuzzRange has any header read: what comes out always lies within the content.
+// FuzzRange checks that a parsed range always lies within the object.
 func FuzzRange(f *testing.F) {
 	for _, header := range []string{"bytes=0-0", "bytes=5-", "bytes=-5", "bytes=9-3", "bytes=a-b", "bytes=18446744073709551615-", "bytes=-0", "", "bytes=-"} {
 		f.Add(header, int64(10))

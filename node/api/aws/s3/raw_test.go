@@ -85,7 +85,7 @@ func TestTokensReachEveryAppByItsPath(t *testing.T) {
 	}
 }
 
-// TestAFullDiskIsSaidAndPasses has the disk full for a while.
+// A full disk is reported, and writes succeed once there is space again.
 func TestAFullDiskIsSaidAndPasses(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)

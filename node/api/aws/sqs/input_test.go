@@ -26,7 +26,7 @@ func TestFormsMeanTheSameAsJSON(t *testing.T) {
 	}
 }
 
-// FuzzForm has any form read: it may be refused, and nothing else may happen.
+// FuzzForm checks that any form either parses or is rejected.
 func FuzzForm(f *testing.F) {
 	f.Add("A.1=x&A=y&MessageAttribute=z")
 	f.Add("MessageAttribute.1.Name=a&MessageAttribute.1.Value.DataType=String&Entries.1.Id=2&.=.&..=")

@@ -33,14 +33,14 @@ import (
 // adminKey is the access key of the tests; its secret is the same text.
 const adminKey = "CVKAADMIN"
 
-// defined is a control state with a queue that hands each message out twice.
+// defined is a control state with a queue that allows two receives per message.
 func defined(t testing.TB) *statetest.Cluster {
 	c := statetest.New(t)
 	c.Source(&clusterpb.Source{Kind: "queue", App: "default", Name: "orders", MaxReceives: 2, VisibilityTimeoutMs: 30_000})
 	return c
 }
 
-// known is a cluster's access keys: one.
+// known holds a single access key.
 type known struct{}
 
 func (known) TokenByHash([32]byte) *state.Token { return nil }
@@ -52,14 +52,15 @@ func (known) Token(id state.TokenID) *state.Token {
 	return &state.Token{ID: id, Kind: clusterpb.TokenKind_TOKEN_KIND_ACCESS_KEY, Scopes: []clusterpb.Scope{clusterpb.Scope_SCOPE_DEPLOY}}
 }
 
-// lost is a blob store that cannot read what it has.
+// lost is a blob store whose reads fail.
 type lost struct{ publish.Blobs }
 
 func (lost) Open(context.Context, string) (io.ReadCloser, error) {
 	return nil, errors.New("no node has it")
 }
 
-// start serves the queue "orders". With open set, everybody is let in, as a function is.
+// start serves the queue "orders". If open is set, it admits every caller as a
+// function.
 func start(t testing.TB, open bool) (string, *eventstest.Broker) {
 	t.Helper()
 	plane, store := eventstest.Broker(eventstest.New(t, nil)), defined(t)
