@@ -9,14 +9,14 @@ import (
 )
 
 // manualLease is a lease with a clock that the test controls.
-func handLease() (*lease, *time.Duration) {
+func manualLease() (*lease, *time.Duration) {
 	now := new(time.Duration)
 	return &lease{since: func() time.Duration { return *now }}, now
 }
 
 func TestLeaseEndsTenSecondsAfterTheQuestion(t *testing.T) {
 	t.Parallel()
-	l, now := handLease()
+	l, now := manualLease()
 	if l.valid() {
 		t.Error("a node that never heard of the leader has a lease")
 	}
@@ -37,7 +37,7 @@ func TestLeaseEndsTenSecondsAfterTheQuestion(t *testing.T) {
 
 func TestLeaseIsNotRenewedWithoutAnAnswer(t *testing.T) {
 	t.Parallel()
-	l, now := handLease()
+	l, now := manualLease()
 	if err := l.renew(func() error { return nil }); err != nil {
 		t.Fatal(err)
 	}

@@ -88,7 +88,7 @@ func BenchmarkHandler(b *testing.B) {
 		b.Fatal(err)
 	}
 	req.Header.Set("Authorization", "Bearer "+n.invoker)
-	w := &nowhere{header: http.Header{}}
+	w := &discardWriter{header: http.Header{}}
 	b.ReportAllocs()
 	for b.Loop() {
 		clear(w.header)
@@ -97,8 +97,8 @@ func BenchmarkHandler(b *testing.B) {
 }
 
 // discardWriter is a no-op response writer.
-type nowhere struct{ header http.Header }
+type discardWriter struct{ header http.Header }
 
-func (n *nowhere) Header() http.Header         { return n.header }
-func (n *nowhere) WriteHeader(int)             {}
-func (n *nowhere) Write(p []byte) (int, error) { return len(p), nil }
+func (n *discardWriter) Header() http.Header         { return n.header }
+func (n *discardWriter) WriteHeader(int)             {}
+func (n *discardWriter) Write(p []byte) (int, error) { return len(p), nil }

@@ -248,7 +248,7 @@ func BenchmarkLambda(b *testing.B) {
 					sigv4test.Signer{ID: "CVKATEST", Secret: n.accessKey("CVKATEST", "", nil, clusterpb.Scope_SCOPE_INVOKE), At: time.Now()}.Sign(r, []byte(body))
 				}
 				s := newServer(b, n)
-				w := &nowhere{header: http.Header{}}
+				w := &discardWriter{header: http.Header{}}
 				b.SetBytes(int64(size))
 				b.ReportAllocs()
 				for b.Loop() {

@@ -12,7 +12,7 @@ import (
 )
 
 // split deploys a second version and gives it a fraction of the "live" traffic.
-func (w *world) split(weight float64) {
+func (w *fixture) split(weight float64) {
 	w.t.Helper()
 	w.store.Do(&clusterpb.Command{Op: &clusterpb.Command_PutAlias{PutAlias: &clusterpb.PutAlias{
 		App: "default", Function: "f", Alias: &clusterpb.Alias{Name: "live", Version: 1, Other: 2, OtherWeight: weight},
@@ -21,7 +21,7 @@ func (w *world) split(weight float64) {
 
 func TestCallsWithTheSameKeyGetTheSameVersion(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, nil)
+	w := newFixture(t, nil)
 	w.store.Do(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{
 		App: "default", Name: "f", KeepLive: true, Config: w.store.View().Function("default", "f").Newest().Config,
 	}}})
@@ -63,7 +63,7 @@ func TestCallsWithTheSameKeyGetTheSameVersion(t *testing.T) {
 
 func TestRecordTellsThatACallHadAKeyAndNotWhich(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, nil)
+	w := newFixture(t, nil)
 	if _, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{RequestID: "r1"}, Key: "customer-17"}); err != nil {
 		t.Fatal(err)
 	}

@@ -27,7 +27,7 @@ const self state.NodeID = "node-a"
 
 // fixture is an invocation path with the real state and scheduler, and a fake executor
 // and peer link.
-type world struct {
+type fixture struct {
 	t     *testing.T
 	store *statetest.Cluster
 	path  *Path
@@ -43,16 +43,16 @@ type world struct {
 	noQuorum error
 }
 
-func (w *world) view() *state.View {
+func (w *fixture) view() *state.View {
 	if w.behind != nil {
 		return w.behind
 	}
 	return w.store.View()
 }
 
-func newWorld(t *testing.T, config *clusterpb.VersionConfig) *world {
+func newFixture(t *testing.T, config *clusterpb.VersionConfig) *fixture {
 	t.Helper()
-	w := &world{t: t, store: statetest.New(t)}
+	w := &fixture{t: t, store: statetest.New(t)}
 	w.local = func(*plugins.Call) (*plugins.Result, error) { return answer("local"), nil }
 	w.remote = func(node state.NodeID, _ *plugins.Call) (*plugins.Result, error) {
 		return &plugins.Result{Body: []byte("remote")}, nil
@@ -90,7 +90,7 @@ func answer(body string) *plugins.Result {
 }
 
 // Invoke implements Local.
-func (w *world) Invoke(_ context.Context, _ *executor.Spec, req *plugins.Call) (*plugins.Result, error) {
+func (w *fixture) Invoke(_ context.Context, _ *executor.Spec, req *plugins.Call) (*plugins.Result, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.asked = append(w.asked, fmt.Sprintf("%s/%d", self, req.Attempt))
@@ -98,21 +98,21 @@ func (w *world) Invoke(_ context.Context, _ *executor.Spec, req *plugins.Call) (
 }
 
 // Load implements Local.
-func (w *world) Load(executor.Key) capacity.Load {
+func (w *fixture) Load(executor.Key) capacity.Load {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.load
 }
 
 // Call implements Remote.
-func (w *world) Call(_ context.Context, node state.NodeID, call *plugins.Call) (*plugins.Result, error) {
+func (w *fixture) Call(_ context.Context, node state.NodeID, call *plugins.Call) (*plugins.Result, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.asked = append(w.asked, fmt.Sprintf("%s/%d", node, call.Attempt))
 	return w.remote(node, call)
 }
 
-func (w *world) invoke(req *plugins.Call) (*plugins.Result, error) {
+func (w *fixture) invoke(req *plugins.Call) (*plugins.Result, error) {
 	w.t.Helper()
 	req.App = "default"
 	if req.Function == "" {
@@ -125,7 +125,7 @@ func (w *world) invoke(req *plugins.Call) (*plugins.Result, error) {
 
 func TestWarmCallRunsHere(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, nil)
+	w := newFixture(t, nil)
 	w.load = capacity.Load{Instances: 1, Free: 1}
 	resp, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{RequestID: "r1"}, WantLogs: true})
 	if err != nil {
@@ -149,7 +149,7 @@ func TestWarmCallRunsHere(t *testing.T) {
 
 func TestRefusedCallIsSentElsewhereAsTheSameAttempt(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, nil)
+	w := newFixture(t, nil)
 	w.load = capacity.Load{Instances: 1, Free: 1}
 	w.local = func(*plugins.Call) (*plugins.Result, error) { return nil, executor.ErrQueueFull }
 	refusals := 0
@@ -177,7 +177,7 @@ func TestRefusedCallIsSentElsewhereAsTheSameAttempt(t *testing.T) {
 
 func TestCrowdedNodesKeepTheCallWhenTheyMust(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, nil)
+	w := newFixture(t, nil)
 	w.load = capacity.Load{Instances: 1, InFlight: 1, Queued: 50, Busy: 9}
 	w.remote = func(node state.NodeID, call *plugins.Call) (*plugins.Result, error) {
 		load := &capacity.Load{Instances: 1, InFlight: 1, Busy: 2}
@@ -198,7 +198,7 @@ func TestCrowdedNodesKeepTheCallWhenTheyMust(t *testing.T) {
 
 func TestCrowdedNodeRefusesWhatItNeedNotKeep(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, nil)
+	w := newFixture(t, nil)
 	call := &plugins.Call{Invoke: frame.Invoke{RequestID: "r", App: "default", Function: "f", Version: 1}}
 	for _, c := range []struct {
 		name string
@@ -225,7 +225,7 @@ func TestCrowdedNodeRefusesWhatItNeedNotKeep(t *testing.T) {
 
 func TestFullClusterIsBusy(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, nil)
+	w := newFixture(t, nil)
 	w.local = func(*plugins.Call) (*plugins.Result, error) { return nil, executor.ErrQueueFull }
 	w.remote = func(state.NodeID, *plugins.Call) (*plugins.Result, error) {
 		return &plugins.Result{Load: &capacity.Load{Full: true}}, executor.ErrQueueFull
@@ -245,7 +245,7 @@ func TestFullClusterIsBusy(t *testing.T) {
 
 func TestCallWaitsHereWhenNoNodeHasMemory(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, nil)
+	w := newFixture(t, nil)
 	w.local = func(req *plugins.Call) (*plugins.Result, error) {
 		if req.Wait {
 			return answer("waited"), nil
@@ -278,7 +278,7 @@ func TestUnknownOutcomeIsRepeatedOnlyIfIdempotent(t *testing.T) {
 	for _, idempotent := range []bool{false, true} {
 		t.Run(fmt.Sprintf("idempotent=%v", idempotent), func(t *testing.T) {
 			t.Parallel()
-			w := newWorld(t, &clusterpb.VersionConfig{Idempotent: idempotent})
+			w := newFixture(t, &clusterpb.VersionConfig{Idempotent: idempotent})
 			w.load = capacity.Load{Instances: 1, Free: 1}
 			failures := 1
 			lose := func() error {
@@ -310,7 +310,7 @@ func TestUnknownOutcomeIsRepeatedOnlyIfIdempotent(t *testing.T) {
 
 func TestAttemptsGoOnFromEarlierOnes(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, nil)
+	w := newFixture(t, nil)
 	w.load = capacity.Load{Instances: 1, Free: 1}
 	resp, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{RequestID: "r"}, Queue: "queue/default/q", Earlier: 4})
 	if err != nil || resp.Attempts != 1 || w.asked[0] != "node-a/5" {
@@ -323,7 +323,7 @@ func TestAttemptsGoOnFromEarlierOnes(t *testing.T) {
 
 func TestPoisonousEventStopsBeingRepeated(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, &clusterpb.VersionConfig{Idempotent: true})
+	w := newFixture(t, &clusterpb.VersionConfig{Idempotent: true})
 	w.local = func(*plugins.Call) (*plugins.Result, error) { return nil, errLost }
 	w.remote = func(state.NodeID, *plugins.Call) (*plugins.Result, error) { return nil, errLost }
 	_, err := w.invoke(&plugins.Call{})
@@ -334,7 +334,7 @@ func TestPoisonousEventStopsBeingRepeated(t *testing.T) {
 
 func TestFunctionErrorIsAnAnswer(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, nil)
+	w := newFixture(t, nil)
 	w.load = capacity.Load{Instances: 1, Free: 1}
 	for _, c := range []struct {
 		err  error
@@ -369,7 +369,7 @@ func TestFinalErrorsAreNotRepeated(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			w := newWorld(t, &clusterpb.VersionConfig{Idempotent: true})
+			w := newFixture(t, &clusterpb.VersionConfig{Idempotent: true})
 			w.load = capacity.Load{Instances: 1, Free: 1}
 			w.local = func(*plugins.Call) (*plugins.Result, error) { return nil, c.err }
 			_, err := w.invoke(&plugins.Call{})
@@ -389,7 +389,7 @@ func isStart(text string) func(error) bool {
 
 func TestNoOtherNodeIsAskedAfterTheDeadline(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, nil)
+	w := newFixture(t, nil)
 	w.load = capacity.Load{Instances: 1, Free: 1}
 	deadline := time.Now().Add(20 * time.Millisecond)
 	w.local = func(req *plugins.Call) (*plugins.Result, error) {
@@ -407,7 +407,7 @@ func TestNoOtherNodeIsAskedAfterTheDeadline(t *testing.T) {
 
 func TestRefusalsBeforePlacement(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, nil)
+	w := newFixture(t, nil)
 	if _, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{Function: "nope"}}); !errors.Is(err, plugins.ErrNotFound) {
 		t.Errorf("unknown function: %v", err)
 	}
@@ -428,7 +428,7 @@ func TestRefusalsBeforePlacement(t *testing.T) {
 
 func TestNameDeployedElsewhereAMomentAgoIsFound(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, nil)
+	w := newFixture(t, nil)
 	w.load = capacity.Load{Instances: 1, Free: 1}
 	w.behind = state.New().View()
 	if _, err := w.invoke(&plugins.Call{}); err != nil {
@@ -442,7 +442,7 @@ func TestNameDeployedElsewhereAMomentAgoIsFound(t *testing.T) {
 
 func TestServeRefusesWhatThisNodeDoesNotKnow(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, nil)
+	w := newFixture(t, nil)
 	_, err := w.path.Serve(t.Context(), "node-b", &plugins.Call{Invoke: frame.Invoke{App: "default", Function: "f", Version: 9}})
 	if !errors.Is(err, plugins.ErrNotStarted) {
 		t.Errorf("got %v, want a refusal that may be sent elsewhere", err)
@@ -451,7 +451,7 @@ func TestServeRefusesWhatThisNodeDoesNotKnow(t *testing.T) {
 
 func TestDepthIsKnownWhileACallRuns(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, nil)
+	w := newFixture(t, nil)
 	w.load = capacity.Load{Instances: 1, Free: 1}
 	var during uint8
 	w.local = func(req *plugins.Call) (*plugins.Result, error) {
@@ -468,7 +468,7 @@ func TestDepthIsKnownWhileACallRuns(t *testing.T) {
 
 func TestAppLimitsBound(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, nil)
+	w := newFixture(t, nil)
 	w.load = capacity.Load{Instances: 1, Free: 1}
 	w.store.Do(&clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{App: "default", Limits: &clusterpb.Limits{Concurrency: 1}}}})
 	first, err := w.path.Invoke(t.Context(), &plugins.Call{Invoke: frame.Invoke{App: "default", Function: "f"}})
@@ -498,7 +498,7 @@ func TestRecordsForgetTheOldest(t *testing.T) {
 }
 
 func BenchmarkInvokeLocal(b *testing.B) {
-	w := newWorld(&testing.T{}, nil)
+	w := newFixture(&testing.T{}, nil)
 	w.load = capacity.Load{Instances: 1, Free: 1}
 	w.local = func(*plugins.Call) (*plugins.Result, error) {
 		resp := new(plugins.Result)

@@ -15,13 +15,13 @@ import (
 
 var fKey = state.FunctionKey{App: "default", Name: "f"}
 
-func (w *world) version() *state.Version {
+func (w *fixture) version() *state.Version {
 	return w.store.View().Function("default", "f").Newest()
 }
 
 func TestReservedFunctionRunsOnlyWhereItHasAShare(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, &clusterpb.VersionConfig{Reserved: 1})
+	w := newFixture(t, &clusterpb.VersionConfig{Reserved: 1})
 	view := w.store.View()
 	holder := view.Reservation(fKey).Places[0].Node
 	for _, m := range view.Members() {
@@ -45,7 +45,7 @@ func TestReservedFunctionRunsOnlyWhereItHasAShare(t *testing.T) {
 
 func TestInstancesAreNoMoreThanTheShareFills(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, &clusterpb.VersionConfig{Reserved: 9, Concurrency: 2, Max: 6})
+	w := newFixture(t, &clusterpb.VersionConfig{Reserved: 9, Concurrency: 2, Max: 6})
 	spec, ok := SpecOn(w.store.View(), self, w.version())
 	if !ok || spec.Max != 2 {
 		t.Errorf("a share of 3 with 2 calls an instance has %d instances, max allows 2: %v", spec.Max, ok)
@@ -58,7 +58,7 @@ func TestInstancesAreNoMoreThanTheShareFills(t *testing.T) {
 
 func TestFullSharesAreRefusedAsBusy(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, &clusterpb.VersionConfig{Reserved: 3})
+	w := newFixture(t, &clusterpb.VersionConfig{Reserved: 3})
 	w.local = func(*plugins.Call) (*plugins.Result, error) { return nil, executor.ErrReserved }
 	w.remote = func(state.NodeID, *plugins.Call) (*plugins.Result, error) {
 		return &plugins.Result{Load: &capacity.Load{Full: true}}, executor.ErrReserved
@@ -75,7 +75,7 @@ func TestFullSharesAreRefusedAsBusy(t *testing.T) {
 
 func TestLoadLeavesOutWhatTheShareDoesNotAllow(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, &clusterpb.VersionConfig{Reserved: 6, Concurrency: 8})
+	w := newFixture(t, &clusterpb.VersionConfig{Reserved: 6, Concurrency: 8})
 	at := w.path.tables.find(w.store.View(), w.version())
 	for _, tc := range []struct {
 		has  capacity.Load
@@ -97,7 +97,7 @@ func TestLoadLeavesOutWhatTheShareDoesNotAllow(t *testing.T) {
 
 func TestRateBoundsTheCallsThatEnterHere(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, &clusterpb.VersionConfig{Rate: &clusterpb.Rate{PerSecond: 1, Burst: 3}})
+	w := newFixture(t, &clusterpb.VersionConfig{Rate: &clusterpb.Rate{PerSecond: 1, Burst: 3}})
 	w.load = capacity.Load{Instances: 1, Free: 1}
 	refused := 0
 	var last error

@@ -17,7 +17,7 @@ import (
 )
 
 // deploy makes one more version of f.
-func (w *world) deploy(name string) {
+func (w *fixture) deploy(name string) {
 	w.t.Helper()
 	w.store.Do(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{
 		App: "default", Name: name, Config: state.WithDefaults(w.store.View().Function("default", "f").Newest().Config),
@@ -26,7 +26,7 @@ func (w *world) deploy(name string) {
 
 func TestTrafficCountsCallsByOutcomeAndPlace(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, nil)
+	w := newFixture(t, nil)
 	w.load = capacity.Load{Instances: 1, Free: 1} // so that calls are tried here first
 	call := func(wantErr bool) {
 		t.Helper()
@@ -73,7 +73,7 @@ func TestTrafficCountsCallsByOutcomeAndPlace(t *testing.T) {
 
 func TestSampleTellsWhatChanged(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, nil)
+	w := newFixture(t, nil)
 	w.deploy("g")
 	call := func(name string) {
 		t.Helper()
@@ -116,7 +116,7 @@ func TestSampleTellsWhatChanged(t *testing.T) {
 // existing function may decrease.
 func TestTrafficForgetsWhatIsDeleted(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, nil)
+	w := newFixture(t, nil)
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(w.path.Traffic())
 	calls := func() map[string]float64 {

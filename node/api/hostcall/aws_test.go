@@ -55,7 +55,7 @@ func (b buckets) Has(_ context.Context, app, name string) (bool, error) {
 }
 
 // services returns the AWS services, which identify callers by their connection.
-func (n *nest) services() map[string]http.Handler {
+func (n *fixture) services() map[string]http.Handler {
 	objects, err := s3.New(s3.Config{
 		Objects: n.cfg.Buckets, Buckets: buckets{view: n.cfg.View}, IdleTimeout: time.Minute,
 		Admit: func(r *http.Request) (auth.Principal, *sigv4.Body, error) {

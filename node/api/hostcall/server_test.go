@@ -28,7 +28,7 @@ import (
 )
 
 // fixture is a Server on a real broker. It also fakes the functions.
-type nest struct {
+type fixture struct {
 	*Server
 	t     *testing.T
 	store *statetest.Cluster
@@ -39,7 +39,7 @@ type nest struct {
 // depth is reported for every local call.
 const depth = 3
 
-func open(t *testing.T) *nest {
+func open(t *testing.T) *fixture {
 	t.Helper()
 	store := statetest.New(t)
 	for _, source := range []*clusterpb.Source{
@@ -51,7 +51,7 @@ func open(t *testing.T) *nest {
 	} {
 		store.Source(source)
 	}
-	n := &nest{t: t, store: store, plane: eventstest.New(t, func(string) events.Policy { return events.Policy{} })}
+	n := &fixture{t: t, store: store, plane: eventstest.New(t, func(string) events.Policy { return events.Policy{} })}
 	var err error
 	n.Server, err = New(Config{
 		Invoker: n, Calls: n, Publisher: publish.New(n.plane, noBlobs{}, store, clock.System{}),
@@ -72,22 +72,22 @@ func (noBlobs) Put(context.Context, io.Reader) (string, int64, error) {
 
 func (noBlobs) Open(context.Context, string) (io.ReadCloser, error) { return nil, errors.New("none") }
 
-func (n *nest) Invoke(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
+func (n *fixture) Invoke(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
 	if req.Function == "other" {
 		return &plugins.Result{FunctionError: &plugins.FunctionError{Type: "NoWings", Message: "cannot fly"}}, nil
 	}
 	return nil, fmt.Errorf("%w %s/%s", plugins.ErrNotFound, req.App, req.Function)
 }
 
-func (n *nest) Depth(string) uint8 { return depth }
+func (n *fixture) Depth(string) uint8 { return depth }
 
-func (n *nest) Accept(_ context.Context, call *dispatch.Submission) (string, error) {
+func (n *fixture) Accept(_ context.Context, call *dispatch.Submission) (string, error) {
 	n.calls = append(n.calls, call)
 	return call.RequestID, nil
 }
 
 // ask makes a host call as a function of app shop. Options are pairs.
-func (n *nest) ask(op, target, body string, options ...string) (*plugins.HostReply, error) {
+func (n *fixture) ask(op, target, body string, options ...string) (*plugins.HostReply, error) {
 	call := &plugins.HostCall{Body: []byte(body)}
 	call.Op, call.Target, call.RequestID = op, target, "r"
 	for i := 0; i < len(options); i += 2 {
@@ -96,7 +96,7 @@ func (n *nest) ask(op, target, body string, options ...string) (*plugins.HostRep
 	return n.Serve(n.t.Context(), executor.Key{App: "shop", Function: "f", Version: 1}, call)
 }
 
-func (n *nest) must(op, target, body string, options ...string) *plugins.HostReply {
+func (n *fixture) must(op, target, body string, options ...string) *plugins.HostReply {
 	n.t.Helper()
 	reply, err := n.ask(op, target, body, options...)
 	if err != nil {
@@ -106,7 +106,7 @@ func (n *nest) must(op, target, body string, options ...string) *plugins.HostRep
 }
 
 // wantFailure checks the failure type that the function sees.
-func (n *nest) wantFailure(kind string, err error) {
+func (n *fixture) wantFailure(kind string, err error) {
 	n.t.Helper()
 	if f, ok := errors.AsType[*frame.Failure](err); !ok || f.Type != kind || f.Kind != frame.KindPlatform {
 		n.t.Errorf("got %v, want a failure of type %s", err, kind)
