@@ -3,13 +3,12 @@ info:
   title: Covey
   version: "1"
   summary: The HTTP API of every node of a Covey cluster.
-  description: |
-    Any node answers any request. Errors are problem+json (RFC 9457) with a stable `code`, the request id,
-    and `resend`, which says whether the call certainly did not start (`safe`), may have run
-    (`if_idempotent`), or would get the same answer again (`no`).
-
-    An error of the platform carries the header `X-Covey-Error`; a function that failed by itself carries
-    `X-Covey-Function-Error`. Paths with empty or dot segments are refused.
+  description: >-
+    Any node serves any request. Errors are problem+json (RFC 9457) with a stable `code`, the
+    request ID and `resend`, which says whether the call did not start (`safe`), may have run
+    (`if_idempotent`), or would fail the same way again (`no`). Platform errors carry the
+    header `X-Covey-Error`, and function errors carry `X-Covey-Function-Error`. Paths with
+    empty or dot segments are rejected.
   license:
     name: Apache-2.0
     identifier: Apache-2.0
@@ -32,7 +31,7 @@ paths:
   /v1/functions/{name}/invocations:
     post:
       operationId: invokeDefault
-      summary: Invoke a function of the app default
+      summary: Invoke a function in the default app
       tags: [invocation]
       parameters:
         - $ref: "#/components/parameters/Name"
@@ -52,7 +51,7 @@ paths:
             schema: {}
       responses:
         "200":
-          description: What the function answered
+          description: The function's response
           content:
             "*/*":
               schema: {}
@@ -94,7 +93,7 @@ paths:
             schema: {}
       responses:
         "200":
-          description: What the function answered
+          description: The function's response
           content:
             "*/*":
               schema: {}
@@ -115,11 +114,11 @@ paths:
   /2015-03-31/functions/{name}/invocations:
     post:
       operationId: invokeLambda
-      summary: Invoke in the way of AWS Lambda
-      description: |
-        Besides a bearer token this takes requests that are signed with an access key in the way of AWS
-        (Signature Version 4, service lambda, any region), in the Authorization header or as a presigned URL.
-        Who cannot be authenticated gets 403 and the error's name in X-Amzn-ErrorType, as from AWS.
+      summary: Invoke through the AWS Lambda API
+      description: >-
+        Accepts a bearer token or an AWS Signature Version 4 (service lambda, any region), in the
+        Authorization header or as a presigned URL. As on AWS, an authentication failure returns
+        403 with the error name in X-Amzn-ErrorType.
       security:
         - token: []
         - signature: []
@@ -136,7 +135,7 @@ paths:
             schema: {}
       responses:
         "200":
-          description: What the function answered, or its error when X-Amz-Function-Error is set
+          description: The function's response, or its error if X-Amz-Function-Error is set
           content:
             "*/*":
               schema: {}
@@ -146,13 +145,13 @@ paths:
   /function/{name}:
     get:
       operationId: openFaaSGet
-      summary: Invoke in the way of OpenFaaS
+      summary: Invoke through the OpenFaaS API
       tags: [invocation]
       parameters:
         - $ref: "#/components/parameters/OpenFaaSName"
       responses:
         "200":
-          description: What the function answered
+          description: The function's response
           content:
             "*/*":
               schema: {}
@@ -167,7 +166,7 @@ paths:
         "504": {$ref: "#/components/responses/Timeout"}
     post:
       operationId: openFaaSPost
-      summary: Invoke in the way of OpenFaaS
+      summary: Invoke through the OpenFaaS API
       tags: [invocation]
       parameters:
         - $ref: "#/components/parameters/OpenFaaSName"
@@ -177,7 +176,7 @@ paths:
             schema: {}
       responses:
         "200":
-          description: What the function answered
+          description: The function's response
           content:
             "*/*":
               schema: {}
@@ -192,7 +191,7 @@ paths:
         "504": {$ref: "#/components/responses/Timeout"}
     put:
       operationId: openFaaSPut
-      summary: Invoke in the way of OpenFaaS
+      summary: Invoke through the OpenFaaS API
       tags: [invocation]
       parameters:
         - $ref: "#/components/parameters/OpenFaaSName"
@@ -202,7 +201,7 @@ paths:
             schema: {}
       responses:
         "200":
-          description: What the function answered
+          description: The function's response
           content:
             "*/*":
               schema: {}
@@ -217,7 +216,7 @@ paths:
         "504": {$ref: "#/components/responses/Timeout"}
     patch:
       operationId: openFaaSPatch
-      summary: Invoke in the way of OpenFaaS
+      summary: Invoke through the OpenFaaS API
       tags: [invocation]
       parameters:
         - $ref: "#/components/parameters/OpenFaaSName"
@@ -227,7 +226,7 @@ paths:
             schema: {}
       responses:
         "200":
-          description: What the function answered
+          description: The function's response
           content:
             "*/*":
               schema: {}
@@ -242,7 +241,7 @@ paths:
         "504": {$ref: "#/components/responses/Timeout"}
     delete:
       operationId: openFaaSDelete
-      summary: Invoke in the way of OpenFaaS
+      summary: Invoke through the OpenFaaS API
       tags: [invocation]
       parameters:
         - $ref: "#/components/parameters/OpenFaaSName"
@@ -252,7 +251,7 @@ paths:
             schema: {}
       responses:
         "200":
-          description: What the function answered
+          description: The function's response
           content:
             "*/*":
               schema: {}
@@ -267,13 +266,13 @@ paths:
         "504": {$ref: "#/components/responses/Timeout"}
     head:
       operationId: openFaaSHead
-      summary: Invoke in the way of OpenFaaS
+      summary: Invoke through the OpenFaaS API
       tags: [invocation]
       parameters:
         - $ref: "#/components/parameters/OpenFaaSName"
       responses:
         "200":
-          description: What the function answered
+          description: The function's response
           content:
             "*/*":
               schema: {}
@@ -288,13 +287,13 @@ paths:
         "504": {$ref: "#/components/responses/Timeout"}
     options:
       operationId: openFaaSOptions
-      summary: Invoke in the way of OpenFaaS
+      summary: Invoke through the OpenFaaS API
       tags: [invocation]
       parameters:
         - $ref: "#/components/parameters/OpenFaaSName"
       responses:
         "200":
-          description: What the function answered
+          description: The function's response
           content:
             "*/*":
               schema: {}
@@ -310,14 +309,14 @@ paths:
   /function/{name}/{path}:
     get:
       operationId: openFaaSPathGet
-      summary: Invoke in the way of OpenFaaS, with a path
+      summary: Invoke through the OpenFaaS API, with a path
       tags: [invocation]
       parameters:
         - $ref: "#/components/parameters/OpenFaaSName"
         - $ref: "#/components/parameters/Path"
       responses:
         "200":
-          description: What the function answered
+          description: The function's response
           content:
             "*/*":
               schema: {}
@@ -332,7 +331,7 @@ paths:
         "504": {$ref: "#/components/responses/Timeout"}
     post:
       operationId: openFaaSPathPost
-      summary: Invoke in the way of OpenFaaS, with a path
+      summary: Invoke through the OpenFaaS API, with a path
       tags: [invocation]
       parameters:
         - $ref: "#/components/parameters/OpenFaaSName"
@@ -343,7 +342,7 @@ paths:
             schema: {}
       responses:
         "200":
-          description: What the function answered
+          description: The function's response
           content:
             "*/*":
               schema: {}
@@ -358,7 +357,7 @@ paths:
         "504": {$ref: "#/components/responses/Timeout"}
     put:
       operationId: openFaaSPathPut
-      summary: Invoke in the way of OpenFaaS, with a path
+      summary: Invoke through the OpenFaaS API, with a path
       tags: [invocation]
       parameters:
         - $ref: "#/components/parameters/OpenFaaSName"
@@ -369,7 +368,7 @@ paths:
             schema: {}
       responses:
         "200":
-          description: What the function answered
+          description: The function's response
           content:
             "*/*":
               schema: {}
@@ -384,7 +383,7 @@ paths:
         "504": {$ref: "#/components/responses/Timeout"}
     patch:
       operationId: openFaaSPathPatch
-      summary: Invoke in the way of OpenFaaS, with a path
+      summary: Invoke through the OpenFaaS API, with a path
       tags: [invocation]
       parameters:
         - $ref: "#/components/parameters/OpenFaaSName"
@@ -395,7 +394,7 @@ paths:
             schema: {}
       responses:
         "200":
-          description: What the function answered
+          description: The function's response
           content:
             "*/*":
               schema: {}
@@ -410,7 +409,7 @@ paths:
         "504": {$ref: "#/components/responses/Timeout"}
     delete:
       operationId: openFaaSPathDelete
-      summary: Invoke in the way of OpenFaaS, with a path
+      summary: Invoke through the OpenFaaS API, with a path
       tags: [invocation]
       parameters:
         - $ref: "#/components/parameters/OpenFaaSName"
@@ -421,7 +420,7 @@ paths:
             schema: {}
       responses:
         "200":
-          description: What the function answered
+          description: The function's response
           content:
             "*/*":
               schema: {}
@@ -436,14 +435,14 @@ paths:
         "504": {$ref: "#/components/responses/Timeout"}
     head:
       operationId: openFaaSPathHead
-      summary: Invoke in the way of OpenFaaS, with a path
+      summary: Invoke through the OpenFaaS API, with a path
       tags: [invocation]
       parameters:
         - $ref: "#/components/parameters/OpenFaaSName"
         - $ref: "#/components/parameters/Path"
       responses:
         "200":
-          description: What the function answered
+          description: The function's response
           content:
             "*/*":
               schema: {}
@@ -458,14 +457,14 @@ paths:
         "504": {$ref: "#/components/responses/Timeout"}
     options:
       operationId: openFaaSPathOptions
-      summary: Invoke in the way of OpenFaaS, with a path
+      summary: Invoke through the OpenFaaS API, with a path
       tags: [invocation]
       parameters:
         - $ref: "#/components/parameters/OpenFaaSName"
         - $ref: "#/components/parameters/Path"
       responses:
         "200":
-          description: What the function answered
+          description: The function's response
           content:
             "*/*":
               schema: {}
@@ -481,7 +480,7 @@ paths:
   /async-function/{name}:
     post:
       operationId: openFaaSLater
-      summary: Invoke in the way of OpenFaaS without waiting
+      summary: Invoke asynchronously through the OpenFaaS API
       tags: [invocation]
       parameters:
         - $ref: "#/components/parameters/OpenFaaSName"
@@ -493,7 +492,7 @@ paths:
             schema: {}
       responses:
         "202":
-          description: Stored; X-Call-Id finds the call again
+          description: Stored; X-Call-Id identifies the call
         "400": {$ref: "#/components/responses/BadRequest"}
         "401": {$ref: "#/components/responses/Unauthenticated"}
         "403": {$ref: "#/components/responses/Denied"}
@@ -504,7 +503,7 @@ paths:
   /async-function/{name}/{path}:
     post:
       operationId: openFaaSPathLater
-      summary: Invoke in the way of OpenFaaS without waiting
+      summary: Invoke asynchronously through the OpenFaaS API
       tags: [invocation]
       parameters:
         - $ref: "#/components/parameters/OpenFaaSName"
@@ -517,7 +516,7 @@ paths:
             schema: {}
       responses:
         "202":
-          description: Stored; X-Call-Id finds the call again
+          description: Stored; X-Call-Id identifies the call
         "400": {$ref: "#/components/responses/BadRequest"}
         "401": {$ref: "#/components/responses/Unauthenticated"}
         "403": {$ref: "#/components/responses/Denied"}
@@ -528,13 +527,13 @@ paths:
   /async-function/{id}:
     delete:
       operationId: openFaaSCancel
-      summary: Cancel a call of the app default in the way of OpenFaaS
+      summary: Cancel a call in the default app through the OpenFaaS API
       tags: [invocation]
       parameters:
         - $ref: "#/components/parameters/InvocationId"
       responses:
         "202":
-          description: Cancelled, or told to stop
+          description: Canceled, or cancellation requested
         "400": {$ref: "#/components/responses/BadRequest"}
         "401": {$ref: "#/components/responses/Unauthenticated"}
         "403": {$ref: "#/components/responses/Denied"}
@@ -543,7 +542,7 @@ paths:
     get:
       operationId: listInvocations
       summary: List asynchronous calls
-      description: First those that are not over, then the others since a time, the oldest first.
+      description: Lists unfinished calls first, then finished calls since the given time, oldest first.
       tags: [invocation]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -563,7 +562,7 @@ paths:
   /v1/apps/{app}/invocations/{id}:
     get:
       operationId: getInvocation
-      summary: Tell how far an asynchronous call is
+      summary: Get the status of an asynchronous call
       tags: [invocation]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -581,14 +580,14 @@ paths:
     delete:
       operationId: cancelInvocation
       summary: Cancel an asynchronous call
-      description: One that waits will not run; one that runs is stopped.
+      description: A waiting call will not run, and a running call is stopped.
       tags: [invocation]
       parameters:
         - $ref: "#/components/parameters/App"
         - $ref: "#/components/parameters/InvocationId"
       responses:
         "204":
-          description: Cancelled, or told to stop
+          description: Canceled, or cancellation requested
         "400": {$ref: "#/components/responses/BadRequest"}
         "401": {$ref: "#/components/responses/Unauthenticated"}
         "403": {$ref: "#/components/responses/Denied"}
@@ -596,14 +595,14 @@ paths:
   /v1/apps/{app}/invocations/{id}/result:
     get:
       operationId: getInvocationResult
-      summary: Read what the function answered to an asynchronous call
+      summary: Get the result of an asynchronous call
       tags: [invocation]
       parameters:
         - $ref: "#/components/parameters/App"
         - $ref: "#/components/parameters/InvocationId"
       responses:
         "200":
-          description: The answer
+          description: The function's response
           content:
             "*/*":
               schema: {}
@@ -615,7 +614,7 @@ paths:
   /app/{app}/{path}:
     get:
       operationId: routedGet
-      summary: Call the function that a route of the app names
+      summary: Call a function through one of the app's routes
       security: []
       tags: [invocation]
       parameters:
@@ -623,13 +622,13 @@ paths:
         - $ref: "#/components/parameters/Path"
       responses:
         "default":
-          description: What the function answered. Whether a token is needed is the route's choice.
+          description: The function's response. The route determines whether a token is required.
           content:
             "*/*":
               schema: {}
     post:
       operationId: routedPost
-      summary: Call the function that a route of the app names
+      summary: Call a function through one of the app's routes
       security: []
       tags: [invocation]
       parameters:
@@ -637,13 +636,13 @@ paths:
         - $ref: "#/components/parameters/Path"
       responses:
         "default":
-          description: What the function answered. Whether a token is needed is the route's choice.
+          description: The function's response. The route determines whether a token is required.
           content:
             "*/*":
               schema: {}
     put:
       operationId: routedPut
-      summary: Call the function that a route of the app names
+      summary: Call a function through one of the app's routes
       security: []
       tags: [invocation]
       parameters:
@@ -651,13 +650,13 @@ paths:
         - $ref: "#/components/parameters/Path"
       responses:
         "default":
-          description: What the function answered. Whether a token is needed is the route's choice.
+          description: The function's response. The route determines whether a token is required.
           content:
             "*/*":
               schema: {}
     patch:
       operationId: routedPatch
-      summary: Call the function that a route of the app names
+      summary: Call a function through one of the app's routes
       security: []
       tags: [invocation]
       parameters:
@@ -665,13 +664,13 @@ paths:
         - $ref: "#/components/parameters/Path"
       responses:
         "default":
-          description: What the function answered. Whether a token is needed is the route's choice.
+          description: The function's response. The route determines whether a token is required.
           content:
             "*/*":
               schema: {}
     delete:
       operationId: routedDelete
-      summary: Call the function that a route of the app names
+      summary: Call a function through one of the app's routes
       security: []
       tags: [invocation]
       parameters:
@@ -679,13 +678,13 @@ paths:
         - $ref: "#/components/parameters/Path"
       responses:
         "default":
-          description: What the function answered. Whether a token is needed is the route's choice.
+          description: The function's response. The route determines whether a token is required.
           content:
             "*/*":
               schema: {}
     head:
       operationId: routedHead
-      summary: Call the function that a route of the app names
+      summary: Call a function through one of the app's routes
       security: []
       tags: [invocation]
       parameters:
@@ -693,13 +692,13 @@ paths:
         - $ref: "#/components/parameters/Path"
       responses:
         "default":
-          description: What the function answered. Whether a token is needed is the route's choice.
+          description: The function's response. The route determines whether a token is required.
           content:
             "*/*":
               schema: {}
     options:
       operationId: routedOptions
-      summary: Call the function that a route of the app names
+      summary: Call a function through one of the app's routes
       security: []
       tags: [invocation]
       parameters:
@@ -707,7 +706,7 @@ paths:
         - $ref: "#/components/parameters/Path"
       responses:
         "default":
-          description: What the function answered. Whether a token is needed is the route's choice.
+          description: The function's response. The route determines whether a token is required.
           content:
             "*/*":
               schema: {}
@@ -764,7 +763,7 @@ paths:
         - $ref: "#/components/parameters/LogFollow"
       responses:
         "200":
-          description: Lines of JSON. A line of the stream "platform" names a node whose lines may be missing.
+          description: Newline-delimited JSON. Lines in the "platform" stream name nodes whose logs may be missing.
           content:
             application/x-ndjson:
               schema: {$ref: "#/components/schemas/LogLine"}
@@ -855,7 +854,7 @@ paths:
         "404": {$ref: "#/components/responses/NotFound"}
     delete:
       operationId: deleteFunction
-      summary: Remove a function with its versions and aliases
+      summary: Delete a function with its versions and aliases
       tags: [functions]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -913,7 +912,7 @@ paths:
         "404": {$ref: "#/components/responses/NotFound"}
     delete:
       operationId: deleteVersion
-      summary: Remove a version that no alias names
+      summary: Delete a version that no alias points to
       tags: [versions]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -931,9 +930,10 @@ paths:
   /v1/apps/{app}/functions/{name}/versions/{version}/warm:
     post:
       operationId: warmVersion
-      summary: Start instances of a version before calls go to it
+      summary: Start instances of a version ahead of traffic
       description: >-
-        Answers at once with how far the instances are. Repeat it, with the nodes of the answer, until ready or failed.
+        Returns the current progress immediately. Poll with the nodes from the response until it
+        reports ready or failed.
       tags: [versions]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -947,7 +947,7 @@ paths:
             schema: {$ref: "#/components/schemas/WarmRequest"}
       responses:
         "200":
-          description: How far the warm-up is
+          description: The progress of the warm-up
           content:
             application/json:
               schema: {$ref: "#/components/schemas/WarmReport"}
@@ -998,7 +998,7 @@ paths:
         "404": {$ref: "#/components/responses/NotFound"}
     put:
       operationId: putAlias
-      summary: Make or move an alias
+      summary: Create or move an alias
       tags: [aliases]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -1025,7 +1025,7 @@ paths:
         "412": {$ref: "#/components/responses/Precondition"}
     delete:
       operationId: deleteAlias
-      summary: Remove an alias
+      summary: Delete an alias
       tags: [aliases]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -1080,7 +1080,7 @@ paths:
         - $ref: "#/components/parameters/LogFollow"
       responses:
         "200":
-          description: Lines of JSON. A line of the stream "platform" names a node whose lines may be missing.
+          description: Newline-delimited JSON. Lines in the "platform" stream name nodes whose logs may be missing.
           content:
             application/x-ndjson:
               schema: {$ref: "#/components/schemas/LogLine"}
@@ -1150,7 +1150,7 @@ paths:
         "404": {$ref: "#/components/responses/NotFound"}
     put:
       operationId: putSource
-      summary: Make a source, or replace its settings
+      summary: Create a source or replace its settings
       tags: [events]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -1177,7 +1177,7 @@ paths:
         "503": {$ref: "#/components/responses/Unavailable"}
     delete:
       operationId: deleteSource
-      summary: Delete a source and all that it holds
+      summary: Delete a source and its data
       tags: [events]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -1256,7 +1256,7 @@ paths:
         "404": {$ref: "#/components/responses/NotFound"}
     put:
       operationId: putTrigger
-      summary: Make a trigger, or replace it as a whole
+      summary: Create or replace a trigger
       tags: [events]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -1282,7 +1282,7 @@ paths:
         "503": {$ref: "#/components/responses/Unavailable"}
     delete:
       operationId: deleteTrigger
-      summary: Delete a trigger and what waits for it
+      summary: Delete a trigger and its backlog
       tags: [events]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -1302,8 +1302,7 @@ paths:
     post:
       operationId: switchTrigger
       summary: Turn a trigger on or off
-      description: |
-        A disabled trigger loses nothing: its queue fills, and is worked off later.
+      description: A disabled trigger loses no events. They are queued until it is enabled again.
       tags: [events]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -1353,10 +1352,10 @@ paths:
     post:
       operationId: publishEvent
       summary: Publish an event, or send a message to a queue
-      description: |
-        The body is the content, or a CloudEvent in binary, structured or batch form. Headers
-        X-Covey-Attribute-NAME become attributes. A repetition with the same request id within ten
-        minutes adds nothing.
+      description: >-
+        The body is the payload, or a CloudEvent in binary, structured or batch mode.
+        X-Covey-Attribute-NAME headers become attributes. Requests with the same ID are
+        deduplicated for ten minutes.
       tags: [events]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -1373,7 +1372,7 @@ paths:
             schema: {}
       responses:
         "202":
-          description: A majority has it on disk
+          description: Durable on a majority of voters
           content:
             application/json:
               schema:
@@ -1392,7 +1391,7 @@ paths:
   /v1/apps/{app}/sources/{kind}/{source}/events/batch:
     post:
       operationId: publishEvents
-      summary: Publish several events, all or none
+      summary: Publish several events atomically
       tags: [events]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -1406,7 +1405,7 @@ paths:
             schema: {$ref: "#/components/schemas/PublishRequest"}
       responses:
         "202":
-          description: A majority has them on disk
+          description: Durable on a majority of voters
           content:
             application/json:
               schema:
@@ -1425,7 +1424,7 @@ paths:
   /v1/apps/{app}/sources/{kind}/{source}/receive:
     post:
       operationId: receive
-      summary: Receive messages of a queue
+      summary: Receive messages from a queue
       tags: [events]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -1438,7 +1437,7 @@ paths:
             schema: {$ref: "#/components/schemas/ReceiveRequest"}
       responses:
         "200":
-          description: Messages that are the caller's for a while
+          description: The leased messages
           content:
             application/json:
               schema:
@@ -1454,7 +1453,7 @@ paths:
   /v1/apps/{app}/sources/{kind}/{source}/settle:
     post:
       operationId: settle
-      summary: Say what became of received messages
+      summary: Settle received messages
       tags: [events]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -1479,7 +1478,7 @@ paths:
   /v1/apps/{app}/tables/{table}/items:
     get:
       operationId: listItems
-      summary: List the items of a table by their keys
+      summary: List a table's items in key order
       tags: [events]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -1518,7 +1517,7 @@ paths:
         "503": {$ref: "#/components/responses/Unavailable"}
     put:
       operationId: putItem
-      summary: Write an item; If-Match holds it to a revision, If-None-Match with a star to there being none
+      summary: Write an item; If-Match requires a revision, and If-None-Match with * requires a new key
       tags: [events]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -1545,7 +1544,7 @@ paths:
         "503": {$ref: "#/components/responses/Unavailable"}
     delete:
       operationId: deleteItem
-      summary: Delete an item, with If-Match only at a revision
+      summary: Delete an item; If-Match requires a revision
       tags: [events]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -1561,7 +1560,7 @@ paths:
   /v1/apps/{app}/backlog:
     get:
       operationId: backlog
-      summary: Count what waits in an app, and what its streams hold
+      summary: Get the sizes of an app's queues and streams
       tags: [events]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -1577,7 +1576,7 @@ paths:
   /v1/apps/{app}/backlog/{waiting}/{queue}:
     get:
       operationId: browse
-      summary: Look at messages without receiving them
+      summary: Browse messages without receiving them
       tags: [events]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -1600,7 +1599,7 @@ paths:
   /v1/apps/{app}/backlog/{waiting}/{queue}/purge:
     post:
       operationId: purge
-      summary: Delete messages that are not at work
+      summary: Delete messages that are not in flight
       tags: [events]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -1613,7 +1612,7 @@ paths:
             schema: {$ref: "#/components/schemas/Selection"}
       responses:
         "200":
-          description: How many
+          description: The number of messages affected
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Moved"}
@@ -1625,7 +1624,7 @@ paths:
   /v1/apps/{app}/backlog/{waiting}/{queue}/redrive:
     post:
       operationId: redrive
-      summary: Have dead letters tried again
+      summary: Redrive dead letters
       tags: [events]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -1638,7 +1637,7 @@ paths:
             schema: {$ref: "#/components/schemas/Selection"}
       responses:
         "200":
-          description: How many
+          description: The number of messages affected
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Moved"}
@@ -1650,7 +1649,7 @@ paths:
   /v1/apps/{app}/triggers/{trigger}/replay:
     post:
       operationId: replay
-      summary: Give a trigger the events that its source has kept once more
+      summary: Replay a source's retained events to a trigger
       tags: [events]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -1662,7 +1661,7 @@ paths:
             schema: {$ref: "#/components/schemas/ReplayRequest"}
       responses:
         "204":
-          description: They are on their way
+          description: The replay has started
         "400": {$ref: "#/components/responses/BadRequest"}
         "401": {$ref: "#/components/responses/Unauthenticated"}
         "403": {$ref: "#/components/responses/Denied"}
@@ -1721,7 +1720,7 @@ paths:
   /v1/nodes/{node}/drain:
     post:
       operationId: drainNode
-      summary: Start or end the evacuation of a node
+      summary: Start or stop draining a node
       tags: [cluster]
       parameters:
         - $ref: "#/components/parameters/Node"
@@ -1742,7 +1741,7 @@ paths:
   /v1/nodes/{node}:
     delete:
       operationId: removeNode
-      summary: Remove a node and burn its id
+      summary: Remove a node and retire its ID
       tags: [cluster]
       parameters:
         - $ref: "#/components/parameters/Node"
@@ -1785,7 +1784,7 @@ paths:
             schema: {$ref: "#/components/schemas/TokenRequest"}
       responses:
         "201":
-          description: The token and, this once, its secret
+          description: The token and its secret, which is shown only once
           content:
             application/json:
               schema: {$ref: "#/components/schemas/NewToken"}
@@ -1814,7 +1813,7 @@ paths:
   /v1/join-tokens:
     post:
       operationId: createJoinToken
-      summary: Create a token for nodes to join with
+      summary: Create a join token
       tags: [access]
       requestBody:
         required: true
@@ -1856,16 +1855,15 @@ paths:
       operationId: top
       summary: Watch the traffic of the cluster
       description: >-
-        The answering node asks all nodes at the end of each interval and tells what changed since
-        the one before. Response times are quantiles of logarithmic buckets, off by at most a
-        sixteenth.
+        The responding node polls all nodes after each interval and reports the changes. Latencies
+        are quantiles of logarithmic buckets, accurate to one sixteenth.
       tags: [telemetry]
       parameters:
         - $ref: "#/components/parameters/TopInterval"
         - $ref: "#/components/parameters/TopCount"
       responses:
         "200":
-          description: Lines of JSON, one at the end of each interval; an empty line is a sign of life.
+          description: One line of JSON per interval. Empty lines are keepalives.
           content:
             application/x-ndjson:
               schema: {$ref: "#/components/schemas/Top"}
@@ -1875,7 +1873,7 @@ paths:
   /v1/explain/{request}:
     get:
       operationId: explain
-      summary: Explain what became of a request
+      summary: Explain the path and outcome of a request
       tags: [telemetry]
       parameters:
         - $ref: "#/components/parameters/RequestPath"
@@ -1929,25 +1927,25 @@ paths:
   /livez:
     get:
       operationId: livez
-      summary: Tell that the process answers
+      summary: Check liveness
       tags: [health]
       security: []
       responses:
         "200":
-          description: It does
+          description: The process is alive
           content:
             text/plain: {}
   /readyz:
     get:
       operationId: readyz
-      summary: Tell whether this node should get requests
+      summary: Check readiness
       tags: [health]
       security: []
       parameters:
         - $ref: "#/components/parameters/Verbose"
       responses:
         "200":
-          description: It should
+          description: The node is ready
           content:
             text/plain: {}
         "503": {$ref: "#/components/responses/NotReady"}
@@ -1956,7 +1954,7 @@ components:
     token:
       type: http
       scheme: bearer
-      description: A token with a scope (read, invoke, deploy, admin), possibly confined to one app.
+      description: A token with a scope (read, invoke, deploy, admin), optionally restricted to one app.
     signature:
       type: apiKey
       name: Authorization
@@ -2008,7 +2006,7 @@ components:
       name: node
       in: path
       required: true
-      description: A node's id, or a name that one node alone has.
+      description: A node's ID or unique name.
       schema: {type: string}
     TokenId:
       name: token
@@ -2030,12 +2028,12 @@ components:
     Consistent:
       name: consistent
       in: query
-      description: True reads a state that no acknowledged write is missing from, which needs a quorum.
+      description: If true, the read includes every acknowledged write. Requires a quorum.
       schema: {type: boolean}
     RequestId:
       name: X-Covey-Request-Id
       in: header
-      description: The request id; kept when a request is sent again. Made by the node when absent.
+      description: The request ID, which retries must reuse. The node generates one if it is missing.
       schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,64}$"}
     TimeoutMs:
       name: X-Covey-Timeout-Ms
@@ -2045,7 +2043,7 @@ components:
     LogTail:
       name: X-Covey-Log
       in: header
-      description: Asks with tail for the end of the call's log, which comes back in the same header in base64.
+      description: Set to tail to receive the tail of the call's log in the same response header, in base64.
       schema: {type: string, enum: [tail]}
     Key:
       name: X-Covey-Key
@@ -2058,27 +2056,30 @@ components:
       name: X-Covey-Async
       in: header
       description: >-
-        Has the call stored, answered with 202 and its id, and run later. The query parameter async=true does the same.
+        Stores the call to run later and returns 202 with its ID. Equivalent to the query
+        parameter async=true.
       schema: {type: string, enum: ["true"]}
     IdempotencyKey:
       name: Idempotency-Key
       in: header
-      description: A second asynchronous call with the same key within ten minutes is the first one.
+      description: Deduplicates asynchronous calls with the same key for ten minutes.
       schema: {type: string}
     CallbackUrl:
       name: X-Callback-Url
       in: header
-      description: Gets what an asynchronous call led to, by POST. Addresses that are not public must be allowed on the nodes.
+      description: >-
+        A URL that receives the result of an asynchronous call by POST. Non-public addresses must
+        be allowed on the nodes.
       schema: {type: string, format: uri}
     Limit:
       name: limit
       in: query
-      description: How many at most.
+      description: The maximum number of results.
       schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
     Resend:
       name: X-Covey-Resend
       in: header
-      description: Marks with unknown a call that may have run before; it runs only if the function is idempotent.
+      description: Set to unknown if the call may already have run. It then runs only if the function is idempotent.
       schema: {type: string, enum: [unknown]}
     Traceparent:
       name: traceparent
@@ -2088,7 +2089,7 @@ components:
     IfMatch:
       name: If-Match
       in: header
-      description: The ETag that what is changed must have.
+      description: The ETag that the resource must have.
       schema: {type: string}
     LambdaQualifier:
       name: Qualifier
@@ -2098,7 +2099,7 @@ components:
     LambdaInvocationType:
       name: X-Amz-Invocation-Type
       in: header
-      description: DryRun answers 204; Event answers 202 once the call is stored.
+      description: DryRun returns 204. Event returns 202 once the call is stored.
       schema: {type: string, enum: [RequestResponse, DryRun, Event]}
     LambdaLogType:
       name: X-Amz-Log-Type
@@ -2113,7 +2114,7 @@ components:
     LogRequest:
       name: request
       in: query
-      description: Lines of this request alone.
+      description: Only lines from this request.
       schema: {type: string}
     LogSince:
       name: since
@@ -2123,22 +2124,22 @@ components:
     LogTailLines:
       name: tail
       in: query
-      description: The newest lines alone.
+      description: Only this many of the newest lines.
       schema: {type: integer, minimum: 0}
     LogFollow:
       name: follow
       in: query
-      description: Stay for new lines; an empty line is a sign of life.
+      description: Stream new lines. Empty lines are keepalives.
       schema: {type: boolean}
     QueryApp:
       name: app
       in: query
-      description: One app alone.
+      description: Only this app.
       schema: {type: string}
     QueryFunction:
       name: function
       in: query
-      description: One function alone.
+      description: Only this function.
       schema: {type: string}
     QuerySince:
       name: since
@@ -2153,7 +2154,7 @@ components:
     TopCount:
       name: count
       in: query
-      description: How many reports to give; 0 means until the client leaves.
+      description: The number of reports; 0 streams until the client disconnects.
       schema: {type: integer, minimum: 0, default: 0}
     QueryUntil:
       name: until
@@ -2169,7 +2170,7 @@ components:
       name: kind
       in: path
       required: true
-      description: What the source is.
+      description: The kind of source.
       schema: {type: string, enum: [queue, topic, bus, stream, bucket, table]}
     SourceName:
       name: source
@@ -2191,13 +2192,13 @@ components:
     WithTriggers:
       name: triggers
       in: query
-      description: True deletes the triggers with it. Without it, what triggers need is not deleted.
+      description: If true, also deletes dependent triggers. Otherwise they block the deletion.
       schema: {type: boolean}
     WaitingKind:
       name: waiting
       in: path
       required: true
-      description: Whose messages wait; a trigger's, a function's asynchronous calls, or what is sent for a function.
+      description: The kind of queue, such as a trigger's, a function's asynchronous calls or its outgoing deliveries.
       schema: {type: string, enum: [queue, trigger, async, send]}
     WaitingName:
       name: queue
@@ -2208,7 +2209,7 @@ components:
     Delay:
       name: delay
       in: query
-      description: How long a queue holds the message back, such as 30s.
+      description: How long to delay a queue message, such as 30s.
       schema: {type: string}
     FromPosition:
       name: from
@@ -2223,12 +2224,12 @@ components:
     ListMax:
       name: max
       in: query
-      description: How many are listed at most; default 100.
+      description: The maximum number of results; default 100.
       schema: {type: integer}
     AfterSeq:
       name: after
       in: query
-      description: Only messages behind this place in the queue.
+      description: Only messages after this sequence number.
       schema: {type: integer}
     Table:
       name: table
@@ -2239,17 +2240,17 @@ components:
       name: key
       in: path
       required: true
-      description: Up to 1024 bytes of UTF-8; slashes are part of it.
+      description: Up to 1024 bytes of UTF-8, which may include slashes.
       schema: {type: string, maxLength: 1024}
     ItemTTL:
       name: ttl
       in: query
-      description: How long the item lasts, such as 10m; 0 means for ever. Without it the table's own holds.
+      description: The item's lifetime, such as 10m; 0 means no expiry. Defaults to the table's TTL.
       schema: {type: string}
     KeyPrefix:
       name: prefix
       in: query
-      description: Only keys that begin so.
+      description: Only keys with this prefix.
       schema: {type: string}
     AfterKey:
       name: after
@@ -2263,7 +2264,7 @@ components:
       schema: {type: boolean}
   responses:
     BadRequest:
-      description: The request is wrong.
+      description: The request is invalid.
       content:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem"}
@@ -2275,22 +2276,22 @@ components:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem"}
     Denied:
-      description: The token does not allow it, or a limit of the app does not.
+      description: The token lacks permission, or an app limit was exceeded.
       content:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem"}
     NotFound:
-      description: It does not exist.
+      description: The resource does not exist.
       content:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem"}
     Conflict:
-      description: The state does not allow it.
+      description: The request conflicts with the current state.
       content:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem"}
     Precondition:
-      description: Somebody else changed it first.
+      description: The resource was modified concurrently.
       content:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem"}
@@ -2300,37 +2301,37 @@ components:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem"}
     Busy:
-      description: No capacity; the call certainly did not start.
+      description: No capacity; the call did not start.
       headers:
         Retry-After: {schema: {type: string}}
       content:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem"}
     FunctionError:
-      description: The function failed, or the node did; the code tells which.
+      description: The function or the node failed; see the code.
       headers:
         X-Covey-Function-Error: {schema: {type: string}}
       content:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem"}
     Unavailable:
-      description: Not possible now.
+      description: The service is temporarily unavailable.
       headers:
         Retry-After: {schema: {type: string}}
       content:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem"}
     Timeout:
-      description: The call ran out of time; its instance is ended.
+      description: The call timed out, and its instance is killed.
       content:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem"}
     NotReady:
-      description: It should not.
+      description: The node is not ready.
       content:
         text/plain: {}
     LambdaError:
-      description: An error as Lambda's clients know it.
+      description: An error in Lambda's format.
       headers:
         X-Amzn-ErrorType: {schema: {type: string}}
       content:
