@@ -1551,7 +1551,7 @@ paths:
         - $ref: "#/components/parameters/Table"
         - $ref: "#/components/parameters/ItemKey"
       responses:
-        "204": {description: It is gone}
+        "204": {description: Deleted}
         "401": {$ref: "#/components/responses/Unauthenticated"}
         "403": {$ref: "#/components/responses/Denied"}
         "404": {$ref: "#/components/responses/NotFound"}
@@ -2347,7 +2347,7 @@ components:
       type: object
       required: [id]
       properties:
-        id: {type: string, description: Finds the call again.}
+        id: {type: string, description: Identifies the call.}
     Invocation:
       type: object
       required: [id, app, function, status, attempts, accepted]
@@ -2355,25 +2355,25 @@ components:
         id: {type: string}
         app: {type: string}
         function: {type: string}
-        version: {type: integer, description: The one that ran last.}
+        version: {type: integer, description: The version of the last attempt.}
         status: {type: string, enum: [waiting, running, succeeded, failed, cancelled]}
         attempts: {type: integer, minimum: 0}
         reason: {type: string, description: Why the last attempt failed.}
         accepted: {type: string, format: date-time}
-        next: {type: string, format: date-time, description: When it is tried again.}
+        next: {type: string, format: date-time, description: The time of the next retry.}
         finished: {type: string, format: date-time}
         node: {type: string}
         took_ns: {type: integer, description: Nanoseconds.}
         http_status: {type: integer}
         content_type: {type: string}
-        bytes: {type: integer, description: Length of the answer.}
+        bytes: {type: integer, description: The size of the result.}
         error: {description: The function's own failure.}
     Invocations:
       type: object
       required: [items]
       properties:
         items: {type: array, items: {$ref: "#/components/schemas/Invocation"}}
-        more: {type: boolean, description: There are others.}
+        more: {type: boolean, description: The list was truncated.}
     Alias:
       type: object
       required: [name, version, revision, updated]
@@ -2730,7 +2730,7 @@ components:
       required: [time, window_ms, cluster_id, alive, calls_per_second, in_flight, queued, nodes, functions]
       properties:
         time: {type: string, format: date-time}
-        window_ms: {type: integer, description: The length of the interval as it was.}
+        window_ms: {type: integer, description: The measured length of the interval.}
         cluster_id: {type: string}
         leader: {type: string, description: A name; absent when there is none.}
         alive: {type: integer}
@@ -2739,7 +2739,7 @@ components:
         queued: {type: integer}
         nodes: {type: array, items: {$ref: "#/components/schemas/TopNode"}}
         functions: {type: array, items: {$ref: "#/components/schemas/TopFunction"}}
-        missing: {type: array, items: {type: string}, description: Nodes that did not answer.}
+        missing: {type: array, items: {type: string}, description: Nodes that did not respond.}
     TopNode:
       type: object
       required: [id, name, role, leader, alive, draining, memory_used_bytes, memory_budget_bytes, idle, busy, starting, in_flight, queued, calls_per_second]
@@ -2751,7 +2751,7 @@ components:
         alive: {type: boolean}
         draining: {type: boolean}
         error: {type: string}
-        cpu_percent: {type: number, description: "Of all processors of the machine, whatever used them."}
+        cpu_percent: {type: number, description: "Utilization of all CPUs by all processes."}
         memory_used_bytes: {type: integer}
         memory_budget_bytes: {type: integer}
         idle: {type: integer}
@@ -2759,7 +2759,7 @@ components:
         starting: {type: integer}
         in_flight: {type: integer}
         queued: {type: integer}
-        calls_per_second: {type: number, description: "Calls that ran there, wherever they entered."}
+        calls_per_second: {type: number, description: "Calls that ran on the node, from any entry node."}
     TopFunction:
       type: object
       required: [app, function, version, calls, errors, cold, forwarded, resent, calls_per_second, errors_per_second, in_flight, queued, instances, starting, nodes]
@@ -3095,7 +3095,7 @@ components:
       required: [items]
       properties:
         items: {type: array, items: {$ref: "#/components/schemas/Item"}}
-        more: {type: boolean, description: There are others after the last one}
+        more: {type: boolean, description: There is another page}
     Revision:
       type: object
       required: [revision]
