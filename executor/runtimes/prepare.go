@@ -141,7 +141,7 @@ func (b *prewarmed) stderrTail() string {
 }
 
 // seal takes ownership of a directory written by a sandboxed process, which must have
-// exited. It makes the contents read-only and world-readable, and removes anything
+// exited. It makes the files read-only and world-readable, and removes anything
 // other than regular files and directories.
 func seal(dir string) error {
 	root, err := os.OpenRoot(dir)
@@ -158,7 +158,7 @@ func seal(dir string) error {
 		mode := fs.FileMode(0o444)
 		switch {
 		case d.IsDir():
-			mode = 0o555
+			mode = 0o755 // its owner must be able to delete it
 		case !d.Type().IsRegular():
 			strays = append(strays, name)
 			return nil

@@ -36,8 +36,8 @@ func Check(r io.ReaderAt, size int64, limits Limits) error {
 	return err
 }
 
-// Unpack extracts an archive into dir, which must not exist. Directories and
-// executables get mode 0555 and other files 0444, all owned by the current user.
+// Unpack extracts an archive into dir, which must not exist. Directories get mode 0755,
+// executables 0555 and other files 0444, all owned by the current user.
 // Nothing is synced. On any error, including cancellation, dir is removed.
 //
 // Errors caused by the archive wrap ErrNotZip, ErrTooLarge or ErrRefused.
@@ -221,7 +221,8 @@ func (p *plan) finish(dirs, taken map[string]bool, limits Limits) error {
 }
 
 // write extracts the archive. It creates links after all files, so that no file is
-// written through one, and finally makes the directories read-only, deepest first.
+// written through one, and finally opens the directories to readers. They stay writable
+// for their owner, who could not delete them otherwise.
 func (p *plan) write(ctx context.Context, root *os.Root, limits Limits) error {
 	for _, name := range p.dirs {
 		if err := root.Mkdir(name, 0o700); err != nil {
@@ -241,7 +242,7 @@ func (p *plan) write(ctx context.Context, root *os.Root, limits Limits) error {
 		}
 	}
 	for _, name := range slices.Backward(append([]string{"."}, p.dirs...)) {
-		if err := root.Chmod(name, 0o555); err != nil {
+		if err := root.Chmod(name, 0o755); err != nil {
 			return fmt.Errorf("unpack: %w", err)
 		}
 	}

@@ -121,7 +121,7 @@ func same(t *rapid.T, want fstest.MapFS, got fs.FS) {
 			return err
 		}
 		if d.IsDir() {
-			if info.Mode().Perm() != 0o555 {
+			if info.Mode().Perm() != 0o755 {
 				t.Errorf("directory %q has mode %v", name, info.Mode())
 			}
 			return nil
@@ -210,7 +210,7 @@ func TestUnpackAcceptsThirdPartyArchives(t *testing.T) {
 	}
 	for name, want := range map[string]fs.FileMode{
 		"lib/Same": 0o444, "lib/same": 0o555, "unknown": 0o555, "stored": 0o444,
-		"empty": fs.ModeDir | 0o555, "lib": fs.ModeDir | 0o555, ".": fs.ModeDir | 0o555, "gone": fs.ModeSymlink | 0o777,
+		"empty": fs.ModeDir | 0o755, "lib": fs.ModeDir | 0o755, ".": fs.ModeDir | 0o755, "gone": fs.ModeSymlink | 0o777,
 	} {
 		info, err := os.Lstat(filepath.Join(dir, name))
 		if err != nil || info.Mode() != want {
