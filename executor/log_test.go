@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -379,9 +380,11 @@ func TestClosingALogDoesNotWaitForAForgottenWriter(t *testing.T) {
 	l, w, readers := opened(t, testStore(t, nil), nil)
 	defer w.Close()
 	l.close(readers)
-	if _, err := w.WriteString("late\n"); !errors.Is(err, os.ErrClosed) && err == nil {
-		t.Error("the pipe is still open")
-	}
+	// A child that another test has forked holds the read end until it calls exec.
+	testenv.Until(t, "the pipe closes", func() bool {
+		_, err := w.WriteString("late\n")
+		return err != nil
+	})
 }
 
 // On a busy machine, the read deadline can expire before the reader goroutine first

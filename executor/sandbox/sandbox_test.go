@@ -203,6 +203,7 @@ func TestModesSetupErrorNamesTheStep(t *testing.T) {
 		if err := os.WriteFile(text, []byte("no program"), 0o755); err != nil {
 			t.Fatal(err)
 		}
+		etxtbsy.Settle(text)
 		code, err := os.Open(text)
 		if err != nil {
 			t.Fatal(err)

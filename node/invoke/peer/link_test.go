@@ -61,7 +61,7 @@ func TestCallCarriesEverythingBothWays(t *testing.T) {
 	}
 	opts := cmp.FilterPath(func(p cmp.Path) bool {
 		switch p.Last().String() {
-		case ".steps", ".release", ".released", ".answer":
+		case ".steps", ".release", ".released", ".reply":
 			return true
 		}
 		return false
