@@ -104,6 +104,7 @@ func TestServingNeedsNoUsableCache(t *testing.T) {
 					t.Fatal(err)
 				}
 				// Read-only for every user, as in a sandbox.
+				t.Cleanup(func() { _ = os.Chmod(filepath.Dir(path), 0o755) })
 				if err := os.Chmod(filepath.Dir(path), 0o555); err != nil {
 					t.Fatal(err)
 				}
