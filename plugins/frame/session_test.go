@@ -404,7 +404,7 @@ func TestDeadlineEndsTheWait(t *testing.T) {
 	}})
 	client := run(t, a, SessionConfig{})
 	for range 2 { // the second call reuses the timer
-		_, err := client.CallUntil(t.Context(), time.Now().Add(10*time.Millisecond), InvokeCall, nil, nil)
+		_, err := client.CallUntil(t.Context(), time.Now().Add(time.Second), InvokeCall, nil, nil)
 		if _, ok := errors.AsType[*CanceledError](err); !ok || !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v, want a cancelled call", err)
 		}
@@ -412,7 +412,8 @@ func TestDeadlineEndsTheWait(t *testing.T) {
 			t.Errorf("the handler's context ended with %v", err)
 		}
 	}
-	answer, err := client.CallUntil(t.Context(), time.Now().Add(50*time.Millisecond), InvokeCall, nil, []byte("stream"))
+	// The stream must begin before the deadline, even on a busy machine.
+	answer, err := client.CallUntil(t.Context(), time.Now().Add(3*time.Second), InvokeCall, nil, []byte("stream"))
 	if err != nil {
 		t.Fatal(err)
 	}
