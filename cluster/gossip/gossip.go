@@ -69,7 +69,9 @@ type Gossip struct {
 	peers       map[state.NodeID]Peer
 	changed     bool
 
-	closeOnce sync.Once
+	// closeMu orders Leave and Close, because memberlist panics if it leaves after shutdown.
+	closeMu sync.Mutex
+	closed  bool
 }
 
 // New binds the gossip port and starts accepting peers; Run starts contacting them. The
@@ -388,8 +390,13 @@ func (g *Gossip) wake() {
 	}
 }
 
-// Leave announces a graceful departure, waiting up to timeout.
+// Leave announces a graceful departure, waiting up to timeout. After Close it does nothing.
 func (g *Gossip) Leave(timeout time.Duration) error {
+	g.closeMu.Lock()
+	defer g.closeMu.Unlock()
+	if g.closed {
+		return nil
+	}
 	if err := g.list.Leave(timeout); err != nil {
 		return fmt.Errorf("leave gossip: %w", err)
 	}
@@ -398,12 +405,12 @@ func (g *Gossip) Leave(timeout time.Duration) error {
 
 // Close releases the port. It is idempotent.
 func (g *Gossip) Close() error {
-	var err error
-	g.closeOnce.Do(func() {
-		g.stopDial()
-		if serr := g.list.Shutdown(); serr != nil {
-			err = fmt.Errorf("close gossip: %w", serr)
-		}
-	})
-	return err
+	g.closeMu.Lock()
+	defer g.closeMu.Unlock()
+	g.closed = true
+	g.stopDial()
+	if err := g.list.Shutdown(); err != nil {
+		return fmt.Errorf("close gossip: %w", err)
+	}
+	return nil
 }

@@ -289,6 +289,9 @@ func TestLifeCycleInAnyOrder(t *testing.T) {
 			t.Errorf("close: %v", err)
 		}
 	}
+	if err := g.Leave(time.Second); err != nil {
+		t.Errorf("leave after close: %v", err)
+	}
 	cfg.Key = []byte("short")
 	cfg.Bind = "nonsense"
 	if _, err := New(cfg); err == nil {
