@@ -85,7 +85,7 @@ func machineAddress() string {
 }
 
 // tls returns the base TLS configuration of the peer port.
-func (c *Cluster) tls() *tls.Config { return c.creds.TLS(c.cfg.Clock.Now) }
+func (c *Cluster) tls() *tls.Config { return c.creds.TLS(c.certificateTime) }
 
 // identify returns the node that a certificate was issued to. It rejects removed nodes.
 func (c *Cluster) identify(leaf *x509.Certificate) (raftgroup.NodeID, error) {
@@ -158,14 +158,15 @@ func (c *Cluster) addresses(node state.NodeID) []string {
 type addressBook struct {
 	view    *state.View
 	gossip  uint64
+	clocks  *clockCheck
 	servers []raftgroup.Server
 }
 
 // servers returns the members as Raft servers. Membership comes only from the
 // replicated state; gossip can supply a newer address.
 func (c *Cluster) servers() []raftgroup.Server {
-	view, generation := c.View(), c.gossip.Generation()
-	if b := c.book.Load(); b != nil && b.view == view && b.gossip == generation {
+	view, generation, clocks := c.View(), c.gossip.Generation(), c.clock.last.Load()
+	if b := c.book.Load(); b != nil && b.view == view && b.gossip == generation && b.clocks == clocks {
 		return b.servers
 	}
 	peers := c.gossip.Peers()
@@ -178,10 +179,10 @@ func (c *Cluster) servers() []raftgroup.Server {
 		}
 		servers = append(servers, raftgroup.Server{
 			ID: raftgroup.NodeID(m.ID), Addr: addr, Avoid: m.Draining || addr == "",
-			Prefer: m.Role == clusterpb.Role_ROLE_VOTER,
+			Prefer: m.Role == clusterpb.Role_ROLE_VOTER, WrongClock: c.clock.suspect(m.ID),
 		})
 	}
-	c.book.Store(&addressBook{view: view, gossip: generation, servers: servers})
+	c.book.Store(&addressBook{view: view, gossip: generation, clocks: clocks, servers: servers})
 	return servers
 }
 

@@ -113,7 +113,7 @@ func bootstrap(cfg Config, view *state.View) (*InitResult, error) {
 func bootstrapKeys(dir *dataDir, now time.Time) (identity, *pki.Authority, error) {
 	fail := func(err error) (identity, *pki.Authority, error) { return identity{}, nil, err }
 	cluster := state.ClusterID(uuid.NewString())
-	authority, err := pki.NewAuthority(cluster, now)
+	authority, err := pki.NewAuthority(cluster)
 	if err != nil {
 		return fail(err)
 	}
@@ -168,7 +168,6 @@ func firstCommands(cfg Config, authority *pki.Authority, result *InitResult) ([]
 	}
 	for _, command := range commands {
 		command.Id, command.Level = ulid.Make().String(), 1
-		command.TimeUnixMs = cfg.Clock.Now().UnixMilli()
 	}
 	return commands, nil
 }

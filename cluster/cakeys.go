@@ -42,7 +42,7 @@ func (c *Cluster) storeCAKeys(keys pki.CAKeys) error {
 	if err := c.creds.StoreCAKeys(keys); err != nil {
 		return err
 	}
-	c.caKeysAt.Store(time.Now().UnixNano())
+	c.caKeysAt.Store(new(time.Now()))
 	return nil
 }
 
@@ -75,7 +75,7 @@ func (c *Cluster) wipeDue(grace time.Duration) bool {
 	if _, held := c.creds.CAKeys(); !held || c.dir.bootstrapping() {
 		return false
 	}
-	if time.Since(time.Unix(0, c.caKeysAt.Load())) < grace {
+	if time.Since(*c.caKeysAt.Load()) < grace {
 		return false
 	}
 	view := c.View()

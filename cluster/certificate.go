@@ -19,7 +19,6 @@ import (
 func (c *Cluster) renewLoop(ctx context.Context) error {
 	delay := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.Renew)
 	for {
-		next := c.cfg.Timings.Renew
 		if c.renewalDue() {
 			err := c.renew(ctx)
 			switch {
@@ -36,14 +35,17 @@ func (c *Cluster) renewLoop(ctx context.Context) error {
 				continue
 			}
 		}
-		if !backoff.Sleep(ctx, next) {
+		select {
+		case <-time.After(c.cfg.Timings.Renew):
+		case <-c.clock.jumped:
+		case <-ctx.Done():
 			return nil
 		}
 	}
 }
 
 func (c *Cluster) renewalDue() bool {
-	return !c.cfg.Clock.Now().Before(c.creds.Identity().RenewAt())
+	return !c.clock.Now().Before(c.creds.Identity().RenewAt())
 }
 
 // renewLocally renews the certificate if it is due and this node has the CA key.

@@ -42,8 +42,8 @@ type Cluster struct {
 	epoch       atomic.Pointer[string]
 	feedLeader  atomic.Pointer[state.NodeID] // The leader according to the feed; observers only.
 	book        atomic.Pointer[addressBook]
-	clocks      clockCheck
-	caKeysAt    atomic.Int64 // When the CA keys arrived, in Unix nanoseconds.
+	clock       *wallClock
+	caKeysAt    atomic.Pointer[time.Time] // When the CA keys arrived.
 
 	// reconcile and peersChanged wake loops in Run. They have capacity 1, so wake-ups
 	// coalesce and are never lost.
@@ -70,6 +70,7 @@ func Open(cfg Config) (*Cluster, error) {
 	}
 	c := &Cluster{
 		cfg:          cfg,
+		clock:        newWallClock(cfg.Clock),
 		reconcile:    make(chan struct{}, 1),
 		peersChanged: make(chan struct{}, 1),
 		ready:        make(chan struct{}),
@@ -119,7 +120,7 @@ func (c *Cluster) openDir() (func() error, error) {
 	c.dir = dir
 	c.cfg.Logger = c.cfg.Logger.With().Str("node", string(c.id.ID)).Logger()
 	c.log = c.cfg.Logger.With().Str("component", "cluster").Logger()
-	c.caKeysAt.Store(time.Now().UnixNano())
+	c.caKeysAt.Store(new(time.Now()))
 	return dir.Close, nil
 }
 
@@ -256,7 +257,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	tasks.Go(func() error { return serve(c.joiners, join) })
 	for _, task := range []func(context.Context) error{
 		c.group.Run, c.gossip.Run, c.follow, c.watchState, c.watchPeers, c.syncMember,
-		c.wipeCAKeys, c.renewLoop, c.compareClocks,
+		c.wipeCAKeys, c.renewLoop, c.watchClock,
 	} {
 		tasks.Go(func() error { return task(work) })
 	}

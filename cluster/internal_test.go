@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -174,23 +175,20 @@ func TestAdvertisedAddress(t *testing.T) {
 	}
 }
 
-func TestMedianOfClocks(t *testing.T) {
+func TestLargestGroupOfClocksWins(t *testing.T) {
 	t.Parallel()
-	s := time.Second
-	tests := []struct {
-		name   string
-		others []time.Duration
-		want   time.Duration
-	}{
-		{"all agree", []time.Duration{0, 0}, 0},
-		{"this one is behind", []time.Duration{9 * s, 9 * s}, 9 * s},
-		{"another one is behind", []time.Duration{-9 * s, 0}, 0},
-		{"two of five are wrong", []time.Duration{-9 * s, 9 * s, 0, s}, 0},
-		{"two nodes", []time.Duration{4 * s}, 2 * s},
-	}
-	for _, tt := range tests {
-		if got := medianOffset(tt.others); got != tt.want {
-			t.Errorf("%s: %v, want %v", tt.name, got, tt.want)
+	for want, seconds := range map[string][]int64{
+		"[0 1 2]": {0, 1, 2},
+		"[1 2]":   {0, 900, 901},        // the majority overrides the reference
+		"[3 0 4]": {1, -900, 900, 0, 2}, // two of five are wrong
+		"[1]":     {-900, 60, 900},      // no two agree
+	} {
+		readings := map[state.NodeID]time.Time{}
+		for i, s := range seconds {
+			readings[state.NodeID(strconv.Itoa(i))] = time.Unix(s, 0)
+		}
+		if got := fmt.Sprint(agreeingClocks(readings, time.Unix(0, 0))); got != want {
+			t.Errorf("%v: %s agree, want %s", seconds, got, want)
 		}
 	}
 }

@@ -26,7 +26,7 @@ const hintsMax = 2
 //
 // A command that the state machine refuses is not an error; see state.Refused.
 // ErrNoLeader, ErrOverloaded and ErrDiskFull mean that nothing changed. After
-// ErrOutcomeUnknown the command may or may not be applied. An empty ID, time or level
+// ErrOutcomeUnknown the command may or may not be applied. An empty ID or level
 // is filled in on a copy of the command.
 func (c *Cluster) Propose(ctx context.Context, command *clusterpb.Command) (*clusterpb.Result, error) {
 	if _, ok := ctx.Deadline(); !ok {
@@ -46,14 +46,11 @@ func (c *Cluster) Propose(ctx context.Context, command *clusterpb.Command) (*clu
 	return result, nil
 }
 
-// complete returns a copy of command with its ID, time and level filled in.
+// complete returns a copy of command with its ID and level filled in.
 func (c *Cluster) complete(command *clusterpb.Command) *clusterpb.Command {
 	command = proto.CloneOf(command)
 	if command.GetId() == "" {
 		command.Id = ulid.Make().String()
-	}
-	if command.GetTimeUnixMs() == 0 {
-		command.TimeUnixMs = c.cfg.Clock.Now().UnixMilli()
 	}
 	if command.GetLevel() == 0 {
 		command.Level = max(c.View().FeatureLevel(), 1)
@@ -160,11 +157,12 @@ func leaderHint(err error) state.NodeID {
 	return ""
 }
 
-// proposeHere commits a command on the leader.
+// proposeHere timestamps and commits a command on the leader.
 func (c *Cluster) proposeHere(ctx context.Context, command *clusterpb.Command) (*clusterpb.Result, error) {
 	if err := c.fsm.Halted(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrTooNew, err)
 	}
+	c.stamp(ctx, command)
 	data, err := state.Encode(command)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrTooLarge, err)

@@ -217,7 +217,7 @@ func TestLeaderWithSkewedClockStepsDown(t *testing.T) {
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	// Its writes still carry its timestamps, but state time must not move backward.
+	// Its writes carry the leader's time.
 	before := fleet.Leader().Cluster().View().Time()
 	if err := clustertest.PutLimits(ctx, old, "late", 1); err != nil {
 		t.Fatal(err)

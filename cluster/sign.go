@@ -125,7 +125,7 @@ func (c *Cluster) signRenewal(req *clusterpb.RenewRequest) ([]byte, error) {
 
 // issue signs csr with the CA key.
 func (c *Cluster) issue(csr []byte, node state.NodeID) ([]byte, error) {
-	certificate, err := c.creds.Authority().Sign(csr, node, c.cfg.Clock.Now())
+	certificate, err := c.creds.Authority().Sign(csr, node, c.clock.Now())
 	switch {
 	case errors.Is(err, pki.ErrNoAuthority):
 		return nil, fmt.Errorf("sign: %w", ErrTryAnother)

@@ -162,7 +162,9 @@ func (n *Node) openDispatch(context.Context) error {
 // fireSchedules enqueues scheduled runs. It runs on the control leader.
 func (n *Node) fireSchedules(ctx context.Context) {
 	t := &cron.Runner{Broker: n.events, View: n.cluster.View, Clock: n.cfg.Clock, Logger: n.log}
-	t.Run(ctx)
+	if n.cluster.AwaitClock(ctx) {
+		t.Run(ctx)
+	}
 }
 
 // digestPrefix turns the plain hex digests in events into those of the blob store.

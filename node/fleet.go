@@ -106,7 +106,7 @@ func versionKey(key executor.Key) state.VersionKey {
 
 // metered adds a finished call to this node's usage.
 func (n *Node) metered(u plugins.Usage) {
-	n.meter.Add(u, time.Now())
+	n.meter.Add(u, n.cfg.Clock.Now())
 }
 
 // serveLink is the peer link's handler. The link is created before the path that it calls.

@@ -267,6 +267,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 		return err
 	}
 	n.onClose("cluster", n.cluster.Close)
+	n.cfg.Clock = n.cluster.Clock() // all later components use the time that the voters agree on
 	if n.planner, err = assign.New(assign.Config{
 		Cluster: n.cluster, Self: n.cluster.ID(), Contacts: n.contacts.snapshot, Settled: n.contacts.hasReleased, Logger: n.cfg.Logger, Registerer: n.registry,
 	}); err != nil {

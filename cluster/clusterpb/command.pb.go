@@ -115,8 +115,11 @@ type Command struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Feature level required to apply the command.
 	Level uint32 `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"`
-	// The proposer's clock. State time is the maximum seen so far.
+	// The leader's wall clock, which becomes the state's time. It can move backward.
 	TimeUnixMs int64 `protobuf:"varint,2,opt,name=time_unix_ms,json=timeUnixMs,proto3" json:"time_unix_ms,omitempty"`
+	// The leader has started or its clock has jumped recently, so the time may be wrong.
+	// Such a command deletes nothing for being old.
+	TimeInDoubt bool `protobuf:"varint,9,opt,name=time_in_doubt,json=timeInDoubt,proto3" json:"time_in_doubt,omitempty"`
 	// Idempotency key. A duplicate within the deduplication window changes nothing and
 	// returns the original result.
 	Id string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
@@ -192,6 +195,13 @@ func (x *Command) GetTimeUnixMs() int64 {
 		return x.TimeUnixMs
 	}
 	return 0
+}
+
+func (x *Command) GetTimeInDoubt() bool {
+	if x != nil {
+		return x.TimeInDoubt
+	}
+	return false
 }
 
 func (x *Command) GetId() string {
@@ -2145,11 +2155,12 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\x92\r\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xb6\r\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
-	"timeUnixMs\x12\x0e\n" +
+	"timeUnixMs\x12\"\n" +
+	"\rtime_in_doubt\x18\t \x01(\bR\vtimeInDoubt\x12\x0e\n" +
 	"\x02id\x18\x03 \x01(\tR\x02id\x12Q\n" +
 	"\x11bootstrap_cluster\x18\x10 \x01(\v2\".covey.cluster.v1.BootstrapClusterH\x00R\x10bootstrapCluster\x12<\n" +
 	"\n" +

@@ -21,11 +21,13 @@ const (
 	// CertificateLifetime is how long a node's certificate is valid.
 	CertificateLifetime = 30 * 24 * time.Hour
 
-	// authorityLifetime is very long because replacing the CA requires a new cluster.
-	authorityLifetime = 20 * 365 * 24 * time.Hour
+	// validFrom is the start of every certificate's validity, in Unix seconds. A later
+	// start would protect nothing, and would lock out nodes whose clocks are behind.
+	validFrom = 0
 
-	// backdate makes a new certificate valid on a node whose clock runs behind.
-	backdate = time.Hour
+	// neverExpires is the CA's expiry time (RFC 5280, 4.1.2.5), because replacing the CA
+	// requires a new cluster.
+	neverExpires = 253402300799
 )
 
 // Authority is a cluster's certificate authority. It is immutable and safe for
@@ -38,7 +40,7 @@ type Authority struct {
 }
 
 // NewAuthority creates the CA for a new cluster.
-func NewAuthority(cluster state.ClusterID, now time.Time) (*Authority, error) {
+func NewAuthority(cluster state.ClusterID) (*Authority, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, fmt.Errorf("generate authority key: %w", err)
@@ -52,8 +54,8 @@ func NewAuthority(cluster state.ClusterID, now time.Time) (*Authority, error) {
 		Subject:      pkix.Name{CommonName: "covey cluster", SerialNumber: string(cluster)},
 		URIs:         []*url.URL{{Scheme: uriScheme, Host: string(cluster)}},
 		// Far in the past, to tolerate any clock error.
-		NotBefore:             now.Add(-authorityLifetime),
-		NotAfter:              now.Add(authorityLifetime),
+		NotBefore:             time.Unix(validFrom, 0),
+		NotAfter:              time.Unix(neverExpires, 0),
 		KeyUsage:              x509.KeyUsageCertSign,
 		BasicConstraintsValid: true,
 		IsCA:                  true,
@@ -130,7 +132,7 @@ func (a *Authority) Sign(request []byte, node state.NodeID, now time.Time) ([]by
 		SerialNumber: serial,
 		Subject:      pkix.Name{CommonName: string(node)},
 		URIs:         []*url.URL{nodeURI(a.cluster, node)},
-		NotBefore:    now.Add(-backdate),
+		NotBefore:    time.Unix(validFrom, 0),
 		NotAfter:     now.Add(CertificateLifetime),
 		KeyUsage:     x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},

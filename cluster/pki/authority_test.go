@@ -21,7 +21,7 @@ var noon = time.Date(2026, 11, 23, 12, 0, 0, 0, time.UTC)
 
 func newAuthority(t *testing.T, cluster state.ClusterID) *Authority {
 	t.Helper()
-	a, err := NewAuthority(cluster, noon)
+	a, err := NewAuthority(cluster)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +60,7 @@ func TestAuthorityVerifiesItsOwnNodesOnly(t *testing.T) {
 		want error
 	}{
 		{name: "ours", id: newIdentity(t, ours, "n1", noon), now: noon},
-		{name: "ours before it began", id: newIdentity(t, ours, "n1", noon), now: noon.Add(-2 * time.Hour), want: errAny},
+		{name: "ours by a clock that is behind", id: newIdentity(t, ours, "n1", noon), now: noon.AddDate(-50, 0, 0)},
 		{name: "ours at its last hour", id: newIdentity(t, ours, "n1", noon), now: noon.Add(CertificateLifetime - time.Hour)},
 		{name: "ours expired", id: newIdentity(t, ours, "n1", noon), now: noon.Add(CertificateLifetime + time.Hour), want: errAny},
 		{name: "ours expired, dates ignored", id: newIdentity(t, ours, "n1", noon)},
@@ -163,7 +163,7 @@ func TestRenewAtIsTwoThirdsOfTheLife(t *testing.T) {
 	if life != CertificateLifetime {
 		t.Fatalf("certificate lives %v, want %v", life, CertificateLifetime)
 	}
-	if got, want := id.RenewAt().Sub(noon), CertificateLifetime*2/3; got > want || got < want-backdate {
+	if got, want := id.RenewAt().Sub(noon), CertificateLifetime*2/3; got != want {
 		t.Fatalf("renewal is due after %v, want about %v", got, want)
 	}
 }

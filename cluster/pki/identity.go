@@ -77,8 +77,7 @@ func (i *Identity) Expires() time.Time { return i.leaf.NotAfter }
 // RenewAt returns when renewal is due: after two thirds of the lifetime, which leaves
 // ten days for retries.
 func (i *Identity) RenewAt() time.Time {
-	life := i.leaf.NotAfter.Sub(i.leaf.NotBefore)
-	return i.leaf.NotBefore.Add(life * 2 / 3)
+	return i.leaf.NotAfter.Add(-CertificateLifetime / 3)
 }
 
 // SignRenewal signs a renewal request with the old key to prove that it comes from this

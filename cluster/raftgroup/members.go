@@ -51,6 +51,9 @@ type Server struct {
 	Avoid bool
 	// Prefer gives the node priority when several could fill a role.
 	Prefer bool
+	// WrongClock makes a leader hand over to a healthy voter without the mark, if there is
+	// one.
+	WrongClock bool
 }
 
 // Change describes a change to a node's role.

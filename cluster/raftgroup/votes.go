@@ -175,15 +175,15 @@ func planStandbys(all []candidate, replace time.Duration) (remove, add NodeID) {
 	return "", ""
 }
 
-// successor returns a healthy voter to take over if the leader is marked Avoid, and ""
-// otherwise.
+// successor returns a healthy voter to take over if the leader is marked Avoid or
+// WrongClock, and "" otherwise.
 func successor(all []candidate) NodeID {
 	i := slices.IndexFunc(all, func(c candidate) bool { return c.leader })
-	if i < 0 || !all[i].Avoid {
+	if i < 0 || !all[i].Avoid && !all[i].WrongClock {
 		return ""
 	}
 	for _, c := range all {
-		if c.role == Voter && c.known && !c.Avoid && c.stable && !c.leader {
+		if c.role == Voter && c.known && !c.Avoid && c.stable && !c.leader && (all[i].Avoid || !c.WrongClock) {
 			return c.ID
 		}
 	}

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -18,7 +19,7 @@ type txn struct{ *View }
 func (v *View) apply(index Index, cmd *clusterpb.Command) (*View, *clusterpb.Result) {
 	base := *v
 	base.index = index
-	base.timeMs = max(v.timeMs, cmd.GetTimeUnixMs())
+	base.timeMs, base.timeInDoubt = cmp.Or(max(cmd.GetTimeUnixMs(), 0), v.timeMs), cmd.GetTimeInDoubt()
 	txn{&base}.forget()
 	if res := base.duplicateResult(cmd.GetId()); res != nil {
 		return &base, res
@@ -42,6 +43,15 @@ func (v *View) apply(index Index, cmd *clusterpb.Command) (*View, *clusterpb.Res
 		d.forget()
 	}
 	return &next, res
+}
+
+// cutoff returns the Unix milliseconds before which records have outlived keep. While the
+// time is in doubt, none has.
+func (d txn) cutoff(keep time.Duration) int64 {
+	if d.timeInDoubt {
+		return 0
+	}
+	return d.timeMs - keep.Milliseconds()
 }
 
 // admit performs the checks common to all commands.
@@ -244,7 +254,7 @@ func (d txn) remember(o *outcome) {
 func (d txn) forget() {
 	for {
 		key, o, ok := d.recent.Root().Minimum()
-		if !ok || (d.recent.Len() <= windowCount && o.timeMs >= d.timeMs-windowTime.Milliseconds()) {
+		if !ok || (d.recent.Len() <= windowCount && o.timeMs >= d.cutoff(windowTime)) {
 			return
 		}
 		d.recent, _, _ = d.recent.Delete(key)

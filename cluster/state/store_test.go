@@ -104,14 +104,20 @@ func TestCommandLevelAboveTheClusterIsRefused(t *testing.T) {
 	}
 }
 
-func TestStateTimeNeverGoesBack(t *testing.T) {
+func TestTimeInDoubtDeletesNothingAndDoesNotStick(t *testing.T) {
 	t.Parallel()
 	l := newHarness(t)
-	want := l.view().Time()
-	l.now -= 60_000
+	l.ok(member("n1"))
+	l.ok(usage("n1", 1, 1, hourOf, "cart", 1))
+	jump := (3650 * day).Milliseconds()
+	l.now += jump
+	ahead := usage("n1", 1, 2, hourOf+jump, "cart", 1)
+	ahead.TimeInDoubt = true
+	l.ok(ahead)
+	l.now -= jump
 	l.ok(deploy("cart"))
-	if got := l.view().Time(); !got.Equal(want) {
-		t.Fatalf("time is %v, want %v", got, want)
+	if v := l.view(); v.Time().UnixMilli() != l.now || v.usage.Len() != 2 {
+		t.Fatalf("time is %v, with %d of 2 usage records", v.Time(), v.usage.Len())
 	}
 }
 

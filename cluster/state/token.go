@@ -145,7 +145,7 @@ func (d txn) useJoinToken(op *clusterpb.UseJoinToken) *clusterpb.Refusal {
 // expireTokens drops tokens that expired more than keepExpired ago. It scans all
 // tokens, but runs only when one is added.
 func (d txn) expireTokens() {
-	before := d.Time().Add(-keepExpired)
+	before := time.UnixMilli(d.cutoff(keepExpired))
 	for k := range all(d.tokens, "") {
 		if k.Expired(before) {
 			d.dropToken(k)

@@ -94,8 +94,8 @@ func (d txn) recordUsage(op *clusterpb.RecordUsage, res *clusterpb.Result) *clus
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_NOT_FOUND, "node %q is not a member", node)
 	}
 	start := op.GetHourUnixMs()
-	if start <= 0 || start%hour.Milliseconds() != 0 || start > d.timeMs+hour.Milliseconds() {
-		return invalid("hour_unix_ms %d is not the start of a past hour", start)
+	if start <= 0 || start%hour.Milliseconds() != 0 {
+		return invalid("hour_unix_ms %d is not the start of an hour", start)
 	}
 	if op.GetSeq() == 0 {
 		return invalid("seq must be at least 1")
@@ -158,7 +158,7 @@ func (d txn) addUsage(s *UsageSpan) {
 // ageUsage rolls old hours up into days and drops old days. It visits only expired
 // spans, so it is usually free.
 func (d txn) ageUsage() {
-	hours, days := d.timeMs-keepHours.Milliseconds(), d.timeMs-keepDays.Milliseconds()
+	hours, days := d.cutoff(keepHours), d.cutoff(keepDays)
 	for s := range all(d.usage, "h") {
 		if millis(s.Start) >= hours {
 			break

@@ -60,8 +60,7 @@ func TestUsageReportsAreChecked(t *testing.T) {
 	l := newHarness(t)
 	l.no(usage("n1", 1, 1, hourOf, "cart", 1), codeNotFound, "n1")
 	l.ok(member("n1"))
-	l.no(usage("n1", 1, 1, hourOf+1, "cart", 1), codeInvalid, "start of a past hour")
-	l.no(usage("n1", 1, 1, hourOf+2*hour.Milliseconds(), "cart", 1), codeInvalid, "past hour")
+	l.no(usage("n1", 1, 1, hourOf+1, "cart", 1), codeInvalid, "start of an hour")
 	l.no(usage("n1", 1, 0, hourOf, "cart", 1), codeInvalid, "seq")
 	l.no(usage("n1", 1, 1, hourOf, "no/name", 1), codeInvalid, "no/name")
 }

@@ -15,9 +15,11 @@ import (
 type View struct {
 	index Index
 	// timeMs is the state time in Unix milliseconds, as in commands.
-	timeMs    int64
-	clusterID ClusterID
-	level     uint32
+	timeMs int64
+	// timeInDoubt belongs to the command being applied, so snapshots omit it.
+	timeInDoubt bool
+	clusterID   ClusterID
+	level       uint32
 	// eventsBootstrapNode is empty until a node is chosen.
 	eventsBootstrapNode NodeID
 
@@ -79,7 +81,7 @@ func newView() *View {
 // Index returns the log index of the last command in this view.
 func (v *View) Index() Index { return v.index }
 
-// Time returns the state time, which is the latest timestamp of any command.
+// Time returns the state time, which is the timestamp of the last command.
 func (v *View) Time() time.Time { return fromMillis(v.timeMs) }
 
 // ClusterID returns the cluster's ID, or "" before bootstrap.

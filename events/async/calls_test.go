@@ -250,7 +250,7 @@ func TestCallLookupIgnoresOtherQueues(t *testing.T) {
 			// The other message arrives first and stays queued.
 			other := &eventspb.Append{
 				Queue: tc.queue, Message: events.Encode(&eventspb.Message{Id: "r"}),
-				NotBeforeUnixMs: time.Now().Add(time.Hour).UnixMilli(),
+				DelayMs: time.Hour.Milliseconds(),
 			}
 			if _, err := o.calls.cfg.Store.Commit(t.Context(), &eventspb.Txn{Appends: []*eventspb.Append{other}}); err != nil {
 				t.Fatal(err)

@@ -10,7 +10,7 @@ func (l *leaseManager) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnRe
 			l.refused(txn, r)
 			continue
 		}
-		l.applied(txn, results[i].GetOutcome())
+		l.applied(txn)
 	}
 }
 
@@ -28,18 +28,20 @@ func (l *leaseManager) refused(txn *eventspb.Txn, r *eventspb.Refusal) {
 }
 
 // applied handles the operations that affect which messages are deliverable.
-func (l *leaseManager) applied(txn *eventspb.Txn, out *eventspb.Outcome) {
+func (l *leaseManager) applied(txn *eventspb.Txn) {
+	delayed := false
 	for _, s := range txn.GetSettles() {
 		l.settled(s)
+		delayed = delayed || s.GetDelayMs() > 0
 	}
 	for _, a := range txn.GetAppends() {
 		if a.GetQueue() != "" {
 			l.appended(a.GetQueue())
 		}
-		// Schedule a wake-up for the delayed message.
-		if ms := a.GetNotBeforeUnixMs(); ms != 0 {
-			l.wakeAt(ms)
-		}
+		delayed = delayed || a.GetDelayMs() > 0
+	}
+	if delayed {
+		l.lookAhead()
 	}
 	for _, f := range txn.GetFeeds() {
 		l.appended(f.GetQueue())
@@ -72,13 +74,6 @@ func (l *leaseManager) appended(queue string) {
 	l.activate(q)
 }
 
-// wakeAt makes sure that the loop checks for due messages by the given time.
-func (l *leaseManager) wakeAt(ms int64) {
-	if l.next == 0 || ms < l.next {
-		l.next = ms
-	}
-}
-
 // settled removes a settled message's lease. If there is none, a previous leader
 // granted it.
 func (l *leaseManager) settled(s *eventspb.Settle) {
@@ -101,9 +96,6 @@ func (l *leaseManager) settled(s *eventspb.Settle) {
 		l.journal.released(s.GetLease())
 	default:
 		return
-	}
-	if ms := s.GetNotBeforeUnixMs(); ms != 0 {
-		l.wakeAt(ms)
 	}
 	l.rescan(q, seq)
 }

@@ -43,7 +43,8 @@ type Config struct {
 	Dial func(ctx context.Context, node string) (*grpc.ClientConn, error)
 	// Caller returns the calling node in a gRPC handler.
 	Caller func(ctx context.Context) string
-	Clock  clock.Clock
+	// Clock is the wall clock. It is used only for timestamps.
+	Clock clock.Clock
 }
 
 // validate reports all missing fields. The group validates its own configuration.
@@ -100,6 +101,7 @@ type Broker struct {
 	group    *raftgroup.Group
 	server   *server
 	counters *counters
+	clock    clockTracker
 	gauges   prometheus.Collector
 
 	// leading is non-nil while this node is the leader.
@@ -125,6 +127,7 @@ func Open(cfg Config) (*Broker, error) {
 	p.server = &server{leader: p.leadership, caller: p.caller}
 	p.Client = newClient((*clusterDialer)(p), p.log)
 	p.server.held = p.held
+	p.clock.observe(m.ClockMs())
 	cfg.Group.DiskFSM = replica{store: m, onApplied: p.onApplied}
 	if p.group, err = raftgroup.Open(cfg.Group); err != nil {
 		return nil, errors.Join(fmt.Errorf("open event broker: %w", err), m.Close())
@@ -238,8 +241,10 @@ func (b *Broker) Halted() error { return b.group.Halted() }
 // Role returns this node's role in the group.
 func (b *Broker) Role() raftgroup.Role { return b.group.RoleOf(b.cfg.Group.ID) }
 
-// onApplied forwards applied transactions if this node is the leader.
+// onApplied follows the replicated clock, and forwards applied transactions if this node
+// is the leader.
 func (b *Broker) onApplied(txns []*eventspb.Txn, results []*eventspb.TxnResult) {
+	b.clock.observe(b.store.ClockMs())
 	if l := b.leading.Load(); l != nil {
 		l.onApplied(txns, results)
 	}
@@ -252,7 +257,8 @@ func (b *Broker) lead(ctx context.Context) {
 	}
 	term := b.group.Term()
 	l := newLeader(leaderConfig{
-		policy: b.cfg.Policy, clock: b.cfg.Clock, log: b.log, counters: b.counters, term: term,
+		policy: b.cfg.Policy, wall: b.cfg.Clock, clock: b.clock.observe(b.store.ClockMs()),
+		log: b.log, counters: b.counters, term: term,
 		journal: filepath.Join(b.cfg.Group.Dir, journalFile),
 		recover: func(ctx context.Context, adopt func(string, []*eventspb.Held)) { b.collectLeases(ctx, term, adopt) },
 	}, b.store, raftProposer{b.group})

@@ -1,6 +1,7 @@
 package broker_test
 
 import (
+	"errors"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
@@ -18,11 +19,10 @@ import (
 // delayed appends one message for each delay, given in milliseconds.
 func delayed(t *testing.T, broker eventstest.Broker, queue string, after ...int) {
 	t.Helper()
-	now := time.Now()
 	for i, ms := range after {
 		_, err := broker.Append(t.Context(), &eventspb.Append{
 			Queue: queue, Message: events.Encode(&eventspb.Message{Id: string(rune('a' + i))}),
-			NotBeforeUnixMs: now.Add(time.Duration(ms) * time.Millisecond).UnixMilli(),
+			DelayMs: int64(ms),
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -57,22 +57,57 @@ func TestMessagesDueOneMillisecondApartAreAllDelivered(t *testing.T) {
 	})
 }
 
-func TestDelayedMessagesSurviveAClockThatIsSetBack(t *testing.T) {
+// An item, a delay and a record each last five minutes of running time, whatever the wall clock
+// does. A day of downtime in the middle does not count.
+func TestDeadlinesFollowRunningTime(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		var wall clock.Skewed
-		policy := func(string) events.Policy { return events.Policy{} }
-		broker, err := broker.OpenWithClock(filepath.Join(t.TempDir(), "events.db"), policy, zerolog.Nop(), &wall)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer broker.Close()
-		const queue = "queue/app/late"
-		wall.Skew(5 * time.Second)
-		delayed(t, broker, queue, 5100)
-		awaitDelivered(t, broker, queue, 1)
-		wall.Skew(0)
-		delayed(t, broker, queue, 1000)
-		awaitDelivered(t, broker, queue, 1)
-	})
+	for _, jump := range []time.Duration{240 * time.Hour, -240 * time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			const queue, stream, table = "queue/app/q", "stream/app/s", "table/app/t"
+			var wall clock.Skewed
+			var b *broker.SingleNode
+			path := filepath.Join(t.TempDir(), "events.db")
+			open := func() (err error) {
+				b, err = broker.OpenWithClock(path, func(string) events.Policy { return events.Policy{Retention: 5 * time.Minute} }, zerolog.Nop(), &wall)
+				return err
+			}
+			check := func(want bool) {
+				t.Helper()
+				item, getErr := b.Get(t.Context(), table, "lock")
+				all, err := b.Inspect(t.Context(), "")
+				if err := errors.Join(getErr, err); err != nil {
+					t.Fatal(err)
+				}
+				if (item != nil) != want || (all.GetQueues()[0].GetDelayed() > 0) != want || (all.GetStreams()[0].GetFirst() > 0) != want {
+					t.Errorf("jump of %v: item %v and %v; want all pending: %v", jump, item, all, want)
+				}
+			}
+			if err := open(); err != nil {
+				t.Fatal(err)
+			}
+			defer func() { b.Close() }()
+			m, ms := events.Encode(&eventspb.Message{Id: "a"}), (5 * time.Minute).Milliseconds()
+			if _, err := b.Commit(t.Context(), &eventspb.Txn{
+				Puts:    []*eventspb.Put{{Keyspace: table, Key: "lock", TtlMs: ms}},
+				Appends: []*eventspb.Append{{Queue: queue, Message: m, DelayMs: ms}, {Stream: stream, Message: m}},
+			}); err != nil {
+				t.Fatal(err)
+			}
+			wall.Skew(jump)
+			time.Sleep(2 * time.Minute)
+			check(true)
+			b.Close()
+			time.Sleep(24 * time.Hour)
+			if err := open(); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)
+			wall.Skew(0)
+			time.Sleep(119 * time.Second)
+			check(true)
+			time.Sleep(30 * time.Second)
+			check(false)
+			awaitDelivered(t, b, queue, 1)
+		})
+	}
 }

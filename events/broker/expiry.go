@@ -18,8 +18,6 @@ const (
 	// lostAttempts is the default number of consecutive lost leases before a message is
 	// dead-lettered.
 	lostAttempts = 3
-	// expiredReason is the dead-letter reason for an expired message.
-	expiredReason = "expired"
 )
 
 // messageLease marks a message as undeliverable because it is leased or the leader is
@@ -152,8 +150,8 @@ func (l *leaseManager) adopt(node string, held *eventspb.Held) *messageLease {
 		queue: q, seq: pb.GetSeq(), attempt: pb.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(), node: node,
 		until: l.now().Add(l.duration(q.policy, 0, q.policy.Serve)),
 	}
-	if ms := held.GetUntilUnixMs(); ms != 0 {
-		c.until = time.UnixMilli(ms)
+	if ms := held.GetRemainingMs(); ms != 0 {
+		c.until = l.now().Add(time.Duration(ms) * time.Millisecond)
 	}
 	l.add(c)
 	return c

@@ -26,7 +26,6 @@ type fanout struct {
 	store  *store.Store
 	policy func(queue string) events.Policy
 	writer *writer
-	stamp  func(*eventspb.Txn) *eventspb.Txn
 	report func(error)
 	wake   chan struct{} // capacity 1
 
@@ -50,8 +49,7 @@ type skippedRange struct{ from, to uint64 }
 func newFanout(l *leader) *fanout {
 	return &fanout{
 		store: l.store, policy: l.cfg.policy, writer: l.writer, report: l.leases.report,
-		stamp: func(txn *eventspb.Txn) *eventspb.Txn { txn.TimeUnixMs = l.cfg.clock.Now().UnixMilli(); return txn },
-		wake:  make(chan struct{}, 1), streams: make(map[string]bool), all: true, skipped: make(map[subscriptionKey]skippedRange),
+		wake: make(chan struct{}, 1), streams: make(map[string]bool), all: true, skipped: make(map[subscriptionKey]skippedRange),
 	}
 }
 
@@ -141,7 +139,7 @@ func (f *fanout) step(ctx context.Context, wanted func(stream string) bool, flus
 			continue
 		}
 		delete(f.skipped, key)
-		txns = append(txns, f.stamp(&eventspb.Txn{Feeds: []*eventspb.Feed{feed}}))
+		txns = append(txns, &eventspb.Txn{Feeds: []*eventspb.Feed{feed}})
 	}
 	_, err = f.writer.commit(ctx, txns...)
 	return err

@@ -188,7 +188,8 @@ func (l *leaseManager) batch(q *queueState, a *leaseRequest, now time.Time) (b *
 		pb := c.pb()
 		l.journal.granted(pb)
 		b.Deliveries = append(b.Deliveries, &eventspb.Delivery{
-			Lease: pb, Message: s.GetMessage(), UntilUnixMs: until.UnixMilli(), LastReason: s.GetReason(),
+			Lease: pb, Message: s.GetMessage(), LeaseMs: until.Sub(now).Milliseconds(),
+			AgeMs: max(now.UnixMilli()-s.GetAcceptedMs(), 0), LastReason: s.GetReason(),
 		})
 		a.remaining--
 		a.bytes += size

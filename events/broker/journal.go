@@ -51,7 +51,7 @@ func readJournal(data []byte) []*eventspb.Lease {
 		if protodelim.UnmarshalFrom(r, h) != nil {
 			break
 		}
-		if h.GetUntilUnixMs() == 0 {
+		if h.GetRemainingMs() == 0 {
 			open[refOf(h.GetLease())] = h.GetLease()
 		} else {
 			delete(open, refOf(h.GetLease()))
@@ -67,7 +67,7 @@ func readJournal(data []byte) []*eventspb.Lease {
 // granted and released record lease events. Other settlements need no entry, because
 // they remove the message or change its attempt.
 func (j *journal) granted(c *eventspb.Lease)  { j.note(&eventspb.Held{Lease: c}) }
-func (j *journal) released(c *eventspb.Lease) { j.note(&eventspb.Held{Lease: c, UntilUnixMs: 1}) }
+func (j *journal) released(c *eventspb.Lease) { j.note(&eventspb.Held{Lease: c, RemainingMs: 1}) }
 
 func (j *journal) note(h *eventspb.Held) {
 	if j.f != nil {

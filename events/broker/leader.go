@@ -18,7 +18,8 @@ import (
 // leaderConfig configures one term as leader.
 type leaderConfig struct {
 	policy   func(name string) events.Policy
-	clock    clock.Clock
+	wall     clock.Clock
+	clock    replicatedClock
 	log      zerolog.Logger
 	counters *counters
 	// journal is the path of the lease journal, or empty for none.
@@ -42,7 +43,7 @@ type leader struct {
 }
 
 func newLeader(cfg leaderConfig, m *store.Store, p proposer) *leader {
-	l := &leader{cfg: cfg, store: m, proposer: p, writer: newWriter(p), notifier: newNotifier()}
+	l := &leader{cfg: cfg, store: m, proposer: p, writer: newWriter(stampingProposer{p, cfg.wall, cfg.clock}), notifier: newNotifier()}
 	l.leases = newLeaseManager(l)
 	l.fanout = newFanout(l)
 	return l
@@ -128,14 +129,12 @@ func (l *leader) commit(ctx context.Context, txns []*eventspb.Txn) ([]*eventspb.
 	return l.writer.commit(ctx, own...)
 }
 
-// sanitize returns a shallow copy of txn with the leader's timestamp and without
-// leader-only operations.
+// sanitize returns a shallow copy of txn without leader-only operations.
 func (l *leader) sanitize(txn *eventspb.Txn) *eventspb.Txn {
 	return &eventspb.Txn{
 		Conditions: txn.GetConditions(), Settles: txn.GetSettles(), Puts: txn.GetPuts(), Deletes: txn.GetDeletes(),
 		Appends: txn.GetAppends(), Subscribes: txn.GetSubscribes(), Unsubscribes: txn.GetUnsubscribes(),
 		Purges: txn.GetPurges(), Redrives: txn.GetRedrives(), Drops: txn.GetDrops(), Cause: txn.GetCause(), Dedup: txn.GetDedup(),
-		TimeUnixMs: l.cfg.clock.Now().UnixMilli(),
 	}
 }
 
@@ -304,8 +303,8 @@ func (l *leaseManager) setState(s *eventspb.Stored) {
 		return
 	}
 	s.State = eventspb.State_STATE_READY
-	if s.GetNotBeforeUnixMs() > l.now().UnixMilli() {
-		s.State = eventspb.State_STATE_DELAYED
+	if left := s.GetDueMs() - l.now().UnixMilli(); left > 0 {
+		s.State, s.NotBeforeUnixMs = eventspb.State_STATE_DELAYED, l.wall.Now().UnixMilli()+left
 	}
 	if q := l.queues[s.GetQueue()]; q != nil && q.leases[s.GetSeq()] != nil {
 		s.State, s.Node = eventspb.State_STATE_LEASED, q.leases[s.GetSeq()].node

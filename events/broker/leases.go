@@ -11,6 +11,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store"
+	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/fairshare"
 )
 
@@ -24,7 +25,8 @@ type leaseManager struct {
 	store    *store.Store
 	policy   func(queue string) events.Policy
 	writer   *writer
-	now      func() time.Time
+	now      func() time.Time // the replicated clock
+	wall     clock.Clock
 	log      zerolog.Logger
 	counters *counters
 	path     string // the journal's path
@@ -67,7 +69,7 @@ var errLeadershipLost = errors.New("leadership lost")
 func newLeaseManager(l *leader) *leaseManager {
 	return &leaseManager{
 		store: l.store, policy: l.cfg.policy, writer: l.writer, now: l.cfg.clock.Now, log: l.cfg.log, counters: l.cfg.counters,
-		path: l.cfg.journal,
+		path: l.cfg.journal, wall: l.cfg.wall,
 		wake: make(chan struct{}, 1), done: make(chan struct{}),
 		queues: make(map[string]*queueState), active: make(map[string]*queueState), batching: make(map[string]*queueState),
 	}
@@ -208,11 +210,6 @@ func (l *leaseManager) activate(q *queueState) {
 
 // releaseDelayed rescans the delayed messages that have become due.
 func (l *leaseManager) releaseDelayed(now time.Time) {
-	if now.UnixMilli() < l.due.Ms-1 {
-		// The clock moved backwards, so messages that were due are delayed again.
-		l.due = store.DuePoint{Ms: now.UnixMilli() + 1}
-		l.lookAhead()
-	}
 	if l.next == 0 || l.next > now.UnixMilli() {
 		return
 	}
@@ -263,7 +260,7 @@ func (l *leaseManager) commit(txns ...*eventspb.Txn) {
 	l.wg.Go(func() {
 		// The writer enforces a timeout, and recheck recovers from failures.
 		if _, err := l.writer.commit(l.ctx, txns...); err != nil && l.ctx.Err() == nil {
-			l.log.Warn().Err(err).Msg("failed to settle an expired lease or message")
+			l.log.Warn().Err(err).Msg("failed to settle an expired lease")
 		}
 	})
 }

@@ -57,7 +57,7 @@ func (h *localLeases) accept(res *eventspb.LeaseResponse, renewed bool) []*event
 			if renewed {
 				task.Revoked, one.revoke = context.WithCancelCause(context.Background())
 			} else {
-				one.until = time.UnixMilli(d.GetUntilUnixMs())
+				one.until = time.Now().Add(time.Duration(d.GetLeaseMs()) * time.Millisecond)
 			}
 			h.held[refOf(d.GetLease())] = one
 			w.Tasks = append(w.Tasks, task)
@@ -78,7 +78,7 @@ func (h *localLeases) report(term uint64) []*eventspb.Held {
 	for _, one := range h.held {
 		pb := &eventspb.Held{Lease: one.lease}
 		if !one.until.IsZero() {
-			pb.UntilUnixMs = one.until.UnixMilli()
+			pb.RemainingMs = max(time.Until(one.until).Milliseconds(), 1)
 		}
 		all = append(all, pb)
 	}

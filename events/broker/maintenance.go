@@ -15,11 +15,9 @@ const (
 	// trimChunk is the number of records that one transaction trims, and maxTrims is
 	// the number of transactions per scan.
 	trimChunk, maxTrims = 10_000, 100
-	// maxSweep is how many messages per queue are checked for expiry.
-	maxSweep = 100
 )
 
-// maintain expires items and messages and trims streams until ctx is done.
+// maintain expires items and trims streams until ctx is done.
 func (l *leader) maintain(ctx context.Context) {
 	tick := time.NewTicker(expiryInterval)
 	defer tick.Stop()
@@ -56,14 +54,15 @@ func (l *leader) expireItems(ctx context.Context) error {
 			}
 			return nil
 		}
-		if _, err := l.writer.commit(ctx, &eventspb.Txn{TimeUnixMs: now}); err != nil {
+		if _, err := l.writer.commit(ctx, &eventspb.Txn{}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// cleanUp trims streams and expires messages in queues that have no consumer.
+// cleanUp trims streams and saves the replicated clock, so that a restart loses little
+// of the time that an idle group has run.
 func (l *leader) cleanUp(ctx context.Context) error {
 	l.fanout.flushCursors()
 	now := l.cfg.clock.Now()
@@ -71,21 +70,27 @@ func (l *leader) cleanUp(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	_, aging, err := l.store.NextExpiry()
+	if err != nil {
+		return err
+	}
 	var trims []*eventspb.Txn
 	for _, s := range all.GetStreams() {
+		aging = aging || s.GetFirst() != 0
 		before, err := l.trimBefore(s, now)
 		if err != nil {
 			return err
 		}
 		for first := s.GetFirst(); first != 0 && first < before && len(trims) < maxTrims; first += trimChunk {
 			trim := &eventspb.Trim{Stream: s.GetStream(), Before: before}
-			trims = append(trims, &eventspb.Txn{Trims: []*eventspb.Trim{trim}, TimeUnixMs: now.UnixMilli()})
+			trims = append(trims, &eventspb.Txn{Trims: []*eventspb.Trim{trim}})
 		}
 	}
 	for _, q := range all.GetQueues() {
-		if q.GetReady() > 0 {
-			l.leases.post(func() { l.leases.sweep(q.GetQueue()) })
-		}
+		aging = aging || q.GetReady()+q.GetDelayed() > 0
+	}
+	if aging && len(trims) == 0 {
+		trims = append(trims, &eventspb.Txn{})
 	}
 	_, err = l.writer.commit(ctx, trims...)
 	return err
@@ -99,7 +104,7 @@ func (l *leader) trimBefore(s *eventspb.StreamInfo, now time.Time) (uint64, erro
 	}
 	before := s.GetLast() + 1
 	if policy.Retention > 0 {
-		at, err := l.store.PositionAt(s.GetStream(), now.Add(-policy.Retention).UnixMilli())
+		at, err := l.store.PositionAtClock(s.GetStream(), now.Add(-policy.Retention).UnixMilli())
 		if err != nil {
 			return 0, err
 		}
@@ -109,17 +114,4 @@ func (l *leader) trimBefore(s *eventspb.StreamInfo, now time.Time) (uint64, erro
 		before = min(before, c.GetPosition()+1)
 	}
 	return before, nil
-}
-
-// sweep dead-letters expired messages at the front of a queue.
-func (l *leaseManager) sweep(queue string) {
-	found, err := l.store.Waiting(queue, 0, maxSweep)
-	l.report(err)
-	q, now := l.queue(queue), l.now().UnixMilli()
-	for _, s := range found {
-		if e := s.GetMessage().GetExpiresUnixMs(); e != 0 && e <= now && q.leases[s.GetSeq()] == nil && (l.recovered || s.GetSeq() > q.inherited) {
-			q.forget(s.GetSeq())
-			l.deadLetter(q, s)
-		}
-	}
 }

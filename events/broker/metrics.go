@@ -103,7 +103,7 @@ func (d *depthCollector) Collect(ch chan<- prometheus.Metric) {
 		}
 		age := 0.0
 		if q.GetOldestUnixMs() != 0 {
-			age = float64(max(now-q.GetOldestUnixMs(), 0)) / 1000
+			age = float64(max(l.cfg.wall.Now().UnixMilli()-q.GetOldestUnixMs(), 0)) / 1000
 		}
 		ch <- prometheus.MustNewConstMetric(d.oldest, prometheus.GaugeValue, age, q.GetQueue())
 	}

@@ -143,18 +143,13 @@ func (l *leaseManager) scan(q *queueState) []*eventspb.Stored {
 // deliverable reports whether a message can be delivered now. Skipped messages are
 // rescanned by releaseDelayed, unblock and onApplied.
 func (l *leaseManager) deliverable(q *queueState, s *eventspb.Stored, now time.Time) bool {
-	ms := now.UnixMilli()
-	if q.leases[s.GetSeq()] != nil || s.GetNotBeforeUnixMs() > ms {
+	if q.leases[s.GetSeq()] != nil || s.GetDueMs() > now.UnixMilli() {
 		return false
 	}
 	if slices.ContainsFunc(q.ready, func(r *eventspb.Stored) bool { return r.GetSeq() == s.GetSeq() }) {
 		return false
 	}
 	key := s.GetMessage().GetKey()
-	if e := s.GetMessage().GetExpiresUnixMs(); e != 0 && e <= ms {
-		l.deadLetter(q, s)
-		return false
-	}
 	if key == "" {
 		return true
 	}
@@ -162,13 +157,6 @@ func (l *leaseManager) deliverable(q *queueState, s *eventspb.Stored, now time.T
 	head, ok, err := l.store.Head(q.name, key)
 	l.report(err)
 	return ok && head == s.GetSeq()
-}
-
-// deadLetter dead-letters an expired message.
-func (l *leaseManager) deadLetter(q *queueState, s *eventspb.Stored) {
-	c := &messageLease{queue: q, seq: s.GetSeq(), attempt: s.GetAttempt(), key: s.GetMessage().GetKey(), until: l.now()}
-	l.add(c)
-	l.finish(c, &eventspb.Settle{Lease: c.pb(), Verdict: eventspb.Verdict_VERDICT_DEAD, Reason: expiredReason})
 }
 
 // seqHeap is a min-heap of sequence numbers.

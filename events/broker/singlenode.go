@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/rs/zerolog"
 
@@ -40,7 +41,8 @@ func openSingleNode(path string, policy func(name string) events.Policy, log zer
 	disk := &diskProposer{store: m}
 	s := &SingleNode{store: m}
 	s.leader = newLeader(leaderConfig{
-		policy: policy, clock: clk, log: log, counters: newCounters(), term: 1,
+		policy: policy, wall: clk, clock: replicatedClock{ms: m.ClockMs(), at: time.Now()},
+		log: log, counters: newCounters(), term: 1,
 		journal: path + "." + journalFile,
 		recover: func(context.Context, func(string, []*eventspb.Held)) {},
 	}, m, disk)

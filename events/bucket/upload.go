@@ -48,7 +48,7 @@ type Upload struct {
 	Started time.Time
 
 	revision uint64
-	expires  int64
+	expires  int64 // on the replicated clock
 }
 
 // Part names a part of an upload.
@@ -79,8 +79,7 @@ func (s *Store) Begin(ctx context.Context, in Bucket, upload *eventspb.Upload) (
 	}
 	now := s.clock.Now()
 	u := &Upload{Upload: upload, ID: ulid.MustNew(ulid.Timestamp(now), ulid.DefaultEntropy()).String(), Started: now}
-	u.expires = now.Add(uploadTTL).UnixMilli()
-	_, err = s.items.Commit(ctx, &eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: in.uploads(), Key: u.ID, Value: value, ExpiresUnixMs: u.expires}}})
+	_, err = s.items.Commit(ctx, &eventspb.Txn{Puts: []*eventspb.Put{{Keyspace: in.uploads(), Key: u.ID, Value: value, TtlMs: uploadTTL.Milliseconds()}}})
 	if err != nil {
 		return nil, fmt.Errorf("begin upload: %w", err)
 	}
@@ -109,7 +108,7 @@ func (s *Store) Upload(ctx context.Context, in Bucket, key, id string) (*Upload,
 func uploadOf(item *eventspb.Item) (*Upload, error) {
 	u := &Upload{
 		Upload: &eventspb.Upload{}, ID: item.GetKey(), Started: time.UnixMilli(item.GetModifiedUnixMs()).UTC(),
-		revision: item.GetRevision(), expires: item.GetExpiresUnixMs(),
+		revision: item.GetRevision(), expires: item.GetDeadlineMs(),
 	}
 	if err := proto.Unmarshal(item.GetValue(), u.Upload); err != nil {
 		return nil, fmt.Errorf("read item of upload %s: %w", u.ID, err)
@@ -164,7 +163,7 @@ func (s *Store) PutPart(ctx context.Context, in Bucket, u *Upload, number int, b
 	}
 	_, err = s.items.Commit(ctx, &eventspb.Txn{
 		Conditions: []*eventspb.Condition{u.exists(in)},
-		Puts:       []*eventspb.Put{{Keyspace: in.parts(u.ID), Key: partKey(number), Value: value, ExpiresUnixMs: u.expires, Blobs: blobsOf(o)}},
+		Puts:       []*eventspb.Put{{Keyspace: in.parts(u.ID), Key: partKey(number), Value: value, DeadlineMs: u.expires, Blobs: blobsOf(o)}},
 	})
 	if err != nil {
 		return nil, uploadError("store part", err)

@@ -31,6 +31,13 @@ type entry struct {
 	leased    bool
 }
 
+func after(delayMs int64) int64 {
+	if delayMs == 0 {
+		return 0
+	}
+	return time.Now().UnixMilli() + delayMs
+}
+
 func newFakeBroker() *fakeBroker {
 	return &fakeBroker{
 		queues: map[string][]*entry{}, items: map[string]*eventspb.Put{}, streams: map[string][]*eventspb.Message{},
@@ -62,7 +69,7 @@ func (p *fakeBroker) appendLocked(messages []*eventspb.Append) {
 			continue
 		}
 		p.queues[a.GetQueue()] = append(p.queues[a.GetQueue()], &entry{Stored: &eventspb.Stored{
-			Queue: a.GetQueue(), Seq: p.seq, Attempt: 1, Message: m, NotBeforeUnixMs: a.GetNotBeforeUnixMs(), State: eventspb.State_STATE_READY,
+			Queue: a.GetQueue(), Seq: p.seq, Attempt: 1, Message: m, NotBeforeUnixMs: after(a.GetDelayMs()), State: eventspb.State_STATE_READY,
 		}})
 	}
 	p.notifyLocked()
@@ -109,6 +116,7 @@ func (p *fakeBroker) leaseLocked(limit int) (works []*events.Work, next time.Tim
 				e.leaseLost, e.lose = context.WithCancelCause(context.Background())
 				w.Tasks = append(w.Tasks, &events.Task{Revoked: e.leaseLost, Delivery: &eventspb.Delivery{
 					Lease: &eventspb.Lease{Queue: queue, Seq: e.GetSeq(), Attempt: e.GetAttempt()}, Message: e.GetMessage(), LastReason: e.GetReason(),
+					AgeMs: time.Now().UnixMilli() - e.GetMessage().GetTimeUnixMs(),
 				}})
 			}
 		}
@@ -158,7 +166,7 @@ func (p *fakeBroker) findLocked(c *eventspb.Lease) *entry {
 
 func (p *fakeBroker) settleLocked(s *eventspb.Settle) {
 	e := p.findLocked(s.GetLease())
-	e.leased, e.Reason, e.NotBeforeUnixMs = false, s.GetReason(), s.GetNotBeforeUnixMs()
+	e.leased, e.Reason, e.NotBeforeUnixMs = false, s.GetReason(), after(s.GetDelayMs())
 	switch s.GetVerdict() {
 	case eventspb.Verdict_VERDICT_RETRY:
 		e.Attempt++

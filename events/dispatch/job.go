@@ -107,7 +107,6 @@ func (j *job) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 		return o, false
 	}
 	m, attempt := t.GetMessage(), t.GetLease().GetAttempt()
-	age := j.d.cfg.Clock.Now().Sub(time.UnixMilli(m.GetTimeUnixMs()))
 	switch {
 	case int(attempt) > j.rule.Retry.Attempts:
 		reason := fmt.Sprintf("it was tried %d times", attempt-1)
@@ -115,7 +114,7 @@ func (j *job) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 			reason += "; last error: " + last
 		}
 		return outcome{kind: refused, condition: format.RetriesExhausted, reason: reason}, false
-	case j.rule.Retry.MaxAge > 0 && age > j.rule.Retry.MaxAge && (j.kind != events.KindQueue || attempt > 1 || t.GetLastReason() != ""):
+	case j.rule.Retry.MaxAge > 0 && ageOf(t.Delivery) > j.rule.Retry.MaxAge && (j.kind != events.KindQueue || attempt > 1 || t.GetLastReason() != ""):
 		reason := fmt.Sprintf("it is older than %v", j.rule.Retry.MaxAge)
 		if last := t.GetLastReason(); last != "" {
 			reason += "; last error: " + last
@@ -137,6 +136,8 @@ func (j *job) admit(ctx context.Context, t *events.Task) (outcome, bool) {
 	}
 	return outcome{}, true
 }
+
+func ageOf(d *eventspb.Delivery) time.Duration { return time.Duration(d.GetAgeMs()) * time.Millisecond }
 
 // fetch loads a message's payload from the blob store, if it is stored there.
 func (d *Dispatcher) fetch(ctx context.Context, m *eventspb.Message) error {

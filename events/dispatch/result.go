@@ -95,7 +95,7 @@ func Cancelled(app, function string, m *eventspb.Stored, now time.Time) (*events
 		return nil, fmt.Errorf("encode result: %w", err)
 	}
 	return &eventspb.Put{
-		Keyspace: ResultKeyspace(app), Key: m.GetMessage().GetId(), Value: value, ExpiresUnixMs: now.Add(CancelledRetention).UnixMilli(),
+		Keyspace: ResultKeyspace(app), Key: m.GetMessage().GetId(), Value: value, TtlMs: CancelledRetention.Milliseconds(),
 	}, nil
 }
 

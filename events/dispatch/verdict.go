@@ -30,14 +30,13 @@ type settlement struct {
 // settlements returns a settlement for each task whose lease is still valid.
 func (j *job) settlements(ctx context.Context) []settlement {
 	var all []settlement
-	now := j.d.cfg.Clock.Now()
 	for i, t := range j.tasks {
 		o := &j.outcomes[i]
 		if o.kind == leaseLost {
 			j.d.metrics.lost.WithLabelValues(j.queue).Inc()
 			continue
 		}
-		c := settlement{settle: j.verdict(t.Delivery, o, now), revoked: t.Revoked}
+		c := settlement{settle: j.verdict(t.Delivery, o), revoked: t.Revoked}
 		if final(c.settle) && !o.filtered {
 			if err := j.followUpWithRetry(ctx, &c, t, o); err != nil {
 				// The follow-up writes cannot be stored, so retry the message and
@@ -45,7 +44,7 @@ func (j *job) settlements(ctx context.Context) []settlement {
 				j.d.log.Warn().Err(err).Str("queue", j.queue).Str("invocation", t.GetMessage().GetId()).Msg("failed to store an event's result or destination record")
 				c = settlement{revoked: t.Revoked, settle: &eventspb.Settle{
 					Lease: t.GetLease(), Verdict: eventspb.Verdict_VERDICT_RETRY, Reason: err.Error(),
-					NotBeforeUnixMs: now.Add(j.rule.Retry.delay(t.GetLease().GetAttempt())).UnixMilli(),
+					DelayMs: j.rule.Retry.delay(t.GetLease().GetAttempt()).Milliseconds(),
 				}}
 			}
 		}
@@ -62,7 +61,7 @@ func final(s *eventspb.Settle) bool {
 const maxReason = 4 << 10
 
 // verdict applies the queue's retry policy to an outcome.
-func (j *job) verdict(t *eventspb.Delivery, o *outcome, now time.Time) *eventspb.Settle {
+func (j *job) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 	// The reason may come from the function, so it can be huge or invalid UTF-8.
 	reason := strings.ToValidUTF8(o.reason[:min(len(o.reason), maxReason)], "\uFFFD")
 	s := &eventspb.Settle{Lease: t.GetLease(), Reason: reason}
@@ -75,12 +74,12 @@ func (j *job) verdict(t *eventspb.Delivery, o *outcome, now time.Time) *eventspb
 	case notStarted:
 		s.Verdict = eventspb.Verdict_VERDICT_RELEASE
 		if j.d.draining.Err() == nil { // when draining, let another node take it immediately
-			s.NotBeforeUnixMs = now.Add(max(o.after, releaseDelay(now.Sub(time.UnixMilli(t.GetMessage().GetTimeUnixMs()))))).UnixMilli()
+			s.DelayMs = max(o.after, releaseDelay(ageOf(t))).Milliseconds()
 		}
 	case failed:
 		if int(attempt) < j.rule.Retry.Attempts {
 			s.Verdict = eventspb.Verdict_VERDICT_RETRY
-			s.NotBeforeUnixMs = now.Add(max(o.after, j.rule.Retry.delay(attempt))).UnixMilli()
+			s.DelayMs = max(o.after, j.rule.Retry.delay(attempt)).Milliseconds()
 			break
 		}
 		fallthrough
@@ -163,7 +162,7 @@ func (j *job) followUp(ctx context.Context, c *settlement, t *eventspb.Delivery,
 // result returns the write that stores a message's result under its ID.
 func (j *job) result(ctx context.Context, t *eventspb.Delivery, o *outcome, now time.Time) (*eventspb.Put, error) {
 	res := resultOf(j.rule, t, o, now)
-	put := &eventspb.Put{Keyspace: ResultKeyspace(j.rule.App), Key: t.GetMessage().GetId(), ExpiresUnixMs: now.Add(j.rule.ResultRetention).UnixMilli()}
+	put := &eventspb.Put{Keyspace: ResultKeyspace(j.rule.App), Key: t.GetMessage().GetId(), TtlMs: j.rule.ResultRetention.Milliseconds()}
 	if o.response != nil {
 		res.Body, res.Bytes = o.response.body, int64(len(o.response.body))
 		if len(res.Body) > maxInlineResult {

@@ -8,8 +8,9 @@
 // change them. These types are used both in the events group's Raft log and in RPCs
 // between nodes.
 //
-// Times are Unix milliseconds, and 0 means unset. Queues, streams and keyspaces are
-// named KIND/APP/NAME; see events.Name.
+// Fields that end in _unix_ms are wall-clock timestamps, which decide no deadline.
+// Deadlines use the replicated clock; see Txn.clock_ms. In both, 0 means unset. Queues,
+// streams and keyspaces are named KIND/APP/NAME; see events.Name.
 
 package eventspb
 
@@ -34,7 +35,7 @@ const (
 	Verdict_VERDICT_UNSPECIFIED Verdict = 0
 	// The message was processed and is removed.
 	Verdict_VERDICT_DONE Verdict = 1
-	// Redeliver as the next attempt, no earlier than the given time.
+	// Redeliver as the next attempt, after the given delay.
 	Verdict_VERDICT_RETRY Verdict = 2
 	// Redeliver without counting an attempt.
 	Verdict_VERDICT_RELEASE Verdict = 3
@@ -157,11 +158,9 @@ type Message struct {
 	// The payload, if it is small enough to store inline.
 	Body []byte `protobuf:"bytes,5,opt,name=body,proto3" json:"body,omitempty"`
 	// Otherwise, the hex SHA-256 and size of the payload in the blob store.
-	Blob       string `protobuf:"bytes,6,opt,name=blob,proto3" json:"blob,omitempty"`
-	BlobBytes  int64  `protobuf:"varint,7,opt,name=blob_bytes,json=blobBytes,proto3" json:"blob_bytes,omitempty"`
-	TimeUnixMs int64  `protobuf:"varint,8,opt,name=time_unix_ms,json=timeUnixMs,proto3" json:"time_unix_ms,omitempty"`
-	// A message that is still waiting at this time is dead-lettered.
-	ExpiresUnixMs int64 `protobuf:"varint,9,opt,name=expires_unix_ms,json=expiresUnixMs,proto3" json:"expires_unix_ms,omitempty"`
+	Blob          string `protobuf:"bytes,6,opt,name=blob,proto3" json:"blob,omitempty"`
+	BlobBytes     int64  `protobuf:"varint,7,opt,name=blob_bytes,json=blobBytes,proto3" json:"blob_bytes,omitempty"`
+	TimeUnixMs    int64  `protobuf:"varint,8,opt,name=time_unix_ms,json=timeUnixMs,proto3" json:"time_unix_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -252,13 +251,6 @@ func (x *Message) GetTimeUnixMs() int64 {
 	return 0
 }
 
-func (x *Message) GetExpiresUnixMs() int64 {
-	if x != nil {
-		return x.ExpiresUnixMs
-	}
-	return 0
-}
-
 // Append adds a message to a queue or to a stream; one of the two is set.
 type Append struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -267,8 +259,8 @@ type Append struct {
 	// A Message encoded by events.Encode. The bytes are forwarded, replicated and stored
 	// unchanged.
 	Message []byte `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
-	// The earliest delivery time. Queues only.
-	NotBeforeUnixMs int64 `protobuf:"varint,4,opt,name=not_before_unix_ms,json=notBeforeUnixMs,proto3" json:"not_before_unix_ms,omitempty"`
+	// How long to hold the message back. Queues only.
+	DelayMs int64 `protobuf:"varint,4,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
 	// A deduplication key. Within events.DedupWindow, another append with this key to the
 	// same queue or stream adds nothing and returns the original receipt.
 	Dedup         string `protobuf:"bytes,5,opt,name=dedup,proto3" json:"dedup,omitempty"`
@@ -327,9 +319,9 @@ func (x *Append) GetMessage() []byte {
 	return nil
 }
 
-func (x *Append) GetNotBeforeUnixMs() int64 {
+func (x *Append) GetDelayMs() int64 {
 	if x != nil {
-		return x.NotBeforeUnixMs
+		return x.DelayMs
 	}
 	return 0
 }
@@ -469,10 +461,10 @@ func (x *Lease) GetAttempt() uint32 {
 // Settle completes a lease. If the lease is no longer valid, the whole transaction is
 // refused.
 type Settle struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	Lease           *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	Verdict         Verdict                `protobuf:"varint,2,opt,name=verdict,proto3,enum=covey.events.v1.Verdict" json:"verdict,omitempty"`
-	NotBeforeUnixMs int64                  `protobuf:"varint,3,opt,name=not_before_unix_ms,json=notBeforeUnixMs,proto3" json:"not_before_unix_ms,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Lease   *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
+	Verdict Verdict                `protobuf:"varint,2,opt,name=verdict,proto3,enum=covey.events.v1.Verdict" json:"verdict,omitempty"`
+	DelayMs int64                  `protobuf:"varint,3,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
 	// Why the message was not processed. A release without a reason keeps the previous
 	// one.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -526,9 +518,9 @@ func (x *Settle) GetVerdict() Verdict {
 	return Verdict_VERDICT_UNSPECIFIED
 }
 
-func (x *Settle) GetNotBeforeUnixMs() int64 {
+func (x *Settle) GetDelayMs() int64 {
 	if x != nil {
-		return x.NotBeforeUnixMs
+		return x.DelayMs
 	}
 	return 0
 }
@@ -552,10 +544,12 @@ type Delivery struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Lease   *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	Message *Message               `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	// When the lease expires unless it is extended.
-	UntilUnixMs int64 `protobuf:"varint,3,opt,name=until_unix_ms,json=untilUnixMs,proto3" json:"until_unix_ms,omitempty"`
+	// How long the lease lasts unless it is extended.
+	LeaseMs int64 `protobuf:"varint,3,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
 	// Why the previous attempt failed.
-	LastReason    string `protobuf:"bytes,4,opt,name=last_reason,json=lastReason,proto3" json:"last_reason,omitempty"`
+	LastReason string `protobuf:"bytes,4,opt,name=last_reason,json=lastReason,proto3" json:"last_reason,omitempty"`
+	// The time since the message was accepted or redriven, on the replicated clock.
+	AgeMs         int64 `protobuf:"varint,5,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -604,9 +598,9 @@ func (x *Delivery) GetMessage() *Message {
 	return nil
 }
 
-func (x *Delivery) GetUntilUnixMs() int64 {
+func (x *Delivery) GetLeaseMs() int64 {
 	if x != nil {
-		return x.UntilUnixMs
+		return x.LeaseMs
 	}
 	return 0
 }
@@ -616,6 +610,13 @@ func (x *Delivery) GetLastReason() string {
 		return x.LastReason
 	}
 	return ""
+}
+
+func (x *Delivery) GetAgeMs() int64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
 }
 
 // Batch is an ordered group of deliveries from one queue.
@@ -734,7 +735,10 @@ type Item struct {
 	// The revision at which the key was created.
 	Created        uint64 `protobuf:"varint,4,opt,name=created,proto3" json:"created,omitempty"`
 	ModifiedUnixMs int64  `protobuf:"varint,5,opt,name=modified_unix_ms,json=modifiedUnixMs,proto3" json:"modified_unix_ms,omitempty"`
-	ExpiresUnixMs  int64  `protobuf:"varint,6,opt,name=expires_unix_ms,json=expiresUnixMs,proto3" json:"expires_unix_ms,omitempty"`
+	// The expected expiry time. Downtime postpones the real one.
+	ExpiresUnixMs int64 `protobuf:"varint,6,opt,name=expires_unix_ms,json=expiresUnixMs,proto3" json:"expires_unix_ms,omitempty"`
+	// When the item expires, on the replicated clock.
+	DeadlineMs int64 `protobuf:"varint,8,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
 	// The stream that receives a change record when the item expires.
 	Emit          string `protobuf:"bytes,7,opt,name=emit,proto3" json:"emit,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -809,6 +813,13 @@ func (x *Item) GetModifiedUnixMs() int64 {
 func (x *Item) GetExpiresUnixMs() int64 {
 	if x != nil {
 		return x.ExpiresUnixMs
+	}
+	return 0
+}
+
+func (x *Item) GetDeadlineMs() int64 {
+	if x != nil {
+		return x.DeadlineMs
 	}
 	return 0
 }
@@ -961,11 +972,14 @@ func (*Condition_Newest) isCondition_Test() {}
 
 // Put writes an item.
 type Put struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Key           string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	Value         []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
-	ExpiresUnixMs int64                  `protobuf:"varint,4,opt,name=expires_unix_ms,json=expiresUnixMs,proto3" json:"expires_unix_ms,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Key      string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Value    []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
+	// The item's lifetime; 0 means until it is deleted.
+	TtlMs int64 `protobuf:"varint,4,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	// Alternatively, another item's deadline_ms, so that both expire together.
+	DeadlineMs int64 `protobuf:"varint,7,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
 	// An optional stream that receives a Change record with the old and new item.
 	Emit string `protobuf:"bytes,5,opt,name=emit,proto3" json:"emit,omitempty"`
 	// The hex SHA-256 digests of the blobs that the item references.
@@ -1025,9 +1039,16 @@ func (x *Put) GetValue() []byte {
 	return nil
 }
 
-func (x *Put) GetExpiresUnixMs() int64 {
+func (x *Put) GetTtlMs() int64 {
 	if x != nil {
-		return x.ExpiresUnixMs
+		return x.TtlMs
+	}
+	return 0
+}
+
+func (x *Put) GetDeadlineMs() int64 {
+	if x != nil {
+		return x.DeadlineMs
 	}
 	return 0
 }
@@ -1439,7 +1460,7 @@ func (x *Purge) GetExcept() []uint64 {
 }
 
 // Redrive moves dead letters to the end of their queue, resets them to attempt 1 and
-// clears their expiry time. It moves at most the oldest 10,000, so repeat it until
+// resets their age. It moves at most the oldest 10,000, so repeat it until
 // nothing moves.
 type Redrive struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1705,8 +1726,11 @@ type Txn struct {
 	// Only the leader sets these.
 	Feeds []*Feed `protobuf:"bytes,12,rep,name=feeds,proto3" json:"feeds,omitempty"`
 	Trims []*Trim `protobuf:"bytes,13,rep,name=trims,proto3" json:"trims,omitempty"`
-	// The proposer's clock; filled in by the leader.
+	// The leader's wall clock, for timestamps.
 	TimeUnixMs int64 `protobuf:"varint,10,opt,name=time_unix_ms,json=timeUnixMs,proto3" json:"time_unix_ms,omitempty"`
+	// The replicated clock: how long the group has been running. Each leader advances it
+	// by its monotonic time, so it never runs faster than real time.
+	ClockMs int64 `protobuf:"varint,20,opt,name=clock_ms,json=clockMs,proto3" json:"clock_ms,omitempty"`
 	// Attributes for the item change records; see events.WithCause.
 	Cause map[string]string `protobuf:"bytes,14,rep,name=cause,proto3" json:"cause,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// A deduplication key for append-only transactions. Within events.DedupWindow,
@@ -1833,6 +1857,13 @@ func (x *Txn) GetTrims() []*Trim {
 func (x *Txn) GetTimeUnixMs() int64 {
 	if x != nil {
 		return x.TimeUnixMs
+	}
+	return 0
+}
+
+func (x *Txn) GetClockMs() int64 {
+	if x != nil {
+		return x.ClockMs
 	}
 	return 0
 }
@@ -2162,13 +2193,17 @@ func (x *Cursor) GetPosition() uint64 {
 
 // Stored is a queued message with its delivery state.
 type Stored struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	Queue           string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
-	Seq             uint64                 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
-	Attempt         uint32                 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	State           State                  `protobuf:"varint,4,opt,name=state,proto3,enum=covey.events.v1.State" json:"state,omitempty"`
-	Message         *Message               `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
-	NotBeforeUnixMs int64                  `protobuf:"varint,6,opt,name=not_before_unix_ms,json=notBeforeUnixMs,proto3" json:"not_before_unix_ms,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Queue   string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	Seq     uint64                 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
+	Attempt uint32                 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	State   State                  `protobuf:"varint,4,opt,name=state,proto3,enum=covey.events.v1.State" json:"state,omitempty"`
+	Message *Message               `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
+	// The expected end of the delay. The leader derives it from due_ms.
+	NotBeforeUnixMs int64 `protobuf:"varint,6,opt,name=not_before_unix_ms,json=notBeforeUnixMs,proto3" json:"not_before_unix_ms,omitempty"`
+	// When the message was accepted and when its delay ends, on the replicated clock.
+	AcceptedMs int64 `protobuf:"varint,10,opt,name=accepted_ms,json=acceptedMs,proto3" json:"accepted_ms,omitempty"`
+	DueMs      int64 `protobuf:"varint,11,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
 	// Why the last attempt failed, or why the message was dead-lettered.
 	Reason string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The node that holds the lease, if any.
@@ -2251,6 +2286,20 @@ func (x *Stored) GetNotBeforeUnixMs() int64 {
 	return 0
 }
 
+func (x *Stored) GetAcceptedMs() int64 {
+	if x != nil {
+		return x.AcceptedMs
+	}
+	return 0
+}
+
+func (x *Stored) GetDueMs() int64 {
+	if x != nil {
+		return x.DueMs
+	}
+	return 0
+}
+
 func (x *Stored) GetReason() string {
 	if x != nil {
 		return x.Reason
@@ -2276,7 +2325,7 @@ var File_events_eventspb_model_proto protoreflect.FileDescriptor
 
 const file_events_eventspb_model_proto_rawDesc = "" +
 	"\n" +
-	"\x1bevents/eventspb/model.proto\x12\x0fcovey.events.v1\"\xe8\x02\n" +
+	"\x1bevents/eventspb/model.proto\x12\x0fcovey.events.v1\"\xc0\x02\n" +
 	"\aMessage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12!\n" +
@@ -2289,16 +2338,15 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\n" +
 	"blob_bytes\x18\a \x01(\x03R\tblobBytes\x12 \n" +
 	"\ftime_unix_ms\x18\b \x01(\x03R\n" +
-	"timeUnixMs\x12&\n" +
-	"\x0fexpires_unix_ms\x18\t \x01(\x03R\rexpiresUnixMs\x1a=\n" +
+	"timeUnixMs\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x93\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x81\x01\n" +
 	"\x06Append\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\fR\amessage\x12+\n" +
-	"\x12not_before_unix_ms\x18\x04 \x01(\x03R\x0fnotBeforeUnixMs\x12\x14\n" +
+	"\amessage\x18\x03 \x01(\fR\amessage\x12\x19\n" +
+	"\bdelay_ms\x18\x04 \x01(\x03R\adelayMs\x12\x14\n" +
 	"\x05dedup\x18\x05 \x01(\tR\x05dedup\"I\n" +
 	"\aReceipt\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x0e\n" +
@@ -2307,19 +2355,20 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x05Lease\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x18\n" +
-	"\aattempt\x18\x03 \x01(\rR\aattempt\"\xc3\x01\n" +
+	"\aattempt\x18\x03 \x01(\rR\aattempt\"\xb1\x01\n" +
 	"\x06Settle\x12,\n" +
 	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x122\n" +
-	"\averdict\x18\x02 \x01(\x0e2\x18.covey.events.v1.VerdictR\averdict\x12+\n" +
-	"\x12not_before_unix_ms\x18\x03 \x01(\x03R\x0fnotBeforeUnixMs\x12\x16\n" +
+	"\averdict\x18\x02 \x01(\x0e2\x18.covey.events.v1.VerdictR\averdict\x12\x19\n" +
+	"\bdelay_ms\x18\x03 \x01(\x03R\adelayMs\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x12\n" +
-	"\x04lost\x18\x05 \x01(\bR\x04lost\"\xb1\x01\n" +
+	"\x04lost\x18\x05 \x01(\bR\x04lost\"\xbf\x01\n" +
 	"\bDelivery\x12,\n" +
 	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x122\n" +
-	"\amessage\x18\x02 \x01(\v2\x18.covey.events.v1.MessageR\amessage\x12\"\n" +
-	"\runtil_unix_ms\x18\x03 \x01(\x03R\vuntilUnixMs\x12\x1f\n" +
+	"\amessage\x18\x02 \x01(\v2\x18.covey.events.v1.MessageR\amessage\x12\x19\n" +
+	"\blease_ms\x18\x03 \x01(\x03R\aleaseMs\x12\x1f\n" +
 	"\vlast_reason\x18\x04 \x01(\tR\n" +
-	"lastReason\"X\n" +
+	"lastReason\x12\x15\n" +
+	"\x06age_ms\x18\x05 \x01(\x03R\x05ageMs\"X\n" +
 	"\x05Batch\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x129\n" +
 	"\n" +
@@ -2327,14 +2376,16 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"deliveries\"X\n" +
 	"\x06Record\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x122\n" +
-	"\amessage\x18\x02 \x01(\v2\x18.covey.events.v1.MessageR\amessage\"\xca\x01\n" +
+	"\amessage\x18\x02 \x01(\v2\x18.covey.events.v1.MessageR\amessage\"\xeb\x01\n" +
 	"\x04Item\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x18\n" +
 	"\acreated\x18\x04 \x01(\x04R\acreated\x12(\n" +
 	"\x10modified_unix_ms\x18\x05 \x01(\x03R\x0emodifiedUnixMs\x12&\n" +
-	"\x0fexpires_unix_ms\x18\x06 \x01(\x03R\rexpiresUnixMs\x12\x12\n" +
+	"\x0fexpires_unix_ms\x18\x06 \x01(\x03R\rexpiresUnixMs\x12\x1f\n" +
+	"\vdeadline_ms\x18\b \x01(\x03R\n" +
+	"deadlineMs\x12\x12\n" +
 	"\x04emit\x18\a \x01(\tR\x04emit\"\xab\x01\n" +
 	"\tCondition\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
@@ -2343,12 +2394,14 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x05below\x18\x04 \x01(\fH\x00R\x05below\x12\x18\n" +
 	"\x06exists\x18\x05 \x01(\bH\x00R\x06exists\x12\x18\n" +
 	"\x06newest\x18\x06 \x01(\x04H\x00R\x06newestB\x06\n" +
-	"\x04test\"\x9b\x01\n" +
+	"\x04test\"\xab\x01\n" +
 	"\x03Put\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x03 \x01(\fR\x05value\x12&\n" +
-	"\x0fexpires_unix_ms\x18\x04 \x01(\x03R\rexpiresUnixMs\x12\x12\n" +
+	"\x05value\x18\x03 \x01(\fR\x05value\x12\x15\n" +
+	"\x06ttl_ms\x18\x04 \x01(\x03R\x05ttlMs\x12\x1f\n" +
+	"\vdeadline_ms\x18\a \x01(\x03R\n" +
+	"deadlineMs\x12\x12\n" +
 	"\x04emit\x18\x05 \x01(\tR\x04emit\x12\x14\n" +
 	"\x05blobs\x18\x06 \x03(\tR\x05blobs\"J\n" +
 	"\x06Delete\x12\x1a\n" +
@@ -2393,7 +2446,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x04Drop\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12\x1a\n" +
-	"\bkeyspace\x18\x03 \x01(\tR\bkeyspace\"\x98\x06\n" +
+	"\bkeyspace\x18\x03 \x01(\tR\bkeyspace\"\xb3\x06\n" +
 	"\x03Txn\x12:\n" +
 	"\n" +
 	"conditions\x18\x01 \x03(\v2\x1a.covey.events.v1.ConditionR\n" +
@@ -2413,7 +2466,8 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x05trims\x18\r \x03(\v2\x15.covey.events.v1.TrimR\x05trims\x12 \n" +
 	"\ftime_unix_ms\x18\n" +
 	" \x01(\x03R\n" +
-	"timeUnixMs\x125\n" +
+	"timeUnixMs\x12\x19\n" +
+	"\bclock_ms\x18\x14 \x01(\x03R\aclockMs\x125\n" +
 	"\x05cause\x18\x0e \x03(\v2\x1f.covey.events.v1.Txn.CauseEntryR\x05cause\x12\x14\n" +
 	"\x05dedup\x18\x0f \x01(\tR\x05dedup\x1a8\n" +
 	"\n" +
@@ -2443,14 +2497,18 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x06newest\x18\x06 \x01(\x04R\x06newest\":\n" +
 	"\x06Cursor\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x1a\n" +
-	"\bposition\x18\x02 \x01(\x04R\bposition\"\x99\x02\n" +
+	"\bposition\x18\x02 \x01(\x04R\bposition\"\xd1\x02\n" +
 	"\x06Stored\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x18\n" +
 	"\aattempt\x18\x03 \x01(\rR\aattempt\x12,\n" +
 	"\x05state\x18\x04 \x01(\x0e2\x16.covey.events.v1.StateR\x05state\x122\n" +
 	"\amessage\x18\x05 \x01(\v2\x18.covey.events.v1.MessageR\amessage\x12+\n" +
-	"\x12not_before_unix_ms\x18\x06 \x01(\x03R\x0fnotBeforeUnixMs\x12\x16\n" +
+	"\x12not_before_unix_ms\x18\x06 \x01(\x03R\x0fnotBeforeUnixMs\x12\x1f\n" +
+	"\vaccepted_ms\x18\n" +
+	" \x01(\x03R\n" +
+	"acceptedMs\x12\x15\n" +
+	"\x06due_ms\x18\v \x01(\x03R\x05dueMs\x12\x16\n" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12\x12\n" +
 	"\x04node\x18\b \x01(\tR\x04node\x12\x12\n" +
 	"\x04lost\x18\t \x01(\rR\x04lost*n\n" +

@@ -1345,8 +1345,8 @@ func (x *HoldingResponse) GetHeld() []*Held {
 type Held struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// When the lease expires; 0 if the node renews it automatically.
-	UntilUnixMs   int64 `protobuf:"varint,2,opt,name=until_unix_ms,json=untilUnixMs,proto3" json:"until_unix_ms,omitempty"`
+	// The time left on the lease; 0 if the node renews it automatically.
+	RemainingMs   int64 `protobuf:"varint,2,opt,name=remaining_ms,json=remainingMs,proto3" json:"remaining_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1388,9 +1388,9 @@ func (x *Held) GetLease() *Lease {
 	return nil
 }
 
-func (x *Held) GetUntilUnixMs() int64 {
+func (x *Held) GetRemainingMs() int64 {
 	if x != nil {
-		return x.UntilUnixMs
+		return x.RemainingMs
 	}
 	return 0
 }
@@ -1645,10 +1645,10 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\x0eHoldingRequest\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\"<\n" +
 	"\x0fHoldingResponse\x12)\n" +
-	"\x04held\x18\x01 \x03(\v2\x15.covey.events.v1.HeldR\x04held\"X\n" +
+	"\x04held\x18\x01 \x03(\v2\x15.covey.events.v1.HeldR\x04held\"W\n" +
 	"\x04Held\x12,\n" +
-	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x12\"\n" +
-	"\runtil_unix_ms\x18\x02 \x01(\x03R\vuntilUnixMs\"$\n" +
+	"\x05lease\x18\x01 \x01(\v2\x16.covey.events.v1.LeaseR\x05lease\x12!\n" +
+	"\fremaining_ms\x18\x02 \x01(\x03R\vremainingMs\"$\n" +
 	"\fBlobsRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\tR\x05after\")\n" +
 	"\rBlobsResponse\x12\x18\n" +

@@ -22,7 +22,6 @@ func queueCases() []testCase {
 		{"browse-and-redrive-dead-letters", deadLetters},
 		{"one-message-in-flight-per-key", oneMessagePerKey},
 		{"a-delayed-message-waits-for-its-time", delayedMessageWaits},
-		{"expired-message-is-dead-lettered", expiredIsDeadLettered},
 		{"purge-keeps-leased-messages", purgeKeepsLeased},
 		{"a-dropped-queue-is-gone", droppedQueueIsGone},
 		{"cancel-removes-message", cancelRemovesMessage},
@@ -79,7 +78,7 @@ func retryComesBack(b *fixture) {
 	b.want("attempt", first.GetLease().GetAttempt(), 1)
 	later := time.Now().Add(300 * time.Millisecond)
 	err := b.Settle(b.ctx, &eventspb.Settle{
-		Lease: first.GetLease(), Verdict: eventspb.Verdict_VERDICT_RETRY, NotBeforeUnixMs: later.UnixMilli(), Reason: "busy",
+		Lease: first.GetLease(), Verdict: eventspb.Verdict_VERDICT_RETRY, DelayMs: 300, Reason: "busy",
 	})
 	if err != nil {
 		b.Fatal(err)
@@ -167,7 +166,7 @@ func delayedMessageWaits(b *fixture) {
 	q := b.queue("q")
 	soon := time.Now().Add(300 * time.Millisecond)
 	b.fill(q, 3, func(i int, a *eventspb.Append, _ *eventspb.Message) {
-		a.NotBeforeUnixMs = []int64{time.Now().Add(time.Hour).UnixMilli(), 0, soon.UnixMilli()}[i]
+		a.DelayMs = []int64{time.Hour.Milliseconds(), 0, 300}[i]
 	})
 	got := b.take(q, 2)
 	if early := time.Until(soon); early > time.Millisecond {
@@ -175,22 +174,6 @@ func delayedMessageWaits(b *fixture) {
 	}
 	b.want("due messages", slices.Sorted(slices.Values(texts(got))), "[1 2]")
 	b.want("delayed", b.info(q).GetDelayed(), 1)
-}
-
-func expiredIsDeadLettered(b *fixture) {
-	q := b.queue("q")
-	b.fill(q, 2, func(i int, _ *eventspb.Append, m *eventspb.Message) {
-		if i == 0 {
-			m.ExpiresUnixMs = time.Now().UnixMilli() - 1
-		}
-	})
-	b.want("messages", texts(b.take(q, 1)), "[1]")
-	b.eventually(func() string {
-		if dead := b.dead(q); len(dead) != 1 || dead[0].GetReason() != "expired" {
-			return fmt.Sprintf("dead letters are %v, want one that is expired", dead)
-		}
-		return ""
-	})
 }
 
 func purgeKeepsLeased(b *fixture) {

@@ -164,7 +164,7 @@ func itemExpires(b *fixture) {
 	s, told := b.keyspace("s"), b.stream("told")
 	b.set(told, events.Policy{Retention: time.Hour})
 	b.commit(&eventspb.Txn{Puts: []*eventspb.Put{{
-		Keyspace: s, Key: "k", Value: []byte("v"), Emit: told, ExpiresUnixMs: time.Now().Add(200 * time.Millisecond).UnixMilli(),
+		Keyspace: s, Key: "k", Value: []byte("v"), Emit: told, TtlMs: 200,
 	}}})
 	changes := b.changes(told, 2)
 	b.want("expired", changes[1].GetExpired(), true)

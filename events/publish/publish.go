@@ -120,7 +120,7 @@ func (p *Publisher) PublishOnce(ctx context.Context, request string, to state.So
 			delay = time.Duration(source.GetDelayMs()) * time.Millisecond
 		}
 		if delay > 0 {
-			a.NotBeforeUnixMs = now.Add(delay).UnixMilli()
+			a.DelayMs = delay.Milliseconds()
 		}
 	}
 	txn := &eventspb.Txn{Appends: appends}

@@ -99,10 +99,7 @@ func TestEventsAreAppendedToTheirSource(t *testing.T) {
 			if a.GetQueue() != c.queue || a.GetStream() != c.stream || m.GetKey() != c.key || m.GetId() == "" {
 				t.Errorf("appended %v", a)
 			}
-			late := time.Duration(0)
-			if a.GetNotBeforeUnixMs() != 0 {
-				late = time.Duration(a.GetNotBeforeUnixMs()-m.GetTimeUnixMs()) * time.Millisecond
-			}
+			late := time.Duration(a.GetDelayMs()) * time.Millisecond
 			if late != c.late {
 				t.Errorf("late by %v, want %v", late, c.late)
 			}

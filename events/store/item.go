@@ -24,7 +24,10 @@ func (w *writeTxn) putItem(p *eventspb.Put) {
 	old := w.item(keyspace.GetId(), p.GetKey())
 	item := &eventspb.Item{
 		Key: p.GetKey(), Value: p.GetValue(), Revision: w.state.GetRevision(), Created: w.state.GetRevision(),
-		ModifiedUnixMs: w.state.GetTimeUnixMs(), ExpiresUnixMs: max(p.GetExpiresUnixMs(), 0), Emit: p.GetEmit(),
+		ModifiedUnixMs: w.wallMs, DeadlineMs: max(w.after(p.GetTtlMs()), p.GetDeadlineMs()), Emit: p.GetEmit(),
+	}
+	if item.GetDeadlineMs() > 0 {
+		item.ExpiresUnixMs = w.wallMs + item.GetDeadlineMs() - w.state.GetClockMs()
 	}
 	if old != nil {
 		item.Created = old.GetItem().GetCreated()
@@ -33,8 +36,8 @@ func (w *writeTxn) putItem(p *eventspb.Put) {
 	key := scopedKey(keyspace.GetId(), p.GetKey())
 	w.write(items, key, &storepb.Item{Item: item, Blobs: p.GetBlobs()})
 	w.retainBlobs(p.GetBlobs()...)
-	if item.GetExpiresUnixMs() > 0 {
-		w.put(expiry, expiryKey(item.GetExpiresUnixMs(), expiresItem, key), emptyValue)
+	if item.GetDeadlineMs() > 0 {
+		w.put(expiry, expiryKey(item.GetDeadlineMs(), expiresItem, key), emptyValue)
 	}
 	keyspace.Count++
 	w.emitChange(p.GetEmit(), &eventspb.Change{Keyspace: p.GetKeyspace(), Key: p.GetKey(), Old: old.GetItem(), New: item})
@@ -67,7 +70,7 @@ func (w *writeTxn) dropKeyspace(name string) {
 func (w *writeTxn) clearItem(keyspace *storepb.Keyspace, old *storepb.Item) {
 	key := scopedKey(keyspace.GetId(), old.GetItem().GetKey())
 	w.remove(items, key)
-	if ms := old.GetItem().GetExpiresUnixMs(); ms > 0 {
+	if ms := old.GetItem().GetDeadlineMs(); ms > 0 {
 		w.remove(expiry, expiryKey(ms, expiresItem, key))
 	}
 	w.releaseBlobs(old.GetBlobs()...)
@@ -82,7 +85,7 @@ func (w *writeTxn) emitChange(stream string, change *eventspb.Change) {
 	}
 	l := &storepb.Envelope{Id: w.changeID(), Key: change.GetKey()}
 	w.record(stream, l, w.encode(&eventspb.Message{
-		Id: l.GetId(), Key: l.GetKey(), ContentType: ChangeType, Body: w.encode(change), TimeUnixMs: w.state.GetTimeUnixMs(),
+		Id: l.GetId(), Key: l.GetKey(), ContentType: ChangeType, Body: w.encode(change), TimeUnixMs: w.wallMs,
 		Attributes: w.cause,
 	}), "")
 }
@@ -91,12 +94,12 @@ func (w *writeTxn) emitChange(stream string, change *eventspb.Change) {
 // eventspb.Change.
 const ChangeType = "application/x-covey-change"
 
-// changeID returns a ULID that is the same on every replica. It uses the state's time
+// changeID returns a ULID that is the same on every replica. It uses the Txn's time
 // and derives the random part from a counter.
 func (w *writeTxn) changeID() string {
 	var id ulid.ULID
 	sum := sha256.Sum256(number(nil, w.newID()))
-	_ = id.SetTime(uint64(w.state.GetTimeUnixMs()))
+	_ = id.SetTime(uint64(w.wallMs))
 	_ = id.SetEntropy(sum[:10])
 	return id.String()
 }
@@ -143,7 +146,7 @@ func (st *Store) Range(req *eventspb.RangeRequest) (*eventspb.RangeResponse, err
 func (st *Store) NextExpiry() (ms int64, ok bool, err error) {
 	err = st.read(func(v *view) {
 		v.each(garbage, nil, nil, func(_, _ []byte) bool {
-			ms, ok = v.state().GetTimeUnixMs(), true
+			ms, ok = v.state().GetClockMs(), true
 			return false
 		})
 		v.each(expiry, nil, nil, func(key, _ []byte) bool {

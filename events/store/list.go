@@ -63,7 +63,7 @@ func (w *writeTxn) addMessage(s *storepb.MessageList, seq uint64, h *storepb.Hea
 	if h.GetKey() != "" {
 		w.put(order, orderKey(s.GetId(), h.GetKey(), seq), emptyValue)
 	}
-	w.addDue(s, seq, h.GetNotBeforeUnixMs())
+	w.addDue(s, seq, h.GetDueMs())
 	s.Count++
 	s.Bytes += h.GetBytes()
 }
@@ -75,7 +75,7 @@ func (w *writeTxn) removeMessage(s *storepb.MessageList, seq uint64, h *storepb.
 	if h.GetKey() != "" {
 		w.remove(order, orderKey(s.GetId(), h.GetKey(), seq))
 	}
-	w.removeDue(s, seq, h.GetNotBeforeUnixMs())
+	w.removeDue(s, seq, h.GetDueMs())
 	s.Count--
 	s.Bytes -= h.GetBytes()
 }

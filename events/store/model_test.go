@@ -100,6 +100,13 @@ func (m *model) stream(name string) *modelStream {
 	return m.streams[name]
 }
 
+func (m *model) after(ms int64) int64 {
+	if ms == 0 {
+		return 0
+	}
+	return m.now + ms
+}
+
 // expire removes expired entries, oldest first.
 func (m *model) expire() {
 	type gone struct {
@@ -245,10 +252,10 @@ func (m *model) settle(s *eventspb.Settle) {
 	q, x := m.queues[s.GetLease().GetQueue()], m.find(s.GetLease().GetQueue(), false, s.GetLease().GetSeq())
 	switch s.GetVerdict() {
 	case eventspb.Verdict_VERDICT_RETRY:
-		x.attempt, x.reason, x.notBefore = x.attempt+1, s.GetReason(), s.GetNotBeforeUnixMs()
+		x.attempt, x.reason, x.notBefore = x.attempt+1, s.GetReason(), m.after(s.GetDelayMs())
 		return
 	case eventspb.Verdict_VERDICT_RELEASE:
-		x.reason, x.notBefore = cmp.Or(s.GetReason(), x.reason), s.GetNotBeforeUnixMs()
+		x.reason, x.notBefore = cmp.Or(s.GetReason(), x.reason), m.after(s.GetDelayMs())
 		return
 	case eventspb.Verdict_VERDICT_DEAD:
 		x.reason, x.notBefore = s.GetReason(), 0
@@ -265,7 +272,7 @@ func (m *model) put(p *eventspb.Put) {
 	}
 	i := &eventspb.Item{
 		Key: p.GetKey(), Value: p.GetValue(), Revision: m.revision, Created: m.revision,
-		ModifiedUnixMs: m.now, ExpiresUnixMs: p.GetExpiresUnixMs(), Emit: p.GetEmit(),
+		ModifiedUnixMs: m.now, ExpiresUnixMs: m.after(p.GetTtlMs()), DeadlineMs: m.after(p.GetTtlMs()), Emit: p.GetEmit(),
 	}
 	c := &eventspb.Change{Keyspace: p.GetKeyspace(), Key: p.GetKey(), New: i}
 	if old := m.item(p.GetKeyspace(), p.GetKey()); old != nil {
@@ -294,7 +301,7 @@ func (m *model) add(a *eventspb.Append) *eventspb.Receipt {
 	case *modelQueue:
 		o.last++
 		seq = o.last
-		o.waiting = append(o.waiting, &modelMessage{seq: seq, attempt: 1, notBefore: a.GetNotBeforeUnixMs(), msg: msg})
+		o.waiting = append(o.waiting, &modelMessage{seq: seq, attempt: 1, notBefore: m.after(a.GetDelayMs()), msg: msg})
 	case *modelStream:
 		o.last++
 		seq = o.last

@@ -49,11 +49,11 @@ func (d *generator) some() []uint64 {
 	return []uint64{d.seq(), d.seq() + 13}
 }
 
-func (d *generator) when() int64 { return pick(d, "when", 0, 0, d.m.now+3, d.m.now+10) }
+func (d *generator) when() int64 { return pick[int64](d, "when", 0, 0, 3, 10) }
 
 // txn draws one transaction with one to three parts.
 func (d *generator) txn() *eventspb.Txn {
-	txn := &eventspb.Txn{TimeUnixMs: max(0, d.m.now+rapid.Int64Range(-1, 4).Draw(d.T, "later"))}
+	txn := &eventspb.Txn{ClockMs: max(0, d.m.now+rapid.Int64Range(-1, 4).Draw(d.T, "later"))}
 	for range rapid.IntRange(1, 3).Draw(d.T, "parts") {
 		d.part(txn)
 	}
@@ -80,14 +80,14 @@ func (d *generator) part(txn *eventspb.Txn) {
 		if d.id%2 == 0 {
 			a.Queue, a.Stream = "", stream
 		} else {
-			a.NotBeforeUnixMs = d.when()
+			a.DelayMs = d.when()
 		}
 		txn.Appends = append(txn.Appends, a)
 	case 5, 6, 7, 8:
 		d.settle(txn)
 	case 9, 10, 11:
 		txn.Puts = append(txn.Puts, &eventspb.Put{
-			Keyspace: keyspace, Key: key, Value: []byte(emit), ExpiresUnixMs: d.when(), Emit: emit, Blobs: []string{pick(d, "blob", someBlobs[1:]...)},
+			Keyspace: keyspace, Key: key, Value: []byte(emit), TtlMs: d.when(), Emit: emit, Blobs: []string{pick(d, "blob", someBlobs[1:]...)},
 		})
 	case 12:
 		txn.Deletes = append(txn.Deletes, &eventspb.Delete{Keyspace: keyspace, Key: key, Emit: emit})
@@ -150,7 +150,7 @@ func (d *generator) settle(txn *eventspb.Txn) {
 		s := settle(name, x.seq, x.attempt, pick(d, "verdict",
 			eventspb.Verdict_VERDICT_DONE, eventspb.Verdict_VERDICT_RETRY, eventspb.Verdict_VERDICT_RELEASE, eventspb.Verdict_VERDICT_DEAD))
 		if s.Verdict != eventspb.Verdict_VERDICT_DONE {
-			s.NotBeforeUnixMs = d.when()
+			s.DelayMs = d.when()
 		}
 		s.Lease.Attempt += uint32(rapid.IntRange(0, 9).Draw(d.T, "wrong") / 9)
 		txn.Settles = append(txn.Settles, s)
@@ -216,7 +216,8 @@ func TestStoreMatchesModel(t *testing.T) {
 			var want []string
 			for j := range rapid.IntRange(1, 2).Draw(rt, "txns") {
 				txn := d.txn()
-				d.m.now = max(d.m.now, txn.GetTimeUnixMs())
+				d.m.now = max(d.m.now, txn.GetClockMs())
+				txn.TimeUnixMs = d.m.now
 				if j == 0 {
 					d.m.expire()
 				}
@@ -324,7 +325,7 @@ func compareList(t *rapid.T, name string, got []*eventspb.Stored, want []*modelM
 	}
 	for i, s := range got {
 		x := want[i]
-		if s.GetSeq() != x.seq || s.GetAttempt() != x.attempt || s.GetNotBeforeUnixMs() != x.notBefore || s.GetReason() != x.reason {
+		if s.GetSeq() != x.seq || s.GetAttempt() != x.attempt || s.GetDueMs() != x.notBefore || s.GetReason() != x.reason {
 			t.Fatalf("%s: %v, want %+v", name, s, x)
 		}
 		// Change records are compared in their stream.
@@ -459,7 +460,7 @@ func checkCleanup(t *rapid.T, m *Store, want *model) {
 	index := m.Applied()
 	apply := func(txn *eventspb.Txn) {
 		index++
-		txn.TimeUnixMs = want.now
+		txn.TimeUnixMs, txn.ClockMs = want.now, want.now
 		if _, err := m.Apply([]Entry{{Index: index, Txns: []*eventspb.Txn{txn}}}); err != nil {
 			t.Fatalf("apply: %v", err)
 		}

@@ -15,8 +15,8 @@ func (w *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Re
 		return r
 	}
 	h := &storepb.Header{
-		Id: l.GetId(), Key: l.GetKey(), AcceptedUnixMs: w.state.GetTimeUnixMs(), Blob: l.GetBlob(),
-		Attempt: 1, NotBeforeUnixMs: max(a.GetNotBeforeUnixMs(), 0), ExpiresUnixMs: l.GetExpiresUnixMs(),
+		Id: l.GetId(), Key: l.GetKey(), AcceptedUnixMs: w.wallMs, AcceptedMs: w.state.GetClockMs(), Blob: l.GetBlob(),
+		Attempt: 1, DueMs: w.after(a.GetDelayMs()),
 	}
 	value := w.pack(h, a.GetMessage())
 	w.retainBlobs(h.GetBlob())
@@ -34,7 +34,7 @@ func (w *writeTxn) settle(s *eventspb.Settle, c leasedMessage) {
 		w.releasePayload(h)
 	case eventspb.Verdict_VERDICT_DEAD:
 		w.removeMessage(q.GetWaiting(), seq, h)
-		h.NotBeforeUnixMs, h.Reason = 0, s.GetReason()
+		h.DueMs, h.Reason = 0, s.GetReason()
 		w.addMessage(q.GetDead(), seq, h, append(w.withHeader(h, len(msg)), msg...))
 	case eventspb.Verdict_VERDICT_RETRY:
 		h.Attempt++
@@ -42,20 +42,20 @@ func (w *writeTxn) settle(s *eventspb.Settle, c leasedMessage) {
 		if h.Lost++; !s.GetLost() {
 			h.Lost = 0
 		}
-		w.postpone(q.GetWaiting(), seq, h, msg, s.GetNotBeforeUnixMs())
+		w.postpone(q.GetWaiting(), seq, h, msg, s.GetDelayMs())
 	case eventspb.Verdict_VERDICT_RELEASE:
 		if s.GetReason() != "" {
 			h.Reason = s.GetReason()
 		}
-		w.postpone(q.GetWaiting(), seq, h, msg, s.GetNotBeforeUnixMs())
+		w.postpone(q.GetWaiting(), seq, h, msg, s.GetDelayMs())
 	}
 }
 
 // postpone rewrites a message with a new delivery time.
-func (w *writeTxn) postpone(s *storepb.MessageList, seq uint64, h *storepb.Header, msg []byte, notBefore int64) {
-	w.removeDue(s, seq, h.GetNotBeforeUnixMs())
-	h.NotBeforeUnixMs = max(notBefore, 0)
-	w.addDue(s, seq, h.GetNotBeforeUnixMs())
+func (w *writeTxn) postpone(s *storepb.MessageList, seq uint64, h *storepb.Header, msg []byte, delayMs int64) {
+	w.removeDue(s, seq, h.GetDueMs())
+	h.DueMs = w.after(delayMs)
+	w.addDue(s, seq, h.GetDueMs())
 	w.put(messages, seqKey(s.GetId(), seq), append(w.withHeader(h, len(msg)), msg...))
 }
 
@@ -119,7 +119,7 @@ func (w *writeTxn) redrive(r *eventspb.Redrive) uint64 {
 			continue
 		}
 		w.removeMessage(q.GetDead(), seq, h)
-		h.Attempt, h.Lost, h.Reason, h.ExpiresUnixMs = 1, 0, "", 0
+		h.Attempt, h.Lost, h.Reason, h.AcceptedMs = 1, 0, "", w.state.GetClockMs()
 		q.Last++
 		w.addMessage(q.GetWaiting(), q.GetLast(), h, append(w.withHeader(h, len(msg)), msg...))
 		moved++

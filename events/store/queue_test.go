@@ -54,7 +54,7 @@ func TestPurgeKeepsLeasedMessages(t *testing.T) {
 func TestRedriveInvalidatesOldLeases(t *testing.T) {
 	t.Parallel()
 	l := newFixture(t)
-	a := &eventspb.Append{Queue: "q", Message: events.Encode(&eventspb.Message{Id: "a", ExpiresUnixMs: l.ms + 1})}
+	a := &eventspb.Append{Queue: "q", Message: events.Encode(&eventspb.Message{Id: "a"})}
 	l.do(&eventspb.Txn{Appends: []*eventspb.Append{a}})
 	l.do(&eventspb.Txn{Settles: []*eventspb.Settle{settle("q", 1, 1, eventspb.Verdict_VERDICT_DEAD)}})
 	if found, err := l.Find("", "a"); err != nil || found.GetState() != eventspb.State_STATE_DEAD || found.GetReason() != "because" {
@@ -66,7 +66,7 @@ func TestRedriveInvalidatesOldLeases(t *testing.T) {
 		t.Error("a stale lease settled the message")
 	}
 	got, err := l.Message("q", 2)
-	if err != nil || got.GetAttempt() != 1 || got.GetReason() != "" || got.GetMessage().GetExpiresUnixMs() != 0 {
+	if err != nil || got.GetAttempt() != 1 || got.GetReason() != "" || got.GetAcceptedMs() == 0 {
 		t.Errorf("redriven: %v, %v", got, err)
 	}
 }

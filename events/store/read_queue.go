@@ -62,11 +62,9 @@ func (v *view) stored(queue string, seq uint64, value []byte) *eventspb.Stored {
 	if err := proto.Unmarshal(data, msg); err != nil {
 		v.corrupt(messages, err)
 	}
-	// Use the header's expiry time, because a redrive clears it.
-	msg.ExpiresUnixMs = h.GetExpiresUnixMs()
 	return &eventspb.Stored{
 		Queue: queue, Seq: seq, Attempt: h.GetAttempt(), Message: msg,
-		NotBeforeUnixMs: h.GetNotBeforeUnixMs(), Reason: h.GetReason(), Lost: h.GetLost(),
+		AcceptedMs: h.GetAcceptedMs(), DueMs: h.GetDueMs(), Reason: h.GetReason(), Lost: h.GetLost(),
 	}
 }
 

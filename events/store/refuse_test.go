@@ -128,7 +128,7 @@ func FuzzDecode(f *testing.F) {
 		{Appends: []*eventspb.Append{to("q", "a")}, TimeUnixMs: 5},
 		{
 			Settles:    []*eventspb.Settle{settle("q", 1, 1, eventspb.Verdict_VERDICT_DEAD)},
-			Puts:       []*eventspb.Put{{Keyspace: "s", Key: "k", Emit: "t", ExpiresUnixMs: 6}},
+			Puts:       []*eventspb.Put{{Keyspace: "s", Key: "k", Emit: "t", TtlMs: 6}},
 			Subscribes: []*eventspb.Subscribe{{Stream: "t", Queue: "q"}},
 			Feeds:      []*eventspb.Feed{{Stream: "t", Queue: "q", To: 9, Accepted: []uint64{1}}},
 			Trims:      []*eventspb.Trim{{Stream: "t", Before: 1 << 63}},

@@ -128,6 +128,13 @@ func (st *Store) Halted() error {
 // Applied returns the index of the last applied entry.
 func (st *Store) Applied() uint64 { return st.applied.Load() }
 
+// ClockMs returns the replicated clock as of the last applied entry.
+func (st *Store) ClockMs() int64 {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return st.pending.state.GetClockMs()
+}
+
 // Close syncs the store. The file is closed once all snapshots are closed.
 func (st *Store) Close() error {
 	st.mu.Lock()

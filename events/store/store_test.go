@@ -32,7 +32,7 @@ func (l *fixture) apply(txns ...*eventspb.Txn) []*eventspb.TxnResult {
 	l.index++
 	l.ms++
 	for _, txn := range txns {
-		txn.TimeUnixMs = l.ms
+		txn.TimeUnixMs, txn.ClockMs = l.ms, l.ms
 	}
 	res, err := l.Apply([]Entry{{Index: l.index, Txns: txns}})
 	if err != nil {

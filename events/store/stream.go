@@ -18,8 +18,7 @@ func (w *writeTxn) record(name string, l *storepb.Envelope, msg []byte, dedup st
 		return r
 	}
 	h := &storepb.Header{
-		Id: l.GetId(), Key: l.GetKey(), AcceptedUnixMs: w.state.GetTimeUnixMs(), Blob: l.GetBlob(),
-		ExpiresUnixMs: l.GetExpiresUnixMs(),
+		Id: l.GetId(), Key: l.GetKey(), AcceptedUnixMs: w.wallMs, AcceptedMs: w.state.GetClockMs(), Blob: l.GetBlob(),
 	}
 	value := w.pack(h, msg)
 	w.retainBlobs(h.GetBlob())
@@ -39,12 +38,12 @@ func (v *view) recordAt(stream, position uint64) (*storepb.Header, []byte) {
 }
 
 // since returns the position of the first record at or after ms, or the next position
-// if there is none.
-func (v *view) since(s *storepb.Stream, ms int64) uint64 {
+// if there is none. accepted selects the clock.
+func (v *view) since(s *storepb.Stream, ms int64, accepted func(*storepb.Header) int64) uint64 {
 	n := int(s.GetLast() + 1 - s.GetFirst())
 	return s.GetFirst() + uint64(sort.Search(n, func(i int) bool {
 		h, _ := v.recordAt(s.GetId(), s.GetFirst()+uint64(i))
-		return h.GetAcceptedUnixMs() >= ms
+		return accepted(h) >= ms
 	}))
 }
 
@@ -176,7 +175,7 @@ func (w *writeTxn) subscribe(s *eventspb.Subscribe) {
 	case *eventspb.Subscribe_Position:
 		next = min(max(from.Position, stream.GetFirst()), next)
 	case *eventspb.Subscribe_TimeUnixMs:
-		next = w.since(stream, from.TimeUnixMs)
+		next = w.since(stream, from.TimeUnixMs, (*storepb.Header).GetAcceptedUnixMs)
 	}
 	w.put(cursors, key, number(nil, next-1))
 }
@@ -231,12 +230,21 @@ func (st *Store) Records(stream string, from uint64, max, maxBytes int) (found [
 	return found, next, err
 }
 
-// PositionAt returns the position of the first record at or after timeMs, or the next
-// position if there is none.
-func (st *Store) PositionAt(stream string, timeMs int64) (position uint64, err error) {
+// PositionAt returns the position of the first record at or after a wall-clock time, or
+// the next position if there is none.
+func (st *Store) PositionAt(stream string, unixMs int64) (uint64, error) {
+	return st.search(stream, unixMs, (*storepb.Header).GetAcceptedUnixMs)
+}
+
+// PositionAtClock is like PositionAt for a reading of the replicated clock.
+func (st *Store) PositionAtClock(stream string, ms int64) (uint64, error) {
+	return st.search(stream, ms, (*storepb.Header).GetAcceptedMs)
+}
+
+func (st *Store) search(stream string, ms int64, accepted func(*storepb.Header) int64) (position uint64, err error) {
 	err = st.read(func(v *view) {
 		if s := v.stream(stream); s != nil {
-			position = v.since(s, timeMs)
+			position = v.since(s, ms, accepted)
 		}
 	})
 	return position, err

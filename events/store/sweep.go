@@ -13,7 +13,7 @@ const maxSweep = 1000
 // expire removes expired items and dedup entries.
 func (w *writeTxn) expire() {
 	var gone [][]byte
-	now := number(nil, uint64(w.state.GetTimeUnixMs())+1)
+	now := number(nil, uint64(w.state.GetClockMs())+1)
 	w.each(expiry, nil, nil, func(key, _ []byte) bool {
 		if bytes.Compare(key, now) >= 0 {
 			return false

@@ -10,7 +10,7 @@ import (
 func (w *writeTxn) entry(e Entry) []*eventspb.TxnResult {
 	results := make([]*eventspb.TxnResult, len(e.Txns))
 	for i, txn := range e.Txns {
-		w.state.TimeUnixMs = max(w.state.GetTimeUnixMs(), txn.GetTimeUnixMs())
+		w.state.ClockMs, w.wallMs = max(w.state.GetClockMs(), txn.GetClockMs()), txn.GetTimeUnixMs()
 		if i == 0 {
 			w.cause = nil // expiry has no caller
 			w.expire()
@@ -25,6 +25,19 @@ func (w *writeTxn) entry(e Entry) []*eventspb.TxnResult {
 	}
 	w.state.Applied = e.Index
 	return results
+}
+
+// maxDurationMs caps lifetimes and delays at a century, so that deadlines cannot
+// overflow.
+const maxDurationMs = 100 * 365 * 24 * 60 * 60 * 1000
+
+// after returns the replicated clock's reading in ms milliseconds, or 0 unless ms is
+// positive.
+func (w *writeTxn) after(ms int64) int64 {
+	if ms <= 0 {
+		return 0
+	}
+	return w.state.GetClockMs() + min(ms, maxDurationMs)
 }
 
 // run applies a transaction's operations in field order.
@@ -104,7 +117,7 @@ func (w *writeTxn) remember(owner uint64, dedup string, r *eventspb.Receipt) *ev
 
 func (w *writeTxn) putDedup(key []byte, k *storepb.DedupEntry) {
 	w.write(dedups, key, k)
-	w.put(expiry, expiryKey(w.state.GetTimeUnixMs()+events.DedupWindow.Milliseconds(), expiresDedup, key), emptyValue)
+	w.put(expiry, expiryKey(w.after(events.DedupWindow.Milliseconds()), expiresDedup, key), emptyValue)
 }
 
 // txnOwner is the owner ID for the dedup keys of whole transactions. No queue or stream

@@ -25,6 +25,8 @@ type writeTxn struct {
 	size        int // approximate bytes written
 	state       *storepb.State
 	descriptors map[descriptorKey]*descriptor
+	// wallMs is the wall-clock time of the current Txn.
+	wallMs int64
 	// cause holds the cause attributes of the current Txn.
 	cause map[string]string
 	// settling holds the messages that the current Txn settles. check sets it for run.

@@ -15,7 +15,6 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
-	"github.com/covey-dev/covey/internal/clock"
 )
 
 const (
@@ -48,11 +47,10 @@ func (t Table) keyspace() string { return events.Name(events.KindTable, t.App, t
 // Store holds the items of all tables. It is safe for concurrent use.
 type Store struct {
 	items events.Store
-	clock clock.Clock
 }
 
 // New returns a Store backed by items.
-func New(items events.Store, clk clock.Clock) *Store { return &Store{items: items, clock: clk} }
+func New(items events.Store) *Store { return &Store{items: items} }
 
 // WriteOptions holds the options for Put.
 type WriteOptions struct {
@@ -84,7 +82,7 @@ func (s *Store) Put(ctx context.Context, in Table, key string, value []byte, w W
 	}
 	put := &eventspb.Put{Keyspace: in.keyspace(), Key: key, Value: value, Emit: in.keyspace()}
 	if w.TTL > 0 {
-		put.ExpiresUnixMs = s.clock.Now().Add(w.TTL).UnixMilli()
+		put.TtlMs = max(w.TTL.Milliseconds(), 1)
 	}
 	return s.commit(ctx, in, key, w.If, &eventspb.Txn{Puts: []*eventspb.Put{put}})
 }

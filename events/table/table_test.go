@@ -12,12 +12,11 @@ import (
 
 	"github.com/covey-dev/covey/events/bucket/buckettest"
 	"github.com/covey-dev/covey/events/table"
-	"github.com/covey-dev/covey/internal/clock"
 )
 
 var totals = table.Table{App: "shop", Name: "totals"}
 
-func newStore() *table.Store { return table.New(buckettest.NewItems(), clock.System{}) }
+func newStore() *table.Store { return table.New(buckettest.NewItems()) }
 
 func revision(n uint64) *uint64 { return &n }
 

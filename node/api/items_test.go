@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/events/table"
-	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -16,7 +15,7 @@ func TestItemsAreWrittenReadAndWatched(t *testing.T) {
 	t.Parallel()
 	_, n, plane := newEventServer(t)
 	s := newServer(t, n, func(c *Config) {
-		c.Events, c.Tables = plane, table.New(plane, clock.System{})
+		c.Events, c.Tables = plane, table.New(plane)
 	})
 	into[wire.Source](t, do(s, "PUT", "/v1/apps/default/sources/table/users", n.deployer, `{}`), http.StatusOK)
 	const items = "/v1/apps/default/tables/users/items"

@@ -128,7 +128,7 @@ func startEvents(file string, functions ...string) (address, token string, stop 
 	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations, cfg.AccessKeys = c, c, unused{}, operations{}, unused{}
 	cfg.Async = unused{}
 	cfg.Events, cfg.Publisher = backend, publish.New(backend, nil, c, clock.System{})
-	cfg.Tables = tables.New(backend, clock.System{})
+	cfg.Tables = tables.New(backend)
 	requests := &auth.Verifier{Credentials: func() auth.Credentials { return c.View() }, Clock: clock.System{}}
 	objects, err := s3.New(s3.Config{
 		Objects: bucket.New(backend, buckettest.NewBlobs(), clock.System{}), Buckets: s3.Sources{Control: c}, Admit: requests.Object, IdleTimeout: time.Minute,

@@ -89,7 +89,7 @@ func (s *Items) putLocked(p *eventspb.Put) {
 	old := s.itemLocked(p.GetKeyspace(), p.GetKey())
 	item := &eventspb.Item{
 		Key: p.GetKey(), Value: p.GetValue(), Revision: s.revision, Created: s.revision,
-		ModifiedUnixMs: time.Now().UnixMilli(), ExpiresUnixMs: p.GetExpiresUnixMs(), Emit: p.GetEmit(),
+		ModifiedUnixMs: time.Now().UnixMilli(), DeadlineMs: max(p.GetTtlMs(), p.GetDeadlineMs()), Emit: p.GetEmit(),
 	}
 	if old != nil {
 		item.Created = old.GetCreated()

@@ -82,8 +82,8 @@ type State struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The index of the last applied log entry.
 	Applied uint64 `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"`
-	// The state machine's clock: the latest time in any transaction.
-	TimeUnixMs int64 `protobuf:"varint,2,opt,name=time_unix_ms,json=timeUnixMs,proto3" json:"time_unix_ms,omitempty"`
+	// The replicated clock: the latest clock_ms in any transaction.
+	ClockMs int64 `protobuf:"varint,2,opt,name=clock_ms,json=clockMs,proto3" json:"clock_ms,omitempty"`
 	// The newest revision of an item.
 	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The last ID assigned to a queue, list, stream or keyspace. IDs are never reused.
@@ -133,9 +133,9 @@ func (x *State) GetApplied() uint64 {
 	return 0
 }
 
-func (x *State) GetTimeUnixMs() int64 {
+func (x *State) GetClockMs() int64 {
 	if x != nil {
-		return x.TimeUnixMs
+		return x.ClockMs
 	}
 	return 0
 }
@@ -496,7 +496,6 @@ type Envelope struct {
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Key           string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Blob          string                 `protobuf:"bytes,6,opt,name=blob,proto3" json:"blob,omitempty"`
-	ExpiresUnixMs int64                  `protobuf:"varint,9,opt,name=expires_unix_ms,json=expiresUnixMs,proto3" json:"expires_unix_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -552,30 +551,24 @@ func (x *Envelope) GetBlob() string {
 	return ""
 }
 
-func (x *Envelope) GetExpiresUnixMs() int64 {
-	if x != nil {
-		return x.ExpiresUnixMs
-	}
-	return 0
-}
-
 // Header precedes each stored message, so that most operations need not decode it.
 type Header struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	// When the event was accepted, by the state machine's clock. It never decreases
-	// within a stream.
+	// When the event was accepted, by the wall clock and by the replicated clock. Only
+	// the latter is sure never to decrease within a stream.
 	AcceptedUnixMs int64 `protobuf:"varint,3,opt,name=accepted_unix_ms,json=acceptedUnixMs,proto3" json:"accepted_unix_ms,omitempty"`
+	AcceptedMs     int64 `protobuf:"varint,8,opt,name=accepted_ms,json=acceptedMs,proto3" json:"accepted_ms,omitempty"`
 	// The size of the encoded message.
 	Bytes uint64 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// The blob that the message references, unless a stream record holds the message.
 	Blob string `protobuf:"bytes,5,opt,name=blob,proto3" json:"blob,omitempty"`
 	// The remaining fields apply only to queued messages.
-	Attempt         uint32 `protobuf:"varint,6,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	NotBeforeUnixMs int64  `protobuf:"varint,7,opt,name=not_before_unix_ms,json=notBeforeUnixMs,proto3" json:"not_before_unix_ms,omitempty"`
-	ExpiresUnixMs   int64  `protobuf:"varint,8,opt,name=expires_unix_ms,json=expiresUnixMs,proto3" json:"expires_unix_ms,omitempty"`
-	Reason          string `protobuf:"bytes,9,opt,name=reason,proto3" json:"reason,omitempty"`
+	Attempt uint32 `protobuf:"varint,6,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// When the delay ends, on the replicated clock.
+	DueMs  int64  `protobuf:"varint,7,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
+	Reason string `protobuf:"bytes,9,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The record that holds the message, if it came from a stream.
 	Stream   uint64 `protobuf:"varint,10,opt,name=stream,proto3" json:"stream,omitempty"`
 	Position uint64 `protobuf:"varint,11,opt,name=position,proto3" json:"position,omitempty"`
@@ -636,6 +629,13 @@ func (x *Header) GetAcceptedUnixMs() int64 {
 	return 0
 }
 
+func (x *Header) GetAcceptedMs() int64 {
+	if x != nil {
+		return x.AcceptedMs
+	}
+	return 0
+}
+
 func (x *Header) GetBytes() uint64 {
 	if x != nil {
 		return x.Bytes
@@ -657,16 +657,9 @@ func (x *Header) GetAttempt() uint32 {
 	return 0
 }
 
-func (x *Header) GetNotBeforeUnixMs() int64 {
+func (x *Header) GetDueMs() int64 {
 	if x != nil {
-		return x.NotBeforeUnixMs
-	}
-	return 0
-}
-
-func (x *Header) GetExpiresUnixMs() int64 {
-	if x != nil {
-		return x.ExpiresUnixMs
+		return x.DueMs
 	}
 	return 0
 }
@@ -926,11 +919,10 @@ var File_events_store_storepb_disk_proto protoreflect.FileDescriptor
 
 const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\n" +
-	"\x1fevents/store/storepb/disk.proto\x12\x0ecovey.store.v1\x1a\x1bevents/eventspb/model.proto\"\xa6\x01\n" +
+	"\x1fevents/store/storepb/disk.proto\x12\x0ecovey.store.v1\x1a\x1bevents/eventspb/model.proto\"\x9f\x01\n" +
 	"\x05State\x12\x18\n" +
-	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12 \n" +
-	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
-	"timeUnixMs\x12\x1a\n" +
+	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12\x19\n" +
+	"\bclock_ms\x18\x02 \x01(\x03R\aclockMs\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x17\n" +
 	"\alast_id\x18\x04 \x01(\x04R\x06lastId\x12\x14\n" +
 	"\x05floor\x18\x05 \x01(\x04R\x05floor\x12\x16\n" +
@@ -956,21 +948,21 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\x05Owner\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x1a\n" +
-	"\bkeyspace\x18\x03 \x01(\tR\bkeyspace\"h\n" +
+	"\bkeyspace\x18\x03 \x01(\tR\bkeyspace\"@\n" +
 	"\bEnvelope\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x12\n" +
-	"\x04blob\x18\x06 \x01(\tR\x04blob\x12&\n" +
-	"\x0fexpires_unix_ms\x18\t \x01(\x03R\rexpiresUnixMs\"\xcd\x02\n" +
+	"\x04blob\x18\x06 \x01(\tR\x04blob\"\xb0\x02\n" +
 	"\x06Header\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12(\n" +
-	"\x10accepted_unix_ms\x18\x03 \x01(\x03R\x0eacceptedUnixMs\x12\x14\n" +
+	"\x10accepted_unix_ms\x18\x03 \x01(\x03R\x0eacceptedUnixMs\x12\x1f\n" +
+	"\vaccepted_ms\x18\b \x01(\x03R\n" +
+	"acceptedMs\x12\x14\n" +
 	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\x12\x12\n" +
 	"\x04blob\x18\x05 \x01(\tR\x04blob\x12\x18\n" +
-	"\aattempt\x18\x06 \x01(\rR\aattempt\x12+\n" +
-	"\x12not_before_unix_ms\x18\a \x01(\x03R\x0fnotBeforeUnixMs\x12&\n" +
-	"\x0fexpires_unix_ms\x18\b \x01(\x03R\rexpiresUnixMs\x12\x16\n" +
+	"\aattempt\x18\x06 \x01(\rR\aattempt\x12\x15\n" +
+	"\x06due_ms\x18\a \x01(\x03R\x05dueMs\x12\x16\n" +
 	"\x06reason\x18\t \x01(\tR\x06reason\x12\x16\n" +
 	"\x06stream\x18\n" +
 	" \x01(\x04R\x06stream\x12\x1a\n" +

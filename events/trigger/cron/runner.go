@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -27,6 +28,9 @@ const (
 	maxConcurrent = 64
 	// fireTimeout limits the time spent firing one schedule.
 	fireTimeout = 10 * time.Second
+	// maxSetback is how far the clock may move backward before schedules follow it. They
+	// wait out a smaller step, which repeats no run.
+	maxSetback = 30 * time.Second
 )
 
 // Broker is the part of the event broker that a Runner uses.
@@ -72,6 +76,7 @@ type runState struct {
 	seen    *state.View
 	entries map[string]*entry // by app and name
 	failing bool
+	latest  time.Time // the latest time seen since the clock was last set back
 }
 
 // poll fires the due schedules and returns when to poll next.
@@ -79,17 +84,24 @@ func (r *runState) poll(ctx context.Context) time.Time {
 	if view := r.View(); !view.SameTriggers(r.seen) {
 		r.reload(view)
 	}
-	now := r.Clock.Now()
+	now := r.Clock.Now().Round(0)
+	setBack := r.latest.Sub(now) > maxSetback
+	if setBack || now.After(r.latest) {
+		r.latest = now
+	}
 	next := now.Add(maxPoll)
 	var firing errgroup.Group
 	firing.SetLimit(maxConcurrent)
 	var mu sync.Mutex
 	var failed error
 	for _, e := range r.entries {
+		if setBack {
+			e.due = time.Time{}
+		}
 		if e.paused || e.schedule == nil {
 			continue
 		}
-		if e.due.After(now) {
+		if e.due.After(now) && e.last.Sub(now) <= maxSetback {
 			next = earlier(next, e.due)
 			continue
 		}
@@ -169,6 +181,9 @@ type entry struct {
 	resumed bool
 	// last is the time up to which runs have been handled. It is zero until loaded.
 	last time.Time
+	// rewoundFrom is the last run before the clock was set back. Once the clock is there
+	// again, runs up to it are neither repeated nor caught up.
+	rewoundFrom time.Time
 	// due is when to check the schedule next.
 	due time.Time
 }
@@ -196,41 +211,66 @@ func (e *entry) identity() string {
 // keyspace returns the keyspace that stores the last run.
 func (e *entry) keyspace() string { return events.Name(events.KindLastRun, e.trigger.GetApp(), "") }
 
-// load reads the last recorded run. A new, changed or resumed schedule starts at the
-// time of the change.
-func (e *entry) load(ctx context.Context, broker Broker) error {
-	item, err := broker.Get(ctx, e.keyspace(), e.trigger.GetName())
+// load reads the last recorded run. If that lies in the future, either it or the clock is
+// wrong. load then rewinds the schedule to now, so that it keeps running.
+func (e *entry) load(ctx context.Context, broker Broker, now time.Time) error {
+	reached := e.last
+	app, name := e.trigger.GetApp(), e.trigger.GetName()
+	item, err := broker.Get(ctx, e.keyspace(), name)
 	if err != nil {
-		return fmt.Errorf("read the last run of %s/%s: %w", e.trigger.GetApp(), e.trigger.GetName(), err)
+		return fmt.Errorf("read the last run of %s/%s: %w", app, name, err)
 	}
-	e.restore(item)
+	if e.restore(item, now); e.last.Sub(now) <= maxSetback {
+		return nil
+	}
+	if !e.rewoundFrom.After(e.last) || e.rewoundFrom.After(reached) {
+		e.rewoundFrom = e.last
+	}
+	e.last = time.Time{}
+	_, err = broker.Commit(ctx, &eventspb.Txn{
+		Conditions: []*eventspb.Condition{{Keyspace: e.keyspace(), Key: name, Test: &eventspb.Condition_Revision{Revision: item.GetRevision()}}},
+		Puts:       []*eventspb.Put{e.putRun(now)},
+	})
+	if err != nil {
+		return fmt.Errorf("rewind %s/%s: %w", app, name, err)
+	}
+	e.last = now
 	return nil
 }
 
-func (e *entry) restore(item *eventspb.Item) {
-	created, updated := time.UnixMilli(e.trigger.GetCreatedUnixMs()), time.UnixMilli(e.trigger.GetUpdatedUnixMs())
-	last, text := decodeRun(item)
-	if text != e.identity() || e.resumed {
-		created = updated
+// restore continues from a recorded run. A new, changed or resumed schedule starts at the
+// time of the change.
+func (e *entry) restore(item *eventspb.Item, now time.Time) {
+	var identity string
+	e.last, e.rewoundFrom, identity = decodeRun(item.GetValue())
+	start := time.UnixMilli(e.trigger.GetCreatedUnixMs())
+	if identity != e.identity() || e.resumed {
+		start = time.UnixMilli(e.trigger.GetUpdatedUnixMs())
+	} else if start.Sub(now) > maxSetback {
+		return // it has run before, so a creation time in the future says nothing
 	}
 	e.resumed = false
-	e.last = created
-	if last.After(created) {
-		e.last = last
+	if start.After(e.last) {
+		e.last = start
 	}
 }
 
-// encodeRun encodes a run as its big-endian time in milliseconds, so that later runs
-// sort higher, followed by the schedule's identity.
-func encodeRun(run time.Time, text string) []byte {
-	return append(binary.BigEndian.AppendUint64(nil, uint64(run.UnixMilli())), text...)
+// putRun returns the write that records a run. Its value holds the run's time,
+// rewoundFrom and the schedule's identity.
+func (e *entry) putRun(run time.Time) *eventspb.Put {
+	value := slices.Concat(encodeTime(run), encodeTime(e.rewoundFrom), []byte(e.identity()))
+	return &eventspb.Put{Keyspace: e.keyspace(), Key: e.trigger.GetName(), Value: value}
 }
 
-func decodeRun(item *eventspb.Item) (time.Time, string) {
-	if len(item.GetValue()) < 8 {
-		return time.Time{}, ""
+// encodeTime returns big-endian milliseconds, so that later times sort higher.
+func encodeTime(t time.Time) []byte { return binary.BigEndian.AppendUint64(nil, uint64(t.UnixMilli())) }
+
+func decodeRun(value []byte) (run, rewoundFrom time.Time, identity string) {
+	if len(value) < 16 {
+		return time.Time{}, time.Time{}, ""
 	}
-	return time.UnixMilli(int64(binary.BigEndian.Uint64(item.GetValue()))), string(item.GetValue()[8:])
+	at := func(b []byte) time.Time { return time.UnixMilli(int64(binary.BigEndian.Uint64(b))) }
+	return at(value), at(value[8:]), string(value[16:])
 }
 
 func (e *entry) jitter() time.Duration {
@@ -244,10 +284,13 @@ func (e *entry) fireTime(run time.Time) time.Time {
 
 // fire fires the due runs and computes when the next one is due.
 func (e *entry) fire(ctx context.Context, t *Runner, now time.Time) error {
-	if e.last.IsZero() {
-		if err := e.load(ctx, t.Broker); err != nil {
+	if e.last.IsZero() || e.last.Sub(now) > maxSetback {
+		if err := e.load(ctx, t.Broker, now); err != nil {
 			return err
 		}
+	}
+	if e.rewoundFrom.After(e.last) && !e.rewoundFrom.After(now) {
+		e.last = e.rewoundFrom
 	}
 	next := e.schedule.Next(e.last)
 	if next.IsZero() {
@@ -283,9 +326,9 @@ func (e *entry) record(ctx context.Context, t *Runner, run, now time.Time) error
 	name := e.trigger.GetApp() + "/" + e.trigger.GetName()
 	txn := &eventspb.Txn{
 		Conditions: []*eventspb.Condition{{
-			Keyspace: e.keyspace(), Key: e.trigger.GetName(), Test: &eventspb.Condition_Below{Below: encodeRun(run, "")},
+			Keyspace: e.keyspace(), Key: e.trigger.GetName(), Test: &eventspb.Condition_Below{Below: encodeTime(run)},
 		}},
-		Puts: []*eventspb.Put{{Keyspace: e.keyspace(), Key: e.trigger.GetName(), Value: encodeRun(run, e.identity())}},
+		Puts: []*eventspb.Put{e.putRun(run)},
 	}
 	busy := false
 	if e.trigger.GetSchedule().GetNoOverlap() {
@@ -301,7 +344,7 @@ func (e *entry) record(ctx context.Context, t *Runner, run, now time.Time) error
 	}
 	_, err := t.Broker.Commit(ctx, txn)
 	if refused, ok := errors.AsType[*events.ConditionError](err); ok {
-		e.restore(refused.Item)
+		e.restore(refused.Item, now)
 		return nil
 	}
 	if err != nil {

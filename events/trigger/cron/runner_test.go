@@ -24,6 +24,7 @@ type fixture struct {
 	t      *testing.T
 	store  *statetest.Cluster
 	broker eventstest.Broker
+	wall   clock.Skewed
 	down   bool // the broker is unavailable
 }
 
@@ -63,7 +64,7 @@ func (w *fixture) schedule(expression string, change func(*clusterpb.Trigger)) {
 
 // lead starts a Runner and returns a function that stops it.
 func (w *fixture) lead() (stop func()) {
-	ticker := &Runner{Broker: w, View: w.store.View, Clock: clock.System{}, Logger: zerolog.New(zerolog.NewTestWriter(w.t))}
+	ticker := &Runner{Broker: w, View: w.store.View, Clock: &w.wall, Logger: zerolog.New(zerolog.NewTestWriter(w.t))}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	go func() { ticker.Run(ctx); close(ended) }()
@@ -173,5 +174,38 @@ func TestRunsWaitForTheBroker(t *testing.T) {
 		w.down = false
 		w.leadFor(8 * time.Minute)
 		w.want("00:05", "00:10", "00:15")
+	})
+}
+
+func TestScheduleResumesAfterTheClockWasAhead(t *testing.T) {
+	withFixture(t, func(t *testing.T, w *fixture) {
+		w.schedule("*/5 * * * *", nil)
+		w.wall.Skew(250 * time.Hour)
+		w.leadFor(time.Minute)
+		w.wall.Skew(0)
+		w.leadFor(5 * time.Minute)
+		w.want("10:00", "00:05")
+	})
+}
+
+func TestClockThatWasBehindDoesNotRepeatTheLastRun(t *testing.T) {
+	withFixture(t, func(t *testing.T, w *fixture) {
+		w.schedule("*/5 * * * *", nil)
+		defer w.lead()()
+		for _, step := range []struct{ skew, wait time.Duration }{{0, 6}, {-2, 2}, {-14400, 1}, {0, 2}} {
+			w.wall.Skew(step.skew * time.Minute)
+			time.Sleep(step.wait * time.Minute)
+		}
+		w.want("00:05", "00:10")
+	})
+}
+
+func TestScheduleCreatedInTheFutureRuns(t *testing.T) {
+	withFixture(t, func(t *testing.T, w *fixture) {
+		w.schedule("*/5 * * * *", nil)
+		w.wall.Skew(-240 * time.Hour)
+		w.leadFor(6 * time.Minute)
+		w.leadFor(5 * time.Minute)
+		w.want("00:05", "00:10")
 	})
 }

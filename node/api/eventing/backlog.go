@@ -55,7 +55,7 @@ func (s *Messages) receive(c *rest.Request) error {
 				continue
 			}
 			out.Items = append(out.Items, wire.Received{
-				Lease: formatLease(t.GetLease()), Attempt: t.GetLease().GetAttempt(), Until: time.UnixMilli(t.GetUntilUnixMs()).UTC(),
+				Lease: formatLease(t.GetLease()), Attempt: t.GetLease().GetAttempt(), Until: s.Clock.Now().Add(time.Duration(t.GetLeaseMs()) * time.Millisecond).UTC(),
 				Reason: t.GetLastReason(), Event: s.eventOf(ctx, t.GetMessage(), room),
 			})
 		}
@@ -110,7 +110,6 @@ func (s *Messages) settle(c *rest.Request) error {
 		"done": eventspb.Verdict_VERDICT_DONE, "retry": eventspb.Verdict_VERDICT_RETRY,
 		"release": eventspb.Verdict_VERDICT_RELEASE, "dead": eventspb.Verdict_VERDICT_DEAD,
 	}
-	now := s.Clock.Now()
 	settles := make([]*eventspb.Settle, len(in.Leases))
 	for i, item := range in.Leases {
 		lease, err := parseLease(key.String(), item.Lease)
@@ -122,7 +121,7 @@ func (s *Messages) settle(c *rest.Request) error {
 			return rest.BadRequest("verdict " + strconv.Quote(item.Verdict) + " must be done, retry, release or dead")
 		}
 		if item.DelayMS > 0 {
-			settles[i].NotBeforeUnixMs = now.UnixMilli() + item.DelayMS
+			settles[i].DelayMs = item.DelayMS
 		}
 	}
 	if err := s.Events.Settle(c.R.Context(), settles...); err != nil {

@@ -55,7 +55,7 @@ func open(t *testing.T) *fixture {
 	var err error
 	n.Server, err = New(Config{
 		Invoker: n, Calls: n, Publisher: publish.New(n.plane, noBlobs{}, store, clock.System{}),
-		Tables:  table.New(n.plane, clock.System{}),
+		Tables:  table.New(n.plane),
 		Buckets: bucket.New(n.plane, buckettest.NewBlobs(), clock.System{}), View: store.View, MaxBody: 6 << 20,
 	})
 	if err != nil {

@@ -131,8 +131,8 @@ type conn struct {
 	ip     netip.Addr
 	closed atomic.Bool
 	used   atomic.Bool // the client has sent data
-	// deadline is the current write deadline, in Unix nanoseconds.
-	deadline atomic.Int64
+	// deadline is the current write deadline, or nil.
+	deadline atomic.Pointer[time.Time]
 }
 
 // Read records that the client has sent data.
@@ -151,12 +151,12 @@ func (c *conn) Read(p []byte) (int, error) {
 func (c *conn) Write(p []byte) (int, error) {
 	allowed := c.owner.limits.write + TransferTime(int64(len(p)))
 	now := time.Now()
-	if c.deadline.Load()-now.UnixNano() < int64(allowed/2) {
+	if set := c.deadline.Load(); set == nil || set.Sub(now) < allowed/2 {
 		until := now.Add(allowed)
 		if err := c.SetWriteDeadline(until); err != nil {
 			return 0, err
 		}
-		c.deadline.Store(until.UnixNano())
+		c.deadline.Store(&until)
 	}
 	return c.Conn.Write(p)
 }
@@ -167,7 +167,7 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 	if t.IsZero() {
 		return nil
 	}
-	c.deadline.Store(0)
+	c.deadline.Store(nil)
 	return c.Conn.SetWriteDeadline(t)
 }
 

@@ -78,7 +78,7 @@ func (c *call) settleUndeliverable(d *eventspb.Delivery, cause error) {
 		s.Verdict = eventspb.Verdict_VERDICT_DEAD
 		s.Reason = fmt.Sprintf("message has %d bytes; the SQS API delivers at most %d", d.GetMessage().GetBlobBytes(), maxMessageBytes)
 	} else {
-		s.NotBeforeUnixMs = c.cfg.Clock.Now().Add(unreadableBackoff).UnixMilli()
+		s.DelayMs = unreadableBackoff.Milliseconds()
 	}
 	err := c.cfg.Queues.Settle(c.ctx(), s) // on failure, the lease expires and the message is redelivered
 	if c.ctx().Err() == nil {
