@@ -185,5 +185,5 @@ func (c contentStore) Open(ctx context.Context, digest string) (io.ReadCloser, e
 	if err != nil {
 		return nil, err
 	}
-	return c.store.Open(ctx, d)
+	return c.store.Stream(ctx, d, 0)
 }

@@ -98,10 +98,6 @@ type Config struct {
 	// fill the disk. Default 64 MiB.
 	FreeMin int64
 
-	// OpenMax limits the cached file descriptors. A cache miss costs only an open.
-	// Default 256.
-	OpenMax int
-
 	// ReplaceAfter is how long an owner must be unreachable before it is replaced. A
 	// low value causes copying on every reboot. Default 10m.
 	ReplaceAfter time.Duration
@@ -128,7 +124,6 @@ func DefaultConfig() Config {
 		ChunkTimeout: 20 * time.Second,
 		SizeMax:      4 << 30,
 		FreeMin:      64 << 20,
-		OpenMax:      256,
 		ReplaceAfter: 10 * time.Minute,
 		RepairEvery:  time.Minute,
 		GCAfter:      24 * time.Hour,
@@ -154,7 +149,6 @@ func (c *Config) Validate() error {
 	check(c.ChunkSize > 0 && c.ChunkSize <= ChunkMax, "ChunkSize: %d is not in 1..%d", c.ChunkSize, ChunkMax)
 	check(c.SizeMax > 0, "SizeMax: %d is not positive", c.SizeMax)
 	check(c.FreeMin >= 0, "FreeMin: %d is negative", c.FreeMin)
-	check(c.OpenMax > 0, "OpenMax: %d is not positive", c.OpenMax)
 	check(c.ScrubRate > 0, "ScrubRate: %d is not positive", c.ScrubRate)
 	for name, d := range map[string]time.Duration{
 		"ChunkTimeout": c.ChunkTimeout, "ReplaceAfter": c.ReplaceAfter, "RepairEvery": c.RepairEvery,

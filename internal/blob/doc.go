@@ -5,8 +5,8 @@
 //
 //   - Put returns only after the blob and its directory are fsynced on min(2, nodes)
 //     owners. Repair later raises that to three.
-//   - Open returns a read-only file that this process has verified. Corrupt data is
-//     never served to callers or to other nodes.
+//   - Every read is verified, block by block. Corrupt data is never served to callers
+//     or to other nodes: the file is quarantined and another replica takes over.
 //   - After a crash, a blob is either complete or absent. Staging files are deleted
 //     when the store opens.
 //   - A full disk fails only the calls that hit it. The store recovers without a

@@ -67,3 +67,19 @@ func diskError(err error) error {
 	}
 	return err
 }
+
+// LostError means that no reachable node has an intact replica of a blob.
+type LostError struct {
+	// Path is where this node keeps the blob.
+	Path  string
+	Cause error
+}
+
+// Error names the file and the remedy.
+func (e *LostError) Error() string {
+	return fmt.Sprintf("file %s is missing or damaged, and no reachable node has a replica; "+
+		"start the other nodes, upload the data again or restore a backup", e.Path)
+}
+
+// Unwrap returns the cause.
+func (e *LostError) Unwrap() error { return e.Cause }

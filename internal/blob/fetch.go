@@ -141,7 +141,7 @@ func (p *download) from(ctx context.Context, node string) (done bool, err error)
 		if p.stage.size == p.size {
 			st := p.stage
 			p.stage = nil
-			return true, st.commit(p.digest)
+			return true, st.commit(ctx, p.digest)
 		}
 	}
 }
@@ -200,39 +200,26 @@ func (s *Store) nodeHas(ctx context.Context, node string, d Digest) bool {
 	return err == nil && len(has) == 1 && has[0]
 }
 
-// Stream reads d starting at offset. If the blob is not local, it streams verified data
-// from another node without storing it, so the first byte arrives quickly and no disk
-// is used. The error wraps ErrNotFound if no reachable node has d. Read fails if all
-// replicas disappear midway.
+// Stream reads d starting at offset. If the local replica is missing or turns out to be
+// damaged, it continues with verified data from another node, without storing it. If no
+// reachable node has d, Stream or Read returns a [*LostError].
 func (s *Store) Stream(ctx context.Context, d Digest, offset int64) (io.ReadCloser, error) {
-	f, err := s.openLocal(ctx, d)
-	if err == nil {
-		if _, err := f.Seek(offset, io.SeekStart); err != nil {
-			_ = f.Close()
-			return nil, fmt.Errorf("stream blob %s: %w", d, err)
-		}
-		return f, nil
-	}
-	if !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrMismatch) {
-		return nil, err
-	}
-	ring := s.others(d)
-	near := min(nearOwners, len(ring))
-	r := &remote{store: s, ctx: ctx, digest: d, nodes: slices.Clone(ring[:near]), offset: offset, buf: make([]byte, s.cfg.ChunkSize)}
-	err = r.next()
-	if err != nil && ctx.Err() == nil && len(ring) > near {
-		// As in fetch, a non-owner may have a replica.
-		r.nodes = s.holders(ctx, d, ring[near:])
-		err = r.next()
+	r := &stream{store: s, ctx: ctx, digest: d, offset: offset}
+	var err error
+	if r.local, err = s.openLocal(ctx, d); err == nil {
+		r.size = r.local.size
+	} else if unusable(err) {
+		err = r.failOver()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("stream blob %s: %w", d, err)
+		return nil, s.readError(d, err)
 	}
 	return r, nil
 }
 
-// remote streams a blob from other nodes.
-type remote struct {
+// stream reads a blob from any intact replica.
+type stream struct {
+	local  *replica // nil while reading from other nodes
 	store  *Store
 	ctx    context.Context
 	digest Digest
@@ -243,16 +230,16 @@ type remote struct {
 	size   int64
 }
 
-var _ io.ReadCloser = (*remote)(nil)
+var _ io.ReadCloser = (*stream)(nil)
 
 // Read implements io.Reader.
-func (r *remote) Read(p []byte) (int, error) {
+func (r *stream) Read(p []byte) (int, error) {
 	if len(r.rest) == 0 {
 		if r.offset >= r.size {
 			return 0, io.EOF
 		}
 		if err := r.next(); err != nil {
-			return 0, fmt.Errorf("stream blob %s: %w", r.digest, err)
+			return 0, r.store.readError(r.digest, err)
 		}
 	}
 	n := copy(p, r.rest)
@@ -260,8 +247,35 @@ func (r *remote) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// next fetches one chunk, preferring the node that served the previous one.
-func (r *remote) next() error {
+// next reads the next block or chunk.
+func (r *stream) next() (err error) {
+	if r.local == nil {
+		return r.nextRemote()
+	}
+	if r.rest, err = r.local.block(r.offset); err != nil {
+		_ = r.Close()
+		return r.failOver()
+	}
+	r.offset += int64(len(r.rest))
+	return nil
+}
+
+// failOver reads the first chunk from another node.
+func (r *stream) failOver() error {
+	ring := r.store.others(r.digest)
+	near := min(nearOwners, len(ring))
+	r.local, r.nodes, r.buf = nil, slices.Clone(ring[:near]), make([]byte, r.store.cfg.ChunkSize)
+	err := r.nextRemote()
+	if err != nil && r.ctx.Err() == nil && len(ring) > near {
+		// As in fetch, a non-owner may have a replica.
+		r.nodes = r.store.holders(r.ctx, r.digest, ring[near:])
+		err = r.nextRemote()
+	}
+	return err
+}
+
+// nextRemote fetches one chunk, preferring the node that served the previous one.
+func (r *stream) nextRemote() error {
 	var causes []error
 	for try := range fetchRounds * len(r.nodes) {
 		if try > 0 && try%len(r.nodes) == 0 {
@@ -288,5 +302,10 @@ func (r *remote) next() error {
 	return errors.Join(append(causes, ErrNotFound)...)
 }
 
-// Close does nothing.
-func (r *remote) Close() error { return nil }
+// Close closes the local file, if any.
+func (r *stream) Close() error {
+	if r.local == nil {
+		return nil
+	}
+	return r.local.Close()
+}

@@ -143,7 +143,7 @@ func TestCorruptReplicaIsNeverServed(t *testing.T) {
 	}
 }
 
-func TestQuarantineIsBounded(t *testing.T) {
+func TestQuarantineDeletesOnlyReplacedFiles(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "a")
 	for i := range quarantineMax + 5 {
@@ -153,6 +153,13 @@ func TestQuarantineIsBounded(t *testing.T) {
 	if n, err := c.stores["a"].Scrub(t.Context()); err != nil || n != quarantineMax+5 {
 		t.Errorf("scrub found %d, %v", n, err)
 	}
+	if files, err := os.ReadDir(filepath.Join(c.dirs["a"], quarantineDir)); err != nil || len(files) != quarantineMax+5 {
+		t.Errorf("before the repair, quarantine holds %d files, %v", len(files), err)
+	}
+	for i := range quarantineMax + 5 {
+		mustPut(t, c.stores["a"], content(uint64(i), 64))
+	}
+	c.stores["a"].trimQuarantine()
 	if files, err := os.ReadDir(filepath.Join(c.dirs["a"], quarantineDir)); err != nil || len(files) != quarantineMax {
 		t.Errorf("quarantine holds %d files, %v", len(files), err)
 	}

@@ -5,8 +5,7 @@ import (
 	"sync"
 )
 
-// flightKind distinguishes loads of the same digest, because a fetch runs a nested
-// verify.
+// flightKind distinguishes loads of the same digest.
 type flightKind uint8
 
 const (

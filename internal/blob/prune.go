@@ -84,7 +84,6 @@ func (s *Store) remove(d Digest, now time.Time) (bool, error) {
 	}
 	err := s.fs.Remove(s.path(d))
 	if err == nil {
-		s.dropHandleLocked(e)
 		delete(s.entries, d)
 		delete(s.failing, d)
 	}
@@ -180,7 +179,6 @@ func (s *Store) drop(d Digest) (bool, error) {
 	}
 	err := s.fs.Remove(s.path(d))
 	if err == nil {
-		s.dropHandleLocked(e)
 		delete(s.entries, d)
 	}
 	s.mu.Unlock()

@@ -25,7 +25,7 @@ func (s *Store) Put(ctx context.Context, r io.Reader) (Digest, int64, error) {
 		return Digest{}, 0, fmt.Errorf("put blob: %w", err)
 	}
 	d, size := st.digest(), st.size
-	if err := st.commit(d); err != nil {
+	if err := st.commit(ctx, d); err != nil {
 		return d, size, err
 	}
 	if err := s.replicate(ctx, d, size); err != nil {
@@ -163,8 +163,8 @@ func (s *Store) send(ctx context.Context, node string, d Digest, size int64) err
 	buf := make([]byte, min(int64(s.cfg.ChunkSize), max(size, 1)))
 	var offset int64
 	for stuck := 0; stuck < sendAttempts; {
-		n, err := f.ReadAt(buf[:min(int64(len(buf)), size-offset)], offset)
-		if err != nil && !errors.Is(err, io.EOF) {
+		n := min(int64(len(buf)), size-offset)
+		if err := f.readFull(buf[:n], offset); err != nil {
 			return fmt.Errorf("read blob %s: %w", d, err)
 		}
 		next, err := s.putChunk(ctx, node, Chunk{Digest: d, Size: size, Offset: offset, Data: buf[:n]})

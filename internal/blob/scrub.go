@@ -62,14 +62,12 @@ func (s *Store) scrubOne(ctx context.Context, d Digest) (ok bool, err error) {
 	if e == nil {
 		return true, nil
 	}
-	f, err := s.fs.Open(s.path(d))
-	if err != nil {
-		if !s.present(d) {
-			return true, nil
-		}
-		// The blob is indexed, but its file is missing or unreadable.
-		s.quarantine(d, e, err)
+	f, err := s.openFile(d, e)
+	if unusable(err) {
 		return false, nil
+	}
+	if err != nil {
+		return true, err
 	}
 	defer func() { _ = f.Close() }()
 	dropCache(f)
@@ -80,7 +78,7 @@ func (s *Store) scrubOne(ctx context.Context, d Digest) (ok bool, err error) {
 	case ctx.Err() != nil:
 		return true, ctx.Err()
 	}
-	s.quarantine(d, e, fmt.Errorf("scrub: %w", err))
+	_ = s.quarantine(d, e, fmt.Errorf("scrub: %w", err))
 	return false, nil
 }
 

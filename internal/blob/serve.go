@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,8 +21,8 @@ const (
 type upload struct {
 	store *Store
 	size  int64
-	// last is the arrival time of the latest chunk, in Unix nanoseconds.
-	last atomic.Int64
+	// last is the arrival time of the latest chunk.
+	last atomic.Pointer[time.Time]
 
 	mu    sync.Mutex
 	stage *tempBlob // nil before the first chunk and after the end
@@ -73,17 +72,13 @@ func (s *Store) ServeGet(ctx context.Context, d Digest, offset int64, buf []byte
 		return 0, 0, err
 	}
 	defer func() { _ = f.Close() }()
-	info, err := f.Stat()
-	if err != nil {
-		return 0, 0, fmt.Errorf("serve blob %s: %w", d, err)
-	}
-	size = info.Size()
+	size = f.size
 	if offset < 0 || offset > size {
 		return 0, size, fmt.Errorf("%w: offset %d of %d", ErrBadChunk, offset, size)
 	}
-	n, err = f.ReadAt(buf[:min(int64(len(buf)), ChunkMax, size-offset)], offset)
-	if err != nil && !errors.Is(err, io.EOF) {
-		return 0, size, fmt.Errorf("serve blob %s: %w", d, err)
+	n = int(min(int64(len(buf)), ChunkMax, size-offset))
+	if err := f.readFull(buf[:n], offset); err != nil {
+		return 0, size, fmt.Errorf("serve blob %s: %w", d, ErrNotFound)
 	}
 	return n, size, nil
 }
@@ -108,7 +103,7 @@ func (s *Store) ServePut(ctx context.Context, c Chunk) (next int64, err error) {
 	if rx == nil {
 		return c.Size, nil
 	}
-	next, err = rx.addChunk(c)
+	next, err = rx.addChunk(ctx, c)
 	if err != nil || next == c.Size {
 		s.removeUpload(c.Digest, rx)
 	}
@@ -131,15 +126,11 @@ func (s *Store) checkChunk(c Chunk) error {
 	return nil
 }
 
-// holds reports whether a verified local replica exists. A file from before the last
-// restart is verified first.
+// holds reports whether the local replica exists and is intact right now.
 func (s *Store) holds(ctx context.Context, d Digest) (bool, error) {
-	if s.touch(d) {
-		return true, nil
-	}
-	f, err := s.openLocal(ctx, d)
+	f, err := s.openWhole(ctx, d)
 	switch {
-	case errors.Is(err, ErrNotFound) || errors.Is(err, ErrMismatch):
+	case unusable(err):
 		return false, nil
 	case err != nil:
 		return false, err
@@ -168,16 +159,16 @@ func (s *Store) uploadFor(c Chunk) (*upload, error) {
 		return nil, ErrBusy
 	}
 	rx := &upload{store: s, size: c.Size}
-	rx.last.Store(time.Now().UnixNano())
+	rx.last.Store(new(time.Now()))
 	s.uploads[c.Digest] = rx
 	return rx, nil
 }
 
 // addChunk appends one chunk. An error aborts the upload.
-func (rx *upload) addChunk(c Chunk) (next int64, err error) {
+func (rx *upload) addChunk(ctx context.Context, c Chunk) (next int64, err error) {
 	rx.mu.Lock()
 	defer rx.mu.Unlock()
-	rx.last.Store(time.Now().UnixNano())
+	rx.last.Store(new(time.Now()))
 	if rx.ended {
 		return 0, ErrBusy // just finished by another sender, or timed out
 	}
@@ -199,7 +190,7 @@ func (rx *upload) addChunk(c Chunk) (next int64, err error) {
 	}
 	st := rx.stage
 	rx.stage, rx.ended = nil, true // commit cleans up the temporary file
-	if err := st.commit(c.Digest); err != nil {
+	if err := st.commit(ctx, c.Digest); err != nil {
 		return 0, err
 	}
 	return rx.size, nil
@@ -219,7 +210,7 @@ func (s *Store) expireUploads(now time.Time) {
 	var idle []*upload
 	s.mu.Lock()
 	for d, rx := range s.uploads {
-		if now.UnixNano()-rx.last.Load() >= int64(receiveIdle) {
+		if now.Sub(*rx.last.Load()) >= receiveIdle {
 			idle = append(idle, rx)
 			delete(s.uploads, d)
 		}

@@ -1,13 +1,12 @@
 package blob
 
 import (
-	"container/list"
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -34,8 +33,6 @@ type Store struct {
 	mu sync.Mutex
 	// entries holds every blob in objectsDir.
 	entries map[Digest]*entry
-	// handles lists the entries with an open descriptor, most recently used first.
-	handles *list.List
 	// uploads holds the blobs being received from other nodes.
 	uploads map[Digest]*upload
 	// unreachable records when each unreachable node went down.
@@ -48,12 +45,8 @@ type Store struct {
 // entry is one local blob. Store.mu guards it.
 type entry struct {
 	size int64
-	// verified means that this process has hashed the file identified by id.
-	verified bool
-	id       fileID
-	// handle is nil before verification and after eviction.
-	handle *os.File
-	elem   *list.Element
+	// sums is nil until this process has hashed the file.
+	sums atomic.Pointer[checksums]
 	// unreferenced is when a collection first found no reference to the blob, or zero.
 	unreferenced time.Time
 }
@@ -73,7 +66,6 @@ func Open(cfg Config) (*Store, error) {
 		log:         cfg.Logger.With().Str("component", "blob").Logger(),
 		wake:        make(chan struct{}, 1),
 		entries:     map[Digest]*entry{},
-		handles:     list.New(),
 		uploads:     map[Digest]*upload{},
 		unreachable: map[string]time.Time{},
 		failing:     map[Digest]bool{},
@@ -97,7 +89,7 @@ func Open(cfg Config) (*Store, error) {
 	return s, nil
 }
 
-// Close cancels transfers and closes cached descriptors. Files returned by Open remain
+// Close cancels transfers. Files returned by Open remain
 // valid. Close is idempotent.
 func (s *Store) Close() {
 	s.mu.Lock()
@@ -109,11 +101,6 @@ func (s *Store) Close() {
 	s.flights.close()
 	for _, rx := range uploads {
 		rx.abandon()
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, e := range s.entries {
-		s.dropHandleLocked(e)
 	}
 }
 

@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 
@@ -116,67 +115,6 @@ func TestStoreSurvivesARestart(t *testing.T) {
 	}
 	if n := c.staged("a"); n != 0 {
 		t.Errorf("%d staging files survived", n)
-	}
-}
-
-// countingFS counts the files opened for reading.
-type countingFS struct {
-	Disk
-	mu    sync.Mutex
-	opens int
-}
-
-func (f *countingFS) Open(name string) (*os.File, error) {
-	f.mu.Lock()
-	f.opens++
-	f.mu.Unlock()
-	return f.Disk.Open(name)
-}
-
-func TestFilesAreVerifiedOncePerProcess(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, "a")
-	data := content(3, 1000)
-	d := mustPut(t, c.stores["a"], data)
-	fs := &countingFS{}
-	s := c.open("a", func(cfg *Config) { cfg.FS = fs })
-	for range 10 {
-		mustRead(t, s, d, data)
-	}
-	if fs.opens != 1 {
-		t.Errorf("the file was opened %d times for 10 uses", fs.opens)
-	}
-}
-
-func TestOpenDescriptorsAreBounded(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, "a")
-	s := c.open("a", func(cfg *Config) { cfg.OpenMax = 3 })
-	var digests []Digest
-	for i := range 10 {
-		digests = append(digests, mustPut(t, s, content(uint64(i), 200)))
-	}
-	for range 3 {
-		for i, d := range digests {
-			mustRead(t, s, d, content(uint64(i), 200))
-			if n := s.handles.Len(); n > 3 {
-				t.Fatalf("%d descriptors are kept open", n)
-			}
-		}
-	}
-}
-
-func TestFileChangedWhileNotKeptOpenIsVerifiedAgain(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, "a", "b")
-	s := c.open("a", func(cfg *Config) { cfg.OpenMax = 1 })
-	data := content(4, 300)
-	d := mustPut(t, s, data)
-	mustPut(t, s, content(5, 300)) // pushes the first out of the cache
-	c.corrupt("a", d)
-	mustRead(t, s, d, data) // from b
-	if got := c.gets["b"]; got == 0 {
-		t.Error("the corrupt copy was not replaced")
 	}
 }
 

@@ -1,6 +1,7 @@
 package blob
 
 import (
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -24,6 +25,7 @@ type tempBlob struct {
 	store *Store
 	file  File
 	hash  hash.Hash
+	sums  checksums
 	size  int64
 	// checked is the size covered by the last free space check.
 	checked int64
@@ -79,6 +81,7 @@ func (st *tempBlob) Write(p []byte) (int, error) {
 	}
 	n, err := st.file.Write(p)
 	st.hash.Write(p[:n])
+	_, _ = st.sums.Write(p[:n]) // never fails
 	st.size += int64(n)
 	if err != nil {
 		return n, fmt.Errorf("stage blob: %w", diskError(err))
@@ -100,15 +103,15 @@ func (st *tempBlob) discard() {
 // commit durably stores the data as blob d, unless a verified replica already exists.
 // It syncs the data before the rename, so a crash never exposes a partial blob, and
 // syncs the directory before returning. st cannot be used afterward.
-func (st *tempBlob) commit(d Digest) error {
+func (st *tempBlob) commit(ctx context.Context, d Digest) error {
 	s := st.store
 	if err := matches(st.hash, d); err != nil {
 		st.discard()
 		return fmt.Errorf("commit blob %s: %w", d, err)
 	}
-	if s.touch(d) {
+	if have, err := s.holds(ctx, d); have || err != nil {
 		st.discard()
-		return nil
+		return err
 	}
 	// Never retry a failed fsync. The kernel may have dropped the dirty pages, so a
 	// retry could falsely succeed.
@@ -121,14 +124,14 @@ func (st *tempBlob) commit(d Digest) error {
 		return fmt.Errorf("commit blob %s: %w", d, diskError(err))
 	}
 	etxtbsy.Settle(st.file.Name())
-	if err := s.publish(d, st.file.Name()); err != nil {
+	if err := s.publish(d, st.file.Name(), st.sums); err != nil {
 		return fmt.Errorf("commit blob %s: %w", d, diskError(err))
 	}
 	return nil
 }
 
 // publish renames a finished file into place and indexes it.
-func (s *Store) publish(d Digest, from string) error {
+func (s *Store) publish(d Digest, from string, sums checksums) error {
 	shard := filepath.Dir(s.path(d))
 	err := s.fs.MkdirAll(shard)
 	if err == nil {
@@ -145,30 +148,11 @@ func (s *Store) publish(d Digest, from string) error {
 		// it.
 		return errors.Join(err, s.fs.Remove(s.path(d)))
 	}
-	return s.addEntry(d)
-}
-
-// addEntry indexes a newly written, already verified file and caches its handle.
-func (s *Store) addEntry(d Digest) error {
-	f, err := s.fs.Open(s.path(d))
-	if err != nil {
-		return err
-	}
-	id, err := identify(f)
-	if err != nil {
-		_ = f.Close()
-		return err
-	}
-	e := &entry{size: id.size}
+	e := &entry{size: sums.size}
+	e.sums.Store(&sums)
 	s.mu.Lock()
-	if old := s.entries[d]; old != nil {
-		s.dropHandleLocked(old)
-	}
+	defer s.mu.Unlock()
 	s.entries[d] = e
-	s.mu.Unlock()
-	if !s.cacheHandle(d, e, f, id) {
-		_ = f.Close()
-	}
 	return nil
 }
 
@@ -182,7 +166,7 @@ func (s *Store) touch(d Digest) bool {
 
 func (s *Store) touchLocked(d Digest) bool {
 	e := s.entries[d]
-	if e == nil || !e.verified {
+	if e == nil || e.sums.Load() == nil {
 		return false
 	}
 	e.unreferenced = time.Time{}

@@ -171,6 +171,9 @@ func knownByType(err error) (Failure, bool) {
 	if e, ok := errors.AsType[*plugins.FunctionError](err); ok {
 		return FunctionFailure(e), true
 	}
+	if e, ok := errors.AsType[*blob.LostError](err); ok {
+		return Failure{Status: http.StatusInternalServerError, Code: wire.CodeInternal, Detail: e.Error(), Resend: wire.ResendNo}, true
+	}
 	if e, ok := errors.AsType[*state.RefusalError](err); ok {
 		status, code := refusalStatus(e.Code)
 		return Failure{Status: status, Code: code, Detail: e.Message, Resend: wire.ResendNo}, true

@@ -115,6 +115,9 @@ func toAPIError(err error) *apiError {
 	if e, ok := errors.AsType[*sigv4.Error](err); ok {
 		return signatureError(e)
 	}
+	if e, ok := errors.AsType[*blob.LostError](err); ok {
+		return &apiError{http.StatusInternalServerError, "InternalError", e.Error()}
+	}
 	for _, k := range errorMappings() {
 		if errors.Is(err, k.err) {
 			return &apiError{k.status, k.code, k.err.Error()}
