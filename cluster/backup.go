@@ -97,7 +97,7 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 	}
 	defer machine.Close()
 	inner, err := raftgroup.Recover(ctx, raftgroup.RecoverConfig{
-		Dir: dir.file(raftDir), ID: self, Advertise: address,
+		Dir: dir.file(raftDir), MarkFile: GroupMark(dir.path, controlGroup), ID: self, Advertise: address,
 		Voters: []raftgroup.Server{{ID: self, Addr: address}}, FSM: machine,
 		Backup: dir.file("raft-backup-" + time.Now().UTC().Format("20060102T150405.000")),
 		DryRun: dryRun, Logger: cfg.Logger,

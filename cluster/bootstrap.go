@@ -20,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/fsync"
+	"github.com/covey-dev/covey/internal/integrity"
 )
 
 const (
@@ -92,7 +93,7 @@ func bootstrap(cfg Config, view *state.View) (*InitResult, error) {
 		if err := view.ForNewCluster(id.Cluster).Snapshot(&b); err != nil {
 			return nil, err
 		}
-		if err := fsync.WriteFile(dir.file(restoreFile), b.Bytes()); err != nil {
+		if err := integrity.WriteFile(dir.file(restoreFile), b.Bytes()); err != nil {
 			return nil, err
 		}
 	}
@@ -200,12 +201,12 @@ func (d *dataDir) setPending(commands []*clusterpb.Command) error {
 			return fmt.Errorf("write pending commands: %w", err)
 		}
 	}
-	return fsync.WriteFile(d.file(pendingFile), b.Bytes())
+	return integrity.WriteFile(d.file(pendingFile), b.Bytes())
 }
 
 // pending reads the commands saved by setPending. ok is false if there are none.
 func (d *dataDir) pending() (commands []*clusterpb.Command, ok bool, err error) {
-	data, err := os.ReadFile(d.file(pendingFile))
+	data, err := integrity.ReadFile(d.file(pendingFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, false, nil
 	}
@@ -266,7 +267,7 @@ func (c *Cluster) commitPending(ctx context.Context) error {
 
 // installRestored installs a backup as the new cluster's initial state.
 func (c *Cluster) installRestored(ctx context.Context) error {
-	data, err := os.ReadFile(c.dir.file(restoreFile))
+	data, err := integrity.ReadFile(c.dir.file(restoreFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/integrity"
 )
 
 // Cluster is this node's handle on the cluster. It is safe for concurrent use.
@@ -107,9 +108,9 @@ func (c *Cluster) openDir() (func() error, error) {
 		return fail(err)
 	}
 	if c.creds.Identity().Node() != c.id.ID || c.creds.Authority().Cluster() != c.id.Cluster {
-		return fail(fmt.Errorf("keys of node %s: %w", c.creds.Identity().Node(), ErrForeign))
+		return fail(integrity.Damaged(dir.file(identityFile), "it does not match the certificate in %s", dir.file(keysDir)))
 	}
-	if c.boot, err = dir.nextBoot(); err != nil {
+	if c.boot, err = dir.nextBoot(c.cfg.Clock.Now(), c.cfg.Logger); err != nil {
 		return fail(err)
 	}
 	epoch, err := dir.epoch()
@@ -132,6 +133,9 @@ func (c *Cluster) openFSM() (func() error, error) {
 	}
 	if existing := m.View().ClusterID(); existing != "" && existing != c.id.Cluster {
 		return nil, errors.Join(fmt.Errorf("state of cluster %s: %w", existing, ErrForeign), m.Close())
+	}
+	if err := c.creds.LostCAKey(); err != nil && m.View().MemberCount() == 1 {
+		return nil, errors.Join(err, m.Close()) // no other node can send it again
 	}
 	c.fsm = m
 	return m.Close, nil
@@ -186,14 +190,15 @@ func (c *Cluster) openGossip() (func() error, error) {
 // openGroup opens the control Raft group, and bootstraps it on the cluster's first
 // node.
 func (c *Cluster) openGroup() (func() error, error) {
-	cfg := raftgroup.DefaultConfig()
-	cfg.Name, cfg.Dir = "control", c.dir.file(raftDir)
-	cfg.ID, cfg.Advertise = raftgroup.NodeID(c.id.ID), c.peerAddress
-	cfg.FSM, cfg.Mux = c.fsm, c.mux
-	cfg.Servers, cfg.BeforeChange, cfg.AfterChange = c.servers, c.beforeChange, c.afterChange
-	cfg.Exit, cfg.Timings, cfg.Limits, cfg.Disk = c.cfg.Exit, c.cfg.Timings.Raft, c.cfg.Limits, c.cfg.Disk
-	cfg.Logger, cfg.Registerer = c.cfg.Logger, c.cfg.Registerer
+	cfg := c.GroupConfig(controlGroup)
+	cfg.FSM, cfg.Limits = c.fsm, c.cfg.Limits
+	cfg.BeforeChange, cfg.AfterChange = c.beforeChange, c.afterChange
 	g, err := raftgroup.Open(cfg)
+	if errors.Is(err, integrity.ErrDamaged) {
+		if err = raftgroup.Repair(cfg, err); err == nil {
+			g, err = raftgroup.Open(cfg)
+		}
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -131,6 +131,7 @@ func FastTimings() Timings {
 	t.Raft.Heartbeat, t.Raft.Election, t.Raft.Lease = time.Second, time.Second, time.Second
 	t.Raft.Reconcile = 200 * time.Millisecond
 	t.Raft.Stable, t.Raft.Replace = 300*time.Millisecond, 5*time.Second
+	t.Raft.Scrub = 2 * time.Second
 	t.Gossip.Probe, t.Gossip.ProbeTimeout = 500*time.Millisecond, 400*time.Millisecond
 	t.Gossip.Gossip, t.Gossip.PushPull = 100*time.Millisecond, 2*time.Second
 	t.Gossip.Rejoin = time.Second

@@ -12,12 +12,19 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/fsync"
+	"github.com/covey-dev/covey/internal/integrity"
 )
 
 // dirFormat is the version of the data directory layout. Newer versions are rejected.
 const dirFormat = 1
+
+// controlGroup names the control plane's Raft group.
+const controlGroup = "control"
 
 // Files that this package keeps in the data directory.
 const (
@@ -28,7 +35,7 @@ const (
 	bootstrapFile = "bootstrap"
 	epochFile     = "epoch"
 	keysDir       = "keys"
-	raftDir       = "raft/control"
+	raftDir       = "raft/" + controlGroup
 	copyDir       = "state"
 )
 
@@ -97,18 +104,21 @@ func (d *dataDir) file(name string) string { return filepath.Join(d.path, name) 
 // identity reads the node's identity. It returns ErrNotInitialized if there is none.
 func (d *dataDir) identity() (identity, error) {
 	data, err := os.ReadFile(d.file(identityFile))
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) && !d.hasRun() {
 		return identity{}, fmt.Errorf("read %s: %w", d.path, ErrNotInitialized)
 	}
 	if err != nil {
-		return identity{}, fmt.Errorf("read identity: %w", err)
+		return identity{}, integrity.ReadError(d.file(identityFile), err)
 	}
 	var id identity
 	if err := json.Unmarshal(data, &id); err != nil {
-		return identity{}, fmt.Errorf("read identity: %w", err)
+		return identity{}, integrity.ReadError(d.file(identityFile), err)
 	}
-	if id.Format > dirFormat || id.ID == "" || id.Cluster == "" {
-		return identity{}, fmt.Errorf("read identity: %s has format %d, but this release supports format %d", d.path, id.Format, dirFormat)
+	if id.ID == "" || id.Cluster == "" {
+		return identity{}, integrity.Damaged(d.file(identityFile), "an ID is missing")
+	}
+	if id.Format > dirFormat {
+		return identity{}, fmt.Errorf("read identity: %s has format %d, but this release supports format %d", d.file(identityFile), id.Format, dirFormat)
 	}
 	return id, nil
 }
@@ -124,35 +134,37 @@ func (d *dataDir) setIdentity(id identity) error {
 	return fsync.WriteFile(d.file(identityFile), append(data, '\n'))
 }
 
-// nextBoot increments and returns the node's boot number.
-func (d *dataDir) nextBoot() (uint64, error) {
+// hasRun reports whether a node has ever opened its Raft log in this directory.
+func (d *dataDir) hasRun() bool {
+	_, err := os.Stat(GroupMark(d.path, controlGroup))
+	return err == nil || raftgroup.HasState(d.file(raftDir))
+}
+
+// nextBoot increments and returns the node's boot number. The number only has to grow, so
+// the time replaces one that was lost.
+func (d *dataDir) nextBoot(now time.Time, log zerolog.Logger) (uint64, error) {
 	boot := uint64(0)
-	data, err := os.ReadFile(d.file(bootFile))
+	data, err := integrity.ReadFile(d.file(bootFile))
 	if err == nil {
 		boot, err = strconv.ParseUint(strings.TrimSpace(string(data)), 10, 64)
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return 0, fmt.Errorf("read boot number: %w", err)
+	if err != nil && d.hasRun() {
+		log.Warn().Err(err).Msg("replacing the lost boot number")
+		boot = uint64(now.Unix())
 	}
 	boot++
-	return boot, fsync.WriteFile(d.file(bootFile), []byte(strconv.FormatUint(boot, 10)+"\n"))
+	return boot, integrity.WriteFile(d.file(bootFile), fmt.Appendln(nil, boot))
 }
 
-// epoch returns the ID of the log history that the local state belongs to, or "" if it
-// is unknown. Only an offline recovery changes it.
+// epoch returns the ID of the log history that the local state belongs to. Only an
+// offline recovery changes it.
 func (d *dataDir) epoch() (string, error) {
-	data, err := os.ReadFile(d.file(epochFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return "", nil
-	}
-	if err != nil {
-		return "", fmt.Errorf("read epoch: %w", err)
-	}
-	return strings.TrimSpace(string(data)), nil
+	data, err := integrity.ReadFile(d.file(epochFile))
+	return strings.TrimSpace(string(data)), err
 }
 
 func (d *dataDir) setEpoch(epoch string) error {
-	return fsync.WriteFile(d.file(epochFile), []byte(epoch+"\n"))
+	return integrity.WriteFile(d.file(epochFile), []byte(epoch+"\n"))
 }
 
 // bootstrapping reports whether the cluster's first commands are still uncommitted.

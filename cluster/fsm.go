@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -25,12 +26,25 @@ type fsm struct {
 	apply sync.Mutex
 
 	mu       sync.Mutex
-	position state.Index   // Last applied index.
-	changed  chan struct{} // Closed and replaced when position moves.
-	halted   error         // Set by an unreadable snapshot; guarded by mu.
+	position state.Index           // Last applied index.
+	changed  chan struct{}         // Closed and replaced when position moves.
+	halted   error                 // Set by an unreadable snapshot; guarded by mu.
+	recent   [viewsKept]hashedView // By index.
 }
 
-var _ raftgroup.FSM = (*fsm)(nil)
+var (
+	_ raftgroup.FSM    = (*fsm)(nil)
+	_ raftgroup.Hasher = (*fsm)(nil)
+)
+
+// viewsKept is how many recent views Hash can use. They share most of their memory.
+const viewsKept = 64
+
+// hashedView hashes a view when it is first asked to.
+type hashedView struct {
+	view *state.View
+	hash func() uint64
+}
 
 // applied is the value that Apply returns to the proposer.
 type applied struct {
@@ -46,7 +60,8 @@ func newFSM(dir string, log zerolog.Logger) (*fsm, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.copy, m.position = c, position
+	m.copy = c
+	m.advance(position)
 	return m, nil
 }
 
@@ -68,6 +83,20 @@ func (m *fsm) Position() (state.Index, <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.position, m.changed
+}
+
+// Applied implements raftgroup.Hasher.
+func (m *fsm) Applied() raftgroup.Index { return raftgroup.Index(m.View().Index()) }
+
+// Hash implements raftgroup.Hasher.
+func (m *fsm) Hash(index raftgroup.Index) (uint64, bool) {
+	m.mu.Lock()
+	slot := m.recent[index%viewsKept]
+	m.mu.Unlock()
+	if slot.view == nil || slot.view.Index() != state.Index(index) {
+		return 0, false
+	}
+	return slot.hash(), true
 }
 
 // Apply implements raftgroup.FSM.
@@ -149,6 +178,7 @@ func (m *fsm) restoreLocked(index state.Index, r io.Reader) error {
 	m.copy.rewrite(index, view)
 	m.mu.Lock()
 	m.halted = nil
+	clear(m.recent[:])
 	m.mu.Unlock()
 	m.advance(index)
 	return nil
@@ -159,6 +189,10 @@ func (m *fsm) advance(index state.Index) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.position = index
+	view := m.View()
+	if slot := &m.recent[view.Index()%viewsKept]; slot.view != view {
+		*slot = hashedView{view, sync.OnceValue(func() uint64 { return xxhash.Sum64String(view.Hash()) })}
+	}
 	close(m.changed)
 	m.changed = make(chan struct{})
 }

@@ -13,6 +13,22 @@ import (
 // GroupDir returns the directory of an additional Raft group within a data directory.
 func GroupDir(dataDir, name string) string { return filepath.Join(dataDir, "raft", name) }
 
+// GroupMark returns the path of a group's mark. It lies outside the raft directory, so
+// that losing that whole directory does not look like a first start.
+func GroupMark(dataDir, name string) string { return filepath.Join(dataDir, name+".mark") }
+
+// Group returns this node's member of the control group.
+func (c *Cluster) Group() *raftgroup.Group { return c.group }
+
+// seeds returns the nodes in peers.json.
+func (c *Cluster) seeds() []raftgroup.Server {
+	var servers []raftgroup.Server
+	for _, p := range c.dir.peers() {
+		servers = append(servers, raftgroup.Server{ID: raftgroup.NodeID(p.ID), Addr: p.Peer})
+	}
+	return servers
+}
+
 // GroupConfig returns the configuration for an additional Raft group on this node. The
 // group shares the peer port and the members, and prefers the control group's voters.
 // The caller supplies the state machine and may change timings and limits. Close the
@@ -20,6 +36,7 @@ func GroupDir(dataDir, name string) string { return filepath.Join(dataDir, "raft
 func (c *Cluster) GroupConfig(name string) raftgroup.Config {
 	cfg := raftgroup.DefaultConfig()
 	cfg.Name, cfg.Dir = name, GroupDir(c.cfg.DataDir, name)
+	cfg.MarkFile, cfg.Seeds = GroupMark(c.cfg.DataDir, name), c.seeds
 	cfg.ID, cfg.Advertise = raftgroup.NodeID(c.id.ID), c.peerAddress
 	cfg.Mux, cfg.Servers, cfg.ShareDiskWith = c.mux, c.servers, c.group
 	cfg.Exit, cfg.Timings, cfg.Disk = c.cfg.Exit, c.cfg.Timings.Raft, c.cfg.Disk

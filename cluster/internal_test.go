@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/rs/zerolog"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protodelim"
@@ -213,7 +214,7 @@ func TestDataDirPersistsIdentity(t *testing.T) {
 		t.Errorf("identity differs: %v\n%s", err, diff)
 	}
 	for want := range uint64(3) {
-		if boot, err := d.nextBoot(); err != nil || boot != want+1 {
+		if boot, err := d.nextBoot(time.Now(), zerolog.Nop()); err != nil || boot != want+1 {
 			t.Errorf("boot %d, %v; want %d", boot, err, want+1)
 		}
 	}
@@ -225,7 +226,7 @@ func TestDataDirPersistsIdentity(t *testing.T) {
 		t.Errorf("peers differ:\n%s", diff)
 	}
 	for file, data := range map[string]string{
-		identityFile: `{"format": 99, "id": "n", "cluster": "c"}`, bootFile: "many", peersFile: "[",
+		identityFile: `{"format": 99, "id": "n", "cluster": "c"}`, bootFile: "many", peersFile: "[", "control.mark": "",
 	} {
 		if err := os.WriteFile(filepath.Join(path, file), []byte(data), 0o600); err != nil {
 			t.Fatal(err)
@@ -234,7 +235,7 @@ func TestDataDirPersistsIdentity(t *testing.T) {
 	if _, err := d.identity(); err == nil || errors.Is(err, ErrNotInitialized) {
 		t.Errorf("identity of a newer format: %v", err)
 	}
-	if _, err := d.nextBoot(); err == nil {
+	if boot, err := d.nextBoot(time.Now(), zerolog.Nop()); err != nil || boot <= 3 {
 		t.Error("damaged boot number starts again at 1: the highest boot would lose")
 	}
 	if len(d.peers()) != 0 {

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"io/fs"
 	"os"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/fsync"
+	"github.com/covey-dev/covey/internal/integrity"
 )
 
 const (
@@ -64,7 +64,7 @@ func openLocalState(dir string, store *state.Store, log zerolog.Logger) (*localS
 	c := &localState{dir: dir, log: log, limit: journalMin}
 	position, err := c.loadSnapshot(store)
 	if err != nil {
-		log.Warn().Err(err).Msg("local state is unreadable")
+		log.Warn().Err(err).Str("file", c.path(copySnapshotFile)).Msg("local state is unreadable, rebuilding it")
 		// The journal is useless without its snapshot, and the next start must not
 		// apply a new journal on top of this snapshot.
 		if err := c.setAside(); err != nil {
@@ -73,7 +73,7 @@ func openLocalState(dir string, store *state.Store, log zerolog.Logger) (*localS
 	}
 	position, good, err := c.loadJournal(store, position)
 	if err != nil {
-		log.Warn().Err(err).Msg("local state journal is truncated")
+		c.keepJournal(good, err)
 	}
 	c.journal, err = os.OpenFile(c.path(copyJournalFile), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -85,6 +85,7 @@ func openLocalState(dir string, store *state.Store, log zerolog.Logger) (*localS
 		return nil, 0, fmt.Errorf("open local state: %w", err)
 	}
 	c.size = good
+	c.write(position, nil)
 	return c, position, nil
 }
 
@@ -97,7 +98,7 @@ func seekEnd(f *os.File) error {
 
 // setAside moves an unreadable copy out of the way, keeping the snapshot for debugging.
 func (c *localState) setAside() error {
-	err := os.Rename(c.path(copySnapshotFile), c.path(copySnapshotFile+".unreadable"))
+	err := os.Rename(c.path(copySnapshotFile), integrity.AsidePath(c.path(copySnapshotFile)))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -107,16 +108,32 @@ func (c *localState) setAside() error {
 	return nil
 }
 
+// keepJournal saves and reports a journal that is unusable after good bytes, unless a
+// power cut explains that: it leaves a short record or zeros.
+func (c *localState) keepJournal(good int64, cause error) {
+	path := c.path(copyJournalFile)
+	data, err := os.ReadFile(path)
+	rest := data[min(good, int64(len(data))):]
+	if errors.Is(cause, io.ErrUnexpectedEOF) || bytes.Contains(rest, make([]byte, journalHead)) {
+		c.log.Debug().Err(cause).Str("file", path).Msg("discarding a write that a crash interrupted")
+		return
+	}
+	if err == nil {
+		err = fsync.WriteFile(integrity.AsidePath(path), data)
+	}
+	c.log.Warn().Err(errors.Join(cause, err)).Str("file", path).Msg("local state is unreadable, rebuilding it")
+}
+
 // loadSnapshot restores the snapshot, if there is one.
 func (c *localState) loadSnapshot(store *state.Store) (state.Index, error) {
-	f, err := os.Open(c.path(copySnapshotFile))
+	data, err := integrity.ReadFile(c.path(copySnapshotFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}
 	if err != nil {
 		return 0, err
 	}
-	defer f.Close()
+	f := bytes.NewReader(data)
 	var head [len(copyMagic) + 8]byte
 	if _, err := io.ReadFull(f, head[:]); err != nil {
 		return 0, fmt.Errorf("read header: %w", err)
@@ -127,9 +144,7 @@ func (c *localState) loadSnapshot(store *state.Store) (state.Index, error) {
 	if err := store.Restore(f); err != nil {
 		return 0, err
 	}
-	if info, err := f.Stat(); err == nil {
-		c.limit = max(journalMin, info.Size())
-	}
+	c.limit = max(journalMin, f.Size())
 	index := state.Index(binary.LittleEndian.Uint64(head[len(copyMagic):]))
 	return max(index, store.View().Index()), nil
 }
@@ -155,6 +170,9 @@ func (c *localState) loadJournal(store *state.Store, position state.Index) (stat
 			return position, good, err
 		}
 		if index > position {
+			if len(data) == 0 {
+				return position, good, integrity.Damaged(c.path(copySnapshotFile), "the state at index %d is missing", index)
+			}
 			if _, err := store.Apply(index, data); err != nil && !errors.Is(err, state.ErrIndex) {
 				return position, good, err
 			}
@@ -178,7 +196,7 @@ func readCommand(r io.Reader) (state.Index, []byte, error) {
 	if _, err := io.ReadFull(r, data); err != nil {
 		return 0, nil, fmt.Errorf("journal record is truncated: %w", io.ErrUnexpectedEOF)
 	}
-	sum := crc32.Update(crc32.Checksum(head[8:], castagnoli()), castagnoli(), data)
+	sum := integrity.Sum(integrity.Sum(0, head[8:]), data)
 	if sum != binary.LittleEndian.Uint32(head[4:]) {
 		return 0, nil, errors.New("journal record is corrupt")
 	}
@@ -192,12 +210,9 @@ func appendCommand(b []byte, index state.Index, data []byte) []byte {
 	b = binary.LittleEndian.AppendUint32(b, 0)
 	b = binary.LittleEndian.AppendUint64(b, uint64(index))
 	b = append(b, data...)
-	binary.LittleEndian.PutUint32(b[start+4:], crc32.Checksum(b[start+8:], castagnoli()))
+	binary.LittleEndian.PutUint32(b[start+4:], integrity.Sum(0, b[start+8:]))
 	return b
 }
-
-// castagnoli returns the CRC-32C table, which the standard library caches.
-func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
 // append records the command that produced view.
 func (c *localState) append(index state.Index, data []byte, view *state.View) {
@@ -205,6 +220,12 @@ func (c *localState) append(index state.Index, data []byte, view *state.View) {
 		c.rewrite(index, view)
 		return
 	}
+	c.write(index, data)
+}
+
+// write appends a record to the journal. A record without data states the position that
+// the following commands build on, so that they are never applied to an older snapshot.
+func (c *localState) write(index state.Index, data []byte) {
 	c.buf = appendCommand(c.buf[:0], index, data)
 	n, err := c.journal.Write(c.buf)
 	c.size += int64(n)
@@ -227,7 +248,7 @@ func (c *localState) rewrite(index state.Index, view *state.View) {
 	}
 	// A crash before the journal is emptied is safe, because replay skips commands that
 	// the snapshot covers.
-	if err := fsync.WriteFile(c.path(copySnapshotFile), b.Bytes()); err != nil {
+	if err := integrity.WriteFile(c.path(copySnapshotFile), b.Bytes()); err != nil {
 		c.fail(err)
 		return
 	}
@@ -236,6 +257,7 @@ func (c *localState) rewrite(index state.Index, view *state.View) {
 		return
 	}
 	c.limit = max(journalMin, int64(b.Len()))
+	c.write(index, nil)
 }
 
 func (c *localState) emptyJournal() error {

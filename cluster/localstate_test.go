@@ -143,6 +143,9 @@ func TestCorruptLocalStateLoadsOlderState(t *testing.T) {
 		t.Helper()
 		other := t.TempDir()
 		for file, data := range map[string][]byte{copySnapshotFile: s, copyJournalFile: j} {
+			if data == nil {
+				continue
+			}
 			if err := os.WriteFile(filepath.Join(other, file), data, 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -161,6 +164,7 @@ func TestCorruptLocalStateLoadsOlderState(t *testing.T) {
 			t.Errorf("%s: copy is not usable any more", name)
 		}
 	}
+	damage("snapshot deleted", nil, journal)
 	for n := 0; n < len(journal); n += 7 {
 		damage(fmt.Sprintf("journal cut at %d", n), snapshot, journal[:n])
 		flipped := bytes.Clone(journal)
@@ -171,9 +175,6 @@ func TestCorruptLocalStateLoadsOlderState(t *testing.T) {
 		damage(fmt.Sprintf("snapshot cut at %d", n), snapshot[:n], journal)
 		flipped := bytes.Clone(snapshot)
 		flipped[n] ^= 0x10
-		if n >= len(copyMagic) && n < len(copyMagic)+8 {
-			continue // The position alone says nothing about the state.
-		}
 		damage(fmt.Sprintf("snapshot flipped at %d", n), flipped, journal)
 	}
 }

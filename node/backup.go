@@ -234,7 +234,8 @@ func Recover(ctx context.Context, cfg Config, dryRun bool) (*cluster.RecoverRepo
 func recoverEvents(ctx context.Context, cfg Config, report *cluster.RecoverReport) error {
 	kept, err := broker.Recover(ctx, broker.RecoverConfig{
 		Dir: cluster.GroupDir(cfg.DataDir, eventsGroup), Backup: report.Backup + "-" + eventsGroup,
-		Self: raftgroup.Server{ID: report.New[0].ID, Addr: report.New[0].Addr}, Logger: cfg.Logger,
+		MarkFile: cluster.GroupMark(cfg.DataDir, eventsGroup),
+		Self:     raftgroup.Server{ID: report.New[0].ID, Addr: report.New[0].Addr}, Logger: cfg.Logger,
 	})
 	if err == nil && !kept {
 		cfg.Logger.Warn().Msg("no local event store: queues, streams, buckets and tables start empty")

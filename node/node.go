@@ -219,7 +219,7 @@ func (n *Node) clusterConfig() (cluster.Config, error) {
 	}
 	c.OnWarm, c.OnPeers = n.onWarm, n.onPeers
 	c.Exit = func(reason error) {
-		n.log.Error().Err(reason).Msg("disk does not respond, exiting")
+		n.log.Error().Err(reason).Msg("disk failed, exiting so that a restart can recover")
 		n.cfg.Exit(exitDisk)
 	}
 	c.Clock, c.Logger, c.Registerer = n.cfg.Clock, n.cfg.Logger, n.registry
@@ -229,7 +229,7 @@ func (n *Node) clusterConfig() (cluster.Config, error) {
 // blobDir is the blob store's directory within the data directory.
 const blobDir = "blobs"
 
-// exitDisk is the exit code of a node whose disk hangs (EX_SOFTWARE, so that a
+// exitDisk is the exit code of a node whose disk fails (EX_SOFTWARE, so that a
 // service manager restarts it).
 const exitDisk = 70
 

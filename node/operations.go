@@ -116,9 +116,14 @@ func (o operations) Status(ctx context.Context) wire.Status {
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
+	var problems []string
+	var asking sync.WaitGroup
+	asking.Go(func() { s.Groups, s.FaultTolerance = n.quorums(ctx) })
+	asking.Go(func() { problems = n.clusterProblems(ctx) })
 	_, err := n.cluster.Consistent(ctx)
+	asking.Wait()
 	s.Quorum = err == nil
-	s.Warnings = n.warnings(&s)
+	s.Warnings = slices.Concat(problems, quorumWarnings(s.Groups), n.warnings(&s))
 	return s
 }
 
@@ -207,7 +212,7 @@ func (o operations) Ready(context.Context) []wire.Check {
 	if n.cluster.Leader() == "" {
 		leader.Detail = "no leader: deployed functions keep working, but changes fail"
 	}
-	return append(checks, halted, leader)
+	return append(checks, halted, n.replicaCheck(), leader)
 }
 
 // Backup implements management.Operations.

@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"github.com/covey-dev/covey/internal/fsync"
+	"github.com/covey-dev/covey/internal/integrity"
 )
 
 // The files of a node's keys directory, all 0600.
@@ -67,10 +68,10 @@ func CreateCredentials(dir string, authority *Authority, identity *Identity, gos
 		return nil, fmt.Errorf("create credentials: %w", err)
 	}
 	c := &Credentials{dir: dir, gossipKey: gossipKey, authority: authority.WithoutKey()}
-	if err := fsync.WriteFile(filepath.Join(dir, authorityCertFile), encodeCert(authority.Certificate())); err != nil {
+	if err := integrity.WriteFile(filepath.Join(dir, authorityCertFile), encodeCert(authority.Certificate())); err != nil {
 		return nil, err
 	}
-	if err := fsync.WriteFile(filepath.Join(dir, gossipKeyFile), encodePEM("COVEY GOSSIP KEY", gossipKey)); err != nil {
+	if err := integrity.WriteFile(filepath.Join(dir, gossipKeyFile), encodePEM("COVEY GOSSIP KEY", gossipKey)); err != nil {
 		return nil, err
 	}
 	if err := c.SetIdentity(identity); err != nil {
@@ -149,6 +150,15 @@ func (c *Credentials) loadCAKeys() error {
 	return nil
 }
 
+// LostCAKey returns an error if the key-encryption key is stored without the CA key. A
+// crash while the keys are stored or wiped also leaves them that way.
+func (c *Credentials) LostCAKey() error {
+	if _, err := os.Stat(filepath.Join(c.dir, kekFile)); err != nil || c.Authority().CanSign() {
+		return nil
+	}
+	return integrity.ReadError(filepath.Join(c.dir, authorityKeyFile), fs.ErrNotExist)
+}
+
 // Authority returns the cluster's CA. It can sign only if this node has the CA keys.
 func (c *Credentials) Authority() *Authority {
 	c.mu.RLock()
@@ -181,14 +191,14 @@ func (c *Credentials) SetIdentity(identity *Identity) error {
 	}
 	// Use one file, so that a crash cannot leave a mismatched key and certificate.
 	both := append(encodePEM("EC PRIVATE KEY", keyDER), encodeCert(identity.Certificate())...)
-	if err := fsync.WriteFile(filepath.Join(c.dir, nodeKeyFile), both); err != nil {
+	if err := integrity.WriteFile(filepath.Join(c.dir, nodeKeyFile), both); err != nil {
 		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.identity = identity
 	// This copy is for operators and external tools. Covey never reads it.
-	return fsync.WriteFile(filepath.Join(c.dir, nodeCertFile), encodeCert(identity.Certificate()))
+	return integrity.WriteFile(filepath.Join(c.dir, nodeCertFile), encodeCert(identity.Certificate()))
 }
 
 // CAKeys returns the CA keys and reports whether this node has them.
@@ -215,10 +225,10 @@ func (c *Credentials) StoreCAKeys(keys CAKeys) error {
 		return fmt.Errorf("store CA keys: %w", err)
 	}
 	// Write the CA key last, because its presence means that both keys are stored.
-	if err := fsync.WriteFile(filepath.Join(c.dir, kekFile), encodePEM("COVEY KEY ENCRYPTION KEY", keys.KEK)); err != nil {
+	if err := integrity.WriteFile(filepath.Join(c.dir, kekFile), encodePEM("COVEY KEY ENCRYPTION KEY", keys.KEK)); err != nil {
 		return err
 	}
-	if err := fsync.WriteFile(filepath.Join(c.dir, authorityKeyFile), encodePEM("EC PRIVATE KEY", keyDER)); err != nil {
+	if err := integrity.WriteFile(filepath.Join(c.dir, authorityKeyFile), encodePEM("EC PRIVATE KEY", keyDER)); err != nil {
 		return err
 	}
 	c.authority, c.kek = authority, keys.KEK
@@ -267,7 +277,7 @@ func readPEM(path string) ([]byte, error) { return readPEMBlock(path, "") }
 
 // readPEMBlock returns the first block of the given kind. An empty kind matches any.
 func readPEMBlock(path, kind string) ([]byte, error) {
-	data, err := os.ReadFile(path)
+	data, err := integrity.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("read key file: %w", err)
 	}
@@ -293,9 +303,13 @@ func wipeFile(path string) error {
 	if err != nil {
 		return fmt.Errorf("wipe %s: %w", path, err)
 	}
+	// Remove it first, so that a crash cannot leave a file that looks damaged.
+	if err := errors.Join(os.Remove(path), fsync.SyncDir(filepath.Dir(path))); err != nil {
+		return fmt.Errorf("wipe %s: %w", path, errors.Join(err, f.Close()))
+	}
 	_, werr := f.Write(make([]byte, info.Size()))
-	if err := errors.Join(werr, f.Sync(), f.Close(), os.Remove(path)); err != nil {
+	if err := errors.Join(werr, f.Sync(), f.Close()); err != nil {
 		return fmt.Errorf("wipe %s: %w", path, err)
 	}
-	return fsync.SyncDir(filepath.Dir(path))
+	return nil
 }

@@ -38,6 +38,8 @@ func (g *Group) manageMembers(ctx context.Context) {
 	t := g.cfg.Timings
 	m := &manager{g: g, ctx: ctx, probe: newProber(g)}
 	defer m.probe.close()
+	g.prober.Store(m.probe)
+	defer g.prober.Store(nil)
 	m.pilot = autopilot.New(&pilotRaft{Raft: g.raft, m: m}, m,
 		autopilot.WithPromoter(m),
 		autopilot.WithUpdateInterval(t.Health),
@@ -267,6 +269,9 @@ func (m *manager) checkMajority(ctx context.Context, id NodeID, votes bool) erro
 	alive := func(id NodeID) bool {
 		stats, ok := probed[raft.ServerID(id)]
 		return ok && stats.LastContact >= 0
+	}
+	if votes && !alive(id) {
+		return fmt.Errorf("promote %s: it is unreachable or still catching up", id)
 	}
 	if !hasLiveMajority(voters, alive) {
 		return fmt.Errorf("change the vote of %s: too few of the voters %v are reachable", id, voters)

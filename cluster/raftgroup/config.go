@@ -55,6 +55,11 @@ type Timings struct {
 	// Replace is how long a member must be unreachable from the leader before it is
 	// replaced.
 	Replace time.Duration
+	// Scrub is the interval between comparisons of the state hash, and the minimum
+	// interval between checks of all files.
+	Scrub time.Duration
+	// Repair is how long a damaged member waits for a leader to remove it.
+	Repair time.Duration
 }
 
 // DefaultTimings returns the timings of a production group. With them a killed
@@ -70,6 +75,8 @@ func DefaultTimings() Timings {
 		Reconcile: 2 * time.Second,
 		Stable:    3 * time.Second,
 		Replace:   30 * time.Second,
+		Scrub:     10 * time.Second,
+		Repair:    15 * time.Second,
 	}
 }
 
@@ -143,6 +150,9 @@ type Config struct {
 	// Dir holds the group's files and is created if necessary. Only one process can use
 	// it at a time.
 	Dir string
+	// MarkFile records how much Dir must hold, so it belongs outside Dir. The default is
+	// Dir + ".mark".
+	MarkFile string
 	// ID is this node's ID.
 	ID NodeID
 	// Advertise is this node's own peer address.
@@ -165,6 +175,9 @@ type Config struct {
 	// replicated state. It is called often and concurrently, and must not block. An
 	// empty result means unknown and causes no changes.
 	Servers func() []Server
+	// Seeds, if set, returns more nodes to ask for a repair, in case the damage has also
+	// emptied Servers.
+	Seeds func() []Server
 	// BeforeChange, if set, is called on the leader before a role change. An error
 	// postpones the change. It may block until its context is done.
 	BeforeChange func(context.Context, Change) error
@@ -173,8 +186,8 @@ type Config struct {
 	// ManualMembership disables automatic role changes.
 	ManualMembership bool
 
-	// Exit terminates the process after an unrecoverable disk failure. It is called at
-	// most once. Required.
+	// Exit terminates the process if the disk hangs, stays full or returns damaged data.
+	// It is called at most once. Required.
 	Exit func(reason error)
 
 	Timings    Timings
@@ -237,6 +250,8 @@ func (t *Timings) validate() error {
 		{"Reconcile", t.Reconcile},
 		{"Stable", t.Stable},
 		{"Replace", t.Replace},
+		{"Scrub", t.Scrub},
+		{"Repair", t.Repair},
 	} {
 		// Raft itself refuses election timings under 5 ms.
 		if d.d < 5*time.Millisecond {

@@ -191,7 +191,7 @@ func (w *diskWatch) fatal(reason error) {
 	default:
 	}
 	w.exited.Do(func() {
-		w.log.Error().Err(reason).Msg("unrecoverable disk failure, exiting")
+		w.log.Error().Err(reason).Msg("disk failure, exiting")
 		w.exit(reason)
 	})
 }

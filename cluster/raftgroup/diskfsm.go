@@ -22,6 +22,10 @@ import (
 type DiskFSM interface {
 	// Applied returns the index of the last applied entry.
 	Applied() Index
+	// Path names the state's file in errors. It must be inside Config.Dir.
+	Path() string
+	// Verify reads and checks the whole state without blocking Apply.
+	Verify(ctx context.Context) error
 	// Sync makes all applied entries durable. The log retains them until then.
 	Sync() error
 	// Apply applies committed entries in order and returns one result per entry. On

@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/covey-dev/covey/internal/integrity"
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
@@ -30,6 +31,10 @@ type diskRecord struct {
 	applied  int   // entries since the start
 	restored int
 }
+
+func (d *diskRecord) Path() string { return d.path }
+
+func (d *diskRecord) Verify(context.Context) error { return nil }
 
 // openDiskRecord loads a diskRecord from its file.
 func openDiskRecord(t testing.TB, r *record, path string) *diskRecord {
@@ -366,7 +371,7 @@ func TestCrashWhileAStateIsInstalled(t *testing.T) {
 	// The copy is slightly ahead of its snapshot's index.
 	s, fsm := received(t, fullState, 12, 9)
 	b := newDiskAdapter(fsm, nil, s.mark)
-	if err := b.resume(s); err != nil {
+	if err := b.resume(s, 0); err != nil {
 		t.Fatal(err)
 	}
 	if applied, _ := b.progress(); applied != 12 || fsm.read().Count != 7 {
@@ -375,7 +380,7 @@ func TestCrashWhileAStateIsInstalled(t *testing.T) {
 	if meta, err := s.newest(); err != nil || meta.Size != headerSize || meta.Index != 9 {
 		t.Errorf("snapshot %+v, %v", meta, err)
 	}
-	if err := newDiskAdapter(fsm, nil, s.mark).resume(s); err != nil || fsm.restored != 1 {
+	if err := newDiskAdapter(fsm, nil, s.mark).resume(s, 0); err != nil || fsm.restored != 1 {
 		t.Errorf("the second start restored %d times: %v", fsm.restored, err)
 	}
 }
@@ -383,7 +388,7 @@ func TestCrashWhileAStateIsInstalled(t *testing.T) {
 func TestLostStateIsNotTakenForAnEmptyOne(t *testing.T) {
 	t.Parallel()
 	s, fsm := received(t, markedState, 9, 9)
-	if err := newDiskAdapter(fsm, nil, s.mark).resume(s); !errors.Is(err, ErrDamaged) {
+	if err := newDiskAdapter(fsm, nil, s.mark).resume(s, 0); !errors.Is(err, integrity.ErrDamaged) {
 		t.Errorf("resumed without the state: %v", err)
 	}
 }

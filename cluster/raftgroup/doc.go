@@ -17,9 +17,9 @@
 // # Non-goals
 //
 // The package does not forward proposals to the leader, decide cluster membership, or
-// consult gossip. It calls Config.Exit only when the disk hangs or stays full.
-// Heartbeats do not touch the disk, so a leader that cannot write would otherwise stay
-// leader.
+// consult gossip. It calls Config.Exit only when the disk hangs, stays full or returns
+// damaged data. Heartbeats do not touch the disk, so a leader that cannot write would
+// otherwise stay leader. Damage is handled at the next start; see Repair.
 //
 // See the transport type for how heartbeats are handled.
 package raftgroup

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -16,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/covey-dev/covey/internal/fsync"
+	"github.com/covey-dev/covey/internal/integrity"
 )
 
 const (
@@ -28,15 +28,17 @@ const (
 	frameSize = 8
 	// fieldsSize is the size of an entry's fixed fields.
 	fieldsSize = 29
+	// typeOffset locates the entry's type among them. Its startsWrite bit is set in the
+	// first entry of each write.
+	typeOffset, startsWrite = 24, 0x80
 )
 
 // entryLog stores consecutive entries in append-only segment files. A batch costs one
 // write and one sync, whereas a B-tree syncs twice and writes whole pages.
 type entryLog struct {
 	dir string
-	// covered returns the index of the newest snapshot. Gaps are allowed up to that
-	// index, or anywhere if covered is nil.
-	covered func() (uint64, error)
+	// invalid holds the bytes found after the last valid entry, until keepTail is called.
+	invalid []byte
 
 	writing sync.Mutex // serializes writes; guards torn and buffer
 	torn    bool       // a failed write or truncation may have left bytes after the last entry
@@ -68,29 +70,20 @@ func (s *segment) offset(index uint64) int64 {
 }
 
 // openEntries opens the log in dir. It tolerates a torn write at the very end, which
-// was never acknowledged. It syncs the existing data, because the process may have
+// the mark must not cover. It syncs the existing data, because the process may have
 // crashed between a write and its sync, and Raft does not rewrite entries that it
 // finds.
 func openEntries(dir string) (*entryLog, error) {
 	files, err := os.ReadDir(dir)
 	if err != nil {
-		return nil, fmt.Errorf("open log: %w", err)
+		return nil, integrity.ReadError(dir, err)
 	}
 	files = slices.DeleteFunc(files, func(f fs.DirEntry) bool { return filepath.Ext(f.Name()) != ".log" })
 	l := &entryLog{dir: dir}
-	for i, file := range files {
-		path := filepath.Join(dir, file.Name())
-		s, whole, err := openSegment(path)
-		if err == nil {
-			l.segments = append(l.segments, s)
-			if i > 0 && s.first != l.segments[i-1].next() || !whole && i < len(files)-1 {
-				err = fmt.Errorf("%w: entries before %s are missing", ErrDamaged, path)
-			}
+	for _, file := range files {
+		if err := l.load(filepath.Join(dir, file.Name())); err != nil {
+			return nil, errors.Join(err, l.Close())
 		}
-		if err != nil {
-			return nil, errors.Join(fmt.Errorf("open log: %w", err), l.Close())
-		}
-		l.torn = !whole
 	}
 	if n := len(l.segments); n > 0 {
 		if len(l.segments[0].ends) > 0 {
@@ -103,15 +96,32 @@ func openEntries(dir string) (*entryLog, error) {
 	return l, nil
 }
 
-// openSegment indexes a segment file and reports whether it ends cleanly.
-func openSegment(path string) (s *segment, whole bool, err error) {
+// load adds the next segment.
+func (l *entryLog) load(path string) error {
+	s, invalid, err := openSegment(path)
+	if err != nil {
+		return err
+	}
+	l.segments = append(l.segments, s)
+	if n := len(l.segments); n > 1 && s.first != l.segments[n-2].next() {
+		return l.missing(l.segments[n-2].next(), s.first-1)
+	}
+	if hasLaterWrite(invalid) {
+		return integrity.Damaged(path, "checksum mismatch in entry %d", s.next())
+	}
+	l.invalid, l.torn = invalid, len(invalid) > 0
+	return nil
+}
+
+// openSegment indexes a segment file and returns the bytes after its last valid entry.
+func openSegment(path string) (s *segment, invalid []byte, err error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
-		return nil, false, err
+		return nil, nil, integrity.ReadError(path, err)
 	}
 	s = &segment{}
 	if _, err := fmt.Sscanf(filepath.Base(path), "%d.log", &s.first); err != nil {
-		return nil, false, fmt.Errorf("parse name of %s: %w", path, err)
+		return nil, nil, fmt.Errorf("parse name of %s: %w", path, err)
 	}
 	at := 0
 	for {
@@ -124,26 +134,27 @@ func openSegment(path string) (s *segment, whole bool, err error) {
 		s.ends = append(s.ends, int64(at))
 	}
 	s.file, err = os.OpenFile(path, os.O_RDWR, 0)
-	return s, at == len(data), err
+	return s, slices.Clone(data[at:]), err
 }
 
-// appendEntry appends a framed entry to b.
+// appendEntry appends a framed entry to the write in b.
 func appendEntry(b []byte, l *raft.Log) []byte {
-	begin := len(b)
+	begin, kind := len(b), byte(l.Type)
+	if begin == 0 {
+		kind |= startsWrite
+	}
 	b = append(b, make([]byte, frameSize)...)
 	b = binary.LittleEndian.AppendUint64(b, l.Index)
 	b = binary.LittleEndian.AppendUint64(b, l.Term)
 	b = binary.LittleEndian.AppendUint64(b, uint64(l.AppendedAt.UnixNano()))
-	b = append(b, byte(l.Type))
+	b = append(b, kind)
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(l.Extensions)))
 	b = append(append(b, l.Extensions...), l.Data...)
 	body := b[begin+frameSize:]
 	binary.LittleEndian.PutUint32(b[begin:], uint32(len(body)))
-	binary.LittleEndian.PutUint32(b[begin+4:], crc32.Checksum(body, castagnoli))
+	binary.LittleEndian.PutUint32(b[begin+4:], integrity.Sum(0, body))
 	return b
 }
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // decodeEntry decodes the first entry in b and returns its size. The entry's data
 // aliases b.
@@ -157,11 +168,11 @@ func decodeEntry(b []byte, out *raft.Log) (size int, ok bool) {
 	}
 	body := b[frameSize : frameSize+n]
 	extensions := uint64(binary.LittleEndian.Uint32(body[25:]))
-	if crc32.Checksum(body, castagnoli) != binary.LittleEndian.Uint32(b[4:]) || fieldsSize+extensions > n {
+	if integrity.Sum(0, body) != binary.LittleEndian.Uint32(b[4:]) || fieldsSize+extensions > n {
 		return 0, false
 	}
 	*out = raft.Log{
-		Index: binary.LittleEndian.Uint64(body), Term: binary.LittleEndian.Uint64(body[8:]), Type: raft.LogType(body[24]),
+		Index: binary.LittleEndian.Uint64(body), Term: binary.LittleEndian.Uint64(body[8:]), Type: raft.LogType(body[typeOffset] &^ startsWrite),
 		AppendedAt: time.Unix(0, int64(binary.LittleEndian.Uint64(body[16:]))),
 		Extensions: body[fieldsSize : fieldsSize+extensions], Data: body[fieldsSize+extensions:],
 	}
@@ -196,13 +207,18 @@ func (l *entryLog) GetLog(index uint64, out *raft.Log) error {
 	if l.first == 0 || index < l.first || index > l.last() {
 		return raft.ErrLogNotFound
 	}
-	s := l.segments[l.find(index)]
-	data := make([]byte, s.offset(index+1)-s.offset(index))
-	if _, err := s.file.ReadAt(data, s.offset(index)); err != nil {
-		return fmt.Errorf("read entry %d: %w", index, err)
+	return l.segments[l.find(index)].read(index, new([]byte), out)
+}
+
+// read reads and checks an entry. Its data aliases buffer, which grows as needed.
+func (s *segment) read(index uint64, buffer *[]byte, out *raft.Log) error {
+	size := int(s.offset(index+1) - s.offset(index))
+	*buffer = slices.Grow((*buffer)[:0], size)[:size]
+	if _, err := s.file.ReadAt(*buffer, s.offset(index)); err != nil {
+		return integrity.ReadError(s.file.Name(), fmt.Errorf("read entry %d: %w", index, err))
 	}
-	if _, ok := decodeEntry(data, out); !ok {
-		return fmt.Errorf("%w: entry %d is corrupt", ErrDamaged, index)
+	if _, ok := decodeEntry(*buffer, out); !ok || out.Index != index {
+		return integrity.Damaged(s.file.Name(), "checksum mismatch in entry %d", index)
 	}
 	return nil
 }
@@ -219,25 +235,10 @@ func (l *entryLog) find(index uint64) int {
 // StoreLog implements raft.LogStore.
 func (l *entryLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
 
-// StoreLogs implements raft.LogStore. Overwriting an entry discards all later ones. A
-// gap means that a snapshot was installed, so all earlier entries are discarded.
+// StoreLogs implements raft.LogStore. The entries must continue the log.
 func (l *entryLog) StoreLogs(entries []*raft.Log) error {
-	if len(entries) == 0 {
-		return nil
-	}
 	l.writing.Lock()
 	defer l.writing.Unlock()
-	if last, next := l.last(), entries[0].Index; last != 0 && next != last+1 {
-		if next > last {
-			if err := l.checkGap(last+1, next-1); err != nil {
-				return err
-			}
-			next = l.first
-		}
-		if err := l.remove(next, last); err != nil {
-			return err
-		}
-	}
 	s, err := l.tail(entries[0].Index)
 	if err != nil {
 		return err
@@ -269,22 +270,6 @@ func (l *entryLog) StoreLogs(entries []*raft.Log) error {
 	return nil
 }
 
-// checkGap rejects a gap that no snapshot covers. Raft creates one if it truncates the
-// log, fails to append, and then becomes leader.
-func (l *entryLog) checkGap(first, last uint64) error {
-	if l.covered == nil {
-		return nil
-	}
-	covered, err := l.covered()
-	if err == nil && covered < last {
-		err = fmt.Errorf("the snapshot ends at %d", covered)
-	}
-	if err != nil {
-		return fmt.Errorf("write entries after %d: %d to %d are missing: %w", first-1, first, last, err)
-	}
-	return nil
-}
-
 // tail returns the segment for the next entry, with any torn write removed.
 func (l *entryLog) tail(next uint64) (*segment, error) {
 	if n := len(l.segments); n > 0 {
@@ -308,7 +293,7 @@ func (l *entryLog) tail(next uint64) (*segment, error) {
 			}
 		}
 	}
-	file, err := os.OpenFile(filepath.Join(l.dir, fmt.Sprintf("%020d.log", next)), os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
+	file, err := os.OpenFile(l.segmentPath(next), os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("create log segment: %w", err)
 	}
@@ -326,10 +311,6 @@ func (l *entryLog) tail(next uint64) (*segment, error) {
 func (l *entryLog) DeleteRange(first, last uint64) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
-	return l.remove(first, last)
-}
-
-func (l *entryLog) remove(first, last uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	end := l.last()

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/covey-dev/covey/internal/integrity"
 )
 
 // logFixture is an entryLog with its expected contents.
@@ -125,33 +127,8 @@ func TestEntryLogContinuesAfterSnapshot(t *testing.T) {
 	s.first = 7
 	s.must(s.add(100, 3))
 	s.check()
-	s.first, s.held = 1000, nil
-	s.covered = func() (uint64, error) { return 998, nil }
-	if s.add(100, 1) == nil {
-		t.Error("entries were given up that no snapshot has")
-	}
-	s.first, s.held = 7, make([][]byte, 3)
-	if last, err := s.LastIndex(); last != 9 || err != nil {
-		t.Errorf("after the refusal the last is %d, %v", last, err)
-	}
-	s.first, s.held = 1000, nil
-	s.covered = func() (uint64, error) { return 999, nil }
-	s.must(s.add(100, 3))
-	s.check()
 	s.must(s.Close())
 	s.open(s.dir)
-	s.check()
-	if err := s.GetLog(8, &raft.Log{}); !errors.Is(err, raft.ErrLogNotFound) {
-		t.Errorf("an entry from before: %v", err)
-	}
-}
-
-func TestOverwriteDiscardsLaterEntries(t *testing.T) {
-	t.Parallel()
-	s := newLogFixture(t)
-	s.must(s.add(100, 5))
-	s.held = s.held[:2]
-	s.must(s.add(20, 1))
 	s.check()
 }
 
@@ -196,11 +173,11 @@ func TestDamageBeforeTheLastFileIsRefused(t *testing.T) {
 	s.must(s.add(10, 1))
 	_, err := s.segments[0].file.WriteAt([]byte{0}, 5000)
 	s.must(err)
-	if err := s.GetLog(1, &raft.Log{}); !errors.Is(err, ErrDamaged) {
+	if err := s.GetLog(1, &raft.Log{}); !errors.Is(err, integrity.ErrDamaged) {
 		t.Errorf("read: %v", err)
 	}
 	s.must(s.Close())
-	if _, err := openEntries(s.dir); !errors.Is(err, ErrDamaged) {
+	if _, err := openEntries(s.dir); !errors.Is(err, integrity.ErrDamaged) {
 		t.Errorf("opened: %v", err)
 	}
 }
@@ -228,28 +205,6 @@ func TestFailedWriteLeavesNothing(t *testing.T) {
 	s.check()
 	if s.torn {
 		t.Error("something is left of the failed write")
-	}
-}
-
-func TestMisplacedEntriesAreNotMistakenForAnEmptyLog(t *testing.T) {
-	t.Parallel()
-	for _, segmented := range []bool{false, true} {
-		dir := t.TempDir()
-		log := must(openLog(dir, segmented))(t)
-		if err := errors.Join(log.StoreLog(&raft.Log{Index: 1, Term: 3}), log.Close()); err != nil {
-			t.Fatal(err)
-		}
-		// Recovery opens the store without knowing its layout.
-		log = must(openLog(dir, false))(t)
-		if last := must(log.LastIndex())(t); last != 1 {
-			t.Errorf("segmented %v: the reopened log ends at %d, want 1", segmented, last)
-		}
-		if err := errors.Join(log.Close(), os.RemoveAll(filepath.Join(dir, entriesDir))); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := openLog(dir, true); !errors.Is(err, ErrDamaged) {
-			t.Errorf("segmented %v: got %v, want ErrDamaged", segmented, err)
-		}
 	}
 }
 

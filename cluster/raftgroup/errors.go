@@ -36,10 +36,9 @@ var (
 	// ErrNoSnapshot is returned when no snapshot was ever taken.
 	ErrNoSnapshot = errors.New("no snapshot")
 
-	// ErrDamaged is wrapped by Open's error when the newest snapshot or the log
-	// cannot be read, or when entries between them are missing. The node must not
-	// run with it: wipe its data directory and let it join as a new node.
-	ErrDamaged = errors.New("stored state is damaged")
+	// ErrNoRepair is returned by Repair if no leader removed the damaged member. Start the
+	// other nodes and try again.
+	ErrNoRepair = errors.New("no quorum of healthy nodes is available to replace this replica")
 
 	// ErrHalted means that this member's DiskFSM failed to apply an entry. The member
 	// stops applying and gives up leadership, but still serves reads of its old state.

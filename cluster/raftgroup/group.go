@@ -44,6 +44,11 @@ type Group struct {
 	waitsMu sync.RWMutex   // held to add to waits, and to close closing
 	waits   sync.WaitGroup // goroutines waiting on Raft futures
 
+	abstains    atomic.Bool // set while a repaired member catches up
+	mismatch    atomic.Pointer[Mismatch]
+	prober      atomic.Pointer[prober] // set while this node manages the members
+	stopQueries func()
+
 	leading   *leadership
 	running   atomic.Bool
 	closing   chan struct{} // closed when Close begins
@@ -55,6 +60,7 @@ type Group struct {
 // Open opens the group's directory, restores the FSM from the newest snapshot and
 // starts Raft. With a new directory, the node waits for a leader to add it. Leader
 // work, snapshots and voter management start with Run. The caller must call Close.
+// If the error wraps integrity.ErrDamaged, see Repair.
 func Open(cfg Config) (*Group, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -91,7 +97,7 @@ func Open(cfg Config) (*Group, error) {
 	g.transport = newTransport(transportConfig{
 		stream: stream, addresses: g.addresses, timings: cfg.Timings,
 		logger: logadapt.NewHCLog(g.log, "raft-net"), onConfirm: g.metrics.confirmed.Inc,
-		heartbeatWait: cfg.heartbeatWait,
+		heartbeatWait: cfg.heartbeatWait, abstains: g.abstains.Load,
 	})
 	undo = append(undo, g.transport.Close)
 	g.raft, err = raft.NewRaft(g.raftConfig(), g.fsm, g.store, g.store, g.snapshots, g.transport)
@@ -100,6 +106,9 @@ func Open(cfg Config) (*Group, error) {
 	}
 	g.transport.watch(g.raft)
 	undo = append(undo, func() error { return g.raft.Shutdown().Error() })
+	if g.stopQueries, err = g.serveQueries(); err != nil {
+		return fail(err)
+	}
 	return g, nil
 }
 
@@ -131,18 +140,15 @@ func statProto(name string) string { return "covey-stat-" + name }
 
 // openStores layers the stores: file, fault injection, disk monitor, cache.
 func (g *Group) openStores() error {
-	file, err := openLog(g.cfg.Dir, g.cfg.SegmentedLog)
+	file, err := openStore(storeConfig{
+		dir: g.cfg.Dir, mark: g.cfg.MarkFile, segmented: g.cfg.SegmentedLog, disk: g.cfg.DiskFSM, log: g.log,
+	})
 	if err != nil {
 		return err
 	}
-	g.snapshots, err = openSnapshots(g.cfg.Dir, g.cfg.DiskFSM, logadapt.NewHCLog(g.log, "raft-snapshot"))
-	if err == nil {
-		err = checkStored(file, g.snapshots)
-	}
-	if err != nil {
-		return errors.Join(err, file.Close())
-	}
-	file.cover(g.snapshots.covered)
+	g.snapshots = file.snapshots
+	m := file.mark.get()
+	g.abstains.Store(max(m.Last, m.Snapshot) < m.RemovedAt)
 	var store LogStore = file
 	if g.cfg.Disk.Wrap != nil {
 		store = g.cfg.Disk.Wrap(store)
@@ -155,6 +161,7 @@ func (g *Group) openStores() error {
 	}
 	g.watch = newDiskWatch(store, g.cfg.Dir, g.space, g.cfg.Exit)
 	g.watch.written, g.watch.full = g.metrics.write, g.metrics.diskFull
+	file.onDamage = g.watch.fatal
 	g.store = newLogCache(g.watch, g.cfg.Limits.CacheBytes)
 	return nil
 }
@@ -168,7 +175,11 @@ func (g *Group) openState() error {
 		return nil
 	}
 	b := newDiskAdapter(g.cfg.DiskFSM, g.retryUntilSpace, g.snapshots.mark)
-	if err := b.resume(g.snapshots); err != nil {
+	last, err := g.store.LastIndex()
+	if err != nil {
+		return err
+	}
+	if err := b.resume(g.snapshots, last); err != nil {
 		return err
 	}
 	g.fsm, g.disk, g.applyProgress = b, b, b.applyProgress
@@ -197,6 +208,9 @@ func (g *Group) raftConfig() *raft.Config {
 	t, l := g.cfg.Timings, g.cfg.Limits
 	c.LocalID = raft.ServerID(g.cfg.ID)
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = t.Heartbeat, t.Election, t.Lease
+	if g.abstains.Load() {
+		c.HeartbeatTimeout, c.ElectionTimeout = never, never
+	}
 	c.CommitTimeout = min(50*time.Millisecond, t.Heartbeat/10)
 	c.BatchApplyCh = true
 	c.TrailingLogs = l.TrailingEntries
@@ -277,7 +291,10 @@ func (g *Group) Run(ctx context.Context) error {
 	work.Go(func() error { return g.leading.run(ctx, g.catchUp) })
 	work.Go(func() error { return g.snapshotLoop(ctx) })
 	work.Go(func() error { return g.stepDownLoop(ctx) })
-	work.Go(func() error { return g.serveStats(ctx, stats) })
+	work.Go(func() error { return g.rejoinLoop(ctx) })
+	work.Go(func() error { return g.scrubLoop(ctx) })
+	work.Go(func() error { return g.compareLoop(ctx) })
+	work.Go(func() error { serveConns(stats, maxProbers, g.serveHealth); return nil })
 	if err := work.Wait(); err != nil && !errors.Is(err, context.Canceled) {
 		return fmt.Errorf("run group %s: %w", g.cfg.Name, err)
 	}
@@ -292,6 +309,7 @@ func (g *Group) Close() error {
 		g.waitsMu.Lock()
 		close(g.closing)
 		g.waitsMu.Unlock()
+		g.stopQueries()
 		// Raft never completes futures that are still queued at shutdown. Wait for
 		// pending ones first: they either commit, or fail when the leader lease
 		// expires.

@@ -192,6 +192,7 @@ func fastTimings() Timings {
 		RPC: 3 * time.Second, Dial: time.Second,
 		Health: 600 * time.Millisecond, Reconcile: 200 * time.Millisecond,
 		Stable: 200 * time.Millisecond, Replace: 3 * time.Second,
+		Scrub: 500 * time.Millisecond, Repair: testenv.Timeout,
 	}
 }
 

@@ -5,11 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/covey-dev/covey/internal/integrity"
 )
 
 // liveState streams a header followed by a copy of a DiskFSM's state.
@@ -86,26 +89,33 @@ func (s snapshots) mark(meta *raft.SnapshotMeta) error {
 	return nil
 }
 
-// resume checks at startup that the on-disk state is at least as new as the newest
-// snapshot. It finishes an install that a crash interrupted.
-func (b *diskAdapter) resume(s snapshots) error {
+// resume checks at startup that the on-disk state lies between the newest snapshot and
+// the end of the log. It finishes an install that a crash interrupted.
+func (b *diskAdapter) resume(s snapshots, last uint64) error {
+	has := b.fsm.Applied()
+	ahead := integrity.Damaged(filepath.Dir(s.dir), "the log ends at entry %d, but %s is at %d", last, b.fsm.Path(), has)
 	meta, err := s.newest()
+	if err == nil && meta == nil && uint64(has) > last {
+		return ahead
+	}
 	if err != nil || meta == nil {
 		return err
 	}
-	_, r, err := s.FileSnapshotStore.Open(meta.ID)
+	_, r, err := s.openChecked(meta.ID)
 	if err != nil {
-		return fmt.Errorf("%w: read snapshot %s: %w", ErrDamaged, meta.ID, err)
+		return err
 	}
 	defer r.Close()
 	kind, index, err := readHeader(r)
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrDamaged, err)
+		return err
 	}
-	has := b.fsm.Applied()
 	switch {
+	case has > max(Index(last), index, Index(meta.Index)):
+		// New entries would be skipped as already applied.
+		return ahead
 	case kind == markedState && has < index:
-		return fmt.Errorf("%w: the on-disk state is at index %d, but its snapshot is at %d", ErrDamaged, has, index)
+		return integrity.Damaged(b.fsm.Path(), "it ends at entry %d, but entry %d was synced to it", has, index)
 	case kind == markedState:
 		return nil
 	case has >= max(index, Index(meta.Index)):

@@ -181,6 +181,10 @@ func (g *Group) changeOnce(ctx context.Context, change Change, submit func(time.
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+	if role := g.RoleOf(change.Server.ID); role != change.From {
+		// A member that was removed for repair must not get its vote back by accident.
+		return fmt.Errorf("its role has changed to %s", role)
+	}
 	moves := change.From != change.To
 	if moves && g.cfg.BeforeChange != nil {
 		if err := g.cfg.BeforeChange(ctx, change); err != nil {

@@ -154,6 +154,10 @@ func (p *prober) connect(id NodeID) *probeConn {
 		return c
 	}
 	c := &probeConn{done: make(chan struct{})}
+	if c.err = p.ctx.Err(); c.err != nil {
+		close(c.done)
+		return c
+	}
 	p.conns[id] = c
 	p.dials.Go(func() {
 		if c.conn, c.err = p.dial(id); c.err != nil {
@@ -187,10 +191,11 @@ func (p *prober) drop(id NodeID, c *probeConn) {
 	}
 }
 
-// close cancels all dials and closes all connections. The prober must not be used
-// afterward.
+// close cancels all dials and closes all connections. Later probes fail.
 func (p *prober) close() {
+	p.mu.Lock()
 	p.cancel()
+	p.mu.Unlock()
 	p.dials.Wait()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -200,4 +205,46 @@ func (p *prober) close() {
 		}
 	}
 	clear(p.conns)
+}
+
+// Quorum describes a group's voters. The zero value means that no leader responded.
+type Quorum struct {
+	Leader NodeID
+	// Healthy counts the Voters that respond to the leader and follow it.
+	Voters, Healthy int
+}
+
+// Spare returns how many more voters may fail. It is negative without a quorum.
+func (q Quorum) Spare() int { return q.Healthy - (q.Voters/2 + 1) }
+
+// Quorum has the leader probe the voters now. It works on any node.
+func (g *Group) Quorum(ctx context.Context) Quorum {
+	if q, err := g.probeQuorum(ctx); err == nil {
+		return q
+	}
+	servers := g.cfg.others()
+	if leader, _ := g.Leader(); leader != "" && g.RoleOf(g.cfg.ID) != Observer {
+		servers = []Server{g.server(leader)}
+	}
+	a, _ := g.cfg.askLeader(ctx, servers, query{Quorum: true})
+	return a.Quorum
+}
+
+func (g *Group) probeQuorum(ctx context.Context) (Quorum, error) {
+	p := g.prober.Load()
+	if p == nil || !g.IsLeader() {
+		return Quorum{}, g.notLeader()
+	}
+	ctx, cancel := context.WithTimeout(ctx, g.cfg.Timings.Dial/2)
+	defer cancel()
+	q, committed := Quorum{Leader: g.cfg.ID}, g.raft.CommitIndex()
+	probed := p.probeAll(ctx)
+	for _, id := range g.voters() {
+		q.Voters++
+		s := probed[raft.ServerID(id)]
+		if s != nil && s.LastContact >= 0 && s.LastContact <= 2*g.cfg.Timings.Heartbeat && s.LastIndex+maxTrailing >= committed {
+			q.Healthy++
+		}
+	}
+	return q, nil
 }

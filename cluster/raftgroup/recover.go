@@ -20,6 +20,8 @@ import (
 type RecoverConfig struct {
 	// Dir is the group's directory. The node must be stopped.
 	Dir string
+	// MarkFile is the same as Config.MarkFile.
+	MarkFile string
 	// ID and Advertise identify this node.
 	ID        NodeID
 	Advertise string
@@ -105,16 +107,16 @@ func (c *RecoverConfig) inspect() (*RecoverReport, error) {
 	if !HasState(c.Dir) {
 		return nil, fmt.Errorf("recover: %s holds no group", c.Dir)
 	}
-	logs, snaps, closeAll, err := c.open()
+	logs, err := c.open()
 	if err != nil {
 		return nil, err
 	}
-	defer closeAll()
+	defer logs.Close()
 	report := &RecoverReport{}
 	for _, s := range c.Voters {
 		report.New = append(report.New, Member{ID: s.ID, Addr: s.Addr, Role: Voter})
 	}
-	meta, err := snaps.newest()
+	meta, err := logs.snapshots.newest()
 	if err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
@@ -171,25 +173,22 @@ func members(c raft.Configuration) []Member {
 	return out
 }
 
-// open opens the stores without Raft; the returned function closes them.
-func (c *RecoverConfig) open() (LogStore, snapshots, func() error, error) {
-	logs, err := openLog(c.Dir, false)
+// open opens the stores without Raft.
+func (c *RecoverConfig) open() (*fileStore, error) {
+	s, err := openStore(storeConfig{dir: c.Dir, mark: c.MarkFile, disk: c.DiskFSM, log: c.Logger})
 	if err != nil {
-		return nil, snapshots{}, nil, fmt.Errorf("recover: %w", err)
+		return nil, fmt.Errorf("recover: %w", err)
 	}
-	snaps, err := openSnapshots(c.Dir, c.DiskFSM, logadapt.NewHCLog(c.Logger, "raft-snapshot"))
-	if err != nil {
-		return nil, snapshots{}, nil, fmt.Errorf("recover: %w", errors.Join(err, logs.Close()))
-	}
-	return logs, snaps, logs.Close, nil
+	return s, nil
 }
 
 // rewrite lets Raft replay everything into one snapshot with the new voters.
 func (c *RecoverConfig) rewrite() error {
-	logs, snaps, closeAll, err := c.open()
+	logs, err := c.open()
 	if err != nil {
 		return err
 	}
+	snaps := logs.snapshots
 	conf := raft.DefaultConfig()
 	conf.LocalID = raft.ServerID(c.ID)
 	conf.Logger = logadapt.NewHCLog(c.Logger, "raft")
@@ -204,14 +203,17 @@ func (c *RecoverConfig) rewrite() error {
 	halted := func() error { return nil }
 	if c.DiskFSM != nil {
 		b := newDiskAdapter(c.DiskFSM, func(write func() error) error { return write() }, snaps.mark)
-		err, fsm, halted = b.resume(snaps), b, b.stopped
+		err, fsm, halted = b.resume(snaps, logs.mark.get().Last), b, b.stopped
 	} else {
 		fsm = newFSMAdapter(c.FSM)
 	}
 	if err == nil {
 		err = raft.RecoverCluster(conf, fsm, logs, logs, snaps, transport, voters)
 	}
-	if err := errors.Join(err, halted(), transport.Close(), closeAll()); err != nil {
+	if err == nil {
+		err = logs.mark.commit(func(m *mark) { m.RemovedAt = 0 })
+	}
+	if err := errors.Join(err, halted(), transport.Close(), logs.Close()); err != nil {
 		return fmt.Errorf("recover: %w", err)
 	}
 	return nil

@@ -16,7 +16,7 @@ import (
 const copyBacklogFactor = 32
 
 // snapshotLoop takes a snapshot when enough entries or bytes have accumulated. Polling
-// is cheap: it reads two counters.
+// is cheap: it reads two counters. The loop also syncs the mark.
 func (g *Group) snapshotLoop(ctx context.Context) error {
 	tick := time.NewTicker(min(time.Second, g.cfg.Timings.Health))
 	defer tick.Stop()
@@ -26,6 +26,7 @@ func (g *Group) snapshotLoop(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
+		g.file.mark.flush()
 		entries, bytes := g.applyProgress.sinceSnapshot()
 		if entries < g.cfg.Limits.SnapshotEntries && bytes < g.cfg.Limits.SnapshotBytes {
 			continue

@@ -1,14 +1,10 @@
 package raftgroup
 
 import (
-	"context"
 	"encoding/binary"
-	"errors"
-	"fmt"
 	"io"
 	"net"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -83,6 +79,12 @@ func (g *Group) gauges() map[string]func() float64 {
 			}
 			return 0
 		},
+		"state_mismatch": func() float64 {
+			if g.Mismatch() != nil {
+				return 1
+			}
+			return 0
+		},
 		"disk_free_bytes": func() float64 {
 			if g.space == nil {
 				return 0
@@ -129,37 +131,16 @@ func decodeHealth(b []byte) health {
 // health returns this member's health. It avoids the disk, so that a stall does not
 // look like a network failure.
 func (g *Group) health() health {
+	if g.abstains.Load() {
+		return health{lastContact: -1}
+	}
 	// Raft exposes the last entry's term only as this string, which always parses.
 	term, _ := strconv.ParseUint(g.raft.Stats()["last_log_term"], 10, 64)
 	return health{lastContact: g.lastContact(), lastTerm: term, lastIndex: g.raft.LastIndex()}
 }
 
-// serveStats serves health probes until the listener is closed.
-func (g *Group) serveStats(ctx context.Context, l net.Listener) error {
-	var conns sync.WaitGroup
-	defer conns.Wait()
-	// Only the leader and its recent predecessors should be connected.
-	slots := make(chan struct{}, 8)
-	for {
-		c, err := l.Accept()
-		if errors.Is(err, net.ErrClosed) || ctx.Err() != nil {
-			return nil
-		}
-		if err != nil {
-			return fmt.Errorf("accept health probe: %w", err)
-		}
-		select {
-		case slots <- struct{}{}:
-		default:
-			_ = c.Close()
-			continue
-		}
-		conns.Go(func() {
-			defer func() { <-slots; _ = c.Close() }()
-			g.serveHealth(c)
-		})
-	}
-}
+// maxProbers limits probe connections. Only the leader and its predecessors open them.
+const maxProbers = 8
 
 // serveHealth responds to probes until the connection closes or goes idle.
 func (g *Group) serveHealth(c net.Conn) {

@@ -1,15 +1,22 @@
 package raftgroup
 
 import (
+	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/covey-dev/covey/internal/integrity"
 )
 
 // LogStore stores the log, the term and the vote.
@@ -21,6 +28,8 @@ type LogStore interface {
 const (
 	logFile     = "raft.db"
 	reserveFile = "reserve"
+	// A snapshot's directory holds Raft's two files, and a checksum for the metadata.
+	snapshotState, snapshotMeta, snapshotSum = "state.bin", "meta.json", "meta.sum"
 	// snapshotsKept is 2, so that a new snapshot does not delete one that is being
 	// read.
 	snapshotsKept = 2
@@ -37,6 +46,11 @@ type snapshots struct {
 	disk DiskFSM // may be nil
 	// live counts the DiskFSM copies in progress.
 	live *atomic.Int32
+	// reaping is held to add a snapshot, which deletes older ones, and to check one.
+	reaping *sync.Mutex
+	// stored is told the index of each new snapshot, and report sees the errors of Open.
+	stored func(index uint64)
+	report func(error) error
 }
 
 // openSnapshots opens the store, creating its directory if necessary. disk may be nil.
@@ -49,7 +63,16 @@ func openSnapshots(dir string, disk DiskFSM, logger hclog.Logger) (snapshots, er
 	if err != nil {
 		return snapshots{}, fmt.Errorf("open snapshots in %s: %w", dir, err)
 	}
-	return snapshots{store, dir, disk, new(atomic.Int32)}, nil
+	s := snapshots{
+		FileSnapshotStore: store, dir: filepath.Join(dir, "snapshots"), disk: disk, live: new(atomic.Int32),
+		reaping: new(sync.Mutex), stored: func(uint64) {}, report: func(err error) error { return err },
+	}
+	// Raft would keep a snapshot that a crash interrupted, and warn about it forever.
+	unfinished, err := fs.Glob(os.DirFS(s.dir), "*.tmp")
+	for _, name := range unfinished {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(s.dir, name)))
+	}
+	return s, err
 }
 
 // snapshotReader is an open snapshot that knows its index.
@@ -72,7 +95,23 @@ func (s snapshots) Create(version raft.SnapshotVersion, index, term uint64, memb
 	if err != nil {
 		return nil, err
 	}
-	return &syncingSink{SnapshotSink: sink, path: filepath.Join(s.dir, "snapshots", sink.ID()+".tmp", "state.bin")}, nil
+	dir := filepath.Join(s.dir, sink.ID()+".tmp")
+	sum := metaSum(&raft.SnapshotMeta{
+		Version: version, ID: sink.ID(), Index: index, Term: term, Configuration: members, ConfigurationIndex: membersIndex,
+	})
+	if err := integrity.WriteFile(filepath.Join(dir, snapshotSum), sum); err != nil {
+		return nil, errors.Join(err, sink.Cancel())
+	}
+	return &syncingSink{SnapshotSink: sink, path: filepath.Join(dir, snapshotState), store: s, index: index}, nil
+}
+
+// metaSum returns a checksum of a snapshot's metadata. Raft checks only the state.
+func metaSum(m *raft.SnapshotMeta) []byte {
+	b := fmt.Appendln(nil, m.Version, m.ID, m.Index, m.Term, m.ConfigurationIndex)
+	for _, s := range m.Configuration.Servers {
+		b = fmt.Appendln(b, int(s.Suffrage), s.ID, s.Address)
+	}
+	return fmt.Appendln(nil, integrity.Sum(0, b))
 }
 
 // syncingSink periodically syncs a snapshot file while it is being written.
@@ -80,6 +119,30 @@ type syncingSink struct {
 	raft.SnapshotSink
 	path     string
 	unsynced int
+	store    snapshots
+	index    uint64
+	ended    bool
+}
+
+// Close implements raft.SnapshotSink.
+func (s *syncingSink) Close() error {
+	if s.ended {
+		return nil
+	}
+	s.ended = true
+	s.store.reaping.Lock()
+	defer s.store.reaping.Unlock()
+	if err := s.SnapshotSink.Close(); err != nil {
+		return err
+	}
+	s.store.stored(s.index)
+	return nil
+}
+
+// Cancel implements raft.SnapshotSink.
+func (s *syncingSink) Cancel() error {
+	s.ended = true
+	return s.SnapshotSink.Cancel()
 }
 
 // Write implements io.Writer.
@@ -99,9 +162,11 @@ func (s *syncingSink) Write(p []byte) (int, error) {
 // Open implements raft.SnapshotStore. For a marker it streams the current state, which
 // may be ahead of the marker's index.
 func (s snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
-	meta, r, err := s.FileSnapshotStore.Open(id)
+	meta, r, err := s.openChecked(id)
 	if err != nil {
-		return nil, nil, err
+		// This one may just have been replaced. Only the newest must be intact.
+		_, damage := s.verifyNewest(0)
+		return nil, nil, cmp.Or(s.report(damage), err)
 	}
 	if s.disk == nil || meta.Size != headerSize {
 		return meta, &snapshotReader{ReadCloser: r, index: Index(meta.Index), meta: meta}, nil
@@ -127,40 +192,59 @@ func (s snapshots) newest() (*raft.SnapshotMeta, error) {
 	return all[0], nil
 }
 
-// covered returns the newest snapshot's index, or 0.
-func (s snapshots) covered() (uint64, error) {
-	meta, err := s.newest()
-	if err != nil || meta == nil {
-		return 0, err
+// openChecked opens a stored snapshot after checking all of its files.
+func (s snapshots) openChecked(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	dir := filepath.Join(s.dir, id)
+	sum, err := integrity.ReadFile(filepath.Join(dir, snapshotSum))
+	if err != nil {
+		return nil, nil, err
 	}
-	return meta.Index, nil
+	meta, r, err := s.FileSnapshotStore.Open(id)
+	if err != nil {
+		return nil, nil, integrity.ReadError(dir, fmt.Errorf("read %s and %s: %w", snapshotMeta, snapshotState, err))
+	}
+	info, err := os.Stat(filepath.Join(dir, snapshotState))
+	if err == nil && (info.Size() != meta.Size || !bytes.Equal(sum, metaSum(meta))) {
+		err = integrity.Damaged(filepath.Join(dir, snapshotMeta), "checksum mismatch")
+	}
+	if err != nil {
+		return nil, nil, errors.Join(err, r.Close())
+	}
+	return meta, r, nil
 }
 
-// checkStored detects damage that Raft handles badly. It would silently replace an
-// unreadable snapshot with an older one, and panic on a gap between the snapshot and
-// the log.
-func checkStored(logs raft.LogStore, snaps snapshots) error {
-	var covered uint64
-	meta, err := snaps.newest()
+// verifyNewest checks the newest snapshot and returns its index, which must be at least
+// want. It goes by the directory names, because Raft silently skips a snapshot whose
+// metadata it cannot read.
+func (s snapshots) verifyNewest(want uint64) (uint64, error) {
+	s.reaping.Lock()
+	defer s.reaping.Unlock()
+	dirs, err := os.ReadDir(s.dir)
 	if err != nil {
-		return err
+		return 0, integrity.ReadError(s.dir, err)
 	}
-	if meta != nil {
-		// Open verifies the checksum of the whole file.
-		_, r, err := snaps.FileSnapshotStore.Open(meta.ID)
-		if err != nil {
-			return fmt.Errorf("%w: read snapshot %s: %w", ErrDamaged, meta.ID, err)
+	id, newest := "", make([]uint64, 3) // term, index, time
+	for _, d := range dirs {
+		n := make([]uint64, 3)
+		_, err := fmt.Sscanf(d.Name(), "%d-%d-%d", &n[0], &n[1], &n[2])
+		if err == nil && filepath.Ext(d.Name()) == "" && slices.Compare(n, newest) > 0 {
+			id, newest = d.Name(), n
 		}
-		_ = r.Close()
-		covered = meta.Index
 	}
-	first, err := logs.FirstIndex()
+	if newest[1] < want {
+		return 0, integrity.Damaged(s.dir, "the snapshot at index %d is missing", want)
+	}
+	if id == "" {
+		return 0, nil
+	}
+	_, r, err := s.openChecked(id)
 	if err != nil {
-		return fmt.Errorf("%w: read first log index: %w", ErrDamaged, err)
+		return 0, err
 	}
-	if first > covered+1 {
-		return fmt.Errorf("%w: the log starts at %d but the newest snapshot ends at %d",
-			ErrDamaged, first, covered)
+	_ = r.Close()
+	chosen, err := s.newest()
+	if chosen != nil && chosen.ID != id && (chosen.Term > newest[0] || chosen.Index >= newest[1]) {
+		err = integrity.Damaged(filepath.Join(s.dir, chosen.ID, snapshotMeta), "wrong term or index")
 	}
-	return nil
+	return newest[1], err
 }

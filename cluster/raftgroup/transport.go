@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,6 +31,7 @@ type transport struct {
 
 	heartbeatWait time.Duration
 	onConfirm     func()
+	abstains      func() bool
 	raft          atomic.Pointer[raftState]
 	pipes         *pipelines
 	rpcs          chan raft.RPC
@@ -60,6 +62,7 @@ type transportConfig struct {
 	logger        hclog.Logger
 	timings       Timings
 	onConfirm     func()
+	abstains      func() bool   // reports whether to stay out of elections; may be nil
 	heartbeatWait time.Duration // 0 means a quarter of the lease
 }
 
@@ -80,6 +83,7 @@ func newTransport(cfg transportConfig) *transport {
 		}),
 		heartbeatWait: cfg.heartbeatWait,
 		onConfirm:     cfg.onConfirm,
+		abstains:      cfg.abstains,
 		// Twice Raft's own response timeout.
 		pipes: newPipelines(2*cfg.timings.RPC, cfg.timings.Heartbeat),
 		rpcs:  make(chan raft.RPC),
@@ -114,6 +118,10 @@ func (t *transport) forward() {
 	for {
 		select {
 		case rpc := <-t.NetworkTransport.Consumer():
+			if isElection(rpc) && t.abstains != nil && t.abstains() {
+				rpc.Respond(nil, errors.New("this member is catching up after a repair"))
+				continue
+			}
 			select {
 			case t.rpcs <- rpc:
 			case <-t.done:
@@ -123,6 +131,14 @@ func (t *transport) forward() {
 			return
 		}
 	}
+}
+
+func isElection(rpc raft.RPC) bool {
+	switch rpc.Command.(type) {
+	case *raft.RequestVoteRequest, *raft.RequestPreVoteRequest, *raft.TimeoutNowRequest:
+		return true
+	}
+	return false
 }
 
 // heartbeat runs on the connection's goroutine and may block it.

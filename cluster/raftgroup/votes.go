@@ -35,7 +35,7 @@ func votersWanted(nodes int) int {
 }
 
 // planVotes is a pure function that returns the nodes to promote and, in the required
-// order, to demote. The resulting number of voters is odd.
+// order, to demote. It aims for an odd number of voters.
 //
 // An unreachable, avoided or removed voter keeps its vote until a stable standby can
 // replace it. An even number would be no safer, and dropping to the next odd number
@@ -65,7 +65,7 @@ func planVotes(all []candidate, replace time.Duration) (promote, demote []NodeID
 		}
 	}
 	if len(keep)%2 == 0 && len(keep) > 0 {
-		keep = dropOne(keep)
+		keep = dropOne(keep, replace)
 	}
 	demote = difference(voters, keep)
 	// Demote the least useful first. Demoting a live voter before a dead one could lose
@@ -124,13 +124,12 @@ func rankVoters(all []candidate, replace time.Duration) (voters, standbys []cand
 	return voters, standbys
 }
 
-// dropOne makes an even count odd. It postpones a promotion if there is one, and
-// otherwise drops the last voter.
-func dropOne(keep []candidate) []candidate {
-	for i := len(keep) - 1; i >= 0; i-- {
-		if keep[i].role != Voter {
-			return slices.Delete(keep, i, i+1)
-		}
+// dropOne makes an even count odd by dropping the last of keep, which is a voter that is
+// due for replacement or else a promotion. A voter in good standing stays: while one of
+// three is being repaired, every write must still reach two disks.
+func dropOne(keep []candidate, replace time.Duration) []candidate {
+	if last := keep[len(keep)-1]; last.role == Voter && last.keepsVote(replace) {
+		return keep
 	}
 	return keep[:len(keep)-1]
 }

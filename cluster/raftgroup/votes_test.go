@@ -54,7 +54,8 @@ func TestPlanVotes(t *testing.T) {
 		{"half a pair waits", "a:V* b:S c:O", "", ""},
 		{"a new standby is not promoted yet", "a:V* b:S c:S+", "", ""},
 		{"an interrupted pair is completed", "a:V* b:V c:S", "c", ""},
-		{"an interrupted pair without its half goes back", "a:V* b:V c:S!", "", "b"},
+		{"two voters stay while the third is repaired", "a:V* b:V c:S+", "", ""},
+		{"a reinstalled machine replaces its former selves", "a:V* b:V c:V! d:S e:S! f:O! g:O!", "d", "c"},
 		{"three of six", "a:V* b:V c:V d:S e:S f:O", "", ""},
 		{"seven nodes: two more", "a:V* b:V c:V d:S e:S f:O g:O", "d e", ""},
 		{"six nodes again: two fewer", "a:V* b:V c:V d:V e:V f:S", "", "e d"},
@@ -174,7 +175,7 @@ func TestVotesSettle(t *testing.T) {
 			for _, id := range demote {
 				change(id, Standby)
 			}
-			if n := len(votersOf(all)); n%2 == 0 {
+			if n := len(votersOf(all)); n%2 == 0 && slices.ContainsFunc(all, func(c candidate) bool { return c.role == Voter && !c.keepsVote(testReplace) }) {
 				t.Fatalf("rests on %d voters: %+v", n, all)
 			}
 			if slices.Contains(demote, "n0") {
@@ -186,7 +187,7 @@ func TestVotesSettle(t *testing.T) {
 			all = slices.DeleteFunc(all, func(c candidate) bool { return !c.known && c.role == Standby })
 		}
 		wanted, known := votersWanted(countKnown(all)), countKnown(all)
-		if n := len(votersOf(all)); n > wanted || n%2 == 0 {
+		if n := len(votersOf(all)); n > wanted {
 			t.Fatalf("%d voters for %d nodes", n, known)
 		}
 		if n := countRole(all, Standby); n > standbysMax {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"iter"
 
 	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/proto"
@@ -24,7 +25,9 @@ const maxRecordBytes = 32 << 20
 
 // Snapshot writes a header, the records in a fixed order, and a trailer with their
 // count and SHA-256. Equal views produce identical bytes.
-func (v *View) Snapshot(w io.Writer) error {
+func (v *View) Snapshot(w io.Writer) error { return v.write(w, v.records) }
+
+func (v *View) write(w io.Writer, records iter.Seq[*clusterpb.SnapshotRecord]) error {
 	buf := bufio.NewWriter(w)
 	s := &snapshotWriter{w: buf, sum: sha256.New()}
 	s.put(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Header{Header: &clusterpb.SnapshotHeader{
@@ -33,7 +36,7 @@ func (v *View) Snapshot(w io.Writer) error {
 	}}})
 	// The header does not count as a record.
 	s.records = 0
-	for rec := range v.records {
+	for rec := range records {
 		s.put(rec)
 	}
 	s.put(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Trailer{Trailer: &clusterpb.SnapshotTrailer{
@@ -45,15 +48,28 @@ func (v *View) Snapshot(w io.Writer) error {
 	return nil
 }
 
-// Hash returns the hex SHA-256 of the view's snapshot. Replicas of the same release at
-// the same index have the same hash. It reads the whole state, so it is expensive.
+// Hash returns the hex SHA-256 of the view's snapshot. Replicas at the same index
+// have the same hash. It reads the whole state, so it is expensive.
 func (v *View) Hash() string {
 	sum := sha256.New()
 	// Writing to a hash cannot fail, and decoded messages can always be re-encoded.
-	if err := v.Snapshot(sum); err != nil {
+	if err := v.write(sum, v.hashedRecords); err != nil {
 		panic(err)
 	}
 	return hex.EncodeToString(sum.Sum(nil))
+}
+
+// hashedRecords yields the records without the text of refusals, which a release may reword.
+func (v *View) hashedRecords(yield func(*clusterpb.SnapshotRecord) bool) {
+	for rec := range v.records {
+		if rec.GetOutcome().GetResult().GetRefusal() != nil {
+			rec = proto.CloneOf(rec)
+			rec.GetOutcome().GetResult().GetRefusal().Message = ""
+		}
+		if !yield(rec) {
+			return
+		}
+	}
 }
 
 // records yields everything but header and trailer, table by table in key order.

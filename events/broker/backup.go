@@ -193,6 +193,8 @@ const bootstrapFile = "bootstrap"
 type RecoverConfig struct {
 	// Dir is the group's directory.
 	Dir string
+	// MarkFile is the group's mark; see raftgroup.Config.
+	MarkFile string
 	// Self is this node, with its peer address.
 	Self raftgroup.Server
 	// Backup is the path to which Dir is copied first. It must not exist.
@@ -239,7 +241,7 @@ func rewriteGroup(ctx context.Context, cfg RecoverConfig) error {
 // group returns the Raft recovery configuration. A nil state selects a dry run.
 func (c *RecoverConfig) group(state raftgroup.DiskFSM) raftgroup.RecoverConfig {
 	return raftgroup.RecoverConfig{
-		Dir: c.Dir, ID: c.Self.ID, Advertise: c.Self.Addr, Voters: []raftgroup.Server{c.Self},
+		Dir: c.Dir, MarkFile: c.MarkFile, ID: c.Self.ID, Advertise: c.Self.Addr, Voters: []raftgroup.Server{c.Self},
 		DiskFSM: state, DryRun: state == nil, Backup: c.Backup, Logger: c.Logger,
 	}
 }

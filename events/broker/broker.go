@@ -24,6 +24,7 @@ import (
 	"github.com/covey-dev/covey/events/store"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/integrity"
 )
 
 // Config configures a Broker. All fields are required.
@@ -111,11 +112,23 @@ type Broker struct {
 }
 
 // Open opens the node's store and Raft group, which are empty on a new node. Call Run
-// to start it. The caller must close the broker before the peer port.
+// to start it. The caller must close the broker before the peer port. If the files are
+// damaged, Open waits for a repair; see raftgroup.Repair.
 func Open(cfg Config) (*Broker, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+	b, err := open(cfg)
+	if !errors.Is(err, integrity.ErrDamaged) {
+		return b, err
+	}
+	if err := raftgroup.Repair(cfg.Group, err); err != nil {
+		return nil, err
+	}
+	return open(cfg)
+}
+
+func open(cfg Config) (*Broker, error) {
 	if err := os.MkdirAll(cfg.Group.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("open event broker: %w", err)
 	}
@@ -123,6 +136,7 @@ func Open(cfg Config) (*Broker, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open event broker: %w", err)
 	}
+	m.OnDamage = cfg.Group.Exit
 	p := &Broker{cfg: cfg, store: m, counters: newCounters(), log: cfg.Group.Logger.With().Str("component", "events").Logger()}
 	p.server = &server{leader: p.leadership, caller: p.caller}
 	p.Client = newClient((*clusterDialer)(p), p.log)
@@ -237,6 +251,9 @@ func (b *Broker) TransferLeadership(ctx context.Context) error {
 
 // Halted returns the error that stopped this node from applying the log, or nil.
 func (b *Broker) Halted() error { return b.group.Halted() }
+
+// Group returns this node's member of the events group.
+func (b *Broker) Group() *raftgroup.Group { return b.group }
 
 // Role returns this node's role in the group.
 func (b *Broker) Role() raftgroup.Role { return b.group.RoleOf(b.cfg.Group.ID) }

@@ -36,6 +36,7 @@ func TestTheLastNodeKeepsItsEvents(t *testing.T) {
 	}
 	kept, err := broker.Recover(t.Context(), broker.RecoverConfig{
 		Dir: cluster.GroupDir(left.Dir(), "events"), Backup: filepath.Join(left.Dir(), "old-events"),
+		MarkFile: cluster.GroupMark(left.Dir(), "events"),
 		Self: raftgroup.Server{ID: report.New[0].ID, Addr: report.New[0].Addr}, Logger: zerolog.Nop(),
 	})
 	if err != nil || !kept {

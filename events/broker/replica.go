@@ -20,10 +20,22 @@ type replica struct {
 	onApplied func([]*eventspb.Txn, []*eventspb.TxnResult)
 }
 
-var _ raftgroup.DiskFSM = replica{}
+var (
+	_ raftgroup.DiskFSM = replica{}
+	_ raftgroup.Hasher  = replica{}
+)
 
 // Applied implements raftgroup.DiskFSM.
 func (r replica) Applied() raftgroup.Index { return raftgroup.Index(r.store.Applied()) }
+
+// Path implements raftgroup.DiskFSM.
+func (r replica) Path() string { return r.store.Path() }
+
+// Verify implements raftgroup.DiskFSM.
+func (r replica) Verify(ctx context.Context) error { return r.store.Verify(ctx) }
+
+// Hash implements raftgroup.Hasher.
+func (r replica) Hash(index raftgroup.Index) (uint64, bool) { return r.store.Hash(uint64(index)) }
 
 // Sync implements raftgroup.DiskFSM.
 func (r replica) Sync() error { return r.store.Sync() }

@@ -20,6 +20,9 @@
 // that index, so log entries must be kept until Sync returns. A refused transaction
 // only advances the time. Each read is consistent and sees every applied entry.
 //
+// Every read checks the keys and values that it touches. Open and Verify check the whole
+// file. Once the store has found damage, all further calls fail.
+//
 // Leases are kept in the leader's memory, not here. The store accepts a settlement as
 // long as the message is live and its attempt number matches the lease.
 package store

@@ -1,9 +1,11 @@
 package store
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/bits"
+	"os"
 	"sync"
 
 	"go.etcd.io/bbolt"
@@ -41,8 +43,15 @@ func options() *bbolt.Options {
 	return opts
 }
 
-// openFile opens and initializes a file, and returns its applied index.
+// openFile verifies, opens and initializes a file, and returns its applied index.
 func openFile(path string) (*file, uint64, error) {
+	// An empty or missing file is a state at index 0. The Raft group knows if that is wrong.
+	if info, err := os.Stat(path); err == nil && info.Size() > 0 {
+		walk := func(visit boltfile.Visitor) error { return boltfile.Verify(path, visit) }
+		if err := verifyFile(context.Background(), path, walk); err != nil {
+			return nil, 0, err
+		}
+	}
 	db, err := boltfile.Open(path, options, compactAbove)
 	if err != nil {
 		return nil, 0, fmt.Errorf("open event store: %w", err)
@@ -105,7 +114,7 @@ func (f *file) closeLocked() error {
 	if !f.retired || f.users > 0 {
 		return nil
 	}
-	return boltfile.Close(f.DB)
+	return f.Close()
 }
 
 // mapSize is the initial memory map size: 64 GiB, or 0 on 32-bit platforms.

@@ -7,7 +7,7 @@ import "encoding/binary"
 type bucket int
 
 const (
-	meta      bucket = iota // "state" → State
+	meta      bucket = iota // "state" → State, "sum" → sum of the seals
 	queues                  // queue name → Queue
 	streams                 // stream name → Stream
 	keyspaces               // keyspace name → Keyspace

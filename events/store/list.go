@@ -48,7 +48,7 @@ func (v *view) unpack(b bucket, value []byte) (*storepb.Header, []byte) {
 
 // message returns a message from a list, or nil.
 func (v *view) message(list, seq uint64) (*storepb.Header, []byte) {
-	value := v.buckets[messages].Get(seqKey(list, seq))
+	value := v.get(messages, seqKey(list, seq))
 	if value == nil {
 		return nil, nil
 	}

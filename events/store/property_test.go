@@ -507,6 +507,7 @@ func checkCleanup(t *rapid.T, m *Store, want *model) {
 	sweep()
 	left := dump(t, m)
 	delete(left, fmt.Sprintf("meta/%x", stateKey))
+	delete(left, fmt.Sprintf("meta/%x", sumKey))
 	if len(left) > 0 {
 		t.Fatalf("left behind: %q", slices.Sorted(maps.Keys(left)))
 	}

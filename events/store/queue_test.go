@@ -35,8 +35,8 @@ func TestDroppedQueueIsSweptIncrementally(t *testing.T) {
 	if entries < 2 || entries == 10 {
 		t.Errorf("cleared in %d entries", entries)
 	}
-	if left := len(dump(t, l.Store)); left != 6 {
-		// Expect the state, the queue, two lists, the new message and its ID.
+	if left := len(dump(t, l.Store)); left != 7 {
+		// Expect the state, its sum, the queue, two lists, the new message and its ID.
 		t.Errorf("%d keys are left", left)
 	}
 }

@@ -72,7 +72,7 @@ func (v *view) stored(queue string, seq uint64, value []byte) *eventspb.Stored {
 func (st *Store) Message(queue string, seq uint64) (found *eventspb.Stored, err error) {
 	err = st.read(func(v *view) {
 		list := v.queue(queue).GetWaiting().GetId()
-		if value := v.buckets[messages].Get(seqKey(list, seq)); value != nil {
+		if value := v.get(messages, seqKey(list, seq)); value != nil {
 			found = v.stored(queue, seq, value)
 		}
 	})
@@ -88,7 +88,7 @@ func (st *Store) Find(prefix, id string) (found *eventspb.Stored, err error) {
 			list, rest := cutNumber(key[len(named):])
 			seq, _ := cutNumber(rest)
 			owner := &storepb.Owner{}
-			value := v.buckets[messages].Get(seqKey(list, seq))
+			value := v.get(messages, seqKey(list, seq))
 			// A list without an owner was purged or dropped.
 			if value == nil || !v.read(owners, number(nil, list), owner) {
 				return true

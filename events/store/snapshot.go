@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -8,6 +9,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"github.com/covey-dev/covey/internal/boltfile"
 	"github.com/covey-dev/covey/internal/fsync"
 )
 
@@ -16,44 +18,68 @@ type Snapshot struct {
 	// Index is the last log entry that the snapshot includes.
 	Index uint64
 
-	tx   *bbolt.Tx
-	file *file
+	tx       *bbolt.Tx
+	file     *file
+	store    *Store
+	verifier *boltfile.Verifier
 }
 
 // Snapshot opens a snapshot. Later calls to Apply and Replace do not affect it.
-func (st *Store) Snapshot() (*Snapshot, error) {
+func (st *Store) Snapshot() (*Snapshot, error) { return st.snapshot(true) }
+
+// snapshot opens the state on disk, optionally after syncing the applied entries.
+func (st *Store) snapshot(sync bool) (*Snapshot, error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if errors.Is(st.halted, errClosed) {
 		return nil, errClosed
 	}
-	err := st.sync()
-	var tx *bbolt.Tx
-	if err == nil {
-		tx, err = st.file.Begin(false)
-	}
+	c := &Snapshot{Index: st.Applied(), store: st}
+	err := st.guard(func() (err error) {
+		if sync {
+			if err := st.sync(); err != nil {
+				return err
+			}
+		}
+		if c.verifier, err = boltfile.NewVerifier(st.path); err != nil {
+			return err
+		}
+		if c.tx, err = st.file.Begin(false); err != nil {
+			return errors.Join(err, c.verifier.Close())
+		}
+		return nil
+	})
 	if err != nil {
 		return nil, fmt.Errorf("snapshot event store: %w", err)
 	}
-	st.file.acquire()
-	c, v := &Snapshot{tx: tx, file: st.file}, newView(tx)
-	if v.err == nil {
-		c.Index = v.state().GetApplied()
-	}
-	if v.err != nil {
-		return nil, errors.Join(fmt.Errorf("snapshot event store: %w", v.err), c.Close())
-	}
+	c.file = st.file
+	c.file.acquire()
 	return c, nil
 }
 
 // Size returns the number of bytes that WriteTo writes.
 func (c *Snapshot) Size() int64 { return c.tx.Size() }
 
-// WriteTo writes the state in the format that Replace reads.
-func (c *Snapshot) WriteTo(w io.Writer) (int64, error) { return c.tx.WriteTo(w) }
+// WriteTo writes the state in the format that Replace reads. It verifies the state first,
+// so that damage does not spread to other nodes or to backups.
+func (c *Snapshot) WriteTo(w io.Writer) (int64, error) {
+	if err := c.verify(context.Background()); err != nil {
+		return 0, err
+	}
+	return c.tx.WriteTo(w)
+}
+
+func (c *Snapshot) verify(ctx context.Context) error {
+	err := verifyFile(ctx, c.store.path, c.verifier.Walk)
+	c.store.mu.Lock()
+	defer c.store.mu.Unlock()
+	return c.store.guard(func() error { return err })
+}
 
 // Close releases the snapshot. It must be called exactly once.
-func (c *Snapshot) Close() error { return errors.Join(c.tx.Rollback(), c.file.release()) }
+func (c *Snapshot) Close() error {
+	return errors.Join(c.verifier.Close(), c.tx.Rollback(), c.file.release())
+}
 
 // WriteTo writes a snapshot to w. Entries can be applied concurrently.
 func (st *Store) WriteTo(w io.Writer) (int64, error) {
@@ -89,8 +115,9 @@ func (st *Store) Replace(index uint64, r io.Reader) error {
 	}
 	old := st.file
 	st.file, st.unsynced, st.halted = fresh, nil, nil
+	clear(st.hashes[:])
 	st.applied.Store(applied)
-	if err := errors.Join(st.redo(), old.retire()); err != nil {
+	if err := errors.Join(st.guard(st.redo), old.retire()); err != nil {
 		return fmt.Errorf("close previous event store: %w", err)
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/integrity"
 )
 
 // errClosed is returned after Close.
@@ -22,11 +23,17 @@ const maxUnsynced = 1 << 20
 // Applied entries accumulate in one open bbolt transaction, which also serves reads.
 // Until that transaction commits, the Raft log keeps them durable.
 type Store struct {
+	// OnDamage, if set before the store is used, is called once when the file turns out to
+	// be damaged. It must not call the store.
+	OnDamage func(error)
+
 	path    string
 	applied atomic.Uint64
 
 	mu       sync.Mutex // guards the fields below, including reads through pending
 	halted   error
+	damage   error
+	hashes   [hashesKept]stateHash
 	file     *file
 	pending  *writeTxn
 	unsynced []Entry // the entries in pending, for replay after a failed commit
@@ -38,8 +45,11 @@ func Open(path string) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &Store{path: path, file: f, pending: f.beginWrite()}
+	m := &Store{path: path, file: f, pending: &writeTxn{}}
 	m.applied.Store(applied)
+	if err := m.guard(m.redo); err != nil {
+		return nil, errors.Join(err, m.Close())
+	}
 	return m, nil
 }
 
@@ -49,19 +59,27 @@ func Open(path string) (*Store, error) {
 //
 // On error, nothing changes. After a disk error the same entries can be retried; a
 // *HaltError is permanent.
-func (st *Store) Apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
+func (st *Store) Apply(entries []Entry) (results [][]*eventspb.TxnResult, err error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
+	err = st.guard(func() error {
+		results, err = st.apply(entries)
+		return err
+	})
+	return results, err
+}
+
+func (st *Store) apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
 	if st.halted != nil {
 		return nil, st.halted
 	}
 	before := st.unsynced
-	results, err := st.pending.apply(entries)
+	results, err := st.pending.apply(entries, st.recordHash)
 	if err == nil {
 		st.unsynced = append(st.unsynced, entries...)
 		if size := st.pending.size; size > maxUnsynced {
 			err = st.sync()
-			if err != nil && size < 2*maxUnsynced {
+			if err != nil && size < 2*maxUnsynced && !errors.Is(err, integrity.ErrDamaged) {
 				err = nil // later entries may free space
 			}
 		}
@@ -81,7 +99,7 @@ func (st *Store) Apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
 func (st *Store) Sync() error {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if err := st.sync(); err != nil {
+	if err := st.guard(st.sync); err != nil {
 		return fmt.Errorf("sync event store: %w", err)
 	}
 	return nil
@@ -102,7 +120,13 @@ func (st *Store) sync() error {
 func (st *Store) redo() error {
 	st.pending.rollback()
 	st.pending = st.file.beginWrite()
-	_, err := st.pending.apply(st.unsynced)
+	_, err := st.pending.apply(st.unsynced, st.recordHash)
+	if err == nil {
+		st.recordHash(st.pending.hash())
+		if has := st.pending.state.GetApplied(); has < st.Applied() {
+			err = integrity.Damaged(st.path, "it went back from entry %d to %d", st.Applied(), has)
+		}
+	}
 	if err != nil && st.halted == nil {
 		st.halted = err
 	}
@@ -125,6 +149,9 @@ func (st *Store) Halted() error {
 	return st.halted
 }
 
+// Path returns the name of the store's file.
+func (st *Store) Path() string { return st.path }
+
 // Applied returns the index of the last applied entry.
 func (st *Store) Applied() uint64 { return st.applied.Load() }
 
@@ -142,8 +169,11 @@ func (st *Store) Close() error {
 	if errors.Is(st.halted, errClosed) {
 		return nil
 	}
-	err := st.sync()
+	err := st.guard(st.sync)
 	st.halted = errors.Join(st.halted, errClosed)
+	if st.damage != nil {
+		return err // bbolt may have panicked while it held its locks
+	}
 	st.pending.rollback()
 	return errors.Join(err, st.file.retire())
 }
@@ -155,12 +185,14 @@ func (st *Store) read(f func(v *view)) error {
 	if errors.Is(st.halted, errClosed) {
 		return errClosed
 	}
-	v := st.pending.view
-	if v.err == nil {
-		f(&v)
-	}
-	if v.err != nil {
-		return fmt.Errorf("read event store: %w", v.err)
-	}
-	return nil
+	return st.guard(func() error {
+		v := st.pending.view
+		if v.err == nil {
+			f(&v)
+		}
+		if v.err != nil {
+			return fmt.Errorf("read event store: %w", v.err)
+		}
+		return nil
+	})
 }

@@ -30,7 +30,7 @@ func (w *writeTxn) record(name string, l *storepb.Envelope, msg []byte, dedup st
 
 // recordAt returns a record, or nil.
 func (v *view) recordAt(stream, position uint64) (*storepb.Header, []byte) {
-	value := v.buckets[records].Get(seqKey(stream, position))
+	value := v.get(records, seqKey(stream, position))
 	if value == nil {
 		return nil, nil
 	}
@@ -148,7 +148,7 @@ func cursorKey(stream, queue string) []byte { return append(text(nil, stream), q
 
 // cursor returns the last position that a subscription has examined.
 func (v *view) cursor(key []byte) (uint64, bool) {
-	value := v.buckets[cursors].Get(key)
+	value := v.get(cursors, key)
 	if value == nil {
 		return 0, false
 	}

@@ -52,7 +52,7 @@ func (w *writeTxn) discard(id uint64, kind storepb.Garbage_Kind) {
 
 // sweep deletes one batch of discarded data.
 func (w *writeTxn) sweep() {
-	key, _ := w.buckets[garbage].Cursor().First()
+	key, _ := w.seek(garbage, nil)
 	if key == nil {
 		return
 	}

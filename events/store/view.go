@@ -3,28 +3,32 @@ package store
 import (
 	"bytes"
 	"errors"
-	"fmt"
 
 	"go.etcd.io/bbolt"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/events/store/storepb"
+	"github.com/covey-dev/covey/internal/integrity"
 )
 
 // view reads the file through one bbolt transaction. It records the first error.
 // Callers must check err when they finish, and discard their results if it is set.
 type view struct {
 	buckets [bucketCount]*bbolt.Bucket
+	cursors [bucketCount]*bbolt.Cursor // reused by seek
+	path    string
 	err     error
 }
 
 // newView opens the buckets.
 func newView(tx *bbolt.Tx) view {
-	var v view
+	v := view{path: tx.DB().Path()}
 	for i, name := range bucketNames {
 		if v.buckets[i] = tx.Bucket([]byte(name)); v.buckets[i] == nil {
-			v.fail(&HaltError{Err: fmt.Errorf("%w: bucket %q is missing", ErrUndecodable, name)})
+			v.corrupt(bucket(i), errors.New("it is missing"))
+			break
 		}
+		v.cursors[i] = v.buckets[i].Cursor()
 	}
 	return v
 }
@@ -36,18 +40,65 @@ func (v *view) fail(err error) {
 	}
 }
 
-var errShort = errors.New("truncated value")
+var (
+	errShort    = errors.New("truncated value")
+	errChecksum = errors.New("checksum mismatch")
+	errOrder    = errors.New("keys are out of order")
+)
 
 // corrupt records that a stored value is invalid.
 func (v *view) corrupt(b bucket, err error) {
-	v.fail(&HaltError{Err: fmt.Errorf("%w: value in %s: %w", ErrUndecodable, bucketNames[b], err)})
+	v.fail(integrity.Damaged(v.path, "bucket %q: %w", bucketNames[b], err))
 }
 
-func (v *view) has(b bucket, key []byte) bool { return v.buckets[b].Get(key) != nil }
+// checkKey checks a key that a cursor returned, unless it is nil.
+func (v *view) checkKey(b bucket, key, stored []byte, ordered bool) {
+	switch _, seal := cutSeal(stored); {
+	case key == nil:
+	case uint32(seal>>32) != keySum(b, key):
+		v.corrupt(b, errChecksum)
+	case !ordered:
+		v.corrupt(b, errOrder)
+	}
+}
+
+// seek returns the first key at or after from, and its sealed value. If from is absent, it
+// checks the keys on both sides: a damaged key misleads the search, which then ends next
+// to that key or in the wrong place.
+func (v *view) seek(b bucket, from []byte) (key, stored []byte) {
+	key, stored = v.cursors[b].Seek(from)
+	order := bytes.Compare(key, from)
+	v.checkKey(b, key, stored, order >= 0)
+	if order != 0 {
+		before, stored := v.cursors[b].Prev()
+		v.checkKey(b, before, stored, bytes.Compare(before, from) < 0)
+	}
+	return key, stored
+}
+
+// unseal checks a stored value and returns it without its seal, or nil.
+func (v *view) unseal(b bucket, key, stored []byte) []byte {
+	value, seal := cutSeal(stored)
+	if seal != sealOf(b, key, value) {
+		v.corrupt(b, errChecksum)
+		return nil
+	}
+	return value
+}
+
+// get returns a value, or nil.
+func (v *view) get(b bucket, key []byte) []byte {
+	if found, stored := v.seek(b, key); found != nil && bytes.Equal(found, key) {
+		return v.unseal(b, key, stored)
+	}
+	return nil
+}
+
+func (v *view) has(b bucket, key []byte) bool { return v.get(b, key) != nil }
 
 // read loads a value and reports whether there is one.
 func (v *view) read(b bucket, key []byte, msg proto.Message) bool {
-	value := v.buckets[b].Get(key)
+	value := v.get(b, key)
 	if value == nil {
 		return false
 	}
@@ -64,10 +115,17 @@ func (v *view) each(b bucket, prefix, from []byte, f func(key, value []byte) boo
 	if bytes.Compare(from, prefix) < 0 {
 		from = prefix
 	}
-	for k, val := c.Seek(from); k != nil && bytes.HasPrefix(k, prefix) && v.err == nil; k, val = c.Next() {
-		if !f(k, val) {
+	v.seek(b, from)
+	var previous []byte
+	for key, stored := c.Seek(from); key != nil; key, stored = c.Next() {
+		v.checkKey(b, key, stored, bytes.Compare(previous, key) < 0)
+		if !bytes.HasPrefix(key, prefix) {
 			return
 		}
+		if value := v.unseal(b, key, stored); v.err != nil || !f(key, value) {
+			return
+		}
+		previous = key
 	}
 }
 

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"fmt"
 
 	"go.etcd.io/bbolt"
@@ -10,7 +11,7 @@ import (
 	"github.com/covey-dev/covey/events/store/storepb"
 )
 
-// stateKey is the only key in meta.
+// stateKey is the key of the State in meta.
 var stateKey = []byte("state")
 
 // deterministic makes all replicas store identical bytes.
@@ -22,7 +23,8 @@ var deterministic = proto.MarshalOptions{Deterministic: true}
 type writeTxn struct {
 	view
 	tx          *bbolt.Tx
-	size        int // approximate bytes written
+	size        int    // approximate bytes written
+	sum         uint64 // of all seals outside meta
 	state       *storepb.State
 	descriptors map[descriptorKey]*descriptor
 	// wallMs is the wall-clock time of the current Txn.
@@ -59,18 +61,22 @@ func begin(tx *bbolt.Tx) *writeTxn {
 		b.FillPercent = 0.95
 	}
 	d.state = d.view.state()
+	d.sum, _ = cutNumber(d.get(meta, []byte(sumKey)))
 	return d
 }
 
-// apply applies the entries that are not in the state yet.
-func (w *writeTxn) apply(entries []Entry) ([][]*eventspb.TxnResult, error) {
+// apply applies the entries that are not in the state yet, and reports the hash after each.
+func (w *writeTxn) apply(entries []Entry, hashed func(stateHash)) ([][]*eventspb.TxnResult, error) {
 	results := make([][]*eventspb.TxnResult, len(entries))
 	for i, e := range entries {
 		if w.err == nil && e.Index > w.state.GetApplied() {
 			results[i] = w.entry(e)
+			if w.flush() == nil {
+				hashed(w.hash())
+			}
 		}
 	}
-	return results, w.flush()
+	return results, w.err
 }
 
 // rollback discards the transaction if it is still open.
@@ -96,22 +102,45 @@ func (w *writeTxn) flush() error {
 		h.changed = false
 	}
 	w.write(meta, stateKey, w.state)
+	w.put(meta, []byte(sumKey), number(nil, w.sum))
 	return w.err
 }
 
-// put stores a value, which must not be changed afterwards.
+// put stores a value with its seal.
 func (w *writeTxn) put(b bucket, key, value []byte) {
 	w.size += len(key) + len(value)
-	if err := w.buckets[b].Put(key, value); err != nil {
+	seal := sealOf(b, key, value)
+	if b != meta {
+		w.subtract(b, key)
+		w.sum += seal
+	}
+	stored := number(append(make([]byte, 0, len(value)+sealSize), value...), seal)
+	if err := w.buckets[b].Put(key, stored); err != nil {
 		w.fail(fmt.Errorf("write to %s: %w", bucketNames[b], err))
 	}
 }
 
 func (w *writeTxn) remove(b bucket, key []byte) {
 	w.size += len(key)
-	if err := w.buckets[b].Delete(key); err != nil {
+	if !w.subtract(b, key) {
+		return
+	}
+	if err := w.cursors[b].Delete(); err != nil {
 		w.fail(fmt.Errorf("delete from %s: %w", bucketNames[b], err))
 	}
+}
+
+// subtract takes a key's seal out of the sum. If the key exists, it returns true and
+// leaves the bucket's cursor there.
+func (w *writeTxn) subtract(b bucket, key []byte) bool {
+	found, stored := w.seek(b, key)
+	if found == nil || !bytes.Equal(found, key) {
+		return false
+	}
+	w.unseal(b, key, stored)
+	_, seal := cutSeal(stored)
+	w.sum -= seal
+	return true
 }
 
 // write stores a message.
@@ -232,7 +261,7 @@ func (w *writeTxn) countBlobs(digests []string, add uint64) {
 		if digest == "" {
 			continue
 		}
-		n, _ := cutNumber(w.buckets[blobs].Get([]byte(digest)))
+		n, _ := cutNumber(w.get(blobs, []byte(digest)))
 		if n += add; n == 0 {
 			w.remove(blobs, []byte(digest))
 			continue

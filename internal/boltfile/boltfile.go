@@ -1,6 +1,6 @@
 // Package boltfile opens long-lived bbolt files with bursty workloads. It avoids
 // writing the freelist on every commit, and compacts mostly empty files, which bbolt
-// never shrinks.
+// never shrinks. It also verifies files, because bbolt does not check what it reads.
 package boltfile
 
 import (
@@ -19,8 +19,8 @@ import (
 const compactFree = 0.5
 
 // Options returns the standard bbolt options. The freelist is kept only in memory,
-// because after a burst writing it cost more than the data. Opening must then scan the
-// file, unless it was closed with Close.
+// because after a burst writing it cost more than the data. A stored freelist would also
+// have no checksum. Opening rebuilds it by scanning the file.
 func Options() *bbolt.Options {
 	return &bbolt.Options{
 		NoFreelistSync: true,
@@ -85,15 +85,6 @@ func Compact(path string, above int64) error {
 	if err != nil {
 		return err
 	}
-	return db.Close()
-}
-
-// Close writes the freelist and closes the file, so that the next open need not scan
-// it.
-func Close(db *bbolt.DB) error {
-	db.NoFreelistSync = false
-	// If this fails, the next open scans the file.
-	_ = db.Update(func(*bbolt.Tx) error { return nil })
 	return db.Close()
 }
 

@@ -33,7 +33,7 @@ func fill(t *testing.T, path string, n, keep int) {
 			t.Fatal(err)
 		}
 	}
-	if err := Close(db); err != nil {
+	if err := db.Close(); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -2704,9 +2704,17 @@ components:
         name: {type: string}
         quota: {type: integer}
         releasing: {type: integer}
+    GroupStatus:
+      type: object
+      required: [name, voters, healthy]
+      properties:
+        name: {type: string, enum: [control, events]}
+        leader: {type: string, description: Absent if no leader responded.}
+        voters: {type: integer}
+        healthy: {type: integer, description: The voters that respond and are up to date.}
     Status:
       type: object
-      required: [cluster_id, node, name, role, quorum, voters, standbys, observers, alive, index, feature_level, apps, functions, build, started]
+      required: [cluster_id, node, name, role, quorum, fault_tolerance, groups, voters, standbys, observers, alive, index, feature_level, apps, functions, build, started]
       properties:
         cluster_id: {type: string}
         node: {type: string}
@@ -2714,6 +2722,8 @@ components:
         role: {type: string}
         leader: {type: string}
         quorum: {type: boolean}
+        fault_tolerance: {type: integer, description: How many more nodes may fail before a Raft group loses its quorum.}
+        groups: {type: array, items: {$ref: "#/components/schemas/GroupStatus"}}
         voters: {type: integer}
         standbys: {type: integer}
         observers: {type: integer}

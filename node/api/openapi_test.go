@@ -165,6 +165,7 @@ func TestSpecHasTheFieldsOfTheTypes(t *testing.T) {
 		wire.Upload{},
 		wire.NodeStatus{},
 		wire.Status{},
+		wire.GroupStatus{},
 		wire.Check{},
 		wire.DrainRequest{},
 		wire.TokenRequest{},

@@ -925,8 +925,10 @@ type StatusReply struct {
 	BuildVersion      string                 `protobuf:"bytes,7,opt,name=build_version,json=buildVersion,proto3" json:"build_version,omitempty"`
 	Functions         []*InstanceStatus      `protobuf:"bytes,8,rep,name=functions,proto3" json:"functions,omitempty"`
 	SandboxWarnings   []string               `protobuf:"bytes,9,rep,name=sandbox_warnings,json=sandboxWarnings,proto3" json:"sandbox_warnings,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Problems with the node's replicas of the Raft groups.
+	ReplicaWarnings []string `protobuf:"bytes,15,rep,name=replica_warnings,json=replicaWarnings,proto3" json:"replica_warnings,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *StatusReply) Reset() {
@@ -1018,6 +1020,13 @@ func (x *StatusReply) GetFunctions() []*InstanceStatus {
 func (x *StatusReply) GetSandboxWarnings() []string {
 	if x != nil {
 		return x.SandboxWarnings
+	}
+	return nil
+}
+
+func (x *StatusReply) GetReplicaWarnings() []string {
+	if x != nil {
+		return x.ReplicaWarnings
 	}
 	return nil
 }
@@ -2004,7 +2013,7 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"\fSettledShare\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x14\n" +
-	"\x05since\x18\x03 \x01(\x04R\x05since\"\xea\x02\n" +
+	"\x05since\x18\x03 \x01(\x04R\x05since\"\x95\x03\n" +
 	"\vStatusReply\x12\x1c\n" +
 	"\tinstances\x18\x01 \x01(\x03R\tinstances\x12\x1b\n" +
 	"\tin_flight\x18\x02 \x01(\x03R\binFlight\x12\x16\n" +
@@ -2015,7 +2024,8 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"stateIndex\x12#\n" +
 	"\rbuild_version\x18\a \x01(\tR\fbuildVersion\x12;\n" +
 	"\tfunctions\x18\b \x03(\v2\x1d.covey.node.v1.InstanceStatusR\tfunctions\x12)\n" +
-	"\x10sandbox_warnings\x18\t \x03(\tR\x0fsandboxWarnings\"\xe1\x01\n" +
+	"\x10sandbox_warnings\x18\t \x03(\tR\x0fsandboxWarnings\x12)\n" +
+	"\x10replica_warnings\x18\x0f \x03(\tR\x0freplicaWarnings\"\xe1\x01\n" +
 	"\x0eInstanceStatus\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x18\n" +

@@ -18,7 +18,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/internal/integrity"
 	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -355,7 +355,7 @@ func TestFailureSaysWhatToDo(t *testing.T) {
 		want []string
 	}{
 		{&client.UnreachableError{Addresses: []string{"http://x"}, Err: io.EOF}, []string{"http://x", "COVEY_ADDR", "covey dev"}},
-		{raftgroup.ErrDamaged, []string{"damaged", "covey node delete", "covey restore"}},
+		{integrity.ErrDamaged, []string{"damaged", "covey node delete", "covey restore"}},
 	} {
 		var out strings.Builder
 		explainFailure(&out, fmt.Errorf("start: %w", c.err))

@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/internal/integrity"
 	"github.com/covey-dev/covey/node/client"
 )
 
@@ -92,7 +93,12 @@ func explainFailure(w io.Writer, err error) {
 		fmt.Fprintln(w, "Check that a node is running there, or set --addr or COVEY_ADDR. To start a local cluster, run 'covey dev'.")
 		return
 	}
-	if errors.Is(err, raftgroup.ErrDamaged) {
+	if errors.Is(err, raftgroup.ErrNoRepair) {
+		fmt.Fprintln(w, "If the cluster has other voters, start them and then this node, which repairs itself. If they cannot form a quorum,\n"+
+			"run 'covey recover' on an undamaged node. If there is none, move the data directory aside and run 'covey restore BACKUP'.")
+		return
+	}
+	if errors.Is(err, integrity.ErrDamaged) {
 		fmt.Fprintln(w, "Restore the missing files if you have a copy of the disk. Otherwise, if other nodes are running, run 'covey node delete',\n"+
 			"empty this node's data directory and join it again. If no other node is left, see 'covey restore --help'.")
 		return

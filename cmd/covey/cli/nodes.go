@@ -56,6 +56,14 @@ func (g nodeCommands) showStatus(s *wire.Status) error {
 	t.row("reported by", fmt.Sprintf("%s (%s), %s, up since %s", s.Name, s.Node, s.Role, cell(s.Started)))
 	t.row("leader", leader)
 	t.row("quorum", s.Quorum)
+	t.row("fault tolerance", fmt.Sprintf("%d more of the nodes may fail", s.FaultTolerance))
+	for _, group := range s.Groups {
+		health := "no leader"
+		if group.Leader != "" {
+			health = fmt.Sprintf("%d of %d voters healthy", group.Healthy, group.Voters)
+		}
+		t.row(group.Name+" group", health)
+	}
 	t.row("nodes", fmt.Sprintf("%d alive: %d voters, %d standbys, %d observers", s.Alive, s.Voters, s.Standbys, s.Observers))
 	t.row("functions", fmt.Sprintf("%d in %d apps", s.Functions, s.Apps))
 	t.row("state", fmt.Sprintf("index %d, feature level %d", s.Index, s.FeatureLevel))

@@ -56,6 +56,10 @@ type Status struct {
 	Leader string `json:"leader,omitempty"`
 	// Quorum reports whether the control plane can accept writes.
 	Quorum bool `json:"quorum"`
+	// FaultTolerance is how many more nodes may fail, whichever they are, before one of
+	// the Groups loses its quorum.
+	FaultTolerance int           `json:"fault_tolerance"`
+	Groups         []GroupStatus `json:"groups"`
 	// Voters, Standbys, Observers and Alive count nodes.
 	Voters    int `json:"voters"`
 	Standbys  int `json:"standbys"`
@@ -70,6 +74,17 @@ type Status struct {
 	Started      time.Time `json:"started"`
 	// Warnings describes problems such as a single voter, clock skew or a weak sandbox.
 	Warnings []string `json:"warnings,omitempty"`
+}
+
+// GroupStatus describes a Raft group as its leader sees it. Without a leader, only Name
+// is set.
+type GroupStatus struct {
+	// Name is "control" or "events".
+	Name   string `json:"name"`
+	Leader string `json:"leader,omitempty"`
+	Voters int    `json:"voters"`
+	// Healthy counts the voters that respond and are up to date.
+	Healthy int `json:"healthy"`
 }
 
 // Check is the result of one readiness check.

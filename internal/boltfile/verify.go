@@ -1,0 +1,244 @@
+package boltfile
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"strings"
+
+	"github.com/covey-dev/covey/internal/integrity"
+)
+
+// The layout of version 2 of bbolt's file format.
+const (
+	pageHeader   = 16 // ID (8), flags (2), count (2), overflow (4)
+	elementSize  = 16
+	bucketHeader = 16 // root page (8), sequence (8)
+	metaSize     = 64 // the last 8 bytes are a checksum
+	branchPage   = 1
+	leafPage     = 2
+	metaPage     = 4
+	bucketValue  = 1
+
+	// maxPageBytes limits the allocation that a damaged page header can cause.
+	maxPageBytes = 64 << 20
+)
+
+// Guard runs f, which uses the bbolt file at path, and reports a panic as damage. bbolt
+// panics on an invalid page, and reading a truncated memory map raises SIGBUS. After
+// that, the database may still hold its locks.
+func Guard(path string, f func() error) (err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		if r := recover(); r != nil {
+			err = integrity.Damaged(path, "%v (in %s)", r, panicSite())
+		}
+	}()
+	return f()
+}
+
+// panicSite names the function that panicked, in case the cause is a bug after all.
+func panicSite() string {
+	callers := make([]uintptr, 16)
+	frames := runtime.CallersFrames(callers[:runtime.Callers(3, callers)])
+	for {
+		if f, more := frames.Next(); !more || !strings.HasPrefix(f.Function, "runtime.") {
+			return fmt.Sprintf("%s:%d", f.Function, f.Line)
+		}
+	}
+}
+
+// Visitor receives each value with its key and bucket. It must not retain them.
+type Visitor func(bucket, key, value []byte) error
+
+// Verifier checks the structure of a file without bbolt. bbolt trusts its pages, and
+// both its Open and its Check panic in goroutines of their own, beyond Guard's reach.
+type Verifier struct {
+	file                  *os.File
+	pageSize, pages, root uint64
+
+	visit Visitor
+	seen  []bool   // by page
+	spare [][]byte // page buffers to reuse
+}
+
+// Verify checks a file that no one is writing to. visit may be nil.
+func Verify(path string, visit Visitor) error {
+	v, err := NewVerifier(path)
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	return v.Walk(visit)
+}
+
+// NewVerifier opens a file at its latest commit. No commit may be in progress. Later
+// commits are safe if the caller holds a read transaction until Walk returns.
+func NewVerifier(path string) (*Verifier, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, integrity.ReadError(path, err)
+	}
+	v := &Verifier{file: file}
+	if err := v.readMeta(); err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return v, nil
+}
+
+// Close closes the file.
+func (v *Verifier) Close() error { return v.file.Close() }
+
+func u16(b []byte) uint64 { return uint64(binary.NativeEndian.Uint16(b)) }
+func u32(b []byte) uint64 { return uint64(binary.NativeEndian.Uint32(b)) }
+func u64(b []byte) uint64 { return binary.NativeEndian.Uint64(b) }
+
+func (v *Verifier) invalid(page uint64, what string) error {
+	return integrity.Damaged(v.file.Name(), "page %d has an invalid %s", page, what)
+}
+
+func (v *Verifier) read(b []byte, page uint64) error {
+	_, err := v.file.ReadAt(b, int64(page*v.pageSize))
+	return integrity.ReadError(v.file.Name(), err)
+}
+
+// readMeta requires both meta pages to be valid. bbolt would silently fall back to the
+// older one and lose a commit. A power cut cannot tear one, since it fits in a sector.
+func (v *Verifier) readMeta() error {
+	var newest uint64
+	for id := range uint64(2) {
+		page := make([]byte, pageHeader+metaSize)
+		if err := v.read(page, id); err != nil {
+			return err
+		}
+		meta, sum := page[pageHeader:], fnv.New64a()
+		_, _ = sum.Write(meta[:metaSize-8])
+		if u64(page) != id || u16(page[8:]) != metaPage || sum.Sum64() != u64(meta[metaSize-8:]) {
+			return v.invalid(id, "checksum")
+		}
+		if txid := u64(meta[48:]); txid >= newest {
+			newest, v.pageSize, v.root, v.pages = txid, u32(meta[8:]), u64(meta[16:]), u64(meta[40:])
+		}
+	}
+	info, err := v.file.Stat()
+	if err == nil && uint64(info.Size()) < v.pages*v.pageSize {
+		return integrity.Damaged(v.file.Name(), "it has %d of %d bytes", info.Size(), v.pages*v.pageSize)
+	}
+	return err
+}
+
+// Walk checks that the pages form a sorted tree, so that a search finds exactly the keys
+// that visit receives. visit may be nil.
+func (v *Verifier) Walk(visit Visitor) error {
+	v.visit, v.seen = visit, make([]bool, v.pages)
+	return v.walk(v.root, subtree{})
+}
+
+// subtree describes the keys that a page must hold. Nil fields do not apply.
+type subtree struct {
+	bucket []byte
+	first  []byte // bbolt finds a page in its parent by its first key
+	limit  []byte // exclusive
+}
+
+func (v *Verifier) walk(id uint64, in subtree) error {
+	if id >= v.pages {
+		return v.invalid(id, "number")
+	}
+	if len(v.spare) == 0 {
+		v.spare = append(v.spare, make([]byte, v.pageSize))
+	}
+	page := v.spare[len(v.spare)-1][:v.pageSize]
+	v.spare = v.spare[:len(v.spare)-1]
+	defer func() { v.spare = append(v.spare, page) }()
+	if err := v.read(page, id); err != nil {
+		return err
+	}
+	overflow := u32(page[12:])
+	if u64(page) != id || id+overflow >= v.pages || overflow*v.pageSize > maxPageBytes {
+		return v.invalid(id, "header")
+	}
+	for i := id; i <= id+overflow; i++ {
+		if v.seen[i] {
+			return v.invalid(i, "second reference")
+		}
+		v.seen[i] = true
+	}
+	page = append(page, make([]byte, overflow*v.pageSize)...)
+	if err := v.read(page[v.pageSize:], id+1); err != nil {
+		return err
+	}
+	return v.walkElements(id, page, in)
+}
+
+// walkElements checks a page, or a small bucket that is stored inline in page id.
+func (v *Verifier) walkElements(id uint64, page []byte, in subtree) error {
+	kind, count := u16(page[8:]), u16(page[10:])
+	if kind != leafPage && (kind != branchPage || count == 0) {
+		return v.invalid(id, "header")
+	}
+	for i := range count {
+		e, limit := element(page, i), in.limit
+		if i+1 < count {
+			limit = element(page, i+1).key
+		}
+		var err error
+		switch {
+		case len(e.key) == 0, limit != nil && bytes.Compare(e.key, limit) >= 0,
+			i == 0 && in.first != nil && !bytes.Equal(e.key, in.first):
+			err = v.invalid(id, "key")
+		case kind == branchPage:
+			err = v.walk(e.child, subtree{in.bucket, e.key, limit})
+		case in.bucket == nil && e.flags == bucketValue:
+			err = v.walkBucket(id, e)
+		case in.bucket == nil || e.flags != 0: // Covey does not nest buckets
+			err = v.invalid(id, "element")
+		case v.visit != nil:
+			err = v.visit(in.bucket, e.key, e.value)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (v *Verifier) walkBucket(id uint64, e pageElement) error {
+	switch {
+	case len(e.value) == bucketHeader:
+		return v.walk(u64(e.value), subtree{bucket: e.key})
+	case len(e.value) >= bucketHeader+pageHeader && u64(e.value) == 0 && u64(e.value[bucketHeader:]) == 0:
+		return v.walkElements(id, e.value[bucketHeader:], subtree{bucket: e.key})
+	}
+	return v.invalid(id, "bucket")
+}
+
+// pageElement has a child in a branch page, and a value and flags in a leaf.
+type pageElement struct {
+	key, value   []byte
+	child, flags uint64
+}
+
+// element decodes a page's element i. Its key is nil if it lies outside the page.
+func element(page []byte, i uint64) (e pageElement) {
+	at := pageHeader + i*elementSize
+	if at+elementSize > uint64(len(page)) {
+		return e
+	}
+	var key, keySize, valueSize uint64
+	b := page[at:]
+	if u16(page[8:]) == branchPage {
+		key, keySize, e.child = u32(b), u32(b[4:]), u64(b[8:])
+	} else {
+		e.flags, key, keySize, valueSize = u32(b), u32(b[4:]), u32(b[8:]), u32(b[12:])
+	}
+	if value := key + keySize; value+valueSize <= uint64(len(b)) {
+		e.key, e.value = b[key:value], b[value:value+valueSize]
+	}
+	return e
+}
