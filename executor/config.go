@@ -15,6 +15,7 @@ import (
 
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/plugins"
@@ -70,6 +71,8 @@ type Config struct {
 	StartTimeout time.Duration
 	// MaxBody limits an event or buffered response, in bytes. The default is 6 MiB.
 	MaxBody int
+	// Budget bounds the memory of host calls and incoming results. Nil means unlimited.
+	Budget *budget.Budget
 	// LogBytes limits each function's log on disk. The default is 8 MiB. A low value
 	// may not hold even one busy minute of output.
 	LogBytes int64

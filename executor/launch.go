@@ -15,6 +15,7 @@ import (
 
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -30,6 +31,7 @@ type processLauncher struct {
 	hosts   *runtimes.Pool
 	host    func(ctx context.Context, caller Key, call *plugins.HostCall) (*plugins.HostReply, error)
 	maxBody int
+	budget  *budget.Budget
 	health  health
 	log     zerolog.Logger
 	buffers frame.Pool
@@ -69,7 +71,7 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 	var readers sync.WaitGroup
 	stdout, stderr := in.log.writer(StreamStdout), in.log.writer(StreamStderr)
 	config := plugins.ClientConfig{
-		ConnConfig:  plugins.ConnConfig{Logger: l.log, MaxBody: l.maxBody, Pool: &l.buffers},
+		ConnConfig:  plugins.ConnConfig{Logger: l.log, MaxBody: l.maxBody, Pool: &l.buffers, Reserve: l.reserver(in.spec.App)},
 		FlushOutput: in.log.flush, Stdout: stdout, Stderr: stderr, TempDir: l.sandbox.TempDir(),
 		Spawn: func(ctx context.Context, filter plugins.HandshakeFilter) (_ plugins.Spawned, err error) {
 			if sp, err = spawn(ctx, in, filter); err != nil {
@@ -106,6 +108,17 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 			}
 		},
 	}, nil
+}
+
+// reserver charges the messages of an instance to its app.
+func (l *processLauncher) reserver(app string) frame.ReserveFunc {
+	return func(t frame.Type, _ []byte, size int64) (func(), error) {
+		share := budget.Share{Kind: budget.Result, Name: app}
+		if t == frame.HostCallRequest {
+			share.Kind = budget.App
+		}
+		return l.budget.Reserve(share, size)
+	}
 }
 
 // execute starts the function's own binary.

@@ -66,6 +66,11 @@ type Config struct {
 	// MaxBody is the largest request and response body in bytes of a
 	// synchronous call.
 	MaxBody int64
+	// InflightMemory bounds the bytes that the daemon holds for requests, responses and
+	// host calls. Zero means a quarter of the machine's or the cgroup's memory.
+	InflightMemory int64
+	// MaxConnections limits client connections. Zero derives it from InflightMemory.
+	MaxConnections int
 
 	// AllowOutbound lists the private networks, such as 10.0.0.0/8, that callbacks and
 	// destinations may reach. Any caller with the invoke scope can make the node send
@@ -169,6 +174,12 @@ func (c *Config) Validate() error {
 		if _, err := netip.ParsePrefix(network); err != nil {
 			bad("allow-outbound", "%q is not a network such as 10.0.0.0/8", network)
 		}
+	}
+	if least := minBodies * c.MaxBody; c.InflightMemory != 0 && c.InflightMemory < least {
+		bad("inflight-memory", "%d bytes must be at least %d, which is %d times max-body", c.InflightMemory, least, minBodies)
+	}
+	if c.MaxConnections < 0 {
+		bad("max-connections", "must not be negative")
 	}
 	if c.MaxBody <= 0 {
 		bad("max-body", "must be positive")

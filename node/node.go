@@ -26,6 +26,7 @@ import (
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/blob"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/api"
 	"github.com/covey-dev/covey/node/api/hostcall"
@@ -53,6 +54,7 @@ type Node struct {
 	booted   time.Time // has a monotonic reading
 	registry *prometheus.Registry
 	listener net.Listener
+	budget   *budget.Budget
 	// AdminToken is set if Start created the cluster. It is also stored in
 	// DataDir/admin.token.
 	AdminToken string
@@ -123,7 +125,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.keyring = auth.NewKeyring(accessKeys{n}.source)
 	n.peers.Store(&[]cluster.Peer{})
 	for _, open := range []func(context.Context) error{
-		n.openMetrics, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openEvents, n.openBlobs,
+		n.openMetrics, n.openBudget, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openEvents, n.openBlobs,
 		n.openScheduler, n.openExecutor, n.openUsage, n.openLink, n.openDispatch, n.openServices, n.openHostCalls, n.openAPI,
 	} {
 		if err := open(ctx); err != nil {
@@ -297,7 +299,7 @@ func (n *Node) openExecutor(context.Context) error {
 	cfg.DataDir, cfg.Node, cfg.Sandbox = n.cfg.DataDir, string(n.cluster.ID()), n.sandbox
 	cfg.Code, cfg.Runtimes = codeStore{n.blobs}.open, n.runtimes
 	cfg.Host, cfg.Scale, cfg.OnWarm, cfg.Meter = n.hostCall, scheduler.ShouldStart, n.announceWarm, n.metered
-	cfg.Share = n.reservedShare
+	cfg.Share, cfg.Budget = n.reservedShare, n.budget
 	cfg.Memory, cfg.MaxBody = n.memory(), int(n.cfg.MaxBody)
 	cfg.Logger, cfg.Registerer, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
 	e, err := executor.New(cfg)
@@ -327,7 +329,7 @@ func (n *Node) openLink(context.Context) error {
 	n.onClose("peer link listener", func() error { _ = l.Close(); return nil })
 	cfg := peer.DefaultConfig()
 	cfg.Self, cfg.Listener, cfg.PeerID, cfg.Handler = n.cluster.ID(), l, peerOf, n.serveLink
-	cfg.Dial = n.dialLink
+	cfg.Dial, cfg.Budget = n.dialLink, n.budget
 	cfg.OnState = n.sched.SetLink
 	cfg.BodyMax = int(n.cfg.MaxBody) + 64<<10
 	cfg.Logger, cfg.Registerer = n.cfg.Logger, n.registry
@@ -372,6 +374,7 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.MaxBody, cfg.DrainTimeout = n.cfg.MaxBody, n.cfg.DrainTimeout
 	cfg.Logger, cfg.Registry, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
 	cfg.Tables = n.services.tables
+	cfg.Budget, cfg.MaxConns = n.budget, n.cfg.maxConnections()
 	cfg.Services = n.services.forClients()
 	if n.cfg.TLSCert != "" {
 		cert, err := tls.LoadX509KeyPair(n.cfg.TLSCert, n.cfg.TLSKey)

@@ -71,7 +71,7 @@ func (n *Node) openHostCalls(context.Context) (err error) {
 	s := &n.services
 	n.hostCalls, err = hostcall.New(hostcall.Config{
 		Invoker: n.path, Calls: n.async, Publisher: s.publisher, Tables: s.tables, Buckets: s.buckets,
-		View: n.cluster.View, Services: s.forFunctions(), MaxBody: n.cfg.MaxBody,
+		View: n.cluster.View, Services: s.forFunctions(), MaxBody: n.cfg.MaxBody, Budget: n.budget,
 	})
 	return err
 }

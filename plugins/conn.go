@@ -49,6 +49,8 @@ type ConnConfig struct {
 	// Pool supplies buffers and should be shared by all of a node's Conns. If nil, the
 	// Conn creates its own.
 	Pool *frame.Pool
+	// Reserve accounts for the memory of host calls and large results. It may be nil.
+	Reserve frame.ReserveFunc
 }
 
 // Conn is the node's end of the data plane to one instance. It is safe for concurrent
@@ -103,7 +105,7 @@ func NewConn(c *net.UnixConn, cfg ConnConfig) *Conn {
 }
 
 func (c *Conn) sessionConfig() frame.SessionConfig {
-	config := frame.SessionConfig{MaxBody: c.cfg.MaxBody, MaxIncoming: maxHostCalls, Pool: c.cfg.Pool}
+	config := frame.SessionConfig{MaxBody: c.cfg.MaxBody, MaxIncoming: maxHostCalls, Pool: c.cfg.Pool, Reserve: c.cfg.Reserve}
 	if c.cfg.Host != nil {
 		config.Handler = c.serveHostCall
 	}
@@ -366,6 +368,7 @@ func withoutClosed(err error) error {
 
 // serveHostCall runs the host handler for one HOSTCALL.
 func (c *Conn) serveHostCall(in *frame.Incoming) {
+	defer c.session.Throttle()
 	var call HostCall
 	if err := call.Parse(in.Head()); err != nil || in.Type() != frame.HostCallRequest {
 		_ = in.Fail(nil, &frame.Failure{Kind: frame.KindPlatform, Type: "BadHostCall", Message: "malformed host call"})
@@ -385,6 +388,7 @@ func (c *Conn) serveHostCall(in *frame.Incoming) {
 	default:
 		_ = in.Reply(frame.HostReply, &reply.HostResult, reply.Body)
 		if reply.Release != nil {
+			c.session.Throttle()
 			reply.Release()
 		}
 	}

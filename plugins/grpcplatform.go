@@ -1,8 +1,6 @@
 package plugins
 
 import (
-	"bytes"
-	"context"
 	"crypto/rand"
 	"errors"
 	"path/filepath"
@@ -11,6 +9,8 @@ import (
 
 	"golang.org/x/net/netutil"
 	"google.golang.org/grpc"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/grpcplugin/functionpb"
@@ -23,11 +23,12 @@ const maxPlatformConns = 4
 // platformServer serves the host calls of one gRPC plugin. It has a socket of its own,
 // because only Go has a library for go-plugin's broker.
 type platformServer struct {
-	functionpb.UnimplementedPlatformServiceServer
-	host    HostHandler
-	address string
-	server  *grpc.Server
-	wg      sync.WaitGroup
+	reserve   frame.ReserveFunc
+	receiving sync.Mutex // held while a request of unknown size is read
+	host      HostHandler
+	address   string
+	server    *grpc.Server
+	wg        sync.WaitGroup
 }
 
 // servePlatform listens in the instance's directory until stop.
@@ -38,7 +39,7 @@ func servePlatform(cfg ConnConfig, tempDir, instanceDir string) (*platformServer
 	if err != nil {
 		return nil, err
 	}
-	s := &platformServer{host: cfg.Host, address: "unix:" + path, server: grpc.NewServer(
+	s := &platformServer{host: cfg.Host, reserve: cfg.Reserve, address: "unix:" + path, server: grpc.NewServer(
 		grpc.ForceServerCodecV2(newBoundedCodec()),
 		grpc.MaxRecvMsgSize(cfg.MaxBody+maxMetadata),
 		grpc.MaxHeaderListSize(maxMetadata),
@@ -47,7 +48,11 @@ func servePlatform(cfg ConnConfig, tempDir, instanceDir string) (*platformServer
 		grpc.StaticConnWindowSize(connWindow),
 		grpc.WaitForHandlers(true),
 	)}
-	functionpb.RegisterPlatformServiceServer(s.server, s)
+	// A unary handler would run only after gRPC has buffered the request.
+	s.server.RegisterService(&grpc.ServiceDesc{
+		ServiceName: functionpb.PlatformService_ServiceDesc.ServiceName,
+		Streams:     []grpc.StreamDesc{{StreamName: "Call", Handler: s.serve}},
+	}, nil)
 	s.wg.Go(func() { _ = s.server.Serve(netutil.LimitListener(listener, maxPlatformConns)) })
 	return s, nil
 }
@@ -58,10 +63,31 @@ func (s *platformServer) stop() {
 	s.wg.Wait()
 }
 
-// Call runs the host handler for one request.
-func (s *platformServer) Call(ctx context.Context, req *functionpb.CallRequest) (*functionpb.CallResponse, error) {
+// serve handles PlatformService.Call. gRPC does not reveal a message's size in advance,
+// so a plugin's requests are read one at a time and then charged.
+func (s *platformServer) serve(_ any, stream grpc.ServerStream) error {
+	req := new(functionpb.CallRequest)
+	s.receiving.Lock()
+	err := stream.RecvMsg(req)
+	s.receiving.Unlock()
+	if err != nil {
+		return err
+	}
+	if s.reserve != nil {
+		release, err := s.reserve(frame.HostCallRequest, nil, int64(proto.Size(req))+frame.CallMemory)
+		if err != nil {
+			return stream.SendMsg(callFailure(&frame.Refusal{Code: frame.RefusedBusy, Message: err.Error()}))
+		}
+		defer release()
+	}
+	return s.call(stream, req)
+}
+
+// call runs the host handler for one request and sends the response.
+func (s *platformServer) call(stream grpc.ServerStream, req *functionpb.CallRequest) error {
+	ctx := stream.Context()
 	if s.host == nil {
-		return callFailure(&frame.Refusal{Code: frame.RefusedBusy, Message: "this host serves no platform calls"}), nil
+		return stream.SendMsg(callFailure(&frame.Refusal{Code: frame.RefusedBusy, Message: "this host serves no platform calls"}))
 	}
 	call := &HostCall{Body: req.GetPayload(), HostRequest: frame.HostRequest{
 		RequestID: req.GetRequestId(), Op: req.GetOperation(), Target: req.GetTarget(),
@@ -72,14 +98,13 @@ func (s *platformServer) Call(ctx context.Context, req *functionpb.CallRequest) 
 	}
 	reply, err := s.host(ctx, call)
 	if err != nil {
-		return callFailure(err), nil
+		return stream.SendMsg(callFailure(err))
 	}
 	resp := &functionpb.CallResponse{Payload: reply.Body, ContentType: validText(reply.ContentType), Attributes: attributeMap(reply.Attributes)}
 	if reply.Release != nil {
-		resp.Payload = bytes.Clone(reply.Body) // gRPC encodes it after Call returns
-		reply.Release()
+		defer reply.Release()
 	}
-	return resp, nil
+	return stream.SendMsg(resp)
 }
 
 func callFailure(err error) *functionpb.CallResponse {

@@ -145,7 +145,7 @@ func (g *Gossip) memberlistConfig(dialCtx context.Context) (*memberlist.Config, 
 	c.Logger = logadapt.NewStandard(g.log, "memberlist")
 	listen := g.cfg.listen
 	if listen == nil {
-		listen = listenNet
+		listen = streamKey(g.cfg.Key).listen
 	}
 	transport, bound, err := listen(dialCtx, host, port, c.Logger)
 	if err != nil {

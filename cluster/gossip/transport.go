@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"net"
@@ -13,23 +14,25 @@ import (
 // bindAttempts limits the search for a port that is free for both TCP and UDP.
 const bindAttempts = 10
 
-// transport adds cancellation to memberlist's transport. Without it, a dial to an
-// unreachable address would delay shutdown.
+// transport adds authentication and cancellation to memberlist's streams. Without the
+// latter, a dial to an unreachable address would delay shutdown.
 type transport struct {
 	*memberlist.NetTransport
-	ctx context.Context
+	ctx  context.Context
+	key  streamKey
+	gate *gate
 }
 
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
-// listenNet binds host:port, or a free port if port is 0.
-func listenNet(ctx context.Context, host string, port int, logger *log.Logger) (memberlist.NodeAwareTransport, int, error) {
+// listen binds host:port, or a free port if port is 0.
+func (k streamKey) listen(ctx context.Context, host string, port int, logger *log.Logger) (memberlist.NodeAwareTransport, int, error) {
 	config := &memberlist.NetTransportConfig{BindAddrs: []string{host}, BindPort: port, Logger: logger}
 	var err error
 	for range bindAttempts {
 		var inner *memberlist.NetTransport
 		if inner, err = memberlist.NewNetTransport(config); err == nil {
-			return &transport{NetTransport: inner, ctx: ctx}, inner.GetAutoBindPort(), nil
+			return &transport{NetTransport: inner, ctx: ctx, key: k, gate: newGate(k, inner.StreamCh())}, inner.GetAutoBindPort(), nil
 		}
 		if port != 0 {
 			break
@@ -47,7 +50,20 @@ func (t *transport) DialTimeout(address string, timeout time.Duration) (net.Conn
 		return nil, err
 	}
 	stop := context.AfterFunc(t.ctx, func() { _ = conn.Close() })
-	return &cancelConn{Conn: conn, stop: stop}, nil
+	c := &cancelConn{Conn: conn, stop: stop}
+	if err := t.key.prove(c, timeout); err != nil {
+		return nil, errors.Join(fmt.Errorf("authenticate gossip stream: %w", err), c.Close())
+	}
+	return c, nil
+}
+
+// StreamCh returns the inbound connections of cluster members.
+func (t *transport) StreamCh() <-chan net.Conn { return t.gate.admitted }
+
+// Shutdown closes the ports, and then the gate that their accept loop sends to.
+func (t *transport) Shutdown() error {
+	defer t.gate.close()
+	return t.NetTransport.Shutdown()
 }
 
 // cancelConn is a connection that is closed when a context is canceled.

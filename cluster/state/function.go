@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -190,6 +191,14 @@ type App struct {
 	// Functions is the number of functions in the app.
 	Functions int
 	Created   time.Time
+}
+
+// CheckBody returns an error if a call's payload exceeds the app's limit. a may be nil.
+func (a *App) CheckBody(size int) error {
+	if a == nil || a.Limits.GetBodyBytes() == 0 || uint64(size) <= a.Limits.GetBodyBytes() {
+		return nil
+	}
+	return fmt.Errorf("the body has %d bytes and app %s allows %d; see `covey app limits %[2]s --max-payload`", size, a.Name, a.Limits.GetBodyBytes())
 }
 
 func appFromPB(p *clusterpb.App) *App {

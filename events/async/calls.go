@@ -16,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // ErrCallback is wrapped by the error for an unusable callback URL.
@@ -59,6 +60,9 @@ const freshTimeout = time.Second
 // Dedup key it returns the original call's ID. It returns plugins.ErrNotFound for an
 // unknown function. Accept does not retain call.
 func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id string, err error) {
+	if err := c.cfg.View().App(state.AppName(call.App)).CheckBody(len(call.Body)); err != nil {
+		return "", fmt.Errorf("%w: %w", frame.ErrTooLarge, err)
+	}
 	if err := c.checkFunction(ctx, call); err != nil {
 		return "", err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/plugins"
@@ -56,6 +57,8 @@ type Config struct {
 	// MaxBody limits the size in bytes of a function's payload and of a stored
 	// response. The default is 6 MiB.
 	MaxBody int64
+	// Budget bounds the memory of payloads from the blob store. Nil means unlimited.
+	Budget *budget.Budget
 
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer

@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -37,6 +38,8 @@ func (j *job) setAll(o outcome) {
 // run determines each task's outcome. It rejects ineligible messages and invokes the
 // function with the rest.
 func (j *job) run(ctx context.Context) {
+	ctx, hold := j.d.cfg.Budget.Hold(ctx, budget.Share{Kind: budget.App, Name: j.rule.App})
+	defer hold.Release()
 	var indexes []int // indexes of the tasks to deliver
 	for i, t := range j.tasks {
 		if o, ok := j.admit(ctx, t); ok {
@@ -143,6 +146,9 @@ func ageOf(d *eventspb.Delivery) time.Duration { return time.Duration(d.GetAgeMs
 func (d *Dispatcher) fetch(ctx context.Context, m *eventspb.Message) error {
 	if m.GetBlob() == "" || len(m.GetBody()) > 0 {
 		return nil
+	}
+	if err := budget.From(ctx).Take(2 * m.GetBlobBytes()); err != nil { // the call holds an encoded copy
+		return err
 	}
 	r, err := d.cfg.Blobs.Open(ctx, m.GetBlob())
 	if err != nil {

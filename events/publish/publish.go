@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
 )
 
@@ -201,6 +202,9 @@ func (p *Publisher) Payload(ctx context.Context, m *eventspb.Message, limit int6
 	}
 	if m.GetBlobBytes() > limit {
 		return nil, ErrTooLarge
+	}
+	if err := budget.From(ctx).Take(m.GetBlobBytes()); err != nil {
+		return nil, err
 	}
 	r, err := p.blobs.Open(ctx, m.GetBlob())
 	if err != nil {

@@ -7,6 +7,8 @@ import (
 	"io"
 	"slices"
 	"sync"
+
+	"github.com/covey-dev/covey/internal/budget"
 )
 
 const (
@@ -204,6 +206,9 @@ func (s *Store) nodeHas(ctx context.Context, node string, d Digest) bool {
 // damaged, it continues with verified data from another node, without storing it. If no
 // reachable node has d, Stream or Read returns a [*LostError].
 func (s *Store) Stream(ctx context.Context, d Digest, offset int64) (io.ReadCloser, error) {
+	if err := budget.From(ctx).Cover(2 * blockSize); err != nil {
+		return nil, err
+	}
 	r := &stream{store: s, ctx: ctx, digest: d, offset: offset}
 	var err error
 	if r.local, err = s.openLocal(ctx, d); err == nil {
@@ -262,6 +267,9 @@ func (r *stream) next() (err error) {
 
 // failOver reads the first chunk from another node.
 func (r *stream) failOver() error {
+	if err := budget.From(r.ctx).Cover(2 * int64(r.store.cfg.ChunkSize)); err != nil {
+		return err
+	}
 	ring := r.store.others(r.digest)
 	near := min(nearOwners, len(ring))
 	r.local, r.nodes, r.buf = nil, slices.Clone(ring[:near]), make([]byte, r.store.cfg.ChunkSize)

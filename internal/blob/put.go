@@ -10,12 +10,16 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/budget"
 )
 
 // Put stores r's contents and returns the digest and size once the blob is durable on
 // enough owners. After an error the digest must not be referenced, but retrying is safe
 // and cheap. The error may wrap ErrNoSpace, ErrTooLarge or ErrNotDurable.
 func (s *Store) Put(ctx context.Context, r io.Reader) (Digest, int64, error) {
+	if err := budget.From(ctx).Cover(2 * blockSize); err != nil {
+		return Digest{}, 0, err
+	}
 	st, err := s.newTempBlob(0)
 	if err != nil {
 		return Digest{}, 0, err
@@ -44,6 +48,10 @@ func (s *Store) replicate(ctx context.Context, d Digest, size int64) error {
 	candidates := s.aliveFirst(ring)
 	if len(ring) == 0 {
 		candidates = []string{s.cfg.Self} // not yet a member: a cluster of one
+	}
+	// Each sender has a chunk and its encoded copy.
+	if err := budget.From(ctx).Cover(int64(4*(need-1)) * min(size, int64(s.cfg.ChunkSize))); err != nil {
+		return err
 	}
 	p := replication{candidates: candidates, need: need}
 	var senders sync.WaitGroup

@@ -98,6 +98,5 @@ func (c *Config) Validate() error {
 	need("IdleTimeout", c.IdleTimeout > 0, "must be positive")
 	need("DrainTimeout", c.DrainTimeout > 0, "must be positive")
 	need("MaxConns", c.MaxConns >= 0, "must not be negative")
-	need("MaxConnsPerIP", c.MaxConnsPerIP >= 0, "must not be negative")
 	return errors.Join(errs...)
 }

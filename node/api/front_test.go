@@ -311,45 +311,6 @@ func TestHeaderLimits(t *testing.T) {
 	}
 }
 
-func TestConnectionLimits(t *testing.T) {
-	t.Parallel()
-	for name, change := range map[string]func(*Config){
-		"in total":    func(c *Config) { c.MaxConns = 2 },
-		"per address": func(c *Config) { c.MaxConnsPerIP = 2 },
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			n := newFakeNode(t)
-			_, address, _ := listen(t, n, change)
-			held := []*raw{dial(t, address), dial(t, address)}
-			for _, c := range held {
-				c.send("GET /livez HTTP/1.1\r\nHost: x\r\n\r\n")
-				c.response()
-			}
-			c := dial(t, address)
-			if resp, _ := c.response(); resp.StatusCode != 503 || resp.Header.Get("Retry-After") == "" {
-				t.Errorf("status %d, %v", resp.StatusCode, resp.Header)
-			}
-			c.closed()
-			held[0].Close()
-			// The slot is released once the server sees the connection close.
-			deadline := time.Now().Add(soon)
-			for {
-				c := dial(t, address)
-				c.send("GET /livez HTTP/1.1\r\nHost: x\r\n\r\n")
-				resp, err := http.ReadResponse(c.r, nil)
-				c.Close()
-				if err == nil && resp.StatusCode == 200 {
-					break
-				}
-				if time.Now().After(deadline) {
-					t.Fatalf("a closed connection keeps its place: %v", err)
-				}
-			}
-		})
-	}
-}
-
 func TestSlowClientsAreCutOff(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)

@@ -15,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/scheduler"
 )
 
@@ -144,7 +145,11 @@ func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 	if err := p.limits.allow(r.target); err != nil {
 		return nil, err
 	}
-	leave, err := p.limits.enter(view.App(ver.Key.App), r.target.name)
+	app := view.App(ver.Key.App)
+	if err := app.CheckBody(len(r.call.Body)); err != nil {
+		return nil, fmt.Errorf("%w: %w", frame.ErrTooLarge, err)
+	}
+	leave, err := p.limits.enter(app, r.target.name)
 	if err != nil {
 		return nil, err
 	}

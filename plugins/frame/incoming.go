@@ -142,8 +142,7 @@ func (s *Session) readCall(h Header) error {
 		return err
 	case refusal != nil:
 		buf.Release()
-		_, err := s.w.Message(Header{Type: RefusedReply, ID: h.ID}, nil, refusal.AppendTo(nil))
-		return err
+		return s.refuse(h.ID, refusal)
 	case size == 0:
 		s.start(in)
 	}
@@ -167,6 +166,9 @@ func (s *Session) admit(in *Incoming, size uint64) (*Refusal, error) {
 		return &Refusal{Code: RefusedBusy, Message: fmt.Sprintf("%d calls are running", len(s.served))}, nil
 	case size > uint64(s.cfg.MaxBody):
 		return &Refusal{Code: RefusedTooLarge, Message: fmt.Sprintf("body of %d bytes, %d allowed", size, s.cfg.MaxBody)}, nil
+	}
+	if err := s.reserveLocked(in, in.typ, in.Head(), size+uint64(len(in.Body()))); err != nil {
+		return &Refusal{Code: RefusedBusy, Message: err.Error(), RetryAfter: time.Second}, nil
 	}
 	if size > 0 {
 		in.body = s.cfg.Pool.Get(int(size))
@@ -260,6 +262,7 @@ func (s *Session) finish(in *Incoming) {
 	in.head.Release()
 	in.body.Release()
 	in.head, in.body = nil, nil
+	s.unreserve(in)
 }
 
 // cancelServed cancels an incoming call, and drops it if its body is incomplete.
@@ -268,6 +271,7 @@ func (s *Session) cancelServed(id uint64) {
 	in := s.served[id]
 	if in != nil && in.assembly.buf != nil {
 		delete(s.served, id)
+		defer s.unreserve(in)
 	}
 	s.mu.Unlock()
 	if in != nil {

@@ -275,7 +275,13 @@ func (s *Session) readLongReply(h Header) error {
 		return err
 	}
 	if size > uint64(s.cfg.MaxBody) {
-		return s.rejectLargeReply(c, size)
+		return s.rejectReply(c, "ResponseTooLarge", fmt.Sprintf("response of %d bytes, %d allowed", size, s.cfg.MaxBody))
+	}
+	s.mu.Lock()
+	err = s.reserveLocked(h.ID, h.Type, reply.Head, size)
+	s.mu.Unlock()
+	if err != nil {
+		return s.rejectReply(c, "ResponseDropped", err.Error())
 	}
 	reply.body = s.cfg.Pool.Get(int(size))
 	reply.Body = reply.body.Bytes()
@@ -283,13 +289,13 @@ func (s *Session) readLongReply(h Header) error {
 	return nil
 }
 
-// rejectLargeReply fails a call whose reply is too large. The remaining chunks are
+// rejectReply fails a call whose reply does not fit. The remaining chunks are
 // skipped because the call is no longer registered.
-func (s *Session) rejectLargeReply(c *call, size uint64) error {
+func (s *Session) rejectReply(c *call, kind, message string) error {
 	if !s.unregister(c) {
 		return nil
 	}
-	f := Failure{Kind: KindPlatform, Type: "ResponseTooLarge", Message: fmt.Sprintf("response of %d bytes, %d allowed", size, s.cfg.MaxBody)}
+	f := Failure{Kind: KindPlatform, Type: kind, Message: message}
 	body := f.AppendTo(nil)
 	c.reply = Reply{Type: ErrorReply, Body: body}
 	c.woken <- struct{}{}
@@ -298,6 +304,9 @@ func (s *Session) rejectLargeReply(c *call, size uint64) error {
 
 // readReplyChunk reads a chunk of a reply.
 func (s *Session) readReplyChunk(h Header) error {
+	if h.Flags&FlagEnd != 0 {
+		defer s.unreserve(h.ID)
+	}
 	s.mu.Lock()
 	c := s.calls[h.ID]
 	s.mu.Unlock()

@@ -50,6 +50,9 @@ type SessionConfig struct {
 	Window int
 	// Pool supplies buffers and may be shared. If nil, the session creates its own.
 	Pool *Pool
+	// Reserve, if set, accounts for each incoming call until its handler returns, and for
+	// each chunked reply until it is complete. An error refuses the call or drops the reply.
+	Reserve ReserveFunc
 }
 
 // Session runs calls in both directions on one connection. It is safe for concurrent
@@ -67,11 +70,14 @@ type Session struct {
 	work       chan *Incoming // unbuffered, so that no call is stranded in it
 	done       chan struct{}
 
+	unreadRefusals int // used only by the reader
+
 	mu        sync.Mutex
 	calls     map[uint64]*call         // outgoing calls awaiting a reply
 	abandoned map[uint64]chan struct{} // cancelled outgoing calls that the peer has not finished
 	served    map[uint64]*Incoming     // incoming calls in flight
 	held      []*Incoming              // complete calls waiting for Admit
+	reserved  map[any]func()           // see reserveLocked
 	holding   bool
 	draining  bool
 	lastID    uint64
@@ -107,6 +113,7 @@ func NewSession(conn net.Conn, cfg SessionConfig) *Session {
 		abandoned: make(map[uint64]chan struct{}),
 		served:    make(map[uint64]*Incoming),
 		holding:   cfg.Hold,
+		reserved:  make(map[any]func()),
 	}
 	s.peerWindow.Store(DefaultWindow)
 	s.w.failed = s.linger
@@ -131,6 +138,10 @@ func (s *Session) Run() error {
 	s.w.Wait()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	for _, release := range s.reserved {
+		release()
+	}
+	clear(s.reserved)
 	if s.err == errClosedHere { //nolint:errorlint // Close sets this exact value.
 		return nil
 	}

@@ -72,7 +72,13 @@ func (r *streamReader) push(b *Buffer) bool {
 	if r.queued+r.owed+n > r.s.cfg.Window {
 		return false
 	}
-	r.chunks = append(r.chunks, b)
+	// Merge small chunks, or each byte of the window could occupy a buffer of its own.
+	if last := len(r.chunks) - 1; last >= 0 && n <= cap(r.chunks[last].b)-len(r.chunks[last].b) {
+		r.chunks[last].b = append(r.chunks[last].b, b.b...)
+		b.Release()
+	} else {
+		r.chunks = append(r.chunks, b)
+	}
 	r.queued += n
 	r.more.Signal()
 	return true

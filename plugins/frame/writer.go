@@ -52,7 +52,7 @@ type Writer struct {
 	failed func(error)
 
 	mu       sync.Mutex
-	idle     sync.Cond // signalled when flushing becomes false
+	idle     sync.Cond // signalled after each write, and when flushing becomes false
 	buf      *Buffer   // frames waiting to be flushed
 	spare    *Buffer   // the buffer of the last flush, or nil
 	files    []sentFile
@@ -217,6 +217,7 @@ func (w *Writer) takeLocked() (*Buffer, []sentFile) {
 // large.
 func (w *Writer) settleLocked(buf *Buffer, n int, err error) {
 	w.flushed += uint64(n)
+	w.idle.Broadcast()
 	if cap(buf.b) <= keepBuffer && w.spare == nil {
 		buf.b = buf.b[:0]
 		w.spare = buf

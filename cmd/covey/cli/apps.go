@@ -69,6 +69,7 @@ func limitSettings(l *wire.Limits) setting.List {
 		{Name: "maxFunctions", Value: &l.Functions, Help: "maximum number of functions"},
 		{Name: "maxMemory", Value: (*setting.Bytes)(&l.MemoryBytes), Help: "largest memory limit that a function may request"},
 		{Name: "maxTimeout", Value: (*setting.Millis)(&l.TimeoutMS), Help: "longest timeout that a function may request"},
+		{Name: "maxPayload", Value: (*setting.Bytes)(&l.BodyBytes), Help: "largest request body of a call"},
 		{Name: "maxCalls", Value: &l.Concurrency, Help: "maximum number of concurrent calls that each node accepts"},
 		{Name: "rate", Value: &l.InvocationsPerSecond, Help: "maximum calls per second that each node accepts"},
 		{Name: "burst", Value: &l.Burst, Help: "number of calls that the rate limit admits at once"},

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -31,6 +32,7 @@ type daemon struct {
 	cfg       node.Config
 	memory    bytesValue
 	maxBody   bytesValue
+	inflight  bytesValue
 	labels    []string
 	logLevel  string
 	logFormat string
@@ -72,9 +74,11 @@ func (d *daemon) flags(f *pflag.FlagSet) {
 	f.DurationVar(&d.cfg.DrainTimeout, "drain-timeout", d.cfg.DrainTimeout, "how long to wait for running calls during shutdown")
 	f.Var(&d.memory, "node-memory", "memory available to functions on this node (default 80% of the machine's)")
 	f.Var(&d.maxBody, "max-body", "maximum size of a call's request or response")
+	f.Var(&d.inflight, "inflight-memory", "memory for requests, responses and host calls in flight (default 25% of the machine's or the cgroup's)")
+	f.IntVar(&d.cfg.MaxConnections, "max-connections", 0, "maximum number of client connections (default one per 32KiB of --inflight-memory)")
 	f.StringSliceVar(&d.cfg.AllowOutbound, "allow-outbound", nil, "private networks, such as 10.0.0.0/8, that callbacks and destinations may reach")
 	f.StringSliceVar(&d.labels, "node-label", nil, "label for node selectors to match (`NAME=VALUE`, repeatable)")
-	for _, name := range []string{"api", "tls-cert", "tls-key", "drain-timeout", "node-memory", "max-body", "allow-outbound", "node-label"} {
+	for _, name := range []string{"api", "tls-cert", "tls-key", "drain-timeout", "node-memory", "max-body", "inflight-memory", "max-connections", "allow-outbound", "node-label"} {
 		configurable(f, name)
 	}
 }
@@ -83,6 +87,7 @@ func (d *daemon) flags(f *pflag.FlagSet) {
 func (d *daemon) config(sess *session) (node.Config, error) {
 	cfg := d.cfg
 	cfg.DataDir, cfg.Memory, cfg.MaxBody = sess.dataDir, int64(d.memory), int64(d.maxBody)
+	cfg.InflightMemory = int64(d.inflight)
 	var err error
 	if cfg.Labels, err = pairs("--node-label", d.labels); err != nil {
 		return cfg, err
@@ -164,6 +169,9 @@ func runNode(ctx context.Context, sess *session, cfg node.Config) error {
 	helpers.Go(func() { announce(background, sess, cfg, n) })
 	if _, set := sess.env.LookupEnv("GOGC"); !set {
 		helpers.Go(func() { newGCTuner().run(background) })
+	}
+	if _, set := sess.env.LookupEnv("GOMEMLIMIT"); !set {
+		debug.SetMemoryLimit(cfg.HeapLimit())
 	}
 	err = n.Run(ctx)
 	stop() // if the node failed, announce would wait forever

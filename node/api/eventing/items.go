@@ -3,7 +3,6 @@ package eventing
 import (
 	"context"
 	"errors"
-	"io"
 	"net/http"
 	"strconv"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/table"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -127,7 +127,7 @@ func (s *Items) putItem(c *rest.Request) error {
 			return rest.BadRequest("ttl must be a duration such as 10m, or 0 for no expiry")
 		}
 	}
-	value, err := io.ReadAll(http.MaxBytesReader(c.W, c.R.Body, table.MaxValue))
+	value, err := budget.ReadAll(c.R.Context(), http.MaxBytesReader(c.W, c.R.Body, table.MaxValue))
 	if err != nil {
 		if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 			return err

@@ -93,6 +93,11 @@ func (s *Messages) publishOne(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
+	if strings.Contains(strings.ToLower(rest.Header(c.R, "Content-Type")), "cloudevents") {
+		if err := rest.ReserveJSON(c.R.Context(), body); err != nil {
+			return err
+		}
+	}
 	all, err := cloudevent.Parse(c.R.Header, body)
 	if err != nil && !errors.Is(err, cloudevent.ErrNone) {
 		return rest.BadRequest(err.Error())

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -42,7 +43,7 @@ func (s *Server) aws(ctx context.Context, r *request) (*plugins.HostReply, error
 			req.Header.Add(a.Name, a.Value)
 		}
 	}
-	out := &recorder{header: http.Header{}, limit: s.cfg.MaxBody + responseSlack}
+	out := &recorder{header: http.Header{}, limit: s.cfg.MaxBody + responseSlack, hold: budget.From(ctx)}
 	service := serviceOf(req)
 	switch handler := s.cfg.Services[service]; {
 	case service == "lambda":
@@ -53,6 +54,10 @@ func (s *Server) aws(ctx context.Context, r *request) (*plugins.HostReply, error
 		if err := serve(handler, out, req); err != nil {
 			return nil, err
 		}
+	}
+	if err := out.refused; err != nil {
+		out = &recorder{header: http.Header{"Retry-After": {"1"}}, limit: responseSlack}
+		fail(out, http.StatusServiceUnavailable, "SlowDown", err.Error())
 	}
 	if out.overflowed {
 		out = &recorder{header: http.Header{}, limit: responseSlack}
@@ -96,6 +101,8 @@ type recorder struct {
 	body       bytes.Buffer
 	limit      int64
 	overflowed bool
+	hold       *budget.Hold
+	refused    error // from hold
 }
 
 var _ http.ResponseWriter = (*recorder)(nil)
@@ -115,6 +122,10 @@ func (w *recorder) Write(p []byte) (int, error) {
 	if int64(w.body.Len()+len(p)) > w.limit {
 		w.overflowed = true
 		return 0, errOverflow
+	}
+	if err := w.hold.Cover(2 * int64(w.body.Len()+len(p))); err != nil {
+		w.refused = err
+		return 0, err
 	}
 	return w.body.Write(p)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/events/table"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -24,6 +25,7 @@ var failures = []struct {
 	{table.ErrConflict, frame.ErrorConflict},
 	{bucket.ErrPrecondition, frame.ErrorConflict},
 	{bucket.ErrConflict, frame.ErrorConflict},
+	{frame.ErrTooLarge, frame.ErrorTooLarge},
 	{table.ErrTooLarge, frame.ErrorTooLarge},
 	{bucket.ErrTooLarge, frame.ErrorTooLarge},
 	{table.ErrBadKey, frame.ErrorInvalid},
@@ -49,7 +51,7 @@ func failure(err error) error {
 			return problem(f.kind, "%v", err)
 		}
 	}
-	for _, nothing := range []error{events.ErrUnavailable, events.ErrOverloaded, events.ErrDiskFull} {
+	for _, nothing := range []error{events.ErrUnavailable, events.ErrOverloaded, events.ErrDiskFull, budget.ErrExhausted} {
 		if errors.Is(err, nothing) {
 			return fmt.Errorf("%w: %w", plugins.ErrNotStarted, err)
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -40,6 +41,12 @@ func (s *Server) invoke(ctx context.Context, r *request) (*plugins.HostReply, er
 	if resp.FunctionError != nil {
 		resp.Release()
 		return nil, resp.FunctionError
+	}
+	if resp.Stream != nil {
+		if err := budget.From(ctx).Cover(s.cfg.MaxBody); err != nil {
+			resp.Release()
+			return nil, problem(frame.ErrorOutcomeUnknown, "the reply was dropped: %v", err)
+		}
 	}
 	body, err := resp.ReadAll(s.cfg.MaxBody)
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -59,6 +60,9 @@ func (s *Server) getObject(ctx context.Context, r *request, name, key string) (*
 		reply.Attributes = append(reply.Attributes, frame.Attribute{Name: name, Value: value})
 	}
 	reply.ContentType = o.GetHeaders()[headerType]
+	if err := budget.From(ctx).Cover(2 * length); err != nil {
+		return nil, err
+	}
 	reply.Body = make([]byte, length)
 	if length == 0 {
 		return reply, nil

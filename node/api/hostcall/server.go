@@ -17,6 +17,7 @@ import (
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/events/table"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -38,7 +39,7 @@ type Publisher interface {
 	Publish(ctx context.Context, to state.SourceKey, all ...publish.Event) ([]*eventspb.Receipt, error)
 }
 
-// Config configures a Server. All fields except Services are required.
+// Config configures a Server. All fields except Services and Budget are required.
 type Config struct {
 	Invoker   Invoker
 	Calls     Calls
@@ -52,6 +53,8 @@ type Config struct {
 	Services map[string]http.Handler
 	// MaxBody limits a response body, in bytes.
 	MaxBody int64
+	// Budget bounds the memory of replies. Nil means unlimited.
+	Budget *budget.Budget
 }
 
 // Server serves host calls. It is safe for concurrent use.
@@ -91,8 +94,29 @@ func (s *Server) Serve(ctx context.Context, caller executor.Key, call *plugins.H
 	if call.Op != frame.OpInvoke {
 		ctx = events.WithCause(ctx, r.cause())
 	}
+	return s.serveBudgeted(ctx, r)
+}
+
+// serveBudgeted runs a call and keeps its memory reserved until the reply is released.
+func (s *Server) serveBudgeted(ctx context.Context, r *request) (*plugins.HostReply, error) {
+	ctx, hold := s.cfg.Budget.Hold(ctx, budget.Share{Kind: budget.App, Name: r.caller.App})
 	reply, err := s.route(ctx, r)
-	return reply, failure(err)
+	if err != nil {
+		hold.Release()
+		return nil, failure(err)
+	}
+	release := reply.Release
+	reply.Release = func() {
+		if hold.Release(); release != nil {
+			release()
+		}
+	}
+	// The connection copies the body. It has already reserved the size of the request.
+	if err := hold.Cover(2 * int64(len(reply.Body)-len(r.Body))); err != nil {
+		reply.Release()
+		return nil, problem(frame.ErrorOutcomeUnknown, "the reply was dropped: %v", err)
+	}
+	return reply, nil
 }
 
 func (s *Server) route(ctx context.Context, r *request) (*plugins.HostReply, error) {

@@ -15,6 +15,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/covey-dev/covey/internal/budget"
 )
 
 // watchAfter is how long a call runs before the server starts watching for a client
@@ -30,6 +32,8 @@ const (
 	fastReadTimeout = 100 * time.Millisecond
 	// finalReadTimeout bounds the last read from an idle connection during shutdown.
 	finalReadTimeout = time.Millisecond
+	// maxLineBreaks is how many CR and LF bytes may follow a request, as in net/http.
+	maxLineBreaks = 4
 )
 
 // errSlowPath means that net/http must take over the connection.
@@ -39,17 +43,18 @@ var errSlowPath = errors.New("request needs net/http")
 // second one watches for a disconnect during slow calls.
 type fastConn struct {
 	s    *Server
-	conn net.Conn
-	busy atomic.Bool // a call is running
+	conn *conn
+	hold *budget.Hold // released after each call
 	// ctx is shared by all calls and is canceled when the connection closes.
 	ctx    context.Context
 	cancel context.CancelFunc
 
-	buf      []byte // buf[:filled] has been read but not yet served
-	filled   int
-	readEnd  time.Time // the current read deadline
-	req      fastRequest
-	response fastResponse
+	buf       []byte // buf[:filled] has been read but not yet served
+	filled    int
+	skippable int       // CR and LF bytes that may still precede the next request
+	readEnd   time.Time // the current read deadline
+	req       fastRequest
+	response  fastResponse
 
 	watch   *time.Timer
 	watched chan struct{} // signals that the watcher has returned
@@ -60,9 +65,10 @@ type fastConn struct {
 	finished bool // guarded by mu; the call has finished
 }
 
-func newFastConn(s *Server, nc net.Conn) *fastConn {
+func newFastConn(s *Server, nc *conn) *fastConn {
 	c := &fastConn{s: s, conn: nc, buf: make([]byte, minFastBuffer), watched: make(chan struct{}, 1)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.ctx, c.hold = s.cfg.Budget.Hold(c.ctx, nc.share)
 	c.response = fastResponse{conn: nc, header: http.Header{}}
 	return c
 }
@@ -77,14 +83,17 @@ func (c *fastConn) serve(closing *atomic.Bool) (unread []byte, err error) {
 		if err != nil {
 			return c.buf[:c.filled], err
 		}
-		c.busy.Store(true)
+		c.conn.requests.Store(1)
 		err = c.call(n)
+		c.hold.Release()
+		_ = c.hold.Assign(c.conn.share.Kind, c.conn.share.Name) // an empty hold always fits
+		c.skippable = maxLineBreaks
 		copy(c.buf, c.buf[n:c.filled])
 		c.filled -= n
 		if c.peeks > 0 && err == nil {
 			c.keep()
 		}
-		c.busy.Store(false)
+		c.conn.requests.Store(0)
 		if err != nil || closing.Load() {
 			return nil, err
 		}
@@ -95,6 +104,7 @@ func (c *fastConn) serve(closing *atomic.Bool) (unread []byte, err error) {
 // request waits until the buffer starts with a complete request and returns its length.
 func (c *fastConn) request(idle time.Duration, closing *atomic.Bool) (int, error) {
 	for {
+		c.skipLineBreaks()
 		n, err := c.req.parse(c, c.buf[:c.filled])
 		if err != nil || n > 0 && n <= c.filled {
 			return n, err
@@ -122,13 +132,20 @@ func (c *fastConn) request(idle time.Duration, closing *atomic.Bool) (int, error
 	}
 }
 
+// skipLineBreaks drops the empty line that old clients send after a POST (RFC 9112, 2.2).
+func (c *fastConn) skipLineBreaks() {
+	for ; c.skippable > 0 && c.filled > 0 && (c.buf[0] == '\r' || c.buf[0] == '\n'); c.skippable-- {
+		c.filled = copy(c.buf, c.buf[1:c.filled])
+	}
+}
+
 // read waits for more bytes. During shutdown it reads one last time: on a busy machine
 // a request may already be waiting, and dropping it would leave the client unsure
 // whether the call ran.
 func (c *fastConn) read(idle time.Duration, closing *atomic.Bool) (int, error) {
 	c.readUntil(time.Now().Add(idle), idle)
 	if !closing.Load() {
-		n, err := c.conn.Read(c.buf[c.filled:])
+		n, err := c.conn.Conn.Read(c.buf[c.filled:])
 		if !closing.Load() || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
 		}
@@ -138,7 +155,7 @@ func (c *fastConn) read(idle time.Duration, closing *atomic.Bool) (int, error) {
 	}
 	c.readEnd = time.Time{} // wake may have moved it
 	c.readUntil(time.Now().Add(idle), idle)
-	return c.conn.Read(c.buf[c.filled:])
+	return c.conn.Conn.Read(c.buf[c.filled:])
 }
 
 // readUntil sets the read deadline unless the current one is close enough, which saves
@@ -189,7 +206,7 @@ func (c *fastConn) watchClient() {
 		_ = c.conn.SetReadDeadline(time.Time{})
 	}
 	c.mu.Unlock()
-	n, err := c.conn.Read(c.peeked[:])
+	n, err := c.conn.Conn.Read(c.peeked[:])
 	if c.peeks = n; err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 		c.cancel()
 	}
@@ -221,7 +238,7 @@ func (c *fastConn) keep() {
 // wake interrupts an idle connection's read during shutdown. It does nothing during a
 // call.
 func (c *fastConn) wake() {
-	if !c.busy.Load() {
+	if c.conn.requests.Load() == 0 {
 		_ = c.conn.SetReadDeadline(time.Unix(1, 0)) // fails on a closed connection
 	}
 }
@@ -257,7 +274,7 @@ func (q *fastRequest) parse(c *fastConn, b []byte) (int, error) {
 		return 0, nil
 	}
 	end += 4
-	if end > c.s.cfg.MaxHeader || !plainHead(b[:end]) {
+	if end > c.s.cfg.MaxHeader || headerCost(end, bytes.Count(b[:end], []byte("\n"))) > freeHeader || !plainHead(b[:end]) {
 		return 0, errSlowPath
 	}
 	r, err := http.ReadRequest(bufio.NewReaderSize(bytes.NewReader(b[:end]), 16))

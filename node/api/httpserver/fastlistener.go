@@ -17,11 +17,11 @@ import (
 // net/http's parser, except when a client repeats its previous header.
 type fastListener struct {
 	s     *Server
-	inner net.Listener
+	inner *listener
 
-	others chan *replayed // for net/http
-	failed chan error     // errors from the inner listener
-	done   chan struct{}  // closed by Close
+	others chan *conn    // for net/http
+	failed chan error    // errors from the inner listener
+	done   chan struct{} // closed by Close
 	once   sync.Once
 
 	closing atomic.Bool // connections close after their current call
@@ -33,9 +33,9 @@ type fastListener struct {
 
 var _ net.Listener = (*fastListener)(nil)
 
-func newFastListener(s *Server, inner net.Listener) *fastListener {
+func newFastListener(s *Server, inner *listener) *fastListener {
 	q := &fastListener{
-		s: s, inner: inner, others: make(chan *replayed), failed: make(chan error), done: make(chan struct{}),
+		s: s, inner: inner, others: make(chan *conn), failed: make(chan error), done: make(chan struct{}),
 		open: map[*fastConn]struct{}{},
 	}
 	q.conns.Go(q.accept)
@@ -45,7 +45,7 @@ func newFastListener(s *Server, inner net.Listener) *fastListener {
 // accept accepts connections until the listener is closed.
 func (q *fastListener) accept() {
 	for {
-		c, err := q.inner.Accept()
+		c, err := q.inner.accept()
 		if err == nil {
 			q.conns.Go(func() { q.serve(c) })
 			continue
@@ -80,7 +80,7 @@ func (q *fastListener) Close() error {
 func (q *fastListener) Addr() net.Addr { return q.inner.Addr() }
 
 // serve runs one connection until it closes or moves to net/http.
-func (q *fastListener) serve(nc net.Conn) {
+func (q *fastListener) serve(nc *conn) {
 	c := newFastConn(q.s, nc)
 	q.mu.Lock()
 	q.open[c] = struct{}{}
@@ -90,8 +90,9 @@ func (q *fastListener) serve(nc net.Conn) {
 	delete(q.open, c)
 	q.mu.Unlock()
 	if errors.Is(err, errSlowPath) {
+		nc.unread = unread
 		select {
-		case q.others <- &replayed{Conn: nc, unread: unread}:
+		case q.others <- nc:
 			return
 		case <-q.done:
 		}
@@ -129,22 +130,4 @@ func (q *fastListener) each(do func(*fastConn)) {
 	for c := range q.open {
 		do(c)
 	}
-}
-
-// replayed is a connection with bytes that the fast path has already read.
-type replayed struct {
-	net.Conn
-	unread []byte
-}
-
-// Read returns the buffered bytes first.
-func (c *replayed) Read(p []byte) (int, error) {
-	if len(c.unread) == 0 {
-		return c.Conn.Read(p)
-	}
-	n := copy(p, c.unread)
-	if c.unread = c.unread[n:]; len(c.unread) == 0 {
-		c.unread = nil
-	}
-	return n, nil
 }

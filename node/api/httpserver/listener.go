@@ -1,8 +1,9 @@
 package httpserver
 
 import (
+	"context"
 	"errors"
-	"io"
+	"fmt"
 	"maps"
 	"net"
 	"net/netip"
@@ -12,13 +13,16 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/covey-dev/covey/internal/budget"
 )
 
 // limits are the resource limits of client connections.
 type limits struct {
-	total, perIP int           // open connections; 0 means no bound
-	write        time.Duration // timeout of one write
-	tls          bool          // clients expect TLS, so a plain-text 503 is useless
+	budget *budget.Budget
+	total  int           // open connections; 0 means no bound
+	write  time.Duration // timeout of one write
+	tls    bool          // clients expect TLS, so a plain-text 503 is useless
 }
 
 // listener counts connections and refuses those over the limit, so that a flood
@@ -27,74 +31,112 @@ type listener struct {
 	net.Listener
 	limits  limits
 	metrics *metrics
+	start   time.Time // origin of the monotonic times in each conn
 
 	mu    sync.Mutex
-	open  int                // guarded by mu
 	perIP map[netip.Addr]int // guarded by mu; no zero values
-	// fresh holds the connections that have not sent anything yet.
-	fresh map[*conn]struct{} // guarded by mu
+	conns map[*conn]struct{} // guarded by mu
 }
 
 func newListener(inner net.Listener, l limits, m *metrics) *listener {
-	return &listener{Listener: inner, limits: l, metrics: m, perIP: map[netip.Addr]int{}, fresh: map[*conn]struct{}{}}
+	return &listener{Listener: inner, limits: l, metrics: m, perIP: map[netip.Addr]int{}, start: time.Now(), conns: map[*conn]struct{}{}}
 }
 
 // Accept returns the next connection within the limits. Excess connections get a 503
 // and are closed, because leaving them in the backlog would block all other clients.
 func (l *listener) Accept() (net.Conn, error) {
+	c, err := l.accept()
+	if err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+func (l *listener) accept() (*conn, error) {
 	for {
 		c, err := l.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
-		ip := remoteIP(c)
-		if l.admit(ip) {
-			l.metrics.connections.Inc()
-			counted := &conn{Conn: c, owner: l, ip: ip}
-			l.mu.Lock()
-			l.fresh[counted] = struct{}{}
-			l.mu.Unlock()
+		counted := &conn{Conn: c, owner: l, ip: remoteIP(c)}
+		counted.share = budget.Share{Kind: budget.Client, Name: counted.ip.String()}
+		_, counted.header.hold = l.limits.budget.Hold(context.Background(), counted.share)
+		counted.active.Store(int64(time.Since(l.start)))
+		victim, ok := l.admit(counted)
+		if victim != nil {
+			l.metrics.refused.Inc()
+			_ = victim.Close()
+		}
+		if ok {
 			return counted, nil
 		}
 		l.metrics.refused.Inc()
-		if !l.limits.tls {
-			// A fresh socket's buffer takes these bytes without blocking.
-			_ = c.SetWriteDeadline(time.Now().Add(time.Second))
-			_, _ = io.WriteString(c, "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nRetry-After: 1\r\nContent-Length: 0\r\n\r\n")
-		}
+		l.refuse(c, fmt.Sprintf("the node has reached its limit of %d connections; retry, or raise --max-connections", l.limits.total))
 		_ = c.Close()
 	}
 }
 
-// admit reserves a connection slot and reports whether one was free.
-func (l *listener) admit(ip netip.Addr) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.limits.total > 0 && l.open >= l.limits.total {
-		return false
+// refuse writes a 503 to a connection that has no response in progress.
+func (l *listener) refuse(c net.Conn, detail string) {
+	if l.limits.tls {
+		return
 	}
-	if l.limits.perIP > 0 && l.perIP[ip] >= l.limits.perIP {
-		return false
-	}
-	l.open++
-	l.perIP[ip]++
-	return true
+	body := problem(detail)
+	_ = c.SetWriteDeadline(time.Now().Add(time.Second)) // a new socket's buffer takes it at once
+	_, _ = fmt.Fprintf(c, "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nRetry-After: 1\r\n"+
+		"Content-Type: application/problem+json\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
 }
 
-// touched removes a connection from fresh when it sends data or closes.
-func (l *listener) touched(c *conn) {
+// admit registers c if there is room, or if the caller makes room by closing victim.
+func (l *listener) admit(c *conn) (victim *conn, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.fresh, c)
+	if l.limits.total > 0 && len(l.conns) >= l.limits.total {
+		if victim = l.victimLocked(c); victim == nil {
+			return nil, false
+		}
+	}
+	l.conns[c] = struct{}{}
+	l.perIP[c.ip]++
+	l.metrics.connections.Inc()
+	return victim, true
+}
+
+const (
+	// victimSample is how many random connections are considered for eviction.
+	victimSample = 64
+	// minIdle protects a connection whose next request is probably on its way.
+	minIdle = time.Second
+)
+
+// victimLocked picks a connection to close in favor of c, or nil. It prefers an idle
+// one, and then one from an address that has far more than c's. A load balancer can
+// therefore use all connections, but no address can keep the others out.
+func (l *listener) victimLocked(c *conn) (victim *conn) {
+	seen := 0
+	for old := range l.conns {
+		if old.requests.Load() == 0 && c.active.Load()-old.active.Load() >= int64(minIdle) {
+			return old
+		}
+		if l.perIP[old.ip] > 2*l.perIP[c.ip]+l.limits.total/16 {
+			victim = old
+		}
+		if seen++; seen == victimSample {
+			break
+		}
+	}
+	return victim
 }
 
 // closeFresh closes the connections that have not sent anything yet.
 func (l *listener) closeFresh() {
 	l.mu.Lock()
-	conns := slices.Collect(maps.Keys(l.fresh))
+	conns := slices.Collect(maps.Keys(l.conns))
 	l.mu.Unlock()
 	for _, c := range conns {
-		_ = c.Close() // nothing can be lost
+		if !c.used.Load() {
+			_ = c.Close() // nothing can be lost
+		}
 	}
 }
 
@@ -102,16 +144,16 @@ func (l *listener) closeFresh() {
 func (l *listener) connections() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.open
+	return len(l.conns)
 }
 
 // release frees the slot of a closed connection.
-func (l *listener) release(ip netip.Addr) {
+func (l *listener) release(c *conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.open--
-	if l.perIP[ip]--; l.perIP[ip] == 0 {
-		delete(l.perIP, ip)
+	delete(l.conns, c)
+	if l.perIP[c.ip]--; l.perIP[c.ip] == 0 {
+		delete(l.perIP, c.ip)
 	}
 	l.metrics.connections.Dec()
 }
@@ -131,16 +173,30 @@ type conn struct {
 	ip     netip.Addr
 	closed atomic.Bool
 	used   atomic.Bool // the client has sent data
-	// deadline is the current write deadline, or nil.
-	deadline atomic.Pointer[time.Time]
+	// deadline is the current write deadline, and active the time of the last write.
+	deadline, active atomic.Int64
+	requests         atomic.Int32 // running handlers
+	share            budget.Share // pays until a request is authenticated
+	header           headerMeter
+	unread           []byte // bytes that the fast path left for net/http
 }
 
-// Read records that the client has sent data.
-func (c *conn) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
-	if n > 0 && !c.used.Load() {
-		c.used.Store(true)
-		c.owner.touched(c)
+// Read serves net/http, and charges large headers before they are parsed.
+func (c *conn) Read(p []byte) (n int, err error) {
+	if len(c.unread) == 0 {
+		n, err = c.Conn.Read(p)
+	} else if n = copy(p, c.unread); n < len(c.unread) {
+		c.unread = c.unread[n:]
+	} else {
+		c.unread = nil
+	}
+	if n == 0 || c.requests.Load() > 0 {
+		return n, err
+	}
+	c.used.Store(true)
+	if err := c.header.add(p[:n], c.owner.limits.tls); err != nil {
+		c.owner.refuse(c.Conn, err.Error())
+		return 0, errors.Join(err, c.Close())
 	}
 	return n, err
 }
@@ -150,13 +206,13 @@ func (c *conn) Read(p []byte) (int, error) {
 // moving it each time would cost a warm call half a microsecond.
 func (c *conn) Write(p []byte) (int, error) {
 	allowed := c.owner.limits.write + TransferTime(int64(len(p)))
-	now := time.Now()
-	if set := c.deadline.Load(); set == nil || set.Sub(now) < allowed/2 {
-		until := now.Add(allowed)
-		if err := c.SetWriteDeadline(until); err != nil {
+	now := time.Since(c.owner.start)
+	c.active.Store(int64(now))
+	if c.deadline.Load()-int64(now) < int64(allowed/2) {
+		if err := c.SetWriteDeadline(time.Now().Add(allowed)); err != nil {
 			return 0, err
 		}
-		c.deadline.Store(&until)
+		c.deadline.Store(int64(now + allowed))
 	}
 	return c.Conn.Write(p)
 }
@@ -167,7 +223,7 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 	if t.IsZero() {
 		return nil
 	}
-	c.deadline.Store(nil)
+	c.deadline.Store(0)
 	return c.Conn.SetWriteDeadline(t)
 }
 
@@ -179,8 +235,8 @@ func (c *conn) SetDeadline(t time.Time) error {
 // Close closes the connection and frees its slot. It is idempotent.
 func (c *conn) Close() error {
 	if !c.closed.Swap(true) {
-		c.owner.touched(c)
-		c.owner.release(c.ip)
+		c.header.reset(true)
+		c.owner.release(c)
 	}
 	return c.Conn.Close()
 }

@@ -17,6 +17,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/internal/budget"
 )
 
 // Config holds a server's listener and limits. Start from [DefaultConfig].
@@ -45,10 +47,12 @@ type Config struct {
 	// s.
 	DrainTimeout time.Duration
 
-	// MaxConns and MaxConnsPerIP limit open connections. Excess ones get a 503. The
-	// defaults are 16,384 and 4,096, and 0 means unlimited. A load balancer counts as
-	// one address.
-	MaxConns, MaxConnsPerIP int
+	// MaxConns limits open connections. At the limit, a new one replaces an idle one or
+	// gets a 503. The default is 16,384, and 0 means unlimited.
+	MaxConns int
+	// Budget bounds the memory of requests. Handlers find their part with [budget.From].
+	// Nil means unlimited.
+	Budget *budget.Budget
 	// Linger is how long idle connections stay open once draining has begun. A request may
 	// already be on its way on one, and closing it would leave the client unsure whether the
 	// call ran. Default 500 ms, enough for clients and load balancers to notice the drain.
@@ -65,7 +69,6 @@ func DefaultConfig() Config {
 		IdleTimeout:   75 * time.Second,
 		DrainTimeout:  30 * time.Second,
 		MaxConns:      16384,
-		MaxConnsPerIP: 4096,
 		Linger:        500 * time.Millisecond,
 	}
 }
@@ -110,7 +113,7 @@ func (s *Server) Run(ctx context.Context) error {
 	defer s.drain.Start()
 	srv := s.httpServer()
 	listener := newListener(s.cfg.Listener, limits{
-		total: s.cfg.MaxConns, perIP: s.cfg.MaxConnsPerIP, write: s.cfg.WriteTimeout, tls: s.cfg.TLS != nil,
+		total: s.cfg.MaxConns, budget: s.cfg.Budget, write: s.cfg.WriteTimeout, tls: s.cfg.TLS != nil,
 	}, s.metrics)
 	var fast *fastListener
 	if s.cfg.TLS == nil {
@@ -176,7 +179,11 @@ func (s *Server) linger(ctx context.Context, l *listener) {
 // httpServer sets every limit that net/http has; by default it has none.
 func (s *Server) httpServer() *http.Server {
 	return &http.Server{
-		Handler:           s.handler,
+		Handler:     http.HandlerFunc(s.serveBudgeted),
+		ConnContext: withConn,
+		HTTP2: &http.HTTP2Config{
+			MaxReadFrameSize: 16 << 10, MaxReceiveBufferPerStream: streamWindow,
+		},
 		TLSConfig:         s.cfg.TLS,
 		ReadHeaderTimeout: s.cfg.HeaderTimeout,
 		// This covers the body too. Handlers clear the deadline after reading it, or it

@@ -1,6 +1,7 @@
 package invocation
 
 import (
+	"cmp"
 	"errors"
 	"net"
 	"net/http"
@@ -12,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/events/format"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/events/webhook"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -23,6 +25,9 @@ const routedPrefix = "/app/"
 
 // AttributeParameterPrefix starts the names of attributes that hold path parameters.
 const AttributeParameterPrefix = "http-parameter-"
+
+// publicCost is what a request to a public route reserves besides its body.
+const publicCost = 12 << 10
 
 // serveRoute serves /app/{app}/… from the app's route triggers. It finds the route
 // before authenticating, because the trigger decides whether a token is needed.
@@ -162,6 +167,9 @@ func (in *exchange) callRoute(to *trigger.Match, path string) (*plugins.Result, 
 	}
 	req.Qualifier = to.Trigger.GetQualifier()
 	if to.Trigger.GetFormat() == "lambda" {
+		if err := in.hold().Take(int64(len(in.body)) / 3 * 4); err != nil { // the event holds an encoded copy
+			return nil, err
+		}
 		remote, _, _ := net.SplitHostPort(in.r.RemoteAddr) // empty if it cannot be parsed
 		req.ContentType = "application/json"
 		req.Body, err = format.HTTP(format.Origin{Region: "covey", Account: string(in.app)}, format.Request{
@@ -172,13 +180,13 @@ func (in *exchange) callRoute(to *trigger.Match, path string) (*plugins.Result, 
 		if err != nil {
 			return nil, err
 		}
-		return in.s.Invoker.Invoke(in.r.Context(), req)
+		return in.invoke(req)
 	}
 	req.SetAttributes(HTTPAttributes(in.r, path))
 	for name, value := range to.Parameters {
 		req.AddAttribute(AttributeParameterPrefix+strings.ToLower(name), value)
 	}
-	return in.s.Invoker.Invoke(in.r.Context(), req)
+	return in.invoke(req)
 }
 
 // withoutToken returns a copy of h without credentials.
@@ -199,6 +207,10 @@ func (in *exchange) admitRoute(t *clusterpb.Trigger) (caller auth.Principal, err
 	}
 	if in.s.Drain.Started() {
 		return caller, plugins.ErrDraining
+	}
+	// Charge even small requests, or slow ones could occupy all connections.
+	if err := cmp.Or(in.hold().Assign(budget.Public, string(in.app)), in.hold().Take(publicCost)); err != nil {
+		return caller, err
 	}
 	if err := in.readBody(); err != nil {
 		return caller, err

@@ -17,6 +17,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/rest"
@@ -24,6 +25,7 @@ import (
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // Invoker runs functions.
@@ -157,7 +159,7 @@ func (in *exchange) callNative() (*plugins.Result, error) {
 		in.id, err = in.enqueue(req)
 		return nil, err
 	}
-	return in.s.Invoker.Invoke(r.Context(), req)
+	return in.invoke(req)
 }
 
 // admit authenticates and authorizes the request before its body is read.
@@ -172,7 +174,32 @@ func (in *exchange) admit() (auth.Principal, error) {
 	if in.s.Drain.Started() {
 		return caller, plugins.ErrDraining
 	}
-	return caller, nil
+	return caller, in.hold().Assign(budget.App, string(in.app))
+}
+
+func (in *exchange) hold() *budget.Hold { return budget.From(in.r.Context()) }
+
+// invoke runs the call and reserves the memory that its result occupies until the client
+// has read it.
+func (in *exchange) invoke(req *plugins.Call) (*plugins.Result, error) {
+	resp, err := in.s.Invoker.Invoke(in.r.Context(), req)
+	if err != nil {
+		return resp, err
+	}
+	size := int64(len(resp.Body))
+	if resp.Stream != nil {
+		size = frame.DefaultWindow
+	}
+	if f := resp.FunctionError; f != nil {
+		size += int64(len(f.Type) + len(f.Message) + len(f.Stack))
+	}
+	if size > budget.Small {
+		if err := in.hold().Cover(rest.Capacity(size)); err != nil {
+			resp.Release()
+			return nil, rest.Dropped(err)
+		}
+	}
+	return resp, nil
 }
 
 // readBody reads the request body into pooled memory.

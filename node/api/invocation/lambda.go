@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
@@ -94,7 +95,7 @@ func (in *exchange) callLambda() (*plugins.Result, error) {
 		in.id, err = in.enqueue(req)
 		return nil, err
 	}
-	return in.s.Invoker.Invoke(in.r.Context(), req)
+	return in.invoke(req)
 }
 
 // respondLambda sends a buffered response, because Lambda's Invoke does not stream.
@@ -131,9 +132,9 @@ func (in *exchange) respondLambda(resp *plugins.Result) {
 // collect buffers a streamed response, up to the body limit.
 func (in *exchange) collect(stream io.Reader) ([]byte, error) {
 	limit := in.s.Bodies.Max
-	body, err := io.ReadAll(io.LimitReader(stream, limit+1))
+	body, err := budget.ReadAll(in.r.Context(), io.LimitReader(stream, limit+1))
 	if err != nil {
-		return nil, err
+		return nil, rest.Dropped(err)
 	}
 	if int64(len(body)) > limit {
 		return nil, &http.MaxBytesError{Limit: limit}
@@ -316,7 +317,10 @@ func (in *exchange) admitLambda() (auth.Principal, error) {
 		return anonymous, err
 	}
 	caller := auth.PrincipalOf(key)
-	return caller, caller.Allows(auth.Invoke, in.app)
+	if err := caller.Allows(auth.Invoke, in.app); err != nil {
+		return caller, err
+	}
+	return caller, in.hold().Assign(budget.App, string(in.app))
 }
 
 // lambdaAuthFailure converts an authentication failure to AWS's status, name and

@@ -64,7 +64,7 @@ func (in *exchange) callOpenFaaS() (*plugins.Result, error) {
 		return nil, err
 	}
 	req.SetAttributes(HTTPAttributes(in.r, "/"+in.r.PathValue("path")))
-	return in.s.Invoker.Invoke(in.r.Context(), req)
+	return in.invoke(req)
 }
 
 // callID returns the request id, preferring OpenFaaS's X-Call-Id header.

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -35,6 +36,14 @@ func class(n int64) int {
 		}
 	}
 	return -1
+}
+
+// Capacity returns the memory that a pooled buffer of n bytes takes.
+func Capacity(n int64) int64 {
+	if c := class(n); c >= 0 {
+		return 1 << (minClass + c)
+	}
+	return n
 }
 
 // Get returns a buffer of exactly n bytes whose content is undefined.
@@ -85,6 +94,9 @@ func (b *Bodies) Read(w http.ResponseWriter, r *http.Request, small []byte) ([]b
 	}
 	body := small[:min(n, int64(len(small)))]
 	if n > int64(len(small)) {
+		if err := budget.From(r.Context()).Take(Capacity(n)); err != nil {
+			return nil, err
+		}
 		body = b.Get(n)
 	}
 	if _, err := io.ReadFull(r.Body, body); err != nil {
@@ -106,7 +118,12 @@ func (b *Bodies) readChunked(w http.ResponseWriter, r *http.Request, small []byt
 				b.Put(body)
 				return nil, &http.MaxBytesError{Limit: b.Max}
 			}
-			larger := b.Get(min(max(2*int64(filled), 1<<minClass), b.Max+1))
+			size := min(max(2*int64(filled), 1<<minClass), b.Max+1)
+			if err := budget.From(r.Context()).Take(Capacity(size) - int64(filled)); err != nil {
+				b.Put(body)
+				return nil, err
+			}
+			larger := b.Get(size)
 			copy(larger, body[:filled])
 			b.Put(body)
 			body = larger
@@ -130,7 +147,11 @@ func (b *Bodies) readChunked(w http.ResponseWriter, r *http.Request, small []byt
 }
 
 // BodyError classifies a read error as a timeout, a truncated body or a malformed one.
+// It leaves a refusal by the budget unchanged.
 func BodyError(err error) error {
+	if errors.Is(err, budget.ErrExhausted) {
+		return err
+	}
 	if timeout, ok := errors.AsType[interface {
 		error
 		Timeout() bool

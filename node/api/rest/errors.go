@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"math"
 	"net/http"
 	"os"
@@ -18,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/events/async"
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/internal/blob"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -84,6 +86,8 @@ func FailureOf(err error) Failure {
 		err error
 		Failure
 	}{
+		{errResponseDropped, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeOverloaded, Resend: wire.ResendIfIdempotent, retryAfter: time.Second}},
+		{budget.ErrExhausted, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeOverloaded, Resend: wire.ResendSafe, retryAfter: time.Second}},
 		{auth.ErrNoToken, Failure{Status: http.StatusUnauthorized, Code: wire.CodeUnauthenticated, Resend: wire.ResendNo}},
 		{auth.ErrBadToken, Failure{Status: http.StatusUnauthorized, Code: wire.CodeUnauthenticated, Resend: wire.ResendNo}},
 		{auth.ErrUnknownKey, Failure{Status: http.StatusForbidden, Code: wire.CodeUnauthenticated, Resend: wire.ResendNo}},
@@ -306,3 +310,14 @@ func unknownOperation() Failure {
 
 // ErrNoEvents means that the event system is not running on this node.
 var ErrNoEvents = &requestError{status: http.StatusServiceUnavailable, code: wire.CodeUnavailable, detail: "the event system is not running on this node"}
+
+var errResponseDropped = errors.New("the request was executed, but its response was dropped")
+
+// Dropped marks a refusal by the budget that came after the request had taken effect,
+// so that clients do not simply send it again. It leaves other errors unchanged.
+func Dropped(err error) error {
+	if err != nil && errors.Is(err, budget.ErrExhausted) {
+		return fmt.Errorf("%w: %w", errResponseDropped, err)
+	}
+	return err
+}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -49,9 +50,9 @@ type Request struct {
 const (
 	// MaxDocument bounds the JSON body of a management request.
 	MaxDocument = 1 << 20
-	// maxPrealloc limits the memory that is allocated on the strength of Content-Length
-	// alone.
-	maxPrealloc = 128 << 10
+	// objectCost and elementCost estimate the decoded size of JSON values, which can be
+	// many times that of their text.
+	objectCost, elementCost = 128, 16
 )
 
 // Decode reads a JSON body into out. It rejects unknown fields, duplicate keys and
@@ -60,19 +61,21 @@ func (c *Request) Decode(out any) error { return c.DecodeUpTo(out, MaxDocument) 
 
 // DecodeUpTo is [Request.Decode] with another size limit, in bytes.
 func (c *Request) DecodeUpTo(out any, limit int64) error {
-	var raw bytes.Buffer
-	raw.Grow(int(min(max(c.R.ContentLength, 0), maxPrealloc)) + bytes.MinRead)
-	if _, err := raw.ReadFrom(http.MaxBytesReader(c.W, c.R.Body, limit)); err != nil {
+	raw, err := budget.ReadAll(c.R.Context(), http.MaxBytesReader(c.W, c.R.Body, limit))
+	if err != nil {
 		if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 			return err
 		}
 		return BodyError(err)
 	}
 	SetReadDeadline(c.W, time.Time{})
-	if len(bytes.TrimSpace(raw.Bytes())) == 0 {
+	if len(bytes.TrimSpace(raw)) == 0 {
 		return nil
 	}
-	err := jsonv2.Unmarshal(raw.Bytes(), out, jsonv2.RejectUnknownMembers(true))
+	if err := ReserveJSON(c.R.Context(), raw); err != nil {
+		return err
+	}
+	err = jsonv2.Unmarshal(raw, out, jsonv2.RejectUnknownMembers(true))
 	if unknown, ok := errors.AsType[*jsonv2.SemanticError](err); ok && errors.Is(err, jsonv2.ErrUnknownName) {
 		err = fmt.Errorf("unknown field %s", strings.TrimPrefix(string(unknown.JSONPointer), "/"))
 	}
@@ -80,6 +83,11 @@ func (c *Request) DecodeUpTo(out any, limit int64) error {
 		return BadRequest("invalid request body: " + err.Error())
 	}
 	return nil
+}
+
+// ReserveJSON reserves the memory for decoding a JSON document.
+func ReserveJSON(ctx context.Context, text []byte) error {
+	return budget.From(ctx).Take(int64(objectCost*bytes.Count(text, []byte("{")) + elementCost*bytes.Count(text, []byte(","))))
 }
 
 // QueryTime parses a query parameter as an RFC 3339 time or a duration before now. A
@@ -103,6 +111,9 @@ func (c *Request) Reply(status int, body any) error {
 	raw, err := json.Marshal(body)
 	if err != nil {
 		return fmt.Errorf("encode response: %w", err)
+	}
+	if err := budget.From(c.R.Context()).Cover(2 * int64(len(raw))); err != nil {
+		return Dropped(err)
 	}
 	h := c.W.Header()
 	h.Set("Content-Type", "application/json")

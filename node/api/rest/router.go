@@ -3,6 +3,7 @@
 package rest
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
 	"net/url"
@@ -13,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/auth"
@@ -146,6 +148,9 @@ func (s *Router) manage(rt Route, w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Connection", "close")
 	}
 	err := s.authorize(rt, c)
+	if err == nil {
+		err = budget.From(r.Context()).Assign(budget.App, cmp.Or(string(c.Caller.App), r.PathValue("app")))
+	}
 	if err == nil {
 		w.Header().Set(wire.HeaderRequestID, c.ID)
 		err = rt.Handle(c)

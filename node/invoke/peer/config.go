@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -66,6 +67,8 @@ type Config struct {
 	// BodyMax limits a buffered body. The default of 8 MiB is the API's limit plus
 	// headroom.
 	BodyMax int
+	// Budget bounds the memory of inbound calls. Nil means unlimited.
+	Budget *budget.Budget
 
 	// InFlightMax limits outbound calls per node and inbound calls per connection.
 	// Further calls fail with ErrBusy. Default 4096.

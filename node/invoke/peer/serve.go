@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
 )
@@ -41,6 +42,7 @@ func (l *Link) serve(ctx context.Context, conn net.Conn) {
 		MaxIncoming: l.cfg.InFlightMax,
 		MaxBody:     l.cfg.BodyMax,
 		Pool:        &l.pool,
+		Reserve:     l.reserver(from),
 	})
 	if !l.enter(session, from) {
 		_ = session.Close()
@@ -54,6 +56,22 @@ func (l *Link) serve(ctx context.Context, conn net.Conn) {
 	}
 	if err := session.Run(); err != nil {
 		l.log.Debug().Err(err).Str("peer", string(from)).Msg("peer connection ended")
+	}
+}
+
+// reserver charges a peer's calls. Only a large one is worth parsing twice to find its app.
+func (l *Link) reserver(from state.NodeID) frame.ReserveFunc {
+	return func(t frame.Type, head []byte, size int64) (func(), error) {
+		share := budget.Share{Kind: budget.Peer, Name: string(from)}
+		if t != frame.InvokeCall && size < 2*frame.CallMemory {
+			size = 0 // never refuse a ping
+		}
+		if size >= 2*frame.CallMemory {
+			if call := new(callHead); call.parse(head) == nil {
+				share = budget.Share{Kind: budget.App, Name: call.App}
+			}
+		}
+		return l.cfg.Budget.Reserve(share, size)
 	}
 }
 
@@ -128,10 +146,23 @@ func (l *Link) handle(from state.NodeID, in *frame.Incoming) {
 	case reply.Stream != nil:
 		l.sendStream(in, reply)
 	default:
-		err := in.Reply(frame.ResultReply, &report{reply: reply, result: true}, reply.Body)
-		if errors.Is(err, frame.ErrTooLarge) {
-			l.sendError(in, reply, &RemoteError{Code: "response_too_large", Message: err.Error()})
+		l.sendResult(in, call.App, reply)
+	}
+}
+
+// sendResult sends a buffered result, which stays reserved while the link is congested.
+func (l *Link) sendResult(in *frame.Incoming, app string, reply *plugins.Result) {
+	if len(reply.Body) > budget.Small {
+		release, err := l.cfg.Budget.Reserve(budget.Share{Kind: budget.Result, Name: app}, int64(len(reply.Body)-len(in.Body())))
+		if err != nil {
+			l.sendError(in, reply, &RemoteError{Code: "response_dropped", Message: err.Error()})
+			return
 		}
+		defer release()
+	}
+	err := in.Reply(frame.ResultReply, &report{reply: reply, result: true}, reply.Body)
+	if errors.Is(err, frame.ErrTooLarge) {
+		l.sendError(in, reply, &RemoteError{Code: "response_too_large", Message: err.Error()})
 	}
 }
 

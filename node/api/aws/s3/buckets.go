@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/auth"
 )
 
@@ -95,7 +96,7 @@ func (c *call) document(into any) error {
 	if err != nil {
 		return err
 	}
-	raw, err := io.ReadAll(io.LimitReader(check, maxDocument+1))
+	raw, err := budget.ReadAll(c.ctx(), io.LimitReader(check, maxDocument+1))
 	if err != nil {
 		return err
 	}

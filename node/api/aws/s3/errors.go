@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/internal/blob"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 )
@@ -117,6 +118,9 @@ func toAPIError(err error) *apiError {
 	}
 	if e, ok := errors.AsType[*blob.LostError](err); ok {
 		return &apiError{http.StatusInternalServerError, "InternalError", e.Error()}
+	}
+	if errors.Is(err, budget.ErrExhausted) {
+		return &apiError{http.StatusServiceUnavailable, "SlowDown", err.Error()}
 	}
 	for _, k := range errorMappings() {
 		if errors.Is(err, k.err) {

@@ -131,7 +131,7 @@ const statusStreaming = 0
 func (c *call) send(status int, o *bucket.Object, part span) error {
 	content := c.cfg.Objects.Read(c.ctx(), o, part.offset, part.length)
 	defer func() { _ = content.Close() }()
-	buf := make([]byte, 256<<10)
+	buf := make([]byte, min(max(part.length, 1), copyBuffer))
 	n, err := io.ReadAtLeast(content, buf, int(min(part.length, 1)))
 	if err != nil {
 		return fmt.Errorf("read object: %w", err)

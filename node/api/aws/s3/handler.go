@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/idleio"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
@@ -137,6 +139,10 @@ func (c *call) serve() (name string, err error) {
 		return name, err
 	}
 	if err := c.principal.Allows(op.action, appName(c.at.App)); err != nil {
+		return op.name, err
+	}
+	hold := budget.From(c.ctx())
+	if err := cmp.Or(hold.Assign(budget.App, c.at.App), hold.Take(op.memory())); err != nil {
 		return op.name, err
 	}
 	if err := refuseUnsupported(c.r.Header); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/budget"
 )
 
 type uploadBody struct {
@@ -132,7 +133,7 @@ type completedBody struct {
 // completeUpload assembles the object. It ignores checksum headers, which describe the
 // whole object; each part was verified on upload.
 func (c *call) completeUpload() error {
-	raw, err := io.ReadAll(io.LimitReader(c.body, maxDocument+1))
+	raw, err := budget.ReadAll(c.ctx(), io.LimitReader(c.body, maxDocument+1))
 	if err != nil {
 		return err
 	}

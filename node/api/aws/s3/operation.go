@@ -18,6 +18,17 @@ type operation struct {
 	run    func(*call) error
 }
 
+// copyBuffer is the size of the buffer through which an object is streamed.
+const copyBuffer = 64 << 10
+
+// memory returns the bytes to reserve before the operation runs.
+func (op operation) memory() int64 {
+	if strings.HasPrefix(op.name, "List") {
+		return 2 << 20 // a page with long keys
+	}
+	return copyBuffer
+}
+
 // Prefix begins the paths that name an app: /s3/APP/BUCKET/KEY.
 const Prefix = "/s3/"
 
@@ -73,6 +84,9 @@ func (c *call) operation() (operation, error) {
 			return operation{}, notImplemented("?" + name)
 		}
 	}
+	if err := c.refuseSubresource(); err != nil {
+		return operation{}, err
+	}
 	switch {
 	case c.at.Name == "":
 		if c.r.Method == http.MethodGet {
@@ -84,6 +98,24 @@ func (c *call) operation() (operation, error) {
 		return c.objectOperation()
 	}
 	return operation{}, errMethod
+}
+
+// refuseSubresource rejects a PUT or DELETE with an unknown parameter. It addresses a
+// setting, and must not create or delete the bucket or object itself.
+func (c *call) refuseSubresource() error {
+	if c.r.Method != http.MethodPut && c.r.Method != http.MethodDelete {
+		return nil
+	}
+	for name := range c.query {
+		switch {
+		case strings.HasPrefix(strings.ToLower(name), "x-"): // signatures and client annotations
+		case c.key != "" && c.has("uploadId") && (name == "uploadId" || name == "partNumber"):
+		case c.key != "" && c.param(name) != "" && name != "partNumber": // presigned URLs can carry headers
+		default:
+			return notImplemented("?" + name)
+		}
+	}
+	return nil
 }
 
 func (c *call) bucketOperation() (operation, error) {

@@ -109,3 +109,21 @@ func TestAFullDiskIsSaidAndPasses(t *testing.T) {
 		t.Errorf("with room again: %d %s", status, answer)
 	}
 }
+
+func TestSubresourcesLeaveTheBucketAlone(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	s.bearer("PUT", "/kept", "")
+	for _, query := range []string{"?versioning", "?location", "?uploads", "?delete", "?unheard-of=1"} {
+		for method, path := range map[string]string{"PUT": "/absent", "DELETE": "/kept"} {
+			if status, body, _ := s.bearer(method, path+query, ""); status != http.StatusNotImplemented {
+				t.Errorf("%s %s%s: %d %s", method, path, query, status, body)
+			}
+		}
+	}
+	for path, want := range map[string]int{"/absent": 404, "/kept": 200} {
+		if status, _, _ := s.bearer("HEAD", path, ""); status != want {
+			t.Errorf("HEAD %s: %d", path, status)
+		}
+	}
+}

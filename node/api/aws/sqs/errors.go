@@ -8,6 +8,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/internal/blob"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 )
@@ -59,6 +60,9 @@ func toAPIError(err error) *apiError {
 	}
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return &apiError{http.StatusBadRequest, "InvalidParameterValue", "The request is too large."}
+	}
+	if errors.Is(err, budget.ErrExhausted) {
+		return &apiError{http.StatusServiceUnavailable, "ThrottlingException", err.Error()}
 	}
 	if errors.Is(err, events.ErrInvalid) {
 		return &apiError{http.StatusBadRequest, "InvalidParameterValue", err.Error()} // keep the validation details

@@ -3,7 +3,6 @@ package sqs
 import (
 	"context"
 	"errors"
-	"io"
 	"net/http"
 	"strings"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/auth"
 )
@@ -105,8 +105,11 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.TLS != nil {
 		c.base = "https://" + r.Host
 	}
-	read := func() ([]byte, error) { return io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody)) }
+	read := func() ([]byte, error) { return budget.ReadAll(r.Context(), http.MaxBytesReader(w, r.Body, maxBody)) }
 	who, body, err := h.cfg.Admit(r, Service, read)
+	if err == nil {
+		err = budget.From(r.Context()).Assign(budget.App, string(who.App))
+	}
 	p := protocolOf(r)
 	if err != nil {
 		p.fail(w, c, err)

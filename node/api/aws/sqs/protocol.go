@@ -7,6 +7,8 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+
+	"github.com/covey-dev/covey/internal/budget"
 )
 
 // protocol is one of the two SQS wire protocols.
@@ -29,7 +31,14 @@ func protocolOf(r *http.Request) protocol {
 }
 
 func write(w http.ResponseWriter, c *call, status int, kind string, body []byte) {
+	if err := budget.From(c.ctx()).Cover(int64(len(body))); err != nil {
+		protocolOf(c.r).fail(w, c, err)
+		return
+	}
 	h := w.Header()
+	if status == http.StatusServiceUnavailable {
+		h.Set("Retry-After", "1")
+	}
 	h.Set("Content-Type", kind)
 	h.Set("Content-Length", strconv.Itoa(len(body)))
 	h.Set("X-Amzn-Requestid", c.id)

@@ -1,0 +1,102 @@
+package gossip
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"io"
+	"net"
+	"sync"
+	"time"
+)
+
+const (
+	// maxUnproven limits the connections that have not answered their challenge. A new one
+	// replaces the oldest, so silent connections cannot keep members out.
+	maxUnproven  = 256
+	proofTimeout = 5 * time.Second
+)
+
+// streamKey is the gossip key, used to authenticate TCP connections.
+type streamKey []byte
+
+// answer returns the proof for a challenge.
+func (k streamKey) answer(challenge []byte) []byte {
+	mac := hmac.New(sha256.New, k)
+	mac.Write([]byte("covey gossip stream"))
+	mac.Write(challenge)
+	return mac.Sum(nil)
+}
+
+// prove answers the challenge on an outbound connection.
+func (k streamKey) prove(c net.Conn, timeout time.Duration) error {
+	_ = c.SetDeadline(time.Now().Add(timeout)) // the read reports a closed connection
+	challenge := make([]byte, sha256.Size)
+	if _, err := io.ReadFull(c, challenge); err != nil {
+		return err
+	}
+	_, err := c.Write(k.answer(challenge))
+	return err
+}
+
+// check reports whether the other end of an inbound connection knows the key.
+func (k streamKey) check(c net.Conn) bool {
+	_ = c.SetDeadline(time.Now().Add(proofTimeout)) // memberlist sets its own afterwards
+	challenge, proof := make([]byte, sha256.Size), make([]byte, sha256.Size)
+	_, _ = rand.Read(challenge) // never fails
+	if _, err := c.Write(challenge); err != nil {
+		return false
+	}
+	_, err := io.ReadFull(c, proof)
+	return err == nil && hmac.Equal(proof, k.answer(challenge))
+}
+
+// gate passes on only the connections of cluster members. memberlist would buffer up to
+// 20 MiB from any connection before it checks the key.
+type gate struct {
+	admitted chan net.Conn
+	stop     context.CancelFunc
+	wg       sync.WaitGroup
+}
+
+// newGate checks the accepted connections until close is called.
+func newGate(key streamKey, accepted <-chan net.Conn) *gate {
+	ctx, stop := context.WithCancel(context.Background())
+	g := &gate{admitted: make(chan net.Conn), stop: stop}
+	g.wg.Go(func() {
+		var evict [maxUnproven]context.CancelFunc
+		for i := 0; ; i = (i + 1) % maxUnproven {
+			select {
+			case <-ctx.Done():
+				return
+			case c := <-accepted:
+				if evict[i] != nil {
+					evict[i]()
+				}
+				waiting, cancel := context.WithCancel(ctx)
+				evict[i] = cancel
+				g.wg.Go(func() { g.admit(waiting, key, c) })
+			}
+		}
+	})
+	return g
+}
+
+// admit hands c to memberlist if it proves itself before ctx is done.
+func (g *gate) admit(ctx context.Context, key streamKey, c net.Conn) {
+	keep := context.AfterFunc(ctx, func() { _ = c.Close() })
+	if member := key.check(c); keep() && member {
+		select {
+		case g.admitted <- c:
+			return
+		case <-ctx.Done():
+		}
+	}
+	_ = c.Close()
+}
+
+func (g *gate) close() {
+	g.stop()
+	g.wg.Wait()
+}

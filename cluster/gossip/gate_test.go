@@ -1,0 +1,44 @@
+package gossip
+
+import (
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestGateAdmitsOnlyMembers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		accepted := make(chan net.Conn)
+		g := newGate(streamKey("right"), accepted)
+		defer g.close()
+		connect := func() net.Conn {
+			ours, theirs := net.Pipe()
+			accepted <- theirs
+			return ours
+		}
+		oldest := connect()
+		for range maxUnproven {
+			connect()
+		}
+		synctest.Wait()
+		if _, err := oldest.Read(make([]byte, 1)); err == nil {
+			t.Error("the oldest silent connection is still open")
+		}
+		for _, key := range []string{"wrong", "right"} {
+			if err := streamKey(key).prove(connect(), time.Second); err != nil {
+				t.Fatal(err)
+			}
+			admitted := true
+			select {
+			case <-g.admitted:
+			case <-time.After(time.Second):
+				admitted = false
+			}
+			if admitted != (key == "right") {
+				t.Errorf("with the %s key, admitted is %v", key, admitted)
+			}
+		}
+	})
+}

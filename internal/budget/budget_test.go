@@ -1,0 +1,66 @@
+package budget
+
+import (
+	"bytes"
+	"errors"
+	"strconv"
+	"testing"
+	"testing/fstest"
+)
+
+func TestGreedySharesLeaveRoom(t *testing.T) {
+	t.Parallel()
+	const limit = 128 << 20
+	b := New(limit)
+	var holds []*Hold
+	for _, kind := range []Kind{Client, Public, App} {
+		for i := range 3 {
+			_, h := b.Hold(t.Context(), Share{kind, strconv.Itoa(i)})
+			for range 128 {
+				_ = h.Take(1 << 20)
+			}
+			if err := h.Take(1 << 10); err != nil || h.bytes < 1<<20 || h.bytes > limit/2 {
+				t.Errorf("%v holds %d bytes, and a small request gets %v", h.share, h.bytes, err)
+			}
+			holds = append(holds, h)
+		}
+		if kind != App && b.Used() > limit/2 {
+			t.Errorf("unauthenticated callers hold %d bytes", b.Used())
+		}
+	}
+	ctx, modest := b.Hold(t.Context(), Share{Client, "new"})
+	if err := errors.Join(modest.Take(1<<10), modest.Assign(App, "modest"), modest.Cover(1<<20)); err != nil {
+		t.Error(err)
+	}
+	if _, err := ReadAll(ctx, bytes.NewReader(make([]byte, 16<<20))); !errors.Is(err, ErrExhausted) {
+		t.Errorf("reading beyond the share: %v", err)
+	}
+	for _, h := range append(holds, modest) {
+		h.Release()
+	}
+	if b.used != 0 || b.anonymous != 0 || len(b.shares) != 0 {
+		t.Errorf("%d bytes are left in %v", b.used, b.shares)
+	}
+}
+
+func TestMemoryIsTheLowestLimit(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		cgroup, file, limit string
+		want                int64
+	}{
+		{"0::/a/b", "a/b/memory.max", "max", 8192},
+		{"0::/a/b", "a/memory.max", "512", 512},
+		{"5:cpu:/\n4:memory:/a\n0::/", "memory/a/memory.limit_in_bytes", "256", 256},
+		{"4:memory:/docker/1", "memory/memory.limit_in_bytes", "128", 128},
+	} {
+		got := Memory(fstest.MapFS{
+			"proc/meminfo":            {Data: []byte("MemTotal:    8 kB\n")},
+			"proc/self/cgroup":        {Data: []byte(c.cgroup)},
+			"sys/fs/cgroup/" + c.file: {Data: []byte(c.limit + "\n")},
+		})
+		if got != c.want {
+			t.Errorf("%+v: got %d", c, got)
+		}
+	}
+}

@@ -1,0 +1,97 @@
+package budget
+
+import (
+	"context"
+	"errors"
+	"io"
+)
+
+// Hold is everything that one request has reserved. The entry point creates and
+// releases it, and the code in between finds it with [From]. It is not safe for
+// concurrent use. A nil Hold has no limit.
+type Hold struct {
+	budget  *Budget
+	share   Share
+	bytes   int64
+	refused bool
+}
+
+type holdKey struct{}
+
+// Hold returns an empty Hold on a share, and a context that carries it.
+func (b *Budget) Hold(ctx context.Context, s Share) (context.Context, *Hold) {
+	h := &Hold{budget: b, share: s}
+	return context.WithValue(ctx, holdKey{}, h), h
+}
+
+// From returns the Hold in ctx, or nil.
+func From(ctx context.Context) *Hold {
+	h, _ := ctx.Value(holdKey{}).(*Hold)
+	return h
+}
+
+// Take reserves n more bytes, or returns an error that wraps [ErrExhausted].
+func (h *Hold) Take(n int64) error {
+	if h == nil || n <= 0 {
+		return nil
+	}
+	if err := h.budget.take(h.share, n); err != nil {
+		h.refused = true
+		return err
+	}
+	h.bytes += n
+	return nil
+}
+
+// Small is the size up to which a response needs no reservation, because the limits on
+// connections and calls already bound the total.
+const Small = 8 << 10
+
+// Cover raises the reservation to n bytes for a response. It reuses the request's
+// bytes, so a full share does not fail the calls that it has already admitted.
+func (h *Hold) Cover(n int64) error {
+	if h == nil || n <= Small {
+		return nil
+	}
+	return h.Take(n - h.bytes)
+}
+
+// Assign moves the reservation to another share, once the caller is known.
+func (h *Hold) Assign(kind Kind, name string) error {
+	if h == nil || h.share == (Share{kind, name}) {
+		return nil
+	}
+	n := h.bytes
+	h.Release()
+	h.share = Share{kind, name}
+	return h.Take(n)
+}
+
+// Refused reports whether a reservation has failed.
+func (h *Hold) Refused() bool { return h.refused }
+
+// Release returns all bytes to the budget. The Hold can be used again.
+func (h *Hold) Release() {
+	h.budget.give(h.share, h.bytes)
+	h.bytes = 0
+}
+
+// ReadAll is like [io.ReadAll], but reserves its buffer as it grows. The reservation
+// includes room for one decoded copy.
+func ReadAll(ctx context.Context, r io.Reader) ([]byte, error) {
+	hold, buf := From(ctx), make([]byte, 0, 1<<10)
+	for {
+		if len(buf) == cap(buf) {
+			if err := hold.Take(2 * int64(len(buf))); err != nil {
+				return nil, err
+			}
+			buf = append(make([]byte, 0, 2*len(buf)), buf...)
+		}
+		n, err := r.Read(buf[len(buf):cap(buf)])
+		if buf = buf[:len(buf)+n]; errors.Is(err, io.EOF) {
+			return buf, nil
+		} else if err != nil {
+			return nil, err
+		}
+	}
+}

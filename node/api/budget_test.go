@@ -1,0 +1,109 @@
+package api
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/plugins"
+)
+
+const livez = "GET /livez HTTP/1.1\r\nHost: x\r\n\r\n"
+
+func TestConnectionLimit(t *testing.T) {
+	t.Parallel()
+	n := newFakeNode(t)
+	_, address, _ := listen(t, n, func(c *Config) { c.MaxConns = 1 })
+	busy := dial(t, address)
+	busy.send("%s", n.head("Expect: 100-continue\r\nContent-Length: 1\r\n\r\n"))
+	busy.response() // the handler is running
+	if resp, body := dial(t, address).response(); resp.StatusCode != 503 || resp.Header.Get("Retry-After") == "" || !strings.Contains(body, "--max-connections") {
+		t.Errorf("at the limit: %d %v %s", resp.StatusCode, resp.Header, body)
+	}
+	busy.send("x")
+	busy.response()
+	testenv.Until(t, "a new connection replaces the idle one", func() bool {
+		c := dial(t, address)
+		defer c.Close()
+		_, _ = io.WriteString(c, livez)
+		resp, err := http.ReadResponse(c.r, nil)
+		return err == nil && resp.StatusCode == 200
+	})
+	busy.closed()
+}
+
+func TestEmptyLineBetweenRequestsIsSkipped(t *testing.T) {
+	t.Parallel()
+	n := newFakeNode(t)
+	_, address, _ := listen(t, n)
+	c, call := dial(t, address), n.head("Content-Length: 1\r\n\r\n")+"x"
+	for _, request := range []string{call + "\r\n", call, "\r\n" + call + "\r", "\n" + livez} {
+		c.send("%s", request)
+		if resp, body := c.response(); resp.StatusCode != 200 {
+			t.Fatalf("%q: %d %s", request, resp.StatusCode, body)
+		}
+	}
+}
+
+func TestBudgetRefusesWhatDoesNotFit(t *testing.T) {
+	t.Parallel()
+	n, b := newFakeNode(t), budget.New(128<<10)
+	n.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
+		return answer(req, make([]byte, 1<<20)), nil
+	}
+	_, address, _ := listen(t, n, func(c *Config) { c.Budget = b })
+	large := strings.Repeat("x", 1<<20)
+	for name, request := range map[string]string{
+		"announced": n.head("Content-Length: 1048576\r\n\r\n"),
+		"sent":      n.head("Content-Length: 1048576\r\n\r\n") + large,
+		"chunked":   n.head("Transfer-Encoding: chunked\r\n\r\n") + "100000\r\n" + large + "\r\n0\r\n\r\n",
+		"header":    "GET /livez HTTP/1.1\r\n" + strings.Repeat("a:\n", 600),
+		"response":  n.head("Content-Length: 0\r\n\r\n"),
+		"document":  "PUT /v1/apps/default/functions/f HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer " + n.deployer + "\r\nContent-Length: 1048576\r\n\r\n" + large,
+	} {
+		c := dial(t, address)
+		_, _ = io.WriteString(c, request) // the server stops draining after a while
+		resp, body := c.response()
+		safe := strings.Contains(body, `"resend":"`+string(wire.ResendSafe))
+		if resp.StatusCode != 503 || resp.Header.Get("Retry-After") == "" || !strings.Contains(body, "--inflight-memory") || safe == (name == "response") {
+			t.Errorf("%s: %d %v %.300s", name, resp.StatusCode, resp.Header, body)
+		}
+		c.Close()
+		testenv.Until(t, name+" is released", func() bool { return b.Used() == 0 })
+	}
+}
+
+func TestBudgetOverHTTP2(t *testing.T) {
+	t.Parallel()
+	issuer := httptest.NewUnstartedServer(nil) // provides a certificate and a client that trusts it
+	issuer.EnableHTTP2 = true
+	issuer.StartTLS()
+	defer issuer.Close()
+	n, b := newFakeNode(t), budget.New(8<<20)
+	_, address, _ := listen(t, n, func(c *Config) { c.Budget, c.TLS = b, &tls.Config{Certificates: issuer.TLS.Certificates} })
+	for size, want := range map[int]int{100: 200, 1 << 20: 200, 5 << 20: 503} {
+		req, err := http.NewRequestWithContext(t.Context(), "POST", "https://"+address+native, bytes.NewReader(make([]byte, size)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Header.Set("Authorization", "Bearer "+n.deployer)
+		resp, err := issuer.Client().Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, _ := io.Copy(io.Discard, resp.Body)
+		if resp.Body.Close(); resp.ProtoMajor != 2 || resp.StatusCode != want || want == 200 && got != int64(size) {
+			t.Errorf("%d bytes: %s %s with %d bytes", size, resp.Proto, resp.Status, got)
+		}
+	}
+	issuer.Client().CloseIdleConnections()
+	testenv.Until(t, "everything is released", func() bool { return b.Used() == 0 })
+}

@@ -1,0 +1,171 @@
+package httpserver
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"io"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+const (
+	// ConnMemory is roughly the memory of a connection with a small request in flight.
+	// Config.MaxConns bounds the total, so such requests never touch the budget.
+	ConnMemory = 32 << 10
+	// freeHeader is the part of ConnMemory that a parsed header may use.
+	freeHeader = 12 << 10
+	// freeEncrypted allows for a TLS handshake and one record, which may include body bytes.
+	freeEncrypted = 20 << 10
+	// streamMemory is the cost of an HTTP/2 request, which has no connection of its own.
+	streamMemory = 12 << 10
+	// streamWindow is how much of an HTTP/2 body arrives before the handler asks for it.
+	streamWindow = 512 << 10
+	// maxDiscard and discardTimeout bound the draining of a refused request's body.
+	maxDiscard, discardTimeout = 16 << 20, 2 * time.Second
+)
+
+// headerCost estimates the memory of a parsed header.
+func headerCost(size, fields int) int64 { return int64(2*size + 96*fields) }
+
+// headerMeter charges a request's header to the budget while it arrives.
+type headerMeter struct {
+	mu           sync.Mutex // guards the rest
+	hold         *budget.Hold
+	size, fields int
+	charged      int64
+	closed       bool
+}
+
+// add accounts for bytes that were read between requests.
+func (m *headerMeter) add(p []byte, encrypted bool) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if encrypted {
+		// These bytes may also be HTTP/2 data for a finished stream, so stop counting at the
+		// largest header. Assume that its fields are tiny.
+		m.size = min(m.size+len(p), 64<<10)
+		return m.charge(headerCost(m.size-freeEncrypted, (m.size-freeEncrypted)/6))
+	}
+	// Count body bytes too. A pipelined header can start anywhere.
+	m.size, m.fields = m.size+len(p), m.fields+bytes.Count(p, []byte("\n"))
+	return m.charge(headerCost(m.size, m.fields) - freeHeader)
+}
+
+// charge raises the reservation to cost.
+func (m *headerMeter) charge(cost int64) error {
+	if m.closed || cost <= m.charged {
+		return nil
+	}
+	more := cost - m.charged
+	m.charged = cost
+	return m.hold.Take(more)
+}
+
+// reset releases the reservation when a handler takes over or the connection closes.
+func (m *headerMeter) reset(closed bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.hold.Release()
+	m.size, m.fields, m.charged, m.closed = 0, 0, 0, m.closed || closed
+}
+
+type connKey struct{}
+
+// withConn makes the counted connection available to serveBudgeted.
+func withConn(ctx context.Context, c net.Conn) context.Context {
+	if secure, ok := c.(*tls.Conn); ok {
+		c = secure.NetConn()
+	}
+	return context.WithValue(ctx, connKey{}, c)
+}
+
+// serveBudgeted runs the handler for net/http, with a hold on the budget.
+func (s *Server) serveBudgeted(w http.ResponseWriter, r *http.Request) {
+	c := r.Context().Value(connKey{}).(*conn)
+	c.requests.Add(1)
+	defer func() {
+		c.active.Store(int64(time.Since(c.owner.start))) // net/http has yet to flush the response
+		c.requests.Add(-1)
+	}()
+	c.header.reset(false)
+	ctx, hold := s.cfg.Budget.Hold(r.Context(), c.share)
+	defer hold.Release()
+	if err := hold.Take(requestCost(r)); err != nil {
+		w.Header().Set("Retry-After", "1")
+		w.Header().Set("Content-Type", "application/problem+json")
+		w.Header().Set("Connection", "close")
+		w.WriteHeader(http.StatusServiceUnavailable)
+		if r.ProtoMajor == 1 { // with HTTP/2 flow control, the client could block this write
+			_, _ = w.Write(problem(err.Error()))
+		}
+		return
+	}
+	if r.ProtoMajor > 1 {
+		w = &streamWriter{ResponseWriter: w, control: http.NewResponseController(w), timeout: s.cfg.WriteTimeout}
+	}
+	s.handler.ServeHTTP(w, r.WithContext(ctx))
+	if hold.Refused() && r.ProtoMajor == 1 && r.Header.Get("Expect") == "" {
+		// Many clients read the response only after they have sent the whole body. Errors
+		// here mean that the client is gone or too slow.
+		control := http.NewResponseController(w)
+		_, _ = control.SetReadDeadline(time.Now().Add(discardTimeout)), control.Flush()
+		_, _ = io.CopyN(io.Discard, r.Body, maxDiscard)
+	}
+}
+
+// requestCost returns the memory that net/http holds for r beyond ConnMemory.
+func requestCost(r *http.Request) int64 {
+	cost := headerCost(len(r.RequestURI)+len(r.Host), 0)
+	for name, values := range r.Header {
+		for _, value := range values {
+			cost += headerCost(len(name)+len(value), 1)
+		}
+	}
+	switch {
+	case r.ProtoMajor == 1:
+		return cost - freeHeader
+	case r.ContentLength < 0:
+		return cost + streamMemory + streamWindow
+	}
+	return cost + streamMemory + min(r.ContentLength, streamWindow)
+}
+
+// streamWriter applies the write timeout to an HTTP/2 stream. A client can stall one
+// through flow control without ever blocking the connection.
+type streamWriter struct {
+	http.ResponseWriter
+	control *http.ResponseController
+	timeout time.Duration
+}
+
+// Write sends p within the write timeout.
+func (w *streamWriter) Write(p []byte) (int, error) {
+	// Setting a deadline fails only on a closed stream, which the write reports.
+	_ = w.control.SetWriteDeadline(time.Now().Add(w.timeout + TransferTime(int64(len(p)))))
+	defer func() { _ = w.control.SetWriteDeadline(time.Time{}) }()
+	n, err := w.ResponseWriter.Write(p)
+	w.Flush()
+	return n, err
+}
+
+// Flush implements [http.Flusher].
+func (w *streamWriter) Flush() { _ = w.control.Flush() }
+
+// SetReadDeadline sets the deadline for the request body.
+func (w *streamWriter) SetReadDeadline(t time.Time) error { return w.control.SetReadDeadline(t) }
+
+// problem returns the body of a 503 that is sent before any handler runs.
+func problem(detail string) []byte {
+	body, _ := json.Marshal(wire.Problem{ // strings and numbers always encode
+		Type: "urn:covey:error:" + string(wire.CodeOverloaded), Title: "Service Unavailable",
+		Status: http.StatusServiceUnavailable, Code: wire.CodeOverloaded, Resend: wire.ResendSafe, Detail: detail,
+	})
+	return body
+}
