@@ -189,7 +189,7 @@ func (c *Cluster) proposeHere(ctx context.Context, command *clusterpb.Command) (
 // the disk is full, unlike maintenance commands and deletions.
 func isClientWrite(command *clusterpb.Command) bool {
 	switch command.GetOp().(type) {
-	case *clusterpb.Command_Deploy, *clusterpb.Command_PutAlias, *clusterpb.Command_PutToken, *clusterpb.Command_PutLimits:
+	case *clusterpb.Command_Deploy, *clusterpb.Command_PutAlias, *clusterpb.Command_PutToken:
 		return true
 	default:
 		return false

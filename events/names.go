@@ -40,6 +40,8 @@ const (
 	KindLastRun Kind = "lastrun"
 	// KindUpload holds the parts of incomplete multipart uploads.
 	KindUpload Kind = "upload"
+	// KindCode holds the code that an app has uploaded but not yet deployed, by digest.
+	KindCode Kind = "code"
 )
 
 // Name returns KIND/APP/NAME. The name may be empty if an app has only one of the kind.
@@ -81,6 +83,8 @@ const (
 	// MaxInlineBody is the largest payload stored inline in a message or item. Larger
 	// payloads go to the blob store.
 	MaxInlineBody = 64 << 10
+	// EntryOverhead is what each message or item adds to its app's storage besides its data.
+	EntryOverhead = 128
 	// DedupWindow is how long an Append's Dedup is remembered.
 	DedupWindow = 10 * time.Minute
 	// MaxWait limits how long one Lease or Read call waits.

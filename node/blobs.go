@@ -19,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/internal/blob"
 	"github.com/covey-dev/covey/node/api/management"
 	"github.com/covey-dev/covey/node/nodepb"
+	"github.com/covey-dev/covey/node/quota"
 )
 
 // blobTransport reaches the blob stores of other nodes over gRPC.
@@ -172,7 +173,7 @@ type codeStore struct{ store *blob.Store }
 
 // uploads adapts the blob store to the API's code uploads.
 type uploads struct {
-	store   *blob.Store
+	store   *quota.Quotas
 	cluster *cluster.Cluster
 }
 
@@ -180,8 +181,8 @@ var _ management.Code = uploads{}
 
 // Put implements management.Code. If storing fails and the quorum is also lost, it
 // reports the quorum, because the deploy would fail for that reason anyway.
-func (u uploads) Put(ctx context.Context, r io.Reader) (digest string, size int64, err error) {
-	d, size, err := u.store.Put(ctx, r)
+func (u uploads) Put(ctx context.Context, app string, r io.Reader) (digest string, size int64, err error) {
+	d, size, err := u.store.PutCode(ctx, app, r)
 	if errors.Is(err, blob.ErrNotDurable) {
 		ask, cancel := context.WithTimeout(ctx, askTimeout)
 		defer cancel()
@@ -247,6 +248,12 @@ func (n *Node) blobNamed(ctx context.Context) (iter.Seq[blob.Digest], error) {
 	inEvents, err := n.eventBlobs(ctx)
 	if err != nil {
 		return nil, err
+	}
+	// Catch up second: a deploy moves its code's reference from the events to the state.
+	ctx, cancel := context.WithTimeout(ctx, blobsTimeout)
+	defer cancel()
+	if _, err := n.cluster.Consistent(ctx); err != nil {
+		return nil, errors.Join(errBehind, err)
 	}
 	return func(yield func(blob.Digest) bool) {
 		for _, some := range []iter.Seq[blob.Digest]{inEvents, n.blobEverywhere()} {

@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/events/trigger/cron"
 	"github.com/covey-dev/covey/internal/blob"
 	"github.com/covey-dev/covey/internal/egress"
+	"github.com/covey-dev/covey/node/quota"
 )
 
 const (
@@ -35,7 +36,8 @@ const (
 func (n *Node) openEvents(context.Context) error {
 	n.triggers = trigger.NewBindings(n.cluster.View)
 	cfg := broker.Config{
-		Group: n.cluster.GroupConfig(eventsGroup), Policy: n.triggers.Policy, ShouldBootstrap: n.cluster.BootstrapsEvents, Live: n.livePeers,
+		Group: n.cluster.GroupConfig(eventsGroup), Policy: n.eventPolicy, ShouldBootstrap: n.cluster.BootstrapsEvents, Live: n.livePeers,
+		Admit: n.admitWrite,
 		Dial: func(ctx context.Context, node string) (*grpc.ClientConn, error) {
 			return n.cluster.ReadyConn(ctx, state.NodeID(node))
 		},
@@ -147,14 +149,14 @@ func (n *Node) openDispatch(context.Context) error {
 	n.onClose("outbound requests", func() error { sender.Close(); return nil })
 	cfg := dispatch.DefaultConfig()
 	cfg.Budget = n.budget
-	cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = n.events, n.events, n.path, contentStore{n.blobs}, sender
+	cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = n.events, n.events, n.path, contentStore{n.quotas}, sender
 	cfg.Rules, cfg.Exists, cfg.Ordered, cfg.MaxBody = n.triggers.Rule, n.triggers.Exists, n.triggers.Ordered, n.cfg.MaxBody
 	cfg.Logger, cfg.Registerer, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
 	if n.dispatch, err = dispatch.New(cfg); err != nil {
 		return err
 	}
 	n.async, err = async.New(async.Config{
-		Log: n.events, Store: n.events, Inspector: n.events, Blobs: contentStore{n.blobs},
+		Log: n.events, Store: n.events, Inspector: n.events, Blobs: contentStore{n.quotas},
 		View: n.cluster.View, Fresh: n.cluster.Consistent, Rules: n.triggers.Rule, Clock: n.cfg.Clock,
 	})
 	return err
@@ -172,7 +174,7 @@ func (n *Node) fireSchedules(ctx context.Context) {
 const digestPrefix = "sha256:"
 
 // contentStore keeps event payloads that are too large for the Raft log.
-type contentStore struct{ store *blob.Store }
+type contentStore struct{ store *quota.Quotas }
 
 // Put implements dispatch.Blobs.
 func (c contentStore) Put(ctx context.Context, r io.Reader) (digest string, size int64, err error) {

@@ -3,11 +3,16 @@ package node
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"os"
 	"syscall"
 
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/node/api/httpserver"
+	"github.com/covey-dev/covey/node/quota"
 )
 
 // minBodies is the smallest budget in bodies of the maximum size. It lets the smallest
@@ -40,4 +45,44 @@ func (c *Config) maxConnections() int {
 func (n *Node) openBudget(context.Context) error {
 	n.budget = budget.New(n.cfg.inflightMemory())
 	return n.budget.Register(n.registry)
+}
+
+const (
+	// eventsHeadroom is the disk space that blobs leave to events and tables, above the
+	// watermark at which Raft refuses writes.
+	eventsHeadroom = 16 << 20
+	// minQuota is the default storage quota on a very small disk.
+	minQuota = 16 << 20
+)
+
+// openQuotas sets the default quota to a quarter of the disk space that apps can use.
+func (n *Node) openQuotas(context.Context) (err error) {
+	var fs syscall.Statfs_t
+	if err := syscall.Statfs(n.cfg.DataDir, &fs); err != nil {
+		return fmt.Errorf("read the disk size of %s: %w", n.cfg.DataDir, err)
+	}
+	disk := n.cluster.GroupConfig(eventsGroup).Disk
+	usable := int64(fs.Blocks*uint64(fs.Bsize)) - disk.Low - disk.Reserve
+	n.quotas, err = quota.New(quota.Config{
+		Broker: n.events, Blobs: n.blobs, View: n.cluster.View, Fresh: control{n.cluster}.Consistent,
+		Default: uint64(max(usable/4>>20<<20, minQuota)), Registerer: n.registry,
+	})
+	return err
+}
+
+// admitWrite forwards to the quotas, which are created after the broker.
+func (n *Node) admitWrite(ctx context.Context, txn *eventspb.Txn) (func(), error) {
+	return n.quotas.Admit(ctx, txn)
+}
+
+// eventPolicy limits the change records of an app's tables and buckets to a quarter of its
+// quota. They contain the old values, so deleting items would otherwise free nothing.
+func (n *Node) eventPolicy(name string) events.Policy {
+	policy := n.triggers.Policy(name)
+	if kind, app, _, _ := events.Split(name); kind == events.KindTable || kind == events.KindBucket {
+		view := n.cluster.View()
+		sources := len(view.Sources(state.AppName(app), state.TableSource)) + len(view.Sources(state.AppName(app), state.BucketSource))
+		policy.MaxBytes = n.quotas.Limit(app) / 4 / uint64(max(sources, 1))
+	}
+	return policy
 }

@@ -34,6 +34,7 @@ import (
 	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/node/invoke/peer"
 	"github.com/covey-dev/covey/node/nodepb"
+	"github.com/covey-dev/covey/node/quota"
 	"github.com/covey-dev/covey/node/telemetry/usage"
 	"github.com/covey-dev/covey/scheduler"
 	"github.com/covey-dev/covey/scheduler/assign"
@@ -63,6 +64,7 @@ type Node struct {
 	sandbox  *sandbox.Sandbox
 	runtimes []runtimes.Runtime
 	blobs    *blob.Store
+	quotas   *quota.Quotas
 	events   *broker.Broker
 	triggers *trigger.Bindings
 	dispatch *dispatch.Dispatcher
@@ -125,7 +127,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.keyring = auth.NewKeyring(accessKeys{n}.source)
 	n.peers.Store(&[]cluster.Peer{})
 	for _, open := range []func(context.Context) error{
-		n.openMetrics, n.openBudget, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openEvents, n.openBlobs,
+		n.openMetrics, n.openBudget, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openEvents, n.openBlobs, n.openQuotas,
 		n.openScheduler, n.openExecutor, n.openUsage, n.openLink, n.openDispatch, n.openServices, n.openHostCalls, n.openAPI,
 	} {
 		if err := open(ctx); err != nil {
@@ -355,6 +357,7 @@ func (n *Node) openBlobs(context.Context) error {
 	cfg.Transport = &blobTransport{conn: n.cluster.Conn}
 	cfg.Owners, cfg.Alive, cfg.Referenced, cfg.Everywhere = n.blobOwners, n.blobAlive, n.blobNamed, n.blobEverywhere
 	cfg.Logger, cfg.Registerer = n.cfg.Logger, n.registry
+	cfg.Watermark = n.cluster.GroupConfig(eventsGroup).Disk.Low + eventsHeadroom
 	s, err := blob.Open(cfg)
 	if err != nil {
 		return fmt.Errorf("open blob store: %w", err)
@@ -368,12 +371,12 @@ func (n *Node) openBlobs(context.Context) error {
 func (n *Node) openAPI(context.Context) error {
 	cfg := api.DefaultConfig()
 	cfg.Listener = n.listener
-	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations = control{n.cluster}, uploads{n.blobs, n.cluster}, n.path, operations{n}
+	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations = control{n.cluster}, uploads{n.quotas, n.cluster}, n.path, operations{n}
 	cfg.AccessKeys, cfg.Async = accessKeys{n}, n.async
 	cfg.Events, cfg.Publisher = n.events, n.services.publisher
 	cfg.MaxBody, cfg.DrainTimeout = n.cfg.MaxBody, n.cfg.DrainTimeout
 	cfg.Logger, cfg.Registry, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
-	cfg.Tables = n.services.tables
+	cfg.Tables, cfg.Storage = n.services.tables, n.quotas
 	cfg.Budget, cfg.MaxConns = n.budget, n.cfg.maxConnections()
 	cfg.Services = n.services.forClients()
 	if n.cfg.TLSCert != "" {

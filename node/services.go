@@ -29,8 +29,8 @@ type services struct {
 
 func (n *Node) openServices(context.Context) (err error) {
 	s := &n.services
-	s.publisher = publish.New(n.events, contentStore{n.blobs}, control{n.cluster}, n.cfg.Clock)
-	s.buckets = bucket.New(n.events, n.blobs, n.cfg.Clock)
+	s.publisher = publish.New(n.events, contentStore{n.quotas}, control{n.cluster}, n.cfg.Clock)
+	s.buckets = bucket.New(n.events, n.quotas, n.cfg.Clock)
 	s.tables = table.New(n.events)
 	requests := &auth.Verifier{
 		Credentials: func() auth.Credentials { return n.cluster.View() }, DayKey: n.keyring.DayKey, Clock: n.cfg.Clock,

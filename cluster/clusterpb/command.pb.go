@@ -1524,11 +1524,13 @@ func (x *UseJoinToken) GetNode() string {
 
 // PutLimits sets the limits of an app.
 type PutLimits struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	App           string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
-	Limits        *Limits                `protobuf:"bytes,2,opt,name=limits,proto3" json:"limits,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	App    string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
+	Limits *Limits                `protobuf:"bytes,2,opt,name=limits,proto3" json:"limits,omitempty"`
+	// If set, the limits must be at this revision.
+	ExpectedRevision uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PutLimits) Reset() {
@@ -1573,6 +1575,13 @@ func (x *PutLimits) GetLimits() *Limits {
 		return x.Limits
 	}
 	return nil
+}
+
+func (x *PutLimits) GetExpectedRevision() uint64 {
+	if x != nil {
+		return x.ExpectedRevision
+	}
+	return 0
 }
 
 // RecordUsage adds a node's usage for one completed hour. Reports are deduplicated by
@@ -2247,10 +2256,11 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"2\n" +
 	"\fUseJoinToken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
-	"\x04node\x18\x02 \x01(\tR\x04node\"O\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\"|\n" +
 	"\tPutLimits\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x120\n" +
-	"\x06limits\x18\x02 \x01(\v2\x18.covey.cluster.v1.LimitsR\x06limits\"\x98\x01\n" +
+	"\x06limits\x18\x02 \x01(\v2\x18.covey.cluster.v1.LimitsR\x06limits\x12+\n" +
+	"\x11expected_revision\x18\x03 \x01(\x04R\x10expectedRevision\"\x98\x01\n" +
 	"\vRecordUsage\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\x04R\x04boot\x12\x10\n" +

@@ -1060,8 +1060,10 @@ type Limits struct {
 	Burst                uint32 `protobuf:"varint,5,opt,name=burst,proto3" json:"burst,omitempty"`
 	Concurrency          uint32 `protobuf:"varint,6,opt,name=concurrency,proto3" json:"concurrency,omitempty"`
 	BodyBytes            uint64 `protobuf:"varint,7,opt,name=body_bytes,json=bodyBytes,proto3" json:"body_bytes,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// The storage quota. 0 means the default, which depends on the disk.
+	StorageBytes  uint64 `protobuf:"varint,8,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Limits) Reset() {
@@ -1139,6 +1141,13 @@ func (x *Limits) GetConcurrency() uint32 {
 func (x *Limits) GetBodyBytes() uint64 {
 	if x != nil {
 		return x.BodyBytes
+	}
+	return 0
+}
+
+func (x *Limits) GetStorageBytes() uint64 {
+	if x != nil {
+		return x.StorageBytes
 	}
 	return 0
 }
@@ -1912,7 +1921,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\aaliases\x18\x04 \x03(\v2\x17.covey.cluster.v1.AliasR\aaliases\x12&\n" +
 	"\x0fcreated_unix_ms\x18\x05 \x01(\x03R\rcreatedUnixMs\x12&\n" +
 	"\x0fupdated_unix_ms\x18\x06 \x01(\x03R\rupdatedUnixMs\x12!\n" +
-	"\flast_version\x18\a \x01(\x04R\vlastVersion\"\xf5\x01\n" +
+	"\flast_version\x18\a \x01(\x04R\vlastVersion\"\x9a\x02\n" +
 	"\x06Limits\x12\x1c\n" +
 	"\tfunctions\x18\x01 \x01(\rR\tfunctions\x12!\n" +
 	"\fmemory_bytes\x18\x02 \x01(\x04R\vmemoryBytes\x12\x1d\n" +
@@ -1922,7 +1931,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x05burst\x18\x05 \x01(\rR\x05burst\x12 \n" +
 	"\vconcurrency\x18\x06 \x01(\rR\vconcurrency\x12\x1d\n" +
 	"\n" +
-	"body_bytes\x18\a \x01(\x04R\tbodyBytes\"\x91\x01\n" +
+	"body_bytes\x18\a \x01(\x04R\tbodyBytes\x12#\n" +
+	"\rstorage_bytes\x18\b \x01(\x04R\fstorageBytes\"\x91\x01\n" +
 	"\x03App\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x120\n" +
 	"\x06limits\x18\x02 \x01(\v2\x18.covey.cluster.v1.LimitsR\x06limits\x12&\n" +

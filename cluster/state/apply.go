@@ -186,6 +186,10 @@ func (d txn) putLimits(op *clusterpb.PutLimits) *clusterpb.Refusal {
 	} else if d.apps.Len() >= maxApps {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "the cluster has reached its limit of %d apps", maxApps)
 	}
+	if want := op.GetExpectedRevision(); want != 0 && want != app.Revision() {
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT,
+			"the limits of app %s are at revision %d, not %d: someone else changed them", name, app.Revision(), want)
+	}
 	app.Limits = op.GetLimits()
 	if app.Limits == nil {
 		app.Limits = &clusterpb.Limits{}

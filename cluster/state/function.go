@@ -3,8 +3,11 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"hash/crc32"
 	"slices"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 )
@@ -191,6 +194,13 @@ type App struct {
 	// Functions is the number of functions in the app.
 	Functions int
 	Created   time.Time
+}
+
+// Revision identifies the app's limits by their content, since an app can be deleted and
+// recreated implicitly. It is 1 without limits.
+func (a *App) Revision() uint64 {
+	encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(a.Limits) // numbers always encode
+	return uint64(crc32.ChecksumIEEE(encoded)) + 1
 }
 
 // CheckBody returns an error if a call's payload exceeds the app's limit. a may be nil.

@@ -81,6 +81,8 @@ func (c *Calls) Accept(ctx context.Context, call *dispatch.Submission) (id strin
 			return "", fmt.Errorf("%w: %w", ErrRefused, err)
 		}
 	}
+	ctx, write := events.BeginWrite(ctx, call.App)
+	defer write.End()
 	if len(call.Body) > events.MaxInlineBody {
 		digest, size, err := c.cfg.Blobs.Put(ctx, bytes.NewReader(call.Body))
 		if err != nil {
@@ -118,6 +120,9 @@ func (c *Calls) checkFunction(ctx context.Context, call *dispatch.Submission) er
 
 // OpenResponse opens the function's response body. The caller must close it.
 func (c *Calls) OpenResponse(ctx context.Context, r *dispatch.Result) (io.ReadCloser, error) {
+	if r.Dropped {
+		return nil, fmt.Errorf("the response of %d bytes was not kept: %w", r.Bytes, events.ErrQuota)
+	}
 	if r.Blob == "" {
 		return io.NopCloser(bytes.NewReader(r.Body)), nil
 	}

@@ -29,6 +29,8 @@ import (
 
 // Config configures a Broker. All fields are required.
 type Config struct {
+	// Admit enforces storage quotas on this node's writes. It may be nil.
+	Admit AdmitFunc
 	// Group configures the Raft group, except for the state machine. See Tune.
 	Group raftgroup.Config
 	// Policy returns the policy for a queue or stream. The leader calls it frequently,
@@ -140,6 +142,7 @@ func open(cfg Config) (*Broker, error) {
 	p := &Broker{cfg: cfg, store: m, counters: newCounters(), log: cfg.Group.Logger.With().Str("component", "events").Logger()}
 	p.server = &server{leader: p.leadership, caller: p.caller}
 	p.Client = newClient((*clusterDialer)(p), p.log)
+	p.admit = cfg.Admit
 	p.server.held = p.held
 	p.clock.observe(m.ClockMs())
 	cfg.Group.DiskFSM = replica{store: m, onApplied: p.onApplied}

@@ -21,6 +21,10 @@ const (
 	leaseSlack = 5 * time.Second
 )
 
+// AdmitFunc may refuse a transaction that adds data. Deletes and settlements bypass it.
+// The client calls done once the transaction has completed.
+type AdmitFunc func(ctx context.Context, txn *eventspb.Txn) (done func(), err error)
+
 // Client sends a node's requests to the current leader. It is safe for concurrent use.
 type Client struct {
 	finder *finder
@@ -28,6 +32,7 @@ type Client struct {
 	log    zerolog.Logger
 	// Settlements are batched separately so that producers cannot delay consumers.
 	settles, others *commitClient
+	admit           AdmitFunc // may be nil
 }
 
 var (
@@ -65,6 +70,12 @@ func (c *Client) commit(ctx context.Context, txn *eventspb.Txn) (*eventspb.Outco
 	committer := c.others
 	if freesSpace([]*eventspb.Txn{txn}) {
 		committer = c.settles
+	} else if c.admit != nil {
+		done, err := c.admit(ctx, txn)
+		if err != nil {
+			return nil, err
+		}
+		defer done()
 	}
 	out, err := committer.send(ctx, txn)
 	if len(txn.GetSettles()) == 0 || err != nil && !errors.Is(err, events.ErrLeaseLost) {
@@ -229,6 +240,19 @@ func (c *Client) Inspect(ctx context.Context, prefix string) (res *eventspb.Insp
 		return nil, fmt.Errorf("inspect events: %w", err)
 	}
 	return res, nil
+}
+
+// Sizes returns the bytes that an app stores, by queue, stream or keyspace name.
+func (c *Client) Sizes(ctx context.Context, app string) (sizes map[string]uint64, err error) {
+	err = c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
+		res, err := leader.Inspect(ctx, &eventspb.InspectRequest{SizesOf: app})
+		sizes = res.GetSizes()
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("measure the storage of app %s: %w", app, err)
+	}
+	return sizes, nil
 }
 
 // Browse implements events.Inspector.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 )
 
@@ -109,6 +110,10 @@ func (l *leader) trimBefore(s *eventspb.StreamInfo, now time.Time) (uint64, erro
 			return 0, err
 		}
 		before = at
+	}
+	count := s.GetLast() + 1 - s.GetFirst()
+	if each := s.GetBytes()/count + events.EntryOverhead; policy.MaxBytes > 0 && policy.MaxBytes/each < count {
+		before = max(before, s.GetLast()+1-policy.MaxBytes/each)
 	}
 	for _, c := range s.GetCursors() {
 		before = min(before, c.GetPosition()+1)

@@ -92,7 +92,16 @@ func (s *server) Range(ctx context.Context, req *eventspb.RangeRequest) (*events
 
 // Inspect implements eventspb.EventsServer.
 func (s *server) Inspect(ctx context.Context, req *eventspb.InspectRequest) (*eventspb.InspectResponse, error) {
-	return onLeader(s, func(l *leader) (*eventspb.InspectResponse, error) { return l.inspect(ctx, req.GetPrefix()) })
+	return onLeader(s, func(l *leader) (*eventspb.InspectResponse, error) {
+		if req.GetSizesOf() == "" {
+			return l.inspect(ctx, req.GetPrefix())
+		}
+		if err := l.proposer.readBarrier(ctx); err != nil {
+			return nil, err
+		}
+		sizes, err := l.store.Sizes(req.GetSizesOf())
+		return &eventspb.InspectResponse{Sizes: sizes}, err
+	})
 }
 
 // Browse implements eventspb.EventsServer.

@@ -77,6 +77,9 @@ func blobsOf(o *eventspb.Object) []string {
 	return names
 }
 
+// blobBytes returns the size of an object's pieces.
+func blobBytes(o *eventspb.Object) uint64 { return uint64(o.GetBytes()) - uint64(len(o.GetBody())) }
+
 // Read returns a reader for length bytes of o, starting at offset. The caller must
 // close it. Overwriting the object does not affect the reader.
 func (s *Store) Read(ctx context.Context, o *Object, offset, length int64) io.ReadCloser {

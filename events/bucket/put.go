@@ -43,6 +43,8 @@ func (s *Store) Put(ctx context.Context, in Bucket, key string, body io.Reader, 
 			return nil, err
 		}
 	}
+	ctx, write := events.BeginWrite(ctx, in.App)
+	defer write.End()
 	sum := md5.New() //nolint:gosec // see above
 	o := &eventspb.Object{Origin: "Put", Headers: w.Headers, Metadata: w.Metadata}
 	if err := s.write(ctx, o, io.TeeReader(body, sum)); err != nil {
@@ -75,7 +77,15 @@ func (s *Store) Copy(ctx context.Context, from *Object, in Bucket, key string, w
 	if err := checkKey(key); err != nil {
 		return nil, err
 	}
-	return s.commit(ctx, in, key, o, condition, &eventspb.Txn{})
+	txn := &eventspb.Txn{}
+	if len(o.GetPieces()) > 0 { // the pieces may be collected as soon as the source is gone
+		txn.Conditions = []*eventspb.Condition{{Keyspace: from.keyspace, Key: from.Key, Test: &eventspb.Condition_Revision{Revision: from.Revision}}}
+	}
+	copied, err := s.commit(ctx, in, key, o, condition, txn)
+	if _, changed := errors.AsType[*events.ConditionError](err); changed {
+		return nil, ErrConflict
+	}
+	return copied, err
 }
 
 func (w *WriteOptions) check() error {
@@ -103,12 +113,12 @@ func (s *Store) commit(ctx context.Context, in Bucket, key string, o *eventspb.O
 	if len(value) > events.MaxInlineBody {
 		return nil, ErrTooLarge
 	}
-	txn.Puts = append(txn.Puts, &eventspb.Put{Keyspace: in.keyspace(), Key: key, Value: value, Emit: in.keyspace(), Blobs: blobsOf(o)})
+	txn.Puts = append(txn.Puts, &eventspb.Put{Keyspace: in.keyspace(), Key: key, Value: value, Emit: in.keyspace(), Blobs: blobsOf(o), BlobBytes: blobBytes(o)})
 	outcome, err := s.commitIf(ctx, in, key, condition, txn)
 	if err != nil {
 		return nil, err
 	}
-	return &Object{Object: o, Key: key, Modified: s.clock.Now().UTC(), Revision: outcome.GetRevision()}, nil
+	return &Object{Object: o, Key: key, Modified: s.clock.Now().UTC(), Revision: outcome.GetRevision(), keyspace: in.keyspace()}, nil
 }
 
 // Remove deletes one object if a condition holds for it.

@@ -60,6 +60,8 @@ type Object struct {
 	Modified time.Time
 	// Revision increases with each write.
 	Revision uint64
+
+	keyspace string // for Copy
 }
 
 var (
@@ -97,7 +99,11 @@ func (s *Store) Get(ctx context.Context, in Bucket, key string) (*Object, error)
 	if item == nil {
 		return nil, ErrNotFound
 	}
-	return objectOf(item)
+	o, err := objectOf(item)
+	if err == nil {
+		o.keyspace = in.keyspace()
+	}
+	return o, err
 }
 
 // objectOf decodes the object in an item.

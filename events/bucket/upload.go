@@ -146,6 +146,8 @@ func (s *Store) PutPart(ctx context.Context, in Bucket, u *Upload, number int, b
 	if number < 1 || number > MaxParts {
 		return nil, ErrPartNumber
 	}
+	ctx, write := events.BeginWrite(ctx, in.App)
+	defer write.End()
 	sum := md5.New() //nolint:gosec // see above
 	o := &eventspb.Object{}
 	if err := s.write(ctx, o, io.TeeReader(body, sum)); err != nil {
@@ -163,7 +165,7 @@ func (s *Store) PutPart(ctx context.Context, in Bucket, u *Upload, number int, b
 	}
 	_, err = s.items.Commit(ctx, &eventspb.Txn{
 		Conditions: []*eventspb.Condition{u.exists(in)},
-		Puts:       []*eventspb.Put{{Keyspace: in.parts(u.ID), Key: partKey(number), Value: value, DeadlineMs: u.expires, Blobs: blobsOf(o)}},
+		Puts:       []*eventspb.Put{{Keyspace: in.parts(u.ID), Key: partKey(number), Value: value, DeadlineMs: u.expires, Blobs: blobsOf(o), BlobBytes: blobBytes(o)}},
 	})
 	if err != nil {
 		return nil, uploadError("store part", err)
@@ -242,6 +244,9 @@ func (s *Store) Complete(ctx context.Context, in Bucket, u *Upload, parts []Part
 		return nil, err
 	}
 	o.Headers, o.Metadata = u.GetHeaders(), u.GetMetadata()
+	// The parts have already been charged.
+	ctx, write := events.BeginWrite(events.WithoutQuota(ctx), in.App)
+	defer write.End()
 	if err := s.link(ctx, o, picked); err != nil {
 		return nil, err
 	}

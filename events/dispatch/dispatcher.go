@@ -136,6 +136,8 @@ func (d *Dispatcher) work(ctx context.Context, w *events.Work) {
 	} else {
 		j.run(ctx)
 	}
+	ctx, write := events.BeginWrite(ctx, j.rule.App)
+	defer write.End()
 	d.settle(ctx, j.queue, j.settlements(ctx))
 }
 

@@ -44,6 +44,8 @@ type Result struct {
 	Body  []byte `json:"body,omitempty"`
 	Blob  string `json:"blob,omitempty"`
 	Bytes int64  `json:"bytes,omitempty"`
+	// Dropped means that the response did not fit in the app's storage quota.
+	Dropped bool `json:"dropped,omitempty"`
 }
 
 // ResultKeyspace returns the keyspace for an app's call results.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -167,10 +168,14 @@ func (j *job) result(ctx context.Context, t *eventspb.Delivery, o *outcome, now 
 		res.Body, res.Bytes = o.response.body, int64(len(o.response.body))
 		if len(res.Body) > maxInlineResult {
 			digest, _, err := j.d.cfg.Blobs.Put(ctx, bytes.NewReader(res.Body))
-			if err != nil {
+			switch res.Body = nil; {
+			case errors.Is(err, events.ErrQuota):
+				res.Dropped = true
+			case err != nil:
 				return nil, fmt.Errorf("store function response: %w", err)
+			default:
+				res.Blob, put.Blobs, put.BlobBytes = digest, []string{digest}, uint64(res.Bytes)
 			}
-			res.Body, res.Blob, put.Blobs = nil, digest, []string{digest}
 		}
 	}
 	value, err := json.Marshal(res)
@@ -221,7 +226,7 @@ func (d *Dispatcher) message(ctx context.Context, after *eventspb.Message, conte
 	if len(body) <= events.MaxInlineBody {
 		return m, nil
 	}
-	digest, size, err := d.cfg.Blobs.Put(ctx, bytes.NewReader(body))
+	digest, size, err := d.cfg.Blobs.Put(events.WithoutQuota(ctx), bytes.NewReader(body))
 	if err != nil {
 		return nil, fmt.Errorf("store follow-up payload: %w", err)
 	}

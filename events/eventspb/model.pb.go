@@ -983,7 +983,9 @@ type Put struct {
 	// An optional stream that receives a Change record with the old and new item.
 	Emit string `protobuf:"bytes,5,opt,name=emit,proto3" json:"emit,omitempty"`
 	// The hex SHA-256 digests of the blobs that the item references.
-	Blobs         []string `protobuf:"bytes,6,rep,name=blobs,proto3" json:"blobs,omitempty"`
+	Blobs []string `protobuf:"bytes,6,rep,name=blobs,proto3" json:"blobs,omitempty"`
+	// Their total size, which counts as the app's storage.
+	BlobBytes     uint64 `protobuf:"varint,8,opt,name=blob_bytes,json=blobBytes,proto3" json:"blob_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1065,6 +1067,13 @@ func (x *Put) GetBlobs() []string {
 		return x.Blobs
 	}
 	return nil
+}
+
+func (x *Put) GetBlobBytes() uint64 {
+	if x != nil {
+		return x.BlobBytes
+	}
+	return 0
 }
 
 // Delete removes an item. Deleting an absent item is a no-op.
@@ -2394,7 +2403,7 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\x05below\x18\x04 \x01(\fH\x00R\x05below\x12\x18\n" +
 	"\x06exists\x18\x05 \x01(\bH\x00R\x06exists\x12\x18\n" +
 	"\x06newest\x18\x06 \x01(\x04H\x00R\x06newestB\x06\n" +
-	"\x04test\"\xab\x01\n" +
+	"\x04test\"\xca\x01\n" +
 	"\x03Put\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
@@ -2403,7 +2412,9 @@ const file_events_eventspb_model_proto_rawDesc = "" +
 	"\vdeadline_ms\x18\a \x01(\x03R\n" +
 	"deadlineMs\x12\x12\n" +
 	"\x04emit\x18\x05 \x01(\tR\x04emit\x12\x14\n" +
-	"\x05blobs\x18\x06 \x03(\tR\x05blobs\"J\n" +
+	"\x05blobs\x18\x06 \x03(\tR\x05blobs\x12\x1d\n" +
+	"\n" +
+	"blob_bytes\x18\b \x01(\x04R\tblobBytes\"J\n" +
 	"\x06Delete\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x12\n" +

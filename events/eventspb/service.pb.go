@@ -921,7 +921,9 @@ func (x *RangeResponse) GetMore() bool {
 type InspectRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Selects queues and streams by name prefix.
-	Prefix        string `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Prefix string `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// If set, the response holds only the sizes of this app's data.
+	SizesOf       string `protobuf:"bytes,2,opt,name=sizes_of,json=sizesOf,proto3" json:"sizes_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -963,10 +965,19 @@ func (x *InspectRequest) GetPrefix() string {
 	return ""
 }
 
+func (x *InspectRequest) GetSizesOf() string {
+	if x != nil {
+		return x.SizesOf
+	}
+	return ""
+}
+
 type InspectResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Queues        []*QueueInfo           `protobuf:"bytes,1,rep,name=queues,proto3" json:"queues,omitempty"`
-	Streams       []*StreamInfo          `protobuf:"bytes,2,rep,name=streams,proto3" json:"streams,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Queues  []*QueueInfo           `protobuf:"bytes,1,rep,name=queues,proto3" json:"queues,omitempty"`
+	Streams []*StreamInfo          `protobuf:"bytes,2,rep,name=streams,proto3" json:"streams,omitempty"`
+	// The stored bytes by queue, stream or keyspace name.
+	Sizes         map[string]uint64 `protobuf:"bytes,5,rep,name=sizes,proto3" json:"sizes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1011,6 +1022,13 @@ func (x *InspectResponse) GetQueues() []*QueueInfo {
 func (x *InspectResponse) GetStreams() []*StreamInfo {
 	if x != nil {
 		return x.Streams
+	}
+	return nil
+}
+
+func (x *InspectResponse) GetSizes() map[string]uint64 {
+	if x != nil {
+		return x.Sizes
 	}
 	return nil
 }
@@ -1621,12 +1639,18 @@ const file_events_eventspb_service_proto_rawDesc = "" +
 	"\tkeys_only\x18\x05 \x01(\bR\bkeysOnly\"P\n" +
 	"\rRangeResponse\x12+\n" +
 	"\x05items\x18\x01 \x03(\v2\x15.covey.events.v1.ItemR\x05items\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"(\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"C\n" +
 	"\x0eInspectRequest\x12\x16\n" +
-	"\x06prefix\x18\x01 \x01(\tR\x06prefix\"|\n" +
+	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x19\n" +
+	"\bsizes_of\x18\x02 \x01(\tR\asizesOf\"\xf9\x01\n" +
 	"\x0fInspectResponse\x122\n" +
 	"\x06queues\x18\x01 \x03(\v2\x1a.covey.events.v1.QueueInfoR\x06queues\x125\n" +
-	"\astreams\x18\x02 \x03(\v2\x1b.covey.events.v1.StreamInfoR\astreams\"\x89\x01\n" +
+	"\astreams\x18\x02 \x03(\v2\x1b.covey.events.v1.StreamInfoR\astreams\x12A\n" +
+	"\x05sizes\x18\x05 \x03(\v2+.covey.events.v1.InspectResponse.SizesEntryR\x05sizes\x1a8\n" +
+	"\n" +
+	"SizesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x89\x01\n" +
 	"\rBrowseRequest\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x14\n" +
@@ -1689,7 +1713,7 @@ func file_events_eventspb_service_proto_rawDescGZIP() []byte {
 }
 
 var file_events_eventspb_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_events_eventspb_service_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_events_eventspb_service_proto_goTypes = []any{
 	(RefusalCode)(0),        // 0: covey.events.v1.RefusalCode
 	(*CommitRequest)(nil),   // 1: covey.events.v1.CommitRequest
@@ -1719,65 +1743,67 @@ var file_events_eventspb_service_proto_goTypes = []any{
 	(*BlobsResponse)(nil),   // 25: covey.events.v1.BlobsResponse
 	(*CopyRequest)(nil),     // 26: covey.events.v1.CopyRequest
 	(*CopyResponse)(nil),    // 27: covey.events.v1.CopyResponse
-	(*Txn)(nil),             // 28: covey.events.v1.Txn
-	(*Outcome)(nil),         // 29: covey.events.v1.Outcome
-	(*Item)(nil),            // 30: covey.events.v1.Item
-	(*Batch)(nil),           // 31: covey.events.v1.Batch
-	(*Lease)(nil),           // 32: covey.events.v1.Lease
-	(*Record)(nil),          // 33: covey.events.v1.Record
-	(*QueueInfo)(nil),       // 34: covey.events.v1.QueueInfo
-	(*StreamInfo)(nil),      // 35: covey.events.v1.StreamInfo
-	(*Stored)(nil),          // 36: covey.events.v1.Stored
+	nil,                     // 28: covey.events.v1.InspectResponse.SizesEntry
+	(*Txn)(nil),             // 29: covey.events.v1.Txn
+	(*Outcome)(nil),         // 30: covey.events.v1.Outcome
+	(*Item)(nil),            // 31: covey.events.v1.Item
+	(*Batch)(nil),           // 32: covey.events.v1.Batch
+	(*Lease)(nil),           // 33: covey.events.v1.Lease
+	(*Record)(nil),          // 34: covey.events.v1.Record
+	(*QueueInfo)(nil),       // 35: covey.events.v1.QueueInfo
+	(*StreamInfo)(nil),      // 36: covey.events.v1.StreamInfo
+	(*Stored)(nil),          // 37: covey.events.v1.Stored
 }
 var file_events_eventspb_service_proto_depIdxs = []int32{
-	28, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
+	29, // 0: covey.events.v1.CommitRequest.txns:type_name -> covey.events.v1.Txn
 	3,  // 1: covey.events.v1.CommitResponse.results:type_name -> covey.events.v1.TxnResult
-	29, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
+	30, // 2: covey.events.v1.TxnResult.outcome:type_name -> covey.events.v1.Outcome
 	4,  // 3: covey.events.v1.TxnResult.refusal:type_name -> covey.events.v1.Refusal
 	0,  // 4: covey.events.v1.Refusal.code:type_name -> covey.events.v1.RefusalCode
-	30, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
-	31, // 6: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
-	32, // 7: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
-	32, // 8: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
-	32, // 9: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
-	33, // 10: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
-	30, // 11: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
-	30, // 12: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
-	34, // 13: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
-	35, // 14: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
-	36, // 15: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
-	36, // 16: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
-	23, // 17: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
-	32, // 18: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
-	1,  // 19: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
-	5,  // 20: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
-	7,  // 21: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
-	9,  // 22: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
-	11, // 23: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
-	13, // 24: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
-	15, // 25: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
-	17, // 26: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
-	19, // 27: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
-	21, // 28: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
-	24, // 29: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
-	26, // 30: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
-	2,  // 31: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
-	6,  // 32: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
-	8,  // 33: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
-	10, // 34: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
-	12, // 35: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
-	14, // 36: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
-	16, // 37: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
-	18, // 38: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
-	20, // 39: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
-	22, // 40: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
-	25, // 41: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
-	27, // 42: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
-	31, // [31:43] is the sub-list for method output_type
-	19, // [19:31] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	31, // 5: covey.events.v1.Refusal.item:type_name -> covey.events.v1.Item
+	32, // 6: covey.events.v1.LeaseResponse.batches:type_name -> covey.events.v1.Batch
+	33, // 7: covey.events.v1.RenewRequest.leases:type_name -> covey.events.v1.Lease
+	33, // 8: covey.events.v1.RenewResponse.lost:type_name -> covey.events.v1.Lease
+	33, // 9: covey.events.v1.RenewResponse.cancelled:type_name -> covey.events.v1.Lease
+	34, // 10: covey.events.v1.ReadResponse.records:type_name -> covey.events.v1.Record
+	31, // 11: covey.events.v1.GetResponse.item:type_name -> covey.events.v1.Item
+	31, // 12: covey.events.v1.RangeResponse.items:type_name -> covey.events.v1.Item
+	35, // 13: covey.events.v1.InspectResponse.queues:type_name -> covey.events.v1.QueueInfo
+	36, // 14: covey.events.v1.InspectResponse.streams:type_name -> covey.events.v1.StreamInfo
+	28, // 15: covey.events.v1.InspectResponse.sizes:type_name -> covey.events.v1.InspectResponse.SizesEntry
+	37, // 16: covey.events.v1.BrowseResponse.messages:type_name -> covey.events.v1.Stored
+	37, // 17: covey.events.v1.CancelResponse.message:type_name -> covey.events.v1.Stored
+	23, // 18: covey.events.v1.HoldingResponse.held:type_name -> covey.events.v1.Held
+	33, // 19: covey.events.v1.Held.lease:type_name -> covey.events.v1.Lease
+	1,  // 20: covey.events.v1.Events.Commit:input_type -> covey.events.v1.CommitRequest
+	5,  // 21: covey.events.v1.Events.Lease:input_type -> covey.events.v1.LeaseRequest
+	7,  // 22: covey.events.v1.Events.Renew:input_type -> covey.events.v1.RenewRequest
+	9,  // 23: covey.events.v1.Events.Read:input_type -> covey.events.v1.ReadRequest
+	11, // 24: covey.events.v1.Events.Get:input_type -> covey.events.v1.GetRequest
+	13, // 25: covey.events.v1.Events.Range:input_type -> covey.events.v1.RangeRequest
+	15, // 26: covey.events.v1.Events.Inspect:input_type -> covey.events.v1.InspectRequest
+	17, // 27: covey.events.v1.Events.Browse:input_type -> covey.events.v1.BrowseRequest
+	19, // 28: covey.events.v1.Events.Cancel:input_type -> covey.events.v1.CancelRequest
+	21, // 29: covey.events.v1.Events.Holding:input_type -> covey.events.v1.HoldingRequest
+	24, // 30: covey.events.v1.Events.Blobs:input_type -> covey.events.v1.BlobsRequest
+	26, // 31: covey.events.v1.Copies.Copy:input_type -> covey.events.v1.CopyRequest
+	2,  // 32: covey.events.v1.Events.Commit:output_type -> covey.events.v1.CommitResponse
+	6,  // 33: covey.events.v1.Events.Lease:output_type -> covey.events.v1.LeaseResponse
+	8,  // 34: covey.events.v1.Events.Renew:output_type -> covey.events.v1.RenewResponse
+	10, // 35: covey.events.v1.Events.Read:output_type -> covey.events.v1.ReadResponse
+	12, // 36: covey.events.v1.Events.Get:output_type -> covey.events.v1.GetResponse
+	14, // 37: covey.events.v1.Events.Range:output_type -> covey.events.v1.RangeResponse
+	16, // 38: covey.events.v1.Events.Inspect:output_type -> covey.events.v1.InspectResponse
+	18, // 39: covey.events.v1.Events.Browse:output_type -> covey.events.v1.BrowseResponse
+	20, // 40: covey.events.v1.Events.Cancel:output_type -> covey.events.v1.CancelResponse
+	22, // 41: covey.events.v1.Events.Holding:output_type -> covey.events.v1.HoldingResponse
+	25, // 42: covey.events.v1.Events.Blobs:output_type -> covey.events.v1.BlobsResponse
+	27, // 43: covey.events.v1.Copies.Copy:output_type -> covey.events.v1.CopyResponse
+	32, // [32:44] is the sub-list for method output_type
+	20, // [20:32] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_events_eventspb_service_proto_init() }
@@ -1796,7 +1822,7 @@ func file_events_eventspb_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_events_eventspb_service_proto_rawDesc), len(file_events_eventspb_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

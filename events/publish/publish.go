@@ -90,6 +90,8 @@ func (p *Publisher) Publish(ctx context.Context, to state.SourceKey, all ...Even
 // PublishOnce is an idempotent Publish. Within events.DedupWindow, a retry with the
 // same request ID and source adds nothing and returns the same receipts.
 func (p *Publisher) PublishOnce(ctx context.Context, request string, to state.SourceKey, all ...Event) ([]*eventspb.Receipt, error) {
+	ctx, write := events.BeginWrite(ctx, string(to.App))
+	defer write.End()
 	if to.Kind == state.BucketSource || to.Kind == state.TableSource {
 		return nil, fmt.Errorf("publish to %s: %w", to, ErrKind)
 	}

@@ -34,12 +34,14 @@ func (w *writeTxn) putItem(p *eventspb.Put) {
 		w.clearItem(keyspace, old)
 	}
 	key := scopedKey(keyspace.GetId(), p.GetKey())
-	w.write(items, key, &storepb.Item{Item: item, Blobs: p.GetBlobs()})
+	size := uint64(len(p.GetKey())+len(p.GetValue())) + p.GetBlobBytes()
+	w.write(items, key, &storepb.Item{Item: item, Blobs: p.GetBlobs(), Bytes: size})
 	w.retainBlobs(p.GetBlobs()...)
 	if item.GetDeadlineMs() > 0 {
 		w.put(expiry, expiryKey(item.GetDeadlineMs(), expiresItem, key), emptyValue)
 	}
 	keyspace.Count++
+	keyspace.Bytes += size
 	w.emitChange(p.GetEmit(), &eventspb.Change{Keyspace: p.GetKeyspace(), Key: p.GetKey(), Old: old.GetItem(), New: item})
 }
 
@@ -75,6 +77,7 @@ func (w *writeTxn) clearItem(keyspace *storepb.Keyspace, old *storepb.Item) {
 	}
 	w.releaseBlobs(old.GetBlobs()...)
 	keyspace.Count--
+	keyspace.Bytes -= old.GetBytes()
 }
 
 // emitChange appends a change record to the stream, if one is given. The record carries

@@ -24,9 +24,9 @@ func (v *view) withHeader(h *storepb.Header, room int) []byte {
 	return value
 }
 
-// pack returns the stored value for a new message and records its size in h.
+// pack returns the stored value for a new message and adds its size to h.
 func (v *view) pack(h *storepb.Header, msg []byte) []byte {
-	h.Bytes = uint64(len(msg))
+	h.Bytes += uint64(len(msg))
 	return append(v.withHeader(h, len(msg)), msg...)
 }
 

@@ -18,6 +18,7 @@ func (w *writeTxn) enqueue(a *eventspb.Append, l *storepb.Envelope) *eventspb.Re
 		Id: l.GetId(), Key: l.GetKey(), AcceptedUnixMs: w.wallMs, AcceptedMs: w.state.GetClockMs(), Blob: l.GetBlob(),
 		Attempt: 1, DueMs: w.after(a.GetDelayMs()),
 	}
+	h.Bytes = uint64(max(l.GetBlobBytes(), 0))
 	value := w.pack(h, a.GetMessage())
 	w.retainBlobs(h.GetBlob())
 	q.Last++

@@ -20,6 +20,7 @@ func (w *writeTxn) record(name string, l *storepb.Envelope, msg []byte, dedup st
 	h := &storepb.Header{
 		Id: l.GetId(), Key: l.GetKey(), AcceptedUnixMs: w.wallMs, AcceptedMs: w.state.GetClockMs(), Blob: l.GetBlob(),
 	}
+	h.Bytes = uint64(max(l.GetBlobBytes(), 0))
 	value := w.pack(h, msg)
 	w.retainBlobs(h.GetBlob())
 	s.Last++

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -21,6 +22,13 @@ import (
 // maxUnusedBytes bounds the unpacked code that no instance is using. A lower value
 // means more unpacking; a higher one takes disk space from the blob store.
 const maxUnusedBytes = 2 << 30
+
+const (
+	// keepFree is the disk space that unpacked code leaves to Raft and the blob store.
+	keepFree = 224 << 20
+	// minRoom lets small functions start even on a low disk.
+	minRoom = 8 << 20
+)
 
 // codeCache holds directories of unpacked code. It is cleared at startup, so earlier
 // corruption on disk does not matter; archives are verified when opened.
@@ -140,8 +148,12 @@ func (ts *codeCache) unpack(ctx context.Context, t *codeDir) (int64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("open code: %w", err)
 	}
-	err = archive.Unpack(ctx, code, info.Size(), t.path, archive.DefaultLimits())
+	limits := archive.DefaultLimits()
+	limits.Bytes = min(limits.Bytes, ts.room(0))
+	err = archive.Unpack(ctx, code, info.Size(), t.path, limits)
 	switch {
+	case errors.Is(err, archive.ErrTooLarge) && limits.Bytes < archive.MaxBytes:
+		return 0, fmt.Errorf("unpack code: %w; free some disk space for %s", err, ts.dir)
 	case errors.Is(err, archive.ErrNotZip), errors.Is(err, archive.ErrRefused), errors.Is(err, archive.ErrTooLarge):
 		return 0, fmt.Errorf("%w: %w", ErrCode, err)
 	case err != nil:
@@ -150,6 +162,16 @@ func (ts *codeCache) unpack(ctx context.Context, t *codeDir) (int64, error) {
 	size, programs, err := scanDir(t.path)
 	etxtbsy.Settle(programs...)
 	return size, err
+}
+
+// room returns half of the disk space that is spare once reclaimable bytes are deleted.
+// Quotas count only the archive, which can be a thousand times smaller than its files.
+func (ts *codeCache) room(reclaimable int64) int64 {
+	var st syscall.Statfs_t
+	if syscall.Statfs(ts.dir, &st) != nil {
+		return maxUnusedBytes
+	}
+	return max((int64(st.Bavail*uint64(st.Bsize))+reclaimable-keepFree)/2, minRoom)
 }
 
 // scanDir returns the total size of the files under dir and the paths of the
@@ -185,7 +207,8 @@ func (ts *codeCache) release(t *codeDir) {
 	ts.trim()
 }
 
-// trim deletes unused directories in LRU order until the rest fit in maxUnusedBytes.
+// trim deletes unused directories in LRU order until the rest fit in maxUnusedBytes
+// and on the disk.
 func (ts *codeCache) trim() {
 	ts.mu.Lock()
 	var idle []*codeDir
@@ -198,8 +221,9 @@ func (ts *codeCache) trim() {
 	}
 	slices.SortFunc(idle, func(a, b *codeDir) int { return int(int64(a.used) - int64(b.used)) })
 	var gone []string
+	allowed := min(maxUnusedBytes, ts.room(kept))
 	for _, t := range idle {
-		if kept <= maxUnusedBytes {
+		if kept <= allowed {
 			break
 		}
 		kept -= t.size

@@ -98,6 +98,11 @@ type Config struct {
 	// fill the disk. Default 64 MiB.
 	FreeMin int64
 
+	// Watermark is the free space that new blobs must leave, unlike fetches and repairs.
+	// Below twice this value the disk counts as low, and unreferenced blobs are deleted
+	// within seconds. Default 0.
+	Watermark int64
+
 	// ReplaceAfter is how long an owner must be unreachable before it is replaced. A
 	// low value causes copying on every reboot. Default 10m.
 	ReplaceAfter time.Duration

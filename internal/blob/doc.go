@@ -15,7 +15,8 @@
 // A blob's owners are the first three nodes in an injected ring order. Each node
 // fetches the referenced blobs that it owns but lacks, which restores replication after
 // an owner is removed or has been unreachable for ten minutes. Replicas on other nodes
-// are caches and are kept only for code. Unreferenced blobs are deleted after a day. A
+// are caches and are kept only for code. Unreferenced blobs are deleted after a day, or
+// within seconds if the disk is low. All periods use the monotonic clock. A
 // daily scrub rereads every file, and quarantines and refetches corrupt ones.
 //
 // The package does no networking. It calls an injected Transport, whose server side

@@ -129,7 +129,7 @@ func (p *download) from(ctx context.Context, node string) (done bool, err error)
 			return false, err
 		}
 		if p.stage == nil {
-			if p.stage, err = p.store.newTempBlob(size); err != nil {
+			if p.stage, err = p.store.newTempBlob(size, 0); err != nil {
 				return false, err
 			}
 			p.size = size

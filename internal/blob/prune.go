@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"time"
 )
@@ -11,12 +12,23 @@ import (
 // collectsPerGrace is the number of collections per Config.GCAfter.
 const collectsPerGrace = 24
 
-// collectLoop runs garbage collection periodically.
+// collectLoop runs garbage collection periodically, and every second while the disk is low.
 func (s *Store) collectLoop(ctx context.Context) {
 	tick := time.NewTicker(max(s.cfg.GCAfter/collectsPerGrace, time.Second))
 	defer tick.Stop()
+	urgent := time.NewTimer(time.Second)
+	defer urgent.Stop()
+	if s.cfg.Watermark == 0 {
+		urgent.Stop()
+	}
 	for {
 		select {
+		case begun := <-urgent.C:
+			if s.LowOnSpace() {
+				_, _ = s.Collect(ctx) // the periodic run reports lasting errors
+			}
+			urgent.Reset(min(max(time.Second, 4*time.Since(begun)), time.Minute))
+			continue
 		case <-ctx.Done():
 			return
 		case <-tick.C:
@@ -34,6 +46,11 @@ func (s *Store) collectLoop(ctx context.Context) {
 // their number. The period starts when a collection first finds a blob unreferenced. A
 // restart or another Put of the blob resets it.
 func (s *Store) Collect(ctx context.Context) (deleted int, err error) {
+	// The references are only known to be as recent as the start of the query.
+	begun, grace := time.Now(), s.cfg.GCAfter
+	if s.LowOnSpace() {
+		grace = lowDiskGrace
+	}
 	referenced, err := s.cfg.Referenced(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("collect blobs: %w", err)
@@ -45,13 +62,14 @@ func (s *Store) Collect(ctx context.Context) (deleted int, err error) {
 	now := time.Now()
 	var due []Digest
 	s.mu.Lock()
+	maps.DeleteFunc(s.leases, func(_ Digest, at time.Time) bool { return begun.Sub(at) >= leaseTime })
 	for d, e := range s.entries {
 		switch {
 		case named[d]:
 			e.unreferenced = time.Time{}
 		case e.unreferenced.IsZero():
 			e.unreferenced = now
-		case now.Sub(e.unreferenced) >= s.cfg.GCAfter:
+		case begun.Sub(e.unreferenced) >= grace:
 			due = append(due, d)
 		}
 	}
@@ -59,7 +77,7 @@ func (s *Store) Collect(ctx context.Context) (deleted int, err error) {
 
 	var errs []error
 	for _, d := range due {
-		ok, err := s.remove(d, now)
+		ok, err := s.remove(d, begun, grace)
 		if ok {
 			deleted++
 		}
@@ -75,10 +93,10 @@ func (s *Store) Collect(ctx context.Context) (deleted int, err error) {
 // remove deletes d unless it was requested after it became due. It unlinks under the
 // mutex, so that a Put cannot start relying on this replica between the check and the
 // deletion. That is rare enough not to cause contention.
-func (s *Store) remove(d Digest, now time.Time) (bool, error) {
+func (s *Store) remove(d Digest, now time.Time, grace time.Duration) (bool, error) {
 	s.mu.Lock()
 	e := s.entries[d]
-	if e == nil || e.unreferenced.IsZero() || now.Sub(e.unreferenced) < s.cfg.GCAfter {
+	if e == nil || e.unreferenced.IsZero() || now.Sub(e.unreferenced) < grace || s.protectedLocked(d, now) {
 		s.mu.Unlock()
 		return false, nil
 	}
@@ -173,7 +191,7 @@ func (s *Store) has(ctx context.Context, node string, digests []Digest) ([]bool,
 func (s *Store) drop(d Digest) (bool, error) {
 	s.mu.Lock()
 	e := s.entries[d]
-	if e == nil {
+	if e == nil || s.pins[d] > 0 {
 		s.mu.Unlock()
 		return false, nil
 	}

@@ -1,10 +1,16 @@
 package blob
 
 import (
+	"bytes"
+	"errors"
 	"iter"
 	"maps"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/covey-dev/covey/internal/testenv"
 )
 
 func TestExtraReplicasArePruned(t *testing.T) {
@@ -42,4 +48,36 @@ func TestExtraReplicasArePruned(t *testing.T) {
 		t.Error("it cannot be read here any more")
 	}
 	drop(0)
+}
+
+func TestLowDiskCollectsPromptlyButSparesWritesInProgress(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b")
+		for _, node := range c.order {
+			s := c.open(node, func(cfg *Config) { cfg.FS, cfg.Watermark = newFaultFS(), 3<<38 })
+			go func() { _ = s.Run(t.Context()) }()
+		}
+		s := c.stores["a"]
+		garbage, referenced := mustPut(t, s, content(1, 10)), mustPut(t, s, content(2, 10))
+		c.reference(referenced)
+		pinned, _, err := s.PutPinned(t.Context(), bytes.NewReader(content(3, 10)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		testenv.Within(t, 3*time.Second, "garbage is collected", func() error {
+			if s.present(garbage) {
+				return errors.New("it is still there")
+			}
+			return nil
+		})
+		<-time.After(4 * leaseTime)
+		for d, want := range map[Digest]int{garbage: 0, referenced: 2, pinned: 2} {
+			if got := c.holders(d); len(got) != want {
+				t.Errorf("%s is on %v, want %d nodes", d, got, want)
+			}
+		}
+		s.Unpin(pinned)
+		testenv.Until(t, "the abandoned blob is collected", func() bool { return len(c.holders(pinned)) == 0 })
+	})
 }

@@ -17,10 +17,20 @@ import (
 // enough owners. After an error the digest must not be referenced, but retrying is safe
 // and cheap. The error may wrap ErrNoSpace, ErrTooLarge or ErrNotDurable.
 func (s *Store) Put(ctx context.Context, r io.Reader) (Digest, int64, error) {
+	d, size, err := s.PutPinned(ctx, r)
+	if err == nil {
+		s.Unpin(d)
+	}
+	return d, size, err
+}
+
+// PutPinned is like Put, but protects the blob from collection until [Store.Unpin]. Use
+// it to bridge the time until the reference is committed.
+func (s *Store) PutPinned(ctx context.Context, r io.Reader) (_ Digest, _ int64, err error) {
 	if err := budget.From(ctx).Cover(2 * blockSize); err != nil {
 		return Digest{}, 0, err
 	}
-	st, err := s.newTempBlob(0)
+	st, err := s.newTempBlob(0, s.cfg.Watermark)
 	if err != nil {
 		return Digest{}, 0, err
 	}
@@ -29,6 +39,12 @@ func (s *Store) Put(ctx context.Context, r io.Reader) (Digest, int64, error) {
 		return Digest{}, 0, fmt.Errorf("put blob: %w", err)
 	}
 	d, size := st.digest(), st.size
+	s.pin(d)
+	defer func() {
+		if err != nil {
+			s.Unpin(d)
+		}
+	}()
 	if err := st.commit(ctx, d); err != nil {
 		return d, size, err
 	}

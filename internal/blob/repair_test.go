@@ -218,7 +218,7 @@ func TestRequestedBlobEscapesCollection(t *testing.T) {
 		}
 		time.Sleep(25 * time.Hour) // due now, and a collection has listed it
 		s.ServeHas([]Digest{d})
-		if ok, err := s.remove(d, time.Now()); ok || err != nil || !s.present(d) {
+		if ok, err := s.remove(d, time.Now(), s.cfg.GCAfter); ok || err != nil || !s.present(d) {
 			t.Errorf("removed: %v, %v", ok, err)
 		}
 	})

@@ -56,6 +56,7 @@ func (s *Store) ServeHas(digests []Digest) []bool {
 		if e := s.entries[d]; e != nil {
 			e.unreferenced = time.Time{}
 			has[i] = true
+			s.leases[d] = time.Now()
 		}
 	}
 	return has
@@ -89,6 +90,8 @@ func (s *Store) ServePut(ctx context.Context, c Chunk) (next int64, err error) {
 	if err := s.checkChunk(c); err != nil {
 		return 0, err
 	}
+	s.lease(c.Digest)
+	defer s.lease(c.Digest)
 	have, err := s.holds(ctx, c.Digest)
 	if err != nil {
 		return 0, err
@@ -173,7 +176,7 @@ func (rx *upload) addChunk(ctx context.Context, c Chunk) (next int64, err error)
 		return 0, ErrBusy // just finished by another sender, or timed out
 	}
 	if rx.stage == nil {
-		if rx.stage, err = rx.store.newTempBlob(c.Size); err != nil {
+		if rx.stage, err = rx.store.newTempBlob(c.Size, rx.store.cfg.Watermark); err != nil {
 			rx.ended = true
 			return 0, err
 		}

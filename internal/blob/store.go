@@ -37,9 +37,15 @@ type Store struct {
 	uploads map[Digest]*upload
 	// unreachable records when each unreachable node went down.
 	unreachable map[string]time.Time
+	// pins counts the local writes that are about to reference each blob. leases holds
+	// the time at which another node last relied on it.
+	pins   map[Digest]int
+	leases map[Digest]time.Time
 	// failing holds the digests whose last repair failed, to avoid repeated logs.
 	failing map[Digest]bool
 	closed  bool
+	// started is when Open found blobs, whose leases were lost in the restart.
+	started time.Time
 }
 
 // entry is one local blob. Store.mu guards it.
@@ -69,6 +75,8 @@ func Open(cfg Config) (*Store, error) {
 		uploads:     map[Digest]*upload{},
 		unreachable: map[string]time.Time{},
 		failing:     map[Digest]bool{},
+		pins:        map[Digest]int{},
+		leases:      map[Digest]time.Time{},
 	}
 	s.flights.init()
 	for _, dir := range []string{objectsDir, stagingDir, quarantineDir} {
@@ -110,6 +118,7 @@ func (s *Store) Run(ctx context.Context) error {
 	tasks.Go(func() { s.repairLoop(ctx) })
 	tasks.Go(func() { s.collectLoop(ctx) })
 	tasks.Go(func() { s.scrubLoop(ctx) })
+	tasks.Go(func() { s.renewLoop(ctx) })
 	tasks.Wait()
 	s.Close()
 	return nil
@@ -148,6 +157,7 @@ func (s *Store) index() error {
 				continue
 			}
 			s.entries[d] = &entry{size: info.Size()}
+			s.started = time.Now()
 		}
 	}
 	return nil

@@ -17,7 +17,7 @@ import (
 const blobMode = 0o555
 
 // spaceCheckEvery is the number of bytes written between free space checks.
-const spaceCheckEvery = 4 << 20
+const spaceCheckEvery = 256 << 10
 
 // tempBlob is a blob being written. It is not safe for concurrent use. Finish it with
 // commit or discard.
@@ -28,11 +28,13 @@ type tempBlob struct {
 	sums  checksums
 	size  int64
 	// checked is the size covered by the last free space check.
-	checked int64
+	checked  int64
+	keepFree int64
 }
 
-// newTempBlob starts a blob of about want bytes, or of unknown size if want is 0.
-func (s *Store) newTempBlob(want int64) (*tempBlob, error) {
+// newTempBlob starts a blob of about want bytes, or of unknown size if want is 0. It
+// leaves keepFree bytes of the disk, and at least Config.FreeMin.
+func (s *Store) newTempBlob(want, keepFree int64) (*tempBlob, error) {
 	s.mu.Lock()
 	closed := s.closed
 	s.mu.Unlock()
@@ -42,28 +44,28 @@ func (s *Store) newTempBlob(want int64) (*tempBlob, error) {
 	if want > s.cfg.SizeMax {
 		return nil, fmt.Errorf("stage blob of %d bytes: %w", want, ErrTooLarge)
 	}
-	if err := s.checkSpace(want); err != nil {
+	if err := s.checkSpace(want, keepFree); err != nil {
 		return nil, err
 	}
 	f, err := s.fs.Create(s.dir(stagingDir))
 	if err != nil {
 		return nil, fmt.Errorf("stage blob: %w", diskError(err))
 	}
-	return &tempBlob{store: s, file: f, hash: sha256.New(), checked: want}, nil
+	return &tempBlob{store: s, file: f, hash: sha256.New(), checked: want, keepFree: keepFree}, nil
 }
 
-// checkSpace enforces Config.FreeMin. It is best effort, so a later write can still
+// checkSpace checks the free space. It is best effort, so a later write can still
 // fail with ENOSPC.
-func (s *Store) checkSpace(want int64) error {
-	if s.cfg.FreeMin == 0 {
+func (s *Store) checkSpace(want, keepFree int64) error {
+	if keepFree = max(keepFree, s.cfg.FreeMin); keepFree == 0 {
 		return nil
 	}
 	free, err := s.fs.Free(s.cfg.Dir)
 	if err != nil {
 		return fmt.Errorf("stage blob: %w", err)
 	}
-	if free-want < s.cfg.FreeMin {
-		return fmt.Errorf("stage blob of %d bytes: %w: %d bytes free, %d must stay free", want, ErrNoSpace, free, s.cfg.FreeMin)
+	if free-want < keepFree {
+		return fmt.Errorf("stage blob of %d bytes: %w: %d bytes free, %d must stay free", want, ErrNoSpace, free, keepFree)
 	}
 	return nil
 }
@@ -74,7 +76,7 @@ func (st *tempBlob) Write(p []byte) (int, error) {
 		return 0, fmt.Errorf("stage blob: %w", ErrTooLarge)
 	}
 	if st.size+int64(len(p)) > st.checked {
-		if err := st.store.checkSpace(int64(len(p))); err != nil {
+		if err := st.store.checkSpace(int64(len(p)), st.keepFree); err != nil {
 			return 0, err
 		}
 		st.checked = st.size + spaceCheckEvery

@@ -28,12 +28,13 @@ type Config struct {
 	// Config has the listener and the limits of connections.
 	httpserver.Config
 
-	// Control, Code, Invoker, Async, Operations and AccessKeys are required.
+	// Control, Code, Invoker, Async, Operations, Storage and AccessKeys are required.
 	Control    rest.Control
 	Code       management.Code
 	Invoker    invocation.Invoker
 	Async      invocation.Async
 	Operations management.Operations
+	Storage    management.Storage
 	AccessKeys AccessKeys
 	// Events and Publisher connect to the event system. Without them, its endpoints
 	// return 503.
@@ -83,6 +84,7 @@ func (c *Config) Validate() error {
 	}
 	need("Control", c.Control != nil, "is required")
 	need("Code", c.Code != nil, "is required")
+	need("Storage", c.Storage != nil, "is required")
 	need("Invoker", c.Invoker != nil, "is required")
 	need("Async", c.Async != nil, "is required")
 	need("Operations", c.Operations != nil, "is required")

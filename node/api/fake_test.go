@@ -84,7 +84,7 @@ func (n *fakeNode) Invoke(ctx context.Context, req *plugins.Call) (*plugins.Resu
 	return n.invoke(ctx, req)
 }
 
-func (n *fakeNode) Put(_ context.Context, r io.Reader) (string, int64, error) {
+func (n *fakeNode) Put(_ context.Context, _ string, r io.Reader) (string, int64, error) {
 	raw, err := io.ReadAll(r)
 	n.uploaded = raw
 	return "sha256:" + strings.Repeat("ab", 32), int64(len(raw)), err
@@ -242,6 +242,7 @@ func newServer(t testing.TB, n *fakeNode, change ...func(*Config)) *Server {
 	t.Helper()
 	cfg := DefaultConfig()
 	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations = n, n, n, n
+	cfg.Storage = unlimited{}
 	cfg.AccessKeys, cfg.Async = n, &n.calls
 	cfg.Registry = prometheus.NewRegistry()
 	if _, bench := t.(*testing.B); !bench {
@@ -296,4 +297,13 @@ func do(s http.Handler, method, path, token, body string, header ...string) *htt
 	w := httptest.NewRecorder()
 	s.ServeHTTP(w, req)
 	return w
+}
+
+// unlimited is a Storage without data or quotas.
+type unlimited struct{}
+
+func (unlimited) Usage(context.Context, string) (*wire.Storage, error)  { return &wire.Storage{}, nil }
+func (unlimited) Drop(context.Context, string, func(string) bool) error { return nil }
+func (unlimited) Deploy(_ context.Context, _ auth.Principal, _ string, _ []*clusterpb.Artifact, propose func() error) error {
+	return propose()
 }

@@ -729,6 +729,20 @@ paths:
                   items: {type: array, items: {$ref: "#/components/schemas/App"}}
         "401": {$ref: "#/components/responses/Unauthenticated"}
         "403": {$ref: "#/components/responses/Denied"}
+  /v1/apps/{app}:
+    delete:
+      operationId: deleteApp
+      summary: Delete an app with its functions, triggers, data, limits and tokens
+      tags: [apps]
+      parameters:
+        - $ref: "#/components/parameters/App"
+      responses:
+        "204":
+          description: Deleted
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "503": {$ref: "#/components/responses/Unavailable"}
   /v1/apps/{app}/limits:
     put:
       operationId: putLimits
@@ -736,6 +750,7 @@ paths:
       tags: [apps]
       parameters:
         - $ref: "#/components/parameters/App"
+        - $ref: "#/components/parameters/IfMatch"
       requestBody:
         required: true
         content:
@@ -749,6 +764,7 @@ paths:
         "403": {$ref: "#/components/responses/Denied"}
         "404": {$ref: "#/components/responses/NotFound"}
         "409": {$ref: "#/components/responses/Conflict"}
+        "412": {$ref: "#/components/responses/Precondition"}
         "503": {$ref: "#/components/responses/Unavailable"}
   /v1/apps/{app}/logs:
     get:
@@ -2394,12 +2410,26 @@ components:
         description: {type: string}
     App:
       type: object
-      required: [name, functions, created, limits]
+      required: [name, functions, created, limits, revision]
       properties:
         name: {type: string}
         functions: {type: integer}
         created: {type: string, format: date-time}
         limits: {$ref: "#/components/schemas/Limits"}
+        revision: {type: integer, minimum: 0, description: "Identifies the limits, for If-Match."}
+        storage: {$ref: "#/components/schemas/Storage"}
+    Storage:
+      type: object
+      description: What an app stores, without replicas. Omitted while the event system is unavailable.
+      required: [quota_bytes, used_bytes, code_bytes, object_bytes, queue_bytes, stream_bytes, table_bytes]
+      properties:
+        quota_bytes: {type: integer, minimum: 0}
+        used_bytes: {type: integer, minimum: 0}
+        code_bytes: {type: integer, minimum: 0}
+        object_bytes: {type: integer, minimum: 0}
+        queue_bytes: {type: integer, minimum: 0}
+        stream_bytes: {type: integer, minimum: 0}
+        table_bytes: {type: integer, minimum: 0}
     Artifact:
       type: object
       required: [digest, size]
@@ -2532,6 +2562,7 @@ components:
         burst: {type: integer, minimum: 0}
         concurrency: {type: integer, minimum: 0}
         body_bytes: {type: integer, minimum: 0}
+        storage_bytes: {type: integer, minimum: 0, description: The storage quota. 0 selects the default.}
     Load:
       type: object
       required: [app, function, version, instances, starting, in_flight, queued]

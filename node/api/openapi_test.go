@@ -174,6 +174,7 @@ func TestSpecHasTheFieldsOfTheTypes(t *testing.T) {
 		wire.JoinTokenRequest{},
 		wire.JoinToken{},
 		wire.App{},
+		wire.Storage{},
 		wire.Limits{},
 		wire.LogLine{},
 		wire.UsageRow{},

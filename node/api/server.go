@@ -54,12 +54,13 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 			Bodies: bodies, Drain: s.drain, Metrics: metrics, Clock: cfg.Clock,
 			Logger: cfg.Logger,
 		},
+		&management.Apps{Control: cfg.Control, Storage: cfg.Storage, Logger: cfg.Logger},
 		&management.Functions{
-			Control: cfg.Control, Code: cfg.Code, Operations: cfg.Operations, Events: cfg.Events,
+			Control: cfg.Control, Code: cfg.Code, Storage: cfg.Storage, Operations: cfg.Operations, Events: cfg.Events,
 			MaxCode: cfg.MaxCode, BodyTimeout: cfg.BodyTimeout, Clock: cfg.Clock, Logger: cfg.Logger,
 		},
 		&management.Triggers{
-			Control: cfg.Control, Events: cfg.Events, Clock: cfg.Clock, Logger: cfg.Logger,
+			Control: cfg.Control, Events: cfg.Events, Storage: cfg.Storage, Clock: cfg.Clock, Logger: cfg.Logger,
 		},
 		&management.Cluster{
 			Control: cfg.Control, Operations: cfg.Operations, Logger: cfg.Logger,

@@ -150,7 +150,13 @@ func (c *Client) Apps(ctx context.Context) ([]wire.App, error) {
 	return list[wire.App](ctx, c, "/v1/apps")
 }
 
-// PutLimits sets the limits of an app.
-func (c *Client) PutLimits(ctx context.Context, app string, in wire.Limits) error {
-	return c.fetch(ctx, http.MethodPut, "/v1/apps/"+url.PathEscape(app)+"/limits", in, nil, true)
+// PutLimits sets the limits of an app. It returns [ErrConflict] if revision is neither 0
+// nor the app's current revision.
+func (c *Client) PutLimits(ctx context.Context, app string, in wire.Limits, revision uint64) error {
+	return c.fetch(ctx, http.MethodPut, "/v1/apps/"+url.PathEscape(app)+"/limits", in, nil, true, ifMatch(revision)...)
+}
+
+// DeleteApp deletes an app with its functions, triggers, data, limits and tokens.
+func (c *Client) DeleteApp(ctx context.Context, app string) error {
+	return c.fetch(ctx, http.MethodDelete, "/v1/apps/"+url.PathEscape(app), nil, nil, true)
 }

@@ -87,6 +87,8 @@ const (
 	ErrorConflict = "Conflict"
 	// ErrorTooLarge means that a payload exceeds its limit.
 	ErrorTooLarge = "TooLarge"
+	// ErrorQuota means that a write would exceed the app's storage quota.
+	ErrorQuota = "QuotaExceeded"
 	// ErrorOutcomeUnknown means that the operation may or may not have taken effect.
 	ErrorOutcomeUnknown = "OutcomeUnknown"
 )

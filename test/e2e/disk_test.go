@@ -23,19 +23,7 @@ func TestIntegrationFullDiskRefusesChangesAndHeals(t *testing.T) {
 	testenv.Root(t)
 	t.Parallel()
 	n := newNode(t, "node-1")
-	if err := os.Mkdir(n.dir, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	if err := syscall.Mount("tmpfs", n.dir, "tmpfs", 0, "mode=700,size=320m"); err != nil {
-		t.Fatalf("mount a small disk: %v", err)
-	}
-	t.Cleanup(func() { // after the daemon has ended, before the folder is deleted
-		if n.running() != nil {
-			n.kill()
-		}
-		// Instances keep the mount briefly after the daemon exits.
-		await(t, 10*time.Second, "unmount the small disk", func() error { return syscall.Unmount(n.dir, 0) })
-	})
+	n.mountDisk("320m")
 	n.start("--init")
 	c := &cluster{t: t, nodes: []*node{n}, token: adminToken(t, n)}
 	c.deploy("noted", wire.FunctionSpec{})
@@ -109,4 +97,23 @@ func size(t *testing.T, path string) int64 {
 		t.Fatal(err)
 	}
 	return info.Size()
+}
+
+// mountDisk gives the node a small file system of its own.
+func (n *node) mountDisk(size string) {
+	t := n.t
+	t.Helper()
+	if err := os.Mkdir(n.dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := syscall.Mount("tmpfs", n.dir, "tmpfs", 0, "mode=700,size="+size); err != nil {
+		t.Fatalf("mount a small disk: %v", err)
+	}
+	t.Cleanup(func() { // after the daemon has ended, before the folder is deleted
+		if n.running() != nil {
+			n.kill()
+		}
+		// Instances keep the mount briefly after the daemon exits.
+		await(t, 10*time.Second, "unmount the small disk", func() error { return syscall.Unmount(n.dir, 0) })
+	})
 }

@@ -30,8 +30,8 @@ func Build(dir string, packages ...string) error {
 	return nil
 }
 
-// Deploy uploads a program and deploys it as a version of a function of the
-// default app.
+// Deploy uploads a program and deploys it as a version of a function. name is
+// [APP/]NAME.
 func Deploy(t testing.TB, c *client.Client, name, program string, spec wire.FunctionSpec) *wire.Version {
 	t.Helper()
 	info, err := os.Stat(program)
@@ -43,7 +43,11 @@ func Deploy(t testing.TB, c *client.Client, name, program string, spec wire.Func
 		t.Fatalf("upload %s: %v", program, err)
 	}
 	spec.Artifacts = []wire.Artifact{{OS: runtime.GOOS, Arch: runtime.GOARCH, Digest: up.Digest, Size: uint64(up.Size)}}
-	v, err := c.Deploy(t.Context(), "default", name, wire.DeployRequest{FunctionSpec: spec})
+	app := "default"
+	if before, after, ok := strings.Cut(name, "/"); ok {
+		app, name = before, after
+	}
+	v, err := c.Deploy(t.Context(), app, name, wire.DeployRequest{FunctionSpec: spec})
 	if err != nil {
 		t.Fatalf("deploy %s: %v", name, err)
 	}

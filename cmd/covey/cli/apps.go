@@ -18,11 +18,11 @@ import (
 type appCommands struct{ *session }
 
 func (g appCommands) command() *cobra.Command {
-	return group("app", "Manage apps: groups of functions with shared limits", g.limitsCommand(), &cobra.Command{
+	return group("app", "Manage apps: groups of functions with shared limits", g.limitsCommand(), g.deleteCommand(), &cobra.Command{
 		Use: "list", Short: "List apps", Example: "  covey app list",
 		Args: none, RunE: g.with(g.list),
 	}, &cobra.Command{
-		Use: "show APP", Short: "Show an app and its limits", Example: "  covey app show shop",
+		Use: "show APP", Short: "Show an app, its storage and its limits", Example: "  covey app show shop",
 		Args: exactly(1, "APP"), RunE: g.with(g.show),
 	})
 }
@@ -32,9 +32,13 @@ func (g appCommands) list(cmd *cobra.Command, c *client.Client, _ []string) erro
 	if err != nil {
 		return fmt.Errorf("list apps: %w", err)
 	}
-	t := newTable("APP", "FUNCTIONS", "CREATED")
+	t := newTable("APP", "FUNCTIONS", "STORAGE", "QUOTA", "CREATED")
 	for _, app := range apps {
-		t.row(app.Name, app.Functions, app.Created)
+		var used, quota string
+		if s := app.Storage; s != nil {
+			used, quota = size(s.UsedBytes), size(s.QuotaBytes)
+		}
+		t.row(app.Name, app.Functions, used, quota, app.Created)
 	}
 	return g.printTable(t, apps)
 }
@@ -47,6 +51,14 @@ func (g appCommands) show(cmd *cobra.Command, c *client.Client, args []string) e
 	t := newTable("app", app.Name)
 	t.row("functions", app.Functions)
 	t.row("created", app.Created)
+	if s := app.Storage; s != nil {
+		t.row("storage", size(s.UsedBytes)+" of "+size(s.QuotaBytes))
+		t.row("  code", size(s.CodeBytes))
+		t.row("  objects", size(s.ObjectBytes))
+		t.row("  queues", size(s.QueueBytes))
+		t.row("  streams", size(s.StreamBytes))
+		t.row("  tables", size(s.TableBytes))
+	}
 	limitRows(t, &app.Limits)
 	return g.printTable(t, app)
 }
@@ -70,6 +82,7 @@ func limitSettings(l *wire.Limits) setting.List {
 		{Name: "maxMemory", Value: (*setting.Bytes)(&l.MemoryBytes), Help: "largest memory limit that a function may request"},
 		{Name: "maxTimeout", Value: (*setting.Millis)(&l.TimeoutMS), Help: "longest timeout that a function may request"},
 		{Name: "maxPayload", Value: (*setting.Bytes)(&l.BodyBytes), Help: "largest request body of a call"},
+		{Name: "maxStorage", Value: (*setting.Bytes)(&l.StorageBytes), Help: "storage quota for code, objects, queues, streams and tables"},
 		{Name: "maxCalls", Value: &l.Concurrency, Help: "maximum number of concurrent calls that each node accepts"},
 		{Name: "rate", Value: &l.InvocationsPerSecond, Help: "maximum calls per second that each node accepts"},
 		{Name: "burst", Value: &l.Burst, Help: "number of calls that the rate limit admits at once"},
@@ -90,8 +103,11 @@ func (g appCommands) limitsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "limits APP", Short: "Change the limits of an app",
 		Long: `Change the limits of an app and print them. Limits that you leave out stay unchanged,
-and 0 removes a limit. You can set limits before the app's first deployment.`,
-		Example: "  covey app limits shop --max-functions 20 --max-memory 1GiB\n  covey app limits shop --rate 0",
+and 0 removes a limit. You can set limits before the app's first deployment.
+
+Every app has a storage quota. --max-storage 0 restores the default, which is about a
+quarter of a node's disk.`,
+		Example: "  covey app limits shop --max-functions 20 --max-memory 1GiB --max-storage 50GiB\n  covey app limits shop --rate 0",
 		Args:    exactly(1, "APP"),
 	}
 	flags := addSettings(cmd, limitSettings(new(wire.Limits)))
@@ -106,13 +122,35 @@ and 0 removes a limit. You can set limits before the app's first deployment.`,
 			return &usageError{err}
 		}
 		if changed {
-			if err := c.PutLimits(cmd.Context(), args[0], app.Limits); err != nil {
+			if err := c.PutLimits(cmd.Context(), args[0], app.Limits, max(app.Revision, 1)); err != nil {
 				return fmt.Errorf("set the limits of %s: %w", args[0], err)
 			}
 		}
 		t := newTable("app", args[0])
 		limitRows(t, &app.Limits)
 		return g.printTable(t, app.Limits)
+	})
+	return cmd
+}
+
+func (g appCommands) deleteCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "delete APP", Short: "Delete an app and everything in it",
+		Long: `Delete an app with its functions, triggers, data and limits, and revoke the tokens that
+are confined to it. This cannot be undone. If it is interrupted, run it again.`,
+		Example: "  covey app delete shop\n  covey app delete shop --yes",
+		Args:    exactly(1, "APP"),
+	}
+	confirm := g.confirmation(cmd)
+	cmd.RunE = g.with(func(cmd *cobra.Command, c *client.Client, args []string) error {
+		if err := confirm("delete app %s with all its functions and data", args[0]); err != nil {
+			return err
+		}
+		if err := c.DeleteApp(cmd.Context(), args[0]); err != nil {
+			return fmt.Errorf("delete app %s: %w", args[0], err)
+		}
+		g.say("deleted app %s", args[0])
+		return nil
 	})
 	return cmd
 }

@@ -136,6 +136,6 @@ it is a dry run.`,
 	}
 	d.identityFlags(cmd.Flags())
 	d.logFlags(cmd.Flags())
-	cmd.Flags().BoolVar(&apply, "yes", false, "apply the changes instead of doing a dry run")
+	cmd.Flags().BoolVarP(&apply, "yes", "y", false, yesHelp)
 	return cmd
 }

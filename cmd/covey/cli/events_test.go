@@ -31,6 +31,7 @@ import (
 	"github.com/covey-dev/covey/node/api/management"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // control is the real state machine without Raft.
@@ -56,7 +57,7 @@ func (c *control) Propose(_ context.Context, cmd *clusterpb.Command) (*clusterpb
 }
 
 // Put discards the code, since no function runs in these tests.
-func (c *control) Put(_ context.Context, r io.Reader) (string, int64, error) {
+func (c *control) Put(_ context.Context, _ string, r io.Reader) (string, int64, error) {
 	sum := sha256.New()
 	n, err := io.Copy(sum, r)
 	return "sha256:" + hex.EncodeToString(sum.Sum(nil)), n, err
@@ -126,6 +127,7 @@ func startEvents(file string, functions ...string) (address, token string, stop 
 	}
 	cfg := api.DefaultConfig()
 	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations, cfg.AccessKeys = c, c, unused{}, operations{}, unused{}
+	cfg.Storage = noStorage{}
 	cfg.Async = unused{}
 	cfg.Events, cfg.Publisher = backend, publish.New(backend, nil, c, clock.System{})
 	cfg.Tables = tables.New(backend)
@@ -153,3 +155,16 @@ func startEvents(file string, functions ...string) (address, token string, stop 
 func wantsEvents(env *testscript.Env) bool {
 	return strings.HasPrefix(filepath.Base(env.WorkDir), "script-events")
 }
+
+// noStorage reports a fixed usage and enforces nothing.
+type noStorage struct{}
+
+func (noStorage) Usage(context.Context, string) (*wire.Storage, error) {
+	return &wire.Storage{UsedBytes: 100, QuotaBytes: 1 << 10}, nil
+}
+
+func (noStorage) Deploy(_ context.Context, _ auth.Principal, _ string, _ []*clusterpb.Artifact, propose func() error) error {
+	return propose()
+}
+
+func (noStorage) Drop(context.Context, string, func(string) bool) error { return nil }

@@ -380,6 +380,7 @@ type Keyspace struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -424,6 +425,13 @@ func (x *Keyspace) GetId() uint64 {
 func (x *Keyspace) GetCount() uint64 {
 	if x != nil {
 		return x.Count
+	}
+	return 0
+}
+
+func (x *Keyspace) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
 	}
 	return 0
 }
@@ -496,6 +504,7 @@ type Envelope struct {
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Key           string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Blob          string                 `protobuf:"bytes,6,opt,name=blob,proto3" json:"blob,omitempty"`
+	BlobBytes     int64                  `protobuf:"varint,7,opt,name=blob_bytes,json=blobBytes,proto3" json:"blob_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -551,6 +560,13 @@ func (x *Envelope) GetBlob() string {
 	return ""
 }
 
+func (x *Envelope) GetBlobBytes() int64 {
+	if x != nil {
+		return x.BlobBytes
+	}
+	return 0
+}
+
 // Header precedes each stored message, so that most operations need not decode it.
 type Header struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -560,7 +576,7 @@ type Header struct {
 	// the latter is sure never to decrease within a stream.
 	AcceptedUnixMs int64 `protobuf:"varint,3,opt,name=accepted_unix_ms,json=acceptedUnixMs,proto3" json:"accepted_unix_ms,omitempty"`
 	AcceptedMs     int64 `protobuf:"varint,8,opt,name=accepted_ms,json=acceptedMs,proto3" json:"accepted_ms,omitempty"`
-	// The size of the encoded message.
+	// The size of the encoded message and its blob.
 	Bytes uint64 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// The blob that the message references, unless a stream record holds the message.
 	Blob string `protobuf:"bytes,5,opt,name=blob,proto3" json:"blob,omitempty"`
@@ -747,9 +763,11 @@ func (x *RefCount) GetTrimmed() bool {
 }
 
 type Item struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Item          *eventspb.Item         `protobuf:"bytes,1,opt,name=item,proto3" json:"item,omitempty"`
-	Blobs         []string               `protobuf:"bytes,2,rep,name=blobs,proto3" json:"blobs,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Item  *eventspb.Item         `protobuf:"bytes,1,opt,name=item,proto3" json:"item,omitempty"`
+	Blobs []string               `protobuf:"bytes,2,rep,name=blobs,proto3" json:"blobs,omitempty"`
+	// The size of the key, the value and the blobs.
+	Bytes         uint64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -796,6 +814,13 @@ func (x *Item) GetBlobs() []string {
 		return x.Blobs
 	}
 	return nil
+}
+
+func (x *Item) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
 }
 
 // DedupEntry remembers the result of an append or transaction with a dedup key.
@@ -941,18 +966,21 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\x04R\x04last\x12\x14\n" +
-	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\"0\n" +
+	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\"F\n" +
 	"\bKeyspace\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
-	"\x05count\x18\x02 \x01(\x04R\x05count\"M\n" +
+	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"M\n" +
 	"\x05Owner\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x1a\n" +
-	"\bkeyspace\x18\x03 \x01(\tR\bkeyspace\"@\n" +
+	"\bkeyspace\x18\x03 \x01(\tR\bkeyspace\"_\n" +
 	"\bEnvelope\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x12\n" +
-	"\x04blob\x18\x06 \x01(\tR\x04blob\"\xb0\x02\n" +
+	"\x04blob\x18\x06 \x01(\tR\x04blob\x12\x1d\n" +
+	"\n" +
+	"blob_bytes\x18\a \x01(\x03R\tblobBytes\"\xb0\x02\n" +
 	"\x06Header\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12(\n" +
@@ -970,10 +998,11 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\x04lost\x18\f \x01(\rR\x04lost\":\n" +
 	"\bRefCount\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x18\n" +
-	"\atrimmed\x18\x02 \x01(\bR\atrimmed\"G\n" +
+	"\atrimmed\x18\x02 \x01(\bR\atrimmed\"]\n" +
 	"\x04Item\x12)\n" +
 	"\x04item\x18\x01 \x01(\v2\x15.covey.events.v1.ItemR\x04item\x12\x14\n" +
-	"\x05blobs\x18\x02 \x03(\tR\x05blobs\"d\n" +
+	"\x05blobs\x18\x02 \x03(\tR\x05blobs\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"d\n" +
 	"\n" +
 	"DedupEntry\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x0e\n" +

@@ -26,6 +26,7 @@ var failures = []struct {
 	{bucket.ErrPrecondition, frame.ErrorConflict},
 	{bucket.ErrConflict, frame.ErrorConflict},
 	{frame.ErrTooLarge, frame.ErrorTooLarge},
+	{events.ErrQuota, frame.ErrorQuota},
 	{table.ErrTooLarge, frame.ErrorTooLarge},
 	{bucket.ErrTooLarge, frame.ErrorTooLarge},
 	{table.ErrBadKey, frame.ErrorInvalid},

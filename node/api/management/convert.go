@@ -157,11 +157,11 @@ func sharesOf(view *state.View, f *state.Function) []wire.Quota {
 func appView(a *state.App) wire.App {
 	l := a.Limits
 	return wire.App{
-		Name: string(a.Name), Functions: a.Functions, Created: a.Created,
+		Name: string(a.Name), Functions: a.Functions, Created: a.Created, Revision: a.Revision(),
 		Limits: wire.Limits{
 			Functions: l.GetFunctions(), MemoryBytes: l.GetMemoryBytes(), TimeoutMS: l.GetTimeoutMs(),
 			InvocationsPerSecond: l.GetInvocationsPerSecond(), Burst: l.GetBurst(),
-			Concurrency: l.GetConcurrency(), BodyBytes: l.GetBodyBytes(),
+			Concurrency: l.GetConcurrency(), BodyBytes: l.GetBodyBytes(), StorageBytes: l.GetStorageBytes(),
 		},
 	}
 }

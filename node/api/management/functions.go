@@ -26,15 +26,17 @@ import (
 
 // Code stores uploaded code.
 type Code interface {
-	// Put returns once the code is durably replicated.
-	Put(ctx context.Context, r io.Reader) (digest string, size int64, err error)
+	// Put returns once the code is durably replicated. app is the app that the caller is
+	// confined to, if any.
+	Put(ctx context.Context, app string, r io.Reader) (digest string, size int64, err error)
 }
 
-// Functions serves apps, functions, versions, aliases and code uploads.
+// Functions serves functions, versions, aliases and code uploads.
 // It is safe for concurrent use. api.Config documents its fields.
 type Functions struct {
 	Control     rest.Control
 	Code        Code
+	Storage     Storage
 	Operations  Operations
 	Events      Broker
 	MaxCode     int64
@@ -47,8 +49,6 @@ type Functions struct {
 func (s *Functions) Routes() []rest.Route {
 	const function = "/v1/apps/{app}/functions/{name}"
 	return []rest.Route{
-		{Method: "GET", Path: "/v1/apps", Action: auth.Read, On: rest.OnVisible, Handle: s.listApps},
-		{Method: "PUT", Path: "/v1/apps/{app}/limits", Action: auth.Admin, On: rest.OnCluster, Handle: s.putLimits},
 		{Method: "GET", Path: "/v1/functions", Action: auth.Read, On: rest.OnVisible, Handle: s.listFunctions},
 		{Method: "GET", Path: "/v1/apps/{app}/functions", Action: auth.Read, Handle: s.listFunctions},
 		{Method: "PUT", Path: function, Action: auth.Deploy, Handle: s.deploy},
@@ -65,41 +65,6 @@ func (s *Functions) Routes() []rest.Route {
 		{Method: "POST", Path: function + "/rollback", Action: auth.Deploy, Handle: s.rollback},
 		{Method: "POST", Path: "/v1/code", Action: auth.Deploy, On: rest.OnVisible, Handle: s.uploadCode},
 	}
-}
-
-// listApps serves GET /v1/apps with the apps that the caller may see.
-func (s *Functions) listApps(c *rest.Request) error {
-	view, err := c.View()
-	if err != nil {
-		return err
-	}
-	out := wire.List[wire.App]{Items: []wire.App{}}
-	for _, a := range view.Apps() {
-		if c.Caller.Sees(a.Name) {
-			out.Items = append(out.Items, appView(a))
-		}
-	}
-	return c.Reply(http.StatusOK, out)
-}
-
-// putLimits serves PUT /v1/apps/{app}/limits.
-func (s *Functions) putLimits(c *rest.Request) error {
-	var in wire.Limits
-	if err := c.Decode(&in); err != nil {
-		return err
-	}
-	_, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{
-		App: c.R.PathValue("app"),
-		Limits: &clusterpb.Limits{
-			Functions: in.Functions, MemoryBytes: in.MemoryBytes, TimeoutMs: in.TimeoutMS,
-			InvocationsPerSecond: in.InvocationsPerSecond, Burst: in.Burst,
-			Concurrency: in.Concurrency, BodyBytes: in.BodyBytes,
-		},
-	}}})
-	if err != nil {
-		return err
-	}
-	return c.NoContent()
 }
 
 // listFunctions serves GET /v1/functions and GET /v1/apps/{app}/functions.
@@ -129,9 +94,13 @@ func (s *Functions) deploy(c *rest.Request) error {
 		return err
 	}
 	cfg := state.WithDefaults(configOf(&in.FunctionSpec))
-	result, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{
-		App: string(app), Name: name, Config: cfg, KeepLive: in.KeepLive,
-	}}})
+	var result *clusterpb.Result
+	err := s.Storage.Deploy(c.R.Context(), c.Caller, string(app), cfg.GetArtifacts(), func() (err error) {
+		result, err = c.Propose(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{
+			App: string(app), Name: name, Config: cfg, KeepLive: in.KeepLive,
+		}}})
+		return err
+	})
 	if err != nil {
 		return s.noNode(err, cfg)
 	}
@@ -261,7 +230,7 @@ func (s *Functions) uploadCode(c *rest.Request) error {
 		return rest.BadRequest("the body is empty")
 	}
 	body := idleio.NewReader(c.W, http.MaxBytesReader(c.W, c.R.Body, s.MaxCode), s.BodyTimeout)
-	digest, size, err := s.Code.Put(c.R.Context(), body)
+	digest, size, err := s.Code.Put(c.R.Context(), string(c.Caller.App), body)
 	if body.Err() != nil {
 		// Report the failed upload rather than the store error that it caused.
 		if _, ok := errors.AsType[*http.MaxBytesError](body.Err()); ok {

@@ -3,10 +3,12 @@ package management
 import (
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/api/rest"
@@ -104,6 +106,12 @@ func (s *Triggers) deleteSource(c *rest.Request) error {
 		return err
 	}
 	updateSubscriptions(c, s.Events, s.Logger, trigger.DeleteSourceTxn(key, triggers...))
+	if key.Kind == state.BucketSource {
+		uploads := events.Name(events.KindUpload, string(key.App), key.Name) + "/"
+		if err := s.Storage.Drop(c.R.Context(), string(key.App), func(name string) bool { return strings.HasPrefix(name+"/", uploads) }); err != nil {
+			s.Logger.Warn().Err(err).Msg("the bucket's unfinished uploads stay until they expire")
+		}
+	}
 	s.Logger.Info().Str("source", key.String()).Str("by", string(c.Caller.ID)).Msg("source deleted")
 	return c.NoContent()
 }

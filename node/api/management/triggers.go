@@ -30,6 +30,7 @@ type Broker interface {
 type Triggers struct {
 	Control rest.Control
 	Events  Broker
+	Storage Storage
 	Clock   clock.Clock
 	Logger  zerolog.Logger
 }

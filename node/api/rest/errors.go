@@ -119,6 +119,7 @@ func FailureOf(err error) Failure {
 		// A retry with the same request id is deduplicated.
 		{events.ErrOutcomeUnknown, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeUnavailable, Resend: wire.ResendIfIdempotent, retryAfter: time.Second}},
 		{events.ErrOverloaded, Failure{Status: http.StatusTooManyRequests, Code: wire.CodeOverloaded, Resend: wire.ResendSafe, retryAfter: time.Second}},
+		{events.ErrQuota, Failure{Status: http.StatusForbidden, Code: wire.CodeLimit, Resend: wire.ResendNo}},
 		{events.ErrDiskFull, Failure{Status: http.StatusInsufficientStorage, Code: wire.CodeUnavailable, Resend: wire.ResendNo}},
 		{blob.ErrNoSpace, Failure{Status: http.StatusInsufficientStorage, Code: wire.CodeUnavailable, Resend: wire.ResendNo}},
 		{blob.ErrTooLarge, Failure{Status: http.StatusRequestEntityTooLarge, Code: wire.CodeTooLarge, Resend: wire.ResendNo}},

@@ -179,6 +179,21 @@ type App struct {
 	Functions int       `json:"functions"`
 	Created   time.Time `json:"created"`
 	Limits    Limits    `json:"limits"`
+	// Revision identifies the limits, for If-Match.
+	Revision uint64 `json:"revision"`
+	// Storage is nil while the event system is unavailable.
+	Storage *Storage `json:"storage,omitempty"`
+}
+
+// Storage is what an app stores, without replicas, and the quota that applies to it.
+type Storage struct {
+	QuotaBytes  uint64 `json:"quota_bytes"`
+	UsedBytes   uint64 `json:"used_bytes"`
+	CodeBytes   uint64 `json:"code_bytes"`
+	ObjectBytes uint64 `json:"object_bytes"`
+	QueueBytes  uint64 `json:"queue_bytes"`
+	StreamBytes uint64 `json:"stream_bytes"`
+	TableBytes  uint64 `json:"table_bytes"`
 }
 
 // Limits caps an app's resource use.
@@ -190,6 +205,7 @@ type Limits struct {
 	Burst                uint32 `json:"burst,omitempty"`
 	Concurrency          uint32 `json:"concurrency,omitempty"`
 	BodyBytes            uint64 `json:"body_bytes,omitempty"`
+	StorageBytes         uint64 `json:"storage_bytes,omitempty"`
 }
 
 // List wraps every list response, so that fields can be added later.

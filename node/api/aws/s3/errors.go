@@ -119,6 +119,9 @@ func toAPIError(err error) *apiError {
 	if e, ok := errors.AsType[*blob.LostError](err); ok {
 		return &apiError{http.StatusInternalServerError, "InternalError", e.Error()}
 	}
+	if errors.Is(err, events.ErrQuota) {
+		return &apiError{http.StatusForbidden, "QuotaExceeded", err.Error()}
+	}
 	if errors.Is(err, budget.ErrExhausted) {
 		return &apiError{http.StatusServiceUnavailable, "SlowDown", err.Error()}
 	}

@@ -61,6 +61,9 @@ func toAPIError(err error) *apiError {
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return &apiError{http.StatusBadRequest, "InvalidParameterValue", "The request is too large."}
 	}
+	if errors.Is(err, events.ErrQuota) {
+		return &apiError{http.StatusForbidden, "OverLimit", err.Error()}
+	}
 	if errors.Is(err, budget.ErrExhausted) {
 		return &apiError{http.StatusServiceUnavailable, "ThrottlingException", err.Error()}
 	}

@@ -1,0 +1,44 @@
+package cli
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+const yesHelp = "confirm the action without a prompt or a dry run"
+
+var errDeclined = errors.New("canceled; nothing was changed")
+
+// confirmation adds --yes to a destructive command. The returned function takes the
+// action, such as "delete app shop", and returns nil if the command may proceed. Without
+// --yes it asks on a terminal, and fails anywhere else.
+func (s *session) confirmation(cmd *cobra.Command) func(format string, args ...any) error {
+	yes := cmd.Flags().BoolP("yes", "y", false, yesHelp)
+	return func(format string, args ...any) error {
+		action := fmt.Sprintf(format, args...)
+		switch {
+		case *yes:
+			return nil
+		case !terminal(s.env.Stdin):
+			return usagef("this would %s; pass --yes to confirm", action)
+		}
+		fmt.Fprintf(s.env.Stderr, "This will %s. Continue? [y/N] ", action)
+		answer := make(chan string, 1)
+		go func() { // after an interrupt, it ends with the process
+			line, _ := bufio.NewReader(s.env.Stdin).ReadString('\n') // no input means no
+			answer <- strings.ToLower(strings.TrimSpace(line))
+		}()
+		select {
+		case text := <-answer:
+			if text == "y" || text == "yes" {
+				return nil
+			}
+		case <-cmd.Context().Done():
+		}
+		return errDeclined
+	}
+}

@@ -1,0 +1,47 @@
+package store
+
+import (
+	"strings"
+
+	"github.com/covey-dev/covey/events"
+)
+
+// Sizes returns the bytes that an app stores, including blobs, by the name of the queue,
+// stream or keyspace.
+func (st *Store) Sizes(app string) (map[string]uint64, error) {
+	sizes := map[string]uint64{}
+	err := st.read(func(v *view) {
+		for _, name := range v.namesOf(queues, app) {
+			q := v.queue(name)
+			sizes[name] += q.GetWaiting().GetBytes() + q.GetDead().GetBytes() + (q.GetWaiting().GetCount()+q.GetDead().GetCount())*events.EntryOverhead
+		}
+		for _, name := range v.namesOf(streams, app) {
+			s := v.stream(name)
+			sizes[name] += s.GetBytes() + (s.GetLast()+1-s.GetFirst())*events.EntryOverhead
+		}
+		for _, name := range v.namesOf(keyspaces, app) {
+			k := v.keyspace(name)
+			sizes[name] += k.GetBytes() + k.GetCount()*events.EntryOverhead
+		}
+	})
+	return sizes, err
+}
+
+// namesOf returns an app's names in a bucket of descriptors. It skips from kind to kind.
+func (v *view) namesOf(b bucket, app string) (names []string) {
+	for from := ""; ; {
+		kind := ""
+		v.each(b, nil, []byte(from), func(key, _ []byte) bool {
+			kind, _, _ = strings.Cut(string(key), "/")
+			return false
+		})
+		if kind == "" {
+			return names
+		}
+		v.each(b, []byte(events.Name(events.Kind(kind), app, "")), nil, func(key, _ []byte) bool {
+			names = append(names, string(key))
+			return true
+		})
+		from = kind + "/\xff"
+	}
+}

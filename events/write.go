@@ -1,0 +1,52 @@
+package events
+
+import (
+	"context"
+	"errors"
+)
+
+// ErrQuota means that a write would exceed its app's storage quota. Nothing changed.
+var ErrQuota = errors.New("storage quota exceeded")
+
+// Write spans the time from storing payloads in the blob store to committing the
+// transaction that references them. Until it ends, they count against the app's quota and
+// are safe from collection. It is not safe for concurrent use.
+type Write struct {
+	App   string
+	onEnd []func()
+}
+
+type (
+	writeKey  struct{}
+	exemptKey struct{}
+)
+
+// BeginWrite returns a Write and a context that carries it. The caller must end it.
+func BeginWrite(ctx context.Context, app string) (context.Context, *Write) {
+	w := &Write{App: app}
+	return context.WithValue(ctx, writeKey{}, w), w
+}
+
+// WriteOf returns the Write in ctx, or nil.
+func WriteOf(ctx context.Context) *Write {
+	w, _ := ctx.Value(writeKey{}).(*Write)
+	return w
+}
+
+// OnEnd makes End call f.
+func (w *Write) OnEnd(f func()) { w.onEnd = append(w.onEnd, f) }
+
+// End reports that the transaction has been committed or given up.
+func (w *Write) End() {
+	for _, f := range w.onEnd {
+		f()
+	}
+}
+
+// WithoutQuota marks writes that complete accepted work, which a quota must not refuse.
+func WithoutQuota(ctx context.Context) context.Context {
+	return context.WithValue(ctx, exemptKey{}, true)
+}
+
+// Exempt reports whether ctx comes from [WithoutQuota].
+func Exempt(ctx context.Context) bool { return ctx.Value(exemptKey{}) != nil }

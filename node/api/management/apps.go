@@ -1,0 +1,154 @@
+package management
+
+import (
+	"context"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// Storage accounts for the data of apps. Package quota implements it.
+type Storage interface {
+	Usage(ctx context.Context, app string) (*wire.Storage, error)
+	// Drop deletes the app's queues, streams and keyspaces whose names match.
+	Drop(ctx context.Context, app string, match func(name string) bool) error
+	// Deploy runs propose if the caller may deploy the artifacts and they fit the quota.
+	Deploy(ctx context.Context, caller auth.Principal, app string, artifacts []*clusterpb.Artifact, propose func() error) error
+}
+
+// Apps serves apps and their limits.
+// It is safe for concurrent use. api.Config documents its fields.
+type Apps struct {
+	Control rest.Control
+	Storage Storage
+	Logger  zerolog.Logger
+}
+
+// Routes lists the endpoints that s serves.
+func (s *Apps) Routes() []rest.Route {
+	return []rest.Route{
+		{Method: "GET", Path: "/v1/apps", Action: auth.Read, On: rest.OnVisible, Handle: s.list},
+		{Method: "DELETE", Path: "/v1/apps/{app}", Action: auth.Admin, On: rest.OnCluster, Handle: s.remove},
+		{Method: "PUT", Path: "/v1/apps/{app}/limits", Action: auth.Admin, On: rest.OnCluster, Handle: s.putLimits},
+	}
+}
+
+// usageTimeout keeps the list of apps available without a quorum.
+const usageTimeout = 4 * time.Second
+
+// list serves GET /v1/apps with the apps that the caller may see.
+func (s *Apps) list(c *rest.Request) error {
+	view, err := c.View()
+	if err != nil {
+		return err
+	}
+	apps := map[state.AppName]*state.App{}
+	for _, source := range view.Sources("", "") { // an app may have nothing else
+		name, created := state.AppName(source.GetApp()), time.UnixMilli(source.GetCreatedUnixMs()).UTC()
+		if apps[name] == nil || created.Before(apps[name].Created) {
+			apps[name] = &state.App{Name: name, Created: created}
+		}
+	}
+	for _, a := range view.Apps() {
+		apps[a.Name] = a
+	}
+	ctx, cancel := context.WithTimeout(c.R.Context(), usageTimeout)
+	defer cancel()
+	out := wire.List[wire.App]{Items: []wire.App{}}
+	for _, name := range slices.Sorted(maps.Keys(apps)) {
+		if c.Caller.Sees(name) {
+			app := appView(apps[name])
+			app.Storage, _ = s.Storage.Usage(ctx, app.Name) // omitted if unknown
+			out.Items = append(out.Items, app)
+		}
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+// putLimits serves PUT /v1/apps/{app}/limits.
+func (s *Apps) putLimits(c *rest.Request) error {
+	var in wire.Limits
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	expected, err := rest.ExpectedRevision(c)
+	if err != nil {
+		return err
+	}
+	_, err = c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{
+		App: c.R.PathValue("app"), ExpectedRevision: expected,
+		Limits: &clusterpb.Limits{
+			Functions: in.Functions, MemoryBytes: in.MemoryBytes, TimeoutMs: in.TimeoutMS,
+			InvocationsPerSecond: in.InvocationsPerSecond, Burst: in.Burst,
+			Concurrency: in.Concurrency, BodyBytes: in.BodyBytes, StorageBytes: in.StorageBytes,
+		},
+	}}})
+	if err != nil {
+		return err
+	}
+	return c.NoContent()
+}
+
+// remove serves DELETE /v1/apps/{app}. It takes several steps, and repeating the request
+// completes an interrupted deletion.
+func (s *Apps) remove(c *rest.Request) error {
+	app := rest.AppOf(c.R)
+	if strings.Contains(string(app), "/") { // it would match part of another app
+		return rest.BadRequest("an app's name cannot contain a slash")
+	}
+	view, err := s.Control.Consistent(c.R.Context())
+	if err != nil {
+		return err
+	}
+	commands := deletions(view, app)
+	for _, cmd := range commands {
+		if _, err := c.Propose(cmd); err != nil && rest.FailureOf(err).Code != wire.CodeNotFound {
+			return err
+		}
+	}
+	found := len(commands) > 0
+	if err := s.Storage.Drop(c.R.Context(), string(app), func(string) bool { found = true; return true }); err != nil {
+		return err
+	}
+	if !found {
+		return rest.NotFound("there is no app " + string(app))
+	}
+	s.Logger.Info().Str("app", string(app)).Str("by", string(c.Caller.ID)).Msg("app deleted")
+	return c.NoContent()
+}
+
+// deletions returns the commands that delete an app. Tokens go first, so that their
+// holders can neither interfere nor reach a later app of the same name.
+func deletions(view *state.View, name state.AppName) (all []*clusterpb.Command) {
+	app := string(name)
+	for _, t := range view.Tokens() {
+		if t.App == name {
+			all = append(all, &clusterpb.Command{Op: &clusterpb.Command_RevokeToken{RevokeToken: &clusterpb.RevokeToken{Id: string(t.ID)}}})
+		}
+	}
+	for _, t := range view.Triggers(name) {
+		all = append(all, &clusterpb.Command{Op: &clusterpb.Command_DeleteTrigger{DeleteTrigger: &clusterpb.DeleteTrigger{App: app, Name: t.GetName()}}})
+	}
+	for _, f := range view.Functions(name) {
+		all = append(all, &clusterpb.Command{Op: &clusterpb.Command_DeleteFunction{DeleteFunction: &clusterpb.DeleteFunction{App: app, Name: string(f.Name)}}})
+	}
+	for _, s := range view.Sources(name, "") {
+		all = append(all, &clusterpb.Command{Op: &clusterpb.Command_DeleteSource{DeleteSource: &clusterpb.DeleteSource{
+			Kind: s.GetKind(), App: app, Name: s.GetName(),
+		}}})
+	}
+	if view.App(name) != nil {
+		all = append(all, &clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{App: app}}})
+	}
+	return all
+}

@@ -1,0 +1,170 @@
+package node_test
+
+import (
+	"bytes"
+	"io"
+	"runtime"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/test/nodetest"
+)
+
+// tenant is an app on a one-node cluster with a quota of 1 MiB.
+type tenant struct {
+	*client.Client
+	t       *testing.T
+	cluster *nodetest.Cluster
+}
+
+func newTenant(t *testing.T) *tenant {
+	c := nodetest.Start(t, 1)
+	s := &tenant{Client: c.Client(), t: t, cluster: c}
+	t.Cleanup(s.Close)
+	s.must(s.PutLimits(t.Context(), "shop", wire.Limits{StorageBytes: 1 << 20, BodyBytes: 10}, 1))
+	for _, kind := range []string{"bucket", "queue", "stream", "table"} {
+		_, err := s.PutSource(t.Context(), "shop", kind, "data", wire.SourceSpec{}, 0)
+		s.must(err)
+	}
+	testenv.Until(t, "the event system is up", func() bool {
+		apps, err := s.Apps(t.Context())
+		return err == nil && apps[0].Storage != nil
+	})
+	return s
+}
+
+func (s *tenant) must(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *tenant) fails(err error, text string) {
+	s.t.Helper()
+	if err == nil || !strings.Contains(err.Error(), text) {
+		s.t.Fatalf("got %v, want an error with %q", err, text)
+	}
+}
+
+func zeros(n int) func() (io.ReadCloser, error) {
+	return func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(make([]byte, n))), nil }
+}
+
+func (s *tenant) write(kind, key string) (err error) {
+	switch ctx := s.t.Context(); kind {
+	case "bucket":
+		err = s.PutObject(ctx, "shop", "data", key, "", zeros(100<<10), 100<<10)
+	case "table":
+		_, err = s.PutItem(ctx, "shop", "data", key, make([]byte, 50<<10), client.ItemWrite{})
+	default:
+		_, err = s.Publish(ctx, "shop", kind, "data", wire.Publication{Event: wire.Event{Bytes: make([]byte, 100<<10)}})
+	}
+	return err
+}
+
+// empty deletes what write has stored.
+func (s *tenant) empty(kind string, count int) {
+	ctx := s.t.Context()
+	for i := range count {
+		switch kind {
+		case "bucket":
+			s.must(s.DeleteObject(ctx, "shop", "data", strconv.Itoa(i)))
+		case "table":
+			s.must(s.DeleteItem(ctx, "shop", "data", strconv.Itoa(i), client.ItemWrite{}))
+		case "queue":
+			got, err := s.Receive(ctx, "shop", "data", wire.ReceiveRequest{Max: 1, WaitMS: 20_000})
+			s.must(err)
+			s.must(s.Settle(ctx, "shop", "data", wire.Settlement{Lease: got[0].Lease, Verdict: "done"}))
+		}
+	}
+	if kind == "stream" {
+		s.must(s.DeleteSource(ctx, "shop", kind, "data", false))
+	}
+}
+
+func TestEveryKindOfDataCountsAndCanBeDeletedOverQuota(t *testing.T) {
+	t.Parallel()
+	s := newTenant(t)
+	for _, kind := range []string{"bucket", "queue", "stream", "table"} {
+		count, err := 0, s.write(kind, "0")
+		for err == nil && count < 21 {
+			count++
+			err = s.write(kind, strconv.Itoa(count))
+		}
+		s.fails(err, "--max-storage")
+		// Half of a table write is its change record, which can be trimmed at any time.
+		if count < 9 || count > 10 && kind != "table" {
+			t.Errorf("%s: %d writes of 100 KiB fit in 1 MiB", kind, count)
+		}
+		s.must(s.PutLimits(t.Context(), "shop", wire.Limits{StorageBytes: 1}, 0))
+		s.empty(kind, count)
+		s.must(s.PutLimits(t.Context(), "shop", wire.Limits{StorageBytes: 1 << 20}, 0))
+	}
+	testenv.Eventually(t, "the table's change records are trimmed", func() error { return s.write("table", "again") })
+	s.fails(s.PutLimits(t.Context(), "shop", wire.Limits{}, 1), "someone else changed them")
+}
+
+func TestUnfinishedUploadsCount(t *testing.T) {
+	t.Parallel()
+	s, ctx := newTenant(t), t.Context()
+	s.fails(s.PutObject(ctx, "shop", "data", "huge", "", zeros(2<<20), 2<<20), "--max-storage")
+	key, err := s.CreateToken(ctx, wire.TokenRequest{Kind: wire.KindAWSKey, Description: "test", App: "shop", Scopes: []string{"deploy"}})
+	s.must(err)
+	m, err := minio.NewCore(s.cluster.Nodes[0].APIAddr().String(), &minio.Options{Creds: credentials.NewStaticV4(key.ID, key.Secret, "")})
+	s.must(err)
+	upload := func() error {
+		id, err := m.NewMultipartUpload(ctx, "data", "parts", minio.PutObjectOptions{})
+		s.must(err)
+		_, err = m.PutObjectPart(ctx, "data", "parts", id, 1, bytes.NewReader(make([]byte, 600<<10)), 600<<10, minio.PutObjectPartOptions{})
+		return err
+	}
+	s.must(upload())
+	s.fails(upload(), "--max-storage")
+	s.must(s.DeleteSource(ctx, "shop", "bucket", "data", false))
+	s.must(m.MakeBucket(ctx, "data", minio.MakeBucketOptions{}))
+	s.must(upload())
+
+	s.must(s.DeleteApp(ctx, "shop"))
+	s.fails(s.DeleteApp(ctx, "shop"), "there is no app")
+}
+
+func TestAppDeploysOnlyItsOwnCode(t *testing.T) {
+	t.Parallel()
+	s, ctx := newTenant(t), t.Context()
+	token, err := s.CreateToken(ctx, wire.TokenRequest{Description: "test", App: "shop", Scopes: []string{"deploy"}})
+	s.must(err)
+	cfg := client.DefaultConfig()
+	cfg.Addresses, cfg.Token = []string{s.cluster.Nodes[0].APIAddr().String()}, token.Secret
+	confined, err := client.New(cfg)
+	s.must(err)
+	defer confined.Close()
+	upload := func(c *client.Client, size int) *wire.Upload {
+		up, err := c.Upload(ctx, zeros(size), int64(size))
+		s.must(err)
+		return up
+	}
+	deploy := func(c *client.Client, app string, up *wire.Upload) error {
+		_, err := c.Deploy(ctx, app, "f", wire.DeployRequest{FunctionSpec: wire.FunctionSpec{
+			Artifacts: []wire.Artifact{{OS: runtime.GOOS, Arch: runtime.GOARCH, Digest: up.Digest, Size: 1}},
+		}})
+		return err
+	}
+	secret := upload(s.Client, 600<<10)
+	s.must(deploy(s.Client, "other", secret))
+	s.fails(deploy(confined, "shop", secret), "has not uploaded")
+	s.must(deploy(confined, "shop", upload(confined, 600<<10)))
+	s.must(deploy(confined, "shop", secret))
+	_, err = confined.Upload(ctx, zeros(500<<10), 500<<10)
+	s.fails(err, "--max-storage") // despite the false size
+
+	_, err = s.Invoke(ctx, &client.Call{App: "shop", Function: "f", Body: make([]byte, 11)})
+	s.fails(err, "--max-payload")
+}
