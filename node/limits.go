@@ -19,8 +19,8 @@ import (
 // share hold one such body and its encoded copy.
 const minBodies = 16
 
-// inflightMemory returns the size of the budget. The default leaves the daemon as much
-// again for connections, its own data and garbage.
+// inflightMemory returns the size of the budget. The default leaves room for connections,
+// garbage and instances.
 func (c *Config) inflightMemory() int64 {
 	return cmp.Or(c.InflightMemory, max(budget.Memory(os.DirFS("/"))/4, minBodies*c.MaxBody))
 }
@@ -28,7 +28,7 @@ func (c *Config) inflightMemory() int64 {
 // HeapLimit returns the soft memory limit for the Go runtime. Without one, garbage could
 // double the memory that a full budget takes.
 func (c *Config) HeapLimit() int64 {
-	return max(budget.Memory(os.DirFS("/"))/2, 2*c.inflightMemory())
+	return max(budget.Memory(os.DirFS("/"))/5*2, c.inflightMemory()/5*8)
 }
 
 // maxConnections returns the limit on client connections. By default they may use as

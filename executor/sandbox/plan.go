@@ -181,7 +181,7 @@ func (p *plan) raiseOOMScore() {
 	s := p.script
 	open := s.sys("open oom_score_adj", unix.SYS_OPENAT, atCWD, s.str("/proc/self/oom_score_adj"), unix.O_WRONLY, 0)
 	open.optional = true
-	s.sys("set oom_score_adj", unix.SYS_WRITE, uintptr(p.next()), s.str("500"), 3).optional = true
+	s.sys("set oom_score_adj", unix.SYS_WRITE, uintptr(p.next()), s.str("1000"), 4).optional = true
 	s.sys("close oom_score_adj", unix.SYS_CLOSE, uintptr(p.next())).optional = true
 }
 
