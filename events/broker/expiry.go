@@ -78,6 +78,9 @@ func (h *leaseHeap) Pop() any {
 // add records a lease.
 func (l *leaseManager) add(c *messageLease) {
 	c.queue.leases[c.seq] = c
+	if c.key != "" {
+		c.queue.busyKeys[c.key]++
+	}
 	heap.Push(&l.expiries, c)
 	l.shares.Hold(c.queue.name, 1, l.now())
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -162,14 +163,17 @@ func (l *leaseManager) batch(q *queueState, a *leaseRequest, now time.Time) (b *
 		return nil, false
 	}
 	early = l.fill(q, n, now)
-	if a.queue == "" && l.shouldWait(q, n, now) {
-		return nil, early
+	var followers []follower
+	if a.queue == "" {
+		if followers = l.followers(q, n-len(q.ready)); l.shouldWait(q, n-len(followers), now) {
+			return nil, early
+		}
 	}
 	if len(q.ready) == 0 {
 		return nil, early
 	}
 	b = &eventspb.Batch{Queue: q.name}
-	until := now.Add(l.duration(q.policy, a.lease, a.queue == ""))
+	open := map[string]bool{} // keys whose next message may join the batch
 	for len(q.ready) > 0 && len(b.GetDeliveries()) < n && (a.bytes < grantBytes || len(b.GetDeliveries()) == 0) {
 		s := q.ready[0]
 		// Retries are delivered alone. Otherwise a poison message would keep failing
@@ -178,27 +182,72 @@ func (l *leaseManager) batch(q *queueState, a *leaseRequest, now time.Time) (b *
 		if alone && len(b.GetDeliveries()) > 0 {
 			break
 		}
-		size := proto.Size(s.GetMessage())
-		q.ready, q.bytes = q.ready[1:], q.bytes-size
-		c := &messageLease{
-			queue: q, seq: s.GetSeq(), attempt: s.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(),
-			node: a.node, until: until,
-		}
-		l.add(c)
-		pb := c.pb()
-		l.journal.granted(pb)
-		b.Deliveries = append(b.Deliveries, &eventspb.Delivery{
-			Lease: pb, Message: s.GetMessage(), LeaseMs: until.Sub(now).Milliseconds(),
-			AgeMs: max(now.UnixMilli()-s.GetAcceptedMs(), 0), LastReason: s.GetReason(),
-		})
-		a.remaining--
-		a.bytes += size
-		if alone {
+		q.ready, q.bytes = q.ready[1:], q.bytes-proto.Size(s.GetMessage())
+		if b.Deliveries = append(b.Deliveries, l.grant(q, s, a, now)); alone {
 			break
 		}
+		open[s.GetMessage().GetKey()] = true
 	}
+	for _, f := range followers {
+		if !open[f.key] || a.bytes >= grantBytes {
+			continue
+		}
+		s, err := l.store.Message(q.name, f.seq)
+		l.report(err)
+		if open[f.key] = s.GetAttempt() == 1 && s.GetDueMs() <= now.UnixMilli() && q.leases[f.seq] == nil; open[f.key] {
+			b.Deliveries = append(b.Deliveries, l.grant(q, s, a, now))
+		}
+	}
+	slices.SortFunc(b.GetDeliveries(), func(x, y *eventspb.Delivery) int {
+		return cmp.Compare(x.GetLease().GetSeq(), y.GetLease().GetSeq())
+	})
 	l.counters.delivered(q.name, len(b.GetDeliveries()))
 	return b, early
+}
+
+// follower is a message that waits behind a ready one with the same key. It can be
+// delivered only in the same batch.
+type follower struct {
+	key string
+	seq uint64
+}
+
+// followers returns the oldest followers of the ready messages, at most limit.
+func (l *leaseManager) followers(q *queueState, limit int) (found []follower) {
+	if limit <= 0 {
+		return nil
+	}
+	for _, s := range q.ready {
+		key := s.GetMessage().GetKey()
+		if key == "" || s.GetAttempt() > 1 {
+			continue
+		}
+		seqs, err := l.store.Following(q.name, key, s.GetSeq(), limit)
+		l.report(err)
+		for _, seq := range seqs {
+			found = append(found, follower{key, seq})
+		}
+	}
+	slices.SortFunc(found, func(a, b follower) int { return cmp.Compare(a.seq, b.seq) })
+	return found[:min(len(found), limit)]
+}
+
+// grant leases one message to a request.
+func (l *leaseManager) grant(q *queueState, s *eventspb.Stored, a *leaseRequest, now time.Time) *eventspb.Delivery {
+	length := l.duration(q.policy, a.lease, a.queue == "")
+	c := &messageLease{
+		queue: q, seq: s.GetSeq(), attempt: s.GetAttempt(), lost: s.GetLost(), key: s.GetMessage().GetKey(),
+		node: a.node, until: now.Add(length),
+	}
+	l.add(c)
+	lease := c.pb()
+	l.journal.granted(lease)
+	a.remaining--
+	a.bytes += proto.Size(s.GetMessage())
+	return &eventspb.Delivery{
+		Lease: lease, Message: s.GetMessage(), LastReason: s.GetReason(),
+		LeaseMs: length.Milliseconds(), AgeMs: max(now.UnixMilli()-s.GetAcceptedMs(), 0),
+	}
 }
 
 // shouldWait reports whether a partial batch should wait for more messages.

@@ -32,10 +32,12 @@ type queueState struct {
 	// revisit holds messages before the cursor that may have become deliverable: they
 	// became due, an attempt failed, or their key was unblocked.
 	revisit seqHeap
-	// ready holds deliverable messages.
+	// ready holds deliverable messages, at most one for each key.
 	ready  []*eventspb.Stored
 	bytes  int // total size of ready
 	leases map[uint64]*messageLease
+	// busyKeys counts the leases of each key. A key has at most one batch in flight.
+	busyKeys map[string]int
 	// since is when the current batch window opened, or zero.
 	since time.Time
 	// keyed means that the queue has had messages with a key.
@@ -48,7 +50,7 @@ type queueState struct {
 func (l *leaseManager) queue(name string) *queueState {
 	q := l.queues[name]
 	if q == nil {
-		q = &queueState{name: name, policy: l.policy(name), more: true, leases: make(map[uint64]*messageLease)}
+		q = &queueState{name: name, policy: l.policy(name), more: true, leases: map[uint64]*messageLease{}, busyKeys: map[string]int{}}
 		l.queues[name] = q
 	}
 	return q
@@ -80,11 +82,15 @@ func (l *leaseManager) rescan(q *queueState, seq uint64) {
 	l.activate(q)
 }
 
-// unblock rescans the first message with the given key.
+// unblock counts off one lease of a key. After the last, it rescans the key's first message.
 func (l *leaseManager) unblock(q *queueState, key string) {
 	if key == "" {
 		return
 	}
+	if q.busyKeys[key]--; q.busyKeys[key] > 0 {
+		return
+	}
+	delete(q.busyKeys, key)
 	seq, ok, err := l.store.Head(q.name, key)
 	l.report(err)
 	if ok {
@@ -153,7 +159,9 @@ func (l *leaseManager) deliverable(q *queueState, s *eventspb.Stored, now time.T
 	if key == "" {
 		return true
 	}
-	q.keyed = true
+	if q.keyed = true; q.busyKeys[key] > 0 {
+		return false
+	}
 	head, ok, err := l.store.Head(q.name, key)
 	l.report(err)
 	return ok && head == s.GetSeq()

@@ -22,13 +22,7 @@ const queueQ = "queue/default/q"
 func (b *fixture) batches(t *testing.T, change func(*Rule)) {
 	t.Helper()
 	r := &Rule{App: "default", Function: "f", Retry: DefaultRetry(), Partial: true}
-	r.Payload = func(_ string, batch []*eventspb.Delivery) (*Payload, error) {
-		var ids []string
-		for _, d := range batch {
-			ids = append(ids, d.GetMessage().GetId())
-		}
-		return &Payload{Body: []byte(strings.Join(ids, ","))}, nil
-	}
+	r.Payload = joinIDs(",")
 	if change != nil {
 		change(r)
 	}

@@ -48,9 +48,6 @@ func (j *job) run(ctx context.Context) {
 			j.outcomes[i] = o
 		}
 	}
-	if len(indexes) == 0 {
-		return
-	}
 	j.deliver(ctx, indexes)
 	for _, i := range indexes { // a cancellation or lost lease overrides the outcome
 		if e, over := revokedOutcome(j.tasks[i].Revoked); over && (e.kind == leaseLost || j.outcomes[i].kind != succeeded) {
@@ -62,6 +59,9 @@ func (j *job) run(ctx context.Context) {
 // deliver invokes the function with the given tasks, halving the batch if it is too
 // large for one call.
 func (j *job) deliver(ctx context.Context, indexes []int) {
+	if indexes = j.holdBack(indexes); len(indexes) == 0 {
+		return
+	}
 	req, err := j.request(indexes...)
 	if err != nil {
 		indexes = slices.DeleteFunc(slices.Clone(indexes), j.cannotEncode)
@@ -88,6 +88,29 @@ func (j *job) deliver(ctx context.Context, indexes []int) {
 	if o.kind == succeeded && j.rule.Partial {
 		j.applyPartial(indexes, o)
 	}
+}
+
+// keySet holds the keys whose later messages must wait. It never holds the empty key.
+type keySet map[string]bool
+
+func (s keySet) add(key string) { s[key] = key != "" }
+
+// holdBack holds back those of the given tasks that follow an unfinished one with the same
+// key, and returns the rest.
+func (j *job) holdBack(indexes []int) (rest []int) {
+	waiting := keySet{}
+	for i, t := range j.tasks {
+		_, given := slices.BinarySearch(indexes, i)
+		switch key := t.GetMessage().GetKey(); {
+		case given && waiting[key]:
+			j.outcomes[i] = outcome{kind: heldBack}
+		case given:
+			rest = append(rest, i)
+		case slices.Contains([]kind{failed, notStarted, interrupted, leaseLost, heldBack}, j.outcomes[i].kind):
+			waiting.add(key)
+		}
+	}
+	return rest
 }
 
 // cannotEncode reports whether a task cannot be encoded. If so, it fails that task,
@@ -284,8 +307,9 @@ func (j *job) batchContext(ctx context.Context, indexes []int) (context.Context,
 	}
 }
 
-// applyPartial fails the messages listed in a partial batch response. If the list is
-// malformed, it fails all of them, because a message acknowledged by mistake is lost.
+// applyPartial fails the messages listed in a partial batch response, and holds back
+// later ones with the same key. If the list is malformed, it fails all of them,
+// because a message acknowledged by mistake is lost.
 func (j *job) applyPartial(indexes []int, o outcome) {
 	if !bytes.Contains(o.response.body, []byte("batchItemFailures")) {
 		return
@@ -302,9 +326,15 @@ func (j *job) applyPartial(indexes []int, o outcome) {
 	if err != nil {
 		named, bad.reason = ids, err.Error()
 	}
+	waiting := keySet{}
 	for i, at := range indexes {
-		if slices.Contains(named, ids[i]) {
+		switch key := j.tasks[at].GetMessage().GetKey(); {
+		// Kinesis and DynamoDB handlers stop at their first failure and list only that.
+		case err == nil && (waiting[key] || j.rule.Identify != nil && len(waiting) > 0):
+			j.outcomes[at] = outcome{kind: heldBack}
+		case slices.Contains(named, ids[i]):
 			j.outcomes[at] = bad
+			waiting.add(key)
 		}
 	}
 }

@@ -36,8 +36,11 @@ const (
 	interrupted
 	// cancelled means that a user cancelled the message.
 	cancelled
-	// revoked means that the message was redelivered or removed.
+	// leaseLost means that the message was redelivered or removed.
 	leaseLost
+	// heldBack means that the message must wait for an earlier one in its batch. It does
+	// not count as an attempt.
+	heldBack
 )
 
 // outcome is the result of one attempt to process a message.

@@ -15,17 +15,23 @@ import (
 const stopGrace = 3 * time.Second
 
 // settle settles a batch in one transaction. If that is refused, it settles each
-// message separately.
-func (d *Dispatcher) settle(ctx context.Context, queue string, all []settlement) {
+// message separately. It reports whether all were settled.
+func (d *Dispatcher) settle(ctx context.Context, queue string, all []settlement) bool {
 	if len(all) == 0 {
-		return
+		return true
 	}
 	err := d.commit(ctx, all)
 	if len(all) > 1 && (errors.Is(err, events.ErrLeaseLost) || errors.Is(err, events.ErrInvalid)) {
+		waiting := keySet{}
 		for _, one := range all {
-			d.settle(ctx, queue, []settlement{one})
+			if waiting[one.key] { // it must run again after the earlier one
+				one = settlement{revoked: one.revoked, settle: &eventspb.Settle{Lease: one.settle.GetLease(), Verdict: eventspb.Verdict_VERDICT_RELEASE}}
+			}
+			if !d.settle(ctx, queue, []settlement{one}) {
+				waiting.add(one.key)
+			}
 		}
-		return
+		return len(waiting) == 0
 	}
 	switch {
 	case err == nil:
@@ -39,10 +45,11 @@ func (d *Dispatcher) settle(ctx context.Context, queue string, all []settlement)
 		// without them.
 		d.log.Error().Err(err).Str("queue", queue).Msg("the broker refused an event's result or destination record")
 		bare := &eventspb.Settle{Lease: all[0].settle.GetLease(), Verdict: eventspb.Verdict_VERDICT_DEAD, Reason: "its result or destination record was refused: " + err.Error()}
-		d.settle(ctx, queue, []settlement{{settle: bare, revoked: all[0].revoked}})
+		return d.settle(ctx, queue, []settlement{{settle: bare, revoked: all[0].revoked}})
 	default:
 		d.log.Warn().Err(err).Str("queue", queue).Int("messages", len(all)).Msg("events could not be settled")
 	}
+	return err == nil
 }
 
 // commit retries while the leases may still be valid, because giving up would repeat

@@ -24,6 +24,8 @@ type settlement struct {
 	settle  *eventspb.Settle
 	appends []*eventspb.Append
 	puts    []*eventspb.Put
+	// key is the message's ordering key.
+	key string
 	// revoked is the task's Revoked context.
 	revoked context.Context
 }
@@ -31,11 +33,16 @@ type settlement struct {
 // settlements returns a settlement for each task whose lease is still valid.
 func (j *job) settlements(ctx context.Context) []settlement {
 	var all []settlement
+	waiting := keySet{}
 	for i, t := range j.tasks {
-		o := &j.outcomes[i]
+		o, key := &j.outcomes[i], t.GetMessage().GetKey()
 		if o.kind == leaseLost {
 			j.d.metrics.lost.WithLabelValues(j.queue).Inc()
+			waiting.add(key)
 			continue
+		}
+		if waiting[key] && o.kind == succeeded {
+			*o = outcome{kind: heldBack} // it must run again after the earlier one
 		}
 		c := settlement{settle: j.verdict(t.Delivery, o), revoked: t.Revoked}
 		if final(c.settle) && !o.filtered {
@@ -48,6 +55,9 @@ func (j *job) settlements(ctx context.Context) []settlement {
 					DelayMs: j.rule.Retry.delay(t.GetLease().GetAttempt()).Milliseconds(),
 				}}
 			}
+		}
+		if c.key = key; !final(c.settle) {
+			waiting.add(key)
 		}
 		all = append(all, c)
 	}
@@ -70,6 +80,8 @@ func (j *job) verdict(t *eventspb.Delivery, o *outcome) *eventspb.Settle {
 	switch o.kind {
 	case succeeded, cancelled:
 		s.Verdict, o.condition = eventspb.Verdict_VERDICT_DONE, format.Success
+	case heldBack:
+		s.Verdict = eventspb.Verdict_VERDICT_RELEASE
 	case interrupted:
 		s.Verdict = eventspb.Verdict_VERDICT_RETRY
 	case notStarted:

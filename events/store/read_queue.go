@@ -108,8 +108,8 @@ func (st *Store) Find(prefix, id string) (found *eventspb.Stored, err error) {
 	return found, err
 }
 
-// Head returns the sequence number of the first live message with the given key. No
-// other message with that key may be delivered.
+// Head returns the sequence number of the first live message with the given key. A
+// delivery of that key must start with it.
 func (st *Store) Head(queue, key string) (seq uint64, ok bool, err error) {
 	err = st.read(func(v *view) {
 		prefix := text(number(nil, v.queue(queue).GetWaiting().GetId()), key)
@@ -120,6 +120,21 @@ func (st *Store) Head(queue, key string) (seq uint64, ok bool, err error) {
 		})
 	})
 	return seq, ok, err
+}
+
+// Following returns the sequence numbers of up to limit live messages with the given key
+// that come after seq, in order.
+func (st *Store) Following(queue, key string, seq uint64, limit int) (found []uint64, err error) {
+	err = st.read(func(v *view) {
+		list := v.queue(queue).GetWaiting().GetId()
+		prefix := text(number(nil, list), key)
+		v.each(order, prefix, orderKey(list, key, seq+1), func(key, _ []byte) bool {
+			next, _ := cutNumber(key[len(prefix):])
+			found = append(found, next)
+			return len(found) < limit
+		})
+	})
+	return found, err
 }
 
 // DuePoint identifies a delayed message and its delivery time.
