@@ -60,40 +60,53 @@ func runChaos(t *testing.T, nodes int, usual time.Duration) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	j := &journal{faults: map[string]int{}}
-	t.Logf("COVEY_CHAOS_SEED=%d, for %v", seed, length)
+	out, err := os.Create(filepath.Join(logs, "faults.log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer out.Close()
+	j := &journal{out: out, faults: map[string]int{}}
+	t.Logf("COVEY_CHAOS_SEED=%d, for %v, logs in %s", seed, length, logs)
 	t.Cleanup(func() {
 		if !t.Failed() {
 			_ = os.RemoveAll(logs)
 			return
 		}
-		t.Logf("COVEY_CHAOS_SEED=%d; the last that was done to the nodes:\n%s", seed, j.end())
-		t.Logf("the logs of the nodes are in %s; their ends:\n%s", logs, logTails(logs))
+		t.Logf("the logs are in %s and end with:\n%s", logs, logTails(logs))
 	})
 	functions := newCollector(t) // first, because sandboxes see only mounts that predate their node
 	c := newCluster(t, nodes, logs, j)
 	cl := c.client(c.nodes...)
 	c.deploy(cl, functions.path)
-	schedules := c.schedules(cl)
+	schedules, ledgers := c.schedules(cl), c.ledgers(cl)
 
 	l := startLoad(c, cl, seed)
 	defer l.finish()
 	ctx, stop := context.WithTimeout(t.Context(), length)
 	defer stop()
 	all := faults(t)
-	var skies sync.WaitGroup
+	var workers sync.WaitGroup
 	for i := range maxFaults {
 		s := &nemesis{cluster: c, rand: rand.New(rand.NewPCG(seed, uint64(i)))}
-		skies.Go(func() { s.inject(ctx, all) })
+		workers.Go(func() { s.inject(ctx, all[i%len(all)], all) })
 	}
-	skies.Wait()
+	for _, l := range ledgers {
+		workers.Go(func() { l.run(ctx, c) })
+	}
+	locks := c.contend(ctx)
+	workers.Wait()
 	j.note("calm")
 	calm := time.Now()
 	sent := l.finish()
 	c.awaitHealthy()
 	h := c.settle(cl, functions, sent, schedules)
 	took := time.Since(calm).Round(time.Second)
+	h.Locks = locks
 	c.judge(h)
+	for _, l := range ledgers {
+		l.audit(c)
+	}
+	t.Logf("%d locks acquired", len(locks))
 	t.Logf("%d nodes, %v: %s; settled %v later\n%s", nodes, length, j.counts(), took, table(h))
 }
 
@@ -107,7 +120,7 @@ func logTails(folder string) string {
 			text = []byte(err.Error())
 		}
 		lines := strings.Split(strings.TrimSpace(string(text)), "\n")
-		fmt.Fprintf(&b, "%s:\n%s\n", filepath.Base(path), strings.Join(lines[max(0, len(lines)-10):], "\n"))
+		fmt.Fprintf(&b, "%s:\n%s\n", filepath.Base(path), strings.Join(lines[max(0, len(lines)-25):], "\n"))
 	}
 	return b.String()
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/netip"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -31,13 +32,15 @@ type cluster struct {
 	bin, logs string
 	nodes     []*machine
 	token     string
+	// skewed is held while a clock is wrong, so that the majority's stay right.
+	skewed sync.Mutex
 }
 
 // newCluster bootstraps a cluster and waits until all nodes have joined.
 func newCluster(t *testing.T, n int, logs string, j *journal) *cluster {
 	t.Helper()
 	c := &cluster{t: t, net: newNetwork(t, netip.AddrFrom4([4]byte{10, 99, 0, 1})), journal: j, bin: t.TempDir(), logs: logs}
-	if err := nodetest.Build(c.bin, "cmd/covey", "test/chaos/subscriber"); err != nil {
+	if err := errors.Join(buildSkewable(c.bin), nodetest.Build(c.bin, "test/chaos/subscriber")); err != nil {
 		t.Fatal(err)
 	}
 	for i := range n {
@@ -62,6 +65,9 @@ func newCluster(t *testing.T, n int, logs string, j *journal) *cluster {
 		}
 	}
 	c.awaitHealthy()
+	if err := c.checkSkewable(c.nodes[n-1]); err != nil {
+		t.Fatal(err)
+	}
 	return c
 }
 

@@ -21,22 +21,13 @@ const clock = "15:04:05.000"
 
 // journal records injected faults and unexpected node exits.
 type journal struct {
+	out    *os.File
 	mu     sync.Mutex
-	lines  []string       // guarded by mu
 	faults map[string]int // guarded by mu; count by kind
 }
 
 func (j *journal) note(format string, args ...any) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.lines = append(j.lines, time.Now().Format(clock)+" "+fmt.Sprintf(format, args...))
-}
-
-// end returns the most recent entries, covering more than the cluster's recovery time.
-func (j *journal) end() string {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return strings.Join(j.lines[max(0, len(j.lines)-60):], "\n")
+	fmt.Fprintln(j.out, time.Now().Format(clock), fmt.Sprintf(format, args...))
 }
 
 // fault records the start of a fault.
@@ -63,7 +54,8 @@ type fault struct {
 	name string
 	// maxDuration limits how long the fault lasts.
 	maxDuration time.Duration
-	// begin injects the fault and returns an undo function and a description.
+	// begin injects the fault and returns an undo function and a description. It
+	// returns nil if the fault is not possible right now.
 	begin func(s *nemesis) (undo func(), what string)
 }
 
@@ -77,6 +69,7 @@ type nemesis struct {
 func faults(t *testing.T) []fault {
 	t.Helper()
 	all := []fault{
+		{"clock", 20 * time.Second, skew},
 		{"kill", 5 * time.Second, kill},
 		{"blackout", 2 * time.Second, blackout},
 		{"pause", 15 * time.Second, halt},
@@ -95,13 +88,16 @@ func faults(t *testing.T) []fault {
 }
 
 // inject injects faults one at a time, with pauses, until ctx is done. It undoes them
-// all before returning.
-func (s *nemesis) inject(ctx context.Context, all []fault) {
-	for ctx.Err() == nil {
-		f := all[s.rand.IntN(len(all))]
+// all before returning. It starts with first, so that a short run has that one.
+func (s *nemesis) inject(ctx context.Context, first fault, all []fault) {
+	for f := first; ctx.Err() == nil; f = all[s.rand.IntN(len(all))] {
 		length := time.Duration(s.rand.Int64N(int64(f.maxDuration) + 1))
 		calm := time.Duration(s.rand.Int64N(int64(8 * time.Second)))
 		undo, what := f.begin(s)
+		if undo == nil {
+			wait(ctx, time.Second)
+			continue
+		}
 		s.cluster.journal.fault(f.name, what, length)
 		wait(ctx, length)
 		undo()
@@ -195,21 +191,21 @@ func (s *nemesis) divide() (one, other []netip.Addr, names string) {
 // full fills a node's disk.
 func full(s *nemesis) (func(), string) {
 	m := s.victim()
-	if err := m.fillDisk(); err != nil {
+	s.check(m.fillDisk())
+	return func() { s.check(m.resizeDisk(diskBytes)) }, m.name
+}
+
+func (s *nemesis) check(err error) {
+	if err != nil {
 		s.cluster.t.Error(err)
 	}
-	return func() {
-		if err := m.resizeDisk(diskBytes); err != nil {
-			s.cluster.t.Error(err)
-		}
-	}, m.name
 }
 
 // transfer stops the events leader gracefully, which transfers its leadership.
 func transfer(s *nemesis) (func(), string) {
 	m, err := s.cluster.eventsLeader()
 	if err != nil {
-		return func() {}, "nobody, for " + err.Error()
+		return nil, ""
 	}
 	m.end(syscall.SIGTERM)
 	return func() { s.start(m) }, "from " + m.name

@@ -23,6 +23,7 @@ type machine struct {
 	addr    netip.Addr
 	program string
 	dir     string   // the data directory, on a disk of its own
+	clock   string   // the file with the clock offset
 	log     string   // daemon output across all restarts
 	journal *journal // records unexpected exits
 
@@ -59,8 +60,9 @@ func newMachine(c *cluster, number int) *machine {
 	m := &machine{
 		name: name, addr: netip.AddrFrom4([4]byte{10, 99, 0, byte(10 + number)}), program: filepath.Join(c.bin, "covey"),
 		dir: filepath.Join(t.TempDir(), "data"), log: filepath.Join(c.logs, name+".log"), journal: c.journal,
+		clock: filepath.Join(c.bin, name+".clock"),
 	}
-	err := os.Mkdir(m.dir, 0o700)
+	err := errors.Join(os.Mkdir(m.dir, 0o700), m.setClock(0))
 	if err == nil {
 		err = unix.Mount("tmpfs", m.dir, "tmpfs", 0, fmt.Sprintf("mode=700,size=%d", diskBytes))
 	}
@@ -107,6 +109,7 @@ func (m *machine) launchLocked(flags ...string) error {
 			cmd.Env = append(cmd.Env, pair)
 		}
 	}
+	cmd.Env = append(cmd.Env, clockVariable+"="+m.clock)
 	cmd.Stdout, cmd.Stderr = m.out, m.out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := startIn(m.ns, cmd); err != nil {

@@ -46,11 +46,22 @@ type Arrival struct {
 // Letter is a dead letter.
 type Letter struct{ Subscriber, ID, Reason string }
 
+// Lock is an acknowledged acquisition of a lock that is held until it expires.
+type Lock struct {
+	Name string
+	TTL  time.Duration
+	// Revision orders the acquisitions.
+	Revision uint64
+	// Began and Ended bracket the request.
+	Began, Ended time.Time
+}
+
 // History holds all observations of a run.
 type History struct {
 	Sent     []Sent
 	Arrivals []Arrival
 	Dead     []Letter
+	Locks    []Lock
 }
 
 // place identifies an event at one subscriber.

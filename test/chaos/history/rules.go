@@ -1,8 +1,10 @@
 package history
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // Rule names a delivery guarantee.
@@ -20,6 +22,11 @@ const (
 	Reordered Rule = "reordered"
 	// Doubled means that a scheduled run produced two messages.
 	Doubled Rule = "doubled"
+	// Stalled means that a scheduled run was more than a minute late, counting only the
+	// seconds in which the cluster accepted events.
+	Stalled Rule = "stalled"
+	// HeldTwice means that a lock was acquired before its previous holder's time was up.
+	HeldTwice Rule = "held twice"
 )
 
 // Problem is a violation of a rule.
@@ -44,6 +51,8 @@ func (h *History) Check() []Problem {
 	c.arrivals()
 	c.lost()
 	c.order()
+	c.stalls()
+	c.locks()
 	return c.found
 }
 
@@ -84,7 +93,7 @@ func (c *checker) arrivals() {
 			message[at] = a.Message
 			switch {
 			case sent == nil:
-				c.report(Invented, fmt.Sprintf("%s got %s, which nobody published", a.Subscriber, a.ID), a.ID)
+				c.report(Invented, fmt.Sprintf("%s got %s, which was never published", a.Subscriber, a.ID), a.ID)
 			case !slices.Contains(sent.Subscribers, a.Subscriber):
 				c.report(Invented, fmt.Sprintf("%s got %s, which is not for it", a.Subscriber, a.ID), a.ID)
 			}
@@ -104,7 +113,7 @@ func (c *checker) lost() {
 		for _, subscriber := range s.Subscribers {
 			at := place{subscriber, s.ID}
 			if _, done := c.done[at]; s.Accepted && !done && !c.dead[at] {
-				c.report(Lost, fmt.Sprintf("%s of %s was never worked off by %s, and is no dead letter", s.ID, s.Source, subscriber), s.ID)
+				c.report(Lost, fmt.Sprintf("%s of %s was neither processed nor dead-lettered by %s", s.ID, s.Source, subscriber), s.ID)
 			}
 		}
 	}
@@ -137,5 +146,40 @@ func (c *checker) order() {
 				before[l] = s
 			}
 		}
+	}
+}
+
+func (c *checker) stalls() {
+	available := map[int64]bool{} // by Unix second
+	for i := range c.Sent {
+		if s := &c.Sent[i]; s.Accepted && s.Key != "" { // only the broker orders by key
+			available[s.Ended.Unix()] = true
+		}
+	}
+	for at, i := range c.first {
+		run := c.sent[at.id]
+		if run == nil || !run.Once {
+			continue
+		}
+		late := 0
+		for second := run.Began.Unix(); second < c.Arrivals[i].Began.Unix(); second++ {
+			if available[second] {
+				late++
+			}
+		}
+		if late > 60 {
+			c.report(Stalled, fmt.Sprintf("%s was %d s late", run.ID, late), run.ID)
+		}
+	}
+}
+
+func (c *checker) locks() {
+	holder := map[string]Lock{}
+	for _, l := range slices.SortedFunc(slices.Values(c.Locks), func(a, b Lock) int { return cmp.Compare(a.Revision, b.Revision) }) {
+		// The cluster counts in whole milliseconds.
+		if h, ok := holder[l.Name]; ok && l.Ended.Sub(h.Began) < h.TTL-time.Millisecond {
+			c.report(HeldTwice, fmt.Sprintf("%s was acquired after %s and again before %s", l.Name, stamp(h.Began), stamp(l.Ended)))
+		}
+		holder[l.Name] = l
 	}
 }

@@ -39,6 +39,15 @@ func TestEachBrokenRuleIsFound(t *testing.T) {
 	elsewhere[0].Subscriber = "b"
 	two := sent("1")
 	two[0].Subscribers = []string{"a", "b"}
+	busy := slices.Clone(tick)
+	for i := range 70 {
+		busy = append(busy, Sent{Key: "k", Accepted: true, Ended: at(i)})
+	}
+	late := came("tick")
+	late[0].Began = at(70)
+	locks := func(second int) []Lock {
+		return []Lock{{Revision: 2, Began: at(0), Ended: at(second)}, {Revision: 1, TTL: 5 * time.Second, Began: at(0), Ended: at(1)}}
+	}
 	for _, tc := range []struct {
 		name string
 		h    History
@@ -60,6 +69,10 @@ func TestEachBrokenRuleIsFound(t *testing.T) {
 		{name: "in the wrong order", h: History{Sent: sent("1", "2"), Arrivals: came("2", "1")}, want: []Rule{Reordered, Reordered}},
 		{name: "done in the wrong order", h: History{Sent: sent("1", "2"), Arrivals: came("1!", "2", "1")}, want: []Rule{Reordered}},
 		{name: "an older one was skipped", h: History{Sent: sent("1", "2", "3"), Arrivals: came("2", "3", "1")}, want: []Rule{Reordered, Reordered}},
+		{name: "late after an outage", h: History{Sent: tick, Arrivals: late}},
+		{name: "late in a working cluster", h: History{Sent: busy, Arrivals: late}, want: []Rule{Stalled}},
+		{name: "lock expired", h: History{Locks: locks(5)}},
+		{name: "lock expired early", h: History{Locks: locks(4)}, want: []Rule{HeldTwice}},
 		{name: "a tick came again", h: History{Sent: tick, Arrivals: came("tick", "tick")}},
 		{name: "a tick was recorded twice", h: History{Sent: tick, Arrivals: twice}, want: []Rule{Doubled}},
 	} {
