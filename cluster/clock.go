@@ -52,6 +52,8 @@ type clockCheck struct {
 	// agreeing lists the voters with those clocks. It is empty until a majority of the
 	// voters has answered.
 	agreeing []state.NodeID
+	// settled means that they are a majority and that the machine's clock agrees with them.
+	settled bool
 }
 
 func newWallClock(local clock.Clock) *wallClock {
@@ -128,7 +130,7 @@ func (c *Cluster) certificateTime() time.Time {
 func (c *Cluster) watchClock(ctx context.Context) error {
 	for {
 		_, local := c.clock.read()
-		if !local || !c.clock.confirmed() || c.clock.suspect(c.id.ID) || time.Since(c.clock.last.Load().at) >= c.cfg.Timings.Clock {
+		if last := c.clock.last.Load(); !local || !last.settled || time.Since(last.at) >= c.cfg.Timings.Clock {
 			c.compareClocks(ctx)
 		}
 		if !backoff.Sleep(ctx, clockRetry) {
@@ -153,6 +155,7 @@ func (c *Cluster) compareClocks(ctx context.Context) {
 	next := &clockCheck{at: at, steady: last.steady, agreeing: agreeingClocks(readings, reference)}
 	next.agreed = readings[next.agreeing[len(next.agreeing)/2]]
 	next.offset = next.agreed.Sub(local)
+	next.settled = len(next.agreeing) > len(voters)/2 && next.offset.Abs() <= clockTolerance
 	jump := next.agreed.Sub(expected)
 	if jump.Abs() > clockTolerance {
 		next.steady = at

@@ -129,7 +129,7 @@ func FastTimings() Timings {
 	t := DefaultTimings()
 	// Nodes that share a machine stall each other, which must not depose a leader.
 	t.Raft.Heartbeat, t.Raft.Election, t.Raft.Lease = time.Second, time.Second, time.Second
-	t.Raft.Reconcile = 200 * time.Millisecond
+	t.Raft.Reconcile, t.Raft.Leaderless = 200*time.Millisecond, time.Minute
 	t.Raft.Stable, t.Raft.Replace = 300*time.Millisecond, 5*time.Second
 	t.Raft.Scrub = 2 * time.Second
 	t.Gossip.Probe, t.Gossip.ProbeTimeout = 500*time.Millisecond, 400*time.Millisecond

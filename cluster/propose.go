@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/rpcerr"
@@ -35,6 +36,8 @@ func (c *Cluster) Propose(ctx context.Context, command *clusterpb.Command) (*clu
 		defer cancel()
 	}
 	command = c.complete(command)
+	ctx, cancel := c.group.WhileLed(ctx)
+	defer cancel()
 	result, err := c.proposeUntil(ctx, command)
 	if err != nil {
 		return nil, fmt.Errorf("propose: %w", err)
@@ -88,12 +91,20 @@ func (c *Cluster) proposeUntil(ctx context.Context, command *clusterpb.Command) 
 		}
 		hint, hops = "", 0
 		if !delay.Wait(ctx) {
-			if sent {
+			if err = stopReason(ctx, err); sent {
 				return nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 			}
 			return nil, fmt.Errorf("%w: %w", ErrNoLeader, err)
 		}
 	}
+}
+
+// stopReason explains why retries stopped: the lost quorum, or else the last error.
+func stopReason(ctx context.Context, last error) error {
+	if cause := context.Cause(ctx); errors.Is(cause, raftgroup.ErrNoQuorum) {
+		return cause
+	}
+	return last
 }
 
 // classifyProposeError reports whether a retry may succeed, and whether the failed

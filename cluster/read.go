@@ -24,6 +24,8 @@ func (c *Cluster) Consistent(ctx context.Context) (*state.View, error) {
 		ctx, cancel = context.WithTimeout(ctx, c.cfg.Timings.Propose)
 		defer cancel()
 	}
+	ctx, cancel := c.group.WhileLed(ctx)
+	defer cancel()
 	index, err := c.readIndexUntil(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("consistent read: %w", err)
@@ -54,7 +56,7 @@ func (c *Cluster) readIndexUntil(ctx context.Context) (state.Index, error) {
 		}
 		hint, hops = "", 0
 		if !delay.Wait(ctx) {
-			return 0, fmt.Errorf("%w: %w", ErrNoLeader, err)
+			return 0, fmt.Errorf("%w: %w", ErrNoLeader, stopReason(ctx, err))
 		}
 	}
 }

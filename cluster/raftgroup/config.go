@@ -60,23 +60,27 @@ type Timings struct {
 	Scrub time.Duration
 	// Repair is how long a damaged member waits for a leader to remove it.
 	Repair time.Duration
+	// Leaderless is how long the group may lack a leader before requests stop waiting for
+	// one. It must exceed the time for an election.
+	Leaderless time.Duration
 }
 
 // DefaultTimings returns the timings of a production group. With them a killed
 // leader is replaced within about 1.5 seconds.
 func DefaultTimings() Timings {
 	return Timings{
-		Heartbeat: 500 * time.Millisecond,
-		Election:  500 * time.Millisecond,
-		Lease:     400 * time.Millisecond,
-		RPC:       10 * time.Second,
-		Dial:      2 * time.Second,
-		Health:    time.Second,
-		Reconcile: 2 * time.Second,
-		Stable:    3 * time.Second,
-		Replace:   30 * time.Second,
-		Scrub:     10 * time.Second,
-		Repair:    15 * time.Second,
+		Heartbeat:  500 * time.Millisecond,
+		Election:   500 * time.Millisecond,
+		Lease:      400 * time.Millisecond,
+		RPC:        10 * time.Second,
+		Dial:       2 * time.Second,
+		Health:     time.Second,
+		Reconcile:  2 * time.Second,
+		Stable:     3 * time.Second,
+		Replace:    30 * time.Second,
+		Scrub:      10 * time.Second,
+		Repair:     15 * time.Second,
+		Leaderless: 4 * time.Second,
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 )
 
 var (
+	// ErrNoQuorum is the cause of a context that WhileLed canceled.
+	ErrNoQuorum = errors.New("a majority of the voters is unreachable; see `covey nodes`")
 	// ErrOverloaded is returned when too many proposals or reads are in flight. Nothing
 	// was started; retry shortly.
 	ErrOverloaded = errors.New("too many proposals in flight")

@@ -365,6 +365,11 @@ func (p *clusterDialer) dial(ctx context.Context, node string) (eventspb.EventsC
 	return eventspb.NewEventsClient(conn), nil
 }
 
+// whileLed implements dialer.
+func (p *clusterDialer) whileLed(ctx context.Context) (context.Context, context.CancelFunc) {
+	return p.group.WhileLed(ctx)
+}
+
 // guess implements dialer. A non-member picks a node that is likely to be a member.
 func (p *clusterDialer) guess() string {
 	if id, _ := p.group.Leader(); id != "" {

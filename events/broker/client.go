@@ -120,7 +120,7 @@ func (c *Client) Lease(ctx context.Context, req *eventspb.LeaseRequest) ([]*even
 	ctx, cancel := context.WithTimeout(ctx, wait+leaseSlack)
 	defer cancel()
 	var works []*events.Work
-	err := c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
+	err := c.finder.poll(ctx, func(ctx context.Context, leader eventspb.EventsClient) error {
 		res, err := leader.Lease(ctx, req)
 		if err == nil {
 			works = c.held.accept(res, req.GetQueue() == "")
@@ -195,7 +195,7 @@ func (c *Client) renewAll(ctx context.Context, leases []*eventspb.Lease) {
 func (c *Client) Read(ctx context.Context, req *eventspb.ReadRequest) (res *eventspb.ReadResponse, err error) {
 	ctx, cancel := context.WithTimeout(ctx, min(time.Duration(req.GetWaitMs())*time.Millisecond, events.MaxWait)+callTimeout)
 	defer cancel()
-	err = c.finder.call(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
+	err = c.finder.poll(ctx, func(ctx context.Context, leader eventspb.EventsClient) (err error) {
 		res, err = leader.Read(ctx, req)
 		return err
 	})

@@ -66,6 +66,8 @@ func (c *commitClient) send(ctx context.Context, txn *eventspb.Txn) (*eventspb.O
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("%w: %w", events.ErrUnavailable, err)
 	}
+	ctx, cancel := c.finder.dialer.whileLed(ctx)
+	defer cancel()
 	l := &pendingCommit{txn: txn, done: make(chan struct{})}
 	if err := c.pending.add(sized[*pendingCommit]{l, len(data)}); err != nil {
 		return nil, err
@@ -103,9 +105,9 @@ func (c *commitClient) abandon(ctx context.Context, l *pendingCommit) error {
 	}
 	l.abandoned = true
 	if l.sent || l.maybeApplied {
-		return fmt.Errorf("%w: %w", events.ErrOutcomeUnknown, ctx.Err())
+		return fmt.Errorf("%w: %w", events.ErrOutcomeUnknown, context.Cause(ctx))
 	}
-	return fmt.Errorf("%w: %w", events.ErrUnavailable, ctx.Err())
+	return fmt.Errorf("%w: %w", events.ErrUnavailable, context.Cause(ctx))
 }
 
 // flush sends a batch until every commit has completed or been abandoned.

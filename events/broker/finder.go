@@ -23,6 +23,8 @@ type dialer interface {
 	dial(ctx context.Context, node string) (eventspb.EventsClient, error)
 	// guess returns the last known leader, or a node that may know it, or "".
 	guess() string
+	// whileLed returns a context that is canceled if the group stays without a leader.
+	whileLed(ctx context.Context) (context.Context, context.CancelFunc)
 }
 
 const (
@@ -98,9 +100,16 @@ func (s *search) retry(ctx context.Context, err error) bool {
 // callTimeout applies to calls without a deadline.
 const callTimeout = 15 * time.Second
 
-// call retries an RPC until the leader responds or ctx is done. The RPC must be safe to
-// retry.
+// call is like poll, but gives up early without a quorum.
 func (f *finder) call(ctx context.Context, rpc func(context.Context, eventspb.EventsClient) error) error {
+	ctx, cancel := f.dialer.whileLed(ctx)
+	defer cancel()
+	return f.poll(ctx, rpc)
+}
+
+// poll retries an RPC until the leader responds or ctx is done. The RPC may wait on the
+// leader, and must be safe to retry.
+func (f *finder) poll(ctx context.Context, rpc func(context.Context, eventspb.EventsClient) error) error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, callTimeout)
@@ -119,7 +128,7 @@ func (f *finder) call(ctx context.Context, rpc func(context.Context, eventspb.Ev
 			return err
 		}
 		if !s.retry(ctx, err) {
-			return fmt.Errorf("%w: %w: %w", events.ErrUnavailable, ctx.Err(), err)
+			return fmt.Errorf("%w: %w", events.ErrUnavailable, context.Cause(ctx))
 		}
 	}
 }

@@ -88,6 +88,10 @@ func (t localDialer) dial(context.Context, string) (eventspb.EventsClient, error
 
 func (t localDialer) guess() string { return soloNode }
 
+func (t localDialer) whileLed(ctx context.Context) (context.Context, context.CancelFunc) {
+	return ctx, func() {}
+}
+
 // diskProposer commits to a single file. It encodes and decodes each entry, as the Raft
 // log would.
 type diskProposer struct {

@@ -5,10 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -243,4 +246,53 @@ func (c *cluster) consistentRevision(ctx context.Context, n *node) (uint64, erro
 		}
 	}
 	return 0, nil // not there: revision 0 is older than any
+}
+
+// Frozen peers are the hard case, because their connections stay open.
+func TestEveryWriteFailsWithoutQuorum(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3)
+	c.deploy("noted", wire.FunctionSpec{})
+	cl := c.client(c.nodes[2])
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	for _, kind := range []string{"queue", "table", "bucket"} {
+		if _, err := cl.PutSource(ctx, "default", kind, "data", wire.SourceSpec{}, 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, n := range c.nodes[:2] {
+		n.signal(syscall.SIGSTOP)
+		defer n.kill()
+	}
+	large := strings.Repeat("x", 200<<10)
+	open := func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(large)), nil }
+	send := func(text string) (any, error) {
+		return cl.Publish(ctx, "default", "queue", "data", wire.Publication{Event: wire.Event{Text: text}})
+	}
+	var writes sync.WaitGroup
+	for name, write := range map[string]func() (any, error){
+		"event":       func() (any, error) { return send("x") },
+		"large event": func() (any, error) { return send(large) },
+		"item":        func() (any, error) { return cl.PutItem(ctx, "default", "data", "k", nil, client.ItemWrite{}) },
+		"object": func() (any, error) {
+			return nil, cl.PutObject(ctx, "default", "data", "k", "", open, int64(len(large)))
+		},
+		"async call": func() (any, error) {
+			return cl.InvokeAsync(ctx, &client.Call{Function: "noted"}, client.AsyncOptions{})
+		},
+		"source":     func() (any, error) { return cl.PutSource(ctx, "default", "topic", "new", wire.SourceSpec{}, 0) },
+		"join token": func() (any, error) { return cl.CreateJoinToken(ctx, wire.JoinTokenRequest{}) },
+		"access key": func() (any, error) { return cl.CreateToken(ctx, wire.TokenRequest{Kind: wire.KindAWSKey}) },
+	} {
+		writes.Go(func() {
+			start := time.Now()
+			_, err := write()
+			t.Logf("%s failed after %v: %v", name, time.Since(start).Round(time.Millisecond), err)
+			if !errors.Is(err, client.ErrUnavailable) {
+				t.Errorf("%s: %v, want ErrUnavailable", name, err)
+			}
+		})
+	}
+	writes.Wait()
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/async"
@@ -117,6 +118,7 @@ func FailureOf(err error) Failure {
 		{events.ErrLeaseLost, Failure{Status: http.StatusConflict, Code: wire.CodeConflict, Resend: wire.ResendNo}},
 		{events.ErrUnavailable, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeNoQuorum, Resend: wire.ResendSafe, retryAfter: time.Second}},
 		// A retry with the same request id is deduplicated.
+		{raftgroup.ErrNoQuorum, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeNoQuorum, Resend: wire.ResendIfIdempotent, retryAfter: time.Second}},
 		{events.ErrOutcomeUnknown, Failure{Status: http.StatusServiceUnavailable, Code: wire.CodeUnavailable, Resend: wire.ResendIfIdempotent, retryAfter: time.Second}},
 		{events.ErrOverloaded, Failure{Status: http.StatusTooManyRequests, Code: wire.CodeOverloaded, Resend: wire.ResendSafe, retryAfter: time.Second}},
 		{events.ErrQuota, Failure{Status: http.StatusForbidden, Code: wire.CodeLimit, Resend: wire.ResendNo}},
