@@ -8,11 +8,14 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
+	"sync"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/gossip"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
 )
 
 // Advertised returns the address to advertise for a listener bound to bound.
@@ -50,6 +53,9 @@ func (e Endpoint) advertisedUnbound() (string, error) {
 func (e Endpoint) splitAdvertise() (host, port string, err error) {
 	if e.Advertise == "" {
 		return "", "", nil
+	}
+	if ip := net.ParseIP(strings.Trim(e.Advertise, "[]")); ip != nil {
+		return ip.String(), "", nil
 	}
 	host, port, err = net.SplitHostPort(e.Advertise)
 	if addrErr, ok := errors.AsType[*net.AddrError](err); ok && addrErr.Err == "missing port in address" {
@@ -124,6 +130,32 @@ func (c *Cluster) Dial(ctx context.Context, node state.NodeID, proto string) (ne
 		errs = append(errs, err)
 	}
 	return nil, fmt.Errorf("dial node %s: %w: %w", node, ErrUnreachable, errors.Join(errs...))
+}
+
+// PortCheck is the result of contacting one port of another node.
+type PortCheck struct {
+	// Protocol is "TCP" or "UDP".
+	Protocol, Address string
+	Err               error
+}
+
+// CheckPorts contacts a member's peer and gossip ports over new connections. It blocks until
+// all have answered or ctx, which must have a deadline, is done.
+func (c *Cluster) CheckPorts(ctx context.Context, m *state.Member) []PortCheck {
+	checks := []PortCheck{{"TCP", m.PeerAddress, nil}, {"TCP", m.GossipAddress, nil}, {"UDP", m.GossipAddress, nil}}
+	var wg sync.WaitGroup
+	wg.Go(func() { checks[0].Err = c.mux.Ping(ctx, m.PeerAddress, raftgroup.NodeID(m.ID)) })
+	wg.Go(func() {
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", m.GossipAddress)
+		if checks[1].Err = err; err == nil {
+			_ = conn.Close()
+		}
+	})
+	for retry := true; retry; retry = checks[2].Err != nil && backoff.Sleep(ctx, c.cfg.Timings.Retry) {
+		checks[2].Err = c.gossip.Ping(m.GossipAddress) // a single packet may get lost
+	}
+	wg.Wait()
+	return checks
 }
 
 // addresses returns a node's candidate addresses, best first: from gossip, from the

@@ -119,7 +119,7 @@ func (c *Cluster) reconcileKeys(ctx context.Context, keyed map[state.NodeID]bool
 // reconcileLevel raises the feature level once every member supports a higher one.
 func (c *Cluster) reconcileLevel(ctx context.Context) {
 	if level := commonLevel(c.View()); level > c.View().FeatureLevel() {
-		c.log.Info().Uint32("level", level).Msg("feature level raised")
+		c.log.Info().Uint32("feature_level", level).Msg("feature level raised")
 		c.proposeOwn(ctx, &clusterpb.Command{Op: &clusterpb.Command_RaiseFeatureLevel{
 			RaiseFeatureLevel: &clusterpb.RaiseFeatureLevel{FeatureLevel: level},
 		}}, "failed to raise feature level")

@@ -179,17 +179,9 @@ type uploads struct {
 
 var _ management.Code = uploads{}
 
-// Put implements management.Code. If storing fails and the quorum is also lost, it
-// reports the quorum, because the deploy would fail for that reason anyway.
+// Put implements management.Code.
 func (u uploads) Put(ctx context.Context, app string, r io.Reader) (digest string, size int64, err error) {
 	d, size, err := u.store.PutCode(ctx, app, r)
-	if errors.Is(err, blob.ErrNotDurable) {
-		ask, cancel := context.WithTimeout(ctx, askTimeout)
-		defer cancel()
-		if _, lost := u.cluster.Consistent(ask); lost != nil {
-			err = fmt.Errorf("%w: %w", controlError(lost), err)
-		}
-	}
 	return d.String(), size, err
 }
 

@@ -53,9 +53,13 @@ type Config struct {
 	Join string
 
 	// TLSCert and TLSKey are PEM files for the API. Set both or neither. Without them
-	// the API uses plain HTTP.
+	// the API uses plain HTTP. The node reloads them when they change.
 	TLSCert, TLSKey string
 
+	// ShutdownDelay is how long a stopping node keeps serving while /readyz fails, if
+	// that was checked in the last minute. It must exceed the time that the load balancer
+	// needs to notice. The default of 7 s covers HAProxy's three checks, 2 s apart.
+	ShutdownDelay time.Duration
 	// DrainTimeout is how long a stopping node waits for running calls. A low value
 	// fails calls at every restart, and a high one lets a stuck function delay it.
 	DrainTimeout time.Duration
@@ -105,16 +109,17 @@ func DefaultConfig() Config {
 		name = "node"
 	}
 	return Config{
-		DataDir:      defaultDataDir(),
-		Name:         name,
-		API:          fmt.Sprintf(":%d", DefaultAPIPort),
-		Peer:         fmt.Sprintf(":%d", DefaultPeerPort),
-		Gossip:       fmt.Sprintf(":%d", DefaultGossipPort),
-		DrainTimeout: 30 * time.Second,
-		MaxBody:      6 << 20,
-		Logger:       zerolog.Nop(),
-		Clock:        clock.System{},
-		Exit:         os.Exit,
+		DataDir:       defaultDataDir(),
+		Name:          name,
+		API:           fmt.Sprintf(":%d", DefaultAPIPort),
+		Peer:          fmt.Sprintf(":%d", DefaultPeerPort),
+		Gossip:        fmt.Sprintf(":%d", DefaultGossipPort),
+		ShutdownDelay: 7 * time.Second,
+		DrainTimeout:  30 * time.Second,
+		MaxBody:       6 << 20,
+		Logger:        zerolog.Nop(),
+		Clock:         clock.System{},
+		Exit:          os.Exit,
 	}
 }
 

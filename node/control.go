@@ -7,10 +7,16 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/blob"
+	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/telemetry/usage"
@@ -34,6 +40,37 @@ func (c control) Consistent(ctx context.Context) (*state.View, error) {
 func (c control) Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.Result, error) {
 	result, err := c.cluster.Propose(ctx, cmd)
 	return result, controlError(err)
+}
+
+// quorumCheck is how often withQuorum checks the quorum.
+const quorumCheck = 500 * time.Millisecond
+
+// withQuorum runs a step that prepares a write, such as replicating a blob. Without a quorum
+// the write would fail anyway, so it then cancels the step and reports that instead.
+func (c control) withQuorum(ctx context.Context, step func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	check := func() {
+		if _, err := c.Consistent(ctx); errors.Is(err, raftgroup.ErrNoQuorum) {
+			cancel(err)
+		}
+	}
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer cancel(nil)
+	watcher.Go(func() {
+		for backoff.Sleep(ctx, quorumCheck) {
+			check()
+		}
+	})
+	err := step(ctx)
+	if err == nil {
+		return nil
+	}
+	check()
+	if cause := context.Cause(ctx); errors.Is(cause, raftgroup.ErrNoQuorum) {
+		return fmt.Errorf("%w: %w", blob.ErrNotDurable, cause)
+	}
+	return err
 }
 
 func controlError(err error) error {
@@ -95,4 +132,24 @@ func ReadAdminToken(dataDir string) (string, error) {
 		return "", fmt.Errorf("read admin token: %w", err)
 	}
 	return strings.TrimSpace(string(raw)), nil
+}
+
+// LocalTokenFile holds an admin token that only this node accepts, within the data
+// directory. It is not replicated and cannot be revoked, so the machine's root user is never
+// locked out. To replace it, delete the file and restart the node.
+const LocalTokenFile = "local.token"
+
+// openCredentials loads the local token, or creates it if it is missing or damaged.
+func (n *Node) openCredentials(context.Context) error {
+	path := filepath.Join(n.cfg.DataDir, LocalTokenFile)
+	raw, _ := os.ReadFile(path)
+	secret := strings.TrimSpace(string(raw))
+	if !auth.WellFormed(secret) {
+		secret = auth.NewSecret()
+		if err := fsync.WriteFile(path, []byte(secret+"\n")); err != nil {
+			return fmt.Errorf("write local token: %w", err)
+		}
+	}
+	n.credentials = auth.NewDirectory(n.cluster.View, secret)
+	return nil
 }

@@ -44,7 +44,7 @@ func (n *Node) applyFleet(view *state.View) {
 	members := view.Members()
 	nodes := make([]scheduler.Node, 0, len(members))
 	for _, m := range members {
-		nodes = append(nodes, scheduler.Node{Member: m, Usable: m.ID == n.cluster.ID() || alive[m.ID]})
+		nodes = append(nodes, scheduler.Node{Member: m, Usable: m.ID == n.cluster.ID() || alive[m.ID] && !m.Draining})
 	}
 	n.sched.SetNodes(nodes)
 	for _, gone := range view.Tombstones() {
@@ -75,7 +75,7 @@ func (n *Node) specs(view *state.View) []executor.Spec {
 func (n *Node) alive() map[state.NodeID]bool {
 	alive := map[state.NodeID]bool{}
 	for _, p := range *n.peers.Load() {
-		alive[p.ID] = p.Alive && !p.Draining
+		alive[p.ID] = p.Alive
 	}
 	return alive
 }

@@ -53,6 +53,11 @@ func (l *lease) renew(ask func() error) error {
 
 func (l *lease) valid() bool { return int64(l.since()) < l.until.Load() }
 
+func (l *lease) renewedWithin(d time.Duration) bool {
+	until := time.Duration(l.until.Load())
+	return until > 0 && l.since() < until-assign.ReserveLease+d
+}
+
 // renewLeaseLoop renews the lease until ctx is done.
 func (n *Node) renewLeaseLoop(ctx context.Context) error {
 	tick := time.NewTicker(leaseEvery)
@@ -79,6 +84,21 @@ func (n *Node) renewLeaseLoop(ctx context.Context) error {
 		case <-tick.C:
 		}
 	}
+}
+
+// maxStaleness is how long a node that has lost the leader still trusts its copy of the
+// tokens for management requests.
+const maxStaleness = 30 * time.Second
+
+// checkFresh implements api.Config.Fresh.
+func (n *Node) checkFresh(ctx context.Context) error {
+	if n.lease.renewedWithin(maxStaleness) {
+		return nil
+	}
+	if _, err := (control{n.cluster}).Consistent(ctx); err != nil {
+		return fmt.Errorf("this node cannot tell whether the token was revoked; use another node, or run the command as root on this one: %w", err)
+	}
+	return nil
 }
 
 // reservedShare implements executor.Config.Share. It checks the lease before reading

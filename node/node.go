@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -16,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/rs/zerolog"
+	"golang.org/x/sync/singleflight"
 
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/events/async"
@@ -30,6 +30,7 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/api"
 	"github.com/covey-dev/covey/node/api/hostcall"
+	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/node/invoke/peer"
@@ -71,23 +72,25 @@ type Node struct {
 	async    *async.Calls
 	services services
 	// hostCalls serves requests from functions.
-	hostCalls *hostcall.Server
-	sched     *scheduler.Scheduler
-	exec      *executor.Executor
-	link      *peer.Link
-	path      *invoke.Path
-	records   *invoke.Records
-	keyring   *auth.Keyring
-	meter     *usage.Meter
-	journal   *usage.Journal
-	api       *api.Server
-	planner   *assign.Loop
+	hostCalls   *hostcall.Server
+	sched       *scheduler.Scheduler
+	exec        *executor.Executor
+	link        *peer.Link
+	path        *invoke.Path
+	records     *invoke.Records
+	keyring     *auth.Keyring
+	credentials *auth.Directory
+	meter       *usage.Meter
+	journal     *usage.Journal
+	api         *api.Server
+	planner     *assign.Loop
 	// contacts holds the results of this node's pings while it leads.
 	contacts contacts
 	lease    *lease
 	peers    atomic.Pointer[[]cluster.Peer]
 	changed  chan struct{} // capacity 1: tells the fleet loop that peers changed
 
+	diagnosis singleflight.Group
 	draining  atomic.Bool
 	closeOnce sync.Once
 	closeErr  error
@@ -127,7 +130,8 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.keyring = auth.NewKeyring(accessKeys{n}.source)
 	n.peers.Store(&[]cluster.Peer{})
 	for _, open := range []func(context.Context) error{
-		n.openMetrics, n.openBudget, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openEvents, n.openBlobs, n.openQuotas,
+		n.openMetrics, n.openBudget, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openCredentials,
+		n.openEvents, n.openBlobs, n.openQuotas,
 		n.openScheduler, n.openExecutor, n.openUsage, n.openLink, n.openDispatch, n.openServices, n.openHostCalls, n.openAPI,
 	} {
 		if err := open(ctx); err != nil {
@@ -355,6 +359,7 @@ func (n *Node) openBlobs(context.Context) error {
 	cfg := blob.DefaultConfig()
 	cfg.Dir, cfg.Self = filepath.Join(n.cfg.DataDir, blobDir), string(n.cluster.ID())
 	cfg.Transport = &blobTransport{conn: n.cluster.Conn}
+	cfg.Supervise = control{n.cluster}.withQuorum
 	cfg.Owners, cfg.Alive, cfg.Referenced, cfg.Everywhere = n.blobOwners, n.blobAlive, n.blobNamed, n.blobEverywhere
 	cfg.Logger, cfg.Registerer = n.cfg.Logger, n.registry
 	cfg.Watermark = n.cluster.GroupConfig(eventsGroup).Disk.Low + eventsHeadroom
@@ -378,13 +383,13 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Logger, cfg.Registry, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
 	cfg.Tables, cfg.Storage = n.services.tables, n.quotas
 	cfg.Budget, cfg.MaxConns = n.budget, n.cfg.maxConnections()
+	cfg.Tokens, cfg.Fresh = n.credentials, n.checkFresh
 	cfg.Services = n.services.forClients()
 	if n.cfg.TLSCert != "" {
-		cert, err := tls.LoadX509KeyPair(n.cfg.TLSCert, n.cfg.TLSKey)
-		if err != nil {
-			return fmt.Errorf("load the api's certificate: %w", err)
+		var err error
+		if cfg.TLS, err = httpserver.ReloadingTLS(n.cfg.TLSCert, n.cfg.TLSKey, n.log); err != nil {
+			return err
 		}
-		cfg.TLS = &tls.Config{Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS12}
 	}
 	s, err := api.New(cfg)
 	if err != nil {

@@ -55,6 +55,12 @@ func (o operations) Nodes(ctx context.Context) []wire.NodeStatus {
 		} else {
 			s.Error = "did not respond"
 		}
+		switch answered := s.Error == ""; {
+		case s.Alive && !answered:
+			s.Warnings = append(s.Warnings, "its peer port "+m.PeerAddress+" does not answer; run `covey doctor`")
+		case answered && !s.Alive:
+			s.Warnings = append(s.Warnings, "its gossip port "+m.GossipAddress+" does not answer; run `covey doctor`")
+		}
 		out = append(out, s)
 	}
 	slices.SortFunc(out, func(a, b wire.NodeStatus) int { return strings.Compare(a.Name+a.ID, b.Name+b.ID) })
@@ -139,7 +145,10 @@ func (n *Node) warnings(s *wire.Status) []string {
 	if !s.Quorum {
 		warnings = append(warnings, "no quorum: deployed functions keep working, but deploys and other changes fail")
 	}
-	if s.Voters == 1 && s.Voters+s.Standbys+s.Observers > 1 {
+	switch nodes := s.Voters + s.Standbys + s.Observers; {
+	case s.Voters == 1 && nodes > 2:
+		warnings = append(warnings, "only one voter: the other nodes are catching up or unreachable; if this lasts, run `covey doctor`")
+	case s.Voters == 1 && nodes == 2:
 		warnings = append(warnings, "only one voter: losing its disk loses the cluster's state; run at least three nodes")
 	}
 	return append(warnings, n.sandboxWarnings()...)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -52,7 +53,8 @@ func (l *layer) end() error {
 // called only once.
 //
 // The shutdown order is:
-//   - refuse new work, so that load balancers and peers go elsewhere
+//   - fail the readiness check, and give load balancers time to notice
+//   - refuse new work, so that clients and peers go elsewhere
 //   - finish the calls in flight, up to the drain timeout
 //   - stop the instances
 //   - hand over both leaderships and leave gossip, which spares the peers a timeout
@@ -83,6 +85,10 @@ func (n *Node) Run(ctx context.Context) error {
 	<-ctx.Done()
 	cause := context.Cause(ctx)
 	n.log.Info().Msg("node is stopping")
+	if n.api.AnnounceStop() && n.cfg.ShutdownDelay > 0 && errors.Is(cause, context.Canceled) {
+		n.log.Info().Stringer("delay", n.cfg.ShutdownDelay).Msg("waiting for load balancers to notice")
+		<-time.After(n.cfg.ShutdownDelay)
+	}
 	err := errors.Join(n.drain(), front.end(), work.end(), events.end(), ground.end(), n.Close())
 	if cause != nil && !errors.Is(cause, context.Canceled) {
 		err = errors.Join(cause, err)

@@ -33,7 +33,7 @@ func (n *Node) openServices(context.Context) (err error) {
 	s.buckets = bucket.New(n.events, n.quotas, n.cfg.Clock)
 	s.tables = table.New(n.events)
 	requests := &auth.Verifier{
-		Credentials: func() auth.Credentials { return n.cluster.View() }, DayKey: n.keyring.DayKey, Clock: n.cfg.Clock,
+		Credentials: func() auth.Credentials { return n.credentials }, DayKey: n.keyring.DayKey, Clock: n.cfg.Clock,
 	}
 	s.s3, err = s3.New(s3.Config{
 		Objects: s.buckets, Buckets: s3.Sources{Control: control{n.cluster}}, Admit: requests.Object,

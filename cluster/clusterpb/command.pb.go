@@ -1016,7 +1016,9 @@ type PutAlias struct {
 	// Revision that the alias must have; 0 means no check.
 	ExpectedRevision uint64 `protobuf:"varint,4,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
 	// The alias must not exist yet.
-	CreateOnly    bool `protobuf:"varint,5,opt,name=create_only,json=createOnly,proto3" json:"create_only,omitempty"`
+	CreateOnly bool `protobuf:"varint,5,opt,name=create_only,json=createOnly,proto3" json:"create_only,omitempty"`
+	// Take the version from the alias's history instead.
+	Rollback      bool `protobuf:"varint,6,opt,name=rollback,proto3" json:"rollback,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1082,6 +1084,13 @@ func (x *PutAlias) GetExpectedRevision() uint64 {
 func (x *PutAlias) GetCreateOnly() bool {
 	if x != nil {
 		return x.CreateOnly
+	}
+	return false
+}
+
+func (x *PutAlias) GetRollback() bool {
+	if x != nil {
+		return x.Rollback
 	}
 	return false
 }
@@ -2224,14 +2233,15 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12#\n" +
 	"\rwith_triggers\x18\x03 \x01(\bR\fwithTriggers\"G\n" +
 	"\rDeleteVersion\x126\n" +
-	"\aversion\x18\x01 \x01(\v2\x1c.covey.cluster.v1.VersionRefR\aversion\"\xb5\x01\n" +
+	"\aversion\x18\x01 \x01(\v2\x1c.covey.cluster.v1.VersionRefR\aversion\"\xd1\x01\n" +
 	"\bPutAlias\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12-\n" +
 	"\x05alias\x18\x03 \x01(\v2\x17.covey.cluster.v1.AliasR\x05alias\x12+\n" +
 	"\x11expected_revision\x18\x04 \x01(\x04R\x10expectedRevision\x12\x1f\n" +
 	"\vcreate_only\x18\x05 \x01(\bR\n" +
-	"createOnly\"|\n" +
+	"createOnly\x12\x1a\n" +
+	"\brollback\x18\x06 \x01(\bR\brollback\"|\n" +
 	"\vDeleteAlias\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x12\n" +

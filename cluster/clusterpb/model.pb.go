@@ -869,6 +869,9 @@ type Alias struct {
 	Revision      uint64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
 	Description   string `protobuf:"bytes,6,opt,name=description,proto3" json:"description,omitempty"`
 	UpdatedUnixMs int64  `protobuf:"varint,7,opt,name=updated_unix_ms,json=updatedUnixMs,proto3" json:"updated_unix_ms,omitempty"`
+	// The versions that had all of its traffic before, oldest first. Set by the state
+	// machine.
+	History       []uint64 `protobuf:"varint,8,rep,packed,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -950,6 +953,13 @@ func (x *Alias) GetUpdatedUnixMs() int64 {
 		return x.UpdatedUnixMs
 	}
 	return 0
+}
+
+func (x *Alias) GetHistory() []uint64 {
+	if x != nil {
+		return x.History
+	}
+	return nil
 }
 
 // Function is a name with its versions and aliases.
@@ -1905,7 +1915,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\aVersion\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x127\n" +
 	"\x06config\x18\x02 \x01(\v2\x1f.covey.cluster.v1.VersionConfigR\x06config\x12&\n" +
-	"\x0fcreated_unix_ms\x18\x03 \x01(\x03R\rcreatedUnixMs\"\xd4\x01\n" +
+	"\x0fcreated_unix_ms\x18\x03 \x01(\x03R\rcreatedUnixMs\"\xee\x01\n" +
 	"\x05Alias\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
@@ -1913,7 +1923,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\fother_weight\x18\x04 \x01(\x01R\votherWeight\x12\x1a\n" +
 	"\brevision\x18\x05 \x01(\x04R\brevision\x12 \n" +
 	"\vdescription\x18\x06 \x01(\tR\vdescription\x12&\n" +
-	"\x0fupdated_unix_ms\x18\a \x01(\x03R\rupdatedUnixMs\"\x8d\x02\n" +
+	"\x0fupdated_unix_ms\x18\a \x01(\x03R\rupdatedUnixMs\x12\x18\n" +
+	"\ahistory\x18\b \x03(\x04R\ahistory\"\x8d\x02\n" +
 	"\bFunction\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x125\n" +

@@ -194,6 +194,15 @@ func resolveAdvertise(address string, bound int) (string, int, error) {
 	return addr.IP.String(), addr.Port, nil
 }
 
+// Ping sends one probe over UDP and waits up to Timings.ProbeTimeout for the answer.
+func (g *Gossip) Ping(address string) error {
+	to, err := net.ResolveUDPAddr("udp", address)
+	if err == nil {
+		_, err = g.list.Ping("", to) // without a name, any member at the address answers
+	}
+	return err
+}
+
 // Address returns the advertised host:port.
 func (g *Gossip) Address() string { return g.address }
 

@@ -15,10 +15,17 @@ func (d txn) putAlias(op *clusterpb.PutAlias, res *clusterpb.Result) *clusterpb.
 	if old == nil {
 		return noFunction(key)
 	}
+	current := old.Alias(a.Name)
+	var earlier []uint64
+	if op.GetRollback() {
+		if a.Version, earlier = old.previous(current); a.Version == 0 {
+			return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE,
+				"alias %q of %s has no earlier version to return to; choose one with --to", clip(string(a.Name)), key)
+		}
+	}
 	if refusal := checkAlias(old, a); refusal != nil {
 		return refusal
 	}
-	current := old.Alias(a.Name)
 	switch {
 	case current == nil && op.GetExpectedRevision() != 0:
 		return noAlias(key, a.Name)
@@ -32,11 +39,28 @@ func (d txn) putAlias(op *clusterpb.PutAlias, res *clusterpb.Result) *clusterpb.
 	}
 	f := old.clone()
 	res.Revision = d.moveAlias(f, a)
+	if op.GetRollback() {
+		a.History = earlier // another rollback goes further back
+	}
 	res.Version = uint64(a.Version)
 	f.Updated = d.Time()
 	d.setFunction(f)
 	d.fitReservation(f)
 	return nil
+}
+
+// previous returns the last version that had all of an alias's traffic before its current
+// target and still exists, or 0. It also returns the history before that version.
+func (f *Function) previous(a *Alias) (VersionNumber, []uint64) {
+	if a == nil {
+		return 0, nil
+	}
+	for i, number := range slices.Backward(a.History) {
+		if n := VersionNumber(number); f.Version(n) != nil && (n != a.Version || a.Other != 0) {
+			return n, a.History[:i]
+		}
+	}
+	return 0, nil
 }
 
 // checkAlias validates an alias against its function. A zero version is replaced with
@@ -80,9 +104,12 @@ func checkRevision(a *Alias, expected uint64) *clusterpb.Refusal {
 // moveAlias stores an alias in f, which must be a clone, and returns its revision. A
 // later deploy may prune a version that no longer has an alias.
 func (d txn) moveAlias(f *Function, a *Alias) uint64 {
-	a.Revision, a.Updated = 1, d.Time()
+	a.Revision, a.Updated, a.History = 1, d.Time(), nil
 	if old := f.Alias(a.Name); old != nil {
-		a.Revision = old.Revision + 1
+		a.Revision, a.History = old.Revision+1, old.History
+		if old.Other == 0 && (a.Other != 0 || a.Version != old.Version) {
+			a.History = append(slices.Clone(old.History[max(len(old.History)-KeepVersions, 0):]), uint64(old.Version))
+		}
 	}
 	f.setAlias(a)
 	return a.Revision

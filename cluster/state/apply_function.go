@@ -132,8 +132,9 @@ func (d txn) assignFirst(v *Version) {
 // Calls that are running a dropped version finish with the node's own copy.
 func (d txn) pruneVersions(f *Function) {
 	excess := len(f.Versions) - KeepVersions
+	rollback, _ := f.previous(f.Alias(Live))
 	f.Versions = slices.DeleteFunc(f.Versions, func(v *Version) bool {
-		if excess <= 0 || f.Aliased(v.Key.Number) {
+		if excess <= 0 || v.Key.Number == rollback || f.Aliased(v.Key.Number) {
 			return false
 		}
 		excess--

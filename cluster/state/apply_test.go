@@ -89,7 +89,7 @@ func TestDeployIsRefusedWhenNoMemberCanRunIt(t *testing.T) {
 func TestInvalidDeploysAreRefusedWithEveryProblem(t *testing.T) {
 	t.Parallel()
 	l := newHarness(t)
-	l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.MemoryBytes, c.TimeoutMs = 1, 901_000 }), codeInvalid, "memory_bytes is 1, must be between 16777216")
+	l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.MemoryBytes, c.TimeoutMs = 1, 901_000 }), codeInvalid, "memory is 1 bytes; --memory must be between 16MiB")
 	l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.MemoryBytes, c.TimeoutMs = 1, 901_000 }), codeInvalid, "timeout_ms is 901000")
 	cases := []struct {
 		words  string
@@ -461,4 +461,23 @@ func TestNodeLabelsAreBounded(t *testing.T) {
 	l.ok(member("n2", func(m *clusterpb.Member) {
 		m.Labels = map[string]string{"topology.example/zone": "eu-1", "gpu": ""}
 	}))
+}
+
+func TestRollbackReturnsToWhatWasLive(t *testing.T) {
+	t.Parallel()
+	l := newHarness(t)
+	rollback := putAlias("f", &clusterpb.Alias{Name: "live"}, 0)
+	rollback.GetPutAlias().Rollback = true
+	experiment := deploy("f")
+	experiment.GetDeploy().KeepLive = true
+	for _, cmd := range []*clusterpb.Command{deploy("f"), experiment, deploy("f"), deploy("f"), experiment} {
+		l.ok(cmd)
+	}
+	l.ok(putAlias("f", &clusterpb.Alias{Name: "live", Version: 4, Other: 5, OtherWeight: 0.1}, 0))
+	for _, want := range []uint64{4, 3, 1} {
+		if got := l.ok(rollback).GetVersion(); got != want {
+			t.Fatalf("rolled back to %d, want %d", got, want)
+		}
+	}
+	l.no(rollback, clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "--to")
 }

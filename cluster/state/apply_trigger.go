@@ -90,7 +90,7 @@ func (d txn) checkUnused(what string, bound []*clusterpb.Trigger, app AppName, k
 	if len(names) == 0 {
 		return nil
 	}
-	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "%s is used by triggers: %s", what, strings.Join(names, ", "))
+	return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE, "%s is used by triggers: %s; pass --triggers to delete them too", what, strings.Join(names, ", "))
 }
 
 // putTrigger creates or updates a trigger. Its function and source must exist.

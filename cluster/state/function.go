@@ -56,6 +56,8 @@ type Alias struct {
 	Revision    uint64
 	Description string
 	Updated     time.Time
+	// History lists the versions that had all of its traffic before, oldest first.
+	History []uint64
 }
 
 // Key returns the function's key.
@@ -157,7 +159,7 @@ func (f *Function) toPB() *clusterpb.Function {
 func aliasFromPB(p *clusterpb.Alias) *Alias {
 	return &Alias{
 		Name: AliasName(p.GetName()), Version: VersionNumber(p.GetVersion()),
-		Other: VersionNumber(p.GetOther()), OtherWeight: p.GetOtherWeight(),
+		Other: VersionNumber(p.GetOther()), OtherWeight: p.GetOtherWeight(), History: p.GetHistory(),
 		Revision: p.GetRevision(), Description: p.GetDescription(), Updated: fromMillis(p.GetUpdatedUnixMs()),
 	}
 }
@@ -165,7 +167,7 @@ func aliasFromPB(p *clusterpb.Alias) *Alias {
 func (a *Alias) toPB() *clusterpb.Alias {
 	return &clusterpb.Alias{
 		Name: string(a.Name), Version: uint64(a.Version), Other: uint64(a.Other), OtherWeight: a.OtherWeight,
-		Revision: a.Revision, Description: a.Description, UpdatedUnixMs: millis(a.Updated),
+		History: a.History, Revision: a.Revision, Description: a.Description, UpdatedUnixMs: millis(a.Updated),
 	}
 }
 

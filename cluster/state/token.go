@@ -105,11 +105,19 @@ func (d txn) putToken(p *clusterpb.Token) *clusterpb.Refusal {
 	return nil
 }
 
-// revokeToken removes a token. It refuses an unknown ID, which may be a typo.
+// revokeToken removes a token. It refuses an unknown ID, which may be a typo, and the
+// last admin token.
 func (d txn) revokeToken(id TokenID) *clusterpb.Refusal {
 	k := d.Token(id)
 	if k == nil {
 		return noToken(id)
+	}
+	admin := func(t *Token) bool {
+		return t.Kind == clusterpb.TokenKind_TOKEN_KIND_API && t.App == "" && t.Has(clusterpb.Scope_SCOPE_ADMIN) && !t.Expired(d.Time())
+	}
+	if admin(k) && !slices.ContainsFunc(d.Tokens(), func(t *Token) bool { return t.ID != id && admin(t) }) {
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_IN_USE,
+			"%s is the last admin token; first create another with `covey token create --scope admin`", id)
 	}
 	d.dropToken(k)
 	return nil
@@ -134,7 +142,7 @@ func (d txn) useJoinToken(op *clusterpb.UseJoinToken) *clusterpb.Refusal {
 	case k.Uses == 0 || slices.Contains(k.UsedBy, node):
 		return nil
 	case len(k.UsedBy) >= k.Uses:
-		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXPIRED, "the join token has reached its limit of %d uses", k.Uses)
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_EXPIRED, "the join token has reached its limit of %d uses; create another with `covey token create --kind join --uses N`", k.Uses)
 	}
 	used := *k
 	used.UsedBy = append(slices.Clone(k.UsedBy), node)

@@ -33,11 +33,11 @@ const (
 	maxFunctions = 50_000
 	maxMembers   = 20_000
 	maxTokens    = 10_000
-	// Lambda's maximum.
-	maxTimeout = 900 * time.Second
+	// MaxTimeout is the longest that a call may run, as on Lambda.
+	MaxTimeout = 900 * time.Second
 	maxMemory  = 1 << 40
-	// No runtime can start with less.
-	minMemory      = 16 << 20
+	// MinMemory is the lowest memory limit, in bytes. No runtime can start with less.
+	MinMemory      = 16 << 20
 	maxInstances   = 100_000
 	maxConcurrency = 10_000
 	maxQueue       = 1_000_000
@@ -87,8 +87,9 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	p.check(isWord(cfg.GetRuntime(), maxName), "runtime %q is not a valid runtime name", cfg.GetRuntime())
 	p.text("handler", cfg.GetHandler())
 	p.text("description", cfg.GetDescription())
-	between(p, "memory_bytes", cfg.GetMemoryBytes(), minMemory, maxMemory)
-	between(p, "timeout_ms", cfg.GetTimeoutMs(), 1, uint64(maxTimeout.Milliseconds()))
+	p.check(cfg.GetMemoryBytes() >= MinMemory && cfg.GetMemoryBytes() <= maxMemory,
+		"memory is %d bytes; --memory must be between %dMiB and %dGiB, with the unit", cfg.GetMemoryBytes(), MinMemory>>20, maxMemory>>30)
+	p.duration("timeout", cfg.GetTimeoutMs(), MaxTimeout)
 	between(p, "concurrency", cfg.GetConcurrency(), 1, maxConcurrency)
 	p.check(cfg.MaxQueued != nil, "max_queued is missing")
 	between(p, "max_queued", cfg.GetMaxQueued(), 0, maxQueue)
@@ -96,8 +97,8 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	between(p, "min", cfg.GetMin(), 0, maxInstances)
 	p.check(cfg.GetMax() == 0 || cfg.GetMin() <= cfg.GetMax(),
 		"min is %d, more than max, which is %d", cfg.GetMin(), cfg.GetMax())
-	between(p, "idle_ttl_ms", cfg.GetIdleTtlMs(), 1, uint64(maxIdleTTL.Milliseconds()))
-	between(p, "start_timeout_ms", cfg.GetStartTimeoutMs(), 1, uint64(maxStart.Milliseconds()))
+	p.duration("idle-ttl", cfg.GetIdleTtlMs(), maxIdleTTL)
+	p.duration("start-timeout", cfg.GetStartTimeoutMs(), maxStart)
 	p.guarantees(cfg)
 	p.nodeLabels("node_selector", cfg.GetNodeSelector())
 	p.env(cfg.GetEnv())
@@ -121,6 +122,11 @@ func (p *problems) check(ok bool, format string, args ...any) {
 // text limits the size of free text, which every replica keeps in memory.
 func (p *problems) text(field, s string) {
 	p.check(len(s) <= maxText, "%s has %d bytes, at most %d are allowed", field, len(s), maxText)
+}
+
+// duration checks a setting that is stored in milliseconds.
+func (p *problems) duration(flag string, ms uint64, limit time.Duration) {
+	p.check(ms >= 1 && ms <= uint64(limit.Milliseconds()), "--%s is %v, must be between 1ms and %v", flag, time.Duration(ms)*time.Millisecond, limit)
 }
 
 // between checks that n is within an inclusive range.

@@ -174,7 +174,7 @@ func (b *bench) observerCost(ctx context.Context) error {
 
 // join starts n more members in one separate process and waits until all have joined.
 func (b *bench) join(ctx context.Context, dir string, n int) (*proc, error) {
-	token, err := b.cluster.client.CreateJoinToken(ctx, wire.JoinTokenRequest{})
+	token, err := b.cluster.client.CreateJoinToken(ctx, wire.JoinTokenRequest{Uses: 1000})
 	if err != nil {
 		return nil, err
 	}

@@ -149,8 +149,8 @@ type Message struct {
 	// A unique ID, usually a ULID, assigned when the event is accepted. It becomes the
 	// request ID of the resulting invocation.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// A queue delivers messages with the same key one at a time, in order. Empty means
-	// unordered.
+	// A queue delivers messages with the same key in order, one batch at a time. Empty
+	// means unordered.
 	Key         string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	ContentType string `protobuf:"bytes,3,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
 	// Event metadata. The events.Attr constants list the names that Covey interprets.

@@ -48,6 +48,16 @@ func scheduleSettings(t *clusterpb.Trigger) setting.List {
 	}, deliverySettings(t)...)
 }
 
+// NextRun returns when a schedule runs next, without jitter. It returns the zero time if
+// t is not a schedule, is disabled or has no run left.
+func NextRun(t *clusterpb.Trigger, now time.Time) time.Time {
+	s, err := cron.Parse(t.GetSchedule().GetExpression(), t.GetSchedule().GetZone())
+	if err != nil || t.GetDisabled() {
+		return time.Time{}
+	}
+	return s.Next(now).UTC()
+}
+
 func checkInput(text string) error {
 	if !json.Valid([]byte(text)) {
 		return errors.New("must be valid JSON")

@@ -134,7 +134,7 @@ func (s *Sandbox) describe(failed []error) {
 	if d.Level == LevelNone {
 		s.warn("functions can read every file that the daemon can, including its data directory")
 	}
-	s.log.Info().Stringer("level", d.Level).Str("mode", s.mode.name).Msg("sandbox detected")
+	s.log.Info().Stringer("sandbox", d.Level).Str("mode", s.mode.name).Msg("sandbox detected")
 	for _, warning := range d.Warnings {
 		s.log.Warn().Str("reason", warning).Msg("sandbox is weaker than it could be")
 	}

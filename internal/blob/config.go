@@ -63,6 +63,9 @@ type Config struct {
 	// tried first and starts the ReplaceAfter timer. A wrong result costs time but not
 	// data. Required.
 	Alive func(node string) bool
+	// Supervise runs the replication step of Put. It may cancel the step and explain its
+	// error. The default just runs it.
+	Supervise func(ctx context.Context, replicate func(context.Context) error) error
 
 	// Referenced yields every digest that the cluster references, and may query other
 	// nodes. It must return an error if the result could be stale, which prevents any
@@ -124,6 +127,7 @@ type Config struct {
 // DefaultConfig returns the defaults; the required fields are still empty.
 func DefaultConfig() Config {
 	return Config{
+		Supervise:    func(ctx context.Context, replicate func(context.Context) error) error { return replicate(ctx) },
 		Logger:       zerolog.Nop(),
 		ChunkSize:    1 << 20,
 		ChunkTimeout: 20 * time.Second,

@@ -48,7 +48,7 @@ func (s *Store) PutPinned(ctx context.Context, r io.Reader) (_ Digest, _ int64, 
 	if err := st.commit(ctx, d); err != nil {
 		return d, size, err
 	}
-	if err := s.replicate(ctx, d, size); err != nil {
+	if err := s.cfg.Supervise(ctx, func(ctx context.Context) error { return s.replicate(ctx, d, size) }); err != nil {
 		return d, size, err
 	}
 	s.metrics.puts.Inc()

@@ -143,8 +143,11 @@ func fields(args []any) map[string]any {
 			key = fmt.Sprint(args[i])
 		}
 		key = strings.ReplaceAll(key, "-", "_")
-		if key == "error" {
+		switch key {
+		case "error":
 			key = "err"
+		case "level", "time", "message", "node", "component", "group":
+			key = "library_" + key // every line has these, and collectors reject duplicates
 		}
 		m[key] = render(args[i+1])
 	}

@@ -268,9 +268,9 @@ func (s Setting) Check() error {
 func checkRange[T ~uint32 | ~uint64](s Setting, n T) error {
 	switch {
 	case uint64(n) < s.Min:
-		return fmt.Errorf("must be at least %v", T(s.Min))
+		return fmt.Errorf("must be at least %v, not %v", T(s.Min), n)
 	case s.Max > 0 && uint64(n) > s.Max:
-		return fmt.Errorf("must be at most %v", T(s.Max))
+		return fmt.Errorf("must be at most %v, not %v", T(s.Max), n)
 	}
 	return nil
 }

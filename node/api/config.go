@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -15,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/node/api/invocation"
 	"github.com/covey-dev/covey/node/api/management"
 	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
 )
 
 // AccessKeys does the work that needs the secrets of access keys.
@@ -36,6 +38,11 @@ type Config struct {
 	Operations management.Operations
 	Storage    management.Storage
 	AccessKeys AccessKeys
+	// Tokens defaults to the tokens in Control's state.
+	Tokens auth.Tokens
+	// Fresh returns an error if this node may have missed a revocation. Management requests
+	// then fail with it. It may block to ask the leader.
+	Fresh func(context.Context) error
 	// Events and Publisher connect to the event system. Without them, its endpoints
 	// return 503.
 	Events    eventing.Broker
@@ -66,6 +73,7 @@ type Config struct {
 // DefaultConfig returns a Config with every default and no collaborators.
 func DefaultConfig() Config {
 	return Config{
+		Fresh:   func(context.Context) error { return nil },
 		MaxBody: 6 << 20,
 		MaxCode: 256 << 20,
 		Config:  httpserver.DefaultConfig(),

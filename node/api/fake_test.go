@@ -70,6 +70,8 @@ func (n *fakeNode) Warm(_ context.Context, v *state.Version, like []state.Versio
 func (n *fakeNode) Status(context.Context) wire.Status {
 	return wire.Status{ClusterID: "c", Quorum: true}
 }
+func (n *fakeNode) Diagnose(context.Context) []wire.Finding { return []wire.Finding{} }
+
 func (n *fakeNode) Ready(context.Context) []wire.Check { return n.checks }
 func (n *fakeNode) Logs(ctx context.Context, q wire.LogQuery) iter.Seq2[wire.LogLine, error] {
 	return n.logs(ctx, q)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	_ "embed"
 	"net/http"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
@@ -26,7 +27,8 @@ func (s *Server) ownRoutes() []rest.Route {
 // 503 otherwise. ?verbose lists the checks, with details only for callers who may read
 // the cluster.
 func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
-	checks := append([]wire.Check{{Name: "serving", OK: !s.drain.Started(), Detail: "draining"}}, s.cfg.Operations.Ready(r.Context())...)
+	s.probed.Store(new(time.Now()))
+	checks := append([]wire.Check{{Name: "serving", OK: !s.drain.Announced(), Detail: "draining"}}, s.cfg.Operations.Ready(r.Context())...)
 	if checks[0].OK {
 		checks[0].Detail = ""
 	}
@@ -68,7 +70,7 @@ func writeChecks(text *bytes.Buffer, checks []wire.Check, details bool) {
 // mayReadCluster reports whether a request carries a valid token with read access to
 // the cluster.
 func (s *Server) mayReadCluster(r *http.Request) bool {
-	who, err := auth.Authenticate(s.cfg.Control.View(), rest.Header(r, "Authorization"), s.cfg.Clock.Now())
+	who, err := auth.Authenticate(s.cfg.Tokens, rest.Header(r, "Authorization"), s.cfg.Clock.Now())
 	return err == nil && who.Allows(auth.Read, auth.Cluster) == nil
 }
 

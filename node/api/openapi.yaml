@@ -1059,7 +1059,7 @@ paths:
   /v1/apps/{app}/functions/{name}/rollback:
     post:
       operationId: rollback
-      summary: Move an alias to an older version
+      summary: Move an alias back to the version that it had before
       tags: [aliases]
       parameters:
         - $ref: "#/components/parameters/App"
@@ -1714,6 +1714,23 @@ paths:
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Status"}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+  /v1/diagnosis:
+    get:
+      operationId: diagnose
+      summary: Check every node's ports, clock, disk and sandbox
+      tags: [cluster]
+      responses:
+        "200":
+          description: The findings
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/Finding"}}
         "401": {$ref: "#/components/responses/Unauthenticated"}
         "403": {$ref: "#/components/responses/Denied"}
   /v1/nodes:
@@ -2449,6 +2466,15 @@ components:
         took_ns: {type: integer, description: Nanoseconds.}
         error: {type: string}
         started: {type: boolean}
+    Finding:
+      type: object
+      required: [node, check, result, detail]
+      properties:
+        node: {type: string}
+        check: {type: string}
+        result: {type: string, enum: [ok, warning, failed]}
+        detail: {type: string}
+        fix: {type: string}
     Check:
       type: object
       required: [name, ok]
@@ -3038,6 +3064,7 @@ components:
         revision: {type: integer, minimum: 0}
         created: {type: string, format: date-time}
         updated: {type: string, format: date-time}
+        next: {type: string, format: date-time, description: When a schedule runs next}
         warnings: {type: array, items: {type: string}}
     Switch:
       type: object

@@ -167,6 +167,7 @@ func TestSpecHasTheFieldsOfTheTypes(t *testing.T) {
 		wire.Status{},
 		wire.GroupStatus{},
 		wire.Check{},
+		wire.Finding{},
 		wire.DrainRequest{},
 		wire.TokenRequest{},
 		wire.Token{},

@@ -12,12 +12,15 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"sync/atomic"
+	"time"
 
 	"github.com/covey-dev/covey/node/api/eventing"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/invocation"
 	"github.com/covey-dev/covey/node/api/management"
 	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
 )
 
 // Server is a node's HTTP API. It is safe for concurrent use.
@@ -26,6 +29,7 @@ type Server struct {
 	drain  *httpserver.Drain
 	router *rest.Router
 	http   *httpserver.Server
+	probed atomic.Pointer[time.Time] // the last request for /readyz
 }
 
 // New wires a server and registers its metrics. It serves nothing until [Server.Run].
@@ -34,8 +38,14 @@ func New(cfg Config) (*Server, error) {
 		return nil, fmt.Errorf("configure api: %w", err)
 	}
 	cfg.Logger = cfg.Logger.With().Str("component", "api").Logger()
+	if cfg.Tokens == nil {
+		cfg.Tokens = auth.NewDirectory(cfg.Control.View, auth.NewSecret())
+	}
 	s := &Server{cfg: cfg, drain: httpserver.NewDrain()}
-	s.router = &rest.Router{Control: cfg.Control, Services: cfg.Services, Drain: s.drain, Clock: cfg.Clock, Logger: cfg.Logger}
+	s.router = &rest.Router{
+		Tokens: cfg.Tokens, Fresh: cfg.Fresh,
+		Control: cfg.Control, Services: cfg.Services, Drain: s.drain, Clock: cfg.Clock, Logger: cfg.Logger,
+	}
 	s.http = httpserver.New(cfg.Config, s.router, s.drain, cfg.Logger)
 	metrics, err := invocation.NewMetrics(cfg.Registry)
 	if err := errors.Join(err, s.router.Mount(s.routes(metrics), cfg.Registry), s.http.Register(cfg.Registry)); err != nil {
@@ -50,7 +60,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 	bodies := &rest.Bodies{Max: cfg.MaxBody, Timeout: cfg.BodyTimeout}
 	for _, subject := range []interface{ Routes() []rest.Route }{
 		&invocation.Handler{
-			Control: cfg.Control, Invoker: cfg.Invoker, Async: cfg.Async, AccessKeys: cfg.AccessKeys,
+			Control: cfg.Control, Tokens: cfg.Tokens, Invoker: cfg.Invoker, Async: cfg.Async, AccessKeys: cfg.AccessKeys,
 			Bodies: bodies, Drain: s.drain, Metrics: metrics, Clock: cfg.Clock,
 			Logger: cfg.Logger,
 		},
@@ -89,6 +99,18 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.router.Se
 
 // Run serves until ctx is done and then drains; see [httpserver.Server.Run].
 func (s *Server) Run(ctx context.Context) error { return s.http.Run(ctx) }
+
+// probeMemory is how long after a readiness check the server assumes that a load balancer
+// is watching. It covers the longest common interval, AWS's 30 s, twice.
+const probeMemory = time.Minute
+
+// AnnounceStop fails the readiness check and asks clients to close their connections, but
+// keeps serving. It reports whether a load balancer seems to be watching.
+func (s *Server) AnnounceStop() (watched bool) {
+	s.drain.Announce()
+	probed := s.probed.Load()
+	return probed != nil && time.Since(*probed) < probeMemory
+}
 
 // Drain fails the readiness check and rejects new invocations with an error that lets
 // clients retry on another node. Requests in flight continue. It cannot be undone.

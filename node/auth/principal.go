@@ -2,6 +2,7 @@ package auth
 
 import (
 	"crypto/subtle"
+	"fmt"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -62,6 +63,36 @@ type Tokens interface {
 	TokenByHash(hash [32]byte) *state.Token
 }
 
+// LocalID is the ID of a node's own admin token.
+const LocalID state.TokenID = "local"
+
+// Directory holds the credentials that a node accepts: those in the cluster's state, and
+// its own admin token. It is safe for concurrent use.
+type Directory struct {
+	view  func() *state.View
+	local state.Token
+}
+
+var _ Credentials = (*Directory)(nil)
+
+// NewDirectory returns the directory of a node whose own admin token is local.
+func NewDirectory(view func() *state.View, local string) *Directory {
+	return &Directory{view: view, local: state.Token{
+		ID: LocalID, Hash: HashOf(local), Kind: clusterpb.TokenKind_TOKEN_KIND_API, Scopes: []clusterpb.Scope{clusterpb.Scope_SCOPE_ADMIN},
+	}}
+}
+
+// TokenByHash implements [Tokens].
+func (d *Directory) TokenByHash(hash [32]byte) *state.Token {
+	if hash == d.local.Hash {
+		return &d.local
+	}
+	return d.view().TokenByHash(hash)
+}
+
+// Token implements [Keys].
+func (d *Directory) Token(id state.TokenID) *state.Token { return d.view().Token(id) }
+
 // Authenticate returns the principal for an Authorization header, or [ErrNoToken] or
 // [ErrBadToken]. It neither blocks nor allocates.
 func Authenticate(tokens Tokens, header string, now time.Time) (Principal, error) {
@@ -96,14 +127,14 @@ func Function(app state.AppName, name string) Principal {
 	return Principal{ID: state.TokenID(name), App: app, allowed: 1<<Read | 1<<Invoke}
 }
 
-// Allows returns [ErrDenied] unless the caller may perform action in app. Pass
-// [Cluster] for cluster-wide actions.
+// Allows returns an error that wraps [ErrDenied] unless the caller may perform action in
+// app. Pass [Cluster] for cluster-wide actions.
 func (p Principal) Allows(action Action, app state.AppName) error {
-	if p.allowed&(1<<action) == 0 {
-		return ErrDenied
+	if !p.Any(action) {
+		return fmt.Errorf("%w: it lacks the %s scope (covey token create --scope %[2]s)", ErrDenied, action)
 	}
-	if p.App != "" && p.App != app {
-		return ErrDenied
+	if !p.Sees(app) {
+		return fmt.Errorf("%w: it is limited to app %s (--only-app)", ErrDenied, p.App)
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/base32"
 	"encoding/binary"
 	"hash/crc32"
+	"strings"
 )
 
 // Prefix starts every API token so that leak scanners can recognize it. Tokens end in a
@@ -42,4 +43,12 @@ func NewSecret() string {
 	_, _ = rand.Read(raw[:secretBytes])
 	binary.BigEndian.PutUint32(raw[secretBytes:], crc32.ChecksumIEEE(raw[:secretBytes]))
 	return Prefix + encoding().EncodeToString(raw[:])
+}
+
+// WellFormed reports whether secret has the format and checksum that NewSecret gives it.
+func WellFormed(secret string) bool {
+	text, ok := strings.CutPrefix(secret, Prefix)
+	raw, err := encoding().DecodeString(text)
+	return ok && err == nil && len(raw) == secretBytes+checksumBytes &&
+		binary.BigEndian.Uint32(raw[secretBytes:]) == crc32.ChecksumIEEE(raw[:secretBytes])
 }

@@ -53,6 +53,7 @@ func serve(t *testing.T, handle func(w http.ResponseWriter, r *http.Request, nth
 		n.seen = append(n.seen, seen{r.Header.Get(wire.HeaderRequestID), r.Header.Get(wire.HeaderResend), string(body)})
 		nth := len(n.seen)
 		n.mu.Unlock()
+		w.Header().Set(wire.HeaderRequestID, r.Header.Get(wire.HeaderRequestID))
 		handle(w, r, nth)
 	}))
 	t.Cleanup(n.Close)

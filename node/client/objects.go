@@ -121,6 +121,9 @@ func (c *Client) object(ctx context.Context, req *request, read func(*http.Respo
 		if resp.StatusCode == http.StatusServiceUnavailable {
 			problem.Resend = wire.ResendIfIdempotent
 		}
+		if e.Code == "ServiceUnavailable" { // as opposed to SlowDown
+			problem.Code = wire.CodeNoQuorum
+		}
 		// Keep do from treating this as a lost response.
 		return &callerError{err: &Error{Address: resp.Request.URL.Host, Problem: problem}}
 	})

@@ -29,6 +29,11 @@ func (c *Client) Nodes(ctx context.Context) ([]wire.NodeStatus, error) {
 	return list[wire.NodeStatus](ctx, c, "/v1/nodes")
 }
 
+// Diagnose runs the checks of `covey doctor` on every node. It can take several seconds.
+func (c *Client) Diagnose(ctx context.Context) ([]wire.Finding, error) {
+	return list[wire.Finding](ctx, c, "/v1/diagnosis")
+}
+
 // Drain starts or stops draining a node.
 func (c *Client) Drain(ctx context.Context, node string, on bool) error {
 	return c.fetch(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(node)+"/drain", wire.DrainRequest{On: on}, nil, true)

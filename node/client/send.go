@@ -93,8 +93,14 @@ func (c *Client) do(ctx context.Context, req *request, consume func(*http.Respon
 func (c *Client) finalError(req *request, lost, err error) error {
 	if answer, ok := errors.AsType[*Error](err); ok {
 		if lost != nil && answer.Resend != wire.ResendNo {
-			return &UnknownOutcomeError{RequestID: req.id, Err: errors.Join(lost, err)}
+			if !errors.Is(lost, sentinel(answer.Code)) { // do not say the same thing twice
+				err = errors.Join(lost, err)
+			}
+			return &UnknownOutcomeError{RequestID: req.id, Err: err}
 		}
+		return err
+	}
+	if _, ok := errors.AsType[*callerError](err); ok {
 		return err
 	}
 	if lost == nil {
@@ -167,6 +173,13 @@ func (c *Client) attempt(ctx context.Context, ep *endpoint, req *request, repeat
 	}
 	if resp.Header.Get(wire.HeaderError) != "" || isProblem(resp) {
 		return readProblem(resp, ep.prefix)
+	}
+	if req.invocation && resp.Header.Get(wire.HeaderRequestID) == "" {
+		// A function may return any status, so only the header tells it from a proxy.
+		return &Error{Address: ep.prefix, Problem: wire.Problem{
+			Status: resp.StatusCode, Code: wire.CodeUnavailable, Resend: wire.ResendIfIdempotent,
+			Detail: fmt.Sprintf("%s answered %q, but not as a Covey node; check the address and any proxy in between", ep.prefix, resp.Status),
+		}}
 	}
 	if err := consume(resp); err != nil {
 		if _, ok := errors.AsType[*callerError](err); ok {

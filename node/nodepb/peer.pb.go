@@ -772,6 +772,87 @@ func (*StatusRequest) Descriptor() ([]byte, []int) {
 	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{9}
 }
 
+type DiagnoseRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiagnoseRequest) Reset() {
+	*x = DiagnoseRequest{}
+	mi := &file_node_nodepb_peer_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiagnoseRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiagnoseRequest) ProtoMessage() {}
+
+func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_node_nodepb_peer_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
+func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{10}
+}
+
+type DiagnoseReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The JSON form of []wire.Finding.
+	Findings      []byte `protobuf:"bytes,1,opt,name=findings,proto3" json:"findings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiagnoseReply) Reset() {
+	*x = DiagnoseReply{}
+	mi := &file_node_nodepb_peer_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiagnoseReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiagnoseReply) ProtoMessage() {}
+
+func (x *DiagnoseReply) ProtoReflect() protoreflect.Message {
+	mi := &file_node_nodepb_peer_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiagnoseReply.ProtoReflect.Descriptor instead.
+func (*DiagnoseReply) Descriptor() ([]byte, []int) {
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *DiagnoseReply) GetFindings() []byte {
+	if x != nil {
+		return x.Findings
+	}
+	return nil
+}
+
 type PingRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -780,7 +861,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[10]
+	mi := &file_node_nodepb_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -792,7 +873,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[10]
+	mi := &file_node_nodepb_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -805,7 +886,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{10}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{12}
 }
 
 type PingReply struct {
@@ -818,7 +899,7 @@ type PingReply struct {
 
 func (x *PingReply) Reset() {
 	*x = PingReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[11]
+	mi := &file_node_nodepb_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -830,7 +911,7 @@ func (x *PingReply) String() string {
 func (*PingReply) ProtoMessage() {}
 
 func (x *PingReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[11]
+	mi := &file_node_nodepb_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -843,7 +924,7 @@ func (x *PingReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingReply.ProtoReflect.Descriptor instead.
 func (*PingReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{11}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PingReply) GetSettled() []*SettledShare {
@@ -865,7 +946,7 @@ type SettledShare struct {
 
 func (x *SettledShare) Reset() {
 	*x = SettledShare{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[12]
+	mi := &file_node_nodepb_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -877,7 +958,7 @@ func (x *SettledShare) String() string {
 func (*SettledShare) ProtoMessage() {}
 
 func (x *SettledShare) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[12]
+	mi := &file_node_nodepb_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -890,7 +971,7 @@ func (x *SettledShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledShare.ProtoReflect.Descriptor instead.
 func (*SettledShare) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{12}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SettledShare) GetApp() string {
@@ -933,7 +1014,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[13]
+	mi := &file_node_nodepb_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -945,7 +1026,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[13]
+	mi := &file_node_nodepb_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -958,7 +1039,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{13}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *StatusReply) GetInstances() int64 {
@@ -1047,7 +1128,7 @@ type InstanceStatus struct {
 
 func (x *InstanceStatus) Reset() {
 	*x = InstanceStatus{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[14]
+	mi := &file_node_nodepb_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1059,7 +1140,7 @@ func (x *InstanceStatus) String() string {
 func (*InstanceStatus) ProtoMessage() {}
 
 func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[14]
+	mi := &file_node_nodepb_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1072,7 +1153,7 @@ func (x *InstanceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstanceStatus.ProtoReflect.Descriptor instead.
 func (*InstanceStatus) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{14}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *InstanceStatus) GetApp() string {
@@ -1143,7 +1224,7 @@ type TrafficRequest struct {
 
 func (x *TrafficRequest) Reset() {
 	*x = TrafficRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[15]
+	mi := &file_node_nodepb_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1155,7 +1236,7 @@ func (x *TrafficRequest) String() string {
 func (*TrafficRequest) ProtoMessage() {}
 
 func (x *TrafficRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[15]
+	mi := &file_node_nodepb_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1168,7 +1249,7 @@ func (x *TrafficRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrafficRequest.ProtoReflect.Descriptor instead.
 func (*TrafficRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{15}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TrafficRequest) GetSince() uint64 {
@@ -1206,7 +1287,7 @@ type TrafficReply struct {
 
 func (x *TrafficReply) Reset() {
 	*x = TrafficReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[16]
+	mi := &file_node_nodepb_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1218,7 +1299,7 @@ func (x *TrafficReply) String() string {
 func (*TrafficReply) ProtoMessage() {}
 
 func (x *TrafficReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[16]
+	mi := &file_node_nodepb_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1231,7 +1312,7 @@ func (x *TrafficReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrafficReply.ProtoReflect.Descriptor instead.
 func (*TrafficReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{16}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TrafficReply) GetBoot() uint64 {
@@ -1321,7 +1402,7 @@ type VersionTraffic struct {
 
 func (x *VersionTraffic) Reset() {
 	*x = VersionTraffic{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[17]
+	mi := &file_node_nodepb_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1333,7 +1414,7 @@ func (x *VersionTraffic) String() string {
 func (*VersionTraffic) ProtoMessage() {}
 
 func (x *VersionTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[17]
+	mi := &file_node_nodepb_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1346,7 +1427,7 @@ func (x *VersionTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionTraffic.ProtoReflect.Descriptor instead.
 func (*VersionTraffic) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{17}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *VersionTraffic) GetApp() string {
@@ -1440,7 +1521,7 @@ type BlobPutRequest struct {
 
 func (x *BlobPutRequest) Reset() {
 	*x = BlobPutRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[18]
+	mi := &file_node_nodepb_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1452,7 +1533,7 @@ func (x *BlobPutRequest) String() string {
 func (*BlobPutRequest) ProtoMessage() {}
 
 func (x *BlobPutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[18]
+	mi := &file_node_nodepb_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1465,7 +1546,7 @@ func (x *BlobPutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobPutRequest.ProtoReflect.Descriptor instead.
 func (*BlobPutRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{18}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *BlobPutRequest) GetDigest() []byte {
@@ -1506,7 +1587,7 @@ type BlobPutReply struct {
 
 func (x *BlobPutReply) Reset() {
 	*x = BlobPutReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[19]
+	mi := &file_node_nodepb_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1518,7 +1599,7 @@ func (x *BlobPutReply) String() string {
 func (*BlobPutReply) ProtoMessage() {}
 
 func (x *BlobPutReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[19]
+	mi := &file_node_nodepb_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1531,7 +1612,7 @@ func (x *BlobPutReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobPutReply.ProtoReflect.Descriptor instead.
 func (*BlobPutReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{19}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *BlobPutReply) GetNext() int64 {
@@ -1552,7 +1633,7 @@ type BlobGetRequest struct {
 
 func (x *BlobGetRequest) Reset() {
 	*x = BlobGetRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[20]
+	mi := &file_node_nodepb_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1564,7 +1645,7 @@ func (x *BlobGetRequest) String() string {
 func (*BlobGetRequest) ProtoMessage() {}
 
 func (x *BlobGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[20]
+	mi := &file_node_nodepb_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1577,7 +1658,7 @@ func (x *BlobGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobGetRequest.ProtoReflect.Descriptor instead.
 func (*BlobGetRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{20}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *BlobGetRequest) GetDigest() []byte {
@@ -1612,7 +1693,7 @@ type BlobGetReply struct {
 
 func (x *BlobGetReply) Reset() {
 	*x = BlobGetReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[21]
+	mi := &file_node_nodepb_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1624,7 +1705,7 @@ func (x *BlobGetReply) String() string {
 func (*BlobGetReply) ProtoMessage() {}
 
 func (x *BlobGetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[21]
+	mi := &file_node_nodepb_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1637,7 +1718,7 @@ func (x *BlobGetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobGetReply.ProtoReflect.Descriptor instead.
 func (*BlobGetReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{21}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *BlobGetReply) GetData() []byte {
@@ -1663,7 +1744,7 @@ type BlobHasRequest struct {
 
 func (x *BlobHasRequest) Reset() {
 	*x = BlobHasRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[22]
+	mi := &file_node_nodepb_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1675,7 +1756,7 @@ func (x *BlobHasRequest) String() string {
 func (*BlobHasRequest) ProtoMessage() {}
 
 func (x *BlobHasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[22]
+	mi := &file_node_nodepb_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1688,7 +1769,7 @@ func (x *BlobHasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobHasRequest.ProtoReflect.Descriptor instead.
 func (*BlobHasRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{22}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *BlobHasRequest) GetDigests() [][]byte {
@@ -1707,7 +1788,7 @@ type BlobHasReply struct {
 
 func (x *BlobHasReply) Reset() {
 	*x = BlobHasReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[23]
+	mi := &file_node_nodepb_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1719,7 +1800,7 @@ func (x *BlobHasReply) String() string {
 func (*BlobHasReply) ProtoMessage() {}
 
 func (x *BlobHasReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[23]
+	mi := &file_node_nodepb_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1732,7 +1813,7 @@ func (x *BlobHasReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobHasReply.ProtoReflect.Descriptor instead.
 func (*BlobHasReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{23}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *BlobHasReply) GetHas() []bool {
@@ -1753,7 +1834,7 @@ type SealRequest struct {
 
 func (x *SealRequest) Reset() {
 	*x = SealRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[24]
+	mi := &file_node_nodepb_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1765,7 +1846,7 @@ func (x *SealRequest) String() string {
 func (*SealRequest) ProtoMessage() {}
 
 func (x *SealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[24]
+	mi := &file_node_nodepb_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1778,7 +1859,7 @@ func (x *SealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealRequest.ProtoReflect.Descriptor instead.
 func (*SealRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{24}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SealRequest) GetId() string {
@@ -1804,7 +1885,7 @@ type SealReply struct {
 
 func (x *SealReply) Reset() {
 	*x = SealReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[25]
+	mi := &file_node_nodepb_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1816,7 +1897,7 @@ func (x *SealReply) String() string {
 func (*SealReply) ProtoMessage() {}
 
 func (x *SealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[25]
+	mi := &file_node_nodepb_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1829,7 +1910,7 @@ func (x *SealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealReply.ProtoReflect.Descriptor instead.
 func (*SealReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{25}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SealReply) GetSealed() []byte {
@@ -1851,7 +1932,7 @@ type DayRequest struct {
 
 func (x *DayRequest) Reset() {
 	*x = DayRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[26]
+	mi := &file_node_nodepb_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1863,7 +1944,7 @@ func (x *DayRequest) String() string {
 func (*DayRequest) ProtoMessage() {}
 
 func (x *DayRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[26]
+	mi := &file_node_nodepb_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1876,7 +1957,7 @@ func (x *DayRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DayRequest.ProtoReflect.Descriptor instead.
 func (*DayRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{26}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DayRequest) GetId() string {
@@ -1903,7 +1984,7 @@ type DayReply struct {
 
 func (x *DayReply) Reset() {
 	*x = DayReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[27]
+	mi := &file_node_nodepb_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1915,7 +1996,7 @@ func (x *DayReply) String() string {
 func (*DayReply) ProtoMessage() {}
 
 func (x *DayReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[27]
+	mi := &file_node_nodepb_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1928,7 +2009,7 @@ func (x *DayReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DayReply.ProtoReflect.Descriptor instead.
 func (*DayReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{27}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DayReply) GetOutcome() DayOutcome {
@@ -2006,7 +2087,10 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"\bstarting\x18\x03 \x01(\x03R\bstarting\x12\x18\n" +
 	"\aproblem\x18\x04 \x01(\tR\aproblem\x12\x16\n" +
 	"\x06failed\x18\x05 \x01(\bR\x06failed\"\x0f\n" +
-	"\rStatusRequest\"\r\n" +
+	"\rStatusRequest\"\x11\n" +
+	"\x0fDiagnoseRequest\"+\n" +
+	"\rDiagnoseReply\x12\x1a\n" +
+	"\bfindings\x18\x01 \x01(\fR\bfindings\"\r\n" +
 	"\vPingRequest\"B\n" +
 	"\tPingReply\x125\n" +
 	"\asettled\x18\x01 \x03(\v2\x1b.covey.node.v1.SettledShareR\asettled\"R\n" +
@@ -2096,13 +2180,14 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"\x17DAY_OUTCOME_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fDAY_OUTCOME_KEY\x10\x01\x12\x17\n" +
 	"\x13DAY_OUTCOME_UNKNOWN\x10\x02\x12\x14\n" +
-	"\x10DAY_OUTCOME_LOST\x10\x032\x96\x03\n" +
+	"\x10DAY_OUTCOME_LOST\x10\x032\xe0\x03\n" +
 	"\x05Query\x12<\n" +
 	"\x04Logs\x12\x1a.covey.node.v1.LogsRequest\x1a\x16.covey.node.v1.LogLine0\x01\x12?\n" +
 	"\x05Usage\x12\x1b.covey.node.v1.UsageRequest\x1a\x19.covey.node.v1.UsageReply\x12E\n" +
 	"\aExplain\x12\x1d.covey.node.v1.ExplainRequest\x1a\x1b.covey.node.v1.ExplainReply\x12B\n" +
 	"\x06Status\x12\x1c.covey.node.v1.StatusRequest\x1a\x1a.covey.node.v1.StatusReply\x12E\n" +
-	"\aTraffic\x12\x1d.covey.node.v1.TrafficRequest\x1a\x1b.covey.node.v1.TrafficReply\x12<\n" +
+	"\aTraffic\x12\x1d.covey.node.v1.TrafficRequest\x1a\x1b.covey.node.v1.TrafficReply\x12H\n" +
+	"\bDiagnose\x12\x1e.covey.node.v1.DiagnoseRequest\x1a\x1c.covey.node.v1.DiagnoseReply\x12<\n" +
 	"\x04Ping\x12\x1a.covey.node.v1.PingRequest\x1a\x18.covey.node.v1.PingReply2I\n" +
 	"\tInstances\x12<\n" +
 	"\x04Warm\x12\x1a.covey.node.v1.WarmRequest\x1a\x18.covey.node.v1.WarmReply2\xd0\x01\n" +
@@ -2127,71 +2212,75 @@ func file_node_nodepb_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_node_nodepb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_node_nodepb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_node_nodepb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_node_nodepb_peer_proto_goTypes = []any{
-	(DayOutcome)(0),        // 0: covey.node.v1.DayOutcome
-	(*LogsRequest)(nil),    // 1: covey.node.v1.LogsRequest
-	(*LogLine)(nil),        // 2: covey.node.v1.LogLine
-	(*UsageRequest)(nil),   // 3: covey.node.v1.UsageRequest
-	(*UsageReply)(nil),     // 4: covey.node.v1.UsageReply
-	(*UsageRow)(nil),       // 5: covey.node.v1.UsageRow
-	(*ExplainRequest)(nil), // 6: covey.node.v1.ExplainRequest
-	(*ExplainReply)(nil),   // 7: covey.node.v1.ExplainReply
-	(*WarmRequest)(nil),    // 8: covey.node.v1.WarmRequest
-	(*WarmReply)(nil),      // 9: covey.node.v1.WarmReply
-	(*StatusRequest)(nil),  // 10: covey.node.v1.StatusRequest
-	(*PingRequest)(nil),    // 11: covey.node.v1.PingRequest
-	(*PingReply)(nil),      // 12: covey.node.v1.PingReply
-	(*SettledShare)(nil),   // 13: covey.node.v1.SettledShare
-	(*StatusReply)(nil),    // 14: covey.node.v1.StatusReply
-	(*InstanceStatus)(nil), // 15: covey.node.v1.InstanceStatus
-	(*TrafficRequest)(nil), // 16: covey.node.v1.TrafficRequest
-	(*TrafficReply)(nil),   // 17: covey.node.v1.TrafficReply
-	(*VersionTraffic)(nil), // 18: covey.node.v1.VersionTraffic
-	(*BlobPutRequest)(nil), // 19: covey.node.v1.BlobPutRequest
-	(*BlobPutReply)(nil),   // 20: covey.node.v1.BlobPutReply
-	(*BlobGetRequest)(nil), // 21: covey.node.v1.BlobGetRequest
-	(*BlobGetReply)(nil),   // 22: covey.node.v1.BlobGetReply
-	(*BlobHasRequest)(nil), // 23: covey.node.v1.BlobHasRequest
-	(*BlobHasReply)(nil),   // 24: covey.node.v1.BlobHasReply
-	(*SealRequest)(nil),    // 25: covey.node.v1.SealRequest
-	(*SealReply)(nil),      // 26: covey.node.v1.SealReply
-	(*DayRequest)(nil),     // 27: covey.node.v1.DayRequest
-	(*DayReply)(nil),       // 28: covey.node.v1.DayReply
+	(DayOutcome)(0),         // 0: covey.node.v1.DayOutcome
+	(*LogsRequest)(nil),     // 1: covey.node.v1.LogsRequest
+	(*LogLine)(nil),         // 2: covey.node.v1.LogLine
+	(*UsageRequest)(nil),    // 3: covey.node.v1.UsageRequest
+	(*UsageReply)(nil),      // 4: covey.node.v1.UsageReply
+	(*UsageRow)(nil),        // 5: covey.node.v1.UsageRow
+	(*ExplainRequest)(nil),  // 6: covey.node.v1.ExplainRequest
+	(*ExplainReply)(nil),    // 7: covey.node.v1.ExplainReply
+	(*WarmRequest)(nil),     // 8: covey.node.v1.WarmRequest
+	(*WarmReply)(nil),       // 9: covey.node.v1.WarmReply
+	(*StatusRequest)(nil),   // 10: covey.node.v1.StatusRequest
+	(*DiagnoseRequest)(nil), // 11: covey.node.v1.DiagnoseRequest
+	(*DiagnoseReply)(nil),   // 12: covey.node.v1.DiagnoseReply
+	(*PingRequest)(nil),     // 13: covey.node.v1.PingRequest
+	(*PingReply)(nil),       // 14: covey.node.v1.PingReply
+	(*SettledShare)(nil),    // 15: covey.node.v1.SettledShare
+	(*StatusReply)(nil),     // 16: covey.node.v1.StatusReply
+	(*InstanceStatus)(nil),  // 17: covey.node.v1.InstanceStatus
+	(*TrafficRequest)(nil),  // 18: covey.node.v1.TrafficRequest
+	(*TrafficReply)(nil),    // 19: covey.node.v1.TrafficReply
+	(*VersionTraffic)(nil),  // 20: covey.node.v1.VersionTraffic
+	(*BlobPutRequest)(nil),  // 21: covey.node.v1.BlobPutRequest
+	(*BlobPutReply)(nil),    // 22: covey.node.v1.BlobPutReply
+	(*BlobGetRequest)(nil),  // 23: covey.node.v1.BlobGetRequest
+	(*BlobGetReply)(nil),    // 24: covey.node.v1.BlobGetReply
+	(*BlobHasRequest)(nil),  // 25: covey.node.v1.BlobHasRequest
+	(*BlobHasReply)(nil),    // 26: covey.node.v1.BlobHasReply
+	(*SealRequest)(nil),     // 27: covey.node.v1.SealRequest
+	(*SealReply)(nil),       // 28: covey.node.v1.SealReply
+	(*DayRequest)(nil),      // 29: covey.node.v1.DayRequest
+	(*DayReply)(nil),        // 30: covey.node.v1.DayReply
 }
 var file_node_nodepb_peer_proto_depIdxs = []int32{
 	5,  // 0: covey.node.v1.UsageReply.rows:type_name -> covey.node.v1.UsageRow
-	13, // 1: covey.node.v1.PingReply.settled:type_name -> covey.node.v1.SettledShare
-	15, // 2: covey.node.v1.StatusReply.functions:type_name -> covey.node.v1.InstanceStatus
-	14, // 3: covey.node.v1.TrafficReply.status:type_name -> covey.node.v1.StatusReply
-	18, // 4: covey.node.v1.TrafficReply.versions:type_name -> covey.node.v1.VersionTraffic
+	15, // 1: covey.node.v1.PingReply.settled:type_name -> covey.node.v1.SettledShare
+	17, // 2: covey.node.v1.StatusReply.functions:type_name -> covey.node.v1.InstanceStatus
+	16, // 3: covey.node.v1.TrafficReply.status:type_name -> covey.node.v1.StatusReply
+	20, // 4: covey.node.v1.TrafficReply.versions:type_name -> covey.node.v1.VersionTraffic
 	0,  // 5: covey.node.v1.DayReply.outcome:type_name -> covey.node.v1.DayOutcome
 	1,  // 6: covey.node.v1.Query.Logs:input_type -> covey.node.v1.LogsRequest
 	3,  // 7: covey.node.v1.Query.Usage:input_type -> covey.node.v1.UsageRequest
 	6,  // 8: covey.node.v1.Query.Explain:input_type -> covey.node.v1.ExplainRequest
 	10, // 9: covey.node.v1.Query.Status:input_type -> covey.node.v1.StatusRequest
-	16, // 10: covey.node.v1.Query.Traffic:input_type -> covey.node.v1.TrafficRequest
-	11, // 11: covey.node.v1.Query.Ping:input_type -> covey.node.v1.PingRequest
-	8,  // 12: covey.node.v1.Instances.Warm:input_type -> covey.node.v1.WarmRequest
-	19, // 13: covey.node.v1.Blobs.Put:input_type -> covey.node.v1.BlobPutRequest
-	21, // 14: covey.node.v1.Blobs.Get:input_type -> covey.node.v1.BlobGetRequest
-	23, // 15: covey.node.v1.Blobs.Has:input_type -> covey.node.v1.BlobHasRequest
-	25, // 16: covey.node.v1.Keys.Seal:input_type -> covey.node.v1.SealRequest
-	27, // 17: covey.node.v1.Keys.Day:input_type -> covey.node.v1.DayRequest
-	2,  // 18: covey.node.v1.Query.Logs:output_type -> covey.node.v1.LogLine
-	4,  // 19: covey.node.v1.Query.Usage:output_type -> covey.node.v1.UsageReply
-	7,  // 20: covey.node.v1.Query.Explain:output_type -> covey.node.v1.ExplainReply
-	14, // 21: covey.node.v1.Query.Status:output_type -> covey.node.v1.StatusReply
-	17, // 22: covey.node.v1.Query.Traffic:output_type -> covey.node.v1.TrafficReply
-	12, // 23: covey.node.v1.Query.Ping:output_type -> covey.node.v1.PingReply
-	9,  // 24: covey.node.v1.Instances.Warm:output_type -> covey.node.v1.WarmReply
-	20, // 25: covey.node.v1.Blobs.Put:output_type -> covey.node.v1.BlobPutReply
-	22, // 26: covey.node.v1.Blobs.Get:output_type -> covey.node.v1.BlobGetReply
-	24, // 27: covey.node.v1.Blobs.Has:output_type -> covey.node.v1.BlobHasReply
-	26, // 28: covey.node.v1.Keys.Seal:output_type -> covey.node.v1.SealReply
-	28, // 29: covey.node.v1.Keys.Day:output_type -> covey.node.v1.DayReply
-	18, // [18:30] is the sub-list for method output_type
-	6,  // [6:18] is the sub-list for method input_type
+	18, // 10: covey.node.v1.Query.Traffic:input_type -> covey.node.v1.TrafficRequest
+	11, // 11: covey.node.v1.Query.Diagnose:input_type -> covey.node.v1.DiagnoseRequest
+	13, // 12: covey.node.v1.Query.Ping:input_type -> covey.node.v1.PingRequest
+	8,  // 13: covey.node.v1.Instances.Warm:input_type -> covey.node.v1.WarmRequest
+	21, // 14: covey.node.v1.Blobs.Put:input_type -> covey.node.v1.BlobPutRequest
+	23, // 15: covey.node.v1.Blobs.Get:input_type -> covey.node.v1.BlobGetRequest
+	25, // 16: covey.node.v1.Blobs.Has:input_type -> covey.node.v1.BlobHasRequest
+	27, // 17: covey.node.v1.Keys.Seal:input_type -> covey.node.v1.SealRequest
+	29, // 18: covey.node.v1.Keys.Day:input_type -> covey.node.v1.DayRequest
+	2,  // 19: covey.node.v1.Query.Logs:output_type -> covey.node.v1.LogLine
+	4,  // 20: covey.node.v1.Query.Usage:output_type -> covey.node.v1.UsageReply
+	7,  // 21: covey.node.v1.Query.Explain:output_type -> covey.node.v1.ExplainReply
+	16, // 22: covey.node.v1.Query.Status:output_type -> covey.node.v1.StatusReply
+	19, // 23: covey.node.v1.Query.Traffic:output_type -> covey.node.v1.TrafficReply
+	12, // 24: covey.node.v1.Query.Diagnose:output_type -> covey.node.v1.DiagnoseReply
+	14, // 25: covey.node.v1.Query.Ping:output_type -> covey.node.v1.PingReply
+	9,  // 26: covey.node.v1.Instances.Warm:output_type -> covey.node.v1.WarmReply
+	22, // 27: covey.node.v1.Blobs.Put:output_type -> covey.node.v1.BlobPutReply
+	24, // 28: covey.node.v1.Blobs.Get:output_type -> covey.node.v1.BlobGetReply
+	26, // 29: covey.node.v1.Blobs.Has:output_type -> covey.node.v1.BlobHasReply
+	28, // 30: covey.node.v1.Keys.Seal:output_type -> covey.node.v1.SealReply
+	30, // 31: covey.node.v1.Keys.Day:output_type -> covey.node.v1.DayReply
+	19, // [19:32] is the sub-list for method output_type
+	6,  // [6:19] is the sub-list for method input_type
 	6,  // [6:6] is the sub-list for extension type_name
 	6,  // [6:6] is the sub-list for extension extendee
 	0,  // [0:6] is the sub-list for field type_name
@@ -2208,7 +2297,7 @@ func file_node_nodepb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_nodepb_peer_proto_rawDesc), len(file_node_nodepb_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   28,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

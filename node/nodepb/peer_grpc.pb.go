@@ -22,12 +22,13 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Query_Logs_FullMethodName    = "/covey.node.v1.Query/Logs"
-	Query_Usage_FullMethodName   = "/covey.node.v1.Query/Usage"
-	Query_Explain_FullMethodName = "/covey.node.v1.Query/Explain"
-	Query_Status_FullMethodName  = "/covey.node.v1.Query/Status"
-	Query_Traffic_FullMethodName = "/covey.node.v1.Query/Traffic"
-	Query_Ping_FullMethodName    = "/covey.node.v1.Query/Ping"
+	Query_Logs_FullMethodName     = "/covey.node.v1.Query/Logs"
+	Query_Usage_FullMethodName    = "/covey.node.v1.Query/Usage"
+	Query_Explain_FullMethodName  = "/covey.node.v1.Query/Explain"
+	Query_Status_FullMethodName   = "/covey.node.v1.Query/Status"
+	Query_Traffic_FullMethodName  = "/covey.node.v1.Query/Traffic"
+	Query_Diagnose_FullMethodName = "/covey.node.v1.Query/Diagnose"
+	Query_Ping_FullMethodName     = "/covey.node.v1.Query/Ping"
 )
 
 // QueryClient is the client API for Query service.
@@ -46,6 +47,8 @@ type QueryClient interface {
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusReply, error)
 	// Traffic returns this node's call counters and load, for covey top.
 	Traffic(ctx context.Context, in *TrafficRequest, opts ...grpc.CallOption) (*TrafficReply, error)
+	// Diagnose checks this node and its connections to the others, for covey doctor.
+	Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (*DiagnoseReply, error)
 	// Ping tells the leader's planner that this node is reachable.
 	Ping(ctx context.Context, in *PingRequest, opts ...grpc.CallOption) (*PingReply, error)
 }
@@ -117,6 +120,16 @@ func (c *queryClient) Traffic(ctx context.Context, in *TrafficRequest, opts ...g
 	return out, nil
 }
 
+func (c *queryClient) Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (*DiagnoseReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DiagnoseReply)
+	err := c.cc.Invoke(ctx, Query_Diagnose_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *queryClient) Ping(ctx context.Context, in *PingRequest, opts ...grpc.CallOption) (*PingReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(PingReply)
@@ -143,6 +156,8 @@ type QueryServer interface {
 	Status(context.Context, *StatusRequest) (*StatusReply, error)
 	// Traffic returns this node's call counters and load, for covey top.
 	Traffic(context.Context, *TrafficRequest) (*TrafficReply, error)
+	// Diagnose checks this node and its connections to the others, for covey doctor.
+	Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseReply, error)
 	// Ping tells the leader's planner that this node is reachable.
 	Ping(context.Context, *PingRequest) (*PingReply, error)
 	mustEmbedUnimplementedQueryServer()
@@ -169,6 +184,9 @@ func (UnimplementedQueryServer) Status(context.Context, *StatusRequest) (*Status
 }
 func (UnimplementedQueryServer) Traffic(context.Context, *TrafficRequest) (*TrafficReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Traffic not implemented")
+}
+func (UnimplementedQueryServer) Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Diagnose not implemented")
 }
 func (UnimplementedQueryServer) Ping(context.Context, *PingRequest) (*PingReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Ping not implemented")
@@ -277,6 +295,24 @@ func _Query_Traffic_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Query_Diagnose_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DiagnoseRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueryServer).Diagnose(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Query_Diagnose_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueryServer).Diagnose(ctx, req.(*DiagnoseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Query_Ping_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(PingRequest)
 	if err := dec(in); err != nil {
@@ -317,6 +353,10 @@ var Query_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Traffic",
 			Handler:    _Query_Traffic_Handler,
+		},
+		{
+			MethodName: "Diagnose",
+			Handler:    _Query_Diagnose_Handler,
 		},
 		{
 			MethodName: "Ping",

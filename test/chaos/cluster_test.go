@@ -55,7 +55,7 @@ func newCluster(t *testing.T, n int, logs string, j *journal) *cluster {
 	if c.token, err = corenode.ReadAdminToken(first.dir); err != nil {
 		t.Fatal(err)
 	}
-	join, err := c.client(first).CreateJoinToken(t.Context(), wire.JoinTokenRequest{})
+	join, err := c.client(first).CreateJoinToken(t.Context(), wire.JoinTokenRequest{Uses: n})
 	if err != nil {
 		t.Fatal(err)
 	}

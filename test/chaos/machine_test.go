@@ -102,6 +102,7 @@ func (m *machine) launchLocked(flags ...string) error {
 	host := m.addr.String()
 	cmd := exec.Command(m.program, append([]string{
 		"start", "--name", m.name, "--data-dir", m.dir, "--advertise", host, "--api", m.api(),
+		"--shutdown-delay", "0",
 		"--peer", host + ":7071", "--gossip", host + ":7072", "--node-memory", "2GiB", "--log-format", "json",
 	}, flags...)...)
 	for _, pair := range os.Environ() {

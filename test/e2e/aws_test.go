@@ -248,7 +248,7 @@ func TestIntegrationAWSCommandInvokes(t *testing.T) {
 	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "(UnknownOperationException) when calling the ListFunctions operation: Covey supports Lambda's Invoke") {
 		t.Errorf("list-functions: %v\n%s", err, out)
 	}
-	c.covey("token", "delete", id, "--data-dir", c.nodes[0].dir)
+	c.covey("token", "delete", "--yes", id, "--data-dir", c.nodes[0].dir)
 	if _, _, failure = aws(secret, "--function-name", "hello"); !strings.Contains(failure, "(UnrecognizedClientException)") {
 		t.Errorf("revoked key: %s", failure)
 	}

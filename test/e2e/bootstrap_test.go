@@ -51,7 +51,7 @@ func TestWipedDiskGetsANewID(t *testing.T) {
 	}
 	mustCall(t, c.client(second), "noted", ledger.Order{Op: ledger.OpNote}, nil)
 	// Removing the old ID retires it.
-	c.covey("node", "delete", old, "--data-dir", c.nodes[0].dir)
+	c.covey("node", "delete", "--yes", old, "--data-dir", c.nodes[0].dir)
 	await(t, 15*time.Second, "old id is gone", func() error {
 		nodes, err := c.list(second)
 		for _, n := range nodes {

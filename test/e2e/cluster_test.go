@@ -71,7 +71,7 @@ func adminToken(t testing.TB, n *node) string {
 // joinToken creates a join token with the CLI.
 func (c *cluster) joinToken() string {
 	c.t.Helper()
-	out := c.covey("token", "create", "--kind", "join", "--data-dir", c.nodes[0].dir)
+	out := c.covey("token", "create", "--kind", "join", "--uses", "99", "--data-dir", c.nodes[0].dir)
 	return strings.TrimSpace(out)
 }
 

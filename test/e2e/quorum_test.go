@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -252,6 +251,7 @@ func (c *cluster) consistentRevision(ctx context.Context, n *node) (uint64, erro
 func TestEveryWriteFailsWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
+	c.awaitHealthy(3, formTime)
 	c.deploy("noted", wire.FunctionSpec{})
 	cl := c.client(c.nodes[2])
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -262,7 +262,7 @@ func TestEveryWriteFailsWithoutQuorum(t *testing.T) {
 		}
 	}
 	for _, n := range c.nodes[:2] {
-		n.signal(syscall.SIGSTOP)
+		n.pause()
 		defer n.kill()
 	}
 	large := strings.Repeat("x", 200<<10)

@@ -60,7 +60,7 @@ func TestRecoverAfterTwoOfThreeDisksAreLost(t *testing.T) {
 	c.deploy("noted", wire.FunctionSpec{}, left)
 
 	// Replacement machines join with new IDs.
-	join := strings.TrimSpace(c.covey("token", "create", "--kind", "join", "--addr", left.api, "--token-file", tokenFile))
+	join := strings.TrimSpace(c.covey("token", "create", "--kind", "join", "--uses", "99", "--addr", left.api, "--token-file", tokenFile))
 	for _, n := range lost {
 		n.id = ""
 		n.start("--join", join)

@@ -119,12 +119,11 @@ func aliasTarget(al wire.Alias) string {
 	return fmt.Sprintf("%d, %d with weight %g", al.Version, al.Other, al.OtherWeight)
 }
 
-// rollbackCommand is `covey rollback`. The node picks the previous version and moves
-// the alias only if its revision has not changed.
+// rollbackCommand is `covey rollback`.
 func (g aliasCommands) rollbackCommand() *cobra.Command {
 	var request wire.RollbackRequest
 	cmd := &cobra.Command{
-		Use: "rollback [APP/]NAME", Short: "Move an alias back to an older version",
+		Use: "rollback [APP/]NAME", Short: "Move an alias back to the version that it had before",
 		Example: "  covey rollback hello\n  covey rollback hello --to 2",
 		Args:    exactly(1, "NAME"),
 		RunE: g.withName(func(cmd *cobra.Command, c *client.Client, app, name string, args []string) error {

@@ -186,7 +186,7 @@ func (g backlogCommands) purgeCommand(dead bool) *cobra.Command {
 		return g.showMoved(moved, "deleted")
 	})
 	cmd.Flags().UintSliceVar(&seqs, "seq", nil, "select only the messages with these sequence numbers")
-	return cmd
+	return g.destructive(cmd, "delete messages from %s")
 }
 
 func (g backlogCommands) showMoved(n uint64, what string) error {

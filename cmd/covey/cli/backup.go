@@ -52,7 +52,8 @@ func restoreCommand(sess *session) *cobra.Command {
 		Use:   "restore FILE",
 		Short: "Create a new cluster from a backup",
 		Long: `Initialize an empty data directory as the first node of a new cluster, with the
-functions, tokens and usage from a backup. If FILE is -, read standard input.
+functions, tokens and data from a backup. Usage is restored up to the last full hour.
+If FILE is -, read standard input.
 
 The node and the cluster get new IDs. Access keys cannot be restored, because backups
 omit the key that encrypts them; the command lists the ones you need to recreate.

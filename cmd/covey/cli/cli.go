@@ -10,7 +10,6 @@ import (
 	"runtime/debug"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 )
 
 // Env holds a command's standard streams and environment, so that tests can replace
@@ -24,13 +23,7 @@ type Env struct {
 
 // System returns the process's real environment.
 func System() Env {
-	return Env{Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, LookupEnv: os.LookupEnv}
-}
-
-// terminal reports whether f is a file connected to a terminal.
-func terminal(f any) bool {
-	file, ok := f.(*os.File)
-	return ok && term.IsTerminal(int(file.Fd()))
+	return Env{Stdin: os.Stdin, Stdout: escaped(os.Stdout), Stderr: escaped(os.Stderr), LookupEnv: os.LookupEnv}
 }
 
 // Run executes a command line, given without the program name, and returns the exit
@@ -68,8 +61,7 @@ func newRoot(sess *session) *cobra.Command {
 		Long: `Covey runs serverless functions on your own machines, with one binary per machine.
 
 Flags override COVEY_... environment variables, which override the --config file.
-COVEY_ADDR and COVEY_TOKEN select the cluster. On a node you can omit both if its
-data directory contains admin.token.
+COVEY_ADDR and COVEY_TOKEN select the cluster. On a node, root can omit both.
 
 ` + exitHelp,
 		Example: `  covey dev                                   # run a temporary single-node cluster
@@ -114,6 +106,7 @@ data directory contains admin.token.
 	add("monitoring", topCommand(sess), logsCommand(sess), explainCommand(sess), usageCommand(sess))
 	add("cluster", startCommand(sess), devCommand(sess))
 	add("cluster", nodeCommands{sess}.commands()...)
+	add("cluster", doctorCommand(sess))
 	add("cluster", tokenCommands{sess}.command(), backupCommand(sess), restoreCommand(sess), recoverCommand(sess))
 	root.AddCommand(versionCommand(sess), runtimeCommand())
 	walk(root, func(cmd *cobra.Command) {

@@ -42,3 +42,15 @@ func (s *session) confirmation(cmd *cobra.Command) func(format string, args ...a
 		return errDeclined
 	}
 }
+
+// destructive makes cmd ask for confirmation. action is a format for its first argument.
+func (s *session) destructive(cmd *cobra.Command, action string) *cobra.Command {
+	confirm, run := s.confirmation(cmd), cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := confirm(action, args[0]); err != nil {
+			return err
+		}
+		return run(cmd, args)
+	}
+	return cmd
+}

@@ -226,7 +226,7 @@ func upload(ctx context.Context, sess *session, c *client.Client, artifact build
 		if err != nil || sess.json() || !terminal(sess.env.Stderr) {
 			return f, err
 		}
-		bar := progressbar.NewOptions64(info.Size(), progressbar.OptionSetWriter(sess.env.Stderr), progressbar.OptionShowBytes(true),
+		bar := progressbar.NewOptions64(info.Size(), progressbar.OptionSetWriter(unescaped(sess.env.Stderr)), progressbar.OptionShowBytes(true),
 			progressbar.OptionSetDescription("upload"), progressbar.OptionClearOnFinish(), progressbar.OptionThrottle(100*time.Millisecond))
 		return &progressFile{File: f, bar: bar}, nil
 	}

@@ -2,13 +2,16 @@ package cli
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
+	"syscall"
 
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/internal/integrity"
 	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // The exit codes, which scripts may rely on.
@@ -89,6 +92,14 @@ func exitCode(ctx context.Context, err error) int {
 // explainFailure prints an error and, where possible, how to fix it.
 func explainFailure(w io.Writer, err error) {
 	fmt.Fprintf(w, "covey: %v\n", err)
+	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		fmt.Fprintln(w, "Pass the authority that signed the node's certificate with --ca FILE, and a name from the certificate with --addr.")
+		return
+	}
+	if errors.Is(err, syscall.EADDRINUSE) {
+		fmt.Fprintln(w, "Another program, perhaps another node, has that port. Stop it, or choose a free port with --api, --peer or --gossip.")
+		return
+	}
 	if _, ok := errors.AsType[*client.UnreachableError](err); ok {
 		fmt.Fprintln(w, "Check that a node is running there, or set --addr or COVEY_ADDR. To start a local cluster, run 'covey dev'.")
 		return
@@ -106,6 +117,9 @@ func explainFailure(w io.Writer, err error) {
 	response, ok := errors.AsType[*client.Error](err)
 	if !ok {
 		return
+	}
+	if response.Code == wire.CodeUnauthenticated {
+		fmt.Fprintln(w, "Set COVEY_TOKEN or --token-file. On a node, root needs neither.")
 	}
 	if f := response.Problem.Error; f != nil {
 		for _, line := range f.Stack {

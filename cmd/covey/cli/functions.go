@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strconv"
@@ -94,11 +95,19 @@ func (g functionCommands) showFunction(f *wire.Function) error {
 	if _, err := fmt.Fprintln(g.env.Stdout); err != nil {
 		return err
 	}
-	p := newTable("NODE", "VERSION", "INSTANCES", "STARTING", "IN FLIGHT", "QUEUED", "SANDBOX", "PROBLEM")
+	p := newTable("NODE", "VERSION", "INSTANCES", "STARTING", "IN FLIGHT", "QUEUED", "SANDBOX")
+	var problems strings.Builder
 	for _, at := range f.Placements {
-		p.row(at.Name, at.Version, at.Instances, at.Starting, at.InFlight, at.Queued, at.Sandbox, at.Problem)
+		p.row(at.Name, at.Version, at.Instances, at.Starting, at.InFlight, at.Queued, at.Sandbox)
+		if at.Problem != "" {
+			fmt.Fprintf(&problems, "\nversion %d on %s: %s\n", at.Version, at.Name, strings.TrimSpace(at.Problem))
+		}
 	}
-	return p.write(g.env.Stdout)
+	if err := p.write(g.env.Stdout); err != nil {
+		return err
+	}
+	_, err := io.WriteString(g.env.Stdout, problems.String())
+	return err
 }
 
 // specRows shows the settings of a version.
@@ -161,8 +170,7 @@ func windowText(p wire.Provision) string {
 	return text
 }
 
-// deleteCommand is `covey function delete`. It does not prompt, so that scripts can use
-// it.
+// deleteCommand is `covey function delete`.
 func (g functionCommands) deleteCommand() *cobra.Command {
 	var triggers bool
 	cmd := &cobra.Command{
@@ -194,7 +202,7 @@ func (g functionCommands) deleteCommand() *cobra.Command {
 		}),
 	}
 	cmd.Flags().BoolVar(&triggers, "triggers", false, "also delete the triggers that depend on it")
-	return cmd
+	return g.destructive(cmd, "delete function %s")
 }
 
 // showQuotas prints how reserved concurrency is divided among the nodes.

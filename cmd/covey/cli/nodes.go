@@ -105,8 +105,10 @@ func (g nodeCommands) listCommand() *cobra.Command {
 // nodeState summarizes a node's liveness and drain state.
 func nodeState(n *wire.NodeStatus) string {
 	switch {
-	case !n.Alive:
+	case !n.Alive && n.Error != "":
 		return "unreachable"
+	case !n.Alive || n.Error != "":
+		return "degraded"
 	case n.Draining:
 		return "draining"
 	default:
@@ -122,13 +124,13 @@ func nodeRole(n *wire.NodeStatus) string {
 }
 
 func nodeTable(nodes ...wire.NodeStatus) *table {
-	t := newTable("NAME", "ID", "STATE", "ROLE", "API", "SANDBOX", "INSTANCES", "IN FLIGHT", "QUEUED", "MEMORY", "RUNTIMES", "LABELS")
+	t := newTable("NAME", "ID", "STATE", "ROLE", "RELEASE", "API", "SANDBOX", "INSTANCES", "IN FLIGHT", "QUEUED", "MEMORY", "RUNTIMES", "LABELS")
 	for _, n := range nodes {
 		memory := "-"
 		if n.MemoryBudgetBytes > 0 {
 			memory = size(n.MemoryUsedBytes) + " of " + size(n.MemoryBudgetBytes)
 		}
-		t.row(n.Name, n.ID, nodeState(&n), nodeRole(&n), n.API, n.Sandbox, n.Instances, n.InFlight, n.Queued, memory,
+		t.row(n.Name, n.ID, nodeState(&n), nodeRole(&n), n.Build, n.API, n.Sandbox, n.Instances, n.InFlight, n.Queued, memory,
 			strings.Join(n.Runtimes, ","), labelText(n.Labels))
 	}
 	return t
@@ -184,7 +186,7 @@ func (g nodeCommands) drainCommand(drain bool) *cobra.Command {
 }
 
 func (g nodeCommands) deleteCommand() *cobra.Command {
-	return &cobra.Command{
+	return g.destructive(&cobra.Command{
 		Use: "delete NODE", Short: "Delete a node from the cluster permanently",
 		Long: `Delete a node from the cluster. Its ID can never rejoin. The machine can join again as
 a new node, with an empty data directory.`,
@@ -196,6 +198,37 @@ a new node, with an empty data directory.`,
 			}
 			g.say("deleted node %s", args[0])
 			return nil
+		}),
+	}, "delete node %s, whose ID can never rejoin")
+}
+
+// doctorCommand is `covey doctor`.
+func doctorCommand(sess *session) *cobra.Command {
+	return &cobra.Command{
+		Use: "doctor", Short: "Check every node and say what to fix",
+		Long: `Check every node's clock, disk, sandbox and runtimes, and the ports between the nodes in
+both directions. It needs no quorum. If a check fails, the exit code is 1.`,
+		Example: "  covey doctor\n  covey doctor -o json",
+		Args:    none,
+		RunE: sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			findings, err := c.Diagnose(cmd.Context())
+			if err != nil {
+				return fmt.Errorf("check the nodes: %w", err)
+			}
+			t, failed := newTable("NODE", "CHECK", "RESULT", "DETAIL"), 0
+			for _, f := range findings {
+				t.row(f.Node, f.Check, f.Result, f.Detail)
+				if f.Fix != "" {
+					t.row(" ", " ", "fix:", f.Fix)
+				}
+				if f.Result == wire.ResultFailed {
+					failed++
+				}
+			}
+			if err := sess.printTable(t, findings); err != nil || failed == 0 {
+				return err
+			}
+			return fmt.Errorf("%d of %d checks failed", failed, len(findings))
 		}),
 	}
 }

@@ -84,7 +84,7 @@ func cell(value any) string {
 		if v == "" {
 			return "-"
 		}
-		return v
+		return strings.NewReplacer("\n", `\n`, "\t", `\t`).Replace(v) // they would break the row
 	default:
 		return fmt.Sprint(v)
 	}

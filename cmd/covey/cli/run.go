@@ -73,6 +73,7 @@ type localFunction struct {
 
 // runLocal builds the function and either calls it once or serves it until interrupted.
 func runLocal(sess *session, cmd *cobra.Command, l *runFlags, path string) (err error) {
+	sess.env.Stderr = unescaped(sess.env.Stderr) // the user's own code and our colors
 	if !l.once && (cmd.Flags().Changed("data") || l.event.file != "") {
 		return usagef("--data and --file require --once; without it, send events to the printed address")
 	}

@@ -1,9 +1,11 @@
 package cli
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -103,11 +105,18 @@ const addressFile = "api.addr"
 func (s *session) connect(cmd *cobra.Command) (*client.Client, error) {
 	cfg := client.DefaultConfig()
 	cfg.Addresses = s.addr
-	local := len(s.addr) == 0
-	if local {
-		cfg.Addresses = []string{s.localAddress()}
+	// A data directory's tokens are never sent to an arbitrary address.
+	var tokenFiles []string
+	if len(s.addr) == 0 {
+		if _, err := os.Stat(s.dataDir); errors.Is(err, fs.ErrNotExist) && flagGiven(cmd, "data-dir") {
+			return nil, fmt.Errorf("%w: data directory %s does not exist; check --data-dir and COVEY_DATA_DIR", client.ErrUnavailable, s.dataDir)
+		}
+		cfg.Addresses, cfg.TLS = []string{s.localAddress()}, pinned(filepath.Join(s.dataDir, certificateLink))
+		tokenFiles = []string{node.LocalTokenFile, node.AdminTokenFile}
+	} else if flagGiven(cmd, "data-dir") {
+		tokenFiles = []string{node.AdminTokenFile, node.LocalTokenFile} // only the first works on other nodes
 	}
-	token, err := s.secret(local || flagGiven(cmd, "data-dir"))
+	token, err := s.secret(tokenFiles)
 	if err != nil {
 		return nil, err
 	}
@@ -140,9 +149,8 @@ func (s *session) localAddress() string {
 	return fmt.Sprintf("127.0.0.1:%d", node.DefaultAPIPort)
 }
 
-// secret returns the API token. It falls back to the data directory's admin token only
-// for that directory's node, so the token is never sent to an arbitrary address.
-func (s *session) secret(ownNode bool) (string, error) {
+// secret returns the API token. It falls back to the given files in the data directory.
+func (s *session) secret(files []string) (string, error) {
 	if s.tokenFile != "" {
 		raw, err := os.ReadFile(s.tokenFile)
 		if err != nil {
@@ -150,14 +158,37 @@ func (s *session) secret(ownNode bool) (string, error) {
 		}
 		return strings.TrimSpace(string(raw)), nil
 	}
-	if s.token != "" || !ownNode {
+	if s.token != "" {
 		return s.token, nil
 	}
-	token, err := node.ReadAdminToken(s.dataDir)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
-		return "", nil // the server will report the missing token
+	for _, name := range files {
+		if raw, err := os.ReadFile(filepath.Join(s.dataDir, name)); err == nil {
+			return strings.TrimSpace(string(raw)), nil
+		}
 	}
-	return token, err
+	return "", nil // the server will report the missing token
+}
+
+// certificateLink points from a running node's data directory to its API certificate.
+const certificateLink = "api.crt"
+
+// pinned returns a TLS configuration that accepts only the certificate in a file, or nil if
+// there is none. A node's certificate rarely names the loopback address.
+func pinned(path string) *tls.Config {
+	rest, _ := os.ReadFile(path)
+	leaf, rest := pem.Decode(rest)
+	for leaf != nil && leaf.Type != "CERTIFICATE" {
+		leaf, rest = pem.Decode(rest)
+	}
+	if leaf == nil {
+		return nil
+	}
+	return &tls.Config{InsecureSkipVerify: true, VerifyConnection: func(s tls.ConnectionState) error {
+		if !bytes.Equal(s.PeerCertificates[0].Raw, leaf.Bytes) {
+			return fmt.Errorf("the server's certificate differs from %s", path)
+		}
+		return nil
+	}}
 }
 
 // trust returns a TLS configuration that trusts only the given CA file.

@@ -162,5 +162,5 @@ func (g sourceCommands) deleteCommand(kind string) *cobra.Command {
 		}),
 	}
 	cmd.Flags().BoolVar(&triggers, "triggers", false, "also delete the triggers that depend on it")
-	return cmd
+	return g.destructive(cmd, "delete "+kind+" %s and its contents")
 }

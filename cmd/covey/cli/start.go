@@ -1,17 +1,20 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"net"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -24,8 +27,9 @@ import (
 	"github.com/covey-dev/covey/plugins/runtime/wasm"
 )
 
-// joinTTL is the lifetime of the join token that --init prints.
-const joinTTL = time.Hour
+// The join token that --init prints completes a cluster of three. It is then used up, so a
+// copy in a shell history or in sudo's command line is harmless.
+const joinTTL, joinUses = time.Hour, 2
 
 // daemon holds the node configuration and the other flags of `covey start`.
 type daemon struct {
@@ -72,6 +76,8 @@ func (d *daemon) flags(f *pflag.FlagSet) {
 	f.StringVar(&d.cfg.TLSCert, "tls-cert", "", "PEM file with the API's certificate (default plain HTTP)")
 	f.StringVar(&d.cfg.TLSKey, "tls-key", "", "PEM file with the certificate's private key")
 	f.DurationVar(&d.cfg.DrainTimeout, "drain-timeout", d.cfg.DrainTimeout, "how long to wait for running calls during shutdown")
+	f.DurationVar(&d.cfg.ShutdownDelay, "shutdown-delay", d.cfg.ShutdownDelay, "how long to keep serving while /readyz tells a load balancer that the node is stopping")
+	configurable(f, "shutdown-delay")
 	f.Var(&d.memory, "node-memory", "memory available to functions on this node (default 80% of the machine's)")
 	f.Var(&d.maxBody, "max-body", "maximum size of a call's request or response")
 	f.Var(&d.inflight, "inflight-memory", "memory for requests, responses and host calls in flight (default 25% of the machine's or the cgroup's)")
@@ -97,11 +103,12 @@ func (d *daemon) config(sess *session) (node.Config, error) {
 		return cfg, usagef("--log-level: %w", err)
 	}
 	var out zerolog.Logger
+	log := &lossyLog{w: unescaped(sess.env.Stderr)}
 	switch text := d.logFormat; {
 	case text == "json", text == "auto" && !terminal(sess.env.Stderr):
-		out = zerolog.New(sess.env.Stderr)
+		out = zerolog.New(log)
 	case text == "text", text == "auto":
-		out = zerolog.New(zerolog.ConsoleWriter{Out: sess.env.Stderr, TimeFormat: time.TimeOnly, NoColor: sess.noColor()})
+		out = zerolog.New(zerolog.ConsoleWriter{Out: log, TimeFormat: time.TimeOnly, NoColor: sess.noColor()})
 	default:
 		return cfg, usagef("--log-format %q must be auto, json or text", text)
 	}
@@ -128,10 +135,10 @@ it resumes from its data directory.
 A function deployed with --node-selector runs only on nodes with matching labels. If you
 restart a node with different labels, it stops running functions that no longer match.`,
 		Example: `  covey start --init
-  covey start --join TOKEN
+  covey start --join @join.token
   covey start --data-dir /srv/covey --api :8080 --advertise 10.0.0.7
   covey start --node-label disk=ssd --node-label zone=a
-  COVEY_JOIN=TOKEN covey start --config /etc/covey.yaml`,
+  COVEY_JOIN=TOKEN covey start --config /etc/covey/node.yaml`,
 		Args: none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := d.config(sess)
@@ -157,6 +164,7 @@ func runNode(ctx context.Context, sess *session, cfg node.Config) error {
 		}
 		cfg.Join = strings.TrimSpace(string(raw))
 	}
+	defer survive(sess.env.Stderr)()
 	n, err := node.Start(ctx, cfg)
 	if err != nil {
 		return fmt.Errorf("start node: %w", err)
@@ -190,10 +198,21 @@ func writeAddress(cfg node.Config, addr net.Addr) error {
 	}
 	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
 		host = "127.0.0.1"
+		if l, err := net.Listen("tcp4", host+":0"); err != nil {
+			host = "::1" // an IPv6-only machine
+		} else {
+			_ = l.Close()
+		}
 	}
 	text := net.JoinHostPort(host, port)
+	link := filepath.Join(cfg.DataDir, certificateLink)
+	_ = os.Remove(link) // usually absent
 	if cfg.TLSCert != "" {
 		text = "https://" + text
+		target, err := filepath.Abs(cfg.TLSCert)
+		if err := cmp.Or(err, os.Symlink(target, link)); err != nil {
+			return fmt.Errorf("write %s: %w", certificateLink, err)
+		}
 	}
 	if err := os.WriteFile(filepath.Join(cfg.DataDir, addressFile), []byte(text+"\n"), 0o644); err != nil {
 		return fmt.Errorf("write %s: %w", addressFile, err)
@@ -224,11 +243,12 @@ func announce(ctx context.Context, sess *session, cfg node.Config, n *node.Node)
 	sess.say("admin token: %s", filepath.Join(cfg.DataDir, node.AdminTokenFile))
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	token, err := n.Cluster().CreateJoinToken(ctx, joinTTL, 0)
+	token, err := n.Cluster().CreateJoinToken(ctx, joinTTL, joinUses)
 	if err != nil {
 		sess.say("could not create a join token (%v); run covey token create --kind join", err)
 		return
 	}
+	sess.say("run this on up to %d other machines within an hour (for more: covey token create --kind join):", joinUses)
 	fmt.Fprintf(sess.env.Stdout, "covey start --join %s\n", token)
 }
 
@@ -256,7 +276,11 @@ terminal to use covey or curl there.`,
 				return err
 			}
 			cfg.Init, cfg.Fast = true, true
-			return runNode(cmd.Context(), sess, cfg)
+			cfg.ShutdownDelay = 0
+			// Unlike a real node, this one ends with its terminal.
+			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP)
+			defer stop()
+			return runNode(ctx, sess, cfg)
 		},
 	}
 	d.cfg.API, d.cfg.Peer, d.cfg.Gossip, d.cfg.Advertise = "127.0.0.1:7070", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1"

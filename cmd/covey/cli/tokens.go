@@ -31,7 +31,7 @@ func (g tokenCommands) command() *cobra.Command {
 			}
 			return g.printTable(t, tokens)
 		}),
-	}, &cobra.Command{
+	}, g.destructive(&cobra.Command{
 		Use: "delete ID", Short: "Delete a token, revoking its access immediately",
 		Example: "  covey token delete 01JD3Y3K9V6T5R0ZC8M2B1X4QF",
 		Args:    exactly(1, "the ID of a token"),
@@ -42,7 +42,7 @@ func (g tokenCommands) command() *cobra.Command {
 			g.say("deleted token %s", args[0])
 			return nil
 		}),
-	})
+	}, "revoke token %s"))
 	return cmd
 }
 
@@ -88,7 +88,7 @@ is invoke.`,
 	f.StringVar(&in.app, "only-app", "", "restrict the API token or access key to this app")
 	f.DurationVar(&in.ttl, "ttl", 0, "time until it expires (default 90 days, or 1 hour for a join token)")
 	f.BoolVar(&in.forever, "forever", false, "create an API token or access key that never expires")
-	f.IntVar(&in.uses, "uses", 0, "number of nodes that can use the join token (default unlimited)")
+	f.IntVar(&in.uses, "uses", 0, "number of nodes that can use the join token (default 1)")
 	f.StringVar(&in.description, "description", "", "free-form description")
 	completeFlag(cmd, "kind", wire.KindAPI, wire.KindJoin, wire.KindAWSKey)
 	completeFlag(cmd, "scope", "read", "invoke", "deploy", "admin")

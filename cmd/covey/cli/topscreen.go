@@ -46,7 +46,7 @@ type topUpdate struct {
 // watchTop runs the interactive view until the user quits or ctx is done. It always
 // restores the terminal, even after a panic.
 func watchTop(ctx context.Context, sess *session, c *client.Client, query wire.TopQuery, order topOrder) error {
-	in, out := sess.env.Stdin.(*os.File), sess.env.Stdout.(*os.File)
+	in, out := sess.env.Stdin.(*os.File), unescaped(sess.env.Stdout).(*os.File)
 	before, err := term.MakeRaw(int(in.Fd()))
 	if err != nil {
 		return fmt.Errorf("set up terminal: %w", err)

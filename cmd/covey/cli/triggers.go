@@ -171,9 +171,13 @@ func (g triggerCommands) listCommand(word string) *cobra.Command {
 					found = append(found, t)
 				}
 			}
-			t := newTable("TRIGGER", "SOURCE", "FUNCTION", "ENABLED", "UPDATED")
+			t := newTable("TRIGGER", "SOURCE", "FUNCTION", "ENABLED", "UPDATED", "NEXT RUN")
 			for _, f := range found {
-				t.row(f.App+"/"+f.Name, fromText(&f.TriggerSpec), f.Function, !f.Disabled, f.Updated)
+				next := ""
+				if f.Schedule != "" {
+					next = cell(f.Next)
+				}
+				t.row(f.App+"/"+f.Name, fromText(&f.TriggerSpec), f.Function, !f.Disabled, f.Updated, next)
 			}
 			return g.printTable(t, found)
 		}),
@@ -238,7 +242,7 @@ func (g triggerCommands) replayCommand() *cobra.Command {
 }
 
 func (g triggerCommands) deleteCommand(word string) *cobra.Command {
-	return &cobra.Command{
+	return g.destructive(&cobra.Command{
 		Use: "delete [APP/]NAME", Short: "Delete a " + word + " and any pending events",
 		Example: "  covey " + word + " delete nightly",
 		Args:    exactly(1, "NAME"), ValidArgsFunction: g.triggerNames(),
@@ -249,7 +253,7 @@ func (g triggerCommands) deleteCommand(word string) *cobra.Command {
 			g.say("deleted %s %s", word, args[0])
 			return nil
 		}),
-	}
+	}, "delete "+word+" %s and its pending events")
 }
 
 func (g triggerCommands) triggerNames() cobra.CompletionFunc {

@@ -216,9 +216,10 @@ func (w logWriter) Write(p []byte) (int, error) {
 // Drain signals to a server and its handlers that the node is stopping. It is safe for
 // concurrent use.
 type Drain struct {
-	since  atomic.Pointer[time.Time]
-	ctx    context.Context
-	cancel context.CancelFunc
+	announced atomic.Bool
+	since     atomic.Pointer[time.Time]
+	ctx       context.Context
+	cancel    context.CancelFunc
 }
 
 // NewDrain returns a Drain that has not started.
@@ -226,6 +227,12 @@ func NewDrain() *Drain {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Drain{ctx: ctx, cancel: cancel}
 }
+
+// Announce signals that draining will begin soon. Requests are still served.
+func (d *Drain) Announce() { d.announced.Store(true) }
+
+// Announced reports whether clients should move to another node.
+func (d *Drain) Announced() bool { return d.announced.Load() || d.Started() }
 
 // Start begins draining, for good. It reports whether this was the first call.
 func (d *Drain) Start() bool {

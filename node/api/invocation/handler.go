@@ -44,6 +44,7 @@ type AccessKeys interface {
 // It is safe for concurrent use. api.Config documents its fields.
 type Handler struct {
 	Control    rest.Control
+	Tokens     auth.Tokens
 	Invoker    Invoker
 	Async      Async
 	AccessKeys AccessKeys
@@ -164,7 +165,7 @@ func (in *exchange) callNative() (*plugins.Result, error) {
 
 // admit authenticates and authorizes the request before its body is read.
 func (in *exchange) admit() (auth.Principal, error) {
-	caller, err := auth.Authenticate(in.s.Control.View(), rest.Header(in.r, "Authorization"), in.s.Clock.Now())
+	caller, err := auth.Authenticate(in.s.Tokens, rest.Header(in.r, "Authorization"), in.s.Clock.Now())
 	if err != nil {
 		return caller, err
 	}
@@ -260,7 +261,7 @@ func (in *exchange) fail(o rest.Failure, err error) {
 	if o.Code == wire.CodeInternal {
 		in.s.Logger.Error().Err(err).Str("invocation", in.id).Msg("internal error")
 	}
-	if in.s.Drain.Started() {
+	if in.s.Drain.Announced() {
 		in.w.Header().Set("Connection", "close")
 	}
 	o.Write(in.w, in.id)

@@ -164,7 +164,7 @@ func (in *exchange) failLambda(err error) {
 	if o.Code == wire.CodeDenied {
 		o.Detail = "not authorized to perform: lambda:InvokeFunction on resource: " + string(in.app) + "/" + string(in.name)
 	}
-	if in.s.Drain.Started() {
+	if in.s.Drain.Announced() {
 		in.w.Header().Set("Connection", "close")
 	}
 	in.discard()

@@ -145,7 +145,7 @@ func (in *exchange) describe(h http.Header, resp *plugins.Result, length int) {
 	if resp.LogTail != nil {
 		h.Set(wire.HeaderLog, base64.StdEncoding.EncodeToString(resp.LogTail))
 	}
-	if in.s.Drain.Started() {
+	if in.s.Drain.Announced() {
 		h.Set("Connection", "close")
 	}
 }

@@ -2,7 +2,6 @@ package management
 
 import (
 	"net/http"
-	"strconv"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
@@ -42,13 +41,13 @@ func (s *Functions) putAlias(c *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	return s.moveAlias(c, c.R.PathValue("alias"), in, expected)
+	return s.moveAlias(c, c.R.PathValue("alias"), in, expected, false)
 }
 
 // moveAlias commits an alias and sends it as the response.
-func (s *Functions) moveAlias(c *rest.Request, name string, in wire.AliasChange, expected uint64) error {
+func (s *Functions) moveAlias(c *rest.Request, name string, in wire.AliasChange, expected uint64, rollback bool) error {
 	result, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutAlias{PutAlias: &clusterpb.PutAlias{
-		App: string(rest.AppOf(c.R)), Function: c.R.PathValue("name"), ExpectedRevision: expected,
+		App: string(rest.AppOf(c.R)), Function: c.R.PathValue("name"), ExpectedRevision: expected, Rollback: rollback,
 		Alias: &clusterpb.Alias{
 			Name: name, Version: in.Version, Other: in.Other, OtherWeight: in.OtherWeight, Description: in.Description,
 		},
@@ -80,7 +79,7 @@ func (s *Functions) deleteAlias(c *rest.Request) error {
 }
 
 // rollback serves POST …/rollback. It moves the alias to the requested version, or else
-// to the next older one. It fails if the alias changed concurrently.
+// to the one that had its traffic before.
 func (s *Functions) rollback(c *rest.Request) error {
 	var in wire.RollbackRequest
 	if err := c.Decode(&in); err != nil {
@@ -97,26 +96,7 @@ func (s *Functions) rollback(c *rest.Request) error {
 	if a == nil {
 		return state.ErrNoAlias
 	}
-	target := state.VersionNumber(in.Version)
-	if target == 0 {
-		if target = older(f, a.Version); target == 0 {
-			return rest.Error(http.StatusConflict, wire.CodeConflict, "there is no version older than "+strconv.FormatUint(uint64(a.Version), 10))
-		}
-	} else if f.Version(target) == nil {
-		return state.ErrNoVersion
-	}
-	return s.moveAlias(c, in.Alias, wire.AliasChange{Version: uint64(target), Description: a.Description}, a.Revision)
-}
-
-// older returns the newest version of f before n, or 0.
-func older(f *state.Function, n state.VersionNumber) state.VersionNumber {
-	var found state.VersionNumber
-	for _, v := range f.Versions { // ascending
-		if v.Key.Number < n {
-			found = v.Key.Number
-		}
-	}
-	return found
+	return s.moveAlias(c, in.Alias, wire.AliasChange{Version: in.Version, Description: a.Description}, 0, in.Version == 0)
 }
 
 // Limits of a warm-up request.

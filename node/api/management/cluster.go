@@ -21,6 +21,8 @@ type Operations interface {
 	// Nodes returns every member, with live figures from the reachable ones.
 	Nodes(ctx context.Context) []wire.NodeStatus
 	Status(ctx context.Context) wire.Status
+	// Diagnose checks every node and the connections between them.
+	Diagnose(ctx context.Context) []wire.Finding
 	// Warm starts instances of version on the nodes where the versions in like are
 	// warm. It reports progress without waiting.
 	Warm(ctx context.Context, version *state.Version, like []state.VersionNumber, in wire.WarmRequest) wire.WarmReport
@@ -37,7 +39,7 @@ type Operations interface {
 	// Explain fetches an invocation's record from its entry node, or returns
 	// [plugins.ErrNotFound].
 	Explain(ctx context.Context, requestID string) (*invoke.Record, error)
-	// JoinToken creates a join token. Zero uses means unlimited.
+	// JoinToken creates a join token for that many nodes.
 	JoinToken(ctx context.Context, ttl time.Duration, uses int) (string, error)
 	// Backup writes a consistent copy of the state and the code.
 	Backup(ctx context.Context, w io.Writer) error
@@ -57,6 +59,7 @@ type Cluster struct {
 func (s *Cluster) Routes() []rest.Route {
 	return []rest.Route{
 		{Method: "GET", Path: "/v1/status", Action: auth.Read, On: rest.OnCluster, Handle: s.status},
+		{Method: "GET", Path: "/v1/diagnosis", Action: auth.Read, On: rest.OnCluster, Handle: s.diagnose},
 		{Method: "GET", Path: "/v1/nodes", Action: auth.Read, On: rest.OnCluster, Handle: s.listNodes},
 		{Method: "POST", Path: "/v1/nodes/{node}/drain", Action: auth.Admin, On: rest.OnCluster, Handle: s.drainNode},
 		{Method: "DELETE", Path: "/v1/nodes/{node}", Action: auth.Admin, On: rest.OnCluster, Handle: s.removeNode},
@@ -67,6 +70,11 @@ func (s *Cluster) Routes() []rest.Route {
 // status serves GET /v1/status: the cluster as this node sees it.
 func (s *Cluster) status(c *rest.Request) error {
 	return c.Reply(http.StatusOK, s.Operations.Status(c.R.Context()))
+}
+
+// diagnose serves GET /v1/diagnosis.
+func (s *Cluster) diagnose(c *rest.Request) error {
+	return c.Reply(http.StatusOK, wire.List[wire.Finding]{Items: s.Operations.Diagnose(c.R.Context())})
 }
 
 // listNodes serves GET /v1/nodes.
@@ -114,7 +122,7 @@ func (s *Cluster) drainNode(c *rest.Request) error {
 	if err := s.Operations.Drain(c.R.Context(), id, in.On); err != nil {
 		return err
 	}
-	s.Logger.Info().Str("node", string(id)).Bool("on", in.On).Str("by", string(c.Caller.ID)).Msg("node drain changed")
+	s.Logger.Info().Str("peer", string(id)).Bool("on", in.On).Str("by", string(c.Caller.ID)).Msg("node drain changed")
 	return c.NoContent()
 }
 
@@ -127,7 +135,7 @@ func (s *Cluster) removeNode(c *rest.Request) error {
 	if err := s.Operations.Remove(c.R.Context(), id); err != nil {
 		return err
 	}
-	s.Logger.Info().Str("node", string(id)).Str("by", string(c.Caller.ID)).Msg("node removed")
+	s.Logger.Info().Str("peer", string(id)).Str("by", string(c.Caller.ID)).Msg("node removed")
 	return c.NoContent()
 }
 

@@ -154,7 +154,7 @@ func (s *Tokens) createJoinToken(c *rest.Request) error {
 	if in.TTLSeconds > 0 {
 		ttl = min(time.Duration(in.TTLSeconds)*time.Second, maxJoinTTL)
 	}
-	token, err := s.Operations.JoinToken(c.R.Context(), ttl, in.Uses)
+	token, err := s.Operations.JoinToken(c.R.Context(), ttl, max(in.Uses, 1))
 	if err != nil {
 		return err
 	}

@@ -56,12 +56,13 @@ func (s *Triggers) Routes() []rest.Route {
 }
 
 // triggerView converts a trigger to its API form, defaults included.
-func triggerView(t *clusterpb.Trigger) wire.Trigger {
+func triggerView(t *clusterpb.Trigger, now time.Time) wire.Trigger {
 	out := wire.Trigger{
 		App: t.GetApp(), Name: t.GetName(), Revision: t.GetRevision(),
 		Created: time.UnixMilli(t.GetCreatedUnixMs()).UTC(), Updated: time.UnixMilli(t.GetUpdatedUnixMs()).UTC(),
 	}
 	out.Function = strings.TrimSuffix(t.GetFunction()+":"+t.GetQualifier(), ":")
+	out.Next = trigger.NextRun(t, now)
 	trigger.Values(t).CopyTo(&out.TriggerSpec)
 	return out
 }
@@ -77,7 +78,7 @@ func (s *Triggers) listTriggers(c *rest.Request) error {
 	out := wire.List[wire.Trigger]{Items: []wire.Trigger{}}
 	for _, t := range view.Triggers(state.AppName(c.R.PathValue("app"))) {
 		if c.Caller.Sees(state.AppName(t.GetApp())) && (function == "" || function == t.GetFunction()) {
-			out.Items = append(out.Items, triggerView(t))
+			out.Items = append(out.Items, triggerView(t, s.Clock.Now()))
 		}
 	}
 	return c.Reply(http.StatusOK, out)
@@ -104,7 +105,7 @@ func (s *Triggers) getTrigger(c *rest.Request) error {
 		return err
 	}
 	c.W.Header().Set("ETag", rest.RevisionTag(t.GetRevision()))
-	return c.Reply(http.StatusOK, triggerView(t))
+	return c.Reply(http.StatusOK, triggerView(t, s.Clock.Now()))
 }
 
 // putTrigger serves PUT on a trigger, which creates or replaces it.
@@ -120,6 +121,11 @@ func (s *Triggers) putTrigger(c *rest.Request) error {
 	t, err := trigger.Parse(string(rest.AppOf(c.R)), c.R.PathValue("trigger"), in.Function, setting.StructOf(&in))
 	if err != nil {
 		return rest.BadRequest(err.Error())
+	}
+	// A one-time schedule that has run may stay in covey.yaml and be deployed again.
+	when, old := t.GetSchedule().GetExpression(), s.Control.View().Trigger(rest.AppOf(c.R), t.GetName())
+	if when != "" && when != old.GetSchedule().GetExpression() && !t.GetDisabled() && trigger.NextRun(t, s.Clock.Now()).IsZero() {
+		return rest.BadRequest("schedule: " + when + " would never run; it is now " + s.Clock.Now().UTC().Format(time.RFC3339))
 	}
 	return s.saveTrigger(c, t, expected)
 }
@@ -137,10 +143,10 @@ func (s *Triggers) saveTrigger(c *rest.Request, t *clusterpb.Trigger, expected u
 		return err
 	}
 	// Respond from the proposal, because the local state may lag.
-	out, now := triggerView(t), s.Clock.Now().UTC()
+	out, now := triggerView(t, s.Clock.Now()), s.Clock.Now().UTC()
 	out.Revision, out.Created, out.Updated = result.GetRevision(), now, now
 	if old := view.Trigger(state.AppName(out.App), out.Name); old != nil {
-		out.Created = triggerView(old).Created
+		out.Created = triggerView(old, s.Clock.Now()).Created
 	}
 	out.Warnings = trigger.Warnings(view, t)
 	updateSubscriptions(c, s.Events, s.Logger, trigger.ChangeTxn(view.Trigger(state.AppName(out.App), out.Name), t))

@@ -4,6 +4,7 @@ package rest
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"net/http"
 	"net/url"
@@ -61,6 +62,9 @@ func (rt Route) Pattern() string {
 // [Router.Mount] once; from then on it is safe for concurrent use.
 type Router struct {
 	Control Control
+	Tokens  auth.Tokens
+	// Fresh is described in api.Config.
+	Fresh func(context.Context) error
 	// Services maps the name of an AWS service to the handler of requests signed for it.
 	Services map[string]http.Handler
 	Drain    *httpserver.Drain
@@ -103,7 +107,7 @@ func (s *Router) Direct(pattern string) http.HandlerFunc { return s.direct[patte
 // ServeHTTP implements [http.Handler].
 func (s *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if h := s.service(r); h != nil {
-		if s.Drain.Started() || len(r.TransferEncoding) > 0 { // see below
+		if s.Drain.Announced() || len(r.TransferEncoding) > 0 { // see below
 			w.Header().Set("Connection", "close")
 		}
 		h.ServeHTTP(w, r)
@@ -144,7 +148,7 @@ func (s *Router) service(r *http.Request) http.Handler {
 // manage serves a route that has a Handle function.
 func (s *Router) manage(rt Route, w http.ResponseWriter, r *http.Request) {
 	c := &Request{W: w, R: r, ID: RequestID(r), router: s}
-	if s.Drain.Started() {
+	if s.Drain.Announced() {
 		w.Header().Set("Connection", "close")
 	}
 	err := s.authorize(rt, c)
@@ -165,7 +169,7 @@ func (s *Router) manage(rt Route, w http.ResponseWriter, r *http.Request) {
 
 // authorize authenticates the request and checks that the caller may use the route.
 func (s *Router) authorize(rt Route, c *Request) error {
-	caller, err := auth.Authenticate(s.Control.View(), Header(c.R, "Authorization"), s.Clock.Now())
+	caller, err := auth.Authenticate(s.Tokens, Header(c.R, "Authorization"), s.Clock.Now())
 	if err != nil {
 		return err
 	}
@@ -173,12 +177,20 @@ func (s *Router) authorize(rt Route, c *Request) error {
 	if rt.Path == "/" {
 		return nil // any valid token may see a 404
 	}
+	// A node that is cut off does not learn of revocations. It keeps serving calls, and
+	// the status and metrics that operators need during an outage.
+	if monitoring := rt.Action == auth.Read && rt.On == OnCluster; !monitoring && rt.Action != auth.Invoke && caller.ID != auth.LocalID {
+		if err := s.Fresh(c.R.Context()); err != nil {
+			return err
+		}
+		// Fresh may have caught up with a revocation.
+		if _, err := auth.Authenticate(s.Tokens, Header(c.R, "Authorization"), s.Clock.Now()); err != nil {
+			return err
+		}
+	}
 	switch rt.On {
 	case OnVisible:
-		if !caller.Any(rt.Action) {
-			return auth.ErrDenied
-		}
-		return nil
+		return caller.Allows(rt.Action, caller.App)
 	case OnCluster:
 		return caller.Allows(rt.Action, auth.Cluster)
 	case OnApp:

@@ -95,6 +95,27 @@ type Check struct {
 	Detail string `json:"detail,omitempty"`
 }
 
+// The results of a [Finding].
+const (
+	// ResultOK means that the check passed.
+	ResultOK = "ok"
+	// ResultWarning means that the node works, with a limitation.
+	ResultWarning = "warning"
+	// ResultFailed means that an operator must act.
+	ResultFailed = "failed"
+)
+
+// Finding is the result of one of `covey doctor`'s checks on one node.
+type Finding struct {
+	// Node is the name of the node that ran the check.
+	Node   string `json:"node"`
+	Check  string `json:"check"`
+	Result string `json:"result"`
+	Detail string `json:"detail"`
+	// Fix says what to do. It is empty if the check passed.
+	Fix string `json:"fix,omitempty"`
+}
+
 // DrainRequest is the body of a drain.
 type DrainRequest struct {
 	On bool `json:"on"`
@@ -164,7 +185,7 @@ type NewToken struct {
 type JoinTokenRequest struct {
 	// TTLSeconds is its lifetime; default one hour.
 	TTLSeconds int64 `json:"ttl_seconds,omitempty"`
-	// Uses is how many nodes may join with it; 0 means any number.
+	// Uses is how many nodes may join with it; default one.
 	Uses int `json:"uses,omitempty"`
 }
 

@@ -30,6 +30,8 @@ type Trigger struct {
 	Updated  time.Time `json:"updated"`
 	// Warnings is set in the response to a create or update.
 	Warnings []string `json:"warnings,omitempty"`
+	// Next is when a schedule runs next. It is zero if no run is planned.
+	Next time.Time `json:"next,omitzero"`
 }
 
 // Switch is the body of a request that turns something on or off.

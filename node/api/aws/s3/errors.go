@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/internal/blob"
@@ -97,6 +98,7 @@ func errorMappings() []struct {
 		{os.ErrDeadlineExceeded, http.StatusBadRequest, "RequestTimeout"},
 		// Retryable errors.
 		{auth.ErrNoVoter, http.StatusServiceUnavailable, "ServiceUnavailable"},
+		{raftgroup.ErrNoQuorum, http.StatusServiceUnavailable, "ServiceUnavailable"},
 		{events.ErrUnavailable, http.StatusServiceUnavailable, "ServiceUnavailable"},
 		{events.ErrOutcomeUnknown, http.StatusServiceUnavailable, "ServiceUnavailable"},
 		{events.ErrOverloaded, http.StatusServiceUnavailable, "SlowDown"},

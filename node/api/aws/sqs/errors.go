@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/publish"
 	"github.com/covey-dev/covey/internal/blob"
@@ -82,6 +83,7 @@ func toAPIError(err error) *apiError {
 		{auth.ErrExpiredKey, http.StatusForbidden, "ExpiredToken"},
 		{auth.ErrLostKey, http.StatusForbidden, "InvalidClientTokenId"},
 		{events.ErrOverloaded, http.StatusServiceUnavailable, "ThrottlingException"},
+		{raftgroup.ErrNoQuorum, http.StatusServiceUnavailable, "ServiceUnavailable"},
 		{events.ErrUnavailable, http.StatusServiceUnavailable, "ServiceUnavailable"},
 		{events.ErrOutcomeUnknown, http.StatusServiceUnavailable, "ServiceUnavailable"},
 		{events.ErrDiskFull, http.StatusServiceUnavailable, "ServiceUnavailable"},

@@ -2,6 +2,7 @@ package sqs
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
@@ -102,6 +103,9 @@ func (c *call) publish(key state.SourceKey, entries ...entry) ([]sendResult, err
 		}
 		if len(e.Body) > maxMessageBytes {
 			return nil, invalid("One or more parameters are invalid. Reason: Message must be shorter than 1048576 bytes.")
+		}
+		if strings.ContainsFunc(e.Body, func(r rune) bool { return r < ' ' && !strings.ContainsRune("\t\n\r", r) || r == 0xfffe || r == 0xffff }) {
+			return nil, refuse(400, "InvalidMessageContents", "The message body contains a character that XML cannot carry. Encode it, for example in base64.")
 		}
 		if err := checkAttributes(e.MessageAttributes); err != nil {
 			return nil, err
