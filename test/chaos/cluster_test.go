@@ -34,12 +34,16 @@ type cluster struct {
 	token     string
 	// skewed is held while a clock is wrong, so that the majority's stay right.
 	skewed sync.Mutex
+	// damaging is held while a node is damaged. It guards spoiledBlobs.
+	damaging     sync.Mutex
+	spoiledBlobs map[string]bool
 }
 
 // newCluster bootstraps a cluster and waits until all nodes have joined.
 func newCluster(t *testing.T, n int, logs string, j *journal) *cluster {
 	t.Helper()
 	c := &cluster{t: t, net: newNetwork(t, netip.AddrFrom4([4]byte{10, 99, 0, 1})), journal: j, bin: t.TempDir(), logs: logs}
+	c.spoiledBlobs = map[string]bool{}
 	if err := errors.Join(buildSkewable(c.bin), nodetest.Build(c.bin, "test/chaos/subscriber")); err != nil {
 		t.Fatal(err)
 	}
@@ -89,8 +93,8 @@ func (c *cluster) awaitHealthy() {
 			if err != nil {
 				return err
 			}
-			if !s.Quorum || s.Leader == "" || s.Voters != 3 || s.Alive != len(c.nodes) {
-				return fmt.Errorf("%s sees %d voters, %d alive, leader %q, quorum %v", m.name, s.Voters, s.Alive, s.Leader, s.Quorum)
+			if !s.Quorum || s.Leader == "" || s.Voters != 3 || s.FaultTolerance == 0 || s.Alive != len(c.nodes) {
+				return fmt.Errorf("%s sees %d voters, %d alive, leader %q, groups %+v", m.name, s.Voters, s.Alive, s.Leader, s.Groups)
 			}
 		}
 		return nil

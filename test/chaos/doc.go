@@ -1,6 +1,8 @@
 // Package chaos tests the event system under faults. Real nodes accept events from
 // every kind of source while the test kills, suspends and partitions them, fills their
-// disks and forces leadership transfers. Once the cluster has recovered and its queues
+// disks, damages their files, moves their clocks and forces leadership transfers.
+//
+// Once the cluster has recovered and its queues
 // are empty, package history compares the acknowledged publishes with the deliveries.
 // Start reading at chaos_test.go; the faults are in faults_test.go.
 //

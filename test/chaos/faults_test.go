@@ -33,6 +33,10 @@ func (j *journal) note(format string, args ...any) {
 // fault records the start of a fault.
 func (j *journal) fault(name, what string, length time.Duration) {
 	j.note("%s: %s, for %v", name, what, length.Round(time.Millisecond))
+	j.count(name)
+}
+
+func (j *journal) count(name string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.faults[name]++
@@ -69,6 +73,7 @@ type nemesis struct {
 func faults(t *testing.T) []fault {
 	t.Helper()
 	all := []fault{
+		{"damage", 15 * time.Second, damage},
 		{"clock", 20 * time.Second, skew},
 		{"kill", 5 * time.Second, kill},
 		{"blackout", 2 * time.Second, blackout},

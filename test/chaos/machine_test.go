@@ -4,12 +4,15 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
+	"math"
 	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -30,6 +33,8 @@ type machine struct {
 	ns   *os.File
 	out  *os.File
 	done sync.WaitGroup
+	// damaged is set from the damage to a file until the repair.
+	damaged atomic.Bool
 
 	mu      sync.Mutex
 	up      bool          // guarded by mu; the daemon should be running
@@ -42,7 +47,7 @@ const (
 	// diskBytes is the size of a node's disk. Usage grows by 5 MB a minute, and only
 	// used space takes memory.
 	diskBytes = 4 << 30
-	// diskWatchdog is the exit code of a daemon that detected a hung disk.
+	// diskWatchdog is the exit code of a daemon that detected a hung or damaged disk.
 	diskWatchdog = 70
 	// restartPause is the service manager's restart delay, as in
 	// docs/guides/operations.md.
@@ -68,7 +73,7 @@ func newMachine(c *cluster, number int) *machine {
 	}
 	if err == nil {
 		t.Cleanup(func() { _ = unix.Unmount(m.dir, unix.MNT_DETACH) }) // instances keep the mount briefly
-		m.out, err = os.OpenFile(m.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+		m.out, err = os.OpenFile(m.log, os.O_CREATE|os.O_APPEND|os.O_RDWR, 0o600)
 	}
 	if err == nil {
 		m.ns, err = c.net.join(name, m.addr)
@@ -113,6 +118,7 @@ func (m *machine) launchLocked(flags ...string) error {
 	cmd.Env = append(cmd.Env, clockVariable+"="+m.clock)
 	cmd.Stdout, cmd.Stderr = m.out, m.out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	from, _ := m.out.Seek(0, io.SeekEnd)
 	if err := startIn(m.ns, cmd); err != nil {
 		return fmt.Errorf("start %s: %w", m.name, err)
 	}
@@ -121,7 +127,7 @@ func (m *machine) launchLocked(flags ...string) error {
 	m.done.Go(func() {
 		err := cmd.Wait()
 		close(gone)
-		if m.crashed(cmd, err) {
+		if m.crashed(cmd, err, from) {
 			<-time.After(restartPause)
 			m.restart(cmd)
 		}
@@ -129,26 +135,31 @@ func (m *machine) launchLocked(flags ...string) error {
 	return nil
 }
 
-// crashed reports whether the daemon exited unexpectedly, and records why.
-func (m *machine) crashed(cmd *exec.Cmd, err error) bool {
+// crashed reports whether the daemon exited unexpectedly, and records why. Its
+// output starts at offset from.
+func (m *machine) crashed(cmd *exec.Cmd, err error, from int64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.up || m.proc != cmd {
 		return false
 	}
 	m.journal.note("%s ended by itself: %v", m.name, err)
-	if cmd.ProcessState.ExitCode() != diskWatchdog && !m.lackedRoom() {
+	if !m.excused(cmd.ProcessState.ExitCode(), from) {
 		m.crashes = append(m.crashes, fmt.Sprintf("%s %s ended by itself: %v", time.Now().Format(clock), m.name, err))
 	}
 	return true
 }
 
-// lackedRoom reports whether the last start failed because the disk was full. A running
-// daemon must survive a full disk.
-func (m *machine) lackedRoom() bool {
-	text, err := os.ReadFile(m.log)
-	at := bytes.LastIndex(text, []byte("\ncovey: start node: "))
-	return err == nil && at > bytes.LastIndex(text, []byte(" is ready, API on ")) && bytes.Contains(text[at:], []byte(syscall.ENOSPC.Error()))
+// excused reports whether a fault explains an exit. A full disk may prevent a start, but a
+// running daemon must survive it. No fault excuses a panic.
+func (m *machine) excused(code int, from int64) bool {
+	log, _ := io.ReadAll(io.NewSectionReader(m.out, from, math.MaxInt64-from))
+	_, reason, _ := bytes.Cut(log, []byte("covey: start node: "))
+	if code == diskWatchdog {
+		last := log[max(bytes.LastIndex(log, []byte(`{"level":"error"`)), 0):]
+		return m.damaged.Load() || !bytes.Contains(last, []byte("is damaged"))
+	}
+	return code == 1 && (bytes.Contains(reason, []byte(syscall.ENOSPC.Error())) || m.damaged.Load() && bytes.Contains(reason, []byte(m.dir)))
 }
 
 // restart replaces a crashed daemon, unless it was already restarted.
