@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
 	"github.com/covey-dev/covey/internal/blob"
@@ -172,10 +171,7 @@ func blobFromStatus(err error) error {
 type codeStore struct{ store *blob.Store }
 
 // uploads adapts the blob store to the API's code uploads.
-type uploads struct {
-	store   *quota.Quotas
-	cluster *cluster.Cluster
-}
+type uploads struct{ store *quota.Quotas }
 
 var _ management.Code = uploads{}
 

@@ -90,7 +90,7 @@ func TestInvalidDeploysAreRefusedWithEveryProblem(t *testing.T) {
 	t.Parallel()
 	l := newHarness(t)
 	l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.MemoryBytes, c.TimeoutMs = 1, 901_000 }), codeInvalid, "memory is 1 bytes; --memory must be between 16MiB")
-	l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.MemoryBytes, c.TimeoutMs = 1, 901_000 }), codeInvalid, "timeout_ms is 901000")
+	l.no(deploy("f", func(c *clusterpb.VersionConfig) { c.MemoryBytes, c.TimeoutMs = 1, 901_000 }), codeInvalid, "--timeout is 15m1s")
 	cases := []struct {
 		words  string
 		change func(*clusterpb.VersionConfig)
