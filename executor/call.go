@@ -5,14 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"sync/atomic"
 	"time"
 
 	"github.com/covey-dev/covey/plugins"
 )
 
 // cancelGrace is how long a cancelled call may keep running before its instance is
-// killed.
+// retired.
 const cancelGrace = time.Second
 
 // slot is an instance's capacity for one call. Only one call uses it at a time, so its
@@ -20,48 +19,35 @@ const cancelGrace = time.Second
 type slot struct {
 	in *instance
 	// call is reused so that a warm call does not allocate one.
-	call  plugins.Call
-	limit *callTimer
+	call plugins.Call
+	// timer calls expire. If it fires, the slot is never reused.
+	timer   *time.Timer
+	expired bool          // guarded by pool.mu
+	begun   bool          // the call is on the instance's roster
+	limit   time.Duration // how long the call may run
+	payload int64         // in bytes
 	// functionLimiter, if not nil, is released along with the slot.
 	functionLimiter *functionLimiter
 	// cpuDemand is the call's estimated demand, and cpu the time that it reported
 	// using.
 	cpuDemand int64
 	cpu       time.Duration
-}
-
-// callTimer kills the instance when a call times out. It is reused until it fires. The
-// result of timer.Stop decides a race between completion and timeout.
-type callTimer struct {
-	timer *time.Timer
-	fired atomic.Bool
+	handler   time.Duration // how long the instance says the call took, or 0
 }
 
 // arm starts the slot's timer.
-func (s *slot) arm(d time.Duration, why string) {
-	if s.limit != nil {
-		s.limit.timer.Reset(d)
+func (s *slot) arm(limit time.Duration) {
+	s.limit = limit
+	if s.timer == nil {
+		s.timer = time.AfterFunc(limit, func() { s.expire() })
 		return
 	}
-	l, in := &callTimer{}, s.in
-	l.timer = time.AfterFunc(d, func() {
-		l.fired.Store(true)
-		in.stop(stopNow, why)
-	})
-	s.limit = l
+	s.timer.Reset(limit)
 }
 
-// disarm stops the slot's timer and reports whether it did so in time.
-func (s *slot) disarm() bool {
-	l := s.limit
-	if l.timer.Stop() {
-		return true
-	}
-	s.limit = nil
-	return false
-}
-
-const reasonTimeout = "call exceeded its time limit"
+// disarm stops the slot's timer and reports whether it did so in time, which decides a
+// race between completion and timeout. It must be called once per call.
+func (s *slot) disarm() bool { return s.timer.Stop() }
 
 // run sends the call to the slot's instance and waits for the response. It releases the
 // slot when the call finishes, which for a stream is when the reader is done.
@@ -83,9 +69,10 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 		return nil, fmt.Errorf("call %s: %w: %w", in.p.key, context.DeadlineExceeded, plugins.ErrNotStarted)
 	}
 	// Arm the timer before sending, so that the call is always bounded.
-	s.fill(req, remaining)
-	in.log.begin(&req.RequestID)
-	s.arm(remaining, reasonTimeout)
+	s.fill(req, began, remaining)
+	in.log.begin(req.RequestID, req.Depth)
+	s.begun = true
+	s.arm(remaining)
 	resp, err := in.plane.Invoke(ctx, &s.call)
 	took := time.Since(began)
 
@@ -106,18 +93,16 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 		return s.failed(resp, took, err)
 	}
 	in.observe(resp, g, took)
-	s.cpu = resp.Usage.CPU
+	s.cpu, s.handler = resp.Usage.CPU, min(max(resp.Stats.Run, time.Microsecond), took)
 	if resp.Stream != nil {
+		s.handler = 0 // it is still running
 		resp.Stream = &stream{s: s, inner: resp.Stream, ctx: ctx, began: began, usage: resp.Usage}
 		return resp, nil
 	}
 	if !s.disarm() {
-		// The response lost the race with the timer. The instance is being killed, so
-		// report the timeout that explains why.
+		// The response lost the race with the timer, which has retired the instance.
 		resp.Release()
-		<-in.dead
-		in.p.release(s, time.Now(), 0)
-		return s.failed(resp, took, ErrTimeout)
+		return s.failed(resp, took, s.timeOut())
 	}
 	in.p.release(s, began.Add(took), max(took, 1))
 	resp.Usage.BytesOut = int64(len(resp.Body))
@@ -127,11 +112,11 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 
 // fill copies the call into the slot and sets the executor's fields. The data plane
 // does not retain the copy after Invoke.
-func (s *slot) fill(call *plugins.Call, remaining time.Duration) {
+func (s *slot) fill(call *plugins.Call, now time.Time, remaining time.Duration) {
 	key, c := s.in.p.key, &s.call
 	*c = *call
 	c.App, c.Function, c.Version, c.Node = key.App, key.Function, key.Version, s.in.p.e.cfg.Node
-	c.Attempt, c.Remaining = max(call.Attempt, 1), remaining
+	c.Attempt, c.Remaining, c.Deadline = max(call.Attempt, 1), remaining, now.Add(remaining)
 }
 
 // addSteps breaks down the time until the result arrived.
@@ -186,52 +171,54 @@ func (s *slot) failed(resp *plugins.Result, took time.Duration, err error) (*plu
 // caller.
 func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 	in, p := s.in, s.in.p
-	if fnErr, ok := errors.AsType[*plugins.FunctionError](err); ok && s.disarm() {
+	started := !errors.Is(err, plugins.ErrNotStarted)
+	// The data plane or the function may notice the deadline before the timer does.
+	if !s.disarm() || started && !time.Now().Before(s.call.Deadline) {
+		return s.timeOut()
+	}
+	fnErr, failed := errors.AsType[*plugins.FunctionError](err)
+	switch {
+	case failed:
 		in.log.failure(s.call.RequestID, fnErr)
 		p.release(s, time.Now(), max(took, 1)) // a function error still counts as a completed call
 		return err
-	}
-	started := !errors.Is(err, plugins.ErrNotStarted)
-	switch {
-	case errors.Is(ctx.Err(), context.DeadlineExceeded) && started:
-		in.stop(stopNow, reasonTimeout)
-		return s.lost(ErrTimeout)
 	case ctx.Err() != nil:
 		s.abandon(err)
 		if !started {
 			return fmt.Errorf("call %s: %w: %w", p.key, ctx.Err(), plugins.ErrNotStarted)
 		}
 		return fmt.Errorf("call %s: %w", p.key, ctx.Err())
-	case s.limit == nil || s.limit.fired.Load():
-		return s.lost(ErrTimeout)
 	}
 	// The instance is exiting. Wait for its supervisor to find out why.
 	if _, ok := errors.AsType[*plugins.ExitError](err); ok || errors.Is(err, plugins.ErrClosed) {
-		exit := s.lost(nil)
+		s.releaseWhenDead()
+		exit := &plugins.ExitError{Cause: in.exit}
 		if !started {
 			return fmt.Errorf("%w: %w", exit, plugins.ErrNotStarted)
 		}
 		return exit
 	}
 	// Only this call was refused; the instance is still healthy.
-	s.disarm()
 	p.release(s, time.Now(), 0)
 	return fmt.Errorf("call %s: %w", p.key, err)
 }
 
-// lost waits for an instance that is dying during a call. It returns err, or an
-// ExitError if err is nil.
-func (s *slot) lost(err error) error {
-	in := s.in
-	<-in.dead // bounded, because the supervisor kills the process
-	if s.limit != nil {
-		s.disarm()
+// timeOut ends a call that ran out of time. If the instance has no other calls, its
+// processes are gone when timeOut returns.
+func (s *slot) timeOut() error {
+	in, id, err := s.in, s.call.RequestID, timeoutError(s.in.spec, s.limit)
+	if s.expire() || !in.p.e.spawn(s.releaseWhenDead) {
+		s.releaseWhenDead()
 	}
-	in.p.release(s, time.Now(), 0)
-	if err != nil {
-		return err
-	}
-	return &plugins.ExitError{Cause: in.exit}
+	in.log.callError(id, err.Error())
+	return err
+}
+
+// releaseWhenDead holds the slot until its dying or retired instance is gone. The
+// timeouts of the instance's other calls bound the wait.
+func (s *slot) releaseWhenDead() {
+	<-s.in.dead
+	s.in.p.release(s, time.Now(), 0)
 }
 
 // settler is a data plane error that signals when the instance has finished a cancelled
@@ -242,12 +229,10 @@ type settler interface {
 }
 
 // abandon holds the slot of a cancelled call until the function has finished it, so
-// that the next call cannot overlap. It kills the instance after cancelGrace.
+// that the next call cannot overlap. It retires the instance after cancelGrace. The
+// slot must be disarmed.
 func (s *slot) abandon(err error) {
 	in, p := s.in, s.in.p
-	if s.limit != nil {
-		s.disarm()
-	}
 	if errors.Is(err, plugins.ErrNotStarted) {
 		p.release(s, time.Now(), 0)
 		return
@@ -263,7 +248,7 @@ func (s *slot) abandon(err error) {
 		case <-settled:
 		case <-in.dead:
 		case <-timer.C:
-			in.stop(stopNow, "call kept running after it was cancelled")
+			s.expire()
 			<-in.dead
 		}
 		p.release(s, time.Now(), 0)

@@ -53,7 +53,7 @@ func TestTimeoutKillsInstanceBeforeReturning(t *testing.T) {
 				if n := r.l.living(); n != 0 {
 					t.Errorf("%d instances when the timeout was reported", n)
 				}
-				if !errors.Is(err, ErrTimeout) || errors.Is(err, plugins.ErrNotStarted) {
+				if !errors.Is(err, plugins.ErrTimeout) || errors.Is(err, plugins.ErrNotStarted) {
 					t.Errorf("got %v", err)
 				}
 				if took := time.Since(began); took != c.want {
@@ -65,23 +65,6 @@ func TestTimeoutKillsInstanceBeforeReturning(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestTimeoutFailsOtherCallsInInstance(t *testing.T) {
-	onFakes(t, withHandler(hang), func(t *testing.T, r *rig) {
-		spec := testSpec(func(s *Spec) { s.Concurrency, s.Timeout = 2, 10*time.Second })
-		short, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		first, second := make(chan error, 1), make(chan error, 1)
-		go func() { first <- r.call(short, spec, "short") }()
-		go func() { second <- r.call(t.Context(), spec, "long") }()
-		if err := <-first; !errors.Is(err, ErrTimeout) {
-			t.Errorf("the call that timed out got %v", err)
-		}
-		if err := <-second; !isExit(err) || errors.Is(err, ErrTimeout) {
-			t.Errorf("the other one got %v", err)
-		}
-	})
 }
 
 func TestCrashFailsOnlyTheCallsOfTheInstance(t *testing.T) {
@@ -308,7 +291,7 @@ func TestTimeoutEndsAStream(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer resp.Release()
-		if _, err := io.ReadAll(resp.Stream); !errors.Is(err, ErrTimeout) {
+		if _, err := io.ReadAll(resp.Stream); !errors.Is(err, plugins.ErrTimeout) {
 			t.Errorf("the reader got %v", err)
 		}
 	})

@@ -2,6 +2,7 @@ package executor
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -22,38 +23,68 @@ const (
 	readSize, maxReads = 8 << 10, 16
 	// tailBytes is how much of a failed start's output goes into its error.
 	tailBytes = 4 << 10
+	// A reader pauses for dropPause after dropping dropBurst bytes. Otherwise a function
+	// could keep it busy just discarding output.
+	dropBurst, dropPause = 64 << 10, 5 * time.Millisecond
 )
 
 // instanceLog copies an instance's output to its function's log and attributes each
-// line to a request. Structured lines carry a request id. If the instance runs one call
-// at a time, plain lines belong to the current call, so pending output is read before
-// the next call starts.
+// line to a request. Structured lines carry a request id. Plain lines belong to a call
+// only while it has the instance to itself.
 type instanceLog struct {
-	into      *functionLog
-	version   uint64
-	instance  string
-	exclusive bool // one call at a time
+	into     *functionLog
+	version  uint64
+	instance string
 
-	request atomic.Pointer[string] // id of the latest call
-	plain   atomic.Bool            // has printed plain lines
+	calls roster
+	// turn keeps a call from beginning while the output of earlier ones is read.
+	turn sync.Mutex
 
-	outputs []*output // set before the process runs
+	outputs, writers []*output // with and without a pipe; set before the process runs
 
 	mu    sync.Mutex
 	early []byte // guarded by mu; tail of the output before the first call
 }
 
 // instance returns the log of a new instance.
-func (s *logStore) instance(key Key, id string, exclusive bool) *instanceLog {
-	return &instanceLog{into: s.function(key.App, key.Function), version: key.Version, instance: id, exclusive: exclusive}
+func (s *logStore) instance(key Key, id string) *instanceLog {
+	return &instanceLog{into: s.function(key.App, key.Function), version: key.Version, instance: id}
 }
 
-// begin marks the start of a call.
-func (l *instanceLog) begin(requestID *string) {
-	if l.exclusive && l.plain.Load() {
-		l.flush() // pending output belongs to the previous call
+// begin marks the start of a call. Pending output belongs to earlier calls.
+func (l *instanceLog) begin(requestID string, depth uint8) {
+	l.turn.Lock()
+	defer l.turn.Unlock()
+	idle, ended, read := l.calls.pending()
+	if read {
+		l.collect(idle)
+	} else {
+		ended = 0
 	}
-	l.request.Store(requestID)
+	l.calls.begin(requestID, depth, idle, ended)
+}
+
+// sync logs everything that finished calls have printed.
+func (l *instanceLog) sync() {
+	l.turn.Lock()
+	defer l.turn.Unlock()
+	idle, _, _ := l.calls.pending()
+	l.collect(idle)
+}
+
+// collect reads all pending output. In an idle instance it also ends incomplete lines,
+// which the next call would otherwise continue.
+func (l *instanceLog) collect(idle bool) {
+	l.flush()
+	if !idle {
+		return
+	}
+	for _, o := range l.outputs {
+		o.endLine()
+	}
+	for _, o := range l.writers {
+		o.endLine()
+	}
 }
 
 // flush reads all pending output.
@@ -68,50 +99,73 @@ func (l *instanceLog) platform(message string) {
 	l.into.append([]LogLine{l.line(StreamPlatform, message)})
 }
 
-// failure logs a call's error after its output. An asynchronous call has no caller to
-// see the error otherwise.
+// exited logs a crash, under each call that it interrupted.
+func (l *instanceLog) exited(message string) {
+	ids := l.calls.ids()
+	if len(ids) == 0 {
+		l.platform(message)
+	}
+	for _, id := range ids {
+		l.callError(id, message)
+	}
+}
+
+// failure logs a function's error, which counts as its output. An asynchronous call has
+// no caller to see the error otherwise.
 func (l *instanceLog) failure(requestID string, e *plugins.FunctionError) {
+	if l.into.admit(len(e.Type)+len(e.Message)+len(e.Stack), 1) {
+		l.callError(requestID, strings.TrimSpace("call failed: "+e.Type+": "+e.Message+"\n"+e.Stack))
+	}
+}
+
+// callError logs why a call failed, after its output.
+func (l *instanceLog) callError(requestID, message string) {
 	l.flush()
-	line := l.line(StreamPlatform, strings.TrimSpace("call failed: "+e.Type+": "+e.Message+"\n"+e.Stack))
+	line := l.line(StreamPlatform, message)
 	line.RequestID, line.Level = requestID, "error"
 	l.into.append([]LogLine{line})
 }
 
-// line creates a timestamped line. In exclusive mode it is attributed to the current
-// call.
+// line creates a line with the node's time, for the call that owns the output.
 func (l *instanceLog) line(stream, message string) LogLine {
-	line := LogLine{
-		Time: l.into.s.clock.Now().UTC(), Version: l.version, Instance: l.instance, Stream: stream, Message: message,
+	owner, _ := l.calls.current()
+	return LogLine{
+		Time: l.into.s.clock.Now().UTC(), Version: l.version, Instance: l.instance, RequestID: owner, Stream: stream, Message: message,
 	}
-	if id := l.request.Load(); id != nil && l.exclusive {
-		line.RequestID = *id
-	}
-	return line
 }
 
 // write logs complete lines of output.
 func (l *instanceLog) write(stream string, raw [][]byte) {
 	lines := make([]LogLine, 0, len(raw))
+	_, used := l.calls.current()
 	for _, b := range raw {
 		line := l.line(stream, "")
 		parsed := plugins.ParseLogLine(b, line.Time)
-		if l.request.Load() == nil {
+		if !used {
 			l.keepTail(parsed.Message)
 		}
 		line.Level, line.Message, line.Fields = parsed.Level, strings.ToValidUTF8(parsed.Message, "\uFFFD"), parsed.Fields
 		switch {
-		case parsed.Level == "":
-			l.plain.Store(true)
-		case parsed.RequestID != "":
+		case parsed.RequestID == "":
+		case l.calls.has(parsed.RequestID):
 			line.RequestID = parsed.RequestID
-		case line.RequestID != "": // no request id, so treat it as a plain line
-			l.plain.Store(true)
+		default:
+			line.RequestID, line.Fields = "", withField(line.Fields, "claimed_request_id", parsed.RequestID)
 		}
 		lines = append(lines, line)
 	}
 	if len(lines) > 0 {
 		l.into.append(lines)
 	}
+}
+
+// withField adds a field to a JSON object, which may be nil.
+func withField(object json.RawMessage, name, value string) json.RawMessage {
+	fields := map[string]json.RawMessage{}
+	_ = json.Unmarshal(object, &fields) // fails only for nil
+	fields[name], _ = json.Marshal(value)
+	object, _ = json.Marshal(fields)
+	return object
 }
 
 // keepTail saves recent startup output for use in a StartError.
@@ -142,8 +196,11 @@ type output struct {
 	// handshake, if set, gets every line until it has found go-plugin's handshake.
 	handshake plugins.HandshakeFilter
 
+	// drainFD is drain for conn.Control. It is kept so that a flush does not allocate.
+	drainFD func(uintptr)
+	dropped atomic.Int64 // bytes since the last pause
+
 	mu   sync.Mutex
-	buf  []byte // guarded by mu; read buffer
 	rest []byte // guarded by mu; an unterminated line
 	done bool   // guarded by mu
 }
@@ -167,15 +224,22 @@ func (l *instanceLog) adopt(stream string, r *os.File, handshake plugins.Handsha
 	if err != nil {
 		return fmt.Errorf("read pipe of %s: %w", stream, errors.Join(err, r.Close()))
 	}
-	l.outputs = append(l.outputs, &output{l: l, stream: stream, r: r, conn: conn, handshake: handshake})
+	o := &output{l: l, stream: stream, r: r, conn: conn, handshake: handshake}
+	o.drainFD = func(fd uintptr) { o.drain(int(fd)) }
+	l.outputs = append(l.outputs, o)
 	return nil
 }
 
 // writer returns an output that has no pipe and is filled through Write.
-func (l *instanceLog) writer(stream string) *output { return &output{l: l, stream: stream} }
+func (l *instanceLog) writer(stream string) *output {
+	o := &output{l: l, stream: stream}
+	l.writers = append(l.writers, o)
+	return o
+}
 
 // Write logs output that a plugin sent over gRPC. After finish it discards b.
 func (o *output) Write(b []byte) (int, error) {
+	o.throttle()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !o.done {
@@ -188,6 +252,7 @@ func (o *output) Write(b []byte) (int, error) {
 func (o *output) run() {
 	var empty, ended bool
 	read := func(fd uintptr) bool {
+		o.throttle()
 		empty, ended = o.drain(int(fd))
 		return !empty
 	}
@@ -201,47 +266,68 @@ func (o *output) run() {
 	o.finish()
 }
 
-// finish logs an incomplete last line and accepts no more output.
-func (o *output) finish() {
+// throttle slows down a function that prints far beyond its rate limit.
+func (o *output) throttle() {
+	if o.dropped.Load() >= dropBurst {
+		o.dropped.Store(0)
+		<-time.After(dropPause)
+	}
+}
+
+// endLine logs an incomplete line.
+func (o *output) endLine() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.rest) > 0 {
 		o.splitLinesLocked([]byte("\n"))
 	}
+}
+
+// finish logs an incomplete last line and accepts no more output.
+func (o *output) finish() {
+	o.endLine()
+	o.mu.Lock()
+	defer o.mu.Unlock()
 	o.done = true
 }
 
 // flush reads the pipe without blocking.
 func (o *output) flush() {
-	_ = o.conn.Control(func(fd uintptr) { o.drain(int(fd)) })
+	_ = o.conn.Control(o.drainFD)
 }
 
 // drain reads until the pipe is empty or at EOF, at most maxReads times.
 func (o *output) drain(fd int) (empty, ended bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.buf == nil {
-		o.buf = make([]byte, readSize)
-	}
+	// Thousands of quiet instances must not each hold a buffer.
+	buf := o.l.into.s.buffers.Get().(*[readSize]byte)
+	defer o.l.into.s.buffers.Put(buf)
 	// Check done, because a closed pipe's descriptor may have been reused.
 	for reads := 0; reads < maxReads && !o.done; reads++ {
-		n, err := syscall.Read(fd, o.buf)
+		n, err := syscall.Read(fd, buf[:])
 		switch {
 		case errors.Is(err, syscall.EINTR):
 		case errors.Is(err, syscall.EAGAIN):
-			o.buf = nil // thousands of quiet instances must not each hold a buffer
 			return true, false
 		case err != nil || n <= 0:
 			return false, true
 		default:
-			o.splitLinesLocked(o.buf[:n])
+			o.splitLinesLocked(buf[:n])
 		}
 	}
 	return false, o.done
 }
 
-// splitLinesLocked buffers b and logs any complete lines.
+// splitLinesLocked buffers b and logs any complete lines that the rate limit allows.
 func (o *output) splitLinesLocked(b []byte) {
+	admitted := o.l.into.admit(len(b), bytes.Count(b, []byte("\n")))
+	if !admitted {
+		o.dropped.Add(int64(len(b)))
+		if o.handshake == nil { // otherwise the lines must still be searched
+			o.rest, b = o.rest[:0], b[bytes.LastIndexByte(b, '\n')+1:]
+		}
+	}
 	o.rest = append(o.rest, b...)
 	var lines [][]byte
 	text := o.rest
@@ -265,7 +351,9 @@ func (o *output) splitLinesLocked(b []byte) {
 				}
 			}
 		}
-		lines = append(lines, line)
+		if admitted {
+			lines = append(lines, line)
+		}
 	}
 	o.l.write(o.stream, lines)
 	if len(text) == 0 {

@@ -159,7 +159,8 @@ type Spec struct {
 	// initialisation; 0 means Config.StartTimeout.
 	StartTimeout time.Duration
 
-	// Concurrency is the number of concurrent calls per instance; 0 means 1.
+	// Concurrency is the number of concurrent calls per instance. With 0, it follows the
+	// memory and CPU time that calls use.
 	Concurrency int
 	// Queue is the maximum number of calls waiting for a slot.
 	Queue int
@@ -195,6 +196,3 @@ func (s *Spec) Validate() error {
 	}
 	return errors.Join(errs...)
 }
-
-// concurrency returns Concurrency with its default applied.
-func (s *Spec) concurrency() int { return max(s.Concurrency, 1) }

@@ -88,7 +88,7 @@ func (h hostedRuntime) run(t *testing.T) {
 	})
 	spec := func(version uint64, o plugintest.Options) *Spec {
 		return realSpec("conformance", func(s *Spec) {
-			s.Runtime, s.Handler, s.Version, s.Concurrency, s.IdleTTL = h.Name, h.handler, version, o.Concurrency, time.Minute
+			s.Runtime, s.Handler, s.Version, s.Concurrency, s.IdleTTL = h.Name, h.handler, version, max(o.Concurrency, 1), time.Minute
 			s.Env = maps.Clone(o.Env)
 			if s.Env == nil {
 				s.Env = map[string]string{}
@@ -155,7 +155,7 @@ func startTarget(t *testing.T, box *sandbox.Sandbox, o plugintest.Options) *targ
 		}
 	})
 	return &target{e: e, spec: realSpec("conformance", func(s *Spec) {
-		s.Env, s.Concurrency, s.IdleTTL = o.Env, o.Concurrency, time.Minute
+		s.Env, s.Concurrency, s.IdleTTL = o.Env, max(o.Concurrency, 1), time.Minute
 	}).sized(o.Memory)}
 }
 

@@ -57,7 +57,7 @@ func (p *pool) describe(out []InstanceInfo) []InstanceInfo {
 	return out
 }
 
-// Failure describes a version whose latest instances exited without completing a call.
+// Failure describes a version whose latest instances failed to start.
 type Failure struct {
 	Key Key
 	// Failures is the number of consecutive failures.

@@ -1,16 +1,16 @@
 package executor
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
+	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/plugins"
 )
 
 var (
-	// ErrQueueFull means that the queue is full and no more instances can start. Retry
-	// later or on another node.
+	// ErrQueueFull means that the queue has reached its limit of time, bytes or calls.
+	// Retry later or on another node.
 	ErrQueueFull = fmt.Errorf("queue is full: %w", plugins.ErrNotStarted)
 
 	// ErrNoCapacity means that the version has no instance and there is not enough
@@ -19,19 +19,42 @@ var (
 
 	// ErrReserved means that this node's share of the function's reserved concurrency
 	// is in use. Retry later or on another node.
-	ErrReserved = fmt.Errorf("this node's share of the reserved concurrency is in use: %w", plugins.ErrNotStarted)
+	ErrReserved = fmt.Errorf("this node's share of the reserved concurrency (--reserved) is in use: %w", plugins.ErrNotStarted)
 
 	// ErrDraining means that the node is draining and accepts no new calls.
 	ErrDraining = fmt.Errorf("executor is draining: %w", plugins.ErrNotStarted)
 
 	// ErrClosed means that Run has not started or has returned.
 	ErrClosed = fmt.Errorf("executor is not running: %w", plugins.ErrNotStarted)
-
-	// ErrTimeout means that a call exceeded its version's timeout or its caller's
-	// deadline. All of the instance's processes are gone by the time it is returned.
-	// The call may have had side effects.
-	ErrTimeout = errors.New("function timed out")
 )
+
+// overloaded returns an ErrQueueFull with the given reason and a remedy.
+func overloaded(spec *Spec, format string, args ...any) error {
+	remedy := "retry later or add nodes"
+	if spec.Max > 0 {
+		remedy = fmt.Sprintf("retry later or raise --max (this node's quota is %d)", spec.Max)
+	}
+	return plugins.WithMessage(ErrQueueFull, "queue is full: "+fmt.Sprintf(format, args...)+"; "+remedy)
+}
+
+func tooManyQueued(spec *Spec) error {
+	return overloaded(spec, "--max-queued allows %d waiting calls on this node", spec.Queue)
+}
+
+// noMemory returns an ErrNoCapacity with the sizes involved.
+func (e *Executor) noMemory(spec *Spec) error {
+	return plugins.WithMessage(ErrNoCapacity, fmt.Sprintf(
+		"no memory for another instance: it needs %v, and %d of the node's %d MiB are in use; lower --memory or add nodes",
+		setting.Bytes(spec.Memory), e.memory.inUse()>>20, e.memory.budget>>20))
+}
+
+// timeoutError returns the plugins.ErrTimeout of a call that was allowed to run for limit.
+func timeoutError(spec *Spec, limit time.Duration) error {
+	if limit < spec.Timeout {
+		return fmt.Errorf("%w after %v, at the caller's deadline (--timeout is %v)", plugins.ErrTimeout, limit.Round(time.Millisecond), spec.Timeout)
+	}
+	return fmt.Errorf("%w after %v; deploy with a higher --timeout or make the function faster", plugins.ErrTimeout, limit)
+}
 
 // StartError is returned to calls that were waiting for an instance that failed to
 // start. The executor does not retry them; the caller decides whether to.
@@ -54,7 +77,7 @@ func (e *StartError) Error() string {
 func (e *StartError) Unwrap() []error { return []error{e.Err, plugins.ErrNotStarted} }
 
 // CrashLoopError means that the version is in backoff, because its instances repeatedly
-// exited without completing a call.
+// failed to start.
 type CrashLoopError struct {
 	Key Key
 	// Until is when the backoff expires.
@@ -67,7 +90,7 @@ type CrashLoopError struct {
 
 // Error includes the failure count and the last reason.
 func (e *CrashLoopError) Error() string {
-	return fmt.Sprintf("%s keeps crashing (%d times, next start at %s): %s",
+	return fmt.Sprintf("%s keeps failing to start (%d times, next start at %s): %s",
 		e.Key, e.Failures, e.Until.Format(time.RFC3339), e.Reason)
 }
 

@@ -157,11 +157,10 @@ func (e *Executor) close() {
 // necessary. It returns when the response, or the start of a stream, arrives. ctx and
 // the request's deadline cover both queueing and running, and cancellation is forwarded
 // to the instance. If the call reached an instance, the result reports its usage even
-// on failure. The instance's log keeps a pointer to req.RequestID, so the caller must
-// never overwrite that field.
+// on failure.
 //
 // An error that wraps plugins.ErrNotStarted means that the call did not start. The
-// other errors are *plugins.FunctionError, ErrTimeout, *plugins.ExitError if the
+// other errors are *plugins.FunctionError, plugins.ErrTimeout, *plugins.ExitError if the
 // instance died during the call, and ctx's error.
 func (e *Executor) Invoke(ctx context.Context, spec *Spec, req *plugins.Call) (*plugins.Result, error) {
 	// A slot's instance may have died unnoticed. The call has not started in that case,
@@ -175,7 +174,7 @@ func (e *Executor) Invoke(ctx context.Context, spec *Spec, req *plugins.Call) (*
 		if err != nil {
 			return nil, err
 		}
-		g, err := p.acquire(ctx, req.Deadline, req.Wait)
+		g, err := p.acquire(ctx, req)
 		if err != nil {
 			entered.leave()
 		}

@@ -45,7 +45,7 @@ func TestLimitsHoldUnderABurst(t *testing.T) {
 				}
 				time.Sleep(time.Second)
 				synctest.Wait()
-				want := capacity.Load{Instances: 8, InFlight: 8, Queued: 64, Max: 8, Queue: 64}
+				want := capacity.Load{Instances: 8, InFlight: 8, Queued: 64, Concurrency: 1, Max: 8, Queue: 64}
 				if got := r.Load(spec.Key); got != want {
 					t.Errorf("load while held is %+v, want %+v", got, want)
 				}

@@ -45,10 +45,11 @@ type fakeInstance struct {
 	drains   bool // exits when drained
 
 	mu      sync.Mutex
-	memory  int64 // guarded by mu
-	running int   // guarded by mu
-	most    int   // guarded by mu
-	calls   int   // guarded by mu
+	memory  int64         // guarded by mu
+	cpu     time.Duration // guarded by mu
+	running int           // guarded by mu
+	most    int           // guarded by mu
+	calls   int           // guarded by mu
 	killed  bool
 	closed  bool
 	drained bool
@@ -117,10 +118,18 @@ func (f *fakeInstance) exit(state sandbox.State) {
 
 type fakeProcess struct{ *fakeInstance }
 
-func (p fakeProcess) Pid() int               { return 1000 + p.n }
-func (p fakeProcess) Done() <-chan struct{}  { return p.gone }
-func (p fakeProcess) Peak() int64            { return p.memory }
-func (p fakeProcess) CPUTime() time.Duration { return 0 }
+func (p fakeProcess) Pid() int              { return 1000 + p.n }
+func (p fakeProcess) Done() <-chan struct{} { return p.gone }
+
+func (p fakeProcess) Peak() (peak int64) {
+	p.set(func() { peak = p.memory })
+	return peak
+}
+
+func (p fakeProcess) CPUTime() (cpu time.Duration) {
+	p.set(func() { cpu = p.cpu })
+	return cpu
+}
 
 func (p fakeProcess) State() sandbox.State {
 	p.mu.Lock()
@@ -208,6 +217,9 @@ func (p fakePlane) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Res
 		return nil, &plugins.ExitError{Cause: plugins.ErrClosed}
 	case <-ctx.Done():
 		return nil, canceledCall{ctx.Err(), settled}
+	case <-time.After(time.Until(call.Deadline)):
+		cancel()
+		return nil, canceledCall{context.DeadlineExceeded, settled}
 	}
 }
 

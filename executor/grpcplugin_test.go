@@ -271,7 +271,7 @@ func TestPluginThatHangsIsKilled(t *testing.T) {
 		},
 		"in a call": func(r *pluginRig) {
 			r.spec.Timeout = 100 * time.Millisecond
-			if _, err := r.call("hang"); !errors.Is(err, ErrTimeout) {
+			if _, err := r.call("hang"); !errors.Is(err, plugins.ErrTimeout) {
 				r.t.Errorf("got %v", err)
 			}
 		},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/keepalive"
+	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -119,9 +120,14 @@ type instance struct {
 
 	// Guarded by p.mu.
 	state         State
-	busy          int
+	concurrency   int     // number of slots
+	busy          int     // slots in use
+	room          int     // free slots, as counted in pool.free
+	expired       int     // calls that only a kill can stop
+	payload       int64   // bytes of the running calls
+	spare         []*slot // for reuse
+	footprint     footprint
 	calls         uint64    // total calls received
-	served        bool      // has completed a call
 	speculative   bool      // prewarmed for a predicted call that has not arrived
 	expectedUntil time.Time // end of the predicted arrival window
 	yielding      bool      // will stop when idle, to free memory for another version
@@ -138,13 +144,15 @@ type Exit struct {
 	// Reason is why the executor stopped the instance, or empty if it exited on its
 	// own.
 	Reason string
+	// Memory is the instance's limit in bytes.
+	Memory int64
 }
 
 // Error describes the exit for the function's author.
 func (e *Exit) Error() string {
 	switch {
 	case e.OOM:
-		return "instance exceeded its memory limit"
+		return fmt.Sprintf("instance exceeded its memory limit of %v, which includes files in /tmp; raise --memory", setting.Bytes(e.Memory))
 	case e.Reason != "":
 		return "instance was stopped: " + e.Reason
 	case e.Signal != 0:
@@ -179,7 +187,7 @@ func (p *pool) detachLocked(in *instance) {
 	}
 	in.state = StateDraining
 	p.ready.Add(-1)
-	p.withdrawLocked(in)
+	p.recountLocked(in)
 }
 
 // idleLocked reports whether the instance is ready and has no calls.
@@ -203,6 +211,10 @@ func (in *instance) supervise() {
 	p.mu.Lock()
 	p.detachLocked(in)
 	how, why := in.stopMode, in.stopReason
+	if in.busy > 0 && (why == "" || in.overMemory.Load()) {
+		p.failing.succeed()
+		p.isolateLocked(time.Now())
+	}
 	p.mu.Unlock()
 	in.finish(how, why)
 	in.removeDead(nil)
@@ -246,7 +258,7 @@ func (in *instance) finish(how stopMode, why string) {
 	if in.close != nil {
 		in.close()
 	}
-	in.exit = &Exit{Instance: in.id, State: in.process.State(), Reason: why}
+	in.exit = &Exit{Instance: in.id, State: in.process.State(), Reason: why, Memory: in.spec.Memory}
 	in.exit.OOM = in.exit.OOM || in.overMemory.Load()
 	in.observePeak(in.exit.Peak)
 }
@@ -256,12 +268,12 @@ func (in *instance) finish(how stopMode, why string) {
 func (in *instance) removeDead(cause error) {
 	p := in.p
 	p.mu.Lock()
-	// Exiting without completing a call counts as a failed start, unless the executor
-	// stopped the instance.
+	// A crash belongs to a call. Only an instance that exits on its own before its
+	// first call counts as a failed start.
 	switch {
 	case in.state == StateStarting:
 		p.starting.Add(-1)
-	case in.exit != nil && in.stopReason == "" && !in.served:
+	case in.exit != nil && in.stopReason == "" && in.calls == 0:
 		p.failing.fail(time.Now(), in.requestedAt, in.exit.Error())
 	}
 	in.state = StateDead
@@ -295,7 +307,7 @@ func (in *instance) report() {
 	event := in.p.e.log.Debug()
 	if reason != "ended" {
 		event = in.p.e.log.Info()
-		in.log.platform(in.exit.Error())
+		in.log.exited(in.exit.Error())
 	}
 	event.Str("function", in.p.key.String()).Str("instance", in.id).Str("reason", in.exit.Error()).
 		Int64("peak_bytes", in.peak.Load()).Msg("instance exited")

@@ -58,6 +58,8 @@ func (e *Executor) maintainOnce() {
 	var unused []*pool
 	for _, p := range *e.pools.Load() {
 		p.reap(now)
+		p.endIsolation(now)
+		p.shed(now)
 		p.ensureMin()
 		p.prewarm(now)
 		if !e.launch.limitsMemory() {
@@ -71,6 +73,7 @@ func (e *Executor) maintainOnce() {
 	e.pruneMemoryWaiters(now)
 	e.announce()
 	e.serveLimiters()
+	e.logs.reportDropped()
 	e.logs.closeIdle(now)
 	if len(unused) > 0 {
 		e.dropPools(unused)
@@ -208,7 +211,7 @@ func (p *pool) watchMemory() {
 	}
 	busy := make([]*instance, 0, len(p.all))
 	for in := range p.all {
-		if in.state == StateReady && in.busy > 0 {
+		if in.busy > 0 {
 			busy = append(busy, in)
 		}
 	}

@@ -1,6 +1,7 @@
 package executor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -86,6 +87,7 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 	if l.host != nil {
 		key := in.spec.Key
 		config.Host = func(ctx context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {
+			call.Depth = in.log.calls.depth(call.RequestID)
 			return l.host(ctx, key, call)
 		}
 	}
@@ -180,7 +182,7 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, filter 
 	}
 	setup := &plugins.Setup{
 		App: spec.App, Function: spec.Function, Version: spec.Version, Handler: spec.Handler, Code: h.Code, Cache: h.Cache,
-		Memory: uint64(spec.Memory), Timeout: spec.Timeout, Concurrency: uint32(spec.concurrency()),
+		Memory: uint64(spec.Memory), Timeout: spec.Timeout, Concurrency: uint32(cmp.Or(spec.Concurrency, maxAutoConcurrency)),
 	}
 	for _, pair := range functionEnvironment(spec) {
 		name, value, _ := strings.Cut(pair, "=")

@@ -83,7 +83,7 @@ func (p *pool) flushLogs() {
 	}
 	p.mu.Unlock()
 	for _, l := range logs {
-		l.flush()
+		l.sync()
 	}
 }
 

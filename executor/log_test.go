@@ -53,43 +53,6 @@ func query(t testing.TB, s *logStore, q LogQuery) []string {
 
 var hello = LogQuery{App: "default", Function: "hello"}
 
-func TestLinesAreAttributedToRequests(t *testing.T) {
-	t.Parallel()
-	s := testStore(t, nil)
-	l := s.instance(testSpec().Key, "i-1", true)
-	l.write(StreamStderr, [][]byte{[]byte("starting up")})
-	for _, id := range []string{"r-1", "r-2"} {
-		l.begin(&id)
-		l.write(StreamStdout, [][]byte{[]byte("plain of " + id), {}})
-		l.write(StreamStderr, [][]byte{[]byte(`{"@level":"warn","@message":"structured","@timestamp":"2026-01-02T03:04:05.000000Z","request_id":"r-1","n":7}`)})
-	}
-	l.platform("instance ended")
-	if got := query(t, s, LogQuery{App: "default", Function: "hello", RequestID: "r-1"}); len(got) != 4 || got[0] != "plain of r-1" {
-		t.Errorf("lines of r-1 are %q", got)
-	}
-	if got := query(t, s, LogQuery{App: "default", Function: "hello", RequestID: "r-2"}); !slices.Equal(got, []string{"plain of r-2", "", "instance ended"}) {
-		t.Errorf("lines of r-2 are %q", got)
-	}
-	if got := query(t, s, hello); len(got) != 8 {
-		t.Errorf("all lines are %q", got)
-	}
-	if got := l.tail(); got != "starting up\n" {
-		t.Errorf("the output before the first call is %q", got)
-	}
-}
-
-func TestPlainLinesOfConcurrentCallsHaveNoRequestID(t *testing.T) {
-	t.Parallel()
-	s := testStore(t, nil)
-	l := s.instance(testSpec().Key, "i-1", false)
-	id := "r-1"
-	l.begin(&id)
-	l.write(StreamStdout, [][]byte{[]byte("whose?")})
-	if got := query(t, s, LogQuery{App: "default", Function: "hello", RequestID: id}); got != nil {
-		t.Errorf("lines of %s are %q", id, got)
-	}
-}
-
 func TestQueriesSelect(t *testing.T) {
 	t.Parallel()
 	s := testStore(t, nil)
@@ -299,7 +262,7 @@ func TestIdleLogFilesAreClosed(t *testing.T) {
 // opened returns a log whose standard output is a pipe that the test writes to.
 func opened(t *testing.T, s *logStore, handshake plugins.HandshakeFilter) (*instanceLog, *os.File, *sync.WaitGroup) {
 	t.Helper()
-	l := s.instance(testSpec().Key, "i-1", true)
+	l := s.instance(testSpec().Key, "i-1")
 	w, err := l.open(StreamStdout, handshake)
 	if err != nil {
 		t.Fatal(err)
@@ -317,12 +280,13 @@ func TestFlushLogsPendingOutput(t *testing.T) {
 	l, w, readers := opened(t, s, nil)
 	for i := range 300 {
 		id := fmt.Sprint("r-", i)
-		l.begin(&id)
+		l.begin(id, 0)
 		if _, err := fmt.Fprintln(w, "said in", id); err != nil {
 			t.Fatal(err)
 		}
-		l.flush()
+		l.calls.end(id)
 	}
+	l.sync()
 	for i := range 300 {
 		id := fmt.Sprint("r-", i)
 		if got := query(t, s, LogQuery{App: "default", Function: "hello", RequestID: id}); !slices.Equal(got, []string{"said in " + id}) {
@@ -392,7 +356,7 @@ func TestClosingALogDoesNotWaitForAForgottenWriter(t *testing.T) {
 func TestOutputIsReadAlthoughItsReaderIsLate(t *testing.T) {
 	t.Parallel()
 	s := testStore(t, nil)
-	l := s.instance(testSpec().Key, "i-1", true)
+	l := s.instance(testSpec().Key, "i-1")
 	w, err := l.open(StreamStdout, nil)
 	if err != nil {
 		t.Fatal(err)

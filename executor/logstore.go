@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+	"golang.org/x/time/rate"
 
 	"github.com/covey-dev/covey/internal/clock"
 )
@@ -28,6 +29,9 @@ const (
 	minLogBytes = logSegments * 16 << 10
 	// logIdle is how long a log file without new lines stays open.
 	logIdle = time.Minute
+	// logRate and logBurst limit a function's output on one node, in bytes per second
+	// and bytes. Each line also counts lineOverhead, for what is stored with it.
+	logRate, logBurst, lineOverhead = 512 << 10, 4 << 20, 128
 )
 
 // logStore stores function logs, with one directory per app and function.
@@ -36,7 +40,8 @@ type logStore struct {
 	segment int64 // segment size in bytes
 	clock   clock.Clock
 	log     zerolog.Logger
-	dropped atomic.Uint64 // lines that could not be written
+	dropped atomic.Uint64 // lines over the rate limit, or that could not be written
+	buffers sync.Pool     // of *[readSize]byte
 
 	mu        sync.Mutex
 	functions map[[2]string]*functionLog // guarded by mu
@@ -51,6 +56,7 @@ func openLogStore(cfg Config) (*logStore, error) {
 	return &logStore{
 		dir: dir, segment: cfg.LogBytes / logSegments, clock: cfg.Clock, log: cfg.Logger,
 		functions: map[[2]string]*functionLog{},
+		buffers:   sync.Pool{New: func() any { return new([readSize]byte) }},
 	}, nil
 }
 
@@ -61,7 +67,7 @@ func (s *logStore) function(app, name string) *functionLog {
 	key := [2]string{app, name}
 	l := s.functions[key]
 	if l == nil {
-		l = &functionLog{s: s, dir: filepath.Join(s.dir, dirName(app), dirName(name))}
+		l = &functionLog{s: s, dir: filepath.Join(s.dir, dirName(app), dirName(name)), limiter: rate.NewLimiter(logRate, logBurst)}
 		s.functions[key] = l
 	}
 	return l
@@ -111,6 +117,9 @@ type functionLog struct {
 	s   *logStore
 	dir string
 
+	limiter    *rate.Limiter
+	unreported atomic.Int64 // dropped lines that the log does not mention yet
+
 	mu      sync.Mutex
 	file    *os.File      // guarded by mu; nil while closed
 	last    uint64        // guarded by mu; number of the newest file
@@ -118,6 +127,30 @@ type functionLog struct {
 	written time.Time     // guarded by mu; time of the last append
 	changed chan struct{} // guarded by mu; closed by the next append; nil without followers
 	failing bool          // guarded by mu; the last append failed, and was logged
+}
+
+// admit reports whether the rate limit allows output of the given size, and otherwise
+// counts its lines as dropped.
+func (l *functionLog) admit(size, lines int) bool {
+	if l.limiter.AllowN(time.Now(), size+lines*lineOverhead) {
+		return true
+	}
+	lines = max(lines, 1)
+	l.unreported.Add(int64(lines))
+	l.s.dropped.Add(uint64(lines))
+	return false
+}
+
+// reportDropped notes in each log how many lines its rate limit has dropped.
+func (s *logStore) reportDropped() {
+	for _, l := range s.list() {
+		if n := l.unreported.Swap(0); n > 0 {
+			l.append([]LogLine{{
+				Time: s.clock.Now().UTC(), Stream: StreamPlatform, Level: "warn",
+				Message: fmt.Sprintf("%d lines dropped: a function may log %d KiB per second on each node", n, logRate>>10),
+			}})
+		}
+	}
 }
 
 // append writes lines. On error it counts and drops them, so that a full disk does not

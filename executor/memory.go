@@ -216,7 +216,7 @@ func (p *pool) yieldLocked(in *instance, now time.Time) bool {
 			return false
 		}
 		in.yielding = true
-		p.withdrawLocked(in)
+		p.recountLocked(in)
 	}
 	if in.busy == 0 {
 		p.evictLocked(in, evictShare)

@@ -82,7 +82,7 @@ func newMetrics(registerer prometheus.Registerer, e *Executor) (*metrics, error)
 		startLimit:  desc("start_limit", "Limit on concurrent instance starts, adjusted for CPU pressure."),
 		startQueue:  desc("start_queue_depth", "Starts waiting for the start limiter."),
 		memoryQueue: desc("memory_queue_depth", "Versions waiting for memory."),
-		logLines:    desc("log_lines_dropped_total", "Lines of function output that could not be written."),
+		logLines:    desc("log_lines_dropped_total", "Lines of function output that exceeded the rate limit or could not be written."),
 	}
 	return m, registerer.Register(m)
 }
@@ -204,7 +204,7 @@ func (e *Executor) count(p *pool, u *plugins.Usage, took time.Duration, err erro
 	switch {
 	case err == nil:
 		p.m.ok.Inc()
-	case errors.Is(err, ErrTimeout):
+	case errors.Is(err, plugins.ErrTimeout):
 		p.m.timedOut.Inc()
 	case errors.Is(err, context.Canceled):
 		p.m.cancelled.Inc()

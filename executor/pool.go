@@ -1,10 +1,10 @@
 package executor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,19 +28,26 @@ type pool struct {
 
 	// Counters for Load. Written under mu, read without it.
 	ready, starting, inFlight, free, queued atomic.Int32
+	// measured is the latest automatic concurrency of any instance, and isolated is set
+	// after a crash. Both are written under mu.
+	measured atomic.Int32
+	isolated atomic.Bool
 	// warm is the last value passed to OnWarm. Only Run's goroutine uses it.
 	warm bool
 
 	mu                sync.Mutex
 	closed            error                  // guarded by mu; if set, calls are refused with it
 	retired           bool                   // guarded by mu; instances stop when idle
-	slots             []*slot                // guarded by mu; free slots, most recently used last
+	open              []*instance            // guarded by mu; instances with a free slot, most recently full last
+	isolatedUntil     time.Time              // guarded by mu
+	firstReady        time.Time              // guarded by mu; when the pool last went from no ready instance to one
 	all               map[*instance]struct{} // guarded by mu; every instance that is not dead
 	queue             waitQueue              // guarded by mu
 	failing           crashLoop              // guarded by mu
 	warmRequest       warmRequest            // guarded by mu; set by Warm
 	memoryDeniedUntil time.Time              // guarded by mu; end of the memory backoff, or zero
 	meanRun           time.Duration          // guarded by mu; moving average, 0 while unknown
+	meanHandler       time.Duration          // guarded by mu; like meanRun, but as instances report it
 	meanCold          time.Duration          // guarded by mu; moving average, 0 while unknown
 	lost              time.Duration          // guarded by mu; see ScaleInput.Lost
 	cpuFraction       cpuFraction            // guarded by mu
@@ -63,46 +70,55 @@ func (p *pool) adopt(spec *Spec) {
 }
 
 // acquire returns a free slot, queueing for one if necessary.
-func (p *pool) acquire(ctx context.Context, deadline time.Time, waitForMemory bool) (grant, error) {
+func (p *pool) acquire(ctx context.Context, req *plugins.Call) (grant, error) {
 	p.mu.Lock()
-	// Take the most recently used slot, so that surplus instances go idle and are
+	// Fill one instance before the next, so that surplus instances go idle and are
 	// evicted.
-	if n := len(p.slots); n > 0 && p.closed == nil {
-		s := p.slots[n-1]
-		p.slots = p.slots[:n-1]
-		p.takeLocked(s)
+	if n := len(p.open); n > 0 && p.closed == nil {
+		in := p.open[n-1]
+		s := p.takeLocked(in, int64(len(req.Body)))
+		p.recountLocked(in)
 		p.mu.Unlock()
 		return grant{slot: s}, nil
 	}
-	w, err := p.enqueueLocked(time.Now(), waitForMemory)
+	w, err := p.enqueueLocked(time.Now(), req)
 	p.mu.Unlock()
 	if err != nil {
 		return grant{}, err
 	}
 	p.grow()
-	return p.await(ctx, deadline, w)
+	return p.await(ctx, req.Deadline, w)
 }
 
-// takeLocked marks s as in use.
-func (p *pool) takeLocked(s *slot) {
-	s.in.busy++
-	s.in.calls++
+// takeLocked takes one of the instance's slots for a call with the given payload size.
+// The caller must recount the free slots.
+func (p *pool) takeLocked(in *instance, payload int64) (s *slot) {
+	if n := len(in.spare); n > 0 {
+		s, in.spare = in.spare[n-1], in.spare[:n-1]
+	} else {
+		s = &slot{in: in}
+	}
+	s.payload = payload
+	in.payload += payload
+	in.busy++
+	in.calls++
+	in.footprint.overlap = max(in.footprint.overlap, in.busy)
 	s.cpuDemand = p.cpuFraction.millis()
 	p.e.cpuDemand.addCall(s.cpuDemand)
 	p.inFlight.Add(1)
 	if !p.arrivalStats.idleSince.IsZero() {
 		p.arrivalStats.began()
 	}
-	if s.in.speculative {
-		p.countPrewarmLocked(s.in, true)
+	if in.speculative {
+		p.countPrewarmLocked(in, true)
 	}
-	p.free.Store(int32(len(p.slots)))
 	p.retired = false // a call revives the pool
+	return s
 }
 
 // enqueueLocked queues or refuses a call. If the queue is full it starts an instance
 // when allowed, because a cold start is better than a refusal.
-func (p *pool) enqueueLocked(now time.Time, waitForMemory bool) (*waiter, error) {
+func (p *pool) enqueueLocked(now time.Time, req *plugins.Call) (*waiter, error) {
 	if p.closed != nil {
 		return nil, p.closed
 	}
@@ -111,10 +127,14 @@ func (p *pool) enqueueLocked(now time.Time, waitForMemory bool) (*waiter, error)
 		p.m.crashLoop.Inc()
 		return nil, p.failing.err(p.key)
 	}
+	if err := p.overloadLocked(spec, now, int64(len(req.Body))); err != nil {
+		p.m.drops.Inc()
+		return nil, err
+	}
 	if p.queue.n >= p.queueLimitLocked(spec) {
 		if !p.mayStartLocked(spec, now) {
 			p.m.drops.Inc()
-			return nil, ErrQueueFull
+			return nil, tooManyQueued(spec)
 		}
 		if p.startLocked(spec, now); p.closed != nil {
 			return nil, p.closed
@@ -122,7 +142,8 @@ func (p *pool) enqueueLocked(now time.Time, waitForMemory bool) (*waiter, error)
 	}
 	w := p.waiters.get(now)
 	// A call queued behind running instances keeps its place even if they are evicted.
-	w.waitForMemory = waitForMemory || p.ready.Load() > 0
+	w.waitForMemory = req.Wait || p.ready.Load() > 0
+	w.payload = int64(len(req.Body))
 	p.queue.push(w)
 	p.queued.Store(int32(p.queue.n))
 	p.retired = false
@@ -132,7 +153,7 @@ func (p *pool) enqueueLocked(now time.Time, waitForMemory bool) (*waiter, error)
 // queueLimitLocked returns how many calls may wait. Calls that a starting instance will
 // take do not count against Spec.Queue.
 func (p *pool) queueLimitLocked(spec *Spec) int {
-	return spec.Queue + int(p.starting.Load())*spec.concurrency()
+	return spec.Queue + int(p.starting.Load())*p.concurrency()
 }
 
 // mayStartLocked reports whether the hard limits allow another instance.
@@ -159,9 +180,8 @@ func (p *pool) await(ctx context.Context, deadline time.Time, w *waiter) (grant,
 		if !deadline.IsZero() {
 			timeout = deadline.Sub(w.since)
 		}
-		timer := time.NewTimer(timeout)
-		defer timer.Stop()
-		expired = timer.C
+		w.timer.Reset(timeout)
+		expired = w.timer.C
 	}
 	var g grant
 	var err error
@@ -203,10 +223,18 @@ func (p *pool) leave(w *waiter) grant {
 // duration of a completed call, for the pool's statistics, or 0 if the call did not
 // complete.
 func (p *pool) release(s *slot, now time.Time, took time.Duration) {
-	in, entered, cpu := s.in, s.functionLimiter, s.cpu
-	s.functionLimiter, s.cpu = nil, 0 // reset before another call gets the slot
+	in, entered, cpu, handler := s.in, s.functionLimiter, s.cpu, cmp.Or(s.handler, took)
+	s.functionLimiter, s.cpu, s.handler = nil, 0, 0 // reset before another call gets the slot
+	s.call.Body = nil
+	if s.begun {
+		s.begun = false
+		in.log.calls.end(s.call.RequestID)
+	}
 	p.mu.Lock()
 	in.busy--
+	in.payload -= s.payload
+	in.spare = append(in.spare, s)
+	measure := took > 0 && in.spec.Concurrency == 0 && in.state == StateReady && in.footprint.due(now)
 	p.cpuFraction.observe(cpu, took, p.e.cpuDemand.loadFactor())
 	p.e.cpuDemand.addCall(-s.cpuDemand)
 	in.lastUsed = now
@@ -215,15 +243,18 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 		p.arrivalStats.ended(now, took)
 	}
 	if took > 0 {
-		in.served = true
 		p.failing.succeed()
 		p.meanRun = average(p.meanRun, took)
+		// A long average, because a handler that is preempted looks slow.
+		p.meanHandler = cmp.Or(p.meanHandler, handler)
+		p.meanHandler += (handler - p.meanHandler) / 64
 	}
 	contended := p.e.memory.contended.Load() > 0
 	if in.state == StateReady && (!contended && !in.yielding || !p.yieldLocked(in, now)) {
-		p.offerLocked(s, now)
+		p.offerLocked(in, now)
 		p.stopIfRetiredLocked(in)
 	}
+	p.killIfExpiredLocked(in)
 	idle := in.idleLocked()
 	if contended && p.queue.n == 0 {
 		p.e.memory.want(p.key, 0, now)
@@ -233,21 +264,20 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 		p.e.wakeMemoryWaiter() // the instance can now be evicted
 	}
 	entered.leave()
+	if measure {
+		in.measure(now)
+	}
 }
 
-// offerLocked gives a slot to the first waiter or adds it to the free list.
-func (p *pool) offerLocked(s *slot, now time.Time) bool {
-	w := p.queue.pop()
-	if w == nil {
-		p.slots = append(p.slots, s)
-		p.free.Store(int32(len(p.slots)))
-		return false
+// offerLocked gives the instance's free slots to the oldest queued calls.
+func (p *pool) offerLocked(in *instance, now time.Time) {
+	for p.queue.n > 0 && in.roomLocked() > 0 {
+		w := p.queue.pop()
+		p.queued.Store(int32(p.queue.n))
+		p.lost += max(now.Sub(w.since), 0)
+		w.ch <- grant{slot: p.takeLocked(in, w.payload)}
 	}
-	p.queued.Store(int32(p.queue.n))
-	p.lost += max(now.Sub(w.since), 0)
-	p.takeLocked(s)
-	w.ch <- grant{slot: s}
-	return true
+	p.recountLocked(in)
 }
 
 // average updates an exponential moving average with a weight of 1/8.
@@ -277,7 +307,8 @@ func (p *pool) reconcileQueue(cause error) {
 			p.countRefusedLocked(p.refuseLocked(0, cause), cause)
 		}
 	} else {
-		p.m.drops.Add(float64(p.refuseLocked(p.queueLimitLocked(p.spec.Load()), ErrQueueFull)))
+		spec := p.spec.Load()
+		p.m.drops.Add(float64(p.refuseLocked(p.queueLimitLocked(spec), tooManyQueued(spec))))
 	}
 	p.mu.Unlock()
 	p.grow()
@@ -372,7 +403,7 @@ func (p *pool) load() capacity.Load {
 	return capacity.Load{
 		Instances: int(p.ready.Load()), Starting: int(p.starting.Load()),
 		Free: int(p.free.Load()), InFlight: int(p.inFlight.Load()), Queued: int(p.queued.Load()),
-		Max: spec.Max, Queue: spec.Queue,
+		Concurrency: p.concurrency(), Max: spec.Max, Queue: spec.Queue,
 	}
 }
 
@@ -382,10 +413,4 @@ func (p *pool) startTimeout(spec *Spec) time.Duration {
 		return spec.StartTimeout
 	}
 	return p.e.cfg.StartTimeout
-}
-
-// withdrawLocked removes an instance's slots from the free list.
-func (p *pool) withdrawLocked(in *instance) {
-	p.slots = slices.DeleteFunc(p.slots, func(s *slot) bool { return s.in == in })
-	p.free.Store(int32(len(p.slots)))
 }

@@ -113,7 +113,7 @@ func TestWaitWithoutADeadlineIsBounded(t *testing.T) {
 		if took := time.Since(began); took != 2*time.Second {
 			t.Errorf("waited %v, want 2s", took)
 		}
-		if err := <-running; !errors.Is(err, ErrTimeout) {
+		if err := <-running; !errors.Is(err, plugins.ErrTimeout) {
 			t.Errorf("the running call got %v", err)
 		}
 	})
@@ -337,7 +337,7 @@ func TestAccountsBalance(t *testing.T) {
 				}
 			}
 			wg.Wait()
-			time.Sleep(2 * time.Second)
+			time.Sleep(isolateFor + 2*time.Second)
 			synctest.Wait()
 			l := r.Load(spec.Key)
 			if l.InFlight != 0 || l.Queued != 0 || l.Starting != 0 || l.Free != l.Instances*concurrency || l.Instances != r.l.living() {

@@ -5,6 +5,55 @@ import (
 	"time"
 )
 
+const (
+	// maxQueueBytes bounds the payloads in one queue.
+	maxQueueBytes = 128 << 20
+	// minQueueWait is the queue's time limit for all but slow functions.
+	minQueueWait = 10 * time.Second
+	// standingQueue is the wait beyond which a queue is more than a passing burst.
+	standingQueue = time.Second
+)
+
+// queueWait returns how long a call may wait behind other calls.
+func (s *Spec) queueWait() time.Duration { return max(minQueueWait, s.Timeout/3) }
+
+// overloadLocked refuses a call that exceeds the queue's size, or that would only wait
+// to be shed.
+func (p *pool) overloadLocked(spec *Spec, now time.Time, payload int64) error {
+	if p.queue.n > 0 && p.queue.bytes+payload > maxQueueBytes {
+		return overloaded(spec, "waiting calls hold %d MiB, and the limit is %d MiB", p.queue.bytes>>20, maxQueueBytes>>20)
+	}
+	if p.longestWaitLocked(now) < standingQueue {
+		return nil
+	}
+	slots := max(int(p.inFlight.Load())+int(p.starting.Load())*p.concurrency(), 1)
+	if wait := p.meanRun * time.Duration(p.queue.n) / time.Duration(slots); wait > spec.queueWait() {
+		return overloaded(spec, "%d waiting calls need about %v, and the limit is %v", p.queue.n, wait.Round(time.Millisecond), spec.queueWait())
+	}
+	return nil
+}
+
+// longestWaitLocked returns how long the oldest call has waited behind other calls.
+// Waiting for the first instance does not count, because a start has its own limit.
+func (p *pool) longestWaitLocked(now time.Time) time.Duration {
+	if p.queue.n == 0 || p.ready.Load() == 0 {
+		return 0
+	}
+	return min(now.Sub(p.queue.head.since), now.Sub(p.firstReady))
+}
+
+// shed refuses the calls that have waited too long.
+func (p *pool) shed(now time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	spec := p.spec.Load()
+	for p.longestWaitLocked(now) > spec.queueWait() {
+		p.m.drops.Inc()
+		p.queue.pop().ch <- grant{err: overloaded(spec, "no instance became free within %v", spec.queueWait())}
+	}
+	p.queued.Store(int32(p.queue.n))
+}
+
 // grant is the outcome of waiting: a slot or an error.
 type grant struct {
 	slot *slot
@@ -20,6 +69,8 @@ type grant struct {
 type waiter struct {
 	ch         chan grant
 	since      time.Time
+	timer      *time.Timer // for the call's deadline
+	payload    int64       // in bytes
 	prev, next *waiter
 	queued     bool
 	// waitForMemory keeps the call queued when there is no memory for an instance.
@@ -32,7 +83,8 @@ type waiter struct {
 type waitQueue struct {
 	head, tail    *waiter
 	n             int
-	memoryWaiters int // number with waitForMemory set
+	bytes         int64 // sum of the payloads
+	memoryWaiters int   // number with waitForMemory set
 }
 
 // push appends w.
@@ -45,6 +97,7 @@ func (q *waitQueue) push(w *waiter) {
 	}
 	q.tail = w
 	q.n++
+	q.bytes += w.payload
 	if w.waitForMemory {
 		q.memoryWaiters++
 	}
@@ -86,6 +139,7 @@ func (q *waitQueue) remove(w *waiter) bool {
 	}
 	w.prev, w.next, w.queued = nil, nil, false
 	q.n--
+	q.bytes -= w.payload
 	if w.waitForMemory {
 		q.memoryWaiters--
 	}
@@ -111,11 +165,14 @@ type waiters struct{ pool sync.Pool }
 func (ws *waiters) get(now time.Time) *waiter {
 	w, ok := ws.pool.Get().(*waiter)
 	if !ok {
-		w = &waiter{ch: make(chan grant, 1)}
+		w = &waiter{ch: make(chan grant, 1), timer: time.NewTimer(time.Hour)}
 	}
 	w.since = now
 	return w
 }
 
 // put returns w to the pool.
-func (ws *waiters) put(w *waiter) { ws.pool.Put(w) }
+func (ws *waiters) put(w *waiter) {
+	w.timer.Stop()
+	ws.pool.Put(w)
+}

@@ -180,7 +180,7 @@ func TestTimeoutEndsARealProcess(t *testing.T) {
 		}
 	}()
 	_, err := e.Invoke(t.Context(), spec, operation(t, "r", program.Input{Op: program.OpHang}))
-	if !errors.Is(err, ErrTimeout) {
+	if !errors.Is(err, plugins.ErrTimeout) {
 		t.Fatalf("got %v", err)
 	}
 	pid := <-done
@@ -269,5 +269,56 @@ func TestCancelledCallKeepsItsRealInstance(t *testing.T) {
 	}
 	if load := e.Load(spec.Key); load.Instances != 1 || load.Free != 1 {
 		t.Errorf("load afterwards is %+v", load)
+	}
+}
+
+func TestCallsShareARealInstanceSafely(t *testing.T) {
+	t.Parallel()
+	binary(t, "conformance")
+	holding, open := make(chan uint8, 1), make(chan struct{})
+	e := newReal(t, newSandbox(t), func(cfg *Config) {
+		cfg.Host = func(ctx context.Context, _ Key, call *plugins.HostCall) (*plugins.HostReply, error) {
+			holding <- call.Depth
+			select {
+			case <-open:
+			case <-ctx.Done():
+			}
+			return &plugins.HostReply{}, nil
+		}
+	})
+	spec := realSpec("conformance", automatic, func(s *Spec) { s.Max = 1 })
+	spec.Memory = 256 << 20
+	invoke := func(op string, deadline time.Time) error {
+		req := operation(t, op, program.Input{Op: op, Type: "barrier"})
+		req.Deadline, req.Depth = deadline, 3
+		resp, err := e.Invoke(t.Context(), spec, req)
+		resp.Release()
+		return err
+	}
+	share := func() bool { return invoke(program.OpEcho, time.Time{}) == nil && e.Load(spec.Key).Concurrency > 2 }
+	testenv.Until(t, "the instance takes several calls", share)
+	neighbour := make(chan error, 1)
+	go func() { neighbour <- invoke(program.OpInvoke, time.Time{}) }()
+	if depth := <-holding; depth != 3 {
+		t.Errorf("the host call has depth %d, want 3", depth)
+	}
+	if err := invoke(program.OpPanic, time.Time{}); !errors.As(err, new(*plugins.FunctionError)) {
+		t.Errorf("the panic gave %v", err)
+	}
+	testenv.Until(t, "a call times out", func() bool { // it may also expire before it starts
+		return errors.Is(invoke(program.OpHang, time.Now().Add(200*time.Millisecond)), plugins.ErrTimeout)
+	})
+	if got := query(t, e.logs, LogQuery{App: spec.App, Function: spec.Function, RequestID: program.OpHang}); len(got) != 1 || !strings.Contains(got[0], "--timeout") {
+		t.Errorf("the log of the timed-out call is %q", got)
+	}
+	close(open)
+	if err := <-neighbour; err != nil {
+		t.Errorf("the neighbour got %v", err)
+	}
+	testenv.Until(t, "the instance is killed", func() bool { return len(e.Instances()) == 0 })
+
+	testenv.Until(t, "its replacement takes several calls", share)
+	if err := invoke(program.OpExit, time.Time{}); !isExit(err) || e.Load(spec.Key).Concurrency != 1 {
+		t.Errorf("a crash gave %v and left %+v", err, e.Load(spec.Key))
 	}
 }

@@ -61,6 +61,7 @@ type functionLimiter struct {
 
 	mu    sync.Mutex
 	queue []chan error // guarded by mu; each receives nil if admitted, or an error
+	bytes int64        // guarded by mu; payloads of the queued calls
 }
 
 // shareLocked returns the current share. Holding the lock ensures that the node cannot
@@ -83,8 +84,9 @@ func (g *functionLimiter) share() int {
 	return share
 }
 
-// enter admits a call, queueing it in FIFO order if necessary. room limits the queue.
-func (g *functionLimiter) enter(ctx context.Context, deadline time.Time, room int) error {
+// enter admits a call, queueing it in FIFO order if necessary.
+func (g *functionLimiter) enter(ctx context.Context, spec *Spec, req *plugins.Call) error {
+	payload := int64(len(req.Body))
 	g.mu.Lock()
 	share, err := g.shareLocked()
 	switch {
@@ -96,7 +98,7 @@ func (g *functionLimiter) enter(ctx context.Context, deadline time.Time, room in
 		g.running.Add(1)
 		g.mu.Unlock()
 		return nil
-	case share == 0 || len(g.queue) >= room:
+	case share == 0 || len(g.queue) >= spec.Queue || len(g.queue) > 0 && g.bytes+payload > maxQueueBytes:
 		g.mu.Unlock()
 		g.refuse("reserved")
 		return ErrReserved
@@ -104,12 +106,17 @@ func (g *functionLimiter) enter(ctx context.Context, deadline time.Time, room in
 	turn := make(chan error, 1)
 	g.queue = append(g.queue, turn)
 	g.waiting.Store(int32(len(g.queue)))
+	g.bytes += payload
 	g.mu.Unlock()
-	return g.await(ctx, deadline, turn)
+	err = g.await(ctx, req.Deadline, spec.queueWait(), turn)
+	g.mu.Lock()
+	g.bytes -= payload
+	g.mu.Unlock()
+	return err
 }
 
 // await waits until a queued call is admitted or refused.
-func (g *functionLimiter) await(ctx context.Context, deadline time.Time, turn chan error) error {
+func (g *functionLimiter) await(ctx context.Context, deadline time.Time, limit time.Duration, turn chan error) error {
 	var expired <-chan time.Time
 	if !deadline.IsZero() {
 		timer := time.NewTimer(time.Until(deadline))
@@ -124,6 +131,7 @@ func (g *functionLimiter) await(ctx context.Context, deadline time.Time, turn ch
 		err = ctx.Err()
 	case <-expired:
 		err = context.DeadlineExceeded
+	case <-time.After(limit):
 	}
 	g.mu.Lock()
 	left := len(g.queue)
@@ -134,6 +142,10 @@ func (g *functionLimiter) await(ctx context.Context, deadline time.Time, turn ch
 	// If serve dequeued the call, it has already sent the result under the lock.
 	if left == 0 && <-turn == nil {
 		g.leave()
+	}
+	if err == nil {
+		g.refuse("reserved")
+		return ErrReserved
 	}
 	g.refuse("caller_gone")
 	return fmt.Errorf("wait for reserved concurrency of %s/%s: %w: %w", g.fn.app, g.fn.name, err, plugins.ErrNotStarted)
@@ -205,13 +217,8 @@ func (e *Executor) enter(ctx context.Context, spec *Spec, req *plugins.Call) (*f
 	if !spec.Reserved {
 		return nil, nil
 	}
-	deadline := req.Deadline
-	if _, bounded := ctx.Deadline(); !bounded && deadline.IsZero() {
-		// Use the same default as the pool's queue: one start plus one full call.
-		deadline = time.Now().Add(spec.Timeout + e.cfg.StartTimeout)
-	}
 	g := e.functionLimiters.of(e, spec.Key)
-	return g, g.enter(ctx, deadline, spec.Queue)
+	return g, g.enter(ctx, spec, req)
 }
 
 // serveLimiters applies changed shares to the queued calls.

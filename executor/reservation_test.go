@@ -178,7 +178,7 @@ func TestShareIsHeldUntilATimedOutInstanceIsGone(t *testing.T) {
 			t.Errorf("%d instances run for a share of 1", n)
 		}
 		for _, c := range []<-chan error{first, second} {
-			if err := <-c; !errors.Is(err, ErrTimeout) {
+			if err := <-c; !errors.Is(err, plugins.ErrTimeout) {
 				t.Errorf("got %v", err)
 			}
 		}

@@ -25,7 +25,7 @@ func (p *pool) startLocked(spec *Spec, now time.Time) {
 		dead:        make(chan struct{}),
 	}
 	in.ctx, in.cancel = context.WithCancel(e.ctx)
-	in.log = e.logs.instance(p.key, in.id, spec.concurrency() == 1)
+	in.log = e.logs.instance(p.key, in.id)
 	if !e.spawn(in.supervise) {
 		in.cancel()
 		p.closed = ErrClosed
@@ -52,7 +52,7 @@ func (p *pool) grow() {
 			return
 		}
 		if p.ready.Load()+p.starting.Load() > 0 {
-			in := p.scaleInputLocked(now)
+			in := p.scaleInputLocked(now, int(p.starting.Load()))
 			p.mu.Unlock()
 			if !p.e.scale(in) {
 				p.e.retryScale()
@@ -71,16 +71,46 @@ func (p *pool) grow() {
 // immediately.
 func (p *pool) needsInstanceLocked(now time.Time) bool {
 	spec := p.spec.Load()
-	return p.queue.n > int(p.starting.Load())*spec.concurrency() && p.mayStartLocked(spec, now)
+	return p.queue.n > int(p.starting.Load())*p.concurrency() && p.mayStartLocked(spec, now)
 }
 
 // scaleInputLocked snapshots the Scale hook's input, so that the hook can run without
 // the lock.
-func (p *pool) scaleInputLocked(now time.Time) capacity.ScaleInput {
+func (p *pool) scaleInputLocked(now time.Time, starting int) capacity.ScaleInput {
+	load := p.load()
+	load.Starting = starting
 	return capacity.ScaleInput{
-		Load: p.load(), Concurrency: p.spec.Load().concurrency(),
-		Service: p.meanRun, Cold: p.meanCold, Lost: p.lost, Overloaded: p.e.cpuDemand.loadFactor() >= 1,
+		Load:    load,
+		Service: p.meanRun, Cold: p.meanCold, Lost: p.lost, Overloaded: p.e.cpuDemand.loadFactor() >= 1 || p.saturatedLocked(now, starting),
 	}
+}
+
+const (
+	// A handler that returns within quickCall takes less time than handing the call over.
+	quickCall = 500 * time.Microsecond
+	// stalledAfter is how long an instance of such a handler may go without finishing a
+	// call before another is started in its place.
+	stalledAfter = 100 * time.Millisecond
+)
+
+// saturatedLocked reports whether a version with a quick handler has enough instances to
+// keep every CPU busy. Its calls then wait for the CPU, and more processes would only
+// evict each other from the caches.
+func (p *pool) saturatedLocked(now time.Time, starting int) bool {
+	if p.meanHandler == 0 || p.meanHandler > quickCall {
+		return false
+	}
+	enough := runtime.NumCPU()
+	if p.concurrency() == 1 {
+		enough *= 2 // one computes while the other gets its next call
+	}
+	working := starting
+	for in := range p.all {
+		if in.state == StateReady && now.Sub(in.lastUsed) < stalledAfter {
+			working++
+		}
+	}
+	return working >= enough
 }
 
 // scale calls the Scale hook.
@@ -111,18 +141,17 @@ func (p *pool) confirm(in *instance) bool {
 	pending := int(p.starting.Load()) - 1 // excluding this one
 	alone := p.ready.Load() == 0 && pending == 0
 	floor := int(p.ready.Load())+pending < p.minInstancesLocked(time.Now()) || in.speculative
-	waiting := p.queue.n > pending*spec.concurrency()
-	if !floor && waiting && !alone && p.queue.n <= spec.Queue+pending*spec.concurrency() {
-		ask := p.scaleInputLocked(time.Now())
-		ask.Starting = pending
+	waiting := p.queue.n > pending*p.concurrency()
+	if !floor && waiting && !alone && p.queue.n <= spec.Queue+pending*p.concurrency() {
+		ask := p.scaleInputLocked(time.Now(), pending)
 		p.mu.Unlock()
 		agreed := p.e.scale(ask)
 		p.mu.Lock()
 		// More calls may have queued for this instance while the hook ran.
 		pending = int(p.starting.Load()) - 1
 		alone = p.ready.Load() == 0 && pending == 0
-		waiting = p.queue.n > pending*spec.concurrency() &&
-			(agreed || alone || p.queue.n > spec.Queue+pending*spec.concurrency())
+		waiting = p.queue.n > pending*p.concurrency() &&
+			(agreed || alone || p.queue.n > spec.Queue+pending*p.concurrency())
 	}
 	defer p.mu.Unlock()
 	if in.stopReason == "" && (floor || waiting) {
@@ -135,7 +164,7 @@ func (p *pool) confirm(in *instance) bool {
 
 // markReady puts an instance into service and gives its slots to queued calls.
 func (p *pool) markReady(in *instance) {
-	now := time.Now()
+	now, cpu := time.Now(), in.process.CPUTime()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.starting.Add(-1)
@@ -144,24 +173,22 @@ func (p *pool) markReady(in *instance) {
 		return
 	}
 	in.state, in.readyAt, in.lastUsed = StateReady, now, now
-	p.ready.Add(1)
+	in.concurrency, in.footprint.cpu = p.normalConcurrency(), cpu
+	if p.ready.Add(1) == 1 {
+		p.firstReady = now
+	}
 	p.meanCold = average(p.meanCold, now.Sub(in.requestedAt))
 	p.lost = 0
 	p.memoryDeniedUntil = time.Time{}
 	// Grant the slots in the same critical section that decrements starting, so that no
 	// new call can jump the queue.
-	for i := range in.spec.concurrency() {
-		s := &slot{in: in}
-		if w := p.queue.pop(); w != nil {
-			p.takeLocked(s)
-			w.ch <- grant{slot: s, cold: true, first: i == 0}
-		} else {
-			p.slots = append(p.slots, s)
-		}
+	for p.queue.n > 0 && in.roomLocked() > 0 {
+		w, first := p.queue.pop(), in.calls == 0
+		w.ch <- grant{slot: p.takeLocked(in, w.payload), cold: true, first: first}
 	}
 	p.queue.keepAll() // the rest are now queued behind running calls
 	p.queued.Store(int32(p.queue.n))
-	p.free.Store(int32(len(p.slots)))
+	p.recountLocked(in)
 	p.stopIfRetiredLocked(in)
 	p.e.notify()
 }

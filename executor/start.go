@@ -50,12 +50,12 @@ func (in *instance) start() error {
 		return errNotNeeded
 	}
 	if !e.reserve(in.ctx, p.key, in.spec.Memory) {
-		return ErrNoCapacity
+		return e.noMemory(in.spec)
 	}
 	in.reserved = true
 
 	limit := p.startTimeout(in.spec)
-	ctx, cancel := context.WithTimeoutCause(in.ctx, limit, fmt.Errorf("not ready within %v", limit))
+	ctx, cancel := context.WithTimeoutCause(in.ctx, limit, fmt.Errorf("not ready within %v (--start-timeout)", limit))
 	defer cancel()
 	in.began = time.Now()
 	var err error
@@ -123,20 +123,21 @@ func (in *instance) startFailed(err error) error {
 	if failures == 1 || failures == freeFailures {
 		event = p.e.log.Warn() // the first failure, and the one that triggers backoff
 	}
-	event.Str("function", p.key.String()).Str("instance", in.id).Int("failures", failures).
-		Time("next_start", until).Err(err).Msg("instance failed to start")
+	if !until.IsZero() {
+		event = event.Time("next_start", until)
+	}
+	event.Str("function", p.key.String()).Str("instance", in.id).Int("failures", failures).Err(err).Msg("instance failed to start")
 	return cause
 }
 
 const (
-	// freeFailures is the number of consecutive failures at which backoff begins. One
-	// bad event must not take a function down.
+	// freeFailures is the number of consecutive failures at which backoff begins.
 	freeFailures = 3
 	backoffBase  = 500 * time.Millisecond
 	backoffMax   = 30 * time.Second
 )
 
-// crashLoop counts consecutive instances that exited without completing a call, and
+// crashLoop counts consecutive instances that exited before their first call, and
 // computes the start backoff. It is guarded by pool.mu.
 type crashLoop struct {
 	failures int
@@ -163,7 +164,7 @@ func (b *crashLoop) fail(now, asked time.Time, reason string) {
 	b.until = now.Add(delay - time.Duration(rand.Int64N(int64(delay/10))))
 }
 
-// succeed resets the backoff after an instance completes a call.
+// succeed resets the backoff once an instance has run a call.
 func (b *crashLoop) succeed() {
 	if b.failures > 0 {
 		*b = crashLoop{}

@@ -101,18 +101,17 @@ func TestFailedStartDoesNotHarmCallsThatOthersCanServe(t *testing.T) {
 func TestCrashLoopBacksOffAndSaysWhy(t *testing.T) {
 	healthy := false
 	onFakes(t, func(_ *Config, l *fakeLauncher) {
-		l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+		l.onLaunch = func(_ context.Context, _ int, f *fakeInstance) error {
 			if !healthy {
 				f.exit(stateOf(9))
-				<-ctx.Done()
 			}
-			return echo(ctx, f, call)
+			return nil
 		}
 	}, func(t *testing.T, r *rig) {
 		spec := testSpec()
 		for range freeFailures {
-			if err := r.call(t.Context(), spec, "r"); !isExit(err) {
-				t.Fatalf("got %v, want an exit", err)
+			if err := r.call(t.Context(), spec, "r"); !errors.As(err, new(*StartError)) {
+				t.Fatalf("got %v, want a StartError", err)
 			}
 		}
 		err := r.call(t.Context(), spec, "r")

@@ -44,6 +44,10 @@ func (st *stream) Close() error {
 	}
 	err := st.inner.Close()
 	st.err = io.ErrClosedPipe
+	if !st.s.disarm() {
+		st.account(st.s.timeOut())
+		return err
+	}
 	st.s.abandon(abortedStream{error: io.ErrClosedPipe, inner: st.inner})
 	st.account(context.Canceled)
 	return err
@@ -60,7 +64,7 @@ func (st *stream) finish(err error) {
 		s.in.p.release(s, time.Now(), max(took, 1))
 		st.err = io.EOF
 	default:
-		st.err = s.lost(ErrTimeout)
+		st.err = s.timeOut()
 	}
 	if errors.Is(st.err, io.EOF) {
 		st.account(nil)

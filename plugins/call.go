@@ -216,6 +216,8 @@ type HostCall struct {
 	frame.HostRequest
 	// Body is valid until the handler returns.
 	Body []byte
+	// Depth is the depth of the call that made the request. The executor sets it.
+	Depth uint8
 }
 
 // OpInvoke is the host call that invokes another function of the same app. Package frame has the others.

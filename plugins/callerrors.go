@@ -60,3 +60,15 @@ func (e *UnknownOutcomeError) Error() string {
 }
 
 func (e *UnknownOutcomeError) Unwrap() error { return e.Err }
+
+// WithMessage returns an error that wraps kind and replaces its text.
+func WithMessage(kind error, message string) error { return &messageError{kind, message} }
+
+type messageError struct {
+	kind    error
+	message string
+}
+
+func (e *messageError) Error() string { return e.message }
+
+func (e *messageError) Unwrap() error { return e.kind }

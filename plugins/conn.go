@@ -30,8 +30,8 @@ const (
 	// bulkThreshold is the smallest body sent on a bulk connection. Smaller bodies are
 	// cheaper to copy.
 	bulkThreshold = 32 << 10
-	// maxHostCalls limits an instance's concurrent host calls.
-	maxHostCalls = 64
+	// maxHostCalls limits an instance's concurrent host calls. Up to 64 calls share them.
+	maxHostCalls = 256
 	agent        = "covey-node/1"
 )
 
@@ -191,9 +191,9 @@ func (c *Conn) Ready(ctx context.Context) (Hello, error) {
 	return c.hello, nil
 }
 
-// Invoke runs one call, capping call.Remaining at ctx's deadline. If ctx is done,
-// Invoke sends CANCEL and returns a *CanceledError, but the instance may still be
-// running the call.
+// Invoke runs one call, capping call.Remaining at ctx's deadline. If ctx is done or
+// call.Deadline passes, Invoke sends CANCEL and returns a *CanceledError, but the
+// instance may still be running the call.
 //
 // Invoke may be called before Ready. The call then waits in the socket, which saves a
 // wake-up during a cold start. If the instance dies before it is ready, the error wraps
@@ -214,7 +214,7 @@ func (c *Conn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 			session = bulkConn
 		}
 	}
-	answer, err := session.Call(ctx, frame.InvokeCall, &call.Invoke, call.Body)
+	answer, err := session.CallUntil(ctx, call.Deadline, frame.InvokeCall, &call.Invoke, call.Body)
 	if err == nil && answer.Stream != nil {
 		return c.streamed(answer, bulkConn)
 	}

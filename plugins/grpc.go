@@ -174,9 +174,13 @@ func (c *grpcConn) Invoke(ctx context.Context, call *Call) (*Result, error) {
 	}) {
 		return nil, &ExitError{Cause: fmt.Errorf("%w: %w", ErrNotStarted, errDisconnected)}
 	}
+	timer := time.NewTimer(time.Until(deadline))
+	defer timer.Stop()
 	select {
 	case <-settled:
 		return reply, err
+	case <-timer.C:
+		return nil, frame.Canceled(context.DeadlineExceeded, settled)
 	case <-ctx.Done():
 		return nil, frame.Canceled(context.Cause(ctx), settled)
 	}

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"sync"
@@ -41,7 +42,8 @@ type function struct {
 	// them all.
 	order    []int32
 	complete bool
-	// concurrency is the version's per-instance concurrency, at least 1.
+	// concurrency is the version's per-instance concurrency, at least 1. Load reports
+	// update it.
 	concurrency int
 
 	// warm lists the nodes announced as warm. warmSet indexes the list once it is
@@ -135,7 +137,7 @@ func (f *function) refreshLocked(s *Scheduler, t *table, v *state.Version, a *st
 	}
 	f.table, f.version, f.assignment = t, v, a
 	f.allowed = t.runners(&s.registry, v, a)
-	f.concurrency = max(int(v.Config.GetConcurrency()), 1)
+	f.concurrency = cmp.Or(int(v.Config.GetConcurrency()), f.concurrency, 1)
 	limit := max(orderFirst, 2*want)
 	f.order = f.order[:0]
 	f.complete = true

@@ -19,7 +19,7 @@ func TestShouldStart(t *testing.T) {
 	}{
 		{"empty queue", capacity.ScaleInput{Load: capacity.Load{Instances: 1, InFlight: 1}}, false},
 		{"first call", capacity.ScaleInput{Load: capacity.Load{Queued: 1}}, true},
-		{"the first start covers the second slot", capacity.ScaleInput{Load: capacity.Load{Queued: 2, Starting: 1}, Concurrency: 2}, false},
+		{"the first start covers the second slot", capacity.ScaleInput{Load: capacity.Load{Queued: 2, Starting: 1, Concurrency: 2}}, false},
 		{"a burst starts one each", capacity.ScaleInput{Load: capacity.Load{Queued: 3, Starting: 2}}, true},
 		{"at the share", capacity.ScaleInput{Load: capacity.Load{Queued: 9, Instances: 1, Starting: 1, Max: 2}}, false},
 		{"short calls wait", capacity.ScaleInput{Load: capacity.Load{Queued: 1, InFlight: 1, Instances: 1}, Service: ms, Cold: 5 * ms}, false},
@@ -45,8 +45,7 @@ func TestBurstStartsWhatItNeedsAndNoMore(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(r *rapid.T) {
 		in := capacity.ScaleInput{
-			Load:        capacity.Load{Max: rapid.IntRange(0, 20).Draw(r, "max")},
-			Concurrency: rapid.IntRange(1, 8).Draw(r, "concurrency"),
+			Load: capacity.Load{Max: rapid.IntRange(0, 20).Draw(r, "max"), Concurrency: rapid.IntRange(1, 8).Draw(r, "concurrency")},
 		}
 		calls := rapid.IntRange(1, 100).Draw(r, "calls")
 		for in.Queued = 1; in.Queued <= calls; in.Queued++ {

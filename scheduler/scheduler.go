@@ -103,6 +103,7 @@ func (s *Scheduler) Done(d Decision, out Outcome, now time.Time) {
 			n.busy.Store(int32(l.Busy))
 			n.reportedAt.Store(at)
 		}
+		f.concurrency = cmp.Or(l.Concurrency, f.concurrency)
 		load := float64(l.InFlight + l.Queued)
 		e.others, e.at = max(load-float64(e.sent), 0), at
 		e.instances, e.full = int32(l.Instances), l.Full

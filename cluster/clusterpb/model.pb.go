@@ -444,7 +444,7 @@ type VersionConfig struct {
 	Handler     string                 `protobuf:"bytes,2,opt,name=handler,proto3" json:"handler,omitempty"`
 	MemoryBytes uint64                 `protobuf:"varint,3,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
 	TimeoutMs   uint64                 `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
-	// Concurrent invocations per instance.
+	// Concurrent invocations per instance; 0 means automatic.
 	Concurrency uint32 `protobuf:"varint,5,opt,name=concurrency,proto3" json:"concurrency,omitempty"`
 	// Limit on queued invocations: cluster-wide if max is set, otherwise per node. Absent
 	// means the default; 0 disables queueing.

@@ -49,11 +49,19 @@ const (
 const (
 	DefaultMemory       = 256 << 20
 	DefaultTimeout      = 30 * time.Second
-	DefaultConcurrency  = 1
-	DefaultQueue        = 128
+	DefaultQueue        = 10_000 // limits on time and bytes usually apply first
 	DefaultIdleTTL      = 600 * time.Second
 	DefaultStartTimeout = 10 * time.Second
 )
+
+// DefaultConcurrency returns a runtime's calls per instance. Zero means automatic, for
+// handlers that are concurrent by convention.
+func DefaultConcurrency(runtime string) uint32 {
+	if runtime == "go" || runtime == "plugin" {
+		return 0
+	}
+	return 1
+}
 
 // WithDefaults returns a copy of cfg with defaults filled in. The proposer of a Deploy
 // must call it, because the state machine refuses unset fields.
@@ -64,7 +72,7 @@ func WithDefaults(cfg *clusterpb.VersionConfig) *clusterpb.VersionConfig {
 	}
 	c.MemoryBytes = orDefault(c.MemoryBytes, DefaultMemory)
 	c.TimeoutMs = orDefault(c.TimeoutMs, uint64(DefaultTimeout.Milliseconds()))
-	c.Concurrency = orDefault(c.Concurrency, DefaultConcurrency)
+	c.Concurrency = orDefault(c.Concurrency, DefaultConcurrency(c.Runtime))
 	c.IdleTtlMs = orDefault(c.IdleTtlMs, uint64(DefaultIdleTTL.Milliseconds()))
 	c.StartTimeoutMs = orDefault(c.StartTimeoutMs, uint64(DefaultStartTimeout.Milliseconds()))
 	if c.MaxQueued == nil {
@@ -90,7 +98,7 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	p.check(cfg.GetMemoryBytes() >= MinMemory && cfg.GetMemoryBytes() <= maxMemory,
 		"memory is %d bytes; --memory must be between %dMiB and %dGiB, with the unit", cfg.GetMemoryBytes(), MinMemory>>20, maxMemory>>30)
 	p.duration("timeout", cfg.GetTimeoutMs(), MaxTimeout)
-	between(p, "concurrency", cfg.GetConcurrency(), 1, maxConcurrency)
+	between(p, "concurrency", cfg.GetConcurrency(), DefaultConcurrency(cfg.GetRuntime()), maxConcurrency)
 	p.check(cfg.MaxQueued != nil, "max_queued is missing")
 	between(p, "max_queued", cfg.GetMaxQueued(), 0, maxQueue)
 	between(p, "max", cfg.GetMax(), 0, maxInstances)

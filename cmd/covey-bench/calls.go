@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,13 +67,14 @@ type target struct {
 	// run generates load, and cpu returns the target's cumulative CPU time.
 	run func(ctx context.Context, callers, bytes int) (loadgen.Result, error)
 	cpu func() time.Duration
+	// callers, if set, overrides the number of callers in a comparison.
+	callers int
 }
 
 // calls measures the baseline, a direct plugin call, a local warm call and a one-hop
 // call, interleaved.
 func (b *bench) calls(ctx context.Context) error {
-	spec := wire.FunctionSpec{Concurrency: 64}
-	if err := b.cluster.deploy(ctx, "echo", b.echo, spec); err != nil {
+	if err := b.cluster.deploy(ctx, "echo", b.echo, wire.FunctionSpec{}); err != nil {
 		return err
 	}
 	// Drain all but the first node, so that a call to the second takes exactly one hop.
@@ -92,10 +94,10 @@ func (b *bench) calls(ctx context.Context) error {
 	here, there := b.cluster.members[0], b.cluster.members[1]
 	const path = "/v1/functions/echo/invocations"
 	targets := []target{
-		{"hello", b.http(helloAddr, "/"), func() time.Duration { return treeCPU(hello.pid()) }},
-		{"plugin_call", echo.load(b.plan.each), echo.cpu},
-		{"local_warm", b.http(here.api, path), func() time.Duration { return treeCPU(here.pid()) }},
-		{"one_hop", b.http(there.api, path), func() time.Duration { return treeCPU(here.pid()) + treeCPU(there.pid()) }},
+		{name: "hello", run: b.http(helloAddr, "/"), cpu: func() time.Duration { return treeCPU(hello.pid()) }},
+		{name: "plugin_call", run: echo.load(b.plan.each), cpu: echo.cpu},
+		{name: "local_warm", run: b.http(here.api, path), cpu: func() time.Duration { return treeCPU(here.pid()) }},
+		{name: "one_hop", run: b.http(there.api, path), cpu: func() time.Duration { return treeCPU(here.pid()) + treeCPU(there.pid()) }},
 	}
 	for _, bytes := range b.plan.bytes {
 		for _, callers := range b.plan.callers {
@@ -126,7 +128,7 @@ func (b *bench) compare(ctx context.Context, targets []target, callers, bytes in
 	samples := make([][]sample, len(targets))
 	for round := range b.plan.rounds + 1 { // the first round is a warm-up
 		for i, t := range targets {
-			before := t.cpu()
+			before, callers := t.cpu(), cmp.Or(t.callers, callers)
 			r, err := t.run(ctx, callers, bytes)
 			if err != nil {
 				return fmt.Errorf("%s: %w", t.name, err)
@@ -155,7 +157,7 @@ func (b *bench) compare(ctx context.Context, targets []target, callers, bytes in
 		}
 		rates := of(func(s sample) float64 { return s.rate })
 		x := row{
-			Name: t.name, Callers: callers, Bytes: bytes, Unit: "calls/s", Value: median(rates),
+			Name: t.name, Callers: cmp.Or(t.callers, callers), Bytes: bytes, Unit: "calls/s", Value: median(rates),
 			CPUUS:       median(of(func(s sample) float64 { return s.cpu })),
 			ClientCPUUS: median(of(func(s sample) float64 { return s.client })),
 			p50:         median(of(func(s sample) float64 { return s.p50 })),

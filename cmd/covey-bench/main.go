@@ -114,6 +114,11 @@ func measure(ctx context.Context, o options) (err error) {
 		run  func(context.Context) error
 	}{
 		{"idle nodes", b.idleNodes},
+		{"defaults go", b.defaults("go")},
+		{"defaults python", b.defaults("python")},
+		{"defaults nodejs", b.defaults("nodejs")},
+		{"defaults jump", b.onOneNode(b.jump)},
+		{"defaults thumbnail", b.onOneNode(b.thumbnails)},
 		{"calls", b.calls},
 		{"cold starts", b.colds},
 		{"burst of starts", b.burst},

@@ -92,7 +92,7 @@ func (b *bench) measureSubjects(ctx context.Context, reference string, subjects 
 		return err
 	}
 	defer hello.terminate()
-	warm := []target{{reference, b.http(addr, "/"), func() time.Duration { return treeCPU(hello.pid()) }}}
+	warm := []target{{name: reference, run: b.http(addr, "/"), cpu: func() time.Duration { return treeCPU(hello.pid()) }}}
 	for _, s := range subjects {
 		if !slices.Contains(hosted, s.runtime) {
 			fmt.Fprintf(os.Stderr, " (no %s here)", s.runtime)
@@ -105,7 +105,7 @@ func (b *bench) measureSubjects(ctx context.Context, reference string, subjects 
 		if err != nil {
 			return fmt.Errorf("%s: %w", s.name(), err)
 		}
-		warm = append(warm, target{"warm_" + s.name(), load, func() time.Duration { return treeCPU(here.pid()) }})
+		warm = append(warm, target{name: "warm_" + s.name(), run: load, cpu: func() time.Duration { return treeCPU(here.pid()) }})
 	}
 	for _, callers := range []int{1, 16} {
 		if err := b.compare(ctx, warm, callers, 100); err != nil {

@@ -80,16 +80,16 @@ func (p *Pool) prepare(rt *Runtime, t *codeDir, handler string) {
 }
 
 // compute runs a process that fills a new cache directory, and returns the directory.
-func (p *Pool) compute(rt *Runtime, t *codeDir, handler string) (path string, err error) {
+func (p *Pool) compute(rt *Runtime, t *codeDir, handler string) (_ string, err error) {
 	ctx, cancel := context.WithTimeout(p.ctx, prepareTimeout)
 	defer cancel()
-	path = t.path + "." + rt.Name + "-" + strconv.FormatUint(p.serial.Add(1), 10)
+	path := t.path + "." + rt.Name + "-" + strconv.FormatUint(p.serial.Add(1), 10)
 	if err := os.Mkdir(path, 0o755); err != nil {
 		return "", fmt.Errorf("create cache directory: %w", err)
 	}
 	defer func() {
 		if err != nil {
-			_ = os.RemoveAll(path) // otherwise removed at the next startup
+			_ = removeAll(path) // otherwise removed at the next startup
 		}
 	}()
 	b, err := p.start(ctx, rt)
@@ -109,7 +109,10 @@ func (p *Pool) compute(rt *Runtime, t *codeDir, handler string) (path string, er
 	if err := b.prepare(ctx, handler); err != nil {
 		return "", err
 	}
-	return path, seal(path)
+	if err := seal(path); err != nil {
+		return "", err
+	}
+	return path, nil
 }
 
 // prepare sends a SETUP with Preparing set and waits for the process to exit.

@@ -10,6 +10,8 @@ type Load struct {
 	Instances, Starting int
 	// Free counts idle slots, InFlight running calls, and Queued calls that wait for a slot.
 	Free, InFlight, Queued int
+	// Concurrency is how many calls an instance currently takes, or zero if unknown.
+	Concurrency int
 	// Busy is how many CPUs the calls and starts of all versions on the node need. A
 	// call counts for the fraction of its time that its version usually spends
 	// computing.
@@ -33,8 +35,6 @@ type Load struct {
 // ScaleInput is what a node knows when it decides whether to start another instance.
 type ScaleInput struct {
 	Load
-	// Concurrency is how many calls an instance runs concurrently.
-	Concurrency int
 	// Service and Cold are the mean durations of a call and of a cold start, or zero if unknown.
 	Service, Cold time.Duration
 	// Lost is the total time that calls have spent queued since the newest instance started.

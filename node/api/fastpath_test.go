@@ -17,7 +17,7 @@ func TestOneConnectionTakesAllKindsOfRequests(t *testing.T) {
 	n := newFakeNode(t)
 	n.invoke = func(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
 		if string(req.Body) == "slow" { // long enough for the client to be watched
-			<-time.After(3 * watchAfter)
+			<-time.After(2 * watchAfter)
 		}
 		return echo(ctx, req)
 	}
@@ -108,5 +108,5 @@ const (
 	minFastBuffer, maxFastRequest = 2 << 10, 16 << 10
 	smallBody                     = 8 << 10
 	flushAt                       = 32 << 10
-	watchAfter                    = 20 * time.Millisecond // when the fast path starts to watch for a disconnect
+	watchAfter                    = 250 * time.Millisecond // when the fast path starts to watch for a disconnect
 )

@@ -2466,6 +2466,7 @@ components:
         took_ns: {type: integer, description: Nanoseconds.}
         error: {type: string}
         started: {type: boolean}
+        timed_out: {type: boolean}
     Finding:
       type: object
       required: [node, check, result, detail]

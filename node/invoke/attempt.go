@@ -175,7 +175,7 @@ func (r *run) send(ctx context.Context, d scheduler.Decision, number uint32) (*p
 	rec := AttemptRecord{Node: d.Node, Reason: d.Reason.String(), Took: took}
 	h := new(history)
 	if err != nil {
-		rec.Error, rec.Started = err.Error(), !out.Refused
+		rec.Error, rec.Started, rec.TimedOut = err.Error(), !out.Refused, errors.Is(err, plugins.ErrTimeout)
 	} else {
 		resp.Version, resp.Node, resp.Attempts = r.call.Version, string(d.Node), int(number)
 		hop := took
@@ -235,15 +235,6 @@ func (p *Path) Serve(ctx context.Context, _ state.NodeID, call *plugins.Call) (*
 	return resp, err
 }
 
-// Depth returns the nesting depth of an invocation that runs on this node. A client's
-// call has depth zero, and each host call adds one.
-func (p *Path) Depth(requestID string) uint8 {
-	if d, ok := p.depths.Load(requestID); ok {
-		return d.(uint8)
-	}
-	return 0
-}
-
 // load returns this node's load for a version.
 func (p *Path) load(t *target) capacity.Load {
 	if t.spec == nil {
@@ -272,15 +263,11 @@ func (p *Path) local(ctx context.Context, t *target, call *plugins.Call) (*plugi
 	if t.spec == nil {
 		return nil, errNotHere
 	}
-	if call.Depth > 0 {
-		p.depths.Store(call.RequestID, call.Depth)
-		defer p.depths.Delete(call.RequestID)
-	}
 	resp, err := p.cfg.Local.Invoke(ctx, t.spec, call)
 	t.counts.ranHere(err)
 	if exit, ok := errors.AsType[*plugins.ExitError](err); ok && !t.idempotent && !errors.Is(err, plugins.ErrNotStarted) {
 		// The call cannot be retried, so report the instance's exit like a panic.
-		err = &plugins.FunctionError{Type: "Runtime.ExitError", Message: exit.Error(), Unhandled: true}
+		err = &plugins.FunctionError{Type: "Runtime.ExitError", Message: exit.Cause.Error(), Unhandled: true}
 	}
 	resp, err = classify(resp, err)
 	if err == nil && call.WantLogs && p.cfg.Logs != nil {
@@ -303,8 +290,5 @@ func classify(resp *plugins.Result, err error) (*plugins.Result, error) {
 		return resp, nil
 	}
 	resp.Release()
-	if errors.Is(err, executor.ErrTimeout) {
-		err = fmt.Errorf("%w: %w", plugins.ErrTimeout, err)
-	}
 	return nil, err
 }

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"sync"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+	"golang.org/x/time/rate"
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
@@ -22,6 +22,10 @@ import (
 // maxWait is the time allowed for queuing, cold starts and retries if the caller sets
 // no deadline.
 const maxWait = 60 * time.Second
+
+// A node refuses up to refusalRate calls per second immediately, in bursts of up to
+// refusalBurst. It delays further refusals.
+const refusalRate, refusalBurst = 200, 1000
 
 // Placer chooses the node for an attempt. [scheduler.Scheduler] implements it.
 type Placer interface {
@@ -69,9 +73,8 @@ type Path struct {
 	traffic *Traffic
 	tables  tables
 	limits  limits
-	// depths maps request ids to the depth of nested calls that run here. Calls from
-	// clients skip it, which keeps them cheap.
-	depths sync.Map
+	// refusals limits how many calls are refused without a delay.
+	refusals *rate.Limiter
 }
 
 // NewPath returns a Path, or an error that names the missing fields.
@@ -95,7 +98,10 @@ func NewPath(cfg Config) (*Path, error) {
 		return nil, fmt.Errorf("configure invocation path: %w", err)
 	}
 	traffic := newTraffic(cfg.View)
-	return &Path{cfg: cfg, traffic: traffic, tables: tables{self: cfg.Self, traffic: traffic}}, nil
+	return &Path{
+		cfg: cfg, traffic: traffic, tables: tables{self: cfg.Self, traffic: traffic},
+		refusals: rate.NewLimiter(refusalRate, refusalBurst),
+	}, nil
 }
 
 // Traffic returns the path's counters, which are also a Prometheus collector.
@@ -113,7 +119,24 @@ func (p *Path) Invoke(ctx context.Context, call *plugins.Call) (*plugins.Result,
 		r.target.counts.entered(r, resp, err, rec.Took)
 	}
 	p.cfg.Records.Add(rec)
+	if err != nil {
+		p.delayRefusal(ctx, call, err)
+	}
 	return resp, err
+}
+
+// delayRefusal slows down callers that ignore Retry-After. A refusal costs about as
+// much as a response, so their retries would take the CPU from the calls that run.
+func (p *Path) delayRefusal(ctx context.Context, call *plugins.Call, err error) {
+	_, busy := errors.AsType[*plugins.BusyError](err)
+	_, broken := errors.AsType[*plugins.StartError](err)
+	if !busy && !broken || call.Queue != "" || p.refusals.Allow() {
+		return
+	}
+	select {
+	case <-time.After(retryAfter/2 + rand.N(retryAfter/2)):
+	case <-ctx.Done():
+	}
 }
 
 // run is the state of one invocation in flight.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -341,7 +342,7 @@ func TestFunctionErrorIsAnAnswer(t *testing.T) {
 		want plugins.FunctionError
 	}{
 		{&plugins.FunctionError{Type: "Bad", Message: "input"}, plugins.FunctionError{Type: "Bad", Message: "input"}},
-		{&plugins.ExitError{Cause: io.EOF}, plugins.FunctionError{Type: "Runtime.ExitError", Message: (&plugins.ExitError{Cause: io.EOF}).Error(), Unhandled: true}},
+		{&plugins.ExitError{Cause: io.EOF}, plugins.FunctionError{Type: "Runtime.ExitError", Message: "EOF", Unhandled: true}},
 	} {
 		w.local = func(*plugins.Call) (*plugins.Result, error) { return answer(""), c.err }
 		resp, err := w.invoke(&plugins.Call{})
@@ -362,7 +363,7 @@ func TestFinalErrorsAreNotRepeated(t *testing.T) {
 		err  error
 		is   func(error) bool
 	}{
-		{"timeout", executor.ErrTimeout, func(err error) bool { return errors.Is(err, plugins.ErrTimeout) }},
+		{"timeout", plugins.ErrTimeout, func(err error) bool { return errors.Is(err, plugins.ErrTimeout) }},
 		{"init", &executor.StartError{Key: key, Reason: "bad config", Log: "traceback", Err: &plugins.InitError{}}, isStart("traceback")},
 		{"too large", fmt.Errorf("%w: %w", frame.ErrTooLarge, plugins.ErrNotStarted), func(err error) bool { return errors.Is(err, frame.ErrTooLarge) }},
 		{"crash loop", &executor.CrashLoopError{Key: key, Reason: "segfault"}, isStart("segfault")},
@@ -449,23 +450,6 @@ func TestServeRefusesWhatThisNodeDoesNotKnow(t *testing.T) {
 	}
 }
 
-func TestDepthIsKnownWhileACallRuns(t *testing.T) {
-	t.Parallel()
-	w := newFixture(t, nil)
-	w.load = capacity.Load{Instances: 1, Free: 1}
-	var during uint8
-	w.local = func(req *plugins.Call) (*plugins.Result, error) {
-		during = w.path.Depth(req.RequestID)
-		return answer(""), nil
-	}
-	if _, err := w.invoke(&plugins.Call{Invoke: frame.Invoke{RequestID: "deep", Depth: 3}}); err != nil {
-		t.Fatal(err)
-	}
-	if after := w.path.Depth("deep"); during != 3 || after != 0 {
-		t.Errorf("depth %d during the call and %d after it, want 3 and 0", during, after)
-	}
-}
-
 func TestAppLimitsBound(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, nil)
@@ -516,4 +500,20 @@ func BenchmarkInvokeLocal(b *testing.B) {
 		}
 		r.Release()
 	}
+}
+
+func TestFloodOfRefusalsIsDelayed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newFixture(t, &clusterpb.VersionConfig{Rate: &clusterpb.Rate{PerSecond: 1}})
+		w.load = capacity.Load{Instances: 1, Free: 1}
+		began, calls := time.Now(), 0
+		for ; time.Since(began) == 0 && calls < 2*refusalBurst; calls++ {
+			_, _ = w.invoke(&plugins.Call{})
+		}
+		// One call runs, and the one after the burst is delayed.
+		if took := time.Since(began); calls != refusalBurst+2 || took > retryAfter {
+			t.Errorf("call %d was delayed by %v", calls, took)
+		}
+	})
 }

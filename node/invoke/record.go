@@ -47,6 +47,8 @@ type AttemptRecord struct {
 	// run despite an error.
 	Error   string `json:"error,omitempty"`
 	Started bool   `json:"started"`
+	// TimedOut is set if the function ran until its time was up.
+	TimedOut bool `json:"timed_out,omitempty"`
 }
 
 // Records keeps this node's latest invocations in a ring buffer. It is safe for

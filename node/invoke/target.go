@@ -1,6 +1,7 @@
 package invoke
 
 import (
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -191,9 +192,14 @@ func (l *limits) allow(t *target) error {
 		l.rates.Store(key, f)
 	}
 	if !f.bucket.Allow() {
-		return &plugins.BusyError{Function: t.name, Reason: "the function's rate limit on this node is reached", RetryAfter: retryAfter}
+		return limitReached(t.name, "the function's rate limit", r.GetPerSecond(), "covey deploy --rate")
 	}
 	return nil
+}
+
+func limitReached(function, limit string, value uint32, flag string) error {
+	reason := fmt.Sprintf("%s of %d on this node is reached; retry later or raise it with `%s`", limit, value, flag)
+	return &plugins.BusyError{Function: function, Reason: reason, RetryAfter: retryAfter}
 }
 
 type appLimits struct {
@@ -215,11 +221,11 @@ func (l *limits) enter(app *state.App, function string) (func(), error) {
 	}
 	a := l.of(app)
 	if a.rate != nil && !a.rate.Allow() {
-		return nil, &plugins.BusyError{Function: function, Reason: "the app's rate limit on this node is reached", RetryAfter: retryAfter}
+		return nil, limitReached(function, "the app's rate limit", app.Limits.GetInvocationsPerSecond(), "covey app limits --rate")
 	}
 	if most := int64(app.Limits.GetConcurrency()); most > 0 && a.running.Add(1) > most {
 		a.running.Add(-1)
-		return nil, &plugins.BusyError{Function: function, Reason: "the app's concurrency limit on this node is reached", RetryAfter: retryAfter}
+		return nil, limitReached(function, "the app's concurrency limit", app.Limits.GetConcurrency(), "covey app limits --max-calls")
 	} else if most == 0 {
 		return nil, nil
 	}

@@ -251,7 +251,7 @@ func (w *StreamWriter) Close() error {
 		return nil
 	}
 	w.closed = true
-	defer w.in.release()
+	w.in.release() // first, as in Incoming.Reply
 	return w.chunk(nil, FlagEnd)
 }
 
@@ -261,7 +261,7 @@ func (w *StreamWriter) Fail(f *Failure) error {
 		return nil
 	}
 	w.closed = true
-	defer w.in.release()
+	w.in.release() // first, as in Incoming.Reply
 	return w.in.send(Header{Type: ErrorReply, ID: w.in.id}, nil, f.AppendTo(nil))
 }
 

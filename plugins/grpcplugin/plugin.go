@@ -39,8 +39,8 @@ type Response = functionpb.InvokeResponse
 
 // Function is the interface that a plugin implements.
 type Function interface {
-	// Invoke runs one invocation, whose deadline is that of ctx. Calls overlap only if
-	// the function is deployed with a concurrency above 1.
+	// Invoke runs one invocation, whose deadline is that of ctx. Calls overlap unless
+	// the function is deployed with a concurrency of 1.
 	Invoke(ctx context.Context, req *Request) (*Response, error)
 }
 

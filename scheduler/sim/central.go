@@ -148,8 +148,8 @@ func (p *central) place(s *Sim, c *call) int32 {
 func (p *central) shouldStart(s *Sim, fn int32) bool {
 	f, g := &p.fns[fn], &s.functions[fn]
 	return scheduler.ShouldStart(capacity.ScaleInput{
-		Load:        capacity.Load{Queued: f.queue.len(), InFlight: f.inFlight, Instances: f.instances, Starting: f.starting},
-		Concurrency: g.concurrency, Service: time.Duration(f.meanRun), Cold: time.Duration(g.cold), Lost: time.Duration(f.lost),
+		Load:    capacity.Load{Queued: f.queue.len(), InFlight: f.inFlight, Instances: f.instances, Starting: f.starting, Concurrency: g.concurrency},
+		Service: time.Duration(f.meanRun), Cold: time.Duration(g.cold), Lost: time.Duration(f.lost),
 	})
 }
 

@@ -106,8 +106,8 @@ func (s *Sim) grow(p *pool) {
 	for p.queue.len() > p.starting*f.concurrency {
 		exists := len(p.all)+p.starting > 0
 		if exists && (s.now < p.starved || !scheduler.ShouldStart(capacity.ScaleInput{
-			Load:        capacity.Load{Queued: p.queue.len(), InFlight: p.inFlight, Instances: len(p.all), Starting: p.starting},
-			Concurrency: f.concurrency, Service: time.Duration(p.meanRun), Cold: time.Duration(p.meanCold), Lost: time.Duration(p.lost), Overloaded: float64(p.node.calls) >= p.node.cpus,
+			Load:    capacity.Load{Queued: p.queue.len(), InFlight: p.inFlight, Instances: len(p.all), Starting: p.starting, Concurrency: f.concurrency},
+			Service: time.Duration(p.meanRun), Cold: time.Duration(p.meanCold), Lost: time.Duration(p.lost), Overloaded: float64(p.node.calls) >= p.node.cpus,
 		})) {
 			return
 		}

@@ -25,15 +25,16 @@ type caller struct {
 	took    []time.Duration
 	errors  int
 	first   error
+	due     time.Time // of the next call, if the load has a rate
 }
 
 func dial(ctx context.Context, l *Load) (*caller, error) {
-	var d net.Dialer
+	d := net.Dialer{Timeout: 10 * time.Second}
 	conn, err := d.DialContext(ctx, "tcp", l.Addr)
 	if err != nil {
 		return nil, err
 	}
-	return &caller{load: l, conn: conn, r: bufio.NewReaderSize(conn, 64<<10), request: render(l)}, nil
+	return &caller{load: l, conn: conn, r: bufio.NewReaderSize(conn, min(4<<10+len(l.Body), 64<<10)), request: render(l)}, nil
 }
 
 // render serializes the request once, for reuse.
@@ -63,7 +64,7 @@ func (c *caller) close() { _ = c.conn.Close() }
 func (c *caller) run(ctx context.Context, calls int) {
 	deadline, _ := ctx.Deadline()
 	for n := 0; calls == 0 || n < calls; n++ {
-		start := time.Now()
+		start := c.next(ctx)
 		if ctx.Err() != nil || start.After(deadline) {
 			return
 		}
@@ -84,6 +85,20 @@ func (c *caller) run(ctx context.Context, calls int) {
 			return
 		}
 	}
+}
+
+// next waits until the next call is due and returns that time.
+func (c *caller) next(ctx context.Context) time.Time {
+	if c.load.Rate == 0 {
+		return time.Now()
+	}
+	due := c.due
+	c.due = due.Add(time.Duration(c.load.Callers) * time.Second / time.Duration(c.load.Rate))
+	select {
+	case <-time.After(time.Until(due)):
+	case <-ctx.Done():
+	}
+	return due
 }
 
 func (c *caller) redial(ctx context.Context) bool {

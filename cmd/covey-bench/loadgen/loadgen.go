@@ -31,6 +31,9 @@ type Load struct {
 	WantBody int
 	// Callers is the number of connections. It must be at least 1.
 	Callers int
+	// Rate, if set, is the total number of calls per second. Callers then take turns on
+	// a fixed schedule, and latency counts from the time when a call was due.
+	Rate int
 	// The run stops at Duration or Calls, whichever comes first. Duration must be
 	// positive, and a zero Calls means no limit.
 	Duration time.Duration
@@ -82,8 +85,6 @@ func Run(ctx context.Context, l Load) (Result, error) {
 	if err := l.validate(); err != nil {
 		return Result{}, fmt.Errorf("load: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, l.Duration)
-	defer cancel()
 	conns := make([]*caller, l.Callers)
 	for i := range conns {
 		c, err := dial(ctx, &l)
@@ -95,6 +96,8 @@ func Run(ctx context.Context, l Load) (Result, error) {
 		}
 		conns[i] = c
 	}
+	ctx, cancel := context.WithTimeout(ctx, l.Duration)
+	defer cancel()
 	cpu, start := selfCPU(), time.Now()
 	var wg sync.WaitGroup
 	for i, c := range conns {
@@ -107,6 +110,9 @@ func Run(ctx context.Context, l Load) (Result, error) {
 			if share == 0 {
 				continue
 			}
+		}
+		if l.Rate > 0 {
+			c.due = start.Add(time.Duration(i) * time.Second / time.Duration(l.Rate))
 		}
 		wg.Go(func() { c.run(ctx, share) })
 	}

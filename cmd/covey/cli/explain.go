@@ -106,7 +106,7 @@ func pathSummary(r *wire.Record, node func(string) string) string {
 	var refused, broken int
 	for _, at := range r.Attempts {
 		switch {
-		case at.Error == "":
+		case at.Error == "", at.TimedOut:
 		case at.Started:
 			broken++
 		default:
@@ -122,8 +122,10 @@ func pathSummary(r *wire.Record, node func(string) string) string {
 		parts = append(parts, fmt.Sprintf("%d interrupted", broken))
 	}
 	switch {
+	case last.TimedOut:
+		parts = append(parts, "timed out on node "+node(last.Node))
 	case last.Error != "":
-		parts = append(parts, "no node responded")
+		parts = append(parts, "no node completed the call")
 	case last.Node == r.Entry:
 		parts = append(parts, "ran on the receiving node")
 	default:
@@ -140,6 +142,8 @@ func pathSummary(r *wire.Record, node func(string) string) string {
 func showAttempt(w io.Writer, number int, at *wire.AttemptRecord, node func(string) string) error {
 	state := "warm"
 	switch {
+	case at.TimedOut:
+		state = "timed out"
 	case at.Error != "" && at.Started:
 		state = "interrupted"
 	case at.Error != "":
@@ -172,7 +176,9 @@ func showAttempt(w io.Writer, number int, at *wire.AttemptRecord, node func(stri
 		return nil
 	}
 	started := "the function did not start"
-	if at.Started {
+	if at.TimedOut {
+		started = "the function started"
+	} else if at.Started {
 		started = "the function may have started"
 	}
 	_, err := fmt.Fprintf(w, "  failed: %s (%s)\n", at.Error, started)

@@ -34,8 +34,9 @@ func TestPathSummary(t *testing.T) {
 		{"here", []wire.AttemptRecord{{Node: "a"}}, "ran on the receiving node"},
 		{"elsewhere", []wire.AttemptRecord{{Node: "b"}}, "forwarded to node B"},
 		{"after a refusal", []wire.AttemptRecord{refused, {Node: "a"}}, "2 attempts: 1 refused, ran on the receiving node"},
-		{"refused by all", []wire.AttemptRecord{refused, refused}, "2 attempts: 2 refused, no node responded"},
-		{"broken", []wire.AttemptRecord{{Node: "b", Error: "reset", Started: true}}, "1 interrupted, no node responded"},
+		{"refused by all", []wire.AttemptRecord{refused, refused}, "2 attempts: 2 refused, no node completed the call"},
+		{"timeout", []wire.AttemptRecord{{Node: "b", Error: "timed out", Started: true, TimedOut: true}}, "timed out on node B"},
+		{"broken", []wire.AttemptRecord{{Node: "b", Error: "reset", Started: true}}, "1 interrupted, no node completed the call"},
 		{"nowhere", nil, "not sent: the call ended before a node was chosen"},
 	} {
 		if got := pathSummary(&wire.Record{Entry: "a", Attempts: c.attempts}, strings.ToUpper); got != c.want {

@@ -122,7 +122,11 @@ func specRows(t *table, s *wire.FunctionSpec) {
 	}
 	t.row("memory", size(s.MemoryBytes))
 	t.row("timeout", time.Duration(s.TimeoutMS)*time.Millisecond)
-	t.row("concurrency", s.Concurrency)
+	if s.Concurrency == 0 {
+		t.row("concurrency", "automatic")
+	} else {
+		t.row("concurrency", s.Concurrency)
+	}
 	t.row("instances", fmt.Sprintf("min %d, max %s", s.Min, maximum))
 	if s.Reserved > 0 {
 		t.row("reserved", fmt.Sprintf("%d concurrent calls across the cluster", s.Reserved))

@@ -96,6 +96,7 @@ func TestIntegrationFunctionsWrittenForAWSFindTheirServices(t *testing.T) {
 		Setup:   &plugins.Setup{Code: code, Handler: "lambda_function.lambda_handler"},
 	})
 	f := target.Start(t, plugintest.Options{Host: func(ctx context.Context, call *plugins.HostCall) (*plugins.HostReply, error) {
+		call.Depth = depth
 		return n.Serve(ctx, executor.Key{App: "shop", Function: "f", Version: 1}, call)
 	}})
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

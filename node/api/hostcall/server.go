@@ -25,8 +25,6 @@ import (
 // Invoker runs functions. Package invoke implements it.
 type Invoker interface {
 	Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
-	// Depth returns the length of the call chain that led to a local invocation.
-	Depth(requestID string) uint8
 }
 
 // Calls accepts asynchronous invocations.
@@ -80,7 +78,7 @@ type request struct {
 
 // Serve handles one host call. It implements executor.Config.Host.
 func (s *Server) Serve(ctx context.Context, caller executor.Key, call *plugins.HostCall) (*plugins.HostReply, error) {
-	r := &request{HostCall: call, caller: caller, options: map[string]string{}, depth: s.cfg.Invoker.Depth(call.RequestID) + 1}
+	r := &request{HostCall: call, caller: caller, options: map[string]string{}, depth: call.Depth + 1}
 	for _, a := range call.Attributes {
 		if strings.HasPrefix(a.Name, frame.OptionPrefix) {
 			r.options[a.Name] = a.Value

@@ -79,8 +79,6 @@ func (n *fixture) Invoke(_ context.Context, req *plugins.Call) (*plugins.Result,
 	return nil, fmt.Errorf("%w %s/%s", plugins.ErrNotFound, req.App, req.Function)
 }
 
-func (n *fixture) Depth(string) uint8 { return depth }
-
 func (n *fixture) Accept(_ context.Context, call *dispatch.Submission) (string, error) {
 	n.calls = append(n.calls, call)
 	return call.RequestID, nil
@@ -93,6 +91,7 @@ func (n *fixture) ask(op, target, body string, options ...string) (*plugins.Host
 	for i := 0; i < len(options); i += 2 {
 		call.Attributes = append(call.Attributes, frame.Attribute{Name: options[i], Value: options[i+1]})
 	}
+	call.Depth = depth
 	return n.Serve(n.t.Context(), executor.Key{App: "shop", Function: "f", Version: 1}, call)
 }
 

@@ -20,8 +20,9 @@ import (
 )
 
 // watchAfter is how long a call runs before the server starts watching for a client
-// disconnect.
-const watchAfter = 20 * time.Millisecond
+// disconnect. Watching costs as much as a short call, so it must not begin just because
+// an overloaded node has queued the call.
+const watchAfter = 250 * time.Millisecond
 
 const (
 	// minFastBuffer and maxFastRequest bound a connection's buffer, which it keeps

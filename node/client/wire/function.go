@@ -28,10 +28,11 @@ type FunctionSpec struct {
 	TimeoutMS uint64 `json:"timeout_ms,omitempty"`
 	// StartTimeoutMS limits the start of an instance.
 	StartTimeoutMS uint64 `json:"start_timeout_ms,omitempty"`
-	// Concurrency is the number of concurrent calls per instance; default 1.
+	// Concurrency is the number of concurrent calls per instance. By default it is
+	// automatic for the runtimes "go" and "plugin", and 1 for the others.
 	Concurrency uint32 `json:"concurrency,omitempty"`
 	// MaxQueued limits waiting calls: across the cluster if Max is set, otherwise per
-	// node. The default is 128; 0 disables queueing.
+	// node. The default is 10,000; 0 disables queueing.
 	MaxQueued *uint32 `json:"max_queued,omitempty"`
 	// Min and Max bound the number of instances in the cluster. If Max is 0, only
 	// memory limits it.

@@ -114,4 +114,6 @@ type AttemptRecord struct {
 	Error  string        `json:"error,omitempty"`
 	// Started is set if the function may have started in a failed attempt.
 	Started bool `json:"started"`
+	// TimedOut is set if the function ran until its time was up.
+	TimedOut bool `json:"timed_out,omitempty"`
 }

@@ -175,7 +175,7 @@ func failureCode(err error) string {
 		return codeExit
 	}
 	switch {
-	case errors.Is(err, executor.ErrTimeout), errors.Is(err, context.DeadlineExceeded):
+	case errors.Is(err, plugins.ErrTimeout), errors.Is(err, context.DeadlineExceeded):
 		return codeTimeout
 	case errors.Is(err, context.Canceled):
 		return codeCancelled
@@ -207,7 +207,7 @@ func decodeRefusal(r *frame.Refusal, details frame.Attributes) error {
 	}
 	for _, known := range refusals {
 		if r.Code == known.code {
-			return fmt.Errorf("%w: %w", known.err, ErrNotStarted)
+			return plugins.WithMessage(errors.Join(known.err, ErrNotStarted), r.Message)
 		}
 	}
 	return &RefusedError{Code: r.Code, Message: r.Message, RetryAfter: r.RetryAfter}
@@ -224,7 +224,7 @@ func decodeFailure(f *frame.Failure) error {
 	remote := &RemoteError{Code: f.Type, Message: f.Message}
 	switch f.Type {
 	case codeTimeout:
-		return fmt.Errorf("%w: %w", executor.ErrTimeout, remote)
+		return plugins.WithMessage(errors.Join(plugins.ErrTimeout, remote), f.Message)
 	case codeExit:
 		return &plugins.ExitError{Cause: remote}
 	case codeCancelled:

@@ -51,7 +51,7 @@ func TestSentinelsSurviveTheWire(t *testing.T) {
 		{ErrUnknownVersion, true},
 		{scheduler.ErrHops, true},
 		{scheduler.ErrNoNode, true},
-		{executor.ErrTimeout, false},
+		{plugins.ErrTimeout, false},
 		{context.Canceled, false},
 	} {
 		t.Run(tc.err.Error(), func(t *testing.T) {

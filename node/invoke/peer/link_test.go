@@ -208,13 +208,13 @@ func TestTimeoutOfTheOtherSideIsItsOwnError(t *testing.T) {
 	n := newNetwork()
 	n.start(t, "b", func(_ context.Context, _ state.NodeID, c *plugins.Call) (*plugins.Result, error) {
 		<-time.After(time.Until(c.Deadline))
-		return nil, executor.ErrTimeout
+		return nil, plugins.ErrTimeout
 	})
 	a := n.start(t, "a", echo)
 	call := newCall("x")
 	call.Remaining = 5 * time.Millisecond
 	_, err := a.Call(t.Context(), "b", call)
-	if !errors.Is(err, executor.ErrTimeout) || errors.Is(err, ErrNotStarted) {
+	if !errors.Is(err, plugins.ErrTimeout) || errors.Is(err, ErrNotStarted) {
 		t.Errorf("got %v, want ErrTimeout", err)
 	}
 }

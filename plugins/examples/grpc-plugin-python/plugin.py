@@ -54,7 +54,7 @@ def main():
     if os.environ.get("COVEY_PLUGIN") != "1":
         sys.exit("This binary is a plugin. Start it with `covey run` or `covey deploy`.")
     socket = os.path.join(os.environ["PLUGIN_UNIX_SOCKET_DIR"], "plugin.sock")
-    server = grpc.server(ThreadPoolExecutor(max_workers=16), options=OPTIONS)
+    server = grpc.server(ThreadPoolExecutor(max_workers=64), options=OPTIONS)
     rpc.add_FunctionServiceServicer_to_server(Greeter(), server)
     server.add_insecure_port("unix:" + socket)
     server.start()

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -86,6 +87,7 @@ func (h *host) startServer(ctx context.Context) (*server, error) {
 		s.process.kill()
 		return nil, err
 	}
+	s.output.ready.Store(true)
 	// From here on, the instance exits if the server does.
 	go s.exitWithServer()
 	return s, nil
@@ -261,6 +263,8 @@ func (s *server) usage() (time.Duration, uint64) {
 // serverOutput logs a server's stdout and stderr. A line is attributed to a call only
 // if it carries the request id.
 type serverOutput struct {
+	ready atomic.Bool // the server has started
+
 	mu     sync.Mutex
 	stderr *stdio.Stderr
 	timer  *time.Timer // logs the last line if no other follows
@@ -270,11 +274,13 @@ type serverOutput struct {
 // structured error of a failed start.
 const flushAfter = 100 * time.Millisecond
 
-// Write logs whole lines. The last one is logged a little later.
+// Write logs whole lines. During startup, the last one is logged a little later.
 func (o *serverOutput) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.timer == nil {
+	if o.ready.Load() && bytes.HasSuffix(p, []byte("\n")) {
+		defer o.stderr.Flush() // later, the node would file the line under the next call
+	} else if o.timer == nil {
 		o.timer = time.AfterFunc(flushAfter, o.flush)
 	} else {
 		o.timer.Reset(flushAfter)

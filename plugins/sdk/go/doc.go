@@ -9,8 +9,8 @@
 //	}
 //
 // The node starts the program, sends it calls over an inherited socket, and stops it
-// when it is idle. An instance handles one call at a time unless the function is
-// deployed with a higher concurrency. Package variables persist for the lifetime of the
+// when it is idle. An instance handles calls concurrently unless the function is
+// deployed with a concurrency of 1. Package variables persist for the lifetime of the
 // instance.
 //
 // With GOOS=wasip1 GOARCH=wasm, the same program builds as a WebAssembly module. Each

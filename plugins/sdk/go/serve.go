@@ -41,8 +41,8 @@ func OnShutdown(f func()) Option {
 }
 
 // Serve runs the function and does not return. handler may keep payload but must not
-// modify its output after returning. It must be safe for concurrent use if the
-// function's concurrency is above 1. If its error wraps an *[Error], the caller
+// modify its output after returning. It must be safe for concurrent use unless the
+// function's concurrency is 1. If its error wraps an *[Error], the caller
 // receives that type.
 func Serve(handler func(ctx context.Context, payload []byte) ([]byte, error), opts ...Option) {
 	serve(func(c *call) ([]byte, error) { return handler(c, c.payload) }, opts)

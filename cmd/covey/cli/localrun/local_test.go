@@ -35,7 +35,7 @@ func TestProblemsMatchTheCluster(t *testing.T) {
 		{&executor.StartError{Reason: "r", Log: "l", Err: initial}, 503, wire.CodeStartFailed, 2},
 		{&executor.StartError{Reason: "r", Log: "l", Err: errors.New("x")}, 503, wire.CodeStartFailed, -1},
 		{&executor.CrashLoopError{}, 503, wire.CodeStartFailed, -1},
-		{executor.ErrTimeout, 504, wire.CodeTimeout, -1},
+		{plugins.ErrTimeout, 504, wire.CodeTimeout, -1},
 		{fmt.Errorf("x: %w", executor.ErrQueueFull), 429, wire.CodeBusy, -1},
 		{executor.ErrDraining, 503, wire.CodeDraining, -1},
 		{context.Canceled, 499, wire.CodeCanceled, -1},

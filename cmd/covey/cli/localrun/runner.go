@@ -1,6 +1,7 @@
 package localrun
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -263,7 +264,8 @@ func (r *Runner) version(code *build.Code, spec wire.FunctionSpec, digest string
 		Runtime: code.Runtime, Handler: code.Handler, Digest: digest,
 		Memory: int64(spec.MemoryBytes), Timeout: ms(spec.TimeoutMS, state.DefaultTimeout),
 		StartTimeout: ms(spec.StartTimeoutMS, state.DefaultStartTimeout), IdleTTL: ms(spec.IdleTTLMS, state.DefaultIdleTTL),
-		Concurrency: int(spec.Concurrency), Queue: state.DefaultQueue, Max: int(spec.Max), Min: int(spec.Min),
+		Concurrency: int(cmp.Or(spec.Concurrency, state.DefaultConcurrency(code.Runtime))),
+		Queue:       state.DefaultQueue, Max: int(spec.Max), Min: int(spec.Min),
 		Env: spec.Env, MinLevel: sandbox.Level(spec.MinSandbox),
 	}
 	if s.Memory == 0 {

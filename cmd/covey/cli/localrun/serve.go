@@ -224,7 +224,7 @@ func Problem(err error, requestID string) wire.Problem {
 		}
 	case looping:
 		set(http.StatusServiceUnavailable, wire.CodeStartFailed)
-	case errors.Is(err, executor.ErrTimeout), errors.Is(err, context.DeadlineExceeded):
+	case errors.Is(err, plugins.ErrTimeout), errors.Is(err, context.DeadlineExceeded):
 		set(http.StatusGatewayTimeout, wire.CodeTimeout)
 	case errors.Is(err, executor.ErrQueueFull), errors.Is(err, executor.ErrNoCapacity):
 		set(http.StatusTooManyRequests, wire.CodeBusy)

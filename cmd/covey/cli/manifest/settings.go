@@ -53,7 +53,7 @@ func (m *Manifest) Settings() setting.List {
 		{Name: "idleTTL", Value: (*setting.Millis)(&m.IdleTTLMS), Default: millis(state.DefaultIdleTTL), Help: "how long an idle instance is kept"},
 		{Name: "idempotent", Value: &m.Idempotent, Help: "allow a call to be retried when its outcome is unknown"},
 
-		{Name: "concurrency", Value: &m.Concurrency, Min: 1, Default: strconv.Itoa(state.DefaultConcurrency), Help: "number of calls that one instance handles at a time"},
+		{Name: "concurrency", Value: &m.Concurrency, Min: 1, Help: "number of calls that one instance handles at a time; by default up to 64 for Go and gRPC plugins, otherwise 1"},
 		{Name: "min", Value: &m.Min, Help: "number of instances to keep warm across the cluster"},
 		{Name: "max", Value: &m.Max, Help: "maximum number of instances across the cluster (default limited by memory)"},
 		{Name: "maxQueued", Value: &m.MaxQueued, Default: strconv.Itoa(state.DefaultQueue), Help: "maximum number of calls waiting for an instance; 0 disables waiting"},

@@ -1,0 +1,100 @@
+package executor
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+func TestOutputBelongsToItsOwnCall(t *testing.T) {
+	t.Parallel()
+	const ofAnn = `{"@level":"warn","@message":"tagged","@timestamp":"2001-01-02T03:04:05Z","request_id":"ann"}` + "\n"
+	for _, c := range []struct {
+		name string
+		// A step begins a call (+), ends one (-) or prints.
+		steps, want []string
+	}{
+		{"in turn", []string{"init", "+ann", "a\n", "-ann", "+bob", "b\n"}, []string{":init", "ann:a", "bob:b"}},
+		{"incomplete lines", []string{"+ann", "a", "-ann", "+bob", "b", "-bob"}, []string{"ann:a", "bob:b"}},
+		{
+			"overlapping",
+			[]string{"+ann", "a\n", "+bob", ofAnn, "whose", "-ann", "-bob", "+cy", "c\n"},
+			[]string{"ann:a", "ann:tagged", ":whose", "cy:c"},
+		},
+		{"forged id", []string{"+ann", "-ann", "+bob", ofAnn}, []string{`:tagged{"claimed_request_id":"ann"}`}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			l, w, readers := opened(t, testStore(t, nil), nil)
+			defer l.close(readers)
+			defer w.Close()
+			for _, step := range c.steps {
+				switch step[0] {
+				case '+':
+					l.begin(step[1:], 0)
+				case '-':
+					l.calls.end(step[1:])
+				default:
+					fmt.Fprint(w, step)
+				}
+			}
+			l.sync()
+			var got []string
+			// A line that was filed under its own timestamp would be missing.
+			l.into.read(t.Context(), &LogQuery{Since: time.Now().Add(-time.Hour)}, func(line LogLine, _ error) bool {
+				got = append(got, line.RequestID+":"+line.Message+string(line.Fields))
+				return true
+			})
+			if diff := cmp.Diff(c.want, got); diff != "" {
+				t.Errorf("(-want +got):\n%s", diff)
+			}
+		})
+	}
+}
+
+func TestOutputHasARateLimitPerFunction(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := testStore(t, nil)
+		const instances, lines = 200, 1000
+		for range instances {
+			fmt.Fprint(s.instance(testSpec().Key, "i").writer(StreamStdout), strings.Repeat("y\n", lines))
+		}
+		if kept := instances*lines - s.dropped.Load(); kept == 0 || kept > logBurst/lineOverhead {
+			t.Errorf("%d lines were kept", kept)
+		}
+		if !s.function("default", "other").admit(logBurst, 0) {
+			t.Error("another function lost its allowance")
+		}
+		s.reportDropped()
+		time.Sleep(time.Second)
+		fmt.Fprintln(s.instance(testSpec().Key, "i").writer(StreamStdout), "later")
+		got := query(t, s, LogQuery{App: "default", Function: "hello", Tail: 2})
+		if !strings.HasPrefix(got[0], fmt.Sprint(s.dropped.Load(), " lines dropped")) || got[1] != "later" {
+			t.Errorf("the log ends with %q", got)
+		}
+	})
+}
+
+func TestInventedRequestIDDoesNotResetTheDepth(t *testing.T) {
+	t.Parallel()
+	l := testStore(t, nil).instance(testSpec().Key, "i")
+	l.begin("finished", 0)
+	l.begin("deep", 9)
+	l.begin("shallow", 2)
+	l.calls.end("finished")
+	for id, want := range map[string]uint8{"deep": 9, "shallow": 2, "invented": 9, "finished": 9, "": 9} {
+		if got := l.calls.depth(id); got != want {
+			t.Errorf("depth of %q is %d, want %d", id, got, want)
+		}
+	}
+	l.calls.end("deep")
+	l.calls.end("shallow")
+	if got := l.calls.depth(""); got != 2 {
+		t.Errorf("depth of work after the response is %d, want 2", got)
+	}
+}

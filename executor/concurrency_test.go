@@ -1,0 +1,166 @@
+package executor
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/covey-dev/covey/internal/capacity"
+	"github.com/covey-dev/covey/plugins"
+)
+
+func automatic(s *Spec) { s.Concurrency, s.Queue = 0, 10_000 }
+
+// byRequestID hangs or crashes if the request id says so. Other calls take five seconds.
+func byRequestID(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+	switch call.RequestID {
+	case "crash":
+		f.exit(stateOf(2))
+		fallthrough
+	case "hang":
+		return hang(ctx, f, call)
+	}
+	time.Sleep(5 * time.Second)
+	return echo(ctx, f, call)
+}
+
+// crowd makes n concurrent calls, which must succeed. It returns the most calls that any
+// instance has run at a time.
+func (r *rig) crowd(t *testing.T, spec *Spec, n int, body []byte) (most int) {
+	t.Helper()
+	var wg sync.WaitGroup
+	for range n {
+		wg.Go(func() {
+			if _, err := r.Invoke(t.Context(), spec, &plugins.Call{Body: body}); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	wg.Wait()
+	for _, f := range r.l.instances() {
+		most = max(most, f.peakConcurrency())
+	}
+	return most
+}
+
+func TestAutomaticConcurrencyFollowsTheCostOfCalls(t *testing.T) {
+	for _, c := range []struct {
+		name          string
+		cpu           time.Duration
+		memory        int64
+		payload, want int
+	}{
+		{name: "light", memory: 1 << 10, want: maxAutoConcurrency},
+		{name: "some CPU", cpu: 8 * time.Millisecond, want: 4},
+		{name: "heavy on CPU", cpu: 20 * time.Millisecond, want: 1},
+		{name: "some memory", memory: 16 << 20, want: 4},
+		{name: "heavy on memory", memory: 50 << 20, want: 1},
+		{name: "large payloads after small ones", payload: 600 << 10, want: 2},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+				f.set(func() { f.cpu, f.memory = f.cpu+c.cpu, max(f.memory, int64(f.running)*c.memory) })
+				return byRequestID(ctx, f, call)
+			}), func(t *testing.T, r *rig) {
+				spec := testSpec(automatic)
+				r.crowd(t, spec, 1, nil)
+				if most := r.crowd(t, spec, 100, make([]byte, c.payload)); most != c.want {
+					t.Errorf("an instance ran %d calls at a time, want %d", most, c.want)
+				}
+			})
+		})
+	}
+}
+
+func TestUnmeasuredCallsDoNotShareAnInstance(t *testing.T) {
+	onFakes(t, withHandler(byRequestID), func(t *testing.T, r *rig) {
+		if most := r.crowd(t, testSpec(automatic), 10, nil); most != 1 {
+			t.Errorf("an instance ran %d calls at a time", most)
+		}
+	})
+}
+
+func TestHungCallRetiresASharedInstance(t *testing.T) {
+	for name, want := range map[string]error{"timeout": plugins.ErrTimeout, "cancellation": context.Canceled} {
+		t.Run(name, func(t *testing.T) {
+			onFakes(t, withHandler(byRequestID), func(t *testing.T, r *rig) {
+				spec := testSpec(automatic, func(s *Spec) { s.Max = 1 })
+				r.crowd(t, spec, 1, nil)
+				neighbour := make(chan error, 1)
+				go func() { neighbour <- r.call(t.Context(), spec, "neighbour") }()
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				req, began := request("hang"), time.Now()
+				if name == "timeout" {
+					req.Deadline = began.Add(time.Second)
+				} else {
+					time.AfterFunc(time.Second, cancel)
+				}
+				if _, err := r.Invoke(ctx, spec, req); !errors.Is(err, want) || time.Since(began) != time.Second {
+					t.Errorf("the hung call got %v after %v", err, time.Since(began))
+				}
+				time.Sleep(2 * cancelGrace)
+				if resp, err := r.Invoke(t.Context(), spec, request("next")); err != nil || !resp.Cold {
+					t.Errorf("the next call got %+v, %v, want a new instance", resp, err)
+				}
+				if err := <-neighbour; err != nil {
+					t.Errorf("the neighbour got %v", err)
+				}
+				if n := r.l.living(); n != 1 {
+					t.Errorf("%d instances are alive, want only the new one", n)
+				}
+			})
+		})
+	}
+}
+
+func TestCrashesIsolateCallsWithoutBackoff(t *testing.T) {
+	onFakes(t, withHandler(byRequestID), func(t *testing.T, r *rig) {
+		spec := testSpec(automatic)
+		r.crowd(t, spec, 3, nil)
+		for range 10 * freeFailures {
+			if err := r.call(t.Context(), spec, "crash"); !isExit(err) {
+				t.Fatalf("got %v, want an exit", err)
+			}
+		}
+		if most := r.crowd(t, spec, 10, nil); most != 1 {
+			t.Errorf("after a crash an instance ran %d calls at a time", most)
+		}
+		time.Sleep(isolateFor)
+		if most := r.crowd(t, spec, 10, nil); most != 10 {
+			t.Errorf("later an instance ran %d calls at a time, want 10", most)
+		}
+	})
+}
+
+func TestQuickHandlerScalesOnlyWithTheCPUs(t *testing.T) {
+	onFakes(t, func(cfg *Config, l *fakeLauncher) {
+		cfg.Scale = func(in capacity.ScaleInput) bool { return !in.Overloaded }
+		l.handler = func(_ context.Context, _ *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+			time.Sleep(time.Millisecond + time.Duration(len(call.Body))*time.Second)
+			resp := new(plugins.Result)
+			resp.Stats.Run = quickCall / 10
+			return resp, nil
+		}
+	}, func(t *testing.T, r *rig) {
+		spec, cpus := testSpec(func(s *Spec) { s.Queue, s.Memory = 10_000, 16<<20 }), runtime.NumCPU()
+		r.crowd(t, spec, 1, nil)
+		var wg sync.WaitGroup
+		for range 8 * cpus {
+			wg.Go(func() { r.crowd(t, spec, 1, nil) })
+			synctest.Wait()
+		}
+		wg.Wait()
+		if n := r.l.living(); n != 2*cpus {
+			t.Errorf("%d instances on %d CPUs", n, cpus)
+		}
+		r.crowd(t, spec, 8*cpus, []byte("slow"))
+		if n := r.l.living(); n != 8*cpus {
+			t.Errorf("%d instances for %d calls that turned out to be slow", n, 8*cpus)
+		}
+	})
+}

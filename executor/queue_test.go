@@ -1,0 +1,59 @@
+package executor
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/covey-dev/covey/plugins"
+)
+
+func TestQueueIsBoundedByTime(t *testing.T) {
+	const service = 10 * time.Millisecond
+	onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+		time.Sleep(service)
+		return echo(ctx, f, call)
+	}), func(t *testing.T, r *rig) {
+		spec := testSpec(func(s *Spec) { s.Max, s.Queue = 1, 10_000 })
+		var wg sync.WaitGroup
+		var answered atomic.Int64
+		began := time.Now()
+		for range 1500 {
+			wg.Go(func() {
+				if err := r.call(t.Context(), spec, "r"); err == nil {
+					answered.Add(1)
+				} else if !errors.Is(err, ErrQueueFull) {
+					t.Error(err)
+				}
+			})
+		}
+		time.Sleep(2 * standingQueue)
+		err := r.call(t.Context(), spec, "late")
+		if !errors.Is(err, ErrQueueFull) || !strings.Contains(err.Error(), "--max") || time.Since(began) != 2*standingQueue {
+			t.Errorf("a hopeless call got %v at %v, want an immediate refusal", err, time.Since(began))
+		}
+		wg.Wait()
+		if n, took := answered.Load(), time.Since(began); n < int64(minQueueWait/service) || took > minQueueWait+2*maintainEvery {
+			t.Errorf("%d calls were answered, and the last result took %v", n, took)
+		}
+	})
+}
+
+func TestQueueIsBoundedByBytes(t *testing.T) {
+	onFakes(t, func(_ *Config, l *fakeLauncher) { l.initTime = time.Second }, func(t *testing.T, r *rig) {
+		spec, body := testSpec(func(s *Spec) { s.Max = 1 }), make([]byte, maxQueueBytes/32)
+		var wg sync.WaitGroup
+		wg.Go(func() { r.crowd(t, spec, 32, body) })
+		synctest.Wait()
+		if err := r.call(t.Context(), spec, "r"); !errors.Is(err, ErrQueueFull) {
+			t.Errorf("got %v", err)
+		}
+		wg.Wait()
+		r.crowd(t, spec, 32, body)
+	})
+}

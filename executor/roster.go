@@ -1,0 +1,104 @@
+package executor
+
+import (
+	"maps"
+	"slices"
+	"sync"
+)
+
+// maxEnded is how many finished calls a roster collects before their output is read
+// and they are forgotten.
+const maxEnded = 256
+
+// roster lists the calls of one instance. A function names request ids in its log lines
+// and host calls, and the node believes only the ones on the roster.
+type roster struct {
+	mu      sync.Mutex
+	running map[string]rosterEntry // guarded by mu
+	ended   []string               // guarded by mu; calls whose output may be unread
+	latest  uint8                  // guarded by mu; depth of the newest call
+	used    bool                   // guarded by mu; the instance has had a call
+	// owner is the call that plain output belongs to. It is empty if calls have
+	// overlapped since the instance was last idle.
+	owner string // guarded by mu
+}
+
+// rosterEntry describes the running calls with one id. Callers may choose ids, so there
+// can be several.
+type rosterEntry struct {
+	calls int
+	depth uint8
+}
+
+// pending reports whether the instance is idle, how many calls have ended, and whether
+// the output must be read before another call begins.
+func (r *roster) pending() (idle bool, ended int, read bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	idle = len(r.running) == 0
+	return idle, len(r.ended), idle || r.owner != "" || len(r.ended) >= maxEnded
+}
+
+// begin adds a call, and forgets the given number of ended calls.
+func (r *roster) begin(id string, depth uint8, alone bool, forget int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.running == nil {
+		r.running = map[string]rosterEntry{}
+	}
+	entry := r.running[id]
+	r.running[id] = rosterEntry{calls: entry.calls + 1, depth: max(entry.depth, depth)}
+	r.ended = slices.Delete(r.ended, 0, forget)
+	r.latest, r.used, r.owner = depth, true, ""
+	if alone {
+		r.owner = id
+	}
+}
+
+func (r *roster) end(id string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.ended = append(r.ended, id)
+	if entry := r.running[id]; entry.calls > 1 {
+		entry.calls--
+		r.running[id] = entry
+		return
+	}
+	delete(r.running, id)
+}
+
+// current returns the owner of plain output, and whether the instance has had a call.
+func (r *roster) current() (owner string, used bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.owner, r.used
+}
+
+// ids returns the request ids of the running calls.
+func (r *roster) ids() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Sorted(maps.Keys(r.running))
+}
+
+// has reports whether unread output may come from the given call.
+func (r *roster) has(id string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.running[id].calls > 0 || slices.Contains(r.ended, id)
+}
+
+// depth returns the depth of a running call. Any other id gets the greatest depth that
+// could apply, so a function cannot escape loop detection by inventing one.
+func (r *roster) depth(id string) uint8 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if entry, ok := r.running[id]; ok {
+		return entry.depth
+	}
+	deepest := r.latest
+	for _, entry := range r.running {
+		deepest = max(deepest, entry.depth)
+	}
+	return deepest
+}
