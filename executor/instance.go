@@ -131,6 +131,7 @@ type instance struct {
 	speculative   bool      // prewarmed for a predicted call that has not arrived
 	expectedUntil time.Time // end of the predicted arrival window
 	yielding      bool      // will stop when idle, to free memory for another version
+	checked       time.Time // by watchMemory
 	lastUsed      time.Time
 	clock         keepalive.Clock // at the last use
 	stopMode      stopMode
@@ -273,7 +274,7 @@ func (in *instance) removeDead(cause error) {
 	switch {
 	case in.state == StateStarting:
 		p.starting.Add(-1)
-	case in.exit != nil && in.stopReason == "" && in.calls == 0:
+	case in.exit != nil && (in.stopReason == "" || in.exit.OOM) && in.calls == 0:
 		p.failing.fail(time.Now(), in.requestedAt, in.exit.Error())
 	}
 	in.state = StateDead

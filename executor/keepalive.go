@@ -2,8 +2,10 @@ package executor
 
 import (
 	"context"
+	"errors"
 	"time"
 
+	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/keepalive"
 )
 
@@ -63,7 +65,7 @@ func (e *Executor) maintainOnce() {
 		p.ensureMin()
 		p.prewarm(now)
 		if !e.launch.limitsMemory() {
-			p.watchMemory()
+			p.watchMemory(now)
 		}
 		if p.dropIfUnused() {
 			unused = append(unused, p)
@@ -201,28 +203,29 @@ func (p *pool) evict() *instance {
 	return in
 }
 
-// watchMemory kills busy instances that exceed their memory limit. It is a polling
-// fallback for nodes where the kernel does not enforce the limit.
-func (p *pool) watchMemory() {
+// idleCheckEvery is how often watchMemory checks an idle instance, which may be working
+// in the background.
+const idleCheckEvery = 2 * time.Second
+
+// watchMemory kills instances that exceed their memory limit. It is a polling fallback
+// for nodes where the kernel does not enforce the limit.
+func (p *pool) watchMemory(now time.Time) {
+	var due []*instance
 	p.mu.Lock()
-	if p.inFlight.Load() == 0 {
-		p.mu.Unlock()
-		return
-	}
-	busy := make([]*instance, 0, len(p.all))
 	for in := range p.all {
-		if in.busy > 0 {
-			busy = append(busy, in)
+		if in.busy > 0 || in.state == StateReady && (in.lastUsed.After(in.checked) || now.Sub(in.checked) >= idleCheckEvery) {
+			in.checked = now
+			due = append(due, in)
 		}
 	}
 	p.mu.Unlock()
-	for _, in := range busy {
+	for _, in := range due {
 		used, err := in.process.Memory()
-		if err != nil {
-			continue // it is exiting
-		}
 		in.observePeak(used)
-		if used > in.spec.Memory {
+		switch {
+		case errors.Is(err, sandbox.ErrFiles):
+			in.stop(stopNow, err.Error())
+		case used > in.spec.Memory:
 			in.overMemory.Store(true)
 			in.stop(stopNow, "memory limit exceeded")
 		}

@@ -84,7 +84,7 @@ func detected(t *testing.T) map[string]runtimes.Runtime {
 		t.Fatal(err)
 	}
 	have := map[string]runtimes.Runtime{}
-	for _, rt := range found {
+	for _, rt := range found.Runtimes {
 		have[rt.Name] = rt
 	}
 	return have

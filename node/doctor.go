@@ -3,7 +3,9 @@ package node
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -105,10 +107,14 @@ func (n *Node) diagnose(ctx context.Context) []wire.Finding {
 			r.add(c.Name, c.Detail, true, wire.ResultFailed, "see `covey status` and the node's log")
 		}
 	}
-	weak := n.sandboxWarnings()
+	weak := n.sandbox.Describe().Warnings
 	r.add("sandbox", strings.Join(append([]string{"level " + n.sandbox.Level().String()}, weak...), "; "), len(weak) > 0,
 		wire.ResultWarning, "run the node as root, outside a container, with Delegate=yes under systemd")
-	r.add("runtimes", strings.Join(runtimes.Names(n.runtimes), ", "), false, "", "")
+	r.add("runtimes", strings.Join(n.runtimes.Names(), ", "), false, "", "")
+	for _, name := range slices.Sorted(maps.Keys(n.runtimes.Missing)) {
+		err := n.runtimes.Missing[name]
+		r.add("runtime "+name, err.Error(), !errors.Is(err, runtimes.ErrNotInstalled), wire.ResultWarning, "fix the cause and restart the node")
+	}
 	return r.found
 }
 

@@ -63,7 +63,7 @@ type Node struct {
 
 	cluster  *cluster.Cluster
 	sandbox  *sandbox.Sandbox
-	runtimes []runtimes.Runtime
+	runtimes runtimes.Detected
 	blobs    *blob.Store
 	quotas   *quota.Quotas
 	events   *broker.Broker
@@ -222,7 +222,7 @@ func (n *Node) clusterConfig() (cluster.Config, error) {
 	}
 	c.Info = cluster.NodeInfo{
 		OS: runtime.GOOS, Arch: runtime.GOARCH, CPUs: runtime.NumCPU(),
-		MemoryBytes: uint64(n.memory()), Runtimes: runtimes.Names(n.runtimes), SandboxLevel: int(n.sandbox.Level()),
+		MemoryBytes: uint64(n.memory()), Runtimes: n.runtimes.Names(), SandboxLevel: int(n.sandbox.Level()),
 		Labels: n.cfg.Labels,
 	}
 	c.OnWarm, c.OnPeers = n.onWarm, n.onPeers
@@ -303,7 +303,7 @@ func (n *Node) openScheduler(context.Context) error {
 func (n *Node) openExecutor(context.Context) error {
 	cfg := executor.DefaultConfig()
 	cfg.DataDir, cfg.Node, cfg.Sandbox = n.cfg.DataDir, string(n.cluster.ID()), n.sandbox
-	cfg.Code, cfg.Runtimes = codeStore{n.blobs}.open, n.runtimes
+	cfg.Code, cfg.Runtimes = codeStore{n.blobs}.open, n.runtimes.Runtimes
 	cfg.Host, cfg.Scale, cfg.OnWarm, cfg.Meter = n.hostCall, scheduler.ShouldStart, n.announceWarm, n.metered
 	cfg.Share, cfg.Budget = n.reservedShare, n.budget
 	cfg.Memory, cfg.MaxBody = n.memory(), int(n.cfg.MaxBody)
@@ -415,7 +415,10 @@ func (n *Node) openRuntimes(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("detect runtimes: %w", err)
 	}
-	for _, rt := range n.runtimes {
+	for _, warning := range n.runtimes.Warnings() {
+		n.log.Warn().Str("reason", warning).Msg("runtime does not work on this machine")
+	}
+	for _, rt := range n.runtimes.Runtimes {
 		n.log.Info().Str("runtime", rt.Name).Str("version", rt.Version).Msg("runtime is available")
 	}
 	return nil

@@ -154,7 +154,9 @@ func (n *Node) warnings(s *wire.Status) []string {
 	return append(warnings, n.sandboxWarnings()...)
 }
 
-func (n *Node) sandboxWarnings() []string { return n.sandbox.Describe().Warnings }
+func (n *Node) sandboxWarnings() []string {
+	return append(n.sandbox.Describe().Warnings, n.runtimes.Warnings()...)
+}
 
 // Drain implements management.Operations.
 func (o operations) Drain(ctx context.Context, node state.NodeID, on bool) error {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -28,8 +29,8 @@ type Source struct {
 	Prepares bool
 	// Compiles is copied to [Runtime.Compiles].
 	Compiles bool
-	// Pids is copied to [Runtime.Pids].
-	Pids int
+	// Native is true if the runtime executes files of the function's package.
+	Native bool
 
 	// Arguments is the argv of a runtime built into the covey binary. If it is set, the
 	// fields below are unused.
@@ -80,45 +81,86 @@ type DetectConfig struct {
 
 const (
 	// probeTimeout bounds one run of an interpreter.
-	probeTimeout = 10 * time.Second
+	probeTimeout = 30 * time.Second
 	// versionMax limits how much probe output is read.
 	versionMax = 200
 )
 
-// Detect probes the interpreters and returns the runtimes that this machine supports,
-// in the order of cfg.Sources. It logs and skips a runtime whose probes fail.
-func Detect(ctx context.Context, cfg DetectConfig) ([]Runtime, error) {
-	if err := removeAll(filesDir(cfg.DataDir, "")); err != nil {
-		return nil, fmt.Errorf("clear runtimes directory: %w", err)
-	}
-	found := make([]*Runtime, len(cfg.Sources))
-	var probes sync.WaitGroup
-	for i, src := range cfg.Sources {
-		if src.Arguments != nil {
-			if cfg.Program != nil {
-				found[i] = &Runtime{Name: src.Name, Program: cfg.Program, Args: src.Arguments, Prepares: src.Prepares, Compiles: src.Compiles, Pids: src.Pids}
-			}
-			continue
-		}
-		dir := filesDir(cfg.DataDir, src.Name)
-		if err := writeFiles(dir, src.Files); err != nil {
-			return nil, fmt.Errorf("write files of runtime %s: %w", src.Name, err)
-		}
-		probes.Go(func() { found[i] = cfg.interpreter(ctx, src, dir) })
-	}
-	probes.Wait()
-	var all []Runtime
-	for _, rt := range found {
-		if rt != nil {
-			all = append(all, *rt)
-		}
-	}
-	return all, ctx.Err()
+// Detected is the result of Detect.
+type Detected struct {
+	// Runtimes lists the runtimes that started, in the order of DetectConfig.Sources.
+	Runtimes []Runtime
+	// Missing says, by name, why each of the others cannot be used. It may include "go".
+	Missing map[string]error
 }
 
-// interpreter returns the runtime using the first supported interpreter, or nil.
-func (c *DetectConfig) interpreter(ctx context.Context, src Source, dir string) *Runtime {
-	var tried []string
+// Names returns the sorted runtime names that a node advertises.
+func (d Detected) Names() (names []string) {
+	if d.Missing["go"] == nil {
+		names = append(names, "go")
+	}
+	for _, rt := range d.Runtimes {
+		names = append(names, rt.Name)
+	}
+	slices.Sort(names)
+	return names
+}
+
+// Warnings describes the runtimes that are installed but do not work.
+func (d Detected) Warnings() (warnings []string) {
+	for _, name := range slices.Sorted(maps.Keys(d.Missing)) {
+		if err := d.Missing[name]; !errors.Is(err, ErrNotInstalled) {
+			warnings = append(warnings, fmt.Sprintf("runtime %s is not available: %v", name, err))
+		}
+	}
+	return warnings
+}
+
+// Detect starts each runtime once in the sandbox, to find those that work on this machine.
+func Detect(ctx context.Context, cfg DetectConfig) (Detected, error) {
+	if err := removeAll(filesDir(cfg.DataDir, "")); err != nil {
+		return Detected{}, fmt.Errorf("clear runtimes directory: %w", err)
+	}
+	found, errs := make([]*Runtime, len(cfg.Sources)), make([]error, len(cfg.Sources))
+	var probes sync.WaitGroup
+	for i, src := range cfg.Sources {
+		probes.Go(func() {
+			if found[i], errs[i] = cfg.find(ctx, src); errs[i] == nil {
+				errs[i] = cfg.try(ctx, found[i])
+			}
+		})
+	}
+	probes.Wait()
+	d := Detected{Missing: map[string]error{}}
+	if err := sandbox.CheckExecutable(cfg.DataDir); err != nil {
+		d.Missing["go"] = err
+	}
+	for i, src := range cfg.Sources {
+		if errs[i] != nil {
+			d.Missing[src.Name] = errs[i]
+			continue
+		}
+		d.Runtimes = append(d.Runtimes, *found[i])
+	}
+	return d, ctx.Err()
+}
+
+// find returns a built-in runtime, or one that uses the first supported interpreter.
+func (c *DetectConfig) find(ctx context.Context, src Source) (*Runtime, error) {
+	if err := sandbox.CheckExecutable(c.Sandbox.CodeDir(c.DataDir)); err != nil && src.Native {
+		return nil, err
+	}
+	if src.Arguments != nil {
+		if c.Program == nil {
+			return nil, ErrNotInstalled
+		}
+		return &Runtime{Name: src.Name, Program: c.Program, Args: src.Arguments, Prepares: src.Prepares, Compiles: src.Compiles}, nil
+	}
+	dir := filesDir(c.Sandbox.CodeDir(c.DataDir), src.Name)
+	if err := writeFiles(dir, src.Files); err != nil {
+		return nil, fmt.Errorf("write its files: %w", err)
+	}
+	failure := fmt.Errorf("%w: looked for %s", ErrNotInstalled, strings.Join(src.Interpreters, ", "))
 	for _, path := range src.Interpreters {
 		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
 			continue
@@ -126,14 +168,32 @@ func (c *DetectConfig) interpreter(ctx context.Context, src Source, dir string) 
 		version, err := c.run(ctx, src.Probe(path))
 		if err == nil {
 			c.compile(ctx, src, path, dir)
-			return &Runtime{
-				Name: src.Name, Path: path, Args: src.Command(path, dir), Files: dir, Prepares: src.Prepares, Pids: src.Pids, Version: version,
-			}
+			return &Runtime{Name: src.Name, Path: path, Args: src.Command(path, dir), Files: dir, Prepares: src.Prepares, Version: version}, nil
 		}
-		tried = append(tried, path+": "+err.Error())
+		failure = fmt.Errorf("%s is not supported: %w", path, err)
 	}
-	if len(tried) > 0 {
-		c.Logger.Warn().Str("runtime", src.Name).Strs("tried", tried).Msg("no supported interpreter found")
+	return nil, failure
+}
+
+// try starts a runtime as an instance would, without giving it a function.
+func (c *DetectConfig) try(ctx context.Context, rt *Runtime) error {
+	b, err := startRuntime(ctx, c.Sandbox, rt, "probe")
+	if errors.Is(err, fs.ErrPermission) && rt.Program != nil {
+		return fmt.Errorf("%w; make the covey binary executable for all users (chmod 755)", err)
+	} else if err != nil {
+		return err
+	}
+	defer b.discard()
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	_ = b.conn.CloseWrite() // a runtime that reads EOF exits with 0
+	select {
+	case <-b.process.Done():
+	case <-ctx.Done():
+		return fmt.Errorf("it did not start within %v", probeTimeout)
+	}
+	if st := b.process.State(); st.Code != 0 {
+		return fmt.Errorf("it exited with code %d, signal %d, output %q", st.Code, st.Signal, b.stderrTail())
 	}
 	return nil
 }
@@ -199,16 +259,6 @@ func writeFiles(dir string, files fs.FS) error {
 	})
 }
 
-// Names returns the sorted runtime names that a node advertises, including "go".
-func Names(runtimes []Runtime) []string {
-	names := []string{"go"}
-	for _, rt := range runtimes {
-		names = append(names, rt.Name)
-	}
-	slices.Sort(names)
-	return names
-}
-
 // Runtime describes how to start a runtime's processes on this machine.
 type Runtime struct {
 	// Name is the name used in a function's configuration.
@@ -221,8 +271,6 @@ type Runtime struct {
 	Args []string
 	// Files is an optional directory that the program needs to read.
 	Files string
-	// Pids limits an instance's processes plus threads; 0 means the sandbox's default.
-	Pids int
 	// Prepares is true if the runtime can precompile code.
 	Prepares bool
 	// Compiles is true if starts must wait for preparation. Without it, an instance
@@ -236,6 +284,8 @@ var (
 	// ErrRuntime means that this node lacks the runtime. The cluster routes such calls
 	// here only if the node has recently lost an interpreter.
 	ErrRuntime = errors.New("runtime is not available on this node")
+	// ErrNotInstalled means that the machine has no interpreter for a runtime.
+	ErrNotInstalled = errors.New("not installed")
 	// ErrCode means that the archive is invalid. Retrying will not help.
 	ErrCode = errors.New("code cannot be unpacked")
 	// ErrClosed is returned after Run has stopped.
@@ -254,11 +304,9 @@ func Sources() []Source {
 			Name: "nodejs", Prepares: true, Files: nodejs.Files(), Link: nodejs.Link, Interpreters: nodejs.Interpreters(),
 			Command: nodejs.Command, Probe: nodejs.Probe,
 		},
-		// Each running call has its own process and threads.
-		{Name: "exec", Pids: 1024, Arguments: []string{"covey", "runtime", "exec"}},
-		// The limit covers the runtime, the package's program and its children.
-		{Name: "lambda", Prepares: true, Pids: 1024, Arguments: []string{"covey", "runtime", "lambda"}},
-		{Name: "plugin", Arguments: []string{"covey", "runtime", "plugin"}},
+		{Name: "exec", Native: true, Arguments: []string{"covey", "runtime", "exec"}},
+		{Name: "lambda", Prepares: true, Native: true, Arguments: []string{"covey", "runtime", "lambda"}},
+		{Name: "plugin", Native: true, Arguments: []string{"covey", "runtime", "plugin"}},
 		{Name: "wasm", Prepares: true, Compiles: true, Arguments: []string{"covey", "runtime", "wasm"}},
 	}
 }

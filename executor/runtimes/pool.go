@@ -74,7 +74,7 @@ func New(cfg Config) (*Pool, error) {
 		p.warmPools[rt.Name] = &warmPool{pool: p, rt: rt, wake: make(chan struct{}, 1)}
 	}
 	var err error
-	p.codeCache, err = newCodeCache(filepath.Join(cfg.DataDir, "trees"), cfg.Code, p.log)
+	p.codeCache, err = newCodeCache(filepath.Join(cfg.Sandbox.CodeDir(cfg.DataDir), "trees"), cfg.Code, p.log)
 	return p, err
 }
 

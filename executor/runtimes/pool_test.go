@@ -11,6 +11,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/fstest"
@@ -325,5 +327,37 @@ func TestSealKeepsOnlyRegularFiles(t *testing.T) {
 	}
 	if err := archive.Remove(dir); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestDetectOffersOnlyRuntimesThatStart(t *testing.T) {
+	t.Parallel()
+	cfg := newPool(t, nil).cfg
+	found, err := Detect(t.Context(), DetectConfig{
+		DataDir: cfg.DataDir, Sandbox: cfg.Sandbox, Program: cfg.Runtimes[0].Program,
+		Sources: []Source{
+			{Name: "good", Arguments: cfg.Runtimes[0].Args},
+			{Name: "absent", Files: fstest.MapFS{}, Interpreters: []string{"/nowhere"}},
+			{
+				Name: "broken", Files: fstest.MapFS{}, Interpreters: []string{"/bin/sh"},
+				Probe:   func(sh string) []string { return []string{sh, "-c", "echo 1.0"} },
+				Command: func(sh, _ string) []string { return []string{sh, "-c", "echo no such module >&2; exit 1"} },
+			},
+		},
+	})
+	if err != nil || !slices.Equal(found.Names(), []string{"go", "good"}) || !errors.Is(found.Missing["absent"], ErrNotInstalled) {
+		t.Errorf("found %+v, %v", found, err)
+	}
+	if w := found.Warnings(); len(w) != 1 || !strings.Contains(w[0], "no such module") {
+		t.Errorf("warnings are %q", w)
+	}
+}
+
+func TestFailedPreparationLeavesNoDirectory(t *testing.T) {
+	t.Parallel()
+	p, dir := newPool(t, nil), t.TempDir()
+	_, err := p.compute(&Runtime{Name: "test", Path: "/nowhere"}, &codeDir{path: filepath.Join(dir, "code")}, "")
+	if left, _ := os.ReadDir(dir); err == nil || len(left) > 0 {
+		t.Errorf("got %v, and %v is left", err, left)
 	}
 }

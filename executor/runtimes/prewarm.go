@@ -32,7 +32,11 @@ type prewarmed struct {
 }
 
 // start starts a runtime process that can read paths as well as the runtime's files.
-func (p *Pool) start(ctx context.Context, rt *Runtime, paths ...string) (_ *prewarmed, err error) {
+func (p *Pool) start(ctx context.Context, rt *Runtime, paths ...string) (*prewarmed, error) {
+	return startRuntime(ctx, p.cfg.Sandbox, rt, fmt.Sprintf("prewarmed-%s-%d", rt.Name, p.serial.Add(1)), paths...)
+}
+
+func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, name string, paths ...string) (_ *prewarmed, err error) {
 	b := &prewarmed{}
 	var theirs [3]*os.File
 	defer func() {
@@ -57,11 +61,10 @@ func (p *Pool) start(ctx context.Context, rt *Runtime, paths ...string) (_ *prew
 	if rt.Files != "" {
 		paths = append(paths, rt.Files)
 	}
-	b.process, err = p.cfg.Sandbox.Start(ctx, sandbox.Spec{
-		Instance: fmt.Sprintf("prewarmed-%s-%d", rt.Name, p.serial.Add(1)), Code: rt.Program, Path: rt.Path, Args: rt.Args,
+	b.process, err = box.Start(ctx, sandbox.Spec{
+		Instance: name, Code: rt.Program, Path: rt.Path, Args: rt.Args,
 		Env: append(plugins.Environment(), "PATH=/usr/local/bin:/usr/bin:/bin", "LANG=C.UTF-8"), DirEnv: plugins.SocketDirKey,
 		Files: theirs[:1], Stdout: theirs[1], Stderr: theirs[2], ReadPaths: paths,
-		Pids: rt.Pids,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("start runtime %s: %w", rt.Name, err)

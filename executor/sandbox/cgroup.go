@@ -8,8 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -91,6 +93,10 @@ func (t cgroupTree) create(name string) (*cgroup, error) {
 	c := &cgroup{version: t.version, dirs: make(map[string]string, len(t.dirs))}
 	for controller, parent := range t.dirs {
 		dir := filepath.Join(parent, "i-"+name)
+		if slices.Contains(slices.Collect(maps.Values(c.dirs)), dir) { // the controllers share a hierarchy
+			c.dirs[controller] = dir
+			continue
+		}
 		if err := unix.Mkdir(dir, 0o755); err != nil {
 			c.remove()
 			return nil, &os.PathError{Op: "mkdir", Path: dir, Err: err}

@@ -34,6 +34,7 @@ func TestParseCgroupMounts(t *testing.T) {
 			name: "hybrid", mounts: v1, own: "4:memory:/system.slice/covey.service\n3:cpu,cpuacct:/\n0::/system.slice/covey.service\n",
 			want: []cgroupMount{
 				{1, []string{"memory"}, "/sys/fs/cgroup/memory/system.slice/covey.service", "/sys/fs/cgroup/memory"},
+				{1, []string{"cpu"}, "/sys/fs/cgroup/cpu,cpuacct", "/sys/fs/cgroup/cpu,cpuacct"},
 				{2, nil, "/sys/fs/cgroup/unified/system.slice/covey.service", "/sys/fs/cgroup/unified"},
 			},
 		},
@@ -45,7 +46,7 @@ func TestParseCgroupMounts(t *testing.T) {
 			name: "part of a hierarchy", mounts: container, own: "5:memory:/docker/abc/inner\n",
 			want: []cgroupMount{{1, []string{"memory"}, "/sys/fs/cgroup/memory/inner", "/sys/fs/cgroup/memory"}},
 		},
-		{name: "not in a mounted one", mounts: v1, own: "3:cpu,cpuacct:/\n"},
+		{name: "not in a mounted one", mounts: v1, own: "3:blkio:/\n"},
 		{name: "garbage", mounts: "x - y\n\n1 2 3 4 5 - cgroup\n", own: "::\nx\n"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -224,7 +224,9 @@ func childForbidden() {
 	_, _, bpf := unix.Syscall(unix.SYS_BPF, 0, 0, 0)
 	_, _, keyctl := unix.Syscall(unix.SYS_KEYCTL, 0, 0, 0)
 	_, _, tiocsti := unix.Syscall(unix.SYS_IOCTL, 1, unix.TIOCSTI, 0)
+	_, _, diag := unix.Syscall(unix.SYS_SOCKET, unix.AF_NETLINK, unix.SOCK_RAW, unix.NETLINK_SOCK_DIAG)
 	printReport(map[string]string{
+		"sock_diag":  diag.Error(),
 		"mount":      outcome(unix.Mount("none", dir, "tmpfs", 0, "")),
 		"unshare":    outcome(unix.Unshare(unix.CLONE_NEWUSER)),
 		"ptrace":     outcome(unix.PtraceAttach(1)),

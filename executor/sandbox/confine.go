@@ -12,7 +12,7 @@ import (
 // limits adds the resource limits. They precede the uid change, because setting another
 // user's limits requires CAP_SYS_RESOURCE. RLIMIT_AS is not set: Node, wasm and Go
 // reserve far more address space than they use.
-func (s *script) limits(noFile, pids int, ownUser bool) {
+func (s *script) limits(noFile, pids int, limitProcesses bool) {
 	set := func(name string, resource int, value uint64) {
 		// Stay within the daemon's own hard limit.
 		var have unix.Rlimit
@@ -23,9 +23,11 @@ func (s *script) limits(noFile, pids int, ownUser bool) {
 	}
 	set("descriptors", unix.RLIMIT_NOFILE, uint64(noFile))
 	set("core dumps", unix.RLIMIT_CORE, 0)
+	set("priority", unix.RLIMIT_NICE, 0)
+	set("real-time priority", unix.RLIMIT_RTPRIO, 0)
 	set("message queues", unix.RLIMIT_MSGQUEUE, 0)
 	set("pending signals", unix.RLIMIT_SIGPENDING, 1024)
-	if ownUser { // RLIMIT_NPROC is per user, so it needs a dedicated uid
+	if limitProcesses {
 		set("processes", unix.RLIMIT_NPROC, uint64(pids))
 	}
 }
@@ -155,7 +157,15 @@ func (r landlockRules) ruleset() (*os.File, error) {
 	return rules, nil
 }
 
-// landlock adds the step that enforces a ruleset. It must follow no_new_privs.
-func (s *script) landlock(fd int) {
+// landlock adds the steps that enforce a ruleset. They must follow no_new_privs, and
+// they overwrite the descriptor spare.
+//
+// The process may read its own directory in /proc, which only it can name. Those of
+// other processes would reveal their command lines.
+func (s *script) landlock(fd, spare int) {
+	s.sys("open /proc/self", unix.SYS_OPENAT, atCWD, s.str("/proc/self"), unix.O_PATH|unix.O_CLOEXEC, 0)
+	s.sys("move /proc/self", unix.SYS_DUP3, nextDescriptor, uintptr(spare), 0)
+	rule := s.words(landlockRead, uint64(spare)) // struct landlock_path_beneath_attr
+	s.sys("allow /proc/self", unix.SYS_LANDLOCK_ADD_RULE, uintptr(fd), unix.LANDLOCK_RULE_PATH_BENEATH, rule, 0)
 	s.sys("enforce landlock", unix.SYS_LANDLOCK_RESTRICT_SELF, uintptr(fd), 0)
 }

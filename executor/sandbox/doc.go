@@ -22,8 +22,8 @@
 //
 // The sandbox protects against mistakes, snooping and common exploits. It does not
 // isolate hostile tenants, because all instances share a kernel. It also does not limit
-// writes to an on-disk private directory (Config.RunDir) or the use of the host
-// network, if granted.
+// the use of the host network, if granted. Without a memory cgroup, the caller must poll
+// Process.Memory to limit memory and files.
 //
 // # How a start works
 //

@@ -85,6 +85,9 @@ const setupTimeout = 20 * time.Second
 
 // watch starts a goroutine that reaps the process and releases its resources.
 func (s *Sandbox) watch(p *Process) {
+	if !s.weighted {
+		s.running.Go(p.lowerSessionPriority)
+	}
 	s.running.Go(func() {
 		p.waitExit()
 		p.reap()

@@ -46,6 +46,9 @@ func TestModesHideTheDaemonAndOthers(t *testing.T) {
 				targets = append(targets, fmt.Sprintf("/proc/%d/%s", pid, name))
 			}
 		}
+		if s.mode.landlock {
+			targets = append(targets, "/proc", fmt.Sprintf("/proc/%d/cmdline", os.Getpid()))
+		}
 		r := reportOf[spyReport](t, s, "spy", func(spec *Spec) { spec.Args = append([]string{"spy"}, targets...) })
 		for target, what := range r.Attempts {
 			if what == "succeeded" && !harmless(s, target, r) {
@@ -125,6 +128,8 @@ func TestModesFilterRefuses(t *testing.T) {
 		for call, what := range r {
 			want := "denied"
 			switch call {
+			case "sock_diag":
+				want = unix.EAFNOSUPPORT.Error()
 			case "clone3", "io_uring":
 				want = unix.ENOSYS.Error()
 			case "clone user", "bpf", "keyctl", "tiocsti":

@@ -23,6 +23,7 @@ const (
 	shimFile = ".shim" // the shim executable
 	rootDir  = ".root" // an empty directory to build roots on
 	tempDir  = ".tmp"  // see Sandbox.TempDir
+	codeDir  = ".code" // see Sandbox.CodeDir
 	noteFile = ".note" // a copy of leftoverFile
 	lockFile = ".lock" // locked while the daemon runs
 )
@@ -66,9 +67,9 @@ func (s *Sandbox) makeRunDir(shim []byte) error {
 	switch {
 	case s.cfg.RunDir != "":
 		dir = filepath.Join(s.cfg.RunDir, "covey-"+s.id)
-	case s.mode.uids && s.tree.version != 0 && inMemory(sharedMemory):
+	case s.mode.uids && s.tree.version != 0 && inMemory(sharedMemory) && (s.mode.template || CheckExecutable(sharedMemory) == nil):
 		temp = sharedMemory
-	case len(dir) > socketRoom || s.mode.uids && !s.mode.namespaces:
+	case len(dir) > socketRoom || s.mode.uids && !s.mode.namespaces || !s.mode.template && CheckExecutable(s.cfg.DataDir) != nil:
 		temp = os.TempDir()
 	}
 	if temp != "" {
@@ -82,6 +83,9 @@ func (s *Sandbox) makeRunDir(shim []byte) error {
 	if err := os.MkdirAll(filepath.Join(dir, rootDir), 0o711); err != nil {
 		return err
 	}
+	if err := os.MkdirAll(filepath.Join(dir, codeDir), 0o711); err != nil {
+		return err
+	}
 	if err := os.MkdirAll(s.TempDir(), 0o700); err != nil {
 		return err
 	}
@@ -91,12 +95,27 @@ func (s *Sandbox) makeRunDir(shim []byte) error {
 	if err := s.lockRunDir(); err != nil {
 		return err
 	}
+	if s.mode.template {
+		return nil // the template has its own shim
+	}
+	if err := CheckExecutable(dir); err != nil {
+		return err
+	}
 	return writeProgram(filepath.Join(dir, shimFile), shim, 0o700)
 }
 
 // TempDir returns a scratch directory for the daemon, on the same mount as the private
 // directories. Close removes it, or the next daemon does after a crash.
 func (s *Sandbox) TempDir() string { return filepath.Join(s.runDir, tempDir) }
+
+// CodeDir returns where to keep files for Spec.ReadPaths. That is dataDir, unless
+// instances cannot enter it because they have their own users but no mount namespace.
+func (s *Sandbox) CodeDir(dataDir string) string {
+	if s.mode.uids && !s.mode.namespaces {
+		return filepath.Join(s.runDir, codeDir)
+	}
+	return dataDir
+}
 
 // lockRunDir marks the run directory as in use. It waits, because another daemon
 // scanning for orphans may briefly hold the lock.
@@ -110,7 +129,16 @@ func (s *Sandbox) lockRunDir() error {
 
 func inMemory(path string) bool {
 	var st unix.Statfs_t
-	return unix.Statfs(path, &st) == nil && st.Type == unix.TMPFS_MAGIC && st.Flags&unix.ST_NOEXEC == 0
+	return unix.Statfs(path, &st) == nil && st.Type == unix.TMPFS_MAGIC
+}
+
+// CheckExecutable returns an error if dir's mount forbids running programs.
+func CheckExecutable(dir string) error {
+	var st unix.Statfs_t
+	if unix.Statfs(dir, &st) == nil && st.Flags&unix.ST_NOEXEC != 0 {
+		return fmt.Errorf("%s is mounted noexec; remount it with exec or choose another --data-dir", dir)
+	}
+	return nil
 }
 
 // writeProgram writes an executable while blocking forks. A child would briefly inherit

@@ -4,7 +4,9 @@ package sandbox
 
 import (
 	"errors"
+	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -77,17 +79,56 @@ func TestModesCPUTimeIsReported(t *testing.T) {
 	})
 }
 
-func TestIntegrationProcessesAreLimited(t *testing.T) {
-	t.Parallel()
-	testenv.Root(t)
-	s := newSandbox(t)
-	r := reportOf[map[string]any](t, s, "forks", func(spec *Spec) { spec.Pids = 40 })
-	if n, _ := r["started"].(float64); n < 5 || n > 40 {
-		t.Errorf("%v", r)
+func TestModesProcessesAreLimited(t *testing.T) {
+	forEachMode(t, mode.limitsProcesses, func(t *testing.T, s *Sandbox) {
+		r := reportOf[map[string]any](t, s, "forks", func(spec *Spec) { spec.Pids = 40 })
+		if n, _ := r["started"].(float64); n < 5 || n > 40 {
+			t.Errorf("%v", r)
+		}
+		if text, _ := r["error"].(string); !strings.Contains(text, unix.EAGAIN.Error()) {
+			t.Errorf("%v", r)
+		}
+	})
+}
+
+// startShell runs a script and keeps its instance alive afterwards.
+func startShell(t *testing.T, s *Sandbox, script string) *child {
+	t.Helper()
+	c := startChild(t, s, "shell", func(spec *Spec) {
+		spec.Code, spec.Path, spec.Args = nil, "/bin/sh", []string{"sh", "-c", script + "; echo ready; exec sleep 600"}
+	})
+	if got := c.line(t); got != "ready" {
+		t.Fatal(got)
 	}
-	if text, _ := r["error"].(string); !strings.Contains(text, unix.EAGAIN.Error()) {
-		t.Errorf("%v", r)
-	}
+	return c
+}
+
+func TestModesFilesAreMeasured(t *testing.T) {
+	forEachMode(t, anything, func(t *testing.T, s *Sandbox) {
+		c := startShell(t, s, `mkdir d; ln -s /usr d/link; exec 5>deleted
+			for f in d/a $TMPDIR/b deleted; do head -c 1048576 /dev/urandom >$f; done; rm deleted`)
+		testenv.Poll(t, func() error {
+			if n, err := c.fileBytes([]int{c.Pid()}); err != nil || n>>20 != 3 {
+				return fmt.Errorf("%d bytes, want 3 MiB: %w", n, err)
+			}
+			return nil
+		})
+	})
+}
+
+func TestModesInstancesYieldTheCPU(t *testing.T) {
+	forEachMode(t, anything, func(t *testing.T, s *Sandbox) {
+		c := startShell(t, s, "true")
+		ours, _ := unix.Getpriority(unix.PRIO_PROCESS, 0)
+		if theirs, err := unix.Getpriority(unix.PRIO_PROCESS, c.Pid()); err != nil || theirs != max(ours-processNice, 1) {
+			t.Errorf("priority %d beside the daemon's %d: %v", theirs, ours, err)
+		}
+		if dir := s.tree.dirs["cpu"]; dir != "" {
+			if shares := strings.TrimSpace(read(t, dir, "cpu.shares")); shares != cpuShares || !slices.Contains(cgroupPids(c.jail.cgroup.dirs["cpu"]), c.Pid()) {
+				t.Errorf("the instance is not in a cgroup with %s shares; the tree has %s", cpuShares, shares)
+			}
+		}
+	})
 }
 
 func TestModesDescriptorsAreLimited(t *testing.T) {

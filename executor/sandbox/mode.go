@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"slices"
+
+	"golang.org/x/sys/unix"
 )
 
 // mode is a combination of isolation mechanisms. Cgroups are handled separately,
@@ -60,6 +62,19 @@ func (m mode) level(network, memory bool) Level {
 		return LevelHidden
 	}
 	return LevelNone
+}
+
+// limitsProcesses reports whether RLIMIT_NPROC counts only the instance's processes.
+// The kernel counts per user, and since Linux 5.14 also per user namespace.
+func (m mode) limitsProcesses() bool {
+	if !m.userns {
+		return m.uids
+	}
+	var name unix.Utsname
+	var major, minor int
+	_ = unix.Uname(&name) // an unknown release counts as old
+	_, _ = fmt.Sscanf(unix.ByteSliceToString(name.Release[:]), "%d.%d", &major, &minor)
+	return major > 5 || major == 5 && minor >= 14
 }
 
 // features lists the mode's mechanisms for Describe.
@@ -126,7 +141,13 @@ func (s *Sandbox) describe(failed []error) {
 	}
 	if !s.mode.namespaces {
 		s.warn("an instance that escapes its process group is killed only when the daemon restarts")
-		s.warn("functions share the host's network")
+		s.warn("functions share the host's network, so any local process can reach the port of a function in HTTP mode")
+	}
+	if !s.mode.namespaces && !s.mode.landlock {
+		s.warn("functions can read the command lines of other processes")
+	}
+	if !s.mode.limitsProcesses() && s.tree.version != 2 {
+		s.warn("only its memory limit bounds the number of processes that a function starts")
 	}
 	if s.mode.landlock && !s.mode.uids && landlockABI() < landlockUnixABI {
 		s.warn("functions can connect to each other's Unix sockets: this kernel's landlock does not cover them")

@@ -111,7 +111,8 @@ func (p *plan) write() error {
 		}
 	}
 	p.raiseOOMScore()
-	s.limits(p.spec.NoFile, p.spec.Pids, p.mode.uids)
+	s.limits(p.spec.NoFile, p.spec.Pids, p.mode.limitsProcesses())
+	s.lowerPriority()
 	if p.mode.namespaces {
 		p.fork()
 	}
@@ -237,7 +238,7 @@ func (p *plan) confineAndExec() error {
 		if err != nil {
 			return err
 		}
-		s.landlock(p.own(rules))
+		s.landlock(p.own(rules), p.null)
 	}
 	inherited := p.first
 	if p.park {
@@ -291,7 +292,8 @@ func (p *plan) landlockRules() landlockRules {
 	r := landlockRules{abi: landlockABI(), isolated: true, write: []string{p.dir}}
 	r.read = append(r.read, visibleDirs...)
 	r.read = append(r.read, visibleFiles...)
-	r.read = append(r.read, "/proc", "/sys/kernel/mm/transparent_hugepage")
+	r.read = append(r.read, "/proc/cpuinfo", "/proc/meminfo", "/proc/stat", "/proc/loadavg", "/proc/uptime", "/proc/sys",
+		"/sys/kernel/mm/transparent_hugepage")
 	r.read = append(r.read, p.spec.ReadPaths...)
 	r.write = append(r.write, visibleNodes...)
 	r.write = append(r.write, p.spec.WritePaths...)

@@ -27,6 +27,7 @@ type Sandbox struct {
 	lock        *os.File // holds the lock on runDir
 	mode        mode
 	tree        cgroupTree
+	weighted    bool // the tree has a CPU weight, which overrides autogroups
 	layout      rootLayout
 	filter      []unix.SockFilter
 	null        *os.File
@@ -47,10 +48,14 @@ type Sandbox struct {
 // New cleans up after any previous daemon with the same data directory and detects the
 // available isolation. It tries each mode on a real child process, because containers,
 // security modules and sysctls can disable mechanisms on any kernel version.
+//
+// New sets the process's umask to 022, because instances run as other users and must be
+// able to read their code. Private files must be created with a private mode.
 func New(cfg Config) (*Sandbox, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
+	unix.Umask(0o022)
 	return newWith(cfg, modesFor(os.Geteuid()))
 }
 
@@ -80,8 +85,9 @@ func newWith(cfg Config, modes []mode) (*Sandbox, error) {
 	}
 	var noCgroups error
 	if s.tree, noCgroups = openCgroups(cfg.CgroupParent, "covey-"+s.id); noCgroups != nil {
-		s.warn("memory limits are enforced by polling, not by the kernel: %v", noCgroups)
+		s.warn("limits on memory, /tmp and $HOME are enforced by polling, not by the kernel: %v", noCgroups)
 	}
+	s.weighted = s.tree.lowerPriority()
 	warnings := len(s.description.Warnings)
 	var failed []error
 	for _, m := range modes {
@@ -323,7 +329,7 @@ const instanceLetters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ012
 
 // Defaults for Spec.
 const (
-	defaultPids   = 256
+	defaultPids   = 1024 // as on AWS Lambda
 	defaultNoFile = 1024
 	defaultTmp    = 512 << 20
 )

@@ -11,9 +11,12 @@ import (
 
 // The filter blocks system calls that functions do not need and that kernel exploits
 // commonly use: mounts, namespaces, tracing, loading kernel code, keyrings and access
-// to other processes. It is a denylist, because Go, Node and Python adopt new system
-// calls faster than an allowlist could be maintained. The kernel caches the result per
-// call number, so calls that are always allowed cost nothing.
+// to other processes. It is a denylist of the calls up to lastReviewedCall. The kernel
+// caches the result per call number, so calls that are always allowed cost nothing.
+
+// lastReviewedCall is the newest system call that the lists take into account. Newer
+// ones fail with ENOSYS, as they would on an older kernel.
+const lastReviewedCall = unix.SYS_OPEN_TREE_ATTR
 
 // refusedCalls fail with EPERM.
 var refusedCalls = []uint32{
@@ -28,6 +31,7 @@ var refusedCalls = []uint32{
 	unix.SYS_SWAPOFF, unix.SYS_ACCT, unix.SYS_QUOTACTL, unix.SYS_SYSLOG, unix.SYS_SETTIMEOFDAY,
 	unix.SYS_CLOCK_SETTIME, unix.SYS_ADJTIMEX, unix.SYS_CLOCK_ADJTIME, unix.SYS_LOOKUP_DCOOKIE,
 	unix.SYS_MIGRATE_PAGES, unix.SYS_MOVE_PAGES, unix.SYS_VHANGUP, unix.SYS_FANOTIFY_INIT,
+	unix.SYS_OPEN_TREE_ATTR, unix.SYS_QUOTACTL_FD, unix.SYS_STATMOUNT, unix.SYS_LISTMOUNT, unix.SYS_LSM_SET_SELF_ATTR,
 }
 
 // absentCalls fail with ENOSYS, so that libraries fall back to older calls. A filter
@@ -46,10 +50,8 @@ const (
 	dataArch = 4
 	dataArg0 = 16
 	dataArg1 = 24
+	dataArg2 = 32
 )
-
-// x32Bit marks calls in the x32 ABI, whose numbers would otherwise bypass the filter.
-const x32Bit = 0x40000000
 
 // filterProgram returns the classic BPF program. Each rule is a comparison followed by
 // its own return, which avoids computing jump offsets.
@@ -65,12 +67,17 @@ func filterProgram() []unix.SockFilter {
 	unless := func(test uint16, k uint32) unix.SockFilter {
 		return unix.SockFilter{Code: unix.BPF_JMP | test | unix.BPF_K, K: k, Jf: 1}
 	}
+	// only skips the next n instructions unless the loaded value is k.
+	only := func(k uint32, n uint8) unix.SockFilter {
+		return unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: k, Jf: n}
+	}
+	allow := unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ALLOW}
 	program := []unix.SockFilter{
 		load(dataArch),
 		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: arch, Jt: 1},
 		ret(unix.ENOSYS),
 		load(dataNr),
-		unless(unix.BPF_JGE, x32Bit), ret(unix.ENOSYS),
+		unless(unix.BPF_JGT, lastReviewedCall), ret(unix.ENOSYS), // includes the x32 ABI
 	}
 	for _, nr := range absentCalls {
 		program = append(program, unless(unix.BPF_JEQ, nr), ret(unix.ENOSYS))
@@ -78,15 +85,25 @@ func filterProgram() []unix.SockFilter {
 	for _, nr := range refusedCalls {
 		program = append(program, unless(unix.BPF_JEQ, nr), ret(unix.EPERM))
 	}
+	// Other socket families escape the network namespace (vsock) or expose rarely used
+	// kernel code. Libraries need NETLINK_ROUTE to list interfaces.
+	families := []unix.SockFilter{
+		load(dataArg0), only(unix.AF_UNIX, 1), allow, only(unix.AF_INET, 1), allow, only(unix.AF_INET6, 1), allow,
+		only(unix.AF_NETLINK, 3), load(dataArg2), only(unix.NETLINK_ROUTE, 1), allow,
+		ret(unix.EAFNOSUPPORT),
+	}
+	for _, nr := range []uint32{unix.SYS_SOCKET, unix.SYS_SOCKETPAIR} {
+		program = append(append(program, only(nr, uint8(len(families)))), families...)
+	}
 	return append(program,
 		// Block clone with a namespace flag (the first argument on both architectures)
 		// and ioctl TIOCSTI, which injects input into a terminal.
-		unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_CLONE, Jf: 3},
+		only(unix.SYS_CLONE, 3),
 		load(dataArg0), unless(unix.BPF_JSET, namespaceFlags), ret(unix.EPERM),
 		load(dataNr),
-		unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_IOCTL, Jf: 3},
+		only(unix.SYS_IOCTL, 3),
 		load(dataArg1), unless(unix.BPF_JEQ, unix.TIOCSTI), ret(unix.EPERM),
-		unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ALLOW},
+		allow,
 	)
 }
 

@@ -36,7 +36,7 @@ func TestFilterProgram(t *testing.T) {
 		t.Fatal(err)
 	}
 	arch := program[1].K
-	const i386 = 0x40000003
+	const i386, x32Bit = 0x40000003, 0x40000000
 	allow := uint32(unix.SECCOMP_RET_ALLOW)
 	refuse := func(errno unix.Errno) uint32 { return unix.SECCOMP_RET_ERRNO | uint32(errno) }
 	cases := []filterCase{
@@ -51,7 +51,13 @@ func TestFilterProgram(t *testing.T) {
 		{"other architecture", i386, unix.SYS_READ, 0, 0, refuse(unix.ENOSYS)},
 		{"x32", arch, unix.SYS_READ | x32Bit, 0, 0, refuse(unix.ENOSYS)},
 		{"x32 mount", arch, unix.SYS_MOUNT | x32Bit, 0, 0, refuse(unix.ENOSYS)},
-		{"number that does not exist yet", arch, 900, 0, 0, allow},
+		{"number that does not exist yet", arch, 900, 0, 0, refuse(unix.ENOSYS)},
+		{"IPv6", arch, unix.SYS_SOCKET, unix.AF_INET6, 0, allow},
+		{"Unix pair", arch, unix.SYS_SOCKETPAIR, unix.AF_UNIX, 0, allow},
+		{"routing netlink", arch, unix.SYS_SOCKET, unix.AF_NETLINK, 0, allow},
+		{"vsock", arch, unix.SYS_SOCKET, unix.AF_VSOCK, 0, refuse(unix.EAFNOSUPPORT)},
+		{"kernel crypto", arch, unix.SYS_SOCKET, unix.AF_ALG, 0, refuse(unix.EAFNOSUPPORT)},
+		{"TIPC pair", arch, unix.SYS_SOCKETPAIR, unix.AF_TIPC, 0, refuse(unix.EAFNOSUPPORT)},
 	}
 	for _, flag := range []uint32{
 		unix.CLONE_NEWNS, unix.CLONE_NEWUTS, unix.CLONE_NEWIPC, unix.CLONE_NEWUSER, unix.CLONE_NEWPID,

@@ -58,7 +58,7 @@ type Spec struct {
 	// Memory is the limit in bytes, or 0 for none. Without a memory cgroup, the caller
 	// must enforce it by polling Process.Memory.
 	Memory int64
-	// Pids limits processes and threads together; 0 means 256.
+	// Pids limits processes and threads together; 0 means 1024.
 	Pids int
 	// NoFile limits open descriptors; 0 means 1024.
 	NoFile int
@@ -100,6 +100,10 @@ var (
 
 	// ErrNoUID is returned by Start when every uid in the configured range is in use.
 	ErrNoUID = errors.New("no free user id for an instance")
+
+	// ErrFiles is wrapped by the error of Process.Memory if the instance has made its
+	// files impossible to measure. The caller should kill it.
+	ErrFiles = errors.New("cannot measure the files in $HOME")
 
 	// ErrClosed is returned by Start after Close.
 	ErrClosed = errors.New("sandbox is closed")

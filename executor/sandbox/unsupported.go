@@ -50,6 +50,9 @@ func (*Sandbox) Start(context.Context, Spec) (*Process, error) { return nil, Err
 // TempDir returns "".
 func (*Sandbox) TempDir() string { return "" }
 
+// CodeDir returns dataDir.
+func (*Sandbox) CodeDir(dataDir string) string { return dataDir }
+
 // CanMount returns false.
 func (*Sandbox) CanMount() bool { return false }
 
@@ -94,3 +97,6 @@ func (*Process) MountWritable(Mount) error { return ErrUnsupported }
 
 // Limit returns ErrUnsupported.
 func (*Process) Limit(int64) error { return ErrUnsupported }
+
+// CheckExecutable returns ErrUnsupported.
+func CheckExecutable(string) error { return ErrUnsupported }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -14,8 +15,8 @@ import (
 )
 
 // Memory returns the instance's current usage in bytes: the cgroup's working set or,
-// without a cgroup, the total PSS of its processes. Reading PSS walks page tables at
-// about 1 ms per 100 MB, so call it at most a few times a second. It returns
+// without a cgroup, the total PSS of its processes plus its files. Reading PSS walks page
+// tables at about 1 ms per 100 MB, so call it at most a few times a second. It returns
 // os.ErrProcessDone after the instance exits.
 func (p *Process) Memory() (int64, error) {
 	p.mu.Lock()
@@ -26,14 +27,89 @@ func (p *Process) Memory() (int64, error) {
 	if p.jail.cgroup != nil {
 		return p.jail.cgroup.memory()
 	}
-	var sum int64
-	for _, pid := range p.processes() {
+	pids := p.processes()
+	sum, err := p.fileBytes(pids)
+	if err != nil {
+		return 0, err
+	}
+	for _, pid := range pids {
 		// A process that has just exited counts as zero.
 		n, _ := readKB(fmt.Sprintf("/proc/%d/smaps_rollup", pid), "Pss:")
 		sum += n
 	}
 	p.state.Peak = max(p.state.Peak, sum)
 	return sum, nil
+}
+
+// maxFiles bounds the work of measuring a private directory.
+const maxFiles = 20_000
+
+// fileBytes returns the space used by the files that a cgroup would count as memory:
+// /tmp, the private directory, and open files that have no name.
+func (p *Process) fileBytes(pids []int) (int64, error) {
+	left := maxFiles
+	sum, err := dirBytes(unix.AT_FDCWD, p.jail.dir, &left, 0)
+	if err != nil {
+		return 0, fmt.Errorf("%w: %w", ErrFiles, err)
+	}
+	var tmp, st unix.Stat_t
+	var space unix.Statfs_t
+	if path := fmt.Sprintf("/proc/%d/root/tmp", p.pid); p.sandbox.mode.namespaces && unix.Stat(path, &tmp) == nil && unix.Statfs(path, &space) == nil {
+		const inodeSize = 1 << 10
+		sum += int64(space.Blocks-space.Bfree)*space.Bsize + int64(space.Files-space.Ffree)*inodeSize
+	}
+	seen := map[[2]uint64]bool{}
+	for _, pid := range pids {
+		open, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
+		for _, path := range open {
+			if unix.Stat(path, &st) == nil && st.Nlink == 0 && st.Dev != tmp.Dev && !seen[[2]uint64{st.Dev, st.Ino}] {
+				seen[[2]uint64{st.Dev, st.Ino}] = true
+				sum += st.Blocks * 512
+			}
+		}
+		if left -= len(open); left < 0 {
+			break
+		}
+	}
+	return sum, nil
+}
+
+// dirBytes returns the space used below a directory that the instance may be changing.
+// It follows no symlinks, and deducts each entry from left.
+func dirBytes(parent int, name string, left *int, depth int) (sum int64, _ error) {
+	const maxDepth = 100
+	fd, err := unix.Openat(parent, name, unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return 0, onlyDenied(name, err)
+	}
+	dir := os.NewFile(uintptr(fd), name)
+	defer dir.Close()
+	names, _ := dir.Readdirnames(*left + 1) // a deleted directory is empty
+	if *left -= len(names); *left < 0 || depth > maxDepth {
+		return 0, fmt.Errorf("more than %d files or %d levels", maxFiles, maxDepth)
+	}
+	for _, name := range names {
+		var st unix.Stat_t
+		var below int64
+		err := onlyDenied(name, unix.Fstatat(fd, name, &st, unix.AT_SYMLINK_NOFOLLOW))
+		if st.Mode&unix.S_IFMT == unix.S_IFDIR {
+			below, err = dirBytes(fd, name, left, depth+1)
+		}
+		if err != nil {
+			return 0, err
+		}
+		sum += st.Blocks*512 + below
+	}
+	return sum, nil
+}
+
+// onlyDenied ignores errors other than EACCES, such as those of a file that has just been
+// deleted.
+func onlyDenied(name string, err error) error {
+	if errors.Is(err, unix.EACCES) {
+		return fmt.Errorf("%q: %w", name, err)
+	}
+	return nil
 }
 
 // Peak returns the instance's peak memory usage. Without a cgroup, it is the highest

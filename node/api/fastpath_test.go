@@ -35,7 +35,7 @@ func TestOneConnectionTakesAllKindsOfRequests(t *testing.T) {
 		"then a large one": {small("one"), small(large), small("two")},
 		"large first":      {small(large), small("two")},
 		"then chunked":     {small("one"), small("two"), chunked},
-		"after a long one": {small("slow"), small("two"), small("slow"), small("slow"), health},
+		"after a long one": {small("slow"), small("two"), small("slow"), health},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

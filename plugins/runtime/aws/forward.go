@@ -1,12 +1,14 @@
 // Package aws provides an AWS endpoint inside an instance. It forwards requests from
 // AWS clients (boto3 and the JavaScript and Go SDKs) to the node as host calls. The
-// node identifies the function by its connection, so the credentials given to the
-// clients are placeholders.
+// node identifies the function by its connection, so it checks no signatures. The
+// endpoint requires only the instance's [Secret].
 package aws
 
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
+	"crypto/subtle"
 	"encoding/json"
 	"errors"
 	"io"
@@ -28,15 +30,43 @@ const (
 	envSecret   = "AWS_SECRET_ACCESS_KEY"
 )
 
+// Secret proves that a request comes from inside the instance. Without a network
+// namespace, every process on the machine can connect to the instance's ports.
+type Secret string
+
+// NewSecret returns a secret of 128 random bits.
+func NewSecret() Secret { return Secret(rand.Text()) }
+
+// Path returns the path prefix that carries the secret.
+func (s Secret) Path() string { return "/" + string(s) }
+
+// Admit reports whether r carries the secret, and removes it from r's path. The secret
+// is also the access key ID, because queue URLs lack the endpoint's path.
+func (s Secret) Admit(r *http.Request) bool {
+	if s.begins(strings.TrimPrefix(r.URL.Path, "/")) {
+		r.URL.Path = cmp.Or(strings.TrimPrefix(r.URL.Path, s.Path()), "/")
+		r.URL.RawPath = strings.TrimPrefix(r.URL.RawPath, s.Path())
+		return true
+	}
+	_, credential, _ := strings.Cut(r.Header.Get("Authorization"), "Credential=")
+	return s.begins(credential)
+}
+
+// begins reports whether the secret is the first element of path.
+func (s Secret) begins(path string) bool {
+	first, _, _ := strings.Cut(path, "/")
+	return subtle.ConstantTimeCompare([]byte(first), []byte(s)) == 1
+}
+
 // Environment returns the variables that point AWS clients at address. get reads the
 // function's environment. If the function sets its own credentials or endpoint, it is
 // targeting the real AWS and Environment returns nil.
-func Environment(address string, get func(name string) string) map[string]string {
+func Environment(address string, secret Secret, get func(name string) string) map[string]string {
 	if address == "" || get(EnvEndpoint) != "" || get(envKey) != "" {
 		return nil
 	}
 	return map[string]string{
-		EnvEndpoint: address, envKey: "covey", envSecret: "known-by-connection", "AWS_EC2_METADATA_DISABLED": "true",
+		EnvEndpoint: address, envKey: string(secret), envSecret: "known-by-connection", "AWS_EC2_METADATA_DISABLED": "true",
 	}
 }
 

@@ -38,10 +38,10 @@ const (
 // $COVEY_API/aws is the endpoint for AWS clients, exported as AWS_ENDPOINT_URL. See
 // package aws.
 //
-// The server does not authenticate: any client that can reach it is inside the
-// instance.
+// Both URLs contain a secret. Requests without it get 403.
 type api struct {
 	listener net.Listener
+	secret   aws.Secret
 
 	mu    sync.Mutex
 	calls map[string]*apiCall // by request id
@@ -50,7 +50,7 @@ type api struct {
 // apiCall is a running call. If two attempts overlap, the later replaces the earlier.
 type apiCall struct{ ctx context.Context }
 
-func newAPI() *api { return &api{calls: make(map[string]*apiCall)} }
+func newAPI() *api { return &api{secret: aws.NewSecret(), calls: make(map[string]*apiCall)} }
 
 // listen starts the server. It runs before the function is known.
 func (a *api) listen() error {
@@ -65,7 +65,13 @@ func (a *api) listen() error {
 	mux.HandleFunc("/aws/", a.aws)
 	mux.HandleFunc("/calls/{id}/aws/", a.aws)
 	mux.HandleFunc("/", a.aws) // queue URLs have no /aws prefix
-	server := &http.Server{Handler: mux, MaxHeaderBytes: 64 << 10}
+	server := &http.Server{MaxHeaderBytes: 64 << 10, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !a.secret.Admit(r) {
+			writeError(w, http.StatusForbidden, &covey.Error{Type: "AccessDenied", Message: "use the whole URL in $" + envAPI})
+			return
+		}
+		mux.ServeHTTP(w, r)
+	})}
 	// The server runs until the process exits.
 	go func() { _ = server.Serve(listener) }()
 	return nil
@@ -78,9 +84,9 @@ func (a *api) address(requestID string) string {
 	case a.listener == nil:
 		return ""
 	case requestID == "":
-		return "http://" + a.listener.Addr().String()
+		return "http://" + a.listener.Addr().String() + a.secret.Path()
 	}
-	return "http://" + a.listener.Addr().String() + "/calls/" + url.PathEscape(requestID)
+	return "http://" + a.listener.Addr().String() + a.secret.Path() + "/calls/" + url.PathEscape(requestID)
 }
 
 // register adds a running call and returns a function that removes it.

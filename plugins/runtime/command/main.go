@@ -101,7 +101,7 @@ func (h *host) apiEnv(requestID string) []string {
 	copy(env, h.env)
 	if address := h.api.address(requestID); address != "" {
 		env = append(env, envAPI+"="+address)
-		for name, value := range aws.Environment(address+"/aws", h.setup.Env.Get) {
+		for name, value := range aws.Environment(address+"/aws", h.api.secret, h.setup.Env.Get) {
 			env = append(env, name+"="+value)
 		}
 	}

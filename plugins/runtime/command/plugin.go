@@ -1,7 +1,9 @@
 package command
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 	"syscall"
@@ -16,7 +18,9 @@ import (
 func PluginMain() {
 	conn := os.NewFile(3, "node")
 	setup, err := readSetup(conn)
-	if err != nil {
+	if errors.Is(err, io.EOF) {
+		os.Exit(0) // the node did not need this process
+	} else if err != nil {
 		fmt.Fprintln(os.Stderr, "covey: wait for the node:", err)
 		os.Exit(1)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"strconv"
 	"strings"
@@ -203,6 +204,36 @@ func TestBadSettings(t *testing.T) {
 		var failed *plugins.InitError
 		if !errors.As(err, &failed) || failed.Type != "BadSetting" {
 			t.Errorf("%+v: got %v, want an *InitError of type BadSetting", env, err)
+		}
+	}
+}
+
+func TestHostCallsRequireTheSecret(t *testing.T) {
+	t.Parallel()
+	out, err := invoke(t.Context(), shell(t, `printf '%s %s' "$COVEY_API" "$AWS_ACCESS_KEY_ID"`), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	api, key, _ := strings.Cut(out, " ")
+	base, _, _ := strings.Cut(api, "/"+key)
+	for _, c := range []struct {
+		url, key string
+		denied   bool
+	}{
+		{base + "/aws/bucket/key", "", true},
+		{base + "/calls/request-1/invoke/f", "guess", true},
+		{api + "/invoke/f", "", false},
+		{base + "/000000000000/queue", key, false},
+	} {
+		req, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, c.url, nil)
+		req.Close = true
+		req.Header.Set("Authorization", "AWS4-HMAC-SHA256 Credential="+c.key+"/20260101")
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _ = resp.Body.Close(); (resp.StatusCode == http.StatusForbidden) != c.denied {
+			t.Errorf("%+v: status %d", c, resp.StatusCode)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package command
 import (
 	"bytes"
 	"os"
+	"path/filepath"
 	"strconv"
 	"syscall"
 	"time"
@@ -46,9 +47,26 @@ func awaitExit(p *process) {
 	retry(func() error { return unix.Waitid(unix.P_PID, p.pid, nil, unix.WEXITED|unix.WNOWAIT, nil) })
 }
 
-// children returns the pids of this process's children. It scans /proc because not
-// every kernel has CONFIG_PROC_CHILDREN.
-func children() []int {
+// children returns the pids of this process's children. The sandbox may hide all of
+// /proc but /proc/self.
+func children() (found []int) {
+	lists, _ := filepath.Glob("/proc/self/task/*/children")
+	if len(lists) == 0 {
+		return scanChildren()
+	}
+	for _, list := range lists {
+		text, _ := os.ReadFile(list) // the thread may have exited
+		for field := range bytes.FieldsSeq(text) {
+			if pid, err := strconv.Atoi(string(field)); err == nil {
+				found = append(found, pid)
+			}
+		}
+	}
+	return found
+}
+
+// scanChildren is children for a kernel without CONFIG_PROC_CHILDREN.
+func scanChildren() []int {
 	dir, err := os.Open("/proc")
 	if err != nil {
 		return nil

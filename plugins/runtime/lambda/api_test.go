@@ -431,3 +431,23 @@ func TestEnvironmentIsLambdas(t *testing.T) {
 		t.Errorf("the log stream is %q", stream)
 	}
 }
+
+func TestSharedNetworkRequiresTheSecret(t *testing.T) {
+	t.Parallel()
+	p := startAPIDriver(t, nil, "COVEY_SANDBOX=1")
+	address, _, _ := strings.Cut(p.env["AWS_LAMBDA_RUNTIME_API"], "/")
+	for url, want := range map[string]int{
+		"http://" + address + "/bucket/key":                              http.StatusForbidden,
+		"http://" + address + "/2018-06-01/runtime/invocation/next":      http.StatusForbidden,
+		"http://" + p.env["AWS_LAMBDA_RUNTIME_API"] + "/2018-06-01/ping": http.StatusOK,
+		p.env["AWS_ENDPOINT_URL"] + "/bucket/key":                        http.StatusServiceUnavailable, // no call is running
+	} {
+		resp, err := p.client.Get(url)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _ = resp.Body.Close(); resp.StatusCode != want {
+			t.Errorf("%s: status %d, want %d", url, resp.StatusCode, want)
+		}
+	}
+}

@@ -123,7 +123,7 @@ func (v variables) list() []string {
 
 // environment builds the program's environment. The function's variables override
 // Lambda's defaults but not its reserved variables.
-func (i *identity) environment(s *covey.Setup, p *program, api string) []string {
+func (i *identity) environment(s *covey.Setup, p *program, api *server) []string {
 	v := variables{
 		"AWS_REGION": defaultRegion, "TZ": ":UTC", "LANG": "C.UTF-8", "AWS_XRAY_CONTEXT_MISSING": "LOG_ERROR",
 		// JSON lines preserve the level and request id. See logs.go.
@@ -151,10 +151,10 @@ func (i *identity) environment(s *covey.Setup, p *program, api string) []string 
 	if p.execution != "" {
 		v[envExecution] = executionPrefix + p.execution
 	}
-	for name, value := range aws.Environment("http://"+api, func(name string) string { return v[name] }) {
+	for name, value := range aws.Environment("http://"+api.address()+api.secret.Path(), api.secret, func(name string) string { return v[name] }) {
 		v[name] = value
 	}
-	v["AWS_LAMBDA_RUNTIME_API"] = api
+	v["AWS_LAMBDA_RUNTIME_API"] = api.runtimeAPI()
 	v["AWS_LAMBDA_INITIALIZATION_TYPE"] = "on-demand"
 	v["AWS_LAMBDA_FUNCTION_NAME"] = s.Function
 	v["AWS_LAMBDA_FUNCTION_VERSION"] = i.version

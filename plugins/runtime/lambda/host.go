@@ -93,7 +93,7 @@ func (h *host) load(_ context.Context, setup *covey.Setup) (covey.RuntimeHandler
 	}
 	h.setup = setup
 	h.identity.setFunction(setup, program)
-	h.child.use(program, h.identity.environment(setup, program, h.api.address()), setup.Code)
+	h.child.use(program, h.identity.environment(setup, program, h.api), setup.Code)
 	if err := h.start(); err != nil {
 		return nil, err
 	}

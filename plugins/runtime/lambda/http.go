@@ -6,10 +6,13 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/covey-dev/covey/plugins/runtime/aws"
 )
 
 const (
@@ -28,6 +31,9 @@ const (
 type server struct {
 	host     *host
 	listener net.Listener
+	secret   aws.Secret
+	// exposed is true if the instance has no network of its own.
+	exposed bool
 
 	mu    sync.Mutex
 	conns map[*conn]struct{} // guarded by mu
@@ -40,13 +46,28 @@ func newServer(h *host) (*server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open runtime API: %w", err)
 	}
-	s := &server{host: h, listener: listener, conns: make(map[*conn]struct{})}
+	s := &server{
+		host: h, listener: listener, conns: make(map[*conn]struct{}),
+		secret: aws.NewSecret(), exposed: os.Getenv(envNoNamespaces) != "",
+	}
 	// This goroutine runs until the process exits.
 	go s.accept()
 	return s, nil
 }
 
 func (s *server) address() string { return s.listener.Addr().String() }
+
+// envNoNamespaces is set by a sandbox that has no namespaces.
+const envNoNamespaces = "COVEY_SANDBOX"
+
+// runtimeAPI returns the value of AWS_LAMBDA_RUNTIME_API. It has the secret only if
+// necessary, because some clients accept nothing but a host and port.
+func (s *server) runtimeAPI() string {
+	if s.exposed {
+		return s.address() + s.secret.Path()
+	}
+	return s.address()
+}
 
 func (s *server) accept() {
 	for {

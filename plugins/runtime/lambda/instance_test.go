@@ -50,7 +50,7 @@ func (b *lockedBuffer) String() string {
 }
 
 // startPrewarmed starts a runtime process and stops it after the test.
-func startPrewarmed(t testing.TB) *prewarmed {
+func startPrewarmed(t testing.TB, env ...string) *prewarmed {
 	t.Helper()
 	local, remote, err := plugins.Pair()
 	if err != nil {
@@ -60,7 +60,7 @@ func startPrewarmed(t testing.TB) *prewarmed {
 	process := host(t, nil)
 	cmd := exec.Command(process.Command[0])
 	cmd.ExtraFiles = []*os.File{remote}
-	cmd.Env = append(process.Env, "COVEY_PLUGIN=1")
+	cmd.Env = append(append(process.Env, env...), "COVEY_PLUGIN=1")
 	b := &prewarmed{cmd: cmd}
 	cmd.Stderr = &b.output
 	if err := cmd.Start(); err != nil {
@@ -187,14 +187,14 @@ exec sleep 60
 `
 
 // startAPIDriver starts an apiDriver. Its requests may block until the test times out.
-func startAPIDriver(t *testing.T, change func(*covey.Setup)) *apiDriver {
+func startAPIDriver(t *testing.T, change func(*covey.Setup), env ...string) *apiDriver {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "apiDriver")
 	setup := setupOf(write(t, map[string]string{"bootstrap": idleScript}), "", "PUPPET="+file)
 	if change != nil {
 		change(setup)
 	}
-	p := &apiDriver{prewarmed: startPrewarmed(t), env: make(map[string]string), client: &http.Client{Transport: &http.Transport{}}}
+	p := &apiDriver{prewarmed: startPrewarmed(t, env...), env: make(map[string]string), client: &http.Client{Transport: &http.Transport{}}}
 	t.Cleanup(p.client.CloseIdleConnections)
 	if err := p.conn.Setup(setup); err != nil {
 		t.Fatal(err)

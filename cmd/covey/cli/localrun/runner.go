@@ -132,13 +132,13 @@ func (r *Runner) runtimes(ctx context.Context) ([]runtimes.Runtime, error) {
 	if err != nil {
 		return nil, fmt.Errorf("detect runtimes: %w", err)
 	}
-	if len(found) == 0 {
-		return nil, fmt.Errorf("runtime %s: %w: is its interpreter installed?", r.cfg.Runtime, ErrNoRuntime)
+	if err := found.Missing[r.cfg.Runtime]; err != nil {
+		return nil, fmt.Errorf("runtime %s: %w: %w", r.cfg.Runtime, ErrNoRuntime, err)
 	}
-	if found[0].Version != "" {
-		r.Runtime += " (" + found[0].Version + ")"
+	if found.Runtimes[0].Version != "" {
+		r.Runtime += " (" + found.Runtimes[0].Version + ")"
 	}
-	return found, nil
+	return found.Runtimes, nil
 }
 
 // run starts the executor and waits until it accepts calls.

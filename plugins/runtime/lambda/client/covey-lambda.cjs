@@ -32,9 +32,10 @@ class Fault extends Error {
 // Connection sends requests one at a time.
 class Connection {
   constructor(address) {
-    const at = address.lastIndexOf(':');
-    this.host = address.slice(0, at);
-    this.port = Number(address.slice(at + 1));
+    const [, host, port, secret] = /^(.*):(\d+)(.*)$/.exec(address);
+    this.prefix = secret + API;
+    this.host = host;
+    this.port = Number(port);
     this.pieces = [];
     this.size = 0;
     this.want = 0; // bytes needed before parsing again
@@ -97,7 +98,7 @@ class Connection {
   // head opens the connection and returns the request line and headers.
   head(method, route, headers) {
     this.open();
-    let text = `${method} ${API}${route} HTTP/1.1\r\nHost: ${this.host}:${this.port}\r\n`;
+    let text = `${method} ${this.prefix}${route} HTTP/1.1\r\nHost: ${this.host}:${this.port}\r\n`;
     for (const [name, value] of Object.entries(headers)) text += `${name}: ${oneLine(value)}\r\n`;
     return text + '\r\n';
   }

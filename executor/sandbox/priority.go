@@ -1,0 +1,69 @@
+//go:build linux && (amd64 || arm64)
+
+package sandbox
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// The daemon must get the CPU before functions do, or busy functions would delay
+// heartbeats and every other call. Linux divides the CPU among cgroups first, then among
+// sessions if autogroups are enabled, and only then by nice value, so the sandbox lowers
+// all three. It stops short of idle priority, at which any other program on the machine
+// could starve the functions.
+const (
+	// cpuWeight (version 2) and cpuShares (version 1) give all instances together half
+	// the daemon's weight.
+	cpuWeight, cpuShares = "50", "512"
+	sessionNice          = "10"
+	// processNice is added to the daemon's own nice value.
+	processNice = 5
+	// autogroupInterval is how often the kernel lets ordinary users change an autogroup.
+	autogroupInterval = 100 * time.Millisecond
+)
+
+// lowerPriority lowers the CPU weight of the whole tree, and reports whether it could.
+func (t cgroupTree) lowerPriority() bool {
+	if t.version == 2 {
+		return writeFile(filepath.Join(t.dirs[""], "cpu.weight"), cpuWeight) == nil
+	}
+	return t.dirs["cpu"] != "" && writeFile(filepath.Join(t.dirs["cpu"], "cpu.shares"), cpuShares) == nil
+}
+
+// lowerPriority adds the steps that raise the nice value and select SCHED_BATCH. With that
+// policy, an instance that receives a call does not preempt the daemon that sent it.
+func (s *script) lowerPriority() {
+	s.sys("set scheduling policy", unix.SYS_SCHED_SETSCHEDULER, 0, unix.SCHED_BATCH, s.words(0)).optional = true
+	if raw, err := unix.Getpriority(unix.PRIO_PROCESS, 0); err == nil {
+		nice := 20 - raw // see getpriority(2)
+		s.sys("lower priority", unix.SYS_SETPRIORITY, unix.PRIO_PROCESS, 0, uintptr(nice+processNice)).optional = true
+	}
+}
+
+// lowerSessionPriority raises the nice value of the instance's autogroup, if the kernel
+// has autogroups. It returns at the latest when the instance exits.
+func (p *Process) lowerSessionPriority() {
+	// The open file refers to the process, even if its pid is reused.
+	f, err := os.OpenFile(fmt.Sprintf("/proc/%d/autogroup", p.pid), os.O_WRONLY, 0)
+	if err != nil {
+		return
+	}
+	defer f.Close()
+	for {
+		if _, err := unix.Write(int(f.Fd()), []byte(sessionNice)); !errors.Is(err, unix.EAGAIN) {
+			return
+		}
+		select {
+		case <-time.After(autogroupInterval + rand.N(autogroupInterval)):
+		case <-p.done:
+			return
+		}
+	}
+}
