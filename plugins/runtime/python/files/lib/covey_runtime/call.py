@@ -3,6 +3,7 @@
 import json
 import threading
 import time
+from functools import lru_cache
 
 from covey import Cancelled, Context, Error
 from covey._context import _current
@@ -17,6 +18,13 @@ _PLAIN = frozenset((dict, list, str, bytes, int, float, bool, type(None)))
 _END = (wire.CHUNK, wire.REPLY | wire.END, b"", b"")
 
 
+@lru_cache(maxsize=1)
+def _parse_rest(data):
+    """Decode the fields after the deadline, which consecutive calls usually share."""
+    d = wire.Decoder(data)
+    return d.string(), d.string(), d.uint(), d.string(), d.string(), d.string(), min(d.uint(), 255), d.attributes()
+
+
 def parse_context(head, body):
     """Build a Context from an INVOKE frame."""
     d = wire.Decoder(head)
@@ -25,14 +33,8 @@ def parse_context(head, body):
     c.attempt = d.uint32()
     remaining = d.duration()
     c._deadline = time.monotonic() + remaining if remaining else None
-    c.app = d.string()
-    c.function = d.string()
-    c.version = d.uint()
-    c.node = d.string()
-    c.content_type = d.string()
-    c.trace = d.string()
-    c.depth = min(d.uint(), 255)
-    c.attributes = dict(d.attributes())
+    c.app, c.function, c.version, c.node, c.content_type, c.trace, c.depth, attributes = _parse_rest(d.rest())
+    c.attributes = dict(attributes)
     c._payload = body
     c._event = None
     c._is_cancelled = False
@@ -55,7 +57,7 @@ def event(context, raw=False):
     if not payload:
         return None
     kind = context.content_type
-    if kind:
+    if kind != "application/json":
         kind = kind.partition(";")[0].strip().lower()
     if kind == "application/json" or kind.endswith("+json"):
         try:
@@ -180,7 +182,7 @@ def _stream_type(chunk):
 
 
 def encode_chunk(chunk):
-    """Encode a yielded value. Values other than bytes and text loader a line of JSON."""
+    """Encode a yielded value. Values other than bytes and text become a line of JSON."""
     data, content_type = encode(chunk)
     return data + b"\n" if content_type == "application/json" else data
 

@@ -1,6 +1,7 @@
 """The frame encoding specified in plugins/frame/DESIGN.md. Numbers are little-endian."""
 
 import struct
+from functools import lru_cache
 
 HEADER = struct.Struct("<IBBHQ")
 HEADER_SIZE = HEADER.size
@@ -32,6 +33,7 @@ class ProtocolError(Exception):
     """The node violated the protocol. The connection is unusable."""
 
 
+@lru_cache(maxsize=512)  # A hit is much cheaper than any Python call.
 def uint(n):
     """Encode an unsigned varint."""
     if n < 128:
@@ -120,6 +122,10 @@ class Decoder:
                 return n
         raise ProtocolError("number overflows" if shift == 70 else "number is truncated")
 
+    def rest(self):
+        """Return the unread bytes."""
+        return bytes(self._data[self._pos :])
+
     def uint32(self):
         """Read a number and clamp it to 32 bits."""
         return min(self.uint(), 0xFFFFFFFF)
@@ -193,10 +199,13 @@ class Setup:
         self.env = d.attributes()
 
 
+_content_type = lru_cache(maxsize=8)(string)
+
+
 def result(content_type, status, pairs, run, init, cpu, peak):
     """Encode the head of a RESULT frame; run, init and cpu are whole microseconds, peak is in bytes."""
     return (
-        (string(content_type) if content_type else b"\0")
+        (_content_type(content_type) if content_type else b"\0")
         + uint(status)
         + attributes(pairs)
         + uint(run)
