@@ -114,7 +114,10 @@ func (s *session) connect(cmd *cobra.Command) (*client.Client, error) {
 		cfg.Addresses, cfg.TLS = []string{s.localAddress()}, pinned(filepath.Join(s.dataDir, certificateLink))
 		tokenFiles = []string{node.LocalTokenFile, node.AdminTokenFile}
 	} else if flagGiven(cmd, "data-dir") {
-		tokenFiles = []string{node.AdminTokenFile, node.LocalTokenFile} // only the first works on other nodes
+		tokenFiles = []string{node.AdminTokenFile}
+		if len(s.addr) == 1 && strings.TrimPrefix(s.addr[0], "http://") == s.localAddress() {
+			tokenFiles = []string{node.LocalTokenFile, node.AdminTokenFile}
+		}
 	}
 	token, err := s.secret(tokenFiles)
 	if err != nil {
