@@ -111,3 +111,30 @@ func TestDeadlinesFollowRunningTime(t *testing.T) {
 		})
 	}
 }
+
+func TestReadingSinceATimeSurvivesClockJumps(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var wall clock.Skewed
+		b, err := broker.OpenWithClock(filepath.Join(t.TempDir(), "events.db"), func(string) events.Policy { return events.Policy{Retention: time.Hour} }, zerolog.Nop(), &wall)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer b.Close()
+		const stream = "stream/app/s"
+		start := time.Now()
+		for _, hours := range []time.Duration{0, 0, -240, -240, 240, 0, 0} { // one record a minute
+			wall.Skew(hours * time.Hour)
+			if _, err := b.Append(t.Context(), &eventspb.Append{Stream: stream, Message: events.Encode(&eventspb.Message{Id: "a"})}); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)
+		}
+		for minute, want := range map[time.Duration]int{1: 6, 6: 1} {
+			got, err := b.Read(t.Context(), &eventspb.ReadRequest{Stream: stream, Max: 10, SinceUnixMs: start.Add(minute * time.Minute).UnixMilli()})
+			if len(got.GetRecords()) != want {
+				t.Errorf("%d records since minute %d, want %d; %v", len(got.GetRecords()), minute, want, err)
+			}
+		}
+	})
+}

@@ -234,7 +234,8 @@ func (l *leader) read(ctx context.Context, req *eventspb.ReadRequest) (*eventspb
 	}
 	from := max(req.GetFrom(), 1)
 	if req.GetSinceUnixMs() > 0 {
-		at, err := l.store.PositionAt(req.GetStream(), req.GetSinceUnixMs())
+		now := store.Moment{UnixMs: l.cfg.wall.Now().UnixMilli(), ClockMs: l.cfg.clock.Now().UnixMilli()}
+		at, err := l.store.PositionAt(req.GetStream(), now.Since(req.GetSinceUnixMs()))
 		if err != nil {
 			return nil, err
 		}

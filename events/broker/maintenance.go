@@ -6,6 +6,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/store"
 )
 
 const (
@@ -105,7 +106,7 @@ func (l *leader) trimBefore(s *eventspb.StreamInfo, now time.Time) (uint64, erro
 	}
 	before := s.GetLast() + 1
 	if policy.Retention > 0 {
-		at, err := l.store.PositionAtClock(s.GetStream(), now.Add(-policy.Retention).UnixMilli())
+		at, err := l.store.PositionAt(s.GetStream(), store.Moment{ClockMs: now.Add(-policy.Retention).UnixMilli()})
 		if err != nil {
 			return 0, err
 		}

@@ -17,8 +17,9 @@ func (w *writeTxn) record(name string, l *storepb.Envelope, msg []byte, dedup st
 	if r := w.findDuplicate(s.GetId(), dedup); r != nil {
 		return r
 	}
+	s.LatestUnixMs = max(s.GetLatestUnixMs(), w.wallMs)
 	h := &storepb.Header{
-		Id: l.GetId(), Key: l.GetKey(), AcceptedUnixMs: w.wallMs, AcceptedMs: w.state.GetClockMs(), Blob: l.GetBlob(),
+		Id: l.GetId(), Key: l.GetKey(), AcceptedUnixMs: s.GetLatestUnixMs(), AcceptedMs: w.state.GetClockMs(), Blob: l.GetBlob(),
 	}
 	h.Bytes = uint64(max(l.GetBlobBytes(), 0))
 	value := w.pack(h, msg)
@@ -38,13 +39,26 @@ func (v *view) recordAt(stream, position uint64) (*storepb.Header, []byte) {
 	return v.unpack(records, value)
 }
 
-// since returns the position of the first record at or after ms, or the next position
-// if there is none. accepted selects the clock.
-func (v *view) since(s *storepb.Stream, ms int64, accepted func(*storepb.Header) int64) uint64 {
+// Moment is a point in time on both clocks, in milliseconds.
+type Moment struct{ UnixMs, ClockMs int64 }
+
+// wallSlackMs allows for the differences between the wall clocks of successive leaders.
+const wallSlackMs = 10_000
+
+// Since returns the moment of a wall-clock time, given that it is now m. Either clock alone
+// can make a record look newer than it is: the wall clock if it once jumped ahead, and the
+// replicated one after downtime. A record must therefore be new enough on both.
+func (m Moment) Since(unixMs int64) Moment {
+	return Moment{UnixMs: unixMs, ClockMs: m.ClockMs - (m.UnixMs - unixMs) - wallSlackMs}
+}
+
+// since returns the position of the first record at or after a moment, or the next position
+// if there is none.
+func (v *view) since(s *storepb.Stream, m Moment) uint64 {
 	n := int(s.GetLast() + 1 - s.GetFirst())
 	return s.GetFirst() + uint64(sort.Search(n, func(i int) bool {
 		h, _ := v.recordAt(s.GetId(), s.GetFirst()+uint64(i))
-		return accepted(h) >= ms
+		return h.GetAcceptedUnixMs() >= m.UnixMs && h.GetAcceptedMs() >= m.ClockMs
 	}))
 }
 
@@ -68,6 +82,7 @@ func (w *writeTxn) feed(f *eventspb.Feed) uint64 {
 		}
 		q := w.queue(f.GetQueue())
 		h.Attempt, h.Blob, h.Stream, h.Position = 1, "", s.GetId(), p
+		h.AcceptedUnixMs = min(h.GetAcceptedUnixMs(), w.wallMs)
 		w.retainRecord(s.GetId(), p)
 		q.Last++
 		w.addMessage(q.GetWaiting(), q.GetLast(), h, w.withHeader(h, 0))
@@ -176,7 +191,7 @@ func (w *writeTxn) subscribe(s *eventspb.Subscribe) {
 	case *eventspb.Subscribe_Position:
 		next = min(max(from.Position, stream.GetFirst()), next)
 	case *eventspb.Subscribe_TimeUnixMs:
-		next = w.since(stream, from.TimeUnixMs, (*storepb.Header).GetAcceptedUnixMs)
+		next = w.since(stream, Moment{w.wallMs, w.state.GetClockMs()}.Since(from.TimeUnixMs))
 	}
 	w.put(cursors, key, number(nil, next-1))
 }
@@ -231,21 +246,12 @@ func (st *Store) Records(stream string, from uint64, max, maxBytes int) (found [
 	return found, next, err
 }
 
-// PositionAt returns the position of the first record at or after a wall-clock time, or
-// the next position if there is none.
-func (st *Store) PositionAt(stream string, unixMs int64) (uint64, error) {
-	return st.search(stream, unixMs, (*storepb.Header).GetAcceptedUnixMs)
-}
-
-// PositionAtClock is like PositionAt for a reading of the replicated clock.
-func (st *Store) PositionAtClock(stream string, ms int64) (uint64, error) {
-	return st.search(stream, ms, (*storepb.Header).GetAcceptedMs)
-}
-
-func (st *Store) search(stream string, ms int64, accepted func(*storepb.Header) int64) (position uint64, err error) {
+// PositionAt returns the position of the first record at or after a moment on both clocks,
+// or the next position if there is none.
+func (st *Store) PositionAt(stream string, m Moment) (position uint64, err error) {
 	err = st.read(func(v *view) {
 		if s := v.stream(stream); s != nil {
-			position = v.since(s, ms, accepted)
+			position = v.since(s, m)
 		}
 	})
 	return position, err

@@ -311,9 +311,11 @@ type Stream struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The oldest retained position, or last + 1 if the stream is empty.
-	First         uint64 `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"`
-	Last          uint64 `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
-	Bytes         uint64 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	First uint64 `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"`
+	Last  uint64 `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
+	Bytes uint64 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// The newest record's accepted_unix_ms.
+	LatestUnixMs  int64 `protobuf:"varint,9,opt,name=latest_unix_ms,json=latestUnixMs,proto3" json:"latest_unix_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -372,6 +374,13 @@ func (x *Stream) GetLast() uint64 {
 func (x *Stream) GetBytes() uint64 {
 	if x != nil {
 		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Stream) GetLatestUnixMs() int64 {
+	if x != nil {
+		return x.LatestUnixMs
 	}
 	return 0
 }
@@ -572,8 +581,8 @@ type Header struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	// When the event was accepted, by the wall clock and by the replicated clock. Only
-	// the latter is sure never to decrease within a stream.
+	// When the event was accepted, by the wall clock and by the replicated clock. Neither
+	// decreases within a stream.
 	AcceptedUnixMs int64 `protobuf:"varint,3,opt,name=accepted_unix_ms,json=acceptedUnixMs,proto3" json:"accepted_unix_ms,omitempty"`
 	AcceptedMs     int64 `protobuf:"varint,8,opt,name=accepted_ms,json=acceptedMs,proto3" json:"accepted_ms,omitempty"`
 	// The size of the encoded message and its blob.
@@ -961,12 +970,13 @@ const file_events_store_storepb_disk_proto_rawDesc = "" +
 	"\x02id\x18\x04 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04last\x18\x01 \x01(\x04R\x04last\x125\n" +
 	"\awaiting\x18\x02 \x01(\v2\x1b.covey.store.v1.MessageListR\awaiting\x12/\n" +
-	"\x04dead\x18\x03 \x01(\v2\x1b.covey.store.v1.MessageListR\x04dead\"X\n" +
+	"\x04dead\x18\x03 \x01(\v2\x1b.covey.store.v1.MessageListR\x04dead\"~\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\x04R\x04last\x12\x14\n" +
-	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\"F\n" +
+	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\x12$\n" +
+	"\x0elatest_unix_ms\x18\t \x01(\x03R\flatestUnixMs\"F\n" +
 	"\bKeyspace\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x14\n" +

@@ -31,6 +31,8 @@ const (
 	// maxSetback is how far the clock may move backward before schedules follow it. They
 	// wait out a smaller step, which repeats no run.
 	maxSetback = 30 * time.Second
+	// maxRewinds is how many setbacks a schedule remembers.
+	maxRewinds = 4
 )
 
 // Broker is the part of the event broker that a Runner uses.
@@ -181,9 +183,10 @@ type entry struct {
 	resumed bool
 	// last is the time up to which runs have been handled. It is zero until loaded.
 	last time.Time
-	// rewoundFrom is the last run before the clock was set back. Once the clock is there
-	// again, runs up to it are neither repeated nor caught up.
-	rewoundFrom time.Time
+	// rewoundFrom holds the last runs before the clock was set back, in Unix milliseconds
+	// and ascending. Once the clock reaches one again, runs up to it are neither repeated
+	// nor caught up.
+	rewoundFrom [maxRewinds]int64
 	// due is when to check the schedule next.
 	due time.Time
 }
@@ -214,7 +217,6 @@ func (e *entry) keyspace() string { return events.Name(events.KindLastRun, e.tri
 // load reads the last recorded run. If that lies in the future, either it or the clock is
 // wrong. load then rewinds the schedule to now, so that it keeps running.
 func (e *entry) load(ctx context.Context, broker Broker, now time.Time) error {
-	reached := e.last
 	app, name := e.trigger.GetApp(), e.trigger.GetName()
 	item, err := broker.Get(ctx, e.keyspace(), name)
 	if err != nil {
@@ -223,9 +225,8 @@ func (e *entry) load(ctx context.Context, broker Broker, now time.Time) error {
 	if e.restore(item, now); e.last.Sub(now) <= maxSetback {
 		return nil
 	}
-	if !e.rewoundFrom.After(e.last) || e.rewoundFrom.After(reached) {
-		e.rewoundFrom = e.last
-	}
+	e.rewoundFrom[0] = e.last.UnixMilli() // replaces the earliest
+	slices.Sort(e.rewoundFrom[:])
 	e.last = time.Time{}
 	_, err = broker.Commit(ctx, &eventspb.Txn{
 		Conditions: []*eventspb.Condition{{Keyspace: e.keyspace(), Key: name, Test: &eventspb.Condition_Revision{Revision: item.GetRevision()}}},
@@ -258,19 +259,21 @@ func (e *entry) restore(item *eventspb.Item, now time.Time) {
 // putRun returns the write that records a run. Its value holds the run's time,
 // rewoundFrom and the schedule's identity.
 func (e *entry) putRun(run time.Time) *eventspb.Put {
-	value := slices.Concat(encodeTime(run), encodeTime(e.rewoundFrom), []byte(e.identity()))
+	value, _ := binary.Append(encodeTime(run), binary.BigEndian, e.rewoundFrom) // it has a fixed size
+	value = append(value, e.identity()...)
 	return &eventspb.Put{Keyspace: e.keyspace(), Key: e.trigger.GetName(), Value: value}
 }
 
 // encodeTime returns big-endian milliseconds, so that later times sort higher.
 func encodeTime(t time.Time) []byte { return binary.BigEndian.AppendUint64(nil, uint64(t.UnixMilli())) }
 
-func decodeRun(value []byte) (run, rewoundFrom time.Time, identity string) {
-	if len(value) < 16 {
-		return time.Time{}, time.Time{}, ""
+func decodeRun(value []byte) (run time.Time, rewoundFrom [maxRewinds]int64, identity string) {
+	var times [1 + maxRewinds]int64
+	n, err := binary.Decode(value, binary.BigEndian, &times)
+	if err != nil {
+		return time.Time{}, rewoundFrom, ""
 	}
-	at := func(b []byte) time.Time { return time.UnixMilli(int64(binary.BigEndian.Uint64(b))) }
-	return at(value), at(value[8:]), string(value[16:])
+	return time.UnixMilli(times[0]), [maxRewinds]int64(times[1:]), string(value[n:])
 }
 
 func (e *entry) jitter() time.Duration {
@@ -289,8 +292,10 @@ func (e *entry) fire(ctx context.Context, t *Runner, now time.Time) error {
 			return err
 		}
 	}
-	if e.rewoundFrom.After(e.last) && !e.rewoundFrom.After(now) {
-		e.last = e.rewoundFrom
+	for _, ms := range e.rewoundFrom {
+		if run := time.UnixMilli(ms); run.After(e.last) && !run.After(now) {
+			e.last = run
+		}
 	}
 	next := e.schedule.Next(e.last)
 	if next.IsZero() {

@@ -192,7 +192,7 @@ func TestClockThatWasBehindDoesNotRepeatTheLastRun(t *testing.T) {
 	withFixture(t, func(t *testing.T, w *fixture) {
 		w.schedule("*/5 * * * *", nil)
 		defer w.lead()()
-		for _, step := range []struct{ skew, wait time.Duration }{{0, 6}, {-2, 2}, {-14400, 1}, {0, 2}} {
+		for _, step := range []struct{ skew, wait time.Duration }{{0, 6}, {-2, 1}, {-14400, 1}, {-28800, 1}, {0, 2}} {
 			w.wall.Skew(step.skew * time.Minute)
 			time.Sleep(step.wait * time.Minute)
 		}
