@@ -11,8 +11,10 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/integrity"
 )
 
 // Backup writes a consistent snapshot of the state to w and returns the view it wrote.
@@ -51,6 +53,8 @@ type RecoverReport struct {
 	// retired. Survivors must be wiped and rejoin, because their logs may have
 	// diverged.
 	Removed []state.NodeID
+	// Salvaged lists the damaged replicas that were rebuilt, on a cluster's only node.
+	Salvaged []*raftgroup.Salvaged
 }
 
 // Recover makes this node the only voter of a cluster that has permanently lost its
@@ -85,6 +89,11 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 		return nil, err
 	}
 	self := raftgroup.NodeID(id.ID)
+	if creds, err := pki.OpenCredentials(dir.file(keysDir)); err != nil {
+		return nil, err
+	} else if dryRun && !creds.Authority().CanSign() {
+		cfg.Logger.Warn().Msg("this node cannot admit nodes or renew certificates until you copy keys/ca.key and keys/kek from a former voter")
+	}
 	// Replay the log into a throwaway state machine.
 	scratch, err := os.MkdirTemp(dir.path, "recover-*")
 	if err != nil {
@@ -96,12 +105,16 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 		return nil, err
 	}
 	defer machine.Close()
-	inner, err := raftgroup.Recover(ctx, raftgroup.RecoverConfig{
+	group := raftgroup.RecoverConfig{
 		Dir: dir.file(raftDir), MarkFile: GroupMark(dir.path, controlGroup), ID: self, Advertise: address,
 		Voters: []raftgroup.Server{{ID: self, Addr: address}}, FSM: machine,
 		Backup: dir.file("raft-backup-" + time.Now().UTC().Format("20060102T150405.000")),
 		DryRun: dryRun, Logger: cfg.Logger,
-	})
+	}
+	inner, err := raftgroup.Recover(ctx, group)
+	if errors.Is(err, integrity.ErrDamaged) {
+		return salvage(ctx, dir, group, err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -120,4 +133,28 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 	}
 	// The new epoch tells observers that their log indexes are no longer valid.
 	return report, errors.Join(dir.setPending(removals), dir.setEpoch(uuid.NewString()), os.RemoveAll(dir.file(copyDir)))
+}
+
+// salvage rebuilds a damaged control group from the local copy of the state. It refuses if
+// the cluster has other nodes, because they have better copies.
+func salvage(ctx context.Context, dir *dataDir, group raftgroup.RecoverConfig, damage error) (*RecoverReport, error) {
+	local, err := newFSM(dir.file(copyDir), group.Logger)
+	if err != nil {
+		return nil, errors.Join(damage, err)
+	}
+	defer local.Close()
+	if local.View().MemberCount() != 1 {
+		return nil, damage
+	}
+	group.FSM = local
+	salvaged, err := raftgroup.Salvage(ctx, group, local.Applied(), damage)
+	if err != nil {
+		return nil, err
+	}
+	report := &RecoverReport{Salvaged: []*raftgroup.Salvaged{salvaged}}
+	report.New = []raftgroup.Member{{ID: group.ID, Addr: group.Advertise, Role: raftgroup.Voter}}
+	if report.Snapshot = salvaged.Kept; !group.DryRun {
+		report.Backup, report.Done = group.Backup, true
+	}
+	return report, nil
 }

@@ -70,8 +70,14 @@ func bootstrap(cfg Config, view *state.View) (*InitResult, error) {
 		return nil, err
 	}
 	defer dir.Close()
-	if _, err := dir.identity(); !errors.Is(err, ErrNotInitialized) {
+	switch _, err := dir.identity(); {
+	case err == nil && dir.bootstrapping():
+		return nil, fmt.Errorf("%w: %w", ErrExists, ErrUnfinished)
+	case !errors.Is(err, ErrNotInitialized):
 		return nil, errors.Join(ErrExists, err)
+	}
+	if err := dir.clearAttempt(); err != nil {
+		return nil, err
 	}
 	now := cfg.Clock.Now()
 	id, authority, err := bootstrapKeys(dir, now)
@@ -235,6 +241,12 @@ func (d *dataDir) clearPending() error {
 		}
 	}
 	return nil
+}
+
+// clearAttempt deletes what an interrupted Init left in a directory without an identity.
+// Its bootstrap marker would make a joining node start a second Raft log.
+func (d *dataDir) clearAttempt() error {
+	return errors.Join(d.clearPending(), os.RemoveAll(d.file(keysDir)))
 }
 
 // commitPending commits the commands left by a bootstrap or recovery. It runs on the

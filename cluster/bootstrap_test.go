@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -210,4 +211,20 @@ func TestWipedNodeIsANewNode(t *testing.T) {
 	if up.Cluster().View().Member(old) != nil {
 		t.Error("removed node is a member again")
 	}
+}
+
+func TestJoinAfterAnInterruptedInit(t *testing.T) {
+	t.Parallel()
+	fleet := clustertest.Start(t, 1)
+	token, err := fleet.Leader().Cluster().CreateJoinToken(t.Context(), time.Hour, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	n := fleet.Empty()
+	_, err = cluster.Init(t.Context(), n.Config())
+	if err := errors.Join(err, os.Remove(filepath.Join(n.Dir(), "node.json")), cluster.Join(t.Context(), n.Config(), token)); err != nil {
+		t.Fatal(err)
+	}
+	n.Start()
+	fleet.AwaitSettled()
 }

@@ -39,6 +39,7 @@ type Cluster struct {
 	members *grpc.Server // Serves cluster members.
 	joiners *grpc.Server // Serves joining machines.
 
+	started     time.Time
 	peerAddress string // The advertised address.
 	epoch       atomic.Pointer[string]
 	feedLeader  atomic.Pointer[state.NodeID] // The leader according to the feed; observers only.
@@ -72,6 +73,7 @@ func Open(cfg Config) (*Cluster, error) {
 	c := &Cluster{
 		cfg:          cfg,
 		clock:        newWallClock(cfg.Clock),
+		started:      time.Now(),
 		reconcile:    make(chan struct{}, 1),
 		peersChanged: make(chan struct{}, 1),
 		ready:        make(chan struct{}),
@@ -80,7 +82,7 @@ func Open(cfg Config) (*Cluster, error) {
 	// If a step fails, undo the earlier ones in reverse order.
 	var undo []func() error
 	for _, step := range []func() (func() error, error){
-		c.openDir, c.openFSM, c.openPeerPort, c.openGossip, c.openGroup, c.openRPC,
+		c.openDir, c.openFSM, c.openPeerPort, c.claimIdentity, c.openGossip, c.openGroup, c.openRPC,
 	} {
 		closer, err := step()
 		if err != nil {
@@ -109,9 +111,6 @@ func (c *Cluster) openDir() (func() error, error) {
 	}
 	if c.creds.Identity().Node() != c.id.ID || c.creds.Authority().Cluster() != c.id.Cluster {
 		return fail(integrity.Damaged(dir.file(identityFile), "it does not match the certificate in %s", dir.file(keysDir)))
-	}
-	if c.boot, err = dir.nextBoot(c.cfg.Clock.Now(), c.cfg.Logger); err != nil {
-		return fail(err)
 	}
 	epoch, err := dir.epoch()
 	if err != nil {
@@ -176,7 +175,7 @@ func (c *Cluster) openGossip() (func() error, error) {
 	g, err := gossip.New(gossip.Config{
 		ID: c.id.ID, Boot: c.boot, Cluster: c.id.Cluster, Key: c.creds.GossipKey(),
 		Bind: c.cfg.Gossip.Bind, Advertise: advertise, Meta: c.gossipMeta(),
-		Admit: c.admit, Known: c.knownGossip,
+		Admit: c.admit, Known: c.knownGossip, Seeds: c.cfg.Seeds,
 		OnPeers: c.wakePeers, OnWarm: c.cfg.OnWarm,
 		Timings: c.cfg.Timings.Gossip, Logger: c.cfg.Logger,
 	})

@@ -27,6 +27,8 @@ type Config struct {
 	// Peer is the port for authenticated node-to-node traffic. Gossip is the port for
 	// gossip.
 	Peer, Gossip Endpoint
+	// Seeds are gossip addresses of other members, for when all stored ones are out of date.
+	Seeds []string
 	// APIAdvertise is the host:port of this node's HTTP API. The cluster only publishes
 	// it.
 	APIAdvertise string

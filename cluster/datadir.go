@@ -34,6 +34,7 @@ const (
 	peersFile     = "peers.json"
 	bootstrapFile = "bootstrap"
 	epochFile     = "epoch"
+	markSuffix    = ".mark"
 	keysDir       = "keys"
 	raftDir       = "raft/" + controlGroup
 	copyDir       = "state"
@@ -140,9 +141,9 @@ func (d *dataDir) hasRun() bool {
 	return err == nil || raftgroup.HasState(d.file(raftDir))
 }
 
-// nextBoot increments and returns the node's boot number. The number only has to grow, so
+// lastBoot returns the boot number of the previous start. The number only has to grow, so
 // the time replaces one that was lost.
-func (d *dataDir) nextBoot(now time.Time, log zerolog.Logger) (uint64, error) {
+func (d *dataDir) lastBoot(now time.Time, log zerolog.Logger) uint64 {
 	boot := uint64(0)
 	data, err := integrity.ReadFile(d.file(bootFile))
 	if err == nil {
@@ -152,8 +153,11 @@ func (d *dataDir) nextBoot(now time.Time, log zerolog.Logger) (uint64, error) {
 		log.Warn().Err(err).Msg("replacing the lost boot number")
 		boot = uint64(now.Unix())
 	}
-	boot++
-	return boot, integrity.WriteFile(d.file(bootFile), fmt.Appendln(nil, boot))
+	return boot
+}
+
+func (d *dataDir) setBoot(boot uint64) error {
+	return integrity.WriteFile(d.file(bootFile), fmt.Appendln(nil, boot))
 }
 
 // epoch returns the ID of the log history that the local state belongs to. Only an

@@ -49,6 +49,13 @@ var (
 	// ErrExists means that the data directory already holds a node.
 	ErrExists = errors.New("data directory already holds a node")
 
+	// ErrUnfinished is wrapped along with ErrExists if the node never completed its first
+	// start. Open resumes it.
+	ErrUnfinished = errors.New("its first start did not finish")
+
+	// ErrCloned means that another process runs with a copy of this data directory.
+	ErrCloned = errors.New("data directory was cloned")
+
 	// ErrNotInitialized means that the data directory needs Init or Join first.
 	ErrNotInitialized = errors.New("data directory holds no node")
 

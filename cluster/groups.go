@@ -15,7 +15,7 @@ func GroupDir(dataDir, name string) string { return filepath.Join(dataDir, "raft
 
 // GroupMark returns the path of a group's mark. It lies outside the raft directory, so
 // that losing that whole directory does not look like a first start.
-func GroupMark(dataDir, name string) string { return filepath.Join(dataDir, name+".mark") }
+func GroupMark(dataDir, name string) string { return filepath.Join(dataDir, name+markSuffix) }
 
 // Group returns this node's member of the control group.
 func (c *Cluster) Group() *raftgroup.Group { return c.group }

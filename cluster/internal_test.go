@@ -214,8 +214,8 @@ func TestDataDirPersistsIdentity(t *testing.T) {
 		t.Errorf("identity differs: %v\n%s", err, diff)
 	}
 	for want := range uint64(3) {
-		if boot, err := d.nextBoot(time.Now(), zerolog.Nop()); err != nil || boot != want+1 {
-			t.Errorf("boot %d, %v; want %d", boot, err, want+1)
+		if boot := d.lastBoot(time.Now(), zerolog.Nop()); boot != want || d.setBoot(boot+1) != nil {
+			t.Errorf("boot %d, want %d", boot, want)
 		}
 	}
 	peers := []knownPeer{{ID: "p", Peer: "a:1", Gossip: "a:2"}}
@@ -235,7 +235,7 @@ func TestDataDirPersistsIdentity(t *testing.T) {
 	if _, err := d.identity(); err == nil || errors.Is(err, ErrNotInitialized) {
 		t.Errorf("identity of a newer format: %v", err)
 	}
-	if boot, err := d.nextBoot(time.Now(), zerolog.Nop()); err != nil || boot <= 3 {
+	if d.lastBoot(time.Now(), zerolog.Nop()) <= 3 {
 		t.Error("damaged boot number starts again at 1: the highest boot would lose")
 	}
 	if len(d.peers()) != 0 {

@@ -15,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/fsync"
+	"github.com/covey-dev/covey/internal/integrity"
 )
 
 // joiningFile holds the key of a node that is not a member yet.
@@ -51,7 +52,7 @@ func join(ctx context.Context, cfg Config, text string) error {
 	case err == nil && id.Cluster == token.Cluster:
 		return nil
 	case err == nil:
-		return fmt.Errorf("node of cluster %s: %w", id.Cluster, ErrForeign)
+		return fmt.Errorf("%s %w, %s; to join, use an empty data directory", dir.path, ErrForeign, id.Cluster)
 	case !errors.Is(err, ErrNotInitialized):
 		return err
 	}
@@ -87,7 +88,7 @@ func (d *dataDir) joiningKey() (*ecdsa.PrivateKey, error) {
 	if err == nil {
 		key, err := x509.ParseECPrivateKey(der)
 		if err != nil {
-			return nil, fmt.Errorf("read key of an interrupted join: %w", err)
+			return nil, integrity.Damaged(path, "%w", err)
 		}
 		return key, nil
 	}
@@ -178,6 +179,9 @@ func (d *dataDir) completeJoin(cfg Config, token pki.JoinToken, key *ecdsa.Priva
 	node := state.NodeID(req.GetMember().GetId())
 	if own.Node() != node {
 		return fmt.Errorf("certificate was issued to node %s: %w", own.Node(), ErrForeign)
+	}
+	if err := d.clearAttempt(); err != nil {
+		return err
 	}
 	if _, err := pki.CreateCredentials(d.file(keysDir), authority, own, res.GetGossipKey(), nil); err != nil {
 		return err

@@ -49,7 +49,7 @@ func memberMatches(m *state.Member, d *clusterpb.Member) bool {
 
 // syncMember keeps this node's member record up to date, since a restart can change its
 // address, release or memory. It never creates the record; the voter that handles the
-// join does.
+// join does. Another address in the record can also mean that a clone is running.
 func (c *Cluster) syncMember(ctx context.Context) error {
 	delay := backoff.New(c.cfg.Timings.Retry, c.cfg.Timings.RetryMax)
 	for {
@@ -58,12 +58,16 @@ func (c *Cluster) syncMember(ctx context.Context) error {
 		if m != nil && !memberMatches(m, c.describe()) {
 			if err := c.record(ctx, c.describe()); err != nil {
 				c.log.Debug().Err(err).Msg("failed to update own member record")
-				if !delay.Wait(ctx) {
-					return nil
-				}
-				continue
 			}
-			delay.Reset()
+			// Check afterward, because the update may have waited for a partition to heal.
+			if err := c.yieldToClone(ctx, m.PeerAddress); err != nil {
+				return err
+			}
+			// Back off even after a success: clones keep overwriting each other's record.
+			if !delay.Wait(ctx) {
+				return nil
+			}
+			continue
 		}
 		select {
 		case <-changed:

@@ -83,6 +83,12 @@ func (s *controlServer) Check(context.Context, *clusterpb.CheckRequest) (*cluste
 	}, nil
 }
 
+// Hello implements clusterpb.ControlServiceServer.
+func (s *controlServer) Hello(ctx context.Context, _ *clusterpb.HelloRequest) (*clusterpb.HelloResponse, error) {
+	caller, _ := PeerID(ctx)
+	return s.c.helloFrom(caller), nil
+}
+
 // joinServer serves joining machines and members whose certificates have expired.
 type joinServer struct {
 	clusterpb.UnimplementedJoinServiceServer

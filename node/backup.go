@@ -222,25 +222,28 @@ func Recover(ctx context.Context, cfg Config, dryRun bool) (*cluster.RecoverRepo
 	ccfg.Gossip = cluster.Endpoint{Bind: cfg.Gossip, Advertise: cfg.Advertise}
 	ctx, cancel := context.WithTimeout(ctx, recoverTimeout)
 	defer cancel()
-	report, err := cluster.Recover(ctx, ccfg, dryRun)
+	// Check both groups before changing either.
+	report, err := recoverGroups(ctx, ccfg, true)
 	if err != nil || dryRun {
 		return report, err
 	}
-	return report, recoverEvents(ctx, cfg, report)
+	return recoverGroups(ctx, ccfg, false)
 }
 
-// recoverEvents also makes this node the only voter of the events group. A node without
-// a replica of the event store starts with an empty one.
-func recoverEvents(ctx context.Context, cfg Config, report *cluster.RecoverReport) error {
-	kept, err := broker.Recover(ctx, broker.RecoverConfig{
-		Dir: cluster.GroupDir(cfg.DataDir, eventsGroup), Backup: report.Backup + "-" + eventsGroup,
-		MarkFile: cluster.GroupMark(cfg.DataDir, eventsGroup),
-		Self:     raftgroup.Server{ID: report.New[0].ID, Addr: report.New[0].Addr}, Logger: cfg.Logger,
-	})
-	if err == nil && !kept {
-		cfg.Logger.Warn().Msg("no local event store: queues, streams, buckets and tables start empty")
+func recoverGroups(ctx context.Context, cfg cluster.Config, dryRun bool) (*cluster.RecoverReport, error) {
+	report, err := cluster.Recover(ctx, cfg, dryRun)
+	if err != nil {
+		return nil, err
 	}
-	return err
+	salvaged, err := broker.Recover(ctx, broker.RecoverConfig{
+		Dir: cluster.GroupDir(cfg.DataDir, eventsGroup), MarkFile: cluster.GroupMark(cfg.DataDir, eventsGroup),
+		Self: raftgroup.Server{ID: report.New[0].ID, Addr: report.New[0].Addr}, Alone: len(report.Removed) == 0,
+		Backup: report.Backup + "-" + eventsGroup, DryRun: dryRun, Logger: cfg.Logger,
+	})
+	if salvaged != nil {
+		report.Salvaged = append(report.Salvaged, salvaged)
+	}
+	return report, err
 }
 
 // recoverTimeout bounds the replay of the log; a log of a gigabyte takes a minute.

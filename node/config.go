@@ -51,6 +51,8 @@ type Config struct {
 	// Join is a join token, needed only on the first start. It fails if DataDir belongs
 	// to another cluster.
 	Join string
+	// Seeds are gossip addresses of other members, needed only after all addresses changed.
+	Seeds []string
 
 	// TLSCert and TLSKey are PEM files for the API. Set both or neither. Without them
 	// the API uses plain HTTP. The node reloads them when they change.

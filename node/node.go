@@ -213,7 +213,7 @@ func (n *Node) clusterConfig() (cluster.Config, error) {
 	if err != nil {
 		return c, fmt.Errorf("api address: %w", err)
 	}
-	c.DataDir, c.Name = n.cfg.DataDir, n.cfg.Name
+	c.DataDir, c.Name, c.Seeds = n.cfg.DataDir, n.cfg.Name, n.cfg.Seeds
 	c.Peer = cluster.Endpoint{Bind: n.cfg.Peer, Advertise: n.cfg.Advertise}
 	c.Gossip = cluster.Endpoint{Bind: n.cfg.Gossip, Advertise: n.cfg.Advertise}
 	api := cluster.Endpoint{Bind: net.JoinHostPort(host, port), Advertise: n.cfg.Advertise}
@@ -259,7 +259,11 @@ func (n *Node) openCluster(ctx context.Context) error {
 		if cfg.AdminToken, err = adminTokenFor(cfg.DataDir); err != nil {
 			return err
 		}
-		if _, err := cluster.Init(ctx, cfg); err != nil {
+		switch _, err := cluster.Init(ctx, cfg); {
+		case errors.Is(err, cluster.ErrUnfinished): // Open finishes it, with the same admin token
+		case errors.Is(err, cluster.ErrExists):
+			return fmt.Errorf("%w; to resume the node in %s, start it without --init", err, cfg.DataDir)
+		case err != nil:
 			return err
 		}
 		n.AdminToken = cfg.AdminToken

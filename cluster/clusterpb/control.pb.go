@@ -1021,6 +1021,105 @@ func (x *CheckResponse) GetIndex() uint64 {
 	return 0
 }
 
+// HelloRequest greets another process.
+type HelloRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HelloRequest) Reset() {
+	*x = HelloRequest{}
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HelloRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HelloRequest) ProtoMessage() {}
+
+func (x *HelloRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HelloRequest.ProtoReflect.Descriptor instead.
+func (*HelloRequest) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{18}
+}
+
+// HelloResponse describes the responding process and what it knows of the caller's node.
+type HelloResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	StartedUnixNs int64                  `protobuf:"varint,1,opt,name=started_unix_ns,json=startedUnixNs,proto3" json:"started_unix_ns,omitempty"`
+	// The peer address and boot number that gossip last saw for the caller's node ID.
+	CallerAddress string `protobuf:"bytes,2,opt,name=caller_address,json=callerAddress,proto3" json:"caller_address,omitempty"`
+	CallerBoot    uint64 `protobuf:"varint,3,opt,name=caller_boot,json=callerBoot,proto3" json:"caller_boot,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HelloResponse) Reset() {
+	*x = HelloResponse{}
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HelloResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HelloResponse) ProtoMessage() {}
+
+func (x *HelloResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HelloResponse.ProtoReflect.Descriptor instead.
+func (*HelloResponse) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *HelloResponse) GetStartedUnixNs() int64 {
+	if x != nil {
+		return x.StartedUnixNs
+	}
+	return 0
+}
+
+func (x *HelloResponse) GetCallerAddress() string {
+	if x != nil {
+		return x.CallerAddress
+	}
+	return ""
+}
+
+func (x *HelloResponse) GetCallerBoot() uint64 {
+	if x != nil {
+		return x.CallerBoot
+	}
+	return 0
+}
+
 // GossipMeta is the metadata that a node gossips about itself. It is only a hint and
 // must fit in 512 bytes.
 type GossipMeta struct {
@@ -1042,7 +1141,7 @@ type GossipMeta struct {
 
 func (x *GossipMeta) Reset() {
 	*x = GossipMeta{}
-	mi := &file_cluster_clusterpb_control_proto_msgTypes[18]
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1054,7 +1153,7 @@ func (x *GossipMeta) String() string {
 func (*GossipMeta) ProtoMessage() {}
 
 func (x *GossipMeta) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_control_proto_msgTypes[18]
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1067,7 +1166,7 @@ func (x *GossipMeta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipMeta.ProtoReflect.Descriptor instead.
 func (*GossipMeta) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{18}
+	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GossipMeta) GetName() string {
@@ -1162,7 +1261,7 @@ type GossipWarm struct {
 
 func (x *GossipWarm) Reset() {
 	*x = GossipWarm{}
-	mi := &file_cluster_clusterpb_control_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1174,7 +1273,7 @@ func (x *GossipWarm) String() string {
 func (*GossipWarm) ProtoMessage() {}
 
 func (x *GossipWarm) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_control_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1187,7 +1286,7 @@ func (x *GossipWarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipWarm.ProtoReflect.Descriptor instead.
 func (*GossipWarm) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{19}
+	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GossipWarm) GetNode() string {
@@ -1238,7 +1337,7 @@ type GossipWarmSet struct {
 
 func (x *GossipWarmSet) Reset() {
 	*x = GossipWarmSet{}
-	mi := &file_cluster_clusterpb_control_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1250,7 +1349,7 @@ func (x *GossipWarmSet) String() string {
 func (*GossipWarmSet) ProtoMessage() {}
 
 func (x *GossipWarmSet) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_control_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1263,7 +1362,7 @@ func (x *GossipWarmSet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipWarmSet.ProtoReflect.Descriptor instead.
 func (*GossipWarmSet) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{20}
+	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *GossipWarmSet) GetNode() string {
@@ -1304,7 +1403,7 @@ type GossipState struct {
 
 func (x *GossipState) Reset() {
 	*x = GossipState{}
-	mi := &file_cluster_clusterpb_control_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1316,7 +1415,7 @@ func (x *GossipState) String() string {
 func (*GossipState) ProtoMessage() {}
 
 func (x *GossipState) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_control_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1329,7 +1428,7 @@ func (x *GossipState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipState.ProtoReflect.Descriptor instead.
 func (*GossipState) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{21}
+	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GossipState) GetSets() []*GossipWarmSet {
@@ -1401,7 +1500,13 @@ const file_cluster_clusterpb_control_proto_rawDesc = "" +
 	"\ftime_unix_ns\x18\x01 \x01(\x03R\n" +
 	"timeUnixNs\x12#\n" +
 	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"\xc1\x02\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\x0e\n" +
+	"\fHelloRequest\"\x7f\n" +
+	"\rHelloResponse\x12&\n" +
+	"\x0fstarted_unix_ns\x18\x01 \x01(\x03R\rstartedUnixNs\x12%\n" +
+	"\x0ecaller_address\x18\x02 \x01(\tR\rcallerAddress\x12\x1f\n" +
+	"\vcaller_boot\x18\x03 \x01(\x04R\n" +
+	"callerBoot\"\xc1\x02\n" +
 	"\n" +
 	"GossipMeta\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
@@ -1433,14 +1538,15 @@ const file_cluster_clusterpb_control_proto_rawDesc = "" +
 	"\x04sets\x18\x01 \x03(\v2\x1f.covey.cluster.v1.GossipWarmSetR\x04sets2\x9e\x01\n" +
 	"\vJoinService\x12E\n" +
 	"\x04Join\x12\x1d.covey.cluster.v1.JoinRequest\x1a\x1e.covey.cluster.v1.JoinResponse\x12H\n" +
-	"\x05Renew\x12\x1e.covey.cluster.v1.RenewRequest\x1a\x1f.covey.cluster.v1.RenewResponse2\xf2\x03\n" +
+	"\x05Renew\x12\x1e.covey.cluster.v1.RenewRequest\x1a\x1f.covey.cluster.v1.RenewResponse2\xbc\x04\n" +
 	"\x0eControlService\x12N\n" +
 	"\aPropose\x12 .covey.cluster.v1.ProposeRequest\x1a!.covey.cluster.v1.ProposeResponse\x12T\n" +
 	"\tReadIndex\x12\".covey.cluster.v1.ReadIndexRequest\x1a#.covey.cluster.v1.ReadIndexResponse\x12M\n" +
 	"\x06Follow\x12\x1f.covey.cluster.v1.FollowRequest\x1a .covey.cluster.v1.FollowResponse0\x01\x12E\n" +
 	"\x04Sign\x12\x1d.covey.cluster.v1.SignRequest\x1a\x1e.covey.cluster.v1.SignResponse\x12Z\n" +
 	"\vStoreCAKeys\x12$.covey.cluster.v1.StoreCAKeysRequest\x1a%.covey.cluster.v1.StoreCAKeysResponse\x12H\n" +
-	"\x05Check\x12\x1e.covey.cluster.v1.CheckRequest\x1a\x1f.covey.cluster.v1.CheckResponseB.Z,github.com/covey-dev/covey/cluster/clusterpbb\x06proto3"
+	"\x05Check\x12\x1e.covey.cluster.v1.CheckRequest\x1a\x1f.covey.cluster.v1.CheckResponse\x12H\n" +
+	"\x05Hello\x12\x1e.covey.cluster.v1.HelloRequest\x1a\x1f.covey.cluster.v1.HelloResponseB.Z,github.com/covey-dev/covey/cluster/clusterpbb\x06proto3"
 
 var (
 	file_cluster_clusterpb_control_proto_rawDescOnce sync.Once
@@ -1454,7 +1560,7 @@ func file_cluster_clusterpb_control_proto_rawDescGZIP() []byte {
 	return file_cluster_clusterpb_control_proto_rawDescData
 }
 
-var file_cluster_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_cluster_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_cluster_clusterpb_control_proto_goTypes = []any{
 	(*JoinRequest)(nil),         // 0: covey.cluster.v1.JoinRequest
 	(*JoinResponse)(nil),        // 1: covey.cluster.v1.JoinResponse
@@ -1474,24 +1580,26 @@ var file_cluster_clusterpb_control_proto_goTypes = []any{
 	(*StoreCAKeysResponse)(nil), // 15: covey.cluster.v1.StoreCAKeysResponse
 	(*CheckRequest)(nil),        // 16: covey.cluster.v1.CheckRequest
 	(*CheckResponse)(nil),       // 17: covey.cluster.v1.CheckResponse
-	(*GossipMeta)(nil),          // 18: covey.cluster.v1.GossipMeta
-	(*GossipWarm)(nil),          // 19: covey.cluster.v1.GossipWarm
-	(*GossipWarmSet)(nil),       // 20: covey.cluster.v1.GossipWarmSet
-	(*GossipState)(nil),         // 21: covey.cluster.v1.GossipState
-	(*Member)(nil),              // 22: covey.cluster.v1.Member
-	(*Command)(nil),             // 23: covey.cluster.v1.Command
-	(*Result)(nil),              // 24: covey.cluster.v1.Result
+	(*HelloRequest)(nil),        // 18: covey.cluster.v1.HelloRequest
+	(*HelloResponse)(nil),       // 19: covey.cluster.v1.HelloResponse
+	(*GossipMeta)(nil),          // 20: covey.cluster.v1.GossipMeta
+	(*GossipWarm)(nil),          // 21: covey.cluster.v1.GossipWarm
+	(*GossipWarmSet)(nil),       // 22: covey.cluster.v1.GossipWarmSet
+	(*GossipState)(nil),         // 23: covey.cluster.v1.GossipState
+	(*Member)(nil),              // 24: covey.cluster.v1.Member
+	(*Command)(nil),             // 25: covey.cluster.v1.Command
+	(*Result)(nil),              // 26: covey.cluster.v1.Result
 }
 var file_cluster_clusterpb_control_proto_depIdxs = []int32{
-	22, // 0: covey.cluster.v1.JoinRequest.member:type_name -> covey.cluster.v1.Member
-	22, // 1: covey.cluster.v1.JoinResponse.members:type_name -> covey.cluster.v1.Member
-	23, // 2: covey.cluster.v1.ProposeRequest.command:type_name -> covey.cluster.v1.Command
-	24, // 3: covey.cluster.v1.ProposeResponse.result:type_name -> covey.cluster.v1.Result
+	24, // 0: covey.cluster.v1.JoinRequest.member:type_name -> covey.cluster.v1.Member
+	24, // 1: covey.cluster.v1.JoinResponse.members:type_name -> covey.cluster.v1.Member
+	25, // 2: covey.cluster.v1.ProposeRequest.command:type_name -> covey.cluster.v1.Command
+	26, // 3: covey.cluster.v1.ProposeResponse.result:type_name -> covey.cluster.v1.Result
 	10, // 4: covey.cluster.v1.FollowResponse.snapshot:type_name -> covey.cluster.v1.SnapshotChunk
 	11, // 5: covey.cluster.v1.FollowResponse.entries:type_name -> covey.cluster.v1.Entry
 	0,  // 6: covey.cluster.v1.SignRequest.join:type_name -> covey.cluster.v1.JoinRequest
 	2,  // 7: covey.cluster.v1.SignRequest.renew:type_name -> covey.cluster.v1.RenewRequest
-	20, // 8: covey.cluster.v1.GossipState.sets:type_name -> covey.cluster.v1.GossipWarmSet
+	22, // 8: covey.cluster.v1.GossipState.sets:type_name -> covey.cluster.v1.GossipWarmSet
 	0,  // 9: covey.cluster.v1.JoinService.Join:input_type -> covey.cluster.v1.JoinRequest
 	2,  // 10: covey.cluster.v1.JoinService.Renew:input_type -> covey.cluster.v1.RenewRequest
 	4,  // 11: covey.cluster.v1.ControlService.Propose:input_type -> covey.cluster.v1.ProposeRequest
@@ -1500,16 +1608,18 @@ var file_cluster_clusterpb_control_proto_depIdxs = []int32{
 	12, // 14: covey.cluster.v1.ControlService.Sign:input_type -> covey.cluster.v1.SignRequest
 	14, // 15: covey.cluster.v1.ControlService.StoreCAKeys:input_type -> covey.cluster.v1.StoreCAKeysRequest
 	16, // 16: covey.cluster.v1.ControlService.Check:input_type -> covey.cluster.v1.CheckRequest
-	1,  // 17: covey.cluster.v1.JoinService.Join:output_type -> covey.cluster.v1.JoinResponse
-	3,  // 18: covey.cluster.v1.JoinService.Renew:output_type -> covey.cluster.v1.RenewResponse
-	5,  // 19: covey.cluster.v1.ControlService.Propose:output_type -> covey.cluster.v1.ProposeResponse
-	7,  // 20: covey.cluster.v1.ControlService.ReadIndex:output_type -> covey.cluster.v1.ReadIndexResponse
-	9,  // 21: covey.cluster.v1.ControlService.Follow:output_type -> covey.cluster.v1.FollowResponse
-	13, // 22: covey.cluster.v1.ControlService.Sign:output_type -> covey.cluster.v1.SignResponse
-	15, // 23: covey.cluster.v1.ControlService.StoreCAKeys:output_type -> covey.cluster.v1.StoreCAKeysResponse
-	17, // 24: covey.cluster.v1.ControlService.Check:output_type -> covey.cluster.v1.CheckResponse
-	17, // [17:25] is the sub-list for method output_type
-	9,  // [9:17] is the sub-list for method input_type
+	18, // 17: covey.cluster.v1.ControlService.Hello:input_type -> covey.cluster.v1.HelloRequest
+	1,  // 18: covey.cluster.v1.JoinService.Join:output_type -> covey.cluster.v1.JoinResponse
+	3,  // 19: covey.cluster.v1.JoinService.Renew:output_type -> covey.cluster.v1.RenewResponse
+	5,  // 20: covey.cluster.v1.ControlService.Propose:output_type -> covey.cluster.v1.ProposeResponse
+	7,  // 21: covey.cluster.v1.ControlService.ReadIndex:output_type -> covey.cluster.v1.ReadIndexResponse
+	9,  // 22: covey.cluster.v1.ControlService.Follow:output_type -> covey.cluster.v1.FollowResponse
+	13, // 23: covey.cluster.v1.ControlService.Sign:output_type -> covey.cluster.v1.SignResponse
+	15, // 24: covey.cluster.v1.ControlService.StoreCAKeys:output_type -> covey.cluster.v1.StoreCAKeysResponse
+	17, // 25: covey.cluster.v1.ControlService.Check:output_type -> covey.cluster.v1.CheckResponse
+	19, // 26: covey.cluster.v1.ControlService.Hello:output_type -> covey.cluster.v1.HelloResponse
+	18, // [18:27] is the sub-list for method output_type
+	9,  // [9:18] is the sub-list for method input_type
 	9,  // [9:9] is the sub-list for extension type_name
 	9,  // [9:9] is the sub-list for extension extendee
 	0,  // [0:9] is the sub-list for field type_name
@@ -1532,7 +1642,7 @@ func file_cluster_clusterpb_control_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_control_proto_rawDesc), len(file_cluster_clusterpb_control_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   22,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

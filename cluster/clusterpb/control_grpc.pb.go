@@ -180,6 +180,7 @@ const (
 	ControlService_Sign_FullMethodName        = "/covey.cluster.v1.ControlService/Sign"
 	ControlService_StoreCAKeys_FullMethodName = "/covey.cluster.v1.ControlService/StoreCAKeys"
 	ControlService_Check_FullMethodName       = "/covey.cluster.v1.ControlService/Check"
+	ControlService_Hello_FullMethodName       = "/covey.cluster.v1.ControlService/Hello"
 )
 
 // ControlServiceClient is the client API for ControlService service.
@@ -202,6 +203,8 @@ type ControlServiceClient interface {
 	StoreCAKeys(ctx context.Context, in *StoreCAKeysRequest, opts ...grpc.CallOption) (*StoreCAKeysResponse, error)
 	// Check returns the node's clock, feature level and applied index.
 	Check(ctx context.Context, in *CheckRequest, opts ...grpc.CallOption) (*CheckResponse, error)
+	// Hello lets a node find out whether a copy of its data directory has run.
+	Hello(ctx context.Context, in *HelloRequest, opts ...grpc.CallOption) (*HelloResponse, error)
 }
 
 type controlServiceClient struct {
@@ -281,6 +284,16 @@ func (c *controlServiceClient) Check(ctx context.Context, in *CheckRequest, opts
 	return out, nil
 }
 
+func (c *controlServiceClient) Hello(ctx context.Context, in *HelloRequest, opts ...grpc.CallOption) (*HelloResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HelloResponse)
+	err := c.cc.Invoke(ctx, ControlService_Hello_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ControlServiceServer is the server API for ControlService service.
 // All implementations must embed UnimplementedControlServiceServer
 // for forward compatibility.
@@ -301,6 +314,8 @@ type ControlServiceServer interface {
 	StoreCAKeys(context.Context, *StoreCAKeysRequest) (*StoreCAKeysResponse, error)
 	// Check returns the node's clock, feature level and applied index.
 	Check(context.Context, *CheckRequest) (*CheckResponse, error)
+	// Hello lets a node find out whether a copy of its data directory has run.
+	Hello(context.Context, *HelloRequest) (*HelloResponse, error)
 	mustEmbedUnimplementedControlServiceServer()
 }
 
@@ -328,6 +343,9 @@ func (UnimplementedControlServiceServer) StoreCAKeys(context.Context, *StoreCAKe
 }
 func (UnimplementedControlServiceServer) Check(context.Context, *CheckRequest) (*CheckResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Check not implemented")
+}
+func (UnimplementedControlServiceServer) Hello(context.Context, *HelloRequest) (*HelloResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Hello not implemented")
 }
 func (UnimplementedControlServiceServer) mustEmbedUnimplementedControlServiceServer() {}
 func (UnimplementedControlServiceServer) testEmbeddedByValue()                        {}
@@ -451,6 +469,24 @@ func _ControlService_Check_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ControlService_Hello_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HelloRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServiceServer).Hello(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ControlService_Hello_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServiceServer).Hello(ctx, req.(*HelloRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ControlService_ServiceDesc is the grpc.ServiceDesc for ControlService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -477,6 +513,10 @@ var ControlService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Check",
 			Handler:    _ControlService_Check_Handler,
+		},
+		{
+			MethodName: "Hello",
+			Handler:    _ControlService_Hello_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -8,10 +8,11 @@ import (
 	"net"
 	"time"
 
-	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/state"
 	"github.com/hashicorp/memberlist"
 	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
 )
 
 // Config configures a gossip instance. Fields without a default are required.
@@ -35,6 +36,8 @@ type Config struct {
 	// Known returns each member's possible gossip addresses, for contacting members
 	// that appear to be down.
 	Known func() map[state.NodeID][]string
+	// Seeds are more gossip addresses to try. The port defaults to this node's.
+	Seeds []string
 	// OnPeers, if set, is called after peers change, and OnWarm for every change to
 	// another node's warm set. Both run on Run's goroutine.
 	OnPeers func()

@@ -7,10 +7,11 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/covey-dev/covey/cluster/clusterpb"
-	"github.com/covey-dev/covey/cluster/state"
 	"github.com/hashicorp/memberlist"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
 )
 
 // delegate implements memberlist's callbacks. They run under its lock or in its packet
@@ -72,6 +73,9 @@ func (d delegate) MergeRemoteState(data []byte, _ bool) {
 		return
 	}
 	for _, set := range m.GetSets() {
+		if p, _ := d.g.Peer(state.NodeID(set.GetNode())); p.Alive && set.GetBoot() > p.Boot {
+			continue // A dead clone's set would hide the original's.
+		}
 		if validNode(set.GetNode()) && d.g.cfg.Admit(state.NodeID(set.GetNode())) == nil {
 			d.g.warm.merge(set)
 		}

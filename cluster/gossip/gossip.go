@@ -67,6 +67,7 @@ type Gossip struct {
 	meta        *clusterpb.GossipMeta
 	metaChanged bool
 	peers       map[state.NodeID]Peer
+	running     map[string]Peer // Every live boot, by memberlist name.
 	changed     bool
 
 	// closeMu orders Leave and Close, because memberlist panics if it leaves after shutdown.
@@ -89,6 +90,7 @@ func New(cfg Config) (*Gossip, error) {
 		stopDial: stopDial,
 		meta:     proto.CloneOf(cfg.Meta),
 		peers:    map[state.NodeID]Peer{},
+		running:  map[string]Peer{},
 	}
 	g.queue = newQueue(g.alive)
 	mlConfig, err := g.memberlistConfig(dialCtx)
@@ -172,6 +174,8 @@ func (g *Gossip) memberlistConfig(dialCtx context.Context) (*memberlist.Config, 
 	c.ProbeInterval, c.ProbeTimeout = t.Probe, t.ProbeTimeout
 	c.GossipInterval, c.PushPullInterval = t.Gossip, t.PushPull
 	c.GossipToTheDeadTime = t.PushPull
+	// A clone can have the same name. Let the survivor take it over at its own address.
+	c.DeadNodeReclaimTime = t.Probe
 	c.TCPTimeout = t.TCP
 	// With the default of 4, membership updates are sent only 8 times in clusters under
 	// 100 nodes. They were missed so often that 99 nodes took minutes to converge.
@@ -293,7 +297,7 @@ func (g *Gossip) dispatch() bool {
 	return peers
 }
 
-// rejoin contacts a few known members that appear to be down.
+// rejoin contacts the seeds and a few known members while any appear to be down.
 func (g *Gossip) rejoin(ctx context.Context) {
 	peers := g.Peers()
 	var absent []string
@@ -308,7 +312,10 @@ func (g *Gossip) rejoin(ctx context.Context) {
 	slices.Sort(absent)
 	absent = slices.Compact(absent)
 	rand.Shuffle(len(absent), func(i, j int) { absent[i], absent[j] = absent[j], absent[i] })
-	for _, address := range absent[:min(callsPerRound, len(absent))] {
+	if len(absent) == 0 {
+		return
+	}
+	for _, address := range slices.Concat(g.cfg.Seeds, absent[:min(callsPerRound, len(absent))]) {
 		if ctx.Err() != nil {
 			return
 		}
@@ -335,14 +342,25 @@ func (g *Gossip) forgetRemoved() {
 	}
 }
 
-// updatePeer records a memberlist event. It ignores events about earlier boots.
+// updatePeer records a memberlist event. A node's highest live boot represents it, so
+// the original takes over again when a clone with a higher number is gone.
 func (g *Gossip) updatePeer(p Peer) {
 	if p.ID == g.cfg.ID {
 		return
 	}
 	g.mu.Lock()
 	old, known := g.peers[p.ID]
-	if known && (p.Boot < old.Boot || (p.Boot > old.Boot && !p.Alive)) {
+	if name := nodeName(p.ID, p.Boot); p.Alive {
+		g.running[name] = p
+	} else {
+		delete(g.running, name)
+	}
+	for _, other := range g.running {
+		if other.ID == p.ID && (!p.Alive || other.Boot > p.Boot) {
+			p = other
+		}
+	}
+	if known && !p.Alive && p.Boot != old.Boot {
 		g.mu.Unlock()
 		return
 	}
@@ -355,6 +373,9 @@ func (g *Gossip) updatePeer(p Peer) {
 	g.changed = true
 	g.generation.Add(1)
 	g.mu.Unlock()
+	if p.Boot < old.Boot {
+		g.warm.forget(p.ID)
+	}
 	if p.Alive {
 		g.warm.restart(p.ID, p.Boot)
 	}

@@ -187,7 +187,8 @@ func (b *diskAdapter) install(s *snapshotReader, r io.Reader) error {
 // Every stored DiskFSM snapshot starts with a header that holds its kind and applied
 // index.
 const (
-	headerSize = 16
+	// HeaderSize is the offset of the state in such a snapshot.
+	HeaderSize = 16
 	// markedState means that the state is in the FSM and nothing follows the header.
 	markedState = "coveymk1"
 	// fullState means that the full state follows the header.
@@ -199,7 +200,7 @@ func header(kind string, index Index) []byte {
 }
 
 func readHeader(r io.Reader) (kind string, index Index, err error) {
-	b := make([]byte, headerSize)
+	b := make([]byte, HeaderSize)
 	if _, err := io.ReadFull(r, b); err != nil {
 		return "", 0, fmt.Errorf("read snapshot header: %w", err)
 	}

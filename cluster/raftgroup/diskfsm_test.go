@@ -237,7 +237,7 @@ func TestFarBehindMemberGetsTheStateUnderLoad(t *testing.T) {
 	// The marker is written after the state is installed, so agree can return first.
 	testenv.Eventually(t, "a marker instead of the state", func() error {
 		meta, err := late.group.snapshots.newest()
-		if err == nil && meta.Size != headerSize {
+		if err == nil && meta.Size != HeaderSize {
 			err = fmt.Errorf("the state is kept twice: a snapshot of %d bytes", meta.Size)
 		}
 		return err
@@ -377,7 +377,7 @@ func TestCrashWhileAStateIsInstalled(t *testing.T) {
 	if applied, _ := b.progress(); applied != 12 || fsm.read().Count != 7 {
 		t.Errorf("resumed at %d: %+v", applied, fsm.read())
 	}
-	if meta, err := s.newest(); err != nil || meta.Size != headerSize || meta.Index != 9 {
+	if meta, err := s.newest(); err != nil || meta.Size != HeaderSize || meta.Index != 9 {
 		t.Errorf("snapshot %+v, %v", meta, err)
 	}
 	if err := newDiskAdapter(fsm, nil, s.mark).resume(s, 0); err != nil || fsm.restored != 1 {

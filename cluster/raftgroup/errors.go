@@ -35,6 +35,9 @@ var (
 	// group.
 	ErrBootstrapped = errors.New("group already exists")
 
+	// ErrEmpty is returned by Recover if this node never received a log or a snapshot.
+	ErrEmpty = errors.New("directory holds no group")
+
 	// ErrNoSnapshot is returned when no snapshot was ever taken.
 	ErrNoSnapshot = errors.New("no snapshot")
 

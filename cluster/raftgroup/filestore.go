@@ -99,7 +99,7 @@ func (s *fileStore) open(cfg storeConfig) (err error) {
 
 // create creates the files, replacing any that an interrupted attempt left.
 func (s *fileStore) create(cfg storeConfig) (err error) {
-	if err := os.RemoveAll(filepath.Join(cfg.dir, logFile)); err != nil {
+	if err := errors.Join(os.MkdirAll(cfg.dir, 0o700), os.RemoveAll(filepath.Join(cfg.dir, logFile))); err != nil {
 		return err
 	}
 	if s.file, err = openBolt(cfg.dir); err != nil {

@@ -40,7 +40,7 @@ func openLive(fsm DiskFSM, open *atomic.Int32) (*liveState, error) {
 	return l, nil
 }
 
-func (l *liveState) size() int64 { return headerSize + l.copy.Size() }
+func (l *liveState) size() int64 { return HeaderSize + l.copy.Size() }
 
 // Read implements io.Reader.
 func (l *liveState) Read(p []byte) (int, error) {
@@ -117,6 +117,9 @@ func (b *diskAdapter) resume(s snapshots, last uint64) error {
 	case kind == markedState && has < index:
 		return integrity.Damaged(b.fsm.Path(), "it ends at entry %d, but entry %d was synced to it", has, index)
 	case kind == markedState:
+		// The snapshot may end with entries that never reach the FSM. Reads must not wait
+		// for them.
+		b.advance(max(has, Index(meta.Index)), 0, 0)
 		return nil
 	case has >= max(index, Index(meta.Index)):
 		return s.mark(meta)

@@ -20,8 +20,9 @@ import (
 type RecoverConfig struct {
 	// Dir is the group's directory. The node must be stopped.
 	Dir string
-	// MarkFile is the same as Config.MarkFile.
-	MarkFile string
+	// MarkFile and SegmentedLog are the same as in Config.
+	MarkFile     string
+	SegmentedLog bool
 	// ID and Advertise identify this node.
 	ID        NodeID
 	Advertise string
@@ -102,10 +103,10 @@ func (c *RecoverConfig) validate() error {
 	return nil
 }
 
-// inspect locks and reads the directory without modifying it.
+// inspect locks and checks the directory as a start would.
 func (c *RecoverConfig) inspect() (*RecoverReport, error) {
-	if !HasState(c.Dir) {
-		return nil, fmt.Errorf("recover: %s holds no group", c.Dir)
+	if _, err := os.Stat(markPath(c.MarkFile, c.Dir)); err != nil && !HasState(c.Dir) {
+		return nil, fmt.Errorf("recover %s: %w", c.Dir, ErrEmpty)
 	}
 	logs, err := c.open()
 	if err != nil {
@@ -131,6 +132,14 @@ func (c *RecoverConfig) inspect() (*RecoverReport, error) {
 	last, err := logs.LastIndex()
 	if err != nil {
 		return nil, fmt.Errorf("recover: read log: %w", err)
+	}
+	if c.DiskFSM != nil {
+		if err := newDiskAdapter(c.DiskFSM, nil, logs.snapshots.mark).resume(logs.snapshots, last); err != nil {
+			return nil, fmt.Errorf("recover: %w", err)
+		}
+	}
+	if last == 0 && meta == nil {
+		return nil, fmt.Errorf("recover %s: %w", c.Dir, ErrEmpty)
 	}
 	report.First, report.Last = Index(first), Index(last)
 	return report, report.scan(logs)
@@ -175,7 +184,7 @@ func members(c raft.Configuration) []Member {
 
 // open opens the stores without Raft.
 func (c *RecoverConfig) open() (*fileStore, error) {
-	s, err := openStore(storeConfig{dir: c.Dir, mark: c.MarkFile, disk: c.DiskFSM, log: c.Logger})
+	s, err := openStore(storeConfig{dir: c.Dir, mark: c.MarkFile, segmented: c.SegmentedLog, disk: c.DiskFSM, log: c.Logger})
 	if err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
@@ -203,13 +212,11 @@ func (c *RecoverConfig) rewrite() error {
 	halted := func() error { return nil }
 	if c.DiskFSM != nil {
 		b := newDiskAdapter(c.DiskFSM, func(write func() error) error { return write() }, snaps.mark)
-		err, fsm, halted = b.resume(snaps, logs.mark.get().Last), b, b.stopped
+		fsm, halted = b, b.stopped
 	} else {
 		fsm = newFSMAdapter(c.FSM)
 	}
-	if err == nil {
-		err = raft.RecoverCluster(conf, fsm, logs, logs, snaps, transport, voters)
-	}
+	err = raft.RecoverCluster(conf, fsm, logs, logs, snaps, transport, voters)
 	if err == nil {
 		err = logs.mark.commit(func(m *mark) { m.RemovedAt = 0 })
 	}

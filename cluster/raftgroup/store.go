@@ -26,8 +26,9 @@ type LogStore interface {
 }
 
 const (
-	logFile     = "raft.db"
-	reserveFile = "reserve"
+	logFile      = "raft.db"
+	snapshotsDir = "snapshots"
+	reserveFile  = "reserve"
 	// A snapshot's directory holds Raft's two files, and a checksum for the metadata.
 	snapshotState, snapshotMeta, snapshotSum = "state.bin", "meta.json", "meta.sum"
 	// snapshotsKept is 2, so that a new snapshot does not delete one that is being
@@ -64,7 +65,7 @@ func openSnapshots(dir string, disk DiskFSM, logger hclog.Logger) (snapshots, er
 		return snapshots{}, fmt.Errorf("open snapshots in %s: %w", dir, err)
 	}
 	s := snapshots{
-		FileSnapshotStore: store, dir: filepath.Join(dir, "snapshots"), disk: disk, live: new(atomic.Int32),
+		FileSnapshotStore: store, dir: filepath.Join(dir, snapshotsDir), disk: disk, live: new(atomic.Int32),
 		reaping: new(sync.Mutex), stored: func(uint64) {}, report: func(err error) error { return err },
 	}
 	// Raft would keep a snapshot that a crash interrupted, and warn about it forever.
@@ -168,7 +169,7 @@ func (s snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 		_, damage := s.verifyNewest(0)
 		return nil, nil, cmp.Or(s.report(damage), err)
 	}
-	if s.disk == nil || meta.Size != headerSize {
+	if s.disk == nil || meta.Size != HeaderSize {
 		return meta, &snapshotReader{ReadCloser: r, index: Index(meta.Index), meta: meta}, nil
 	}
 	_ = r.Close()
@@ -200,6 +201,9 @@ func (s snapshots) openChecked(id string) (*raft.SnapshotMeta, io.ReadCloser, er
 		return nil, nil, err
 	}
 	meta, r, err := s.FileSnapshotStore.Open(id)
+	if e, ok := errors.AsType[*fs.PathError](err); ok {
+		return nil, nil, integrity.ReadError(e.Path, err)
+	}
 	if err != nil {
 		return nil, nil, integrity.ReadError(dir, fmt.Errorf("read %s and %s: %w", snapshotMeta, snapshotState, err))
 	}

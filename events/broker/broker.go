@@ -120,6 +120,9 @@ func Open(cfg Config) (*Broker, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+	if err := verifyStaged(cfg.Group.Dir); err != nil {
+		return nil, err
+	}
 	b, err := open(cfg)
 	if !errors.Is(err, integrity.ErrDamaged) {
 		return b, err

@@ -2,14 +2,18 @@ package broker
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 
 	"google.golang.org/protobuf/encoding/protodelim"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/integrity"
 )
 
 // maxJournalBytes is the size at which the journal is compacted.
@@ -42,15 +46,17 @@ func openJournal(path string) (*journal, []*eventspb.Lease, error) {
 	return &journal{f: f, size: int64(len(old))}, readJournal(old), nil
 }
 
-// readJournal returns the leases that were granted and not released. It tolerates a
-// truncated last entry.
+// readJournal returns the leases that were granted and not released. It stops at a
+// torn or damaged entry, which at worst leaves some attempts uncounted.
 func readJournal(data []byte) []*eventspb.Lease {
 	open := make(map[messageRef]*eventspb.Lease)
-	for r := bytes.NewReader(data); ; {
+	for {
 		h := &eventspb.Held{}
-		if protodelim.UnmarshalFrom(r, h) != nil {
+		entry, n := protowire.ConsumeBytes(data)
+		if n < 0 || len(data) < n+4 || binary.BigEndian.Uint32(data[n:]) != integrity.Sum(0, data[:n]) || proto.Unmarshal(entry, h) != nil {
 			break
 		}
+		data = data[n+4:]
 		if h.GetRemainingMs() == 0 {
 			open[refOf(h.GetLease())] = h.GetLease()
 		} else {
@@ -71,7 +77,9 @@ func (j *journal) released(c *eventspb.Lease) { j.note(&eventspb.Held{Lease: c, 
 
 func (j *journal) note(h *eventspb.Held) {
 	if j.f != nil {
+		start := j.buf.Len()
 		_, _ = protodelim.MarshalTo(&j.buf, h) // writing to a bytes.Buffer cannot fail
+		j.buf.Write(binary.BigEndian.AppendUint32(j.buf.AvailableBuffer(), integrity.Sum(0, j.buf.Bytes()[start:])))
 	}
 }
 

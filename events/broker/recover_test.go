@@ -1,6 +1,8 @@
 package broker_test
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"testing"
@@ -13,6 +15,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/integrity"
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
@@ -34,13 +37,13 @@ func TestTheLastNodeKeepsItsEvents(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	kept, err := broker.Recover(t.Context(), broker.RecoverConfig{
+	salvaged, err := broker.Recover(t.Context(), broker.RecoverConfig{
 		Dir: cluster.GroupDir(left.Dir(), "events"), Backup: filepath.Join(left.Dir(), "old-events"),
 		MarkFile: cluster.GroupMark(left.Dir(), "events"),
-		Self: raftgroup.Server{ID: report.New[0].ID, Addr: report.New[0].Addr}, Logger: zerolog.Nop(),
+		Self:     raftgroup.Server{ID: report.New[0].ID, Addr: report.New[0].Addr}, Logger: zerolog.Nop(),
 	})
-	if err != nil || !kept {
-		t.Fatalf("recover: kept %v, %v", kept, err)
+	if err != nil || salvaged != nil {
+		t.Fatalf("recover: salvaged %v, %v", salvaged, err)
 	}
 	left.Start()
 	left.AwaitReady()
@@ -78,4 +81,19 @@ func TestMessageThatCrashesTheOnlyNodeIsDeadLettered(t *testing.T) {
 		}
 		return err
 	})
+}
+
+func TestDamagedBackupIsRefused(t *testing.T) {
+	t.Parallel()
+	f := newTestCluster(t, 1, clusterOptions{policy: served})
+	b := f.broker(f.Up()[0])
+	var backup bytes.Buffer
+	_, err := b.Append(t.Context(), message(orders, "intact", ""))
+	if err := errors.Join(err, b.Backup(t.Context(), &backup)); err != nil {
+		t.Fatal(err)
+	}
+	damaged := bytes.ReplaceAll(backup.Bytes(), []byte("intact"), []byte("rotten"))
+	if err := broker.Restore(t.TempDir(), bytes.NewReader(damaged)); !errors.Is(err, integrity.ErrDamaged) {
+		t.Errorf("got %v, want ErrDamaged", err)
+	}
 }

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math/bits"
@@ -47,8 +46,7 @@ func options() *bbolt.Options {
 func openFile(path string) (*file, uint64, error) {
 	// An empty or missing file is a state at index 0. The Raft group knows if that is wrong.
 	if info, err := os.Stat(path); err == nil && info.Size() > 0 {
-		walk := func(visit boltfile.Visitor) error { return boltfile.Verify(path, visit) }
-		if err := verifyFile(context.Background(), path, walk); err != nil {
+		if err := VerifyFile(path, 0); err != nil {
 			return nil, 0, err
 		}
 	}

@@ -41,7 +41,7 @@ func (st *Store) snapshot(sync bool) (*Snapshot, error) {
 				return err
 			}
 		}
-		if c.verifier, err = boltfile.NewVerifier(st.path); err != nil {
+		if c.verifier, err = boltfile.NewVerifier(st.path, 0); err != nil {
 			return err
 		}
 		if c.tx, err = st.file.Begin(false); err != nil {
@@ -70,7 +70,7 @@ func (c *Snapshot) WriteTo(w io.Writer) (int64, error) {
 }
 
 func (c *Snapshot) verify(ctx context.Context) error {
-	err := verifyFile(ctx, c.store.path, c.verifier.Walk)
+	err := verifyPages(ctx, c.store.path, c.verifier.Walk)
 	c.store.mu.Lock()
 	defer c.store.mu.Unlock()
 	return c.store.guard(func() error { return err })

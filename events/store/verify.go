@@ -38,8 +38,18 @@ func cutSeal(stored []byte) (value []byte, seal uint64) {
 	return stored[:n:n], binary.BigEndian.Uint64(stored[n:])
 }
 
-// verifyFile checks every page, key and value of a file.
-func verifyFile(ctx context.Context, path string, walk func(boltfile.Visitor) error) error {
+// VerifyFile checks a closed store or a snapshot that starts offset bytes into a file.
+func VerifyFile(path string, offset int64) error {
+	v, err := boltfile.NewVerifier(path, offset)
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	return verifyPages(context.Background(), path, v.Walk)
+}
+
+// verifyPages checks every page, key and value of a file.
+func verifyPages(ctx context.Context, path string, walk func(boltfile.Visitor) error) error {
 	var sum, want uint64
 	metaKeys := 0
 	err := walk(func(name, key, stored []byte) error {

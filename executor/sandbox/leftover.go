@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/internal/integrity"
 )
 
 // Entries in the run directory. The dot distinguishes them from slot directories.
@@ -29,7 +31,7 @@ const (
 )
 
 // leftoverFile, in the data directory, lists the resources to clean up after a crash.
-const leftoverFile = "sandbox.json"
+const leftoverFile = "sandbox.state"
 
 // markerName is an environment variable that identifies an instance's processes when
 // there is no pid namespace. A hostile process can drop it, which is why such machines
@@ -176,7 +178,7 @@ func (s *Sandbox) saveLeftovers() error {
 		return err
 	}
 	for _, path := range []string{filepath.Join(s.runDir, noteFile), filepath.Join(s.cfg.DataDir, leftoverFile)} {
-		if err := os.WriteFile(path+".new", text, 0o600); err != nil {
+		if err := os.WriteFile(path+".new", integrity.Seal(text), 0o600); err != nil {
 			return err
 		}
 		if err := os.Rename(path+".new", path); err != nil {
@@ -243,7 +245,8 @@ func tryLock(runDir string) (*os.File, error) {
 
 func readLeftovers(path string) (leftovers, error) {
 	var left leftovers
-	text, err := os.ReadFile(path)
+	// A wrong path or uid would have the cleanup delete or kill something else.
+	text, err := integrity.ReadFile(path)
 	if err != nil {
 		return left, err
 	}

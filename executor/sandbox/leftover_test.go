@@ -17,6 +17,7 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
 
+	"github.com/covey-dev/covey/internal/integrity"
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
@@ -34,7 +35,7 @@ func TestUnreadableNoteIsReportedAndHarmless(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := os.WriteFile(filepath.Join(cfg.DataDir, leftoverFile), []byte(text), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(cfg.DataDir, leftoverFile), integrity.Seal([]byte(text)), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		s, err := New(cfg)

@@ -60,6 +60,7 @@ type Visitor func(bucket, key, value []byte) error
 // both its Open and its Check panic in goroutines of their own, beyond Guard's reach.
 type Verifier struct {
 	file                  *os.File
+	offset                int64
 	pageSize, pages, root uint64
 
 	visit Visitor
@@ -69,7 +70,7 @@ type Verifier struct {
 
 // Verify checks a file that no one is writing to. visit may be nil.
 func Verify(path string, visit Visitor) error {
-	v, err := NewVerifier(path)
+	v, err := NewVerifier(path, 0)
 	if err != nil {
 		return err
 	}
@@ -78,13 +79,14 @@ func Verify(path string, visit Visitor) error {
 }
 
 // NewVerifier opens a file at its latest commit. No commit may be in progress. Later
-// commits are safe if the caller holds a read transaction until Walk returns.
-func NewVerifier(path string) (*Verifier, error) {
+// commits are safe if the caller holds a read transaction until Walk returns. The
+// database starts offset bytes into the file.
+func NewVerifier(path string, offset int64) (*Verifier, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, integrity.ReadError(path, err)
 	}
-	v := &Verifier{file: file}
+	v := &Verifier{file: file, offset: offset}
 	if err := v.readMeta(); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
@@ -103,7 +105,7 @@ func (v *Verifier) invalid(page uint64, what string) error {
 }
 
 func (v *Verifier) read(b []byte, page uint64) error {
-	_, err := v.file.ReadAt(b, int64(page*v.pageSize))
+	_, err := v.file.ReadAt(b, v.offset+int64(page*v.pageSize))
 	return integrity.ReadError(v.file.Name(), err)
 }
 
@@ -126,7 +128,7 @@ func (v *Verifier) readMeta() error {
 		}
 	}
 	info, err := v.file.Stat()
-	if err == nil && uint64(info.Size()) < v.pages*v.pageSize {
+	if err == nil && uint64(info.Size()-v.offset) < v.pages*v.pageSize {
 		return integrity.Damaged(v.file.Name(), "it has %d of %d bytes", info.Size(), v.pages*v.pageSize)
 	}
 	return err

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"net"
 	"os"
 	"strings"
 	"testing"
@@ -92,4 +93,33 @@ func mustStatus(t *testing.T, c *cluster) *wire.Status {
 		t.Fatal(err)
 	}
 	return s
+}
+
+// Both first starts fail at a busy port and are repeated. Then all addresses change.
+func TestFailedFirstStartsAndNewAddresses(t *testing.T) {
+	t.Parallel()
+	a, b := newNode(t, "a"), newNode(t, "b")
+	c := &cluster{t: t, nodes: []*node{a, b}}
+	retry := func(n *node, flags ...string) {
+		busy, err := net.Listen("tcp", "127.0.0.1:0")
+		check(t, err)
+		defer busy.Close()
+		if log := n.refuses(append(flags, "--peer", busy.Addr().String())...); !strings.Contains(log, "in use") {
+			t.Fatal(log)
+		}
+		n.start(flags...)
+	}
+	retry(a, "--init")
+	c.token = adminToken(t, a)
+	retry(b, "--join", c.joinToken())
+	c.awaitHealthy(1, formTime)
+	for _, n := range c.nodes {
+		n.kill()
+		n.move()
+	}
+	for _, n := range c.nodes {
+		n.start("--seed", a.gossip)
+	}
+	c.awaitHealthy(1, formTime)
+	c.awaitTolerance(b, 0)
 }

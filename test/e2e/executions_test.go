@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/covey-dev/covey/internal/integrity"
 	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/e2e/ledger"
@@ -82,7 +83,7 @@ func (b *executionLog) close() {
 // instanceDirs returns the private directories of instances with a ledger, for a
 // running or killed daemon. Instances that are starting or stopping have none.
 func (n *node) instanceDirs() []string {
-	text, err := os.ReadFile(filepath.Join(n.dir, "sandbox.json"))
+	text, err := integrity.ReadFile(filepath.Join(n.dir, "sandbox.state"))
 	if err != nil {
 		return nil
 	}
@@ -296,7 +297,7 @@ func TestBooksOutliveTheirInstances(t *testing.T) {
 		}
 	}
 	runDir := filepath.Join(root, "run")
-	write(filepath.Join(n.dir, "sandbox.json"), fmt.Sprintf(`{"run_dir":%q}`, runDir))
+	write(filepath.Join(n.dir, "sandbox.state"), string(integrity.Seal(fmt.Appendf(nil, `{"run_dir":%q}`, runDir))))
 	line := func(instance string) string {
 		return fmt.Sprintf(`{"instance":%q,"number":1,"request_id":%q}`+"\n", instance, "id-"+instance)
 	}

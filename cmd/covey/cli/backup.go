@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/node"
 	"github.com/covey-dev/covey/node/client"
@@ -103,7 +104,10 @@ voters are permanently lost: changes that only they stored are discarded, and th
 IDs can never rejoin.
 
 Stop the surviving node with the longest log and run the command there. Without --yes,
-it is a dry run.`,
+it is a dry run.
+
+On a cluster's only node, it also rebuilds damaged Raft files from the readable data,
+and reports which log entries are lost.`,
 		Example: "  covey recover --data-dir /var/lib/covey\n  covey recover --yes",
 		Args:    none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -123,6 +127,10 @@ it is a dry run.`,
 			for _, id := range report.Removed {
 				t.row("retired node ID", id)
 			}
+			for _, s := range report.Salvaged {
+				t.row("damage", s.Damage)
+				t.row("salvage", describeSalvage(s))
+			}
 			if report.Backup != "" {
 				t.row("old log kept in", report.Backup)
 			}
@@ -139,4 +147,16 @@ it is a dry run.`,
 	d.logFlags(cmd.Flags())
 	cmd.Flags().BoolVarP(&apply, "yes", "y", false, yesHelp)
 	return cmd
+}
+
+func describeSalvage(s *raftgroup.Salvaged) string {
+	switch {
+	case s.Kept == 0:
+		return "all queues, streams, buckets and tables are lost; restore a backup instead if you have one"
+	case s.Written == 0:
+		return fmt.Sprintf("keeps the log up to entry %d; the last entry written is unknown", s.Kept)
+	case s.Kept < s.Written:
+		return fmt.Sprintf("any writes in entries %d to %d are lost", s.Kept+1, s.Written)
+	}
+	return "keeps all data"
 }

@@ -106,7 +106,8 @@ func explainFailure(w io.Writer, err error) {
 	}
 	if errors.Is(err, raftgroup.ErrNoRepair) {
 		fmt.Fprintln(w, "If the cluster has other voters, start them and then this node, which repairs itself. If they cannot form a quorum,\n"+
-			"run 'covey recover' on an undamaged node. If there is none, move the data directory aside and run 'covey restore BACKUP'.")
+			"run 'covey recover' on an undamaged node. On a cluster's only node, 'covey recover' shows what it can salvage.\n"+
+			"To use a backup instead, move the data directory aside and run 'covey restore FILE'.")
 		return
 	}
 	if errors.Is(err, integrity.ErrDamaged) {

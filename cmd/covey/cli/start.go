@@ -137,6 +137,7 @@ restart a node with different labels, it stops running functions that no longer 
 		Example: `  covey start --init
   covey start --join @join.token
   covey start --data-dir /srv/covey --api :8080 --advertise 10.0.0.7
+  covey start --seed 10.1.0.7
   covey start --node-label disk=ssd --node-label zone=a
   COVEY_JOIN=TOKEN covey start --config /etc/covey/node.yaml`,
 		Args: none,
@@ -152,6 +153,8 @@ restart a node with different labels, it stops running functions that no longer 
 	cmd.Flags().BoolVar(&d.cfg.Init, "init", false, "create a new cluster")
 	cmd.Flags().StringVar(&d.cfg.Join, "join", "", "token for joining an existing cluster (or @FILE)")
 	configurable(cmd.Flags(), "join")
+	cmd.Flags().StringSliceVar(&d.cfg.Seeds, "seed", nil, "gossip address of another node, for when all addresses have changed (`HOST[:PORT]`, repeatable)")
+	configurable(cmd.Flags(), "seed")
 	return cmd
 }
 

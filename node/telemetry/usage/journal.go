@@ -18,6 +18,7 @@ import (
 
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/fsync"
+	"github.com/covey-dev/covey/internal/integrity"
 )
 
 const (
@@ -72,7 +73,7 @@ func Open(cfg Config, m *Meter) (*Journal, error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create usage directory: %w", err)
 	}
-	past, err := read(j.path)
+	past, err := read(j.path, cfg.Logger)
 	if err != nil {
 		return nil, fmt.Errorf("read usage journal: %w", err)
 	}
@@ -83,8 +84,8 @@ func Open(cfg Config, m *Meter) (*Journal, error) {
 	return j, nil
 }
 
-// read returns the latest record of each hour. It ignores a torn last line.
-func read(path string) ([]Hour, error) {
+// read returns the latest record of each hour. It skips torn and damaged lines.
+func read(path string, log zerolog.Logger) ([]Hour, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -98,7 +99,9 @@ func read(path string) ([]Hour, error) {
 	lines.Buffer(nil, 64<<20)
 	for lines.Scan() {
 		var h Hour
-		if json.Unmarshal(lines.Bytes(), &h) != nil {
+		data, ok := integrity.Unseal(append(slices.Clone(lines.Bytes()), '\n'))
+		if !ok || json.Unmarshal(data, &h) != nil {
+			log.Info().Str("file", path).Msg("skipping a torn or damaged usage record")
 			continue
 		}
 		hours = slices.DeleteFunc(hours, func(o Hour) bool { return o.Boot == h.Boot && o.Start == h.Start })
@@ -224,14 +227,15 @@ func (j *Journal) rewrite() error {
 	return nil
 }
 
-// encode returns one line of JSON per hour.
+// encode returns one line of JSON and a checksum per hour.
 func encode(hours []Hour) ([]byte, error) {
 	var lines bytes.Buffer
-	enc := json.NewEncoder(&lines)
 	for _, h := range hours {
-		if err := enc.Encode(h); err != nil {
+		data, err := json.Marshal(h)
+		if err != nil {
 			return nil, fmt.Errorf("encode usage: %w", err)
 		}
+		lines.Write(integrity.Seal(data))
 	}
 	return lines.Bytes(), nil
 }

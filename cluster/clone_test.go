@@ -1,0 +1,108 @@
+package cluster_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+
+	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/clustertest"
+	"github.com/covey-dev/covey/internal/testenv"
+)
+
+// patient keeps a busy machine from making a peer look unreachable.
+func patient(c *cluster.Config) {
+	c.Timings.Raft.Dial, c.Timings.Raft.Repair = testenv.Timeout/4, testenv.Timeout
+}
+
+// cloneOf copies a stopped node's data directory, and starts the node again.
+func cloneOf(t *testing.T, fleet *clustertest.Fleet, n *clustertest.Node) *clustertest.Node {
+	t.Helper()
+	n.Kill()
+	clone := fleet.Empty()
+	if err := os.CopyFS(clone.Dir(), os.DirFS(n.Dir())); err != nil {
+		t.Fatal(err)
+	}
+	n.Start()
+	awaitSeen(t, fleet.Nodes()[0], n)
+	return clone
+}
+
+// awaitSeen waits until by knows n's current process.
+func awaitSeen(t *testing.T, by, n *clustertest.Node) {
+	t.Helper()
+	testenv.Eventually(t, "see the node", func() error {
+		peers := by.Cluster().Peers()
+		for _, p := range peers {
+			if p.Alive && p.PeerAddress == n.Cluster().PeerAddress() && p.Boot == n.Cluster().Boot() {
+				return nil
+			}
+		}
+		return fmt.Errorf("peers are %+v", peers)
+	})
+}
+
+func TestCloneIsRefusedAndAnOldCopyIsRepaired(t *testing.T) {
+	t.Parallel()
+	fleet := clustertest.Start(t, 2, clustertest.Tune(patient))
+	fleet.AwaitSettled()
+	original := fleet.Nodes()[1]
+	clone := cloneOf(t, fleet, original)
+	if err := clone.TryStart(); !errors.Is(err, cluster.ErrCloned) {
+		t.Fatalf("start beside the original: %v", err)
+	}
+	original.Kill()
+	clone.Start()
+	if _, err := os.Stat(filepath.Join(clone.Dir(), "raft/control.damaged-1")); err != nil {
+		t.Errorf("the old copy kept its log: %v", err)
+	}
+	awaitSeen(t, fleet.Nodes()[0], clone)
+	fleet.AwaitSettled()
+}
+
+// The clone starts while it cannot reach any peer port, with the higher boot number.
+func TestOriginalOutlivesItsClone(t *testing.T) {
+	t.Parallel()
+	var (
+		cut   atomic.Bool
+		clone *clustertest.Node
+	)
+	fleet := clustertest.Start(t, 2, clustertest.Tune(func(c *cluster.Config) {
+		if dial := c.Dial; clone != nil && c.DataDir == clone.Dir() {
+			c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+				if cut.Load() {
+					return nil, errors.New("no route")
+				}
+				return dial(ctx, address)
+			}
+		}
+	}))
+	fleet.AwaitSettled()
+	leader, original := fleet.Nodes()[0], fleet.Nodes()[1]
+	clone = cloneOf(t, fleet, original)
+	cut.Store(true)
+	clone.Start()
+	clone.Kill()
+	clone.Start()
+	awaitSeen(t, leader, clone)
+	cut.Store(false)
+	testenv.Eventually(t, "stop the clone", func() error {
+		if err := clone.Err(); !errors.Is(err, cluster.ErrCloned) {
+			return fmt.Errorf("Run returned %w", err)
+		}
+		return nil
+	})
+	clone.Kill()
+	awaitSeen(t, leader, original)
+	testenv.Eventually(t, "replicate to the original", func() error {
+		if id, _ := original.Cluster().Group().Leader(); id == "" {
+			return errors.New("it has no leader")
+		}
+		return clustertest.PutLimits(t.Context(), original, "app", 7)
+	})
+}

@@ -1,0 +1,140 @@
+package raftgroup
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/covey-dev/covey/internal/integrity"
+	"github.com/covey-dev/covey/internal/logadapt"
+)
+
+// Salvaged describes what is left of a damaged group.
+type Salvaged struct {
+	// Damage names the file.
+	Damage string
+	// Kept is the last entry that survives. Written is the last one that the group had
+	// stored, or 0 if that is unknown. Not every entry is a write by a user.
+	Kept, Written Index
+}
+
+// Salvage rebuilds the damaged directory of a cluster's only node, after copying it to
+// cfg.Backup. It keeps the state machine, which has applied the log up to the given index,
+// and for a DiskFSM all later entries up to the first unreadable one. It may be repeated
+// after a crash.
+func Salvage(ctx context.Context, cfg RecoverConfig, applied Index, cause error) (*Salvaged, error) {
+	var old mark
+	cfg.MarkFile = markPath(cfg.MarkFile, cfg.Dir)
+	if data, err := integrity.ReadFile(cfg.MarkFile); err == nil {
+		_, _ = binary.Decode(data, binary.LittleEndian, &old) // the checksum has matched
+	}
+	s := &Salvaged{Damage: cause.Error(), Kept: applied, Written: Index(max(old.Last, old.Snapshot))}
+	if !cfg.DryRun {
+		if err := errors.Join(os.MkdirAll(cfg.Dir, 0o700), copyDir(ctx, cfg.Dir, cfg.Backup)); err != nil {
+			return nil, fmt.Errorf("back up %s: %w", cfg.Dir, err)
+		}
+	}
+	err := s.replay(&cfg)
+	if err == nil && !cfg.DryRun {
+		err = cfg.rebuild(old, uint64(max(s.Kept, s.Written, 1)))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("salvage %s: %w", cfg.Dir, err)
+	}
+	return s, nil
+}
+
+// replay applies the entries that continue the state. It searches for each by its index,
+// so damage in earlier entries does not hide it.
+func (s *Salvaged) replay(cfg *RecoverConfig) error {
+	s.Kept = cfg.skipToSnapshot(s.Kept)
+	names, err := fs.Glob(os.DirFS(cfg.Dir), entriesDir+"/*.log")
+	for _, name := range names {
+		data, _ := os.ReadFile(filepath.Join(cfg.Dir, name)) // use as much as is readable
+		for err == nil && len(data) > frameSize {
+			at := bytes.Index(data[frameSize:], binary.LittleEndian.AppendUint64(nil, uint64(s.Kept+1)))
+			if at < 0 {
+				break
+			}
+			var e raft.Log
+			size, ok := decodeEntry(data[at:], &e)
+			if data = data[at+max(size, 1):]; !ok {
+				continue
+			}
+			if s.Kept++; e.Type == raft.LogCommand && !cfg.DryRun {
+				_, err = cfg.DiskFSM.Apply([]Entry{{Index: s.Kept, Data: e.Data}})
+			}
+		}
+	}
+	return err
+}
+
+// skipToSnapshot advances applied past compacted entries that held no commands.
+func (c *RecoverConfig) skipToSnapshot(applied Index) Index {
+	snaps, err := openSnapshots(c.Dir, nil, logadapt.NewHCLog(c.Logger, "raft-snapshot"))
+	if err != nil {
+		return applied
+	}
+	all, _ := snaps.List()
+	for _, meta := range all {
+		if _, r, err := snaps.openChecked(meta.ID); err == nil {
+			if kind, index, _ := readHeader(r); kind == markedState && index <= applied {
+				applied = max(applied, Index(meta.Index))
+			}
+			_ = r.Close()
+		}
+	}
+	return applied
+}
+
+// rebuild replaces the log with one snapshot of the state machine.
+func (c *RecoverConfig) rebuild(old mark, index uint64) error {
+	var fsm raft.FSM = newFSMAdapter(c.FSM)
+	if c.DiskFSM != nil {
+		fsm = newDiskAdapter(c.DiskFSM, nil, nil)
+	}
+	state, err := fsm.Snapshot()
+	if err != nil {
+		return err
+	}
+	defer state.Release()
+	old.Phase = discarded
+	if err := integrity.WriteFile(c.MarkFile, old.encode()); err != nil {
+		return err
+	}
+	if err := errors.Join(os.RemoveAll(filepath.Join(c.Dir, entriesDir)), os.RemoveAll(filepath.Join(c.Dir, snapshotsDir))); err != nil {
+		return err
+	}
+	snaps, err := openSnapshots(c.Dir, c.DiskFSM, logadapt.NewHCLog(c.Logger, "raft-snapshot"))
+	if err != nil {
+		return err
+	}
+	const term = 1 // no other node remembers a later one
+	_, legacy := raft.NewInmemTransport("")
+	alone := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(c.ID), Address: raft.ServerAddress(c.Advertise)}}}
+	sink, err := snaps.Create(raft.SnapshotVersionMax, index, term, alone, 1, legacy)
+	if err != nil {
+		return err
+	}
+	if err := state.Persist(sink); err != nil {
+		return errors.Join(err, sink.Cancel())
+	}
+	if err := sink.Close(); err != nil {
+		return err
+	}
+	if err := integrity.WriteFile(c.MarkFile, mark{Snapshot: index, RemovedIn: term}.encode()); err != nil {
+		return err
+	}
+	store, err := c.open()
+	if err != nil {
+		return err
+	}
+	return store.Close()
+}

@@ -1,0 +1,95 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/cluster/raftgroup"
+	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/store"
+	"github.com/covey-dev/covey/internal/fsync"
+	"github.com/covey-dev/covey/internal/integrity"
+)
+
+// bootstrapFile makes a node bootstrap the group even though the cluster originally
+// chose another node.
+const bootstrapFile = "bootstrap"
+
+// RecoverConfig configures recovery of the events group after a permanent loss of
+// quorum. The daemon must be stopped.
+type RecoverConfig struct {
+	// Dir is the group's directory, and MarkFile its mark; see raftgroup.Config.
+	Dir, MarkFile string
+	// Self is this node, with its peer address.
+	Self raftgroup.Server
+	// Alone means that the cluster has no other node. Only then is a damaged replica
+	// salvaged.
+	Alone bool
+	// Backup is the path to which Dir is copied first. It must not exist.
+	Backup string
+	// DryRun only checks the replica and reports what a salvage would keep.
+	DryRun bool
+	Logger zerolog.Logger
+}
+
+// Recover makes this node the only voter in the events group. If the node has no event
+// data, the group starts empty. The result is nil unless the replica was damaged.
+func Recover(ctx context.Context, cfg RecoverConfig) (*raftgroup.Salvaged, error) {
+	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
+		return nil, fmt.Errorf("recover events: %w", err)
+	}
+	path := filepath.Join(cfg.Dir, stateFile)
+	m, err := store.Open(path)
+	var damage error
+	if cfg.Alone && errors.Is(err, integrity.ErrDamaged) {
+		if damage = err; cfg.DryRun {
+			return raftgroup.Salvage(ctx, cfg.group(nil), 0, damage)
+		}
+		if err = fsync.Rename(path, integrity.AsidePath(path)); err == nil {
+			m, err = store.Open(path)
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("recover events: %w", err)
+	}
+	group := cfg.group(replica{store: m, onApplied: func([]*eventspb.Txn, []*eventspb.TxnResult) {}})
+	var salvaged *raftgroup.Salvaged
+	if err = damage; err == nil {
+		err = recoverIntact(ctx, group)
+	}
+	if cfg.Alone && errors.Is(err, integrity.ErrDamaged) {
+		salvaged, err = raftgroup.Salvage(ctx, group, group.DiskFSM.Applied(), err)
+	}
+	if err := errors.Join(err, m.Close()); err != nil {
+		return nil, fmt.Errorf("recover events: %w", err)
+	}
+	return salvaged, nil
+}
+
+func recoverIntact(ctx context.Context, group raftgroup.RecoverConfig) error {
+	_, err := raftgroup.Recover(ctx, group)
+	switch {
+	case !errors.Is(err, raftgroup.ErrEmpty):
+		return err
+	case group.DryRun:
+		group.Logger.Warn().Msg("no local event store: queues, streams, buckets and tables will start empty")
+		return nil
+	}
+	// An earlier repair may have left a term, which would prevent the bootstrap.
+	if err := errors.Join(os.RemoveAll(group.Dir), os.RemoveAll(group.MarkFile), os.Mkdir(group.Dir, 0o700)); err != nil {
+		return err
+	}
+	return fsync.WriteFile(filepath.Join(group.Dir, bootstrapFile), nil)
+}
+
+func (c *RecoverConfig) group(state raftgroup.DiskFSM) raftgroup.RecoverConfig {
+	return raftgroup.RecoverConfig{
+		Dir: c.Dir, MarkFile: c.MarkFile, ID: c.Self.ID, Advertise: c.Self.Addr, Voters: []raftgroup.Server{c.Self},
+		SegmentedLog: true, DiskFSM: state, DryRun: c.DryRun, Backup: c.Backup, Logger: c.Logger,
+	}
+}

@@ -1,0 +1,36 @@
+package node_test
+
+import (
+	"fmt"
+	"os"
+	"testing"
+
+	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/test/nodetest"
+)
+
+func TestReinstalledMachineRegainsBothVotes(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 3)
+	cl, n := c.Client(c.Nodes[0]), c.Nodes[2]
+	defer cl.Close()
+	awaitHealthy := func(voters, tolerance int) {
+		t.Helper()
+		testenv.Eventually(t, "healthy voters", func() error {
+			s, err := cl.Status(t.Context())
+			if err == nil && (s.FaultTolerance != tolerance || s.Groups[0].Healthy != voters || s.Groups[1].Healthy != voters) {
+				err = fmt.Errorf("fault tolerance %d with %+v", s.FaultTolerance, s.Groups)
+			}
+			return err
+		})
+	}
+	awaitHealthy(3, 1)
+	n.Stop()
+	awaitHealthy(2, 0)
+	if err := os.Rename(n.Config.DataDir, n.Config.DataDir+".lost"); err != nil {
+		t.Fatal(err)
+	}
+	n.Config.Join = c.JoinToken()
+	n.Start()
+	awaitHealthy(3, 1)
+}
