@@ -52,7 +52,8 @@ func openFile(dir string) (*raftboltdb.BoltStore, error) {
 	return store, nil
 }
 
-// openBolt opens a file that is new or has passed boltfile.Verify.
+// openBolt opens a file that is new or has passed boltfile.Verify. raft-boltdb commits
+// while it opens, which also syncs anything that a killed process left unsynced.
 func openBolt(dir string) (*boltLog, error) {
 	db, err := openFile(dir)
 	if err != nil {

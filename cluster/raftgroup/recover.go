@@ -138,6 +138,10 @@ func (c *RecoverConfig) inspect() (*RecoverReport, error) {
 			return nil, fmt.Errorf("recover: %w", err)
 		}
 	}
+	if m := logs.mark.get(); max(m.Last, m.Snapshot) < m.RemovedAt {
+		c.Logger.Warn().Str("dir", c.Dir).Uint64("index", max(m.Last, m.Snapshot)).Uint64("committed", m.RemovedAt).
+			Msg("this replica has not caught up since its repair, so recovering from it loses acknowledged writes")
+	}
 	if last == 0 && meta == nil {
 		return nil, fmt.Errorf("recover %s: %w", c.Dir, ErrEmpty)
 	}

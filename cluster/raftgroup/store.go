@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/covey-dev/covey/internal/fsync"
 	"github.com/covey-dev/covey/internal/integrity"
 )
 
@@ -73,7 +74,8 @@ func openSnapshots(dir string, disk DiskFSM, logger hclog.Logger) (snapshots, er
 	for _, name := range unfinished {
 		err = errors.Join(err, os.RemoveAll(filepath.Join(s.dir, name)))
 	}
-	return s, err
+	// A crash may also have come between the rename of a snapshot and its sync.
+	return s, errors.Join(err, fsync.SyncDir(s.dir), fsync.SyncDir(dir))
 }
 
 // snapshotReader is an open snapshot that knows its index.

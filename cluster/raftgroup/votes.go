@@ -126,9 +126,10 @@ func rankVoters(all []candidate, replace time.Duration) (voters, standbys []cand
 
 // dropOne makes an even count odd by dropping the last of keep, which is a voter that is
 // due for replacement or else a promotion. A voter in good standing stays: while one of
-// three is being repaired, every write must still reach two disks.
+// three is being repaired, every write must still reach two disks, even if the second is
+// draining.
 func dropOne(keep []candidate, replace time.Duration) []candidate {
-	if last := keep[len(keep)-1]; last.role == Voter && last.keepsVote(replace) {
+	if last := keep[len(keep)-1]; last.role == Voter && (last.keepsVote(replace) || len(keep) == 2 && last.known && last.healthy) {
 		return keep
 	}
 	return keep[:len(keep)-1]

@@ -55,6 +55,7 @@ func TestPlanVotes(t *testing.T) {
 		{"a new standby is not promoted yet", "a:V* b:S c:S+", "", ""},
 		{"an interrupted pair is completed", "a:V* b:V c:S", "c", ""},
 		{"two voters stay while the third is repaired", "a:V* b:V c:S+", "", ""},
+		{"even if one of them is draining", "a:V* b:V~ c:S+", "", ""},
 		{"a reinstalled machine replaces its former selves", "a:V* b:V c:V! d:S e:S! f:O! g:O!", "d", "c"},
 		{"three of six", "a:V* b:V c:V d:S e:S f:O", "", ""},
 		{"seven nodes: two more", "a:V* b:V c:V d:S e:S f:O g:O", "d e", ""},
@@ -175,7 +176,7 @@ func TestVotesSettle(t *testing.T) {
 			for _, id := range demote {
 				change(id, Standby)
 			}
-			if n := len(votersOf(all)); n%2 == 0 && slices.ContainsFunc(all, func(c candidate) bool { return c.role == Voter && !c.keepsVote(testReplace) }) {
+			if n := len(votersOf(all)); n%2 == 0 && n > 2 && slices.ContainsFunc(all, func(c candidate) bool { return c.role == Voter && !c.keepsVote(testReplace) }) {
 				t.Fatalf("rests on %d voters: %+v", n, all)
 			}
 			if slices.Contains(demote, "n0") {

@@ -101,7 +101,8 @@ func (c *cluster) checkData() error {
 	return err
 }
 
-// A soak run tries every damage on every file. Otherwise each file gets one of them.
+// A soak run tries every damage on every file. Otherwise each file gets one of them,
+// after either a kill or a clean stop.
 func TestDamageGivesCompleteDataOrNamesTheFile(t *testing.T) {
 	t.Parallel()
 	for round, end := range []func(*node){(*node).kill, (*node).stop} {
@@ -109,7 +110,7 @@ func TestDamageGivesCompleteDataOrNamesTheFile(t *testing.T) {
 		for i, name := range slices.Sorted(maps.Keys(image.files)) {
 			damages := testenv.Damages(image.files[name], 3)
 			for j, d := range damages {
-				sampled := j == (i+3*round)%len(damages) && (round == 0 || strings.HasPrefix(name, "raft/"))
+				sampled := j == i%len(damages) && i%2 == round
 				if testenv.Size(sampled, true) {
 					t.Run(fmt.Sprintf("%s/%s/%s", []string{"killed", "stopped"}[round], name, d.Name), func(t *testing.T) {
 						t.Parallel()
