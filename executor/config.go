@@ -21,9 +21,6 @@ import (
 	"github.com/covey-dev/covey/plugins"
 )
 
-// fallbackMemory is used when the machine's memory cannot be determined.
-const fallbackMemory = 1 << 30
-
 // Config configures an Executor. Start from DefaultConfig.
 type Config struct {
 	// DataDir is the node's data directory; logs go to DataDir/logs. Required,
@@ -59,7 +56,8 @@ type Config struct {
 	Meter func(plugins.Usage)
 
 	// Memory bounds the sum of all instances' memory limits, in bytes. The default is
-	// 80% of the machine's memory. Too low a value evicts instances early and refuses
+	// 80% of the machine's memory or of the daemon's cgroup limit.
+	// Too low a value evicts instances early and refuses
 	// calls; too high a value risks the OOM killer.
 	Memory int64
 	// Starts is the base limit on concurrent instance starts. The default is the number
@@ -86,7 +84,7 @@ type Config struct {
 // Code.
 func DefaultConfig() Config {
 	return Config{
-		Memory:       machineMemory() / 5 * 4,
+		Memory:       budget.Memory(os.DirFS("/")) / 5 * 4,
 		Starts:       max(2, runtime.GOMAXPROCS(0)),
 		StartTimeout: 10 * time.Second,
 		MaxBody:      6 << 20,

@@ -286,6 +286,7 @@ func (in *instance) removeDead(cause error) {
 	}
 	// Releasing the memory any earlier would overcommit it.
 	if in.reserved {
+		p.holders.Add(-1)
 		p.e.memory.release(p.key, in.spec.Memory, in.yielding, time.Now())
 	}
 	close(in.dead)

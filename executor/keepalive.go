@@ -178,13 +178,20 @@ func (p *pool) idlestLocked() *instance {
 	return idlest
 }
 
+// inUseFor is how long after a call a version's only instance is safe from versions that
+// are scaling out. Their long calls could otherwise take all the memory between two of its own.
+const inUseFor = 10 * time.Second
+
 // idlePriority returns the keep-alive priority of the least recently used idle
 // instance. It returns false if no instance can be evicted.
-func (p *pool) idlePriority() (float64, bool) {
+func (p *pool) idlePriority(extra bool) (float64, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	in := p.idlestLocked()
 	if in == nil || int(p.ready.Load()) <= p.minInstancesLocked(time.Now()) {
+		return 0, false
+	}
+	if extra && p.ready.Load() == 1 && time.Since(in.lastUsed) < inUseFor {
 		return 0, false
 	}
 	return keepalive.Priority(in.clock, in.calls, p.meanCold, in.spec.Memory), true

@@ -127,13 +127,13 @@ func (l *memoryBudget) evicted(priority float64) {
 // reserve reserves memory for an instance, evicting idle instances in priority order as
 // needed. It returns false if nothing more can be evicted or another version is first
 // in line.
-func (e *Executor) reserve(ctx context.Context, key Key, memory int64) bool {
+func (e *Executor) reserve(ctx context.Context, key Key, memory int64, extra bool) bool {
 	for {
 		taken, next := e.memory.reserve(key, memory, time.Now())
 		if taken || !next {
 			return taken
 		}
-		victim := e.evictOne()
+		victim := e.evictOne(extra)
 		if victim == nil {
 			return false
 		}
@@ -146,12 +146,13 @@ func (e *Executor) reserve(ctx context.Context, key Key, memory int64) bool {
 }
 
 // evictOne stops and returns the idle instance with the lowest priority, or nil.
-func (e *Executor) evictOne() *instance {
+// extra is true if the memory is for a version that already has an instance.
+func (e *Executor) evictOne(extra bool) *instance {
 	for {
 		var victim *pool
 		lowest := math.Inf(1)
 		for _, p := range *e.pools.Load() {
-			if v, ok := p.idlePriority(); ok && v < lowest {
+			if v, ok := p.idlePriority(extra); ok && v < lowest {
 				victim, lowest = p, v
 			}
 		}

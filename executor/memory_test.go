@@ -201,3 +201,18 @@ func TestCancelledMemoryWaitEvictsNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestScalingOutSparesAnotherFunctionsOnlyInstance(t *testing.T) {
+	onFakes(t, func(cfg *Config, l *fakeLauncher) {
+		cfg.Memory, l.handler = 3*testSpec().Memory, byRequestID
+	}, func(t *testing.T, r *rig) {
+		r.crowd(t, testSpec(), 1, nil)
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() { r.crowd(t, testSpec(func(s *Spec) { s.Function = "greedy" }), 4, nil) })
+		time.Sleep(time.Second)
+		if resp, err := r.Invoke(t.Context(), testSpec(), request("r")); err != nil || resp.Cold {
+			t.Errorf("got %+v, %v, want a warm call", resp, err)
+		}
+	})
+}

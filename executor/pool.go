@@ -32,6 +32,8 @@ type pool struct {
 	// after a crash. Both are written under mu.
 	measured atomic.Int32
 	isolated atomic.Bool
+	// holders counts the instances that hold memory or are trying to reserve it.
+	holders atomic.Int32
 	// warm is the last value passed to OnWarm. Only Run's goroutine uses it.
 	warm bool
 

@@ -49,7 +49,8 @@ func (in *instance) start() error {
 	if !p.confirm(in) {
 		return errNotNeeded
 	}
-	if !e.reserve(in.ctx, p.key, in.spec.Memory) {
+	if !e.reserve(in.ctx, p.key, in.spec.Memory, p.holders.Add(1) > 1) {
+		p.holders.Add(-1)
 		return e.noMemory(in.spec)
 	}
 	in.reserved = true

@@ -65,7 +65,7 @@ type Config struct {
 	// DrainTimeout is how long a stopping node waits for running calls. A low value
 	// fails calls at every restart, and a high one lets a stuck function delay it.
 	DrainTimeout time.Duration
-	// Memory is the budget for instances, in bytes. Zero means 80% of the machine's
+	// Memory is the budget for instances, in bytes. Zero means 80% of the node's
 	// memory. A high value risks swapping and OOM kills, and a low one queues calls
 	// while memory is free.
 	Memory int64

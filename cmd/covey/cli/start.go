@@ -78,7 +78,7 @@ func (d *daemon) flags(f *pflag.FlagSet) {
 	f.DurationVar(&d.cfg.DrainTimeout, "drain-timeout", d.cfg.DrainTimeout, "how long to wait for running calls during shutdown")
 	f.DurationVar(&d.cfg.ShutdownDelay, "shutdown-delay", d.cfg.ShutdownDelay, "how long to keep serving while /readyz tells a load balancer that the node is stopping")
 	configurable(f, "shutdown-delay")
-	f.Var(&d.memory, "node-memory", "memory available to functions on this node (default 80% of the machine's)")
+	f.Var(&d.memory, "node-memory", "memory available to functions on this node (default 80% of its memory)")
 	f.Var(&d.maxBody, "max-body", "maximum size of a call's request or response")
 	f.Var(&d.inflight, "inflight-memory", "memory for requests, responses and host calls in flight (default 25% of the machine's or the cgroup's)")
 	f.IntVar(&d.cfg.MaxConnections, "max-connections", 0, "maximum number of client connections (default one per 32KiB of --inflight-memory)")
