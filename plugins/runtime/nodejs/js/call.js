@@ -11,13 +11,23 @@ const { flags, maxPayload, types } = require('./frames.js');
 
 const { kinds } = codec;
 
-// calls maps each context to its call.
-const calls = new WeakMap();
+// CallContext is a context that knows its call. A WeakMap would burden the garbage collector.
+class CallContext extends Context {
+	#call;
+
+	constructor(fields, call) {
+		super(fields);
+		this.#call = call;
+	}
+
+	static callOf(context) {
+		return context instanceof CallContext ? context.#call : undefined;
+	}
+}
 
 // runningCall returns the call of the current async context, unless it has finished.
 function runningCall() {
-	const context = shared.storage.getStore();
-	const call = context && calls.get(context);
+	const call = CallContext.callOf(shared.storage.getStore());
 	return call && !call.finished ? call : undefined;
 }
 
@@ -32,6 +42,11 @@ function attributesOf(pairs) {
 	return attributes;
 }
 
+// withType applies a default content type to a response.
+function withType({ contentType, status, attributes }, fallback) {
+	return { contentType: contentType || fallback, status, attributes };
+}
+
 class Call {
 	// runtime holds the state shared by all calls, including the session.
 	constructor(runtime, id, head, body) {
@@ -39,17 +54,16 @@ class Call {
 		this.id = id;
 		this.finished = false;
 		this.began = 0;
-		this.context = new Context({
-			...head,
-			deadline: head.remaining > 0 ? new Date(Date.now() + head.remaining) : undefined,
-			attributes: attributesOf(head.attributes),
-			payload: body,
-		});
+		// Spreading head into a new object would give each call its own hidden class,
+		// which defeats V8's inline caches.
+		head.deadline = head.remaining > 0 ? new Date(Date.now() + head.remaining) : undefined;
+		head.attributes = attributesOf(head.attributes);
+		head.payload = body;
+		this.context = new CallContext(head, this);
 		this.streaming = false;
 		this.credit = 0;
 		this.wake = null; // resumes a stream that is waiting for credit
 		this.cancelled = false;
-		calls.set(this.context, this);
 	}
 
 	run() {
@@ -108,7 +122,7 @@ class Call {
 		const { response } = this.context;
 		const stats = this.runtime.stats(this.began);
 		this.runtime.session.output.message(types.result, this.id, (w) => {
-			codec.writeResult(w, response.contentType === '' ? { ...response, contentType } : response, stats);
+			codec.writeResult(w, withType(response, contentType), stats);
 		}, body);
 		this.end();
 	}
@@ -167,7 +181,7 @@ class Call {
 		this.credit += this.runtime.session.peerWindow;
 		const none = { run: 0, init: 0, cpu: 0, peakMemory: 0 };
 		this.runtime.session.output.stream(types.result, this.id, (w) => {
-			codec.writeResult(w, response.contentType === '' ? { ...response, contentType } : response, none);
+			codec.writeResult(w, withType(response, contentType), none);
 		});
 	}
 
