@@ -48,7 +48,7 @@ generate: ## regenerate protobuf code, API types, schemas and the reference
 demo: build examples ## three nodes on loopback, a photograph through each, the leader killed (KEEP=1 leaves them running)
 	@KEEP=$(KEEP) scripts/demo
 
-bench: build examples ## the benchmark table (QUICK=1 for four minutes, PARTS=calls,runtimes for some of it)
+bench: build examples ## the benchmark table (QUICK=1 for six minutes, PARTS=defaults,calls for some of it)
 	$(GO) run ./cmd/covey-bench $(if $(QUICK),-quick) $(if $(PARTS),-parts $(PARTS))
 
 sim: ## simulate placement at 1,000 nodes (QUICK=1: a small part, in two minutes; HUGE=1: 10,000 nodes too)

@@ -53,6 +53,7 @@ func (s *slot) disarm() bool { return s.timer.Stop() }
 // slot when the call finishes, which for a stream is when the reader is done.
 func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Result, error) {
 	in, began := s.in, time.Now()
+	in.lastBegun.Store(int64(began.Sub(in.readyAt)))
 	if err := ctx.Err(); err != nil {
 		in.p.release(s, began, 0)
 		return nil, fmt.Errorf("call %s: %w: %w", in.p.key, err, plugins.ErrNotStarted)

@@ -116,6 +116,7 @@ type instance struct {
 
 	reserved   bool         // holds a memory reservation; supervisor only
 	overMemory atomic.Bool  // killed by watchMemory
+	lastBegun  atomic.Int64 // when the latest call began, as a time.Duration since readyAt
 	peak       atomic.Int64 // highest memory reading
 
 	// Guarded by p.mu.
@@ -208,6 +209,7 @@ func (in *instance) supervise() {
 		return
 	}
 	p.markReady(in)
+	p.grow() // large payloads may have left calls in the queue
 	in.watch()
 	p.mu.Lock()
 	p.detachLocked(in)

@@ -247,8 +247,7 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 	if took > 0 {
 		p.failing.succeed()
 		p.meanRun = average(p.meanRun, took)
-		// A long average, because a handler that is preempted looks slow.
-		p.meanHandler = cmp.Or(p.meanHandler, handler)
+		// A long average, because a handler that is cold or preempted looks slow.
 		p.meanHandler += (handler - p.meanHandler) / 64
 	}
 	contended := p.e.memory.contended.Load() > 0

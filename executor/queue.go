@@ -9,13 +9,13 @@ const (
 	// maxQueueBytes bounds the payloads in one queue.
 	maxQueueBytes = 128 << 20
 	// minQueueWait is the queue's time limit for all but slow functions.
-	minQueueWait = 10 * time.Second
+	minQueueWait = 15 * time.Second
 	// standingQueue is the wait beyond which a queue is more than a passing burst.
 	standingQueue = time.Second
 )
 
 // queueWait returns how long a call may wait behind other calls.
-func (s *Spec) queueWait() time.Duration { return max(minQueueWait, s.Timeout/3) }
+func (s *Spec) queueWait() time.Duration { return max(minQueueWait, s.Timeout/2) }
 
 // overloadLocked refuses a call that exceeds the queue's size, or that would only wait
 // to be shed.

@@ -23,7 +23,7 @@ func TestQueueIsBoundedByTime(t *testing.T) {
 		var wg sync.WaitGroup
 		var answered atomic.Int64
 		began := time.Now()
-		for range 1500 {
+		for range 2000 {
 			wg.Go(func() {
 				if err := r.call(t.Context(), spec, "r"); err == nil {
 					answered.Add(1)

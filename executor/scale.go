@@ -86,9 +86,9 @@ func (p *pool) scaleInputLocked(now time.Time, starting int) capacity.ScaleInput
 }
 
 const (
-	// A handler that returns within quickCall takes less time than handing the call over.
-	quickCall = 500 * time.Microsecond
-	// stalledAfter is how long an instance of such a handler may go without finishing a
+	// A handler that returns within quickCall computes rather than waits.
+	quickCall = time.Millisecond
+	// stalledAfter is how long an instance of such a handler may go without beginning a
 	// call before another is started in its place.
 	stalledAfter = 100 * time.Millisecond
 )
@@ -97,7 +97,7 @@ const (
 // keep every CPU busy. Its calls then wait for the CPU, and more processes would only
 // evict each other from the caches.
 func (p *pool) saturatedLocked(now time.Time, starting int) bool {
-	if p.meanHandler == 0 || p.meanHandler > quickCall {
+	if p.meanRun == 0 || p.meanHandler > quickCall {
 		return false
 	}
 	enough := runtime.NumCPU()
@@ -106,7 +106,7 @@ func (p *pool) saturatedLocked(now time.Time, starting int) bool {
 	}
 	working := starting
 	for in := range p.all {
-		if in.state == StateReady && now.Sub(in.lastUsed) < stalledAfter {
+		if in.state == StateReady && now.Sub(in.readyAt)-time.Duration(in.lastBegun.Load()) < stalledAfter {
 			working++
 		}
 	}

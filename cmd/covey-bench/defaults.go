@@ -16,6 +16,9 @@ import (
 // usualCallers is the load that the overload rows are compared with.
 const usualCallers = 64
 
+// warmUp is how long a new function gets that load before it is measured.
+const warmUp = 4 * time.Second
+
 // onOneNode returns a benchmark that runs part while all other nodes are drained.
 func (b *bench) onOneNode(part func(context.Context, *member) error) func(context.Context) error {
 	return func(ctx context.Context) error {
@@ -46,6 +49,12 @@ func (b *bench) defaults(runtime string) func(context.Context) error {
 		load, err := b.warmLoad(ctx, here, name)
 		if err != nil {
 			return err
+		}
+		// Instances start, and V8 needs thousands of calls in each to compile the hot path.
+		for began := time.Now(); time.Since(began) < warmUp; {
+			if _, err := load(ctx, usualCallers, 0); err != nil {
+				return err
+			}
 		}
 		hello, addr, err := startHello()
 		if err != nil {

@@ -79,7 +79,7 @@ func run(args []string) error {
 	}
 	var o options
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
-	flags.BoolVar(&o.quick, "quick", false, "run shortened benchmarks, in about four minutes")
+	flags.BoolVar(&o.quick, "quick", false, "run shortened benchmarks, in about six minutes")
 	flags.StringVar(&o.parts, "parts", "", "comma-separated name prefixes of the benchmarks to run")
 	flags.StringVar(&o.covey, "covey", "bin/covey", "the binary to measure")
 	flags.StringVar(&o.functions, "functions", "build/functions", "directory of the built examples")
