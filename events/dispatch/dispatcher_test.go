@@ -19,6 +19,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -111,6 +112,7 @@ func run(t *testing.T, test func(t *testing.T, b *fixture)) {
 		cfg.Exists = func(_ string, to Destination) bool { return b.exists(to) }
 		cfg.Ordered = func(_, queue string) bool { return queue == "ordered" }
 		cfg.Registerer = prometheus.NewRegistry()
+		cfg.Budget = budget.New(128 << 20)
 		d, err := New(cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -386,6 +388,33 @@ func TestStopReleasesMessages(t *testing.T) {
 		left := b.left(asyncF)
 		if len(left) != 1 || left[0].GetAttempt() != 1 || left[0].GetNotBeforeUnixMs() != 0 {
 			t.Errorf("left %v, want it immediately available to another node", left)
+		}
+	})
+}
+
+func TestBacklogLeavesMemoryForHostCalls(t *testing.T) {
+	run(t, func(t *testing.T, b *fixture) {
+		b.invoke = func(context.Context, *plugins.Call) (*plugins.Result, error) {
+			<-time.After(time.Second)
+			release, err := b.d.cfg.Budget.Reserve(budget.Share{Kind: budget.App, Name: "default"}, 4<<20)
+			if err != nil {
+				t.Error(err)
+				return nil, err
+			}
+			defer release()
+			<-time.After(time.Second)
+			return &plugins.Result{}, nil
+		}
+		digest, _, _ := b.Put(t.Context(), strings.NewReader("payload"))
+		for i := range 64 {
+			m := &eventspb.Message{Id: fmt.Sprint(i), Blob: digest, BlobBytes: 1 << 20, TimeUnixMs: time.Now().UnixMilli()}
+			if _, err := b.Append(t.Context(), &eventspb.Append{Queue: asyncF, Message: events.Encode(m)}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		<-time.After(time.Hour)
+		if left := b.left(asyncF); len(left) != 0 || b.invoked() != 64 {
+			t.Errorf("%d events are left after %d calls", len(left), b.invoked())
 		}
 	})
 }

@@ -38,7 +38,7 @@ func (j *job) setAll(o outcome) {
 // run determines each task's outcome. It rejects ineligible messages and invokes the
 // function with the rest.
 func (j *job) run(ctx context.Context) {
-	ctx, hold := j.d.cfg.Budget.Hold(ctx, budget.Share{Kind: budget.App, Name: j.rule.App})
+	ctx, hold := j.d.cfg.Budget.Hold(ctx, budget.Share{Kind: budget.Event, Name: j.rule.App})
 	defer hold.Release()
 	var indexes []int // indexes of the tasks to deliver
 	for i, t := range j.tasks {

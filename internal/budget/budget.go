@@ -22,8 +22,13 @@ var ErrExhausted = errors.New("too many bytes are in flight on this node")
 type Kind string
 
 const (
-	// App is an app's authenticated callers, events and host calls.
+	// App is an app's authenticated callers and host calls.
 	App Kind = "app"
+	// Event is the payloads of the events that an app is handling. The share is small,
+	// because events can wait in their queue and their handlers' host calls cannot.
+	Event Kind = "event"
+	// Key is the requests that name an existing access key, until their signature is verified.
+	Key Kind = "key"
 	// Result is the results that an app's instances are still sending. They have their
 	// own share so that new requests cannot make finished calls fail.
 	Result Kind = "result"
@@ -98,6 +103,9 @@ func (b *Budget) take(s Share, n int64) error {
 		free = min(free, b.limit/2-b.anonymous)
 	}
 	allowed := (held + free) / 2
+	if s.Kind == Event && held > 0 {
+		allowed /= 4
+	}
 	if n >= large {
 		allowed -= allowed / 8
 	}

@@ -67,6 +67,9 @@ func (h *Hold) Assign(kind Kind, name string) error {
 	return h.Take(n)
 }
 
+// Trusted reports whether the caller may reserve bytes that it has not sent yet.
+func (h *Hold) Trusted() bool { return h == nil || h.share.Kind == App }
+
 // Refused reports whether a reservation has failed.
 func (h *Hold) Refused() bool { return h.refused }
 

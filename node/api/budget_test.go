@@ -7,11 +7,14 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"testing"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/node/auth/sigv4/sigv4test"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -81,20 +84,40 @@ func TestBudgetRefusesWhatDoesNotFit(t *testing.T) {
 	}
 }
 
-func TestBudgetOverHTTP2(t *testing.T) {
+func TestStrangersCannotLockOutHTTP2Callers(t *testing.T) {
 	t.Parallel()
 	issuer := httptest.NewUnstartedServer(nil) // provides a certificate and a client that trusts it
 	issuer.EnableHTTP2 = true
 	issuer.StartTLS()
 	defer issuer.Close()
-	n, b := newFakeNode(t), budget.New(8<<20)
+	n, b := newFakeNode(t), budget.New(16<<20)
 	_, address, _ := listen(t, n, func(c *Config) { c.Budget, c.TLS = b, &tls.Config{Certificates: issuer.TLS.Certificates} })
-	for size, want := range map[int]int{100: 200, 1 << 20: 200, 5 << 20: 503} {
-		req, err := http.NewRequestWithContext(t.Context(), "POST", "https://"+address+native, bytes.NewReader(make([]byte, size)))
+	var strangers []func()
+	for i := range 1000 {
+		if release, err := b.Reserve(budget.Share{Kind: budget.Client, Name: strconv.Itoa(i)}, 1<<20>>(i/40)); err == nil {
+			strangers = append(strangers, release)
+		}
+	}
+	key := sigv4test.Signer{ID: "CVKATEST", Secret: n.accessKey("CVKATEST", "", nil, clusterpb.Scope_SCOPE_INVOKE)}
+	token := func(r *http.Request, _ []byte) { r.Header.Set("Authorization", "Bearer "+n.deployer) }
+	const lambda = "/2015-03-31/functions/echo/invocations"
+	for _, c := range []struct {
+		path       string
+		sign       func(*http.Request, []byte)
+		size, want int
+	}{
+		{native, token, 100, 200},
+		{native, token, 1 << 20, 200},
+		{lambda, key.Sign, 100 << 10, 200},
+		{lambda, sigv4test.Signer{ID: "CVKAUNKNOWN"}.Sign, 0, 503},
+		{native, token, 5 << 20, 503},
+	} {
+		size, want, body := c.size, c.want, bytes.Repeat([]byte("1"), c.size)
+		req, err := http.NewRequestWithContext(t.Context(), "POST", "https://"+address+c.path, bytes.NewReader(body))
 		if err != nil {
 			t.Fatal(err)
 		}
-		req.Header.Set("Authorization", "Bearer "+n.deployer)
+		c.sign(req, body)
 		resp, err := issuer.Client().Do(req)
 		if err != nil {
 			t.Fatal(err)
@@ -104,6 +127,33 @@ func TestBudgetOverHTTP2(t *testing.T) {
 			t.Errorf("%d bytes: %s %s with %d bytes", size, resp.Proto, resp.Status, got)
 		}
 	}
+	for _, release := range strangers {
+		release()
+	}
 	issuer.Client().CloseIdleConnections()
 	testenv.Until(t, "everything is released", func() bool { return b.Used() == 0 })
+}
+
+func TestUnfinishedBodiesLeavePublicRoutesOpen(t *testing.T) {
+	t.Parallel()
+	_, n := newRouteServer(t)
+	_, address, _ := listen(t, n, func(c *Config) { c.Budget = budget.New(2 << 20) })
+	status := func(request string) int {
+		c := dial(t, address)
+		c.send("%s", request)
+		resp, _ := c.response()
+		return resp.StatusCode
+	}
+	const post = "POST /app/default/files/x HTTP/1.1\r\nHost: x\r\n"
+	const silent = post + "Expect: 100-continue\r\nContent-Length: 1048576\r\n\r\n"
+	if got := status(silent); got != 100 {
+		t.Errorf("bytes that have not arrived were charged: %d", got)
+	}
+	if got := status(post + "Content-Length: 32768\r\n\r\n" + strings.Repeat("x", 32768)); got != 200 {
+		t.Errorf("a complete body got %d", got)
+	}
+	testenv.Until(t, "the address has used up its share", func() bool { return status(silent) == 503 })
+	if got := status("GET /app/default/orders/1 HTTP/1.1\r\nHost: x\r\n\r\n"); got != 200 {
+		t.Errorf("a GET got %d", got)
+	}
 }

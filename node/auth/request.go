@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 )
@@ -45,6 +46,9 @@ func (q *Verifier) Object(r *http.Request) (Principal, *sigv4.Body, error) {
 func (q *Verifier) Signed(r *http.Request, service string, read func() ([]byte, error)) (Principal, []byte, error) {
 	principal, claim, day, err := q.signer(r, service)
 	if err != nil {
+		return Principal{}, nil, err
+	}
+	if err := budget.From(r.Context()).Assign(budget.Key, string(principal.ID)); err != nil {
 		return Principal{}, nil, err
 	}
 	body, err := read()

@@ -170,7 +170,7 @@ func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 	}
 	app := view.App(ver.Key.App)
 	if err := app.CheckBody(len(r.call.Body)); err != nil {
-		return nil, fmt.Errorf("%w: %w", frame.ErrTooLarge, err)
+		return nil, fmt.Errorf("%w: %w: %w", plugins.ErrNotStarted, frame.ErrTooLarge, err)
 	}
 	leave, err := p.limits.enter(app, r.target.name)
 	if err != nil {

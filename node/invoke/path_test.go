@@ -517,3 +517,13 @@ func TestFloodOfRefusalsIsDelayed(t *testing.T) {
 		}
 	})
 }
+
+// The dispatcher splits a batch only if it is sure that the call did not start.
+func TestOversizedPayloadDoesNotStart(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t, nil)
+	w.store.Do(&clusterpb.Command{Op: &clusterpb.Command_PutLimits{PutLimits: &clusterpb.PutLimits{App: "default", Limits: &clusterpb.Limits{BodyBytes: 1}}}})
+	if _, err := w.invoke(&plugins.Call{Body: []byte("xx")}); !errors.Is(err, frame.ErrTooLarge) || !errors.Is(err, plugins.ErrNotStarted) {
+		t.Errorf("got %v", err)
+	}
+}

@@ -41,11 +41,19 @@ func TestSoakGreedyNeighbors(t *testing.T) {
 func greedyNeighbors(t *testing.T, duration time.Duration) {
 	testenv.Root(t)
 	n := newNode(t, "node-1")
-	peakFile := n.limitMemory(512 << 20)
+	limited, peakFile := n.limitMemory(512 << 20)
 	n.mountDisk("400m")
-	n.start("--init", "--node-memory", "0") // undoes the harness's setting
+	// Unlike a real disk, tmpfs counts as its writer's memory. Write the reserve file and
+	// the code from outside the cgroup.
+	n.start("--init")
 	c := &cluster{t: t, nodes: []*node{n}, token: adminToken(t, n)}
 	deployNeighbors(c)
+	n.kill()
+	n.bin = limited
+	n.start("--node-memory", "0") // undoes the harness's setting
+	for _, op := range modestWork(t.Context(), c.once()) {
+		testenv.Poll(t, op)
+	}
 
 	ctx, stop := context.WithTimeout(t.Context(), duration+2*testenv.Timeout)
 	var load sync.WaitGroup
@@ -71,10 +79,13 @@ func greedyNeighbors(t *testing.T, duration time.Duration) {
 		})
 	}
 	end := time.Now().Add(duration)
-	for _, metric := range []string{`inflight_refused_total{share="public"}`, `inflight_refused_total{share="app"}`, `quota_refused_total{app="bad"}`} {
+	for _, metric := range []string{`inflight_refused_total{share="client"}`, `inflight_refused_total{share="app"}`, `quota_refused_total{app="bad"}`} {
 		testenv.Until(t, "the attack shows in "+metric, func() bool { return strings.Contains(c.metricsText(), metric) })
 	}
 	<-time.After(time.Until(end))
+	for total.Load() < 1000 && ctx.Err() == nil { // fewer cannot show 99.9%
+		backoff.Sleep(ctx, 100*time.Millisecond)
+	}
 	stop()
 	load.Wait()
 
@@ -154,9 +165,9 @@ func attack(ctx context.Context, c *cluster, repeat func(int, time.Duration, fun
 	repeat(1, 20*time.Millisecond, func() { _, _ = cl.Invoke(ctx, &client.Call{App: "bad", Function: "storer", Body: []byte("store")}) })
 }
 
-// limitMemory makes the daemon start in a cgroup, which also holds its instances. It
-// returns the file with the cgroup's peak usage.
-func (n *node) limitMemory(limit int) (peakFile string) {
+// limitMemory returns a program that runs the daemon and its instances in a cgroup, and
+// the file with the cgroup's peak usage.
+func (n *node) limitMemory(limit int) (bin, peakFile string) {
 	parent, limitFile, peakFile := "/sys/fs/cgroup", "memory.max", "memory.peak"
 	own, _ := os.ReadFile("/proc/self/cgroup")
 	if v1 := regexp.MustCompile(`:memory:(.*)`).FindSubmatch(own); v1 != nil {
@@ -170,12 +181,12 @@ func (n *node) limitMemory(limit int) (peakFile string) {
 		testenv.Missing(n.t, "a writable memory cgroup: "+err.Error())
 	}
 	n.t.Cleanup(func() { testenv.Eventually(n.t, "remove the cgroup", func() error { return removeCgroup(dir) }) })
-	n.bin = filepath.Join(n.t.TempDir(), "limited")
+	bin = filepath.Join(n.t.TempDir(), "limited")
 	script := fmt.Appendf(nil, "#!/bin/sh -e\necho %d >%q/%s\necho $$ >%[2]q/cgroup.procs\nexec %[4]q \"$@\"\n", limit, dir, limitFile, coveyBin)
-	if err := os.WriteFile(n.bin, script, 0o700); err != nil {
+	if err := os.WriteFile(bin, script, 0o700); err != nil {
 		n.t.Fatal(err)
 	}
-	return filepath.Join(dir, peakFile)
+	return bin, filepath.Join(dir, peakFile)
 }
 
 func removeCgroup(dir string) error {

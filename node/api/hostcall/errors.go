@@ -41,7 +41,7 @@ var failures = []struct {
 // failure converts err to a typed failure that a function can branch on. Errors that
 // wrap plugins.ErrNotStarted are safe to retry.
 func failure(err error) error {
-	if err == nil || errors.Is(err, plugins.ErrNotStarted) {
+	if err == nil || errors.Is(err, plugins.ErrNotStarted) && !errors.Is(err, frame.ErrTooLarge) {
 		return err
 	}
 	if _, typed := errors.AsType[*frame.Failure](err); typed {

@@ -2,6 +2,7 @@ package httpserver
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -36,36 +37,61 @@ func headerCost(size, fields int) int64 { return int64(2*size + 96*fields) }
 
 // headerMeter charges a request's header to the budget while it arrives.
 type headerMeter struct {
-	mu           sync.Mutex // guards the rest
-	hold         *budget.Hold
-	size, fields int
-	charged      int64
-	closed       bool
+	wasReset chan struct{} // capacity 1
+
+	mu            sync.Mutex // guards the rest
+	hold          *budget.Hold
+	size, fields  int
+	cost, charged int64
+	closed        bool
 }
 
 // add accounts for bytes that were read between requests.
-func (m *headerMeter) add(p []byte, encrypted bool) error {
+func (m *headerMeter) add(p []byte, encrypted bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if encrypted {
 		// These bytes may also be HTTP/2 data for a finished stream, so stop counting at the
 		// largest header. Assume that its fields are tiny.
 		m.size = min(m.size+len(p), 64<<10)
-		return m.charge(headerCost(m.size-freeEncrypted, (m.size-freeEncrypted)/6))
+		m.cost = headerCost(m.size-freeEncrypted, (m.size-freeEncrypted)/6)
+		return
 	}
 	// Count body bytes too. A pipelined header can start anywhere.
 	m.size, m.fields = m.size+len(p), m.fields+bytes.Count(p, []byte("\n"))
-	return m.charge(headerCost(m.size, m.fields) - freeHeader)
+	m.cost = headerCost(m.size, m.fields) - freeHeader
 }
 
-// charge raises the reservation to cost.
-func (m *headerMeter) charge(cost int64) error {
-	if m.closed || cost <= m.charged {
+// charge reserves memory for the bytes added so far.
+func (m *headerMeter) charge() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.closed || m.cost <= m.charged {
 		return nil
 	}
-	more := cost - m.charged
-	m.charged = cost
-	return m.hold.Take(more)
+	err := m.hold.Take(m.cost - m.charged)
+	if err == nil {
+		m.charged = m.cost
+	}
+	return err
+}
+
+// chargeHeader runs when net/http asks for more bytes, so a header that is already
+// complete is never refused before its caller is known. HTTP/2 reads on while the handler
+// is starting, so an encrypted connection waits for that before it gives up.
+func (c *conn) chargeHeader() error {
+	for c.requests.Load() == 0 {
+		err := c.header.charge()
+		if err == nil || !c.owner.limits.tls {
+			return err
+		}
+		select {
+		case <-c.header.wasReset:
+		case <-time.After(c.owner.limits.header):
+			return err
+		}
+	}
+	return nil
 }
 
 // reset releases the reservation when a handler takes over or the connection closes.
@@ -73,7 +99,11 @@ func (m *headerMeter) reset(closed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.hold.Release()
-	m.size, m.fields, m.charged, m.closed = 0, 0, 0, m.closed || closed
+	m.size, m.fields, m.cost, m.charged, m.closed = 0, 0, 0, 0, m.closed || closed
+	select {
+	case m.wasReset <- struct{}{}:
+	default:
+	}
 }
 
 type connKey struct{}
@@ -92,12 +122,17 @@ func (s *Server) serveBudgeted(w http.ResponseWriter, r *http.Request) {
 	c.requests.Add(1)
 	defer func() {
 		c.active.Store(int64(time.Since(c.owner.start))) // net/http has yet to flush the response
+		c.header.reset(false)                            // a concurrent read may have counted body bytes
 		c.requests.Add(-1)
 	}()
 	c.header.reset(false)
-	ctx, hold := s.cfg.Budget.Hold(r.Context(), c.share)
+	share, cost := c.share, requestCost(r)
+	if cost > 0 {
+		share = cmp.Or(s.handler.Share(r), share)
+	}
+	ctx, hold := s.cfg.Budget.Hold(r.Context(), share)
 	defer hold.Release()
-	if err := hold.Take(requestCost(r)); err != nil {
+	if err := hold.Take(cost); err != nil {
 		w.Header().Set("Retry-After", "1")
 		w.Header().Set("Content-Type", "application/problem+json")
 		w.Header().Set("Connection", "close")
@@ -112,6 +147,9 @@ func (s *Server) serveBudgeted(w http.ResponseWriter, r *http.Request) {
 	}
 	s.handler.ServeHTTP(w, r.WithContext(ctx))
 	if hold.Refused() && r.ProtoMajor == 1 && r.Header.Get("Expect") == "" {
+		if hold.Release(); hold.Take(cost) != nil { // only the header is still in memory
+			return
+		}
 		// Many clients read the response only after they have sent the whole body. Errors
 		// here mean that the client is gone or too slow.
 		control := http.NewResponseController(w)

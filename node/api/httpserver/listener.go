@@ -21,6 +21,7 @@ import (
 type limits struct {
 	budget *budget.Budget
 	total  int           // open connections; 0 means no bound
+	header time.Duration // timeout of a request header
 	write  time.Duration // timeout of one write
 	tls    bool          // clients expect TLS, so a plain-text 503 is useless
 }
@@ -58,7 +59,7 @@ func (l *listener) accept() (*conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		counted := &conn{Conn: c, owner: l, ip: remoteIP(c)}
+		counted := &conn{Conn: c, owner: l, ip: remoteIP(c), header: headerMeter{wasReset: make(chan struct{}, 1)}}
 		counted.share = budget.Share{Kind: budget.Client, Name: counted.ip.String()}
 		_, counted.header.hold = l.limits.budget.Hold(context.Background(), counted.share)
 		counted.active.Store(int64(time.Since(l.start)))
@@ -158,12 +159,14 @@ func (l *listener) release(c *conn) {
 	l.metrics.connections.Dec()
 }
 
-// remoteIP returns the client's address, treating IPv4-mapped addresses as IPv4.
+// remoteIP returns the client's IPv4 address or its IPv6 /64, which one host often owns.
 func remoteIP(c net.Conn) netip.Addr {
-	if a, ok := c.RemoteAddr().(*net.TCPAddr); ok {
-		return a.AddrPort().Addr().Unmap()
+	a, _ := c.RemoteAddr().(*net.TCPAddr)
+	ip := a.AddrPort().Addr().Unmap()
+	if ip.Is6() {
+		return netip.PrefixFrom(ip, 64).Masked().Addr()
 	}
-	return netip.Addr{}
+	return ip
 }
 
 // conn is a counted connection whose writes time out.
@@ -181,8 +184,12 @@ type conn struct {
 	unread           []byte // bytes that the fast path left for net/http
 }
 
-// Read serves net/http, and charges large headers before they are parsed.
+// Read serves net/http, and charges large headers as they arrive.
 func (c *conn) Read(p []byte) (n int, err error) {
+	if err := c.chargeHeader(); err != nil {
+		c.owner.refuse(c.Conn, err.Error())
+		return 0, errors.Join(err, c.Close())
+	}
 	if len(c.unread) == 0 {
 		n, err = c.Conn.Read(p)
 	} else if n = copy(p, c.unread); n < len(c.unread) {
@@ -194,10 +201,7 @@ func (c *conn) Read(p []byte) (n int, err error) {
 		return n, err
 	}
 	c.used.Store(true)
-	if err := c.header.add(p[:n], c.owner.limits.tls); err != nil {
-		c.owner.refuse(c.Conn, err.Error())
-		return 0, errors.Join(err, c.Close())
-	}
+	c.header.add(p[:n], c.owner.limits.tls)
 	return n, err
 }
 

@@ -79,6 +79,9 @@ type Handler interface {
 	// Direct returns a handler that skips routing, for requests whose header is identical
 	// to one that matched pattern. It returns nil if such requests must be routed again.
 	Direct(pattern string) http.HandlerFunc
+	// Share returns who pays for r until it is routed, or the zero Share for a stranger.
+	// It must not block.
+	Share(r *http.Request) budget.Share
 }
 
 // Server accepts connections and passes their requests to a [Handler].
@@ -113,7 +116,7 @@ func (s *Server) Run(ctx context.Context) error {
 	defer s.drain.Start()
 	srv := s.httpServer()
 	listener := newListener(s.cfg.Listener, limits{
-		total: s.cfg.MaxConns, budget: s.cfg.Budget, write: s.cfg.WriteTimeout, tls: s.cfg.TLS != nil,
+		total: s.cfg.MaxConns, budget: s.cfg.Budget, header: s.cfg.HeaderTimeout, write: s.cfg.WriteTimeout, tls: s.cfg.TLS != nil,
 	}, s.metrics)
 	var fast *fastListener
 	if s.cfg.TLS == nil {

@@ -1,7 +1,6 @@
 package invocation
 
 import (
-	"cmp"
 	"errors"
 	"net"
 	"net/http"
@@ -208,17 +207,31 @@ func (in *exchange) admitRoute(t *clusterpb.Trigger) (caller auth.Principal, err
 	if in.s.Drain.Started() {
 		return caller, plugins.ErrDraining
 	}
-	// Charge even small requests, or slow ones could occupy all connections.
-	if err := cmp.Or(in.hold().Assign(budget.Public, string(in.app)), in.hold().Take(publicCost)); err != nil {
-		return caller, err
-	}
-	if err := in.readBody(); err != nil {
+	if err := in.readPublic(); err != nil {
 		return caller, err
 	}
 	if w := t.GetRoute().GetWebhook(); w != nil {
 		return caller, in.verify(t, w)
 	}
 	return caller, nil
+}
+
+// readPublic reads a stranger's request. The client's address pays until the body has
+// arrived, so unfinished bodies cannot use up the app's share. Even small requests are
+// charged, or slow ones could occupy all connections.
+func (in *exchange) readPublic() error {
+	if in.r.ContentLength != 0 {
+		if err := in.hold().Take(publicCost); err != nil {
+			return err
+		}
+	}
+	if err := in.readBody(); err != nil {
+		return err
+	}
+	if err := in.hold().Assign(budget.Public, string(in.app)); err != nil {
+		return err
+	}
+	return in.hold().Cover(publicCost)
 }
 
 // verify checks the signature of a webhook with the keys in the function's environment.

@@ -310,6 +310,9 @@ func (in *exchange) admitLambda() (auth.Principal, error) {
 	if in.s.Drain.Started() {
 		return anonymous, plugins.ErrDraining
 	}
+	if err := in.hold().Assign(budget.Key, string(key.ID)); err != nil {
+		return anonymous, err
+	}
 	if err := in.readBody(); err != nil {
 		return anonymous, err
 	}

@@ -87,7 +87,9 @@ func (b *Bodies) Read(w http.ResponseWriter, r *http.Request, small []byte) ([]b
 	case n > b.Max:
 		return nil, &http.MaxBytesError{Limit: b.Max}
 	case n < 0:
-		return b.readChunked(w, r, small)
+		return b.readGrowing(w, r, small, b.Max+1)
+	case n > int64(len(small)) && !budget.From(r.Context()).Trusted():
+		return b.readGrowing(w, r, small, n)
 	}
 	if n > httpserver.MinRate {
 		SetReadDeadline(w, time.Now().Add(b.Timeout+httpserver.TransferTime(n)))
@@ -107,18 +109,14 @@ func (b *Bodies) Read(w http.ResponseWriter, r *http.Request, small []byte) ([]b
 	return body, nil
 }
 
-// readChunked reads a body of unknown length, doubling as it goes.
-func (b *Bodies) readChunked(w http.ResponseWriter, r *http.Request, small []byte) ([]byte, error) {
-	SetReadDeadline(w, time.Now().Add(b.Timeout+httpserver.TransferTime(b.Max)))
+// readGrowing reads up to limit bytes, doubling the buffer as they arrive.
+func (b *Bodies) readGrowing(w http.ResponseWriter, r *http.Request, small []byte, limit int64) ([]byte, error) {
+	SetReadDeadline(w, time.Now().Add(b.Timeout+httpserver.TransferTime(limit)))
 	body := small
 	filled := 0
-	for {
+	for int64(filled) < limit {
 		if filled == len(body) {
-			if int64(filled) > b.Max {
-				b.Put(body)
-				return nil, &http.MaxBytesError{Limit: b.Max}
-			}
-			size := min(max(2*int64(filled), 1<<minClass), b.Max+1)
+			size := min(max(2*int64(filled), 1<<minClass), limit)
 			if err := budget.From(r.Context()).Take(Capacity(size) - int64(filled)); err != nil {
 				b.Put(body)
 				return nil, err

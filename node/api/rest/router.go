@@ -127,6 +127,24 @@ func (s *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mux.ServeHTTP(w, r)
 }
 
+// Share implements [httpserver.Handler]. It keeps callers with credentials out of the
+// memory that strangers can exhaust.
+func (s *Router) Share(r *http.Request) budget.Share {
+	now := s.Clock.Now()
+	if caller, err := auth.Authenticate(s.Tokens, Header(r, "Authorization"), now); err == nil {
+		return budget.Share{Kind: budget.App, Name: string(caller.App)}
+	}
+	if !sigv4.Signed(r) {
+		return budget.Share{}
+	}
+	if claim, err := sigv4.Parse(r, sigv4.Service(r), now); err == nil {
+		if key, err := auth.FindKey(s.Control.View(), claim.KeyID, now); err == nil {
+			return budget.Share{Kind: budget.Key, Name: string(key.ID)}
+		}
+	}
+	return budget.Share{}
+}
+
 // objectsPrefix starts the object paths that include an app.
 const objectsPrefix = "/s3/"
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
@@ -360,4 +361,19 @@ func mustCall(t testing.TB, l *Link, node state.NodeID) {
 	if string(reply.Body) != "hello" {
 		t.Fatalf("got %q", reply.Body)
 	}
+}
+
+func TestCallOverTheBudgetDoesNotStart(t *testing.T) {
+	t.Parallel()
+	n, b := newNetwork(), budget.New(1<<20)
+	n.start(t, "b", echo, func(c *Config) { c.Budget = b })
+	a := n.start(t, "a", echo)
+	for _, size := range []int{600 << 10, 3 << 20, 100 << 10} {
+		reply, err := a.Call(t.Context(), "b", newCall(strings.Repeat("x", size)))
+		reply.Release()
+		if fits := size < 512<<10; fits && err != nil || !fits && !errors.Is(err, ErrNotStarted) {
+			t.Errorf("%d bytes: %v", size, err)
+		}
+	}
+	testenv.Until(t, "everything is released", func() bool { return b.Used() == 0 })
 }

@@ -2,10 +2,12 @@ package s3_test
 
 import (
 	"context"
+	"net/http"
 	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/bucket"
 	"github.com/covey-dev/covey/events/bucket/buckettest"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/api/aws/s3"
 	"github.com/covey-dev/covey/node/auth"
@@ -86,11 +89,12 @@ const (
 )
 
 type server struct {
-	t     testing.TB
-	url   string
-	host  string
-	items *buckettest.Items
-	blobs *buckettest.Blobs
+	t      testing.TB
+	url    string
+	host   string
+	items  *buckettest.Items
+	blobs  *buckettest.Blobs
+	budget atomic.Pointer[budget.Budget]
 }
 
 func newServer(t testing.TB) *server {
@@ -120,7 +124,11 @@ func newServer(t testing.TB) *server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	srv := httptest.NewServer(h)
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ctx, hold := s.budget.Load().Hold(r.Context(), budget.Share{Kind: budget.Client})
+		defer hold.Release()
+		h.ServeHTTP(w, r.WithContext(ctx))
+	}))
 	t.Cleanup(srv.Close)
 	s.url, s.host = srv.URL, strings.TrimPrefix(srv.URL, "http://")
 	return s

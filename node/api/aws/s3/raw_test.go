@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/covey-dev/covey/internal/blob"
+	"github.com/covey-dev/covey/internal/budget"
 )
 
 // bearer sends a request as curl would.
@@ -125,5 +126,16 @@ func TestSubresourcesLeaveTheBucketAlone(t *testing.T) {
 		if status, _, _ := s.bearer("HEAD", path, ""); status != want {
 			t.Errorf("HEAD %s: %d", path, status)
 		}
+	}
+}
+
+func TestExhaustedBudgetIsSlowDown(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	s.bearer("PUT", "/s3/shop/goods", "")
+	s.budget.Store(budget.New(1 << 10))
+	status, answer, h := s.bearer("PUT", "/s3/shop/goods/x", "data")
+	if status != 503 || !strings.Contains(answer, "SlowDown") || h.Get("Retry-After") == "" {
+		t.Errorf("%d %v %s", status, h, answer)
 	}
 }

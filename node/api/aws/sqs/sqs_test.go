@@ -23,6 +23,7 @@ import (
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/eventstest"
 	"github.com/covey-dev/covey/events/publish"
+	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/node/api/aws/sqs"
@@ -63,6 +64,11 @@ func (lost) Open(context.Context, string) (io.ReadCloser, error) {
 // function.
 func start(t testing.TB, open bool) (string, *eventstest.Broker) {
 	t.Helper()
+	return startWithin(t, open, nil)
+}
+
+func startWithin(t testing.TB, open bool, b *budget.Budget) (string, *eventstest.Broker) {
+	t.Helper()
 	plane, store := eventstest.Broker(eventstest.New(t, nil)), defined(t)
 	requests := &auth.Verifier{
 		Credentials: func() auth.Credentials { return known{} }, Clock: clock.System{},
@@ -84,7 +90,11 @@ func start(t testing.TB, open bool) (string, *eventstest.Broker) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	srv := httptest.NewServer(h)
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ctx, hold := b.Hold(r.Context(), budget.Share{Kind: budget.Client})
+		defer hold.Release()
+		h.ServeHTTP(w, r.WithContext(ctx))
+	}))
 	t.Cleanup(srv.Close)
 	return srv.URL, &plane
 }
@@ -232,5 +242,14 @@ func TestRefusalsHaveTheNamesThatClientsKnow(t *testing.T) {
 		if status != 400 || out["__type"] != "com.amazonaws.sqs#"+tc.want {
 			t.Errorf("%s %s: %d %v, want %s", tc.operation, tc.in, status, out, tc.want)
 		}
+	}
+}
+
+func TestExhaustedBudgetIsThrottling(t *testing.T) {
+	t.Parallel()
+	url, _ := startWithin(t, true, budget.New(16<<10))
+	status, out := post(t, url, "SendMessage", `{"MessageBody":"`+strings.Repeat("x", 16<<10)+`"}`)
+	if kind, _ := out["__type"].(string); status != 503 || !strings.Contains(kind, "ThrottlingException") {
+		t.Errorf("%d %v", status, out)
 	}
 }
