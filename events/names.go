@@ -59,6 +59,11 @@ func Split(s string) (kind Kind, app, name string, err error) {
 	return Kind(k), app, name, nil
 }
 
+// HoldsParts reports whether a keyspace holds the parts of one multipart upload.
+func HoldsParts(keyspace string) bool {
+	return strings.HasPrefix(keyspace, string(KindUpload)+"/") && strings.Count(keyspace, "/") > 2
+}
+
 // The message attributes that Covey interprets. All others are passed through.
 const (
 	// AttrType is the kind of event, such as "ObjectCreated:Put" or a CloudEvent's type.

@@ -46,16 +46,29 @@ func (n *Node) backup(ctx context.Context, w io.Writer) error {
 	if err != nil {
 		return controlError(err)
 	}
+	named := map[string]bool{}
+	var pinned []blob.Digest
+	defer func() {
+		for _, d := range pinned {
+			n.blobs.Unpin(d)
+		}
+	}()
+	include := func(digest string) {
+		if d, err := blob.ParseDigest(digest); err == nil && !named[digest] { // open reports a bad one
+			n.blobs.Pin(d)
+			pinned = append(pinned, d)
+		}
+		named[digest] = true
+	}
+	for digest := range view.Digests() {
+		include(digest)
+	}
 	out := tar.NewWriter(w)
 	if err := addFile(out, backupState, scratch); err != nil {
 		return err
 	}
-	named, err := n.backupEvents(ctx, out)
-	if err != nil {
+	if err := n.backupEvents(ctx, out, include); err != nil {
 		return err
-	}
-	for digest := range view.Digests() {
-		named[digest] = true
 	}
 	for _, digest := range slices.Sorted(maps.Keys(named)) {
 		code, err := codeStore{n.blobs}.open(ctx, digest)
@@ -73,16 +86,15 @@ func (n *Node) backup(ctx context.Context, w io.Writer) error {
 	return out.Close()
 }
 
-// backupEvents writes the event store and returns the blobs that it references. It
+// backupEvents writes the event store and reports the blobs that it references. It
 // lists them both before and after, because messages change in the meantime.
-func (n *Node) backupEvents(ctx context.Context, out *tar.Writer) (named map[string]bool, err error) {
-	named = make(map[string]bool)
+func (n *Node) backupEvents(ctx context.Context, out *tar.Writer, include func(digest string)) error {
 	if n.cluster.View().EventsBootstrapNode() == "" {
-		return named, nil
+		return nil
 	}
 	scratch, err := os.CreateTemp(n.cfg.DataDir, "backup-*")
 	if err != nil {
-		return nil, fmt.Errorf("back up events: %w", err)
+		return fmt.Errorf("back up events: %w", err)
 	}
 	defer func() { _ = errors.Join(scratch.Close(), os.Remove(scratch.Name())) }()
 	list := func() error {
@@ -90,20 +102,20 @@ func (n *Node) backupEvents(ctx context.Context, out *tar.Writer) (named map[str
 			if err != nil {
 				return err
 			}
-			named[digest] = true
+			include(digest)
 		}
 		return nil
 	}
 	if err := list(); err != nil {
-		return nil, err
+		return err
 	}
 	if err := n.events.Backup(ctx, scratch); err != nil {
-		return nil, err
+		return err
 	}
 	if err := list(); err != nil {
-		return nil, err
+		return err
 	}
-	return named, addFile(out, backupEvents, scratch)
+	return addFile(out, backupEvents, scratch)
 }
 
 // addFile writes a file as one tar entry.

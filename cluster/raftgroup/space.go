@@ -101,6 +101,9 @@ func (s *diskSpace) poll() {
 	}
 }
 
+// NearWatermark reports whether less than twice DiskConfig.Low is free.
+func (g *Group) NearWatermark() bool { return g.space.free.Load() < 2*g.space.cfg.Low }
+
 // reserve is a ballast file that can be deleted to free space.
 type reserve struct {
 	path string

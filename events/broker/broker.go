@@ -183,10 +183,26 @@ func (b *Broker) Run(ctx context.Context) error {
 	tasks.Go(func() error { return b.group.Run(work) })
 	tasks.Go(func() error { return b.bootstrap(work) })
 	tasks.Go(func() error { b.renewLoop(work); return nil })
+	tasks.Go(func() error { b.reclaimLoop(work); return nil })
 	if err := tasks.Wait(); err != nil && !errors.Is(err, context.Canceled) {
 		return fmt.Errorf("run event broker: %w", err)
 	}
 	return nil
+}
+
+// reclaimLoop frees the space of deleted data while the disk is near its watermark.
+func (b *Broker) reclaimLoop(ctx context.Context) {
+	for pause := time.Second; backoff.Sleep(ctx, pause); {
+		if !b.group.NearWatermark() {
+			continue
+		}
+		start := time.Now()
+		err := b.store.Reclaim(ctx)
+		if pause = min(max(time.Second, 4*time.Since(start)), time.Minute); err != nil {
+			b.log.Warn().Err(err).Msg("failed to free the space of deleted events")
+			pause = time.Minute
+		}
+	}
 }
 
 // bootstrap creates the group if this node was chosen to. It is idempotent.

@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/blob"
 )
@@ -87,7 +89,9 @@ func (s *Store) Read(ctx context.Context, o *Object, offset, length int64) io.Re
 		body := o.GetBody()[min(offset, int64(len(o.GetBody()))):]
 		return io.NopCloser(bytes.NewReader(body[:min(length, int64(len(body)))]))
 	}
-	return &pieceReader{ctx: ctx, blobs: s.blobs, pieces: o.GetPieces(), skip: offset, left: length}
+	_, app, _, _ := events.Split(o.keyspace)
+	unpin := sync.OnceFunc(s.blobs.Pin(app, o.GetPieces()))
+	return &pieceReader{ctx: ctx, blobs: s.blobs, pieces: o.GetPieces(), skip: offset, left: length, unpin: unpin}
 }
 
 // pieceReader reads consecutive pieces as one stream.
@@ -98,6 +102,7 @@ type pieceReader struct {
 	skip   int64 // bytes to skip before reading
 	left   int64
 	open   io.ReadCloser // the current piece, or nil
+	unpin  func()        // may be nil
 }
 
 func (c *pieceReader) Read(p []byte) (int, error) {
@@ -110,7 +115,7 @@ func (c *pieceReader) Read(p []byte) (int, error) {
 		n, err := c.open.Read(p[:min(int64(len(p)), c.left)])
 		c.left -= int64(n)
 		if errors.Is(err, io.EOF) {
-			err = errors.Join(c.Close())
+			err = c.closePiece()
 		}
 		if n > 0 || err != nil {
 			return n, err
@@ -134,8 +139,15 @@ func (c *pieceReader) next() error {
 	return err
 }
 
-// Close closes the current piece.
+// Close releases all pieces.
 func (c *pieceReader) Close() error {
+	if c.unpin != nil {
+		c.unpin()
+	}
+	return c.closePiece()
+}
+
+func (c *pieceReader) closePiece() error {
 	if c.open == nil {
 		return nil
 	}

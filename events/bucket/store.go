@@ -29,6 +29,8 @@ type Blobs interface {
 	Put(ctx context.Context, r io.Reader) (blob.Digest, int64, error)
 	// Stream reads a blob starting at offset.
 	Stream(ctx context.Context, d blob.Digest, offset int64) (io.ReadCloser, error)
+	// Pin keeps an app's pieces readable until unpin is called, even if they are deleted.
+	Pin(app string, pieces []*eventspb.Piece) (unpin func())
 }
 
 // Store holds the objects of all buckets. It is safe for concurrent use.
@@ -61,7 +63,7 @@ type Object struct {
 	// Revision increases with each write.
 	Revision uint64
 
-	keyspace string // for Copy
+	keyspace string // for Copy and Read
 }
 
 var (

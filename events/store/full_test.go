@@ -3,11 +3,14 @@
 package store
 
 import (
+	"bytes"
 	"errors"
+	"io"
 	"os"
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"strconv"
 	"syscall"
 	"testing"
 
@@ -72,5 +75,44 @@ func TestStateOutlivesAFullDisk(t *testing.T) {
 	}
 	if err := m.Close(); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestReclaimFreesOnlyDeletedData(t *testing.T) {
+	t.Parallel()
+	l := newFixture(t)
+	l.file.NoSync = true
+	reclaim := func() int64 {
+		var info syscall.Stat_t
+		if err := errors.Join(l.Reclaim(t.Context()), l.Verify(t.Context()), syscall.Stat(l.path, &info)); errors.Is(err, errors.ErrUnsupported) {
+			t.Skip("the file system cannot punch holes")
+		} else if err != nil {
+			t.Fatal(err)
+		}
+		return info.Blocks * 512
+	}
+	for range 2 { // the second round reuses the holes
+		for i := range 100 {
+			l.do(&eventspb.Txn{Puts: []*eventspb.Put{
+				{Keyspace: "upload/a/b/id", Key: strconv.Itoa(i), Value: bytes.Repeat([]byte("x"), 80<<10), TtlMs: 1000},
+				{Keyspace: "table/a/kept", Key: strconv.Itoa(i), Value: bytes.Repeat([]byte("y"), 10<<10)},
+			}})
+		}
+		snapshot, err := l.Snapshot()
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.ms += 1000
+		l.do(&eventspb.Txn{})
+		reclaim()
+		if _, err := snapshot.WriteTo(io.Discard); errors.Join(err, snapshot.Close()) != nil {
+			t.Fatalf("read an older snapshot: %v", err)
+		}
+		if size := reclaim(); size > 4<<20 {
+			t.Errorf("1 MiB of data takes %d bytes", size)
+		}
+		if sizes, err := l.Sizes("a"); err != nil || len(sizes) != 1 {
+			t.Errorf("the expired upload is still listed: %v, %v", sizes, err)
+		}
 	}
 }

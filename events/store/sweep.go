@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/store/storepb"
 )
@@ -39,7 +40,11 @@ func (w *writeTxn) expireItem(key []byte) {
 	if !w.read(items, key, old) || !w.read(owners, number(nil, id), owner) {
 		return
 	}
-	w.clearItem(w.keyspace(owner.GetKeyspace()), old)
+	keyspace := w.keyspace(owner.GetKeyspace())
+	w.clearItem(keyspace, old)
+	if keyspace.GetCount() == 0 && events.HoldsParts(owner.GetKeyspace()) {
+		w.dropKeyspace(owner.GetKeyspace()) // the upload was abandoned
+	}
 	w.emitChange(old.GetItem().GetEmit(), &eventspb.Change{
 		Keyspace: owner.GetKeyspace(), Key: old.GetItem().GetKey(), Old: old.GetItem(), Expired: true,
 	})

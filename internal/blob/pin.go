@@ -12,25 +12,31 @@ import (
 
 const (
 	// lowDiskGrace replaces Config.GCAfter while the disk is low. Pins and leases protect
-	// the writes in progress.
+	// the reads and writes in progress.
 	lowDiskGrace = 900 * time.Millisecond
-	// leaseTime is how long a node keeps a replica for a write on another node. If that
-	// node cannot renew the lease, its own pinned replica still preserves the data.
+	// leaseTime is how long a node keeps a replica for a pin on another node. If that
+	// node cannot renew the lease, a writer's own replica still preserves the data.
 	leaseTime = 15 * time.Second
+	// leaseDelay is how soon a new pin is leased. Shorter reads need no lease.
+	leaseDelay = lowDiskGrace / 4
 )
 
-func (s *Store) pin(d Digest) {
+// Pin protects all replicas of d from collection until [Store.Unpin].
+func (s *Store) Pin(d Digest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.pins[d]++
+	if s.pins[d]++; s.pins[d] == 1 {
+		s.unleased[d] = true
+	}
 }
 
-// Unpin ends the protection of one [Store.PutPinned].
+// Unpin ends the protection of one [Store.Pin] or [Store.PutPinned].
 func (s *Store) Unpin(d Digest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.pins[d]--; s.pins[d] == 0 {
 		delete(s.pins, d)
+		delete(s.unleased, d)
 	}
 	s.touchLocked(d)
 }
@@ -49,9 +55,15 @@ func (s *Store) protectedLocked(d Digest, at time.Time) bool {
 
 // renewLoop renews the leases on the remote replicas of pinned blobs.
 func (s *Store) renewLoop(ctx context.Context) {
-	for backoff.Sleep(ctx, leaseTime/3) {
+	var renewals sync.WaitGroup
+	defer renewals.Wait()
+	for renewed := time.Now(); backoff.Sleep(ctx, leaseDelay); {
 		s.mu.Lock()
-		pinned := slices.Collect(maps.Keys(s.pins))
+		pinned := slices.Collect(maps.Keys(s.unleased))
+		clear(s.unleased)
+		if time.Since(renewed) >= leaseTime/3 {
+			pinned, renewed = slices.Collect(maps.Keys(s.pins)), time.Now()
+		}
 		s.mu.Unlock()
 		byNode := map[string][]Digest{}
 		for _, d := range pinned {
@@ -60,14 +72,22 @@ func (s *Store) renewLoop(ctx context.Context) {
 				byNode[node] = append(byNode[node], d)
 			}
 		}
-		round, cancel := context.WithTimeout(ctx, leaseTime/3)
-		var renewals sync.WaitGroup
 		for node, digests := range byNode {
-			renewals.Go(func() { _, _ = s.has(round, node, digests) }) // repair replaces a lost replica
+			renewals.Go(func() {
+				round, cancel := context.WithTimeout(ctx, leaseTime/3)
+				defer cancel()
+				for batch := range slices.Chunk(digests, hasBatch) {
+					_, _ = s.has(round, node, batch) // repair replaces a lost replica
+				}
+			})
 		}
-		renewals.Wait()
-		cancel()
 	}
+}
+
+// Spare returns the free disk space above Config.Watermark, or 0 if it is unknown.
+func (s *Store) Spare() int64 {
+	free, _ := s.fs.Free(s.cfg.Dir)
+	return max(free-s.cfg.Watermark, 0)
 }
 
 // LowOnSpace reports whether the disk is approaching Config.Watermark.

@@ -77,6 +77,17 @@ func TestLowDiskCollectsPromptlyButSparesWritesInProgress(t *testing.T) {
 				t.Errorf("%s is on %v, want %d nodes", d, got, want)
 			}
 		}
+		// A reader's pin reaches other nodes before the grace ends.
+		s.Pin(referenced)
+		c.stores["b"].mu.Lock()
+		clear(c.stores["b"].leases)
+		c.stores["b"].mu.Unlock()
+		<-time.After(lowDiskGrace / 2)
+		c.stores["b"].mu.Lock()
+		if !c.stores["b"].protectedLocked(referenced, time.Now()) {
+			t.Error("the other replica of a pinned blob is not protected")
+		}
+		c.stores["b"].mu.Unlock()
 		s.Unpin(pinned)
 		testenv.Until(t, "the abandoned blob is collected", func() bool { return len(c.holders(pinned)) == 0 })
 	})

@@ -39,7 +39,7 @@ func (s *Store) PutPinned(ctx context.Context, r io.Reader) (_ Digest, _ int64, 
 		return Digest{}, 0, fmt.Errorf("put blob: %w", err)
 	}
 	d, size := st.digest(), st.size
-	s.pin(d)
+	s.Pin(d)
 	defer func() {
 		if err != nil {
 			s.Unpin(d)

@@ -37,10 +37,12 @@ type Store struct {
 	uploads map[Digest]*upload
 	// unreachable records when each unreachable node went down.
 	unreachable map[string]time.Time
-	// pins counts the local writes that are about to reference each blob. leases holds
+	// pins counts the local reads and writes that rely on each blob. leases holds
 	// the time at which another node last relied on it.
 	pins   map[Digest]int
 	leases map[Digest]time.Time
+	// unleased holds the pins that other nodes have not been told about.
+	unleased map[Digest]bool
 	// failing holds the digests whose last repair failed, to avoid repeated logs.
 	failing map[Digest]bool
 	closed  bool
@@ -76,6 +78,7 @@ func Open(cfg Config) (*Store, error) {
 		unreachable: map[string]time.Time{},
 		failing:     map[Digest]bool{},
 		pins:        map[Digest]int{},
+		unleased:    map[Digest]bool{},
 		leases:      map[Digest]time.Time{},
 	}
 	s.flights.init()

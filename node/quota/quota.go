@@ -12,6 +12,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -33,8 +34,15 @@ const (
 	measureParts = 16
 	// lateCommit is how long the transaction of a canceled write may still be applied.
 	lateCommit = 30 * time.Second
+	// refusalInterval is the least time between measurements for writes that do not fit.
+	refusalInterval = 100 * time.Millisecond
+	// maxUploads limits an app's unfinished multipart uploads that have parts. Each has a
+	// keyspace, which every measurement reads.
+	maxUploads = 2000
 	// churnWindow is about how long deleted blobs stay on a low disk.
-	churnWindow = 3 * time.Second
+	churnWindow = 10 * time.Second
+	// freeChurn is the churn up to which an app is never slowed down.
+	freeChurn = 1 << 20
 )
 
 // Broker is the part of the event broker that Quotas uses.
@@ -72,8 +80,14 @@ type account struct {
 	counted  uint64    // the value of finished when the measurement began
 	pending  uint64    // bytes of writes in progress
 
-	churn      uint64 // blob bytes stored since churnStart
-	churnStart time.Time
+	measuring *measurement    // nil if none is in progress
+	uploads   map[string]bool // the keyspaces of parts
+
+	readers map[blob.Digest]int
+	reading uint64 // the size of the blobs in readers
+
+	churn     float64 // blob bytes stored recently, which decay over churnWindow
+	churnTime time.Time
 }
 
 // New returns Quotas and registers its metric.
@@ -98,6 +112,10 @@ func (q *Quotas) Usage(ctx context.Context, app string) (*wire.Storage, error) {
 	if err != nil {
 		return nil, err
 	}
+	return q.usageOf(app, sizes), nil
+}
+
+func (q *Quotas) usageOf(app string, sizes map[string]uint64) *wire.Storage {
 	u := &wire.Storage{QuotaBytes: q.Limit(app)}
 	for _, size := range deployed(q.cfg.View(), app) {
 		u.CodeBytes += size
@@ -118,7 +136,7 @@ func (q *Quotas) Usage(ctx context.Context, app string) (*wire.Storage, error) {
 			u.QueueBytes += size
 		}
 	}
-	return u, nil
+	return u
 }
 
 // Drop deletes the app's queues, streams and keyspaces whose names match.
@@ -143,37 +161,101 @@ func (q *Quotas) Drop(ctx context.Context, app string, match func(name string) b
 
 func (q *Quotas) accountLocked(app string) *account {
 	if q.accounts[app] == nil {
-		q.accounts[app] = new(account)
+		q.accounts[app] = &account{uploads: map[string]bool{}, readers: map[blob.Digest]int{}}
 	}
 	return q.accounts[app]
 }
 
-// reserve adds n pending bytes to an app's usage, or returns [events.ErrQuota].
-func (q *Quotas) reserve(ctx context.Context, app string, n uint64) error {
-	limit := q.Limit(app)
+// check returns [events.ErrQuota] if a write of n bytes does not fit.
+func (a *account) check(app, keyspace string, n, limit uint64) error {
+	// Deleted objects stay on disk while they are being read.
+	if used := max(a.stored+a.finished-a.counted, a.reading) + a.pending; used+n > limit {
+		return fmt.Errorf("%w: app %s uses %d of %d bytes and needs %d more; delete data, or run `covey app limits %[2]s --max-storage SIZE`",
+			events.ErrQuota, app, used, limit, n)
+	}
+	if len(a.uploads) >= maxUploads && events.HoldsParts(keyspace) && !a.uploads[keyspace] {
+		return fmt.Errorf("%w: app %s has reached the limit of %d unfinished multipart uploads; complete or abort some", events.ErrQuota, app, maxUploads)
+	}
+	return nil
+}
+
+// reserve adds n pending bytes to an app's usage, or returns [events.ErrQuota]. The
+// keyspace is optional.
+func (q *Quotas) reserve(ctx context.Context, app, keyspace string, n uint64) error {
+	limit, arrived := q.Limit(app), time.Now()
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	a := q.accountLocked(app)
-	used := func() uint64 { return a.stored + a.finished - a.counted + a.pending }
-	if used()+n > limit || time.Since(a.measured) > maxAge || a.finished-a.counted > limit/measureParts {
-		begun, counted := time.Now(), a.finished
-		q.mu.Unlock()
-		u, err := q.Usage(ctx, app)
-		q.mu.Lock()
-		if err != nil {
+	for a.measured.Before(arrived) {
+		var delay time.Duration
+		if a.check(app, keyspace, n, limit) != nil {
+			delay = refusalInterval - time.Since(a.measured)
+		} else if arrived.Sub(a.measured) <= maxAge && a.finished-a.counted <= limit/measureParts {
+			break
+		}
+		if err := q.measureLocked(ctx, app, delay); err != nil {
 			return err
 		}
-		if !begun.Before(a.measured) {
-			a.stored, a.measured, a.counted = u.UsedBytes, begun, counted
-		}
 	}
-	if used()+n > limit {
+	if err := a.check(app, keyspace, n, limit); err != nil {
 		q.refused.WithLabelValues(app).Inc()
-		return fmt.Errorf("%w: app %s uses %d of %d bytes and needs %d more; delete data, or run `covey app limits %[2]s --max-storage SIZE`",
-			events.ErrQuota, app, used(), limit, n)
+		return err
+	}
+	if events.HoldsParts(keyspace) {
+		a.uploads[keyspace] = true
 	}
 	a.pending += n
 	return nil
+}
+
+// measureLocked updates an account after a delay, or waits for the measurement in
+// progress. It releases q.mu meanwhile.
+func (q *Quotas) measureLocked(ctx context.Context, app string, delay time.Duration) error {
+	a := q.accounts[app]
+	m := a.measuring
+	if m == nil {
+		m = &measurement{done: make(chan struct{})}
+		a.measuring = m
+		time.AfterFunc(delay, func() { q.measure(context.WithoutCancel(ctx), app, a) })
+	}
+	q.mu.Unlock()
+	defer q.mu.Lock()
+	select {
+	case <-m.done:
+		return m.err
+	case <-ctx.Done():
+		return fmt.Errorf("%w: measure the storage of app %s: %w", events.ErrUnavailable, app, ctx.Err())
+	}
+}
+
+// measurement is shared by the writes that wait for it, so they also fail together.
+type measurement struct {
+	done chan struct{}
+	err  error
+}
+
+// measure completes a.measuring.
+func (q *Quotas) measure(ctx context.Context, app string, a *account) {
+	ctx, cancel := context.WithTimeout(ctx, lateCommit)
+	defer cancel()
+	q.mu.Lock()
+	begun, counted := time.Now(), a.finished
+	q.mu.Unlock()
+	sizes, err := q.cfg.Broker.Sizes(ctx, app)
+	stored, uploads := q.usageOf(app, sizes).UsedBytes, map[string]bool{}
+	for name := range sizes {
+		if events.HoldsParts(name) {
+			uploads[name] = true
+		}
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if err == nil {
+		a.stored, a.measured, a.counted, a.uploads = stored, begun, counted, uploads
+	}
+	a.measuring.err = err
+	close(a.measuring.done)
+	a.measuring = nil
 }
 
 // finish ends a reservation. The next measurement shows whether the write succeeded.
@@ -204,7 +286,7 @@ func (q *Quotas) Admit(ctx context.Context, txn *eventspb.Txn) (done func(), err
 	if app == "" || kind == events.KindLastRun || events.Exempt(ctx) {
 		return func() {}, nil
 	}
-	if err := q.reserve(ctx, app, size); err != nil {
+	if err := q.reserve(ctx, app, name, size); err != nil {
 		return nil, err
 	}
 	return func() { q.finish(app, size) }, nil
@@ -230,7 +312,6 @@ func (q *Quotas) Put(ctx context.Context, r io.Reader) (blob.Digest, int64, erro
 		q.finish(w.App, charged)
 		return d, size, err
 	}
-	q.churned(w.App, charged)
 	end := func() {
 		q.finish(w.App, charged)
 		q.cfg.Blobs.Unpin(d)
@@ -245,21 +326,47 @@ func (q *Quotas) Put(ctx context.Context, r io.Reader) (blob.Digest, int64, erro
 	return d, size, nil
 }
 
-// Stream reads a blob. With Put, it implements bucket.Blobs.
+// Stream reads a blob. With Put and Pin, it implements bucket.Blobs.
 func (q *Quotas) Stream(ctx context.Context, d blob.Digest, offset int64) (io.ReadCloser, error) {
 	return q.cfg.Blobs.Stream(ctx, d, offset)
 }
 
-// churned adds n to the blob bytes that an app has stored recently, and returns the sum.
-func (q *Quotas) churned(app string, n uint64) uint64 {
+// Pin protects the pieces of an object while an app reads it.
+func (q *Quotas) Pin(app string, pieces []*eventspb.Piece) (unpin func()) {
+	count := func(delta int, apply func(blob.Digest)) {
+		for _, piece := range pieces {
+			d := blob.Digest(piece.GetDigest())
+			apply(d)
+			q.mu.Lock()
+			a := q.accountLocked(app)
+			if a.readers[d] == 0 {
+				a.reading += uint64(piece.GetBytes())
+			}
+			if a.readers[d] += delta; a.readers[d] == 0 {
+				a.reading -= uint64(piece.GetBytes())
+				delete(a.readers, d)
+			}
+			q.mu.Unlock()
+		}
+	}
+	count(1, q.cfg.Blobs.Pin)
+	return func() { count(-1, q.cfg.Blobs.Unpin) }
+}
+
+// admitChurn reports whether an app may store n more blob bytes now. Overwritten blobs
+// leave the quota at once but the disk only later, so an app's recent writes may take only
+// as much space as they leave to others. On a full disk the write proceeds, and fails.
+func (q *Quotas) admitChurn(app string, n int) bool {
+	spare := q.cfg.Blobs.Spare()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	a := q.accountLocked(app)
-	if time.Since(a.churnStart) > churnWindow {
-		a.churn, a.churnStart = 0, time.Now()
+	a, now := q.accountLocked(app), time.Now()
+	a.churn, a.churnTime = a.churn*math.Exp(-now.Sub(a.churnTime).Seconds()/churnWindow.Seconds()), now
+	if spare > 0 && a.churn > float64(max(spare, freeChurn)) {
+		return false
 	}
-	a.churn += n
-	return a.churn
+	a.churn += float64(n)
+	return true
 }
 
 // meteredReader reserves quota for the bytes that it returns.
@@ -278,12 +385,12 @@ func (m *meteredReader) Read(p []byte) (int, error) {
 	if n == 0 {
 		return 0, err
 	}
-	if err := q.reserve(m.ctx, m.app, uint64(n)); err != nil {
+	if err := q.reserve(m.ctx, m.app, "", uint64(n)); err != nil {
 		return 0, err
 	}
 	m.charged += uint64(n)
-	for q.churned(m.app, 0) > q.Limit(m.app)/2 && q.cfg.Blobs.LowOnSpace() {
-		if !backoff.Sleep(m.ctx, churnWindow/10) {
+	for !q.admitChurn(m.app, n) {
+		if !backoff.Sleep(m.ctx, churnWindow/100) {
 			return 0, m.ctx.Err()
 		}
 	}

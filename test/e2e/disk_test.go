@@ -2,17 +2,20 @@ package e2e
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/node/client"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/test/e2e/ledger"
 )
@@ -71,6 +74,63 @@ func TestIntegrationFullDiskRefusesChangesAndHeals(t *testing.T) {
 	n.kill()
 	n.start()
 	mustCall(t, cl, "noted", ledger.Order{Op: ledger.OpNote}, nil)
+}
+
+func TestIntegrationDeletingATableFreesAFullDisk(t *testing.T) {
+	testenv.Root(t)
+	t.Parallel()
+	n := newNode(t, "node-1")
+	n.mountDisk("320m")
+	n.start("--init")
+	c := &cluster{t: t, nodes: []*node{n}, token: adminToken(t, n)}
+	c.covey("--data-dir", n.dir, "table", "create", "big/data")
+	c.covey("--data-dir", n.dir, "table", "create", "small/data")
+	c.covey("--data-dir", n.dir, "app", "limits", "big", "--max-storage", "1GiB")
+	cl, count := c.once(), 0
+	put := func(app string) error {
+		count++
+		_, err := cl.PutItem(t.Context(), app, "data", fmt.Sprint(count), make([]byte, 60<<10), client.ItemWrite{})
+		return err
+	}
+	for count < 2000 && n.freeSpace() > 190<<20 {
+		_ = put("big") // refused from 192 MiB on
+	}
+	testenv.Until(t, "the disk is full", func() bool {
+		p := problem(put("big"))
+		return p != nil && p.Status == http.StatusInsufficientStorage
+	})
+	c.covey("--data-dir", n.dir, "app", "delete", "big", "--yes")
+	testenv.Eventually(t, "writes resume", func() error { return put("small") })
+}
+
+func TestIntegrationBackupOutlivesDeletesOnALowDisk(t *testing.T) {
+	testenv.Root(t)
+	t.Parallel()
+	n := newNode(t, "node-1")
+	n.mountDisk("400m")
+	n.start("--init")
+	c := &cluster{t: t, nodes: []*node{n}, token: adminToken(t, n)}
+	c.covey("--data-dir", n.dir, "bucket", "create", "shop/data")
+	cl := c.once()
+	put := func(size int64) {
+		open := func() (io.ReadCloser, error) { return io.NopCloser(io.LimitReader(rand.Reader, size)), nil }
+		testenv.Poll(t, func() error { return cl.PutObject(t.Context(), "shop", "data", rand.Text(), "", open, size) })
+	}
+	for range 6 { // more than the socket buffers hold
+		put(4 << 20)
+	}
+	r, w := io.Pipe()
+	defer r.Close()
+	go func() { w.CloseWithError(cl.Backup(t.Context(), w)) }()
+	if _, err := io.CopyN(io.Discard, r, 2<<20); err != nil {
+		t.Fatal(err)
+	}
+	put(8 << 10) // not in the backup
+	c.covey("--data-dir", n.dir, "app", "delete", "shop", "--yes")
+	testenv.Until(t, "a blob is collected", func() bool { return !strings.Contains(c.metricsText(), "covey_blob_collected_total 0\n") })
+	if rest, err := io.Copy(io.Discard, r); err != nil || rest < 22<<20 {
+		t.Errorf("the backup ended after %d more bytes: %v", rest, err)
+	}
 }
 
 // fill writes a file until the disk is full.

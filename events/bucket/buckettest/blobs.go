@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync"
 
+	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/internal/blob"
 )
 
@@ -59,3 +60,6 @@ func (b *Blobs) Len() int {
 	defer b.mu.Unlock()
 	return len(b.held)
 }
+
+// Pin does nothing, because this store never deletes a blob.
+func (*Blobs) Pin(string, []*eventspb.Piece) (unpin func()) { return func() {} }
