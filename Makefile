@@ -57,7 +57,7 @@ sim: ## simulate placement at 1,000 nodes (QUICK=1: a small part, in two minutes
 validate: ## compare the simulator with five real nodes; takes six minutes
 	COVEY_VALIDATE=$(CURDIR)/docs/internals/scheduling.md $(GO) test -count=1 -v -run '^TestSimulatorAgreesWithRealNodes$$' ./test/e2e
 
-chaos: ## check that no event is lost while nodes are killed, paused and partitioned (root, ten minutes)
+chaos: ## check that nothing is lost to kills, partitions, damaged files or wrong clocks (root, ten minutes)
 	COVEY_CHAOS_TIME=$${COVEY_CHAOS_TIME:-4m} $(GO) test -timeout 48h -count=1 -v ./test/chaos
 
 soak: ## run the tests at full size, then eight hours of chaos (root; COVEY_CHAOS_TIME=1h makes it two)

@@ -8,6 +8,7 @@ import (
 	"io"
 	"iter"
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/broker"
+	"github.com/covey-dev/covey/events/store"
 	"github.com/covey-dev/covey/internal/blob"
 )
 
@@ -86,8 +88,7 @@ func (n *Node) backup(ctx context.Context, w io.Writer) error {
 	return out.Close()
 }
 
-// backupEvents writes the event store and reports the blobs that it references. It
-// lists them both before and after, because messages change in the meantime.
+// backupEvents writes the event store and reports the blobs that it references.
 func (n *Node) backupEvents(ctx context.Context, out *tar.Writer, include func(digest string)) error {
 	if n.cluster.View().EventsBootstrapNode() == "" {
 		return nil
@@ -97,23 +98,27 @@ func (n *Node) backupEvents(ctx context.Context, out *tar.Writer, include func(d
 		return fmt.Errorf("back up events: %w", err)
 	}
 	defer func() { _ = errors.Join(scratch.Close(), os.Remove(scratch.Name())) }()
-	list := func() error {
-		for digest, err := range n.eventDigests(ctx) {
-			if err != nil {
-				return err
-			}
-			include(digest)
+	// Report the current blobs first, which protects them while the copy is made.
+	for digest, err := range n.eventDigests(ctx) {
+		if err != nil {
+			return err
 		}
-		return nil
-	}
-	if err := list(); err != nil {
-		return err
+		include(digest)
 	}
 	if err := n.events.Backup(ctx, scratch); err != nil {
 		return err
 	}
-	if err := list(); err != nil {
-		return err
+	// Only the copy knows exactly what it references. Opening it also verifies it.
+	copied, err := store.Open(scratch.Name())
+	if err != nil {
+		return fmt.Errorf("back up events: %w", err)
+	}
+	digests, err := copied.Blobs("", math.MaxInt)
+	if err := errors.Join(err, copied.Close()); err != nil {
+		return fmt.Errorf("back up events: %w", err)
+	}
+	for _, hex := range digests {
+		include(digestPrefix + hex)
 	}
 	return addFile(out, backupEvents, scratch)
 }
