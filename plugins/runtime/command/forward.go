@@ -40,6 +40,7 @@ func (s *server) handle(ctx context.Context, payload []byte, w io.Writer) ([]byt
 	i := covey.FromContext(ctx)
 	done := s.host.api.register(ctx, i.RequestID)
 	defer done()
+	defer s.output.catchUp()
 	defer func() { used, peak := s.usage(); covey.AddUsage(ctx, used, peak) }()
 	request, err := s.request(ctx, &i, payload)
 	if err != nil {

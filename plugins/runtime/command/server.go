@@ -2,9 +2,11 @@ package command
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"os"
@@ -121,10 +123,14 @@ func (s *server) start(env []string) error {
 	if err != nil {
 		return errors.Join(err, output.Close())
 	}
+	if s.output.pipe, err = output.file.SyscallConn(); err != nil {
+		return err
+	}
 	copied := make(chan struct{})
 	go func() {
 		defer close(copied)
-		_ = copyAll(s.output, output)
+		s.output.follow()
+		_ = copyAll(s.output, output) // the last words
 	}()
 	go s.reapOrphans()
 	go func() {
@@ -263,7 +269,9 @@ func (s *server) usage() (time.Duration, uint64) {
 // serverOutput logs a server's stdout and stderr. A line is attributed to a call only
 // if it carries the request id.
 type serverOutput struct {
-	ready atomic.Bool // the server has started
+	ready   atomic.Bool // the server has started
+	pipe    syscall.RawConn
+	reading sync.Mutex // held from reading the pipe until that output is logged
 
 	mu     sync.Mutex
 	stderr *stdio.Stderr
@@ -286,6 +294,44 @@ func (o *serverOutput) Write(p []byte) (int, error) {
 		o.timer.Reset(flushAfter)
 	}
 	return o.stderr.Write(p)
+}
+
+// follow logs output until the server exits or closes the pipe.
+func (o *serverOutput) follow() {
+	var err error
+	read := func(fd uintptr) bool {
+		err = o.drain(fd)
+		return !errors.Is(err, syscall.EAGAIN)
+	}
+	for err == nil {
+		if o.pipe.Read(read) != nil {
+			return
+		}
+	}
+}
+
+// catchUp logs everything that the server has printed. It must precede a call's
+// response, because the node accepts only the request ids of running calls.
+func (o *serverOutput) catchUp() {
+	_ = o.pipe.Control(func(fd uintptr) { _ = o.drain(fd) })
+}
+
+// drain logs up to one pipe's capacity of output. It returns EAGAIN once the pipe is empty.
+func (o *serverOutput) drain(fd uintptr) error {
+	const capacity = 64 << 10
+	o.reading.Lock()
+	defer o.reading.Unlock()
+	b, _ := buffers.Get().(*[]byte)
+	defer buffers.Put(b)
+	for total := 0; total < capacity; {
+		n, err := syscall.Read(int(fd), *b)
+		if n <= 0 {
+			return cmp.Or(err, io.EOF)
+		}
+		_, _ = o.Write((*b)[:n])
+		total += n
+	}
+	return nil
 }
 
 func (o *serverOutput) flush() {
