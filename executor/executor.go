@@ -105,7 +105,7 @@ func newExecutor(cfg Config, launch launcher) (*Executor, error) {
 		launch:     launch,
 		logs:       logs,
 		log:        cfg.Logger.With().Str("component", "executor").Logger(),
-		memory:     &memoryBudget{budget: cfg.Memory},
+		memory:     &memoryBudget{budget: cfg.Memory, apps: map[string]int{}},
 		startSlots: startLimiter{limit: startlimit.NewLimit(cfg.Starts)},
 		boot:       bootID(),
 		wake:       make(chan struct{}, 1),

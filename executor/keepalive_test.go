@@ -135,12 +135,19 @@ func TestNoCapacityWhenAllMemoryIsInUse(t *testing.T) {
 		if !errors.Is(err, ErrNoCapacity) || !errors.Is(err, plugins.ErrNotStarted) {
 			t.Errorf("got %v", err)
 		}
+		// Another app gets one instance beyond the budget.
+		neighbor := make(chan error, 1)
+		go func() { neighbor <- r.call(t.Context(), named("other", func(s *Spec) { s.Key.App = "neighbor" }), "r") }()
+		time.Sleep(time.Second)
+		if n := len(r.Instances()); n != 2 {
+			t.Errorf("%d instances, want one for each app", n)
+		}
 		// Another call to the busy version queues, because it has an instance.
 		waiting := make(chan error, 1)
 		go func() { waiting <- r.call(t.Context(), named("busy"), "w") }()
 		synctest.Wait()
 		close(b.open)
-		if err := errors.Join(<-result, <-waiting); err != nil {
+		if err := errors.Join(<-result, <-waiting, <-neighbor); err != nil {
 			t.Error(err)
 		}
 		if err := r.call(t.Context(), named("other"), "r"); err != nil {

@@ -12,14 +12,15 @@ import (
 )
 
 // memoryBudget divides the node's memory among instances. Each instance reserves its
-// full limit from launch until cleanup, so memory is never overcommitted. Idle
-// instances are evicted to make room.
+// full limit from launch until cleanup, and idle instances are evicted to make room.
+// Only overdraw exceeds the budget.
 type memoryBudget struct {
 	budget int64
 
 	mu     sync.Mutex
 	used   int64                 // guarded by mu
 	shares fairshare.Shares[Key] // guarded by mu; memory held and wanted by each version
+	apps   map[string]int        // guarded by mu; instances of each app
 	// yielding is the memory about to be freed by yielding instances.
 	yielding int64 // guarded by mu
 
@@ -42,10 +43,31 @@ func (l *memoryBudget) reserve(key Key, n int64, now time.Time) (taken, next boo
 	if l.used+n > l.budget {
 		return false, true
 	}
+	l.takeLocked(key, n, now)
+	return true, true
+}
+
+// minOverdraft fits one instance of the default size.
+const minOverdraft = 256 << 20
+
+// overdraw reserves n bytes beyond the budget for an app that has no instance, up to a
+// quarter of the budget for all apps together. Without it, one app's long calls or
+// provisioned instances could keep all others off the node.
+func (l *memoryBudget) overdraw(key Key, n int64, now time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.apps[key.App] > 0 || len(l.apps) == 0 || n > l.budget || l.used+n > l.budget+max(l.budget/4, minOverdraft) {
+		return false
+	}
+	l.takeLocked(key, n, now)
+	return true
+}
+
+func (l *memoryBudget) takeLocked(key Key, n int64, now time.Time) {
 	l.used += n
+	l.apps[key.App]++
 	l.shares.Hold(key, float64(n), now)
 	l.wantLocked(key, 0, now)
-	return true, true
 }
 
 // release frees n bytes reserved by key.
@@ -53,6 +75,9 @@ func (l *memoryBudget) release(key Key, n int64, yielded bool, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.used -= n
+	if l.apps[key.App]--; l.apps[key.App] == 0 {
+		delete(l.apps, key.App)
+	}
 	l.shares.Hold(key, -float64(n), now)
 	if yielded {
 		l.yielding -= n
@@ -126,16 +151,16 @@ func (l *memoryBudget) evicted(priority float64) {
 
 // reserve reserves memory for an instance, evicting idle instances in priority order as
 // needed. It returns false if nothing more can be evicted or another version is first
-// in line.
+// in line, unless the app may overdraw.
 func (e *Executor) reserve(ctx context.Context, key Key, memory int64, extra bool) bool {
 	for {
 		taken, next := e.memory.reserve(key, memory, time.Now())
 		if taken || !next {
-			return taken
+			return taken || e.memory.overdraw(key, memory, time.Now())
 		}
 		victim := e.evictOne(extra)
 		if victim == nil {
-			return false
+			return e.memory.overdraw(key, memory, time.Now())
 		}
 		select {
 		case <-victim.dead:
