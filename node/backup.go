@@ -8,7 +8,6 @@ import (
 	"io"
 	"iter"
 	"maps"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -108,17 +107,9 @@ func (n *Node) backupEvents(ctx context.Context, out *tar.Writer, include func(d
 	if err := n.events.Backup(ctx, scratch); err != nil {
 		return err
 	}
-	// Only the copy knows exactly what it references. Opening it also verifies it.
-	copied, err := store.Open(scratch.Name())
-	if err != nil {
+	// Only the copy knows exactly what it references.
+	if err := store.FileBlobs(scratch.Name(), raftgroup.HeaderSize, func(hex string) { include(digestPrefix + hex) }); err != nil {
 		return fmt.Errorf("back up events: %w", err)
-	}
-	digests, err := copied.Blobs("", math.MaxInt)
-	if err := errors.Join(err, copied.Close()); err != nil {
-		return fmt.Errorf("back up events: %w", err)
-	}
-	for _, hex := range digests {
-		include(digestPrefix + hex)
 	}
 	return addFile(out, backupEvents, scratch)
 }

@@ -39,13 +39,24 @@ func cutSeal(stored []byte) (value []byte, seal uint64) {
 }
 
 // VerifyFile checks a closed store or a snapshot that starts offset bytes into a file.
-func VerifyFile(path string, offset int64) error {
+func VerifyFile(path string, offset int64) error { return FileBlobs(path, offset, func(string) {}) }
+
+// FileBlobs is like VerifyFile, and also reports the hex digest of each referenced blob.
+func FileBlobs(path string, offset int64, found func(digest string)) error {
 	v, err := boltfile.NewVerifier(path, offset)
 	if err != nil {
 		return err
 	}
 	defer v.Close()
-	return verifyPages(context.Background(), path, v.Walk)
+	return verifyPages(context.Background(), path, func(verify boltfile.Visitor) error {
+		return v.Walk(func(name, key, stored []byte) error {
+			err := verify(name, key, stored)
+			if err == nil && string(name) == bucketNames[blobs] {
+				found(string(key))
+			}
+			return err
+		})
+	})
 }
 
 // verifyPages checks every page, key and value of a file.
