@@ -154,7 +154,7 @@ func (c *DetectConfig) find(ctx context.Context, src Source) (*Runtime, error) {
 		if c.Program == nil {
 			return nil, ErrNotInstalled
 		}
-		return &Runtime{Name: src.Name, Program: c.Program, Args: src.Arguments, Prepares: src.Prepares, Compiles: src.Compiles}, nil
+		return &Runtime{Name: src.Name, Program: c.Program, Args: src.Arguments, Prepares: src.Prepares, Compiles: src.Compiles, Native: src.Native}, nil
 	}
 	dir := filesDir(c.Sandbox.CodeDir(c.DataDir), src.Name)
 	if err := writeFiles(dir, src.Files); err != nil {
@@ -276,6 +276,8 @@ type Runtime struct {
 	// Compiles is true if starts must wait for preparation. Without it, an instance
 	// would take just as long to compile and might exceed its memory limit.
 	Compiles bool
+	// Native is true if the function is a program of its own, which may run as a child.
+	Native bool
 	// Version is the interpreter's version, for display.
 	Version string
 }

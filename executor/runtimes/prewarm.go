@@ -64,7 +64,7 @@ func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, name s
 	b.process, err = box.Start(ctx, sandbox.Spec{
 		Instance: name, Code: rt.Program, Path: rt.Path, Args: rt.Args,
 		Env: append(plugins.Environment(), "PATH=/usr/local/bin:/usr/bin:/bin", "LANG=C.UTF-8"), DirEnv: plugins.SocketDirKey,
-		Files: theirs[:1], Stdout: theirs[1], Stderr: theirs[2], ReadPaths: paths,
+		Files: theirs[:1], Stdout: theirs[1], Stderr: theirs[2], ReadPaths: paths, ReadProc: rt.Native,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("start runtime %s: %w", rt.Name, err)

@@ -188,6 +188,13 @@ func (s *Sandbox) fork(p *Process, pl *plan) error {
 	if err != nil {
 		return os.NewSyscallError("fork", err)
 	}
+	if s.mode.landlock {
+		// The rule for /proc/self is bound to an inode, and procfs creates a new one
+		// if the directory drops out of the kernel's cache.
+		if p.procDir, err = os.OpenFile(fmt.Sprintf("/proc/%d", p.shim), unix.O_PATH, 0); err != nil {
+			s.log.Warn().Err(err).Msg("instance may lose access to /proc/self")
+		}
+	}
 	// Use the runtime's poller, so that waiting does not take a thread per instance.
 	if err := unix.SetNonblock(p.shimFD, true); err != nil {
 		p.kill()

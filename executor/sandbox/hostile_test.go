@@ -159,3 +159,25 @@ func TestModesOrphansAreReaped(t *testing.T) {
 		}
 	})
 }
+
+func TestModesChildrenReadProcSelf(t *testing.T) {
+	forEachMode(t, func(m mode) bool { return m.landlock }, func(t *testing.T, s *Sandbox) {
+		c := startChild(t, s, "sh", func(spec *Spec) {
+			spec.Code, spec.Path, spec.ReadProc = nil, "/bin/sh", true
+			spec.Args = []string{"sh", "-c", `exec 2>/dev/null; (: </proc/self/status) && echo own; (: </proc/$PPID/environ) && echo daemon`}
+		})
+		if got := c.output(t); got != "own\n" {
+			t.Errorf("a child could read %q, want only its own files", got)
+		}
+	})
+}
+
+func TestModesProcSelfIsPinned(t *testing.T) {
+	forEachMode(t, func(m mode) bool { return m.landlock }, func(t *testing.T, s *Sandbox) {
+		c := startChild(t, s, "sleep")
+		held, err := c.procDir.Stat()
+		if dir, _ := os.Stat(fmt.Sprintf("/proc/%d", c.Pid())); !os.SameFile(held, dir) {
+			t.Errorf("the daemon does not hold the directory open: %v", err)
+		}
+	})
+}

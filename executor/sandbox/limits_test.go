@@ -108,7 +108,7 @@ func TestModesFilesAreMeasured(t *testing.T) {
 		c := startShell(t, s, `mkdir d; ln -s /usr d/link; exec 5>deleted
 			for f in d/a $TMPDIR/b deleted; do head -c 1048576 /dev/urandom >$f; done; rm deleted`)
 		testenv.Poll(t, func() error {
-			if n, err := c.fileBytes([]int{c.Pid()}); err != nil || n>>20 != 3 {
+			if n, err := c.fileBytes([]int{c.Pid()}, time.Now()); err != nil || n>>20 != 3 {
 				return fmt.Errorf("%d bytes, want 3 MiB: %w", n, err)
 			}
 			return nil
@@ -160,5 +160,27 @@ func TestIntegrationTmpIsLimitedAndGone(t *testing.T) {
 	})
 	if got := c.output(t); strings.Contains(got, "full") {
 		t.Errorf("/tmp of the next instance: %q", got)
+	}
+}
+
+func TestManyFilesAreMeasuredLessOften(t *testing.T) {
+	t.Parallel()
+	const files = 50
+	p, now := &Process{sandbox: &Sandbox{}, jail: &jail{dir: t.TempDir()}}, time.Now()
+	measure := func(size int, after time.Duration) int64 {
+		for i := range files {
+			if err := os.WriteFile(fmt.Sprintf("%s/%d", p.Dir(), i), make([]byte, size), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		n, err := p.fileBytes(nil, now.Add(after))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return n
+	}
+	first, early, due := measure(0, 0), measure(8192, files*restPerFile-1), measure(8192, files*restPerFile)
+	if early != first || due <= first {
+		t.Errorf("measured %d bytes, then %d before the next measurement was due, then %d", first, early, due)
 	}
 }

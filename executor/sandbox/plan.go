@@ -294,6 +294,9 @@ func (p *plan) landlockRules() landlockRules {
 	r.read = append(r.read, visibleFiles...)
 	r.read = append(r.read, "/proc/cpuinfo", "/proc/meminfo", "/proc/stat", "/proc/loadavg", "/proc/uptime", "/proc/sys",
 		"/sys/kernel/mm/transparent_hugepage")
+	if p.spec.ReadProc {
+		r.read = append(r.read, "/proc")
+	}
 	r.read = append(r.read, p.spec.ReadPaths...)
 	r.write = append(r.write, visibleNodes...)
 	r.write = append(r.write, p.spec.WritePaths...)

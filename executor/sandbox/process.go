@@ -22,9 +22,10 @@ type Process struct {
 	shim     int // the daemon's child: the instance's pid 1, or the code itself
 	shimFD   int // pidfd of shim
 	shimPoll *os.File
-	exit     int // pipe on which pid 1 reports the exit status, or -1
-	pid      int // the main process
-	received int // number of the first descriptor that a parked shim will receive
+	procDir  *os.File // keeps /proc/PID cached for landlock, or nil
+	exit     int      // pipe on which pid 1 reports the exit status, or -1
+	pid      int      // the main process
+	received int      // number of the first descriptor that a parked shim will receive
 
 	done chan struct{} // closed when no process is left and state is set
 	gone chan struct{} // closed when the jail has been released
@@ -33,6 +34,9 @@ type Process struct {
 	state  State
 	reaped bool // the pids may have been reused
 	report int  // the daemon's end of the socket to a parked shim, or -1
+
+	files    int64     // latest result of fileBytes
+	filesDue time.Time // when to measure again
 }
 
 // Pid returns the pid of the instance's main process, in the daemon's namespace.
@@ -194,6 +198,9 @@ func (p *Process) release() {
 	}
 	if report := p.takeReport(); report >= 0 {
 		_ = unix.Close(report)
+	}
+	if p.procDir != nil {
+		_ = p.procDir.Close()
 	}
 	s.jailPool.discard(p.jail)
 	s.mu.Lock()

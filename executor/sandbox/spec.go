@@ -71,6 +71,9 @@ type Spec struct {
 	Network bool
 	// ReadPaths lists additional absolute paths that the instance may read.
 	ReadPaths []string
+	// ReadProc lets child processes read /proc/self under landlock. That takes access
+	// to all of /proc, including the command lines of other processes.
+	ReadProc bool
 	// WritePaths lists absolute directories that the instance may write to. Start
 	// recursively changes their owner to the instance's user and never restores it.
 	WritePaths []string

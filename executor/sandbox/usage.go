@@ -28,7 +28,7 @@ func (p *Process) Memory() (int64, error) {
 		return p.jail.cgroup.memory()
 	}
 	pids := p.processes()
-	sum, err := p.fileBytes(pids)
+	sum, err := p.fileBytes(pids, time.Now())
 	if err != nil {
 		return 0, err
 	}
@@ -44,9 +44,18 @@ func (p *Process) Memory() (int64, error) {
 // maxFiles bounds the work of measuring a private directory.
 const maxFiles = 20_000
 
+// restPerFile is how long a measurement stays valid for each file that it visited. A
+// visit takes a few microseconds, so measuring uses a few percent of a CPU at most.
+const restPerFile = 100 * time.Microsecond
+
 // fileBytes returns the space used by the files that a cgroup would count as memory:
-// /tmp, the private directory, and open files that have no name.
-func (p *Process) fileBytes(pids []int) (int64, error) {
+// /tmp, the private directory, and open files that have no name. It misses an unnamed
+// file outside /tmp that only a mapping or a socket message keeps alive, because the
+// kernel does not tell an ordinary user its size.
+func (p *Process) fileBytes(pids []int, now time.Time) (int64, error) {
+	if now.Before(p.filesDue) {
+		return p.files, nil
+	}
 	left := maxFiles
 	sum, err := dirBytes(unix.AT_FDCWD, p.jail.dir, &left, 0)
 	if err != nil {
@@ -71,6 +80,7 @@ func (p *Process) fileBytes(pids []int) (int64, error) {
 			break
 		}
 	}
+	p.files, p.filesDue = sum, now.Add(time.Duration(maxFiles-left)*restPerFile)
 	return sum, nil
 }
 
