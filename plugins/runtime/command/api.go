@@ -38,7 +38,7 @@ const (
 // $COVEY_API/aws is the endpoint for AWS clients, exported as AWS_ENDPOINT_URL. See
 // package aws.
 //
-// Both URLs contain a secret. Requests without it get 403.
+// Both URLs contain a secret. Requests without it, or from another instance, get 403.
 type api struct {
 	listener net.Listener
 	secret   aws.Secret
@@ -49,6 +49,9 @@ type api struct {
 
 // apiCall is a running call. If two attempts overlap, the later replaces the earlier.
 type apiCall struct{ ctx context.Context }
+
+// peerKey is the context key of a function that checks where a connection comes from.
+type peerKey struct{}
 
 func newAPI() *api { return &api{secret: aws.NewSecret(), calls: make(map[string]*apiCall)} }
 
@@ -70,8 +73,15 @@ func (a *api) listen() error {
 			writeError(w, http.StatusForbidden, &covey.Error{Type: "AccessDenied", Message: "use the whole URL in $" + envAPI})
 			return
 		}
+		if fromInstance := r.Context().Value(peerKey{}).(func() bool); !fromInstance() {
+			writeError(w, http.StatusForbidden, &covey.Error{Type: "AccessDenied", Message: "only processes in the instance's session may connect"})
+			return
+		}
 		mux.ServeHTTP(w, r)
 	})}
+	server.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
+		return context.WithValue(ctx, peerKey{}, sync.OnceValue(func() bool { return aws.FromInstance(c) }))
+	}
 	// The server runs until the process exits.
 	go func() { _ = server.Serve(listener) }()
 	return nil

@@ -47,8 +47,7 @@ func awaitExit(p *process) {
 	retry(func() error { return unix.Waitid(unix.P_PID, p.pid, nil, unix.WEXITED|unix.WNOWAIT, nil) })
 }
 
-// children returns the pids of this process's children. The sandbox may hide all of
-// /proc but /proc/self.
+// children returns the pids of this process's children.
 func children() (found []int) {
 	lists, _ := filepath.Glob("/proc/self/task/*/children")
 	if len(lists) == 0 {

@@ -58,10 +58,14 @@ func (c *conn) refuse(e *apiError) bool { return c.respond(e.status, e.body()) }
 
 // route serves one request and reports whether the connection is still usable.
 func (h *host) route(c *conn, in *bufio.Reader, r *http.Request) bool {
+	if c.foreign {
+		c.refuse(&apiError{403, "AccessDenied", "only processes in the instance's session may connect"})
+		return false
+	}
 	admitted := c.server.secret.Admit(r)
 	path, ok := strings.CutPrefix(r.URL.Path, "/"+apiVersion+"/")
-	if !admitted && (!ok || c.server.exposed) {
-		return c.refuse(&apiError{403, "AccessDenied", "use the whole value of AWS_ENDPOINT_URL or AWS_LAMBDA_RUNTIME_API, including its path"})
+	if !admitted && !ok {
+		return c.refuse(&apiError{403, "AccessDenied", "use the whole value of AWS_ENDPOINT_URL, including its path"})
 	}
 	if !ok {
 		return h.serveAWS(c, r)

@@ -154,7 +154,7 @@ func (i *identity) environment(s *covey.Setup, p *program, api *server) []string
 	for name, value := range aws.Environment("http://"+api.address()+api.secret.Path(), api.secret, func(name string) string { return v[name] }) {
 		v[name] = value
 	}
-	v["AWS_LAMBDA_RUNTIME_API"] = api.runtimeAPI()
+	v["AWS_LAMBDA_RUNTIME_API"] = api.address()
 	v["AWS_LAMBDA_INITIALIZATION_TYPE"] = "on-demand"
 	v["AWS_LAMBDA_FUNCTION_NAME"] = s.Function
 	v["AWS_LAMBDA_FUNCTION_VERSION"] = i.version

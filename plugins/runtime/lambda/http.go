@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"strconv"
 	"strings"
 	"sync"
@@ -32,8 +31,6 @@ type server struct {
 	host     *host
 	listener net.Listener
 	secret   aws.Secret
-	// exposed is true if the instance has no network of its own.
-	exposed bool
 
 	mu    sync.Mutex
 	conns map[*conn]struct{} // guarded by mu
@@ -46,28 +43,13 @@ func newServer(h *host) (*server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open runtime API: %w", err)
 	}
-	s := &server{
-		host: h, listener: listener, conns: make(map[*conn]struct{}),
-		secret: aws.NewSecret(), exposed: os.Getenv(envNoNamespaces) != "",
-	}
+	s := &server{host: h, listener: listener, conns: make(map[*conn]struct{}), secret: aws.NewSecret()}
 	// This goroutine runs until the process exits.
 	go s.accept()
 	return s, nil
 }
 
 func (s *server) address() string { return s.listener.Addr().String() }
-
-// envNoNamespaces is set by a sandbox that has no namespaces.
-const envNoNamespaces = "COVEY_SANDBOX"
-
-// runtimeAPI returns the value of AWS_LAMBDA_RUNTIME_API. It has the secret only if
-// necessary, because some clients accept nothing but a host and port.
-func (s *server) runtimeAPI() string {
-	if s.exposed {
-		return s.address() + s.secret.Path()
-	}
-	return s.address()
-}
 
 func (s *server) accept() {
 	for {
@@ -135,13 +117,15 @@ func (s *server) warmUp() error {
 // conn is a connection from the program.
 type conn struct {
 	net.Conn
-	server *server
-	out    []byte // response buffer, owned by the goroutine responding to the current request
+	server  *server
+	foreign bool   // from outside the instance
+	out     []byte // response buffer, owned by the goroutine responding to the current request
 }
 
 // serve handles requests sequentially.
 func (c *conn) serve() {
 	defer c.server.leave(c)
+	c.foreign = !aws.FromInstance(c.Conn)
 	in := bufio.NewReaderSize(c, readSize)
 	for {
 		r, err := http.ReadRequest(in)

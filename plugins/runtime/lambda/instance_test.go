@@ -10,8 +10,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -49,6 +51,9 @@ func (b *lockedBuffer) String() string {
 	return b.buf.String()
 }
 
+// ownSession, in the environment, makes startPrewarmed start a session as the sandbox does.
+const ownSession = "TEST_OWN_SESSION=1"
+
 // startPrewarmed starts a runtime process and stops it after the test.
 func startPrewarmed(t testing.TB, env ...string) *prewarmed {
 	t.Helper()
@@ -61,6 +66,7 @@ func startPrewarmed(t testing.TB, env ...string) *prewarmed {
 	cmd := exec.Command(process.Command[0])
 	cmd.ExtraFiles = []*os.File{remote}
 	cmd.Env = append(append(process.Env, env...), "COVEY_PLUGIN=1")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: slices.Contains(env, ownSession)}
 	b := &prewarmed{cmd: cmd}
 	cmd.Stderr = &b.output
 	if err := cmd.Start(); err != nil {

@@ -32,8 +32,7 @@ class Fault extends Error {
 // Connection sends requests one at a time.
 class Connection {
   constructor(address) {
-    const [, host, port, secret] = /^(.*):(\d+)(.*)$/.exec(address);
-    this.prefix = secret + API;
+    const [, host, port] = /^(.*):(\d+)$/.exec(address);
     this.host = host;
     this.port = Number(port);
     this.pieces = [];
@@ -98,7 +97,7 @@ class Connection {
   // head opens the connection and returns the request line and headers.
   head(method, route, headers) {
     this.open();
-    let text = `${method} ${this.prefix}${route} HTTP/1.1\r\nHost: ${this.host}:${this.port}\r\n`;
+    let text = `${method} ${API}${route} HTTP/1.1\r\nHost: ${this.host}:${this.port}\r\n`;
     for (const [name, value] of Object.entries(headers)) text += `${name}: ${oneLine(value)}\r\n`;
     return text + '\r\n';
   }

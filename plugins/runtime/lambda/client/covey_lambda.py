@@ -39,8 +39,6 @@ class Connection:
     """Sends requests one at a time. The API is on loopback and is trusted."""
 
     def __init__(self, address):
-        address, slash, secret = address.partition("/")
-        self.prefix = slash + secret + API
         host, _, port = address.rpartition(":")
         self.address = (host, int(port))
         self.socket = None
@@ -48,7 +46,7 @@ class Connection:
 
     def request(self, method, path, body=b"", headers=()):
         """Sends a request and returns the status, the headers in lower case, and the body."""
-        head = ["%s %s%s HTTP/1.1" % (method, self.prefix, path), "Host: %s:%d" % self.address]
+        head = ["%s %s%s HTTP/1.1" % (method, API, path), "Host: %s:%d" % self.address]
         head.extend("%s: %s" % header for header in headers)
         if method == "POST":
             head.append("Content-Length: %d" % len(body))
