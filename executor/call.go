@@ -38,11 +38,20 @@ type slot struct {
 // arm starts the slot's timer.
 func (s *slot) arm(limit time.Duration) {
 	s.limit = limit
+	if s.cancelsAtDeadline() {
+		limit = min(limit+cancelGrace, s.in.spec.Timeout)
+	}
 	if s.timer == nil {
 		s.timer = time.AfterFunc(limit, func() { s.expire() })
 		return
 	}
 	s.timer.Reset(limit)
+}
+
+// cancelsAtDeadline reports whether the call's deadline acts like a cancellation. That
+// keeps an impatient caller from retiring an instance that others share.
+func (s *slot) cancelsAtDeadline() bool {
+	return s.limit < s.in.spec.Timeout && s.in.spec.Concurrency != 1
 }
 
 // disarm stops the slot's timer and reports whether it did so in time, which decides a
@@ -174,11 +183,21 @@ func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 	in, p := s.in, s.in.p
 	started := !errors.Is(err, plugins.ErrNotStarted)
 	// The data plane or the function may notice the deadline before the timer does.
-	if !s.disarm() || started && !time.Now().Before(s.call.Deadline) {
+	late := started && !time.Now().Before(s.call.Deadline)
+	if !s.disarm() || late && !s.cancelsAtDeadline() {
 		return s.timeOut()
 	}
 	fnErr, failed := errors.AsType[*plugins.FunctionError](err)
 	switch {
+	case late:
+		timeout := timeoutError(in.spec, s.limit)
+		in.log.callError(s.call.RequestID, timeout.Error())
+		if failed { // the handler has returned
+			p.release(s, time.Now(), 0)
+		} else {
+			s.abandon(err)
+		}
+		return timeout
 	case failed:
 		in.log.failure(s.call.RequestID, fnErr)
 		p.release(s, time.Now(), max(took, 1)) // a function error still counts as a completed call

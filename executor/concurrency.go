@@ -110,6 +110,11 @@ func (in *instance) roomLocked() int {
 	return max(in.concurrency-in.busy, 0)
 }
 
+// fitsLocked reports whether a call with the given payload size may join the running ones.
+func (in *instance) fitsLocked(payload int64) bool {
+	return in.busy == 0 || in.spec.Concurrency > 0 || (in.payload+payload)*payloadExpansion <= in.callMemory()
+}
+
 // recountLocked updates the pool's free slots after a change to the instance.
 func (p *pool) recountLocked(in *instance) {
 	room := in.roomLocked()

@@ -59,7 +59,7 @@ func TestAutomaticConcurrencyFollowsTheCostOfCalls(t *testing.T) {
 		{name: "heavy on CPU", cpu: 20 * time.Millisecond, want: 1},
 		{name: "some memory", memory: 16 << 20, want: 4},
 		{name: "heavy on memory", memory: 50 << 20, want: 1},
-		{name: "large payloads after small ones", payload: 600 << 10, want: 2},
+		{name: "large payloads after small ones", payload: 500 << 10, want: 2},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
@@ -163,4 +163,78 @@ func TestQuickHandlerScalesOnlyWithTheCPUs(t *testing.T) {
 			t.Errorf("%d instances for %d calls that turned out to be slow", n, 8*cpus)
 		}
 	})
+}
+
+func TestShortDeadlinesCannotMultiplyInstances(t *testing.T) {
+	for id, want := range map[string]int{"returns": 1, "hang": 2} {
+		t.Run(id, func(t *testing.T) {
+			onFakes(t, nil, func(t *testing.T, r *rig) {
+				b := newBarrier()
+				r.l.handler = func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+					if call.RequestID == "hang" {
+						return hang(ctx, f, call)
+					}
+					if resp, err := b.handle(ctx, f, call); err == nil {
+						return resp, nil
+					}
+					return nil, &plugins.FunctionError{Type: "Canceled"}
+				}
+				spec := testSpec(func(s *Spec) { s.Max, s.Concurrency = 1, 8 })
+				var wg sync.WaitGroup
+				for range 5 {
+					wg.Go(func() { r.crowd(t, spec, 1, nil) })
+					synctest.Wait()
+					req := request(id)
+					req.Deadline = time.Now().Add(time.Millisecond)
+					if _, err := r.Invoke(t.Context(), spec, req); !errors.Is(err, plugins.ErrTimeout) && !errors.Is(err, plugins.ErrNotStarted) {
+						t.Errorf("the short call got %v", err)
+					}
+					time.Sleep(2 * cancelGrace)
+				}
+				if n := len(r.l.instances()); n != want {
+					t.Errorf("%d instances were started, want %d", n, want)
+				}
+				close(b.open)
+				wg.Wait()
+			})
+		})
+	}
+}
+
+func TestLargePayloadWaitsForAnInstanceOfItsOwn(t *testing.T) {
+	for name, c := range map[string]struct {
+		max            int
+		patience, want time.Duration // of the large call, and the wait of the small one behind it
+	}{
+		"new instance": {2, time.Minute, 0},
+		"in turn":      {1, time.Minute, 10 * time.Second},
+		"gives up":     {1, time.Millisecond, time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onFakes(t, withHandler(func(ctx context.Context, f *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+				f.set(func() {
+					if len(call.Body) > 0 && f.running > 1 {
+						t.Error("the large call joined a small one")
+					}
+				})
+				return byRequestID(ctx, f, call)
+			}), func(t *testing.T, r *rig) {
+				spec := testSpec(automatic, func(s *Spec) { s.Max = c.max })
+				r.crowd(t, spec, 1, nil)
+				var wg sync.WaitGroup
+				wg.Go(func() { r.crowd(t, spec, 1, nil) })
+				synctest.Wait()
+				began := time.Now()
+				wg.Go(func() {
+					_, _ = r.Invoke(t.Context(), spec, &plugins.Call{Body: make([]byte, 6<<20), Deadline: began.Add(c.patience)})
+				})
+				synctest.Wait()
+				r.crowd(t, spec, 1, nil)
+				if waited := time.Since(began) - 5*time.Second; waited != c.want {
+					t.Errorf("the next small call waited %v, want %v", waited, c.want)
+				}
+				wg.Wait()
+			})
+		})
+	}
 }

@@ -9,7 +9,7 @@
 //   - A refused call did not start. Its error wraps plugins.ErrNotStarted, and it is
 //     safe to retry.
 //   - A timeout is reported only after all of the instance's processes are gone, unless
-//     other calls share them. An instance with calls in flight is never evicted.
+//     calls can share them. An instance with calls in flight is never evicted.
 //   - All resources are bounded: queues by time, bytes and calls, instances by its
 //     maximum and the node's memory, concurrent starts by the CPUs, and logs by size.
 //   - A warm call locks only its own version's pool. That lock is never held across I/O

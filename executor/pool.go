@@ -18,8 +18,8 @@ var errPoolGone = errors.New("pool was dropped")
 
 // pool holds one version's instances and queued calls.
 //
-// Invariants under mu: calls are queued only while no slot is free, and the queue never
-// exceeds Spec.Queue plus the slots of starting instances.
+// Invariants under mu: calls are queued only while no free slot fits the oldest, and the
+// queue never exceeds Spec.Queue plus the slots of starting instances.
 type pool struct {
 	e    *Executor
 	key  Key
@@ -74,14 +74,11 @@ func (p *pool) adopt(spec *Spec) {
 // acquire returns a free slot, queueing for one if necessary.
 func (p *pool) acquire(ctx context.Context, req *plugins.Call) (grant, error) {
 	p.mu.Lock()
-	// Fill one instance before the next, so that surplus instances go idle and are
-	// evicted.
-	if n := len(p.open); n > 0 && p.closed == nil {
-		in := p.open[n-1]
-		s := p.takeLocked(in, int64(len(req.Body)))
-		p.recountLocked(in)
-		p.mu.Unlock()
-		return grant{slot: s}, nil
+	if p.queue.n == 0 && p.closed == nil {
+		if s := p.takeFreeLocked(int64(len(req.Body))); s != nil {
+			p.mu.Unlock()
+			return grant{slot: s}, nil
+		}
 	}
 	w, err := p.enqueueLocked(time.Now(), req)
 	p.mu.Unlock()
@@ -90,6 +87,19 @@ func (p *pool) acquire(ctx context.Context, req *plugins.Call) (grant, error) {
 	}
 	p.grow()
 	return p.await(ctx, req.Deadline, w)
+}
+
+// takeFreeLocked takes a free slot that fits the payload size, or returns nil. It fills
+// one instance before the next, so that surplus instances go idle and are evicted.
+func (p *pool) takeFreeLocked(payload int64) *slot {
+	for i := len(p.open) - 1; i >= 0; i-- {
+		if in := p.open[i]; in.fitsLocked(payload) {
+			s := p.takeLocked(in, payload)
+			p.recountLocked(in)
+			return s
+		}
+	}
+	return nil
 }
 
 // takeLocked takes one of the instance's slots for a call with the given payload size.
@@ -164,7 +174,9 @@ func (p *pool) mayStartLocked(spec *Spec, now time.Time) bool {
 	starved := (count > 0 || p.queue.memoryWaiters > 0) && now.Before(p.memoryDeniedUntil)
 	// After a memory shortage, probe with one start at a time.
 	starved = starved || p.probingLocked(now) && p.starting.Load() > 0
-	return p.closed == nil && (spec.Max == 0 || count < spec.Max) && !p.failing.active(now) && !starved
+	// Up to Max retired instances may finish their calls beside their replacements.
+	belowMax := spec.Max == 0 || count < spec.Max && len(p.all)/2 < spec.Max
+	return p.closed == nil && belowMax && !p.failing.active(now) && !starved
 }
 
 // probingLocked reports whether the pool was recently denied memory.
@@ -208,6 +220,7 @@ func (p *pool) leave(w *waiter) grant {
 	p.mu.Lock()
 	// If w has been dequeued, its grant was already sent under the lock.
 	left := p.queue.remove(w)
+	p.serveLocked(time.Now())
 	p.queued.Store(int32(p.queue.n))
 	if p.queue.n == 0 && p.e.memory.contended.Load() > 0 {
 		p.e.memory.want(p.key, 0, time.Now())
@@ -272,13 +285,23 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 
 // offerLocked gives the instance's free slots to the oldest queued calls.
 func (p *pool) offerLocked(in *instance, now time.Time) {
-	for p.queue.n > 0 && in.roomLocked() > 0 {
+	p.recountLocked(in)
+	p.serveLocked(now)
+}
+
+// serveLocked gives free slots to queued calls. It keeps their order, or small calls
+// could starve a large one that needs an instance to itself.
+func (p *pool) serveLocked(now time.Time) {
+	for p.queue.n > 0 {
+		s := p.takeFreeLocked(p.queue.head.payload)
+		if s == nil {
+			return
+		}
 		w := p.queue.pop()
 		p.queued.Store(int32(p.queue.n))
 		p.lost += max(now.Sub(w.since), 0)
-		w.ch <- grant{slot: p.takeLocked(in, w.payload)}
+		w.ch <- grant{slot: s}
 	}
-	p.recountLocked(in)
 }
 
 // average updates an exponential moving average with a weight of 1/8.
@@ -400,10 +423,13 @@ func (p *pool) dropIfUnused() bool {
 
 // load reads the pool's counters without locking.
 func (p *pool) load() capacity.Load {
-	spec := p.spec.Load()
+	spec, free, queued := p.spec.Load(), int(p.free.Load()), int(p.queued.Load())
+	if queued > 0 {
+		free = 0 // a new call would wait its turn
+	}
 	return capacity.Load{
 		Instances: int(p.ready.Load()), Starting: int(p.starting.Load()),
-		Free: int(p.free.Load()), InFlight: int(p.inFlight.Load()), Queued: int(p.queued.Load()),
+		Free: free, InFlight: int(p.inFlight.Load()), Queued: queued,
 		Concurrency: p.concurrency(), Max: spec.Max, Queue: spec.Queue,
 	}
 }

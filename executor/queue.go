@@ -51,6 +51,7 @@ func (p *pool) shed(now time.Time) {
 		p.m.drops.Inc()
 		p.queue.pop().ch <- grant{err: overloaded(spec, "no instance became free within %v", spec.queueWait())}
 	}
+	p.serveLocked(now)
 	p.queued.Store(int32(p.queue.n))
 }
 

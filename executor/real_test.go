@@ -286,8 +286,8 @@ func TestCallsShareARealInstanceSafely(t *testing.T) {
 			return &plugins.HostReply{}, nil
 		}
 	})
-	spec := realSpec("conformance", automatic, func(s *Spec) { s.Max = 1 })
-	spec.Memory = 256 << 20
+	// On a busy machine, any measurement may lower automatic concurrency to 1.
+	spec := realSpec("conformance", func(s *Spec) { s.Max, s.Concurrency = 1, 4 }).sized(0)
 	invoke := func(op string, deadline time.Time) error {
 		req := operation(t, op, program.Input{Op: op, Type: "barrier"})
 		req.Deadline, req.Depth = deadline, 3
@@ -295,8 +295,6 @@ func TestCallsShareARealInstanceSafely(t *testing.T) {
 		resp.Release()
 		return err
 	}
-	share := func() bool { return invoke(program.OpEcho, time.Time{}) == nil && e.Load(spec.Key).Concurrency > 2 }
-	testenv.Until(t, "the instance takes several calls", share)
 	neighbour := make(chan error, 1)
 	go func() { neighbour <- invoke(program.OpInvoke, time.Time{}) }()
 	if depth := <-holding; depth != 3 {
@@ -311,13 +309,17 @@ func TestCallsShareARealInstanceSafely(t *testing.T) {
 	if got := query(t, e.logs, LogQuery{App: spec.App, Function: spec.Function, RequestID: program.OpHang}); len(got) != 1 || !strings.Contains(got[0], "--timeout") {
 		t.Errorf("the log of the timed-out call is %q", got)
 	}
+	testenv.Until(t, "the instance is retired", func() bool { return e.Load(spec.Key).Instances == 0 })
 	close(open)
 	if err := <-neighbour; err != nil {
 		t.Errorf("the neighbour got %v", err)
 	}
 	testenv.Until(t, "the instance is killed", func() bool { return len(e.Instances()) == 0 })
 
-	testenv.Until(t, "its replacement takes several calls", share)
+	spec = realSpec("conformance", automatic, func(s *Spec) { s.Version = 2 }).sized(0)
+	testenv.Until(t, "a measured instance takes several calls", func() bool {
+		return invoke(program.OpEcho, time.Time{}) == nil && e.Load(spec.Key).Concurrency > 2
+	})
 	if err := invoke(program.OpExit, time.Time{}); !isExit(err) || e.Load(spec.Key).Concurrency != 1 {
 		t.Errorf("a crash gave %v and left %+v", err, e.Load(spec.Key))
 	}

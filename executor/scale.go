@@ -182,13 +182,13 @@ func (p *pool) markReady(in *instance) {
 	p.memoryDeniedUntil = time.Time{}
 	// Grant the slots in the same critical section that decrements starting, so that no
 	// new call can jump the queue.
-	for p.queue.n > 0 && in.roomLocked() > 0 {
+	for p.queue.n > 0 && in.roomLocked() > 0 && in.fitsLocked(p.queue.head.payload) {
 		w, first := p.queue.pop(), in.calls == 0
 		w.ch <- grant{slot: p.takeLocked(in, w.payload), cold: true, first: first}
 	}
 	p.queue.keepAll() // the rest are now queued behind running calls
 	p.queued.Store(int32(p.queue.n))
-	p.recountLocked(in)
+	p.offerLocked(in, now)
 	p.stopIfRetiredLocked(in)
 	p.e.notify()
 }
