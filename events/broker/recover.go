@@ -81,7 +81,13 @@ func recoverIntact(ctx context.Context, group raftgroup.RecoverConfig) error {
 		return nil
 	}
 	// An earlier repair may have left a term, which would prevent the bootstrap.
-	if err := errors.Join(os.RemoveAll(group.Dir), os.RemoveAll(group.MarkFile), os.Mkdir(group.Dir, 0o700)); err != nil {
+	files, err := os.ReadDir(group.Dir)
+	for _, f := range files {
+		if f.Name() != restoreFile {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(group.Dir, f.Name())))
+		}
+	}
+	if err := errors.Join(err, os.RemoveAll(group.MarkFile)); err != nil {
 		return err
 	}
 	return fsync.WriteFile(filepath.Join(group.Dir, bootstrapFile), nil)

@@ -2,8 +2,10 @@ package broker_test
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -95,5 +97,35 @@ func TestDamagedBackupIsRefused(t *testing.T) {
 	damaged := bytes.ReplaceAll(backup.Bytes(), []byte("intact"), []byte("rotten"))
 	if err := broker.Restore(t.TempDir(), bytes.NewReader(damaged)); !errors.Is(err, integrity.ErrDamaged) {
 		t.Errorf("got %v, want ErrDamaged", err)
+	}
+}
+
+// A repair has left the survivor with a term but no entries.
+func TestEmptySurvivorBootstrapsAndKeepsAStagedBackup(t *testing.T) {
+	t.Parallel()
+	f := newTestCluster(t, 1, clusterOptions{policy: served})
+	n := f.Up()[0]
+	var backup bytes.Buffer
+	_, err := f.broker(n).Append(t.Context(), message(orders, "kept", ""))
+	if err := errors.Join(err, f.broker(n).Backup(t.Context(), &backup)); err != nil {
+		t.Fatal(err)
+	}
+	f.kill(n)
+	cfg := broker.RecoverConfig{
+		Dir: cluster.GroupDir(n.Dir(), "events"), MarkFile: cluster.GroupMark(n.Dir(), "events"),
+		Self:   raftgroup.Server{ID: raftgroup.NodeID(n.Cluster().ID()), Addr: n.Cluster().PeerAddress()},
+		Backup: filepath.Join(n.Dir(), "old-events"), Logger: zerolog.Nop(),
+	}
+	mark, err := binary.Append(nil, binary.LittleEndian, []uint64{4: 900, 5: 3}) // removed at index 900 in term 3
+	if err := errors.Join(err, os.RemoveAll(cfg.Dir), integrity.WriteFile(cfg.MarkFile, mark), broker.Restore(cfg.Dir, &backup)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := broker.Recover(t.Context(), cfg); err != nil {
+		t.Fatal(err)
+	}
+	n.Start()
+	n.AwaitReady()
+	if got := leaseN(t, f.broker(n), 1)[0].GetMessage().GetId(); got != "kept" {
+		t.Errorf("the survivor has %s, want kept", got)
 	}
 }
