@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/google/uuid"
@@ -113,7 +114,7 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 	}
 	inner, err := raftgroup.Recover(ctx, group)
 	if errors.Is(err, integrity.ErrDamaged) {
-		return salvage(ctx, dir, group, err)
+		return salvage(ctx, dir, filepath.Join(scratch, copyDir), group, err)
 	}
 	if err != nil {
 		return nil, err
@@ -135,21 +136,32 @@ func recoverDir(ctx context.Context, cfg Config, dryRun bool) (*RecoverReport, e
 	return report, errors.Join(dir.setPending(removals), dir.setEpoch(uuid.NewString()), os.RemoveAll(dir.file(copyDir)))
 }
 
-// salvage rebuilds a damaged control group from the local copy of the state. It refuses if
-// the cluster has other nodes, because they have better copies.
-func salvage(ctx context.Context, dir *dataDir, group raftgroup.RecoverConfig, damage error) (*RecoverReport, error) {
-	local, err := newFSM(dir.file(copyDir), group.Logger)
-	if err != nil {
+// salvage rebuilds a damaged control group from the local copy of the state and what is left
+// of the log. It refuses if the cluster has other nodes, because they have better copies.
+func salvage(ctx context.Context, dir *dataDir, scratch string, group raftgroup.RecoverConfig, damage error) (*RecoverReport, error) {
+	// The members are known only after the replay, so try it on a copy first.
+	if err := os.CopyFS(scratch, os.DirFS(dir.file(copyDir))); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, errors.Join(damage, err)
 	}
-	defer local.Close()
-	if local.View().MemberCount() != 1 {
-		return nil, damage
-	}
-	group.FSM = local
-	salvaged, err := raftgroup.Salvage(ctx, group, local.Applied(), damage)
+	trial := group
+	trial.DryRun = true
+	salvaged, view, err := salvageInto(ctx, scratch, trial, damage)
 	if err != nil {
 		return nil, err
+	}
+	if view.MemberCount() != 1 || view.Member(state.NodeID(group.ID)) == nil {
+		return nil, damage
+	}
+	// The salvaged state may end before another node joined.
+	for _, p := range dir.peers() {
+		if p.ID != state.NodeID(group.ID) && !view.Removed(p.ID) {
+			return nil, fmt.Errorf("%w; %s lists node %s, which may have a better copy", damage, dir.file(peersFile), p.ID)
+		}
+	}
+	if !group.DryRun {
+		if salvaged, _, err = salvageInto(ctx, dir.file(copyDir), group, damage); err != nil {
+			return nil, err
+		}
 	}
 	report := &RecoverReport{Salvaged: []*raftgroup.Salvaged{salvaged}}
 	report.New = []raftgroup.Member{{ID: group.ID, Addr: group.Advertise, Role: raftgroup.Voter}}
@@ -157,4 +169,16 @@ func salvage(ctx context.Context, dir *dataDir, group raftgroup.RecoverConfig, d
 		report.Backup, report.Done = group.Backup, true
 	}
 	return report, nil
+}
+
+// salvageInto salvages the group on top of the state in stateDir, and returns the result.
+func salvageInto(ctx context.Context, stateDir string, group raftgroup.RecoverConfig, damage error) (*raftgroup.Salvaged, *state.View, error) {
+	local, err := newFSM(stateDir, group.Logger)
+	if err != nil {
+		return nil, nil, errors.Join(damage, err)
+	}
+	group.FSM = local
+	position, _ := local.Position()
+	salvaged, err := raftgroup.Salvage(ctx, group, raftgroup.Index(position), damage)
+	return salvaged, local.View(), errors.Join(err, local.Halted(), local.Close())
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/cluster"
 	"github.com/covey-dev/covey/cluster/clustertest"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/integrity"
 	"github.com/covey-dev/covey/internal/testenv"
 )
 
@@ -166,5 +167,54 @@ func TestLeavingVoterIsReplaced(t *testing.T) {
 	}
 	if err := clustertest.PutLimits(ctx, other, "after", 1); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestSalvageReplaysTheSnapshotAndTheLog(t *testing.T) {
+	t.Parallel()
+	n := clustertest.Start(t, 1).Nodes()[0]
+	// The second round needs the snapshot that the first one wrote.
+	apps := []string{"first", "second"}
+	for round, app := range apps {
+		testenv.Eventually(t, "write", func() error { return clustertest.PutLimits(t.Context(), n, app, 4) })
+		n.Kill()
+		if err := errors.Join(os.Truncate(cluster.GroupMark(n.Dir(), "control"), 3), os.RemoveAll(filepath.Join(n.Dir(), "state"))); err != nil {
+			t.Fatal(err)
+		}
+		if report, err := cluster.Recover(t.Context(), n.Config(), false); err != nil || len(report.Salvaged) != 1 {
+			t.Fatalf("recover: %+v, %v", report, err)
+		}
+		n.Start()
+		for _, kept := range apps[:round+1] {
+			if clustertest.LimitOf(n.Cluster().View(), kept) != 4 {
+				t.Errorf("the %s salvage lost the %s write", app, kept)
+			}
+		}
+	}
+}
+
+// The state ends before the second node joined, so only the log or peers.json knows of it.
+func TestSalvageRefusesAMemberOfALargerCluster(t *testing.T) {
+	t.Parallel()
+	for _, lost := range []string{"raft", "peers.json"} {
+		fleet := clustertest.Start(t, 1)
+		n := fleet.Nodes()[0]
+		file := func(name string) string { return filepath.Join(n.Dir(), name) }
+		alone, err := os.ReadFile(file("state/journal"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		fleet.Join()
+		testenv.Eventually(t, "save the peer", func() error {
+			_, err := os.Stat(file("peers.json"))
+			return err
+		})
+		n.Kill()
+		if err := errors.Join(os.WriteFile(file("state/journal"), alone, 0o600), os.Truncate(file("control.mark"), 3), os.RemoveAll(file(lost))); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := cluster.Recover(t.Context(), n.Config(), false); !errors.Is(err, integrity.ErrDamaged) {
+			t.Errorf("without %s: got %v, want ErrDamaged", lost, err)
+		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/covey-dev/covey/internal/boltfile"
 	"github.com/covey-dev/covey/internal/integrity"
 	"github.com/covey-dev/covey/internal/logadapt"
 )
@@ -27,8 +28,8 @@ type Salvaged struct {
 
 // Salvage rebuilds the damaged directory of a cluster's only node, after copying it to
 // cfg.Backup. It keeps the state machine, which has applied the log up to the given index,
-// and for a DiskFSM all later entries up to the first unreadable one. It may be repeated
-// after a crash.
+// and all later entries up to the first unreadable one. A dry run applies them to an FSM,
+// but not to a DiskFSM. Salvage may be repeated after a crash.
 func Salvage(ctx context.Context, cfg RecoverConfig, applied Index, cause error) (*Salvaged, error) {
 	var old mark
 	cfg.MarkFile = markPath(cfg.MarkFile, cfg.Dir)
@@ -41,7 +42,11 @@ func Salvage(ctx context.Context, cfg RecoverConfig, applied Index, cause error)
 			return nil, fmt.Errorf("back up %s: %w", cfg.Dir, err)
 		}
 	}
-	err := s.replay(&cfg)
+	replay := s.replaySegments
+	if cfg.FSM != nil {
+		replay = s.replayFile
+	}
+	err := replay(&cfg)
 	if err == nil && !cfg.DryRun {
 		err = cfg.rebuild(old, uint64(max(s.Kept, s.Written, 1)))
 	}
@@ -51,9 +56,61 @@ func Salvage(ctx context.Context, cfg RecoverConfig, applied Index, cause error)
 	return s, nil
 }
 
-// replay applies the entries that continue the state. It searches for each by its index,
-// so damage in earlier entries does not hide it.
-func (s *Salvaged) replay(cfg *RecoverConfig) error {
+// restoreSnapshot advances an FSM to the newest intact snapshot.
+func (s *Salvaged) restoreSnapshot(cfg *RecoverConfig) error {
+	snaps, err := openSnapshots(cfg.Dir, nil, logadapt.NewHCLog(cfg.Logger, "raft-snapshot"))
+	if err != nil {
+		return err
+	}
+	all, err := snaps.List()
+	for _, meta := range all {
+		if Index(meta.Index) <= s.Kept {
+			continue
+		}
+		if _, r, err := snaps.openChecked(meta.ID); err == nil {
+			s.Kept = Index(meta.Index)
+			return errors.Join(cfg.FSM.Restore(s.Kept, r), r.Close())
+		}
+	}
+	return err
+}
+
+// replayFile applies the snapshot and the entries in logFile that continue an FSM's state.
+func (s *Salvaged) replayFile(cfg *RecoverConfig) error {
+	if err := s.restoreSnapshot(cfg); err != nil {
+		return err
+	}
+	l := &boltLog{path: filepath.Join(cfg.Dir, logFile)}
+	err := boltfile.Verify(l.path, nil)
+	if err == nil {
+		err = boltfile.Guard(l.path, func() (err error) {
+			if l.db, err = openFile(cfg.Dir); err == nil {
+				l.last, err = l.db.LastIndex()
+			}
+			return err
+		})
+	}
+	if l.db != nil {
+		defer l.db.Close()
+	}
+	for err == nil && uint64(s.Kept) < l.last {
+		var e raft.Log
+		if err = l.GetLog(uint64(s.Kept+1), &e); err != nil {
+			break
+		}
+		if s.Kept++; e.Type == raft.LogCommand {
+			cfg.FSM.Apply(s.Kept, e.Data)
+		}
+	}
+	if errors.Is(err, integrity.ErrDamaged) {
+		return nil // keep what came before
+	}
+	return err
+}
+
+// replaySegments applies the entries that continue a DiskFSM's state. It searches for each
+// by its index, so damage in earlier entries does not hide it.
+func (s *Salvaged) replaySegments(cfg *RecoverConfig) error {
 	s.Kept = cfg.skipToSnapshot(s.Kept)
 	names, err := fs.Glob(os.DirFS(cfg.Dir), entriesDir+"/*.log")
 	for _, name := range names {
