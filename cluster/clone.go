@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io/fs"
@@ -35,13 +36,14 @@ func (c *Cluster) claimIdentity() (func() error, error) {
 	}
 	if m := c.View().Member(c.id.ID); m != nil {
 		suspect(m.PeerAddress)
+		c.moved = m.PeerAddress != c.peerAddress
 	}
-	for _, res := range c.hello(context.Background(), peers[:min(len(peers), maxSeedMembers)]...) {
+	for _, res := range c.hello(context.Background(), nil, peers[:min(len(peers), maxSeedMembers)]...) {
 		suspect(res.GetCallerAddress())
 		seen = max(seen, res.GetCallerBoot())
 	}
 	// This process does not serve RPCs yet, so any response comes from another one.
-	for i, res := range c.hello(context.Background(), twins...) {
+	for i, res := range c.hello(context.Background(), nil, twins...) {
 		if res != nil {
 			return nil, c.cloned(twins[i].Addr)
 		}
@@ -70,21 +72,83 @@ func (c *Cluster) repairAll(cause error) error {
 	return err
 }
 
-// yieldToClone returns ErrCloned if an older process with this node's ID runs at address.
-// Both processes compare the same two times, so exactly one of them stops.
+// claim describes this process to a clone.
+func (c *Cluster) claim() *clusterpb.IdentityClaim {
+	claim := &clusterpb.IdentityClaim{Address: c.peerAddress, Moved: c.moved, Groups: map[string]*clusterpb.GroupPosition{}}
+	for name, value := range c.groups.Range {
+		g := value.(*raftgroup.Group)
+		s := g.Stats()
+		claim.Groups[name.(string)] = &clusterpb.GroupPosition{Leads: g.IsLeader(), Term: s.Term, LastTerm: g.LastTerm(), LastIndex: uint64(s.Last)}
+	}
+	return claim
+}
+
+// ahead reports whether a may have a vote or an entry that b lacks.
+func ahead(a, b *clusterpb.IdentityClaim) bool {
+	for name, x := range a.GetGroups() {
+		y := b.GetGroups()[name]
+		newer := cmp.Or(cmp.Compare(x.GetLastTerm(), y.GetLastTerm()), cmp.Compare(x.GetLastIndex(), y.GetLastIndex())) > 0
+		if newer || x.GetLeads() || x.GetTerm() > y.GetTerm() {
+			return true
+		}
+	}
+	return false
+}
+
+// outranks reports whether a keeps running rather than b.
+func outranks(a, b *clusterpb.IdentityClaim) bool {
+	switch {
+	case ahead(a, b) != ahead(b, a):
+		return ahead(a, b)
+	case a.GetMoved() != b.GetMoved():
+		return b.GetMoved()
+	}
+	return a.GetAddress() < b.GetAddress()
+}
+
+// yieldToClone returns ErrCloned if a process with this node's ID and a better claim runs at
+// address. A process stops only here, so the survivor has been sent its claim.
 func (c *Cluster) yieldToClone(ctx context.Context, address string) error {
 	if address == "" || address == c.peerAddress {
 		return nil
 	}
-	res := c.hello(ctx, raftgroup.Server{ID: raftgroup.NodeID(c.id.ID), Addr: address})[0]
-	switch {
-	case res == nil:
-	case res.GetStartedUnixNs() < c.started.UnixNano():
+	theirs := c.hello(ctx, c.claim(), raftgroup.Server{ID: raftgroup.NodeID(c.id.ID), Addr: address})[0].GetClaim()
+	if theirs != nil && outranks(theirs, c.claim()) {
 		return c.cloned(address)
-	case res.GetStartedUnixNs() > c.started.UnixNano():
-		c.log.Error().Str("peer", address).Msg("a copy of this node's data directory is running, and will stop")
 	}
 	return nil
+}
+
+// watchClones acts on the claims that clones send. A process that no leader replicates to
+// may not learn of its clone in any other way.
+func (c *Cluster) watchClones(ctx context.Context) error {
+	var abstaining sync.WaitGroup
+	defer abstaining.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	for {
+		var theirs *clusterpb.IdentityClaim
+		select {
+		case theirs = <-c.clones:
+		case <-ctx.Done():
+			return nil
+		}
+		c.log.Error().Str("peer", theirs.GetAddress()).Msg("a copy of this node's data directory is running")
+		// Even the survivor can be behind in one of the groups.
+		for name, g := range c.groups.Range {
+			index := raftgroup.Index(theirs.GetGroups()[name.(string)].GetLastIndex())
+			abstaining.Go(func() {
+				if err := g.(*raftgroup.Group).AbstainUntil(ctx, index); err != nil {
+					c.log.Error().Err(err).Msg("failed to stay out of elections")
+				}
+			})
+		}
+		if outranks(theirs, c.claim()) {
+			if err := c.yieldToClone(ctx, theirs.GetAddress()); err != nil {
+				return err
+			}
+		}
+	}
 }
 
 func (c *Cluster) cloned(address string) error {
@@ -93,7 +157,7 @@ func (c *Cluster) cloned(address string) error {
 }
 
 // hello greets servers concurrently. The response of an unreachable one is nil.
-func (c *Cluster) hello(ctx context.Context, servers ...raftgroup.Server) []*clusterpb.HelloResponse {
+func (c *Cluster) hello(ctx context.Context, claim *clusterpb.IdentityClaim, servers ...raftgroup.Server) []*clusterpb.HelloResponse {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timings.Raft.Dial)
 	defer cancel()
 	responses := make([]*clusterpb.HelloResponse, len(servers))
@@ -104,7 +168,7 @@ func (c *Cluster) hello(ctx context.Context, servers ...raftgroup.Server) []*clu
 				return c.mux.Dial(ctx, s.Addr, rpcProto, s.ID)
 			})...)
 			if err == nil {
-				responses[i], _ = clusterpb.NewControlServiceClient(conn).Hello(ctx, &clusterpb.HelloRequest{})
+				responses[i], _ = clusterpb.NewControlServiceClient(conn).Hello(ctx, &clusterpb.HelloRequest{Claim: claim})
 				_ = conn.Close()
 			}
 		})
@@ -114,7 +178,16 @@ func (c *Cluster) hello(ctx context.Context, servers ...raftgroup.Server) []*clu
 }
 
 // helloFrom answers a greeting.
-func (c *Cluster) helloFrom(caller state.NodeID) *clusterpb.HelloResponse {
+func (c *Cluster) helloFrom(caller state.NodeID, claim *clusterpb.IdentityClaim) *clusterpb.HelloResponse {
 	p, _ := c.gossip.Peer(caller)
-	return &clusterpb.HelloResponse{StartedUnixNs: c.started.UnixNano(), CallerAddress: p.Meta.GetPeerAddress(), CallerBoot: p.Boot}
+	res := &clusterpb.HelloResponse{CallerAddress: p.Meta.GetPeerAddress(), CallerBoot: p.Boot}
+	// A process can reach itself at its former address.
+	if caller == c.id.ID && claim != nil && claim.GetAddress() != c.peerAddress {
+		select {
+		case c.clones <- claim:
+			res.Claim = c.claim()
+		default:
+		}
+	}
+	return res
 }

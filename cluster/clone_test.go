@@ -65,31 +65,44 @@ func TestCloneIsRefusedAndAnOldCopyIsRepaired(t *testing.T) {
 	fleet.AwaitSettled()
 }
 
-// The clone starts while it cannot reach any peer port, with the higher boot number.
+// The clone starts while it cannot reach any peer port. It has the higher boot number and
+// has been running for longer, but only the original has the latest write.
 func TestOriginalOutlivesItsClone(t *testing.T) {
 	t.Parallel()
 	var (
-		cut   atomic.Bool
-		clone *clustertest.Node
+		cut          atomic.Bool
+		cloneAddress atomic.Value
 	)
 	fleet := clustertest.Start(t, 2, clustertest.Tune(func(c *cluster.Config) {
-		if dial := c.Dial; clone != nil && c.DataDir == clone.Dir() {
-			c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-				if cut.Load() {
-					return nil, errors.New("no route")
-				}
-				return dial(ctx, address)
+		patient(c)
+		dial := c.Dial
+		c.Dial = func(ctx context.Context, to string) (net.Conn, error) {
+			if to == cloneAddress.Load() || cut.Load() {
+				return nil, errors.New("no route")
 			}
+			return dial(ctx, to)
 		}
 	}))
 	fleet.AwaitSettled()
 	leader, original := fleet.Nodes()[0], fleet.Nodes()[1]
-	clone = cloneOf(t, fleet, original)
+	clone := cloneOf(t, fleet, original)
+	testenv.Eventually(t, "write", func() error { return clustertest.PutLimits(t.Context(), leader, "app", 6) })
+	written := leader.Cluster().Group().Stats().Last
+	testenv.Eventually(t, "replicate the write", func() error {
+		if last := original.Cluster().Group().Stats().Last; last < written {
+			return fmt.Errorf("the log ends at %d of %d", last, written)
+		}
+		return nil
+	})
+	cloneAddress.Store(clone.Config().Peer.Bind)
 	cut.Store(true)
-	clone.Start()
-	clone.Kill()
-	clone.Start()
+	for range 3 {
+		clone.Kill()
+		clone.Start()
+	}
 	awaitSeen(t, leader, clone)
+	original.Kill()
+	original.Start()
 	cut.Store(false)
 	testenv.Eventually(t, "stop the clone", func() error {
 		if err := clone.Err(); !errors.Is(err, cluster.ErrCloned) {

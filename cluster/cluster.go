@@ -39,7 +39,10 @@ type Cluster struct {
 	members *grpc.Server // Serves cluster members.
 	joiners *grpc.Server // Serves joining machines.
 
-	started     time.Time
+	groups sync.Map                      // Every *raftgroup.Group on this node, by name.
+	moved  bool                          // The state had another address for this node at the start.
+	clones chan *clusterpb.IdentityClaim // From clones that have greeted this process.
+
 	peerAddress string // The advertised address.
 	epoch       atomic.Pointer[string]
 	feedLeader  atomic.Pointer[state.NodeID] // The leader according to the feed; observers only.
@@ -73,7 +76,7 @@ func Open(cfg Config) (*Cluster, error) {
 	c := &Cluster{
 		cfg:          cfg,
 		clock:        newWallClock(cfg.Clock),
-		started:      time.Now(),
+		clones:       make(chan *clusterpb.IdentityClaim, 4),
 		reconcile:    make(chan struct{}, 1),
 		peersChanged: make(chan struct{}, 1),
 		ready:        make(chan struct{}),
@@ -261,7 +264,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	tasks.Go(func() error { return serve(c.joiners, join) })
 	for _, task := range []func(context.Context) error{
 		c.group.Run, c.gossip.Run, c.follow, c.watchState, c.watchPeers, c.syncMember,
-		c.wipeCAKeys, c.renewLoop, c.watchClock,
+		c.wipeCAKeys, c.renewLoop, c.watchClock, c.watchClones,
 	} {
 		tasks.Go(func() error { return task(work) })
 	}

@@ -84,9 +84,9 @@ func (s *controlServer) Check(context.Context, *clusterpb.CheckRequest) (*cluste
 }
 
 // Hello implements clusterpb.ControlServiceServer.
-func (s *controlServer) Hello(ctx context.Context, _ *clusterpb.HelloRequest) (*clusterpb.HelloResponse, error) {
+func (s *controlServer) Hello(ctx context.Context, req *clusterpb.HelloRequest) (*clusterpb.HelloResponse, error) {
 	caller, _ := PeerID(ctx)
-	return s.c.helloFrom(caller), nil
+	return s.c.helloFrom(caller, req.GetClaim()), nil
 }
 
 // joinServer serves joining machines and members whose certificates have expired.

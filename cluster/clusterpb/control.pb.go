@@ -1023,7 +1023,9 @@ func (x *CheckResponse) GetIndex() uint64 {
 
 // HelloRequest greets another process.
 type HelloRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Set if the caller is running with the receiver's node ID.
+	Claim         *IdentityClaim `protobuf:"bytes,1,opt,name=claim,proto3" json:"claim,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1058,10 +1060,149 @@ func (*HelloRequest) Descriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{18}
 }
 
+func (x *HelloRequest) GetClaim() *IdentityClaim {
+	if x != nil {
+		return x.Claim
+	}
+	return nil
+}
+
+// IdentityClaim is what two processes with one node ID compare to decide which one stops.
+type IdentityClaim struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Address string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
+	// The process started at another address than its data directory had recorded.
+	Moved         bool                      `protobuf:"varint,2,opt,name=moved,proto3" json:"moved,omitempty"`
+	Groups        map[string]*GroupPosition `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IdentityClaim) Reset() {
+	*x = IdentityClaim{}
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IdentityClaim) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IdentityClaim) ProtoMessage() {}
+
+func (x *IdentityClaim) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IdentityClaim.ProtoReflect.Descriptor instead.
+func (*IdentityClaim) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *IdentityClaim) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *IdentityClaim) GetMoved() bool {
+	if x != nil {
+		return x.Moved
+	}
+	return false
+}
+
+func (x *IdentityClaim) GetGroups() map[string]*GroupPosition {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+// GroupPosition says how far a member of a Raft group has come.
+type GroupPosition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Leads         bool                   `protobuf:"varint,1,opt,name=leads,proto3" json:"leads,omitempty"`
+	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	LastTerm      uint64                 `protobuf:"varint,3,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"`
+	LastIndex     uint64                 `protobuf:"varint,4,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupPosition) Reset() {
+	*x = GroupPosition{}
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupPosition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupPosition) ProtoMessage() {}
+
+func (x *GroupPosition) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupPosition.ProtoReflect.Descriptor instead.
+func (*GroupPosition) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *GroupPosition) GetLeads() bool {
+	if x != nil {
+		return x.Leads
+	}
+	return false
+}
+
+func (x *GroupPosition) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *GroupPosition) GetLastTerm() uint64 {
+	if x != nil {
+		return x.LastTerm
+	}
+	return 0
+}
+
+func (x *GroupPosition) GetLastIndex() uint64 {
+	if x != nil {
+		return x.LastIndex
+	}
+	return 0
+}
+
 // HelloResponse describes the responding process and what it knows of the caller's node.
 type HelloResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	StartedUnixNs int64                  `protobuf:"varint,1,opt,name=started_unix_ns,json=startedUnixNs,proto3" json:"started_unix_ns,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Set if the request had a claim.
+	Claim *IdentityClaim `protobuf:"bytes,1,opt,name=claim,proto3" json:"claim,omitempty"`
 	// The peer address and boot number that gossip last saw for the caller's node ID.
 	CallerAddress string `protobuf:"bytes,2,opt,name=caller_address,json=callerAddress,proto3" json:"caller_address,omitempty"`
 	CallerBoot    uint64 `protobuf:"varint,3,opt,name=caller_boot,json=callerBoot,proto3" json:"caller_boot,omitempty"`
@@ -1071,7 +1212,7 @@ type HelloResponse struct {
 
 func (x *HelloResponse) Reset() {
 	*x = HelloResponse{}
-	mi := &file_cluster_clusterpb_control_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1083,7 +1224,7 @@ func (x *HelloResponse) String() string {
 func (*HelloResponse) ProtoMessage() {}
 
 func (x *HelloResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_control_proto_msgTypes[19]
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1096,14 +1237,14 @@ func (x *HelloResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloResponse.ProtoReflect.Descriptor instead.
 func (*HelloResponse) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{19}
+	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{21}
 }
 
-func (x *HelloResponse) GetStartedUnixNs() int64 {
+func (x *HelloResponse) GetClaim() *IdentityClaim {
 	if x != nil {
-		return x.StartedUnixNs
+		return x.Claim
 	}
-	return 0
+	return nil
 }
 
 func (x *HelloResponse) GetCallerAddress() string {
@@ -1141,7 +1282,7 @@ type GossipMeta struct {
 
 func (x *GossipMeta) Reset() {
 	*x = GossipMeta{}
-	mi := &file_cluster_clusterpb_control_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1153,7 +1294,7 @@ func (x *GossipMeta) String() string {
 func (*GossipMeta) ProtoMessage() {}
 
 func (x *GossipMeta) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_control_proto_msgTypes[20]
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1166,7 +1307,7 @@ func (x *GossipMeta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipMeta.ProtoReflect.Descriptor instead.
 func (*GossipMeta) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{20}
+	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *GossipMeta) GetName() string {
@@ -1261,7 +1402,7 @@ type GossipWarm struct {
 
 func (x *GossipWarm) Reset() {
 	*x = GossipWarm{}
-	mi := &file_cluster_clusterpb_control_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1273,7 +1414,7 @@ func (x *GossipWarm) String() string {
 func (*GossipWarm) ProtoMessage() {}
 
 func (x *GossipWarm) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_control_proto_msgTypes[21]
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1286,7 +1427,7 @@ func (x *GossipWarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipWarm.ProtoReflect.Descriptor instead.
 func (*GossipWarm) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{21}
+	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GossipWarm) GetNode() string {
@@ -1337,7 +1478,7 @@ type GossipWarmSet struct {
 
 func (x *GossipWarmSet) Reset() {
 	*x = GossipWarmSet{}
-	mi := &file_cluster_clusterpb_control_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1349,7 +1490,7 @@ func (x *GossipWarmSet) String() string {
 func (*GossipWarmSet) ProtoMessage() {}
 
 func (x *GossipWarmSet) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_control_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1362,7 +1503,7 @@ func (x *GossipWarmSet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipWarmSet.ProtoReflect.Descriptor instead.
 func (*GossipWarmSet) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{22}
+	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GossipWarmSet) GetNode() string {
@@ -1403,7 +1544,7 @@ type GossipState struct {
 
 func (x *GossipState) Reset() {
 	*x = GossipState{}
-	mi := &file_cluster_clusterpb_control_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1415,7 +1556,7 @@ func (x *GossipState) String() string {
 func (*GossipState) ProtoMessage() {}
 
 func (x *GossipState) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_control_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_control_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1428,7 +1569,7 @@ func (x *GossipState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipState.ProtoReflect.Descriptor instead.
 func (*GossipState) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{23}
+	return file_cluster_clusterpb_control_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *GossipState) GetSets() []*GossipWarmSet {
@@ -1500,10 +1641,24 @@ const file_cluster_clusterpb_control_proto_rawDesc = "" +
 	"\ftime_unix_ns\x18\x01 \x01(\x03R\n" +
 	"timeUnixNs\x12#\n" +
 	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"\x0e\n" +
-	"\fHelloRequest\"\x7f\n" +
-	"\rHelloResponse\x12&\n" +
-	"\x0fstarted_unix_ns\x18\x01 \x01(\x03R\rstartedUnixNs\x12%\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"E\n" +
+	"\fHelloRequest\x125\n" +
+	"\x05claim\x18\x01 \x01(\v2\x1f.covey.cluster.v1.IdentityClaimR\x05claim\"\xe0\x01\n" +
+	"\rIdentityClaim\x12\x18\n" +
+	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x14\n" +
+	"\x05moved\x18\x02 \x01(\bR\x05moved\x12C\n" +
+	"\x06groups\x18\x03 \x03(\v2+.covey.cluster.v1.IdentityClaim.GroupsEntryR\x06groups\x1aZ\n" +
+	"\vGroupsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x125\n" +
+	"\x05value\x18\x02 \x01(\v2\x1f.covey.cluster.v1.GroupPositionR\x05value:\x028\x01\"u\n" +
+	"\rGroupPosition\x12\x14\n" +
+	"\x05leads\x18\x01 \x01(\bR\x05leads\x12\x12\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1b\n" +
+	"\tlast_term\x18\x03 \x01(\x04R\blastTerm\x12\x1d\n" +
+	"\n" +
+	"last_index\x18\x04 \x01(\x04R\tlastIndex\"\x8e\x01\n" +
+	"\rHelloResponse\x125\n" +
+	"\x05claim\x18\x01 \x01(\v2\x1f.covey.cluster.v1.IdentityClaimR\x05claim\x12%\n" +
 	"\x0ecaller_address\x18\x02 \x01(\tR\rcallerAddress\x12\x1f\n" +
 	"\vcaller_boot\x18\x03 \x01(\x04R\n" +
 	"callerBoot\"\xc1\x02\n" +
@@ -1560,7 +1715,7 @@ func file_cluster_clusterpb_control_proto_rawDescGZIP() []byte {
 	return file_cluster_clusterpb_control_proto_rawDescData
 }
 
-var file_cluster_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_cluster_clusterpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_cluster_clusterpb_control_proto_goTypes = []any{
 	(*JoinRequest)(nil),         // 0: covey.cluster.v1.JoinRequest
 	(*JoinResponse)(nil),        // 1: covey.cluster.v1.JoinResponse
@@ -1581,48 +1736,55 @@ var file_cluster_clusterpb_control_proto_goTypes = []any{
 	(*CheckRequest)(nil),        // 16: covey.cluster.v1.CheckRequest
 	(*CheckResponse)(nil),       // 17: covey.cluster.v1.CheckResponse
 	(*HelloRequest)(nil),        // 18: covey.cluster.v1.HelloRequest
-	(*HelloResponse)(nil),       // 19: covey.cluster.v1.HelloResponse
-	(*GossipMeta)(nil),          // 20: covey.cluster.v1.GossipMeta
-	(*GossipWarm)(nil),          // 21: covey.cluster.v1.GossipWarm
-	(*GossipWarmSet)(nil),       // 22: covey.cluster.v1.GossipWarmSet
-	(*GossipState)(nil),         // 23: covey.cluster.v1.GossipState
-	(*Member)(nil),              // 24: covey.cluster.v1.Member
-	(*Command)(nil),             // 25: covey.cluster.v1.Command
-	(*Result)(nil),              // 26: covey.cluster.v1.Result
+	(*IdentityClaim)(nil),       // 19: covey.cluster.v1.IdentityClaim
+	(*GroupPosition)(nil),       // 20: covey.cluster.v1.GroupPosition
+	(*HelloResponse)(nil),       // 21: covey.cluster.v1.HelloResponse
+	(*GossipMeta)(nil),          // 22: covey.cluster.v1.GossipMeta
+	(*GossipWarm)(nil),          // 23: covey.cluster.v1.GossipWarm
+	(*GossipWarmSet)(nil),       // 24: covey.cluster.v1.GossipWarmSet
+	(*GossipState)(nil),         // 25: covey.cluster.v1.GossipState
+	nil,                         // 26: covey.cluster.v1.IdentityClaim.GroupsEntry
+	(*Member)(nil),              // 27: covey.cluster.v1.Member
+	(*Command)(nil),             // 28: covey.cluster.v1.Command
+	(*Result)(nil),              // 29: covey.cluster.v1.Result
 }
 var file_cluster_clusterpb_control_proto_depIdxs = []int32{
-	24, // 0: covey.cluster.v1.JoinRequest.member:type_name -> covey.cluster.v1.Member
-	24, // 1: covey.cluster.v1.JoinResponse.members:type_name -> covey.cluster.v1.Member
-	25, // 2: covey.cluster.v1.ProposeRequest.command:type_name -> covey.cluster.v1.Command
-	26, // 3: covey.cluster.v1.ProposeResponse.result:type_name -> covey.cluster.v1.Result
+	27, // 0: covey.cluster.v1.JoinRequest.member:type_name -> covey.cluster.v1.Member
+	27, // 1: covey.cluster.v1.JoinResponse.members:type_name -> covey.cluster.v1.Member
+	28, // 2: covey.cluster.v1.ProposeRequest.command:type_name -> covey.cluster.v1.Command
+	29, // 3: covey.cluster.v1.ProposeResponse.result:type_name -> covey.cluster.v1.Result
 	10, // 4: covey.cluster.v1.FollowResponse.snapshot:type_name -> covey.cluster.v1.SnapshotChunk
 	11, // 5: covey.cluster.v1.FollowResponse.entries:type_name -> covey.cluster.v1.Entry
 	0,  // 6: covey.cluster.v1.SignRequest.join:type_name -> covey.cluster.v1.JoinRequest
 	2,  // 7: covey.cluster.v1.SignRequest.renew:type_name -> covey.cluster.v1.RenewRequest
-	22, // 8: covey.cluster.v1.GossipState.sets:type_name -> covey.cluster.v1.GossipWarmSet
-	0,  // 9: covey.cluster.v1.JoinService.Join:input_type -> covey.cluster.v1.JoinRequest
-	2,  // 10: covey.cluster.v1.JoinService.Renew:input_type -> covey.cluster.v1.RenewRequest
-	4,  // 11: covey.cluster.v1.ControlService.Propose:input_type -> covey.cluster.v1.ProposeRequest
-	6,  // 12: covey.cluster.v1.ControlService.ReadIndex:input_type -> covey.cluster.v1.ReadIndexRequest
-	8,  // 13: covey.cluster.v1.ControlService.Follow:input_type -> covey.cluster.v1.FollowRequest
-	12, // 14: covey.cluster.v1.ControlService.Sign:input_type -> covey.cluster.v1.SignRequest
-	14, // 15: covey.cluster.v1.ControlService.StoreCAKeys:input_type -> covey.cluster.v1.StoreCAKeysRequest
-	16, // 16: covey.cluster.v1.ControlService.Check:input_type -> covey.cluster.v1.CheckRequest
-	18, // 17: covey.cluster.v1.ControlService.Hello:input_type -> covey.cluster.v1.HelloRequest
-	1,  // 18: covey.cluster.v1.JoinService.Join:output_type -> covey.cluster.v1.JoinResponse
-	3,  // 19: covey.cluster.v1.JoinService.Renew:output_type -> covey.cluster.v1.RenewResponse
-	5,  // 20: covey.cluster.v1.ControlService.Propose:output_type -> covey.cluster.v1.ProposeResponse
-	7,  // 21: covey.cluster.v1.ControlService.ReadIndex:output_type -> covey.cluster.v1.ReadIndexResponse
-	9,  // 22: covey.cluster.v1.ControlService.Follow:output_type -> covey.cluster.v1.FollowResponse
-	13, // 23: covey.cluster.v1.ControlService.Sign:output_type -> covey.cluster.v1.SignResponse
-	15, // 24: covey.cluster.v1.ControlService.StoreCAKeys:output_type -> covey.cluster.v1.StoreCAKeysResponse
-	17, // 25: covey.cluster.v1.ControlService.Check:output_type -> covey.cluster.v1.CheckResponse
-	19, // 26: covey.cluster.v1.ControlService.Hello:output_type -> covey.cluster.v1.HelloResponse
-	18, // [18:27] is the sub-list for method output_type
-	9,  // [9:18] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	19, // 8: covey.cluster.v1.HelloRequest.claim:type_name -> covey.cluster.v1.IdentityClaim
+	26, // 9: covey.cluster.v1.IdentityClaim.groups:type_name -> covey.cluster.v1.IdentityClaim.GroupsEntry
+	19, // 10: covey.cluster.v1.HelloResponse.claim:type_name -> covey.cluster.v1.IdentityClaim
+	24, // 11: covey.cluster.v1.GossipState.sets:type_name -> covey.cluster.v1.GossipWarmSet
+	20, // 12: covey.cluster.v1.IdentityClaim.GroupsEntry.value:type_name -> covey.cluster.v1.GroupPosition
+	0,  // 13: covey.cluster.v1.JoinService.Join:input_type -> covey.cluster.v1.JoinRequest
+	2,  // 14: covey.cluster.v1.JoinService.Renew:input_type -> covey.cluster.v1.RenewRequest
+	4,  // 15: covey.cluster.v1.ControlService.Propose:input_type -> covey.cluster.v1.ProposeRequest
+	6,  // 16: covey.cluster.v1.ControlService.ReadIndex:input_type -> covey.cluster.v1.ReadIndexRequest
+	8,  // 17: covey.cluster.v1.ControlService.Follow:input_type -> covey.cluster.v1.FollowRequest
+	12, // 18: covey.cluster.v1.ControlService.Sign:input_type -> covey.cluster.v1.SignRequest
+	14, // 19: covey.cluster.v1.ControlService.StoreCAKeys:input_type -> covey.cluster.v1.StoreCAKeysRequest
+	16, // 20: covey.cluster.v1.ControlService.Check:input_type -> covey.cluster.v1.CheckRequest
+	18, // 21: covey.cluster.v1.ControlService.Hello:input_type -> covey.cluster.v1.HelloRequest
+	1,  // 22: covey.cluster.v1.JoinService.Join:output_type -> covey.cluster.v1.JoinResponse
+	3,  // 23: covey.cluster.v1.JoinService.Renew:output_type -> covey.cluster.v1.RenewResponse
+	5,  // 24: covey.cluster.v1.ControlService.Propose:output_type -> covey.cluster.v1.ProposeResponse
+	7,  // 25: covey.cluster.v1.ControlService.ReadIndex:output_type -> covey.cluster.v1.ReadIndexResponse
+	9,  // 26: covey.cluster.v1.ControlService.Follow:output_type -> covey.cluster.v1.FollowResponse
+	13, // 27: covey.cluster.v1.ControlService.Sign:output_type -> covey.cluster.v1.SignResponse
+	15, // 28: covey.cluster.v1.ControlService.StoreCAKeys:output_type -> covey.cluster.v1.StoreCAKeysResponse
+	17, // 29: covey.cluster.v1.ControlService.Check:output_type -> covey.cluster.v1.CheckResponse
+	21, // 30: covey.cluster.v1.ControlService.Hello:output_type -> covey.cluster.v1.HelloResponse
+	22, // [22:31] is the sub-list for method output_type
+	13, // [13:22] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_control_proto_init() }
@@ -1642,7 +1804,7 @@ func file_cluster_clusterpb_control_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_control_proto_rawDesc), len(file_cluster_clusterpb_control_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

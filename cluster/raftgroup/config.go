@@ -174,6 +174,8 @@ type Config struct {
 	// ShareDiskWith, if set, is a longer-lived group on the same disk. The two share
 	// the watermark and the reserve file, and must have the same Disk settings.
 	ShareDiskWith *Group
+	// OnOpen, if set, is called when Open succeeds.
+	OnOpen func(*Group)
 
 	// Servers returns the nodes that may hold a role and their addresses, from the
 	// replicated state. It is called often and concurrently, and must not block. An

@@ -109,6 +109,9 @@ func Open(cfg Config) (*Group, error) {
 	if g.stopQueries, err = g.serveQueries(); err != nil {
 		return fail(err)
 	}
+	if cfg.OnOpen != nil {
+		cfg.OnOpen(g)
+	}
 	return g, nil
 }
 

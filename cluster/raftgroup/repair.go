@@ -131,6 +131,31 @@ func (g *Group) rejoinLoop(ctx context.Context) error {
 	return g.raft.ReloadConfig(c)
 }
 
+// AbstainUntil keeps this member out of elections, like a repaired one, until its log reaches
+// an index that another process has acknowledged in its name. The call that begins the
+// abstention blocks until it ends. A leader already has every committed entry.
+func (g *Group) AbstainUntil(ctx context.Context, index Index) error {
+	if g.IsLeader() || g.raft.LastIndex() >= uint64(index) {
+		return nil
+	}
+	if err := g.file.mark.commit(func(m *mark) { m.RemovedAt = max(m.RemovedAt, uint64(index)) }); err != nil {
+		return err
+	}
+	if g.abstains.Swap(true) {
+		return nil
+	}
+	select {
+	case g.compact <- struct{}{}:
+	case <-ctx.Done():
+		return nil
+	}
+	c := g.raft.ReloadableConfig()
+	c.HeartbeatTimeout, c.ElectionTimeout = never, never
+	err := g.raft.ReloadConfig(c)
+	<-g.compact
+	return errors.Join(err, g.rejoinLoop(ctx))
+}
+
 // scrubLoop rereads all files, to find damage while the other replicas are still healthy.
 func (g *Group) scrubLoop(ctx context.Context) error {
 	for pause := g.cfg.Timings.Scrub; backoff.Sleep(ctx, pause); {

@@ -100,3 +100,25 @@ func TestDivergedLeaderIsOutvotedAndHandsOver(t *testing.T) {
 		return nil
 	})
 }
+
+func TestMemberAbstainsUntilItHasWhatItsCloneAcknowledged(t *testing.T) {
+	t.Parallel()
+	w := newVoters(t, 3, stableLeader)
+	g := w.others(w.leader())[0].group
+	target := w.propose("a=1") + 20
+	done := make(chan error, 1)
+	go func() { done <- g.AbstainUntil(t.Context(), target) }()
+	testenv.Eventually(t, "abstain", func() error {
+		if !g.abstains.Load() || g.raft.ReloadableConfig().HeartbeatTimeout != never {
+			return errors.New("the member takes part in elections")
+		}
+		return nil
+	})
+	for range 20 {
+		w.propose("a=2")
+	}
+	check(t, <-done)
+	if g.abstains.Load() || g.raft.ReloadableConfig().HeartbeatTimeout == never {
+		t.Error("the member still abstains")
+	}
+}

@@ -134,9 +134,14 @@ func (g *Group) health() health {
 	if g.abstains.Load() {
 		return health{lastContact: -1}
 	}
-	// Raft exposes the last entry's term only as this string, which always parses.
+	return health{lastContact: g.lastContact(), lastTerm: g.LastTerm(), lastIndex: g.raft.LastIndex()}
+}
+
+// LastTerm returns the term of the last entry in the log.
+func (g *Group) LastTerm() uint64 {
+	// Raft exposes it only as this string, which always parses.
 	term, _ := strconv.ParseUint(g.raft.Stats()["last_log_term"], 10, 64)
-	return health{lastContact: g.lastContact(), lastTerm: term, lastIndex: g.raft.LastIndex()}
+	return term
 }
 
 // maxProbers limits probe connections. Only the leader and its predecessors open them.
