@@ -34,10 +34,11 @@ func TestEveryNodeTellsWhatHappenedAnywhere(t *testing.T) {
 		cl := c.Client(n)
 		defer cl.Close()
 		for entry, id := range ids {
-			record, err := cl.Explain(t.Context(), id)
-			if err != nil {
-				t.Fatalf("explain %s through %s: %v", entry, n.Config.Name, err)
-			}
+			var record *wire.Record
+			testenv.Poll(t, func() (err error) { // a peer that gossip takes for dead is not asked
+				record, err = cl.Explain(t.Context(), id)
+				return err
+			})
 			last := record.Attempts[len(record.Attempts)-1]
 			steps := fmt.Sprint(last.Steps)
 			if record.Outcome != "ok" || record.Took <= 0 || last.Reason == "" || !strings.Contains(steps, "run") {
@@ -62,10 +63,14 @@ func TestEveryNodeTellsWhatHappenedAnywhere(t *testing.T) {
 				return nil
 			})
 		}
-		report, err := cl.Usage(t.Context(), wire.UsageQuery{App: "default", Function: "f"})
-		if err != nil || len(report.Missing) > 0 {
-			t.Fatalf("usage: %+v, %v", report, err)
-		}
+		var report *wire.UsageReport
+		testenv.Poll(t, func() (err error) {
+			report, err = cl.Usage(t.Context(), wire.UsageQuery{App: "default", Function: "f"})
+			if err == nil && len(report.Missing) > 0 {
+				return fmt.Errorf("no usage from %v", report.Missing)
+			}
+			return err
+		})
 		var sum wire.UsageRow
 		for _, r := range report.Rows {
 			sum.Invocations += r.Invocations
