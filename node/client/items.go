@@ -13,14 +13,13 @@ import (
 	"github.com/covey-dev/covey/node/client/wire"
 )
 
-// itemPath returns the path of an item, or of all items if key is empty. Slashes in key
-// are not escaped.
+// itemPath returns the path of an item. Slashes in key are not escaped.
 func itemPath(app, table, key string) string {
 	path := appPath(app, "tables", table, "items")
 	for part := range strings.SplitSeq(key, "/") {
 		path += "/" + url.PathEscape(part)
 	}
-	return strings.TrimSuffix(path, "/")
+	return path
 }
 
 // ItemWrite holds write options. The zero value writes unconditionally with the table's
