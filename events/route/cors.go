@@ -114,8 +114,8 @@ func (t *Table) AllowOrigin(request, response http.Header) {
 	if t.cors == nil {
 		return
 	}
-	for _, name := range []string{"Origin", "Credentials", "Methods", "Headers", "Max-Age"} {
-		response.Del("Access-Control-Allow-" + name)
+	for _, name := range []string{"Allow-Origin", "Allow-Credentials", "Allow-Methods", "Allow-Headers", "Max-Age"} {
+		response.Del("Access-Control-" + name)
 	}
 	response.Add("Vary", "Origin")
 	origin := request.Get("Origin")
