@@ -316,7 +316,7 @@ func TestSlowClientsAreCutOff(t *testing.T) {
 	n := newFakeNode(t)
 	_, address, _ := listen(t, n, func(c *Config) {
 		// Long enough for a request that is on its way, also on a busy machine.
-		c.HeaderTimeout, c.BodyTimeout, c.IdleTimeout = 2*time.Second, 500*time.Millisecond, 100*time.Millisecond
+		c.HeaderTimeout, c.BodyTimeout, c.IdleTimeout = 2*time.Second, 500*time.Millisecond, 2*time.Second
 	})
 	t.Run("header", func(t *testing.T) {
 		t.Parallel()

@@ -78,9 +78,10 @@ func newFastConn(s *Server, nc *conn) *fastConn {
 // the unconsumed bytes.
 func (c *fastConn) serve(closing *atomic.Bool) (unread []byte, err error) {
 	defer c.cancel()
-	idle := c.s.cfg.HeaderTimeout // for the first request, as in net/http
 	for {
-		n, err := c.request(idle, closing)
+		// A connection that has sent nothing yet is idle too. After a burst, clients pool
+		// the spare ones that they dialed, and a shorter timeout would race with their use.
+		n, err := c.request(c.s.cfg.IdleTimeout, closing)
 		if err != nil {
 			return c.buf[:c.filled], err
 		}
@@ -98,7 +99,6 @@ func (c *fastConn) serve(closing *atomic.Bool) (unread []byte, err error) {
 		if err != nil || closing.Load() {
 			return nil, err
 		}
-		idle = c.s.cfg.IdleTimeout
 	}
 }
 
