@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -90,6 +91,8 @@ func (t cgroupTree) create(name string) (*cgroup, error) {
 	if t.version == 0 {
 		return nil, nil
 	}
+	// A cgroup that could not be removed, or that a killed daemon left, must not block its slot.
+	name += "-" + strconv.FormatUint(rand.Uint64(), 36)
 	c := &cgroup{version: t.version, dirs: make(map[string]string, len(t.dirs))}
 	for controller, parent := range t.dirs {
 		dir := filepath.Join(parent, "i-"+name)

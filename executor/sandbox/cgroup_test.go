@@ -182,6 +182,11 @@ func TestIntegrationVersion2KillsAndRemoves(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer tree.remove()
+		stale, err := tree.create("one")
+		if err != nil {
+			t.Fatal(err)
+		}
+		stale.closeJoin() // it stays, and must not block the name
 		c, err := tree.create("one")
 		if err != nil {
 			t.Fatal(err)
