@@ -145,7 +145,7 @@ func (c *Cluster) openFSM() (func() error, error) {
 
 // openPeerPort binds the port for node-to-node traffic.
 func (c *Cluster) openPeerPort() (func() error, error) {
-	l, err := net.Listen("tcp", c.cfg.Peer.Bind)
+	l, err := c.cfg.Peer.Listen()
 	if err != nil {
 		return nil, fmt.Errorf("bind peer port: %w", err)
 	}

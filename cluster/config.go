@@ -70,6 +70,15 @@ type Endpoint struct {
 	Advertise string
 }
 
+// Listen binds the TCP port. Unlike [net.Listen], it never turns "[::]" into an IPv4 socket.
+func (e Endpoint) Listen() (net.Listener, error) {
+	address, err := net.ResolveTCPAddr("tcp", e.Bind)
+	if err != nil {
+		return nil, err
+	}
+	return net.ListenTCP("tcp", address)
+}
+
 // NodeInfo describes the capabilities of a machine that matter for placement.
 type NodeInfo struct {
 	OS, Arch     string

@@ -187,9 +187,8 @@ func (n *Node) openSandbox(context.Context) error {
 
 // openListener binds the API port before the cluster starts, because the cluster
 // advertises its address.
-func (n *Node) openListener(ctx context.Context) error {
-	var lc net.ListenConfig
-	l, err := lc.Listen(ctx, "tcp", n.cfg.API)
+func (n *Node) openListener(context.Context) error {
+	l, err := cluster.Endpoint{Bind: n.cfg.API}.Listen()
 	if err != nil {
 		return fmt.Errorf("bind api port: %w", err)
 	}

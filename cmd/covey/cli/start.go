@@ -167,6 +167,12 @@ func runNode(ctx context.Context, sess *session, cfg node.Config) error {
 		}
 		cfg.Join = strings.TrimSpace(string(raw))
 	}
+	for _, address := range []*string{&cfg.API, &cfg.Peer, &cfg.Gossip} {
+		// Go probes for dual-stack sockets with 127.0.0.1, and without it binds IPv4 only.
+		if strings.HasPrefix(*address, ":") && ipv6Only() {
+			*address = "[::]" + *address
+		}
+	}
 	defer survive(sess.env.Stderr)()
 	n, err := node.Start(ctx, cfg)
 	if err != nil {
@@ -193,6 +199,15 @@ func runNode(ctx context.Context, sess *session, cfg node.Config) error {
 	return nil
 }
 
+// ipv6Only reports whether the machine lacks even 127.0.0.1.
+func ipv6Only() bool {
+	l, err := net.Listen("tcp4", "127.0.0.1:0")
+	if err == nil {
+		_ = l.Close()
+	}
+	return err != nil
+}
+
 // writeAddress records the API address in the data directory.
 func writeAddress(cfg node.Config, addr net.Addr) error {
 	host, port, err := net.SplitHostPort(addr.String())
@@ -201,10 +216,8 @@ func writeAddress(cfg node.Config, addr net.Addr) error {
 	}
 	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
 		host = "127.0.0.1"
-		if l, err := net.Listen("tcp4", host+":0"); err != nil {
-			host = "::1" // an IPv6-only machine
-		} else {
-			_ = l.Close()
+		if ipv6Only() {
+			host = "::1"
 		}
 	}
 	text := net.JoinHostPort(host, port)
