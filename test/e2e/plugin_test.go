@@ -66,7 +66,7 @@ const neverAnswer = `{"sleep_ms":3600000}`
 
 // checkScaleOutAndCrash holds calls open until there are several instances, and kills them all.
 func (c pluginCluster) checkScaleOutAndCrash() {
-	mark, cl := c.deployMarked("busy", "--timeout", "10m"), c.once()
+	mark, cl := c.deployMarked("busy", "--timeout", "10m", "--concurrency", "2"), c.once()
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var callers sync.WaitGroup
 	defer callers.Wait()

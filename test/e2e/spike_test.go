@@ -14,12 +14,12 @@ import (
 // retries and no leader write per instance.
 func TestSpikeReachesTheLimitWithoutTheLeader(t *testing.T) {
 	t.Parallel()
-	const callers, limit = 500, 100
+	const callers, limit, concurrency = 500, 100, 4 // more callers than slots, so the last instance is needed too
 	c := newCluster(t, 5)
 	c.awaitHealthy(3, formTime) // promotions are log writes too
 	queue := uint32(callers)
 	c.deploy("spike", wire.FunctionSpec{
-		Max: limit, Concurrency: callers / limit, MaxQueued: &queue, MemoryBytes: 32 << 20, TimeoutMS: 120_000, StartTimeoutMS: 120_000,
+		Max: limit, Concurrency: concurrency, MaxQueued: &queue, MemoryBytes: 32 << 20, TimeoutMS: 120_000, StartTimeoutMS: 120_000,
 	})
 	awaitShares(t, c)
 	written := func() uint64 {
