@@ -147,6 +147,9 @@ func (c *Calls) List(ctx context.Context, app string, q Query) (calls []Status, 
 		if len(calls) > limit {
 			return calls[:limit], true, nil
 		}
+		if found.GetMore() { // large payloads filled the page
+			return calls, true, nil
+		}
 	}
 	return c.appendFinished(ctx, app, q, limit, calls)
 }
