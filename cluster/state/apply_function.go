@@ -84,15 +84,17 @@ func (d txn) checkDeploy(op *clusterpb.Deploy, f *Function, fresh bool) *cluster
 	// lowered can still update existing ones.
 	switch {
 	case fresh && limits.GetFunctions() > 0 && count >= int(limits.GetFunctions()):
-		return refuse(limit, "app %s has %d functions and has reached its limit", f.App, count)
+		return refuse(limit, "app %s has reached its limit of %d functions; see `covey app limits %[1]s --max-functions`", f.App, limits.GetFunctions())
 	case fresh && d.functions.Len() >= maxFunctions:
 		return refuse(limit, "the cluster has reached its limit of %d functions", maxFunctions)
 	case fresh && d.App(f.App) == nil && d.apps.Len() >= maxApps:
 		return refuse(limit, "the cluster has reached its limit of %d apps", maxApps)
 	case limits.GetMemoryBytes() > 0 && cfg.GetMemoryBytes() > limits.GetMemoryBytes():
-		return refuse(limit, "memory_bytes is %d, app %s allows %d", cfg.GetMemoryBytes(), f.App, limits.GetMemoryBytes())
+		return refuse(limit, "--memory is %g MiB and app %s allows %g MiB; see `covey app limits %[2]s --max-memory`",
+			float64(cfg.GetMemoryBytes())/(1<<20), f.App, float64(limits.GetMemoryBytes())/(1<<20))
 	case limits.GetTimeoutMs() > 0 && cfg.GetTimeoutMs() > limits.GetTimeoutMs():
-		return refuse(limit, "timeout_ms is %d, app %s allows %d", cfg.GetTimeoutMs(), f.App, limits.GetTimeoutMs())
+		return refuse(limit, "--timeout is %gs and app %s allows %gs; see `covey app limits %[2]s --max-timeout`",
+			float64(cfg.GetTimeoutMs())/1000, f.App, float64(limits.GetTimeoutMs())/1000)
 	case d.members.Len() > 0 && !d.runnable(cfg):
 		labels := ""
 		if len(cfg.GetNodeSelector()) > 0 {

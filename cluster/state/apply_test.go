@@ -222,8 +222,8 @@ func TestLimitsOfAnApp(t *testing.T) {
 	l.ok(deploy("a"))
 	l.no(deploy("b"), codeLimit, "1 functions")
 	l.ok(deploy("a"))
-	l.no(deploy("a", func(c *clusterpb.VersionConfig) { c.MemoryBytes++ }), codeLimit, "memory_bytes")
-	l.no(deploy("a", func(c *clusterpb.VersionConfig) { c.TimeoutMs++ }), codeLimit, "timeout_ms")
+	l.no(deploy("a", func(c *clusterpb.VersionConfig) { c.MemoryBytes++ }), codeLimit, "--max-memory")
+	l.no(deploy("a", func(c *clusterpb.VersionConfig) { c.TimeoutMs++ }), codeLimit, "--max-timeout")
 	if app := l.view().App("shop"); app.Functions != 1 || app.Limits.GetFunctions() != 1 {
 		t.Fatalf("app is %+v", app)
 	}

@@ -107,6 +107,9 @@ func (s *Store) commit(ctx context.Context, in Table, key string, revision *uint
 	}
 	outcome, err := s.items.Commit(ctx, txn)
 	if _, moved := errors.AsType[*events.ConditionError](err); moved {
+		if revision != nil && *revision == 0 {
+			return 0, fmt.Errorf("%w: %q already exists", ErrConflict, key)
+		}
 		return 0, ErrConflict
 	}
 	if err != nil {

@@ -292,6 +292,9 @@ func readProblem(resp *http.Response, address string) error {
 			Detail: fmt.Sprintf("status %d: %s", resp.StatusCode, bytes.TrimSpace(raw[:min(len(raw), 200)])),
 		}
 	}
+	if e.Code == wire.CodeInternal && bytes.Contains(raw, []byte("HTTP request to an HTTPS server")) {
+		e.Code, e.Detail = wire.CodeBadRequest, "the node expects HTTPS; use the address https://"+address
+	}
 	if e.Code == wire.CodeInternal && resp.StatusCode >= http.StatusInternalServerError {
 		e.Resend = wire.ResendIfIdempotent
 	}

@@ -188,7 +188,7 @@ func itemError(err error) error {
 	case errors.Is(err, table.ErrBadKey):
 		return rest.BadRequest(table.ErrBadKey.Error())
 	case errors.Is(err, table.ErrConflict):
-		return rest.Error(http.StatusPreconditionFailed, wire.CodePrecondition, table.ErrConflict.Error())
+		return rest.Error(http.StatusPreconditionFailed, wire.CodePrecondition, err.Error())
 	}
 	return err
 }

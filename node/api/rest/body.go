@@ -2,8 +2,10 @@ package rest
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
+	"strconv"
 	"sync"
 	"time"
 
@@ -75,6 +77,11 @@ var (
 	errBodyBad  = &requestError{status: http.StatusBadRequest, code: wire.CodeBadRequest, detail: "the body is malformed"}
 )
 
+func (b *Bodies) tooLarge(size string) error {
+	return Error(http.StatusRequestEntityTooLarge, wire.CodeTooLarge, fmt.Sprintf(
+		"the body has %s bytes and the node allows %d; put the data in a bucket, or raise `covey start --max-body`", size, b.Max))
+}
+
 // Read reads the whole body into small if it fits, and into a pooled buffer otherwise.
 // It rejects a declared length above Max without reading, so a client that waits for
 // "100 Continue" never sends the body.
@@ -85,7 +92,7 @@ func (b *Bodies) Read(w http.ResponseWriter, r *http.Request, small []byte) ([]b
 		SetReadDeadline(w, time.Time{})
 		return nil, nil
 	case n > b.Max:
-		return nil, &http.MaxBytesError{Limit: b.Max}
+		return nil, b.tooLarge(strconv.FormatInt(n, 10))
 	case n < 0:
 		return b.readGrowing(w, r, small, b.Max+1)
 	case n > int64(len(small)) && !budget.From(r.Context()).Trusted():
@@ -138,7 +145,7 @@ func (b *Bodies) readGrowing(w http.ResponseWriter, r *http.Request, small []byt
 	}
 	if int64(filled) > b.Max {
 		b.Put(body)
-		return nil, &http.MaxBytesError{Limit: b.Max}
+		return nil, b.tooLarge("more than " + strconv.FormatInt(b.Max, 10))
 	}
 	SetReadDeadline(w, time.Time{})
 	return body[:filled], nil
