@@ -174,6 +174,9 @@ func TestStopDoesNotWaitForAFirstRequest(t *testing.T) {
 	if took := time.Since(begun); took > 4*time.Second {
 		t.Errorf("it took %v", took)
 	}
+	if resp, body := unused.response(); resp.StatusCode != http.StatusRequestTimeout || !strings.Contains(body, `"resend":"safe"`) {
+		t.Errorf("a late request would read %d %s", resp.StatusCode, body)
+	}
 	unused.closed()
 }
 

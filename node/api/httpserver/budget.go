@@ -138,7 +138,7 @@ func (s *Server) serveBudgeted(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Connection", "close")
 		w.WriteHeader(http.StatusServiceUnavailable)
 		if r.ProtoMajor == 1 { // with HTTP/2 flow control, the client could block this write
-			_, _ = w.Write(problem(err.Error()))
+			_, _ = w.Write(problem(http.StatusServiceUnavailable, wire.CodeOverloaded, err.Error()))
 		}
 		return
 	}
@@ -199,11 +199,11 @@ func (w *streamWriter) Flush() { _ = w.control.Flush() }
 // SetReadDeadline sets the deadline for the request body.
 func (w *streamWriter) SetReadDeadline(t time.Time) error { return w.control.SetReadDeadline(t) }
 
-// problem returns the body of a 503 that is sent before any handler runs.
-func problem(detail string) []byte {
+// problem returns the body of a refusal that is sent before any handler runs.
+func problem(status int, code wire.Code, detail string) []byte {
 	body, _ := json.Marshal(wire.Problem{ // strings and numbers always encode
-		Type: "urn:covey:error:" + string(wire.CodeOverloaded), Title: "Service Unavailable",
-		Status: http.StatusServiceUnavailable, Code: wire.CodeOverloaded, Resend: wire.ResendSafe, Detail: detail,
+		Type: "urn:covey:error:" + string(code), Title: http.StatusText(status),
+		Status: status, Code: code, Resend: wire.ResendSafe, Detail: detail,
 	})
 	return body
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // watchAfter is how long a call runs before the server starts watching for a client
@@ -83,6 +84,11 @@ func (c *fastConn) serve(closing *atomic.Bool) (unread []byte, err error) {
 		// the spare ones that they dialed, and a shorter timeout would race with their use.
 		n, err := c.request(c.s.cfg.IdleTimeout, closing)
 		if err != nil {
+			if closing.Load() && errors.Is(err, os.ErrDeadlineExceeded) {
+				// If a request is on its way, its client learns that it did not run. 408 is
+				// the one status that clients expect on an idle connection (RFC 9110, 15.5.9).
+				writeRefusal(c.conn.Conn, http.StatusRequestTimeout, wire.CodeDraining, "the node is stopping; send the request to another")
+			}
 			return c.buf[:c.filled], err
 		}
 		c.conn.requests.Store(1)

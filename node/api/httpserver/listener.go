@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/http"
 	"net/netip"
 	"slices"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/node/client/wire"
 )
 
 // limits are the resource limits of client connections.
@@ -79,13 +81,17 @@ func (l *listener) accept() (*conn, error) {
 
 // refuse writes a 503 to a connection that has no response in progress.
 func (l *listener) refuse(c net.Conn, detail string) {
-	if l.limits.tls {
-		return
+	if !l.limits.tls {
+		writeRefusal(c, http.StatusServiceUnavailable, wire.CodeOverloaded, detail)
 	}
-	body := problem(detail)
-	_ = c.SetWriteDeadline(time.Now().Add(time.Second)) // a new socket's buffer takes it at once
-	_, _ = fmt.Fprintf(c, "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nRetry-After: 1\r\n"+
-		"Content-Type: application/problem+json\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
+}
+
+// writeRefusal writes a connection's last response, without reading a request.
+func writeRefusal(c net.Conn, status int, code wire.Code, detail string) {
+	body := problem(status, code, detail)
+	_ = c.SetWriteDeadline(time.Now().Add(time.Second)) // an idle socket's buffer takes it at once
+	_, _ = fmt.Fprintf(c, "HTTP/1.1 %d %s\r\nConnection: close\r\nRetry-After: 1\r\n"+
+		"Content-Type: application/problem+json\r\nContent-Length: %d\r\n\r\n%s", status, http.StatusText(status), len(body), body)
 }
 
 // admit registers c if there is room, or if the caller makes room by closing victim.
