@@ -94,6 +94,8 @@ func takeLock(lock *os.File) error {
 
 // Close releases the lock. It is idempotent.
 func (d *dataDir) Close() error {
+	// Closing is not enough while a forked child holds a copy of the descriptor.
+	_ = syscall.Flock(int(d.lock.Fd()), syscall.LOCK_UN)
 	if err := d.lock.Close(); err != nil && !errors.Is(err, os.ErrClosed) {
 		return fmt.Errorf("close data directory: %w", err)
 	}
