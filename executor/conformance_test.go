@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/plugintest"
 	"github.com/covey-dev/covey/plugins/plugintest/program"
@@ -89,6 +90,7 @@ func (h hostedRuntime) run(t *testing.T) {
 	spec := func(version uint64, o plugintest.Options) *Spec {
 		return realSpec("conformance", func(s *Spec) {
 			s.Runtime, s.Handler, s.Version, s.Concurrency, s.IdleTTL = h.Name, h.handler, version, max(o.Concurrency, 1), time.Minute
+			s.StartTimeout = testenv.Timeout // many interpreters start at once, at low priority
 			s.Env = maps.Clone(o.Env)
 			if s.Env == nil {
 				s.Env = map[string]string{}
