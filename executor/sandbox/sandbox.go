@@ -93,9 +93,6 @@ func newWith(cfg Config, modes []mode) (*Sandbox, error) {
 	for _, m := range modes {
 		err := s.tryMode(m, shim)
 		if err == nil {
-			err = s.saveLeftovers()
-		}
-		if err == nil {
 			s.describe(failed)
 			return s, nil
 		}
@@ -110,6 +107,10 @@ func newWith(cfg Config, modes []mode) (*Sandbox, error) {
 func (s *Sandbox) tryMode(m mode, shim []byte) error {
 	s.mode = m
 	if err := s.makeRunDir(shim); err != nil {
+		return err
+	}
+	// If the daemon is killed during the probe, what it leaves must not fail the next one's.
+	if err := s.saveLeftovers(); err != nil {
 		return err
 	}
 	s.layout = hostLayout(s.runDir, s.cfg.Links)
