@@ -61,7 +61,7 @@ func (in *instance) start() error {
 	in.began = time.Now()
 	var err error
 	if in.launched, err = e.launch.launch(ctx, in); err != nil {
-		return fmt.Errorf("launch: %w", err)
+		return fmt.Errorf("launch: %w", cmp.Or(context.Cause(ctx), err))
 	}
 	if err = in.plane.Ready(ctx); err != nil {
 		if ctx.Err() != nil {
