@@ -165,6 +165,34 @@ func TestQuickHandlerScalesOnlyWithTheCPUs(t *testing.T) {
 	})
 }
 
+func TestQueueBehindUnusuallyLongCallsGetsInstances(t *testing.T) {
+	for name, cpu := range map[string]time.Duration{"usually waits": 0, "usually computes": 2 * quickCall} {
+		t.Run(name, func(t *testing.T) {
+			onFakes(t, func(cfg *Config, l *fakeLauncher) {
+				cfg.Scale = func(in capacity.ScaleInput) bool { return !in.Overloaded && in.Lost > in.Cold }
+				l.handler = func(_ context.Context, _ *fakeInstance, call *plugins.Call) (*plugins.Result, error) {
+					time.Sleep(2*quickCall + time.Duration(len(call.Body))*time.Minute)
+					resp := new(plugins.Result)
+					resp.Stats.CPU = cpu
+					return resp, nil
+				}
+			}, func(t *testing.T, r *rig) {
+				spec, calls := testSpec(func(s *Spec) { s.Queue, s.Memory, s.Timeout = 10_000, 16<<20, time.Hour }), runtime.NumCPU()+2
+				r.crowd(t, spec, 1, nil)
+				var wg sync.WaitGroup
+				for range calls {
+					wg.Go(func() { r.crowd(t, spec, 1, []byte("very slow")) })
+					time.Sleep(2 * standingQueue)
+				}
+				if n := r.l.living(); n != calls {
+					t.Errorf("%d instances for %d long calls", n, calls)
+				}
+				wg.Wait()
+			})
+		})
+	}
+}
+
 func TestShortDeadlinesCannotMultiplyInstances(t *testing.T) {
 	for id, want := range map[string]int{"returns": 1, "hang": 2} {
 		t.Run(id, func(t *testing.T) {

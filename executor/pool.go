@@ -43,6 +43,7 @@ type pool struct {
 	open              []*instance            // guarded by mu; instances with a free slot, most recently full last
 	isolatedUntil     time.Time              // guarded by mu
 	firstReady        time.Time              // guarded by mu; when the pool last went from no ready instance to one
+	lastGrant         time.Time              // guarded by mu; when the queue last moved
 	all               map[*instance]struct{} // guarded by mu; every instance that is not dead
 	queue             waitQueue              // guarded by mu
 	failing           crashLoop              // guarded by mu
@@ -300,6 +301,7 @@ func (p *pool) serveLocked(now time.Time) {
 		w := p.queue.pop()
 		p.queued.Store(int32(p.queue.n))
 		p.lost += max(now.Sub(w.since), 0)
+		p.lastGrant = now
 		w.ch <- grant{slot: s}
 	}
 }

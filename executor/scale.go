@@ -79,9 +79,13 @@ func (p *pool) needsInstanceLocked(now time.Time) bool {
 func (p *pool) scaleInputLocked(now time.Time, starting int) capacity.ScaleInput {
 	load := p.load()
 	load.Starting = starting
+	// Past calls predict neither the duration nor the CPU demand of calls that have held
+	// up the queue for several times their usual duration.
+	stalled := min(p.longestWaitLocked(now), now.Sub(p.lastGrant))
+	busy := p.e.cpuDemand.loadFactor() >= 1 && stalled < max(standingQueue, 4*p.meanRun)
 	return capacity.ScaleInput{
 		Load:    load,
-		Service: p.meanRun, Cold: p.meanCold, Lost: p.lost, Overloaded: p.e.cpuDemand.loadFactor() >= 1 || p.saturatedLocked(now, starting),
+		Service: p.meanRun, Cold: p.meanCold, Lost: p.lost + max(stalled, 0), Overloaded: busy || p.saturatedLocked(now, starting),
 	}
 }
 
@@ -178,7 +182,7 @@ func (p *pool) markReady(in *instance) {
 		p.firstReady = now
 	}
 	p.meanCold = average(p.meanCold, now.Sub(in.requestedAt))
-	p.lost = 0
+	p.lost, p.lastGrant = 0, now
 	p.memoryDeniedUntil = time.Time{}
 	// Grant the slots in the same critical section that decrements starting, so that no
 	// new call can jump the queue.
