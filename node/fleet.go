@@ -15,6 +15,14 @@ import (
 // watchFleet updates the scheduler, executor and blob store after each change to the
 // state or the peers.
 func (n *Node) watchFleet(ctx context.Context) error {
+	select {
+	case <-ctx.Done():
+		return nil
+	case <-n.cluster.Ready():
+	}
+	n.applyFleet(n.cluster.View())
+	close(n.ready)
+
 	late := time.NewTicker(drainSweepInterval)
 	defer late.Stop()
 	for {

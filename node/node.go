@@ -89,6 +89,8 @@ type Node struct {
 	lease    *lease
 	peers    atomic.Pointer[[]cluster.Peer]
 	changed  chan struct{} // capacity 1: tells the fleet loop that peers changed
+	// ready is closed once the scheduler and the executor have the cluster's state.
+	ready chan struct{}
 
 	diagnosis singleflight.Group
 	draining  atomic.Bool
@@ -125,7 +127,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n := &Node{
 		cfg: cfg, log: cfg.Logger.With().Str("component", "node").Logger(), started: cfg.Clock.Now(), booted: time.Now(),
 		registry: cfg.Registry, records: invoke.NewRecords(recordsKept), meter: usage.NewMeter(), lease: newLease(),
-		changed: make(chan struct{}, 1),
+		changed: make(chan struct{}, 1), ready: make(chan struct{}),
 	}
 	n.keyring = auth.NewKeyring(accessKeys{n}.source)
 	n.peers.Store(&[]cluster.Peer{})

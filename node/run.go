@@ -78,8 +78,8 @@ func (n *Node) Run(ctx context.Context) error {
 	work.run("code", n.prefetchLoop)
 	work.run("access keys", n.sweepKeys)
 	front := newLayer(fail)
-	front.run("dispatch", n.dispatchEvents)
-	front.run("api", n.serveAPI)
+	front.run("dispatch", n.whenReady(n.dispatch.Run))
+	front.run("api", n.whenReady(n.api.Run))
 	n.log.Info().Str("api", n.listener.Addr().String()).Str("sandbox", n.sandbox.Level().String()).Msg("node is up")
 
 	<-ctx.Done()
@@ -97,24 +97,16 @@ func (n *Node) Run(ctx context.Context) error {
 	return err
 }
 
-// serveAPI starts serving once the node has the cluster's state. Until then, clients
-// wait in the listen backlog rather than get a false "unknown token".
-func (n *Node) serveAPI(ctx context.Context) error {
-	select {
-	case <-ctx.Done():
-		return nil
-	case <-n.cluster.Ready():
-		return n.api.Run(ctx)
-	}
-}
-
-// dispatchEvents starts processing events once the node has the cluster's state.
-func (n *Node) dispatchEvents(ctx context.Context) error {
-	select {
-	case <-ctx.Done():
-		return nil
-	case <-n.cluster.Ready():
-		return n.dispatch.Run(ctx)
+// whenReady delays a task until the node can place calls. Until then, clients wait in
+// the listen backlog rather than get a false "unknown token" or "no live node".
+func (n *Node) whenReady(task func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-n.ready:
+			return task(ctx)
+		}
 	}
 }
 
