@@ -27,7 +27,7 @@ const (
 	tempDir  = ".tmp"  // see Sandbox.TempDir
 	codeDir  = ".code" // see Sandbox.CodeDir
 	noteFile = ".note" // a copy of leftoverFile
-	lockFile = ".lock" // locked while the daemon runs
+	lockFile = ".lock" // holds the daemon's pid, and is locked while it runs
 )
 
 // leftoverFile, in the data directory, lists the resources to clean up after a crash.
@@ -126,6 +126,9 @@ func (s *Sandbox) lockRunDir() error {
 	if err == nil {
 		s.lock, err = waitLock(s.runDir)
 	}
+	if err == nil {
+		_, err = s.lock.WriteString(strconv.Itoa(os.Getpid()))
+	}
 	return err
 }
 
@@ -214,21 +217,34 @@ func (s *Sandbox) cleanLeftovers() error {
 	return nil
 }
 
-// waitLock locks a run directory. It retries, because a child forked just before its
-// daemon died holds the lock until it execs the shim. If the directory is gone, it
-// returns a nil file, which is safe to close.
+// How long waitLock waits if the directory's daemon seems to be running, and if it is not.
+const (
+	lockWaitRunning = 2 * time.Second
+	lockWaitDead    = 30 * time.Second
+)
+
+// waitLock locks a run directory. Two others may hold the lock for a while after its
+// daemon died: a child that has not yet executed the shim, and another daemon that is
+// cleaning up. If the directory is gone, it returns a nil file, which is safe to close.
 func waitLock(runDir string) (*os.File, error) {
-	deadline := time.Now().Add(2 * time.Second)
-	for {
+	for start := time.Now(); ; {
 		lock, err := tryLock(runDir)
 		if err == nil || errors.Is(err, fs.ErrNotExist) {
 			return lock, nil
 		}
-		if !errors.Is(err, unix.EWOULDBLOCK) || time.Now().After(deadline) {
+		waited := time.Since(start)
+		if !errors.Is(err, unix.EWOULDBLOCK) || waited > lockWaitDead || waited > lockWaitRunning && daemonRuns(runDir) {
 			return nil, err
 		}
 		<-time.After(10 * time.Millisecond)
 	}
+}
+
+// daemonRuns reports whether the pid of a run directory's daemon exists.
+func daemonRuns(runDir string) bool {
+	text, _ := os.ReadFile(filepath.Join(runDir, lockFile))
+	pid, err := strconv.Atoi(string(text))
+	return err == nil && pid > 0 && !errors.Is(unix.Kill(pid, 0), unix.ESRCH)
 }
 
 // tryLock locks a run directory without blocking.

@@ -11,7 +11,9 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -187,5 +189,30 @@ func TestProcessesAreKnownByUser(t *testing.T) {
 	t.Parallel()
 	if !ownedBy(os.Getpid(), uint32(os.Getuid())) || ownedBy(os.Getpid(), uint32(os.Getuid())+1) || ownedBy(1<<30, 0) {
 		t.Error("ownedBy is wrong about this process")
+	}
+}
+
+func TestRestartWaitsForASlowCleanupButNotForARunningDaemon(t *testing.T) {
+	t.Parallel()
+	const unusedPID = 1 << 30
+	for pid, want := range map[int]error{unusedPID: nil, os.Getpid(): syscall.EWOULDBLOCK} {
+		synctest.Test(t, func(t *testing.T) {
+			dir := t.TempDir()
+			if err := os.WriteFile(filepath.Join(dir, lockFile), []byte(strconv.Itoa(pid)), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			held, err := tryLock(dir)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer held.Close()
+			fd := int(held.Fd())
+			defer time.AfterFunc(2*lockWaitRunning, func() { _ = syscall.Flock(fd, syscall.LOCK_UN) }).Stop()
+			lock, err := waitLock(dir)
+			_ = lock.Close()
+			if !errors.Is(err, want) {
+				t.Errorf("daemon %d: got %v, want %v", pid, err, want)
+			}
+		})
 	}
 }
