@@ -16,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/internal/clock"
 )
 
@@ -83,6 +84,8 @@ type Config struct {
 	// requests there.
 	AllowOutbound []string
 
+	// Runtimes limits the runtimes that the node offers besides "go". Empty means all.
+	Runtimes []string
 	// Program is the path of the covey binary, which hosts the built-in runtimes. If it
 	// is empty, the node offers only the "go" runtime.
 	Program string
@@ -148,6 +151,9 @@ func (c *Config) Validate() error {
 	}
 	if c.Name == "" || len(c.Name) > 63 || strings.ContainsAny(c.Name, " \t\n/") {
 		bad("name", "%q must be 1 to 63 characters without spaces or slashes", c.Name)
+	}
+	if _, err := runtimes.Select(c.Runtimes); err != nil {
+		bad("runtimes", "%v", err)
 	}
 	if len(c.Labels) > state.MaxNodeLabels {
 		bad("node-label", "%d labels, at most %d are allowed", len(c.Labels), state.MaxNodeLabels)

@@ -414,8 +414,12 @@ func (n *Node) openRuntimes(ctx context.Context) error {
 		return fmt.Errorf("open the covey binary: %w", err)
 	}
 	n.onClose("covey binary", program.Close)
+	sources, err := runtimes.Select(n.cfg.Runtimes)
+	if err != nil {
+		return err
+	}
 	n.runtimes, err = runtimes.Detect(ctx, runtimes.DetectConfig{
-		DataDir: n.cfg.DataDir, Sandbox: n.sandbox, Program: program, Sources: runtimes.Sources(), Logger: n.log,
+		DataDir: n.cfg.DataDir, Sandbox: n.sandbox, Program: program, Sources: sources, Logger: n.log,
 	})
 	if err != nil {
 		return fmt.Errorf("detect runtimes: %w", err)

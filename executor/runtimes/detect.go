@@ -294,6 +294,22 @@ var (
 	ErrClosed = errors.New("runtime pool is closed")
 )
 
+// Select returns the [Sources] with the given names, or all of them if names is empty.
+func Select(names []string) (selected []Source, err error) {
+	known := []string{"go"}
+	for _, src := range Sources() {
+		if known = append(known, src.Name); len(names) == 0 || slices.Contains(names, src.Name) {
+			selected = append(selected, src)
+		}
+	}
+	for _, name := range names {
+		if !slices.Contains(known, name) {
+			return nil, fmt.Errorf("unknown runtime %q; choose from %s", name, strings.Join(known, ", "))
+		}
+	}
+	return selected, nil
+}
+
 // Sources returns the supported runtimes other than "go". The covey binary itself runs
 // the ones without an interpreter (`covey runtime NAME`).
 func Sources() []Source {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -99,6 +100,10 @@ func (n *node) launch(flags ...string) *process {
 		"--shutdown-delay", "0",
 		"--api", n.api, "--peer", n.peer, "--gossip", n.gossip, "--node-memory", "2GiB", "--log-format", "json",
 	}, flags...)
+	if name := n.t.Name(); !strings.HasPrefix(name, "TestIntegration") && !strings.HasPrefix(name, "TestSoak") {
+		// Probing the interpreters would take much of the processor time of these tests.
+		args = append(args, "--runtimes", "plugin")
+	}
 	cmd := exec.Command(n.bin, args...)
 	cmd.Env = environment()
 	cmd.Stdout, cmd.Stderr = n.outputs, n.outputs

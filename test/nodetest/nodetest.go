@@ -102,15 +102,13 @@ func (c *Cluster) Add() *Node {
 	return n
 }
 
-// JoinToken creates a join token on the first running node.
-func (c *Cluster) JoinToken() string {
+// JoinToken creates a join token on the first running node. It waits for a leader.
+func (c *Cluster) JoinToken() (token string) {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
-	defer cancel()
-	token, err := c.running().Cluster().CreateJoinToken(ctx, time.Hour, 0)
-	if err != nil {
-		c.t.Fatalf("make join token: %v", err)
-	}
+	testenv.Eventually(c.t, "create a join token", func() (err error) {
+		token, err = c.running().Cluster().CreateJoinToken(c.t.Context(), time.Hour, 0)
+		return err
+	})
 	return token
 }
 

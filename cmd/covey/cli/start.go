@@ -79,12 +79,13 @@ func (d *daemon) flags(f *pflag.FlagSet) {
 	f.DurationVar(&d.cfg.ShutdownDelay, "shutdown-delay", d.cfg.ShutdownDelay, "how long to keep serving while /readyz tells a load balancer that the node is stopping")
 	configurable(f, "shutdown-delay")
 	f.Var(&d.memory, "node-memory", "memory available to functions on this node (default 80% of its memory)")
+	f.StringSliceVar(&d.cfg.Runtimes, "runtimes", nil, "runtimes to offer besides go (default all that work on this machine)")
 	f.Var(&d.maxBody, "max-body", "maximum size of a call's request or response")
 	f.Var(&d.inflight, "inflight-memory", "memory for requests, responses and host calls in flight (default 25% of the machine's or the cgroup's)")
 	f.IntVar(&d.cfg.MaxConnections, "max-connections", 0, "maximum number of client connections (default one per 32KiB of --inflight-memory)")
 	f.StringSliceVar(&d.cfg.AllowOutbound, "allow-outbound", nil, "private networks, such as 10.0.0.0/8, that callbacks and destinations may reach")
 	f.StringSliceVar(&d.labels, "node-label", nil, "label for node selectors to match (`NAME=VALUE`, repeatable)")
-	for _, name := range []string{"api", "tls-cert", "tls-key", "drain-timeout", "node-memory", "max-body", "inflight-memory", "max-connections", "allow-outbound", "node-label"} {
+	for _, name := range []string{"api", "tls-cert", "tls-key", "drain-timeout", "node-memory", "runtimes", "max-body", "inflight-memory", "max-connections", "allow-outbound", "node-label"} {
 		configurable(f, name)
 	}
 }
