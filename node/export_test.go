@@ -2,3 +2,6 @@ package node
 
 // EventsLeader returns the last known leader of the events group.
 func (n *Node) EventsLeader() string { return n.events.Leader() }
+
+// Vault returns the node's access to sealed secrets.
+func (n *Node) Vault() vault { return vault{n} }

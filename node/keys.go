@@ -2,16 +2,13 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/covey-dev/covey/cluster"
-	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/pki"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/node/api"
-	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/nodepb"
@@ -34,19 +31,7 @@ var _ api.AccessKeys = accessKeys{}
 
 // Seal implements api.AccessKeys.
 func (a accessKeys) Seal(ctx context.Context, id state.TokenID, secret string) ([]byte, error) {
-	if kek := a.node.cluster.KEK(); kek != nil {
-		return pki.Seal(kek, auth.SealName(id), []byte(secret))
-	}
-	var sealed []byte
-	err := a.askVoters(ctx, func(ctx context.Context, voter nodepb.KeysClient) (bool, error) {
-		reply, err := voter.Seal(ctx, &nodepb.SealRequest{Id: string(id), Secret: secret})
-		sealed = reply.GetSealed()
-		return err == nil, err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("seal access key: %w: %w", rest.ErrNoQuorum, err)
-	}
-	return sealed, nil
+	return vault(a).Seal(ctx, auth.SealName(id), []byte(secret))
 }
 
 // DayKey implements api.AccessKeys.
@@ -64,7 +49,7 @@ func (a accessKeys) source(ctx context.Context, key *state.Token, day string) (s
 	}
 	var out sigv4.Key
 	answer := auth.ErrNoVoter
-	err := a.askVoters(ctx, func(ctx context.Context, voter nodepb.KeysClient) (bool, error) {
+	err := vault(a).askVoters(ctx, func(ctx context.Context, voter nodepb.KeysClient) (bool, error) {
 		reply, err := voter.Day(ctx, &nodepb.DayRequest{Id: string(key.ID), Day: day})
 		if err != nil {
 			return false, err
@@ -96,51 +81,6 @@ func (a accessKeys) source(ctx context.Context, key *state.Token, day string) (s
 	return sigv4.Key{}, fmt.Errorf("ask for access key %s: %w", key.ID, answer)
 }
 
-// askVoters calls ask for each voter in turn until it reports success. Otherwise it
-// returns the collected errors.
-func (a accessKeys) askVoters(ctx context.Context, ask func(context.Context, nodepb.KeysClient) (done bool, err error)) error {
-	voters := a.voters()
-	if len(voters) == 0 {
-		return errors.New("no voter is known")
-	}
-	var failed error
-	for _, voter := range voters {
-		conn, err := a.node.cluster.Conn(ctx, voter)
-		if err == nil {
-			one, cancel := context.WithTimeout(ctx, voterTimeout)
-			var done bool
-			done, err = ask(one, nodepb.NewKeysClient(conn))
-			cancel()
-			if done {
-				return nil
-			}
-		}
-		failed = errors.Join(failed, err)
-		if ctx.Err() != nil {
-			return errors.Join(failed, ctx.Err())
-		}
-	}
-	return failed
-}
-
-// voters returns the other voters. The leader comes first, because it knows every
-// access key.
-func (a accessKeys) voters() []state.NodeID {
-	c := a.node.cluster
-	leader := c.Leader()
-	var nodes []state.NodeID
-	for _, m := range c.View().Members() {
-		switch {
-		case m.ID == c.ID() || m.Role != clusterpb.Role_ROLE_VOTER:
-		case m.ID == leader:
-			nodes = append([]state.NodeID{m.ID}, nodes...)
-		default:
-			nodes = append(nodes, m.ID)
-		}
-	}
-	return nodes
-}
-
 // sweepKeys periodically drops expired and revoked keys from the keyring.
 func (n *Node) sweepKeys(ctx context.Context) error {
 	tick := time.NewTicker(keySweep)
@@ -162,25 +102,6 @@ func dayKey(kek []byte, key *state.Token, day string) (sigv4.Key, error) {
 		return sigv4.Key{}, fmt.Errorf("access key %s: %w: %w", key.ID, auth.ErrLostKey, err)
 	}
 	return sigv4.DayKey(string(secret), day), nil
-}
-
-// keyServer serves non-voters. The peer port has already authenticated them as members.
-type keyServer struct {
-	nodepb.UnimplementedKeysServer
-	node *Node
-}
-
-// Seal implements nodepb.KeysServer.
-func (s *keyServer) Seal(_ context.Context, req *nodepb.SealRequest) (*nodepb.SealReply, error) {
-	kek := s.node.cluster.KEK()
-	if kek == nil {
-		return nil, fmt.Errorf("seal: %w", cluster.ErrTryAnother)
-	}
-	sealed, err := pki.Seal(kek, auth.SealName(state.TokenID(req.GetId())), []byte(req.GetSecret()))
-	if err != nil {
-		return nil, err
-	}
-	return &nodepb.SealReply{Sealed: sealed}, nil
 }
 
 // Day implements nodepb.KeysServer. It consults only this node's state, so a caller

@@ -1825,9 +1825,9 @@ func (x *BlobHasReply) GetHas() []bool {
 
 type SealRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The access key's id, which the secret is bound to.
-	Id            string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Secret        string `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	// The name that the secret is bound to.
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Secret        []byte `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1862,18 +1862,18 @@ func (*SealRequest) Descriptor() ([]byte, []int) {
 	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{26}
 }
 
-func (x *SealRequest) GetId() string {
+func (x *SealRequest) GetName() string {
 	if x != nil {
-		return x.Id
+		return x.Name
 	}
 	return ""
 }
 
-func (x *SealRequest) GetSecret() string {
+func (x *SealRequest) GetSecret() []byte {
 	if x != nil {
 		return x.Secret
 	}
-	return ""
+	return nil
 }
 
 type SealReply struct {
@@ -1920,6 +1920,102 @@ func (x *SealReply) GetSealed() []byte {
 	return nil
 }
 
+type UnsealRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Sealed        []byte                 `protobuf:"bytes,2,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnsealRequest) Reset() {
+	*x = UnsealRequest{}
+	mi := &file_node_nodepb_peer_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnsealRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnsealRequest) ProtoMessage() {}
+
+func (x *UnsealRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_node_nodepb_peer_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnsealRequest.ProtoReflect.Descriptor instead.
+func (*UnsealRequest) Descriptor() ([]byte, []int) {
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *UnsealRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *UnsealRequest) GetSealed() []byte {
+	if x != nil {
+		return x.Sealed
+	}
+	return nil
+}
+
+type UnsealReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Secret        []byte                 `protobuf:"bytes,1,opt,name=secret,proto3" json:"secret,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnsealReply) Reset() {
+	*x = UnsealReply{}
+	mi := &file_node_nodepb_peer_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnsealReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnsealReply) ProtoMessage() {}
+
+func (x *UnsealReply) ProtoReflect() protoreflect.Message {
+	mi := &file_node_nodepb_peer_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnsealReply.ProtoReflect.Descriptor instead.
+func (*UnsealReply) Descriptor() ([]byte, []int) {
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *UnsealReply) GetSecret() []byte {
+	if x != nil {
+		return x.Secret
+	}
+	return nil
+}
+
 type DayRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1932,7 +2028,7 @@ type DayRequest struct {
 
 func (x *DayRequest) Reset() {
 	*x = DayRequest{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[28]
+	mi := &file_node_nodepb_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1944,7 +2040,7 @@ func (x *DayRequest) String() string {
 func (*DayRequest) ProtoMessage() {}
 
 func (x *DayRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[28]
+	mi := &file_node_nodepb_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1957,7 +2053,7 @@ func (x *DayRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DayRequest.ProtoReflect.Descriptor instead.
 func (*DayRequest) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{28}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DayRequest) GetId() string {
@@ -1984,7 +2080,7 @@ type DayReply struct {
 
 func (x *DayReply) Reset() {
 	*x = DayReply{}
-	mi := &file_node_nodepb_peer_proto_msgTypes[29]
+	mi := &file_node_nodepb_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1996,7 +2092,7 @@ func (x *DayReply) String() string {
 func (*DayReply) ProtoMessage() {}
 
 func (x *DayReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_nodepb_peer_proto_msgTypes[29]
+	mi := &file_node_nodepb_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2009,7 +2105,7 @@ func (x *DayReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DayReply.ProtoReflect.Descriptor instead.
 func (*DayReply) Descriptor() ([]byte, []int) {
-	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{29}
+	return file_node_nodepb_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DayReply) GetOutcome() DayOutcome {
@@ -2162,12 +2258,17 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"\x0eBlobHasRequest\x12\x18\n" +
 	"\adigests\x18\x01 \x03(\fR\adigests\" \n" +
 	"\fBlobHasReply\x12\x10\n" +
-	"\x03has\x18\x01 \x03(\bR\x03has\"5\n" +
-	"\vSealRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
-	"\x06secret\x18\x02 \x01(\tR\x06secret\"#\n" +
+	"\x03has\x18\x01 \x03(\bR\x03has\"9\n" +
+	"\vSealRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06secret\x18\x02 \x01(\fR\x06secret\"#\n" +
 	"\tSealReply\x12\x16\n" +
-	"\x06sealed\x18\x01 \x01(\fR\x06sealed\".\n" +
+	"\x06sealed\x18\x01 \x01(\fR\x06sealed\";\n" +
+	"\rUnsealRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06sealed\x18\x02 \x01(\fR\x06sealed\"%\n" +
+	"\vUnsealReply\x12\x16\n" +
+	"\x06secret\x18\x01 \x01(\fR\x06secret\".\n" +
 	"\n" +
 	"DayRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
@@ -2194,9 +2295,10 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"\x05Blobs\x12A\n" +
 	"\x03Put\x12\x1d.covey.node.v1.BlobPutRequest\x1a\x1b.covey.node.v1.BlobPutReply\x12A\n" +
 	"\x03Get\x12\x1d.covey.node.v1.BlobGetRequest\x1a\x1b.covey.node.v1.BlobGetReply\x12A\n" +
-	"\x03Has\x12\x1d.covey.node.v1.BlobHasRequest\x1a\x1b.covey.node.v1.BlobHasReply2\x7f\n" +
+	"\x03Has\x12\x1d.covey.node.v1.BlobHasRequest\x1a\x1b.covey.node.v1.BlobHasReply2\xc3\x01\n" +
 	"\x04Keys\x12<\n" +
-	"\x04Seal\x12\x1a.covey.node.v1.SealRequest\x1a\x18.covey.node.v1.SealReply\x129\n" +
+	"\x04Seal\x12\x1a.covey.node.v1.SealRequest\x1a\x18.covey.node.v1.SealReply\x12B\n" +
+	"\x06Unseal\x12\x1c.covey.node.v1.UnsealRequest\x1a\x1a.covey.node.v1.UnsealReply\x129\n" +
 	"\x03Day\x12\x19.covey.node.v1.DayRequest\x1a\x17.covey.node.v1.DayReplyB(Z&github.com/covey-dev/covey/node/nodepbb\x06proto3"
 
 var (
@@ -2212,7 +2314,7 @@ func file_node_nodepb_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_node_nodepb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_node_nodepb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_node_nodepb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_node_nodepb_peer_proto_goTypes = []any{
 	(DayOutcome)(0),         // 0: covey.node.v1.DayOutcome
 	(*LogsRequest)(nil),     // 1: covey.node.v1.LogsRequest
@@ -2243,8 +2345,10 @@ var file_node_nodepb_peer_proto_goTypes = []any{
 	(*BlobHasReply)(nil),    // 26: covey.node.v1.BlobHasReply
 	(*SealRequest)(nil),     // 27: covey.node.v1.SealRequest
 	(*SealReply)(nil),       // 28: covey.node.v1.SealReply
-	(*DayRequest)(nil),      // 29: covey.node.v1.DayRequest
-	(*DayReply)(nil),        // 30: covey.node.v1.DayReply
+	(*UnsealRequest)(nil),   // 29: covey.node.v1.UnsealRequest
+	(*UnsealReply)(nil),     // 30: covey.node.v1.UnsealReply
+	(*DayRequest)(nil),      // 31: covey.node.v1.DayRequest
+	(*DayReply)(nil),        // 32: covey.node.v1.DayReply
 }
 var file_node_nodepb_peer_proto_depIdxs = []int32{
 	5,  // 0: covey.node.v1.UsageReply.rows:type_name -> covey.node.v1.UsageRow
@@ -2265,22 +2369,24 @@ var file_node_nodepb_peer_proto_depIdxs = []int32{
 	23, // 15: covey.node.v1.Blobs.Get:input_type -> covey.node.v1.BlobGetRequest
 	25, // 16: covey.node.v1.Blobs.Has:input_type -> covey.node.v1.BlobHasRequest
 	27, // 17: covey.node.v1.Keys.Seal:input_type -> covey.node.v1.SealRequest
-	29, // 18: covey.node.v1.Keys.Day:input_type -> covey.node.v1.DayRequest
-	2,  // 19: covey.node.v1.Query.Logs:output_type -> covey.node.v1.LogLine
-	4,  // 20: covey.node.v1.Query.Usage:output_type -> covey.node.v1.UsageReply
-	7,  // 21: covey.node.v1.Query.Explain:output_type -> covey.node.v1.ExplainReply
-	16, // 22: covey.node.v1.Query.Status:output_type -> covey.node.v1.StatusReply
-	19, // 23: covey.node.v1.Query.Traffic:output_type -> covey.node.v1.TrafficReply
-	12, // 24: covey.node.v1.Query.Diagnose:output_type -> covey.node.v1.DiagnoseReply
-	14, // 25: covey.node.v1.Query.Ping:output_type -> covey.node.v1.PingReply
-	9,  // 26: covey.node.v1.Instances.Warm:output_type -> covey.node.v1.WarmReply
-	22, // 27: covey.node.v1.Blobs.Put:output_type -> covey.node.v1.BlobPutReply
-	24, // 28: covey.node.v1.Blobs.Get:output_type -> covey.node.v1.BlobGetReply
-	26, // 29: covey.node.v1.Blobs.Has:output_type -> covey.node.v1.BlobHasReply
-	28, // 30: covey.node.v1.Keys.Seal:output_type -> covey.node.v1.SealReply
-	30, // 31: covey.node.v1.Keys.Day:output_type -> covey.node.v1.DayReply
-	19, // [19:32] is the sub-list for method output_type
-	6,  // [6:19] is the sub-list for method input_type
+	29, // 18: covey.node.v1.Keys.Unseal:input_type -> covey.node.v1.UnsealRequest
+	31, // 19: covey.node.v1.Keys.Day:input_type -> covey.node.v1.DayRequest
+	2,  // 20: covey.node.v1.Query.Logs:output_type -> covey.node.v1.LogLine
+	4,  // 21: covey.node.v1.Query.Usage:output_type -> covey.node.v1.UsageReply
+	7,  // 22: covey.node.v1.Query.Explain:output_type -> covey.node.v1.ExplainReply
+	16, // 23: covey.node.v1.Query.Status:output_type -> covey.node.v1.StatusReply
+	19, // 24: covey.node.v1.Query.Traffic:output_type -> covey.node.v1.TrafficReply
+	12, // 25: covey.node.v1.Query.Diagnose:output_type -> covey.node.v1.DiagnoseReply
+	14, // 26: covey.node.v1.Query.Ping:output_type -> covey.node.v1.PingReply
+	9,  // 27: covey.node.v1.Instances.Warm:output_type -> covey.node.v1.WarmReply
+	22, // 28: covey.node.v1.Blobs.Put:output_type -> covey.node.v1.BlobPutReply
+	24, // 29: covey.node.v1.Blobs.Get:output_type -> covey.node.v1.BlobGetReply
+	26, // 30: covey.node.v1.Blobs.Has:output_type -> covey.node.v1.BlobHasReply
+	28, // 31: covey.node.v1.Keys.Seal:output_type -> covey.node.v1.SealReply
+	30, // 32: covey.node.v1.Keys.Unseal:output_type -> covey.node.v1.UnsealReply
+	32, // 33: covey.node.v1.Keys.Day:output_type -> covey.node.v1.DayReply
+	20, // [20:34] is the sub-list for method output_type
+	6,  // [6:20] is the sub-list for method input_type
 	6,  // [6:6] is the sub-list for extension type_name
 	6,  // [6:6] is the sub-list for extension extendee
 	0,  // [0:6] is the sub-list for field type_name
@@ -2297,7 +2403,7 @@ func file_node_nodepb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_nodepb_peer_proto_rawDesc), len(file_node_nodepb_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   30,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -672,8 +672,9 @@ var Blobs_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Keys_Seal_FullMethodName = "/covey.node.v1.Keys/Seal"
-	Keys_Day_FullMethodName  = "/covey.node.v1.Keys/Day"
+	Keys_Seal_FullMethodName   = "/covey.node.v1.Keys/Seal"
+	Keys_Unseal_FullMethodName = "/covey.node.v1.Keys/Unseal"
+	Keys_Day_FullMethodName    = "/covey.node.v1.Keys/Day"
 )
 
 // KeysClient is the client API for Keys service.
@@ -683,8 +684,10 @@ const (
 // Keys performs operations that need the key-encryption key. Only voters have it. Other
 // nodes return FAILED_PRECONDITION.
 type KeysClient interface {
-	// Seal encrypts the secret of a new access key for the replicated state.
+	// Seal encrypts a secret for the replicated state.
 	Seal(ctx context.Context, in *SealRequest, opts ...grpc.CallOption) (*SealReply, error)
+	// Unseal decrypts a secret that every node needs. It refuses access keys.
+	Unseal(ctx context.Context, in *UnsealRequest, opts ...grpc.CallOption) (*UnsealReply, error)
 	// Day derives an access key's signing key for one day, without revealing the secret.
 	Day(ctx context.Context, in *DayRequest, opts ...grpc.CallOption) (*DayReply, error)
 }
@@ -701,6 +704,16 @@ func (c *keysClient) Seal(ctx context.Context, in *SealRequest, opts ...grpc.Cal
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SealReply)
 	err := c.cc.Invoke(ctx, Keys_Seal_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *keysClient) Unseal(ctx context.Context, in *UnsealRequest, opts ...grpc.CallOption) (*UnsealReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UnsealReply)
+	err := c.cc.Invoke(ctx, Keys_Unseal_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -724,8 +737,10 @@ func (c *keysClient) Day(ctx context.Context, in *DayRequest, opts ...grpc.CallO
 // Keys performs operations that need the key-encryption key. Only voters have it. Other
 // nodes return FAILED_PRECONDITION.
 type KeysServer interface {
-	// Seal encrypts the secret of a new access key for the replicated state.
+	// Seal encrypts a secret for the replicated state.
 	Seal(context.Context, *SealRequest) (*SealReply, error)
+	// Unseal decrypts a secret that every node needs. It refuses access keys.
+	Unseal(context.Context, *UnsealRequest) (*UnsealReply, error)
 	// Day derives an access key's signing key for one day, without revealing the secret.
 	Day(context.Context, *DayRequest) (*DayReply, error)
 	mustEmbedUnimplementedKeysServer()
@@ -740,6 +755,9 @@ type UnimplementedKeysServer struct{}
 
 func (UnimplementedKeysServer) Seal(context.Context, *SealRequest) (*SealReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Seal not implemented")
+}
+func (UnimplementedKeysServer) Unseal(context.Context, *UnsealRequest) (*UnsealReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Unseal not implemented")
 }
 func (UnimplementedKeysServer) Day(context.Context, *DayRequest) (*DayReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Day not implemented")
@@ -783,6 +801,24 @@ func _Keys_Seal_Handler(srv interface{}, ctx context.Context, dec func(interface
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Keys_Unseal_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UnsealRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeysServer).Unseal(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keys_Unseal_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeysServer).Unseal(ctx, req.(*UnsealRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Keys_Day_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DayRequest)
 	if err := dec(in); err != nil {
@@ -811,6 +847,10 @@ var Keys_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Seal",
 			Handler:    _Keys_Seal_Handler,
+		},
+		{
+			MethodName: "Unseal",
+			Handler:    _Keys_Unseal_Handler,
 		},
 		{
 			MethodName: "Day",

@@ -1,0 +1,130 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/pki"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/nodepb"
+)
+
+// vault seals and opens secrets with the cluster's key-encryption key. A voter does so
+// locally, and other nodes ask a voter. Neither needs a quorum.
+type vault struct{ node *Node }
+
+// Seal encrypts a secret for the replicated state. Open needs the same name, which has
+// the form KIND:ID.
+func (v vault) Seal(ctx context.Context, name string, secret []byte) (sealed []byte, err error) {
+	if kek := v.node.cluster.KEK(); kek != nil {
+		return pki.Seal(kek, name, secret)
+	}
+	err = v.askVoters(ctx, func(ctx context.Context, voter nodepb.KeysClient) (bool, error) {
+		reply, err := voter.Seal(ctx, &nodepb.SealRequest{Name: name, Secret: secret})
+		sealed = reply.GetSealed()
+		return err == nil, err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("seal %s: %w: %w", name, rest.ErrNoQuorum, err)
+	}
+	return sealed, nil
+}
+
+// Open decrypts the output of Seal. It does not cache.
+func (v vault) Open(ctx context.Context, name string, sealed []byte) (secret []byte, err error) {
+	if kek := v.node.cluster.KEK(); kek != nil {
+		return pki.Unseal(kek, name, sealed)
+	}
+	err = v.askVoters(ctx, func(ctx context.Context, voter nodepb.KeysClient) (bool, error) {
+		reply, err := voter.Unseal(ctx, &nodepb.UnsealRequest{Name: name, Sealed: sealed})
+		secret = reply.GetSecret()
+		return err == nil, err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("ask a voter to open %s: %w", name, err)
+	}
+	return secret, nil
+}
+
+// askVoters calls ask for each voter in turn until it reports success. Otherwise it
+// returns the collected errors.
+func (v vault) askVoters(ctx context.Context, ask func(context.Context, nodepb.KeysClient) (done bool, err error)) error {
+	voters := v.voters()
+	if len(voters) == 0 {
+		return errors.New("no voter is known")
+	}
+	var failed error
+	for _, voter := range voters {
+		conn, err := v.node.cluster.Conn(ctx, voter)
+		if err == nil {
+			one, cancel := context.WithTimeout(ctx, voterTimeout)
+			var done bool
+			done, err = ask(one, nodepb.NewKeysClient(conn))
+			cancel()
+			if done {
+				return nil
+			}
+		}
+		failed = errors.Join(failed, err)
+		if ctx.Err() != nil {
+			return errors.Join(failed, ctx.Err())
+		}
+	}
+	return failed
+}
+
+// voters returns the other voters. The leader comes first, because it knows every
+// access key.
+func (v vault) voters() []state.NodeID {
+	c := v.node.cluster
+	leader := c.Leader()
+	var nodes []state.NodeID
+	for _, m := range c.View().Members() {
+		switch {
+		case m.ID == c.ID() || m.Role != clusterpb.Role_ROLE_VOTER:
+		case m.ID == leader:
+			nodes = append([]state.NodeID{m.ID}, nodes...)
+		default:
+			nodes = append(nodes, m.ID)
+		}
+	}
+	return nodes
+}
+
+// keyServer serves non-voters. The peer port has already authenticated them as members.
+type keyServer struct {
+	nodepb.UnimplementedKeysServer
+	node *Node
+}
+
+// Seal implements nodepb.KeysServer.
+func (s *keyServer) Seal(_ context.Context, req *nodepb.SealRequest) (*nodepb.SealReply, error) {
+	kek := s.node.cluster.KEK()
+	if kek == nil {
+		return nil, fmt.Errorf("seal: %w", cluster.ErrTryAnother)
+	}
+	sealed, err := pki.Seal(kek, req.GetName(), req.GetSecret())
+	if err != nil {
+		return nil, err
+	}
+	return &nodepb.SealReply{Sealed: sealed}, nil
+}
+
+// Unseal implements nodepb.KeysServer.
+func (s *keyServer) Unseal(_ context.Context, req *nodepb.UnsealRequest) (*nodepb.UnsealReply, error) {
+	if strings.HasPrefix(req.GetName(), auth.SealName("")) {
+		return nil, fmt.Errorf("the secrets of access keys stay on the voters: %w", cluster.ErrDenied)
+	}
+	kek := s.node.cluster.KEK()
+	if kek == nil {
+		return nil, fmt.Errorf("unseal: %w", cluster.ErrTryAnother)
+	}
+	secret, err := pki.Unseal(kek, req.GetName(), req.GetSealed())
+	return &nodepb.UnsealReply{Secret: secret}, err
+}
