@@ -17,14 +17,25 @@ import (
 // The programs under test, built once before the first test.
 var coveyBin, functionBin string
 
+// builtVariable passes their directory to a test that runs again in a namespace.
+const builtVariable = "E2E_PROGRAMS"
+
 func TestMain(m *testing.M) {
-	dir, err := build()
+	dir, err := os.Getenv(builtVariable), error(nil)
+	inherited := dir != ""
+	if !inherited {
+		dir, err = build()
+	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "e2e:", err)
 		os.Exit(1)
 	}
+	coveyBin, functionBin = filepath.Join(dir, "covey"), filepath.Join(dir, "function")
 	go spawn()
 	code := m.Run()
+	if inherited {
+		os.Exit(code)
+	}
 	if err := os.RemoveAll(dir); err != nil {
 		fmt.Fprintln(os.Stderr, "e2e:", err)
 	}
@@ -39,7 +50,6 @@ func build() (dir string, err error) {
 	if err := nodetest.Build(dir, "cmd/covey", "test/e2e/ledger/function", "test/e2e/testdata/greedy", "plugins/examples/echo", "plugins/examples/hello", "plugins/examples/conformance", "plugins/examples/grpc-plugin"); err != nil {
 		return "", errors.Join(err, os.RemoveAll(dir))
 	}
-	coveyBin, functionBin = filepath.Join(dir, "covey"), filepath.Join(dir, "function")
 	return dir, nil
 }
 
