@@ -75,8 +75,10 @@ func (t *target) nodeHandler(given string) (string, error) {
 	if given == "" && t.kind == single {
 		given = strings.TrimSuffix(t.names[0].Name, path.Ext(t.names[0].Name)) + ".handler"
 	}
-	if given == "" && t.hasModule("index") {
-		given = "index.handler"
+	for _, usual := range []string{"index", "worker", "dist/index", "src/index", "src/worker"} {
+		if given == "" && t.hasModule(usual) {
+			given = usual + ".handler"
+		}
 	}
 	if given == "" {
 		return "", inputf("%s: cannot detect the handler: set --handler file.export or handler in %s", t.path, manifest.FileName)

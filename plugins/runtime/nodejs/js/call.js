@@ -220,8 +220,8 @@ function runHandler(call) {
 	const { context, runtime: { handler } } = call;
 	let event;
 	try {
-		event = context.payload.length === 0 && (context.contentType === '' || context.contentType.startsWith('application/json'))
-			? {} : decode(context.payload, context.contentType);
+		const empty = context.payload.length === 0 && (context.contentType === '' || context.contentType.startsWith('application/json'));
+		event = empty || handler.raw === true ? {} : decode(context.payload, context.contentType);
 	} catch (err) {
 		call.fail(new CoveyError('InvalidInput', err.message), kinds.function);
 		return;

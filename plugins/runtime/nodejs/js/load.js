@@ -32,7 +32,11 @@ async function loadHandler(code, handler) {
 	const exports = isModule(file, code) ? await importModule(file, code) : require(file);
 	const value = keys.reduce((v, key) => v?.[key], exports) ??
 		keys.reduce((v, key) => v?.[key], exports?.default);
-	if (typeof value !== 'function') {
+	if (typeof value !== 'function' || value === exports?.default?.fetch) {
+		const worker = [value, exports?.default].find((v) => typeof v?.fetch === 'function');
+		if (worker !== undefined) {
+			return require('./worker.js').handlerFor(worker);
+		}
 		const names = Object.keys(exports ?? {}).join(', ') || 'nothing';
 		throw new CoveyError('HandlerNotFound', `${path.basename(file)} exports no function "${keys.join('.')}"; it exports ${names}`);
 	}

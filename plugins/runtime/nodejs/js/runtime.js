@@ -147,7 +147,12 @@ class Runtime {
 
 	// idle runs after each call finishes.
 	idle() {
-		if (this.session.draining && this.session.served.size === 0) {
+		if (!this.session.draining || this.session.served.size > 0) {
+			return;
+		}
+		if (this.handler?.background?.size > 0) { // see worker.js
+			Promise.all(this.handler.background).then(() => this.idle());
+		} else {
 			this.session.output.drained(() => this.#hooks.exit(0));
 		}
 	}
