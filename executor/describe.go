@@ -1,6 +1,7 @@
 package executor
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"time"
@@ -85,4 +86,10 @@ func (e *Executor) Failing() []Failure {
 	}
 	slices.SortFunc(out, func(a, b Failure) int { return byKey(a.Key, b.Key) })
 	return out
+}
+
+// Unpack returns the directory with a package's files, which exists until release.
+// Instances share it, so the caller must not modify it.
+func (e *Executor) Unpack(ctx context.Context, digest string) (dir string, release func(), err error) {
+	return e.hosts.Unpack(ctx, digest)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/node/certs"
 )
 
 // The default ports; see docs/guides/operations.md.
@@ -58,6 +59,16 @@ type Config struct {
 	// TLSCert and TLSKey are PEM files for the API. Set both or neither. Without them
 	// the API uses plain HTTP. The node reloads them when they change.
 	TLSCert, TLSKey string
+
+	// HTTP and HTTPS are optional addresses, "host:port", that serve only the domains of
+	// apps. Unlike the API, they are meant to be public.
+	HTTP, HTTPS string
+	// ACME is the directory URL of the CA that issues certificates for domains, or
+	// "letsencrypt". Without it, the node contacts no CA. All nodes need the same value.
+	ACME string
+	// ACMEEmail is the account's contact address. ACMERoots is a PEM file that verifies a
+	// private CA. Both are optional.
+	ACMEEmail, ACMERoots string
 
 	// ShutdownDelay is how long a stopping node keeps serving while /readyz fails, if
 	// that was checked in the last minute. It must exceed the time that the load balancer
@@ -176,6 +187,14 @@ func (c *Config) Validate() error {
 	}
 	if (c.TLSCert == "") != (c.TLSKey == "") {
 		bad("tls-cert", "must be given together with tls-key")
+	}
+	for _, a := range []struct{ field, addr string }{{"http", c.HTTP}, {"https", c.HTTPS}} {
+		if _, _, err := net.SplitHostPort(a.addr); err != nil && a.addr != "" {
+			bad(a.field, "%q is not host:port", a.addr)
+		}
+	}
+	if c.ACME+c.ACMEEmail+c.ACMERoots != "" && c.ACME != certs.LetsEncrypt && !strings.HasPrefix(c.ACME, "https://") {
+		bad("acme", "%q must be %s or the https URL of an ACME directory", c.ACME, certs.LetsEncrypt)
 	}
 	if c.DrainTimeout <= 0 {
 		bad("drain-timeout", "must be positive")

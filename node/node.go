@@ -31,6 +31,7 @@ import (
 	"github.com/covey-dev/covey/node/api"
 	"github.com/covey-dev/covey/node/api/hostcall"
 	"github.com/covey-dev/covey/node/api/httpserver"
+	"github.com/covey-dev/covey/node/api/static"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/invoke"
 	"github.com/covey-dev/covey/node/invoke/peer"
@@ -71,6 +72,7 @@ type Node struct {
 	dispatch *dispatch.Dispatcher
 	async    *async.Calls
 	services services
+	domains  domains
 	// hostCalls serves requests from functions.
 	hostCalls   *hostcall.Server
 	sched       *scheduler.Scheduler
@@ -133,7 +135,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.peers.Store(&[]cluster.Peer{})
 	for _, open := range []func(context.Context) error{
 		n.openMetrics, n.openBudget, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openCredentials,
-		n.openEvents, n.openBlobs, n.openQuotas,
+		n.openEvents, n.openBlobs, n.openQuotas, n.openCertificates,
 		n.openScheduler, n.openExecutor, n.openUsage, n.openLink, n.openDispatch, n.openServices, n.openHostCalls, n.openAPI,
 	} {
 		if err := open(ctx); err != nil {
@@ -187,15 +189,24 @@ func (n *Node) openSandbox(context.Context) error {
 	return nil
 }
 
-// openListener binds the API port before the cluster starts, because the cluster
-// advertises its address.
+// openListener binds the HTTP ports before the cluster starts, because the cluster
+// advertises the API's address.
 func (n *Node) openListener(context.Context) error {
-	l, err := cluster.Endpoint{Bind: n.cfg.API}.Listen()
-	if err != nil {
-		return fmt.Errorf("bind api port: %w", err)
+	return errors.Join(n.listen("api", n.cfg.API, &n.listener),
+		n.listen("http", n.cfg.HTTP, &n.domains.http), n.listen("https", n.cfg.HTTPS, &n.domains.https))
+}
+
+// listen binds a port, unless its address is empty.
+func (n *Node) listen(name, address string, to *net.Listener) error {
+	if address == "" {
+		return nil
 	}
-	n.listener = l
-	n.onClose("api listener", func() error {
+	l, err := cluster.Endpoint{Bind: address}.Listen()
+	if err != nil {
+		return fmt.Errorf("bind %s port: %w", name, err)
+	}
+	*to = l
+	n.onClose(name+" listener", func() error {
 		if err := l.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
 			return err
 		}
@@ -390,6 +401,8 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Budget, cfg.MaxConns = n.budget, n.cfg.maxConnections()
 	cfg.Tokens, cfg.Fresh = n.credentials, n.checkFresh
 	cfg.Services = n.services.forClients()
+	cfg.HTTP, cfg.HTTPS, cfg.Certificates, cfg.ACME = n.domains.http, n.domains.https, n.domains.certificates, n.domains.acme
+	cfg.Files = &static.Server{View: n.cluster.View, Buckets: n.services.buckets, Unpack: n.exec.Unpack}
 	if n.cfg.TLSCert != "" {
 		var err error
 		if cfg.TLS, err = httpserver.ReloadingTLS(n.cfg.TLSCert, n.cfg.TLSKey, n.log); err != nil {

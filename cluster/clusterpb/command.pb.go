@@ -148,6 +148,9 @@ type Command struct {
 	//	*Command_PutTrigger
 	//	*Command_DeleteTrigger
 	//	*Command_BootstrapEvents
+	//	*Command_PutDomain
+	//	*Command_DeleteDomain
+	//	*Command_PutSealed
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -425,6 +428,33 @@ func (x *Command) GetBootstrapEvents() *BootstrapEvents {
 	return nil
 }
 
+func (x *Command) GetPutDomain() *PutDomain {
+	if x != nil {
+		if x, ok := x.Op.(*Command_PutDomain); ok {
+			return x.PutDomain
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDeleteDomain() *DeleteDomain {
+	if x != nil {
+		if x, ok := x.Op.(*Command_DeleteDomain); ok {
+			return x.DeleteDomain
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPutSealed() *Sealed {
+	if x != nil {
+		if x, ok := x.Op.(*Command_PutSealed); ok {
+			return x.PutSealed
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -521,6 +551,18 @@ type Command_BootstrapEvents struct {
 	BootstrapEvents *BootstrapEvents `protobuf:"bytes,44,opt,name=bootstrap_events,json=bootstrapEvents,proto3,oneof"`
 }
 
+type Command_PutDomain struct {
+	PutDomain *PutDomain `protobuf:"bytes,80,opt,name=put_domain,json=putDomain,proto3,oneof"`
+}
+
+type Command_DeleteDomain struct {
+	DeleteDomain *DeleteDomain `protobuf:"bytes,81,opt,name=delete_domain,json=deleteDomain,proto3,oneof"`
+}
+
+type Command_PutSealed struct {
+	PutSealed *Sealed `protobuf:"bytes,82,opt,name=put_sealed,json=putSealed,proto3,oneof"`
+}
+
 func (*Command_BootstrapCluster) isCommand_Op() {}
 
 func (*Command_PutMember) isCommand_Op() {}
@@ -566,6 +608,12 @@ func (*Command_PutTrigger) isCommand_Op() {}
 func (*Command_DeleteTrigger) isCommand_Op() {}
 
 func (*Command_BootstrapEvents) isCommand_Op() {}
+
+func (*Command_PutDomain) isCommand_Op() {}
+
+func (*Command_DeleteDomain) isCommand_Op() {}
+
+func (*Command_PutSealed) isCommand_Op() {}
 
 // BootstrapCluster is the first command in a cluster's log.
 type BootstrapCluster struct {
@@ -1933,6 +1981,168 @@ func (x *DeleteTrigger) GetExpectedRevision() uint64 {
 	return 0
 }
 
+// PutDomain assigns a domain to an app, or updates its certificate.
+type PutDomain struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Domain *Domain                `protobuf:"bytes,1,opt,name=domain,proto3" json:"domain,omitempty"`
+	// Revision that the domain must have; 0 means no check.
+	ExpectedRevision uint64 `protobuf:"varint,2,opt,name=expected_revision,json=expectedRevision,proto3" json:"expected_revision,omitempty"`
+	// The domain must not exist yet.
+	CreateOnly    bool `protobuf:"varint,3,opt,name=create_only,json=createOnly,proto3" json:"create_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutDomain) Reset() {
+	*x = PutDomain{}
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutDomain) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutDomain) ProtoMessage() {}
+
+func (x *PutDomain) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutDomain.ProtoReflect.Descriptor instead.
+func (*PutDomain) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *PutDomain) GetDomain() *Domain {
+	if x != nil {
+		return x.Domain
+	}
+	return nil
+}
+
+func (x *PutDomain) GetExpectedRevision() uint64 {
+	if x != nil {
+		return x.ExpectedRevision
+	}
+	return 0
+}
+
+func (x *PutDomain) GetCreateOnly() bool {
+	if x != nil {
+		return x.CreateOnly
+	}
+	return false
+}
+
+// DeleteDomain removes a domain that no route uses.
+type DeleteDomain struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteDomain) Reset() {
+	*x = DeleteDomain{}
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteDomain) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteDomain) ProtoMessage() {}
+
+func (x *DeleteDomain) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteDomain.ProtoReflect.Descriptor instead.
+func (*DeleteDomain) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *DeleteDomain) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// Sealed is a named value that is encrypted with the key-encryption key. Putting an
+// empty value deletes it.
+type Sealed struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Sealed) Reset() {
+	*x = Sealed{}
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Sealed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Sealed) ProtoMessage() {}
+
+func (x *Sealed) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Sealed.ProtoReflect.Descriptor instead.
+func (*Sealed) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *Sealed) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Sealed) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
 // BootstrapEvents chooses the node that bootstraps the events group. The first choice
 // is final.
 type BootstrapEvents struct {
@@ -1944,7 +2154,7 @@ type BootstrapEvents struct {
 
 func (x *BootstrapEvents) Reset() {
 	*x = BootstrapEvents{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1956,7 +2166,7 @@ func (x *BootstrapEvents) String() string {
 func (*BootstrapEvents) ProtoMessage() {}
 
 func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1969,7 +2179,7 @@ func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootstrapEvents.ProtoReflect.Descriptor instead.
 func (*BootstrapEvents) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{24}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BootstrapEvents) GetNode() string {
@@ -1989,7 +2199,7 @@ type RaiseFeatureLevel struct {
 
 func (x *RaiseFeatureLevel) Reset() {
 	*x = RaiseFeatureLevel{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2001,7 +2211,7 @@ func (x *RaiseFeatureLevel) String() string {
 func (*RaiseFeatureLevel) ProtoMessage() {}
 
 func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2014,7 +2224,7 @@ func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFeatureLevel.ProtoReflect.Descriptor instead.
 func (*RaiseFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{25}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RaiseFeatureLevel) GetFeatureLevel() uint32 {
@@ -2036,7 +2246,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2048,7 +2258,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2061,7 +2271,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{26}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Refusal) GetCode() RefusalCode {
@@ -2099,7 +2309,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2111,7 +2321,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2124,7 +2334,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{27}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -2173,7 +2383,7 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xb6\r\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xf6\x0e\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
@@ -2206,7 +2416,12 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\vput_trigger\x18* \x01(\v2\x1c.covey.cluster.v1.PutTriggerH\x00R\n" +
 	"putTrigger\x12H\n" +
 	"\x0edelete_trigger\x18+ \x01(\v2\x1f.covey.cluster.v1.DeleteTriggerH\x00R\rdeleteTrigger\x12N\n" +
-	"\x10bootstrap_events\x18, \x01(\v2!.covey.cluster.v1.BootstrapEventsH\x00R\x0fbootstrapEventsB\x04\n" +
+	"\x10bootstrap_events\x18, \x01(\v2!.covey.cluster.v1.BootstrapEventsH\x00R\x0fbootstrapEvents\x12<\n" +
+	"\n" +
+	"put_domain\x18P \x01(\v2\x1b.covey.cluster.v1.PutDomainH\x00R\tputDomain\x12E\n" +
+	"\rdelete_domain\x18Q \x01(\v2\x1e.covey.cluster.v1.DeleteDomainH\x00R\fdeleteDomain\x129\n" +
+	"\n" +
+	"put_sealed\x18R \x01(\v2\x18.covey.cluster.v1.SealedH\x00R\tputSealedB\x04\n" +
 	"\x02op\"V\n" +
 	"\x10BootstrapCluster\x12\x1d\n" +
 	"\n" +
@@ -2297,7 +2512,17 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\rDeleteTrigger\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
-	"\x11expected_revision\x18\x03 \x01(\x04R\x10expectedRevision\"%\n" +
+	"\x11expected_revision\x18\x03 \x01(\x04R\x10expectedRevision\"\x8b\x01\n" +
+	"\tPutDomain\x120\n" +
+	"\x06domain\x18\x01 \x01(\v2\x18.covey.cluster.v1.DomainR\x06domain\x12+\n" +
+	"\x11expected_revision\x18\x02 \x01(\x04R\x10expectedRevision\x12\x1f\n" +
+	"\vcreate_only\x18\x03 \x01(\bR\n" +
+	"createOnly\"\"\n" +
+	"\fDeleteDomain\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"2\n" +
+	"\x06Sealed\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"%\n" +
 	"\x0fBootstrapEvents\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\"8\n" +
 	"\x11RaiseFeatureLevel\x12#\n" +
@@ -2340,7 +2565,7 @@ func file_cluster_clusterpb_command_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(RefusalCode)(0),          // 0: covey.cluster.v1.RefusalCode
 	(*Command)(nil),           // 1: covey.cluster.v1.Command
@@ -2367,21 +2592,25 @@ var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(*DeleteSource)(nil),      // 22: covey.cluster.v1.DeleteSource
 	(*PutTrigger)(nil),        // 23: covey.cluster.v1.PutTrigger
 	(*DeleteTrigger)(nil),     // 24: covey.cluster.v1.DeleteTrigger
-	(*BootstrapEvents)(nil),   // 25: covey.cluster.v1.BootstrapEvents
-	(*RaiseFeatureLevel)(nil), // 26: covey.cluster.v1.RaiseFeatureLevel
-	(*Refusal)(nil),           // 27: covey.cluster.v1.Refusal
-	(*Result)(nil),            // 28: covey.cluster.v1.Result
-	(*Member)(nil),            // 29: covey.cluster.v1.Member
-	(Role)(0),                 // 30: covey.cluster.v1.Role
-	(*VersionConfig)(nil),     // 31: covey.cluster.v1.VersionConfig
-	(*VersionRef)(nil),        // 32: covey.cluster.v1.VersionRef
-	(*Alias)(nil),             // 33: covey.cluster.v1.Alias
-	(*Assignment)(nil),        // 34: covey.cluster.v1.Assignment
-	(*Token)(nil),             // 35: covey.cluster.v1.Token
-	(*Limits)(nil),            // 36: covey.cluster.v1.Limits
-	(*Usage)(nil),             // 37: covey.cluster.v1.Usage
-	(*Source)(nil),            // 38: covey.cluster.v1.Source
-	(*Trigger)(nil),           // 39: covey.cluster.v1.Trigger
+	(*PutDomain)(nil),         // 25: covey.cluster.v1.PutDomain
+	(*DeleteDomain)(nil),      // 26: covey.cluster.v1.DeleteDomain
+	(*Sealed)(nil),            // 27: covey.cluster.v1.Sealed
+	(*BootstrapEvents)(nil),   // 28: covey.cluster.v1.BootstrapEvents
+	(*RaiseFeatureLevel)(nil), // 29: covey.cluster.v1.RaiseFeatureLevel
+	(*Refusal)(nil),           // 30: covey.cluster.v1.Refusal
+	(*Result)(nil),            // 31: covey.cluster.v1.Result
+	(*Member)(nil),            // 32: covey.cluster.v1.Member
+	(Role)(0),                 // 33: covey.cluster.v1.Role
+	(*VersionConfig)(nil),     // 34: covey.cluster.v1.VersionConfig
+	(*VersionRef)(nil),        // 35: covey.cluster.v1.VersionRef
+	(*Alias)(nil),             // 36: covey.cluster.v1.Alias
+	(*Assignment)(nil),        // 37: covey.cluster.v1.Assignment
+	(*Token)(nil),             // 38: covey.cluster.v1.Token
+	(*Limits)(nil),            // 39: covey.cluster.v1.Limits
+	(*Usage)(nil),             // 40: covey.cluster.v1.Usage
+	(*Source)(nil),            // 41: covey.cluster.v1.Source
+	(*Trigger)(nil),           // 42: covey.cluster.v1.Trigger
+	(*Domain)(nil),            // 43: covey.cluster.v1.Domain
 }
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	2,  // 0: covey.cluster.v1.Command.bootstrap_cluster:type_name -> covey.cluster.v1.BootstrapCluster
@@ -2400,34 +2629,38 @@ var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	18, // 13: covey.cluster.v1.Command.use_join_token:type_name -> covey.cluster.v1.UseJoinToken
 	19, // 14: covey.cluster.v1.Command.put_limits:type_name -> covey.cluster.v1.PutLimits
 	20, // 15: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
-	26, // 16: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
+	29, // 16: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
 	13, // 17: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
 	21, // 18: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
 	22, // 19: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
 	23, // 20: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
 	24, // 21: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
-	25, // 22: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
-	29, // 23: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
-	30, // 24: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
-	31, // 25: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
-	32, // 26: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
-	33, // 27: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
-	34, // 28: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
-	32, // 29: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
-	14, // 30: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
-	15, // 31: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
-	35, // 32: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
-	36, // 33: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
-	37, // 34: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
-	38, // 35: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
-	39, // 36: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
-	0,  // 37: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
-	27, // 38: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
-	39, // [39:39] is the sub-list for method output_type
-	39, // [39:39] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	28, // 22: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
+	25, // 23: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
+	26, // 24: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
+	27, // 25: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
+	32, // 26: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
+	33, // 27: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
+	34, // 28: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
+	35, // 29: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
+	36, // 30: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
+	37, // 31: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
+	35, // 32: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
+	14, // 33: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
+	15, // 34: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
+	38, // 35: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
+	39, // 36: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
+	40, // 37: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
+	41, // 38: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
+	42, // 39: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
+	43, // 40: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
+	0,  // 41: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
+	30, // 42: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
+	43, // [43:43] is the sub-list for method output_type
+	43, // [43:43] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_command_proto_init() }
@@ -2461,6 +2694,9 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_PutTrigger)(nil),
 		(*Command_DeleteTrigger)(nil),
 		(*Command_BootstrapEvents)(nil),
+		(*Command_PutDomain)(nil),
+		(*Command_DeleteDomain)(nil),
+		(*Command_PutSealed)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2468,7 +2704,7 @@ func file_cluster_clusterpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_command_proto_rawDesc), len(file_cluster_clusterpb_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   28,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

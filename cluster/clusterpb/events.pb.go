@@ -186,7 +186,7 @@ type Trigger struct {
 	// A disabled trigger's queue keeps filling. A disabled schedule or route does
 	// nothing.
 	Disabled bool `protobuf:"varint,4,opt,name=disabled,proto3" json:"disabled,omitempty"`
-	// Empty only for a route with a static response.
+	// Empty only for a route with a static response or a bucket.
 	Function string `protobuf:"bytes,5,opt,name=function,proto3" json:"function,omitempty"`
 	// Version or alias; empty means the alias "live".
 	Qualifier string `protobuf:"bytes,6,opt,name=qualifier,proto3" json:"qualifier,omitempty"`
@@ -654,7 +654,11 @@ type Route struct {
 	Webhook *Webhook `protobuf:"bytes,4,opt,name=webhook,proto3" json:"webhook,omitempty"`
 	Cors    *Cors    `protobuf:"bytes,5,opt,name=cors,proto3" json:"cors,omitempty"`
 	// Respond without invoking a function.
-	Response      *StaticResponse `protobuf:"bytes,6,opt,name=response,proto3" json:"response,omitempty"`
+	Response *StaticResponse `protobuf:"bytes,6,opt,name=response,proto3" json:"response,omitempty"`
+	// Host names that the route matches. Without any, it is served under /app/APP.
+	Domains []string `protobuf:"bytes,80,rep,name=domains,proto3" json:"domains,omitempty"`
+	// Serve files without invoking a function.
+	Files         *StaticFiles `protobuf:"bytes,81,opt,name=files,proto3" json:"files,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -731,6 +735,279 @@ func (x *Route) GetResponse() *StaticResponse {
 	return nil
 }
 
+func (x *Route) GetDomains() []string {
+	if x != nil {
+		return x.Domains
+	}
+	return nil
+}
+
+func (x *Route) GetFiles() *StaticFiles {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
+// StaticFiles names the files that a route serves. Either dir or bucket is set.
+type StaticFiles struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A folder in the package of the trigger's function.
+	Dir string `protobuf:"bytes,1,opt,name=dir,proto3" json:"dir,omitempty"`
+	// NAME or NAME/PREFIX.
+	Bucket string `protobuf:"bytes,2,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	// The file that is served for a folder. Empty means index.html.
+	Index string `protobuf:"bytes,3,opt,name=index,proto3" json:"index,omitempty"`
+	// The file that is served for a missing one. Empty means 404.
+	Fallback string `protobuf:"bytes,4,opt,name=fallback,proto3" json:"fallback,omitempty"`
+	// How long clients may cache a file without revalidating it.
+	MaxAgeMs      uint64 `protobuf:"varint,5,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StaticFiles) Reset() {
+	*x = StaticFiles{}
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StaticFiles) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StaticFiles) ProtoMessage() {}
+
+func (x *StaticFiles) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StaticFiles.ProtoReflect.Descriptor instead.
+func (*StaticFiles) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *StaticFiles) GetDir() string {
+	if x != nil {
+		return x.Dir
+	}
+	return ""
+}
+
+func (x *StaticFiles) GetBucket() string {
+	if x != nil {
+		return x.Bucket
+	}
+	return ""
+}
+
+func (x *StaticFiles) GetIndex() string {
+	if x != nil {
+		return x.Index
+	}
+	return ""
+}
+
+func (x *StaticFiles) GetFallback() string {
+	if x != nil {
+		return x.Fallback
+	}
+	return ""
+}
+
+func (x *StaticFiles) GetMaxAgeMs() uint64 {
+	if x != nil {
+		return x.MaxAgeMs
+	}
+	return 0
+}
+
+// Domain is a host name that only the routes of one app may match.
+type Domain struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Name        string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	App         string                 `protobuf:"bytes,2,opt,name=app,proto3" json:"app,omitempty"`
+	Certificate *Certificate           `protobuf:"bytes,3,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	// The certificate was imported, so ACME leaves it alone.
+	Manual bool `protobuf:"varint,4,opt,name=manual,proto3" json:"manual,omitempty"`
+	// When the next ACME order is due. 0 means now.
+	OrderUnixMs int64 `protobuf:"varint,5,opt,name=order_unix_ms,json=orderUnixMs,proto3" json:"order_unix_ms,omitempty"`
+	// Failed orders since the last success, and the cause of the latest.
+	Failures  uint32 `protobuf:"varint,6,opt,name=failures,proto3" json:"failures,omitempty"`
+	LastError string `protobuf:"bytes,7,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
+	// The log index of the last change, set by the state machine.
+	Revision      uint64 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Domain) Reset() {
+	*x = Domain{}
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Domain) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Domain) ProtoMessage() {}
+
+func (x *Domain) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Domain.ProtoReflect.Descriptor instead.
+func (*Domain) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Domain) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Domain) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *Domain) GetCertificate() *Certificate {
+	if x != nil {
+		return x.Certificate
+	}
+	return nil
+}
+
+func (x *Domain) GetManual() bool {
+	if x != nil {
+		return x.Manual
+	}
+	return false
+}
+
+func (x *Domain) GetOrderUnixMs() int64 {
+	if x != nil {
+		return x.OrderUnixMs
+	}
+	return 0
+}
+
+func (x *Domain) GetFailures() uint32 {
+	if x != nil {
+		return x.Failures
+	}
+	return 0
+}
+
+func (x *Domain) GetLastError() string {
+	if x != nil {
+		return x.LastError
+	}
+	return ""
+}
+
+func (x *Domain) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+// Certificate is the TLS certificate of a domain.
+type Certificate struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// DER, the leaf first.
+	Chain [][]byte `protobuf:"bytes,1,rep,name=chain,proto3" json:"chain,omitempty"`
+	// PKCS #8, sealed with the key-encryption key.
+	SealedKey []byte `protobuf:"bytes,2,opt,name=sealed_key,json=sealedKey,proto3" json:"sealed_key,omitempty"`
+	// Copied from the leaf.
+	Issuer        string `protobuf:"bytes,3,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	ExpiresUnixMs int64  `protobuf:"varint,4,opt,name=expires_unix_ms,json=expiresUnixMs,proto3" json:"expires_unix_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Certificate) Reset() {
+	*x = Certificate{}
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Certificate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Certificate) ProtoMessage() {}
+
+func (x *Certificate) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
+func (*Certificate) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Certificate) GetChain() [][]byte {
+	if x != nil {
+		return x.Chain
+	}
+	return nil
+}
+
+func (x *Certificate) GetSealedKey() []byte {
+	if x != nil {
+		return x.SealedKey
+	}
+	return nil
+}
+
+func (x *Certificate) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
+func (x *Certificate) GetExpiresUnixMs() int64 {
+	if x != nil {
+		return x.ExpiresUnixMs
+	}
+	return 0
+}
+
 // Webhook describes how request bodies are signed.
 type Webhook struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -747,7 +1024,7 @@ type Webhook struct {
 
 func (x *Webhook) Reset() {
 	*x = Webhook{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[5]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -759,7 +1036,7 @@ func (x *Webhook) String() string {
 func (*Webhook) ProtoMessage() {}
 
 func (x *Webhook) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[5]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -772,7 +1049,7 @@ func (x *Webhook) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Webhook.ProtoReflect.Descriptor instead.
 func (*Webhook) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{5}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Webhook) GetScheme() string {
@@ -812,7 +1089,7 @@ type Cors struct {
 
 func (x *Cors) Reset() {
 	*x = Cors{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -824,7 +1101,7 @@ func (x *Cors) String() string {
 func (*Cors) ProtoMessage() {}
 
 func (x *Cors) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -837,7 +1114,7 @@ func (x *Cors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cors.ProtoReflect.Descriptor instead.
 func (*Cors) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{6}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Cors) GetOrigins() []string {
@@ -894,7 +1171,7 @@ type StaticResponse struct {
 
 func (x *StaticResponse) Reset() {
 	*x = StaticResponse{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -906,7 +1183,7 @@ func (x *StaticResponse) String() string {
 func (*StaticResponse) ProtoMessage() {}
 
 func (x *StaticResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -919,7 +1196,7 @@ func (x *StaticResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StaticResponse.ProtoReflect.Descriptor instead.
 func (*StaticResponse) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{7}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *StaticResponse) GetStatus() uint32 {
@@ -952,7 +1229,7 @@ type AsyncCalls struct {
 
 func (x *AsyncCalls) Reset() {
 	*x = AsyncCalls{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -964,7 +1241,7 @@ func (x *AsyncCalls) String() string {
 func (*AsyncCalls) ProtoMessage() {}
 
 func (x *AsyncCalls) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -977,7 +1254,7 @@ func (x *AsyncCalls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AsyncCalls.ProtoReflect.Descriptor instead.
 func (*AsyncCalls) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{8}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{11}
 }
 
 // Retry limits how often and for how long an event is attempted before it is
@@ -996,7 +1273,7 @@ type Retry struct {
 
 func (x *Retry) Reset() {
 	*x = Retry{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1008,7 +1285,7 @@ func (x *Retry) String() string {
 func (*Retry) ProtoMessage() {}
 
 func (x *Retry) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1021,7 +1298,7 @@ func (x *Retry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retry.ProtoReflect.Descriptor instead.
 func (*Retry) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{9}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Retry) GetAttempts() uint32 {
@@ -1065,7 +1342,7 @@ type Destination struct {
 
 func (x *Destination) Reset() {
 	*x = Destination{}
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1077,7 +1354,7 @@ func (x *Destination) String() string {
 func (*Destination) ProtoMessage() {}
 
 func (x *Destination) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_events_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1090,7 +1367,7 @@ func (x *Destination) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Destination.ProtoReflect.Descriptor instead.
 func (*Destination) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{10}
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Destination) GetKind() string {
@@ -1171,14 +1448,39 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"\amisfire\x18\x04 \x01(\tR\amisfire\x12\x1d\n" +
 	"\n" +
 	"no_overlap\x18\x05 \x01(\bR\tnoOverlap\x12\x14\n" +
-	"\x05input\x18\x06 \x01(\tR\x05input\"\xe6\x01\n" +
+	"\x05input\x18\x06 \x01(\tR\x05input\"\xb5\x02\n" +
 	"\x05Route\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
 	"\x04auth\x18\x03 \x01(\tR\x04auth\x123\n" +
 	"\awebhook\x18\x04 \x01(\v2\x19.covey.cluster.v1.WebhookR\awebhook\x12*\n" +
 	"\x04cors\x18\x05 \x01(\v2\x16.covey.cluster.v1.CorsR\x04cors\x12<\n" +
-	"\bresponse\x18\x06 \x01(\v2 .covey.cluster.v1.StaticResponseR\bresponse\"S\n" +
+	"\bresponse\x18\x06 \x01(\v2 .covey.cluster.v1.StaticResponseR\bresponse\x12\x18\n" +
+	"\adomains\x18P \x03(\tR\adomains\x123\n" +
+	"\x05files\x18Q \x01(\v2\x1d.covey.cluster.v1.StaticFilesR\x05files\"\x87\x01\n" +
+	"\vStaticFiles\x12\x10\n" +
+	"\x03dir\x18\x01 \x01(\tR\x03dir\x12\x16\n" +
+	"\x06bucket\x18\x02 \x01(\tR\x06bucket\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\tR\x05index\x12\x1a\n" +
+	"\bfallback\x18\x04 \x01(\tR\bfallback\x12\x1c\n" +
+	"\n" +
+	"max_age_ms\x18\x05 \x01(\x04R\bmaxAgeMs\"\x82\x02\n" +
+	"\x06Domain\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
+	"\x03app\x18\x02 \x01(\tR\x03app\x12?\n" +
+	"\vcertificate\x18\x03 \x01(\v2\x1d.covey.cluster.v1.CertificateR\vcertificate\x12\x16\n" +
+	"\x06manual\x18\x04 \x01(\bR\x06manual\x12\"\n" +
+	"\rorder_unix_ms\x18\x05 \x01(\x03R\vorderUnixMs\x12\x1a\n" +
+	"\bfailures\x18\x06 \x01(\rR\bfailures\x12\x1d\n" +
+	"\n" +
+	"last_error\x18\a \x01(\tR\tlastError\x12\x1a\n" +
+	"\brevision\x18\b \x01(\x04R\brevision\"\x82\x01\n" +
+	"\vCertificate\x12\x14\n" +
+	"\x05chain\x18\x01 \x03(\fR\x05chain\x12\x1d\n" +
+	"\n" +
+	"sealed_key\x18\x02 \x01(\fR\tsealedKey\x12\x16\n" +
+	"\x06issuer\x18\x03 \x01(\tR\x06issuer\x12&\n" +
+	"\x0fexpires_unix_ms\x18\x04 \x01(\x03R\rexpiresUnixMs\"S\n" +
 	"\aWebhook\x12\x16\n" +
 	"\x06scheme\x18\x01 \x01(\tR\x06scheme\x12\x18\n" +
 	"\asecrets\x18\x02 \x03(\tR\asecrets\x12\x16\n" +
@@ -1222,38 +1524,43 @@ func file_cluster_clusterpb_events_proto_rawDescGZIP() []byte {
 	return file_cluster_clusterpb_events_proto_rawDescData
 }
 
-var file_cluster_clusterpb_events_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_cluster_clusterpb_events_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_cluster_clusterpb_events_proto_goTypes = []any{
 	(*Source)(nil),         // 0: covey.cluster.v1.Source
 	(*Trigger)(nil),        // 1: covey.cluster.v1.Trigger
 	(*SourceRef)(nil),      // 2: covey.cluster.v1.SourceRef
 	(*Schedule)(nil),       // 3: covey.cluster.v1.Schedule
 	(*Route)(nil),          // 4: covey.cluster.v1.Route
-	(*Webhook)(nil),        // 5: covey.cluster.v1.Webhook
-	(*Cors)(nil),           // 6: covey.cluster.v1.Cors
-	(*StaticResponse)(nil), // 7: covey.cluster.v1.StaticResponse
-	(*AsyncCalls)(nil),     // 8: covey.cluster.v1.AsyncCalls
-	(*Retry)(nil),          // 9: covey.cluster.v1.Retry
-	(*Destination)(nil),    // 10: covey.cluster.v1.Destination
-	nil,                    // 11: covey.cluster.v1.StaticResponse.HeadersEntry
+	(*StaticFiles)(nil),    // 5: covey.cluster.v1.StaticFiles
+	(*Domain)(nil),         // 6: covey.cluster.v1.Domain
+	(*Certificate)(nil),    // 7: covey.cluster.v1.Certificate
+	(*Webhook)(nil),        // 8: covey.cluster.v1.Webhook
+	(*Cors)(nil),           // 9: covey.cluster.v1.Cors
+	(*StaticResponse)(nil), // 10: covey.cluster.v1.StaticResponse
+	(*AsyncCalls)(nil),     // 11: covey.cluster.v1.AsyncCalls
+	(*Retry)(nil),          // 12: covey.cluster.v1.Retry
+	(*Destination)(nil),    // 13: covey.cluster.v1.Destination
+	nil,                    // 14: covey.cluster.v1.StaticResponse.HeadersEntry
 }
 var file_cluster_clusterpb_events_proto_depIdxs = []int32{
 	2,  // 0: covey.cluster.v1.Trigger.source:type_name -> covey.cluster.v1.SourceRef
 	3,  // 1: covey.cluster.v1.Trigger.schedule:type_name -> covey.cluster.v1.Schedule
 	4,  // 2: covey.cluster.v1.Trigger.route:type_name -> covey.cluster.v1.Route
-	8,  // 3: covey.cluster.v1.Trigger.async:type_name -> covey.cluster.v1.AsyncCalls
-	9,  // 4: covey.cluster.v1.Trigger.retry:type_name -> covey.cluster.v1.Retry
-	10, // 5: covey.cluster.v1.Trigger.on_success:type_name -> covey.cluster.v1.Destination
-	10, // 6: covey.cluster.v1.Trigger.on_failure:type_name -> covey.cluster.v1.Destination
-	5,  // 7: covey.cluster.v1.Route.webhook:type_name -> covey.cluster.v1.Webhook
-	6,  // 8: covey.cluster.v1.Route.cors:type_name -> covey.cluster.v1.Cors
-	7,  // 9: covey.cluster.v1.Route.response:type_name -> covey.cluster.v1.StaticResponse
-	11, // 10: covey.cluster.v1.StaticResponse.headers:type_name -> covey.cluster.v1.StaticResponse.HeadersEntry
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	11, // 3: covey.cluster.v1.Trigger.async:type_name -> covey.cluster.v1.AsyncCalls
+	12, // 4: covey.cluster.v1.Trigger.retry:type_name -> covey.cluster.v1.Retry
+	13, // 5: covey.cluster.v1.Trigger.on_success:type_name -> covey.cluster.v1.Destination
+	13, // 6: covey.cluster.v1.Trigger.on_failure:type_name -> covey.cluster.v1.Destination
+	8,  // 7: covey.cluster.v1.Route.webhook:type_name -> covey.cluster.v1.Webhook
+	9,  // 8: covey.cluster.v1.Route.cors:type_name -> covey.cluster.v1.Cors
+	10, // 9: covey.cluster.v1.Route.response:type_name -> covey.cluster.v1.StaticResponse
+	5,  // 10: covey.cluster.v1.Route.files:type_name -> covey.cluster.v1.StaticFiles
+	7,  // 11: covey.cluster.v1.Domain.certificate:type_name -> covey.cluster.v1.Certificate
+	14, // 12: covey.cluster.v1.StaticResponse.headers:type_name -> covey.cluster.v1.StaticResponse.HeadersEntry
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_events_proto_init() }
@@ -1273,7 +1580,7 @@ func file_cluster_clusterpb_events_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_events_proto_rawDesc), len(file_cluster_clusterpb_events_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -44,6 +44,8 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Source
 	//	*SnapshotRecord_Trigger
 	//	*SnapshotRecord_Trailer
+	//	*SnapshotRecord_Domain
+	//	*SnapshotRecord_Sealed
 	Record        isSnapshotRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -221,6 +223,24 @@ func (x *SnapshotRecord) GetTrailer() *SnapshotTrailer {
 	return nil
 }
 
+func (x *SnapshotRecord) GetDomain() *Domain {
+	if x != nil {
+		if x, ok := x.Record.(*SnapshotRecord_Domain); ok {
+			return x.Domain
+		}
+	}
+	return nil
+}
+
+func (x *SnapshotRecord) GetSealed() *Sealed {
+	if x != nil {
+		if x, ok := x.Record.(*SnapshotRecord_Sealed); ok {
+			return x.Sealed
+		}
+	}
+	return nil
+}
+
 type isSnapshotRecord_Record interface {
 	isSnapshotRecord_Record()
 }
@@ -285,6 +305,14 @@ type SnapshotRecord_Trailer struct {
 	Trailer *SnapshotTrailer `protobuf:"bytes,15,opt,name=trailer,proto3,oneof"`
 }
 
+type SnapshotRecord_Domain struct {
+	Domain *Domain `protobuf:"bytes,80,opt,name=domain,proto3,oneof"`
+}
+
+type SnapshotRecord_Sealed struct {
+	Sealed *Sealed `protobuf:"bytes,81,opt,name=sealed,proto3,oneof"`
+}
+
 func (*SnapshotRecord_Header) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Member) isSnapshotRecord_Record() {}
@@ -314,6 +342,10 @@ func (*SnapshotRecord_Source) isSnapshotRecord_Record() {}
 func (*SnapshotRecord_Trigger) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Trailer) isSnapshotRecord_Record() {}
+
+func (*SnapshotRecord_Domain) isSnapshotRecord_Record() {}
+
+func (*SnapshotRecord_Sealed) isSnapshotRecord_Record() {}
 
 // SnapshotHeader starts a stream.
 type SnapshotHeader struct {
@@ -769,7 +801,7 @@ var File_cluster_clusterpb_snapshot_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\n" +
-	" cluster/clusterpb/snapshot.proto\x12\x10covey.cluster.v1\x1a\x1fcluster/clusterpb/command.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xf3\x06\n" +
+	" cluster/clusterpb/snapshot.proto\x12\x10covey.cluster.v1\x1a\x1fcluster/clusterpb/command.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xdb\a\n" +
 	"\x0eSnapshotRecord\x12:\n" +
 	"\x06header\x18\x01 \x01(\v2 .covey.cluster.v1.SnapshotHeaderH\x00R\x06header\x122\n" +
 	"\x06member\x18\x02 \x01(\v2\x18.covey.cluster.v1.MemberH\x00R\x06member\x12;\n" +
@@ -789,7 +821,9 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\vreservation\x18\f \x01(\v2\x1d.covey.cluster.v1.ReservationH\x00R\vreservation\x122\n" +
 	"\x06source\x18\r \x01(\v2\x18.covey.cluster.v1.SourceH\x00R\x06source\x125\n" +
 	"\atrigger\x18\x0e \x01(\v2\x19.covey.cluster.v1.TriggerH\x00R\atrigger\x12=\n" +
-	"\atrailer\x18\x0f \x01(\v2!.covey.cluster.v1.SnapshotTrailerH\x00R\atrailerB\b\n" +
+	"\atrailer\x18\x0f \x01(\v2!.covey.cluster.v1.SnapshotTrailerH\x00R\atrailer\x122\n" +
+	"\x06domain\x18P \x01(\v2\x18.covey.cluster.v1.DomainH\x00R\x06domain\x122\n" +
+	"\x06sealed\x18Q \x01(\v2\x18.covey.cluster.v1.SealedH\x00R\x06sealedB\b\n" +
 	"\x06record\"\xd8\x01\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12#\n" +
@@ -855,8 +889,10 @@ var file_cluster_clusterpb_snapshot_proto_goTypes = []any{
 	(*Reservation)(nil),     // 13: covey.cluster.v1.Reservation
 	(*Source)(nil),          // 14: covey.cluster.v1.Source
 	(*Trigger)(nil),         // 15: covey.cluster.v1.Trigger
-	(*Usage)(nil),           // 16: covey.cluster.v1.Usage
-	(*Result)(nil),          // 17: covey.cluster.v1.Result
+	(*Domain)(nil),          // 16: covey.cluster.v1.Domain
+	(*Sealed)(nil),          // 17: covey.cluster.v1.Sealed
+	(*Usage)(nil),           // 18: covey.cluster.v1.Usage
+	(*Result)(nil),          // 19: covey.cluster.v1.Result
 }
 var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	1,  // 0: covey.cluster.v1.SnapshotRecord.header:type_name -> covey.cluster.v1.SnapshotHeader
@@ -874,13 +910,15 @@ var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	14, // 12: covey.cluster.v1.SnapshotRecord.source:type_name -> covey.cluster.v1.Source
 	15, // 13: covey.cluster.v1.SnapshotRecord.trigger:type_name -> covey.cluster.v1.Trigger
 	2,  // 14: covey.cluster.v1.SnapshotRecord.trailer:type_name -> covey.cluster.v1.SnapshotTrailer
-	16, // 15: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
-	17, // 16: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	16, // 15: covey.cluster.v1.SnapshotRecord.domain:type_name -> covey.cluster.v1.Domain
+	17, // 16: covey.cluster.v1.SnapshotRecord.sealed:type_name -> covey.cluster.v1.Sealed
+	18, // 17: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
+	19, // 18: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_snapshot_proto_init() }
@@ -907,6 +945,8 @@ func file_cluster_clusterpb_snapshot_proto_init() {
 		(*SnapshotRecord_Source)(nil),
 		(*SnapshotRecord_Trigger)(nil),
 		(*SnapshotRecord_Trailer)(nil),
+		(*SnapshotRecord_Domain)(nil),
+		(*SnapshotRecord_Sealed)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

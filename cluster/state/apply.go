@@ -107,6 +107,12 @@ func (d txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refus
 		return d.putTrigger(op.PutTrigger, res)
 	case *clusterpb.Command_DeleteTrigger:
 		return d.deleteTrigger(op.DeleteTrigger)
+	case *clusterpb.Command_PutDomain:
+		return d.putDomain(op.PutDomain, res)
+	case *clusterpb.Command_DeleteDomain:
+		return d.deleteDomain(op.DeleteDomain.GetName())
+	case *clusterpb.Command_PutSealed:
+		return d.putSealed(op.PutSealed)
 	case *clusterpb.Command_BootstrapEvents:
 		return d.bootstrapEvents(NodeID(op.BootstrapEvents.GetNode()))
 	case *clusterpb.Command_PutToken:

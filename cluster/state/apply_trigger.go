@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -105,7 +106,7 @@ func (d txn) putTrigger(op *clusterpb.PutTrigger, res *clusterpb.Result) *cluste
 	if refusal := checkPut("trigger "+t.GetApp()+"/"+t.GetName(), old != nil, old.GetRevision(), op); refusal != nil {
 		return refusal
 	}
-	if refusal := d.checkBinding(t); refusal != nil {
+	if refusal := cmp.Or(d.checkBinding(t), d.checkDomains(t)); refusal != nil {
 		return refusal
 	}
 	t.CreatedUnixMs, t.BoundUnixMs = d.timeMs, d.timeMs

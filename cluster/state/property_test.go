@@ -19,7 +19,15 @@ func drawCommand(t *rapid.T) *clusterpb.Command {
 	number := rapid.Uint64Range(0, 5).Draw(t, "number")
 	small := rapid.Uint32Range(0, 6).Draw(t, "small")
 	var cmd *clusterpb.Command
-	switch rapid.IntRange(0, 28).Draw(t, "op") {
+	switch rapid.IntRange(0, 32).Draw(t, "op") {
+	case 29, 30:
+		cmd = &clusterpb.Command{Op: &clusterpb.Command_PutDomain{PutDomain: &clusterpb.PutDomain{
+			Domain: &clusterpb.Domain{Name: fn + ".example", App: node, Failures: small}, CreateOnly: number > 2,
+		}}}
+	case 31:
+		cmd = &clusterpb.Command{Op: &clusterpb.Command_DeleteDomain{DeleteDomain: &clusterpb.DeleteDomain{Name: fn + ".example"}}}
+	case 32:
+		cmd = &clusterpb.Command{Op: &clusterpb.Command_PutSealed{PutSealed: &clusterpb.Sealed{Name: fn, Value: make([]byte, small)}}}
 	case 20, 21, 22, 23, 24, 25, 26, 27:
 		cmd = drawEventCommand(t, fn, number)
 	case 28:

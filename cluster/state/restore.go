@@ -40,14 +40,17 @@ func ReadSnapshot(r io.Reader) (*View, error) {
 }
 
 // ForNewCluster turns a backup into the initial state of a new cluster, at index 0. It
-// keeps apps, functions, sources, triggers, limits, API tokens and usage, and drops
-// everything tied to the old nodes. It also drops access keys, because the key that
-// decrypts them is not in the backup.
+// keeps apps, functions, sources, triggers, domains, limits, API tokens and usage, and drops
+// everything tied to the old nodes. It also drops access keys and certificates, because
+// the key that decrypts them is not in the backup.
 func (v *View) ForNewCluster(id ClusterID) *View {
 	next := newView()
 	next.timeMs, next.clusterID, next.level = v.timeMs, id, v.level
 	next.apps, next.functions, next.retired, next.usage = v.apps, v.functions, v.retired, v.usage
 	next.sources, next.triggers, next.bound = v.sources, v.triggers, v.bound
+	for d := range v.Domains() {
+		txn{next}.setDomain(&clusterpb.Domain{Name: d.GetName(), App: d.GetApp(), Manual: d.GetManual(), Revision: d.GetRevision()})
+	}
 	for k := range all(v.tokens, "") {
 		if k.Kind == clusterpb.TokenKind_TOKEN_KIND_API {
 			txn{next}.setToken(k)
@@ -184,6 +187,10 @@ func (d txn) load(rec *clusterpb.SnapshotRecord) error {
 		d.setSource(r.Source)
 	case *clusterpb.SnapshotRecord_Trigger:
 		d.setTrigger(r.Trigger)
+	case *clusterpb.SnapshotRecord_Domain:
+		d.setDomain(r.Domain)
+	case *clusterpb.SnapshotRecord_Sealed:
+		d.sealed, _, _ = d.sealed.Insert([]byte(r.Sealed.GetName()), r.Sealed)
 	case *clusterpb.SnapshotRecord_Token:
 		d.setToken(tokenFromPB(r.Token))
 	case *clusterpb.SnapshotRecord_Usage:

@@ -126,6 +126,16 @@ func (v *View) smallRecords(yield func(*clusterpb.SnapshotRecord) bool) {
 			return
 		}
 	}
+	for d := range all(v.domains, "") {
+		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Domain{Domain: d}}) {
+			return
+		}
+	}
+	for s := range all(v.sealed, "") {
+		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Sealed{Sealed: s}}) {
+			return
+		}
+	}
 	for k := range all(v.tokens, "") {
 		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Token{Token: k.toPB()}}) {
 			return

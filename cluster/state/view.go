@@ -39,6 +39,9 @@ type View struct {
 	sources  *iradix.Tree[*clusterpb.Source]
 	triggers *iradix.Tree[*clusterpb.Trigger]
 	bound    *iradix.Tree[*clusterpb.Trigger]
+	// domains and sealed are keyed by name.
+	domains *iradix.Tree[*clusterpb.Domain]
+	sealed  *iradix.Tree[*clusterpb.Sealed]
 	// tokens is keyed by ID. tokenHashes indexes the same tokens by hash.
 	tokens      *iradix.Tree[*Token]
 	tokenHashes *iradix.Tree[*Token]
@@ -69,6 +72,8 @@ func newView() *View {
 		sources:      iradix.New[*clusterpb.Source](),
 		triggers:     iradix.New[*clusterpb.Trigger](),
 		bound:        iradix.New[*clusterpb.Trigger](),
+		domains:      iradix.New[*clusterpb.Domain](),
+		sealed:       iradix.New[*clusterpb.Sealed](),
 		tokens:       iradix.New[*Token](),
 		tokenHashes:  iradix.New[*Token](),
 		usage:        iradix.New[*UsageSpan](),

@@ -9,7 +9,6 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
-	"github.com/covey-dev/covey/events/route"
 	"github.com/covey-dev/covey/internal/setting"
 )
 
@@ -125,21 +124,19 @@ func SourceValues(s *clusterpb.Source) setting.List {
 // machine does not detect.
 func CheckAgainst(view *state.View, t *clusterpb.Trigger) error {
 	if t.GetRoute() != nil {
-		routes := []route.Route{routeOf(t)}
-		for other := range view.Routes(state.AppName(t.GetApp())) {
-			if other.GetName() != t.GetName() {
-				routes = append(routes, routeOf(other))
-			}
-		}
-		if _, err := route.New(routes, nil); err != nil {
+		if err := checkRoute(view, t); err != nil {
 			return err
 		}
 	}
 	if t.GetFunction() == "" || view.Function(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction())) == nil {
 		return nil // the state machine reports a missing function
 	}
-	if _, err := view.Resolve(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0); err != nil {
+	v, err := view.Resolve(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier(), 0)
+	if err != nil {
 		return fmt.Errorf("function %s:%s: %w", t.GetFunction(), t.GetQualifier(), err)
+	}
+	if t.GetRoute().GetFiles().GetDir() != "" && v.Config.GetRuntime() == "go" {
+		return fmt.Errorf("function %s is a single Go binary and has no folders; use staticBucket", t.GetFunction())
 	}
 	return nil
 }
@@ -156,6 +153,9 @@ func Warnings(view *state.View, t *clusterpb.Trigger) []string {
 		if !destinationExists(view, app, at.to) {
 			all = append(all, fmt.Sprintf("%s: there is no %s %s yet", at.field, at.to.GetKind(), at.to.GetName()))
 		}
+	}
+	if name, _, _ := strings.Cut(t.GetRoute().GetFiles().GetBucket(), "/"); name != "" && view.Source(state.SourceKey{Kind: state.BucketSource, App: app, Name: name}) == nil {
+		all = append(all, fmt.Sprintf("static_bucket: there is no bucket %s yet", name))
 	}
 	if w := t.GetRoute().GetWebhook(); w != nil {
 		v, err := view.Resolve(app, state.FunctionName(t.GetFunction()), t.GetQualifier(), 0)

@@ -3,12 +3,17 @@ package trigger
 import (
 	"cmp"
 	"errors"
+	"fmt"
+	"io/fs"
 	"net/http"
+	"path"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/route"
 	"github.com/covey-dev/covey/events/webhook"
 	"github.com/covey-dev/covey/internal/setting"
@@ -33,8 +38,10 @@ func routeSettings(t *clusterpb.Trigger) setting.List {
 	r.Webhook = cmp.Or(r.Webhook, new(clusterpb.Webhook))
 	r.Cors = cmp.Or(r.Cors, new(clusterpb.Cors))
 	r.Response = cmp.Or(r.Response, new(clusterpb.StaticResponse))
+	r.Files = cmp.Or(r.Files, new(clusterpb.StaticFiles))
 	return setting.List{
 		{Name: "route", Value: methodAndPath(r), Help: "requests to serve: [METHOD ]PATH, or $default for all that match no other route"},
+		{Name: "domains", Value: &r.Domains, Validate: state.CheckDomainName, Help: "host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one"},
 		{Name: "auth", Value: &r.Auth, Default: "private", Choices: []string{"private", "public", "webhook"}, Help: "whether requests need a token, nothing or a signature"},
 		{Name: "webhook", Value: &r.Webhook.Scheme, Choices: []string{"github", "stripe", "hmac"}, Help: "signature scheme of the webhook"},
 		{Name: "webhookSecret", Value: &r.Webhook.Secrets, Help: "environment variables of the function that hold the signing keys"},
@@ -45,6 +52,11 @@ func routeSettings(t *clusterpb.Trigger) setting.List {
 		{Name: "corsExpose", Value: &r.Cors.Expose, Help: "response headers that other origins may read"},
 		{Name: "corsCredentials", Value: &r.Cors.Credentials, Help: "allow credentials in cross-origin requests"},
 		{Name: "corsMaxAge", Value: duration(&r.Cors.MaxAgeMs), Min: setting.Second, Max: 365 * setting.Day, Help: "how long browsers may cache a preflight response"},
+		{Name: "staticDir", Value: &r.Files.Dir, Validate: checkSubpath, Help: "folder of the function's package to serve files from, instead of calling it"},
+		{Name: "staticBucket", Value: &r.Files.Bucket, Validate: checkBucketPath, Help: "bucket to serve files from, as NAME or NAME/PREFIX"},
+		{Name: "staticIndex", Value: &r.Files.Index, Validate: checkFileName, Help: "file to serve for a folder (default index.html)"},
+		{Name: "staticFallback", Value: &r.Files.Fallback, Validate: checkFileName, Help: "file to serve instead of a 404, for single-page apps"},
+		{Name: "staticMaxAge", Value: duration(&r.Files.MaxAgeMs), Min: setting.Second, Max: 365 * setting.Day, Help: "how long clients may cache a file without revalidating it"},
 		// A trigger in covey.yaml always has a function, so it cannot have a static response.
 		{Name: "responseStatus", Value: &r.Response.Status, Min: 200, Max: 599, NoFile: true, Help: "status of a static response, sent instead of calling a function"},
 		{Name: "responseHeaders", Value: &r.Response.Headers, Max: maxBody, NoFile: true, Help: "headers of the static response"},
@@ -75,6 +87,9 @@ func normalizeRoute(t *clusterpb.Trigger) {
 	} else {
 		r.Auth = cmp.Or(r.Auth, "webhook")
 	}
+	if proto.Size(r.Files) == 0 {
+		r.Files = nil
+	}
 	if proto.Size(r.Cors) == 0 {
 		r.Cors = nil
 	}
@@ -98,7 +113,62 @@ func validateRoute(t *clusterpb.Trigger) error {
 		// The names stand in for the secrets, which may arrive with a later version.
 		_, err = webhook.New(webhook.Config{Scheme: webhook.Scheme(w.GetScheme()), Header: w.GetHeader(), Secrets: w.GetSecrets()})
 	}
-	return errors.Join(pathErr, err)
+	return errors.Join(pathErr, err, validateFiles(r))
+}
+
+func validateFiles(r *clusterpb.Route) error {
+	switch f := r.GetFiles(); {
+	case f == nil:
+	case (f.GetDir() == "") == (f.GetBucket() == ""):
+		return errors.New("static files need either a folder (staticDir) or a bucket (staticBucket)")
+	case r.GetWebhook() != nil || r.GetResponse() != nil:
+		return errors.New("a route with static files cannot be a webhook or have a static response")
+	}
+	return nil
+}
+
+// checkSubpath refuses the package's root too, which holds its source and covey.yaml.
+func checkSubpath(name string) error {
+	if checkFileName(path.Clean(name)) != nil || strings.Contains("/"+name+"/", "/../") {
+		return fmt.Errorf("%q must be a subfolder, such as public", name)
+	}
+	return nil
+}
+
+func checkFileName(name string) error {
+	if name == "." || !fs.ValidPath(name) {
+		return fmt.Errorf("%q must be a relative path, such as index.html", name)
+	}
+	return nil
+}
+
+func checkBucketPath(text string) error {
+	name, _, _ := strings.Cut(text, "/")
+	return cmp.Or(state.CheckSourceName(name), checkSubpath(text))
+}
+
+// hostsOf returns the domains that a route matches, where "" stands for /app/APP.
+func hostsOf(t *clusterpb.Trigger) []string {
+	if domains := t.GetRoute().GetDomains(); len(domains) > 0 {
+		return domains
+	}
+	return []string{""}
+}
+
+// checkRoute reports whether another route matches the same requests as t.
+func checkRoute(view *state.View, t *clusterpb.Trigger) error {
+	for _, host := range hostsOf(t) {
+		routes := []route.Route{routeOf(t)}
+		for other := range view.Routes(state.AppName(t.GetApp())) {
+			if other.GetName() != t.GetName() && slices.Contains(hostsOf(other), host) {
+				routes = append(routes, routeOf(other))
+			}
+		}
+		if _, err := route.New(routes, nil); err != nil {
+			return fmt.Errorf("%w on %s; see `covey route list`", err, cmp.Or(host, "/app/"+t.GetApp()))
+		}
+	}
+	return nil
 }
 
 // routeOf converts a trigger to a route whose target is the trigger's name.

@@ -3,6 +3,9 @@ package trigger
 import (
 	"fmt"
 	"net/http"
+	"net/url"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -27,12 +30,19 @@ var (
 type Router struct{ cache atomic.Pointer[routeCache] }
 
 type routeCache struct {
-	view *state.View
-	apps sync.Map // state.AppName → *appRoutes
+	view  *state.View
+	sites sync.Map // Site → *siteRoutes
 }
 
-// appRoutes holds the routes of one app.
-type appRoutes struct {
+// Site selects the routes of an app that match a domain. An empty domain selects those
+// that are served under /app/APP.
+type Site struct {
+	App    state.AppName
+	Domain string
+}
+
+// siteRoutes holds the routes of one site.
+type siteRoutes struct {
 	table     *route.Table
 	endpoints map[string]*Endpoint // by the trigger's name
 }
@@ -58,8 +68,8 @@ type Match struct {
 
 // Find returns the route for a method and an escaped path without the app prefix. Its
 // errors are those of route.Table.Match.
-func (r *Router) Find(view *state.View, name state.AppName, method, path string) (*Match, error) {
-	a, err := r.app(view, name)
+func (r *Router) Find(view *state.View, site Site, method, path string) (*Match, error) {
+	a, err := r.site(view, site)
 	if err != nil {
 		return nil, err
 	}
@@ -70,32 +80,32 @@ func (r *Router) Find(view *state.View, name state.AppName, method, path string)
 	return &Match{Endpoint: a.endpoints[m.Route.Target], Route: m.Route.String(), Parameters: m.Parameters()}, nil
 }
 
-// app returns an app's routes. If one cannot be compiled, perhaps because a newer
-// release wrote it, app fails instead of silently omitting it.
-func (r *Router) app(view *state.View, name state.AppName) (*appRoutes, error) {
+// site returns a site's routes. If one cannot be compiled, perhaps because a newer
+// release wrote it, site fails instead of silently omitting it.
+func (r *Router) site(view *state.View, site Site) (*siteRoutes, error) {
 	p := r.cache.Load()
 	if p == nil || !p.view.SameTriggers(view) {
 		p = &routeCache{view: view}
 		r.cache.Store(p) // losing a race only rebuilds the cache
 	}
-	if found, ok := p.apps.Load(name); ok {
-		return found.(*appRoutes), nil
+	if found, ok := p.sites.Load(site); ok {
+		return found.(*siteRoutes), nil
 	}
-	compiled, err := newAppRoutes(view, name)
+	compiled, err := newSiteRoutes(view, site)
 	if err != nil {
-		return nil, fmt.Errorf("read the routes of %s: %w", name, err)
+		return nil, fmt.Errorf("read the routes of %s: %w", site.App, err)
 	}
 	if len(compiled.endpoints) > 0 { // requests for unknown apps must not grow the cache
-		p.apps.Store(name, compiled)
+		p.sites.Store(site, compiled)
 	}
 	return compiled, nil
 }
 
-func newAppRoutes(view *state.View, name state.AppName) (*appRoutes, error) {
-	a := &appRoutes{endpoints: map[string]*Endpoint{}}
+func newSiteRoutes(view *state.View, site Site) (*siteRoutes, error) {
+	a := &siteRoutes{endpoints: map[string]*Endpoint{}}
 	var all []route.Route
-	for t := range view.Routes(name) {
-		if t.GetDisabled() {
+	for t := range view.Routes(site.App) {
+		if t.GetDisabled() || !slices.Contains(hostsOf(t), site.Domain) {
 			continue
 		}
 		one := routeOf(t)
@@ -115,6 +125,17 @@ func newAppRoutes(view *state.View, name state.AppName) (*appRoutes, error) {
 	var err error
 	a.table, err = route.New(all, nil)
 	return a, err
+}
+
+// FileName returns the file that a request for an escaped path asks a static route for.
+// That is the route's final parameter, or the whole path if it does not end in one.
+func (m *Match) FileName(path string) string {
+	pattern := m.Trigger.GetRoute().GetPath()
+	if strings.HasSuffix(pattern, "}") {
+		return m.Parameters[strings.Trim(pattern[strings.LastIndexByte(pattern, '{'):], "{+*}")]
+	}
+	name, _ := url.PathUnescape(strings.TrimPrefix(path, "/")) // Find has validated it
+	return name
 }
 
 // Preflight returns the response headers for a CORS preflight request. ok is false for

@@ -29,12 +29,12 @@ func TestRoutesFollowTheDefinitions(t *testing.T) {
 	store.Node("n")
 	store.Deploy("shop", "pack", nil)
 	var router trigger.Router
-	if _, err := router.Find(store.View(), "shop", "POST", "/orders/7"); !errors.Is(err, route.ErrNotFound) {
+	if _, err := router.Find(store.View(), trigger.Site{App: "shop"}, "POST", "/orders/7"); !errors.Is(err, route.ErrNotFound) {
 		t.Errorf("no routes: %v", err)
 	}
 
 	store.Trigger(post("order", "/orders/{id}", nil))
-	m, err := router.Find(store.View(), "shop", "POST", "/orders/7")
+	m, err := router.Find(store.View(), trigger.Site{App: "shop"}, "POST", "/orders/7")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +55,7 @@ func TestRoutesFollowTheDefinitions(t *testing.T) {
 }
 
 func lookup(router *trigger.Router, store *statetest.Cluster, app state.AppName, method string) error {
-	_, err := router.Find(store.View(), app, method, "/orders/7")
+	_, err := router.Find(store.View(), trigger.Site{App: app}, method, "/orders/7")
 	return err
 }
 
@@ -70,7 +70,7 @@ func TestEachRouteHasItsOwnCORS(t *testing.T) {
 	store.Trigger(post("own", "/own", nil))
 	var router trigger.Router
 	for path, allowed := range map[string]string{"/shared": "https://a.example", "/own": ""} {
-		m, err := router.Find(store.View(), "shop", "POST", path)
+		m, err := router.Find(store.View(), trigger.Site{App: "shop"}, "POST", path)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -89,7 +89,7 @@ func TestBodiesMeetTheSchema(t *testing.T) {
 	store.Deploy("shop", "pack", nil)
 	store.Trigger(post("order", "/orders/{id}", func(t *clusterpb.Trigger) { t.Schema = `{"required":["total"]}` }))
 	var router trigger.Router
-	m, err := router.Find(store.View(), "shop", "POST", "/orders/7")
+	m, err := router.Find(store.View(), trigger.Site{App: "shop"}, "POST", "/orders/7")
 	if err != nil {
 		t.Fatal(err)
 	}

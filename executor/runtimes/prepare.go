@@ -41,6 +41,15 @@ func (p *Pool) Prepare(ctx context.Context, runtime, digest, handler string) err
 	return p.ensurePrepared(ctx, s.rt, t, handler)
 }
 
+// Unpack returns the directory with a package's files, which exists until release.
+func (p *Pool) Unpack(ctx context.Context, digest string) (dir string, release func(), err error) {
+	t, err := p.codeCache.acquire(ctx, digest)
+	if err != nil {
+		return "", nil, err
+	}
+	return t.path, func() { p.codeCache.release(t) }, nil
+}
+
 // Compile calls Prepare if the runtime has Compiles set, and does nothing otherwise.
 func (p *Pool) Compile(ctx context.Context, runtime, digest, handler string) error {
 	if s := p.warmPools[runtime]; s == nil || !s.rt.Compiles {

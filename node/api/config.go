@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -16,7 +17,9 @@ import (
 	"github.com/covey-dev/covey/node/api/invocation"
 	"github.com/covey-dev/covey/node/api/management"
 	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/api/static"
 	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/certs"
 )
 
 // AccessKeys does the work that needs the secrets of access keys.
@@ -54,6 +57,14 @@ type Config struct {
 	// it. Each handler does its own authentication. "s3" also serves the paths under
 	// /s3/.
 	Services map[string]http.Handler
+
+	// HTTP and HTTPS are optional listeners that serve only domains. Run closes them.
+	HTTP, HTTPS net.Listener
+	// Certificates holds the certificates of domains. ACME is nil unless the node uses it.
+	Certificates *certs.Store
+	ACME         *certs.ACME
+	// Files serves the routes that have static files.
+	Files *static.Server
 
 	// MaxBody limits an invocation's request body in bytes, and its response if that
 	// must be buffered. Default 6 MiB, as on Lambda. Every call in flight can hold this

@@ -23,6 +23,7 @@ tags:
   - name: aliases
   - name: events
   - name: apps
+  - name: domains
   - name: cluster
   - name: access
   - name: telemetry
@@ -710,6 +711,105 @@ paths:
           content:
             "*/*":
               schema: {}
+  /v1/domains:
+    get:
+      operationId: listDomains
+      summary: List domains and their certificates
+      tags: [domains]
+      parameters:
+        - $ref: "#/components/parameters/Consistent"
+      responses:
+        "200":
+          description: The domains that the caller may see
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/Domain"}}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+  /v1/domains/{domain}:
+    put:
+      operationId: createDomain
+      summary: Assign a domain to an app
+      tags: [domains]
+      parameters:
+        - $ref: "#/components/parameters/Domain"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/DomainRequest"}
+      responses:
+        "200":
+          description: The domain
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Domain"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    delete:
+      operationId: deleteDomain
+      summary: Delete a domain that no route uses, with its certificate
+      tags: [domains]
+      parameters:
+        - $ref: "#/components/parameters/Domain"
+      responses:
+        "204":
+          description: Deleted
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/domains/{domain}/certificate:
+    put:
+      operationId: importCertificate
+      summary: Import a certificate and end ACME renewals
+      tags: [domains]
+      parameters:
+        - $ref: "#/components/parameters/Domain"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/CertificateRequest"}
+      responses:
+        "200":
+          description: The domain
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Domain"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "412": {$ref: "#/components/responses/Precondition"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/domains/{domain}/renew:
+    post:
+      operationId: renewCertificate
+      summary: Start an ACME order now
+      tags: [domains]
+      parameters:
+        - $ref: "#/components/parameters/Domain"
+      responses:
+        "200":
+          description: The domain
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Domain"}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "412": {$ref: "#/components/responses/Precondition"}
+        "503": {$ref: "#/components/responses/Unavailable"}
   /v1/apps:
     get:
       operationId: listApps
@@ -2006,6 +2106,12 @@ components:
       required: true
       description: The function. Lambda's route also takes NAME:QUALIFIER, APP%2FNAME and an ARN.
       schema: {type: string}
+    Domain:
+      name: domain
+      in: path
+      required: true
+      description: A host name in lowercase ASCII.
+      schema: {type: string}
     OpenFaaSName:
       name: name
       in: path
@@ -2447,6 +2553,29 @@ components:
         queue_bytes: {type: integer, minimum: 0}
         stream_bytes: {type: integer, minimum: 0}
         table_bytes: {type: integer, minimum: 0}
+    Domain:
+      type: object
+      required: [name, app, certificate]
+      properties:
+        name: {type: string}
+        app: {type: string}
+        routes: {type: array, items: {type: string}}
+        certificate: {type: string, enum: [none, pending, acme, imported]}
+        issuer: {type: string}
+        expires: {type: string, format: date-time}
+        next_order: {type: string, format: date-time, description: The next ACME renewal or retry.}
+        problem: {type: string, description: Set if the certificate needs attention.}
+    DomainRequest:
+      type: object
+      required: [app]
+      properties:
+        app: {type: string}
+    CertificateRequest:
+      type: object
+      required: [chain, key]
+      properties:
+        chain: {type: string, description: "PEM certificates, the leaf first."}
+        key: {type: string, description: The PEM private key. The API never returns it.}
     Artifact:
       type: object
       required: [digest, size]
@@ -2993,6 +3122,7 @@ components:
         no_overlap: {"description":"Skip a run while the previous one is still running.","type":"boolean"}
         input: {"description":"JSON text to send instead of a description of the run.","type":"string"}
         route: {"description":"Requests to serve: [METHOD ]PATH, or $default for all that match no other route.","type":"string"}
+        domains: {"description":"Host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one.","items":{"type":"string"},"type":"array"}
         auth: {"description":"Whether requests need a token, nothing or a signature (private, public, webhook; default private).","enum":["private","public","webhook"],"type":"string"}
         webhook: {"description":"Signature scheme of the webhook (github, stripe, hmac).","enum":["github","stripe","hmac"],"type":"string"}
         webhook_secret: {"description":"Environment variables of the function that hold the signing keys.","items":{"type":"string"},"type":"array"}
@@ -3003,6 +3133,11 @@ components:
         cors_expose: {"description":"Response headers that other origins may read.","items":{"type":"string"},"type":"array"}
         cors_credentials: {"description":"Allow credentials in cross-origin requests.","type":"boolean"}
         cors_max_age_ms: {"description":"How long browsers may cache a preflight response (at least 1s; at most 8760h).","maximum":31536000000,"minimum":1000,"type":"integer"}
+        static_dir: {"description":"Folder of the function's package to serve files from, instead of calling it.","type":"string"}
+        static_bucket: {"description":"Bucket to serve files from, as NAME or NAME/PREFIX.","type":"string"}
+        static_index: {"description":"File to serve for a folder (default index.html).","type":"string"}
+        static_fallback: {"description":"File to serve instead of a 404, for single-page apps.","type":"string"}
+        static_max_age_ms: {"description":"How long clients may cache a file without revalidating it (at least 1s; at most 8760h).","maximum":31536000000,"minimum":1000,"type":"integer"}
         response_status: {"description":"Status of a static response, sent instead of calling a function (at least 200; at most 599).","maximum":599,"minimum":200,"type":"integer"}
         response_headers: {"additionalProperties":{"type":"string"},"description":"Headers of the static response.","type":"object"}
         response_body: {"description":"Body of the static response.","type":"string"}
@@ -3047,6 +3182,7 @@ components:
         no_overlap: {"description":"Skip a run while the previous one is still running.","type":"boolean"}
         input: {"description":"JSON text to send instead of a description of the run.","type":"string"}
         route: {"description":"Requests to serve: [METHOD ]PATH, or $default for all that match no other route.","type":"string"}
+        domains: {"description":"Host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one.","items":{"type":"string"},"type":"array"}
         auth: {"description":"Whether requests need a token, nothing or a signature (private, public, webhook; default private).","enum":["private","public","webhook"],"type":"string"}
         webhook: {"description":"Signature scheme of the webhook (github, stripe, hmac).","enum":["github","stripe","hmac"],"type":"string"}
         webhook_secret: {"description":"Environment variables of the function that hold the signing keys.","items":{"type":"string"},"type":"array"}
@@ -3057,6 +3193,11 @@ components:
         cors_expose: {"description":"Response headers that other origins may read.","items":{"type":"string"},"type":"array"}
         cors_credentials: {"description":"Allow credentials in cross-origin requests.","type":"boolean"}
         cors_max_age_ms: {"description":"How long browsers may cache a preflight response (at least 1s; at most 8760h).","maximum":31536000000,"minimum":1000,"type":"integer"}
+        static_dir: {"description":"Folder of the function's package to serve files from, instead of calling it.","type":"string"}
+        static_bucket: {"description":"Bucket to serve files from, as NAME or NAME/PREFIX.","type":"string"}
+        static_index: {"description":"File to serve for a folder (default index.html).","type":"string"}
+        static_fallback: {"description":"File to serve instead of a 404, for single-page apps.","type":"string"}
+        static_max_age_ms: {"description":"How long clients may cache a file without revalidating it (at least 1s; at most 8760h).","maximum":31536000000,"minimum":1000,"type":"integer"}
         response_status: {"description":"Status of a static response, sent instead of calling a function (at least 200; at most 599).","maximum":599,"minimum":200,"type":"integer"}
         response_headers: {"additionalProperties":{"type":"string"},"description":"Headers of the static response.","type":"object"}
         response_body: {"description":"Body of the static response.","type":"string"}

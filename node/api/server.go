@@ -1,7 +1,8 @@
 // Package api assembles a node's HTTP API. Any node serves any request.
 //
-// The endpoints live in the packages invocation, management and eventing. Package rest
-// routes and authorizes requests, and package httpserver owns the connections.
+// The endpoints live in the packages invocation, management and eventing. Package gateway
+// diverts requests for domains, package rest routes and authorizes the others, and
+// package httpserver owns the connections.
 // openapi.yaml describes every endpoint, and a test compares it with the routes.
 //
 // The API keeps no cluster state, and it neither places nor retries calls.
@@ -11,11 +12,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/covey-dev/covey/node/api/eventing"
+	"github.com/covey-dev/covey/node/api/gateway"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/invocation"
 	"github.com/covey-dev/covey/node/api/management"
@@ -25,11 +30,12 @@ import (
 
 // Server is a node's HTTP API. It is safe for concurrent use.
 type Server struct {
-	cfg    Config
-	drain  *httpserver.Drain
-	router *rest.Router
-	http   *httpserver.Server
-	probed atomic.Pointer[time.Time] // the last request for /readyz
+	cfg     Config
+	drain   *httpserver.Drain
+	router  *rest.Router
+	port    *gateway.Port // the API port
+	servers []*httpserver.Server
+	probed  atomic.Pointer[time.Time] // the last request for /readyz
 }
 
 // New wires a server and registers its metrics. It serves nothing until [Server.Run].
@@ -46,24 +52,47 @@ func New(cfg Config) (*Server, error) {
 		Tokens: cfg.Tokens, Fresh: cfg.Fresh,
 		Control: cfg.Control, Services: cfg.Services, Drain: s.drain, Clock: cfg.Clock, Logger: cfg.Logger,
 	}
-	s.http = httpserver.New(cfg.Config, s.router, s.drain, cfg.Logger)
+	s.port = &gateway.Port{API: s.router, Certificates: cfg.Certificates, ACME: cfg.ACME}
 	metrics, err := invocation.NewMetrics(cfg.Registry)
-	if err := errors.Join(err, s.router.Mount(s.routes(metrics), cfg.Registry), s.http.Register(cfg.Registry)); err != nil {
+	routes := s.routes(metrics)
+	s.servers = s.newServers()
+	if err := errors.Join(err, s.router.Mount(routes, cfg.Registry), s.servers[0].Register(cfg.Registry)); err != nil {
 		return nil, fmt.Errorf("register api metrics: %w", err)
 	}
 	return s, nil
+}
+
+// newServers returns a server for the API port, and one for each port of the domains.
+func (s *Server) newServers() []*httpserver.Server {
+	cfg, public := s.cfg.Config, *s.port
+	public.DomainsOnly = true
+	if cfg.TLS != nil {
+		cfg.TLS = s.port.TLS(cfg.TLS)
+	}
+	all := []*httpserver.Server{httpserver.New(cfg, s.port, s.drain, s.cfg.Logger)}
+	if l := s.cfg.HTTPS; l != nil {
+		public.HTTPS, _ = l.Addr().(*net.TCPAddr)
+		all = append(all, all[0].OnPort(l, public.TLS(s.cfg.TLS), &public))
+	}
+	if l := s.cfg.HTTP; l != nil {
+		all = append(all, all[0].OnPort(l, nil, &public))
+	}
+	return all
 }
 
 // routes builds the handler of each subject and collects their endpoints.
 func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 	cfg, all := s.cfg, s.ownRoutes()
 	bodies := &rest.Bodies{Max: cfg.MaxBody, Timeout: cfg.BodyTimeout}
+	calls := &invocation.Handler{
+		Control: cfg.Control, Tokens: cfg.Tokens, Invoker: cfg.Invoker, Async: cfg.Async, AccessKeys: cfg.AccessKeys,
+		Bodies: bodies, Drain: s.drain, Metrics: metrics, Clock: cfg.Clock,
+		Files: cfg.Files, Logger: cfg.Logger,
+	}
+	s.port.ServeDomain = calls.ServeDomain
 	for _, subject := range []interface{ Routes() []rest.Route }{
-		&invocation.Handler{
-			Control: cfg.Control, Tokens: cfg.Tokens, Invoker: cfg.Invoker, Async: cfg.Async, AccessKeys: cfg.AccessKeys,
-			Bodies: bodies, Drain: s.drain, Metrics: metrics, Clock: cfg.Clock,
-			Logger: cfg.Logger,
-		},
+		calls,
+		&management.Domains{Control: cfg.Control, Certificates: cfg.Certificates, ACME: cfg.ACME, Clock: cfg.Clock, Logger: cfg.Logger},
 		&management.Apps{Control: cfg.Control, Storage: cfg.Storage, Logger: cfg.Logger},
 		&management.Functions{
 			Control: cfg.Control, Code: cfg.Code, Storage: cfg.Storage, Operations: cfg.Operations, Events: cfg.Events,
@@ -95,10 +124,16 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 }
 
 // ServeHTTP serves one request. It works without [Server.Run].
-func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.router.ServeHTTP(w, r) }
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.port.ServeHTTP(w, r) }
 
 // Run serves until ctx is done and then drains; see [httpserver.Server.Run].
-func (s *Server) Run(ctx context.Context) error { return s.http.Run(ctx) }
+func (s *Server) Run(ctx context.Context) error {
+	group, ctx := errgroup.WithContext(ctx)
+	for _, server := range s.servers {
+		group.Go(func() error { return server.Run(ctx) })
+	}
+	return group.Wait()
+}
 
 // probeMemory is how long after a readiness check the server assumes that a load balancer
 // is watching. It covers the longest common interval, AWS's 30 s, twice.

@@ -77,7 +77,7 @@ func TestCommandsInProseExist(t *testing.T) {
 func TestIntegrationCommandsInDocsWork(t *testing.T) {
 	t.Parallel()
 	testenv.Root(t)
-	for _, program := range []string{"ip", "curl", "pdftotext", "/usr/bin/node"} {
+	for _, program := range []string{"ip", "curl", "openssl", "pdftotext", "/usr/bin/node"} {
 		testenv.Program(t, program)
 	}
 	testenv.Program(t, "/usr/bin/python3", "-c", "import grpc, grpc_tools")

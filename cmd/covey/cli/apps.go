@@ -136,8 +136,8 @@ quarter of a node's disk.`,
 func (g appCommands) deleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "delete APP", Short: "Delete an app and everything in it",
-		Long: `Delete an app with its functions, triggers, data and limits, and revoke the tokens that
-are confined to it. This cannot be undone. If it is interrupted, run it again.`,
+		Long: `Delete an app with its functions, triggers, domains, data and limits, and revoke the tokens
+that are confined to it. This cannot be undone. If it is interrupted, run it again.`,
 		Example: "  covey app delete shop\n  covey app delete shop --yes",
 		Args:    exactly(1, "APP"),
 	}

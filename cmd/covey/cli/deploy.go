@@ -55,6 +55,7 @@ warm on. If those instances fail to start, "live" does not move.`,
   covey deploy shop/resize ./resize --memory 512MiB --timeout 1m --max 8 --idempotent
   covey deploy hello ./hello --env GREETING=hi --env-file prod.env
   covey deploy report ./report --runtime python --handler main.handler
+  covey deploy site ./site --domains www.example.com
   covey deploy legacy function.zip --handler lambda_function.lambda_handler
   covey deploy hello ./hello --warm auto      # live moves once the new version is warm
   covey deploy report ./report --node-selector disk=ssd
@@ -94,7 +95,10 @@ func deploy(sess *session, cmd *cobra.Command, d *deployFlags, args []string) er
 	}
 	defer c.Close()
 	triggers := &triggerPlan{}
-	if src.HasManifest {
+	if src.HasManifest || len(src.Manifest.Domains) > 0 {
+		if err := src.Manifest.RouteDomains(name); err != nil {
+			return &usageError{err}
+		}
 		if triggers, err = planTriggers(cmd.Context(), c, src.Manifest, app, name); err != nil {
 			return err
 		}

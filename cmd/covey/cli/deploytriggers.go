@@ -31,9 +31,10 @@ type change struct {
 	name   string // KIND/NAME for a source
 	status string // "new", "changed" or "unchanged"
 	text   string // a human-readable summary
-	// route is the trigger's route, if any.
-	route string
-	put   func(ctx context.Context, c *client.Client) (warnings []string, err error)
+	// route and domains are set if the trigger is a route.
+	route   string
+	domains []string
+	put     func(ctx context.Context, c *client.Client) (warnings []string, err error)
 }
 
 // planTriggers compares a manifest with the cluster.
@@ -63,7 +64,7 @@ func planTriggers(ctx context.Context, c *client.Client, m *manifest.Manifest, a
 
 // trigger plans one trigger.
 func (d *triggerPlan) trigger(existing []wire.Trigger, name string, spec wire.TriggerSpec) {
-	ch := change{name: name, status: "new", text: triggerText(&spec), route: spec.Route, put: func(ctx context.Context, c *client.Client) ([]string, error) {
+	ch := change{name: name, status: "new", text: triggerText(&spec), route: spec.Route, domains: spec.Domains, put: func(ctx context.Context, c *client.Client) ([]string, error) {
 		t, err := c.PutTrigger(ctx, d.app, name, spec, 0)
 		return t.Warnings, err
 	}}
@@ -128,6 +129,9 @@ func sourcesOf(t *wire.TriggerSpec) []string {
 	if k, name := eventSource(t); k.HasSource() {
 		all = append(all, k.Name+"/"+name)
 	}
+	if name, _, _ := strings.Cut(t.StaticBucket, "/"); name != "" {
+		all = append(all, "bucket/"+name)
+	}
 	for _, to := range []string{t.OnSuccess, t.OnFailure} {
 		if kind, _, _ := strings.Cut(to, "/"); trigger.Lookup(kind).HasSource() {
 			all = append(all, to)
@@ -170,7 +174,7 @@ func (d *triggerPlan) apply(ctx context.Context, sess *session, c *client.Client
 			sess.say("warning: trigger %s: %s", ch.name, w)
 		}
 		if ch.route != "" {
-			sess.say("route %s: serving %s", ch.name, routeAddress(c, d.app, ch.route))
+			sess.say("route %s: serving %s", ch.name, routeAddress(c, d.app, ch.route, ch.domains))
 		}
 		done++
 	}

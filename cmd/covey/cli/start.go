@@ -68,10 +68,23 @@ func (d *daemon) logFlags(f *pflag.FlagSet) {
 	configurable(f, "log-format")
 }
 
+// domainFlags registers the flags for serving the domains of apps.
+func (d *daemon) domainFlags(f *pflag.FlagSet) {
+	f.StringVar(&d.cfg.HTTP, "http", "", "HOST:PORT that serves only the domains of apps, such as :80")
+	f.StringVar(&d.cfg.HTTPS, "https", "", "HOST:PORT that serves only the domains of apps over TLS, such as :443")
+	f.StringVar(&d.cfg.ACME, "acme", "", "get certificates for domains from this CA and accept its terms: letsencrypt or a directory URL")
+	f.StringVar(&d.cfg.ACMEEmail, "acme-email", "", "contact address of the ACME account")
+	f.StringVar(&d.cfg.ACMERoots, "acme-roots", "", "PEM file that verifies a private ACME server (default the machine's CA certificates)")
+	for _, name := range []string{"http", "https", "acme", "acme-email", "acme-roots"} {
+		configurable(f, name)
+	}
+}
+
 // flags registers the flags of `covey start`, except --init and --join.
 func (d *daemon) flags(f *pflag.FlagSet) {
 	d.identityFlags(f)
 	d.logFlags(f)
+	d.domainFlags(f)
 	f.StringVar(&d.cfg.API, "api", d.cfg.API, "HOST:PORT of the HTTP API")
 	f.StringVar(&d.cfg.TLSCert, "tls-cert", "", "PEM file with the API's certificate (default plain HTTP)")
 	f.StringVar(&d.cfg.TLSKey, "tls-key", "", "PEM file with the certificate's private key")
@@ -138,6 +151,7 @@ restart a node with different labels, it stops running functions that no longer 
 		Example: `  covey start --init
   covey start --join @join.token
   covey start --data-dir /srv/covey --api :8080 --advertise 10.0.0.7
+  covey start --http :80 --https :443 --acme letsencrypt
   covey start --seed 10.1.0.7
   covey start --node-label disk=ssd --node-label zone=a
   COVEY_JOIN=TOKEN covey start --config /etc/covey/node.yaml`,
@@ -168,7 +182,7 @@ func runNode(ctx context.Context, sess *session, cfg node.Config) error {
 		}
 		cfg.Join = strings.TrimSpace(string(raw))
 	}
-	for _, address := range []*string{&cfg.API, &cfg.Peer, &cfg.Gossip} {
+	for _, address := range []*string{&cfg.API, &cfg.Peer, &cfg.Gossip, &cfg.HTTP, &cfg.HTTPS} {
 		// Go probes for dual-stack sockets with 127.0.0.1, and without it binds IPv4 only.
 		if strings.HasPrefix(*address, ":") && ipv6Only() {
 			*address = "[::]" + *address

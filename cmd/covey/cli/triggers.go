@@ -49,9 +49,10 @@ func (g triggerCommands) scheduleCommand() *cobra.Command {
 func (g triggerCommands) routeCommand() *cobra.Command {
 	return g.kindCommand(trigger.Lookup("route"), &cobra.Command{
 		Use:  "create [APP/]NAME '[METHOD ]PATH' [FUNCTION[:QUALIFIER]]",
-		Long: "Create or replace a route. Every node serves it under /app/APP. A route with a static\nresponse has no function.",
+		Long: "Create or replace a route. Every node serves it on its --domains, or else under /app/APP.\nA route with a static response or a bucket needs no function.",
 		Example: `  covey route create order 'GET /orders/{id}' orders --auth public
   covey route create shop '/shop/{path*}' shop --auth public
+  covey route create docs '/{path*}' --domains docs.example.com --auth public --static-bucket docs
   covey route create hook 'POST /github' build --webhook github --webhook-secret GITHUB_SECRET
   covey route create robots /robots.txt --auth public --response-body 'User-agent: *'`,
 		Args: between(2, 3, "NAME, PATH and an optional FUNCTION"),
@@ -117,19 +118,23 @@ func (g triggerCommands) putTrigger(cmd *cobra.Command, c *client.Client, flags 
 		return g.printJSON(t)
 	}
 	if t.Route != "" {
-		g.say("serving %s", routeAddress(c, t.App, t.Route))
+		g.say("serving %s", routeAddress(c, t.App, t.Route, t.Domains))
 	}
 	_, err = fmt.Fprintf(g.env.Stdout, "%s/%s: %s\n", t.App, t.Name, triggerText(&t.TriggerSpec))
 	return err
 }
 
-// routeAddress returns a route's URL on the client's first node. Every node serves it.
-func routeAddress(c *client.Client, app, path string) string {
+// routeAddress returns a route's address on its domains, or on the client's first node.
+// Every node serves it.
+func routeAddress(c *client.Client, app, path string, domains []string) string {
 	if method, rest, found := strings.Cut(path, " "); found {
-		return method + " " + routeAddress(c, app, rest)
+		return method + " " + routeAddress(c, app, rest, domains)
 	}
 	if path == route.Default {
 		path = "/"
+	}
+	if len(domains) > 0 {
+		return strings.Join(domains, path+", ") + path
 	}
 	return c.Addresses()[0] + "/app/" + app + path
 }
@@ -137,9 +142,14 @@ func routeAddress(c *client.Client, app, path string) string {
 // triggerText returns a one-line summary of a trigger.
 func triggerText(s *wire.TriggerSpec) string {
 	text := fromText(s) + " -> "
-	if s.Function == "" {
+	switch {
+	case s.StaticBucket != "":
+		text += "bucket " + s.StaticBucket
+	case s.StaticDir != "":
+		text += "folder " + s.StaticDir + " of " + s.Function
+	case s.Function == "":
 		text += "static response"
-	} else {
+	default:
 		text += s.Function
 	}
 	if s.Disabled {
@@ -280,5 +290,8 @@ func eventSource(s *wire.TriggerSpec) (trigger.Kind, string) {
 
 func fromText(s *wire.TriggerSpec) string {
 	k, value := eventSource(s)
+	if len(s.Domains) > 0 {
+		value += " on " + strings.Join(s.Domains, ",")
+	}
 	return strings.TrimSpace(k.Name + " " + value)
 }

@@ -270,7 +270,7 @@ type fastRequest struct {
 // parse returns the length of the first request in b, 0 if its header is incomplete, or
 // errSlowPath.
 func (q *fastRequest) parse(c *fastConn, b []byte) (int, error) {
-	if q.size > 0 && bytes.HasPrefix(b, q.head) {
+	if q.size > 0 && bytes.HasPrefix(b, q.head) && c.s.handler.Fast(q.http) {
 		return q.size + int(q.http.ContentLength), nil
 	}
 	end := bytes.Index(b, []byte("\r\n\r\n"))
@@ -285,7 +285,7 @@ func (q *fastRequest) parse(c *fastConn, b []byte) (int, error) {
 		return 0, errSlowPath
 	}
 	r, err := http.ReadRequest(bufio.NewReaderSize(bytes.NewReader(b[:end]), 16))
-	if err != nil || !smallCall(r) {
+	if err != nil || !smallCall(r) || !c.s.handler.Fast(r) {
 		return 0, errSlowPath // net/http produces the error response
 	}
 	r.RemoteAddr = c.conn.RemoteAddr().String()

@@ -34,15 +34,20 @@ type listener struct {
 	net.Listener
 	limits  limits
 	metrics *metrics
-	start   time.Time // origin of the monotonic times in each conn
+	*connTable
+}
+
+// connTable holds the open connections of all of a node's listeners.
+type connTable struct {
+	start time.Time // origin of the monotonic times in each conn
 
 	mu    sync.Mutex
 	perIP map[netip.Addr]int // guarded by mu; no zero values
 	conns map[*conn]struct{} // guarded by mu
 }
 
-func newListener(inner net.Listener, l limits, m *metrics) *listener {
-	return &listener{Listener: inner, limits: l, metrics: m, perIP: map[netip.Addr]int{}, start: time.Now(), conns: map[*conn]struct{}{}}
+func newConnTable() *connTable {
+	return &connTable{perIP: map[netip.Addr]int{}, start: time.Now(), conns: map[*conn]struct{}{}}
 }
 
 // Accept returns the next connection within the limits. Excess connections get a 503
@@ -141,7 +146,7 @@ func (l *listener) closeFresh() {
 	conns := slices.Collect(maps.Keys(l.conns))
 	l.mu.Unlock()
 	for _, c := range conns {
-		if !c.used.Load() {
+		if c.owner == l && !c.used.Load() {
 			_ = c.Close() // nothing can be lost
 		}
 	}

@@ -76,6 +76,8 @@ func DefaultConfig() Config {
 // Handler serves a server's requests.
 type Handler interface {
 	http.Handler
+	// Fast reports whether r may take the fast path. It runs for every such request.
+	Fast(r *http.Request) bool
 	// Direct returns a handler that skips routing, for requests whose header is identical
 	// to one that matched pattern. It returns nil if such requests must be routed again.
 	Direct(pattern string) http.HandlerFunc
@@ -91,12 +93,20 @@ type Server struct {
 	drain   *Drain
 	log     zerolog.Logger
 	metrics *metrics
+	conns   *connTable
 	served  atomic.Bool
 }
 
 // New returns a server that serves nothing until [Server.Run].
 func New(cfg Config, handler Handler, drain *Drain, log zerolog.Logger) *Server {
-	return &Server{cfg: cfg, handler: handler, drain: drain, log: log, metrics: newMetrics()}
+	return &Server{cfg: cfg, handler: handler, drain: drain, log: log, metrics: newMetrics(), conns: newConnTable()}
+}
+
+// OnPort returns a server for another listener. It shares the limits and metrics of s.
+func (s *Server) OnPort(l net.Listener, secure *tls.Config, handler Handler) *Server {
+	cfg := s.cfg
+	cfg.Listener, cfg.TLS = l, secure
+	return &Server{cfg: cfg, handler: handler, drain: s.drain, log: s.log, metrics: s.metrics, conns: s.conns}
 }
 
 // Register registers the server's metrics.
@@ -115,9 +125,9 @@ func (s *Server) Run(ctx context.Context) error {
 	}
 	defer s.drain.Start()
 	srv := s.httpServer()
-	listener := newListener(s.cfg.Listener, limits{
+	listener := &listener{Listener: s.cfg.Listener, connTable: s.conns, metrics: s.metrics, limits: limits{
 		total: s.cfg.MaxConns, budget: s.cfg.Budget, header: s.cfg.HeaderTimeout, write: s.cfg.WriteTimeout, tls: s.cfg.TLS != nil,
-	}, s.metrics)
+	}}
 	var fast *fastListener
 	if s.cfg.TLS == nil {
 		fast = newFastListener(s, listener)

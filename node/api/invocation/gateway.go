@@ -28,13 +28,23 @@ const AttributeParameterPrefix = "http-parameter-"
 // publicCost is what a request to a public route reserves besides its body.
 const publicCost = 12 << 10
 
-// serveRoute serves /app/{app}/… from the app's route triggers. It finds the route
-// before authenticating, because the trigger decides whether a token is needed.
-func (s *Handler) serveRoute(w http.ResponseWriter, r *http.Request) {
-	in := exchange{s: s, w: w, r: r, begin: time.Now(), id: rest.RequestID(r), app: rest.AppOf(r)}
+// serveApp serves /app/{app}/… from the app's routes that have no domain.
+func (s *Handler) serveApp(w http.ResponseWriter, r *http.Request) {
+	app := rest.AppOf(r)
+	s.serveRoute(w, r, trigger.Site{App: app}, strings.TrimPrefix(r.URL.EscapedPath(), routedPrefix+string(app)))
+}
+
+// ServeDomain serves a request from the routes that match a domain.
+func (s *Handler) ServeDomain(w http.ResponseWriter, r *http.Request, d *clusterpb.Domain) {
+	s.serveRoute(w, r, trigger.Site{App: state.AppName(d.GetApp()), Domain: d.GetName()}, r.URL.EscapedPath())
+}
+
+// serveRoute finds the route before authenticating, because the trigger decides whether a
+// token is needed.
+func (s *Handler) serveRoute(w http.ResponseWriter, r *http.Request, site trigger.Site, path string) {
+	in := exchange{s: s, w: w, r: r, begin: time.Now(), id: rest.RequestID(r), app: site.App}
 	defer in.done()
-	path := strings.TrimPrefix(r.URL.EscapedPath(), routedPrefix+string(in.app))
-	to, err := s.routes.Find(s.Control.View(), in.app, routeMethod(r), path)
+	to, err := s.routes.Find(s.Control.View(), site, routeMethod(r), path)
 	if err != nil {
 		err = in.noRoute(err)
 		in.fail(rest.FailureOf(err), err)
@@ -46,6 +56,12 @@ func (s *Handler) serveRoute(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	to.AllowOrigin(r.Header, w.Header())
+	if to.Trigger.GetRoute().GetFiles() != nil {
+		if err := in.serveFile(to, path); err != nil {
+			in.fail(redact(to.Trigger, rest.FailureOf(err)), err)
+		}
+		return
+	}
 	if static := to.Static; static != nil {
 		if private(to.Trigger) {
 			if _, err := in.admit(); err != nil {
@@ -62,6 +78,19 @@ func (s *Handler) serveRoute(w http.ResponseWriter, r *http.Request) {
 	}
 	in.name = state.FunctionName(to.Trigger.GetFunction())
 	in.respondRoute(to, path)
+}
+
+// serveFile applies the route's authentication and sends one of its static files.
+func (in *exchange) serveFile(to *trigger.Match, path string) (err error) {
+	if private(to.Trigger) {
+		_, err = in.admit()
+	} else {
+		err = in.hold().Assign(budget.Public, string(in.app))
+	}
+	if err != nil {
+		return err
+	}
+	return in.s.Files.Serve(in.w, in.r, to.Trigger, to.FileName(path))
 }
 
 // noRoute maps a routing error to an HTTP error.

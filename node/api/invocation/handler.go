@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/api/static"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/auth/sigv4"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -49,6 +50,7 @@ type Handler struct {
 	Async      Async
 	AccessKeys AccessKeys
 	Bodies     *rest.Bodies
+	Files      *static.Server
 	Drain      *httpserver.Drain
 	Metrics    *Metrics
 	Clock      clock.Clock
@@ -74,7 +76,7 @@ func (s *Handler) Routes() []rest.Route {
 		{Method: "GET", Path: "/v1/apps/{app}/invocations/{id}", Action: auth.Invoke, Handle: s.getInvocation},
 		{Method: "GET", Path: "/v1/apps/{app}/invocations/{id}/result", Action: auth.Invoke, Handle: s.getResult},
 		{Method: "DELETE", Path: "/v1/apps/{app}/invocations/{id}", Action: auth.Invoke, Handle: s.cancelInvocation},
-		{Path: routedPrefix + "{app}/{path...}", Public: s.serveRoute},
+		{Path: routedPrefix + "{app}/{path...}", Public: s.serveApp},
 	}
 }
 

@@ -139,6 +139,11 @@ func deletions(view *state.View, name state.AppName) (all []*clusterpb.Command) 
 	for _, t := range view.Triggers(name) {
 		all = append(all, &clusterpb.Command{Op: &clusterpb.Command_DeleteTrigger{DeleteTrigger: &clusterpb.DeleteTrigger{App: app, Name: t.GetName()}}})
 	}
+	for d := range view.Domains() {
+		if d.GetApp() == app {
+			all = append(all, deleteDomain(d.GetName()))
+		}
+	}
 	for _, f := range view.Functions(name) {
 		all = append(all, &clusterpb.Command{Op: &clusterpb.Command_DeleteFunction{DeleteFunction: &clusterpb.DeleteFunction{App: app, Name: string(f.Name)}}})
 	}

@@ -71,6 +71,8 @@ type TriggerSpec struct {
 	Input string `json:"input,omitempty"`
 	// Requests to serve: [METHOD ]PATH, or $default for all that match no other route.
 	Route string `json:"route,omitempty"`
+	// Host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one.
+	Domains []string `json:"domains,omitempty"`
 	// Whether requests need a token, nothing or a signature (private, public, webhook; default private).
 	Auth string `json:"auth,omitempty"`
 	// Signature scheme of the webhook (github, stripe, hmac).
@@ -91,6 +93,16 @@ type TriggerSpec struct {
 	CORSCredentials bool `json:"cors_credentials,omitempty"`
 	// How long browsers may cache a preflight response (at least 1s; at most 8760h).
 	CORSMaxAgeMS uint64 `json:"cors_max_age_ms,omitempty"`
+	// Folder of the function's package to serve files from, instead of calling it.
+	StaticDir string `json:"static_dir,omitempty"`
+	// Bucket to serve files from, as NAME or NAME/PREFIX.
+	StaticBucket string `json:"static_bucket,omitempty"`
+	// File to serve for a folder (default index.html).
+	StaticIndex string `json:"static_index,omitempty"`
+	// File to serve instead of a 404, for single-page apps.
+	StaticFallback string `json:"static_fallback,omitempty"`
+	// How long clients may cache a file without revalidating it (at least 1s; at most 8760h).
+	StaticMaxAgeMS uint64 `json:"static_max_age_ms,omitempty"`
 	// Status of a static response, sent instead of calling a function (at least 200; at most 599).
 	ResponseStatus uint32 `json:"response_status,omitempty"`
 	// Headers of the static response.

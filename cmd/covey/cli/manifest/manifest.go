@@ -4,9 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 
+	"github.com/covey-dev/covey/events/route"
+	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -39,6 +42,9 @@ type Manifest struct {
 	Build, Code      string
 	Include, Exclude []string
 
+	// Domains take effect through RouteDomains.
+	Domains []string
+
 	// Triggers are keyed by name, and Sources by KIND/NAME. Both include their defaults.
 	// A trigger's Function is empty or ":QUALIFIER", because the name can come from the
 	// command line.
@@ -55,10 +61,41 @@ func (m *Manifest) Spec() wire.FunctionSpec {
 	return spec
 }
 
+// RouteDomains applies m.Domains to the routes that have none of their own. If no route
+// calls the function, it adds a public one for all paths. Otherwise that route would
+// bypass the authentication of the others.
+func (m *Manifest) RouteDomains(function string) error {
+	called := false
+	for name, t := range m.Triggers {
+		if t.Route != "" && len(t.Domains) == 0 {
+			t.Domains = m.Domains
+			m.Triggers[name] = t
+		}
+		called = called || t.Route == route.Default || t.Route != "" && t.StaticDir == "" && t.StaticBucket == ""
+	}
+	if called || len(m.Domains) == 0 {
+		return nil
+	}
+	name := fmt.Sprintf("%.55s.default", function)
+	spec := wire.TriggerSpec{Route: route.Default, Auth: "public", Domains: m.Domains}
+	t, err := trigger.Parse("", name, "", setting.StructOf(&spec))
+	if err != nil {
+		return err
+	}
+	trigger.Values(t).CopyTo(&spec)
+	all := map[string]wire.TriggerSpec{name: spec}
+	maps.Copy(all, m.Triggers)
+	m.Triggers = all
+	return nil
+}
+
 // Override replaces settings with the values in flags. Maps are merged by name.
 func (m *Manifest) Override(flags setting.Input) error {
 	if flags.Has(m.provisioned()) {
 		m.Provisioned = nil
+	}
+	if flags.Has(setting.Setting{Name: "domains"}) {
+		m.Domains = nil
 	}
 	return cmp.Or(m.Settings().Read(flags), m.checkNodeSelector(), m.check())
 }

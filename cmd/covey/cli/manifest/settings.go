@@ -21,6 +21,7 @@ import (
 // cluster applies the defaults and the upper bounds.
 func (m *Manifest) Settings() setting.List {
 	millis := func(d time.Duration) string { return setting.Millis(d.Milliseconds()).String() }
+	const hostName = `^([a-z0-9][a-z0-9-]*\.)+[a-z][a-z0-9-]*$`
 	return setting.List{
 		{
 			Name: "name", Value: &m.Name, NoFlag: true, Validate: checkName, Help: "name of the function",
@@ -32,6 +33,11 @@ func (m *Manifest) Settings() setting.List {
 		},
 		{Name: "description", Value: &m.Description, Help: "free-form description"},
 		{Name: "labels", Value: &m.Labels, Help: "labels for your own use"},
+		{
+			Name: "domains", Value: &m.Domains, Validate: state.CheckDomainName,
+			Keywords: setting.Schema{"pattern": hostName, "items": setting.Schema{"type": "string", "pattern": hostName}},
+			Help:     "host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one",
+		},
 
 		{Name: "runtime", Value: &m.Runtime, Choices: Runtimes(), Help: "runtime of the function"},
 		{Name: "handler", Value: &m.Handler, Help: "entry point: module.function for python and lambda, file.export for nodejs, a command for exec"},

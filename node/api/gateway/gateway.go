@@ -1,0 +1,99 @@
+// Package gateway separates requests by host name. A request for a domain reaches only the
+// routes of the app that owns it, whatever its port, path or credentials.
+package gateway
+
+import (
+	"crypto/tls"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/node/api/httpserver"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/certs"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// Port handles the requests of one listener. It is safe for concurrent use.
+type Port struct {
+	// API serves requests for other hosts, unless DomainsOnly is set.
+	API         *rest.Router
+	DomainsOnly bool
+	// ServeDomain serves a request from the routes of a domain.
+	ServeDomain func(http.ResponseWriter, *http.Request, *clusterpb.Domain)
+	// Certificates is required for TLS. ACME may be nil.
+	Certificates *certs.Store
+	ACME         *certs.ACME
+	// HTTPS, if set, is where plain requests go once their domain has a certificate.
+	HTTPS *net.TCPAddr
+}
+
+var _ httpserver.Handler = (*Port)(nil)
+
+// ServeHTTP implements [http.Handler].
+func (p *Port) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	view := p.API.Control.View()
+	d := view.Domain(r.Host)
+	if d == nil && !p.DomainsOnly && (r.TLS == nil || view.Domain(r.TLS.ServerName) == nil) {
+		p.API.ServeHTTP(w, r)
+		return
+	}
+	if p.API.Drain.Announced() || len(r.TransferEncoding) > 0 { // see rest.Router.ServeHTTP
+		w.Header().Set("Connection", "close")
+	}
+	switch {
+	case p.ACME.ServeChallenge(w, r): // even if this node has yet to learn of the domain
+	case d == nil:
+		// Unlike 404, this status makes a browser retry on a connection of its own.
+		err := rest.Error(http.StatusMisdirectedRequest, wire.CodeNotFound, "no app has this domain")
+		rest.FailureOf(err).Write(w, rest.RequestID(r))
+	case r.TLS == nil && p.HTTPS != nil && d.GetCertificate() != nil && strings.HasPrefix(r.URL.Path, "/"):
+		host := d.GetName()
+		// A client that used the default port may have come through port forwarding.
+		if _, port, _ := strings.Cut(r.Host, ":"); port != "" && port != "80" {
+			host += ":" + strconv.Itoa(p.HTTPS.Port)
+		}
+		http.Redirect(w, r, "https://"+host+r.URL.RequestURI(), http.StatusPermanentRedirect)
+	default:
+		p.ServeDomain(w, r, d)
+	}
+}
+
+// Fast implements [httpserver.Handler]. On a domain, a path that looks like an invocation
+// is an ordinary request for the app.
+func (p *Port) Fast(r *http.Request) bool {
+	return !p.DomainsOnly && p.API.Control.View().Domain(r.Host) == nil
+}
+
+// Direct implements [httpserver.Handler].
+func (p *Port) Direct(pattern string) http.HandlerFunc { return p.API.Direct(pattern) }
+
+// Share implements [httpserver.Handler].
+func (p *Port) Share(r *http.Request) budget.Share { return p.API.Share(r) }
+
+// TLS returns a configuration that serves the certificates of domains. Other names, and
+// domains without a certificate, get the node's own from base, which may be nil.
+func (p *Port) TLS(base *tls.Config) *tls.Config {
+	if base == nil {
+		base = &tls.Config{MinVersion: tls.VersionTLS12}
+	}
+	cfg := base.Clone()
+	cfg.NextProtos = []string{"h2", "http/1.1", certs.ChallengeProtocol}
+	cfg.GetCertificate = func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+		if cert, err := p.ACME.ChallengeCertificate(hello); cert != nil || err != nil {
+			return cert, err
+		}
+		d := p.API.Control.View().Domain(hello.ServerName)
+		switch {
+		case d.GetCertificate() != nil:
+			return p.Certificates.Get(hello.Context(), d)
+		case d == nil && p.DomainsOnly, base.GetCertificate == nil:
+			return nil, nil // crypto/tls sends the alert "unrecognized name"
+		}
+		return base.GetCertificate(hello)
+	}
+	return cfg
+}

@@ -1,0 +1,191 @@
+package management
+
+import (
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/rs/zerolog"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/certs"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// Domains serves domains and their certificates.
+// It is safe for concurrent use. api.Config documents its fields.
+//
+// Only a cluster admin may assign a domain. The cluster cannot know every name under which
+// clients reach its API, and an app that got such a name would receive their requests.
+type Domains struct {
+	Control      rest.Control
+	Certificates *certs.Store
+	ACME         *certs.ACME
+	Clock        clock.Clock
+	Logger       zerolog.Logger
+}
+
+// Routes lists the endpoints that s serves.
+func (s *Domains) Routes() []rest.Route {
+	const domain = "/v1/domains/{domain}"
+	return []rest.Route{
+		{Method: "GET", Path: "/v1/domains", Action: auth.Read, On: rest.OnVisible, Handle: s.list},
+		{Method: "PUT", Path: domain, Action: auth.Admin, On: rest.OnCluster, Handle: s.create},
+		{Method: "DELETE", Path: domain, Action: auth.Admin, On: rest.OnCluster, Handle: s.remove},
+		{Method: "POST", Path: domain + "/renew", Action: auth.Admin, On: rest.OnCluster, Handle: s.renew},
+		{Method: "PUT", Path: domain + "/certificate", Action: auth.Deploy, On: rest.OnVisible, Handle: s.importCertificate},
+	}
+}
+
+func (s *Domains) view(view *state.View, d *clusterpb.Domain) wire.Domain {
+	out := wire.Domain{
+		Name: d.GetName(), App: d.GetApp(), Routes: view.DomainRoutes(d), Certificate: "none", Problem: certs.Problem(d, s.Clock.Now()),
+	}
+	c := d.GetCertificate()
+	switch {
+	case c != nil && d.GetManual():
+		out.Certificate = "imported"
+	case c != nil:
+		out.Certificate = "acme"
+	case s.ACME != nil && !d.GetManual():
+		out.Certificate = "pending"
+	}
+	if c != nil {
+		out.Issuer, out.Expires = c.GetIssuer(), time.UnixMilli(c.GetExpiresUnixMs()).UTC()
+	}
+	if at := d.GetOrderUnixMs(); at != 0 {
+		out.NextOrder = time.UnixMilli(at).UTC()
+	}
+	return out
+}
+
+// list serves GET /v1/domains with the domains that the caller may see.
+func (s *Domains) list(c *rest.Request) error {
+	view, err := c.View()
+	if err != nil {
+		return err
+	}
+	out := wire.List[wire.Domain]{Items: []wire.Domain{}}
+	for d := range view.Domains() {
+		if c.Caller.Sees(state.AppName(d.GetApp())) {
+			out.Items = append(out.Items, s.view(view, d))
+		}
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+// create serves PUT on a domain, which assigns it to an app.
+func (s *Domains) create(c *rest.Request) error {
+	var in wire.DomainRequest
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	if err := assignDomain(c, s.Logger, c.R.PathValue("domain"), in.App); err != nil {
+		return err
+	}
+	view, d, err := s.find(c)
+	if err != nil {
+		return err
+	}
+	return c.Reply(http.StatusOK, s.view(view, d))
+}
+
+// assignDomain gives a domain to an app, unless it has it already. The caller must be a
+// cluster admin.
+func assignDomain(c *rest.Request, log zerolog.Logger, name, app string) error {
+	if err := state.CheckDomainName(name); err != nil {
+		return rest.BadRequest(err.Error())
+	}
+	if name == state.HostName(c.R.Host) {
+		return rest.Error(http.StatusConflict, wire.CodeConflict,
+			"this request reached the API at "+name+", and a domain would hide the API there; set --addr to another name or an IP address")
+	}
+	_, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutDomain{PutDomain: &clusterpb.PutDomain{
+		Domain: &clusterpb.Domain{Name: name, App: app}, CreateOnly: true,
+	}}})
+	if refusal, ok := errors.AsType[*state.RefusalError](err); ok && refusal.Code == clusterpb.RefusalCode_REFUSAL_CODE_EXISTS {
+		return nil
+	}
+	if err == nil {
+		log.Info().Str("domain", name).Str("app", app).Str("by", string(c.Caller.ID)).Msg("domain assigned")
+	}
+	return err
+}
+
+// remove serves DELETE on a domain, which also deletes its certificate.
+func (s *Domains) remove(c *rest.Request) error {
+	if _, err := c.Propose(deleteDomain(c.R.PathValue("domain"))); err != nil {
+		return err
+	}
+	s.Logger.Info().Str("domain", c.R.PathValue("domain")).Str("by", string(c.Caller.ID)).Msg("domain deleted")
+	return c.NoContent()
+}
+
+func deleteDomain(name string) *clusterpb.Command {
+	return &clusterpb.Command{Op: &clusterpb.Command_DeleteDomain{DeleteDomain: &clusterpb.DeleteDomain{Name: name}}}
+}
+
+// renew serves POST …/renew, which makes an ACME order due now.
+func (s *Domains) renew(c *rest.Request) error {
+	if s.ACME == nil {
+		return rest.Error(http.StatusConflict, wire.CodeConflict, "ACME is off; start every node with --acme, or use `covey domain import`")
+	}
+	return s.update(c, "certificate renewal requested", func(d *clusterpb.Domain) error {
+		d.Manual, d.OrderUnixMs = false, s.Clock.Now().UnixMilli()
+		return nil
+	})
+}
+
+// importCertificate serves PUT …/certificate, which also ends ACME renewals.
+func (s *Domains) importCertificate(c *rest.Request) error {
+	var in wire.CertificateRequest
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	return s.update(c, "certificate imported", func(d *clusterpb.Domain) (err error) {
+		d.Manual, d.OrderUnixMs = true, 0
+		d.Certificate, err = s.Certificates.Seal(c.R.Context(), d.GetName(), []byte(in.Chain), []byte(in.Key))
+		if errors.Is(err, certs.ErrInvalid) {
+			return rest.BadRequest(err.Error())
+		}
+		return err
+	})
+}
+
+// update changes the domain in the request's path, clears its failures and sends it as the
+// response.
+func (s *Domains) update(c *rest.Request, event string, change func(*clusterpb.Domain) error) error {
+	view, d, err := s.find(c)
+	if err != nil {
+		return err
+	}
+	d = proto.CloneOf(d)
+	d.Failures, d.LastError = 0, ""
+	if err := change(d); err != nil {
+		return err
+	}
+	_, err = c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutDomain{PutDomain: &clusterpb.PutDomain{Domain: d, ExpectedRevision: d.GetRevision()}}})
+	if err != nil {
+		return err
+	}
+	s.Logger.Info().Str("domain", d.GetName()).Str("by", string(c.Caller.ID)).Msg(event)
+	return c.Reply(http.StatusOK, s.view(view, d))
+}
+
+// find returns the current state of the domain in the request's path.
+func (s *Domains) find(c *rest.Request) (*state.View, *clusterpb.Domain, error) {
+	view, err := s.Control.Consistent(c.R.Context())
+	if err != nil {
+		return nil, nil, err
+	}
+	d := view.Domain(c.R.PathValue("domain"))
+	if d == nil || !c.Caller.Sees(state.AppName(d.GetApp())) {
+		return nil, nil, rest.NotFound("there is no domain " + c.R.PathValue("domain") + "; see `covey domain create`")
+	}
+	return view, d, nil
+}

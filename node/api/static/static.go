@@ -1,0 +1,194 @@
+// Package static serves the files of a route from a bucket or from a folder of a function's
+// package. The entry node reads them itself, so no instance runs.
+package static
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"io"
+	"io/fs"
+	"net/http"
+	"net/url"
+	"os"
+	"path"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/bucket"
+	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// responseMemory covers the buffers through which a file is copied.
+const responseMemory = 64 << 10
+
+// Server serves static files. It is safe for concurrent use.
+type Server struct {
+	View    func() *state.View
+	Buckets *bucket.Store
+	// Unpack returns the directory with a package's files, which exists until release.
+	Unpack func(ctx context.Context, digest string) (dir string, release func(), err error)
+}
+
+// file is an open file with its metadata.
+type file struct {
+	io.ReadSeekCloser
+	etag     string
+	modified time.Time // zero if unknown
+	headers  map[string]string
+}
+
+// Serve responds with a file of the route t. name is the decoded path below the route. It
+// writes nothing if it returns an error.
+func (s *Server) Serve(w http.ResponseWriter, r *http.Request, t *clusterpb.Trigger, name string) error {
+	if r.Method != http.MethodGet && r.Method != http.MethodHead {
+		w.Header().Set("Allow", "GET, HEAD")
+		return rest.Error(http.StatusMethodNotAllowed, wire.CodeMethod, "static files support only GET and HEAD")
+	}
+	if err := budget.From(r.Context()).Take(responseMemory); err != nil {
+		return err
+	}
+	if r.ContentLength == 0 {
+		rest.SetReadDeadline(w, time.Time{}) // or it would cancel a long download
+	}
+	files := t.GetRoute().GetFiles()
+	index := strings.TrimPrefix(strings.TrimSuffix(name, "/")+"/"+cmp.Or(files.GetIndex(), "index.html"), "/")
+	for i, candidate := range []string{name, index, files.GetFallback()} {
+		f, err := s.open(r.Context(), t, candidate)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		} else if err != nil {
+			return err
+		}
+		defer f.Close()
+		if i == 1 && !strings.HasSuffix(r.URL.Path, "/") {
+			// The page's relative links need the slash. A relative target cannot name another host.
+			to := url.URL{Path: "./" + path.Base(r.URL.Path) + "/", RawQuery: r.URL.RawQuery}
+			w.Header().Set("Location", to.String())
+			w.WriteHeader(http.StatusMovedPermanently)
+			return nil
+		}
+		f.describe(w.Header(), t.GetRoute())
+		if strings.Contains(r.Header.Get("Range"), ",") {
+			r.Header.Del("Range") // each range would cost a request to another node
+		}
+		http.ServeContent(w, r, candidate, f.modified, f)
+		return nil
+	}
+	return rest.NotFound("there is no such file")
+}
+
+// describe sets the response headers. An object's own headers override the route's.
+func (f *file) describe(h http.Header, route *clusterpb.Route) {
+	cache := "no-cache"
+	if age := route.GetFiles().GetMaxAgeMs(); age > 0 {
+		cache = "max-age=" + strconv.FormatUint(age/1000, 10)
+	}
+	h.Set("Cache-Control", cache)
+	for name, value := range f.headers {
+		h.Set(name, value)
+	}
+	if strings.HasSuffix(h.Get("Content-Type"), "/octet-stream") {
+		h.Del("Content-Type") // the default of upload tools; the extension says more
+	}
+	h.Set("ETag", strconv.Quote(f.etag))
+	h.Set("X-Content-Type-Options", "nosniff")
+}
+
+// open returns fs.ErrNotExist for anything but a visible, regular file.
+func (s *Server) open(ctx context.Context, t *clusterpb.Trigger, name string) (*file, error) {
+	if hidden := strings.Contains("/"+strings.TrimPrefix(name, ".well-known/"), "/."); hidden || !fs.ValidPath(name) {
+		return nil, fs.ErrNotExist
+	}
+	files := t.GetRoute().GetFiles()
+	if in, prefix, _ := strings.Cut(files.GetBucket(), "/"); in != "" {
+		return s.openObject(ctx, bucket.Bucket{App: t.GetApp(), Name: in}, path.Join(prefix, name))
+	}
+	// While an alias is split, pages of both versions ask for their assets.
+	var previous *state.Version
+	for _, pick := range []float64{1, 0} {
+		v, err := s.View().Resolve(state.AppName(t.GetApp()), state.FunctionName(t.GetFunction()), t.GetQualifier(), pick)
+		if err != nil {
+			return nil, err
+		}
+		if v == previous {
+			break
+		}
+		previous = v
+		if f, err := s.openPackaged(ctx, v.Config.GetArtifacts()[0].GetDigest(), files.GetDir(), name); !errors.Is(err, fs.ErrNotExist) {
+			return f, err
+		}
+	}
+	return nil, fs.ErrNotExist
+}
+
+// openPackaged opens a file in a folder of a package. Links cannot lead out of the folder.
+func (s *Server) openPackaged(ctx context.Context, digest, folder, name string) (*file, error) {
+	dir, release, err := s.Unpack(ctx, digest)
+	if err != nil {
+		return nil, err
+	}
+	defer release() // an open file survives the directory's deletion
+	// The folder may be a link too, but Unpack refuses links that leave the package.
+	f, err := os.OpenInRoot(path.Join(dir, folder), name)
+	switch {
+	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE), errors.Is(err, syscall.EIO):
+		return nil, err
+	case err != nil: // the name is at fault in one of many ways
+		return nil, fs.ErrNotExist
+	}
+	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
+		return nil, errors.Join(cmp.Or(err, fs.ErrNotExist), f.Close())
+	}
+	tag := sha256.Sum256([]byte(path.Join(digest, folder, name)))
+	return &file{ReadSeekCloser: f, etag: hex.EncodeToString(tag[:16])}, nil
+}
+
+func (s *Server) openObject(ctx context.Context, in bucket.Bucket, key string) (*file, error) {
+	o, err := s.Buckets.Get(ctx, in, key)
+	if errors.Is(err, bucket.ErrNotFound) || errors.Is(err, bucket.ErrBadKey) {
+		return nil, fs.ErrNotExist
+	} else if err != nil {
+		return nil, err
+	}
+	content := &objectReader{size: o.GetBytes(), open: func(offset int64) io.ReadCloser {
+		return s.Buckets.Read(ctx, o, offset, o.GetBytes()-offset)
+	}}
+	return &file{ReadSeekCloser: content, etag: o.GetEtag(), modified: o.Modified, headers: o.GetHeaders()}, nil
+}
+
+// objectReader makes an object seekable. It opens a stream at the first read after a seek.
+type objectReader struct {
+	open         func(offset int64) io.ReadCloser
+	size, offset int64
+	stream       io.ReadCloser
+}
+
+func (o *objectReader) Read(p []byte) (int, error) {
+	if o.stream == nil {
+		o.stream = o.open(o.offset)
+	}
+	n, err := o.stream.Read(p)
+	o.offset += int64(n)
+	return n, err
+}
+
+func (o *objectReader) Seek(offset int64, whence int) (int64, error) {
+	o.offset = offset + [...]int64{io.SeekStart: 0, io.SeekCurrent: o.offset, io.SeekEnd: o.size}[whence]
+	return o.offset, o.Close()
+}
+
+func (o *objectReader) Close() (err error) {
+	if o.stream != nil {
+		err, o.stream = o.stream.Close(), nil
+	}
+	return err
+}

@@ -1,0 +1,220 @@
+// Package certs manages the TLS certificates of domains.
+//
+// A certificate is part of its domain's record in the replicated state, with the private
+// key sealed. Every node keeps an opened copy in memory, so handshakes need neither a
+// quorum nor the CA. The control leader orders certificates with ACME, and any node
+// answers the CA's challenges (docs/adr/0029-domains.md).
+package certs
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/internal/backoff"
+	"github.com/covey-dev/covey/internal/clock"
+)
+
+// ErrInvalid means that a certificate or its key cannot serve the domain.
+var ErrInvalid = errors.New("invalid certificate")
+
+// Cluster reads and writes the replicated state.
+type Cluster interface {
+	View() *state.View
+	// Changed returns a channel that is closed when the view changes.
+	Changed() <-chan struct{}
+	Consistent(ctx context.Context) (*state.View, error)
+	Propose(ctx context.Context, cmd *clusterpb.Command) (*clusterpb.Result, error)
+}
+
+// Vault encrypts secrets for the replicated state. Open needs the name that Seal got.
+type Vault interface {
+	Seal(ctx context.Context, name string, secret []byte) ([]byte, error)
+	Open(ctx context.Context, name string, sealed []byte) ([]byte, error)
+}
+
+// Store serves the certificates in the replicated state. Set its exported fields before
+// use; from then on it is safe for concurrent use.
+type Store struct {
+	Cluster Cluster
+	Vault   Vault
+	Clock   clock.Clock
+	Logger  zerolog.Logger
+
+	opened sync.Map // domain name → *tls.Certificate
+}
+
+var _ prometheus.Collector = (*Store)(nil)
+
+// Seal checks that a PEM chain and key can serve a domain now, and returns their stored
+// form. The error wraps [ErrInvalid] if they cannot.
+func (s *Store) Seal(ctx context.Context, domain string, chain, key []byte) (*clusterpb.Certificate, error) {
+	pair, err := tls.X509KeyPair(chain, key)
+	if err == nil {
+		err = pair.Leaf.VerifyHostname(domain)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
+	const skew = time.Hour // between the CA's clock and the cluster's
+	if leaf, now := pair.Leaf, s.Clock.Now(); now.After(leaf.NotAfter) || now.Add(skew).Before(leaf.NotBefore) {
+		return nil, fmt.Errorf("%w: it is valid only from %s to %s", ErrInvalid, leaf.NotBefore.Format(time.RFC3339), leaf.NotAfter.Format(time.RFC3339))
+	}
+	der, err := x509.MarshalPKCS8PrivateKey(pair.PrivateKey)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
+	sealed, err := s.Vault.Seal(ctx, sealName(domain), der)
+	if err != nil {
+		return nil, err
+	}
+	// Store only what was parsed, because a chain file may contain the key too.
+	return &clusterpb.Certificate{
+		Chain: pair.Certificate, SealedKey: sealed, Issuer: pair.Leaf.Issuer.String(), ExpiresUnixMs: pair.Leaf.NotAfter.UnixMilli(),
+	}, nil
+}
+
+func sealName(domain string) string { return "certificate:" + domain }
+
+// Get returns a domain's certificate. The domain must have one.
+func (s *Store) Get(ctx context.Context, d *clusterpb.Domain) (*tls.Certificate, error) {
+	if cert, ok := s.opened.Load(d.GetName()); ok {
+		return cert.(*tls.Certificate), nil
+	}
+	return s.open(ctx, d) // Run has not reached it yet
+}
+
+func (s *Store) open(ctx context.Context, d *clusterpb.Domain) (*tls.Certificate, error) {
+	cert := &tls.Certificate{Certificate: d.GetCertificate().GetChain()}
+	der, err := s.Vault.Open(ctx, sealName(d.GetName()), d.GetCertificate().GetSealedKey())
+	if err == nil {
+		cert.PrivateKey, err = x509.ParsePKCS8PrivateKey(der)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("open the key of %s: %w", d.GetName(), err)
+	}
+	return cert, nil
+}
+
+// Run opens certificates as they arrive, until ctx is done. While a new one cannot be
+// opened, the previous one stays in use.
+func (s *Store) Run(ctx context.Context) error {
+	var seen *state.View
+	keys := map[string][]byte{}
+	for failing := false; ; {
+		changed, view, wait := s.Cluster.Changed(), s.Cluster.View(), time.Hour
+		if failing || !view.SameDomains(seen) {
+			err := s.refresh(ctx, view, keys)
+			if err != nil && !failing {
+				s.Logger.Warn().Err(err).Msg("cannot load a certificate yet")
+			}
+			if seen, failing = view, err != nil; failing {
+				wait = time.Second
+			}
+		}
+		if !backoff.SleepOrWake(ctx, wait, changed) {
+			return nil
+		}
+	}
+}
+
+// refresh makes s.opened match a view. keys holds the sealed key of each opened
+// certificate, which identifies it because sealing is randomized.
+func (s *Store) refresh(ctx context.Context, view *state.View, keys map[string][]byte) (failed error) {
+	for name := range keys {
+		if view.Domain(name).GetCertificate() == nil {
+			delete(keys, name)
+			s.opened.Delete(name)
+		}
+	}
+	for d := range view.Domains() {
+		key := d.GetCertificate().GetSealedKey()
+		if bytes.Equal(key, keys[d.GetName()]) {
+			continue
+		}
+		if cert, err := s.open(ctx, d); err != nil {
+			failed = err
+		} else {
+			keys[d.GetName()] = key
+			s.opened.Store(d.GetName(), cert)
+		}
+	}
+	return failed
+}
+
+const (
+	// importWarning is how long before its expiry an imported certificate is reported.
+	importWarning = 14 * 24 * time.Hour
+	// overdue is how long a renewal may wait for the leader before it is reported.
+	overdue = time.Hour
+)
+
+// Problem describes what an operator must fix about a domain's certificate, or returns "".
+func Problem(d *clusterpb.Domain, now time.Time) string {
+	expires, verb := time.UnixMilli(d.GetCertificate().GetExpiresUnixMs()).UTC(), "expires"
+	if expires.Before(now) {
+		verb = "expired"
+	}
+	expiry := "the certificate " + verb + " at " + expires.Format(time.RFC3339)
+	switch {
+	case d.GetFailures() > 0:
+		return fmt.Sprintf("cannot get a certificate: %s; fix the cause and run `covey domain renew %s`", d.GetLastError(), d.GetName())
+	case d.GetCertificate() == nil && d.GetManual():
+		return "backups do not include certificates; run `covey domain import` again"
+	case d.GetCertificate() == nil:
+	case d.GetManual() && expires.Sub(now) < importWarning:
+		return expiry + "; replace it with `covey domain import`"
+	case !d.GetManual() && now.Sub(time.UnixMilli(d.GetOrderUnixMs())) > overdue:
+		return expiry + " and its renewal is overdue; start every node with --acme"
+	}
+	return ""
+}
+
+// Warnings returns the first few problems, for `covey status`.
+func (s *Store) Warnings() (all []string) {
+	const limit = 5
+	for d := range s.Cluster.View().Domains() {
+		switch problem := Problem(d, s.Clock.Now()); {
+		case problem == "":
+		case len(all) == limit:
+			return append(all, "more domains have problems; see `covey domain list`")
+		default:
+			all = append(all, "domain "+d.GetName()+": "+problem)
+		}
+	}
+	return all
+}
+
+func descriptions() (expiry, failures *prometheus.Desc) {
+	labels := []string{"app", "domain"}
+	return prometheus.NewDesc("covey_certificate_expiry_timestamp_seconds", "When the certificate of a domain expires.", labels, nil),
+		prometheus.NewDesc("covey_certificate_order_failures", "ACME orders for a domain that failed since the last success.", labels, nil)
+}
+
+// Describe implements [prometheus.Collector].
+func (s *Store) Describe(out chan<- *prometheus.Desc) {
+	expiry, failures := descriptions()
+	out <- expiry
+	out <- failures
+}
+
+// Collect implements [prometheus.Collector].
+func (s *Store) Collect(out chan<- prometheus.Metric) {
+	expiry, failures := descriptions()
+	for d := range s.Cluster.View().Domains() {
+		out <- prometheus.MustNewConstMetric(failures, prometheus.GaugeValue, float64(d.GetFailures()), d.GetApp(), d.GetName())
+		if c := d.GetCertificate(); c != nil {
+			out <- prometheus.MustNewConstMetric(expiry, prometheus.GaugeValue, float64(c.GetExpiresUnixMs()/1000), d.GetApp(), d.GetName())
+		}
+	}
+}

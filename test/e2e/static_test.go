@@ -1,0 +1,105 @@
+package e2e
+
+import (
+	"io"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/fstest"
+)
+
+const staticManifest = `
+name: site
+runtime: exec
+handler: /bin/echo called
+domains: [site.example]
+triggers:
+  folder: {route: "/folder/{path*}", auth: public, staticDir: public}
+  bucket: {route: "/bucket/{path*}", auth: public, staticBucket: files/public}
+  spa: {route: "GET /spa/{path*}", auth: public, staticDir: public, staticFallback: index.html, staticMaxAge: 1h}
+  icon: {route: GET /app.css, auth: public, staticDir: public}
+  staff: {route: "GET /staff/{path*}", staticDir: public}
+`
+
+func TestStaticFiles(t *testing.T) {
+	t.Parallel()
+	c, dir := newClusterWith(t, 1, func(int) []string { return []string{"--runtimes", "exec"} }), t.TempDir()
+	n := c.nodes[0]
+	large := strings.Repeat("0123456789", 20_000)
+	objects := map[string]string{
+		"public/index.html": "home", "public/a b/index.html": "folder", "public/app.css": "body{}", "public/large": large,
+		"public/.hidden": "secret", "public/.well-known/security.txt": "contact", "public/bare/file": "x", "outside": "secret",
+	}
+	files := fstest.MapFS{"covey.yaml": {Data: []byte(staticManifest)}, "public/link": {Data: []byte("../outside"), Mode: fs.ModeSymlink}}
+	for name, text := range objects {
+		files[name] = &fstest.MapFile{Data: []byte(text)}
+	}
+	if err := os.CopyFS(dir, files); err != nil {
+		t.Fatal(err)
+	}
+	c.covey("deploy", dir, "--data-dir", n.dir)
+	for name := range objects {
+		c.covey("object", "copy", filepath.Join(dir, name), "files:"+name, "--data-dir", n.dir)
+	}
+	expect := func(method, path string, status int, body string, header ...string) http.Header {
+		t.Helper()
+		r, _ := http.NewRequestWithContext(t.Context(), method, "http://"+n.api+path, nil)
+		r.Host, r.Close = "site.example", true
+		for i := 0; i < len(header); i += 2 {
+			r.Header.Set(header[i], header[i+1])
+		}
+		resp, err := http.DefaultTransport.RoundTrip(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		got, err := io.ReadAll(resp.Body)
+		if err != nil || status != 0 && resp.StatusCode != status || status >= 200 && status < 400 && string(got) != body || strings.Contains(string(got), "secret") {
+			t.Errorf("%s %.80s %v: got %d %.200q, %v", method, path, header, resp.StatusCode, got, err)
+		}
+		return resp.Header
+	}
+	has := func(h http.Header, name, want string) {
+		t.Helper()
+		if h.Get(name) != want {
+			t.Errorf("%s is %q, want %q", name, h.Get(name), want)
+		}
+	}
+	for _, root := range []string{"/folder", "/bucket"} {
+		expect("GET", root+"/", 200, "home")
+		expect("GET", root+"/a%20b/", 200, "folder")
+		expect("GET", root+"/.well-known/security.txt", 200, "contact")
+		has(expect("GET", root, 301, ""), "Location", "."+root+"/")
+		has(expect("GET", root+"/a%20b?q", 301, ""), "Location", "./a%20b/?q")
+		has(expect("GET", root+"/app.css", 200, "body{}"), "Content-Type", "text/css; charset=utf-8")
+		has(expect("HEAD", root+"/large", 200, ""), "Content-Length", "200000")
+		tag := expect("GET", root+"/large", 200, large).Get("ETag")
+		expect("GET", root+"/large", 304, "", "If-None-Match", tag)
+		expect("GET", root+"/large", 206, "345", "Range", "bytes=100003-100005", "If-Range", tag)
+		expect("GET", root+"/large", 200, large, "Range", "bytes=0-1", "If-Range", `"old"`)
+		expect("GET", root+"/large", 416, "", "Range", "bytes=200000-")
+		expect("POST", root+"/large", 405, "")
+		for _, missing := range []string{"none", "bare/", "app.css/x", "link", ".hidden", strings.Repeat("x", 2000)} {
+			expect("GET", root+"/"+missing, 404, "")
+		}
+		for _, escape := range []string{"../outside", "%2e%2e/outside", "..%2foutside", ".well-known/../../outside", "bare%2f..%2f.hidden", "%00"} {
+			expect("GET", root+"/"+escape, 0, "")
+		}
+	}
+	has(expect("GET", "/spa/orders/7", 200, "home"), "Cache-Control", "max-age=3600")
+	expect("GET", "/staff/", 401, "")
+	expect("GET", "/staff/", 200, "home", "Authorization", "Bearer "+c.token)
+	expect("GET", "/anything/else", 200, "called\n")
+
+	tag := expect("GET", "/app.css", 200, "body{}").Get("ETag")
+	if err := os.WriteFile(filepath.Join(dir, "public/app.css"), []byte("html{}"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	c.covey("deploy", dir, "--data-dir", n.dir)
+	expect("GET", "/app.css", 200, "html{}", "If-None-Match", tag)
+	c.covey("rollback", "site", "--data-dir", n.dir)
+	expect("GET", "/app.css", 304, "", "If-None-Match", tag)
+}
