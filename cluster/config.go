@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/gossip"
 	"github.com/covey-dev/covey/cluster/raftgroup"
 	"github.com/covey-dev/covey/cluster/state"
@@ -86,6 +87,9 @@ type NodeInfo struct {
 	MemoryBytes  uint64
 	Runtimes     []string
 	SandboxLevel int
+	// Network and Addresses are described in state.Member.
+	Network   clusterpb.NetworkMode
+	Addresses []string
 	// Labels are set by the operator and matched by node selectors.
 	Labels map[string]string
 }

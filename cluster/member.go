@@ -20,7 +20,7 @@ func (c *Cluster) describe() *clusterpb.Member {
 		ApiAddress: c.cfg.APIAdvertise, PeerAddress: c.peerAddress, GossipAddress: c.gossip.Address(),
 		Os: c.cfg.Info.OS, Arch: c.cfg.Info.Arch, Cpus: uint32(c.cfg.Info.CPUs), MemoryBytes: c.cfg.Info.MemoryBytes,
 		Runtimes: c.cfg.Info.Runtimes, SandboxLevel: uint32(c.cfg.Info.SandboxLevel),
-		Labels: c.cfg.Info.Labels, FeatureLevel: state.FeatureLevel,
+		Labels: c.cfg.Info.Labels, Network: c.cfg.Info.Network, Addresses: c.cfg.Info.Addresses, FeatureLevel: state.FeatureLevel,
 	}
 }
 
@@ -44,6 +44,7 @@ func memberMatches(m *state.Member, d *clusterpb.Member) bool {
 		m.GossipAddress == d.GetGossipAddress() && m.OS == d.GetOs() && m.Arch == d.GetArch() &&
 		m.CPUs == int(d.GetCpus()) && m.MemoryBytes == d.GetMemoryBytes() &&
 		slices.Equal(m.Runtimes, d.GetRuntimes()) && m.SandboxLevel == int(d.GetSandboxLevel()) &&
+		m.Network == d.GetNetwork() && slices.Equal(m.Addresses, d.GetAddresses()) &&
 		m.FeatureLevel == d.GetFeatureLevel() && maps.Equal(m.Labels, d.GetLabels())
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/capacity"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/netpolicy"
 	"github.com/covey-dev/covey/plugins"
 )
 
@@ -135,8 +136,8 @@ func (k Key) String() string {
 }
 
 // Spec describes how to run a version on this node. Queue, Max and Min are this node's
-// shares and may differ between calls; the other fields are fixed for a version. A Spec
-// must not be modified after it is passed to the executor.
+// shares and may differ between calls, as may Network; the other fields are fixed for a
+// version. A Spec must not be modified after it is passed to the executor.
 type Spec struct {
 	Key
 
@@ -172,6 +173,9 @@ type Spec struct {
 
 	// Env is the function's environment.
 	Env map[string]string
+	// Network says what instances may connect to. Reconcile applies changes to open
+	// connections.
+	Network netpolicy.Policy
 	// MinLevel is the minimum sandbox level required to start an instance.
 	MinLevel sandbox.Level
 }

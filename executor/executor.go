@@ -290,6 +290,7 @@ func (e *Executor) Reconcile(specs []Spec) {
 			e.log.Warn().Str("function", spec.Key.String()).Err(err).Msg("reconcile version")
 			continue
 		}
+		p.recheckNetwork()
 		p.revive()
 		p.ensureMin()
 	}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/covey-dev/covey/executor/network"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/keepalive"
 	"github.com/covey-dev/covey/internal/setting"
@@ -58,6 +59,7 @@ type launched struct {
 	process process
 	plane   plane
 	health  health
+	link    *network.Link // may be nil
 	// fetch and spawn are the times taken to get the code and the process.
 	fetch, spawn time.Duration
 	// close releases the remaining resources after process and plane have stopped, and
@@ -209,6 +211,9 @@ func (in *instance) supervise() {
 		return
 	}
 	p.markReady(in)
+	if in.link != nil {
+		in.link.Recheck() // the policy may have changed during the start
+	}
 	p.grow() // large payloads may have left calls in the queue
 	in.watch()
 	p.mu.Lock()

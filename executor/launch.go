@@ -99,6 +99,7 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 		process: sp.process,
 		plane:   client,
 		health:  l.health,
+		link:    sp.process.Network(),
 		fetch:   sp.fetch,
 		spawn:   sp.spawn,
 		close: func() {
@@ -158,6 +159,7 @@ func (l *processLauncher) execute(ctx context.Context, in *instance, filter plug
 		Stderr:   stderr,
 		Memory:   in.spec.Memory,
 		MinLevel: in.spec.MinLevel,
+		Network:  new(in.networkOwner()),
 	})
 	if err != nil {
 		return nil, errors.Join(err, ours.Close())
@@ -179,6 +181,9 @@ func (l *processLauncher) takeRuntime(ctx context.Context, in *instance, filter 
 		h.Process.Kill()
 		h.Release()
 		return nil, errors.Join(err, h.Conn.Close())
+	}
+	if link := h.Process.Network(); link != nil {
+		link.Assign(in.networkOwner())
 	}
 	setup := &plugins.Setup{
 		App: spec.App, Function: spec.Function, Version: spec.Version, Handler: spec.Handler, Code: h.Code, Cache: h.Cache,
@@ -210,7 +215,7 @@ func functionEnvironment(spec *Spec) []string {
 		"COVEY_VERSION":               strconv.FormatUint(spec.Version, 10),
 		"COVEY_FUNCTION_MEMORY_BYTES": strconv.FormatInt(spec.Memory, 10),
 	}
-	defaults := map[string]string{"PATH": "/usr/local/bin:/usr/bin:/bin"}
+	defaults := runtimes.DefaultEnvironment()
 	if spec.Runtime == runtimeGo {
 		// Make the garbage collector work harder before the process is OOM-killed.
 		defaults["GOMEMLIMIT"] = strconv.FormatInt(spec.Memory/10*9, 10)

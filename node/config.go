@@ -18,6 +18,7 @@ import (
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/node/certs"
 )
 
@@ -94,6 +95,12 @@ type Config struct {
 	// destinations may reach. Any caller with the invoke scope can make the node send
 	// requests there.
 	AllowOutbound []string
+	// EgressProxy is the URL of an HTTP proxy through which functions, callbacks and
+	// destinations reach public addresses.
+	EgressProxy string
+	// UnrestrictedNetwork lets a node that cannot enforce network rules run functions with
+	// the default network. They can then reach all that the node can. Other nodes ignore it.
+	UnrestrictedNetwork bool
 
 	// Runtimes limits the runtimes that the node offers besides "go". Empty means all.
 	Runtimes []string
@@ -206,6 +213,9 @@ func (c *Config) Validate() error {
 		if _, err := netip.ParsePrefix(network); err != nil {
 			bad("allow-outbound", "%q is not a network such as 10.0.0.0/8", network)
 		}
+	}
+	if _, err := egress.ParseProxy(c.EgressProxy); err != nil {
+		bad("egress-proxy", "%v", err)
 	}
 	if least := minBodies * c.MaxBody; c.InflightMemory != 0 && c.InflightMemory < least {
 		bad("inflight-memory", "%d bytes must be at least %d, which is %d times max-body", c.InflightMemory, least, minBodies)

@@ -110,6 +110,13 @@ func (n *Node) diagnose(ctx context.Context) []wire.Finding {
 	weak := n.sandbox.Describe().Warnings
 	r.add("sandbox", strings.Join(append([]string{"level " + n.sandbox.Level().String()}, weak...), "; "), len(weak) > 0,
 		wire.ResultWarning, "run the node as root, outside a container, with Delegate=yes under systemd")
+	if problem := n.sandbox.NetworkProblem(); problem != "" {
+		result := wire.ResultFailed
+		if n.cfg.UnrestrictedNetwork {
+			result = wire.ResultWarning
+		}
+		r.add("network", "it "+networkWarning(n.networkMode()), true, result, "fix the cause and restart the node: "+problem)
+	}
 	r.add("runtimes", strings.Join(n.runtimes.Names(), ", "), false, "", "")
 	for _, name := range slices.Sorted(maps.Keys(n.runtimes.Missing)) {
 		err := n.runtimes.Missing[name]

@@ -135,6 +135,7 @@ func (n *Node) eventBlobs(ctx context.Context) (iter.Seq[blob.Digest], error) {
 // openDispatch creates the event dispatcher and the service for asynchronous calls.
 func (n *Node) openDispatch(context.Context) error {
 	out := egress.DefaultConfig()
+	out.Proxy, out.ClusterPort = n.proxy, n.isClusterPort
 	for _, text := range n.cfg.AllowOutbound {
 		network, err := netip.ParsePrefix(text)
 		if err != nil {

@@ -23,11 +23,13 @@ import (
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/executor/network"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/blob"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
+	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/node/api"
 	"github.com/covey-dev/covey/node/api/hostcall"
 	"github.com/covey-dev/covey/node/api/httpserver"
@@ -94,6 +96,10 @@ type Node struct {
 	// ready is closed once the scheduler and the executor have the cluster's state.
 	ready chan struct{}
 
+	gateway      *network.Gateway
+	proxy        *egress.Proxy
+	clusterPorts atomic.Pointer[clusterPorts]
+
 	diagnosis singleflight.Group
 	draining  atomic.Bool
 	closeOnce sync.Once
@@ -134,7 +140,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.keyring = auth.NewKeyring(accessKeys{n}.source)
 	n.peers.Store(&[]cluster.Peer{})
 	for _, open := range []func(context.Context) error{
-		n.openMetrics, n.openBudget, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openCredentials,
+		n.openMetrics, n.openBudget, n.openGateway, n.openSandbox, n.openRuntimes, n.openListener, n.openCluster, n.openCredentials,
 		n.openEvents, n.openBlobs, n.openQuotas, n.openCertificates,
 		n.openScheduler, n.openExecutor, n.openUsage, n.openLink, n.openDispatch, n.openServices, n.openHostCalls, n.openAPI,
 	} {
@@ -180,12 +186,16 @@ func (n *Node) openMetrics(context.Context) error {
 func (n *Node) openSandbox(context.Context) error {
 	cfg := sandbox.DefaultConfig()
 	cfg.DataDir, cfg.Links, cfg.Logger = n.cfg.DataDir, runtimes.Links(n.cfg.DataDir, runtimes.Sources()), n.cfg.Logger
+	cfg.Gateway = n.gateway
 	sb, err := sandbox.New(cfg)
 	if err != nil {
 		return fmt.Errorf("prepare sandbox: %w", err)
 	}
 	n.sandbox = sb
 	n.onClose("sandbox", sb.Close)
+	if problem := sb.NetworkProblem(); problem != "" {
+		n.log.Warn().Str("reason", problem).Msg("this node " + networkWarning(n.networkMode()))
+	}
 	return nil
 }
 
@@ -235,7 +245,7 @@ func (n *Node) clusterConfig() (cluster.Config, error) {
 	c.Info = cluster.NodeInfo{
 		OS: runtime.GOOS, Arch: runtime.GOARCH, CPUs: runtime.NumCPU(),
 		MemoryBytes: uint64(n.memory()), Runtimes: n.runtimes.Names(), SandboxLevel: int(n.sandbox.Level()),
-		Labels: n.cfg.Labels,
+		Labels: n.cfg.Labels, Network: n.networkMode(), Addresses: n.ownAddresses(),
 	}
 	c.OnWarm, c.OnPeers = n.onWarm, n.onPeers
 	c.Exit = func(reason error) {

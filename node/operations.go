@@ -73,7 +73,7 @@ func memberStatus(m *state.Member) wire.NodeStatus {
 		ID: string(m.ID), Name: m.Name, Role: roleName(m.Role), Draining: m.Draining,
 		API: m.APIAddress, Peer: m.PeerAddress, Gossip: m.GossipAddress, OS: m.OS, Arch: m.Arch, CPUs: m.CPUs,
 		Runtimes: m.Runtimes, Sandbox: sandbox.Level(m.SandboxLevel).String(), MemoryBytes: int64(m.MemoryBytes), Joined: m.Joined,
-		Labels: m.Labels,
+		Labels: m.Labels, Network: strings.ToLower(strings.TrimPrefix(m.Network.String(), "NETWORK_MODE_")),
 	}
 }
 
@@ -129,7 +129,7 @@ func (o operations) Status(ctx context.Context) wire.Status {
 	_, err := n.cluster.Consistent(ctx)
 	asking.Wait()
 	s.Quorum = err == nil
-	s.Warnings = slices.Concat(problems, quorumWarnings(s.Groups), n.warnings(&s), n.domains.certificates.Warnings())
+	s.Warnings = slices.Concat(problems, quorumWarnings(s.Groups), networkWarnings(view), n.warnings(&s), n.domains.certificates.Warnings())
 	return s
 }
 

@@ -126,6 +126,7 @@ func rowToPB(r usage.Row) *nodepb.UsageRow {
 	return &nodepb.UsageRow{
 		App: r.App, Function: r.Function, HourUnix: r.Hour, Invocations: r.Invocations, Errors: r.Errors,
 		BilledMs: r.BilledMS, CpuMs: r.CPUMS, MemoryMibMs: r.MemoryMiBMS, BytesIn: r.BytesIn, BytesOut: r.BytesOut,
+		NetworkBytesIn: r.NetworkBytesIn, NetworkBytesOut: r.NetworkBytesOut,
 		ColdStarts: r.ColdStarts, InitMs: r.InitMS,
 	}
 }

@@ -81,6 +81,8 @@ func addUsage(to, row *wire.UsageRow) {
 	to.MemoryMiBMS += row.MemoryMiBMS
 	to.BytesIn += row.BytesIn
 	to.BytesOut += row.BytesOut
+	to.NetworkBytesIn += row.NetworkBytesIn
+	to.NetworkBytesOut += row.NetworkBytesOut
 }
 
 func committedRow(span *state.UsageSpan) wire.UsageRow {
@@ -89,6 +91,7 @@ func committedRow(span *state.UsageSpan) wire.UsageRow {
 		App: u.GetApp(), Function: u.GetFunction(), Hour: span.Start, Invocations: u.GetInvocations(), Errors: u.GetErrors(),
 		ColdStarts: u.GetColdStarts(), BilledMS: u.GetBilledMs(), InitMS: u.GetColdMs(), CPUMS: u.GetCpuMs(),
 		MemoryMiBMS: u.GetMemoryMibMs(), BytesIn: u.GetBytesIn(), BytesOut: u.GetBytesOut(),
+		NetworkBytesIn: u.GetNetworkBytesIn(), NetworkBytesOut: u.GetNetworkBytesOut(),
 	}
 }
 
@@ -97,6 +100,7 @@ func openRow(r *nodepb.UsageRow) wire.UsageRow {
 		App: r.GetApp(), Function: r.GetFunction(), Hour: time.Unix(r.GetHourUnix(), 0), Invocations: r.GetInvocations(), Errors: r.GetErrors(),
 		ColdStarts: r.GetColdStarts(), BilledMS: r.GetBilledMs(), InitMS: r.GetInitMs(), CPUMS: r.GetCpuMs(),
 		MemoryMiBMS: r.GetMemoryMibMs(), BytesIn: r.GetBytesIn(), BytesOut: r.GetBytesOut(),
+		NetworkBytesIn: r.GetNetworkBytesIn(), NetworkBytesOut: r.GetNetworkBytesOut(),
 	}
 }
 
@@ -104,5 +108,6 @@ func usageToPB(r usage.Row) *clusterpb.Usage {
 	return &clusterpb.Usage{
 		App: r.App, Function: r.Function, Invocations: r.Invocations, Errors: r.Errors, BilledMs: r.BilledMS,
 		MemoryMibMs: r.MemoryMiBMS, CpuMs: r.CPUMS, BytesIn: r.BytesIn, BytesOut: r.BytesOut, ColdStarts: r.ColdStarts, ColdMs: r.InitMS,
+		NetworkBytesIn: r.NetworkBytesIn, NetworkBytesOut: r.NetworkBytesOut,
 	}
 }

@@ -134,7 +134,7 @@ func sameMember(a, b *state.Member) bool {
 		}
 	}
 	return a.OS == b.OS && a.Arch == b.Arch && a.CPUs == b.CPUs && a.SandboxLevel == b.SandboxLevel &&
-		maps.Equal(a.Labels, b.Labels)
+		a.Network == b.Network && maps.Equal(a.Labels, b.Labels)
 }
 
 // newTable builds a table for nodes. Other registered indexes get a nil member.
@@ -166,7 +166,7 @@ func (s *Scheduler) SetLink(id state.NodeID, up bool) { s.registry.intern(id).li
 // modified.
 func (t *table) eligible(cfg *clusterpb.VersionConfig) bits {
 	var key strings.Builder
-	fmt.Fprintf(&key, "%s|%d", cfg.GetRuntime(), cfg.GetMinSandbox())
+	fmt.Fprintf(&key, "%s|%d|%t", cfg.GetRuntime(), cfg.GetMinSandbox(), cfg.GetNetworkRestricted())
 	for _, a := range cfg.GetArtifacts() {
 		fmt.Fprintf(&key, "|%s/%s", a.GetOs(), a.GetArch())
 	}

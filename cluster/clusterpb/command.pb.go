@@ -143,6 +143,7 @@ type Command struct {
 	//	*Command_RecordUsage
 	//	*Command_RaiseFeatureLevel
 	//	*Command_PutReservations
+	//	*Command_PutNetworkRules
 	//	*Command_PutSource
 	//	*Command_DeleteSource
 	//	*Command_PutTrigger
@@ -383,6 +384,15 @@ func (x *Command) GetPutReservations() *PutReservations {
 	return nil
 }
 
+func (x *Command) GetPutNetworkRules() *NetworkRules {
+	if x != nil {
+		if x, ok := x.Op.(*Command_PutNetworkRules); ok {
+			return x.PutNetworkRules
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPutSource() *PutSource {
 	if x != nil {
 		if x, ok := x.Op.(*Command_PutSource); ok {
@@ -531,6 +541,11 @@ type Command_PutReservations struct {
 	PutReservations *PutReservations `protobuf:"bytes,33,opt,name=put_reservations,json=putReservations,proto3,oneof"`
 }
 
+type Command_PutNetworkRules struct {
+	// Replaces the cluster's rules.
+	PutNetworkRules *NetworkRules `protobuf:"bytes,60,opt,name=put_network_rules,json=putNetworkRules,proto3,oneof"`
+}
+
 type Command_PutSource struct {
 	PutSource *PutSource `protobuf:"bytes,40,opt,name=put_source,json=putSource,proto3,oneof"`
 }
@@ -598,6 +613,8 @@ func (*Command_RecordUsage) isCommand_Op() {}
 func (*Command_RaiseFeatureLevel) isCommand_Op() {}
 
 func (*Command_PutReservations) isCommand_Op() {}
+
+func (*Command_PutNetworkRules) isCommand_Op() {}
 
 func (*Command_PutSource) isCommand_Op() {}
 
@@ -2383,7 +2400,7 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xf6\x0e\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xc4\x0f\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
@@ -2409,7 +2426,8 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"put_limits\x18\x1e \x01(\v2\x1b.covey.cluster.v1.PutLimitsH\x00R\tputLimits\x12B\n" +
 	"\frecord_usage\x18\x1f \x01(\v2\x1d.covey.cluster.v1.RecordUsageH\x00R\vrecordUsage\x12U\n" +
 	"\x13raise_feature_level\x18  \x01(\v2#.covey.cluster.v1.RaiseFeatureLevelH\x00R\x11raiseFeatureLevel\x12N\n" +
-	"\x10put_reservations\x18! \x01(\v2!.covey.cluster.v1.PutReservationsH\x00R\x0fputReservations\x12<\n" +
+	"\x10put_reservations\x18! \x01(\v2!.covey.cluster.v1.PutReservationsH\x00R\x0fputReservations\x12L\n" +
+	"\x11put_network_rules\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesH\x00R\x0fputNetworkRules\x12<\n" +
 	"\n" +
 	"put_source\x18( \x01(\v2\x1b.covey.cluster.v1.PutSourceH\x00R\tputSource\x12E\n" +
 	"\rdelete_source\x18) \x01(\v2\x1e.covey.cluster.v1.DeleteSourceH\x00R\fdeleteSource\x12?\n" +
@@ -2599,18 +2617,19 @@ var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(*RaiseFeatureLevel)(nil), // 29: covey.cluster.v1.RaiseFeatureLevel
 	(*Refusal)(nil),           // 30: covey.cluster.v1.Refusal
 	(*Result)(nil),            // 31: covey.cluster.v1.Result
-	(*Member)(nil),            // 32: covey.cluster.v1.Member
-	(Role)(0),                 // 33: covey.cluster.v1.Role
-	(*VersionConfig)(nil),     // 34: covey.cluster.v1.VersionConfig
-	(*VersionRef)(nil),        // 35: covey.cluster.v1.VersionRef
-	(*Alias)(nil),             // 36: covey.cluster.v1.Alias
-	(*Assignment)(nil),        // 37: covey.cluster.v1.Assignment
-	(*Token)(nil),             // 38: covey.cluster.v1.Token
-	(*Limits)(nil),            // 39: covey.cluster.v1.Limits
-	(*Usage)(nil),             // 40: covey.cluster.v1.Usage
-	(*Source)(nil),            // 41: covey.cluster.v1.Source
-	(*Trigger)(nil),           // 42: covey.cluster.v1.Trigger
-	(*Domain)(nil),            // 43: covey.cluster.v1.Domain
+	(*NetworkRules)(nil),      // 32: covey.cluster.v1.NetworkRules
+	(*Member)(nil),            // 33: covey.cluster.v1.Member
+	(Role)(0),                 // 34: covey.cluster.v1.Role
+	(*VersionConfig)(nil),     // 35: covey.cluster.v1.VersionConfig
+	(*VersionRef)(nil),        // 36: covey.cluster.v1.VersionRef
+	(*Alias)(nil),             // 37: covey.cluster.v1.Alias
+	(*Assignment)(nil),        // 38: covey.cluster.v1.Assignment
+	(*Token)(nil),             // 39: covey.cluster.v1.Token
+	(*Limits)(nil),            // 40: covey.cluster.v1.Limits
+	(*Usage)(nil),             // 41: covey.cluster.v1.Usage
+	(*Source)(nil),            // 42: covey.cluster.v1.Source
+	(*Trigger)(nil),           // 43: covey.cluster.v1.Trigger
+	(*Domain)(nil),            // 44: covey.cluster.v1.Domain
 }
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	2,  // 0: covey.cluster.v1.Command.bootstrap_cluster:type_name -> covey.cluster.v1.BootstrapCluster
@@ -2631,36 +2650,37 @@ var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	20, // 15: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
 	29, // 16: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
 	13, // 17: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
-	21, // 18: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
-	22, // 19: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
-	23, // 20: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
-	24, // 21: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
-	28, // 22: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
-	25, // 23: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
-	26, // 24: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
-	27, // 25: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
-	32, // 26: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
-	33, // 27: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
-	34, // 28: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
-	35, // 29: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
-	36, // 30: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
-	37, // 31: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
-	35, // 32: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
-	14, // 33: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
-	15, // 34: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
-	38, // 35: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
-	39, // 36: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
-	40, // 37: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
-	41, // 38: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
-	42, // 39: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
-	43, // 40: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
-	0,  // 41: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
-	30, // 42: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
-	43, // [43:43] is the sub-list for method output_type
-	43, // [43:43] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	32, // 18: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
+	21, // 19: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
+	22, // 20: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
+	23, // 21: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
+	24, // 22: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
+	28, // 23: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
+	25, // 24: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
+	26, // 25: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
+	27, // 26: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
+	33, // 27: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
+	34, // 28: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
+	35, // 29: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
+	36, // 30: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
+	37, // 31: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
+	38, // 32: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
+	36, // 33: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
+	14, // 34: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
+	15, // 35: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
+	39, // 36: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
+	40, // 37: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
+	41, // 38: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
+	42, // 39: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
+	43, // 40: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
+	44, // 41: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
+	0,  // 42: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
+	30, // 43: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
+	44, // [44:44] is the sub-list for method output_type
+	44, // [44:44] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_command_proto_init() }
@@ -2689,6 +2709,7 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_RecordUsage)(nil),
 		(*Command_RaiseFeatureLevel)(nil),
 		(*Command_PutReservations)(nil),
+		(*Command_PutNetworkRules)(nil),
 		(*Command_PutSource)(nil),
 		(*Command_DeleteSource)(nil),
 		(*Command_PutTrigger)(nil),

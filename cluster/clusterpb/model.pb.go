@@ -80,6 +80,59 @@ func (Role) EnumDescriptor() ([]byte, []int) {
 	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{0}
 }
 
+// NetworkMode says which functions a node may run, given their network rules.
+type NetworkMode int32
+
+const (
+	// All of them.
+	NetworkMode_NETWORK_MODE_ENFORCED NetworkMode = 0
+	// It cannot enforce rules, and runs only functions with the default network.
+	NetworkMode_NETWORK_MODE_UNRESTRICTED NetworkMode = 1
+	// It cannot enforce rules, and runs no functions.
+	NetworkMode_NETWORK_MODE_UNAVAILABLE NetworkMode = 2
+)
+
+// Enum value maps for NetworkMode.
+var (
+	NetworkMode_name = map[int32]string{
+		0: "NETWORK_MODE_ENFORCED",
+		1: "NETWORK_MODE_UNRESTRICTED",
+		2: "NETWORK_MODE_UNAVAILABLE",
+	}
+	NetworkMode_value = map[string]int32{
+		"NETWORK_MODE_ENFORCED":     0,
+		"NETWORK_MODE_UNRESTRICTED": 1,
+		"NETWORK_MODE_UNAVAILABLE":  2,
+	}
+)
+
+func (x NetworkMode) Enum() *NetworkMode {
+	p := new(NetworkMode)
+	*p = x
+	return p
+}
+
+func (x NetworkMode) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (NetworkMode) Descriptor() protoreflect.EnumDescriptor {
+	return file_cluster_clusterpb_model_proto_enumTypes[1].Descriptor()
+}
+
+func (NetworkMode) Type() protoreflect.EnumType {
+	return &file_cluster_clusterpb_model_proto_enumTypes[1]
+}
+
+func (x NetworkMode) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use NetworkMode.Descriptor instead.
+func (NetworkMode) EnumDescriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{1}
+}
+
 // TokenKind is the kind of access that a token grants.
 type TokenKind int32
 
@@ -120,11 +173,11 @@ func (x TokenKind) String() string {
 }
 
 func (TokenKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_cluster_clusterpb_model_proto_enumTypes[1].Descriptor()
+	return file_cluster_clusterpb_model_proto_enumTypes[2].Descriptor()
 }
 
 func (TokenKind) Type() protoreflect.EnumType {
-	return &file_cluster_clusterpb_model_proto_enumTypes[1]
+	return &file_cluster_clusterpb_model_proto_enumTypes[2]
 }
 
 func (x TokenKind) Number() protoreflect.EnumNumber {
@@ -133,7 +186,7 @@ func (x TokenKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TokenKind.Descriptor instead.
 func (TokenKind) EnumDescriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{1}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{2}
 }
 
 // Scope is a permission of an API token or access key.
@@ -176,11 +229,11 @@ func (x Scope) String() string {
 }
 
 func (Scope) Descriptor() protoreflect.EnumDescriptor {
-	return file_cluster_clusterpb_model_proto_enumTypes[2].Descriptor()
+	return file_cluster_clusterpb_model_proto_enumTypes[3].Descriptor()
 }
 
 func (Scope) Type() protoreflect.EnumType {
-	return &file_cluster_clusterpb_model_proto_enumTypes[2]
+	return &file_cluster_clusterpb_model_proto_enumTypes[3]
 }
 
 func (x Scope) Number() protoreflect.EnumNumber {
@@ -189,7 +242,7 @@ func (x Scope) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Scope.Descriptor instead.
 func (Scope) EnumDescriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{2}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{3}
 }
 
 // Member is one node of the cluster.
@@ -218,7 +271,10 @@ type Member struct {
 	// State time of the first PutMember; set by the state machine.
 	JoinedUnixMs int64 `protobuf:"varint,15,opt,name=joined_unix_ms,json=joinedUnixMs,proto3" json:"joined_unix_ms,omitempty"`
 	// Operator-defined labels, matched by node selectors.
-	Labels        map[string]string `protobuf:"bytes,16,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Labels  map[string]string `protobuf:"bytes,16,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Network NetworkMode       `protobuf:"varint,60,opt,name=network,proto3,enum=covey.cluster.v1.NetworkMode" json:"network,omitempty"`
+	// The machine's IP addresses at its last start, where functions must not reach its ports.
+	Addresses     []string `protobuf:"bytes,61,rep,name=addresses,proto3" json:"addresses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -365,6 +421,85 @@ func (x *Member) GetLabels() map[string]string {
 	return nil
 }
 
+func (x *Member) GetNetwork() NetworkMode {
+	if x != nil {
+		return x.Network
+	}
+	return NetworkMode_NETWORK_MODE_ENFORCED
+}
+
+func (x *Member) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+// NetworkRules are an operator's rules for an app or the cluster; see internal/netpolicy.
+// An empty list is not set.
+type NetworkRules struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The list of versions that have none.
+	Default []string `protobuf:"bytes,1,rep,name=default,proto3" json:"default,omitempty"`
+	// Destinations must also be on this list.
+	Ceiling []string `protobuf:"bytes,2,rep,name=ceiling,proto3" json:"ceiling,omitempty"`
+	// Private destinations that any deployer may list.
+	Private       []string `protobuf:"bytes,3,rep,name=private,proto3" json:"private,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NetworkRules) Reset() {
+	*x = NetworkRules{}
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NetworkRules) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NetworkRules) ProtoMessage() {}
+
+func (x *NetworkRules) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NetworkRules.ProtoReflect.Descriptor instead.
+func (*NetworkRules) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *NetworkRules) GetDefault() []string {
+	if x != nil {
+		return x.Default
+	}
+	return nil
+}
+
+func (x *NetworkRules) GetCeiling() []string {
+	if x != nil {
+		return x.Ceiling
+	}
+	return nil
+}
+
+func (x *NetworkRules) GetPrivate() []string {
+	if x != nil {
+		return x.Private
+	}
+	return nil
+}
+
 // Artifact is a version's code for one platform.
 type Artifact struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -380,7 +515,7 @@ type Artifact struct {
 
 func (x *Artifact) Reset() {
 	*x = Artifact{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[1]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -392,7 +527,7 @@ func (x *Artifact) String() string {
 func (*Artifact) ProtoMessage() {}
 
 func (x *Artifact) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[1]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -405,7 +540,7 @@ func (x *Artifact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Artifact.ProtoReflect.Descriptor instead.
 func (*Artifact) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{1}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Artifact) GetOs() string {
@@ -476,14 +611,21 @@ type VersionConfig struct {
 	// Labels that a node must have, with these values, to run this version.
 	NodeSelector map[string]string `protobuf:"bytes,20,rep,name=node_selector,json=nodeSelector,proto3" json:"node_selector,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Route calls with the same key to the same node while it remains eligible.
-	Affinity      bool `protobuf:"varint,21,opt,name=affinity,proto3" json:"affinity,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Affinity bool `protobuf:"varint,21,opt,name=affinity,proto3" json:"affinity,omitempty"`
+	// Destinations that the version may connect to; empty means the current default.
+	Network []string `protobuf:"bytes,60,rep,name=network,proto3" json:"network,omitempty"`
+	// Lets the list include private destinations.
+	DeployedByAdmin bool `protobuf:"varint,61,opt,name=deployed_by_admin,json=deployedByAdmin,proto3" json:"deployed_by_admin,omitempty"`
+	// The version needs a node that enforces network rules. The state machine sets this, and
+	// updates it when the rules change.
+	NetworkRestricted bool `protobuf:"varint,62,opt,name=network_restricted,json=networkRestricted,proto3" json:"network_restricted,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *VersionConfig) Reset() {
 	*x = VersionConfig{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[2]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -495,7 +637,7 @@ func (x *VersionConfig) String() string {
 func (*VersionConfig) ProtoMessage() {}
 
 func (x *VersionConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[2]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -508,7 +650,7 @@ func (x *VersionConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionConfig.ProtoReflect.Descriptor instead.
 func (*VersionConfig) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{2}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *VersionConfig) GetRuntime() string {
@@ -658,6 +800,27 @@ func (x *VersionConfig) GetAffinity() bool {
 	return false
 }
 
+func (x *VersionConfig) GetNetwork() []string {
+	if x != nil {
+		return x.Network
+	}
+	return nil
+}
+
+func (x *VersionConfig) GetDeployedByAdmin() bool {
+	if x != nil {
+		return x.DeployedByAdmin
+	}
+	return false
+}
+
+func (x *VersionConfig) GetNetworkRestricted() bool {
+	if x != nil {
+		return x.NetworkRestricted
+	}
+	return false
+}
+
 // Provision keeps instances warm during a weekly time window.
 type Provision struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -678,7 +841,7 @@ type Provision struct {
 
 func (x *Provision) Reset() {
 	*x = Provision{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[3]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -690,7 +853,7 @@ func (x *Provision) String() string {
 func (*Provision) ProtoMessage() {}
 
 func (x *Provision) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[3]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -703,7 +866,7 @@ func (x *Provision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Provision.ProtoReflect.Descriptor instead.
 func (*Provision) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{3}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Provision) GetCount() uint32 {
@@ -753,7 +916,7 @@ type Rate struct {
 
 func (x *Rate) Reset() {
 	*x = Rate{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[4]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -765,7 +928,7 @@ func (x *Rate) String() string {
 func (*Rate) ProtoMessage() {}
 
 func (x *Rate) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[4]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -778,7 +941,7 @@ func (x *Rate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rate.ProtoReflect.Descriptor instead.
 func (*Rate) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{4}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Rate) GetPerSecond() uint32 {
@@ -807,7 +970,7 @@ type Version struct {
 
 func (x *Version) Reset() {
 	*x = Version{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[5]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -819,7 +982,7 @@ func (x *Version) String() string {
 func (*Version) ProtoMessage() {}
 
 func (x *Version) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[5]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -832,7 +995,7 @@ func (x *Version) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Version.ProtoReflect.Descriptor instead.
 func (*Version) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{5}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Version) GetNumber() uint64 {
@@ -878,7 +1041,7 @@ type Alias struct {
 
 func (x *Alias) Reset() {
 	*x = Alias{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -890,7 +1053,7 @@ func (x *Alias) String() string {
 func (*Alias) ProtoMessage() {}
 
 func (x *Alias) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[6]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -903,7 +1066,7 @@ func (x *Alias) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alias.ProtoReflect.Descriptor instead.
 func (*Alias) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{6}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Alias) GetName() string {
@@ -981,7 +1144,7 @@ type Function struct {
 
 func (x *Function) Reset() {
 	*x = Function{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -993,7 +1156,7 @@ func (x *Function) String() string {
 func (*Function) ProtoMessage() {}
 
 func (x *Function) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[7]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1006,7 +1169,7 @@ func (x *Function) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Function.ProtoReflect.Descriptor instead.
 func (*Function) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{7}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Function) GetApp() string {
@@ -1071,14 +1234,15 @@ type Limits struct {
 	Concurrency          uint32 `protobuf:"varint,6,opt,name=concurrency,proto3" json:"concurrency,omitempty"`
 	BodyBytes            uint64 `protobuf:"varint,7,opt,name=body_bytes,json=bodyBytes,proto3" json:"body_bytes,omitempty"`
 	// The storage quota. 0 means the default, which depends on the disk.
-	StorageBytes  uint64 `protobuf:"varint,8,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
+	StorageBytes  uint64        `protobuf:"varint,8,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
+	Network       *NetworkRules `protobuf:"bytes,60,opt,name=network,proto3" json:"network,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1090,7 +1254,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[8]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1103,7 +1267,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{8}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Limits) GetFunctions() uint32 {
@@ -1162,6 +1326,13 @@ func (x *Limits) GetStorageBytes() uint64 {
 	return 0
 }
 
+func (x *Limits) GetNetwork() *NetworkRules {
+	if x != nil {
+		return x.Network
+	}
+	return nil
+}
+
 // App is a namespace and its limits.
 type App struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1175,7 +1346,7 @@ type App struct {
 
 func (x *App) Reset() {
 	*x = App{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1187,7 +1358,7 @@ func (x *App) String() string {
 func (*App) ProtoMessage() {}
 
 func (x *App) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[9]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1200,7 +1371,7 @@ func (x *App) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use App.ProtoReflect.Descriptor instead.
 func (*App) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{9}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *App) GetName() string {
@@ -1243,7 +1414,7 @@ type VersionRef struct {
 
 func (x *VersionRef) Reset() {
 	*x = VersionRef{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1255,7 +1426,7 @@ func (x *VersionRef) String() string {
 func (*VersionRef) ProtoMessage() {}
 
 func (x *VersionRef) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[10]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1268,7 +1439,7 @@ func (x *VersionRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRef.ProtoReflect.Descriptor instead.
 func (*VersionRef) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{10}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *VersionRef) GetApp() string {
@@ -1309,7 +1480,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1321,7 +1492,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[11]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1334,7 +1505,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{11}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Place) GetNode() string {
@@ -1379,7 +1550,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1391,7 +1562,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[12]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1404,7 +1575,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{12}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Assignment) GetVersion() *VersionRef {
@@ -1456,7 +1627,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1468,7 +1639,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[13]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1481,7 +1652,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{13}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Token) GetId() string {
@@ -1570,19 +1741,21 @@ type Usage struct {
 	Errors      uint64                 `protobuf:"varint,4,opt,name=errors,proto3" json:"errors,omitempty"`
 	BilledMs    uint64                 `protobuf:"varint,5,opt,name=billed_ms,json=billedMs,proto3" json:"billed_ms,omitempty"`
 	// Memory limit times billed time.
-	MemoryMibMs   uint64 `protobuf:"varint,6,opt,name=memory_mib_ms,json=memoryMibMs,proto3" json:"memory_mib_ms,omitempty"`
-	CpuMs         uint64 `protobuf:"varint,7,opt,name=cpu_ms,json=cpuMs,proto3" json:"cpu_ms,omitempty"`
-	BytesIn       uint64 `protobuf:"varint,8,opt,name=bytes_in,json=bytesIn,proto3" json:"bytes_in,omitempty"`
-	BytesOut      uint64 `protobuf:"varint,9,opt,name=bytes_out,json=bytesOut,proto3" json:"bytes_out,omitempty"`
-	ColdStarts    uint64 `protobuf:"varint,10,opt,name=cold_starts,json=coldStarts,proto3" json:"cold_starts,omitempty"`
-	ColdMs        uint64 `protobuf:"varint,11,opt,name=cold_ms,json=coldMs,proto3" json:"cold_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	MemoryMibMs     uint64 `protobuf:"varint,6,opt,name=memory_mib_ms,json=memoryMibMs,proto3" json:"memory_mib_ms,omitempty"`
+	CpuMs           uint64 `protobuf:"varint,7,opt,name=cpu_ms,json=cpuMs,proto3" json:"cpu_ms,omitempty"`
+	BytesIn         uint64 `protobuf:"varint,8,opt,name=bytes_in,json=bytesIn,proto3" json:"bytes_in,omitempty"`
+	BytesOut        uint64 `protobuf:"varint,9,opt,name=bytes_out,json=bytesOut,proto3" json:"bytes_out,omitempty"`
+	ColdStarts      uint64 `protobuf:"varint,10,opt,name=cold_starts,json=coldStarts,proto3" json:"cold_starts,omitempty"`
+	ColdMs          uint64 `protobuf:"varint,11,opt,name=cold_ms,json=coldMs,proto3" json:"cold_ms,omitempty"`
+	NetworkBytesIn  uint64 `protobuf:"varint,60,opt,name=network_bytes_in,json=networkBytesIn,proto3" json:"network_bytes_in,omitempty"`
+	NetworkBytesOut uint64 `protobuf:"varint,61,opt,name=network_bytes_out,json=networkBytesOut,proto3" json:"network_bytes_out,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1594,7 +1767,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[14]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1607,7 +1780,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{14}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Usage) GetApp() string {
@@ -1687,6 +1860,20 @@ func (x *Usage) GetColdMs() uint64 {
 	return 0
 }
 
+func (x *Usage) GetNetworkBytesIn() uint64 {
+	if x != nil {
+		return x.NetworkBytesIn
+	}
+	return 0
+}
+
+func (x *Usage) GetNetworkBytesOut() uint64 {
+	if x != nil {
+		return x.NetworkBytesOut
+	}
+	return 0
+}
+
 // Reservation divides a function's reserved concurrency into per-node shares.
 type Reservation struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -1703,7 +1890,7 @@ type Reservation struct {
 
 func (x *Reservation) Reset() {
 	*x = Reservation{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1715,7 +1902,7 @@ func (x *Reservation) String() string {
 func (*Reservation) ProtoMessage() {}
 
 func (x *Reservation) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[15]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1728,7 +1915,7 @@ func (x *Reservation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reservation.ProtoReflect.Descriptor instead.
 func (*Reservation) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{15}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Reservation) GetApp() string {
@@ -1775,7 +1962,7 @@ type ReservedPlace struct {
 
 func (x *ReservedPlace) Reset() {
 	*x = ReservedPlace{}
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1787,7 +1974,7 @@ func (x *ReservedPlace) String() string {
 func (*ReservedPlace) ProtoMessage() {}
 
 func (x *ReservedPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_model_proto_msgTypes[16]
+	mi := &file_cluster_clusterpb_model_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1800,7 +1987,7 @@ func (x *ReservedPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReservedPlace.ProtoReflect.Descriptor instead.
 func (*ReservedPlace) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{16}
+	return file_cluster_clusterpb_model_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReservedPlace) GetNode() string {
@@ -1835,7 +2022,7 @@ var File_cluster_clusterpb_model_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\n" +
-	"\x1dcluster/clusterpb/model.proto\x12\x10covey.cluster.v1\"\xbf\x04\n" +
+	"\x1dcluster/clusterpb/model.proto\x12\x10covey.cluster.v1\"\x96\x05\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -1854,15 +2041,21 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\bdraining\x18\r \x01(\bR\bdraining\x12#\n" +
 	"\rfeature_level\x18\x0e \x01(\rR\ffeatureLevel\x12$\n" +
 	"\x0ejoined_unix_ms\x18\x0f \x01(\x03R\fjoinedUnixMs\x12<\n" +
-	"\x06labels\x18\x10 \x03(\v2$.covey.cluster.v1.Member.LabelsEntryR\x06labels\x1a9\n" +
+	"\x06labels\x18\x10 \x03(\v2$.covey.cluster.v1.Member.LabelsEntryR\x06labels\x127\n" +
+	"\anetwork\x18< \x01(\x0e2\x1d.covey.cluster.v1.NetworkModeR\anetwork\x12\x1c\n" +
+	"\taddresses\x18= \x03(\tR\taddresses\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"Z\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\\\n" +
+	"\fNetworkRules\x12\x18\n" +
+	"\adefault\x18\x01 \x03(\tR\adefault\x12\x18\n" +
+	"\aceiling\x18\x02 \x03(\tR\aceiling\x12\x18\n" +
+	"\aprivate\x18\x03 \x03(\tR\aprivate\"Z\n" +
 	"\bArtifact\x12\x0e\n" +
 	"\x02os\x18\x01 \x01(\tR\x02os\x12\x12\n" +
 	"\x04arch\x18\x02 \x01(\tR\x04arch\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12\x12\n" +
-	"\x04size\x18\x04 \x01(\x04R\x04size\"\x95\b\n" +
+	"\x04size\x18\x04 \x01(\x04R\x04size\"\x8a\t\n" +
 	"\rVersionConfig\x12\x18\n" +
 	"\aruntime\x18\x01 \x01(\tR\aruntime\x12\x18\n" +
 	"\ahandler\x18\x02 \x01(\tR\ahandler\x12!\n" +
@@ -1890,7 +2083,10 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\vprovisioned\x18\x12 \x03(\v2\x1b.covey.cluster.v1.ProvisionR\vprovisioned\x12*\n" +
 	"\x04rate\x18\x13 \x01(\v2\x16.covey.cluster.v1.RateR\x04rate\x12V\n" +
 	"\rnode_selector\x18\x14 \x03(\v21.covey.cluster.v1.VersionConfig.NodeSelectorEntryR\fnodeSelector\x12\x1a\n" +
-	"\baffinity\x18\x15 \x01(\bR\baffinity\x1a6\n" +
+	"\baffinity\x18\x15 \x01(\bR\baffinity\x12\x18\n" +
+	"\anetwork\x18< \x03(\tR\anetwork\x12*\n" +
+	"\x11deployed_by_admin\x18= \x01(\bR\x0fdeployedByAdmin\x12-\n" +
+	"\x12network_restricted\x18> \x01(\bR\x11networkRestricted\x1a6\n" +
 	"\bEnvEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
@@ -1932,7 +2128,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\aaliases\x18\x04 \x03(\v2\x17.covey.cluster.v1.AliasR\aaliases\x12&\n" +
 	"\x0fcreated_unix_ms\x18\x05 \x01(\x03R\rcreatedUnixMs\x12&\n" +
 	"\x0fupdated_unix_ms\x18\x06 \x01(\x03R\rupdatedUnixMs\x12!\n" +
-	"\flast_version\x18\a \x01(\x04R\vlastVersion\"\x9a\x02\n" +
+	"\flast_version\x18\a \x01(\x04R\vlastVersion\"\xd4\x02\n" +
 	"\x06Limits\x12\x1c\n" +
 	"\tfunctions\x18\x01 \x01(\rR\tfunctions\x12!\n" +
 	"\fmemory_bytes\x18\x02 \x01(\x04R\vmemoryBytes\x12\x1d\n" +
@@ -1943,7 +2139,8 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\vconcurrency\x18\x06 \x01(\rR\vconcurrency\x12\x1d\n" +
 	"\n" +
 	"body_bytes\x18\a \x01(\x04R\tbodyBytes\x12#\n" +
-	"\rstorage_bytes\x18\b \x01(\x04R\fstorageBytes\"\x91\x01\n" +
+	"\rstorage_bytes\x18\b \x01(\x04R\fstorageBytes\x128\n" +
+	"\anetwork\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesR\anetwork\"\x91\x01\n" +
 	"\x03App\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x120\n" +
 	"\x06limits\x18\x02 \x01(\v2\x18.covey.cluster.v1.LimitsR\x06limits\x12&\n" +
@@ -1978,7 +2175,7 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\x04uses\x18\t \x01(\rR\x04uses\x12\x17\n" +
 	"\aused_by\x18\n" +
 	" \x03(\tR\x06usedBy\x12\x16\n" +
-	"\x06sealed\x18\v \x01(\fR\x06sealed\"\xb9\x02\n" +
+	"\x06sealed\x18\v \x01(\fR\x06sealed\"\x8f\x03\n" +
 	"\x05Usage\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12 \n" +
@@ -1992,7 +2189,9 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\vcold_starts\x18\n" +
 	" \x01(\x04R\n" +
 	"coldStarts\x12\x17\n" +
-	"\acold_ms\x18\v \x01(\x04R\x06coldMs\"\x93\x01\n" +
+	"\acold_ms\x18\v \x01(\x04R\x06coldMs\x12(\n" +
+	"\x10network_bytes_in\x18< \x01(\x04R\x0enetworkBytesIn\x12*\n" +
+	"\x11network_bytes_out\x18= \x01(\x04R\x0fnetworkBytesOut\"\x93\x01\n" +
 	"\vReservation\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x127\n" +
@@ -2009,7 +2208,11 @@ const file_cluster_clusterpb_model_proto_rawDesc = "" +
 	"\rROLE_OBSERVER\x10\x01\x12\x10\n" +
 	"\fROLE_STANDBY\x10\x02\x12\x0e\n" +
 	"\n" +
-	"ROLE_VOTER\x10\x03*k\n" +
+	"ROLE_VOTER\x10\x03*e\n" +
+	"\vNetworkMode\x12\x19\n" +
+	"\x15NETWORK_MODE_ENFORCED\x10\x00\x12\x1d\n" +
+	"\x19NETWORK_MODE_UNRESTRICTED\x10\x01\x12\x1c\n" +
+	"\x18NETWORK_MODE_UNAVAILABLE\x10\x02*k\n" +
 	"\tTokenKind\x12\x1a\n" +
 	"\x16TOKEN_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eTOKEN_KIND_API\x10\x01\x12\x13\n" +
@@ -2035,57 +2238,61 @@ func file_cluster_clusterpb_model_proto_rawDescGZIP() []byte {
 	return file_cluster_clusterpb_model_proto_rawDescData
 }
 
-var file_cluster_clusterpb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_cluster_clusterpb_model_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_cluster_clusterpb_model_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_cluster_clusterpb_model_proto_goTypes = []any{
 	(Role)(0),             // 0: covey.cluster.v1.Role
-	(TokenKind)(0),        // 1: covey.cluster.v1.TokenKind
-	(Scope)(0),            // 2: covey.cluster.v1.Scope
-	(*Member)(nil),        // 3: covey.cluster.v1.Member
-	(*Artifact)(nil),      // 4: covey.cluster.v1.Artifact
-	(*VersionConfig)(nil), // 5: covey.cluster.v1.VersionConfig
-	(*Provision)(nil),     // 6: covey.cluster.v1.Provision
-	(*Rate)(nil),          // 7: covey.cluster.v1.Rate
-	(*Version)(nil),       // 8: covey.cluster.v1.Version
-	(*Alias)(nil),         // 9: covey.cluster.v1.Alias
-	(*Function)(nil),      // 10: covey.cluster.v1.Function
-	(*Limits)(nil),        // 11: covey.cluster.v1.Limits
-	(*App)(nil),           // 12: covey.cluster.v1.App
-	(*VersionRef)(nil),    // 13: covey.cluster.v1.VersionRef
-	(*Place)(nil),         // 14: covey.cluster.v1.Place
-	(*Assignment)(nil),    // 15: covey.cluster.v1.Assignment
-	(*Token)(nil),         // 16: covey.cluster.v1.Token
-	(*Usage)(nil),         // 17: covey.cluster.v1.Usage
-	(*Reservation)(nil),   // 18: covey.cluster.v1.Reservation
-	(*ReservedPlace)(nil), // 19: covey.cluster.v1.ReservedPlace
-	nil,                   // 20: covey.cluster.v1.Member.LabelsEntry
-	nil,                   // 21: covey.cluster.v1.VersionConfig.EnvEntry
-	nil,                   // 22: covey.cluster.v1.VersionConfig.LabelsEntry
-	nil,                   // 23: covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	(NetworkMode)(0),      // 1: covey.cluster.v1.NetworkMode
+	(TokenKind)(0),        // 2: covey.cluster.v1.TokenKind
+	(Scope)(0),            // 3: covey.cluster.v1.Scope
+	(*Member)(nil),        // 4: covey.cluster.v1.Member
+	(*NetworkRules)(nil),  // 5: covey.cluster.v1.NetworkRules
+	(*Artifact)(nil),      // 6: covey.cluster.v1.Artifact
+	(*VersionConfig)(nil), // 7: covey.cluster.v1.VersionConfig
+	(*Provision)(nil),     // 8: covey.cluster.v1.Provision
+	(*Rate)(nil),          // 9: covey.cluster.v1.Rate
+	(*Version)(nil),       // 10: covey.cluster.v1.Version
+	(*Alias)(nil),         // 11: covey.cluster.v1.Alias
+	(*Function)(nil),      // 12: covey.cluster.v1.Function
+	(*Limits)(nil),        // 13: covey.cluster.v1.Limits
+	(*App)(nil),           // 14: covey.cluster.v1.App
+	(*VersionRef)(nil),    // 15: covey.cluster.v1.VersionRef
+	(*Place)(nil),         // 16: covey.cluster.v1.Place
+	(*Assignment)(nil),    // 17: covey.cluster.v1.Assignment
+	(*Token)(nil),         // 18: covey.cluster.v1.Token
+	(*Usage)(nil),         // 19: covey.cluster.v1.Usage
+	(*Reservation)(nil),   // 20: covey.cluster.v1.Reservation
+	(*ReservedPlace)(nil), // 21: covey.cluster.v1.ReservedPlace
+	nil,                   // 22: covey.cluster.v1.Member.LabelsEntry
+	nil,                   // 23: covey.cluster.v1.VersionConfig.EnvEntry
+	nil,                   // 24: covey.cluster.v1.VersionConfig.LabelsEntry
+	nil,                   // 25: covey.cluster.v1.VersionConfig.NodeSelectorEntry
 }
 var file_cluster_clusterpb_model_proto_depIdxs = []int32{
 	0,  // 0: covey.cluster.v1.Member.role:type_name -> covey.cluster.v1.Role
-	20, // 1: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
-	21, // 2: covey.cluster.v1.VersionConfig.env:type_name -> covey.cluster.v1.VersionConfig.EnvEntry
-	22, // 3: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
-	4,  // 4: covey.cluster.v1.VersionConfig.artifacts:type_name -> covey.cluster.v1.Artifact
-	6,  // 5: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision
-	7,  // 6: covey.cluster.v1.VersionConfig.rate:type_name -> covey.cluster.v1.Rate
-	23, // 7: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
-	5,  // 8: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
-	8,  // 9: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
-	9,  // 10: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias
-	11, // 11: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
-	13, // 12: covey.cluster.v1.Assignment.version:type_name -> covey.cluster.v1.VersionRef
-	14, // 13: covey.cluster.v1.Assignment.places:type_name -> covey.cluster.v1.Place
-	1,  // 14: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
-	2,  // 15: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
-	19, // 16: covey.cluster.v1.Reservation.places:type_name -> covey.cluster.v1.ReservedPlace
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	22, // 1: covey.cluster.v1.Member.labels:type_name -> covey.cluster.v1.Member.LabelsEntry
+	1,  // 2: covey.cluster.v1.Member.network:type_name -> covey.cluster.v1.NetworkMode
+	23, // 3: covey.cluster.v1.VersionConfig.env:type_name -> covey.cluster.v1.VersionConfig.EnvEntry
+	24, // 4: covey.cluster.v1.VersionConfig.labels:type_name -> covey.cluster.v1.VersionConfig.LabelsEntry
+	6,  // 5: covey.cluster.v1.VersionConfig.artifacts:type_name -> covey.cluster.v1.Artifact
+	8,  // 6: covey.cluster.v1.VersionConfig.provisioned:type_name -> covey.cluster.v1.Provision
+	9,  // 7: covey.cluster.v1.VersionConfig.rate:type_name -> covey.cluster.v1.Rate
+	25, // 8: covey.cluster.v1.VersionConfig.node_selector:type_name -> covey.cluster.v1.VersionConfig.NodeSelectorEntry
+	7,  // 9: covey.cluster.v1.Version.config:type_name -> covey.cluster.v1.VersionConfig
+	10, // 10: covey.cluster.v1.Function.versions:type_name -> covey.cluster.v1.Version
+	11, // 11: covey.cluster.v1.Function.aliases:type_name -> covey.cluster.v1.Alias
+	5,  // 12: covey.cluster.v1.Limits.network:type_name -> covey.cluster.v1.NetworkRules
+	13, // 13: covey.cluster.v1.App.limits:type_name -> covey.cluster.v1.Limits
+	15, // 14: covey.cluster.v1.Assignment.version:type_name -> covey.cluster.v1.VersionRef
+	16, // 15: covey.cluster.v1.Assignment.places:type_name -> covey.cluster.v1.Place
+	2,  // 16: covey.cluster.v1.Token.kind:type_name -> covey.cluster.v1.TokenKind
+	3,  // 17: covey.cluster.v1.Token.scopes:type_name -> covey.cluster.v1.Scope
+	21, // 18: covey.cluster.v1.Reservation.places:type_name -> covey.cluster.v1.ReservedPlace
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_model_proto_init() }
@@ -2093,14 +2300,14 @@ func file_cluster_clusterpb_model_proto_init() {
 	if File_cluster_clusterpb_model_proto != nil {
 		return
 	}
-	file_cluster_clusterpb_model_proto_msgTypes[2].OneofWrappers = []any{}
+	file_cluster_clusterpb_model_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_model_proto_rawDesc), len(file_cluster_clusterpb_model_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   21,
+			NumEnums:      4,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -358,7 +358,8 @@ type SnapshotHeader struct {
 	Index        uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
 	TimeUnixMs   int64  `protobuf:"varint,5,opt,name=time_unix_ms,json=timeUnixMs,proto3" json:"time_unix_ms,omitempty"`
 	// See BootstrapEvents. Empty until a node is chosen.
-	EventsBootstrapNode string `protobuf:"bytes,6,opt,name=events_bootstrap_node,json=eventsBootstrapNode,proto3" json:"events_bootstrap_node,omitempty"`
+	EventsBootstrapNode string        `protobuf:"bytes,6,opt,name=events_bootstrap_node,json=eventsBootstrapNode,proto3" json:"events_bootstrap_node,omitempty"`
+	Network             *NetworkRules `protobuf:"bytes,60,opt,name=network,proto3" json:"network,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -433,6 +434,13 @@ func (x *SnapshotHeader) GetEventsBootstrapNode() string {
 		return x.EventsBootstrapNode
 	}
 	return ""
+}
+
+func (x *SnapshotHeader) GetNetwork() *NetworkRules {
+	if x != nil {
+		return x.Network
+	}
+	return nil
 }
 
 // SnapshotTrailer ends a stream, so that readers can detect truncation.
@@ -824,7 +832,7 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\atrailer\x18\x0f \x01(\v2!.covey.cluster.v1.SnapshotTrailerH\x00R\atrailer\x122\n" +
 	"\x06domain\x18P \x01(\v2\x18.covey.cluster.v1.DomainH\x00R\x06domain\x122\n" +
 	"\x06sealed\x18Q \x01(\v2\x18.covey.cluster.v1.SealedH\x00R\x06sealedB\b\n" +
-	"\x06record\"\xd8\x01\n" +
+	"\x06record\"\x92\x02\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12#\n" +
 	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\x12\x1d\n" +
@@ -833,7 +841,8 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12 \n" +
 	"\ftime_unix_ms\x18\x05 \x01(\x03R\n" +
 	"timeUnixMs\x122\n" +
-	"\x15events_bootstrap_node\x18\x06 \x01(\tR\x13eventsBootstrapNode\"C\n" +
+	"\x15events_bootstrap_node\x18\x06 \x01(\tR\x13eventsBootstrapNode\x128\n" +
+	"\anetwork\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesR\anetwork\"C\n" +
 	"\x0fSnapshotTrailer\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\"[\n" +
@@ -891,8 +900,9 @@ var file_cluster_clusterpb_snapshot_proto_goTypes = []any{
 	(*Trigger)(nil),         // 15: covey.cluster.v1.Trigger
 	(*Domain)(nil),          // 16: covey.cluster.v1.Domain
 	(*Sealed)(nil),          // 17: covey.cluster.v1.Sealed
-	(*Usage)(nil),           // 18: covey.cluster.v1.Usage
-	(*Result)(nil),          // 19: covey.cluster.v1.Result
+	(*NetworkRules)(nil),    // 18: covey.cluster.v1.NetworkRules
+	(*Usage)(nil),           // 19: covey.cluster.v1.Usage
+	(*Result)(nil),          // 20: covey.cluster.v1.Result
 }
 var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	1,  // 0: covey.cluster.v1.SnapshotRecord.header:type_name -> covey.cluster.v1.SnapshotHeader
@@ -912,13 +922,14 @@ var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	2,  // 14: covey.cluster.v1.SnapshotRecord.trailer:type_name -> covey.cluster.v1.SnapshotTrailer
 	16, // 15: covey.cluster.v1.SnapshotRecord.domain:type_name -> covey.cluster.v1.Domain
 	17, // 16: covey.cluster.v1.SnapshotRecord.sealed:type_name -> covey.cluster.v1.Sealed
-	18, // 17: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
-	19, // 18: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
-	19, // [19:19] is the sub-list for method output_type
-	19, // [19:19] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	18, // 17: covey.cluster.v1.SnapshotHeader.network:type_name -> covey.cluster.v1.NetworkRules
+	19, // 18: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
+	20, // 19: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_snapshot_proto_init() }

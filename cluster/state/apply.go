@@ -123,6 +123,8 @@ func (d txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refus
 		return d.useJoinToken(op.UseJoinToken)
 	case *clusterpb.Command_PutLimits:
 		return d.putLimits(op.PutLimits)
+	case *clusterpb.Command_PutNetworkRules:
+		return d.putNetworkRules(op.PutNetworkRules)
 	case *clusterpb.Command_RecordUsage:
 		return d.recordUsage(op.RecordUsage, res)
 	case *clusterpb.Command_RaiseFeatureLevel:
@@ -201,7 +203,7 @@ func (d txn) putLimits(op *clusterpb.PutLimits) *clusterpb.Refusal {
 		app.Limits = &clusterpb.Limits{}
 	}
 	d.setApp(&app)
-	return nil
+	return d.applyNetworkRules(name, app.Limits.GetNetwork())
 }
 
 // setApp stores an app, or deletes it if it has neither functions nor limits.

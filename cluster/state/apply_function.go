@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -27,14 +28,15 @@ func (d txn) deploy(op *clusterpb.Deploy, res *clusterpb.Result) *clusterpb.Refu
 	}
 	key := FunctionKey{App: AppName(op.GetApp()), Name: FunctionName(op.GetName())}
 	f, fresh := d.functionToDeploy(key)
-	if refusal := d.checkDeploy(op, f, fresh); refusal != nil {
+	cfg := d.WithNetworkRules(key.App, op.GetConfig())
+	if refusal := cmp.Or(d.checkNetwork(key.App, cfg), d.checkDeploy(op, cfg, f, fresh)); refusal != nil {
 		return refusal
 	}
 
 	f.LastVersion++
 	f.Updated = d.Time()
 	v := newVersion(key, &clusterpb.Version{
-		Number: uint64(f.LastVersion), Config: op.GetConfig(), CreatedUnixMs: d.timeMs,
+		Number: uint64(f.LastVersion), Config: cfg, CreatedUnixMs: d.timeMs,
 	})
 	f.Versions = append(f.Versions, v)
 	res.Version = uint64(f.LastVersion)
@@ -68,8 +70,7 @@ func (d txn) functionToDeploy(key FunctionKey) (f *Function, fresh bool) {
 
 // checkDeploy runs the checks that depend on the state: the expected version, the
 // limits, and that a member can run the code.
-func (d txn) checkDeploy(op *clusterpb.Deploy, f *Function, fresh bool) *clusterpb.Refusal {
-	cfg := op.GetConfig()
+func (d txn) checkDeploy(op *clusterpb.Deploy, cfg *clusterpb.VersionConfig, f *Function, fresh bool) *clusterpb.Refusal {
 	if want := op.GetExpectedVersion(); want != 0 && want != uint64(f.LastVersion) {
 		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_CONFLICT,
 			"%s is at version %d, not %d: someone else deployed", f.Key(), f.LastVersion, want)

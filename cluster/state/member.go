@@ -26,6 +26,10 @@ type Member struct {
 	Runtimes []string
 	// SandboxLevel is the level that the node detected at its last start.
 	SandboxLevel int
+	// Network says whether the node enforces network rules.
+	Network clusterpb.NetworkMode
+	// Addresses lists the machine's IP addresses. Read-only.
+	Addresses []string
 	// Labels are set by the operator. Read-only.
 	Labels map[string]string
 	// Role is the node's role in the control group, as recorded by SetRole.
@@ -45,11 +49,11 @@ type Tombstone struct {
 	Removed time.Time
 }
 
-// Eligible reports whether the node has the runtime, sandbox level, labels and platform
-// that cfg requires. It ignores draining and reachability.
+// Eligible reports whether the node has the runtime, sandbox level, network, labels and
+// platform that cfg requires. It ignores draining and reachability.
 func (m *Member) Eligible(cfg *clusterpb.VersionConfig) bool {
 	return slices.Contains(m.Runtimes, cfg.GetRuntime()) &&
-		m.SandboxLevel >= int(cfg.GetMinSandbox()) &&
+		m.SandboxLevel >= int(cfg.GetMinSandbox()) && m.ServesNetwork(cfg) &&
 		m.Artifact(cfg) != nil && m.matchesSelector(cfg)
 }
 
@@ -97,7 +101,7 @@ func memberFromPB(p *clusterpb.Member) *Member {
 		ID: NodeID(p.GetId()), Name: p.GetName(),
 		APIAddress: p.GetApiAddress(), PeerAddress: p.GetPeerAddress(), GossipAddress: p.GetGossipAddress(),
 		OS: p.GetOs(), Arch: p.GetArch(), CPUs: int(p.GetCpus()), MemoryBytes: p.GetMemoryBytes(),
-		Runtimes: p.GetRuntimes(), SandboxLevel: int(p.GetSandboxLevel()),
+		Runtimes: p.GetRuntimes(), SandboxLevel: int(p.GetSandboxLevel()), Network: p.GetNetwork(), Addresses: p.GetAddresses(),
 		Role: p.GetRole(), Draining: p.GetDraining(), FeatureLevel: p.GetFeatureLevel(),
 		Labels: p.GetLabels(), Joined: fromMillis(p.GetJoinedUnixMs()),
 	}
@@ -108,7 +112,7 @@ func (m *Member) toPB() *clusterpb.Member {
 		Id: string(m.ID), Name: m.Name,
 		ApiAddress: m.APIAddress, PeerAddress: m.PeerAddress, GossipAddress: m.GossipAddress,
 		Os: m.OS, Arch: m.Arch, Cpus: uint32(m.CPUs), MemoryBytes: m.MemoryBytes,
-		Runtimes: m.Runtimes, SandboxLevel: uint32(m.SandboxLevel),
+		Runtimes: m.Runtimes, SandboxLevel: uint32(m.SandboxLevel), Network: m.Network, Addresses: m.Addresses,
 		Role: m.Role, Draining: m.Draining, FeatureLevel: m.FeatureLevel, JoinedUnixMs: millis(m.Joined),
 		Labels: m.Labels,
 	}
@@ -206,7 +210,8 @@ func checkMember(m *clusterpb.Member) error {
 	for _, r := range m.GetRuntimes() {
 		p.check(isWord(r, maxName), "runtimes: %q is not a valid runtime name", clip(r))
 	}
-	for _, a := range []string{m.GetApiAddress(), m.GetPeerAddress(), m.GetGossipAddress(), m.GetOs(), m.GetArch()} {
+	p.check(len(m.GetAddresses()) <= MaxNodeAddresses, "addresses: %d, at most %d are allowed", len(m.GetAddresses()), MaxNodeAddresses)
+	for _, a := range append([]string{m.GetApiAddress(), m.GetPeerAddress(), m.GetGossipAddress(), m.GetOs(), m.GetArch()}, m.GetAddresses()...) {
 		p.check(len(a) <= 300, "an address or platform has %d bytes, at most 300 are allowed", len(a))
 	}
 	p.check(m.GetCpus() <= 1<<20, "cpus is %d, at most %d are allowed", m.GetCpus(), 1<<20)

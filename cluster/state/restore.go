@@ -45,7 +45,7 @@ func ReadSnapshot(r io.Reader) (*View, error) {
 // the key that decrypts them is not in the backup.
 func (v *View) ForNewCluster(id ClusterID) *View {
 	next := newView()
-	next.timeMs, next.clusterID, next.level = v.timeMs, id, v.level
+	next.timeMs, next.clusterID, next.level, next.network = v.timeMs, id, v.level, v.network
 	next.apps, next.functions, next.retired, next.usage = v.apps, v.functions, v.retired, v.usage
 	next.sources, next.triggers, next.bound = v.sources, v.triggers, v.bound
 	for d := range v.Domains() {
@@ -85,7 +85,7 @@ func (d *snapshotReader) read() (*View, error) {
 	v := newView()
 	v.index, v.timeMs = Index(head.GetIndex()), max(0, head.GetTimeUnixMs())
 	v.clusterID, v.level = ClusterID(head.GetClusterId()), head.GetFeatureLevel()
-	v.eventsBootstrapNode = NodeID(head.GetEventsBootstrapNode())
+	v.eventsBootstrapNode, v.network = NodeID(head.GetEventsBootstrapNode()), head.GetNetwork()
 	if err := unknownIn(rec); err != nil {
 		return nil, err
 	}

@@ -179,14 +179,16 @@ func (d txn) ageUsage() {
 func sumUsage(a, b *clusterpb.Usage) *clusterpb.Usage {
 	return &clusterpb.Usage{
 		App: a.GetApp(), Function: a.GetFunction(),
-		Invocations: a.GetInvocations() + b.GetInvocations(),
-		Errors:      a.GetErrors() + b.GetErrors(),
-		BilledMs:    a.GetBilledMs() + b.GetBilledMs(),
-		MemoryMibMs: a.GetMemoryMibMs() + b.GetMemoryMibMs(),
-		CpuMs:       a.GetCpuMs() + b.GetCpuMs(),
-		BytesIn:     a.GetBytesIn() + b.GetBytesIn(),
-		BytesOut:    a.GetBytesOut() + b.GetBytesOut(),
-		ColdStarts:  a.GetColdStarts() + b.GetColdStarts(),
-		ColdMs:      a.GetColdMs() + b.GetColdMs(),
+		Invocations:     a.GetInvocations() + b.GetInvocations(),
+		Errors:          a.GetErrors() + b.GetErrors(),
+		BilledMs:        a.GetBilledMs() + b.GetBilledMs(),
+		MemoryMibMs:     a.GetMemoryMibMs() + b.GetMemoryMibMs(),
+		CpuMs:           a.GetCpuMs() + b.GetCpuMs(),
+		BytesIn:         a.GetBytesIn() + b.GetBytesIn(),
+		BytesOut:        a.GetBytesOut() + b.GetBytesOut(),
+		NetworkBytesIn:  a.GetNetworkBytesIn() + b.GetNetworkBytesIn(),
+		NetworkBytesOut: a.GetNetworkBytesOut() + b.GetNetworkBytesOut(),
+		ColdStarts:      a.GetColdStarts() + b.GetColdStarts(),
+		ColdMs:          a.GetColdMs() + b.GetColdMs(),
 	}
 }

@@ -109,6 +109,7 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	p.duration("start-timeout", cfg.GetStartTimeoutMs(), maxStart)
 	p.guarantees(cfg)
 	p.nodeLabels("node_selector", cfg.GetNodeSelector())
+	p.network("--network", cfg.GetNetwork())
 	p.env(cfg.GetEnv())
 	p.labels(cfg.GetLabels())
 	p.artifacts(cfg.GetArtifacts())

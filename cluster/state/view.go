@@ -22,6 +22,7 @@ type View struct {
 	level       uint32
 	// eventsBootstrapNode is empty until a node is chosen.
 	eventsBootstrapNode NodeID
+	network             *clusterpb.NetworkRules
 
 	// Each table is a persistent tree. An insert copies one path and shares the rest
 	// with earlier views.

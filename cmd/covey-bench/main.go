@@ -17,6 +17,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
 // options holds the command-line flags.
@@ -60,6 +62,10 @@ func (o options) plan() plan {
 }
 
 func main() {
+	if os.Getenv("COVEY_FUNCTION") == dialerFunction {
+		covey.ServeJSON(measureDials)
+		return
+	}
 	if err := run(os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
@@ -123,6 +129,7 @@ func measure(ctx context.Context, o options) (err error) {
 		{"cold starts", b.colds},
 		{"burst of starts", b.burst},
 		{"idle", b.idle},
+		{"network", b.outbound},
 		{"runtimes", b.runtimes},
 		{"grpc plugin", b.grpcPlugin},
 		{"events", b.events},

@@ -135,7 +135,7 @@ func (c *nodes) start(ctx context.Context, m *member, args ...string) error {
 	}
 	defer log.Close()
 	cmd := exec.Command(c.covey, append([]string{
-		"start", "--name", m.name, "--data-dir", m.dir, "--advertise", "127.0.0.1", "--log-level", "warn",
+		"start", "--unrestricted-network", "--name", m.name, "--data-dir", m.dir, "--advertise", "127.0.0.1", "--log-level", "warn",
 		"--shutdown-delay", "0",
 		"--api", m.api, "--peer", m.peer, "--gossip", m.gossip,
 	}, args...)...)

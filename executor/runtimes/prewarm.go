@@ -61,15 +61,32 @@ func startRuntime(ctx context.Context, box *sandbox.Sandbox, rt *Runtime, name s
 	if rt.Files != "" {
 		paths = append(paths, rt.Files)
 	}
+	env := append(plugins.Environment(), "LANG=C.UTF-8")
+	for name, value := range DefaultEnvironment() {
+		env = append(env, name+"="+value)
+	}
 	b.process, err = box.Start(ctx, sandbox.Spec{
 		Instance: name, Code: rt.Program, Path: rt.Path, Args: rt.Args,
-		Env: append(plugins.Environment(), "PATH=/usr/local/bin:/usr/bin:/bin", "LANG=C.UTF-8"), DirEnv: plugins.SocketDirKey,
+		Env: env, DirEnv: plugins.SocketDirKey,
 		Files: theirs[:1], Stdout: theirs[1], Stderr: theirs[2], ReadPaths: paths, ReadProc: rt.Native,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("start runtime %s: %w", rt.Name, err)
 	}
 	return b, nil
+}
+
+// DefaultEnvironment returns the variables that a function has unless it sets them itself.
+func DefaultEnvironment() map[string]string {
+	env := map[string]string{"PATH": "/usr/local/bin:/usr/bin:/bin", "USER": "covey", "LOGNAME": "covey"}
+	for _, bundle := range []string{"/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem"} {
+		if _, err := os.Stat(bundle); err == nil {
+			// Node.js and many Python libraries would otherwise trust only their own list.
+			env["SSL_CERT_FILE"], env["REQUESTS_CA_BUNDLE"], env["NODE_OPTIONS"] = bundle, bundle, "--use-openssl-ca"
+			break
+		}
+	}
+	return env
 }
 
 // discard kills the process and closes its descriptors.

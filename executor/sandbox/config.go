@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 
 	"github.com/rs/zerolog"
+
+	"github.com/covey-dev/covey/executor/network"
 )
 
 // Config configures a Sandbox. Start from DefaultConfig.
@@ -37,6 +39,9 @@ type Config struct {
 	// path) pairs. A link dangles if the instance cannot see its target. Links are
 	// ignored without a mount namespace.
 	Links [][2]string
+
+	// Gateway connects instances to the network. Without it they have only loopback.
+	Gateway *network.Gateway
 
 	// Logger receives the detected features and any cleanup errors.
 	Logger zerolog.Logger

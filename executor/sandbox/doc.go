@@ -12,7 +12,7 @@
 //   - sees only its private directory, a private /tmp, read-only system directories and
 //     its own processes, and not the daemon's data or other instances' files, sockets,
 //     memory, environments or descriptors;
-//   - has its own network with only loopback, unless Spec.Network is set;
+//   - has its own network, which it can leave only through Config.Gateway;
 //   - has limits on memory, processes and descriptors;
 //   - is killed entirely when its main process exits, on Kill, or when the daemon dies,
 //     even by SIGKILL.
@@ -21,9 +21,8 @@
 // instances that require more (Spec.MinLevel).
 //
 // The sandbox protects against mistakes, snooping and common exploits. It does not
-// isolate hostile tenants, because all instances share a kernel. It also does not limit
-// the use of the host network, if granted. Without a memory cgroup, the caller must poll
-// Process.Memory to limit memory and files.
+// isolate hostile tenants, because all instances share a kernel. Without a memory
+// cgroup, the caller must poll Process.Memory to limit memory and files.
 //
 // # How a start works
 //
@@ -35,6 +34,7 @@
 //
 //	set death signal         die with the daemon
 //	join cgroup and network  privileged steps come first
+//	send sockets             for the gateway (network.go)
 //	mount /proc, /tmp, Dir
 //	rlimits, non-dumpable    pid 1 cannot be traced
 //	fork ─┬─ pid 1: reap children, report pid 2's exit status, exit

@@ -3,7 +3,6 @@
 package sandbox
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -14,8 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// failureSize is the size of the shim's failure report. Its only other message, the
-// greeting, is shorter.
+// failureSize is the size of the shim's failure report. Its other messages are shorter.
 const failureSize = 16
 
 // run writes the script, forks the shim, and waits for the code to be executed.
@@ -59,10 +57,15 @@ func (s *Sandbox) run(p *Process, pl *plan) error {
 	// Close our copies, so that the wait below returns if the shim dies.
 	pl.close()
 	p.jail.cgroup.closeJoin()
-	if pl.park {
+	if pl.sockets != nil {
+		err = s.connect(p, pair[0], pl)
+	}
+	switch {
+	case err != nil:
+	case pl.park:
 		p.received = len(pl.files)
 		err = p.awaitGreeting(pair[0], pl.script)
-	} else {
+	default:
 		err = p.await(pair[0], pl.script)
 	}
 	s.mu.Lock()
@@ -115,7 +118,7 @@ func (p *Process) await(fd int, script *script) error {
 		}
 	}
 	for {
-		if more, err := p.readMessage(fd, script, unix.MSG_DONTWAIT); err != nil || !more {
+		if more, _, err := p.readMessage(fd, script, unix.MSG_DONTWAIT); err != nil || !more {
 			return err
 		}
 	}
@@ -124,40 +127,30 @@ func (p *Process) await(fd int, script *script) error {
 // errShimDied means that the shim exited without sending a message.
 var errShimDied = errors.New("the shim died before the code was executed")
 
-// readMessage reads the shim's greeting or failure report. It returns false at EOF.
-func (p *Process) readMessage(fd int, script *script, flags int) (more bool, err error) {
+// readMessage reads the shim's sockets, greeting or failure report. It returns false at EOF.
+func (p *Process) readMessage(fd int, script *script, flags int) (more bool, fds []int, err error) {
 	var message [failureSize]byte
-	oob := make([]byte, unix.CmsgSpace(unix.SizeofUcred))
+	var oob [128]byte // credentials and a few descriptors
 	for {
-		n, oobn, _, _, err := unix.Recvmsg(fd, message[:], oob, unix.MSG_CMSG_CLOEXEC|flags)
+		n, oobn, _, _, err := unix.Recvmsg(fd, message[:], oob[:], unix.MSG_CMSG_CLOEXEC|flags)
 		switch {
 		case errors.Is(err, unix.EINTR):
 			continue
+		case errors.Is(err, unix.ECONNRESET) && p.pid == 0:
+			continue // it failed before it waited for the network, and its report follows
 		case err != nil:
-			return false, fmt.Errorf("read from the shim: %w", err)
+			return false, nil, fmt.Errorf("read from the shim: %w", err)
 		case n == failureSize:
-			return false, script.failure(message[:])
+			return false, nil, script.failure(message[:])
 		case n == 0 && p.pid == 0:
-			return false, errShimDied
-		case n > 0:
-			p.pid = senderPid(oob[:oobn])
+			return false, nil, errShimDied
 		}
-		return n > 0, nil
-	}
-}
-
-// senderPid returns the process id in the credentials of a message, 0 if none.
-func senderPid(oob []byte) int {
-	messages, err := unix.ParseSocketControlMessage(oob)
-	if err != nil {
-		return 0
-	}
-	for i := range messages {
-		if messages[i].Header.Type == unix.SCM_CREDENTIALS {
-			return int(int32(binary.NativeEndian.Uint32(messages[i].Data)))
+		pid, fds := parseControl(oob[:oobn])
+		if n > 0 && fds == nil {
+			p.pid = pid
 		}
+		return n > 0, fds, nil
 	}
-	return 0
 }
 
 // fork starts the shim from the launcher thread and stores its pid and pidfd in p.
@@ -227,14 +220,14 @@ func (s *Sandbox) forkAttr(pl *plan, pidFD *int) *syscall.SysProcAttr {
 	}
 	if s.mode.userns {
 		attr.Cloneflags |= unix.CLONE_NEWUSER
-		if !pl.spec.Network {
+		if s.mode.ownNetwork() {
 			attr.Cloneflags |= unix.CLONE_NEWNET
 		}
 		uid, gid := os.Getuid(), os.Getgid()
 		attr.UidMappings = []syscall.SysProcIDMap{{ContainerID: uid, HostID: uid, Size: 1}}
 		attr.GidMappings = []syscall.SysProcIDMap{{ContainerID: gid, HostID: gid, Size: 1}}
 		// A non-root user would otherwise lose its capabilities when it execs the shim.
-		attr.AmbientCaps = []uintptr{unix.CAP_SYS_ADMIN, unix.CAP_NET_ADMIN, unix.CAP_SETPCAP}
+		attr.AmbientCaps = []uintptr{unix.CAP_SYS_ADMIN, unix.CAP_NET_ADMIN, unix.CAP_NET_RAW, unix.CAP_SETPCAP}
 	}
 	if pl.cgroup != nil && pl.cgroup.version == 2 {
 		attr.UseCgroupFD = true

@@ -101,7 +101,9 @@ func TestModesNetworkIsLoopbackOnly(t *testing.T) {
 		if strings.Join(r.Interfaces, " ") != "lo" {
 			t.Errorf("interfaces %v", r.Interfaces)
 		}
-		r = reportOf[spyReport](t, s, "spy", func(spec *Spec) { spec.Args, spec.Network = targets, true })
+		shared := s.mode
+		shared.hostNetwork = true
+		r = reportOf[spyReport](t, newSandbox(t, shared), "spy", func(spec *Spec) { spec.Args = targets })
 		for _, target := range targets[1:] {
 			if r.Attempts[target] != "succeeded" {
 				t.Errorf("with the host's network, %s: %s", target, r.Attempts[target])

@@ -18,6 +18,8 @@ import (
 	"github.com/rs/zerolog"
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/executor/network"
 )
 
 // childVariable makes the test binary run the named entry of childPrograms. The hostile
@@ -53,6 +55,10 @@ func newSandbox(t testing.TB, modes ...mode) *Sandbox {
 	cfg.Logger = zerolog.New(zerolog.NewTestWriter(t)).Level(zerolog.WarnLevel)
 	if len(modes) == 0 {
 		modes = modesFor(os.Geteuid())
+	}
+	var err error
+	if cfg.Gateway, err = network.New(network.Config{}); err != nil {
+		t.Fatal(err)
 	}
 	s, err := newWith(cfg, modes)
 	if err != nil {

@@ -3,6 +3,7 @@
 package sandbox
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
@@ -22,6 +23,8 @@ type mode struct {
 	// namespaces enables the pid, mount, ipc, uts and network namespaces, with the shim
 	// as pid 1.
 	namespaces bool
+	// hostNetwork leaves out the network namespace, where the kernel cannot connect one.
+	hostNetwork bool
 	// template copies a prepared mount namespace instead of building the root on every
 	// start.
 	template bool
@@ -49,6 +52,9 @@ func modesFor(euid int) []mode {
 		{name: "process group"},
 	}
 }
+
+// ownNetwork reports whether each instance has a network namespace.
+func (m mode) ownNetwork() bool { return m.namespaces && !m.hostNetwork }
 
 // level returns the mode's level, given whether network isolation and memory limits are
 // available.
@@ -129,7 +135,7 @@ func (s *Sandbox) warn(format string, args ...any) {
 
 // describe builds and logs the description of the chosen mode.
 func (s *Sandbox) describe(failed []error) {
-	network := s.jailPool.network || s.mode.userns
+	network := s.mode.ownNetwork()
 	memory := s.tree.version != 0
 	d := &s.description
 	d.Level = s.mode.level(network, memory)
@@ -141,7 +147,10 @@ func (s *Sandbox) describe(failed []error) {
 	}
 	if !s.mode.namespaces {
 		s.warn("an instance that escapes its process group is killed only when the daemon restarts")
-		s.warn("functions share the host's network, so any local process can reach the port of a function in HTTP mode")
+	}
+	if !network {
+		s.networkProblem = cmp.Or(s.networkProblem, "this user cannot create namespaces")
+		s.warn("functions share the host's network (%s), so any local process can reach the port of a function in HTTP mode", s.networkProblem)
 	}
 	if !s.mode.namespaces && !s.mode.landlock {
 		s.warn("functions can read the command lines of other processes")

@@ -22,15 +22,17 @@ type rootLayout struct {
 	links [][2]string // symlinks: target, path
 }
 
-// Host paths visible to instances, if they exist. libc needs the /etc files to resolve
-// host names, users and time zones.
+// visibleDirs returns the host directories that instances see, if they exist.
+func visibleDirs() []string {
+	java, _ := filepath.Glob("/etc/java*") // its settings for TLS and name resolution
+	return append(java, "/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/nix/store", "/etc/alternatives",
+		"/etc/ssl", "/etc/pki", "/etc/ca-certificates", "/etc/crypto-policies", "/var/lib/ca-certificates")
+}
+
+// Other host paths visible to instances, if they exist.
 var (
-	visibleDirs = []string{
-		"/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/nix/store",
-		"/etc/ssl", "/etc/pki", "/etc/ca-certificates", "/etc/alternatives",
-	}
 	visibleFiles = []string{
-		"/etc/passwd", "/etc/group", "/etc/hosts", "/etc/resolv.conf", "/etc/nsswitch.conf",
+		"/etc/os-release", "/etc/timezone",
 		"/etc/ld.so.cache", "/etc/localtime", "/etc/services", "/etc/protocols", "/etc/mime.types",
 	}
 	visibleNodes = []string{"/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom"}
@@ -40,11 +42,11 @@ var (
 // includes an empty runDir in which to mount the private directory.
 func hostLayout(runDir string, links [][2]string) rootLayout {
 	var l rootLayout
-	l.mkdir("/proc", "/tmp", "/etc", sharedMemory, TaskDir, CacheDir, OptDir)
+	l.mkdir("/proc", "/tmp", identityDir, sharedMemory, TaskDir, CacheDir, OptDir)
 	if !inTmp(runDir) {
 		l.mkdir(runDir)
 	}
-	for _, dir := range visibleDirs {
+	for _, dir := range visibleDirs() {
 		info, err := os.Lstat(dir)
 		switch {
 		case err != nil:
@@ -67,13 +69,17 @@ func hostLayout(runDir string, links [][2]string) rootLayout {
 			l.nodes = append(l.nodes, node)
 		}
 	}
+	for _, name := range identityFiles {
+		l.links = append(l.links, [2]string{identityDir + "/" + name, "/etc/" + name})
+	}
 	for _, link := range links {
 		l.mkdir(filepath.Dir(link[1]))
 		l.links = append(l.links, link)
 	}
 	l.links = append(l.links,
 		[2]string{"/proc/self/fd", "/dev/fd"}, [2]string{"/proc/self/fd/0", "/dev/stdin"},
-		[2]string{"/proc/self/fd/1", "/dev/stdout"}, [2]string{"/proc/self/fd/2", "/dev/stderr"})
+		[2]string{"/proc/self/fd/1", "/dev/stdout"}, [2]string{"/proc/self/fd/2", "/dev/stderr"},
+		[2]string{"/proc/self/fd/2", "/dev/console"}, [2]string{"/proc/self/mounts", "/etc/mtab"})
 	return l
 }
 
@@ -117,7 +123,7 @@ func (l *rootLayout) bindFiles(s *script, root string) {
 
 // copyFiles is an alternative to bindFiles that creates copies. Every start clones the
 // template's mounts, so having twenty fewer makes it a third faster. The drawback is
-// that changes to files such as resolv.conf need a daemon restart.
+// that changes to files such as localtime need a daemon restart.
 func (l *rootLayout) copyFiles(root string) error {
 	for _, path := range l.files {
 		text, err := os.ReadFile(path)

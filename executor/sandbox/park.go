@@ -17,7 +17,7 @@ import (
 // instance's descriptors. That script renumbers the descriptors and executes the code.
 // A parked shim costs two processes of a few pages each.
 //
-// Instances with custom limits, extra paths or host networking take the slow path,
+// Instances with custom limits or extra paths take the slow path,
 // because they need privileges that a parked shim has dropped.
 
 // parkedFiles is the maximum number of Spec.Files in an exec request.
@@ -30,7 +30,7 @@ var errParkedGone = errors.New("the parked shim is gone")
 // parkable reports whether a parked shim can run spec, whose defaults must be set.
 func parkable(spec *Spec) bool {
 	return spec.Pids == defaultPids && spec.NoFile == defaultNoFile && spec.TmpSize == defaultTmp &&
-		!spec.Network && len(spec.ReadPaths)+len(spec.WritePaths) == 0 && len(spec.Files) <= parkedFiles
+		len(spec.ReadPaths)+len(spec.WritePaths) == 0 && len(spec.Files) <= parkedFiles
 }
 
 // park starts a parked shim. Its Process takes ownership of the jail, even on error.
@@ -59,11 +59,10 @@ func (s *Sandbox) park(b *jail) error {
 
 // awaitGreeting waits until the shim is parked or reports a failure.
 func (p *Process) awaitGreeting(fd int, script *script) error {
-	timeout := unix.NsecToTimeval(setupTimeout.Nanoseconds())
-	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &timeout); err != nil {
-		return os.NewSyscallError("setsockopt", err)
+	if err := setReadTimeout(fd); err != nil {
+		return err
 	}
-	_, err := p.readMessage(fd, script, 0)
+	_, _, err := p.readMessage(fd, script, 0)
 	if errors.Is(err, unix.EAGAIN) {
 		return fmt.Errorf("the shim did not park within %v", setupTimeout)
 	}
@@ -96,6 +95,9 @@ func (s *Sandbox) execParked(p *Process, spec *Spec, probe bool) error {
 		return errParkedGone
 	}
 	defer unix.Close(report)
+	if p.link != nil && spec.Network != nil {
+		p.link.Assign(*spec.Network)
+	}
 	err := p.jail.cgroup.limit(spec.Memory, spec.Pids)
 	var script *script
 	if err == nil {

@@ -26,7 +26,6 @@ func TestParkable(t *testing.T) {
 		{"memory", func(s *Spec) { s.Memory = 1 << 30 }, true},
 		{"some files", func(s *Spec) { s.Files = make([]*os.File, parkedFiles) }, true},
 		{"many files", func(s *Spec) { s.Files = make([]*os.File, parkedFiles+1) }, false},
-		{"network", func(s *Spec) { s.Network = true }, false},
 		{"paths", func(s *Spec) { s.ReadPaths = []string{"/srv"} }, false},
 		{"paths to write", func(s *Spec) { s.WritePaths = []string{"/srv"} }, false},
 		{"processes", func(s *Spec) { s.Pids = 4 }, false},

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/executor/network"
 )
 
 // plan holds the script and descriptors for one start. Security depends on the order of
@@ -25,7 +27,8 @@ type plan struct {
 	probe   bool // exit with 0 instead of executing the code
 	park    bool // wait for an exec request instead; see park.go
 	cgroup  *cgroup
-	network *os.File // namespace to join
+	network *os.File         // namespace to join
+	sockets []network.Socket // to open there for the gateway
 
 	// mountPoints lists the paths to create in the template before the fork. The value
 	// is true for a directory.
@@ -40,9 +43,6 @@ type plan struct {
 	report int
 	exit   int // -1 without a pid namespace
 }
-
-// hostname is what instances see instead of the machine's own.
-const hostname = "covey"
 
 // add passes f to the shim and returns its descriptor number there.
 func (p *plan) add(f *os.File) int {
@@ -97,6 +97,8 @@ func (p *plan) descriptors(null, report, exit *os.File) error {
 func (p *plan) write() error {
 	s := newScript()
 	p.script = s
+	// The daemon may have inherited descriptors, and nextDescriptor must be free.
+	s.sys("close inherited descriptors", unix.SYS_CLOSE_RANGE, nextDescriptor, 1<<32-1, 0)
 	if p.mode.namespaces {
 		p.guard()
 	}
@@ -133,8 +135,11 @@ func (p *plan) namespaces() error {
 	switch {
 	case p.network != nil:
 		s.sys("join network namespace", unix.SYS_SETNS, uintptr(p.add(p.network)), unix.CLONE_NEWNET)
-	case p.mode.userns && !p.spec.Network:
+	case p.mode.userns && p.mode.ownNetwork():
 		p.loopback()
+	}
+	if p.sockets != nil {
+		p.sendSockets()
 	}
 	if p.mode.template {
 		if err := p.attach(); err != nil {
@@ -143,6 +148,7 @@ func (p *plan) namespaces() error {
 	} else {
 		p.buildRoot()
 	}
+	p.writeIdentity()
 	s.sys("set host name", unix.SYS_SETHOSTNAME, s.str(hostname), uintptr(len(hostname)))
 	return nil
 }
@@ -248,6 +254,9 @@ func (p *plan) confineAndExec() error {
 	if p.mode.seccomp {
 		s.filter(p.filter)
 	}
+	if p.sockets != nil {
+		s.sys("wait for the network", unix.SYS_READ, uintptr(p.report), s.words(0), 1)
+	}
 	// The greeting carries the sender's process id, as the daemon sees it.
 	s.sys("greet the daemon", unix.SYS_WRITE, uintptr(p.report), s.str("H"), 1)
 	if p.park {
@@ -290,8 +299,11 @@ func isScript(code *os.File) (bool, error) {
 // landlockRules lists the paths that an instance may access without a mount namespace.
 func (p *plan) landlockRules() landlockRules {
 	r := landlockRules{abi: landlockABI(), isolated: true, write: []string{p.dir}}
-	r.read = append(r.read, visibleDirs...)
+	r.read = append(r.read, visibleDirs()...)
 	r.read = append(r.read, visibleFiles...)
+	for _, name := range identityFiles {
+		r.read = append(r.read, "/etc/"+name)
+	}
 	r.read = append(r.read, "/proc/cpuinfo", "/proc/meminfo", "/proc/stat", "/proc/loadavg", "/proc/uptime", "/proc/sys",
 		"/sys/kernel/mm/transparent_hugepage")
 	if p.spec.ReadProc {
@@ -334,7 +346,7 @@ func (p *plan) environment(marker string) {
 		}
 		p.env = append(p.env, "TMPDIR="+tmp)
 	}
-	if !p.mode.namespaces {
+	if !p.mode.ownNetwork() {
 		p.env = append(p.env, marker)
 	}
 }

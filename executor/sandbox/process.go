@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/executor/network"
 )
 
 // Process is a running instance, including all its descendants. Its methods are safe
@@ -18,6 +20,7 @@ import (
 type Process struct {
 	sandbox *Sandbox
 	jail    *jail
+	link    *network.Link // may be nil
 
 	shim     int // the daemon's child: the instance's pid 1, or the code itself
 	shimFD   int // pidfd of shim
@@ -201,6 +204,9 @@ func (p *Process) release() {
 	}
 	if p.procDir != nil {
 		_ = p.procDir.Close()
+	}
+	if p.link != nil {
+		p.link.Close()
 	}
 	s.jailPool.discard(p.jail)
 	s.mu.Lock()

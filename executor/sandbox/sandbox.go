@@ -36,6 +36,8 @@ type Sandbox struct {
 	jailPool    *jailPool
 	slots       *slots
 	description Description
+	// networkProblem is why the mode has no network namespaces.
+	networkProblem string
 
 	mu        sync.Mutex
 	processes map[*Process]struct{}
@@ -92,11 +94,18 @@ func newWith(cfg Config, modes []mode) (*Sandbox, error) {
 	var failed []error
 	for _, m := range modes {
 		err := s.tryMode(m, shim)
+		if err != nil && m.ownNetwork() {
+			s.dropMode()
+			s.description.Warnings = s.description.Warnings[:warnings]
+			m.hostNetwork, s.networkProblem = true, err.Error()
+			err = s.tryMode(m, shim)
+		}
 		if err == nil {
 			s.describe(failed)
 			return s, nil
 		}
 		s.description.Warnings = s.description.Warnings[:warnings]
+		s.networkProblem = ""
 		failed = append(failed, fmt.Errorf("%s: %w", m.name, err))
 		s.dropMode()
 	}
@@ -131,12 +140,7 @@ func (s *Sandbox) tryMode(m mode, shim []byte) error {
 		}
 	}
 	// With a user namespace, clone creates the network namespace too.
-	err = s.startJailPool(m.namespaces && !m.userns)
-	if err != nil && m.namespaces && !m.userns {
-		s.warn("functions share the host's network: %v", err)
-		err = s.startJailPool(false)
-	}
-	if err != nil {
+	if err := s.startJailPool(m.ownNetwork() && !m.userns); err != nil {
 		return err
 	}
 	p, err := s.start(&Spec{Instance: "probe"}, true)
@@ -214,6 +218,9 @@ func (s *Sandbox) start(spec *Spec, probe bool) (*Process, error) {
 	}
 	defer s.running.Done()
 	setDefaults(spec)
+	if s.mode.uids {
+		shareOutput(spec)
+	}
 	for {
 		b, err := s.jailPool.take()
 		switch {
@@ -270,13 +277,13 @@ func (s *Sandbox) startIn(b *jail, spec *Spec, probe bool) (_ *Process, err erro
 func (s *Sandbox) planFor(b *jail, spec *Spec) *plan {
 	pl := &plan{
 		mode: s.mode, spec: spec, dir: b.dir, uid: s.slots.uid(b.slot), layout: &s.layout,
-		filter: s.filter, cgroup: b.cgroup,
+		filter: s.filter, cgroup: b.cgroup, network: b.net,
 	}
 	if !s.mode.template {
 		pl.root = filepath.Join(s.runDir, rootDir)
 	}
-	if !spec.Network {
-		pl.network = b.net
+	if s.mode.ownNetwork() && s.cfg.Gateway != nil {
+		pl.sockets = s.cfg.Gateway.Sockets()
 	}
 	return pl
 }

@@ -6,6 +6,8 @@ import (
 	"os"
 	"syscall"
 	"time"
+
+	"github.com/covey-dev/covey/executor/network"
 )
 
 // Mount points in an instance's root, for use with Process.Mount. They follow AWS
@@ -66,9 +68,9 @@ type Spec struct {
 	// towards Memory.
 	TmpSize int64
 
-	// Network gives the instance the host's network. Otherwise it gets its own network
-	// namespace with only loopback.
-	Network bool
+	// Network is assigned to the instance's link before the program starts. If it is nil,
+	// the link refuses everything until the caller assigns it.
+	Network *network.Owner
 	// ReadPaths lists additional absolute paths that the instance may read.
 	ReadPaths []string
 	// ReadProc lets child processes read /proc/self under landlock. That takes access

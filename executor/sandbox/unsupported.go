@@ -8,6 +8,8 @@ import (
 	"os"
 	"runtime"
 	"time"
+
+	"github.com/covey-dev/covey/executor/network"
 )
 
 // The sandbox requires Linux on amd64 or arm64. These stubs let the CLI build on other
@@ -100,3 +102,9 @@ func (*Process) Limit(int64) error { return ErrUnsupported }
 
 // CheckExecutable returns ErrUnsupported.
 func CheckExecutable(string) error { return ErrUnsupported }
+
+// NetworkProblem returns "".
+func (*Sandbox) NetworkProblem() string { return "" }
+
+// Network returns nil.
+func (*Process) Network() *network.Link { return nil }

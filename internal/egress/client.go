@@ -1,6 +1,7 @@
 package egress
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,14 +11,24 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
-	"syscall"
+	"strconv"
+	"strings"
 	"time"
+
+	"github.com/covey-dev/covey/internal/netpolicy"
 )
+
+// dialTimeout is divided among the addresses of a host.
+const dialTimeout = 10 * time.Second
 
 // Config configures a Client.
 type Config struct {
 	// Allowed lists non-public networks that may be reached. Default none.
 	Allowed []netip.Prefix
+	// Proxy, if set, carries the connections to public addresses.
+	Proxy *Proxy
+	// ClusterPort, if set, recognizes the cluster's own ports, which are not public.
+	ClusterPort func(netip.AddrPort) bool
 	// Timeout limits a request, including reading its response. Default 30s.
 	Timeout time.Duration
 	// MaxResponseBytes limits how much of a response body is read. Default 64 KiB.
@@ -52,16 +63,16 @@ func New(cfg Config) (*Client, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("configure outbound requests: %w", err)
 	}
-	g := &guard{allowed: cfg.Allowed, special: special()}
-	dialer := &net.Dialer{Timeout: 10 * time.Second, Control: g.control}
-	return &Client{cfg: cfg, http: &http.Client{
+	c := &Client{cfg: cfg}
+	c.http = &http.Client{
 		Timeout:       cfg.Timeout,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
-			DialContext: dialer.DialContext, ForceAttemptHTTP2: true, TLSHandshakeTimeout: 10 * time.Second,
+			DialContext: c.Dial, ForceAttemptHTTP2: true, TLSHandshakeTimeout: 10 * time.Second,
 			MaxIdleConns: 64, MaxIdleConnsPerHost: 4, IdleConnTimeout: 30 * time.Second, MaxResponseHeaderBytes: 64 << 10,
 		},
-	}}, nil
+	}
+	return c, nil
 }
 
 // Close closes idle connections.
@@ -109,53 +120,34 @@ func CheckURL(u *url.URL) error {
 // ErrForbidden means that an address is neither public nor allowed. Nothing was sent.
 var ErrForbidden = errors.New("the address is not public, and not allowed by the node's configuration")
 
-// special returns the non-public networks (RFC 6890 and its successors) that netip does
-// not classify as such.
-func special() []netip.Prefix {
-	return []netip.Prefix{
-		netip.MustParsePrefix("0.0.0.0/8"),
-		netip.MustParsePrefix("100.64.0.0/10"), // carrier-grade NAT, and some clouds' metadata
-		netip.MustParsePrefix("192.0.0.0/24"),
-		netip.MustParsePrefix("192.0.2.0/24"),
-		netip.MustParsePrefix("192.88.99.0/24"),
-		netip.MustParsePrefix("198.18.0.0/15"),
-		netip.MustParsePrefix("198.51.100.0/24"),
-		netip.MustParsePrefix("203.0.113.0/24"),
-		netip.MustParsePrefix("240.0.0.0/4"),
-		// These lead to IPv4 addresses behind a translator or a tunnel.
-		netip.MustParsePrefix("64:ff9b::/96"),
-		netip.MustParsePrefix("64:ff9b:1::/48"),
-		netip.MustParsePrefix("2001::/23"),
-		netip.MustParsePrefix("2001:db8::/32"),
-		netip.MustParsePrefix("2002::/16"),
-		netip.MustParsePrefix("100::/64"),
-		netip.MustParsePrefix("fec0::/10"),
+// Dial opens a TCP connection to a public or allowed address, through the proxy if there is
+// one. It returns ErrForbidden if the host has no such address.
+func (c *Client) Dial(ctx context.Context, _, address string) (net.Conn, error) {
+	host, service, err := net.SplitHostPort(address)
+	port, portErr := strconv.ParseUint(service, 10, 16)
+	if err := cmp.Or(err, portErr); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrForbidden, err)
 	}
-}
-
-// guard decides which addresses may be connected to.
-type guard struct {
-	allowed []netip.Prefix
-	special []netip.Prefix
-}
-
-// control implements net.Dialer.Control, which sees each connection's resolved address.
-func (g *guard) control(_, address string, _ syscall.RawConn) error {
-	to, err := netip.ParseAddrPort(address)
+	d := netpolicy.Destination{Port: uint16(port), Names: []string{strings.ToLower(strings.TrimSuffix(host, "."))}}
+	addrs, err := c.cfg.Proxy.Lookup(ctx, d.Names[0])
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrForbidden, err)
+		return nil, err
 	}
-	return g.check(to.Addr())
-}
-
-func (g *guard) check(ip netip.Addr) error {
-	ip = ip.Unmap().WithZone("")
-	within := func(p netip.Prefix) bool { return p.Contains(ip) }
-	if slices.ContainsFunc(g.allowed, within) {
-		return nil
+	if len(addrs) == 0 {
+		addrs = []netip.Addr{{}} // the proxy resolves it
 	}
-	if !ip.IsGlobalUnicast() || ip.IsPrivate() || slices.ContainsFunc(g.special, within) {
-		return fmt.Errorf("connect to %s: %w", ip, ErrForbidden)
+	err = fmt.Errorf("connect to %s: %w", address, ErrForbidden)
+	for _, d.Addr = range addrs {
+		d.Cluster = c.cfg.ClusterPort != nil && c.cfg.ClusterPort(netip.AddrPortFrom(d.Addr, d.Port))
+		if !d.Public() && !slices.ContainsFunc(c.cfg.Allowed, func(p netip.Prefix) bool { return p.Contains(d.Addr) }) {
+			continue
+		}
+		attempt, cancel := context.WithTimeout(ctx, max(dialTimeout/time.Duration(len(addrs)), 2*time.Second))
+		conn, dialErr := c.cfg.Proxy.Dial(attempt, d)
+		cancel()
+		if err = dialErr; err == nil {
+			return conn, nil
+		}
 	}
-	return nil
+	return nil, err
 }

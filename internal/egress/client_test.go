@@ -10,22 +10,6 @@ import (
 	"testing"
 )
 
-func TestGuardLetsOnlyPublicAndAllowedAddressesPass(t *testing.T) {
-	t.Parallel()
-	g := &guard{allowed: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}, special: special()}
-	for ip, pass := range map[string]bool{
-		"1.1.1.1": true, "2606:4700::1111": true, "10.1.2.3": true, "::ffff:10.1.2.3": true,
-		"10.2.0.1": false, "127.0.0.1": false, "::1": false, "::ffff:127.0.0.1": false, "0.0.0.0": false, "::": false,
-		"169.254.169.254": false, "fe80::1": false, "fe80::1%eth0": false, "fd00:ec2::254": false, "192.168.0.1": false, "172.16.9.9": false,
-		"100.100.100.200": false, "224.0.0.1": false, "255.255.255.255": false, "64:ff9b::7f00:1": false, "2002:7f00:1::": false,
-	} {
-		err := g.check(netip.MustParseAddr(ip))
-		if (err == nil) != pass || (err != nil && !errors.Is(err, ErrForbidden)) {
-			t.Errorf("%s: %v, want it to pass: %v", ip, err, pass)
-		}
-	}
-}
-
 func newClient(t *testing.T, allowed ...string) *Client {
 	t.Helper()
 	cfg := DefaultConfig()

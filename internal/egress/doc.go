@@ -3,5 +3,5 @@
 // endpoints.
 //
 // It checks the resolved address at connect time, which defeats DNS rebinding. It
-// neither follows redirects nor uses a proxy.
+// does not follow redirects. Functions share its [Proxy].
 package egress

@@ -866,6 +866,36 @@ paths:
         "409": {$ref: "#/components/responses/Conflict"}
         "412": {$ref: "#/components/responses/Precondition"}
         "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/network:
+    get:
+      operationId: getNetworkRules
+      summary: Get the network rules for all apps
+      tags: [apps]
+      responses:
+        "200":
+          description: The rules
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/NetworkRules"}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    put:
+      operationId: putNetworkRules
+      summary: Replace the network rules for all apps
+      tags: [apps]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/NetworkRules"}
+      responses:
+        "204":
+          description: Set
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "503": {$ref: "#/components/responses/Unavailable"}
   /v1/apps/{app}/logs:
     get:
       operationId: appLogs
@@ -2641,6 +2671,7 @@ components:
         idle_ttl_ms: {type: integer, minimum: 0}
         env: {type: object, additionalProperties: {type: string}}
         idempotent: {type: boolean}
+        network: {type: array, maxItems: 64, items: {type: string}}
         min_sandbox: {type: integer, minimum: 0}
         node_selector: {type: object, additionalProperties: {type: string}}
         affinity: {type: boolean}
@@ -2692,6 +2723,7 @@ components:
         idle_ttl_ms: {type: integer, minimum: 0}
         env: {type: object, additionalProperties: {type: string}}
         idempotent: {type: boolean}
+        network: {type: array, maxItems: 64, items: {type: string}}
         min_sandbox: {type: integer, minimum: 0}
         node_selector: {type: object, additionalProperties: {type: string}}
         affinity: {type: boolean}
@@ -2719,6 +2751,14 @@ components:
         concurrency: {type: integer, minimum: 0}
         body_bytes: {type: integer, minimum: 0}
         storage_bytes: {type: integer, minimum: 0, description: The storage quota. 0 selects the default.}
+        network: {$ref: "#/components/schemas/NetworkRules"}
+    NetworkRules:
+      type: object
+      description: The list of functions that have none, a ceiling, and the private destinations that need no deploy by an admin.
+      properties:
+        default: {type: array, maxItems: 64, items: {type: string}}
+        max: {type: array, maxItems: 64, items: {type: string}}
+        private: {type: array, maxItems: 64, items: {type: string}}
     Load:
       type: object
       required: [app, function, version, instances, starting, in_flight, queued]
@@ -2777,6 +2817,7 @@ components:
         cpus: {type: integer}
         runtimes: {type: array, items: {type: string}}
         labels: {type: object, additionalProperties: {type: string}}
+        network: {type: string, enum: [enforced, unrestricted, unavailable]}
         sandbox: {type: string}
         warnings: {type: array, items: {type: string}}
         memory_bytes: {type: integer}
@@ -3030,7 +3071,7 @@ components:
         missing: {type: array, items: {type: string}}
     UsageRow:
       type: object
-      required: [app, function, hour, invocations, errors, cold_starts, billed_ms, init_ms, cpu_ms, memory_mib_ms, bytes_in, bytes_out]
+      required: [app, function, hour, invocations, errors, cold_starts, billed_ms, init_ms, cpu_ms, memory_mib_ms, bytes_in, bytes_out, network_bytes_in, network_bytes_out]
       properties:
         app: {type: string}
         function: {type: string}
@@ -3044,6 +3085,8 @@ components:
         memory_mib_ms: {type: integer, minimum: 0}
         bytes_in: {type: integer, minimum: 0}
         bytes_out: {type: integer, minimum: 0}
+        network_bytes_in: {type: integer, minimum: 0}
+        network_bytes_out: {type: integer, minimum: 0}
     Version:
       type: object
       required: [app, function, version, created, spec]

@@ -180,6 +180,7 @@ func TestSpecHasTheFieldsOfTheTypes(t *testing.T) {
 		wire.DomainRequest{},
 		wire.CertificateRequest{},
 		wire.Limits{},
+		wire.NetworkRules{},
 		wire.LogLine{},
 		wire.UsageRow{},
 		wire.UsageReport{},

@@ -156,6 +156,17 @@ func (c *Client) PutLimits(ctx context.Context, app string, in wire.Limits, revi
 	return c.fetch(ctx, http.MethodPut, "/v1/apps/"+url.PathEscape(app)+"/limits", in, nil, true, ifMatch(revision)...)
 }
 
+// NetworkRules returns the cluster's network rules.
+func (c *Client) NetworkRules(ctx context.Context) (*wire.NetworkRules, error) {
+	var out wire.NetworkRules
+	return &out, c.fetch(ctx, http.MethodGet, "/v1/network", nil, &out, true)
+}
+
+// PutNetworkRules replaces the cluster's network rules.
+func (c *Client) PutNetworkRules(ctx context.Context, in wire.NetworkRules) error {
+	return c.fetch(ctx, http.MethodPut, "/v1/network", in, nil, true)
+}
+
 // DeleteApp deletes an app with its functions, triggers, data, limits and tokens.
 func (c *Client) DeleteApp(ctx context.Context, app string) error {
 	return c.fetch(ctx, http.MethodDelete, "/v1/apps/"+url.PathEscape(app), nil, nil, true)

@@ -118,6 +118,7 @@ func SpecOn(view *state.View, node state.NodeID, ver *state.Version) (executor.S
 		Min:          share.Provisioned,
 		Reserved:     reserved,
 		Env:          c.GetEnv(),
+		Network:      view.NetworkPolicy(ver.Key.App, c),
 		MinLevel:     sandbox.Level(c.GetMinSandbox()),
 	}, true
 }

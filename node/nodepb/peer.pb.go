@@ -360,21 +360,23 @@ func (x *UsageReply) GetRows() []*UsageRow {
 }
 
 type UsageRow struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	App           string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
-	Function      string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
-	HourUnix      int64                  `protobuf:"varint,3,opt,name=hour_unix,json=hourUnix,proto3" json:"hour_unix,omitempty"`
-	Invocations   uint64                 `protobuf:"varint,4,opt,name=invocations,proto3" json:"invocations,omitempty"`
-	Errors        uint64                 `protobuf:"varint,5,opt,name=errors,proto3" json:"errors,omitempty"`
-	BilledMs      uint64                 `protobuf:"varint,6,opt,name=billed_ms,json=billedMs,proto3" json:"billed_ms,omitempty"`
-	CpuMs         uint64                 `protobuf:"varint,7,opt,name=cpu_ms,json=cpuMs,proto3" json:"cpu_ms,omitempty"`
-	MemoryMibMs   uint64                 `protobuf:"varint,8,opt,name=memory_mib_ms,json=memoryMibMs,proto3" json:"memory_mib_ms,omitempty"`
-	BytesIn       uint64                 `protobuf:"varint,9,opt,name=bytes_in,json=bytesIn,proto3" json:"bytes_in,omitempty"`
-	BytesOut      uint64                 `protobuf:"varint,10,opt,name=bytes_out,json=bytesOut,proto3" json:"bytes_out,omitempty"`
-	ColdStarts    uint64                 `protobuf:"varint,11,opt,name=cold_starts,json=coldStarts,proto3" json:"cold_starts,omitempty"`
-	InitMs        uint64                 `protobuf:"varint,12,opt,name=init_ms,json=initMs,proto3" json:"init_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	App             string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
+	Function        string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
+	HourUnix        int64                  `protobuf:"varint,3,opt,name=hour_unix,json=hourUnix,proto3" json:"hour_unix,omitempty"`
+	Invocations     uint64                 `protobuf:"varint,4,opt,name=invocations,proto3" json:"invocations,omitempty"`
+	Errors          uint64                 `protobuf:"varint,5,opt,name=errors,proto3" json:"errors,omitempty"`
+	BilledMs        uint64                 `protobuf:"varint,6,opt,name=billed_ms,json=billedMs,proto3" json:"billed_ms,omitempty"`
+	CpuMs           uint64                 `protobuf:"varint,7,opt,name=cpu_ms,json=cpuMs,proto3" json:"cpu_ms,omitempty"`
+	MemoryMibMs     uint64                 `protobuf:"varint,8,opt,name=memory_mib_ms,json=memoryMibMs,proto3" json:"memory_mib_ms,omitempty"`
+	BytesIn         uint64                 `protobuf:"varint,9,opt,name=bytes_in,json=bytesIn,proto3" json:"bytes_in,omitempty"`
+	BytesOut        uint64                 `protobuf:"varint,10,opt,name=bytes_out,json=bytesOut,proto3" json:"bytes_out,omitempty"`
+	NetworkBytesIn  uint64                 `protobuf:"varint,60,opt,name=network_bytes_in,json=networkBytesIn,proto3" json:"network_bytes_in,omitempty"`
+	NetworkBytesOut uint64                 `protobuf:"varint,61,opt,name=network_bytes_out,json=networkBytesOut,proto3" json:"network_bytes_out,omitempty"`
+	ColdStarts      uint64                 `protobuf:"varint,11,opt,name=cold_starts,json=coldStarts,proto3" json:"cold_starts,omitempty"`
+	InitMs          uint64                 `protobuf:"varint,12,opt,name=init_ms,json=initMs,proto3" json:"init_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *UsageRow) Reset() {
@@ -473,6 +475,20 @@ func (x *UsageRow) GetBytesIn() uint64 {
 func (x *UsageRow) GetBytesOut() uint64 {
 	if x != nil {
 		return x.BytesOut
+	}
+	return 0
+}
+
+func (x *UsageRow) GetNetworkBytesIn() uint64 {
+	if x != nil {
+		return x.NetworkBytesIn
+	}
+	return 0
+}
+
+func (x *UsageRow) GetNetworkBytesOut() uint64 {
+	if x != nil {
+		return x.NetworkBytesOut
 	}
 	return 0
 }
@@ -2150,7 +2166,7 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"\x03app\x18\x01 \x01(\tR\x03app\"9\n" +
 	"\n" +
 	"UsageReply\x12+\n" +
-	"\x04rows\x18\x01 \x03(\v2\x17.covey.node.v1.UsageRowR\x04rows\"\xd9\x02\n" +
+	"\x04rows\x18\x01 \x03(\v2\x17.covey.node.v1.UsageRowR\x04rows\"\xaf\x03\n" +
 	"\bUsageRow\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x1b\n" +
@@ -2162,7 +2178,9 @@ const file_node_nodepb_peer_proto_rawDesc = "" +
 	"\rmemory_mib_ms\x18\b \x01(\x04R\vmemoryMibMs\x12\x19\n" +
 	"\bbytes_in\x18\t \x01(\x04R\abytesIn\x12\x1b\n" +
 	"\tbytes_out\x18\n" +
-	" \x01(\x04R\bbytesOut\x12\x1f\n" +
+	" \x01(\x04R\bbytesOut\x12(\n" +
+	"\x10network_bytes_in\x18< \x01(\x04R\x0enetworkBytesIn\x12*\n" +
+	"\x11network_bytes_out\x18= \x01(\x04R\x0fnetworkBytesOut\x12\x1f\n" +
 	"\vcold_starts\x18\v \x01(\x04R\n" +
 	"coldStarts\x12\x17\n" +
 	"\ainit_ms\x18\f \x01(\x04R\x06initMs\"/\n" +

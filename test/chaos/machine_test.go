@@ -106,7 +106,7 @@ func (m *machine) start(flags ...string) error {
 func (m *machine) launchLocked(flags ...string) error {
 	host := m.addr.String()
 	cmd := exec.Command(m.program, append([]string{
-		"start", "--name", m.name, "--data-dir", m.dir, "--advertise", host, "--api", m.api(), "--runtimes", "go",
+		"start", "--unrestricted-network", "--name", m.name, "--data-dir", m.dir, "--advertise", host, "--api", m.api(), "--runtimes", "go",
 		"--shutdown-delay", "0",
 		"--peer", host + ":7071", "--gossip", host + ":7072", "--node-memory", "2GiB", "--log-format", "json",
 	}, flags...)...)

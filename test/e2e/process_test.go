@@ -96,7 +96,7 @@ func (n *node) move() {
 func (n *node) launch(flags ...string) *process {
 	n.t.Helper()
 	args := append([]string{
-		"start", "--name", n.name, "--data-dir", n.dir, "--advertise", "127.0.0.1",
+		"start", "--unrestricted-network", "--name", n.name, "--data-dir", n.dir, "--advertise", "127.0.0.1",
 		"--shutdown-delay", "0",
 		"--api", n.api, "--peer", n.peer, "--gossip", n.gossip, "--node-memory", "2GiB", "--log-format", "json",
 	}, flags...)

@@ -72,6 +72,7 @@ func config(t testing.TB, name string, skew *clock.Skewed) node.Config {
 	cfg.API, cfg.Peer, cfg.Gossip = loopback.Address(t), loopback.Address(t), loopback.Address(t)
 	cfg.Fast, cfg.Clock = true, skew
 	cfg.Memory = 2 << 30
+	cfg.UnrestrictedNetwork = true
 	cfg.DrainTimeout, cfg.ShutdownDelay = 5*time.Second, 0
 	cfg.Logger = Logger(t).With().Str("node_name", name).Logger().Level(zerolog.InfoLevel)
 	cfg.Exit = func(code int) { t.Errorf("%s wants to end the process with %d", name, code) }

@@ -59,7 +59,7 @@ func (g appCommands) show(cmd *cobra.Command, c *client.Client, args []string) e
 		t.row("  streams", size(s.StreamBytes))
 		t.row("  tables", size(s.TableBytes))
 	}
-	limitRows(t, &app.Limits)
+	limitRows(t, limitSettings(&app.Limits))
 	return g.printTable(t, app)
 }
 
@@ -77,7 +77,7 @@ func findApp(ctx context.Context, c *client.Client, name string) (wire.App, erro
 }
 
 func limitSettings(l *wire.Limits) setting.List {
-	return setting.List{
+	return append(setting.List{
 		{Name: "maxFunctions", Value: &l.Functions, Help: "maximum number of functions"},
 		{Name: "maxMemory", Value: (*setting.Bytes)(&l.MemoryBytes), Help: "largest memory limit that a function may request"},
 		{Name: "maxTimeout", Value: (*setting.Millis)(&l.TimeoutMS), Help: "longest timeout that a function may request"},
@@ -86,11 +86,11 @@ func limitSettings(l *wire.Limits) setting.List {
 		{Name: "maxCalls", Value: &l.Concurrency, Help: "maximum number of concurrent calls that each node accepts"},
 		{Name: "rate", Value: &l.InvocationsPerSecond, Help: "maximum calls per second that each node accepts"},
 		{Name: "burst", Value: &l.Burst, Help: "number of calls that the rate limit admits at once"},
-	}
+	}, networkSettings(&l.Network)...)
 }
 
-func limitRows(t *table, l *wire.Limits) {
-	for _, s := range limitSettings(l) {
+func limitRows(t *table, limits setting.List) {
+	for _, s := range limits {
 		value := s.Get()
 		if !s.IsSet() {
 			value = ""
@@ -127,7 +127,7 @@ quarter of a node's disk.`,
 			}
 		}
 		t := newTable("app", args[0])
-		limitRows(t, &app.Limits)
+		limitRows(t, settings)
 		return g.printTable(t, app.Limits)
 	})
 	return cmd

@@ -141,6 +141,9 @@ func specRows(t *table, s *wire.FunctionSpec) {
 		t.row("max queued", *s.MaxQueued)
 	}
 	t.row("idempotent", s.Idempotent)
+	if len(s.Network) > 0 {
+		t.row("network", strings.Join(s.Network, ", "))
+	}
 	t.row("min sandbox", sandbox.Level(s.MinSandbox))
 	if len(s.NodeSelector) > 0 {
 		t.row("node selector", labelText(s.NodeSelector))

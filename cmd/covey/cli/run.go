@@ -27,6 +27,7 @@ type runFlags struct {
 	once     bool
 	port     uint16
 	debug    bool
+	proxy    string
 }
 
 // runCommand is `covey run`.
@@ -52,6 +53,7 @@ input, prints the response and exits. Exit code 8 means that the function failed
 	f := cmd.Flags()
 	f.BoolVar(&l.once, "once", false, "print one result and exit")
 	l.event.register(cmd)
+	proxyFlag(f, &l.proxy)
 	f.Uint16Var(&l.port, "port", 0, "loopback port to listen on (default any free port)")
 	f.BoolVar(&l.debug, "debug", false, "show debug logs of the executor and the sandbox")
 	return cmd
@@ -128,10 +130,13 @@ func (w *localFunction) update(ctx context.Context) (bool, error) {
 	if w.runner == nil {
 		w.runner, err = localrun.Start(ctx, localrun.Config{
 			App: w.app, Name: w.name, Runtime: m.code.Runtime, Program: "/proc/self/exe", Warm: !w.l.once,
-			Line: runPrinter{&w.printer}.localLog(), Logger: w.logger(),
+			Line: runPrinter{&w.printer}.localLog(), Logger: w.logger(), EgressProxy: w.l.proxy,
 		})
 		if err != nil {
 			return false, fmt.Errorf("run %s: %w", w.path, err)
+		}
+		if problem := w.runner.NetworkProblem(); problem != "" {
+			w.say("warning: this machine cannot enforce network rules (%s); running as with --unrestricted-network", problem)
 		}
 	}
 	return w.runner.Use(ctx, m.code, m.spec)

@@ -85,6 +85,9 @@ func (d *daemon) flags(f *pflag.FlagSet) {
 	d.identityFlags(f)
 	d.logFlags(f)
 	d.domainFlags(f)
+	proxyFlag(f, &d.cfg.EgressProxy)
+	f.BoolVar(&d.cfg.UnrestrictedNetwork, "unrestricted-network", false, "if this machine cannot enforce network rules, run functions with the default network anyway, without restrictions")
+	configurable(f, "unrestricted-network")
 	f.StringVar(&d.cfg.API, "api", d.cfg.API, "HOST:PORT of the HTTP API")
 	f.StringVar(&d.cfg.TLSCert, "tls-cert", "", "PEM file with the API's certificate (default plain HTTP)")
 	f.StringVar(&d.cfg.TLSKey, "tls-key", "", "PEM file with the certificate's private key")
@@ -306,7 +309,7 @@ terminal to use covey or curl there.`,
 			if err != nil {
 				return err
 			}
-			cfg.Init, cfg.Fast = true, true
+			cfg.Init, cfg.Fast, cfg.UnrestrictedNetwork = true, true, true
 			cfg.ShutdownDelay = 0
 			// Unlike a real node, this one ends with its terminal.
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP)
@@ -316,6 +319,7 @@ terminal to use covey or curl there.`,
 	}
 	d.cfg.API, d.cfg.Peer, d.cfg.Gossip, d.cfg.Advertise = "127.0.0.1:7070", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1"
 	d.logFlags(cmd.Flags())
+	proxyFlag(cmd.Flags(), &d.cfg.EgressProxy)
 	cmd.Flags().StringVar(&d.cfg.API, "api", d.cfg.API, "HOST:PORT of the HTTP API")
 	d.logLevel, cmd.Flag("log-level").DefValue = "warn", "warn"
 	return cmd

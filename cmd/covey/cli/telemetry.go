@@ -119,7 +119,7 @@ func showUsage(sess *session, rows []wire.UsageRow, hourly bool, perGBSecond, pe
 	if !hourly {
 		rows = sumByFunction(rows)
 	}
-	t := newTable("FUNCTION", "HOUR", "CALLS", "ERRORS", "COLD", "BILLED", "CPU", "GB-SECONDS", "IN", "OUT", "COST")
+	t := newTable("FUNCTION", "HOUR", "CALLS", "ERRORS", "COLD", "BILLED", "CPU", "GB-SECONDS", "IN", "OUT", "NET-IN", "NET-OUT", "COST")
 	for _, r := range rows {
 		hour := "all"
 		if hourly {
@@ -131,7 +131,8 @@ func showUsage(sess *session, rows []wire.UsageRow, hourly bool, perGBSecond, pe
 			cost = fmt.Sprintf("%.6f", gbSeconds*perGBSecond+float64(r.Invocations)*perMillion/1e6)
 		}
 		t.row(r.App+"/"+r.Function, hour, r.Invocations, r.Errors, r.ColdStarts, time.Duration(r.BilledMS)*time.Millisecond,
-			time.Duration(r.CPUMS)*time.Millisecond, fmt.Sprintf("%.3f", gbSeconds), size(r.BytesIn), size(r.BytesOut), cost)
+			time.Duration(r.CPUMS)*time.Millisecond, fmt.Sprintf("%.3f", gbSeconds), size(r.BytesIn), size(r.BytesOut),
+			size(r.NetworkBytesIn), size(r.NetworkBytesOut), cost)
 	}
 	return t.write(sess.env.Stdout)
 }
@@ -158,6 +159,8 @@ func sumByFunction(rows []wire.UsageRow) []wire.UsageRow {
 		s.MemoryMiBMS += r.MemoryMiBMS
 		s.BytesIn += r.BytesIn
 		s.BytesOut += r.BytesOut
+		s.NetworkBytesIn += r.NetworkBytesIn
+		s.NetworkBytesOut += r.NetworkBytesOut
 	}
 	return sums
 }

@@ -1,6 +1,7 @@
 package management
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"net/http"
@@ -40,6 +41,8 @@ func (s *Apps) Routes() []rest.Route {
 		{Method: "GET", Path: "/v1/apps", Action: auth.Read, On: rest.OnVisible, Handle: s.list},
 		{Method: "DELETE", Path: "/v1/apps/{app}", Action: auth.Admin, On: rest.OnCluster, Handle: s.remove},
 		{Method: "PUT", Path: "/v1/apps/{app}/limits", Action: auth.Admin, On: rest.OnCluster, Handle: s.putLimits},
+		{Method: "GET", Path: "/v1/network", Action: auth.Read, On: rest.OnCluster, Handle: s.getNetwork},
+		{Method: "PUT", Path: "/v1/network", Action: auth.Admin, On: rest.OnCluster, Handle: s.putNetwork},
 	}
 }
 
@@ -90,10 +93,32 @@ func (s *Apps) putLimits(c *rest.Request) error {
 		Limits: &clusterpb.Limits{
 			Functions: in.Functions, MemoryBytes: in.MemoryBytes, TimeoutMs: in.TimeoutMS,
 			InvocationsPerSecond: in.InvocationsPerSecond, Burst: in.Burst,
-			Concurrency: in.Concurrency, BodyBytes: in.BodyBytes, StorageBytes: in.StorageBytes,
+			Concurrency: in.Concurrency, BodyBytes: in.BodyBytes, StorageBytes: in.StorageBytes, Network: networkRulesOf(in.Network),
 		},
 	}}})
 	if err != nil {
+		return err
+	}
+	return c.NoContent()
+}
+
+// getNetwork serves GET /v1/network.
+func (s *Apps) getNetwork(c *rest.Request) error {
+	view, err := c.View()
+	if err != nil {
+		return err
+	}
+	return c.Reply(http.StatusOK, networkRulesView(view.NetworkRules()))
+}
+
+// putNetwork serves PUT /v1/network.
+func (s *Apps) putNetwork(c *rest.Request) error {
+	var in wire.NetworkRules
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	rules := cmp.Or(networkRulesOf(in), new(clusterpb.NetworkRules))
+	if _, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutNetworkRules{PutNetworkRules: rules}}); err != nil {
 		return err
 	}
 	return c.NoContent()

@@ -2,6 +2,7 @@ package management
 
 import (
 	"maps"
+	"slices"
 	"strconv"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -19,7 +20,7 @@ func configOf(spec *wire.FunctionSpec) *clusterpb.VersionConfig {
 	cfg := &clusterpb.VersionConfig{
 		Runtime: spec.Runtime, Handler: spec.Handler, MemoryBytes: spec.MemoryBytes, TimeoutMs: spec.TimeoutMS,
 		StartTimeoutMs: spec.StartTimeoutMS, Concurrency: spec.Concurrency, MaxQueued: spec.MaxQueued, Min: spec.Min, Max: spec.Max,
-		IdleTtlMs: spec.IdleTTLMS, Env: spec.Env, Idempotent: spec.Idempotent, MinSandbox: spec.MinSandbox,
+		IdleTtlMs: spec.IdleTTLMS, Env: spec.Env, Idempotent: spec.Idempotent, MinSandbox: spec.MinSandbox, Network: spec.Network,
 		NodeSelector: spec.NodeSelector, Affinity: spec.Affinity, Labels: spec.Labels, Description: spec.Description, Reserved: spec.Reserved,
 	}
 	if cfg.GetRuntime() == "" {
@@ -43,7 +44,7 @@ func specOf(cfg *clusterpb.VersionConfig) wire.FunctionSpec {
 	spec := wire.FunctionSpec{
 		Runtime: cfg.GetRuntime(), Handler: cfg.GetHandler(), MemoryBytes: cfg.GetMemoryBytes(), TimeoutMS: cfg.GetTimeoutMs(),
 		StartTimeoutMS: cfg.GetStartTimeoutMs(), Concurrency: cfg.GetConcurrency(), Min: cfg.GetMin(), Max: cfg.GetMax(),
-		IdleTTLMS: cfg.GetIdleTtlMs(), Idempotent: cfg.GetIdempotent(), MinSandbox: cfg.GetMinSandbox(),
+		IdleTTLMS: cfg.GetIdleTtlMs(), Idempotent: cfg.GetIdempotent(), MinSandbox: cfg.GetMinSandbox(), Network: slices.Clone(cfg.GetNetwork()),
 		NodeSelector: maps.Clone(cfg.GetNodeSelector()), Affinity: cfg.GetAffinity(), Labels: maps.Clone(cfg.GetLabels()),
 		Description: cfg.GetDescription(), Artifacts: []wire.Artifact{}, Reserved: cfg.GetReserved(),
 	}
@@ -162,6 +163,19 @@ func appView(a *state.App) wire.App {
 			Functions: l.GetFunctions(), MemoryBytes: l.GetMemoryBytes(), TimeoutMS: l.GetTimeoutMs(),
 			InvocationsPerSecond: l.GetInvocationsPerSecond(), Burst: l.GetBurst(),
 			Concurrency: l.GetConcurrency(), BodyBytes: l.GetBodyBytes(), StorageBytes: l.GetStorageBytes(),
+			Network: networkRulesView(l.GetNetwork()),
 		},
 	}
+}
+
+// networkRulesOf returns nil for no rules, so that they do not keep an empty app alive.
+func networkRulesOf(r wire.NetworkRules) *clusterpb.NetworkRules {
+	if len(r.Default)+len(r.Max)+len(r.Private) == 0 {
+		return nil
+	}
+	return &clusterpb.NetworkRules{Default: r.Default, Ceiling: r.Max, Private: r.Private}
+}
+
+func networkRulesView(r *clusterpb.NetworkRules) wire.NetworkRules {
+	return wire.NetworkRules{Default: r.GetDefault(), Max: r.GetCeiling(), Private: r.GetPrivate()}
 }

@@ -93,7 +93,8 @@ func (s *Functions) deploy(c *rest.Request) error {
 	if err := checkProvisions(&in.FunctionSpec); err != nil {
 		return err
 	}
-	cfg := state.WithDefaults(configOf(&in.FunctionSpec))
+	cfg := s.Control.View().WithNetworkRules(app, state.WithDefaults(configOf(&in.FunctionSpec)))
+	cfg.DeployedByAdmin = c.Caller.Allows(auth.Admin, auth.Cluster) == nil
 	var result *clusterpb.Result
 	err := s.Storage.Deploy(c.R.Context(), c.Caller, string(app), cfg.GetArtifacts(), func() (err error) {
 		result, err = c.Propose(&clusterpb.Command{Op: &clusterpb.Command_Deploy{Deploy: &clusterpb.Deploy{

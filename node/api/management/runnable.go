@@ -96,6 +96,10 @@ func ineligibleReason(m *state.Member, cfg *clusterpb.VersionConfig) string {
 		return fmt.Sprintf("%s/%s, and the code is for %s", m.OS, m.Arch, strings.Join(machines, ", "))
 	case m.SandboxLevel < int(cfg.GetMinSandbox()):
 		return fmt.Sprintf("sandbox level %s, and the function wants %s", sandbox.Level(m.SandboxLevel), sandbox.Level(cfg.GetMinSandbox()))
+	case !m.ServesNetwork(cfg) && cfg.GetNetworkRestricted():
+		return "cannot enforce the function's network list or ceiling (see `covey doctor`)"
+	case !m.ServesNetwork(cfg):
+		return "cannot enforce network rules, and was started without --unrestricted-network"
 	default:
 		return labelMismatch(m, cfg)
 	}

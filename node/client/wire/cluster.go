@@ -23,6 +23,9 @@ type NodeStatus struct {
 	Runtimes []string `json:"runtimes,omitempty"`
 	// Labels are set by the operator and matched by node selectors.
 	Labels map[string]string `json:"labels,omitempty"`
+	// Network is "enforced", or "unrestricted" or "unavailable" if the node cannot enforce
+	// network rules.
+	Network string `json:"network,omitempty"`
 	// Sandbox is the node's sandbox level. Warnings lists missing capabilities.
 	Sandbox  string   `json:"sandbox"`
 	Warnings []string `json:"warnings,omitempty"`
@@ -227,6 +230,19 @@ type Limits struct {
 	Concurrency          uint32 `json:"concurrency,omitempty"`
 	BodyBytes            uint64 `json:"body_bytes,omitempty"`
 	StorageBytes         uint64 `json:"storage_bytes,omitempty"`
+
+	Network NetworkRules `json:"network,omitzero"`
+}
+
+// NetworkRules govern the network lists of an app's functions, or of all functions. An empty
+// list is not set.
+type NetworkRules struct {
+	// Default is the list of functions that have none. An app's overrides the cluster's.
+	Default []string `json:"default,omitempty"`
+	// Max is a ceiling: a destination must also be on this list.
+	Max []string `json:"max,omitempty"`
+	// Private lists the private destinations that need no deploy by an admin.
+	Private []string `json:"private,omitempty"`
 }
 
 // List wraps every list response, so that fields can be added later.

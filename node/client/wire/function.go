@@ -52,6 +52,9 @@ type FunctionSpec struct {
 	Env map[string]string `json:"env,omitempty"`
 	// Idempotent allows a call whose outcome is unknown to be run again.
 	Idempotent bool `json:"idempotent,omitempty"`
+	// Network lists what the function may connect to. If it is empty, the default of the app
+	// or the cluster applies, or else "internet".
+	Network []string `json:"network,omitempty"`
 	// MinSandbox is the minimum sandbox level that a node must provide.
 	MinSandbox uint32 `json:"min_sandbox,omitempty"`
 	// NodeSelector lists the labels that a node must have to run the version.

@@ -55,6 +55,9 @@ type UsageRow struct {
 	MemoryMiBMS uint64 `json:"memory_mib_ms"`
 	BytesIn     uint64 `json:"bytes_in"`
 	BytesOut    uint64 `json:"bytes_out"`
+	// NetworkBytesIn and NetworkBytesOut count the payload of outbound connections.
+	NetworkBytesIn  uint64 `json:"network_bytes_in"`
+	NetworkBytesOut uint64 `json:"network_bytes_out"`
 }
 
 // UsageReport combines committed usage with the uncommitted usage of live nodes.

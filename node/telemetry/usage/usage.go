@@ -32,12 +32,17 @@ type Row struct {
 	BytesOut    uint64 `json:"bytes_out"`
 	ColdStarts  uint64 `json:"cold_starts"`
 	InitMS      uint64 `json:"init_ms"`
+	// NetworkBytesIn and NetworkBytesOut count the payload of outbound connections.
+	NetworkBytesIn  uint64 `json:"network_bytes_in"`
+	NetworkBytesOut uint64 `json:"network_bytes_out"`
 }
 
 // counters is the atomic form of Row. CPU time is in microseconds, so that short calls
 // do not round to zero.
 type counters struct {
 	invocations, errors, billedMS, cpuUS, memoryMiBMS, bytesIn, bytesOut, coldStarts, initMS atomic.Uint64
+
+	networkIn, networkOut atomic.Uint64
 }
 
 type key struct {
@@ -78,6 +83,13 @@ func (m *Meter) Add(s plugins.Usage, now time.Time) {
 	}
 }
 
+// AddNetwork counts bytes on a function's outbound connections. It does not block.
+func (m *Meter) AddNetwork(app, function string, sent, received int64, now time.Time) {
+	c := m.counters(key{app, function, now.Truncate(time.Hour).Unix()})
+	c.networkOut.Add(uint64(sent))
+	c.networkIn.Add(uint64(received))
+}
+
 func (m *Meter) counters(k key) *counters {
 	if c := (*m.rows.Load())[k]; c != nil {
 		return c
@@ -107,6 +119,7 @@ func (m *Meter) Rows() []Row {
 			BilledMS: c.billedMS.Load(), CPUMS: c.cpuUS.Load() / 1000, MemoryMiBMS: c.memoryMiBMS.Load(),
 			BytesIn: c.bytesIn.Load(), BytesOut: c.bytesOut.Load(),
 			ColdStarts: c.coldStarts.Load(), InitMS: c.initMS.Load(),
+			NetworkBytesIn: c.networkIn.Load(), NetworkBytesOut: c.networkOut.Load(),
 		})
 	}
 	return out

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// envNoNamespaces is set by a sandbox that has no namespaces.
+// envNoNamespaces is set by a sandbox that has no network namespaces.
 const envNoNamespaces = "COVEY_SANDBOX"
 
 // FromInstance reports whether an accepted loopback connection comes from this instance.

@@ -187,7 +187,7 @@ func dial(ctx context.Context, port string) (string, error) {
 	var first error
 	for _, host := range []string{"127.0.0.1", "::1"} {
 		address := net.JoinHostPort(host, port)
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+		conn, err := (&net.Dialer{Control: stayInside}).DialContext(ctx, "tcp", address)
 		if err == nil {
 			return address, conn.Close()
 		}

@@ -6,7 +6,7 @@
 //
 // The handler is the module's path followed by arguments (see [stdio.Words]). The
 // default is the only .wasm file in the code. A module gets the variables of
-// [stdio.Environment], its code mounted read-only at /, a private /tmp and no network.
+// [stdio.Environment], its code mounted read-only at /, a private /tmp and no sockets.
 //
 // These variables in the function's environment configure the runtime:
 //
@@ -43,8 +43,13 @@
 //	    attributes (an object of strings) and timeoutMs. The result is as for invoke, but
 //	    output starts with a line of JSON holding contentType and attributes. An error's
 //	    platform field is true if the platform failed rather than a function.
+//	http(request, request_len, body, body_len) -> i64
+//	    Sends an HTTP or HTTPS request that the function's network list allows, without
+//	    following redirects. The request is JSON with url and optionally method, headers
+//	    (an object of string arrays) and timeoutMs. The result is as for invoke. Output is
+//	    a line of JSON holding status and headers, then a body of up to 32 MiB.
 //	result(to)
-//	    Copies the reply of the last invoke or ask to the given address.
+//	    Copies the reply of the last invoke, ask or http to the given address.
 //	set_content_type(text, len)
 //	set_status(status)
 //	set_attribute(name, name_len, value, value_len)

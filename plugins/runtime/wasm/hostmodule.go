@@ -7,11 +7,12 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/tetratelabs/wazero"
+	"github.com/tetratelabs/wazero/api"
+
 	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
-	"github.com/tetratelabs/wazero"
-	"github.com/tetratelabs/wazero/api"
 )
 
 // hostModule is the import module of the host functions. See the package comment.
@@ -20,7 +21,7 @@ const hostModule = "covey"
 // checkpointName is the import that package checkpoint injects.
 const checkpointName = "checkpoint"
 
-// Reply kinds of invoke and ask.
+// Reply kinds of invoke, ask and http.
 const (
 	replyOutput     = 0
 	replyError      = 1
@@ -53,6 +54,9 @@ func exportHost(ctx context.Context, r wazero.Runtime) error {
 		}},
 		{"ask", 4, []api.ValueType{api.ValueTypeI64}, func(c *call, m api.Module, stack []uint64) {
 			stack[0] = c.ask([]byte(text(m, stack[0], stack[1])), []byte(text(m, stack[2], stack[3])))
+		}},
+		{"http", 4, []api.ValueType{api.ValueTypeI64}, func(c *call, m api.Module, stack []uint64) {
+			stack[0] = c.storeReply(c.http([]byte(text(m, stack[0], stack[1])), []byte(text(m, stack[2], stack[3]))))
 		}},
 		{"result", 1, nil, func(c *call, m api.Module, stack []uint64) {
 			if !m.Memory().Write(uint32(stack[0]), c.reply) {

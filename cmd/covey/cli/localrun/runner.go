@@ -22,10 +22,13 @@ import (
 	"github.com/covey-dev/covey/cmd/covey/cli/build"
 	"github.com/covey-dev/covey/cmd/covey/cli/manifest"
 	"github.com/covey-dev/covey/executor"
+	"github.com/covey-dev/covey/executor/network"
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/executor/sandbox"
 	"github.com/covey-dev/covey/internal/archive"
+	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/internal/etxtbsy"
+	"github.com/covey-dev/covey/internal/netpolicy"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -33,13 +36,15 @@ import (
 // nodeName is the node name that the function sees.
 const nodeName = "local"
 
-// Config configures a Runner. All fields except Program are required.
+// Config configures a Runner. All fields except Program and EgressProxy are required.
 type Config struct {
 	App, Name string
 	// Runtime is fixed for the life of a Runner.
 	Runtime string
 	// Program is the path of the covey binary, which hosts some runtimes itself.
 	Program string
+	// EgressProxy is the URL of a proxy for the function's connections.
+	EgressProxy string
 	// Warm keeps an instance ready, so that startup failures appear before the first
 	// call.
 	Warm bool
@@ -87,7 +92,14 @@ func Start(ctx context.Context, cfg Config) (_ *Runner, err error) {
 			err = errors.Join(err, r.Close())
 		}
 	}()
+	proxy, err := egress.ParseProxy(cfg.EgressProxy)
+	if err != nil {
+		return nil, fmt.Errorf("--egress-proxy: %w", err)
+	}
 	box := sandbox.DefaultConfig()
+	if box.Gateway, err = network.New(network.Config{Proxy: proxy}); err != nil {
+		return nil, err
+	}
 	box.DataDir, box.Links, box.Logger = r.dir, runtimes.Links(r.dir, runtimes.Sources()), cfg.Logger
 	if r.box, err = sandbox.New(box); err != nil {
 		return nil, fmt.Errorf("prepare sandbox: %w", err)
@@ -198,6 +210,9 @@ func (r *Runner) Use(ctx context.Context, code *build.Code, spec wire.FunctionSp
 	if old != nil && old.Digest == digest && old.Handler == next.Handler && reflect.DeepEqual(spec, r.wire) {
 		return false, nil
 	}
+	if problem := r.NetworkProblem(); problem != "" && next.Network.Restricted() {
+		return false, fmt.Errorf("this machine cannot enforce network: %v (%s); pass --network internet to run without restrictions", next.Network.Allow, problem)
+	}
 	next.Version = 1
 	if old != nil {
 		next.Version = old.Version + 1
@@ -266,7 +281,10 @@ func (r *Runner) version(code *build.Code, spec wire.FunctionSpec, digest string
 		StartTimeout: ms(spec.StartTimeoutMS, state.DefaultStartTimeout), IdleTTL: ms(spec.IdleTTLMS, state.DefaultIdleTTL),
 		Concurrency: int(cmp.Or(spec.Concurrency, state.DefaultConcurrency(code.Runtime))),
 		Queue:       state.DefaultQueue, Max: int(spec.Max), Min: int(spec.Min),
-		Env: spec.Env, MinLevel: sandbox.Level(spec.MinSandbox),
+		Env: spec.Env, MinLevel: sandbox.Level(spec.MinSandbox), Network: netpolicy.Policy{Allow: spec.Network, Trusted: true},
+	}
+	if len(spec.Network) == 0 {
+		s.Network.Allow = netpolicy.List{netpolicy.Internet}
 	}
 	if s.Memory == 0 {
 		s.Memory = state.DefaultMemory
@@ -289,6 +307,9 @@ func (r *Runner) NewCall(id, contentType string, body []byte) *plugins.Call {
 func (r *Runner) Invoke(ctx context.Context, req *plugins.Call) (*plugins.Result, error) {
 	return r.exec.Invoke(ctx, r.spec.Load(), req)
 }
+
+// NetworkProblem returns why this machine cannot enforce network rules, or "".
+func (r *Runner) NetworkProblem() string { return r.box.NetworkProblem() }
 
 // Version returns the current version number, starting at 1.
 func (r *Runner) Version() uint64 { return r.spec.Load().Version }

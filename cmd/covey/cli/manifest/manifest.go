@@ -10,6 +10,7 @@ import (
 
 	"github.com/covey-dev/covey/events/route"
 	"github.com/covey-dev/covey/events/trigger"
+	"github.com/covey-dev/covey/internal/netpolicy"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -97,6 +98,9 @@ func (m *Manifest) Override(flags setting.Input) error {
 	if flags.Has(setting.Setting{Name: "domains"}) {
 		m.Domains = nil
 	}
+	if flags.Has(setting.Setting{Name: "network"}) {
+		m.Network = nil
+	}
 	return cmp.Or(m.Settings().Read(flags), m.checkNodeSelector(), m.check())
 }
 
@@ -104,6 +108,9 @@ func (m *Manifest) Override(flags setting.Input) error {
 func (m *Manifest) check() error {
 	if m.Max > 0 && m.Min > m.Max {
 		return fmt.Errorf("min (%d) is greater than max (%d)", m.Min, m.Max)
+	}
+	if len(m.Network) > 1 && slices.Contains(m.Network, netpolicy.None) {
+		return errors.New("network: none cannot be combined with other entries")
 	}
 	if m.RateLimit.Burst > 0 && m.RateLimit.PerSecond == 0 {
 		return errors.New("burst requires a rate")

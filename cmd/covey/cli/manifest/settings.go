@@ -12,6 +12,7 @@ import (
 
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/executor/sandbox"
+	"github.com/covey-dev/covey/internal/netpolicy"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/node/client/wire"
 )
@@ -51,6 +52,11 @@ func (m *Manifest) Settings() setting.List {
 		{
 			Name: "env", Value: &m.Env, Validate: checkVariable, Help: "environment variables",
 			Keywords: setting.Schema{"propertyNames": setting.Schema{"pattern": variable.String()}},
+		},
+		{
+			Name: "network", Value: &m.Network, Validate: netpolicy.CheckEntry,
+			Keywords: setting.Schema{"pattern": networkEntry, "items": setting.Schema{"pattern": networkEntry}},
+			Help:     "what the function may connect to: internet, none, or names, wildcards, addresses and CIDR ranges, each with an optional port (default internet, unless an admin set another)",
 		},
 
 		{Name: "memory", Value: (*setting.Bytes)(&m.MemoryBytes), Min: state.MinMemory, Default: setting.Bytes(state.DefaultMemory).String(), Help: "memory limit of each instance"},
@@ -161,6 +167,10 @@ func checkPath(s string) error {
 	}
 	return nil
 }
+
+// networkEntry approximates netpolicy.CheckEntry for editors: a name, or an IPv4 or IPv6
+// range, and a port.
+const networkEntry = `^((\*\.)?([\w-]+\.)*[0-9]*[A-Za-z_-][\w-]*\.?|([0-9]+\.){3}[0-9/]+|\[?[0-9A-Fa-f]*:[0-9A-Fa-f:./]+\]?)(:[0-9]+)?$`
 
 // variable matches portable environment variable names.
 var variable = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)

@@ -1,0 +1,93 @@
+package state
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/internal/netpolicy"
+)
+
+// MaxNodeAddresses limits Member.Addresses.
+const MaxNodeAddresses = 64
+
+// NetworkRules returns the rules for all apps, or nil.
+func (v *View) NetworkRules() *clusterpb.NetworkRules { return v.network }
+
+// NetworkPolicy combines a version's network list with the current rules of its app and of
+// the cluster.
+func (v *View) NetworkPolicy(app AppName, cfg *clusterpb.VersionConfig) netpolicy.Policy {
+	rules := v.limits(app).GetNetwork()
+	p := netpolicy.Policy{
+		Allow: cfg.GetNetwork(), Trusted: cfg.GetDeployedByAdmin(), Private: slices.Concat(rules.GetPrivate(), v.network.GetPrivate()),
+		AppCeiling: rules.GetCeiling(), ClusterCeiling: v.network.GetCeiling(),
+	}
+	for _, fallback := range [][]string{rules.GetDefault(), v.network.GetDefault(), {netpolicy.Internet}} {
+		if len(p.Allow) == 0 {
+			p.Allow, p.Trusted = fallback, true // only admins set defaults
+		}
+	}
+	return p
+}
+
+// WithNetworkRules returns cfg, or a copy of it, whose NetworkRestricted reflects the
+// current rules.
+func (v *View) WithNetworkRules(app AppName, cfg *clusterpb.VersionConfig) *clusterpb.VersionConfig {
+	if policy := v.NetworkPolicy(app, cfg); policy.Restricted() != cfg.GetNetworkRestricted() {
+		cfg = proto.CloneOf(cfg)
+		cfg.NetworkRestricted = policy.Restricted()
+	}
+	return cfg
+}
+
+// ServesNetwork reports whether the node may give cfg the network that it asks for.
+func (m *Member) ServesNetwork(cfg *clusterpb.VersionConfig) bool {
+	return m.Network == clusterpb.NetworkMode_NETWORK_MODE_ENFORCED ||
+		m.Network == clusterpb.NetworkMode_NETWORK_MODE_UNRESTRICTED && !cfg.GetNetworkRestricted()
+}
+
+// checkNetwork refuses a list that the rules contradict. Ceilings merely narrow a default.
+func (d txn) checkNetwork(app AppName, cfg *clusterpb.VersionConfig) *clusterpb.Refusal {
+	policy := d.NetworkPolicy(app, cfg)
+	if err := policy.CheckDeploy(); err != nil && len(cfg.GetNetwork()) > 0 {
+		return refuse(clusterpb.RefusalCode_REFUSAL_CODE_LIMIT, "%v", err)
+	}
+	return nil
+}
+
+func (d txn) putNetworkRules(rules *clusterpb.NetworkRules) *clusterpb.Refusal {
+	d.network = rules
+	return d.applyNetworkRules("", rules)
+}
+
+// applyNetworkRules validates the rules that an app, or with "" the cluster, has just
+// received. It then updates which versions need a node that enforces them.
+func (d txn) applyNetworkRules(app AppName, rules *clusterpb.NetworkRules) *clusterpb.Refusal {
+	p := new(problems)
+	p.network("--default-network", rules.GetDefault())
+	p.network("--max-network", rules.GetCeiling())
+	p.network("--private-network", rules.GetPrivate())
+	if err := p.err(); err != nil {
+		return invalid("%v", err)
+	}
+	for _, old := range d.Functions(app) {
+		f := old.clone()
+		for i, v := range f.Versions {
+			if cfg := d.WithNetworkRules(f.App, v.Config); cfg != v.Config {
+				changed := *v
+				changed.Config = cfg
+				f.Versions[i] = &changed
+			}
+		}
+		if !slices.Equal(f.Versions, old.Versions) {
+			d.setFunction(f)
+		}
+	}
+	return nil
+}
+
+func (p *problems) network(flag string, list netpolicy.List) {
+	err := list.Validate()
+	p.check(err == nil, "%s: %w", flag, err)
+}

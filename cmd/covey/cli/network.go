@@ -1,0 +1,76 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/covey-dev/covey/internal/netpolicy"
+	"github.com/covey-dev/covey/internal/setting"
+	"github.com/covey-dev/covey/node/client"
+	"github.com/covey-dev/covey/node/client/wire"
+)
+
+// networkSettings declares the rules of the cluster or of an app. A flag replaces its list.
+func networkSettings(r *wire.NetworkRules) setting.List {
+	list := func(l *[]string) setting.Text {
+		var given []string
+		return setting.Text{
+			Get: func() string { return strings.Join(*l, ",") },
+			Set: func(text string) error {
+				given = append(given, strings.Fields(strings.ReplaceAll(text, ",", " "))...)
+				*l = given
+				return netpolicy.List(given).Validate()
+			},
+		}
+	}
+	const long = 32 << 10
+	return setting.List{
+		{Name: "defaultNetwork", Value: list(&r.Default), Max: long, Help: `network list of functions that have none; "" removes it`},
+		{Name: "maxNetwork", Value: list(&r.Max), Max: long, Help: `ceiling: functions reach only destinations that are also on this list; "" removes it`},
+		{Name: "privateNetwork", Value: list(&r.Private), Max: long, Help: `private destinations that functions may list without an admin's deploy; "" removes them`},
+	}
+}
+
+// networkCommand is `covey network`.
+func networkCommand(sess *session) *cobra.Command {
+	set := &cobra.Command{
+		Use: "limits", Short: "Change the cluster's network rules",
+		Long: `Change the network rules for all apps and print them. Rules that you leave out stay
+unchanged. They apply at once, also to deployed functions and their open connections.
+"covey app limits" takes the same flags for one app.`,
+		Example: "  covey network limits --default-network none\n  covey network limits --max-network internet,10.0.8.0/24 --private-network 10.0.8.5:5432",
+		Args:    none,
+	}
+	flags := addSettings(set, networkSettings(new(wire.NetworkRules)))
+	set.RunE = sess.with(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+		rules, err := c.NetworkRules(cmd.Context())
+		if err != nil {
+			return fmt.Errorf("read the network rules: %w", err)
+		}
+		settings := networkSettings(rules)
+		if err := settings.Read(flags); err != nil {
+			return &usageError{err}
+		}
+		if slices.ContainsFunc(settings, flags.Has) {
+			if err := c.PutNetworkRules(cmd.Context(), *rules); err != nil {
+				return fmt.Errorf("set the network rules: %w", err)
+			}
+		}
+		t := newTable("RULE", "DESTINATIONS")
+		limitRows(t, settings)
+		return sess.printTable(t, rules)
+	})
+	return group("network", "Manage what functions may connect to", set, &cobra.Command{
+		Use: "show", Short: "Show the cluster's network rules", Example: "  covey network show", Args: none, RunE: set.RunE,
+	})
+}
+
+// proxyFlag registers --egress-proxy.
+func proxyFlag(f *pflag.FlagSet, url *string) {
+	f.StringVar(url, "egress-proxy", "", "HTTP proxy for connections to public addresses (http://[USER:PASSWORD@]HOST:PORT)")
+	configurable(f, "egress-proxy")
+}

@@ -1,0 +1,234 @@
+//go:build linux
+
+package network
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/miekg/dns"
+
+	"github.com/covey-dev/covey/internal/netpolicy"
+)
+
+const (
+	// maxQueries limits an instance's concurrent queries over UDP. Further packets wait.
+	maxQueries = 64
+	// maxQuery is far above the size of any real query.
+	maxQuery     = 1024
+	queryTimeout = 10 * time.Second
+	// answerTTL is in seconds. It is short because Go's resolver hides the real one.
+	answerTTL = 5
+	// maxAnswers is how many pairs of a name and an address a link remembers.
+	maxAnswers = 1024
+)
+
+func isNameServer(a netip.AddrPort) bool {
+	return a.Port() == 53 && a.Addr() == netip.MustParseAddr(NameServer)
+}
+
+// handleQuery answers a query that arrived over UDP.
+func (l *Link) handleQuery(p packet) {
+	query := new(dns.Msg)
+	if len(p.body) > maxQuery || query.Unpack(p.body[udpHeader:]) != nil {
+		l.refuse(p)
+		return
+	}
+	l.queries.Go(func() error {
+		reply, size := l.answer(query), dns.MinMsgSize
+		if edns := query.IsEdns0(); edns != nil {
+			size = min(int(edns.UDPSize()), dns.DefaultMsgSize)
+			reply.SetEdns0(dns.DefaultMsgSize, false)
+		}
+		reply.Truncate(size)
+		if packed, err := reply.Pack(); err == nil {
+			l.send(p.datagram(packed))
+		}
+		return nil
+	})
+}
+
+// serveQueries answers queries over TCP, which resolvers use for long answers.
+func (l *Link) serveQueries(tcp *net.TCPConn) {
+	defer tcp.Close()
+	defer context.AfterFunc(l.ctx, func() { reset(tcp) })()
+	conn, b := &dns.Conn{Conn: tcp}, make([]byte, maxQuery)
+	for {
+		_ = tcp.SetDeadline(time.Now().Add(2 * queryTimeout))
+		query := new(dns.Msg)
+		if n, err := conn.Read(b); err != nil || query.Unpack(b[:n]) != nil || conn.WriteMsg(l.answer(query)) != nil {
+			return
+		}
+	}
+}
+
+func (l *Link) answer(query *dns.Msg) *dns.Msg {
+	reply := new(dns.Msg).SetReply(query)
+	reply.RecursionAvailable, reply.Compress = true, true
+	if query.Opcode != dns.OpcodeQuery || len(query.Question) != 1 {
+		return reply.SetRcode(query, dns.RcodeNotImplemented)
+	}
+	// A query holds sockets, so it counts towards the app's connections.
+	owner := l.owner.Load()
+	if err := l.gateway.acquire(owner.App); err != nil {
+		l.report("DNS query limited: %v", err)
+		return reply.SetRcode(query, dns.RcodeServerFailure)
+	}
+	defer l.gateway.release(owner.App)
+	ctx, cancel := context.WithTimeout(l.ctx, queryTimeout)
+	defer cancel()
+	q := query.Question[0]
+	name := strings.ToLower(strings.TrimSuffix(q.Name, "."))
+	switch refusal := owner.Policy().CheckLookup(name); {
+	case !netpolicy.ValidName(name), refusal != nil && q.Qtype == dns.TypePTR: // reverse lookups are rarely deliberate
+		reply.Rcode = dns.RcodeNameError
+	case q.Qtype == dns.TypeAXFR, q.Qtype == dns.TypeIXFR:
+		reply.Rcode = dns.RcodeRefused
+	case q.Qtype == dns.TypeA, q.Qtype == dns.TypeAAAA:
+		reply.Answer, reply.Rcode = l.resolve(ctx, q, name, refusal == nil)
+	case refusal != nil:
+		l.report("DNS query for %s refused: %v", name, refusal)
+		reply.Rcode = dns.RcodeNameError
+	default:
+		reply.Answer, reply.Rcode = forward(ctx, name, q.Qtype)
+	}
+	return reply
+}
+
+// resolve answers a query for addresses. A name that the node must not look up gets a
+// placeholder, so that the refusal can name the port too. So does a name for the proxy.
+func (l *Link) resolve(ctx context.Context, q dns.Question, name string, allowed bool) (records []dns.RR, rcode int) {
+	var addrs []netip.Addr
+	if allowed {
+		var err error
+		addrs, err = l.gateway.cfg.Proxy.Lookup(ctx, name)
+		if e, ok := errors.AsType[*net.DNSError](err); ok && e.IsNotFound {
+			return nil, dns.RcodeNameError
+		} else if err != nil {
+			return nil, dns.RcodeServerFailure
+		}
+		l.names.remember(name, addrs)
+	}
+	if len(addrs) == 0 {
+		addrs = append(addrs, l.names.placeholder(name))
+	}
+	header := dns.RR_Header{Name: q.Name, Rrtype: q.Qtype, Class: dns.ClassINET, Ttl: answerTTL}
+	for _, ip := range addrs {
+		switch {
+		case ip.Is4() && q.Qtype == dns.TypeA:
+			records = append(records, &dns.A{Hdr: header, A: ip.AsSlice()})
+		case ip.Is6() && q.Qtype == dns.TypeAAAA:
+			records = append(records, &dns.AAAA{Hdr: header, AAAA: ip.AsSlice()})
+		}
+	}
+	return records, dns.RcodeSuccess
+}
+
+// forward asks the machine's name servers. It builds a new query, so that nothing else in
+// the function's message leaves the node.
+func forward(ctx context.Context, name string, qtype uint16) (records []dns.RR, rcode int) {
+	servers := []string{"127.0.0.1"} // libc's default
+	if cfg, err := dns.ClientConfigFromFile("/etc/resolv.conf"); err == nil && len(cfg.Servers) > 0 {
+		servers = cfg.Servers
+	}
+	query := new(dns.Msg).SetQuestion(name+".", qtype)
+	for _, server := range servers {
+		reply, err := exchange(ctx, "udp", server, query)
+		if err == nil && reply.Truncated {
+			reply, err = exchange(ctx, "tcp", server, query)
+		}
+		if err == nil && (reply.Rcode == dns.RcodeSuccess || reply.Rcode == dns.RcodeNameError) {
+			return reply.Answer, reply.Rcode
+		}
+	}
+	return nil, dns.RcodeServerFailure
+}
+
+func exchange(ctx context.Context, network, server string, query *dns.Msg) (*dns.Msg, error) {
+	client := &dns.Client{Net: network, Timeout: queryTimeout / 3, UDPSize: dns.DefaultMsgSize}
+	conn, err := client.DialContext(ctx, net.JoinHostPort(server, "53"))
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })() // the library ignores cancellation
+	reply, _, err := client.ExchangeWithConnContext(ctx, query, conn)
+	return reply, err
+}
+
+// names remembers the addresses that an instance was given. They do not expire, because
+// programs keep addresses for longer than they should.
+type names struct {
+	mu           sync.Mutex
+	answers      []answer // oldest first
+	placeholders uint16   // issued so far
+}
+
+type answer struct {
+	name        string
+	addr        netip.Addr
+	placeholder bool
+}
+
+// remember records the addresses of a name. If the name had only public addresses so far,
+// private ones are DNS rebinding and do not count as the name's.
+func (n *names) remember(name string, addrs []netip.Addr) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	var known, private bool
+	for _, a := range n.answers {
+		if a.name == name && !a.placeholder {
+			known, private = true, private || !netpolicy.Public(a.addr)
+		}
+	}
+	for _, ip := range addrs {
+		if !known || private || netpolicy.Public(ip) {
+			n.addLocked(answer{name: name, addr: ip})
+		}
+	}
+}
+
+// placeholder returns an address in 198.18.0.0/16 that stands for name.
+func (n *names) placeholder(name string) netip.Addr {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	a := answer{name: name, placeholder: true}
+	if i := slices.IndexFunc(n.answers, func(a answer) bool { return a.placeholder && a.name == name }); i >= 0 {
+		a = n.answers[i]
+	}
+	for taken := !a.addr.IsValid(); taken; {
+		n.placeholders++
+		a.addr = netip.AddrFrom4([4]byte{198, 18, byte(n.placeholders >> 8), byte(n.placeholders)})
+		taken = slices.ContainsFunc(n.answers, func(other answer) bool { return other.addr == a.addr })
+	}
+	n.addLocked(a)
+	return a.addr
+}
+
+func (n *names) addLocked(a answer) {
+	n.answers = append(slices.DeleteFunc(n.answers, func(other answer) bool { return other == a }), a)
+	n.answers = slices.Delete(n.answers, 0, max(0, len(n.answers)-maxAnswers))
+}
+
+// destination returns what the instance means by an address.
+func (n *names) destination(to netip.AddrPort) netpolicy.Destination {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	d := netpolicy.Destination{Addr: to.Addr(), Port: to.Port()}
+	for _, a := range slices.Backward(n.answers) {
+		switch {
+		case a.addr != d.Addr:
+		case a.placeholder:
+			return netpolicy.Destination{Port: d.Port, Names: []string{a.name}}
+		default:
+			d.Names = append(d.Names, a.name)
+		}
+	}
+	return d
+}

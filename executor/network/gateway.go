@@ -1,0 +1,93 @@
+//go:build linux
+
+package network
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sys/unix"
+)
+
+// maxNodeFlows bounds the daemon's memory where descriptors are plentiful.
+const maxNodeFlows = 16384
+
+// Gateway holds what the links of one node share. It is safe for concurrent use.
+type Gateway struct {
+	cfg     Config
+	ipv6    bool // the kernel has it
+	setup   setup
+	buffers sync.Pool // of *buffer, so that idle sockets hold none
+
+	results        *prometheus.CounterVec
+	sent, received prometheus.Counter
+	open           prometheus.Gauge
+
+	mu   sync.Mutex
+	free int            // flows that the node can still open
+	apps map[string]int // open flows
+}
+
+// buffer holds the largest packet with its netlink headers.
+type buffer [68 << 10]byte
+
+// New returns a Gateway. It needs no cleanup beyond closing its links.
+func New(cfg Config) (*Gateway, error) {
+	var files unix.Rlimit
+	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil {
+		return nil, fmt.Errorf("read the descriptor limit: %w", err)
+	}
+	bytes := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "covey_network_bytes_total", Help: "Payload bytes that functions sent and received over the network.",
+	}, []string{"direction"})
+	g := &Gateway{
+		cfg: cfg, apps: map[string]int{}, buffers: sync.Pool{New: func() any { return new(buffer) }},
+		free: int(min(files.Cur/8, maxNodeFlows)), // a quarter of the descriptors, at two each
+		sent: bytes.WithLabelValues("sent"), received: bytes.WithLabelValues("received"),
+		results: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "covey_network_connections_total", Help: "Outbound connections of functions, by result: ok, refused, limited or failed.",
+		}, []string{"result"}),
+		open: prometheus.NewGauge(prometheus.GaugeOpts{Name: "covey_network_connections", Help: "Open outbound connections of functions."}),
+	}
+	if probe, err := net.ListenUDP("udp6", nil); err == nil {
+		g.ipv6 = true
+		_ = probe.Close()
+	}
+	var err error
+	if g.setup, err = encodeSetup(); err != nil {
+		return nil, fmt.Errorf("encode network rules: %w", err)
+	}
+	if r := cfg.Registerer; r != nil {
+		if err := errors.Join(r.Register(bytes), r.Register(g.results), r.Register(g.open)); err != nil {
+			return nil, fmt.Errorf("register network metrics: %w", err)
+		}
+	}
+	return g, nil
+}
+
+// acquire counts a flow. An app may hold only as many as remain free, which leaves room
+// for other apps.
+func (g *Gateway) acquire(app string) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.apps[app] >= g.free {
+		return fmt.Errorf("app %s has used up its share of this node's connections; close some, or raise the node's `ulimit -n`", app)
+	}
+	g.apps[app]++
+	g.free--
+	g.open.Inc()
+	return nil
+}
+
+func (g *Gateway) release(app string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.apps[app]--; g.apps[app] == 0 {
+		delete(g.apps, app)
+	}
+	g.free++
+	g.open.Dec()
+}

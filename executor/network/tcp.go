@@ -1,0 +1,228 @@
+//go:build linux
+
+package network
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/internal/netpolicy"
+)
+
+const (
+	dialTimeout = 30 * time.Second
+	// handshakeTimeout expires only if the function gave up while the node was dialing.
+	handshakeTimeout = 10 * time.Second
+	// flushTimeout is how long one side has to read what the other sent before it failed.
+	flushTimeout = 10 * time.Second
+	// acceptBackoff is the pause after the daemon runs out of descriptors.
+	acceptBackoff = 50 * time.Millisecond
+)
+
+// handleSYN starts to serve a connection that the function is opening.
+func (l *Link) handleSYN(syn packet) {
+	l.mu.Lock()
+	_, retransmitted := l.handshakes[syn.endpoints]
+	l.mu.Unlock()
+	if retransmitted {
+		return
+	}
+	f := l.admit(syn)
+	if f == nil {
+		return
+	}
+	syn.body = slices.Clone(syn.body)
+	accepted := make(chan *net.TCPConn, 1)
+	l.mu.Lock()
+	l.handshakes[syn.endpoints] = accepted
+	l.mu.Unlock()
+	l.accepting.Do(func() { l.work.Go(l.accept) })
+	l.work.Go(func() {
+		defer l.release(f)
+		l.serveTCP(f, syn, accepted)
+	})
+}
+
+func (l *Link) serveTCP(f *flow, syn packet, accepted chan *net.TCPConn) {
+	if isNameServer(syn.to) {
+		if inner := l.handshake(f.ctx, syn, accepted); inner != nil {
+			l.serveQueries(inner)
+		}
+		return
+	}
+	outer, err := l.dial(f)
+	if err != nil {
+		l.abandon(syn.endpoints, accepted)
+		l.fail(syn, f, "failed", err)
+		return
+	}
+	defer outer.Close()
+	l.gateway.results.WithLabelValues("ok").Inc()
+	if inner := l.handshake(f.ctx, syn, accepted); inner != nil {
+		defer inner.Close()
+		l.relay(f.ctx, inner, outer)
+	}
+}
+
+func (l *Link) dial(f *flow) (*net.TCPConn, error) {
+	ctx, cancel := context.WithTimeout(f.ctx, dialTimeout)
+	defer cancel()
+	proxy := l.gateway.cfg.Proxy
+	conn, err := proxy.Dial(ctx, f.to)
+	if err != nil && f.to.Addr == netip.IPv6Loopback() {
+		// An instance's localhost has both addresses, even if the node's has only one.
+		return proxy.Dial(ctx, netpolicy.Destination{Addr: netip.AddrFrom4([4]byte{127, 0, 0, 1}), Port: f.to.Port})
+	}
+	return conn, err
+}
+
+// handshake lets the function's connect succeed, and returns the node's end or nil.
+func (l *Link) handshake(ctx context.Context, syn packet, accepted chan *net.TCPConn) *net.TCPConn {
+	l.send(syn)
+	select {
+	case conn := <-accepted:
+		return conn
+	case <-time.After(handshakeTimeout):
+	case <-ctx.Done():
+	}
+	l.abandon(syn.endpoints, accepted)
+	return nil
+}
+
+// abandon stops waiting for a handshake.
+func (l *Link) abandon(e endpoints, accepted chan *net.TCPConn) {
+	l.mu.Lock()
+	if l.handshakes[e] == accepted {
+		delete(l.handshakes, e)
+	}
+	l.mu.Unlock()
+	if len(accepted) > 0 {
+		reset(<-accepted)
+	}
+}
+
+// accept passes connections to the goroutines that wait for them, until Close.
+func (l *Link) accept() {
+	address := func(a net.Addr) netip.AddrPort {
+		tcp, _ := a.(*net.TCPAddr)
+		return netip.AddrPortFrom(tcp.AddrPort().Addr().Unmap(), tcp.AddrPort().Port())
+	}
+	for {
+		conn, err := l.listener.AcceptTCP()
+		if err != nil {
+			select {
+			case <-l.ctx.Done():
+				return
+			case <-time.After(acceptBackoff):
+				continue
+			}
+		}
+		e := endpoints{address(conn.RemoteAddr()), address(conn.LocalAddr())}
+		l.mu.Lock()
+		accepted, expected := l.handshakes[e]
+		if expected {
+			delete(l.handshakes, e)
+			accepted <- conn // its only send, so there is room
+		}
+		l.mu.Unlock()
+		if !expected {
+			reset(conn)
+			_ = l.refusals.Wait(l.ctx)
+		}
+	}
+}
+
+func reset(conns ...*net.TCPConn) {
+	for _, conn := range conns {
+		_ = conn.SetLinger(0)
+		_ = conn.Close()
+	}
+}
+
+// relay copies in both directions until both have ended.
+func (l *Link) relay(ctx context.Context, inner, outer *net.TCPConn) {
+	defer context.AfterFunc(ctx, func() {
+		reset(inner)
+		_ = outer.Close() // still delivers what an exiting instance has sent
+	})()
+	uploaded := make(chan struct{})
+	l.work.Go(func() {
+		pump(outer, inner, func(n int64) { l.meter(n, 0) })
+		close(uploaded)
+		// The function may have closed its socket, not just its half. Keep-alive probes find
+		// that out, even if the server never closes.
+		awaitFailure(inner)
+		_ = outer.Close()
+	})
+	pump(inner, outer, func(n int64) { l.meter(0, n) })
+	<-uploaded
+}
+
+// pump copies one direction, and passes on a half-close or a reset. It splices only bytes
+// that have arrived, so an idle connection holds no pipe and the meter is always current.
+func pump(dst, src *net.TCPConn, count func(int64)) {
+	for {
+		n, err := awaitBytes(src)
+		switch {
+		case err != nil:
+			reset(dst, src)
+			return
+		case n == 0:
+			_ = dst.CloseWrite()
+			return
+		}
+		copied, err := copyBytes(dst, src, n)
+		count(copied)
+		if err != nil {
+			_ = src.SetWriteDeadline(time.Now().Add(flushTimeout))
+			return
+		}
+	}
+}
+
+// copyBytes copies up to n bytes that have arrived.
+func copyBytes(dst, src *net.TCPConn, n int) (int64, error) {
+	var small [1024]byte
+	if n > len(small) {
+		return io.CopyN(dst, src, int64(n))
+	}
+	// A plain read is cheaper here. It also skips urgent data, at which splice would stop.
+	n, err := src.Read(small[:])
+	if err == nil {
+		n, err = dst.Write(small[:n])
+	}
+	return int64(n), err
+}
+
+// awaitBytes waits until conn is readable and returns the number of bytes, or 0 at the end.
+func awaitBytes(conn *net.TCPConn) (n int, err error) {
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return 0, err
+	}
+	waitErr := raw.Read(func(fd uintptr) bool {
+		if n, err = unix.IoctlGetInt(int(fd), unix.SIOCINQ); n == 0 {
+			n, _, err = unix.Recvfrom(int(fd), make([]byte, 1), unix.MSG_PEEK)
+		}
+		return !errors.Is(err, unix.EAGAIN)
+	})
+	return n, cmp.Or(waitErr, err)
+}
+
+// awaitFailure waits until conn fails or is closed.
+func awaitFailure(conn *net.TCPConn) {
+	if raw, err := conn.SyscallConn(); err == nil {
+		_ = raw.Read(func(fd uintptr) bool {
+			code, err := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_ERROR)
+			return code != 0 || err != nil
+		})
+	}
+}

@@ -1,0 +1,67 @@
+//go:build linux && (amd64 || arm64)
+
+package sandbox
+
+import (
+	"crypto/rand"
+	"fmt"
+	"os"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/covey-dev/covey/executor/network"
+)
+
+const (
+	// hostname and username are what instances see instead of the machine's own.
+	hostname, username = "covey", "covey"
+	// identityDir holds the files of /etc that differ between instances, which share the rest.
+	identityDir = "/etc/instance"
+)
+
+// identityFiles tell a program who and where it is. They are links into identityDir.
+var identityFiles = []string{"passwd", "group", "hostname", "hosts", "resolv.conf", "nsswitch.conf", "machine-id"}
+
+// writeIdentity adds the steps that create the identityFiles.
+func (p *plan) writeIdentity() {
+	uid, gid := int(p.uid), int(p.uid)
+	if !p.mode.uids {
+		uid, gid = os.Getuid(), os.Getgid()
+	}
+	var id [16]byte
+	_, _ = rand.Read(id[:]) // never fails
+	content := map[string]string{
+		"passwd": fmt.Sprintf("root:x:0:0::/:/bin/sh\n%s:x:%d:%d::%s:/bin/sh\nnobody:x:65534:65534::/:/bin/false\n", username, uid, gid, p.dir),
+		"group":  fmt.Sprintf("root:x:0:\n%s:x:%d:\nnogroup:x:65534:\n", username, gid),
+		// The gateway's resolver knows the machine's hosts file and search domains.
+		"hosts":         "127.0.0.1 localhost\n::1 localhost\n127.0.0.1 " + hostname + "\n",
+		"resolv.conf":   "nameserver " + network.NameServer + "\noptions edns0\n",
+		"nsswitch.conf": "passwd: files\ngroup: files\nhosts: files dns\n",
+		"hostname":      hostname + "\n",
+		"machine-id":    fmt.Sprintf("%x\n", id),
+	}
+	if !p.mode.ownNetwork() {
+		hosts, _ := os.ReadFile("/etc/hosts") // either may be missing
+		resolver, _ := os.ReadFile("/etc/resolv.conf")
+		content["hosts"] += string(hosts[:min(len(hosts), scriptSize/4)])
+		content["resolv.conf"] = string(resolver)
+	}
+	s := p.script
+	s.mountTmpfs(identityDir, "mode=755")
+	for _, name := range identityFiles {
+		s.sys("create /etc/"+name, unix.SYS_OPENAT, atCWD, s.str(identityDir+"/"+name), unix.O_WRONLY|unix.O_CREAT, 0o444)
+		s.sys("write /etc/"+name, unix.SYS_WRITE, nextDescriptor, s.str(content[name]), uintptr(len(content[name])))
+		s.sys("close /etc/"+name, unix.SYS_CLOSE, nextDescriptor)
+	}
+	s.setattr("protect "+identityDir, identityDir, unix.MOUNT_ATTR_RDONLY)
+}
+
+// shareOutput lets an instance open its output pipes again as /dev/stdout and /dev/stderr,
+// although the daemon owns them. Other users cannot reach an unnamed pipe.
+func shareOutput(spec *Spec) {
+	for _, f := range []*os.File{spec.Stdout, spec.Stderr} {
+		if info, err := f.Stat(); err == nil && info.Mode()&os.ModeNamedPipe != 0 {
+			_ = f.Chmod(0o666) // the descriptors work regardless
+		}
+	}
+}
