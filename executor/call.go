@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"runtime"
 	"time"
 
@@ -21,11 +22,12 @@ type slot struct {
 	// call is reused so that a warm call does not allocate one.
 	call plugins.Call
 	// timer calls expire. If it fires, the slot is never reused.
-	timer   *time.Timer
-	expired bool          // guarded by pool.mu
-	begun   bool          // the call is on the instance's roster
-	limit   time.Duration // how long the call may run
-	payload int64         // in bytes
+	timer     *time.Timer
+	expired   bool          // guarded by pool.mu
+	longLived bool          // see markLongLived
+	begun     bool          // the call is on the instance's roster
+	limit     time.Duration // how long the call may run
+	payload   int64         // in bytes
 	// functionLimiter, if not nil, is released along with the slot.
 	functionLimiter *functionLimiter
 	// cpuDemand is the call's estimated demand, and cpu the time that it reported
@@ -40,6 +42,9 @@ func (s *slot) arm(limit time.Duration) {
 	s.limit = limit
 	if s.cancelsAtDeadline() {
 		limit = min(limit+cancelGrace, s.in.spec.Timeout)
+	}
+	if s.call.Proxied {
+		limit = math.MaxInt64 // the data plane limits inactivity instead
 	}
 	if s.timer == nil {
 		s.timer = time.AfterFunc(limit, func() { s.expire() })
@@ -93,7 +98,7 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 	in.addSteps(resp, g, took)
 	resp.Usage = plugins.Usage{
 		App: in.p.key.App, Function: in.p.key.Function, Cold: g.cold, Billed: ceilMillisecond(took),
-		MemoryLimit: in.spec.Memory, BytesIn: int64(len(req.Body)),
+		MemoryLimit: in.spec.Memory, BytesIn: int64(len(req.Body)) + req.Upload.Count(),
 	}
 	if g.first {
 		resp.Usage.Init = in.readyAt.Sub(in.requestedAt)
@@ -106,7 +111,11 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 	s.cpu, s.handler = resp.Usage.CPU, min(max(resp.Stats.Run, time.Microsecond), took)
 	if resp.Stream != nil {
 		s.handler = 0 // it is still running
-		resp.Stream = &stream{s: s, inner: resp.Stream, ctx: ctx, began: began, usage: resp.Usage}
+		longLived := req.Proxied && resp.LongLived()
+		if longLived {
+			s.markLongLived()
+		}
+		resp.Stream = &stream{s: s, inner: resp.Stream, ctx: ctx, began: began, usage: resp.Usage, upload: req.Upload, longLived: longLived}
 		return resp, nil
 	}
 	if !s.disarm() {
@@ -118,6 +127,19 @@ func (s *slot) run(ctx context.Context, g grant, req *plugins.Call) (*plugins.Re
 	resp.Usage.BytesOut = int64(len(resp.Body))
 	in.p.e.count(in.p, &resp.Usage, took, nil)
 	return resp, nil
+}
+
+// markLongLived records that the call is a WebSocket or an event stream. It is mostly idle,
+// and its duration says nothing about other calls.
+func (s *slot) markLongLived() {
+	p := s.in.p
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.e.cpuDemand.addCall(-s.cpuDemand)
+	s.cpuDemand, s.longLived = 0, true
+	if s.in.longLived++; s.in.yielding {
+		s.in.stopSoon("another function needs its memory")
+	}
 }
 
 // fill copies the call into the slot and sets the executor's fields. The data plane
@@ -183,16 +205,16 @@ func (s *slot) fail(ctx context.Context, err error, took time.Duration) error {
 	in, p := s.in, s.in.p
 	started := !errors.Is(err, plugins.ErrNotStarted)
 	// The data plane or the function may notice the deadline before the timer does.
-	late := started && !time.Now().Before(s.call.Deadline)
-	if !s.disarm() || late && !s.cancelsAtDeadline() {
+	late := started && !s.call.Proxied && !time.Now().Before(s.call.Deadline)
+	if !s.disarm() || late && !s.cancelsAtDeadline() || errors.Is(err, plugins.ErrUnresponsive) {
 		return s.timeOut()
 	}
 	fnErr, failed := errors.AsType[*plugins.FunctionError](err)
 	switch {
-	case late:
+	case late, errors.Is(err, plugins.ErrTimeout):
 		timeout := timeoutError(in.spec, s.limit)
 		in.log.callError(s.call.RequestID, timeout.Error())
-		if failed { // the handler has returned
+		if failed || s.call.Proxied { // the handler has returned, or was disconnected
 			p.release(s, time.Now(), 0)
 		} else {
 			s.abandon(err)

@@ -3,6 +3,8 @@ package executor
 import (
 	"slices"
 	"time"
+
+	"github.com/covey-dev/covey/plugins"
 )
 
 // With automatic concurrency, an instance takes as many calls as its measured use of
@@ -165,6 +167,9 @@ func (s *slot) expire() (killed bool) {
 		in.expired++
 		p.detachLocked(in)
 		p.killIfExpiredLocked(in)
+		if in.spec.Runtime == plugins.RuntimeHTTP {
+			in.stopSoon("a request timed out")
+		}
 	}
 	killed = in.stopReason != ""
 	p.mu.Unlock()

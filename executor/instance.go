@@ -126,6 +126,7 @@ type instance struct {
 	concurrency   int     // number of slots
 	busy          int     // slots in use
 	room          int     // free slots, as counted in pool.free
+	longLived     int     // calls that have no timeout
 	expired       int     // calls that only a kill can stop
 	payload       int64   // bytes of the running calls
 	spare         []*slot // for reuse
@@ -184,6 +185,13 @@ func (in *instance) stop(how stopMode, why string) {
 	in.p.stopLocked(in, how, why)
 }
 
+// stopSoon kills an instance that takes no new calls after one more timeout. A web app's
+// calls could otherwise keep it forever.
+func (in *instance) stopSoon(why string) {
+	timer := time.AfterFunc(in.spec.Timeout, func() { in.stop(stopNow, why) })
+	context.AfterFunc(in.ctx, func() { timer.Stop() })
+}
+
 // detachLocked takes an instance out of service without affecting its running calls.
 func (p *pool) detachLocked(in *instance) {
 	if in.state != StateReady {
@@ -221,7 +229,9 @@ func (in *instance) supervise() {
 	how, why := in.stopMode, in.stopReason
 	if in.busy > 0 && (why == "" || in.overMemory.Load()) {
 		p.failing.succeed()
-		p.isolateLocked(time.Now())
+		if in.spec.Runtime != plugins.RuntimeHTTP { // each WebSocket would reconnect to its own instance
+			p.isolateLocked(time.Now())
+		}
 	}
 	p.mu.Unlock()
 	in.finish(how, why)

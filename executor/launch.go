@@ -74,6 +74,7 @@ func (l *processLauncher) launch(ctx context.Context, in *instance) (*launched, 
 	config := plugins.ClientConfig{
 		ConnConfig:  plugins.ConnConfig{Logger: l.log, MaxBody: l.maxBody, Pool: &l.buffers, Reserve: l.reserver(in.spec.App)},
 		FlushOutput: in.log.flush, Stdout: stdout, Stderr: stderr, TempDir: l.sandbox.TempDir(),
+		Web: in.spec.Runtime == plugins.RuntimeHTTP,
 		Spawn: func(ctx context.Context, filter plugins.HandshakeFilter) (_ plugins.Spawned, err error) {
 			if sp, err = spawn(ctx, in, filter); err != nil {
 				return plugins.Spawned{}, err

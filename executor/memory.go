@@ -237,7 +237,7 @@ func (p *pool) yieldLocked(in *instance, now time.Time) bool {
 		if in.idleLocked() && p.queue.n == 0 {
 			return false // normal idle eviction applies
 		}
-		if now.Sub(in.readyAt) < lifetime || int(p.ready.Load()) <= p.spec.Load().Min ||
+		if in.longLived > 0 || now.Sub(in.readyAt) < lifetime || int(p.ready.Load()) <= p.spec.Load().Min ||
 			!p.e.memory.yields(p.key, in.spec.Memory, now) {
 			return false
 		}

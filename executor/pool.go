@@ -241,13 +241,17 @@ func (p *pool) leave(w *waiter) grant {
 func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 	in, entered, cpu, handler := s.in, s.functionLimiter, s.cpu, cmp.Or(s.handler, took)
 	s.functionLimiter, s.cpu, s.handler = nil, 0, 0 // reset before another call gets the slot
-	s.call.Body = nil
+	s.call.Body, s.call.Upload = nil, nil
 	if s.begun {
 		s.begun = false
 		in.log.calls.end(s.call.RequestID)
 	}
 	p.mu.Lock()
 	in.busy--
+	if s.longLived {
+		s.longLived, took = false, 0
+		in.longLived--
+	}
 	in.payload -= s.payload
 	in.spare = append(in.spare, s)
 	measure := took > 0 && in.spec.Concurrency == 0 && in.state == StateReady && in.footprint.due(now)

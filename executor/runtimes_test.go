@@ -41,8 +41,8 @@ func TestIntegrationRuntimesConformance(t *testing.T) {
 			Runtime: have["exec"], handler: "conformance", env: map[string]string{"COVEY_EXEC_INIT": "1"}, stream: "COVEY_EXEC_STREAM",
 			memory: 1 << 30, lacks: invokesOnly,
 		}},
-		{"exec servers", programs + "/native", hostedRuntime{
-			Runtime: have["exec"], handler: "conformance", env: map[string]string{"COVEY_EXEC_MODE": "http"}, lacks: invokesOnly,
+		{"http", programs + "/native", hostedRuntime{
+			Runtime: have["http"], handler: "conformance", lacks: append(invokesOnly, plugintest.ExplainsFailures),
 		}},
 		{"wasm", programs + "/wasm", hostedRuntime{
 			Runtime: have["wasm"], env: map[string]string{"COVEY_WASM_INIT": "1"}, stream: "COVEY_WASM_STREAM", memory: 1 << 30,

@@ -18,6 +18,9 @@ type stream struct {
 	began time.Time
 	usage plugins.Usage
 	err   error // final error; nil while streaming
+
+	upload    *plugins.Upload // may be nil
+	longLived bool
 }
 
 var _ io.ReadCloser = (*stream)(nil)
@@ -78,6 +81,10 @@ func (st *stream) account(err error) {
 	took := time.Since(st.began)
 	st.usage.Billed = ceilMillisecond(took)
 	st.usage.MemoryPeak = st.s.in.peak.Load()
+	st.usage.BytesIn = max(st.usage.BytesIn, st.upload.Count())
+	if st.longLived && errors.Is(err, context.Canceled) {
+		err = nil // this is how such a stream normally ends
+	}
 	st.usage.Failed = err != nil
 	st.s.in.p.e.count(st.s.in.p, &st.usage, took, err)
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/covey-dev/covey/executor/runtimes"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
+	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/certs"
 )
 
@@ -91,6 +92,9 @@ type Config struct {
 	// MaxConnections limits client connections. Zero derives it from InflightMemory.
 	MaxConnections int
 
+	// TrustedProxies lists the addresses and networks of the load balancers in front of the
+	// API. Anyone else could forge X-Forwarded headers, so the node replaces theirs.
+	TrustedProxies []string
 	// AllowOutbound lists the private networks, such as 10.0.0.0/8, that callbacks and
 	// destinations may reach. Any caller with the invoke scope can make the node send
 	// requests there.
@@ -216,6 +220,9 @@ func (c *Config) Validate() error {
 	}
 	if _, err := egress.ParseProxy(c.EgressProxy); err != nil {
 		bad("egress-proxy", "%v", err)
+	}
+	if _, err := proxy.ParseTrusted(c.TrustedProxies); err != nil {
+		bad("trusted-proxies", "%v", err)
 	}
 	if least := minBodies * c.MaxBody; c.InflightMemory != 0 && c.InflightMemory < least {
 		bad("inflight-memory", "%d bytes must be at least %d, which is %d times max-body", c.InflightMemory, least, minBodies)

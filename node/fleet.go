@@ -59,6 +59,7 @@ func (n *Node) applyFleet(view *state.View) {
 		n.link.Forget(gone.ID)
 	}
 	n.exec.Reconcile(n.specs(view))
+	n.path.DrainConnections()
 	n.blobs.Wake()
 }
 

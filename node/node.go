@@ -33,6 +33,7 @@ import (
 	"github.com/covey-dev/covey/node/api"
 	"github.com/covey-dev/covey/node/api/hostcall"
 	"github.com/covey-dev/covey/node/api/httpserver"
+	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/static"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/invoke"
@@ -409,6 +410,7 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Logger, cfg.Registry, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
 	cfg.Tables, cfg.Storage = n.services.tables, n.quotas
 	cfg.Budget, cfg.MaxConns = n.budget, n.cfg.maxConnections()
+	cfg.Proxies, _ = proxy.ParseTrusted(n.cfg.TrustedProxies) // Validate has checked them
 	cfg.Tokens, cfg.Fresh = n.credentials, n.checkFresh
 	cfg.Services = n.services.forClients()
 	cfg.HTTP, cfg.HTTPS, cfg.Certificates, cfg.ACME = n.domains.http, n.domains.https, n.domains.certificates, n.domains.acme

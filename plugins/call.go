@@ -30,6 +30,11 @@ type Call struct {
 	frame.Invoke
 	// Body is the event. It must not change until the invocation returns.
 	Body []byte
+	// Proxied marks a client's request to a web app. Its attributes hold the exact headers
+	// to send, and the version's timeout limits inactivity instead of the whole call.
+	Proxied bool
+	// Upload, if set, replaces the Body of a proxied call.
+	Upload *Upload
 
 	// Qualifier is a version number, an alias or "$LATEST". Empty means the alias "live".
 	Qualifier string
@@ -89,6 +94,10 @@ type Result struct {
 	// says how the function failed. A Conn's stream also has a method Settled() <-chan struct{},
 	// which reports when the instance has finished a call whose stream was closed early.
 	Stream io.ReadCloser
+	// Trailer holds a web app's HTTP trailers once Stream has returned io.EOF.
+	Trailer Attributes
+	// Window is how many bytes of a proxied call's Stream this node may buffer.
+	Window int
 	// FunctionError is set by the invocation path when the function itself failed. The layers
 	// below it return that failure as an error.
 	FunctionError *FunctionError

@@ -54,6 +54,8 @@ type ClientConfig struct {
 	// TempDir is where go-plugin creates a directory for each client. It must be on the
 	// same mount as Process.Dir and inaccessible to the process.
 	TempDir string
+	// Web sends calls to the instance's web server, for [RuntimeHTTP].
+	Web bool
 }
 
 // protocol carries calls to an instance. [Conn] documents the methods.
@@ -125,7 +127,13 @@ func (c *Client) Ready(ctx context.Context) error {
 	if c.startErr != nil || c.protocol == c.grpc {
 		return c.startErr
 	}
-	_, err := c.runner.frames.Ready(ctx)
+	if _, err := c.runner.frames.Ready(ctx); err != nil || !c.runner.cfg.Web {
+		return err
+	}
+	web, err := newWebConn(ctx, c.runner.frames, c.runner.process)
+	if err == nil {
+		c.protocol = web
+	}
 	return err
 }
 

@@ -41,16 +41,14 @@ var errDisconnected = errors.New("the plugin's gRPC connection is closed")
 // once: an instance that loses its connection is replaced.
 type grpcConn struct {
 	cfg      ConnConfig
-	process  Process
+	meter    meter
 	socket   net.Conn
 	client   *grpc.ClientConn
 	function functionpb.FunctionServiceClient
 	platform *platformServer
 
-	dialed     atomic.Bool  // gRPC has taken the socket
-	usedCPU    atomic.Int64 // CPU time that earlier calls have reported
-	peakReadAt atomic.Int64 // in units of peakInterval
-	calls      sync.WaitGroup
+	dialed atomic.Bool // gRPC has taken the socket
+	calls  sync.WaitGroup
 
 	mu   sync.Mutex // orders new calls and the closing of done
 	done chan struct{}
@@ -121,7 +119,7 @@ func (w *watchedConn) Close() error {
 
 // open connects to the socket that the handshake names and dispenses the function.
 func (c *grpcConn) open(ctx context.Context, client *plugin.Client, r *sandboxRunner) (err error) {
-	c.process = r.process
+	c.meter.process = r.process
 	h, dir := r.handshake, r.process.Dir()
 	path := filepath.Clean(h.address)
 	if h.network != "unix" || filepath.Dir(path) != dir {
@@ -223,16 +221,28 @@ func (c *grpcConn) invoke(req *functionpb.InvokeRequest, deadline time.Time) (*R
 	reply := &Result{Body: resp.GetPayload()}
 	reply.ContentType, reply.Attributes = resp.GetContentType(), attributeList(resp.GetAttributes())
 	reply.Status = uint16(min(resp.GetStatus(), math.MaxUint16))
-	reply.Stats = c.stats(began)
+	reply.Stats = c.meter.stats(began)
 	return reply, nil
 }
 
-// stats reads from the kernel the usage that our SDKs would report themselves.
-func (c *grpcConn) stats(began time.Time) Stats {
-	cpu := c.process.CPUTime()
-	stats := Stats{Run: time.Since(began), CPU: cpu - time.Duration(c.usedCPU.Swap(int64(cpu)))}
-	if now := time.Now().UnixNano() / int64(peakInterval); c.peakReadAt.Swap(now) != now {
-		stats.PeakMemory = uint64(c.process.Peak())
+// meter reads from the kernel the usage that our SDKs would report themselves.
+type meter struct {
+	process    Process
+	usedCPU    atomic.Int64 // CPU time that earlier calls have reported
+	cpuReadAt  atomic.Int64 // in Unix nanoseconds
+	peakReadAt atomic.Int64 // in units of peakInterval
+}
+
+// stats returns the usage of a call that has just finished. Of the calls that overlap,
+// only a few read the CPU time, and they are charged for the others.
+func (m *meter) stats(began time.Time) Stats {
+	stats, now := Stats{Run: time.Since(began)}, time.Now().UnixNano()
+	if last := m.cpuReadAt.Load(); time.Duration(now-last).Abs() > stats.Run/8 && m.cpuReadAt.CompareAndSwap(last, now) {
+		cpu := m.process.CPUTime()
+		stats.CPU = cpu - time.Duration(m.usedCPU.Swap(int64(cpu)))
+	}
+	if now /= int64(peakInterval); m.peakReadAt.Swap(now) != now {
+		stats.PeakMemory = uint64(m.process.Peak())
 	}
 	return stats
 }

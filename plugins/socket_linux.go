@@ -54,3 +54,6 @@ func listenForInstance(staging, path string) (net.Listener, error) {
 	}
 	return net.FileListener(file)
 }
+
+// acknowledge sends a TCP socket's delayed ACK now. A failure only costs time.
+func acknowledge(fd int) { _ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_QUICKACK, 1) }

@@ -13,3 +13,5 @@ import (
 func dialInstance(context.Context, string) (net.Conn, error) { return nil, errors.ErrUnsupported }
 
 func listenForInstance(_, _ string) (net.Listener, error) { return nil, errors.ErrUnsupported }
+
+func acknowledge(int) {}

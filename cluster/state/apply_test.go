@@ -123,7 +123,7 @@ func TestRuntimeSettingsMayUseTheReservedPrefix(t *testing.T) {
 	setting := func(name string) *clusterpb.Command {
 		return deploy("f", func(c *clusterpb.VersionConfig) { c.Env = map[string]string{name: "1"} })
 	}
-	l.ok(setting("COVEY_EXEC_MODE"))
+	l.ok(setting("COVEY_HTTP_HEALTH"))
 	l.no(setting("COVEY_EXECUTOR"), codeInvalid, "are reserved")
 }
 

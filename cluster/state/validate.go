@@ -57,8 +57,11 @@ const (
 // DefaultConcurrency returns a runtime's calls per instance. Zero means automatic, for
 // handlers that are concurrent by convention.
 func DefaultConcurrency(runtime string) uint32 {
-	if runtime == "go" || runtime == "plugin" {
+	switch runtime {
+	case "go", "plugin":
 		return 0
+	case "http":
+		return 80
 	}
 	return 1
 }
@@ -98,7 +101,7 @@ func validate(cfg *clusterpb.VersionConfig) error {
 	p.check(cfg.GetMemoryBytes() >= MinMemory && cfg.GetMemoryBytes() <= maxMemory,
 		"memory is %d bytes; --memory must be between %dMiB and %dGiB, with the unit", cfg.GetMemoryBytes(), MinMemory>>20, maxMemory>>30)
 	p.duration("timeout", cfg.GetTimeoutMs(), MaxTimeout)
-	between(p, "concurrency", cfg.GetConcurrency(), DefaultConcurrency(cfg.GetRuntime()), maxConcurrency)
+	between(p, "concurrency", cfg.GetConcurrency(), min(DefaultConcurrency(cfg.GetRuntime()), 1), maxConcurrency)
 	p.check(cfg.MaxQueued != nil, "max_queued is missing")
 	between(p, "max_queued", cfg.GetMaxQueued(), 0, maxQueue)
 	between(p, "max", cfg.GetMax(), 0, maxInstances)
@@ -164,7 +167,7 @@ func (p *problems) env(env map[string]string) {
 
 // isRuntimeSetting reports whether name has the form COVEY_<RUNTIME>_<SETTING>.
 func isRuntimeSetting(name string) bool {
-	for _, runtime := range []string{"EXEC", "WASM", "LAMBDA", "PYTHON", "NODEJS"} {
+	for _, runtime := range []string{"EXEC", "HTTP", "WASM", "LAMBDA", "PYTHON", "NODEJS"} {
 		if strings.HasPrefix(name, "COVEY_"+runtime+"_") {
 			return true
 		}

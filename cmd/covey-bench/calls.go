@@ -18,23 +18,25 @@ import (
 	"github.com/covey-dev/covey/plugins/frame"
 )
 
-// serveHello runs the baseline, a bare net/http echo server. It prints its address and
-// serves until ctx is done.
-func serveHello(ctx context.Context) error {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+// echoBody is the handler of the baseline, a bare net/http server.
+func echoBody(w http.ResponseWriter, r *http.Request) {
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	w.Header().Set("Content-Length", fmt.Sprint(len(body)))
+	_, _ = w.Write(body)
+}
+
+// serveHTTP prints its address and serves until ctx is done.
+func serveHTTP(ctx context.Context, port string, handler http.Handler) error {
+	l, err := net.Listen("tcp", "127.0.0.1:"+port)
 	if err != nil {
 		return err
 	}
 	fmt.Println(l.Addr())
-	srv := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		body, err := io.ReadAll(r.Body)
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusBadRequest)
-			return
-		}
-		w.Header().Set("Content-Length", fmt.Sprint(len(body)))
-		_, _ = w.Write(body)
-	})}
+	srv := &http.Server{Handler: handler}
 	context.AfterFunc(ctx, func() { _ = srv.Close() })
 	if err := srv.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 		return err
@@ -43,8 +45,11 @@ func serveHello(ctx context.Context) error {
 }
 
 // startHello starts the baseline server in a separate process.
-func startHello() (*proc, string, error) {
-	cmd := exec.Command(os.Args[0], "hello")
+func startHello() (*proc, string, error) { return startServer("hello", "0") }
+
+// startServer runs this program as a server and returns its address.
+func startServer(args ...string) (*proc, string, error) {
+	cmd := exec.Command(os.Args[0], args...)
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return nil, "", err
@@ -56,7 +61,7 @@ func startHello() (*proc, string, error) {
 	var addr string
 	if _, err := fmt.Fscanln(out, &addr); err != nil {
 		p.kill()
-		return nil, "", fmt.Errorf("start hello: %w", err)
+		return nil, "", fmt.Errorf("start %s: %w", args[0], err)
 	}
 	return p, addr, nil
 }

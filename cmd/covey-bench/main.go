@@ -11,6 +11,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"net/http"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -78,7 +79,9 @@ func run(args []string) error {
 	if len(args) > 0 {
 		switch args[0] {
 		case "hello":
-			return serveHello(ctx)
+			return serveHTTP(ctx, args[1], http.HandlerFunc(echoBody))
+		case "proxy":
+			return serveHTTP(ctx, "0", bareProxy(args[1]))
 		case "observers":
 			return runObservers(ctx, args[1:])
 		}
@@ -132,6 +135,7 @@ func measure(ctx context.Context, o options) (err error) {
 		{"network", b.outbound},
 		{"runtimes", b.runtimes},
 		{"grpc plugin", b.grpcPlugin},
+		{"web app", b.webApp},
 		{"events", b.events},
 		{"events leader kills", b.eventsLeaderKills},
 		{"growth", b.growth},

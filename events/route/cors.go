@@ -77,7 +77,10 @@ func (c *CORS) allows(origin string) bool {
 // should be routed normally.
 func (t *Table) Preflight(method, path string, request http.Header) (response http.Header, ok bool) {
 	asked := request.Get("Access-Control-Request-Method")
-	if t.cors == nil || method != http.MethodOptions || request.Get("Origin") == "" || asked == "" || checkPath(path) != nil {
+	if t.cors == nil || method != http.MethodOptions || request.Get("Origin") == "" || asked == "" {
+		return nil, false
+	}
+	if _, err := normalize(path); err != nil {
 		return nil, false
 	}
 	response = http.Header{"Vary": {"Origin, Access-Control-Request-Method, Access-Control-Request-Headers"}}

@@ -18,7 +18,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"unicode/utf8"
+	"unicode"
 )
 
 // Errors returned by Match.
@@ -46,6 +46,9 @@ type Route struct {
 	Path   string
 	Target string // an opaque value for the caller, such as a function name
 	Static *Static
+	// Guarded marks a route that checks its requests. Another spelling of its path must not
+	// reach a different route.
+	Guarded bool
 }
 
 // String returns the route key used in Lambda events, such as GET /orders/{id}.
@@ -253,10 +256,20 @@ func checkLiteral(segment string, last bool) error {
 // that it is decoded exactly once. The error is ErrNotFound, a *MethodError or a
 // wrapped ErrPath.
 func (t *Table) Match(method, path string) (Match, error) {
-	var m Match
-	if err := checkPath(path); err != nil {
-		return m, err
+	normal, err := normalize(path)
+	if err != nil {
+		return Match{}, err
 	}
+	m, err := t.match(method, path)
+	if err == nil && normal != path {
+		if other, err := t.match(method, normal); err == nil && other.Route != m.Route && other.Route.Guarded {
+			return Match{}, fmt.Errorf("%w: a server could mistake it for the path of a protected route", ErrPath)
+		}
+	}
+	return m, err
+}
+
+func (t *Table) match(method, path string) (m Match, _ error) {
 	if t.root.find(method, path[1:], 0, &m) {
 		return m, nil
 	}
@@ -276,16 +289,13 @@ func (n *node) find(method, path string, depth int, m *Match) bool {
 	if next := n.text[decode(segment)]; next != nil && next.follow(method, rest, more, depth, m) {
 		return true
 	}
-	if segment == "" {
-		return false
-	}
-	if n.parameter != nil {
+	if n.parameter != nil && segment != "" {
 		m.values[depth] = segment
 		if n.parameter.follow(method, rest, more, depth+1, m) {
 			return true
 		}
 	}
-	if n.rest == nil {
+	if n.rest == nil || path == "" {
 		return false
 	}
 	m.values[depth] = path
@@ -345,7 +355,7 @@ func (n *node) collect(path string, all map[string]bool) {
 			next.add(all)
 		}
 	}
-	if n.rest != nil && segment != "" {
+	if n.rest != nil && path != "" {
 		n.rest.add(all)
 	}
 }
@@ -356,51 +366,43 @@ func (n *node) add(all map[string]bool) {
 	}
 }
 
-// checkPath rejects ambiguous paths that a proxy, the router and a function might
-// interpret differently.
-func checkPath(escaped string) error {
+// normalize returns the path as the most lenient server would read it: with encoded slashes
+// and backslashes as separators, and without empty segments or control characters. It
+// rejects dot segments, which could leave the route altogether.
+func normalize(escaped string) (string, error) {
 	if escaped == "" || escaped[0] != '/' {
-		return fmt.Errorf("%w: it does not start with a slash", ErrPath)
+		return "", fmt.Errorf("%w: it does not start with a slash", ErrPath)
 	}
-	plain := true
-	for i := range len(escaped) {
-		switch c := escaped[i]; {
-		case c <= ' ' || c == 0x7f || c == '\\':
-			return fmt.Errorf("%w: it has a backslash, a space or a control character", ErrPath)
-		case c == '%' || c == '.' || c >= utf8.RuneSelf, c == '/' && i > 0 && escaped[i-1] == '/':
-			plain = false
-		}
+	if strings.ContainsFunc(escaped, func(c rune) bool { return c <= ' ' || c == 0x7f }) {
+		return "", fmt.Errorf("%w: it has a space or a control character", ErrPath)
 	}
-	if plain {
-		return nil
+	if !strings.ContainsAny(escaped, `%\`) && !strings.Contains(escaped, "//") && !strings.Contains(escaped, "/.") {
+		return escaped, nil
 	}
-	for rest, more := escaped[1:], true; more; {
-		var segment string
-		segment, rest, more = strings.Cut(rest, "/")
-		if segment == "" && more {
-			return fmt.Errorf("%w: it has two slashes in a row", ErrPath)
-		}
-		text, err := url.PathUnescape(segment)
-		if err != nil || !utf8.ValidString(text) {
-			return fmt.Errorf("%w: it has invalid encoding", ErrPath)
-		}
-		// Some servers strip everything after a semicolon, which exposes the dot
-		// segment.
-		if before, _, _ := strings.Cut(text, ";"); before == "." || before == ".." {
-			return fmt.Errorf("%w: it has a dot segment", ErrPath)
-		}
-		if strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r == 0x7f || r == '/' || r == '\\' }) {
-			return fmt.Errorf("%w: it has an encoded slash, backslash or control character", ErrPath)
-		}
+	text, err := url.PathUnescape(escaped)
+	if err != nil || strings.Contains(text, "\x00") {
+		return "", fmt.Errorf("%w: it has invalid encoding or a NUL byte", ErrPath)
 	}
-	return nil
+	text = strings.ReplaceAll(strings.Join(strings.FieldsFunc(text, unicode.IsControl), ""), `\`, "/")
+	var normal strings.Builder
+	for segment := range strings.FieldsFuncSeq(text, func(c rune) bool { return c == '/' }) {
+		// Some servers strip everything after a semicolon, which exposes the dot segment.
+		if before, _, _ := strings.Cut(segment, ";"); before == "." || before == ".." {
+			return "", fmt.Errorf("%w: it has a dot segment", ErrPath)
+		}
+		normal.WriteString("/" + url.PathEscape(segment))
+	}
+	if strings.HasSuffix(text, "/") {
+		normal.WriteByte('/')
+	}
+	return normal.String(), nil
 }
 
-// decode unescapes part of a path that passed checkPath.
+// decode unescapes part of a path that passed normalize.
 func decode(escaped string) string {
 	if !strings.Contains(escaped, "%") {
 		return escaped
 	}
-	text, _ := url.PathUnescape(escaped) // validated by checkPath
-	return text
+	text, _ := url.PathUnescape(escaped) // validated by normalize
+	return strings.ToValidUTF8(text, "\uFFFD")
 }

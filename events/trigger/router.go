@@ -109,6 +109,7 @@ func newSiteRoutes(view *state.View, site Site) (*siteRoutes, error) {
 			continue
 		}
 		one := routeOf(t)
+		one.Guarded = t.GetRoute().GetAuth() != "public" || t.GetRoute().GetWebhook() != nil || t.GetSchema() != ""
 		cors, err := route.New([]route.Route{one}, corsOf(t.GetRoute()))
 		if err != nil {
 			return nil, err

@@ -150,7 +150,7 @@ func (s *Sandbox) describe(failed []error) {
 	}
 	if !network {
 		s.networkProblem = cmp.Or(s.networkProblem, "this user cannot create namespaces")
-		s.warn("functions share the host's network (%s), so any local process can reach the port of a function in HTTP mode", s.networkProblem)
+		s.warn("functions share the host's network (%s), so any local process can reach the port of a web app", s.networkProblem)
 	}
 	if !s.mode.namespaces && !s.mode.landlock {
 		s.warn("functions can read the command lines of other processes")

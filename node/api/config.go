@@ -16,6 +16,7 @@ import (
 	"github.com/covey-dev/covey/node/api/httpserver"
 	"github.com/covey-dev/covey/node/api/invocation"
 	"github.com/covey-dev/covey/node/api/management"
+	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/api/static"
 	"github.com/covey-dev/covey/node/auth"
@@ -58,6 +59,8 @@ type Config struct {
 	// /s3/.
 	Services map[string]http.Handler
 
+	// Proxies lists the clients whose X-Forwarded headers reach functions.
+	Proxies proxy.Trusted
 	// HTTP and HTTPS are optional listeners that serve only domains. Run closes them.
 	HTTP, HTTPS net.Listener
 	// Certificates holds the certificates of domains. ACME is nil unless the node uses it.

@@ -232,8 +232,10 @@ func TestOpenFaaSCallSeesTheRequest(t *testing.T) {
 		t.Errorf("request %+v", got)
 	}
 	want := map[string]string{
-		invocation.AttributeMethod: "PUT", invocation.AttributePath: "/a/b", invocation.AttributeQuery: "x=1", invocation.AttributeHost: "example.com",
-		invocation.AttributeRemote: "192.0.2.1", invocation.AttributeHeaderPrefix + "x-custom": "v",
+		plugins.AttributeMethod: "PUT", plugins.AttributePath: "/a/b", plugins.AttributeQuery: "x=1", plugins.AttributeHost: "example.com",
+		plugins.AttributeRemote: "192.0.2.1", plugins.AttributeHeaderPrefix + "x-custom": "v",
+		"http-header-x-call-id": "11111111-2222-3333-4444-555555555555", "http-header-x-forwarded-prefix": "/function/charge.billing",
+		"http-header-x-forwarded-for": "192.0.2.1", "http-header-x-forwarded-host": "example.com", "http-header-x-forwarded-proto": "http",
 	}
 	attributes := map[string]string{}
 	for _, a := range got.Attributes {

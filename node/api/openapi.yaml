@@ -2152,7 +2152,7 @@ components:
       name: path
       in: path
       required: true
-      description: Passed to the function as the attribute http-path.
+      description: Passed to the function as the attribute http-path, still encoded. A web app gets it as its request path.
       schema: {type: string}
     InvocationId:
       name: id

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/covey-dev/covey/node/api/invocation"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -35,6 +34,28 @@ func newRouteServer(t *testing.T) (*Server, *fakeNode) {
 	return s, n
 }
 
+func TestRoutesKeepRawPathsAndEndToEndHeaders(t *testing.T) {
+	t.Parallel()
+	s, n := newRouteServer(t)
+	var seen plugins.Attributes
+	n.invoke = func(_ context.Context, req *plugins.Call) (*plugins.Result, error) {
+		seen = req.Attributes
+		resp := answer(req, nil)
+		resp.Attributes = plugins.Attributes{{Name: "www-authenticate", Value: "Basic"}, {Name: "content-length", Value: "42"}}
+		return resp, nil
+	}
+	w := do(s, "HEAD", "/app/default/orders/a%2F%2F|b", "own", "")
+	if seen.Get(plugins.AttributePath) != "/orders/a%2F%2F|b" || seen.Get("http-parameter-id") != "a//|b" || seen.Get("http-header-authorization") != "Bearer own" {
+		t.Errorf("status %d, the function got %v", w.Code, seen)
+	}
+	if h := w.Header(); h.Get("Www-Authenticate") != "Basic" || h.Get("Content-Length") != "42" {
+		t.Errorf("the client got %v", h)
+	}
+	if do(s, "GET", "/app/default/orders/1", n.deployer, ""); seen.Get("http-header-authorization") != "" {
+		t.Error("Covey's token reached the function")
+	}
+}
+
 func TestRoutesLeadToTheirFunctions(t *testing.T) {
 	t.Parallel()
 	s, n := newRouteServer(t)
@@ -44,8 +65,8 @@ func TestRoutesLeadToTheirFunctions(t *testing.T) {
 		return echo(ctx, req)
 	}
 	w := do(s, "GET", "/app/default/orders/a%20b?x=1", "", "", "Origin", "https://a.example")
-	if w.Code != http.StatusOK || seen.Function != "echo" || seen.Attributes.Get(invocation.AttributePath) != "/orders/a%20b" ||
-		seen.Attributes.Get("http-parameter-id") != "a b" || seen.Attributes.Get(invocation.AttributeQuery) != "x=1" {
+	if w.Code != http.StatusOK || seen.Function != "echo" || seen.Attributes.Get(plugins.AttributePath) != "/orders/a%20b" ||
+		seen.Attributes.Get("http-parameter-id") != "a b" || seen.Attributes.Get(plugins.AttributeQuery) != "x=1" {
 		t.Errorf("status %d, the function got %+v", w.Code, seen)
 	}
 	if got := w.Header().Get("Access-Control-Allow-Origin"); got != "https://a.example" {

@@ -87,7 +87,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 	calls := &invocation.Handler{
 		Control: cfg.Control, Tokens: cfg.Tokens, Invoker: cfg.Invoker, Async: cfg.Async, AccessKeys: cfg.AccessKeys,
 		Bodies: bodies, Drain: s.drain, Metrics: metrics, Clock: cfg.Clock,
-		Files: cfg.Files, Logger: cfg.Logger,
+		Files: cfg.Files, Proxies: cfg.Proxies, Logger: cfg.Logger,
 	}
 	s.port.ServeDomain = calls.ServeDomain
 	for _, subject := range []interface{ Routes() []rest.Route }{

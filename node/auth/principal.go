@@ -2,7 +2,10 @@ package auth
 
 import (
 	"crypto/subtle"
+	"encoding/base64"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
@@ -162,6 +165,18 @@ func bearer(header string) (string, bool) {
 		}
 	}
 	return header[len(scheme):], true
+}
+
+// CarriesToken reports whether an Authorization header seems to hold one of Covey's tokens,
+// valid or not.
+func CarriesToken(header string) bool {
+	scheme, credentials, _ := strings.Cut(header, " ")
+	if strings.EqualFold(scheme, "basic") {
+		pair, _ := base64.StdEncoding.DecodeString(strings.TrimSpace(credentials))
+		user, password, _ := strings.Cut(string(pair), ":")
+		return WellFormed(user) || WellFormed(password)
+	}
+	return strings.Contains(header, Prefix) && slices.ContainsFunc(strings.Fields(header), WellFormed)
 }
 
 // allowed converts scopes to a bit set of actions. Deploy implies read and invoke,

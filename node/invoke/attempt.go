@@ -44,7 +44,7 @@ func (r *run) attempt(ctx context.Context) (*plugins.Result, error) {
 		case final:
 			return nil, err
 		case unknown:
-			if !r.target.idempotent || number > maxUnknown {
+			if !r.target.idempotent || number > maxUnknown || r.call.Proxied && !r.call.Replayable() {
 				return nil, &plugins.UnknownOutcomeError{Function: r.target.name, Err: err}
 			}
 			number++

@@ -69,10 +69,11 @@ type Config struct {
 
 // Path runs invocations. It is safe for concurrent use.
 type Path struct {
-	cfg     Config
-	traffic *Traffic
-	tables  tables
-	limits  limits
+	cfg         Config
+	traffic     *Traffic
+	tables      tables
+	limits      limits
+	connections connections
 	// refusals limits how many calls are refused without a delay.
 	refusals *rate.Limiter
 }
@@ -100,7 +101,7 @@ func NewPath(cfg Config) (*Path, error) {
 	traffic := newTraffic(cfg.View)
 	return &Path{
 		cfg: cfg, traffic: traffic, tables: tables{self: cfg.Self, traffic: traffic},
-		refusals: rate.NewLimiter(refusalRate, refusalBurst),
+		refusals: rate.NewLimiter(refusalRate, refusalBurst), connections: connections{open: map[*connection]struct{}{}},
 	}, nil
 }
 
@@ -177,7 +178,12 @@ func (r *run) invoke(ctx context.Context) (*plugins.Result, error) {
 		return nil, err
 	}
 	r.call.Deadline = r.finalDeadline()
-	resp, err := r.attempt(ctx)
+	var resp *plugins.Result
+	if r.call.Proxied {
+		resp, err = r.proxy(ctx)
+	} else {
+		resp, err = r.attempt(ctx)
+	}
 	if err != nil {
 		if leave != nil {
 			leave()
@@ -267,7 +273,7 @@ func (r *run) record(resp *plugins.Result, err error) Record {
 	rec := Record{
 		RequestID: r.call.RequestID, App: r.call.App, Function: r.call.Function, Caller: r.call.Caller, Queue: r.call.Queue, Earlier: r.call.Earlier,
 		Entry: r.path.cfg.Self, Start: r.path.cfg.Clock.Now().Add(-took), Took: took,
-		BytesIn: int64(len(r.call.Body)), Keyed: r.call.Key != "", Attempts: r.attempts, Outcome: "ok",
+		BytesIn: int64(len(r.call.Body)) + r.call.Upload.Count(), Keyed: r.call.Key != "", Attempts: r.attempts, Outcome: "ok",
 	}
 	if r.target != nil {
 		rec.Version = uint64(r.target.version.Key.Number)

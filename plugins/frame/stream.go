@@ -14,6 +14,9 @@ import (
 // creditSize is the payload size of a CREDIT frame.
 const creditSize = 4
 
+// MinWindow is the smallest window that [StreamWriter.Shrink] accepts.
+const MinWindow = 32 << 10
+
 // streamReader is the caller's end of a streamed reply. It buffers up to one window of
 // chunks.
 type streamReader struct {
@@ -131,7 +134,8 @@ func (r *streamReader) Read(p []byte) (int, error) {
 	r.owed += n
 	credit := 0
 	// Granting half a window at a time keeps the writer busy with few CREDIT frames.
-	if r.owed >= r.s.cfg.Window/2 && r.err == nil {
+	// If nothing is queued, the writer may be waiting at the end of a smaller window.
+	if (r.owed >= r.s.cfg.Window/2 || r.queued == 0 && r.owed >= MinWindow) && r.err == nil {
 		credit, r.owed = r.owed, 0
 	}
 	r.mu.Unlock()
@@ -188,6 +192,13 @@ type StreamWriter struct {
 	credit int64
 	more   chan struct{} // buffered, so that the session's reader never blocks
 	closed bool
+}
+
+// Shrink limits what the reader has to buffer to window bytes. Call it before Write.
+func (w *StreamWriter) Shrink(window int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.credit = min(w.credit, int64(max(window, MinWindow)))
 }
 
 // grant adds credit. It returns false if the total exceeds any valid window.

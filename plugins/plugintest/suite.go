@@ -199,7 +199,8 @@ func testPanic(t *testing.T, target Target) {
 	if !errors.As(err, &function) {
 		t.Fatalf("got %v, want a *FunctionError", err)
 	}
-	if !function.Unhandled || !strings.Contains(function.Message, "fell off the perch") || function.Stack == "" {
+	explained := strings.Contains(function.Message, "fell off the perch") && function.Stack != ""
+	if !function.Unhandled || !explained && !target.lacks(ExplainsFailures) {
 		t.Errorf("got %+v, want an unhandled error with message and stack", function)
 	}
 	mustWorkAgain(t, f)
@@ -238,7 +239,7 @@ func testInitFailure(t *testing.T, target Target) {
 		if !errors.Is(err, plugins.ErrNotStarted) {
 			t.Errorf("%s: %v does not say that the call did not start", mode, err)
 		}
-		if !strings.Contains(failed.Message, "no nest") {
+		if !strings.Contains(failed.Message, "no nest") && !target.lacks(ExplainsFailures) {
 			t.Errorf("%s: got %+v", mode, failed)
 		}
 	}

@@ -34,6 +34,9 @@ type Capability string
 
 // Capabilities that cases can require.
 const (
+	// ExplainsFailures means that a failed start or a panic reports the program's own message.
+	// A web server's message is only in its log.
+	ExplainsFailures Capability = "explained failures"
 	// EnforcesMemory means that an instance is killed if it exceeds Options.Memory.
 	EnforcesMemory Capability = "enforces memory limits"
 	// ServesHostCalls means that Options.Host is honoured.

@@ -94,6 +94,8 @@ func (d *daemon) flags(f *pflag.FlagSet) {
 	f.DurationVar(&d.cfg.DrainTimeout, "drain-timeout", d.cfg.DrainTimeout, "how long to wait for running calls during shutdown")
 	f.DurationVar(&d.cfg.ShutdownDelay, "shutdown-delay", d.cfg.ShutdownDelay, "how long to keep serving while /readyz tells a load balancer that the node is stopping")
 	configurable(f, "shutdown-delay")
+	f.StringSliceVar(&d.cfg.TrustedProxies, "trusted-proxies", nil, "addresses or networks of load balancers whose X-Forwarded headers reach functions")
+	configurable(f, "trusted-proxies")
 	f.Var(&d.memory, "node-memory", "memory available to functions on this node (default 80% of its memory)")
 	f.StringSliceVar(&d.cfg.Runtimes, "runtimes", nil, "runtimes to offer besides go (default all that work on this machine)")
 	f.Var(&d.maxBody, "max-body", "maximum size of a call's request or response")
@@ -330,6 +332,7 @@ terminal to use covey or curl there.`,
 func hosted() map[string]func() {
 	return map[string]func(){
 		"exec":   command.Main,
+		"http":   command.ServerMain,
 		"lambda": lambda.Main,
 		"plugin": command.PluginMain,
 		"wasm":   wasm.Main,

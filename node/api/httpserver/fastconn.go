@@ -299,6 +299,7 @@ func (q *fastRequest) parse(c *fastConn, b []byte) (int, error) {
 func smallCall(r *http.Request) bool {
 	if r.Method != http.MethodPost || r.ProtoMajor != 1 || r.ProtoMinor != 1 || r.Close || r.ContentLength < 0 ||
 		r.ContentLength > maxFastRequest || len(r.TransferEncoding) > 0 || r.URL.Host != "" ||
+		strings.HasPrefix(r.URL.Path, "/app/") || strings.HasPrefix(r.URL.Path, "/function/") ||
 		!strings.HasSuffix(r.URL.Path, "/invocations") && !strings.HasSuffix(r.URL.Path, "/events") {
 		return false
 	}

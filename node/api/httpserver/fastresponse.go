@@ -64,7 +64,9 @@ func (a *fastResponse) begin() {
 		a.second = s
 		a.date = append(now.UTC().AppendFormat(append(a.date[:0], "Date: "...), http.TimeFormat), "\r\n"...)
 	}
-	a.out = append(a.out, a.date...)
+	if a.header["Date"] == nil {
+		a.out = append(a.out, a.date...)
+	}
 	a.last = a.header.Get("Connection") == "close"
 	a.noBody = a.status == http.StatusNoContent || a.status == http.StatusNotModified
 	if _, known := a.header["Content-Length"]; !known && !a.noBody {

@@ -74,7 +74,7 @@ func (in *exchange) enqueueOpenFaaS() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	req.SetAttributes(HTTPAttributes(in.r, "/"+in.r.PathValue("path")))
+	req.SetAttributes(in.forwarded(caller, in.openFaaSPath()).Attributes())
 	return in.enqueue(req)
 }
 

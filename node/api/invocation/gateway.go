@@ -2,8 +2,8 @@ package invocation
 
 import (
 	"errors"
-	"net"
 	"net/http"
+	"strconv"
 	"strings"
 	"time"
 
@@ -13,6 +13,7 @@ import (
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/events/webhook"
 	"github.com/covey-dev/covey/internal/budget"
+	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/auth"
 	"github.com/covey-dev/covey/node/client/wire"
@@ -31,12 +32,12 @@ const publicCost = 12 << 10
 // serveApp serves /app/{app}/… from the app's routes that have no domain.
 func (s *Handler) serveApp(w http.ResponseWriter, r *http.Request) {
 	app := rest.AppOf(r)
-	s.serveRoute(w, r, trigger.Site{App: app}, strings.TrimPrefix(r.URL.EscapedPath(), routedPrefix+string(app)))
+	s.serveRoute(w, r, trigger.Site{App: app}, rest.PathAfter(r.URL, 2))
 }
 
 // ServeDomain serves a request from the routes that match a domain.
 func (s *Handler) ServeDomain(w http.ResponseWriter, r *http.Request, d *clusterpb.Domain) {
-	s.serveRoute(w, r, trigger.Site{App: state.AppName(d.GetApp()), Domain: d.GetName()}, r.URL.EscapedPath())
+	s.serveRoute(w, r, trigger.Site{App: state.AppName(d.GetApp()), Domain: d.GetName()}, rest.PathAfter(r.URL, 0))
 }
 
 // serveRoute finds the route before authenticating, because the trigger decides whether a
@@ -128,6 +129,9 @@ func copyHeader(to, from http.Header) {
 // respondRoute calls a route's function and sends its response.
 func (in *exchange) respondRoute(to *trigger.Match, path string) {
 	resp, err := in.callRoute(to, path)
+	if resp == nil && err == nil {
+		return
+	}
 	if err == nil && resp.FunctionError != nil && !private(to.Trigger) {
 		err = resp.FunctionError
 		resp.Release()
@@ -155,11 +159,11 @@ func (in *exchange) respondRoute(to *trigger.Match, path string) {
 	}
 	h := in.w.Header()
 	for name, values := range reply.Header {
-		if !ReservedHeader(name) {
+		if !proxy.Reserved(name) {
 			h[name] = values
 		}
 	}
-	in.describe(h, resp, len(reply.Body))
+	in.describe(h, resp, in.contentLength(reply.Body, plugins.AppendHeader(nil, "", reply.Header)))
 	in.w.WriteHeader(reply.Status)
 	if in.r.Method != http.MethodHead {
 		_, _ = in.w.Write(reply.Body)
@@ -180,8 +184,12 @@ func redact(t *clusterpb.Trigger, o rest.Failure) rest.Failure {
 	return o
 }
 
-// callRoute authorizes and validates the request, then invokes the function.
+// callRoute authorizes and validates the request, then invokes the function. It returns
+// no result if a web app has already responded.
 func (in *exchange) callRoute(to *trigger.Match, path string) (*plugins.Result, error) {
+	web := to.Trigger.GetFormat() != "lambda" && in.isWebApp(in.s.Control.View(), to.Trigger.GetQualifier())
+	// A signature or a schema needs the whole body.
+	in.streamBody = web && !proxy.Buffered(in.r) && to.Trigger.GetRoute().GetWebhook() == nil && to.Trigger.GetSchema() == ""
 	caller, err := in.admitRoute(to.Trigger)
 	if err != nil {
 		return nil, err
@@ -194,15 +202,21 @@ func (in *exchange) callRoute(to *trigger.Match, path string) (*plugins.Result, 
 		return nil, err
 	}
 	req.Qualifier = to.Trigger.GetQualifier()
+	q := in.forwarded(caller, path)
+	if web {
+		return nil, in.proxy(q, req)
+	}
 	if to.Trigger.GetFormat() == "lambda" {
 		if err := in.hold().Take(int64(len(in.body)) / 3 * 4); err != nil { // the event holds an encoded copy
 			return nil, err
 		}
-		remote, _, _ := net.SplitHostPort(in.r.RemoteAddr) // empty if it cannot be parsed
+		if len(in.body) > 0 {
+			q.Header.Set("Content-Length", strconv.Itoa(len(in.body)))
+		}
 		req.ContentType = "application/json"
 		req.Body, err = format.HTTP(format.Origin{Region: "covey", Account: string(in.app)}, format.Request{
 			ID: in.id, Route: to.Route, API: string(in.app), Method: in.r.Method, Path: path, Query: in.r.URL.RawQuery,
-			Protocol: in.r.Proto, Host: in.r.Host, SourceIP: remote, Header: withoutToken(in.r.Header), Parameters: to.Parameters,
+			Protocol: in.r.Proto, Host: in.r.Host, SourceIP: q.Client, Header: q.Header, Parameters: to.Parameters,
 			Time: in.begin, Body: in.body,
 		})
 		if err != nil {
@@ -210,19 +224,11 @@ func (in *exchange) callRoute(to *trigger.Match, path string) (*plugins.Result, 
 		}
 		return in.invoke(req)
 	}
-	req.SetAttributes(HTTPAttributes(in.r, path))
+	req.SetAttributes(q.Attributes())
 	for name, value := range to.Parameters {
 		req.AddAttribute(AttributeParameterPrefix+strings.ToLower(name), value)
 	}
 	return in.invoke(req)
-}
-
-// withoutToken returns a copy of h without credentials.
-func withoutToken(h http.Header) http.Header {
-	h = h.Clone()
-	h.Del("Authorization")
-	h.Del("Proxy-Authorization")
-	return h
 }
 
 // admitRoute applies the route's authentication and reads the body.

@@ -20,6 +20,7 @@ import (
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/node/api/httpserver"
+	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/api/static"
 	"github.com/covey-dev/covey/node/auth"
@@ -50,6 +51,7 @@ type Handler struct {
 	Async      Async
 	AccessKeys AccessKeys
 	Bodies     *rest.Bodies
+	Proxies    proxy.Trusted
 	Files      *static.Server
 	Drain      *httpserver.Drain
 	Metrics    *Metrics
@@ -104,6 +106,8 @@ type exchange struct {
 	name  state.FunctionName
 	sc    *scratch
 	body  []byte
+	// streamBody leaves the request body unread, for a web app.
+	streamBody bool
 }
 
 // invokeNative serves POST /v1/[apps/{app}/]functions/{name}/invocations.
@@ -209,6 +213,9 @@ func (in *exchange) invoke(req *plugins.Call) (*plugins.Result, error) {
 func (in *exchange) readBody() error {
 	if in.sc, _ = in.s.scratch.Get().(*scratch); in.sc == nil {
 		in.sc = new(scratch)
+	}
+	if in.streamBody {
+		return nil
 	}
 	body, err := in.s.Bodies.Read(in.w, in.r, in.sc.small[:])
 	in.body = body

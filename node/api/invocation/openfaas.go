@@ -1,27 +1,16 @@
 package invocation
 
 import (
-	"net"
 	"net/http"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
-)
-
-// These attributes describe an HTTP request. Each header becomes AttributeHeaderPrefix
-// plus its lower-case name.
-const (
-	AttributeMethod       = "http-method"
-	AttributePath         = "http-path"
-	AttributeQuery        = "http-query"
-	AttributeHost         = "http-host"
-	AttributeRemote       = "http-remote"
-	AttributeHeaderPrefix = "http-header-"
 )
 
 // invokeOpenFaaS serves any method on /function/NAME[.APP][/path]. The function
@@ -34,6 +23,9 @@ func (s *Handler) invokeOpenFaaS(w http.ResponseWriter, r *http.Request) {
 	h["X-Call-Id"] = []string{in.id}
 	h["X-Start-Time"] = []string{strconv.FormatInt(in.begin.UnixNano(), 10)}
 	resp, err := in.callOpenFaaS()
+	if resp == nil && err == nil {
+		return
+	}
 	h["X-Duration-Seconds"] = []string{strconv.FormatFloat(time.Since(in.begin).Seconds(), 'f', 6, 64)}
 	if err != nil {
 		in.fail(rest.FailureOf(err), err)
@@ -53,17 +45,27 @@ func (in *exchange) openFaaSName() {
 	in.app, in.name = state.AppName(app), state.FunctionName(name)
 }
 
-// callOpenFaaS authorizes, parses and runs a call.
+// openFaaSPath returns the raw path after the function's name.
+func (in *exchange) openFaaSPath() string { return rest.PathAfter(in.r.URL, 2) }
+
+// callOpenFaaS authorizes, parses and runs a call. It returns no result if a web app has
+// already responded.
 func (in *exchange) callOpenFaaS() (*plugins.Result, error) {
 	caller, err := in.admit()
 	if err != nil {
 		return nil, err
 	}
+	web := in.isWebApp(in.viewWithFunction(), "")
+	in.streamBody = web && !proxy.Buffered(in.r)
 	req, err := in.newCall(caller)
 	if err != nil {
 		return nil, err
 	}
-	req.SetAttributes(HTTPAttributes(in.r, "/"+in.r.PathValue("path")))
+	q := in.forwarded(caller, in.openFaaSPath())
+	if web {
+		return nil, in.proxy(q, req)
+	}
+	req.SetAttributes(q.Attributes())
 	return in.invoke(req)
 }
 
@@ -73,25 +75,4 @@ func callID(r *http.Request) string {
 		return id
 	}
 	return rest.RequestID(r)
-}
-
-// HTTPAttributes converts an HTTP request to call attributes, with path as its path. It
-// omits credentials and reserved headers.
-func HTTPAttributes(r *http.Request, path string) map[string]string {
-	attributes := map[string]string{
-		AttributeMethod: r.Method,
-		AttributePath:   path,
-		AttributeQuery:  r.URL.RawQuery,
-		AttributeHost:   r.Host,
-	}
-	if host, _, err := net.SplitHostPort(r.RemoteAddr); err == nil {
-		attributes[AttributeRemote] = host
-	}
-	for name, values := range r.Header {
-		if name == "Authorization" || name == "Proxy-Authorization" || ReservedHeader(name) {
-			continue
-		}
-		attributes[AttributeHeaderPrefix+strings.ToLower(name)] = strings.Join(values, ", ")
-	}
-	return attributes
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/covey-dev/covey/node/api/proxy"
 	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
@@ -32,12 +33,25 @@ func (in *exchange) respond(resp *plugins.Result) {
 		in.count(status)
 		return
 	}
-	in.describe(in.w.Header(), resp, len(resp.Body))
+	in.describe(in.w.Header(), resp, in.contentLength(resp.Body, resp.Attributes))
 	in.w.WriteHeader(status)
 	if len(resp.Body) > 0 && in.r.Method != http.MethodHead {
 		_, _ = in.w.Write(resp.Body) // fails only if the client disconnected
 	}
 	in.count(status)
+}
+
+// contentLength returns the length of body. A function may omit the body for HEAD, and
+// state its length in a header.
+func (in *exchange) contentLength(body []byte, header plugins.Attributes) int {
+	if in.r.Method == http.MethodHead && len(body) == 0 {
+		for _, a := range header {
+			if n, err := strconv.Atoi(a.Value); err == nil && strings.EqualFold(a.Name, "Content-Length") {
+				return n
+			}
+		}
+	}
+	return len(body)
 }
 
 // functionHeaders applies the function's response headers, except reserved ones, and
@@ -47,7 +61,7 @@ func (in *exchange) functionHeaders(resp *plugins.Result) int {
 	for i, a := range resp.Attributes {
 		name := http.CanonicalHeaderKey(a.Name)
 		switch {
-		case ReservedHeader(name):
+		case proxy.Reserved(name), name == "X-Call-Id":
 		case resp.Attributes[:i].Get(a.Name) != "":
 			h[name] = append(h[name], a.Value)
 		default: // the function overrides existing values
@@ -58,16 +72,6 @@ func (in *exchange) functionHeaders(resp *plugins.Result) int {
 		return http.StatusOK
 	}
 	return int(resp.Status)
-}
-
-// ReservedHeader reports whether a header is hop-by-hop or set only by the platform.
-func ReservedHeader(canonical string) bool {
-	switch canonical {
-	case "Connection", "Keep-Alive", "Proxy-Connection", "Transfer-Encoding", "Te", "Trailer", "Upgrade",
-		"Content-Length", "Date", "Server-Timing", "Www-Authenticate":
-		return true
-	}
-	return strings.HasPrefix(canonical, "X-Covey-") || strings.HasPrefix(canonical, "X-Amz") || strings.HasPrefix(canonical, "X-Call-Id")
 }
 
 // stream forwards a streamed response chunk by chunk. If the stream fails, it aborts
@@ -133,7 +137,7 @@ func (in *exchange) describe(h http.Header, resp *plugins.Result, length int) {
 	h[wire.HeaderVersion] = values[1:2:2]
 	h[wire.HeaderNode] = values[2:3:3]
 	h[wire.HeaderStart] = values[3:4:4]
-	h["Server-Timing"] = values[4:5:5]
+	h["Server-Timing"] = append(values[4:5:5], h["Server-Timing"]...)
 	if length >= 0 {
 		values[5] = text[ends[1]:ends[2]]
 		h["Content-Length"] = values[5:6:6]

@@ -113,7 +113,7 @@ func (s *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.ServeHTTP(w, r)
 		return
 	}
-	if !plainPath(r.URL) {
+	if !plainPath(r.URL) && !hideFunctionPath(r.URL) {
 		c := &Request{W: w, R: r, ID: RequestID(r)}
 		s.fail(c, Error(http.StatusBadRequest, wire.CodeBadRequest, "the path has empty, dot or control segments"))
 		return
@@ -248,6 +248,35 @@ func (s *Router) unknown(c *Request) error {
 	}
 	c.W.Header().Set("Allow", allow)
 	return Error(http.StatusMethodNotAllowed, wire.CodeMethod, "this path supports only "+allow)
+}
+
+// PathAfter returns the path after its first n segments, encoded exactly as the client sent
+// it. URL.EscapedPath re-encodes some paths.
+func PathAfter(u *url.URL, n int) string {
+	path := cmp.Or(u.RawPath, u.EscapedPath())
+	for range n {
+		next := strings.IndexByte(path[min(1, len(path)):], '/')
+		if next < 0 {
+			return ""
+		}
+		path = path[next+1:]
+	}
+	return path
+}
+
+// hideFunctionPath leaves the part of a path that belongs to a function only in u.RawPath,
+// where ServeMux ignores it. It reports whether that made the path plain. Dot segments and
+// NUL bytes are never acceptable.
+func hideFunctionPath(u *url.URL) bool {
+	raw := PathAfter(u, 0)
+	if !strings.HasPrefix(raw, "/app/") && !strings.HasPrefix(raw, "/function/") && !strings.HasPrefix(raw, "/async-function/") {
+		return false
+	}
+	if strings.Contains(u.Path, "\x00") || strings.Contains(u.Path+"/", "/../") || strings.Contains(u.Path+"/", "/./") {
+		return false
+	}
+	u.Path, u.RawPath = strings.TrimSuffix(raw, PathAfter(u, 2))+"/", raw
+	return plainPath(u)
 }
 
 // plainPath reports whether a path is free of empty segments, dot segments and control

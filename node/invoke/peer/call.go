@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,6 +36,9 @@ func (p *peer) call(ctx context.Context, call *plugins.Call) (*plugins.Result, e
 	deadline, bounded := ctx.Deadline()
 	if !call.Deadline.IsZero() {
 		deadline, bounded, giveUp = call.Deadline, true, call.Deadline.Add(timeoutGrace)
+	}
+	if call.Proxied {
+		giveUp = time.Time{} // the peer limits inactivity, and pings detect a dead peer
 	}
 	if bounded && call.Remaining == 0 {
 		call.Remaining = max(time.Until(deadline), time.Millisecond)
@@ -92,7 +96,7 @@ func (p *peer) reply(answer frame.Reply, lane *frame.Session) (*plugins.Result, 
 	case frame.ResultReply:
 		r.Body = answer.Body
 		if answer.Stream != nil {
-			r.Stream, in.streamed = &stream{inner: answer.Stream}, true
+			r.Stream, in.streamed = &stream{inner: answer.Stream, trailer: &r.Trailer}, true
 		}
 		return r, nil
 	case frame.RefusedReply:
@@ -131,7 +135,10 @@ func (r *received) release() {
 }
 
 // stream maps the errors of a streamed body.
-type stream struct{ inner io.ReadCloser }
+type stream struct {
+	inner   io.ReadCloser
+	trailer *plugins.Attributes
+}
 
 // Read translates errors from the peer and from the link. In both cases the call has
 // started.
@@ -140,7 +147,11 @@ func (s *stream) Read(b []byte) (int, error) {
 	if err == nil || errors.Is(err, io.EOF) {
 		return n, err
 	}
-	if f, ok := errors.AsType[*frame.Failure](err); ok {
+	if f, ok := errors.AsType[*frame.Failure](err); ok && f.Kind == frame.KindPlatform && f.Type == codeTrailer {
+		d := frame.NewDecoder([]byte(f.Message))
+		*s.trailer = d.Attributes()
+		return n, cmp.Or(d.Err(), io.EOF)
+	} else if ok {
 		return n, decodeFailure(f)
 	}
 	return n, transportError(err)

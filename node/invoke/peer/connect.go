@@ -73,9 +73,11 @@ func (p *peer) connect() (*conn, error) {
 	}
 	c := &conn{greeted: make(chan struct{}), ended: make(chan error, 1)}
 	c.Session = frame.NewSession(nc, frame.SessionConfig{
-		Control: func(h frame.Header, payload []byte) error { return p.control(c, h, payload) },
-		MaxBody: p.link.cfg.BodyMax,
-		Pool:    &p.link.pool,
+		Control:     func(h frame.Header, payload []byte) error { return p.control(c, h, payload) },
+		Handler:     p.serveUpload,
+		MaxIncoming: p.link.cfg.InFlightMax,
+		MaxBody:     p.link.cfg.BodyMax,
+		Pool:        &p.link.pool,
 	})
 	if !p.link.spawn(func() { c.ended <- c.Run() }) {
 		_ = nc.Close()

@@ -85,6 +85,8 @@ const (
 	codeExit       = "exit"
 	codeCancelled  = "cancelled"
 	codeInternal   = "internal"
+	// codeTrailer is not an error. It ends a stream successfully, with HTTP trailers.
+	codeTrailer = "trailer"
 )
 
 // The keys of an error's details.

@@ -120,13 +120,25 @@ func (l *Link) call(ctx context.Context, node state.NodeID, call *plugins.Call) 
 	if err != nil {
 		return nil, err
 	}
-	if p.inFlight.Add(1) > int64(l.cfg.InFlightMax) {
+	limit := int64(l.cfg.InFlightMax)
+	if call.Proxied {
+		limit -= limit / 4 // WebSockets must not crowd out all other calls
+	}
+	if p.inFlight.Add(1) > limit {
 		p.inFlight.Add(-1)
 		return nil, ErrBusy
+	}
+	withdraw := func() {}
+	if call.Upload != nil {
+		withdraw = p.offer(call.Upload)
 	}
 	reply, err := p.call(ctx, call)
 	if reply == nil || reply.Stream == nil {
 		p.inFlight.Add(-1)
+		withdraw()
+	} else if call.Proxied {
+		reply.Window = window(reply.LongLived())
+		reply.OnRelease(withdraw)
 	}
 	return reply, err
 }

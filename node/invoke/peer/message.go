@@ -15,6 +15,8 @@ type callHead plugins.Call
 const (
 	callWantsLogs = 1 << iota
 	callForced
+	callProxied
+	callHasUpload
 )
 
 var _ frame.Appender = (*callHead)(nil)
@@ -28,7 +30,14 @@ func (c *callHead) AppendTo(b []byte) []byte {
 	if c.Force {
 		flags |= callForced
 	}
-	b = frame.AppendUint(b, flags)
+	if c.Proxied {
+		flags |= callProxied
+	}
+	if c.Upload == nil {
+		return c.Invoke.AppendTo(frame.AppendUint(b, flags))
+	}
+	b = frame.AppendUint(b, flags|callHasUpload)
+	b = frame.AppendUint(frame.AppendUint(b, c.Upload.ID), uint64(c.Upload.Length+1))
 	return c.Invoke.AppendTo(b)
 }
 
@@ -37,6 +46,9 @@ func (c *callHead) parse(head []byte) error {
 	d := frame.NewDecoder(head)
 	flags := d.Uint()
 	c.WantLogs, c.Force = flags&callWantsLogs != 0, flags&callForced != 0
+	if c.Proxied = flags&callProxied != 0; flags&callHasUpload != 0 {
+		c.Upload = &plugins.Upload{ID: d.Uint(), Length: size(&d) - 1}
+	}
 	return c.ParseFrom(&d)
 }
 

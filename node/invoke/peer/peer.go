@@ -21,9 +21,11 @@ type peer struct {
 	ctx  context.Context // canceled when the peer or the link closes
 	stop context.CancelFunc
 
-	slots    []atomic.Pointer[conn]
-	inFlight atomic.Int64
-	lastCall atomic.Int64 // Unix nanoseconds
+	slots      []atomic.Pointer[conn]
+	inFlight   atomic.Int64
+	lastCall   atomic.Int64 // Unix nanoseconds
+	lastUpload atomic.Uint64
+	uploads    sync.Map // id → *plugins.Upload that the peer may fetch
 	// changed signals that a session started or stopped draining.
 	changed chan struct{}
 	// wake cuts a reconnect backoff short.

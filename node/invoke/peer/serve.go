@@ -26,7 +26,7 @@ func (l *Link) serve(ctx context.Context, conn net.Conn) {
 	}
 	var session *frame.Session
 	session = frame.NewSession(conn, frame.SessionConfig{
-		Handler: func(in *frame.Incoming) { l.handle(from, in) },
+		Handler: func(in *frame.Incoming) { l.handle(session, from, in) },
 		Control: func(h frame.Header, payload []byte) error {
 			if h.Type != frame.Hello {
 				return nil
@@ -114,7 +114,7 @@ func (l *Link) leave(s *frame.Session) {
 const opPing = "ping"
 
 // handle serves one call from another node.
-func (l *Link) handle(from state.NodeID, in *frame.Incoming) {
+func (l *Link) handle(session *frame.Session, from state.NodeID, in *frame.Incoming) {
 	if in.Type() == frame.HostCallRequest {
 		// Ping is the only host call. Treat unknown ones the same way.
 		_ = in.Reply(frame.HostReply, nil, nil)
@@ -133,6 +133,15 @@ func (l *Link) handle(from state.NodeID, in *frame.Incoming) {
 		call.Deadline = time.Now().Add(call.Remaining)
 	}
 	call.Body = in.Body()
+	if u := call.Upload; u != nil {
+		release, err := l.cfg.Budget.Reserve(budget.Share{Kind: budget.App, Name: call.App}, int64(window(u.Length == 0)+2*streamBuffer))
+		if err != nil {
+			l.sendError(in, nil, &RefusedError{Code: codeNotStarted, Message: err.Error()})
+			return
+		}
+		defer release()
+		u.Source = &remoteUpload{ctx: in.Context(), session: session, id: u.ID, stream: stream{trailer: &u.Trailer}}
+	}
 	l.metrics.served.Inc()
 	reply, err := l.cfg.Handler(in.Context(), from, call)
 	defer reply.Release()
@@ -144,7 +153,7 @@ func (l *Link) handle(from state.NodeID, in *frame.Incoming) {
 	case reply.FunctionError != nil:
 		l.sendError(in, reply, reply.FunctionError)
 	case reply.Stream != nil:
-		l.sendStream(in, reply)
+		l.sendStream(in, call, reply)
 	default:
 		l.sendResult(in, call.App, reply)
 	}
@@ -185,21 +194,32 @@ func (l *Link) sendError(in *frame.Incoming, reply *plugins.Result, err error) {
 const streamBuffer = 32 << 10
 
 // sendStream copies the function's stream to the caller, with backpressure.
-func (l *Link) sendStream(in *frame.Incoming, reply *plugins.Result) {
+func (l *Link) sendStream(in *frame.Incoming, call *plugins.Call, reply *plugins.Result) {
 	w, err := in.Stream(frame.ResultReply, &report{reply: reply, result: true})
 	if err != nil {
 		return
 	}
+	if call.Proxied {
+		w.Shrink(window(reply.LongLived()))
+	}
+	l.copyStream(w, reply.Stream, &reply.Trailer)
+}
+
+// copyStream copies r to w, followed by the trailer that r has set by then.
+func (l *Link) copyStream(w *frame.StreamWriter, r io.Reader, trailer *plugins.Attributes) {
 	buf := l.pool.Get(streamBuffer)
 	defer buf.Release()
 	for {
-		n, err := reply.Stream.Read(buf.Bytes())
+		n, err := r.Read(buf.Bytes())
 		if n > 0 {
 			if _, werr := w.Write(buf.Bytes()[:n]); werr != nil {
 				return // the caller has canceled
 			}
 		}
 		if errors.Is(err, io.EOF) {
+			if len(*trailer) > 0 {
+				_ = w.Fail(&frame.Failure{Kind: frame.KindPlatform, Type: codeTrailer, Message: string(frame.AppendAttributes(nil, *trailer))})
+			}
 			_ = w.Close()
 			return
 		}

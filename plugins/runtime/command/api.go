@@ -3,10 +3,12 @@ package command
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/url"
+	"os"
 	"strings"
 	"sync"
 
@@ -20,11 +22,14 @@ const (
 	headerRequestID = "X-Covey-Request-Id"
 	// maxHostInput caps the payload of a host call. The node applies its own limit too.
 	maxHostInput = 64 << 20
+	// anyCall registers the context for all requests of a web server. Only the node knows
+	// its calls, and applies the recursion limit.
+	anyCall = "any call"
 )
 
 // api is a loopback HTTP server that makes host calls for the program. COVEY_API holds
-// its URL. In stdio mode the URL identifies the call. In http mode the program sends
-// the X-Covey-Request-Id header, which is optional if only one call is running.
+// its URL. For the exec runtime, the URL identifies the call. A web server may identify
+// it with the X-Covey-Request-Id header.
 //
 //	POST $COVEY_API/invoke/NAME[:QUALIFIER]
 //
@@ -53,7 +58,14 @@ type apiCall struct{ ctx context.Context }
 // peerKey is the context key of a function that checks where a connection comes from.
 type peerKey struct{}
 
-func newAPI() *api { return &api{secret: aws.NewSecret(), calls: make(map[string]*apiCall)} }
+func startAPI() *api {
+	a := &api{secret: aws.NewSecret(), calls: make(map[string]*apiCall)}
+	if err := a.listen(); err != nil {
+		// Most functions make no host calls, so continue without COVEY_API.
+		fmt.Fprintln(os.Stderr, "covey: listen for host calls:", err)
+	}
+	return a
+}
 
 // listen starts the server. It runs before the function is known.
 func (a *api) listen() error {
@@ -122,6 +134,9 @@ func (a *api) call(r *http.Request) context.Context {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if c := a.calls[anyCall]; c != nil {
+		return covey.WithInvocation(c.ctx, covey.Invocation{RequestID: id, Trace: r.Header.Get("Traceparent")})
+	}
 	if id == "" && len(a.calls) == 1 {
 		for _, only := range a.calls {
 			return only.ctx
@@ -161,7 +176,7 @@ func (a *api) invoke(w http.ResponseWriter, r *http.Request) {
 	writeError(w, status, err)
 }
 
-// aws handles a request from an AWS client. In http mode the client does not identify
+// aws handles a request from an AWS client. A queue URL does not identify
 // its call, so the request is attributed to the most deeply nested one. That keeps the
 // recursion limit effective.
 func (a *api) aws(w http.ResponseWriter, r *http.Request) {

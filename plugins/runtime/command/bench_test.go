@@ -3,14 +3,12 @@ package command
 import (
 	"bytes"
 	"io"
-	"net/http"
 	"os"
 	"os/exec"
 	"testing"
 	"time"
 
 	"github.com/covey-dev/covey/plugins"
-	"github.com/covey-dev/covey/plugins/frame"
 )
 
 // open starts the runtime and waits for its first response.
@@ -73,46 +71,4 @@ func BenchmarkBareProcess(b *testing.B) {
 			b.Fatal(out, err)
 		}
 	}
-}
-
-// BenchmarkServer measures a call in http mode. BenchmarkBareServer is the baseline
-// without the runtime.
-func BenchmarkServer(b *testing.B) {
-	conn, _ := open(b, benchServer(b, ""), nil)
-	event := bytes.Repeat([]byte("x"), 100)
-	for b.Loop() {
-		ask(b, conn, event)
-	}
-}
-
-func BenchmarkBareServer(b *testing.B) {
-	port, err := freePort()
-	if err != nil {
-		b.Fatal(err)
-	}
-	open(b, benchServer(b, port), nil)
-	event := bytes.Repeat([]byte("x"), 100)
-	client := &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
-	for b.Loop() {
-		response, err := client.Post("http://127.0.0.1:"+port, "text/plain", bytes.NewReader(event))
-		if err != nil {
-			b.Fatal(err)
-		}
-		_ = response.Body.Close()
-	}
-}
-
-func benchServer(b *testing.B, port string) *plugins.Setup {
-	b.Helper()
-	path, err := os.Executable()
-	if err != nil {
-		b.Fatal(err)
-	}
-	s := &plugins.Setup{Code: b.TempDir(), Handler: path, Env: frame.Attributes{
-		{Name: envMode, Value: modeHTTP}, {Name: envBeServer, Value: "1"},
-	}}
-	if port != "" {
-		s.Env = append(s.Env, frame.Attribute{Name: envPort, Value: port})
-	}
-	return s
 }

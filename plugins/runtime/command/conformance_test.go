@@ -32,11 +32,6 @@ func TestConformanceOfProcesses(t *testing.T) {
 	plugintest.Run(t, suite)
 }
 
-func TestConformanceOfServers(t *testing.T) {
-	t.Parallel()
-	plugintest.Run(t, target(t, frame.Attributes{{Name: envMode, Value: modeHTTP}}))
-}
-
 // streaming asks the runtime to stream when the suite asks the program to.
 func streaming(o plugintest.Options) plugintest.Options {
 	if o.Env[program.EnvStream] != "" {

@@ -2,7 +2,6 @@ package command
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"os"
 	"time"
@@ -14,19 +13,10 @@ import (
 
 // Environment variables that configure the runtime.
 const (
-	envMode        = "COVEY_EXEC_MODE"
 	envInit        = "COVEY_EXEC_INIT"
 	envStream      = "COVEY_EXEC_STREAM"
 	envContentType = "COVEY_EXEC_CONTENT_TYPE"
-	envHealth      = "COVEY_EXEC_HEALTH"
-	envStart       = "COVEY_EXEC_START_MS"
-	envPort        = "PORT"
 	envAPI         = "COVEY_API"
-)
-
-const (
-	modeStdio = "stdio"
-	modeHTTP  = "http"
 )
 
 // host runs one function's program.
@@ -37,44 +27,25 @@ type host struct {
 	log     *stdio.Log
 	api     *api
 	running processSet
-	server  *server // nil in stdio mode
 }
 
 // Main is the entry point of the runtime process. It does not return.
 func Main() {
 	adoptOrphans()
-	h := &host{log: stdio.NewLog(os.Stderr), api: newAPI()}
-	if err := h.api.listen(); err != nil {
-		// Most functions make no host calls, so continue without COVEY_API.
-		fmt.Fprintln(os.Stderr, "covey: listen for host calls:", err)
-	}
-	covey.ServeRuntime(h.load, covey.OnShutdown(func() {
-		if h.server != nil {
-			h.server.shutDown()
-		}
-	}))
+	h := &host{log: stdio.NewLog(os.Stderr), api: startAPI()}
+	covey.ServeRuntime(h.load)
 }
 
-// load binds the process to a function. During preparation it only validates the
-// handler and the mode.
+// load binds the process to a function. During preparation it only validates the handler.
 func (h *host) load(ctx context.Context, s *covey.Setup) (covey.RuntimeHandler, error) {
 	var err error
-	if h.program, err = find(s.Code, s.Handler); err != nil {
+	if h.program, err = find(s.Code, s.Handler, s.Env.Get("PATH")); err != nil {
 		return nil, err
 	}
 	h.setup = s
-	h.env = stdio.Base(os.Environ(), s, envMode, envInit, envStream, envContentType, envHealth, envStart)
-	mode := s.Env.Get(envMode)
-	switch {
-	case mode != "" && mode != modeStdio && mode != modeHTTP:
-		return nil, covey.Errorf("BadSetting", "%s is %q; use %s or %s", envMode, mode, modeStdio, modeHTTP)
-	case s.Preparing:
+	h.env = stdio.Base(os.Environ(), s, envInit, envStream, envContentType)
+	if s.Preparing {
 		return nil, nil
-	case mode == modeHTTP:
-		if h.server, err = h.startServer(ctx); err != nil {
-			return nil, err
-		}
-		return h.server.handle, nil
 	}
 	if s.Env.Get(envInit) != "" {
 		if err := h.initialise(ctx); err != nil {

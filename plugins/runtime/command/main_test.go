@@ -12,11 +12,7 @@ import (
 const envBeRuntime = "COMMAND_TEST_RUNTIME"
 
 func TestMain(m *testing.M) {
-	switch {
-	case os.Getenv(envBeServer) != "" && os.Getenv(envPort) != "":
-		serveTest()
-		os.Exit(1)
-	case os.Getenv(envBeRuntime) != "":
+	if os.Getenv(envBeRuntime) != "" {
 		Main()
 	}
 	code := m.Run()

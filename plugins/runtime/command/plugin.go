@@ -48,7 +48,7 @@ func readSetup(conn *os.File) (*frame.Setup, error) {
 
 // execPlugin returns only if it fails.
 func execPlugin(setup *frame.Setup) error {
-	program, err := find(setup.Code, setup.Handler)
+	program, err := find(setup.Code, setup.Handler, setup.Env.Get("PATH"))
 	if err != nil {
 		return err
 	}

@@ -197,17 +197,6 @@ func TestInitialisationOfPrograms(t *testing.T) {
 	}
 }
 
-func TestBadSettings(t *testing.T) {
-	t.Parallel()
-	for _, env := range []frame.Attribute{{Name: envMode, Value: "carrier pigeon"}} {
-		_, err := invoke(t.Context(), shell(t, "", env), "")
-		var failed *plugins.InitError
-		if !errors.As(err, &failed) || failed.Type != "BadSetting" {
-			t.Errorf("%+v: got %v, want an *InitError of type BadSetting", env, err)
-		}
-	}
-}
-
 func TestHostCallsRequireTheSecret(t *testing.T) {
 	t.Parallel()
 	out, err := invoke(t.Context(), shell(t, `printf '%s %s' "$COVEY_API" "$AWS_ACCESS_KEY_ID"`), "")

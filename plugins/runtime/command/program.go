@@ -3,6 +3,7 @@ package command
 import (
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -21,8 +22,9 @@ type executable struct {
 // maxListed limits the number of files listed in an error.
 const maxListed = 30
 
-// find looks for the handler's program in the code.
-func find(code, handler string) (*executable, error) {
+// find looks for the handler's program in the code. If it is a bare name, find then looks
+// where package managers install programs, and in the directories of searchPath.
+func find(code, handler, searchPath string) (*executable, error) {
 	words, err := stdio.Words(handler)
 	if err != nil {
 		return nil, covey.Errorf("BadHandler", "handler %q: %v", handler, err)
@@ -42,7 +44,20 @@ func find(code, handler string) (*executable, error) {
 		path = filepath.Join(code, path)
 	}
 	info, err := os.Stat(path)
+	bare := !strings.Contains(words[0], "/")
+	if bare && (err != nil || info.IsDir()) {
+		for _, dir := range filepath.SplitList("bin:vendor/bin:node_modules/.bin:" + searchPath) {
+			if !filepath.IsAbs(dir) {
+				dir = filepath.Join(code, dir)
+			}
+			if found, err := exec.LookPath(filepath.Join(dir, words[0])); err == nil {
+				return &executable{path: found, args: append([]string{found}, words[1:]...), dir: code}, nil
+			}
+		}
+	}
 	switch {
+	case err != nil && bare:
+		return nil, covey.Errorf("NoProgram", "%q is neither in the code nor on the node's PATH (%s); %s", words[0], searchPath, listing(code))
 	case err != nil:
 		return nil, covey.Errorf("NoProgram", "handler %q: %v; %s", handler, err, listing(code))
 	case info.IsDir() || info.Mode()&0o111 == 0:

@@ -46,12 +46,13 @@ func TestFindProgram(t *testing.T) {
 		{name: "empty code", err: "the code is empty"},
 		{name: "not executable", files: one, handler: "README", err: "README is not executable"},
 		{name: "a folder", files: one, handler: "bin", err: "is not executable"},
-		{name: "missing", files: one, handler: "tool", err: "the code has: README, bin/tool"},
+		{name: "on the PATH", files: one, handler: "sh -c exit", want: []string{"/bin/sh", "-c", "exit"}},
+		{name: "missing", files: one, handler: "no-such-tool", err: "the code has: README, bin/tool"},
 		{name: "outside", files: one, handler: "../tool", err: "outside the code"},
 		{name: "quote", files: one, handler: "'tool", err: "unterminated quote"},
 	} {
 		dir := code(t, c.files)
-		got, err := find(dir, c.handler)
+		got, err := find(dir, c.handler, "/nowhere:/bin")
 		if c.err != "" {
 			if err == nil || !strings.Contains(err.Error(), c.err) {
 				t.Errorf("%s: got %v, want %q in it", c.name, err, c.err)

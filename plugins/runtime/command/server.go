@@ -1,102 +1,111 @@
 package command
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"os"
 	"os/signal"
-	"strconv"
-	"sync"
+	"path/filepath"
+	"regexp"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/covey-dev/covey/plugins"
+	"github.com/covey-dev/covey/plugins/frame"
 	"github.com/covey-dev/covey/plugins/runtime/stdio"
 	covey "github.com/covey-dev/covey/plugins/sdk/go"
 )
 
 const (
-	// defaultStartTimeout matches the executor's default, after which it kills the
-	// process.
-	defaultStartTimeout = 10 * time.Second
+	envHealth = "COVEY_HTTP_HEALTH"
+	envPort   = "PORT"
+
 	// Bounds of the readiness polling interval. It starts short because it adds to cold
 	// start latency.
 	minPollInterval, maxPollInterval = 200 * time.Microsecond, 5 * time.Millisecond
-	// idleConnTimeout is shorter than typical server keep-alive timeouts, so that a
-	// request does not race with the server closing the connection.
-	idleConnTimeout = time.Second
-	// exitWait is how long a failed request waits to see whether the server crashed.
-	exitWait = 100 * time.Millisecond
+	// slowStart is when the log explains what the runtime is waiting for.
+	slowStart = 3 * time.Second
+	// relistenTimeout is how long a server may refuse connections, as during a reload.
+	relistenTimeout = 2 * time.Second
 )
 
-// server is a program running in http mode.
+// server is the web server of an instance.
 type server struct {
-	host    *host
+	host
 	process *process
-	output  *serverOutput
-	client  *http.Client
-	base    string // http://address:port
+	address string
 
 	dead     chan struct{} // closed when the process has exited
 	stopping atomic.Bool   // the exit is expected
-	cpu      atomic.Int64  // CPU time already reported
-	peak     struct {
-		sync.Mutex
-		bytes     uint64
-		sampledAt time.Time
-	}
 }
 
-// startServer starts the program and waits until it accepts requests.
-func (h *host) startServer(ctx context.Context) (*server, error) {
-	limit := defaultStartTimeout
-	if v := h.setup.Env.Get(envStart); v != "" {
-		ms, err := strconv.ParseUint(v, 10, 31)
-		if err != nil || ms == 0 {
-			return nil, covey.Errorf("BadSetting", "%s is %q; use a positive number of milliseconds", envStart, v)
+// ServerMain runs the runtime `http`. It does not return.
+func ServerMain() {
+	adoptOrphans()
+	s := &server{host: host{api: startAPI()}, dead: make(chan struct{})}
+	covey.ServeRuntime(s.load, covey.OnShutdown(func() {
+		s.stopping.Store(true)
+		s.process.terminate()
+		<-s.dead
+	}))
+}
+
+// load starts the server and waits until it accepts requests. It returns no handler,
+// because the node sends its calls to the server.
+func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHandler, error) {
+	port, err := choosePort(setup)
+	if err != nil {
+		return nil, fmt.Errorf("choose a port: %w", err)
+	}
+	for name, value := range map[string]string{
+		envPort:                        port,
+		"FUNCTIONS_CUSTOMHANDLER_PORT": port, // Azure Functions
+		"PYTHONUNBUFFERED":             "1",
+		"PYTHONPATH":                   setup.Code + ":" + filepath.Join(setup.Code, "vendor"),
+	} {
+		if setup.Env.Get(name) == "" {
+			setup.Env = append(setup.Env, frame.Attribute{Name: name, Value: value})
 		}
-		limit = time.Duration(ms) * time.Millisecond
 	}
-	port, env := h.setup.Env.Get(envPort), h.apiEnv("")
-	if port == "" {
-		var err error
-		if port, err = freePort(); err != nil {
-			return nil, fmt.Errorf("choose a port: %w", err)
-		}
-		env = append(env, envPort+"="+port)
-	}
-	s := &server{host: h, dead: make(chan struct{}), output: &serverOutput{stderr: h.log.Stderr("")}}
-	s.client = &http.Client{
-		Transport: &http.Transport{
-			DisableCompression: true, MaxIdleConnsPerHost: int(h.setup.Concurrency), IdleConnTimeout: idleConnTimeout,
-			WriteBufferSize: 32 << 10, ReadBufferSize: 32 << 10,
-		},
-		// Return redirects to the caller.
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
-	if err := s.start(env); err != nil {
-		return nil, covey.Errorf("StartFailed", "start %s: %v", h.program.path, err)
-	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	if err := s.awaitReady(ctx, port, limit); err != nil {
-		s.process.kill()
+	command := regexp.MustCompile(`\$(PORT\b|\{PORT(:?-\d+)?\})`).ReplaceAllLiteralString(setup.Handler, port)
+	if s.program, err = find(setup.Code, command, setup.Env.Get("PATH")); err != nil {
 		return nil, err
 	}
-	s.output.ready.Store(true)
-	// From here on, the instance exits if the server does.
+	s.setup, s.env = setup, stdio.Base(os.Environ(), setup, envHealth)
+	s.api.register(ctx, anyCall)
+	node, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(os.Getenv(plugins.SocketDirKey), plugins.DialSocket)})
+	if err != nil {
+		return nil, fmt.Errorf("listen for the node: %w", err)
+	}
+	// The handshake is done, so the server can write straight to the instance's log.
+	if s.process, err = s.running.start(s.program, s.apiEnv(""), []uintptr{0, 1, 2}); err != nil {
+		return nil, covey.Errorf("StartFailed", "start %s: %v; check that its interpreter is installed on the node", s.program.path, err)
+	}
+	// These goroutines run until the server or this process exits.
+	go s.reapOrphans()
+	go func() {
+		s.process.wait()
+		close(s.dead)
+	}()
+	if err := s.awaitReady(port); err != nil {
+		return nil, err
+	}
 	go s.exitWithServer()
-	return s, nil
+	go s.serveDials(node)
+	return nil, nil
 }
 
-// freePort returns an unused port.
-func freePort() (string, error) {
+// choosePort returns the function's $PORT, or else an unused port.
+func choosePort(setup *covey.Setup) (string, error) {
+	if port := setup.Env.Get(envPort); port != "" {
+		return port, nil
+	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", err
@@ -104,42 +113,6 @@ func freePort() (string, error) {
 	defer l.Close()
 	_, port, err := net.SplitHostPort(l.Addr().String())
 	return port, err
-}
-
-// start starts the process and the goroutines that monitor it.
-func (s *server) start(env []string) error {
-	null, err := os.Open(os.DevNull)
-	if err != nil {
-		return err
-	}
-	defer null.Close()
-	output, end, err := newPipe()
-	if err != nil {
-		return err
-	}
-	// Merge stdout into stderr. Our own stdout is reserved for the go-plugin handshake.
-	s.process, err = s.host.running.start(s.host.program, env, []uintptr{null.Fd(), uintptr(end), uintptr(end)})
-	_ = syscall.Close(end)
-	if err != nil {
-		return errors.Join(err, output.Close())
-	}
-	if s.output.pipe, err = output.file.SyscallConn(); err != nil {
-		return err
-	}
-	copied := make(chan struct{})
-	go func() {
-		defer close(copied)
-		s.output.follow()
-		_ = copyAll(s.output, output) // the last words
-	}()
-	go s.reapOrphans()
-	go func() {
-		s.process.wait()
-		output.markExited()
-		<-copied
-		close(s.dead)
-	}()
-	return nil
 }
 
 // reapOrphans reaps orphaned descendants until the server exits.
@@ -157,60 +130,48 @@ func (s *server) reapOrphans() {
 	}
 }
 
-// awaitReady waits until the server listens on port and passes its health check.
-func (s *server) awaitReady(ctx context.Context, port string, limit time.Duration) error {
-	health := s.host.setup.Env.Get(envHealth)
-	last := error(errors.New("nothing is listening"))
+// awaitReady waits until the server listens on port and passes its health check. The node
+// enforces the start timeout.
+func (s *server) awaitReady(port string) error {
+	slow := time.After(slowStart)
 	for backoff := minPollInterval; ; backoff = min(2*backoff, maxPollInterval) {
-		address, err := dial(ctx, port)
+		err := s.probe(port)
 		if err == nil {
-			s.base = "http://" + address
-			if err = s.healthy(ctx, health); err == nil {
-				return nil
-			}
-		}
-		if ctx.Err() == nil {
-			last = err
+			return nil
 		}
 		select {
 		case <-s.dead:
-			return s.output.failure("StartFailed", "the server exited before listening on port "+port+": "+s.process.exitDescription())
-		case <-ctx.Done():
-			return s.output.failure("StartTimeout", fmt.Sprintf("the server is not ready on port %s after %v: %v", port, limit, last))
+			return covey.Errorf("StartFailed", "the server exited with status %d before listening on $PORT", s.exitCode())
+		case <-slow:
+			fmt.Fprintf(os.Stderr, "covey: still waiting for the server on $PORT (%s): %v\n", port, err)
 		case <-time.After(backoff):
 		}
 	}
 }
 
-// dial returns the loopback address, IPv4 or IPv6, that accepts connections on port.
-func dial(ctx context.Context, port string) (string, error) {
-	var first error
+// probe finds the server's loopback address and requests its health check, if it has one.
+func (s *server) probe(port string) (first error) {
 	for _, host := range []string{"127.0.0.1", "::1"} {
-		address := net.JoinHostPort(host, port)
-		conn, err := (&net.Dialer{Control: stayInside}).DialContext(ctx, "tcp", address)
+		s.address = net.JoinHostPort(host, port)
+		conn, err := (&net.Dialer{Control: stayInside}).Dial("tcp", s.address)
 		if err == nil {
-			return address, conn.Close()
+			return cmp.Or(conn.Close(), s.checkHealth())
 		}
-		if first == nil {
-			first = err
-		}
+		first = cmp.Or(first, err)
 	}
-	return "", first
+	return first
 }
 
-// healthy requests the health check path, if one is set.
-func (s *server) healthy(ctx context.Context, path string) error {
+func (s *server) checkHealth() error {
+	path := s.setup.Env.Get(envHealth)
 	if path == "" {
 		return nil
 	}
-	if path[0] != '/' {
-		path = "/" + path
-	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, s.base+path, nil)
+	request, err := http.NewRequest(http.MethodGet, "http://"+s.address+"/"+strings.TrimPrefix(path, "/"), nil)
 	if err != nil {
 		return err
 	}
-	response, err := s.client.Do(request)
+	response, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
 	if err != nil {
 		return err
 	}
@@ -221,128 +182,53 @@ func (s *server) healthy(ctx context.Context, path string) error {
 	return nil
 }
 
+// serveDials opens connections for the node, as [plugins.DialSocket] describes. The node
+// limits how many it requests at a time.
+func (s *server) serveDials(l *net.UnixListener) {
+	node, err := l.AcceptUnix()
+	_ = l.Close()
+	for one := make([]byte, 1); err == nil; {
+		if _, err = node.Read(one); err == nil {
+			go s.dialFor(node)
+		}
+	}
+}
+
+// dialFor sends one connection to the node. If the server has stopped listening, the
+// instance exits so that the node replaces it.
+func (s *server) dialFor(node *net.UnixConn) {
+	dialer := net.Dialer{KeepAlive: -1, Control: stayInside}
+	conn, err := dialer.Dial("tcp", s.address)
+	for began := time.Now(); err != nil && time.Since(began) < relistenTimeout; {
+		time.Sleep(maxPollInterval)
+		conn, err = dialer.Dial("tcp", s.address)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "covey: the server no longer accepts connections:", errors.Unwrap(err))
+		s.process.kill()
+		return
+	}
+	defer conn.Close()
+	raw, _ := conn.(*net.TCPConn).SyscallConn() // fails only for a nil connection
+	_ = raw.Control(func(fd uintptr) {
+		if _, _, err := node.WriteMsgUnix([]byte{0}, syscall.UnixRights(int(fd)), nil); err != nil {
+			_ = node.Close() // or the node would wait for this reply
+		}
+	})
+}
+
 // exitWithServer exits this process if the server exits unexpectedly. The node then
 // fails the calls in flight.
 func (s *server) exitWithServer() {
-	<-s.dead
-	s.output.flush()
-	if s.stopping.Load() {
-		return
-	}
-	status := s.process.status
-	if status.Signaled() {
-		os.Exit(128 + int(status.Signal()))
-	}
-	os.Exit(status.ExitStatus())
-}
-
-// shutDown terminates the server and waits for it to exit.
-func (s *server) shutDown() {
-	s.stopping.Store(true)
-	s.process.terminate()
-	<-s.dead
-	s.output.flush()
-}
-
-// exitDescription describes how the process exited.
-func (p *process) exitDescription() string {
-	if p.status.Signaled() {
-		return fmt.Sprintf("killed by signal %d (%v)", p.status.Signal(), p.status.Signal())
-	}
-	return fmt.Sprintf("exit status %d", p.status.ExitStatus())
-}
-
-// usage returns the server's CPU time since the previous sample, and its peak memory.
-// As in the SDK, time used by concurrent calls is charged to whichever finishes next.
-func (s *server) usage() (time.Duration, uint64) {
-	now := int64(cpuTime(s.process.pid))
-	used := time.Duration(max(now-s.cpu.Swap(now), 0))
-	s.peak.Lock()
-	defer s.peak.Unlock()
-	// Reading /proc/PID/status is too expensive to do on every call.
-	if t := time.Now(); t.Sub(s.peak.sampledAt) > 250*time.Millisecond {
-		s.peak.sampledAt, s.peak.bytes = t, peakOf(s.process.pid)
-	}
-	return used, s.peak.bytes
-}
-
-// serverOutput logs a server's stdout and stderr. A line is attributed to a call only
-// if it carries the request id.
-type serverOutput struct {
-	ready   atomic.Bool // the server has started
-	pipe    syscall.RawConn
-	reading sync.Mutex // held from reading the pipe until that output is logged
-
-	mu     sync.Mutex
-	stderr *stdio.Stderr
-	timer  *time.Timer // logs the last line if no other follows
-}
-
-// flushAfter is how long the last line is held back in case it turns out to be the
-// structured error of a failed start.
-const flushAfter = 100 * time.Millisecond
-
-// Write logs whole lines. During startup, the last one is logged a little later.
-func (o *serverOutput) Write(p []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.ready.Load() && bytes.HasSuffix(p, []byte("\n")) {
-		defer o.stderr.Flush() // later, the node would file the line under the next call
-	} else if o.timer == nil {
-		o.timer = time.AfterFunc(flushAfter, o.flush)
-	} else {
-		o.timer.Reset(flushAfter)
-	}
-	return o.stderr.Write(p)
-}
-
-// follow logs output until the server exits or closes the pipe.
-func (o *serverOutput) follow() {
-	var err error
-	read := func(fd uintptr) bool {
-		err = o.drain(fd)
-		return !errors.Is(err, syscall.EAGAIN)
-	}
-	for err == nil {
-		if o.pipe.Read(read) != nil {
-			return
-		}
+	if <-s.dead; !s.stopping.Load() {
+		os.Exit(s.exitCode())
 	}
 }
 
-// catchUp logs everything that the server has printed. It must precede a call's
-// response, because the node accepts only the request ids of running calls.
-func (o *serverOutput) catchUp() {
-	_ = o.pipe.Control(func(fd uintptr) { _ = o.drain(fd) })
-}
-
-// drain logs up to one pipe's capacity of output. It returns EAGAIN once the pipe is empty.
-func (o *serverOutput) drain(fd uintptr) error {
-	const capacity = 64 << 10
-	o.reading.Lock()
-	defer o.reading.Unlock()
-	b, _ := buffers.Get().(*[]byte)
-	defer buffers.Put(b)
-	for total := 0; total < capacity; {
-		n, err := syscall.Read(int(fd), *b)
-		if n <= 0 {
-			return cmp.Or(err, io.EOF)
-		}
-		_, _ = o.Write((*b)[:n])
-		total += n
+// exitCode returns the server's exit status as a shell would report it.
+func (s *server) exitCode() int {
+	if status := s.process.status; status.Signaled() {
+		return 128 + int(status.Signal())
 	}
-	return nil
-}
-
-func (o *serverOutput) flush() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.stderr.Flush()
-}
-
-// failure builds an error from the most recent output.
-func (o *serverOutput) failure(typ, what string) *covey.Error {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.stderr.Failure(typ, what)
+	return s.process.status.ExitStatus()
 }

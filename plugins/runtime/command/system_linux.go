@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -97,31 +96,3 @@ func scanChildren() []int {
 
 // peakMemory returns the peak RSS in bytes. Linux reports kilobytes.
 func peakMemory(u *syscall.Rusage) uint64 { return uint64(u.Maxrss) << 10 }
-
-// cpuTime returns the CPU time that a running process has used.
-func cpuTime(pid int) time.Duration {
-	const scheduled = 2 // CPUCLOCK_SCHED
-	var ts unix.Timespec
-	if err := unix.ClockGettime(int32(^pid<<3|scheduled), &ts); err != nil {
-		return 0
-	}
-	return time.Duration(ts.Nano())
-}
-
-// peakOf returns the peak RSS of a running process in bytes.
-func peakOf(pid int) uint64 {
-	status, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
-	if err != nil {
-		return 0
-	}
-	_, rest, _ := bytes.Cut(status, []byte("VmHWM:"))
-	fields := bytes.Fields(rest[:min(len(rest), 40)])
-	if len(fields) == 0 {
-		return 0
-	}
-	kilobytes, err := strconv.ParseUint(string(fields[0]), 10, 64)
-	if err != nil {
-		return 0
-	}
-	return kilobytes << 10
-}

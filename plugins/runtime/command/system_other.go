@@ -5,7 +5,6 @@ package command
 import (
 	"os"
 	"syscall"
-	"time"
 )
 
 func adoptOrphans() {}
@@ -59,7 +58,3 @@ func children() []int { return nil }
 
 // peakMemory returns the peak RSS in bytes.
 func peakMemory(u *syscall.Rusage) uint64 { return uint64(u.Maxrss) }
-
-func cpuTime(int) time.Duration { return 0 }
-
-func peakOf(int) uint64 { return 0 }

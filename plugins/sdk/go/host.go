@@ -57,6 +57,12 @@ func HostCall(ctx context.Context, request *frame.HostRequest, payload []byte) (
 	return reply.body, frame.HostResult{ContentType: reply.contentType, Attributes: reply.attributes}, nil
 }
 
+// WithInvocation lets a runtime attribute host calls to a call that it does not serve
+// itself. ctx must derive from the context of its load function.
+func WithInvocation(ctx context.Context, i Invocation) context.Context {
+	return &call{Context: ctx, runtime: fromContext(ctx).runtime, invocation: i}
+}
+
 // errDone signals a clean exit: the process finished preparing or was never assigned a
 // function.
 var errDone = errors.New("done")

@@ -18,7 +18,7 @@ func (t *target) handler(runtime, given string) (string, error) {
 		return t.nodeHandler(given)
 	case manifest.Lambda:
 		return t.lambdaHandler(given)
-	case manifest.Exec, manifest.Plugin:
+	case manifest.Exec, manifest.HTTP, manifest.Plugin:
 		return given, t.checkProgram(given)
 	default:
 		return given, nil
@@ -125,11 +125,11 @@ func (t *target) checkProgram(given string) error {
 	}
 	switch programs := t.matching(func(f archive.File) bool { return f.Exec }); len(programs) {
 	case 0:
-		return inputf("%s has no executable file: chmod +x the one to run, or name a program with --handler", t.path)
+		return inputf("%s has no executable file: chmod +x the one to run, or name a program with --command", t.path)
 	case 1:
 		return nil
 	default:
-		return inputf("%s has several executable files (%s): name the one to run with --handler",
+		return inputf("%s has several executable files (%s): name the one to run with --command",
 			t.path, strings.Join(programs[:min(len(programs), 5)], ", "))
 	}
 }

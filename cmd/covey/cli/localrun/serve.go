@@ -17,7 +17,8 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"github.com/covey-dev/covey/executor"
-	"github.com/covey-dev/covey/node/api/invocation"
+	"github.com/covey-dev/covey/node/api/proxy"
+	"github.com/covey-dev/covey/node/api/rest"
 	"github.com/covey-dev/covey/node/client/wire"
 	"github.com/covey-dev/covey/plugins"
 )
@@ -45,12 +46,13 @@ type Server struct {
 	runner *Runner
 	done   func(Call)
 	http   *http.Server
+	bodies rest.Bodies
 }
 
 // NewServer returns a server that calls done after each call, on the handler's
 // goroutine.
 func NewServer(r *Runner, done func(Call)) *Server {
-	s := &Server{runner: r, done: done}
+	s := &Server{runner: r, done: done, bodies: rest.Bodies{Timeout: time.Minute}}
 	s.http = &http.Server{Handler: s, ReadHeaderTimeout: 10 * time.Second}
 	return s
 }
@@ -88,6 +90,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.fail(w, &call, Problem(call.Err, call.RequestID))
 	}
 	s.done(call)
+	if errors.Is(call.Err, proxy.ErrTruncated) {
+		panic(http.ErrAbortHandler)
+	}
 }
 
 // fail writes an error document.
@@ -128,6 +133,9 @@ func loopback(hostport string) bool {
 // call invokes the function and writes its response. If it fails after the response has
 // started, call.Status is set.
 func (s *Server) call(w http.ResponseWriter, r *http.Request, call *Call) error {
+	if s.runner.spec.Load().Runtime == plugins.RuntimeHTTP {
+		return s.proxy(w, r, call)
+	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
 	if err != nil {
 		return fmt.Errorf("read event: %w", err)
@@ -145,8 +153,8 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, call *Call) error 
 	}
 	h := w.Header()
 	for _, a := range resp.Attributes {
-		if name := http.CanonicalHeaderKey(a.Name); !invocation.ReservedHeader(name) {
-			h.Set(name, a.Value)
+		if name := http.CanonicalHeaderKey(a.Name); !proxy.Reserved(name) {
+			h.Add(name, a.Value)
 		}
 	}
 	if resp.ContentType != "" {
@@ -170,6 +178,21 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, call *Call) error 
 	return err
 }
 
+// proxy is like call, for a web app.
+func (s *Server) proxy(w http.ResponseWriter, r *http.Request, call *Call) (err error) {
+	x := proxy.Exchange{
+		Request: proxy.NewRequest(r, rest.PathAfter(r.URL, 0), nil), Call: s.runner.NewCall(call.RequestID, "", nil),
+		Invoke: s.runner.Invoke, Bodies: &s.bodies, CheckSize: func(int) error { return nil },
+		Describe: func(h http.Header, resp *plugins.Result) {
+			h.Set(wire.HeaderRequestID, call.RequestID)
+			call.Cold, call.Steps = resp.Cold, resp.Steps
+			call.Bytes, _ = strconv.ParseInt(resp.Attributes.Get("Content-Length"), 10, 64)
+		},
+	}
+	call.Status, err = x.Serve(w)
+	return err
+}
+
 // flushWriter flushes after every write.
 type flushWriter struct {
 	io.Writer
@@ -185,7 +208,7 @@ func (f flushWriter) Write(p []byte) (int, error) {
 func attributes(r *http.Request) map[string]string {
 	m := map[string]string{}
 	if !strings.HasSuffix(r.URL.Path, "/invocations") {
-		m = invocation.HTTPAttributes(r, r.URL.Path)
+		m = proxy.NewRequest(r, rest.PathAfter(r.URL, 0), nil).Attributes()
 	}
 	for name, values := range r.Header {
 		if attribute, ok := strings.CutPrefix(name, wire.HeaderAttributePrefix); ok && len(values) > 0 {

@@ -25,12 +25,13 @@ const (
 	NodeJS = "nodejs"
 	Lambda = "lambda"
 	Exec   = "exec"
+	HTTP   = "http"
 	Wasm   = "wasm"
 	Plugin = "plugin"
 )
 
 // Runtimes returns the runtime names in display order.
-func Runtimes() []string { return []string{Go, Python, NodeJS, Lambda, Exec, Wasm, Plugin} }
+func Runtimes() []string { return []string{Go, Python, NodeJS, Lambda, Exec, HTTP, Wasm, Plugin} }
 
 // Manifest is the content of a covey.yaml. A zero field selects the default. Settings
 // documents each field.

@@ -41,7 +41,8 @@ func (m *Manifest) Settings() setting.List {
 		},
 
 		{Name: "runtime", Value: &m.Runtime, Choices: Runtimes(), Help: "runtime of the function"},
-		{Name: "handler", Value: &m.Handler, Help: "entry point: module.function for python and lambda, file.export for nodejs, a command for exec"},
+		{Name: "handler", Value: &m.Handler, Help: "entry point: module.function for python and lambda, file.export for nodejs"},
+		{Name: "command", Value: &m.Handler, Help: "command line to run for http, exec and plugin; another name for handler"},
 		{Name: "build", Value: &m.Build, NoFlag: true, Max: 64 << 10, Help: "shell command to run in the directory before it is packaged"},
 		{
 			Name: "code", Value: &m.Code, NoFlag: true, Validate: checkPath, Help: "file or subdirectory to deploy instead of the whole directory",
@@ -65,7 +66,7 @@ func (m *Manifest) Settings() setting.List {
 		{Name: "idleTTL", Value: (*setting.Millis)(&m.IdleTTLMS), Default: millis(state.DefaultIdleTTL), Help: "how long an idle instance is kept"},
 		{Name: "idempotent", Value: &m.Idempotent, Help: "allow a call to be retried when its outcome is unknown"},
 
-		{Name: "concurrency", Value: &m.Concurrency, Min: 1, Help: "number of calls that one instance handles at a time; by default up to 64 for Go and gRPC plugins, otherwise 1"},
+		{Name: "concurrency", Value: &m.Concurrency, Min: 1, Help: "number of calls that one instance handles at a time; by default up to 64 for Go and gRPC plugins, 80 for http, otherwise 1"},
 		{Name: "min", Value: &m.Min, Help: "number of instances to keep warm across the cluster"},
 		{Name: "max", Value: &m.Max, Help: "maximum number of instances across the cluster (default limited by memory)"},
 		{Name: "maxQueued", Value: &m.MaxQueued, Default: strconv.Itoa(state.DefaultQueue), Help: "maximum number of calls waiting for an instance; 0 disables waiting"},

@@ -43,6 +43,7 @@ func Templates() []Template {
 		{manifest.NodeJS, "an async handler for Node.js: exports.handler", nil, []string{"node", "--test"}},
 		{manifest.Lambda, "an AWS Lambda handler in Python", nil, []string{"python3", "-m", "unittest"}},
 		{manifest.Exec, "a shell script that reads stdin and writes stdout", nil, []string{"sh", "test.sh"}},
+		{manifest.HTTP, "a web server that listens on $PORT, in Python", nil, []string{"python3", "-m", "unittest"}},
 		{manifest.Wasm, "a WebAssembly module (WASI), in Go", nil, []string{"go", "test", "./..."}},
 		{manifest.Plugin, "a go-plugin gRPC plugin, in Go", []string{"go", "mod", "tidy"}, []string{"go", "test", "./..."}},
 	}

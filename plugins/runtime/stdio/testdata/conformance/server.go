@@ -72,7 +72,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(body)
 }
 
-// operate handles the operations that differ in http mode and delegates the rest.
+// operate handles the operations that differ for a web server and delegates the rest.
 func (s *server) operate(r *http.Request, in program.Input) (any, error) {
 	id := r.Header.Get("X-Covey-Request-Id")
 	switch in.Op {

@@ -1,0 +1,75 @@
+package invocation
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/node/api/proxy"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/node/auth"
+	"github.com/covey-dev/covey/node/client/wire"
+	"github.com/covey-dev/covey/plugins"
+)
+
+// isWebApp reports whether every version that the qualifier may select is a web server.
+func (in *exchange) isWebApp(view *state.View, qualifier string) bool {
+	for _, pick := range []float64{0, 1} { // both versions of a split alias
+		if v, err := view.Resolve(in.app, in.name, qualifier, pick); err != nil || v.Config.GetRuntime() != plugins.RuntimeHTTP {
+			return false
+		}
+	}
+	return true
+}
+
+// viewWithFunction returns the local view, or a consistent one if the function may have
+// just been deployed through another node.
+func (in *exchange) viewWithFunction() *state.View {
+	view := in.s.Control.View()
+	if view.Function(in.app, in.name) == nil {
+		ctx, cancel := context.WithTimeout(in.r.Context(), time.Second)
+		defer cancel()
+		if fresh, err := in.s.Control.Consistent(ctx); err == nil {
+			return fresh
+		}
+	}
+	return view
+}
+
+// forwarded returns the request as the function sees it.
+func (in *exchange) forwarded(caller auth.Principal, path string) proxy.Request {
+	q := proxy.NewRequest(in.r, path, in.s.Proxies)
+	if caller.ID != "" {
+		delete(q.Header, "Authorization")
+	}
+	return q
+}
+
+// proxy passes an admitted request to a web app. If it returns an error, the caller has
+// yet to respond. The receiver is a copy, which keeps other exchanges off the heap.
+func (in exchange) proxy(q proxy.Request, call *plugins.Call) error {
+	app := in.s.Control.View().App(in.app)
+	x := proxy.Exchange{
+		Request: q, Call: call, Invoke: in.s.Invoker.Invoke, Bodies: in.s.Bodies,
+		Describe: func(h http.Header, resp *plugins.Result) { in.describe(h, resp, -1) },
+		CheckSize: func(size int) error {
+			if err := app.CheckBody(size); err != nil {
+				return rest.Error(http.StatusRequestEntityTooLarge, wire.CodeTooLarge, err.Error())
+			}
+			return nil
+		},
+	}
+	status, err := x.Serve(in.w)
+	switch failure, noAnswer := errors.AsType[*plugins.FunctionError](err); {
+	case noAnswer:
+		return rest.Error(http.StatusBadGateway, wire.CodeUnknownOutcome, failure.Message)
+	case errors.Is(err, proxy.ErrTruncated):
+		in.count(statusOf(in.r.Context()))
+		panic(http.ErrAbortHandler)
+	case err == nil:
+		in.count(status)
+	}
+	return err
+}

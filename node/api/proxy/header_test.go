@@ -1,0 +1,53 @@
+package proxy
+
+import (
+	"encoding/base64"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/covey-dev/covey/node/auth"
+)
+
+func TestHeadersThatAFunctionSees(t *testing.T) {
+	t.Parallel()
+	proxies, err := ParseTrusted([]string{"10.0.0.0/8", "::1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	claims := http.Header{
+		"X-Forwarded-For": {"6.6.6.6, 203.0.113.9", "10.0.0.2"}, "X-Forwarded-Proto": {"https"}, "X-Forwarded-Host": {"shop.test"},
+		"X-Forwarded-Prefix": {"/outer/"}, "Forwarded": {"for=a"}, "X-Real-Ip": {"b"}, "X_forwarded_for": {"c"}, "Script_name": {"/d"},
+	}
+	own := http.Header{"Authorization": {"Bearer covey_own"}, "Date": {"today"}, "X-Amz-Date": {"now"}}
+	const stranger = "192.0.2.1"
+	for _, tc := range []struct {
+		name, from, client string
+		sent, want         http.Header
+	}{
+		{"a stranger's claims", stranger, stranger, claims, nil},
+		{"a trusted proxy's claims", "[::1]", "203.0.113.9", claims, http.Header{
+			"X-Forwarded-For": {"6.6.6.6, 203.0.113.9, 10.0.0.2, ::1"}, "X-Forwarded-Proto": {"https"}, "X-Forwarded-Host": {"shop.test"},
+			"X-Forwarded-Prefix": {"/outer/app/a"}, "Forwarded": {"for=a"}, "X-Real-Ip": {"b"},
+		}},
+		{"end-to-end headers", stranger, stranger, own, own},
+		{"hop-by-hop headers", stranger, stranger, http.Header{"Connection": {"x-hop, X-Forwarded-For"}, "X-Hop": {"1"}, "Proxy-Authorization": {"2"}}, nil},
+		{"Covey's headers", stranger, stranger, http.Header{"X-Covey-App": {"1"}, "X_covey_app": {"2"}}, nil},
+		{"Covey's token", stranger, stranger, http.Header{"Authorization": {"other", "bearer  " + auth.NewSecret()}}, nil},
+		{"Covey's token as a password", stranger, stranger, http.Header{
+			"Authorization": {"Basic " + base64.StdEncoding.EncodeToString([]byte("me:"+auth.NewSecret()))},
+		}, nil},
+	} {
+		r := httptest.NewRequest("GET", "/app/a/b%2Fc", nil)
+		r.RemoteAddr, r.Header = tc.from+":1", tc.sent
+		want := http.Header{"X-Forwarded-For": {stranger}, "X-Forwarded-Proto": {"http"}, "X-Forwarded-Host": {r.Host}, "X-Forwarded-Prefix": {"/app/a"}}
+		maps.Copy(want, tc.want)
+		got := NewRequest(r, "/b%2Fc", proxies)
+		if diff := cmp.Diff(want, got.Header); diff != "" || got.Client != tc.client {
+			t.Errorf("%s: client %s, want %s; headers (-want +got):\n%s", tc.name, got.Client, tc.client, diff)
+		}
+	}
+}

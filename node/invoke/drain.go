@@ -1,0 +1,92 @@
+package invoke
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/plugins"
+)
+
+// connections tracks the WebSockets and event streams that entered through this node.
+// They have no timeout, so they would otherwise keep an old version running forever.
+type connections struct {
+	mu   sync.Mutex
+	open map[*connection]struct{} // guarded by mu
+}
+
+type connection struct {
+	version   *state.Version
+	qualifier string
+	node      state.NodeID
+	close     context.CancelFunc
+	drain     *time.Timer // guarded by connections.mu; set while the connection is outdated
+}
+
+// proxy runs a proxied call, and tracks its result if that is long-lived.
+func (r *run) proxy(ctx context.Context) (*plugins.Result, error) {
+	if r.target.version.Config.GetRuntime() != plugins.RuntimeHTTP {
+		return nil, plugins.WithMessage(plugins.ErrNotStarted, "the function's runtime has just changed; retry")
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	resp, err := r.attempt(ctx)
+	if err != nil || resp.Stream == nil {
+		cancel()
+		return resp, err
+	}
+	resp.OnRelease(cancel)
+	if resp.LongLived() {
+		resp.OnRelease(r.path.track(&connection{version: r.target.version, qualifier: r.call.Qualifier, node: state.NodeID(resp.Node), close: cancel}))
+	}
+	return resp, nil
+}
+
+func (p *Path) track(c *connection) (forget func()) {
+	all := &p.connections
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	all.open[c] = struct{}{}
+	c.setDrainingLocked(c.outdated(p.cfg.View()))
+	return func() {
+		all.mu.Lock()
+		defer all.mu.Unlock()
+		delete(all.open, c)
+		c.setDrainingLocked(false)
+	}
+}
+
+// DrainConnections gives each WebSocket and event stream its function's timeout to finish,
+// if its version has been replaced or its node is draining. Call it when the state changes.
+func (p *Path) DrainConnections() {
+	p.connections.mu.Lock()
+	defer p.connections.mu.Unlock()
+	view := p.cfg.View()
+	for c := range p.connections.open {
+		c.setDrainingLocked(c.outdated(view))
+	}
+}
+
+// outdated reports whether a new request could no longer reach the connection's instance.
+func (c *connection) outdated(view *state.View) bool {
+	if m := view.Member(c.node); m == nil || m.Draining {
+		return true
+	}
+	key := c.version.Key
+	for _, pick := range []float64{0, 1} { // both versions of a split alias
+		if v, err := view.Resolve(key.App, key.Function, c.qualifier, pick); err == nil && v.Key == key {
+			return false
+		}
+	}
+	return true
+}
+
+func (c *connection) setDrainingLocked(on bool) {
+	switch {
+	case on && c.drain == nil:
+		c.drain = time.AfterFunc(c.version.Timeout(), c.close)
+	case !on && c.drain != nil:
+		c.drain.Stop()
+		c.drain = nil
+	}
+}

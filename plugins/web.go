@@ -1,0 +1,353 @@
+package plugins
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/covey-dev/covey/plugins/frame"
+)
+
+const (
+	// MaxBufferedRequest is the largest request body that fits in a socket's buffer, so
+	// that it can be written before the response is read.
+	MaxBufferedRequest = 64 << 10
+	// maxBufferedResponse is the largest response to a proxied call that is not streamed.
+	maxBufferedResponse = 8 << 10
+	// maxResponseHead keeps a response's header within the limit of a frame between nodes.
+	maxResponseHead = 56 << 10
+	// exitWait is how long a failed request waits to see whether the server has crashed.
+	exitWait = 100 * time.Millisecond
+	// headerErrorType, as a header or trailer, fails a call that is not proxied.
+	headerErrorType = "X-Covey-Error-Type"
+)
+
+// ErrUnresponsive means that a proxied call timed out, and that the server sent nothing
+// on any connection meanwhile. The instance should be replaced.
+var ErrUnresponsive = fmt.Errorf("%w: the server is unresponsive", ErrTimeout)
+
+// webConn sends calls straight to an instance's web server. The connection to the runtime
+// carries only host calls and the instance's lifecycle.
+type webConn struct {
+	*Conn
+	pool    webPool
+	meter   meter
+	reads   atomic.Uint64 // counts signs of life
+	settled chan struct{} // always closed: disconnecting is the only way to cancel a request
+}
+
+func newWebConn(ctx context.Context, runtime *Conn, process Process) (*webConn, error) {
+	conn, err := dialInstance(ctx, filepath.Join(process.Dir(), DialSocket))
+	if err != nil {
+		return nil, fmt.Errorf("connect to the http runtime: %w", err)
+	}
+	c := &webConn{Conn: runtime, meter: meter{process: process}, settled: make(chan struct{})}
+	c.pool.runtime, c.pool.dials = conn.(*net.UnixConn), make(chan struct{}, maxDials)
+	close(c.settled)
+	return c, nil
+}
+
+// Close closes the idle connections and the one to the runtime.
+func (c *webConn) Close() error {
+	c.pool.close()
+	return c.Conn.Close()
+}
+
+// Invoke sends one request. A proxied call fails with ErrTimeout once it has made no
+// progress for call.Remaining.
+func (c *webConn) Invoke(ctx context.Context, call *Call) (*Result, error) {
+	head, method, err := requestHead(call)
+	if err != nil {
+		return nil, err
+	}
+	began, replayable := time.Now(), call.Replayable()
+	conn, err := c.pool.get(ctx, call.Deadline, replayable)
+	for sent := false; ; sent = true {
+		x := &webExchange{c: c, ctx: ctx, conn: conn, proxied: call.Proxied, timeout: call.Remaining, reads: c.reads.Load()}
+		if err != nil {
+			if ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded) || sent {
+				return nil, x.classify(err)
+			}
+			_ = c.session.Close() // the instance is useless without connections
+			return nil, &ExitError{Cause: fmt.Errorf("%w: connect to the server: %w", ErrNotStarted, err)}
+		}
+		if err = x.roundTrip(call, head, method); err == nil {
+			result, err := x.result(call)
+			if err == nil {
+				result.Stats = c.meter.stats(began)
+			}
+			return result, err
+		}
+		_ = x.Close()
+		stale := !conn.idleSince.IsZero() && x.received == 0 && ctx.Err() == nil && !errors.Is(err, os.ErrDeadlineExceeded)
+		if stale {
+			c.pool.closesSilently.Store(true)
+		}
+		if !stale || !replayable {
+			return nil, x.classify(err)
+		}
+		conn, err = c.pool.dial(ctx, call.Deadline)
+	}
+}
+
+// webExchange is one request and its response. It is also the result's stream.
+type webExchange struct {
+	c       *webConn
+	ctx     context.Context
+	conn    *serverConn
+	stop    func() bool // stops watching ctx
+	proxied bool
+	timeout time.Duration
+	reads   uint64 // c.reads at the start
+
+	response  *http.Response
+	out       Result
+	received  int
+	exclusive bool // the connection cannot be reused
+	closed    bool
+
+	uploading, longLived atomic.Bool // shared with the goroutine that uploads
+}
+
+type readerFunc func(p []byte) (int, error)
+
+func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
+
+// roundTrip sends the request and reads the header of the final response.
+func (x *webExchange) roundTrip(call *Call, head []byte, method string) error {
+	x.stop = context.AfterFunc(x.ctx, x.conn.close)
+	_ = x.conn.SetDeadline(call.Deadline) // reads and writes report a closed connection
+	x.conn.reader.Reset(readerFunc(x.receive))
+	upload := call.Upload
+	if len(call.Body) > MaxBufferedRequest {
+		upload = &Upload{Source: bytes.NewReader(bytes.Clone(call.Body)), Length: int64(len(call.Body))}
+	} else {
+		head = append(head, call.Body...)
+	}
+	// A server may respond without reading the whole request, so a failed write is not final.
+	x.exclusive = x.conn.write(head) != nil
+	if upload != nil && upload.Length != 0 {
+		x.startUpload(upload)
+	}
+	for x.response == nil {
+		response, err := http.ReadResponse(x.conn.reader, &http.Request{Method: method})
+		switch {
+		case err != nil:
+			return err
+		case response.StatusCode >= http.StatusOK:
+			x.response = response
+		case response.StatusCode != http.StatusSwitchingProtocols: // informational
+		case upload == nil || upload.Length != 0:
+			return errors.New("status 101 without a request to upgrade")
+		default:
+			response.Body, response.ContentLength, x.response = io.NopCloser(x.conn.reader), -1, response
+			x.longLived.Store(true)
+			x.startUpload(upload)
+		}
+	}
+	return nil
+}
+
+// receive reads from the connection, within the limits on time and on the header's size.
+func (x *webExchange) receive(p []byte) (int, error) {
+	if x.response != nil {
+		x.extend()
+	} else if x.received > maxResponseHead {
+		return 0, fmt.Errorf("the response header exceeds %d bytes", maxResponseHead)
+	}
+	n, err := x.conn.read(p, x.received > 0)
+	if x.received += n; n > 0 {
+		x.c.reads.Add(1)
+	}
+	return n, err
+}
+
+// extend restarts the timeout of a proxied call.
+func (x *webExchange) extend() {
+	if x.proxied && !x.longLived.Load() {
+		_ = x.conn.SetDeadline(time.Now().Add(x.timeout))
+	}
+	if x.longLived.Load() { // checked again, because the other goroutine may have set it
+		_ = x.conn.SetDeadline(time.Time{})
+	}
+}
+
+// startUpload copies the request body to the server while the response is read.
+func (x *webExchange) startUpload(u *Upload) {
+	x.exclusive = true
+	x.uploading.Store(true)
+	go func() { // ends with the connection or with u, which its creator interrupts
+		var err error
+		if u.Length < 0 {
+			err = x.sendChunked(u)
+		} else {
+			_, err = io.Copy(x, u)
+		}
+		x.uploading.Store(err != nil)
+		if err != nil || u.Length == 0 {
+			_ = x.conn.CloseWrite() // the server sees what the client did
+		}
+	}()
+}
+
+func (x *webExchange) sendChunked(u *Upload) error {
+	if _, err := io.Copy(httputil.NewChunkedWriter(x), u); err != nil {
+		return err
+	}
+	end := bytes.NewBufferString("0\r\n")
+	for _, field := range u.Trailer {
+		writeField(end, field.Name, field.Value)
+	}
+	end.WriteString("\r\n")
+	_, err := end.WriteTo(x)
+	return err
+}
+
+// Write sends part of the upload.
+func (x *webExchange) Write(p []byte) (int, error) {
+	x.extend()
+	if err := x.conn.write(p); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+// result converts the response, and either reads its body or leaves it to the stream.
+func (x *webExchange) result(call *Call) (*Result, error) {
+	response, out, cfg := x.response, &x.out, &x.c.cfg
+	out.Status, out.ContentType = uint16(response.StatusCode), response.Header.Get("Content-Type")
+	for name := range response.Trailer {
+		response.Header.Add("Trailer", name)
+	}
+	out.Attributes = AppendHeader(make(Attributes, 0, len(response.Header)), "", response.Header)
+	x.longLived.Store(x.proxied && out.LongLived())
+	size := response.ContentLength
+	if response.Body == http.NoBody {
+		size = 0
+	}
+	// An event has no client that would see the status, and must be retried.
+	failed := !x.proxied && (response.Header.Get(headerErrorType) != "" ||
+		response.StatusCode >= http.StatusInternalServerError && call.Attributes.Get(AttributeMethod) == "")
+	if !failed && (size < 0 || x.proxied && (size > maxBufferedResponse || out.LongLived())) {
+		out.Stream = x
+		return out, nil
+	}
+	defer x.Close()
+	switch {
+	case failed:
+		text, _ := io.ReadAll(io.LimitReader(x, maxBufferedResponse)) // part of the message will do
+		return nil, serverError(response.Header, response.StatusCode, text)
+	case size > int64(cfg.MaxBody):
+		return nil, &FunctionError{Type: "ResponseTooLarge", Message: fmt.Sprintf("output of %d bytes, %d allowed; routes have no limit", size, cfg.MaxBody)}
+	case size > maxBufferedResponse && cfg.Reserve != nil:
+		release, err := cfg.Reserve(frame.ResultReply, nil, size)
+		if err != nil {
+			return nil, &FunctionError{Type: "ResponseDropped", Message: err.Error(), Unhandled: true}
+		}
+		defer release()
+	}
+	out.Body = make([]byte, size)
+	if _, err := io.ReadFull(response.Body, out.Body); err != nil {
+		return nil, x.classify(err)
+	}
+	x.finish()
+	return out, nil
+}
+
+// serverError returns the error that a response's header or trailer describes.
+func serverError(h http.Header, status int, text []byte) *FunctionError {
+	var fields struct{ ErrorMessage, StackTrace string }
+	_ = json.Unmarshal(text, &fields) // the body may be plain text
+	return &FunctionError{
+		Type:    cmp.Or(h.Get(headerErrorType), fmt.Sprint("HTTP", status)),
+		Message: validText(cmp.Or(h.Get("X-Covey-Error-Message"), fields.ErrorMessage, strings.TrimSpace(string(text)))),
+		Stack:   fields.StackTrace, Unhandled: h.Get("X-Covey-Error-Unhandled") == "true",
+	}
+}
+
+// Read reads the response body.
+func (x *webExchange) Read(p []byte) (int, error) {
+	n, err := x.response.Body.Read(p)
+	switch trailer := x.response.Trailer; {
+	case err == nil:
+	case !errors.Is(err, io.EOF):
+		err = x.classify(err)
+	case !x.proxied && trailer.Get(headerErrorType) != "":
+		err = serverError(trailer, x.response.StatusCode, nil)
+	default:
+		x.out.Trailer = AppendHeader(nil, "", trailer)
+		x.finish()
+	}
+	return n, err
+}
+
+// finish returns the connection to the pool after a complete response, if possible. Some
+// servers wrongly send a body after HEAD, which would pass for the next response.
+func (x *webExchange) finish() {
+	if !x.closed && !x.exclusive && !x.response.Close && x.response.Request.Method != http.MethodHead &&
+		x.conn.reader.Buffered() == 0 && x.stop() {
+		x.closed = true
+		x.c.pool.put(x.conn)
+	}
+}
+
+// Close cancels the request unless it has finished.
+func (x *webExchange) Close() error {
+	if !x.closed {
+		x.closed = true
+		x.stop()
+		x.conn.close()
+	}
+	return nil
+}
+
+// Settled returns a closed channel.
+func (x *webExchange) Settled() <-chan struct{} { return x.c.settled }
+
+// classify returns the error for a missing or truncated response.
+func (x *webExchange) classify(err error) error {
+	switch {
+	case x.ctx.Err() != nil:
+		return frame.Canceled(context.Cause(x.ctx), x.c.settled)
+	case !errors.Is(err, os.ErrDeadlineExceeded):
+	case !x.proxied:
+		return frame.Canceled(context.DeadlineExceeded, x.c.settled)
+	case x.c.reads.Load() == x.reads && !x.uploading.Load():
+		return ErrUnresponsive
+	default:
+		return ErrTimeout
+	}
+	if x.c.crashed(x.ctx) {
+		return &ExitError{Cause: errors.New("the server exited")}
+	}
+	return &FunctionError{Type: "NoAnswer", Message: fmt.Sprintf("the server's response is incomplete or invalid (%.300v); see `covey logs`", err), Unhandled: true}
+}
+
+// crashed reports whether the instance is exiting. On a busy machine that takes longer
+// than exitWait, so it also checks that the server still accepts connections.
+func (c *webConn) crashed(ctx context.Context) bool {
+	select {
+	case <-c.Done():
+		return true
+	case <-time.After(exitWait):
+	}
+	conn, err := c.pool.dial(ctx, time.Now().Add(50*exitWait))
+	if err == nil {
+		conn.close()
+	} else if ctx.Err() == nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		_ = c.session.Close()
+	}
+	return isClosed(c.Done())
+}
