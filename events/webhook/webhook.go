@@ -1,12 +1,13 @@
-// Package webhook verifies the HMAC-SHA256 signatures of webhooks from GitHub, from
-// Stripe, and from any sender that signs the body in a custom header.
+// Package webhook verifies the HMAC-SHA256 signatures of webhooks from GitHub, Stripe
+// and Slack, and from any sender that signs the body in a custom header.
 //
-// A valid signature does not rule out a replay. Stripe's includes a timestamp, which
+// A valid signature does not rule out a replay. Stripe and Slack sign a timestamp, which
 // limits the replay window. For other senders, deduplicate by an id such as
 // X-GitHub-Delivery.
 package webhook
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base64"
@@ -26,6 +27,7 @@ type Scheme string
 const (
 	GitHub Scheme = "github" // X-Hub-Signature-256: sha256=HEX
 	Stripe Scheme = "stripe" // Stripe-Signature: t=SECONDS,v1=HEX
+	Slack  Scheme = "slack"  // X-Slack-Signature: v0=HEX, and X-Slack-Request-Timestamp
 	HMAC   Scheme = "hmac"   // Config.Header: HEX or base64, optionally prefixed with sha256=
 )
 
@@ -46,7 +48,7 @@ type Config struct {
 	// Secrets lists the accepted signing keys. During a rotation it holds both the old
 	// and the new key.
 	Secrets []string
-	// Tolerance is how far Stripe's timestamp may differ from the local clock. Zero
+	// Tolerance is how far a signed timestamp may differ from the local clock. Zero
 	// means 5 minutes. A higher value widens the replay window.
 	Tolerance time.Duration
 }
@@ -68,12 +70,14 @@ func New(c Config) (*Verifier, error) {
 		v.header = "X-Hub-Signature-256"
 	case Stripe:
 		v.header = "Stripe-Signature"
+	case Slack:
+		v.header = "X-Slack-Signature"
 	case HMAC:
 		if c.Header == "" {
 			errs = append(errs, errors.New("header: name the header that holds the signature"))
 		}
 	default:
-		errs = append(errs, fmt.Errorf("scheme %q: use github, stripe or hmac", c.Scheme))
+		errs = append(errs, fmt.Errorf("scheme %q: use github, stripe, slack or hmac", c.Scheme))
 	}
 	if c.Tolerance < 0 {
 		errs = append(errs, errors.New("tolerance: must not be negative"))
@@ -105,6 +109,8 @@ func (v *Verifier) Verify(header http.Header, body []byte, now time.Time) error 
 		return fmt.Errorf("%w: header %s is missing", ErrUnsigned, v.header)
 	case len(values) > 1:
 		return fmt.Errorf("%w: header %s appears %d times", ErrMalformed, v.header, len(values))
+	case v.scheme == Slack:
+		return v.verifySlack(values[0], header.Get("X-Slack-Request-Timestamp"), body, now)
 	case v.scheme == Stripe:
 		return v.verifyStripe(values[0], body, now)
 	}
@@ -141,10 +147,20 @@ func (v *Verifier) verifyStripe(value string, body []byte, now time.Time) error 
 	if err != nil || len(sums) == 0 {
 		return fmt.Errorf("%w: header %s needs t=SECONDS and v1=HEX", ErrMalformed, v.header)
 	}
-	if err := v.compare(sums, []byte(stamp+"."), body); err != nil {
-		return err
+	return cmp.Or(v.compare(sums, []byte(stamp+"."), body), v.checkAge(seconds, now))
+}
+
+func (v *Verifier) verifySlack(value, stamp string, body []byte, now time.Time) error {
+	text, prefixed := strings.CutPrefix(value, "v0=")
+	sum, ok := decode(text)
+	seconds, err := strconv.ParseInt(stamp, 10, 64)
+	if !prefixed || !ok || err != nil {
+		return fmt.Errorf("%w: want v0=HEX in %s, and seconds in X-Slack-Request-Timestamp", ErrMalformed, v.header)
 	}
-	// The timestamp can be trusted only after the signature has matched.
+	return cmp.Or(v.compare([][]byte{sum}, []byte("v0:"+stamp+":"), body), v.checkAge(seconds, now))
+}
+
+func (v *Verifier) checkAge(seconds int64, now time.Time) error {
 	if d := now.Sub(time.Unix(seconds, 0)); d > v.tolerance || d < -v.tolerance {
 		return fmt.Errorf("%w: by more than %v", ErrExpired, v.tolerance)
 	}

@@ -92,10 +92,38 @@ func TestEachSchemeAcceptsOnlyValidSignatures(t *testing.T) {
 	}
 }
 
+// The values come from Slack's documentation.
+func TestSlackSignsTheTimeAndTheBody(t *testing.T) {
+	t.Parallel()
+	const body = "token=xyzz0WbapA4vBCDEFasx0q6G&team_id=T1DC2JH3J&team_domain=testteamnow&channel_id=G8PSS9T3V&channel_name=foobar" +
+		"&user_id=U2CERLKJA&user_name=roadrunner&command=%2Fwebhook-collect&text=" +
+		"&response_url=https%3A%2F%2Fhooks.slack.com%2Fcommands%2FT1DC2JH3J%2F397700885554%2F96rGlfmibIGlgcZRskXaIFfN" +
+		"&trigger_id=398738663015.47445629121.803a0bc887a14d10d2c447fce8b6703c"
+	v := verifier(t, webhook.Config{Scheme: webhook.Slack, Secrets: []string{"8f742231b10e8888abcd99yyyzzz85a5"}})
+	for _, c := range []struct {
+		name, stamp, body string
+		age               int64
+		want              error
+	}{
+		{"valid", "1531420618", body, 300, nil},
+		{"replayed", "1531420618", body, 301, webhook.ErrExpired},
+		{"time changed", "1531420619", body, 0, webhook.ErrMismatch},
+		{"body changed", "1531420618", body + "0", 0, webhook.ErrMismatch},
+		{"no time", "", body, 0, webhook.ErrMalformed},
+	} {
+		header := http.Header{
+			"X-Slack-Signature": {"v0=a2114d57b48eac39b9ad189dd8316235a7b4a8d21a10bd27519666489c69b503"}, "X-Slack-Request-Timestamp": {c.stamp},
+		}
+		if err := v.Verify(header, []byte(c.body), time.Unix(1531420618+c.age, 0)); !errors.Is(err, c.want) {
+			t.Errorf("%s: got %v, want %v", c.name, err, c.want)
+		}
+	}
+}
+
 func TestNewRejectsInsecureConfig(t *testing.T) {
 	t.Parallel()
 	_, err := webhook.New(webhook.Config{Scheme: "sha1", Secrets: []string{"a", ""}, Tolerance: -1})
-	for _, want := range []string{"use github, stripe or hmac", "number 2 is empty", "must not be negative"} {
+	for _, want := range []string{"use github, stripe, slack or hmac", "number 2 is empty", "must not be negative"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q in it", err, want)
 		}
