@@ -9,14 +9,16 @@ import (
 
 // Object is a change to an object in a bucket.
 type Object struct {
-	Event     string // such as ObjectCreated:Put or ObjectRemoved:Delete
-	Bucket    string
-	Key       string
-	Size      int64
-	ETag      string // without quotes
-	VersionID string
-	Revision  uint64 // increases with each change to the key
-	Time      time.Time
+	Event       string // such as ObjectCreated:Put or ObjectRemoved:Delete
+	Bucket      string
+	Key         string
+	Size        int64
+	ETag        string // without quotes
+	ContentType string
+	Metadata    map[string]string
+	VersionID   string
+	Revision    uint64 // increases with each change to the key
+	Time        time.Time
 
 	Trigger   string // the name of the trigger that matched
 	RequestID string

@@ -1,0 +1,57 @@
+package format
+
+import (
+	"cmp"
+	"encoding/base64"
+	"encoding/hex"
+	"strconv"
+	"strings"
+
+	"github.com/covey-dev/covey/events/cloudevent"
+)
+
+// PubSub encodes a topic's message as the structured CloudEvent that Google's Eventarc sends
+// for Pub/Sub. Its data is a google.events.cloud.pubsub.v1.MessagePublishedData.
+func PubSub(project, subscription string, m Message) ([]byte, error) {
+	message := map[string]any{
+		"data": base64.StdEncoding.EncodeToString(m.Body), "attributes": m.Attributes,
+		"messageId": m.ID, "publishTime": timestamp(m.Time), "orderingKey": m.Key,
+	}
+	return withData(cloudevent.Event{
+		ID: m.ID, Time: m.Time, Type: "google.cloud.pubsub.topic.v1.messagePublished",
+		Source: "//pubsub.googleapis.com/projects/" + project + "/topics/" + m.Source,
+	}, map[string]any{"message": message, "subscription": "projects/" + project + "/subscriptions/" + subscription})
+}
+
+// CloudStorage is like PubSub for an object change. Its data is a
+// google.events.cloud.storage.v1.StorageObjectData, in which 64-bit numbers are strings.
+func CloudStorage(o Object) ([]byte, error) {
+	generation, at, change := strconv.FormatUint(o.Revision, 10), timestamp(o.Time), "finalized"
+	data := map[string]any{
+		"kind": "storage#object", "id": o.Bucket + "/" + o.Key + "/" + generation, "bucket": o.Bucket, "name": o.Key,
+		"generation": generation, "metageneration": "1", "size": strconv.FormatInt(o.Size, 10), "etag": o.ETag,
+		"contentType": cmp.Or(o.ContentType, "application/octet-stream"), "storageClass": "STANDARD",
+		"timeCreated": at, "updated": at,
+	}
+	if len(o.Metadata) > 0 {
+		data["metadata"] = o.Metadata
+	}
+	if sum, err := hex.DecodeString(o.ETag); err == nil && len(sum) > 0 { // a multipart ETag is no MD5
+		data["md5Hash"] = sum
+	}
+	if !strings.HasPrefix(o.Event, "ObjectCreated") {
+		change, data["timeDeleted"] = "deleted", at
+	}
+	return withData(cloudevent.Event{
+		ID: o.RequestID, Time: o.Time, Type: "google.cloud.storage.object.v1." + change, Subject: "objects/" + o.Key,
+		Source: "//storage.googleapis.com/projects/_/buckets/" + o.Bucket, Extensions: map[string]string{"bucket": o.Bucket},
+	}, data)
+}
+
+func withData(e cloudevent.Event, data any) (structured []byte, err error) {
+	e.DataContentType = "application/json"
+	if e.Data, err = encode(data); err != nil {
+		return nil, err
+	}
+	return e.Structured()
+}
