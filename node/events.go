@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"net"
 	"net/netip"
 	"strings"
 	"time"
@@ -13,14 +14,17 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/covey-dev/covey/cluster"
+	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events/async"
 	"github.com/covey-dev/covey/events/broker"
 	"github.com/covey-dev/covey/events/dispatch"
+	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/events/trigger"
 	"github.com/covey-dev/covey/events/trigger/cron"
 	"github.com/covey-dev/covey/internal/blob"
 	"github.com/covey-dev/covey/internal/egress"
+	"github.com/covey-dev/covey/internal/netpolicy"
 	"github.com/covey-dev/covey/node/quota"
 )
 
@@ -136,6 +140,10 @@ func (n *Node) eventBlobs(ctx context.Context) (iter.Seq[blob.Digest], error) {
 func (n *Node) openDispatch(context.Context) error {
 	out := egress.DefaultConfig()
 	out.Proxy, out.ClusterPort = n.proxy, n.isClusterPort
+	out.Ceilings = func(app string) (ofApp, ofCluster netpolicy.List) {
+		rules := n.cluster.View().NetworkPolicy(state.AppName(app), nil)
+		return rules.AppCeiling, rules.ClusterCeiling
+	}
 	for _, text := range n.cfg.AllowOutbound {
 		network, err := netip.ParsePrefix(text)
 		if err != nil {
@@ -149,7 +157,8 @@ func (n *Node) openDispatch(context.Context) error {
 	}
 	n.onClose("outbound requests", func() error { sender.Close(); return nil })
 	cfg := dispatch.DefaultConfig()
-	cfg.Budget = n.budget
+	n.notifier = n.newNotifier(sender)
+	cfg.Budget, cfg.Notify = n.budget, n.notifier.Send
 	cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = n.events, n.events, n.path, contentStore{n.quotas}, sender
 	cfg.Rules, cfg.Exists, cfg.Ordered, cfg.MaxBody = n.triggers.Rule, n.triggers.Exists, n.triggers.Ordered, n.cfg.MaxBody
 	cfg.Logger, cfg.Registerer, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
@@ -161,6 +170,24 @@ func (n *Node) openDispatch(context.Context) error {
 		View: n.cluster.View, Fresh: n.cluster.Consistent, Rules: n.triggers.Rule, Clock: n.cfg.Clock,
 	})
 	return err
+}
+
+// notifier implements management.Notifier.
+type notifier struct {
+	vault
+	*notify.Sender
+}
+
+func (n *Node) newNotifier(out *egress.Client) notifier {
+	return notifier{vault{n}, &notify.Sender{
+		Endpoint: func(app state.AppName, name string) *clusterpb.Endpoint { return n.cluster.View().Endpoint(app, name) },
+		Unseal:   vault{n}.Open,
+		Dial: func(ctx context.Context, e *clusterpb.Endpoint, address string) (net.Conn, error) {
+			rules := n.cluster.View().NetworkPolicy(state.AppName(e.GetApp()), nil)
+			rules.Trusted = e.GetAllowPrivate()
+			return out.Dial(ctx, address, rules)
+		},
+	}}
 }
 
 // fireSchedules enqueues scheduled runs. It runs on the control leader.

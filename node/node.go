@@ -73,6 +73,7 @@ type Node struct {
 	events   *broker.Broker
 	triggers *trigger.Bindings
 	dispatch *dispatch.Dispatcher
+	notifier notifier
 	async    *async.Calls
 	services services
 	domains  domains
@@ -405,7 +406,7 @@ func (n *Node) openAPI(context.Context) error {
 	cfg.Listener = n.listener
 	cfg.Control, cfg.Code, cfg.Invoker, cfg.Operations = control{n.cluster}, uploads{n.quotas}, n.path, operations{n}
 	cfg.AccessKeys, cfg.Async = accessKeys{n}, n.async
-	cfg.Events, cfg.Publisher = n.events, n.services.publisher
+	cfg.Events, cfg.Publisher, cfg.Notifier = n.events, n.services.publisher, n.notifier
 	cfg.MaxBody, cfg.DrainTimeout = n.cfg.MaxBody, n.cfg.DrainTimeout
 	cfg.Logger, cfg.Registry, cfg.Clock = n.cfg.Logger, n.registry, n.cfg.Clock
 	cfg.Tables, cfg.Storage = n.services.tables, n.quotas

@@ -146,6 +146,8 @@ type Command struct {
 	//	*Command_PutNetworkRules
 	//	*Command_PutSource
 	//	*Command_DeleteSource
+	//	*Command_PutEndpoint
+	//	*Command_DeleteEndpoint
 	//	*Command_PutTrigger
 	//	*Command_DeleteTrigger
 	//	*Command_BootstrapEvents
@@ -411,6 +413,24 @@ func (x *Command) GetDeleteSource() *DeleteSource {
 	return nil
 }
 
+func (x *Command) GetPutEndpoint() *PutEndpoint {
+	if x != nil {
+		if x, ok := x.Op.(*Command_PutEndpoint); ok {
+			return x.PutEndpoint
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDeleteEndpoint() *DeleteEndpoint {
+	if x != nil {
+		if x, ok := x.Op.(*Command_DeleteEndpoint); ok {
+			return x.DeleteEndpoint
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPutTrigger() *PutTrigger {
 	if x != nil {
 		if x, ok := x.Op.(*Command_PutTrigger); ok {
@@ -554,6 +574,14 @@ type Command_DeleteSource struct {
 	DeleteSource *DeleteSource `protobuf:"bytes,41,opt,name=delete_source,json=deleteSource,proto3,oneof"`
 }
 
+type Command_PutEndpoint struct {
+	PutEndpoint *PutEndpoint `protobuf:"bytes,90,opt,name=put_endpoint,json=putEndpoint,proto3,oneof"`
+}
+
+type Command_DeleteEndpoint struct {
+	DeleteEndpoint *DeleteEndpoint `protobuf:"bytes,91,opt,name=delete_endpoint,json=deleteEndpoint,proto3,oneof"`
+}
+
 type Command_PutTrigger struct {
 	PutTrigger *PutTrigger `protobuf:"bytes,42,opt,name=put_trigger,json=putTrigger,proto3,oneof"`
 }
@@ -619,6 +647,10 @@ func (*Command_PutNetworkRules) isCommand_Op() {}
 func (*Command_PutSource) isCommand_Op() {}
 
 func (*Command_DeleteSource) isCommand_Op() {}
+
+func (*Command_PutEndpoint) isCommand_Op() {}
+
+func (*Command_DeleteEndpoint) isCommand_Op() {}
 
 func (*Command_PutTrigger) isCommand_Op() {}
 
@@ -1873,6 +1905,104 @@ func (x *DeleteSource) GetWithTriggers() bool {
 	return false
 }
 
+// PutEndpoint creates or replaces an endpoint.
+type PutEndpoint struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Endpoint      *Endpoint              `protobuf:"bytes,1,opt,name=endpoint,proto3" json:"endpoint,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutEndpoint) Reset() {
+	*x = PutEndpoint{}
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutEndpoint) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutEndpoint) ProtoMessage() {}
+
+func (x *PutEndpoint) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutEndpoint.ProtoReflect.Descriptor instead.
+func (*PutEndpoint) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *PutEndpoint) GetEndpoint() *Endpoint {
+	if x != nil {
+		return x.Endpoint
+	}
+	return nil
+}
+
+// DeleteEndpoint removes an endpoint, unless a trigger uses it.
+type DeleteEndpoint struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	App           string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteEndpoint) Reset() {
+	*x = DeleteEndpoint{}
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteEndpoint) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteEndpoint) ProtoMessage() {}
+
+func (x *DeleteEndpoint) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteEndpoint.ProtoReflect.Descriptor instead.
+func (*DeleteEndpoint) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *DeleteEndpoint) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *DeleteEndpoint) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 // PutTrigger creates or replaces a trigger.
 type PutTrigger struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1888,7 +2018,7 @@ type PutTrigger struct {
 
 func (x *PutTrigger) Reset() {
 	*x = PutTrigger{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1900,7 +2030,7 @@ func (x *PutTrigger) String() string {
 func (*PutTrigger) ProtoMessage() {}
 
 func (x *PutTrigger) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[22]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1913,7 +2043,7 @@ func (x *PutTrigger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutTrigger.ProtoReflect.Descriptor instead.
 func (*PutTrigger) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{22}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PutTrigger) GetTrigger() *Trigger {
@@ -1949,7 +2079,7 @@ type DeleteTrigger struct {
 
 func (x *DeleteTrigger) Reset() {
 	*x = DeleteTrigger{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1961,7 +2091,7 @@ func (x *DeleteTrigger) String() string {
 func (*DeleteTrigger) ProtoMessage() {}
 
 func (x *DeleteTrigger) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[23]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1974,7 +2104,7 @@ func (x *DeleteTrigger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTrigger.ProtoReflect.Descriptor instead.
 func (*DeleteTrigger) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{23}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DeleteTrigger) GetApp() string {
@@ -2012,7 +2142,7 @@ type PutDomain struct {
 
 func (x *PutDomain) Reset() {
 	*x = PutDomain{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2024,7 +2154,7 @@ func (x *PutDomain) String() string {
 func (*PutDomain) ProtoMessage() {}
 
 func (x *PutDomain) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[24]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2037,7 +2167,7 @@ func (x *PutDomain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutDomain.ProtoReflect.Descriptor instead.
 func (*PutDomain) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{24}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PutDomain) GetDomain() *Domain {
@@ -2071,7 +2201,7 @@ type DeleteDomain struct {
 
 func (x *DeleteDomain) Reset() {
 	*x = DeleteDomain{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2083,7 +2213,7 @@ func (x *DeleteDomain) String() string {
 func (*DeleteDomain) ProtoMessage() {}
 
 func (x *DeleteDomain) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[25]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2096,7 +2226,7 @@ func (x *DeleteDomain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDomain.ProtoReflect.Descriptor instead.
 func (*DeleteDomain) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{25}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DeleteDomain) GetName() string {
@@ -2118,7 +2248,7 @@ type Sealed struct {
 
 func (x *Sealed) Reset() {
 	*x = Sealed{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2130,7 +2260,7 @@ func (x *Sealed) String() string {
 func (*Sealed) ProtoMessage() {}
 
 func (x *Sealed) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[26]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2143,7 +2273,7 @@ func (x *Sealed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sealed.ProtoReflect.Descriptor instead.
 func (*Sealed) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{26}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Sealed) GetName() string {
@@ -2171,7 +2301,7 @@ type BootstrapEvents struct {
 
 func (x *BootstrapEvents) Reset() {
 	*x = BootstrapEvents{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2183,7 +2313,7 @@ func (x *BootstrapEvents) String() string {
 func (*BootstrapEvents) ProtoMessage() {}
 
 func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[27]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2196,7 +2326,7 @@ func (x *BootstrapEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootstrapEvents.ProtoReflect.Descriptor instead.
 func (*BootstrapEvents) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{27}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *BootstrapEvents) GetNode() string {
@@ -2216,7 +2346,7 @@ type RaiseFeatureLevel struct {
 
 func (x *RaiseFeatureLevel) Reset() {
 	*x = RaiseFeatureLevel{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2228,7 +2358,7 @@ func (x *RaiseFeatureLevel) String() string {
 func (*RaiseFeatureLevel) ProtoMessage() {}
 
 func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[28]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2241,7 +2371,7 @@ func (x *RaiseFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFeatureLevel.ProtoReflect.Descriptor instead.
 func (*RaiseFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{28}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RaiseFeatureLevel) GetFeatureLevel() uint32 {
@@ -2263,7 +2393,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2275,7 +2405,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[29]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2288,7 +2418,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{29}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Refusal) GetCode() RefusalCode {
@@ -2326,7 +2456,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2338,7 +2468,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_cluster_clusterpb_command_proto_msgTypes[30]
+	mi := &file_cluster_clusterpb_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2351,7 +2481,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{30}
+	return file_cluster_clusterpb_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -2400,7 +2530,7 @@ var File_cluster_clusterpb_command_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xc4\x0f\n" +
+	"\x1fcluster/clusterpb/command.proto\x12\x10covey.cluster.v1\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xd5\x10\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
 	"\ftime_unix_ms\x18\x02 \x01(\x03R\n" +
@@ -2430,7 +2560,9 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x11put_network_rules\x18< \x01(\v2\x1e.covey.cluster.v1.NetworkRulesH\x00R\x0fputNetworkRules\x12<\n" +
 	"\n" +
 	"put_source\x18( \x01(\v2\x1b.covey.cluster.v1.PutSourceH\x00R\tputSource\x12E\n" +
-	"\rdelete_source\x18) \x01(\v2\x1e.covey.cluster.v1.DeleteSourceH\x00R\fdeleteSource\x12?\n" +
+	"\rdelete_source\x18) \x01(\v2\x1e.covey.cluster.v1.DeleteSourceH\x00R\fdeleteSource\x12B\n" +
+	"\fput_endpoint\x18Z \x01(\v2\x1d.covey.cluster.v1.PutEndpointH\x00R\vputEndpoint\x12K\n" +
+	"\x0fdelete_endpoint\x18[ \x01(\v2 .covey.cluster.v1.DeleteEndpointH\x00R\x0edeleteEndpoint\x12?\n" +
 	"\vput_trigger\x18* \x01(\v2\x1c.covey.cluster.v1.PutTriggerH\x00R\n" +
 	"putTrigger\x12H\n" +
 	"\x0edelete_trigger\x18+ \x01(\v2\x1f.covey.cluster.v1.DeleteTriggerH\x00R\rdeleteTrigger\x12N\n" +
@@ -2520,7 +2652,12 @@ const file_cluster_clusterpb_command_proto_rawDesc = "" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03app\x18\x02 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12#\n" +
-	"\rwith_triggers\x18\x04 \x01(\bR\fwithTriggers\"\x8f\x01\n" +
+	"\rwith_triggers\x18\x04 \x01(\bR\fwithTriggers\"E\n" +
+	"\vPutEndpoint\x126\n" +
+	"\bendpoint\x18\x01 \x01(\v2\x1a.covey.cluster.v1.EndpointR\bendpoint\"6\n" +
+	"\x0eDeleteEndpoint\x12\x10\n" +
+	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\x8f\x01\n" +
 	"\n" +
 	"PutTrigger\x123\n" +
 	"\atrigger\x18\x01 \x01(\v2\x19.covey.cluster.v1.TriggerR\atrigger\x12+\n" +
@@ -2583,7 +2720,7 @@ func file_cluster_clusterpb_command_proto_rawDescGZIP() []byte {
 }
 
 var file_cluster_clusterpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_cluster_clusterpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(RefusalCode)(0),          // 0: covey.cluster.v1.RefusalCode
 	(*Command)(nil),           // 1: covey.cluster.v1.Command
@@ -2608,28 +2745,31 @@ var file_cluster_clusterpb_command_proto_goTypes = []any{
 	(*RecordUsage)(nil),       // 20: covey.cluster.v1.RecordUsage
 	(*PutSource)(nil),         // 21: covey.cluster.v1.PutSource
 	(*DeleteSource)(nil),      // 22: covey.cluster.v1.DeleteSource
-	(*PutTrigger)(nil),        // 23: covey.cluster.v1.PutTrigger
-	(*DeleteTrigger)(nil),     // 24: covey.cluster.v1.DeleteTrigger
-	(*PutDomain)(nil),         // 25: covey.cluster.v1.PutDomain
-	(*DeleteDomain)(nil),      // 26: covey.cluster.v1.DeleteDomain
-	(*Sealed)(nil),            // 27: covey.cluster.v1.Sealed
-	(*BootstrapEvents)(nil),   // 28: covey.cluster.v1.BootstrapEvents
-	(*RaiseFeatureLevel)(nil), // 29: covey.cluster.v1.RaiseFeatureLevel
-	(*Refusal)(nil),           // 30: covey.cluster.v1.Refusal
-	(*Result)(nil),            // 31: covey.cluster.v1.Result
-	(*NetworkRules)(nil),      // 32: covey.cluster.v1.NetworkRules
-	(*Member)(nil),            // 33: covey.cluster.v1.Member
-	(Role)(0),                 // 34: covey.cluster.v1.Role
-	(*VersionConfig)(nil),     // 35: covey.cluster.v1.VersionConfig
-	(*VersionRef)(nil),        // 36: covey.cluster.v1.VersionRef
-	(*Alias)(nil),             // 37: covey.cluster.v1.Alias
-	(*Assignment)(nil),        // 38: covey.cluster.v1.Assignment
-	(*Token)(nil),             // 39: covey.cluster.v1.Token
-	(*Limits)(nil),            // 40: covey.cluster.v1.Limits
-	(*Usage)(nil),             // 41: covey.cluster.v1.Usage
-	(*Source)(nil),            // 42: covey.cluster.v1.Source
-	(*Trigger)(nil),           // 43: covey.cluster.v1.Trigger
-	(*Domain)(nil),            // 44: covey.cluster.v1.Domain
+	(*PutEndpoint)(nil),       // 23: covey.cluster.v1.PutEndpoint
+	(*DeleteEndpoint)(nil),    // 24: covey.cluster.v1.DeleteEndpoint
+	(*PutTrigger)(nil),        // 25: covey.cluster.v1.PutTrigger
+	(*DeleteTrigger)(nil),     // 26: covey.cluster.v1.DeleteTrigger
+	(*PutDomain)(nil),         // 27: covey.cluster.v1.PutDomain
+	(*DeleteDomain)(nil),      // 28: covey.cluster.v1.DeleteDomain
+	(*Sealed)(nil),            // 29: covey.cluster.v1.Sealed
+	(*BootstrapEvents)(nil),   // 30: covey.cluster.v1.BootstrapEvents
+	(*RaiseFeatureLevel)(nil), // 31: covey.cluster.v1.RaiseFeatureLevel
+	(*Refusal)(nil),           // 32: covey.cluster.v1.Refusal
+	(*Result)(nil),            // 33: covey.cluster.v1.Result
+	(*NetworkRules)(nil),      // 34: covey.cluster.v1.NetworkRules
+	(*Member)(nil),            // 35: covey.cluster.v1.Member
+	(Role)(0),                 // 36: covey.cluster.v1.Role
+	(*VersionConfig)(nil),     // 37: covey.cluster.v1.VersionConfig
+	(*VersionRef)(nil),        // 38: covey.cluster.v1.VersionRef
+	(*Alias)(nil),             // 39: covey.cluster.v1.Alias
+	(*Assignment)(nil),        // 40: covey.cluster.v1.Assignment
+	(*Token)(nil),             // 41: covey.cluster.v1.Token
+	(*Limits)(nil),            // 42: covey.cluster.v1.Limits
+	(*Usage)(nil),             // 43: covey.cluster.v1.Usage
+	(*Source)(nil),            // 44: covey.cluster.v1.Source
+	(*Endpoint)(nil),          // 45: covey.cluster.v1.Endpoint
+	(*Trigger)(nil),           // 46: covey.cluster.v1.Trigger
+	(*Domain)(nil),            // 47: covey.cluster.v1.Domain
 }
 var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	2,  // 0: covey.cluster.v1.Command.bootstrap_cluster:type_name -> covey.cluster.v1.BootstrapCluster
@@ -2648,39 +2788,42 @@ var file_cluster_clusterpb_command_proto_depIdxs = []int32{
 	18, // 13: covey.cluster.v1.Command.use_join_token:type_name -> covey.cluster.v1.UseJoinToken
 	19, // 14: covey.cluster.v1.Command.put_limits:type_name -> covey.cluster.v1.PutLimits
 	20, // 15: covey.cluster.v1.Command.record_usage:type_name -> covey.cluster.v1.RecordUsage
-	29, // 16: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
+	31, // 16: covey.cluster.v1.Command.raise_feature_level:type_name -> covey.cluster.v1.RaiseFeatureLevel
 	13, // 17: covey.cluster.v1.Command.put_reservations:type_name -> covey.cluster.v1.PutReservations
-	32, // 18: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
+	34, // 18: covey.cluster.v1.Command.put_network_rules:type_name -> covey.cluster.v1.NetworkRules
 	21, // 19: covey.cluster.v1.Command.put_source:type_name -> covey.cluster.v1.PutSource
 	22, // 20: covey.cluster.v1.Command.delete_source:type_name -> covey.cluster.v1.DeleteSource
-	23, // 21: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
-	24, // 22: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
-	28, // 23: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
-	25, // 24: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
-	26, // 25: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
-	27, // 26: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
-	33, // 27: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
-	34, // 28: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
-	35, // 29: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
-	36, // 30: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
-	37, // 31: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
-	38, // 32: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
-	36, // 33: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
-	14, // 34: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
-	15, // 35: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
-	39, // 36: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
-	40, // 37: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
-	41, // 38: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
-	42, // 39: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
-	43, // 40: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
-	44, // 41: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
-	0,  // 42: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
-	30, // 43: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
-	44, // [44:44] is the sub-list for method output_type
-	44, // [44:44] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	23, // 21: covey.cluster.v1.Command.put_endpoint:type_name -> covey.cluster.v1.PutEndpoint
+	24, // 22: covey.cluster.v1.Command.delete_endpoint:type_name -> covey.cluster.v1.DeleteEndpoint
+	25, // 23: covey.cluster.v1.Command.put_trigger:type_name -> covey.cluster.v1.PutTrigger
+	26, // 24: covey.cluster.v1.Command.delete_trigger:type_name -> covey.cluster.v1.DeleteTrigger
+	30, // 25: covey.cluster.v1.Command.bootstrap_events:type_name -> covey.cluster.v1.BootstrapEvents
+	27, // 26: covey.cluster.v1.Command.put_domain:type_name -> covey.cluster.v1.PutDomain
+	28, // 27: covey.cluster.v1.Command.delete_domain:type_name -> covey.cluster.v1.DeleteDomain
+	29, // 28: covey.cluster.v1.Command.put_sealed:type_name -> covey.cluster.v1.Sealed
+	35, // 29: covey.cluster.v1.PutMember.member:type_name -> covey.cluster.v1.Member
+	36, // 30: covey.cluster.v1.SetRole.role:type_name -> covey.cluster.v1.Role
+	37, // 31: covey.cluster.v1.Deploy.config:type_name -> covey.cluster.v1.VersionConfig
+	38, // 32: covey.cluster.v1.DeleteVersion.version:type_name -> covey.cluster.v1.VersionRef
+	39, // 33: covey.cluster.v1.PutAlias.alias:type_name -> covey.cluster.v1.Alias
+	40, // 34: covey.cluster.v1.PutAssignments.put:type_name -> covey.cluster.v1.Assignment
+	38, // 35: covey.cluster.v1.PutAssignments.drop:type_name -> covey.cluster.v1.VersionRef
+	14, // 36: covey.cluster.v1.PutReservations.changes:type_name -> covey.cluster.v1.ReservationChange
+	15, // 37: covey.cluster.v1.ReservationChange.shares:type_name -> covey.cluster.v1.ShareChange
+	41, // 38: covey.cluster.v1.PutToken.token:type_name -> covey.cluster.v1.Token
+	42, // 39: covey.cluster.v1.PutLimits.limits:type_name -> covey.cluster.v1.Limits
+	43, // 40: covey.cluster.v1.RecordUsage.usage:type_name -> covey.cluster.v1.Usage
+	44, // 41: covey.cluster.v1.PutSource.source:type_name -> covey.cluster.v1.Source
+	45, // 42: covey.cluster.v1.PutEndpoint.endpoint:type_name -> covey.cluster.v1.Endpoint
+	46, // 43: covey.cluster.v1.PutTrigger.trigger:type_name -> covey.cluster.v1.Trigger
+	47, // 44: covey.cluster.v1.PutDomain.domain:type_name -> covey.cluster.v1.Domain
+	0,  // 45: covey.cluster.v1.Refusal.code:type_name -> covey.cluster.v1.RefusalCode
+	32, // 46: covey.cluster.v1.Result.refusal:type_name -> covey.cluster.v1.Refusal
+	47, // [47:47] is the sub-list for method output_type
+	47, // [47:47] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_command_proto_init() }
@@ -2712,6 +2855,8 @@ func file_cluster_clusterpb_command_proto_init() {
 		(*Command_PutNetworkRules)(nil),
 		(*Command_PutSource)(nil),
 		(*Command_DeleteSource)(nil),
+		(*Command_PutEndpoint)(nil),
+		(*Command_DeleteEndpoint)(nil),
 		(*Command_PutTrigger)(nil),
 		(*Command_DeleteTrigger)(nil),
 		(*Command_BootstrapEvents)(nil),
@@ -2725,7 +2870,7 @@ func file_cluster_clusterpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_command_proto_rawDesc), len(file_cluster_clusterpb_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   31,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -186,10 +186,12 @@ type Trigger struct {
 	// A disabled trigger's queue keeps filling. A disabled schedule or route does
 	// nothing.
 	Disabled bool `protobuf:"varint,4,opt,name=disabled,proto3" json:"disabled,omitempty"`
-	// Empty only for a route with a static response or a bucket.
+	// Empty for a route with a static response or a bucket, and if there is an endpoint.
 	Function string `protobuf:"bytes,5,opt,name=function,proto3" json:"function,omitempty"`
 	// Version or alias; empty means the alias "live".
 	Qualifier string `protobuf:"bytes,6,opt,name=qualifier,proto3" json:"qualifier,omitempty"`
+	// The endpoint that receives the events instead of a function.
+	Endpoint string `protobuf:"bytes,7,opt,name=endpoint,proto3" json:"endpoint,omitempty"`
 	// Types that are valid to be assigned to From:
 	//
 	//	*Trigger_Source
@@ -204,7 +206,7 @@ type Trigger struct {
 	Prefix  string   `protobuf:"bytes,21,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	Suffix  string   `protobuf:"bytes,22,opt,name=suffix,proto3" json:"suffix,omitempty"`
 	Changes []string `protobuf:"bytes,23,rep,name=changes,proto3" json:"changes,omitempty"`
-	// Payload format: "raw", "lambda" or "cloudevents".
+	// Payload format: "raw", "lambda", "cloudevents" or "google".
 	Format string `protobuf:"bytes,24,opt,name=format,proto3" json:"format,omitempty"`
 	// Maximum events per invocation, and how long to wait for a full batch.
 	Batch    uint32 `protobuf:"varint,25,opt,name=batch,proto3" json:"batch,omitempty"`
@@ -298,6 +300,13 @@ func (x *Trigger) GetFunction() string {
 func (x *Trigger) GetQualifier() string {
 	if x != nil {
 		return x.Qualifier
+	}
+	return ""
+}
+
+func (x *Trigger) GetEndpoint() string {
+	if x != nil {
+		return x.Endpoint
 	}
 	return ""
 }
@@ -1011,7 +1020,7 @@ func (x *Certificate) GetExpiresUnixMs() int64 {
 // Webhook describes how request bodies are signed.
 type Webhook struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "github", "stripe" or "hmac".
+	// "github", "stripe", "slack" or "hmac".
 	Scheme string `protobuf:"bytes,1,opt,name=scheme,proto3" json:"scheme,omitempty"`
 	// Names of the function's environment variables that hold the keys. Any of them is
 	// accepted, which allows rotation without downtime.
@@ -1332,7 +1341,7 @@ func (x *Retry) GetMaxAgeMs() uint64 {
 // Destination receives a record of each event that succeeded or failed permanently.
 type Destination struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "function", "queue", "topic", "bus", "stream" or "url".
+	// "function", "queue", "topic", "bus", "stream", "endpoint" or "url".
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The destination's name or full URL. A function may be given as NAME:QUALIFIER.
 	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
@@ -1384,6 +1393,154 @@ func (x *Destination) GetName() string {
 	return ""
 }
 
+// Endpoint is an HTTP or SMTP server outside the cluster that receives events.
+type Endpoint struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	App   string                 `protobuf:"bytes,1,opt,name=app,proto3" json:"app,omitempty"`
+	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The URL and the headers, encrypted with the cluster's key.
+	Sealed []byte `protobuf:"bytes,3,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	// The URL's scheme and host, and the names of the headers. They are for display.
+	Server      string   `protobuf:"bytes,4,opt,name=server,proto3" json:"server,omitempty"`
+	HeaderNames []string `protobuf:"bytes,5,rep,name=header_names,json=headerNames,proto3" json:"header_names,omitempty"`
+	// HTTP only.
+	Method      string `protobuf:"bytes,6,opt,name=method,proto3" json:"method,omitempty"`
+	ContentType string `protobuf:"bytes,7,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	// Templates. Empty means the event's payload.
+	Body string `protobuf:"bytes,8,opt,name=body,proto3" json:"body,omitempty"`
+	// SMTP only.
+	From    string   `protobuf:"bytes,9,opt,name=from,proto3" json:"from,omitempty"`
+	To      []string `protobuf:"bytes,10,rep,name=to,proto3" json:"to,omitempty"`
+	Subject string   `protobuf:"bytes,11,opt,name=subject,proto3" json:"subject,omitempty"`
+	// An admin created the endpoint, so the server may have a private address.
+	AllowPrivate bool `protobuf:"varint,12,opt,name=allow_private,json=allowPrivate,proto3" json:"allow_private,omitempty"`
+	// Set by the state machine.
+	UpdatedUnixMs int64 `protobuf:"varint,16,opt,name=updated_unix_ms,json=updatedUnixMs,proto3" json:"updated_unix_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Endpoint) Reset() {
+	*x = Endpoint{}
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Endpoint) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Endpoint) ProtoMessage() {}
+
+func (x *Endpoint) ProtoReflect() protoreflect.Message {
+	mi := &file_cluster_clusterpb_events_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Endpoint.ProtoReflect.Descriptor instead.
+func (*Endpoint) Descriptor() ([]byte, []int) {
+	return file_cluster_clusterpb_events_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *Endpoint) GetApp() string {
+	if x != nil {
+		return x.App
+	}
+	return ""
+}
+
+func (x *Endpoint) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Endpoint) GetSealed() []byte {
+	if x != nil {
+		return x.Sealed
+	}
+	return nil
+}
+
+func (x *Endpoint) GetServer() string {
+	if x != nil {
+		return x.Server
+	}
+	return ""
+}
+
+func (x *Endpoint) GetHeaderNames() []string {
+	if x != nil {
+		return x.HeaderNames
+	}
+	return nil
+}
+
+func (x *Endpoint) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *Endpoint) GetContentType() string {
+	if x != nil {
+		return x.ContentType
+	}
+	return ""
+}
+
+func (x *Endpoint) GetBody() string {
+	if x != nil {
+		return x.Body
+	}
+	return ""
+}
+
+func (x *Endpoint) GetFrom() string {
+	if x != nil {
+		return x.From
+	}
+	return ""
+}
+
+func (x *Endpoint) GetTo() []string {
+	if x != nil {
+		return x.To
+	}
+	return nil
+}
+
+func (x *Endpoint) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *Endpoint) GetAllowPrivate() bool {
+	if x != nil {
+		return x.AllowPrivate
+	}
+	return false
+}
+
+func (x *Endpoint) GetUpdatedUnixMs() int64 {
+	if x != nil {
+		return x.UpdatedUnixMs
+	}
+	return 0
+}
+
 var File_cluster_clusterpb_events_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_events_proto_rawDesc = "" +
@@ -1403,14 +1560,15 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	" \x01(\rR\vmaxReceives\x12\x1a\n" +
 	"\brevision\x18\x0e \x01(\x04R\brevision\x12&\n" +
 	"\x0fcreated_unix_ms\x18\x0f \x01(\x03R\rcreatedUnixMs\x12&\n" +
-	"\x0fupdated_unix_ms\x18\x10 \x01(\x03R\rupdatedUnixMs\"\xd6\a\n" +
+	"\x0fupdated_unix_ms\x18\x10 \x01(\x03R\rupdatedUnixMs\"\xf2\a\n" +
 	"\aTrigger\x12\x10\n" +
 	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
 	"\vdescription\x18\x03 \x01(\tR\vdescription\x12\x1a\n" +
 	"\bdisabled\x18\x04 \x01(\bR\bdisabled\x12\x1a\n" +
 	"\bfunction\x18\x05 \x01(\tR\bfunction\x12\x1c\n" +
-	"\tqualifier\x18\x06 \x01(\tR\tqualifier\x125\n" +
+	"\tqualifier\x18\x06 \x01(\tR\tqualifier\x12\x1a\n" +
+	"\bendpoint\x18\a \x01(\tR\bendpoint\x125\n" +
 	"\x06source\x18\n" +
 	" \x01(\v2\x1b.covey.cluster.v1.SourceRefH\x00R\x06source\x128\n" +
 	"\bschedule\x18\v \x01(\v2\x1a.covey.cluster.v1.ScheduleH\x00R\bschedule\x12/\n" +
@@ -1510,7 +1668,22 @@ const file_cluster_clusterpb_events_proto_rawDesc = "" +
 	"max_age_ms\x18\x04 \x01(\x04R\bmaxAgeMs\"5\n" +
 	"\vDestination\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04nameB.Z,github.com/covey-dev/covey/cluster/clusterpbb\x06proto3"
+	"\x04name\x18\x02 \x01(\tR\x04name\"\xdd\x02\n" +
+	"\bEndpoint\x12\x10\n" +
+	"\x03app\x18\x01 \x01(\tR\x03app\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
+	"\x06sealed\x18\x03 \x01(\fR\x06sealed\x12\x16\n" +
+	"\x06server\x18\x04 \x01(\tR\x06server\x12!\n" +
+	"\fheader_names\x18\x05 \x03(\tR\vheaderNames\x12\x16\n" +
+	"\x06method\x18\x06 \x01(\tR\x06method\x12!\n" +
+	"\fcontent_type\x18\a \x01(\tR\vcontentType\x12\x12\n" +
+	"\x04body\x18\b \x01(\tR\x04body\x12\x12\n" +
+	"\x04from\x18\t \x01(\tR\x04from\x12\x0e\n" +
+	"\x02to\x18\n" +
+	" \x03(\tR\x02to\x12\x18\n" +
+	"\asubject\x18\v \x01(\tR\asubject\x12#\n" +
+	"\rallow_private\x18\f \x01(\bR\fallowPrivate\x12&\n" +
+	"\x0fupdated_unix_ms\x18\x10 \x01(\x03R\rupdatedUnixMsB.Z,github.com/covey-dev/covey/cluster/clusterpbb\x06proto3"
 
 var (
 	file_cluster_clusterpb_events_proto_rawDescOnce sync.Once
@@ -1524,7 +1697,7 @@ func file_cluster_clusterpb_events_proto_rawDescGZIP() []byte {
 	return file_cluster_clusterpb_events_proto_rawDescData
 }
 
-var file_cluster_clusterpb_events_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_cluster_clusterpb_events_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_cluster_clusterpb_events_proto_goTypes = []any{
 	(*Source)(nil),         // 0: covey.cluster.v1.Source
 	(*Trigger)(nil),        // 1: covey.cluster.v1.Trigger
@@ -1540,7 +1713,8 @@ var file_cluster_clusterpb_events_proto_goTypes = []any{
 	(*AsyncCalls)(nil),     // 11: covey.cluster.v1.AsyncCalls
 	(*Retry)(nil),          // 12: covey.cluster.v1.Retry
 	(*Destination)(nil),    // 13: covey.cluster.v1.Destination
-	nil,                    // 14: covey.cluster.v1.StaticResponse.HeadersEntry
+	(*Endpoint)(nil),       // 14: covey.cluster.v1.Endpoint
+	nil,                    // 15: covey.cluster.v1.StaticResponse.HeadersEntry
 }
 var file_cluster_clusterpb_events_proto_depIdxs = []int32{
 	2,  // 0: covey.cluster.v1.Trigger.source:type_name -> covey.cluster.v1.SourceRef
@@ -1555,7 +1729,7 @@ var file_cluster_clusterpb_events_proto_depIdxs = []int32{
 	10, // 9: covey.cluster.v1.Route.response:type_name -> covey.cluster.v1.StaticResponse
 	5,  // 10: covey.cluster.v1.Route.files:type_name -> covey.cluster.v1.StaticFiles
 	7,  // 11: covey.cluster.v1.Domain.certificate:type_name -> covey.cluster.v1.Certificate
-	14, // 12: covey.cluster.v1.StaticResponse.headers:type_name -> covey.cluster.v1.StaticResponse.HeadersEntry
+	15, // 12: covey.cluster.v1.StaticResponse.headers:type_name -> covey.cluster.v1.StaticResponse.HeadersEntry
 	13, // [13:13] is the sub-list for method output_type
 	13, // [13:13] is the sub-list for method input_type
 	13, // [13:13] is the sub-list for extension type_name
@@ -1580,7 +1754,7 @@ func file_cluster_clusterpb_events_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_cluster_clusterpb_events_proto_rawDesc), len(file_cluster_clusterpb_events_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

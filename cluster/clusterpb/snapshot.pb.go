@@ -41,6 +41,7 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_UsageMark
 	//	*SnapshotRecord_Outcome
 	//	*SnapshotRecord_Reservation
+	//	*SnapshotRecord_Endpoint
 	//	*SnapshotRecord_Source
 	//	*SnapshotRecord_Trigger
 	//	*SnapshotRecord_Trailer
@@ -196,6 +197,15 @@ func (x *SnapshotRecord) GetReservation() *Reservation {
 	return nil
 }
 
+func (x *SnapshotRecord) GetEndpoint() *Endpoint {
+	if x != nil {
+		if x, ok := x.Record.(*SnapshotRecord_Endpoint); ok {
+			return x.Endpoint
+		}
+	}
+	return nil
+}
+
 func (x *SnapshotRecord) GetSource() *Source {
 	if x != nil {
 		if x, ok := x.Record.(*SnapshotRecord_Source); ok {
@@ -293,6 +303,10 @@ type SnapshotRecord_Reservation struct {
 	Reservation *Reservation `protobuf:"bytes,12,opt,name=reservation,proto3,oneof"`
 }
 
+type SnapshotRecord_Endpoint struct {
+	Endpoint *Endpoint `protobuf:"bytes,90,opt,name=endpoint,proto3,oneof"`
+}
+
 type SnapshotRecord_Source struct {
 	Source *Source `protobuf:"bytes,13,opt,name=source,proto3,oneof"`
 }
@@ -336,6 +350,8 @@ func (*SnapshotRecord_UsageMark) isSnapshotRecord_Record() {}
 func (*SnapshotRecord_Outcome) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Reservation) isSnapshotRecord_Record() {}
+
+func (*SnapshotRecord_Endpoint) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Source) isSnapshotRecord_Record() {}
 
@@ -809,7 +825,7 @@ var File_cluster_clusterpb_snapshot_proto protoreflect.FileDescriptor
 
 const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"\n" +
-	" cluster/clusterpb/snapshot.proto\x12\x10covey.cluster.v1\x1a\x1fcluster/clusterpb/command.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\xdb\a\n" +
+	" cluster/clusterpb/snapshot.proto\x12\x10covey.cluster.v1\x1a\x1fcluster/clusterpb/command.proto\x1a\x1ecluster/clusterpb/events.proto\x1a\x1dcluster/clusterpb/model.proto\"\x95\b\n" +
 	"\x0eSnapshotRecord\x12:\n" +
 	"\x06header\x18\x01 \x01(\v2 .covey.cluster.v1.SnapshotHeaderH\x00R\x06header\x122\n" +
 	"\x06member\x18\x02 \x01(\v2\x18.covey.cluster.v1.MemberH\x00R\x06member\x12;\n" +
@@ -826,7 +842,8 @@ const file_cluster_clusterpb_snapshot_proto_rawDesc = "" +
 	"usage_mark\x18\n" +
 	" \x01(\v2\x1b.covey.cluster.v1.UsageMarkH\x00R\tusageMark\x125\n" +
 	"\aoutcome\x18\v \x01(\v2\x19.covey.cluster.v1.OutcomeH\x00R\aoutcome\x12A\n" +
-	"\vreservation\x18\f \x01(\v2\x1d.covey.cluster.v1.ReservationH\x00R\vreservation\x122\n" +
+	"\vreservation\x18\f \x01(\v2\x1d.covey.cluster.v1.ReservationH\x00R\vreservation\x128\n" +
+	"\bendpoint\x18Z \x01(\v2\x1a.covey.cluster.v1.EndpointH\x00R\bendpoint\x122\n" +
 	"\x06source\x18\r \x01(\v2\x18.covey.cluster.v1.SourceH\x00R\x06source\x125\n" +
 	"\atrigger\x18\x0e \x01(\v2\x19.covey.cluster.v1.TriggerH\x00R\atrigger\x12=\n" +
 	"\atrailer\x18\x0f \x01(\v2!.covey.cluster.v1.SnapshotTrailerH\x00R\atrailer\x122\n" +
@@ -896,13 +913,14 @@ var file_cluster_clusterpb_snapshot_proto_goTypes = []any{
 	(*Assignment)(nil),      // 11: covey.cluster.v1.Assignment
 	(*Token)(nil),           // 12: covey.cluster.v1.Token
 	(*Reservation)(nil),     // 13: covey.cluster.v1.Reservation
-	(*Source)(nil),          // 14: covey.cluster.v1.Source
-	(*Trigger)(nil),         // 15: covey.cluster.v1.Trigger
-	(*Domain)(nil),          // 16: covey.cluster.v1.Domain
-	(*Sealed)(nil),          // 17: covey.cluster.v1.Sealed
-	(*NetworkRules)(nil),    // 18: covey.cluster.v1.NetworkRules
-	(*Usage)(nil),           // 19: covey.cluster.v1.Usage
-	(*Result)(nil),          // 20: covey.cluster.v1.Result
+	(*Endpoint)(nil),        // 14: covey.cluster.v1.Endpoint
+	(*Source)(nil),          // 15: covey.cluster.v1.Source
+	(*Trigger)(nil),         // 16: covey.cluster.v1.Trigger
+	(*Domain)(nil),          // 17: covey.cluster.v1.Domain
+	(*Sealed)(nil),          // 18: covey.cluster.v1.Sealed
+	(*NetworkRules)(nil),    // 19: covey.cluster.v1.NetworkRules
+	(*Usage)(nil),           // 20: covey.cluster.v1.Usage
+	(*Result)(nil),          // 21: covey.cluster.v1.Result
 }
 var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	1,  // 0: covey.cluster.v1.SnapshotRecord.header:type_name -> covey.cluster.v1.SnapshotHeader
@@ -917,19 +935,20 @@ var file_cluster_clusterpb_snapshot_proto_depIdxs = []int32{
 	6,  // 9: covey.cluster.v1.SnapshotRecord.usage_mark:type_name -> covey.cluster.v1.UsageMark
 	7,  // 10: covey.cluster.v1.SnapshotRecord.outcome:type_name -> covey.cluster.v1.Outcome
 	13, // 11: covey.cluster.v1.SnapshotRecord.reservation:type_name -> covey.cluster.v1.Reservation
-	14, // 12: covey.cluster.v1.SnapshotRecord.source:type_name -> covey.cluster.v1.Source
-	15, // 13: covey.cluster.v1.SnapshotRecord.trigger:type_name -> covey.cluster.v1.Trigger
-	2,  // 14: covey.cluster.v1.SnapshotRecord.trailer:type_name -> covey.cluster.v1.SnapshotTrailer
-	16, // 15: covey.cluster.v1.SnapshotRecord.domain:type_name -> covey.cluster.v1.Domain
-	17, // 16: covey.cluster.v1.SnapshotRecord.sealed:type_name -> covey.cluster.v1.Sealed
-	18, // 17: covey.cluster.v1.SnapshotHeader.network:type_name -> covey.cluster.v1.NetworkRules
-	19, // 18: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
-	20, // 19: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
-	20, // [20:20] is the sub-list for method output_type
-	20, // [20:20] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	14, // 12: covey.cluster.v1.SnapshotRecord.endpoint:type_name -> covey.cluster.v1.Endpoint
+	15, // 13: covey.cluster.v1.SnapshotRecord.source:type_name -> covey.cluster.v1.Source
+	16, // 14: covey.cluster.v1.SnapshotRecord.trigger:type_name -> covey.cluster.v1.Trigger
+	2,  // 15: covey.cluster.v1.SnapshotRecord.trailer:type_name -> covey.cluster.v1.SnapshotTrailer
+	17, // 16: covey.cluster.v1.SnapshotRecord.domain:type_name -> covey.cluster.v1.Domain
+	18, // 17: covey.cluster.v1.SnapshotRecord.sealed:type_name -> covey.cluster.v1.Sealed
+	19, // 18: covey.cluster.v1.SnapshotHeader.network:type_name -> covey.cluster.v1.NetworkRules
+	20, // 19: covey.cluster.v1.UsageSpan.usage:type_name -> covey.cluster.v1.Usage
+	21, // 20: covey.cluster.v1.Outcome.result:type_name -> covey.cluster.v1.Result
+	21, // [21:21] is the sub-list for method output_type
+	21, // [21:21] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_cluster_clusterpb_snapshot_proto_init() }
@@ -953,6 +972,7 @@ func file_cluster_clusterpb_snapshot_proto_init() {
 		(*SnapshotRecord_UsageMark)(nil),
 		(*SnapshotRecord_Outcome)(nil),
 		(*SnapshotRecord_Reservation)(nil),
+		(*SnapshotRecord_Endpoint)(nil),
 		(*SnapshotRecord_Source)(nil),
 		(*SnapshotRecord_Trigger)(nil),
 		(*SnapshotRecord_Trailer)(nil),

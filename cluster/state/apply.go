@@ -101,6 +101,10 @@ func (d txn) run(cmd *clusterpb.Command, res *clusterpb.Result) *clusterpb.Refus
 		return d.putReservations(op.PutReservations, res)
 	case *clusterpb.Command_PutSource:
 		return d.putSource(op.PutSource, res)
+	case *clusterpb.Command_PutEndpoint:
+		return d.putEndpoint(op.PutEndpoint.GetEndpoint())
+	case *clusterpb.Command_DeleteEndpoint:
+		return d.deleteEndpoint(op.DeleteEndpoint)
 	case *clusterpb.Command_DeleteSource:
 		return d.deleteSource(op.DeleteSource)
 	case *clusterpb.Command_PutTrigger:

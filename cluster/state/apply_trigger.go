@@ -132,6 +132,9 @@ func (d txn) checkBinding(t *clusterpb.Trigger) *clusterpb.Refusal {
 	if fn := (FunctionKey{App: app, Name: FunctionName(t.GetFunction())}); fn.Name != "" && d.Function(fn.App, fn.Name) == nil {
 		return noFunction(fn)
 	}
+	if name := t.GetEndpoint(); name != "" && d.Endpoint(app, name) == nil {
+		return noEndpoint(t.GetApp() + "/" + name)
+	}
 	var other *clusterpb.Trigger
 	if s := t.GetSource(); s != nil {
 		key := SourceKey{Kind: SourceKind(s.GetKind()), App: app, Name: s.GetName()}

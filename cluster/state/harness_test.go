@@ -73,7 +73,7 @@ func (l *harness) no(cmd *clusterpb.Command, code clusterpb.RefusalCode, words s
 	a, b := *before, *after
 	if a.members != b.members || a.functions != b.functions || a.assignments != b.assignments || a.tokens != b.tokens ||
 		a.reservations != b.reservations || a.apps != b.apps || a.usage != b.usage || a.retired != b.retired ||
-		a.sources != b.sources || a.triggers != b.triggers || a.bound != b.bound || a.eventsBootstrapNode != b.eventsBootstrapNode || a.level != b.level {
+		a.endpoints != b.endpoints || a.sources != b.sources || a.triggers != b.triggers || a.bound != b.bound || a.eventsBootstrapNode != b.eventsBootstrapNode || a.level != b.level {
 		l.t.Fatalf("a refused command changed the state: %v", cmd)
 	}
 }

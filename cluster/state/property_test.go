@@ -101,7 +101,11 @@ func drawEventCommand(t *rapid.T, fn string, number uint64) *clusterpb.Command {
 		func(t *clusterpb.Trigger) { t.OnFailure = &clusterpb.Destination{Kind: string(kind), Name: source} },
 		func(t *clusterpb.Trigger) { t.OnSuccess = &clusterpb.Destination{Kind: "function", Name: "b:live"} },
 	}[number]
-	switch rapid.IntRange(0, 7).Draw(t, "change") {
+	switch rapid.IntRange(0, 9).Draw(t, "change") {
+	case 8:
+		return putEndpoint(source)
+	case 9:
+		return deleteEndpoint(source)
 	case 0, 1, 2:
 		return putSource(kind, source)
 	case 3:

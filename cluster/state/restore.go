@@ -46,6 +46,7 @@ func ReadSnapshot(r io.Reader) (*View, error) {
 func (v *View) ForNewCluster(id ClusterID) *View {
 	next := newView()
 	next.timeMs, next.clusterID, next.level, next.network = v.timeMs, id, v.level, v.network
+	next.endpoints = v.endpoints // their templates survive, but their credentials must be set again
 	next.apps, next.functions, next.retired, next.usage = v.apps, v.functions, v.retired, v.usage
 	next.sources, next.triggers, next.bound = v.sources, v.triggers, v.bound
 	for d := range v.Domains() {
@@ -183,6 +184,8 @@ func (d txn) load(rec *clusterpb.SnapshotRecord) error {
 		d.setAssignment(assignmentFromPB(r.Assignment))
 	case *clusterpb.SnapshotRecord_Reservation:
 		d.setReservation(reservationFromPB(r.Reservation))
+	case *clusterpb.SnapshotRecord_Endpoint:
+		d.setEndpoint(r.Endpoint)
 	case *clusterpb.SnapshotRecord_Source:
 		d.setSource(r.Source)
 	case *clusterpb.SnapshotRecord_Trigger:

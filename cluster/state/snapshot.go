@@ -116,6 +116,11 @@ func (v *View) smallRecords(yield func(*clusterpb.SnapshotRecord) bool) {
 			return
 		}
 	}
+	for e := range all(v.endpoints, "") {
+		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Endpoint{Endpoint: e}}) {
+			return
+		}
+	}
 	for s := range all(v.sources, "") {
 		if !yield(&clusterpb.SnapshotRecord{Record: &clusterpb.SnapshotRecord_Source{Source: s}}) {
 			return

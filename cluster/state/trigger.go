@@ -140,7 +140,7 @@ func validateTrigger(t *clusterpb.Trigger) error {
 		p.add(CheckFunctionName(FunctionName(t.GetFunction())))
 		p.check(!static, "a route with a static response cannot have a function")
 	} else {
-		p.check(static || t.GetRoute().GetFiles().GetBucket() != "", "function is missing")
+		p.check(static || t.GetRoute().GetFiles().GetBucket() != "" || t.GetEndpoint() != "", "function is missing")
 	}
 	p.check(t.GetQualifier() == "" || t.GetQualifier() == Latest || isWord(t.GetQualifier(), maxAlias),
 		"qualifier %q is neither a version nor an alias", clip(t.GetQualifier()))

@@ -35,6 +35,8 @@ type View struct {
 	assignments *iradix.Tree[*Assignment]
 	// reservations has an entry for each function with reserved concurrency.
 	reservations *iradix.Tree[*Reservation]
+	// endpoints is keyed by app and name.
+	endpoints *iradix.Tree[*clusterpb.Endpoint]
 	// sources is keyed by app, kind and name. bound indexes triggers by source and by
 	// function; see bindings.
 	sources  *iradix.Tree[*clusterpb.Source]
@@ -70,6 +72,7 @@ func newView() *View {
 		retired:      iradix.New[*deletedFunction](),
 		assignments:  iradix.New[*Assignment](),
 		reservations: iradix.New[*Reservation](),
+		endpoints:    iradix.New[*clusterpb.Endpoint](),
 		sources:      iradix.New[*clusterpb.Source](),
 		triggers:     iradix.New[*clusterpb.Trigger](),
 		bound:        iradix.New[*clusterpb.Trigger](),

@@ -21,6 +21,7 @@ import (
 	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/eventstest"
+	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/internal/testenv"
@@ -67,6 +68,7 @@ func open(t *testing.T, work func(ctx context.Context, req *plugins.Call) (*plug
 	}
 	cfg := dispatch.DefaultConfig()
 	cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = backend, backend, o, o, o
+	cfg.Notify = func(context.Context, string, string, notify.Event) error { return errors.ErrUnsupported }
 	cfg.Rules = rules
 	cfg.Exists = func(string, dispatch.Destination) bool { return true }
 	cfg.Ordered = func(string, string) bool { return false }
@@ -93,7 +95,7 @@ func (o *fixture) Invoke(ctx context.Context, req *plugins.Call) (*plugins.Resul
 }
 
 // Send implements dispatch.Sender.
-func (o *fixture) Send(context.Context, *http.Request) (*egress.Response, error) {
+func (o *fixture) Send(context.Context, string, *http.Request) (*egress.Response, error) {
 	return &egress.Response{Status: http.StatusOK}, nil
 }
 

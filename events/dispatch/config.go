@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/clock"
 	"github.com/covey-dev/covey/internal/egress"
@@ -31,7 +32,7 @@ type Blobs interface {
 
 // Sender sends requests to user-supplied URLs. [egress.Client] implements it.
 type Sender interface {
-	Send(ctx context.Context, req *http.Request) (*egress.Response, error)
+	Send(ctx context.Context, app string, req *http.Request) (*egress.Response, error)
 }
 
 // Config configures a Dispatcher. All dependencies are required.
@@ -41,6 +42,8 @@ type Config struct {
 	Invoker Invoker
 	Blobs   Blobs
 	Sender  Sender
+	// Notify sends an event to one of an app's endpoints. See [notify.Sender.Send].
+	Notify func(ctx context.Context, app, endpoint string, e notify.Event) error
 	// Rules returns the rule for a queue, or nil if it was deleted or has not reached
 	// this node. It must be fast.
 	Rules func(queue string) *Rule
@@ -83,6 +86,7 @@ func (c *Config) Validate() error {
 	need("Invoker", c.Invoker != nil, "is required")
 	need("Blobs", c.Blobs != nil, "is required")
 	need("Sender", c.Sender != nil, "is required")
+	need("Notify", c.Notify != nil, "is required")
 	need("Rules", c.Rules != nil, "is required")
 	need("Exists", c.Exists != nil, "is required")
 	need("Ordered", c.Ordered != nil, "is required")

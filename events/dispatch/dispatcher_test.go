@@ -19,6 +19,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/plugins"
@@ -41,6 +42,7 @@ type fixture struct {
 
 	invoke   func(ctx context.Context, req *plugins.Call) (*plugins.Result, error)
 	response func(*http.Request) (*egress.Response, error)
+	notify   func(endpoint string, e notify.Event) error
 	exists   func(Destination) bool
 }
 
@@ -53,7 +55,7 @@ func (b *fixture) Invoke(ctx context.Context, req *plugins.Call) (*plugins.Resul
 }
 
 // Send implements Sender.
-func (b *fixture) Send(_ context.Context, req *http.Request) (*egress.Response, error) {
+func (b *fixture) Send(_ context.Context, _ string, req *http.Request) (*egress.Response, error) {
 	b.mu.Lock()
 	b.sent = append(b.sent, req)
 	b.mu.Unlock()
@@ -108,6 +110,7 @@ func run(t *testing.T, test func(t *testing.T, b *fixture)) {
 		b.exists = func(Destination) bool { return true }
 		cfg := DefaultConfig()
 		cfg.Log, cfg.Store, cfg.Invoker, cfg.Blobs, cfg.Sender = b.fakeBroker, b.fakeBroker, b, b, b
+		cfg.Notify = func(_ context.Context, _, endpoint string, e notify.Event) error { return b.notify(endpoint, e) }
 		cfg.Rules = func(queue string) *Rule { return b.rules[queue] }
 		cfg.Exists = func(_ string, to Destination) bool { return b.exists(to) }
 		cfg.Ordered = func(_, queue string) bool { return queue == "ordered" }

@@ -12,6 +12,7 @@ import (
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
+	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/internal/backoff"
 	"github.com/covey-dev/covey/internal/budget"
 	"github.com/covey-dev/covey/plugins"
@@ -219,10 +220,16 @@ const (
 	busyTimeout    = 30 * time.Second
 )
 
-// invoke calls the function, retrying for up to busyTimeout if it is busy.
+// invoke notifies the endpoint or calls the function. It retries a busy function for up
+// to busyTimeout.
 func (j *job) invoke(ctx context.Context, req *plugins.Call, indexes []int) outcome {
 	batchCtx, cancel := j.batchContext(ctx, indexes)
 	defer cancel()
+	if j.rule.Endpoint != "" {
+		e := notify.EventOf(j.tasks[indexes[0]].GetMessage())
+		e.ContentType, e.Body = req.ContentType, req.Body
+		return j.d.notify(batchCtx, j.rule.App, j.rule.Endpoint, e)
+	}
 	hold := Retry{MinBackoff: minBusyBackoff, MaxBackoff: maxBusyBackoff}
 	for start, n := time.Now(), uint32(1); ; n++ {
 		o := j.invokeOnce(batchCtx, req)

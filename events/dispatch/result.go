@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"strconv"
@@ -106,7 +107,7 @@ func Cancelled(app, function string, m *eventspb.Stored, now time.Time) (*events
 func recordOf(r *Rule, t *eventspb.Delivery, o *outcome, now time.Time) ([]byte, error) {
 	m := t.GetMessage()
 	out := format.Outcome{
-		RequestID: m.GetId(), Function: r.Function, Version: r.Qualifier, Condition: o.condition,
+		RequestID: m.GetId(), Function: cmp.Or(r.Function, r.Endpoint), Version: r.Qualifier, Condition: o.condition,
 		Attempts: int(o.attempts(t)), Time: now, Payload: m.GetBody(),
 	}
 	if q := m.GetAttributes()[attrQualifier]; out.Version == "" && q != "" {

@@ -13,6 +13,8 @@ import (
 type Rule struct {
 	// App, Function and Qualifier identify the function to call.
 	App, Function, Qualifier string
+	// Endpoint, if set, receives the messages instead of a function.
+	Endpoint string
 	// Payload encodes a batch as the function's input. If it is nil, a single message's
 	// body is passed unchanged.
 	Payload func(queue string, batch []*eventspb.Delivery) (*Payload, error)
@@ -67,6 +69,7 @@ const (
 	ToTopic    = "topic"
 	ToBus      = "bus"
 	ToStream   = "stream"
+	ToEndpoint = "endpoint"
 	ToURL      = "url"
 )
 

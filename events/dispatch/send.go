@@ -3,6 +3,7 @@ package dispatch
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -12,13 +13,15 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/notify"
+	"github.com/covey-dev/covey/internal/budget"
 )
 
-// forward returns the append that sends m to a destination. Messages for URLs and
-// missing destinations go through the function's send queue, so they are retried and
-// dead-lettered instead of lost.
+// forward returns the append that sends m to a destination. Messages for URLs,
+// endpoints and missing destinations go through the function's send queue, so they are
+// retried and dead-lettered instead of lost.
 func (d *Dispatcher) forward(app, function string, to Destination, m *eventspb.Message) *eventspb.Append {
-	if to.Kind != ToURL && d.cfg.Exists(app, to) {
+	if to.Kind != ToURL && to.Kind != ToEndpoint && d.cfg.Exists(app, to) {
 		return d.direct(app, to, m)
 	}
 	m.Attributes[attrToKind], m.Attributes[attrTo] = to.Kind, to.Name
@@ -44,11 +47,14 @@ func (d *Dispatcher) direct(app string, to Destination, m *eventspb.Message) *ev
 	}
 }
 
-// sendRetry returns the retry policy for outgoing requests. It lasts long enough for a
-// receiver to restart.
+// SendAttempts is the default number of attempts to reach a server outside the cluster.
+// With the default backoff, they take about half an hour.
+const SendAttempts = 30
+
+// sendRetry returns the retry policy for send queues.
 func sendRetry() Retry {
 	r := DefaultRetry()
-	r.Attempts = 5
+	r.Attempts = SendAttempts
 	return r
 }
 
@@ -58,6 +64,8 @@ func (d *Dispatcher) sendAll(ctx context.Context, app string, w *events.Work) {
 		d: d, queue: w.Queue, kind: events.KindSend, tasks: w.Tasks, outcomes: make([]outcome, len(w.Tasks)),
 		rule: &Rule{App: app, Retry: sendRetry()},
 	}
+	ctx, hold := d.cfg.Budget.Hold(ctx, budget.Share{Kind: budget.Event, Name: app})
+	defer hold.Release()
 	var sending sync.WaitGroup
 	for i, t := range w.Tasks {
 		sending.Go(func() {
@@ -72,15 +80,18 @@ func (d *Dispatcher) sendAll(ctx context.Context, app string, w *events.Work) {
 	d.settle(ctx, w.Queue, j.settlements(ctx))
 }
 
-// send posts a message to its URL, or forwards it if its destination now exists.
+// send sends a message to its URL or endpoint, or forwards it if its destination now exists.
 func (d *Dispatcher) send(ctx context.Context, app string, t *events.Task) outcome {
 	m := t.GetMessage()
 	to := Destination{Kind: m.GetAttributes()[attrToKind], Name: m.GetAttributes()[attrTo]}
 	if to.Kind == ToURL {
-		return d.post(ctx, to.Name, t)
+		return d.post(ctx, app, to.Name, t)
 	}
 	if !d.cfg.Exists(app, to) {
 		return outcome{kind: failed, reason: fmt.Sprintf("the destination %s %s does not exist", to.Kind, to.Name)}
+	}
+	if to.Kind == ToEndpoint {
+		return d.notify(ctx, app, to.Name, notify.EventOf(m))
 	}
 	next := &eventspb.Message{
 		Id: m.GetId(), ContentType: m.GetContentType(), Body: m.GetBody(), Blob: m.GetBlob(), BlobBytes: m.GetBlobBytes(),
@@ -97,7 +108,22 @@ func (d *Dispatcher) send(ctx context.Context, app string, t *events.Task) outco
 	return outcome{kind: succeeded, next: d.direct(app, to, next)}
 }
 
-func (d *Dispatcher) post(ctx context.Context, url string, t *events.Task) outcome {
+// notify makes one attempt to send an event to an endpoint.
+func (d *Dispatcher) notify(ctx context.Context, app, endpoint string, e notify.Event) outcome {
+	err := d.cfg.Notify(ctx, app, endpoint, e)
+	status, answered := errors.AsType[*notify.StatusError](err)
+	switch {
+	case err == nil:
+		return outcome{kind: succeeded}
+	case answered:
+		return classifyStatus(status.Code, status.RetryAfter)
+	case errors.Is(err, notify.ErrUndeliverable):
+		return outcome{kind: permanent, reason: err.Error()}
+	}
+	return sendFailed(err)
+}
+
+func (d *Dispatcher) post(ctx context.Context, app, url string, t *events.Task) outcome {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if t.Revoked != nil {
@@ -121,9 +147,9 @@ func (d *Dispatcher) post(ctx context.Context, url string, t *events.Task) outco
 	}
 	req.Header.Set("User-Agent", "covey")
 	req.Header.Set("X-Retry", strconv.Itoa(int(t.GetLease().GetAttempt())-1))
-	req.Header.Set("X-Retry-Max", strconv.Itoa(sendRetry().Attempts-1))
+	req.Header.Set("X-Retry-Max", strconv.Itoa(SendAttempts-1))
 	start := time.Now()
-	resp, err := d.cfg.Sender.Send(ctx, req)
+	resp, err := d.cfg.Sender.Send(ctx, app, req)
 	if err != nil {
 		return sendFailed(err)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
+	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/internal/egress"
 	"github.com/covey-dev/covey/plugins"
 	"github.com/covey-dev/covey/plugins/frame"
@@ -39,7 +40,7 @@ func TestCallbackIsSentUntilItArrives(t *testing.T) {
 		if err != nil || string(body) != `"ok"` {
 			t.Errorf("body %q, %v", body, err)
 		}
-		for name, want := range map[string]string{"X-Call-Id": "r1", "X-Function-Name": "f", "X-Function-Status": "200", "X-Retry": "2", "X-Retry-Max": "4"} {
+		for name, want := range map[string]string{"X-Call-Id": "r1", "X-Function-Name": "f", "X-Function-Status": "200", "X-Retry": "2", "X-Retry-Max": "29"} {
 			if got := last.Header.Get(name); got != want {
 				t.Errorf("%s is %q, want %q", name, got, want)
 			}
@@ -53,7 +54,7 @@ func TestForbiddenCallbackIsNotRetried(t *testing.T) {
 		b.call(t, "r1", func(c *Submission) { c.Callback = "http://169.254.169.254/" })
 		synctest.Wait()
 		left := b.left(sendF)
-		if len(b.sent) != 1 || len(left) != 1 || left[0].GetState() != eventspb.State_STATE_DEAD || !strings.Contains(left[0].GetReason(), "not public") {
+		if len(b.sent) != 1 || len(left) != 1 || left[0].GetState() != eventspb.State_STATE_DEAD || !strings.Contains(left[0].GetReason(), "forbidden") {
 			t.Errorf("sent %d times, left %v", len(b.sent), left)
 		}
 	})
@@ -120,4 +121,43 @@ func TestLargePayloadsUseTheBlobStore(t *testing.T) {
 			t.Errorf("the destination has %v", done)
 		}
 	})
+}
+
+func TestEndpointFailuresAreRetriedOrDeadLettered(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		err    error
+		outage time.Duration
+		dead   bool
+	}{
+		{"unreachable for a while", io.EOF, 4 * time.Minute, false},
+		{"unreachable for good", io.EOF, 24 * time.Hour, true},
+		{"throttled", &notify.StatusError{Code: http.StatusTooManyRequests}, time.Minute, false},
+		{"unauthorized", &notify.StatusError{Code: http.StatusUnauthorized}, time.Second, true},
+		{"no such mailbox", notify.ErrUndeliverable, time.Second, true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			run(t, func(t *testing.T, b *fixture) {
+				start, delivered := time.Now(), 0
+				b.notify = func(endpoint string, e notify.Event) error {
+					if time.Since(start) < c.outage {
+						return c.err
+					}
+					if endpoint == "chat" && strings.Contains(string(e.Body), `"responsePayload":"ok"`) {
+						delivered++
+					}
+					return nil
+				}
+				b.rule.OnSuccess = &Destination{Kind: ToEndpoint, Name: "chat"}
+				b.call(t, "r1", nil)
+				time.Sleep(2 * time.Hour)
+				synctest.Wait()
+				left := b.left(sendF)
+				dead := len(left) == 1 && left[0].GetState() == eventspb.State_STATE_DEAD
+				if dead != c.dead || (delivered == 1) == c.dead || b.invoked() != 1 {
+					t.Errorf("invoked %d times, delivered %d times, left %v", b.invoked(), delivered, left)
+				}
+			})
+		})
+	}
 }

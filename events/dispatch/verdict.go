@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -168,7 +169,7 @@ func (j *job) followUp(ctx context.Context, c *settlement, t *eventspb.Delivery,
 	if o.kind == succeeded {
 		m.Attributes[events.AttrType] = "Lambda Function Invocation Result - Success"
 	}
-	c.appends = append(c.appends, j.d.forward(j.rule.App, j.rule.Function, *to, m))
+	c.appends = append(c.appends, j.d.forward(j.rule.App, cmp.Or(j.rule.Function, j.rule.Endpoint), *to, m))
 	return nil
 }
 

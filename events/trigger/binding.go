@@ -123,7 +123,8 @@ const ResultRetention = 24 * time.Hour
 func newBinding(t *clusterpb.Trigger) *binding {
 	r := t.GetRetry()
 	b := &binding{rule: &dispatch.Rule{
-		App: t.GetApp(), Function: t.GetFunction(), Qualifier: t.GetQualifier(), Partial: t.GetAsync() == nil,
+		App: t.GetApp(), Function: t.GetFunction(), Qualifier: t.GetQualifier(), Endpoint: t.GetEndpoint(),
+		Partial: t.GetAsync() == nil && t.GetEndpoint() == "",
 		Retry: dispatch.Retry{
 			Attempts: int(r.GetAttempts()), MinBackoff: millis(r.GetMinBackoffMs()), MaxBackoff: millis(r.GetMaxBackoffMs()), MaxAge: millis(r.GetMaxAgeMs()),
 		},

@@ -179,6 +179,8 @@ func TestPayloadsHaveTheirFormat(t *testing.T) {
 		{state.BusSource, "lambda", 1, plain, `"detail-type":"t1"`},
 		{state.BucketSource, "lambda", 1, put(t, "cat.png", object(t)), `"eventName":"ObjectCreated:Put"`},
 		{state.TableSource, "lambda", 1, put(t, "k", []byte(`5`)), `"eventName":"INSERT"`},
+		{state.TopicSource, "google", 1, plain, `"data":"eyJuIjoxfQ=="`},
+		{state.BucketSource, "google", 1, put(t, "cat.png", object(t)), `"name":"cat.png"`},
 		{state.TopicSource, "cloudevents", 1, plain, `"source":"/apps/shop/topic/topic"`},
 		{state.BucketSource, "cloudevents", 5, put(t, "cat.png", object(t)), `"type":"covey.bucket.created"`},
 	} {

@@ -22,6 +22,9 @@ func bucketKind() Kind {
 		content: changeContent(func(t resolved, m *eventspb.Message, c *eventspb.Change) any {
 			return objectDetail(objectOf(t, m, c))
 		}),
+		google: func(t resolved, d *eventspb.Delivery) ([]byte, error) {
+			return format.CloudStorage(objectOf(t, d.GetMessage(), changeOf(d.GetMessage())))
+		},
 		lambda: func(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
 			return format.S3(origin(t), each(t, batch, func(t resolved, d *eventspb.Delivery) format.Object {
 				return objectOf(t, d.GetMessage(), changeOf(d.GetMessage()))
@@ -48,6 +51,7 @@ func objectOf(t resolved, m *eventspb.Message, c *eventspb.Change) format.Object
 	}
 	o.Event, o.Revision = "ObjectCreated:"+object.GetOrigin(), c.GetNew().GetRevision()
 	o.Size, o.ETag = object.GetBytes(), object.GetEtag()
+	o.ContentType, o.Metadata = object.GetHeaders()["Content-Type"], object.GetMetadata()
 	return o
 }
 

@@ -1,6 +1,7 @@
 package trigger
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -9,19 +10,24 @@ import (
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
+	"github.com/covey-dev/covey/events/dispatch"
 	"github.com/covey-dev/covey/internal/setting"
 )
 
 // Parse builds a trigger from user input, validates it and applies the defaults. function
-// is NAME[:QUALIFIER]. Every trigger must pass through Parse before it is proposed: the
-// state machine checks only names, references and size.
+// is NAME[:QUALIFIER] or endpoint/NAME. Every trigger must pass through Parse before it is
+// proposed: the state machine checks only names, references and size.
 func Parse(app, name, function string, in setting.Input) (*clusterpb.Trigger, error) {
 	k, err := Select(in)
 	if err != nil {
 		return nil, err
 	}
 	t := &clusterpb.Trigger{App: app, Name: name}
-	t.Function, t.Qualifier, _ = strings.Cut(function, ":")
+	if endpoint, ok := strings.CutPrefix(function, endpointPrefix); ok {
+		t.Endpoint = endpoint
+	} else {
+		t.Function, t.Qualifier, _ = strings.Cut(function, ":")
+	}
 	settings := k.bind(t)
 	if err := k.read(in, settings, Kind.Settings); err != nil {
 		return nil, err
@@ -35,6 +41,16 @@ func Parse(app, name, function string, in setting.Input) (*clusterpb.Trigger, er
 		err = errors.Join(err, k.validate(t))
 	}
 	return t, err
+}
+
+const endpointPrefix = dispatch.ToEndpoint + "/"
+
+// Target returns the function or endpoint that receives t's events, as Parse accepts it.
+func Target(t *clusterpb.Trigger) string {
+	if t.GetEndpoint() != "" {
+		return endpointPrefix + t.GetEndpoint()
+	}
+	return strings.TrimSuffix(t.GetFunction()+":"+t.GetQualifier(), ":")
 }
 
 // Select returns the kind that the input names. It must name exactly one.
@@ -87,6 +103,9 @@ func WithDefaults(t *clusterpb.Trigger) *clusterpb.Trigger {
 	}
 	if r := t.GetRetry(); r.GetMaxBackoffMs() == 0 && r.GetMinBackoffMs() > defaultMaxBackoff {
 		r.MaxBackoffMs = r.GetMinBackoffMs()
+	}
+	if t.GetEndpoint() != "" {
+		t.Retry.Attempts = cmp.Or(t.Retry.Attempts, dispatch.SendAttempts)
 	}
 	settings.SetDefaults()
 	return t
@@ -174,6 +193,8 @@ func destinationExists(view *state.View, app state.AppName, to *clusterpb.Destin
 	switch to.GetKind() {
 	case "", "url":
 		return true
+	case dispatch.ToEndpoint:
+		return view.Endpoint(app, to.GetName()) != nil
 	case "function":
 		name, _, _ := strings.Cut(to.GetName(), ":")
 		return view.Function(app, state.FunctionName(name)) != nil

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/events/notify"
 	"github.com/covey-dev/covey/internal/setting"
 	"github.com/covey-dev/covey/internal/testenv"
 )
@@ -38,7 +40,7 @@ type SourceSpec struct {
 }
 
 func triggerSpec() setting.List {
-	return append(setting.List{{Name: "function", Value: new(string), Help: "function to call: NAME[:QUALIFIER]"}}, AllSettings()...)
+	return append(setting.List{{Name: "function", Value: new(string), Help: "function to call: NAME[:QUALIFIER], or endpoint/NAME"}}, AllSettings()...)
 }
 
 func goFields(settings setting.List) string {
@@ -68,7 +70,7 @@ func TestGeneratedOpenAPI(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := string(raw)
-	for name, settings := range map[string]setting.List{"trigger": triggerSpec(), "source": AllSourceSettings()} {
+	for name, settings := range map[string]setting.List{"trigger": triggerSpec(), "source": AllSourceSettings(), "endpoint": notify.Settings(new(clusterpb.Endpoint))} {
 		begin, end := "# Begin generated "+name+" settings.", "# End generated settings."
 		lines := []string{begin}
 		for _, s := range settings {

@@ -34,6 +34,8 @@ type Kind struct {
 	content func(resolved, *eventspb.Message) []byte
 	// lambda encodes a batch as AWS Lambda would. The default is EventBridge's format.
 	lambda func(resolved, []*eventspb.Delivery) ([]byte, error)
+	// google encodes an event as Google Cloud would. Without it, the kind lacks that format.
+	google func(resolved, *eventspb.Delivery) ([]byte, error)
 	// lambdaID returns the ID that a Lambda function uses to report a failed event. The
 	// default is the message's ID.
 	lambdaID func(*eventspb.Delivery) string

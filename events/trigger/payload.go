@@ -42,6 +42,12 @@ func payloadOf(t resolved) func(string, []*eventspb.Delivery) (*dispatch.Payload
 		switch t.GetFormat() {
 		case "lambda":
 			return lambda(t, batch)
+		case "google":
+			if len(batch) > 1 { // leased before the trigger was changed
+				return cloudEvents(t, batch)
+			}
+			body, err := t.kind.google(t, batch[0])
+			return &dispatch.Payload{Body: body, ContentType: "application/cloudevents+json"}, err
 		case "cloudevents":
 			return cloudEvents(t, batch)
 		default:

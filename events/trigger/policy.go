@@ -6,6 +6,7 @@ import (
 	"github.com/covey-dev/covey/cluster/clusterpb"
 	"github.com/covey-dev/covey/cluster/state"
 	"github.com/covey-dev/covey/events"
+	"github.com/covey-dev/covey/events/dispatch"
 )
 
 // Default limits on a queue's in-flight messages.
@@ -35,7 +36,7 @@ func (b *Bindings) Policy(name string) events.Policy {
 	}
 	switch kind {
 	case events.KindSend:
-		return events.Policy{Serve: true, Batch: 1, MaxInFlight: view.MemberCount() * fallbackPerNode, Attempts: defaultAttempts + spareAttempts}
+		return events.Policy{Serve: true, Batch: 1, MaxInFlight: view.MemberCount() * fallbackPerNode, Attempts: dispatch.SendAttempts + spareAttempts}
 	case events.KindAsync, events.KindTrigger, events.KindQueue:
 		return b.queue(view, kind, state.SourceKey{Kind: state.QueueSource, App: state.AppName(app), Name: rest}, name)
 	default:

@@ -43,7 +43,7 @@ func routeSettings(t *clusterpb.Trigger) setting.List {
 		{Name: "route", Value: methodAndPath(r), Help: "requests to serve: [METHOD ]PATH, or $default for all that match no other route"},
 		{Name: "domains", Value: &r.Domains, Validate: state.CheckDomainName, Help: "host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one"},
 		{Name: "auth", Value: &r.Auth, Default: "private", Choices: []string{"private", "public", "webhook"}, Help: "whether requests need a token, nothing or a signature"},
-		{Name: "webhook", Value: &r.Webhook.Scheme, Choices: []string{"github", "stripe", "hmac"}, Help: "signature scheme of the webhook"},
+		{Name: "webhook", Value: &r.Webhook.Scheme, Choices: []string{"github", "stripe", "slack", "hmac"}, Help: "signature scheme of the webhook"},
 		{Name: "webhookSecret", Value: &r.Webhook.Secrets, Help: "environment variables of the function that hold the signing keys"},
 		{Name: "webhookHeader", Value: &r.Webhook.Header, Help: "header that carries an hmac signature"},
 		{Name: "cors", Value: &r.Cors.Origins, Help: "origins that may send cross-origin requests, or * for all"},

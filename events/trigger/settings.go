@@ -20,7 +20,6 @@ import (
 
 // This file declares the settings that several kinds share.
 
-// defaultAttempts also applies to records that are sent to URLs.
 const defaultAttempts = 3
 
 const defaultMaxBackoff = 2 * setting.Minute
@@ -55,7 +54,7 @@ func commonSettings(t *clusterpb.Trigger) setting.List {
 
 func formatSetting(t *clusterpb.Trigger) setting.Setting {
 	return setting.Setting{
-		Name: "format", Value: &t.Format, Default: "raw", Choices: []string{"raw", "lambda", "cloudevents"},
+		Name: "format", Value: &t.Format, Default: "raw", Choices: []string{"raw", "lambda", "cloudevents", "google"},
 		Help: "event format that the function receives",
 	}
 }
@@ -96,6 +95,12 @@ func deliverySettings(t *clusterpb.Trigger) setting.List {
 
 // checkDelivery checks the rules that involve several shared settings.
 func checkDelivery(t *clusterpb.Trigger) error {
+	if t.GetEndpoint() != "" && (t.GetRoute() != nil || t.GetAsync() != nil) {
+		return errors.New("an endpoint can receive events only from a source or a schedule")
+	}
+	if t.GetFormat() == "google" && (kindOf(t).google == nil || t.GetBatch() > 1) {
+		return errors.New("format google needs a bucket or a topic, and has no batches")
+	}
 	if t.GetWindowMs() != 0 && t.GetBatch() < 2 {
 		return errors.New("a window has no effect on single events: set batch to 2 or more")
 	}
@@ -177,8 +182,8 @@ func destinationValue(to **clusterpb.Destination) setting.Text {
 				return errors.New("the URL must have a host and no user name or password")
 			}
 			kind, name = "url", text
-		} else if name == "" || !slices.Contains([]string{"function", "queue", "topic", "bus", "stream"}, kind) {
-			return fmt.Errorf("%q: want function/NAME, queue/NAME, topic/NAME, bus/NAME, stream/NAME or a URL", text)
+		} else if name == "" || !slices.Contains([]string{"function", "queue", "topic", "bus", "stream", "endpoint"}, kind) {
+			return fmt.Errorf("%q: want function/NAME, queue/NAME, topic/NAME, bus/NAME, stream/NAME, endpoint/NAME or a URL", text)
 		}
 		*to = &clusterpb.Destination{Kind: kind, Name: name}
 		return nil

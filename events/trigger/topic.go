@@ -1,6 +1,7 @@
 package trigger
 
 import (
+	"github.com/covey-dev/covey/events"
 	"github.com/covey-dev/covey/events/eventspb"
 	"github.com/covey-dev/covey/events/format"
 )
@@ -14,6 +15,15 @@ func topicKind() Kind {
 		Subscribes: true,
 		source:     retention("5m"),
 		trigger:    consumerSettings,
+		google: func(t resolved, d *eventspb.Delivery) ([]byte, error) {
+			m := message(t, d)
+			for name, value := range map[string]string{events.AttrType: m.Type, events.AttrSubject: m.Subject} {
+				if value != "" {
+					m.Attributes[name] = value
+				}
+			}
+			return format.PubSub(t.GetApp(), t.GetName(), m)
+		},
 		lambda: func(t resolved, batch []*eventspb.Delivery) ([]byte, error) {
 			return format.SNS(origin(t), t.GetName(), each(t, batch, message))
 		},

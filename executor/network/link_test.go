@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/covey-dev/covey/internal/egress"
+	"github.com/covey-dev/covey/internal/netpolicy"
 	"github.com/covey-dev/covey/internal/testenv"
 	"github.com/covey-dev/covey/internal/testnet"
 )
@@ -223,7 +224,7 @@ func testProxy(t *testing.T, world *testnet.Net) {
 		"mail.example.com:25": public, "six.example.com:25": "six.example.com:25", "unknown.example.com:25": "unknown.example.com:25", private: "hi",
 	} {
 		in.reaches(address, greeting)
-		conn := must(destinations.Dial(t.Context(), "tcp", address))
+		conn := must(destinations.Dial(t.Context(), address, netpolicy.Policy{}))
 		if got := must(io.ReadAll(io.LimitReader(conn, int64(len(greeting))))); string(got) != greeting {
 			t.Errorf("a destination at %s got %q, want %q", address, got, greeting)
 		}
@@ -232,7 +233,7 @@ func testProxy(t *testing.T, world *testnet.Net) {
 	world.SetDNS("inside.example.com", "A "+testnet.Metadata)
 	for _, host := range []string{"inside.example.com", "metadata.google.internal", "0x7f.0x1", "2130706433", "a.localhost"} {
 		_, err := in.dial("tcp", host+".:25")
-		if _, other := destinations.Dial(t.Context(), "tcp", host+".:25"); err == nil || other == nil {
+		if _, other := destinations.Dial(t.Context(), host+".:25", netpolicy.Policy{}); err == nil || other == nil {
 			t.Errorf("%s: a function got %v and a destination %v", host, err, other)
 		}
 	}

@@ -29,6 +29,8 @@ type Config struct {
 	Proxy *Proxy
 	// ClusterPort, if set, recognizes the cluster's own ports, which are not public.
 	ClusterPort func(netip.AddrPort) bool
+	// Ceilings, if set, returns the network ceilings of an app and of the cluster.
+	Ceilings func(app string) (ofApp, ofCluster netpolicy.List)
 	// Timeout limits a request, including reading its response. Default 30s.
 	Timeout time.Duration
 	// MaxResponseBytes limits how much of a response body is read. Default 64 KiB.
@@ -64,15 +66,20 @@ func New(cfg Config) (*Client, error) {
 		return nil, fmt.Errorf("configure outbound requests: %w", err)
 	}
 	c := &Client{cfg: cfg}
-	c.http = &http.Client{
-		Timeout:       cfg.Timeout,
+	c.http = c.newHTTP(netpolicy.Policy{})
+	return c, nil
+}
+
+func (c *Client) newHTTP(rules netpolicy.Policy) *http.Client {
+	dial := func(ctx context.Context, _, address string) (net.Conn, error) { return c.Dial(ctx, address, rules) }
+	return &http.Client{
+		Timeout:       c.cfg.Timeout,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
-			DialContext: c.Dial, ForceAttemptHTTP2: true, TLSHandshakeTimeout: 10 * time.Second,
+			DialContext: dial, ForceAttemptHTTP2: true, TLSHandshakeTimeout: 10 * time.Second,
 			MaxIdleConns: 64, MaxIdleConnsPerHost: 4, IdleConnTimeout: 30 * time.Second, MaxResponseHeaderBytes: 64 << 10,
 		},
 	}
-	return c, nil
 }
 
 // Close closes idle connections.
@@ -86,12 +93,21 @@ type Response struct {
 	Body []byte
 }
 
-// Send sends one request and reads its response.
-func (c *Client) Send(ctx context.Context, req *http.Request) (*Response, error) {
+// Send sends one request for an app and reads its response.
+func (c *Client) Send(ctx context.Context, app string, req *http.Request) (*Response, error) {
 	if err := CheckURL(req.URL); err != nil {
 		return nil, err
 	}
-	resp, err := c.http.Do(req.WithContext(ctx))
+	var rules netpolicy.Policy
+	if c.cfg.Ceilings != nil {
+		rules.AppCeiling, rules.ClusterCeiling = c.cfg.Ceilings(app)
+	}
+	client := c.http
+	if len(rules.AppCeiling)+len(rules.ClusterCeiling) > 0 {
+		client = c.newHTTP(rules) // a pooled connection would skip the check
+		defer client.CloseIdleConnections()
+	}
+	resp, err := client.Do(req.WithContext(ctx))
 	if err != nil {
 		return nil, fmt.Errorf("send request: %w", err)
 	}
@@ -117,29 +133,34 @@ func CheckURL(u *url.URL) error {
 	return nil
 }
 
-// ErrForbidden means that an address is neither public nor allowed. Nothing was sent.
-var ErrForbidden = errors.New("the address is not public, and not allowed by the node's configuration")
+// ErrForbidden means that the network rules do not allow an address. Nothing was sent.
+var ErrForbidden = errors.New("forbidden")
 
-// Dial opens a TCP connection to a public or allowed address, through the proxy if there is
-// one. It returns ErrForbidden if the host has no such address.
-func (c *Client) Dial(ctx context.Context, _, address string) (net.Conn, error) {
+// Dial opens a TCP connection, through the proxy if there is one. It treats the address as a
+// function's only network entry, in place of rules.Allow. It returns ErrForbidden if the
+// other rules forbid every address of the host.
+func (c *Client) Dial(ctx context.Context, address string, rules netpolicy.Policy) (net.Conn, error) {
 	host, service, err := net.SplitHostPort(address)
 	port, portErr := strconv.ParseUint(service, 10, 16)
 	if err := cmp.Or(err, portErr); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrForbidden, err)
 	}
-	d := netpolicy.Destination{Port: uint16(port), Names: []string{strings.ToLower(strings.TrimSuffix(host, "."))}}
-	addrs, err := c.cfg.Proxy.Lookup(ctx, d.Names[0])
+	host, rules.Allow = strings.ToLower(strings.TrimSuffix(host, ".")), netpolicy.List{netpolicy.Internet, address}
+	if err := rules.CheckLookup(host); err != nil && net.ParseIP(host) == nil && host != "localhost" {
+		return nil, fmt.Errorf("%s is %w: %w", address, ErrForbidden, err)
+	}
+	addrs, err := c.cfg.Proxy.Lookup(ctx, host)
 	if err != nil {
 		return nil, err
 	}
 	if len(addrs) == 0 {
 		addrs = []netip.Addr{{}} // the proxy resolves it
 	}
-	err = fmt.Errorf("connect to %s: %w", address, ErrForbidden)
+	d := netpolicy.Destination{Port: uint16(port), Names: []string{host}}
 	for _, d.Addr = range addrs {
 		d.Cluster = c.cfg.ClusterPort != nil && c.cfg.ClusterPort(netip.AddrPortFrom(d.Addr, d.Port))
-		if !d.Public() && !slices.ContainsFunc(c.cfg.Allowed, func(p netip.Prefix) bool { return p.Contains(d.Addr) }) {
+		if refusal := c.check(d, rules); refusal != nil {
+			err = cmp.Or(err, fmt.Errorf("%s is %w: %w", address, ErrForbidden, refusal))
 			continue
 		}
 		attempt, cancel := context.WithTimeout(ctx, max(dialTimeout/time.Duration(len(addrs)), 2*time.Second))
@@ -150,4 +171,14 @@ func (c *Client) Dial(ctx context.Context, _, address string) (net.Conn, error) 
 		}
 	}
 	return nil, err
+}
+
+// check is rules.Check with the node's allowed networks, and without advice for functions.
+func (c *Client) check(d netpolicy.Destination, rules netpolicy.Policy) error {
+	rules.Trusted = rules.Trusted || slices.ContainsFunc(c.cfg.Allowed, func(p netip.Prefix) bool { return p.Contains(d.Addr) })
+	uncapped := netpolicy.Policy{Allow: rules.Allow, Trusted: rules.Trusted, Private: rules.Private}
+	if uncapped.Check(d) != nil {
+		return errors.New("it is not public; have an admin create an endpoint for it, or start the nodes with --allow-outbound")
+	}
+	return rules.Check(d)
 }

@@ -46,6 +46,8 @@ type Setting struct {
 	Validate func(string) error
 	// Keywords are added to the JSON Schema. They describe what Validate accepts.
 	Keywords Schema
+	// FromFile lets a flag take its value from a file, written @FILE. JSON always can.
+	FromFile bool
 	// NoFlag and NoFile keep a setting off the command line or out of covey.yaml.
 	NoFlag, NoFile bool
 }

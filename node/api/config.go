@@ -42,6 +42,8 @@ type Config struct {
 	Operations management.Operations
 	Storage    management.Storage
 	AccessKeys AccessKeys
+	// Notifier is required to create and test endpoints.
+	Notifier management.Notifier
 	// Tokens defaults to the tokens in Control's state.
 	Tokens auth.Tokens
 	// Fresh returns an error if this node may have missed a revocation. Management requests

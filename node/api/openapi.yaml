@@ -1340,6 +1340,101 @@ paths:
         "409": {$ref: "#/components/responses/Conflict"}
         "412": {$ref: "#/components/responses/Precondition"}
         "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/apps/{app}/endpoints:
+    get:
+      operationId: listEndpoints
+      summary: List an app's endpoints
+      tags: [events]
+      parameters:
+        - $ref: "#/components/parameters/App"
+        - $ref: "#/components/parameters/Consistent"
+      responses:
+        "200":
+          description: The endpoints
+          content:
+            application/json:
+              schema: {type: object, required: [items], properties: {items: {type: array, items: {$ref: "#/components/schemas/Endpoint"}}}}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+  /v1/apps/{app}/endpoints/{endpoint}:
+    get:
+      operationId: getEndpoint
+      summary: Describe an endpoint, without its credentials
+      tags: [events]
+      parameters:
+        - $ref: "#/components/parameters/App"
+        - $ref: "#/components/parameters/EndpointName"
+        - $ref: "#/components/parameters/Consistent"
+      responses:
+        "200":
+          description: The endpoint
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Endpoint"}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "404": {$ref: "#/components/responses/NotFound"}
+    put:
+      operationId: putEndpoint
+      summary: Create or replace an endpoint
+      tags: [events]
+      parameters:
+        - $ref: "#/components/parameters/App"
+        - $ref: "#/components/parameters/EndpointName"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/EndpointSpec"}
+      responses:
+        "200":
+          description: The endpoint
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Endpoint"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    delete:
+      operationId: deleteEndpoint
+      summary: Delete an endpoint that no trigger uses
+      tags: [events]
+      parameters:
+        - $ref: "#/components/parameters/App"
+        - $ref: "#/components/parameters/EndpointName"
+      responses:
+        "204":
+          description: Deleted
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/apps/{app}/endpoints/{endpoint}/test:
+    post:
+      operationId: testEndpoint
+      summary: Send one event to an endpoint, without retries
+      tags: [events]
+      parameters:
+        - $ref: "#/components/parameters/App"
+        - $ref: "#/components/parameters/EndpointName"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/EndpointTest"}
+      responses:
+        "200":
+          description: The outcome
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/EndpointTestResult"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthenticated"}
+        "403": {$ref: "#/components/responses/Denied"}
+        "404": {$ref: "#/components/responses/NotFound"}
   /v1/triggers:
     get:
       operationId: listAllTriggers
@@ -2341,6 +2436,12 @@ components:
       required: true
       description: The kind of source.
       schema: {type: string, enum: [queue, topic, bus, stream, bucket, table]}
+    EndpointName:
+      name: endpoint
+      in: path
+      required: true
+      description: The endpoint.
+      schema: {type: string}
     SourceName:
       name: source
       in: path
@@ -3129,16 +3230,59 @@ components:
         created: {type: string, format: date-time}
         updated: {type: string, format: date-time}
         triggers: {type: array, items: {type: string}}
+    EndpointSpec:
+      type: object
+      properties:
+        # Begin generated endpoint settings.
+        url: {"description":"The server's http, https, smtp, smtps or smtp+insecure URL, with USER:PASSWORD@ if it needs them.","type":"string"}
+        header: {"additionalProperties":{"type":"string"},"description":"Header of each request or email.","type":"object"}
+        method: {"description":"HTTP method, if it is not POST (POST, PUT, PATCH).","enum":["POST","PUT","PATCH"],"type":"string"}
+        content_type: {"description":"Media type of the payload.","type":"string"}
+        body: {"description":"Template to send instead of the event's payload.","type":"string"}
+        mail_from: {"description":"Sender of the email.","type":"string"}
+        mail_to: {"description":"Recipients of the email, as addresses or templates.","items":{"type":"string"},"type":"array"}
+        mail_subject: {"description":"Template of the email's subject.","type":"string"}
+        # End generated settings.
+    Endpoint:
+      type: object
+      description: A response never contains url or header.
+      required: [app, name, server, updated]
+      properties:
+        app: {type: string}
+        name: {type: string}
+        server: {type: string, description: The scheme and host of the URL.}
+        header_names: {type: array, items: {type: string}}
+        # Begin generated endpoint settings.
+        url: {"description":"The server's http, https, smtp, smtps or smtp+insecure URL, with USER:PASSWORD@ if it needs them.","type":"string"}
+        header: {"additionalProperties":{"type":"string"},"description":"Header of each request or email.","type":"object"}
+        method: {"description":"HTTP method, if it is not POST (POST, PUT, PATCH).","enum":["POST","PUT","PATCH"],"type":"string"}
+        content_type: {"description":"Media type of the payload.","type":"string"}
+        body: {"description":"Template to send instead of the event's payload.","type":"string"}
+        mail_from: {"description":"Sender of the email.","type":"string"}
+        mail_to: {"description":"Recipients of the email, as addresses or templates.","items":{"type":"string"},"type":"array"}
+        mail_subject: {"description":"Template of the email's subject.","type":"string"}
+        # End generated settings.
+        updated: {type: string, format: date-time}
+    EndpointTest:
+      type: object
+      properties:
+        content_type: {type: string}
+        attributes: {type: object, additionalProperties: {type: string}}
+        data: {type: string, contentEncoding: base64}
+    EndpointTestResult:
+      type: object
+      properties:
+        error: {type: string, description: Absent if the server accepted the event.}
     TriggerSpec:
       type: object
       properties:
         # Begin generated trigger settings.
-        function: {"description":"Function to call: NAME[:QUALIFIER].","type":"string"}
+        function: {"description":"Function to call: NAME[:QUALIFIER], or endpoint/NAME.","type":"string"}
         queue: {"description":"Name of the queue that supplies the events.","type":"string"}
         pattern: {"description":"EventBridge pattern that an event must match.","type":["object","boolean"]}
         batch: {"description":"Maximum number of events per call (default 1; at most 10000).","maximum":10000,"minimum":1,"type":"integer"}
         window_ms: {"description":"How long to wait for a batch to fill (at most 5m).","maximum":300000,"minimum":0,"type":"integer"}
-        format: {"description":"Event format that the function receives (raw, lambda, cloudevents; default raw).","enum":["raw","lambda","cloudevents"],"type":"string"}
+        format: {"description":"Event format that the function receives (raw, lambda, cloudevents, google; default raw).","enum":["raw","lambda","cloudevents","google"],"type":"string"}
         max_concurrency: {"description":"Maximum number of events in progress across the cluster (at most 1000000).","maximum":1000000,"minimum":1,"type":"integer"}
         attempts: {"description":"Number of attempts before an event is dead-lettered (default 3; at most 1000).","maximum":1000,"minimum":1,"type":"integer"}
         min_backoff_ms: {"description":"Minimum delay before a retry (default 10s; at most 24h).","maximum":86400000,"minimum":0,"type":"integer"}
@@ -3167,7 +3311,7 @@ components:
         route: {"description":"Requests to serve: [METHOD ]PATH, or $default for all that match no other route.","type":"string"}
         domains: {"description":"Host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one.","items":{"type":"string"},"type":"array"}
         auth: {"description":"Whether requests need a token, nothing or a signature (private, public, webhook; default private).","enum":["private","public","webhook"],"type":"string"}
-        webhook: {"description":"Signature scheme of the webhook (github, stripe, hmac).","enum":["github","stripe","hmac"],"type":"string"}
+        webhook: {"description":"Signature scheme of the webhook (github, stripe, slack, hmac).","enum":["github","stripe","slack","hmac"],"type":"string"}
         webhook_secret: {"description":"Environment variables of the function that hold the signing keys.","items":{"type":"string"},"type":"array"}
         webhook_header: {"description":"Header that carries an hmac signature.","type":"string"}
         cors: {"description":"Origins that may send cross-origin requests, or * for all.","items":{"type":"string"},"type":"array"}
@@ -3193,12 +3337,12 @@ components:
         app: {type: string}
         name: {type: string}
         # Begin generated trigger settings.
-        function: {"description":"Function to call: NAME[:QUALIFIER].","type":"string"}
+        function: {"description":"Function to call: NAME[:QUALIFIER], or endpoint/NAME.","type":"string"}
         queue: {"description":"Name of the queue that supplies the events.","type":"string"}
         pattern: {"description":"EventBridge pattern that an event must match.","type":["object","boolean"]}
         batch: {"description":"Maximum number of events per call (default 1; at most 10000).","maximum":10000,"minimum":1,"type":"integer"}
         window_ms: {"description":"How long to wait for a batch to fill (at most 5m).","maximum":300000,"minimum":0,"type":"integer"}
-        format: {"description":"Event format that the function receives (raw, lambda, cloudevents; default raw).","enum":["raw","lambda","cloudevents"],"type":"string"}
+        format: {"description":"Event format that the function receives (raw, lambda, cloudevents, google; default raw).","enum":["raw","lambda","cloudevents","google"],"type":"string"}
         max_concurrency: {"description":"Maximum number of events in progress across the cluster (at most 1000000).","maximum":1000000,"minimum":1,"type":"integer"}
         attempts: {"description":"Number of attempts before an event is dead-lettered (default 3; at most 1000).","maximum":1000,"minimum":1,"type":"integer"}
         min_backoff_ms: {"description":"Minimum delay before a retry (default 10s; at most 24h).","maximum":86400000,"minimum":0,"type":"integer"}
@@ -3227,7 +3371,7 @@ components:
         route: {"description":"Requests to serve: [METHOD ]PATH, or $default for all that match no other route.","type":"string"}
         domains: {"description":"Host names to serve routes on, instead of under /app/APP; a function deployed without a route gets a public one.","items":{"type":"string"},"type":"array"}
         auth: {"description":"Whether requests need a token, nothing or a signature (private, public, webhook; default private).","enum":["private","public","webhook"],"type":"string"}
-        webhook: {"description":"Signature scheme of the webhook (github, stripe, hmac).","enum":["github","stripe","hmac"],"type":"string"}
+        webhook: {"description":"Signature scheme of the webhook (github, stripe, slack, hmac).","enum":["github","stripe","slack","hmac"],"type":"string"}
         webhook_secret: {"description":"Environment variables of the function that hold the signing keys.","items":{"type":"string"},"type":"array"}
         webhook_header: {"description":"Header that carries an hmac signature.","type":"string"}
         cors: {"description":"Origins that may send cross-origin requests, or * for all.","items":{"type":"string"},"type":"array"}

@@ -145,6 +145,10 @@ func TestSpecHasTheFieldsOfTheTypes(t *testing.T) {
 	types := []any{
 		wire.Problem{},
 		wire.FunctionError{},
+		wire.Endpoint{},
+		wire.EndpointSpec{},
+		wire.EndpointTest{},
+		wire.EndpointTestResult{},
 		wire.Artifact{},
 		wire.FunctionSpec{},
 		wire.DeployRequest{},

@@ -98,6 +98,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 			Control: cfg.Control, Code: cfg.Code, Storage: cfg.Storage, Operations: cfg.Operations, Events: cfg.Events,
 			MaxCode: cfg.MaxCode, BodyTimeout: cfg.BodyTimeout, Clock: cfg.Clock, Logger: cfg.Logger,
 		},
+		&management.Endpoints{Notifier: cfg.Notifier, Clock: cfg.Clock, Logger: cfg.Logger},
 		&management.Triggers{
 			Control: cfg.Control, Events: cfg.Events, Storage: cfg.Storage, Clock: cfg.Clock, Logger: cfg.Logger,
 		},

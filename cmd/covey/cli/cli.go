@@ -100,6 +100,7 @@ COVEY_ADDR and COVEY_TOKEN select the cluster. On a node, root can omit both.
 	add("functions", invocationCommands{sess}.commands()...)
 	add("functions", functionCommands{sess}.command(), aliasCommands{sess}.command(), aliasCommands{sess}.rollbackCommand(), appCommands{sess}.command())
 	add("functions", domainCommands{sess}.command(), networkCommand(sess))
+	add("events", endpointCommands{sess}.command())
 	add("events", triggerCommands{sess}.commands()...)
 	add("events", sourceCommands{sess}.commands()...)
 	add("events", objectCommands{sess}.command(), itemCommands{sess}.command(), backlogCommands{sess}.dlqCommand(),

@@ -32,7 +32,8 @@ func addSettings(cmd *cobra.Command, settings setting.List) settingFlags {
 		case "map":
 			flags[s.Name].typ = "NAME=VALUE"
 			f.Usage += " (repeatable)"
-		case "json":
+		}
+		if s.FromFile || s.Type() == "json" {
 			f.Usage += " (or @FILE)"
 		}
 		if s.Choices != nil {
@@ -55,12 +56,12 @@ func (f settingFlags) Spell(s setting.Setting) string {
 
 func (f settingFlags) Read(s setting.Setting) error {
 	for _, text := range f[s.Name].texts {
-		if path, ok := strings.CutPrefix(text, "@"); ok && s.Type() == "json" {
+		if path, ok := strings.CutPrefix(text, "@"); ok && (s.FromFile || s.Type() == "json") {
 			raw, err := os.ReadFile(path)
 			if err != nil {
 				return err
 			}
-			text = string(raw)
+			text = strings.TrimRight(string(raw), "\r\n")
 		}
 		if err := s.Set(text); err != nil {
 			return err

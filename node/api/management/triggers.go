@@ -3,7 +3,6 @@ package management
 import (
 	"context"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -61,7 +60,7 @@ func triggerView(t *clusterpb.Trigger, now time.Time) wire.Trigger {
 		App: t.GetApp(), Name: t.GetName(), Revision: t.GetRevision(),
 		Created: time.UnixMilli(t.GetCreatedUnixMs()).UTC(), Updated: time.UnixMilli(t.GetUpdatedUnixMs()).UTC(),
 	}
-	out.Function = strings.TrimSuffix(t.GetFunction()+":"+t.GetQualifier(), ":")
+	out.Function = trigger.Target(t)
 	out.Next = trigger.NextRun(t, now)
 	trigger.Values(t).CopyTo(&out.TriggerSpec)
 	return out

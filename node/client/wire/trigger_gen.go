@@ -7,7 +7,7 @@ import "encoding/json"
 // TriggerSpec holds the settings of a trigger. It must name exactly one event source.
 // A zero field selects the default.
 type TriggerSpec struct {
-	// Function to call: NAME[:QUALIFIER].
+	// Function to call: NAME[:QUALIFIER], or endpoint/NAME.
 	Function string `json:"function,omitempty"`
 	// Name of the queue that supplies the events.
 	Queue string `json:"queue,omitempty"`
@@ -17,7 +17,7 @@ type TriggerSpec struct {
 	Batch uint32 `json:"batch,omitempty"`
 	// How long to wait for a batch to fill (at most 5m).
 	WindowMS uint64 `json:"window_ms,omitempty"`
-	// Event format that the function receives (raw, lambda, cloudevents; default raw).
+	// Event format that the function receives (raw, lambda, cloudevents, google; default raw).
 	Format string `json:"format,omitempty"`
 	// Maximum number of events in progress across the cluster (at most 1000000).
 	MaxConcurrency uint32 `json:"max_concurrency,omitempty"`
@@ -75,7 +75,7 @@ type TriggerSpec struct {
 	Domains []string `json:"domains,omitempty"`
 	// Whether requests need a token, nothing or a signature (private, public, webhook; default private).
 	Auth string `json:"auth,omitempty"`
-	// Signature scheme of the webhook (github, stripe, hmac).
+	// Signature scheme of the webhook (github, stripe, slack, hmac).
 	Webhook string `json:"webhook,omitempty"`
 	// Environment variables of the function that hold the signing keys.
 	WebhookSecret []string `json:"webhook_secret,omitempty"`

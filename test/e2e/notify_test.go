@@ -1,0 +1,100 @@
+package e2e
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/covey-dev/covey/internal/loopback"
+	"github.com/covey-dev/covey/internal/testenv"
+)
+
+// One event reaches a mail server and two HTTP servers, one of which is down at first.
+// In `make soak` it stays down for a minute, and the trigger has the default backoff.
+func TestIntegrationOneEventReachesMailAndHTTP(t *testing.T) {
+	python := testenv.Program(t, "/usr/bin/python3", "-c", "import aiosmtpd")
+	t.Parallel()
+	smtp, chat, erp, maildir := loopback.Address(t), loopback.Address(t), loopback.Address(t), filepath.Join(t.TempDir(), "mail")
+	server := exec.CommandContext(t.Context(), python, "-m", "aiosmtpd", "-n", "-l", smtp, "-c", "aiosmtpd.handlers.Mailbox", maildir)
+	if err := server.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = server.Wait() })
+	awaitChat := serveHook(t, chat)
+
+	c := newCluster(t, 2) // the second node has no key, and asks the first
+	cli := func(args ...string) string { return c.covey(append(args, "--data-dir", c.nodes[0].dir)...) }
+	cli("topic", "create", "paid")
+	for name, flags := range map[string][]string{
+		"chat": {"--url", "http://" + chat + "/hunter2", "--body", `{"text":"Order {{data.order}}"}`},
+		"erp":  {"--url", "http://" + erp, "--header", "Authorization=hunter2"},
+		"mail": {"--url", "smtp://" + smtp, "--mail-from", "shop@example.com", "--mail-to", "{{data.to}}", "--mail-subject", "Order {{data.order}}"},
+	} {
+		cli(append([]string{"endpoint", "create", name}, flags...)...)
+		cli(append([]string{"trigger", "create", name, "endpoint/" + name, "--topic", "paid"}, testenv.Size([]string{"--min-backoff", "500ms", "--max-backoff", "5s"}, nil)...)...)
+	}
+	const event = `{"order":17,"to":"ann@example.com"}`
+	cli("topic", "publish", "paid", "-d", event)
+	outage := time.After(testenv.Size(0, time.Minute))
+
+	awaitChat(`/hunter2  {"text":"Order 17"}`)
+	testenv.Until(t, "the email arrives", func() bool {
+		files, _ := filepath.Glob(filepath.Join(maildir, "new", "*"))
+		return len(files) > 0 && strings.Contains(string(mustRead(t, files[0])), "Subject: Order 17")
+	})
+	testenv.Until(t, "an attempt fails", func() bool {
+		return strings.Contains(cli("events", "backlog", "trigger/erp", "-o", "json"), "connection refused")
+	})
+	<-outage
+	serveHook(t, erp)("/ hunter2 " + event)
+
+	if shown := cli("endpoint", "list", "-o", "json"); strings.Contains(shown, "hunter2") {
+		t.Errorf("the API shows a credential: %s", shown)
+	}
+	if found, _ := exec.Command("grep", "-rl", "hunter2", filepath.Dir(c.nodes[0].dir)).Output(); len(found) > 0 {
+		t.Errorf("a credential is readable in %s", found)
+	}
+
+	deployer := filepath.Join(t.TempDir(), "token")
+	if err := os.WriteFile(deployer, []byte(cli("token", "create", "--scope", "deploy")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cli("endpoint", "create", "probe", "--url", "http://"+chat, "--token-file", deployer)
+	if _, err := covey("endpoint", "test", "probe", "--data-dir", c.nodes[0].dir); !strings.Contains(fmt.Sprint(err), "admin") {
+		t.Errorf("a deployer's endpoint with a private address: %v", err)
+	}
+}
+
+// serveHook starts an HTTP server. The function that it returns waits for a request with
+// the given path, Authorization header and body.
+func serveHook(t *testing.T, address string) func(want string) {
+	l, err := net.Listen("tcp", address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var last atomic.Value
+	server := &httptest.Server{Listener: l, Config: &http.Server{Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		last.Store(fmt.Sprintf("%s %s %s", r.URL, r.Header.Get("Authorization"), body))
+	})}}
+	server.Start()
+	t.Cleanup(server.Close)
+	return func(want string) {
+		t.Helper()
+		testenv.Within(t, 3*time.Minute, "a request arrives", func() error {
+			if got := last.Load(); got != want {
+				return fmt.Errorf("got %v, want %s", got, want)
+			}
+			return nil
+		})
+	}
+}
