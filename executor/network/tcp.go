@@ -23,6 +23,9 @@ const (
 	handshakeTimeout = 10 * time.Second
 	// flushTimeout is how long one side has to read what the other sent before it failed.
 	flushTimeout = 10 * time.Second
+	// maxUnsent bounds the kernel memory in a pipe and in a send queue, for a peer that has
+	// stopped reading.
+	maxUnsent = 256 << 10
 	// acceptBackoff is the pause after the daemon runs out of descriptors.
 	acceptBackoff = 50 * time.Millisecond
 )
@@ -169,6 +172,9 @@ func (l *Link) relay(ctx context.Context, inner, outer *net.TCPConn) {
 // pump copies one direction, and passes on a half-close or a reset. It splices only bytes
 // that have arrived, so an idle connection holds no pipe and the meter is always current.
 func pump(dst, src *net.TCPConn, count func(int64)) {
+	if raw, err := dst.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsent) })
+	}
 	for {
 		n, err := awaitBytes(src)
 		switch {
@@ -192,7 +198,7 @@ func pump(dst, src *net.TCPConn, count func(int64)) {
 func copyBytes(dst, src *net.TCPConn, n int) (int64, error) {
 	var small [1024]byte
 	if n > len(small) {
-		return io.CopyN(dst, src, int64(n))
+		return io.CopyN(dst, src, int64(min(n, maxUnsent)))
 	}
 	// A plain read is cheaper here. It also skips urgent data, at which splice would stop.
 	n, err := src.Read(small[:])

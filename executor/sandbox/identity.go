@@ -34,7 +34,7 @@ func (p *plan) writeIdentity() {
 		"passwd": fmt.Sprintf("root:x:0:0::/:/bin/sh\n%s:x:%d:%d::%s:/bin/sh\nnobody:x:65534:65534::/:/bin/false\n", username, uid, gid, p.dir),
 		"group":  fmt.Sprintf("root:x:0:\n%s:x:%d:\nnogroup:x:65534:\n", username, gid),
 		// The gateway's resolver knows the machine's hosts file and search domains.
-		"hosts":         "127.0.0.1 localhost\n::1 localhost\n127.0.0.1 " + hostname + "\n",
+		"hosts":         "127.0.0.1 localhost\n::1 localhost\n127.0.1.1 " + hostname + "\n",
 		"resolv.conf":   "nameserver " + network.NameServer + "\noptions edns0\n",
 		"nsswitch.conf": "passwd: files\ngroup: files\nhosts: files dns\n",
 		"hostname":      hostname + "\n",

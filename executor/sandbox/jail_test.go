@@ -99,7 +99,14 @@ func TestNoSockets(t *testing.T) {
 func TestIntegrationNetworkNamespaceIsReusedOnlyWhenEmpty(t *testing.T) {
 	t.Parallel()
 	testenv.Root(t)
-	s := newSandbox(t)
+	// No gateway: the kernel frees its sockets with a delay, which would make reuse uncertain.
+	cfg := DefaultConfig()
+	cfg.DataDir = t.TempDir()
+	s, err := New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Close() })
 	inode := func(f *os.File) string {
 		link, err := os.Readlink("/proc/self/fd/" + itoa(f))
 		if err != nil {
