@@ -101,7 +101,8 @@ func (ts *codeCache) acquire(ctx context.Context, digest string) (*codeDir, erro
 	t := ts.all[digest]
 	if t == nil {
 		t = &codeDir{
-			digest: digest, path: filepath.Join(ts.dir, digest), ready: make(chan struct{}),
+			// A colon would split the path in lists such as PYTHONPATH.
+			digest: digest, path: filepath.Join(ts.dir, strings.ReplaceAll(digest, ":", "-")), ready: make(chan struct{}),
 			caches: map[string]string{}, prepared: map[string]chan struct{}{},
 		}
 		ts.all[digest] = t

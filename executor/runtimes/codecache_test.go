@@ -51,6 +51,22 @@ func TestAcquireUnpacksOnce(t *testing.T) {
 	}
 }
 
+func TestCodeDirectoryCanBePartOfASearchPath(t *testing.T) {
+	t.Parallel()
+	ts, err := newCodeCache(t.TempDir(), packed(t, map[string]fs.FS{"sha256:1": hello()["d1"]}), zerolog.Nop())
+	if err != nil {
+		t.Fatal(err)
+	}
+	tree, err := ts.acquire(t.Context(), "sha256:1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ts.release(tree)
+	if parts := filepath.SplitList(tree.path); len(parts) != 1 {
+		t.Errorf("the path splits into %q", parts)
+	}
+}
+
 func TestAcquireDoesNotCacheErrors(t *testing.T) {
 	t.Parallel()
 	dirs := map[string]fs.FS{}
