@@ -377,3 +377,29 @@ func TestCallOverTheBudgetDoesNotStart(t *testing.T) {
 	}
 	testenv.Until(t, "everything is released", func() bool { return b.Used() == 0 })
 }
+
+func TestAnUploadSurvivesARefusalAndCarriesItsTrailer(t *testing.T) {
+	t.Parallel()
+	n := newNetwork()
+	n.start(t, "full", func(context.Context, state.NodeID, *plugins.Call) (*plugins.Result, error) {
+		return nil, executor.ErrQueueFull
+	})
+	n.start(t, "b", func(_ context.Context, _ state.NodeID, c *plugins.Call) (*plugins.Result, error) {
+		body, err := io.ReadAll(c.Upload)
+		return &plugins.Result{Stream: io.NopCloser(bytes.NewReader(body)), Trailer: c.Upload.Trailer}, err
+	})
+	a, call, body := n.start(t, "a", echo), newCall(""), strings.Repeat("abc", bodyWindow)
+	call.Proxied = true
+	call.Upload = &plugins.Upload{Source: strings.NewReader(body), Length: -1, Trailer: plugins.Attributes{{Name: "Sum", Value: "1"}}}
+	reply, err := a.Call(t.Context(), "full", call)
+	if reply.Release(); !errors.Is(err, ErrNotStarted) {
+		t.Fatalf("got %v, want a refusal", err)
+	}
+	if reply, err = a.Call(t.Context(), "b", call); err != nil {
+		t.Fatal(err)
+	}
+	defer reply.Release()
+	if got, err := io.ReadAll(reply.Stream); err != nil || string(got) != body || reply.Trailer.Get("Sum") != "1" {
+		t.Errorf("got %d of %d bytes, trailer %v, error %v", len(got), len(body), reply.Trailer, err)
+	}
+}

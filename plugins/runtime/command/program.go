@@ -23,7 +23,7 @@ type executable struct {
 const maxListed = 30
 
 // find looks for the handler's program in the code. If it is a bare name, find then looks
-// where package managers install programs, and in the directories of searchPath.
+// in the directories of searchPath.
 func find(code, handler, searchPath string) (*executable, error) {
 	words, err := stdio.Words(handler)
 	if err != nil {
@@ -46,7 +46,7 @@ func find(code, handler, searchPath string) (*executable, error) {
 	info, err := os.Stat(path)
 	bare := !strings.Contains(words[0], "/")
 	if bare && (err != nil || info.IsDir()) {
-		for _, dir := range filepath.SplitList("bin:vendor/bin:node_modules/.bin:" + searchPath) {
+		for _, dir := range filepath.SplitList(searchPath) {
 			if !filepath.IsAbs(dir) {
 				dir = filepath.Join(code, dir)
 			}
@@ -57,7 +57,7 @@ func find(code, handler, searchPath string) (*executable, error) {
 	}
 	switch {
 	case err != nil && bare:
-		return nil, covey.Errorf("NoProgram", "%q is neither in the code nor on the node's PATH (%s); %s", words[0], searchPath, listing(code))
+		return nil, covey.Errorf("NoProgram", "%q is neither in the code nor on PATH (%s); package it, or install it on the nodes", words[0], searchPath)
 	case err != nil:
 		return nil, covey.Errorf("NoProgram", "handler %q: %v; %s", handler, err, listing(code))
 	case info.IsDir() || info.Mode()&0o111 == 0:

@@ -47,7 +47,8 @@ func TestFindProgram(t *testing.T) {
 		{name: "not executable", files: one, handler: "README", err: "README is not executable"},
 		{name: "a folder", files: one, handler: "bin", err: "is not executable"},
 		{name: "on the PATH", files: one, handler: "sh -c exit", want: []string{"/bin/sh", "-c", "exit"}},
-		{name: "missing", files: one, handler: "no-such-tool", err: "the code has: README, bin/tool"},
+		{name: "not on the PATH", files: one, handler: "no-such-tool", err: "nor on PATH (/nowhere:/bin)"},
+		{name: "missing", files: one, handler: "./tool", err: "the code has: README, bin/tool"},
 		{name: "outside", files: one, handler: "../tool", err: "outside the code"},
 		{name: "quote", files: one, handler: "'tool", err: "unterminated quote"},
 	} {

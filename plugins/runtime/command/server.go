@@ -73,6 +73,11 @@ func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHan
 			setup.Env = append(setup.Env, frame.Attribute{Name: name, Value: value})
 		}
 	}
+	for i, v := range setup.Env {
+		if v.Name == "PATH" { // start scripts also need the programs that package managers install
+			setup.Env[i].Value = fmt.Sprintf("%[1]s/bin:%[1]s/vendor/bin:%[1]s/node_modules/.bin:%s", setup.Code, v.Value)
+		}
+	}
 	command := regexp.MustCompile(`\$(PORT\b|\{PORT(:?-\d+)?\})`).ReplaceAllLiteralString(setup.Handler, port)
 	if s.program, err = find(setup.Code, command, setup.Env.Get("PATH")); err != nil {
 		return nil, err

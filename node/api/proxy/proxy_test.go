@@ -1,0 +1,63 @@
+package proxy
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/covey-dev/covey/internal/testenv"
+	"github.com/covey-dev/covey/node/api/rest"
+	"github.com/covey-dev/covey/plugins"
+)
+
+// post sends a body of unknown length through the proxy to an app that echoes it.
+func post(t *testing.T, http2 bool, timeout time.Duration, body io.Reader) (status int, text string) {
+	t.Helper()
+	echo := func(_ context.Context, call *plugins.Call) (*plugins.Result, error) {
+		body, err := io.ReadAll(call.Upload)
+		result := &plugins.Result{Body: body}
+		result.Status = http.StatusOK
+		return result, err
+	}
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		x := Exchange{
+			Request: NewRequest(r, "/", nil), Call: new(plugins.Call), Invoke: echo, Bodies: &rest.Bodies{Timeout: timeout},
+			Describe: func(http.Header, *plugins.Result) {}, CheckSize: func(int) error { return nil },
+		}
+		if _, err := x.Serve(w); err != nil {
+			w.WriteHeader(rest.FailureOf(err).Status)
+		}
+	}))
+	server.EnableHTTP2 = http2
+	server.StartTLS()
+	defer server.Close()
+	resp, err := server.Client().Post(server.URL, "", body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	got, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return resp.StatusCode, string(got)
+}
+
+func TestUploadsArriveUnlessTheyStall(t *testing.T) {
+	t.Parallel()
+	for _, http2 := range []bool{false, true} {
+		body := strings.Repeat("abc", 100_000)
+		if status, got := post(t, http2, testenv.Timeout, io.MultiReader(strings.NewReader(body))); got != body {
+			t.Errorf("HTTP/2 %v: status %d with %d of %d bytes", http2, status, len(got), len(body))
+		}
+		stalled, _ := io.Pipe()
+		if status, _ := post(t, http2, 10*time.Millisecond, stalled); status != http.StatusRequestTimeout {
+			t.Errorf("HTTP/2 %v: a stalled upload got status %d, want 408", http2, status)
+		}
+		_ = stalled.Close()
+	}
+}
