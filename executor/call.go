@@ -30,6 +30,8 @@ type slot struct {
 	payload   int64         // in bytes
 	// functionLimiter, if not nil, is released along with the slot.
 	functionLimiter *functionLimiter
+	// overdue drops the call's demand; see addDemandLocked.
+	overdue *time.Timer
 	// cpuDemand is the call's estimated demand, and cpu the time that it reported
 	// using.
 	cpuDemand int64
@@ -135,8 +137,8 @@ func (s *slot) markLongLived() {
 	p := s.in.p
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.e.cpuDemand.addCall(-s.cpuDemand)
-	s.cpuDemand, s.longLived = 0, true
+	s.dropDemandLocked()
+	s.longLived = true
 	if s.in.longLived++; s.in.yielding {
 		s.in.stopSoon("another function needs its memory")
 	}

@@ -116,8 +116,7 @@ func (p *pool) takeLocked(in *instance, payload int64) (s *slot) {
 	in.busy++
 	in.calls++
 	in.footprint.overlap = max(in.footprint.overlap, in.busy)
-	s.cpuDemand = p.cpuFraction.millis()
-	p.e.cpuDemand.addCall(s.cpuDemand)
+	s.addDemandLocked()
 	p.inFlight.Add(1)
 	if !p.arrivalStats.idleSince.IsZero() {
 		p.arrivalStats.began()
@@ -256,7 +255,7 @@ func (p *pool) release(s *slot, now time.Time, took time.Duration) {
 	in.spare = append(in.spare, s)
 	measure := took > 0 && in.spec.Concurrency == 0 && in.state == StateReady && in.footprint.due(now)
 	p.cpuFraction.observe(cpu, took, p.e.cpuDemand.loadFactor())
-	p.e.cpuDemand.addCall(-s.cpuDemand)
+	s.dropDemandLocked()
 	in.lastUsed = now
 	in.clock = p.e.memory.clock()
 	if p.inFlight.Add(-1) == 0 {

@@ -205,13 +205,6 @@ const milliCPU = 1000
 // cannot move.
 type cpuDemand struct{ calls, starts atomic.Int64 }
 
-// addCall adds a call's demand. A negative value removes it.
-func (w *cpuDemand) addCall(thousandths int64) {
-	if thousandths != 0 {
-		w.calls.Add(thousandths)
-	}
-}
-
 // loadFactor returns the demand of running calls divided by the number of CPUs.
 func (w *cpuDemand) loadFactor() float64 {
 	return float64(w.calls.Load()) / float64(milliCPU*runtime.NumCPU())
@@ -220,6 +213,36 @@ func (w *cpuDemand) loadFactor() float64 {
 // cpus returns the total demand, rounded to whole CPUs.
 func (w *cpuDemand) cpus() int {
 	return int((w.calls.Load() + w.starts.Load() + milliCPU/2) / milliCPU)
+}
+
+// addDemandLocked counts a call for its version's usual CPU demand, until it has taken far
+// longer than usual. It is then probably waiting, for a database or in a long poll, and
+// must not make the node look busy to other functions.
+func (s *slot) addDemandLocked() {
+	p := s.in.p
+	if s.cpuDemand = p.cpuFraction.millis(); s.cpuDemand == 0 {
+		return
+	}
+	p.e.cpuDemand.calls.Add(s.cpuDemand)
+	limit := max(time.Second, 8*p.meanRun)
+	if s.overdue != nil {
+		s.overdue.Reset(limit)
+		return
+	}
+	s.overdue = time.AfterFunc(limit, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		s.dropDemandLocked()
+	})
+}
+
+// dropDemandLocked undoes addDemandLocked. It is idempotent.
+func (s *slot) dropDemandLocked() {
+	if s.cpuDemand != 0 {
+		s.overdue.Stop()
+		s.in.p.e.cpuDemand.calls.Add(-s.cpuDemand)
+		s.cpuDemand = 0
+	}
 }
 
 // cpuFraction is a moving average of the CPU utilisation of a version's calls, in

@@ -53,6 +53,11 @@ func TestBusyCountsAllVersionsAndIsZeroAgain(t *testing.T) {
 		if got, want := r.cpuDemand.loadFactor(), 3/float64(runtime.NumCPU()); got != want {
 			t.Errorf("crowd is %v, want %v", got, want)
 		}
+		time.Sleep(1100 * time.Millisecond)
+		calls = append(calls, r.start(t.Context(), spec, "late"))
+		if got := r.Load(other.Key).Busy; got != 1 {
+			t.Errorf("%d processors are wanted, but only one call is not overdue", got)
+		}
 		close(b.open)
 		for _, c := range calls {
 			if err := <-c; err != nil {
