@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -202,10 +203,18 @@ func TestIntegrationHandshakeAndPing(t *testing.T) {
 // response.
 func TestIntegrationDrainFinishesCalls(t *testing.T) {
 	t.Parallel()
-	i := start(t, js(`exports.handler = ({ n }) => new Promise((r) => setTimeout(r, 30, Buffer.alloc(n)));`))
-	if _, _, err := i.invoke(t, plugins.Call{Body: []byte(`{"n":1}`)}); err != nil {
-		t.Fatal(err)
-	}
+	// Each call waits in a host call until the drain has been sent.
+	var begun atomic.Int32
+	drained := make(chan struct{})
+	i := prewarm(t, plugins.ConnConfig{Host: func(ctx context.Context, _ *plugins.HostCall) (*plugins.HostReply, error) {
+		begun.Add(1)
+		select {
+		case <-drained:
+		case <-ctx.Done():
+		}
+		return &plugins.HostReply{Body: []byte("{}")}, nil
+	}})
+	i.load(t, plugins.Setup{Code: writeDir(t, js(`exports.handler = ({ n }, context) => context.invoke('wait', {}).then(() => Buffer.alloc(n));`))})
 	var wg sync.WaitGroup
 	for _, n := range []int{1, 6 << 20} {
 		wg.Go(func() {
@@ -215,15 +224,11 @@ func TestIntegrationDrainFinishesCalls(t *testing.T) {
 			}
 		})
 	}
-	testenv.Poll(t, func() error {
-		if i.conn.InFlight() < 2 {
-			return errors.New("the calls have not begun")
-		}
-		return nil
-	})
+	testenv.Until(t, "both calls have begun", func() bool { return begun.Load() == 2 })
 	if err := i.conn.Drain(); err != nil {
 		t.Fatal(err)
 	}
+	close(drained)
 	wg.Wait()
 	if status := i.wait(t); status != 0 {
 		t.Errorf("exit status %d", status)
