@@ -129,7 +129,7 @@ func (o operations) Status(ctx context.Context) wire.Status {
 	_, err := n.cluster.Consistent(ctx)
 	asking.Wait()
 	s.Quorum = err == nil
-	s.Warnings = slices.Concat(problems, quorumWarnings(s.Groups), networkWarnings(view), n.warnings(&s), n.domains.certificates.Warnings())
+	s.Warnings = slices.Concat(problems, quorumWarnings(s.Groups), networkWarnings(view), n.warnings(&s), n.domains.certificates.Warnings(n.domains.acme != nil))
 	return s
 }
 

@@ -94,6 +94,7 @@ func (d txn) putDomain(op *clusterpb.PutDomain, res *clusterpb.Result) *clusterp
 		if refusal := d.checkNewDomain(name); refusal != nil {
 			return refusal
 		}
+		domain.OrderUnixMs = d.timeMs
 	}
 	domain.Revision, res.Revision = uint64(d.index), uint64(d.index)
 	d.setDomain(domain)

@@ -2,6 +2,8 @@ package api
 
 import (
 	"bufio"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"io"
 	"net"
@@ -122,7 +124,14 @@ func TestDomainBelongsToOneApp(t *testing.T) {
 func TestDomainCannotHideTheAPI(t *testing.T) {
 	t.Parallel()
 	n := newFakeNode(t)
-	s := newServer(t, n)
+	s := newServer(t, n, func(c *Config) {
+		c.TLS = &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+			return &tls.Certificate{Leaf: &x509.Certificate{DNSNames: []string{"balancer.example"}}}, nil
+		}}
+	})
+	refused(t, do(s, "PUT", "/v1/apps/default/triggers/t", n.admin, siteRoute("balancer.example")), http.StatusConflict, wire.CodeConflict)
+	into[wire.Domain](t, do(s, "PUT", "/v1/domains/balancer.example", n.admin, `{"app":"default"}`), http.StatusOK)
+	into[wire.Trigger](t, do(s, "PUT", "/v1/apps/default/triggers/t", n.admin, siteRoute("balancer.example")), http.StatusOK)
 	for _, name := range []string{
 		"api.example", "API.example", "api.example.", "api.example:80", "*.example", "localhost", "node-1",
 		"127.0.0.1", "127.1", "0x7f.0x1", "2130706433", "[::1]", "::ffff:127.0.0.1", "bücher.example",

@@ -90,9 +90,10 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 		Files: cfg.Files, Proxies: cfg.Proxies, Logger: cfg.Logger,
 	}
 	s.port.ServeDomain = calls.ServeDomain
+	domains := &management.Domains{Control: cfg.Control, Certificates: cfg.Certificates, TLS: cfg.TLS, ACME: cfg.ACME, Clock: cfg.Clock, Logger: cfg.Logger}
 	for _, subject := range []interface{ Routes() []rest.Route }{
 		calls,
-		&management.Domains{Control: cfg.Control, Certificates: cfg.Certificates, ACME: cfg.ACME, Clock: cfg.Clock, Logger: cfg.Logger},
+		domains,
 		&management.Apps{Control: cfg.Control, Storage: cfg.Storage, Logger: cfg.Logger},
 		&management.Functions{
 			Control: cfg.Control, Code: cfg.Code, Storage: cfg.Storage, Operations: cfg.Operations, Events: cfg.Events,
@@ -100,7 +101,7 @@ func (s *Server) routes(metrics *invocation.Metrics) []rest.Route {
 		},
 		&management.Endpoints{Notifier: cfg.Notifier, Clock: cfg.Clock, Logger: cfg.Logger},
 		&management.Triggers{
-			Control: cfg.Control, Events: cfg.Events, Storage: cfg.Storage, Clock: cfg.Clock, Logger: cfg.Logger,
+			Control: cfg.Control, Events: cfg.Events, Storage: cfg.Storage, Domains: domains, Clock: cfg.Clock, Logger: cfg.Logger,
 		},
 		&management.Cluster{
 			Control: cfg.Control, Operations: cfg.Operations, Logger: cfg.Logger,

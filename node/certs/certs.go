@@ -155,36 +155,40 @@ func (s *Store) refresh(ctx context.Context, view *state.View, keys map[string][
 const (
 	// importWarning is how long before its expiry an imported certificate is reported.
 	importWarning = 14 * 24 * time.Hour
-	// overdue is how long a renewal may wait for the leader before it is reported.
-	overdue = time.Hour
+	// overdue is how long an order may wait for the leader before it is reported.
+	overdue = 10 * time.Minute
 )
 
 // Problem describes what an operator must fix about a domain's certificate, or returns "".
-func Problem(d *clusterpb.Domain, now time.Time) string {
+// acme says whether this node was started with a CA.
+func Problem(d *clusterpb.Domain, now time.Time, acme bool) string {
 	expires, verb := time.UnixMilli(d.GetCertificate().GetExpiresUnixMs()).UTC(), "expires"
 	if expires.Before(now) {
 		verb = "expired"
 	}
 	expiry := "the certificate " + verb + " at " + expires.Format(time.RFC3339)
+	late := !d.GetManual() && now.Sub(time.UnixMilli(d.GetOrderUnixMs())) > overdue
 	switch {
 	case d.GetFailures() > 0:
 		return fmt.Sprintf("cannot get a certificate: %s; fix the cause and run `covey domain renew %s`", d.GetLastError(), d.GetName())
 	case d.GetCertificate() == nil && d.GetManual():
 		return "backups do not include certificates; run `covey domain import` again"
+	case d.GetCertificate() == nil && late && acme:
+		return "the leader has not ordered a certificate yet; check that every node has --acme"
 	case d.GetCertificate() == nil:
 	case d.GetManual() && expires.Sub(now) < importWarning:
 		return expiry + "; replace it with `covey domain import`"
-	case !d.GetManual() && now.Sub(time.UnixMilli(d.GetOrderUnixMs())) > overdue:
-		return expiry + " and its renewal is overdue; start every node with --acme"
+	case late:
+		return expiry + " and its renewal is overdue; check that every node has --acme"
 	}
 	return ""
 }
 
 // Warnings returns the first few problems, for `covey status`.
-func (s *Store) Warnings() (all []string) {
+func (s *Store) Warnings(acme bool) (all []string) {
 	const limit = 5
 	for d := range s.Cluster.View().Domains() {
-		switch problem := Problem(d, s.Clock.Now()); {
+		switch problem := Problem(d, s.Clock.Now(), acme); {
 		case problem == "":
 		case len(all) == limit:
 			return append(all, "more domains have problems; see `covey domain list`")

@@ -187,7 +187,7 @@ func (d *triggerPlan) apply(ctx context.Context, sess *session, c *client.Client
 		}
 	}
 	if done > 0 {
-		sess.say("%s/%s: applied the triggers in %s", d.app, d.function, manifest.FileName)
+		sess.say("%s/%s: applied the triggers", d.app, d.function)
 	}
 	return nil
 }

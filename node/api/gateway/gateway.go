@@ -44,13 +44,15 @@ func (p *Port) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if p.API.Drain.Announced() || len(r.TransferEncoding) > 0 { // see rest.Router.ServeHTTP
 		w.Header().Set("Connection", "close")
 	}
+	// A client that forges this header only forgoes its own redirect.
+	secure := r.TLS != nil || rest.Header(r, "X-Forwarded-Proto") == "https"
 	switch {
 	case p.ACME.ServeChallenge(w, r): // even if this node has yet to learn of the domain
 	case d == nil:
 		// Unlike 404, this status makes a browser retry on a connection of its own.
 		err := rest.Error(http.StatusMisdirectedRequest, wire.CodeNotFound, "no app has this domain")
 		rest.FailureOf(err).Write(w, rest.RequestID(r))
-	case r.TLS == nil && p.HTTPS != nil && d.GetCertificate() != nil && strings.HasPrefix(r.URL.Path, "/"):
+	case !secure && p.HTTPS != nil && d.GetCertificate() != nil && strings.HasPrefix(r.URL.Path, "/"):
 		host := d.GetName()
 		// A client that used the default port may have come through port forwarding.
 		if _, port, _ := strings.Cut(r.Host, ":"); port != "" && port != "80" {

@@ -1,8 +1,11 @@
 package management
 
 import (
+	"crypto/tls"
 	"errors"
+	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -25,6 +28,7 @@ import (
 type Domains struct {
 	Control      rest.Control
 	Certificates *certs.Store
+	TLS          *tls.Config
 	ACME         *certs.ACME
 	Clock        clock.Clock
 	Logger       zerolog.Logger
@@ -44,7 +48,7 @@ func (s *Domains) Routes() []rest.Route {
 
 func (s *Domains) view(view *state.View, d *clusterpb.Domain) wire.Domain {
 	out := wire.Domain{
-		Name: d.GetName(), App: d.GetApp(), Routes: view.DomainRoutes(d), Certificate: "none", Problem: certs.Problem(d, s.Clock.Now()),
+		Name: d.GetName(), App: d.GetApp(), Routes: view.DomainRoutes(d), Certificate: "none", Problem: certs.Problem(d, s.Clock.Now(), s.ACME != nil),
 	}
 	c := d.GetCertificate()
 	switch {
@@ -58,7 +62,7 @@ func (s *Domains) view(view *state.View, d *clusterpb.Domain) wire.Domain {
 	if c != nil {
 		out.Issuer, out.Expires = c.GetIssuer(), time.UnixMilli(c.GetExpiresUnixMs()).UTC()
 	}
-	if at := d.GetOrderUnixMs(); at != 0 {
+	if at := d.GetOrderUnixMs(); at != 0 && s.ACME != nil {
 		out.NextOrder = time.UnixMilli(at).UTC()
 	}
 	return out
@@ -85,7 +89,7 @@ func (s *Domains) create(c *rest.Request) error {
 	if err := c.Decode(&in); err != nil {
 		return err
 	}
-	if err := assignDomain(c, s.Logger, c.R.PathValue("domain"), in.App); err != nil {
+	if err := s.assign(c, c.R.PathValue("domain"), in.App); err != nil {
 		return err
 	}
 	view, d, err := s.find(c)
@@ -95,9 +99,44 @@ func (s *Domains) create(c *rest.Request) error {
 	return c.Reply(http.StatusOK, s.view(view, d))
 }
 
-// assignDomain gives a domain to an app, unless it has it already. The caller must be a
+// assignFor assigns the domains of a route if the caller is a cluster admin. The admin may
+// be deploying another person's covey.yaml, so a name in the API's certificate needs an
+// explicit request.
+func (s *Domains) assignFor(c *rest.Request, t *clusterpb.Trigger) error {
+	names := t.GetRoute().GetDomains()
+	if len(names) == 0 || c.Caller.Allows(auth.Admin, auth.Cluster) != nil {
+		return nil
+	}
+	view, err := s.Control.Consistent(c.R.Context())
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if view.Domain(name).GetApp() == t.GetApp() {
+			continue
+		}
+		if s.inAPICertificate(name) {
+			return rest.Error(http.StatusConflict, wire.CodeConflict, fmt.Sprintf(
+				"%s is a name in the API's certificate; if no client of the API uses it, run `covey domain create %[1]s --app %s`", name, t.GetApp()))
+		}
+		if err := s.assign(c, name, t.GetApp()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Domains) inAPICertificate(name string) bool {
+	if s.TLS == nil || s.TLS.GetCertificate == nil {
+		return false
+	}
+	cert, err := s.TLS.GetCertificate(&tls.ClientHelloInfo{})
+	return err == nil && slices.ContainsFunc(cert.Leaf.DNSNames, func(n string) bool { return state.HostName(n) == name })
+}
+
+// assign gives a domain to an app, unless it has it already. The caller must be a
 // cluster admin.
-func assignDomain(c *rest.Request, log zerolog.Logger, name, app string) error {
+func (s *Domains) assign(c *rest.Request, name, app string) error {
 	if err := state.CheckDomainName(name); err != nil {
 		return rest.BadRequest(err.Error())
 	}
@@ -112,7 +151,7 @@ func assignDomain(c *rest.Request, log zerolog.Logger, name, app string) error {
 		return nil
 	}
 	if err == nil {
-		log.Info().Str("domain", name).Str("app", app).Str("by", string(c.Caller.ID)).Msg("domain assigned")
+		s.Logger.Info().Str("domain", name).Str("app", app).Str("by", string(c.Caller.ID)).Msg("domain assigned")
 	}
 	return err
 }

@@ -30,6 +30,7 @@ type Triggers struct {
 	Control rest.Control
 	Events  Broker
 	Storage Storage
+	Domains *Domains
 	Clock   clock.Clock
 	Logger  zerolog.Logger
 }
@@ -135,12 +136,8 @@ func (s *Triggers) saveTrigger(c *rest.Request, t *clusterpb.Trigger, expected u
 	if err := trigger.CheckAgainst(view, t); err != nil {
 		return rest.Error(http.StatusConflict, wire.CodeConflict, err.Error())
 	}
-	if c.Caller.Allows(auth.Admin, auth.Cluster) == nil {
-		for _, domain := range t.GetRoute().GetDomains() {
-			if err := assignDomain(c, s.Logger, domain, t.GetApp()); err != nil {
-				return err
-			}
-		}
+	if err := s.Domains.assignFor(c, t); err != nil {
+		return err
 	}
 	result, err := c.Propose(&clusterpb.Command{Op: &clusterpb.Command_PutTrigger{PutTrigger: &clusterpb.PutTrigger{
 		Trigger: t, ExpectedRevision: expected,
