@@ -14,6 +14,7 @@ func TestIntegrationWorkersModule(t *testing.T) {
 	i.load(t, plugins.Setup{Env: plugins.Attributes{{Name: "NAME", Value: "quail"}}, Code: writeDir(t, map[string]string{"index.mjs": `
 		import { gzipSync } from 'node:zlib';
 		export default {
+			__proto__: new Proxy({}, { get: () => () => 'not the handler' }), // as in itty-router
 			greeting: 'hello',
 			async fetch(request, env, ctx) {
 				switch (new URL(request.url).pathname) {

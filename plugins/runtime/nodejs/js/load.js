@@ -30,13 +30,14 @@ async function loadHandler(code, handler) {
 	const { file, keys } = find(code, name);
 	process.argv[1] = file;
 	const exports = isModule(file, code) ? await importModule(file, code) : require(file);
-	const value = keys.reduce((v, key) => v?.[key], exports) ??
-		keys.reduce((v, key) => v?.[key], exports?.default);
-	if (typeof value !== 'function' || value === exports?.default?.fetch) {
-		const worker = [value, exports?.default].find((v) => typeof v?.fetch === 'function');
-		if (worker !== undefined) {
-			return require('./worker.js').handlerFor(worker);
-		}
+	const named = keys.reduce((v, key) => v?.[key], exports);
+	// A Workers module may be a proxy on which every name is a function, so test for it first.
+	const worker = named ?? exports?.default;
+	if (typeof named !== 'function' && typeof worker?.fetch === 'function' && (keys[0] === 'fetch' || !Object.hasOwn(worker, keys[0]))) {
+		return require('./worker.js').handlerFor(worker);
+	}
+	const value = named ?? keys.reduce((v, key) => v?.[key], exports?.default);
+	if (typeof value !== 'function') {
 		const names = Object.keys(exports ?? {}).join(', ') || 'nothing';
 		throw new CoveyError('HandlerNotFound', `${path.basename(file)} exports no function "${keys.join('.')}"; it exports ${names}`);
 	}
