@@ -26,7 +26,7 @@ func (n *Node) openCertificates(context.Context) (err error) {
 	}
 	// A leader without either port cannot tell which one the other nodes have.
 	d.acme, err = certs.NewACME(d.certificates, certs.ACMEConfig{
-		Directory: n.cfg.ACME, Email: n.cfg.ACMEEmail, RootsFile: n.cfg.ACMERoots,
+		Directory: n.cfg.ACME, Email: n.cfg.ACMEEmail, RootsFile: n.cfg.ACMERoots, Proxy: n.cfg.EgressProxy,
 		HTTP: d.http != nil || d.https == nil, TLS: d.https != nil || d.http == nil, Bound: n.listener.Addr().(*net.TCPAddr),
 	})
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"io/fs"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"strings"
 	"time"
@@ -48,6 +49,8 @@ type ACMEConfig struct {
 	// RootsFile holds the PEM certificates that verify Directory. The default is the
 	// machine's.
 	RootsFile string
+	// Proxy is the URL of an HTTP proxy. A private CA, which has a RootsFile, bypasses it.
+	Proxy string
 	// HTTP and TLS enable the HTTP-01 and TLS-ALPN-01 challenges.
 	HTTP, TLS bool
 	// Bound is any address that this node listens on. certmagic starts its own server for
@@ -88,6 +91,8 @@ func NewACME(store *Store, cfg ACMEConfig) (*ACME, error) {
 		if template.TrustedRoots = x509.NewCertPool(); !template.TrustedRoots.AppendCertsFromPEM(roots) {
 			return nil, fmt.Errorf("--acme-roots %s contains no PEM certificate", cfg.RootsFile)
 		}
+	} else if cfg.Proxy != "" {
+		template.HTTPProxy = func(*http.Request) (*url.URL, error) { return url.Parse(cfg.Proxy) }
 	}
 	a := &ACME{store: store}
 	a.cache = certmagic.NewCache(certmagic.CacheOptions{

@@ -1,12 +1,17 @@
 package certs
 
 import (
+	"context"
 	"errors"
+	"net"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/covey-dev/covey/cluster/clusterpb"
+	"github.com/covey-dev/covey/cluster/state"
 )
 
 const day = 24 * time.Hour
@@ -40,3 +45,21 @@ func TestLeaderWithoutACMEIsReported(t *testing.T) {
 		}
 	}
 }
+
+func TestOrdersUseTheProxy(t *testing.T) {
+	t.Parallel()
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusTeapot) }))
+	defer proxy.Close()
+	a, err := NewACME(&Store{Cluster: emptyCluster{}}, ACMEConfig{Directory: "https://127.0.0.1:1/dir", Proxy: proxy.URL, Bound: &net.TCPAddr{}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer a.Close()
+	if _, err := a.order(t.Context(), "shop.example"); err == nil || !strings.Contains(err.Error(), "teapot") {
+		t.Errorf("got %v, want the proxy's refusal", err)
+	}
+}
+
+type emptyCluster struct{ Cluster }
+
+func (emptyCluster) Consistent(context.Context) (*state.View, error) { return state.New().View(), nil }
