@@ -1,0 +1,3 @@
+runtime: http
+command: node server.js
+domains: [express.example.com]

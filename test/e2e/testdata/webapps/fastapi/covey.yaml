@@ -1,0 +1,3 @@
+runtime: http
+command: uvicorn main:app --port $PORT
+domains: [fastapi.example.com]

@@ -1,0 +1,3 @@
+domains: [hono.example.com]
+env:
+  TOKEN: quail
