@@ -52,7 +52,7 @@ type Link struct {
 	cancel    context.CancelFunc
 	work      sync.WaitGroup
 	queries   errgroup.Group
-	accepting sync.Once
+	accepting chan struct{} // holds a value while a goroutine uses the listener
 
 	mu         sync.Mutex
 	flows      map[*flow]struct{}
@@ -77,8 +77,8 @@ func (g *Gateway) Connect(fds []int) (*Link, error) {
 	_ = unix.Close(fds[routeSocket])
 	l := &Link{
 		gateway: g, packets: os.NewFile(uintptr(fds[filterSocket]), "packets"), raw: fds[rawSockets:],
-		refusals: rate.NewLimiter(refusalRate, refusalRate),
-		flows:    map[*flow]struct{}{}, handshakes: map[endpoints]chan *net.TCPConn{}, datagrams: map[endpoints]*udpFlow{},
+		refusals: rate.NewLimiter(refusalRate, refusalRate), accepting: make(chan struct{}, 1),
+		flows: map[*flow]struct{}{}, handshakes: map[endpoints]chan *net.TCPConn{}, datagrams: map[endpoints]*udpFlow{},
 	}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.queries.SetLimit(maxQueries)

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/covey-dev/covey/internal/egress"
@@ -167,10 +168,22 @@ func testLimit(t *testing.T, _ *testnet.Net) {
 	in.gateway.mu.Lock()
 	in.gateway.free = maxNodeFlows // whatever the descriptor limit
 	in.gateway.mu.Unlock()
-	var last net.Conn
-	for range maxFlows {
-		last = in.reaches(public, "hi")
+	// A function that gave up on one connection must not hold up its others.
+	abandoned := endpoints{netip.MustParseAddrPort(public), netip.MustParseAddrPort(ownAddress4 + ":9")}.reply(unix.IPPROTO_TCP, tcpHeader)
+	in.work.Go(func() { in.handshake(in.ctx, abandoned, make(chan *net.TCPConn, 1)) })
+	last := in.reaches(public, "hi")
+	var dials errgroup.Group
+	dials.SetLimit(16)
+	for range maxFlows - 1 {
+		dials.Go(func() error {
+			conn, err := in.dial("tcp", public)
+			if err == nil {
+				_, err = conn.Read(make([]byte, 2))
+			}
+			return err
+		})
 	}
+	check(dials.Wait())
 	in.refused(public, "512 connections")
 	check(last.Close())
 	testenv.Until(t, "a connection is released", func() bool { return in.open() < maxFlows })

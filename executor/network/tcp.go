@@ -23,11 +23,11 @@ const (
 	handshakeTimeout = 10 * time.Second
 	// flushTimeout is how long one side has to read what the other sent before it failed.
 	flushTimeout = 10 * time.Second
-	// maxUnsent bounds the kernel memory in a pipe and in a send queue, for a peer that has
-	// stopped reading.
-	maxUnsent = 256 << 10
 	// acceptBackoff is the pause after the daemon runs out of descriptors.
 	acceptBackoff = 50 * time.Millisecond
+	// maxUnsent bounds the kernel memory in a pipe and in a send queue, for a peer that has
+	// stopped reading. A quarter of it costs a fifth of the throughput.
+	maxUnsent = 1 << 20
 )
 
 // handleSYN starts to serve a connection that the function is opening.
@@ -47,7 +47,6 @@ func (l *Link) handleSYN(syn packet) {
 	l.mu.Lock()
 	l.handshakes[syn.endpoints] = accepted
 	l.mu.Unlock()
-	l.accepting.Do(func() { l.work.Go(l.accept) })
 	l.work.Go(func() {
 		defer l.release(f)
 		l.serveTCP(f, syn, accepted)
@@ -87,14 +86,24 @@ func (l *Link) dial(f *flow) (*net.TCPConn, error) {
 	return conn, err
 }
 
-// handshake lets the function's connect succeed, and returns the node's end or nil.
+// handshake lets the function's connect succeed, and returns the node's end or nil. The
+// connection is usually ready when send returns, so the waiting goroutines take turns at
+// the listener. A goroutine for that alone would add a wake-up to every connect.
 func (l *Link) handshake(ctx context.Context, syn packet, accepted chan *net.TCPConn) *net.TCPConn {
 	l.send(syn)
-	select {
-	case conn := <-accepted:
-		return conn
-	case <-time.After(handshakeTimeout):
-	case <-ctx.Done():
+	deadline := time.Now().Add(handshakeTimeout)
+	for err := error(nil); err == nil; {
+		select {
+		case conn := <-accepted:
+			return conn
+		case l.accepting <- struct{}{}:
+			if len(accepted) == 0 {
+				err = l.accept(deadline)
+			}
+			<-l.accepting
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
 	}
 	l.abandon(syn.endpoints, accepted)
 	return nil
@@ -112,35 +121,32 @@ func (l *Link) abandon(e endpoints, accepted chan *net.TCPConn) {
 	}
 }
 
-// accept passes connections to the goroutines that wait for them, until Close.
-func (l *Link) accept() {
+// accept passes the next connection to the goroutine that waits for it.
+func (l *Link) accept(deadline time.Time) error {
+	_ = l.listener.SetDeadline(deadline) // fails only after Close
+	conn, err := l.listener.AcceptTCP()
+	if errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) {
+		<-time.After(acceptBackoff) // the function is already connected, so keep trying
+		return nil
+	} else if err != nil {
+		return err
+	}
 	address := func(a net.Addr) netip.AddrPort {
 		tcp, _ := a.(*net.TCPAddr)
 		return netip.AddrPortFrom(tcp.AddrPort().Addr().Unmap(), tcp.AddrPort().Port())
 	}
-	for {
-		conn, err := l.listener.AcceptTCP()
-		if err != nil {
-			select {
-			case <-l.ctx.Done():
-				return
-			case <-time.After(acceptBackoff):
-				continue
-			}
-		}
-		e := endpoints{address(conn.RemoteAddr()), address(conn.LocalAddr())}
-		l.mu.Lock()
-		accepted, expected := l.handshakes[e]
-		if expected {
-			delete(l.handshakes, e)
-			accepted <- conn // its only send, so there is room
-		}
-		l.mu.Unlock()
-		if !expected {
-			reset(conn)
-			_ = l.refusals.Wait(l.ctx)
-		}
+	e := endpoints{address(conn.RemoteAddr()), address(conn.LocalAddr())}
+	l.mu.Lock()
+	accepted, expected := l.handshakes[e]
+	if expected {
+		delete(l.handshakes, e)
+		accepted <- conn // its only send, so there is room
 	}
+	l.mu.Unlock()
+	if !expected {
+		reset(conn)
+	}
+	return nil
 }
 
 func reset(conns ...*net.TCPConn) {
