@@ -125,6 +125,8 @@ func TestRuntimeSettingsMayUseTheReservedPrefix(t *testing.T) {
 	}
 	l.ok(setting("COVEY_HTTP_HEALTH"))
 	l.no(setting("COVEY_EXECUTOR"), codeInvalid, "are reserved")
+	web := deploy("f", func(c *clusterpb.VersionConfig) { c.Env = map[string]string{"COVEY_EXEC_MODE": "http"} })
+	l.no(web, codeInvalid, "runtime: http")
 }
 
 func TestNamesFollowLambdaAndDNS(t *testing.T) {

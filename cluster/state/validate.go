@@ -162,6 +162,7 @@ func (p *problems) env(env map[string]string) {
 	_, empty := env[""]
 	p.check(bad == "" && !empty, "env: %q is not a valid environment variable", bad)
 	p.check(reserved == "", "env: %q: names that begin with COVEY_ are reserved", reserved)
+	p.check(env["COVEY_EXEC_MODE"] != "http", "env: COVEY_EXEC_MODE is not supported; to run a web server, remove it and set runtime: http")
 	p.check(size <= maxEnvBytes, "env has %d bytes, at most %d are allowed", size, maxEnvBytes)
 }
 
