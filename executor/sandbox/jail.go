@@ -348,6 +348,9 @@ func noSockets(sockstat string) bool {
 	return used && waiting
 }
 
+// In its own network namespace, a server may listen on port 80, as it can in a container.
+const lowestPortFile, lowestPort = "/proc/sys/net/ipv4/ip_unprivileged_port_start", "80"
+
 // newNetNamespace moves the calling thread into a new network namespace, brings up
 // loopback and returns the namespace's descriptor.
 func newNetNamespace() (*os.File, error) {
@@ -367,5 +370,6 @@ func newNetNamespace() (*os.File, error) {
 	if err := unix.IoctlIfreq(fd, unix.SIOCSIFFLAGS, request); err != nil {
 		return nil, os.NewSyscallError("set loopback up", err)
 	}
+	_ = os.WriteFile(lowestPortFile, []byte(lowestPort), 0) // a container may mount it read-only
 	return os.Open("/proc/thread-self/ns/net")
 }

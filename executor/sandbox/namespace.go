@@ -24,8 +24,12 @@ type rootLayout struct {
 
 // visibleDirs returns the host directories that instances see, if they exist.
 func visibleDirs() []string {
-	java, _ := filepath.Glob("/etc/java*") // its settings for TLS and name resolution
-	return append(java, "/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/nix/store", "/etc/alternatives",
+	var settings []string // without them, Java has no TLS and PHP has no extensions
+	for _, pattern := range []string{"/etc/java*", "/etc/php/*/cli", "/etc/php/*/mods-available", "/etc/php.d"} {
+		found, _ := filepath.Glob(pattern)
+		settings = append(settings, found...)
+	}
+	return append(settings, "/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/nix/store", "/etc/alternatives",
 		"/etc/ssl", "/etc/pki", "/etc/ca-certificates", "/etc/crypto-policies", "/var/lib/ca-certificates")
 }
 

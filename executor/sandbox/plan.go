@@ -112,7 +112,7 @@ func (p *plan) write() error {
 			return err
 		}
 	}
-	p.raiseOOMScore()
+	p.tune("/proc/self/oom_score_adj", "1000") // the OOM killer must prefer instances over the daemon
 	s.limits(p.spec.NoFile, p.spec.Pids, p.mode.limitsProcesses())
 	s.lowerPriority()
 	if p.mode.namespaces {
@@ -137,6 +137,7 @@ func (p *plan) namespaces() error {
 		s.sys("join network namespace", unix.SYS_SETNS, uintptr(p.add(p.network)), unix.CLONE_NEWNET)
 	case p.mode.userns && p.mode.ownNetwork():
 		p.loopback()
+		p.tune(lowestPortFile, lowestPort)
 	}
 	if p.sockets != nil {
 		p.sendSockets()
@@ -183,13 +184,12 @@ func (p *plan) seal() {
 	}
 }
 
-// raiseOOMScore makes the OOM killer prefer instances over the daemon.
-func (p *plan) raiseOOMScore() {
+// tune writes a kernel setting, if the machine allows it.
+func (p *plan) tune(file, value string) {
 	s := p.script
-	open := s.sys("open oom_score_adj", unix.SYS_OPENAT, atCWD, s.str("/proc/self/oom_score_adj"), unix.O_WRONLY, 0)
-	open.optional = true
-	s.sys("set oom_score_adj", unix.SYS_WRITE, uintptr(p.next()), s.str("1000"), 4).optional = true
-	s.sys("close oom_score_adj", unix.SYS_CLOSE, uintptr(p.next())).optional = true
+	s.sys("open "+file, unix.SYS_OPENAT, atCWD, s.str(file), unix.O_WRONLY, 0).optional = true
+	s.sys("set "+file, unix.SYS_WRITE, uintptr(p.next()), s.str(value), uintptr(len(value))).optional = true
+	s.sys("close "+file, unix.SYS_CLOSE, uintptr(p.next())).optional = true
 }
 
 // fork splits the shim into pid 1 and pid 2, which executes the code. Pid 1 keeps a

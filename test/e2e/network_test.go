@@ -118,7 +118,7 @@ func TestIntegrationOutboundNetwork(t *testing.T) {
 			o.refused(runtime, op, to, "put this line in covey.yaml: network: ["+to+"]")
 		}
 		if runtime == "python" {
-			o.reaches(runtime, "machine", "")
+			o.reaches(runtime, "machine", "80")
 			o.expect(true, "written to /dev/stdout", "logs python")
 		}
 	}

@@ -26,7 +26,7 @@ def handler(event, context):
     if op == "machine":
         assert pwd.getpwuid(os.getuid()).pw_dir == os.environ["HOME"]
         assert grp.getgrgid(os.getgid()).gr_name == os.environ["USER"]
-        with socket.create_server(("", 0)) as own:
+        with socket.create_server(("", int(to or 0))) as own:
             socket.create_connection((socket.gethostname(), own.getsockname()[1])).close()
         for device in "/dev/stdout", "/dev/stderr", "/dev/console":
             with open(device, "w") as f:
