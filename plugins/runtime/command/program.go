@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -46,13 +47,8 @@ func find(code, handler, searchPath string) (*executable, error) {
 	info, err := os.Stat(path)
 	bare := !strings.Contains(words[0], "/")
 	if bare && (err != nil || info.IsDir()) {
-		for _, dir := range filepath.SplitList(searchPath) {
-			if !filepath.IsAbs(dir) {
-				dir = filepath.Join(code, dir)
-			}
-			if found, err := exec.LookPath(filepath.Join(dir, words[0])); err == nil {
-				return &executable{path: found, args: append([]string{found}, words[1:]...), dir: code}, nil
-			}
+		if found := lookPath(code, words[0], searchPath); found != "" {
+			return withInterpreter(&executable{path: found, args: append([]string{found}, words[1:]...), dir: code}, searchPath)
 		}
 	}
 	switch {
@@ -63,7 +59,53 @@ func find(code, handler, searchPath string) (*executable, error) {
 	case info.IsDir() || info.Mode()&0o111 == 0:
 		return nil, covey.Errorf("NoProgram", "handler %q: %s is not executable (mode %v); %s", handler, path, info.Mode(), listing(code))
 	}
-	return &executable{path: path, args: words, dir: code}, nil
+	return withInterpreter(&executable{path: path, args: words, dir: code}, searchPath)
+}
+
+// lookPath returns the path of a program in searchPath, or "". Many machines have Python
+// only under the name python3.
+func lookPath(code, name, searchPath string) string {
+	for _, dir := range filepath.SplitList(searchPath) {
+		if !filepath.IsAbs(dir) {
+			dir = filepath.Join(code, dir)
+		}
+		if found, err := exec.LookPath(filepath.Join(dir, name)); err == nil {
+			return found
+		}
+	}
+	if name == "python" {
+		return lookPath(code, "python3", searchPath)
+	}
+	return ""
+}
+
+// maxShebang is how much of a script's first line the kernel reads.
+const maxShebang = 256
+
+// withInterpreter looks for a script's interpreter in searchPath if it is not where the
+// script says. pip and gem write the path that it has on the developer's machine.
+func withInterpreter(e *executable, searchPath string) (*executable, error) {
+	head := make([]byte, maxShebang)
+	if f, err := os.Open(e.path); err == nil { // a binary need not be readable
+		n, _ := f.Read(head)
+		head, _ = head[:n], f.Close()
+	}
+	line, _, _ := strings.Cut(string(head), "\n")
+	line, script := strings.CutPrefix(line, "#!")
+	words := strings.Fields(line)
+	if !script || len(words) == 0 || !filepath.IsAbs(words[0]) {
+		return e, nil
+	}
+	if _, err := exec.LookPath(words[0]); err == nil {
+		return e, nil
+	}
+	name := filepath.Base(words[0])
+	major, _, _ := strings.Cut(name, ".") // python3 for python3.12
+	found := cmp.Or(lookPath(e.dir, name, searchPath), lookPath(e.dir, major, searchPath))
+	if found == "" {
+		return nil, covey.Errorf("NoProgram", "%s needs the interpreter %s; package it, or install it on the nodes", e.path, words[0])
+	}
+	return &executable{path: found, args: slices.Concat([]string{found}, words[1:], []string{e.path}, e.args[1:]), dir: e.dir}, nil
 }
 
 // onlyExecutable returns the only executable file under code.

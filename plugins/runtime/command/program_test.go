@@ -1,6 +1,7 @@
 package command
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -70,6 +71,27 @@ func TestFindProgram(t *testing.T) {
 		}
 		if got.path != path || got.dir != dir || !slices.Equal(got.args, c.want) {
 			t.Errorf("%s: got %+v, want %s with %q", c.name, got, path, c.want)
+		}
+	}
+}
+
+func TestScriptFromAnotherMachineFindsItsInterpreter(t *testing.T) {
+	t.Parallel()
+	for shebang, want := range map[string]string{
+		"#!/nowhere/venv/bin/python": "/bin/python3 /bin/flask run",
+		"#! /nowhere/python3.12 -s":  "/bin/python3 -s /bin/flask run",
+		"#!/nowhere/python3.9":       "/bin/python3.9 /bin/flask run",
+		"#!/bin/sh":                  "/bin/flask run",
+		"#!/nowhere/ruby":            "NoProgram: /bin/flask needs the interpreter /nowhere/ruby;",
+	} {
+		dir := code(t, map[string]string{"bin/flask*": shebang + "\nimport flask", "bin/python3*": "", "bin/python3.9*": ""})
+		e, err := find(dir, "flask run", "bin")
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = e.path + " " + strings.Join(e.args[1:], " ")
+		}
+		if got = strings.ReplaceAll(got, dir, ""); !strings.HasPrefix(got, want) {
+			t.Errorf("%s: got %q, want %q", shebang, got, want)
 		}
 	}
 }

@@ -63,21 +63,10 @@ func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHan
 	if err != nil {
 		return nil, fmt.Errorf("choose a port: %w", err)
 	}
-	for name, value := range map[string]string{
-		envPort:                        port,
-		"FUNCTIONS_CUSTOMHANDLER_PORT": port, // Azure Functions
-		"PYTHONUNBUFFERED":             "1",
-		"PYTHONPATH":                   setup.Code + ":" + filepath.Join(setup.Code, "vendor"),
-	} {
-		if setup.Env.Get(name) == "" {
-			setup.Env = append(setup.Env, frame.Attribute{Name: name, Value: value})
-		}
+	if needsShell(setup.Handler) {
+		return nil, covey.Errorf("BadHandler", "the command needs a shell; write it as: sh -c '%s'", strings.ReplaceAll(setup.Handler, "'", `'\''`))
 	}
-	for i, v := range setup.Env {
-		if v.Name == "PATH" { // start scripts also need the programs that package managers install
-			setup.Env[i].Value = fmt.Sprintf("%[1]s/bin:%[1]s/vendor/bin:%[1]s/node_modules/.bin:%s", setup.Code, v.Value)
-		}
-	}
+	setServerEnv(setup, port)
 	command := regexp.MustCompile(`\$(PORT\b|\{PORT(:?-\d+)?\})`).ReplaceAllLiteralString(setup.Handler, port)
 	if s.program, err = find(setup.Code, command, setup.Env.Get("PATH")); err != nil {
 		return nil, err
@@ -104,6 +93,34 @@ func (s *server) load(ctx context.Context, setup *covey.Setup) (covey.RuntimeHan
 	go s.exitWithServer()
 	go s.serveDials(node)
 	return nil, nil
+}
+
+// needsShell reports whether a command starts with exec or an assignment, or has an
+// operator outside quotes.
+func needsShell(command string) bool {
+	unquoted := regexp.MustCompile(`\\.|'[^']*'|"(\\.|[^"\\])*"`).ReplaceAllString(command, "_")
+	return regexp.MustCompile(`^(exec\s|\w+=)|[;&|]\s|&&|\s\d?>`).MatchString(unquoted)
+}
+
+// setServerEnv adds the variables that servers expect to the function's own.
+func setServerEnv(setup *covey.Setup, port string) {
+	for name, value := range map[string]string{
+		envPort:                        port,
+		"FUNCTIONS_CUSTOMHANDLER_PORT": port, // Azure Functions
+		"PYTHONUNBUFFERED":             "1",
+		"PYTHONPATH":                   setup.Code + ":" + filepath.Join(setup.Code, "vendor"),
+		// The JVM cannot see the instance's limit, and would exceed it before it collects garbage.
+		"JAVA_TOOL_OPTIONS": fmt.Sprintf("-XX:MaxRAM=%d -XX:MaxRAMPercentage=50", setup.Memory),
+	} {
+		if setup.Env.Get(name) == "" {
+			setup.Env = append(setup.Env, frame.Attribute{Name: name, Value: value})
+		}
+	}
+	for i, v := range setup.Env {
+		if v.Name == "PATH" { // start scripts also need the programs that package managers install
+			setup.Env[i].Value = fmt.Sprintf("%[1]s/bin:%[1]s/vendor/bin:%[1]s/node_modules/.bin:%s", setup.Code, v.Value)
+		}
+	}
 }
 
 // choosePort returns the function's $PORT, or else an unused port.
@@ -148,7 +165,7 @@ func (s *server) awaitReady(port string) error {
 		case <-s.dead:
 			return covey.Errorf("StartFailed", "the server exited with status %d before listening on $PORT", s.exitCode())
 		case <-slow:
-			fmt.Fprintf(os.Stderr, "covey: still waiting for the server on $PORT (%s): %v\n", port, err)
+			fmt.Fprintf(os.Stderr, "covey: still waiting for the server on $PORT (%s): %v; if it has a fixed port, set PORT in env\n", port, err)
 		case <-time.After(backoff):
 		}
 	}
