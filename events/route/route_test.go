@@ -158,13 +158,22 @@ func TestPathTricksAreRefused(t *testing.T) {
 
 func TestOtherSpellingsDoNotBypassAGuardedRoute(t *testing.T) {
 	t.Parallel()
-	tab, err := route.New([]route.Route{{Path: "/{path*}"}, {Path: "/admin/{path*}", Guarded: true}}, nil)
+	tab, err := route.New([]route.Route{
+		{Path: "/{path*}"},
+		{Path: "/admin/{path*}", Guarded: true},
+		{Path: "/admin/login"},
+		{Path: "/payHook", Guarded: true},
+		{Path: "/docs", Guarded: true},
+		{Path: "/docs/"},
+	}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for p, want := range map[string]error{
 		"//admin": route.ErrPath, "/admin%2Fa": route.ErrPath, "/%2fadmin/": route.ErrPath, `/admin\a`: route.ErrPath, "/admin%0A": route.ErrPath,
-		"/admin//a%2Fb": nil, "/a%2Fadmin": nil,
+		"/admin//a%2Fb": nil, "/a%2Fadmin": nil, "/admin/login": nil, "/admin/LOGIN/": nil, "/docs/": nil, "/A;b/%25/": nil, "/": nil,
+		"/ADMIN/a": route.ErrPath, "/admin;a/b": route.ErrPath, "/;/admin": route.ErrPath, "/admin#": route.ErrPath,
+		"/payHook/": route.ErrPath, "/payhook": route.ErrPath, "/DOCS": route.ErrPath,
 	} {
 		if _, err := tab.Match("GET", p); !errors.Is(err, want) {
 			t.Errorf("%q: got %v, want %v", p, err, want)

@@ -18,7 +18,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"unicode"
 )
 
 // Errors returned by Match.
@@ -106,6 +105,8 @@ func (m *Match) Parameters() map[string]string {
 // Table holds the routes of an app. It is immutable and safe for concurrent use.
 type Table struct {
 	root     node
+	folded   node // the same routes under their folded paths
+	guarded  bool // folded has a guarded route
 	fallback *Route
 	cors     *CORS
 }
@@ -173,6 +174,9 @@ func (t *Table) add(r *Route) error {
 			}
 		}
 		n.routes = append(n.routes, leaf{method, r, names})
+		if err := t.addFolded(r, path); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -261,10 +265,8 @@ func (t *Table) Match(method, path string) (Match, error) {
 		return Match{}, err
 	}
 	m, err := t.match(method, path)
-	if err == nil && normal != path {
-		if other, err := t.match(method, normal); err == nil && other.Route != m.Route && other.Route.Guarded {
-			return Match{}, fmt.Errorf("%w: a server could mistake it for the path of a protected route", ErrPath)
-		}
+	if err == nil && t.bypasses(m.Route, method, path, normal) {
+		return Match{}, fmt.Errorf("%w: a server could mistake it for the path of a protected route", ErrPath)
 	}
 	return m, err
 }
@@ -364,38 +366,6 @@ func (n *node) add(all map[string]bool) {
 	for _, b := range n.routes {
 		all[b.method] = true
 	}
-}
-
-// normalize returns the path as the most lenient server would read it: with encoded slashes
-// and backslashes as separators, and without empty segments or control characters. It
-// rejects dot segments, which could leave the route altogether.
-func normalize(escaped string) (string, error) {
-	if escaped == "" || escaped[0] != '/' {
-		return "", fmt.Errorf("%w: it does not start with a slash", ErrPath)
-	}
-	if strings.ContainsFunc(escaped, func(c rune) bool { return c <= ' ' || c == 0x7f }) {
-		return "", fmt.Errorf("%w: it has a space or a control character", ErrPath)
-	}
-	if !strings.ContainsAny(escaped, `%\`) && !strings.Contains(escaped, "//") && !strings.Contains(escaped, "/.") {
-		return escaped, nil
-	}
-	text, err := url.PathUnescape(escaped)
-	if err != nil || strings.Contains(text, "\x00") {
-		return "", fmt.Errorf("%w: it has invalid encoding or a NUL byte", ErrPath)
-	}
-	text = strings.ReplaceAll(strings.Join(strings.FieldsFunc(text, unicode.IsControl), ""), `\`, "/")
-	var normal strings.Builder
-	for segment := range strings.FieldsFuncSeq(text, func(c rune) bool { return c == '/' }) {
-		// Some servers strip everything after a semicolon, which exposes the dot segment.
-		if before, _, _ := strings.Cut(segment, ";"); before == "." || before == ".." {
-			return "", fmt.Errorf("%w: it has a dot segment", ErrPath)
-		}
-		normal.WriteString("/" + url.PathEscape(segment))
-	}
-	if strings.HasSuffix(text, "/") {
-		normal.WriteByte('/')
-	}
-	return normal.String(), nil
 }
 
 // decode unescapes part of a path that passed normalize.
